@@ -241,7 +241,8 @@ func BenchmarkAddHotKey(b *testing.B) {
 	}
 }
 
-// BenchmarkDeleteRange removes a million keys at once. scan-us is how long a scan of their primary takes then.
+// BenchmarkDeleteRange removes a million keys at once. scan-us is how long a scan of their primary takes then, and empty-us that of a
+// primary that never had a key.
 func BenchmarkDeleteRange(b *testing.B) {
 	c := openNodes(b, 1)[0]
 	for range b.N {
@@ -261,9 +262,47 @@ func BenchmarkDeleteRange(b *testing.B) {
 		}
 	}
 	b.StopTimer()
-	began := time.Now()
-	for item, err := range c.RangeScan(b.Context(), cache.Primary("sessions")) {
-		b.Fatal(item.Key, err)
+	scan := func(primary, unit string) {
+		took := make([]time.Duration, 11)
+		for i := range took {
+			began := time.Now()
+			for item, err := range c.RangeScan(b.Context(), cache.Primary(primary)) {
+				b.Fatal(item.Key, err)
+			}
+			took[i] = time.Since(began)
+		}
+		slices.Sort(took)
+		b.ReportMetric(float64(took[len(took)/2].Nanoseconds())/1000, unit)
 	}
-	b.ReportMetric(float64(time.Since(began).Microseconds()), "scan-us")
+	scan("sessions", "scan-us")
+	scan("nothing", "empty-us")
+}
+
+// BenchmarkDeleteSmallRanges removes one primary of ten keys after the other, and reads a key of another one in between. get-us is how
+// long that takes.
+func BenchmarkDeleteSmallRanges(b *testing.B) {
+	c, read := openAt(b, cache.Options{Dir: b.TempDir(), Storage: cache.StorageOptions{Durability: cache.Relaxed}}), time.Duration(0)
+	for i := range b.N + 1 {
+		ops := make([]cache.Op, 10)
+		for j := range ops {
+			ops[j] = cache.PutOp(cache.K(fmt.Sprint("user", i), strconv.Itoa(j)), make([]byte, 100))
+		}
+		if _, err := c.MultiPut(b.Context(), ops); err != nil {
+			b.Fatal(err)
+		}
+	}
+	defer func() { _ = c.Close() }()
+	b.ResetTimer()
+	for i := range b.N {
+		if err := c.DeleteRange(b.Context(), cache.Primary(fmt.Sprint("user", i))); err != nil {
+			b.Fatal(err)
+		}
+		began := time.Now()
+		if _, err := c.Get(b.Context(), cache.K(fmt.Sprint("user", b.N), "0")); err != nil {
+			b.Fatal(err)
+		}
+		read += time.Since(began)
+	}
+	b.StopTimer()
+	b.ReportMetric(float64(read.Microseconds())/float64(b.N), "get-us")
 }

@@ -3,6 +3,7 @@ package storage
 import (
 	"encoding/binary"
 	"fmt"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -203,6 +204,9 @@ func (b *Batch) Apply() error {
 
 func (b *Batch) commit() (err error) {
 	defer b.crashed(&err)
+	if b.ranges {
+		b.s.rotateMemTable()
+	}
 	if b.s.cfg.Durability == Synced {
 		b.synced = true
 		err = b.s.db.ApplyNoSyncWait(b.b, pebble.Sync)
@@ -215,6 +219,20 @@ func (b *Batch) commit() (err error) {
 	}
 	b.s.huge.Wrote(b.b)
 	return b.s.fence.Err()
+}
+
+// rotateInterval bounds the small files that many deleted ranges make.
+const rotateInterval = 10 * time.Second
+
+// rotateMemTable begins a new memtable for a deleted range. A scan skips the deleted keys of older memtables and of files with one
+// seek, but steps over each of those in the memtable of the deletion. A disk that is full has no room for the flush.
+func (s *Store) rotateMemTable() {
+	now := time.Now()
+	if last := s.rotated.Load(); last != nil && now.Sub(*last) < rotateInterval || s.full.Load() != nil {
+		return
+	}
+	s.rotated.Store(&now)
+	_, _ = s.db.AsyncFlush() // a failure trips the fence
 }
 
 // crashed fences the store if committing panicked. The engine may have left

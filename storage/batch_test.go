@@ -226,3 +226,25 @@ func TestExpiryIndex(t *testing.T) {
 		t.Fatalf("%+v, %v", due, err)
 	}
 }
+
+// TestScanSkipsADeletedRange: the engine does not step over each key of a range that was deleted right after they were written.
+func TestScanSkipsADeletedRange(t *testing.T) {
+	s := openMem(t)
+	const keys = 1000
+	mustWrite(t, s, func(b *Batch) {
+		for i := range keys {
+			b.Put(0, testKey(i), Record{Version: 1})
+		}
+	})
+	mustWrite(t, s, func(b *Batch) { b.DeleteRange(0, base.All()) })
+	it, err := s.db.NewIter(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if found, steps := it.First(), it.Stats().InternalStats.PointCount; found || steps > keys/10 {
+		t.Errorf("found %v, after %d steps", found, steps)
+	}
+	if err := it.Close(); err != nil {
+		t.Error(err)
+	}
+}
