@@ -44,7 +44,7 @@ func (h *Host) SetGroups(groups []GroupShards) {
 	}
 	l.groupsMu.Unlock()
 	if changed {
-		l.regrouped.Notify()
+		h.Rearranged.Notify()
 	}
 }
 

@@ -25,7 +25,6 @@ type raftLog struct {
 	groupsMu  sync.RWMutex // protects groups
 	groups    map[base.GroupID]*groupLog
 	routes    []atomic.Pointer[groupLog] // the group of each shard, the catalog's as the last
-	regrouped raftnode.LeaderNotifier    // notified when routes have changed
 	fence     *diskio.Fence              // of Host
 	origin    uint64                     // a random number for each opening of the log, see logentry.Entry
 	admission *inflight.Admission        // of Host
@@ -88,7 +87,7 @@ func (l *raftLog) proposeSingle(ctx context.Context, txn *logentry.Txn) error {
 // proposeCommand has the group of a transaction decide it, also if the shards get another one meanwhile.
 func (l *raftLog) proposeCommand(ctx context.Context, txn *logentry.Txn) error {
 	for attempt := 1; ; attempt++ {
-		changed, g := l.regrouped.Changed(), l.commonGroup(txn)
+		changed, g := l.reads.Reader.Rearranged.Changed(), l.commonGroup(txn)
 		if g == nil {
 			return errScattered
 		}

@@ -38,7 +38,7 @@ func (h *Host) StartReplica(_ context.Context, spec ReplicaSpec) error {
 	if err != nil {
 		return err
 	}
-	g.Replica.Store(reads.NewGroupReplica(spec.Replica, m, false))
+	g.SetReplica(reads.NewGroupReplica(spec.Replica, m, false))
 	if l.engine.IsDamaged(LocalReplica{Group: spec.Group, Replica: spec.Replica}) { // OnDamage may have come before that
 		g.Drop(spec.Replica)
 	}
@@ -57,7 +57,7 @@ func (h *Host) RemoveReplica(ctx context.Context, group base.GroupID) error {
 		if err := l.engine.Failed(); err != nil {
 			return err
 		}
-		l.group(group).Replica.Store(nil) // from now on other nodes serve the reads
+		l.group(group).SetReplica(nil) // from now on other nodes serve the reads
 		return l.engine.RemoveReplica(ctx, group)
 	})
 }

@@ -1,29 +1,29 @@
-package raftnode
+package base
 
 import "sync"
 
-// LeaderNotifier notifies waiters when the leader of a shard may have changed.
-type LeaderNotifier struct {
+// Notifier wakes goroutines that wait for a change. The zero value is ready for use.
+type Notifier struct {
 	mu sync.Mutex    // protects ch
 	ch chan struct{} // closed by the next Notify; nil: there are no waiters
 }
 
 // Changed returns a channel that is closed at the next change.
-func (t *LeaderNotifier) Changed() <-chan struct{} {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.ch == nil {
-		t.ch = make(chan struct{})
+func (n *Notifier) Changed() <-chan struct{} {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.ch == nil {
+		n.ch = make(chan struct{})
 	}
-	return t.ch
+	return n.ch
 }
 
 // Notify wakes all waiters.
-func (t *LeaderNotifier) Notify() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.ch != nil {
-		close(t.ch)
-		t.ch = nil
+func (n *Notifier) Notify() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.ch != nil {
+		close(n.ch)
+		n.ch = nil
 	}
 }

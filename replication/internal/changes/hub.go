@@ -2,8 +2,8 @@ package changes
 
 import (
 	"context"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -24,20 +24,20 @@ const (
 
 // hub learns of new changes in the shards of one raft group, and tells the watches that they concern.
 type hub struct {
-	s         *Service
-	group     base.GroupID
-	shards    []base.ShardID // all of the group
-	advancing atomic.Bool
+	s      *Service
+	group  base.GroupID
+	shards []base.ShardID // all of the group, in their order
 
-	mu      sync.Mutex    // protects what follows, and what subscriptions say
-	at      base.Position // up to which the watches know where there are changes; zero at first
-	fresh   time.Time     // at includes all writes that were acknowledged before
-	over    bool          // the group has other shards now, or the Service is closed
-	idle    time.Time     // since when there are no watches
-	count   int
-	narrow  map[string]map[*subscription]struct{} // watches of one primary
-	wide    map[*subscription]struct{}            // all others
-	waiting map[*subscription]struct{}            // those that want a version
+	mu        sync.Mutex    // protects what follows, and what subscriptions say
+	at        base.Position // up to which the watches know where there are changes; zero at first
+	fresh     time.Time     // at includes all writes that were acknowledged before
+	over      bool          // the group has other shards now, or the Service is closed
+	idle      time.Time     // since when there are no watches
+	count     int
+	narrow    map[string]map[*subscription]struct{} // watches of one primary
+	wide      map[*subscription]struct{}            // all others
+	waiting   map[*subscription]struct{}            // those that want a version
+	advancing bool                                  // a goroutine runs advance
 }
 
 // subscription is a watch as its hub knows it. Its fields are protected by hub.mu.
@@ -90,7 +90,9 @@ func (s *Service) newHub(group base.GroupID) *hub {
 			h.shards = append(h.shards, id)
 		}
 	}
-	h.over = !s.tasks.Spawn(h.run)
+	if !s.tasks.Spawn(h.run) {
+		h.over = true
+	}
 	return h
 }
 
@@ -146,16 +148,17 @@ func (sub *subscription) read(to base.Version) {
 func (sub *subscription) await(v base.Version) {
 	h := sub.hub
 	h.mu.Lock()
-	reached := h.at.Before() >= v
-	if !reached {
-		sub.want = v
-		h.waiting[sub] = struct{}{}
-	}
-	h.mu.Unlock()
-	if reached {
+	if h.at.Before() >= v {
+		h.mu.Unlock()
 		sub.signal()
-	} else {
-		h.advance()
+		return
+	}
+	sub.want, h.waiting[sub] = v, struct{}{}
+	advancing := h.advancing
+	h.advancing = true
+	h.mu.Unlock()
+	if !advancing {
+		h.s.tasks.Spawn(h.advance) // refused only once the Service is closed
 	}
 }
 
@@ -184,10 +187,7 @@ func (h *hub) run() {
 		began := time.Now()
 		a, err := h.s.ask(ctx, q)
 		if err != nil {
-			select {
-			case <-time.After(hubPause):
-			case <-ctx.Done():
-			}
+			h.pause()
 			continue
 		}
 		h.note(a, began.Add(-freshness))
@@ -204,17 +204,19 @@ func (h *hub) current() bool {
 	return len(h.shards) > 0
 }
 
-// abandoned reports whether nobody has watched for a while. Then nobody can subscribe any more.
+// covers reports whether the hub follows these shards. It does not if it was started while a node gave shards to their new group one by one.
+func (h *hub) covers(shards []base.ShardID) bool {
+	return !slices.ContainsFunc(shards, func(id base.ShardID) bool { _, found := slices.BinarySearch(h.shards, id); return !found })
+}
+
+// abandoned reports whether the hub was stopped, or has had no watch for a while. Then no watch can subscribe any more.
 func (h *hub) abandoned() bool {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.count > 0 || h.idle.IsZero() || time.Since(h.idle) < hubLinger {
-		return false
-	}
-	h.over = true
-	return true
+	h.over = h.over || h.count == 0 && !h.idle.IsZero() && time.Since(h.idle) >= hubLinger
+	return h.over
 }
 
 // stop has all watches look for the hub that takes over.
@@ -299,21 +301,28 @@ func (h *hub) tell(c *storage.Change) {
 	}
 }
 
-// advance moves the clock of the group up to the present, so that it does not hold up changes of other groups.
+// advance moves the clock of the group up to the present, so that it does not hold up changes of other groups. It does so again while
+// watches wait: a command may fail, or be stamped before the version that they want.
 func (h *hub) advance() {
-	if !h.advancing.CompareAndSwap(false, true) {
-		return
-	}
-	if !h.s.tasks.Spawn(func() {
-		defer h.advancing.Store(false)
+	for h.awaited() {
 		ctx, cancel := context.WithTimeout(h.s.ctx, hubWait)
-		defer cancel()
-		_ = h.s.cfg.Advance(ctx, h.shards[0]) // repeated by watches that still wait
-		select {
-		case <-time.After(hubPause):
-		case <-ctx.Done():
-		}
-	}) {
-		h.advancing.Store(false)
+		_ = h.s.cfg.Advance(ctx, h.shards[0])
+		cancel()
+		h.pause()
+	}
+}
+
+// awaited reports whether advance has to go on. If not, the next watch that waits starts it again.
+func (h *hub) awaited() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.advancing = len(h.waiting) > 0 && !h.over
+	return h.advancing
+}
+
+func (h *hub) pause() {
+	select {
+	case <-time.After(hubPause):
+	case <-h.s.ctx.Done():
 	}
 }

@@ -51,9 +51,8 @@ func (*world) Leader(base.GroupID) string { return "any" }
 
 func (*world) Reader(base.GroupID) string { return "" }
 
-func (*world) Ask(context.Context, func() base.GroupID, []byte) ([]byte, error) {
-	return nil, errors.ErrUnsupported
-}
+// Ask answers the barrier by which a client finds a leader.
+func (*world) Ask(context.Context, func() base.GroupID, []byte) ([]byte, error) { return nil, nil }
 
 func (*world) Stream(context.Context, string, []byte, func([]byte) error) error {
 	return errors.ErrUnsupported

@@ -79,7 +79,7 @@ func (s *Service) serve(ctx context.Context, q *query, local reads.Local) (a *an
 	case askItems:
 		a, err = s.items(ctx, q, machines)
 	default:
-		a, err = s.changes(ctx, q, machines)
+		a, err = s.changes(ctx, q, local, machines)
 	}
 	if err == nil && !s.cfg.Reader.Unchanged(local) {
 		err = errNotHere(q.shards[0])
@@ -146,11 +146,11 @@ func (s *Service) resolved(machines []*kvfsm.Machine) base.Version {
 }
 
 // changes returns the changes behind a position. If there are none, it waits for a while.
-func (s *Service) changes(ctx context.Context, q *query, machines []*kvfsm.Machine) (*answer, error) {
+func (s *Service) changes(ctx context.Context, q *query, local reads.Local, machines []*kvfsm.Machine) (*answer, error) {
 	if err := s.recent(ctx, q.shards); err != nil {
 		return nil, err
 	}
-	to, err := s.await(ctx, q, machines)
+	to, err := s.await(ctx, q, local, machines)
 	if err != nil || to <= q.after.Before() {
 		return &answer{reached: q.after}, err
 	}
@@ -189,8 +189,9 @@ func (s *Service) recent(ctx context.Context, shards []base.ShardID) error {
 	return s.cfg.Reader.Log.WaitRecent(ctx, shards, freshness)
 }
 
-// await returns how far the histories are complete, once that is behind the position of the query or its time is over.
-func (s *Service) await(ctx context.Context, q *query, machines []*kvfsm.Machine) (base.Version, error) {
+// await returns how far the histories are complete, once that is behind the position of the query or its time is over. It fails as soon
+// as the replicas are replaced, or are those of several groups: no progress of theirs would end the wait.
+func (s *Service) await(ctx context.Context, q *query, local reads.Local, machines []*kvfsm.Machine) (base.Version, error) {
 	var over <-chan time.Time
 	progress := s.cfg.Log.Progress(machines[0])
 	for {
@@ -198,6 +199,10 @@ func (s *Service) await(ctx context.Context, q *query, machines []*kvfsm.Machine
 		to := s.resolved(machines)
 		if to > q.after.Before() || q.wait == 0 {
 			return to, nil
+		}
+		rearranged := s.cfg.Reader.Rearranged.Changed()
+		if !s.cfg.Reader.Unchanged(local) || slices.ContainsFunc(machines, func(m *kvfsm.Machine) bool { return s.cfg.Log.Progress(m) != progress }) {
+			return 0, errNotHere(q.shards[0])
 		}
 		if over == nil {
 			timer := time.NewTimer(q.wait)
@@ -211,6 +216,8 @@ func (s *Service) await(ctx context.Context, q *query, machines []*kvfsm.Machine
 		select {
 		case <-ready:
 			continue
+		case <-rearranged:
+			progress.Forget(ready)
 		case <-over:
 			progress.Forget(ready)
 			return to, nil

@@ -63,3 +63,18 @@ func TestTrimmedBehindTheHub(t *testing.T) {
 		t.Error("the watch would leave out what was removed")
 	}
 }
+
+// TestHubOfSomeShards: a hub that was started when its group had only some of its shards would miss the changes of the others. A watch
+// stops it, and begins again.
+func TestHubOfSomeShards(t *testing.T) {
+	w := newWorld(t, 1, "")
+	defer w.close()
+	g := w.groups[0]
+	h := w.client.hubs[g.id]
+	h.shards = h.shards[:len(h.shards)-1]
+	follower := &watch{s: w.client, ctx: t.Context(), Request: Request{Range: base.All()}, wake: make(chan struct{}, 1)}
+	defer follower.leave()
+	if err := follower.begin(); !errors.Is(err, errRegrouped) || w.client.hubs[g.id] != nil {
+		t.Errorf("the watch begins with %v and the hub %p", err, w.client.hubs[g.id])
+	}
+}

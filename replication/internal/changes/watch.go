@@ -212,6 +212,10 @@ func (w *watch) begin() error {
 	for group, shards := range w.s.lanes(w.Range) {
 		sub := w.s.subscribe(group, w.Range, w.at.At.Before(), w.wake)
 		w.lanes = append(w.lanes, &lane{shards: shards, sub: sub, reached: w.at.At})
+		if !sub.hub.covers(shards) {
+			sub.hub.stop()
+			return errRegrouped
+		}
 	}
 	newest, err := w.keep()
 	if err != nil {

@@ -11,16 +11,15 @@ import (
 	"github.com/lni/dragonboat/v4"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/replication/internal/raftnode"
 )
 
 // Group is a raft group as this node sees it, with or without a replica.
 type Group struct {
 	ID base.GroupID
 	// Replica is nil if this node has none. It is set when the replica has started, and cleared
-	// before its data is deleted.
+	// before its data is deleted. Only methods of the Group change it, since they notify Reader.Rearranged.
 	Replica       atomic.Pointer[GroupReplica]
-	LeaderChanges raftnode.LeaderNotifier
+	LeaderChanges base.Notifier
 
 	node *Node
 
@@ -47,10 +46,25 @@ func (g *Group) Readable() *GroupReplica {
 // the replica.
 func (g *Group) SetCurrent(r *GroupReplica, current bool) *GroupReplica {
 	next := NewGroupReplica(r.ID, r.Group, current)
-	if !g.Replica.CompareAndSwap(r, next) {
+	if !g.replace(r, next) {
 		return nil
 	}
 	return next
+}
+
+// SetReplica sets the replica, nil for none.
+func (g *Group) SetReplica(r *GroupReplica) {
+	for !g.replace(g.Replica.Load(), r) {
+	}
+}
+
+// replace reports whether the replica was old, and is next now.
+func (g *Group) replace(old, next *GroupReplica) bool {
+	if !g.Replica.CompareAndSwap(old, next) {
+		return false
+	}
+	g.node.Reader.Rearranged.Notify()
+	return true
 }
 
 // Regrouped lets the replica follow a change of the shards that its group serves.
@@ -62,7 +76,7 @@ func (g *Group) Regrouped() {
 // Drop clears the replica if it has this id.
 func (g *Group) Drop(id uint64) {
 	for r := g.Replica.Load(); r != nil && r.ID == id; r = g.Replica.Load() {
-		if g.Replica.CompareAndSwap(r, nil) {
+		if g.replace(r, nil) {
 			return
 		}
 	}

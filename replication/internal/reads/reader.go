@@ -45,6 +45,8 @@ type Reader struct {
 	Log       Log
 	Remote    transport.Client
 	Near      *NearCache // nil without peers
+	// Rearranged is notified after a shard has got another group, or another replica on this node.
+	Rearranged base.Notifier
 }
 
 // Shard returns a shard, the catalog included.

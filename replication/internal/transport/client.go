@@ -104,17 +104,22 @@ func (c Client) ReadIndex(ctx context.Context, node string, queries []ReadIndexQ
 	return replies, err
 }
 
-// Changes asks a node that has a replica of a shard for its changes, and then the leader if that node does not answer.
+// Changes asks a node that has a replica of a shard for its changes, and then the leader if that node does not answer. The answer may
+// wait for a change, longer than an attempt of Ask lasts, so a barrier finds the leader.
 func (c Client) Changes(ctx context.Context, shard base.ShardID, query []byte) ([]byte, error) {
 	request := (&Request{Kind: Changes, Shard: shard, Bytes: query}).Append(nil)
-	group := c.groupOf(shard)
-	leader := c.router.Leader(group)
-	if reader := c.router.Reader(group); reader != "" && reader != leader {
-		answer, err := c.router.AskNode(ctx, reader, request)
-		if err == nil || errors.Is(err, base.ErrTooOld) {
+	if node := c.reader(shard, base.ReadOptions{}); node != "" {
+		answer, err := c.router.AskNode(ctx, node, request)
+		if err == nil || errors.Is(err, base.ErrTooOld) || ctx.Err() != nil {
 			return answer, err
 		}
+		c.gets.queue(node).rest(0)
 	}
+	group := c.groupOf(shard)
+	if err := c.Barrier(ctx, group); err != nil {
+		return nil, err
+	}
+	leader := c.router.Leader(group)
 	if leader == "" {
 		return nil, &NotLeaderError{Group: group}
 	}
