@@ -274,11 +274,11 @@ func (g *groupLog) encode(b *proposalBatch) {
 	if single {
 		appendHead = logentry.AppendEntryHead
 	}
-	commands := 0
+	commands, bytes := 0, 0
 	for _, p := range b.writes {
-		commands += len(p.Txn.Parts)
+		commands, bytes = commands+len(p.Txn.Parts), bytes+int(p.Bytes)
 	}
-	b.entry = appendHead(b.entry, g.log.origin, b.sequence, b.floor, commands)
+	b.entry = appendHead(slices.Grow(b.entry, bytes), g.log.origin, b.sequence, b.floor, commands)
 	stamp, scratch := g.log.stamp(), []byte(nil)
 	for _, p := range b.writes {
 		for i := range p.Txn.Parts {
