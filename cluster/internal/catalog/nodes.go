@@ -126,7 +126,7 @@ func (s *State) Remove(node string, r Removal) ([]base.Write, error) {
 		return nil, invalid("node %q cannot be removed: no active node would be left", node)
 	}
 	if count := s.Holds(node); count > 0 && !r.Dead {
-		return nil, invalid("node %q cannot be removed: it still holds %d replicas; drain it first", node, count)
+		return nil, invalid("node %q cannot be removed: it still holds %d replicas; drain it first, or, if it has just stopped, try again in ten seconds", node, count)
 	}
 	for _, placed := range s.ReplicasOf(node) {
 		if s.Ended(placed.Group) {

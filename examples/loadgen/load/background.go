@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"os"
 	"path/filepath"
 	"slices"
@@ -96,42 +97,57 @@ func watch(ctx context.Context, first *peer, _ string, log func(string, ...any))
 // rebalance has one more node join, waits until everything is where it should be, and
 // has it leave again.
 func rebalance(ctx context.Context, first *peer, dir string, log func(string, ...any)) (err error) {
-	free, err := childprocess.FreeAddrs(1)
-	if err != nil {
-		return err
-	}
-	p := first.Node
-	p.ID, p.Dir, p.Cluster.Addr, p.Cluster.Expect = filepath.Base(dir), dir, free[0], 0
 	began := time.Now()
-	node, err := nodes().Start(ctx, p, os.Stderr)
+	p, err := join(ctx, first, dir)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, node.Close(), os.RemoveAll(dir)) }()
+	defer func() { err = errors.Join(err, p.Close(), os.RemoveAll(dir)) }()
 	admin := first.Cache.Admin()
 	if err := waitBalanced(ctx, admin, p.ID); err != nil {
 		return err
 	}
 	log("%s joined, all was balanced after %.1f s", p.ID, time.Since(began).Seconds())
 	began = time.Now()
-	for _, err := range admin.DrainWith(ctx, p.ID, cache.Force()) { // as many copies are left as there were
-		if err != nil {
-			return err
-		}
-	}
-	if err := admin.Remove(ctx, p.ID); err != nil {
+	if err := leave(ctx, admin, p.ID); err != nil {
 		return err
 	}
 	log("%s was drained in %.1f s", p.ID, time.Since(began).Seconds())
 	return nil
 }
 
-// waitBalanced returns once a node has shards and nothing has to move.
+// join starts a node that joins the first one, and has the name of its empty directory.
+func join(ctx context.Context, first *peer, dir string) (*peer, error) {
+	free, err := childprocess.FreeAddrs(1)
+	if err != nil {
+		return nil, err
+	}
+	n := first.Node
+	n.ID, n.Dir, n.Cluster.Addr, n.Cluster.Expect = filepath.Base(dir), dir, free[0], 0
+	return nodes().Start(ctx, n, os.Stderr)
+}
+
+// leave drains a node and removes it. As many copies are left as there were before a node joined.
+func leave(ctx context.Context, admin *cache.Admin, node string) error {
+	if err := finish(admin.DrainWith(ctx, node, cache.Force())); err != nil {
+		return err
+	}
+	return admin.Remove(ctx, node)
+}
+
+// finish waits for the end of a task.
+func finish(task iter.Seq2[cache.Progress, error]) (err error) {
+	for _, err = range task { // an error is the last
+	}
+	return err
+}
+
+// waitBalanced returns once a node has shards, no copy is missing, and nothing has to move.
 func waitBalanced(ctx context.Context, admin *cache.Admin, node string) error {
 	for {
-		nodes, err := admin.Nodes(ctx)
-		serves := slices.ContainsFunc(nodes, func(n cache.NodeInfo) bool { return n.ID == node && n.Shards > 0 })
-		if err == nil && serves {
+		shards, err := admin.Shards(ctx)
+		serves := slices.ContainsFunc(shards, func(s cache.ShardInfo) bool { return slices.Contains(s.Replicas, node) })
+		if err == nil && serves && !slices.ContainsFunc(shards, func(s cache.ShardInfo) bool { return s.Missing > 0 || s.State != "serving" }) {
 			var plan cache.Plan
 			if plan, err = admin.Rebalance(ctx); err == nil && len(plan.Moves) == 0 {
 				return nil

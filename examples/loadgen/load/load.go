@@ -43,10 +43,12 @@ func run(args []string, stdout, stderr io.Writer) int {
 		err = commandRun(ctx, args, stdout, stderr)
 	case "scale":
 		err = commandScale(ctx, args, stdout, stderr)
+	case "size":
+		err = commandSize(ctx, args, stdout, stderr)
 	case "compare":
 		err = commandCompare(args, stdout, stderr)
 	default:
-		err = usageError{fmt.Errorf("there is no command %q; there are scale, compare, and none for a plain run", name)}
+		err = usageError{fmt.Errorf("there is no command %q; there are scale, size, compare, and none for a plain run", name)}
 	}
 	if err == nil || errors.Is(err, flag.ErrHelp) {
 		return exitFine

@@ -20,6 +20,7 @@ type request struct {
 	Load    *task
 	Books   bool
 	Leaders bool
+	Stats   bool
 }
 
 // task is a node's share of the data or of the load: part Part of OutOf.
@@ -34,6 +35,7 @@ type answer struct {
 	Tally   *tally
 	Books   accounts.Books
 	Leaders map[string]int // number of shards that each node leads
+	Storage cache.StorageStats
 }
 
 // nodes are silent: their answers say what has failed.
@@ -53,6 +55,10 @@ func answerTo(ctx context.Context, c *cache.Cache, q request) (a answer, err err
 		a.Books, err = accounts.Sum(ctx, c)
 	case q.Leaders:
 		a.Leaders, err = leaders(ctx, c)
+	case q.Stats:
+		var stats cache.Stats
+		stats, err = c.Admin().Stats(ctx)
+		a.Storage = stats.Storage
 	}
 	return a, err
 }

@@ -1,0 +1,155 @@
+package load
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/distributedcache/cache/examples/childprocess"
+)
+
+// drill is a run of loadgen size: nodes with much data, which go through steps while the first one makes calls.
+type drill struct {
+	config
+	steps []string
+	out   io.Writer
+
+	mu     sync.Mutex // protects the fields below
+	peers  []*peer    // the first is in this process
+	named  int        // nodes so far
+	wrote  time.Time  // when the latest write succeeded
+	silent time.Duration
+}
+
+// commandSize is loadgen size.
+func commandSize(ctx context.Context, args []string, stdout, stderr io.Writer) (err error) {
+	d := &drill{out: stdout}
+	if err := d.parse(args, stderr); err != nil {
+		return err
+	}
+	if d.dir, err = os.MkdirTemp(d.dir, "loadgen-"); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, closePeers(d.peers), os.RemoveAll(d.dir)) }()
+	if d.peers, err = openPeers(ctx, &d.config, d.dir, false); err != nil {
+		return err
+	}
+	began := time.Now()
+	if _, err := d.peers[0].Ask(ctx, request{Preload: &task{Work: d.work, OutOf: 1}}); err != nil {
+		return err
+	}
+	fmt.Fprintf(stdout, "%s; filled in %.0f s\n", newResult().Machine, time.Since(began).Seconds())
+	fmt.Fprintln(stdout, "step      seconds  calls/s  failed   p99 ms   max ms  no write ms  raft log MiB  disk MiB  memory MiB")
+	d.named = d.nodes
+	for i, name := range d.steps {
+		d.work.Seed = uint64(i)
+		if err := d.step(ctx, name); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+func (d *drill) parse(args []string, stderr io.Writer) error {
+	fs := flag.NewFlagSet("loadgen size", flag.ContinueOnError)
+	fs.SetOutput(stderr)
+	names := slices.Sorted(maps.Keys(sizeSteps()))
+	steps := fs.String("steps", "steady,away,replace,grow,grow,shrink,shrink,roll,backup,restore", "`steps`, in their order: "+strings.Join(names, ", "))
+	fs.IntVar(&d.nodes, "nodes", 3, "`number` of nodes at first; 1 is no cluster")
+	fs.StringVar(&d.dir, "dir", "", "`directory` for the data directories, which are removed at the end; default: that of temporary files")
+	d.bind(fs)
+	if err := d.config.parse(fs, args); err != nil {
+		return err
+	}
+	var k checker
+	if d.topology = topologyProcesses; d.nodes == 1 {
+		d.topology = topologySolo
+	}
+	k.want(d.nodes == 1 || d.nodes >= 3 && d.nodes <= maxNodes, "--nodes is %d; want 1, or 3 to %d", d.nodes, maxNodes)
+	k.want(d.repeat == 1 && d.json == "", "size has no --repeat and no --json")
+	d.steps = strings.Split(*steps, ",")
+	nodes := d.nodes
+	for i, name := range d.steps {
+		k.oneOf("steps", name, names...)
+		step := sizeSteps()[name]
+		k.want(!step.cluster || min(nodes, nodes+step.adds) >= 3, "--steps has %s for %d nodes; it needs a cluster that keeps three", name, nodes)
+		k.want(name != stepRestore || i == len(d.steps)-1 && slices.Contains(d.steps, backgroundBackup), "--steps has restore, which comes last and after backup")
+		nodes += step.adds
+	}
+	d.check(&k)
+	return k.err()
+}
+
+// step does a step under load, and prints what callers have noticed and the most that a node has used.
+func (d *drill) step(ctx context.Context, name string) error {
+	if name == stepRestore { // no node runs meanwhile
+		return d.restore(ctx)
+	}
+	began := time.Now()
+	d.wrote, d.silent, d.work.WarmUp = began, 0, 0
+	g := newGenerator(newTarget(d.peers[0].Cache, &d.work), &task{OutOf: 1})
+	for i, c := range g.callers {
+		g.callers[i] = drillCaller{c, d}
+	}
+	during, end := context.WithCancel(ctx)
+	var beside sync.WaitGroup
+	var sum *tally
+	var raftLog, disk, memory int64
+	beside.Go(func() { sum = g.run(during, window{began, began.Add(24 * time.Hour)}) })
+	beside.Go(func() { raftLog, disk, memory = d.mostUsed(during) })
+	err := sizeSteps()[name].do(d, ctx)
+	end()
+	beside.Wait()
+	took := time.Since(began)
+	all := summarize(sum, &workload{Duration: took}, cost{}).All
+	fmt.Fprintf(d.out, "%-8s %8.0f %8.0f %7d %8s %8s %12d %13d %9d %11d\n", name, took.Seconds(), all.PerSecond, all.Failed,
+		figure(all.Latency.P99), figure(all.Latency.Max), max(d.silent, time.Since(d.wrote)).Milliseconds(), raftLog>>20, disk>>20, memory>>20)
+	for _, kind := range slices.Sorted(maps.Keys(all.Errors)) {
+		fmt.Fprintf(d.out, "  failed: %d %s, such as: %s\n", all.Errors[kind].Count, kind, all.Errors[kind].Sample)
+	}
+	return errors.Join(err, ctx.Err())
+}
+
+// mostUsed returns the most bytes of raft log, disk and memory that a node has until ctx ends.
+func (d *drill) mostUsed(ctx context.Context) (raftLog, disk, memory int64) {
+	for more := true; more; more = pause(ctx, time.Second) {
+		for _, p := range d.running() {
+			a, _ := p.Ask(ctx, request{Stats: true}) // zero if the node is down
+			_, resident := childprocess.Usage(p.PID)
+			raftLog, disk, memory = max(raftLog, a.Storage.RaftLogBytes), max(disk, a.Storage.DiskBytes), max(memory, resident)
+		}
+	}
+	return raftLog, disk, memory
+}
+
+func (d *drill) running() []*peer {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Clone(d.peers)
+}
+
+// drillCaller notes the longest time without a successful write. Its calls go on when their step ends, so that they do not fail for that.
+type drillCaller struct {
+	caller
+	d *drill
+}
+
+func (c drillCaller) call(ctx context.Context, operation string) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.d.work.Timeout)
+	defer cancel()
+	err := c.caller.call(ctx, operation)
+	if err == nil && slices.Contains([]string{opPut, opCAS, opMultiPut, opMultiPutPrimary, opTransfer}, operation) {
+		c.d.mu.Lock()
+		defer c.d.mu.Unlock()
+		c.d.silent, c.d.wrote = max(c.d.silent, time.Since(c.d.wrote)), time.Now()
+	}
+	return err
+}

@@ -1,0 +1,142 @@
+package load
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/distributedcache/cache"
+)
+
+const stepRestore = "restore"
+
+// sizeStep is a step of a drill. It returns when the cluster is whole again.
+type sizeStep struct {
+	do      func(*drill, context.Context) error
+	cluster bool // it needs one
+	adds    int  // nodes
+}
+
+func sizeSteps() map[string]sizeStep {
+	return map[string]sizeStep{
+		"steady":         {do: (*drill).steady},
+		"away":           {do: (*drill).away, cluster: true},
+		"replace":        {do: (*drill).replace, cluster: true},
+		"grow":           {do: (*drill).grow, cluster: true, adds: 1},
+		"shrink":         {do: (*drill).shrink, cluster: true, adds: -1},
+		"roll":           {do: (*drill).roll, cluster: true},
+		backgroundBackup: {do: (*drill).backUp},
+		stepRestore:      {},
+	}
+}
+
+func (d *drill) admin() *cache.Admin { return d.running()[0].Cache.Admin() }
+
+func (d *drill) steady(ctx context.Context) error {
+	pause(ctx, d.work.Duration)
+	return nil
+}
+
+// takeOldest takes the oldest node of another process out of the list.
+func (d *drill) takeOldest() *peer {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	p := d.peers[1]
+	d.peers = slices.Delete(d.peers, 1, 2)
+	return p
+}
+
+// add puts a node that has started into the list, and waits until it has its copies and has caught up.
+func (d *drill) add(ctx context.Context, p *peer, err error) error {
+	if err != nil {
+		return err
+	}
+	d.mu.Lock()
+	d.peers = append(d.peers, p)
+	d.mu.Unlock()
+	return waitBalanced(ctx, d.admin(), p.ID)
+}
+
+// away kills a node, and starts it again after the time of --for.
+func (d *drill) away(ctx context.Context) error {
+	p := d.takeOldest()
+	p.Kill()
+	pause(ctx, d.work.Duration)
+	p, err := nodes().Start(ctx, p.Node, os.Stderr)
+	return d.add(ctx, p, err)
+}
+
+// replace kills a node for good, and has an empty one join.
+func (d *drill) replace(ctx context.Context) error {
+	p := d.takeOldest()
+	p.Kill()
+	err := d.admin().RemoveWith(ctx, p.ID, cache.Force())
+	for began := time.Now(); err != nil && time.Since(began) < settleTimeout && pause(ctx, settlePause); { // until it is known to be down
+		err = d.admin().RemoveWith(ctx, p.ID, cache.Force())
+	}
+	if err := errors.Join(err, os.RemoveAll(p.Dir)); err != nil {
+		return err
+	}
+	return d.grow(ctx)
+}
+
+func (d *drill) grow(ctx context.Context) error {
+	d.named++
+	p, err := join(ctx, d.running()[0], filepath.Join(d.dir, nodeName(d.named-1)))
+	return d.add(ctx, p, err)
+}
+
+func (d *drill) shrink(ctx context.Context) error {
+	if err := leave(ctx, d.admin(), d.running()[1].ID); err != nil {
+		return err
+	}
+	p := d.takeOldest()
+	return errors.Join(p.Close(), os.RemoveAll(p.Dir))
+}
+
+// roll closes and opens each node but the first, as for a new program.
+func (d *drill) roll(ctx context.Context) error {
+	for _, p := range d.running()[1:] {
+		if err := d.takeOldest().Close(); err != nil {
+			return err
+		}
+		p, err := nodes().Start(ctx, p.Node, os.Stderr)
+		if err := d.add(ctx, p, err); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *drill) backUp(ctx context.Context) error {
+	dir := filepath.Join(d.dir, backgroundBackup)
+	return errors.Join(os.RemoveAll(dir), finish(d.admin().Backup(ctx, dir)))
+}
+
+// restore removes all nodes, restores the backup, and checks that it has all keys.
+func (d *drill) restore(ctx context.Context) error {
+	err := closePeers(d.peers)
+	for _, p := range d.peers {
+		err = errors.Join(err, os.RemoveAll(p.Dir))
+	}
+	if d.peers = nil; err != nil {
+		return err
+	}
+	began, dir := time.Now(), filepath.Join(d.dir, stepRestore)
+	if err := cache.Restore(ctx, filepath.Join(d.dir, backgroundBackup), cache.Options{Dir: dir}); err != nil {
+		return err
+	}
+	restored := time.Now()
+	report, err := cache.Check(ctx, dir)
+	if err == nil && (len(report.Problems) > 0 || report.Records < int64(d.work.Keys)) {
+		err = fmt.Errorf("%d of %d keys, and the problems %q; this is a bug, please report it", report.Records, d.work.Keys, report.Problems)
+	}
+	if err == nil {
+		fmt.Fprintf(d.out, "%-8s %8.0f  all %d items were checked in %.0f s more\n", stepRestore, restored.Sub(began).Seconds(), report.Records, time.Since(restored).Seconds())
+	}
+	return err
+}
