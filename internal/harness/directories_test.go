@@ -122,7 +122,7 @@ func newDirectories(t *testing.T, tune func(*node.Config)) *directories {
 	t.Helper()
 	rng := testkit.Rand(t)
 	d := &directories{t: t, ctx: testkit.Context(t), rng: testkit.Fork(rng), done: map[string]int{}, counters: newCounters(9)}
-	d.Cluster = NewCluster(t, ClusterConfig{Nodes: 3, Spare: 1, Shards: 3, Seed: rng.Uint64(), Tune: func(cfg *node.Config) {
+	d.Cluster = NewCluster(t, ClusterConfig{Nodes: 3, Spare: 2, Shards: 3, Seed: rng.Uint64(), Tune: func(cfg *node.Config) {
 		cfg.Cluster.SnapshotEntries, cfg.Cluster.KeepEntries = 500, 50
 		tune(cfg)
 	}})

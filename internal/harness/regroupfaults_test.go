@@ -13,8 +13,8 @@ import (
 
 var regroupFaults = flag.Int("regroupfaults", 4, "how many times a node, its disk or its network fails under load while shards get other groups")
 
-// regrouping is a cluster whose shards get other groups while nodes fail.
-type regrouping struct {
+// smallDisks is a cluster under load whose disks can be full.
+type smallDisks struct {
 	*directories
 	mu    sync.Mutex       // protects disks
 	disks map[string]*Disk // by node
@@ -23,6 +23,26 @@ type regrouping struct {
 // regroupReserve is the space on its disk below which a node takes no writes.
 const regroupReserve = 64 << 20
 
+func newSmallDisks(t *testing.T, tune func(*node.Config)) *smallDisks {
+	t.Helper()
+	r := &smallDisks{disks: map[string]*Disk{}}
+	r.directories = newDirectories(t, func(cfg *node.Config) {
+		disk := NewDisk(cfg.Storage.FS)
+		cfg.Storage.FS, cfg.Storage.DiskReserveBytes, cfg.Storage.DiskPollInterval = disk, regroupReserve, 10*time.Millisecond
+		tune(cfg)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.disks[cfg.NodeID] = disk
+	})
+	return r
+}
+
+func (r *smallDisks) disk(i int) *Disk {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.disks[r.peers[i].Node]
+}
+
 // TestRegroupFaults has a fault strike at a random moment of a regrouping, under load. Whichever node ran
 // the regrouping, the shards get their groups in the end; the history can be explained, no money is lost,
 // and the replicas agree.
@@ -30,14 +50,7 @@ func TestRegroupFaults(t *testing.T) {
 	if testkit.Simulate(t, TestRegroupFaults) {
 		return
 	}
-	r := &regrouping{disks: map[string]*Disk{}}
-	r.directories = newDirectories(t, func(cfg *node.Config) {
-		disk := NewDisk(cfg.Storage.FS)
-		cfg.Storage.FS, cfg.Storage.DiskReserveBytes, cfg.Storage.DiskPollInterval = disk, regroupReserve, 10*time.Millisecond
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.disks[cfg.NodeID] = disk
-	})
+	r := newSmallDisks(t, func(*node.Config) {})
 	stop := r.load()
 	defer stop()
 	groups := 1
@@ -52,7 +65,7 @@ func TestRegroupFaults(t *testing.T) {
 }
 
 // strike begins to divide the shards into so many groups, has something fail, and waits for the end.
-func (r *regrouping) strike(groups int) {
+func (r *smallDisks) strike(groups int) {
 	victim := r.rng.IntN(3)
 	var older testkit.CrashFS
 	faults := []struct {
@@ -62,9 +75,7 @@ func (r *regrouping) strike(groups int) {
 		{"killed", func() { r.Crash(r.rng, 50*r.rng.IntN(3), victim); r.pause(); r.Start(victim) }},
 		{"cut off", func() { r.Net.Isolate(r.Address(victim)); r.pause(); r.Net.Heal() }},
 		{"full disk", func() {
-			r.mu.Lock()
-			disk := r.disks[r.peers[victim].Node]
-			r.mu.Unlock()
+			disk := r.disk(victim)
 			disk.Limit(regroupReserve - 1)
 			r.pause()
 			disk.Limit(1 << 40)
@@ -102,4 +113,4 @@ func (r *regrouping) strike(groups int) {
 }
 
 // pause lasts as long as a fault.
-func (r *regrouping) pause() { time.Sleep(time.Duration(r.rng.Int64N(int64(2 * time.Second)))) }
+func (r *smallDisks) pause() { time.Sleep(time.Duration(r.rng.Int64N(int64(2 * time.Second)))) }

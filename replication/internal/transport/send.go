@@ -78,6 +78,7 @@ type messageConn struct {
 	*sender
 	dial     func() (*sender, error)
 	writer   batchWriter
+	opened   time.Time
 	lastSent time.Time
 }
 
@@ -95,7 +96,8 @@ func (c *messageConn) open() error {
 	if err != nil {
 		return err
 	}
-	c.sender, c.writer, c.lastSent = out, batchWriter{limit: out.t.cfg.MaxFrameBytes, send: out.write}, time.Now()
+	c.sender, c.writer = out, batchWriter{limit: out.t.cfg.MaxFrameBytes, send: out.write}
+	c.opened, c.lastSent = time.Now(), time.Now()
 	return nil
 }
 
@@ -126,11 +128,11 @@ func (c *messageConn) SendMessageBatch(batch raftpb.MessageBatch) error {
 	c.t.stats.dropped.Add(uint64(len(batch.Requests) - len(own)))
 	batch.Requests = own
 	c.t.recordCommits(batch.Requests)
-	buf := c.t.buffers.Get().(*[]byte)
-	kept, dropped, err := c.writer.write((*buf)[:0], batch)
-	if cap(kept) <= maxPooledBytes {
-		*buf = kept
-		c.t.buffers.Put(buf)
+	dropped, err := c.writeBatch(batch)
+	if c.wasReset(err) {
+		if c.close(); c.open() == nil {
+			dropped, err = c.writeBatch(batch) // raft takes messages that come twice
+		}
 	}
 	if err != nil {
 		c.t.stats.dropped.Add(uint64(len(batch.Requests)))
@@ -147,6 +149,22 @@ func (c *messageConn) SendMessageBatch(batch raftpb.MessageBatch) error {
 		c.t.warn("raft messages could not be sent", c.conn, fmt.Errorf("%d messages do not fit into a frame", dropped))
 	}
 	return nil
+}
+
+func (c *messageConn) writeBatch(batch raftpb.MessageBatch) (dropped int, err error) {
+	buf := c.t.buffers.Get().(*[]byte)
+	kept, dropped, err := c.writer.write((*buf)[:0], batch)
+	if cap(kept) <= maxPooledBytes {
+		*buf = kept
+		c.t.buffers.Put(buf)
+	}
+	return dropped, err
+}
+
+// wasReset reports whether a write has failed in a way that another connection may mend, as when a firewall forgets its connections.
+// dragonboat would send nothing for longer than an election timeout. A peer that is slow, or ends each new connection, gets that pause.
+func (c *messageConn) wasReset(err error) bool {
+	return err != nil && !errors.Is(err, ErrFenced) && !errors.Is(err, os.ErrDeadlineExceeded) && time.Since(c.opened) >= idleTime
 }
 
 // sendable leaves out messages from isolated replicas, and proposals, which raft forwards from a
