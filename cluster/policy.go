@@ -108,7 +108,7 @@ func (c *Cluster) AwaitPolicy(ctx context.Context) (*access.Policy, error) {
 	}
 	c.wakeRefresh()
 	if waitErr := c.wait(ctx, left, c.policy.Known(), nil); waitErr != nil {
-		return nil, errors.Join(err, waitErr)
+		return nil, fmt.Errorf("%w; %v", waitErr, err)
 	}
 	return c.Policy()
 }

@@ -93,3 +93,18 @@ func TestOutcomeText(t *testing.T) {
 		t.Error("names of outcomes changed")
 	}
 }
+
+func TestOneKind(t *testing.T) {
+	for _, c := range []struct{ err, want, not error }{
+		{errors.Join(base.ErrUnavailable, base.ErrClosed), base.ErrUnavailable, base.ErrClosed},
+		{fmt.Errorf("a: %w", errors.Join(io.EOF, base.ErrClosed, base.ErrUnavailable)), base.ErrClosed, base.ErrUnavailable},
+		{errors.Join(fmt.Errorf("%w: %w", base.ErrNoSpace, base.ErrNotFound), io.EOF), base.ErrNoSpace, base.ErrNotFound},
+		{errors.Join(base.ErrUnavailable, base.ErrIndeterminate), base.ErrIndeterminate, base.ErrUnavailable},
+		{fmt.Errorf("%w: %w", base.ErrUnavailable, context.Canceled), context.Canceled, base.ErrClosed},
+		{base.ErrNotFound, base.ErrNotFound, base.ErrClosed},
+	} {
+		if got := base.OneKind(c.err); !errors.Is(got, c.want) || errors.Is(got, c.not) || got.Error() != c.err.Error() {
+			t.Errorf("%q becomes %q, which should match %q and not %q", c.err, got, c.want, c.not)
+		}
+	}
+}

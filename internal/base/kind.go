@@ -21,3 +21,31 @@ func (e *ofKind) Is(target error) bool {
 }
 
 func (e *ofKind) As(target any) bool { return errors.As(e.cause, target) }
+
+// OneKind returns err, unless it joins errors of several kinds. Then the result is of the first one only, or ErrIndeterminate if that
+// is among them. The message stays the same.
+func OneKind(err error) error {
+	for e := err; e != nil; e = errors.Unwrap(e) {
+		if joined, ok := e.(interface{ Unwrap() []error }); ok { //nolint:errorlint // this walks the chain
+			return firstKind(err, joined.Unwrap())
+		}
+	}
+	return err
+}
+
+func firstKind(err error, parts []error) error {
+	if errors.Is(err, ErrIndeterminate) {
+		return narrowed{&ofKind{ErrIndeterminate, err}}
+	}
+	for _, part := range parts {
+		if code := CodeOf(OneKind(part)); code != CodeNone {
+			return narrowed{&ofKind{code.Err(), err}}
+		}
+	}
+	return err
+}
+
+// narrowed is an ofKind whose cause names the kind already.
+type narrowed struct{ *ofKind }
+
+func (e narrowed) Error() string { return e.cause.Error() }

@@ -7,7 +7,7 @@ import (
 // fail turns an error from below into the error for the caller: a *base.Error that
 // names the operation, its key and its shard (-1 if there is not just one).
 // The outcome that the layers below have named is kept; an error without an outcome
-// comes from before anything was applied.
+// comes from before anything was applied. The error matches one sentinel, however many causes were joined.
 func (n *Node) fail(op string, key base.Key, shard int, cause error) *base.Error {
 	e := &base.Error{Outcome: base.OutcomeNotApplied, Err: cause}
 	if below, ok := cause.(*base.Error); ok { //nolint:errorlint // one wrapped deeper speaks of something else
@@ -19,7 +19,7 @@ func (n *Node) fail(op string, key base.Key, shard int, cause error) *base.Error
 	if e.Key.IsZero() {
 		e.Key = key
 	}
-	e.Shard = shard
+	e.Shard, e.Err = shard, base.OneKind(e.Err)
 	return e
 }
 

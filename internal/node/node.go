@@ -61,7 +61,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n, err := open(ctx, cfg.withDefaults())
 	if err != nil {
-		return nil, &base.Error{Op: "open", Shard: -1, Outcome: base.OutcomeNotApplied, Err: err}
+		return nil, &base.Error{Op: "open", Shard: -1, Outcome: base.OutcomeNotApplied, Err: base.OneKind(err)}
 	}
 	return n, nil
 }
