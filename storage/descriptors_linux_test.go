@@ -134,3 +134,19 @@ func TestRestoreIntoAReplacedDirectory(t *testing.T) {
 	_, err = Open(Config{Dir: dir + ".old"})
 	wantErr(t, "what was moved away", err, base.ErrCorrupt)
 }
+
+// TestOpenFiles: the engine gets a quarter of the descriptors of the process, within bounds.
+func TestOpenFiles(t *testing.T) {
+	for limit, want := range map[int]int{0: 1000, 1024: 1000, 4096: 1024, 20_000: 5000, 1 << 20: 16_384} {
+		if got := openFiles(limit); got != want {
+			t.Errorf("with a limit of %d: %d files, want %d", limit, got, want)
+		}
+	}
+	var limit syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := engineOptions(Config{}, nil).MaxOpenFiles, openFiles(int(min(limit.Cur, 1<<30))); got != want {
+		t.Errorf("the engine may open %d files, want %d", got, want)
+	}
+}

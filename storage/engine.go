@@ -5,6 +5,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
+
+	"github.com/distributedcache/cache/internal/diskio"
 )
 
 // How the engine is tuned.
@@ -30,6 +32,10 @@ const (
 	// by a compaction, which a fenced store does not run. See watchL0.
 	neverStallL0 = 1 << 20
 
+	// The engine keeps between minOpenFiles and maxOpenFiles data files open, a quarter of what the process may. A read of another
+	// file has to open it and to read its properties. 100 GB are some 8,000 files.
+	minOpenFiles, maxOpenFiles = 1000, 16_384
+
 	tableSuffix = ".sst" // of data files
 )
 
@@ -46,6 +52,7 @@ func engineOptions(cfg Config, cache *pebble.Cache) *pebble.Options {
 		LBaseMaxBytes:               max(minBaseBytes, memTablesInBase*cfg.MemTableBytes),
 		FormatMajorVersion:          pebble.FormatValueSeparation, // a newer engine must not make it newer by itself
 		CompactionConcurrencyRange:  func() (int, int) { return 1, min(2, runtime.GOMAXPROCS(0)) },
+		MaxOpenFiles:                openFiles(diskio.OpenFilesLimit()),
 		FS:                          cfg.FS,
 	}
 	for i := range opts.Levels {
@@ -64,6 +71,9 @@ func engineOptions(cfg Config, cache *pebble.Cache) *pebble.Options {
 	opts.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return compression })
 	return opts
 }
+
+// openFiles returns how many files the engine may have open in a process with this limit.
+func openFiles(limit int) int { return min(max(limit/4, minOpenFiles), maxOpenFiles) }
 
 // newBlockCache returns the cache of an engine with this configuration.
 func newBlockCache(cfg Config) *pebble.Cache {
