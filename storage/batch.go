@@ -206,6 +206,7 @@ func (b *Batch) commit() (err error) {
 	defer b.crashed(&err)
 	if b.ranges {
 		b.s.rotateMemTable()
+		defer b.s.rangeDeleted.Store(true)
 	}
 	if b.s.cfg.Durability == Synced {
 		b.synced = true

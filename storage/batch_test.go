@@ -1,9 +1,11 @@
 package storage
 
 import (
+	"crypto/rand"
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
@@ -247,4 +249,24 @@ func TestScanSkipsADeletedRange(t *testing.T) {
 	if err := it.Close(); err != nil {
 		t.Error(err)
 	}
+}
+
+// TestDeletedRangeGivesSpaceBack: also in a store that is not written to afterwards.
+func TestDeletedRangeGivesSpaceBack(t *testing.T) {
+	if testkit.Simulate(t, TestDeletedRangeGivesSpaceBack) {
+		return
+	}
+	s, value := openMem(t), make([]byte, 1<<20)
+	for i := range 8 {
+		_, _ = rand.Read(value)
+		mustWrite(t, s, func(b *Batch) { b.Put(0, testKey(i), Record{Version: 1, Value: value}) })
+	}
+	if err := s.compactShard(t.Context(), 0); err != nil {
+		t.Fatal(err)
+	}
+	mustWrite(t, s, func(b *Batch) { b.DeleteRange(0, base.All()) })
+	testkit.Eventually(t, time.Minute, "the space", func() bool {
+		total := s.db.Metrics().Total()
+		return total.TablesSize < 1<<20
+	})
 }

@@ -20,12 +20,14 @@ const (
 
 // reclaim makes room while writes are refused for want of space. What was deleted gives its
 // space back only when it meets what deletes it in a compaction, and few deletes of large
-// values would not make the engine write out a memtable, let alone compact.
+// values would not make the engine write out a memtable, let alone compact. A deleted range is
+// written out soon in any case: only then does the engine drop the files that it covers.
 func (s *Store) reclaim() {
 	ctx, cancel := s.untilUnusable(context.Background())
 	defer cancel()
 	pause := time.NewTimer(0)
 	defer pause.Stop()
+	var flushed time.Time // for a deleted range
 	for {
 		select {
 		case <-pause.C:
@@ -37,6 +39,9 @@ func (s *Store) reclaim() {
 			if err := s.freeSpace(ctx, disk); err != nil && ctx.Err() == nil {
 				s.cfg.Logger.Warn("make room on a full disk", "error", err)
 			}
+		} else if time.Since(flushed) >= rotateInterval && s.rangeDeleted.Swap(false) {
+			_, flushed = s.Flush(ctx), time.Now() // a failure trips the fence
+			began = flushed
 		}
 		pause.Reset(max(reclaimPauseFactor*time.Since(began), minReclaimPause))
 	}

@@ -45,8 +45,9 @@ type Store struct {
 	// applied counts the changes that were applied, flushed is what applied was before the
 	// newest flush began that has ended.
 	applied, flushed atomic.Uint64
-	// rotated is when a deleted range last began a new memtable.
-	rotated atomic.Pointer[time.Time]
+	// rotated is when a deleted range last began a new memtable; rangeDeleted says that reclaim has yet to flush one.
+	rotated      atomic.Pointer[time.Time]
+	rangeDeleted atomic.Bool
 	// replaced remembers the shards that Import replaced.
 	replaced replacements
 

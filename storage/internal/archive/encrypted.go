@@ -82,7 +82,7 @@ func decodeEncrypted(data []byte) (*encryptedManifest, error) {
 // open returns the key of the backup: that of the node that has made it, or of any other that it was sealed for.
 func (m *encryptedManifest) open(unwrap Unwrap) (key []byte, err error) {
 	if unwrap == nil {
-		return nil, fmt.Errorf("%w: the backup is encrypted; its key is needed", base.ErrInvalid)
+		return nil, fmt.Errorf("%w: the backup is encrypted; its key is needed: Encryption.Keys of the options, or Admin.VerifyBackup of a cache that has it", base.ErrInvalid)
 	}
 	key, err = unwrap(m.Key)
 	if err == nil {
