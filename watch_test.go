@@ -421,3 +421,41 @@ func TestHistoryIsBounded(t *testing.T) {
 	}
 	t.Error("there is no metric of the history")
 }
+
+// TestWatchEndsAtOnce: a watch that has read ahead reports no more of that after its context has ended or the cache was closed, since a
+// slow loop would hold up the end of its program. The cursor of the last event leads to the rest.
+func TestWatchEndsAtOnce(t *testing.T) {
+	const items = 10
+	for _, want := range []error{context.Canceled, cache.ErrClosed} {
+		dir := t.TempDir()
+		c := open(t, cache.Options{Dir: dir})
+		for i := range items {
+			if _, err := c.Put(t.Context(), cache.K("a", fmt.Sprint(i)), nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		f := &follower{items: map[cache.Key]cache.Item{}}
+		var ended error
+		for e, err := range c.Watch(ctx, cache.All(), cache.Snapshot()) {
+			if ended = err; err != nil {
+				continue
+			}
+			if f.apply(t, e); errors.Is(want, context.Canceled) {
+				cancel()
+			} else if err := c.Close(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if len(f.items) != 1 || !errors.Is(ended, want) {
+			t.Errorf("%d items and %v, want one and %v", len(f.items), ended, want)
+		}
+		if err := c.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if f.until(t, open(t, cache.Options{Dir: dir}), cache.All(), current); len(f.items) != items {
+			t.Errorf("%d items with the rest", len(f.items))
+		}
+	}
+}

@@ -123,6 +123,10 @@ func (c *Client) RangeScan(ctx context.Context, r cache.Range, opts ...cache.Rea
 				return
 			}
 			for _, item := range items {
+				if ctx.Err() != nil {
+					yield(cache.Item{}, q.failed(cache.OutcomeNotApplied, fmt.Errorf("%w: %w", cache.ErrUnavailable, ctx.Err())))
+					return
+				}
 				if !yield(item, nil) {
 					return
 				}

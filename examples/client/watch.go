@@ -109,6 +109,9 @@ func (w *watch) poll() (*changesJSON, error) {
 // report yields what an answer has, and reports whether the watch goes on.
 func (w *watch) report(page *changesJSON, yield func(cache.Event, error) bool) bool {
 	for _, e := range page.events {
+		if w.ctx.Err() != nil {
+			return true // the next poll says so
+		}
 		if !yield(e, nil) {
 			return false
 		}

@@ -101,6 +101,31 @@ func TestClientWatchEnds(t *testing.T) {
 	}
 }
 
+// TestClientStopsInsideAPage: once the context has ended, neither a scan nor a watch yields more of the page that the client has.
+func TestClientStopsInsideAPage(t *testing.T) {
+	a := newAPI(t, nil)
+	for _, key := range clientKeys {
+		a.put(key, "")
+	}
+	c := newClient(t, client.Options{}, a.url)
+	scanning, endScan := context.WithCancel(t.Context())
+	watching, endWatch := context.WithCancel(t.Context())
+	defer endScan()
+	defer endWatch()
+	var got []bool
+	for _, err := range c.RangeScan(scanning, cache.All()) {
+		endScan()
+		got = append(got, errors.Is(err, context.Canceled))
+	}
+	for _, err := range c.Watch(watching, cache.All(), cache.Snapshot()) {
+		endWatch()
+		got = append(got, errors.Is(err, context.Canceled))
+	}
+	if fmt.Sprint(got) != "[false true false true]" {
+		t.Errorf("which of the pairs had the error of the context: %v", got)
+	}
+}
+
 // TestClientWatchLeavesServers that stand still, or that know no watches as they are older.
 func TestClientWatchLeavesServers(t *testing.T) {
 	t.Parallel()

@@ -82,6 +82,7 @@ type pager struct {
 	*Request
 	Page
 	began    time.Time
+	first    time.Time   // of the first event
 	timer    *time.Timer // ends the watch
 	bytes    int
 	caughtUp bool // all changes up to the latest event were reported
@@ -99,12 +100,13 @@ func (p *pager) add(e cache.Event) (full bool, _ error) {
 		if err := p.Enter(); err != nil {
 			return false, err
 		}
-		pause := catchUp
-		if p.caughtUp {
-			pause = gather
-		}
-		p.timer.Reset(pause)
+		p.first = time.Now()
 	}
+	pause := catchUp // also for the rest of a transaction
+	if p.caughtUp && !e.More {
+		pause = gather
+	}
+	p.timer.Reset(pause - time.Since(p.first))
 	if p.bytes += e.Item.Key.Bytes() + len(e.Item.Value); p.bytes > p.MaxBytes && len(p.Events) > 0 {
 		return true, nil // the next page begins with the event
 	}

@@ -87,9 +87,10 @@ func TestPages(t *testing.T) {
 		{"the past comes slowly", "put 3, @2s, put 4", time.Minute, "[3] c3 0", catchUp, nil},
 		{"a full page", "current 2, put 3, put+ 4, put 4, put 4, put 4", time.Minute, "[3 4 4] c4 4", 0, nil},
 		{"a page that ends inside a transaction", "current 2, put+ 4, put+ 4, put+ 4, put 4", time.Minute, "[4 4 4] c4 0", 0, nil},
+		{"a transaction that comes slowly", "current 2, put+ 4, @20ms, put 4, @1ms, put 5", time.Minute, "[4 4] c4 4", 20 * time.Millisecond, nil},
 		{"a failure behind changes", "current 5, put 7, !", time.Minute, "[7] c7 7", 0, nil},
 		{"a failure", "current 5, @1s, !", time.Minute, "", time.Second, errScript},
-		{"all begins anew", "current 5, reset 0, put 2", time.Minute, "[0 2] c2 0", gather, nil},
+		{"all begins anew", "current 5, reset 0, put 2", time.Minute, "[0 2] c2 0", catchUp, nil},
 	} {
 		began := time.Now()
 		page, err := Read(t.Context(), c.watch, &Request{

@@ -85,13 +85,13 @@ func (w *world) AskNode(ctx context.Context, _ string, request []byte) ([]byte, 
 		}
 	}
 	if len(a.changes) > 1 && rng.IntN(3) == 0 {
-		a.cut(q, 1+rng.IntN(len(a.changes)-1))
+		a.shorten(q, 1+rng.IntN(len(a.changes)-1))
 	}
 	return a.append(nil), nil
 }
 
-// cut leaves so many changes or items in a page, as storage.Changes and storage.PageRequest do.
-func (a *answer) cut(q *query, n int) {
+// shorten leaves so many changes or items in a page, as storage.Changes and storage.PageRequest do.
+func (a *answer) shorten(q *query, n int) {
 	last, next := a.changes[n-1], a.changes[n]
 	a.changes = a.changes[:n]
 	switch {

@@ -18,6 +18,8 @@ import (
 const (
 	pageItems = 1000
 	pageBytes = 1 << 20
+	// maxAnswerBytes bounds the pages of all shards together. Each has one change at least, and an answer has to fit in a message.
+	maxAnswerBytes = 8 << 20
 	// freshness is the greatest age of a state from which a replica may tell that nothing has changed.
 	freshness = 2 * time.Second
 	// maxKeeping is how many shards are asked at a time to keep a range.
@@ -243,12 +245,13 @@ func (s *Service) beginReading(ctx context.Context) error {
 // read returns a page of the changes up to a version, of all shards together.
 func (s *Service) read(q *query, machines []*kvfsm.Machine, to base.Version) (a *answer, err error) {
 	a = &answer{reached: base.Position{Version: to}}
-	read := 0
+	read, bytes := 0, 0
 	for _, m := range machines {
 		if m.Changed() <= q.after.Before() {
 			continue
 		}
 		var reached base.Position
+		before := len(a.changes)
 		a.changes, reached, err = s.cfg.Reader.Store.Changes(a.changes, storage.ChangeRequest{
 			// What is behind the page of another shard would be read again.
 			Shard: m.Shard(), After: q.after, To: a.reached.Version, Range: q.rng, KeysOnly: q.keysOnly || q.kind == askKeys,
@@ -260,11 +263,38 @@ func (s *Service) read(q *query, machines []*kvfsm.Machine, to base.Version) (a 
 		if read++; reached.Compare(a.reached) < 0 {
 			a.reached = reached
 		}
+		if bytes += bytesOf(a.changes[before:]); bytes > maxAnswerBytes {
+			a.changes = merge(a.changes, a.reached)
+			a.cut(maxAnswerBytes / 2) // so that the next shard does not cause another merge
+			bytes = bytesOf(a.changes)
+		}
 	}
 	if read > 1 {
 		a.changes = merge(a.changes, a.reached)
 	}
 	return a, nil
+}
+
+func bytesOf(list []storage.Change) (bytes int) {
+	for i := range list {
+		bytes += list[i].Bytes()
+	}
+	return bytes
+}
+
+// cut ends an answer, whose changes are in their order, with the change that reaches a size.
+func (a *answer) cut(bytes int) {
+	for i := 1; i < len(a.changes); i++ {
+		last, next := &a.changes[i-1], &a.changes[i]
+		if bytes -= last.Bytes(); bytes > 0 || last.Position() == next.Position() {
+			continue
+		}
+		if a.reached = last.Position(); last.Version < next.Version {
+			a.reached = base.Position{Version: next.Version - 1}
+		}
+		a.changes = slices.Delete(a.changes, i, len(a.changes))
+		return
+	}
 }
 
 // merge returns the changes up to a position in their order. It sorts their places, since a change is large.
@@ -320,10 +350,16 @@ func (s *Service) items(ctx context.Context, q *query, machines []*kvfsm.Machine
 		return nil, err
 	}
 	a := &answer{more: more, clock: s.newest(machines), changes: make([]storage.Change, 0, len(page))}
+	bytes := 0
 	for _, it := range page {
+		if bytes >= maxAnswerBytes {
+			a.more = true
+			break
+		}
 		a.reached.Key = it.Key
 		if it.Version <= q.to {
-			a.changes = append(a.changes, changeOf(it))
+			c := changeOf(it)
+			a.changes, bytes = append(a.changes, c), bytes+c.Bytes()
 		}
 	}
 	for _, m := range machines {

@@ -38,3 +38,21 @@ func TestMerge(t *testing.T) {
 		}
 	}
 }
+
+// TestCut: an answer that is too large says exactly how far it goes, and never ends between two changes at one position.
+func TestCut(t *testing.T) {
+	a, b := base.K("a", ""), base.K("b", "")
+	all := []storage.Change{{Version: 2, Key: a}, {Version: 2, Key: b}, {Version: 5, Key: a}, {Version: 5, Key: a}, {Version: 6, Key: b}}
+	for _, want := range []struct {
+		fit, kept int
+		reached   base.Position
+	}{
+		{0, 1, base.Position{Version: 2, Key: a}}, {1, 1, base.Position{Version: 2, Key: a}}, {2, 2, base.Position{Version: 4}},
+		{3, 4, base.Position{Version: 5}}, {5, 5, base.Position{Version: 9}},
+	} {
+		got := answer{changes: slices.Clone(all), reached: base.Position{Version: 9}}
+		if got.cut(bytesOf(all[:want.fit])); len(got.changes) != want.kept || got.reached != want.reached {
+			t.Errorf("%d changes up to %v, want %+v", len(got.changes), got.reached, want)
+		}
+	}
+}

@@ -50,7 +50,7 @@ type watch struct {
 	s       *Service
 	ctx     context.Context
 	yield   func(base.Event, error) bool
-	stopped bool // by the caller, or by Limit
+	stopped bool // by the caller, by Limit, or by an error that was yielded
 	told    int  // changes
 
 	lanes    []*lane
@@ -87,12 +87,8 @@ func (w *watch) run() error {
 		switch {
 		case w.stopped:
 			return nil
-		case w.ctx.Err() != nil:
-			return base.GivenUp(w.ctx)
-		case w.s.ctx.Err() != nil:
-			return base.ErrClosed
-		case w.s.cfg.Reader.Store.Usable() != nil: // the disk of this node has failed
-			return w.s.cfg.Reader.Store.Usable()
+		case w.ended() != nil:
+			return w.ended()
 		case errors.Is(err, errRegrouped):
 			continue
 		case errors.Is(err, base.ErrTooOld):
@@ -113,6 +109,17 @@ func (w *watch) run() error {
 		}
 		pause = min(2*pause, maxRetryPause)
 	}
+}
+
+// ended returns why the watch must not go on: its caller has given up, the node was closed, or its disk has failed.
+func (w *watch) ended() error {
+	switch {
+	case w.ctx.Err() != nil:
+		return base.GivenUp(w.ctx)
+	case w.s.ctx.Err() != nil:
+		return base.ErrClosed
+	}
+	return w.s.cfg.Reader.Store.Usable()
 }
 
 // place puts the watch where its request says.
@@ -151,7 +158,7 @@ func (w *watch) follow() error {
 		return err
 	}
 	for !w.stopped {
-		if err := w.s.cfg.Reader.Store.Usable(); err != nil {
+		if err := w.ended(); err != nil {
 			return err
 		}
 		if time.Now().After(w.renew) {
@@ -383,8 +390,13 @@ func clip(e *base.Event, c *storage.Change, r base.Range) {
 	}
 }
 
-// tell yields an event, behind which the watch stands where it does now.
+// tell yields an event, behind which the watch stands where it does now. A watch that has ended yields the reason instead.
 func (w *watch) tell(e base.Event) {
+	if err := w.ended(); err != nil {
+		w.stopped = true
+		w.yield(base.Event{}, err)
+		return
+	}
 	w.s.events.Add(1)
 	began := time.Now()
 	if !w.yield(base.EventAt(e, w.at), nil) {
