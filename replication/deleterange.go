@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -20,7 +21,8 @@ const (
 	maxParallelDeletes = 8
 )
 
-// DeleteRange removes all keys of a range: those of one shard at once. After an error some of them may be gone.
+// DeleteRange removes all keys of a range: those of one shard at once. If only some shards have done so, the error is
+// base.ErrIndeterminate, whatever has stopped the others.
 func (h *Host) DeleteRange(ctx context.Context, r base.Range, id base.RequestID) error {
 	shards := h.ShardsIn(r)
 	if len(shards) > 1 && !id.IsZero() {
@@ -33,26 +35,38 @@ func (h *Host) DeleteRange(ctx context.Context, r base.Range, id base.RequestID)
 	}
 	var all errgroup.Group
 	all.SetLimit(maxParallelDeletes)
+	var failed, touched atomic.Bool // touched: a shard has deleted its keys, or may have
 	for _, shard := range shards {
 		all.Go(func() error {
-			txn := &logentry.Txn{Request: id, Parts: []logentry.Part{{Shard: shard, Command: logentry.Command{
-				Step: logentry.Step{Kind: logentry.StepDeleteRange}, Range: r,
-			}}}}
-			if !id.IsZero() {
-				txn.Digest = kvfsm.DigestRange(r)
+			if failed.Load() { // each further shard might wait for a timeout of its own
+				return nil
 			}
-			if err := h.propose(ctx, txn); err != nil {
-				return err
-			}
-			return inflight.Refusal(&txn.Result, func(int) *base.Write { return nil })
+			err := h.deleteOnShard(ctx, shard, r, id)
+			failed.CompareAndSwap(false, err != nil)
+			touched.CompareAndSwap(false, err == nil || errors.Is(err, base.ErrIndeterminate))
+			return err
 		})
 	}
 	err := all.Wait()
 	h.WroteRange(r)
-	if len(shards) > 1 && errors.Is(err, base.ErrUnavailable) {
-		err = inflight.Indeterminate(err) // other shards may have deleted theirs
+	if err != nil && len(shards) > 1 && touched.Load() {
+		return inflight.Indeterminate(fmt.Errorf("some keys of the range may be left; repeat the call: %w", err))
 	}
 	return err
+}
+
+// deleteOnShard removes the keys that one shard has of a range.
+func (h *Host) deleteOnShard(ctx context.Context, shard base.ShardID, r base.Range, id base.RequestID) error {
+	txn := &logentry.Txn{Request: id, Parts: []logentry.Part{{Shard: shard, Command: logentry.Command{
+		Step: logentry.Step{Kind: logentry.StepDeleteRange}, Range: r,
+	}}}}
+	if !id.IsZero() {
+		txn.Digest = kvfsm.DigestRange(r)
+	}
+	if err := h.propose(ctx, txn); err != nil {
+		return err
+	}
+	return inflight.Refusal(&txn.Result, func(int) *base.Write { return nil })
 }
 
 // DeleteRange removes the keys of a range one by one, at most so many.
