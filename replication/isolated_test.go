@@ -223,6 +223,24 @@ func TestOutcomeOnANodeThatComesBack(t *testing.T) {
 	}
 }
 
+// A replica that its group has removed sends readers elsewhere at once, though nobody reads and the cluster deletes it only later. A
+// watch would wait on it for changes that never come.
+func TestRemovedReplicaIsNotRead(t *testing.T) {
+	if testkit.Simulate(t, TestRemovedReplicaIsNotRead) {
+		return
+	}
+	c := onThree(t, 3)
+	ctx := short(t)
+	i := c.follower(ctx)
+	if err := c.hostOf(0).RemoveMember(ctx, c.changeOf(ctx, 0, Member{Replica: uint64(i + 1), Node: c.peers[i].Node})); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(100 * time.Millisecond)
+	if h := c.hostOf(i); h.Shard(0).Readable() != nil || h.Shard(1).Readable() == nil {
+		t.Errorf("readable: the removed replica %v, another one %v", h.Shard(0).Readable() != nil, h.Shard(1).Readable() != nil)
+	}
+}
+
 // A transaction that has deleted keys scans the keys behind them, all of which are on another node.
 func TestScanBehindDeletionsOfTheTransaction(t *testing.T) {
 	if testkit.Simulate(t, TestScanBehindDeletionsOfTheTransaction) {

@@ -141,6 +141,7 @@ func OpenRaft(cfg Config, rc RaftConfig) (*Host, error) {
 	// These are not called before there are replicas.
 	nc.ProposeNoop = l.appendEmptyEntry
 	nc.OnLeaderChange = func(id base.GroupID) { l.group(id).LeaderChanges.Notify() }
+	nc.OnRemoved = func(id base.GroupID) { l.group(id).Removed() }
 	nc.OnRegroup = func(id base.GroupID) { l.group(id).Regrouped() }
 	nc.OnDamage = func(r LocalReplica, _ error) { l.group(r.Group).Drop(r.Replica) }
 	engine, err := raftnode.Open(nc)

@@ -16,8 +16,7 @@ import (
 
 // How long after its acknowledgement a write is reported at most.
 const (
-	// promptly holds while a cluster changes as planned. The node of a replica that is moved away learns that in the next round of
-	// the reconciler.
+	// promptly holds while a cluster changes as planned.
 	promptly = 500 * time.Millisecond
 	// despiteLoss holds when a node is lost, which takes an election, or some pings without an answer.
 	despiteLoss = 3 * time.Second

@@ -54,6 +54,7 @@ type Config struct {
 	// ProposeNoop appends an entry that changes nothing to the log of a group.
 	ProposeNoop    func(context.Context, base.GroupID) error
 	OnLeaderChange func(base.GroupID) // the group has another leader, or none; must not block
+	OnRemoved      func(base.GroupID) // the group has removed the replica of this node; must not block; may be nil
 	// OnRegroup is called when a replica here has got its shards, or has given them up, before readers
 	// can see what was applied with that. It must not block.
 	OnRegroup func(base.GroupID)
@@ -199,6 +200,9 @@ func (n *Node) open() (err error) {
 		return err
 	}
 	n.registry = transport.NewRegistry()
+	if removed := n.cfg.OnRemoved; removed != nil {
+		n.registry.OnRemoved = func(id uint64) { removed(GroupOf(id)) }
+	}
 	n.transport = transport.New(transport.Config{
 		Network: n.cfg.Network, Logger: n.cfg.Logger, Fenced: n.fence.Down,
 		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, DurableIndex: n.logs.DurableIndex, LastIndex: n.logs.LastIndex, OnDamaged: n.onDamaged,

@@ -73,6 +73,13 @@ func (g *Group) Regrouped() {
 	}
 }
 
+// Removed sends readers to other nodes, since the group has removed the replica. It is deleted later, by the cluster.
+func (g *Group) Removed() {
+	if r := g.Readable(); r != nil {
+		g.MarkBehind(r)
+	}
+}
+
 // Drop clears the replica if it has this id.
 func (g *Group) Drop(id uint64) {
 	for r := g.Replica.Load(); r != nil && r.ID == id; r = g.Replica.Load() {

@@ -34,6 +34,10 @@ const registryBuckets = 256
 // It is safe for concurrent use, and Resolve takes no lock. It is what goes into
 // config.ExpertConfig.NodeRegistryFactory.
 type Registry struct {
+	// OnRemoved, unless nil, is called when the replica of this node has applied its own removal from a shard. It is set before the
+	// Registry is used, and runs under locks of dragonboat, so it must not block.
+	OnRemoved func(shard uint64)
+
 	buckets [registryBuckets]atomic.Pointer[map[replica]*node]
 
 	mu struct { // for writers; the maps in buckets are never changed
@@ -74,6 +78,14 @@ type validRegistry struct {
 func (r *validRegistry) Add(shard, id uint64, target string) {
 	if _, known := r.lookup(replica{shard, id}); known || r.valid(target) {
 		r.Registry.Add(shard, id, target)
+	}
+}
+
+// RemoveShard implements raftio.INodeRegistry. Dragonboat calls it only for a replica that has been removed.
+func (r *validRegistry) RemoveShard(shard uint64) {
+	r.Registry.RemoveShard(shard)
+	if r.OnRemoved != nil {
+		r.OnRemoved(shard)
 	}
 }
 
