@@ -251,22 +251,28 @@ func TestScanSkipsADeletedRange(t *testing.T) {
 	}
 }
 
-// TestDeletedRangeGivesSpaceBack: also in a store that is not written to afterwards.
+// TestDeletedRangeGivesSpaceBack: also in a store that is not written to afterwards, and also for a shard that has moved away.
 func TestDeletedRangeGivesSpaceBack(t *testing.T) {
 	if testkit.Simulate(t, TestDeletedRangeGivesSpaceBack) {
 		return
 	}
-	s, value := openMem(t), make([]byte, 1<<20)
-	for i := range 8 {
-		_, _ = rand.Read(value)
-		mustWrite(t, s, func(b *Batch) { b.Put(0, testKey(i), Record{Version: 1, Value: value}) })
+	for _, moved := range []bool{false, true} {
+		s, value := openMem(t), make([]byte, 1<<20)
+		for i := range 8 {
+			_, _ = rand.Read(value)
+			mustWrite(t, s, func(b *Batch) { b.Put(0, testKey(i), Record{Version: 1, Value: value}) })
+		}
+		if err := s.compactShard(t.Context(), 0); err != nil {
+			t.Fatal(err)
+		}
+		if !moved {
+			mustWrite(t, s, func(b *Batch) { b.DeleteRange(0, base.All()) })
+		} else if err := s.DropShard(0); err != nil {
+			t.Fatal(err)
+		}
+		testkit.Eventually(t, time.Minute, "the space", func() bool {
+			total := s.db.Metrics().Total()
+			return total.TablesSize < 1<<20
+		})
 	}
-	if err := s.compactShard(t.Context(), 0); err != nil {
-		t.Fatal(err)
-	}
-	mustWrite(t, s, func(b *Batch) { b.DeleteRange(0, base.All()) })
-	testkit.Eventually(t, time.Minute, "the space", func() bool {
-		total := s.db.Metrics().Total()
-		return total.TablesSize < 1<<20
-	})
 }

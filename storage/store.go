@@ -265,6 +265,7 @@ func (s *Store) DropShard(shard base.ShardID) error {
 	start := keyenc.AppendShardStart(nil, shard)
 	end := keyenc.AppendShardEnd(nil, shard)
 	return s.replacing("drop shard", func() error {
+		defer s.rangeDeleted.Store(true)
 		return s.db.DeleteRange(start, end, pebble.NoSync)
 	})
 }
