@@ -85,6 +85,9 @@ func Example_rateLimiter() {
 
 // pay moves an amount from one account to another, once for each payment, however often it is called.
 func pay(ctx context.Context, c *cache.Cache, payment, from, to string, amount int64) error {
+	if amount <= 0 { // it would take money from the receiver, whose balance has no bound here
+		return fmt.Errorf("%w: payment %s of %d", cache.ErrInvalid, payment, amount)
+	}
 	text := fmt.Sprintf("%d from %s to %s", amount, from, to)
 	entry := cache.K("account/"+from, "entry/"+payment)
 	_, err := c.MultiPut(ctx, []cache.Op{
@@ -111,6 +114,7 @@ func Example_ledger() {
 	fmt.Println(pay(ctx, c, "2026-05-01/1", "ann", "bob", 70))
 	fmt.Println(pay(ctx, c, "2026-05-01/1", "ann", "bob", 70)) // the answer was lost, say
 	fmt.Println(errors.Is(pay(ctx, c, "2026-05-02/1", "ann", "bob", 70), cache.ErrBounds))
+	fmt.Println(pay(ctx, c, "2026-05-02/2", "ann", "bob", -500))
 	check(pay(ctx, c, "2026-05-03/1", "ann", "bob", 10))
 	check(pay(ctx, c, "2026-05-04/1", "bob", "ann", 5))
 	for cursor, more := "", true; more; {
@@ -126,6 +130,7 @@ func Example_ledger() {
 	// <nil>
 	// <nil>
 	// true
+	// invalid: payment 2026-05-02/2 of -500
 	// 2026-05-04/1: 5 from bob to ann
 	// 2026-05-03/1: 10 from ann to bob
 	// --
