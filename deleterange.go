@@ -9,9 +9,10 @@ import (
 	"github.com/distributedcache/cache/internal/node"
 )
 
-// DeleteRange removes all keys of r: those of one primary at once, those of several shard by shard. After
-// [ErrIndeterminate] repeat it: some may be left. It costs one entry of the log however many there are. [WithRequestID] fits a single
-// primary; other options give [ErrInvalid]. Expired values that were not removed yet go too.
+// DeleteRange removes all keys of r: those of one primary at once, those of several shard by shard. After [ErrIndeterminate]
+// repeat it: some may be left. It costs one entry of the log for each shard, however many keys there are. But a range of several
+// primaries that is watched, also in part, goes primary by primary, with a write for each. [WithRequestID] fits a single
+// primary; other options give [ErrInvalid].
 func (c *Cache) DeleteRange(ctx context.Context, r Range, opts ...WriteOption) error {
 	if ctx == nil {
 		return refused("deleterange", Key{}, errNilContext())

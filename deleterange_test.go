@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -91,6 +93,79 @@ func compare(t *testing.T, c *cache.Cache, model map[cache.Key]string) {
 		if item, err := c.Get(testkit.Context(t), key); err != nil || string(item.Value) != model[key] {
 			t.Fatalf("%v: %v, %v", key, item, err)
 		}
+	}
+}
+
+// TestWatchOfARangeThatIsDeletedMeanwhile: the shards delete their parts of a range one after the other, and keys that are written in
+// between stay. A watch must not take them for gone.
+func TestWatchOfARangeThatIsDeletedMeanwhile(t *testing.T) {
+	for name, c := range map[string]*cache.Cache{"alone": open(t, cache.Options{}), "cluster": openPeer(t, t.TempDir())} {
+		ctx, f := testkit.Context(t), &follower{items: map[cache.Key]cache.Item{}}
+		f.until(t, c, cache.All(), current)
+		for round := range 5 {
+			var deleted atomic.Bool
+			var writers sync.WaitGroup
+			for w := range 8 {
+				writers.Go(func() {
+					for i := 0; i < 100 && !deleted.Load(); i++ {
+						if _, err := c.Put(ctx, cache.K(fmt.Sprint("p", round, w, i), ""), nil); err != nil {
+							t.Error(err)
+							return
+						}
+					}
+				})
+			}
+			err := c.DeleteRange(ctx, cache.PrimaryPrefix("p"))
+			deleted.Store(true)
+			if writers.Wait(); err != nil {
+				t.Fatal(err)
+			}
+			f.until(t, c, cache.All(), current)
+			seen := map[cache.Key]string{}
+			for key := range f.items {
+				seen[key] = ""
+			}
+			stored := 0
+			for _, err := range c.RangeScan(ctx, cache.All()) {
+				if stored++; err != nil {
+					t.Fatal(err)
+				}
+			}
+			if stored != len(seen) {
+				t.Fatalf("%s: the watch has %d keys, the cache %d", name, len(seen), stored)
+			}
+			compare(t, c, seen)
+		}
+	}
+}
+
+// TestDeleteManyWatchedPrimaries: a watched range goes primary by primary, small and large ones, and its neighbours stay.
+func TestDeleteManyWatchedPrimaries(t *testing.T) {
+	c, ctx, left := open(t, cache.Options{}), testkit.Context(t), map[cache.Key]string{}
+	r := cache.Range{Start: cache.K("a", "1"), End: cache.K("c", "1")}
+	keys := []cache.Key{cache.K("a", "0"), cache.K("a", "1"), cache.K("c", "0"), cache.K("c", "1")}
+	for i := range 300 {
+		keys = append(keys, cache.K(fmt.Sprint("b", i), ""), cache.K("b5", fmt.Sprint(i)))
+	}
+	for part := range slices.Chunk(keys, 1000) {
+		var ops []cache.Op
+		for _, key := range part {
+			if ops = append(ops, cache.PutOp(key, nil)); !r.Contains(key) {
+				left[key] = ""
+			}
+		}
+		if _, err := c.MultiPut(ctx, ops); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f := &follower{items: map[cache.Key]cache.Item{}}
+	f.until(t, c, cache.All(), current, cache.Snapshot())
+	if err := c.DeleteRange(ctx, r); err != nil {
+		t.Fatal(err)
+	}
+	compare(t, c, left)
+	if f.until(t, c, cache.All(), current); len(f.items) != len(left) {
+		t.Errorf("the watch has %d keys, the cache %d", len(f.items), len(left))
 	}
 }
 

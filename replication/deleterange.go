@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,42 +18,107 @@ import (
 const (
 	// fewKeys is up to how many keys are deleted one by one: reads near them have to step over each deleted range.
 	fewKeys = 256
-	// maxParallelDeletes is how many shards delete their part of a range at a time.
-	maxParallelDeletes = 8
+	// maxParallelDeletes is how many shards delete their part of a range at a time, maxParallelPrimaries how many primaries.
+	maxParallelDeletes   = 8
+	maxParallelPrimaries = 64
 )
 
-// DeleteRange removes all keys of a range: those of one shard at once. If only some shards have done so, the error is
+// DeleteRange removes all keys of a range: those of one primary at once. If only some primaries may be gone, the error is
 // base.ErrIndeterminate, whatever has stopped the others.
 func (h *Host) DeleteRange(ctx context.Context, r base.Range, id base.RequestID) error {
+	defer h.WroteRange(r)
 	shards := h.ShardsIn(r)
-	if len(shards) > 1 && !id.IsZero() {
+	if _, single := r.SinglePrimary(); single || len(shards) == 1 && !id.IsZero() {
+		return h.deleteAtOnce(ctx, shards[0], r, id)
+	}
+	if !id.IsZero() {
 		return inflight.NotApplied(fmt.Errorf("%w: a request id fits the keys of a single primary", base.ErrInvalid))
 	}
-	if len(shards) == 1 && id.IsZero() {
+	d := &deletion{h: h, r: r}
+	err := d.byShard(ctx, shards)
+	if err == nil && d.watched.Load() {
+		err = d.byPrimary(ctx)
+	}
+	if err != nil && d.touched.Load() {
+		return inflight.Indeterminate(fmt.Errorf("some keys of the range may be left; repeat the call: %w", err))
+	}
+	return err
+}
+
+// deletion is a call of DeleteRange for several primaries. It begins no command after an error, since each might wait for a timeout of
+// its own.
+type deletion struct {
+	h       *Host
+	r       base.Range
+	watched atomic.Bool // a shard has refused the range, see kvfsm.Machine.deleteRange
+	touched atomic.Bool // a command has deleted its keys, or may have
+	failed  atomic.Bool
+}
+
+// run makes one command, unless another one has failed.
+func (d *deletion) run(command func() error) error {
+	if d.failed.Load() {
+		return nil
+	}
+	err := command()
+	d.touched.CompareAndSwap(false, err == nil || errors.Is(err, base.ErrIndeterminate))
+	d.failed.CompareAndSwap(false, err != nil && !errors.Is(err, base.ErrConflict))
+	return err
+}
+
+// byShard has each shard remove its part of the range with one command.
+func (d *deletion) byShard(ctx context.Context, shards []base.ShardID) error {
+	var all errgroup.Group
+	all.SetLimit(maxParallelDeletes)
+	for _, shard := range shards {
+		all.Go(func() error {
+			err := d.run(func() error { return d.h.deleteOnShard(ctx, shard, d.r, base.RequestID{}) })
+			if errors.Is(err, base.ErrConflict) {
+				d.watched.Store(true)
+				return nil
+			}
+			return err
+		})
+	}
+	return all.Wait()
+}
+
+// byPrimary removes the primaries that the range has now, each by itself. One scan finds them all, so that the call ends however fast
+// others add primaries.
+func (d *deletion) byPrimary(ctx context.Context) error {
+	var all errgroup.Group
+	all.SetLimit(maxParallelPrimaries)
+	last := ""
+	for item, err := range d.h.Scan(ctx, d.r, base.ReadOptions{KeysOnly: true}) {
+		if err != nil || d.failed.Load() {
+			return cmp.Or(all.Wait(), err)
+		}
+		if item.Key.Primary == last {
+			continue
+		}
+		last = item.Key.Primary
+		part := base.Primary(last)
+		if d.r.Start.Compare(part.Start) > 0 {
+			part.Start = d.r.Start
+		}
+		if !d.r.Covers(part) {
+			part.End = d.r.End
+		}
+		all.Go(func() error {
+			return d.run(func() error { return d.h.deleteAtOnce(ctx, d.h.ShardOf(item.Key), part, base.RequestID{}) })
+		})
+	}
+	return all.Wait()
+}
+
+// deleteAtOnce removes the keys of a range that are all on one shard.
+func (h *Host) deleteAtOnce(ctx context.Context, shard base.ShardID, r base.Range, id base.RequestID) error {
+	if id.IsZero() {
 		if done, err := h.deleteFew(ctx, r); done || err != nil {
 			return err
 		}
 	}
-	var all errgroup.Group
-	all.SetLimit(maxParallelDeletes)
-	var failed, touched atomic.Bool // touched: a shard has deleted its keys, or may have
-	for _, shard := range shards {
-		all.Go(func() error {
-			if failed.Load() { // each further shard might wait for a timeout of its own
-				return nil
-			}
-			err := h.deleteOnShard(ctx, shard, r, id)
-			failed.CompareAndSwap(false, err != nil)
-			touched.CompareAndSwap(false, err == nil || errors.Is(err, base.ErrIndeterminate))
-			return err
-		})
-	}
-	err := all.Wait()
-	h.WroteRange(r)
-	if err != nil && len(shards) > 1 && touched.Load() {
-		return inflight.Indeterminate(fmt.Errorf("some keys of the range may be left; repeat the call: %w", err))
-	}
-	return err
+	return h.deleteOnShard(ctx, shard, r, id)
 }
 
 // deleteOnShard removes the keys that one shard has of a range.

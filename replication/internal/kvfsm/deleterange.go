@@ -17,6 +17,9 @@ func DigestRange(r base.Range) uint64 {
 
 // deleteRange removes all keys of a range with one entry of the store, however many there are. Their entries in the expiry
 // index stay until a sweep finds them.
+//
+// A watched range that other shards have parts of is refused with StatusConflict. Its event would say that all keys of the range are gone,
+// also those that the other shards still have, or have got since their own command. The caller deletes primary by primary then.
 func (m *Machine) deleteRange(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {
 	if found, err := m.Recall(b, cmd.Request, cmd.Digest, res); err != nil || found {
 		return err
@@ -25,13 +28,18 @@ func (m *Machine) deleteRange(b *storage.Batch, cmd *logentry.Command, res *loge
 		res.Status, res.Owner = logentry.StatusLocked, by
 		return nil
 	}
+	watched := slices.ContainsFunc(m.history.list(), func(w WatchedRange) bool { return w.Range.Overlaps(cmd.Range) })
+	if _, single := cmd.Range.SinglePrimary(); watched && !single && cmd.Request.IsZero() { // with an id the shard has all of the range
+		res.Status = logentry.StatusConflict
+		return nil
+	}
 	m.applied.Add(1)
 	version := m.tick(cmd.Stamp)
 	res.Version = version
 	b.DeleteRange(m.shard, cmd.Range)
 	m.removed.Store(uint64(version))
 	m.watermark.remove(version)
-	if slices.ContainsFunc(m.history.list(), func(w WatchedRange) bool { return w.Range.Overlaps(cmd.Range) }) {
+	if watched {
 		m.history.add(b, m.shard, &storage.Change{Kind: base.EventDeleteRange, Version: version, Key: cmd.Range.Start, End: cmd.Range.End})
 	}
 	if cmd.Request.IsZero() {

@@ -34,6 +34,7 @@ func TestDeleteRange(t *testing.T) {
 	if got := b.m.NewestDeleted(); got < 102 {
 		t.Errorf("a reader that has found a key absent is told that nothing was removed since %d", got)
 	}
+	b.do(logentry.StatusConflict, deleteRangeCmd(106, base.PrimaryPrefix("p"))) // watched, and of several primaries
 	b.do(logentry.StatusApplied, prepareCmd(110, 1, put("locked", "")))
 	b.do(logentry.StatusLocked, deleteRangeCmd(111, base.PrimaryPrefix("l")))
 	b.do(logentry.StatusApplied, deleteRangeCmd(112, base.Primary("other")))
