@@ -275,6 +275,7 @@ func TestChurn(t *testing.T) {
 	clients.Go(func() { u.backUp(work, counters) })
 	follow := newFollowers(t, c, rng, base.All(), base.Primary(Keys(1)[0].Primary))
 	follow.start(work, &clients)
+	clients.Go(scribble(work, c, testkit.Fork(rng)))
 	defer clients.Wait()
 	defer end()
 	for range *churn {

@@ -173,6 +173,13 @@ func (f *Follower) take(e base.Event) error {
 		if f.Total >= 0 {
 			f.sum -= number(old)
 		}
+	case base.EventDeleteRange:
+		maps.DeleteFunc(f.items, func(key base.Key, it base.Item) bool {
+			if e.Removes(key) && f.Total >= 0 {
+				f.sum -= number(it)
+			}
+			return e.Removes(key)
+		})
 	default:
 		return fmt.Errorf("an event of kind %v", e.Kind)
 	}
