@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -29,8 +30,8 @@ func (c *Cluster) Raise(ctx context.Context) error {
 		nodes = append(nodes, n.ID)
 		all.Go(func() error {
 			if _, err := c.call(asked, n.ID, methodFormat, []byte{formatStore}); err != nil {
-				return fmt.Errorf("%w: adds, touches and times of expiry need all nodes of this version, and node %s does not say that it has it: %v",
-					base.ErrUnavailable, n.ID, err)
+				return fmt.Errorf("%w: adds, touches, times of expiry, deleted ranges and watches need all nodes of this version, and node %s does not say "+
+					"that it has it; upgrade, start or remove that node: %v", base.ErrUnavailable, n.ID, err)
 			}
 			return nil
 		})
@@ -40,6 +41,18 @@ func (c *Cluster) Raise(ctx context.Context) error {
 	}
 	_, err = c.editor.Edit(ctx, func(s *catalog.State) ([]base.Write, error) { return s.RaiseFormat(nodes) })
 	return err
+}
+
+// foundersTimeout bounds how long RaiseIfNew waits for other founders, which start at the same time.
+const foundersTimeout = 2 * time.Second
+
+// RaiseIfNew raises the format of a cluster that this node has just founded. Otherwise the first call that needs the format would fail
+// if a member is down then. A cluster that was upgraded keeps the way back until such a call, and so does one with a founder that is older.
+func (c *Cluster) RaiseIfNew(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, foundersTimeout)
+	defer cancel()
+	for c.founder && !c.Raised() && c.Raise(ctx) != nil && c.sleep(ctx, bootstrapInterval) == nil {
+	}
 }
 
 // The requests of methodFormat.

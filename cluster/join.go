@@ -134,6 +134,7 @@ func (c *Cluster) foundWith(cluster string, shards int, founders []membership.Fo
 		shards = DefaultShards
 	}
 	c.membership.Cluster, c.membership.Shards, c.membership.Founders = cluster, shards, founders
+	c.founder = true
 	c.membership.Founded = c.cfg.Clock().UnixMicro()
 	c.network.SetCluster(cluster)
 }

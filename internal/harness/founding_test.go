@@ -130,3 +130,29 @@ func (c *Cluster) node(i int) *node.Node {
 	}
 	return l.Node
 }
+
+// TestFirstCallsWhileANodeIsDown: a new cluster needs no node but a majority for its first add, watch or deleted range. One that was
+// upgraded has to ask all members for their version first.
+func TestFirstCallsWhileANodeIsDown(t *testing.T) {
+	if testkit.Simulate(t, TestFirstCallsWhileANodeIsDown) {
+		return
+	}
+	c, ctx := NewCluster(t, ClusterConfig{Nodes: 3, Shards: 3, Seed: testkit.Rand(t).Uint64()}), t.Context()
+	if err := c.Ready(ctx); err != nil {
+		t.Fatal(err)
+	}
+	c.Stop(2)
+	n := c.node(0)
+	if _, _, err := n.Add(ctx, testkit.Add("a", 1), base.RequestID{}); err != nil {
+		t.Error(err)
+	}
+	if err := n.DeleteRange(ctx, base.All(), base.RequestID{}); err != nil {
+		t.Error(err)
+	}
+	for _, err := range n.Watch(ctx, base.All(), base.ReadOptions{}) {
+		if err != nil {
+			t.Error(err)
+		}
+		break
+	}
+}

@@ -105,6 +105,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		if err := n.member.cluster.Start(ctx, n.host); err != nil {
 			return nil, errors.Join(err, n.Close())
 		}
+		n.member.cluster.RaiseIfNew(ctx)
 	}
 	watching, cancel := context.WithCancel(context.Background())
 	n.stopWatch = cancel
