@@ -112,8 +112,21 @@ func RegroupWaits(o *Observation, p *Plan, want int) string {
 		return fmt.Sprintf("no answer from %s; start it again, or remove it for good", strings.Join(silent, " and "))
 	case p.Short && p.Pieces == 0 || !KeepUp(p.Groups):
 		return "copies are still being made"
+	case o.State.Regrouping().Wanted != 0 && p.drains():
+		return "a node is still being drained"
 	}
 	return ""
+}
+
+// drains reports whether there is a step for a group that has a replica on a draining node. No replica moves during a regrouping,
+// so regroupings that an operator asks for one after the other would hold up a drain for ever.
+func (p *Plan) drains() bool {
+	draining := func(r shard.Replica) bool {
+		return slices.ContainsFunc(p.Nodes, func(n shard.Node) bool { return n.ID == r.Node && n.State == shard.NodeDraining })
+	}
+	return slices.ContainsFunc(p.Groups, func(g shard.GroupPlacement) bool {
+		return slices.ContainsFunc(g.Replicas, draining) && slices.ContainsFunc(p.Steps, func(s shard.Step) bool { return s.Group == g.ID })
+	})
 }
 
 // Prepared reports whether all replicas of the new groups run and know their leaders, and those of the old ones keep up.
