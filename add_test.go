@@ -315,9 +315,11 @@ func TestAddNeedsBothRights(t *testing.T) {
 
 // On three nodes, with transactions over shards of several groups, no addition is lost, counted twice or half made.
 func TestAddInACluster(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestAddInACluster) {
+		return
+	}
 	ctx := testkit.Context(t)
-	first, second, third := openThree(t)
+	first, second, third := newNetwork(t).three()
 	if err := first.Admin().Regroup(ctx, 3); err != nil {
 		t.Fatal(err)
 	}

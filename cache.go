@@ -48,6 +48,11 @@ func Open(opts Options) (*Cache, error) { return OpenContext(context.Background(
 // other one has not left the directory by then, as a program that is being replaced does. Damaged files give
 // [ErrCorrupt]. The caller must Close the cache.
 func OpenContext(ctx context.Context, opts Options) (*Cache, error) {
+	return openWith(ctx, opts, node.Open)
+}
+
+// openWith checks the options, and has open make the node.
+func openWith(ctx context.Context, opts Options, open func(context.Context, node.Config) (*node.Node, error)) (*Cache, error) {
 	if ctx == nil {
 		return nil, refused("open", Key{}, errNilContext())
 	}
@@ -59,7 +64,7 @@ func OpenContext(ctx context.Context, opts Options) (*Cache, error) {
 	if cfg.Cluster, err = opts.resolveCluster(); err != nil {
 		return nil, refused("open", Key{}, err)
 	}
-	n, err := node.Open(ctx, cfg)
+	n, err := open(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/internal/testkit"
+	"github.com/distributedcache/cache/internal/testkit/faultnet"
 	"github.com/distributedcache/cache/security"
 )
 
@@ -19,31 +20,56 @@ import (
 // minute on one with ten times as much to do as it has processors.
 const settleTimeout = 3 * time.Minute
 
-// openPeer opens a node of a cluster on loopback.
-func openPeer(t *testing.T, dir string, peers ...string) *cache.Cache {
-	t.Helper()
-	c, err := cache.OpenContext(testkit.Context(t), cache.Options{
+// network connects the nodes of a test: in memory in simulated time, else by loopback.
+type network struct {
+	t      *testing.T
+	memory *faultnet.Net // nil in real time
+	opened int
+}
+
+func newNetwork(t *testing.T) *network {
+	n := &network{t: t}
+	if testkit.Simulated() {
+		n.memory = faultnet.New(testkit.Rand(t).Uint64())
+		n.memory.SetLatency(200 * time.Microsecond)
+		t.Cleanup(n.memory.Close)
+	}
+	return n
+}
+
+// open opens a node of a cluster.
+func (n *network) open(dir string, peers ...string) *cache.Cache {
+	n.t.Helper()
+	opts := cache.Options{
 		Dir: dir, Shards: 6,
 		Storage: cache.StorageOptions{MemTableBytes: 2 << 20, BlockCacheBytes: 1 << 20, ReadCacheBytes: 1 << 20},
 		Cluster: cache.ClusterOptions{Addr: "127.0.0.1:0", Insecure: true, Peers: peers},
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
-	t.Cleanup(func() {
+	open := cache.OpenContext
+	if n.opened++; n.memory != nil {
+		endpoint := n.memory.Node(fmt.Sprint("127.0.0.1:", n.opened))
+		open = func(ctx context.Context, opts cache.Options) (*cache.Cache, error) {
+			return cache.OpenOn(ctx, opts, endpoint)
+		}
+	}
+	c, err := open(testkit.Context(n.t), opts)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.t.Cleanup(func() {
 		if err := c.Close(); err != nil {
-			t.Errorf("close: %v", err)
+			n.t.Errorf("close: %v", err)
 		}
 	})
 	return c
 }
 
-// openThree opens the nodes of a new cluster.
-func openThree(t *testing.T) (first, second, third *cache.Cache) {
-	t.Helper()
-	first = openPeer(t, t.TempDir())
-	addr := addrOf(t, first)
-	return first, openPeer(t, t.TempDir(), addr), openPeer(t, t.TempDir(), addr)
+// three opens the nodes of a new cluster.
+func (n *network) three() (first, second, third *cache.Cache) {
+	n.t.Helper()
+	first = n.open(n.t.TempDir())
+	addr := addrOf(n.t, first)
+	return first, n.open(n.t.TempDir(), addr), n.open(n.t.TempDir(), addr)
 }
 
 // addrOf returns where a node listens.
@@ -65,15 +91,16 @@ func infoOf(t *testing.T, c *cache.Cache) cache.NodeInfo {
 	return cache.NodeInfo{}
 }
 
+// In real time, for the ports.
 func TestThreePeers(t *testing.T) {
 	t.Parallel()
-	ctx := testkit.Context(t)
-	first := openPeer(t, t.TempDir())
+	ctx, net := testkit.Context(t), newNetwork(t)
+	first := net.open(t.TempDir())
 	if _, err := first.Put(ctx, cache.K("a", "1"), []byte("one")); err != nil {
 		t.Fatal(err)
 	}
 	addr := addrOf(t, first)
-	nodes := []*cache.Cache{first, openPeer(t, t.TempDir(), addr), openPeer(t, t.TempDir(), addr)}
+	nodes := []*cache.Cache{first, net.open(t.TempDir(), addr), net.open(t.TempDir(), addr)}
 	for i, c := range nodes {
 		it, err := c.Get(ctx, cache.K("a", "1"))
 		if err != nil || string(it.Value) != "one" {
@@ -120,7 +147,9 @@ func TestThreePeers(t *testing.T) {
 // A directory of a node by itself becomes the first node of a cluster, and what is
 // in it reaches the others.
 func TestAloneThenClustered(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestAloneThenClustered) {
+		return
+	}
 	ctx, dir := testkit.Context(t), t.TempDir()
 	alone, err := cache.Open(cache.Options{Dir: dir, Shards: 6})
 	if err != nil {
@@ -136,9 +165,10 @@ func TestAloneThenClustered(t *testing.T) {
 	if err := alone.Close(); err != nil {
 		t.Fatal(err)
 	}
-	first := openPeer(t, dir)
+	net := newNetwork(t)
+	first := net.open(dir)
 	addr := addrOf(t, first)
-	second, third := openPeer(t, t.TempDir(), addr), openPeer(t, t.TempDir(), addr)
+	second, third := net.open(t.TempDir(), addr), net.open(t.TempDir(), addr)
 	testkit.Eventually(t, settleTimeout, "three replicas of every shard", func() bool {
 		nodes, err := third.Admin().Nodes(ctx)
 		for _, n := range nodes {
@@ -227,9 +257,11 @@ func TestPeersWithCertificates(t *testing.T) {
 // A backup of a cluster is of all shards, wherever they are, and becomes a node by
 // itself, which can found the next cluster.
 func TestClusterBackup(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestClusterBackup) {
+		return
+	}
 	ctx, dir := testkit.Context(t), t.TempDir()
-	first, second, third := openThree(t)
+	first, second, third := newNetwork(t).three()
 	versions := map[string]cache.Version{}
 	for i := range 100 {
 		key := fmt.Sprint("k", i)
@@ -313,7 +345,8 @@ func restoredAlone(t *testing.T, ctx context.Context, backup, at string, request
 // foundAnew founds a cluster with a directory, and checks what a second node has.
 func foundAnew(t *testing.T, ctx context.Context, dir string, versions map[string]cache.Version) {
 	t.Helper()
-	c := openPeer(t, t.TempDir(), addrOf(t, openPeer(t, dir)))
+	net := newNetwork(t)
+	c := net.open(t.TempDir(), addrOf(t, net.open(dir)))
 	for key, version := range versions {
 		it, err := c.Get(ctx, cache.K(key, ""))
 		if err != nil || string(it.Value) != key || it.Version != version {

@@ -20,7 +20,7 @@ import (
 func TestDeleteRange(t *testing.T) {
 	for name, c := range map[string]*cache.Cache{
 		"alone":   open(t, cache.Options{Dir: t.TempDir()}),
-		"cluster": openPeer(t, t.TempDir()),
+		"cluster": newNetwork(t).open(t.TempDir()),
 	} {
 		t.Run(name, func(t *testing.T) { deleteRanges(t, c) })
 	}
@@ -99,7 +99,7 @@ func compare(t *testing.T, c *cache.Cache, model map[cache.Key]string) {
 // TestWatchOfARangeThatIsDeletedMeanwhile: the shards delete their parts of a range one after the other, and keys that are written in
 // between stay. A watch must not take them for gone.
 func TestWatchOfARangeThatIsDeletedMeanwhile(t *testing.T) {
-	for name, c := range map[string]*cache.Cache{"alone": open(t, cache.Options{}), "cluster": openPeer(t, t.TempDir())} {
+	for name, c := range map[string]*cache.Cache{"alone": open(t, cache.Options{}), "cluster": newNetwork(t).open(t.TempDir())} {
 		ctx, f := testkit.Context(t), &follower{items: map[cache.Key]cache.Item{}}
 		f.until(t, c, cache.All(), current)
 		for round := range 5 {

@@ -21,9 +21,10 @@ func closedCluster(t *testing.T, ctx context.Context) (dirs []string, versions m
 	t.Helper()
 	var nodes []*cache.Cache
 	var peers []string
+	net := newNetwork(t)
 	for range 3 {
 		dirs = append(dirs, t.TempDir())
-		nodes = append(nodes, openPeer(t, dirs[len(dirs)-1], peers...))
+		nodes = append(nodes, net.open(dirs[len(dirs)-1], peers...))
 		peers = []string{addrOf(t, nodes[0])}
 	}
 	testkit.Eventually(t, settleTimeout, "three copies of everything", func() bool {
@@ -49,7 +50,9 @@ func closedCluster(t *testing.T, ctx context.Context) (dirs []string, versions m
 // One directory of three is enough to go on, alone and with new peers; directories that are no
 // part of it are refused, and nothing is left then.
 func TestRecover(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestRecover) {
+		return
+	}
 	ctx := testkit.Context(t)
 	dirs, versions := closedCluster(t, ctx)
 	for _, from := range [][]string{{dirs[0]}, {dirs[2], dirs[1], dirs[2]}} {
