@@ -9,49 +9,61 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/distributedcache/cache/cluster/internal/catalog"
+	"github.com/distributedcache/cache/cluster/internal/placement"
 	"github.com/distributedcache/cache/internal/base"
 )
 
 // Raised implements replication.Format.
 func (c *Cluster) Raised() bool { return c.catalog.State().Settings().Format >= catalog.SettlingFormat }
 
-// Raise implements replication.Format. Each member first notes on its disk that older versions must not open its
-// directory any more.
+// Raise implements replication.Format. Once all members have said that they know the format, each notes on its disk that older
+// versions must not open its directory any more.
 func (c *Cluster) Raise(ctx context.Context) error {
 	state, err := c.readCatalog(ctx)
 	if err != nil {
 		return err
 	}
-	asked, cancel := context.WithTimeout(ctx, attemptTimeout)
-	defer cancel()
-	var nodes []string
-	var all errgroup.Group
-	for _, n := range state.Members() {
-		nodes = append(nodes, n.ID)
-		all.Go(func() error {
-			if _, err := c.call(asked, n.ID, methodFormat, []byte{formatStore}); err != nil {
-				return fmt.Errorf("%w: adds, touches, times of expiry, deleted ranges and watches need all nodes of this version, and node %s does not say "+
-					"that it has it; upgrade, start or remove that node: %v", base.ErrUnavailable, n.ID, err)
-			}
-			return nil
-		})
-	}
-	if err := all.Wait(); err != nil {
-		return err
+	nodes := placement.MemberIDs(state)
+	for _, request := range []byte{formatKnown, formatStore} {
+		if err := c.askFormat(ctx, nodes, request); err != nil {
+			return err
+		}
 	}
 	_, err = c.editor.Edit(ctx, func(s *catalog.State) ([]base.Write, error) { return s.RaiseFormat(nodes) })
 	return err
 }
 
-// foundersTimeout bounds how long RaiseIfNew waits for other founders, which start at the same time.
-const foundersTimeout = 2 * time.Second
-
-// RaiseIfNew raises the format of a cluster that this node has just founded. Otherwise the first call that needs the format would fail
-// if a member is down then. A cluster that was upgraded keeps the way back until such a call, and so does one with a founder that is older.
-func (c *Cluster) RaiseIfNew(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, foundersTimeout)
+// askFormat sends a request of methodFormat to nodes, which all have to agree.
+func (c *Cluster) askFormat(ctx context.Context, nodes []string, request byte) error {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	for c.founder && !c.Raised() && c.Raise(ctx) != nil && c.sleep(ctx, bootstrapInterval) == nil {
+	var all errgroup.Group
+	for _, node := range nodes {
+		all.Go(func() error {
+			if _, err := c.call(ctx, node, methodFormat, []byte{request}); err != nil {
+				return fmt.Errorf("%w: adds, touches, times of expiry, deleted ranges and watches need all nodes of this version, and node %s does not say "+
+					"that it has it; upgrade, start or remove that node: %v", base.ErrUnavailable, node, err)
+			}
+			return nil
+		})
+	}
+	return all.Wait()
+}
+
+// Founder reports whether this start of the node has founded the cluster.
+func (c *Cluster) Founder() bool { return c.founder }
+
+// maxRaisePause bounds the pause between two attempts of FinishRaise.
+const maxRaisePause = 10 * time.Second
+
+// FinishRaise raises the format of the cluster if the directory of this node has it already, as that of a founder does, and tries until
+// ctx ends. Otherwise the first call that needs the format would fail if a member is down then. A cluster that was upgraded keeps the way
+// back until such a call.
+func (c *Cluster) FinishRaise(ctx context.Context) {
+	for pause := bootstrapInterval; c.host.Load().Store.FormatRaised() && !c.Raised(); pause = min(2*pause, maxRaisePause) {
+		if c.Raise(ctx) == nil || c.sleep(ctx, pause) != nil {
+			return
+		}
 	}
 }
 

@@ -181,6 +181,9 @@ func (s *Store) RaiseFormat() error {
 	return nil
 }
 
+// FormatRaised reports whether RaiseFormat has been called for the directory, now or before it was opened.
+func (s *Store) FormatRaised() bool { return s.raised.Load() || s.id.has(formatSums) }
+
 func newIdentity(cfg Config) Identity {
 	id := Identity{Format: FormatVersion, NodeID: cfg.NodeID, Shards: cfg.Shards, ClusterID: cfg.ClusterID}
 	if cfg.keys != nil {

@@ -79,6 +79,13 @@ func foundRound(t *testing.T, nodes int, crash bool) {
 	}
 	took := time.Since(began)
 	c.mustBeOne(ctx, c.running()...)
+	if nodes >= 3 { // the cluster has its format, however the founding went
+		time.Sleep(15 * time.Second)
+		c.Stop(nodes - 1)
+		if _, _, err := c.node(0).Add(ctx, testkit.Add("a", 1), base.RequestID{}); err != nil {
+			t.Errorf("the first add, while a node is down: %v", err)
+		}
+	}
 	t.Logf("%d nodes, one crashed: %t; started in %v", nodes, crash, took)
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"time"
 
 	"github.com/distributedcache/cache/cluster"
 	"github.com/distributedcache/cache/internal/base"
@@ -173,4 +174,27 @@ func (n *Node) calls() uint64 {
 		return 0
 	}
 	return n.metrics.Calls()
+}
+
+// foundersTimeout bounds how long Open waits for other founders to agree on the format. They start at the same time.
+const foundersTimeout = 2 * time.Second
+
+// startMember has the node take part in its cluster.
+func (n *Node) startMember(ctx context.Context) error {
+	c := n.member.cluster
+	if n.audit != nil {
+		c.SetAudit(n.audit)
+	}
+	if c.Founder() { // before anything waits: after a restart only the directory says that the cluster is new
+		if err := n.host.Store.RaiseFormat(); err != nil {
+			return err
+		}
+	}
+	if err := c.Start(ctx, n.host); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, foundersTimeout)
+	defer cancel()
+	c.FinishRaise(ctx)
+	return nil
 }

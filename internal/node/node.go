@@ -99,19 +99,18 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		return nil, errors.Join(err, n.Close())
 	}
 	if n.member != nil {
-		if n.audit != nil {
-			n.member.cluster.SetAudit(n.audit)
-		}
-		if err := n.member.cluster.Start(ctx, n.host); err != nil {
+		if err := n.startMember(ctx); err != nil {
 			return nil, errors.Join(err, n.Close())
 		}
-		n.member.cluster.RaiseIfNew(ctx)
 	}
 	watching, cancel := context.WithCancel(context.Background())
 	n.stopWatch = cancel
 	n.workers.Go(func() { n.watch(watching) })
 	if cfg.Backup.Every > 0 {
 		n.workers.Go(func() { n.keepBackups(watching) })
+	}
+	if n.member != nil {
+		n.workers.Go(func() { n.member.cluster.FinishRaise(watching) })
 	}
 	if n.member != nil && cfg.Storage.Keys != nil {
 		n.outside.Go(func() { n.prepareRecipient(watching) })
