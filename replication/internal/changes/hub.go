@@ -304,7 +304,7 @@ func (h *hub) tell(c *storage.Change) {
 // advance moves the clock of the group up to the present, so that it does not hold up changes of other groups. It does so again while
 // watches wait: a command may fail, or be stamped before the version that they want.
 func (h *hub) advance() {
-	for h.awaited() {
+	for h.s.ctx.Err() == nil && h.awaited() {
 		ctx, cancel := context.WithTimeout(h.s.ctx, hubWait)
 		_ = h.s.cfg.Advance(ctx, h.shards[0])
 		cancel()
