@@ -207,12 +207,13 @@ func BenchmarkWatchFrom(b *testing.B) {
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "op/s")
 }
 
-// inParallel has 64 callers run fn b.N times together.
+// inParallel has 64 callers run fn b.N times together. cpu-us/op is the CPU time of all nodes for a call.
 func inParallel(b *testing.B, fn func(worker, i int) error) {
 	b.Helper()
 	var next atomic.Int64
 	var all sync.WaitGroup
 	b.ResetTimer()
+	cpu := cpuTime()
 	for w := range watchedWriters {
 		all.Go(func() {
 			for i := next.Add(1); i <= int64(b.N); i = next.Add(1) {
@@ -225,6 +226,7 @@ func inParallel(b *testing.B, fn func(worker, i int) error) {
 	}
 	all.Wait()
 	b.StopTimer()
+	b.ReportMetric(float64((cpuTime()-cpu).Microseconds())/float64(b.N), "cpu-us/op")
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "op/s")
 }
 

@@ -118,6 +118,7 @@ func (c *cluster) open(i int) error {
 	n := c.nodes[i]
 	store, err := storage.Open(storage.Config{
 		Dir: "/data", FS: n.fs, Shards: testShards, Durability: storage.Volatile, DiskReserveBytes: cmp.Or(c.reserve, -1), MemTableBytes: 4 << 20,
+		ClusterID: "0123456789abcdef",
 	})
 	if err != nil {
 		return err

@@ -137,6 +137,17 @@ func (l *ledger) check(ctx context.Context, h *Host) error {
 	return nil
 }
 
+// addsUp checks the money that a watch has reported.
+func (l *ledger) addsUp(items map[base.Key]base.Item, _ []base.Item) {
+	var sum uint64
+	for _, key := range l.accounts {
+		sum += amountOf(items[key])
+	}
+	if want := uint64(ledgerMoney * len(l.accounts)); sum != want {
+		l.c.t.Errorf("a watch has reported %d, not %d", sum, want)
+	}
+}
+
 // restored makes a backup of a cluster snapshot, restores it, and opens the store without peers.
 func restored(t *testing.T, ctx context.Context, made *Snapshot, id storage.Identity, then func(*Host)) {
 	t.Helper()
@@ -188,6 +199,7 @@ func snapshotsUnderLoad(t *testing.T, cuts int, loose bool, on func(base.ShardID
 	ctx := testkit.Context(t)
 	l := newLedger(c)
 	l.open(ctx)
+	endWatches := c.follow(ctx, testkit.Rand(t), l.addsUp)
 	load, stop := context.WithCancel(ctx)
 	defer stop()
 	var all sync.WaitGroup
@@ -227,6 +239,8 @@ func snapshotsUnderLoad(t *testing.T, cuts int, loose bool, on func(base.ShardID
 	if err := l.check(ctx, c.hostOf(0)); err != nil {
 		t.Errorf("the cluster itself: %v", err)
 	}
+	time.Sleep(time.Minute) // for transfers of unknown outcome
+	endWatches()
 	return wrong, fault
 }
 

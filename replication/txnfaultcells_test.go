@@ -52,7 +52,28 @@ func (b *faultBench) newTxn(at stopPoint, n int) *faultTxn {
 	}
 	x.update = !at.refused && !x.id.IsZero() && b.rng.IntN(2) == 0
 	x.gaveUp = b.rng.IntN(4) == 0
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !x.refused {
+		b.keysOf[x.value] = len(x.keys)
+	}
 	return x
+}
+
+// wholeTxn checks that a watch reports each transaction as one, and once.
+func (b *faultBench) wholeTxn(_ map[base.Key]base.Item, written []base.Item) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	counts := map[string]int{} // transactions of different shards may have the same version
+	for _, it := range written {
+		counts[string(it.Value)]++
+	}
+	for value, n := range counts {
+		if n != b.keysOf[value] {
+			b.t.Errorf("%s: a watch reports %d keys together, want %d", value, n, b.keysOf[value])
+		}
+		delete(b.keysOf, value)
+	}
 }
 
 // writes returns what the transaction writes.

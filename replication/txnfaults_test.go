@@ -89,6 +89,7 @@ func (b *faultBench) cells(fault faultKind, oneOf int) {
 	if testing.Short() {
 		oneOf *= 3
 	}
+	endWatches := b.follow(b.ctx, testkit.Fork(b.rng), b.wholeTxn)
 	for range *faultRounds {
 		for _, at := range stopPoints() {
 			for _, who := range []victim{theCoordinator, theParticipant, theAnchor} {
@@ -102,6 +103,7 @@ func (b *faultBench) cells(fault faultKind, oneOf int) {
 			}
 		}
 	}
+	endWatches()
 	b.agree()
 	if b.steps < b.txns/2 {
 		b.t.Errorf("only %d of %d transactions were held: the test proves too little", b.steps, b.txns)
@@ -118,8 +120,9 @@ type faultBench struct {
 	rng    *rand.Rand
 	ghosts sync.WaitGroup // nodes that have lost power
 
-	mu     sync.Mutex // protects outage
+	mu     sync.Mutex // protects outage and keysOf
 	outage *outage
+	keysOf map[string]int // how many keys a transaction writes, by its value
 
 	sharing bool // commands share entries as always, else each may have its own
 
@@ -137,6 +140,7 @@ type outage struct {
 
 func newFaultBench(t *testing.T, sharing bool) *faultBench {
 	b := &faultBench{cluster: newCluster(t, 4), ctx: testkit.Context(t), outcomes: map[base.Outcome]int{}, sharing: sharing}
+	b.keysOf = map[string]int{}
 	if !sharing {
 		b.full = 1
 	}

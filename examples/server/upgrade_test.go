@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/client"
 	"github.com/distributedcache/cache/internal/testkit"
 )
 
@@ -126,6 +128,35 @@ func (r *rows) check() {
 	r.t.Logf("%d writes acknowledged; the longest call took %v", total, time.Duration(r.longest.Load()))
 }
 
+// follow watches all rows, which needs servers of this version. Once the callers have ended, end wants each row to have come once.
+func (r *rows) follow() (end func()) {
+	ctx, stop := context.WithCancel(r.t.Context())
+	far := newClient(r.t, client.Options{Timeout: testTimeout}, r.url(0), r.url(1), r.url(2))
+	var seen atomic.Int64
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		keys := map[cache.Key]bool{}
+		for e, err := range far.Watch(ctx, cache.PrimaryPrefix("row"), cache.Snapshot()) {
+			if err != nil && ctx.Err() == nil || keys[e.Item.Key] {
+				r.t.Errorf("watch: %v of %v, %v", e.Kind, e.Item.Key, err)
+			}
+			if e.Kind == cache.EventPut {
+				keys[e.Item.Key] = true
+				seen.Add(1)
+			}
+		}
+	})
+	return func() {
+		defer watcher.Wait()
+		defer stop()
+		total := 0
+		for _, written := range r.written {
+			total += written
+		}
+		testkit.Eventually(r.t, testTimeout, "a watch to report each row", func() bool { return seen.Load() == int64(total) })
+	}
+}
+
 // TestUpgrade founds a cluster of three to five servers of an earlier version, replaces them one by one, adds more until there
 // are six, and takes three out again, all under load.
 func TestUpgrade(t *testing.T) {
@@ -155,6 +186,7 @@ func TestUpgrade(t *testing.T) {
 		s.await(i, "/readyz", "an upgraded server to be ready", always)
 		r.up[i].Unlock()
 	}
+	endWatch := r.follow()
 	r.shards("shared groups", 3, func(groups int, leaders, _ map[string]int) bool {
 		return groups <= map[int]int{3: 1, 4: 6, 5: 10}[founders] && len(leaders) <= groups
 	})
@@ -177,7 +209,7 @@ func TestUpgrade(t *testing.T) {
 	r.shards("shards on three servers", 3, func(_ int, _, members map[string]int) bool { return len(members) == 3 })
 	close(stop)
 	callers.Wait()
-
+	endWatch()
 	r.check()
 	for i := range 3 {
 		end(i)

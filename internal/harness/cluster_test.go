@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
 	"github.com/distributedcache/cache/internal/testkit/faultnet"
 )
@@ -60,6 +61,8 @@ func linearRound(t *testing.T, cfg ClusterConfig) {
 	attack, end := context.WithCancel(ctx)
 	var attacker sync.WaitGroup
 	attacker.Go(func() { nemesis.Run(attack) })
+	follow := newFollowers(t, c, rng, base.All())
+	follow.start(attack, &attacker)
 	w.Run(ctx, rec, c.VariedClient)
 	end()
 	attacker.Wait()
@@ -70,6 +73,7 @@ func linearRound(t *testing.T, cfg ClusterConfig) {
 	stats := h.Stats()
 	t.Logf("%v in %v; %d faults (%v); network %+v", stats, h.Span(), nemesis.Total(), nemesis, c.Net.Stats())
 	mustBeExplained(t, h)
+	follow.check(ctx)
 	c.MustAgree(ctx)
 	if c.Net.Stats().FramesOfKind[faultnet.KindMessages] == 0 {
 		t.Error("the network does not see the messages of raft, which it should lose, repeat and reorder")

@@ -24,6 +24,7 @@ type Call struct {
 	Do      Kind             // Get, Put, which deletes too, or one of those below
 	Write   base.Write       `json:",omitzero"` // or the key to read
 	Read    base.ReadOptions `json:",omitzero"`
+	Range   base.Range       `json:",omitzero"` // of askWatch and askScan
 	Traffic Traffic          `json:",omitzero"` // of askBegin
 	Timeout time.Duration    // 0 = that of the caller
 }
@@ -36,6 +37,8 @@ const (
 	askHeap     Kind = "heap"     // how much of the heap is in use, after a collection
 	askBegin    Kind = "begin"    // starts traffic
 	askEnd      Kind = "end"      // ends it
+	askWatch    Kind = "watch"    // the next events of a range
+	askScan     Kind = "scan"     // its items
 )
 
 // Answer is the answer of the node.
@@ -54,6 +57,8 @@ type Answer struct {
 	Moves     int // that are left
 	HeapBytes int64
 	Measured  Measured
+	Events    []CursorEvent
+	Items     []base.Item
 }
 
 // control answers for a node.
@@ -96,6 +101,10 @@ func (c *control) answer(ctx context.Context, call Call) (a Answer, err error) {
 		err = c.begin(&call.Traffic)
 	case askEnd:
 		a.Measured, err = c.end()
+	case askWatch:
+		a.Events, err = c.watch(ctx, call)
+	case askScan:
+		a.Items, err = c.scan(ctx, call)
 	default:
 		err = errors.New("no such question: " + string(call.Do))
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"math/rand/v2"
 	"strconv"
@@ -13,10 +14,26 @@ import (
 	"github.com/distributedcache/cache/internal/node"
 )
 
+// Followed is a cluster that a Follower can watch.
+type Followed interface {
+	// follow calls fn with a node that is up, if it finds one; which comes first is chosen by i.
+	follow(i int, fn func(source) error) error
+}
+
+// source is what a Follower needs of a node.
+type source interface {
+	Watch(context.Context, base.Range, base.ReadOptions) iter.Seq2[base.Event, error]
+	RangeScan(context.Context, base.Range, base.ReadOptions) iter.Seq2[base.Item, error]
+}
+
+func (c *Cluster) follow(i int, fn func(source) error) error {
+	return c.reach(i, func(n *node.Node) error { return fn(n) })
+}
+
 // Follower watches a range of a cluster under faults, on one node after the other, and checks the events: each change comes once,
 // in order, and at the end of each transaction the right total.
 type Follower struct {
-	Cluster *Cluster
+	Cluster Followed
 	Range   base.Range
 	// Total is what all values together have to be in each state of the range; below 0 it is not known.
 	Total int
@@ -68,7 +85,7 @@ func (f *Follower) Check(ctx context.Context) error {
 		return err
 	}
 	left := maps.Clone(f.items)
-	if err := f.Cluster.reach(0, func(n *node.Node) error { return f.compare(ctx, n, left) }); err != nil {
+	if err := f.Cluster.follow(0, func(n source) error { return f.compare(ctx, n, left) }); err != nil {
 		return err
 	}
 	gone := func(base.Event) bool {
@@ -91,7 +108,7 @@ func (f *Follower) Check(ctx context.Context) error {
 
 // compare takes out of left what a scan finds, and wants it to be the same. The rest must have run out: a scan knows that before a watch
 // says so.
-func (f *Follower) compare(ctx context.Context, n *node.Node, left map[base.Key]base.Item) error {
+func (f *Follower) compare(ctx context.Context, n source, left map[base.Key]base.Item) error {
 	for item, err := range n.RangeScan(ctx, f.Range, base.ReadOptions{}) {
 		if err != nil {
 			return err
@@ -128,7 +145,7 @@ func (f *Follower) watch(ctx context.Context, most int, more func(base.Event) bo
 	}
 	f.stats.Watches++
 	var fault error
-	err := f.Cluster.reach(f.Rand.IntN(len(f.Cluster.members)), func(n *node.Node) error {
+	err := f.Cluster.follow(f.Rand.IntN(1<<20), func(n source) error {
 		for e, err := range n.Watch(ctx, f.Range, base.ReadOptions{Cursor: f.cursor, Snapshot: f.cursor == "" || f.MayReset}) {
 			if err != nil {
 				return err

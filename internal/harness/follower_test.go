@@ -21,7 +21,7 @@ type follower struct {
 	t *testing.T
 }
 
-func newFollowers(t *testing.T, c *Cluster, rng *rand.Rand, ranges ...base.Range) (all followers) {
+func newFollowers(t *testing.T, c Followed, rng *rand.Rand, ranges ...base.Range) (all followers) {
 	for _, r := range ranges {
 		all = append(all, &follower{&Follower{Cluster: c, Range: r, Total: -1, Rand: testkit.Fork(rng)}, t})
 	}

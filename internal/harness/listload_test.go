@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
 )
 
@@ -50,6 +51,8 @@ func listRound(t *testing.T) {
 	attack, end := context.WithCancel(ctx)
 	var attacker sync.WaitGroup
 	attacker.Go(func() { nemesis.Run(attack) })
+	follow := newFollowers(t, c, rng, base.All())
+	follow.start(attack, &attacker)
 	l.Run(ctx)
 	end()
 	attacker.Wait()
@@ -60,6 +63,7 @@ func listRound(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	follow.check(ctx)
 	c.MustAgree(ctx)
 	stats := listStats(txns)
 	t.Logf("%v; %d faults (%v)", stats, nemesis.Total(), nemesis)

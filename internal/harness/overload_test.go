@@ -41,6 +41,8 @@ func TestOverloadUnderFaults(t *testing.T) {
 	attack, end := context.WithCancel(ctx)
 	var attacker, all sync.WaitGroup
 	attacker.Go(func() { nemesis.Run(attack) })
+	follow := newFollowers(t, c, rng, base.All())
+	follow.start(attack, &attacker)
 	began := time.Now()
 	var applied, overloaded atomic.Bool
 	made := make([][]attempted, callers)
@@ -73,6 +75,7 @@ func TestOverloadUnderFaults(t *testing.T) {
 	for i, one := range made {
 		c.mustBeTrue(ctx, i, one, told)
 	}
+	follow.check(ctx)
 	t.Logf("%d operations: %v; %d faults (%v)", told["applied"]+told["not applied"]+told["overloaded"], told, nemesis.Total(), nemesis)
 	if told["applied"] == 0 || told["overloaded"] == 0 {
 		t.Error("no overload")

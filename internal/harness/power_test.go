@@ -92,6 +92,12 @@ func TestPowerLossOfACluster(t *testing.T) {
 	for i := range counters {
 		counters[i] = &counter{key: base.K(fmt.Sprint("counter/", i), "")}
 	}
+	watching, end := context.WithCancel(ctx)
+	var watchers sync.WaitGroup
+	defer watchers.Wait()
+	defer end()
+	follow := newFollowers(t, c, rng, base.All())
+	follow.start(watching, &watchers)
 	cycles, ones := all+one, one
 	for cycle := range cycles {
 		victims := []int{0, 1, 2}
@@ -104,6 +110,12 @@ func TestPowerLossOfACluster(t *testing.T) {
 			t.Fatalf("cycle %d, of nodes %v", cycle, victims)
 		}
 	}
+	end()
+	watchers.Wait()
+	if err := c.Ready(ctx); err != nil {
+		t.Fatal(err)
+	}
+	follow.check(ctx)
 	c.MustAgree(ctx)
 	total := uint64(0)
 	for _, k := range counters {

@@ -51,6 +51,8 @@ func TestProcessesAreLinearizable(t *testing.T) {
 	var attacker sync.WaitGroup
 	r := testkit.Fork(rng)
 	attacker.Go(func() { c.attack(attack, r, &faults) })
+	follow := newFollowers(t, c, rng, base.All())
+	follow.start(attack, &attacker)
 	w.Run(ctx, rec, c.Client)
 	end()
 	attacker.Wait()
@@ -61,6 +63,7 @@ func TestProcessesAreLinearizable(t *testing.T) {
 	stats := h.Stats()
 	t.Logf("%v in %v; %d faults", stats, h.Span(), faults.Load())
 	mustBeExplained(t, h)
+	follow.check(ctx)
 	if c.cfg.Sealed {
 		c.mustBeAudited(ctx, h)
 	}

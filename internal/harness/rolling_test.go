@@ -156,6 +156,8 @@ func TestRollingRestart(t *testing.T) {
 		callers.Go(func() { r.orderlyCaller(work, orderly) })
 		callers.Go(func() { r.carelessCaller(work, careless) })
 	}
+	follow := newFollowers(t, c, rng, base.All())
+	follow.start(work, &callers)
 	restarts := 0
 	for range *rollings {
 		for _, i := range rng.Perm(c.Nodes()) {
@@ -176,6 +178,7 @@ func TestRollingRestart(t *testing.T) {
 	end()
 	callers.Wait()
 	r.check(ctx, t)
+	follow.check(ctx)
 	c.MustAgree(ctx)
 	t.Logf("%d restarts, %d increments, %d calls repeated, %d rows", restarts, r.total(), r.repeated.Load(), len(r.rows))
 	if r.total() < leastRolled {

@@ -95,7 +95,8 @@ func crashWhileWriting(t *testing.T, rng *rand.Rand, crashes int, encrypted bool
 		workers.Go(func() { run.write(ctx, t, r, w) })
 	}
 	r := testkit.Fork(rng)
-	workers.Go(func() { run.watch(ctx, t, r) })
+	workers.Go(func() { run.read(ctx, t, r) })
+	workers.Go(func() { run.watch(ctx, t) })
 	workers.Go(func() { run.maintain(ctx, t, encrypted) })
 	for i := range crashes {
 		pause(rng)
@@ -149,8 +150,31 @@ func (r *crashRun) write(ctx context.Context, t *testing.T, rng *rand.Rand, writ
 	}
 }
 
-// watch reads what the writers write: a batch that was seen must last.
-func (r *crashRun) watch(ctx context.Context, t *testing.T, rng *rand.Rand) {
+// watch follows what the writers write: each batch comes once and in its order, and must last.
+func (r *crashRun) watch(ctx context.Context, t *testing.T) {
+	var last [crashWriters]int
+	current := false
+	for e, err := range r.node.Watch(ctx, base.All(), base.ReadOptions{Snapshot: true}) {
+		if err != nil && ctx.Err() == nil {
+			t.Errorf("watch: %v", err)
+		}
+		current = current || e.Kind == base.EventCurrent
+		for writer := range last {
+			if e.Item.Key != crashKey(writer, crashKeys) {
+				continue
+			}
+			batch := batchOf(t, e.Item)
+			if current && batch != last[writer]+1 {
+				t.Errorf("writer %d: a watch reports batch %d after %d", writer, batch, last[writer])
+			}
+			last[writer] = batch
+			r.promise(writer, batch)
+		}
+	}
+}
+
+// read reads what the writers write: a batch that was seen must last.
+func (r *crashRun) read(ctx context.Context, t *testing.T, rng *rand.Rand) {
 	for ctx.Err() == nil {
 		writer := rng.IntN(crashWriters)
 		r.turn.RLock()
