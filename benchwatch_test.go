@@ -79,44 +79,38 @@ func follow(b *testing.B, c *cache.Cache, r cache.Range, event func(cache.Event)
 	<-begun
 }
 
-// BenchmarkWatchedPut has 64 writers put 256 bytes each, while nobody watches, while other keys are watched, after a watch of their range, and
-// while one reads all changes. behind-ms is how old 99 of 100 changes are at most when they are reported.
+// watchedRound is how many puts a side of BenchmarkWatchedPut makes in its turn.
+const watchedRound = 10_000
+
+// BenchmarkWatchedPut has 64 writers put 256 bytes each on three sides, which take turns: nobody watches; other keys are watched; the
+// keys have a history, as after a watch of their range. It reports the CPU time of a put as a multiple of that on the first side. The sides share
+// the garbage collector, and so what the stacks of quiet watches cost there.
 func BenchmarkWatchedPut(b *testing.B) {
 	for _, n := range []int{1, 3} {
-		for _, mode := range []string{"nobody", "quiet", "history", "reader"} {
-			b.Run(fmt.Sprintf("%dnodes/%s", n, mode), func(b *testing.B) {
-				nodes, late := openNodes(b, n), []time.Duration(nil)
-				var mu sync.Mutex
-				switch mode {
-				case "quiet":
-					for i := range quietWatches {
-						follow(b, nodes[0], cache.OneKey(cache.K("quiet", strconv.Itoa(i))), func(cache.Event) {})
-					}
-				case "history":
-					for range nodes[0].Watch(b.Context(), cache.All()) {
-						break
-					}
-				case "reader":
-					follow(b, nodes[len(nodes)-1], cache.All(), func(e cache.Event) {
-						if e.Kind == cache.EventPut && e.Item.Version%64 == 0 {
-							mu.Lock()
-							defer mu.Unlock()
-							late = append(late, time.Since(e.Item.Version.Time()))
-						}
+		b.Run(fmt.Sprintf("%dnodes", n), func(b *testing.B) {
+			nobody, quiet, history := openNodes(b, n), openNodes(b, n), openNodes(b, n)
+			for i := range quietWatches {
+				follow(b, quiet[0], cache.OneKey(cache.K("quiet", strconv.Itoa(i))), func(cache.Event) {})
+			}
+			for range history[0].Watch(b.Context(), cache.All()) {
+				break
+			}
+			var cpu [3]time.Duration
+			value := make([]byte, valueBytes)
+			for b.Loop() {
+				for side, nodes := range [][]*cache.Cache{nobody, quiet, history} {
+					before := cpuTime()
+					callers(b, watchedRound, func(w, i int) error {
+						_, err := nodes[w%n].Put(b.Context(), cache.K(fmt.Sprint("account", w, "-", i%1000), ""), value)
+						return err
 					})
+					cpu[side] += cpuTime() - before
 				}
-				value := make([]byte, 256)
-				inParallel(b, func(w, i int) error {
-					_, err := nodes[w%n].Put(b.Context(), cache.K(fmt.Sprint("account", w, "-", i%1000), ""), value)
-					return err
-				})
-				mu.Lock()
-				defer mu.Unlock()
-				if len(late) > 0 {
-					b.ReportMetric(p99(late), "behind-ms")
-				}
-			})
-		}
+			}
+			b.ReportMetric(float64(cpu[0].Microseconds())/float64(b.N*watchedRound), "cpu-us/put")
+			b.ReportMetric(float64(cpu[1])/float64(cpu[0]), "quiet")
+			b.ReportMetric(float64(cpu[2])/float64(cpu[0]), "history")
+		})
 	}
 }
 
@@ -207,16 +201,13 @@ func BenchmarkWatchFrom(b *testing.B) {
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "op/s")
 }
 
-// inParallel has 64 callers run fn b.N times together. cpu-us/op is the CPU time of all nodes for a call.
-func inParallel(b *testing.B, fn func(worker, i int) error) {
-	b.Helper()
+// callers has 64 callers run fn n times together.
+func callers(b *testing.B, n int, fn func(worker, i int) error) {
 	var next atomic.Int64
 	var all sync.WaitGroup
-	b.ResetTimer()
-	cpu := cpuTime()
 	for w := range watchedWriters {
 		all.Go(func() {
-			for i := next.Add(1); i <= int64(b.N); i = next.Add(1) {
+			for i := next.Add(1); i <= int64(n); i = next.Add(1) {
 				if err := fn(w, int(i)); err != nil {
 					b.Error(err)
 					return
@@ -225,8 +216,13 @@ func inParallel(b *testing.B, fn func(worker, i int) error) {
 		})
 	}
 	all.Wait()
+}
+
+// inParallel measures how fast callers run fn b.N times.
+func inParallel(b *testing.B, fn func(worker, i int) error) {
+	b.ResetTimer()
+	callers(b, b.N, fn)
 	b.StopTimer()
-	b.ReportMetric(float64((cpuTime()-cpu).Microseconds())/float64(b.N), "cpu-us/op")
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "op/s")
 }
 
