@@ -88,6 +88,47 @@ func bankRound(t *testing.T) {
 	}
 }
 
+// TestBankIsFollowedToSixNodesAndBack: while nodes join, lose power, leave and die, watches that go on with the cursor of the one
+// before have the right total after each transaction.
+func TestBankIsFollowedToSixNodesAndBack(t *testing.T) {
+	if testkit.Simulate(t, TestBankIsFollowedToSixNodesAndBack) {
+		return
+	}
+	testkit.NotShort(t)
+	rng, ctx := testkit.Rand(t), testkit.Context(t)
+	c := NewCluster(t, ClusterConfig{Nodes: churnCopies, Spare: churnMost - churnCopies, Shards: 6, Seed: rng.Uint64(), Grace: 20 * time.Second})
+	u := &churner{t: t, ctx: ctx, c: c, rng: testkit.Fork(rng), in: map[int]bool{0: true, 1: true, 2: true}}
+	b := &Bank{Cluster: c, Accounts: 40, Balance: 100, Tellers: 6, Auditors: 1, Timeout: 2 * time.Second, Think: time.Second, Rand: testkit.Fork(rng)}
+	if err := errors.Join(c.Ready(ctx), b.Open(ctx)); err != nil {
+		t.Fatal(err)
+	}
+	work, end := context.WithCancel(ctx)
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer end()
+	clients.Go(func() { b.Run(work) })
+	follow := newFollowers(t, c, rng, accountsIn())
+	follow[0].Total = b.Accounts * b.Balance
+	follow.start(work, &clients)
+	for _, change := range []func(){u.add, u.add, u.add, u.drain, u.kill, u.drain} {
+		change()
+		u.settled()
+		i, _ := u.some()
+		c.Crash(rng, 50, i)
+		u.start(i)
+		u.settled()
+	}
+	end()
+	clients.Wait()
+	if err := errors.Join(c.Ready(ctx), b.Check(ctx)); err != nil {
+		t.Error(err)
+	}
+	follow.check(ctx)
+	if stats := b.Stats(); stats.Applied < 100 || follow[0].Stats().Watches < 2 {
+		t.Errorf("too little happened: %v", stats)
+	}
+}
+
 // leastTransfers must have been applied in a round for it to say anything.
 func leastTransfers() int { return 10 * int(bankTime.Seconds()) }
 
