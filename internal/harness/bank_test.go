@@ -108,13 +108,14 @@ func TestBankIsFollowedToSixNodesAndBack(t *testing.T) {
 	defer end()
 	clients.Go(func() { b.Run(work) })
 	follow := newFollowers(t, c, rng, accountsIn())
-	follow[0].Total = b.Accounts * b.Balance
+	follow[0].Total, follow[0].Most = b.Accounts*b.Balance, 50
 	follow.start(work, &clients)
 	for _, change := range []func(){u.add, u.add, u.add, u.drain, u.kill, u.drain} {
 		change()
 		u.settled()
 		i, _ := u.some()
 		c.Crash(rng, 50, i)
+		time.Sleep(5 * time.Second)
 		u.start(i)
 		u.settled()
 	}
@@ -124,7 +125,7 @@ func TestBankIsFollowedToSixNodesAndBack(t *testing.T) {
 		t.Error(err)
 	}
 	follow.check(ctx)
-	if stats := b.Stats(); stats.Applied < 100 || follow[0].Stats().Watches < 2 {
+	if stats := b.Stats(); stats.Applied < 100 || follow[0].Stats().Watches < 5 {
 		t.Errorf("too little happened: %v", stats)
 	}
 }

@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,7 +40,9 @@ type Follower struct {
 	Total int
 	// MayReset says that the history may begin anew, as after a recovery.
 	MayReset bool
-	Rand     *rand.Rand
+	// Most is how many events a watch of Run takes at most before the next one goes on with its cursor; 0 = 2,000.
+	Most int
+	Rand *rand.Rand
 
 	items    map[base.Key]base.Item
 	sum      int
@@ -65,7 +68,7 @@ func (f *Follower) Stats() FollowerStats { return f.stats }
 // Run follows the range until ctx ends. Each watch goes on where the one before was left, or has failed.
 func (f *Follower) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		if err := f.watch(ctx, 1+f.Rand.IntN(2000), nil); err != nil {
+		if err := f.watch(ctx, 1+f.Rand.IntN(cmp.Or(f.Most, 2000)), nil); err != nil {
 			return err
 		}
 		time.Sleep(time.Duration(f.Rand.IntN(100)) * time.Millisecond)
