@@ -74,6 +74,9 @@ func (c *Cluster) applyCatalog(ctx context.Context, state *catalog.State) {
 	}
 	_, known := state.Node(c.cfg.NodeID)
 	done, damaged := c.removeUnassigned(ctx, host, state, assigned), map[base.GroupID]uint64{}
+	if !holds && hasData(host) { // of no replica, or of a group that has ended: then the node is not empty before that is deleted
+		c.leftoversRemoved = false
+	}
 	if known && done && !c.leftoversRemoved && !c.hasShards(host, state) {
 		c.leftoversRemoved = c.removeLeftovers(ctx, host, state, assigned)
 	}
@@ -121,6 +124,12 @@ func (c *Cluster) assignedReplicas(state *catalog.State) (assigned map[base.Grou
 func hasOnly(host *replication.Host, assigned map[base.GroupID]uint64) bool {
 	local, err := host.LocalReplicas()
 	return err == nil && !slices.ContainsFunc(local, func(r replication.LocalReplica) bool { return assigned[r.Group] != r.Replica })
+}
+
+// hasData reports whether any shard may have data on this node.
+func hasData(host *replication.Host) bool {
+	groups, err := host.GroupsWithData()
+	return err != nil || len(groups) > 0
 }
 
 // hasShards reports whether this node runs a replica of a group of shards.
