@@ -14,7 +14,7 @@ import (
 type follower struct {
 	c   *cluster
 	rng *rand.Rand
-	// whole checks what there is after a transaction, and what that has written.
+	// whole checks all items after a transaction, and the writes of the transaction.
 	whole func(items map[base.Key]base.Item, written []base.Item)
 
 	items    map[base.Key]base.Item
@@ -24,7 +24,7 @@ type follower struct {
 	events   int
 }
 
-// follow starts a follower. Once nobody writes any more, end compares what it has seen with what there is.
+// follow starts a follower. Once all writers have ended, end compares the reported items with the stored items.
 func (c *cluster) follow(ctx context.Context, rng *rand.Rand, whole func(map[base.Key]base.Item, []base.Item)) (end func()) {
 	f := &follower{c: c, rng: rng, whole: whole, items: map[base.Key]base.Item{}}
 	f.catchUp(ctx)
