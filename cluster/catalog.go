@@ -57,31 +57,54 @@ func (c *Cluster) refreshLoop(ctx context.Context) {
 func (c *Cluster) refreshCatalog(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	host, began := c.host.Load(), time.Now()
-	if host.HasReplica(base.CatalogGroup) || c.catalogLost || !c.catalog.State().Founded() {
-		items, err := host.ReadCatalog(ctx)
-		if err != nil {
-			if c.catalog.State().Founded() { // its leader may have an address that this node does not know
-				ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpcTimeout)
-				defer cancel()
-				c.fetchCatalog(ctx)
-			}
-			return
-		}
-		state, err := catalog.Build(items)
-		if err != nil {
-			c.cfg.Logger.Error("the catalog cannot be read", "error", err)
-			return
-		}
-		if state.Founded() && c.isOurs(state) {
-			c.catalogLost = false
-			c.catalog.Update(state)
-			c.policy.Confirm(began)
-		}
+	if !c.host.Load().HasReplica(base.CatalogGroup) && !c.catalogLost && c.catalog.State().Founded() {
+		c.fetchCatalog(ctx)
+		c.confirmPolicy(ctx)
 		return
 	}
-	c.fetchCatalog(ctx)
-	c.confirmPolicy(ctx)
+	// After a failure the leader of the catalog may have an address that this node does not know.
+	if err := c.refreshFromShard(ctx); err != nil && c.catalog.State().Founded() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpcTimeout)
+		defer cancel()
+		c.fetchCatalog(ctx)
+	}
+}
+
+// refreshFromShard brings this node's copy up to date with the shard of the catalog. The error is that of a read.
+func (c *Cluster) refreshFromShard(ctx context.Context) error {
+	began := time.Now()
+	if !c.catalogLost && c.catalog.State().Founded() {
+		same, err := c.unchangedCatalog(ctx)
+		if err != nil {
+			return err
+		}
+		if same != nil {
+			c.policy.Confirm(began)
+			return nil
+		}
+	}
+	items, err := c.host.Load().ReadCatalog(ctx)
+	if err != nil {
+		return err
+	}
+	if state, err := catalog.Build(items); err != nil {
+		c.cfg.Logger.Error("the catalog cannot be read", "error", err)
+	} else if state.Founded() && c.isOurs(state) {
+		c.catalogLost = false
+		c.catalog.Update(state)
+		c.policy.Confirm(began)
+	}
+	return nil
+}
+
+// unchangedCatalog returns this node's copy if the shard still has its epoch, and nil otherwise. Only the epoch is
+// read: the whole catalog may have thousands of tokens.
+func (c *Cluster) unchangedCatalog(ctx context.Context) (*catalog.State, error) {
+	epoch, err := c.host.Load().ReadCatalogRange(ctx, catalog.EpochRange())
+	if state := c.catalog.State(); err == nil && len(epoch) == 1 && epoch[0].Version == state.Epoch() {
+		return state, nil
+	}
+	return nil, err
 }
 
 // isOurs reports whether a catalog is that of this node's cluster. A node that has lost its disk may

@@ -30,6 +30,11 @@ func (c *Cluster) shardBytes() int64 {
 
 // readCatalog returns the catalog as it is now.
 func (c *Cluster) readCatalog(ctx context.Context) (*catalog.State, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	if state, err := c.unchangedCatalog(ctx); state != nil || err != nil {
+		return state, err
+	}
 	return c.edit(ctx, func(*catalog.State) ([]base.Write, error) { return nil, nil })
 }
 

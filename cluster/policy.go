@@ -187,11 +187,7 @@ func (c *Cluster) confirmPolicy(ctx context.Context) {
 		return
 	}
 	began := time.Now()
-	epoch, err := c.host.Load().ReadCatalogRange(ctx, catalog.EpochRange())
-	if err == nil && (len(epoch) != 1 || epoch[0].Version > c.catalog.State().Epoch()) {
-		_, err = c.readCatalog(ctx)
-	}
-	if err == nil {
+	if _, err := c.readCatalog(ctx); err == nil {
 		c.policy.Confirm(began)
 	}
 }
