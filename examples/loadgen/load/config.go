@@ -53,6 +53,7 @@ const (
 	topologyProcesses = "processes"
 	distUniform       = "uniform"
 	distZipf          = "zipf"
+	distLocal         = "local"
 	arrivalsEven      = "even"
 	arrivalsPoisson   = "poisson"
 )
@@ -75,7 +76,7 @@ func (c *config) bind(fs *flag.FlagSet) {
 	fs.IntVar(&c.replication, "rf", cache.DefaultReplicationFactor, "`number` of replicas of each shard")
 	fs.IntVar(&w.Keys, "keys", 10_000, "`number` of keys")
 	fs.IntVar(&w.ValueBytes, "value-bytes", 256, "`size` of a value, of random bytes")
-	fs.StringVar(&w.Distribution, "dist", distUniform, "`distribution` of the keys: uniform or zipf")
+	fs.StringVar(&w.Distribution, "dist", distUniform, "`distribution` of the keys: uniform, zipf, or local: uniform among the keys that the calling node has")
 	fs.IntVar(&w.Accounts, "accounts", 1000, "`number` of accounts for transfers and sums")
 	fs.IntVar(&w.Clients, "clients", 0, fmt.Sprintf("`number` of concurrent calls from each calling node; default: %d, with --rate %d", defaultClients, defaultOpenClients))
 	fs.Float64Var(&w.Rate, "rate", 0, "open loop: `number` of operations that all nodes together start per second; 0 is a closed loop, in which each client starts one when its last has ended")
@@ -165,7 +166,7 @@ func (c *config) check(k *checker) {
 	}
 	k.want(w.Keys >= scanSize || !w.Mix.has(opMultiGet, opMultiPut, opScan), "--keys is %d; batches and scans across primaries want at least %d", w.Keys, scanSize)
 	k.want(w.Rate >= 0 && w.Rate <= maxRate, "--rate is %v; want 0 (closed loop) to %d", w.Rate, maxRate)
-	k.oneOf("dist", w.Distribution, distUniform, distZipf)
+	k.oneOf("dist", w.Distribution, distUniform, distZipf, distLocal)
 	k.oneOf("arrivals", w.Arrivals, arrivalsEven, arrivalsPoisson)
 }
 

@@ -1,17 +1,35 @@
 package load
 
 import (
+	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
+
+	"github.com/distributedcache/cache"
 )
 
 // newChooser returns what chooses one of n things, 0 to n-1, as a workload says. Clients share it.
 func newChooser(w *workload, n int) func(r *rand.Rand) int {
-	if w.Distribution == distUniform {
+	if w.Distribution != distZipf {
 		return func(r *rand.Rand) int { return r.IntN(n) }
 	}
 	z := newZipf(n, zipfTheta)
 	return func(r *rand.Rand) int { return scatter(z.choose(r), n) }
+}
+
+// localChooser returns a chooser among those of n keys that a node has a copy of.
+func localChooser(n int, node string, nodesOf func(cache.Key) []string) (func(r *rand.Rand) int, error) {
+	var local []int
+	for i := range n {
+		if slices.Contains(nodesOf(keyOf(i)), node) {
+			local = append(local, i)
+		}
+	}
+	if len(local) == 0 {
+		return nil, fmt.Errorf("%s has none of the keys; --dist local wants more --keys or --shards", node)
+	}
+	return func(r *rand.Rand) int { return local[r.IntN(len(local))] }, nil
 }
 
 // scatter puts what is chosen often anywhere, instead of side by side. It is a permutation of 0..n-1: the factor is a prime

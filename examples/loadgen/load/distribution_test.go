@@ -4,6 +4,7 @@ import (
 	"math"
 	"testing"
 
+	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/accounts"
 	"github.com/distributedcache/cache/internal/testkit"
 )
@@ -131,5 +132,28 @@ func TestPrepare(t *testing.T) {
 	t0 := newTarget(nil, &workload{Keys: 100, Accounts: 2, Seed: seed})
 	if newClient(t0, 1).random.Uint64() == newClient(t0, 2).random.Uint64() {
 		t.Error("two clients do the same")
+	}
+}
+
+func TestLocalKeys(t *testing.T) {
+	nodesOf := func(key cache.Key) []string {
+		if key == keyOf(3) || key == keyOf(7) {
+			return []string{"there", "here"}
+		}
+		return []string{"there"}
+	}
+	choose, err := localChooser(10, "here", nodesOf)
+	if err != nil {
+		t.Fatal(err)
+	}
+	chosen, r := map[int]bool{}, testkit.Rand(t)
+	for range 100 {
+		chosen[choose(r)] = true
+	}
+	if len(chosen) != 2 || !chosen[3] || !chosen[7] {
+		t.Errorf("chosen: %v", chosen)
+	}
+	if _, err := localChooser(10, "nowhere", nodesOf); err == nil {
+		t.Error("a node without keys has a chooser")
 	}
 }

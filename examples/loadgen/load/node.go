@@ -48,9 +48,7 @@ func answerTo(ctx context.Context, c *cache.Cache, q request) (a answer, err err
 	case q.Preload != nil:
 		err = newTarget(c, &q.Preload.Work).preload(ctx, q.Preload)
 	case q.Load != nil:
-		g := newGenerator(newTarget(c, &q.Load.Work), q.Load)
-		from := time.Now().Add(time.Until(q.Load.From)) // with a monotonic clock, if it came from another process
-		a.Tally, err = g.run(ctx, window{from, from.Add(g.work.Duration)}), ctx.Err()
+		a.Tally, err = runLoad(ctx, c, q.Load)
 	case q.Books:
 		a.Books, err = accounts.Sum(ctx, c)
 	case q.Leaders:
@@ -61,6 +59,22 @@ func answerTo(ctx context.Context, c *cache.Cache, q request) (a answer, err err
 		a.Storage = stats.Storage
 	}
 	return a, err
+}
+
+// runLoad makes a node's share of the calls.
+func runLoad(ctx context.Context, c *cache.Cache, share *task) (*tally, error) {
+	t := newTarget(c, &share.Work)
+	if t.work.Distribution == distLocal {
+		stats, err := c.Admin().Stats(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if t.keys, err = localChooser(t.work.Keys, stats.Node, c.Nodes); err != nil {
+			return nil, err
+		}
+	}
+	from := time.Now().Add(time.Until(share.From)) // with a monotonic clock, if it came from another process
+	return newGenerator(t, share).run(ctx, window{from, from.Add(t.work.Duration)}), ctx.Err()
 }
 
 // leaders counts the shards that each node leads.

@@ -75,6 +75,7 @@ func (d *drill) parse(args []string, stderr io.Writer) error {
 	}
 	k.want(d.nodes == 1 || d.nodes >= 3 && d.nodes <= maxNodes, "--nodes is %d; want 1, or 3 to %d", d.nodes, maxNodes)
 	k.want(d.repeat == 1 && d.json == "", "size has no --repeat and no --json")
+	k.want(d.work.Distribution != distLocal, "size has no --dist local: its steps move the keys")
 	d.steps = strings.Split(*steps, ",")
 	nodes := d.nodes
 	for i, name := range d.steps {
