@@ -1,0 +1,57 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/testkit"
+	"github.com/distributedcache/cache/storage"
+)
+
+// TestLoneWriterKeepsItsDeadline stalls the disk of a node without peers. A relaxed writer meets the stall only when the memtable is
+// full. The test runs in real time, as the engine holds mutexes while it waits for the disk.
+func TestLoneWriterKeepsItsDeadline(t *testing.T) {
+	t.Parallel()
+	for _, durability := range []storage.Durability{storage.Synced, storage.Relaxed} {
+		var stalled atomic.Bool
+		resume := make(chan struct{})
+		n := openTest(t, testConfig(testkit.Faulty(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if stalled.Load() && op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
+				<-resume
+			}
+			return nil
+		})), durability))
+		stalled.Store(true)
+		failed := make(chan error, 1)
+		go func() { failed <- writeUntilLate(n) }()
+		select {
+		case err := <-failed:
+			if !errors.Is(err, base.ErrIndeterminate) && !errors.Is(err, base.ErrUnavailable) {
+				t.Errorf("durability %v: %v", durability, err)
+			}
+		case <-time.After(time.Minute):
+			t.Errorf("durability %v: the writer waits for the disk, long after its deadline", durability)
+		}
+		close(resume)
+		mustWrite(t, n, put(base.K("after", ""), "v"))
+	}
+}
+
+// writeUntilLate returns the error of the first write that fails or misses its deadline; nil if many memtables were filled without one.
+func writeUntilLate(n *Node) (err error) {
+	w := put(base.K("k", ""), strings.Repeat("v", 4<<10))
+	for i := 0; i < 10_000 && err == nil; i++ {
+		ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
+		_, err = n.Write(ctx, w, base.RequestID{})
+		cancel()
+	}
+	return err
+}
