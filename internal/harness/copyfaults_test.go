@@ -44,6 +44,7 @@ func TestCopyFaults(t *testing.T) {
 	c := &copying{smallDisks: newSmallDisks(t, func(cfg *node.Config) {
 		cfg.Cluster.SnapshotEntries, cfg.Cluster.KeepEntries = 0, 0 // logs are truncated by their size, as users have it
 		cfg.Cluster.SnapshotBytesPerSec, cfg.Cluster.LogBytes = int64(bulkBytes/bulkTime.Seconds()), 1<<20
+		cfg.History.Retention = time.Minute // a copy has the history too: that of an hour would take ten times bulkTime
 	})}
 	c.workload.Think, c.bank.Think = time.Second, time.Second
 	c.writeBulk()
