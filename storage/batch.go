@@ -25,8 +25,10 @@ type Batch struct {
 	// touched are the records written, for the read cache.
 	touched []readcache.Touch
 	ranges  bool // a range of records is deleted
-	own     engine.OwnWrites
-	applied bool
+	// tombstones counts the deleted ranges, of records and of changes.
+	tombstones int64
+	own        engine.OwnWrites
+	applied    bool
 	// synced says that Wait has something to wait for.
 	synced bool
 }
@@ -80,6 +82,7 @@ func (b *Batch) DeleteRange(shard base.ShardID, r base.Range) {
 	}
 	_ = b.b.DeleteRange(keyenc.AppendRecordKey(nil, shard, r.Start), keyenc.AppendRangeEnd(nil, shard, r.End), nil)
 	b.ranges = true
+	b.tombstones++
 }
 
 // DropExpiry removes one entry of the expiry index.
@@ -204,8 +207,10 @@ func (b *Batch) Apply() error {
 
 func (b *Batch) commit() (err error) {
 	defer b.crashed(&err)
+	if b.tombstones > 0 {
+		b.s.rotateMemTable(b.tombstones, b.ranges)
+	}
 	if b.ranges {
-		b.s.rotateMemTable()
 		defer b.s.rangeDeleted.Store(true)
 	}
 	if b.s.cfg.Durability == Synced {
@@ -222,16 +227,25 @@ func (b *Batch) commit() (err error) {
 	return b.s.fence.Err()
 }
 
-// rotateInterval bounds the small files that many deleted ranges make.
-const rotateInterval = 10 * time.Second
+const (
+	// rotateInterval bounds the small files that many deleted ranges make.
+	rotateInterval = 10 * time.Second
+	// maxTombstones bounds the deleted ranges of a memtable. After each of them the next read cuts them all into pieces: n that
+	// overlap into n*n/2, which take 5 MB here.
+	maxTombstones = 512
+)
 
-// rotateMemTable begins a new memtable for a deleted range. A scan skips the deleted keys of older memtables and of files with one
-// seek, but steps over each of those in the memtable of the deletion. A disk that is full has no room for the flush.
-func (s *Store) rotateMemTable() {
-	now := time.Now()
-	if last := s.rotated.Load(); last != nil && now.Sub(*last) < rotateInterval || s.full.Load() != nil {
+// rotateMemTable begins a new memtable for deleted ranges, if the present one has too many, or if they are of records. A scan skips
+// the deleted keys of older memtables and of files with one seek, but steps over each of those in the memtable of the deletion. A
+// disk that is full has no room for the flush.
+func (s *Store) rotateMemTable(tombstones int64, ofRecords bool) {
+	now, last := time.Now(), s.rotated.Load()
+	crowded := s.tombstones.Add(tombstones) > maxTombstones
+	due := ofRecords && (last == nil || now.Sub(*last) >= rotateInterval)
+	if !crowded && !due || s.full.Load() != nil {
 		return
 	}
+	s.tombstones.Store(tombstones)
 	s.rotated.Store(&now)
 	_, _ = s.db.AsyncFlush() // a failure trips the fence
 }
@@ -280,6 +294,6 @@ func (b *Batch) Release() {
 		b.touched = nil
 	}
 	b.own.Reset()
-	b.applied, b.ranges = false, false
+	b.applied, b.ranges, b.tombstones = false, false, 0
 	s.batches.Put(b)
 }

@@ -54,6 +54,7 @@ func (b *Batch) PutChange(shard base.ShardID, c *Change) {
 // TrimChanges removes the history of a shard up to a version. Changes of the same batch must be later ones.
 func (b *Batch) TrimChanges(shard base.ShardID, to base.Version) {
 	_ = b.b.DeleteRange(keyenc.AppendChangeBound(nil, shard, 0), keyenc.AppendChangeBound(nil, shard, to+1), nil)
+	b.tombstones++
 }
 
 // ChangeRequest says which part of a history to read.

@@ -48,6 +48,7 @@ type Store struct {
 	// rotated is when a deleted range last began a new memtable; rangeDeleted says that reclaim has yet to flush one.
 	rotated      atomic.Pointer[time.Time]
 	rangeDeleted atomic.Bool
+	tombstones   atomic.Int64 // deleted ranges since rotated
 	// replaced remembers the shards that Import replaced.
 	replaced replacements
 

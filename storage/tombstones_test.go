@@ -1,0 +1,46 @@
+package storage
+
+import (
+	"fmt"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/testkit"
+)
+
+// TestOverlappingDeletionsStayCheap deletes thousands of ranges with the same start, too small to fill a memtable: as the history of a
+// quiet shard is trimmed for hours, and as a queue is emptied. The engine cuts n of them into n*n/2 pieces for the next read.
+// Allocations are those of the process, so the test does not run in parallel.
+func TestOverlappingDeletionsStayCheap(t *testing.T) {
+	for name, deletion := range map[string]func(b *Batch, i int){
+		"history": func(b *Batch, i int) { b.TrimChanges(0, base.Version(i+1)) },
+		"records": func(b *Batch, i int) { b.DeleteRange(0, base.Primary("queue").Between("", fmt.Sprintf("%05d", i))) },
+	} {
+		cfg := memConfig(vfs.NewMem())
+		cfg.MemTableBytes = 64 << 20
+		s := mustOpen(t, cfg)
+		for range 4 { // memtables begin small, and double
+			if err := s.Flush(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for i := range 2500 {
+			mustWrite(t, s, func(b *Batch) { deletion(b, i) })
+		}
+		var before, after runtime.MemStats
+		testkit.Eventually(t, time.Minute, "the end of flushes", func() bool { return s.db.Metrics().MemTable.Count == 1 })
+		runtime.ReadMemStats(&before)
+		if _, err := s.LastChange(0, 1); err != nil {
+			t.Fatal(err)
+		}
+		runtime.ReadMemStats(&after)
+		if mib := (after.TotalAlloc - before.TotalAlloc) >> 20; mib > 20 {
+			t.Errorf("%s: the next read allocates %d MiB", name, mib)
+		}
+		mustClose(t, s)
+	}
+}
