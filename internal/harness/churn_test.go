@@ -38,7 +38,7 @@ type churner struct {
 	generation int
 	done       map[string]int
 	backups    atomic.Int64 // that were made and restored
-	more       []step       // what else happens
+	steps      []step       // what can happen
 	smallDisk
 }
 
@@ -49,8 +49,9 @@ type step struct {
 	do          func()
 }
 
-func (u *churner) steps() []step {
-	return append([]step{
+// changes are the steps in which nodes come and go.
+func (u *churner) changes() []step {
+	return []step{
 		{"add", churnCopies, churnMost - 1, u.add},
 		{"drain and remove", churnCopies + 1, churnMost, u.drain},
 		{"kill for good", churnCopies + 1, churnMost, u.kill},
@@ -59,13 +60,13 @@ func (u *churner) steps() []step {
 		{"add, and lose power", churnCopies, churnMost - 1, u.addInTheDark},
 		{"drain, and lose power", churnCopies + 1, churnMost, u.drainInTheDark},
 		{"add with a full disk", churnCopies, churnMost - 1, u.addFull},
-	}, u.more...)
+	}
 }
 
 // next does what has been done least so far, of what is possible.
 func (u *churner) next() {
 	var best []step
-	for _, s := range u.steps() {
+	for _, s := range u.steps {
 		if len(u.in) < s.least || len(u.in) > s.most {
 			continue
 		}
@@ -257,7 +258,7 @@ func TestChurn(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(*churn+1)*settlePatience)
 	defer cancel()
 	u := &churner{t: t, ctx: ctx, rng: testkit.Fork(rng), in: map[int]bool{0: true, 1: true, 2: true}, done: map[string]int{}}
-	cfg.Tune = u.tune
+	cfg.Tune, u.steps = u.tune, u.changes()
 	c := NewCluster(t, cfg)
 	u.c, c.settled = c, u.settled
 	if err := c.Ready(ctx); err != nil {

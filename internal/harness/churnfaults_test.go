@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -115,19 +116,7 @@ func (u *churner) backUp(work context.Context, counters []*counter) {
 			u.t.Error(err)
 			return
 		}
-		for i, k := range counters {
-			it, err := n.Get(u.ctx, k.key, base.ReadOptions{})
-			if errors.Is(err, base.ErrNotFound) {
-				err = nil
-			}
-			count := uint64(0)
-			if it.Exists() {
-				count = binary.BigEndian.Uint64(it.Value)
-			}
-			if err != nil || count < floors[i] || count > k.attempted.Load() {
-				u.t.Errorf("a backup has %v at %d, of %d acknowledged before: %v", k.key, count, floors[i], err)
-			}
-		}
+		mustHaveCounts(u.ctx, u.t, n, counters, floors)
 		if err := n.Close(); err != nil {
 			u.t.Error(err)
 		}
@@ -135,6 +124,24 @@ func (u *churner) backUp(work context.Context, counters []*counter) {
 		select { // without a pause no time would pass for the others
 		case <-work.Done():
 		case <-time.After(backupPause):
+		}
+	}
+}
+
+// mustHaveCounts wants each counter of a restored backup between its floor and the last attempt.
+func mustHaveCounts(ctx context.Context, t *testing.T, restored *node.Node, counters []*counter, floors []uint64) {
+	t.Helper()
+	for i, k := range counters {
+		it, err := restored.Get(ctx, k.key, base.ReadOptions{})
+		if errors.Is(err, base.ErrNotFound) {
+			err = nil
+		}
+		count := uint64(0)
+		if it.Exists() {
+			count = binary.BigEndian.Uint64(it.Value)
+		}
+		if err != nil || count < floors[i] || count > k.attempted.Load() {
+			t.Errorf("a backup has %v at %d, of %d acknowledged before: %v", k.key, count, floors[i], err)
 		}
 	}
 }

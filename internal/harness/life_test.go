@@ -22,6 +22,7 @@ import (
 var (
 	lifeTime = flag.Duration("life", 10*time.Minute, "how long a cluster lives, in simulated time")
 	chapter  = flag.Duration("chapter", 6*time.Hour, "how long it lives between two looks at everything")
+	uptime   = flag.Bool("uptime", false, "the founders are never restarted, and their memory must not grow; the life has to be the only test")
 )
 
 const (
@@ -43,7 +44,9 @@ type life struct {
 	*badges
 	calm     calm
 	counters []*counter
-	dir      string // has the audits and the backups, which are on real disks
+	marks    []mark  // oldest first
+	usage    []usage // after each chapter, with -uptime
+	dir      string  // has the audits and the backups, which are on real disks
 	began    time.Time
 	total    Stats
 	money    BankStats
@@ -62,7 +65,10 @@ func TestLife(t *testing.T) {
 	rng := testkit.Rand(t)
 	l := &life{dir: t.TempDir(), began: time.Now(), options: map[string]func(*node.Config){}, counters: newCounters(9)}
 	l.churner = &churner{t: t, ctx: context.Background(), rng: testkit.Fork(rng), in: map[int]bool{0: true, 1: true, 2: true}, done: map[string]int{}}
-	l.more = l.events()
+	l.steps = slices.Concat(l.changes(), l.troubles(), l.restarts())
+	if *uptime {
+		l.steps = append(l.troubles(), step{"a guest", churnCopies, churnCopies, l.guest})
+	}
 	l.badges = newBadges(t)
 	l.c = NewCluster(t, ClusterConfig{
 		Nodes: churnCopies, Spare: churnMost - churnCopies, Shards: 5, Seed: rng.Uint64(), Encrypted: true, Tune: l.tune,
@@ -74,6 +80,10 @@ func TestLife(t *testing.T) {
 	l.issue(l.c.node(0))
 	for n := 1; time.Since(l.began) < *lifeTime && !t.Failed(); n++ {
 		l.chapter(n)
+	}
+	if *uptime && !t.Failed() {
+		l.mustNotHaveGrown()
+		l.mustAgree()
 	}
 	events := 0
 	for _, n := range l.done {
@@ -133,7 +143,13 @@ func (l *life) chapter(number int) {
 	l.tally(h.Stats(), bank.Stats())
 	l.t.Logf("chapter %d, %v after the beginning: %v; %v", number, time.Since(l.began).Round(time.Second), h.Stats(), bank.Stats())
 	l.inspect(one)
+	if !*uptime {
+		l.mustAgree()
+	}
 	l.forget(w.Keys)
+	if *uptime {
+		l.noteUsage()
+	}
 }
 
 func (l *life) tally(s Stats, b BankStats) {
@@ -149,6 +165,9 @@ func (l *life) keepCounting(work context.Context) {
 		call, end := context.WithTimeout(work, lifeCall)
 		l.counters[n%len(l.counters)].write(call, l.c.Client(n))
 		end()
+		if n%len(l.counters) == 0 {
+			l.marks = append(l.marks, mark{time.Now(), promised(l.counters)})
+		}
 		time.Sleep(lifeThink / 10)
 	}
 }
@@ -168,8 +187,8 @@ func (l *life) tune(cfg *node.Config) {
 
 func (l *life) auditOf(id string) string { return filepath.Join(l.dir, "audit", id) }
 
-// events are what happens besides what a churner does.
-func (l *life) events() []step {
+// troubles are the events that restart no node.
+func (l *life) troubles() []step {
 	trouble := func(name string, begin func()) step {
 		return step{name, churnCopies, churnMost, func() {
 			begin()
@@ -183,23 +202,37 @@ func (l *life) events() []step {
 		trouble("isolate a node", func() { a, _ := address(); l.c.Net.Isolate(a) }),
 		trouble("one way", func() { a, b := address(); l.c.Net.OneWay(a, b) }),
 		trouble("halves", func() { a, b := address(); l.c.Net.Partition([]string{a, b}) }),
-		trouble("cut connections", l.c1(func(c *Cluster) { c.Net.CutAll() })),
-		trouble("bad frames", l.c1(func(c *Cluster) { c.Net.SetFaults(badFrames()) })),
+		trouble("cut connections", func() { l.c.Net.CutAll() }),
+		trouble("bad frames", func() { l.c.Net.SetFaults(badFrames()) }),
 		{"clock jump", churnCopies, churnMost, func() {
 			i, _ := l.some()
 			l.c.Jump(i, time.Duration(l.rng.Int64N(int64(2*lifeSkew)))-lifeSkew)
 			time.Sleep(upTo(l.rng, longestTrouble()))
 			l.c.Jump(i, 0)
 		}},
-		{"all lose power", churnCopies, churnMost, l.blackout},
-		{"other options", churnCopies, churnMost, l.reconfigure},
 		{"other data keys", churnCopies, churnMost, l.rotate},
 		{"other tokens", churnCopies, churnMost, l.renew},
 	}
 }
 
-// c1 makes a call of the cluster, which is not there yet.
-func (l *life) c1(fn func(*Cluster)) func() { return func() { fn(l.c) } }
+// restarts are the events that restart all nodes.
+func (l *life) restarts() []step {
+	return []step{
+		{"all lose power", churnCopies, churnMost, l.blackout},
+		{"other options", churnCopies, churnMost, l.reconfigure},
+	}
+}
+
+// guest has a new node join the founders, get its share, and leave.
+func (l *life) guest() {
+	l.add()
+	testkit.Eventually(l.t, settlePatience, "a replica on the guest", func() bool {
+		shards, _ := l.c.node(0).Shards(l.ctx)
+		return slices.ContainsFunc(shards, func(s base.ShardInfo) bool { return slices.Contains(s.Replicas, l.c.peers[churnCopies].Node) })
+	})
+	l.settled()
+	l.leave(churnCopies)
+}
 
 // reconfigure restarts all nodes, one after the other, with other options.
 func (l *life) reconfigure() {

@@ -2,10 +2,10 @@ package harness
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -140,6 +140,11 @@ func (l *life) inspect(one int) {
 		bytes = max(bytes, testkit.TreeBytes(l.c.members[i].disk, "/data"))
 	}
 	l.t.Logf("the largest directory has %d KiB", bytes>>10)
+}
+
+// mustAgree stops all nodes, compares their replicas, and starts the nodes again.
+func (l *life) mustAgree() {
+	l.t.Helper()
 	for shard, on := range l.c.MustAgree(l.ctx) {
 		if len(on) != churnCopies {
 			l.t.Errorf("shard %d is on the disks of nodes %v", shard, on)
@@ -182,7 +187,25 @@ func (l *life) mustBeQuiet() {
 	}
 }
 
-// restoreLast restores the newest backup, which must not be old, and must have what was there an hour earlier.
+// mark has the counts that were acknowledged at a time.
+type mark struct {
+	at     time.Time
+	counts []uint64
+}
+
+// countsBefore returns counts that were acknowledged before a time of any node's clock, and forgets older marks.
+func (l *life) countsBefore(at time.Time) []uint64 {
+	counts := make([]uint64, len(l.counters))
+	for i := len(l.marks) - 1; i >= 0; i-- {
+		if l.marks[i].at.Before(at.Add(-lifeSkew - lifeCall)) {
+			counts, l.marks = l.marks[i].counts, slices.Clone(l.marks[i:])
+			break
+		}
+	}
+	return counts
+}
+
+// restoreLast restores the newest backup, which must not be old, and must have the writes that were acknowledged before it.
 func (l *life) restoreLast() {
 	l.t.Helper()
 	root := filepath.Join(l.dir, "backups")
@@ -216,15 +239,7 @@ func (l *life) restoreLast() {
 			l.t.Error(err)
 		}
 	}()
-	for _, k := range l.counters {
-		it, err := n.Get(l.ctx, k.key, base.ReadOptions{})
-		if errors.Is(err, base.ErrNotFound) {
-			continue
-		}
-		if count := binary.BigEndian.Uint64(it.Value); err != nil || count > k.attempted.Load() {
-			l.t.Errorf("the backup has %v at %d, of %d: %v", k.key, count, k.attempted.Load(), err)
-		}
-	}
+	mustHaveCounts(l.ctx, l.t, n, l.counters, l.countsBefore(last.Created))
 }
 
 // forget removes what a chapter has written, so that the next one begins with nothing.

@@ -1,0 +1,51 @@
+package harness
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"runtime/pprof"
+	"slices"
+	"time"
+)
+
+// usage is what the process holds while no client calls.
+type usage struct{ goroutines, objects int }
+
+// noteUsage waits until idle connections and remembered requests are gone, and notes the usage. A profile of the heap goes to the
+// artifacts of the test: "go tool pprof -sample_index inuse_objects -base" with two of them shows what has grown.
+func (l *life) noteUsage() {
+	time.Sleep(15 * time.Minute)
+	runtime.GC()
+	runtime.GC() // empties the pools
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	now := usage{runtime.NumGoroutine(), int(stats.HeapObjects)}
+	l.usage = append(l.usage, now)
+	l.t.Logf("%d goroutines, %d objects with %d MiB", now.goroutines, now.objects, stats.HeapAlloc>>20)
+	file, err := os.Create(filepath.Join(l.t.ArtifactDir(), fmt.Sprintf("heap-%d.pprof", len(l.usage))))
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	defer file.Close()
+	if err := pprof.WriteHeapProfile(file); err != nil {
+		l.t.Error(err)
+	}
+}
+
+// mustNotHaveGrown fails if every usage of the second half of the life is a tenth above all of the first. The usage rises and falls
+// with memtables and raft groups, but a leak never falls back.
+func (l *life) mustNotHaveGrown() {
+	if len(l.usage) < 6 {
+		l.t.Fatalf("%d chapters cannot show whether the usage grows; make the life longer, or the chapters shorter", len(l.usage))
+	}
+	var most usage
+	half := len(l.usage) / 2
+	for _, u := range l.usage[:half] {
+		most = usage{max(most.goroutines, u.goroutines), max(most.objects, u.objects)}
+	}
+	if !slices.ContainsFunc(l.usage[half:], func(u usage) bool { return u.goroutines <= most.goroutines*11/10 && u.objects <= most.objects*11/10 }) {
+		l.t.Errorf("the usage grows from chapter to chapter: %+v", l.usage)
+	}
+}
