@@ -235,19 +235,33 @@ const (
 	maxTombstones = 512
 )
 
+// rotation is the end of a memtable, for the sake of deleted ranges.
+type rotation struct {
+	at      time.Time
+	flushed <-chan struct{} // closed when the memtable is in files
+}
+
 // rotateMemTable begins a new memtable for deleted ranges, if the present one has too many, or if they are of records. A scan skips
 // the deleted keys of older memtables and of files with one seek, but steps over each of those in the memtable of the deletion. A
 // disk that is full has no room for the flush.
 func (s *Store) rotateMemTable(tombstones int64, ofRecords bool) {
 	now, last := time.Now(), s.rotated.Load()
 	crowded := s.tombstones.Add(tombstones) > maxTombstones
-	due := ofRecords && (last == nil || now.Sub(*last) >= rotateInterval)
+	due := ofRecords && (last == nil || now.Sub(last.at) >= rotateInterval)
 	if !crowded && !due || s.full.Load() != nil {
 		return
 	}
 	s.tombstones.Store(tombstones)
-	s.rotated.Store(&now)
-	_, _ = s.db.AsyncFlush() // a failure trips the fence
+	if crowded && last != nil { // memtables that wait are flushed together, and their ranges cut together
+		select {
+		case <-last.flushed:
+		case <-s.stop:
+		case <-s.fence.Tripped():
+		}
+	}
+	if flushed, err := s.db.AsyncFlush(); err == nil { // a failure trips the fence
+		s.rotated.Store(&rotation{now, flushed})
+	}
 }
 
 // crashed fences the store if committing panicked. The engine may have left

@@ -46,7 +46,7 @@ type Store struct {
 	// newest flush began that has ended.
 	applied, flushed atomic.Uint64
 	// rotated is when a deleted range last began a new memtable; rangeDeleted says that reclaim has yet to flush one.
-	rotated      atomic.Pointer[time.Time]
+	rotated      atomic.Pointer[rotation]
 	rangeDeleted atomic.Bool
 	tombstones   atomic.Int64 // deleted ranges since rotated
 	// replaced remembers the shards that Import replaced.

@@ -28,8 +28,11 @@ func TestOverlappingDeletionsStayCheap(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for i := range 2500 {
+		for i := range 8000 {
 			mustWrite(t, s, func(b *Batch) { deletion(b, i) })
+		}
+		if waiting := s.db.Metrics().MemTable.Count; waiting > 5 {
+			t.Errorf("%s: %d memtables; the deletions outrun the flushes", name, waiting)
 		}
 		var before, after runtime.MemStats
 		testkit.Eventually(t, time.Minute, "the end of flushes", func() bool { return s.db.Metrics().MemTable.Count == 1 })
