@@ -14,7 +14,7 @@ import (
 type usage struct{ goroutines, objects int }
 
 // noteUsage waits until idle connections and remembered requests are gone, and notes the usage. A profile of the heap goes to the
-// artifacts of the test: "go tool pprof -sample_index inuse_objects -base" with two of them shows what has grown.
+// artifacts of the test: "go tool pprof -sample_index inuse_objects -base" with two profiles shows the allocations that have grown.
 func (l *life) noteUsage() {
 	time.Sleep(15 * time.Minute)
 	runtime.GC()
