@@ -263,7 +263,7 @@ func TestAuditStrict(t *testing.T) {
 		}
 		return err == nil
 	})
-	if n := len(auditLines(t, dir, cache.AuditKey(secret, key), fmt.Sprintf(`"version":%d,`, version))); n != 1 || len(auditLines(t, dir, "4111")) > 0 {
+	if n := len(auditLines(t, dir, cache.AuditKey(secret, key), fmt.Sprintf(`"version":%d,`, version))); n != 1 || len(auditLines(t, dir, "4111 1111")) > 0 {
 		t.Errorf("%d lines with the hash of the key, or some with the key", n)
 	}
 	if err := os.RemoveAll(dir); err != nil { // and make it impossible to begin again

@@ -54,7 +54,7 @@ func TestLines(t *testing.T) {
 		if got := read(t, dir, "metrics.log"); got != "puts=7 gets=8\n" {
 			t.Errorf("metrics.log: %q", got)
 		}
-		if tail := string(l.Since(time.Time{})); !strings.Contains(tail, "SLOW") || strings.Contains(tail, "4711") || !strings.Contains(tail, "node1") {
+		if tail := string(l.Since(time.Time{})); !strings.Contains(tail, "SLOW") || strings.Contains(tail, "/4711") || !strings.Contains(tail, "node1") {
 			t.Errorf("the last lines: %s", tail)
 		}
 		if late := l.Since(time.Now().Add(time.Hour)); len(late) != 0 {

@@ -154,7 +154,7 @@ func fullDisk(t *testing.T, after int64) bool {
 	_ = takeSnapshot(t, nh) // may be given up
 	propose(t, nh, "b")
 	if disk.seen.Load() >= disk.until {
-		if err := takeSnapshot(t, nh); err != nil {
+		if err := nextSnapshot(t, nh, disk); err != nil {
 			t.Errorf("full at change %d: no snapshot when there is room again: %v", after, err)
 		}
 	}
@@ -164,6 +164,22 @@ func fullDisk(t *testing.T, after int64) bool {
 	}
 	openHost(t, newHostFS(mem, testRoot, soundFence(t)), testRoot, logElsewhere{}).Close()
 	return disk.failed.Load() > 0
+}
+
+// nextSnapshot returns the result of the first snapshot that reaches the disk. dragonboat answers a proposal before it counts the
+// entry as applied, and a snapshot before it counts that as ended. In both moments it rejects a request, and does so until the next entry.
+func nextSnapshot(t *testing.T, nh *dragonboat.NodeHost, disk *failing) (err error) {
+	t.Helper()
+	before := disk.seen.Load()
+	testkit.Eventually(t, time.Minute, "a snapshot that is begun", func() bool {
+		err = takeSnapshot(t, nh)
+		if !errors.Is(err, dragonboat.ErrRejected) || disk.seen.Load() > before {
+			return true
+		}
+		propose(t, nh, "c")
+		return false
+	})
+	return err
 }
 
 func TestDeadDiskRefuses(t *testing.T) {
