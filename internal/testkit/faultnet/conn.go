@@ -16,31 +16,38 @@ func (a Addr) String() string { return string(a) }
 
 // conn is one side of a connection.
 type conn struct {
-	in, out      *buffer
-	local, peer  Addr
-	counterparty *conn
-	ends         [2]*Endpoint // that dialed, and that answered
+	in, out     *link
+	local, peer Addr
+	ends        [2]*Endpoint // that dialed, and that answered
 }
 
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) { return c.in.read(p) }
 
 // Write implements net.Conn.
-func (c *conn) Write(p []byte) (int, error) { return c.out.write(p, false) }
+func (c *conn) Write(p []byte) (int, error) { return c.out.write(p) }
 
 // Close implements net.Conn. What was written still arrives.
 func (c *conn) Close() error {
+	n := c.in.net
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	c.out.end()
-	c.in.fail(net.ErrClosed)
+	c.in.reader.fail(net.ErrClosed)
+	c.in.writer.notify()
+	if c.in.ended {
+		delete(n.mu.conns, c.in.conn)
+	}
 	return nil
 }
 
-// cut breaks both directions for both sides.
-func (c *conn) cut(err error) {
-	for _, side := range []*conn{c, c.counterparty} {
-		side.in.fail(err)
-		side.out.fail(err)
+// cutLocked breaks both directions for both sides.
+func (c *conn) cutLocked(err error) {
+	for _, l := range []*link{c.in, c.out} {
+		l.reader.fail(err)
+		l.writer.fail(err)
 	}
+	delete(c.in.net.mu.conns, c.in.conn)
 }
 
 // LocalAddr implements net.Conn.
@@ -58,13 +65,15 @@ func (c *conn) SetDeadline(t time.Time) error {
 }
 
 // SetReadDeadline implements net.Conn.
-func (c *conn) SetReadDeadline(t time.Time) error {
-	c.in.change(func() { c.in.readBy = t })
-	return nil
-}
+func (c *conn) SetReadDeadline(t time.Time) error { return c.in.setDeadline(&c.in.reader, t) }
 
 // SetWriteDeadline implements net.Conn.
-func (c *conn) SetWriteDeadline(t time.Time) error {
-	c.out.change(func() { c.out.writeBy = t })
+func (c *conn) SetWriteDeadline(t time.Time) error { return c.out.setDeadline(&c.out.writer, t) }
+
+func (l *link) setDeadline(s *side, t time.Time) error {
+	l.net.mu.Lock()
+	defer l.net.mu.Unlock()
+	s.deadline = t
+	s.notify()
 	return nil
 }

@@ -14,5 +14,5 @@
 // Each connection holds a bounded number of bytes; a writer waits, as long as
 // its deadline allows, until the other side reads.
 //
-// Lock order: Net.mu, then buffer.mu.
+// One mutex, Net.mu, guards everything.
 package faultnet

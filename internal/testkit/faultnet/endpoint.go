@@ -54,7 +54,7 @@ func (e *Endpoint) stop(kind byte, s *service) {
 		delete(e.services, kind)
 	}
 	for c := range s.conns {
-		c.cut(errCut)
+		c.cutLocked(errCut)
 	}
 	e.net.mu.Unlock()
 	s.wg.Wait()

@@ -1,307 +1,229 @@
 package faultnet
 
 import (
-	"container/heap"
-	"errors"
 	"io"
-	"math/rand/v2"
+	"net"
 	"os"
+	"slices"
 	"syscall"
 	"time"
-
-	"github.com/distributedcache/cache/internal/wire"
 )
 
 const (
-	// maxPending is how many frames a link holds that are not due yet.
-	maxPending = 256
-	// maxFrameBytes is the longest frame it looks for; what is longer is
-	// passed on as it comes.
-	maxFrameBytes = 64 << 20
-	// defaultMaxDelay stands for Faults.MaxDelay of zero.
-	defaultMaxDelay = 10 * time.Millisecond
+	// maxHeldBytes is how much a link holds, on the way and unread, before its writer waits. One write may add as much again.
+	maxHeldBytes = 512 << 10
+	// maxPending is how many pieces may be on the way before the writer waits.
+	maxPending = 1024
 )
 
-// link is one direction of a connection: it moves frames from src to dst and
-// does to them what the Net says.
+// link is one direction of a connection. It has no goroutine: the writer decides when each piece is due, and whoever looks at the
+// link later moves those that are. Waking goroutines costs simulated clusters more than moving the bytes. Net.mu guards all fields.
 type link struct {
-	net      *Net
-	pair     pair
-	kind     byte
-	src, dst *buffer
-	cut      func()     // breaks the connection
-	rand     *rand.Rand // of the pair; guarded by Net.mu
+	net  *Net
+	pair pair
+	kind byte
+	conn *conn // the side that dialed
+	framer
 
-	rest    []byte // was read and is no piece yet
-	begun   bool   // something was a piece
-	raw     bool   // there are no frames
-	pending pending
-	seq     uint64
-	lastDue time.Time
+	pending []piece  // on the way, the one due first in front
+	arrived [][]byte // and not read yet
+	held    int      // bytes of both
+	ended   bool     // no more is written
+
+	reader, writer side
 }
 
-// piece is a frame, or some bytes that are none.
-type piece struct {
-	data  []byte
-	frame bool
-	due   time.Time
-	seq   uint64
+// side is the reader or the writer of a link.
+type side struct {
+	err      error // of all calls from now on
+	deadline time.Time
+	waiting  int           // calls
+	wake     chan struct{} // buffered
+	timer    *time.Timer   // for the deadline, or the next piece
 }
 
-// run returns when the connection has ended or is broken. One goroutine does all, because waking others costs
-// simulated clusters more than moving the bytes.
-func (l *link) run() {
-	for ended := false; ; {
-		if err := l.passDue(); err != nil { // the reader has gone
-			l.src.fail(syscall.EPIPE)
-			return
-		}
-		switch {
-		case !ended:
-			err := l.receive()
-			if ended = errors.Is(err, io.EOF); err != nil && !ended {
-				return
-			}
-		case len(l.pending) > 0:
-			time.Sleep(time.Until(l.pending[0].due))
-		default:
-			l.dst.end()
-			return
-		}
-	}
+func (n *Net) newLink(p pair, kind byte, dialer *conn) *link {
+	l := &link{net: n, pair: p, kind: kind, conn: dialer, framer: framer{rand: n.randLocked(p)}}
+	l.reader.wake, l.writer.wake = make(chan struct{}, 1), make(chan struct{}, 1)
+	return l
 }
 
-// passDue writes to dst what is due.
-func (l *link) passDue() error {
-	for len(l.pending) > 0 && !time.Now().Before(l.pending[0].due) {
-		if err := l.pass(heap.Pop(&l.pending).(piece)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// receive waits for bytes, until the next piece is due, and makes pieces of them. Its error is that of src.
-func (l *link) receive() error {
-	var due time.Time
-	if len(l.pending) > 0 {
-		due = l.pending[0].due
-	}
-	if len(l.pending) >= maxPending {
-		time.Sleep(time.Until(due))
-		return nil
-	}
-	got, err := l.src.take(due)
-	switch {
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return nil
-	case len(l.rest) == 0:
-		l.rest = got
-	default:
-		l.rest = append(l.rest, got...)
-	}
-	l.split(err != nil)
-	return err
-}
-
-// split schedules the pieces that rest begins with.
-func (l *link) split(last bool) {
-	for len(l.rest) > 0 {
-		size, whole := len(l.rest), false
-		switch {
-		case !l.begun && tagged(l.rest):
-			size = tagBytes
-		case !l.raw:
-			size, whole, l.raw = cutFrame(l.rest, last)
-		}
-		if size == 0 {
-			return // more is to come
-		}
-		l.schedule(piece{data: l.rest[:size:size], frame: whole})
-		l.rest, l.begun = l.rest[size:], true
-	}
-}
-
-// tagBytes is the length of the tag of a cluster, which a connection may begin with.
-const tagBytes = 8
-
-// tagged reports whether a tag stands before the first frame of a connection.
-func tagged(b []byte) bool {
-	if len(b) < tagBytes+wire.FrameHeaderBytes {
-		return false
-	}
-	if _, err := wire.FrameBytes(b); err == nil {
-		return false
-	}
-	_, err := wire.FrameBytes(b[tagBytes:])
-	return err == nil
-}
-
-// cutFrame returns how many bytes to pass on as one piece: those of a frame,
-// none if it is not complete, all if there is no frame or will be none.
-func cutFrame(b []byte, last bool) (size int, frame, raw bool) {
-	if len(b) >= wire.FrameHeaderBytes {
-		size, err := wire.FrameBytes(b)
-		switch {
-		case err != nil || size > maxFrameBytes:
-			return len(b), false, true
-		case size <= len(b):
-			return size, true, false
-		}
-	}
-	if last {
-		return len(b), false, true
-	}
-	return 0, false, false
-}
-
-// schedule decides what happens to a piece.
-func (l *link) schedule(p piece) {
-	now := time.Now()
-	f := l.net.decide(l, p)
-	if f.cut {
-		l.cut()
-	}
-	if f.drop || f.cut {
+// notify has a call that waits look again. That call notifies the next when it returns.
+func (s *side) notify() {
+	if s.waiting == 0 {
 		return
 	}
-	p.due = now.Add(f.delay)
-	if f.grid > 0 { // what arrives together takes the scheduler less time
-		p.due = p.due.Truncate(f.grid).Add(f.grid)
-	}
-	if p.due.Before(l.lastDue) {
-		p.due = l.lastDue
-	}
-	l.lastDue = p.due
-	p.due = p.due.Add(f.late)
-	l.push(p)
-	if f.again {
-		p.due = p.due.Add(f.againAfter)
-		l.push(p)
+	select {
+	case s.wake <- struct{}{}:
+	default:
 	}
 }
 
-func (l *link) push(p piece) {
-	l.seq++
-	p.seq = l.seq
-	heap.Push(&l.pending, p)
+// fail makes all calls return err, unless they have an error already.
+func (s *side) fail(err error) {
+	if s.err == nil {
+		s.err = err
+	}
+	s.notify()
 }
 
-// pass writes a piece to dst. A partition swallows messages and halts streams.
-func (l *link) pass(p piece) error {
-	for {
-		l.net.mu.Lock()
-		blocked, healed := l.net.blockedLocked(l.pair), l.net.mu.healed
-		if blocked && l.kind == KindMessages {
+// expired reports whether the deadline has passed.
+func (s *side) expired() bool { return !s.deadline.IsZero() && !time.Now().Before(s.deadline) }
+
+// arm sets the timer to the deadline or to due, whichever is first. Zero is never.
+func (s *side) arm(due time.Time) {
+	if due.IsZero() || !s.deadline.IsZero() && s.deadline.Before(due) {
+		due = s.deadline
+	}
+	if due.IsZero() {
+		s.timer.Stop()
+		return
+	}
+	s.timer.Reset(time.Until(due))
+}
+
+// wait releases Net.mu until something has changed for one side.
+func (l *link) wait(s *side) {
+	if s.timer == nil {
+		s.timer = time.NewTimer(time.Hour)
+	}
+	s.arm(l.nextDue())
+	s.waiting++
+	l.net.mu.Unlock()
+	select {
+	case <-s.wake:
+	case <-s.timer.C:
+	}
+	l.net.mu.Lock()
+	s.waiting--
+}
+
+// halted reports whether a partition holds up the link. It halts streams, and swallows messages.
+func (l *link) halted() bool { return l.kind != KindMessages && l.net.blockedLocked(l.pair) }
+
+// nextDue returns when the next piece arrives, or zero.
+func (l *link) nextDue() time.Time {
+	if len(l.pending) == 0 || l.halted() {
+		return time.Time{}
+	}
+	return l.pending[0].due
+}
+
+// advance has the pieces arrive that are due.
+func (l *link) advance() {
+	if len(l.pending) == 0 || l.reader.err == nil && l.halted() {
+		return
+	}
+	due, now, lost := 0, time.Now(), l.kind == KindMessages && l.net.blockedLocked(l.pair)
+	for ; due < len(l.pending) && !now.Before(l.pending[due].due); due++ {
+		switch p := &l.pending[due]; {
+		case lost:
+			l.held -= len(p.data)
 			l.net.mu.stats.Blocked++
-		}
-		l.net.mu.Unlock()
-		if !blocked {
-			break
-		}
-		if l.kind == KindMessages {
-			return nil
-		}
-		changed, broken := l.dst.watch()
-		if broken {
-			return syscall.EPIPE
-		}
-		select {
-		case <-healed:
-		case <-changed:
+		case l.reader.err != nil:
+			l.writer.fail(syscall.EPIPE)
+		default:
+			l.arrived = append(l.arrived, p.data)
+			if p.frame {
+				l.net.mu.stats.Delivered++
+			}
 		}
 	}
-	if _, err := l.dst.write(p.data, true); err != nil {
-		return err
+	if due > 0 {
+		l.pending = slices.Delete(l.pending, 0, due)
+		l.reader.notify()
+		l.writer.notify()
 	}
-	if p.frame {
-		l.net.count(func(s *Stats) { s.Delivered++ })
-	}
-	return nil
 }
 
-// decision is what happens to one piece.
-type decision struct {
-	drop, cut, again        bool
-	delay, late, againAfter time.Duration
-	grid                    time.Duration // of arrivals; 0 = none
-}
-
-// decide draws the same number of random values for each piece, so that what
-// happens to one does not depend on the faults of those before it.
-func (n *Net) decide(l *link, what piece) (f decision) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if !what.frame {
-		return decision{delay: n.mu.latency, grid: n.mu.latency / 2}
+// push puts a piece on its way, behind those that are due no later.
+func (l *link) push(p piece) {
+	at := len(l.pending)
+	for at > 0 && p.due.Before(l.pending[at-1].due) {
+		at--
 	}
-	faults, ok := n.mu.special[l.pair]
-	if !ok {
-		faults = n.mu.faults
-	}
-	longest := faults.MaxDelay
-	if longest <= 0 {
-		longest = defaultMaxDelay
-	}
-	r := l.rand
-	f.delay, f.grid = time.Duration(r.Float64()*float64(n.mu.latency)), n.mu.latency/2
-	hit := func(probability float64) bool { return r.Float64() < probability }
-	span := func() time.Duration { return time.Duration(r.Float64() * float64(longest)) }
-	drop, delay, again, late, cut := hit(faults.Drop), hit(faults.Delay), hit(faults.Duplicate), hit(faults.Reorder), hit(faults.Cut)
-	delayBy, lateBy, againAfter := span(), span(), span()
-
-	s := &n.mu.stats
-	s.Frames++
-	s.FramesOfKind[l.kind]++
-	message := l.kind == KindMessages
+	l.pending = slices.Insert(l.pending, at, p)
+	l.held += len(p.data)
 	switch {
-	case cut:
-		s.Cut++
-		return decision{cut: true}
-	case drop && message:
-		s.Dropped++
-		return decision{drop: true}
+	case at > 0 || l.reader.waiting == 0:
+	case p.due.After(time.Now()):
+		l.reader.arm(l.nextDue())
+	default:
+		l.reader.notify()
 	}
-	if delay {
-		s.Delayed++
-		f.delay += delayBy
-	}
-	if late && message {
-		s.Reordered++
-		f.late = lateBy
-	}
-	if again && message {
-		s.Duplicated++
-		f.again, f.againAfter = true, againAfter
-	}
-	return f
 }
 
-// pending is a heap of pieces, the one due first on top.
-type pending []piece
-
-// Len implements heap.Interface.
-func (p pending) Len() int { return len(p) }
-
-// Less implements heap.Interface.
-func (p pending) Less(i, j int) bool {
-	if !p[i].due.Equal(p[j].due) {
-		return p[i].due.Before(p[j].due)
+// read waits for bytes and moves them to p.
+func (l *link) read(p []byte) (int, error) {
+	l.net.mu.Lock()
+	defer l.net.mu.Unlock()
+	defer l.reader.notify()
+	for ; ; l.wait(&l.reader) {
+		l.advance()
+		switch {
+		case l.reader.err != nil:
+			return 0, l.reader.err
+		case l.reader.expired():
+			return 0, os.ErrDeadlineExceeded
+		case len(l.arrived) > 0 || len(p) == 0:
+			return l.take(p), nil
+		case l.ended && len(l.pending) == 0:
+			return 0, io.EOF
+		}
 	}
-	return p[i].seq < p[j].seq
 }
 
-// Swap implements heap.Interface.
-func (p pending) Swap(i, j int) { p[i], p[j] = p[j], p[i] }
+// take moves as much to p as has arrived and fits.
+func (l *link) take(p []byte) (n int) {
+	for len(l.arrived) > 0 && n < len(p) {
+		copied := copy(p[n:], l.arrived[0])
+		n += copied
+		if l.arrived[0] = l.arrived[0][copied:]; len(l.arrived[0]) == 0 {
+			l.arrived[0] = nil
+			l.arrived = l.arrived[1:]
+		}
+	}
+	l.held -= n
+	l.writer.notify()
+	return n
+}
 
-// Push implements heap.Interface.
-func (p *pending) Push(x any) { *p = append(*p, x.(piece)) }
+// write waits for room until all of p is taken.
+func (l *link) write(p []byte) (n int, err error) {
+	l.net.mu.Lock()
+	defer l.net.mu.Unlock()
+	defer l.writer.notify()
+	for {
+		l.advance()
+		switch {
+		case l.writer.err != nil:
+			return n, l.writer.err
+		case l.ended:
+			return n, net.ErrClosed
+		case l.writer.expired():
+			return n, os.ErrDeadlineExceeded
+		case l.held >= maxHeldBytes || len(l.pending) >= maxPending:
+			if l.reader.err != nil {
+				return n, syscall.EPIPE
+			}
+			l.wait(&l.writer)
+			continue
+		}
+		part := p[n:min(len(p), n+maxHeldBytes)]
+		l.rest = append(l.rest, part...)
+		l.split(false)
+		if n += len(part); n == len(p) {
+			return n, nil
+		}
+	}
+}
 
-// Pop implements heap.Interface.
-func (p *pending) Pop() any {
-	last := len(*p) - 1
-	x := (*p)[last]
-	(*p)[last] = piece{}
-	*p = (*p)[:last]
-	return x
+// end lets the reader read what was written, and then io.EOF.
+func (l *link) end() {
+	if l.writer.err == nil {
+		l.split(true)
+	}
+	l.ended = true
+	l.reader.notify()
+	l.writer.notify()
 }

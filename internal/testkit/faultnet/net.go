@@ -52,7 +52,6 @@ type pair struct{ from, to string }
 // Net is a network of nodes. It is safe for concurrent use.
 type Net struct {
 	seed uint64
-	wg   sync.WaitGroup // of all goroutines
 
 	mu struct {
 		sync.Mutex
@@ -65,8 +64,7 @@ type Net struct {
 		blocked map[pair]bool
 		groups  map[string]int // of Partition; nil is none
 		refuse  map[string]bool
-		conns   map[*conn]struct{} // one side of each
-		healed  chan struct{}      // closed and replaced when less is blocked
+		conns   map[*conn]struct{} // the side of each that dialed
 		stats   Stats
 	}
 }
@@ -81,7 +79,6 @@ func New(seed uint64) *Net {
 	n.mu.blocked = map[pair]bool{}
 	n.mu.refuse = map[string]bool{}
 	n.mu.conns = map[*conn]struct{}{}
-	n.mu.healed = make(chan struct{})
 	n.mu.stats.FramesOfKind = map[byte]uint64{}
 	return n
 }
@@ -98,7 +95,6 @@ func (n *Net) Close() {
 	for _, e := range nodes {
 		e.Close()
 	}
-	n.wg.Wait()
 }
 
 // Node returns the node at addr, a new one if there is none that is open.
@@ -188,9 +184,22 @@ func (n *Net) Heal() {
 func (n *Net) changeBlocks(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.advanceLocked() // what is due by now meets the blocks as they were
 	f()
-	close(n.mu.healed)
-	n.mu.healed = make(chan struct{})
+	for c := range n.mu.conns {
+		for _, l := range []*link{c.in, c.out} {
+			l.reader.notify()
+			l.writer.notify()
+		}
+	}
+}
+
+// advanceLocked has everything arrive that is due.
+func (n *Net) advanceLocked() {
+	for c := range n.mu.conns {
+		c.in.advance()
+		c.out.advance()
+	}
 }
 
 // Cut breaks all connections between two nodes.
@@ -209,7 +218,7 @@ func (n *Net) cutIf(which func(*conn) bool) {
 	defer n.mu.Unlock()
 	for c := range n.mu.conns {
 		if which(c) {
-			c.cut(errCut)
+			c.cutLocked(errCut)
 			n.mu.stats.Cut++
 		}
 	}
@@ -219,18 +228,13 @@ func (n *Net) cutIf(which func(*conn) bool) {
 func (n *Net) Stats() Stats {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.advanceLocked()
 	s := n.mu.stats
 	s.FramesOfKind = map[byte]uint64{}
 	for k, v := range n.mu.stats.FramesOfKind {
 		s.FramesOfKind[k] = v
 	}
 	return s
-}
-
-func (n *Net) count(f func(*Stats)) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	f(&n.mu.stats)
 }
 
 // blockedLocked reports whether nothing gets from one node to another.
@@ -267,25 +271,10 @@ func (n *Net) dial(ctx context.Context, from *Endpoint, to string, kind byte) (n
 		}
 		return nil, ErrRefused
 	}
-	a := &conn{in: &buffer{}, out: &buffer{}, local: Addr(from.addr), peer: Addr(to)}
-	b := &conn{in: &buffer{}, out: &buffer{}, local: Addr(to), peer: Addr(from.addr)}
-	a.counterparty, b.counterparty = b, a
-	a.ends, b.ends = [2]*Endpoint{from, peer}, [2]*Endpoint{from, peer}
+	a := &conn{local: Addr(from.addr), peer: Addr(to), ends: [2]*Endpoint{from, peer}}
+	a.out, a.in = n.newLink(there, kind, a), n.newLink(back, kind, a)
+	b := &conn{in: a.out, out: a.in, local: a.peer, peer: a.local, ends: a.ends}
 	n.mu.conns[a] = struct{}{}
-
-	var pipes sync.WaitGroup
-	for _, l := range []*link{
-		{net: n, pair: there, kind: kind, src: a.out, dst: b.in, cut: func() { a.cut(errCut) }, rand: n.randLocked(there)},
-		{net: n, pair: back, kind: kind, src: b.out, dst: a.in, cut: func() { a.cut(errCut) }, rand: n.randLocked(back)},
-	} {
-		pipes.Go(l.run)
-	}
-	n.wg.Go(func() {
-		pipes.Wait()
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		delete(n.mu.conns, a)
-	})
 	peer.acceptLocked(b, peer.services[kind])
 	return a, nil
 }
