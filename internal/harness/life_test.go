@@ -67,7 +67,7 @@ func TestLife(t *testing.T) {
 	l.churner = &churner{t: t, ctx: context.Background(), rng: testkit.Fork(rng), in: map[int]bool{0: true, 1: true, 2: true}, done: map[string]int{}}
 	l.steps = slices.Concat(l.changes(), l.troubles(), l.restarts())
 	if *uptime {
-		l.steps = append(l.troubles(), step{"a guest", churnCopies, churnCopies, l.guest})
+		l.steps = append(l.troubles(), step{guestStep, churnCopies, churnCopies, l.guest})
 	}
 	l.badges = newBadges(t)
 	l.c = NewCluster(t, ClusterConfig{
@@ -222,6 +222,9 @@ func (l *life) restarts() []step {
 		{"other options", churnCopies, churnMost, l.reconfigure},
 	}
 }
+
+// guestStep is the name of guest among the steps.
+const guestStep = "a guest"
 
 // guest has a new node join the founders, get its share, and leave.
 func (l *life) guest() {

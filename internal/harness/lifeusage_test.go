@@ -10,8 +10,12 @@ import (
 	"time"
 )
 
-// usage is what the process holds while no client calls.
+// usage is what the process holds while no client calls, without what its guests have left.
 type usage struct{ goroutines, objects int }
+
+// objectsOfAGuest is what a node that has left may leave in the process: its record in the catalog, its address, the raft engine's
+// circuit breakers for it, and on the disks, which are in memory, a mark for each replica that moved. 58 guests left 260 each.
+const objectsOfAGuest = 300
 
 // noteUsage waits until idle connections and remembered requests are gone, and notes the usage. A profile of the heap goes to the
 // artifacts of the test: "go tool pprof -sample_index inuse_objects -base" with two profiles shows the allocations that have grown.
@@ -21,9 +25,9 @@ func (l *life) noteUsage() {
 	runtime.GC() // empties the pools
 	var stats runtime.MemStats
 	runtime.ReadMemStats(&stats)
-	now := usage{runtime.NumGoroutine(), int(stats.HeapObjects)}
+	now := usage{runtime.NumGoroutine(), int(stats.HeapObjects) - l.done[guestStep]*objectsOfAGuest}
 	l.usage = append(l.usage, now)
-	l.t.Logf("%d goroutines, %d objects with %d MiB", now.goroutines, now.objects, stats.HeapAlloc>>20)
+	l.t.Logf("%d goroutines, %d objects with %d MiB, after %d guests", now.goroutines, stats.HeapObjects, stats.HeapAlloc>>20, l.done[guestStep])
 	file, err := os.Create(filepath.Join(l.t.ArtifactDir(), fmt.Sprintf("heap-%d.pprof", len(l.usage))))
 	if err != nil {
 		l.t.Fatal(err)
