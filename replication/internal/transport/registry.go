@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/raftio"
@@ -21,6 +22,9 @@ const (
 	maxReplicas = 1 << 16 // 1,000 shards with three replicas take 3,000
 	maxNodes    = 1 << 12
 )
+
+// leftAfter is how long the address of a node was not set when a full Registry drops that node. Members are set every second.
+const leftAfter = time.Hour
 
 // registryBuckets spreads the replicas by shard, so that adding one copies few
 // others.
@@ -49,10 +53,11 @@ type Registry struct {
 
 type replica struct{ shard, id uint64 }
 
-// node is one node. Once it is in a Registry it stays.
+// node is one node.
 type node struct {
 	id      string
 	address atomic.Pointer[string] // nil while unknown
+	seen    time.Time              // when it was added, or its address set; guarded by Registry.mu
 }
 
 // NewRegistry returns an empty Registry.
@@ -118,6 +123,9 @@ func (r *Registry) Add(shard, id uint64, target string) {
 	if _, ok := r.lookup(at); ok {
 		return
 	}
+	if r.mu.replicas >= maxReplicas {
+		r.forgetLocked()
+	}
 	n := r.nodeLocked(target)
 	if n == nil || r.mu.replicas >= maxReplicas {
 		return
@@ -141,11 +149,28 @@ func (r *Registry) updateLocked(shard uint64, change func(map[replica]*node)) {
 func (r *Registry) nodeLocked(name string) *node {
 	name = strings.ToLower(name)
 	n := r.mu.nodes[name]
+	if n == nil && len(r.mu.nodes) >= maxNodes {
+		r.forgetLocked()
+	}
 	if n == nil && len(r.mu.nodes) < maxNodes {
-		n = &node{id: name}
+		n = &node{id: name, seen: time.Now()}
 		r.mu.nodes[name] = n
 	}
 	return n
+}
+
+// forgetLocked drops the nodes that have left the cluster long ago, with their replicas. Otherwise a node that runs while
+// thousands come and go would reach no new one.
+func (r *Registry) forgetLocked() {
+	before, now := len(r.mu.nodes), time.Now()
+	left := func(n *node) bool { return now.Sub(n.seen) >= leftAfter }
+	maps.DeleteFunc(r.mu.nodes, func(_ string, n *node) bool { return left(n) })
+	if len(r.mu.nodes) == before {
+		return
+	}
+	for bucket := range uint64(registryBuckets) {
+		r.removeLocked(bucket, func(_ replica, n *node) bool { return left(n) })
+	}
 }
 
 // Remove removes a replica.
@@ -161,9 +186,14 @@ func (r *Registry) RemoveShard(shard uint64) {
 func (r *Registry) removeIf(shard uint64, gone func(replica) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.removeLocked(shard, func(at replica, _ *node) bool { return gone(at) })
+}
+
+// removeLocked removes replicas from the bucket of a shard.
+func (r *Registry) removeLocked(shard uint64, gone func(replica, *node) bool) {
 	r.updateLocked(shard, func(m map[replica]*node) {
 		before := len(m)
-		maps.DeleteFunc(m, func(at replica, _ *node) bool { return gone(at) })
+		maps.DeleteFunc(m, gone)
 		r.mu.replicas -= before - len(m)
 	})
 }
@@ -175,6 +205,7 @@ func (r *Registry) SetAddress(name, addr string) {
 	defer r.mu.Unlock()
 	if n := r.nodeLocked(name); n != nil {
 		n.address.Store(&addr)
+		n.seen = time.Now()
 	}
 }
 

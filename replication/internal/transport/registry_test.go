@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/lni/dragonboat/v4/raftio"
 
@@ -147,4 +148,26 @@ func BenchmarkResolve(b *testing.B) {
 			}
 		}
 	})
+}
+
+// TestRegistryOutlivesNodes: a node that stays while more nodes or replicas come and go than a Registry holds reaches each new one, and
+// those that stay with it. Replicas are not removed here, since a last message of a removed one adds it again.
+func TestRegistryOutlivesNodes(t *testing.T) {
+	if testkit.Simulate(t, TestRegistryOutlivesNodes) {
+		return
+	}
+	for _, guests := range []struct{ count, replicas int }{{5000, 1}, {300, 256}} {
+		r := transport.NewRegistry()
+		r.Add(0, 0, nodeID(0))
+		for guest := 1; guest <= guests.count && !t.Failed(); guest++ {
+			time.Sleep(10 * time.Minute)
+			r.SetAddress(nodeID(0), "founder")
+			r.SetAddress(nodeID(guest), "guest")
+			for shard := range uint64(guests.replicas) {
+				r.Add(shard, uint64(guest), nodeID(guest))
+				resolves(t, r, shard, uint64(guest), "guest")
+			}
+			resolves(t, r, 0, 0, "founder")
+		}
+	}
 }
