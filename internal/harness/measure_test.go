@@ -63,7 +63,10 @@ func TestMeasureCluster(t *testing.T) {
 	}
 	c.ready(ctx, t, 0)
 	fmt.Printf("after kill -9 of all: serving again after %v\n", time.Since(start).Round(time.Millisecond))
-	c.failovers(ctx, t)
+	c.whole(ctx)
+	fmt.Printf("all nodes have all entries after %v\n", time.Since(start).Round(time.Millisecond))
+	c.failovers(ctx, t, 3*time.Second)
+	c.failovers(ctx, t, 0)
 }
 
 // fill writes values to all shards.
@@ -96,16 +99,39 @@ func (c *Processes) ready(ctx context.Context, t *testing.T, i int) {
 	}
 }
 
-// failovers kills nodes and measures how long keys of all shards cannot be
-// written through another.
-func (c *Processes) failovers(ctx context.Context, t *testing.T) {
+// whole waits until no node lacks anything. A node is ready before that, and the loss of another would be a second fault then.
+func (c *Processes) whole(ctx context.Context) {
+	for _, n := range c.nodes {
+		for n.do(ctx, Call{Do: askReady, Timeout: time.Minute}) != nil || n.do(ctx, Call{Do: askCurrent, Timeout: time.Minute}) != nil {
+			time.Sleep(5 * time.Millisecond)
+		}
+	}
+}
+
+// leader returns the node that leads the first shard.
+func (c *Processes) leader(ctx context.Context, t *testing.T) (leader int) {
+	t.Helper()
+	testkit.Eventually(t, time.Minute, "a leader", func() bool {
+		a, err := c.nodes[0].ask(ctx, Call{Do: askDescribe})
+		if err != nil || len(a.Shards) == 0 {
+			return false
+		}
+		leader = slices.IndexFunc(c.nodes, func(n *process) bool { return n.cfg.Node == a.Shards[0].Leader })
+		return leader >= 0
+	})
+	return leader
+}
+
+// failovers kills leaders, each after a time in which all was well, and measures how long keys of all shards cannot be
+// written through another node.
+func (c *Processes) failovers(ctx context.Context, t *testing.T, well time.Duration) {
 	t.Helper()
 	var gaps []time.Duration
-	for round := range 10 {
-		victim, other := round%3, (round+1)%3
-		for i := range c.nodes {
-			c.ready(ctx, t, i)
-		}
+	for round := range 24 {
+		c.whole(ctx)
+		time.Sleep(well)
+		victim := c.leader(ctx, t)
+		other := (victim + 1 + round%2) % 3
 		c.Kill(victim)
 		start := time.Now()
 		var writers sync.WaitGroup
@@ -125,9 +151,10 @@ func (c *Processes) failovers(ctx context.Context, t *testing.T) {
 		gaps = append(gaps, time.Since(start))
 		c.Start(victim)
 	}
+	t.Log(gaps)
 	slices.Sort(gaps)
-	fmt.Printf("writes to all shards after a node was killed: p50 %v, worst %v of %d\n",
-		gaps[len(gaps)/2].Round(time.Millisecond), gaps[len(gaps)-1].Round(time.Millisecond), len(gaps))
+	fmt.Printf("writes to all shards after the leader was killed, %v after the return of another node: p50 %v, worst %v of %d\n",
+		well, gaps[len(gaps)/2].Round(time.Millisecond), gaps[len(gaps)-1].Round(time.Millisecond), len(gaps))
 }
 
 // rss returns the resident memory of a process.
