@@ -8,14 +8,39 @@ import (
 	"runtime/pprof"
 	"slices"
 	"time"
+
+	"github.com/distributedcache/cache/internal/testkit"
 )
 
-// usage is what the process holds while no client calls, without what its guests have left.
+// usage is what the process holds while no client calls, without what guests have left and data files take.
 type usage struct{ goroutines, objects int }
 
-// objectsOfAGuest is what a node that has left may leave in the process: its record in the catalog, its address, the raft engine's
-// circuit breakers for it, and on the disks, which are in memory, a mark for each replica that moved. 58 guests left 260 each.
-const objectsOfAGuest = 300
+const (
+	// objectsOfAGuest is what a node that has left may leave in the process: its record in the catalog, its address, the raft engine's
+	// circuit breakers for it, and on the disks, which are in memory, a mark for each replica that moved. 58 guests left 260 each.
+	objectsOfAGuest = 300
+	// objectsOfAFile is what an open data file takes. The raft log has one for each replica that was removed, until it has 500,
+	// which takes longer than most lives.
+	objectsOfAFile = 60
+	// mostFiles is how many data files a node may have.
+	mostFiles = 600
+)
+
+// dataFiles returns how many data files the nodes have together.
+func (l *life) dataFiles() (all int) {
+	for i := range l.in {
+		files := 0
+		for path := range testkit.Files(l.c.members[i].disk, "/data") {
+			if filepath.Ext(path) == ".sst" {
+				files++
+			}
+		}
+		if all += files; files > mostFiles {
+			l.t.Errorf("node %d has %d data files", i, files)
+		}
+	}
+	return all
+}
 
 // noteUsage waits until idle connections and remembered requests are gone, and notes the usage. A profile of the heap goes to the
 // artifacts of the test: "go tool pprof -sample_index inuse_objects -base" with two profiles shows the allocations that have grown.
@@ -25,9 +50,10 @@ func (l *life) noteUsage() {
 	runtime.GC() // empties the pools
 	var stats runtime.MemStats
 	runtime.ReadMemStats(&stats)
-	now := usage{runtime.NumGoroutine(), int(stats.HeapObjects) - l.done[guestStep]*objectsOfAGuest}
+	guests, files := l.done[guestStep], l.dataFiles()
+	now := usage{runtime.NumGoroutine(), int(stats.HeapObjects) - guests*objectsOfAGuest - files*objectsOfAFile}
 	l.usage = append(l.usage, now)
-	l.t.Logf("%d goroutines, %d objects with %d MiB, after %d guests", now.goroutines, stats.HeapObjects, stats.HeapAlloc>>20, l.done[guestStep])
+	l.t.Logf("%d goroutines, %d objects with %d MiB; %d without %d guests and %d files", now.goroutines, stats.HeapObjects, stats.HeapAlloc>>20, now.objects, guests, files)
 	file, err := os.Create(filepath.Join(l.t.ArtifactDir(), fmt.Sprintf("heap-%d.pprof", len(l.usage))))
 	if err != nil {
 		l.t.Fatal(err)
