@@ -254,7 +254,7 @@ func TestAuditStrict(t *testing.T) {
 	opts := cache.Options{}
 	opts.Security.Audit = cache.AuditOptions{Dir: dir, Strict: true, Data: cache.AuditAll, KeyHash: secret}
 	c := open(t, opts)
-	key := cache.K("4111 1111 1111 1111", "")
+	key := cache.K("creditcard 4111 1111 1111 1111", "")
 	version := cache.Version(0)
 	testkit.Eventually(t, time.Minute, "a call that the disk does not hold up", func() (done bool) {
 		v, err := c.Put(ctx, key, nil)
@@ -263,7 +263,7 @@ func TestAuditStrict(t *testing.T) {
 		}
 		return err == nil
 	})
-	if n := len(auditLines(t, dir, cache.AuditKey(secret, key), fmt.Sprintf(`"version":%d,`, version))); n != 1 || len(auditLines(t, dir, "4111 1111")) > 0 {
+	if n := len(auditLines(t, dir, cache.AuditKey(secret, key), fmt.Sprintf(`"version":%d,`, version))); n != 1 || len(auditLines(t, dir, "creditcard")) > 0 {
 		t.Errorf("%d lines with the hash of the key, or some with the key", n)
 	}
 	if err := os.RemoveAll(dir); err != nil { // and make it impossible to begin again
