@@ -14,7 +14,7 @@ type openLogs struct {
 }
 
 // logFile is a write-ahead log. vfs.MemFS copies a whole file at each sync, so that a log would cost the square of its length.
-// Here a sync is put off, and what is written behind it is held back, until the power fails or somebody looks at a file.
+// A logFile puts a sync off, and holds later writes back, until the power fails or a reader opens a file or asks for its size.
 type logFile struct {
 	vfs.File
 	logs *openLogs
@@ -76,7 +76,7 @@ func (l *logFile) writeTailLocked() (err error) {
 	return err
 }
 
-// settleLocked makes File what it would be if nothing had been put off.
+// settleLocked gives File the sync that was put off, and then the tail.
 func (l *logFile) settleLocked() error {
 	if !l.owed {
 		return nil

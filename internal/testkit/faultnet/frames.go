@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	// maxFrameBytes is the longest frame that a link looks for; what is longer is
+	// maxFrameBytes is the longest frame that a link looks for; a longer frame is
 	// passed on as it comes.
 	maxFrameBytes = 64 << 20
 	// defaultMaxDelay stands for Faults.MaxDelay of zero.
 	defaultMaxDelay = 10 * time.Millisecond
 )
 
-// framer is the part of a link that makes pieces of what is written, and decides what happens to each.
+// framer is the part of a link that cuts written bytes into pieces, and decides the faults of each piece.
 type framer struct {
 	rand    *rand.Rand // of the pair
 	rest    []byte     // was written and is no piece yet

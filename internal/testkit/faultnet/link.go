@@ -16,8 +16,8 @@ const (
 	maxPending = 1024
 )
 
-// link is one direction of a connection. It has no goroutine: the writer decides when each piece is due, and whoever looks at the
-// link later moves those that are. Waking goroutines costs simulated clusters more than moving the bytes. Net.mu guards all fields.
+// link is one direction of a connection. A link has no goroutine: the writer decides when each piece is due, and the next
+// call moves the due pieces. Waking goroutines costs simulated clusters more than moving the bytes. Net.mu guards all fields.
 type link struct {
 	net  *Net
 	pair pair
@@ -70,7 +70,7 @@ func (s *side) fail(err error) {
 // expired reports whether the deadline has passed.
 func (s *side) expired() bool { return !s.deadline.IsZero() && !time.Now().Before(s.deadline) }
 
-// arm sets the timer to the deadline or to due, whichever is first. Zero is never.
+// arm sets the timer to the earlier of the deadline and due. Zero is never.
 func (s *side) arm(due time.Time) {
 	if due.IsZero() || !s.deadline.IsZero() && s.deadline.Before(due) {
 		due = s.deadline
@@ -218,7 +218,7 @@ func (l *link) write(p []byte) (n int, err error) {
 	}
 }
 
-// end lets the reader read what was written, and then io.EOF.
+// end lets the reader read the written bytes, and then io.EOF.
 func (l *link) end() {
 	if l.writer.err == nil {
 		l.split(true)

@@ -184,7 +184,7 @@ func (n *Net) Heal() {
 func (n *Net) changeBlocks(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.advanceLocked() // what is due by now meets the blocks as they were
+	n.advanceLocked() // pieces that are due by now meet the old blocks
 	f()
 	for c := range n.mu.conns {
 		for _, l := range []*link{c.in, c.out} {
