@@ -156,6 +156,41 @@ func TestExpiryBeforeADecision(t *testing.T) {
 	}
 }
 
+// A batch has found an item that expires after its shard has prepared and before the decision. A reader sees
+// neither the item nor the writes of the batch meanwhile, so the batch must not find the item in the end.
+func TestExpiryOfWhatABatchHasFound(t *testing.T) {
+	if testkit.Simulate(t, TestExpiryOfWhatABatchHasFound) {
+		return
+	}
+	c := newCluster(t, 4)
+	c.clock = testkit.NewClock(time.Time{})
+	c.foundOnThree()
+	h, ctx := c.hostOf(3), testkit.Context(t)
+	const ttl = time.Second
+	present := base.Cond{Kind: base.CondPresent}
+	for i, w := range []base.Write{
+		{Kind: base.WriteCheck, Cond: present}, {Kind: base.WritePut, Cond: present}, {Kind: base.WriteDelete, Cond: present}, {Kind: base.WriteDelete},
+	} {
+		sold := keyOn(h, 1, i)
+		w.Key = keyOn(h, 0, i)
+		mustWrite(t, ctx, h, base.Write{Key: w.Key, TTL: ttl})
+		var once sync.Once
+		late := func(q *transport.Request) {
+			if has(q, logentry.StepDecide) {
+				once.Do(func() {
+					c.clock.Advance(2 * ttl)
+					mustWrite(t, ctx, c.hostOf(0), base.Write{Key: keyOn(h, 1, 100)}) // the anchor learns the time
+				})
+			}
+		}
+		c.nodes[3].remote.asking.Store(&late)
+		results, err := h.MultiWrite(ctx, []base.Write{{Key: sold}, w}, base.RequestID{})
+		if w.Cond == present && !errors.Is(err, base.ErrVersionMismatch) || w.Cond != present && (err != nil || results[1].Version != 0) {
+			t.Errorf("%+v on an item that has expired: %v, %v", w, results, err)
+		}
+	}
+}
+
 // An item that an Update has read expires before the commit, on the anchor: the function runs
 // again, and sees that.
 func TestExpiryOnTheAnchor(t *testing.T) {

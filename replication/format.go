@@ -22,7 +22,7 @@ func (h *Host) raiseFormat(ctx context.Context, txn *logentry.Txn) error {
 	switch {
 	case h.raft == nil && (!txn.Request.IsZero() && txn.Adds() || txn.Parts[0].Command.Step.Kind == logentry.StepKeep):
 		return h.Store.RaiseFormat()
-	case h.raft == nil || h.raft.cfg.Format == nil || h.raft.cfg.Format.Raised():
+	case h.raft == nil || shards{h.raft}.FormatRaised():
 		return nil
 	}
 	return h.raft.cfg.Format.Raise(ctx)

@@ -261,7 +261,11 @@ func (a *attempt) prepare(ctx context.Context, but int) error {
 	var all errgroup.Group
 	for i := range a.txn.Parts {
 		if i != but && a.parts[i] == open {
-			all.Go(func() error { return a.propose(ctx, i, logentry.Step{Kind: a.kind, Owner: a.owner}) })
+			step := logentry.Step{Kind: a.kind, Owner: a.owner}
+			if a.FormatRaised() && slices.ContainsFunc(a.txn.Parts[i].Command.Writes, findsItem) {
+				step.Outcome.Until = logentry.NoExpiry
+			}
+			all.Go(func() error { return a.propose(ctx, i, step) })
 		}
 	}
 	err := all.Wait()
@@ -271,6 +275,9 @@ func (a *attempt) prepare(ctx context.Context, but int) error {
 	}
 	return err
 }
+
+// findsItem reports whether the result of a write depends on a stored item, which may expire before the decision.
+func findsItem(w base.Write) bool { return w.Cond.Kind != base.CondNone || w.Kind == base.WriteDelete }
 
 // propose proposes a step to a participant, with its part.
 func (a *attempt) propose(ctx context.Context, i int, step logentry.Step) error {

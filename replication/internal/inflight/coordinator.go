@@ -25,6 +25,8 @@ type Shards interface {
 	Now() time.Time
 	// Clock returns the clock of a shard, as far as this node has seen it.
 	Clock(shard base.ShardID) base.Version
+	// FormatRaised reports whether all nodes can read commands and results of version 2.
+	FormatRaised() bool
 	// WaitReleased waits for a moment until a transaction has released its locks on a shard.
 	// It is false if it has not, or if this node has no replica.
 	WaitReleased(ctx context.Context, shard base.ShardID, by logentry.Owner) bool

@@ -60,12 +60,24 @@ func (m *Machine) settle(b *storage.Batch, w *base.Write, at base.Version) (base
 	return w.Settle(&base.Write{Value: rec.Value, ExpiresAt: base.Version(rec.ExpiresAt)})
 }
 
-// settleAll settles the writes of a command that is about to be prepared, and notes in the result until when
-// they are right.
+// settleAll settles the writes of a command that is about to be prepared, and notes in the result when the first item
+// expires that a write has found. A command of version 1 gets no such note: its coordinator may be unable to read it.
 func (m *Machine) settleAll(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {
+	if !cmd.IsNew() {
+		return nil
+	}
 	settled := false
 	for i := range cmd.Writes {
 		w := &cmd.Writes[i]
+		if res.Versions[i] != 0 || !w.Settled() {
+			head, err := b.Head(m.shard, w.Key)
+			if err != nil {
+				return err
+			}
+			if at := base.Version(head.ExpiresAt); at > res.Version && (res.Until == 0 || at < res.Until) {
+				res.Until = at
+			}
+		}
 		if w.Settled() {
 			continue
 		}
@@ -73,13 +85,7 @@ func (m *Machine) settleAll(b *storage.Batch, cmd *logentry.Command, res *logent
 			cmd.Writes, settled = slices.Clone(cmd.Writes), true
 			w = &cmd.Writes[i]
 		}
-		head, err := b.Head(m.shard, w.Key)
-		if err != nil {
-			return err
-		}
-		if at := base.Version(head.ExpiresAt); at > res.Version && (res.Until == 0 || at < res.Until) {
-			res.Until = at
-		}
+		var err error
 		if *w, _, err = m.settle(b, w, res.Version); err != nil {
 			return err
 		}

@@ -48,6 +48,9 @@ type Result struct {
 	Until base.Version
 }
 
+// NoExpiry, as Step.Outcome.Until of a prepare, makes it a command of version 2, so that its result has Until.
+const NoExpiry = base.PendingVersion
+
 // Reset empties the result and keeps its memory.
 func (r *Result) Reset() {
 	*r = Result{Versions: r.Versions[:0], Failed: r.Failed[:0], Sums: r.Sums[:0]}
