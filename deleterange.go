@@ -2,8 +2,6 @@ package cache
 
 import (
 	"context"
-	"errors"
-	"strconv"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
@@ -38,13 +36,14 @@ func resolveDeleteRange(opts []WriteOption) (id RequestID, err error) {
 }
 
 // DeleteRange deletes the keys of r that the transaction sees, its own writes included, and conflicts with keys that others add
-// meanwhile. Each key counts against [LimitOptions].MaxBatchOps; more give [ErrTooLarge].
+// meanwhile. Each key counts against [LimitOptions].MaxBatchOps; more give [ErrTooLarge]. After an error no key is deleted.
 func (tx *Tx) DeleteRange(r Range) error {
 	return txError("deleterange", Key{}, tx.tx.DeleteRange(r, HardMaxBatchOps))
 }
 
 // DeleteRangeOp removes all keys of r, which is a range of one primary, see [Cache.DeleteRange]. It has to stand before the other
-// operations of its batch. Such a batch runs as a [Cache.Update]: each key counts against [LimitOptions].MaxBatchOps, and a
+// operations of its batch, which may write keys of r anew. Their conditions are judged, as in any batch, by the state before the batch.
+// Such a batch runs as a [Cache.Update]: it needs the right to read r, each key counts against [LimitOptions].MaxBatchOps, and a
 // repetition with a request id returns no removed versions and no sums.
 func DeleteRangeOp(r Range) Op {
 	op := Op{write: base.Write{Kind: base.WriteDelete, Key: r.Start}, rng: &r, made: true}
@@ -64,60 +63,18 @@ func (c *Cache) multiPutRanges(ctx context.Context, ops []Op, writes []base.Writ
 	if to.Independent {
 		return nil, refused("multiput", Key{}, invalidf("a batch with a DeleteRangeOp is applied as a whole; drop Independent"))
 	}
+	var batch node.RangeBatch
 	for i := range ops {
 		if to.Asked = append(to.Asked, writes[i]); ops[i].rng != nil { // no check of a caller is without a condition
 			to.Asked = append(to.Asked, base.Write{Kind: base.WriteCheck, Key: ops[i].rng.End})
+			batch.Ranges = append(batch.Ranges, *ops[i].rng)
 		}
 	}
-	results := make([]Result, len(ops))
-	version, err := c.node.Update(ctx, func(tx *node.Tx) error {
-		for i := range ops {
-			results[i] = Result{}
-			var err error
-			if r := ops[i].rng; r != nil {
-				err = tx.DeleteRange(*r, HardMaxBatchOps)
-			} else {
-				err = writeIn(tx, &writes[i], &results[i])
-			}
-			if results[i].Err = txError("multiput", writes[i].Key, err); err != nil {
-				return results[i].Err
-			}
-		}
-		return nil
-	}, to)
+	batch.Writes = writes[len(batch.Ranges):]
+	version, err := c.node.Update(ctx, func(tx *node.Tx) error { return txError("multiput", Key{}, batch.Run(tx)) }, to)
+	results := batch.Results(version, err)
 	for i := range results {
-		results[i].Key = writes[i].Key // also if a repetition has not run the function
-		switch kind := writes[i].Kind; {
-		case err != nil && results[i].Err == nil:
-			results[i].Err = err
-		case err == nil && (kind == base.WritePut || kind == base.WriteAdd || kind == base.WriteTouch):
-			results[i].Version = version
-		}
+		results[i].Err = txError("multiput", results[i].Key, results[i].Err)
 	}
 	return results, err
-}
-
-// writeIn makes a write of a batch in a transaction, and fills in the version that was found, or the sum.
-func writeIn(tx *node.Tx, w *base.Write, res *Result) error {
-	if w.Kind == base.WriteDelete || w.Kind == base.WriteCheck {
-		item, err := tx.Get(w.Key)
-		if err != nil && !errors.Is(err, ErrNotFound) {
-			return err
-		}
-		res.Version = item.Version
-		if w.Kind == base.WriteCheck {
-			if !w.Cond.Holds(item.Version) {
-				return &VersionError{Key: w.Key, Want: w.Cond.Want(), Have: item.Version}
-			}
-			return nil
-		}
-	}
-	if err := tx.Write(*w); err != nil || w.Kind != base.WriteAdd {
-		return err
-	}
-	item, err := tx.Get(w.Key)
-	if err == nil {
-		res.Sum, err = strconv.ParseInt(string(item.Value), 10, 64)
-	}
-	return err
 }

@@ -200,6 +200,80 @@ func TestDeleteRangeOnce(t *testing.T) {
 	}
 }
 
+// TestConditionsBesideADeleteRangeOp: the conditions of a batch are judged by the state before it, also inside of its ranges.
+func TestConditionsBesideADeleteRangeOp(t *testing.T) {
+	c, ctx := open(t, cache.Options{}), testkit.Context(t)
+	frozen, count, wipe := cache.K("ann", "frozen"), cache.K("ann", "count"), cache.DeleteRangeOp(cache.Primary("ann"))
+	before, err := c.MultiPut(ctx, []cache.Op{cache.PutOp(frozen, []byte("yes")), cache.PutOp(count, []byte("5"))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	v := before[0].Version
+	for name, guard := range map[string]cache.Op{
+		"check": cache.CheckOp(frozen, 0), "put": cache.PutOp(frozen, nil, cache.IfAbsent()),
+		"delete": cache.DeleteOp(frozen, cache.IfVersion(v+1)), "add": cache.AddOp(count, 1, cache.IfAbsent()),
+	} {
+		results, err := c.MultiPut(ctx, []cache.Op{wipe, guard})
+		var found *cache.VersionError
+		if !errors.Is(err, cache.ErrVersionMismatch) || !errors.As(results[1].Err, &found) || found.Have != v || results[0].Err == nil {
+			t.Errorf("%s: %v, %v", name, results, err)
+		}
+	}
+	_, err = c.MultiPut(ctx, []cache.Op{wipe, cache.PutOp(count, nil), cache.PutOp(count, nil)})
+	wantError(t, "a key that is written twice", err, cache.ErrInvalid)
+	_, err = c.MultiPut(ctx, []cache.Op{wipe, cache.TouchOp(count, cache.TTL(time.Hour))})
+	wantError(t, "a touch of a key that the batch deletes", err, cache.ErrNotFound)
+	compare(t, c, map[cache.Key]string{frozen: "yes", count: "5"})
+
+	results, err := c.MultiPut(ctx, []cache.Op{wipe, cache.CheckOp(frozen, v), cache.AddOp(count, 2, cache.IfVersion(v))})
+	if err != nil || results[1].Version != v || results[2].Sum != 2 || results[2].Version <= v {
+		t.Error(results, err)
+	}
+	compare(t, c, map[cache.Key]string{count: "2"})
+}
+
+// TestRefusedDeleteRangeOpStaysRefused: a payment that was declined is not made when its order is delivered again.
+func TestRefusedDeleteRangeOpStaysRefused(t *testing.T) {
+	c, ctx := open(t, cache.Options{}), testkit.Context(t)
+	balance, id := cache.K("balance", ""), cache.NewRequestID()
+	pay := []cache.Op{cache.DeleteRangeOp(cache.Primary("cart")), cache.AddOp(balance, -70, cache.Min(0))}
+	for _, has := range []string{"10", "100"} {
+		if _, err := c.Put(ctx, balance, []byte(has)); err != nil {
+			t.Fatal(err)
+		}
+		_, err := c.MultiPut(ctx, pay, cache.WithRequestID(id))
+		wantError(t, "with a balance of "+has, err, cache.ErrBounds)
+	}
+	if outcome, _, err := c.Outcome(ctx, id); err != nil || outcome != cache.OutcomeNotApplied {
+		t.Error(outcome, err)
+	}
+}
+
+// TestRefusedDeleteRangeDeletesNothing: a transaction that goes on after the error has its other writes, and no more.
+func TestRefusedDeleteRangeDeletesNothing(t *testing.T) {
+	c, ctx := open(t, cache.Options{Limits: cache.LimitOptions{MaxBatchOps: 3}}), testkit.Context(t)
+	want := map[cache.Key]string{}
+	for i := range 5 {
+		key := cache.K("list", fmt.Sprint(i))
+		if _, err := c.Put(ctx, key, nil); err != nil {
+			t.Fatal(err)
+		}
+		want[key] = ""
+	}
+	first, second := cache.K("list", "0"), cache.K("list", "1")
+	if _, err := c.Update(ctx, func(tx *cache.Tx) error {
+		if err := tx.Put(first, []byte("before")); err != nil {
+			return err
+		}
+		wantError(t, "five keys", tx.DeleteRange(cache.Primary("list")), cache.ErrTooLarge)
+		return tx.Put(second, []byte("after"), cache.IfPresent())
+	}); err != nil {
+		t.Fatal(err)
+	}
+	want[first], want[second] = "before", "after"
+	compare(t, c, want)
+}
+
 // TestDeleteRangeOp: a list is replaced at once, and each operation has its result.
 func TestDeleteRangeOp(t *testing.T) {
 	c, ctx := open(t, cache.Options{}), testkit.Context(t)

@@ -135,7 +135,7 @@ func (h *Host) deleteOnShard(ctx context.Context, shard base.ShardID, r base.Ran
 	return inflight.Refusal(&txn.Result, func(int) *base.Write { return nil })
 }
 
-// DeleteRange removes the keys of a range one by one, at most so many.
+// DeleteRange removes the keys of a range one by one, at most so many. After an error it has removed none.
 func (tx *Tx) DeleteRange(r base.Range, most int) error {
 	if tx.readOnly {
 		return errReadOnly
@@ -150,8 +150,25 @@ func (tx *Tx) DeleteRange(r base.Range, most int) error {
 	if len(keys) > most {
 		return errManyKeys
 	}
+	return tx.deleteAll(keys)
+}
+
+// deleteAll buffers a delete for each key, or for none.
+func (tx *Tx) deleteAll(keys []base.Key) error {
+	count, bytes := len(tx.writes), tx.bytes
+	replaced := make(map[int]base.Write) // by the index in tx.writes
 	for _, key := range keys {
+		if i, again := tx.written[key]; again {
+			replaced[i] = tx.writes[i]
+		}
 		if err := tx.Write(base.Write{Kind: base.WriteDelete, Key: key}); err != nil {
+			for _, w := range tx.writes[count:] {
+				delete(tx.written, w.Key)
+			}
+			for i, w := range replaced {
+				tx.writes[i] = w
+			}
+			tx.writes, tx.bytes = tx.writes[:count], bytes
 			return err
 		}
 	}

@@ -33,6 +33,7 @@ type Tx struct {
 	writes  []base.Write
 	written map[base.Key]int // index in writes
 	bytes   int              // of writes
+	result  *logentry.Result // of the commit, unless that was a repetition
 
 	reads        map[base.Key]base.Version
 	ranges       []rangeRead
@@ -60,7 +61,9 @@ func (tx *Tx) Guard(g Guard) { tx.guard = g }
 // AppendWritten appends the keys that the transaction writes as it stands.
 func (tx *Tx) AppendWritten(keys []base.Key) []base.Key {
 	for i := range tx.writes {
-		keys = append(keys, tx.writes[i].Key)
+		if tx.writes[i].Kind != base.WriteCheck {
+			keys = append(keys, tx.writes[i].Key)
+		}
 	}
 	return keys
 }
@@ -69,11 +72,24 @@ func (tx *Tx) AppendWritten(keys []base.Key) []base.Key {
 // function made it.
 func (tx *Tx) CheckWrites(g Guard) error {
 	for i := range tx.writes {
-		if err := g.MayWrite(tx.writes[i].Key); err != nil {
+		if err := mayWrite(g, &tx.writes[i]); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// mayWrite returns why g, which may be nil, refuses a write. The refusal of an add tells the number, so an add reads too.
+func mayWrite(g Guard, w *base.Write) error {
+	if g == nil {
+		return nil
+	}
+	if w.Kind != base.WriteCheck {
+		if err := g.MayWrite(w.Key); err != nil || w.Kind != base.WriteAdd {
+			return err
+		}
+	}
+	return g.MayRead(w.Key)
 }
 
 const (
@@ -270,15 +286,8 @@ func (tx *Tx) Write(w base.Write) error {
 	if err := w.Validate(tx.limits); err != nil {
 		return err
 	}
-	if tx.guard != nil {
-		if err := tx.guard.MayWrite(w.Key); err != nil {
-			return err
-		}
-		if w.Kind == base.WriteAdd { // whether it is refused tells the number
-			if err := tx.guard.MayRead(w.Key); err != nil {
-				return err
-			}
-		}
+	if err := mayWrite(tx.guard, &w); err != nil {
+		return err
 	}
 	if w.Cond.Kind != base.CondNone || w.Kind == base.WriteTouch {
 		it, err := tx.lookup(w.Key)
@@ -293,29 +302,38 @@ func (tx *Tx) Write(w base.Write) error {
 		}
 		w.Cond = base.Cond{}
 	}
-	i, again := tx.written[w.Key]
-	if again {
-		var err error
+	var err error
+	if i, again := tx.written[w.Key]; again {
 		if w, err = tx.settleOnto(tx.writes[i], w); err != nil {
 			return err
 		}
 	}
+	w.Value = slices.Clone(w.Value)
+	_, err = tx.buffer(w)
+	return err
+}
+
+// buffer adds a write as it is, in the place of an earlier write to its key, and returns its index. A check replaces nothing.
+func (tx *Tx) buffer(w base.Write) (int, error) {
+	i, again := tx.written[w.Key]
+	again = again && w.Kind != base.WriteCheck
 	writes, bytes := len(tx.writes)+1, tx.bytes+w.Bytes()
 	if again {
 		writes, bytes = writes-1, bytes-tx.writes[i].Bytes()
 	}
 	if err := tx.limits.CheckBatch(writes, bytes); err != nil {
-		return err
-	}
-	w.Value = slices.Clone(w.Value)
-	if again {
-		tx.writes[i] = w
-	} else {
-		tx.written[w.Key] = len(tx.writes)
-		tx.writes = append(tx.writes, w)
+		return 0, err
 	}
 	tx.bytes = bytes
-	return nil
+	if again {
+		tx.writes[i] = w
+		return i, nil
+	}
+	if w.Kind != base.WriteCheck {
+		tx.written[w.Key] = len(tx.writes)
+	}
+	tx.writes = append(tx.writes, w)
+	return len(tx.writes) - 1, nil
 }
 
 // RangeScan yields the items of a range as the transaction sees them.

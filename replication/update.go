@@ -124,6 +124,7 @@ func (h *Host) updateOnce(ctx context.Context, limits base.Limits, opts base.TxO
 	if txn.Result.Replayed {
 		return versionOf(&txn.Result), nil, earlierRefusal(&txn.Result)
 	}
+	tx.result = &txn.Result
 	at := func(i int) *base.Write { return &tx.writes[i] }
 	return versionOf(&txn.Result), nil, inflight.Refusal(&txn.Result, at)
 }

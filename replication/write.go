@@ -83,7 +83,10 @@ func (h *Host) MultiWrite(ctx context.Context, writes []base.Write, id base.Requ
 		if attempt == defaultAttempts || !errors.Is(err, base.ErrConflict) {
 			return results, err
 		}
-		// A value has expired that an add or a touch was about to change.
+		// An item that a write had found has expired, perhaps only by the clock of another shard so far.
+		if err := inflight.Backoff(ctx, attempt); err != nil {
+			return nil, err
+		}
 	}
 }
 
@@ -92,22 +95,8 @@ func (h *Host) proposeDraft(ctx context.Context, d *inflight.Draft, writes []bas
 	if err := h.propose(ctx, &d.Txn); err != nil {
 		return nil, err
 	}
-	results := make([]base.Result, len(writes))
-	res := &d.Txn.Result
-	for i := range writes {
-		results[i].Key = writes[i].Key
-		if res.Status == logentry.StatusApplied {
-			results[i].Version = res.Versions[i]
-			if len(res.Sums) > 0 {
-				results[i].Sum = res.Sums[i].Number
-			}
-		}
-	}
-	at := func(i int) *base.Write { return &writes[i] }
-	err := inflight.Refusal(res, at)
-	if err != nil {
-		inflight.MarkFailed(results, res, at, err)
-	}
+	err := inflight.Refusal(&d.Txn.Result, func(i int) *base.Write { return &writes[i] })
+	results := inflight.Results(&d.Txn.Result, writes, err)
 	h.recycle(d)
 	return results, err
 }

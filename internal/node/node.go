@@ -20,6 +20,9 @@ import (
 // Tx is a transaction on its way.
 type Tx = replication.Tx
 
+// RangeBatch is a batch that deletes ranges, and runs as an Update.
+type RangeBatch = replication.RangeBatch
+
 // Node is an open cache in the hands of one caller. Its methods may be called concurrently.
 type Node struct {
 	*core

@@ -47,16 +47,26 @@ func Mismatch(w *base.Write, have base.Version) error {
 	return &base.VersionError{Key: w.Key, Want: w.Cond.Want(), Have: have}
 }
 
-// MarkFailed gives every write of a refused batch its error: those whose own
-// condition failed say so, the others name the reason of the whole. An add out of bounds gets the number as it is.
-func MarkFailed(results []base.Result, res *logentry.Result, at func(int) *base.Write, err error) {
-	for i := range results {
-		results[i].Err = fmt.Errorf("not applied, as another operation of the batch was refused: %w", err)
+// Results returns what became of each write of a batch. If the batch was refused, with err, the writes whose own
+// condition failed say so, and the others name the reason of the whole. An add out of bounds gets the number as it is.
+func Results(res *logentry.Result, writes []base.Write, err error) []base.Result {
+	results := make([]base.Result, len(writes))
+	for i := range writes {
+		results[i].Key = writes[i].Key
+		if err != nil {
+			results[i].Err = fmt.Errorf("not applied, as another operation of the batch was refused: %w", err)
+			continue
+		}
+		results[i].Version = res.Versions[i]
+		if len(res.Sums) > 0 {
+			results[i].Sum = res.Sums[i].Number
+		}
 	}
 	for _, i := range res.Failed {
-		results[i].Err = res.Refusal(at(i), i)
+		results[i].Err = res.Refusal(&writes[i], i)
 		if i < len(res.Sums) && res.Sums[i].End == logentry.SumOutOfBounds {
 			results[i].Sum = res.Sums[i].Number
 		}
 	}
+	return results
 }

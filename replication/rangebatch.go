@@ -1,0 +1,88 @@
+package replication
+
+import (
+	"slices"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication/internal/inflight"
+	"github.com/distributedcache/cache/replication/internal/logentry"
+)
+
+// RangeBatch is a batch that deletes ranges before its writes. It runs as the function of an Update, which finds the keys of
+// the ranges. The writes keep their conditions, so the shards judge them as those of any batch: by the state before the batch,
+// and with a refusal that is remembered for the request id.
+type RangeBatch struct {
+	Ranges []base.Range
+	Writes []base.Write
+
+	tx   *Tx     // of the last run
+	at   []int   // for each of Writes, its index in tx.writes
+	sums []int64 // for each of Writes, the sum of an add to a key of the ranges
+}
+
+// Run is the function of the Update.
+func (b *RangeBatch) Run(tx *Tx) error {
+	b.tx, b.at, b.sums = tx, make([]int, len(b.Writes)), make([]int64, len(b.Writes))
+	if len(b.Writes) > 0 {
+		if err := tx.limits.CheckWrites(b.Writes); err != nil {
+			return err
+		}
+	}
+	for _, r := range b.Ranges {
+		if err := tx.DeleteRange(r, base.HardMaxBatchOps); err != nil {
+			return err
+		}
+	}
+	for i, w := range b.Writes {
+		if err := mayWrite(tx.guard, &w); err != nil {
+			return err
+		}
+		w.Value = slices.Clone(w.Value)
+		var err error
+		if _, deleted := tx.written[w.Key]; deleted && !w.Settled() {
+			if w, b.sums[i], err = w.Settle(nil); err != nil {
+				return &base.Error{Key: b.Writes[i].Key, Outcome: base.OutcomeNotApplied, Err: err}
+			}
+		}
+		if b.at[i], err = tx.buffer(w); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Results returns the results of Ranges and then those of Writes, from the version and the error of the Update. A
+// repetition of a request has the versions of its puts only.
+func (b *RangeBatch) Results(version base.Version, err error) []base.Result {
+	all := make([]base.Result, len(b.Ranges), len(b.Ranges)+len(b.Writes))
+	for i, r := range b.Ranges {
+		all[i] = base.Result{Key: r.Start, Err: err}
+	}
+	decided := b.decided(err)
+	for i := range b.Writes {
+		w := &b.Writes[i]
+		result := base.Result{Key: w.Key, Err: err}
+		switch {
+		case decided != nil:
+			result.Version, result.Err = decided[b.at[i]].Version, decided[b.at[i]].Err
+			if result.Sum = decided[b.at[i]].Sum; err == nil {
+				result.Sum += b.sums[i] // one of the two is 0
+			}
+		case err == nil && w.Stores():
+			result.Version = version
+		}
+		all = append(all, result)
+	}
+	return all
+}
+
+// decided returns the results of all writes of the last run; nil if the shards have not judged that run.
+func (b *RangeBatch) decided(err error) []base.Result {
+	if b.tx == nil || b.tx.result == nil {
+		return nil
+	}
+	if status := b.tx.result.Status; status != logentry.StatusMismatch && (status != logentry.StatusApplied || err != nil) {
+		return nil
+	}
+	return inflight.Results(b.tx.result, b.tx.writes, err)
+}
