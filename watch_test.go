@@ -376,12 +376,13 @@ func TestAlertOfASlowWatch(t *testing.T) {
 	}
 }
 
-// TestHistoryIsBounded: the changes that are kept take no more space than the option says, and a reader that is not far behind misses none.
+// TestHistoryIsBounded: the changes that are kept take no more space than the option says, but all of it if one shard has them all. A
+// reader that is not far behind misses none.
 func TestHistoryIsBounded(t *testing.T) {
 	if testkit.Simulate(t, TestHistoryIsBounded) {
 		return
 	}
-	opts := cache.Options{Shards: 1, Storage: cache.StorageOptions{MemTableBytes: 1 << 20}}
+	opts := cache.Options{Storage: cache.StorageOptions{MemTableBytes: 1 << 20}}
 	opts.History.MaxBytes = 4 << 20
 	reg := prometheus.NewRegistry()
 	opts.Observe.Registerer = reg
@@ -389,15 +390,19 @@ func TestHistoryIsBounded(t *testing.T) {
 	f := &follower{items: map[cache.Key]cache.Item{}}
 	f.until(t, c, cache.All(), current)
 	start, rng := f.cursor, testkit.Rand(t)
-	for range 300 { // 30 MB
+	for i := range 300 { // 30 MB
 		for j := range 10 {
 			value := make([]byte, 10<<10)
 			for k := range value {
 				value[k] = byte(rng.Uint32())
 			}
-			if _, err := c.Put(t.Context(), cache.K(fmt.Sprint(j), ""), value); err != nil {
+			if _, err := c.Put(t.Context(), cache.K("ledger", fmt.Sprint(j)), value); err != nil {
 				t.Fatal(err)
 			}
+		}
+		if i < 35 { // the reader falls behind by 3.5 MB
+			time.Sleep(time.Second)
+			continue
 		}
 		f.until(t, c, cache.All(), current)
 		time.Sleep(time.Second)

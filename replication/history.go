@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"slices"
 	"strconv"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/distributedcache/cache/replication/internal/changes"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/logentry"
+	"github.com/distributedcache/cache/replication/internal/reads"
 	"github.com/distributedcache/cache/replication/internal/sololog"
 )
 
@@ -107,6 +109,22 @@ type historyTrim struct {
 	empty  bool
 }
 
+// historyRoom is the last answer of historyFits. It is used by the sweeper only.
+type historyRoom struct {
+	looked time.Time
+	fits   bool
+}
+
+// historyFits reports whether the histories of all shards together are within History.MaxBytes, so that a shard may have more than
+// its share. Only a node with all shards can know that: a leader trims for all replicas, and other nodes may have other shards.
+func (h *Host) historyFits() bool {
+	if time.Since(h.room.looked) >= historyInterval/2 {
+		lacksShard := slices.ContainsFunc(h.Shards, func(s *reads.Shard) bool { return s.Replica() == nil })
+		h.room = historyRoom{time.Now(), !lacksShard && h.HistoryBytes() <= h.cfg.History.MaxBytes}
+	}
+	return h.room.fits
+}
+
 // historyTo returns the version up to which the history of a shard is to be removed now; 0 = nothing.
 func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
 	t, watched := &h.trims[m.Shard()], m.Watched()
@@ -118,7 +136,7 @@ func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
 	oldest := now - base.Version(h.cfg.History.Retention.Microseconds())
 	if _, free := h.Store.Sizes(); free < scarceBytes {
 		oldest = max(oldest, now-base.Version(time.Minute.Microseconds()))
-	} else if bytes := h.Store.HistoryBytes(m.Shard(), m.TrimmedTo()); bytes > h.cfg.History.MaxBytes/int64(len(h.Shards)) {
+	} else if h.Store.HistoryBytes(m.Shard(), m.TrimmedTo()) > h.cfg.History.MaxBytes/int64(len(h.Shards)) && !h.historyFits() {
 		for _, w := range watched { // half of the time that it covers; the next look may find more
 			oldest = max(oldest, w.Since+(now-min(w.Since, now))/2)
 		}

@@ -59,6 +59,7 @@ type Host struct {
 	unknownOutcomes inflight.UnknownOutcomes
 	due             []kvfsm.ExpiredFinder // by shard; used by the sweeper only
 	trims           []historyTrim         // as due
+	room            historyRoom
 	stopSweeper     context.CancelFunc
 	workers         sync.WaitGroup
 	handlers        inflight.Tasks // calls of HandleRequest and HandleStream
