@@ -32,7 +32,8 @@ var (
 	// ErrIndeterminate: the write may have been applied, or may yet be, but not
 	// after what this process writes to the same key later. Ask [Cache.Outcome]
 	// with [Error].RequestID, which each such write has. If you gave the id with
-	// [WithRequestID], you can also repeat the write with it.
+	// [WithRequestID], you can also repeat the write with it. A [Cache.DeleteRange] of several
+	// primaries has no id: repeat it.
 	ErrIndeterminate = base.ErrIndeterminate
 	// ErrOverloaded: too much work is in flight. Nothing was applied; try
 	// again after [Error].RetryAfter.

@@ -13,6 +13,10 @@ import (
 func invoice(ctx context.Context, c *cache.Cache, order string, id cache.RequestID) (number string, err error) {
 	result, repeated := cache.K("order/"+order, "invoice"), false
 	_, err = c.Update(ctx, func(tx *cache.Tx) error {
+		if stored, err := tx.Get(result); !errors.Is(err, cache.ErrNotFound) { // it has a number
+			number = string(stored.Value)
+			return err
+		}
 		last, err := tx.Get(cache.K("invoices", "last"))
 		if err != nil && !errors.Is(err, cache.ErrNotFound) {
 			return err
@@ -38,8 +42,10 @@ func ExampleRepeated() {
 	for range 2 {
 		fmt.Println(invoice(ctx, c, "4711", id))
 	}
+	fmt.Println(invoice(ctx, c, "4711", cache.NewRequestID())) // as if the id had been forgotten
 	fmt.Println(invoice(ctx, c, "4712", cache.NewRequestID()))
 	// Output:
+	// 1 <nil>
 	// 1 <nil>
 	// 1 <nil>
 	// 2 <nil>

@@ -58,7 +58,8 @@ var (
 type HistoryOptions struct {
 	// Retention is the time after which a cursor is too old, default 1 hour, at least 1 minute and at most 7 days.
 	Retention time.Duration
-	// MaxBytes bounds the changes that this node keeps, default 1 GiB; the oldest go first. Below 0 nothing can be watched.
+	// MaxBytes bounds the changes that this node keeps, default 1 GiB; the oldest go first. With more nodes than copies, each shard
+	// gets an equal share of it. Below 0 nothing can be watched.
 	MaxBytes int64
 }
 
@@ -69,6 +70,8 @@ type HistoryOptions struct {
 //
 // The writes of a transaction in r come one after the other, all but the last with Event.More: after an event
 // without More, the events add up to a state that r had. Each change comes once. It has been committed and is durable.
+// In a cluster with several raft groups, separate writes to different primaries that are closer in time than the clocks of the
+// nodes agree may come in the other order.
 //
 // A loop that is slower than the writers reads what is kept for [HistoryOptions].Retention; behind that Watch ends with
 // [ErrTooOld], or, with Snapshot, goes on with [EventReset]. It never slows writers down. While nothing changes,
