@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -121,7 +122,12 @@ func TestCertificatesNameNodes(t *testing.T) {
 	if err := refused(t, guarded("two", signed(t, ca, before, security.NodeURI("bank", "two")), addr)); !errors.Is(err, base.ErrUnavailable) {
 		t.Errorf("a node that was removed: %v", err)
 	}
+	testkit.Eventually(t, time.Minute, "the format of this version", func() bool { return first.member.cluster.Raise(ctx) == nil })
 	openTest(t, guarded("two", signed(t, ca, time.Now(), security.NodeURI("bank", "two")), addr))
+	testkit.Eventually(t, time.Minute, "the new node among the members", func() bool { return slices.Contains(first.member.cluster.Members(), "two") })
+	if err := first.member.cluster.Expelled("two", before); !errors.Is(err, base.ErrRemoved) {
+		t.Errorf("the old certificate, after another node has taken the name: %v", err)
+	}
 }
 
 func TestRequireNodeID(t *testing.T) {

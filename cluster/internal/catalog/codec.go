@@ -13,6 +13,8 @@ const (
 	recordVersion = 1
 	// groupRecordVersion that of a group of several shards, or of one that does not serve.
 	groupRecordVersion = 2
+	// rejoinedRecordVersion is that of a node with WasRemoved, which only a cluster of SettlingFormat has.
+	rejoinedRecordVersion = 2
 )
 
 func encodeSettings(s *Settings) []byte {
@@ -35,7 +37,11 @@ func decodeSettings(buf []byte) (Settings, error) {
 }
 
 func encodeNode(n *NodeRecord) []byte {
-	buf := wire.AppendString([]byte{recordVersion}, n.ID)
+	buf := []byte{recordVersion}
+	if !n.WasRemoved.IsZero() {
+		buf = wire.AppendUvarint([]byte{rejoinedRecordVersion}, microseconds(n.WasRemoved))
+	}
+	buf = wire.AppendString(buf, n.ID)
 	buf = wire.AppendString(buf, n.Directory)
 	buf = wire.AppendString(buf, n.Addr)
 	buf = wire.AppendString(buf, n.Zone)
@@ -46,9 +52,15 @@ func encodeNode(n *NodeRecord) []byte {
 }
 
 func decodeNode(buf []byte) (NodeRecord, error) {
-	return decode("node record", buf, recordVersion, (*NodeRecord).fault, func(r *wire.Reader) NodeRecord {
+	return decode("node record", buf, rejoinedRecordVersion, (*NodeRecord).fault, func(r *wire.Reader) NodeRecord {
+		var wasRemoved time.Time
+		if buf[0] == rejoinedRecordVersion {
+			if wasRemoved = readTime(r); wasRemoved.IsZero() {
+				r.Fail("a node that was never removed in format %d", rejoinedRecordVersion) // each record has one form
+			}
+		}
 		return NodeRecord{
-			ID: r.String(MaxIDBytes), Directory: r.String(directoryDigits),
+			WasRemoved: wasRemoved, ID: r.String(MaxIDBytes), Directory: r.String(directoryDigits),
 			Addr: r.String(MaxAddrBytes), Zone: r.String(MaxZoneBytes), State: NodeState(r.Byte()),
 			Joined: readTime(r), Changed: readTime(r), Past: wire.ReadList(r, MaxPast, 1+directoryDigits, readDirectory),
 		}

@@ -71,14 +71,23 @@ func (s NodeState) String() string {
 // NodeRecord is what the cluster knows of a node. Times are kept in
 // microseconds.
 type NodeRecord struct {
-	ID        string
-	Directory string // random id of its data directory, 16 bytes in hexadecimal
-	Addr      string // host:port
-	Zone      string // "" = none
-	State     NodeState
-	Joined    time.Time
-	Changed   time.Time // when State or Directory became what they are
-	Past      []string  // directories it had before, the oldest first
+	ID         string
+	Directory  string // random id of its data directory, 16 bytes in hexadecimal
+	Addr       string // host:port
+	Zone       string // "" = none
+	State      NodeState
+	Joined     time.Time
+	Changed    time.Time // when State or Directory became what they are
+	Past       []string  // directories it had before, the oldest first
+	WasRemoved time.Time // the last removal before it joined again; zero if there was none
+}
+
+// LastRemoval returns when the node was last removed; zero if never.
+func (n *NodeRecord) LastRemoval() time.Time {
+	if n.State == Removed {
+		return n.Changed
+	}
+	return n.WasRemoved
 }
 
 // Member reports whether the node belongs to the cluster.

@@ -21,6 +21,12 @@ func sampleNode() NodeRecord {
 	return n
 }
 
+func rejoinedNode() *NodeRecord {
+	n := sampleNode()
+	n.WasRemoved = start.AddDate(0, 0, -1)
+	return &n
+}
+
 func sampleShard() GroupRecord {
 	return GroupRecord{
 		Group: 12, Next: 9,
@@ -33,6 +39,7 @@ func TestGolden(t *testing.T) {
 	s, n, r := settings(30), sampleNode(), sampleShard()
 	testkit.Golden(t, "settings_v1", encodeSettings(&s))
 	testkit.Golden(t, "node_v1", encodeNode(&n))
+	testkit.Golden(t, "node_v2", encodeNode(rejoinedNode()))
 	testkit.Golden(t, "shard_v1", encodeGroup(&r))
 	testkit.Golden(t, "group_v2", encodeGroup(sampleGroup()))
 	testkit.Golden(t, "move_v1", encodeRegrouping(sampleRegrouping()))
@@ -57,6 +64,7 @@ func decoders() map[string]func([]byte) ([]byte, error) {
 	return map[string]func([]byte) ([]byte, error){
 		"settings": func(b []byte) ([]byte, error) { v, err := decodeSettings(b); return encodeSettings(&v), err },
 		"node":     func(b []byte) ([]byte, error) { v, err := decodeNode(b); return encodeNode(&v), err },
+		"rejoined": func(b []byte) ([]byte, error) { v, err := decodeNode(b); return encodeNode(&v), err },
 		"group":    func(b []byte) ([]byte, error) { v, err := decodeGroup(b); return encodeGroup(&v), err },
 		"shard":    func(b []byte) ([]byte, error) { v, err := decodeGroup(b); return encodeGroup(&v), err },
 		"move":     func(b []byte) ([]byte, error) { v, err := decodeRegrouping(b); return encodeRegrouping(&v), err },
@@ -69,7 +77,7 @@ func samples() map[string][]byte {
 	s, n, r := settings(30), sampleNode(), sampleShard()
 	return map[string][]byte{
 		"settings": encodeSettings(&s), "node": encodeNode(&n), "shard": encodeGroup(&r), "group": encodeGroup(sampleGroup()), "move": encodeRegrouping(sampleRegrouping()), "boot": encodeBoot(1 << 50),
-		"options": encodeOptions(&Options{DeadNodeGrace: time.Hour}),
+		"options": encodeOptions(&Options{DeadNodeGrace: time.Hour}), "rejoined": encodeNode(rejoinedNode()),
 	}
 }
 
