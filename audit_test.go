@@ -266,6 +266,15 @@ func TestAuditStrict(t *testing.T) {
 	if n := len(auditLines(t, dir, cache.AuditKey(secret, key), fmt.Sprintf(`"version":%d,`, version))); n != 1 || len(auditLines(t, dir, "creditcard")) > 0 {
 		t.Errorf("%d lines with the hash of the key, or some with the key", n)
 	}
+	backup := filepath.Join(t.TempDir(), "backup")
+	testkit.Eventually(t, time.Minute, "a backup", func() bool {
+		for _, err := range c.Admin().Backup(ctx, backup) {
+			if err != nil && !errors.Is(err, cache.ErrAuditUnavailable) {
+				t.Log(err)
+			}
+		}
+		return cache.VerifyBackup(ctx, backup) == nil // also if only its line was too late
+	})
 	if err := os.RemoveAll(dir); err != nil { // and make it impossible to begin again
 		t.Fatal(err)
 	}
@@ -276,6 +285,10 @@ func TestAuditStrict(t *testing.T) {
 		_, err := c.Put(ctx, key, nil)
 		return errors.Is(err, cache.ErrAuditUnavailable)
 	})
+	wantError(t, "the removal of a backup", c.Admin().RemoveBackup(ctx, backup), cache.ErrAuditUnavailable)
+	if err := cache.VerifyBackup(ctx, backup); err != nil {
+		t.Errorf("a backup was removed without a line in the audit: %v", err)
+	}
 	if alerts, err := c.Admin().Alerts(ctx); err != nil || len(alerts) != 1 || alerts[0].Name != "audit_failed" {
 		t.Errorf("%+v, %v", alerts, err)
 	}
@@ -321,9 +334,15 @@ func TestAuditOfADrain(t *testing.T) {
 		}
 		break
 	}
+	if _, err := a.Admin().ChangeSettings(ctx, cache.ClusterSettings{DeadNodeGrace: time.Hour}); err != nil {
+		t.Fatal(err)
+	}
 	awaitAudit(t, a, dir)
+	if lines := auditLines(t, dir, `"do":"changesettings"`, `"about":"dead node grace 1h0m0s"`); len(lines) != 1 {
+		t.Errorf("%d lines say which setting was changed", len(lines))
+	}
 	for _, outcome := range []string{"begun", "goes on"} {
-		if lines := auditLines(t, dir, `"do":"drain"`, `"about":"`+other().ID, `"outcome":"`+outcome+`"`); len(lines) != 1 {
+		if lines := auditLines(t, dir, `"do":"drain"`, `"about":"`+other().ID+` by force"`, `"outcome":"`+outcome+`"`); len(lines) != 1 {
 			t.Errorf("%s: %q", outcome, lines)
 		}
 	}

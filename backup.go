@@ -97,6 +97,7 @@ func RekeyBackup(ctx context.Context, dir string, keys KeyProvider) error {
 
 // RekeyBackup gives an encrypted backup the present master keys of all nodes, as a new backup has them, in the place of
 // those that have opened it until now. One of them has to be that of this node, or an old one of its [KeyFile].
+// While a node does not answer the error is [ErrUnavailable], and the backup stays as it is.
 func (a *Admin) RekeyBackup(ctx context.Context, dir string) error {
 	if err := a.node.Admit(ctx, "rekeybackup"); err != nil {
 		return err

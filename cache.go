@@ -244,7 +244,7 @@ func (c *Cache) MultiPut(ctx context.Context, ops []Op, opts ...TxOption) ([]Res
 // A write that was given no id gets one if it ends with [ErrIndeterminate], in
 // [Error].RequestID. For such an id Outcome waits until the answer is final. Only the
 // node that made the id knows it, whichever node is asked: [ErrUnavailable] says that it does
-// not answer, and OutcomeUnknown that it was started anew since, or has had 16,384 such
+// not answer, or has been removed, and OutcomeUnknown that it was started anew since, or has had 16,384 such
 // writes since; then the outcome stays unknown.
 func (c *Cache) Outcome(ctx context.Context, id RequestID) (Outcome, Version, error) {
 	if ctx == nil {

@@ -25,7 +25,7 @@ const KeysFile = "KEYS"
 
 const (
 	keysFormat = 1
-	// maxKeys bounds how many data keys a directory has. Each rotation adds one and drops
+	// maxKeys bounds how many data keys a directory has. Each rotation adds one, and the next start drops
 	// those that no file needs any more.
 	maxKeys = 1000
 	// maxKeysBytes bounds what is read of the file: keys wrapped by an HSM take some KB.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/distributedcache/cache/cluster"
@@ -225,10 +226,15 @@ func (n *Node) Compact(ctx context.Context, progress func(base.Progress)) error 
 }
 
 // Backup writes a consistent copy of everything that was acknowledged before
-// the call, in the whole cluster, into a new directory, with the roles if they are asked for.
+// the call, in the whole cluster, into a new directory, with the roles if they are asked for. On a node with a schedule
+// the backup counts once it is verified, since it postpones the next scheduled one.
 func (n *Node) Backup(ctx context.Context, dir string, roles bool, progress func(base.Progress)) error {
 	made, err := n.makeBackup(ctx, dir, roles, progress)
-	n.backups.set(made)
+	if n.cfg.Backup.Every == 0 {
+		n.backups.set(made)
+	} else if err == nil {
+		n.backups.setUnverified(dir, made)
+	}
 	return err
 }
 
@@ -312,7 +318,7 @@ func (n *Node) Rebalance(ctx context.Context) (base.Plan, error) {
 
 // Regroup sets how many raft groups the shards are divided into.
 func (n *Node) Regroup(ctx context.Context, groups int) error {
-	return n.manage(ctx, call{name: "regroup"}, -1, n.begin, func() error {
+	return n.manage(ctx, call{name: "regroup", about: fmt.Sprintf("%d groups", groups)}, -1, n.begin, func() error {
 		if n.member == nil {
 			return nil
 		}
@@ -322,11 +328,31 @@ func (n *Node) Regroup(ctx context.Context, groups int) error {
 
 // ChangeSettings changes the options that all nodes share.
 func (n *Node) ChangeSettings(ctx context.Context, to base.ClusterSettings) (now base.ClusterSettings, err error) {
-	err = n.together(ctx, call{name: "changesettings"}, -1, func(c *cluster.Cluster) error {
+	err = n.together(ctx, call{name: "changesettings", about: aboutSettings(to)}, -1, func(c *cluster.Cluster) error {
 		now, err = c.ChangeSettings(ctx, to)
 		return err
 	})
 	return now, err
+}
+
+// aboutSettings names the settings that a change sets, for the audit and the events.
+func aboutSettings(to base.ClusterSettings) string {
+	var set []string
+	if to.ReplicationFactor != 0 {
+		set = append(set, fmt.Sprintf("replication factor %d", to.ReplicationFactor))
+	}
+	if to.DeadNodeGrace != 0 {
+		set = append(set, fmt.Sprintf("dead node grace %v", to.DeadNodeGrace))
+	}
+	return strings.Join(set, ", ")
+}
+
+// aboutNode names the node of a drain or a removal, for the audit and the events.
+func aboutNode(node string, force bool) string {
+	if force {
+		return node + " by force"
+	}
+	return node
 }
 
 // Undrain makes a node that drains an active one again.
@@ -337,7 +363,7 @@ func (n *Node) Undrain(ctx context.Context, node string) error {
 // Drain moves the shards off a node, by force also if too few copies are left.
 func (n *Node) Drain(ctx context.Context, node string, force bool, progress func(base.Progress)) error {
 	begun := false
-	c := call{name: "drain", about: node, begun: &begun}
+	c := call{name: "drain", about: aboutNode(node, force), begun: &begun}
 	return n.together(ctx, c, -1, func(members *cluster.Cluster) error {
 		return members.Drain(ctx, node, force, func(p base.Progress) {
 			if !begun && n.audit != nil {
@@ -358,7 +384,7 @@ func (n *Node) DrainLeaders(ctx context.Context, node string) error {
 
 // Remove takes a node out of the cluster, by force also if too few copies are left.
 func (n *Node) Remove(ctx context.Context, node string, force bool) error {
-	return n.together(ctx, call{name: "remove", about: node}, -1, func(c *cluster.Cluster) error { return c.Remove(ctx, node, force) })
+	return n.together(ctx, call{name: "remove", about: aboutNode(node, force)}, -1, func(c *cluster.Cluster) error { return c.Remove(ctx, node, force) })
 }
 
 // TransferLeader hands a shard to another leader. A node by itself leads all.
@@ -385,6 +411,9 @@ func (n *Node) VerifyBackup(ctx context.Context, dir string) error {
 	return n.manage(ctx, call{name: "verifybackup", about: dir}, -1, alive, func() error {
 		err := storage.VerifyBackup(ctx, n.cfg.Storage.Keys, dir)
 		n.noteVerified(dir, err)
+		if err == nil {
+			n.backups.set(n.backups.unverifiedIn(dir))
+		}
 		return err
 	})
 }

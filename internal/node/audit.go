@@ -82,7 +82,7 @@ func (n *Node) writeDown(c *call, err error) error {
 		return err
 	}
 	e := n.fail(c.title(), c.key, -1, failed)
-	if e.RequestID = c.request; c.changes() {
+	if e.RequestID = c.request; c.changes() || c.administers() {
 		e.Outcome = base.OutcomeApplied
 	}
 	return e
@@ -150,6 +150,16 @@ func (c *call) title() string {
 // changes reports whether the call writes data.
 func (c *call) changes() bool {
 	return c.name == "" && (c.op.WritesOne() || c.op == metrics.OpMultiPut || c.op == metrics.OpUpdate)
+}
+
+// administers reports whether the call changes the cluster, its roles, its keys or its backups.
+func (c *call) administers() bool {
+	switch c.title() {
+	case "backup", "removebackup", "rekeybackup", "rotatekeys", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove",
+		"transferleader", "putrole", "deleterole", "createtoken", "revoketoken", "changesettings":
+		return true
+	}
+	return false
 }
 
 // record returns what is written down of a call, but for the keys of several writes.

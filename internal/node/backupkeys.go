@@ -29,6 +29,12 @@ const (
 	recipientExtras   = 200 // bytes of a sealed key beside the wrapped one
 )
 
+// Why the master key of a node is lacking for the moment.
+const (
+	nodeSilent     = "it does not answer"
+	providerSilent = "its key provider does not answer"
+)
+
 // keyAnswer is the answer of a node to a question with BackupKey. Versions that do not know the question answer with a
 // report, which has no backup_key.
 type keyAnswer struct {
@@ -47,7 +53,7 @@ func (n *Node) prepareRecipient(ctx context.Context) {
 	for ok := true; ok; ok = pauseFor(ctx, recipientPause) {
 		r, err := cryptfs.NewRecipient(ctx, n.cfg.Storage.Keys)
 		if err == nil {
-			n.recipient.Store(&backupKey{Recipient: r})
+			n.recipient.CompareAndSwap(nil, &backupKey{Recipient: r}) // that of RotateKeys may be newer
 			return
 		}
 		if ctx.Err() == nil {
@@ -105,11 +111,11 @@ func decodeBackupKey(a cluster.Answer) (key *backupKey, problem string) {
 	var answer keyAnswer
 	switch {
 	case a.Err != nil || json.Unmarshal(a.Body, &answer) != nil:
-		return nil, "it does not answer"
+		return nil, nodeSilent
 	case answer.Key == nil:
 		return nil, "it runs an older version"
 	case answer.Key.Recipient == nil && answer.Key.Wait:
-		return answer.Key, "its key provider does not answer"
+		return answer.Key, providerSilent
 	case answer.Key.Recipient == nil:
 		return answer.Key, "it has no master key"
 	}
@@ -126,13 +132,20 @@ func pauseFor(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// RekeyBackup gives an encrypted backup the present master keys of this node and of all others.
+// RekeyBackup gives an encrypted backup the present master keys of this node and of all others. All have to answer: the key
+// of a silent node may be the only one that is kept in a safe place.
 func (n *Node) RekeyBackup(ctx context.Context, dir string) error {
 	return n.manage(ctx, call{name: "rekeybackup", about: dir}, -1, n.begin, func() error {
 		if n.cfg.Storage.Keys == nil {
 			return errNoMasterKey()
 		}
 		keys, lacking := n.backupKeys(ctx)
+		for _, node := range slices.Sorted(maps.Keys(lacking)) {
+			if why := lacking[node]; why == nodeSilent || why == providerSilent {
+				return fmt.Errorf("%w: the backup would lose the master key of node %s: %s; nothing was changed. Try again when it answers, or remove the node",
+					base.ErrUnavailable, node, why)
+			}
+		}
 		err := storage.RekeyBackup(ctx, dir, keys.Own, keys)
 		if err == nil && n.backups.isNewest(dir) {
 			n.noteLacking(dir, lacking)

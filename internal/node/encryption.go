@@ -10,10 +10,19 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// RotateKeys gives the data directory a new data key; see storage.Store.RotateKeys.
+// RotateKeys gives the data directory a new data key, see storage.Store.RotateKeys, and has the next backups of other nodes
+// open with the present master key.
 func (n *Node) RotateKeys(ctx context.Context, progress func(base.Progress)) error {
 	return n.manage(ctx, call{name: "rotatekeys"}, -1, n.begin, func() error {
-		return n.store.RotateKeys(ctx, n.cfg.Storage.Keys, progress)
+		err := n.store.RotateKeys(ctx, n.cfg.Storage.Keys, progress)
+		if err != nil || n.member == nil || n.cfg.Storage.Keys == nil {
+			return err
+		}
+		r, err := cryptfs.NewRecipient(ctx, n.cfg.Storage.Keys) // the master key may be another one by now
+		if err == nil {
+			n.recipient.Store(&backupKey{Recipient: r})
+		}
+		return err
 	})
 }
 

@@ -88,19 +88,18 @@ func (n *Node) noteAlert(a base.Alert) {
 
 // noteCall keeps an administrative call that changes something. Calls that were refused are for the audit.
 func (n *Node) noteCall(c *call, err error) {
-	switch op := c.title(); op {
-	case "backup", "removebackup", "rotatekeys", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove", "transferleader",
-		"putrole", "deleterole", "createtoken", "revoketoken", "changesettings":
-		by := process
-		if n.who != nil {
-			by = n.who.principal.Name
-		}
-		what := strings.TrimSpace(op + " " + c.about)
-		if err == nil {
-			n.happened(eventCall, by, "%s", what)
-		} else if !refusal(err) {
-			n.happened(eventCall, by, "%s has failed: %v", what, err)
-		}
+	if !c.administers() {
+		return
+	}
+	by := process
+	if n.who != nil {
+		by = n.who.principal.Name
+	}
+	what := strings.TrimSpace(c.title() + " " + c.about)
+	if err == nil {
+		n.happened(eventCall, by, "%s", what)
+	} else if !refusal(err) {
+		n.happened(eventCall, by, "%s has failed: %v", what, err)
 	}
 }
 

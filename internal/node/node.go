@@ -303,6 +303,11 @@ func (n *Node) begin(ctx context.Context) error {
 	if n.life.ended.Load() {
 		return n.life.refusal()
 	}
+	return n.auditable(ctx)
+}
+
+// auditable is begin for a change that a node can make even after it has failed.
+func (n *Node) auditable(ctx context.Context) error {
 	if n.audit != nil && n.cfg.Audit.Strict { // what could not be written down is refused
 		if err := n.audit.Err(); err != nil {
 			return err

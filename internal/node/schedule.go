@@ -74,6 +74,25 @@ type backupState struct {
 	// open it, with the reason.
 	newest  string
 	lacking map[string]string
+	// unverified is the last backup by hand of a node with a schedule, and unverifiedDir its directory.
+	unverified    base.BackupStats
+	unverifiedDir string
+}
+
+func (s *backupState) setUnverified(dir string, made base.BackupStats) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unverifiedDir, s.unverified = filepath.Clean(dir), made
+}
+
+// unverifiedIn returns the last backup by hand if it is in dir, else zero.
+func (s *backupState) unverifiedIn(dir string) base.BackupStats {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unverifiedDir != filepath.Clean(dir) {
+		return base.BackupStats{}
+	}
+	return s.unverified
 }
 
 func (s *backupState) isNewest(dir string) bool {
@@ -274,7 +293,7 @@ func (n *Node) removeBackups(names []string) {
 
 // RemoveBackup deletes a backup.
 func (n *Node) RemoveBackup(ctx context.Context, dir string) error {
-	return n.manage(ctx, call{name: "removebackup", about: dir}, -1, alive, func() error { return backups.Remove(dir) })
+	return n.manage(ctx, call{name: "removebackup", about: dir}, -1, n.auditable, func() error { return backups.Remove(dir) })
 }
 
 // noteVerified notes beside a backup what its verification has found. That is a help for those who

@@ -342,9 +342,12 @@ func TestAlertOfBackupKeys(t *testing.T) {
 		if err := second.Close(); err != nil {
 			t.Fatal(err)
 		}
+		if err := first.RekeyBackup(ctx, dir); !errors.Is(err, base.ErrUnavailable) || !strings.Contains(err.Error(), second.id) {
+			t.Errorf("new keys while a node is down: %v", err)
+		}
 		second = open(disk, testkit.Keys(2), "b:1", "a:1")
 		testkit.Eventually(t, time.Minute, "the end of the alert with the keys of both", func() bool {
-			if err := first.RekeyBackup(ctx, dir); err != nil {
+			if err := first.RekeyBackup(ctx, dir); err != nil && !errors.Is(err, base.ErrUnavailable) {
 				t.Fatal(err)
 			}
 			return !first.alerted(alertBackupKeys)
@@ -354,6 +357,62 @@ func TestAlertOfBackupKeys(t *testing.T) {
 		}
 		if err := errors.Join(second.Close(), first.Close()); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+// rotating is a key service whose master key can be replaced.
+type rotating struct{ current atomic.Uint32 }
+
+func (r *rotating) Wrap(ctx context.Context, key []byte) ([]byte, error) {
+	return testkit.Keys(r.current.Load()).Wrap(ctx, key)
+}
+
+func (r *rotating) Unwrap(ctx context.Context, wrapped []byte) ([]byte, error) {
+	return testkit.Keys(wrapped[0]).Unwrap(ctx, wrapped)
+}
+
+// After a node has rotated to another master key, without a restart, the backups of the others open with that key only.
+func TestBackupsFollowARotation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network, ctx := newNet(t), t.Context()
+		var service rotating
+		service.current.Store(2)
+		cfg := memberConfig(t, network, testkit.NewCrashFS(), "a:1")
+		cfg.Storage.Keys = testkit.Keys(1)
+		first := openTest(t, cfg)
+		cfg = memberConfig(t, network, testkit.NewCrashFS(), "b:1", "a:1")
+		cfg.Storage.Keys = &service
+		second := openTest(t, cfg)
+		synctest.Wait() // it has a key pair
+		service.current.Store(3)
+		dir := filepath.Join(t.TempDir(), "backup")
+		if err := errors.Join(second.RotateKeys(ctx, nil), first.Backup(ctx, dir, false, nil)); err != nil {
+			t.Fatal(err)
+		}
+		if err := storage.VerifyBackup(ctx, testkit.Keys(3), dir); err != nil {
+			t.Errorf("with the new key: %v", err)
+		}
+		if err := storage.VerifyBackup(ctx, testkit.Keys(2), dir); !errors.Is(err, base.ErrInvalid) {
+			t.Errorf("with the old key: %v", err)
+		}
+	})
+}
+
+// A backup by hand stands in for a scheduled one only once it is verified.
+func TestUnverifiedBackupDoesNotCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg.Backup = BackupConfig{Dir: t.TempDir(), Every: time.Hour, Keep: 2}
+		n, ctx, dir := openTest(t, cfg), t.Context(), filepath.Join(t.TempDir(), "by hand")
+		if err := n.Backup(ctx, dir, false, nil); err != nil {
+			t.Fatal(err)
+		}
+		if got := n.backups.stats(); got.LastUnix != 0 {
+			t.Errorf("before it is verified: %+v", got)
+		}
+		if err := n.VerifyBackup(ctx, dir); err != nil || n.backups.stats().LastUnix != time.Now().Unix() {
+			t.Errorf("after it is verified: %+v, %v", n.backups.stats(), err)
 		}
 	})
 }
