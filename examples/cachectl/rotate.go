@@ -18,10 +18,11 @@ type rotated struct {
 	Node     string         `json:"node"`
 	Progress cache.Progress `json:"progress"`
 	TookMS   int64          `json:"took_ms"`
+	OldKeys  int            `json:"old_keys"` // that its server was started with
 }
 
 // rotateKeys has each server that was named encrypt its files with a new key, one after the other. It says whether
-// the old master key may go: not before every node of the cluster has done that.
+// the old master key may go: not before every node of the cluster has done that, with a new master key.
 func rotateKeys(ctx context.Context, c *call, _ []string) error {
 	var done []rotated
 	var failures []error
@@ -48,15 +49,28 @@ func rotateKeys(ctx context.Context, c *call, _ []string) error {
 	}
 	maps.DeleteFunc(members, func(_ string, ready bool) bool { return ready })
 	missing := append([]string{}, slices.Sorted(maps.Keys(members))...) // not null in JSON
-	complete := len(failures) == 0 && len(missing) == 0
-	verdict := "the old key is still needed: run this again when all servers answer"
-	switch {
-	case complete:
-		verdict = "the old key may go; keep a copy for as long as there are backups from before"
-	case len(missing) > 0:
-		verdict = "the old key is still needed: by " + strings.Join(missing, ", ") + ". Name the servers of all nodes with --server, and run this again"
+	verdict, mayGo := verdictOnOldKey(done, missing, len(failures) > 0)
+	return yesOrNo(mayGo, c.say(map[string]any{"nodes": done, "missing": missing, "old_key_may_go": mayGo}, "%s\n", verdict))
+}
+
+// verdictOnOldKey says whether the old master key may go. A server that was started with a single key has kept that key.
+func verdictOnOldKey(done []rotated, missing []string, failed bool) (verdict string, mayGo bool) {
+	var unchanged []string
+	for _, one := range done {
+		if one.OldKeys == 0 {
+			unchanged = append(unchanged, one.Node)
+		}
 	}
-	return yesOrNo(complete, c.say(map[string]any{"nodes": done, "missing": missing, "old_key_may_go": complete}, "%s\n", verdict))
+	switch {
+	case len(missing) > 0:
+		return "the old key is still needed: by " + strings.Join(missing, ", ") + ". Name the servers of all nodes with --server, and run this again", false
+	case failed:
+		return "the old key is still needed: run this again when all servers answer", false
+	case len(unchanged) > 0:
+		return "the master key is the same as before, and still needed: by " + strings.Join(unchanged, ", ") +
+			". To replace it, restart the server with --key-file NEW,OLD and run this again", false
+	}
+	return "the old key may go; keep a copy for as long as there are backups from before", true
 }
 
 // rotateOne has the server rotate, and notes it in members, with the nodes that this one knows. It returns nil for a

@@ -152,6 +152,28 @@ func TestLookWithoutAMajority(t *testing.T) {
 	}
 }
 
+// alerted is a cache with an active alert.
+type alerted struct {
+	admin
+	alert cache.Alert
+}
+
+func (a alerted) Alerts(context.Context) ([]cache.Alert, error) { return []cache.Alert{a.alert}, nil }
+
+func (a alerted) Health(context.Context) (cache.Health, error) {
+	return cache.Health{Reads: true, Problems: []string{a.alert.Message}}, nil
+}
+
+// TestProbesSeeNoMessagesOfAlerts: a probe has no token, and the message of an alert may name tokens.
+func TestProbesSeeNoMessagesOfAlerts(t *testing.T) {
+	t.Parallel()
+	a, _, _ := newGuardedAPI(t)
+	a.server.admin = alerted{a.server.admin, cache.Alert{Name: "token_ends", Message: "the token of payments ends soon"}}
+	if got := a.do("GET", "/readyz", ""); got.status != 200 || strings.Contains(string(got.body), "payments") || !strings.Contains(string(got.body), "token_ends") {
+		t.Errorf("%d %s", got.status, got.body)
+	}
+}
+
 // keeperOf returns the keeper of a file that has a token.
 func keeperOf(t *testing.T, store *cache.Cache, token string) *admintoken.Keeper {
 	t.Helper()

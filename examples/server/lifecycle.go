@@ -352,6 +352,9 @@ func (c *config) createKey(log *slog.Logger, read ...string) error {
 	return nil
 }
 
+// oldKeys returns the number of older master keys that the server was started with.
+func (c *config) oldKeys() int { return max(len(flagvalue.List(c.keyFile))-1, 0) }
+
 // cacheOptions returns the options of the cache that cfg asks for.
 func cacheOptions(cfg config, in *instruments.Instruments, log *slog.Logger) cache.Options {
 	var security cache.SecurityOptions

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"net/http"
@@ -147,16 +148,18 @@ type workJSON struct {
 	Path     string         `json:"path,omitempty"` // of a backup, below the backup root
 	Progress cache.Progress `json:"progress"`
 	TookMS   int64          `json:"took_ms"`
+	// OldKeys is, after a rotation, the number of files behind the first in --key-file, which the directory needs no more.
+	OldKeys int `json:"old_keys,omitempty"`
 }
 
-// workOf answers when long work is done.
-func workOf(s *server, work func(admin, context.Context) iter.Seq2[cache.Progress, error]) handlerFunc {
+// workOf answers when long work is done, with what is known before.
+func workOf(s *server, known workJSON, work func(admin, context.Context) iter.Seq2[cache.Progress, error]) handlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		if err := parseQuery(r).orBody(w, r); err != nil {
 			return err
 		}
-		return s.maintain(w, func() (string, iter.Seq2[cache.Progress, error], error) {
-			return "", work(s.adminOf(r), r.Context()), nil
+		return s.maintain(w, func() (workJSON, iter.Seq2[cache.Progress, error], error) {
+			return known, work(s.adminOf(r), r.Context()), nil
 		})
 	}
 }
@@ -173,9 +176,9 @@ func (s *server) backup(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(w, r, &in); err != nil {
 		return err
 	}
-	return s.maintain(w, func() (string, iter.Seq2[cache.Progress, error], error) {
+	return s.maintain(w, func() (workJSON, iter.Seq2[cache.Progress, error], error) {
 		name, dir, err := s.backups.Resolve(in.Path)
-		return name, s.adminOf(r).BackupWith(r.Context(), dir, cache.BackupParts{Roles: in.Roles}), err
+		return workJSON{Path: name}, s.adminOf(r).BackupWith(r.Context(), dir, cache.BackupParts{Roles: in.Roles}), err
 	})
 }
 
@@ -193,9 +196,9 @@ func (s *server) verifyBackup(w http.ResponseWriter, r *http.Request) error {
 	if err := parseQuery(r).orBody(w, r); err != nil {
 		return err
 	}
-	return s.maintain(w, func() (string, iter.Seq2[cache.Progress, error], error) {
+	return s.maintain(w, func() (workJSON, iter.Seq2[cache.Progress, error], error) {
 		name, dir, err := s.backups.Existing(r.PathValue("name"))
-		return name, func(yield func(cache.Progress, error) bool) {
+		return workJSON{Path: name}, func(yield func(cache.Progress, error) bool) {
 			if err := s.adminOf(r).VerifyBackup(r.Context(), dir); err != nil {
 				yield(cache.Progress{}, err)
 				return
@@ -218,20 +221,19 @@ func (s *server) changeBackup(do func(admin, context.Context, string) error) han
 
 // maintain does long work, one at a time: two compactions or backups at once
 // would only take the disk from each other and from the requests. The work
-// ends when the client goes away. begin is called when it is its turn, and returns the path
-// to answer.
-func (s *server) maintain(w http.ResponseWriter, begin func() (path string, work iter.Seq2[cache.Progress, error], err error)) error {
+// ends when the client goes away. begin is called when it is its turn, and returns what is known
+// of the answer before the work.
+func (s *server) maintain(w http.ResponseWriter, begin func() (known workJSON, work iter.Seq2[cache.Progress, error], err error)) error {
 	if !s.maintenance.CompareAndSwap(false, true) {
 		return httpErrorf(http.StatusConflict, "busy", "a compaction or a backup is under way")
 	}
 	defer s.maintenance.Store(false)
-	path, work, err := begin()
+	out, work, err := begin()
 	if err != nil {
 		return err
 	}
 	unlimited(w)
 	start := time.Now()
-	out := workJSON{Path: path}
 	for progress, err := range work {
 		if err != nil {
 			return err
@@ -272,7 +274,7 @@ func (s *server) readyz(w http.ResponseWriter, r *http.Request) error {
 	defer cancel()
 	health, err := cache.Health{Problems: []string{"the server is starting: its cache is not open yet"}}, error(nil)
 	if s.opened.Load() {
-		health, err = s.admin.Health(ctx) // which a probe may ask without a token
+		health, err = s.publicHealth(ctx)
 	}
 	if err != nil {
 		return err
@@ -288,4 +290,21 @@ func (s *server) readyz(w http.ResponseWriter, r *http.Request) error {
 	health.Problems = orEmpty(health.Problems)
 	writeJSON(w, status, health)
 	return nil
+}
+
+// publicHealth returns the health for a probe, which needs no token. With authentication it has the names of alerts in the place
+// of their messages, which name tokens, keys and directories.
+func (s *server) publicHealth(ctx context.Context) (cache.Health, error) {
+	if !s.auth {
+		return s.admin.Health(ctx)
+	}
+	before, errBefore := s.admin.Alerts(ctx)
+	health, err := s.admin.Health(ctx)
+	after, errAfter := s.admin.Alerts(ctx) // an alert may begin or end meanwhile
+	for _, a := range append(before, after...) {
+		if i := slices.Index(health.Problems, a.Message); i >= 0 {
+			health.Problems[i] = "the alert " + a.Name + " is active"
+		}
+	}
+	return health, cmp.Or(err, errBefore, errAfter)
 }

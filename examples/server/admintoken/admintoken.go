@@ -23,17 +23,18 @@ const (
 	adminTTL = 90 * 24 * time.Hour
 	// firstTimeout is how long a start waits for the cluster to elect its leaders.
 	firstTimeout = 10 * time.Second
-	// keepEvery is the time between two checks of the token, retryEvery after a failed one.
-	keepEvery  = time.Hour
-	retryEvery = 5 * time.Second
+	// keepEvery is the time between two checks of the token. It is short: Holds accepts a revoked token until it is replaced.
+	keepEvery = 5 * time.Second
+	// warnEvery is the time between two warnings while the checks fail.
+	warnEvery = time.Hour
 )
 
 // Keeper keeps a token of the administrator in a file.
 type Keeper struct {
-	cache *cache.Cache
-	file  string
-	log   *slog.Logger
-	ready bool
+	cache  *cache.Cache
+	file   string
+	log    *slog.Logger
+	warned time.Time // the last warning; zero after a check that has succeeded
 }
 
 // New returns the keeper of a file for the servers of c.
@@ -51,12 +52,8 @@ func (a *Keeper) First(ctx context.Context) {
 // Run keeps a valid token in the file until ctx ends.
 func (a *Keeper) Run(ctx context.Context) {
 	for {
-		pause := keepEvery
-		if !a.ready {
-			pause = retryEvery
-		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(keepEvery):
 		case <-ctx.Done():
 			return
 		}
@@ -69,8 +66,10 @@ func (a *Keeper) ensure(ctx context.Context) {
 	if err == nil && !good {
 		err = a.renew(ctx)
 	}
-	a.ready = err == nil
-	if err != nil && ctx.Err() == nil {
+	if err == nil {
+		a.warned = time.Time{}
+	} else if ctx.Err() == nil && time.Since(a.warned) >= warnEvery {
+		a.warned = time.Now()
 		a.log.Warn("there may be no valid token for the administrator; trying again", "file", a.file, "error", err)
 	}
 }
@@ -104,8 +103,11 @@ func (a *Keeper) Holds(secret string) bool {
 	return err == nil && own != "" && subtle.ConstantTimeCompare([]byte(own), []byte(secret)) == 1
 }
 
-// ensureRole gives the role of the administrator all rights, unless it can give them to itself.
+// ensureRole gives the role of the administrator all rights if there is no such role, or if the file is missing and the role
+// cannot give them to itself. While the file is there, the role keeps the rights that it was left with.
 func (a *Keeper) ensureRole(ctx context.Context) error {
+	_, err := os.Stat(a.file)
+	unlocks := errors.Is(err, fs.ErrNotExist)
 	roles, err := a.cache.Admin().Roles(ctx)
 	if err != nil {
 		return err
@@ -117,7 +119,7 @@ func (a *Keeper) ensureRole(ctx context.Context) error {
 				allowed, denied = allowed|rule.Allow, denied|rule.Deny
 			}
 		}
-		if role.Name == Role && allowed&^denied&cache.MaySecure != 0 {
+		if role.Name == Role && (!unlocks || allowed&^denied&cache.MaySecure != 0) {
 			return nil
 		}
 	}

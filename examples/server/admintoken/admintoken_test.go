@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/internal/testkit"
@@ -31,7 +33,7 @@ func TestAdminRoleStaysAsItIs(t *testing.T) {
 		token := New(c, filepath.Join(t.TempDir(), "admin.token"), slog.New(slog.DiscardHandler))
 		token.First(t.Context()) // of another server of the cluster
 		roles, err := c.Admin().Roles(t.Context())
-		if err != nil || len(roles) != 1 || !token.ready {
+		if err != nil || len(roles) != 1 || !token.warned.IsZero() {
 			t.Fatal(roles, err)
 		}
 		return roles[0].Rules[0].Allow
@@ -58,7 +60,7 @@ func TestAdminTokenComesBack(t *testing.T) {
 	t.Cleanup(func() { _ = c.Close() })
 	token := New(c, filepath.Join(t.TempDir(), "missing", "token"), slog.New(slog.DiscardHandler))
 	token.ensure(t.Context())
-	if tokens, err := c.Admin().Tokens(t.Context()); err != nil || len(tokens) != 0 || token.ready {
+	if tokens, err := c.Admin().Tokens(t.Context()); err != nil || len(tokens) != 0 || token.warned.IsZero() {
 		t.Errorf("a token that was not written to the file is still valid: %v, %v", tokens, err)
 	}
 	token.file = filepath.Join(t.TempDir(), "token")
@@ -80,6 +82,40 @@ func TestAdminTokenComesBack(t *testing.T) {
 	if err := s.Admin().PutRole(t.Context(), cache.Role{Name: "r"}); err != nil {
 		t.Error(err)
 	}
+}
+
+// TestRevokedTokenIsReplaced: the file gets another token within seconds, and the role keeps the rights that it was left with, also
+// after a restart.
+func TestRevokedTokenIsReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, err := cache.Open(cache.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		file, log := filepath.Join(t.TempDir(), "token"), slog.New(slog.DiscardHandler)
+		keeper := New(c, file, log)
+		keeper.First(t.Context())
+		if err := c.Admin().PutRole(t.Context(), cache.Role{Name: Role, Rules: []cache.Rule{{Range: cache.All(), Allow: cache.MayOperate}}}); err != nil {
+			t.Fatal(err)
+		}
+		for _, keeper := range []*Keeper{keeper, New(c, file, log)} {
+			revoked, errFile := os.ReadFile(file)
+			tokens, err := c.Admin().Tokens(t.Context())
+			if err != nil || errFile != nil || len(tokens) != 1 || c.Admin().RevokeToken(t.Context(), tokens[0].ID) != nil {
+				t.Fatal(tokens, err, errFile)
+			}
+			running, stop := context.WithTimeout(t.Context(), 7*time.Second)
+			keeper.Run(running)
+			stop()
+			if keeper.Holds(strings.TrimSpace(string(revoked))) {
+				t.Error("the revoked token is still in the file")
+			}
+			if roles, err := c.Admin().Roles(t.Context()); err != nil || roles[0].Rules[0].Allow != cache.MayOperate {
+				t.Errorf("the rights have come back: %v, %v", roles, err)
+			}
+		}
+	})
 }
 
 func TestMain(m *testing.M) { testkit.VerifyNoLeaks(m) }

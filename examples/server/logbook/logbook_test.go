@@ -148,6 +148,11 @@ func TestWithoutKey(t *testing.T) {
 	if strings.Contains(text, "4711") || !strings.Contains(text, "unavailable") {
 		t.Error(text)
 	}
+	for _, a := range []slog.Attr{slog.String("error", err.Error()), slog.Any("error", &cache.Error{Op: "multiput", Err: &cache.VersionError{Key: key}})} {
+		if text := withoutKeys(nil, a).Value.String(); strings.Contains(text, "4711") {
+			t.Error(text)
+		}
+	}
 	var none slog.Attr
 	if got := withoutKeys(nil, none); !got.Equal(none) {
 		t.Errorf("an attribute without a name: %v", got)

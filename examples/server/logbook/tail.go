@@ -57,10 +57,17 @@ func withoutKeys(_ []string, a slog.Attr) slog.Attr {
 	switch a.Key {
 	case "key", "path":
 		return slog.String(a.Key, hidden)
+	case "error":
+		if a.Value.Kind() == slog.KindString && a.Value.String() != "" { // as of a slow operation: its keys cannot be told from the rest
+			return slog.String(a.Key, hidden)
+		}
 	}
 	if err, ok := a.Value.Any().(error); ok {
 		text := err.Error()
 		if e, ok := errors.AsType[*cache.Error](err); ok && !e.Key.IsZero() {
+			text = strings.ReplaceAll(text, e.Key.String(), hidden)
+		}
+		if e, ok := errors.AsType[*cache.VersionError](err); ok { // of a batch
 			text = strings.ReplaceAll(text, e.Key.String(), hidden)
 		}
 		return slog.String(a.Key, text)
