@@ -143,6 +143,7 @@ type TxRequest struct {
 	Independent bool
 	MaxAttempts int // 0 is the default
 	RequestID   RequestID
+	Repeated    *bool // the variable of [Repeated]; nil if there is none
 }
 
 // DescribeTx returns what opts ask for, and [ErrInvalid] if that contradicts itself.
@@ -151,5 +152,5 @@ func DescribeTx(opts ...TxOption) (TxRequest, error) {
 	if err != nil {
 		return TxRequest{}, refused("", Key{}, err)
 	}
-	return TxRequest{Independent: to.Independent, MaxAttempts: to.MaxAttempts, RequestID: to.RequestID}, nil
+	return TxRequest{Independent: to.Independent, MaxAttempts: to.MaxAttempts, RequestID: to.RequestID, Repeated: to.Repeated}, nil
 }

@@ -9,7 +9,8 @@
 //
 // Calls go to the server that answered last, and to another one if it does not answer or
 // cannot serve. Each write carries a request id, so it is applied once, however often it had
-// to be sent. A call ends with its context, or after [Options].Timeout.
+// to be sent. Servers forget ids, so a write that one of them may have got is sent again for 45 s at most, and
+// then ends with cache.ErrIndeterminate. A call ends with its context, or after [Options].Timeout.
 //
 // Watch follows the changes of a range over restarts of servers. It asks for them again and again, and occupies a connection
 // while it waits.

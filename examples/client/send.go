@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptrace"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -49,6 +50,10 @@ const (
 	maxAnswer = 64 << 20
 	firstRest = 20 * time.Millisecond // after all servers have been tried
 	maxRest   = time.Second
+	// resendTime is for how long a write is sent again after a server may have got it: servers remember an id for a minute
+	// at least. maxWriteSilence is the longest wait for the answer to a write while there are other servers to try.
+	resendTime      = 45 * time.Second
+	maxWriteSilence = 15 * time.Second
 )
 
 // send has a server answer, and tries others and then all again while that may help and ctx
@@ -60,7 +65,11 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 	ctx, cancel := c.bound(ctx)
 	defer cancel()
 	rest, maybe := firstRest, false // whether a server may have applied it
+	var since time.Time             // when the first try began that a server may have applied
 	for tries := 1; ; tries++ {
+		if !maybe {
+			since = time.Now()
+		}
 		at := c.current.Load()
 		server := int(at) % len(c.servers)
 		if tries == 1 && q.key != (cache.Key{}) {
@@ -89,7 +98,7 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 			pause = max(rest/2+rand.N(rest/2), e.RetryAfter)
 			rest = min(2*rest, maxRest)
 		}
-		if !wait(ctx, pause) {
+		if maybe && q.write && time.Since(since)+pause > resendTime || !wait(ctx, pause) {
 			return nil, q.givenUp(err, e, maybe)
 		}
 	}
@@ -104,6 +113,9 @@ func (c *Client) try(ctx context.Context, server, tries int, q *request) (*answe
 	left := len(c.servers) - (tries-1)%len(c.servers)
 	if deadline, ok := ctx.Deadline(); ok && left > 1 && !q.once() {
 		timeout := max((time.Until(deadline)-q.wait)/time.Duration(left), minAnswerTimeout)
+		if q.write {
+			timeout = min(timeout, maxWriteSilence)
+		}
 		timeout = q.wait + min(timeout, cmp.Or(q.longer, timeout))
 		limited, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
@@ -183,7 +195,8 @@ func (c *Client) exchange(ctx context.Context, server, token string, q *request)
 		r.Header.Set("Authorization", "Bearer "+token)
 	}
 	if !q.id.IsZero() {
-		r.Header.Set("Idempotency-Key", q.id.String())
+		// Not in its usual spelling, with which net/http would send the request again by itself, unknown to send.
+		r.Header[strings.ToLower("Idempotency-Key")] = []string{q.id.String()}
 	}
 	var connected atomic.Bool // before that nothing was sent
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"time"
+	"unicode/utf8"
 
 	"github.com/distributedcache/cache"
 )
@@ -58,7 +60,10 @@ func (c *Client) DeleteRange(ctx context.Context, r cache.Range, opts ...cache.W
 		q.id = cache.NewRequestID()
 	}
 	q.path = "/api/kv/" + url.PathEscape(primary) + query(url.Values{"from": {from}, "to": {to}})
-	_, err = c.send(ctx, q)
+	out, err := receive[struct{ OK bool }](ctx, c, q)
+	if err == nil && !out.OK {
+		return q.unreadable(errors.New("it does not say ok"))
+	}
 	return err
 }
 
@@ -178,7 +183,7 @@ type resultJSON struct {
 
 // MultiPut applies a batch, as cache.Cache.MultiPut does. With cache.Independent a batch has
 // no request id, so it is not sent again once a server may have got it. Nor is one with a cache.DeleteRangeOp, unless it was given an
-// id: a repetition would not learn the sums.
+// id: a repetition would not learn the sums. cache.Repeated says whether the answer is that of a repetition.
 func (c *Client) MultiPut(ctx context.Context, ops []cache.Op, opts ...cache.TxOption) ([]cache.Result, error) {
 	q := &request{op: "multiput", write: true, method: http.MethodPost, path: "/api/multiput"}
 	tx, err := cache.DescribeTx(opts...)
@@ -202,7 +207,10 @@ func (c *Client) MultiPut(ctx context.Context, ops []cache.Op, opts ...cache.TxO
 		q.id = cache.NewRequestID()
 		q.answeredOnce = slices.ContainsFunc(q.writes, func(w cache.WriteRequest) bool { return w.Kind == "delete_range" })
 	}
-	out, err := receive[struct{ Results []resultJSON }](ctx, c, q)
+	out, err := receive[struct {
+		Results  []resultJSON
+		Repeated bool
+	}](ctx, c, q)
 	if refused, ok := errors.AsType[*batchError](err); ok {
 		return q.results(refused.results), refused.cause
 	}
@@ -212,13 +220,20 @@ func (c *Client) MultiPut(ctx context.Context, ops []cache.Op, opts ...cache.TxO
 	if len(out.Results) != len(ops) {
 		return nil, q.unreadable(fmt.Errorf("%d results for %d operations", len(out.Results), len(ops)))
 	}
+	if tx.Repeated != nil {
+		*tx.Repeated = out.Repeated
+	}
 	return q.results(out.Results), nil
 }
 
 func newOpJSON(w *cache.WriteRequest) opJSON {
 	if w.Kind == "delete_range" {
 		primary, from, to := secondaries(w.Range)
-		return opJSON{Op: w.Kind, Primary: primary, From: from, To: to}
+		if utf8.ValidString(primary) && utf8.ValidString(from) && utf8.ValidString(to) {
+			return opJSON{Op: w.Kind, Primary: primary, From: from, To: to}
+		}
+		encode := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) } // JSON would change the bytes
+		return opJSON{Op: w.Kind, Primary: encode(primary), From: encode(from), To: encode(to), Encoding: "base64"}
 	}
 	op := opJSON{
 		Op: w.Kind, Key: w.Key, ExpiresAt: w.ExpiresAt, KeepTTL: w.KeepTTL, Min: w.Min, Max: w.Max, IfVersion: w.IfVersion, IfPresent: w.IfPresent,

@@ -209,6 +209,34 @@ func TestClientSendsLostWritesAgain(t *testing.T) {
 	}
 }
 
+// The answer to a write is lost on a connection that was used before, where net/http may send a request again by itself. The
+// refusal of the next try must not pass for the outcome of the write.
+func TestClientKnowsOfEachTry(t *testing.T) {
+	a := newAPI(t, nil)
+	var writes atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Method == http.MethodGet:
+			a.server.handler().ServeHTTP(w, r)
+		case writes.Add(1) == 1:
+			a.server.handler().ServeHTTP(httptest.NewRecorder(), r)
+			panic(http.ErrAbortHandler)
+		default:
+			w.WriteHeader(http.StatusForbidden)
+			fmt.Fprint(w, `{"error": {"code": "permission_denied", "message": "no more", "outcome": "not_applied"}}`)
+		}
+	}))
+	defer server.Close()
+	c, ctx, key := newClient(t, client.Options{}, server.URL), testkit.Context(t), cache.K("account", "balance")
+	if _, err := c.Get(ctx, key); !errors.Is(err, cache.ErrNotFound) {
+		t.Fatal(err)
+	}
+	_, _, err := c.Add(ctx, key, 100)
+	if e, ok := errors.AsType[*cache.Error](err); !ok || e.Outcome != cache.OutcomeUnknown {
+		t.Errorf("an add that was applied: %v", err)
+	}
+}
+
 // A client says what is wrong where there is no cache, and gives up in time.
 func TestClientWithoutAServer(t *testing.T) {
 	other := httptest.NewServer(http.NotFoundHandler())

@@ -82,7 +82,7 @@ func TestClientTakesNoOtherAnswerForAWrite(t *testing.T) {
 		_, put := c.Put(ctx, key, nil)
 		_, multi := c.MultiPut(ctx, []cache.Op{cache.PutOp(key, nil)})
 		_, del := c.Delete(ctx, key)
-		for name, err := range map[string]error{"put": put, "multiput": multi, "delete": del} {
+		for name, err := range map[string]error{"put": put, "multiput": multi, "delete": del, "deleterange": c.DeleteRange(ctx, cache.Primary("k"))} {
 			if ok := name == "delete" && strings.Contains(body, "version"); ok != (err == nil) || !ok && !errors.Is(err, cache.ErrIndeterminate) {
 				t.Errorf("%s with the answer %q: %v", name, body, err)
 			}

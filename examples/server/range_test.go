@@ -72,7 +72,28 @@ func TestRangesAreDeleted(t *testing.T) {
 	}
 	a.want(200, a.do("POST", "/api/multiput", `{"ops":[{"op":"delete_range","primary":"list/1","prefix":"n"}]}`))
 	left()
-	for _, op := range []string{`"prefix":"a"`, `"primary":"a","key":"a:b"`, `"primary":"a","prefix":"a","from":"b"`, `"primary":""`, `"primary":"a","value":"x"`} {
+	for _, op := range []string{`"prefix":"a"`, `"primary":"a","encoding":"base64"`, `"primary":"a","key":"a:b"`, `"primary":"a","prefix":"a","from":"b"`, `"primary":""`, `"primary":"a","value":"x"`} {
 		wantError(t, a.do("POST", "/api/multiput", `{"ops":[{"op":"delete_range",`+op+`}]}`), 400, "invalid", "not_applied")
+	}
+}
+
+// The end of a prefix may be no UTF-8, and JSON must not change it. A repetition of the batch says that it is one.
+func TestRangeThatIsNoText(t *testing.T) {
+	c, ctx := newClient(t, client.Options{}, newAPI(t, nil).url), testkit.Context(t)
+	for _, secondary := range []string{"по", "ро"} {
+		if _, err := c.Put(ctx, cache.K("list/1", secondary), nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	once, repeated := cache.WithRequestID(cache.NewRequestID()), false
+	for _, want := range []bool{false, true} {
+		_, err := c.MultiPut(ctx, []cache.Op{cache.DeleteRangeOp(cache.Primary("list/1").Prefix("п"))}, once, cache.Repeated(&repeated))
+		if err != nil || repeated != want {
+			t.Errorf("repeated: %v, want %v; %v", repeated, want, err)
+		}
+	}
+	items, err := c.MultiGet(ctx, []cache.Key{cache.K("list/1", "по"), cache.K("list/1", "ро")})
+	if err != nil || items[0].Exists() || !items[1].Exists() {
+		t.Error(items, err)
 	}
 }

@@ -113,7 +113,7 @@ type opJSON struct {
 	Op        string         `json:"op"` // "put", "delete", "add", "touch", "check", "delete_range"
 	Key       strictjson.Key `json:"key"`
 	Value     *string        `json:"value"`      // put only
-	Encoding  *string        `json:"encoding"`   // of value: "base64"; default: plain text
+	Encoding  *string        `json:"encoding"`   // of value, or of the parts of a range: "base64"; default: plain text
 	TTL       *string        `json:"ttl"`        // put, add and touch only
 	ExpiresAt *string        `json:"expires_at"` // instead of ttl
 	KeepTTL   bool           `json:"keep_ttl"`   // put only
@@ -139,7 +139,8 @@ type resultJSON struct {
 
 // batchJSON is the answer to a batch.
 type batchJSON struct {
-	Results []resultJSON `json:"results"`
+	Results  []resultJSON `json:"results"`
+	Repeated bool         `json:"repeated,omitempty"` // the results lack sums and removed versions
 }
 
 // multiPut answers POST /api/multiput. An atomic batch that is not applied has
@@ -168,9 +169,9 @@ func (s *server) multiPut(w http.ResponseWriter, r *http.Request) error {
 			return nil, failed(err, numberOf(results), results...)
 		}
 		if repeated {
-			return batchJSON{resultsJSON(results)}, nil
+			return batchJSON{Results: resultsJSON(results), Repeated: true}, nil
 		}
-		return batchJSON{sumsJSON(ops, results)}, nil
+		return batchJSON{Results: sumsJSON(ops, results)}, nil
 	})
 }
 

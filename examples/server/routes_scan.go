@@ -149,7 +149,7 @@ func (s *server) deletePrimary(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	return reply(w, r, s.requestTimeout, func(ctx context.Context) (any, error) {
-		return struct{}{}, s.storeOf(r).DeleteRange(ctx, rng, opts...)
+		return okJSON{true}, s.storeOf(r).DeleteRange(ctx, rng, opts...)
 	})
 }
 
@@ -158,13 +158,36 @@ func (o *opJSON) rangeOp() (cache.Op, error) {
 	if o.Primary == nil {
 		return cache.Op{}, invalidf("op delete_range needs a primary")
 	}
-	bare := opJSON{Op: o.Op, Primary: o.Primary, Prefix: o.Prefix, From: o.From, To: o.To}
+	bare := opJSON{Op: o.Op, Primary: o.Primary, Prefix: o.Prefix, From: o.From, To: o.To, Encoding: o.Encoding}
 	if *o != bare {
 		return cache.Op{}, invalidf("op delete_range has a primary and a prefix, or from and to, and nothing else")
 	}
-	if err := cache.K(*o.Primary, "").Validate(); err != nil {
+	primary := *o.Primary
+	if err := decodeBounds(o.Encoding, &primary, &bare.Prefix, &bare.From, &bare.To); err != nil {
 		return cache.Op{}, err
 	}
-	rng, err := secondaries(*o.Primary, o.Prefix, o.From, o.To)
+	if err := cache.K(primary, "").Validate(); err != nil {
+		return cache.Op{}, err
+	}
+	rng, err := secondaries(primary, bare.Prefix, bare.From, bare.To)
 	return cache.DeleteRangeOp(rng), err
+}
+
+// decodeBounds decodes the parts of a range in place. Without an encoding they are text.
+func decodeBounds(encoding *string, parts ...*string) error {
+	if encoding == nil {
+		return nil
+	}
+	encoded, err := isBase64(*encoding)
+	if err != nil {
+		return err
+	}
+	for _, part := range parts {
+		decoded, err := decodeValue(*part, encoded)
+		if err != nil {
+			return err
+		}
+		*part = string(decoded)
+	}
+	return nil
 }

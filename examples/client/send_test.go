@@ -1,0 +1,42 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptrace"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/distributedcache/cache"
+)
+
+// answersLost is a network that delivers each request, and loses the answer. It notes when it has delivered the last one.
+type answersLost struct{ last time.Time }
+
+func (n *answersLost) RoundTrip(r *http.Request) (*http.Response, error) {
+	httptrace.ContextClientTrace(r.Context()).GotConn(httptrace.GotConnInfo{})
+	n.last = time.Now()
+	return nil, io.ErrUnexpectedEOF
+}
+
+// Servers may forget a request id after a minute, and would apply a later try again. So there is none, whatever the deadline.
+func TestNoTryAfterTheIDMayBeForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, err := Open([]string{"127.0.0.1:1", "127.0.0.1:2"}, Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		network, began := &answersLost{}, time.Now()
+		c.http.Transport = network
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		_, _, err = c.Add(ctx, cache.K("account", "balance"), 100)
+		if tried := network.last.Sub(began); !errors.Is(err, cache.ErrIndeterminate) || tried < 30*time.Second || tried >= time.Minute {
+			t.Errorf("the last try was after %v: %v", tried, err)
+		}
+	})
+}
