@@ -284,6 +284,25 @@ func TestServerWithoutMajority(t *testing.T) {
 	}
 }
 
+// An operator who is told only that an add has failed would repeat it.
+func TestOutcomeOfAFailedWrite(t *testing.T) {
+	for answer, want := range map[string]string{
+		`"code": "audit_unavailable", "outcome": "applied"`: "the write was applied",
+		`"code": "indeterminate", "outcome": "unknown"`:     "/api/outcome/",
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodGet {
+				fmt.Fprint(w, `{"ok": true}`)
+				return
+			}
+			w.WriteHeader(http.StatusServiceUnavailable)
+			fmt.Fprint(w, `{"error": {"message": "it has failed", `+answer+`}}`)
+		}))
+		cachectl(t, "add", "account", "balance", "100", "--timeout", "2s", "--server", server.URL).want(t, exitFailed, want)
+		server.Close()
+	}
+}
+
 func TestExpiredCertificate(t *testing.T) {
 	old := &x509.Certificate{NotBefore: time.Unix(0, 0), NotAfter: time.Unix(1, 0)}
 	err := explain("https://node1:8080", fmt.Errorf("get: %w", x509.CertificateInvalidError{Cert: old, Reason: x509.Expired}))
@@ -400,7 +419,7 @@ func TestText(t *testing.T) {
 	if _, err := (&output{to: &screen, terminal: true}).Write([]byte("a\x1b]0;x\a\tü\u009b\xff\u202e\r\n")); err != nil || screen.String() != "a\\x1b]0;x\\a\tü\\u009b\\xff\\u202e\\r\n" {
 		t.Errorf("a terminal gets %q, %v", screen.String(), err)
 	}
-	if got := toJSON(cache.Item{Value: []byte{0xff}}); got.Encoding != "base64" {
+	if got := toJSON(cache.Item{Key: cache.K("a", "\x80"), Value: []byte{0xff}}); got.Encoding != "base64" || got.Key != cache.K("a", "\x80") {
 		t.Errorf("%+v", got)
 	}
 }

@@ -25,6 +25,7 @@ const maxStale = 5 * time.Second
 type itemJSON struct {
 	Primary   string        `json:"primary"`
 	Secondary string        `json:"secondary"`
+	Key       cache.Key     `json:"key,omitzero"` // escaped; only if a part is not text, which JSON would change
 	Value     string        `json:"value,omitempty"`
 	Encoding  string        `json:"encoding,omitempty"`
 	Version   cache.Version `json:"version"` // 0: it does not exist
@@ -34,6 +35,9 @@ type itemJSON struct {
 func toJSON(item cache.Item) itemJSON {
 	out := itemJSON{
 		Primary: item.Key.Primary, Secondary: item.Key.Secondary, Version: item.Version, Value: string(item.Value), ExpiresAt: item.ExpiresAt,
+	}
+	if !utf8.ValidString(item.Key.Primary) || !utf8.ValidString(item.Key.Secondary) {
+		out.Key = item.Key
 	}
 	if !utf8.Valid(item.Value) {
 		out.Value, out.Encoding = base64.StdEncoding.EncodeToString(item.Value), "base64"

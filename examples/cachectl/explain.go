@@ -21,7 +21,10 @@ import (
 type failure struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
-	cause   error
+	// Outcome and RequestID are those of a write that was applied despite its error, or may have been.
+	Outcome   string `json:"outcome,omitempty"`
+	RequestID string `json:"request_id,omitempty"`
+	cause     error
 }
 
 func (f *failure) Error() string { return f.Message }
@@ -83,6 +86,25 @@ func notCacheServer(server string, status int, body string) error {
 // tokenHint says where tokens are.
 const tokenHint = "--token-file names a file with a token. A server writes one for the administrator into its data directory, as admin.token"
 
+// withOutcome returns f with the outcome of the write that err is of, unless that was not applied: whoever repeats such a write may
+// apply it twice.
+func withOutcome(f failure, err error) *failure {
+	e, ok := errors.AsType[*cache.Error](err)
+	switch {
+	case !ok:
+		return &f
+	case e.Outcome == cache.OutcomeApplied:
+		f.Outcome, f.Message = "applied", f.Message+"\nthe write was applied; do not repeat it"
+	case errors.Is(err, cache.ErrIndeterminate):
+		f.Outcome = "unknown"
+	}
+	if f.Outcome != "" && !e.RequestID.IsZero() {
+		f.RequestID = e.RequestID.String()
+		f.Message += "\nGET /api/outcome/" + f.RequestID + " tells what became of it"
+	}
+	return &f
+}
+
 // describe returns an error of any kind as a failure, with a word for programs.
 func describe(err error) *failure {
 	if f, ok := errors.AsType[*failure](err); ok {
@@ -98,7 +120,7 @@ func describe(err error) *failure {
 		{cache.ErrNotFound, "not_found"}, {cache.ErrVersionMismatch, "version_mismatch"}, {cache.ErrUnauthenticated, "unauthenticated"},
 		{cache.ErrPermission, "permission_denied"}, {cache.ErrIndeterminate, "indeterminate"}, {cache.ErrUnavailable, "unavailable"},
 		{cache.ErrOverloaded, "overloaded"}, {cache.ErrNoSpace, "no_space"}, {cache.ErrTooLarge, "too_large"}, {cache.ErrCorrupt, "corrupt"},
-		{cache.ErrInvalid, "invalid"}, {cache.ErrTooOld, "too_old"},
+		{cache.ErrInvalid, "invalid"}, {cache.ErrTooOld, "too_old"}, {cache.ErrAuditUnavailable, "audit_unavailable"},
 	} {
 		if errors.Is(err, known.sentinel) {
 			f := &failure{Code: known.code, Message: err.Error()}

@@ -21,7 +21,7 @@ import (
 
 // printError writes an error, as JSON if that was asked for.
 func (c *call) printError(err error) {
-	f := describe(err)
+	f := withOutcome(*describe(err), err)
 	if !c.json {
 		_, _ = fmt.Fprintf(c.errors, "cachectl: %s\n", f.Message)
 		return
