@@ -94,6 +94,10 @@ func IfPresent() WriteOption { return ifPresentOption{} }
 // d must be positive and at most 100 years, and is rounded up to microseconds.
 // A later put without a TTL makes the key permanent again, unless it has [KeepTTL]. Of a
 // [Cache.Add] the TTL counts only if it creates the number.
+//
+// Reads judge expiry by the clock of their node, writes by the time at which they began. So a write that is under way
+// may still find a value that a read has found expired. To act on an expiry, such as that of a lease, use a write
+// with [IfAbsent], or an [Cache.Update] that reads the key and writes: of these only one side wins.
 func TTL(d time.Duration) WriteOption { return ttlOption(d) }
 
 // ExpiresAt lets the value expire at t, instead of a [TTL]. A time that has passed lets it expire at
@@ -153,7 +157,7 @@ func Linearizable() ReadOption { return linearizableOption{} }
 // is counted from the newest write of the shard.
 //
 // A node without a copy of the key asks for a value of half that age, and gives it out to all such reads for the other half. So a
-// key that is read often costs the other nodes a few reads a second. Writes that were made on this node are seen at once.
+// key that is read often costs the other nodes a few reads a second. A stale read may also miss a write of this node.
 func Stale(max time.Duration) ReadOption { return staleOption(max) }
 
 // Limit ends a scan after n items. n must not be negative; 0 means no limit.

@@ -192,6 +192,7 @@ func TestDeleteRangeOnce(t *testing.T) {
 	for name, err := range map[string]error{
 		"a condition":       c.DeleteRange(ctx, cache.Primary("a"), cache.IfPresent()),
 		"an id for several": c.DeleteRange(ctx, cache.All(), cache.WithRequestID(cache.NewRequestID())),
+		"also on one shard": open(t, cache.Options{Shards: 1}).DeleteRange(ctx, cache.All(), cache.WithRequestID(cache.NewRequestID())),
 		"no range":          c.DeleteRange(ctx, cache.All().Prefix("x")),
 	} {
 		if !errors.Is(err, cache.ErrInvalid) || !strings.Contains(err.Error(), "deleterange") {
@@ -246,6 +247,11 @@ func TestRefusedDeleteRangeOpStaysRefused(t *testing.T) {
 	}
 	if outcome, _, err := c.Outcome(ctx, id); err != nil || outcome != cache.OutcomeNotApplied {
 		t.Error(outcome, err)
+	}
+	once := cache.WithRequestID(cache.NewRequestID())
+	for range 2 {
+		_, err := c.MultiPut(ctx, append(pay, cache.CheckOp(balance, 0)), once)
+		wantError(t, "a condition beside an add", err, cache.ErrVersionMismatch)
 	}
 }
 

@@ -28,7 +28,7 @@ const (
 func (h *Host) DeleteRange(ctx context.Context, r base.Range, id base.RequestID) error {
 	defer h.WroteRange(r)
 	shards := h.ShardsIn(r)
-	if _, single := r.SinglePrimary(); single || len(shards) == 1 && !id.IsZero() {
+	if _, single := r.SinglePrimary(); single {
 		return h.deleteAtOnce(ctx, shards[0], r, id)
 	}
 	if !id.IsZero() {

@@ -137,8 +137,10 @@ func earlierRefusal(res *logentry.Result) error {
 	}
 	cause := base.ErrVersionMismatch
 	if len(res.Failed) > 0 && res.Failed[0] < len(res.Sums) {
-		cause = base.ErrBounds
-		if res.Sums[res.Failed[0]].End == logentry.SumOfNoNumber {
+		switch res.Sums[res.Failed[0]].End {
+		case logentry.SumOutOfBounds:
+			cause = base.ErrBounds
+		case logentry.SumOfNoNumber:
 			cause = base.ErrDecode
 		}
 	}
