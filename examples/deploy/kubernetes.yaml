@@ -43,6 +43,9 @@ spec:
   replicas: 3
   # One after the other they would wait for ever: three found the cluster together.
   podManagementPolicy: Parallel
+  # A pod is ready when it can serve, which it can before it has its copies, and with a full disk. So neither the probe nor the
+  # budget says that another pod may stop: ask cachectl can-stop before you delete a pod, or drain its machine.
+  updateStrategy: {type: OnDelete}
   selector: {matchLabels: {app: cache}}
   template:
     metadata:

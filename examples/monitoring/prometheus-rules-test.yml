@@ -29,8 +29,8 @@ tests:
       - {series: 'up{job="kubernetes-pods", instance="10.0.0.1:9090"}', values: '1x60'}
       - {series: 'up{job="kubernetes-pods", instance="10.0.0.3:9090"}', values: '1x6 stale'}
       - {series: 'cache_nodes{job="kubernetes-pods", node="cache-0", state="failed"}', values: '0x6 1x54'}
-      - {series: 'cache_alert_active{job="kubernetes-pods", node="cache-0", alert="node_silent", subject="cache-2"}', values: '0x6 1x54'}
-      - {series: 'cache_alert_active{job="kubernetes-pods", node="cache-1", alert="node_silent", subject="cache-2"}', values: '0x6 1x54'}
+      - {series: 'cache_alert_active{job="kubernetes-pods", node="cache-0", alert="node_silent:cache-2", subject="cache-2"}', values: '0x6 1x54'}
+      - {series: 'cache_alert_active{job="kubernetes-pods", node="cache-1", alert="node_silent:cache-2", subject="cache-2"}', values: '0x6 1x54'}
     alert_rule_test:
       - {eval_time: 1m, alertname: NodeDown}
       - eval_time: 3m
@@ -38,6 +38,18 @@ tests:
         exp_alerts:
           - exp_labels: {job: kubernetes-pods, subject: cache-2, severity: page, cache_alert: node_silent}
             exp_annotations: {summary: cache-2 does not answer, description: 'Start the node again; if it is gone for good, cachectl remove.'}
+  # All pods are gone, and no node is left to tell.
+  - interval: 10s
+    input_series:
+      - {series: 'cache_shards{job="kubernetes-pods", node="cache-0"}', values: '1x6 stale'}
+      - {series: 'cache_raft_has_leader{job="kubernetes-pods", node="cache-0", shard="0"}', values: '1x6 stale'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: ShardWithoutLeader}
+      - eval_time: 3m
+        alertname: ShardWithoutLeader
+        exp_alerts:
+          - exp_labels: {job: kubernetes-pods, severity: page, cache_alert: no_leader}
+            exp_annotations: {summary: 'Shards have no leader: they serve no writes, and only stale reads', description: Start the nodes again that do not answer.}
   # A copy that is scraped later than the others is not behind; one that stands still is.
   - interval: 10s
     input_series:

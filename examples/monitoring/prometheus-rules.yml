@@ -5,15 +5,16 @@ groups:
     rules:
       # On Kubernetes the series of a pod that is gone ends instead of becoming 0. The other nodes tell of it, at best with its name.
       - alert: NodeDown
-        expr: 'up{job=~"cache.*"} == 0 or (max by (job, subject) (cache_alert_active{alert="node_silent"}) == 1 unless on (job) up{job=~"cache.*"} == 0) or (max by (job) (cache_nodes{state="failed"}) > 0 unless on (job) (up{job=~"cache.*"} == 0 or cache_alert_active{alert="node_silent"} == 1))'
+        expr: 'up{job=~"cache.*"} == 0 or (max by (job, subject) (cache_alert_active{alert=~"node_silent:.*"}) == 1 unless on (job) up{job=~"cache.*"} == 0) or (max by (job) (cache_nodes{state="failed"}) > 0 unless on (job) (up{job=~"cache.*"} == 0 or cache_alert_active{alert=~"node_silent:.*"} == 1))'
         for: 30s
         labels: {severity: page, cache_alert: node_silent}
         annotations:
           summary: '{{ or $labels.subject $labels.instance `A node` }} does not answer'
           description: 'Start the node again; if it is gone for good, cachectl remove.'
-      # Shards of which no node that answers has a copy are in none of the series.
+      # Shards of which no node that answers has a copy are in none of the series. If all pods are gone, so are all series:
+      # that pages for a day, also for a cluster that was given up.
       - alert: ShardWithoutLeader
-        expr: 'max by (job, shard) (cache_raft_has_leader) == 0 or max by (job) (cache_shards) > count by (job) (count by (job, shard) (cache_raft_has_leader))'
+        expr: 'max by (job, shard) (cache_raft_has_leader) == 0 or max by (job) (cache_shards) > count by (job) (count by (job, shard) (cache_raft_has_leader)) or (max by (job) (max_over_time(cache_shards[1d])) unless on (job) cache_shards)'
         for: 10s
         labels: {severity: page, cache_alert: no_leader}
         annotations:

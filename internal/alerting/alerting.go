@@ -243,10 +243,13 @@ func (w *Watch) latency(now time.Time, kind string, r metrics.Recent, limit time
 	w.check(now, kind+r.Op, r.P99.Seconds(), limit.Seconds(), w.options.For, func() string {
 		return fmt.Sprintf("1 of 100 operations %q takes %v or more; the slow operations and cache_write_stage_seconds tell where the time goes", r.Op, r.P99.Round(time.Millisecond))
 	})
-	if r.Count < fewOps || r.Op != "get" && r.Op != "put" {
+	if r.Op != "get" && r.Op != "put" {
 		return
 	}
-	times, off := w.compare(now, UnusualLatency+r.Op, r.P99.Seconds(), w.options.UnusualLatency)
+	var times, off float64 // few operations are not unusual, so the alert ends with the load
+	if r.Count >= fewOps {
+		times, off = w.compare(now, UnusualLatency+r.Op, r.P99.Seconds(), w.options.UnusualLatency)
+	}
 	if times < 1 || r.P99 < quick {
 		off = 0
 	}

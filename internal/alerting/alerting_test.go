@@ -101,6 +101,11 @@ func TestUnusualLatency(t *testing.T) {
 	if len(n.log) != 2 {
 		t.Errorf("as usual again: %q", n.log)
 	}
+	n.run(10*time.Minute, Sample{}, n.put(100, 20*time.Second, nil))
+	n.run(10*time.Minute, Sample{}, nil)
+	if len(n.log) != 4 || !strings.HasPrefix(n.log[3], "unusual_latency:put false") {
+		t.Errorf("unusual, and then no load: %q", n.log)
+	}
 }
 
 // TestSilence has a healthy node work for two days whose load is that of days and nights, with

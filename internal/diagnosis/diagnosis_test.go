@@ -167,3 +167,16 @@ func TestUnfit(t *testing.T) {
 		}
 	}
 }
+
+// The link between node2 and node3 is cut: they are no majority without node1, and each of them may stop.
+func TestCutOff(t *testing.T) {
+	v := healthy()
+	alert(1, "link_down:node3", "cut")(&v)
+	alert(2, "link_down:node2", "cut")(&v)
+	for without, want := range map[string]map[string]string{"node1": {"node2": "does not reach node3"}, "node2": {}, "node3": {}} {
+		got := map[string]string{}
+		if AddCutOff(got, v.Reports, without); !maps.Equal(got, want) {
+			t.Errorf("without %s: %v", without, got)
+		}
+	}
+}

@@ -50,6 +50,20 @@ func unfitness(r *base.NodeReport, expired map[string]time.Time, now time.Time) 
 	return ""
 }
 
+// AddCutOff adds to unfit one end of each cut link between two other nodes than the one that stops. Both ends work while a third
+// node leads, but together they are no majority.
+func AddCutOff(unfit map[string]string, reports []base.NodeReport, without string) {
+	for i := range reports {
+		node := reports[i].Node
+		for _, a := range reports[i].Alerts {
+			other, cut := strings.CutPrefix(a.Name, "link_down:")
+			if cut && node != without && other != without && unfit[node] == "" && unfit[other] == "" {
+				unfit[node] = "does not reach " + other
+			}
+		}
+	}
+}
+
 // NoneServes returns why no node but one could serve callers; "" if some node could.
 func NoneServes(reports []base.NodeReport, without string, unfit map[string]string) string {
 	var reasons []string

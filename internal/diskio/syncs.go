@@ -13,6 +13,8 @@ const (
 	// slowSync is after how long a sync counts as slow: a disk that is busy takes some tens of
 	// milliseconds.
 	slowSync = 500 * time.Millisecond
+	// hangingSync is after how long a sync that still runs says more than all that have ended.
+	hangingSync = 2 * time.Second
 	// slowPeriod is for how long a slow sync is remembered at least.
 	slowPeriod = time.Minute
 )
@@ -72,8 +74,12 @@ func (s *Syncs) SlowDown(wait func()) {
 	s.Slowed.End(time.Now())
 }
 
-// P99 returns how long 99 of 100 syncs took at most, in the last minute or two; 0 if there was none.
+// P99 returns how long 99 of 100 syncs took at most, in the last minute or two; 0 if there was none. While a sync
+// hangs, it is the age of that sync.
 func (s *Syncs) P99() time.Duration {
+	if waits := s.waits(); waits >= hangingSync {
+		return waits
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.rotate()
@@ -107,10 +113,17 @@ func (s *Syncs) Slow() time.Duration {
 	s.rotate()
 	total := s.now + s.before
 	s.mu.Unlock()
-	if mark := s.running.Load(); mark > 0 {
-		if waits := time.Since(*s.epoch.Load()) - time.Duration(mark); waits >= slowSync {
-			total += waits
-		}
+	if waits := s.waits(); waits >= slowSync {
+		total += waits
 	}
 	return total
+}
+
+// waits returns for how long a sync has been running; 0 if none is.
+func (s *Syncs) waits() time.Duration {
+	mark := s.running.Load()
+	if mark == 0 {
+		return 0
+	}
+	return time.Since(*s.epoch.Load()) - time.Duration(mark)
 }

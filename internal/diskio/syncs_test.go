@@ -59,3 +59,17 @@ func TestP99(t *testing.T) {
 		}
 	})
 }
+
+// A disk that hangs finishes no sync, and must not pass for a fast one.
+func TestHangingSync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s Syncs
+		_ = s.Sync("1.log", func() error {
+			time.Sleep(time.Hour)
+			if got := s.P99(); got < time.Hour-time.Second {
+				t.Errorf("while it hangs: %v", got)
+			}
+			return nil
+		})
+	})
+}

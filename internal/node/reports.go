@@ -166,6 +166,7 @@ func (n *Node) canStop(ctx context.Context, node string) (base.StopCheck, error)
 	now := n.cfg.Clock()
 	reports := n.askAll(ctx, question{})
 	unfit := diagnosis.Unfit(reports, n.member.peers.expired(now), now)
+	diagnosis.AddCutOff(unfit, reports, node)
 	check, err := n.member.cluster.CanStop(ctx, node, unfit)
 	if err != nil || !check.OK {
 		return check, err
