@@ -77,7 +77,8 @@ type Remains struct {
 //
 // Of each shard it takes the replica whose log is the most up to date, and applies that to its
 // end, also what is not known to have been committed. Transactions over several shards are
-// there whole or not at all, but for those that the report lists as torn. The report says what
+// there whole or not at all, but for those that the report lists as torn. If the replica of one raft group was far
+// behind the others, that list may be incomplete, and a note names the versions in doubt. The report says what
 // may be missing; read it before the directory is used. The report is worth reading also if there
 // is an error.
 //

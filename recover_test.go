@@ -243,7 +243,12 @@ func TestCheckOfADamagedRaftLog(t *testing.T) {
 	if err := os.WriteFile(manifests[0], data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if report, err := cache.Check(ctx, dirs[0]); err != nil || len(report.Problems) != 1 || !strings.Contains(report.Problems[0], "raft log") {
-		t.Errorf("%+v, %v", report, err)
+	if err := os.RemoveAll(filepath.Join(dirs[1], "raft")); err != nil { // as after a copy that was cut short
+		t.Fatal(err)
+	}
+	for _, dir := range dirs[:2] {
+		if report, err := cache.Check(ctx, dir); err != nil || len(report.Problems) != 1 || !strings.Contains(report.Problems[0], "raft log") {
+			t.Errorf("%+v, %v", report, err)
+		}
 	}
 }

@@ -15,11 +15,14 @@ import (
 )
 
 // CheckRaftLog reads the whole raft log of a directory that is not open, if it has one. The error wraps
-// ErrCorrupt if it is damaged. dir is that of RaftConfig, below the data directory.
+// ErrCorrupt if it is damaged, or missing in a directory of a cluster. dir is that of RaftConfig, below the data directory.
 func CheckRaftLog(ctx context.Context, of *storage.Offline, dir string) (err error) {
 	fsys := of.FS()
 	cfg := logstore.Config{Dir: raftnode.LogDir(fsys, fsys.PathJoin(of.Path(), dir)), FS: fsys}
 	if _, err := fsys.Stat(cfg.Dir); errors.Is(err, fs.ErrNotExist) {
+		if of.Identity().ClusterID != "" {
+			return fmt.Errorf("%w: the directory is of a cluster, and %s is missing", base.ErrCorrupt, cfg.Dir)
+		}
 		return nil
 	}
 	log, err := logstore.OpenOffline(cfg)

@@ -51,8 +51,8 @@ func Recover(ctx context.Context, cfg RecoverConfig) (base.RecoverReport, error)
 }
 
 // Reshard makes a data directory with another number of shards: see internal/recovery.
-func Reshard(ctx context.Context, from *storage.Store, to storage.Config) error {
-	return recovery.Reshard(ctx, from, to)
+func Reshard(ctx context.Context, from *storage.Store, to storage.Config, finish func(*storage.Store) error) error {
+	return recovery.Reshard(ctx, from, to, finish)
 }
 
 // Snapshot is a consistent state of all shards of a cluster: see internal/recovery.

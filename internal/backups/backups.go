@@ -148,7 +148,7 @@ func readMark(dir string, created time.Time) *time.Time {
 func describe(root, name string) (info base.BackupInfo, found bool) {
 	dir := filepath.Join(root, filepath.FromSlash(name))
 	stat, err := os.Lstat(filepath.Join(dir, manifest))
-	if err != nil {
+	if err != nil || Shards(dir) == 0 { // other programs write manifests too
 		return info, false
 	}
 	info = base.BackupInfo{Name: name, Created: stat.ModTime().UTC().Truncate(time.Second)}
@@ -203,6 +203,9 @@ func Verified(dir string, sound bool) error {
 // if there is none, and ErrConflict if it may still be written.
 func Remove(dir string) error {
 	dir = filepath.Clean(dir)
+	if Shards(dir) == 0 {
+		return fmt.Errorf("%w: %s is not a backup", base.ErrInvalid, dir)
+	}
 	// First the manifest: what is left after a crash is not taken for a backup.
 	err := os.Remove(filepath.Join(dir, manifest))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -278,6 +281,16 @@ func Unsound(root string, list []base.BackupInfo) (names []string) {
 		}
 	}
 	return names[min(1, len(names)):]
+}
+
+// UpTo returns a list without the backups that are dated after the one with a name, which was just made. A clock that was
+// ahead has dated them, so they must not take the places of newer ones.
+func UpTo(list []base.BackupInfo, name string) []base.BackupInfo {
+	i := slices.IndexFunc(list, func(b base.BackupInfo) bool { return b.Name == name })
+	if i < 0 {
+		return list
+	}
+	return slices.DeleteFunc(slices.Clone(list), func(b base.BackupInfo) bool { return b.Created.After(list[i].Created) })
 }
 
 // TooOld returns those of a list, newest first, that a schedule has made and that are more than

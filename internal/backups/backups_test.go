@@ -18,7 +18,8 @@ func backup(t *testing.T, root, name string, age time.Duration) string {
 	file := filepath.Join(dir, manifest)
 	made := time.Now().Add(-age)
 	text := fmt.Sprintf(`{"format": 1, "created": %q, "node": "n1", "cluster": "c", "files": [{"name": "x"}]}`, made.UTC().Format(time.RFC3339Nano))
-	if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(file, []byte(text), 0o600), os.Chtimes(file, time.Time{}, made)); err != nil {
+	if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(file, []byte(text), 0o600), os.Chtimes(file, time.Time{}, made),
+		os.WriteFile(filepath.Join(dir, "shard-0000.stream"), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	return dir
@@ -60,6 +61,21 @@ func TestList(t *testing.T) {
 	}
 	if list, err := List(filepath.Join(root, "missing")); err != nil || len(list) != 0 {
 		t.Errorf("a root that is not there: %v, %v", list, err)
+	}
+}
+
+// TestManifestOfAnotherProgram: a directory of backups is no backup, even if an archiver has left a file of that name in it.
+func TestManifestOfAnotherProgram(t *testing.T) {
+	root := t.TempDir()
+	backup(t, root, "nightly/monday", time.Hour)
+	if err := os.WriteFile(filepath.Join(root, "nightly", manifest), []byte("{}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := Remove(filepath.Join(root, "nightly")); !errors.Is(err, base.ErrInvalid) {
+		t.Errorf("removed: %v", err)
+	}
+	if list, err := List(root); err != nil || !slices.Equal(names(list), []string{"nightly/monday"}) {
+		t.Error(list, err)
 	}
 }
 
@@ -150,10 +166,7 @@ func TestListThroughALink(t *testing.T) {
 		t.Skip("no links here: ", err)
 	}
 	for _, name := range []string{"a", "nightly/b"} {
-		dir := filepath.Join(place, filepath.FromSlash(name))
-		if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, manifest), nil, 0o600)); err != nil {
-			t.Fatal(err)
-		}
+		backup(t, place, filepath.FromSlash(name), 0)
 	}
 	if list, err := List(link); err != nil || len(list) != 2 {
 		t.Errorf("%+v, %v", list, err)

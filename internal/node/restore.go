@@ -26,13 +26,10 @@ func Restore(ctx context.Context, backup string, roles bool, cfg Config) error {
 		}
 		restored := restoredRoles{wanted: roles}
 		if has := backups.Shards(backup); has > 0 && cfg.Shards > 0 && has != cfg.Shards {
-			if err := restoreResharded(ctx, backup, cfg, restored.take); err != nil {
+			if err := restoreResharded(ctx, backup, cfg, &restored); err != nil {
 				return err
 			}
-		} else if err := storage.RestoreBackup(ctx, backup, cfg.engine(), restored.take, nil); err != nil {
-			return err
-		}
-		if err := restored.save(ctx, cfg.engine()); err != nil {
+		} else if err := storage.RestoreBackup(ctx, backup, cfg.engine(), restored.takeAndSave, nil); err != nil {
 			return err
 		}
 		noteOrigin(ctx, cfg, "restored from the backup %s", backup)
@@ -42,7 +39,7 @@ func Restore(ctx context.Context, backup string, roles bool, cfg Config) error {
 
 // restoreResharded restores into a directory that is to have another number of shards than the
 // backup. Meanwhile there is a second copy beside it.
-func restoreResharded(ctx context.Context, backup string, cfg Config, finish func(*storage.Store) error) (err error) {
+func restoreResharded(ctx context.Context, backup string, cfg Config, roles *restoredRoles) (err error) {
 	beside, err := filepath.Abs(cfg.Dir) // not below it, also if it is "." or ends with a slash
 	if err != nil {
 		return err
@@ -50,7 +47,7 @@ func restoreResharded(ctx context.Context, backup string, cfg Config, finish fun
 	first := cfg
 	first.Dir, first.Shards = beside+".restoring", 0
 	engine := first.engine()
-	if err := storage.RestoreBackup(ctx, backup, engine, finish, nil); err != nil {
+	if err := storage.RestoreBackup(ctx, backup, engine, roles.take, nil); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(first.Dir)) }()
@@ -64,7 +61,7 @@ func restoreResharded(ctx context.Context, backup string, cfg Config, finish fun
 		return err
 	}
 	defer func() { err = errors.Join(err, from.Close()) }()
-	return replication.Reshard(ctx, from, cfg.engine())
+	return replication.Reshard(ctx, from, cfg.engine(), roles.save)
 }
 
 // Recover makes a data directory of those that are left of a cluster.

@@ -1,12 +1,10 @@
 package node
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/distributedcache/cache/cluster"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/replication"
 	"github.com/distributedcache/cache/storage"
 )
@@ -55,19 +53,21 @@ func (r *restoredRoles) take(store *storage.Store) error {
 	return replication.MakeStandalone(store) // which waits until all of it is durable
 }
 
-// save puts the roles into the new directory, where the next start finds them.
-func (r *restoredRoles) save(ctx context.Context, engine storage.Config) error {
+// save puts the roles into the new directory, where the first start finds them, before that directory can be opened.
+func (r *restoredRoles) save(store *storage.Store) error {
 	if !r.wanted {
 		return nil
 	}
 	if _, err := cluster.DecodePolicy(r.value); err != nil {
 		return err
 	}
-	engine.Keys = cryptfs.Bind(ctx, engine.Keys)
-	dir, err := storage.Claim(engine)
-	if err != nil {
+	return store.Files().Save(cluster.PolicyFile, r.value)
+}
+
+// takeAndSave is for a store that has the shards of the backup.
+func (r *restoredRoles) takeAndSave(store *storage.Store) error {
+	if err := r.take(store); err != nil {
 		return err
 	}
-	defer dir.Release()
-	return dir.Save(cluster.PolicyFile, r.value)
+	return r.save(store)
 }

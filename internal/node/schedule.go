@@ -121,6 +121,15 @@ func (s *backupState) set(last base.BackupStats) {
 	}
 }
 
+// dropAhead forgets a last backup that a clock which was ahead has dated: it would hide all that follow.
+func (s *backupState) dropAhead(now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.last.LastUnix >= now.Add(clockTolerance).Unix() {
+		s.last = base.BackupStats{}
+	}
+}
+
 // setOfAll notes the last backup of the whole cluster.
 func (s *backupState) setOfAll(last time.Time) {
 	s.mu.Lock()
@@ -199,6 +208,7 @@ func (n *Node) findLastBackup(ctx context.Context) {
 // newestBackup returns when the newest sound backup was made that any node knows of. The others are asked only if a new
 // one seems to be due.
 func (n *Node) newestBackup(ctx context.Context, now time.Time) time.Time {
+	n.backups.dropAhead(now)
 	known := func() time.Time { return latest(now, n.backups.stats().LastUnix, n.backups.lastOfAll().Unix()) }
 	last := known()
 	if now.Sub(last) < n.cfg.Backup.Every {
@@ -266,7 +276,7 @@ func (n *Node) backUpNow(ctx context.Context, now time.Time) error {
 	}
 	n.backups.set(made)
 	n.cfg.Logger.Info("a backup was made and verified", "directory", dir, "took", n.cfg.Clock().Sub(now).Round(time.Millisecond))
-	n.removeBackups(backups.TooOld(n.ownBackups(), c.Keep))
+	n.removeBackups(backups.TooOld(backups.UpTo(n.ownBackups(), filepath.Base(dir)), c.Keep))
 	return nil
 }
 

@@ -186,7 +186,7 @@ func TestUnsoundBackupsDoNotPileUp(t *testing.T) {
 	})
 }
 
-// The clock was a year ahead when the last backup was made: others are made all the same.
+// The clock was a year ahead when the last backup was made: the next one is made and kept all the same, and counts.
 func TestBackupOfTheFuture(t *testing.T) {
 	if testkit.Simulate(t, TestBackupOfTheFuture) {
 		return
@@ -215,12 +215,19 @@ func TestBackupOfTheFuture(t *testing.T) {
 		t.Fatalf("%+v, %v", list, err)
 	}
 	cfg = testConfig(testkit.NewCrashFS(), storage.Synced)
-	cfg.Backup, cfg.NodeID = BackupConfig{Dir: dir, Every: time.Second, Keep: 2}, "n1"
-	openTest(t, cfg)
-	testkit.Eventually(t, time.Minute, "another backup", func() bool {
-		list, err := backups.List(dir)
-		return err == nil && len(list) == 2
-	})
+	cfg.Backup, cfg.NodeID = BackupConfig{Dir: dir, Every: 24 * time.Hour, Keep: 1}, "n1"
+	time.Sleep(time.Second) // for another name
+	n := openTest(t, cfg)
+	n.backups.set(base.BackupStats{LastUnix: list[0].Created.Unix()}) // as if this run had made it
+	time.Sleep(90 * time.Second)
+	first, err := backups.List(dir)
+	if err != nil || len(first) != 2 {
+		t.Fatalf("the next backup was not made, or not kept: %+v, %v", first, err)
+	}
+	time.Sleep(10 * time.Minute)
+	if later, err := backups.List(dir); err != nil || len(later) != 2 || later[1].Name != first[1].Name {
+		t.Errorf("more backups were made: %+v, %v", later, err)
+	}
 }
 
 // Encrypted backups are known too: the oldest are removed, and the last counts after a restart.

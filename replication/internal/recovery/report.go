@@ -28,6 +28,7 @@ func (r *recovery) conclude(p *replayer) error {
 			return fmt.Errorf("shard %d: %w", i, err)
 		}
 		r.report.Shards = append(r.report.Shards, shard)
+		r.several = r.several || s != p.of(0)
 		decided, err := kvfsm.CommitRecords(p.store.Space(base.ShardID(i)), 0)
 		if err != nil {
 			return err
@@ -176,6 +177,27 @@ func (r *recovery) finishReport() {
 	}
 	if len(rep.Torn) > 0 {
 		rep.Notes = append(rep.Notes, fmt.Sprintf("%d transactions were applied in part only: see torn", len(rep.Torn)))
+	}
+	if len(rep.Torn) == maxTorn {
+		rep.Notes = append(rep.Notes, fmt.Sprintf("torn lists no more than %d transactions: there may be others", maxTorn))
+	}
+	if r.several {
+		r.noteUnlisted(slices.Concat(empty, behind, short))
+	}
+}
+
+// noteUnlisted says from when on transactions may be torn without a trace: a group that has gone on while the replica
+// of another stood still has dropped its commit records, and only the end of its log is read again.
+func (r *recovery) noteUnlisted(incomplete []int) {
+	from, to := base.PendingVersion, base.Version(0)
+	for _, s := range r.report.Shards {
+		if to = max(to, s.Clock); slices.Contains(incomplete, s.Shard) {
+			from = min(from, s.Clock)
+		}
+	}
+	if from < to {
+		r.report.Notes = append(r.report.Notes, fmt.Sprintf("transactions over several shards with versions from %d to %d may be applied in part "+
+			"without being in torn, which has only those among the last %d entries of each log", from, to, lookBackEntries))
 	}
 }
 

@@ -14,8 +14,8 @@ const reshardPage = 1 << 20
 
 // Reshard makes a new data directory, to.Dir with to.Shards shards, of the records of a node by
 // itself that has another number of shards. They keep their versions and times of expiry, and later
-// versions are higher. What the shards remember of requests is left behind.
-func Reshard(ctx context.Context, from *storage.Store, to storage.Config) error {
+// versions are higher. What the shards remember of requests is left behind. finish gets the new store before anybody can open it.
+func Reshard(ctx context.Context, from *storage.Store, to storage.Config, finish func(*storage.Store) error) error {
 	return storage.Build(to, from.Identity().NodeID, to.Shards, func(into *storage.Store) error {
 		for i := range from.Identity().Shards {
 			if err := copyRecords(ctx, from, into, base.ShardID(i)); err != nil {
@@ -30,7 +30,10 @@ func Reshard(ctx context.Context, from *storage.Store, to storage.Config) error 
 			}
 			b.Set(storage.NodeShard, storage.KindMeta, kv.Key, kv.Value) // the newest version is there
 		}
-		return kvfsm.Save(b)
+		if err := kvfsm.Save(b); err != nil {
+			return err
+		}
+		return finish(into)
 	})
 }
 
