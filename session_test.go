@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/internal/testkit"
 )
 
 // as returns the cache as a principal with one role that has these rules may use it.
@@ -183,6 +184,29 @@ func TestNoWayAroundARule(t *testing.T) {
 	}
 }
 
+// TestCursorWidensNoWatch: the cursor of another range must not show the keys between the two.
+func TestCursorWidensNoWatch(t *testing.T) {
+	t.Parallel()
+	c, ctx := open(t, cache.Options{}), testkit.Context(t)
+	first := func(w cache.Watcher, r cache.Range, opts ...cache.ReadOption) (cache.Event, error) {
+		for e, err := range w.Watch(ctx, r, opts...) {
+			return e, err
+		}
+		return cache.Event{}, nil
+	}
+	mustPut(t, c, cache.K("c-1", "s"))
+	s := as(t, c, cache.Rule{Range: cache.PrimaryPrefix("a-"), Allow: cache.MayRead}, cache.Rule{Range: cache.PrimaryPrefix("c-"), Allow: cache.MayRead})
+	_, kept := first(c, cache.All()) // the changes of all keys are kept from now on
+	other, err := first(s, cache.PrimaryPrefix("c-"), cache.Snapshot())
+	if err != nil || kept != nil {
+		t.Fatal(err, kept)
+	}
+	mustPut(t, c, cache.K("b-1", "s"))
+	if e, err := first(s, cache.PrimaryPrefix("a-"), cache.From(other.Cursor())); !errors.Is(err, cache.ErrInvalid) {
+		t.Errorf("%v %v, %v", e.Kind, e.Item.Key, err)
+	}
+}
+
 // TestWriterSeesNoValue: who may write learns versions, and nothing of a batch with one foreign
 // key is applied.
 func TestWriterSeesNoValue(t *testing.T) {
@@ -336,6 +360,31 @@ func TestNarrowAdministrators(t *testing.T) {
 		if err := s.Check(ctx, right|cache.MaySecure, cache.All()); err != nil {
 			t.Error(err)
 		}
+	}
+	for right, denied := range map[cache.Access][]string{cache.MayMonitor: look, cache.MayBackup: {"backup", "verifybackup"}} {
+		for call, err := range everything(as(t, c, cache.Rule{Allow: cache.MayOperate, Deny: right}).Admin()) {
+			if errors.Is(err, cache.ErrPermission) != (slices.Contains(denied, call) || call == "roles") {
+				t.Errorf("MayOperate without %v: %s: %v", right, call, err)
+			}
+		}
+	}
+}
+
+// TestRevokeByTheSecret: after a leak people revoke what has leaked. That works, and the events do not spread it further.
+func TestRevokeByTheSecret(t *testing.T) {
+	t.Parallel()
+	c, ctx := open(t, cache.Options{}), t.Context()
+	if err := c.Admin().PutRole(ctx, cache.Role{Name: "r"}); err != nil {
+		t.Fatal(err)
+	}
+	secret, token, err := c.Admin().CreateToken(ctx, "payments", []string{"r"}, time.Hour)
+	if err = errors.Join(err, c.Admin().RevokeToken(ctx, secret+"\n")); err != nil {
+		t.Fatal(err)
+	}
+	wantError(t, "afterwards", second(c.As(ctx, secret)), cache.ErrUnauthenticated)
+	events, err := c.Admin().Events(ctx, 100)
+	if text := fmt.Sprint(events); err != nil || strings.Contains(text, secret) || !strings.Contains(text, "revoketoken "+token.ID) {
+		t.Error(events, err)
 	}
 }
 

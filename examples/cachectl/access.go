@@ -41,9 +41,14 @@ func permitting() []command {
 }
 
 // nonEmpty reads a flag that must not be empty, as a variable is that is not set: a role would be about
-// all keys, a write would have no condition.
+// all keys, a write would have no condition. Nor may the flag come twice: the first value, such as a denial, would be lost.
 func nonEmpty(to *string) func(string) error {
+	given := false
 	return func(value string) error {
+		if given {
+			return errors.New("the flag is given twice; separate the items of a list by commas, and add another rule with another call")
+		}
+		given = true
 		if value == "" {
 			return errors.New("it is empty, as a variable is that is not set; without the flag there is no such limit")
 		}
@@ -105,5 +110,9 @@ func tokens(ctx context.Context, c *call, _ []string) error {
 }
 
 func revoke(ctx context.Context, c *call, args []string) error {
-	return c.change(ctx, http.MethodDelete, "/api/auth/tokens/"+url.PathEscape(args[0]), nil, "revoke "+args[0])
+	id := args[0]
+	if parts := strings.Split(strings.TrimSpace(id), "_"); len(parts) > 2 && parts[0] == "dc1" { // the token itself, which belongs in no URL
+		id = parts[1]
+	}
+	return c.change(ctx, http.MethodDelete, "/api/auth/tokens/"+url.PathEscape(id), nil, "revoke "+id)
 }

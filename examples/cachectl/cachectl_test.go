@@ -303,6 +303,19 @@ func TestOutcomeOfAFailedWrite(t *testing.T) {
 	}
 }
 
+// A second --deny must not take the place of the first, and a token that is revoked by itself gets into no URL.
+func TestSlipsWithRights(t *testing.T) {
+	cachectl(t, "role", "r", "--deny", "read", "--deny", "write").want(t, exitUsage, "given twice")
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodDelete && r.URL.Path != "/api/auth/tokens/0123" {
+			t.Errorf("asked %s", r.URL.Path)
+		}
+		fmt.Fprint(w, `{"ok": true}`)
+	}))
+	defer server.Close()
+	cachectl(t, "revoke", "dc1_0123_secret", "--server", server.URL).want(t, exitOK, "done")
+}
+
 func TestExpiredCertificate(t *testing.T) {
 	old := &x509.Certificate{NotBefore: time.Unix(0, 0), NotAfter: time.Unix(1, 0)}
 	err := explain("https://node1:8080", fmt.Errorf("get: %w", x509.CertificateInvalidError{Cert: old, Reason: x509.Expired}))

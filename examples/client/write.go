@@ -183,7 +183,7 @@ type resultJSON struct {
 
 // MultiPut applies a batch, as cache.Cache.MultiPut does. With cache.Independent a batch has
 // no request id, so it is not sent again once a server may have got it. Nor is one with a cache.DeleteRangeOp, unless it was given an
-// id: a repetition would not learn the sums. cache.Repeated says whether the answer is that of a repetition.
+// id: a repetition would not learn the sums. For such a batch cache.Repeated says whether the answer is that of a repetition.
 func (c *Client) MultiPut(ctx context.Context, ops []cache.Op, opts ...cache.TxOption) ([]cache.Result, error) {
 	q := &request{op: "multiput", write: true, method: http.MethodPost, path: "/api/multiput"}
 	tx, err := cache.DescribeTx(opts...)
@@ -203,9 +203,10 @@ func (c *Client) MultiPut(ctx context.Context, ops []cache.Op, opts ...cache.TxO
 	if err := q.encode(&in); err != nil {
 		return nil, err
 	}
+	hasRange := slices.ContainsFunc(q.writes, func(w cache.WriteRequest) bool { return w.Kind == "delete_range" })
 	if q.id = tx.RequestID; q.id.IsZero() && !tx.Independent {
 		q.id = cache.NewRequestID()
-		q.answeredOnce = slices.ContainsFunc(q.writes, func(w cache.WriteRequest) bool { return w.Kind == "delete_range" })
+		q.answeredOnce = hasRange
 	}
 	out, err := receive[struct {
 		Results  []resultJSON
@@ -220,7 +221,7 @@ func (c *Client) MultiPut(ctx context.Context, ops []cache.Op, opts ...cache.TxO
 	if len(out.Results) != len(ops) {
 		return nil, q.unreadable(fmt.Errorf("%d results for %d operations", len(out.Results), len(ops)))
 	}
-	if tx.Repeated != nil {
+	if tx.Repeated != nil && hasRange {
 		*tx.Repeated = out.Repeated
 	}
 	return q.results(out.Results), nil

@@ -109,3 +109,6 @@ func (g *Grant) Somewhere(any Access) bool { return g.allow&any != 0 }
 
 // Overall reports whether one of the rights is there that are about the whole cache.
 func (g *Grant) Overall(any Access) bool { return g.allow&^g.deny&any&overAll != 0 }
+
+// Denies reports whether one of the rights is denied that are about the whole cache.
+func (g *Grant) Denies(any Access) bool { return g.deny&any&overAll != 0 }

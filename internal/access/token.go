@@ -48,6 +48,15 @@ func TokenID(secret string) string {
 	return id
 }
 
+// WithoutSecret returns the id of a token that was given in the place of its id, also in part; any other text as it is.
+func WithoutSecret(id string) string {
+	rest, found := strings.CutPrefix(strings.TrimSpace(id), tokenPrefix)
+	if !found {
+		return id
+	}
+	return rest[:min(len(rest), idDigits)]
+}
+
 // Verify returns the token that a caller has sent, if there is such a one that has not
 // expired. The caller does not learn why another one is refused, from the answer or from the
 // time that it takes.

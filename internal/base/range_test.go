@@ -133,9 +133,11 @@ func TestRangeAfter(t *testing.T) {
 			if got := scan.After(last, reverse).Contains(k); got != want {
 				t.Fatalf("%v after %s, reverse %v: contains %s %v", scan, last, reverse, k, got)
 			}
-			through := base.All().Through(last, reverse).Contains(k)
-			if through == base.All().After(last, reverse).Contains(k) {
-				t.Fatalf("%s is both behind and not behind %s, reverse %v", k, last, reverse)
+			if got := scan.Through(last, reverse).Contains(k); got != (scan.Contains(k) && !want) {
+				t.Fatalf("%v through %s, reverse %v: contains %s %v", scan, last, reverse, k, got)
+			}
+			if none := scan.Through(base.Key{}, reverse); !none.Empty() || none.Validate() != nil {
+				t.Fatalf("%v through the zero key is %v", scan, none)
 			}
 			if scan.After(base.Key{}, reverse) != scan {
 				t.Fatal("the zero key changes a range")

@@ -19,11 +19,19 @@ func (r Range) After(key Key, reverse bool) Range {
 }
 
 // Through returns the part of r up to and including key, in the direction of
-// the scan.
+// the scan. With the zero key that part is empty.
 func (r Range) Through(key Key, reverse bool) Range {
-	if reverse {
-		r.Start = key
-	} else {
+	switch {
+	case key.IsZero():
+		if r.Start.IsZero() { // as an end, the zero key would stand for the end of all keys
+			r.Start.Primary = "\x00"
+		}
+		r.End = r.Start
+	case reverse:
+		if key.Compare(r.Start) > 0 {
+			r.Start = key
+		}
+	case r.End.IsZero() || key.Compare(r.End) < 0:
 		r.End = key.next()
 	}
 	return r

@@ -334,10 +334,16 @@ func (n *Node) mayManage(op string) error {
 		return nil
 	}
 	g, err := n.who.grant()
-	if need := rightFor(op); err == nil && !g.Overall(need) {
-		err = missing(need)
+	need := rightFor(op)
+	switch narrow := need & (access.MayMonitor | access.MayBackup); {
+	case err != nil:
+		return err
+	case g.Denies(narrow): // MayOperate includes these, and a denial beats it
+		return missing(narrow)
+	case !g.Overall(need):
+		return missing(need)
 	}
-	return err
+	return nil
 }
 
 // rightFor returns the rights of which an administrative call needs one. A call that is not

@@ -67,6 +67,7 @@ func (n *Node) RenewToken(ctx context.Context, ttl time.Duration) (renewed acces
 
 // RevokeToken ends a token, and all sessions with it.
 func (n *Node) RevokeToken(ctx context.Context, id string) error {
+	id = access.WithoutSecret(id) // the audit and the events name it
 	return n.secure(ctx, call{name: "revoketoken", about: id}, once(func(p *access.Policy) ([]base.Write, error) { return p.RevokeToken(id) }))
 }
 

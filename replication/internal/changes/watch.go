@@ -128,6 +128,9 @@ func (w *watch) place() (err error) {
 	if w.Cursor != "" {
 		w.at, err = base.DecodeWatchCursor(w.Cursor)
 	}
+	if err == nil && !w.at.Scanned.IsZero() && !w.Range.Contains(w.at.Scanned) {
+		return fmt.Errorf("%w: the cursor is of a watch of another range", base.ErrInvalid)
+	}
 	return err
 }
 
