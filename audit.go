@@ -64,6 +64,9 @@ func (d AuditData) String() string { return enumName("auditdata", int(d), "write
 //		Confirmed time.Time
 //		// Problems says what is wrong and where, at most 100 of them.
 //		Problems []string
+//		// Notes says what the files lack for a reason that they name, at most 100 of them: records that were removed for their
+//		// age or lost, runs that ended without a stop, nodes whose files were not given. Check that the reasons are true.
+//		Notes []string
 //	}
 type AuditReport = audit.Report
 

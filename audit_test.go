@@ -376,3 +376,22 @@ func TestAuditOfRights(t *testing.T) {
 		}
 	}
 }
+
+// The last rule of a long role is in the audit too: it may be the one that grants everything.
+func TestAuditOfALongRole(t *testing.T) {
+	t.Parallel()
+	opts, dir := cache.Options{}, t.TempDir()
+	opts.Security.Audit.Dir = dir
+	c, role := open(t, opts), cache.Role{Name: "long"}
+	for i := range 10 {
+		role.Rules = append(role.Rules, cache.Rule{Range: cache.PrimaryPrefix(strings.Repeat(fmt.Sprint(i), 1000)), Allow: cache.MayRead})
+	}
+	role.Rules = append(role.Rules, cache.Rule{Allow: cache.MaySecure})
+	if err := c.Admin().PutRole(t.Context(), role); err != nil {
+		t.Fatal(err)
+	}
+	awaitAudit(t, c, dir)
+	if lines := auditLines(t, dir, `"do":"putrole"`, "MaySecure"); len(lines) != 1 {
+		t.Errorf("%d lines have the last rule", len(lines))
+	}
+}

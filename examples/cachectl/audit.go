@@ -18,7 +18,7 @@ func verifyAudit(ctx context.Context, c *call, dirs []string) error {
 	if c.json {
 		err = c.printJSON(map[string]any{
 			"records": report.Records, "first": timeOrNil(report.First), "last": timeOrNil(report.Last),
-			"confirmed": timeOrNil(report.Confirmed), "problems": append([]string{}, report.Problems...),
+			"confirmed": timeOrNil(report.Confirmed), "problems": append([]string{}, report.Problems...), "notes": append([]string{}, report.Notes...),
 		})
 	} else {
 		c.printAudit(&report)
@@ -39,6 +39,9 @@ func (c *call) printAudit(r *cache.AuditReport) {
 	c.printf("%s\n", plural(len(r.Problems), "problem"))
 	for _, p := range r.Problems {
 		c.printf("  %s\n", p)
+	}
+	for _, note := range r.Notes {
+		c.printf("note: %s\n", note)
 	}
 }
 

@@ -41,6 +41,9 @@ const opAs = "as"
 // keysPerRecord bounds the line of a batch; a larger one takes several.
 const keysPerRecord = 256
 
+// grantsPerRecord is the number of characters of the grants of a role in one line. The audit cuts what is much longer.
+const grantsPerRecord = 2048
+
 // openAudit opens the audit log, before the node accepts calls.
 func (n *Node) openAudit() (err error) {
 	cfg := n.cfg.Audit
@@ -76,6 +79,9 @@ func (n *Node) writeDown(c *call, err error) error {
 	records := []audit.Record{n.record(c, err)}
 	if len(c.read)+len(c.writes) > 0 || c.trail != nil {
 		records = n.withKeys(records[0], c, err)
+	}
+	if err == nil && len(records[0].Grants) > grantsPerRecord {
+		records = withGrants(records[0])
 	}
 	failed = cmp.Or(failed, n.writeRecords(err, records...))
 	if failed == nil || err != nil || !n.cfg.Audit.Strict {
@@ -222,6 +228,15 @@ func (n *Node) withKeys(r audit.Record, c *call, err error) []audit.Record {
 			r.Keys = part
 			all = append(all, r)
 		}
+	}
+	return all
+}
+
+// withGrants returns a record as often as its grants need.
+func withGrants(r audit.Record) (all []audit.Record) {
+	for part := range slices.Chunk([]rune(r.Grants), grantsPerRecord) {
+		r.Grants = string(part)
+		all = append(all, r)
 	}
 	return all
 }

@@ -293,6 +293,9 @@ func TestAnchors(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	if emptied, alone := verify(t, one, two), verify(t, two); len(emptied.Problems) != 1 || len(alone.Problems) > 0 || len(alone.Notes) != 1 {
+		t.Errorf("with the emptied directory: %+v; without: %+v", emptied, alone)
+	}
 	forged := mustOpen(t, config(one, "a"))
 	for range 10 {
 		if err := forged.Append(Record{Who: "somebody else", Do: "put"}); err != nil {
@@ -360,6 +363,19 @@ func TestHole(t *testing.T) {
 		if report := verify(t, dir); report.Records != want || len(report.Problems) > 0 {
 			t.Errorf("%d bytes behind the hole: %+v, want %d records", behind, report, want)
 		}
+	}
+	sound := bytes.LastIndexByte(whole[:2*page], '\n') + 1
+	saved, err := os.ReadFile(fmt.Sprintf("%s.%d.cut", path, sound))
+	if notes := verify(t, dir).Notes; err != nil || !bytes.HasSuffix(saved, whole[3*page:6*page]) || len(notes) != 1 || !strings.Contains(notes[0], ".cut") {
+		t.Errorf("the records behind the hole: %d bytes, %v; %q", len(saved), err, notes)
+	}
+	clear(whole[2*page : 3*page]) // in a file that was closed, and so synced
+	if err := os.WriteFile(path, whole, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	mustOpen(t, config(dir, "n")).Close()
+	if after, err := os.ReadFile(path); err != nil || !bytes.HasPrefix(after, whole) || len(verify(t, dir).Problems) == 0 {
+		t.Errorf("damage was cut off: %d bytes of %d are left, %v", len(after), len(whole), err)
 	}
 }
 

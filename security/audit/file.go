@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -60,6 +61,7 @@ type file struct {
 	began     time.Time // time of the first record
 	head      head      // of what is written
 	dirty     bool
+	amiss     string // how the run before has ended, for the record of the start; "" if in order
 }
 
 // open locks the files of the node and finds the end of the chain. It may be called again after an error.
@@ -97,9 +99,15 @@ func (f *file) findEnd() error {
 		return err
 	}
 	for i, name := range slices.Backward(names) {
-		end, size, err := lastRecord(filepath.Join(f.dir, name))
+		end, size, stopped, err := lastRecord(filepath.Join(f.dir, name))
 		if err != nil {
 			return err
+		}
+		if !stopped {
+			f.amiss = cmp.Or(f.amiss, "the run before has no record of its stop: its last records may be missing")
+		}
+		if err := f.saveRest(filepath.Join(f.dir, name), size); err != nil {
+			return diskio.Typed("audit file", err)
 		}
 		if size == 0 && i > 0 { // the disk was full or the power failed before anything was in it
 			if err := os.Remove(filepath.Join(f.dir, name)); err != nil { // the one before it goes on
@@ -126,6 +134,26 @@ func (f *file) findEnd() error {
 		return nil
 	}
 	return nil
+}
+
+// saveRest copies what a file has behind its last sound record into a file beside it, if there are lines in that. They follow
+// a hole, so the chain goes on without them; but the hole may be damage, and no power failure.
+func (f *file) saveRest(path string, size int64) error {
+	from, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = from.Close() }()
+	rest, err := io.ReadAll(io.NewSectionReader(from, size, math.MaxInt64-size))
+	if err != nil || !bytes.Contains(rest, []byte("\n")) {
+		return err
+	}
+	side := fmt.Sprintf("%s.%d.cut", path, size)
+	f.amiss = fmt.Sprintf("%d bytes behind a hole were moved to %s", len(rest), filepath.Base(side))
+	if err := diskio.WriteFile(vfs.Default, side, rest); err != nil {
+		return err
+	}
+	return errors.Join(os.Chmod(side, 0o600), diskio.SyncDir(vfs.Default, f.dir))
 }
 
 // names returns the files of the node, the oldest first.
@@ -155,38 +183,49 @@ func firstTime(path string) time.Time {
 	return first.Time
 }
 
-// lastRecord returns the last record of a file that nothing is missing before, and where it ends.
-func lastRecord(path string) (end head, size int64, err error) {
+// lastRecord returns the last record of a file that nothing is missing before, and where it ends. A file that ends with
+// the record of a stop was synced: a hole in it is damage, for Verify to find.
+func lastRecord(path string) (end head, size int64, stopped bool, err error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return end, 0, diskio.Typed("audit file", err)
+		return end, 0, false, diskio.Typed("audit file", err)
 	}
 	defer func() { _ = f.Close() }()
 	info, err := f.Stat()
 	if err != nil {
-		return end, 0, diskio.Typed("audit file", err)
+		return end, 0, false, diskio.Typed("audit file", err)
 	}
 	for part := int64(unsyncedBytes); ; part *= 4 {
 		from := max(info.Size()-part, 0)
 		tail := make([]byte, info.Size()-from)
 		if _, err := f.ReadAt(tail, from); err != nil && !errors.Is(err, io.EOF) {
-			return end, 0, diskio.Typed("audit file", err)
+			return end, 0, false, diskio.Typed("audit file", err)
 		}
-		tail = tail[:holeIn(tail, from)]
+		if stopped = endsWithStop(tail); !stopped {
+			tail = tail[:holeIn(tail, from)]
+		}
 		last := bytes.LastIndexByte(tail, '\n')
 		first := bytes.LastIndexByte(tail[:max(last, 0)], '\n') + 1
 		if last < 0 && from == 0 {
-			return end, 0, nil
+			return end, 0, false, nil
 		}
 		if last < 0 || first == 0 && from > 0 {
 			continue // the record is longer
 		}
 		var r struct{ Seq uint64 }
 		if err := json.Unmarshal(tail[first:last], &r); err != nil || r.Seq == 0 {
-			return end, 0, fmt.Errorf("%w: %s does not end with a record; move it away, and the audit begins anew", base.ErrCorrupt, path)
+			return end, 0, false, fmt.Errorf("%w: %s does not end with a record; move it away, and the audit begins anew", base.ErrCorrupt, path)
 		}
-		return head{r.Seq, sha256.Sum256(tail[first:last])}, from + int64(last) + 1, nil
+		return head{r.Seq, sha256.Sum256(tail[first:last])}, from + int64(last) + 1, stopped, nil
 	}
+}
+
+// endsWithStop reports whether the last line of data is the record of a stop.
+func endsWithStop(data []byte) bool {
+	data, whole := bytes.CutSuffix(data, []byte("\n"))
+	var last line
+	_, ok := last.parse(data[bytes.LastIndexByte(data, '\n')+1:])
+	return whole && ok && last.Do == doStop
 }
 
 // holeIn returns where data, which is at an offset of a file, lacks what a power failure took, though it may have left

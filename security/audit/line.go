@@ -24,12 +24,15 @@ func (l *line) parse(text []byte) (prev []byte, ok bool) {
 	return []byte(l.Prev), err == nil
 }
 
+// isOwn reports whether a line is one that the Log writes of itself: it names no caller.
+func isOwn(text []byte) bool { return !bytes.Contains(text, []byte(`,"who":`)) }
+
 // quick is parse for the lines that a Log writes of calls, which are nearly all. Of these it reads Seq, Time and
 // Node. It takes a quarter of the time, but does not notice what is no JSON.
 func (l *line) quick(text []byte) (prev []byte, ok bool) {
 	const end = len(`,"prev":"`) + 64 + len(`"}`)
 	rest, found := bytes.CutPrefix(text, []byte(`{"seq":`))
-	if !found || len(rest) < end || bytes.Contains(text, []byte(`,"head":`)) {
+	if !found || len(rest) < end || bytes.Contains(text, []byte(`,"head":`)) || isOwn(text) {
 		return nil, false
 	}
 	tail := rest[len(rest)-end:]

@@ -145,7 +145,7 @@ func (l *Log) start() (err error) {
 	if l.file.f != nil && l.file.size >= l.cfg.fileBytes {
 		err = l.file.close()
 	}
-	err = cmp.Or(err, l.own(&Record{Do: doStart}))
+	err = cmp.Or(err, l.own(&Record{Do: doStart, About: l.file.amiss}))
 	l.started = err == nil
 	return err
 }
@@ -328,11 +328,22 @@ func (l *Log) write() {
 			l.tick()
 		case <-l.stop:
 			l.flush()
+			l.tellLost()
 			if err := l.file.close(); err != nil {
 				l.cfg.Logger.Error("audit: the last records may not be durable", "error", err)
 			}
 			return
 		}
+	}
+}
+
+// tellLost writes, at the end, how many records were lost since the last tick, or logs it: the next Log does not know.
+func (l *Log) tellLost() {
+	l.mu.Lock()
+	lost := l.lost
+	l.mu.Unlock()
+	if lost > 0 && l.own(&Record{Do: doLost, Count: lost}) != nil {
+		l.cfg.Logger.Error("audit: records were lost, and the audit cannot say so", "records", lost)
 	}
 }
 

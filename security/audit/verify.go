@@ -30,6 +30,9 @@ type Report struct {
 	Confirmed time.Time
 	// Problems says what is wrong and where, at most 100 of them.
 	Problems []string
+	// Notes says what the files lack for a reason that they name, at most 100 of them: records that were removed for their
+	// age or lost, runs that ended without a stop, nodes whose files were not given. Check that the reasons are true.
+	Notes []string
 }
 
 // maxProblems bounds what a report lists.
@@ -59,17 +62,9 @@ type verifier struct {
 // changed, removed or put in. The error says that they could not be read; what is wrong with
 // them is in the report.
 func Verify(ctx context.Context, dirs ...string) (Report, error) {
-	nodes := map[string][]part{}
-	for _, dir := range dirs {
-		entries, err := os.ReadDir(dir)
-		if err != nil {
-			return Report{}, fmt.Errorf("%w: audit directory: %w", base.ErrInvalid, err)
-		}
-		for _, e := range entries {
-			if node, first, ok := parseName(e.Name()); ok {
-				nodes[node] = append(nodes[node], part{filepath.Join(dir, e.Name()), first})
-			}
-		}
+	nodes, empty, err := partsIn(dirs)
+	if err != nil {
+		return Report{}, err
 	}
 	if len(nodes) == 0 {
 		return Report{}, fmt.Errorf("%w: there are no audit files in %q", base.ErrInvalid, dirs)
@@ -95,10 +90,62 @@ func Verify(ctx context.Context, dirs ...string) (Report, error) {
 			v.report.Confirmed = confirmed
 		}
 	}
+	v.absent(nodes, empty)
 	if v.more > 0 {
 		v.report.Problems = append(v.report.Problems, fmt.Sprintf("and %d more", v.more))
 	}
 	return v.report, nil
+}
+
+// partsIn returns the files in the directories by node, and the directories that have none.
+func partsIn(dirs []string) (nodes map[string][]part, empty []string, _ error) {
+	nodes = map[string][]part{}
+	for _, dir := range dirs {
+		entries, err := os.ReadDir(dir)
+		if err != nil {
+			return nil, nil, fmt.Errorf("%w: audit directory: %w", base.ErrInvalid, err)
+		}
+		found := false
+		for _, e := range entries {
+			if node, first, ok := parseName(e.Name()); ok {
+				nodes[node], found = append(nodes[node], part{filepath.Join(dir, e.Name()), first}), true
+			}
+		}
+		if !found {
+			empty = append(empty, dir)
+		}
+	}
+	return nodes, empty, nil
+}
+
+// absent tells of nodes that others have confirmed and that have no files. Beside an empty directory that is a problem.
+func (v *verifier) absent(nodes map[string][]part, empty []string) {
+	for _, node := range slices.Sorted(maps.Keys(v.anchors)) {
+		switch {
+		case nodes[node] != nil:
+		case len(empty) > 0:
+			v.problem("node %s: others have the hashes of its records, but it has no files, and there are none in %q", node, empty)
+		default:
+			v.note("node %s: others have the hashes of its records, but its files were not given", node)
+		}
+	}
+}
+
+// noteLine notes what a record says is missing.
+func (v *verifier) noteLine(l *line) {
+	at := l.Time.UTC().Format(time.RFC3339)
+	switch {
+	case l.Do == doLost:
+		v.note("node %s: records could not be written before %s; record %d has their number", l.Node, at, l.Seq)
+	case l.Do == doStart && l.About != "":
+		v.note("node %s, started at %s: %s", l.Node, at, l.About)
+	}
+}
+
+func (v *verifier) note(format string, args ...any) {
+	if len(v.report.Notes) < maxProblems {
+		v.report.Notes = append(v.report.Notes, fmt.Sprintf(format, args...))
+	}
 }
 
 func (v *verifier) problem(format string, args ...any) {
@@ -246,6 +293,8 @@ func (v *verifier) chain(node string, parts []part) (confirmed time.Time, err er
 			}
 			if l.Do == doRetired {
 				retired = l.Head
+			} else if l.Do == doLost || l.Do == doStart {
+				v.noteLine(&l)
 			}
 			last, prev = cmp.Or(l.Seq, last+1), sha256.Sum256(text)
 			next = last + 1
@@ -264,6 +313,8 @@ func (v *verifier) chain(node string, parts []part) (confirmed time.Time, err er
 	}
 	if begin > 1 && retired < begin-1 {
 		v.problem("%s: the records of node %s before %d are missing", parts[0].path, node, begin)
+	} else if begin > 1 {
+		v.note("node %s: its records before %s were removed for their age", node, firstTime(parts[0].path).UTC().Format(time.RFC3339))
 	}
 	if len(anchors) > 0 {
 		a := anchors[len(anchors)-1]
