@@ -167,7 +167,8 @@ func (c *Cluster) askMembers(ctx context.Context) (newest *catalog.State, answer
 	newest = c.catalog.State()
 	addrs := c.others(slices.Concat(c.catalogSources(), c.seeds()))
 	addrs = addrs[:min(len(addrs), maxAsked)]
-	if len(addrs) == 0 || newest.Founded() && len(newest.Members()) < 2 {
+	alone := newest.Founded() && len(newest.Members()) < 2 // or this is a copy from that time, which its peers can tell
+	if len(addrs) == 0 || alone && len(c.cfg.Peers) == 0 {
 		return newest, true
 	}
 	need := min(len(newest.Catalog())/2+1, len(addrs))
@@ -197,7 +198,7 @@ func (c *Cluster) askMembers(ctx context.Context) (newest *catalog.State, answer
 		case <-timeout:
 			return newest, true
 		case <-ctx.Done():
-			return newest, answered
+			return newest, answered || alone
 		}
 	}
 	return newest, true

@@ -2,12 +2,15 @@ package cluster
 
 import (
 	"errors"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/distributedcache/cache/cluster/internal/membership"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
@@ -61,5 +64,84 @@ func TestOlderCopyThatIsNeeded(t *testing.T) {
 	}
 	if now, err := membership.Decode(files.files[membership.File]); err != nil || now.Directory != m.Directory {
 		t.Errorf("the directory was %s and is %s, %v", m.Directory, now.Directory, err)
+	}
+}
+
+// The first node is set back to the time when it was alone, and is started first. Its catalog gets the latest epoch and lacks the
+// others, which must keep their data.
+func TestOlderCopyOfALoneFounder(t *testing.T) {
+	if testkit.Simulate(t, TestOlderCopyOfALoneFounder) {
+		return
+	}
+	h := newHarness(t)
+	h.grow(1, 1)
+	h.settled(1, 1, 1)
+	first := h.nodes[0]
+	first.stop()
+	disk, files := vfs.NewMem(), &memFiles{files: maps.Clone(first.files.files)}
+	if _, err := vfs.Clone(first.fs, disk, "/", "/"); err != nil {
+		t.Fatal(err)
+	}
+	first.start()
+	h.grow(2, 1)
+	h.settled(1, 3, 3)
+	w := h.write(1)
+	time.Sleep(time.Second)
+	w.check(first)
+	for _, n := range h.all() {
+		n.stop()
+	}
+	first.fs, first.files, first.cfg.Files = disk, files, files
+	first.start()
+	time.Sleep(5 * time.Second)
+	if err := h.nodes[1].open(); !errors.Is(err, base.ErrCorrupt) || !strings.Contains(err.Error(), "older copy") {
+		t.Fatalf("beside the older copy: %v", err)
+	}
+	first.stop()
+	h.nodes[1].start()
+	h.nodes[2].start()
+	first.wipe()
+	first.cfg.Peers = []string{h.nodes[1].cfg.Address}
+	first.start()
+	h.settled(1, 3, 3)
+	w.check(first)
+}
+
+// A node starts with an empty directory, as if its volume were not mounted, and has the only copy of some shards in the real one.
+func TestEmptyDirectoryInThePlaceOfANeededOne(t *testing.T) {
+	if testkit.Simulate(t, TestEmptyDirectoryInThePlaceOfANeededOne) {
+		return
+	}
+	const shards = 6
+	h := newHarness(t)
+	h.tune = func(cfg *Config) { cfg.Replication = 1 }
+	h.grow(3, shards)
+	n := h.nodes[2]
+	testkit.Eventually(t, waitTimeout, "the only copy of a group on the third node", func() bool {
+		return slices.ContainsFunc(h.state().Groups(), func(g catalog.GroupRecord) bool {
+			return len(g.Owned()) > 0 && len(g.Replicas) == 1 && g.Replicas[0].Node == n.cfg.NodeID
+		})
+	})
+	h.settled(shards, 1, 3)
+	n.stop()
+	disk, files := n.fs, n.files
+	n.wipe()
+	if err := n.open(); !errors.Is(err, base.ErrInvalid) || !strings.Contains(err.Error(), "mounted") {
+		t.Fatalf("with an empty directory: %v", err)
+	}
+	n.fs, n.files, n.cfg.Files = disk, files, files
+	n.start()
+	h.settled(shards, 1, 3)
+}
+
+// A join has failed, and the directory has got data and another name without a cluster since.
+func TestFirstNodeAfterAFailedJoin(t *testing.T) {
+	files := &memFiles{}
+	left, err := membership.Load(files, "of-the-join")
+	if err = errors.Join(err, files.Save(membership.File, left.Encode())); err != nil {
+		t.Fatal(err)
+	}
+	if m, err := loadMembership(Config{Files: files, NodeID: "of-the-data", Lineage: "12345678"}); err != nil || m.Node != "of-the-data" {
+		t.Error(m, err)
 	}
 }

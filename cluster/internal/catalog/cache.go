@@ -8,6 +8,9 @@ import (
 // Cache holds the newest State that a node knows. It is safe for
 // concurrent use.
 type Cache struct {
+	// Self is the id of the node that has the Cache. It is set before the first use.
+	Self string
+
 	state atomic.Pointer[State]
 
 	mu      sync.Mutex
@@ -25,18 +28,27 @@ func NewCache() *Cache {
 func (c *Cache) State() *State { return c.state.Load() }
 
 // Update takes a State if it is newer and reports whether it did. One of
-// another cluster is never taken.
+// another cluster is never taken, nor one that Forgets.
 func (c *Cache) Update(s *State) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	have := c.State()
-	if s.Epoch() <= have.Epoch() || (have.Founded() && s.settings.ClusterID != have.settings.ClusterID) {
+	if s.Epoch() <= have.Epoch() || (have.Founded() && s.settings.ClusterID != have.settings.ClusterID) || c.Forgets(s) {
 		return false
 	}
 	c.state.Store(s)
 	close(c.changed)
 	c.changed = make(chan struct{})
 	return true
+}
+
+// Forgets reports whether a State with a later epoch lacks the record of Self that the present one has. Records of nodes stay, also after
+// a removal, so it does not descend from the present one: a node has gone on alone from an older copy of its directory.
+func (c *Cache) Forgets(s *State) bool {
+	have := c.State()
+	_, had := have.Node(c.Self)
+	_, has := s.Node(c.Self)
+	return had && !has && s.Epoch() > have.Epoch()
 }
 
 // Changed returns a channel that is closed by the next update. A caller that
