@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -66,13 +67,13 @@ type Asker func(ctx context.Context, seed string) (Address, error)
 const File = "seeds.json"
 
 // New returns the finder of the server whose data directory is dir. To found a cluster with others takes all of
-// the seeds; to join one takes one that is not the server itself.
+// the seeds; to join one takes one that is in it.
 func New(seeds []string, all bool, dir string, ask Asker, log *slog.Logger) *Finder {
 	return &Finder{seeds: seeds, all: all, log: log, ask: ask, shared: leadsElsewhere, file: filepath.Join(dir, File)}
 }
 
-// Find asks all seeds until enough have answered: all of them, or one if that is
-// enough. own is the run of this server. Addresses that were found
+// Find asks all seeds until enough have answered: all of them, or one that is in a cluster; for a server that has been
+// in one, any other may do. own is the run of this server. Addresses that were found
 // at an earlier start stand in for those that do not answer: a server that has
 // been in the cluster must be able to start while others are down.
 func (f *Finder) Find(ctx context.Context, own string) (peers []string, err error) {
@@ -80,23 +81,19 @@ func (f *Finder) Find(ctx context.Context, own string) (peers []string, err erro
 		return nil, nil
 	}
 	f.log.Info("asking the seeds for their cluster", "seeds", f.seeds, "all_needed", f.all)
-	known := f.load()
+	known, member := f.load()
 	ctx, cancel := context.WithCancel(ctx)
-	type found struct {
-		seed   string
-		answer Address
-	}
-	answers := make(chan found, len(f.seeds))
+	answers := make(chan found)
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	defer cancel()
 	for _, seed := range f.seeds {
-		asking.Go(func() { answers <- found{seed, f.askUntilAnswered(ctx, seed, own)} })
+		asking.Go(func() { f.askUntilServing(ctx, seed, own, answers) })
 	}
 	fresh, joinable, late := map[string]string{}, false, false
 	timeout := time.NewTimer(silentSeedTimeout)
 	defer timeout.Stop()
-	for !joinable && !f.enough(fresh) && (!late || len(known) == 0) {
+	for !joinable && len(fresh) < len(f.seeds) && !(member && hasOther(fresh) && (late || !f.all)) && !(late && len(known) > 0) {
 		select {
 		case f := <-answers:
 			a := f.answer
@@ -120,15 +117,39 @@ func (f *Finder) Find(ctx context.Context, own string) (peers []string, err erro
 	return f.peers(), nil
 }
 
-// enough reports whether these addresses are enough to start with. If all seeds
-// are this server itself, it is the first of the cluster.
-func (f *Finder) enough(found map[string]string) bool {
-	for _, address := range found {
-		if address != "" && !f.all {
-			return true
+// hasOther reports whether another server is among the addresses.
+func hasOther(found map[string]string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(found)), func(address string) bool { return address != "" })
+}
+
+// found is an answer of a seed.
+type found struct {
+	seed   string
+	answer Address
+}
+
+// askUntilServing passes the answers of a seed on until it is in a cluster, or is this server, or ctx ends.
+func (f *Finder) askUntilServing(ctx context.Context, seed, own string, answers chan<- found) {
+	for first := true; ; first = false {
+		a := f.askUntilAnswered(ctx, seed, own)
+		if ctx.Err() != nil {
+			return
+		}
+		if first {
+			f.log.Info("found a seed", "seed", seed, "node", a.NodeID, "address", a.Address)
+		}
+		select {
+		case answers <- found{seed, a}:
+		case <-ctx.Done():
+		}
+		if a.Serving || a.Run == own {
+			return
+		}
+		select {
+		case <-time.After(seedPause):
+		case <-ctx.Done():
 		}
 	}
-	return len(found) == len(f.seeds)
 }
 
 // peers returns the addresses that were found, without this server's; none if
@@ -176,7 +197,6 @@ func (f *Finder) askUntilAnswered(ctx context.Context, seed, own string) Address
 		}
 		cancel()
 		if err == nil {
-			f.log.Info("found a seed", "seed", seed, "node", a.NodeID, "address", a.Address)
 			return a
 		}
 		if ctx.Err() != nil {
@@ -259,8 +279,8 @@ func askSeed(ctx context.Context, client *http.Client, method, api string) (a Ad
 }
 
 // load returns the addresses that were found at an earlier start. They are a
-// hint: without them, or if they are wrong, seeds are waited for.
-func (f *Finder) load() (known map[string]string) {
+// hint: without them, or if they are wrong, seeds are waited for. member says that the server has been in a cluster.
+func (f *Finder) load() (known map[string]string, member bool) {
 	text, err := os.ReadFile(f.file)
 	if err == nil {
 		err = json.Unmarshal(text, &known)
@@ -268,7 +288,7 @@ func (f *Finder) load() (known map[string]string) {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		f.log.Warn("cannot use what is known of the seeds", "file", f.file, "error", err)
 	}
-	return known
+	return known, err == nil
 }
 
 // Save keeps the addresses for the next start, once the server is in the cluster.

@@ -38,6 +38,7 @@ func TestSeeds(t *testing.T) {
 	}
 	ctx := testkit.Context(t)
 	me, other := Address{Address: "m:1", Run: "me"}, Address{Address: "o:1", Run: "other"}
+	serving := Address{Address: "o:1", Run: "other", Serving: true}
 	want := func(f *Finder, peers ...string) {
 		t.Helper()
 		got, err := f.Find(ctx, "me")
@@ -46,9 +47,9 @@ func TestSeeds(t *testing.T) {
 		}
 	}
 	want(seedsOf(t, false, nil))
-	want(seedsOf(t, false, map[string]Address{"a": me}, "a"))                              // the first of a cluster
-	want(seedsOf(t, false, map[string]Address{"a": me, "b": other}, "a", "b", "c"), "o:1") // one is enough
-	want(seedsOf(t, true, map[string]Address{"a": me, "b": other}, "a", "b"), "o:1")       // all are there
+	want(seedsOf(t, false, map[string]Address{"a": me}, "a"))                                // the first of a cluster
+	want(seedsOf(t, false, map[string]Address{"a": me, "b": serving}, "a", "b", "c"), "o:1") // one of the cluster is enough
+	want(seedsOf(t, true, map[string]Address{"a": me, "b": other}, "a", "b"), "o:1")         // all are there
 
 	// The name of a service leads to this server at first. It does not found a cluster by itself then.
 	service, asked := seedsOf(t, false, nil, "service"), 0
@@ -71,6 +72,34 @@ func TestSeeds(t *testing.T) {
 	f.found = map[string]string{"a": "", "b": "moved:1", "c": "gone:1"}
 	f.Save()
 	want(f, "o:1", "gone:1")
+}
+
+// Another new server is no way into a cluster: two of them would wait for each other. A member that has saved no addresses, as
+// the first node has not, starts although a seed stays down.
+func TestSeedsThatAreInNoCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began, starting := time.Now(), Address{Address: "b:1", Run: "b"}
+		f := seedsOf(t, false, nil, "a", "b", "dead")
+		f.ask = func(_ context.Context, seed string) (Address, error) {
+			switch {
+			case seed == "b":
+				return starting, nil
+			case seed == "a" && time.Since(began) > time.Minute:
+				return Address{Address: "a:1", Run: "a", Serving: time.Since(began) > 2*time.Minute}, nil
+			}
+			return Address{}, errors.New("not up")
+		}
+		if peers, err := f.Find(t.Context(), "me"); err != nil || strings.Join(peers, " ") != "a:1 b:1" {
+			t.Errorf("a new server: %q, %v", peers, err)
+		}
+		f = seedsOf(t, true, map[string]Address{"b": starting}, "b", "dead")
+		f.Save()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if peers, err := f.Find(ctx, "me"); err != nil || strings.Join(peers, " ") != "b:1" {
+			t.Errorf("a member: %q, %v", peers, err)
+		}
+	})
 }
 
 // A seed that is silent is named soon, with what was met, and then once in a while.
