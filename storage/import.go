@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,7 +65,7 @@ func (s *Store) Import(ctx context.Context, shard base.ShardID, r io.Reader) (in
 	if err := s.checkHeader(sr.Header(), shard); err != nil {
 		return StreamInfo{}, err
 	}
-	b, err := s.newTableBuilder()
+	b, err := s.newTableBuilder(ctx)
 	if err != nil {
 		return StreamInfo{}, targetError(err)
 	}
@@ -154,7 +155,8 @@ func (s *Store) replaceShard(ctx context.Context, shard base.ShardID, paths []st
 // the engine.
 type tableBuilder struct {
 	s     *Store
-	fs    vfs.FS // not the guarded one: what fails here fails nothing else
+	fs    *diskio.GuardFS // with a fence of its own: what fails here fails nothing else
+	done  func() bool     // ends the watch on the context of the import
 	dir   string
 	opts  sstable.WriterOptions
 	w     *sstable.Writer // the open file; nil: none
@@ -162,22 +164,29 @@ type tableBuilder struct {
 	added int             // entries
 }
 
-func (s *Store) newTableBuilder() (*tableBuilder, error) {
+func (s *Store) newTableBuilder(ctx context.Context) (*tableBuilder, error) {
 	if err := s.enter(); err != nil {
 		return nil, err
 	}
 	defer s.leave()
 	opts := engineOptions(s.cfg, s.cache)
 	opts.EnsureDefaults()
-	b := &tableBuilder{s: s, fs: s.cfg.FS, opts: opts.MakeWriterOptions(importLevel, s.db.TableFormat())}
+	waits := s.cfg.Durability == Volatile // see checkImportSpace
+	fs := diskio.NewGuardFS(s.cfg.FS, diskio.GuardConfig{Fence: diskio.NewFence(), WaitForSpace: waits, SpaceInterval: s.cfg.DiskPollInterval})
+	fs.Retry(waits)
+	b := &tableBuilder{s: s, fs: fs, done: context.AfterFunc(ctx, fs.Release), opts: opts.MakeWriterOptions(importLevel, s.db.TableFormat())}
 	b.dir = b.fs.PathJoin(s.cfg.Dir, importPrefix+base.NewRequestID().String())
-	return b, b.fs.MkdirAll(b.dir, 0o755)
+	if err := cmp.Or(fs.MkdirAll(b.dir, 0o755), fs.Fence.Err()); err != nil {
+		b.cleanUp()
+		return nil, err
+	}
+	return b, nil
 }
 
 // add adds an entry, if there is space.
 func (b *tableBuilder) add(ctx context.Context, key, value []byte) error {
 	if b.added%importCheckEvery == 0 {
-		if err := b.s.checkImportSpace(ctx); err != nil {
+		if err := cmp.Or(b.fs.Fence.Err(), b.s.checkImportSpace(ctx)); err != nil {
 			return err
 		}
 	}
@@ -215,15 +224,17 @@ func (b *tableBuilder) closeTable() error {
 	}
 	w := b.w
 	b.w = nil
-	return w.Close()
+	return cmp.Or(w.Close(), b.fs.Fence.Err()) // behind a fence, writes seem to succeed
 }
 
 // cleanUp removes what the engine has not taken over.
 func (b *tableBuilder) cleanUp() {
+	b.done()
+	b.fs.Release()
 	if b.w != nil {
 		_ = b.w.Close()
 	}
-	_ = b.fs.RemoveAll(b.dir)
+	_ = b.s.cfg.FS.RemoveAll(b.dir)
 }
 
 // removeStaleImports removes what imports left behind that were interrupted

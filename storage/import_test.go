@@ -13,11 +13,14 @@ import (
 	"runtime/debug"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/keyenc"
 	"github.com/distributedcache/cache/internal/testkit"
@@ -54,6 +57,28 @@ func TestImportWaitsForRoom(t *testing.T) {
 		ctx := watchedContext{testkit.Context(t), func() { disk.free.Store(10 << 30) }}
 		if _, err := to.Import(ctx, 0, bytes.NewReader(data)); (err == nil) != waits || !waits && !errors.Is(err, base.ErrNoSpace) {
 			t.Errorf("durability %v: %v", durability, err)
+		}
+	}
+}
+
+// TestImportOutlastsALack: the disk is full between two looks at it, or the process has no file descriptors for a moment.
+func TestImportOutlastsALack(t *testing.T) {
+	from := openStream(t, Config{})
+	fillStream(t, from, testkit.Rand(t), 300)
+	data, _ := export(t, from, 0)
+	for kind, lack := range map[errorfs.OpKind]error{errorfs.OpFileWrite: syscall.ENOSPC, errorfs.OpCreate: syscall.EMFILE} {
+		var met atomic.Int32
+		cfg := memConfig(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == kind && strings.Contains(op.Path, importPrefix) && met.Add(1) <= 2 {
+				return lack
+			}
+			return nil
+		})))
+		cfg.Durability, cfg.Shards, cfg.DiskPollInterval = Volatile, from.id.Shards, time.Millisecond
+		to := mustOpen(t, cfg)
+		_, err := to.Import(testkit.Context(t), 0, bytes.NewReader(data))
+		if err != nil || met.Load() < 3 || digests(t, streamSnapshot(t, to))[0] != digests(t, streamSnapshot(t, from))[0] {
+			t.Errorf("%v, met %d times: %v", lack, met.Load(), err)
 		}
 	}
 }

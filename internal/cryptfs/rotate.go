@@ -312,7 +312,12 @@ func (k *Keys) FinishRotation(p Provider) error {
 			used[f.id] = true
 			return nil
 		}
-		return k.rewrite(f.path, false)
+		err := k.rewrite(f.path, false)
+		if errors.Is(err, base.ErrCorrupt) { // its reader decides what that means: it may have a copy, or do without
+			used[f.id] = used[f.id] || f.id != 0
+			return nil
+		}
+		return err
 	})
 	if err != nil {
 		return diskio.Typed("renew the keys of files", err)

@@ -190,6 +190,8 @@ func TestCopyOfAGroup(t *testing.T) {
 	later := to.open(base.FirstGroup + 1)
 	later.must(0, regroupStep(logentry.StepTake, 0, 3), logentry.StatusApplied)
 	later.must(3, putInto("later"), logentry.StatusApplied)
+	earlier := to.open(base.LastGroup) // the numbers go in rounds
+	earlier.must(0, regroupStep(logentry.StepTake, 0, 1), logentry.StatusApplied)
 	if err := errors.Join(to.g.Import(context.Background(), &image), to.g.Load(0)); err != nil {
 		t.Fatal(err)
 	}

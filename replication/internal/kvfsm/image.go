@@ -163,7 +163,7 @@ func (g *GroupMachine) importShard(ctx context.Context, shard base.ShardID, fram
 	if err != nil {
 		return err
 	}
-	if owner <= g.id {
+	if !g.id.Before(owner) {
 		if _, err := g.store.Import(ctx, shard, frames); err != nil {
 			return err
 		}

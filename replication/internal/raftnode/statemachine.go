@@ -49,6 +49,8 @@ type StateMachineConfig struct {
 	OnRegroup func(base.GroupID)
 	// OnNoData is called when the replica lacks the data of its shards. Another one has to replace it.
 	OnNoData func(error)
+	// OnUnreadable is called when damage to the data keeps a copy from being sent; it may be nil.
+	OnUnreadable func(error)
 }
 
 // StateMachine implements statemachine.IOnDiskStateMachine.
@@ -220,6 +222,8 @@ func (m *StateMachine) SaveSnapshot(prepared any, w io.Writer, stop <-chan struc
 		}
 		if m.Store.Err() != nil {
 			m.fail("write a snapshot", err)
+		} else if errors.Is(err, base.ErrCorrupt) && m.OnUnreadable != nil {
+			m.OnUnreadable(err)
 		}
 		return statemachine.ErrSnapshotStreaming
 	}
