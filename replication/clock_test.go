@@ -50,7 +50,7 @@ func TestStampsOfNodesThatLag(t *testing.T) {
 	now := testkit.NewClock(time.Time{})
 	l := &raftLog{reads: reads.NewNode(reads.Config{Clock: base.NewSteadyClock(now.Now), MaxClockOffset: time.Second})}
 	at := func(d time.Duration) base.Version { return base.VersionAt(now.Now().Add(d)) }
-	if oldest, newest := l.stampBounds(); oldest != 0 || newest != at(time.Second) {
+	if oldest, newest := l.stampBounds(); oldest != at(-time.Second) || newest != at(time.Second) {
 		t.Errorf("from %d to %d", oldest, newest)
 	}
 	l.reads.Clock.Reach(at(time.Hour))

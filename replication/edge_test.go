@@ -375,3 +375,20 @@ func TestWrongClocksStayWhereTheyAre(t *testing.T) {
 		t.Errorf("the shard is %v ahead, %v", ahead, err)
 	}
 }
+
+// A node whose clock is an hour behind takes a lease on a shard that has been idle. The lease must not have expired already, or
+// another node would take it too.
+func TestLeaseOfAClockThatIsBehind(t *testing.T) {
+	if testkit.Simulate(t, TestLeaseOfAClockThatIsBehind) {
+		return
+	}
+	c := onThree(t, 4)
+	h, ctx := c.hostOf(3), testkit.Context(t)
+	time.Sleep(time.Minute)
+	h.raft.reads.Clock = base.NewSteadyClock(func() time.Time { return time.Now().Add(-time.Hour) })
+	lease := base.Write{Key: keyOn(h, 0, 1), TTL: 30 * time.Second, Cond: base.Cond{Kind: base.CondVersion}}
+	mustWrite(t, ctx, h, lease)
+	if _, err := c.hostOf(0).Write(ctx, &lease, base.RequestID{}); !errors.Is(err, base.ErrVersionMismatch) {
+		t.Errorf("the second holder: %v", err)
+	}
+}

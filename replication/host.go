@@ -178,3 +178,6 @@ func (h *Host) Status(id base.ShardID) ShardStatus {
 	m := r.Machine
 	return ShardStatus{Applied: m.Applied(), Clock: m.Clock(), Requests: m.Requests(), Prepared: len(m.Prepared()), Current: r.Current}
 }
+
+// Wall returns the time by the clock of this node, corrected by those of the others if it is far off.
+func (h *Host) Wall() time.Time { return h.clock.Wall() }

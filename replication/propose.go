@@ -80,6 +80,7 @@ func (g *groupLog) proposeElsewhere(b *proposalBatch, timeout time.Duration) (re
 		if err == nil {
 			return results, true
 		}
+		b.maybeLogged = true // it may have been decided there, with the answer lost
 	}
 	return nil, false
 }

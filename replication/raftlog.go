@@ -43,12 +43,10 @@ type raftLog struct {
 func (l *raftLog) stamp() base.Version { return base.VersionAt(l.reads.Clock.Now()) }
 
 // stampBounds returns the bounds for stamps of commands that other nodes propose here. A stamp from
-// a clock that is ahead would advance the clock of the shard for good. One from a node that does not
-// know how far the versions of the shard are ahead of the time would find expired items there.
+// a clock that is ahead would advance the clock of the shard for good. One from a clock that is behind would find
+// expired items there, and write items that have expired already.
 func (l *raftLog) stampBounds() (oldest, newest base.Version) {
-	if l.reads.Clock.Ahead() > l.reads.MaxClockOffset {
-		oldest = base.VersionAt(l.reads.Clock.Now().Add(-l.reads.MaxClockOffset))
-	}
+	oldest = base.VersionAt(l.reads.Clock.Now().Add(-l.reads.MaxClockOffset))
 	return oldest, max(base.VersionAt(l.reads.Clock.Wall().Add(l.reads.MaxClockOffset)), l.stamp())
 }
 

@@ -9,6 +9,8 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
+	"github.com/distributedcache/cache/replication/internal/inflight"
+	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
 // TestDiskOfTheLeaderStandsStill: the raft of the old leader cannot learn that another node leads. Writes that are made
@@ -62,4 +64,21 @@ func TestDiskOfTheLeaderStandsStill(t *testing.T) {
 	testkit.Eventually(t, time.Minute, "another leader", func() bool {
 		return slices.ContainsFunc(c.nodes, func(n *clusterNode) bool { return n.host != host && n.host.Leads(shard) })
 	})
+}
+
+// TestOfferWithoutAnAnswer: the new leader decides an entry that the old one has offered, and its answer comes too late. Whatever ends the
+// batch afterwards must not say that it was not applied: a coordinator would abort a committed transaction.
+func TestOfferWithoutAnAnswer(t *testing.T) {
+	if testkit.Simulate(t, TestOfferWithoutAnAnswer) {
+		return
+	}
+	c := newCluster(t, 3)
+	c.startAll()
+	host := c.leader(0).host
+	g := host.raft.groupOf(0)
+	testkit.Eventually(t, time.Minute, "other voters", func() bool { return len(host.raft.engine.OtherVoters(g.ID)) == 2 })
+	b := proposalBatch{entry: logentry.AppendVoid(nil, 1, 1, 1)}
+	if _, done := g.proposeElsewhere(&b, 0); done || inflight.IsNotApplied(b.failure(base.ErrOverloaded)) {
+		t.Errorf("decided: %v; %v", done, b.failure(base.ErrOverloaded))
+	}
 }
