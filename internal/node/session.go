@@ -55,7 +55,7 @@ var (
 func (n *Node) As(ctx context.Context, token, source string) (*Node, error) {
 	policy, err := n.policy(ctx)
 	if err == nil {
-		if known, ok := policy.Verify(token, n.cfg.Clock()); ok {
+		if known, ok := policy.Verify(token, n.host.Wall()); ok {
 			s := n.in(access.Principal{Name: known.Subject, Roles: known.Roles, Source: source}, &known)
 			s.who.use = n.uses.of(known.ID)
 			s.who.use.mark()
@@ -106,7 +106,7 @@ func (n *Node) AsObserver(ctx context.Context, p access.Principal) (*Node, error
 		return nil, n.fail(opAs, base.Key{}, -1, err)
 	}
 	none.policy.Store(policy)
-	return &Node{core: n.core, who: &session{principal: p, rules: none, clock: n.cfg.Clock, observes: true}}, nil
+	return &Node{core: n.core, who: &session{principal: p, rules: none, clock: n.host.Wall, observes: true}}, nil
 }
 
 // observes reports whether an administrative call only looks at the state of nodes.
@@ -127,7 +127,7 @@ func (n *Node) policy(ctx context.Context) (*access.Policy, error) {
 
 // in returns the node in the hands of a principal.
 func (n *Node) in(p access.Principal, token *access.Token) *Node {
-	return &Node{core: n.core, who: &session{principal: p, token: token, rules: n.rules, clock: n.cfg.Clock}}
+	return &Node{core: n.core, who: &session{principal: p, token: token, rules: n.rules, clock: n.host.Wall}}
 }
 
 // Via returns the node in the hands of the same principal, who comes from elsewhere.

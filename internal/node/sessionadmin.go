@@ -20,13 +20,13 @@ func (n *Node) PutRole(ctx context.Context, r access.Role) error {
 // DeleteRole removes a role that no token has.
 func (n *Node) DeleteRole(ctx context.Context, name string) error {
 	return n.secure(ctx, call{name: "deleterole", about: name}, once(func(p *access.Policy) ([]base.Write, error) {
-		return p.DeleteRole(name, n.cfg.Clock())
+		return p.DeleteRole(name, n.host.Wall())
 	}))
 }
 
 // CreateToken makes a token; its secret is not stored.
 func (n *Node) CreateToken(ctx context.Context, subject string, roles []string, ttl time.Duration) (string, access.Token, error) {
-	made, err := access.MakeToken(subject, roles, ttl, n.cfg.Clock())
+	made, err := access.MakeToken(subject, roles, ttl, n.host.Wall())
 	if subject == process {
 		err = errProcess
 	}
@@ -40,7 +40,7 @@ func (n *Node) CreateToken(ctx context.Context, subject string, roles []string, 
 		if err != nil {
 			return nil, err
 		}
-		return p.AddToken(made, n.cfg.Clock())
+		return p.AddToken(made, n.host.Wall())
 	})
 	if err != nil {
 		return "", access.Token{}, err
@@ -56,7 +56,7 @@ func (n *Node) RenewToken(ctx context.Context, ttl time.Duration) (renewed acces
 		if n.who == nil || n.who.token == nil {
 			return nil, fmt.Errorf("%w: only a session that began with a token can renew it", base.ErrInvalid)
 		}
-		renewed, writes, err = p.RenewToken(n.who.token.ID, ttl, n.cfg.Clock())
+		renewed, writes, err = p.RenewToken(n.who.token.ID, ttl, n.host.Wall())
 		return writes, err
 	})
 	if err != nil {

@@ -31,10 +31,11 @@ const (
 
 // Keeper keeps a token of the administrator in a file.
 type Keeper struct {
-	cache  *cache.Cache
-	file   string
-	log    *slog.Logger
-	warned time.Time // the last warning; zero after a check that has succeeded
+	cache   *cache.Cache
+	file    string
+	log     *slog.Logger
+	renewed time.Time // when this Keeper has last made a token
+	warned  time.Time // the last warning; zero after a check that has succeeded
 }
 
 // New returns the keeper of a file for the servers of c.
@@ -90,7 +91,7 @@ func (a *Keeper) isValid(ctx context.Context) (bool, error) {
 	tokens, err := a.cache.Admin().Tokens(ctx)
 	for _, t := range tokens {
 		if strings.Contains(secret, "_"+t.ID+"_") {
-			return time.Until(t.Expires) > adminTTL/3, nil
+			return time.Until(t.Expires) > adminTTL/3 || time.Since(a.renewed) < adminTTL/3, nil // this clock may be far ahead
 		}
 	}
 	return false, err
@@ -147,6 +148,7 @@ func (a *Keeper) renew(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("the token of the administrator: %w", err), a.cache.Admin().RevokeToken(ctx, token.ID))
 	}
+	a.renewed = time.Now()
 	a.log.Info("a new token for the administrator", "file", a.file, "id", token.ID, "expires", token.Expires)
 	return nil
 }
