@@ -342,8 +342,12 @@ func (l *Log) tellLost() {
 	l.mu.Lock()
 	lost := l.lost
 	l.mu.Unlock()
-	if lost > 0 && l.own(&Record{Do: doLost, Count: lost}) != nil {
+	switch {
+	case lost == 0:
+	case l.own(&Record{Do: doLost, Count: lost}) != nil:
 		l.cfg.Logger.Error("audit: records were lost, and the audit cannot say so", "records", lost)
+	default:
+		_ = l.own(&Record{Do: doStop}) // without it the next start says so
 	}
 }
 

@@ -138,9 +138,11 @@ func (f *Finder) askUntilServing(ctx context.Context, seed, own string, answers 
 		if first {
 			f.log.Info("found a seed", "seed", seed, "node", a.NodeID, "address", a.Address)
 		}
-		select {
-		case answers <- found{seed, a}:
-		case <-ctx.Done():
+		if a.Serving || f.all || a.Run == own || !f.shared(ctx, seed) { // else the next answer may be that of a member
+			select {
+			case answers <- found{seed, a}:
+			case <-ctx.Done():
+			}
 		}
 		if a.Serving || a.Run == own {
 			return

@@ -51,14 +51,16 @@ func TestSeeds(t *testing.T) {
 	want(seedsOf(t, false, map[string]Address{"a": me, "b": serving}, "a", "b", "c"), "o:1") // one of the cluster is enough
 	want(seedsOf(t, true, map[string]Address{"a": me, "b": other}, "a", "b"), "o:1")         // all are there
 
-	// The name of a service leads to this server at first. It does not found a cluster by itself then.
+	// The name of a service leads to this server at first, and then to another new one. Neither is a way into the cluster.
 	service, asked := seedsOf(t, false, nil, "service"), 0
 	service.shared = func(context.Context, string) bool { return true }
 	service.ask = func(context.Context, string) (Address, error) {
 		if asked++; asked < 3 {
 			return me, nil
+		} else if asked == 3 {
+			return Address{Address: "new:1", Run: "new"}, nil
 		}
-		return other, nil
+		return serving, nil
 	}
 	want(service, "o:1")
 
