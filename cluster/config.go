@@ -57,6 +57,8 @@ type Config struct {
 	Alert func(name, message string, active bool)
 	// Report answers a question that a node asks all others; see AskAll.
 	Report func(ctx context.Context, question []byte) ([]byte, error)
+	// Expired reports whether the certificate of this node has expired; nil if it has none.
+	Expired func() bool
 	// Calls returns how many calls the callers of this node have made; nil if that is not known.
 	Calls func() uint64
 	// ShardBytes returns about how much data a shard has; nil: as the copies on this node.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"slices"
@@ -98,7 +99,13 @@ func TestOlderCopyOfALoneFounder(t *testing.T) {
 		t.Fatalf("beside the older copy: %v", err)
 	}
 	first.stop()
-	h.nodes[1].start()
+	h.nodes[1].start() // and finds nobody
+	first.start()
+	time.Sleep(5 * time.Second)
+	if members := first.get().Members(); len(members) != 1 {
+		t.Errorf("%v are members of the older copy", members)
+	}
+	first.stop()
 	h.nodes[2].start()
 	first.wipe()
 	first.cfg.Peers = []string{h.nodes[1].cfg.Address}
@@ -126,9 +133,14 @@ func TestEmptyDirectoryInThePlaceOfANeededOne(t *testing.T) {
 	n.stop()
 	disk, files := n.fs, n.files
 	n.wipe()
-	if err := n.open(); !errors.Is(err, base.ErrInvalid) || !strings.Contains(err.Error(), "mounted") {
+	patient := h.ctx
+	var cancel context.CancelFunc
+	h.ctx, cancel = context.WithTimeout(patient, 20*time.Second)
+	defer cancel()
+	if err := n.open(); !errors.Is(err, base.ErrUnavailable) || !strings.Contains(err.Error(), "mounted") {
 		t.Fatalf("with an empty directory: %v", err)
 	}
+	h.ctx = patient
 	n.fs, n.files, n.cfg.Files = disk, files, files
 	n.start()
 	h.settled(shards, 1, 3)

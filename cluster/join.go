@@ -139,14 +139,18 @@ func (c *Cluster) foundWith(cluster string, shards int, founders []membership.Fo
 	c.network.SetCluster(cluster)
 }
 
+// joinReminder is the time between two lines in the log while no member adds this node.
+const joinReminder = 5 * time.Second
+
 // join asks the members of a cluster, one after the other, to add this node.
 func (c *Cluster) join(ctx context.Context, m *bootstrap.Membership) error {
 	if c.cfg.Shards != 0 && c.cfg.Shards != m.Shards {
 		return fmt.Errorf("%w: the cluster has %d shards, not %d; the number never changes", base.ErrInvalid, m.Shards, c.cfg.Shards)
 	}
 	q := membership.JoinRequest{Cluster: m.Cluster, Node: c.self()}
-	for {
-		var last error
+	var last error
+	for told := time.Now(); ; {
+		var reasons []error
 		for _, addr := range slices.Concat(m.Addresses, c.cfg.Peers) { // members may have moved since
 			attempt, cancel := context.WithTimeout(ctx, attemptTimeout) // it may have no majority, and another one has
 			method := methodEnter
@@ -161,10 +165,17 @@ func (c *Cluster) join(ctx context.Context, m *bootstrap.Membership) error {
 			if errors.Is(err, base.ErrInvalid) {
 				return err
 			}
-			last = err
+			reasons = append(reasons, err)
+		}
+		if last == nil || ctx.Err() == nil { // those of a round that was cut short say less
+			last = errors.Join(reasons...)
+		}
+		if time.Since(told) >= joinReminder {
+			c.cfg.Logger.Warn("no member adds this node yet", "error", last)
+			told = time.Now()
 		}
 		if c.poll(ctx) != nil {
-			return fmt.Errorf("%w: no member added this node: %w", base.ErrUnavailable, last)
+			return fmt.Errorf("%w: no member added this node: %v", base.ErrUnavailable, last)
 		}
 	}
 }

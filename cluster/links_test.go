@@ -3,7 +3,9 @@ package cluster
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
@@ -63,4 +65,31 @@ func TestCutLink(t *testing.T) {
 		return len(far.get().links.Cut(0))+len(leader.get().links.Cut(0)) == 0
 	})
 	write("after")
+}
+
+// A node whose certificate has expired gives up its leadership while others can still reach it. If all have expired, one goes on leading.
+func TestExpiredNodeLeadsNothing(t *testing.T) {
+	if testkit.Simulate(t, TestExpiredNodeLeadsNothing) {
+		return
+	}
+	var expired sync.Map // by node
+	h := newHarness(t)
+	h.tune = func(cfg *Config) {
+		node := cfg.NodeID
+		cfg.Expired = func() bool { _, is := expired.Load(node); return is }
+	}
+	h.grow(3, 1)
+	p := h.settled(1, 3, 3)
+	group := h.state().GroupOf(0).Group
+	old := p.leaders[group]
+	expired.Store(old, true)
+	testkit.Eventually(t, waitTimeout, "another leader", func() bool { now := h.observe().leaders[group]; return now != old && now != "" })
+	w := h.write(1)
+	for _, n := range h.all() {
+		expired.Store(n.cfg.NodeID, true)
+	}
+	time.Sleep(10 * time.Second)
+	if failed, err := w.check(h.nodes[0]); failed > 0 {
+		t.Errorf("%d writes failed: %v", failed, err)
+	}
 }

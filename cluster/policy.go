@@ -155,7 +155,11 @@ func (c *Cluster) pushCatalog(ctx context.Context, state *catalog.State) {
 			continue
 		}
 		calls.Go(func() {
-			if _, err := c.call(ctx, n.ID, methodPush, buf); err != nil {
+			_, err := c.call(ctx, n.ID, methodPush, buf)
+			for err != nil && c.gossipView().Alive[n.ID] && c.sleep(ctx, tick/10) == nil { // it may be busy, and still serves the old policy
+				_, err = c.call(ctx, n.ID, methodPush, buf)
+			}
+			if err != nil {
 				c.cfg.Logger.Debug("a node could not be told of a change of roles or tokens", "node", n.ID, "error", err)
 			}
 		})

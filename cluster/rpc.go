@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/distributedcache/cache/cluster/internal/membership"
 
@@ -150,9 +151,16 @@ func (c *Cluster) addMember(ctx context.Context, n membership.Founder, settles b
 		if s.Founded() && !c.isOurs(s) {
 			return nil, fmt.Errorf("%w: cluster %s has taken the place of %s", base.ErrInvalid, s.Settings().ClusterID, c.membership.Cluster)
 		}
-		alive := false
-		if old, found := s.Node(n.ID); found && old.Directory != n.Directory {
-			alive = c.isRunning(ctx, old)
+		old, found := s.Node(n.ID)
+		if _, was := c.catalog.State().Node(n.ID); n.ID == c.cfg.NodeID && was && !found { // see catalog.Cache.Forgets
+			return nil, fmt.Errorf("%w: the catalog that has answered lacks this member: its node runs with an older copy of its directory", base.ErrUnavailable)
+		}
+		replaces := found && old.Directory != n.Directory
+		alive := replaces && c.isRunning(ctx, old)
+		if replaces && !alive && old.Member() && !slices.Contains(old.Past, n.Directory) {
+			if err := c.checkReplaceable(ctx, s, n.ID); err != nil {
+				return nil, err
+			}
 		}
 		if !settles && s.Settings().Format >= catalog.SettlingFormat {
 			return nil, fmt.Errorf("%w: the cluster has format %d, which the version of node %s does not know; use a newer one",

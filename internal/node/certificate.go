@@ -53,6 +53,12 @@ func (n *Node) certificateEnds() (end *time.Time) {
 	return end
 }
 
+// certificateExpired reports whether other nodes refuse new connections of this one.
+func (n *Node) certificateExpired() bool {
+	end := n.certificateEnds()
+	return end != nil && n.cfg.Clock().After(*end)
+}
+
 // credentials returns what the node shows to others; nil if it has nothing.
 func (cc *ClusterConfig) credentials() (*tls.Config, error) {
 	if cc == nil || cc.TLS == nil {

@@ -31,7 +31,6 @@ type Joining struct {
 //   - another process uses the id from another directory and is alive,
 //   - the directory belongs to another node,
 //   - the directory is one that this node was removed with or had before,
-//   - a group would lose its majority with the directory that the node has had,
 //   - there are MaxNodes members,
 //
 // and base.ErrUnavailable if there is no cluster yet.
@@ -55,9 +54,6 @@ func (s *State) Join(j Joining, now time.Time) ([]base.Write, error) {
 		have.Addr, have.Zone = j.Addr, j.Zone
 		return s.change().node(have).done(), nil
 	case have.Member():
-		if err := s.checkReplaceable(j.ID); err != nil {
-			return nil, err
-		}
 		next.Joined = have.Joined // but not State: there is nothing left to drain
 	case members >= MaxNodes:
 		return nil, invalid("the cluster has %d nodes, which is the limit", members)
@@ -70,17 +66,6 @@ func (s *State) Join(j Joining, now time.Time) ([]base.Write, error) {
 		next.WasRemoved = have.LastRemoval()
 	}
 	return s.change().node(next).done(), nil
-}
-
-// checkReplaceable checks that no group needs the present directory of a member. Once replaced, it can never come back.
-func (s *State) checkReplaceable(node string) error {
-	for _, placed := range s.ReplicasOf(node) {
-		if !s.Ended(placed.Group) && !s.Lost(placed.Replica) && s.checkMajorityWithout(placed.Group, node, nil) != nil {
-			return invalid("node %q has an empty data directory, and %s has no majority without the one that it had; is its volume mounted? "+
-				"If that directory is lost, see \"When a majority is gone\" in docs/operations.md", node, nameOf(placed.Group))
-		}
-	}
-	return nil
 }
 
 // checkDirectoryFree checks that the directory may be that of the node.
