@@ -52,12 +52,13 @@ func deleteRanges(t *testing.T, c *cache.Cache) {
 		r := []cache.Range{
 			cache.Primary(primary).Prefix(fmt.Sprint(rng.IntN(10))), cache.Primary(primary).Between("2", "9"), cache.Primary(primary), cache.All(),
 		}[min(rng.IntN(12)/3, 3)]
-		if round%5 == 4 {
+		before := len(model)
+		maps.DeleteFunc(model, func(key cache.Key, _ string) bool { return r.Contains(key) })
+		if round%5 == 4 && before-len(model) <= 1000 { // a transaction may write no more
 			must(c.Update(ctx, func(tx *cache.Tx) error { return tx.DeleteRange(r) }))
 		} else {
 			must(nil, c.DeleteRange(ctx, r))
 		}
-		maps.DeleteFunc(model, func(key cache.Key, _ string) bool { return r.Contains(key) })
 		if round%10 == 0 {
 			compare(t, c, model)
 		}
