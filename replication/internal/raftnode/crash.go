@@ -29,8 +29,13 @@ func (n *Node) handlePanic(p *enginePanic) {
 		return
 	}
 	<-n.opened
-	replica := n.internals.replicaOf(worker, p.Message) // before the fence is down: then other workers may hold their locks for long
-	sound := !n.fence.Down()                            // else the earlier failure has caused the panic
+	// The search for the replica sleeps while this goroutine holds locks. After an earlier failure, such as when a released
+	// log store returns nothing, no replica is to blame, and only the lock of a commit has to be found.
+	var replica *runningReplica
+	if !n.fence.Down() || worker.commits {
+		replica = n.internals.replicaOf(worker, p.Message) // before the fence is down: then other workers may hold their locks for long
+	}
+	sound := !n.fence.Down() // else the earlier failure has caused the panic
 	n.fence.Trip(p)
 	n.cfg.Logger.Error("the raft engine has panicked; the node is fenced", "error", p, "stack", string(debug.Stack()))
 	if sound && replica != nil {
