@@ -167,7 +167,7 @@ func (c *Cluster) askMembers(ctx context.Context) (newest *catalog.State, answer
 	newest = c.catalog.State()
 	addrs := c.others(slices.Concat(c.catalogSources(), c.seeds()))
 	addrs = addrs[:min(len(addrs), maxAsked)]
-	alone := newest.Founded() && len(newest.Members()) < 2 // or this is a copy from that time, which its peers can tell
+	alone := newest.Founded() && len(newest.Members()) < 2 // or the directory is a copy from that time, which peers can tell
 	if len(addrs) == 0 || alone && len(c.cfg.Peers) == 0 {
 		return newest, true
 	}

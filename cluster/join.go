@@ -167,7 +167,7 @@ func (c *Cluster) join(ctx context.Context, m *bootstrap.Membership) error {
 			}
 			reasons = append(reasons, err)
 		}
-		if last == nil || ctx.Err() == nil { // those of a round that was cut short say less
+		if last == nil || ctx.Err() == nil { // the errors of a round that was cut short say less
 			last = errors.Join(reasons...)
 		}
 		if time.Since(told) >= joinReminder {

@@ -156,7 +156,7 @@ func (c *Cluster) pushCatalog(ctx context.Context, state *catalog.State) {
 		}
 		calls.Go(func() {
 			_, err := c.call(ctx, n.ID, methodPush, buf)
-			for err != nil && c.gossipView().Alive[n.ID] && c.sleep(ctx, tick/10) == nil { // it may be busy, and still serves the old policy
+			for err != nil && c.gossipView().Alive[n.ID] && c.sleep(ctx, tick/10) == nil { // a busy node still serves the old policy
 				_, err = c.call(ctx, n.ID, methodPush, buf)
 			}
 			if err != nil {

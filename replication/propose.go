@@ -80,7 +80,7 @@ func (g *groupLog) proposeElsewhere(b *proposalBatch, timeout time.Duration) (re
 		if err == nil {
 			return results, true
 		}
-		b.maybeLogged = true // it may have been decided there, with the answer lost
+		b.maybeLogged = true // the node may have decided the entry, and its answer may be lost
 	}
 	return nil, false
 }

@@ -155,7 +155,7 @@ func (s *Store) replaceShard(ctx context.Context, shard base.ShardID, paths []st
 // the engine.
 type tableBuilder struct {
 	s     *Store
-	fs    *diskio.GuardFS // with a fence of its own: what fails here fails nothing else
+	fs    *diskio.GuardFS // with a fence of its own: a failure ends only this import
 	done  func() bool     // ends the watch on the context of the import
 	dir   string
 	opts  sstable.WriterOptions

@@ -86,8 +86,8 @@ func notCacheServer(server string, status int, body string) error {
 // tokenHint says where tokens are.
 const tokenHint = "--token-file names a file with a token. A server writes one for the administrator into its data directory, as admin.token"
 
-// withOutcome returns f with the outcome of the write that err is of, unless that was not applied: whoever repeats such a write may
-// apply it twice.
+// withOutcome returns f with the outcome of a write that was applied despite err, or may have been. An operator who repeats such a
+// write may apply it twice.
 func withOutcome(f failure, err error) *failure {
 	e, ok := errors.AsType[*cache.Error](err)
 	switch {

@@ -195,7 +195,7 @@ func (c *Client) exchange(ctx context.Context, server, token string, q *request)
 		r.Header.Set("Authorization", "Bearer "+token)
 	}
 	if !q.id.IsZero() {
-		// Not in its usual spelling, with which net/http would send the request again by itself, unknown to send.
+		// The name is in lower case: with the canonical spelling net/http repeats a request by itself, and send would miss a try.
 		r.Header[strings.ToLower("Idempotency-Key")] = []string{q.id.String()}
 	}
 	var connected atomic.Bool // before that nothing was sent

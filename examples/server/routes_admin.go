@@ -152,7 +152,7 @@ type workJSON struct {
 	OldKeys int `json:"old_keys,omitempty"`
 }
 
-// workOf answers when long work is done, with what is known before.
+// workOf answers when long work is done. known has the fields of the answer that do not depend on the work.
 func workOf(s *server, known workJSON, work func(admin, context.Context) iter.Seq2[cache.Progress, error]) handlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		if err := parseQuery(r).orBody(w, r); err != nil {
@@ -221,8 +221,8 @@ func (s *server) changeBackup(do func(admin, context.Context, string) error) han
 
 // maintain does long work, one at a time: two compactions or backups at once
 // would only take the disk from each other and from the requests. The work
-// ends when the client goes away. begin is called when it is its turn, and returns what is known
-// of the answer before the work.
+// ends when the client goes away. begin is called when it is its turn, and returns the fields
+// of the answer that do not depend on the work.
 func (s *server) maintain(w http.ResponseWriter, begin func() (known workJSON, work iter.Seq2[cache.Progress, error], err error)) error {
 	if !s.maintenance.CompareAndSwap(false, true) {
 		return httpErrorf(http.StatusConflict, "busy", "a compaction or a backup is under way")

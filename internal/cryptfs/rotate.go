@@ -313,7 +313,7 @@ func (k *Keys) FinishRotation(p Provider) error {
 			return nil
 		}
 		err := k.rewrite(f.path, false)
-		if errors.Is(err, base.ErrCorrupt) { // its reader decides what that means: it may have a copy, or do without
+		if errors.Is(err, base.ErrCorrupt) { // the reader of the file may have a copy, or do without the file
 			used[f.id] = used[f.id] || f.id != 0
 			return nil
 		}

@@ -13,7 +13,7 @@ const (
 	// slowSync is after how long a sync counts as slow: a disk that is busy takes some tens of
 	// milliseconds.
 	slowSync = 500 * time.Millisecond
-	// hangingSync is after how long a sync that still runs says more than all that have ended.
+	// hangingSync is the age from which a running sync counts as the P99.
 	hangingSync = 2 * time.Second
 	// slowPeriod is for how long a slow sync is remembered at least.
 	slowPeriod = time.Minute

@@ -41,7 +41,7 @@ const opAs = "as"
 // keysPerRecord bounds the line of a batch; a larger one takes several.
 const keysPerRecord = 256
 
-// grantsPerRecord is the number of characters of the grants of a role in one line. The audit cuts what is much longer.
+// grantsPerRecord is the number of characters of the grants of a role in one line. The audit cuts much longer texts.
 const grantsPerRecord = 2048
 
 // openAudit opens the audit log, before the node accepts calls.

@@ -136,8 +136,8 @@ func (f *file) findEnd() error {
 	return nil
 }
 
-// saveRest copies what a file has behind its last sound record into a file beside it, if there are lines in that. They follow
-// a hole, so the chain goes on without them; but the hole may be damage, and no power failure.
+// saveRest copies the lines behind the last sound record of a file into a file beside it. These lines follow a hole, so the
+// chain goes on without them; but damage, and not a power failure, may have made the hole.
 func (f *file) saveRest(path string, size int64) error {
 	from, err := os.Open(path)
 	if err != nil {

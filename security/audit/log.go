@@ -347,7 +347,7 @@ func (l *Log) tellLost() {
 	case l.own(&Record{Do: doLost, Count: lost}) != nil:
 		l.cfg.Logger.Error("audit: records were lost, and the audit cannot say so", "records", lost)
 	default:
-		_ = l.own(&Record{Do: doStop}) // without it the next start says so
+		_ = l.own(&Record{Do: doStop}) // if the stop is missing, the next start says so
 	}
 }
 

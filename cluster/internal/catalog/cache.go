@@ -43,7 +43,7 @@ func (c *Cache) Update(s *State) bool {
 }
 
 // Forgets reports whether a State with a later epoch lacks the record of Self that the present one has. Records of nodes stay, also after
-// a removal, so it does not descend from the present one: a node has gone on alone from an older copy of its directory.
+// a removal, so such a State does not descend from the present State: a node has gone on alone from an older copy of its directory.
 func (c *Cache) Forgets(s *State) bool {
 	have := c.State()
 	_, had := have.Node(c.Self)

@@ -67,13 +67,13 @@ type Asker func(ctx context.Context, seed string) (Address, error)
 const File = "seeds.json"
 
 // New returns the finder of the server whose data directory is dir. To found a cluster with others takes all of
-// the seeds; to join one takes one that is in it.
+// the seeds; to join a cluster takes one seed that is a member.
 func New(seeds []string, all bool, dir string, ask Asker, log *slog.Logger) *Finder {
 	return &Finder{seeds: seeds, all: all, log: log, ask: ask, shared: leadsElsewhere, file: filepath.Join(dir, File)}
 }
 
-// Find asks all seeds until enough have answered: all of them, or one that is in a cluster; for a server that has been
-// in one, any other may do. own is the run of this server. Addresses that were found
+// Find asks all seeds until enough have answered: all seeds, or a seed that is in a cluster. A server that has been
+// a member may start with any other server. own is the run of this server. Addresses that were found
 // at an earlier start stand in for those that do not answer: a server that has
 // been in the cluster must be able to start while others are down.
 func (f *Finder) Find(ctx context.Context, own string) (peers []string, err error) {
