@@ -24,8 +24,12 @@ func (l *line) parse(text []byte) (prev []byte, ok bool) {
 	return []byte(l.Prev), err == nil
 }
 
-// isOwn reports whether a line is one that the Log writes of itself: it names no caller.
-func isOwn(text []byte) bool { return !bytes.Contains(text, []byte(`,"who":`)) }
+// isOwn reports whether a line is the record of a start, a stop or a loss.
+func isOwn(text []byte) bool {
+	_, rest, _ := bytes.Cut(text, []byte(`,"do":"`))
+	do, _, _ := bytes.Cut(rest, []byte(`"`))
+	return string(do) == doStart || string(do) == doStop || string(do) == doLost
+}
 
 // quick is parse for the lines that a Log writes of calls, which are nearly all. Of these it reads Seq, Time and
 // Node. It takes a quarter of the time, but does not notice what is no JSON.
