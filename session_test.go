@@ -370,7 +370,7 @@ func TestNarrowAdministrators(t *testing.T) {
 	}
 }
 
-// TestRevokeByTheSecret: after a leak people revoke what has leaked. That works, and the events do not spread it further.
+// TestRevokeByTheSecret: an operator passes a leaked token in the place of its id. The token is revoked, and no event has the secret.
 func TestRevokeByTheSecret(t *testing.T) {
 	t.Parallel()
 	c, ctx := open(t, cache.Options{}), t.Context()

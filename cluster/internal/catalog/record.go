@@ -77,7 +77,7 @@ type NodeRecord struct {
 	Zone       string // "" = none
 	State      NodeState
 	Joined     time.Time
-	Changed    time.Time // when State or Directory became what they are
+	Changed    time.Time // the last change of State or Directory
 	Past       []string  // directories it had before, the oldest first
 	WasRemoved time.Time // the last removal before it joined again; zero if there was none
 }

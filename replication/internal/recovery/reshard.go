@@ -14,7 +14,7 @@ const reshardPage = 1 << 20
 
 // Reshard makes a new data directory, to.Dir with to.Shards shards, of the records of a node by
 // itself that has another number of shards. They keep their versions and times of expiry, and later
-// versions are higher. What the shards remember of requests is left behind. finish gets the new store before anybody can open it.
+// versions are higher. Remembered requests are left behind. finish gets the new store before the directory can be opened.
 func Reshard(ctx context.Context, from *storage.Store, to storage.Config, finish func(*storage.Store) error) error {
 	return storage.Build(to, from.Identity().NodeID, to.Shards, func(into *storage.Store) error {
 		for i := range from.Identity().Shards {
