@@ -26,7 +26,9 @@ func (n *Node) lookCertificate(failed error) error {
 	if err != nil {
 		message = "the certificate of this node cannot be had, without which it reaches no other: " + err.Error()
 	} else {
-		message = expiryMessage(security.Chain(cfg, n.cfg.Clock()), n.cfg.Clock())
+		chain := security.Chain(cfg, n.cfg.Clock())
+		message = expiryMessage(chain, n.cfg.Clock())
+		n.certificateExpired.Store(len(chain) > 0 && n.cfg.Clock().After(security.Expiry(chain)))
 	}
 	n.alert(alertCertificate, message, message != "")
 	if cfg == nil || n.cfg.Cluster.CheckRenewal == nil {
@@ -51,12 +53,6 @@ func (n *Node) certificateEnds() (end *time.Time) {
 		}
 	}
 	return end
-}
-
-// certificateExpired reports whether other nodes refuse new connections of this one.
-func (n *Node) certificateExpired() bool {
-	end := n.certificateEnds()
-	return end != nil && n.cfg.Clock().After(*end)
 }
 
 // credentials returns what the node shows to others; nil if it has nothing.

@@ -46,9 +46,11 @@ type core struct {
 	backups  backupState
 	// recipient is how other nodes have the master key of this one open their backups; nil until it is made.
 	recipient atomic.Pointer[backupKey]
-	watched   atomic.Bool // see metrics.Parts
-	events    events
-	applying  applyTime
+	// certificateExpired is set by lookCertificate while other nodes refuse new connections of this node.
+	certificateExpired atomic.Bool
+	watched            atomic.Bool // see metrics.Parts
+	events             events
+	applying           applyTime
 
 	unregister func()
 	stopWatch  context.CancelFunc
