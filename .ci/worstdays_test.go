@@ -10,8 +10,10 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math/big"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -216,6 +218,38 @@ func lostMajority(dir string) error {
 	return errors.Join(killServer(dir, 1), killServer(dir, 2), wipe(dir, 1), wipe(dir, 2))
 }
 
+// awaitCaughtUp waits until node n has applied all entries that another node has applied by now. The page bounds the loss to the
+// last moments only for a node that is not behind, and a node that was just restarted may be.
+func awaitCaughtUp(n, other int) error {
+	want, err := appliedEntries(other)
+	for deadline := time.Now().Add(stopTimeout); err == nil && time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+		var has float64
+		if has, err = appliedEntries(n); has >= want {
+			return nil
+		}
+	}
+	return errors.Join(fmt.Errorf("node%d has not caught up with node%d", n, other), err)
+}
+
+// appliedEntries returns the highest index that node n has applied in any shard, by its metrics.
+func appliedEntries(n int) (index float64, _ error) {
+	res, err := (&http.Client{Timeout: stopTimeout}).Get(fmt.Sprintf("http://127.0.0.1:919%d/metrics", n))
+	if err != nil {
+		return 0, err
+	}
+	defer res.Body.Close()
+	text, err := io.ReadAll(res.Body)
+	series := regexp.MustCompile(`(?m)^cache_raft_applied_index\{.*\} (\S+)$`).FindAllSubmatch(text, -1)
+	if len(series) == 0 {
+		return 0, errors.Join(fmt.Errorf("node%d reports no applied index", n), err)
+	}
+	for _, m := range series {
+		applied, parsed := strconv.ParseFloat(string(m[1]), 64)
+		index, err = max(index, applied), errors.Join(err, parsed)
+	}
+	return index, err
+}
+
 func lostMachines(dir string) error {
 	return errors.Join(killServer(dir, 1), killServer(dir, 2), killServer(dir, 3), wipe(dir, 1), wipe(dir, 2), wipe(dir, 3))
 }
@@ -315,6 +349,11 @@ func (d *drill) block(b block) error {
 	if d.witness == nil {
 		d.witness = newWitness(d.runner.dir)
 		time.Sleep(time.Second) // some writes
+	}
+	if strings.EqualFold(b.day, "a lost majority") {
+		if err := awaitCaughtUp(3, 1); err != nil {
+			return fmt.Errorf("%s: %w", today.name, err)
+		}
 	}
 	struck := time.Now()
 	if err := strike(d.runner.dir); err != nil {
