@@ -273,6 +273,9 @@ func (s *sources) set(name, value, from string) error {
 	}
 	s.from[name] = from
 	if err := s.flags.Set(name, value); err != nil {
+		if name == "alert-webhook" { // whose path is a secret
+			value = "..."
+		}
 		return fmt.Errorf("%s: --%s=%q: %w", from, name, value, err)
 	}
 	return nil

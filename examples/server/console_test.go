@@ -75,6 +75,11 @@ func TestConsoleInABrowser(t *testing.T) {
 	if strings.Contains(dom, "<img") || strings.Contains(dom, "<b id") {
 		t.Errorf("what was stored has become a part of the page:\n%s", dom)
 	}
+	a.put(cache.K("json", "x"), `{"account":12345678901234567891,"amount":100.10,"a":"{ \" ,"}`)
+	want := "{\n  \"account\": 12345678901234567891,\n  \"amount\": 100.10,\n  \"a\": \"{ \\\" ,\"\n}"
+	if dom := page(t, a.url+"/ui/#/keys?primary=json&secondary=x&as=JSON"); !strings.Contains(dom, want) {
+		t.Errorf("no %s in\n%s", want, dom)
+	}
 	// A browser takes a path that ends with a part of dots for another one.
 	for secondary, value := range map[string]string{"": "of-the-empty", ".": "of-the-dot", "..": "of-two-dots"} {
 		a.put(cache.K("a", secondary), value)

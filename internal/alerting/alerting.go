@@ -85,6 +85,7 @@ type Watch struct {
 
 	limits  map[string]*threshold
 	usual   map[string]*baseline
+	seen    map[string]time.Time // when there last was an operation of each kind
 	leaders history
 	room    history
 	stalls  history
@@ -97,7 +98,7 @@ type Watch struct {
 func New(options base.AlertOptions, set *metrics.Set, now time.Time) *Watch {
 	return &Watch{
 		options: options.WithDefaults(), set: set, reader: set.NewReader(), last: now,
-		limits: map[string]*threshold{}, usual: map[string]*baseline{},
+		limits: map[string]*threshold{}, usual: map[string]*baseline{}, seen: map[string]time.Time{},
 		leaders: history{keep: movesWithin}, room: history{keep: 60}, stalls: history{keep: 2},
 	}
 }
@@ -240,9 +241,14 @@ func (w *Watch) operations(now time.Time, passed time.Duration, recent []metrics
 }
 
 func (w *Watch) latency(now time.Time, kind string, r metrics.Recent, limit time.Duration) {
-	w.check(now, kind+r.Op, r.P99.Seconds(), limit.Seconds(), w.options.For, func() string {
-		return fmt.Sprintf("1 of 100 operations %q takes %v or more; the slow operations and cache_write_stage_seconds tell where the time goes", r.Op, r.P99.Round(time.Millisecond))
-	})
+	if r.Count > 0 {
+		w.seen[r.Op] = now
+	}
+	if r.Count > 0 || now.Sub(w.seen[r.Op]) >= w.options.For { // a pause between rare operations is no fast one
+		w.check(now, kind+r.Op, r.P99.Seconds(), limit.Seconds(), w.options.For, func() string {
+			return fmt.Sprintf("1 of 100 operations %q takes %v or more; the slow operations and cache_write_stage_seconds tell where the time goes", r.Op, r.P99.Round(time.Millisecond))
+		})
+	}
 	if r.Op != "get" && r.Op != "put" {
 		return
 	}

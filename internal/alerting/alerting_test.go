@@ -191,3 +191,24 @@ func TestHotKey(t *testing.T) {
 		t.Errorf("most: %q %+v", n.log, n.Alerts())
 	}
 }
+
+func TestRareSlowOperationsBesideFastOnes(t *testing.T) {
+	n := newNode(base.AlertOptions{UnusualLatency: -1})
+	for range 14 {
+		n.Observe(metrics.OpMultiPut, 3*time.Second, nil)
+		n.run(30*time.Second, Sample{}, n.put(100, time.Millisecond, nil))
+	}
+	n.run(13*time.Minute, Sample{}, n.put(100, time.Millisecond, nil))
+	n.Observe(metrics.OpMultiPut, 3*time.Second, nil)
+	n.run(10*time.Minute, Sample{}, n.put(100, time.Millisecond, nil))
+	n.want(t, "each half minute, and later a single one", "writes_slow:multiput true 5", "writes_slow:multiput false 13")
+}
+
+func TestDiskThatIsLookedAtAMomentEarly(t *testing.T) {
+	n := newNode(base.AlertOptions{})
+	for minute := range int64(90) { // 1 GB a minute, and five hours are left at the end
+		n.now = n.now.Add(time.Minute - time.Millisecond)
+		n.w.Look(n.now, Sample{Left: 390e9 - minute*1e9})
+	}
+	n.want(t, "five hours")
+}

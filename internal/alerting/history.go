@@ -9,9 +9,9 @@ type history struct {
 	values []float64
 }
 
-// add notes a value if a minute has passed since the one before.
+// add notes a value if a minute has passed since the one before. A look that is due each minute may come a moment early.
 func (h *history) add(now time.Time, value float64) {
-	if !h.last.IsZero() && now.Sub(h.last) < time.Minute {
+	if !h.last.IsZero() && now.Sub(h.last) < time.Minute-time.Second/2 {
 		return
 	}
 	h.last = now

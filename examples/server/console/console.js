@@ -284,6 +284,23 @@ function keys() {
 
 const shown = 64 << 10; // of a value; a megabyte of text makes a browser slow
 
+// indented changes nothing but the white space of JSON: a parser would round large numbers, and drop a repeated name.
+function indented(text) {
+  try { JSON.parse(text); } catch { return 'This is no JSON.'; }
+  let depth = 0;
+  const line = (deeper) => '\n' + '  '.repeat(Math.min(depth += deeper, 40));
+  return text.slice(0, shown).replace(/"(?:[^"\\]|\\.)*"?|\s+|[{}[\],:]/g, (token) => {
+    switch (token[0]) {
+      case '"': return token;
+      case '{': case '[': return token + line(1);
+      case '}': case ']': return line(-1) + token;
+      case ',': return token + line(0);
+      case ':': return ': ';
+      default: return '';
+    }
+  });
+}
+
 async function showValue(out, path, name) {
   let answer, value = new Uint8Array(), version = '0';
   try {
@@ -296,9 +313,8 @@ async function showValue(out, path, name) {
   let text;
   try { text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(value); } catch { /* binary */ }
   const hex = () => Array.from(value.subarray(0, shown / 4), (b, i) => b.toString(16).padStart(2, '0') + (i % 16 === 15 ? '\n' : ' ')).join('');
-  const pretty = () => { try { return JSON.stringify(JSON.parse(text), null, 2); } catch { return 'This is no JSON.'; } };
   const pre = el('pre', { tabindex: 0, 'aria-label': 'Value' });
-  const views = { Text: () => (text === undefined ? 'This is no text.' : text.slice(0, shown)), JSON: pretty, Hex: hex };
+  const views = { Text: () => (text === undefined ? 'This is no text.' : text.slice(0, shown)), JSON: () => indented(text), Hex: hex };
   const look = (as) => { pre.textContent = views[as](); for (const b of tabs) b.setAttribute('aria-pressed', b.textContent === as); };
   const tabs = Object.keys(views).map((as) => button(as, () => look(as)));
   const expires = answer?.headers.get('X-Expires-At');
@@ -316,7 +332,8 @@ async function showValue(out, path, name) {
     editable ? el('form', { onsubmit: guarded(async () => { if (await change(`Write ${name}`, 'PUT', path, { headers: condition, body: area.value })) await again(); }) },
       el('label', { class: 'wide' }, 'New value, which will not expire', area), el('button', {}, 'Write')) : '',
     answer ? button('Delete', async () => { if (await change(`Delete ${name}`, 'DELETE', path, { headers: condition })) await again(); }) : '');
-  if (answer) look(text === undefined ? 'Hex' : 'Text');
+  const asked = new URLSearchParams(location.hash.split('?')[1]).get('as'); // by a link
+  if (answer) look(Object.hasOwn(views, asked) ? asked : text === undefined ? 'Hex' : 'Text');
 }
 
 async function hotParts() {
@@ -365,14 +382,18 @@ const pages = { overview, shards, keys, hot: () => [el('h1', {}, 'Hot and slow')
 let live = []; // [where, what] of the parts that are asked again
 let trouble = ''; // why the latest refresh failed, as long as that is on the page
 let turn = 0; // counts pages, so that the answer for one does not get into the next
+const longestPause = 30000; // ms for which a part stays as it is while somebody reads it
 
 async function refresh(quietly = false) {
   const mine = turn;
   const results = await Promise.allSettled(live.map(async ([where, what]) => {
     const parts = [await what()].flat().filter((p) => p != null);
     const selected = !getSelection().isCollapsed && where.contains(getSelection().anchorNode);
-    if (mine !== turn || (quietly && (selected || where.contains(document.activeElement)))) return; // somebody reads it
+    const focused = where.contains(document.activeElement);
+    if (mine !== turn || (quietly && (selected || focused) && Date.now() - where.shownAt < longestPause)) return;
+    where.shownAt = Date.now();
     where.replaceChildren(...parts);
+    if (quietly && focused) where.querySelector('.scroll')?.focus({ preventScroll: true });
   }));
   if (mine !== turn) return;
   const failed = results.find((r) => r.status === 'rejected');

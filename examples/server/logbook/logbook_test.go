@@ -148,7 +148,12 @@ func TestWithoutKey(t *testing.T) {
 	if strings.Contains(text, "4711") || !strings.Contains(text, "unavailable") {
 		t.Error(text)
 	}
-	for _, a := range []slog.Attr{slog.String("error", err.Error()), slog.Any("error", &cache.Error{Op: "multiput", Err: &cache.VersionError{Key: key}})} {
+	for _, a := range []slog.Attr{
+		slog.String("error", err.Error()),
+		slog.Any("error", &cache.Error{Op: "multiput", Err: &cache.VersionError{Key: key}}),
+		slog.Any("error", &cache.Error{Op: "multiput", Err: fmt.Errorf("%w: %v", cache.ErrBounds, key)}),
+		slog.Any("error", &cache.Error{Op: "get", Key: cache.K(strings.Repeat("4711", 100), ""), Err: cache.ErrUnavailable}),
+	} {
 		if text := withoutKeys(nil, a).Value.String(); strings.Contains(text, "4711") {
 			t.Error(text)
 		}

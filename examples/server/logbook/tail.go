@@ -63,14 +63,23 @@ func withoutKeys(_ []string, a slog.Attr) slog.Attr {
 		}
 	}
 	if err, ok := a.Value.Any().(error); ok {
-		text := err.Error()
-		if e, ok := errors.AsType[*cache.Error](err); ok && !e.Key.IsZero() {
-			text = strings.ReplaceAll(text, e.Key.String(), hidden)
-		}
-		if e, ok := errors.AsType[*cache.VersionError](err); ok { // of a batch
-			text = strings.ReplaceAll(text, e.Key.String(), hidden)
-		}
-		return slog.String(a.Key, text)
+		return slog.String(a.Key, errorWithoutKeys(err))
 	}
 	return a
+}
+
+// errorWithoutKeys returns the text of an error of the cache without the keys in it.
+func errorWithoutKeys(err error) string {
+	// What is wrong with a request is told by its keys, of which a batch has many.
+	for _, kind := range []error{cache.ErrNotFound, cache.ErrVersionMismatch, cache.ErrBounds, cache.ErrDecode, cache.ErrInvalid, cache.ErrTooLarge, cache.ErrPermission} {
+		if errors.Is(err, kind) {
+			return kind.Error() + ": " + hidden
+		}
+	}
+	text := err.Error()
+	if e, ok := errors.AsType[*cache.Error](err); ok && !e.Key.IsZero() {
+		shortened := strings.TrimPrefix((&cache.Error{Key: e.Key}).Error(), "cache ")
+		text = strings.NewReplacer(e.Key.String(), hidden, shortened, hidden).Replace(text)
+	}
+	return text
 }
