@@ -198,7 +198,7 @@ type ClusterOptions struct {
 	// MaxClockOffset is the greatest difference between the clocks of two nodes, default 500 ms.
 	MaxClockOffset time.Duration
 	// SnapshotBytesPerSec bounds the bandwidth for copying shards; 0 is no
-	// bound.
+	// bound, and less than 64 KiB stands for that.
 	SnapshotBytesPerSec int64
 }
 
@@ -268,7 +268,8 @@ type LimitOptions struct {
 }
 
 // RequestOptions configure the memory for request ids, see
-// [WithRequestID].
+// [WithRequestID]. Give all nodes the same: the node that leads a shard drops ids for all
+// of its copies, so only the least values of any node can be relied on.
 type RequestOptions struct {
 	// Retention is the time for which an id is remembered, default 10 minutes, at least
 	// 1 s and at most 7 days.

@@ -207,6 +207,9 @@ func TestPathsOutliveTheWorkingDirectory(t *testing.T) {
 			t.Error(err)
 		}
 	}
+	if err := c.Admin().Backup(t.Context(), filepath.Join(home, "data", "b")); !errors.Is(err, ErrInvalid) {
+		t.Errorf("a backup into the data directory: %v", err)
+	}
 	if report, err := c.Admin().AuditVerify(t.Context()); err != nil || report.Records == 0 {
 		t.Errorf("%+v, %v", report, err)
 	}

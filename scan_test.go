@@ -98,3 +98,42 @@ func each[T any](scan iter.Seq2[T, error], item func()) error {
 	}
 	return nil
 }
+
+// What a scan has given counts for the commit, though the scan is stopped only after the transaction.
+func TestUnfinishedScanOfATransaction(t *testing.T) {
+	c, key, runs := open(t, cache.Options{}), cache.K("account", "balance"), 0
+	put := func(value string) {
+		if _, err := c.Put(t.Context(), key, []byte(value)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	put("old")
+	_, err := c.Update(t.Context(), func(tx *cache.Tx) error {
+		next, stop := iter.Pull2(tx.RangeScan(cache.Primary("account")))
+		t.Cleanup(stop)
+		it, err, _ := next()
+		if runs++; runs == 1 {
+			put("new")
+		}
+		return errors.Join(err, tx.Put(key, append(it.Value, '!')))
+	})
+	if it, failed := c.Get(t.Context(), key); err != nil || failed != nil || string(it.Value) != "new!" {
+		t.Errorf("%q after %d runs; %v, %v", it.Value, runs, err, failed)
+	}
+}
+
+func TestScanIsInTheAuditBeforeItsItems(t *testing.T) {
+	var opts cache.Options
+	opts.Security.Audit = cache.AuditOptions{Dir: t.TempDir(), Data: cache.AuditAll}
+	c := open(t, opts)
+	fill(t, c, "p", 2)
+	once := func() {
+		if lines := auditLines(t, opts.Security.Audit.Dir, "rangescan"); len(lines) != 1 {
+			t.Errorf("the audit has %q", lines)
+		}
+	}
+	if err := each(c.RangeScan(t.Context(), cache.All()), once); err != nil {
+		t.Error(err)
+	}
+	once()
+}

@@ -52,6 +52,7 @@ const (
 	maxDeadNodeGrace     = 30 * 24 * time.Hour
 	minClockOffset       = 10 * time.Millisecond // below it the measurement itself is as far off
 	maxClockOffset       = time.Hour
+	minSnapshotRate      = 64 << 10 // below it the receiver of a copy gives up
 )
 
 // Validate returns nil if the options can be used, or an error that joins all
@@ -263,7 +264,7 @@ func badNodeID(id string) string {
 // in. The options must be valid.
 func (o *Options) resolve() node.Config {
 	return node.Config{
-		Dir:    o.Dir,
+		Dir:    absolute(o.Dir),
 		NodeID: o.NodeID,
 		Shards: o.Shards, // 0 is left to storage, which knows what Dir has
 		Storage: storage.Config{ // whose constants have the same values
@@ -308,14 +309,18 @@ func (o *Options) resolveCluster() (*node.ClusterConfig, error) {
 	if c.Addr == "" {
 		return nil, nil
 	}
+	grace := c.DeadNodeGrace.Truncate(time.Microsecond) // as the catalog keeps it
 	cfg := &node.ClusterConfig{
 		Addr: c.Addr, Advertise: c.Advertise, Peers: slices.Clone(c.Peers), Expect: c.Expect, Zone: c.Zone, Insecure: c.Insecure,
 		Name:                cmp.Or(c.Name, DefaultClusterName),
 		Replication:         cmp.Or(c.ReplicationFactor, DefaultReplicationFactor),
-		DeadNodeGrace:       cmp.Or(c.DeadNodeGrace, DefaultDeadNodeGrace),
-		Asked:               ClusterSettings{ReplicationFactor: c.ReplicationFactor, DeadNodeGrace: c.DeadNodeGrace},
+		DeadNodeGrace:       cmp.Or(grace, DefaultDeadNodeGrace),
+		Asked:               ClusterSettings{ReplicationFactor: c.ReplicationFactor, DeadNodeGrace: grace},
 		MaxClockOffset:      cmp.Or(c.MaxClockOffset, DefaultMaxClockOffset),
 		SnapshotBytesPerSec: c.SnapshotBytesPerSec,
+	}
+	if c.SnapshotBytesPerSec > 0 {
+		cfg.SnapshotBytesPerSec = max(c.SnapshotBytesPerSec, minSnapshotRate)
 	}
 	if c.Insecure {
 		return cfg, nil

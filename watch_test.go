@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -425,6 +426,31 @@ func TestHistoryIsBounded(t *testing.T) {
 		}
 	}
 	t.Error("there is no metric of the history")
+}
+
+// A history at its bound loses its older half, also if another watch has just begun.
+func TestNewWatchCutsNoHistoryShort(t *testing.T) {
+	if testkit.Simulate(t, TestNewWatchCutsNoHistoryShort) {
+		return
+	}
+	opts := cache.Options{Storage: cache.StorageOptions{MemTableBytes: 1 << 20}}
+	opts.History.MaxBytes = 2 << 20
+	c, key := open(t, opts), cache.K("ledger", "")
+	f := &follower{items: map[cache.Key]cache.Item{}}
+	f.until(t, c, cache.OneKey(key), current)
+	value, noise := make([]byte, 50<<10), rand.NewChaCha8([32]byte{})
+	for i := range 90 {
+		_, _ = noise.Read(value)
+		if _, err := c.Put(t.Context(), key, value); err != nil {
+			t.Fatal(err)
+		}
+		if time.Sleep(time.Second); i%4 == 0 {
+			new(follower).until(t, c, cache.OneKey(cache.K("ledger", fmt.Sprint(i))), current)
+		}
+		if i%9 == 0 {
+			f.until(t, c, cache.OneKey(key), current)
+		}
+	}
 }
 
 // TestWatchEndsAtOnce: a watch that has read ahead reports no more of that after its context has ended or the cache was closed, since a

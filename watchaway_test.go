@@ -30,3 +30,13 @@ func TestWatchAway(t *testing.T) {
 		})
 	}
 }
+
+func TestIdleWatchOutlastsAShortCallTimeout(t *testing.T) {
+	if testkit.Simulate(t, TestIdleWatchOutlastsAShortCallTimeout) {
+		return
+	}
+	for _, timeout := range []time.Duration{time.Second, 10 * time.Second} {
+		c, began := open(t, cache.Options{Limits: cache.LimitOptions{CallTimeout: timeout}}), time.Now()
+		new(follower).until(t, c, cache.Primary("a"), func(cache.Event) bool { return time.Since(began) > time.Minute })
+	}
+}

@@ -105,8 +105,8 @@ func (h *Host) openLineage() (err error) {
 
 // historyTrim is when the history of a shard was looked at. It is used by the sweeper only.
 type historyTrim struct {
-	looked time.Time
-	empty  bool
+	looked  time.Time
+	emptyAt base.Version // Machine.Changed when it was found to have no changes
 }
 
 // historyRoom is the last answer of historyFits. It is used by the sweeper only.
@@ -127,8 +127,8 @@ func (h *Host) historyFits() bool {
 
 // historyTo returns the version up to which the history of a shard is to be removed now; 0 = nothing.
 func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
-	t, watched := &h.trims[m.Shard()], m.Watched()
-	if len(watched) == 0 && t.empty || time.Since(t.looked) < historyInterval {
+	t, watched, changed := &h.trims[m.Shard()], m.Watched(), m.Changed()
+	if len(watched) == 0 && t.emptyAt == changed || time.Since(t.looked) < historyInterval {
 		return 0, nil
 	}
 	t.looked = time.Now()
@@ -136,9 +136,11 @@ func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
 	oldest := now - base.Version(h.cfg.History.Retention.Microseconds())
 	if _, free := h.Store.Sizes(); free < scarceBytes {
 		oldest = max(oldest, now-base.Version(time.Minute.Microseconds()))
-	} else if h.Store.HistoryBytes(m.Shard(), m.TrimmedTo()) > h.cfg.History.MaxBytes/int64(len(h.Shards)) && !h.historyFits() {
-		for _, w := range watched { // half of the time that it covers; the next look may find more
-			oldest = max(oldest, w.Since+(now-min(w.Since, now))/2)
+	} else if used := h.Store.HistoryBytes(m.Shard(), m.TrimmedTo()); used > h.cfg.History.MaxBytes/int64(len(h.Shards)) && !h.historyFits() {
+		// The time that it covers is halved until that frees a quarter; the next look may find more.
+		oldest = max(oldest, min(m.TrimmedTo(), now))
+		for now-oldest > base.Version(time.Second.Microseconds()) && h.Store.HistoryBytes(m.Shard(), oldest) > used/4*3 {
+			oldest += (now - oldest) / 2
 		}
 	}
 	if to, err = h.Store.LastChange(m.Shard(), oldest); err != nil {
@@ -149,6 +151,12 @@ func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
 			to = max(to, 1) // which removes the range, and no changes
 		}
 	}
-	t.empty = len(watched) == 0 && to == 0
-	return to, nil
+	if len(watched) > 0 || to != 0 {
+		return to, nil
+	}
+	last, err := h.Store.LastChange(m.Shard(), changed)
+	if err == nil && last == 0 {
+		t.emptyAt = changed
+	}
+	return 0, err
 }

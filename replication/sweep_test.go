@@ -54,3 +54,44 @@ func TestSweepGoesPastDamagedRecords(t *testing.T) {
 		return err == nil && !head.Exists()
 	})
 }
+
+// Writes are so rare that some looks at the history find nothing old enough to remove.
+func TestHistoryThatNobodyWatchesIsRemoved(t *testing.T) {
+	if testkit.Simulate(t, TestHistoryThatNobodyWatchesIsRemoved) {
+		return
+	}
+	store, err := storage.Open(storage.Config{Dir: "/db", FS: vfs.NewMem(), Shards: 1, Durability: storage.Synced, DiskReserveBytes: -1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	h, err := OpenSolo(Config{
+		Store: store, Clock: time.Now, Logger: slog.New(slog.DiscardHandler), Synced: true, MaxInFlight: 1000, SweepInterval: time.Second,
+		History: History{Retention: time.Minute, MaxBytes: 1 << 30},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { h.Close(); _ = store.Close() }()
+	if err := h.keepChanges(t.Context(), 0, base.All(), base.VersionAt(time.Now().Add(2*time.Minute))); err != nil {
+		t.Fatal(err)
+	}
+	for range 5 {
+		if _, err := h.Write(t.Context(), &base.Write{Key: base.K("a", ""), Value: []byte("y")}, base.RequestID{}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(25 * time.Second)
+	}
+	last := func() base.Version {
+		version, err := store.LastChange(0, base.VersionAt(time.Now()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return version
+	}
+	if last() == 0 {
+		t.Fatal("no change was kept")
+	}
+	if time.Sleep(3 * time.Minute); last() != 0 {
+		t.Error("changes are left")
+	}
+}

@@ -37,6 +37,7 @@ type Tx struct {
 
 	reads        map[base.Key]base.Version
 	ranges       []rangeRead
+	scanning     []*scanRead  // scans that have begun and not ended
 	firstExpiry  base.Version // when the first item expires that was read; 0 if none does
 	newestRead   base.Version
 	inconsistent bool // a key of another node was read twice and had changed between
@@ -404,38 +405,68 @@ func (tx *Tx) recordScan(items iter.Seq2[base.Item, error], r base.Range, revers
 		return items
 	}
 	return func(yield func(base.Item, error) bool) {
-		digests := make(map[base.ShardID]*logentry.RangeDigest)
-		save := func(seen base.Range) {
-			for _, id := range tx.h.ShardsIn(seen) {
-				read := logentry.RangeRead{Range: seen}
-				if d := digests[id]; d != nil {
-					read.Digest = d.Sum()
-				}
-				tx.ranges = append(tx.ranges, rangeRead{id, read})
-			}
-		}
-		var last base.Key
+		s := &scanRead{whole: r, reverse: reverse, digests: map[base.ShardID]*logentry.RangeDigest{}}
+		tx.scanning = append(tx.scanning, s)
 		for it, err := range items {
 			if err == nil {
-				id := tx.h.ShardOf(it.Key)
-				if digests[id] == nil {
-					digests[id] = &logentry.RangeDigest{}
-				}
-				digests[id].Add(it.Key, it.Version)
+				s.add(tx.h.ShardOf(it.Key), it)
 				tx.recordItem(it)
-				last = it.Key
 			}
 			if !yield(it, err) || err != nil {
-				if !last.IsZero() {
-					save(r.Through(last, reverse))
-				}
+				tx.endScan(s, false)
 				return
 			}
 		}
-		if !r.Empty() {
-			save(r)
-		}
+		tx.endScan(s, true)
 	}
+}
+
+// scanRead is what a scan has read so far.
+type scanRead struct {
+	whole   base.Range
+	reverse bool
+	last    base.Key
+	digests map[base.ShardID]*logentry.RangeDigest
+}
+
+func (s *scanRead) add(shard base.ShardID, it base.Item) {
+	if s.digests[shard] == nil {
+		s.digests[shard] = &logentry.RangeDigest{}
+	}
+	s.digests[shard].Add(it.Key, it.Version)
+	s.last = it.Key
+}
+
+// endScan records what a scan has read, unless that has been done.
+func (tx *Tx) endScan(s *scanRead, complete bool) {
+	at := slices.Index(tx.scanning, s)
+	if at < 0 {
+		return
+	}
+	tx.scanning = slices.Delete(tx.scanning, at, at+1)
+	seen := s.whole
+	if seen.Empty() || !complete && s.last.IsZero() {
+		return
+	}
+	if !complete {
+		seen = seen.Through(s.last, s.reverse)
+	}
+	for _, id := range tx.h.ShardsIn(seen) {
+		read := logentry.RangeRead{Range: seen}
+		if d := s.digests[id]; d != nil {
+			read.Digest = d.Sum()
+		}
+		tx.ranges = append(tx.ranges, rangeRead{id, read})
+	}
+}
+
+// run calls the function of the transaction. That may leave a scan unfinished, by iter.Pull or by a panic that it recovers from.
+func (tx *Tx) run(fn func(*Tx) error) error {
+	err := fn(tx)
+	for len(tx.scanning) > 0 {
+		tx.endScan(tx.scanning[0], false)
+	}
+	return err
 }
 
 // ownItems returns what the transaction has written in a range, in the order of the scan; deletions

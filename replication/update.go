@@ -93,7 +93,7 @@ func (h *Host) updateOnce(ctx context.Context, limits base.Limits, opts base.TxO
 	if version, known, err := h.earlierResult(ctx, opts, tx.view.Confirmed()); err != nil || known {
 		return version, nil, err
 	}
-	err = fn(tx)
+	err = tx.run(fn)
 	tx.done = true
 	if err != nil && !id.IsZero() {
 		// An earlier call with this id may have been applied just now, and fn may have failed because

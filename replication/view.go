@@ -72,7 +72,7 @@ func (h *Host) viewOnce(ctx context.Context, limits base.Limits, since base.Vers
 	defer tx.close()
 	tx.locked, tx.lockDeadline = locked, time.Now().Add(inflight.LockTimeout/4) // half the time of the locks
 	tx.view.SetNow(max(tx.view.Now(), uint64(since)))
-	if again, err := tx.finishReadOnly(fn(tx)); !again {
+	if again, err := tx.finishReadOnly(tx.run(fn)); !again {
 		return nil, err
 	}
 	return tx, nil

@@ -29,6 +29,7 @@ const (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // a second signal ends a command that waits for its input or its output
 	code := run(ctx, os.Args[1:], terminal{os.LookupEnv, os.Stdin, os.Stdout, os.Stderr})
 	stop()
 	os.Exit(code)

@@ -100,7 +100,6 @@ func TestBadConfigExitsWithTwo(t *testing.T) {
 		{args: []string{"--retention", "-1h"}, want: "--retention"},
 		{args: []string{"--backup-every", "1s"}, want: "--backup-every"},
 		{args: []string{"--backup-keep", "0"}, want: "--backup-keep"},
-		{args: []string{"--alert-webhook", "alerts"}, want: "want an address"},
 		{env: []string{"CACHE_ALERT_WEBHOOK", "hooks.example/secret"}, want: `--alert-webhook="...": want an address`},
 		{args: []string{"--seeds", "a", "--insecure"}, want: "no address"},
 		{args: []string{"--seeds", "a:0", "--insecure"}, want: "no address"},

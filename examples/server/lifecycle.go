@@ -120,7 +120,6 @@ func serveAs(ctx context.Context, cfg config, book *logbook.Logs, started func(p
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, backups.Close()) }()
 
 	// The ports come before the directory: a taken port is found out without
 	// having touched any data.

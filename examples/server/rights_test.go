@@ -116,7 +116,13 @@ func TestAuditFlags(t *testing.T) {
 	if again, err := cfg.audit.Options(log); err != nil || string(again.KeyHash) != string(first.KeyHash) {
 		t.Errorf("another secret after a restart: %v", err)
 	}
-	if err := errors.Join(os.Remove(filepath.Join(dir, "secret")), os.MkdirAll(filepath.Join(cfg.audit.Dir, "records"), 0o700)); err != nil {
+	if err := errors.Join(os.Remove(filepath.Join(dir, "secret")), os.MkdirAll(filepath.Join(cfg.audit.Dir, "lost+found"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := cfg.audit.Options(log); err != nil {
+		t.Errorf("on a new volume: %v", err)
+	}
+	if err := errors.Join(os.Remove(filepath.Join(dir, "secret")), os.WriteFile(filepath.Join(cfg.audit.Dir, "audit-n-1.jsonl"), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := cfg.audit.Options(log); err == nil || !strings.Contains(err.Error(), "bring the file back") {

@@ -59,7 +59,6 @@ func newAPI(t *testing.T, change func(*server)) *api {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = backups.Close() })
 	s := &server{
 		store: store, admin: store.Admin(), done: store.Done(), cause: store.Err, backups: backups,
 		instruments: instruments.New(), log: slog.New(slog.DiscardHandler),

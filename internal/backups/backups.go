@@ -203,6 +203,9 @@ func Verified(dir string, sound bool) error {
 // if there is none, and ErrConflict if it may still be written.
 func Remove(dir string) error {
 	dir = filepath.Clean(dir)
+	if info, err := os.Lstat(dir); err == nil && info.Mode()&fs.ModeSymlink != 0 {
+		return fmt.Errorf("%w: %s is a link; name the backup itself", base.ErrInvalid, dir)
+	}
 	if Shards(dir) == 0 {
 		return fmt.Errorf("%w: %s is not a backup", base.ErrInvalid, dir)
 	}

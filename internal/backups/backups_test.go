@@ -168,6 +168,10 @@ func TestListThroughALink(t *testing.T) {
 	for _, name := range []string{"a", "nightly/b"} {
 		backup(t, place, filepath.FromSlash(name), 0)
 	}
+	latest := filepath.Join(t.TempDir(), "latest")
+	if err := errors.Join(os.Symlink(filepath.Join(place, "a"), latest), Remove(latest)); !errors.Is(err, base.ErrInvalid) {
+		t.Errorf("the removal of a link to a backup: %v", err)
+	}
 	if list, err := List(link); err != nil || len(list) != 2 {
 		t.Errorf("%+v, %v", list, err)
 	}

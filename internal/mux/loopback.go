@@ -16,7 +16,7 @@ func (c *Config) control(_, address string, raw syscall.RawConn) error {
 		return fmt.Errorf("%w: %s is not a loopback address, and Insecure allows no other; "+
 			"configure TLS certificates, or stay on 127.0.0.1 or ::1", base.ErrInvalid, address)
 	}
-	return tune(raw)
+	return tune(raw, deadPeerAfter)
 }
 
 // isLoopback reports whether an address with a port is in 127.0.0.0/8 or ::1.

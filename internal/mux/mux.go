@@ -105,6 +105,23 @@ func defaultLimits() limits {
 // the exponential back-off of TCP.
 const deadPeerAfter = 5 * time.Second
 
+// AllowSlowReader lifts deadPeerAfter from a connection: Linux also counts the time in which a peer that is
+// alive reads nothing. The caller has to notice a dead peer in another way.
+func AllowSlowReader(conn net.Conn) error {
+	if c, ok := conn.(*tlsConn); ok {
+		conn = c.raw
+	}
+	tcp, ok := conn.(*net.TCPConn)
+	if !ok {
+		return nil
+	}
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return err
+	}
+	return tune(raw, 0)
+}
+
 // Mux is the port of a node. It is safe for concurrent use.
 type Mux struct {
 	cfg       Config

@@ -2,7 +2,10 @@
 
 package mux
 
-import "syscall"
+import (
+	"syscall"
+	"time"
+)
 
 // tune does nothing where there is no TCP_USER_TIMEOUT.
-func tune(syscall.RawConn) error { return nil }
+func tune(syscall.RawConn, time.Duration) error { return nil }

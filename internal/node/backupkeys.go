@@ -23,9 +23,9 @@ const (
 	// keyAttempts and keyPause are for nodes that have just started, and are about to have a key pair.
 	keyAttempts = 3
 	keyPause    = time.Second
-	// maxRecipientBytes bounds what a backup has for other nodes: more than a hundred of them, with the longest keys
-	// that may be.
-	maxRecipientBytes = 480 << 10
+	// maxRecipientBytes bounds what a backup has for other nodes: ninety of them, with the longest keys
+	// that may be. In base64, and beside the files of 1,024 shards, that fits into a manifest.
+	maxRecipientBytes = 400 << 10
 	recipientExtras   = 200 // bytes of a sealed key beside the wrapped one
 )
 

@@ -81,16 +81,19 @@ func (n *Node) RangeScan(ctx context.Context, r base.Range, ro base.ReadOptions)
 		c := call{op: metrics.OpRangeScan, start: n.metrics.Start()}
 		var failed error
 		defer func() {
-			if n.audit != nil && n.audits(&c, failed) {
-				c.scan = n.audit.Range(r)
+			n.metrics.Done(c.op, c.start, c.key, c.keys, failed)
+			if failed != nil {
+				_ = n.writeDownScan(&c, r, failed) // the caller has its error
 			}
-			_ = n.done(&c, failed) // the items have been seen
 		}()
 		var guard *longCall
 		if n.who != nil {
 			guard = &longCall{session: n.who}
 		}
-		if failed = n.beginScan(ctx, "rangescan", r, guard); failed != nil {
+		if failed = n.beginScan(ctx, "rangescan", r, guard); failed == nil {
+			failed = n.writeDownScan(&c, r, nil) // before any item is seen: the loop may outlast the audit
+		}
+		if failed != nil {
 			yield(base.Item{}, failed)
 			return
 		}
@@ -109,6 +112,15 @@ func (n *Node) RangeScan(ctx context.Context, r base.Range, ro base.ReadOptions)
 			}
 		}
 	}
+}
+
+// writeDownScan is writeDown for the beginning of a scan, or for its failure.
+func (n *Node) writeDownScan(c *call, r base.Range, err error) error {
+	if n.audit == nil || !n.audits(c, err) {
+		return err
+	}
+	c.scan = n.audit.Range(r)
+	return n.writeDown(c, err)
 }
 
 func (n *Node) beginScan(ctx context.Context, op string, r base.Range, guard *longCall) error {

@@ -454,6 +454,37 @@ func TestFileRemoved(t *testing.T) {
 	}
 }
 
+// Writes succeed and fsync fails, as on a share that is full.
+func TestDownWhileSyncsFail(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	cfg := config(dir, "n")
+	cfg.tick = 10 * time.Millisecond
+	var full atomic.Bool
+	var failures, changes atomic.Int32
+	cfg.OnChange = func(error) { changes.Add(1) }
+	cfg.fsync = func(*os.File) error {
+		if !full.Load() {
+			return nil
+		}
+		failures.Add(1)
+		return errors.New("full")
+	}
+	l := mustOpen(t, cfg)
+	full.Store(true)
+	_ = l.Append(Record{Do: "put"}) // a tick may come first
+	testkit.Eventually(t, time.Minute, "some failures", func() bool { return failures.Load() > 3 })
+	if l.Err() == nil || changes.Load() != 1 {
+		t.Errorf("%v after %d changes", l.Err(), changes.Load())
+	}
+	full.Store(false)
+	testkit.Eventually(t, time.Minute, "the audit to work", func() bool { return l.Err() == nil })
+	l.Close()
+	if report := verify(t, dir); len(report.Problems) > 0 {
+		t.Errorf("%+v", report)
+	}
+}
+
 // TestRotatedByOthers: a program that copies and empties the file, or moves it away and makes an
 // empty one, is noticed, the audit goes on in another file, and Verify finds what is missing.
 func TestRotatedByOthers(t *testing.T) {

@@ -61,6 +61,8 @@ type file struct {
 	began     time.Time // time of the first record
 	head      head      // of what is written
 	dirty     bool
+	unsure    bool // the last fsync has failed, so a write does not count without one
+	fsync     func(*os.File) error
 	amiss     string // how the run before has ended, for the record of the start; "" if in order
 }
 
@@ -264,6 +266,11 @@ func (f *file) write(lines []byte, end head) error {
 		}
 		return errors.Join(err, f.close()) // the records before it were answered
 	}
+	if f.unsure {
+		if err := f.flush(); err != nil {
+			return errors.Join(err, f.f.Truncate(f.size), f.drop())
+		}
+	}
 	f.size += int64(n)
 	f.head, f.dirty = end, true
 	return nil
@@ -300,7 +307,7 @@ func (f *file) sync() error {
 		return nil
 	}
 	if f.dirty {
-		if err := diskio.Sync(f.f.Sync); err != nil {
+		if err := f.flush(); err != nil {
 			return errors.Join(err, f.drop())
 		}
 		f.dirty = false
@@ -325,8 +332,13 @@ func (f *file) close() error {
 	if f.f == nil {
 		return nil
 	}
-	err := diskio.Sync(f.f.Sync)
-	return errors.Join(err, f.drop())
+	return errors.Join(f.flush(), f.drop())
+}
+
+func (f *file) flush() error {
+	err := diskio.Sync(func() error { return f.fsync(f.f) })
+	f.unsure = err != nil
+	return err
 }
 
 // old returns the last record in the files that were closed before retain; 0 if there are none.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"sync"
 	"syscall"
 	"time"
@@ -31,9 +32,10 @@ type Config struct {
 	// again, before any caller learns of it. It must not block, and must not call the Log.
 	OnChange func(error)
 
-	fileBytes int64         // 0: as in production
-	timeout   time.Duration // appendTimeout
-	tick      time.Duration // tickInterval
+	fileBytes int64                // 0: as in production
+	fsync     func(*os.File) error // nil: as in production
+	timeout   time.Duration        // appendTimeout
+	tick      time.Duration        // tickInterval
 }
 
 const (
@@ -119,7 +121,10 @@ func Open(cfg Config) (*Log, error) {
 	cfg.timeout = cmp.Or(cfg.timeout, appendTimeout)
 	cfg.tick = cmp.Or(cfg.tick, tickInterval)
 	l := &Log{cfg: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{}), over: make(chan struct{}), next: newBatch()}
-	l.file = file{dir: cfg.Dir, node: cfg.Node}
+	l.file = file{dir: cfg.Dir, node: cfg.Node, fsync: (*os.File).Sync}
+	if cfg.fsync != nil {
+		l.file.fsync = cfg.fsync
+	}
 	err := l.file.open()
 	if err != nil && (cfg.Strict || !passes(err)) {
 		l.file.unlock()

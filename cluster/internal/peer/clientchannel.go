@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -165,18 +166,29 @@ func (s *clientChannel) tick(now time.Time) {
 	}
 	age := now.Sub(s.born)
 	s.retired = s.retired || age >= 2*s.cfg.MaxConnAge || now.Sub(s.lastUse) >= s.cfg.IdleTimeout
-	end := s.retired && (!busy || age >= 2*s.cfg.MaxConnAge)
+	end := s.retired && (!busy || age >= 2*s.cfg.MaxConnAge && s.streams == 0) // a backup of a shard may take hours
 	renew := !s.retired && !now.Before(s.renewAt)
 	if renew {
 		s.renewAt = now.Add(s.cfg.MaxConnAge / renewals)
 	}
+	var spare *stream
+	if len(s.idle) > keptStreams {
+		spare = s.idle[0]
+		s.idle = slices.Delete(s.idle, 0, 1)
+	}
 	s.mu.Unlock()
+	if spare != nil {
+		spare.close()
+	}
 	if end {
 		s.end(errRetired)
 	} else if renew {
 		s.endpoint.renew(s)
 	}
 }
+
+// keptStreams is how many idle streams a channel keeps for long. Each takes one of the connections that the peer accepts.
+const keptStreams = 2
 
 // renewals is how often another connection is tried in the place of one that has MaxConnAge.
 const renewals = 60

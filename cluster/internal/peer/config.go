@@ -62,7 +62,7 @@ type Config struct {
 	// IdleTimeout is how long a channel without calls stays open: 5 minutes.
 	IdleTimeout time.Duration
 	// MaxConnAge is the age at which another channel is opened in the place of one, so that new certificates
-	// take effect: an hour. If none can be opened, the old one takes calls for as long again.
+	// take effect: an hour. If none can be opened, the old one takes calls for as long again. Streams stay until they end.
 	MaxConnAge time.Duration
 	// MaxBackoff bounds the pause after a failure to connect, in which all
 	// calls fail at once: 2 s.

@@ -14,18 +14,18 @@ import (
 )
 
 // Copies returns on how many nodes a shard should be. A replication factor of two means three where
-// there are as many nodes: of two voters both are needed, so the shard would survive no failure.
+// there are as many nodes: of two voters both are needed, so the shard would survive no failure. An even
+// number above two stands for one less, as shards have an odd number of voters.
 func Copies(s catalog.Settings) int {
 	if s.Replication == 2 {
 		return 3
 	}
-	return s.Replication
+	return shard.Voters(s.Replication, catalog.MaxNodes)
 }
 
-// WantedCopies returns how many copies of each shard the user has asked for. An even number
-// above two stands for one less, as shards have an odd number of voters.
+// WantedCopies returns how many copies of each shard the user has asked for.
 func WantedCopies(s catalog.Settings) int {
-	return min(s.Replication, shard.Voters(Copies(s), catalog.MaxNodes))
+	return min(s.Replication, Copies(s))
 }
 
 // minWorking returns how many replicas of a shard have to work before one on a draining node is

@@ -54,3 +54,30 @@ func TestMayLeave(t *testing.T) {
 		}
 	}
 }
+
+func TestEvenFactorLeavesNoNodeEmpty(t *testing.T) {
+	for _, test := range []struct{ nodes, factor int }{{4, 4}, {8, 4}, {6, 6}} {
+		state, _ := catalogtest.Founded(t, test.nodes, test.factor)
+		used := map[string]bool{}
+		for _, on := range FirstPlacement(state.Members(), catalog.Settings{Shards: 30, Replication: test.factor}) {
+			for _, node := range on {
+				used[node] = true
+			}
+		}
+		if len(used) != test.nodes {
+			t.Errorf("%+v: %d nodes have data", test, len(used))
+		}
+	}
+}
+
+func TestLeaderAloneIsNoMajority(t *testing.T) {
+	leader := replication.ReplicaStatus{Leader: 1, Voters: []replication.Member{{Replica: 1}, {Replica: 2}, {Replica: 3}}}
+	leader.Replica = 1
+	for other, want := range map[uint64]bool{2: true, 4: false} {
+		var follower replication.ReplicaStatus
+		follower.Replica = other
+		if got := WithMajority(map[string][]replication.ReplicaStatus{"a": {leader}, "b": {follower}})[0]; got != want {
+			t.Errorf("beside replica %d: %v", other, got)
+		}
+	}
+}

@@ -138,10 +138,9 @@ func (a *Keeper) renew(ctx context.Context) error {
 		return err
 	}
 	next := a.file + ".new"
-	if err := os.Remove(next); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+	if err = os.Remove(next); err == nil || errors.Is(err, fs.ErrNotExist) {
+		err = os.WriteFile(next, []byte(secret+"\n"), 0o600)
 	}
-	err = os.WriteFile(next, []byte(secret+"\n"), 0o600)
 	if err == nil {
 		err = os.Rename(next, a.file)
 	}

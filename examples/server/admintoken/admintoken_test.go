@@ -60,6 +60,11 @@ func TestAdminTokenComesBack(t *testing.T) {
 	t.Cleanup(func() { _ = c.Close() })
 	token := New(c, filepath.Join(t.TempDir(), "missing", "token"), slog.New(slog.DiscardHandler))
 	token.ensure(t.Context())
+	token.file = filepath.Join(t.TempDir(), "token")
+	if err := os.MkdirAll(filepath.Join(token.file+".new", "in-the-way"), 0o700); err != nil { // cannot be removed, as on a read-only disk
+		t.Fatal(err)
+	}
+	token.ensure(t.Context())
 	if tokens, err := c.Admin().Tokens(t.Context()); err != nil || len(tokens) != 0 || token.warned.IsZero() {
 		t.Errorf("a token that was not written to the file is still valid: %v, %v", tokens, err)
 	}

@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/distributedcache/cache"
@@ -53,7 +55,8 @@ func (a *Config) Options(log *slog.Logger) (cache.AuditOptions, error) {
 	}
 	secret, err := os.ReadFile(a.keySecret)
 	if errors.Is(err, fs.ErrNotExist) {
-		if records, _ := os.ReadDir(a.Dir); len(records) > 0 { // a directory that cannot be read is told by the audit
+		files, _ := os.ReadDir(a.Dir) // a directory that cannot be read is told by the audit
+		if slices.ContainsFunc(files, func(f fs.DirEntry) bool { return strings.HasPrefix(f.Name(), "audit-") }) {
 			return out, fmt.Errorf("--audit-key-secret: %s is missing, but %s has records already; bring the file back or, if there never was one, make it: openssl rand -out %s 32",
 				a.keySecret, a.Dir, a.keySecret)
 		}

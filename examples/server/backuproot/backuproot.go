@@ -10,17 +10,17 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/distributedcache/cache"
 )
 
 // Root is the directory that all backups are written under. Names come
 // from clients: they are resolved by os.Root, which neither ".." nor symbolic
-// links can leave.
+// links can leave. The directory is opened for each request: a volume may be mounted there later.
 type Root struct {
 	path     string // absolute
-	root     *os.Root
-	unusable error // why there is no such directory; nil if there is
+	unusable error  // why there is no such directory; nil if there is
 }
 
 // Unusable returns a root without a directory, in which no backups can be made because of err.
@@ -29,17 +29,26 @@ func Unusable(err error) *Root { return &Root{unusable: err} }
 // Open opens a directory, and makes it if it is not there.
 func Open(dir string) (*Root, error) {
 	path, err := filepath.Abs(dir)
-	if err == nil {
-		err = os.MkdirAll(path, 0o700)
-	}
 	var root *os.Root
 	if err == nil {
-		root, err = os.OpenRoot(path)
+		root, err = openRoot(path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("--backup-root: %w", err)
 	}
-	return &Root{path: path, root: root}, nil
+	return &Root{path: path}, root.Close()
+}
+
+func openRoot(path string) (*os.Root, error) {
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return nil, err
+	}
+	return os.OpenRoot(path)
+}
+
+// failed is the error of a disk, rather than of a name.
+func failed(err error) error {
+	return fmt.Errorf("%w: the place for backups: %w", cache.ErrUnavailable, err)
 }
 
 // Why a backup cannot be where a client wants it, though its name is valid.
@@ -50,14 +59,6 @@ var (
 
 func invalidf(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", cache.ErrInvalid, fmt.Sprintf(format, args...))
-}
-
-// Close releases the directory.
-func (b *Root) Close() error {
-	if b.unusable != nil {
-		return nil
-	}
-	return b.root.Close()
 }
 
 // Path returns the directory, "" if there is none.
@@ -98,7 +99,12 @@ func (b *Root) Existing(path string) (name, dir string, err error) {
 	if name, err = b.local(path); err != nil {
 		return "", "", err
 	}
-	if !b.isBackup(name) {
+	root, err := openRoot(b.path)
+	if err != nil {
+		return "", "", failed(err)
+	}
+	defer root.Close()
+	if !isBackup(root, name) {
 		return "", "", fmt.Errorf("%w: there is no backup %q below %s on this server", cache.ErrNotFound, path, b.path)
 	}
 	return filepath.ToSlash(name), filepath.Join(b.path, name), nil
@@ -110,24 +116,31 @@ func (b *Root) Resolve(path string) (name, dir string, err error) {
 	if name, err = b.local(path); err != nil {
 		return "", "", err
 	}
+	root, err := openRoot(b.path)
+	if err != nil {
+		return "", "", failed(err)
+	}
+	defer root.Close()
 	for above := filepath.Dir(name); above != "."; above = filepath.Dir(above) {
-		if b.isBackup(above) {
+		if isBackup(root, above) {
 			return "", "", fmt.Errorf("%w: path %q lies in the backup %q, and would spoil it", ErrExists, path, filepath.ToSlash(above))
 		}
 	}
-	if err := b.root.MkdirAll(filepath.Dir(name), 0o700); err != nil {
+	if err := root.MkdirAll(filepath.Dir(name), 0o700); errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.ENOSPC) {
+		return "", "", failed(err)
+	} else if err != nil {
 		return "", "", b.outside(path)
 	}
-	if _, err := b.root.Lstat(name); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := root.Lstat(name); !errors.Is(err, fs.ErrNotExist) {
 		return "", "", fmt.Errorf("%w: path %q exists; take a new name for each backup", ErrExists, path)
 	}
 	return filepath.ToSlash(name), filepath.Join(b.path, name), nil
 }
 
 // isBackup reports whether a directory has a backup, or the beginning of one that was never finished.
-func (b *Root) isBackup(name string) bool {
+func isBackup(root *os.Root, name string) bool {
 	return slices.ContainsFunc([]string{"MANIFEST.json", "shard-0000.stream"}, func(file string) bool {
-		_, err := b.root.Lstat(filepath.Join(name, file))
+		_, err := root.Lstat(filepath.Join(name, file))
 		return err == nil
 	})
 }

@@ -52,6 +52,7 @@ type Logs struct {
 	logger  *slog.Logger
 	stderr  *stream // nil for From
 	main    *file   // nil without a directory
+	toMain  *stream // a disk may hang
 	metrics *file
 	tail    *tail
 }
@@ -62,14 +63,15 @@ const maxServers = 100
 // Open opens the files. The error says why there are none; the logs then go to stderr only, and can
 // be used all the same.
 func Open(o Options) (*Logs, error) {
-	l := &Logs{tail: &tail{}, stderr: newStream(o)}
+	l := &Logs{tail: &tail{}, stderr: newStream(o.Stderr, o)}
 	var err error
 	if o.Dir != "" {
 		err = l.openFiles(o)
 	}
 	handlers := []slog.Handler{newHandler(l.stderr, o), slog.NewTextHandler(l.tail, &slog.HandlerOptions{Level: o.Level, ReplaceAttr: withoutKeys})}
 	if l.main != nil {
-		handlers = append(handlers, newHandler(l.main, o))
+		l.toMain = newStream(l.main, o)
+		handlers = append(handlers, newHandler(l.toMain, o))
 	}
 	l.logger = slog.New(slog.NewMultiHandler(handlers...))
 	return l, err
@@ -132,6 +134,9 @@ func (l *Logs) Close() error {
 	}
 	if l.main == nil {
 		return nil
+	}
+	if !l.toMain.close() {
+		return nil // the disk hangs, and so would the files
 	}
 	return errors.Join(l.main.Close(), l.metrics.Close())
 }

@@ -23,6 +23,9 @@ func open(t *testing.T, o Options) *Logs {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if l.stderr.timeout = time.Minute; l.toMain != nil {
+		l.toMain.timeout = time.Minute
+	}
 	t.Cleanup(func() { _ = l.Close() })
 	return l
 }
@@ -45,7 +48,9 @@ func TestLines(t *testing.T) {
 		l.Logger().With("node", "node1").Warn("SLOW operation", "key", "account/4711:balance")
 		l.Logger().Debug("not shown")
 		l.Metrics("puts=7 gets=8")
-		l.stderr.close() // its lines are written by now
+		if err := l.Close(); err != nil { // the lines are written by now
+			t.Fatal(err)
+		}
 		for _, text := range []string{stderr.String(), read(t, dir, "cache_server.log")} {
 			if !strings.Contains(text, "ERROR") || !strings.Contains(text, "SLOW") || strings.Count(text, "\n") != 2 {
 				t.Errorf("json %v: %s", json, text)
@@ -161,5 +166,16 @@ func TestWithoutKey(t *testing.T) {
 	var none slog.Attr
 	if got := withoutKeys(nil, none); !got.Equal(none) {
 		t.Errorf("an attribute without a name: %v", got)
+	}
+}
+
+func TestDiskThatHangs(t *testing.T) {
+	dir := t.TempDir()
+	l := open(t, Options{Dir: dir, MaxBytes: 1000, MaxFiles: 2})
+	l.main.mu.Lock() // as a write holds it
+	l.Logger().Info("meanwhile")
+	l.main.mu.Unlock()
+	if err := l.Close(); err != nil || !strings.Contains(read(t, dir, "cache_server.log"), "meanwhile") {
+		t.Errorf("%v, %q", err, read(t, dir, "cache_server.log"))
 	}
 }

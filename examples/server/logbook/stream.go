@@ -15,7 +15,7 @@ const (
 	lastLinesTimeout = time.Second
 )
 
-// stream writes lines to a pipe or a terminal, whose reader may stand still. Then further lines wait, up to a limit, and
+// stream writes lines to a pipe, a terminal or a file, which may stand still. Then further lines wait, up to a limit, and
 // those beyond it are dropped and counted: raft and the calls of clients write to the log too, and must not stand still.
 type stream struct {
 	w       io.Writer
@@ -29,8 +29,8 @@ type stream struct {
 	dropped int // since the last notice; no line waits behind those that were dropped
 }
 
-func newStream(o Options) *stream {
-	s := &stream{w: o.Stderr, format: o, timeout: lastLinesTimeout, ended: make(chan struct{}), lines: make(chan []byte, maxWaiting)}
+func newStream(w io.Writer, o Options) *stream {
+	s := &stream{w: w, format: o, timeout: lastLinesTimeout, ended: make(chan struct{}), lines: make(chan []byte, maxWaiting)}
 	go s.run()
 	return s
 }
@@ -71,8 +71,8 @@ func (s *stream) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// close waits a moment until the reader has taken all lines.
-func (s *stream) close() {
+// close waits a moment until the reader has taken all lines, and reports whether it has.
+func (s *stream) close() bool {
 	s.mu.Lock()
 	if !s.closed {
 		s.closed = true
@@ -81,6 +81,8 @@ func (s *stream) close() {
 	s.mu.Unlock()
 	select {
 	case <-s.ended:
+		return true
 	case <-time.After(s.timeout):
+		return false
 	}
 }

@@ -88,7 +88,7 @@ func (f *Finder) Find(ctx context.Context, own string) (peers []string, err erro
 	defer asking.Wait()
 	defer cancel()
 	for _, seed := range f.seeds {
-		asking.Go(func() { f.askUntilServing(ctx, seed, own, answers) })
+		asking.Go(func() { f.askUntilServing(ctx, seed, own, member, answers) })
 	}
 	fresh, joinable, late := map[string]string{}, false, false
 	timeout := time.NewTimer(silentSeedTimeout)
@@ -129,7 +129,7 @@ type found struct {
 }
 
 // askUntilServing passes the answers of a seed on until it is in a cluster, or is this server, or ctx ends.
-func (f *Finder) askUntilServing(ctx context.Context, seed, own string, answers chan<- found) {
+func (f *Finder) askUntilServing(ctx context.Context, seed, own string, member bool, answers chan<- found) {
 	for first := true; ; first = false {
 		a := f.askUntilAnswered(ctx, seed, own)
 		if ctx.Err() != nil {
@@ -138,7 +138,7 @@ func (f *Finder) askUntilServing(ctx context.Context, seed, own string, answers 
 		if first {
 			f.log.Info("found a seed", "seed", seed, "node", a.NodeID, "address", a.Address)
 		}
-		if a.Serving || f.all || a.Run == own || !f.shared(ctx, seed) { // else the next answer may be that of a member
+		if a.Serving || member || f.all || a.Run == own || !f.shared(ctx, seed) { // else the next answer may be that of a member
 			select {
 			case answers <- found{seed, a}:
 			case <-ctx.Done():

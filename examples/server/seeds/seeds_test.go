@@ -63,6 +63,10 @@ func TestSeeds(t *testing.T) {
 		return serving, nil
 	}
 	want(service, "o:1")
+	// All members start at new addresses, so none serves yet.
+	service.Save()
+	service.ask = func(context.Context, string) (Address, error) { return Address{Address: "moved:1", Run: "moved"}, nil }
+	want(service, "moved:1")
 
 	f := seedsOf(t, true, map[string]Address{"a": me, "b": other}, "a", "b", "c")
 	stopped, stop := context.WithCancel(ctx)

@@ -38,6 +38,7 @@ func (s *Service) Watch(ctx context.Context, r Request) iter.Seq2[base.Event, er
 			return
 		}
 		defer s.leave(w)
+		defer w.leave() // the loop of the caller may panic
 		if err := w.run(); err != nil && !w.stopped {
 			yield(base.Event{}, err)
 		}
@@ -150,9 +151,17 @@ func transient(err error) bool {
 	return errors.Is(err, base.ErrUnavailable) || errors.Is(err, base.ErrOverloaded) || errors.Is(err, base.ErrClosed) || errors.Is(err, base.ErrRemoved)
 }
 
+// leastSilence exceeds what a watch of healthy shards sees: its own pause, two requests of its hub, and the age of their answers.
+const leastSilence = currentInterval + 2*hubWait + freshness + 3*time.Second
+
+// patience is for how long the shards may not answer, if there is a CallTimeout.
+func (w *watch) patience() time.Duration {
+	return max(time.Duration(w.s.cfg.CallTimeout), leastSilence)
+}
+
 // unreachable reports whether the shards have not answered for too long.
 func (w *watch) unreachable() bool {
-	return w.s.cfg.CallTimeout != 0 && time.Since(w.served) > time.Duration(w.s.cfg.CallTimeout)
+	return w.s.cfg.CallTimeout != 0 && time.Since(w.served) > w.patience()
 }
 
 // follow reports changes while the shards stay where they are.
@@ -256,7 +265,8 @@ func (w *watch) keep() (newest base.Version, err error) {
 		}
 		newest = max(newest, a.clock)
 	}
-	w.served, w.renew = time.Now(), time.Now().Add(w.s.cfg.Retention/4)
+	// The nodes that keep the range go by their own retention, which may be as short as a minute: they keep it for a minute and a half then.
+	w.served, w.renew = time.Now(), time.Now().Add(min(w.s.cfg.Retention/4, time.Minute))
 	return newest, nil
 }
 
@@ -482,7 +492,7 @@ func (w *watch) wait(caughtUp bool) error {
 		return base.ErrClosed
 	}
 	if w.unreachable() {
-		return fmt.Errorf("%w: for %v nobody has known whether something has changed", base.ErrUnavailable, time.Duration(w.s.cfg.CallTimeout))
+		return fmt.Errorf("%w: for %v nobody has known whether something has changed", base.ErrUnavailable, w.patience())
 	}
 	return nil
 }

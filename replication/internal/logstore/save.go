@@ -171,14 +171,20 @@ func (n *replicaState) publishLastIndex() { n.lastIndex.Store(max(n.last, n.snap
 // or wait for the vote of one that is gone. entries are new; if they change the members,
 // the change before them is committed. The caller holds n.mu.
 func (n *replicaState) mustWriteCommit(entries []raftpb.Entry) bool {
-	hidden := n.commit < n.configChange && n.configChange <= n.state.Commit
+	hidden := n.hidesChange()
 	for i := range entries {
 		if entries[i].Type == raftpb.ConfigChangeEntry {
 			n.configChange = entries[i].Index
 			hidden = hidden || n.commit < n.state.Commit
 		}
 	}
-	return hidden || n.commit < n.configChange && n.configChange <= n.state.Commit
+	return hidden || n.hidesChange()
+}
+
+// hidesChange reports whether a change of the members may be committed beyond the commit index that
+// was written. The caller holds n.mu.
+func (n *replicaState) hidesChange() bool {
+	return n.commit < min(n.loaded, n.state.Commit) || n.commit < n.configChange && n.configChange <= n.state.Commit
 }
 
 // putState adds the hard state if term or vote are others than in the last one, or if
@@ -192,6 +198,7 @@ func (n *replicaState) putState(b *pebble.Batch, u *raftpb.Update, commitLag uin
 	if !durable && n.state.Commit < n.commit+commitLag {
 		return false, nil
 	}
+	durable = durable || n.hidesChange()
 	return durable, n.writeState(b, idOf(u))
 }
 

@@ -61,8 +61,9 @@ type replicaState struct {
 	state    raftpb.State
 	commit   uint64 // of the state that was written last
 	snapshot uint64 // the index of the snapshot record; 0 if there is none
-	// configChange is the last entry that changes the members of the group, or may.
-	configChange uint64
+	// configChange is the last entry that is known to change the members of the group. Any up to
+	// loaded may do so, the last one that the log had when it was read.
+	configChange, loaded uint64
 	// first and last bound the entries; there are none if first > last.
 	first, last uint64
 	lastTerm    uint64    // of the last entry; 0 if there is none
@@ -232,7 +233,7 @@ func (s *Store) loadReplica(id raftio.NodeInfo) (*replicaState, error) {
 	first, last, found, err := s.bounds(id, 0)
 	if err == nil && found {
 		n.first, n.last, n.durable = first, last, last
-		n.configChange = last // as far as is known
+		n.loaded = last
 		n.size = newSizeIndex(first, last, s.entryBytes(id, last))
 		var e raftpb.Entry
 		_, err = s.get(entryKey(id, last), &e)

@@ -209,6 +209,31 @@ func TestChangesOfMembersAreKnown(t *testing.T) {
 	}
 }
 
+// The change is not the last entry, and is committed after a restart, or with more entries than the commit index may lag.
+func TestChangeOfMembersWithinTheTail(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		fs := vfs.NewCrashableMem()
+		cfg := memConfig(fs)
+		cfg.commitLag = 10
+		s := mustOpen(t, cfg)
+		entries, committed := raftEntries(2, 1, 20), raftpb.State{Term: 2, Vote: 1, Commit: 20}
+		entries[1].Type = raftpb.ConfigChangeEntry
+		save(t, s, update(1, raftpb.State{Term: 2, Vote: 1, Commit: 1}, entries))
+		if restart {
+			must(t, s.Close())
+			s, committed.Commit = mustOpen(t, cfg), 3
+		}
+		save(t, s, update(1, committed, nil))
+		cfg.FS = fs.CrashClone(vfs.CrashCloneCfg{})
+		crashed := mustOpen(t, cfg)
+		rs, err := crashed.ReadRaftState(1, 1, 1)
+		must(t, errors.Join(err, crashed.Close(), s.Close()))
+		if rs.State.Commit < 2 {
+			t.Errorf("restart %v: the commit index is %d", restart, rs.State.Commit)
+		}
+	}
+}
+
 func TestOnlyWhatMustBeDurableIsSynced(t *testing.T) {
 	cfg := memConfig(vfs.NewMem())
 	cfg.commitLag = 0

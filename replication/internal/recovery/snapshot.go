@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -25,6 +26,8 @@ const (
 	callTimeout   = 2 * time.Second // for all nodes to pause, or to resume
 	electionTime  = 5 * time.Second // several elections: meanwhile a shard may have no replica that counts
 	renewInterval = partLease / 4
+	// exportPatience is for how long the sources of a shard are asked again after its last byte: a backup may have taken hours.
+	exportPatience = 20 * time.Second
 )
 
 // Snapshot is a consistent snapshot of all shards of a cluster. The nodes keep their parts until it is
@@ -198,34 +201,59 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 		key, value := sololog.Head{}.After(c.clock).Record()
 		return storage.ExportNode(w, len(c.sources), key, value)
 	}
-	var failed error
-	for _, node := range c.sources[shard] {
-		e := export{w: w}
-		request := (&transport.Request{Kind: transport.SnapshotExport, Shard: shard, ID: c.id}).Append(nil)
-		err := c.router.Stream(ctx, node, request, e.take)
-		if err == nil && e.end == nil {
-			err = fmt.Errorf("%w: the stream ended early", base.ErrUnavailable)
+	request := (&transport.Request{Kind: transport.SnapshotExport, Shard: shard, ID: c.id}).Append(nil)
+	e := export{w: w, written: xxhash.New(), progress: time.Now()}
+	for {
+		var failed error
+		again := false
+		for _, node := range c.sources[shard] {
+			err := e.from(ctx, c.router, node, request)
+			if err == nil {
+				return storage.StreamInfo{Entries: e.end.Entries, StreamBytes: e.end.Bytes, Digest: e.end.Digest}, nil
+			}
+			again = again || errors.Is(err, base.ErrUnavailable)
+			err = fmt.Errorf("shard %d from node %s: %w", shard, node, err)
+			if failed != nil { // the kind of the error is that of the last attempt
+				err = fmt.Errorf("%w; before that, %v", err, failed)
+			}
+			if failed = err; e.unwritable {
+				return storage.StreamInfo{}, failed
+			}
 		}
-		if err == nil {
-			return storage.StreamInfo{Entries: e.end.Entries, StreamBytes: e.end.Bytes, Digest: e.end.Digest}, nil
+		if !again || time.Since(e.progress) > exportPatience {
+			return storage.StreamInfo{}, failed
 		}
-		err = fmt.Errorf("shard %d from node %s: %w", shard, node, err)
-		if failed != nil { // the kind of the error is that of the last attempt
-			err = fmt.Errorf("%w; before that, %v", err, failed)
-		}
-		failed = err
-		if e.written {
-			break // what was written to w cannot be taken back
+		select {
+		case <-time.After(maxRetryPause):
+		case <-ctx.Done():
+			return storage.StreamInfo{}, failed
 		}
 	}
-	return storage.StreamInfo{}, failed
 }
 
-// export writes the pieces of a stream.
+// export writes the stream of a shard. What was written cannot be taken back, so after a break the stream is
+// read again from its start, and goes on if that is the same.
 type export struct {
-	w       io.Writer
-	written bool
+	w          io.Writer
+	bytes      int64 // that were written
+	written    *xxhash.Digest
+	progress   time.Time // of the last write
+	unwritable bool
+
+	// Of the stream that is being read:
+	skip    int64 // bytes to come that were written before
+	skipped *xxhash.Digest
 	end     *transport.StreamSummary
+}
+
+// from takes the stream from one node.
+func (e *export) from(ctx context.Context, router transport.Router, node string, request []byte) error {
+	e.skip, e.skipped, e.end = e.bytes, xxhash.New(), nil
+	err := router.Stream(ctx, node, request, e.take)
+	if err == nil && (e.end == nil || e.skip > 0) {
+		err = fmt.Errorf("%w: the stream ended early", base.ErrUnavailable)
+	}
+	return err
 }
 
 func (e *export) take(piece []byte) error {
@@ -234,8 +262,18 @@ func (e *export) take(piece []byte) error {
 		e.end = end
 		return err
 	}
-	e.written = true
+	if n := min(e.skip, int64(len(data))); n > 0 {
+		_, _ = e.skipped.Write(data[:n]) // a hash does not fail
+		if data, e.skip = data[n:], e.skip-n; e.skip == 0 && e.skipped.Sum64() != e.written.Sum64() {
+			return fmt.Errorf("%w: its stream is not the one that was begun", base.ErrUnavailable)
+		}
+	}
+	if len(data) == 0 {
+		return nil
+	}
+	_, _ = e.written.Write(data)
 	_, err = e.w.Write(data)
+	e.bytes, e.progress, e.unwritable = e.bytes+int64(len(data)), time.Now(), err != nil
 	return err
 }
 

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -115,7 +117,7 @@ func TestPauseHoldsUntilResume(t *testing.T) {
 		var got, want bytes.Buffer
 		_, err = n.parts[id].snap.Export(t.Context(), 0, &want)
 		n.must(err)
-		e := export{w: &got}
+		e := export{w: &got, written: xxhash.New()}
 		n.must(n.Export(t.Context(), id, 0, e.take))
 		if got.Len() != want.Len() || e.end == nil || e.end.Bytes != uint64(want.Len()) {
 			t.Errorf("exported %d bytes, the shard has %d; the end says %+v", got.Len(), want.Len(), e.end)
@@ -266,6 +268,62 @@ func TestOpenSnapshotsAreKept(t *testing.T) {
 		c.Close()
 		if len(n.parts) > 0 {
 			t.Error("a closed snapshot is kept")
+		}
+	})
+}
+
+// breaking is a router whose first streams break after two pieces.
+type breaking struct {
+	asker
+	breaks int
+	spoils bool // and the later ones begin with other bytes
+}
+
+// Stream implements transport.Router.
+func (b *breaking) Stream(ctx context.Context, name string, request []byte, yield func([]byte) error) error {
+	pieces := 0
+	b.breaks--
+	return b.asker.Stream(ctx, name, request, func(piece []byte) error {
+		if pieces++; pieces > 2 && b.breaks >= 0 {
+			return base.ErrUnavailable
+		}
+		if pieces == 1 && b.breaks < 0 && b.spoils {
+			piece = slices.Clone(piece)
+			piece[len(piece)-1]++
+		}
+		return yield(piece)
+	})
+}
+
+func TestExportGoesOnAfterABreak(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t)
+		n.leader = "0"
+		n.apply()
+		b := n.store.NewBatch()
+		for i := range 8 {
+			b.Put(0, base.K("b", string(rune('a'+i))), storage.Record{Version: 1, Value: bytes.Repeat([]byte{byte(i)}, pieceBytes/2)})
+		}
+		n.must(errors.Join(b.Apply(), b.Wait()))
+		b.Release()
+		router := &breaking{asker: asker{nodes: []*node{n}}}
+		c, err := TakeSnapshot(t.Context(), router, []string{"0"}, 1)
+		n.must(err)
+		defer c.Close()
+		var want, got bytes.Buffer
+		_, err = c.Export(t.Context(), 0, &want)
+		n.must(err)
+		router.breaks = 3
+		if _, err := c.Export(t.Context(), 0, &got); err != nil || router.breaks >= 0 || !bytes.Equal(got.Bytes(), want.Bytes()) {
+			t.Errorf("%d of %d bytes, %v", got.Len(), want.Len(), err)
+		}
+		for _, router.spoils = range []bool{false, true} {
+			if router.breaks = 1000; router.spoils {
+				router.breaks = 1
+			}
+			if _, err := c.Export(t.Context(), 0, io.Discard); !errors.Is(err, base.ErrUnavailable) {
+				t.Errorf("with other bytes %v: %v", router.spoils, err)
+			}
 		}
 	})
 }

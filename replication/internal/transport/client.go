@@ -246,6 +246,11 @@ func (c Client) Get(ctx context.Context, shard base.ShardID, key base.Key, ro ba
 // MultiGet reads the keys at the given positions into items, and records the delete watermarks of
 // their shards; watermarks may be nil. Keys that the same node serves share a request.
 func (c Client) MultiGet(ctx context.Context, keys []base.Key, at []int, items []base.Item, ro base.ReadOptions, shardOf func(base.Key) base.ShardID, watermarks *Watermarks) error {
+	return c.multiGet(ctx, keys, at, items, ro, shardOf, watermarks, true)
+}
+
+// multiGet asks leaders in the place of other nodes that have failed, if this is the first try.
+func (c Client) multiGet(ctx context.Context, keys []base.Key, at []int, items []base.Item, ro base.ReadOptions, shardOf func(base.Key) base.ShardID, watermarks *Watermarks, first bool) error {
 	byNode := map[string][]int{}
 	for _, i := range at {
 		node := c.reader(shardOf(keys[i]), ro)
@@ -260,8 +265,8 @@ func (c Client) MultiGet(ctx context.Context, keys []base.Key, at []int, items [
 			}
 			if node != "" && ctx.Err() == nil {
 				c.gets.queue(node).rest(time.Since(began))
-				if c.reader(shardOf(keys[at[0]]), ro) != node { // it was no leader
-					return c.MultiGet(ctx, keys, at, items, ro, shardOf, watermarks)
+				if first && c.reader(shardOf(keys[at[0]]), ro) != node { // it was no leader
+					return c.multiGet(ctx, keys, at, items, ro, shardOf, watermarks, false)
 				}
 			}
 			return c.getEach(ctx, keys, at, items, ro, shardOf, watermarks)

@@ -188,6 +188,21 @@ func TestLeaderStandsInForAReader(t *testing.T) {
 	})
 }
 
+// The leader fails so late that the reader may be asked again by then.
+func TestMultiGetDoesNotGoBackToTheReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, _ := newWorld(4, 1, 0)
+		r := &refusedReader{getRouter: &getRouter{world: w, took: func(int) (time.Duration, error) { return 2 * nodeTimeout, nil }}}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		keys := []base.Key{base.K("a", ""), base.K("b", "")}
+		err := NewClient(r, base.ShardID.OwnGroup, 0).MultiGet(ctx, keys, []int{0, 1}, make([]base.Item, 2), base.ReadOptions{}, func(base.Key) base.ShardID { return 1 }, nil)
+		if err != nil || r.single != len(keys) {
+			t.Errorf("%v; %d keys were read alone", err, r.single)
+		}
+	})
+}
+
 // A caller who gives up does so at once, and costs the others of its request no more than a request of their own.
 func TestSharedGetOfACallerWhoGivesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -1,0 +1,27 @@
+package backuproot
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// Another directory comes to be at the path, as when a volume is mounted there.
+func TestRootIsReplaced(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "backups")
+	root, err := Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = errors.Join(os.Rename(path, path+".old"), os.MkdirAll(filepath.Join(path, "b"), 0o700), os.WriteFile(filepath.Join(path, "b", "MANIFEST.json"), nil, 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := root.Existing("b"); err != nil {
+		t.Error(err)
+	}
+	if _, _, err := root.Resolve("b"); !errors.Is(err, ErrExists) {
+		t.Errorf("a second backup of that name: %v", err)
+	}
+}
