@@ -207,8 +207,10 @@ func TestPathsOutliveTheWorkingDirectory(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if err := c.Admin().Backup(t.Context(), filepath.Join(home, "data", "b")); !errors.Is(err, ErrInvalid) {
-		t.Errorf("a backup into the data directory: %v", err)
+	for _, err := range c.Admin().Backup(t.Context(), filepath.Join(home, "data", "b")) {
+		if !errors.Is(err, ErrInvalid) {
+			t.Errorf("a backup into the data directory: %v", err)
+		}
 	}
 	if report, err := c.Admin().AuditVerify(t.Context()); err != nil || report.Records == 0 {
 		t.Errorf("%+v, %v", report, err)

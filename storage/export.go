@@ -125,6 +125,9 @@ func (a *addingSource) Export(ctx context.Context, shard base.ShardID, w io.Writ
 	return sw.Close()
 }
 
+// StreamHeaderBytes is the length of the beginning of a stream, in which alone two exports of the same entries differ.
+const StreamHeaderBytes = stream.HeaderBytes
+
 func newStream(w io.Writer, shard base.ShardID, shards int) (*stream.Writer, error) {
 	return stream.NewWriter(w, stream.Header{
 		DataFormat: FormatVersion,

@@ -263,7 +263,7 @@ func (e *export) take(piece []byte) error {
 		return err
 	}
 	if n := min(e.skip, int64(len(data))); n > 0 {
-		_, _ = e.skipped.Write(data[:n]) // a hash does not fail
+		hashBody(e.skipped, e.bytes-e.skip, data[:n])
 		if data, e.skip = data[n:], e.skip-n; e.skip == 0 && e.skipped.Sum64() != e.written.Sum64() {
 			return fmt.Errorf("%w: its stream is not the one that was begun", base.ErrUnavailable)
 		}
@@ -271,10 +271,15 @@ func (e *export) take(piece []byte) error {
 	if len(data) == 0 {
 		return nil
 	}
-	_, _ = e.written.Write(data)
+	hashBody(e.written, e.bytes, data)
 	_, err = e.w.Write(data)
 	e.bytes, e.progress, e.unwritable = e.bytes+int64(len(data)), time.Now(), err != nil
 	return err
+}
+
+// hashBody adds the data at an offset of a stream to a hash, as far as they are behind its header.
+func hashBody(h *xxhash.Digest, at int64, data []byte) {
+	_, _ = h.Write(data[min(max(storage.StreamHeaderBytes-at, 0), int64(len(data))):]) // a hash does not fail
 }
 
 // Close lets the nodes drop their parts.

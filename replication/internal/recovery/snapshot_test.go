@@ -314,7 +314,7 @@ func TestExportGoesOnAfterABreak(t *testing.T) {
 		_, err = c.Export(t.Context(), 0, &want)
 		n.must(err)
 		router.breaks = 3
-		if _, err := c.Export(t.Context(), 0, &got); err != nil || router.breaks >= 0 || !bytes.Equal(got.Bytes(), want.Bytes()) {
+		if _, err := c.Export(t.Context(), 0, &got); err != nil || router.breaks >= 0 || !bytes.Equal(got.Bytes()[storage.StreamHeaderBytes:], want.Bytes()[storage.StreamHeaderBytes:]) {
 			t.Errorf("%d of %d bytes, %v", got.Len(), want.Len(), err)
 		}
 		for _, router.spoils = range []bool{false, true} {

@@ -45,6 +45,9 @@ const (
 	digestBytes  = 32
 )
 
+// HeaderBytes is the length of the only part of a stream that depends on when it was written.
+const HeaderBytes = headerBytes
+
 // magic is not valid text, and detects transfers that translate line ends.
 const magic = "\x89DCS\r\n\x1a\n"
 
