@@ -32,7 +32,8 @@ type AuditOptions struct {
 	// KeyHash, if not empty, is a secret with which keys appear as [AuditKey] makes them,
 	// for keys that hold what must not be in a log.
 	KeyHash []byte
-	// Retain is the age at which a finished file is removed; 0 is never. A file is
+	// Retain is the age at which a finished file is removed; 0 is never. At most two go each hour and
+	// with each new file, which bounds the harm of a clock that is ahead. A file is
 	// finished after a day, or with 256 MiB.
 	Retain time.Duration
 }

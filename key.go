@@ -57,7 +57,8 @@ type Version = base.Version
 const AnyVersion = base.AnyVersion
 
 // PendingVersion is the version of an item that a transaction itself has put
-// and that gets its real version when the transaction is applied.
+// and that gets its real version when the transaction is applied. All its writes have
+// this one, so [IfVersion] does not tell one of them from a later one.
 const PendingVersion = base.PendingVersion
 
 // Item is one key with its value:

@@ -137,3 +137,16 @@ func TestScanIsInTheAuditBeforeItsItems(t *testing.T) {
 	}
 	once()
 }
+
+// A read beyond the limit cannot be validated, so the transaction fails though its function goes on.
+func TestOverlookedLimitOfReads(t *testing.T) {
+	_, err := open(t, cache.Options{}).Update(t.Context(), func(tx *cache.Tx) error {
+		for i := range 100_001 {
+			_, _ = tx.Get(cache.K("a", fmt.Sprint(i)))
+		}
+		return tx.Put(cache.K("b", ""), nil)
+	})
+	if !errors.Is(err, cache.ErrTooLarge) {
+		t.Error(err)
+	}
+}

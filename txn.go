@@ -152,7 +152,8 @@ func (tx *Tx) MultiGet(keys []Key) ([]Item, error) {
 }
 
 // RangeScan returns the items of r as this transaction sees them, its own
-// writes included, see [Cache.RangeScan]. An Update remembers the whole range
+// writes up to the beginning of the loop included: what the loop writes ahead of its item shows in
+// [Tx.Get], and not in this scan. See [Cache.RangeScan]. An Update remembers the whole range
 // that was read: a key that somebody else adds to it is a conflict. [Stale]
 // gives [ErrInvalid].
 func (tx *Tx) RangeScan(r Range, opts ...ReadOption) iter.Seq2[Item, error] {

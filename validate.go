@@ -326,11 +326,14 @@ func (o *Options) resolveCluster() (*node.ClusterConfig, error) {
 		return cfg, nil
 	}
 	t := &o.Security.TLS
-	var err error
 	files := security.TLS{CertFile: absolute(t.CertFile), KeyFile: absolute(t.KeyFile), CAFile: absolute(t.CAFile), Provider: t.Provider}
-	cfg.TLS, err = files.Credentials()
-	cfg.CheckRenewal = files.CheckRenewal
 	cfg.RequireNodeID = t.RequireNodeID
+	var err error
+	if t.Provider == nil {
+		err = cfg.UseFiles(files)
+	} else {
+		cfg.TLS, err = files.Credentials()
+	}
 	return cfg, err
 }
 

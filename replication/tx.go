@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -38,6 +39,7 @@ type Tx struct {
 	reads        map[base.Key]base.Version
 	ranges       []rangeRead
 	scanning     []*scanRead  // scans that have begun and not ended
+	unrecorded   error        // why a read is not among reads; the function may overlook it
 	firstExpiry  base.Version // when the first item expires that was read; 0 if none does
 	newestRead   base.Version
 	inconsistent bool // a key of another node was read twice and had changed between
@@ -253,7 +255,8 @@ func (tx *Tx) recordRead(key base.Key, it base.Item) error {
 		return nil
 	}
 	if len(tx.reads) >= maxTxReads {
-		return fmt.Errorf("%w: transaction with over %d reads", base.ErrTooLarge, maxTxReads)
+		tx.unrecorded = fmt.Errorf("%w: transaction with over %d reads", base.ErrTooLarge, maxTxReads)
+		return tx.unrecorded
 	}
 	tx.reads[key] = it.Version
 	return nil
@@ -466,7 +469,7 @@ func (tx *Tx) run(fn func(*Tx) error) error {
 	for len(tx.scanning) > 0 {
 		tx.endScan(tx.scanning[0], false)
 	}
-	return err
+	return cmp.Or(err, tx.unrecorded)
 }
 
 // ownItems returns what the transaction has written in a range, in the order of the scan; deletions

@@ -2,7 +2,9 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"iter"
 	"testing"
 	"time"
 
@@ -65,15 +67,14 @@ func TestTransactionsBesideThoseThatCannotBeEnded(t *testing.T) {
 	}
 	const deadAnchor base.ShardID = 1
 	c := newCluster(t, 6)
-	c.clock = testkit.NewClock(time.Time{})
+	c.clock, c.tune = testkit.NewClock(time.Time{}), withWatches
 	c.found(func(id base.ShardID) []int {
 		if id == deadAnchor {
 			return []int{3, 4, 5}
 		}
 		return []int{0, 1, 2}
 	})
-	ctx := short(t)
-	h := c.hostOf(0)
+	ctx, h := short(t), c.hostOf(0)
 	for i := range 3 {
 		testkit.Eventually(t, time.Minute, fmt.Sprintf("node %d to catch up", i), func() bool {
 			return c.hostOf(i).Shard(0).Readable() != nil && c.hostOf(i).Shard(2).Readable() != nil
@@ -91,6 +92,7 @@ func TestTransactionsBesideThoseThatCannotBeEnded(t *testing.T) {
 			t.Fatalf("prepare: %+v, %v", txn.Result, err)
 		}
 	}
+	awaitEnd := beginWatch(t, h, keyOn(h, 0, 99))
 	for n := range 6 {
 		prepare(0, deadAnchor, 10+n)
 	}
@@ -115,6 +117,7 @@ func TestTransactionsBesideThoseThatCannotBeEnded(t *testing.T) {
 		}
 		return true
 	})
+	awaitEnd(base.ErrUnavailable) // a watch of other keys cannot go on, and says so
 	c.start(4)
 	c.startReplica(4, ReplicaSpec{Group: deadAnchor.OwnGroup(), Replica: 5, Founders: []Member{
 		{Replica: 4, Node: c.peers[3].Node}, {Replica: 5, Node: c.peers[4].Node}, {Replica: 6, Node: c.peers[5].Node},
@@ -127,4 +130,28 @@ func TestTransactionsBesideThoseThatCannotBeEnded(t *testing.T) {
 		}
 		return true
 	})
+}
+
+func withWatches(cfg *Config) {
+	cfg.CallTimeout, cfg.History = base.CallTimeout(30*time.Second), History{Retention: time.Hour, MaxBytes: 1 << 30}
+}
+
+// beginWatch watches a key, and returns what waits until that watch ends with an error.
+func beginWatch(t *testing.T, h *Host, key base.Key) (awaitEnd func(want error)) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	next, stop := iter.Pull2(h.Watch(ctx, WatchRequest{Range: base.OneKey(key)}))
+	t.Cleanup(func() { stop(); cancel() })
+	_, err, _ := next()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return func(want error) {
+		for err == nil {
+			_, err, _ = next()
+		}
+		if ctx.Err() != nil || !errors.Is(err, want) {
+			t.Errorf("the watch has ended with %v", err)
+		}
+	}
 }

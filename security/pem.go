@@ -1,6 +1,7 @@
 package security
 
 import (
+	"bytes"
 	"crypto"
 	"crypto/x509"
 	"encoding/pem"
@@ -38,7 +39,7 @@ func readPEM(file, what string) ([]byte, error) {
 	if len(data) > maxPEMBytes {
 		return nil, invalid(file, fmt.Errorf("the file has more than %d bytes, so it is no %s file", maxPEMBytes, what))
 	}
-	return data, nil
+	return bytes.ReplaceAll(data, []byte("\uFEFF"), nil), nil // byte order marks, also of files that were appended
 }
 
 // readCertificates reads one or more certificates.
@@ -47,7 +48,7 @@ func readCertificates(file, what string) (certs []*x509.Certificate, err error) 
 	if err != nil {
 		return nil, err
 	}
-	hasKey := false
+	hasKey, begun := false, bytes.Count(rest, []byte("-----BEGIN CERTIFICATE-----"))
 	for {
 		var block *pem.Block
 		if block, rest = pem.Decode(rest); block == nil {
@@ -64,6 +65,8 @@ func readCertificates(file, what string) (certs []*x509.Certificate, err error) 
 		certs = append(certs, cert)
 	}
 	switch {
+	case len(certs) > 0 && len(certs) < begun:
+		return nil, invalid(file, fmt.Errorf("only %d of its %d certificates can be read; is the file cut, or does a line break lack?", len(certs), begun))
 	case len(certs) > 0:
 		return certs, nil
 	case hasKey:

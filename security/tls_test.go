@@ -16,6 +16,7 @@ import (
 	"math/big"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -319,4 +320,17 @@ func FuzzLoadTLS(f *testing.F) {
 			t.Fatal(err)
 		}
 	})
+}
+
+// A CA that is appended to a file is not passed over in silence.
+func TestAppendedCA(t *testing.T) {
+	files, other := issue(t, newCA(t), "n", "n"), issue(t, newCA(t), "m", "m")
+	own, first := read(t, files.CAFile), read(t, other.CAFile)
+	if _, err := security.LoadTLS(files.CertFile, files.KeyFile, write(t, "ca.pem", slices.Concat(first, []byte("\uFEFF"), own))); err != nil {
+		t.Errorf("behind a byte order mark: %v", err)
+	}
+	_, err := security.LoadTLS(files.CertFile, files.KeyFile, write(t, "ca.pem", slices.Concat(own, first[:len(first)/2])))
+	if err == nil || !strings.Contains(err.Error(), "only 1 of its 2") {
+		t.Errorf("cut: %v", err)
+	}
 }

@@ -88,6 +88,9 @@ func RekeyBackup(ctx context.Context, dir string, with cryptfs.Provider, keys Ba
 		if err == nil && forms.Wrapped == nil {
 			err = fmt.Errorf("%w: the new master key is missing; an encrypted backup stays encrypted", base.ErrInvalid)
 		}
+		if err == nil {
+			err = cryptfs.CheckWrapped(ctx, keys.Own, key, forms.Wrapped)
+		}
 		return forms, err
 	})
 }

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -391,10 +393,23 @@ func TestBackupForOtherNodes(t *testing.T) {
 	}
 	wantErr(t, "new keys without a right one", RekeyBackup(ctx, dir, testkit.Keys(5), BackupKeys{Own: testkit.Keys(4)}), base.ErrInvalid)
 	wantErr(t, "no new key", RekeyBackup(ctx, dir, testkit.Keys(3), BackupKeys{}), base.ErrInvalid)
+	if err := RekeyBackup(ctx, dir, testkit.Keys(3), BackupKeys{Own: wrapsOnly{testkit.Keys(4)}}); err == nil || !strings.Contains(err.Error(), "no grant") {
+		t.Errorf("a new key that cannot unwrap: %v", err)
+	}
+	temp, long := filepath.Join(dir, "MANIFEST.json.tmp"), time.Now().Add(-time.Hour)
+	writeFile(t, vfs.Default, temp, []byte("of another call, or what a crash has left"))
+	wantErr(t, "two at once", RekeyBackup(ctx, dir, testkit.Keys(3), BackupKeys{Own: testkit.Keys(4)}), base.ErrUnavailable)
 	opens("refused", 1, 2, 3)
-	writeFile(t, vfs.Default, filepath.Join(dir, "MANIFEST.json.tmp"), []byte("what a crash has left"))
+	if err := os.Chtimes(temp, long, long); err != nil {
+		t.Fatal(err)
+	}
 	if err := RekeyBackup(ctx, dir, testkit.Keys(3), BackupKeys{Own: testkit.Keys(4)}); err != nil {
 		t.Fatal(err)
 	}
 	opens("with another key", 4)
 }
+
+// wrapsOnly is a master key that may not unwrap yet.
+type wrapsOnly struct{ cryptfs.Provider }
+
+func (wrapsOnly) Unwrap(context.Context, []byte) ([]byte, error) { return nil, errors.New("no grant") }

@@ -243,6 +243,9 @@ func (c *config) parse(args []string, lookupEnv func(string) (string, bool)) (so
 		if errors.Is(err, flag.ErrHelp) {
 			return src, err
 		}
+		if _, why, secret := strings.Cut(err.Error(), " for flag -alert-webhook: "); secret {
+			err = fmt.Errorf(`--alert-webhook="...": %s`, why)
+		}
 		return src, fmt.Errorf("%w; run with --help for all flags", err)
 	}
 	if src.flags.NArg() > 0 {

@@ -100,7 +100,6 @@ func TestBadConfigExitsWithTwo(t *testing.T) {
 		{args: []string{"--retention", "-1h"}, want: "--retention"},
 		{args: []string{"--backup-every", "1s"}, want: "--backup-every"},
 		{args: []string{"--backup-keep", "0"}, want: "--backup-keep"},
-		{env: []string{"CACHE_ALERT_WEBHOOK", "hooks.example/secret"}, want: `--alert-webhook="...": want an address`},
 		{args: []string{"--seeds", "a", "--insecure"}, want: "no address"},
 		{args: []string{"--seeds", "a:0", "--insecure"}, want: "no address"},
 		{args: []string{"--seeds", ":1", "--insecure"}, want: "no address"},
@@ -168,4 +167,14 @@ func parseConfig(args []string, lookupEnv func(string) (string, bool)) (config, 
 	var cfg config
 	_, err := cfg.parse(args, lookupEnv)
 	return cfg, err
+}
+
+func TestBadWebhookIsNotShown(t *testing.T) {
+	_, asFlag := parseConfig([]string{"--alert-webhook", "hooks.example/secret"}, environment())
+	_, asVariable := parseConfig(nil, environment("CACHE_ALERT_WEBHOOK", "hooks.example/secret"))
+	for _, err := range []error{asFlag, asVariable} {
+		if err == nil || !strings.Contains(err.Error(), `--alert-webhook="...": want an address`) {
+			t.Error(err)
+		}
+	}
 }

@@ -286,6 +286,17 @@ func Unsound(root string, list []base.BackupInfo) (names []string) {
 	return names[min(1, len(names)):]
 }
 
+// Unchecked returns the newest of a list of backups below root if a schedule has made it and not verified it to the end; else "".
+func Unchecked(root string, list []base.BackupInfo) string {
+	if len(list) == 0 || list[0].Verified != nil || !strings.HasPrefix(list[0].Name, scheduled) {
+		return ""
+	}
+	if _, err := os.Lstat(filepath.Join(root, list[0].Name) + failed); err == nil {
+		return ""
+	}
+	return list[0].Name
+}
+
 // UpTo returns a list without the backups that are dated after the one with a name, which was just made. A clock that was
 // ahead has dated them, so they must not take the places of newer ones.
 func UpTo(list []base.BackupInfo, name string) []base.BackupInfo {

@@ -197,7 +197,7 @@ func Create(fsys vfs.FS, dir string, p Provider, plain bool) (*Keys, error) {
 func (k *Keys) add(ctx context.Context, p Provider) error {
 	key, wrapped, err := NewKey(ctx, p)
 	if err == nil && wrapped != nil {
-		err = checkWrapped(ctx, p, key, wrapped)
+		err = CheckWrapped(ctx, p, key, wrapped)
 	}
 	if err != nil {
 		return err
@@ -218,7 +218,7 @@ func (k *Keys) add(ctx context.Context, p Provider) error {
 		id = max(id, old.ID+1)
 		keys[old.ID] = state.keys[old.ID]
 		if old.Wrapped, err = Wrap(ctx, p, keys[old.ID]); err == nil {
-			err = checkWrapped(ctx, p, keys[old.ID], old.Wrapped)
+			err = CheckWrapped(ctx, p, keys[old.ID], old.Wrapped)
 		}
 		if err != nil {
 			return err
@@ -233,9 +233,9 @@ func (k *Keys) add(ctx context.Context, p Provider) error {
 	return k.swap(next, &keyState{current: id, plain: next.Plain, keys: keys})
 }
 
-// checkWrapped returns why a provider could not give back a key that it has just wrapped. The file with what it
+// CheckWrapped returns why a provider could not give back a key that it has just wrapped. The file with what it
 // has made of the keys is the only copy of them.
-func checkWrapped(ctx context.Context, p Provider, key, wrapped []byte) error {
+func CheckWrapped(ctx context.Context, p Provider, key, wrapped []byte) error {
 	if len(wrapped) == 0 {
 		return fmt.Errorf("%w: the key provider has wrapped one key and returned nothing for another; nothing was changed", base.ErrInvalid)
 	}

@@ -45,7 +45,7 @@ func NewRecipient(ctx context.Context, p Provider) (*Recipient, error) {
 	if err != nil || wrapped == nil {
 		return nil, err
 	}
-	return &Recipient{Public: pair.PublicKey().Bytes(), Wrapped: wrapped}, checkWrapped(ctx, p, private, wrapped)
+	return &Recipient{Public: pair.PublicKey().Bytes(), Wrapped: wrapped}, CheckWrapped(ctx, p, private, wrapped)
 }
 
 // Seal seals a data key for the master key of a node.

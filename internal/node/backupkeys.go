@@ -75,7 +75,7 @@ func (n *Node) answerBackupKey() ([]byte, error) {
 // the nodes whose master keys will not open it, with the reason.
 func (n *Node) backupKeys(ctx context.Context) (keys storage.BackupKeys, lacking map[string]string) {
 	keys.Own = n.cfg.Storage.Keys
-	if keys.Own == nil || n.member == nil {
+	if n.member == nil {
 		return keys, nil
 	}
 	asked, err := json.Marshal(question{BackupKey: true})
@@ -99,6 +99,12 @@ func (n *Node) backupKeys(ctx context.Context) (keys storage.BackupKeys, lacking
 			}
 			size += len(key.Recipient.Wrapped) + recipientExtras
 			keys.Others[a.Node] = key.Recipient
+		}
+		if keys.Own == nil {
+			if wait || len(keys.Others) > 0 {
+				return storage.BackupKeys{}, map[string]string{n.id: "it has no master key, though other nodes have: the backup is NOT ENCRYPTED"}
+			}
+			return storage.BackupKeys{}, nil
 		}
 		if !wait || attempt == keyAttempts || !pauseFor(ctx, keyPause) {
 			return keys, lacking

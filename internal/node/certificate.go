@@ -26,10 +26,10 @@ func (n *Node) lookCertificate(failed error) error {
 	if err != nil {
 		message = "the certificate of this node cannot be had, without which it reaches no other: " + err.Error()
 	} else {
-		chain := security.Chain(cfg, n.cfg.Clock())
-		message = expiryMessage(chain, n.cfg.Clock())
-		n.certificateExpired.Store(len(chain) > 0 && n.cfg.Clock().After(security.Expiry(chain)))
+		message = expiryMessage(security.Chain(cfg, n.cfg.Clock()), n.cfg.Clock())
 	}
+	end := n.certificateEnds()
+	n.certificateExpired.Store(end != nil && n.cfg.Clock().After(*end))
 	n.alert(alertCertificate, message, message != "")
 	if cfg == nil || n.cfg.Cluster.CheckRenewal == nil {
 		return nil
@@ -41,17 +41,19 @@ func (n *Node) lookCertificate(failed error) error {
 	return unused
 }
 
-// certificateEnds returns the earliest end in the chain of this node's certificate; nil if it has none.
+// certificateEnds returns the earliest end in the chain of this node's certificate; nil if it has none. While that cannot
+// be had, as from files in which it has expired, the last end that was known counts.
 func (n *Node) certificateEnds() (end *time.Time) {
 	cfg, err := n.cfg.Cluster.credentials()
 	if err != nil || cfg == nil {
-		return nil
+		return n.certificateEnd.Load()
 	}
 	for _, c := range security.Chain(cfg, n.cfg.Clock()) {
 		if end == nil || c.NotAfter.Before(*end) {
 			end = &c.NotAfter
 		}
 	}
+	n.certificateEnd.Store(end)
 	return end
 }
 

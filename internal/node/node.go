@@ -48,7 +48,8 @@ type core struct {
 	recipient atomic.Pointer[backupKey]
 	// certificateExpired is set by lookCertificate while other nodes refuse new connections of this node.
 	certificateExpired atomic.Bool
-	watched            atomic.Bool // see metrics.Parts
+	certificateEnd     atomic.Pointer[time.Time] // see certificateEnds
+	watched            atomic.Bool               // see metrics.Parts
 	events             events
 	applying           applyTime
 

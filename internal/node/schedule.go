@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -260,7 +261,7 @@ func (n *Node) backUpIfDue(ctx context.Context) error {
 // does not count.
 func (n *Node) backUpNow(ctx context.Context, now time.Time) error {
 	c := n.cfg.Backup
-	n.removeBackups(backups.GivenUp(c.Dir)) // first, since the new one needs their space
+	n.tidyBackups(ctx, now) // first, since the new one needs the space
 	dir := filepath.Join(c.Dir, backups.NameAt(now))
 	made, err := n.makeBackup(ctx, dir, c.Roles, nil)
 	if err != nil {
@@ -278,6 +279,21 @@ func (n *Node) backUpNow(ctx context.Context, now time.Time) error {
 	n.cfg.Logger.Info("a backup was made and verified", "directory", dir, "took", n.cfg.Clock().Sub(now).Round(time.Millisecond))
 	n.removeBackups(backups.TooOld(backups.UpTo(n.ownBackups(), filepath.Base(dir)), c.Keep))
 	return nil
+}
+
+// tidyBackups ends what a stop of the node has interrupted: the writing of a backup, its verification, or the removal of old ones.
+func (n *Node) tidyBackups(ctx context.Context, now time.Time) {
+	c := n.cfg.Backup
+	n.removeBackups(backups.GivenUp(c.Dir))
+	past := func() []base.BackupInfo {
+		return slices.DeleteFunc(n.ownBackups(), func(b base.BackupInfo) bool { return b.Created.After(now) })
+	}
+	if name := backups.Unchecked(c.Dir, past()); name != "" {
+		if err := n.VerifyBackup(ctx, filepath.Join(c.Dir, name)); err != nil && ctx.Err() == nil {
+			n.cfg.Logger.Warn("the last backup is not sound", "backup", name, "error", errors.Join(err, backups.Failed(filepath.Join(c.Dir, name))))
+		}
+	}
+	n.removeBackups(backups.TooOld(past(), c.Keep))
 }
 
 // ownBackups returns the backups of this cluster, or of this node by itself, the newest first.

@@ -186,6 +186,28 @@ func TestUnsoundBackupsDoNotPileUp(t *testing.T) {
 	})
 }
 
+// The node has stopped between a backup and its verification. The next one needs no more room than any other.
+func TestBackupThatWasNotVerifiedToTheEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg.Backup = BackupConfig{Dir: t.TempDir(), Keep: 1}
+		n := openTest(t, cfg)
+		if err := n.backUpNow(t.Context(), time.Now()); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Hour)
+		name := backups.NameAt(time.Now())
+		if err := n.Backup(t.Context(), filepath.Join(cfg.Backup.Dir, name), false, nil); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Hour)
+		n.tidyBackups(t.Context(), time.Now())
+		if list := n.ownBackups(); len(list) != 1 || list[0].Name != name || list[0].Verified == nil {
+			t.Errorf("%+v", list)
+		}
+	})
+}
+
 // The clock was a year ahead when the last backup was made: the next one is made and kept all the same, and counts.
 func TestBackupOfTheFuture(t *testing.T) {
 	if testkit.Simulate(t, TestBackupOfTheFuture) {
@@ -345,6 +367,9 @@ func TestAlertOfBackupKeys(t *testing.T) {
 		}
 		if alerts := first.metrics.Alerts(); !slices.ContainsFunc(alerts, told) {
 			t.Errorf("one node has no master key: %+v", alerts)
+		}
+		if err := second.Backup(ctx, dir+"-clear", false, nil); err != nil || !second.alerted(alertBackupKeys) {
+			t.Errorf("a backup in the clear of an encrypted cluster: %v, %+v", err, second.metrics.Alerts())
 		}
 		if err := second.Close(); err != nil {
 			t.Fatal(err)

@@ -566,6 +566,21 @@ func TestRetire(t *testing.T) {
 	}
 }
 
+func TestClockThatIsAheadRetiresFewFiles(t *testing.T) {
+	t.Parallel()
+	cfg := config(t.TempDir(), "n")
+	cfg.fileBytes, cfg.tick = 1, time.Hour
+	var l *Log
+	for range retiredAtOnce + 3 {
+		l = mustOpen(t, cfg)
+		l.Close()
+	}
+	_, kept, _ := parseName(filepath.Base(files(t, cfg.Dir)[retiredAtOnce]))
+	if last := l.file.old(time.Now().AddDate(10, 0, 0), time.Hour); last != kept-1 {
+		t.Errorf("records up to %d are removed, want %d", last, kept-1)
+	}
+}
+
 // TestRetireInterrupted: wherever the process ends while old files are removed, the audit says that they were.
 func TestRetireInterrupted(t *testing.T) {
 	t.Parallel()

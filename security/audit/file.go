@@ -341,13 +341,16 @@ func (f *file) flush() error {
 	return err
 }
 
+// retiredAtOnce bounds the files that one look removes: a clock may be years ahead until it is set.
+const retiredAtOnce = 2
+
 // old returns the last record in the files that were closed before retain; 0 if there are none.
 func (f *file) old(now time.Time, retain time.Duration) (last uint64) {
 	names, err := f.names()
 	if retain <= 0 || err != nil {
 		return 0
 	}
-	for i, name := range names[:max(len(names)-1, 0)] {
+	for i, name := range names[:min(max(len(names)-1, 0), retiredAtOnce)] {
 		info, err := os.Stat(filepath.Join(f.dir, name))
 		if err != nil || now.Sub(info.ModTime()) < retain {
 			break // those behind it stay too, so that there is no gap

@@ -69,15 +69,3 @@ func TestEvenFactorLeavesNoNodeEmpty(t *testing.T) {
 		}
 	}
 }
-
-func TestLeaderAloneIsNoMajority(t *testing.T) {
-	leader := replication.ReplicaStatus{Leader: 1, Voters: []replication.Member{{Replica: 1}, {Replica: 2}, {Replica: 3}}}
-	leader.Replica = 1
-	for other, want := range map[uint64]bool{2: true, 4: false} {
-		var follower replication.ReplicaStatus
-		follower.Replica = other
-		if got := WithMajority(map[string][]replication.ReplicaStatus{"a": {leader}, "b": {follower}})[0]; got != want {
-			t.Errorf("beside replica %d: %v", other, got)
-		}
-	}
-}

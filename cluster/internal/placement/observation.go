@@ -54,22 +54,6 @@ func LeadersOf(answers map[string][]replication.ReplicaStatus) map[base.GroupID]
 	return leaders
 }
 
-// WithMajority returns the groups whose leader and most of whose voters are among the answers. A leader alone
-// proves nothing: it notices only after a while that it has lost its majority.
-func WithMajority(answers map[string][]replication.ReplicaStatus) map[base.GroupID]bool {
-	leaders, voters, working := LeadersOf(answers), map[base.GroupID]int{}, map[base.GroupID]bool{}
-	for _, answer := range answers {
-		for _, s := range answer {
-			l, found := leaders[s.Group]
-			if found && slices.ContainsFunc(l.Voters, func(m replication.Member) bool { return m.Replica == s.Replica }) {
-				voters[s.Group]++
-				working[s.Group] = 2*voters[s.Group] > len(l.Voters)
-			}
-		}
-	}
-	return working
-}
-
 // Answered reports whether a node has answered.
 func (o *Observation) Answered(node string) bool { _, found := o.Answers[node]; return found }
 

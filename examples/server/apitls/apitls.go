@@ -65,6 +65,9 @@ func (c *certificate) read(now time.Time) error {
 	if err != nil {
 		return err
 	}
+	if last := c.last.Load(); last != nil && now.Before(last.Leaf.NotAfter) && (now.Before(next.Leaf.NotBefore) || now.After(next.Leaf.NotAfter)) {
+		return fmt.Errorf("%s is valid from %v to %v", c.certFile, next.Leaf.NotBefore.UTC(), next.Leaf.NotAfter.UTC())
+	}
 	c.last.Store(&next)
 	if problem := Problem(&next, now); problem != "" && now.Sub(c.warned) > 24*time.Hour {
 		c.log.Warn(problem, "file", c.certFile)

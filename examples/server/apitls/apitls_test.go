@@ -48,6 +48,10 @@ func TestCertificateIsRenewed(t *testing.T) {
 	if second == first {
 		t.Error("the old certificate is still shown")
 	}
+	ca.Lifetime = -time.Minute
+	if issue(); get() != second {
+		t.Error("an expired certificate took the place of a good one")
+	}
 	if err := os.WriteFile(files.CertFile, []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}

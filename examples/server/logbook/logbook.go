@@ -49,12 +49,12 @@ func ParseLevel(s string) (level slog.Level, err error) {
 
 // Logs are the open files, and the last lines.
 type Logs struct {
-	logger  *slog.Logger
-	stderr  *stream // nil for From
-	main    *file   // nil without a directory
-	toMain  *stream // a disk may hang
-	metrics *file
-	tail    *tail
+	logger            *slog.Logger
+	stderr            *stream // nil for From
+	main              *file   // nil without a directory
+	metrics           *file
+	toMain, toMetrics *stream // a disk may hang
+	tail              *tail
 }
 
 // maxServers is how many servers may share a directory.
@@ -70,7 +70,7 @@ func Open(o Options) (*Logs, error) {
 	}
 	handlers := []slog.Handler{newHandler(l.stderr, o), slog.NewTextHandler(l.tail, &slog.HandlerOptions{Level: o.Level, ReplaceAttr: withoutKeys})}
 	if l.main != nil {
-		l.toMain = newStream(l.main, o)
+		l.toMain, l.toMetrics = newStream(l.main, o), newStream(l.metrics, o)
 		handlers = append(handlers, newHandler(l.toMain, o))
 	}
 	l.logger = slog.New(slog.NewMultiHandler(handlers...))
@@ -120,7 +120,7 @@ func (l *Logs) Logger() *slog.Logger { return l.logger }
 // Metrics writes a line to metrics.log.
 func (l *Logs) Metrics(line string) {
 	if l.metrics != nil {
-		_, _ = l.metrics.Write([]byte(line + "\n"))
+		_, _ = l.toMetrics.Write([]byte(line + "\n"))
 	}
 }
 
@@ -135,7 +135,7 @@ func (l *Logs) Close() error {
 	if l.main == nil {
 		return nil
 	}
-	if !l.toMain.close() {
+	if main, metrics := l.toMain.close(), l.toMetrics.close(); !main || !metrics {
 		return nil // the disk hangs, and so would the files
 	}
 	return errors.Join(l.main.Close(), l.metrics.Close())

@@ -24,7 +24,7 @@ func open(t *testing.T, o Options) *Logs {
 		t.Fatal(err)
 	}
 	if l.stderr.timeout = time.Minute; l.toMain != nil {
-		l.toMain.timeout = time.Minute
+		l.toMain.timeout, l.toMetrics.timeout = time.Minute, time.Minute
 	}
 	t.Cleanup(func() { _ = l.Close() })
 	return l
@@ -74,6 +74,7 @@ func TestRotation(t *testing.T) {
 	for i := range 100 {
 		l.Metrics(fmt.Sprintf("line=%03d %s", i, strings.Repeat("x", 90)))
 	}
+	l.toMetrics.close() // its lines are written by now
 	var all string
 	for _, name := range []string{"metrics.log.2", "metrics.log.1", "metrics.log"} {
 		text := read(t, dir, name)
@@ -95,6 +96,7 @@ func TestMovedByOthers(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, Options{Dir: dir, MaxBytes: 1000, MaxFiles: 3})
 	path := filepath.Join(dir, "metrics.log")
+	l.toMetrics.close() // so that lines are written at once
 	for name, change := range map[string]func() error{
 		"moved": func() error { return os.Rename(path, path+".old") }, "removed": func() error { return os.Remove(path) },
 		"emptied":  func() error { return os.Truncate(path, 0) },
@@ -163,6 +165,9 @@ func TestWithoutKey(t *testing.T) {
 			t.Error(text)
 		}
 	}
+	if text := errorWithoutKeys(fmt.Errorf("%w: another key file", cache.ErrInvalid)); !strings.Contains(text, "key file") {
+		t.Errorf("an error that is of no call: %s", text)
+	}
 	var none slog.Attr
 	if got := withoutKeys(nil, none); !got.Equal(none) {
 		t.Errorf("an attribute without a name: %v", got)
@@ -173,7 +178,10 @@ func TestDiskThatHangs(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, Options{Dir: dir, MaxBytes: 1000, MaxFiles: 2})
 	l.main.mu.Lock() // as a write holds it
+	l.metrics.mu.Lock()
 	l.Logger().Info("meanwhile")
+	l.Metrics("meanwhile")
+	l.metrics.mu.Unlock()
 	l.main.mu.Unlock()
 	if err := l.Close(); err != nil || !strings.Contains(read(t, dir, "cache_server.log"), "meanwhile") {
 		t.Errorf("%v, %q", err, read(t, dir, "cache_server.log"))

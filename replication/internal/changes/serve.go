@@ -97,7 +97,7 @@ func (s *Service) serve(ctx context.Context, q *query, local reads.Local) (a *an
 func (s *Service) begin(ctx context.Context, q *query, machines []*kvfsm.Machine) (*answer, error) {
 	ctx, cancel := s.cfg.CallTimeout.Bound(ctx)
 	defer cancel()
-	// A watch asks again after a quarter of the retention. Whenever it ends, its range has to be kept for all of the retention.
+	// A watch asks again after a quarter of the retention at the latest. Whenever it ends, its range has to be kept for all of the retention.
 	now, quarter := base.VersionAt(s.cfg.Reader.Now()), base.Version(s.cfg.Retention.Microseconds()/4)
 	var all errgroup.Group
 	all.SetLimit(maxKeeping)
@@ -153,6 +153,9 @@ func (s *Service) changes(ctx context.Context, q *query, local reads.Local, mach
 		return nil, err
 	}
 	to, err := s.await(ctx, q, local, machines)
+	if err == nil && q.wait > 0 && to <= q.after.Before() && s.heldUp(machines, to) {
+		err = fmt.Errorf("%w: a transaction that is not decided holds up the changes of shard %d", base.ErrUnavailable, q.shards[0])
+	}
 	if err != nil || to <= q.after.Before() {
 		return &answer{reached: q.after}, err
 	}
@@ -160,7 +163,7 @@ func (s *Service) changes(ctx context.Context, q *query, local reads.Local, mach
 		to = min(to, q.to)
 	}
 	if q.kind == askProgress {
-		changed := slices.ContainsFunc(machines, func(m *kvfsm.Machine) bool { return m.Changed() > q.after.Before() })
+		changed := slices.ContainsFunc(machines, func(m *kvfsm.Machine) bool { return max(m.Changed(), m.Dropped()) > q.after.Before() })
 		return &answer{reached: base.Position{Version: to}, more: changed}, nil
 	}
 	if err := s.beginReading(ctx); err != nil {
@@ -173,7 +176,7 @@ func (s *Service) changes(ctx context.Context, q *query, local reads.Local, mach
 	}
 	// The histories were read first, and only then is asked which changes were removed: see Machine.KeptSince.
 	if q.kind == askKeys {
-		a.more = slices.ContainsFunc(machines, func(m *kvfsm.Machine) bool { return m.TrimmedTo() > q.after.Before() })
+		a.more = slices.ContainsFunc(machines, func(m *kvfsm.Machine) bool { return max(m.TrimmedTo(), m.Dropped()) > q.after.Before() })
 		return a, nil
 	}
 	for _, m := range machines {
@@ -182,6 +185,13 @@ func (s *Service) changes(ctx context.Context, q *query, local reads.Local, mach
 		}
 	}
 	return a, nil
+}
+
+// heldUp reports whether replicas whose histories are complete up to a version show later writes. To say "nothing new" would be untrue then.
+func (s *Service) heldUp(machines []*kvfsm.Machine, to base.Version) bool {
+	return !s.cfg.Reader.Log.ConsistentSnapshots() && slices.ContainsFunc(machines, func(m *kvfsm.Machine) bool {
+		return m.ShownClock() > to && m.Resolved() == to
+	})
 }
 
 // recent returns once the replicas of this node lack no write that was acknowledged longer than freshness ago.

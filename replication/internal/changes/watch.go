@@ -240,7 +240,7 @@ func (w *watch) begin() error {
 	if err != nil {
 		return err
 	}
-	if w.at.At.Version == 0 {
+	if w.served = time.Now(); w.at.At.Version == 0 {
 		w.at.At = base.Position{Version: newest}
 		for _, l := range w.lanes {
 			l.reached = w.at.At
@@ -266,7 +266,7 @@ func (w *watch) keep() (newest base.Version, err error) {
 		newest = max(newest, a.clock)
 	}
 	// The nodes that keep the range go by their own retention, which may be as short as a minute: they keep it for a minute and a half then.
-	w.served, w.renew = time.Now(), time.Now().Add(min(w.s.cfg.Retention/4, time.Minute))
+	w.renew = time.Now().Add(min(w.s.cfg.Retention/4, time.Minute))
 	return newest, nil
 }
 

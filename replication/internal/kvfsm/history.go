@@ -16,6 +16,7 @@ import (
 type history struct {
 	watched atomic.Pointer[[]WatchedRange] // nil if there are none; a list is never changed
 	newest  atomic.Uint64                  // version of the newest change, or a later one
+	dropped atomic.Uint64                  // see Machine.Dropped
 }
 
 // WatchedRange is a range whose changes are noted. All with versions above Since are there.
@@ -54,6 +55,7 @@ func (h *history) set(list []WatchedRange) {
 // load reads the list of a shard.
 func (h *history) load(from source, clock base.Version) error {
 	h.newest.Store(uint64(clock)) // not known; too high only makes a watch look
+	h.dropped.Store(uint64(clock))
 	buf, found, err := from.Value(storage.KindMeta, watchedKey())
 	if err != nil || !found {
 		h.set(nil)
@@ -158,6 +160,9 @@ func sharedPrefix(a, b string) (n int) {
 func (m *Machine) trim(b *storage.Batch, to, now base.Version) {
 	b.TrimChanges(m.shard, to)
 	list := slices.DeleteFunc(slices.Clone(m.history.list()), func(w WatchedRange) bool { return w.Until < now })
+	if len(list) < len(m.history.list()) {
+		m.history.dropped.Store(uint64(max(now, m.Clock())) + 1)
+	}
 	for i := range list {
 		list[i].Since = max(list[i].Since, to)
 	}
@@ -203,6 +208,10 @@ func (m *Machine) TrimmedTo() (to base.Version) {
 
 // Changed returns a version that no change in the history exceeds.
 func (m *Machine) Changed() base.Version { return base.Version(m.history.newest.Load()) }
+
+// Dropped returns the first version whose changes may be missing because a range was last taken off the list, or a later
+// one. After a jump of the clock that happens to ranges which are still watched.
+func (m *Machine) Dropped() base.Version { return base.Version(m.history.dropped.Load()) }
 
 // Resolved returns the version up to which the history is complete: whatever is added to it later has a greater one. It
 // follows from the applied entries alone, so any replica may be asked.

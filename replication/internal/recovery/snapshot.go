@@ -226,7 +226,7 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 		select {
 		case <-time.After(maxRetryPause):
 		case <-ctx.Done():
-			return storage.StreamInfo{}, failed
+			return storage.StreamInfo{}, fmt.Errorf("%w: %w", failed, base.Ended(ctx))
 		}
 	}
 }
@@ -249,7 +249,11 @@ type export struct {
 // from takes the stream from one node.
 func (e *export) from(ctx context.Context, router transport.Router, node string, request []byte) error {
 	e.skip, e.skipped, e.end = e.bytes, xxhash.New(), nil
+	began := time.Now()
 	err := router.Stream(ctx, node, request, e.take)
+	if e.skip > 0 && e.skip < e.bytes { // the time in which the beginning has come again does not count
+		e.progress = e.progress.Add(time.Since(began))
+	}
 	if err == nil && (e.end == nil || e.skip > 0) {
 		err = fmt.Errorf("%w: the stream ended early", base.ErrUnavailable)
 	}

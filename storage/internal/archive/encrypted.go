@@ -152,8 +152,17 @@ func Rekey(dir string, unwrap Unwrap, rewrap func(key []byte) (Keys, error)) err
 		return err
 	}
 	b := &Builder{dir: a.dir, root: a.root, create: createFile}
-	if err := a.root.Remove(manifestTemp); err != nil && !errors.Is(err, fs.ErrNotExist) { // of an earlier attempt
-		return b.fault(manifestTemp, err)
+	// The file is created exclusively, so it keeps other calls out.
+	if left, err := a.root.Stat(manifestTemp); err == nil {
+		if time.Since(left.ModTime()).Abs() < rekeyTime {
+			return fmt.Errorf("%w: the backup %s is getting new keys, or was a moment ago; try again in %v", base.ErrUnavailable, a.dir, rekeyTime)
+		}
+		if err := a.root.Remove(manifestTemp); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return b.fault(manifestTemp, err)
+		}
 	}
 	return b.replaceManifest(data)
 }
+
+// rekeyTime is the age from which on a temporary manifest is that of an attempt that has ended.
+const rekeyTime = 5 * time.Minute

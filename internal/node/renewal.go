@@ -1,0 +1,70 @@
+package node
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/distributedcache/cache/security"
+)
+
+// UseFiles has the node take its credentials from files. A renewal that other nodes would refuse does not take
+// the place of a certificate that they accept, until that expires.
+func (cc *ClusterConfig) UseFiles(files security.TLS) error {
+	newest, err := files.Credentials()
+	if err != nil {
+		return err
+	}
+	host, _, _ := net.SplitHostPort(cmp.Or(cc.Advertise, cc.Addr)) // no certificate names ""
+	r := &renewal{newest: newest, host: host, requireNodeID: cc.RequireNodeID}
+	cc.TLS = r.current
+	cc.CheckRenewal = func(used *tls.Config) error {
+		if err := files.CheckRenewal(used); err != nil {
+			return err
+		}
+		next, err := newest()
+		if err != nil {
+			return err
+		}
+		return r.refusal(used, next)
+	}
+	_, err = r.current()
+	return err
+}
+
+// renewal chooses between the credentials in use and those that the files have now.
+type renewal struct {
+	newest        func() (*tls.Config, error)
+	host          string // that other nodes dial
+	requireNodeID bool
+	used          atomic.Pointer[tls.Config]
+}
+
+func (r *renewal) current() (*tls.Config, error) {
+	next, err := r.newest()
+	used := r.used.Load()
+	if err != nil || next == used {
+		return next, err
+	}
+	if used != nil && time.Now().Before(used.Certificates[0].Leaf.NotAfter) && r.refusal(used, next) != nil {
+		return used, nil
+	}
+	r.used.Store(next)
+	return next, nil
+}
+
+// refusal returns why other nodes that accept one certificate would refuse the next.
+func (r *renewal) refusal(used, next *tls.Config) error {
+	was, is := used.Certificates[0].Leaf, next.Certificates[0].Leaf
+	if was.VerifyHostname(r.host) == nil && is.VerifyHostname(r.host) != nil {
+		return fmt.Errorf("the new certificate does not name %s, which other nodes dial", r.host)
+	}
+	if _, _, found, _ := security.NodeOf(is); r.requireNodeID && !found {
+		return errors.New("the new certificate names no node, and RequireNodeID is set")
+	}
+	return nil
+}

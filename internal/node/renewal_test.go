@@ -1,0 +1,73 @@
+package node
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/distributedcache/cache/security"
+	"github.com/distributedcache/cache/storage"
+)
+
+// withFiles returns the configuration of a node at n:1 whose certificate lasts an hour, and what renews that for a host.
+func withFiles(t *testing.T) (cc *ClusterConfig, issue func(host string) security.CertFiles) {
+	t.Helper()
+	ca, err := security.NewDevCA(filepath.Join(t.TempDir(), "certs"), "default")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ca.Lifetime = time.Hour
+	issue = func(host string) security.CertFiles {
+		files, err := ca.Issue("n", host)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return files
+	}
+	cc, files := &ClusterConfig{Addr: "n:1"}, issue("n")
+	if err := cc.UseFiles(security.TLS{CertFile: files.CertFile, KeyFile: files.KeyFile, CAFile: files.CAFile}); err != nil {
+		t.Fatal(err)
+	}
+	return cc, issue
+}
+
+func TestRenewalForAnotherHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cc, issue := withFiles(t)
+		first, _ := cc.TLS()
+		issue("n.example")
+		time.Sleep(time.Minute)
+		if cfg, err := cc.TLS(); err != nil || cfg != first {
+			t.Errorf("the certificate for another host was taken up: %v", err)
+		}
+		if err := cc.CheckRenewal(first); err == nil || !strings.Contains(err.Error(), "does not name n,") {
+			t.Error(err)
+		}
+		issue("n")
+		time.Sleep(time.Minute)
+		if cfg, err := cc.TLS(); err != nil || cfg == first || cc.CheckRenewal(cfg) != nil {
+			t.Errorf("a good certificate was not taken up: %v", err)
+		}
+	})
+}
+
+func TestCertificateExpiresInItsFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := testConfig(vfs.NewMem(), storage.Synced)
+		cfg.Clock = time.Now
+		n := openUnwatched(t, cfg)
+		n.cfg.Cluster, _ = withFiles(t)
+		defer func() { n.cfg.Cluster = nil }()
+		for _, expired := range []bool{false, true} {
+			_ = n.lookCertificate(nil)
+			if n.certificateExpired.Load() != expired || n.certificateEnds() == nil {
+				t.Errorf("expired: %v, want %v; the end is %v", !expired, expired, n.certificateEnds())
+			}
+			time.Sleep(time.Hour + time.Minute)
+		}
+	})
+}
