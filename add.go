@@ -51,7 +51,7 @@ func (c *Cache) Touch(ctx context.Context, key Key, opts ...WriteOption) (Versio
 func AddOp(key Key, delta int64, opts ...WriteOption) Op { return makeOp(addWrite(key, delta), opts) }
 
 // TouchOp gives the value at key another expiry, see [Cache.Touch]. An absent key refuses the batch with
-// [ErrNotFound].
+// [ErrNotFound]. A touch writes the value again, so a batch or transaction has at most 128 of them.
 func TouchOp(key Key, opts ...WriteOption) Op {
 	return makeOp(base.Write{Kind: base.WriteTouch, Key: key}, opts)
 }

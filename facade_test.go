@@ -417,6 +417,31 @@ func TestKeysOnlyLeavesValuesOut(t *testing.T) {
 	}
 }
 
+func TestTouchesAreBounded(t *testing.T) {
+	c := open(t, cache.Options{})
+	var puts, touches []cache.Op
+	var keys []cache.Key
+	for i := range 129 {
+		keys = append(keys, cache.K("p", fmt.Sprint(i)))
+		puts, touches = append(puts, cache.PutOp(keys[i], nil)), append(touches, cache.TouchOp(keys[i], cache.TTL(time.Hour)))
+	}
+	if _, err := c.MultiPut(t.Context(), puts); err != nil {
+		t.Fatal(err)
+	}
+	for n, want := range map[int]error{128: nil, 129: cache.ErrTooLarge} {
+		_, batch := c.MultiPut(t.Context(), touches[:n])
+		_, update := c.Update(t.Context(), func(tx *cache.Tx) (err error) {
+			for _, key := range keys[:n] {
+				err = errors.Join(err, tx.Touch(key, cache.TTL(time.Hour)))
+			}
+			return err
+		})
+		if !errors.Is(batch, want) || !errors.Is(update, want) {
+			t.Errorf("%d touches: %v in a batch, %v in a transaction", n, batch, update)
+		}
+	}
+}
+
 func TestRestoreAndCheckNeedTheirArguments(t *testing.T) {
 	ctx := t.Context()
 	wantError(t, "no backup", cache.Restore(ctx, "", cache.Options{Dir: t.TempDir()}), cache.ErrInvalid)

@@ -40,3 +40,26 @@ func TestIdleWatchOutlastsAShortCallTimeout(t *testing.T) {
 		new(follower).until(t, c, cache.Primary("a"), func(cache.Event) bool { return time.Since(began) > time.Minute })
 	}
 }
+
+// A reader of the server takes each page with a watch of its own, and spends its time between them.
+func TestAlertOfAReaderOfPages(t *testing.T) {
+	if testkit.Simulate(t, TestAlertOfAReaderOfPages) {
+		return
+	}
+	c := open(t, cache.Options{History: cache.HistoryOptions{Retention: 10 * time.Minute}})
+	f := &follower{items: map[cache.Key]cache.Item{}}
+	f.until(t, c, cache.All(), current)
+	for range 10 {
+		if _, err := c.Put(t.Context(), cache.K("a", ""), nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range 9 {
+		f.until(t, c, cache.All(), func(cache.Event) bool { return true })
+		time.Sleep(61 * time.Second)
+	}
+	alerts, err := c.Admin().Alerts(t.Context())
+	if err != nil || len(alerts) != 1 || alerts[0].Name != "watch_behind" {
+		t.Errorf("%+v, %v", alerts, err)
+	}
+}

@@ -230,11 +230,14 @@ func (g *groupLog) fill(b *proposalBatch) bool {
 // take adds writes from the front of the queue, but for those whose callers have gone or have less
 // time left than need. It returns how many elements of the queue it has used, and their bytes.
 func (b *proposalBatch) take(queue []*inflight.Pending, a *inflight.Admission, need time.Duration) (used int, bytes int64) {
-	commands := 0
+	commands, touches := 0, 0
 	for _, p := range queue {
 		alone := p.Txn.HasRanges() || p.Txn.Parts[0].Command.Step.Kind.Regroups()
 		commands += len(p.Txn.Parts)
-		full := len(b.writes) == maxBatchWrites || commands > logentry.MaxEntryCommands || bytes+p.Bytes > maxEntryBytes
+		for i := range p.Txn.Parts {
+			touches += base.Touches(p.Txn.Parts[i].Command.Writes)
+		}
+		full := len(b.writes) == maxBatchWrites || commands > logentry.MaxEntryCommands || bytes+p.Bytes > maxEntryBytes || touches > base.MaxTouches
 		if len(b.writes) > 0 && (alone || full) {
 			break
 		}

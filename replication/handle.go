@@ -264,6 +264,9 @@ func (h *Host) watermarks(shards []base.ShardID, mustLead bool) ([]transport.Del
 	return watermarks, nil
 }
 
+// maxAnswerBytes bounds the values that are read for another node at once. That node asks for them one by one if they are more.
+const maxAnswerBytes = 16 << 20
+
 func (h *Host) handleGet(ctx context.Context, q *transport.Request) ([]byte, error) {
 	shards := h.ShardsOf(q.Keys)
 	watermarks, err := h.watermarks(shards, q.Read.Now != 0)
@@ -275,7 +278,7 @@ func (h *Host) handleGet(ctx context.Context, q *transport.Request) ([]byte, err
 		return nil, &NotLeaderError{Group: h.raft.groupIDOf(others[0])}
 	}
 	page := transport.Page{Watermarks: watermarks, Items: make([]base.Item, len(q.Keys))}
-	if err := h.MultiGetLocal(ctx, local.Shards, q.Keys, nil, page.Items, q.Read); err != nil {
+	if err := h.MultiGetLocal(ctx, local.Shards, q.Keys, nil, page.Items, q.Read, maxAnswerBytes); err != nil {
 		return nil, err
 	}
 	if !h.Unchanged(local) {

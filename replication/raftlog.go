@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -161,7 +162,7 @@ func (g *groupLog) checkSpace(kind logentry.StepKind, erases bool) error {
 	case g.quorumFull.Load():
 		return fmt.Errorf("%w: on most nodes that have group %d", base.ErrNoSpace, g.ID)
 	default:
-		return g.log.reads.Reader.Store.Writable()
+		return cmp.Or(g.log.reads.Reader.Store.Writable(), g.log.engine.LogWaits())
 	}
 }
 

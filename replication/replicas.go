@@ -120,7 +120,12 @@ func (h *Host) DiskBytes() int64 {
 }
 
 // Writable returns why the disk of this node takes no writes, nil if it does.
-func (h *Host) Writable() error { return h.Store.Writable() }
+func (h *Host) Writable() error {
+	if err := h.Store.Writable(); err != nil || h.raft == nil {
+		return err
+	}
+	return h.raft.engine.LogWaits()
+}
 
 // Err returns why the node has failed, nil if it has not.
 func (h *Host) Err() error {

@@ -328,6 +328,11 @@ func (tx *Tx) buffer(w base.Write) (int, error) {
 	if err := tx.limits.CheckBatch(writes, bytes); err != nil {
 		return 0, err
 	}
+	if w.Kind == base.WriteTouch && !(again && tx.writes[i].Kind == base.WriteTouch) {
+		if err := base.CheckTouches(base.Touches(tx.writes) + 1); err != nil {
+			return 0, err
+		}
+	}
 	tx.bytes = bytes
 	if again {
 		tx.writes[i] = w

@@ -33,8 +33,9 @@ func doctor(ctx context.Context, c *call, _ []string) error {
 			continue
 		}
 		diagnosis.OK = diagnosis.OK && d.OK
+		known := diagnosis.Problems // of other servers; one server may name several cut links
 		for _, p := range d.Problems {
-			if !slices.ContainsFunc(diagnosis.Problems, func(q cache.Problem) bool { return q.Name == p.Name && q.Node == p.Node }) {
+			if !slices.ContainsFunc(known, func(q cache.Problem) bool { return q.Name == p.Name && q.Node == p.Node }) {
 				diagnosis.Problems = append(diagnosis.Problems, p)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptrace"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -155,7 +156,8 @@ func wait(ctx context.Context, pause time.Duration) bool {
 // givenUp returns the error of a call that is not tried again. What may have reached a server
 // in any of the tries is unknown, unless the last one has compared its request id.
 func (q *request) givenUp(last error, e *cache.Error, maybe bool) error {
-	compared := errors.Is(last, cache.ErrVersionMismatch) || errors.Is(last, cache.ErrRequestReused)
+	remembered := []error{cache.ErrVersionMismatch, cache.ErrRequestReused, cache.ErrBounds, cache.ErrDecode, cache.ErrNotFound}
+	compared := slices.ContainsFunc(remembered, func(refusal error) bool { return errors.Is(last, refusal) })
 	if !q.write || !maybe || compared || e.Outcome != cache.OutcomeNotApplied {
 		return last
 	}

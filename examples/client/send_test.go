@@ -40,3 +40,13 @@ func TestNoTryAfterTheIDMayBeForgotten(t *testing.T) {
 		}
 	})
 }
+
+// A refusal that is remembered with the request id holds for the tries before it too.
+func TestRefusalAfterALostAnswer(t *testing.T) {
+	for cause, want := range map[error]cache.Outcome{cache.ErrBounds: cache.OutcomeNotApplied, cache.ErrOverloaded: cache.OutcomeUnknown} {
+		last := &cache.Error{Err: cause, Outcome: cache.OutcomeNotApplied}
+		if e, _ := errors.AsType[*cache.Error]((&request{write: true}).givenUp(last, last, true)); e.Outcome != want {
+			t.Errorf("%v: %v", cause, e.Outcome)
+		}
+	}
+}

@@ -83,7 +83,13 @@ tests:
     input_series:
       - {series: 'cache_alert_active{job="cache", node="a", alert="apply_busy", subject=""}', values: '1x90'}
       - {series: 'cache_alert_active{job="cache", node="b", alert="slow_disk", subject=""}', values: '1x90'}
+      - {series: 'cache_alert_active{job="cache", node="c", alert="disk_space", subject=""}', values: '1x90'}
     alert_rule_test:
+      - eval_time: 15m
+        alertname: DiskFull
+        exp_alerts:
+          - exp_labels: {job: cache, node: c, severity: page, cache_alert: disk_space}
+            exp_annotations: {summary: 'c refuses writes, since its disk is full', description: Make room on the disk or delete data; writes resume by themselves.}
       - eval_time: 15m
         alertname: ApplyBusy
         exp_alerts:

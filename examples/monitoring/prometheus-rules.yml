@@ -28,7 +28,7 @@ groups:
           summary: '{{ $value | humanizePercentage }} of the operations fail through no fault of the callers'
           description: 'Run cachectl doctor.'
       - alert: DiskFull
-        expr: 'cache_storage_disk_free_bytes < cache_storage_disk_reserve_bytes'
+        expr: 'max by (job, node) (cache_storage_disk_free_bytes < cache_storage_disk_reserve_bytes) or max by (job, node) (cache_alert_active{alert="disk_space"}) == 1'
         for: 1m
         labels: {severity: page, cache_alert: disk_space}
         annotations:

@@ -64,12 +64,36 @@ func (l Limits) CheckKeys(keys []Key) error {
 	return nil
 }
 
+// MaxTouches bounds the touches of a batch, and of a log entry: each is small, and has its whole value written again.
+const MaxTouches = 128
+
+// Touches counts the touches among writes.
+func Touches(writes []Write) (n int) {
+	for i := range writes {
+		if writes[i].Kind == WriteTouch {
+			n++
+		}
+	}
+	return n
+}
+
+// CheckTouches returns an error if a batch has too many touches.
+func CheckTouches(n int) error {
+	if n > MaxTouches {
+		return fmt.Errorf("%w: %d touches in one batch, at most %d are allowed", ErrTooLarge, n, MaxTouches)
+	}
+	return nil
+}
+
 // CheckWrites returns an error if an atomic batch is empty, over the limits,
 // has an operation that is not valid or writes a key twice: which of the two
 // writes should win is for the caller to say.
 func (l Limits) CheckWrites(writes []Write) error {
 	if len(writes) == 0 {
 		return fmt.Errorf("%w: a batch without operations", ErrInvalid)
+	}
+	if err := CheckTouches(Touches(writes)); err != nil {
+		return err
 	}
 	bytes := 0
 	written := make(map[Key]struct{}, min(len(writes), l.MaxBatchOps))

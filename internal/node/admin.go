@@ -124,7 +124,7 @@ func (n *Node) health(ctx context.Context) base.Health {
 	if err := n.life.Err(); err != nil {
 		h.Reads, h.Writes = false, false
 		h.Problems = append(h.Problems, err.Error())
-	} else if err := n.store.Writable(); err != nil {
+	} else if err := n.host.Writable(); err != nil {
 		h.Writes = false
 		h.Problems = append(h.Problems, err.Error())
 	}

@@ -100,11 +100,11 @@ func (n *Node) backupKeys(ctx context.Context) (keys storage.BackupKeys, lacking
 			size += len(key.Recipient.Wrapped) + recipientExtras
 			keys.Others[a.Node] = key.Recipient
 		}
-		if keys.Own == nil {
+		if own := n.recipient.Load(); keys.Own == nil || own != nil && own.Recipient == nil && !own.Wait {
 			if wait || len(keys.Others) > 0 {
-				return storage.BackupKeys{}, map[string]string{n.id: "it has no master key, though other nodes have: the backup is NOT ENCRYPTED"}
+				return keys, map[string]string{n.id: "it has no master key, though other nodes have: the backup is NOT ENCRYPTED"}
 			}
-			return storage.BackupKeys{}, nil
+			return keys, nil
 		}
 		if !wait || attempt == keyAttempts || !pauseFor(ctx, keyPause) {
 			return keys, lacking

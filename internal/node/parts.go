@@ -5,7 +5,6 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/metrics"
-	"github.com/distributedcache/cache/security"
 )
 
 // measure fills in what is measured of the shards and the store.
@@ -32,10 +31,8 @@ func (n *Node) parts() metrics.Parts {
 		Nodes:   map[string]int{"active": 1, "joining": 0, "draining": 0, "failed": 0},
 		Repairs: map[string]int64{"made": 0, "refused": 0, "failed": 0},
 	}
-	if cfg, err := n.cfg.Cluster.credentials(); err == nil {
-		if chain := security.Chain(cfg, n.cfg.Clock()); len(chain) > 0 {
-			p.CertEnd = security.Expiry(chain)
-		}
+	if end := n.certificateEnds(); end != nil {
+		p.CertEnd = *end
 	}
 	n.measure(&p)
 	watches := n.host.WatchStats()

@@ -13,7 +13,7 @@ import (
 )
 
 // UseFiles has the node take its credentials from files. A renewal that other nodes would refuse does not take
-// the place of a certificate that they accept, until that expires.
+// the place of a certificate that they accept; once that has expired, the node has none.
 func (cc *ClusterConfig) UseFiles(files security.TLS) error {
 	newest, err := files.Credentials()
 	if err != nil {
@@ -50,8 +50,13 @@ func (r *renewal) current() (*tls.Config, error) {
 	if err != nil || next == used {
 		return next, err
 	}
-	if used != nil && time.Now().Before(used.Certificates[0].Leaf.NotAfter) && r.refusal(used, next) != nil {
-		return used, nil
+	if used != nil {
+		switch why := r.refusal(used, next); {
+		case why != nil && time.Now().Before(used.Certificates[0].Leaf.NotAfter):
+			return used, nil
+		case why != nil:
+			return nil, why
+		}
 	}
 	r.used.Store(next)
 	return next, nil

@@ -47,6 +47,11 @@ func TestRenewalForAnotherHost(t *testing.T) {
 		if err := cc.CheckRenewal(first); err == nil || !strings.Contains(err.Error(), "does not name n,") {
 			t.Error(err)
 		}
+		time.Sleep(time.Hour)
+		issue("n.example")
+		if _, err := cc.TLS(); err == nil || !strings.Contains(err.Error(), "does not name n,") {
+			t.Errorf("after the first has expired: %v", err)
+		}
 		issue("n")
 		time.Sleep(time.Minute)
 		if cfg, err := cc.TLS(); err != nil || cfg == first || cc.CheckRenewal(cfg) != nil {

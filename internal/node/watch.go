@@ -74,7 +74,7 @@ func (n *Node) look() {
 		n.metrics.Raise(alertFenced, "the storage failed and this node no longer serves; replace the disk or restore: "+err.Error())
 		return
 	}
-	err := n.store.Writable()
+	err := n.host.Writable()
 	switch {
 	case err == nil:
 		n.metrics.Clear(alertDisk)

@@ -53,9 +53,14 @@ type Service struct {
 	tasks   inflight.Tasks // hubs, and the commands that advance clocks
 	reading chan struct{}  // one element for each page that is read
 
-	mu      sync.Mutex // protects hubs and watches
+	mu      sync.Mutex // protects hubs, watches and left
 	hubs    map[base.GroupID]*hub
 	watches map[*watch]struct{}
+	// left is how far the slowest of the watches was behind that have ended lately: a reader may take a page with each.
+	left struct {
+		behind time.Duration
+		at     time.Time
+	}
 
 	events, tooOld atomic.Int64
 }
@@ -81,12 +86,18 @@ type Stats struct {
 	Behind  time.Duration // how old the changes are that the slowest watch reports
 }
 
+// leftCounts is for how long a watch that has ended counts for Stats.Behind.
+const leftCounts = 2 * time.Minute
+
 // Stats returns what the Service has done.
 func (s *Service) Stats() Stats {
 	stats, now := Stats{Events: s.events.Load(), TooOld: s.tooOld.Load()}, s.cfg.Reader.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	stats.Watches = int64(len(s.watches))
+	if time.Since(s.left.at) <= leftCounts {
+		stats.Behind = s.left.behind
+	}
 	for w := range s.watches {
 		if at := base.Version(w.reporting.Load()); at != 0 {
 			stats.Behind = max(stats.Behind, now.Sub(at.Time()))
@@ -113,6 +124,11 @@ func (s *Service) leave(w *watch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.watches, w)
+	if at := base.Version(w.reporting.Load()); at != 0 {
+		if behind := s.cfg.Reader.Now().Sub(at.Time()); behind >= s.left.behind || time.Since(s.left.at) > leftCounts/2 {
+			s.left.behind, s.left.at = behind, time.Now()
+		}
+	}
 }
 
 // lanes returns the shards that may have keys of a range, by their groups.

@@ -211,7 +211,9 @@ func (w *watch) pass() (idle, caughtUp bool, err error) {
 	if err := w.advance(to); err != nil {
 		return false, false, err
 	}
-	w.reporting.Store(0)
+	if !w.stopped {
+		w.reporting.Store(0)
+	}
 	caughtUp = w.at.At == (base.Position{Version: to}) && to >= w.complete
 	switch {
 	case w.stopped:

@@ -108,6 +108,23 @@ func (g *GroupMachine) openMachines() error {
 	return nil
 }
 
+// LeaveMoved stops serving the shards whose data belong to another group by now. Only a recovery brings the log of a former
+// group together with such data.
+func (g *GroupMachine) LeaveMoved() error {
+	var kept []*Machine
+	for _, m := range g.Machines() {
+		owner, err := OwnerOf(g.store.Space(m.shard), m.shard)
+		if err != nil {
+			return err
+		}
+		if owner == g.id {
+			kept = append(kept, m)
+		}
+	}
+	g.machines.Store(&kept)
+	return nil
+}
+
 // ID returns which group this is.
 func (g *GroupMachine) ID() base.GroupID { return g.id }
 

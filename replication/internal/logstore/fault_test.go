@@ -378,7 +378,10 @@ func TestShortage(t *testing.T) {
 		done <- s.SaveRaftState([]raftpb.Update{update(1, raftpb.State{Term: 1}, raftEntries(1, 6, 9))}, 1)
 	}()
 	testkit.Eventually(t, testTimeout, "two tries", func() bool { return short.met.Load() > 1 })
+	if err := s.Waiting(); !base.Retryable(err) {
+		t.Errorf("while it waits: %v", err)
+	}
 	short.armed.Store(false)
-	must(t, errors.Join(<-done, s.fence.Err(), s.Close()))
+	must(t, errors.Join(<-done, s.fence.Err(), s.Waiting(), s.Close()))
 	must(t, mustOpen(t, memConfig(disk)).Close())
 }

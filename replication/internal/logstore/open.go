@@ -118,6 +118,14 @@ func Open(cfg Config) (*Store, error) {
 	return s, nil
 }
 
+// Waiting returns what a write to the log waits for, such as space within a quota or a file descriptor; nil if none waits.
+func (s *Store) Waiting() error {
+	if err := s.fs.Waiting(); err != nil {
+		return diskio.Typed("the raft log waits", err)
+	}
+	return nil
+}
+
 func newStore(cfg Config) *Store {
 	s := &Store{cfg: cfg, fence: cfg.Fence, released: make(chan struct{})}
 	s.fs = diskio.NewGuardFS(cfg.FS, diskio.GuardConfig{

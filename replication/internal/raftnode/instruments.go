@@ -205,3 +205,6 @@ func (n *Node) paceCopies() {
 		n.pacer.Set(snapshotRest)
 	}
 }
+
+// LogWaits returns what a write to the raft log waits for; nil if none waits.
+func (n *Node) LogWaits() error { return n.logs.Waiting() }

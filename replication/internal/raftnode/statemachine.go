@@ -114,7 +114,10 @@ func failedResults(entries []statemachine.Entry) []statemachine.Entry {
 	return entries
 }
 
-// apply applies the entries in one storage batch. Before an entry that reads storage it commits.
+// maxAppliedBytes ends a storage batch: entries may write far more than they have, as touches do.
+const maxAppliedBytes = 16 << 20
+
+// apply applies the entries in one storage batch. Before an entry that reads storage it commits, and when the batch is large.
 func (m *StateMachine) apply(entries []statemachine.Entry) error {
 	decoded, err := m.decode(entries)
 	if err != nil {
@@ -124,7 +127,7 @@ func (m *StateMachine) apply(entries []statemachine.Entry) error {
 	defer func() { b.Release() }()
 	for i, e := range decoded {
 		regroups := len(e.Commands) > 0 && e.Commands[0].Step.Kind.Regroups()
-		if (regroups || m.regrouped || readsRange(e)) && !b.Empty() {
+		if (regroups || m.regrouped || readsRange(e) || b.Bytes() >= maxAppliedBytes) && !b.Empty() {
 			if err := m.commit(b); err != nil {
 				return err
 			}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -242,7 +243,7 @@ func (r *Reader) MultiGet(ctx context.Context, keys []base.Key, ro base.ReadOpti
 	for {
 		local, others := r.Split(r.ShardsOf(keys), ro)
 		if len(others) == 0 {
-			err := r.MultiGetLocal(ctx, local.Shards, keys, nil, items, ro)
+			err := r.MultiGetLocal(ctx, local.Shards, keys, nil, items, ro, math.MaxInt)
 			if r.Unchanged(local) {
 				return items, r.staleError(err, local.Shards, ro)
 			}
@@ -259,7 +260,7 @@ func (r *Reader) MultiGet(ctx context.Context, keys []base.Key, ro base.ReadOpti
 		var both errgroup.Group
 		both.Go(func() error { return r.Remote.MultiGet(ctx, keys, elsewhere, items, ro, r.ShardOf, nil) })
 		if len(here) > 0 {
-			both.Go(func() error { return r.MultiGetLocal(ctx, local.Shards, keys, here, items, ro) })
+			both.Go(func() error { return r.MultiGetLocal(ctx, local.Shards, keys, here, items, ro, math.MaxInt) })
 		}
 		if err := both.Wait(); r.Unchanged(local) {
 			return items, r.staleError(err, r.ShardsOf(keys), ro)
@@ -271,8 +272,8 @@ func (r *Reader) MultiGet(ctx context.Context, keys []base.Key, ro base.ReadOpti
 const checkItems = 64
 
 // MultiGetLocal reads the keys at the given positions, nil = all, from the local replicas of the
-// shards that they are on.
-func (r *Reader) MultiGetLocal(ctx context.Context, shards []base.ShardID, keys []base.Key, at []int, items []base.Item, ro base.ReadOptions) error {
+// shards that they are on. Values of more than room bytes together give ErrTooLarge.
+func (r *Reader) MultiGetLocal(ctx context.Context, shards []base.ShardID, keys []base.Key, at []int, items []base.Item, ro base.ReadOptions, room int) error {
 	if err := r.wait(ctx, shards, ro); err != nil {
 		return err
 	}
@@ -296,6 +297,12 @@ func (r *Reader) MultiGetLocal(ctx context.Context, shards []base.ShardID, keys 
 		var err error
 		if items[i], err = r.getLocal(ctx, s, replica, keys[i], ro); err != nil {
 			return err
+		}
+		if ro.KeysOnly {
+			items[i].Value = nil
+		}
+		if room -= len(items[i].Value); room < 0 {
+			return fmt.Errorf("%w: the values do not fit in one answer", base.ErrTooLarge)
 		}
 	}
 	return nil

@@ -46,7 +46,7 @@ func (logs groupEntries) leave(t *testing.T, fs vfs.FS, dir string, data map[bas
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, id := range slices.Sorted(maps.Keys(logs)) {
+	for _, id := range slices.SortedFunc(maps.Keys(logs), byAge) {
 		u := raftpb.Update{ShardID: raftnode.RaftID(id), ReplicaID: 1, State: raftpb.State{Term: 1, Vote: 1, Commit: uint64(len(logs[id]))}}
 		g, err := kvfsm.OpenGroup(s, id)
 		for i, cmd := range logs[id] {
@@ -121,6 +121,34 @@ func TestShardsThatMovedOnOneNodeOnly(t *testing.T) {
 			if s.Problem != "" {
 				t.Errorf("from %v: %+v", from, s)
 			}
+		}
+	}
+}
+
+// A node has died before the shards got another group, with entries in its log that its data lack. The others have applied
+// these long ago, and have deleted the former groups.
+func TestLogOfAFormerGroupIsNotAppliedAgain(t *testing.T) {
+	fs, dead := vfs.NewMem(), groupEntries{}
+	for i := range bankShards {
+		dead[base.GroupID(i)] = []logentry.Command{putPair(i, "first"), putPair(i, "old")}
+	}
+	dead.leave(t, fs, "/dead", map[base.GroupID]int{0: 1, 1: 1, 2: 1})
+	regrouped().leave(t, fs, "/moved", map[base.GroupID]int{0: 2, 1: 2, 2: 2, base.FirstGroup: 3})
+	if err := fs.RemoveAll("/moved/raft"); err != nil {
+		t.Fatal(err)
+	}
+	s := openStore(t, fs, "/moved")
+	for i := range bankShards {
+		if err := kvfsm.Drop(s, base.GroupID(i)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	for _, from := range [][]string{{"/moved"}, {"/dead", "/moved"}, {"/moved", "/dead"}} {
+		if _, values := recoverPairs(t, fs, from...); values != [bankShards]string{"after", "after", "before"} {
+			t.Errorf("from %v: %q", from, values)
 		}
 	}
 }

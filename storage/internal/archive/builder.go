@@ -230,6 +230,9 @@ func (b *Builder) replaceManifest(data []byte) error {
 		err = b.root.Rename(manifestTemp, ManifestName)
 	}
 	if err != nil {
+		if !errors.Is(err, fs.ErrExist) { // else it is that of another call
+			_ = b.root.Remove(manifestTemp) // if it stays, a later Rekey removes it
+		}
 		return b.fault(ManifestName, err)
 	}
 	if err := diskio.SyncDir(vfs.Default, b.dir); err != nil {
