@@ -117,13 +117,16 @@ func (c *Cluster) isOurs(state *catalog.State) bool {
 	return true
 }
 
-// fetchCatalog takes the catalog of the first catalog source that answers, if it is newer.
+// fetchCatalog takes the catalog of the first catalog source that answers, if it is newer; of a later one if gossip knows of more.
 func (c *Cluster) fetchCatalog(ctx context.Context) {
 	request := wire.AppendUint64(nil, uint64(c.catalog.State().Epoch()))
 	for _, addr := range c.catalogSources() {
 		buf, err := c.pool.Call(ctx, addr, methodCatalog, request)
 		if err != nil {
 			continue
+		}
+		if len(buf) == 0 && c.lastGossip.Load().Epoch > c.catalog.State().Epoch() {
+			continue // that node is behind too
 		}
 		if len(buf) == 0 {
 			return

@@ -234,9 +234,7 @@ func (b *proposalBatch) take(queue []*inflight.Pending, a *inflight.Admission, n
 	for _, p := range queue {
 		alone := p.Txn.HasRanges() || p.Txn.Parts[0].Command.Step.Kind.Regroups()
 		commands += len(p.Txn.Parts)
-		for i := range p.Txn.Parts {
-			touches += base.Touches(p.Txn.Parts[i].Command.Writes)
-		}
+		touches += p.Txn.Touches()
 		full := len(b.writes) == maxBatchWrites || commands > logentry.MaxEntryCommands || bytes+p.Bytes > maxEntryBytes || touches > base.MaxTouches
 		if len(b.writes) > 0 && (alone || full) {
 			break

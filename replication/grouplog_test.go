@@ -14,6 +14,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
+	"github.com/distributedcache/cache/replication/internal/inflight"
 	"github.com/distributedcache/cache/replication/internal/logentry"
 	"github.com/distributedcache/cache/replication/internal/transport"
 )
@@ -99,6 +100,19 @@ func TestEntriesAreShared(t *testing.T) {
 		}
 		if entries := held.entries(); len(entries) > maxInFlightBatches+writes/fullBatchCommands {
 			t.Errorf("%d writes: entries with steps of kinds %v", writes, entries)
+		}
+	}
+}
+
+// A touch is small, and so is the commit of a transaction, but each has whole values written.
+func TestEntriesHaveFewTouches(t *testing.T) {
+	for name, txn := range map[string]*logentry.Txn{
+		"touches":  {Parts: []logentry.Part{{Command: logentry.Command{Writes: slices.Repeat([]base.Write{{Kind: base.WriteTouch}}, base.MaxTouches+1)}}}},
+		"a commit": {Parts: make([]logentry.Part, 1), Prepared: base.MaxTouches + 1},
+	} {
+		begun := proposalBatch{writes: make([]*inflight.Pending, 1)}
+		if used, _ := begun.take([]*inflight.Pending{{Txn: txn}}, nil, 0); used != 0 {
+			t.Errorf("%s beyond the limit: added to an entry", name)
 		}
 	}
 }

@@ -144,6 +144,8 @@ func (s *Store) replaceShard(ctx context.Context, shard base.ShardID, paths []st
 		return err
 	}
 	span := pebble.KeyRange{Start: keyenc.AppendShardStart(nil, shard), End: keyenc.AppendShardEnd(nil, shard)}
+	s.replaceTurn <- struct{}{}
+	defer func() { <-s.replaceTurn }()
 	return s.replacing("import", func() error {
 		defer s.replaced.begin(shard)()
 		_, err := s.db.IngestAndExcise(ctx, paths, nil, nil, span)

@@ -61,11 +61,12 @@ const readTimeout = time.Second
 
 func newStore(cfg Config, ballast *diskio.Ballast) *Store {
 	s := &Store{
-		cfg:     cfg,
-		fence:   diskio.NewFence(),
-		ballast: ballast,
-		gate:    engine.NewGate(),
-		wake:    make(chan struct{}, 1), flushing: make(chan struct{}, 1),
+		replaceTurn: make(chan struct{}, 1),
+		cfg:         cfg,
+		fence:       diskio.NewFence(),
+		ballast:     ballast,
+		gate:        engine.NewGate(),
+		wake:        make(chan struct{}, 1), flushing: make(chan struct{}, 1),
 		look: make(chan chan struct{}),
 		stop: make(chan struct{}),
 	}

@@ -70,6 +70,8 @@ type Store struct {
 
 	closeOnce sync.Once
 	closeErr  error
+
+	replaceTurn chan struct{} // has an element while an import replaces a shard, or DropShardIf runs
 }
 
 // handles are what Close must close for a caller who did not.
@@ -269,6 +271,16 @@ func (s *Store) DropShard(shard base.ShardID) error {
 		defer s.rangeDeleted.Store(true)
 		return s.db.DeleteRange(start, end, pebble.NoSync)
 	})
+}
+
+// DropShardIf is DropShard unless wanted says no, which is asked while no import can replace the shard.
+func (s *Store) DropShardIf(shard base.ShardID, wanted func() (bool, error)) error {
+	s.replaceTurn <- struct{}{}
+	defer func() { <-s.replaceTurn }()
+	if drop, err := wanted(); err != nil || !drop {
+		return err
+	}
+	return s.DropShard(shard)
 }
 
 // HasShard reports whether there is anything of a shard.

@@ -318,7 +318,6 @@ func (w *watch) advance(to base.Version) error {
 		if least.Compare(w.at.At) <= 0 {
 			return fmt.Errorf("%w: a replica lags behind", base.ErrUnavailable)
 		}
-		w.reporting.Store(uint64(w.at.At.Version))
 		if w.report(least); !w.stopped {
 			w.at.At = least
 		}
@@ -366,6 +365,7 @@ func (w *watch) report(to base.Position) {
 	}
 	for l := next(); l != nil && !w.stopped; {
 		c := l.buf[0]
+		w.reporting.Store(uint64(c.Version))
 		l.buf = l.buf[1:]
 		l = next()
 		more := l != nil && l.buf[0].Version == c.Version || l == nil && to.Version == c.Version && !to.Key.IsZero()

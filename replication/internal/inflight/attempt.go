@@ -208,7 +208,8 @@ func (a *attempt) commit(ctx context.Context) {
 	a.txn.Merge()
 	a.txn.Result.Version = version
 	d := &kvfsm.CommitRecord{Txn: a.owner.Txn, At: version, Shards: a.shards()} // the caller may reuse txn soon
-	a.Background(ctx, func(ctx context.Context) { a.Commit(ctx, d, a.owner.Anchor) })
+	touches := a.txn.Touches()
+	a.Background(ctx, func(ctx context.Context) { a.commitAll(ctx, d, a.owner.Anchor, touches) })
 }
 
 // refuse ends a transaction with a failed condition. The anchor checks its own conditions, unless it

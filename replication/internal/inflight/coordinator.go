@@ -157,12 +157,17 @@ func (c Coordinator) ResolveLock(ctx context.Context, shard base.ShardID, by log
 // Commit has all participants commit a decided transaction, and then the anchor drop its commit
 // record. The record stays if a participant fails; Commit has to be called again.
 func (c Coordinator) Commit(ctx context.Context, d *kvfsm.CommitRecord, anchor base.ShardID) {
+	c.commitAll(ctx, d, anchor, base.MaxTouches)
+}
+
+// commitAll is Commit for a transaction with at most so many touches.
+func (c Coordinator) commitAll(ctx context.Context, d *kvfsm.CommitRecord, anchor base.ShardID, touches int) {
 	var all errgroup.Group
 	owner := logentry.Owner{Txn: d.Txn, Anchor: anchor}
 	for _, id := range d.Shards {
 		if id != anchor {
 			all.Go(func() error {
-				_, err := c.Step(ctx, id, logentry.Step{Kind: logentry.StepCommit, Owner: owner, At: d.At})
+				_, err := c.step(ctx, id, logentry.Step{Kind: logentry.StepCommit, Owner: owner, At: d.At}, touches)
 				return err
 			})
 		}
@@ -174,7 +179,15 @@ func (c Coordinator) Commit(ctx context.Context, d *kvfsm.CommitRecord, anchor b
 
 // Step proposes a step of a transaction that has no command.
 func (c Coordinator) Step(ctx context.Context, shard base.ShardID, s logentry.Step) (*logentry.Result, error) {
-	one := &logentry.Txn{Parts: []logentry.Part{{Shard: shard, Command: logentry.Command{Step: s}}}}
+	touches := 0
+	if s.Kind == logentry.StepCommit {
+		touches = base.MaxTouches // what the transaction has prepared is not known
+	}
+	return c.step(ctx, shard, s, touches)
+}
+
+func (c Coordinator) step(ctx context.Context, shard base.ShardID, s logentry.Step, touches int) (*logentry.Result, error) {
+	one := &logentry.Txn{Parts: []logentry.Part{{Shard: shard, Command: logentry.Command{Step: s}}}, Prepared: touches}
 	err := c.Decide(ctx, one)
 	return &one.Result, err
 }

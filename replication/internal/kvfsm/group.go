@@ -125,6 +125,18 @@ func (g *GroupMachine) LeaveMoved() error {
 	return nil
 }
 
+// Reopen has a sealed group serve again, in memory only, the shards that no other group has taken. It is for the end of a recovery.
+func (g *GroupMachine) Reopen() (err error) {
+	if g.state.phase != sealed {
+		return nil
+	}
+	if g.state.shards, err = OwnedShards(g.store, g.id); err != nil {
+		return err
+	}
+	g.state.phase = serving
+	return g.openMachines()
+}
+
 // ID returns which group this is.
 func (g *GroupMachine) ID() base.GroupID { return g.id }
 

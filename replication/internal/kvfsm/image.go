@@ -319,7 +319,11 @@ func Drop(store *storage.Store, id base.GroupID) error {
 		return err
 	}
 	for _, shard := range owned {
-		if err := store.DropShard(shard); err != nil {
+		err := store.DropShardIf(shard, func() (bool, error) { // a copy of a later group may have replaced it by now
+			owner, err := OwnerOf(store.Space(shard), shard)
+			return owner == id, err
+		})
+		if err != nil {
 			return err
 		}
 	}

@@ -28,6 +28,8 @@ type Txn struct {
 	// Decision is the transaction of the anchor if the log has split this one up and does not know
 	// its outcome: the outcome is that of Decision. It is nil otherwise.
 	Decision *Txn
+	// Prepared is how many touches a commit may have to write, whose command has none.
+	Prepared int
 
 	end atomic.Uint32 // one of the following
 }
@@ -120,6 +122,15 @@ func (t *Txn) HasRanges() bool {
 		}
 	}
 	return false
+}
+
+// Touches returns how many stored values the transaction writes again at most.
+func (t *Txn) Touches() int {
+	touches := t.Prepared
+	for i := range t.Parts {
+		touches += base.Touches(t.Parts[i].Command.Writes)
+	}
+	return touches
 }
 
 // Check returns an error that wraps base.ErrTooLarge if the transaction does not fit in one log entry.

@@ -68,15 +68,7 @@ func (r *recovery) replicas(id base.GroupID) []*replica {
 // damaged is used up to there, unless another directory has a better one.
 func (r *recovery) attempt(ctx context.Context, store *storage.Store) error {
 	for {
-		for i := range r.shards {
-			if !r.filled {
-				break
-			}
-			if err := store.DropShard(base.ShardID(i)); err != nil {
-				return err
-			}
-		}
-		r.filled, r.report.Shards, r.report.Torn, r.report.Undone = true, nil, []base.TornTransaction{}, 0
+		r.report.Shards, r.report.Torn, r.report.Undone = nil, []base.TornTransaction{}, 0
 		err := r.replayAll(ctx, store)
 		damage, found := errors.AsType[*logDamage](err)
 		if !found || !r.shorten(damage) {
@@ -92,7 +84,7 @@ func (r *recovery) shorten(damage *logDamage) (shorter bool) {
 		if c.source != damage.source {
 			continue
 		}
-		shorter = c.log != nil && c.last > damage.last
+		shorter, c.cut = c.log != nil && c.last > damage.last, true
 		if c.last, c.term = damage.last, damage.term; c.term == 0 {
 			c.log, c.last = nil, c.appliedIndex
 		}
@@ -113,6 +105,7 @@ func (r *recovery) replayAll(ctx context.Context, store *storage.Store) error {
 	if err := p.replay(ctx); err != nil {
 		return err
 	}
+	r.report.Torn = append(r.report.Torn, p.split...)
 	whole, err := p.whole()
 	if err != nil {
 		return err

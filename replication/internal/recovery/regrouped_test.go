@@ -153,6 +153,45 @@ func TestLogOfAFormerGroupIsNotAppliedAgain(t *testing.T) {
 	}
 }
 
+// The node has died before its first flush, so its log begins with the step by which the first group takes all shards.
+func TestFormerGroupTakesNothingBack(t *testing.T) {
+	fs, all := vfs.NewMem(), []base.ShardID{0, 1, 2}
+	founding := logentry.Command{Stamp: 5, Step: logentry.Step{Kind: logentry.StepTake, Shards: all}}
+	groupEntries{base.FirstGroup: {founding, putPair(0, "old"), putPair(1, "old")}}.leave(t, fs, "/dead", nil)
+	groupEntries{base.FirstGroup + 1: {founding, putPair(0, "new"), putPair(1, "new")}}.leave(t, fs, "/moved", map[base.GroupID]int{base.FirstGroup + 1: 3})
+	if _, values := recoverPairs(t, fs, "/dead", "/moved"); values != [bankShards]string{"new", "new", ""} {
+		t.Errorf("%q", values)
+	}
+}
+
+// The majority was lost between the seals and the first entry of the new group.
+func TestShardsOfSealedGroupsAreNotLost(t *testing.T) {
+	for _, applied := range []int{1, 2} {
+		fs, logs := vfs.NewMem(), regrouped()
+		delete(logs, base.FirstGroup)
+		logs.leave(t, fs, "/left", map[base.GroupID]int{0: applied, 1: applied, 2: applied})
+		if _, values := recoverPairs(t, fs, "/left"); values != [bankShards]string{"before", "before", "before"} {
+			t.Errorf("with %d entries applied: %q", applied, values)
+		}
+	}
+}
+
+// One part of a transaction is lost, so the logs are applied a second time. They begin with their groups.
+func TestSecondPassBeginsAnew(t *testing.T) {
+	fs := vfs.NewMem()
+	take := func(shards ...base.ShardID) logentry.Command {
+		return logentry.Command{Stamp: 5, Step: logentry.Step{Kind: logentry.StepTake, Shards: shards}}
+	}
+	decision := putPair(0, "half")
+	decision.Stamp, decision.Step = 14, logentry.Step{
+		Kind: logentry.StepDecide, Owner: logentry.Owner{Txn: base.NewRequestID(), Deadline: 1e9}, At: 12, Shards: []base.ShardID{0, 1},
+	}
+	groupEntries{base.FirstGroup: {take(1)}, base.FirstGroup + 1: {take(0, 2), decision}}.leave(t, fs, "/left", nil)
+	if report, values := recoverPairs(t, fs, "/left"); values != [bankShards]string{} || report.Undone != 1 {
+		t.Errorf("%q, %+v", values, report)
+	}
+}
+
 // A directory whose log waits for what no other one has is left out, and named, and the rest is recovered.
 func TestSourceThatContradictsTheOthers(t *testing.T) {
 	fs, logs := vfs.NewMem(), regrouped()

@@ -35,6 +35,7 @@ type replica struct {
 	appliedIndex uint64               // newest entry that the data have
 	last         uint64               // newest entry of the log, or data
 	term         uint64               // of that entry; 0 if it is not known
+	cut          bool                 // the log is damaged behind last
 }
 
 // openSource opens a directory. One that is damaged is no error, but a source with a
@@ -256,7 +257,7 @@ func countVoters(chosen *replica, all []*replica) (there, voters int, err error)
 	}
 	found := maps.Clone(members)
 	for _, r := range all {
-		if r.log != nil {
+		if r.log != nil && !r.cut {
 			delete(found, r.log.ReplicaID)
 		}
 	}
