@@ -471,3 +471,9 @@ func CommitRecordIn(sn *storage.Snapshot, anchor base.ShardID, id base.RequestID
 func SaveCommitRecord(b *storage.Batch, anchor base.ShardID, d *CommitRecord) {
 	b.Set(anchor, storage.KindTxn, outcomeKey(d.Txn), d.append(nil))
 }
+
+// HasPreparedAt reports whether the data of a shard that no machine serves have a prepared transaction.
+func HasPreparedAt(space source, txn base.RequestID) (bool, error) {
+	_, found, err := space.Value(storage.KindTxn, preparedKey(txn))
+	return found, err
+}

@@ -115,8 +115,12 @@ func (r *recovery) replayAll(ctx context.Context, store *storage.Store) error {
 		if p, err = r.load(ctx, store); err != nil {
 			return err
 		}
+		p.last = map[base.ShardID]*groupLog{}
 		for i, s := range p.groups {
 			s.outcomes = first[i].outcomes
+			for _, m := range first[i].machine.Machines() {
+				p.last[m.Shard()] = s
+			}
 		}
 		if err := p.replay(ctx); err != nil {
 			return err
@@ -125,6 +129,7 @@ func (r *recovery) replayAll(ctx context.Context, store *storage.Store) error {
 	if err := r.checkLost(func(id base.ShardID) bool { return p.machine(id) != nil }); err != nil {
 		return err
 	}
+	r.reopened = p.reopened
 	if err := r.conclude(p); err != nil {
 		return err
 	}

@@ -170,8 +170,9 @@ func TestShardsOfSealedGroupsAreNotLost(t *testing.T) {
 		fs, logs := vfs.NewMem(), regrouped()
 		delete(logs, base.FirstGroup)
 		logs.leave(t, fs, "/left", map[base.GroupID]int{0: applied, 1: applied, 2: applied})
-		if _, values := recoverPairs(t, fs, "/left"); values != [bankShards]string{"before", "before", "before"} {
-			t.Errorf("with %d entries applied: %q", applied, values)
+		report, values := recoverPairs(t, fs, "/left")
+		if values != [bankShards]string{"before", "before", "before"} || !strings.Contains(strings.Join(report.Notes, " "), "another raft group") {
+			t.Errorf("with %d entries applied: %q, %q", applied, values, report.Notes)
 		}
 	}
 }
@@ -189,6 +190,42 @@ func TestSecondPassBeginsAnew(t *testing.T) {
 	groupEntries{base.FirstGroup: {take(1)}, base.FirstGroup + 1: {take(0, 2), decision}}.leave(t, fs, "/left", nil)
 	if report, values := recoverPairs(t, fs, "/left"); values != [bankShards]string{} || report.Undone != 1 {
 		t.Errorf("%q, %+v", values, report)
+	}
+}
+
+// The part that is lost is that of a shard which no group serves while the other part is applied.
+func TestLostPartOfAShardBetweenGroups(t *testing.T) {
+	take := func(at base.Version, shards ...base.ShardID) logentry.Command {
+		return logentry.Command{Stamp: 5, Step: logentry.Step{Kind: logentry.StepTake, At: at, Shards: shards}}
+	}
+	owner := logentry.Owner{Txn: base.NewRequestID(), Anchor: 1, Deadline: 1e9}
+	prepare, decide := putPair(0, "half"), putPair(0, "half")
+	prepare.Step = logentry.Step{Kind: logentry.StepPrepare, Owner: owner}
+	commit := logentry.Command{Step: logentry.Step{Kind: logentry.StepCommit, Owner: owner, At: 2000}}
+	owner.Anchor = 0
+	decide.Step = logentry.Step{Kind: logentry.StepDecide, Owner: owner, At: 2000, Shards: []base.ShardID{0, 1}}
+	for _, steps := range [][]logentry.Command{{prepare, commit}, {decide}} {
+		sealed := regrouped()
+		sealed[base.FirstGroup] = append([]logentry.Command{take(1000, 0, 2)}, steps...)
+		untaken := groupEntries{base.FirstGroup: append([]logentry.Command{take(0, 0, 2)}, steps...), base.FirstGroup + 1: {take(0, 1)}}
+		for want, logs := range map[string]groupEntries{"before": sealed, "": untaken} {
+			fs := vfs.NewMem()
+			logs.leave(t, fs, "/left", nil)
+			if report, values := recoverPairs(t, fs, "/left"); values[0] != want || report.Undone != 1 || len(report.Torn) > 0 {
+				t.Errorf("%q, want %q; %d undone, torn: %v", values[0], want, report.Undone, report.Torn)
+			}
+		}
+	}
+}
+
+func TestRepeatedTake(t *testing.T) {
+	for _, applied := range []int{0, 1} {
+		fs, logs := vfs.NewMem(), regrouped()
+		logs[base.FirstGroup] = slices.Insert(logs[base.FirstGroup], 1, logs[base.FirstGroup][0])
+		logs.leave(t, fs, "/left", map[base.GroupID]int{0: 2, 1: 2, 2: 2, base.FirstGroup: applied})
+		if _, values := recoverPairs(t, fs, "/left"); values != [bankShards]string{"after", "after", "before"} {
+			t.Errorf("with %d entries applied: %q", applied, values)
+		}
 	}
 }
 

@@ -151,7 +151,10 @@ func (r *recovery) finishReport() {
 	for _, s := range r.sources {
 		rep.Sources = append(rep.Sources, s.RecoverSource)
 	}
-	rep.Complete = len(rep.Shards) > 0 && len(rep.Torn) == 0
+	rep.Complete = len(rep.Shards) > 0 && len(rep.Torn) == 0 && !r.reopened
+	if r.reopened {
+		rep.Notes = append(rep.Notes, "shards were about to get another raft group, of which no directory has anything: what that group has written is lost")
+	}
 	var empty, behind, short, unconfirmed []int
 	for _, s := range rep.Shards {
 		whole := 2*s.Replicas > s.Voters
