@@ -2,26 +2,86 @@ package harness
 
 import (
 	"errors"
+	"flag"
 	"strconv"
 	"strings"
 	"sync"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/testkit"
 	"github.com/distributedcache/cache/storage"
 )
+
+var recoveries = flag.Int("recoveries", 3, "how many times disks are recovered that have lost their power around a regrouping")
+
+// TestRecoverAroundRegroupings takes the disk of one node at a random moment of a regrouping, under load, and that of another
+// node from one of the regroupings before. The money adds up in what is recovered from the first, and from both.
+func TestRecoverAroundRegroupings(t *testing.T) {
+	if testkit.Simulate(t, TestRecoverAroundRegroupings) {
+		return
+	}
+	d := newDirectories(t, func(*node.Config) {})
+	stop := d.load()
+	defer stop()
+	type remains struct {
+		node int
+		disk testkit.CrashFS
+	}
+	earlier, groups := []remains{{0, d.copyOf(0)}}, 1
+	for range *recoveries {
+		groups = 1 + (groups+d.rng.IntN(2))%3 // another number than before
+		var regrouping sync.WaitGroup
+		regrouping.Go(func() { _ = d.node(0).Regroup(d.ctx, groups) }) // it is asked for again below
+		moment := func() { time.Sleep(time.Duration(d.rng.Int64N(int64(10*time.Millisecond) << d.rng.IntN(6)))) }
+		moment()
+		dead := earlier[d.rng.IntN(len(earlier))]
+		last := remains{node: (dead.node + 1 + d.rng.IntN(2)) % 3}
+		d.Net.OneWay(d.Address((last.node+1+d.rng.IntN(2))%3), d.Address(last.node)) // so that its logs end at different times
+		moment()
+		last.disk = d.copyOf(last.node)
+		d.Net.Heal()
+		regrouping.Wait()
+		d.whole("a cut link")
+		if err := d.node(0).Regroup(d.ctx, groups); err != nil {
+			t.Fatal(err)
+		}
+		for _, from := range [][]string{{"/data"}, {"/dead", "/data"}} {
+			disk := d.clone(last.disk)
+			if _, err := vfs.Clone(dead.disk, disk, "/data", "/dead"); err != nil {
+				t.Fatal(err)
+			}
+			n, report := d.recoverOn(disk, from...)
+			t.Logf("%d groups, from %v: %d taken back, %d torn; %q", groups, from, report.Undone, len(report.Torn), report.Notes)
+			if err := errors.Join(d.addsUp(n), n.Close()); err != nil && len(report.Torn) == 0 {
+				t.Fatalf("from %v: %v\n%+v", from, err, report)
+			}
+		}
+		earlier = append(earlier, last)
+		time.Sleep(time.Duration(d.rng.Int64N(int64(time.Second))))
+	}
+}
 
 // recoverFrom makes a node by itself out of one disk, which stays as it is, and opens it.
 func (d *directories) recoverFrom(i int) (*node.Node, base.RecoverReport) {
 	d.t.Helper()
-	disk := d.clone(d.members[i].disk)
+	return d.recoverOn(d.clone(d.members[i].disk), "/data")
+}
+
+// recoverOn makes a node by itself out of directories on a disk, and opens it.
+func (d *directories) recoverOn(disk testkit.CrashFS, from ...string) (*node.Node, base.RecoverReport) {
+	d.t.Helper()
 	cfg := node.Config{
 		Dir: "/recovered", Limits: base.DefaultLimits(),
 		Storage: storage.Config{FS: disk, Keys: d.keys, DiskReserveBytes: -1, MemTableBytes: 2 << 20, BlockCacheBytes: 4 << 20, ReadCacheBytes: 2 << 20},
 	}
-	report, err := node.Recover(d.ctx, []string{"/data"}, nil, cfg)
+	report, err := node.Recover(d.ctx, from, nil, cfg)
 	if err != nil {
-		d.t.Fatalf("recover from node %d: %v, %+v", i, err, report)
+		d.t.Fatalf("recover from %v: %v, %+v", from, err, report)
 	}
 	n, err := node.Open(d.ctx, cfg)
 	if err != nil {

@@ -39,7 +39,7 @@ func (cc *ClusterConfig) UseFiles(files security.TLS) error {
 // renewal chooses between the credentials in use and those that the files have now.
 type renewal struct {
 	newest        func() (*tls.Config, error)
-	host          string // that other nodes dial
+	host          string // what other nodes dial
 	requireNodeID bool
 	used          atomic.Pointer[tls.Config]
 }

@@ -235,7 +235,7 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 // read again from its start, and goes on if that is the same.
 type export struct {
 	w          io.Writer
-	bytes      int64 // that were written
+	bytes      int64 // written so far
 	written    *xxhash.Digest
 	progress   time.Time // of the last write
 	unwritable bool
