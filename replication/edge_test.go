@@ -392,3 +392,31 @@ func TestLeaseOfAClockThatIsBehind(t *testing.T) {
 		t.Errorf("the second holder: %v", err)
 	}
 }
+
+// A value that is written with a time in the past expires at its version, which may be ahead of the clock of a reader.
+func TestPastExpiryAheadOfTheReader(t *testing.T) {
+	if testkit.Simulate(t, TestPastExpiryAheadOfTheReader) {
+		return
+	}
+	c := newCluster(t, 4)
+	c.clock = testkit.NewClock(time.Time{}) // it stands still, so versions run ahead of it
+	c.foundOnThree()
+	ctx, writer, reader := testkit.Context(t), c.hostOf(0), c.hostOf(3)
+	key := keyOn(writer, 1, 1)
+	for _, expires := range []base.Version{0, 0, 1} {
+		mustWrite(t, ctx, writer, base.Write{Key: key, Value: []byte("v"), ExpiresAt: expires})
+	}
+	for it, err := range reader.Scan(ctx, base.Primary(key.Primary), base.ReadOptions{}) {
+		t.Errorf("a scan finds %+v, %v", it, err)
+	}
+	err := reader.View(ctx, base.DefaultLimits(), 5, func(tx *Tx) error {
+		items, err := tx.MultiGet([]base.Key{key})
+		if err == nil && items[0].Exists() {
+			t.Errorf("a View finds %+v", items[0])
+		}
+		return err
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}

@@ -221,7 +221,7 @@ func (r *Reader) getLocal(ctx context.Context, s *Shard, replica *Replica, key b
 			return base.Item{Key: key}, err
 		}
 	}
-	if rec.ExpiresAt != 0 && rec.ExpiresAt <= cmp.Or(ro.Now, r.ExpiryTime(replica)) {
+	if rec.ExpiresAt != 0 && rec.Expired(cmp.Or(ro.Now, r.ExpiryTime(replica))) {
 		return base.Item{Key: key}, nil
 	}
 	return itemOf(key, rec), nil

@@ -219,7 +219,7 @@ func (v *View) getLocal(ctx context.Context, shard base.ShardID, key base.Key) (
 		}
 	}
 	rec, err := v.snap.Get(shard, key)
-	if err != nil || (rec.ExpiresAt != 0 && rec.ExpiresAt <= v.now) {
+	if err != nil || rec.Expired(v.now) {
 		return base.Item{Key: key}, err
 	}
 	return itemOf(key, rec), nil
@@ -230,7 +230,7 @@ func (v *View) committedItem(w *base.Write, at base.Version) base.Item {
 	it := base.Item{Key: w.Key}
 	v.PendingDelete = v.PendingDelete || w.Kind == base.WriteDelete
 	expires := logentry.ExpiryOf(w, at)
-	if w.Kind == base.WritePut && (expires == 0 || expires > v.now) {
+	if w.Kind == base.WritePut && !(storage.Head{Version: at, ExpiresAt: expires}).Expired(v.now) {
 		it.Version, it.Value = at, append([]byte{}, w.Value...) // not nil, as when it is stored
 		if expires != 0 {
 			it.ExpiresAt = base.Version(expires).Time()

@@ -32,8 +32,14 @@ type Head struct {
 // Exists reports whether the record was found.
 func (h Head) Exists() bool { return h.Version != 0 }
 
-// Expired reports whether the record has expired by a time in microseconds; by 0 none has.
-func (h Head) Expired(now uint64) bool { return h.ExpiresAt != 0 && h.ExpiresAt <= now }
+// Expired reports whether the record has expired by a time in microseconds; by 0 none has. One that was written with a time
+// in the past expires at its version, and has expired also for a reader whose clock is behind that.
+func (h Head) Expired(now uint64) bool {
+	return h.ExpiresAt != 0 && now != 0 && (h.ExpiresAt <= now || h.ExpiresAt == uint64(h.Version))
+}
+
+// Expired is that of the head of the record.
+func (r Record) Expired(now uint64) bool { return Head{r.Version, r.ExpiresAt}.Expired(now) }
 
 // A record is stored as
 //
