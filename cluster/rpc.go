@@ -32,6 +32,7 @@ const (
 	methodRelay  uint8 = 13 // a relayedRequest; the answer is that of the node that it is for
 	methodFormat uint8 = 14 // see handleFormat
 	methodEnter  uint8 = 15 // methodJoin of a node that knows catalog.SettlingFormat
+	methodAhead  uint8 = 16 // see tellAhead
 
 	streamShard uint8 = 1 // from Host to Host; the answer comes in pieces
 	streamRelay uint8 = 2 // a relayed request of streamShard; the pieces are those of the node that it is for
@@ -81,6 +82,8 @@ func (h handler) Serve(ctx context.Context, method uint8, request []byte) ([]byt
 		return c.handleLead(request)
 	case methodEmpty:
 		return c.handleEmpty()
+	case methodAhead:
+		return nil, handleAhead(host, request)
 	}
 	return nil, fmt.Errorf("%w: method %d is not known to this node", base.ErrInvalid, method)
 }

@@ -43,7 +43,11 @@ func (c *Cluster) watchMembers(ctx context.Context) (changed bool) {
 	errs := make([]error, len(nodes))
 	var asked sync.WaitGroup
 	for i, node := range nodes {
-		asked.Go(func() { _, errs[i] = c.call(ctx, node, methodCatalog, wire.AppendUint64(nil, math.MaxUint64)) })
+		asked.Go(func() {
+			if _, errs[i] = c.call(ctx, node, methodCatalog, wire.AppendUint64(nil, math.MaxUint64)); errs[i] == nil {
+				c.tellAhead(ctx, node)
+			}
+		})
 	}
 	asked.Wait()
 	for i, node := range nodes {

@@ -156,6 +156,9 @@ func (h *Host) UnavailableShards(ctx context.Context) int {
 // a node was wrong when it assigned some.
 func (h *Host) ClockAhead() time.Duration { return h.clock.Ahead() }
 
+// ReachVersion tells this node how far the versions of another one have run ahead.
+func (h *Host) ReachVersion(v base.Version) { h.clock.Reach(v) }
+
 // CorrectClock sets how far the clock of this node is behind those of most others; 0 if it is
 // right.
 func (h *Host) CorrectClock(by time.Duration) { h.clock.Correct(by) }

@@ -27,7 +27,8 @@ func (m pageModel) page(req PageRequest) (items []base.Item, more bool) {
 		if req.Reverse {
 			after = req.After.IsZero() || it.Key.Compare(req.After) < 0
 		}
-		expired := !it.ExpiresAt.IsZero() && it.ExpiresAt.UnixMicro() <= int64(req.Now)
+		writtenExpired := req.Now != 0 && it.ExpiresAt.UnixMicro() == int64(it.Version)
+		expired := !it.ExpiresAt.IsZero() && (it.ExpiresAt.UnixMicro() <= int64(req.Now) || writtenExpired)
 		if !req.Range.Contains(it.Key) || !after || expired {
 			continue
 		}

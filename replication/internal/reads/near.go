@@ -54,8 +54,8 @@ func (c *NearCache) stripe(key base.Key) *uint64 {
 	return &c.writes[maphash.Comparable(c.seed, key)%nearStripes]
 }
 
-// get returns the answer for a key if it is young enough.
-func (c *NearCache) get(key base.Key, maxAge time.Duration) (it base.Item, found bool) {
+// get returns the answer for a key if it is young enough. now is the time by which items expire.
+func (c *NearCache) get(key base.Key, maxAge time.Duration, now time.Time) (it base.Item, found bool) {
 	if c.asked.Load() == 0 {
 		return it, false
 	}
@@ -65,7 +65,7 @@ func (c *NearCache) get(key base.Key, maxAge time.Duration) (it base.Item, found
 	if !found || n.ageNow() > maxAge {
 		return it, false
 	}
-	if it = n.item; !it.ExpiresAt.IsZero() && !time.Now().Before(it.ExpiresAt) {
+	if it = n.item; !it.ExpiresAt.IsZero() && !now.Before(it.ExpiresAt) {
 		return base.Item{Key: key}, true
 	}
 	if it.Value != nil { // it belongs to the caller
@@ -147,7 +147,7 @@ func (r *Reader) getElsewhere(ctx context.Context, id base.ShardID, key base.Key
 		it, _, err := r.Remote.Get(ctx, id, key, ro)
 		return it, err
 	}
-	if it, found := r.Near.get(key, ro.MaxStale); found {
+	if it, found := r.Near.get(key, ro.MaxStale, r.Now()); found {
 		return it, nil
 	}
 	ro.MaxStale /= 2

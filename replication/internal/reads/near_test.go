@@ -92,7 +92,7 @@ func TestNearCacheSeesOwnWrites(t *testing.T) {
 	answer := func(key base.Key) *nearItem {
 		return &nearItem{base.Item{Key: key, Version: 1, Value: []byte("old")}, time.Now(), 0}
 	}
-	has := func(key base.Key) bool { _, found := c.get(key, time.Hour); return found }
+	has := func(key base.Key) bool { _, found := c.get(key, time.Hour, time.Now()); return found }
 	c.keep(key, c.ask(key), answer(key))
 	c.keep(other, c.ask(other), answer(other))
 	if !has(key) || !has(other) {
