@@ -14,7 +14,7 @@ import (
 // another time for days.
 func (c *Cluster) tellAhead(ctx context.Context, node string) {
 	if host := c.host.Load(); host != nil && host.ClockAhead() > c.cfg.MaxClockOffset {
-		_, _ = c.call(ctx, node, methodAhead, wire.AppendUint64(nil, uint64(base.VersionAt(host.Now())))) // repeated by the next round
+		_, _ = c.call(ctx, node, methodAhead, wire.AppendUint64(nil, uint64(host.ReachedVersion()))) // repeated by the next round
 	}
 }
 

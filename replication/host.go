@@ -156,6 +156,9 @@ func (h *Host) UnavailableShards(ctx context.Context) int {
 // a node was wrong when it assigned some.
 func (h *Host) ClockAhead() time.Duration { return h.clock.Ahead() }
 
+// ReachedVersion returns how far versions have run ahead on this node; 0 if they have not.
+func (h *Host) ReachedVersion() base.Version { return h.clock.Reached() }
+
 // ReachVersion tells this node how far the versions of another one have run ahead.
 func (h *Host) ReachVersion(v base.Version) { h.clock.Reach(v) }
 

@@ -146,3 +146,12 @@ func (s *SteadyClock) Ahead() time.Duration {
 	now, raw := s.read()
 	return max(now.Sub(raw.Add(time.Duration(s.correction.Load())).Round(0)), 0)
 }
+
+// Reached returns how far the clock has gone on from the versions that it was told of; 0 if the time has caught up. That is
+// never the time of the machine, which may be wrong.
+func (s *SteadyClock) Reached() Version {
+	if a := s.ahead.Load(); a != nil {
+		return a.at(s.clock())
+	}
+	return 0
+}
