@@ -84,16 +84,20 @@ func TestEveryStepMeetsEveryFault(t *testing.T) {
 	}
 }
 
-// cells runs one in so many of all cells, in every round.
+// cells runs one of each oneOf cells in a row, in every round. Independent draws could leave only cells in which nothing is applied.
 func (b *faultBench) cells(fault faultKind, oneOf int) {
 	if testing.Short() {
 		oneOf *= 3
 	}
 	endWatches := b.follow(b.ctx, testkit.Fork(b.rng), b.wholeTxn)
+	passed, chosen := 0, 0
 	for range *faultRounds {
 		for _, at := range stopPoints() {
 			for _, who := range []victim{theCoordinator, theParticipant, theAnchor} {
-				if b.rng.IntN(oneOf) > 0 {
+				if passed%oneOf == 0 {
+					chosen = passed + b.rng.IntN(oneOf)
+				}
+				if passed++; passed-1 != chosen {
 					continue
 				}
 				b.cell(at, fault, who)
