@@ -233,8 +233,8 @@ func (k *Keys) add(ctx context.Context, p Provider) error {
 	return k.swap(next, &keyState{current: id, plain: next.Plain, keys: keys})
 }
 
-// CheckWrapped returns why a provider could not give back a key that it has just wrapped. The file with what it
-// has made of the keys is the only copy of them.
+// CheckWrapped returns why a provider could not give back a key that it has just wrapped. The wrapped form
+// is the only copy of the key.
 func CheckWrapped(ctx context.Context, p Provider, key, wrapped []byte) error {
 	if len(wrapped) == 0 {
 		return fmt.Errorf("%w: the key provider has wrapped one key and returned nothing for another; nothing was changed", base.ErrInvalid)

@@ -20,7 +20,7 @@ import (
 var recoveries = flag.Int("recoveries", 3, "how many times disks are recovered that have lost their power around a regrouping")
 
 // TestRecoverAroundRegroupings takes the disk of one node at a random moment of a regrouping, under load, and that of another
-// node from one of the regroupings before. The money adds up in what is recovered from the first, and from both.
+// node from one of the regroupings before. The money adds up after a recovery from the first disk, and from both disks.
 func TestRecoverAroundRegroupings(t *testing.T) {
 	if testkit.Simulate(t, TestRecoverAroundRegroupings) {
 		return

@@ -9,7 +9,7 @@ import (
 const tcpUserTimeout = 0x12
 
 // tune sets how long the data of a socket may stay unacknowledged; 0 leaves that to
-// the system. What is accepted has it from the listener.
+// the system. Accepted sockets inherit the setting of the listener.
 func tune(raw syscall.RawConn, deadAfter time.Duration) error {
 	var failed error
 	err := raw.Control(func(fd uintptr) {

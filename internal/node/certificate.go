@@ -48,10 +48,8 @@ func (n *Node) certificateEnds() (end *time.Time) {
 	if err != nil || cfg == nil {
 		return n.certificateEnd.Load()
 	}
-	for _, c := range security.Chain(cfg, n.cfg.Clock()) {
-		if end == nil || c.NotAfter.Before(*end) {
-			end = &c.NotAfter
-		}
+	if chain := security.Chain(cfg, n.cfg.Clock()); len(chain) > 0 {
+		end = new(security.Expiry(chain))
 	}
 	n.certificateEnd.Store(end)
 	return end

@@ -71,7 +71,7 @@ func withoutKeys(_ []string, a slog.Attr) slog.Attr {
 // errorWithoutKeys returns the text of an error of the cache without the keys in it.
 func errorWithoutKeys(err error) string {
 	e, ofCall := errors.AsType[*cache.Error](err)
-	// What is wrong with a request is told by its keys, of which a batch has many.
+	// The refusal of a request names keys, and a batch has many.
 	for _, kind := range []error{cache.ErrNotFound, cache.ErrVersionMismatch, cache.ErrBounds, cache.ErrDecode, cache.ErrInvalid, cache.ErrTooLarge, cache.ErrPermission} {
 		if errors.Is(err, kind) && (kind != cache.ErrInvalid || ofCall && !strings.Contains(e.Op, "backup")) {
 			return kind.Error() + ": " + hidden

@@ -154,7 +154,7 @@ func transient(err error) bool {
 // leastSilence exceeds what a watch of healthy shards sees: its own pause, two requests of its hub, and the age of their answers.
 const leastSilence = currentInterval + 2*hubWait + freshness + 3*time.Second
 
-// patience is for how long the shards may not answer, if there is a CallTimeout.
+// patience returns the longest silence of the shards that a watch with a CallTimeout accepts.
 func (w *watch) patience() time.Duration {
 	return max(time.Duration(w.s.cfg.CallTimeout), leastSilence)
 }

@@ -231,8 +231,8 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 	}
 }
 
-// export writes the stream of a shard. What was written cannot be taken back, so after a break the stream is
-// read again from its start, and goes on if that is the same.
+// export writes the stream of a shard. Written bytes cannot be taken back, so after a break the stream is
+// read again from its start, and goes on if the beginning is the same.
 type export struct {
 	w          io.Writer
 	bytes      int64 // written so far
