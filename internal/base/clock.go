@@ -27,10 +27,30 @@ const (
 // lets the time catch up.
 type SteadyClock struct {
 	clock      Clock
-	strict     bool         // never shows less than it has shown
-	correction atomic.Int64 // is added to the clock, in nanoseconds
-	shown      atomic.Int64 // if strict: about the newest time that was shown, in microseconds
+	strict     bool                       // never shows less than it has shown
+	correction atomic.Pointer[correction] // nil if there is none
+	shown      atomic.Int64               // if strict: about the newest time that was shown, in microseconds
 	ahead      atomic.Pointer[ahead]
+}
+
+// correction is what is added to a clock that is known to be wrong.
+type correction struct {
+	by time.Duration
+	// since is when it was measured, and wall the same without its monotonic reading. If the times since the two differ,
+	// the clock was set, perhaps right, and the correction must not count once more.
+	since, wall time.Time
+}
+
+// corrected returns the time when the clock shows raw, whatever versions were given out.
+func (s *SteadyClock) corrected(raw time.Time) time.Time {
+	c := s.correction.Load()
+	if c == nil {
+		return raw
+	}
+	if step := raw.Sub(c.wall) - raw.Sub(c.since); step.Abs() > aLittle {
+		return raw.Add(min(max(c.by-step, min(c.by, 0)), max(c.by, 0))) // between none and all of it: a machine that sleeps makes a step too
+	}
+	return raw.Add(c.by)
 }
 
 // ahead is what a steady clock goes on from.
@@ -85,7 +105,7 @@ func (s *SteadyClock) read() (now, raw time.Time) {
 
 // follow returns the time when the clock shows raw, though it may have shown more before.
 func (s *SteadyClock) follow(raw time.Time) time.Time {
-	now := raw.Add(time.Duration(s.correction.Load()))
+	now := s.corrected(raw)
 	if a := s.ahead.Load(); a != nil {
 		if raw.Before(a.since) { // without a monotonic reading, a clock that was set back would stand still
 			a = s.swap(a, goOn(a.from, raw, now))
@@ -103,7 +123,7 @@ func (s *SteadyClock) Reach(version Version) { s.reach(version, s.clock()) }
 
 func (s *SteadyClock) reach(version Version, raw time.Time) {
 	for {
-		old, now := s.ahead.Load(), raw.Add(time.Duration(s.correction.Load()))
+		old, now := s.ahead.Load(), s.corrected(raw)
 		if old != nil && version <= old.at(raw) || version <= VersionAt(now) {
 			return
 		}
@@ -134,17 +154,22 @@ func (s *SteadyClock) swap(old, next *ahead) *ahead {
 }
 
 // Correct sets by how much the clock of the machine is known to be behind the time.
-func (s *SteadyClock) Correct(by time.Duration) { s.correction.Store(int64(by)) }
+func (s *SteadyClock) Correct(by time.Duration) {
+	if by == 0 {
+		s.correction.Store(nil)
+		return
+	}
+	raw := s.clock()
+	s.correction.Store(&correction{by: by, since: raw, wall: raw.Round(0)})
+}
 
 // Wall returns the time of the machine, corrected, whatever versions were given out.
-func (s *SteadyClock) Wall() time.Time {
-	return s.clock().Add(time.Duration(s.correction.Load()))
-}
+func (s *SteadyClock) Wall() time.Time { return s.corrected(s.clock()) }
 
 // Ahead returns how far versions and expiry times run ahead of the time.
 func (s *SteadyClock) Ahead() time.Duration {
 	now, raw := s.read()
-	return max(now.Sub(raw.Add(time.Duration(s.correction.Load())).Round(0)), 0)
+	return max(now.Sub(s.corrected(raw).Round(0)), 0)
 }
 
 // Reached returns how far the clock has gone on from the versions that it was told of; 0 if the time has caught up. That is

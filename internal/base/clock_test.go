@@ -93,3 +93,34 @@ func TestSteadyAfterAClockWithoutMonotonicReadings(t *testing.T) {
 		t.Errorf("%v passed in 10 s", passed)
 	}
 }
+
+// The clock of a machine that has woken up is an hour behind, and is corrected. When it is set right, the hour counts once.
+func TestCorrectedClockIsSetRight(t *testing.T) {
+	w := &wall{start: time.Unix(1e9, 0), offset: -time.Hour}
+	s := NewSteadyClock(w.now)
+	s.Correct(time.Hour)
+	w.passed = time.Second
+	if got := s.Wall().Sub(w.start); got != time.Second {
+		t.Errorf("corrected: %v after the start", got)
+	}
+	w.offset = 0
+	c := s.correction.Load()
+	c.since = c.since.Add(time.Hour) // as with a monotonic reading, which does not count the step
+	if wall, now := s.Wall().Sub(w.start), s.Now().Sub(w.start); wall != time.Second || now != time.Second {
+		t.Errorf("set right: %v and %v after the start", wall, now)
+	}
+}
+
+// A machine whose clock is a second off sleeps for an hour, which its monotonic reading does not count.
+func TestCorrectedClockSleeps(t *testing.T) {
+	for _, by := range []time.Duration{time.Second, -time.Second} {
+		w := &wall{start: time.Unix(1e9, 0), offset: -by}
+		s := NewSteadyClock(w.now)
+		s.Correct(by)
+		c := s.correction.Load()
+		w.passed, c.since = time.Hour, c.since.Add(time.Hour)
+		if off := s.Wall().Sub(w.start) - time.Hour; off.Abs() > time.Second {
+			t.Errorf("corrected by %v: %v off", by, off)
+		}
+	}
+}
