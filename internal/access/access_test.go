@@ -163,8 +163,9 @@ func TestTokensExpire(t *testing.T) {
 	if writes, err := p.DeleteRole("r", now.Add(time.Hour)); err != nil || len(writes) != 1 {
 		t.Errorf("the role of an expired token: %v", err)
 	}
-	_, p, _ = addToken(t, p, items, "t", now.Add(2*time.Hour))
-	if tokens := p.Tokens(); len(tokens) != 1 || tokens[0].Subject != "t" {
+	_, p, items = addToken(t, p, items, "t", now.Add(2*time.Hour))
+	_, p, _ = addToken(t, p, items, "u", now.Add(2*time.Hour)) // which confirms the time
+	if tokens := p.Tokens(); len(tokens) != 2 || tokens[0].Subject != "t" {
 		t.Errorf("the expired one is still there: %+v", tokens)
 	}
 }

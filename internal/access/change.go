@@ -107,9 +107,9 @@ func (p *Policy) AddToken(t *NewToken, now time.Time) ([]base.Write, error) {
 		}
 	}
 	var swept []base.Write
-	room := 0
+	room, passed := 0, p.passedTime(now)
 	for id, old := range p.tokens {
-		if !now.Before(old.Expires) && len(swept) < maxSwept {
+		if !passed.Before(old.Expires) && len(swept) < maxSwept {
 			swept = append(swept, remove(TokenPrimary, id))
 			room += sizeOf(base.K(TokenPrimary, id), encodeToken(old))
 		}
@@ -122,6 +122,20 @@ func (p *Policy) AddToken(t *NewToken, now time.Time) ([]base.Write, error) {
 		return nil, err
 	}
 	return append(writes, swept...), nil
+}
+
+// passedTime returns the time by which expired tokens are removed. A removal is for good, and a clock may be ahead for a
+// moment: so the creation of another token has to confirm the time, unless room is short.
+func (p *Policy) passedTime(now time.Time) (passed time.Time) {
+	if len(p.tokens) > MaxTokens/2 || p.bytes > MaxPolicyBytes/2 {
+		return now
+	}
+	for _, t := range p.tokens {
+		if t.Created.After(passed) && !t.Created.After(now) {
+			passed = t.Created
+		}
+	}
+	return passed
 }
 
 // RenewToken has a token live for ttl from now on, if that is longer than it would, and no longer than

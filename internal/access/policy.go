@@ -52,7 +52,7 @@ func New(items []base.Item) (*Policy, error) {
 		p.roles[name].index = i
 	}
 	for _, t := range p.tokens {
-		t.grant = p.Grant(t.Roles)
+		t.grant = sync.OnceValue(func() *Grant { return p.Grant(t.Roles) })
 	}
 	return p, nil
 }

@@ -25,7 +25,7 @@ const (
 type record struct {
 	Token
 	hash  [sha256.Size]byte // of the whole token
-	grant *Grant
+	grant func() *Grant     // compiled at its first use: sessions wait while a policy is built
 }
 
 // newToken returns a new token and its id.
@@ -84,7 +84,7 @@ func (p *Policy) Holder(t *Token) (g *Grant, expires time.Time) {
 	if known == nil || !known.Created.Equal(t.Created) {
 		return nil, time.Time{}
 	}
-	return known.grant, known.Expires
+	return known.grant(), known.Expires
 }
 
 // plain reports whether text can stand in a log as it is.
