@@ -48,7 +48,7 @@ func readCertificates(file, what string) (certs []*x509.Certificate, err error) 
 	if err != nil {
 		return nil, err
 	}
-	hasKey, begun := false, bytes.Count(rest, []byte("-----BEGIN CERTIFICATE-----"))
+	hasKey, begun := false, begunCertificates(rest)
 	for {
 		var block *pem.Block
 		if block, rest = pem.Decode(rest); block == nil {
@@ -74,6 +74,16 @@ func readCertificates(file, what string) (certs []*x509.Certificate, err error) 
 	default:
 		return nil, invalid(file, fmt.Errorf("the file has no %s in PEM, which begins with a line BEGIN CERTIFICATE", what))
 	}
+}
+
+// begunCertificates counts the beginnings of certificates, but for those that are commented out.
+func begunCertificates(text []byte) (n int) {
+	for line := range bytes.Lines(text) {
+		if !bytes.HasPrefix(bytes.TrimSpace(line), []byte("#")) {
+			n += bytes.Count(line, []byte("-----BEGIN CERTIFICATE-----"))
+		}
+	}
+	return n
 }
 
 // readKey reads a private key. Its errors have nothing in them that was read.

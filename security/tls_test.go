@@ -117,7 +117,7 @@ func TestLoadTLS(t *testing.T) {
 	}
 	// Comments and a key beside the certificate do no harm, nor does a second CA.
 	other := issue(t, newCA(t), "x", "x")
-	cas := append([]byte("the CAs of two clusters\n"), append(read(t, other.CAFile), read(t, files.CAFile)...)...)
+	cas := append([]byte("the CAs of two clusters\n# -----BEGIN CERTIFICATE-----\n# MIIB\n# -----END CERTIFICATE-----\n"), append(read(t, other.CAFile), read(t, files.CAFile)...)...)
 	both := write(t, "both.pem", append(read(t, files.KeyFile), read(t, files.CertFile)...))
 	if _, err := security.LoadTLS(both, both, write(t, "cas.pem", cas)); err != nil {
 		t.Error(err)

@@ -695,3 +695,21 @@ func BenchmarkAppend(b *testing.B) {
 func countsLost(text []byte) bool {
 	return bytes.Contains(text, []byte(`"do":"lost"`)) && bytes.Contains(text, []byte(`"count":`))
 }
+
+// A file that a wrong clock has dated years ahead is as old as the next one.
+func TestFileOfTheFutureIsRetired(t *testing.T) {
+	t.Parallel()
+	cfg := config(t.TempDir(), "n")
+	cfg.fileBytes, cfg.tick = 1, time.Hour
+	var l *Log
+	for range 3 {
+		l = mustOpen(t, cfg)
+		l.Close()
+	}
+	if err := os.Chtimes(files(t, cfg.Dir)[0], time.Time{}, time.Now().AddDate(10, 0, 0)); err != nil {
+		t.Fatal(err)
+	}
+	if early, due := l.file.old(time.Now().Add(time.Minute), time.Hour), l.file.old(time.Now().Add(2*time.Hour), time.Hour); early != 0 || due == 0 {
+		t.Errorf("records up to %d are removed after a minute, up to %d after two hours", early, due)
+	}
+}

@@ -350,15 +350,29 @@ func (f *file) old(now time.Time, retain time.Duration) (last uint64) {
 	if retain <= 0 || err != nil {
 		return 0
 	}
-	for i, name := range names[:min(max(len(names)-1, 0), retiredAtOnce)] {
-		info, err := os.Stat(filepath.Join(f.dir, name))
-		if err != nil || now.Sub(info.ModTime()) < retain {
+	for i := range min(len(names)-1, retiredAtOnce) {
+		if now.Sub(f.closedAt(names[i:], now)) < retain {
 			break // those behind it stay too, so that there is no gap
 		}
 		_, next, _ := parseName(names[i+1])
 		last = next - 1
 	}
 	return last
+}
+
+// closedAt returns when the first of some files was closed; now if that is not known. If a clock that was ahead has dated
+// it, the first later file with a date in the past counts: else no file would be removed until that day.
+func (f *file) closedAt(names []string, now time.Time) time.Time {
+	for _, name := range names {
+		info, err := os.Stat(filepath.Join(f.dir, name))
+		if err != nil {
+			break
+		}
+		if !info.ModTime().After(now) {
+			return info.ModTime()
+		}
+	}
+	return now
 }
 
 // retire removes the files with records up to last.
