@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -168,7 +169,11 @@ func (p *Participant) Resume(id base.RequestID) ([]transport.ShardState, error) 
 		return nil, fmt.Errorf("%w: the node was paused for longer than %v, and has gone on", base.ErrUnavailable, pauseLimit)
 	}
 	var states []transport.ShardState
+	byGroup := map[base.GroupID][]base.ShardID{} // a position takes a scan, and a group may have a thousand shards
 	for shard, group := range part.shards {
+		byGroup[group] = append(byGroup[group], shard)
+	}
+	for group, shards := range byGroup {
 		at, err := kvfsm.PositionIn(part.snap, group)
 		if errors.Is(err, base.ErrUnavailable) {
 			continue // the replica was installing a raft snapshot; its sender had applied more
@@ -176,9 +181,10 @@ func (p *Participant) Resume(id base.RequestID) ([]transport.ShardState, error) 
 		if err != nil {
 			return nil, err
 		}
-		s := transport.ShardState{Shard: shard, Group: group, Applied: at.Index, Clock: at.Clock}
-		s.LeaderNode, s.Term = p.replicas.Leader(group)
-		states = append(states, s)
+		leader, term := p.replicas.Leader(group)
+		for _, shard := range shards {
+			states = append(states, transport.ShardState{Shard: shard, Group: group, Applied: at.Index, Clock: at.Clock, LeaderNode: leader, Term: term})
+		}
 	}
 	return states, nil
 }
@@ -272,14 +278,18 @@ type pieceWriter struct {
 
 // Write implements io.Writer.
 func (w *pieceWriter) Write(b []byte) (int, error) {
-	if len(w.buf) == 0 {
-		w.buf, w.began = transport.BeginStreamPiece(w.buf), time.Now()
+	for part := range slices.Chunk(b, pieceBytes) { // a block may be larger than a message between nodes
+		if len(w.buf) == 0 {
+			w.buf, w.began = transport.BeginStreamPiece(w.buf), time.Now()
+		}
+		if w.buf = append(w.buf, part...); len(w.buf) < pieceBytes {
+			continue
+		}
+		if err := w.flush(); err != nil {
+			return 0, err
+		}
 	}
-	w.buf = append(w.buf, b...)
-	if len(w.buf) < pieceBytes {
-		return len(b), nil
-	}
-	return len(b), w.flush()
+	return len(b), nil
 }
 
 func (w *pieceWriter) flush() error {

@@ -211,7 +211,7 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 			if err == nil {
 				return storage.StreamInfo{Entries: e.end.Entries, StreamBytes: e.end.Bytes, Digest: e.end.Digest}, nil
 			}
-			again = again || errors.Is(err, base.ErrUnavailable)
+			again = again || errors.Is(err, base.ErrUnavailable) || errors.Is(err, base.ErrOverloaded)
 			err = fmt.Errorf("shard %d from node %s: %w", shard, node, err)
 			if failed != nil { // the kind of the error is that of the last attempt
 				err = fmt.Errorf("%w; before that, %v", err, failed)

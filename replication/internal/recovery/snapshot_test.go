@@ -276,11 +276,15 @@ func TestOpenSnapshotsAreKept(t *testing.T) {
 type breaking struct {
 	asker
 	breaks int
+	busy   int  // streams that are refused at once
 	spoils bool // and the later ones begin with other bytes
 }
 
 // Stream implements transport.Router.
 func (b *breaking) Stream(ctx context.Context, name string, request []byte, yield func([]byte) error) error {
+	if b.busy--; b.busy >= 0 {
+		return base.ErrOverloaded
+	}
 	pieces := 0
 	b.breaks--
 	return b.asker.Stream(ctx, name, request, func(piece []byte) error {
@@ -313,7 +317,7 @@ func TestExportGoesOnAfterABreak(t *testing.T) {
 		var want, got bytes.Buffer
 		_, err = c.Export(t.Context(), 0, &want)
 		n.must(err)
-		router.breaks = 3
+		router.breaks, router.busy = 3, 2
 		if _, err := c.Export(t.Context(), 0, &got); err != nil || router.breaks >= 0 || !bytes.Equal(got.Bytes()[storage.StreamHeaderBytes:], want.Bytes()[storage.StreamHeaderBytes:]) {
 			t.Errorf("%d of %d bytes, %v", got.Len(), want.Len(), err)
 		}
@@ -363,5 +367,20 @@ func TestCloseEndsExport(t *testing.T) {
 	})
 	if err == nil || pieces > 8 {
 		t.Errorf("%d pieces were sent by a closed node: %v", pieces, err)
+	}
+}
+
+// A block of any size is sent in pieces that fit into a message between nodes.
+func TestPiecesOfALargeBlock(t *testing.T) {
+	sent := 0
+	w := pieceWriter{send: func(piece []byte) error {
+		if sent += len(piece) - len(transport.BeginStreamPiece(nil)); len(piece) > 3*pieceBytes {
+			t.Errorf("a piece of %d bytes", len(piece))
+		}
+		return nil
+	}}
+	n, err := w.Write(make([]byte, 5*pieceBytes+1))
+	if err = errors.Join(err, w.flush()); err != nil || n != 5*pieceBytes+1 || sent != n {
+		t.Errorf("%d bytes written, %d sent, %v", n, sent, err)
 	}
 }
