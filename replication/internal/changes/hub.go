@@ -126,11 +126,11 @@ func (sub *subscription) state() state {
 	return state{sub.hub.at.Before(), sub.hub.fresh, sub.last, sub.hub.over}
 }
 
-// mayHave reports whether there may be changes in (after, to] that the watch has not read.
-func (sub *subscription) mayHave(after, to base.Version) bool {
+// mayHave reports whether there may be changes in (after, to] that the watch has not read. There are none before first.
+func (sub *subscription) mayHave(after, to base.Version) (first base.Version, may bool) {
 	sub.hub.mu.Lock()
 	defer sub.hub.mu.Unlock()
-	return sub.last > after && sub.first <= to
+	return sub.first, sub.last > after && sub.first <= to
 }
 
 // read says that the watch has read all changes up to a version.

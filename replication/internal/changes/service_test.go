@@ -37,7 +37,7 @@ func TestSubscribeInsideATransaction(t *testing.T) {
 	s.hubs[1] = h
 	sub := s.subscribe(1, base.All(), 4, make(chan struct{}, 1))
 	h.note(&answer{reached: base.Position{Version: 5}}, time.Time{})
-	if !sub.mayHave(4, 5) {
+	if first, may := sub.mayHave(4, 5); !may || first > 5 {
 		t.Error("the watch would leave out version 5")
 	}
 }
@@ -59,7 +59,8 @@ func TestTrimmedBehindTheHub(t *testing.T) {
 	if err != nil || len(a.changes) > 0 {
 		t.Fatalf("%+v, %v", a, err)
 	}
-	if h.note(a, time.Time{}); !sub.mayHave(res.Version-1, res.Version) {
+	h.note(a, time.Time{})
+	if first, may := sub.mayHave(res.Version-1, res.Version); !may || first > res.Version {
 		t.Error("the watch would leave out what was removed")
 	}
 }

@@ -338,7 +338,10 @@ func (w *watch) fill(l *lane, goal base.Position) error {
 			return nil
 		}
 	}
-	if l.sub.mayHave(l.reached.Before(), goal.Version) {
+	if first, may := l.sub.mayHave(l.reached.Before(), goal.Version); may {
+		if first > l.reached.Version+1 { // else each of many watches would read the changes of all others
+			l.reached = base.Position{Version: first - 1}
+		}
 		a, err := w.s.ask(w.ctx, &query{kind: askChanges, shards: l.shards, rng: rng, after: l.reached, to: goal.Version, keysOnly: w.KeysOnly})
 		if err != nil {
 			return err
