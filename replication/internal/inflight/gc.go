@@ -5,8 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/distributedcache/cache/internal/base"
 )
 
@@ -57,6 +55,9 @@ func (g *RecordGC) StopWaiting() { close(g.stopWaiting) }
 func (g *RecordGC) run() {
 	timer := time.NewTimer(gcInterval)
 	defer timer.Stop()
+	// An anchor without a majority must not hold up the others. It commits nothing new, so few proposals wait for it.
+	var proposals sync.WaitGroup
+	defer proposals.Wait()
 	for {
 		select {
 		case <-timer.C:
@@ -67,11 +68,9 @@ func (g *RecordGC) run() {
 		if garbage == nil {
 			return
 		}
-		var all errgroup.Group
 		for anchor, txns := range garbage {
-			all.Go(func() error { return g.propose(context.Background(), anchor, txns) })
+			proposals.Go(func() { _ = g.propose(context.Background(), anchor, txns) })
 		}
-		_ = all.Wait()
 	}
 }
 

@@ -80,3 +80,27 @@ func TestForgetIsBounded(t *testing.T) {
 	}
 	group.Close()
 }
+
+// An anchor that does not answer delays the records of no other.
+func TestForgetBesideASilentAnchor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var group Tasks
+		p := &proposals{calls: make(map[base.ShardID][]int)}
+		f := NewRecordGC(&group, func(ctx context.Context, anchor base.ShardID, txns []base.RequestID) error {
+			if anchor == 1 {
+				time.Sleep(30 * time.Second)
+			}
+			return p.propose(ctx, anchor, txns)
+		})
+		defer group.Close()
+		for _, anchor := range []base.ShardID{1, 2, 2} {
+			f.Add(anchor, base.NewRequestID())
+			time.Sleep(time.Second)
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if len(p.calls[2]) != 2 {
+			t.Errorf("proposed %v", p.calls)
+		}
+	})
+}
