@@ -66,7 +66,7 @@ func (c *NearCache) get(key base.Key, maxAge time.Duration, now time.Time) (it b
 		return it, false
 	}
 	if it = n.item; !it.ExpiresAt.IsZero() && !now.Before(it.ExpiresAt) {
-		return base.Item{Key: key}, true
+		return base.Item{}, false // it may have been renewed
 	}
 	if it.Value != nil { // it belongs to the caller
 		it.Value = append(make([]byte, 0, len(it.Value)), it.Value...)

@@ -19,6 +19,7 @@ type otherNode struct {
 	asked int
 	began time.Time
 	down  bool
+	ttl   time.Duration // of the item, from each answer on
 }
 
 func (o *otherNode) Leader(base.GroupID) string { return "other" }
@@ -40,6 +41,9 @@ func (o *otherNode) Ask(_ context.Context, _ func() base.GroupID, request []byte
 	time.Sleep(time.Millisecond)
 	old := o.now() - int(q.Read.MaxStale/time.Millisecond) // as old as it may be
 	item := base.Item{Key: q.Keys[0], Version: 1, Value: []byte(strconv.Itoa(max(old, 0)))}
+	if o.ttl > 0 {
+		item.ExpiresAt = time.Now().Add(o.ttl)
+	}
 	return (&transport.Page{Items: []base.Item{item}, Watermarks: []transport.DeleteWatermark{{Shard: q.Shard}}}).Append(nil), nil
 }
 
@@ -121,4 +125,21 @@ func TestNearCacheSeesOwnWrites(t *testing.T) {
 	if c.bytes > maxNearBytes || c.bytes < maxNearBytes/2 {
 		t.Errorf("%d bytes are remembered", c.bytes)
 	}
+}
+
+// An item whose remembered expiry has passed is asked for again: it may have been renewed.
+func TestNearCacheAfterAnExpiry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, o := newNearReader(t)
+		o.ttl = 10 * time.Second
+		for range 30 {
+			if it, err := r.Get(t.Context(), 0, base.K("lease", ""), base.ReadOptions{Stale: true, MaxStale: time.Minute}); err != nil || it.Version == 0 {
+				t.Fatalf("at %d ms: %+v, %v", o.now(), it, err)
+			}
+			time.Sleep(time.Second)
+		}
+		if o.asked != 3 {
+			t.Errorf("asked %d times", o.asked)
+		}
+	})
 }
