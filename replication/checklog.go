@@ -9,6 +9,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/logstore"
 	"github.com/distributedcache/cache/replication/internal/raftnode"
 	"github.com/distributedcache/cache/storage"
@@ -45,9 +46,25 @@ func CheckRaftLog(ctx context.Context, of *storage.Offline, dir string) (err err
 		if err == nil && next != r.Last+1 {
 			err = fmt.Errorf("%w: entry %d of group %d is missing in the raft log, which ends with %d", base.ErrCorrupt, next, raftnode.GroupOf(r.ShardID), r.Last)
 		}
+		if err == nil {
+			err = checkLogEnd(of, r)
+		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// checkLogEnd returns ErrCorrupt if the data of a replica are newer than its log, so that it would not start.
+func checkLogEnd(of *storage.Offline, r logstore.ReplicaLog) error {
+	group := raftnode.GroupOf(r.ShardID)
+	at, err := kvfsm.PositionIn(of.Snapshot, group)
+	if errors.Is(err, base.ErrUnavailable) { // a copy was being installed, and is again at the next start
+		return nil
+	}
+	if err == nil && at.Index > r.Last {
+		return fmt.Errorf("%w: group %d has data up to entry %d, and its log ends with %d", base.ErrCorrupt, group, at.Index, r.Last)
+	}
+	return err
 }

@@ -15,6 +15,6 @@
 // Those of reads are in internal/reads.
 //
 // Lock order: raftLog.changing (held while a replica starts or is removed) comes first, then
-// groupLog.mu, then inflight.Tasks.mu. All others are leaves. But for changing, no lock is held while
-// storage, raft or another node is called.
+// groupLog.mu, then inflight.Tasks.mu. All others are leaves. But for changing and historyRoom.mu, no lock is held
+// while storage, raft or another node is called.
 package replication

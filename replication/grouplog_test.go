@@ -329,3 +329,23 @@ func waitNoBatch(t *testing.T, h *Host, shard base.ShardID) {
 		return len(g.mu.inFlight) == 0
 	})
 }
+
+// A watch of several groups needs the clocks of the idle ones to move, also when the disks are full.
+func TestClockAdvancesOnFullDisks(t *testing.T) {
+	if testkit.Simulate(t, TestClockAdvancesOnFullDisks) {
+		return
+	}
+	c := onDisks(t, 3)
+	ctx, h := testkit.Context(t), c.hostOf(0)
+	mustWrite(t, ctx, h, base.Write{Key: keyOn(h, 1, 1)})
+	for _, n := range c.nodes {
+		n.fs.(*diskFS).free.Store(1<<30 - 1<<20)
+		testkit.Eventually(t, time.Minute, "a full disk", func() bool { return n.store.Writable() != nil })
+	}
+	time.Sleep(time.Second)
+	now := base.VersionAt(h.Now())
+	if err := h.advanceClock(ctx, 1); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, time.Minute, "the clock to move", func() bool { return h.Shard(1).Replica().Machine.Resolved() >= now })
+}

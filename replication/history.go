@@ -2,10 +2,12 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -80,7 +82,11 @@ func (h *Host) keepChanges(ctx context.Context, shard base.ShardID, r base.Range
 
 // advanceClock moves the clock of a shard up to the present, by a command that does nothing else.
 func (h *Host) advanceClock(ctx context.Context, shard base.ShardID) error {
-	return h.propose(ctx, &logentry.Txn{Parts: []logentry.Part{{Shard: shard}}})
+	err := h.propose(ctx, &logentry.Txn{Parts: []logentry.Part{{Shard: shard}}})
+	if h.raft != nil && errors.Is(err, base.ErrNoSpace) { // a full disk takes the end of a transaction, also of one that never was
+		_, err = h.raft.txns.Step(ctx, shard, logentry.Step{Kind: logentry.StepExpire, Owner: logentry.Owner{Txn: base.NewRequestID(), Anchor: shard}})
+	}
+	return err
 }
 
 // lineage names the history of all shards. That of a cluster is the beginning of its id, see Lineage. A restored or recovered
@@ -109,8 +115,9 @@ type historyTrim struct {
 	emptyAt base.Version // Machine.Changed when it was found to have no changes
 }
 
-// historyRoom is the last answer of historyFits. It is used by the sweeper only.
+// historyRoom is the last answer of historyFits.
 type historyRoom struct {
+	mu     sync.Mutex // protects the fields below, and is held while the sizes are estimated
 	looked time.Time
 	fits   bool
 }
@@ -118,9 +125,11 @@ type historyRoom struct {
 // historyFits reports whether the histories of all shards together are within History.MaxBytes, so that a shard may have more than
 // its share. Only a node with all shards can know that: a leader trims for all replicas, and other nodes may have other shards.
 func (h *Host) historyFits() bool {
+	h.room.mu.Lock()
+	defer h.room.mu.Unlock()
 	if time.Since(h.room.looked) >= historyInterval/2 {
 		lacksShard := slices.ContainsFunc(h.Shards, func(s *reads.Shard) bool { return s.Replica() == nil })
-		h.room = historyRoom{time.Now(), !lacksShard && h.HistoryBytes() <= h.cfg.History.MaxBytes}
+		h.room.looked, h.room.fits = time.Now(), !lacksShard && h.HistoryBytes() <= h.cfg.History.MaxBytes
 	}
 	return h.room.fits
 }

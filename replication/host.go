@@ -107,6 +107,7 @@ func newHost(cfg Config, clock *base.SteadyClock) *Host {
 	}
 	h.due, h.trims = make([]kvfsm.ExpiredFinder, len(h.Shards)), make([]historyTrim, len(h.Shards))
 	h.cfg.History.Retention = cmp.Or(cfg.History.Retention, time.Hour)
+	h.cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	h.cfg.History.MaxBytes = cmp.Or(cfg.History.MaxBytes, 1<<30)
 	return h
 }
@@ -118,6 +119,9 @@ func (h *Host) start(l log) {
 	ctx, cancel := context.WithCancel(context.Background())
 	h.stopSweeper = cancel
 	h.workers.Go(func() { h.runSweeper(ctx) })
+	if h.raft != nil {
+		h.workers.Go(func() { h.runResolver(ctx) })
+	}
 }
 
 // Close decides the writes that were accepted and stops. It must be called once, after the last

@@ -84,6 +84,9 @@ func (h *Host) GroupsWithData() (groups []base.GroupID, err error) {
 	return groups, nil
 }
 
+// GroupsWithRecords returns the groups of several shards of which this node has records. An ended group has nothing else.
+func (h *Host) GroupsWithRecords() ([]base.GroupID, error) { return kvfsm.GroupsWithRecords(h.Store) }
+
 // LocalReplicas returns the replicas that this node has on its disk, whether they run or not.
 func (h *Host) LocalReplicas() ([]LocalReplica, error) { return h.raft.engine.LocalReplicas() }
 

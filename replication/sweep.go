@@ -2,8 +2,12 @@ package replication
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/logentry"
@@ -19,11 +23,17 @@ const (
 	// sweepRounds is how many commands one sweep proposes for a shard before the next shard has its
 	// turn.
 	sweepRounds = 16
+	// parallelSweeps is how many shards are swept at a time. One command in flight removes less than a few hundred
+	// writers add.
+	parallelSweeps = 8
+	// sweepTimeout bounds one command. It is longer than callers wait in an overload, when the sweeps have to go on.
+	sweepTimeout = 5 * time.Second
+	// sweepWarnInterval is how long sweeps fail before the log tells of it, and again.
+	sweepWarnInterval = time.Minute
 )
 
-// runSweeper removes expired keys, and requests that are older or more than are to be remembered.
-// The removals are commands like any other.
-func (h *Host) runSweeper(ctx context.Context) {
+// everySweep calls fn once in each SweepInterval, until ctx ends.
+func (h *Host) everySweep(ctx context.Context, fn func()) {
 	interval := h.cfg.SweepInterval
 	if interval <= 0 {
 		interval = defaultSweepInterval
@@ -35,42 +45,76 @@ func (h *Host) runSweeper(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
-			for h.sweepAll(ctx) && ctx.Err() == nil {
-			}
-			h.releaseOutcomes(ctx)
+			fn()
 		}
 	}
 }
 
-// sweepAll sweeps each shard that this node leads, and reports whether anything is left to remove.
-func (h *Host) sweepAll(ctx context.Context) (left bool) {
+// eachLed calls fn for each shard that this node leads, for parallelSweeps of them at a time, and returns the first error.
+func (h *Host) eachLed(ctx context.Context, fn func(*reads.Shard, *reads.Replica) error) error {
+	var all errgroup.Group
+	all.SetLimit(parallelSweeps)
 	for _, s := range h.Shards {
-		r := s.Replica()
-		if r == nil {
-			continue
-		}
-		h.clock.Reach(r.Machine.Clock())
-		if !h.log.Leads(s.ID) {
-			continue
-		}
-		_ = h.log.ResolveTransactions(ctx, s.ID) // repeated by the next sweep
-		more, err, page := true, error(nil), []storage.Expired(nil)
-		for i := 0; i < sweepRounds && more && err == nil; i++ {
-			more, err = h.sweep(ctx, s, r, &page)
-		}
-		left = left || more && err == nil
-		if ctx.Err() != nil {
-			return false
+		if r := s.Replica(); r != nil && h.log.Leads(s.ID) && ctx.Err() == nil {
+			all.Go(func() error { return fn(s, r) })
 		}
 	}
-	return left
+	return all.Wait()
+}
+
+// runResolver finishes transactions whose coordinators have not. That may wait for other groups, so it is apart from the sweeper.
+func (h *Host) runResolver(ctx context.Context) {
+	h.everySweep(ctx, func() {
+		_ = h.eachLed(ctx, func(s *reads.Shard, _ *reads.Replica) error { return h.log.ResolveTransactions(ctx, s.ID) }) // repeated by the next round
+	})
+}
+
+// runSweeper removes expired keys, and requests that are older or more than are to be remembered.
+// The removals are commands like any other.
+func (h *Host) runSweeper(ctx context.Context) {
+	quiet := time.Now() // since the last sweep without an error, or the last warning
+	h.everySweep(ctx, func() {
+		for left := true; left && ctx.Err() == nil; {
+			var err error
+			if left, err = h.sweepAll(ctx); err == nil {
+				quiet = time.Now()
+			} else if time.Since(quiet) >= sweepWarnInterval && ctx.Err() == nil {
+				quiet = time.Now()
+				h.cfg.Logger.Warn("expired keys, old request ids and old changes cannot be removed", "error", err)
+			}
+		}
+		h.releaseOutcomes(ctx)
+	})
+}
+
+// sweepAll sweeps each shard that this node leads, and reports whether anything is left to remove.
+func (h *Host) sweepAll(ctx context.Context) (bool, error) {
+	for _, s := range h.Shards {
+		if r := s.Replica(); r != nil {
+			h.clock.Reach(r.Machine.Clock())
+		}
+	}
+	var left atomic.Bool
+	err := h.eachLed(ctx, func(s *reads.Shard, r *reads.Replica) (err error) {
+		more, page := true, []storage.Expired(nil)
+		for i := 0; i < sweepRounds && more; i++ {
+			if more, err = h.sweep(ctx, s, r, &page); err != nil {
+				return fmt.Errorf("shard %d: %w", s.ID, err)
+			}
+		}
+		if more {
+			left.Store(true)
+		}
+		return nil
+	})
+	return left.Load(), err
 }
 
 // sweep proposes one command that removes expired entries of a shard, and reports whether there may
 // be more. page has what the previous command was to remove: if the same entries are found again,
 // transactions have locks on them.
 func (h *Host) sweep(ctx context.Context, s *reads.Shard, r *reads.Replica, page *[]storage.Expired) (more bool, err error) {
-	sweep, expired, err := h.due[s.ID].Find(s.Space, r.Machine, h.ExpiryTime(r), kvfsm.Retention{
+	sweep, expired, err := h.due[s.ID].Find(s.Space, r.Machine, h.ExpiryTime(r), h.log.Resolved(r.Machine), kvfsm.Retention{
 		Requests: h.cfg.MaxRequests, Retention: h.cfg.RequestRetention, Least: h.maxRequestAge, Limit: sweepLimit,
 	})
 	if err == nil {
@@ -80,7 +124,7 @@ func (h *Host) sweep(ctx context.Context, s *reads.Shard, r *reads.Replica, page
 		return false, err
 	}
 	sweep.SparesWriters = h.raft != nil && (sweep.HistoryTo != 0 || h.raft.cfg.Format == nil || h.raft.cfg.Format.Raised())
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout) // other shards wait
+	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 	defer cancel()
 	txn := &logentry.Txn{Parts: []logentry.Part{{Shard: s.ID, Command: logentry.Command{Sweep: sweep}}}}
 	if err := h.log.Propose(ctx, txn); err != nil {

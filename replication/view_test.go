@@ -40,7 +40,8 @@ func TestViewSeesThatAKeyWasThere(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, meddle := range []bool{false, true} {
+	for _, removal := range []base.Write{{}, {Kind: base.WriteDelete}, {ExpiresAt: 1}} {
+		meddle := removal.Kind == base.WriteDelete || removal.ExpiresAt != 0
 		var old []base.Key
 		for i := 0; len(old) < 2; i++ {
 			if key := base.K(fmt.Sprint("old/", i), ""); len(old) == 0 || h.ShardOf(key) != h.ShardOf(old[0]) {
@@ -61,7 +62,8 @@ func TestViewSeesThatAKeyWasThere(t *testing.T) {
 		}
 		if meddle {
 			write(ctx, base.Write{Key: flicker, Value: []byte("v")})
-			write(ctx, base.Write{Kind: base.WriteDelete, Key: flicker})
+			removal.Key = flicker
+			write(ctx, removal)
 		}
 		for _, key := range old {
 			write(ctx, base.Write{Kind: base.WriteDelete, Key: key})

@@ -27,11 +27,13 @@ type ExpiredFinder struct {
 // maxExpiredSearch is how many entries one search looks at, as long as none of them can be read.
 const maxExpiredSearch = 1 << 14
 
-// Find returns what a command may remove now. expired are the entries of the keys among it.
-func (d *ExpiredFinder) Find(space storage.Space, m *Machine, now uint64, keep Retention) (sweep logentry.Sweep, expired []storage.Expired, err error) {
+// Find returns what a command may remove now. expired are the entries of the keys among it. resolved is a version
+// up to which all writes were applied before the call.
+func (d *ExpiredFinder) Find(space storage.Space, m *Machine, now uint64, resolved base.Version, keep Retention) (sweep logentry.Sweep, expired []storage.Expired, err error) {
 	if expired, err = d.readable(space, now, keep.Limit); err != nil {
 		return sweep, nil, err
 	}
+	d.expiry.awaitWrites(resolved, now)
 	for _, e := range expired {
 		sweep.Expired = append(sweep.Expired, logentry.Expired{Key: e.Key, At: e.At, Version: e.Version})
 	}
@@ -97,6 +99,14 @@ func (c *expiryCursor) seen(found []storage.Expired, now uint64) {
 	if c.at = now; len(found) > 0 {
 		c.at = found[0].At
 	}
+}
+
+// lateWrites is how long the cursor waits for writes that are on their way. On an idle shard it would stay behind for good otherwise.
+const lateWrites = 30 * time.Second
+
+// awaitWrites keeps the cursor where a write that is still to be applied may expire: a TTL counts from the version.
+func (c *expiryCursor) awaitWrites(resolved base.Version, now uint64) {
+	c.at = min(c.at, max(uint64(resolved), now-min(now, uint64(lateWrites.Microseconds()))))
 }
 
 // aging knows of some remembered requests that they are old, whatever the clocks say: one

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/wire"
@@ -192,4 +193,17 @@ func (g *GroupMachine) Adopted() (bool, error) {
 	}
 	_, found, err := records{g.location, g.store.Space(g.location.shard)}.value(adoptedKey())
 	return found || g.location.prefix != "", err
+}
+
+// GroupsWithRecords returns the groups that have records among the entries of the node, with or without shards.
+func GroupsWithRecords(store *storage.Store) (ids []base.GroupID, _ error) {
+	for kv, err := range (records{location{storage.NodeShard, "g"}, store.Space(storage.NodeShard)}).all(nil) {
+		if err != nil {
+			return nil, err
+		}
+		if len(kv.Key) >= 2 {
+			ids = append(ids, base.GroupID(binary.BigEndian.Uint16(kv.Key)))
+		}
+	}
+	return slices.Compact(ids), nil
 }

@@ -211,6 +211,9 @@ func (m *Machine) put(b *storage.Batch, w *base.Write, version base.Version) {
 	if expires != 0 {
 		m.dropExpiry(b, w.Key)
 	}
+	if expires == uint64(version) { // to readers this is a removal
+		m.watermark.remove(version)
+	}
 	rec := storage.Record{Version: version, ExpiresAt: expires, Value: w.Value}
 	b.Put(m.shard, w.Key, rec)
 	m.note(b, storage.Change{Kind: base.EventPut, Version: version, Key: w.Key, Record: rec})
@@ -241,6 +244,9 @@ func (m *Machine) sweep(b *storage.Batch, cmd *logentry.Command, version base.Ve
 		head, err := b.Head(m.shard, e.Key)
 		if err != nil {
 			return err
+		}
+		if head.ExpiresAt == e.At && head.Version != e.Version {
+			continue // a write has kept the expiry, so the entry is that of its record now; the next sweep finds it
 		}
 		gone, live = append(gone, e), append(live, head.Version == e.Version && head.ExpiresAt == e.At)
 	}

@@ -415,3 +415,36 @@ func (b *bench) does(cmds ...*logentry.Command) {
 		b.do(logentry.StatusApplied, c)
 	}
 }
+
+// A counter is added to between the search for expired keys and their removal. The next sweep removes it.
+func TestSweepAfterAWriteThatKeepsTheExpiry(t *testing.T) {
+	b := newBench(t)
+	b.does(cmd(100, base.Write{Key: base.K("n", ""), Value: []byte("4"), TTL: 900 * time.Microsecond}))
+	found := b.expired("n")
+	b.does(cmd(999, testkit.Add("n", 1)), &logentry.Command{Stamp: 1001, Sweep: logentry.Sweep{Expired: []logentry.Expired{found}}})
+	left, err := b.space().Expired(0, 2000, 10)
+	if err != nil || len(left) != 1 {
+		t.Fatalf("the expiry index has %+v, %v", left, err)
+	}
+	b.does(&logentry.Command{Stamp: 2000, Sweep: logentry.Sweep{Expired: []logentry.Expired{logentry.Expired(left[0])}}})
+	if b.record("n").Version != 0 {
+		t.Error("it is still there")
+	}
+}
+
+// A write is applied after a search, and has expired before it. The next search finds it.
+func TestWriteThatExpiresOnItsWay(t *testing.T) {
+	b, finder := newBench(t), ExpiredFinder{}
+	find := func(now uint64, resolved base.Version) int {
+		_, expired, err := finder.Find(b.space(), b.m, now, resolved, Retention{Limit: 10})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return len(expired)
+	}
+	before := find(1000, 99)
+	b.does(cmd(100, base.Write{Key: base.K("lease", ""), TTL: 10 * time.Microsecond}))
+	if after := find(2000, 100); before != 0 || after != 1 {
+		t.Errorf("%d entries before the write, %d after it", before, after)
+	}
+}
