@@ -13,6 +13,9 @@ import (
 // writes of its own replicas only: without this, nodes with other groups, or that have restarted, would judge expiry by
 // another time for days.
 func (c *Cluster) tellAhead(ctx context.Context, node string) {
+	if c.clock.off.Load() || c.clock.unverified.Load() { // a clock that runs fast would take all others along
+		return
+	}
 	if host := c.host.Load(); host != nil && host.ClockAhead() > c.cfg.MaxClockOffset {
 		_, _ = c.call(ctx, node, methodAhead, wire.AppendUint64(nil, uint64(host.ReachedVersion()))) // repeated by the next round
 	}

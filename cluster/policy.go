@@ -92,16 +92,23 @@ func (c *Cluster) Policy() (*access.Policy, error) {
 		return nil, p.Err
 	}
 	if len(p.Items) > 0 && c.policy.Age() > policyTimeout {
-		return nil, fmt.Errorf("%w: this node has not reached the catalog of its cluster for %v and cannot know which roles and tokens still count",
-			base.ErrUnavailable, policyTimeout)
+		return nil, errUnconfirmed()
 	}
 	return p.Policy, nil
+}
+
+func errUnconfirmed() error {
+	return fmt.Errorf("%w: this node has not reached the catalog of its cluster for %v and cannot know which roles and tokens still count",
+		base.ErrUnavailable, policyTimeout)
 }
 
 // AwaitPolicy is Policy for a caller that can wait. A node that has just been started does not know yet whether its catalog is the
 // newest: the call waits until it does, ctx ends, or policyTimeout has passed since the start.
 func (c *Cluster) AwaitPolicy(ctx context.Context) (*access.Policy, error) {
 	policy, err := c.Policy()
+	if err == nil && c.policy.Age() > policyTimeout {
+		return c.confirmEmptyPolicy(ctx)
+	}
 	left := policyTimeout - time.Since(c.started)
 	if err == nil || c.policy.Confirmed() || left <= 0 {
 		return policy, err
@@ -111,6 +118,23 @@ func (c *Cluster) AwaitPolicy(ctx context.Context) (*access.Policy, error) {
 		return nil, fmt.Errorf("%w; %v", waitErr, err)
 	}
 	return c.Policy()
+}
+
+// confirmEmptyPolicy reads the catalog for a caller with a token. A node does not keep an empty policy confirmed, and the first token
+// may have been made while it was away.
+func (c *Cluster) confirmEmptyPolicy(ctx context.Context) (*access.Policy, error) {
+	ctx, cancel := context.WithTimeout(ctx, policyTimeout)
+	defer cancel()
+	for {
+		began := time.Now()
+		if _, err := c.readCatalog(ctx); err == nil {
+			c.policy.Confirm(began)
+			return c.Policy()
+		}
+		if err := c.wait(ctx, tick, nil, nil); err != nil {
+			return nil, errUnconfirmed()
+		}
+	}
 }
 
 // KnownPolicy returns the roles and tokens that this node knows, nil if it cannot read them. It is

@@ -144,16 +144,12 @@ func (c *Cluster) hasShards(host *replication.Host, state *catalog.State) bool {
 // could get a copy of the same shard meanwhile: after a start, and when the node holds nothing.
 func (c *Cluster) removeLeftovers(ctx context.Context, host *replication.Host, state *catalog.State, assigned map[base.GroupID]uint64) bool {
 	groups, err := host.GroupsWithData()
-	if err != nil {
+	recorded, recordsErr := host.GroupsWithRecords()
+	if err := errors.Join(err, recordsErr); err != nil {
 		c.cfg.Logger.Error("what is left of groups cannot be found", "error", err)
 		return false
 	}
-	for _, rec := range state.Groups() {
-		if rec.Group >= base.CatalogGroup {
-			groups = append(groups, rec.Group)
-		}
-	}
-	for _, id := range groups {
+	for _, id := range slices.Concat(groups, recorded, []base.GroupID{base.CatalogGroup}) {
 		if _, found := assigned[id]; found || c.inherits(host, state, assigned, id) {
 			continue
 		}

@@ -38,6 +38,8 @@ func TestLeftoversOfACrash(t *testing.T) {
 	for _, id := range left {
 		b.Put(id, base.K("left", ""), storage.Record{Version: 1, Value: []byte("x")})
 	}
+	ended := []byte("g\x7f\xf0head") // a record of a group that has no shards any more
+	b.Set(storage.NodeShard, storage.KindMeta, ended, []byte("x"))
 	if err := b.Apply(); err != nil {
 		t.Fatal(err)
 	}
@@ -45,6 +47,9 @@ func TestLeftoversOfACrash(t *testing.T) {
 	n.stop()
 	n.start()
 	testkit.Eventually(t, waitTimeout, "nothing to be left", func() bool {
+		if _, found, err := n.store.Space(storage.NodeShard).Value(storage.KindMeta, ended); found || err != nil {
+			return false
+		}
 		for _, id := range left {
 			if has, err := n.store.HasShard(id); has || err != nil {
 				return false

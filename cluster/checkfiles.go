@@ -1,0 +1,28 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/distributedcache/cache/cluster/internal/catalog"
+	"github.com/distributedcache/cache/cluster/internal/membership"
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// CheckFiles reads the small files that a node needs, and returns a sentence for each that has no sound copy.
+func CheckFiles(files Files) (problems []string, err error) {
+	note := func(name string, failed error) {
+		if errors.Is(failed, base.ErrCorrupt) {
+			problems = append(problems, fmt.Sprintf("file %s: %v", name, failed))
+		} else {
+			err = errors.Join(err, failed)
+		}
+	}
+	_, failed := membership.LoadFile(files, membership.File, membership.Decode)
+	note(membership.File, failed)
+	_, failed = membership.LoadFile(files, catalogFile, catalog.Decode)
+	note(catalogFile, failed)
+	_, failed = LoadPolicy(files)
+	note(PolicyFile, failed)
+	return problems, err
+}
