@@ -252,3 +252,36 @@ func TestCheckOfADamagedRaftLog(t *testing.T) {
 		}
 	}
 }
+
+// Check finds what a start would refuse: a raft log that is older than the data, and a small file without a sound copy.
+func TestCheckOfPartsThatDoNotFit(t *testing.T) {
+	if testkit.Simulate(t, TestCheckOfPartsThatDoNotFit) {
+		return
+	}
+	ctx, dir, old, net := testkit.Context(t), t.TempDir(), t.TempDir(), newNetwork(t)
+	log := filepath.Join(dir, "raft", "log")
+	for round := range 2 {
+		c := net.open(dir)
+		_, err := c.Put(ctx, cache.K("k", ""), nil)
+		if err = errors.Join(err, c.Close()); err == nil && round == 0 {
+			err = os.CopyFS(old, os.DirFS(log))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if report, err := cache.Check(ctx, dir); err != nil || len(report.Problems) > 0 {
+		t.Fatalf("%+v, %v", report, err)
+	}
+	err := errors.Join(os.RemoveAll(log), os.CopyFS(log, os.DirFS(old)))
+	for _, name := range []string{"MEMBERSHIP", "MEMBERSHIP.copy"} {
+		err = errors.Join(err, os.Truncate(filepath.Join(dir, "cluster", name), 20))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	report, err := cache.Check(ctx, dir)
+	if err != nil || len(report.Problems) != 2 || !strings.Contains(report.Problems[0], "MEMBERSHIP") || !strings.Contains(report.Problems[1], "its log ends with") {
+		t.Errorf("%+v, %v", report, err)
+	}
+}

@@ -643,3 +643,30 @@ func TestObserver(t *testing.T) {
 		}
 	}
 }
+
+// A watch whose reader is behind gets no EventCurrent. It ends with its token all the same.
+func TestSlowWatchEndsWithItsToken(t *testing.T) {
+	if testkit.Simulate(t, TestSlowWatchEndsWithItsToken) {
+		return
+	}
+	c, ctx := open(t, cache.Options{}), t.Context()
+	for i := range 50 {
+		mustPut(t, c, cache.K("k", fmt.Sprint(i)))
+	}
+	made := c.Admin().PutRole(ctx, cache.Role{Name: "r", Rules: []cache.Rule{{Allow: cache.MayRead}}})
+	token, _, err := c.Admin().CreateToken(ctx, "reader", []string{"r"}, 5*time.Second)
+	if err = errors.Join(made, err); err != nil {
+		t.Fatal(err)
+	}
+	s, err := c.As(ctx, token)
+	if err != nil {
+		t.Fatal(err)
+	}
+	began := time.Now()
+	for _, err = range s.Watch(ctx, cache.All(), cache.Snapshot()) {
+		time.Sleep(time.Second)
+	}
+	if !errors.Is(err, cache.ErrUnauthenticated) || time.Since(began) > 10*time.Second {
+		t.Errorf("after %v: %v", time.Since(began), err)
+	}
+}

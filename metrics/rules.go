@@ -14,6 +14,7 @@ func Rules() map[string]string {
 		"certificate_unused":  "CertificateUnused",
 		"clock_offset":        "ClockOffset",
 		"copies_slow":         "CopiesSlow",
+		"data_damaged":        "DataDamaged",
 		"disk_filling":        "DiskFullIn4h",
 		"disk_space":          "DiskFull",
 		"errors":              "Errors",

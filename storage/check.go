@@ -158,7 +158,7 @@ func (s *Store) checkTable(ctx context.Context, name string) (err error) {
 	opts.EnsureDefaults()
 	r, err := sstable.NewReader(ctx, readable, opts.MakeReaderOptions())
 	if err != nil {
-		return err // the reader has closed the file
+		return errors.Join(err, readable.Close())
 	}
 	return errors.Join(r.ValidateBlockChecksums(), r.Close())
 }
@@ -266,3 +266,6 @@ func (e *entryChecker) checkExpiry(phys, value []byte) {
 		e.problem("shard %s: record %s has version %d, but %d in the expiry index", e.name(), key, head.Version, version)
 	}
 }
+
+// DamagedFile returns the path of a data file in which a read has met damage since the store was opened; "" if none has.
+func (s *Store) DamagedFile() string { return s.events.DamagedFile() }

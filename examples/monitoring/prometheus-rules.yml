@@ -188,6 +188,12 @@ groups:
         annotations:
           summary: '{{ $labels.node }} was started with other options than its cluster has'
           description: 'Change the cluster with cachectl settings, or the options of the node.'
+      - alert: DataDamaged
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="data_damaged"}) == 1'
+        labels: {severity: page, cache_alert: data_damaged}
+        annotations:
+          summary: 'A data file on {{ $labels.node }} is damaged'
+          description: 'Look at the disk, and start the node with an empty directory. A node by itself: restore a backup.'
       - alert: ReplicaDamaged
         expr: 'max by (job, node, subject) (cache_alert_active{alert="replica_damaged"}) == 1'
         labels: {severity: page, cache_alert: replica_damaged}

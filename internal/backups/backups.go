@@ -26,6 +26,9 @@ const (
 	verified = ".verified"
 	// failed is added to the name of a backup that the schedule which has made it could not verify.
 	failed = ".failed"
+	// misdated is added to the name of a backup that was seen with a date in the future. When that date has come, its data
+	// are older than it says.
+	misdated = ".misdated"
 	// maxDepth is how many directories may be around a backup, such as nightly/2026-12.
 	maxDepth = 4
 	// unfinishedRest is how long nothing was written to a backup without a manifest before it counts as given up:
@@ -223,7 +226,7 @@ func Remove(dir string) error {
 		err = nil
 	}
 	if err == nil {
-		err = errors.Join(os.RemoveAll(dir), removeMark(dir, verified), removeMark(dir, failed))
+		err = errors.Join(os.RemoveAll(dir), removeMark(dir, verified), removeMark(dir, failed), removeMark(dir, misdated))
 	}
 	if err != nil {
 		return fmt.Errorf("%w: removing the backup %s: %w", base.ErrUnavailable, dir, err)
@@ -288,7 +291,7 @@ func Unsound(root string, list []base.BackupInfo) (names []string) {
 
 // Unchecked returns the newest of a list of backups below root if a schedule has made it and not verified it to the end; else "".
 func Unchecked(root string, list []base.BackupInfo) string {
-	if len(list) == 0 || list[0].Verified != nil || !strings.HasPrefix(list[0].Name, scheduled) {
+	if len(list) == 0 || list[0].Verified != nil || !strings.HasPrefix(list[0].Name, scheduled) || Misdated(root, list[0]) {
 		return ""
 	}
 	if _, err := os.Lstat(filepath.Join(root, list[0].Name) + failed); err == nil {
@@ -305,6 +308,37 @@ func UpTo(list []base.BackupInfo, name string) []base.BackupInfo {
 		return list
 	}
 	return slices.DeleteFunc(slices.Clone(list), func(b base.BackupInfo) bool { return b.Created.After(list[i].Created) })
+}
+
+// MarkMisdated notes which of a list of backups below root are dated after a time that has not come yet.
+func MarkMisdated(root string, list []base.BackupInfo, future time.Time) (err error) {
+	for _, b := range list {
+		if b.Created.After(future) {
+			err = errors.Join(err, os.WriteFile(filepath.Join(root, b.Name)+misdated, nil, 0o600))
+		}
+	}
+	return err
+}
+
+// Misdated reports whether MarkMisdated has noted a backup below root.
+func Misdated(root string, b base.BackupInfo) bool {
+	_, err := os.Lstat(filepath.Join(root, b.Name) + misdated)
+	return err == nil
+}
+
+// SpareMisdated returns those of a list, newest first, that a schedule has made and MarkMisdated has noted, and that
+// are not needed to have keep backups. Their age is unknown, so they go before the others.
+func SpareMisdated(root string, list []base.BackupInfo, keep int) (names []string) {
+	for _, b := range list {
+		switch {
+		case !strings.HasPrefix(b.Name, scheduled):
+		case Misdated(root, b):
+			names = append(names, b.Name)
+		case b.Verified != nil:
+			keep--
+		}
+	}
+	return names[min(max(keep, 0), len(names)):]
 }
 
 // TooOld returns those of a list, newest first, that a schedule has made and that are more than

@@ -31,6 +31,15 @@ type EngineLog struct {
 
 	failures atomic.Int32 // of background work, in a row
 	stalls   atomic.Int64
+	damaged  atomic.Pointer[string]
+}
+
+// DamagedFile returns the path of the file in which the engine has last met damage; "" if it has met none.
+func (l *EngineLog) DamagedFile() string {
+	if path := l.damaged.Load(); path != nil {
+		return *path
+	}
+	return ""
 }
 
 // Stalls returns how often writes had to wait for the engine.
@@ -66,6 +75,7 @@ func (l *EngineLog) Listener() *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError: l.backgroundError,
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
+			l.damaged.Store(&info.Path)
 			l.Logger.Error(l.Name+": corrupt file", "path", info.Path, "error", info.Details)
 		},
 		FlushEnd: func(info pebble.FlushInfo) {

@@ -162,7 +162,7 @@ func (c *call) changes() bool {
 func (c *call) administers() bool {
 	switch c.title() {
 	case "backup", "removebackup", "rekeybackup", "rotatekeys", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove",
-		"transferleader", "putrole", "deleterole", "createtoken", "revoketoken", "changesettings":
+		"transferleader", "putrole", "deleterole", "createtoken", "renewtoken", "revoketoken", "changesettings":
 		return true
 	}
 	return false
@@ -261,6 +261,8 @@ func outcomeOf(c *call, err error) string {
 		return "not found"
 	case c.changes() && errors.As(err, &e):
 		return e.Outcome.String()
+	case c.administers() && outcomeUnknown(err):
+		return base.OutcomeUnknown.String()
 	}
 	return "failed"
 }

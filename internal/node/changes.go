@@ -59,9 +59,10 @@ func (n *Node) Watch(ctx context.Context, r base.Range, ro base.ReadOptions) ite
 }
 
 // mayGoOn returns why a watch must end. The rights are looked at in full whenever it says that it is current, so that they also
-// end a watch of what does not change.
+// end a watch of what does not change, and once a second, for a reader that is behind.
 func (c *longCall) mayGoOn(current bool) error {
-	if current {
+	if current || time.Since(c.checked) >= time.Second {
+		c.checked = time.Now()
 		return c.check(c.scan)
 	}
 	return c.stillMayScan()

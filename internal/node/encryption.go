@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/distributedcache/cache/cluster"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/replication"
@@ -39,19 +40,21 @@ func Check(ctx context.Context, dir string, keys cryptfs.Provider) (report base.
 		if report, err = storage.Check(ctx, cfg); err != nil || len(report.Problems) > 0 {
 			return err
 		}
-		err = checkRaftLog(ctx, cfg)
-		if errors.Is(err, base.ErrCorrupt) {
-			report.Problems, err = append(report.Problems, "raft log: "+err.Error()), nil
-		}
+		report.Problems, err = checkBesideStore(ctx, cfg)
 		return err
 	})
 	return report, err
 }
 
-func checkRaftLog(ctx context.Context, cfg storage.Config) error {
+// checkBesideStore returns what is damaged of the small files and the raft log of a directory.
+func checkBesideStore(ctx context.Context, cfg storage.Config) ([]string, error) {
 	of, err := storage.OpenOffline(cfg)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return errors.Join(replication.CheckRaftLog(ctx, of, raftDir), of.Close())
+	problems, filesErr := cluster.CheckFiles(of.Files())
+	if err = replication.CheckRaftLog(ctx, of, raftDir); errors.Is(err, base.ErrCorrupt) {
+		problems, err = append(problems, "raft log: "+err.Error()), nil
+	}
+	return problems, errors.Join(filesErr, err, of.Close())
 }

@@ -1,12 +1,14 @@
 package node
 
 import (
+	"errors"
+
 	"github.com/distributedcache/cache/internal/base"
 )
 
 // fail turns an error from below into the error for the caller: a *base.Error that
 // names the operation, its key and its shard (-1 if there is not just one).
-// The outcome that the layers below have named is kept; an error without an outcome
+// The outcome that the layers below have named is kept; an error without an outcome, other than ErrIndeterminate,
 // comes from before anything was applied. The error matches one sentinel, however many causes were joined.
 func (n *Node) fail(op string, key base.Key, shard int, cause error) *base.Error {
 	e := &base.Error{Outcome: base.OutcomeNotApplied, Err: cause}
@@ -20,6 +22,9 @@ func (n *Node) fail(op string, key base.Key, shard int, cause error) *base.Error
 		e.Key = key
 	}
 	e.Shard, e.Err = shard, base.OneKind(e.Err)
+	if e.Outcome == base.OutcomeNotApplied && errors.Is(e.Err, base.ErrIndeterminate) {
+		e.Outcome = base.OutcomeUnknown
+	}
 	return e
 }
 
@@ -31,4 +36,10 @@ func (n *Node) failWrite(op string, key base.Key, shard int, id base.RequestID, 
 		e.RequestID = id
 	}
 	return e
+}
+
+// outcomeUnknown reports whether a call that ended with err may have been applied, or not.
+func outcomeUnknown(err error) bool {
+	e, ok := errors.AsType[*base.Error](err)
+	return ok && e.Outcome == base.OutcomeUnknown
 }

@@ -88,7 +88,7 @@ func (n *Node) noteAlert(a base.Alert) {
 
 // noteCall keeps an administrative call that changes something. Calls that were refused are for the audit.
 func (n *Node) noteCall(c *call, err error) {
-	if !c.administers() {
+	if !c.administers() || c.name == "renewtoken" { // services renew all the time
 		return
 	}
 	by := process
@@ -96,9 +96,13 @@ func (n *Node) noteCall(c *call, err error) {
 		by = n.who.principal.Name
 	}
 	what := strings.TrimSpace(c.title() + " " + c.about)
-	if err == nil {
+	switch {
+	case err == nil:
 		n.happened(eventCall, by, "%s", what)
-	} else if !refusal(err) {
+	case refusal(err):
+	case outcomeUnknown(err):
+		n.happened(eventCall, by, "%s may or may not have been done: %v", what, err)
+	default:
 		n.happened(eventCall, by, "%s has failed: %v", what, err)
 	}
 }

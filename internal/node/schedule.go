@@ -276,6 +276,9 @@ func (n *Node) backUpNow(ctx context.Context, now time.Time) error {
 		return err
 	}
 	n.backups.set(made)
+	if err := backups.MarkMisdated(c.Dir, n.ownBackups(), n.cfg.Clock().Add(clockTolerance)); err != nil {
+		n.cfg.Logger.Warn("it could not be noted that backups are dated ahead", "error", err)
+	}
 	n.cfg.Logger.Info("a backup was made and verified", "directory", dir, "took", n.cfg.Clock().Sub(now).Round(time.Millisecond))
 	n.removeBackups(backups.TooOld(backups.UpTo(n.ownBackups(), filepath.Base(dir)), c.Keep))
 	return nil
@@ -294,13 +297,20 @@ func (n *Node) tidyBackups(ctx context.Context, now time.Time) {
 		}
 	}
 	n.removeBackups(backups.TooOld(past(), c.Keep))
+	n.removeBackups(backups.SpareMisdated(c.Dir, past(), c.Keep))
 }
 
-// ownBackups returns the backups of this cluster, or of this node by itself, the newest first.
+// ownBackups returns the backups of this cluster, or of this node by itself, the newest first. One that was
+// dated ahead counts as not verified, so it neither stands for a new backup nor takes the place of one.
 func (n *Node) ownBackups() []base.BackupInfo {
 	list, err := backups.List(n.cfg.Backup.Dir)
 	if err != nil {
 		n.cfg.Logger.Warn("the backups cannot be listed, so none is removed", "error", err)
+	}
+	for i, b := range list {
+		if backups.Misdated(n.cfg.Backup.Dir, b) {
+			list[i].Verified = nil
+		}
 	}
 	id := n.store.Identity()
 	return backups.Own(list, id.ClusterID, id.NodeID)

@@ -509,3 +509,37 @@ func TestScheduleOfAnotherNode(t *testing.T) {
 		}
 	})
 }
+
+// A backup that was dated ahead does not stand for a new one when its date comes, and goes before newer data.
+func TestDateOfAMisdatedBackupComes(t *testing.T) {
+	if testkit.Simulate(t, TestDateOfAMisdatedBackupComes) {
+		return
+	}
+	clock, cfg := testkit.NewClock(time.Now()), testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg.Backup, cfg.NodeID, cfg.Clock = BackupConfig{Dir: t.TempDir(), Keep: 2}, "n1", clock.Now
+	n, ctx := openTest(t, cfg), testkit.Context(t)
+	if err := n.backUpNow(ctx, clock.Now()); err != nil {
+		t.Fatal(err)
+	}
+	first := n.ownBackups()[0]
+	manifest, date := filepath.Join(cfg.Backup.Dir, first.Name, "MANIFEST.json"), `"created": "2006-01-02`
+	text, err := os.ReadFile(manifest)
+	ahead := strings.Replace(string(text), first.Created.Format(date), first.Created.AddDate(0, 0, 2).Format(date), 1)
+	if err = errors.Join(err, os.WriteFile(manifest, []byte(ahead), 0o600), backups.Verified(filepath.Dir(manifest), true)); err != nil {
+		t.Fatal(err)
+	}
+	clock.Advance(time.Hour)
+	if err := n.backUpNow(ctx, clock.Now()); err != nil {
+		t.Fatal(err)
+	}
+	clock.Advance(48 * time.Hour)
+	if n.findLastBackup(ctx); n.backups.stats().LastUnix > first.Created.Add(2*time.Hour).Unix() {
+		t.Errorf("the last backup is taken to be of %v", time.Unix(n.backups.stats().LastUnix, 0))
+	}
+	for _, n.cfg.Backup.Keep = range []int{2, 1} {
+		n.tidyBackups(ctx, clock.Now())
+		if left := n.ownBackups(); len(left) != n.cfg.Backup.Keep || left[len(left)-1].Name == first.Name {
+			t.Errorf("%d are to be kept: %+v", n.cfg.Backup.Keep, left)
+		}
+	}
+}

@@ -209,9 +209,10 @@ const recheckItems = 64
 // checks between the items of a scan cheap.
 type longCall struct {
 	*session
-	scan   base.Range     // the latest that was allowed
-	policy *access.Policy // under this
-	items  int            // that may follow before the next full check
+	scan    base.Range     // the latest that was allowed
+	policy  *access.Policy // under this
+	items   int            // that may follow before the next full check
+	checked time.Time      // when a watch had its last one
 }
 
 // MayScan is that of session for the first item of a scan, and stillMayScan for the others.

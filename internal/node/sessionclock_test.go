@@ -33,3 +33,34 @@ func TestTokensGoByTheCorrectedClock(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A node by itself cannot know that its clock is ahead. A token that it makes then removes no other.
+func TestClockThatIsAheadRemovesNoToken(t *testing.T) {
+	t.Parallel()
+	var ahead atomic.Int64
+	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+	n, ctx := openTest(t, cfg), testkit.Context(t)
+	if err := n.PutRole(ctx, access.Role{Name: "r"}); err != nil {
+		t.Fatal(err)
+	}
+	createAt := func(by time.Duration) string {
+		ahead.Store(int64(by))
+		secret, _, err := n.CreateToken(ctx, "payments", []string{"r"}, time.Hour)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return secret
+	}
+	secret := createAt(0)
+	createAt(24 * time.Hour)
+	createAt(0)
+	if _, err := n.As(ctx, secret, ""); err != nil {
+		t.Error(err)
+	}
+	createAt(48 * time.Hour)
+	createAt(48 * time.Hour)
+	if tokens, err := n.Tokens(ctx); err != nil || len(tokens) != 2 {
+		t.Errorf("after two tokens have confirmed the time: %v, %v", tokens, err)
+	}
+}

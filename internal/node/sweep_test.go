@@ -2,10 +2,12 @@ package node
 
 import (
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
@@ -50,4 +52,66 @@ func sweepSteps(t *testing.T, n int) int64 {
 		return err == nil && errStats == nil && last.Version == 0 && stats.Requests == 0
 	})
 	return node.store.ScanSteps() - before
+}
+
+// Many writers of keys with a TTL do not outrun the sweeper.
+func TestSweeperKeepsUp(t *testing.T) {
+	if testkit.Simulate(t, TestSweeperKeepsUp) {
+		return
+	}
+	disk := &slowDisk{ext: ".log", kinds: []errorfs.OpKind{errorfs.OpFileSync, errorfs.OpFileSyncData}}
+	cfg := testConfig(errorfs.Wrap(vfs.NewMem(), disk), storage.Synced)
+	cfg.Shards, cfg.Storage.MemTableBytes = 64, 64<<20
+	n, ctx := openTest(t, cfg), testkit.Context(t)
+	disk.took.Store(int64(50 * time.Millisecond))
+	defer disk.took.Store(0) // Close syncs under a lock, which would stop simulated time
+	keyOf := func(round, i int) base.Key { return base.K(fmt.Sprint("session/", round, "/", i), "") }
+	const rounds, keys = 40, 500
+	for round := range rounds {
+		var all sync.WaitGroup
+		for i := range keys {
+			all.Go(func() {
+				if _, err := n.Write(ctx, base.Write{Key: keyOf(round, i), TTL: time.Millisecond}, base.RequestID{}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		all.Wait()
+	}
+	for i := range keys {
+		key := keyOf(rounds/4, i)
+		if head, err := n.store.Space(n.host.ShardOf(key)).Head(key); err != nil || head.Exists() {
+			t.Fatalf("%v is still stored: %v", key, err)
+		}
+	}
+}
+
+// A watch of one key does not read the changes that other watches are woken for.
+func TestWatchesCostInProportion(t *testing.T) {
+	if testkit.Simulate(t, TestWatchesCostInProportion) {
+		return
+	}
+	const watches, rounds = 200, 3
+	n := openTest(t, testConfig(vfs.NewMem(), storage.Relaxed))
+	keyOf := func(i int) base.Key { return base.K("account", fmt.Sprintf("%03d", i%watches)) }
+	var all sync.WaitGroup
+	for i := range watches {
+		all.Go(func() {
+			for _, err := range n.Watch(t.Context(), base.OneKey(keyOf(i)), base.ReadOptions{Limit: rounds}) {
+				if err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	time.Sleep(time.Second)
+	before := n.store.ScanSteps()
+	for i := range watches * rounds {
+		mustWrite(t, n, put(keyOf(i), "v"))
+		time.Sleep(time.Millisecond)
+	}
+	all.Wait()
+	if steps := (n.store.ScanSteps() - before) / (watches * rounds); steps > 20 {
+		t.Errorf("%d entries are stepped over for each event", steps)
+	}
 }

@@ -16,9 +16,10 @@ const watchInterval = time.Second
 
 // The names of the alerts.
 const (
-	alertDisk   = "disk_space"
-	alertFenced = "storage_failed"
-	alertAhead  = "versions_ahead"
+	alertDisk    = "disk_space"
+	alertFenced  = "storage_failed"
+	alertDamaged = "data_damaged"
+	alertAhead   = "versions_ahead"
 )
 
 // minutely is how many looks there are for one at what changes slowly, such as the certificate.
@@ -73,6 +74,9 @@ func (n *Node) look() {
 	if err := n.life.Err(); err != nil && !errors.Is(err, base.ErrClosed) && !errors.Is(err, base.ErrRemoved) && !errors.Is(err, base.ErrInUse) {
 		n.metrics.Raise(alertFenced, "the storage failed and this node no longer serves; replace the disk or restore: "+err.Error())
 		return
+	}
+	if path := n.store.DamagedFile(); path != "" {
+		n.metrics.Raise(alertDamaged, "the data file "+path+" is damaged: calls, backups and the removal of expired keys fail where they need it")
 	}
 	err := n.host.Writable()
 	switch {

@@ -5,6 +5,9 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -135,5 +138,47 @@ func TestAlertOfUnusedFiles(t *testing.T) {
 	unused = nil
 	if err := n.lookCertificate(failed); err != nil || n.alerted(alertRenewal) {
 		t.Errorf("the alert stays once the files are right: %v", err)
+	}
+}
+
+// A read that meets a damaged data file raises an alert, also if it is the only one.
+func TestAlertOfDamagedData(t *testing.T) {
+	t.Parallel()
+	cfg, key := testConfig(vfs.Default, storage.Synced), base.K("k", "")
+	cfg.Dir = t.TempDir()
+	n := openUnwatched(t, cfg)
+	mustWrite(t, n, put(key, strings.Repeat("a value ", 100)))
+	if err := n.Compact(t.Context(), func(base.Progress) {}); err != nil {
+		t.Fatal(err)
+	}
+	if n.look(); n.alerted(alertDamaged) {
+		t.Error("an alert for sound files")
+	}
+	tables, err := filepath.Glob(filepath.Join(cfg.Dir, "data", "*.sst"))
+	for _, table := range tables {
+		f, openErr := os.OpenFile(table, os.O_WRONLY, 0)
+		_, writeErr := f.WriteAt([]byte("rot"), 10)
+		err = errors.Join(err, openErr, writeErr, f.Close())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := n.store.Space(n.host.ShardOf(key)).Get(key); !errors.Is(err, base.ErrCorrupt) {
+		t.Fatal(err)
+	}
+	if n.look(); !n.alerted(alertDamaged) {
+		t.Error("no alert")
+	}
+}
+
+// The audit and the events do not call a change failed that may be in force.
+func TestChangeWithAnUnknownOutcome(t *testing.T) {
+	t.Parallel()
+	n, c := openUnwatched(t, testConfig(vfs.NewMem(), storage.Synced)), call{name: "putrole"}
+	for cause, want := range map[error]string{base.ErrIndeterminate: "unknown", base.ErrUnavailable: "failed"} {
+		err := n.manage(t.Context(), c, -1, n.auditable, func() error { return fmt.Errorf("%w; asking again: no leader", cause) })
+		if got := outcomeOf(&c, err); got != want || outcomeUnknown(err) != (want == "unknown") {
+			t.Errorf("%v: the audit says %q", err, got)
+		}
 	}
 }
