@@ -144,3 +144,32 @@ func TestOutputThatIsLost(t *testing.T) {
 		t.Errorf("revoked: %q", s.revoked)
 	}
 }
+
+// A primary that looks like a prefix is none, so the rule that corrects the slip is added.
+func TestRulesThatLookAlike(t *testing.T) {
+	s := &roleServer{roles: map[string]roles.Role{}}
+	server := httptest.NewServer(s)
+	defer server.Close()
+	cachectl(t, "role", "teller", "--primary", "vip-*", "--deny", "write", "--server", server.URL).want(t, exitOK, "done")
+	cachectl(t, "role", "teller", "--prefix", "vip-", "--deny", "write", "--add", "--server", server.URL).want(t, exitOK, "done")
+	if got := rulesText(s.roles["teller"].Rules...); got != `"vip-*" deny write; vip-* deny write` {
+		t.Error(got)
+	}
+}
+
+// If a role of a file is refused, the output names it and those that were changed before.
+func TestRolesAppliedInPart(t *testing.T) {
+	s := &roleServer{roles: map[string]roles.Role{}}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == rolePath("b") {
+			http.Error(w, `{"error": {"code": "too_large", "message": "no room"}}`, http.StatusRequestEntityTooLarge)
+			return
+		}
+		s.ServeHTTP(w, r)
+	}))
+	defer server.Close()
+	got := with(t, `{"roles":[{"name":"a"},{"name":"b"},{"name":"c"}]}`, "roles", "apply", "-", "--server", server.URL).want(t, exitFailed, "the role b: no room")
+	if got.out != "a: created\n" {
+		t.Errorf("printed %q", got.out)
+	}
+}

@@ -13,11 +13,13 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache"
@@ -42,7 +44,7 @@ func (c *call) connect(ctx context.Context) (err error) {
 		return nil
 	}
 	c.connection = connection{limit: c.timeout}
-	if c.command.long && c.timeout == defaultTimeout {
+	if c.command.long && !c.timeoutGiven {
 		c.limit = math.MaxInt64
 	}
 	if c.token, err = c.readToken(); err != nil {
@@ -172,13 +174,21 @@ func read(server string, resp *http.Response) ([]byte, error) {
 // with a status that is also fine.
 func (c *call) open(ctx context.Context, method, path string, in any, also ...int) (*http.Response, error) {
 	server := c.servers[0]
-	resp, err := c.send(ctx, server, c.token, method, path, in)
+	var sent atomic.Bool
+	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }})
+	resp, err := c.send(traced, server, c.token, method, path, in)
+	if err != nil && sent.Load() {
+		return nil, unanswered(method, path, err)
+	}
 	if err != nil || resp.StatusCode == http.StatusOK || slices.Contains(also, resp.StatusCode) {
 		return resp, err
 	}
 	text, err := read(server, resp)
 	if err != nil {
 		return nil, err
+	}
+	if !json.Valid(text) && (resp.StatusCode == http.StatusBadGateway || resp.StatusCode == http.StatusGatewayTimeout) {
+		return nil, unanswered(method, path, failed("proxy", nil, "a proxy at %s has given up on the server (%d): raise its time-out, or ask the server itself", server, resp.StatusCode))
 	}
 	return nil, c.withHealth(ctx, refusal(server, resp.StatusCode, text))
 }

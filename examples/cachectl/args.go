@@ -41,6 +41,8 @@ type call struct {
 	whole     bool // all keys of a primary
 	json      bool
 	timeout   time.Duration
+	// timeoutGiven is set if --timeout was typed, also with the value of the default.
+	timeoutGiven bool
 
 	// Those of some.
 	settings cache.ClusterSettings // to change
@@ -150,6 +152,7 @@ func (c *call) parse(fs *flag.FlagSet, args []string) error {
 	case c.server == "": // as a variable is that is not set; the default may be another cluster
 		return usagef("--server is empty; want host:port, such as node1:8080")
 	}
+	fs.Visit(func(f *flag.Flag) { c.timeoutGiven = c.timeoutGiven || f.Name == "timeout" })
 	return nil
 }
 

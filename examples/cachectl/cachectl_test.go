@@ -303,6 +303,28 @@ func TestOutcomeOfAFailedWrite(t *testing.T) {
 	}
 }
 
+// So does an administrative change, also if no answer comes, or that of a proxy.
+func TestOutcomeOfAFailedChange(t *testing.T) {
+	for _, c := range []struct{ answer, want string }{
+		{`{"error": {"message": "it has failed", "code": "audit_unavailable", "outcome": "applied"}}`, "the change was applied"},
+		{"<html>Gateway Time-out</html>", "raise its time-out, or ask the server itself\nthe server may or may not have done it"},
+		{"", "the server may or may not have done it"},
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.Method == http.MethodGet:
+				fmt.Fprint(w, `{"ok": true}`)
+			case c.answer == "":
+				panic(http.ErrAbortHandler)
+			default:
+				http.Error(w, c.answer, http.StatusGatewayTimeout)
+			}
+		}))
+		cachectl(t, "remove", "n1", "--server", server.URL).want(t, exitFailed, c.want)
+		server.Close()
+	}
+}
+
 // A second --deny must not take the place of the first, and a token that is revoked by itself gets into no URL.
 func TestSlipsWithRights(t *testing.T) {
 	cachectl(t, "role", "r", "--deny", "read", "--deny", "write").want(t, exitUsage, "given twice")

@@ -83,6 +83,15 @@ func notCacheServer(server string, status int, body string) error {
 	return failed("no_cache", nil, "%s answers %d, and not as a cache server does: is it the address of the API?", server, status)
 }
 
+// unanswered marks the failure of a request that was sent and not answered: if it is a change, its outcome is unknown.
+func unanswered(method, path string, err error) error {
+	reads := method == http.MethodGet || strings.HasSuffix(path, "dry_run=true") || method == http.MethodPost && strings.HasSuffix(path, "/verify")
+	if f, ok := errors.AsType[*failure](err); ok && !reads {
+		f.Outcome = "unknown"
+	}
+	return err
+}
+
 // tokenHint says where tokens are.
 const tokenHint = "--token-file names a file with a token. A server writes one for the administrator into its data directory, as admin.token"
 
@@ -91,6 +100,12 @@ const tokenHint = "--token-file names a file with a token. A server writes one f
 func withOutcome(f failure, err error) *failure {
 	e, ok := errors.AsType[*cache.Error](err)
 	switch {
+	case !ok && f.Outcome == "applied":
+		f.Message += "\nthe change was applied; do not repeat it"
+		return &f
+	case !ok && f.Outcome == "unknown":
+		f.Message += "\nthe server may or may not have done it; look before you repeat it"
+		return &f
 	case !ok:
 		return &f
 	case e.Outcome == cache.OutcomeApplied:

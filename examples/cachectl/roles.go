@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"os"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/distributedcache/cache"
@@ -35,6 +37,8 @@ func keysOf(r *roles.Rule) string {
 		to = r.End.String()
 	}
 	switch {
+	case r.Primary != nil && (*r.Primary == "all" || strings.HasSuffix(*r.Primary, "*")):
+		return strconv.Quote(*r.Primary) // else it would read like many
 	case r.Primary != nil:
 		return *r.Primary
 	case r.PrimaryPrefix != nil:
@@ -85,7 +89,8 @@ func role(ctx context.Context, c *call, args []string) error {
 			return usagef("the role %s has other rules (%s): --add keeps them, --replace drops them", args[0], rulesText(have.Rules...))
 		}
 		next.Rules = have.Rules
-		if !slices.ContainsFunc(have.Rules, func(r roles.Rule) bool { return rulesText(r) == rulesText(rule) }) {
+		only := func(r roles.Rule) roles.Role { return roles.Role{Name: next.Name, Rules: []roles.Rule{r}} }
+		if !slices.ContainsFunc(have.Rules, func(r roles.Rule) bool { return sameRules(only(r), only(rule)) }) {
 			next.Rules = append(have.Rules, rule)
 		}
 	}
@@ -161,17 +166,32 @@ func applyRoles(ctx context.Context, c *call, name string) error {
 	if err != nil {
 		return err
 	}
-	changes := map[string]string{}
-	change := func(name, what, method string, to any) error {
-		if changes[name] = what; c.dryRun {
-			return nil
+	changes, err := c.changeRoles(ctx, there, file.Roles)
+	if c.json {
+		return cmp.Or(err, c.printJSON(map[string]any{"roles": changes, "dry_run": c.dryRun}))
+	}
+	for _, name := range slices.Sorted(maps.Keys(changes)) {
+		c.printf("%s: %s\n", name, changes[name])
+	}
+	return err
+}
+
+// changeRoles turns the roles that are there into those that are wanted. It returns what became of each, also of those before an error.
+func (c *call) changeRoles(ctx context.Context, there map[string]roles.Role, wanted []roles.Role) (changes map[string]string, err error) {
+	changes = map[string]string{}
+	change := func(name, what, method string, to any) (err error) {
+		if !c.dryRun {
+			_, err = c.do(ctx, method, rolePath(name), to)
 		}
-		if _, err := c.do(ctx, method, rolePath(name), to); err != nil {
-			return fmt.Errorf("the role %s: %w", name, err)
+		if err != nil && (method != http.MethodDelete || !errors.Is(err, cache.ErrNotFound)) {
+			f := *describe(err)
+			f.Message, f.cause = fmt.Sprintf("the role %s: %s", name, f.Message), err
+			return &f
 		}
+		changes[name] = what
 		return nil
 	}
-	for _, r := range file.Roles {
+	for _, r := range wanted {
 		have, ok := there[r.Name]
 		delete(there, r.Name)
 		switch {
@@ -183,25 +203,16 @@ func applyRoles(ctx context.Context, c *call, name string) error {
 			err = change(r.Name, "changed", http.MethodPut, r)
 		}
 		if err != nil {
-			return err
+			return changes, err
 		}
 	}
 	delete(there, adminRole)
 	for _, old := range slices.Sorted(maps.Keys(there)) {
-		if !c.prune {
-			break
-		}
-		if err := change(old, "deleted", http.MethodDelete, nil); err != nil && !errors.Is(err, cache.ErrNotFound) {
-			return err
+		if c.prune && err == nil {
+			err = change(old, "deleted", http.MethodDelete, nil)
 		}
 	}
-	if c.json {
-		return c.printJSON(map[string]any{"roles": changes, "dry_run": c.dryRun})
-	}
-	for _, name := range slices.Sorted(maps.Keys(changes)) {
-		c.printf("%s: %s\n", name, changes[name])
-	}
-	return nil
+	return changes, err
 }
 
 // auditKey prints what to look for in an audit that hides keys.

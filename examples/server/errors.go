@@ -22,7 +22,8 @@ type errorBody struct {
 	Results []resultJSON `json:"results,omitempty"`
 }
 
-// errorJSON describes one failure. Outcome is there for writes only.
+// errorJSON describes one failure. Outcome is there for writes of keys, and for other changes that were
+// applied despite the error, or may have been.
 type errorJSON struct {
 	Code         string  `json:"code"`
 	Message      string  `json:"message"`
@@ -141,7 +142,7 @@ func failed(err error, number int64, results ...cache.Result) error {
 }
 
 // describe returns the JSON of err and its status. write says whether an
-// outcome belongs to it.
+// outcome belongs to it also if nothing was applied.
 func describe(err error, write bool) (errorJSON, int) {
 	k := classify(err)
 	out := errorJSON{Code: k.code, Message: err.Error()}
@@ -169,7 +170,7 @@ func describe(err error, write bool) (errorJSON, int) {
 	if wf, ok := errors.AsType[*writeFailure](err); ok && errors.Is(err, cache.ErrBounds) {
 		out.Number = &wf.number
 	}
-	if write {
+	if write || outcome != cache.OutcomeNotApplied {
 		out.Outcome = outcomeName(outcome)
 		if outcome == cache.OutcomeApplied && k.status == http.StatusServiceUnavailable {
 			k.status, retry = http.StatusInternalServerError, 0 // clients and proxies would repeat it
