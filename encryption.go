@@ -73,7 +73,8 @@ type KeyInfo = cryptfs.KeyInfo
 // master key, and rewrites the data files that have an older one, while the node serves.
 // The disk needs room for a copy of the largest of them beside the reserve, or the error wraps
 // [ErrNoSpace]. The few files that are open for writing, such as the log, follow when the node is
-// started next. Nothing on the disk needs an older master key afterwards. Calling it again after an error is fine.
+// started next; the files of a shard that the node is receiving meanwhile, with the next call.
+// Nothing on the disk needs an older master key afterwards. Calling it again after an error is fine.
 func (a *Admin) RotateKeys(ctx context.Context) iter.Seq2[Progress, error] {
 	return work(ctx, "rotatekeys", a.node.RotateKeys)
 }

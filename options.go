@@ -277,7 +277,7 @@ type RequestOptions struct {
 	// MaxPerShard is the number of ids that each shard remembers, default 100,000, at
 	// most 10,000,000. A shard forgets the oldest ids first. A cluster keeps each
 	// id for a minute in any case, because the write of a caller that has given up
-	// may still be on its way for so long.
+	// may still be on its way for so long, or for as long as its machine is suspended.
 	MaxPerShard int
 }
 

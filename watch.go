@@ -69,7 +69,7 @@ type HistoryOptions struct {
 // changes; other options give [ErrInvalid].
 //
 // The writes of a transaction in r come one after the other, all but the last with Event.More: after an event
-// without More, the events add up to a state that r had. Each change comes once. It has been committed and is durable.
+// without More, the events add up to a state that r had. Each change comes once. It has been committed and, unless the cache is Relaxed, is durable.
 // In a cluster with several raft groups, separate writes to different primaries that are closer in time than the clocks of the
 // nodes agree may come in the other order.
 //
