@@ -103,7 +103,7 @@ func errUnconfirmed() error {
 }
 
 // AwaitPolicy is Policy for a caller that can wait. A node that has just been started does not know yet whether its catalog is the
-// newest: the call waits until it does, ctx ends, or policyTimeout has passed since the start.
+// newest: the call waits until it does, ctx ends, or policyTimeout has passed since the start. For an empty policy see confirmEmptyPolicy.
 func (c *Cluster) AwaitPolicy(ctx context.Context) (*access.Policy, error) {
 	policy, err := c.Policy()
 	if err == nil && c.policy.Age() > policyTimeout {
@@ -121,20 +121,21 @@ func (c *Cluster) AwaitPolicy(ctx context.Context) (*access.Policy, error) {
 }
 
 // confirmEmptyPolicy reads the catalog for a caller with a token. A node does not keep an empty policy confirmed, and the first token
-// may have been made while it was away.
+// may have been made while it was away. The call waits for at most policyTimeout.
 func (c *Cluster) confirmEmptyPolicy(ctx context.Context) (*access.Policy, error) {
-	ctx, cancel := context.WithTimeout(ctx, policyTimeout)
+	limited, cancel := context.WithTimeout(ctx, policyTimeout)
 	defer cancel()
-	for {
+	for limited.Err() == nil || ctx.Err() != nil {
 		began := time.Now()
-		if _, err := c.readCatalog(ctx); err == nil {
+		if _, err := c.readCatalog(limited); err == nil {
 			c.policy.Confirm(began)
 			return c.Policy()
 		}
 		if err := c.wait(ctx, tick, nil, nil); err != nil {
-			return nil, errUnconfirmed()
+			return nil, fmt.Errorf("%w; %v", err, errUnconfirmed())
 		}
 	}
+	return nil, errUnconfirmed()
 }
 
 // KnownPolicy returns the roles and tokens that this node knows, nil if it cannot read them. It is

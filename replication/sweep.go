@@ -72,19 +72,31 @@ func (h *Host) runResolver(ctx context.Context) {
 // runSweeper removes expired keys, and requests that are older or more than are to be remembered.
 // The removals are commands like any other.
 func (h *Host) runSweeper(ctx context.Context) {
-	quiet := time.Now() // since the last sweep without an error, or the last warning
+	var failures failureStreak
 	h.everySweep(ctx, func() {
 		for left := true; left && ctx.Err() == nil; {
 			var err error
-			if left, err = h.sweepAll(ctx); err == nil {
-				quiet = time.Now()
-			} else if time.Since(quiet) >= sweepWarnInterval && ctx.Err() == nil {
-				quiet = time.Now()
+			if left, err = h.sweepAll(ctx); err != nil && ctx.Err() == nil && failures.note(time.Now()) {
 				h.cfg.Logger.Warn("expired keys, old request ids and old changes cannot be removed", "error", err)
 			}
 		}
 		h.releaseOutcomes(ctx)
 	})
+}
+
+// failureStreak tells a lasting failure of sweeps from one that passes.
+type failureStreak struct{ since, last time.Time }
+
+// note counts a failure, and reports whether it is time for a warning. Histories are looked at only once in historyInterval, so
+// sweeps without an error in between do not end a streak.
+func (f *failureStreak) note(now time.Time) (warn bool) {
+	if warn = now.Sub(f.since) >= sweepWarnInterval; now.Sub(f.last) > 2*historyInterval {
+		f.since, warn = now, false
+	} else if warn {
+		f.since = now
+	}
+	f.last = now
+	return warn
 }
 
 // sweepAll sweeps each shard that this node leads, and reports whether anything is left to remove.

@@ -95,3 +95,19 @@ func TestHistoryThatNobodyWatchesIsRemoved(t *testing.T) {
 		t.Error("changes are left")
 	}
 }
+
+// Failures that go on are told once a minute, and those that come now and then never.
+func TestFailureStreak(t *testing.T) {
+	for pause, want := range map[time.Duration]int{time.Second: 5, historyInterval: 5, 3 * historyInterval: 0} {
+		var streak failureStreak
+		warnings, start := 0, time.Unix(1e9, 0)
+		for at := time.Duration(0); at <= 5*sweepWarnInterval; at += pause {
+			if streak.note(start.Add(at)) {
+				warnings++
+			}
+		}
+		if warnings != want {
+			t.Errorf("a failure every %v: %d warnings, want %d", pause, warnings, want)
+		}
+	}
+}

@@ -142,7 +142,7 @@ func failed(err error, number int64, results ...cache.Result) error {
 }
 
 // describe returns the JSON of err and its status. write says whether an
-// outcome belongs to it also if nothing was applied.
+// outcome belongs to it.
 func describe(err error, write bool) (errorJSON, int) {
 	k := classify(err)
 	out := errorJSON{Code: k.code, Message: err.Error()}
@@ -170,7 +170,7 @@ func describe(err error, write bool) (errorJSON, int) {
 	if wf, ok := errors.AsType[*writeFailure](err); ok && errors.Is(err, cache.ErrBounds) {
 		out.Number = &wf.number
 	}
-	if write || outcome != cache.OutcomeNotApplied {
+	if write {
 		out.Outcome = outcomeName(outcome)
 		if outcome == cache.OutcomeApplied && k.status == http.StatusServiceUnavailable {
 			k.status, retry = http.StatusInternalServerError, 0 // clients and proxies would repeat it
@@ -182,7 +182,7 @@ func describe(err error, write bool) (errorJSON, int) {
 
 // writeError answers r with err.
 func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
-	described, status := describe(err, changesData(r))
+	described, status := describe(err, changesData(r) || mayBeDone(r, err))
 	body := errorBody{Error: described}
 	if status == http.StatusServiceUnavailable && r.Context().Err() != nil {
 		status = statusClientClosed // for the metrics: the server is not at fault
@@ -227,6 +227,13 @@ func levelOf(r *http.Request, status int) slog.Level {
 func changesData(r *http.Request) bool {
 	single := r.Method == http.MethodPut || r.Method == http.MethodPost || r.Method == http.MethodDelete
 	return single && strings.HasPrefix(sentPath(r)+"/", kvPrefix) || strings.TrimSuffix(r.URL.Path, "/") == "/api/multiput"
+}
+
+// mayBeDone reports whether r is a change that was applied despite err, or may have been.
+func mayBeDone(r *http.Request, err error) bool {
+	e, ok := errors.AsType[*cache.Error](err)
+	reads := r.Method == http.MethodGet || r.Method == http.MethodHead || strings.TrimSuffix(r.URL.Path, "/") == "/api/multiget"
+	return ok && !reads && e.Outcome != cache.OutcomeNotApplied
 }
 
 // outcomeName returns "applied", "not_applied" or "unknown".

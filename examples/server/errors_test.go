@@ -113,8 +113,10 @@ func TestEverySentinelHasItsStatus(t *testing.T) {
 
 func TestErrorDetails(t *testing.T) {
 	applied := &cache.Error{Op: "put", Outcome: cache.OutcomeApplied, Err: cache.ErrAuditUnavailable}
-	if body, status := describe(applied, false); status != http.StatusInternalServerError || body.Outcome != "applied" {
-		t.Errorf("an administrative change that was applied: %d, %+v", status, body)
+	answer := httptest.NewRecorder()
+	(&server{log: slog.New(slog.DiscardHandler)}).writeError(answer, httptest.NewRequest(http.MethodDelete, "/api/cluster/nodes/n1", nil), applied)
+	if answer.Code != http.StatusInternalServerError || !strings.Contains(answer.Body.String(), `"applied"`) {
+		t.Errorf("an administrative change that was applied: %d, %s", answer.Code, answer.Body)
 	}
 	if body, status := describe(applied, true); status != http.StatusInternalServerError || body.Outcome != "applied" || body.RetryAfterMS != 0 {
 		t.Errorf("a write that was applied invites to repeat it: %d, %+v", status, body)

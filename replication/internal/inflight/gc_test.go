@@ -59,9 +59,11 @@ func TestForgetComesBack(t *testing.T) {
 			defer f.mu.Unlock()
 			return !f.running
 		})
-		if got := len(p.calls[1]); got != want {
-			t.Errorf("%d proposals, want %d", got, want)
-		}
+		testkit.Eventually(t, time.Minute, "one more proposal", func() bool {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			return len(p.calls[1]) == want
+		})
 	}
 	f.StopWaiting()
 	group.Close()
