@@ -21,8 +21,9 @@ type AuditOptions struct {
 	// Dir is where the files go, made if it is missing, and not inside Options.Dir. The
 	// empty string is no audit. Nodes may share it; a second cache of the same NodeID gets [ErrInUse].
 	Dir string
-	// Data says which calls about data are recorded. Refused calls, tokens that do not count
-	// and administrative calls always are.
+	// Data says which calls about data are recorded. Refused calls and administrative calls
+	// always are, but for those with which the process itself only looks, such as Stats and Roles. Of
+	// tokens that do not count, up to ten a second are recorded, and the others counted.
 	Data AuditData
 	// Strict refuses calls with [ErrAuditUnavailable] while they cannot be recorded. A write
 	// that was applied when that began says so in [Error].Outcome. Otherwise calls go on, the

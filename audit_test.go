@@ -289,6 +289,9 @@ func TestAuditStrict(t *testing.T) {
 	if err := cache.VerifyBackup(ctx, backup); err != nil {
 		t.Errorf("a backup was removed without a line in the audit: %v", err)
 	}
+	if _, err := c.Admin().Diagnose(ctx); err != nil {
+		t.Errorf("the process cannot diagnose itself: %v", err)
+	}
 	if alerts, err := c.Admin().Alerts(ctx); err != nil || len(alerts) != 1 || alerts[0].Name != "audit_failed" {
 		t.Errorf("%+v, %v", alerts, err)
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/distributedcache/cache/cluster/internal/bootstrap"
 	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/cluster/internal/membership"
 	"github.com/distributedcache/cache/internal/base"
@@ -22,6 +23,8 @@ func CheckFiles(files Files) (problems []string, err error) {
 	note(membership.File, failed)
 	_, failed = membership.LoadFile(files, catalogFile, catalog.Decode)
 	note(catalogFile, failed)
+	_, failed = files.Load(foundingFile, bootstrap.CheckSaved)
+	note(foundingFile, failed)
 	_, failed = LoadPolicy(files)
 	note(PolicyFile, failed)
 	return problems, err

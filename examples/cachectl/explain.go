@@ -134,8 +134,9 @@ func describe(err error) *failure {
 	}{
 		{cache.ErrNotFound, "not_found"}, {cache.ErrVersionMismatch, "version_mismatch"}, {cache.ErrUnauthenticated, "unauthenticated"},
 		{cache.ErrPermission, "permission_denied"}, {cache.ErrIndeterminate, "indeterminate"}, {cache.ErrUnavailable, "unavailable"},
-		{cache.ErrOverloaded, "overloaded"}, {cache.ErrNoSpace, "no_space"}, {cache.ErrTooLarge, "too_large"}, {cache.ErrCorrupt, "corrupt"},
+		{cache.ErrOverloaded, "overloaded"}, {cache.ErrNoSpace, "no_space"}, {cache.ErrTooLarge, "too_large"}, {cache.ErrDecode, "no_number"}, {cache.ErrCorrupt, "corrupt"},
 		{cache.ErrInvalid, "invalid"}, {cache.ErrTooOld, "too_old"}, {cache.ErrAuditUnavailable, "audit_unavailable"},
+		{cache.ErrBounds, "out_of_bounds"}, {cache.ErrConflict, "conflict"}, {cache.ErrRequestReused, "request_reused"}, {cache.ErrQuota, "quota_exceeded"},
 	} {
 		if errors.Is(err, known.sentinel) {
 			f := &failure{Code: known.code, Message: err.Error()}

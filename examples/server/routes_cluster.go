@@ -141,7 +141,7 @@ func (s *server) drain(w http.ResponseWriter, r *http.Request) error {
 		case !begun:
 			return err
 		default: // the status has been sent
-			described, _ := describe(err, false)
+			described, _ := describe(err, mayBeDone(r, err))
 			line(drainLine{Error: &described})
 			return nil
 		}

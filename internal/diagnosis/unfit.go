@@ -29,7 +29,7 @@ func unfitness(r *base.NodeReport, expired map[string]time.Time, now time.Time) 
 	}
 	for _, a := range r.Alerts {
 		switch a.Name {
-		case "storage_failed":
+		case "storage_failed", "data_damaged":
 			return "has a disk that failed"
 		case "disk_space":
 			return "has no room on its disk"

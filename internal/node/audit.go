@@ -138,11 +138,10 @@ func (n *Node) audits(c *call, err error) bool {
 	switch c.name {
 	case opWatch, opWatchEnd:
 		return n.cfg.Audit.Reads
-	// The process monitors itself with these.
-	case "nodes", "shards", "stats", "health", "hotkeys", "slowops", "alerts", "roles", "tokens", "keys", "auditverify":
+	case "roles", "tokens", "keys", "auditverify":
 		return n.who != nil
 	}
-	return true
+	return n.who != nil || !observes(c.name) // the process monitors itself, also while the audit fails
 }
 
 // title names the call.

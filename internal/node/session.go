@@ -112,7 +112,7 @@ func (n *Node) AsObserver(ctx context.Context, p access.Principal) (*Node, error
 // observes reports whether an administrative call only looks at the state of nodes.
 func observes(op string) bool {
 	switch op {
-	case "nodes", "shards", "stats", "health", "hotkeys", "slowops", "alerts", "reports", "diagnose", "canstop", "repairs", "events", "settings":
+	case "nodes", "shards", "stats", "health", "hotkeys", "slowops", "alerts", "reports", "diagnose", "canstop", "plandrain", "repairs", "events", "settings":
 		return true
 	}
 	return false
@@ -350,9 +350,10 @@ func (n *Node) mayManage(op string) error {
 // rightFor returns the rights of which an administrative call needs one. A call that is not
 // here is for the process only.
 func rightFor(op string) access.Access {
-	switch op {
-	case "nodes", "shards", "stats", "health", "hotkeys", "slowops", "alerts", "reports", "diagnose", "canstop", "plandrain", "repairs", "events", "settings":
+	if observes(op) {
 		return access.MayOperate | access.MayMonitor
+	}
+	switch op {
 	case "backup", "verifybackup":
 		return access.MayOperate | access.MayBackup
 	case "flush", "compact", "removebackup", "rekeybackup", "changesettings", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove", "transferleader":
