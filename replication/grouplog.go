@@ -234,7 +234,7 @@ func (b *proposalBatch) take(queue []*inflight.Pending, a *inflight.Admission, n
 	for _, p := range queue {
 		alone := p.Txn.HasRanges() || p.Txn.Parts[0].Command.Step.Kind.Regroups()
 		commands += len(p.Txn.Parts)
-		touches += p.Txn.Touches()
+		touches += p.Touches
 		full := len(b.writes) == maxBatchWrites || commands > logentry.MaxEntryCommands || bytes+p.Bytes > maxEntryBytes || touches > base.MaxTouches
 		if len(b.writes) > 0 && (alone || full) {
 			break

@@ -111,7 +111,7 @@ func TestEntriesHaveFewTouches(t *testing.T) {
 		"a commit": {Parts: make([]logentry.Part, 1), Prepared: base.MaxTouches + 1},
 	} {
 		begun := proposalBatch{writes: make([]*inflight.Pending, 1)}
-		if used, _ := begun.take([]*inflight.Pending{{Txn: txn}}, nil, 0); used != 0 {
+		if used, _ := begun.take([]*inflight.Pending{{Txn: txn, Touches: txn.Touches()}}, nil, 0); used != 0 {
 			t.Errorf("%s beyond the limit: added to an entry", name)
 		}
 	}
@@ -348,4 +348,88 @@ func TestClockAdvancesOnFullDisks(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, time.Minute, "the clock to move", func() bool { return h.Shard(1).Replica().Machine.Resolved() >= now })
+}
+
+// fill leaves so many bytes on the disks of some nodes.
+func (c *cluster) fill(free uint64, nodes ...int) {
+	for _, i := range nodes {
+		n := c.nodes[i]
+		n.fs.(*diskFS).free.Store(free)
+		testkit.Eventually(c.t, time.Minute, "a full disk", func() bool { return n.store.Writable() != nil })
+	}
+}
+
+// Other programs have filled the disks of a majority. Reads go on, also under another leader.
+func TestReadsUnderANewLeaderOfFullDisks(t *testing.T) {
+	if testkit.Simulate(t, TestReadsUnderANewLeaderOfFullDisks) {
+		return
+	}
+	c := onDisks(t, 3)
+	ctx, key := testkit.Context(t), keyOn(c.hostOf(0), 1, 1)
+	mustWrite(t, ctx, c.hostOf(0), base.Write{Key: key, Value: []byte("v")})
+	time.Sleep(time.Second)
+	first := slices.Index(c.nodes, c.leader(1))
+	next := (first + 1) % 3
+	c.fill(1<<27, first, (first+2)%3)
+	if err := c.hostOf(first).TransferLeader(ctx, base.ShardID(1).OwnGroup(), uint64(next+1)); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, time.Minute, "another leader", func() bool { return c.leader(1) == c.nodes[next] })
+	brief, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	if err := c.hostOf(next).Barrier(brief); err != nil {
+		t.Error(err)
+	}
+}
+
+// Below the reserve a transaction over several groups may read and delete. It may store nothing, also on its anchor.
+func TestTransactionsOfGroupsOnFullDisks(t *testing.T) {
+	if testkit.Simulate(t, TestTransactionsOfGroupsOnFullDisks) {
+		return
+	}
+	c := onDisks(t, 4)
+	ctx, h := testkit.Context(t), c.hostOf(3)
+	keys := []base.Key{keyOn(h, 0, 1), keyOn(h, 1, 1)}
+	for _, key := range keys {
+		mustWrite(t, ctx, h, base.Write{Key: key, Value: []byte("v")})
+	}
+	c.fill(1<<30-1<<20, 0, 1, 2)
+	for i, key := range keys {
+		writes := []base.Write{{Key: key, Value: []byte("more")}, {Kind: base.WriteDelete, Key: keys[1-i]}}
+		if _, err := h.MultiWrite(ctx, writes, base.RequestID{}); !errors.Is(err, base.ErrNoSpace) {
+			t.Errorf("a put on shard %d: %v", i, err)
+		}
+	}
+	for i, key := range keys {
+		_, err := h.Update(ctx, base.DefaultLimits(), base.TxOptions{}, func(tx *Tx) error {
+			_, err := tx.MultiGet([]base.Key{keys[1-i]})
+			return errors.Join(err, tx.Write(base.Write{Kind: base.WriteDelete, Key: key}))
+		})
+		if err != nil {
+			t.Errorf("a delete on shard %d: %v", i, err)
+		}
+	}
+}
+
+// A write is known to be applied, though another group has no majority.
+func TestOutcomeBesideALostGroup(t *testing.T) {
+	if testkit.Simulate(t, TestOutcomeBesideALostGroup) {
+		return
+	}
+	c := newCluster(t, 3).found(func(shard base.ShardID) []int {
+		if shard == 0 {
+			return []int{1}
+		}
+		return []int{0}
+	})
+	ctx, h, id := testkit.Context(t), c.hostOf(2), base.NewRequestID()
+	if _, err := h.Write(ctx, &base.Write{Key: keyOn(h, 1, 1)}, id); err != nil {
+		t.Fatal(err)
+	}
+	c.stop(1)
+	brief, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	if outcome, _, err := h.Outcome(brief, id); outcome != base.OutcomeApplied || err != nil || brief.Err() != nil {
+		t.Errorf("%v, %v", outcome, err)
+	}
 }

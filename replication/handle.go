@@ -114,7 +114,10 @@ func (g *groupLog) proposeForwarded(ctx context.Context, entry []byte) ([]byte, 
 		return nil, inflight.NotApplied(fmt.Errorf("%w: this node has failed: %v", base.ErrUnavailable, err))
 	}
 	for from, to := range e.Split() {
-		if err := g.checkSpace(e.Commands[from].Step.Kind, e.Erases(from, to)); err != nil {
+		if e.Commands[from].Step.Kind == logentry.StepDecide && !(shards{g.log}).FormatRaised() {
+			continue // a node of 2142add would repeat the entry with the decision in it
+		}
+		if err := g.checkSpace(&e.Commands[from], e.Erases(from, to)); err != nil {
 			return nil, inflight.NotApplied(err) // the proposer removes what may be refused, see dropRefused
 		}
 	}

@@ -94,6 +94,10 @@ func (h *Host) advanceClock(ctx context.Context, shard base.ShardID) error {
 func (h *Host) lineage() (uint32, error) {
 	id := h.Store.Identity().ClusterID
 	if id == "" {
+		// The first watch needs both. On a full disk RaiseFormat fails, and Get would wait beyond the deadline of the caller.
+		if err := h.Store.RaiseFormat(); err != nil {
+			return 0, err
+		}
 		return h.soloLineage.Get()
 	}
 	lineage, err := strconv.ParseUint(id[:min(len(id), 8)], 16, 32)

@@ -55,21 +55,23 @@ func (h *Host) findRequest(ctx context.Context, id base.RequestID, where []base.
 		if err == nil && !slices.ContainsFunc(found, wanted) {
 			others = slices.DeleteFunc(others, func(s base.ShardID) bool { return !slices.Contains(where, s) })
 			var more []*logentry.Remembered
-			more, err = h.findOtherRequests(ctx, id, others)
+			more, err = h.findOtherRequests(ctx, id, others, wanted)
 			found = append(found, more...)
+		}
+		if i := slices.IndexFunc(found, wanted); i >= 0 { // whatever the other shards might say
+			return found[i], nil
 		}
 		if err != nil || len(found) == 0 {
 			return nil, err
 		}
-		return found[max(slices.IndexFunc(found, wanted), 0)], nil
+		return found[0], nil
 	}
 }
 
-// findLocalRequests searches local replicas, once those of unconfirmed are current.
+// findLocalRequests searches local replicas, once those of unconfirmed are current. If they do not become so, it returns
+// the error together with the requests that it finds: what a replica shows is committed.
 func (h *Host) findLocalRequests(ctx context.Context, id base.RequestID, local, unconfirmed []base.ShardID) (all []*logentry.Remembered, _ error) {
-	if err := h.log.WaitCurrent(ctx, unconfirmed); err != nil {
-		return nil, err
-	}
+	late := h.log.WaitCurrent(ctx, unconfirmed)
 	for _, shard := range local {
 		found, ok, err := kvfsm.Lookup(h.Shards[shard].Space, id)
 		if err != nil {
@@ -79,21 +81,25 @@ func (h *Host) findLocalRequests(ctx context.Context, id base.RequestID, local, 
 			all = append(all, found)
 		}
 	}
-	return all, nil
+	return all, late
 }
 
 // maxParallelLookups is how many shards are asked at a time: all by default, and no burst with a thousand.
 const maxParallelLookups = 64
 
 // findOtherRequests asks the nodes of other shards, for one shard at a time: the answer for several is
-// one of their requests.
-func (h *Host) findOtherRequests(ctx context.Context, id base.RequestID, shards []base.ShardID) ([]*logentry.Remembered, error) {
+// one of their requests. It ends with the first that is wanted: another shard may have no majority.
+func (h *Host) findOtherRequests(ctx context.Context, id base.RequestID, shards []base.ShardID, wanted func(*logentry.Remembered) bool) ([]*logentry.Remembered, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	found := make([]*logentry.Remembered, len(shards))
 	var all errgroup.Group
 	all.SetLimit(maxParallelLookups)
 	for i := range shards {
 		all.Go(func() (err error) {
-			found[i], err = h.Remote.FindRequest(ctx, shards[i:i+1], id)
+			if found[i], err = h.Remote.FindRequest(ctx, shards[i:i+1], id); found[i] != nil && wanted(found[i]) {
+				cancel()
+			}
 			return err
 		})
 	}

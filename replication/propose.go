@@ -178,13 +178,17 @@ func (g *groupLog) forward(b *proposalBatch) (results []byte, done bool, _ error
 }
 
 // dropRefused answers the writes for which the leader has no space with its error, and reports
-// whether any are left. Those that release locks are never refused, or transactions would keep a
+// whether any are left. Those that only release locks are never refused, or transactions would keep a
 // full disk full. Those that only erase are tried once more by themselves, since they may use the
 // disk reserve. REQUIRES: the entry is not in the log.
 func (g *groupLog) dropRefused(b *proposalBatch, refusal error) bool {
-	needsSpace := func(p *inflight.Pending) bool { return !releasesLocks(p) && !p.Txn.Erases() }
-	retryErases := errors.Is(refusal, base.ErrNoSpace) && slices.ContainsFunc(b.writes, needsSpace)
-	keep := func(i int) bool { return releasesLocks(b.writes[i]) || retryErases && !needsSpace(b.writes[i]) }
+	full := errors.Is(refusal, base.ErrNoSpace)
+	exempt := func(p *inflight.Pending) bool {
+		return releasesLocks(p) && (!full || p.Txn.Parts[0].Command.NeedsNoSpace())
+	}
+	needsSpace := func(p *inflight.Pending) bool { return !exempt(p) && !p.Txn.Erases() }
+	retryErases := full && slices.ContainsFunc(b.writes, needsSpace)
+	keep := func(i int) bool { return exempt(b.writes[i]) || retryErases && !needsSpace(b.writes[i]) }
 	b.entry = logentry.Renew(b.entry, g.log.stamp(), keep)
 	var kept, refused []*inflight.Pending
 	for i, p := range b.writes {

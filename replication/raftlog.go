@@ -141,7 +141,7 @@ func (l *raftLog) admit(ctx context.Context, g *groupLog, txn *logentry.Txn) (*i
 		return nil, inflight.NotApplied(err)
 	}
 	kind := txn.Parts[0].Command.Step.Kind
-	if err := g.checkSpace(kind, txn.Erases()); err != nil {
+	if err := g.checkSpace(&txn.Parts[0].Command, txn.Erases()); err != nil {
 		return nil, inflight.NotApplied(err)
 	}
 	// coordinate has admitted the whole transaction that a step belongs to. The catalog is never
@@ -152,10 +152,10 @@ func (l *raftLog) admit(ctx context.Context, g *groupLog, txn *logentry.Txn) (*i
 	return l.admission.Enter(ctx, txn)
 }
 
-// checkSpace returns why the disk of this node, or those of most replicas, cannot take a transaction.
-func (g *groupLog) checkSpace(kind logentry.StepKind, erases bool) error {
+// checkSpace returns why the disk of this node, or those of most replicas, cannot take a transaction that begins with a command.
+func (g *groupLog) checkSpace(first *logentry.Command, erases bool) error {
 	switch {
-	case kind.Releases():
+	case first.NeedsNoSpace():
 		return nil
 	case erases || g.ID == base.CatalogGroup: // small, and the catalog is how nodes with space join
 		return g.log.reads.Reader.Store.DeletesAllowed()

@@ -173,12 +173,24 @@ func (s *Store) RaiseFormat() error {
 		}
 		defer s.leave()
 		next.Format += formatSums
-		if err := writeIdentity(s.fs, s.cfg.Dir, next); err != nil {
-			return diskio.Typed("write "+identityFile, err)
+		if err := s.writeIdentityNow(next); err != nil {
+			return err
 		}
 	}
 	s.raised.Store(true)
 	return nil
+}
+
+// writeIdentityNow writes the identity for a caller with a deadline: s.fs would wait for space.
+func (s *Store) writeIdentityNow(id Identity) error {
+	err := s.lock.Moved()
+	if err == nil {
+		err = s.ballast.Relieve(func() error { return writeIdentity(s.cfg.FS, s.cfg.Dir, id) })
+	}
+	if err != nil && !diskio.IsTransient(err) {
+		s.fence.Trip(diskio.Typed("write "+identityFile, err))
+	}
+	return diskio.Typed("write "+identityFile, err)
 }
 
 // FormatRaised reports whether RaiseFormat has been called for the directory, now or before it was opened.

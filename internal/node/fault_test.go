@@ -264,3 +264,21 @@ func TestCloseOnAFullDisk(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The first watch of a directory writes its identity anew. On a disk without a free byte it is refused, and does not wait.
+func TestFirstWatchOnAFullDisk(t *testing.T) {
+	if testkit.Simulate(t, TestFirstWatchOnAFullDisk) {
+		return
+	}
+	disk := newFullDisk(1 << 30)
+	n := openTest(t, testConfig(disk, storage.Synced))
+	disk.budget.Store(0)
+	defer disk.budget.Store(1 << 30)
+	defer time.AfterFunc(time.Minute, func() { disk.budget.Store(1 << 30) }).Stop()
+	for _, err := range n.Watch(t.Context(), base.All(), base.ReadOptions{}) {
+		if !errors.Is(err, base.ErrNoSpace) {
+			t.Error(err)
+		}
+		break
+	}
+}

@@ -3,6 +3,7 @@ package changes
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -106,7 +107,13 @@ func (s *Service) begin(ctx context.Context, q *query, machines []*kvfsm.Machine
 		if kept && until > now+6*quarter {
 			continue
 		}
-		all.Go(func() error { return s.cfg.Keep(ctx, m.Shard(), q.rng, now+8*quarter) })
+		all.Go(func() error {
+			err := s.cfg.Keep(ctx, m.Shard(), q.rng, now+8*quarter)
+			if kept && until > now+quarter && errors.Is(err, base.ErrNoSpace) {
+				return nil // there may be space when the watch asks again
+			}
+			return err
+		})
 	}
 	if err := all.Wait(); err != nil {
 		return nil, err

@@ -172,7 +172,7 @@ func (a *Admission) Force(txn *logentry.Txn) *Pending {
 func (a *Admission) pending(txn *logentry.Txn, bytes int64) *Pending {
 	p := a.pool.Get().(*Pending)
 	p.Txn, p.Bytes, p.Err, p.deadline, p.held = txn, bytes, nil, time.Time{}, 0
-	p.entered = time.Time{}
+	p.entered, p.Touches = time.Time{}, txn.Touches()
 	p.state.Store(stateQueued)
 	return p
 }

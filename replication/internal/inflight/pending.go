@@ -14,6 +14,8 @@ import (
 type Pending struct {
 	Txn   *logentry.Txn
 	Bytes int64 // what it counts for
+	// Touches is Txn.Touches, which the log must not call before Take: a caller that has given up may reuse its writes.
+	Touches int
 	// Err is used by the log: the reason why this transaction of a batch was not applied.
 	Err error
 

@@ -84,10 +84,22 @@ func (c *Command) ReadsAbsence() bool {
 }
 
 // Erases reports whether the command removes something and writes nothing else, which is
-// how a full disk gets room again.
+// how a full disk gets room again. A prepare that only locks what was read counts too: another part of its
+// transaction may erase.
 func (c *Command) Erases() bool {
-	fills := func(w base.Write) bool { return w.Stores() }
-	return len(c.Writes) > 0 && !slices.ContainsFunc(c.Writes, fills) || len(c.Writes) == 0 && !c.Sweep.Empty()
+	if len(c.Writes) == 0 {
+		return !c.Sweep.Empty() || c.Step.Kind == StepPrepare
+	}
+	return !c.stores()
+}
+
+func (c *Command) stores() bool {
+	return slices.ContainsFunc(c.Writes, func(w base.Write) bool { return w.Stores() })
+}
+
+// NeedsNoSpace reports whether a full disk has to take the command. A decision has the values of the anchor, so it may be refused.
+func (c *Command) NeedsNoSpace() bool {
+	return c.Step.Kind.Releases() && (c.Step.Kind != StepDecide || !c.stores())
 }
 
 // RangeDigest sums up the items of a range: their keys and versions, in any
