@@ -81,14 +81,15 @@ func (c *Cache) Ready(ctx context.Context) error {
 }
 
 // Close lets the writes that were accepted finish and releases everything: no
-// goroutine and no open file is left. Scans and transactions under way end with
+// goroutine and no open file is left, but for what hangs for 5 s in a failed disk, the disk of the
+// backups or the key provider. Scans and transactions under way end with
 // [ErrClosed], and so do calls that come later. In a cluster, a write that finds no
 // majority within two seconds ends with [ErrIndeterminate]. Calling Close again is
 // fine and returns the first result.
 func (c *Cache) Close() error { return c.node.Close() }
 
 // Done returns a channel that is closed when this node can no longer serve:
-// after Close, or when a failing disk fenced it.
+// after Close, or when it was fenced, see Options.OnFatal.
 func (c *Cache) Done() <-chan struct{} { return c.node.Done() }
 
 // Err returns why Done is closed: an error that wraps [ErrClosed] after Close,

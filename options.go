@@ -87,8 +87,8 @@ type Options struct {
 	// Backup configures automatic backups.
 	Backup BackupOptions
 	// OnFatal is called once, with the cause, when the node is fenced, that
-	// is, can no longer serve because its disk failed. Close does not call
-	// OnFatal. It must not block and must not call the cache.
+	// is, can no longer serve because its disk failed, it was removed from its cluster, or a
+	// copy of its directory runs. Close does not call OnFatal. It must not block and must not call the cache.
 	OnFatal func(error)
 }
 
