@@ -66,7 +66,7 @@ func (c *Cluster) mayLead(may bool) error {
 		return nil
 	}
 	host := c.host.Load()
-	c.transferLeaders(host) // selfCheckLoop continues with it
+	c.transferLeaders(host, nil) // selfCheckLoop continues with it
 	if left := len(host.Led()); left > 0 {
 		return fmt.Errorf("%w: node %s still leads %d groups of shards, as no other node can take them over now; it goes on trying", base.ErrUnavailable, c.cfg.NodeID, left)
 	}

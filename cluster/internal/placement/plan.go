@@ -101,15 +101,20 @@ func RegroupWaits(o *Observation, p *Plan, want int) string {
 	if want == now {
 		return ""
 	}
-	var silent []string
+	var silent, full []string
 	for _, n := range p.Nodes {
 		if n.State == shard.NodeSuspect {
 			silent = append(silent, n.ID)
+		}
+		if n.State == shard.NodeFull {
+			full = append(full, n.ID)
 		}
 	}
 	switch {
 	case len(silent) > 0 && (o.State.Regrouping().Wanted == 0 || !KeepUp(p.Groups)):
 		return fmt.Sprintf("no answer from %s; start it again, or remove it for good", strings.Join(silent, " and "))
+	case len(full) > 0 && !KeepUp(p.Groups):
+		return fmt.Sprintf("copies are behind, and the disk of %s is full; make room there, or drain it", strings.Join(full, " and "))
 	case p.Short && p.Pieces == 0 || !KeepUp(p.Groups):
 		return "copies are still being made"
 	case o.State.Regrouping().Wanted != 0 && p.drains():
