@@ -137,7 +137,7 @@ func (a *attempt) checkAnchor(ctx context.Context) error {
 			return nil // the transaction is tried again in any case
 		}
 	}
-	return a.propose(ctx, a.txn.Anchor, logentry.Step{Kind: a.kind, Owner: a.owner})
+	return undecided(a.propose(ctx, a.txn.Anchor, logentry.Step{Kind: a.kind, Owner: a.owner}))
 }
 
 // known returns the result that the anchor stores for a request, without what the anchor adds: the
@@ -269,10 +269,14 @@ func (a *attempt) prepare(ctx context.Context, but int) error {
 			all.Go(func() error { return a.propose(ctx, i, step) })
 		}
 	}
-	err := all.Wait()
+	return undecided(all.Wait())
+}
+
+// undecided returns the error of a transaction whose prepare has ended with err. Whatever became of that, there is no decision.
+func undecided(err error) error {
 	if err != nil && !IsNotApplied(err) {
 		// There may be locks; they are released, or expire.
-		err = NotApplied(fmt.Errorf("%w: not all shards answered: %v", base.ErrUnavailable, err))
+		return NotApplied(fmt.Errorf("%w: not all shards answered: %v", base.ErrUnavailable, err))
 	}
 	return err
 }

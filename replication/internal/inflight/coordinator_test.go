@@ -16,6 +16,7 @@ import (
 // script answers the steps that shards are asked for, and notes them.
 type script struct {
 	answer func(shard base.ShardID, cmd *logentry.Command) logentry.Result
+	fails  map[base.ShardID]error // in place of an answer
 
 	mu    sync.Mutex
 	steps []logentry.StepKind
@@ -27,7 +28,7 @@ func (s *script) Decide(_ context.Context, txn *logentry.Txn) error {
 	defer s.mu.Unlock()
 	s.steps = append(s.steps, part.Command.Step.Kind)
 	txn.Result = s.answer(part.Shard, &part.Command)
-	return nil
+	return s.fails[part.Shard]
 }
 
 func (s *script) Now() time.Time                                                  { return time.Unix(1e9, 0) }
@@ -96,5 +97,20 @@ func TestAnchorIsAskedOnce(t *testing.T) {
 	}
 	if out := recorded.Step.Outcome; len(recorded.Writes) != 0 || !slices.Equal(out.Failed, []int{0}) || !slices.Equal(out.Versions, []base.Version{5, 0}) {
 		t.Errorf("recorded %+v", recorded)
+	}
+}
+
+// A condition has failed, and the anchor does not say whether its reads hold. No decision was proposed, so the outcome is known.
+func TestSilentAnchorAfterARefusal(t *testing.T) {
+	s := &script{
+		answer: func(base.ShardID, *logentry.Command) logentry.Result {
+			return logentry.Result{Status: logentry.StatusMismatch, Versions: []base.Version{5}, Failed: []int{0}}
+		},
+		fails: map[base.ShardID]error{0: Indeterminate(context.DeadlineExceeded)},
+	}
+	txn := onTwo(base.RequestID{}, base.Cond{Kind: base.CondVersion})
+	txn.Parts[0].Command.Reads = []logentry.Read{{Key: base.K("read", "")}}
+	if err := (Coordinator{s}).Apply(testkit.Context(t), txn); !IsNotApplied(err) || !slices.Contains(s.steps, logentry.StepAbort) {
+		t.Errorf("%v after the steps %v", err, s.steps)
 	}
 }
