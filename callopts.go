@@ -117,7 +117,8 @@ func Max(n int64) WriteOption { return maxOption(n) }
 
 // WithRequestID makes the write exactly-once: however often it is repeated
 // with the same id, it is applied at most once and every repetition returns
-// the first outcome, for as long as [RequestOptions] says. A repetition must ask
+// the first outcome, for as long as [RequestOptions] says. An error such as [ErrOverloaded]
+// speaks of the repetition only: the first call may have been applied. A repetition must ask
 // for the same: the same key, or the same operations in the same order. An id is
 // remembered where its write is, so another payload gives [ErrRequestReused] if
 // that is found there, and is a write of its own if it has other keys. What a

@@ -176,6 +176,9 @@ func (c *Client) Outcome(ctx context.Context, id cache.RequestID) (cache.Outcome
 		Outcome string
 		Version cache.Version
 	}](ctx, c, q)
+	if e, ok := errors.AsType[*cache.Error](err); ok { // it speaks of the write that was asked for
+		e.Outcome, e.RequestID = cache.OutcomeUnknown, id
+	}
 	if err != nil {
 		return cache.OutcomeUnknown, 0, err
 	}

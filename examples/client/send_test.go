@@ -50,3 +50,21 @@ func TestRefusalAfterALostAnswer(t *testing.T) {
 		}
 	}
 }
+
+// A question for an outcome that gets no answer does not say that the write was not applied.
+func TestOutcomeWithoutAnAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, err := Open([]string{"127.0.0.1:1"}, Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		c.http.Transport = &answersLost{}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, _, err = c.Outcome(ctx, cache.NewRequestID())
+		if e, ok := errors.AsType[*cache.Error](err); !ok || e.Outcome != cache.OutcomeUnknown {
+			t.Errorf("%+v", e)
+		}
+	})
+}
