@@ -97,7 +97,7 @@ func TestWatchesCostInProportion(t *testing.T) {
 	var all sync.WaitGroup
 	for i := range watches {
 		all.Go(func() {
-			for _, err := range n.Watch(t.Context(), base.OneKey(keyOf(i)), base.ReadOptions{Limit: rounds}) {
+			for _, err := range n.Watch(t.Context(), base.OneKey(keyOf(i)), base.ReadOptions{Limit: 1 + rounds}) {
 				if err != nil {
 					t.Error(err)
 				}
@@ -105,13 +105,17 @@ func TestWatchesCostInProportion(t *testing.T) {
 		})
 	}
 	time.Sleep(time.Second)
-	before := n.store.ScanSteps()
-	for i := range watches * rounds {
-		mustWrite(t, n, put(keyOf(i), "v"))
-		time.Sleep(time.Millisecond)
+	write := func(rounds int) {
+		for i := range watches * rounds {
+			mustWrite(t, n, put(keyOf(i), "v"))
+			time.Sleep(time.Millisecond)
+		}
 	}
+	write(1) // a watch that has begun before the first answer of its hub reads all changes up to its first
+	before := n.store.ScanSteps()
+	write(rounds)
 	all.Wait()
-	if steps := (n.store.ScanSteps() - before) / (watches * rounds); steps > 20 {
+	if steps := (n.store.ScanSteps() - before) / (watches * rounds); steps > 10 {
 		t.Errorf("%d entries are stepped over for each event", steps)
 	}
 }
