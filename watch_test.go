@@ -85,11 +85,11 @@ func TestWatch(t *testing.T) {
 	if len(f.items) != 1 || string(f.items[cache.K("a", "1")].Value) != "before" {
 		t.Fatalf("the items are %v", f.items)
 	}
-	version := put(cache.K("a", "2"), "new", cache.TTL(50*time.Millisecond))
 	put(cache.K("b", "1"), "elsewhere")
 	if _, err := c.Delete(ctx, cache.K("a", "1")); err != nil {
 		t.Fatal(err)
 	}
+	version := put(cache.K("a", "2"), "new", cache.TTL(50*time.Millisecond))
 	var kinds []string
 	f.until(t, c, cache.Primary("a"), func(e cache.Event) bool {
 		if e.Kind == cache.EventPut && e.Item.Version != version {
@@ -100,7 +100,7 @@ func TestWatch(t *testing.T) {
 		}
 		return len(kinds) == 3
 	})
-	if got, want := fmt.Sprint(kinds), "[put a:2 delete a:1 expire a:2]"; got != want {
+	if got, want := fmt.Sprint(kinds), "[delete a:1 put a:2 expire a:2]"; got != want {
 		t.Errorf("events %v, want %v", got, want)
 	}
 }

@@ -279,7 +279,20 @@ func TestServerWithoutMajority(t *testing.T) {
 	t.Chdir(t.TempDir()) // where bundle would write its file
 	for _, command := range []string{"doctor", "status", "bundle", "nodes", "get a b", "scan a", "put a b c"} {
 		for _, servers := range []string{cutOff.URL, gone.URL + "," + cutOff.URL, cutOff.URL + "," + gone.URL} {
-			cachectl(t, append(strings.Fields(command), "--timeout", "300ms", "--server", servers)...).want(t, exitFailed, "2 of 3 nodes are down: node2, node3\ncachectl doctor tells what helps")
+			inTime(t, append(strings.Fields(command), "--server", servers), "2 of 3 nodes are down: node2, node3\ncachectl doctor tells what helps")
+		}
+	}
+}
+
+// inTime wants a command to fail with a text. The command waits out its time-out, which also bounds each answer: so
+// that is short at first, and longer if a slow machine has not answered within it.
+func inTime(t *testing.T, args []string, want string) {
+	t.Helper()
+	for timeout := 300 * time.Millisecond; ; timeout *= 4 {
+		got := cachectl(t, append(args, "--timeout", timeout.String())...)
+		if strings.Contains(got.errors, want) || timeout > 10*time.Second {
+			got.want(t, exitFailed, want)
+			return
 		}
 	}
 }
@@ -298,7 +311,7 @@ func TestOutcomeOfAFailedWrite(t *testing.T) {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			fmt.Fprint(w, `{"error": {"message": "it has failed", `+answer+`}}`)
 		}))
-		cachectl(t, "add", "account", "balance", "100", "--timeout", "2s", "--server", server.URL).want(t, exitFailed, want)
+		inTime(t, []string{"add", "account", "balance", "100", "--server", server.URL}, want)
 		server.Close()
 	}
 }

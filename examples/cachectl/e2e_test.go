@@ -47,7 +47,7 @@ func startServers(t *testing.T, n int) *servers {
 func (s *servers) start(i int) {
 	s.t.Helper()
 	_, port, _ := net.SplitHostPort(s.address[i])
-	args := []string{"--port", port, "--metrics-port=0", "--shards=3", "--node-id", fmt.Sprintf("node%d", i+1), "--log-dir=",
+	args := []string{"--port", port, "--metrics-port=0", "--shards=3", "--node-id", fmt.Sprintf("node%d", i+1), "--log-dir=", "--request-timeout=20s",
 		"--data-dir", filepath.Join(s.dir, fmt.Sprint(i), "data"), "--backup-root", filepath.Join(s.dir, "backups")}
 	if len(s.address) > 1 {
 		args = append(args, "--expect", fmt.Sprint(len(s.address)), "--seeds", strings.Join(s.address, ","))
@@ -132,22 +132,7 @@ func TestCluster(t *testing.T) {
 	ctl("big", "--top", "1").want(t, exitOK, "user%3A1002")
 	ctl("del", "a", "1").want(t, exitOK, "")
 
-	for _, c := range []struct{ command, want string }{
-		{"status", "3 of 3 nodes, 3 shards"}, {"nodes", "node3"}, {"shards", "REPLICAS"}, {"repairs", "every replica"}, {"hot", "user%3A1001"},
-		{"slow", "TOOK"}, {"alerts", "ALERT"}, {"version", "node2"}, {"rebalance", ""}, {"settings --replication-factor 3", "replication factor  3"}, {"flush", "done"}, {"top --rounds 2 --every 100ms", "HOT KEY"},
-	} {
-		args := strings.Fields(c.command)
-		if args[0] == "status" || args[0] == "repairs" { // an election is told, too
-			s.eventually(exitOK, c.want, args...)
-		} else {
-			ctl(args...).want(t, exitOK, c.want)
-		}
-		if args[0] != "top" { // which prints an object after the other
-			if got := ctl(append(args, "--json")...); !json.Valid([]byte(got.out)) {
-				t.Errorf("%s --json: %s", c.command, got.out)
-			}
-		}
-	}
+	s.lists(ctl)
 	ctl("role", "teller", "--prefix", "account-", "--allow", "read,write").want(t, exitOK, "done")
 	ctl("role", "teller", "--prefix", "", "--allow", "read").want(t, exitUsage, "it is empty")
 	ctl("roles").want(t, exitOK, "account-*")
@@ -160,7 +145,6 @@ func TestCluster(t *testing.T) {
 	for _, command := range []string{"can-stop", "drain", "drain --dry-run", "drain --leaders-only", "undrain", "remove"} {
 		ctl(append(strings.Fields(command), "nobody")...).want(t, exitUsage, "nobody")
 	}
-	ctl("hot", "--by", "bytes").want(t, exitOK, "user%3A1001")
 	ctl("drain", "node2", "--leaders-only").want(t, exitOK, "done")
 	testkit.Eventually(t, testTimeout, "the server that is asked to know of the new leaders", func() bool {
 		got := ctl("shards")
@@ -242,4 +226,31 @@ func (s *servers) failures(ctl func(...string) result) {
 	for i := range s.running {
 		s.end(i, syscall.SIGTERM)
 	}
+}
+
+// lists runs the commands that show the state of a cluster in which user:1001 is used.
+func (s *servers) lists(ctl func(...string) result) {
+	t := s.t
+	touch := func() { ctl("get", "user:1001", "profile").want(t, exitOK, "bob") } // a touch is forgotten within a minute
+	for _, c := range []struct{ command, want string }{
+		{"status", "3 of 3 nodes, 3 shards"}, {"nodes", "node3"}, {"shards", "REPLICAS"}, {"repairs", "every replica"}, {"hot", "user%3A1001"},
+		{"slow", "TOOK"}, {"alerts", "ALERT"}, {"version", "node2"}, {"rebalance", ""}, {"settings --replication-factor 3", "replication factor  3"}, {"flush", "done"}, {"top --rounds 2 --every 100ms", "HOT KEY"},
+	} {
+		args := strings.Fields(c.command)
+		if args[0] == "hot" || args[0] == "top" {
+			touch()
+		}
+		if args[0] == "status" || args[0] == "repairs" { // an election is told, too
+			s.eventually(exitOK, c.want, args...)
+		} else {
+			ctl(args...).want(t, exitOK, c.want)
+		}
+		if args[0] != "top" { // which prints an object after the other
+			if got := ctl(append(args, "--json")...); !json.Valid([]byte(got.out)) {
+				t.Errorf("%s --json: %s", c.command, got.out)
+			}
+		}
+	}
+	touch()
+	ctl("hot", "--by", "bytes").want(t, exitOK, "user%3A1001")
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -89,11 +90,36 @@ func TestConsoleInABrowser(t *testing.T) {
 			t.Errorf("a:%s: no %s in\n%s", secondary, want, dom)
 		}
 	}
-	for path, want := range map[string]string{"overview": "Reads and writes are served", "shards": "leads", "hot": "&lt;b%20id=bad&gt;key", "backups": "Make a backup", "alerts": "Active alerts of all nodes: none."} {
+	for path, want := range map[string]string{"overview": "Reads and writes are served", "shards": "leads", "backups": "Make a backup", "alerts": "Active alerts of all nodes: none."} {
 		if dom := page(t, a.url+"/ui/#/"+path); !strings.Contains(dom, want) {
 			t.Errorf("%s: no %q in\n%s", path, want, dom)
 		}
 	}
+	defer keepHot(a, cache.K(name, "x"))()
+	if dom := page(t, a.url+"/ui/#/hot"); !strings.Contains(dom, "&lt;b%20id=bad&gt;key") {
+		t.Errorf("no hot key in\n%s", dom)
+	}
+}
+
+// keepHot reads a key once a second until stop is called. A single touch is forgotten within a minute, and a browser may take longer.
+func keepHot(a *api, key cache.Key) (stop func()) {
+	ctx, cancel := context.WithCancel(a.t.Context())
+	read := func() { _, _ = a.store.Get(ctx, key) } // the page shows whether that has worked
+	read()
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		ticker := time.NewTicker(time.Second)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ticker.C:
+				read()
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return func() { cancel(); reader.Wait() }
 }
 
 // lateAdmin cannot say anything about the shards at first.

@@ -43,7 +43,7 @@ func newServers(t *testing.T, n int) *servers {
 	for _, p := range s.ports {
 		seeds = append(seeds, "127.0.0.1:"+strconv.Itoa(p))
 	}
-	s.args = []string{"--log-dir=", "--metrics-port=0", "--insecure", "--shards=6", "--seeds", strings.Join(seeds, ",")}
+	s.args = []string{"--log-dir=", "--metrics-port=0", "--insecure", "--shards=6", "--request-timeout=20s", "--seeds", strings.Join(seeds, ",")}
 	return s
 }
 
