@@ -50,22 +50,15 @@ func (h *Host) everySweep(ctx context.Context, fn func()) {
 	}
 }
 
-// eachLed calls fn for each shard that this node leads, for parallelSweeps of them at a time, and returns the first error.
-func (h *Host) eachLed(ctx context.Context, fn func(*reads.Shard, *reads.Replica) error) error {
-	var all errgroup.Group
-	all.SetLimit(parallelSweeps)
-	for _, s := range h.Shards {
-		if r := s.Replica(); r != nil && h.log.Leads(s.ID) && ctx.Err() == nil {
-			all.Go(func() error { return fn(s, r) })
-		}
-	}
-	return all.Wait()
-}
-
 // runResolver finishes transactions whose coordinators have not. That may wait for other groups, so it is apart from the sweeper.
+// It takes one shard at a time: each of its commits needs a log entry of its own, and writes wait behind them.
 func (h *Host) runResolver(ctx context.Context) {
 	h.everySweep(ctx, func() {
-		_ = h.eachLed(ctx, func(s *reads.Shard, _ *reads.Replica) error { return h.log.ResolveTransactions(ctx, s.ID) }) // repeated by the next round
+		for _, s := range h.Shards {
+			if ctx.Err() == nil && h.log.Leads(s.ID) {
+				_ = h.log.ResolveTransactions(ctx, s.ID) // repeated by the next round
+			}
+		}
 	})
 }
 
@@ -101,24 +94,32 @@ func (f *failureStreak) note(now time.Time) (warn bool) {
 
 // sweepAll sweeps each shard that this node leads, and reports whether anything is left to remove.
 func (h *Host) sweepAll(ctx context.Context) (bool, error) {
-	for _, s := range h.Shards {
-		if r := s.Replica(); r != nil {
-			h.clock.Reach(r.Machine.Clock())
-		}
-	}
 	var left atomic.Bool
-	err := h.eachLed(ctx, func(s *reads.Shard, r *reads.Replica) (err error) {
-		more, page := true, []storage.Expired(nil)
-		for i := 0; i < sweepRounds && more; i++ {
-			if more, err = h.sweep(ctx, s, r, &page); err != nil {
-				return fmt.Errorf("shard %d: %w", s.ID, err)
+	var all errgroup.Group
+	all.SetLimit(parallelSweeps)
+	for _, s := range h.Shards {
+		r := s.Replica()
+		if r == nil {
+			continue
+		}
+		h.clock.Reach(r.Machine.Clock())
+		if ctx.Err() != nil || !h.log.Leads(s.ID) {
+			continue
+		}
+		all.Go(func() (err error) {
+			more, page := true, []storage.Expired(nil)
+			for i := 0; i < sweepRounds && more; i++ {
+				if more, err = h.sweep(ctx, s, r, &page); err != nil {
+					return fmt.Errorf("shard %d: %w", s.ID, err)
+				}
 			}
-		}
-		if more {
-			left.Store(true)
-		}
-		return nil
-	})
+			if more {
+				left.Store(true)
+			}
+			return nil
+		})
+	}
+	err := all.Wait()
 	return left.Load(), err
 }
 
