@@ -149,9 +149,10 @@ func TestRepeats(t *testing.T) {
 // Backups are made, a node comes and goes, and a watch follows all, while it measures.
 func TestBeside(t *testing.T) {
 	t.Parallel()
-	for _, length := range []string{"12s", "60s"} { // a busy machine may not come to it
-		text, r := loadgen(t, "--topology", "processes", "--shards", "4", "--for", length, "--keys", "100", "--accounts", "10",
-			"--rate", "200", "--mix", "get=2,transfer=1", "--beside", "backup,rebalance,watch")
+	// A busy machine may not come to it, and the rate of an idle one would overload it however long it ran.
+	for _, run := range []struct{ length, rate string }{{"12s", "200"}, {"60s", "15"}, {"3m", "6"}} {
+		text, r := loadgen(t, "--topology", "processes", "--shards", "4", "--for", run.length, "--keys", "100", "--accounts", "10",
+			"--rate", run.rate, "--mix", "get=2,transfer=1", "--beside", "backup,rebalance,watch")
 		beside := strings.Join(r.Runs[0].Repeats[0].Background, "\n")
 		if strings.Contains(beside, "failed") {
 			t.Errorf("%s", beside)
@@ -161,7 +162,7 @@ func TestBeside(t *testing.T) {
 		}
 		t.Log(text)
 	}
-	t.Error("void: no backup, no node that came and went, or no watch, twice")
+	t.Error("void: no backup, no node that came and went, or no watch, three times")
 }
 
 // An interrupt ends the run, its processes and its files.
