@@ -33,7 +33,7 @@ type SteadyClock struct {
 	ahead      atomic.Pointer[ahead]
 }
 
-// correction is what is added to a clock that is known to be wrong.
+// correction is the offset that is added to a clock that is known to be wrong.
 type correction struct {
 	by time.Duration
 	// since is when it was measured, and wall the same without its monotonic reading. If the times since the two differ,

@@ -46,7 +46,7 @@ func Check(ctx context.Context, dir string, keys cryptfs.Provider) (report base.
 	return report, err
 }
 
-// checkBesideStore returns what is damaged of the small files and the raft log of a directory.
+// checkBesideStore returns a sentence for each damaged small file of a directory, and for a damaged raft log.
 func checkBesideStore(ctx context.Context, cfg storage.Config) ([]string, error) {
 	of, err := storage.OpenOffline(cfg)
 	if err != nil {

@@ -15,10 +15,8 @@ import (
 // would remove such tokens on all nodes.
 func TestTokensGoByTheCorrectedClock(t *testing.T) {
 	t.Parallel()
-	var ahead atomic.Int64
-	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
-	cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
-	n, ctx := openTest(t, cfg), testkit.Context(t)
+	n, ahead := openAhead(t)
+	ctx := testkit.Context(t)
 	made := n.PutRole(ctx, access.Role{Name: "r"})
 	secret, _, err := n.CreateToken(ctx, "payments", []string{"r"}, time.Hour)
 	if err = errors.Join(made, err); err != nil {
@@ -37,10 +35,8 @@ func TestTokensGoByTheCorrectedClock(t *testing.T) {
 // A node by itself cannot know that its clock is ahead. A token that it makes then removes no other.
 func TestClockThatIsAheadRemovesNoToken(t *testing.T) {
 	t.Parallel()
-	var ahead atomic.Int64
-	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
-	cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
-	n, ctx := openTest(t, cfg), testkit.Context(t)
+	n, ahead := openAhead(t)
+	ctx := testkit.Context(t)
 	if err := n.PutRole(ctx, access.Role{Name: "r"}); err != nil {
 		t.Fatal(err)
 	}
@@ -63,4 +59,12 @@ func TestClockThatIsAheadRemovesNoToken(t *testing.T) {
 	if tokens, err := n.Tokens(ctx); err != nil || len(tokens) != 2 {
 		t.Errorf("after two tokens have confirmed the time: %v, %v", tokens, err)
 	}
+}
+
+// openAhead opens a node whose clock is ahead by a duration that the test sets.
+func openAhead(t *testing.T) (n *Node, ahead *atomic.Int64) {
+	ahead = new(atomic.Int64)
+	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+	return openTest(t, cfg), ahead
 }

@@ -84,7 +84,7 @@ func (c *Command) ReadsAbsence() bool {
 }
 
 // Erases reports whether the command removes something and writes nothing else, which is
-// how a full disk gets room again. A prepare that only locks what was read counts too: another part of its
+// how a full disk gets room again. A prepare that takes only read locks counts too: another part of its
 // transaction may erase.
 func (c *Command) Erases() bool {
 	if len(c.Writes) == 0 {
