@@ -263,7 +263,7 @@ type LimitOptions struct {
 	MaxInFlight int
 	// CallTimeout bounds each wait of a call for a majority or a disk if its
 	// context has no deadline, default 30 s, at least 1 ms and at most 24 h. If the context has
-	// a deadline, only that counts.
+	// a deadline, only that counts, except for Watch.
 	CallTimeout time.Duration
 }
 

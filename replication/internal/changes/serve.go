@@ -112,6 +112,9 @@ func (s *Service) begin(ctx context.Context, q *query, machines []*kvfsm.Machine
 			if kept && until > now+quarter && errors.Is(err, base.ErrNoSpace) {
 				return nil // there may be space when the watch asks again
 			}
+			if errors.Is(err, base.ErrIndeterminate) { // the step can be repeated, and the caller has written nothing
+				return fmt.Errorf("%w: shard %d has not confirmed that it keeps its changes", base.ErrUnavailable, m.Shard())
+			}
 			return err
 		})
 	}

@@ -32,7 +32,7 @@ type Request struct {
 // Watch yields the changes in a range, see Cache.Watch. It runs on the goroutine of the caller.
 func (s *Service) Watch(ctx context.Context, r Request) iter.Seq2[base.Event, error] {
 	return func(yield func(base.Event, error) bool) {
-		w := &watch{s: s, ctx: ctx, Request: r, yield: yield, wake: make(chan struct{}, 1), served: time.Now()}
+		w := &watch{s: s, ctx: noDeadline{ctx}, Request: r, yield: yield, wake: make(chan struct{}, 1), served: time.Now()}
 		if err := s.enter(w); err != nil {
 			yield(base.Event{}, err)
 			return
@@ -44,6 +44,12 @@ func (s *Service) Watch(ctx context.Context, r Request) iter.Seq2[base.Event, er
 		}
 	}
 }
+
+// noDeadline ends with its context, and hides the deadline. The deadline of a watch is its lifetime, often hours: each request
+// of the watch has to give up as soon as that of a call without a deadline.
+type noDeadline struct{ context.Context }
+
+func (noDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
 
 // watch is one call of Watch.
 type watch struct {
@@ -161,7 +167,7 @@ func (w *watch) patience() time.Duration {
 
 // unreachable reports whether the shards have not answered for too long.
 func (w *watch) unreachable() bool {
-	return w.s.cfg.CallTimeout != 0 && time.Since(w.served) > w.patience()
+	return w.s.cfg.CallTimeout != 0 && time.Since(w.served) >= w.patience()
 }
 
 // follow reports changes while the shards stay where they are.
