@@ -76,10 +76,10 @@ func (g *GroupMachine) Load(floor base.Version) error {
 	g.applied.Store(head.applied)
 	g.index.Store(head.index)
 	g.clock.Store(uint64(max(head.clock, floor)))
-	g.shownClock.Store(g.clock.Load())
 	if err := g.openMachines(); err != nil {
 		return err
 	}
+	g.shownClock.Store(g.clock.Load()) // after the locks and histories, see Machine.Resolved
 	g.shownState.Store(&state)
 	g.Visible.Reach(g.Index())
 	return nil

@@ -532,6 +532,28 @@ func TestReloadKeepsKeysHeld(t *testing.T) {
 	}
 }
 
+// A watch that finds the clock of an installed snapshot finds its changes too.
+func TestReloadShowsTheClockLast(t *testing.T) {
+	b := newBench(t)
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	reader.Go(func() {
+		for ctx.Err() == nil {
+			if resolved := b.m.Resolved(); b.m.Changed() < resolved {
+				t.Errorf("the history looks complete up to %d, and unchanged", resolved)
+				return
+			}
+		}
+	})
+	for clock := range base.Version(3000) {
+		if err := b.m.Load(clock); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // Readers learn of holds only with what the batch has written.
 func TestHoldsShowWithTheirBatch(t *testing.T) {
 	b := newBench(t)
