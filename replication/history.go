@@ -140,7 +140,8 @@ func (h *Host) historyFits() bool {
 
 // historyTo returns the version up to which the history of a shard is to be removed now; 0 = nothing.
 func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
-	t, watched, changed := &h.trims[m.Shard()], m.Watched(), m.Changed()
+	t, changed := &h.trims[m.Shard()], m.Changed() // before the ranges: a range that is added later begins after this version
+	watched := m.Watched()
 	if len(watched) == 0 && t.emptyAt == changed || time.Since(t.looked) < historyInterval {
 		return 0, nil
 	}
@@ -156,6 +157,10 @@ func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
 			oldest += (now - oldest) / 2
 		}
 	}
+	// No watch can read the changes from before all ranges, and HistoryBytes does not count them.
+	if oldest = max(oldest, m.TrimmedTo()); len(watched) == 0 {
+		oldest = max(oldest, changed)
+	}
 	if to, err = h.Store.LastChange(m.Shard(), oldest); err != nil {
 		return 0, err
 	}
@@ -164,12 +169,8 @@ func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
 			to = max(to, 1) // which removes the range, and no changes
 		}
 	}
-	if len(watched) > 0 || to != 0 {
-		return to, nil
-	}
-	last, err := h.Store.LastChange(m.Shard(), changed)
-	if err == nil && last == 0 {
+	if len(watched) == 0 && to == 0 {
 		t.emptyAt = changed
 	}
-	return 0, err
+	return to, nil
 }
