@@ -142,7 +142,21 @@ func TestViewComesToAnEnd(t *testing.T) {
 	}
 	c := newCluster(t, 4)
 	c.clock = testkit.NewClock(time.Time{}) // no lock expires
-	c.found(onFirst)
+	viewsBesideWriters(t, c.found(onFirst))
+}
+
+// The locks of a View need no more space than a delete.
+func TestViewComesToAnEndOnAFullDisk(t *testing.T) {
+	if testkit.Simulate(t, TestViewComesToAnEndOnAFullDisk) {
+		return
+	}
+	c := onDisks(t, 4)
+	c.fill(1<<30-1<<20, 3)
+	viewsBesideWriters(t, c)
+}
+
+// viewsBesideWriters has nodes 0 and 3 read keys that nodes 0 to 2 keep writing.
+func viewsBesideWriters(t *testing.T, c *cluster) {
 	ctx, stop := context.WithCancel(testkit.Context(t))
 	var writers sync.WaitGroup
 	defer writers.Wait()

@@ -85,10 +85,10 @@ func (c *Command) ReadsAbsence() bool {
 
 // Erases reports whether the command removes something and writes nothing else, which is
 // how a full disk gets room again. A prepare that takes only read locks counts too: another part of its
-// transaction may erase.
+// transaction may erase. So do the locks of a View, which must end on a full disk too.
 func (c *Command) Erases() bool {
 	if len(c.Writes) == 0 {
-		return !c.Sweep.Empty() || c.Step.Kind == StepPrepare
+		return !c.Sweep.Empty() || c.Step.Kind == StepPrepare || c.Step.Kind == StepLockReads
 	}
 	return !c.stores()
 }
