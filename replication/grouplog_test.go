@@ -413,12 +413,14 @@ func TestTransactionsOfGroupsOnFullDisks(t *testing.T) {
 
 // A write is known to be applied, though another group has no majority.
 func TestOutcomeBesideALostGroup(t *testing.T) {
-	if testkit.Simulate(t, TestOutcomeBesideALostGroup) {
-		return
-	}
+	t.Run("on other nodes", testkit.Bubble(func(t *testing.T) { outcomeBesideALostGroup(t, []int{1}) }))
+	t.Run("with a replica here", testkit.Bubble(func(t *testing.T) { outcomeBesideALostGroup(t, []int{1, 2}) }))
+}
+
+func outcomeBesideALostGroup(t *testing.T, lost []int) {
 	c := newCluster(t, 3).found(func(shard base.ShardID) []int {
 		if shard == 0 {
-			return []int{1}
+			return lost
 		}
 		return []int{0}
 	})
@@ -426,6 +428,7 @@ func TestOutcomeBesideALostGroup(t *testing.T) {
 	if _, err := h.Write(ctx, &base.Write{Key: keyOn(h, 1, 1)}, id); err != nil {
 		t.Fatal(err)
 	}
+	testkit.Eventually(t, time.Minute, "a current replica", func() bool { return len(lost) == 1 || h.Shard(0).Readable() != nil })
 	c.stop(1)
 	brief, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

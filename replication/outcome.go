@@ -14,6 +14,10 @@ import (
 	"github.com/distributedcache/cache/replication/internal/transport"
 )
 
+// firstLookTimeout exceeds the time after which a local replica counts as behind if its group has just lost the majority. A second
+// search does not wait for that replica before it asks other nodes.
+const firstLookTimeout = 3 * time.Second
+
 // Outcome returns what became of the write with a request id, as far as a shard still remembers it.
 // An id that a node has made for a write of unknown outcome is known to that node only.
 func (h *Host) Outcome(ctx context.Context, id base.RequestID) (base.Outcome, base.Version, error) {
@@ -25,7 +29,12 @@ func (h *Host) Outcome(ctx context.Context, id base.RequestID) (base.Outcome, ba
 			return base.OutcomeUnknown, 0, err
 		}
 	}
-	found, err := h.findRequest(ctx, id, h.AllShards, reads.Local{}, wasApplied)
+	first, cancel := context.WithTimeout(ctx, firstLookTimeout)
+	defer cancel()
+	found, err := h.findRequest(first, id, h.AllShards, reads.Local{}, wasApplied)
+	if err != nil && first.Err() != nil && ctx.Err() == nil {
+		found, err = h.findRequest(ctx, id, h.AllShards, reads.Local{}, wasApplied)
+	}
 	if err == nil && found != nil {
 		err = h.log.WaitDurable(ctx, 0, found.At)
 	}
