@@ -19,7 +19,8 @@ import (
 // ErrCorrupt if it is damaged, or missing in a directory of a cluster. dir is that of RaftConfig, below the data directory.
 func CheckRaftLog(ctx context.Context, of *storage.Offline, dir string) (err error) {
 	fsys := of.FS()
-	cfg := logstore.Config{Dir: raftnode.LogDir(fsys, fsys.PathJoin(of.Path(), dir)), FS: fsys}
+	dir = fsys.PathJoin(of.Path(), dir)
+	cfg := logstore.Config{Dir: raftnode.LogDir(fsys, dir), FS: fsys}
 	if _, err := fsys.Stat(cfg.Dir); errors.Is(err, fs.ErrNotExist) {
 		if of.Identity().ClusterID != "" {
 			return fmt.Errorf("%w: the directory is of a cluster, and %s is missing", base.ErrCorrupt, cfg.Dir)
@@ -47,7 +48,7 @@ func CheckRaftLog(ctx context.Context, of *storage.Offline, dir string) (err err
 			err = fmt.Errorf("%w: entry %d of group %d is missing in the raft log, which ends with %d", base.ErrCorrupt, next, raftnode.GroupOf(r.ShardID), r.Last)
 		}
 		if err == nil {
-			err = checkLogEnd(of, r)
+			err = checkLogMatchesData(of, dir, r)
 		}
 		if err != nil {
 			return err
@@ -56,8 +57,8 @@ func CheckRaftLog(ctx context.Context, of *storage.Offline, dir string) (err err
 	return nil
 }
 
-// checkLogEnd returns ErrCorrupt if the data of a replica are newer than its log, so that it would not start.
-func checkLogEnd(of *storage.Offline, r logstore.ReplicaLog) error {
+// checkLogMatchesData returns ErrCorrupt if the data of a replica are newer or older than its log, so that it would not start.
+func checkLogMatchesData(of *storage.Offline, dir string, r logstore.ReplicaLog) error {
 	group := raftnode.GroupOf(r.ShardID)
 	at, err := kvfsm.PositionIn(of.Snapshot, group)
 	if errors.Is(err, base.ErrUnavailable) { // a copy was being installed, and is again at the next start
@@ -66,5 +67,11 @@ func checkLogEnd(of *storage.Offline, r logstore.ReplicaLog) error {
 	if err == nil && at.Index > r.Last {
 		return fmt.Errorf("%w: group %d has data up to entry %d, and its log ends with %d", base.ErrCorrupt, group, at.Index, r.Last)
 	}
-	return err
+	if err != nil || r.Snapshot.OnDiskIndex <= at.Index {
+		return err
+	}
+	if received, err := raftnode.HasReceivedSnapshot(of.FS(), dir, r.Snapshot); err != nil || received { // the next start installs it
+		return err
+	}
+	return fmt.Errorf("%w: group %d has data up to entry %d, and its log begins after %d", base.ErrCorrupt, group, at.Index, r.Snapshot.OnDiskIndex)
 }

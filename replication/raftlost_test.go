@@ -7,6 +7,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
+	"github.com/distributedcache/cache/storage"
 )
 
 // TestALostLogIsRefused starts a replica whose raft log is gone while its data are there. It would
@@ -69,14 +70,24 @@ func TestLostDataAreRefused(t *testing.T) {
 		first, _, err := c.hostOf(0).raft.engine.LogRange(1)
 		return err == nil && first > 1
 	})
-	c.stop(0)
-	if err := c.nodes[0].fs.RemoveAll("/data"); err != nil {
+	check := func() error {
+		c.stop(0)
+		of, err := storage.OpenOffline(storage.Config{Dir: "/data", FS: c.nodes[0].fs})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return errors.Join(CheckRaftLog(ctx, of, "../raft"), of.Close())
+	}
+	if err := errors.Join(check(), c.nodes[0].fs.RemoveAll("/data")); err != nil {
 		t.Fatal(err)
 	}
 	c.start(0)
 	err := c.hostOf(0).StartReplica(ctx, ReplicaSpec{Group: 1, Replica: 1, Founders: []Member{{Replica: 1, Node: "node-0"}}})
 	if !errors.Is(err, base.ErrCorrupt) {
 		t.Errorf("started without its data: %v", err)
+	}
+	if err := check(); !errors.Is(err, base.ErrCorrupt) {
+		t.Errorf("checked without its data: %v", err)
 	}
 }
 

@@ -271,7 +271,9 @@ func (n *Node) removeFlags() {
 }
 
 // filesDir returns the NodeHostDir.
-func (n *Node) filesDir() string { return n.cfg.FS.PathJoin(n.cfg.Dir, "host") }
+func (n *Node) filesDir() string { return filesDirIn(n.cfg.FS, n.cfg.Dir) }
+
+func filesDirIn(fsys storage.FS, dir string) string { return fsys.PathJoin(dir, "host") }
 
 // snapshotRest is how long a node pauses while it sends or receives snapshots, as a multiple of the
 // time spent on them, so that callers notice little when a node joins. snapshotRestUrgent applies

@@ -20,6 +20,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/transport"
+	"github.com/distributedcache/cache/storage"
 )
 
 // ReplicaSpec says which replica of a group a node starts.
@@ -101,7 +102,7 @@ func (n *Node) checkLogMatchesData(id base.GroupID, replica uint64, m *kvfsm.Gro
 	}
 	// A process that dies while it installs a snapshot leaves the old data, a log that begins
 	// after the snapshot, and the file of the snapshot, which dragonboat installs again.
-	received, err := n.hasReceivedSnapshot(snap)
+	received, err := HasReceivedSnapshot(n.cfg.FS, n.cfg.Dir, snap)
 	if err != nil {
 		return err
 	}
@@ -128,16 +129,16 @@ const snapshotPathParts = 5
 // installed: a header, no sessions, a checksum and a tail.
 const emptySnapshotBytes = 1024 + 16 + 4 + 16
 
-// hasReceivedSnapshot reports whether the disk has a whole snapshot that was received and not yet
-// installed. Snapshots that this node has taken itself are empty, as are those it has installed.
-func (n *Node) hasReceivedSnapshot(snap raftpb.Snapshot) (bool, error) {
+// HasReceivedSnapshot reports whether the directory of a node has a whole snapshot that was received and not yet
+// installed. Snapshots that the node has taken itself are empty, as are those it has installed.
+func HasReceivedSnapshot(fsys storage.FS, dir string, snap raftpb.Snapshot) (bool, error) {
 	if snap.Filepath == "" || snap.Dummy {
 		return false, nil
 	}
 	// The directory may have had another name then.
 	parts := strings.Split(filepath.ToSlash(snap.Filepath), "/")
 	parts = parts[max(0, len(parts)-snapshotPathParts):]
-	info, err := n.files.Stat(n.cfg.FS.PathJoin(append([]string{n.filesDir(), hostDir}, parts...)...))
+	info, err := fsys.Stat(fsys.PathJoin(append([]string{filesDirIn(fsys, dir), hostDir}, parts...)...))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
