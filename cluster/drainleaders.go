@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
+	"github.com/distributedcache/cache/cluster/internal/peer"
 	"github.com/distributedcache/cache/internal/base"
 )
 
@@ -26,6 +28,9 @@ func (c *Cluster) setMayLead(ctx context.Context, node string, may bool) error {
 		request[0] = 1
 	}
 	_, err := c.call(ctx, node, methodLead, request)
+	if e, ok := errors.AsType[*peer.CallError](err); ok && e.Sent {
+		return &base.Error{Outcome: base.OutcomeUnknown, Err: err}
+	}
 	return err
 }
 
@@ -68,7 +73,8 @@ func (c *Cluster) mayLead(may bool) error {
 	host := c.host.Load()
 	c.transferLeaders(host, nil) // selfCheckLoop continues with it
 	if left := len(host.Led()); left > 0 {
-		return fmt.Errorf("%w: node %s still leads %d groups of shards, as no other node can take them over now; it goes on trying", base.ErrUnavailable, c.cfg.NodeID, left)
+		return &base.Error{Outcome: base.OutcomeUnknown, Err: fmt.Errorf(
+			"%w: node %s still leads %d groups of shards, as no other node can take them over now; it goes on trying", base.ErrUnavailable, c.cfg.NodeID, left)}
 	}
 	return nil
 }
