@@ -10,8 +10,8 @@ import (
 )
 
 // maxOrigins bounds the origins of a group. A node has one origin for each start. Beyond the
-// bound the least recently used one is dropped: entries are in flight for seconds, so none of
-// it can be left after hundreds of starts.
+// bound the least recently used one is dropped. Entries are in flight for seconds; only the void entry
+// of a node that stays cut off can outlast hundreds of starts, a limit that docs/transactions.md states.
 const maxOrigins = 256
 
 // originPrefix begins the keys of remembered entries, where the group has its records:
