@@ -77,7 +77,7 @@ type HistoryOptions struct {
 // [ErrTooOld], or, with Snapshot, goes on with [EventReset]. It never slows writers down. While nothing changes,
 // [EventCurrent] comes every 10 s at least; a node that cannot know whether something has changed ends the watch
 // with [ErrUnavailable] after [LimitOptions].CallTimeout, 15 s at least, whatever the deadline of ctx; a request that is
-// under way then may take another CallTimeout. Go on with From then, on any node.
+// under way then may take as long again. Go on with From then, on any node.
 //
 // In a cluster that is being upgraded from a version without Watch it gives [ErrUnavailable], until the last node is newer.
 // Older versions cannot open a directory in which something was watched.

@@ -33,6 +33,11 @@ func (s *Service) ask(ctx context.Context, q *query) (*answer, error) {
 	if len(others) == 0 {
 		return s.serve(ctx, q, local)
 	}
+	if s.cfg.CallTimeout != 0 { // a node whose disk hangs still answers pings
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, s.patience())
+		defer cancel()
+	}
 	buf, err := s.cfg.Reader.Remote.Changes(ctx, others[0], q.append(nil))
 	if err != nil {
 		return nil, err
@@ -84,13 +89,18 @@ func (s *Service) serve(ctx context.Context, q *query, local reads.Local) (a *an
 	default:
 		a, err = s.changes(ctx, q, local, machines)
 	}
-	if err == nil && !s.cfg.Reader.Unchanged(local) {
+	if err == nil && (inFlux(machines) || !s.cfg.Reader.Unchanged(local)) {
 		err = errNotHere(q.shards[0])
 	}
 	if err != nil {
 		return nil, err
 	}
 	return a, nil
+}
+
+// inFlux reports whether a replica installs a snapshot, or has given up its shards. Its machines may not describe its data then.
+func inFlux(machines []*kvfsm.Machine) bool {
+	return slices.ContainsFunc(machines, func(m *kvfsm.Machine) bool { return !m.Consistent() })
 }
 
 // begin has the changes of a range be kept, and returns since when they are, and the newest version that this node knows after a
@@ -183,6 +193,9 @@ func (s *Service) changes(ctx context.Context, q *query, local reads.Local, mach
 	a, err := s.read(q, machines, to)
 	if err != nil {
 		return nil, err
+	}
+	if inFlux(machines) {
+		return nil, errNotHere(q.shards[0])
 	}
 	// The histories were read first, and only then is asked which changes were removed: see Machine.KeptSince.
 	if q.kind == askKeys {

@@ -1,12 +1,15 @@
 package changes
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/testkit"
 	"github.com/distributedcache/cache/replication/internal/logentry"
+	"github.com/distributedcache/cache/replication/internal/transport"
 )
 
 // TestMostWatches: one more than the most is refused, says when to come back, and is let in once another has ended.
@@ -77,5 +80,46 @@ func TestHubOfSomeShards(t *testing.T) {
 	defer follower.leave()
 	if err := follower.begin(); !errors.Is(err, errRegrouped) || w.client.hubs[g.id] != nil {
 		t.Errorf("the watch begins with %v and the hub %p", err, w.client.hubs[g.id])
+	}
+}
+
+// TestNoAnswerDuringAnImport: the history in storage may be that of the snapshot already, and the machines not know it yet.
+func TestNoAnswerDuringAnImport(t *testing.T) {
+	w := newWorld(t, 1, "")
+	defer w.close()
+	g, n := w.groups[0], w.nodes[0]
+	w.propose(g.shards[0], logentry.Command{Writes: []base.Write{{Key: w.keys[g.shards[0]][0]}}})
+	w.catchUp(g)
+	for _, importing := range []bool{true, false} {
+		n.groups[g.id].SetImporting(importing)
+		for _, kind := range []queryKind{askProgress, askKeys} {
+			if _, err := n.service.ask(t.Context(), &query{kind: kind, shards: g.shards}); errors.Is(err, base.ErrUnavailable) != importing {
+				t.Errorf("question %d, importing %v: %v", kind, importing, err)
+			}
+		}
+	}
+}
+
+// hangingRouter reaches a node that takes requests, and never answers.
+type hangingRouter struct{ *world }
+
+func (hangingRouter) AskNode(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+	<-ctx.Done()
+	return nil, base.GivenUp(ctx)
+}
+
+func TestQuestionToANodeThatHangsEnds(t *testing.T) {
+	if testkit.Simulate(t, TestQuestionToANodeThatHangsEnds) {
+		return
+	}
+	w := newWorld(t, 1, "")
+	defer w.close()
+	w.client.cfg.CallTimeout = base.CallTimeout(time.Minute)
+	w.client.cfg.Reader.Remote = transport.NewClient(hangingRouter{w}, w.groupID, 0)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
+	began := time.Now()
+	if _, err := w.client.ask(ctx, &query{kind: askKeys, shards: w.groups[0].shards}); !errors.Is(err, base.ErrUnavailable) || time.Since(began) != time.Minute {
+		t.Errorf("%v after %v", err, time.Since(began))
 	}
 }

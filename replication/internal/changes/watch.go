@@ -161,13 +161,13 @@ func transient(err error) bool {
 const leastSilence = currentInterval + 2*hubWait + freshness + 3*time.Second
 
 // patience returns the longest silence of the shards that a watch with a CallTimeout accepts.
-func (w *watch) patience() time.Duration {
-	return max(time.Duration(w.s.cfg.CallTimeout), leastSilence)
+func (s *Service) patience() time.Duration {
+	return max(time.Duration(s.cfg.CallTimeout), leastSilence)
 }
 
 // unreachable reports whether the shards have not answered for too long.
 func (w *watch) unreachable() bool {
-	return w.s.cfg.CallTimeout != 0 && time.Since(w.served) >= w.patience()
+	return w.s.cfg.CallTimeout != 0 && time.Since(w.served) >= w.s.patience()
 }
 
 // follow reports changes while the shards stay where they are.
@@ -503,7 +503,7 @@ func (w *watch) wait(caughtUp bool) error {
 		return base.ErrClosed
 	}
 	if w.unreachable() {
-		return fmt.Errorf("%w: for %v nobody has known whether something has changed", base.ErrUnavailable, w.patience())
+		return fmt.Errorf("%w: for %v nobody has known whether something has changed", base.ErrUnavailable, w.s.patience())
 	}
 	return nil
 }

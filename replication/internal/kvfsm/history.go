@@ -54,7 +54,8 @@ func (h *history) set(list []WatchedRange) {
 
 // load reads the list of a shard.
 func (h *history) load(from source, clock base.Version) error {
-	h.newest.Store(uint64(clock)) // not known; too high only makes a watch look
+	// The newest version is not known; too high only makes a watch look. The sweeper has to see the list first.
+	defer h.newest.Store(uint64(clock))
 	h.dropped.Store(uint64(clock))
 	buf, found, err := from.Value(storage.KindMeta, watchedKey())
 	if err != nil || !found {

@@ -110,7 +110,7 @@ func (c Client) Changes(ctx context.Context, shard base.ShardID, query []byte) (
 	request := (&Request{Kind: Changes, Shard: shard, Bytes: query}).Append(nil)
 	if node := c.reader(shard, base.ReadOptions{}); node != "" {
 		answer, err := c.router.AskNode(ctx, node, request)
-		if err == nil || errors.Is(err, base.ErrTooOld) || ctx.Err() != nil {
+		if err == nil || errors.Is(err, base.ErrTooOld) || errors.Is(ctx.Err(), context.Canceled) {
 			return answer, err
 		}
 		c.gets.queue(node).rest(0)
