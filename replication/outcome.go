@@ -29,6 +29,8 @@ func (h *Host) Outcome(ctx context.Context, id base.RequestID) (base.Outcome, ba
 			return base.OutcomeUnknown, 0, err
 		}
 	}
+	ctx, end := h.cfg.CallTimeout.Bound(ctx)
+	defer end()
 	first, cancel := context.WithTimeout(ctx, firstLookTimeout)
 	defer cancel()
 	found, err := h.findRequest(first, id, h.AllShards, reads.Local{}, wasApplied)
@@ -93,7 +95,7 @@ func (h *Host) findLocalRequests(ctx context.Context, id base.RequestID, local, 
 	return all, late
 }
 
-// maxParallelLookups is how many shards are asked at a time: all by default, and no burst with a thousand.
+// maxParallelLookups is how many shards are asked at a time, but one of each group at least: all by default, and no burst with a thousand.
 const maxParallelLookups = 64
 
 // findOtherRequests asks the nodes of other shards, for one shard at a time: the answer for several is
@@ -102,14 +104,25 @@ func (h *Host) findOtherRequests(ctx context.Context, id base.RequestID, shards 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	found := make([]*logentry.Remembered, len(shards))
+	byGroup := map[base.GroupID][]int{}
+	for i, shard := range shards {
+		group := h.GroupOf(shard)
+		byGroup[group] = append(byGroup[group], i)
+	}
 	var all errgroup.Group
-	all.SetLimit(maxParallelLookups)
-	for i := range shards {
-		all.Go(func() (err error) {
-			if found[i], err = h.Remote.FindRequest(ctx, shards[i:i+1], id); found[i] != nil && wanted(found[i]) {
-				cancel()
+	for _, indexes := range byGroup {
+		all.Go(func() error {
+			var lookups errgroup.Group
+			lookups.SetLimit(max(1, maxParallelLookups/len(byGroup))) // a group without a majority must not take all places
+			for _, i := range indexes {
+				lookups.Go(func() (err error) {
+					if found[i], err = h.Remote.FindRequest(ctx, shards[i:i+1], id); found[i] != nil && wanted(found[i]) {
+						cancel()
+					}
+					return err
+				})
 			}
-			return err
+			return lookups.Wait()
 		})
 	}
 	err := all.Wait()
