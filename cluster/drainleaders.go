@@ -29,7 +29,7 @@ func (c *Cluster) setMayLead(ctx context.Context, node string, may bool) error {
 	}
 	_, err := c.call(ctx, node, methodLead, request)
 	if e, ok := errors.AsType[*peer.CallError](err); ok && e.Sent {
-		return &base.Error{Outcome: base.OutcomeUnknown, Err: err}
+		return goesOn(err)
 	}
 	return err
 }
@@ -73,8 +73,8 @@ func (c *Cluster) mayLead(may bool) error {
 	host := c.host.Load()
 	c.transferLeaders(host, nil) // selfCheckLoop continues with it
 	if left := len(host.Led()); left > 0 {
-		return &base.Error{Outcome: base.OutcomeUnknown, Err: fmt.Errorf(
-			"%w: node %s still leads %d groups of shards, as no other node can take them over now; it goes on trying", base.ErrUnavailable, c.cfg.NodeID, left)}
+		return goesOn(fmt.Errorf("%w: node %s still leads %d groups of shards, as no other node can take them over now; it goes on trying",
+			base.ErrUnavailable, c.cfg.NodeID, left))
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"testing"
 
@@ -18,7 +19,37 @@ func TestDrainLeadersOfTheOnlyNode(t *testing.T) {
 	h.settled(2, 1, 1)
 	c := h.nodes[0].get()
 	err := c.DrainLeaders(h.ctx, "node-0")
-	if e, ok := errors.AsType[*base.Error](err); !ok || e.Outcome != base.OutcomeUnknown || !errors.Is(err, base.ErrUnavailable) || !c.refusesToLead() {
+	if !mayBeApplied(err) || !errors.Is(err, base.ErrUnavailable) || !c.refusesToLead() {
 		t.Errorf("%#v", err)
 	}
+}
+
+// Nor may the error of another change that outlasts its call.
+func TestChangesOutlastTheirCalls(t *testing.T) {
+	if testkit.Simulate(t, TestChangesOutlastTheirCalls) {
+		return
+	}
+	h := newHarness(t)
+	h.grow(3, 2)
+	h.settled(2, 3, 3)
+	c, other := h.leader(h.state().GroupOf(0).Group).get(), "node-0"
+	if c.cfg.NodeID == other {
+		other = "node-1"
+	}
+	briefly := func(name string, change func(context.Context) error) {
+		ctx, cancel := context.WithTimeout(h.ctx, tick*9/10)
+		defer cancel()
+		if err := change(ctx); !mayBeApplied(err) {
+			t.Errorf("%s: %#v", name, err)
+		}
+	}
+	briefly("transfer", func(ctx context.Context) error { return c.TransferLeader(ctx, 0, other) })
+	h.settled(2, 3, 3)
+	briefly("regroup", func(ctx context.Context) error { return c.Regroup(ctx, 2) })
+	briefly("drain", func(ctx context.Context) error { return c.Drain(ctx, other, true, func(base.Progress) {}) })
+}
+
+func mayBeApplied(err error) bool {
+	e, ok := err.(*base.Error) //nolint:errorlint // the node takes the outcome from the outermost error only
+	return ok && e.Outcome == base.OutcomeUnknown
 }
