@@ -144,6 +144,9 @@ func TestScanMergesWhatNodesHave(t *testing.T) {
 
 // No stream begins to send before all have been opened.
 func TestStreamsRunSideBySide(t *testing.T) {
+	if testkit.Simulate(t, TestStreamsRunSideBySide) {
+		return
+	}
 	const nodes = 4
 	w, all := newWorld(8, nodes, 400)
 	var here sync.WaitGroup
@@ -155,7 +158,7 @@ func TestStreamsRunSideBySide(t *testing.T) {
 		select {
 		case <-all:
 			return nil
-		case <-time.After(20 * time.Second):
+		case <-time.After(time.Second):
 			return errors.New("the others are not opened")
 		}
 	}
@@ -166,21 +169,26 @@ func TestStreamsRunSideBySide(t *testing.T) {
 
 // A reader that pauses holds the nodes back, and one that leaves ends their streams.
 func TestPrefetchIsBounded(t *testing.T) {
+	if testkit.Simulate(t, TestPrefetchIsBounded) {
+		return
+	}
 	const nodes = 3
 	w, all := newWorld(3, nodes, 30_000)
 	for range NewClient(w, base.ShardID.OwnGroup, 0).Scan(t.Context(), all, base.All(), base.ReadOptions{}, func(DeleteWatermark) {}) {
-		testkit.Eventually(t, time.Minute, "pages ahead", func() bool { return w.sent.Load() >= nodes*(1+prefetchedPages) })
-		time.Sleep(20 * time.Millisecond) // for pages that must not come
+		testkit.Eventually(t, time.Second, "pages ahead", func() bool { return w.sent.Load() >= nodes*(1+prefetchedPages) })
+		time.Sleep(time.Second) // for pages that must not come
 		break
 	}
 	if sent := w.sent.Load(); sent > nodes*(2+prefetchedPages) {
 		t.Errorf("%d pages were fetched for one item", sent)
 	}
-	testkit.CheckNoLeaks(t)
 }
 
 // Shards that have moved are searched for, as long as no item of them has arrived.
 func TestScanFindsNewLeaders(t *testing.T) {
+	if testkit.Simulate(t, TestScanFindsNewLeaders) {
+		return
+	}
 	for name, guess := range map[string]func(base.ShardID) string{
 		"none known":    func(base.ShardID) string { return "" },
 		"all wrong":     func(base.ShardID) string { return "node-1" },

@@ -108,7 +108,7 @@ func (m *member) open(t *testing.T, addr string, founders map[uint64]string) {
 	logdb := config.GetTinyMemLogDBConfig()
 	logdb.Shards = 1
 	nh, err := dragonboat.NewNodeHost(config.NodeHostConfig{
-		NodeHostDir: "/node", RaftAddress: addr, NodeHostID: m.id, RTTMillisecond: 10, DeploymentID: 99,
+		NodeHostDir: "/node", RaftAddress: addr, NodeHostID: m.id, RTTMillisecond: 100, DeploymentID: 99,
 		Expert: config.ExpertConfig{
 			FS: m.disk, TransportFactory: m.transport, NodeRegistryFactory: m.registry, LogDB: logdb,
 			Engine: config.EngineConfig{ExecShards: 1, CommitShards: 1, ApplyShards: 1, SnapshotShards: 2, CloseShards: 1},
@@ -123,7 +123,7 @@ func (m *member) open(t *testing.T, addr string, founders map[uint64]string) {
 	}
 	create := func(uint64, uint64) sm.IStateMachine { return &adder{} }
 	err = nh.StartReplica(founders, founders == nil, create, config.Config{
-		ReplicaID: m.replica, ShardID: testShard, ElectionRTT: 20, HeartbeatRTT: 2, CheckQuorum: true, PreVote: true,
+		ReplicaID: m.replica, ShardID: testShard, ElectionRTT: 5, HeartbeatRTT: 1, CheckQuorum: true, PreVote: true,
 		SnapshotEntries: 0, CompactionOverhead: 5,
 	})
 	if err != nil {
@@ -190,6 +190,9 @@ func founders(t *testing.T, addrs []string, networks []mux.Network) []*member {
 
 // TestCluster runs three NodeHosts over a network with faults.
 func TestCluster(t *testing.T) {
+	if testkit.Simulate(t, TestCluster) {
+		return
+	}
 	n := faultnet.New(testkit.Seed(t))
 	t.Cleanup(n.Close)
 	addrs := []string{"a", "b", "c"}
@@ -230,6 +233,7 @@ func TestCluster(t *testing.T) {
 
 // TestClusterOverTCP moves one node to another address, and lets another one
 // join by a snapshot.
+// It runs in real time, as its sockets do.
 func TestClusterOverTCP(t *testing.T) {
 	listen := func() *mux.Mux {
 		n, err := mux.Listen(mux.Config{Listen: "127.0.0.1:0", Insecure: true})

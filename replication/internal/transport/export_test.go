@@ -2,6 +2,12 @@ package transport
 
 import "strings"
 
+// The time-outs of connections.
+const (
+	WriteTimeout = writeTimeout
+	IdleTimeout  = idleTimeout
+)
+
 // OccupySnapshots takes the slots of all snapshots until release is called.
 func (t *Transport) OccupySnapshots() (release func()) {
 	for range maxSnapshots {

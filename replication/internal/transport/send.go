@@ -52,7 +52,7 @@ func (s *sender) writePiece(p []byte) error {
 	if s.t.cfg.Fenced() {
 		return ErrFenced
 	}
-	if err := s.conn.SetWriteDeadline(time.Now().Add(s.t.cfg.WriteTimeout)); err != nil {
+	if err := s.conn.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return err
 	}
 	_, err := s.conn.Write(p)

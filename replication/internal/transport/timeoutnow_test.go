@@ -13,6 +13,9 @@ import (
 // An order to begin an election is repeated, nothing else is; and no more after
 // close.
 func TestTimeoutNowIsRepeated(t *testing.T) {
+	if testkit.Simulate(t, TestTimeoutNowIsRepeated) {
+		return
+	}
 	var handled, others atomic.Int32
 	r := newTimeoutNowRepeater(func(b raftpb.MessageBatch) {
 		for _, m := range b.Requests {
@@ -29,7 +32,7 @@ func TestTimeoutNowIsRepeated(t *testing.T) {
 	r.observe(raftpb.MessageBatch{DeploymentId: 5, Requests: []raftpb.Message{
 		{Type: raftpb.Heartbeat, ShardID: 3, Term: 9}, {Type: raftpb.TimeoutNow, ShardID: 3, Term: 9},
 	}})
-	testkit.Eventually(t, time.Minute, "the repeats", func() bool { return len(r.slots) == 0 })
+	testkit.Eventually(t, time.Second, "the repeats", func() bool { return len(r.slots) == 0 })
 	if handled.Load() != repeats || others.Load() != 0 {
 		t.Errorf("repeated %d times, want %d; %d of them are others", handled.Load(), repeats, others.Load())
 	}
@@ -43,6 +46,9 @@ func TestTimeoutNowIsRepeated(t *testing.T) {
 
 // A flood of such orders is not repeated without bound.
 func TestRepeatsAreBounded(t *testing.T) {
+	if testkit.Simulate(t, TestRepeatsAreBounded) {
+		return
+	}
 	gate := make(chan struct{})
 	r := newTimeoutNowRepeater(func(raftpb.MessageBatch) { <-gate })
 	for range 2 * maxRepeated {

@@ -22,6 +22,13 @@ import (
 // DefaultMaxFrameBytes is more than kvfsm.MaxCommandBytes: what fits in no frame is never decided.
 const DefaultMaxFrameBytes = 24 << 20
 
+// writeTimeout is how long a peer may take to accept a batch or a piece of a chunk before it counts as gone.
+const writeTimeout = 5 * time.Second
+
+// idleTimeout is how long an accepted connection may stay without a whole frame. It must exceed the minute after
+// which dragonboat closes an unused connection: a batch sent on one that the peer has closed is lost unnoticed.
+const idleTimeout = 3 * time.Minute
+
 // Config is what a Transport needs to know.
 type Config struct {
 	Network mux.Network
@@ -35,16 +42,6 @@ type Config struct {
 	// SnapshotBytesPerSecond caps what all outgoing snapshots take together;
 	// 0 is no cap.
 	SnapshotBytesPerSecond int64
-
-	// WriteTimeout is how long a peer may take to accept a batch or a piece
-	// of a chunk before it counts as gone; 0 is 5 s.
-	WriteTimeout time.Duration
-
-	// IdleTimeout is how long an accepted connection may stay without a
-	// whole frame; 0 is 3 minutes. It must exceed the minute after
-	// which dragonboat closes an unused connection: a batch sent on one that
-	// the peer has closed is lost unnoticed.
-	IdleTimeout time.Duration
 
 	// DurableIndex returns the index of the last durable entry of a replica of this node; nil: it is
 	// not known. A leader without other voters commits before its own fsync. Learners must not
@@ -87,8 +84,6 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	c.MaxFrameBytes = cmp.Or(c.MaxFrameBytes, DefaultMaxFrameBytes)
-	c.WriteTimeout = cmp.Or(c.WriteTimeout, 5*time.Second)
-	c.IdleTimeout = cmp.Or(c.IdleTimeout, 3*time.Minute)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -88,7 +88,6 @@ func (p *peer) received() (batches, chunks int) {
 // pairOver returns two peers of a network of their own.
 func pairOver(t *testing.T, change func(*transport.Config)) (a, b *peer, n *faultnet.Net) {
 	t.Helper()
-	testkit.CheckNoLeaks(t)
 	n = faultnet.New(testkit.Seed(t))
 	t.Cleanup(n.Close)
 	cfg := transport.Config{}
@@ -127,7 +126,7 @@ func awaitBatches(t testing.TB, p *peer, want int) {
 	testkit.Eventually(t, time.Minute, "batches", func() bool { n, _ := p.received(); return n >= want })
 }
 
-// tcpPeer starts a peer over TCP.
+// tcpPeer starts a peer over TCP. Its tests run in real time, as sockets do.
 func tcpPeer(t testing.TB, listen string, cfg transport.Config) *peer {
 	t.Helper()
 	n, err := mux.Listen(mux.Config{Listen: listen, Insecure: true})
@@ -165,6 +164,9 @@ func TestBatchesOverTCP(t *testing.T) {
 
 // TestDropped: messages of another deployment, and those that fit into no frame.
 func TestDropped(t *testing.T) {
+	if testkit.Simulate(t, TestDropped) {
+		return
+	}
 	a, b, _ := pairOver(t, func(c *transport.Config) { c.MaxFrameBytes = 10000 })
 	c := connect(t, a, "b")
 	defer c.Close()
@@ -187,6 +189,9 @@ func TestDropped(t *testing.T) {
 
 // TestFencedNodeSendsNothing: after the fence has tripped no message leaves the node.
 func TestFencedNodeSendsNothing(t *testing.T) {
+	if testkit.Simulate(t, TestFencedNodeSendsNothing) {
+		return
+	}
 	var mute atomic.Bool
 	a, b, _ := pairOver(t, func(c *transport.Config) { c.Fenced = mute.Load })
 	c := connect(t, a, "b")
@@ -221,8 +226,10 @@ func TestFencedNodeSendsNothing(t *testing.T) {
 
 // TestHostileBytes: a fault closes the connection it came over, and only that.
 func TestHostileBytes(t *testing.T) {
+	if testkit.Simulate(t, TestHostileBytes) {
+		return
+	}
 	var log syncBuffer
-	testkit.CheckNoLeaks(t)
 	n := faultnet.New(testkit.Seed(t))
 	t.Cleanup(n.Close)
 	b := start(t, "b", transport.Config{Network: n.Node("b"), Logger: slog.New(slog.NewTextHandler(&log, nil)), MaxFrameBytes: 1 << 20})
@@ -269,7 +276,7 @@ func TestHostileBytes(t *testing.T) {
 	bad := connect(t, a, "b")
 	defer bad.Close()
 	sendBatch(t, bad, panics)
-	testkit.Eventually(t, time.Minute, "faults", func() bool { return b.Stats().Faults == faults+1 })
+	testkit.Eventually(t, time.Second, "faults", func() bool { return b.Stats().Faults == faults+1 })
 	sendBatch(t, good, batchOf([]byte("x")))
 	awaitBatches(t, b, 2)
 	if lines := strings.Count(log.String(), "\n"); lines != 1 {
@@ -297,6 +304,9 @@ func (s *syncBuffer) String() string {
 
 // TestCutMidFrame: half a frame is no fault, and the next connection works.
 func TestCutMidFrame(t *testing.T) {
+	if testkit.Simulate(t, TestCutMidFrame) {
+		return
+	}
 	a, b, n := pairOver(t, func(*transport.Config) {})
 	raw, err := n.Node("a").Dial(t.Context(), "b", mux.KindMessages)
 	if err != nil {
@@ -315,7 +325,7 @@ func TestCutMidFrame(t *testing.T) {
 	sendBatch(t, c, batchOf([]byte("x")))
 	awaitBatches(t, b, 1)
 	n.CutAll()
-	testkit.Eventually(t, time.Minute, "an error", func() bool { return c.SendMessageBatch(batchOf([]byte("x"))) != nil })
+	testkit.Eventually(t, time.Second, "an error", func() bool { return c.SendMessageBatch(batchOf([]byte("x"))) != nil })
 	again := connect(t, a, "b")
 	defer again.Close()
 	sendBatch(t, again, batchOf([]byte("x")))
@@ -328,8 +338,10 @@ func TestCutMidFrame(t *testing.T) {
 // TestSlowReader: a peer that does not read holds up the batches for it, no
 // longer than the write timeout, and nothing else; cancelling frees them.
 func TestSlowReader(t *testing.T) {
-	const timeout = 300 * time.Millisecond
-	a, b, n := pairOver(t, func(c *transport.Config) { c.WriteTimeout = timeout })
+	if testkit.Simulate(t, TestSlowReader) {
+		return
+	}
+	a, b, n := pairOver(t, func(*transport.Config) {})
 	release := make(chan struct{})
 	stop, err := n.Node("slow").Serve(mux.KindMessages, func(net.Conn) { <-release })
 	if err != nil {
@@ -347,6 +359,8 @@ func TestSlowReader(t *testing.T) {
 		begin := time.Now()
 		err := slow.SendMessageBatch(large)
 		for err == nil {
+			large.Requests[0].LogIndex++ // the same entry would not be sent again so soon
+			large.Requests[0].Entries[0].Index++
 			begin = time.Now()
 			err = slow.SendMessageBatch(large)
 		}
@@ -357,7 +371,7 @@ func TestSlowReader(t *testing.T) {
 		sendBatch(t, fast, batchOf([]byte("x")))
 	}
 	awaitBatches(t, b, 50)
-	if err := <-failed; !errors.Is(err, os.ErrDeadlineExceeded) || took > time.Minute {
+	if err := <-failed; !errors.Is(err, os.ErrDeadlineExceeded) || took != transport.WriteTimeout {
 		t.Errorf("%v after %v", err, took)
 	}
 
@@ -368,7 +382,7 @@ func TestSlowReader(t *testing.T) {
 	}
 	defer c.Close()
 	cancel()
-	testkit.Eventually(t, time.Minute, "the end", func() bool { return c.SendMessageBatch(batchOf([]byte("x"))) != nil })
+	testkit.Eventually(t, time.Second, "the end", func() bool { return c.SendMessageBatch(batchOf([]byte("x"))) != nil })
 }
 
 func chunkOf(i, bytes int) raftpb.Chunk {
@@ -381,6 +395,9 @@ func chunkOf(i, bytes int) raftpb.Chunk {
 // TestSnapshots: two at once, paced together, handled to the end when Close
 // returns.
 func TestSnapshots(t *testing.T) {
+	if testkit.Simulate(t, TestSnapshots) {
+		return
+	}
 	const rate = 8 << 20
 	a, b, _ := pairOver(t, func(c *transport.Config) { c.SnapshotBytesPerSecond = rate })
 	var conns []raftio.ISnapshotConnection
@@ -415,7 +432,7 @@ func TestSnapshots(t *testing.T) {
 	if _, chunks := b.received(); chunks != 8 {
 		t.Errorf("%d chunks were handled when Close returned", chunks)
 	}
-	if took := time.Since(begin); took < 900*time.Millisecond || took > time.Minute {
+	if took := time.Since(begin); took < 900*time.Millisecond || took > 1100*time.Millisecond {
 		t.Errorf("8 MiB at 8 MiB/s took %v", took)
 	}
 	if s := a.Stats(); s.Snapshots != 0 || s.ChunksOut != 8 {
@@ -430,6 +447,9 @@ func TestSnapshots(t *testing.T) {
 }
 
 func TestSnapshotRejected(t *testing.T) {
+	if testkit.Simulate(t, TestSnapshotRejected) {
+		return
+	}
 	a, b, _ := pairOver(t, func(*transport.Config) {})
 	b.reject = func(c raftpb.Chunk) bool { return c.ChunkId == 1 }
 	other := chunkOf(0, 10)
@@ -443,7 +463,7 @@ func TestSnapshotRejected(t *testing.T) {
 			t.Fatal(err)
 		}
 		i := 0
-		testkit.Eventually(t, time.Minute, name, func() bool { i++; return send(c, i-1) != nil })
+		testkit.Eventually(t, time.Second, name, func() bool { i++; return send(c, i-1) != nil })
 		c.Close()
 	}
 	c, err := a.GetSnapshotConnection(t.Context(), "b")
@@ -462,6 +482,9 @@ func TestSnapshotRejected(t *testing.T) {
 
 // TestSnapshotCancelled: a closing NodeHost does not wait for the bandwidth.
 func TestSnapshotCancelled(t *testing.T) {
+	if testkit.Simulate(t, TestSnapshotCancelled) {
+		return
+	}
 	a, _, _ := pairOver(t, func(c *transport.Config) { c.SnapshotBytesPerSecond = 1000 })
 	ctx, cancel := context.WithCancel(t.Context())
 	c, err := a.GetSnapshotConnection(ctx, "b")
@@ -474,13 +497,16 @@ func TestSnapshotCancelled(t *testing.T) {
 		t.Error(err)
 	}
 	c.Close()
-	if took := time.Since(begin); took > time.Minute { // it would be a quarter of an hour
+	if took := time.Since(begin); took > time.Second { // it would be a quarter of an hour
 		t.Errorf("took %v", took)
 	}
 }
 
 // TestCloseOfAFullNode: it does not go on looking for room that a snapshot waits for.
 func TestCloseOfAFullNode(t *testing.T) {
+	if testkit.Simulate(t, TestCloseOfAFullNode) {
+		return
+	}
 	var looks atomic.Int64
 	full, sender, _ := pairOver(t, func(c *transport.Config) {
 		c.CheckSpace = func() error { looks.Add(1); return errors.New("the disk is full") }
@@ -493,7 +519,7 @@ func TestCloseOfAFullNode(t *testing.T) {
 	if err := c.SendChunk(chunkOf(0, 10)); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, time.Minute, "a look for room", func() bool { return looks.Load() > 0 })
+	testkit.Eventually(t, time.Second, "a look for room", func() bool { return looks.Load() > 0 })
 	before := looks.Load()
 	if err := full.Close(); err != nil {
 		t.Error(err)
@@ -507,10 +533,12 @@ func TestCloseOfAFullNode(t *testing.T) {
 }
 
 func TestIdleConnectionsAreClosed(t *testing.T) {
-	testkit.CheckNoLeaks(t)
+	if testkit.Simulate(t, TestIdleConnectionsAreClosed) {
+		return
+	}
 	n := faultnet.New(testkit.Seed(t))
 	t.Cleanup(n.Close)
-	start(t, "b", transport.Config{Network: n.Node("b"), IdleTimeout: 50 * time.Millisecond})
+	start(t, "b", transport.Config{Network: n.Node("b")})
 	c, err := n.Node("a").Dial(t.Context(), "b", mux.KindMessages)
 	if err != nil {
 		t.Fatal(err)
@@ -521,14 +549,13 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	}
 }
 
-// TestStartFails: dragonboat closes what did not start.
 // A peer that has ended an idle connection gets what is sent next over another one.
 func TestIdleConnectionsAreOpenedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := faultnet.New(testkit.Seed(t))
 		defer n.Close()
 		a := start(t, "a", transport.Config{Network: n.Node("a")})
-		b := start(t, "b", transport.Config{Network: n.Node("b"), IdleTimeout: time.Second})
+		b := start(t, "b", transport.Config{Network: n.Node("b")})
 		c := connect(t, a, "b")
 		defer c.Close()
 		for i := range 3 {
@@ -537,13 +564,16 @@ func TestIdleConnectionsAreOpenedAgain(t *testing.T) {
 			if got, _ := b.received(); got != i+1 {
 				t.Errorf("%d batches have arrived, want %d", got, i+1)
 			}
-			time.Sleep(2 * time.Second)
+			time.Sleep(transport.IdleTimeout + time.Second)
 		}
 	})
 }
 
 // The end of a connection over which leaders have sent is reported, with these.
 func TestDisconnectedLeadersAreReported(t *testing.T) {
+	if testkit.Simulate(t, TestDisconnectedLeadersAreReported) {
+		return
+	}
 	lost := make(chan map[uint64]uint64, 1)
 	a, b, _ := pairOver(t, func(c *transport.Config) {
 		c.OnDisconnect = func(_ context.Context, leaders map[uint64]uint64, elect func(group, replica uint64)) {
@@ -566,6 +596,7 @@ func TestDisconnectedLeadersAreReported(t *testing.T) {
 	}
 }
 
+// TestStartFails: dragonboat closes what did not start.
 func TestStartFails(t *testing.T) {
 	testkit.CheckNoLeaks(t)
 	n := faultnet.New(testkit.Seed(t))
@@ -587,6 +618,10 @@ func TestStartFails(t *testing.T) {
 // TestDecodedMemory: the largest number of the smallest things costs a known
 // multiple of its bytes.
 func TestDecodedMemory(t *testing.T) {
+	synctest.Test(t, decodedMemory) // not beside other tests, whose allocations would count
+}
+
+func decodedMemory(t *testing.T) {
 	a, b, _ := pairOver(t, func(*transport.Config) {})
 	batch := raftpb.MessageBatch{DeploymentId: 5, Requests: make([]raftpb.Message, 4096)}
 	for i := range batch.Requests {
