@@ -68,7 +68,9 @@ func (c creating) OpenReadWrite(
 // process survives it, the host serves on as far as it has no need of the
 // disk, and the disk is left as it was: the next host starts from it.
 func TestFailedDiskDoesNotPanic(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestFailedDiskDoesNotPanic) {
+		return
+	}
 	every := int64(1)
 	if testing.Short() {
 		every = 7
@@ -124,6 +126,7 @@ func tryStartReplica(t *testing.T, nh *dragonboat.NodeHost, fs *hostFS) bool {
 
 // TestFullDiskNeverFences fills the disk at each change of a snapshot in turn, for a while: the snapshot may be
 // given up, the next one is taken, and nothing is left of the first.
+// It runs in real time: StartReplica holds the mutex of the NodeHost while it waits for space, which stops simulated time.
 func TestFullDiskNeverFences(t *testing.T) {
 	t.Parallel()
 	every := int64(1)
@@ -145,7 +148,7 @@ func fullDisk(t *testing.T, after int64) bool {
 	t.Helper()
 	disk, mem := &failing{after: after, err: syscall.ENOSPC, until: after + 5}, vfs.NewMem()
 	fs := newHostFS(disk.over(mem), testRoot, soundFence(t))
-	fs.guard.SpaceInterval = time.Millisecond
+	fs.guard.SpaceInterval = time.Millisecond // the pauses are real
 	nh := openHost(t, fs, testRoot, logElsewhere{})
 	if err := startOnly(nh); err != nil {
 		t.Fatal("StartReplica:", err)
@@ -183,6 +186,9 @@ func nextSnapshot(t *testing.T, nh *dragonboat.NodeHost, disk *failing) (err err
 }
 
 func TestDeadDiskRefuses(t *testing.T) {
+	if testkit.Simulate(t, TestDeadDiskRefuses) {
+		return
+	}
 	disk := &failing{err: syscall.EIO}
 	fs := newHostFS(disk.over(vfs.NewMem()), testRoot, diskio.NewFence())
 	nh := openHost(t, fs, testRoot, logElsewhere{})
@@ -201,7 +207,9 @@ func TestDeadDiskRefuses(t *testing.T) {
 // TestFailedDiskWhileReceiving lets each change of a snapshot that comes from
 // another host fail. The receiver does not get it and does not panic.
 func TestFailedDiskWhileReceiving(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestFailedDiskWhileReceiving) {
+		return
+	}
 	every := int64(4)
 	if testing.Short() {
 		every = 10
@@ -230,8 +238,7 @@ func receive(t *testing.T, disk *failing) bool {
 	if err := takeSnapshot(t, sender); err != nil {
 		t.Fatal(err)
 	}
-	ctx := testkit.Context(t)
-	if err := sender.SyncRequestAddNonVoting(ctx, testShard, 2, "receiver", 0); err != nil {
+	if err := sender.SyncRequestAddNonVoting(withDeadline(t), testShard, 2, "receiver", 0); err != nil {
 		t.Fatal(err)
 	}
 	fs := newHostFS(disk.over(vfs.NewMem()), testRoot, diskio.NewFence())

@@ -96,7 +96,10 @@ func openConfig(t *testing.T, cfg config.NodeHostConfig) *dragonboat.NodeHost {
 	t.Cleanup(attachLogger(slog.New(slog.DiscardHandler), nil).Detach)
 	logConfig := config.GetTinyMemLogDBConfig()
 	logConfig.Shards = 1
-	cfg.RTTMillisecond = 2
+	cfg.RTTMillisecond = 100
+	if !testkit.Simulated() {
+		cfg.RTTMillisecond = 2 // a test waits for dozens of elections
+	}
 	cfg.Expert.LogDB = logConfig
 	cfg.Expert.Engine = config.EngineConfig{ExecShards: 1, CommitShards: 1, ApplyShards: 1, SnapshotShards: 1, CloseShards: 1}
 	cfg.Expert.TransportFactory = &localTransport{}
@@ -124,14 +127,21 @@ func startOnly(nh *dragonboat.NodeHost) error {
 func startMember(nh *dragonboat.NodeHost, id uint64, members map[uint64]string) error {
 	create := func(uint64, uint64) statemachine.IStateMachine { return letters{} }
 	return nh.StartReplica(members, members == nil, create, config.Config{
-		ReplicaID: id, ShardID: testShard, ElectionRTT: 10, HeartbeatRTT: 1, IsNonVoting: members == nil,
+		ReplicaID: id, ShardID: testShard, ElectionRTT: 5, HeartbeatRTT: 1, IsNonVoting: members == nil,
 	})
+}
+
+// withDeadline returns a context for requests, which dragonboat refuses without a deadline.
+func withDeadline(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	t.Cleanup(cancel)
+	return ctx
 }
 
 // propose has a command applied once: after a timeout it may have been applied, so it is not repeated then.
 func propose(t *testing.T, nh *dragonboat.NodeHost, command string) {
 	t.Helper()
-	session, ctx := nh.GetNoOPSession(testShard), testkit.Context(t)
+	session, ctx := nh.GetNoOPSession(testShard), withDeadline(t)
 	testkit.Eventually(t, time.Minute, "a leader", func() bool {
 		_, err := nh.SyncPropose(ctx, session, []byte(command))
 		if err != nil && !errors.Is(err, dragonboat.ErrShardNotReady) {
@@ -157,9 +167,7 @@ func readCount(t *testing.T, nh *dragonboat.NodeHost, key string) (count int) {
 
 func takeSnapshot(t *testing.T, nh *dragonboat.NodeHost) error {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	_, err := nh.SyncRequestSnapshot(ctx, testShard, dragonboat.SnapshotOption{OverrideCompactionOverhead: true})
+	_, err := nh.SyncRequestSnapshot(withDeadline(t), testShard, dragonboat.SnapshotOption{OverrideCompactionOverhead: true})
 	return err
 }
 
@@ -185,6 +193,9 @@ func runHost(t *testing.T, fs lni.FS, root string, earlier int) {
 }
 
 func TestNodeHostInMemory(t *testing.T) {
+	if testkit.Simulate(t, TestNodeHostInMemory) {
+		return
+	}
 	mem := vfs.NewCrashableMem()
 	for i := range 3 {
 		runHost(t, newHostFS(mem, testRoot, soundFence(t)), testRoot, i)

@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestRenamedMachine runs itself in processes that see other host names.
+// TestRenamedMachine runs itself in processes that see other host names, and so in real time.
 func TestRenamedMachine(t *testing.T) {
 	if dir := os.Getenv("HOSTFS_DIR"); dir != "" {
 		renamedMachine(t, dir)

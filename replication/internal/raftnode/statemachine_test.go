@@ -154,6 +154,9 @@ func TestSnapshotMovesAShard(t *testing.T) {
 // TestDamagedSnapshotChangesNothing flips and cuts a stream everywhere. dragonboat must not
 // go on before the replica is stopped: it would apply what comes after the snapshot.
 func TestDamagedSnapshotChangesNothing(t *testing.T) {
+	if testkit.Simulate(t, TestDamagedSnapshotChangesNothing) {
+		return
+	}
 	from := newRig(t, vfs.NewMem())
 	from.update(entries(1, "a", "b", "c"))
 	prepared, err := from.sm.PrepareSnapshot()
@@ -176,7 +179,7 @@ func TestDamagedSnapshotChangesNothing(t *testing.T) {
 		}
 		stop, over := make(chan struct{}), make(chan error, 1)
 		go func() { over <- to.sm.RecoverFromSnapshot(bytes.NewReader(bad), stop) }()
-		testkit.Eventually(t, time.Minute, "a failure", func() bool { return to.fence.Down() })
+		testkit.Eventually(t, time.Second, "a failure", func() bool { return to.fence.Down() })
 		select {
 		case err := <-over:
 			t.Errorf("the machine goes on after a damaged stream: %v", err)

@@ -239,6 +239,9 @@ func differing(t *testing.T, replicas []*replica) (n int) {
 // TestRepeatedProposals: what is proposed twice is applied once, and the replicas
 // are equal.
 func TestRepeatedProposals(t *testing.T) {
+	if testkit.Simulate(t, TestRepeatedProposals) {
+		return
+	}
 	rng := testkit.Rand(t)
 	replicas := newReplicas(t, rng)
 	h := race(t, rng, replicas, 4000)
@@ -274,6 +277,9 @@ func (m noDedupe) Update(entries []statemachine.Entry) ([]statemachine.Entry, er
 // TestNoDedupeIsFound: replicas that apply repeated proposals again agree with one
 // another, and the history tells.
 func TestNoDedupeIsFound(t *testing.T) {
+	if testkit.Simulate(t, TestNoDedupeIsFound) {
+		return
+	}
 	rng := testkit.Rand(t)
 	replicas := newReplicas(t, rng)
 	for _, r := range replicas {
@@ -342,7 +348,7 @@ func TestSnapshotWithoutIndexIsFound(t *testing.T) {
 		{"applies entries again", true, false},
 		{"goes on behind the snapshot", true, true},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		t.Run(c.name, testkit.Bubble(func(t *testing.T) {
 			rng := testkit.Rand(t)
 			replicas := newReplicas(t, rng)
 			late := replicas[2]
@@ -377,6 +383,6 @@ func TestSnapshotWithoutIndexIsFound(t *testing.T) {
 			if n := differing(t, replicas); (n > 0) != c.broken {
 				t.Errorf("%d replicas are not like the first", n)
 			}
-		})
+		}))
 	}
 }
