@@ -13,6 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
+
+	"github.com/distributedcache/cache/internal/testkit"
 )
 
 // The suite runs on this package's store and on the one it replaces, so that
@@ -20,13 +22,14 @@ import (
 
 func TestConformance(t *testing.T) {
 	t.Run("Store", func(t *testing.T) {
-		runConformance(t, func(t *testing.T) func() raftio.ILogDB {
+		runConformance(t, testkit.Bubble, func(t *testing.T) func() raftio.ILogDB {
 			fs := vfs.NewMem()
 			return func() raftio.ILogDB { return mustOpen(t, memConfig(fs)) }
 		})
 	})
 	t.Run("BuiltIn", func(t *testing.T) {
-		runConformance(t, func(t *testing.T) func() raftio.ILogDB {
+		realTime := func(test subtest) subtest { return test } // this store waits for a real disk only
+		runConformance(t, realTime, func(t *testing.T) func() raftio.ILogDB {
 			dir := t.TempDir()
 			return func() raftio.ILogDB { return openBuiltIn(t, dir) }
 		})
@@ -54,9 +57,11 @@ func (s *suite) twice(check func()) {
 	check()
 }
 
+type subtest = func(*testing.T)
+
 // runConformance runs the suite. setup returns what opens one and the same
 // store, which is empty at first.
-func runConformance(t *testing.T, setup func(*testing.T) func() raftio.ILogDB) {
+func runConformance(t *testing.T, wrap func(subtest) subtest, setup func(*testing.T) func() raftio.ILogDB) {
 	for _, c := range []struct {
 		name string
 		test func(*suite)
@@ -75,12 +80,12 @@ func runConformance(t *testing.T, setup func(*testing.T) func() raftio.ILogDB) {
 		{"ImportSnapshot", conformImport},
 		{"Workers", conformWorkers},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		t.Run(c.name, wrap(func(t *testing.T) {
 			open := setup(t)
 			s := &suite{T: t, ILogDB: open(), open: open}
 			defer func() { must(t, s.Close()) }()
 			c.test(s)
-		})
+		}))
 	}
 }
 

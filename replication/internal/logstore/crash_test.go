@@ -31,6 +31,7 @@ const (
 // moments, and opens what is left on the disk, of which none, half or all of
 // the data that was not synced is there. What was promised must be found, and
 // every batch whole or not at all.
+// It runs in real time: simulated time passes only while all writers rest, so no failure would meet a write.
 func TestPowerLoss(t *testing.T) {
 	points := *crashPoints
 	if testing.Short() || invariants.Enabled { // with the race detector it takes long

@@ -22,6 +22,7 @@ import (
 	"github.com/distributedcache/cache/internal/testkit"
 )
 
+// testTimeout is long for the tests that run in real time.
 const testTimeout = 2 * time.Minute
 
 // faults fails operations that change something, from the at-th on: once, or
@@ -81,6 +82,7 @@ func faultError(rng *rand.Rand) (err, sentinel error) {
 // park, release lets them go, the store can be closed,
 // and what was promised is found on the disk as it is and as a power failure
 // leaves it.
+// It runs in real time: the writers never pause, so a simulated time-out could not end a run whose disk does not fail.
 func TestFailingDisk(t *testing.T) {
 	rng := testkit.Rand(t)
 	runs := 120
@@ -377,7 +379,7 @@ func TestShortage(t *testing.T) {
 	go func() {
 		done <- s.SaveRaftState([]raftpb.Update{update(1, raftpb.State{Term: 1}, raftEntries(1, 6, 9))}, 1)
 	}()
-	testkit.Eventually(t, testTimeout, "two tries", func() bool { return short.met.Load() > 1 })
+	testkit.Eventually(t, time.Second, "two tries", func() bool { return short.met.Load() > 1 })
 	if err := s.Waiting(); !base.Retryable(err) {
 		t.Errorf("while it waits: %v", err)
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"time"
 	_ "unsafe" // for go:linkname
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -18,15 +17,10 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// fastPace lets tests see compactions soon.
-func fastPace() reclaimPace {
-	return reclaimPace{interval: time.Millisecond, pauseFactor: 1, deadBytes: 64 << 10}
-}
-
 // memConfig is on a file system in memory. Commit indexes are written at once: the
 // oracle numbers its steps by them.
 func memConfig(fs vfs.FS) Config {
-	return Config{Dir: "/node/log", FS: fs, MemTableBytes: 256 << 10, reclaim: fastPace(), commitLag: 1}
+	return Config{Dir: "/node/log", FS: fs, MemTableBytes: 256 << 10, deadBytes: 64 << 10, commitLag: 1}
 }
 
 // mustOpen opens a store that the test closes, unless it did before.

@@ -50,7 +50,7 @@ func startHost(t *testing.T, dir string, s *Store) *dragonboat.NodeHost {
 		logger.GetLogger(name).SetLevel(logger.CRITICAL)
 	}
 	host, err := dragonboat.NewNodeHost(config.NodeHostConfig{
-		NodeHostDir: dir, RaftAddress: "localhost:1", RTTMillisecond: 5,
+		NodeHostDir: dir, RaftAddress: "localhost:1", RTTMillisecond: 100,
 		Expert: config.ExpertConfig{
 			LogDBFactory: s, TransportFactory: &inProcess{},
 			LogDB:  config.GetTinyMemLogDBConfig(),
@@ -61,7 +61,7 @@ func startHost(t *testing.T, dir string, s *Store) *dragonboat.NodeHost {
 	create := func(uint64, uint64) statemachine.IStateMachine { return &counter{} }
 	for shard := uint64(1); shard <= hostShards; shard++ {
 		must(t, host.StartReplica(map[uint64]string{1: "localhost:1"}, false, create, config.Config{
-			ShardID: shard, ReplicaID: 1, ElectionRTT: 10, HeartbeatRTT: 2, CheckQuorum: true,
+			ShardID: shard, ReplicaID: 1, ElectionRTT: 5, HeartbeatRTT: 1, CheckQuorum: true,
 			SnapshotEntries: 50, CompactionOverhead: 10,
 		}))
 	}
@@ -71,6 +71,9 @@ func startHost(t *testing.T, dir string, s *Store) *dragonboat.NodeHost {
 // TestNodeHost runs a real NodeHost on the store: it counts on through
 // restarts and snapshots, and survives a disk that fails.
 func TestNodeHost(t *testing.T) {
+	if testkit.Simulate(t, TestNodeHost) {
+		return
+	}
 	dir, disk := t.TempDir(), vfs.NewMem()
 	var counted [hostShards + 1]atomic.Uint64
 	for range 3 {
@@ -124,12 +127,9 @@ func proposeEach(t *testing.T, host *dragonboat.NodeHost, n int, counted *[hostS
 }
 
 func proposeTo(t *testing.T, host *dragonboat.NodeHost, shard uint64, once bool) (n uint64, err error) {
-	session, timeout := host.GetNoOPSession(shard), time.Minute
-	if once {
-		timeout = time.Second
-	}
+	session := host.GetNoOPSession(shard)
 	for range 200 {
-		ctx, cancel := context.WithTimeout(testkit.Context(t), timeout)
+		ctx, cancel := context.WithTimeout(testkit.Context(t), time.Second)
 		result, e := host.SyncPropose(ctx, session, []byte("x"))
 		cancel()
 		if n, err = result.Value, e; err == nil || once || e != dragonboat.ErrShardNotReady {

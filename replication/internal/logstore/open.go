@@ -67,7 +67,8 @@ type Config struct {
 	// store. nil is for state machines that sync themselves.
 	Durable func(shard, replica uint64) error
 
-	reclaim reclaimPace
+	// deadBytes is how much must have died at least to be worth a round of the reclaimer; tests have smaller logs.
+	deadBytes uint64
 	// commitLag is how many entries the commit index on disk may be behind; tests
 	// change it. Each record of it is an insert into the memtable.
 	commitLag uint64
@@ -84,9 +85,7 @@ func (c Config) withDefaults() Config {
 	}
 	c.MemTableBytes = max(min(cmp.Or(c.MemTableBytes, maxMemTableBytes), maxMemTableBytes), minMemTableBytes)
 	c.commitLag = cmp.Or(c.commitLag, 1024)
-	c.reclaim.interval = cmp.Or(c.reclaim.interval, 5*time.Second)
-	c.reclaim.pauseFactor = cmp.Or(c.reclaim.pauseFactor, 3)
-	c.reclaim.deadBytes = cmp.Or(c.reclaim.deadBytes, 8<<20)
+	c.deadBytes = cmp.Or(c.deadBytes, 8<<20)
 	return c
 }
 
@@ -213,17 +212,6 @@ func mendFormat(fsys vfs.FS, dir string) {
 	if file, err := diskio.ReadTwice(fsys, path, maxFormatBytes, decodeFormat); err == nil && !file.Same() {
 		_ = diskio.ReplaceTwice(fsys, path, file.Data)
 	}
-}
-
-// reclaimPace bounds what the reclaimer takes of the disk; tests change it.
-type reclaimPace struct {
-	// interval is the least time between two rounds.
-	interval time.Duration
-	// pauseFactor is how long the reclaimer rests after a compaction, as a multiple
-	// of what that took.
-	pauseFactor int
-	// deadBytes is what must have died at least to be worth a round.
-	deadBytes uint64
 }
 
 // Create implements config.LogDBFactory. The store lies where it was opened;

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/lni/dragonboat/v4/raftio"
@@ -133,6 +134,9 @@ func (o *oracle) step(rng *rand.Rand, shard, number uint64) raftpb.Update {
 }
 
 func TestRandomOperationsMatchTheOracle(t *testing.T) {
+	if testkit.Simulate(t, TestRandomOperationsMatchTheOracle) {
+		return
+	}
 	const shards = 5
 	rng := testkit.Rand(t)
 	fs := vfs.NewMem()
@@ -164,6 +168,7 @@ func TestRandomOperationsMatchTheOracle(t *testing.T) {
 		case 3:
 			_, err := s.CompactEntriesTo(shard, 1, o.removed)
 			must(t, err)
+			time.Sleep(reclaimInterval) // the round runs beside the next steps
 		case 4:
 			if rng.IntN(20) == 0 {
 				must(t, s.Close())

@@ -15,6 +15,14 @@ import (
 // lower than that.
 const deadShare = 3
 
+// These bound the reclaimer's share of the disk.
+const (
+	// reclaimInterval is the least time between two rounds.
+	reclaimInterval = 5 * time.Second
+	// pauseFactor is how long the reclaimer rests after a compaction, as a multiple of its duration.
+	pauseFactor = 3
+)
+
 // reclaimer knows which entries are dead and have not been reclaimed. While
 // entries are written the engine reclaims most of them itself; the rounds of
 // the reclaimer reclaim what is left behind when fewer are.
@@ -78,7 +86,7 @@ func (s *Store) CompactEntriesTo(shard, replica, index uint64) (done <-chan stru
 
 // reclaim runs rounds until the store closes.
 func (s *Store) reclaim(ctx context.Context) {
-	for s.reclaimer.wait(ctx) && diskio.Pause(s.cfg.reclaim.interval, ctx.Done(), nil) {
+	for s.reclaimer.wait(ctx) && diskio.Pause(reclaimInterval, ctx.Done(), nil) {
 		dirty, done := s.reclaimer.begin()
 		s.reclaimer.putBack(s.round(ctx, dirty))
 		close(done)
@@ -95,7 +103,7 @@ func (s *Store) round(ctx context.Context, dirty map[raftio.NodeInfo]uint64) map
 		bytes[id] = s.entryBytes(id, index)
 		dead += bytes[id]
 	}
-	if dead < s.cfg.reclaim.deadBytes || dead < s.db.Metrics().DiskSpaceUsage()/deadShare {
+	if dead < s.cfg.deadBytes || dead < s.db.Metrics().DiskSpaceUsage()/deadShare {
 		return dirty
 	}
 	for id, index := range dirty {
@@ -107,7 +115,7 @@ func (s *Store) round(ctx context.Context, dirty map[raftio.NodeInfo]uint64) map
 		}
 		began := time.Now()
 		s.compactRange(ctx, id, index)
-		diskio.Pause(time.Since(began)*time.Duration(s.cfg.reclaim.pauseFactor), ctx.Done(), nil)
+		diskio.Pause(time.Since(began)*pauseFactor, ctx.Done(), nil)
 	}
 	return nil
 }

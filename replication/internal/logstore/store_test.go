@@ -347,6 +347,9 @@ func TestFactory(t *testing.T) {
 // TestDiskUseIsBounded writes fifty times the live log and looks at the
 // directory on the way.
 func TestDiskUseIsBounded(t *testing.T) {
+	if testkit.Simulate(t, TestDiskUseIsBounded) {
+		return
+	}
 	const (
 		shards, batch, live = 5, 200, 1200 // entries
 		entryBytes          = 350
@@ -386,7 +389,7 @@ func TestDiskUseIsBounded(t *testing.T) {
 		<-done
 		worst = max(worst, s.DiskBytes())
 		// The engine deletes obsolete files a moment after a compaction.
-		testkit.Eventually(t, time.Minute, fmt.Sprintf("the directory to have at most 3 times the %d bytes of the live log", liveBytes), func() bool {
+		testkit.Eventually(t, time.Second, fmt.Sprintf("the directory to have at most 3 times the %d bytes of the live log", liveBytes), func() bool {
 			return testkit.TreeBytes(fs, "/node/log") <= 3*liveBytes
 		})
 	}
@@ -430,15 +433,29 @@ func TestFilesAreMoved(t *testing.T) {
 
 // TestCompactionIsOwned closes a store in the middle of compactions.
 func TestCompactionIsOwned(t *testing.T) {
-	for range 20 {
+	if testkit.Simulate(t, TestCompactionIsOwned) {
+		return
+	}
+	rng := testkit.Rand(t)
+	list := raftEntries(1, 1, 500)
+	for i := range list {
+		list[i].Cmd = testkit.Bytes(rng, 2<<10) // so that the dead entries are worth a compaction
+	}
+	for run := range uint64(20) {
 		s := mustOpen(t, memConfig(vfs.NewMem()))
+		for batch := range slices.Chunk(list, 25) {
+			save(t, s, update(1, raftpb.State{Term: 1}, batch))
+		}
 		var waiting []<-chan struct{}
 		for i := range uint64(20) {
-			save(t, s, update(1, raftpb.State{Term: 1}, raftEntries(1, i*500+1, i*500+500)))
-			must(t, s.RemoveEntriesTo(1, 1, i*500+400))
-			done, err := s.CompactEntriesTo(1, 1, i*500+400)
+			save(t, s, update(1, raftpb.State{Term: 1}, raftEntries(1, 501+i, 501+i)))
+			must(t, s.RemoveEntriesTo(1, 1, i*25+20))
+			done, err := s.CompactEntriesTo(1, 1, i*25+20)
 			must(t, err)
 			waiting = append(waiting, done)
+			if i == 19-run%5 {
+				time.Sleep(reclaimInterval) // a round begins, up to four saves before the close
+			}
 		}
 		var closing sync.WaitGroup
 		closing.Go(func() { must(t, s.Close()) })
