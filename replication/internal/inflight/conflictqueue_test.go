@@ -65,6 +65,9 @@ func TestTurns(t *testing.T) {
 }
 
 func TestGuardsAreBounded(t *testing.T) {
+	if testkit.Simulate(t, TestGuardsAreBounded) {
+		return
+	}
 	l := NewConflictQueue(2)
 	first, second := l.Enqueue(keys("a")), l.Enqueue(keys("a"))
 	if l.Enqueue(keys("b")) != nil {

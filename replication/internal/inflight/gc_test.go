@@ -49,17 +49,20 @@ func TestForgetTogether(t *testing.T) {
 
 // The task ends when nothing is due, and another one begins with the next record.
 func TestForgetComesBack(t *testing.T) {
+	if testkit.Simulate(t, TestForgetComesBack) {
+		return
+	}
 	var group Tasks
 	p := &proposals{calls: make(map[base.ShardID][]int)}
 	f := NewRecordGC(&group, p.propose)
 	for want := 1; want <= 2; want++ {
 		f.Add(1, base.NewRequestID())
-		testkit.Eventually(t, time.Minute, "no task", func() bool {
+		testkit.Eventually(t, time.Second, "no task", func() bool {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			return !f.running
 		})
-		testkit.Eventually(t, time.Minute, "one more proposal", func() bool {
+		testkit.Eventually(t, time.Second, "one more proposal", func() bool {
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			return len(p.calls[1]) == want

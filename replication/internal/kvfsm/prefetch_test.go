@@ -16,6 +16,9 @@ import (
 // TestPrefetchReadsInParallel lets the reads of a disk through one by one: the first key is
 // read alone, the others are not.
 func TestPrefetchReadsInParallel(t *testing.T) {
+	if testkit.Simulate(t, TestPrefetchReadsInParallel) {
+		return
+	}
 	disk := &testkit.StalledReads{Dir: "/db"}
 	b := &bench{t: t, fs: testkit.Faulty(vfs.NewMem(), disk)}
 	b.open()
@@ -35,7 +38,7 @@ func TestPrefetchReadsInParallel(t *testing.T) {
 	disk.Stall()
 	var reader sync.WaitGroup
 	reader.Go(func() { b.m.Prefetch(cmds...) })
-	testkit.Eventually(t, time.Minute, "reads of several keys at a time", func() bool {
+	testkit.Eventually(t, time.Second, "reads of several keys at a time", func() bool {
 		waiting := disk.Waiting()
 		if waiting == 1 {
 			disk.Step()

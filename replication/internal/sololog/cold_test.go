@@ -31,7 +31,7 @@ func TestNobodyWaitsForWhatOthersRead(t *testing.T) {
 		"condition": one("cold5", base.Cond{Kind: base.CondVersion}),
 		"range":     scanned,
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(name, testkit.Bubble(func(t *testing.T) {
 			ctx := testkit.Context(t)
 			disk := &testkit.StalledReads{Dir: "/db"}
 			f := &soloFixture{t: t, fs: testkit.Faulty(vfs.NewMem(), disk), durability: storage.Synced, clock: testkit.NewClock(time.Time{}).Now}
@@ -54,7 +54,7 @@ func TestNobodyWaitsForWhatOthersRead(t *testing.T) {
 			defer free()
 			done := make(chan error, 1)
 			go func() { done <- f.Propose(ctx, txn) }()
-			testkit.Eventually(t, time.Minute, "a read", func() bool { return disk.Waiting() > 0 })
+			testkit.Eventually(t, time.Second, "a read", func() bool { return disk.Waiting() > 0 })
 			for i := range 3 {
 				if err := f.Propose(ctx, one(fmt.Sprint("other", i), base.Cond{})); err != nil {
 					t.Fatal(err)
@@ -64,7 +64,7 @@ func TestNobodyWaitsForWhatOthersRead(t *testing.T) {
 			if err := <-done; err != nil || txn.Result.Status == logentry.StatusApplied {
 				t.Errorf("%v, status %d: the key is there", err, txn.Result.Status)
 			}
-		})
+		}))
 	}
 }
 

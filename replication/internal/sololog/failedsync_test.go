@@ -37,6 +37,9 @@ func (d *failingSync) MaybeError(op errorfs.Op) error {
 // An fsync fails while a delete, and an Update that has scanned a range, are queued behind it. All calls end with an
 // error, and the process lives.
 func TestFailedSyncWithADeleteAndAScanQueued(t *testing.T) {
+	if testkit.Simulate(t, TestFailedSyncWithADeleteAndAScanQueued) {
+		return
+	}
 	ctx := testkit.Context(t)
 	disk := &failingSync{fail: make(chan struct{})}
 	f := &soloFixture{t: t, fs: testkit.Faulty(vfs.NewMem(), errorfs.InjectorFunc(disk.MaybeError)), durability: storage.Synced, clock: time.Now}
@@ -54,12 +57,12 @@ func TestFailedSyncWithADeleteAndAScanQueued(t *testing.T) {
 		})
 	}
 	queued := func(n int) {
-		testkit.Eventually(t, time.Minute, "a queue", func() bool { return f.log.queue.len() == n })
+		testkit.Eventually(t, time.Second, "a queue", func() bool { return f.log.queue.len() == n })
 	}
 	propose("first", one("a", base.Cond{}))
-	testkit.Eventually(t, time.Minute, "a sync", func() bool { return disk.waiting.Load() > 0 })
+	testkit.Eventually(t, time.Second, "a sync", func() bool { return disk.waiting.Load() > 0 })
 	propose("second", one("b", base.Cond{})) // is applied, and waits for the syncer
-	testkit.Eventually(t, time.Minute, "the second to be applied", func() bool {
+	testkit.Eventually(t, time.Second, "the second to be applied", func() bool {
 		head, err := f.store.Space(0).Head(base.K("b", ""))
 		return err == nil && head.Exists()
 	})

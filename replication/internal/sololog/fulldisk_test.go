@@ -23,10 +23,13 @@ func (fullDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 // TestErasingOnAFullDisk removes a key on one shard, with a request that another shard remembers. That one
 // may be read, but not written to.
 func TestErasingOnAFullDisk(t *testing.T) {
+	if testkit.Simulate(t, TestErasingOnAFullDisk) {
+		return
+	}
 	f := &soloFixture{t: t, fs: fullDisk{vfs.NewMem()}, durability: storage.Synced, reserve: 4 << 30, clock: testkit.NewClock(time.Time{}).Now}
 	f.open()
 	defer f.close()
-	testkit.Eventually(t, time.Minute, "a disk with room for deletes alone", func() bool {
+	testkit.Eventually(t, 10*time.Second, "a disk with room for deletes alone", func() bool {
 		return f.store.Writable() != nil && f.store.DeletesAllowed() == nil
 	})
 	for _, c := range []struct {

@@ -18,6 +18,9 @@ import (
 // TestGroupsGrowWithTheirCallers has writers come while a sync runs, and ten times as many: they
 // share as few groups, each with a sync of its own.
 func TestGroupsGrowWithTheirCallers(t *testing.T) {
+	if testkit.Simulate(t, TestGroupsGrowWithTheirCallers) {
+		return
+	}
 	groups := map[int]uint64{}
 	for _, callers := range []int{40, 400} {
 		ctx := testkit.Context(t)
@@ -49,11 +52,11 @@ func TestGroupsGrowWithTheirCallers(t *testing.T) {
 		write(0)
 		<-stalled
 		write(1) // is applied, and the apply loop waits for the sync
-		testkit.Eventually(t, time.Minute, "a group behind the sync", func() bool { return f.log.applying.Read().Count == before+2 })
+		testkit.Eventually(t, time.Second, "a group behind the sync", func() bool { return f.log.applying.Read().Count == before+2 })
 		for i := range callers - 1 {
 			write(i + 2)
 		}
-		testkit.Eventually(t, time.Minute, "all writers", func() bool { return f.log.queue.len() == callers-1 })
+		testkit.Eventually(t, time.Second, "all writers", func() bool { return f.log.queue.len() == callers-1 })
 		close(resumed)
 		all.Wait()
 		groups[callers] = f.log.applying.Read().Count - before

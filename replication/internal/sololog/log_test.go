@@ -52,7 +52,7 @@ func (f *soloFixture) open() {
 	f.store = store
 	f.log = Open(Config{
 		Store: store, Machines: machines, Head: head, Clock: f.clock, Admission: inflight.NewAdmission(1000, 0),
-		Synced: f.durability == storage.Synced, SyncInterval: time.Millisecond,
+		Synced: f.durability == storage.Synced, SyncInterval: time.Second,
 		Logger: slog.New(slog.DiscardHandler),
 	})
 }
