@@ -16,7 +16,7 @@ import (
 	"github.com/distributedcache/cache/internal/testkit"
 )
 
-// both runs a test without and with TLS.
+// both runs a test without and with TLS, in real time because of the sockets.
 func both(t *testing.T, test func(t *testing.T, cfg mux.Config)) {
 	ca := newCA(t)
 	for name, cfg := range map[string]mux.Config{"plaintext": {Insecure: true}, "TLS": {TLS: credentials(t, ca, "n")}} {

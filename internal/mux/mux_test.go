@@ -47,7 +47,7 @@ func (l *logs) await(t testing.TB, text string) {
 	testkit.Eventually(t, testTimeout, "a log with "+text, func() bool { return strings.Contains(l.String(), text) })
 }
 
-// open listens until the test ends.
+// open listens until the test ends. A Mux has real sockets, so its tests run in real time, some with other limits.
 func open(t testing.TB, cfg mux.Config, l mux.Limits) (*mux.Mux, *logs) {
 	t.Helper()
 	lines := &logs{}

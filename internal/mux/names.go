@@ -25,18 +25,17 @@ const (
 // names looks up the hosts of nodes and remembers where they were. So nodes that have known one another are reached
 // while the name servers are slow or down.
 type names struct {
-	lookup  func(ctx context.Context, host string) ([]string, error)
-	timeout time.Duration   // newestTimeout, but for tests
-	ctx     context.Context // of the lookups; ended by close
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup // the lookups
+	lookup func(ctx context.Context, host string) ([]string, error)
+	ctx    context.Context // of the lookups; ended by close
+	cancel context.CancelFunc
+	wg     sync.WaitGroup // the lookups
 
 	mu    sync.Mutex // protects hosts and what is in them
 	hosts map[string]*host
 }
 
 func newNames() *names {
-	n := &names{lookup: net.DefaultResolver.LookupHost, timeout: newestTimeout, hosts: map[string]*host{}}
+	n := &names{lookup: net.DefaultResolver.LookupHost, hosts: map[string]*host{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n
 }
@@ -66,7 +65,7 @@ func (n *names) of(ctx context.Context, name string) ([]string, error) {
 	}
 	timeout := (<-chan time.Time)(nil)
 	if len(known) > 0 {
-		timer := time.NewTimer(n.timeout)
+		timer := time.NewTimer(newestTimeout)
 		defer timer.Stop()
 		timeout = timer.C
 	}

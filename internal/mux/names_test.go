@@ -14,6 +14,7 @@ import (
 )
 
 // named returns a Mux that serves connections, and that looks up names with a function.
+// Its tests run in real time, as sockets do.
 func named(t *testing.T, lookup func(ctx context.Context, host string) ([]string, error)) (m *Mux, port string) {
 	t.Helper()
 	m, err := Listen(Config{Listen: "127.0.0.1:0", Insecure: true})
@@ -49,7 +50,6 @@ func TestNameServersDown(t *testing.T) {
 	set := func(next lookup) { answer.Store(&next) }
 	set(func(context.Context) ([]string, error) { return []string{"127.0.0.1"}, nil })
 	m, port := named(t, func(ctx context.Context, _ string) ([]string, error) { return (*answer.Load())(ctx) })
-	m.names.timeout = time.Minute // so that the newest answer counts
 	if err := dialed(t, m, "node1:"+port); err != nil {
 		t.Fatal(err)
 	}
@@ -63,13 +63,40 @@ func TestNameServersDown(t *testing.T) {
 	set(func(context.Context) ([]string, error) {
 		return nil, &net.DNSError{Err: "no such host", IsNotFound: true}
 	})
-	if err := dialed(t, m, "node1:"+port); !errors.Is(err, base.ErrUnavailable) {
-		t.Errorf("the name is gone: %v", err)
-	}
+	testkit.Eventually(t, time.Minute, "the name to be gone", func() bool { // a late answer does not count
+		return errors.Is(dialed(t, m, "node1:"+port), base.ErrUnavailable)
+	})
 	set(func(ctx context.Context) ([]string, error) { <-ctx.Done(); return nil, ctx.Err() })
-	m.names.timeout = time.Millisecond
 	if err := dialed(t, m, "node1:"+port); err != nil {
 		t.Errorf("the name servers are silent: %v", err)
+	}
+}
+
+// The newest answer of the name servers counts if it comes in time, and else the known address.
+func TestNewestAnswerCounts(t *testing.T) {
+	if testkit.Simulate(t, TestNewestAnswerCounts) {
+		return
+	}
+	n := newNames()
+	defer n.close()
+	const inTime, late = newestTimeout - time.Millisecond, newestTimeout + time.Millisecond
+	known, gone := []string{"127.0.0.1"}, &net.DNSError{Err: "no such host", IsNotFound: true}
+	for _, c := range []struct {
+		name         string
+		after        time.Duration
+		ips, want    []string
+		err, wantErr error
+	}{
+		{name: "the first answer", after: late, ips: known, want: known},
+		{name: "a failure", after: inTime, err: &net.DNSError{Err: "server misbehaving"}, want: known},
+		{name: "gone", after: inTime, err: gone, wantErr: gone},
+		{name: "gone, but late", after: late, err: gone, want: known},
+	} {
+		n.lookup = func(context.Context, string) ([]string, error) { time.Sleep(c.after); return c.ips, c.err }
+		if ips, err := n.of(t.Context(), "node1"); !slices.Equal(ips, c.want) || !errors.Is(err, c.wantErr) {
+			t.Errorf("%s: %v, %v", c.name, ips, err)
+		}
+		n.wg.Wait()
 	}
 }
 
