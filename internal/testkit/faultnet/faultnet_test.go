@@ -22,10 +22,9 @@ func TestMain(m *testing.M) { testkit.VerifyNoLeaks(m) }
 
 const kindStream = faultnet.KindMessages + 1
 
-// newNet returns a network that ends with the test.
+// newNet returns a network that ends with the test. A goroutine that is left then fails the bubble.
 func newNet(t *testing.T) *faultnet.Net {
 	t.Helper()
-	testkit.CheckNoLeaks(t)
 	n := faultnet.New(testkit.Seed(t))
 	t.Cleanup(n.Close)
 	return n
@@ -113,13 +112,16 @@ func span(from, to uint32) (s []uint32) {
 
 func awaitNumbers(t *testing.T, s *sink, want []uint32) {
 	t.Helper()
-	testkit.Eventually(t, time.Minute, "frames", func() bool { return len(s.numbers()) >= len(want) })
+	testkit.Eventually(t, 5*time.Second, "frames", func() bool { return len(s.numbers()) >= len(want) })
 	if got := s.numbers(); !slices.Equal(got, want) {
 		t.Fatalf("got %v, want %v", got, want)
 	}
 }
 
 func TestSoundByDefault(t *testing.T) {
+	if testkit.Simulate(t, TestSoundByDefault) {
+		return
+	}
 	n := newNet(t)
 	s := serve(t, n.Node("b"))
 	c := dial(t, n.Node("a"), "b", faultnet.KindMessages)
@@ -129,7 +131,7 @@ func TestSoundByDefault(t *testing.T) {
 	mustSend(t, c, 0, 500)
 	c.Close()
 	awaitNumbers(t, s, span(0, 500))
-	testkit.Eventually(t, time.Minute, "the end", func() bool { s.mu.Lock(); defer s.mu.Unlock(); return s.ends == 1 })
+	testkit.Eventually(t, 5*time.Second, "the end", func() bool { s.mu.Lock(); defer s.mu.Unlock(); return s.ends == 1 })
 	if st := n.Stats(); st.Frames != 500 || st.Delivered != 500 || st.FramesOfKind[faultnet.KindMessages] != 500 || st.Dials != 1 {
 		t.Errorf("%+v", st)
 	}
@@ -161,23 +163,26 @@ func TestFaultsOfMessages(t *testing.T) {
 			return st.Reordered > 200 && !slices.IsSorted(got) && slices.Equal(sorted, span(0, frames))
 		}},
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(name, testkit.Bubble(func(t *testing.T) {
 			n := newNet(t)
 			s := serve(t, n.Node("b"))
 			n.SetFaults(c.f)
 			conn := dial(t, n.Node("a"), "b", faultnet.KindMessages)
 			mustSend(t, conn, 0, frames)
 			conn.Close()
-			testkit.Eventually(t, time.Minute, "the end", func() bool { s.mu.Lock(); defer s.mu.Unlock(); return s.ends == 1 })
+			testkit.Eventually(t, 5*time.Second, "the end", func() bool { s.mu.Lock(); defer s.mu.Unlock(); return s.ends == 1 })
 			if st, got := n.Stats(), s.numbers(); !c.check(st, got) {
 				t.Errorf("%d frames, %+v", len(got), st)
 			}
-		})
+		}))
 	}
 }
 
 // TestFaultsBehindATag: connections between nodes begin with the tag of their cluster, which is no frame.
 func TestFaultsBehindATag(t *testing.T) {
+	if testkit.Simulate(t, TestFaultsBehindATag) {
+		return
+	}
 	n := newNet(t)
 	tags := make(chan uint64, 1)
 	s := &sink{}
@@ -196,7 +201,7 @@ func TestFaultsBehindATag(t *testing.T) {
 	}
 	mustSend(t, c, 0, 100)
 	c.Close()
-	testkit.Eventually(t, time.Minute, "the end", func() bool { s.mu.Lock(); defer s.mu.Unlock(); return s.ends == 1 })
+	testkit.Eventually(t, 5*time.Second, "the end", func() bool { s.mu.Lock(); defer s.mu.Unlock(); return s.ends == 1 })
 	if st := n.Stats(); <-tags != 0xC0FFEE || st.Frames != 100 || st.Dropped == 0 || len(s.numbers()) != 100-int(st.Dropped) {
 		t.Errorf("%d frames arrived; %+v", len(s.numbers()), st)
 	}
@@ -204,6 +209,9 @@ func TestFaultsBehindATag(t *testing.T) {
 
 // TestStreamsStayWhole: the bytes of a snapshot are neither lost nor moved.
 func TestStreamsStayWhole(t *testing.T) {
+	if testkit.Simulate(t, TestStreamsStayWhole) {
+		return
+	}
 	n := newNet(t)
 	s := serve(t, n.Node("b"))
 	n.SetFaults(faultnet.Faults{Drop: 1, Duplicate: 1, Reorder: 1, Delay: 0.2, MaxDelay: time.Millisecond})
@@ -213,6 +221,9 @@ func TestStreamsStayWhole(t *testing.T) {
 
 // TestSameSeedSameFate: the n-th frame of a direction meets the same fault.
 func TestSameSeedSameFate(t *testing.T) {
+	if testkit.Simulate(t, TestSameSeedSameFate) {
+		return
+	}
 	run := func() []uint32 {
 		n := faultnet.New(7)
 		defer n.Close()
@@ -225,7 +236,7 @@ func TestSameSeedSameFate(t *testing.T) {
 		c = dial(t, n.Node("a"), "b", faultnet.KindMessages)
 		mustSend(t, c, 0, 200)
 		c.Close()
-		testkit.Eventually(t, time.Minute, "the end", func() bool { s.mu.Lock(); defer s.mu.Unlock(); return s.ends == 1 })
+		testkit.Eventually(t, 5*time.Second, "the end", func() bool { s.mu.Lock(); defer s.mu.Unlock(); return s.ends == 1 })
 		awaitNumbers(t, other, span(0, 50))
 		return s.numbers()
 	}
@@ -235,6 +246,9 @@ func TestSameSeedSameFate(t *testing.T) {
 }
 
 func TestPartitions(t *testing.T) {
+	if testkit.Simulate(t, TestPartitions) {
+		return
+	}
 	n := newNet(t)
 	nodes := []string{"a", "b", "c", "d"}
 	for _, a := range nodes {
@@ -286,12 +300,15 @@ func TestPartitions(t *testing.T) {
 
 // TestOpenConnectionsInPartition: messages are swallowed, streams halt.
 func TestOpenConnectionsInPartition(t *testing.T) {
+	if testkit.Simulate(t, TestOpenConnectionsInPartition) {
+		return
+	}
 	n := newNet(t)
 	s := serve(t, n.Node("b"))
 	messages, stream := dial(t, n.Node("a"), "b", faultnet.KindMessages), dial(t, n.Node("a"), "b", kindStream)
 	n.OneWay("a", "b")
 	mustSend(t, messages, 0, 10)
-	testkit.Eventually(t, time.Minute, "blocked frames", func() bool { return n.Stats().Blocked == 10 })
+	testkit.Eventually(t, 5*time.Second, "blocked frames", func() bool { return n.Stats().Blocked == 10 })
 	mustSend(t, stream, 100, 110)
 	n.Heal()
 	awaitNumbers(t, s, span(100, 110))
@@ -300,6 +317,9 @@ func TestOpenConnectionsInPartition(t *testing.T) {
 }
 
 func TestCut(t *testing.T) {
+	if testkit.Simulate(t, TestCut) {
+		return
+	}
 	n := newNet(t)
 	serve(t, n.Node("b"))
 	serve(t, n.Node("c"))
@@ -318,12 +338,15 @@ func TestCut(t *testing.T) {
 	}
 	n.SetFaults(faultnet.Faults{Cut: 1})
 	b = dial(t, n.Node("a"), "b", faultnet.KindMessages)
-	testkit.Eventually(t, time.Minute, "cut", func() bool { return send(b, 0, 1) != nil })
+	testkit.Eventually(t, 5*time.Second, "cut", func() bool { return send(b, 0, 1) != nil })
 }
 
 // TestBackPressure: a connection that is not read takes a bounded number of
 // bytes, and its deadlines hold; cutting it in a partition ends it.
 func TestBackPressure(t *testing.T) {
+	if testkit.Simulate(t, TestBackPressure) {
+		return
+	}
 	n := newNet(t)
 	release := make(chan struct{})
 	if _, err := n.Node("b").Serve(faultnet.KindMessages, func(net.Conn) { <-release }); err != nil {
@@ -348,6 +371,9 @@ func TestBackPressure(t *testing.T) {
 }
 
 func TestRawBytesPass(t *testing.T) {
+	if testkit.Simulate(t, TestRawBytesPass) {
+		return
+	}
 	n := newNet(t)
 	got := make(chan []byte, 1)
 	if _, err := n.Node("b").Serve(faultnet.KindMessages, func(c net.Conn) {
@@ -369,6 +395,9 @@ func TestRawBytesPass(t *testing.T) {
 }
 
 func TestEndpoints(t *testing.T) {
+	if testkit.Simulate(t, TestEndpoints) {
+		return
+	}
 	n := newNet(t)
 	a, b := n.Node("a"), n.Node("b")
 	if _, err := a.Dial(testkit.Context(t), "b", kindStream); !errors.Is(err, faultnet.ErrRefused) {
