@@ -53,14 +53,17 @@ func (c *Cluster) askFormat(ctx context.Context, nodes []string, request byte) e
 // Founder reports whether this start of the node has founded the cluster.
 func (c *Cluster) Founder() bool { return c.founder }
 
-// maxRaisePause bounds the pause between two attempts of FinishRaise.
-const maxRaisePause = 10 * time.Second
+// The pause between two attempts of FinishRaise doubles from firstRaisePause up to maxRaisePause.
+const (
+	firstRaisePause = 50 * time.Millisecond
+	maxRaisePause   = 10 * time.Second
+)
 
 // FinishRaise raises the format of the cluster if the directory of this node has it already, as that of a founder does, and tries until
 // ctx ends. Otherwise the first call that needs the format would fail if a member is down then. A cluster that was upgraded keeps the way
 // back until such a call.
 func (c *Cluster) FinishRaise(ctx context.Context) {
-	for pause := bootstrapInterval; c.host.Load().Store.FormatRaised() && !c.Raised(); pause = min(2*pause, maxRaisePause) {
+	for pause := firstRaisePause; c.host.Load().Store.FormatRaised() && !c.Raised(); pause = min(2*pause, maxRaisePause) {
 		if c.Raise(ctx) == nil || c.sleep(ctx, pause) != nil {
 			return
 		}

@@ -32,7 +32,7 @@ func (c *Cluster) listen() (err error) {
 		Self:           bootstrap.Peer{Node: c.cfg.NodeID, Directory: c.membership.Directory, Addr: c.cfg.Address, Zone: c.cfg.Zone},
 		Settings:       c.bootstrapSettings(),
 		OldestProtocol: OldestProtocol, NewestProtocol: Protocol,
-		Peers: c.cfg.Peers, Each: c.cfg.Each, Saved: saved, Logger: c.cfg.Logger, Interval: bootstrapInterval,
+		Peers: c.cfg.Peers, Each: c.cfg.Each, Saved: saved, Logger: c.cfg.Logger,
 		Save: func(data []byte) error { return c.cfg.Files.Save(foundingFile, data) },
 		Call: func(ctx context.Context, addr string, request []byte) ([]byte, error) {
 			return c.pool.Call(ctx, addr, methodBootstrap, request)
@@ -58,9 +58,6 @@ func (c *Cluster) peerConfig() peer.Config {
 		DialTimeout: time.Second, MaxBackoff: 200 * time.Millisecond, Heartbeat: 400 * time.Millisecond, DeadAfter: 1500 * time.Millisecond,
 	}
 }
-
-// bootstrapInterval is between two calls of a peer while this node is in no cluster.
-const bootstrapInterval = 50 * time.Millisecond
 
 // bootstrapSettings are what this node and others have to agree on to found a cluster.
 func (c *Cluster) bootstrapSettings() bootstrap.Settings {

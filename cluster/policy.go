@@ -171,7 +171,7 @@ func (c *Cluster) ClosePolicy() {}
 
 // pushCatalog sends a State to all members.
 func (c *Cluster) pushCatalog(ctx context.Context, state *catalog.State) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.pushWait)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pushTimeout)
 	defer cancel()
 	buf := state.Encode()
 	var calls sync.WaitGroup

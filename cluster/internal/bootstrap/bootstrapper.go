@@ -19,6 +19,10 @@ const (
 	// warningInterval then.
 	firstWarning    = time.Second
 	warningInterval = 5 * time.Second
+	// callInterval is the mean time between two calls of an address.
+	callInterval = 50 * time.Millisecond
+	// callTimeout bounds each call.
+	callTimeout = 2 * time.Second
 )
 
 // Config is what a Bootstrapper needs. Self, Settings and the functions must be given.
@@ -43,9 +47,7 @@ type Config struct {
 	// many goroutines at once.
 	Call func(ctx context.Context, addr string, request []byte) ([]byte, error)
 
-	Logger      *slog.Logger  // nil = none
-	Interval    time.Duration // between two calls of an address; 0 = 100 ms
-	CallTimeout time.Duration // 0 = 2 s
+	Logger *slog.Logger // nil = none
 }
 
 // NewCluster is what founders agree on. All of them get the same.
@@ -93,8 +95,6 @@ func New(cfg Config) (*Bootstrapper, error) {
 		return nil, err
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	cfg.Interval = cmp.Or(cfg.Interval, 100*time.Millisecond)
-	cfg.CallTimeout = cmp.Or(cfg.CallTimeout, 2*time.Second)
 	return &Bootstrapper{
 		cfg:  cfg,
 		core: newCore(cfg.Self, cfg.Settings, cfg.OldestProtocol, cfg.NewestProtocol, slices.Clone(cfg.Peers), d),
@@ -203,7 +203,7 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 					go func() { answers <- b.call(calls, addr, request) }()
 				}
 			}
-			tick.Reset(b.cfg.Interval/2 + rand.N(b.cfg.Interval))
+			tick.Reset(callInterval/2 + rand.N(callInterval))
 		case a := <-answers:
 			delete(calling, a.addr)
 			b.handleAnswer(a)
@@ -333,7 +333,7 @@ type answer struct {
 }
 
 func (b *Bootstrapper) call(ctx context.Context, addr string, request []byte) answer {
-	ctx, cancel := context.WithTimeout(ctx, b.cfg.CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	buf, err := b.cfg.Call(ctx, addr, request)
 	if err != nil {

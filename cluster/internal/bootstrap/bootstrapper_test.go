@@ -72,7 +72,7 @@ func (n *network) add(t *testing.T, cfg Config) *Bootstrapper {
 func config(n *network, i, expect int, peers ...string) Config {
 	return Config{
 		Self: peer(i), Settings: settings(expect), OldestProtocol: 1, NewestProtocol: 1, Peers: peers,
-		Save: func([]byte) error { return nil }, Call: n.call, Interval: 2 * time.Millisecond, CallTimeout: time.Minute,
+		Save: func([]byte) error { return nil }, Call: n.call,
 	}
 }
 
@@ -84,7 +84,7 @@ func addresses(n int) (list []string) {
 }
 
 func testContext(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -165,7 +165,7 @@ func foundTogether(t *testing.T, r *rand.Rand, expect, more int) {
 			}
 		})
 		if r.IntN(2) == 0 {
-			time.Sleep(time.Duration(r.IntN(1000)) * time.Microsecond) // another order, not a condition
+			time.Sleep(time.Duration(r.Int64N(int64(callInterval / 2)))) // another order, not a condition
 		}
 	}
 	wg.Wait()
@@ -184,6 +184,9 @@ func foundTogether(t *testing.T, r *rand.Rand, expect, more int) {
 }
 
 func TestAlone(t *testing.T) {
+	if testkit.Simulate(t, TestAlone) {
+		return
+	}
 	n := newNetwork(nil)
 	cfg := config(n, 0, 1)
 	cfg.Save = func(data []byte) error { cfg.Saved = bytes.Clone(data); return nil }
@@ -234,6 +237,9 @@ func memberAt(t *testing.T, n *network, i int, m Membership) {
 
 // TestRefusals wants the starter to be told what differs.
 func TestRefusals(t *testing.T) {
+	if testkit.Simulate(t, TestRefusals) {
+		return
+	}
 	good := Membership{Cluster: dir(50), Name: "test", Shards: 30, Addresses: addresses(1)}
 	for what, c := range map[string]struct {
 		why   string
@@ -290,6 +296,9 @@ func TestRefusals(t *testing.T) {
 
 // TestSaysForWhomItWaits ends a bootstrap that cannot be.
 func TestSaysForWhomItWaits(t *testing.T) {
+	if testkit.Simulate(t, TestSaysForWhomItWaits) {
+		return
+	}
 	n := newNetwork(nil)
 	ctx, cancel := context.WithCancel(testContext(t))
 	asked := make(chan struct{}, 1000)

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { testkit.VerifyNoLeaks(m) }
 
-// waitTimeout is above what anything here takes.
+// waitTimeout is above the longest wait here: a node is forgotten after some 70 s.
 const waitTimeout = 90 * time.Second
 
 // testLog is a logger that ends with the test.

@@ -17,7 +17,7 @@ import (
 	"github.com/distributedcache/cache/internal/testkit"
 )
 
-const testTimeout = time.Minute
+const testTimeout = 10 * time.Second
 
 // TestCallSizes: bodies of every length class come and go whole.
 func TestCallSizes(t *testing.T) {
@@ -281,15 +281,6 @@ func TestGivenUpEarly(t *testing.T) {
 }
 
 func TestOverload(t *testing.T) {
-	release := make(chan struct{})
-	var entered atomic.Int64
-	h := funcs{serve: func(ctx context.Context, m uint8, _ []byte) ([]byte, error) {
-		if m == 1 {
-			entered.Add(1)
-			<-release
-		}
-		return nil, nil
-	}}
 	for _, c := range []struct {
 		name           string
 		client, server Config
@@ -299,22 +290,27 @@ func TestOverload(t *testing.T) {
 		{"connection", Config{}, Config{MaxInFlight: 5}, 5}, // the hello tells the client
 		{"handlers", Config{}, Config{Concurrency: 4}, 4},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			release = make(chan struct{})
-			entered.Store(0)
-			n := newTCPNet(t)
-			c.client.Network, c.server.Network = n, n
+		t.Run(c.name, testkit.Bubble(func(t *testing.T) {
+			release := make(chan struct{})
+			h := funcs{serve: func(ctx context.Context, m uint8, _ []byte) ([]byte, error) {
+				if m == 1 {
+					<-release
+				}
+				return nil, nil
+			}}
+			n := newNet(t)
+			c.client.Network, c.server.Network = n.Node("a"), n.Node("b")
 			startServer(t, c.server, h)
 			p := startPool(t, c.client)
 			ctx := testkit.Context(t)
-			if _, err := p.Call(ctx, n.addr(), 0, nil); err != nil {
+			if _, err := p.Call(ctx, "b", 0, nil); err != nil {
 				t.Fatal(err)
 			}
 			var answered, refused atomic.Int64
 			var wg sync.WaitGroup
 			for range 30 {
 				wg.Go(func() {
-					_, err := p.Call(ctx, n.addr(), 1, nil)
+					_, err := p.Call(ctx, "b", 1, nil)
 					if errors.Is(err, base.ErrOverloaded) {
 						refused.Add(1)
 					} else if err == nil {
@@ -330,15 +326,15 @@ func TestOverload(t *testing.T) {
 			if answered.Load() != c.accepted {
 				t.Errorf("%d answers", answered.Load())
 			}
-			if _, err := p.Call(ctx, n.addr(), 0, nil); err != nil {
+			if _, err := p.Call(ctx, "b", 0, nil); err != nil {
 				t.Error(err)
 			}
-		})
+		}))
 	}
 }
 
 // TestAnsweredCallsDoNotCount: as many callers as handlers may run are never refused, though each asks
-// again as soon as it has its answer.
+// again as soon as it has its answer. It runs on real sockets: a simulated latency would let each handler end first.
 func TestAnsweredCallsDoNotCount(t *testing.T) {
 	const callers = 8
 	n := newTCPNet(t)

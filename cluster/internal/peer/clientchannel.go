@@ -49,7 +49,7 @@ type call struct {
 // dial connects to the endpoint.
 func dial(ctx context.Context, e *endpoint) (*clientChannel, error) {
 	s := &clientChannel{endpoint: e, cfg: &e.pool.cfg, born: time.Now(), calls: map[uint64]*call{}}
-	s.out, s.lastUse, s.renewAt = newSendQueue(&s.mu), s.born, s.born.Add(s.cfg.MaxConnAge)
+	s.out, s.lastUse, s.renewAt = newSendQueue(&s.mu), s.born, s.born.Add(maxConnAge)
 	s.ctx, s.end = context.WithCancelCause(e.pool.ctx)
 	stop := context.AfterFunc(ctx, func() { s.end(context.Cause(ctx)) })
 	calls, long, err := s.connect(ctx)
@@ -165,11 +165,11 @@ func (s *clientChannel) tick(now time.Time) {
 		s.lastUse = now
 	}
 	age := now.Sub(s.born)
-	s.retired = s.retired || age >= 2*s.cfg.MaxConnAge || now.Sub(s.lastUse) >= s.cfg.IdleTimeout
-	end := s.retired && (!busy || age >= 2*s.cfg.MaxConnAge && s.streams == 0) // a backup of a shard may take hours
+	s.retired = s.retired || age >= 2*maxConnAge || now.Sub(s.lastUse) >= s.cfg.IdleTimeout
+	end := s.retired && (!busy || age >= 2*maxConnAge && s.streams == 0) // a backup of a shard may take hours
 	renew := !s.retired && !now.Before(s.renewAt)
 	if renew {
-		s.renewAt = now.Add(s.cfg.MaxConnAge / renewals)
+		s.renewAt = now.Add(maxConnAge / renewals)
 	}
 	var spare *stream
 	if len(s.idle) > keptStreams {
@@ -190,7 +190,11 @@ func (s *clientChannel) tick(now time.Time) {
 // keptStreams is how many idle streams a channel keeps for long. Each takes one of the connections that the peer accepts.
 const keptStreams = 2
 
-// renewals is how often another connection is tried in the place of one that has MaxConnAge.
+// maxConnAge is the age at which another channel is opened in the place of one, so that new certificates take
+// effect. If none can be opened, the old one takes calls for as long again. Streams stay until they end.
+const maxConnAge = time.Hour
+
+// renewals is how often another connection is tried in the place of one that has maxConnAge.
 const renewals = 60
 
 // retire ends the channel once its calls have ended.

@@ -61,9 +61,6 @@ type Config struct {
 	DeadAfter time.Duration
 	// IdleTimeout is how long a channel without calls stays open: 5 minutes.
 	IdleTimeout time.Duration
-	// MaxConnAge is the age at which another channel is opened in the place of one, so that new certificates
-	// take effect: an hour. If none can be opened, the old one takes calls for as long again. Streams stay until they end.
-	MaxConnAge time.Duration
 	// MaxBackoff bounds the pause after a failure to connect, in which all
 	// calls fail at once: 2 s.
 	MaxBackoff time.Duration
@@ -82,7 +79,6 @@ func (c Config) withDefaults() Config {
 	c.Heartbeat = cmp.Or(c.Heartbeat, 750*time.Millisecond)
 	c.DeadAfter = cmp.Or(c.DeadAfter, 2500*time.Millisecond)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 5*time.Minute)
-	c.MaxConnAge = cmp.Or(c.MaxConnAge, time.Hour)
 	c.MaxBackoff = cmp.Or(c.MaxBackoff, 2*time.Second)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
