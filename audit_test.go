@@ -41,18 +41,11 @@ func auditLines(t testing.TB, dir string, words ...string) (found []string) {
 	return found
 }
 
-// awaitAudit returns once the audit of c, in dir, has all that was done before. Usually it has at once; but a
-// call does not wait for a disk that takes more than a second, and its line follows later.
-func awaitAudit(t testing.TB, c *cache.Cache, dir string) {
-	t.Helper()
-	mark := cache.NewRequestID().String()
-	_ = c.Admin().DeleteRole(t.Context(), mark) // there is none, which is written down too
-	testkit.Eventually(t, time.Minute, "the lines of all calls in the audit", func() bool { return len(auditLines(t, dir, mark)) > 0 })
-}
-
 // TestAudit: what was done is in the audit once, with who did it, and so is what was refused.
 func TestAudit(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestAudit) {
+		return
+	}
 	ctx, dir := testkit.Context(t), t.TempDir()
 	opts := cache.Options{NodeID: "n1"}
 	opts.Security.Audit.Dir = dir
@@ -91,7 +84,6 @@ func TestAudit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	awaitAudit(t, c, dir)
 	anna := `"who":"anna","via":"10.0.0.7"`
 	for _, want := range []struct {
 		lines int
@@ -122,7 +114,9 @@ func TestAudit(t *testing.T) {
 
 // A transaction whose function gives up or panics was not applied, whatever it has called.
 func TestAuditOfTransactionsThatGaveUp(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestAuditOfTransactionsThatGaveUp) {
+		return
+	}
 	ctx, dir, opts := testkit.Context(t), t.TempDir(), cache.Options{}
 	opts.Security.Audit = cache.AuditOptions{Dir: dir, Data: cache.AuditAll}
 	c := open(t, opts)
@@ -140,7 +134,6 @@ func TestAuditOfTransactionsThatGaveUp(t *testing.T) {
 	update("plain", func() error { return errors.New("not enough money") })
 	update("other", func() error { return &cache.Error{Outcome: cache.OutcomeApplied, Err: cache.ErrAuditUnavailable} })
 	update("absent", func() error { return cache.ErrNotFound })
-	awaitAudit(t, c, dir)
 	for _, key := range []string{"panics", "plain", "other", "absent"} {
 		if got := auditLines(t, dir, `"do":"update"`, `"keys":["`+key+`:"]`); len(got) != 1 || !strings.Contains(got[0], `"outcome":"not applied"`) {
 			t.Errorf("%s: %q", key, got)
@@ -151,7 +144,9 @@ func TestAuditOfTransactionsThatGaveUp(t *testing.T) {
 // TestEveryReadIsInTheAudit finds the methods by itself: with AuditAll each leaves the keys or the range that
 // it is about, also those of a transaction.
 func TestEveryReadIsInTheAudit(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestEveryReadIsInTheAudit) {
+		return
+	}
 	dir, opts := t.TempDir(), cache.Options{}
 	opts.Security.Audit = cache.AuditOptions{Dir: dir, Data: cache.AuditAll}
 	c := open(t, opts)
@@ -165,7 +160,6 @@ func TestEveryReadIsInTheAudit(t *testing.T) {
 			}
 			before := len(auditLines(t, dir, `"who":"ann"`))
 			_ = callAny(t, name, value.Method(i))
-			awaitAudit(t, c, dir)
 			lines, want := auditLines(t, dir, `"who":"ann"`)[before:], 1
 			if name == "Session.Watch" {
 				want = 2 // its begin and its end
@@ -180,7 +174,6 @@ func TestEveryReadIsInTheAudit(t *testing.T) {
 	if err := s.View(t.Context(), func(tx *cache.Tx) error { every(tx); return nil }); err != nil {
 		t.Error(err)
 	}
-	awaitAudit(t, c, dir)
 	for what, want := range map[string]int{`"range":"[:, end)","outcome":"read"`: 1, `"keys":["p:s","p:s"],"outcome":"read"`: 1, `"do":"view"`: 3} {
 		if lines := auditLines(t, dir, `"who":"ann"`)[before:]; strings.Count(strings.Join(lines, ""), what) != want {
 			t.Errorf("a view left %q, want %s %d times", lines, what, want)
@@ -191,7 +184,9 @@ func TestEveryReadIsInTheAudit(t *testing.T) {
 // TestOverlookedRefusal: a function that is refused a key leaves a trail, also if it goes on as if nothing
 // had happened, and what it may not write does not appear as written.
 func TestOverlookedRefusal(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestOverlookedRefusal) {
+		return
+	}
 	dir, opts := t.TempDir(), cache.Options{}
 	opts.Security.Audit.Dir = dir
 	c := open(t, opts)
@@ -204,7 +199,6 @@ func TestOverlookedRefusal(t *testing.T) {
 	if err := errors.Join(err, s.View(t.Context(), probe)); err != nil {
 		t.Fatal(err)
 	}
-	awaitAudit(t, c, dir)
 	for what, want := range map[string]int{
 		`"do":"update","key":"secret:w","outcome":"denied"`: 1, `"do":"update","key":"secret:r","outcome":"denied"`: 1, `"do":"view","key":"secret:r","outcome":"denied"`: 1,
 		`"keys":["mine:w"],"outcome":"applied"`: 1, "secret": 3,
@@ -217,14 +211,15 @@ func TestOverlookedRefusal(t *testing.T) {
 
 // TestAuditOfAdministrationOnly: without calls about data, those that are refused are still there.
 func TestAuditOfAdministrationOnly(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestAuditOfAdministrationOnly) {
+		return
+	}
 	ctx, dir, opts := testkit.Context(t), t.TempDir(), cache.Options{}
 	opts.Security.Audit = cache.AuditOptions{Dir: dir, Data: cache.AuditNone}
 	c := open(t, opts)
 	s := as(t, c, cache.Rule{Range: cache.Primary("a"), Allow: cache.MayWrite})
 	mustPut(t, s, cache.K("a", "1"))
 	wantError(t, "put", second(s.Put(ctx, cache.K("b", "1"), nil)), cache.ErrPermission)
-	awaitAudit(t, c, dir)
 	for what, want := range map[string]int{`"a:1"`: 0, `"do":"put","key":"b:1","outcome":"denied"`: 1, `"do":"putrole"`: 1} {
 		if lines := auditLines(t, dir, what); len(lines) != want {
 			t.Errorf("%s: %q, want %d lines", what, lines, want)
@@ -234,13 +229,14 @@ func TestAuditOfAdministrationOnly(t *testing.T) {
 
 // TestAuditOfTooMuch: what is refused for its length fills no disk.
 func TestAuditOfTooMuch(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestAuditOfTooMuch) {
+		return
+	}
 	dir, opts := t.TempDir(), cache.Options{}
 	opts.Security.Audit.Dir = dir
 	c := open(t, opts)
 	s := as(t, c, cache.Rule{Range: cache.Primary("a"), Allow: cache.MayWrite}).Via(strings.Repeat("x", 1<<20))
 	wantError(t, "put", second(s.Put(t.Context(), cache.K(strings.Repeat("\x00", 1<<20), ""), nil)), cache.ErrTooLarge)
-	awaitAudit(t, c, dir)
 	if lines := auditLines(t, dir, `"do":"put"`); len(lines) != 1 || len(lines[0]) > 32<<10 {
 		t.Errorf("%d lines, of %d bytes", len(lines), len(strings.Join(lines, "")))
 	}
@@ -248,40 +244,33 @@ func TestAuditOfTooMuch(t *testing.T) {
 
 // TestAuditStrict: what cannot be written down is not done.
 func TestAuditStrict(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestAuditStrict) {
+		return
+	}
 	ctx, dir := testkit.Context(t), filepath.Join(t.TempDir(), "audit")
 	secret := []byte("a secret")
 	opts := cache.Options{}
 	opts.Security.Audit = cache.AuditOptions{Dir: dir, Strict: true, Data: cache.AuditAll, KeyHash: secret}
 	c := open(t, opts)
 	key := cache.K("creditcard 4111 1111 1111 1111", "")
-	version := cache.Version(0)
-	testkit.Eventually(t, time.Minute, "a call that the disk does not hold up", func() (done bool) {
-		v, err := c.Put(ctx, key, nil)
-		if version = v; err != nil && !errors.Is(err, cache.ErrAuditUnavailable) {
-			t.Fatal(err)
-		}
-		return err == nil
-	})
+	version, err := c.Put(ctx, key, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
 	if n := len(auditLines(t, dir, cache.AuditKey(secret, key), fmt.Sprintf(`"version":%d,`, version))); n != 1 || len(auditLines(t, dir, "creditcard")) > 0 {
 		t.Errorf("%d lines with the hash of the key, or some with the key", n)
 	}
 	backup := filepath.Join(t.TempDir(), "backup")
-	testkit.Eventually(t, time.Minute, "a backup", func() bool {
-		for _, err := range c.Admin().Backup(ctx, backup) {
-			if err != nil && !errors.Is(err, cache.ErrAuditUnavailable) {
-				t.Log(err)
-			}
-		}
-		return cache.VerifyBackup(ctx, backup) == nil // also if only its line was too late
-	})
+	if err := errors.Join(drain(c.Admin().Backup(ctx, backup)), cache.VerifyBackup(ctx, backup)); err != nil {
+		t.Fatal(err)
+	}
 	if err := os.RemoveAll(dir); err != nil { // and make it impossible to begin again
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(dir, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, time.Minute, "calls are refused", func() bool {
+	testkit.Eventually(t, 10*time.Second, "calls are refused", func() bool {
 		_, err := c.Put(ctx, key, nil)
 		return errors.Is(err, cache.ErrAuditUnavailable)
 	})
@@ -298,7 +287,7 @@ func TestAuditStrict(t *testing.T) {
 	if err := errors.Join(os.Remove(dir), os.Mkdir(dir, 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, time.Minute, "calls go on", func() bool { _, err := c.Put(ctx, key, nil); return err == nil })
+	testkit.Eventually(t, 10*time.Second, "calls go on", func() bool { _, err := c.Put(ctx, key, nil); return err == nil })
 	report, err := cache.VerifyAudit(ctx, dir)
 	if err != nil || len(report.Problems) != 1 || !strings.Contains(report.Problems[0], "missing") {
 		t.Errorf("%+v, %v", report, err)
@@ -307,12 +296,14 @@ func TestAuditStrict(t *testing.T) {
 
 // A drain goes on when its caller has left, and the audit says so.
 func TestAuditOfADrain(t *testing.T) {
-	t.Parallel()
-	ctx, dir := testkit.Context(t), t.TempDir()
+	if testkit.Simulate(t, TestAuditOfADrain) {
+		return
+	}
+	ctx, dir, net := testkit.Context(t), t.TempDir(), newNetwork(t)
 	openOne := func(audit string, peers ...string) *cache.Cache {
 		opts := cache.Options{Dir: t.TempDir(), Cluster: cache.ClusterOptions{Addr: "127.0.0.1:0", Insecure: true, Peers: peers}}
 		opts.Security.Audit.Dir = audit
-		c, err := cache.OpenContext(ctx, opts)
+		c, err := net.openWith(ctx, opts)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -340,7 +331,6 @@ func TestAuditOfADrain(t *testing.T) {
 	if _, err := a.Admin().ChangeSettings(ctx, cache.ClusterSettings{DeadNodeGrace: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
-	awaitAudit(t, a, dir)
 	if lines := auditLines(t, dir, `"do":"changesettings"`, `"about":"dead node grace 1h0m0s"`); len(lines) != 1 {
 		t.Errorf("%d lines say which setting was changed", len(lines))
 	}
@@ -353,7 +343,9 @@ func TestAuditOfADrain(t *testing.T) {
 
 // The audit says which rights were given.
 func TestAuditOfRights(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestAuditOfRights) {
+		return
+	}
 	dir, ctx, opts := t.TempDir(), testkit.Context(t), cache.Options{}
 	opts.Security.Audit = cache.AuditOptions{Dir: dir}
 	c := open(t, opts)
@@ -368,7 +360,6 @@ func TestAuditOfRights(t *testing.T) {
 	if _, _, err := c.Admin().CreateToken(ctx, "carol", nil, time.Hour); !errors.Is(err, cache.ErrInvalid) {
 		t.Errorf("a token without roles: %v", err)
 	}
-	awaitAudit(t, c, dir)
 	for _, want := range []string{
 		`"do":"createtoken","about":"carol"`,
 		`"about":"teller","grants":"[a-:, a.:): MayRead|MayWrite; [:, end): not MaySecure"`,
@@ -382,7 +373,9 @@ func TestAuditOfRights(t *testing.T) {
 
 // The last rule of a long role is in the audit too: it may be the one that grants everything.
 func TestAuditOfALongRole(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestAuditOfALongRole) {
+		return
+	}
 	opts, dir := cache.Options{}, t.TempDir()
 	opts.Security.Audit.Dir = dir
 	c, role := open(t, opts), cache.Role{Name: "long"}
@@ -393,7 +386,6 @@ func TestAuditOfALongRole(t *testing.T) {
 	if err := c.Admin().PutRole(t.Context(), role); err != nil {
 		t.Fatal(err)
 	}
-	awaitAudit(t, c, dir)
 	if lines := auditLines(t, dir, `"do":"putrole"`, "MaySecure"); len(lines) != 1 {
 		t.Errorf("%d lines have the last rule", len(lines))
 	}

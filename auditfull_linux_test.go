@@ -17,8 +17,7 @@ import (
 func TestAuditOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	for name, strict := range map[string]bool{"strict": true, "not strict": false} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, testkit.Bubble(func(t *testing.T) {
 			dir, ctx, key := t.TempDir(), testkit.Context(t), cache.K("p", "s")
 			if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=256k"); err != nil {
 				t.Skipf("a file system of its own: %v", err) // it takes root
@@ -36,7 +35,7 @@ func TestAuditOnAFullDisk(t *testing.T) {
 			}
 			fillDisk(t, other)
 			refused, version := 0, cache.Version(0)
-			testkit.Eventually(t, time.Minute, "a full disk", func() bool {
+			testkit.Eventually(t, 10*time.Second, "a full disk", func() bool {
 				v, err := c.Put(ctx, key, []byte("v"))
 				if err != nil {
 					refused++
@@ -61,7 +60,7 @@ func TestAuditOnAFullDisk(t *testing.T) {
 			if err := os.Remove(other); err != nil {
 				t.Fatal(err)
 			}
-			testkit.Eventually(t, time.Minute, "room", func() bool { return !alerted() })
+			testkit.Eventually(t, 10*time.Second, "room", func() bool { return !alerted() })
 			mustPut(t, c, key)
 			report, err := c.Admin().AuditVerify(ctx)
 			if err != nil || len(report.Problems) > 0 {
@@ -70,7 +69,7 @@ func TestAuditOnAFullDisk(t *testing.T) {
 			if n := len(auditLines(t, opts.Security.Audit.Dir, `"do":"lost","count":`)); n == 0 {
 				t.Error("nothing says that records are missing")
 			}
-		})
+		}))
 	}
 }
 

@@ -16,9 +16,8 @@ import (
 	"github.com/distributedcache/cache/security"
 )
 
-// settleTimeout is for a cluster to have its replicas where they should be: five seconds on an idle machine, and half a
-// minute on one with ten times as much to do as it has processors.
-const settleTimeout = 3 * time.Minute
+// settleTimeout is for a cluster to have its replicas where they should be, in simulated time.
+const settleTimeout = 30 * time.Second
 
 // network connects the nodes of a test: in memory in simulated time, else by loopback.
 type network struct {
@@ -45,14 +44,7 @@ func (n *network) open(dir string, peers ...string) *cache.Cache {
 		Storage: cache.StorageOptions{MemTableBytes: 2 << 20, BlockCacheBytes: 1 << 20, ReadCacheBytes: 1 << 20},
 		Cluster: cache.ClusterOptions{Addr: "127.0.0.1:0", Insecure: true, Peers: peers},
 	}
-	open := cache.OpenContext
-	if n.opened++; n.memory != nil {
-		endpoint := n.memory.Node(fmt.Sprint("127.0.0.1:", n.opened))
-		open = func(ctx context.Context, opts cache.Options) (*cache.Cache, error) {
-			return cache.OpenOn(ctx, opts, endpoint)
-		}
-	}
-	c, err := open(testkit.Context(n.t), opts)
+	c, err := n.openWith(testkit.Context(n.t), opts)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -62,6 +54,19 @@ func (n *network) open(dir string, peers ...string) *cache.Cache {
 		}
 	})
 	return c
+}
+
+// openWith is cache.OpenContext on this network. Nodes that have fixed ports may be opened concurrently.
+func (n *network) openWith(ctx context.Context, opts cache.Options) (*cache.Cache, error) {
+	addr := opts.Cluster.Addr
+	if n.memory == nil || addr == "" {
+		return cache.OpenContext(ctx, opts)
+	}
+	if addr == "127.0.0.1:0" {
+		n.opened++
+		addr = fmt.Sprint("127.0.0.1:", n.opened)
+	}
+	return cache.OpenOn(ctx, opts, n.memory.Node(addr))
 }
 
 // three opens the nodes of a new cluster.
@@ -130,7 +135,8 @@ func TestThreePeers(t *testing.T) {
 			t.Errorf("node %d: %d items", i, n)
 		}
 	}
-	testkit.Eventually(t, settleTimeout, "three replicas of every shard", func() bool {
+	const busyMachine = 3 * time.Minute // an idle one takes five seconds
+	testkit.Eventually(t, busyMachine, "three replicas of every shard", func() bool {
 		shards, err := first.Admin().Shards(ctx)
 		if err != nil {
 			return false
@@ -199,6 +205,7 @@ func TestAloneThenClustered(t *testing.T) {
 
 // Nodes with certificates of one CA are a cluster; whoever has none, or one of
 // another CA, is not let in.
+// Only real connections have certificates, so the test takes real time.
 func TestPeersWithCertificates(t *testing.T) {
 	t.Parallel()
 	ctx, dir := testkit.Context(t), t.TempDir()

@@ -18,12 +18,8 @@ import (
 // TestDeleteRange compares random puts, deletes and removals of ranges, few keys and many, with a map, and a watch of everything
 // with both.
 func TestDeleteRange(t *testing.T) {
-	for name, c := range map[string]*cache.Cache{
-		"alone":   open(t, cache.Options{Dir: t.TempDir()}),
-		"cluster": newNetwork(t).open(t.TempDir()),
-	} {
-		t.Run(name, func(t *testing.T) { deleteRanges(t, c) })
-	}
+	t.Run("alone", testkit.Bubble(func(t *testing.T) { deleteRanges(t, open(t, cache.Options{Dir: t.TempDir()})) }))
+	t.Run("cluster", testkit.Bubble(func(t *testing.T) { deleteRanges(t, newNetwork(t).open(t.TempDir())) }))
 }
 
 func deleteRanges(t *testing.T, c *cache.Cache) {
@@ -100,6 +96,9 @@ func compare(t *testing.T, c *cache.Cache, model map[cache.Key]string) {
 // TestWatchOfARangeThatIsDeletedMeanwhile: the shards delete their parts of a range one after the other, and keys that are written in
 // between stay. A watch must not take them for gone.
 func TestWatchOfARangeThatIsDeletedMeanwhile(t *testing.T) {
+	if testkit.Simulate(t, TestWatchOfARangeThatIsDeletedMeanwhile) {
+		return
+	}
 	for name, c := range map[string]*cache.Cache{"alone": open(t, cache.Options{}), "cluster": newNetwork(t).open(t.TempDir())} {
 		ctx, f := testkit.Context(t), &follower{items: map[cache.Key]cache.Item{}}
 		f.until(t, c, cache.All(), current)

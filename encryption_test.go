@@ -182,8 +182,10 @@ func TestKeyProviderThatHangs(t *testing.T) {
 // TestEncryptionInACluster: the raft log, its files and the catalog show nothing either, and
 // neither does a backup.
 func TestEncryptionInACluster(t *testing.T) {
-	t.Parallel()
-	ctx, dir := testkit.Context(t), t.TempDir()
+	if testkit.Simulate(t, TestEncryptionInACluster) {
+		return
+	}
+	ctx, dir, net := testkit.Context(t), t.TempDir(), newNetwork(t)
 	kek := filepath.Join(dir, "kek")
 	if err := cache.NewKeyFile(kek); err != nil {
 		t.Fatal(err)
@@ -195,7 +197,7 @@ func TestEncryptionInACluster(t *testing.T) {
 	opts.Security.Encryption.Keys = cache.KeyFile(kek)
 	key, backup := cache.K("a-known-primary", "s"), filepath.Join(dir, "backup")
 	for range 3 {
-		c, err := cache.OpenContext(ctx, opts)
+		c, err := net.openWith(ctx, opts)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -68,6 +68,7 @@ func serving(ctx context.Context, c *cache.Cache, n int) []cache.ShardInfo {
 }
 
 // exampleContext bounds an example; it is many times what a slow machine needs.
+// Examples take real time: they open real sockets, as the programs of users do.
 func exampleContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), 4*time.Minute)
 }

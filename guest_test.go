@@ -20,6 +20,7 @@ const guestVariable = "CACHE_TEST_GUEST"
 
 // TestGuest: a process that embeds nodes of a cluster gets no HTTP handlers, no
 // output, and no goroutine or connection that outlives them.
+// Time is real, as the process and its sockets are.
 func TestGuest(t *testing.T) {
 	if os.Getenv(guestVariable) != "" {
 		beGuest(t)

@@ -72,8 +72,10 @@ func TestRecover(t *testing.T) {
 // The directories of an encrypted cluster, each with a key of its own, become one that is encrypted with a new key.
 // Roles and tokens come along.
 func TestRecoverAnEncryptedCluster(t *testing.T) {
-	t.Parallel()
-	ctx, tmp := testkit.Context(t), t.TempDir()
+	if testkit.Simulate(t, TestRecoverAnEncryptedCluster) {
+		return
+	}
+	ctx, tmp, net := testkit.Context(t), t.TempDir(), newNetwork(t)
 	key := func(name string) string { return filepath.Join(tmp, name+".key") }
 	var dirs, peers []string
 	var nodes []*cache.Cache
@@ -86,7 +88,7 @@ func TestRecoverAnEncryptedCluster(t *testing.T) {
 		}
 		opts := cache.Options{Dir: filepath.Join(tmp, name), Shards: 2, Cluster: cache.ClusterOptions{Addr: "127.0.0.1:0", Insecure: true, Peers: peers}}
 		opts.Security.Encryption.Keys = cache.KeyFile(key(name))
-		c, err := cache.OpenContext(ctx, opts)
+		c, err := net.openWith(ctx, opts)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -225,7 +227,9 @@ func refuseToRecover(t *testing.T, ctx context.Context, sound string) {
 
 // Check reads the raft log too, without which a node of a cluster does not open.
 func TestCheckOfADamagedRaftLog(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestCheckOfADamagedRaftLog) {
+		return
+	}
 	ctx := testkit.Context(t)
 	dirs, _ := closedCluster(t, ctx)
 	if report, err := cache.Check(ctx, dirs[0]); err != nil || len(report.Problems) > 0 {

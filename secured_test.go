@@ -19,6 +19,7 @@ import (
 
 // TestFIPS runs tests of encryption, tokens, audit, backups and TLS once more in a process that
 // has GODEBUG=fips140=on.
+// Time is real, as the process is.
 func TestFIPS(t *testing.T) {
 	t.Parallel()
 	if fips140.Enabled() {
@@ -55,14 +56,14 @@ func securedNode(t *testing.T, dir string, addrs []string, i int) cache.Options 
 }
 
 // openAll opens nodes that wait for one another.
-func openAll(t *testing.T, options func(i int) cache.Options, n int) []*cache.Cache {
+func openAll(t *testing.T, net *network, options func(i int) cache.Options, n int) []*cache.Cache {
 	t.Helper()
 	ctx, nodes := testkit.Context(t), make([]*cache.Cache, n)
 	var opening sync.WaitGroup
 	for i := range nodes {
 		o := options(i)
 		opening.Go(func() {
-			c, err := cache.OpenContext(ctx, o)
+			c, err := net.openWith(ctx, o)
 			if err == nil {
 				err = c.Ready(ctx)
 			}
@@ -96,11 +97,13 @@ func stopAll(t *testing.T, nodes []*cache.Cache) {
 // have restarted. When it is revoked on one node, all refuse the sessions that it has. A change of tokens
 // waits for a second for nodes that do not answer; these learn of it later.
 func TestSecuredCluster(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestSecuredCluster) {
+		return
+	}
 	ctx, dir := testkit.Context(t), t.TempDir()
-	addrs := freeAddresses(3)
+	net, addrs := newNetwork(t), []string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"}
 	options := func(i int) cache.Options { return securedNode(t, dir, addrs, i) }
-	nodes := openAll(t, options, 3)
+	nodes := openAll(t, net, options, 3)
 	for i := range 12 {
 		mustPut(t, nodes[0], cache.K(fmt.Sprint("a-", i), ""))
 		mustPut(t, nodes[0], cache.K(fmt.Sprint("b-", i), ""))
@@ -125,7 +128,7 @@ func TestSecuredCluster(t *testing.T) {
 		}
 		if round == 0 {
 			stopAll(t, nodes)
-			nodes = openAll(t, options, 3)
+			nodes = openAll(t, net, options, 3)
 		}
 	}
 	if err := nodes[2].Admin().RevokeToken(ctx, token.ID); err != nil {

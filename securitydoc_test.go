@@ -22,7 +22,6 @@ import (
 	"fmt"
 	"log"
 	"os"
-	"time"
 
 	"github.com/distributedcache/cache"
 )
@@ -57,6 +56,7 @@ func main() {
 `
 
 // TestSecurityDocument runs what docs/security.md shows, with its directories in a new one.
+// Time is real: the samples are a program of their own.
 func TestSecurityDocument(t *testing.T) {
 	testkit.NotShort(t)
 	t.Parallel()

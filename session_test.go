@@ -39,7 +39,7 @@ var harmless = []string{"Session.Admin", "Session.Principal", "Session.Via", "Tx
 
 // refusals calls every exported method of v and returns those that did not refuse with
 // ErrPermission, or did not leave one line about that in the audit.
-func refusals(t *testing.T, c *cache.Cache, v any, auditDir string, args ...any) (others []string) {
+func refusals(t *testing.T, v any, auditDir string, args ...any) (others []string) {
 	t.Helper()
 	value := reflect.ValueOf(v)
 	for i := range value.NumMethod() {
@@ -51,7 +51,6 @@ func refusals(t *testing.T, c *cache.Cache, v any, auditDir string, args ...any)
 		if err := callAny(t, name, value.Method(i), args...); !errors.Is(err, cache.ErrPermission) {
 			others = append(others, name+": "+errorText(err))
 		}
-		awaitAudit(t, c, auditDir)
 		if lines := len(auditLines(t, auditDir, `"outcome":"denied"`)) - before; lines != 1 {
 			others = append(others, fmt.Sprintf("%s: %d lines in the audit", name, lines))
 		}
@@ -105,7 +104,9 @@ func callAny(t *testing.T, name string, method reflect.Value, args ...any) error
 
 // TestEveryMethodRefuses finds the methods by itself, so that a new one cannot be forgotten.
 func TestEveryMethodRefuses(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestEveryMethodRefuses) {
+		return
+	}
 	opts, dir := cache.Options{}, t.TempDir()
 	opts.Security.Audit.Dir = dir
 	c := open(t, opts)
@@ -114,12 +115,12 @@ func TestEveryMethodRefuses(t *testing.T) {
 		t.Fatal(err)
 	}
 	elsewhere := as(t, c, cache.Rule{Range: cache.Primary("elsewhere"), Allow: cache.MayRead | cache.MayWrite})
-	found := slices.Concat(refusals(t, c, nobody, dir), refusals(t, c, nobody.Admin(), dir), refusals(t, c, elsewhere.Admin(), dir))
+	found := slices.Concat(refusals(t, nobody, dir), refusals(t, nobody.Admin(), dir), refusals(t, elsewhere.Admin(), dir))
 	// Who may not make a call at all hears that, and not what is wrong with its arguments.
 	wrong := []any{"", 0, -time.Hour, []string{}, cache.Role{}, cache.RequestID{}, make([]byte, 2<<20), []cache.Op{cache.PutOp(cache.K("p", "s"), make([]byte, 2<<20))}}
-	found = slices.Concat(found, refusals(t, c, nobody, dir, wrong...), refusals(t, c, nobody.Admin(), dir, wrong...))
+	found = slices.Concat(found, refusals(t, nobody, dir, wrong...), refusals(t, nobody.Admin(), dir, wrong...))
 	_, err = elsewhere.Update(t.Context(), func(tx *cache.Tx) error {
-		found = append(found, refusals(t, c, tx, dir)...)
+		found = append(found, refusals(t, tx, dir)...)
 		return nil
 	})
 	if len(found) > 0 || err != nil {

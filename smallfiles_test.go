@@ -32,7 +32,10 @@ func smallFiles(t *testing.T, dir string) (files []string) {
 // A node starts with all it had although a bit has flipped in a small file of its directory.
 func TestOneDamagedSmallFile(t *testing.T) {
 	testkit.NotShort(t)
-	t.Parallel()
+	if testkit.Simulate(t, TestOneDamagedSmallFile) {
+		return
+	}
+	net := newNetwork(t)
 	for name, cluster := range map[string]cache.ClusterOptions{
 		"alone":   {},
 		"cluster": {Addr: "127.0.0.1:0", Insecure: true},
@@ -40,7 +43,7 @@ func TestOneDamagedSmallFile(t *testing.T) {
 		opts := cache.Options{Dir: t.TempDir(), Shards: 3, NodeID: "node", Cluster: cluster}
 		reopen := func(damage string) {
 			t.Helper()
-			c, err := cache.OpenContext(testkit.Context(t), opts)
+			c, err := net.openWith(testkit.Context(t), opts)
 			if err != nil {
 				t.Errorf("%s, %s: %v", name, damage, err)
 				return
@@ -56,7 +59,11 @@ func TestOneDamagedSmallFile(t *testing.T) {
 				t.Errorf("%s, %s: %v", name, damage, err)
 			}
 		}
-		c := open(t, opts)
+		c, err := net.openWith(testkit.Context(t), opts)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Close() })
 		if _, err := c.Put(testkit.Context(t), cache.K("key", ""), []byte("value")); err != nil {
 			t.Fatal(err)
 		}

@@ -35,7 +35,6 @@ type Config struct {
 	// RequestRetention and MaxRequests say how long and how many requests each shard remembers.
 	RequestRetention time.Duration
 	MaxRequests      int
-	SweepInterval    time.Duration // between two searches for expired keys; 0 = 500 ms
 	History          History
 
 	queueTimeout time.Duration // for tests; 0 = the constant

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	defaultSweepInterval = 500 * time.Millisecond
+	// sweepInterval is the time between two searches for expired keys.
+	sweepInterval = 500 * time.Millisecond
 	// sweepLimit is how many entries one command removes, so that it does not hold up the writes
 	// behind it for long.
 	sweepLimit = 256
@@ -32,13 +33,9 @@ const (
 	sweepWarnInterval = time.Minute
 )
 
-// everySweep calls fn once in each SweepInterval, until ctx ends.
-func (h *Host) everySweep(ctx context.Context, fn func()) {
-	interval := h.cfg.SweepInterval
-	if interval <= 0 {
-		interval = defaultSweepInterval
-	}
-	ticker := time.NewTicker(interval)
+// everySweep calls fn once in each sweepInterval, until ctx ends.
+func everySweep(ctx context.Context, fn func()) {
+	ticker := time.NewTicker(sweepInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -53,7 +50,7 @@ func (h *Host) everySweep(ctx context.Context, fn func()) {
 // runResolver finishes transactions whose coordinators have not. That may wait for other groups, so it is apart from the sweeper.
 // It takes one shard at a time: each of its commits needs a log entry of its own, and writes wait behind them.
 func (h *Host) runResolver(ctx context.Context) {
-	h.everySweep(ctx, func() {
+	everySweep(ctx, func() {
 		for _, s := range h.Shards {
 			if ctx.Err() == nil && h.log.Leads(s.ID) {
 				_ = h.log.ResolveTransactions(ctx, s.ID) // repeated by the next round
@@ -66,7 +63,7 @@ func (h *Host) runResolver(ctx context.Context) {
 // The removals are commands like any other.
 func (h *Host) runSweeper(ctx context.Context) {
 	var failures failureStreak
-	h.everySweep(ctx, func() {
+	everySweep(ctx, func() {
 		for left := true; left && ctx.Err() == nil; {
 			var err error
 			if left, err = h.sweepAll(ctx); err != nil && ctx.Err() == nil && failures.note(time.Now()) {

@@ -40,7 +40,7 @@ func TestSweepGoesPastDamagedRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	store = open()
-	h, err := OpenSolo(Config{Store: store, Clock: time.Now, Logger: slog.New(slog.DiscardHandler), Synced: true, MaxInFlight: 1000, SweepInterval: 10 * time.Millisecond})
+	h, err := OpenSolo(Config{Store: store, Clock: time.Now, Logger: slog.New(slog.DiscardHandler), Synced: true, MaxInFlight: 1000})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestHistoryThatNobodyWatchesIsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	h, err := OpenSolo(Config{
-		Store: store, Clock: time.Now, Logger: slog.New(slog.DiscardHandler), Synced: true, MaxInFlight: 1000, SweepInterval: time.Second,
+		Store: store, Clock: time.Now, Logger: slog.New(slog.DiscardHandler), Synced: true, MaxInFlight: 1000,
 		History: History{Retention: time.Minute, MaxBytes: 1 << 30},
 	})
 	if err != nil {

@@ -151,7 +151,6 @@ func newFaultBench(t *testing.T, sharing bool) *faultBench {
 	b.rng = testkit.Rand(t)
 	t.Cleanup(b.ghosts.Wait)
 	b.clock = testkit.NewClock(time.Time{})
-	b.tune = func(c *Config) { c.SweepInterval = 50 * time.Millisecond }
 	for _, n := range b.nodes {
 		n.fs = testkit.NewCrashFS()
 	}

@@ -16,7 +16,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -68,6 +67,7 @@ func pairWriter(t testing.TB, s *Store, seed uint64) (written *atomic.Int64, sto
 
 // TestBackupUnderLoad backs up while a writer runs, restores, and compares
 // every entry with the snapshot.
+// Time is real: the writer never pauses.
 func TestBackupUnderLoad(t *testing.T) {
 	testkit.CheckNoLeaks(t)
 	r := testkit.Rand(t)
@@ -584,8 +584,11 @@ func TestBackupIsPrivate(t *testing.T) {
 // A backup onto the disk of the data must leave the reserve to them; one elsewhere may be
 // made when that is used up.
 func TestBackupSparesTheReserve(t *testing.T) {
+	if testkit.Simulate(t, TestBackupSparesTheReserve) {
+		return
+	}
 	disk := newDiskFS(vfs.Default, 10<<30)
-	s := openStream(t, Config{Dir: t.TempDir(), FS: disk, DiskReserveBytes: 1 << 30, DiskPollInterval: time.Hour})
+	s := openStream(t, Config{Dir: t.TempDir(), FS: disk, DiskReserveBytes: 1 << 30})
 	fillStream(t, s, testkit.Rand(t), 100)
 	sn := streamSnapshot(t, s)
 	dir := filepath.Join(t.TempDir(), "new", "backup")

@@ -3,7 +3,6 @@ package storage
 import (
 	"fmt"
 	"log/slog"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -96,10 +95,9 @@ func (c Compression) String() string {
 
 // The defaults of a Config.
 const (
-	DefaultMemTableBytes    = 64 << 20
-	DefaultBlockCacheBytes  = 64 << 20
-	DefaultReadCacheBytes   = 64 << 20
-	DefaultDiskPollInterval = 500 * time.Millisecond
+	DefaultMemTableBytes   = 64 << 20
+	DefaultBlockCacheBytes = 64 << 20
+	DefaultReadCacheBytes  = 64 << 20
 
 	maxDefaultReserveBytes = 1 << 30 // see reserveBytes
 	minMemTableBytes       = 1 << 20 // below this flushing never pays
@@ -135,8 +133,6 @@ type Config struct {
 	// DiskReserveBytes is how much of the disk stays free: below it Writable
 	// reports ErrNoSpace. 0 is what reserveBytes says; < 0 turns the reserve off.
 	DiskReserveBytes int64
-	// DiskPollInterval is how often the free space is checked.
-	DiskPollInterval time.Duration
 	// Logger receives what the engine reports; nil discards it.
 	Logger *slog.Logger
 	// Keys wraps the data keys of an encrypted directory. A directory that is not
@@ -171,9 +167,6 @@ func (cfg Config) withDefaults() Config {
 	}
 	if cfg.ReadCacheBytes == 0 {
 		cfg.ReadCacheBytes = DefaultReadCacheBytes
-	}
-	if cfg.DiskPollInterval <= 0 {
-		cfg.DiskPollInterval = DefaultDiskPollInterval
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)

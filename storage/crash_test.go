@@ -154,6 +154,7 @@ type crashPoint struct {
 // TestPowerLoss writes, and takes copies of the disk at random moments with
 // none, half or all of what was not synced. Each must open, hold every batch
 // that was promised to be durable, and exactly the batches up to some one.
+// Time is real: the copies are taken in the middle of writes, and the writer never pauses.
 func TestPowerLoss(t *testing.T) {
 	for _, durability := range []Durability{Synced, Relaxed, Volatile} {
 		t.Run(durability.String(), func(t *testing.T) {

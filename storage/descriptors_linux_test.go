@@ -7,12 +7,13 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/testkit"
 )
 
 // TestOutOfDescriptors runs itself in a process that may open no more files for a while.
+// Time is real, as the process is.
 func TestOutOfDescriptors(t *testing.T) {
 	const env = "STORAGE_NO_DESCRIPTORS"
 	if os.Getenv(env) == "" {
@@ -23,7 +24,7 @@ func TestOutOfDescriptors(t *testing.T) {
 		}
 		return
 	}
-	cfg := Config{Dir: t.TempDir(), DiskReserveBytes: -1, DiskPollInterval: time.Millisecond}
+	cfg := Config{Dir: t.TempDir(), DiskReserveBytes: -1}
 	s := mustOpen(t, cfg)
 	mustPut(t, s, 0, base.K("a", ""), 1, "x")
 	restore := noMoreFiles(t)
@@ -62,6 +63,9 @@ func noMoreFiles(t *testing.T) (restore func()) {
 // TestDirectoryReplaced: a store whose directory was moved away writes nothing into the one
 // that has taken its place, and is fenced soon though nothing is flushed.
 func TestDirectoryReplaced(t *testing.T) {
+	if testkit.Simulate(t, TestDirectoryReplaced) {
+		return
+	}
 	for _, flush := range []bool{true, false} {
 		testDirectoryReplaced(t, flush)
 	}
@@ -94,8 +98,11 @@ func testDirectoryReplaced(t *testing.T, flush bool) {
 // TestSaveIntoAReplacedDirectory: a node whose directory was moved away writes none of its small files, and no keys,
 // into the one that is there now.
 func TestSaveIntoAReplacedDirectory(t *testing.T) {
+	if testkit.Simulate(t, TestSaveIntoAReplacedDirectory) {
+		return
+	}
 	dir := filepath.Join(t.TempDir(), "db")
-	cfg := Config{Dir: dir, Keys: testKeys, DiskPollInterval: time.Hour}
+	cfg := Config{Dir: dir, Keys: testKeys}
 	d, err := Claim(cfg)
 	if err != nil {
 		t.Fatal(err)

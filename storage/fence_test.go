@@ -91,6 +91,7 @@ func diskFaults() (faults []*diskFault) {
 // TestDiskFailureFences: whatever fails, every caller gets a typed error,
 // nobody hangs, OnFence is called once, Close returns, and the directory then
 // holds every write that was acknowledged.
+// Time is real: the writers never pause, and a caller that hangs on a mutex would stop a simulated time-out.
 func TestDiskFailureFences(t *testing.T) {
 	for _, fault := range diskFaults() {
 		for _, durability := range []Durability{Synced, Volatile} {
@@ -312,7 +313,7 @@ func TestStallEnds(t *testing.T) {
 		"fenced":    {func(s *Store, _ func()) { s.fence.Trip(base.ErrUnavailable) }, base.ErrUnavailable},
 		"closed":    {func(s *Store, _ func()) { go s.Close() }, base.ErrClosed},
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(what, testkit.Bubble(func(t *testing.T) {
 			disk := &slowFS{FS: vfs.NewMem(), may: make(chan struct{})}
 			s := mustOpen(t, memConfig(disk))
 			compact := sync.OnceFunc(func() { close(disk.may) })
@@ -335,9 +336,9 @@ func TestStallEnds(t *testing.T) {
 				if !errors.Is(err, c.want) && (what != "closed" || err != nil) {
 					t.Fatalf("%v, want %v", err, c.want)
 				}
-			case <-time.After(testTimeout):
+			case <-time.After(10 * time.Second):
 				t.Fatal("the writer hangs")
 			}
-		})
+		}))
 	}
 }

@@ -96,7 +96,7 @@ func (s *Store) checkImportSpace(ctx context.Context) error {
 			return base.GivenUp(ctx)
 		case <-s.stop:
 			return errClosed()
-		case <-time.After(s.cfg.DiskPollInterval):
+		case <-time.After(diskPollInterval):
 		}
 	}
 }
@@ -174,7 +174,7 @@ func (s *Store) newTableBuilder(ctx context.Context) (*tableBuilder, error) {
 	opts := engineOptions(s.cfg, s.cache)
 	opts.EnsureDefaults()
 	waits := s.cfg.Durability == Volatile // see checkImportSpace
-	fs := diskio.NewGuardFS(s.cfg.FS, diskio.GuardConfig{Fence: diskio.NewFence(), WaitForSpace: waits, SpaceInterval: s.cfg.DiskPollInterval})
+	fs := diskio.NewGuardFS(s.cfg.FS, diskio.GuardConfig{Fence: diskio.NewFence(), WaitForSpace: waits, SpaceInterval: diskPollInterval})
 	fs.Retry(waits)
 	b := &tableBuilder{s: s, fs: fs, done: context.AfterFunc(ctx, fs.Release), opts: opts.MakeWriterOptions(importLevel, s.db.TableFormat())}
 	b.dir = b.fs.PathJoin(s.cfg.Dir, importPrefix+base.NewRequestID().String())

@@ -16,7 +16,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -46,12 +45,15 @@ func export(t testing.TB, s *Store, shard base.ShardID) ([]byte, StreamInfo) {
 // TestImportWaitsForRoom imports while writes are refused for want of room, which there is as soon as the import waits.
 // A store of replicas waits for room: the image of one would come again, for ever.
 func TestImportWaitsForRoom(t *testing.T) {
+	if testkit.Simulate(t, TestImportWaitsForRoom) {
+		return
+	}
 	from := openStream(t, Config{})
 	data, _ := export(t, from, 0)
 	for durability, waits := range map[Durability]bool{Synced: false, Volatile: true} {
 		disk := newDiskFS(vfs.NewMem(), 10<<30)
 		cfg := memConfig(disk)
-		cfg.Durability, cfg.Shards, cfg.DiskReserveBytes, cfg.DiskPollInterval = durability, from.id.Shards, 1<<30, time.Millisecond
+		cfg.Durability, cfg.Shards, cfg.DiskReserveBytes = durability, from.id.Shards, 1<<30
 		to := mustOpen(t, cfg)
 		disk.setFree(t, to, 1<<29)
 		ctx := watchedContext{testkit.Context(t), func() { disk.free.Store(10 << 30) }}
@@ -63,6 +65,9 @@ func TestImportWaitsForRoom(t *testing.T) {
 
 // TestImportOutlastsALack: the disk is full between two looks at it, or the process has no file descriptors for a moment.
 func TestImportOutlastsALack(t *testing.T) {
+	if testkit.Simulate(t, TestImportOutlastsALack) {
+		return
+	}
 	from := openStream(t, Config{})
 	fillStream(t, from, testkit.Rand(t), 300)
 	data, _ := export(t, from, 0)
@@ -74,7 +79,7 @@ func TestImportOutlastsALack(t *testing.T) {
 			}
 			return nil
 		})))
-		cfg.Durability, cfg.Shards, cfg.DiskPollInterval = Volatile, from.id.Shards, time.Millisecond
+		cfg.Durability, cfg.Shards = Volatile, from.id.Shards
 		to := mustOpen(t, cfg)
 		_, err := to.Import(testkit.Context(t), 0, bytes.NewReader(data))
 		if err != nil || met.Load() < 3 || digests(t, streamSnapshot(t, to))[0] != digests(t, streamSnapshot(t, from))[0] {

@@ -18,6 +18,8 @@ type diskUsage struct {
 }
 
 const (
+	// diskPollInterval is how often the free space is checked, and a write to a full disk is tried again.
+	diskPollInterval = 500 * time.Millisecond
 	// minCheckInterval bounds how often the disk and the engine are checked,
 	// however often the goroutine is woken.
 	minCheckInterval = 10 * time.Millisecond
@@ -35,7 +37,7 @@ func (s *Store) wakeMaintenance() {
 // maintain watches the free space and the shape of the engine until the store
 // is closed.
 func (s *Store) maintain() {
-	ticker := time.NewTicker(s.cfg.DiskPollInterval)
+	ticker := time.NewTicker(diskPollInterval)
 	defer ticker.Stop()
 	pause := time.NewTimer(0)
 	defer pause.Stop()

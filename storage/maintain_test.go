@@ -47,14 +47,20 @@ func (fs *diskFS) setFree(t *testing.T, s *Store, free uint64) {
 
 func becomes(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	testkit.Eventually(t, testTimeout, what, cond)
+	timeout := time.Duration(testTimeout)
+	if testkit.Simulated() {
+		timeout = 10 * diskPollInterval
+	}
+	testkit.Eventually(t, timeout, what, cond)
 }
 
 func TestDiskReserve(t *testing.T) {
+	if testkit.Simulate(t, TestDiskReserve) {
+		return
+	}
 	fs := newDiskFS(vfs.NewMem(), 10<<30)
 	cfg := memConfig(fs)
 	cfg.DiskReserveBytes = 1 << 30
-	cfg.DiskPollInterval = time.Millisecond
 	s := mustOpen(t, cfg)
 	full := func() bool { return s.Writable() != nil }
 	if full() {
@@ -90,17 +96,19 @@ func TestDiskReserve(t *testing.T) {
 // TestReserveIsWatchedWhileWriting: a burst of writes between two looks at
 // the disk cannot eat the reserve.
 func TestReserveIsWatchedWhileWriting(t *testing.T) {
+	if testkit.Simulate(t, TestReserveIsWatchedWhileWriting) {
+		return
+	}
 	fs := newDiskFS(vfs.NewMem(), 1<<30+100<<10)
 	cfg := memConfig(fs)
 	cfg.DiskReserveBytes = 1 << 30
-	cfg.DiskPollInterval = time.Hour
 	s := mustOpen(t, cfg)
 	becomes(t, "looked", func() bool { return s.disk.Load() != nil })
 	fs.free.Store(1 << 20)
 	for n := range 130 { // more than was free above the reserve, and too little for a flush, after which it is looked too
 		mustPut(t, s, 0, testKey(n), 1, string(make([]byte, 1000)))
 	}
-	becomes(t, "refusing", func() bool { return s.Writable() != nil })
+	testkit.Eventually(t, diskPollInterval/5, "a refusal before the next poll", func() bool { return s.Writable() != nil })
 }
 
 func TestReserveDefaults(t *testing.T) {
@@ -129,11 +137,10 @@ func TestDiskFull(t *testing.T) {
 		{".log", syscall.ENOSPC, base.ErrNoSpace}, {".sst", syscall.EDQUOT, base.ErrNoSpace}, {"MANIFEST", syscall.ENOSPC, base.ErrNoSpace},
 		{".log", syscall.ENOMEM, base.ErrUnavailable}, {".sst", syscall.EMFILE, base.ErrUnavailable}, {"MANIFEST", syscall.ENFILE, base.ErrUnavailable},
 	} {
-		t.Run(fmt.Sprint(c.file, int(c.errno.(syscall.Errno))), func(t *testing.T) {
+		t.Run(fmt.Sprint(c.file, int(c.errno.(syscall.Errno))), testkit.Bubble(func(t *testing.T) {
 			mem := vfs.NewMem()
 			fault := &diskFault{kinds: append(append([]errorfs.OpKind{}, opWrite...), opMake...), file: c.file, nth: 1, lasts: true, err: c.errno}
 			cfg := memConfig(testkit.Faulty(mem, fault))
-			cfg.DiskPollInterval = time.Millisecond
 			s := mustOpen(t, cfg)
 			mustPut(t, s, 0, base.K("a", ""), 1, "x")
 			fault.armed.Store(true)
@@ -164,18 +171,20 @@ func TestDiskFull(t *testing.T) {
 			s = mustOpen(t, memConfig(mem))
 			wantGet(t, s, 0, base.K("b", ""), 2, "y")
 			wantGet(t, s, 0, base.K("c", ""), 3, "z")
-		})
+		}))
 	}
 }
 
 // TestCloseWithFullDisk: Close does not wait for space. What was acknowledged
 // is found again.
 func TestCloseWithFullDisk(t *testing.T) {
+	if testkit.Simulate(t, TestCloseWithFullDisk) {
+		return
+	}
 	for _, file := range []string{".log", ".sst", "MANIFEST"} {
 		mem := vfs.NewMem()
 		fault := &diskFault{kinds: append(append([]errorfs.OpKind{}, opWrite...), opMake...), file: file, nth: 1, lasts: true, err: syscall.ENOSPC}
 		cfg := memConfig(testkit.Faulty(mem, fault))
-		cfg.DiskPollInterval = time.Millisecond
 		s := mustOpen(t, cfg)
 		mustPut(t, s, 0, base.K("a", ""), 1, "x")
 		fault.armed.Store(true)
@@ -208,12 +217,14 @@ func (b *budgetFS) String() string { return "budget" }
 // TestDiskFullAnywhere: the disk fills up at random moments; nothing
 // acknowledged is lost, whether space comes back or the store is closed.
 func TestDiskFullAnywhere(t *testing.T) {
+	if testkit.Simulate(t, TestDiskFullAnywhere) {
+		return
+	}
 	r := testkit.Rand(t)
 	for round := range 20 {
 		mem, budget := vfs.NewMem(), &budgetFS{}
 		budget.left.Store(1 << 40)
 		cfg := memConfig(testkit.Faulty(mem, budget))
-		cfg.DiskPollInterval = time.Millisecond
 		s := mustOpen(t, cfg)
 		budget.left.Store(r.Int64N(200))
 		acked := make(chan int, 1)
@@ -273,14 +284,18 @@ func (fs sizedFS) GetDiskUsage(dir string) (vfs.DiskUsage, error) {
 // TestFewDeletesMakeRoom deletes large values on a full disk: the deletes themselves are too
 // few to make the engine do anything.
 func TestFewDeletesMakeRoom(t *testing.T) {
+	if testkit.Simulate(t, TestFewDeletesMakeRoom) {
+		return
+	}
 	cfg := memConfig(sizedFS{vfs.NewMem(), 32 << 20})
-	cfg.DiskReserveBytes, cfg.DiskPollInterval, cfg.MemTableBytes = 8<<20, time.Millisecond, 2<<20
+	cfg.DiskReserveBytes, cfg.MemTableBytes = 8<<20, 2<<20
 	cfg.Durability = Volatile
 	s := mustOpen(t, cfg)
 	r := testkit.Rand(t)
 	written := 0
 	for ; s.Writable() == nil; written++ {
 		mustPut(t, s, 0, testKey(written), base.Version(written+1), string(testkit.Bytes(r, 256<<10)))
+		time.Sleep(minCheckInterval) // or the store would never look at its disk
 	}
 	for i := range written {
 		if err := write(s, func(b *Batch) { b.Delete(0, testKey(i)) }); err != nil {

@@ -71,7 +71,7 @@ func newStore(cfg Config, ballast *diskio.Ballast) *Store {
 		stop: make(chan struct{}),
 	}
 	guard := diskio.GuardConfig{
-		Fence: s.fence, WaitForSpace: true, SpaceInterval: cfg.DiskPollInterval, OnWait: s.wakeMaintenance,
+		Fence: s.fence, WaitForSpace: true, SpaceInterval: diskPollInterval, OnWait: s.wakeMaintenance,
 		Relieve: func(mayWait bool) bool { return !mayWait && s.Relieve() }, // so that the store can open and close
 	}
 	if cfg.Durability != Volatile { // a replica must apply what is committed, however long that takes

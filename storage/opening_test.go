@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/testkit"
 )
 
 // slowFS is a disk on which no compaction ends before it may.
@@ -29,6 +30,9 @@ func (f *slowFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) 
 // TestOpenWaitsForNoCompaction opens a store that has much to compact, and which does that as
 // soon as it is open.
 func TestOpenWaitsForNoCompaction(t *testing.T) {
+	if testkit.Simulate(t, TestOpenWaitsForNoCompaction) {
+		return
+	}
 	disk := vfs.NewCrashableMem()
 	first := &slowFS{FS: disk, may: make(chan struct{})}
 	cfg := Config{Dir: "/db", FS: first, Durability: Volatile, DiskReserveBytes: -1}

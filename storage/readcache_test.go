@@ -86,6 +86,9 @@ func TestReadCacheOff(t *testing.T) {
 }
 
 func TestReadCacheIsBounded(t *testing.T) {
+	if testkit.Simulate(t, TestReadCacheIsBounded) {
+		return
+	}
 	s := openMem(t)
 	for i := range 3000 {
 		mustWrite(t, s, func(b *Batch) { b.Put(0, testKey(i), Record{Version: 1, Value: make([]byte, 1000)}) })
@@ -95,7 +98,7 @@ func TestReadCacheIsBounded(t *testing.T) {
 			}
 		}
 	}
-	testkit.Eventually(t, testTimeout, "a cache that is full and within its limit", func() bool { // it evicts on goroutines of its own
+	becomes(t, "a cache that is full and within its limit", func() bool { // it evicts on goroutines of its own
 		limit := s.cfg.ReadCacheBytes
 		return s.Stats().ReadCacheBytes <= limit && s.Stats().ReadCacheBytes >= limit/2
 	})
@@ -143,6 +146,7 @@ func TestReadCacheFills(t *testing.T) {
 // TestNoReaderGoesBack: while several writers write the same few keys, a
 // reader that mixes Get, Head, snapshots and scans never sees a version older
 // than one that was already seen by anybody.
+// Time is real: readers and writers race without a pause.
 func TestNoReaderGoesBack(t *testing.T) {
 	s := openMem(t)
 	seed := testkit.Seed(t)

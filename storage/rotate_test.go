@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -123,14 +122,16 @@ func TestPowerLossWhileRotating(t *testing.T) {
 
 // TestRotationWithoutRoom: a rotation whose copies do not fit beside the reserve is refused before anything is changed.
 func TestRotationWithoutRoom(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestRotationWithoutRoom) {
+		return
+	}
 	const reserve = 1 << 30
 	fs := newDiskFS(vfs.NewMem(), 10*reserve)
 	cfg := memConfig(fs)
-	cfg.Keys, cfg.DiskReserveBytes, cfg.DiskPollInterval = testKeys, reserve, time.Hour // a rotation looks by itself
+	cfg.Keys, cfg.DiskReserveBytes = testKeys, reserve
 	s := filled(t, cfg)
 	before := must(s.Keys())
-	fs.free.Store(reserve + 1) // writes go on
+	fs.free.Store(reserve + 1) // writes go on; no poll comes before the rotation, which looks by itself
 	wantErr(t, "without room for a copy", s.RotateKeys(t.Context(), testKeys, nil), base.ErrNoSpace)
 	if keys := must(s.Keys()); len(keys) != len(before) {
 		t.Errorf("%d keys, %d before", len(keys), len(before))

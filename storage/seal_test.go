@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/testkit"
 )
 
 // sealedDir returns a directory with several sealed manifests behind it, and
@@ -79,6 +80,9 @@ func TestMissingWitness(t *testing.T) {
 // TestFlushesAreShared: callers who come while a flush runs wait for it, and then share one that has what
 // all of them have applied.
 func TestFlushesAreShared(t *testing.T) {
+	if testkit.Simulate(t, TestFlushesAreShared) {
+		return
+	}
 	cfg := memConfig(vfs.NewMem())
 	cfg.Durability = Volatile
 	s := mustOpen(t, cfg)

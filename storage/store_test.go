@@ -341,6 +341,9 @@ func TestCompactReportsAndStops(t *testing.T) {
 }
 
 func TestStats(t *testing.T) {
+	if testkit.Simulate(t, TestStats) {
+		return
+	}
 	cfg := memConfig(vfs.NewMem())
 	s := mustOpen(t, cfg)
 	mustPut(t, s, 0, base.K("a", ""), 1, "x")
@@ -350,7 +353,7 @@ func TestStats(t *testing.T) {
 	if err := s.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, testTimeout, "a read cache that has counted its item", func() bool { return s.Stats().ReadCacheBytes > 0 })
+	becomes(t, "a read cache that has counted its item", func() bool { return s.Stats().ReadCacheBytes > 0 })
 	st := s.Stats()
 	if st.DiskBytes <= 0 || st.Flushes < 1 || st.ReadCacheHits < 5 || st.ReadCacheMisses < 1 || st.ReadCacheItems != 1 || st.ReadCacheBytes <= 0 {
 		t.Fatalf("%+v", st)

@@ -15,6 +15,7 @@ import (
 // TestOverlappingDeletionsStayCheap deletes thousands of ranges with the same start, too small to fill a memtable: as the history of a
 // quiet shard is trimmed for hours, and as a queue is emptied. The engine cuts n of them into n*n/2 pieces for the next read.
 // Allocations are those of the process, so the test does not run in parallel.
+// Time is real: the deletions race with the flushes, without a pause.
 func TestOverlappingDeletionsStayCheap(t *testing.T) {
 	for name, deletion := range map[string]func(b *Batch, i int){
 		"history": func(b *Batch, i int) { b.TrimChanges(0, base.Version(i+1)) },

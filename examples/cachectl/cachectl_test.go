@@ -21,6 +21,7 @@ import (
 	"github.com/distributedcache/cache/internal/testkit"
 )
 
+// Tests that wait do so in real time: their servers have real sockets, and some are processes.
 func TestMain(m *testing.M) { testkit.VerifyNoLeaks(m) }
 
 // result is what a command has done.

@@ -26,6 +26,7 @@ import (
 // serverVariable makes a process of the test program the server, so that no test has to build one.
 const serverVariable = "TEST_PROGRAM_SERVES"
 
+// Tests that wait do so in real time: their servers have real sockets, and some are processes.
 func TestMain(m *testing.M) {
 	if os.Getenv(serverVariable) != "" && !(len(os.Args) > 1 && strings.HasPrefix(os.Args[1], "-test.")) { // such as a fuzz worker
 		main()

@@ -228,7 +228,9 @@ func TestReusedLogAfterRotation(t *testing.T) {
 // TestRotationWaitsForOpenTables: a table gets the new key once it is written, also if a link leads to its directory,
 // as to that of a raft log on a disk of its own.
 func TestRotationWaitsForOpenTables(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestRotationWaitsForOpenTables) {
+		return
+	}
 	dir, disk := t.TempDir(), t.TempDir()
 	if err := os.Symlink(disk, filepath.Join(dir, "raft")); errors.Is(err, errors.ErrUnsupported) {
 		t.Skip(err)
@@ -247,7 +249,7 @@ func TestRotationWaitsForOpenTables(t *testing.T) {
 	_, err = f.Write([]byte("half of a "))
 	rotated := make(chan error, 1)
 	go func() { rotated <- keys.Rotate(t.Context(), testkit.Keys(1), func(int64) error { return nil }, nil) }()
-	testkit.Eventually(t, 30*time.Second, "a new key", func() bool { return keys.state.Load().current != 1 })
+	testkit.Eventually(t, time.Second, "a new key", func() bool { return keys.state.Load().current != 1 })
 	if err == nil {
 		_, err = f.Write([]byte("table"))
 	}

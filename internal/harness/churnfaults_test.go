@@ -78,7 +78,7 @@ func (u *churner) addFull() {
 // tune gives nodes disks that can be full.
 func (u *churner) tune(cfg *node.Config) {
 	disk := NewDisk(cfg.Storage.FS)
-	cfg.Storage.FS, cfg.Storage.DiskReserveBytes, cfg.Storage.DiskPollInterval = disk, churnReserve, 10*time.Millisecond
+	cfg.Storage.FS, cfg.Storage.DiskReserveBytes = disk, churnReserve
 	if u.full.Load() {
 		disk.Limit(churnReserve - 1)
 		u.disk.Store(disk)

@@ -28,9 +28,16 @@ var (
 	diskOnly = flag.String("diskonly", "", "let only those kinds of files fail whose name contains this, 20 times each")
 )
 
-// untilSeen is how long tests here wait for what must happen in the end: far more
-// than a busy machine needs.
+// untilSeen is how long tests wait for their load to get somewhere: to fill a file, or to have made enough calls.
 const untilSeen = 2 * time.Minute
+
+// reactionTime is how long a cluster may take to notice a fault or its end, with some elections.
+func reactionTime() time.Duration {
+	if testkit.Simulated() {
+		return 30 * time.Second
+	}
+	return 2 * time.Minute // far more than a busy machine needs
+}
 
 // writePause is between two writes of one writer, and fillBytes how large those are
 // that are to fill files: a crashable file in memory is copied as a whole by each
@@ -124,7 +131,7 @@ func promised(counters []*counter) []uint64 {
 func eachAdvances(t *testing.T, what string, counters []*counter) {
 	t.Helper()
 	before := promised(counters)
-	testkit.Eventually(t, untilSeen, what, func() bool {
+	testkit.Eventually(t, reactionTime(), what, func() bool {
 		for i, k := range counters {
 			if k.promised.Load() <= before[i] {
 				return false
@@ -298,7 +305,7 @@ func (d *diskCluster) failDisk(t *testing.T, rng *rand.Rand, name string, fault 
 	if !errors.As(err, &e) || e.Outcome != base.OutcomeNotApplied {
 		t.Errorf("%s: the fenced node answers a write with %v", name, err)
 	}
-	testkit.Eventually(t, untilSeen, "OnFatal", func() bool { return d.fatalCalls(victim) == 1 })
+	testkit.Eventually(t, reactionTime(), "OnFatal", func() bool { return d.fatalCalls(victim) == 1 })
 	eachAdvances(t, name+": writes without the failed node", counters)
 	stop()
 	d.Crash(rng, 50*rng.IntN(3), victim)
@@ -333,7 +340,7 @@ func TestDiskFailsUnderASnapshot(t *testing.T) {
 		d.Net.Heal()
 		select {
 		case <-n.Done():
-		case <-time.After(untilSeen):
+		case <-time.After(reactionTime()):
 			t.Fatal("the disk has failed and the node has not noticed")
 		}
 		for range 5 { // of which the node hears, too
@@ -382,13 +389,14 @@ func (d *diskCluster) fillUntil(ctx context.Context, t *testing.T, done <-chan s
 
 // TestFullDiskEndsNoNode has no space for each kind of file that a node writes, in turn, also where a sync says so: the
 // node lives, and writes again once there is room. Then it starts on a full disk and answers reads.
+// Time is real: the engine of the raft log keeps a mutex while it waits for room, which would stop simulated time.
 func TestFullDiskEndsNoNode(t *testing.T) {
 	t.Parallel()
 	rng := testkit.Rand(t)
 	var full atomic.Bool
 	d := newDiskCluster(t, ClusterConfig{Nodes: 1, Shards: 1, Seed: rng.Uint64(), Tune: func(cfg *node.Config) {
 		cfg.Cluster.SnapshotEntries, cfg.Cluster.KeepEntries, cfg.Cluster.LogBytes = 20, 5, 256<<10
-		cfg.Storage.MemTableBytes, cfg.Storage.DiskReserveBytes, cfg.Storage.DiskPollInterval = 1<<20, 8<<20, time.Millisecond
+		cfg.Storage.MemTableBytes, cfg.Storage.DiskReserveBytes = 1<<20, 8<<20
 		disk := cfg.Storage.FS.(*Disk)
 		if disk.Hold(256 << 10); full.Load() {
 			disk.Limit(0)
@@ -409,7 +417,7 @@ func TestFullDiskEndsNoNode(t *testing.T) {
 		if err := n.Err(); err != nil {
 			t.Fatalf("%s: the disk was only full: %v", c.name, err)
 		}
-		testkit.Eventually(t, untilSeen, c.name+": writes go on", func() bool {
+		testkit.Eventually(t, reactionTime(), c.name+": writes go on", func() bool {
 			call, end := context.WithTimeout(ctx, time.Second)
 			defer end()
 			before := counters[0].promised.Load()
@@ -425,7 +433,7 @@ func TestFullDiskEndsNoNode(t *testing.T) {
 		t.Errorf("write on a full disk: %v", err)
 	}
 	d.disk(0).Limit(1 << 40)
-	testkit.Eventually(t, untilSeen, "writes with room again", func() bool {
+	testkit.Eventually(t, reactionTime(), "writes with room again", func() bool {
 		_, err := d.Client(0).Put(ctx, base.Write{Key: base.K("room", "")})
 		return err == nil
 	})
@@ -441,7 +449,7 @@ func TestFullDisks(t *testing.T) {
 	const reserve = 256 << 20
 	rng := testkit.Rand(t)
 	d := newDiskCluster(t, ClusterConfig{Nodes: 3, Shards: 3, Seed: rng.Uint64(), Tune: func(cfg *node.Config) {
-		cfg.Storage.DiskReserveBytes, cfg.Storage.DiskPollInterval = reserve, 10*time.Millisecond
+		cfg.Storage.DiskReserveBytes = reserve
 		cfg.Cluster.SnapshotEntries, cfg.Cluster.KeepEntries = 100, 10
 	}})
 	ctx := testkit.Context(t)
@@ -487,7 +495,7 @@ func TestFullDisksCanBeEmptied(t *testing.T) {
 	}
 	const reserve = 64 << 20
 	d := newDiskCluster(t, ClusterConfig{Nodes: 3, Shards: 3, Seed: testkit.Seed(t), Tune: func(cfg *node.Config) {
-		cfg.Storage.DiskReserveBytes, cfg.Storage.DiskPollInterval = reserve, 10*time.Millisecond
+		cfg.Storage.DiskReserveBytes = reserve
 	}})
 	ctx := testkit.Context(t)
 	keys := acknowledged(ctx, t, d.Client(0), "before", 12)
@@ -495,7 +503,7 @@ func TestFullDisksCanBeEmptied(t *testing.T) {
 		d.disk(i).Limit(reserve - 1)
 	}
 	for i := range 3 {
-		testkit.Eventually(t, untilSeen, "a full disk", func() bool {
+		testkit.Eventually(t, reactionTime(), "a full disk", func() bool {
 			_, err := d.Client(i).Put(ctx, base.Write{Key: keys[0], Value: []byte("more")})
 			return errors.Is(err, base.ErrNoSpace)
 		})
@@ -532,7 +540,7 @@ func TestErrorsRestOnWhatIsDurable(t *testing.T) {
 	resume := disk.Stall()
 	var writer sync.WaitGroup
 	writer.Go(func() { _, err = n.Write(ctx, base.Write{Key: key}, base.RequestID{}) })
-	testkit.Eventually(t, untilSeen, "the write to be visible", func() bool {
+	testkit.Eventually(t, reactionTime(), "the write to be visible", func() bool {
 		call, end := context.WithTimeout(ctx, 20*time.Millisecond)
 		defer end()
 		if err := n.View(call, find, base.TxOptions{}); errors.Is(err, errPaid) {

@@ -120,6 +120,7 @@ func TestAnEmptiedNodeVotes(t *testing.T) {
 
 // TestAnEmptiedNodeLives: a process whose directory was emptied must not die of what
 // the others send to it, nor answer wrong.
+// Time is real, as the processes are.
 func TestAnEmptiedNodeLives(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

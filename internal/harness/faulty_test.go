@@ -175,6 +175,7 @@ func (f lostDeletes) Delete(ctx context.Context, key base.Key, cond base.Cond) (
 }
 
 // TestCheckersFindFaults lets clients go wrong in ways that caches do.
+// Time is real: the clients race without a pause, so no simulated TTL would end.
 func TestCheckersFindFaults(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -271,6 +272,7 @@ func (f unsure) write(do func() (base.Version, error)) (base.Version, error) {
 	return 0, &base.Error{Outcome: base.OutcomeUnknown, Err: base.ErrIndeterminate}
 }
 
+// Time is real: the clients never pause, so in simulated time no late write would land among their calls.
 func TestUnknownOutcomesAreNoFaults(t *testing.T) {
 	rng := testkit.Rand(t)
 	w := Workload{Clients: 16, Keys: Keys(300), Ops: 50_000, Rand: rng, Timeout: time.Hour}

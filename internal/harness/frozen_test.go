@@ -29,6 +29,7 @@ const maxHeapGrowth = 136 << 20
 // much: their memory stays bounded, no call waits for it, and when it goes on it
 // catches up. What was acknowledged meanwhile, and what clients of all three saw
 // before and after, can be explained.
+// Time is real, as the processes are.
 func TestFrozenFollower(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

@@ -177,7 +177,7 @@ func (l *life) tune(cfg *node.Config) {
 	l.churner.tune(cfg)
 	cfg.Audit = &node.AuditConfig{Dir: l.auditOf(cfg.NodeID), Writes: true, Strict: true, KeyHash: []byte("a key for the hashes of the audit")}
 	cfg.Backup = node.BackupConfig{Dir: filepath.Join(l.dir, "backups"), Every: backupEvery, Keep: 2}
-	cfg.Cluster.SnapshotEntries, cfg.Cluster.KeepEntries, cfg.Storage.DiskPollInterval = 0, 0, 0 // as users have it
+	cfg.Cluster.SnapshotEntries, cfg.Cluster.KeepEntries = 0, 0 // as users have it
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if other := l.options[cfg.NodeID]; other != nil {

@@ -29,6 +29,7 @@ const measureValueBytes = 16 << 10
 // TestMeasureCluster prints how three processes with 30 shards behave when one
 // is frozen while much is written, when all are killed and start again, and when
 // leaders are killed. It asserts nothing about speed.
+// Time is real, as the processes are.
 //
 //	go test ./internal/harness -run '^TestMeasureCluster$' -v -timeout 30m -measure
 func TestMeasureCluster(t *testing.T) {

@@ -32,6 +32,7 @@ const (
 
 // TestMeasureElastic prints what becomes of the traffic of three processes on one disk, with three replicas of
 // 30 shards, while nodes come and go. It asserts nothing about speed.
+// Time is real, as the processes are.
 //
 //	go test ./internal/harness -run '^TestMeasureElastic$' -v -timeout 30m -measure
 func TestMeasureElastic(t *testing.T) {

@@ -172,6 +172,7 @@ func (f *fabric) attack(ctx context.Context, c *Processes, rng *rand.Rand, hits 
 // with TLS, while interfaces go down, packets are lost in one direction, and
 // processes are frozen and killed. Then one node is alone: it refuses what it cannot
 // do in time, serves what may be stale, and finds the others again by itself.
+// Time is real, as the processes and their network are.
 func TestNamespaces(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -272,3 +273,7 @@ func (f *fabric) alone(ctx context.Context, c *Processes, i int) {
 	}
 	mustFind(ctx, t, c.Client(i), newer)
 }
+
+// deadlineSlack is by how much a call may be late on a slow machine. It is far less
+// than what calls without a deadline take.
+const deadlineSlack = 5 * time.Second

@@ -154,12 +154,8 @@ func (c *Cluster) servedInTime(ctx context.Context, key base.Key, i int) bool {
 		return true
 	case !errors.Is(err, base.ErrUnavailable) && !errors.Is(err, base.ErrIndeterminate):
 		c.t.Errorf("%v through node %d: %v", key, i, err)
-	case took > splitDeadline+deadlineSlack:
+	case took > splitDeadline:
 		c.t.Errorf("%v through node %d: %v after %v", key, i, err, took)
 	}
 	return false
 }
-
-// deadlineSlack is by how much a call may be late on a slow machine. It is far less
-// than what calls without a deadline take.
-const deadlineSlack = 5 * time.Second

@@ -32,6 +32,7 @@ const (
 // TestProcessesAreLinearizable lets clients race on keys of three real processes
 // that are killed and frozen, one or all at once. Half of the time their disks are encrypted,
 // and each write that was acknowledged is in an audit.
+// Time is real, as the processes are.
 func TestProcessesAreLinearizable(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

@@ -28,7 +28,7 @@ func newSmallDisks(t *testing.T, tune func(*node.Config)) *smallDisks {
 	r := &smallDisks{disks: map[string]*Disk{}}
 	r.directories = newDirectories(t, func(cfg *node.Config) {
 		disk := NewDisk(cfg.Storage.FS)
-		cfg.Storage.FS, cfg.Storage.DiskReserveBytes, cfg.Storage.DiskPollInterval = disk, regroupReserve, 10*time.Millisecond
+		cfg.Storage.FS, cfg.Storage.DiskReserveBytes = disk, regroupReserve
 		tune(cfg)
 		r.mu.Lock()
 		defer r.mu.Unlock()

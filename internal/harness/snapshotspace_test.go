@@ -25,7 +25,7 @@ func TestSnapshotForASmallDisk(t *testing.T) {
 	c := NewCluster(t, ClusterConfig{Nodes: 1, Spare: 1, Shards: 1, Seed: rng.Uint64(), Tune: func(cfg *node.Config) {
 		cfg.Cluster.SnapshotEntries, cfg.Cluster.KeepEntries = 10, 1 // a node that joins later gets a snapshot
 		if disk != nil {
-			cfg.Storage.FS, cfg.Storage.DiskReserveBytes, cfg.Storage.DiskPollInterval = disk, reserve, 10*time.Millisecond
+			cfg.Storage.FS, cfg.Storage.DiskReserveBytes = disk, reserve
 		}
 	}})
 	ctx := testkit.Context(t)
@@ -61,7 +61,7 @@ func TestFullClusterAcceptsANode(t *testing.T) {
 	const reserve = 64 << 20
 	rng := testkit.Rand(t)
 	d := newDiskCluster(t, ClusterConfig{Nodes: 2, Spare: 1, Shards: 2, Seed: rng.Uint64(), Tune: func(cfg *node.Config) {
-		cfg.Storage.DiskReserveBytes, cfg.Storage.DiskPollInterval = reserve, 10*time.Millisecond
+		cfg.Storage.DiskReserveBytes = reserve
 	}})
 	ctx := testkit.Context(t)
 	keys := acknowledged(ctx, t, d.Client(0), "before", 20)
@@ -73,7 +73,7 @@ func TestFullClusterAcceptsANode(t *testing.T) {
 	for i := range 2 {
 		d.disk(i).Limit(reserve - 1)
 	}
-	testkit.Eventually(t, untilSeen, "full disks", func() bool {
+	testkit.Eventually(t, reactionTime(), "full disks", func() bool {
 		_, err := d.Client(0).Put(ctx, base.Write{Key: keys[0], Value: []byte("more")})
 		return errors.Is(err, base.ErrNoSpace)
 	})

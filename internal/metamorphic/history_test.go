@@ -22,6 +22,7 @@ type system struct {
 	reopen     func() []*node.Node
 	// clockOf names what the versions of a key rise with.
 	clockOf func(base.Key) any
+	opened  []time.Time // when each of the nodes was opened last
 }
 
 func (s *system) close(t testing.TB) {
@@ -95,11 +96,17 @@ func (h *history) run(steps int) {
 	h.t.Logf("%d steps: %v", h.step, h.ran)
 }
 
-// stepPatience is for one step: a long history takes longer than a test may hang.
-const stepPatience = 2 * time.Minute
+const (
+	// stepPause is before each step.
+	stepPause = time.Millisecond
+	// stepPatience is for one step, which may have to wait for elections.
+	stepPatience = 30 * time.Second
+	// sweepInterval is how often a node looks for expired keys.
+	sweepInterval = 500 * time.Millisecond
+)
 
 func (h *history) take(step func(context.Context)) {
-	time.Sleep(time.Millisecond) // sweeps go on beside the history
+	time.Sleep(stepPause) // the nodes do their own work beside the history
 	ctx, cancel := context.WithTimeout(context.Background(), stepPatience)
 	defer cancel()
 	step(ctx)
@@ -425,6 +432,9 @@ func (h *history) request(ctx context.Context) {
 func (h *history) advance(context.Context) {
 	// Time steps by whole seconds and keys live for halves.
 	h.clock.Advance(time.Duration(1+h.rng.IntN(8)) * time.Second)
+	// The next step begins together with a sweep of the keys that have just expired.
+	next := time.Since(h.sys.opened[h.rng.IntN(len(h.sys.opened))]) + stepPause
+	time.Sleep(sweepInterval - next%sweepInterval)
 }
 
 func (h *history) reopen(context.Context) {

@@ -29,8 +29,7 @@ func config(clock *testkit.Clock) node.Config {
 			FS: vfs.NewMem(), DiskReserveBytes: -1,
 			MemTableBytes: 1 << 20, BlockCacheBytes: 1 << 20, ReadCacheBytes: 1 << 18,
 		},
-		Requests:      node.RequestConfig{Retention: time.Minute, MaxPerShard: 100},
-		SweepInterval: time.Millisecond, // a step
+		Requests: node.RequestConfig{Retention: time.Minute, MaxPerShard: 100},
 	}
 }
 
@@ -41,7 +40,9 @@ func run(t *testing.T, clock *testkit.Clock, n int, clockOf func(base.Key) any, 
 	}
 	sys := &system{clockOf: clockOf}
 	sys.reopen = func() (nodes []*node.Node) {
+		sys.opened = nil
 		for _, cfg := range configs {
+			sys.opened = append(sys.opened, time.Now())
 			n, err := node.Open(testkit.Context(t), cfg)
 			if err != nil {
 				t.Fatal(err)

@@ -37,8 +37,6 @@ type Config struct {
 	Alerts     base.AlertOptions
 	OnFatal    func(error) // may be nil; must not block
 	Clock      base.Clock  // nil = time.Now
-	// SweepInterval is the pause between looks for expired keys; 0 = default.
-	SweepInterval time.Duration
 }
 
 // ClusterConfig says which cluster a node belongs to and how it is reached.

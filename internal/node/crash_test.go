@@ -32,6 +32,7 @@ const crashesPerStore = 60
 // that was not synced is there. Every acknowledged write must be found again,
 // every batch whole or not at all, and nothing that a reader was shown may be
 // gone. The disk of every second node is encrypted, and gets new keys meanwhile.
+// Time is real: the power fails in the middle of calls, and the callers never pause.
 func TestPowerLoss(t *testing.T) {
 	t.Parallel()
 	points := *crashPoints

@@ -157,7 +157,6 @@ func TestFullDisk(t *testing.T) {
 		if cfg.Storage.DiskReserveBytes == 0 {
 			cfg.Storage.DiskReserveBytes = -1
 		}
-		cfg.Storage.DiskPollInterval = time.Millisecond
 		n, err := Open(testkit.Context(t), cfg)
 		if err != nil {
 			if !errors.Is(err, base.ErrNoSpace) {
@@ -226,9 +225,11 @@ func fillAndRecover(t *testing.T, n *Node, disk *fullDisk) (refused, unknown int
 // A node can be closed though its disk is full and a write waits for room. What it has
 // acknowledged is there afterwards.
 func TestCloseOnAFullDisk(t *testing.T) {
+	if testkit.Simulate(t, TestCloseOnAFullDisk) {
+		return
+	}
 	disk := newFullDisk(600_000)
 	cfg := testConfig(disk, storage.Synced)
-	cfg.Storage.DiskReserveBytes, cfg.Storage.DiskPollInterval = -1, 100*time.Millisecond
 	n, err := Open(testkit.Context(t), cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -76,6 +76,7 @@ func killedConfig(dir string) Config {
 // TestKillProcess kills a writing process with SIGKILL, again and again, while it
 // rotates the keys of its disk, and finds every write that it acknowledged there and
 // in the audit.
+// Time is real, as the process is.
 func TestKillProcess(t *testing.T) {
 	t.Parallel()
 	kills := 10

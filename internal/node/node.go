@@ -182,7 +182,7 @@ func (n *Node) hostConfig() replication.Config {
 		Synced:       durability == storage.Synced && n.cfg.Dir != "",
 		SyncInterval: interval, MaxInFlight: n.cfg.Limits.MaxInFlight, CallTimeout: n.cfg.Limits.CallTimeout,
 		RequestRetention: n.cfg.Requests.Retention, MaxRequests: n.cfg.Requests.MaxPerShard,
-		SweepInterval: n.cfg.SweepInterval, History: n.cfg.History,
+		History:     n.cfg.History,
 		MemoryBytes: n.cfg.Storage.MemTableBytes, // a node with small memtables has little memory
 	}
 }

@@ -252,7 +252,7 @@ func TestRequestsAreForgotten(t *testing.T) {
 	}
 	clock := testkit.NewClock(time.Time{})
 	cfg := testConfig(vfs.NewMem(), storage.Synced)
-	cfg.Clock, cfg.SweepInterval = clock.Now, time.Millisecond
+	cfg.Clock = clock.Now
 	cfg.Requests = RequestConfig{Retention: time.Minute, MaxPerShard: 5}
 	n := openTest(t, cfg)
 	ctx := testkit.Context(t)
@@ -268,9 +268,9 @@ func TestRequestsAreForgotten(t *testing.T) {
 		}
 		return stats.Requests
 	}
-	testkit.Eventually(t, time.Minute, "requests over the count to go", func() bool { return remembered() == 5 })
+	testkit.Eventually(t, requestAging, "requests over the count to go", func() bool { return remembered() == 5 })
 	clock.Advance(2 * time.Minute)
-	testkit.Eventually(t, time.Minute, "old requests to go", func() bool { return remembered() == 0 })
+	testkit.Eventually(t, requestAging, "old requests to go", func() bool { return remembered() == 0 })
 }
 
 func TestTTL(t *testing.T) {
@@ -279,7 +279,7 @@ func TestTTL(t *testing.T) {
 	}
 	clock := testkit.NewClock(time.Time{})
 	cfg := testConfig(vfs.NewMem(), storage.Synced)
-	cfg.Clock, cfg.SweepInterval = clock.Now, time.Millisecond
+	cfg.Clock = clock.Now
 	n := openTest(t, cfg)
 	ctx := testkit.Context(t)
 	key := base.K("session", "1")

@@ -27,13 +27,16 @@ func TestSweepingCostsInProportion(t *testing.T) {
 	}
 }
 
+// requestAging is how long a node remembers a request whatever its clock says: up to two minutes, and a sweep.
+const requestAging = 2*time.Minute + time.Second
+
 // sweepSteps returns how many entries the sweeper steps over until n keys and n requests
 // are gone, and while nothing is left to do.
 func sweepSteps(t *testing.T, n int) int64 {
 	t.Helper()
 	clock := testkit.NewClock(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC))
 	cfg := testConfig(vfs.NewMem(), storage.Relaxed)
-	cfg.Clock, cfg.SweepInterval, cfg.Shards = clock.Now, 100*time.Millisecond, 1
+	cfg.Clock, cfg.Shards = clock.Now, 1
 	cfg.Storage.MemTableBytes = 64 << 20 // no flush takes what was deleted away
 	cfg.Requests = RequestConfig{Retention: time.Minute, MaxPerShard: n + 1}
 	node := openTest(t, cfg)
@@ -46,7 +49,7 @@ func sweepSteps(t *testing.T, n int) int64 {
 	}
 	before := node.store.ScanSteps()
 	clock.Advance(2 * time.Minute)
-	testkit.Eventually(t, 5*time.Minute, "the sweep", func() bool {
+	testkit.Eventually(t, requestAging, "the sweep", func() bool {
 		last, err := space.Head(base.K("session", fmt.Sprint(n-1)))
 		stats, errStats := node.Stats(testkit.Context(t))
 		return err == nil && errStats == nil && last.Version == 0 && stats.Requests == 0

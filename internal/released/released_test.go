@@ -139,6 +139,7 @@ func addresses(t *testing.T, n int) (addrs []string) {
 }
 
 // openCluster opens three nodes with the directories 0, 1 and 2 in dir.
+// The nodes have real sockets, so their tests take real time.
 func openCluster(t *testing.T, release, dir string) []*cache.Cache {
 	t.Helper()
 	ctx := testkit.Context(t)

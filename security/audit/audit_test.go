@@ -23,10 +23,11 @@ import (
 func TestMain(m *testing.M) { testkit.VerifyNoLeaks(m) }
 
 func config(dir, node string) Config {
-	return Config{
-		Dir: dir, Node: node, Clock: time.Now, Logger: slog.New(slog.DiscardHandler), OnChange: func(error) {},
-		timeout: time.Minute, // a slow disk is no subject of most tests
+	cfg := Config{Dir: dir, Node: node, Clock: time.Now, Logger: slog.New(slog.DiscardHandler), OnChange: func(error) {}}
+	if !testkit.Simulated() {
+		cfg.timeout = time.Minute // a slow disk is no subject of most tests
 	}
+	return cfg
 }
 
 func mustOpen(t testing.TB, cfg Config) *Log {
@@ -60,6 +61,7 @@ func verify(t testing.TB, dirs ...string) Report {
 
 // TestOpenOnASlowDisk: only callers give up. A disk that takes longer for the first record delays the start,
 // and does not prevent it.
+// Time is real: in simulated time a disk takes none.
 func TestOpenOnASlowDisk(t *testing.T) {
 	t.Parallel()
 	for range 20 {
@@ -258,16 +260,17 @@ func TestVerifyCopies(t *testing.T) {
 
 // TestAnchors: a node that writes its audit anew, with right hashes, is given away by others.
 func TestAnchors(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestAnchors) {
+		return
+	}
 	one, two := t.TempDir(), t.TempDir()
-	quick := func(c Config) Config { c.tick = 5 * time.Millisecond; return c }
-	a, b := mustOpen(t, quick(config(one, "a"))), mustOpen(t, quick(config(two, "b")))
+	a, b := mustOpen(t, config(one, "a")), mustOpen(t, config(two, "b"))
 	confirm := func(of, by *Log, node string) {
 		before, _ := of.Head()
 		if err := of.Append(Record{Who: "somebody", Do: "put"}); err != nil {
 			t.Fatal(err)
 		}
-		testkit.Eventually(t, time.Minute, "a record that is on the disk", func() bool {
+		testkit.Eventually(t, 10*tickInterval, "a record that is on the disk", func() bool {
 			seq, _ := of.Head()
 			return seq > before
 		})
@@ -424,7 +427,9 @@ func TestFileWithoutRecords(t *testing.T) {
 // TestFileRemoved: records do not go on into a file that is gone. The audit says so, goes on
 // in another file, and Verify names the gap.
 func TestFileRemoved(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestFileRemoved) {
+		return
+	}
 	dir := t.TempDir()
 	cfg := config(dir, "n")
 	var failed, back atomic.Bool
@@ -439,7 +444,7 @@ func TestFileRemoved(t *testing.T) {
 	if err := os.Remove(files(t, dir)[0]); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, 20*time.Second, "the loss is noticed and a new file begun", func() bool {
+	testkit.Eventually(t, 10*tickInterval, "the loss is noticed and a new file begun", func() bool {
 		if l.Err() != nil && !failed.Load() {
 			t.Error("callers learn of the failure before OnChange")
 		}
@@ -456,10 +461,11 @@ func TestFileRemoved(t *testing.T) {
 
 // Writes succeed and fsync fails, as on a share that is full.
 func TestDownWhileSyncsFail(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestDownWhileSyncsFail) {
+		return
+	}
 	dir := t.TempDir()
 	cfg := config(dir, "n")
-	cfg.tick = 10 * time.Millisecond
 	var full atomic.Bool
 	var failures, changes atomic.Int32
 	cfg.OnChange = func(error) { changes.Add(1) }
@@ -473,12 +479,12 @@ func TestDownWhileSyncsFail(t *testing.T) {
 	l := mustOpen(t, cfg)
 	full.Store(true)
 	_ = l.Append(Record{Do: "put"}) // a tick may come first
-	testkit.Eventually(t, time.Minute, "some failures", func() bool { return failures.Load() > 3 })
+	testkit.Eventually(t, 10*tickInterval, "some failures", func() bool { return failures.Load() > 3 })
 	if l.Err() == nil || changes.Load() != 1 {
 		t.Errorf("%v after %d changes", l.Err(), changes.Load())
 	}
 	full.Store(false)
-	testkit.Eventually(t, time.Minute, "the audit to work", func() bool { return l.Err() == nil })
+	testkit.Eventually(t, 10*tickInterval, "the audit to work", func() bool { return l.Err() == nil })
 	l.Close()
 	if report := verify(t, dir); len(report.Problems) > 0 {
 		t.Errorf("%+v", report)
@@ -495,7 +501,7 @@ func TestRotatedByOthers(t *testing.T) {
 			return errors.Join(os.Rename(path, path+".1"), os.WriteFile(path, nil, 0o600))
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(name, testkit.Bubble(func(t *testing.T) {
 			dir := t.TempDir()
 			cfg := config(dir, "n")
 			l := mustOpen(t, cfg)
@@ -507,7 +513,7 @@ func TestRotatedByOthers(t *testing.T) {
 			if err := rotate(files(t, dir)[0]); err != nil {
 				t.Fatal(err)
 			}
-			testkit.Eventually(t, 20*time.Second, "another file", func() bool {
+			testkit.Eventually(t, 10*tickInterval, "another file", func() bool {
 				paths := files(t, dir)
 				return filepath.Ext(paths[len(paths)-1]) == fileSuffix && len(paths) > 1 && l.Err() == nil
 			})
@@ -515,7 +521,7 @@ func TestRotatedByOthers(t *testing.T) {
 			if report := verify(t, dir); len(report.Problems) == 0 || !strings.Contains(report.Problems[0], "before it ends with 0") {
 				t.Errorf("%+v", report)
 			}
-		})
+		}))
 	}
 }
 
@@ -537,18 +543,25 @@ func TestFinishedOnce(t *testing.T) {
 
 // TestRetire: old files go, and that is no problem.
 func TestRetire(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestRetire) {
+		return
+	}
 	dir := t.TempDir()
 	var ahead atomic.Int64
 	cfg := config(dir, "n")
 	cfg.Retain = 36 * time.Hour
-	cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+	info, err := os.Stat(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	toToday := time.Until(info.ModTime()) // files have real dates
+	cfg.Clock = func() time.Time { return time.Now().Add(toToday + time.Duration(ahead.Load())) }
 	l := mustOpen(t, cfg)
 	first := files(t, dir)[0]
 	for day := range 3 {
 		ahead.Store(int64(time.Duration(day+1) * 25 * time.Hour))
 		before := len(files(t, dir))
-		testkit.Eventually(t, 20*time.Second, "another file", func() bool {
+		testkit.Eventually(t, 10*tickInterval, "another file", func() bool {
 			if err := l.Append(Record{Do: "put"}); err != nil {
 				t.Fatal(err)
 			}
@@ -556,7 +569,7 @@ func TestRetire(t *testing.T) {
 			return len(files(t, dir)) > before || errors.Is(err, os.ErrNotExist)
 		})
 	}
-	testkit.Eventually(t, 20*time.Second, "the oldest file is removed", func() bool {
+	testkit.Eventually(t, 10*tickInterval, "the oldest file is removed", func() bool {
 		_, err := os.Stat(first)
 		return errors.Is(err, os.ErrNotExist)
 	})

@@ -18,14 +18,15 @@ import (
 // TestDiskHangs: a caller waits for a disk that does not answer only so long, the next ones not at
 // all, and what was lost meanwhile is counted. Pipes without a reader stand in for files on it: to open
 // one takes until there is a reader.
+// Time is real: simulated time stands still while a goroutine waits in the kernel.
 func TestDiskHangs(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := config(dir, "n")
-	cfg.fileBytes, cfg.tick, cfg.timeout = 1, 5*time.Millisecond, time.Second
+	cfg.fileBytes, cfg.timeout = 1, appendTimeout
 	l := mustOpen(t, cfg)
 	var pipes []string
-	for seq := range uint64(50) { // more than calls come before the first file ends
+	for seq := range uint64(200) { // more than calls come before the first file ends
 		path := filepath.Join(dir, fileName("n", seq+2))
 		err := syscall.Mkfifo(path, 0o600)
 		if err != nil && !errors.Is(err, os.ErrExist) {
