@@ -56,8 +56,6 @@ type RaftConfig struct {
 	SnapshotBytesPerSecond int64
 	// RequestTimeout is after what time an undecided write ends with an unknown outcome.
 	RequestTimeout time.Duration // 0 = 30 s
-	// CloseTimeout is how long Drain waits for accepted writes.
-	CloseTimeout time.Duration // 0 = 2 s
 	// MaxClockOffset is how far another node may advance the clock of a shard ahead of its leader's.
 	MaxClockOffset time.Duration // 0 = 500 ms
 	// Format tells whether all members know commands of version 2; nil if they do.
@@ -88,7 +86,6 @@ func (c RaftConfig) withDefaults() RaftConfig {
 	c.HeartbeatTicks = cmp.Or(c.HeartbeatTicks, 2)
 	c.LogBytes = cmp.Or(c.LogBytes, raftnode.DefaultLogBytes)
 	c.RequestTimeout = cmp.Or(c.RequestTimeout, 30*time.Second)
-	c.CloseTimeout = cmp.Or(c.CloseTimeout, 2*time.Second)
 	c.MaxClockOffset = cmp.Or(c.MaxClockOffset, 500*time.Millisecond)
 	c.fullBatch = cmp.Or(c.fullBatch, fullBatchCommands)
 	return c

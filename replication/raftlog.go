@@ -209,6 +209,9 @@ func (l *raftLog) leads(g *groupLog) bool {
 	return leads
 }
 
+// closeTimeout is how long Drain waits for accepted writes.
+const closeTimeout = 2 * time.Second
+
 // drain refuses new writes and waits for the accepted ones for a while. A write that is not decided by then
 // ends with an unknown outcome; transactions that still have locks are resolved by other nodes.
 func (l *raftLog) drain() {
@@ -217,10 +220,10 @@ func (l *raftLog) drain() {
 	}
 	l.recordGC.StopWaiting()
 	if !l.fence.Down() { // both wait longer while there is progress
-		l.coordinating.CloseWithin(l.cfg.CloseTimeout / 2)
-		l.followUps.CloseWithin(l.cfg.CloseTimeout / 2)
+		l.coordinating.CloseWithin(closeTimeout / 2)
+		l.followUps.CloseWithin(closeTimeout / 2)
 	}
-	deadline := time.Now().Add(l.cfg.CloseTimeout / 2)
+	deadline := time.Now().Add(closeTimeout / 2)
 	for _, g := range l.allGroups() {
 		if g.ID != base.CatalogGroup {
 			g.close()
