@@ -231,6 +231,9 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 	}
 }
 
+// exportSilence is after how long a source that sends nothing gives way to the next one. A healthy disk never takes so long for a piece.
+const exportSilence = 2 * time.Minute
+
 // export writes the stream of a shard. Written bytes cannot be taken back, so after a break the stream is
 // read again from its start, and goes on if the beginning is the same.
 type export struct {
@@ -250,7 +253,7 @@ type export struct {
 func (e *export) from(ctx context.Context, router transport.Router, node string, request []byte) error {
 	e.skip, e.skipped, e.end = e.bytes, xxhash.New(), nil
 	began := time.Now()
-	err := router.Stream(ctx, node, request, e.take)
+	err := transport.StreamUnlessSilent(ctx, router, node, request, exportSilence, e.take)
 	if e.skip > 0 && e.skip < e.bytes { // the time in which the beginning has come again does not count
 		e.progress = e.progress.Add(time.Since(began))
 	}

@@ -277,6 +277,7 @@ type breaking struct {
 	asker
 	breaks int
 	busy   int  // streams that are refused at once
+	hangs  bool // no stream ever sends a piece
 	spoils bool // and the later ones begin with other bytes
 }
 
@@ -284,6 +285,10 @@ type breaking struct {
 func (b *breaking) Stream(ctx context.Context, name string, request []byte, yield func([]byte) error) error {
 	if b.busy--; b.busy >= 0 {
 		return base.ErrOverloaded
+	}
+	if b.hangs {
+		<-ctx.Done()
+		return base.GivenUp(ctx)
 	}
 	pieces := 0
 	b.breaks--
@@ -328,6 +333,12 @@ func TestExportGoesOnAfterABreak(t *testing.T) {
 			if _, err := c.Export(t.Context(), 0, io.Discard); !errors.Is(err, base.ErrUnavailable) {
 				t.Errorf("with other bytes %v: %v", router.spoils, err)
 			}
+		}
+		router.hangs = true
+		long, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		if _, err := c.Export(long, 0, io.Discard); !errors.Is(err, base.ErrUnavailable) || long.Err() != nil {
+			t.Errorf("from a node that hangs: %v", err)
 		}
 	})
 }

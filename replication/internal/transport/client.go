@@ -113,7 +113,9 @@ func (c Client) Changes(ctx context.Context, shard base.ShardID, query []byte) (
 		if err == nil || errors.Is(err, base.ErrTooOld) || errors.Is(ctx.Err(), context.Canceled) {
 			return answer, err
 		}
-		c.gets.queue(node).rest(0)
+		if c.gets.queue(node).rest(0); ctx.Err() != nil { // the next call asks the leader
+			return nil, err
+		}
 	}
 	group := c.groupOf(shard)
 	if err := c.Barrier(ctx, group); err != nil {

@@ -36,7 +36,7 @@ func (c Client) Scan(ctx context.Context, shards []base.ShardID, r base.Range, r
 			again = false
 			begun := attempt == maxScanAttempts
 			s.merged(ctx, local)(func(it base.Item, err error) bool {
-				if err != nil && !begun && ctx.Err() == nil && errors.Is(err, base.ErrUnavailable) {
+				if err != nil && !begun && ctx.Err() == nil && errors.Is(err, base.ErrUnavailable) && !errors.Is(err, errSilent) {
 					again = true
 					return false
 				}
@@ -110,7 +110,11 @@ func (s *scan) fetch(ctx context.Context, node string, shards []base.ShardID, pa
 	}
 	q := s.query
 	q.Shards = shards
-	return s.router.Stream(ctx, node, q.Append(nil), func(piece []byte) error {
+	longest := time.Duration(s.limit)
+	if _, bounded := ctx.Deadline(); bounded {
+		longest = 0
+	}
+	return StreamUnlessSilent(ctx, s.router, node, q.Append(nil), longest, func(piece []byte) error {
 		p, err := DecodePage(piece)
 		if err != nil {
 			return err
