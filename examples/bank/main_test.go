@@ -13,6 +13,7 @@ import (
 )
 
 // TestMain makes the test binary a node when the bank under test starts one.
+// Time is real: the nodes are processes, or listen on sockets.
 func TestMain(m *testing.M) {
 	nodes().Main()
 	testkit.VerifyNoLeaks(m)

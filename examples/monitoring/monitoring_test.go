@@ -19,6 +19,7 @@ import (
 	"github.com/distributedcache/cache/metrics"
 )
 
+// Time is real: Prometheus is another program.
 func TestMain(m *testing.M) { testkit.VerifyNoLeaks(m) }
 
 func TestDashboardIsUpToDate(t *testing.T) {

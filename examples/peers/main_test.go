@@ -15,6 +15,7 @@ import (
 )
 
 // TestMain is a node if it is started as one.
+// Time is real: the stores are other processes.
 func TestMain(m *testing.M) {
 	childprocess.Main(nodeCommand, serveNode)
 	os.Exit(m.Run())

@@ -16,6 +16,7 @@ import (
 )
 
 // TestMain makes the test binary a process that waits as long as it is asked to, one that counts bytes, or one with a child.
+// Time is real, as the processes are.
 func TestMain(m *testing.M) {
 	Main("waiter", func(greeting string) error {
 		if greeting == "" {

@@ -432,7 +432,7 @@ func (h *history) request(ctx context.Context) {
 func (h *history) advance(context.Context) {
 	// Time steps by whole seconds and keys live for halves.
 	h.clock.Advance(time.Duration(1+h.rng.IntN(8)) * time.Second)
-	// The next step begins together with a sweep of the keys that have just expired.
+	// The next step begins together with a sweep of the keys that have just expired; on a node that has joined others, near one.
 	next := time.Since(h.sys.opened[h.rng.IntN(len(h.sys.opened))]) + stepPause
 	time.Sleep(sweepInterval - next%sweepInterval)
 }

@@ -16,6 +16,7 @@ import (
 )
 
 // TestMain makes the test binary a node when the generator under test starts one.
+// Time is real: the generator measures it, and its nodes are processes, or listen on sockets.
 func TestMain(m *testing.M) {
 	nodes().Main()
 	testkit.VerifyNoLeaks(m)

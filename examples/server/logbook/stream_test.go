@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/distributedcache/cache/internal/testkit"
 )
 
 // A reader of stderr that stands still holds up nothing that writes to the log. Once it reads again, it gets the first
@@ -44,12 +46,14 @@ func TestReaderThatStandsStill(t *testing.T) {
 
 // A reader that never takes anything does not keep a server from ending.
 func TestReaderThatIsGone(t *testing.T) {
+	if testkit.Simulate(t, TestReaderThatIsGone) {
+		return
+	}
 	r, w := io.Pipe()
 	book, err := Open(Options{Stderr: w})
 	if err != nil {
 		t.Fatal(err)
 	}
-	book.stderr.timeout = 10 * time.Millisecond
 	book.Logger().Info("a line")
 	if err := book.Close(); err != nil {
 		t.Error(err)

@@ -16,6 +16,7 @@ import (
 	"github.com/distributedcache/cache/internal/testkit"
 )
 
+// Time is real, and the pause between two attempts is shortened: the receivers listen on sockets.
 func TestMain(m *testing.M) { testkit.VerifyNoLeaks(m) }
 
 // message is what receivers read.

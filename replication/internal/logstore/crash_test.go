@@ -84,6 +84,13 @@ func crashWhileWriting(t *testing.T, rng *rand.Rand, crashes int) (promised uint
 		}
 		group.Go(func() { h.work(t, s, r, w, more, func() bool { return true }) })
 	}
+	group.Go(func() { // the store does not live until its reclaimer begins a round
+		for ; !stop.Load(); time.Sleep(time.Millisecond) {
+			dirty, done := s.reclaimer.begin()
+			s.reclaimer.putBack(s.round(t.Context(), dirty))
+			close(done)
+		}
+	})
 	for i := 0; i < crashes && !t.Failed(); i++ {
 		allowed.Add(stepsPerCrash)
 		time.Sleep(time.Duration(rng.IntN(1500)) * time.Microsecond)

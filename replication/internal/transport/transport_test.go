@@ -264,8 +264,9 @@ func TestHostileBytes(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, _ = c.Write(h)
-			if _, err := c.Read(make([]byte, 1)); err == nil {
-				t.Errorf("case %d: an answer", i)
+			_ = c.SetReadDeadline(time.Now().Add(time.Second))
+			if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Errorf("case %d: the connection was not closed: %v", i, err)
 			}
 			c.Close()
 			faults++
