@@ -50,13 +50,9 @@ func (c *Cluster) listen() (err error) {
 	return err
 }
 
-// peerConfig returns the configuration of RPCs. After a partition a node has to be reached again as
-// fast as raft reaches it, or it leads shards that others cannot use.
+// peerConfig returns the configuration of RPCs.
 func (c *Cluster) peerConfig() peer.Config {
-	return peer.Config{
-		Network: c.network, Logger: c.cfg.Logger,
-		DialTimeout: time.Second, MaxBackoff: 200 * time.Millisecond, Heartbeat: 400 * time.Millisecond, DeadAfter: 1500 * time.Millisecond,
-	}
+	return peer.Config{Network: c.network, Logger: c.cfg.Logger}
 }
 
 // bootstrapSettings are what this node and others have to agree on to found a cluster.

@@ -27,6 +27,18 @@ type Router = transport.Router
 // Network opens and accepts the connections between nodes.
 type Network = mux.Network
 
+const (
+	// raftTick is the unit of raft's clock. Each wakes the node, so there are as few as elections allow: a leader
+	// sends heartbeats every heartbeatTicks, and is replaced after electionTicks without one.
+	raftTick       = 100 * time.Millisecond
+	electionTicks  = 5
+	heartbeatTicks = 1
+	// waitUnit is the unit of the timeouts of this package: a fifteenth of an election timeout.
+	waitUnit = raftTick * electionTicks / 15
+	// requestTimeout is after what time an undecided write ends with an unknown outcome.
+	requestTimeout = 30 * time.Second
+)
+
 // RaftConfig says how the shards of a node are replicated.
 type RaftConfig struct {
 	// Dir has the raft log, on FS; nil is the file system of the operating system.
@@ -41,11 +53,6 @@ type RaftConfig struct {
 	Network Network
 	// Router sends requests to the nodes that lead shards.
 	Router Router
-	// Tick is the unit of raft's clock. A leader sends heartbeats every HeartbeatTicks, and is
-	// replaced after ElectionTicks without one.
-	Tick           time.Duration // 0 = 100 ms, and then ElectionTicks is 5, and HeartbeatTicks 1
-	ElectionTicks  int           // 0 = 15
-	HeartbeatTicks int           // 0 = 2
 	// LogBytes is the size of the raft log of the node at rest, or half of the data if that is more.
 	LogBytes int64 // 0 = 64 MiB
 	// SnapshotEntries is after how many entries the log of a shard is compacted whatever its size,
@@ -54,8 +61,6 @@ type RaftConfig struct {
 	KeepEntries     uint64
 	// SnapshotBytesPerSecond bounds the rate at which shards are copied to other nodes; 0 = no bound.
 	SnapshotBytesPerSecond int64
-	// RequestTimeout is after what time an undecided write ends with an unknown outcome.
-	RequestTimeout time.Duration // 0 = 30 s
 	// MaxClockOffset is how far another node may advance the clock of a shard ahead of its leader's.
 	MaxClockOffset time.Duration // 0 = 500 ms
 	// Format tells whether all members know commands of version 2; nil if they do.
@@ -78,29 +83,17 @@ func (c RaftConfig) withDefaults() RaftConfig {
 	if c.FS == nil {
 		c.FS = storage.OSFS()
 	}
-	if c.Tick == 0 { // each wakes the node, so there are as few as elections allow
-		c.Tick, c.ElectionTicks, c.HeartbeatTicks = 100*time.Millisecond, cmp.Or(c.ElectionTicks, 5), cmp.Or(c.HeartbeatTicks, 1)
-	}
 	c.NotesDir = cmp.Or(c.NotesDir, c.Dir+"-replicas")
-	c.ElectionTicks = cmp.Or(c.ElectionTicks, 15)
-	c.HeartbeatTicks = cmp.Or(c.HeartbeatTicks, 2)
 	c.LogBytes = cmp.Or(c.LogBytes, raftnode.DefaultLogBytes)
-	c.RequestTimeout = cmp.Or(c.RequestTimeout, 30*time.Second)
 	c.MaxClockOffset = cmp.Or(c.MaxClockOffset, 500*time.Millisecond)
 	c.fullBatch = cmp.Or(c.fullBatch, fullBatchCommands)
 	return c
 }
 
-// tick is the unit of the timeouts of this package: a fifteenth of an election timeout.
-func (c RaftConfig) tick() time.Duration { return c.Tick * time.Duration(c.ElectionTicks) / 15 }
-
 // validate returns why OpenRaft cannot work with c.
 func (c RaftConfig) validate() error {
 	if c.Network == nil || c.Dir == "" || c.Router == nil || c.Node == "" || c.Address == "" {
 		return fmt.Errorf("%w: a replicated node needs a name, an address, a directory, a network and a way to other nodes", base.ErrInvalid)
-	}
-	if c.Tick < time.Millisecond || c.ElectionTicks < 5*c.HeartbeatTicks {
-		return fmt.Errorf("%w: a tick of %v, elections after %d of them and heartbeats after %d", base.ErrInvalid, c.Tick, c.ElectionTicks, c.HeartbeatTicks)
 	}
 	return raftnode.CheckSettingsFiles()
 }
@@ -109,7 +102,7 @@ func (c RaftConfig) validate() error {
 func (c RaftConfig) node(cfg Config) raftnode.Config {
 	return raftnode.Config{
 		Store: cfg.Store, Logger: cfg.Logger, Dir: c.Dir, NotesDir: c.NotesDir, FS: c.FS, Node: c.Node, Address: c.Address, Network: c.Network,
-		Tick: c.Tick, ElectionTicks: c.ElectionTicks, HeartbeatTicks: c.HeartbeatTicks,
+		Tick: raftTick, ElectionTicks: electionTicks, HeartbeatTicks: heartbeatTicks,
 		LogBytes: c.LogBytes, SnapshotEntries: c.SnapshotEntries, KeepEntries: c.KeepEntries, SnapshotBytesPerSecond: c.SnapshotBytesPerSecond,
 		OnFail: c.OnFail, Tune: c.tune,
 	}
@@ -146,19 +139,19 @@ func OpenRaft(cfg Config, rc RaftConfig) (*Host, error) {
 		return nil, err
 	}
 	l.open(h, engine)
-	h.raft, h.maxRequestAge = l, 2*rc.RequestTimeout // a write may be proposed for so long after its caller has gone
+	h.raft, h.maxRequestAge = l, 2*requestTimeout // a write may be proposed for so long after its caller has gone
 	h.workers.Go(engine.Watch)
 	h.start(l)
 	return h, nil
 }
 
 func (l *raftLog) open(h *Host, engine *raftnode.Node) {
-	cfg, tick := h.cfg, l.cfg.tick()
+	cfg := h.cfg
 	l.engine = engine
 	l.reads = reads.NewNode(reads.Config{
 		Name: l.cfg.Node, Reader: &h.Reader, Engine: engine, Clock: h.clock, CallTimeout: cfg.CallTimeout,
 		GroupByID: func(id base.GroupID) *reads.Group { return l.group(id).Group },
-		Tick:      tick, AttemptTimeout: 25 * tick, MaxAttemptTimeout: 250 * tick, RequestTimeout: l.cfg.RequestTimeout, MaxClockOffset: l.cfg.MaxClockOffset,
+		Tick:      waitUnit, AttemptTimeout: 25 * waitUnit, MaxAttemptTimeout: 250 * waitUnit, RequestTimeout: requestTimeout, MaxClockOffset: l.cfg.MaxClockOffset,
 	})
 	l.fence = engine.Fence()
 	l.origin = newOrigin()

@@ -100,13 +100,11 @@ func TestRaftConfigIsValidated(t *testing.T) {
 		Dir: "/raft", FS: c.nodes[0].fs, Node: "node-0", Address: "n0:1", Network: c.net.Node("n0:1"), Router: newTestRemote(c, "node-0"),
 	}
 	for name, spoil := range map[string]func(*RaftConfig){
-		"no way to others":  func(r *RaftConfig) { r.Router = nil },
-		"no network":        func(r *RaftConfig) { r.Network = nil },
-		"no directory":      func(r *RaftConfig) { r.Dir = "" },
-		"no name":           func(r *RaftConfig) { r.Node = "" },
-		"no address":        func(r *RaftConfig) { r.Address = "" },
-		"hasty elections":   func(r *RaftConfig) { r.ElectionTicks = 3 },
-		"an idle heartbeat": func(r *RaftConfig) { r.HeartbeatTicks = 20 },
+		"no way to others": func(r *RaftConfig) { r.Router = nil },
+		"no network":       func(r *RaftConfig) { r.Network = nil },
+		"no directory":     func(r *RaftConfig) { r.Dir = "" },
+		"no name":          func(r *RaftConfig) { r.Node = "" },
+		"no address":       func(r *RaftConfig) { r.Address = "" },
 	} {
 		bad := good
 		spoil(&bad)

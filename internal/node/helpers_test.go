@@ -19,7 +19,7 @@ func testConfig(fs storage.FS, d storage.Durability) Config {
 			FS: fs, Durability: d, DiskReserveBytes: -1,
 			MemTableBytes: 1 << 20, BlockCacheBytes: 1 << 20, ReadCacheBytes: 1 << 20,
 		},
-		SyncInterval: 5 * time.Millisecond,
+		SyncInterval: time.Second,
 		Limits:       base.DefaultLimits(),
 		Requests:     RequestConfig{Retention: 10 * time.Minute, MaxPerShard: 100_000},
 	}

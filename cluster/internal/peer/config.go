@@ -52,17 +52,18 @@ type Config struct {
 	// MaxPeers limits the addresses that a pool remembers: 1024.
 	MaxPeers int
 
-	// DialTimeout bounds the opening of a channel, handshakes included: 3 s.
+	// DialTimeout bounds the opening of a channel, handshakes included: 1 s.
 	DialTimeout time.Duration
-	// Heartbeat is how often a channel is checked: 750 ms.
+	// Heartbeat is how often a channel is checked: 400 ms.
 	Heartbeat time.Duration
-	// DeadAfter is how long a peer may send nothing before the channel ends: 2.5 s.
+	// DeadAfter is how long a peer may send nothing before the channel ends: 1.5 s.
 	// With less than three heartbeats a short pause of a process would end channels.
 	DeadAfter time.Duration
 	// IdleTimeout is how long a channel without calls stays open: 5 minutes.
 	IdleTimeout time.Duration
 	// MaxBackoff bounds the pause after a failure to connect, in which all
-	// calls fail at once: 2 s.
+	// calls fail at once: 200 ms. After a partition a node has to be reached again as
+	// fast as raft reaches it, or it leads shards that others cannot use.
 	MaxBackoff time.Duration
 }
 
@@ -75,11 +76,11 @@ func (c Config) withDefaults() Config {
 	c.Concurrency = cmp.Or(c.Concurrency, 4096)
 	c.MaxStreams = cmp.Or(c.MaxStreams, 64)
 	c.MaxPeers = cmp.Or(c.MaxPeers, 1024)
-	c.DialTimeout = cmp.Or(c.DialTimeout, 3*time.Second)
-	c.Heartbeat = cmp.Or(c.Heartbeat, 750*time.Millisecond)
-	c.DeadAfter = cmp.Or(c.DeadAfter, 2500*time.Millisecond)
+	c.DialTimeout = cmp.Or(c.DialTimeout, time.Second)
+	c.Heartbeat = cmp.Or(c.Heartbeat, 400*time.Millisecond)
+	c.DeadAfter = cmp.Or(c.DeadAfter, 1500*time.Millisecond)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 5*time.Minute)
-	c.MaxBackoff = cmp.Or(c.MaxBackoff, 2*time.Second)
+	c.MaxBackoff = cmp.Or(c.MaxBackoff, 200*time.Millisecond)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/internal/testkit"
 )
 
 func open(t *testing.T, o Options) *Logs {
@@ -22,9 +23,6 @@ func open(t *testing.T, o Options) *Logs {
 	l, err := Open(o)
 	if err != nil {
 		t.Fatal(err)
-	}
-	if l.stderr.timeout = time.Minute; l.toMain != nil {
-		l.toMain.timeout, l.toMetrics.timeout = time.Minute, time.Minute
 	}
 	t.Cleanup(func() { _ = l.Close() })
 	return l
@@ -41,6 +39,9 @@ func read(t *testing.T, dir, name string) string {
 
 // What operators look for with grep is there as a word, in both formats.
 func TestLines(t *testing.T) {
+	if testkit.Simulate(t, TestLines) {
+		return
+	}
 	for _, json := range []bool{false, true} {
 		dir, stderr := t.TempDir(), &bytes.Buffer{}
 		l := open(t, Options{Dir: dir, Stderr: stderr, JSON: json, MaxBytes: 1 << 20, MaxFiles: 2})
@@ -69,6 +70,9 @@ func TestLines(t *testing.T) {
 }
 
 func TestRotation(t *testing.T) {
+	if testkit.Simulate(t, TestRotation) {
+		return
+	}
 	dir := t.TempDir()
 	l := open(t, Options{Dir: dir, MaxBytes: 1000, MaxFiles: 3})
 	for i := range 100 {
@@ -93,6 +97,9 @@ func TestRotation(t *testing.T) {
 
 // A log that logrotate has moved, removed or emptied is gone on with where people look for it.
 func TestMovedByOthers(t *testing.T) {
+	if testkit.Simulate(t, TestMovedByOthers) {
+		return
+	}
 	dir := t.TempDir()
 	l := open(t, Options{Dir: dir, MaxBytes: 1000, MaxFiles: 3})
 	path := filepath.Join(dir, "metrics.log")
@@ -115,6 +122,9 @@ func TestMovedByOthers(t *testing.T) {
 
 // Servers that are started in one directory do not write into one another's files.
 func TestSharedDirectory(t *testing.T) {
+	if testkit.Simulate(t, TestSharedDirectory) {
+		return
+	}
 	dir := t.TempDir()
 	first := open(t, Options{Dir: dir, MaxBytes: 1000, MaxFiles: 2})
 	second := open(t, Options{Dir: dir, MaxBytes: 1000, MaxFiles: 2})
@@ -132,6 +142,9 @@ func TestSharedDirectory(t *testing.T) {
 
 // Without a place for files, stderr has the lines.
 func TestNoPlace(t *testing.T) {
+	if testkit.Simulate(t, TestNoPlace) {
+		return
+	}
 	blocked := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(blocked, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -175,6 +188,9 @@ func TestWithoutKey(t *testing.T) {
 }
 
 func TestDiskThatHangs(t *testing.T) {
+	if testkit.Simulate(t, TestDiskThatHangs) {
+		return
+	}
 	dir := t.TempDir()
 	l := open(t, Options{Dir: dir, MaxBytes: 1000, MaxFiles: 2})
 	l.main.mu.Lock() // as a write holds it

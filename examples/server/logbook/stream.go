@@ -18,11 +18,10 @@ const (
 // stream writes lines to a pipe, a terminal or a file, which may stand still. Then further lines wait, up to a limit, and
 // those beyond it are dropped and counted: raft and the calls of clients write to the log too, and must not stand still.
 type stream struct {
-	w       io.Writer
-	format  Options
-	timeout time.Duration // lastLinesTimeout, but for tests
-	lines   chan []byte   // mu is held while lines are sent
-	ended   chan struct{} // closed once the lines before close are written
+	w      io.Writer
+	format Options
+	lines  chan []byte   // mu is held while lines are sent
+	ended  chan struct{} // closed once the lines before close are written
 
 	mu      sync.Mutex // protects what follows
 	closed  bool
@@ -30,7 +29,7 @@ type stream struct {
 }
 
 func newStream(w io.Writer, o Options) *stream {
-	s := &stream{w: w, format: o, timeout: lastLinesTimeout, ended: make(chan struct{}), lines: make(chan []byte, maxWaiting)}
+	s := &stream{w: w, format: o, ended: make(chan struct{}), lines: make(chan []byte, maxWaiting)}
 	go s.run()
 	return s
 }
@@ -82,7 +81,7 @@ func (s *stream) close() bool {
 	select {
 	case <-s.ended:
 		return true
-	case <-time.After(s.timeout):
+	case <-time.After(lastLinesTimeout):
 		return false
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/distributedcache/cache/internal/testkit"
 )
@@ -14,12 +13,14 @@ import (
 // A reader of stderr that stands still holds up nothing that writes to the log. Once it reads again, it gets the first
 // lines, and where how many are missing.
 func TestReaderThatStandsStill(t *testing.T) {
+	if testkit.Simulate(t, TestReaderThatStandsStill) {
+		return
+	}
 	r, w := io.Pipe()
 	book, err := Open(Options{Stderr: w, JSON: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	book.stderr.timeout = time.Minute
 	for range maxWaiting + 100 {
 		book.Logger().Info("a line")
 	}
@@ -64,6 +65,9 @@ func TestReaderThatIsGone(t *testing.T) {
 }
 
 func TestStderrInOrder(t *testing.T) {
+	if testkit.Simulate(t, TestStderrInOrder) {
+		return
+	}
 	var b bytes.Buffer
 	book, err := Open(Options{Stderr: &b})
 	if err != nil {

@@ -84,13 +84,7 @@ func crashWhileWriting(t *testing.T, rng *rand.Rand, crashes int) (promised uint
 		}
 		group.Go(func() { h.work(t, s, r, w, more, func() bool { return true }) })
 	}
-	group.Go(func() { // the store does not live until its reclaimer begins a round
-		for ; !stop.Load(); time.Sleep(time.Millisecond) {
-			dirty, done := s.reclaimer.begin()
-			s.reclaimer.putBack(s.round(t.Context(), dirty))
-			close(done)
-		}
-	})
+	group.Go(func() { reclaimUntil(t, s, &stop) })
 	for i := 0; i < crashes && !t.Failed(); i++ {
 		allowed.Add(stepsPerCrash)
 		time.Sleep(time.Duration(rng.IntN(1500)) * time.Microsecond)
@@ -108,6 +102,15 @@ func crashWhileWriting(t *testing.T, rng *rand.Rand, crashes int) (promised uint
 		promised += h.promised()
 	}
 	return promised
+}
+
+// reclaimUntil runs rounds for a store that does not live until its reclaimer begins one.
+func reclaimUntil(t *testing.T, s *Store, stop *atomic.Bool) {
+	for ; !stop.Load(); time.Sleep(time.Millisecond) {
+		dirty, done := s.reclaimer.begin()
+		s.reclaimer.putBack(s.round(t.Context(), dirty))
+		close(done)
+	}
 }
 
 func checkAfterCrash(t *testing.T, fs *vfs.MemFS, histories []*history, floors []uint64) {

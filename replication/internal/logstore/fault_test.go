@@ -114,6 +114,7 @@ func failWhileWriting(t *testing.T, rng *rand.Rand) {
 			h.work(t, s, r, w, func() bool { return !released.Load() }, func() bool { return !released.Load() })
 		})
 	}
+	group.Go(func() { reclaimUntil(t, s, &released) })
 	waitFailed(t, s, sentinel)
 	released.Store(true)
 	s.Release()
@@ -269,6 +270,7 @@ func TestFence(t *testing.T) {
 	group.Go(func() {
 		h.work(t, s, rng, 0, func() bool { returned.Add(1); return !released.Load() }, func() bool { return !released.Load() })
 	})
+	group.Go(func() { reclaimUntil(t, s, &released) })
 	testkit.Eventually(t, testTimeout, "writes", func() bool { return h.promised() > 50 })
 	s.fence.Trip(base.ErrUnavailable)
 	before := returned.Load()
