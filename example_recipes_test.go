@@ -385,7 +385,7 @@ func userOf(ctx context.Context, c *cache.Cache, session string) (string, error)
 	return string(item.Value), err
 }
 
-// Sessions that end when nobody has used them for a while. A watch hears of it.
+// Sessions that end when nobody has used them for a while. A watch hears of it within a few seconds of real time.
 func Example_sessions() {
 	c, ctx := inMemory(), context.Background()
 	defer c.Close()

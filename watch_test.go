@@ -68,6 +68,9 @@ func current(e cache.Event) bool { return e.Kind == cache.EventCurrent }
 
 // TestWatch: what a watch reports, with each kind of change, and where it resumes.
 func TestWatch(t *testing.T) {
+	if testkit.Simulate(t, TestWatch) {
+		return
+	}
 	c := open(t, cache.Options{Dir: t.TempDir()})
 	ctx := testkit.Context(t)
 	put := func(key cache.Key, value string, opts ...cache.WriteOption) cache.Version {

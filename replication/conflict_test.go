@@ -102,7 +102,6 @@ func TestUpdatesTakeTurns(t *testing.T) {
 		return
 	}
 	c := newCluster(t, 1)
-	c.tune = func(cfg *Config) { cfg.queueTimeout = time.Hour } // it would go on without its turn
 	c.startAll()
 	h, ctx := c.leader(0).host, testkit.Context(t)
 	key := keyOn(h, 0, 1)

@@ -36,8 +36,6 @@ type Config struct {
 	RequestRetention time.Duration
 	MaxRequests      int
 	History          History
-
-	queueTimeout time.Duration // for tests; 0 = the constant
 }
 
 // Host runs the shards of one node. Its methods may be called concurrently.

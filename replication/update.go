@@ -47,7 +47,7 @@ func (h *Host) Update(ctx context.Context, limits base.Limits, opts base.TxOptio
 				queued.Reads = changed.reads
 				outer := queued.Enclosing()
 				if outer == nil {
-					queued.Wait(ctx, cmp.Or(h.cfg.queueTimeout, queueTimeout))
+					queued.Wait(ctx, queueTimeout)
 					continue
 				}
 				if err := changed.checkOuterReads(outer.Reads); err != nil {

@@ -156,11 +156,11 @@ func (b *bank) work(ctx, last context.Context) error {
 	return err
 }
 
-// injectFaults kills nodes and starts them again, and adds one, until ctx ends.
+// injectFaults kills nodes and starts them again, and adds one, until ctx ends, each at least once unless interrupted.
 // When it returns all nodes are up, unless one could not be started.
 func (b *bank) injectFaults(ctx, last context.Context) error {
 	between := min(b.cfg.duration/5, maxBetween)
-	for n := 0; pause(ctx, between); n++ {
+	for n := 0; pause(ctx, between) || n < 2 && errors.Is(ctx.Err(), context.DeadlineExceeded); n++ {
 		var m *member
 		if n == 1 {
 			free, err := childprocess.FreeAddrs(1)

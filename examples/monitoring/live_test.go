@@ -54,7 +54,7 @@ var silent = []string{"Age of the backup", "Outcomes that are not ok"}
 var mayHold = []string{"UnderReplicated", "FsyncSlow", "WritesSlow", "ReadsSlow"}
 
 // TestQueries has a real Prometheus look at a cluster of three nodes, and asks it all that the
-// dashboard and the rules ask.
+// dashboard and the rules ask. Time is real, as that is another program.
 func TestQueries(t *testing.T) {
 	path, ctx := program(t, "prometheus"), testkit.Context(t)
 	var targets, peers []string

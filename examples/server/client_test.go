@@ -247,7 +247,7 @@ func TestClientWithoutAServer(t *testing.T) {
 	if _, err := newClient(t, client.Options{}, other.URL).Get(ctx, key); !errors.Is(err, cache.ErrInvalid) || !strings.Contains(err.Error(), "is it the address of the API") {
 		t.Errorf("a server that is no cache: %v", err)
 	}
-	_, err := newClient(t, client.Options{Timeout: 50 * time.Millisecond}, gone.URL).Put(ctx, key, nil)
+	_, err := newClient(t, client.Options{Timeout: time.Second}, gone.URL).Put(ctx, key, nil)
 	var e *cache.Error
 	if !errors.Is(err, cache.ErrUnavailable) || !errors.As(err, &e) || e.Outcome != cache.OutcomeNotApplied {
 		t.Errorf("no server: %v", err)

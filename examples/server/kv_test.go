@@ -80,7 +80,7 @@ func TestTTL(t *testing.T) {
 		t.Errorf("expires at %s: %v", got.header.Get("X-Expires-At"), err)
 	}
 	a.want(200, a.do("PUT", "/api/kv/p/s?ttl=1us", "v"))
-	testkit.Eventually(t, 10*time.Second, "the value to expire", func() bool {
+	testkit.Eventually(t, testTimeout, "the value to expire", func() bool {
 		return a.do("GET", "/api/kv/p/s", "").status == 404
 	})
 }

@@ -213,7 +213,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	const whole, begin, end = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n", "GET /healthz HTTP/1.1\r\n", "Host: localhost\r\n\r\n"
 	for range 5 {
 		idle := connect(whole)
-		testkit.Eventually(t, 10*time.Second, "an answer beside idle connections", func() bool { return answered(idle) })
+		testkit.Eventually(t, testTimeout, "an answer beside idle connections", func() bool { return answered(idle) })
 	}
 	busy := []net.Conn{connect(begin), connect(begin)}
 	waits := connect(whole)
@@ -223,7 +223,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	if _, err := io.WriteString(busy[0], end); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, 10*time.Second, "the waiting connection to be served", func() bool { return answered(waits) })
+	testkit.Eventually(t, testTimeout, "the waiting connection to be served", func() bool { return answered(waits) })
 	_ = busy[1].Close()
 	if err := stop(); err != nil {
 		t.Error(err)
@@ -259,7 +259,7 @@ func TestStoppingServerLingers(t *testing.T) {
 	go func() { ended <- a.server.run(ctx, p, 10, func(context.Context) error { return nil }, stop) }()
 	client := &http.Client{Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
-	testkit.Eventually(t, 10*time.Second, "the server to say that it stops", func() bool {
+	testkit.Eventually(t, testTimeout, "the server to say that it stops", func() bool {
 		status, _ := fetch(t, client, "GET", "http://"+p.rest.Addr().String()+"/readyz", "")
 		return status == http.StatusServiceUnavailable
 	})

@@ -96,7 +96,7 @@ func TestBankIsFollowedToSixNodesAndBack(t *testing.T) {
 	}
 	testkit.NotShort(t)
 	rng, ctx := testkit.Rand(t), testkit.Context(t)
-	c := NewCluster(t, ClusterConfig{Nodes: churnCopies, Spare: churnMost - churnCopies, Shards: 6, Seed: rng.Uint64(), Grace: 20 * time.Second})
+	c := NewCluster(t, ClusterConfig{Nodes: churnCopies, Spare: churnMost - churnCopies, Shards: 6, Seed: rng.Uint64()})
 	u := &churner{t: t, ctx: ctx, c: c, rng: testkit.Fork(rng), in: map[int]bool{0: true, 1: true, 2: true}}
 	b := &Bank{Cluster: c, Accounts: 40, Balance: 100, Tellers: 6, Auditors: 1, Timeout: 2 * time.Second, Think: time.Second, Rand: testkit.Fork(rng)}
 	if err := errors.Join(c.Ready(ctx), b.Open(ctx)); err != nil {

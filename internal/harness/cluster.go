@@ -178,7 +178,7 @@ func (c *Cluster) membership(i int, l *instance) *node.ClusterConfig {
 	cc := &node.ClusterConfig{
 		Advertise: c.peers[i].Address, Name: "harness", Replication: 3, Network: l.endpoint,
 		DeadNodeGrace: c.cfg.Grace, MaxClockOffset: 500 * time.Millisecond,
-		SnapshotEntries: 2000, KeepEntries: 200,
+		SnapshotEntries: 2000, KeepEntries: 200, // so that light loads, too, make lagging nodes need snapshots
 	}
 	if c.cfg.Large || c.cfg.Seed%3 == 0 {
 		cc.ShardBytes = func() int64 { return 1 << 30 }

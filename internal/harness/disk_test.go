@@ -178,7 +178,7 @@ func TestStalledDisk(t *testing.T) {
 		stalled := time.Now()
 		eachAdvances(t, "writes while a disk stands still", counters)
 		first := time.Since(stalled)
-		for time.Since(stalled) < 5*15*10*time.Millisecond { // elections after 15 ticks of 10 ms
+		for time.Since(stalled) < 1500*time.Millisecond { // elections begin after 0.5 to 1 s
 			eachAdvances(t, "more writes while a disk stands still", counters)
 		}
 		t.Logf("node %d: all shards were written %v after its disk had stopped", i, first)

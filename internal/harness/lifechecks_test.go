@@ -22,20 +22,26 @@ import (
 // backupEvery is the time between two scheduled backups.
 const backupEvery = time.Hour
 
-// badges are the tokens of the clients: one that may read and write, one that may only read, and one that was
-// revoked.
+// badges are the tokens of the clients: one that may read and write, one that may only read, one that was
+// revoked, and one that ends soon.
 type badges struct {
 	test                    *testing.T
 	calls                   atomic.Int64
 	mu                      sync.RWMutex // protects the rest
 	clerk, reader, stranger string
-	clerkID                 string
+	visitor                 string
+	visitEnded              time.Time // by any clock
+	current                 []string  // the ids of clerk and reader
 }
 
 func newBadges(t *testing.T) *badges { return &badges{test: t} }
 
-// badgeTime is how long a token is good, if it is not renewed before.
-const badgeTime = 90 * 24 * time.Hour
+const (
+	// badgeTime is how long a token is good, if it is not exchanged before.
+	badgeTime = 90 * 24 * time.Hour
+	// visitTime is how long that of the visitor is.
+	visitTime = time.Minute
+)
 
 // issue makes the roles and the first tokens.
 func (b *badges) issue(n *node.Node) {
@@ -47,33 +53,34 @@ func (b *badges) issue(n *node.Node) {
 	if err := errors.Join(all("clerk", access.MayRead|access.MayWrite), all("reader", access.MayRead)); err != nil {
 		b.test.Fatal(err)
 	}
-	var err error
-	if b.reader, _, err = n.CreateToken(ctx, "reader", []string{"reader"}, badgeTime); err != nil {
-		b.test.Fatal(err)
-	}
 	b.exchange(n)
 }
 
-// exchange gives the clients another token, and ends the old one.
+// exchange gives the clients other tokens, and ends the old ones.
 func (b *badges) exchange(n *node.Node) {
 	b.test.Helper()
 	ctx := context.Background()
-	secret, token, err := n.CreateToken(ctx, "clerk", []string{"clerk"}, badgeTime)
-	if err != nil {
+	clerk, clerkToken, errClerk := n.CreateToken(ctx, "clerk", []string{"clerk"}, badgeTime)
+	reader, readerToken, errReader := n.CreateToken(ctx, "reader", []string{"reader"}, badgeTime)
+	visitor, _, errVisitor := n.CreateToken(ctx, "visitor", []string{"reader"}, visitTime)
+	if err := errors.Join(errClerk, errReader, errVisitor); err != nil {
 		b.test.Error(err)
 		return
 	}
 	b.mu.Lock()
-	old, oldID := b.clerk, b.clerkID
-	b.clerk, b.clerkID = secret, token.ID
+	old, oldIDs := b.clerk, b.current
+	b.clerk, b.reader, b.current = clerk, reader, []string{clerkToken.ID, readerToken.ID}
+	b.visitor, b.visitEnded = visitor, time.Now().Add(visitTime+3*lifeSkew)
 	b.mu.Unlock()
 	if old == "" {
 		return
 	}
-	time.Sleep(2 * lifeCall) // calls with the old one end
-	if err := n.RevokeToken(ctx, oldID); err != nil {
-		b.test.Error(err)
-		return
+	time.Sleep(2 * lifeCall) // calls with the old ones end
+	for _, id := range oldIDs {
+		if err := n.RevokeToken(ctx, id); err != nil {
+			b.test.Error(err)
+			return
+		}
 	}
 	b.mu.Lock()
 	b.stranger = old
@@ -93,6 +100,7 @@ func (l *life) call(n *node.Node, call func(*node.Node) error) error {
 	began := time.Now()
 	l.badges.mu.RLock()
 	clerk, reader, stranger := l.clerk, l.reader, l.stranger
+	visitor, visitEnded := l.visitor, l.visitEnded
 	l.badges.mu.RUnlock()
 	if clerk == "" {
 		return call(n)
@@ -108,6 +116,11 @@ func (l *life) call(n *node.Node, call func(*node.Node) error) error {
 			if _, err := as.Write(ctx, base.Write{Key: base.K("forbidden", "")}, base.RequestID{}); err == nil {
 				l.t.Error("a reader has written")
 			}
+		}
+	}
+	if turn == 2 && began.After(visitEnded) {
+		if _, err := n.As(ctx, visitor, "client"); err == nil {
+			l.t.Error("a token is taken that has ended")
 		}
 	}
 	as, err := n.As(ctx, clerk, "client")

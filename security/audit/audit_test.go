@@ -128,10 +128,12 @@ func FuzzLine(f *testing.F) {
 // TestChain: records of many callers, over restarts and files, are one chain, and any change
 // is found and named.
 func TestChain(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestChain) {
+		return
+	}
 	dir := t.TempDir()
 	cfg := config(dir, "a node/1")
-	cfg.fileBytes, cfg.tick = 1, time.Hour // another file with each start, and only then
+	cfg.fileBytes = 1 // another file with each start, and only then, as no time passes
 	want := int64(0)
 	for range 3 {
 		l := mustOpen(t, cfg)
@@ -580,16 +582,18 @@ func TestRetire(t *testing.T) {
 }
 
 func TestClockThatIsAheadRetiresFewFiles(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestClockThatIsAheadRetiresFewFiles) {
+		return
+	}
 	cfg := config(t.TempDir(), "n")
-	cfg.fileBytes, cfg.tick = 1, time.Hour
+	cfg.fileBytes = 1
 	var l *Log
 	for range retiredAtOnce + 3 {
 		l = mustOpen(t, cfg)
 		l.Close()
 	}
 	_, kept, _ := parseName(filepath.Base(files(t, cfg.Dir)[retiredAtOnce]))
-	if last := l.file.old(time.Now().AddDate(10, 0, 0), time.Hour); last != kept-1 {
+	if last := l.file.old(time.Now().AddDate(200, 0, 0), time.Hour); last != kept-1 {
 		t.Errorf("records up to %d are removed, want %d", last, kept-1)
 	}
 }
@@ -711,16 +715,24 @@ func countsLost(text []byte) bool {
 
 // A file that a wrong clock has dated years ahead is as old as the next one.
 func TestFileOfTheFutureIsRetired(t *testing.T) {
-	t.Parallel()
+	if testkit.Simulate(t, TestFileOfTheFutureIsRetired) {
+		return
+	}
 	cfg := config(t.TempDir(), "n")
-	cfg.fileBytes, cfg.tick = 1, time.Hour
+	cfg.fileBytes = 1
 	var l *Log
 	for range 3 {
 		l = mustOpen(t, cfg)
 		l.Close()
 	}
-	if err := os.Chtimes(files(t, cfg.Dir)[0], time.Time{}, time.Now().AddDate(10, 0, 0)); err != nil {
-		t.Fatal(err)
+	for i, path := range files(t, cfg.Dir) { // they have real dates
+		date := time.Now()
+		if i == 0 {
+			date = date.AddDate(10, 0, 0)
+		}
+		if err := os.Chtimes(path, time.Time{}, date); err != nil {
+			t.Fatal(err)
+		}
 	}
 	if early, due := l.file.old(time.Now().Add(time.Minute), time.Hour), l.file.old(time.Now().Add(2*time.Hour), time.Hour); early != 0 || due == 0 {
 		t.Errorf("records up to %d are removed after a minute, up to %d after two hours", early, due)

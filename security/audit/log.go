@@ -35,7 +35,6 @@ type Config struct {
 	fileBytes int64                // 0: as in production
 	fsync     func(*os.File) error // nil: as in production
 	timeout   time.Duration        // appendTimeout
-	tick      time.Duration        // tickInterval
 }
 
 const (
@@ -119,7 +118,6 @@ type Log struct {
 func Open(cfg Config) (*Log, error) {
 	cfg.fileBytes = cmp.Or(cfg.fileBytes, maxFileBytes)
 	cfg.timeout = cmp.Or(cfg.timeout, appendTimeout)
-	cfg.tick = cmp.Or(cfg.tick, tickInterval)
 	l := &Log{cfg: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{}), over: make(chan struct{}), next: newBatch()}
 	l.file = file{dir: cfg.Dir, node: cfg.Node, fsync: (*os.File).Sync}
 	if cfg.fsync != nil {
@@ -323,7 +321,7 @@ func (l *Log) Anchor(node string, seq uint64, hash string) error {
 func (l *Log) write() {
 	defer close(l.over)
 	defer l.file.unlock()
-	ticker := time.NewTicker(l.cfg.tick)
+	ticker := time.NewTicker(tickInterval)
 	defer ticker.Stop()
 	for {
 		select {

@@ -23,8 +23,8 @@ const testTimeout = 10 * time.Second
 func TestCallSizes(t *testing.T) {
 	t.Parallel()
 	n := newTCPNet(t)
-	startServer(t, Config{Network: n}, funcs{})
-	p := startPool(t, Config{Network: n})
+	startServer(t, inRealTime(n), funcs{})
+	p := startPool(t, inRealTime(n))
 	ctx := testkit.Context(t)
 	for _, size := range []int{0, 1, 4096, dataBytes - 1, dataBytes, dataBytes + 1, 1<<20 + 3, DefaultMaxMessageBytes - 1} {
 		request := make([]byte, size)
@@ -338,8 +338,10 @@ func TestOverload(t *testing.T) {
 func TestAnsweredCallsDoNotCount(t *testing.T) {
 	const callers = 8
 	n := newTCPNet(t)
-	startServer(t, Config{Network: n, Concurrency: callers}, funcs{})
-	p := startPool(t, Config{Network: n})
+	cfg := inRealTime(n)
+	cfg.Concurrency = callers
+	startServer(t, cfg, funcs{})
+	p := startPool(t, cfg)
 	ctx := testkit.Context(t)
 	var wg sync.WaitGroup
 	for range callers {

@@ -47,22 +47,22 @@ func loadgen(t *testing.T, args ...string) (string, *result) {
 }
 
 // loadgenAtLeast is loadgen with as many calls in each repeat as a test needs to say anything. A
-// machine that is busy with something else may take more than one try.
-func loadgenAtLeast(t *testing.T, calls int64, args ...string) (text string, r *result) {
+// machine that is busy with something else gets four times as long with each try; took is how long the last measured.
+func loadgenAtLeast(t *testing.T, calls int64, first time.Duration, args ...string) (text string, r *result, took time.Duration) {
 	t.Helper()
-	for range 3 {
-		text, r = loadgen(t, args...)
+	for took = first; took <= 16*first; took *= 4 {
+		text, r = loadgen(t, append(args, "--for", took.String())...)
 		if !slices.ContainsFunc(r.Runs[0].Repeats, func(one repeat) bool { return one.All.Count < calls }) {
-			return text, r
+			return text, r, took
 		}
 	}
 	t.Fatalf("void: fewer than %d calls three times:\n%s", calls, text)
-	return text, r
+	return text, r, took
 }
 
 func TestSolo(t *testing.T) {
 	t.Parallel()
-	text, r := loadgenAtLeast(t, 300, "--for", "500ms", "--warmup", "100ms", "--clients", "8", "--keys", "1000", "--accounts", "50", "--relaxed", "--mix", strings.Join(operations(), ","))
+	text, r, _ := loadgenAtLeast(t, 300, 500*time.Millisecond, "--warmup", "100ms", "--clients", "8", "--keys", "1000", "--accounts", "50", "--relaxed", "--mix", strings.Join(operations(), ","))
 	if len(r.Runs) != 1 || len(r.Runs[0].Repeats) != 1 {
 		t.Fatalf("%d runs", len(r.Runs))
 	}
@@ -111,12 +111,12 @@ func checkMoney(t *testing.T, rep *repeat, text string) {
 
 func TestProcesses(t *testing.T) {
 	t.Parallel()
-	text, r := loadgenAtLeast(t, 100, "--topology", "processes", "--shards", "6", "--for", "2s", "--warmup", "100ms", "--all-call", "--rate", "100",
+	text, r, took := loadgenAtLeast(t, 100, 2*time.Second, "--topology", "processes", "--shards", "6", "--warmup", "100ms", "--all-call", "--rate", "100",
 		"--arrivals", "even", "--keys", "500", "--accounts", "60", "--mix", "get=4,put=2,transfer=2,stale-get=1,scan=1")
 	rep := &r.Runs[0].Repeats[0]
 	checkMoney(t, rep, text)
-	if got := rep.All.Count + rep.All.Failed + rep.Missed; got < 197 || got > 203 { // each of three may begin one more or less
-		t.Errorf("%d starts in two seconds, want 200:\n%s", got, text)
+	if got, want := rep.All.Count+rep.All.Failed+rep.Missed, int64(100*took.Seconds()); got < want-3 || got > want+3 { // each of three may begin one more or less
+		t.Errorf("%d starts in %v, want %d:\n%s", got, took, want, text)
 	}
 	led := 0
 	for _, n := range rep.Leaders {
@@ -133,7 +133,7 @@ func TestProcesses(t *testing.T) {
 func TestRepeats(t *testing.T) {
 	t.Parallel()
 	profiled := filepath.Join(t.TempDir(), "cpu.prof")
-	_, r := loadgenAtLeast(t, 1, "--topology", "processes", "--nodes", "2", "--shards", "4", "--for", "200ms", "--warmup", "0s", "--keys", "100",
+	_, r, _ := loadgenAtLeast(t, 1, 200*time.Millisecond, "--topology", "processes", "--nodes", "2", "--shards", "4", "--warmup", "0s", "--keys", "100",
 		"--clients", "4", "--repeat", "2", "--dist", "zipf", "--cpuprofile", profiled)
 	if info, err := os.Stat(profiled); err != nil || info.Size() == 0 {
 		t.Errorf("the profile: %v", err)
