@@ -234,11 +234,17 @@ func Remove(dir string) error {
 	return nil
 }
 
-// scheduled begins the names of backups that a schedule has made; only those are removed by it.
-const scheduled = "auto-"
+// scheduledName is the layout of the names of backups that a schedule has made; only those are removed by it.
+const scheduledName = "auto-20060102T150405Z"
+
+// Scheduled reports whether NameAt gives such a name. One that only begins so is a person's.
+func Scheduled(name string) bool {
+	at, err := time.Parse(scheduledName, name)
+	return err == nil && NameAt(at) == name
+}
 
 // NameAt returns the name of a scheduled backup.
-func NameAt(at time.Time) string { return scheduled + at.UTC().Format("20060102T150405Z") }
+func NameAt(at time.Time) string { return at.UTC().Format(scheduledName) }
 
 // unfinished returns when a backup without a manifest was last written to; false if dir has none.
 func unfinished(dir string) (written time.Time, found bool) {
@@ -262,7 +268,7 @@ func GivenUp(root string) (names []string) {
 	entries, _ := os.ReadDir(root) // List has said what is wrong with it
 	for _, entry := range entries {
 		written, found := unfinished(filepath.Join(root, entry.Name()))
-		if found && strings.HasPrefix(entry.Name(), scheduled) && time.Since(written) >= unfinishedRest {
+		if found && Scheduled(entry.Name()) && time.Since(written) >= unfinishedRest {
 			names = append(names, entry.Name())
 		}
 	}
@@ -291,7 +297,7 @@ func Unsound(root string, list []base.BackupInfo) (names []string) {
 
 // Unchecked returns the newest of a list of backups below root if a schedule has made it and not verified it to the end; else "".
 func Unchecked(root string, list []base.BackupInfo) string {
-	if len(list) == 0 || list[0].Verified != nil || !strings.HasPrefix(list[0].Name, scheduled) || Misdated(root, list[0]) {
+	if len(list) == 0 || list[0].Verified != nil || !Scheduled(list[0].Name) || Misdated(root, list[0]) {
 		return ""
 	}
 	if _, err := os.Lstat(filepath.Join(root, list[0].Name) + failed); err == nil {
@@ -331,7 +337,7 @@ func Misdated(root string, b base.BackupInfo) bool {
 func SpareMisdated(root string, list []base.BackupInfo, keep int) (names []string) {
 	for _, b := range list {
 		switch {
-		case !strings.HasPrefix(b.Name, scheduled):
+		case !Scheduled(b.Name):
 		case Misdated(root, b):
 			names = append(names, b.Name)
 		case b.Verified != nil:
@@ -347,7 +353,7 @@ func TooOld(list []base.BackupInfo, keep int) (names []string) {
 	kept := 0
 	for _, b := range list {
 		switch {
-		case !strings.HasPrefix(b.Name, scheduled):
+		case !Scheduled(b.Name):
 		case kept >= keep:
 			names = append(names, b.Name)
 		case b.Verified != nil:

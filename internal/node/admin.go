@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -227,12 +228,12 @@ func (n *Node) Compact(ctx context.Context, progress func(base.Progress)) error 
 
 // Backup writes a consistent copy of everything that was acknowledged before
 // the call, in the whole cluster, into a new directory, with the roles if they are asked for. On a node with a schedule
-// the backup counts once it is verified, since it postpones the next scheduled one.
+// the backup counts once it is verified, if it has all that those have, since it postpones the next scheduled one.
 func (n *Node) Backup(ctx context.Context, dir string, roles bool, progress func(base.Progress)) error {
 	made, err := n.makeBackup(ctx, dir, roles, progress)
 	if n.cfg.Backup.Every == 0 {
-		n.backups.set(made)
-	} else if err == nil {
+		n.backups.set(dir, made)
+	} else if err == nil && (roles || !n.cfg.Backup.Roles) {
 		n.backups.setUnverified(dir, made)
 	}
 	return err
@@ -412,7 +413,9 @@ func (n *Node) VerifyBackup(ctx context.Context, dir string) error {
 		err := storage.VerifyBackup(ctx, n.cfg.Storage.Keys, dir)
 		n.noteVerified(dir, err)
 		if err == nil {
-			n.backups.set(n.backups.unverifiedIn(dir))
+			n.backups.set(dir, n.backups.unverifiedIn(dir))
+		} else if errors.Is(err, base.ErrCorrupt) {
+			n.backups.forget(dir)
 		}
 		return err
 	})

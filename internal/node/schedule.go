@@ -68,9 +68,10 @@ func backupPlace(data, dir string) error {
 
 // backupState is what this node knows of its backups.
 type backupState struct {
-	mu    sync.Mutex // protects the fields below
-	last  base.BackupStats
-	ofAll time.Time // the last one of the whole cluster that is known
+	mu      sync.Mutex // protects the fields below
+	last    base.BackupStats
+	lastDir string    // has last
+	ofAll   time.Time // the last one of the whole cluster that is known
 	// newest is the directory of the newest backup that is known here, and lacking the nodes whose master keys do not
 	// open it, with the reason.
 	newest  string
@@ -114,12 +115,25 @@ func (s *backupState) stats() base.BackupStats {
 	return s.last
 }
 
-func (s *backupState) set(last base.BackupStats) {
+func (s *backupState) set(dir string, last base.BackupStats) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if last.LastUnix >= s.last.LastUnix {
-		s.last = last
+		s.last, s.lastDir = last, filepath.Clean(dir)
 	}
+}
+
+// forget has the backup in dir no longer count as the last one.
+func (s *backupState) forget(dir string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lastDir != filepath.Clean(dir) {
+		return
+	}
+	if s.ofAll.Unix() == s.last.LastUnix {
+		s.ofAll = time.Time{}
+	}
+	s.last, s.lastDir = base.BackupStats{}, ""
 }
 
 // dropAhead forgets a last backup that a clock which was ahead has dated: it would hide all that follow.
@@ -167,7 +181,7 @@ func (n *Node) keepBackups(ctx context.Context) {
 	start(func() error { n.findLastBackup(ctx); return nil })
 	ticker := time.NewTicker(min(backupLook, c.Every/12))
 	defer ticker.Stop()
-	for busy, rest := true, 0; ; {
+	for busy, failed, rest := true, false, 0; ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -176,7 +190,11 @@ func (n *Node) keepBackups(ctx context.Context) {
 			if err != nil && ctx.Err() == nil {
 				n.cfg.Logger.Error("the scheduled backup failed; it is tried again", "error", err)
 				rest = backupRetry
+				if failed && n.backups.lastOfAll().Unix() <= 0 { // a process that is restarted often would never find one overdue
+					n.metrics.Raise(alertBackup, fmt.Sprintf("no sound backup is known, and two attempts have failed: %v", err))
+				}
 			}
+			failed = err != nil
 		case <-ticker.C:
 			switch {
 			case busy:
@@ -198,10 +216,14 @@ func (n *Node) findLastBackup(ctx context.Context) {
 		if b.Verified == nil || latest(n.cfg.Clock(), b.Created.Unix()).Equal(time.Unix(0, 0)) {
 			continue
 		}
-		if b.Created.Unix() > n.backups.stats().LastUnix {
-			n.backups.set(base.BackupStats{LastUnix: b.Created.Unix(), Bytes: b.Bytes})
+		if n.cfg.Backup.Roles && !backups.Scheduled(b.Name) { // it may lack them
+			continue
 		}
-		n.checkBackupKey(ctx, filepath.Join(n.cfg.Backup.Dir, filepath.FromSlash(b.Name)))
+		dir := filepath.Join(n.cfg.Backup.Dir, filepath.FromSlash(b.Name))
+		if b.Created.Unix() > n.backups.stats().LastUnix {
+			n.backups.set(dir, base.BackupStats{LastUnix: b.Created.Unix(), Bytes: b.Bytes})
+		}
+		n.checkBackupKey(ctx, dir)
 		return
 	}
 }
@@ -275,7 +297,7 @@ func (n *Node) backUpNow(ctx context.Context, now time.Time) error {
 		n.removeBackups(backups.Unsound(c.Dir, n.ownBackups()))
 		return err
 	}
-	n.backups.set(made)
+	n.backups.set(dir, made)
 	if err := backups.MarkMisdated(c.Dir, n.ownBackups(), n.cfg.Clock().Add(clockTolerance)); err != nil {
 		n.cfg.Logger.Warn("it could not be noted that backups are dated ahead", "error", err)
 	}
@@ -327,9 +349,16 @@ func (n *Node) removeBackups(names []string) {
 	}
 }
 
-// RemoveBackup deletes a backup.
+// RemoveBackup deletes a backup. One by hand no longer postpones the schedule. One of the schedule still does: a job that
+// takes each to another place would have backups made without a pause.
 func (n *Node) RemoveBackup(ctx context.Context, dir string) error {
-	return n.manage(ctx, call{name: "removebackup", about: dir}, -1, n.auditable, func() error { return backups.Remove(dir) })
+	return n.manage(ctx, call{name: "removebackup", about: dir}, -1, n.auditable, func() error {
+		err := backups.Remove(dir)
+		if err == nil && n.cfg.Backup.Every != 0 && !backups.Scheduled(filepath.Base(dir)) {
+			n.backups.forget(dir)
+		}
+		return err
+	})
 }
 
 // noteVerified notes beside a backup what its verification has found. That is a help for those who

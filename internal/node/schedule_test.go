@@ -68,7 +68,7 @@ func TestOverdueBackup(t *testing.T) {
 	if err != nil || len(d.Problems) != 1 || d.Problems[0].Do == "" || !d.OK {
 		t.Errorf("%+v, %v", d, err)
 	}
-	n.backups.set(base.BackupStats{LastUnix: time.Now().Add(5 * time.Minute).Unix()}) // another node has made one
+	n.backups.set("elsewhere", base.BackupStats{LastUnix: time.Now().Add(5 * time.Minute).Unix()}) // another node has made one
 	testkit.Eventually(t, time.Minute, "the end of the alert", func() bool {
 		alerts, err := n.Alerts(testkit.Context(t))
 		return err == nil && len(alerts) == 0
@@ -135,7 +135,7 @@ func TestUnsoundBackupDoesNotCount(t *testing.T) {
 	n := openTest(t, cfg)
 	byHand := base.BackupStats{}
 	keys.tell = func() error { // the backup is being verified
-		n.backups.set(byHand)
+		n.backups.set("elsewhere", byHand)
 		return base.ErrUnavailable
 	}
 	for _, byHand = range []base.BackupStats{{}, {LastUnix: time.Now().Add(time.Minute).Unix(), Bytes: 1}} {
@@ -240,7 +240,7 @@ func TestBackupOfTheFuture(t *testing.T) {
 	cfg.Backup, cfg.NodeID = BackupConfig{Dir: dir, Every: 24 * time.Hour, Keep: 1}, "n1"
 	time.Sleep(time.Second) // for another name
 	n := openTest(t, cfg)
-	n.backups.set(base.BackupStats{LastUnix: list[0].Created.Unix()}) // as if this run had made it
+	n.backups.set("elsewhere", base.BackupStats{LastUnix: list[0].Created.Unix()}) // as if this run had made it
 	time.Sleep(90 * time.Second)
 	first, err := backups.List(dir)
 	if err != nil || len(first) != 2 {
@@ -309,7 +309,7 @@ func TestOverdueBackupAfterARestart(t *testing.T) {
 	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
 	cfg.Storage.Keys, cfg.Backup = keys, BackupConfig{Dir: t.TempDir(), Every: 24 * time.Hour, Keep: 2}
 	n := openTest(t, cfg)
-	n.backups.set(base.BackupStats{LastUnix: now.Add(-30 * 24 * time.Hour).Unix()})
+	n.backups.set("elsewhere", base.BackupStats{LastUnix: now.Add(-30 * 24 * time.Hour).Unix()})
 	keys.tell = func() error { return base.ErrUnavailable }
 	if err := n.backUpIfDue(testkit.Context(t)); err == nil {
 		t.Fatal("a backup whose key cannot be unwrapped is sound")
