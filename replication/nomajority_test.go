@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -23,10 +24,18 @@ func TestCallsWithoutADeadlineEnd(t *testing.T) {
 	b.isolate(2, true)
 	defer b.net.Heal()
 	limits, to := base.DefaultLimits(), base.TxOptions{}
+	var many []base.Key
+	var writes []base.Write
+	for i := range 1000 {
+		many = append(many, base.K(fmt.Sprint("k", i), ""))
+		writes = append(writes, base.Write{Key: many[i]})
+	}
 	for name, call := range map[string]func() error{
-		"get":      func() error { _, err := h.Get(b.ctx, 0, keys[0], base.ReadOptions{}); return err },
-		"multiget": func() error { _, err := h.MultiGet(b.ctx, keys, base.ReadOptions{}); return err },
-		"write":    func() error { _, err := h.Write(b.ctx, &base.Write{Key: keys[0]}, base.RequestID{}); return err },
+		"many keys":   func() error { _, err := h.MultiGet(b.ctx, many, base.ReadOptions{}); return err },
+		"many writes": func() error { return h.IndependentWrites(b.ctx, writes)[len(writes)-1].Err },
+		"get":         func() error { _, err := h.Get(b.ctx, 0, keys[0], base.ReadOptions{}); return err },
+		"multiget":    func() error { _, err := h.MultiGet(b.ctx, keys, base.ReadOptions{}); return err },
+		"write":       func() error { _, err := h.Write(b.ctx, &base.Write{Key: keys[0]}, base.RequestID{}); return err },
 		"batch": func() error {
 			_, err := h.MultiWrite(b.ctx, []base.Write{{Key: keys[0]}, {Key: keys[1]}}, base.RequestID{})
 			return err
@@ -47,8 +56,12 @@ func TestCallsWithoutADeadlineEnd(t *testing.T) {
 		"outcome": func() error { _, _, err := h.Outcome(b.ctx, base.NewRequestID()); return err },
 	} {
 		testkit.Part(t, name, func(t *testing.T) {
+			began := time.Now()
 			if err := call(); !errors.Is(err, base.ErrUnavailable) && !errors.Is(err, base.ErrIndeterminate) {
 				t.Errorf("it ended with %v", err)
+			}
+			if took := time.Since(began); took > 70*time.Second { // two waits, and a first try
+				t.Errorf("it ended after %v of simulated time", took)
 			}
 		})
 	}

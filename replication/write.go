@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -106,15 +108,29 @@ func (h *Host) proposeDraft(ctx context.Context, d *inflight.Draft, writes []bas
 // they would be refused because of one another.
 const maxParallelWrites = 64
 
-// IndependentWrites applies each write by itself; results[i].Err is its error.
+// IndependentWrites applies each write by itself; results[i].Err is its error. Without a deadline, the writes to a
+// group are given up once one of them has waited in vain: each would wait as long again.
 func (h *Host) IndependentWrites(ctx context.Context, writes []base.Write) []base.Result {
 	results := make([]base.Result, len(writes))
+	_, bounded := ctx.Deadline()
+	patience := min(time.Duration(h.cfg.CallTimeout), requestTimeout)
+	var stuck sync.Map // of groups; a node without peers has one log
 	var workers errgroup.Group
 	workers.SetLimit(min(maxParallelWrites, max(h.cfg.MaxInFlight/2, 1)))
 	for i := range writes {
 		workers.Go(func() error {
-			results[i].Key = writes[i].Key
-			results[i].Sum, results[i].Version, results[i].Err = h.Add(ctx, &writes[i], base.RequestID{})
+			r, group, began := &results[i], base.GroupID(0), time.Now()
+			if r.Key = writes[i].Key; h.raft != nil {
+				group = h.GroupOf(h.ShardOf(r.Key))
+			}
+			if _, found := stuck.Load(group); found {
+				r.Err = fmt.Errorf("%w: the write was not tried, as another one to the same replicas has waited %v in vain", base.ErrUnavailable, patience)
+				return nil
+			}
+			r.Sum, r.Version, r.Err = h.Add(ctx, &writes[i], base.RequestID{})
+			if !bounded && patience > 0 && time.Since(began) >= patience && (errors.Is(r.Err, base.ErrUnavailable) || errors.Is(r.Err, base.ErrIndeterminate)) {
+				stuck.Store(group, true)
+			}
 			return nil
 		})
 	}

@@ -38,6 +38,7 @@ type Snapshot struct {
 	nodes   []string
 	sources [][]string   // for each shard the nodes whose replicas had applied the most
 	clock   base.Version // the newest version that any shard has given out
+	silent  sync.Map     // of the nodes that have let a stream wait for exportSilence
 
 	stop     context.CancelFunc // ends the goroutine in renewing
 	renewing sync.WaitGroup
@@ -206,8 +207,13 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 	for {
 		var failed error
 		again := false
-		for _, node := range c.sources[shard] {
+		for _, node := range c.silentLast(c.sources[shard]) {
 			err := e.from(ctx, c.router, node, request)
+			if errors.Is(err, transport.ErrSilent) {
+				if _, known := c.silent.LoadOrStore(node, true); !known { // the others have not had their time yet
+					e.progress = time.Now()
+				}
+			}
 			if err == nil {
 				return storage.StreamInfo{Entries: e.end.Entries, StreamBytes: e.end.Bytes, Digest: e.end.Digest}, nil
 			}
@@ -229,6 +235,19 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 			return storage.StreamInfo{}, fmt.Errorf("%w: %w", failed, base.Ended(ctx))
 		}
 	}
+}
+
+// silentLast returns nodes in the order in which they are asked.
+func (c *Snapshot) silentLast(nodes []string) []string {
+	var first, last []string
+	for _, node := range nodes {
+		if _, silent := c.silent.Load(node); silent {
+			last = append(last, node)
+		} else {
+			first = append(first, node)
+		}
+	}
+	return append(first, last...)
 }
 
 // exportSilence is after how long a source that sends nothing gives way to the next one. A healthy disk never takes so long for a piece.

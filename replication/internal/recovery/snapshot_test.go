@@ -395,3 +395,37 @@ func TestPiecesOfALargeBlock(t *testing.T) {
 		t.Errorf("%d bytes written, %d sent, %v", n, sent, err)
 	}
 }
+
+// oneHangs is a router through which the streams of node "0" never send a piece.
+type oneHangs struct{ asker }
+
+// Stream implements transport.Router.
+func (h oneHangs) Stream(ctx context.Context, name string, request []byte, yield func([]byte) error) error {
+	if name == "0" {
+		<-ctx.Done()
+		return base.GivenUp(ctx)
+	}
+	return h.asker.Stream(ctx, name, request, yield)
+}
+
+// A backup waits for a node that hangs once, not for each shard.
+func TestExportRemembersASilentNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := []*node{newNode(t), newNode(t)}
+		for _, n := range nodes {
+			n.leader = "0"
+			n.apply()
+		}
+		c, err := TakeSnapshot(t.Context(), oneHangs{asker{nodes: nodes}}, []string{"0", "1"}, 1)
+		nodes[0].must(err)
+		defer c.Close()
+		began := time.Now()
+		for range 3 {
+			_, err := c.Export(t.Context(), 0, io.Discard)
+			nodes[0].must(err)
+		}
+		if took := time.Since(began); took < exportSilence || took >= 2*exportSilence {
+			t.Errorf("three streams from %v took %v", c.sources[0], took)
+		}
+	})
+}

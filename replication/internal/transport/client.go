@@ -109,13 +109,16 @@ func (c Client) ReadIndex(ctx context.Context, node string, queries []ReadIndexQ
 func (c Client) Changes(ctx context.Context, shard base.ShardID, query []byte) ([]byte, error) {
 	request := (&Request{Kind: Changes, Shard: shard, Bytes: query}).Append(nil)
 	if node := c.reader(shard, base.ReadOptions{}); node != "" {
+		began := time.Now()
 		answer, err := c.router.AskNode(ctx, node, request)
 		if err == nil || errors.Is(err, base.ErrTooOld) || errors.Is(ctx.Err(), context.Canceled) {
 			return answer, err
 		}
-		if c.gets.queue(node).rest(0); ctx.Err() != nil { // the next call asks the leader
+		if ctx.Err() != nil { // the node hangs, and the next calls ask the leader
+			c.gets.queue(node).rest(time.Since(began))
 			return nil, err
 		}
+		c.gets.queue(node).rest(0)
 	}
 	group := c.groupOf(shard)
 	if err := c.Barrier(ctx, group); err != nil {
@@ -320,10 +323,13 @@ const maxParallelReads = 32
 
 // getEach reads keys one by one, wherever their shards are led by now.
 func (c Client) getEach(ctx context.Context, keys []base.Key, at []int, items []base.Item, ro base.ReadOptions, shardOf func(base.Key) base.ShardID, watermarks *Watermarks) error {
-	var all errgroup.Group
+	all, ctx := errgroup.WithContext(ctx) // the first failure ends all, or each key would wait as long
 	all.SetLimit(maxParallelReads)
 	for _, i := range at {
 		all.Go(func() error {
+			if ctx.Err() != nil {
+				return base.GivenUp(ctx)
+			}
 			it, watermark, err := c.Get(ctx, shardOf(keys[i]), keys[i], ro)
 			if err == nil {
 				watermarks.Note(DeleteWatermark{Shard: shardOf(keys[i]), Version: watermark})

@@ -36,7 +36,7 @@ func (c Client) Scan(ctx context.Context, shards []base.ShardID, r base.Range, r
 			again = false
 			begun := attempt == maxScanAttempts
 			s.merged(ctx, local)(func(it base.Item, err error) bool {
-				if err != nil && !begun && ctx.Err() == nil && errors.Is(err, base.ErrUnavailable) && !errors.Is(err, errSilent) {
+				if err != nil && !begun && ctx.Err() == nil && errors.Is(err, base.ErrUnavailable) && !errors.Is(err, ErrSilent) {
 					again = true
 					return false
 				}

@@ -9,8 +9,8 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// errSilent ends a stream whose node has stopped sending. A node whose disk hangs still answers pings, so its connection lives.
-var errSilent = fmt.Errorf("%w: a node has stopped sending, and its disk may hang", base.ErrUnavailable)
+// ErrSilent ends a stream whose node has stopped sending. A node whose disk hangs still answers pings, so its connection lives.
+var ErrSilent = fmt.Errorf("%w: a node has stopped sending, and its disk may hang", base.ErrUnavailable)
 
 // StreamUnlessSilent is Router.Stream that fails with ErrUnavailable once the node has sent nothing for longest; 0 is no limit.
 // The time that yield takes does not count.
@@ -20,15 +20,15 @@ func StreamUnlessSilent(ctx context.Context, router Router, node string, request
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := time.AfterFunc(longest, func() { cancel(errSilent) })
+	silence := time.AfterFunc(longest, func() { cancel(ErrSilent) })
 	defer silence.Stop()
 	err := router.Stream(ctx, node, request, func(piece []byte) error {
 		silence.Stop()
 		defer silence.Reset(longest)
 		return yield(piece)
 	})
-	if err != nil && errors.Is(context.Cause(ctx), errSilent) {
-		return fmt.Errorf("%w: nothing has come from %s for %v", errSilent, node, longest)
+	if err != nil && errors.Is(context.Cause(ctx), ErrSilent) {
+		return fmt.Errorf("%w: nothing has come from %s for %v", ErrSilent, node, longest)
 	}
 	return err
 }
