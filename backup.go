@@ -18,7 +18,7 @@ type BackupOptions struct {
 	Dir string
 	// Every is the interval at which a backup is made and verified, and the oldest removed; 0 is never, and the
 	// least is a minute. Each node with a schedule raises the alert backup_old when the last sound
-	// backup of the cluster is older than Every and a twelfth.
+	// backup of the cluster is older than Every and a twelfth, or there is none and two attempts have failed.
 	Every time.Duration
 	// Keep is the number of automatic backups that are kept, default 7. Backups of other names, and those of other
 	// caches in the same directory, are left alone.

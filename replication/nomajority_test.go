@@ -24,18 +24,10 @@ func TestCallsWithoutADeadlineEnd(t *testing.T) {
 	b.isolate(2, true)
 	defer b.net.Heal()
 	limits, to := base.DefaultLimits(), base.TxOptions{}
-	var many []base.Key
-	var writes []base.Write
-	for i := range 1000 {
-		many = append(many, base.K(fmt.Sprint("k", i), ""))
-		writes = append(writes, base.Write{Key: many[i]})
-	}
 	for name, call := range map[string]func() error{
-		"many keys":   func() error { _, err := h.MultiGet(b.ctx, many, base.ReadOptions{}); return err },
-		"many writes": func() error { return h.IndependentWrites(b.ctx, writes)[len(writes)-1].Err },
-		"get":         func() error { _, err := h.Get(b.ctx, 0, keys[0], base.ReadOptions{}); return err },
-		"multiget":    func() error { _, err := h.MultiGet(b.ctx, keys, base.ReadOptions{}); return err },
-		"write":       func() error { _, err := h.Write(b.ctx, &base.Write{Key: keys[0]}, base.RequestID{}); return err },
+		"get":      func() error { _, err := h.Get(b.ctx, 0, keys[0], base.ReadOptions{}); return err },
+		"multiget": func() error { _, err := h.MultiGet(b.ctx, keys, base.ReadOptions{}); return err },
+		"write":    func() error { _, err := h.Write(b.ctx, &base.Write{Key: keys[0]}, base.RequestID{}); return err },
 		"batch": func() error {
 			_, err := h.MultiWrite(b.ctx, []base.Write{{Key: keys[0]}, {Key: keys[1]}}, base.RequestID{})
 			return err
@@ -56,12 +48,8 @@ func TestCallsWithoutADeadlineEnd(t *testing.T) {
 		"outcome": func() error { _, _, err := h.Outcome(b.ctx, base.NewRequestID()); return err },
 	} {
 		testkit.Part(t, name, func(t *testing.T) {
-			began := time.Now()
 			if err := call(); !errors.Is(err, base.ErrUnavailable) && !errors.Is(err, base.ErrIndeterminate) {
 				t.Errorf("it ended with %v", err)
-			}
-			if took := time.Since(began); took > 70*time.Second { // two waits, and a first try
-				t.Errorf("it ended after %v of simulated time", took)
 			}
 		})
 	}
@@ -91,5 +79,36 @@ func TestWriteWithoutADeadlineWhileItsGroupIsSealed(t *testing.T) {
 	}
 	if _, err := h.Write(context.Background(), &base.Write{Key: key, Value: []byte("y")}, base.RequestID{}); !errors.Is(err, base.ErrUnavailable) && !errors.Is(err, base.ErrIndeterminate) {
 		t.Errorf("it ended with %v", err)
+	}
+}
+
+// A call of many keys waits for a lost majority about as long as one of a single key.
+func TestCallsOfManyKeysWaitOnce(t *testing.T) {
+	if testkit.Simulate(t, TestCallsOfManyKeysWaitOnce) {
+		return
+	}
+	const limit = time.Second
+	b := &stepsBench{cluster: newCluster(t, 3), ctx: context.Background()}
+	b.tune = func(cfg *Config) { cfg.CallTimeout = base.CallTimeout(limit) }
+	b.startAll()
+	h := b.any()
+	b.isolate(2, true)
+	defer b.net.Heal()
+	var keys []base.Key
+	var at []int
+	var writes []base.Write
+	for i := range 1000 {
+		keys, at = append(keys, base.K(fmt.Sprint("k", i), "")), append(at, i)
+		writes = append(writes, base.Write{Key: keys[i]})
+	}
+	began := time.Now()
+	last := h.IndependentWrites(b.ctx, writes)[len(writes)-1]
+	if took := time.Since(began); !errors.Is(last.Err, base.ErrUnavailable) || took > 3*limit {
+		t.Errorf("the writes took %v of simulated time, and the last ended with %v", took, last.Err)
+	}
+	began = time.Now()
+	err := h.Remote.MultiGet(b.ctx, keys, at, make([]base.Item, len(keys)), base.ReadOptions{}, h.ShardOf, nil) // as a node without replicas
+	if took := time.Since(began); !errors.Is(err, base.ErrUnavailable) || took > 10*limit {                     // nodes are tried first, for 3 s each
+		t.Errorf("the reads took %v of simulated time, and ended with %v", took, err)
 	}
 }

@@ -111,7 +111,7 @@ groups:
         labels: {severity: ticket, cache_alert: backup_old}
         annotations:
           summary: 'There was no backup for more than 26 hours'
-          description: 'Look in the log for why backups fail, and make one now: cachectl backup.'
+          description: 'Look in the log for why backups fail, and make one now, with --roles if the automatic ones have them: cachectl backup --verify.'
       - alert: BackupKeys
         expr: 'max by (job, node, subject) (cache_alert_active{alert="backup_keys"}) == 1'
         for: 1h

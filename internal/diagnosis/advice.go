@@ -34,7 +34,7 @@ func all() []advice {
 		{underReplicated, "add a node, or bring back the ones that are missing"},
 		{"token_ends", "give the service another token: cachectl token. Then revoke this one: cachectl revoke"},
 		{"watch_behind", "make the program that watches faster, have it watch less, or keep the changes for longer: Options.History"},
-		{"backup_old", "look in the log for why backups fail, and make one now: cachectl backup --verify"},
+		{"backup_old", "look in the log for why backups fail, and make one now, with --roles if the automatic ones have them: cachectl backup --verify"},
 		{"backup_keys", "once all nodes run the same version and answer, make a backup: cachectl backup; or give this one their keys: cachectl rekey"},
 		{regroupWaits, "start the node that is named, or remove it for good: cachectl remove; nodes that were added get their part then"},
 		{"options_ignored", "cachectl settings changes the cluster; or correct the options of the node"},

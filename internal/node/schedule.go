@@ -212,19 +212,18 @@ func (n *Node) keepBackups(ctx context.Context) {
 // findLastBackup looks for the newest sound backup where this node makes its own: an earlier run has made it, or another
 // node that uses the directory too.
 func (n *Node) findLastBackup(ctx context.Context) {
-	for _, b := range n.ownBackups() {
-		if b.Verified == nil || latest(n.cfg.Clock(), b.Created.Unix()).Equal(time.Unix(0, 0)) {
-			continue
+	sound := slices.DeleteFunc(n.ownBackups(), func(b base.BackupInfo) bool {
+		return b.Verified == nil || latest(n.cfg.Clock(), b.Created.Unix()).Equal(time.Unix(0, 0))
+	})
+	dir := func(b base.BackupInfo) string { return filepath.Join(n.cfg.Backup.Dir, filepath.FromSlash(b.Name)) }
+	for _, b := range sound {
+		counts := !n.cfg.Backup.Roles || backups.Scheduled(b.Name) // one by hand may lack the roles
+		if counts && b.Created.Unix() > n.backups.stats().LastUnix {
+			n.backups.set(dir(b), base.BackupStats{LastUnix: b.Created.Unix(), Bytes: b.Bytes})
 		}
-		if n.cfg.Backup.Roles && !backups.Scheduled(b.Name) { // it may lack them
-			continue
-		}
-		dir := filepath.Join(n.cfg.Backup.Dir, filepath.FromSlash(b.Name))
-		if b.Created.Unix() > n.backups.stats().LastUnix {
-			n.backups.set(dir, base.BackupStats{LastUnix: b.Created.Unix(), Bytes: b.Bytes})
-		}
-		n.checkBackupKey(ctx, dir)
-		return
+	}
+	if len(sound) > 0 {
+		n.checkBackupKey(ctx, dir(sound[0]))
 	}
 }
 

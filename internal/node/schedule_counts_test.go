@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -21,7 +22,7 @@ func TestWhichBackupPostponesTheSchedule(t *testing.T) {
 		if err := os.Truncate(filepath.Join(dir, "shard-0000.stream"), 1); err != nil {
 			return err
 		}
-		if err := n.VerifyBackup(t.Context(), dir); !errors.Is(err, base.ErrCorrupt) {
+		if err := n.VerifyBackup(context.Background(), dir); !errors.Is(err, base.ErrCorrupt) {
 			return errors.Join(err, errors.New("it is not found to be corrupt"))
 		}
 		return nil
@@ -32,7 +33,7 @@ func TestWhichBackupPostponesTheSchedule(t *testing.T) {
 	}{
 		"sound":         {true, true, func(*Node, string) error { return nil }},
 		"without roles": {false, false, func(*Node, string) error { return nil }},
-		"removed":       {true, false, func(n *Node, dir string) error { return n.RemoveBackup(t.Context(), dir) }},
+		"removed":       {true, false, func(n *Node, dir string) error { return n.RemoveBackup(context.Background(), dir) }},
 		"corrupt":       {true, false, spoil},
 	} {
 		t.Run(name, testkit.Bubble(func(t *testing.T) {

@@ -210,7 +210,7 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 		for _, node := range c.silentLast(c.sources[shard]) {
 			err := e.from(ctx, c.router, node, request)
 			if errors.Is(err, transport.ErrSilent) {
-				if _, known := c.silent.LoadOrStore(node, true); !known { // the others have not had their time yet
+				if _, known := c.silent.LoadOrStore(node, true); !known && len(c.sources[shard]) > 1 { // the others have not had their time yet
 					e.progress = time.Now()
 				}
 			}
