@@ -1,8 +1,10 @@
 package cache_test
 
 import (
+	"bytes"
 	"context"
 	"crypto/fips140"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -26,13 +28,31 @@ func TestFIPS(t *testing.T) {
 		return
 	}
 	testkit.NotShort(t)
-	again := []string{"TestFIPS", "TestEncryption", "TestEncryptionInACluster", "TestTokens", "TestAudit", "TestPeersWithCertificates"}
+	again := []string{"TestFIPS", "TestManyDrawRandomBytes", "TestEncryption", "TestEncryptionInACluster", "TestTokens", "TestAudit", "TestPeersWithCertificates"}
 	cmd := exec.CommandContext(testkit.Context(t), os.Args[0], "-test.v", "-test.run=^("+strings.Join(again, "|")+")$")
 	cmd.Env = append(os.Environ(), "GODEBUG=fips140=on")
 	out, err := cmd.CombinedOutput()
 	if passed := strings.Count(string(out), "--- PASS: "); err != nil || passed != len(again) {
 		t.Errorf("%d of %d tests passed, %v:\n%s", passed, len(again), err, out)
 	}
+}
+
+// TestManyDrawRandomBytes: in FIPS mode a caller who finds the generator taken seeds another, which nodes
+// do once in a while and this test always. It must not end a test that asks for simulated time.
+func TestManyDrawRandomBytes(t *testing.T) {
+	if testkit.Simulate(t, TestManyDrawRandomBytes) {
+		return
+	}
+	var drawing sync.WaitGroup
+	for range 4 {
+		drawing.Go(func() {
+			drawn := make([]byte, 8<<20)
+			if _, err := rand.Read(drawn); err != nil || bytes.Count(drawn, []byte{0}) == len(drawn) {
+				t.Errorf("nothing was drawn: %v", err)
+			}
+		})
+	}
+	drawing.Wait()
 }
 
 // securedNode returns the options of one of three nodes with everything on.

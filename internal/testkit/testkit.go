@@ -2,6 +2,7 @@ package testkit
 
 import (
 	"context"
+	"crypto/fips140"
 	"flag"
 	"math/rand/v2"
 	"runtime"
@@ -104,12 +105,17 @@ func Context(t testing.TB) context.Context {
 //
 // See testing/synctest for what a test may not do there. Besides, no loop may run without a pause, and no
 // mutex be held while something waits for time to pass: time stands still then.
+//
+// In FIPS mode the test takes real time: crypto/rand is seeded by the jitter of the clock there, and panics in a bubble.
 func Simulate(t *testing.T, test func(t *testing.T)) bool {
 	t.Helper()
 	if Simulated() {
 		return false
 	}
 	t.Parallel()
+	if fips140.Enabled() {
+		return false
+	}
 	synctest.Test(t, test)
 	return true
 }
@@ -117,8 +123,9 @@ func Simulate(t *testing.T, test func(t *testing.T)) bool {
 // Bubble is Simulate for a subtest: t.Run(name, testkit.Bubble(func(t *testing.T) { ... })).
 func Bubble(test func(t *testing.T)) func(t *testing.T) {
 	return func(t *testing.T) {
-		t.Parallel()
-		synctest.Test(t, test)
+		if !Simulate(t, test) {
+			test(t)
+		}
 	}
 }
 
