@@ -97,8 +97,9 @@ func (m *Machine) Apply(b *storage.Batch, cmd *logentry.Command, res *logentry.R
 // changes nothing.
 func (m *Machine) Check(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {
 	m.applied.Add(1)
+	now := m.judges(cmd)
 	for _, read := range cmd.Reads {
-		have, err := m.version(b, read.Key, m.now(cmd))
+		have, err := m.version(b, read.Key, now)
 		if err != nil {
 			return err
 		}
@@ -108,7 +109,7 @@ func (m *Machine) Check(b *storage.Batch, cmd *logentry.Command, res *logentry.R
 		}
 	}
 	for _, read := range cmd.Ranges {
-		same, err := m.Unchanged(context.Background(), read, m.now(cmd))
+		same, err := m.Unchanged(context.Background(), read, now)
 		if err != nil {
 			return err
 		}

@@ -12,8 +12,8 @@ import (
 // Some writes depend on the stored record: an add, a touch, and a put that keeps the expiry. A machine settles them:
 // it turns each into a put of the new value when it writes it, or when it prepares the transaction.
 
-// judges returns the time by which the conditions of a command are judged. A command of version 2 is judged by the
-// version that it gets, which may be later than now: an add must not count up a number that has expired by then.
+// judges returns the time by which the reads and the conditions of a command are judged. A command of version 2 is judged by
+// the version that it gets, which may be later than now: an add must not count up a number that has expired by then.
 func (m *Machine) judges(cmd *logentry.Command) base.Version {
 	if !cmd.IsNew() {
 		return m.now(cmd)

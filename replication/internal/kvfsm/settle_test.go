@@ -115,6 +115,29 @@ func TestAddIsJudgedByItsVersion(t *testing.T) {
 	}
 }
 
+// A transaction that has read a number must not add to a key that has none.
+func TestReadAndAddAreJudgedAtOnce(t *testing.T) {
+	key := base.K("n", "")
+	var digest logentry.RangeDigest
+	digest.Add(key, 100)
+	for name, read := range map[string]logentry.Command{
+		"get":  {Reads: []logentry.Read{{Key: key, Version: 100}}},
+		"scan": {Ranges: []logentry.RangeRead{{Range: base.Primary("n"), Digest: digest.Sum()}}},
+	} {
+		for clock, want := range map[base.Version]logentry.Status{108: logentry.StatusApplied, 109: logentry.StatusConflict} {
+			b := newBench(t)
+			limited := testkit.Add("n", 1)
+			limited.TTL = 10 * time.Microsecond
+			b.apply(cmd(100, limited), cmd(clock, put("other", "v")))
+			add := cmd(50, limited)
+			add.Reads, add.Ranges = read.Reads, read.Ranges
+			if res := b.apply(add)[0]; res.Status != want {
+				t.Errorf("a %s at %d: %+v", name, clock, res)
+			}
+		}
+	}
+}
+
 func TestTouch(t *testing.T) {
 	b := newBench(t)
 	w := put("k", "v")
