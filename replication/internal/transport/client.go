@@ -48,7 +48,8 @@ func NewClient(router Router, groupOf func(base.ShardID) base.GroupID, limit bas
 	return Client{router, groupOf, limit, &sharedGets{}}
 }
 
-// Ask sends a request to the leader of its group, or of the group of its shard.
+// Ask sends a request to the leader of its group, or of the group of its shard. The outcome of a question that got
+// no answer is "not applied": so is the call that has asked it.
 func (c Client) Ask(ctx context.Context, q *Request) ([]byte, error) {
 	ctx, cancel := c.limit.Bound(ctx)
 	defer cancel()
@@ -56,7 +57,13 @@ func (c Client) Ask(ctx context.Context, q *Request) ([]byte, error) {
 	if q.Kind.OfGroup() {
 		group = func() base.GroupID { return q.Group }
 	}
-	return c.router.Ask(ctx, group, q.Append(nil))
+	answer, err := c.router.Ask(ctx, group, q.Append(nil))
+	if e, ok := errors.AsType[*base.Error](err); ok && q.Kind.isQuestion() {
+		failed := *e
+		failed.Outcome = base.OutcomeNotApplied
+		return nil, &failed
+	}
+	return answer, err
 }
 
 // leader returns the node that is most likely to lead the group of a shard.

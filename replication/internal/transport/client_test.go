@@ -268,3 +268,27 @@ func TestScanEndsWithItsContext(t *testing.T) {
 		break
 	}
 }
+
+// unanswered is a Router whose requests arrive, and whose answers are lost.
+type unanswered struct{ *world }
+
+func (unanswered) Ask(context.Context, func() base.GroupID, []byte) ([]byte, error) {
+	return nil, &base.Error{Outcome: base.OutcomeUnknown, Err: base.ErrUnavailable}
+}
+
+// An Update that fails while it reads has written nothing, and its caller must not be left in doubt.
+func TestOnlyChangesHaveAnUnknownOutcome(t *testing.T) {
+	t.Parallel()
+	c := NewClient(unanswered{&world{}}, func(base.ShardID) base.GroupID { return 0 }, 0)
+	for want, kinds := range map[base.Outcome][]RequestKind{
+		base.OutcomeNotApplied: {Get, Barrier, CheckReads, TxnOutcome, FindRequest},
+		base.OutcomeUnknown:    {Propose, AddLearner, Promote, RemoveMember, TransferLeader},
+	} {
+		for _, kind := range kinds {
+			_, err := c.Ask(t.Context(), &Request{Kind: kind})
+			if e, ok := errors.AsType[*base.Error](err); !ok || e.Outcome != want || !errors.Is(err, base.ErrUnavailable) {
+				t.Errorf("a request of kind %d: %#v, want the outcome %q", kind, err, want)
+			}
+		}
+	}
+}

@@ -62,6 +62,16 @@ const (
 	lastKind = Changes
 )
 
+// isQuestion reports whether a request to a leader changes nothing.
+func (k RequestKind) isQuestion() bool {
+	switch k {
+	case Get, Barrier, CheckReads, TxnOutcome, FindRequest:
+		return true
+	default:
+		return false
+	}
+}
+
 // OfGroup reports whether a request is for Group, not for Shard.
 func (k RequestKind) OfGroup() bool {
 	switch k {
