@@ -1,8 +1,10 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -95,5 +97,68 @@ func TestLastReplicaIsKept(t *testing.T) {
 	alone.replaceDamaged(h.ctx, nil)
 	if want := []string{fmt.Sprintf("replica_damaged:%dtrue", id), fmt.Sprintf("replica_damaged:%dfalse", id)}; !slices.Equal(alerts, want) {
 		t.Errorf("alerts %q, want %q", alerts, want)
+	}
+}
+
+// Only a leader sends copies. One whose data are damaged has to leave that to another node.
+func TestDamagedLeaderHandsOver(t *testing.T) {
+	if testkit.Simulate(t, TestDamagedLeaderHandsOver) {
+		return
+	}
+	h, rng := newHarness(t), testkit.Rand(t)
+	h.grow(3, 1)
+	h.balanced(1, 3, 3)
+	leader := h.leader(h.state().GroupOf(0).Group)
+	leader.run(func(host *replication.Host) {
+		for i := range 16 {
+			value := make([]byte, 8<<10)
+			for j := range value { // compression would leave nothing to damage
+				value[j] = byte(rng.Uint32())
+			}
+			if _, err := host.Write(h.ctx, &base.Write{Key: base.K("k", fmt.Sprint(i)), Value: value}, base.RequestID{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+	if err := leader.store.Flush(h.ctx); err != nil {
+		t.Fatal(err)
+	}
+	damageLargestTable(t, leader.fs, "/data/data")
+
+	follower := h.nodes[(slices.Index(h.nodes, leader)+1)%len(h.nodes)]
+	follower.stop()
+	follower.wipe()
+	follower.cfg.Peers = []string{leader.cfg.Address}
+	follower.start()
+	testkit.Eventually(t, waitTimeout, "a copy that meets the damage", func() bool { return leader.store.DamagedFile() != "" })
+	h.settled(1, 3, 3)
+	host := leader.get().host.Load()
+	testkit.Eventually(t, waitTimeout, "no leader on the damaged node", func() bool { return len(host.Led()) == 0 })
+	if err := host.Err(); err != nil {
+		t.Errorf("the damaged node has failed altogether: %v", err)
+	}
+}
+
+// damageLargestTable overwrites some bytes in the middle of the largest table of an engine.
+func damageLargestTable(t *testing.T, fs vfs.FS, dir string) {
+	t.Helper()
+	names, err := fs.List(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	largest, size := "", int64(0)
+	for _, name := range names {
+		path := fs.PathJoin(dir, name)
+		if info, err := fs.Stat(path); err == nil && strings.HasSuffix(name, ".sst") && info.Size() > size {
+			largest, size = path, info.Size()
+		}
+	}
+	f, err := fs.OpenReadWrite(largest, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = f.WriteAt([]byte("rot, rot"), size/2)
+	if err := errors.Join(err, f.Close()); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -169,8 +169,7 @@ func (n *Node) startReplica(spec ReplicaSpec, m *kvfsm.GroupMachine, known bool)
 			OnApply: n.Instruments.ObserveApply, Applying: n.Instruments.applierOf(spec.Group), OnRegroup: n.cfg.OnRegroup,
 			OnNoData: func(err error) { n.onNoData(spec, err) },
 			OnUnreadable: func(err error) {
-				n.cfg.Logger.Error("damaged data keep this leader from sending a copy; have another node lead (cachectl drain --leaders-only), then replace this one",
-					"group", spec.Group, "error", err)
+				n.cfg.Logger.Error("damaged data keep this leader from sending a copy; replace this node once another one leads", "group", spec.Group, "error", err)
 			},
 		})
 		n.stateMachines.Store(ReplicaID{Group: spec.Group, Replica: spec.Replica}, machine)
