@@ -7,10 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/distributedcache/cache/cluster/internal/membership"
-
 	"github.com/distributedcache/cache/cluster/internal/bootstrap"
 	"github.com/distributedcache/cache/cluster/internal/catalog"
+	"github.com/distributedcache/cache/cluster/internal/membership"
 	"github.com/distributedcache/cache/cluster/internal/peer"
 	"github.com/distributedcache/cache/internal/base"
 )

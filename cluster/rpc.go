@@ -6,9 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/distributedcache/cache/cluster/internal/membership"
-
 	"github.com/distributedcache/cache/cluster/internal/catalog"
+	"github.com/distributedcache/cache/cluster/internal/membership"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/wire"
 	"github.com/distributedcache/cache/replication"
@@ -159,6 +158,11 @@ func (c *Cluster) addMember(ctx context.Context, n membership.Founder, settles b
 			return nil, fmt.Errorf("%w: the catalog that has answered lacks this member: its node runs with an older copy of its directory", base.ErrUnavailable)
 		}
 		replaces := found && old.Directory != n.Directory
+		if replaces {
+			if err := c.checkMayReturn(n.ID, old.LastRemoval()); err != nil {
+				return nil, err
+			}
+		}
 		alive := replaces && c.isRunning(ctx, old)
 		if replaces && !alive && old.Member() && !slices.Contains(old.Past, n.Directory) {
 			if err := c.checkReplaceable(ctx, s, n.ID); err != nil {

@@ -86,6 +86,7 @@ func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Iden
 	if m.peers, err = newPeers(cc, &cfg.NodeID); err != nil {
 		return err
 	}
+	cfg.CertifiedSince = m.peers.certifiedSince
 	if cfg.Network == nil {
 		if m.port, err = mux.Listen(mux.Config{Listen: cc.Addr, TLS: cc.TLS, VerifyPeer: m.peers.verify, Insecure: cc.Insecure, Logger: n.cfg.Logger}); err != nil {
 			return err

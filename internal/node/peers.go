@@ -20,10 +20,12 @@ type peers struct {
 	domain  string
 	require bool                            // they have to
 	cluster atomic.Pointer[cluster.Cluster] // nil while it is looked for
-	// ends has when the certificates expire that other nodes have shown last, a time.Time by node:
-	// as many as the CA has signed.
-	ends sync.Map
+	// shown has a validity by node, that of the certificate which the node has shown last: as many as the CA has signed.
+	shown sync.Map
 }
+
+// validity is the time in which a certificate is valid.
+type validity struct{ from, until time.Time }
 
 // newPeers takes the name of the cluster from the certificate of this node: it need not be
 // Cluster.Name. With RequireNodeID that certificate has to name the node too, which may take its
@@ -64,7 +66,7 @@ func (p *peers) verify(cert *x509.Certificate) error {
 	case domain != p.domain:
 		return fmt.Errorf("%w: the certificate is of node %q of cluster %q, and this is cluster %q", base.ErrInvalid, node, domain, p.domain)
 	}
-	p.ends.Store(node, cert.NotAfter)
+	p.shown.Store(node, validity{from: cert.NotBefore, until: cert.NotAfter})
 	if c := p.cluster.Load(); c != nil {
 		return c.Expelled(node, cert.NotBefore)
 	}
@@ -74,10 +76,19 @@ func (p *peers) verify(cert *x509.Certificate) error {
 // expired returns since when the certificates are expired that other nodes have shown last.
 func (p *peers) expired(now time.Time) map[string]time.Time {
 	expired := map[string]time.Time{}
-	for node, end := range p.ends.Range {
-		if end := end.(time.Time); now.After(end) {
+	for node, valid := range p.shown.Range {
+		if end := valid.(validity).until; now.After(end) {
 			expired[node.(string)] = end
 		}
 	}
 	return expired
+}
+
+// certifiedSince implements cluster.Config.CertifiedSince.
+func (p *peers) certifiedSince(node string) (since time.Time, shown bool) {
+	valid, shown := p.shown.Load(node)
+	if !shown {
+		return time.Time{}, false
+	}
+	return valid.(validity).from, true
 }

@@ -116,6 +116,12 @@ func TestCertificatesNameNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, time.Minute, "the removal of a node", func() bool { return first.Remove(ctx, "two", true) == nil })
+	if err := refused(t, guarded("two", signed(t, ca, before, security.NodeURI("bank", "two")), addr)); !errors.Is(err, base.ErrUnavailable) {
+		t.Fatalf("a node that was removed a moment ago: %v", err)
+	}
+	if slices.Contains(first.member.cluster.Members(), "two") {
+		t.Fatal("a node has joined whose certificate is about to be refused")
+	}
 	testkit.Eventually(t, time.Minute, "the end of its right to ask", func() bool {
 		return first.member.cluster.Expelled("two", before) != nil
 	})
