@@ -89,6 +89,9 @@ func doRepeat(ctx context.Context, c *config, held *quotas) (r repeat, err error
 	if err == nil && c.work.Mix.has(opTransfer, opSum) {
 		r.Transfers, err = auditMoney(ctx, peers[0], c, sum)
 	}
+	if last, err := peers[0].Ask(ctx, request{Leaders: true}); err == nil { // the leader of the only group has followed the callers
+		leaders = last.Leaders
+	}
 	r.Leaders = leaders
 	return r, err
 }
