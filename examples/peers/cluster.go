@@ -114,3 +114,13 @@ func measurePeer(ctx context.Context, s settings, t task) (f figures, err error)
 	}
 	return parseReport(text)
 }
+
+// pause waits before the next attempt to set up a cluster, and reports whether there is time for that.
+func pause(ctx context.Context) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(100 * time.Millisecond):
+		return true
+	}
+}

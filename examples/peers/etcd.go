@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
@@ -58,7 +59,17 @@ func (n *etcdNode) ready(ctx context.Context) error {
 	}
 }
 
-func (n *etcdNode) store(context.Context) (cache.Store, error) {
+// store has this node lead: the leader of the cache goes to its callers by itself.
+func (n *etcdNode) store(ctx context.Context) (cache.Store, error) {
+	server := n.etcd.Server
+	for self := server.MemberID(); server.Leader() != self; {
+		attempt, cancel := context.WithTimeout(ctx, time.Second)
+		err := server.MoveLeader(attempt, server.Lead(), uint64(self))
+		cancel()
+		if err != nil && !pause(ctx) {
+			return nil, fmt.Errorf("take the lead: %w", err)
+		}
+	}
 	n.client = v3client.New(n.etcd.Server)
 	return n, nil
 }

@@ -53,7 +53,7 @@ func (n *natsNode) ready(ctx context.Context) error {
 	return nil
 }
 
-// store makes the bucket, once there is a leader to make it.
+// store makes the bucket, once there is a leader to make it, and has this node lead it.
 func (n *natsNode) store(ctx context.Context) (cache.Store, error) {
 	conn, err := nats.Connect("", nats.InProcessServer(n.server))
 	if err != nil {
@@ -67,16 +67,28 @@ func (n *natsNode) store(ctx context.Context) (cache.Store, error) {
 	for {
 		attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
 		n.bucket, err = js.CreateOrUpdateKeyValue(attempt, jetstream.KeyValueConfig{Bucket: "peers", Replicas: nodes, Storage: jetstream.FileStorage})
+		if err == nil {
+			err = n.lead(attempt)
+		}
 		cancel()
 		if err == nil {
 			return n, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !pause(ctx) {
 			return nil, err
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
+}
+
+// lead returns nil if this node leads the bucket, and else asks the leader to step down for it.
+func (n *natsNode) lead(ctx context.Context) error {
+	const stream = "KV_peers"
+	if n.server.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, stream) {
+		return nil
+	}
+	request := fmt.Appendf(nil, `{"placement":{"preferred":%q}}`, n.server.Name())
+	_, err := n.conn.RequestWithContext(ctx, fmt.Sprintf(server.JSApiStreamLeaderStepDownT, stream), request)
+	return errors.Join(errors.New("another node leads the bucket"), err)
 }
 
 func (n *natsNode) close() {
