@@ -157,3 +157,24 @@ func TestFirstNodeAfterAFailedJoin(t *testing.T) {
 		t.Error(m, err)
 	}
 }
+
+// Members remember the certificate that named a removed node. That keeps its name from joining for a while, but not for
+// ever: its next certificate may name no node, and so never take the place of the old one.
+func TestOldCertificateHoldsUpAReturn(t *testing.T) {
+	if testkit.Simulate(t, TestOldCertificateHoldsUpAReturn) {
+		return
+	}
+	h, issued := newHarness(t), time.Now()
+	h.tune = func(cfg *Config) { cfg.CertifiedSince = func(string) (time.Time, bool) { return issued, true } }
+	h.grow(3, 1)
+	h.balanced(1, 3, 3)
+	n := h.nodes[2]
+	n.stop()
+	testkit.Eventually(t, waitTimeout, "the removal", func() bool { return h.nodes[0].get().Remove(h.ctx, n.cfg.NodeID, true) == nil })
+	record, _ := h.state().Node(n.cfg.NodeID)
+	n.wipe()
+	n.start()
+	if waited := time.Since(record.LastRemoval()); waited < 2*stableTime || waited > 3*stableTime {
+		t.Errorf("it has joined %v after its removal", waited)
+	}
+}
