@@ -89,11 +89,14 @@ func doRepeat(ctx context.Context, c *config, held *quotas) (r repeat, err error
 	if err == nil && c.work.Mix.has(opTransfer, opSum) {
 		r.Transfers, err = auditMoney(ctx, peers[0], c, sum)
 	}
-	if last, err := peers[0].Ask(ctx, request{Leaders: true}); err == nil { // the leader of the only group has followed the callers
-		leaders = last.Leaders
+	if err != nil {
+		return r, err
 	}
 	r.Leaders = leaders
-	return r, err
+	if last, err := peers[0].Ask(ctx, request{Leaders: true}); err == nil { // the leader of the only group has followed the callers
+		r.Leaders = last.Leaders
+	}
+	return r, nil
 }
 
 // askAll asks all callers at once, each for its share.
