@@ -193,7 +193,9 @@ func TestCheckersFindFaults(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			rng := testkit.Rand(t)
-			w := Workload{Clients: 8, Keys: Keys(20), Ops: 5_000, Rand: rng, Expire: 20, MaxTTL: 300 * time.Microsecond, Slack: 50 * time.Microsecond}
+			// A fault may be overwritten before any client sees it. A third of all histories of 1,000 operations show no lost
+			// write or delete, and so one in a billion of these.
+			w := Workload{Clients: 8, Keys: Keys(20), Ops: 20_000, Rand: rng, Expire: 20, MaxTTL: 300 * time.Microsecond, Slack: 50 * time.Microsecond}
 			h := record(t, w, c.bug(newFaulty(openSolo(t), testkit.Fork(rng))))
 			dir := t.TempDir()
 			wantLinearError(t, CheckLinear(h, LinearConfig{Dir: dir}))
