@@ -171,6 +171,40 @@ func TestRotationOnAFullDisk(t *testing.T) {
 	mustBeFilled(t, s, "after the rotation")
 }
 
+// TestStartOnAFullDiskAfterARotation has no room for the copies of the log and the manifest. The store opens, with the
+// new master key alone, and a later start finishes the rotation.
+func TestStartOnAFullDiskAfterARotation(t *testing.T) {
+	t.Parallel()
+	var full atomic.Bool
+	cfg := memConfig(testkit.Faulty(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if full.Load() && strings.HasSuffix(op.Path, ".rekeyed") && op.Kind == errorfs.OpFileWrite {
+			return syscall.ENOSPC
+		}
+		return nil
+	})))
+	cfg.Keys = testKeys
+	s := filled(t, cfg)
+	next := testkit.Keys(77)
+	if err := s.RotateKeys(t.Context(), bothKeys{testKeys, next}, nil); err != nil {
+		t.Fatal(err)
+	}
+	cfg.Keys = next
+	for _, start := range []struct {
+		full bool
+		keys int
+	}{{true, 2}, {false, 1}} {
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+		full.Store(start.full)
+		s = mustOpen(t, cfg)
+		mustBeFilled(t, s, start)
+		if keys := must(s.Keys()); len(keys) != start.keys {
+			t.Errorf("%+v: the keys are %+v", start, keys)
+		}
+	}
+}
+
 // waiting is a provider that waits in Wrap.
 type waiting struct {
 	testkit.Keys

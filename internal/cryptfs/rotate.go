@@ -286,7 +286,7 @@ func (k *Keys) rewrite(path string, slowly bool) error {
 }
 
 // FinishRotation finishes a rotation in a directory that is not in use yet: all files but tables take
-// the current key, and keys that no file has are dropped. If what is new is not encrypted,
+// the current key, as far as the disk has room for their copies, and keys that no file has are dropped. If what is new is not encrypted,
 // it is from now on, unless p does not want that.
 func (k *Keys) FinishRotation(p Provider) error {
 	if k.disabled() && p != nil {
@@ -313,11 +313,15 @@ func (k *Keys) FinishRotation(p Provider) error {
 			return nil
 		}
 		err := k.rewrite(f.path, false)
-		if errors.Is(err, base.ErrCorrupt) { // the reader of the file may have a copy, or do without the file
+		switch {
+		case errors.Is(err, base.ErrCorrupt): // the reader of the file may have a copy, or do without the file
 			used[f.id] = used[f.id] || f.id != 0
-			return nil
+		case diskio.IsNoSpace(err): // a node has to start on a full disk, and needs its ballast for that
+			used[f.id] = f.id != 0 || state.plain
+		default:
+			return err
 		}
-		return err
+		return nil
 	})
 	if err != nil {
 		return diskio.Typed("renew the keys of files", err)
