@@ -415,7 +415,7 @@ func (n *Node) VerifyBackup(ctx context.Context, dir string) error {
 		if err == nil {
 			n.backups.set(dir, n.backups.unverifiedIn(dir))
 		} else if errors.Is(err, base.ErrCorrupt) {
-			n.backups.forget(dir)
+			n.forgetBackup(ctx, dir)
 		}
 		return err
 	})

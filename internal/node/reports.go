@@ -16,13 +16,15 @@ import (
 )
 
 // question is what a node asks all others, as JSON: how many hot keys and slow operations they
-// are to report, or for a backupKey.
+// are to report, or for a backupKey, or to forget a backup.
 type question struct {
 	Hot       int  `json:"hot"`
 	Slow      int  `json:"slow"`
 	BackupKey bool `json:"backup_key,omitempty"`
 	// Events is how many events; older versions tell of none.
 	Events int `json:"events,omitempty"`
+	// LostBackup is the directory of a backup that was removed or found corrupt; older versions ignore it.
+	LostBackup string `json:"lost_backup,omitempty"`
 }
 
 // Reports has every node of the cluster report on itself.
@@ -55,7 +57,7 @@ func (n *Node) askAll(ctx context.Context, q question) []base.NodeReport {
 	}
 	text, err := json.Marshal(q)
 	if err != nil {
-		return nil // it has two numbers
+		return nil // numbers and a string can always be encoded
 	}
 	var reports []base.NodeReport
 	for _, a := range n.member.cluster.AskAll(ctx, text) {
@@ -81,6 +83,10 @@ func (n *Node) answerReport(ctx context.Context, text []byte) ([]byte, error) {
 	}
 	if q.BackupKey {
 		return n.answerBackupKey()
+	}
+	if q.LostBackup != "" {
+		n.backups.forget(q.LostBackup)
+		return []byte("{}"), nil
 	}
 	core := &Node{core: n.core} // the one who asked knows what its caller may see
 	return json.Marshal(core.report(ctx, q))

@@ -72,6 +72,7 @@ type backupState struct {
 	last    base.BackupStats
 	lastDir string    // has last
 	ofAll   time.Time // the last one of the whole cluster that is known
+	doubted bool      // ofAll may be of a backup that is lost
 	// newest is the directory of the newest backup that is known here, and lacking the nodes whose master keys do not
 	// open it, with the reason.
 	newest  string
@@ -127,13 +128,18 @@ func (s *backupState) set(dir string, last base.BackupStats) {
 func (s *backupState) forget(dir string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.lastDir != filepath.Clean(dir) {
-		return
+	s.doubted = true
+	if s.lastDir == filepath.Clean(dir) {
+		s.last, s.lastDir = base.BackupStats{}, ""
 	}
-	if s.ofAll.Unix() == s.last.LastUnix {
-		s.ofAll = time.Time{}
-	}
-	s.last, s.lastDir = base.BackupStats{}, ""
+}
+
+// takeDoubt reports whether a backup was lost since the last call.
+func (s *backupState) takeDoubt() (doubted bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	doubted, s.doubted = s.doubted, false
+	return doubted
 }
 
 // dropAhead forgets a last backup that a clock which was ahead has dated: it would hide all that follow.
@@ -228,12 +234,17 @@ func (n *Node) findLastBackup(ctx context.Context) {
 }
 
 // newestBackup returns when the newest sound backup was made that any node knows of. The others are asked only if a new
-// one seems to be due.
+// one seems to be due, or if a backup was lost.
 func (n *Node) newestBackup(ctx context.Context, now time.Time) time.Time {
 	n.backups.dropAhead(now)
-	known := func() time.Time { return latest(now, n.backups.stats().LastUnix, n.backups.lastOfAll().Unix()) }
+	var ofAll int64
+	if !n.backups.takeDoubt() {
+		ofAll = n.backups.lastOfAll().Unix()
+	}
+	known := func() time.Time { return latest(now, n.backups.stats().LastUnix, ofAll) }
 	last := known()
 	if now.Sub(last) < n.cfg.Backup.Every {
+		n.backups.setOfAll(last)
 		return last
 	}
 	n.findLastBackup(ctx)
@@ -354,10 +365,18 @@ func (n *Node) RemoveBackup(ctx context.Context, dir string) error {
 	return n.manage(ctx, call{name: "removebackup", about: dir}, -1, n.auditable, func() error {
 		err := backups.Remove(dir)
 		if err == nil && n.cfg.Backup.Every != 0 && !backups.Scheduled(filepath.Base(dir)) {
-			n.backups.forget(dir)
+			n.forgetBackup(ctx, dir)
 		}
 		return err
 	})
+}
+
+// forgetBackup has a backup that was removed or is corrupt count on no node that can be reached.
+func (n *Node) forgetBackup(ctx context.Context, dir string) {
+	n.backups.forget(dir)
+	if n.member != nil {
+		n.askAll(ctx, question{LostBackup: dir})
+	}
 }
 
 // noteVerified notes beside a backup what its verification has found. That is a help for those who

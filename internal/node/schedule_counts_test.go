@@ -16,24 +16,28 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
+// spoil damages a backup, and has the node find that.
+func spoil(n *Node, dir string) error {
+	if err := os.Truncate(filepath.Join(dir, "shard-0000.stream"), 1); err != nil {
+		return err
+	}
+	if err := n.VerifyBackup(context.Background(), dir); !errors.Is(err, base.ErrCorrupt) {
+		return errors.Join(err, errors.New("it is not found to be corrupt"))
+	}
+	return nil
+}
+
+func remove(n *Node, dir string) error { return n.RemoveBackup(context.Background(), dir) }
+
 // A backup by hand postpones the schedule only while it is as good as one of the schedule.
 func TestWhichBackupPostponesTheSchedule(t *testing.T) {
-	spoil := func(n *Node, dir string) error {
-		if err := os.Truncate(filepath.Join(dir, "shard-0000.stream"), 1); err != nil {
-			return err
-		}
-		if err := n.VerifyBackup(context.Background(), dir); !errors.Is(err, base.ErrCorrupt) {
-			return errors.Join(err, errors.New("it is not found to be corrupt"))
-		}
-		return nil
-	}
 	for name, c := range map[string]struct {
 		roles, postpones bool
 		then             func(n *Node, dir string) error
 	}{
 		"sound":         {true, true, func(*Node, string) error { return nil }},
 		"without roles": {false, false, func(*Node, string) error { return nil }},
-		"removed":       {true, false, func(n *Node, dir string) error { return n.RemoveBackup(context.Background(), dir) }},
+		"removed":       {true, false, remove},
 		"corrupt":       {true, false, spoil},
 	} {
 		t.Run(name, testkit.Bubble(func(t *testing.T) {
@@ -47,6 +51,44 @@ func TestWhichBackupPostponesTheSchedule(t *testing.T) {
 			time.Sleep(5 * backupLook)
 			if made := slices.ContainsFunc(n.ownBackups(), func(b base.BackupInfo) bool { return backups.Scheduled(b.Name) }); made == c.postpones {
 				t.Errorf("the schedule has made one: %v", made)
+			}
+		}))
+	}
+}
+
+// The node that makes the scheduled backups stops counting a backup that another node removes or finds corrupt.
+func TestLostBackupCountsOnNoNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		shared bool // the nodes have one directory for backups
+		lose   func(n *Node, dir string) error
+	}{"removed": {false, remove}, "corrupt": {false, spoil}, "removed, shared": {true, remove}, "corrupt, shared": {true, spoil}} {
+		t.Run(name, testkit.Bubble(func(t *testing.T) {
+			network, root := newNet(t), t.TempDir()
+			open := func(addr string, peers ...string) *Node {
+				cfg := memberConfig(t, network, testkit.NewCrashFS(), addr, peers...)
+				if !c.shared {
+					root = t.TempDir()
+				}
+				cfg.Backup = BackupConfig{Dir: root, Every: time.Hour, Keep: 2}
+				return openTest(t, cfg)
+			}
+			leader, other := open("a:1"), open("b:1", "a:1")
+			dir := filepath.Join(root, "by hand")
+			if err := errors.Join(other.Backup(t.Context(), dir, false, nil), other.VerifyBackup(t.Context(), dir)); err != nil {
+				t.Fatal(err)
+			}
+			scheduled := func() bool {
+				time.Sleep(2 * backupLook)
+				return slices.ContainsFunc(leader.ownBackups(), func(b base.BackupInfo) bool { return backups.Scheduled(b.Name) })
+			}
+			if scheduled() {
+				t.Fatal("a sound backup has not postponed the schedule")
+			}
+			if err := c.lose(other, dir); err != nil {
+				t.Fatal(err)
+			}
+			if !scheduled() {
+				t.Error("the lost backup still postpones the schedule")
 			}
 		}))
 	}
