@@ -161,7 +161,8 @@ func (q *request) givenUp(last error, e *cache.Error, maybe bool) error {
 	if !q.write || !maybe || compared || e.Outcome != cache.OutcomeNotApplied {
 		return last
 	}
-	return q.failed(cache.OutcomeUnknown, fmt.Errorf("%w: an earlier try may have been applied; the last one: %w", cache.ErrIndeterminate, e.Err))
+	// The last error is not wrapped: its sentinel would say that nothing was applied.
+	return q.failed(cache.OutcomeUnknown, fmt.Errorf("%w: an earlier try may have been applied; the last one: %s", cache.ErrIndeterminate, e.Err.Error()))
 }
 
 // ask sends the request to one server, and once more if that refuses the token and there is another one.

@@ -68,3 +68,29 @@ func TestOutcomeWithoutAnAnswer(t *testing.T) {
 		}
 	})
 }
+
+// goesDown is a server that gets one request, and refuses connections from then on.
+type goesDown struct{ answersLost }
+
+func (n *goesDown) RoundTrip(r *http.Request) (*http.Response, error) {
+	if n.last.IsZero() {
+		return n.answersLost.RoundTrip(r)
+	}
+	return nil, errors.New("connection refused")
+}
+
+// ErrUnavailable says that the call applied nothing, so a caller would pay again.
+func TestUnknownOutcomeIsNotUnavailable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, err := Open([]string{"127.0.0.1:1"}, Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		c.http.Transport = &goesDown{}
+		_, _, err = c.Add(t.Context(), cache.K("account", "balance"), 100)
+		if !errors.Is(err, cache.ErrIndeterminate) || errors.Is(err, cache.ErrUnavailable) {
+			t.Errorf("want ErrIndeterminate only: %v", err)
+		}
+	})
+}
