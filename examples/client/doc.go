@@ -7,8 +7,9 @@
 //	item, err := c.Get(ctx, cache.K("account/4711", "balance"))
 //	if errors.Is(err, cache.ErrNotFound) {
 //
-// Calls go to the server that answered last, and to another one if it does not answer or
-// cannot serve. Each write carries a request id, so it is applied once, however often it had
+// A call about one key goes to a server that has its data, once an answer has named one. Other calls go to the server that
+// answered last. The client tries another server if the first does not answer or cannot serve.
+// Each write but a batch with cache.Independent carries a request id, so it is applied once, however often it had
 // to be sent. Servers forget ids, so a write that one of them may have got is sent again for 45 s at most, and
 // then ends with cache.ErrIndeterminate. A call ends with its context, or after [Options].Timeout.
 //

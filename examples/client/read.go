@@ -99,8 +99,8 @@ func (c *Client) getSome(ctx context.Context, keys []cache.Key, read *cache.Read
 	return items, err
 }
 
-// RangeScan yields the items of a range in order, a page at a time. A failure is yielded
-// once, as the last pair.
+// RangeScan yields the items of a range in order, a page at a time. Each page is a scan of its own, so the items of
+// different pages are not of one moment, not even in one primary. A failure is yielded once, as the last pair.
 func (c *Client) RangeScan(ctx context.Context, r cache.Range, opts ...cache.ReadOption) iter.Seq2[cache.Item, error] {
 	return func(yield func(cache.Item, error) bool) {
 		read, err := cache.DescribeRead(opts...)
