@@ -89,17 +89,17 @@ func pay(ctx context.Context, c *cache.Cache, payment, from, to string, amount i
 		return fmt.Errorf("%w: payment %s of %d", cache.ErrInvalid, payment, amount)
 	}
 	text := fmt.Sprintf("%d from %s to %s", amount, from, to)
-	entry := cache.K("account/"+from, "entry/"+payment)
 	_, err := c.MultiPut(ctx, []cache.Op{
-		cache.PutOp(entry, []byte(text), cache.IfAbsent()), // first: the error is that of the first operation that fails
+		cache.PutOp(cache.K("account/"+from, "entry/"+payment), []byte(text), cache.IfAbsent()), // first: the error is that of the first operation that fails
 		cache.PutOp(cache.K("account/"+to, "entry/"+payment), []byte(text), cache.IfAbsent()),
 		cache.AddOp(cache.K("account/"+from, "balance"), -amount, cache.Min(0)),
 		cache.AddOp(cache.K("account/"+to, "balance"), amount),
 	})
-	if !errors.Is(err, cache.ErrVersionMismatch) {
+	taken, ok := errors.AsType[*cache.VersionError](err)
+	if !ok {
 		return err
 	}
-	made, err := c.Get(ctx, entry)
+	made, err := c.Get(ctx, taken.Key)
 	if err == nil && string(made.Value) != text {
 		err = fmt.Errorf("payment %s was %s", payment, made.Value)
 	}
@@ -115,6 +115,7 @@ func Example_ledger() {
 	fmt.Println(pay(ctx, c, "2026-05-01/1", "ann", "bob", 70)) // the answer was lost, say
 	fmt.Println(errors.Is(pay(ctx, c, "2026-05-02/1", "ann", "bob", 70), cache.ErrBounds))
 	fmt.Println(pay(ctx, c, "2026-05-02/2", "ann", "bob", -500))
+	fmt.Println(pay(ctx, c, "2026-05-01/1", "eve", "bob", 5)) // the name is taken
 	check(pay(ctx, c, "2026-05-03/1", "ann", "bob", 10))
 	check(pay(ctx, c, "2026-05-04/1", "bob", "ann", 5))
 	for cursor, more := "", true; more; {
@@ -131,6 +132,7 @@ func Example_ledger() {
 	// <nil>
 	// true
 	// invalid: payment 2026-05-02/2 of -500
+	// payment 2026-05-01/1 was 70 from ann to bob
 	// 2026-05-04/1: 5 from bob to ann
 	// 2026-05-03/1: 10 from ann to bob
 	// --
@@ -190,7 +192,7 @@ func Example_queue() {
 	// not found <nil>
 }
 
-// placeOrder stores an order and the message that tells others of it, both or none.
+// placeOrder stores an order and the message that tells others of it, both or none. The message expires after 30 days, sent or not.
 func placeOrder(ctx context.Context, c *cache.Cache, order, text string) error {
 	_, err := c.MultiPut(ctx, []cache.Op{
 		cache.PutOp(cache.K("order/"+order, ""), []byte(text), cache.IfAbsent()),
@@ -374,7 +376,7 @@ func Example_readThrough() {
 	// Output: the source is asked
 }
 
-// userOf returns whose session it is, and has the session end half an hour later than it would.
+// userOf returns whose session it is, and renews it to half an hour if less than half of that is left.
 func userOf(ctx context.Context, c *cache.Cache, session string) (string, error) {
 	const idle = 30 * time.Minute
 	key := cache.K("session/"+session, "")
