@@ -38,7 +38,7 @@ var (
 	// ErrOverloaded: too much work is in flight. Nothing was applied; try
 	// again after [Error].RetryAfter.
 	ErrOverloaded = base.ErrOverloaded
-	// ErrQuota: the caller's quota is used up.
+	// ErrQuota: reserved; this version has no quotas and never returns it.
 	ErrQuota = base.ErrQuota
 	// ErrNoSpace: the disk is fuller than the reserve allows. Writes are
 	// refused until there is room again and then resume by themselves; reads
