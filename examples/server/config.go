@@ -175,7 +175,7 @@ func flags(cfg *config) *flag.FlagSet {
 
 // alertFlags declares the flags for the thresholds of alerts.
 func alertFlags(fs *flag.FlagSet, o *cache.AlertOptions) {
-	fs.Var(flagvalue.Duration(&o.For, 0), "alert-after", "`duration` for which a threshold must be exceeded before an alert is raised; default: 5m; -1 turns any other threshold off")
+	fs.Var(flagvalue.Duration(&o.For, 0), "alert-after", "`duration` for which a threshold must be exceeded before an alert is raised; default: 5m")
 	fs.Float64Var(&o.ErrorShare, "alert-errors", 0, "`share` of all operations that may fail because shards are unavailable, overloaded, full or damaged; default: 0.01")
 	fs.Var(flagvalue.Duration(&o.SlowReads, 0), "alert-slow-reads", "99th percentile of the `latency` of reads; default: 100ms")
 	fs.Var(flagvalue.Duration(&o.SlowWrites, 0), "alert-slow-writes", "99th percentile of the `latency` of writes; default: 100ms")
@@ -224,6 +224,7 @@ func usage() string {
 	fs := flags(new(config))
 	fs.SetOutput(&b)
 	fs.PrintDefaults()
+	b.WriteString("\nThe value -1 turns the threshold of an alert off; --alert-after takes no negative value.\n")
 	b.WriteString("\nEach flag can be given as an environment variable too: --data-dir as CACHE_DATA_DIR.\n" +
 		"A flag overrides its variable, and both override the file of --config.\n\n--version prints the version of this program.\n")
 	return b.String()
