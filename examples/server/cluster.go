@@ -3,7 +3,9 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -138,7 +140,7 @@ func (c *config) certDir() string {
 func (c *config) certName() string { return cmp.Or(c.nodeID, "node1") }
 
 // certificates returns the files that cachectl certs has made for this server; none if they are not
-// there.
+// there. Files that this user may not look at count as there, so that reading them gives the true error.
 func (c *config) certificates() tlsFiles {
 	if c.nodeID == "" {
 		return tlsFiles{}
@@ -146,7 +148,7 @@ func (c *config) certificates() tlsFiles {
 	in := func(name string) string { return filepath.Join(c.certDir(), name) }
 	files := tlsFiles{cert: in(c.nodeID + ".pem"), key: in(c.nodeID + ".key"), ca: in("ca.pem")}
 	for _, file := range []string{files.cert, files.key, files.ca} {
-		if _, err := os.Stat(file); err != nil {
+		if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 			return tlsFiles{}
 		}
 	}
