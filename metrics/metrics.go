@@ -127,7 +127,7 @@ func (s *Set) histogram(op Op) histogram {
 
 // Ops returns the counters of every kind of operation since New, in a fixed
 // order. That a key was not found or had another version is an answer and not
-// counted in Errors. P50 and P99 are estimates, off by an eighth at most; Max
+// counted in Errors. P50 and P99 are estimates, off by a quarter at most; Max
 // is exact.
 func (s *Set) Ops() []base.OpStats {
 	stats := make([]base.OpStats, numOps)

@@ -48,7 +48,7 @@ func TestOpsCountsAnswersAndErrorsApart(t *testing.T) {
 	}
 }
 
-func TestQuantilesAreWithinAnEighth(t *testing.T) {
+func TestQuantilesAreWithinAQuarter(t *testing.T) {
 	r := testkit.Rand(t)
 	s := metrics.New(metrics.Config{})
 	// 98 % around d, 2 % around 100 d: the median and the 99th percentile are
