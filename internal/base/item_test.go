@@ -99,6 +99,24 @@ func TestDecodeCursorRefuses(t *testing.T) {
 	}
 }
 
+func FuzzDecodeWatchCursor(f *testing.F) {
+	c := base.WatchCursor{Lineage: 7, At: base.Position{Version: 9, Key: base.K("p", "s")}, Scanning: true, Scanned: base.K("q", "")}
+	f.Add(c.Encode())
+	f.Add(string(make([]byte, 17))) // the shortest body, without its version
+	f.Fuzz(func(t *testing.T, s string) {
+		// The fuzzer cannot find checksums, so try s as a body too.
+		for _, cursor := range []string{s, sealed(append([]byte{2}, s...)...)} {
+			c, err := base.DecodeWatchCursor(cursor)
+			switch {
+			case err != nil && !errors.Is(err, base.ErrInvalid):
+				t.Fatalf("untyped error %v", err)
+			case err == nil && c.Encode() != cursor:
+				t.Fatalf("%q -> %+v -> %q", cursor, c, c.Encode())
+			}
+		}
+	})
+}
+
 func FuzzDecodeCursor(f *testing.F) {
 	f.Add(base.EncodeCursor(base.K("p", "s")))
 	f.Add(base.EncodeCursor(base.K(strings.Repeat("p", base.MaxPrimaryBytes), strings.Repeat("s", base.MaxSecondaryBytes))))
