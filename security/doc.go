@@ -2,7 +2,7 @@
 // and checks them before anything depends on them. The package knows no transport and
 // no store.
 //
-// So far it has the certificates with which nodes show one another who they
+// The package handles the certificates with which nodes show one another who they
 // are: TLS reads and checks them, NodeURI is the name that they carry, and
 // DevCA makes some for development and tests.
 //
