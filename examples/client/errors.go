@@ -3,8 +3,10 @@ package client
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -39,6 +41,15 @@ func sentinelOf(code string) error {
 	return cmp.Or(known[code], cache.ErrInvalid)
 }
 
+// ofTheCache reports whether err matches a sentinel of package cache.
+func ofTheCache(err error) bool {
+	return slices.ContainsFunc([]error{
+		cache.ErrNotFound, cache.ErrVersionMismatch, cache.ErrConflict, cache.ErrRequestReused, cache.ErrUnauthenticated, cache.ErrPermission,
+		cache.ErrUnavailable, cache.ErrIndeterminate, cache.ErrOverloaded, cache.ErrQuota, cache.ErrNoSpace, cache.ErrTooLarge, cache.ErrCorrupt,
+		cache.ErrInvalid, cache.ErrClosed, cache.ErrAuditUnavailable, cache.ErrInUse, cache.ErrRemoved, cache.ErrDecode, cache.ErrBounds, cache.ErrTooOld,
+	}, func(sentinel error) bool { return errors.Is(err, sentinel) })
+}
+
 // remoteError is what a server said, as an error of package cache.
 type remoteError struct {
 	sentinel error
@@ -56,6 +67,9 @@ func (q *request) refusal(server string, resp *http.Response, body []byte) error
 		Results []resultJSON `json:"results"`
 	}
 	if err := json.Unmarshal(body, &out); err != nil || out.Error == nil || out.Error.Code == "" {
+		return q.notCacheServer(server, resp.StatusCode)
+	}
+	if q.write && out.Error.Outcome == "" && resp.StatusCode >= http.StatusInternalServerError { // a server names it; this is a gateway
 		return q.notCacheServer(server, resp.StatusCode)
 	}
 	err := q.described(out.Error)

@@ -158,6 +158,7 @@ func wait(ctx context.Context, pause time.Duration) bool {
 func (q *request) givenUp(last error, e *cache.Error, maybe bool) error {
 	remembered := []error{cache.ErrVersionMismatch, cache.ErrRequestReused, cache.ErrBounds, cache.ErrDecode, cache.ErrNotFound}
 	compared := slices.ContainsFunc(remembered, func(refusal error) bool { return errors.Is(last, refusal) })
+	compared = compared && !errors.Is(last, cache.ErrUnauthenticated) // which wraps any error of Options.TokenFrom
 	if !q.write || !maybe || compared || e.Outcome != cache.OutcomeNotApplied {
 		return last
 	}
@@ -205,12 +206,12 @@ func (c *Client) exchange(ctx context.Context, server, token string, q *request)
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
 	resp, err := c.http.Do(r.WithContext(httptrace.WithClientTrace(ctx, trace)))
 	if err != nil {
-		return nil, q.lost(err, connected.Load())
+		return nil, q.lost(ctx, err, connected.Load())
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
 	if err != nil {
-		return nil, q.lost(err, true)
+		return nil, q.lost(ctx, err, true)
 	}
 	if resp.StatusCode == http.StatusOK {
 		return &answer{resp.Header, body}, nil
@@ -219,7 +220,11 @@ func (c *Client) exchange(ctx context.Context, server, token string, q *request)
 }
 
 // lost returns the error of a request that got no answer.
-func (q *request) lost(err error, connected bool) error {
+func (q *request) lost(ctx context.Context, err error, connected bool) error {
+	if ctx.Err() != nil && ofTheCache(err) {
+		// net/http returns the cause of the context. That speaks of another call, such as one beside this one in an errgroup.
+		err = fmt.Errorf("%w: %s", ctx.Err(), err.Error())
+	}
 	if !q.write || !connected {
 		return q.failed(cache.OutcomeNotApplied, fmt.Errorf("%w: %w", cache.ErrUnavailable, err))
 	}
