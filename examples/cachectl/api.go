@@ -185,12 +185,14 @@ func (c *call) open(ctx context.Context, method, path string, in any, also ...in
 	}
 	text, err := read(server, resp)
 	if err != nil {
-		return nil, err
+		return nil, unanswered(method, path, err)
 	}
-	if !json.Valid(text) && (resp.StatusCode == http.StatusBadGateway || resp.StatusCode == http.StatusGatewayTimeout) {
+	refused := refusal(server, resp.StatusCode, text)
+	gateway := resp.StatusCode == http.StatusBadGateway || resp.StatusCode == http.StatusGatewayTimeout
+	if f := describe(refused); gateway && f.Outcome == "" && f.Code != "indeterminate" { // some proxies answer in JSON
 		return nil, unanswered(method, path, failed("proxy", nil, "a proxy at %s has given up on the server (%d): raise its time-out, or ask the server itself", server, resp.StatusCode))
 	}
-	return nil, c.withHealth(ctx, refusal(server, resp.StatusCode, text))
+	return nil, c.withHealth(ctx, refused)
 }
 
 // withHealth explains the refusal of a server that is cut off by what it says about itself at /readyz, which needs no token. Without
@@ -240,7 +242,8 @@ func (c *call) do(ctx context.Context, method, path string, in any, also ...int)
 	if err != nil {
 		return nil, err
 	}
-	return read(c.servers[0], resp)
+	body, err := read(c.servers[0], resp)
+	return body, unanswered(method, path, err)
 }
 
 // get reads JSON into out.

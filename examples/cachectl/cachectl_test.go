@@ -322,7 +322,9 @@ func TestOutcomeOfAFailedChange(t *testing.T) {
 	for _, c := range []struct{ answer, want string }{
 		{`{"error": {"message": "it has failed", "code": "audit_unavailable", "outcome": "applied"}}`, "the change was applied"},
 		{"<html>Gateway Time-out</html>", "raise its time-out, or ask the server itself\nthe server may or may not have done it"},
+		{`{"message": "the upstream server is timing out"}`, "the server may or may not have done it"},
 		{"", "the server may or may not have done it"},
+		{"cut off", "the server may or may not have done it"},
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch {
@@ -330,6 +332,8 @@ func TestOutcomeOfAFailedChange(t *testing.T) {
 				fmt.Fprint(w, `{"ok": true}`)
 			case c.answer == "":
 				panic(http.ErrAbortHandler)
+			case c.answer == "cut off":
+				w.Header().Set("Content-Length", "100")
 			default:
 				http.Error(w, c.answer, http.StatusGatewayTimeout)
 			}
