@@ -173,3 +173,21 @@ func TestRolesAppliedInPart(t *testing.T) {
 		t.Errorf("printed %q", got.out)
 	}
 }
+
+// An operator who is told only that the sum of an add was not printed would repeat the add.
+func TestOutputOfAWriteIsLost(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, `{"sum": 100, "version": 7}`)
+	}))
+	defer server.Close()
+	for command, want := range map[string]string{
+		"add account balance 100": "was applied; do not repeat it", "put account balance 100 --json": `"outcome":"applied"`,
+	} {
+		var said strings.Builder
+		none := func(string) (string, bool) { return "", false }
+		code := run(t.Context(), append(strings.Fields(command), "--server", server.URL), terminal{none, strings.NewReader(""), full{}, &said})
+		if code != exitFailed || !strings.Contains(said.String(), want) {
+			t.Errorf("cachectl %s: exit code %d, %s", command, code, &said)
+		}
+	}
+}

@@ -32,6 +32,7 @@ type call struct {
 	out     *output // results, and nothing else
 	errors  *output // errors and progress
 	command *command
+	applied bool // a write of keys has succeeded, whatever becomes of its output
 	connection
 
 	// The flags of all commands.

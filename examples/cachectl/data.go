@@ -167,6 +167,7 @@ func add(ctx context.Context, c *call, args []string) error {
 		if err != nil {
 			return err
 		}
+		c.applied = true
 		return c.say(map[string]any{"sum": sum, "version": version}, "%d\n", sum)
 	})
 }
@@ -201,6 +202,7 @@ func (c *call) printVersion(v cache.Version, err error) error {
 	if err != nil {
 		return err
 	}
+	c.applied = true
 	return c.say(map[string]cache.Version{"version": v}, "%d\n", v)
 }
 

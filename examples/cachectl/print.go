@@ -21,7 +21,11 @@ import (
 
 // printError writes an error, as JSON if that was asked for.
 func (c *call) printError(err error) {
-	f := withOutcome(*describe(err), err)
+	described := *describe(err)
+	if c.applied {
+		described.Outcome = "applied"
+	}
+	f := withOutcome(described, err)
 	if !c.json {
 		_, _ = fmt.Fprintf(c.errors, "cachectl: %s\n", f.Message)
 		return
