@@ -25,9 +25,9 @@ var (
 	ErrUnauthenticated = base.ErrUnauthenticated
 	// ErrPermission: the caller may not do this.
 	ErrPermission = base.ErrPermission
-	// ErrUnavailable: the operation could not be served in time. For a write,
+	// ErrUnavailable: the operation could not be served in time. For a write of keys,
 	// nothing was applied by this call; an earlier one with the same request id
-	// may have been.
+	// may have been. For a change through Admin see Error.Outcome.
 	ErrUnavailable = base.ErrUnavailable
 	// ErrIndeterminate: the write may have been applied, or may yet be, but not
 	// after what this process writes to the same key later. Ask [Cache.Outcome]

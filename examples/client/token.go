@@ -81,7 +81,8 @@ func (t *tokens) get(ctx context.Context, refused string) (string, error) {
 }
 
 // RenewToken has the token of the client live for ttl from now on, or for the default of the server if that is 0, and returns
-// when it ends. The roles of the token must allow renew. A token ends at the latest 90 days after it was made.
+// when it ends. The roles of the token must allow renew. A token ends at the latest 90 days after it was made. A call that
+// gets no answer may have renewed the token whatever its Outcome says; repeating it does no harm.
 func (c *Client) RenewToken(ctx context.Context, ttl time.Duration) (expires time.Time, err error) {
 	q := &request{op: "renewtoken", method: "POST", path: "/api/auth/token"}
 	if ttl != 0 {
