@@ -62,6 +62,11 @@ func LoadHead(store *storage.Store) (Head, error) {
 	if err != nil || !found {
 		return Head{}, err
 	}
+	return decodeHead(buf)
+}
+
+// decodeHead reads the value of Record.
+func decodeHead(buf []byte) (Head, error) {
 	r := wire.NewReader(buf)
 	if v := r.Byte(); v != headVersion {
 		r.Fail("version %d, known is %d", v, headVersion)
