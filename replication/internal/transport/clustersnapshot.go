@@ -1,6 +1,8 @@
 package transport
 
 import (
+	"fmt"
+
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/wire"
 )
@@ -82,9 +84,13 @@ func DecodeShardStates(buf []byte) ([]ShardState, error) {
 	states := make([]ShardState, len(all))
 	for i, s := range all {
 		states[i] = ShardState{Shard: base.ShardID(s.Group), Group: s.Group, Applied: s.Applied, Clock: s.Clock, LeaderNode: s.LeaderNode, Term: s.Term}
-		if s.Replica != 0 {
-			states[i].Group = base.GroupID(s.Replica)
+		if s.Replica == 0 {
+			continue
 		}
+		if s.Replica < uint64(base.FirstGroup) || s.Replica > uint64(base.LastGroup) {
+			return nil, fmt.Errorf("%w: states of shards from another node: %d is no group of several shards", base.ErrUnavailable, s.Replica)
+		}
+		states[i].Group = base.GroupID(s.Replica)
 	}
 	return states, err
 }

@@ -93,6 +93,8 @@ func TestRequestBytes(t *testing.T) {
 	testkit.Golden(t, "verdict_v1_yes", Answer{OK: true, Version: 1700000000000000}.Append(nil))
 	testkit.Golden(t, "verdict_v1_no", Answer{}.Append(nil))
 	testkit.Golden(t, "status_v1", AppendStatus(nil, sampleStatus()))
+	testkit.Golden(t, "groups_v1", sampleGroupStates())
+	testkit.Golden(t, "shards_v1", sampleShardStates())
 	testkit.Golden(t, "export_v1_end", sampleSummary().AppendEnd(nil))
 	testkit.Golden(t, "export_v1_data", append(BeginStreamPiece(nil), "data"...))
 	testkit.Golden(t, "claims_v1", AppendReadIndexQueries(nil, sampleQueries()))
@@ -198,6 +200,14 @@ func decoders() map[string]func([]byte) (value any, again []byte, err error) {
 		"status": func(buf []byte) (any, []byte, error) {
 			s, err := DecodeStatus(buf)
 			return s, AppendStatus(nil, s), err
+		},
+		"groups": func(buf []byte) (any, []byte, error) {
+			s, err := DecodeGroupStates(buf)
+			return s, AppendGroupStates(nil, s), err
+		},
+		"shards": func(buf []byte) (any, []byte, error) {
+			s, err := DecodeShardStates(buf)
+			return s, AppendShardStates(nil, s), err
 		},
 		"export": func(buf []byte) (any, []byte, error) {
 			data, end, err := DecodeStreamPiece(buf)
@@ -339,6 +349,18 @@ func FuzzDecodeAnswer(f *testing.F) {
 }
 
 func FuzzDecodeStatus(f *testing.F) { fuzz(f, "status", AppendStatus(nil, sampleStatus())) }
+
+func sampleGroupStates() []byte {
+	return AppendGroupStates(nil, []GroupState{{Group: 3, Replica: 2, Serving: true, Clock: 7}, {Group: base.FirstGroup, Replica: 1, Sealed: 4}})
+}
+
+func sampleShardStates() []byte {
+	return AppendShardStates(nil, []ShardState{{Shard: 3, Group: 3, Applied: 5, Clock: 7, LeaderNode: "a", Term: 2}, {Shard: 4, Group: base.FirstGroup}})
+}
+
+func FuzzDecodeGroupStates(f *testing.F) { fuzz(f, "groups", sampleGroupStates()) }
+
+func FuzzDecodeShardStates(f *testing.F) { fuzz(f, "shards", sampleShardStates()) }
 
 func FuzzDecodeStreamPiece(f *testing.F) {
 	fuzz(f, "export", sampleSummary().AppendEnd(nil), append(BeginStreamPiece(nil), "data"...), nil)
