@@ -115,8 +115,16 @@ func FuzzKeys(f *testing.F) {
 func FuzzDecode(f *testing.F) {
 	f.Add(keyenc.AppendRecordKey(nil, 1, base.K("a\x00b", "c")))
 	f.Add(keyenc.AppendExpiryKey(nil, 1, 5, base.K("a\x00b", "c")))
+	f.Add(keyenc.AppendChangeKey(nil, 1, 5, base.K("a\x00b", "c")))
 	f.Add([]byte{0, 1, 0x20, 'a', 0, 2})
 	f.Fuzz(func(t *testing.T, phys []byte) {
+		shard, _, _, _ := keyenc.SplitPrefix(phys)
+		switch version, key, err := keyenc.DecodeChangeKey(phys); {
+		case err == nil && !bytes.Equal(keyenc.AppendChangeKey(nil, shard, version, key), phys):
+			t.Fatalf("%x decodes to %q, which encodes differently", phys, key)
+		case err != nil && !errors.Is(err, keyenc.ErrMalformed):
+			t.Fatal(err)
+		}
 		switch shard, key, err := keyenc.DecodeRecordKey(phys); {
 		case err == nil && !bytes.Equal(keyenc.AppendRecordKey(nil, shard, key), phys):
 			t.Fatalf("%x decodes to %q, which encodes differently", phys, key)

@@ -1,0 +1,81 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/keyenc"
+	"github.com/distributedcache/cache/internal/testkit"
+)
+
+func sampleChanges() map[string]*Change {
+	key := base.K("a\x00", "b")
+	return map[string]*Change{
+		"put":          {Kind: base.EventPut, Version: 7, Key: key, Record: Record{Version: 7, ExpiresAt: 9, Value: []byte("v")}},
+		"delete":       {Kind: base.EventDelete, Version: 7, Key: key},
+		"expire":       {Kind: base.EventExpire, Version: 7, Key: key},
+		"delete_range": {Kind: base.EventDeleteRange, Version: 7, Key: key, End: base.K("c", "")},
+	}
+}
+
+// storedChange returns the entry that PutChange writes.
+func storedChange(t testing.TB, s *Store, c *Change) (key, value []byte) {
+	t.Helper()
+	b := s.NewBatch()
+	defer b.Release()
+	b.PutChange(1, c)
+	r := b.b.Reader()
+	_, key, value, ok, err := r.Next()
+	if !ok {
+		t.Fatalf("the batch is empty: %v", err)
+	}
+	return bytes.Clone(key), bytes.Clone(value)
+}
+
+func TestChangeGolden(t *testing.T) {
+	s := openMem(t)
+	for name, c := range sampleChanges() {
+		key, value := storedChange(t, s, c)
+		testkit.Golden(t, "change_v1_"+name, append(key, value...))
+	}
+}
+
+func TestExpiryEntryGolden(t *testing.T) {
+	b := openMem(t).NewBatch()
+	defer b.Release()
+	b.Put(1, base.K("a", "b"), Record{Version: 7, ExpiresAt: 9})
+	r := b.b.Reader()
+	_, _, _, _, _ = r.Next() // the record
+	_, key, value, _, _ := r.Next()
+	testkit.Golden(t, "expiry_v1", append(bytes.Clone(key), value...))
+}
+
+func FuzzChange(f *testing.F) {
+	s, err := Open(Config{})
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Cleanup(func() { _ = s.Close() })
+	for _, c := range sampleChanges() {
+		key, value := storedChange(f, s, c)
+		f.Add(key, value)
+	}
+	f.Add(keyenc.AppendExpiryKey(nil, 1, 9, base.K("a", "")), []byte{7: 7})
+	f.Fuzz(func(t *testing.T, key, value []byte) {
+		if _, err := checkEntry(key, value); err != nil && !errors.Is(err, base.ErrCorrupt) { // of any space, so expiry entries too
+			t.Errorf("untyped error %v", err)
+		}
+		c := Change{Version: 7, Key: base.K("a", "")}
+		if err := c.decode(value, false); err != nil {
+			if !errors.Is(err, base.ErrCorrupt) {
+				t.Errorf("untyped error %v", err)
+			}
+			return
+		}
+		if _, again := storedChange(t, s, &c); !bytes.Equal(again, value) {
+			t.Errorf("%x became %x", value, again)
+		}
+	})
+}
