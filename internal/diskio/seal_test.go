@@ -29,3 +29,12 @@ func TestSealGolden(t *testing.T) {
 		t.Fatal("cut and still valid")
 	}
 }
+
+func FuzzSeal(f *testing.F) {
+	f.Add(sealRecord{serial: 1, manifest: 2, size: 3, hash: 4}.encode())
+	f.Fuzz(func(t *testing.T, slot []byte) {
+		if r, ok := decodeSeal(slot); ok && !bytes.Equal(r.encode()[:40], slot[:40]) {
+			t.Errorf("%x became %+v", slot, r)
+		}
+	})
+}
