@@ -127,3 +127,12 @@ func FuzzHello(f *testing.F) {
 		}
 	})
 }
+
+func FuzzClock(f *testing.F) {
+	f.Add(appendClock(nil, time.UnixMicro(1753000000000001)))
+	f.Fuzz(func(t *testing.T, buf []byte) {
+		if at, ok := decodeClock(buf); ok && !bytes.Equal(appendClock(nil, at), buf) {
+			t.Fatalf("%x became %v", buf, at)
+		}
+	})
+}

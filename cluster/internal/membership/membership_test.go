@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/testkit"
+	"github.com/distributedcache/cache/internal/wire"
 )
 
 func someMembership() *Membership {
@@ -94,6 +96,24 @@ func FuzzJoinRequest(f *testing.F) {
 		}
 		if !bytes.Equal(q.Append(nil), buf) {
 			t.Errorf("%q became %q", buf, q.Append(nil))
+		}
+	})
+}
+
+func TestCallsGolden(t *testing.T) {
+	directory := strings.Repeat("0a", 16)
+	q := JoinRequest{Cluster: "c", Node: Founder{ID: "n", Directory: directory, Addr: "n:7000", Zone: "z"}}
+	testkit.Golden(t, "join", q.Append(nil))
+	testkit.Golden(t, "identity", EncodeIdentity(directory, 7))
+	testkit.Golden(t, "usage", Usage{7, "v1.2.3"}.Append(nil))
+}
+
+func FuzzUsage(f *testing.F) {
+	f.Add(Usage{7, "v1.2.3"}.Append(nil))
+	f.Fuzz(func(t *testing.T, buf []byte) {
+		u, err := DecodeUsage(buf)
+		if err == nil && !bytes.Equal(u.Append(nil), buf) || err != nil && !errors.Is(err, wire.ErrMalformed) {
+			t.Errorf("%x: %+v, %v", buf, u, err)
 		}
 	})
 }

@@ -2,15 +2,19 @@ package peer
 
 import (
 	"bytes"
+	"context"
 	"encoding/hex"
 	"errors"
+	"net"
 	"os"
+	"reflect"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/mux"
 	"github.com/distributedcache/cache/internal/testkit"
 	"github.com/distributedcache/cache/internal/wire"
 )
@@ -207,6 +211,52 @@ func FuzzHello(f *testing.F) {
 		token, err := decodeHello(payload)
 		if err == nil && !bytes.Equal(appendHello(nil, token), payload) || err != nil && !errors.Is(err, wire.ErrMalformed) {
 			t.Errorf("%x: %d, %v", payload, token, err)
+		}
+	})
+}
+
+// recordedNet is a network, and its one connection, that keeps what is written.
+type recordedNet struct {
+	mux.Network
+	net.Conn
+	written []byte
+}
+
+func (n *recordedNet) Dial(context.Context, string, byte) (net.Conn, error) { return n, nil }
+
+func (n *recordedNet) Write(b []byte) (int, error) {
+	n.written = append(n.written, b...)
+	return len(b), nil
+}
+
+func TestClusterTagGolden(t *testing.T) {
+	below := new(recordedNet)
+	n := ClusterNetwork{Network: below}
+	n.SetCluster("cluster-1")
+	if _, err := n.Dial(t.Context(), "", Kind); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Golden(t, "tag", below.written)
+}
+
+func sampleRelayed() []byte {
+	return (&Relayed{From: "a", To: "b", Last: true, Method: 7, Body: []byte("request")}).Append(nil)
+}
+
+func TestRelayedGolden(t *testing.T) { testkit.Golden(t, "relayed_v1", sampleRelayed()) }
+
+func FuzzRelayed(f *testing.F) {
+	f.Add(sampleRelayed())
+	f.Fuzz(func(t *testing.T, buf []byte) {
+		q, err := DecodeRelayed(buf)
+		if err != nil {
+			if !errors.Is(err, base.ErrInvalid) {
+				t.Errorf("untyped error %v", err)
+			}
+			return
+		}
+		if again, err := DecodeRelayed(q.Append(nil)); err != nil || !reflect.DeepEqual(again, q) {
+			t.Errorf("%+v became %+v, %v", q, again, err)
 		}
 	})
 }
