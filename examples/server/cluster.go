@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
 	"github.com/distributedcache/cache/examples/server/seeds"
 )
@@ -57,6 +58,19 @@ func parseSeeds(list string) ([]string, error) {
 // that only mean something then makes it so.
 func (c *config) clustered() bool { return c.cluster != clusterConfig{} }
 
+// clusterPortOffset is how far the default port for the other nodes is above that of the API.
+const clusterPortOffset = 1000
+
+// setCluster makes options those of a node of a cluster that listens at addr.
+func (c *config) setCluster(opts *cache.Options, addr string, peers []string) {
+	cc := c.cluster
+	opts.Cluster = cache.ClusterOptions{
+		Addr: addr, Advertise: c.advertised(addr), Peers: peers, Expect: cc.expect,
+		Zone: cc.zone, ReplicationFactor: cc.replication, Insecure: cc.insecure,
+	}
+	opts.Security.TLS = cache.TLSOptions{CertFile: cc.tls.cert, KeyFile: cc.tls.key, CAFile: cc.tls.ca}
+}
+
 // clusterAddress returns what to listen on for the other nodes, for a server
 // whose API is at rest. If the default port is taken, another one is used.
 func (c *config) clusterAddress(ctx context.Context, rest net.Addr) (string, error) {
@@ -65,7 +79,7 @@ func (c *config) clusterAddress(ctx context.Context, rest net.Addr) (string, err
 	}
 	at := 0
 	if c.cluster.port == "" {
-		at = rest.(*net.TCPAddr).Port + 1000
+		at = rest.(*net.TCPAddr).Port + clusterPortOffset
 	}
 	if at > 65535 {
 		return "", fmt.Errorf("--cluster-port would be %d; name another", at)

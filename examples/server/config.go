@@ -309,7 +309,7 @@ func (s *sources) String() string {
 	return b.String()
 }
 
-// validate reports all faults at once, each naming its flag, behind where that was set.
+// validate reports all faults at once, or else all that the library finds, each naming its flag, behind where that was set.
 func (c *config) validate(where func(message string) string) error {
 	var errs []error
 	fault := func(bad bool, format string, args ...any) {
@@ -341,6 +341,9 @@ func (c *config) validate(where func(message string) string) error {
 	c.audit.Validate(fault)
 	c.validateCluster(fault)
 	c.validateAccess(fault)
+	if len(errs) == 0 { // or the library would tell the same faults again
+		c.validateOptions(fault)
+	}
 	return errors.Join(errs...)
 }
 
@@ -360,8 +363,7 @@ func (c *config) validateAccess(fault func(bad bool, format string, args ...any)
 		"behind a proxy with TLS on this machine, listen on 127.0.0.1. To make certificates: cachectl certs --dir %s %s", c.listenAddress, c.certDir(), c.certName())
 }
 
-// validateCluster checks what the library cannot: its errors name its options,
-// not our flags.
+// validateCluster checks that the flags of a cluster fit one another.
 func (c *config) validateCluster(fault func(bad bool, format string, args ...any)) {
 	cc := &c.cluster
 	fault(c.shards < 0 || c.shards > cache.MaxShards, "--shards is %d; want 1 to %d", c.shards, cache.MaxShards)

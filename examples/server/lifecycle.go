@@ -228,12 +228,7 @@ func (s *server) open(ctx context.Context, cfg config) (*cache.Cache, error) {
 		if err != nil {
 			return nil, err
 		}
-		cc := cfg.cluster
-		opts.Cluster = cache.ClusterOptions{
-			Addr: s.clusterAddr, Advertise: cfg.advertised(s.clusterAddr), Peers: peers, Expect: cc.expect,
-			Zone: cc.zone, ReplicationFactor: cc.replication, Insecure: cc.insecure,
-		}
-		opts.Security.TLS = cache.TLSOptions{CertFile: cc.tls.cert, KeyFile: cc.tls.key, CAFile: cc.tls.ca}
+		cfg.setCluster(&opts, s.clusterAddr, peers)
 	}
 	store, err := cache.OpenContext(ctx, opts)
 	if err != nil {

@@ -43,13 +43,19 @@ func (a *Config) Validate(fault func(bad bool, format string, args ...any)) {
 	fault(a.retain < 0, "--audit-retain is %v; the value must not be negative", a.retain)
 }
 
-// Options returns the options of the audit. It makes the secret that is to hide the keys if there is neither one nor an audit:
-// with another one nobody could find the same key in old and new records.
-func (a *Config) Options(log *slog.Logger) (cache.AuditOptions, error) {
+// WithoutSecret returns the options of the audit that can be told without reading a file.
+func (a *Config) WithoutSecret() cache.AuditOptions {
 	out := cache.AuditOptions{Dir: a.Dir, Strict: a.strict, Retain: a.retain}
 	if a.reads {
 		out.Data = cache.AuditAll
 	}
+	return out
+}
+
+// Options returns the options of the audit. It makes the secret that is to hide the keys if there is neither one nor an audit:
+// with another one nobody could find the same key in old and new records.
+func (a *Config) Options(log *slog.Logger) (cache.AuditOptions, error) {
+	out := a.WithoutSecret()
 	if a.keySecret == "" {
 		return out, nil
 	}

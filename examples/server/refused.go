@@ -1,0 +1,65 @@
+package main
+
+import (
+	"errors"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/examples/server/instruments"
+)
+
+// validateOptions calls fault for what the library would refuse at the start, as far as that needs neither the disk
+// nor the network. The library is asked, so that its bounds are not repeated here. The settings must fit one another.
+func (c *config) validateOptions(fault func(bad bool, format string, args ...any)) {
+	opts := cacheOptions(*c, new(instruments.Instruments), nil)
+	fault(slices.Contains(flagvalue.List(c.recover), ""), "--recover is %q; one of its names is empty", c.recover)
+	if c.recover == "" { // a recovery has neither an audit nor a cluster
+		opts.Security.Audit = c.audit.WithoutSecret()
+		if c.clustered() {
+			// The port and the peers are found at the start; any stand in for them.
+			c.setCluster(&opts, net.JoinHostPort(c.listenAddress, "10000"), []string{"peer:10000"})
+			at := int(c.port) + clusterPortOffset
+			fault(c.cluster.port == "" && at > 65535, "--cluster-port would be %d; name another", at)
+			fault(strings.ContainsAny(c.advertise, "@ "), "--advertise is %q; want a name or an address", c.advertise) // Validate takes it, gossip does not
+		}
+	}
+	for _, err := range each(opts.Validate()) {
+		fault(true, "%s", withFlags(strings.TrimPrefix(err.Error(), cache.ErrInvalid.Error()+": ")))
+	}
+}
+
+// each returns the errors that one joins.
+func each(err error) []error {
+	var joined interface{ Unwrap() []error }
+	switch {
+	case errors.As(err, &joined):
+		return joined.Unwrap()
+	case err != nil:
+		return []error{err}
+	}
+	return nil
+}
+
+// optionName finds what may be the name of an option in a message of the library, and the values in quotes, which are none.
+var optionName = regexp.MustCompile(`"(\\.|[^"\\])*"|[A-Z][\w.]*`)
+
+// withFlags returns a message of the library with flags in the place of its options.
+func withFlags(message string) string {
+	flags := map[string]string{
+		"Dir": "data-dir", "NodeID": "node-id", "Backup.Every": "backup-every", "Backup.Keep": "backup-keep", "Security.Audit.Dir": "audit-dir",
+		"Cluster.Addr": "listen-address", "Cluster.Advertise": "advertise", "Cluster.Zone": "zone", "Cluster.Expect": "expect",
+		"Cluster.ReplicationFactor": "replication-factor",
+		"Observe.Alerts.For":        "alert-after", "Observe.Alerts.ErrorShare": "alert-errors", "Observe.Alerts.HotKeyShare": "alert-hot-key",
+		"Observe.Alerts.UnusualLatency": "alert-unusual-latency", "Observe.Alerts.UnusualRate": "alert-unusual-rate",
+	}
+	return optionName.ReplaceAllStringFunc(message, func(name string) string {
+		if flag, known := flags[name]; known {
+			return "--" + flag
+		}
+		return name
+	})
+}
