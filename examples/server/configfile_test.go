@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/distributedcache/cache"
@@ -59,8 +60,38 @@ func TestConfigFileOfTheReadme(t *testing.T) {
 	}
 	_, rest, _ := strings.Cut(string(readme), "```yaml\n")
 	text, _, _ := strings.Cut(rest, "```")
-	if cfg, err := parseConfig([]string{"--config", configIn(t, text)}, environment()); err != nil || cfg.cluster.expect != 3 {
+	file := configIn(t, text)
+	certs := fstest.MapFS{"certs/ca.pem": {}, "certs/node1.pem": {}, "certs/node1.key": {}}
+	if err := os.CopyFS(filepath.Dir(file), certs); err != nil {
+		t.Fatal(err)
+	}
+	cfg, err := parseConfig([]string{"--config", file}, environment())
+	if err != nil || cfg.cluster.expect != 3 || cfg.loopback() || cfg.apiCert == "" || cfg.cluster.tls.ca == "" {
 		t.Errorf("%q: %+v, %v", text, cfg, err)
+	}
+}
+
+func TestReadmeHasEverySetting(t *testing.T) {
+	readme, err := os.ReadFile("README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, table, _ := strings.Cut(string(readme), "| section | keys")
+	for section, all := range configfile.Settings() {
+		_, row, _ := strings.Cut(table, "\n| `"+section+"` |")
+		row, _, _ = strings.Cut(row, "\n")
+		for name, s := range all {
+			want := " `" + name + "` ("
+			if s.Flag != "" {
+				want += "`--" + s.Flag + "`)"
+			}
+			if !strings.Contains(row, want) {
+				t.Errorf("the row of %s lacks%s", section, want)
+			}
+		}
+		if listed := strings.Count(row, "` ("); listed != len(all) {
+			t.Errorf("the row of %s has %d keys, there are %d", section, listed, len(all))
+		}
 	}
 }
 
