@@ -181,3 +181,20 @@ func TestCertificatesOutOfReachAreNotMissing(t *testing.T) {
 		t.Errorf("the certificates are %q and %q, want %q; error: %v", cfg.cluster.tls.cert, cfg.apiCert, want, err)
 	}
 }
+
+// Each of the key files is meant from where the file is, as for a rotation.
+func TestKeyFilesAreRelativeToTheFile(t *testing.T) {
+	elsewhere := filepath.Join(t.TempDir(), "old.key")
+	for value, want := range map[string][]string{
+		`"new.key, old.key"`:          {"DIR/new.key", "DIR/old.key"},
+		`[new.key, old.key]`:          {"DIR/new.key", "DIR/old.key"},
+		`",old.key"`:                  {"", "DIR/old.key"},
+		`'new.key,` + elsewhere + `'`: {"DIR/new.key", elsewhere},
+	} {
+		file := configIn(t, `{security: {key_file: `+value+`}}`)
+		cfg, err := parseConfig([]string{"--config", file}, environment())
+		if want := strings.ReplaceAll(strings.Join(want, ","), "DIR/", filepath.Dir(file)+string(filepath.Separator)); err != nil || cfg.keyFile != want {
+			t.Errorf("%s: %q, want %q; error: %v", value, cfg.keyFile, want, err)
+		}
+	}
+}

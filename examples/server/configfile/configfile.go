@@ -62,7 +62,7 @@ func Settings() map[string]map[string]Setting {
 			"audit_retain_hours":    {"audit-retain", hours},
 			"audit_key_secret":      {"audit-key-secret", path},
 			"trusted_proxies":       {"trusted-proxies", texts},
-			"key_file":              {"key-file", path},
+			"key_file":              {"key-file", paths},
 		},
 		"monitoring": {
 			"enable_monitoring": {"monitoring", boolean},
@@ -323,9 +323,28 @@ func boolean(n *yaml.Node, _ string) (string, error) {
 // path reads a path that is meant from where the file is.
 func path(n *yaml.Node, dir string) (string, error) {
 	p, err := scalar(n, "a path")
-	if err == nil {
-		err = flagvalue.CheckPath(dir, p)
+	if err != nil {
+		return "", err
 	}
+	return resolve(dir, p)
+}
+
+// paths reads a list of paths, or one text that has them between commas.
+func paths(n *yaml.Node, dir string) (string, error) {
+	list, err := scalar(n, "a path, or a list of paths")
+	if n.Kind == yaml.SequenceNode {
+		list, err = texts(n, dir)
+	}
+	all := flagvalue.List(list)
+	for i := 0; i < len(all) && err == nil; i++ {
+		all[i], err = resolve(dir, all[i])
+	}
+	return strings.Join(all, ","), err
+}
+
+// resolve returns a path that is meant from dir; an empty one stays empty.
+func resolve(dir, p string) (string, error) {
+	err := flagvalue.CheckPath(dir, p)
 	if err == nil && p != "" && !filepath.IsAbs(p) {
 		p = filepath.Join(dir, p)
 	}
