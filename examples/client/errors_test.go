@@ -57,7 +57,7 @@ func TestErrorOfAnotherCallEndsTheContext(t *testing.T) {
 	}
 }
 
-// No server has compared the request id if the token is what was not found.
+// An ErrNotFound of TokenFrom is no answer of a server, so the outcome of the write stays unknown.
 func TestNoTokenAfterALostAnswer(t *testing.T) {
 	var tries atomic.Int32
 	token := func(context.Context) (string, error) {

@@ -174,7 +174,7 @@ func TestCertificatesOutOfReachAreNotMissing(t *testing.T) {
 	file := configIn(t, `{server: {listen_address: 10.0.0.1}, cluster: {node_id: node1, seed_nodes: ["node2:8080"]}}`)
 	certs := filepath.Join(filepath.Dir(file), "certs")
 	if err := os.Symlink("certs", certs); err != nil { // a loop, which stops root too, as a mode does not
-		t.Skip(err)
+		t.Skipf("this system makes no symbolic links: %v", err)
 	}
 	cfg, err := parseConfig([]string{"--config", file, "--auth"}, environment())
 	if want := filepath.Join(certs, "node1.pem"); err != nil || cfg.cluster.tls.cert != want || cfg.apiCert != want {

@@ -286,8 +286,8 @@ func (k *Keys) rewrite(path string, slowly bool) error {
 }
 
 // FinishRotation finishes a rotation in a directory that is not in use yet: all files but tables take
-// the current key, as far as the disk has room for their copies, and keys that no file has are dropped. If what is new is not encrypted,
-// it is from now on, unless p does not want that.
+// the current key, as far as the disk has room for their copies, and keys that no file has are dropped. If encryption was turned off,
+// new files are encrypted from now on, unless p declines.
 func (k *Keys) FinishRotation(p Provider) error {
 	if k.disabled() && p != nil {
 		if err := k.add(context.Background(), p); err != nil {

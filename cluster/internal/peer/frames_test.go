@@ -215,7 +215,7 @@ func FuzzHello(f *testing.F) {
 	})
 }
 
-// recordedNet is a network, and its one connection, that keeps what is written.
+// recordedNet is a network with a single connection, which records the written bytes.
 type recordedNet struct {
 	mux.Network
 	net.Conn
