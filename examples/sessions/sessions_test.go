@@ -11,6 +11,7 @@ import (
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/client"
 	"github.com/distributedcache/cache/examples/sessions"
+	_ "github.com/distributedcache/cache/internal/testkit/bubblerace" // for tests with -race
 )
 
 var (

@@ -49,6 +49,7 @@ func TestRulesFindFaults(t *testing.T) {
 		{"banned", "shard/a.go", `package shard; import "os"; var w = os.Stderr`, "os.Stderr"},
 		{"banned", "shard/a.go", `package shard; import "runtime"; func f() { runtime.GOMAXPROCS(4) }`, "GOMAXPROCS"},
 		{"statemachines", "replication/internal/kvfsm/a.go", `package kvfsm; import _ "github.com/lni/dragonboat/v4"`, "state machine"},
+		{"bubbles", "shard/a_test.go", `package shard; import _ "testing/synctest"`, "bubblerace"},
 		{"docs", "shard/a.go", `package shard; func F() {}`, "F has no doc"},
 		{"docs", "shard/a.go", `package shard; type T struct{}`, "T has no doc"},
 		{"docs", "shard/a.go", `package shard; const C = 1`, "C has no doc"},

@@ -49,7 +49,7 @@ func checkGlobals(files []*file) (faults []string) {
 		for _, decl := range f.syntax.Decls {
 			switch d := decl.(type) {
 			case *ast.FuncDecl:
-				if d.Recv == nil && d.Name.Name == "init" {
+				if d.Recv == nil && d.Name.Name == "init" && f.pkg != bubbleGuard {
 					faults = append(faults, f.at(d)+": init function")
 				}
 			case *ast.GenDecl:
@@ -185,6 +185,27 @@ func checkStateMachines(files []*file) (faults []string) {
 		}
 		if slices.Contains(f.imports(), "github.com/lni/dragonboat/v4") {
 			faults = append(faults, f.path+": a state machine may not import the dragonboat root package")
+		}
+	}
+	return faults
+}
+
+// bubbleGuard serves tests only, and works by being imported.
+const bubbleGuard = "internal/testkit/bubblerace"
+
+// checkBubbles reports packages that have tests in simulated time and do not link bubblerace.
+func checkBubbles(files []*file) (faults []string) {
+	guarded := map[string]bool{bubbleGuard: true}
+	for _, f := range files {
+		for _, path := range f.imports() {
+			if pkg, ours := inModule(path); ours && (pkg == bubbleGuard || pkg == "internal/testkit") {
+				guarded[f.pkg] = true
+			}
+		}
+	}
+	for _, f := range files {
+		if !guarded[f.pkg] && slices.Contains(f.imports(), "testing/synctest") {
+			faults = append(faults, f.path+": testing/synctest may crash the race detector; import "+bubbleGuard)
 		}
 	}
 	return faults

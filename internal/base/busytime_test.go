@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	_ "github.com/distributedcache/cache/internal/testkit/bubblerace" // for tests with -race
 )
 
 func TestBusyTime(t *testing.T) {

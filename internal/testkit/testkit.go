@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/distributedcache/cache/internal/invariants"
+	_ "github.com/distributedcache/cache/internal/testkit/bubblerace" // for tests with -race
 )
 
 // seedFlag repeats a random test: go test ./pkg -run TestX -seed=N with the
