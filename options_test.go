@@ -51,6 +51,7 @@ func TestValidateNamesEachFault(t *testing.T) {
 		{"Cluster.Addr", Options{Cluster: ClusterOptions{Addr: "10.0.0.1:7000", Insecure: true}}},
 		{"Cluster.Expect", Options{Cluster: ClusterOptions{Addr: "127.0.0.1:7000", Expect: 3, Insecure: true}}},
 		{"Cluster.Advertise", Options{Cluster: ClusterOptions{Addr: "127.0.0.1:7000", Advertise: "0.0.0.0:7000", Insecure: true}}},
+		{"Cluster.Advertise", Options{Cluster: ClusterOptions{Addr: "127.0.0.1:7000", Advertise: " node1:7000", Insecure: true}}},
 		{"Cluster.Peers[1]", Options{Cluster: ClusterOptions{Addr: "127.0.0.1:7000", Peers: []string{"a:1", ":2"}, Insecure: true}}},
 		{"Cluster.Name", Options{Cluster: ClusterOptions{Addr: "127.0.0.1:7000", Name: strings.Repeat("x", 129), Insecure: true}}},
 		{"Cluster.Zone", Options{Cluster: ClusterOptions{Addr: "127.0.0.1:7000", Zone: "a\n", Insecure: true}}},

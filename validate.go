@@ -140,6 +140,9 @@ func (f *faults) cluster(o *Options) {
 	f.address("Cluster.Addr", c.Addr, false)
 	if c.Advertise != "" {
 		f.address("Cluster.Advertise", c.Advertise, true)
+		if strings.ContainsAny(c.Advertise, "/@ ") {
+			f.add("Cluster.Advertise", c.Advertise, "the value must be host:port, without a space, a slash or @")
+		}
 	}
 	for i, p := range c.Peers {
 		f.address(fmt.Sprintf("Cluster.Peers[%d]", i), p, true)
