@@ -182,11 +182,13 @@ func TestOutputOfAWriteIsLost(t *testing.T) {
 	defer server.Close()
 	for command, want := range map[string]string{
 		"add account balance 100": "was applied; do not repeat it", "put account balance 100 --json": `"outcome":"applied"`,
+		"undrain node2": "was applied", "remove node2 --json": `"outcome":"applied"`, "backup monday": "was applied", "revoke k1": "was applied", "rebalance": "was applied",
+		"nodes": "", "drain node2 --dry-run --json": "", "token ann --roles teller": "is revoked",
 	} {
 		var said strings.Builder
 		none := func(string) (string, bool) { return "", false }
 		code := run(t.Context(), append(strings.Fields(command), "--server", server.URL), terminal{none, strings.NewReader(""), full{}, &said})
-		if code != exitFailed || !strings.Contains(said.String(), want) {
+		if code != exitFailed || !strings.Contains(said.String(), want) || strings.Contains(said.String(), "applied") != strings.Contains(want, "applied") {
 			t.Errorf("cachectl %s: exit code %d, %s", command, code, &said)
 		}
 	}

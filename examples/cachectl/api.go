@@ -180,6 +180,9 @@ func (c *call) open(ctx context.Context, method, path string, in any, also ...in
 	if err != nil && sent.Load() {
 		return nil, unanswered(method, path, err)
 	}
+	if err == nil && resp.StatusCode == http.StatusOK && !reads(method, path) {
+		c.changed.Store(true)
+	}
 	if err != nil || resp.StatusCode == http.StatusOK || slices.Contains(also, resp.StatusCode) {
 		return resp, err
 	}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache"
@@ -32,7 +33,8 @@ type call struct {
 	out     *output // results, and nothing else
 	errors  *output // errors and progress
 	command *command
-	applied bool // a write of keys has succeeded, whatever becomes of its output
+	applied bool         // a write of keys has succeeded, whatever becomes of its output
+	changed *atomic.Bool // a server has accepted a request that is no read; copies of the call share it
 	connection
 
 	// The flags of all commands.

@@ -85,11 +85,15 @@ func notCacheServer(server string, status int, body string) error {
 
 // unanswered marks the failure of a request that was sent and not answered: if it is a change, its outcome is unknown.
 func unanswered(method, path string, err error) error {
-	reads := method == http.MethodGet || strings.HasSuffix(path, "dry_run=true") || method == http.MethodPost && strings.HasSuffix(path, "/verify")
-	if f, ok := errors.AsType[*failure](err); ok && !reads {
+	if f, ok := errors.AsType[*failure](err); ok && !reads(method, path) {
 		f.Outcome = "unknown"
 	}
 	return err
+}
+
+// reads reports whether a request changes nothing.
+func reads(method, path string) bool {
+	return method == http.MethodGet || strings.HasSuffix(path, "dry_run=true") || method == http.MethodPost && strings.HasSuffix(path, "/verify")
 }
 
 // tokenHint says where tokens are.

@@ -15,6 +15,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/distributedcache/cache"
@@ -63,7 +64,7 @@ func usagef(format string, args ...any) error { return &usageError{fmt.Sprintf(f
 
 // run is main without the process.
 func run(ctx context.Context, args []string, t terminal) int {
-	c := &call{env: t.env, in: t.in, out: newOutput(t.out), errors: newOutput(t.errors)}
+	c := &call{env: t.env, in: t.in, out: newOutput(t.out), errors: newOutput(t.errors), changed: new(atomic.Bool)}
 	rest, err := c.parseCall(args)
 	if err == nil {
 		err = c.command.run(ctx, c, rest)
@@ -72,8 +73,8 @@ func run(ctx context.Context, args []string, t terminal) int {
 		c.printHelp()
 		err = nil
 	}
-	if lost := c.out.close(); lost != nil && (err == nil || errors.Is(err, errNo)) {
-		err = lost
+	if lost := c.out.close(); lost != nil && (err == nil || errors.Is(err, errNo) || err == lost) { // the only failure
+		err, c.applied = lost, c.applied || c.changed.Load()
 	}
 	switch {
 	case err == nil:
