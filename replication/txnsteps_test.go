@@ -445,3 +445,31 @@ func TestClockThatJumpsForgetsNothing(t *testing.T) {
 		t.Errorf("repeated: version %d, %v; want %d", again, err, first)
 	}
 }
+
+// A batch that another shard refuses names no condition of its anchor as failed that holds after an acknowledged transaction, of which the
+// anchor still has the lock.
+func TestRefusalWaitsForLocksOfTheAnchor(t *testing.T) {
+	if testkit.Simulate(t, TestRefusalWaitsForLocksOfTheAnchor) {
+		return
+	}
+	b := newStepsBench(t, 1)
+	for _, id := range []base.RequestID{{}, base.NewRequestID()} {
+		b.write("old")
+		b.stopAfter(3) // decided, and not yet committed on shard 0
+		txn := &logentry.Txn{Request: id, Digest: 7, Parts: make([]logentry.Part, 2)}
+		for i, cond := range []base.Cond{{Kind: base.CondVersion, Version: b.at}, {Kind: base.CondVersion}} {
+			w := base.Write{Key: b.keys[i], Cond: cond}
+			txn.Parts[i] = logentry.Part{Shard: base.ShardID(i), Positions: []int{i}, Command: logentry.Command{Writes: []base.Write{w}}}
+		}
+		proposed := make(chan error)
+		go func() { proposed <- b.raftlog().Propose(b.ctx, txn) }()
+		time.Sleep(100 * time.Millisecond)
+		version := b.at
+		b.step(0, logentry.StatusApplied, logentry.StepCommit)
+		if err, res := <-proposed, txn.Result; err != nil || fmt.Sprint(res.Failed) != "[1]" || res.Versions[0] != version {
+			t.Errorf("request %v: %+v, %v; want that only the second write fails, and the version %d for the first", id, res, err, version)
+		}
+		b.clock.Advance(inflight.LockTimeout + time.Second)
+		b.drained()
+	}
+}

@@ -126,10 +126,11 @@ func (a *attempt) ask(ctx context.Context) error {
 }
 
 // checkAnchor has the anchor check its part too, after another participant has refused: a condition may have failed
-// because something has changed that the transaction has read, which then is a conflict.
+// because something has changed that the transaction has read, which then is a conflict. StepRefuse ignores locks, so it could
+// also judge a condition by a value that an acknowledged transaction has replaced.
 func (a *attempt) checkAnchor(ctx context.Context) error {
 	anchor := &a.txn.Parts[a.txn.Anchor]
-	if len(anchor.Command.Reads)+len(anchor.Command.Ranges) == 0 {
+	if len(anchor.Command.Reads)+len(anchor.Command.Ranges) == 0 && !slices.ContainsFunc(anchor.Command.Writes, mayFail) {
 		return nil
 	}
 	for i := range a.txn.Parts {
@@ -139,6 +140,9 @@ func (a *attempt) checkAnchor(ctx context.Context) error {
 	}
 	return undecided(a.propose(ctx, a.txn.Anchor, logentry.Step{Kind: a.kind, Owner: a.owner}))
 }
+
+// mayFail reports whether the stored item can be a reason to refuse a write.
+func mayFail(w base.Write) bool { return w.Cond.Kind != base.CondNone || !w.Settled() }
 
 // known returns the result that the anchor stores for a request, without what the anchor adds: the
 // results of its own writes, unless it has checked them before, and, if applied, the version of the puts.
