@@ -18,11 +18,7 @@ func TestAuditOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	for name, strict := range map[string]bool{"strict": true, "not strict": false} {
 		t.Run(name, testkit.Bubble(func(t *testing.T) {
-			dir, ctx, key := t.TempDir(), testkit.Context(t), cache.K("p", "s")
-			if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=256k"); err != nil {
-				t.Skipf("a file system of its own: %v", err) // it takes root
-			}
-			t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+			dir, ctx, key := smallDisk(t), testkit.Context(t), cache.K("p", "s")
 			opts := cache.Options{}
 			opts.Security.Audit = cache.AuditOptions{Dir: filepath.Join(dir, "audit"), Strict: strict}
 			c := open(t, opts)
@@ -87,4 +83,41 @@ func fillDisk(t *testing.T, file string) {
 		t.Fatal(err)
 	}
 	_ = f.Close()
+}
+
+// TestAuditFailsAfterAnIndependentBatch: such a batch has no error of its own, so its outcome is that of its operations.
+func TestAuditFailsAfterAnIndependentBatch(t *testing.T) {
+	t.Parallel()
+	applies, fails := cache.PutOp(cache.K("p", "a"), nil), cache.PutOp(cache.K("p", "absent"), nil, cache.IfPresent())
+	for want, ops := range map[cache.Outcome][]cache.Op{
+		cache.OutcomeApplied: {applies}, cache.OutcomeNotApplied: {fails}, cache.OutcomeUnknown: {applies, fails},
+	} {
+		t.Run(want.String(), testkit.Bubble(func(t *testing.T) {
+			dir, opts := smallDisk(t), cache.Options{}
+			opts.Security.Audit = cache.AuditOptions{Dir: filepath.Join(dir, "audit"), Strict: true, Data: cache.AuditAll}
+			c := open(t, opts)
+			fillDisk(t, filepath.Join(dir, "other"))
+			for range 1000 { // until the last page of the file is full
+				results, err := c.MultiPut(t.Context(), ops, cache.Independent())
+				if e, failed := errors.AsType[*cache.Error](err); failed {
+					if !errors.Is(e, cache.ErrAuditUnavailable) || e.Outcome != want || len(results) != len(ops) {
+						t.Errorf("%v with the outcome %v and %d results", e, e.Outcome, len(results))
+					}
+					return
+				}
+			}
+			t.Error("the audit has not failed")
+		}))
+	}
+}
+
+// smallDisk returns the directory of an empty file system of 256 KiB.
+func smallDisk(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=256k"); err != nil {
+		t.Skipf("a file system of its own: %v", err) // it takes root
+	}
+	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+	return dir
 }

@@ -167,12 +167,14 @@ func describe(err error, write bool) (errorJSON, int) {
 		have := uint64(ve.Have)
 		out.Key, out.Have = ve.Key.String(), &have
 	}
-	if wf, ok := errors.AsType[*writeFailure](err); ok && errors.Is(err, cache.ErrBounds) {
+	wf, detailed := errors.AsType[*writeFailure](err)
+	if detailed && errors.Is(err, cache.ErrBounds) {
 		out.Number = &wf.number
 	}
 	if write {
 		out.Outcome = outcomeName(outcome)
-		if outcome == cache.OutcomeApplied && k.status == http.StatusServiceUnavailable {
+		inPart := outcome == cache.OutcomeUnknown && detailed && len(wf.results) > 0 && errors.Is(err, cache.ErrAuditUnavailable)
+		if (outcome == cache.OutcomeApplied || inPart) && k.status == http.StatusServiceUnavailable {
 			k.status, retry = http.StatusInternalServerError, 0 // clients and proxies would repeat it
 		}
 	}

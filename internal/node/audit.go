@@ -89,9 +89,26 @@ func (n *Node) writeDown(c *call, err error) error {
 	}
 	e := n.fail(c.title(), c.key, -1, failed)
 	if e.RequestID = c.request; c.changes() || c.administers() {
-		e.Outcome = base.OutcomeApplied
+		e.Outcome = commonOutcome(c.results)
 	}
 	return e
+}
+
+// commonOutcome returns the outcome of a call that has succeeded. results are those of independent operations, if it has any: if their
+// outcomes differ, that of the call is unknown.
+func commonOutcome(results []base.Result) base.Outcome {
+	common := base.OutcomeApplied
+	for i, r := range results {
+		outcome := base.OutcomeApplied
+		if e, ok := errors.AsType[*base.Error](r.Err); ok {
+			outcome = e.Outcome
+		}
+		if i > 0 && outcome != common {
+			return base.OutcomeUnknown
+		}
+		common = outcome
+	}
+	return common
 }
 
 // writeRecords writes records of a call that ended with err.
