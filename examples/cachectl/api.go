@@ -182,6 +182,7 @@ func (c *call) open(ctx context.Context, method, path string, in any, also ...in
 	}
 	if err == nil && resp.StatusCode == http.StatusOK && !reads(method, path) {
 		c.changed.Store(true)
+		surviveBrokenPipe()
 	}
 	if err != nil || resp.StatusCode == http.StatusOK || slices.Contains(also, resp.StatusCode) {
 		return resp, err

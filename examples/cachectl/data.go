@@ -168,6 +168,7 @@ func add(ctx context.Context, c *call, args []string) error {
 			return err
 		}
 		c.applied = true
+		surviveBrokenPipe()
 		return c.say(map[string]any{"sum": sum, "version": version}, "%d\n", sum)
 	})
 }
@@ -203,6 +204,7 @@ func (c *call) printVersion(v cache.Version, err error) error {
 		return err
 	}
 	c.applied = true
+	surviveBrokenPipe()
 	return c.say(map[string]cache.Version{"version": v}, "%d\n", v)
 }
 

@@ -36,6 +36,10 @@ func main() {
 	os.Exit(code)
 }
 
+// surviveBrokenPipe is called after a change. If the reader of the output has ended, the signal would end the process before it can
+// tell the outcome.
+func surviveBrokenPipe() { signal.Ignore(syscall.SIGPIPE) }
+
 // terminal has the input and the output of a command.
 type terminal struct {
 	env    func(string) (string, bool)
