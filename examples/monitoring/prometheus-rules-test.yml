@@ -38,6 +38,18 @@ tests:
         exp_alerts:
           - exp_labels: {job: kubernetes-pods, subject: cache-2, severity: page, cache_alert: node_silent}
             exp_annotations: {summary: cache-2 does not answer, description: 'Start the node again; if it is gone for good, cachectl remove.'}
+  # Backups that are due every hour fail on the first day.
+  - interval: 10s
+    input_series:
+      - {series: 'cache_alert_active{job="cache", node="a", alert="backup_old"}', values: '0x6 1x90'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: BackupOld
+        exp_alerts:
+          - exp_labels: {job: cache, severity: ticket, cache_alert: backup_old}
+            exp_annotations:
+              summary: A scheduled backup is overdue, or there was none for more than 26 hours
+              description: 'Look in the log for why backups fail, and make one now, with --roles if the automatic ones have them: cachectl backup --verify.'
   # All pods are gone, and no node is left to tell.
   - interval: 10s
     input_series:

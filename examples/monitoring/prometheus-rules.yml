@@ -106,11 +106,11 @@ groups:
           description: 'Set the clock right that is wrong: chronyc tracking.'
       # A node that has started again does not know of backups that are made by hand.
       - alert: BackupOld
-        expr: 'time() - max by (job) (max_over_time(cache_backup_last_success_timestamp_seconds[2d])) > 26 * 3600 and max by (job) (cache_uptime_seconds) > 26 * 3600'
+        expr: 'time() - max by (job) (max_over_time(cache_backup_last_success_timestamp_seconds[2d])) > 26 * 3600 and max by (job) (cache_uptime_seconds) > 26 * 3600 or max by (job) (cache_alert_active{alert="backup_old"}) == 1'
         for: 10m
         labels: {severity: ticket, cache_alert: backup_old}
         annotations:
-          summary: 'There was no backup for more than 26 hours'
+          summary: 'A scheduled backup is overdue, or there was none for more than 26 hours'
           description: 'Look in the log for why backups fail, and make one now, with --roles if the automatic ones have them: cachectl backup --verify.'
       - alert: BackupKeys
         expr: 'max by (job, node, subject) (cache_alert_active{alert="backup_keys"}) == 1'
