@@ -58,7 +58,8 @@ func TouchOp(key Key, opts ...WriteOption) Op {
 
 // Add buffers an addition, to be applied with the transaction, see [Cache.Add]. It reads nothing, so it conflicts with
 // no other Add. A sum that is out of bounds, or a value that is no number, ends the [Cache.Update] with [ErrBounds] or
-// [ErrDecode]. A [Tx.Get] of the key returns the sum, and conflicts with what others add meanwhile.
+// [ErrDecode]. A [Tx.Get] of the key returns the sum, and conflicts with what others add meanwhile. Another write to the key in the
+// same transaction may read it too, and then returns these errors at once; two Adds without bounds or a TTL do not.
 func (tx *Tx) Add(key Key, delta int64, opts ...WriteOption) error {
 	return tx.write("add", addWrite(key, delta), opts)
 }

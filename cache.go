@@ -214,7 +214,7 @@ func (c *Cache) Delete(ctx context.Context, key Key, opts ...WriteOption) (Versi
 // MultiPut applies ops, on any shards, all or none: if one condition does not
 // hold nothing is applied and the error says which. With [Independent] each
 // operation stands alone and its Result says what became of it. The results
-// have the length and order of ops, and are nil if an error came before any condition
+// have the length and order of ops, but may be nil if an error came before any condition
 // was looked at. There must be one operation at least, and no key may be
 // written twice. An operation that is not valid refuses them all, also with
 // [Independent].

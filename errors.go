@@ -30,7 +30,7 @@ var (
 	// may have been. For a change through Admin see Error.Outcome.
 	ErrUnavailable = base.ErrUnavailable
 	// ErrIndeterminate: the write may have been applied, or may yet be, but not
-	// after what this process writes to the same key later. Ask [Cache.Outcome]
+	// after a later write to the same key through this Cache. Ask [Cache.Outcome]
 	// with [Error].RequestID, which each such write has. If you gave the id with
 	// [WithRequestID], you can also repeat the write with it. A [Cache.DeleteRange] of several
 	// primaries has no id: repeat it.

@@ -223,7 +223,7 @@ func publish(ctx context.Context, c *cache.Cache, send func(message cache.Item) 
 	return nil
 }
 
-// An outbox: messages for another system, such as Kafka. None is lost, and none is sent of an order that was not stored.
+// An outbox: messages for another system, such as Kafka. None is lost within its TTL, and none is sent of an order that was not stored.
 func Example_outbox() {
 	c, ctx := inMemory(), context.Background()
 	defer c.Close()

@@ -11,7 +11,8 @@
 // answered last. The client tries another server if the first does not answer or cannot serve.
 // Each write but a batch with cache.Independent carries a request id, so it is applied once, however often it had
 // to be sent. Servers forget ids, so a write that one of them may have got is sent again for 45 s at most, and
-// then ends with cache.ErrIndeterminate. A call ends with its context, or after [Options].Timeout.
+// then ends with cache.ErrIndeterminate. Unlike with a Cache, such a write may be applied after a later one to the same key.
+// A call ends with its context, or after [Options].Timeout.
 //
 // Watch follows the changes of a range over restarts of servers. It asks for them again and again, and occupies a connection
 // while it waits.
