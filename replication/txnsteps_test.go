@@ -473,3 +473,31 @@ func TestRefusalWaitsForLocksOfTheAnchor(t *testing.T) {
 		b.drained()
 	}
 }
+
+// The repetition of an applied batch gets the first result at once, although another transaction has locked a key of its anchor since.
+func TestRepetitionWaitsForNoLockOfTheAnchor(t *testing.T) {
+	if testkit.Simulate(t, TestRepetitionWaitsForNoLockOfTheAnchor) {
+		return
+	}
+	b, id := newStepsBench(t, 1), base.NewRequestID()
+	create := func() (logentry.Result, error) {
+		txn := &logentry.Txn{Request: id, Digest: 7, Parts: make([]logentry.Part, 2)}
+		for i := range txn.Parts {
+			w := base.Write{Key: b.keys[i], Cond: base.Cond{Kind: base.CondVersion}}
+			txn.Parts[i] = logentry.Part{Shard: base.ShardID(i), Positions: []int{i}, Command: logentry.Command{Writes: []base.Write{w}}}
+		}
+		ctx, cancel := context.WithTimeout(b.ctx, time.Minute)
+		defer cancel()
+		err := b.raftlog().Propose(ctx, txn)
+		return txn.Result, err
+	}
+	first, err := create()
+	if err != nil || first.Status != logentry.StatusApplied {
+		t.Fatalf("%+v, %v", first, err)
+	}
+	b.drained()
+	b.stopAfter(1) // the lock on shard 0 stays, as the clock stands still
+	if again, err := create(); err != nil || !again.Replayed || again.Version != first.Version {
+		t.Errorf("%+v, %v; want the version %d", again, err, first.Version)
+	}
+}

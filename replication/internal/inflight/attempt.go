@@ -2,6 +2,7 @@ package inflight
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -130,7 +131,8 @@ func (a *attempt) ask(ctx context.Context) error {
 // also judge a condition by a value that an acknowledged transaction has replaced.
 func (a *attempt) checkAnchor(ctx context.Context) error {
 	anchor := &a.txn.Parts[a.txn.Anchor]
-	if len(anchor.Command.Reads)+len(anchor.Command.Ranges) == 0 && !slices.ContainsFunc(anchor.Command.Writes, mayFail) {
+	reads := len(anchor.Command.Reads)+len(anchor.Command.Ranges) > 0
+	if !reads && !slices.ContainsFunc(anchor.Command.Writes, mayFail) {
 		return nil
 	}
 	for i := range a.txn.Parts {
@@ -138,7 +140,11 @@ func (a *attempt) checkAnchor(ctx context.Context) error {
 			return nil // the transaction is tried again in any case
 		}
 	}
-	return undecided(a.propose(ctx, a.txn.Anchor, logentry.Step{Kind: a.kind, Owner: a.owner}))
+	err := a.propose(ctx, a.txn.Anchor, logentry.Step{Kind: a.kind, Owner: a.owner})
+	if !reads && IsNotApplied(err) && errors.Is(err, base.ErrNoSpace) {
+		return nil // StepRefuse needs no space, and finds the result of a repeated request
+	}
+	return undecided(err)
 }
 
 // mayFail reports whether the stored item can be a reason to refuse a write.
@@ -295,9 +301,11 @@ func (a *attempt) propose(ctx context.Context, i int, step logentry.Step) error 
 	cmd := part.Command
 	cmd.Step = step
 	one := &logentry.Txn{Parts: []logentry.Part{{Shard: part.Shard, Command: cmd}}}
-	if i == a.txn.Anchor && step.Kind != a.kind && !a.txn.Request.IsZero() {
-		one.Request, one.Digest = a.txn.Request, a.txn.Digest
-		one.Parts[0].Command.Positions = part.Positions
+	if i == a.txn.Anchor && step.Kind != logentry.StepLockReads && !a.txn.Request.IsZero() {
+		one.Request, one.Digest = a.txn.Request, a.txn.Digest // a prepare too finds the result of a repeated request before any lock
+		if step.Kind != logentry.StepPrepare {
+			one.Parts[0].Command.Positions = part.Positions
+		}
 	}
 	err := a.Decide(ctx, one)
 	if err != nil {

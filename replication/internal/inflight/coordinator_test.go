@@ -114,3 +114,27 @@ func TestSilentAnchorAfterARefusal(t *testing.T) {
 		t.Errorf("%v after the steps %v", err, s.steps)
 	}
 }
+
+// fullAnchor refuses prepares on shard 0 for lack of space.
+type fullAnchor struct{ *script }
+
+func (s fullAnchor) Decide(ctx context.Context, txn *logentry.Txn) error {
+	if part := &txn.Parts[0]; part.Shard == 0 && part.Command.Step.Kind == logentry.StepPrepare {
+		return NotApplied(base.ErrNoSpace)
+	}
+	return s.script.Decide(ctx, txn)
+}
+
+// The repetition of an applied request fails its condition on a participant, and gets the first result from an anchor that is full.
+func TestRepetitionOnAFullAnchor(t *testing.T) {
+	s := fullAnchor{&script{answer: func(shard base.ShardID, _ *logentry.Command) logentry.Result {
+		if shard == 0 {
+			return logentry.Result{Replayed: true, Version: 5, Versions: []base.Version{5, 5}}
+		}
+		return logentry.Result{Status: logentry.StatusMismatch, Versions: []base.Version{5}, Failed: []int{0}}
+	}}}
+	txn := onTwo(base.NewRequestID(), base.Cond{Kind: base.CondVersion})
+	if err := (Coordinator{s}).Apply(testkit.Context(t), txn); err != nil || !txn.Result.Replayed || txn.Result.Version != 5 {
+		t.Errorf("%+v, %v", txn.Result, err)
+	}
+}
