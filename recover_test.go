@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -116,6 +117,7 @@ func TestRecoverAnEncryptedCluster(t *testing.T) {
 		t.Errorf("without the key of a directory: %v; want ErrInvalid with its name", err)
 	}
 	opts.Security.Encryption.Keys = cache.KeyFile(key("new"), key("n0"), key("n1"))
+	recoverWhileKeysFail(t, dirs, opts.Security.Encryption.Keys)
 	report, err := cache.Recover(ctx, cache.Remains{Dirs: dirs}, opts)
 	if err != nil || !slices.ContainsFunc(report.Notes, func(note string) bool { return strings.Contains(note, "roles and tokens are those of") }) {
 		t.Fatalf("%+v, %v", report, err)
@@ -288,4 +290,35 @@ func TestCheckOfPartsThatDoNotFit(t *testing.T) {
 	if err != nil || len(report.Problems) != 2 || !strings.Contains(report.Problems[0], "MEMBERSHIP") || !strings.Contains(report.Problems[1], "its log ends with") {
 		t.Errorf("%+v, %v", report, err)
 	}
+}
+
+// recoverWhileKeysFail has each call of a key service fail in turn. Recover must not take that for a damaged directory, and go on without it.
+func recoverWhileKeysFail(t *testing.T, dirs []string, keys cache.KeyProvider) {
+	t.Helper()
+	for call := int64(1); ; call++ {
+		opts, p := cache.Options{Dir: filepath.Join(t.TempDir(), "recovered")}, &failingOnce{KeyProvider: keys}
+		opts.Security.Encryption.Keys = p
+		p.left.Store(call)
+		report, err := cache.Recover(t.Context(), cache.Remains{Dirs: dirs}, opts)
+		if p.left.Load() > 0 { // there are fewer calls
+			return
+		}
+		skipped := slices.ContainsFunc(report.Sources, func(s cache.RecoverSource) bool { return s.Problem != "" })
+		if skipped || err != nil && !errors.Is(err, cache.ErrUnavailable) { // the last call is for an event, without which the data are whole
+			t.Errorf("call %d of the key service fails: %+v, %v", call, report.Sources, err)
+		}
+	}
+}
+
+// failingOnce is a key provider of which one Unwrap fails.
+type failingOnce struct {
+	cache.KeyProvider
+	left atomic.Int64 // calls up to the one that fails
+}
+
+func (p *failingOnce) Unwrap(ctx context.Context, wrapped []byte) ([]byte, error) {
+	if p.left.Add(-1) == 0 {
+		return nil, errors.New("connection reset")
+	}
+	return p.KeyProvider.Unwrap(ctx, wrapped)
 }

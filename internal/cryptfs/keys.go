@@ -312,11 +312,22 @@ func Unwrap(ctx context.Context, p Provider, wrapped []byte) ([]byte, error) {
 // providerError types what a provider returned: what it does not type itself is a
 // provider that did not answer.
 func providerError(what string, err error) error {
-	if err == nil || errors.Is(err, base.ErrInvalid) || errors.Is(err, base.ErrUnavailable) {
+	if err == nil || errors.Is(err, base.ErrInvalid) {
 		return err
 	}
-	return fmt.Errorf("%w: the key provider failed to %s a key: %w", base.ErrUnavailable, what, err)
+	if !errors.Is(err, base.ErrUnavailable) {
+		err = fmt.Errorf("%w: the key provider failed to %s a key: %w", base.ErrUnavailable, what, err)
+	}
+	return noAnswer{err}
 }
+
+// noAnswer marks the error of a provider that did not answer.
+type noAnswer struct{ error }
+
+func (e noAnswer) Unwrap() error { return e.error }
+
+// IsNoAnswer reports whether err comes from a provider that did not answer, and so says nothing about the files.
+func IsNoAnswer(err error) bool { return errors.As(err, new(noAnswer)) }
 
 // bound is a Provider whose calls end with a context of its own.
 type bound struct {

@@ -10,6 +10,8 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/logstore"
 	"github.com/distributedcache/cache/replication/internal/raftnode"
@@ -44,7 +46,7 @@ func openSource(cfg storage.Config, dir, raftDir string) (*source, error) {
 	src := &source{RecoverSource: base.RecoverSource{Dir: dir}, committed: map[base.GroupID]uint64{}}
 	cfg.Dir = dir
 	store, err := storage.OpenOffline(cfg)
-	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrUnavailable) {
+	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrUnavailable) && !passes(err) {
 		src.Problem = err.Error()
 		return src, nil
 	}
@@ -58,12 +60,18 @@ func openSource(cfg storage.Config, dir, raftDir string) (*source, error) {
 	}
 	fsys := store.FS()
 	src.log, err = logstore.OpenOffline(logstore.Config{Dir: raftnode.LogDir(fsys, fsys.PathJoin(store.Path(), raftDir)), FS: fsys, Logger: cfg.Logger})
+	if passes(err) {
+		return nil, errors.Join(diskio.Typed("raft log of "+dir, err), store.Close())
+	}
 	if err != nil {
 		src.log = nil
 		src.Problem = noLog(err)
 	}
 	return src, nil
 }
+
+// passes reports whether another attempt may succeed where one failed with err. To go on without such a directory could lose writes.
+func passes(err error) bool { return cryptfs.IsNoAnswer(err) || diskio.IsExhausted(err) }
 
 func noLog(err error) string {
 	return fmt.Sprintf("its raft log cannot be read, so its last writes are missing: %v", err)
