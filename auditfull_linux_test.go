@@ -93,22 +93,63 @@ func TestAuditFailsAfterAnIndependentBatch(t *testing.T) {
 		cache.OutcomeApplied: {applies}, cache.OutcomeNotApplied: {fails}, cache.OutcomeUnknown: {applies, fails},
 	} {
 		t.Run(want.String(), testkit.Bubble(func(t *testing.T) {
-			dir, opts := smallDisk(t), cache.Options{}
-			opts.Security.Audit = cache.AuditOptions{Dir: filepath.Join(dir, "audit"), Strict: true, Data: cache.AuditAll}
-			c := open(t, opts)
-			fillDisk(t, filepath.Join(dir, "other"))
-			for range 1000 { // until the last page of the file is full
-				results, err := c.MultiPut(t.Context(), ops, cache.Independent())
-				if e, failed := errors.AsType[*cache.Error](err); failed {
-					if !errors.Is(e, cache.ErrAuditUnavailable) || e.Outcome != want || len(results) != len(ops) {
-						t.Errorf("%v with the outcome %v and %d results", e, e.Outcome, len(results))
-					}
-					return
-				}
+			var results []cache.Result
+			e := untilTheAuditFails(t, func(c *cache.Cache) (err error) {
+				results, err = c.MultiPut(t.Context(), ops, cache.Independent())
+				return err
+			})
+			if e.Outcome != want || len(results) != len(ops) {
+				t.Errorf("%v with the outcome %v and %d results", e, e.Outcome, len(results))
 			}
-			t.Error("the audit has not failed")
 		}))
 	}
+}
+
+func TestAuditFailsAfterABatchWithARange(t *testing.T) {
+	if testkit.Simulate(t, TestAuditFailsAfterABatchWithARange) {
+		return
+	}
+	var results []cache.Result
+	e := untilTheAuditFails(t, func(c *cache.Cache) (err error) {
+		results, err = c.MultiPut(t.Context(), []cache.Op{cache.DeleteRangeOp(cache.Primary("p")), cache.AddOp(cache.K("p", "n"), 5)})
+		return err
+	})
+	if e.Outcome != cache.OutcomeApplied || results[0].Err != nil || results[1].Err != nil || results[1].Sum != 5 {
+		t.Errorf("%v with the outcome %v and the results %+v", e, e.Outcome, results)
+	}
+}
+
+// The error of Outcome speaks of the write that was asked about.
+func TestAuditFailsAfterOutcome(t *testing.T) {
+	if testkit.Simulate(t, TestAuditFailsAfterOutcome) {
+		return
+	}
+	var outcome cache.Outcome
+	e := untilTheAuditFails(t, func(c *cache.Cache) (err error) {
+		outcome, _, err = c.Outcome(t.Context(), cache.NewRequestID())
+		return err
+	})
+	if e.Outcome != cache.OutcomeUnknown || outcome != cache.OutcomeUnknown {
+		t.Errorf("%v, and %v with the outcome %v", outcome, e, e.Outcome)
+	}
+}
+
+// untilTheAuditFails repeats a call until a strict audit has no room for its record, and returns that error.
+func untilTheAuditFails(t *testing.T, call func(*cache.Cache) error) *cache.Error {
+	t.Helper()
+	dir, opts := smallDisk(t), cache.Options{}
+	opts.Security.Audit = cache.AuditOptions{Dir: filepath.Join(dir, "audit"), Strict: true, Data: cache.AuditAll}
+	c := open(t, opts)
+	fillDisk(t, filepath.Join(dir, "other"))
+	var err error
+	for i := 0; i < 1000 && err == nil; i++ { // until the last page of the file is full
+		err = call(c)
+	}
+	e, ok := errors.AsType[*cache.Error](err)
+	if !ok || !errors.Is(e, cache.ErrAuditUnavailable) {
+		t.Fatalf("%v; want ErrAuditUnavailable", err)
+	}
+	return e
 }
 
 // smallDisk returns the directory of an empty file system of 256 KiB.

@@ -2,6 +2,7 @@ package cache
 
 import (
 	"context"
+	"errors"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
@@ -72,7 +73,11 @@ func (c *Cache) multiPutRanges(ctx context.Context, ops []Op, writes []base.Writ
 	}
 	batch.Writes = writes[len(batch.Ranges):]
 	version, err := c.node.Update(ctx, func(tx *node.Tx) error { return txError("multiput", Key{}, batch.Run(tx)) }, to)
-	results := batch.Results(version, err)
+	ofOps := err
+	if e, ok := errors.AsType[*Error](err); ok && e.Outcome == OutcomeApplied { // only the audit has failed
+		ofOps = nil
+	}
+	results := batch.Results(version, ofOps)
 	for i := range results {
 		results[i].Err = txError("multiput", results[i].Key, results[i].Err)
 	}

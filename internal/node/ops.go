@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 
@@ -364,7 +365,12 @@ func (n *Node) callersOwn(t *trail, fn func(*Tx) error) func(*Tx) error {
 // Outcome tells what became of the write with this request id.
 func (n *Node) Outcome(ctx context.Context, id base.RequestID) (outcome base.Outcome, version base.Version, err error) {
 	c := call{op: metrics.OpOutcome, start: n.metrics.Start(), request: id}
-	defer func() { err = n.done(&c, err) }()
+	defer func() {
+		err = n.done(&c, err)
+		if e, failed := errors.AsType[*base.Error](err); failed && !id.IsZero() { // also by a strict audit
+			outcome, version, e.Outcome = base.OutcomeUnknown, 0, base.OutcomeUnknown // of the write that was asked about
+		}
+	}()
 	err = n.begin(ctx)
 	if err == nil {
 		err = n.mayEnter(access.MayWrite)
@@ -377,9 +383,7 @@ func (n *Node) Outcome(ctx context.Context, id base.RequestID) (outcome base.Out
 	}
 	if err != nil {
 		e := n.fail("outcome", base.Key{}, -1, err)
-		if e.RequestID = id; !id.IsZero() {
-			e.Outcome = base.OutcomeUnknown // of the write that was asked about
-		}
+		e.RequestID = id
 		return base.OutcomeUnknown, 0, e
 	}
 	return outcome, version, nil
