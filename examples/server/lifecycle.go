@@ -328,6 +328,9 @@ func (c *config) createKey(log *slog.Logger, read ...string) error {
 		return nil
 	}
 	file := files[0]
+	if file == "" {
+		log.Warn("--key-file begins with a comma, so encryption ends: backups are in the clear from now on, and the data after rotate-keys")
+	}
 	known := []string{file, filepath.Join(c.dataDir, "KEYS")}
 	for _, dir := range read {
 		if len(files) == 1 {
@@ -346,8 +349,13 @@ func (c *config) createKey(log *slog.Logger, read ...string) error {
 	return nil
 }
 
-// oldKeys returns the number of older master keys that the server was started with.
-func (c *config) oldKeys() int { return max(len(flagvalue.List(c.keyFile))-1, 0) }
+// oldKeys returns the number of older master keys that a rotation makes unnecessary. Without a new key they still wrap the data keys.
+func (c *config) oldKeys() int {
+	if files := flagvalue.List(c.keyFile); len(files) > 0 && files[0] != "" {
+		return len(files) - 1
+	}
+	return 0
+}
 
 // cacheOptions returns the options of the cache that cfg asks for.
 func cacheOptions(cfg config, in *instruments.Instruments, log *slog.Logger) cache.Options {

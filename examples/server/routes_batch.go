@@ -287,10 +287,11 @@ func (o *opJSON) options() (opts []cache.WriteOption, err error) {
 	return opts, nil
 }
 
-// numberOf returns the number that the first add found whose sum would be out of bounds.
+// numberOf returns the number that the first add found whose sum would be out of bounds. The errors of operations that have not
+// failed by themselves match ErrBounds too.
 func numberOf(results []cache.Result) int64 {
 	for _, res := range results {
-		if errors.Is(res.Err, cache.ErrBounds) && res.Sum != 0 {
+		if errors.Is(res.Err, cache.ErrBounds) && !strings.Contains(res.Err.Error(), "as another operation of the batch") {
 			return res.Sum
 		}
 	}

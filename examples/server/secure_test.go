@@ -62,3 +62,12 @@ func TestServeEncryptedWithAudit(t *testing.T) {
 		t.Error("a key was made that fits nothing")
 	}
 }
+
+// Without a new key no old one may go, whatever a rotation does.
+func TestOldKeys(t *testing.T) {
+	for list, want := range map[string]int{"": 0, "new": 0, "new,old": 1, ",old": 0, " ,old,older": 0} {
+		if got := (&config{keyFile: list}).oldKeys(); got != want {
+			t.Errorf("--key-file %q: %d keys may go, want %d", list, got, want)
+		}
+	}
+}
