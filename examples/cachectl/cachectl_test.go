@@ -497,4 +497,10 @@ func TestRotateKeys(t *testing.T) {
 	if got.code != exitNo || !strings.Contains(got.out, `"old_key_may_go": false`) {
 		t.Errorf("%+v", got)
 	}
+	var said strings.Builder
+	none := func(string) (string, bool) { return "", false }
+	run(t.Context(), []string{"rotate-keys", "--server", n1}, terminal{none, strings.NewReader(""), full{}, &said})
+	if !strings.Contains(said.String(), "still needed: by n2") || strings.Contains(said.String(), "do not repeat") {
+		t.Errorf("without an output: %s", &said)
+	}
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -50,7 +51,10 @@ func rotateKeys(ctx context.Context, c *call, _ []string) error {
 	maps.DeleteFunc(members, func(_ string, ready bool) bool { return ready })
 	missing := append([]string{}, slices.Sorted(maps.Keys(members))...) // not null in JSON
 	verdict, mayGo := verdictOnOldKey(done, missing, len(failures) > 0)
-	return yesOrNo(mayGo, c.say(map[string]any{"nodes": done, "missing": missing, "old_key_may_go": mayGo}, "%s\n", verdict))
+	if err := c.say(map[string]any{"nodes": done, "missing": missing, "old_key_may_go": mayGo}, "%s\n", verdict); err != nil {
+		return fmt.Errorf("%w; %s", err, verdict)
+	}
+	return yesOrNo(mayGo, nil)
 }
 
 // verdictOnOldKey says whether the old master key may go. A server that was started with a single key has kept that key.
