@@ -34,7 +34,8 @@ type EncryptionOptions struct {
 // Unwrap returns [ErrInvalid], wrapped, for what was not wrapped with its master key. Other
 // errors count as a provider that does not answer, and give [ErrUnavailable]. A wrapped key
 // has at most 4 KiB. A Wrap that returns nothing, and no error, switches encryption off:
-// what is written from the next RotateKeys on is in the clear.
+// backups are in the clear at once, and other files from the next RotateKeys on. The old master key is then
+// needed until [Admin.Keys] lists only ID 0, after a restart.
 type KeyProvider = cryptfs.Provider
 
 // KeyFile returns a [KeyProvider] whose master keys are files that [NewKeyFile] has made,
@@ -74,7 +75,7 @@ type KeyInfo = cryptfs.KeyInfo
 // The disk needs room for a copy of the largest of them beside the reserve, or the error wraps
 // [ErrNoSpace]. The few files that are open for writing, such as the log, follow when the node is
 // started next; the files of a shard that the node is receiving meanwhile, with the next call.
-// Nothing on the disk needs an older master key afterwards. Calling it again after an error is fine.
+// Nothing in the directory needs an older master key afterwards, unless encryption ends (see [KeyProvider]); earlier backups do. Calling it again after an error is fine.
 func (a *Admin) RotateKeys(ctx context.Context) iter.Seq2[Progress, error] {
 	return work(ctx, "rotatekeys", a.node.RotateKeys)
 }

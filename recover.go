@@ -93,7 +93,7 @@ type Remains struct {
 // [KeyFile]. The new directory is encrypted with the current one. The new directory gets the roles and tokens of the cluster; the
 // report says of which time.
 //
-// The new directory is that of a node by itself, and opts.Cluster is ignored. To go on with a
+// The new directory is that of a node by itself, and opts.Cluster is only validated. To go on with a
 // cluster, open it as the first node of a new one: see [Restore]. The nodes of the old cluster
 // cannot join that with their directories, whenever they come back.
 func Recover(ctx context.Context, from Remains, opts Options) (RecoverReport, error) {

@@ -57,6 +57,7 @@ var (
 // HistoryOptions, in Options.History, say how many changes a node keeps for watches. Give all nodes the same.
 type HistoryOptions struct {
 	// Retention is the time after which a cursor is too old, default 1 hour, at least 1 minute and at most 7 days.
+	// A nearly full disk keeps the last minute only.
 	Retention time.Duration
 	// MaxBytes bounds the changes that this node keeps, default 1 GiB; the oldest go first. With more nodes than copies, each shard
 	// gets an equal share of it. Below 0 nothing can be watched.
