@@ -422,7 +422,9 @@ func (l *Log) tick() {
 	}
 	l.giveUp.Stop()
 	l.mu.Lock()
-	l.busy, l.safe = false, l.file.head
+	if l.busy = false; !l.file.unsure {
+		l.safe = l.file.head
+	}
 	lost, down, surplus := l.lost, l.down != nil, l.surplus
 	l.refusals, l.surplus = 0, 0
 	l.mu.Unlock()
@@ -432,8 +434,10 @@ func (l *Log) tick() {
 	if old > 0 && l.own(&Record{Do: doRetired, Seq: old}) == nil {
 		l.old = old
 	}
-	if surplus > 0 {
-		_ = l.own(&Record{Do: doRefused, Count: surplus})
+	if surplus > 0 && l.own(&Record{Do: doRefused, Count: surplus}) != nil {
+		l.mu.Lock()
+		l.surplus += surplus
+		l.mu.Unlock()
 	}
 	if (lost > 0 || down) && l.own(&Record{Do: doLost, Count: lost}) == nil {
 		l.mu.Lock()
@@ -488,7 +492,13 @@ func (l *Log) own(r *Record) error {
 // Close writes what was appended and closes the files. A disk that hangs is left behind
 // after a while. It is idempotent.
 func (l *Log) Close() {
-	_ = l.Append(Record{Do: doStop})
+	last := []Record{{Do: doStop}}
+	l.mu.Lock()
+	if l.surplus > 0 {
+		last, l.surplus = []Record{{Do: doRefused, Count: l.surplus}, {Do: doStop}}, 0
+	}
+	l.mu.Unlock()
+	_ = l.Append(last...)
 	l.mu.Lock()
 	again := l.closed
 	l.closed = true
