@@ -142,7 +142,8 @@ func (a *attempt) checkAnchor(ctx context.Context) error {
 	}
 	err := a.propose(ctx, a.txn.Anchor, logentry.Step{Kind: a.kind, Owner: a.owner})
 	if !reads && IsNotApplied(err) && errors.Is(err, base.ErrNoSpace) {
-		return nil // StepRefuse needs no space, and finds the result of a repeated request
+		a.parts[a.txn.Anchor] = refused // unchecked; record needs no space, and finds the result of a repeated request
+		return nil
 	}
 	return undecided(err)
 }
