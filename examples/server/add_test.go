@@ -99,7 +99,7 @@ func TestNumberOfARefusedBatch(t *testing.T) {
 	a := newAPI(t, nil)
 	a.want(200, a.do("POST", "/api/kv/b/n?add=5", ""))
 	const fine, ofA, ofB = `{"op":"put","key":"c:n","value":"1"}`, `{"op":"add","key":"a:n","delta":-1,"min":0}`, `{"op":"add","key":"b:n","delta":-10,"min":0}`
-	for ops, want := range map[string]int64{ofA + "," + ofB: 0, ofB + "," + ofA: 5, fine + "," + ofB: 5} {
+	for ops, want := range map[string]int64{ofA + "," + ofB: 0, ofB + "," + ofA: 5, fine + "," + ofB: 5, `{"op":"delete_range","primary":"p"},` + ofB: 5} {
 		body := wantError(t, a.do("POST", "/api/multiput", `{"ops":[`+ops+`]}`), 409, "out_of_bounds", "not_applied")
 		if body.Number == nil || *body.Number != want {
 			t.Errorf("%s: %+v; want the number %d", ops, body, want)

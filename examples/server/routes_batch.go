@@ -166,7 +166,7 @@ func (s *server) multiPut(w http.ResponseWriter, r *http.Request) error {
 		}
 		results, err := s.storeOf(r).MultiPut(ctx, ops, opts...)
 		if err != nil {
-			return nil, failed(err, numberOf(results), results...)
+			return nil, failed(err, numberOf(ops, results), results...)
 		}
 		if repeated {
 			return batchJSON{Results: resultsJSON(results), Repeated: true}, nil
@@ -289,9 +289,10 @@ func (o *opJSON) options() (opts []cache.WriteOption, err error) {
 
 // numberOf returns the number that the first add found whose sum would be out of bounds. The errors of operations that have not
 // failed by themselves match ErrBounds too.
-func numberOf(results []cache.Result) int64 {
-	for _, res := range results {
-		if errors.Is(res.Err, cache.ErrBounds) && !strings.Contains(res.Err.Error(), "as another operation of the batch") {
+func numberOf(ops []cache.Op, results []cache.Result) int64 {
+	asked, err := cache.DescribeOps(ops...)
+	for i, res := range results {
+		if err == nil && asked[i].Kind == "add" && errors.Is(res.Err, cache.ErrBounds) && !strings.Contains(res.Err.Error(), "as another operation of the batch") {
 			return res.Sum
 		}
 	}
