@@ -37,8 +37,11 @@ func (c *Cluster) writeFirstCatalog(ctx context.Context) error {
 	nodes := c.membership.FounderRecords()
 	first := placement.FirstPlacement(nodes, settings)
 	first[base.CatalogGroup] = c.catalogFounders()
-	policy := c.soloPolicy()
-	_, err := c.editor.Edit(ctx, func(s *catalog.State) ([]base.Write, error) {
+	policy, err := c.soloPolicy()
+	if err != nil {
+		return err
+	}
+	_, err = c.editor.Edit(ctx, func(s *catalog.State) ([]base.Write, error) {
 		if s.Founded() && s.Settings().ClusterID == settings.ClusterID {
 			return nil, nil
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/distributedcache/cache/cluster/internal/membership"
 	"github.com/distributedcache/cache/internal/access"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/diskio"
 )
 
 // PolicyFile has the roles and tokens of a node by itself. In a cluster they are in the
@@ -53,6 +54,9 @@ func RecoverPolicy(from []Files, into Files) (count int, at time.Time, err error
 	var faults []error
 	for _, files := range from {
 		state, err := membership.LoadFile(files, catalogFile, catalog.Decode)
+		if diskio.IsExhausted(err) { // an older catalog may have tokens that were revoked
+			return 0, at, err
+		}
 		faults = append(faults, err)
 		if state != nil && state.Founded() && (newest == nil || state.Epoch() > newest.Epoch()) {
 			newest = state
@@ -222,9 +226,12 @@ func (c *Cluster) confirmPolicy(ctx context.Context) {
 }
 
 // soloPolicy returns the roles and tokens that the node had before it founded a cluster, for the first
-// catalog. If they cannot be read the cluster begins without any, which grants no access.
-func (c *Cluster) soloPolicy() []base.Write {
+// catalog. If they are damaged the cluster begins without any, which grants no access; the error says that they cannot be read for now.
+func (c *Cluster) soloPolicy() ([]base.Write, error) {
 	items, err := LoadPolicy(c.cfg.Files)
+	if diskio.IsExhausted(err) {
+		return nil, err
+	}
 	if err != nil {
 		c.cfg.Logger.Error("the roles and tokens of this node cannot be read; the cluster begins without any", "error", err)
 	}
@@ -232,5 +239,5 @@ func (c *Cluster) soloPolicy() []base.Write {
 	for _, item := range items {
 		writes = append(writes, base.Write{Kind: base.WritePut, Key: item.Key, Value: item.Value})
 	}
-	return writes
+	return writes, nil
 }

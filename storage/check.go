@@ -47,6 +47,9 @@ func Check(ctx context.Context, of Config) (base.CheckReport, error) {
 	}.withDefaults()
 	c := &checker{cfg: cfg}
 	err := c.run(ctx)
+	if c.lack != nil {
+		return base.CheckReport{}, diskio.Typed("check", c.lack)
+	}
 	if more := c.problems - maxProblems; more > 0 {
 		c.report.Problems = append(c.report.Problems, fmt.Sprintf("and %d more", more))
 	}
@@ -56,11 +59,17 @@ func Check(ctx context.Context, of Config) (base.CheckReport, error) {
 type checker struct {
 	cfg      Config
 	report   base.CheckReport
-	problems int // found, listed or not
+	problems int   // found, listed or not
+	lack     error // of descriptors or memory, which says nothing about the directory
 }
 
 // problem notes what is wrong. It is not an error of the check.
 func (c *checker) problem(format string, args ...any) {
+	for _, arg := range args {
+		if err, ok := arg.(error); ok && diskio.IsExhausted(err) {
+			c.lack = err
+		}
+	}
 	if c.problems++; c.problems <= maxProblems {
 		c.report.Problems = append(c.report.Problems, fmt.Sprintf(format, args...))
 	}

@@ -7,9 +7,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
@@ -284,6 +287,27 @@ func TestCheckOfAnOpenDirectory(t *testing.T) {
 	for _, dir := range []string{"data", "./data/../data", s.cfg.Dir} {
 		if _, err := Check(t.Context(), Config{Dir: dir}); !errors.Is(err, base.ErrInUse) {
 			t.Errorf("%s: %v", dir, err)
+		}
+	}
+}
+
+// Whichever file cannot be opened for lack of descriptors, a sound directory has no problem.
+func TestCheckWithoutDescriptors(t *testing.T) {
+	dir := closedDir(t, func(s *Store) {
+		if err := s.DropShard(0); err != nil {
+			t.Fatal(err)
+		}
+	})
+	for call, left := int64(1), new(atomic.Int64); left.Load() <= 0; call++ {
+		left.Store(call)
+		fsys := errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpOpen && left.Add(-1) == 0 {
+				return syscall.EMFILE
+			}
+			return nil
+		}))
+		if report, err := Check(testkit.Context(t), Config{Dir: dir, FS: fsys}); len(report.Problems) > 0 || err != nil && !errors.Is(err, base.ErrUnavailable) {
+			t.Errorf("open %d fails: %q, %v", call, report.Problems, err)
 		}
 	}
 }

@@ -155,7 +155,11 @@ func describe(root, name string) (info base.BackupInfo, found bool) {
 		return info, false
 	}
 	info = base.BackupInfo{Name: name, Created: stat.ModTime().UTC().Truncate(time.Second)}
-	if h, err := readHead(dir); err == nil && !h.Created.IsZero() {
+	h, err := readHead(dir)
+	if _, unreadable := errors.AsType[*fs.PathError](err); unreadable {
+		return info, false // without the name of its maker it would count as our own, and be removed in time
+	}
+	if err == nil && !h.Created.IsZero() {
 		info.Created, info.Node, info.Cluster = h.Created.UTC().Truncate(time.Second), h.Node, h.Cluster
 		info.Verified = readMark(dir, h.Created)
 	}

@@ -193,3 +193,15 @@ func TestCheckPlace(t *testing.T) {
 		t.Errorf("%v, %v: something is left", entries, err)
 	}
 }
+
+// A backup whose manifest cannot be read may be that of another cluster.
+func TestUnreadableManifest(t *testing.T) {
+	root := t.TempDir()
+	file := filepath.Join(backup(t, root, "other", time.Hour), manifest)
+	if err := errors.Join(os.Remove(file), os.Symlink("nowhere", file)); err != nil {
+		t.Fatal(err)
+	}
+	if list, err := List(root); err != nil || len(Own(list, "ours", "n2")) > 0 {
+		t.Errorf("%+v, %v", list, err)
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"unicode"
 	"unicode/utf8"
 
@@ -72,6 +73,9 @@ func (k keyFile) Unwrap(_ context.Context, wrapped []byte) ([]byte, error) {
 		if key, err := seal.Open(nil, nil, wrapped[1:], nil); err == nil {
 			return key, nil
 		}
+	}
+	if i := slices.IndexFunc(faults, func(err error) bool { return errors.Is(err, base.ErrUnavailable) }); i >= 0 {
+		return nil, faults[i] // that file may have the key, whatever is wrong with the others
 	}
 	if len(faults) > 0 {
 		return nil, errors.Join(faults...)

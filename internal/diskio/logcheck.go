@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"io/fs"
 	"slices"
 	"strings"
 
@@ -51,8 +52,11 @@ const (
 // error wraps ErrCorrupt and names the log.
 func CheckLogs(fsys vfs.FS, dir string) error {
 	names, err := fsys.List(dir)
-	if err != nil {
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil // there is no engine yet
+	}
+	if err != nil {
+		return Typed("list the logs", err)
 	}
 	for _, name := range names {
 		num, index, ok := wal.ParseLogFilename(name)

@@ -173,6 +173,9 @@ func CheckSeal(fsys vfs.FS, dir, data string) error {
 		return Typed("read "+SealFile, err)
 	}
 	name, err := atomicfs.ReadMarker(fsys, data, "manifest")
+	if IsExhausted(err) {
+		return Typed("find the manifest", err)
+	}
 	number, known := manifestNumber(name)
 	if err != nil || !known {
 		return nil // the engine says what is wrong with it

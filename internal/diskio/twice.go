@@ -25,7 +25,8 @@ func (t Twice) Same() bool { return t.Fault == nil && t.Copy != nil && bytes.Equ
 
 // ReadTwice reads at most limit bytes of a file and of its copy. check returns an error for damaged contents. The
 // copy takes the place of an empty file, too, unless it is empty itself. It never takes the place of a file for which check returns base.ErrInvalid, such as one of a newer version. The error
-// is that of the file: it wraps fs.ErrNotExist if that is missing and its copy is of no use.
+// is that of the file: it wraps fs.ErrNotExist if that is missing and its copy is of no use. A lack of descriptors or memory is returned as
+// it is, since it says nothing about either file.
 func ReadTwice(fsys vfs.FS, path string, limit int64, check func([]byte) error) (Twice, error) {
 	read := func(path string) ([]byte, error) {
 		data, err := ReadFile(fsys, path, limit)
@@ -47,6 +48,10 @@ func ReadTwice(fsys vfs.FS, path string, limit int64, check func([]byte) error) 
 	switch {
 	case fault == nil:
 		return Twice{Data: data, Copy: again}, nil
+	case IsExhausted(fault):
+		return Twice{}, fault
+	case IsExhausted(err):
+		return Twice{}, err
 	case errors.Is(fault, base.ErrCorrupt) && errors.Is(err, base.ErrCorrupt):
 		return Twice{}, fmt.Errorf("%w; its copy is damaged too: restore a backup, or start a node of a cluster with an empty directory", fault)
 	case again == nil || errors.Is(fault, base.ErrInvalid):

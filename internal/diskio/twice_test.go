@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
 )
@@ -54,6 +56,35 @@ func TestReadTwice(t *testing.T) {
 		got, err := ReadTwice(mem, "F", 100, check)
 		if !errors.Is(err, c.err) || string(got.Data) != c.want || got.Same() != c.same {
 			t.Errorf("%q and %q: %q, same %v, %v", c.file, c.other, got.Data, got.Same(), err)
+		}
+	}
+}
+
+// A lack of descriptors is not taken for a damaged or a missing file, and does not make a check pass.
+func TestLackOfDescriptorsIsNoDamage(t *testing.T) {
+	mem := vfs.NewMem()
+	if err := errors.Join(ReplaceTwice(mem, "/F", []byte("sound")), mem.MkdirAll("/data", 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	lacking := func(path string) vfs.FS {
+		return errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Path == path {
+				return syscall.EMFILE
+			}
+			return nil
+		}))
+	}
+	sound := func([]byte) error { return nil }
+	_, ofFile := ReadTwice(lacking("/F"), "/F", 10, sound)
+	if err := mem.Remove("/F"); err != nil {
+		t.Fatal(err)
+	}
+	_, ofCopy := ReadTwice(lacking("/F"+CopySuffix), "/F", 10, sound)
+	for what, err := range map[string]error{
+		"file": ofFile, "copy": ofCopy, "logs": CheckLogs(lacking("/data"), "/data"), "seal": CheckSeal(lacking("/data"), "/", "/data"),
+	} {
+		if !IsExhausted(err) {
+			t.Errorf("%s: %v", what, err)
 		}
 	}
 }

@@ -149,7 +149,9 @@ func (n *Node) openAlone(dir *storage.Directory, engine storage.Config) (err err
 	if n.store, err = dir.Open(engine); err != nil {
 		return err
 	}
-	n.rules = openPolicy(dir)
+	if n.rules, err = openPolicy(dir); err != nil {
+		return errors.Join(err, n.store.Close())
+	}
 	n.observe()
 	if n.host, err = replication.OpenSolo(n.hostConfig()); err != nil {
 		return errors.Join(err, n.store.Close())

@@ -12,6 +12,8 @@ import (
 
 	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/internal/diskio"
 )
 
 // BackupConfig says where scheduled backups go, how often they are made and how many are kept.
@@ -324,7 +326,9 @@ func (n *Node) tidyBackups(ctx context.Context, now time.Time) {
 		return slices.DeleteFunc(n.ownBackups(), func(b base.BackupInfo) bool { return b.Created.After(now) })
 	}
 	if name := backups.Unchecked(c.Dir, past()); name != "" {
-		if err := n.VerifyBackup(ctx, filepath.Join(c.Dir, name)); err != nil && ctx.Err() == nil {
+		if err := n.VerifyBackup(ctx, filepath.Join(c.Dir, name)); cryptfs.IsNoAnswer(err) || diskio.IsExhausted(err) {
+			n.cfg.Logger.Warn("the last backup cannot be verified now", "backup", name, "error", err)
+		} else if err != nil && ctx.Err() == nil {
 			n.cfg.Logger.Warn("the last backup is not sound", "backup", name, "error", errors.Join(err, backups.Failed(filepath.Join(c.Dir, name))))
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/distributedcache/cache/cluster"
 	"github.com/distributedcache/cache/internal/access"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/diskio"
 )
 
 // ownPolicy keeps the roles and tokens of a node by itself in a small file beside its data.
@@ -24,10 +25,13 @@ type ownPolicy struct {
 }
 
 // openPolicy reads the policy of a node by itself. If the policy cannot be read, only sessions
-// are refused: the process is served.
-func openPolicy(files cluster.Files) *ownPolicy {
+// are refused: the process is served. The error is a lack of descriptors or memory.
+func openPolicy(files cluster.Files) (*ownPolicy, error) {
 	p := &ownPolicy{files: files}
 	items, err := cluster.LoadPolicy(files)
+	if diskio.IsExhausted(err) {
+		return nil, err
+	}
 	p.items = items
 	var policy *access.Policy
 	if err == nil {
@@ -37,7 +41,7 @@ func openPolicy(files cluster.Files) *ownPolicy {
 		p.broken = fmt.Errorf("the roles and tokens of this node cannot be read; to start without any, stop it and remove cluster/%[1]s and cluster/%[1]s.copy from its data directory: %[2]w", cluster.PolicyFile, err)
 	}
 	p.policy.Store(policy)
-	return p
+	return p, nil
 }
 
 // Policy implements policies.

@@ -185,7 +185,11 @@ func (a *Archive) verify(f File, inspect Inspect, damage *DamageError) error {
 	}
 	contents := io.Reader(file)
 	if a.key != nil {
-		if contents, err = cryptfs.NewSealReader(file, a.key); err != nil {
+		contents, err = cryptfs.NewSealReader(file, a.key)
+		if _, unreadable := errors.AsType[*fs.PathError](err); unreadable {
+			return errors.Join(diskio.Typed("backup file "+filepath.Join(a.dir, f.Name), err), file.Close())
+		}
+		if err != nil {
 			damage.add(f.Name, "%v", err)
 			return file.Close()
 		}

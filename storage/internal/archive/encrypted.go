@@ -94,7 +94,9 @@ func (m *encryptedManifest) open(unwrap Unwrap) (key []byte, err error) {
 		if fault == nil {
 			return other, nil
 		}
-		if !errors.Is(fault, base.ErrInvalid) { // more than another master key
+		if cryptfs.IsNoAnswer(fault) { // this may be the right key, whatever the others are
+			err = fault
+		} else if !errors.Is(fault, base.ErrInvalid) && !cryptfs.IsNoAnswer(err) { // more than another master key
 			err = errors.Join(err, fault)
 		}
 		nodes = append(nodes, m.Others[i].Node)

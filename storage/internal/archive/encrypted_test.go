@@ -2,6 +2,8 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"errors"
 	"io/fs"
 	"os"
@@ -89,4 +91,22 @@ func FuzzEncryptedManifest(f *testing.F) {
 			}
 		}
 	})
+}
+
+// A key service that does not answer is no wrong key, although the backup has keys of other nodes too.
+func TestSilentKeyServiceIsNoWrongKey(t *testing.T) {
+	_, _, err := decryptManifest(newEncrypted(t), func(wrapped []byte) ([]byte, error) {
+		return cryptfs.Unwrap(t.Context(), silentKeys{testkit.Keys(2)}, wrapped)
+	})
+	if !errors.Is(err, base.ErrUnavailable) || errors.Is(err, base.ErrInvalid) {
+		t.Errorf("%v; want ErrUnavailable only", err)
+	}
+}
+
+// silentKeys recognizes what others have wrapped, and gives no answer for the rest.
+type silentKeys struct{ testkit.Keys }
+
+func (k silentKeys) Unwrap(ctx context.Context, wrapped []byte) ([]byte, error) {
+	_, err := k.Keys.Unwrap(ctx, wrapped)
+	return nil, cmp.Or(err, context.DeadlineExceeded)
 }
