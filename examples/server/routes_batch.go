@@ -290,9 +290,11 @@ func (o *opJSON) options() (opts []cache.WriteOption, err error) {
 // numberOf returns the number that the first add found whose sum would be out of bounds. The errors of operations that have not
 // failed by themselves match ErrBounds too.
 func numberOf(ops []cache.Op, results []cache.Result) int64 {
-	asked, err := cache.DescribeOps(ops...)
 	for i, res := range results {
-		if err == nil && asked[i].Kind == "add" && errors.Is(res.Err, cache.ErrBounds) && !strings.Contains(res.Err.Error(), "as another operation of the batch") {
+		if !errors.Is(res.Err, cache.ErrBounds) || strings.Contains(res.Err.Error(), "as another operation of the batch") {
+			continue
+		}
+		if asked, err := cache.DescribeOps(ops[i]); err == nil && asked[0].Kind == "add" {
 			return res.Sum
 		}
 	}
