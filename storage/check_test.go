@@ -291,7 +291,7 @@ func TestCheckOfAnOpenDirectory(t *testing.T) {
 	}
 }
 
-// Whichever file cannot be opened for lack of descriptors, a sound directory has no problem.
+// Check reports no problem of a sound directory if a file cannot be opened for lack of descriptors.
 func TestCheckWithoutDescriptors(t *testing.T) {
 	dir := closedDir(t, func(s *Store) {
 		if err := s.DropShard(0); err != nil {
