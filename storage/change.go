@@ -67,6 +67,8 @@ type ChangeRequest struct {
 	KeysOnly bool
 	MaxItems int // 0 = no limit
 	MaxBytes int // end with the change that reaches it; 0 = no limit
+	// MaxSkipped ends the page with the version in which so many changes outside of Range were passed over; 0 = no limit.
+	MaxSkipped int
 }
 
 // Changes appends the changes in a part of a history to list, in their order. reached is how far it has looked: To,
@@ -78,22 +80,28 @@ func (s *Store) Changes(list []Change, req ChangeRequest) (_ []Change, reached b
 		lower = append(keyenc.AppendChangeKey(nil, req.Shard, req.After.Version, req.After.Key), 0)
 	}
 	upper := keyenc.AppendChangeBound(nil, req.Shard, req.To+1)
-	from, bytes := len(list), 0
+	from, bytes, skipped, previous := len(list), 0, 0, base.Version(0)
 	err = s.iterate(s.db, lower, upper, func(it *pebble.Iterator) error {
 		for ok := it.First(); ok; ok = it.Next() {
 			version, key, err := keyenc.DecodeChangeKey(it.Key())
 			if err != nil {
 				return fmt.Errorf("%w: %w", base.ErrCorrupt, err)
 			}
+			if req.MaxSkipped > 0 && skipped >= req.MaxSkipped && version > previous {
+				reached = base.Position{Version: version - 1}
+				return errEnough
+			}
+			previous = version
 			value, err := it.ValueAndErr()
 			if err != nil {
 				return s.ioError("changes", err)
 			}
 			c := Change{Version: version, Key: key}
-			if err := c.decode(value, req.KeysOnly); err != nil {
+			if err := c.decode(value, req.KeysOnly || !req.Range.Contains(key)); err != nil {
 				return err
 			}
 			if !c.Touches(req.Range) {
+				skipped++
 				continue
 			}
 			if n := len(list) - from; n > 0 && (n == req.MaxItems || req.MaxBytes > 0 && bytes >= req.MaxBytes) {

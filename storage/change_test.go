@@ -79,3 +79,27 @@ func FuzzChange(f *testing.F) {
 		}
 	})
 }
+
+// A page of a narrow range ends when it has passed over enough other changes, between two versions.
+func TestChangesOfOtherRangesEndAPage(t *testing.T) {
+	s := openMem(t)
+	b := s.NewBatch()
+	defer b.Release()
+	for v := base.Version(1); v <= 10; v++ {
+		for _, secondary := range []string{"a", "b", "c"} {
+			b.PutChange(1, &Change{Kind: base.EventDelete, Version: v, Key: base.K("busy", secondary)})
+		}
+	}
+	b.PutChange(1, &Change{Kind: base.EventDelete, Version: 10, Key: base.K("quiet", "")})
+	if err := s.db.Apply(b.b, nil); err != nil {
+		t.Fatal(err)
+	}
+	req := ChangeRequest{Shard: 1, To: 10, Range: base.Primary("quiet"), MaxSkipped: 4}
+	for want := base.Version(2); want <= 10; want += 2 {
+		list, reached, err := s.Changes(nil, req)
+		if err != nil || reached != (base.Position{Version: want}) || (len(list) == 1) != (want == 10) {
+			t.Fatalf("behind %v: %v up to %v, %v", req.After, list, reached, err)
+		}
+		req.After = reached
+	}
+}
