@@ -231,12 +231,13 @@ func (c *groupPlan) dropDead() (Step, bool) {
 
 // dropSurplus drops a voter that is not wanted, once there are more than
 // wanted: when all wanted ones vote, or the number is even, in which case one
-// less survives as many failures. One on a draining node stays as long as the group
+// less survives as many failures. While a voter is on a draining node, none goes if the group
 // would have fewer than it has to keep.
 func (c *groupPlan) dropSurplus() (Step, bool) {
 	if c.voters <= len(c.want) || c.missing > 0 && c.voters%2 != 0 {
 		return Step{}, false
 	}
+	drains := slices.ContainsFunc(c.surplus, func(r *Replica) bool { return c.states.of(r.Node) == NodeDraining })
 	for _, r := range c.surplus {
 		left := c.healthy
 		if c.states.healthy(r) {
@@ -245,7 +246,7 @@ func (c *groupPlan) dropSurplus() (Step, bool) {
 		if c.voters < 2 || left < majority(c.voters-1) {
 			continue
 		}
-		if c.states.of(r.Node) == NodeDraining && c.voters-len(c.dead)-1 < c.g.Keep {
+		if drains && c.voters-len(c.dead)-1 < c.g.Keep {
 			continue
 		}
 		if r.Node == c.g.Leader {

@@ -407,6 +407,7 @@ func TestDrainKeepsCopies(t *testing.T) {
 		{"A1 B2 C3 D4", "C=draining D=suspect", "ABD", 3, "remove member 3 C"},
 		{"A1 B2 C3 D4", "C=draining D=gone", "AB", 3, "remove member 4 D"},
 		{"A1 B2 C3 D4", "", "ABD", 5, "remove member 3 C"},
+		{"A1 B2 C3 D4 E5", "E=draining", "ABC", 5, ""},
 	} {
 		nodes, g := parse(t, c.replicas, c.states)
 		g.Keep = c.keep
