@@ -69,7 +69,7 @@ func (d *deletion) run(command func() error) error {
 // byShard has each shard remove its part of the range with one command.
 func (d *deletion) byShard(ctx context.Context, shards []base.ShardID) error {
 	var all errgroup.Group
-	all.SetLimit(maxParallelDeletes)
+	all.SetLimit(d.h.parallel(maxParallelDeletes))
 	for _, shard := range shards {
 		all.Go(func() error {
 			err := d.run(func() error { return d.h.deleteOnShard(ctx, shard, d.r, base.RequestID{}) })
@@ -87,7 +87,7 @@ func (d *deletion) byShard(ctx context.Context, shards []base.ShardID) error {
 // others add primaries.
 func (d *deletion) byPrimary(ctx context.Context) error {
 	var all errgroup.Group
-	all.SetLimit(maxParallelPrimaries)
+	all.SetLimit(d.h.parallel(maxParallelPrimaries))
 	last := ""
 	for item, err := range d.h.Scan(ctx, d.r, base.ReadOptions{KeysOnly: true}) {
 		if err != nil || d.failed.Load() {

@@ -361,6 +361,33 @@ func TestGivenUpWritesMakeRoom(t *testing.T) {
 	all.Wait()
 }
 
+// The deletion of a range waits like any write, so it counts among them.
+func TestRangeDeletesAreAdmitted(t *testing.T) {
+	if testkit.Simulate(t, TestRangeDeletesAreAdmitted) {
+		return
+	}
+	c := newCluster(t, 3)
+	c.tune = func(cfg *Config) { cfg.MaxInFlight = 4 }
+	c.startAll()
+	leader := c.leader(0)
+	h := leader.host
+	for i, n := range c.nodes {
+		if n != leader {
+			c.stop(i)
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	defer cancel()
+	errs := make([]error, 16)
+	var all sync.WaitGroup
+	for i := range errs {
+		all.Go(func() { errs[i] = h.DeleteRange(ctx, base.Primary(keyOn(h, 0, 1).Primary), base.NewRequestID()) })
+	}
+	if all.Wait(); !errors.Is(errors.Join(errs...), base.ErrOverloaded) {
+		t.Errorf("none was refused: %v", errs)
+	}
+}
+
 // A node whose clock is an hour ahead writes to a shard. That must not advance the clock of the
 // shard by an hour, or everything that is due within the hour would expire.
 func TestWrongClocksStayWhereTheyAre(t *testing.T) {

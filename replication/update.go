@@ -170,14 +170,14 @@ func (h *Host) earlierResult(ctx context.Context, opts base.TxOptions, confirmed
 	if err != nil || found == nil {
 		return 0, false, err
 	}
+	if err := h.log.WaitDurable(ctx, shard, found.At); err != nil {
+		return 0, true, inflight.Indeterminate(err) // it is decided, but a crash may still take that back, also a refusal
+	}
 	switch {
 	case !isSame(found):
 		return 0, true, inflight.NotApplied(base.ErrRequestReused)
 	case !wasApplied(found):
 		return 0, true, earlierRefusal(&found.Result)
-	}
-	if err := h.log.WaitDurable(ctx, shard, found.At); err != nil {
-		return 0, true, inflight.Indeterminate(err) // it is applied, but may not be on disk yet
 	}
 	opts.Repeats(true)
 	return versionOf(&found.Result), true, nil

@@ -116,7 +116,7 @@ func (h *Host) IndependentWrites(ctx context.Context, writes []base.Write) []bas
 	patience := min(time.Duration(h.cfg.CallTimeout), requestTimeout)
 	var stuck sync.Map // of groups; a node without peers has one log
 	var workers errgroup.Group
-	workers.SetLimit(min(maxParallelWrites, max(h.cfg.MaxInFlight/2, 1)))
+	workers.SetLimit(h.parallel(maxParallelWrites))
 	for i := range writes {
 		workers.Go(func() error {
 			r, group, began := &results[i], base.GroupID(0), time.Now()
@@ -150,3 +150,6 @@ func (h *Host) Barrier(ctx context.Context) error {
 	}
 	return fmt.Errorf("%w: %v", base.ErrUnavailable, err)
 }
+
+// parallel returns how many commands one call may have under way, so that they are not refused because of one another.
+func (h *Host) parallel(most int) int { return min(most, max(h.cfg.MaxInFlight/2, 1)) }

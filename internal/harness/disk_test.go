@@ -558,6 +558,47 @@ func TestErrorsRestOnWhatIsDurable(t *testing.T) {
 	}
 }
 
+// A repetition hears of a refusal only once no crash can take that back: its caller goes on with another request.
+func TestRememberedRefusalIsDurable(t *testing.T) {
+	if testkit.Simulate(t, TestRememberedRefusalIsDurable) {
+		return
+	}
+	disk, ctx := NewDisk(testkit.NewCrashFS()), testkit.Context(t)
+	n, err := node.Open(ctx, node.Config{
+		Dir: "/data", Limits: base.DefaultLimits(), Storage: storage.Config{FS: disk, DiskReserveBytes: -1},
+		Requests: node.RequestConfig{Retention: time.Hour, MaxPerShard: 100},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	debit := base.Unbounded(-100)
+	debit.Min = 0
+	pay := func(id base.RequestID) error {
+		call, end := context.WithTimeout(ctx, 100*time.Millisecond)
+		defer end()
+		_, err := n.Update(call, func(tx *node.Tx) error {
+			return tx.Write(base.Write{Kind: base.WriteAdd, Key: base.K("balance", ""), Add: &debit})
+		}, base.TxOptions{RequestID: id})
+		return err
+	}
+	if err := pay(base.RequestID{1}); !errors.Is(err, base.ErrBounds) {
+		t.Errorf("on a sound disk: %v", err)
+	}
+	resume := disk.Stall()
+	for i := range 2 {
+		if err := pay(base.RequestID{2}); !errors.Is(err, base.ErrIndeterminate) {
+			t.Errorf("call %d while the disk stalls: %v", i, err)
+		}
+	}
+	resume()
+	if err := pay(base.RequestID{2}); !errors.Is(err, base.ErrBounds) {
+		t.Errorf("afterwards: %v", err)
+	}
+	if err := n.Close(); err != nil {
+		t.Error(err)
+	}
+}
+
 // fillThrough writes through one node until it refuses for want of space or has
 // failed. Every error is a typed one.
 func (d *diskCluster) fillThrough(ctx context.Context, t *testing.T, n *node.Node) (refused int) {

@@ -19,6 +19,8 @@ import (
 const (
 	pageItems = 1000
 	pageBytes = 1 << 20
+	// pageSkipped bounds the changes of other ranges that a page passes over in each shard, and so the time for which it holds up other watches.
+	pageSkipped = 10 * pageItems
 	// maxAnswerBytes bounds the pages of all shards together. Each has one change at least, and an answer has to fit in a message.
 	maxAnswerBytes = 8 << 20
 	// freshness is the greatest age of a state from which a replica may tell that nothing has changed.
@@ -288,7 +290,7 @@ func (s *Service) read(q *query, machines []*kvfsm.Machine, to base.Version) (a 
 		a.changes, reached, err = s.cfg.Reader.Store.Changes(a.changes, storage.ChangeRequest{
 			// What is behind the page of another shard would be read again.
 			Shard: m.Shard(), After: q.after, To: a.reached.Version, Range: q.rng, KeysOnly: q.keysOnly || q.kind == askKeys,
-			MaxItems: pageItems, MaxBytes: max(pageBytes/len(machines), pageBytes/16),
+			MaxItems: pageItems, MaxSkipped: pageSkipped, MaxBytes: max(pageBytes/len(machines), pageBytes/16),
 		})
 		if err != nil {
 			return nil, err
@@ -400,7 +402,8 @@ func (s *Service) items(ctx context.Context, q *query, machines []*kvfsm.Machine
 			return nil, fmt.Errorf("%w: shard %d has changes since %v", base.ErrTooOld, m.Shard(), since.Time())
 		}
 	}
-	return a, nil
+	// If a crash took back the write for which an item was left out, no change would report that item.
+	return a, s.cfg.Reader.Log.WaitDurable(ctx, q.shards[0], a.clock)
 }
 
 func changeOf(it base.Item) storage.Change {

@@ -66,8 +66,9 @@ type watch struct {
 	complete base.Version     // an EventCurrent needs all changes up to here
 	current  time.Time        // of the latest EventCurrent
 	served   time.Time        // when the shards have last answered
+	failing  time.Time        // of the first failed attempt since the latest event; zero if there is none
 	renew    time.Time        // when the shards have to hear that the range is still watched
-	// reporting is the version of the changes that are being reported; 0 if the watch has caught up.
+	// reporting is the version of the changes that are being reported; 0 while the watch waits for more.
 	reporting atomic.Uint64
 }
 
@@ -104,6 +105,10 @@ func (w *watch) run() error {
 			}
 			continue
 		case !transient(err) || w.unreachable():
+			return err
+		case w.failing.IsZero():
+			w.failing = time.Now()
+		case w.s.cfg.CallTimeout != 0 && time.Since(w.failing) >= w.s.patience(): // shards that answer may have a disk that does not
 			return err
 		}
 		if time.Since(began) > maxRetryPause {
@@ -224,15 +229,20 @@ func (w *watch) pass() (idle, caughtUp bool, err error) {
 	switch {
 	case w.stopped:
 	case caughtUp && w.at.Scanning:
+		w.fallBehindFromNow()
 		err = w.page()
 	case caughtUp && w.currentDue(fresh):
 		w.current = time.Now()
+		w.fallBehindFromNow()
 		w.tell(base.Event{Kind: base.EventCurrent, Item: base.Item{Version: to}})
 	default:
 		idle = true
 	}
 	return idle, caughtUp, err
 }
+
+// fallBehindFromNow has the time count for Stats.Behind that the caller takes for the events of a watch that has caught up.
+func (w *watch) fallBehindFromNow() { w.reporting.Store(uint64(base.VersionAt(w.s.cfg.Reader.Now()))) }
 
 // begin subscribes to the groups of the range. A watch without a cursor begins with what comes after the call.
 func (w *watch) begin() error {
@@ -375,7 +385,9 @@ func (w *watch) report(to base.Position) {
 	for l := next(); l != nil && !w.stopped; {
 		c := l.buf[0]
 		w.reporting.Store(uint64(c.Version))
-		l.buf = l.buf[1:]
+		if l.buf = l.buf[1:]; len(l.buf) == 0 {
+			l.buf = nil // the empty rest would keep the values of the page in memory
+		}
 		l = next()
 		more := l != nil && l.buf[0].Version == c.Version || l == nil && to.Version == c.Version && !to.Key.IsZero()
 		w.at.At = base.Position{Version: c.Version}
@@ -422,6 +434,7 @@ func (w *watch) tell(e base.Event) {
 		return
 	}
 	w.s.events.Add(1)
+	w.failing = time.Time{}
 	began := time.Now()
 	if !w.yield(base.EventAt(e, w.at), nil) {
 		w.stopped = true

@@ -27,8 +27,9 @@ func (m *Machine) checkSettling(b *storage.Batch, cmd *logentry.Command, i int, 
 	if w.Kind == base.WriteTouch { // the version tells
 		return res.Versions[i] != 0, nil
 	}
-	if w.Kind != base.WriteAdd {
-		return true, nil
+	if w.Kind != base.WriteAdd { // a record that cannot be read has to fail the command before anything of it is written
+		_, _, err := m.settle(b, w, at)
+		return err == nil, err
 	}
 	if len(res.Sums) == 0 {
 		res.Sums = slices.Grow(res.Sums, len(cmd.Writes))[:len(cmd.Writes)]

@@ -10,6 +10,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
 	"github.com/distributedcache/cache/replication/internal/logentry"
+	"github.com/distributedcache/cache/storage"
 )
 
 func TestAddsOfOneBatchSeeOneAnother(t *testing.T) {
@@ -210,5 +211,24 @@ func TestPrepareSettles(t *testing.T) {
 	b.apply(spares)
 	if b.record("n").Exists() {
 		t.Error("a sweep leaves what has expired")
+	}
+}
+
+// A put that keeps the expiry of a damaged record fails before anything is written: the batch has the writes of other callers too.
+func TestKeepTTLOfADamagedRecord(t *testing.T) {
+	b := newBench(t)
+	batch := b.store.NewBatch()
+	batch.Put(1, base.K("k", ""), storage.Record{Value: []byte("x")}) // a record without a version cannot be decoded
+	if err := errors.Join(batch.Apply(), batch.Wait()); err != nil {
+		t.Fatal(err)
+	}
+	batch.Release()
+	b.reopen()
+	keeps := put("k", "w")
+	keeps.KeepTTL = true
+	batch = b.store.NewBatch()
+	defer batch.Release()
+	if err := b.m.Apply(batch, cmd(1, put("a", "v"), keeps), new(logentry.Result)); !errors.Is(err, base.ErrCorrupt) || !batch.Empty() {
+		t.Errorf("%v, with %d writes in the batch", err, batch.Count())
 	}
 }

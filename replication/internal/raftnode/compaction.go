@@ -30,7 +30,7 @@ const (
 	// its files.
 	restChecks = 16
 	// maxRestBytes bounds the log of an idle node, however much data it has. A busy one has up to 4*DefaultLogBytes more, a gibibyte in
-	// all: then a follower that lacks more gets a copy, in pieces.
+	// all unless it waits for a replica, see planCompaction. A follower that lacks more gets a copy, in pieces.
 	maxRestBytes = 768 << 20
 	// While copies are made of fewGroups or fewer, or of groups with more than smallGroupBytes, all logs wait for these copies.
 	// Otherwise what logs keep anyway lasts longer than a copy takes.

@@ -10,7 +10,7 @@
 //   - A View shows each shard at one moment, including what transactions have committed that the
 //     shard has not applied yet.
 //   - A read never returns what a power failure could still take back: if the value, or its
-//     removal, comes from a write that is not yet durable, the read waits for it.
+//     removal, comes from a write that is not yet durable, the read waits for it, unless it is stale.
 //   - What a scan reads ahead is bounded over all its shards, however many they are and however
 //     long the scan is, and no storage iterator is open while an item is yielded.
 //

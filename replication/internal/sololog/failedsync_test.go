@@ -13,6 +13,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
+	"github.com/distributedcache/cache/replication/internal/inflight"
 	"github.com/distributedcache/cache/replication/internal/logentry"
 	"github.com/distributedcache/cache/storage"
 )
@@ -78,4 +79,17 @@ func TestFailedSyncWithADeleteAndAScanQueued(t *testing.T) {
 	calls.Wait()
 	f.log.Close()
 	_ = f.store.Close()
+}
+
+// A group that is dropped behind a failed sync does not make the writes before it count as durable.
+func TestDroppedGroupBehindAFailedSync(t *testing.T) {
+	f := &soloFixture{t: t, fs: vfs.NewMem(), durability: storage.Synced, clock: time.Now}
+	f.open()
+	defer func() { f.log.Close(); _ = f.store.Close() }()
+	lost := f.log.NewestVersion() + 1
+	_ = f.log.indeterminate(syscall.EIO)
+	f.log.finish(&batch{writes: f.store.NewBatch(), version: lost + 1, err: inflight.NotApplied(syscall.EIO)})
+	if err := f.log.WaitDurable(t.Context(), 0, lost); err == nil {
+		t.Error("a write whose sync has failed counts as durable")
+	}
 }

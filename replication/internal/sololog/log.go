@@ -298,16 +298,14 @@ func (l *Log) applyGroup(queue []*inflight.Pending) (*batch, []*inflight.Pending
 		changed := l.changed(g, p.Txn, now)
 		g.members = append(g.members, p)
 		if changed {
-			p.Txn.Result.Reset()
-			p.Txn.Result.Status = logentry.StatusConflict
+			discard(p)
 			continue
 		}
 		if err := l.execute(g.writes, p.Txn, now); err != nil {
 			p.Err = inflight.NotApplied(err)
-			p.Txn.Result.Reset() // watches must not take it for applied
-			p.Txn.Result.Status = logentry.StatusConflict
-			if g.writes.Count() != before {
-				g.err = p.Err // half of it is in the batch, which must go
+			if discard(p); g.writes.Count() != before { // half of it is in the batch, which must go
+				g.err = p.Err
+				discard(g.members...)
 			}
 		}
 	}
@@ -331,6 +329,14 @@ func (l *Log) applyGroup(queue []*inflight.Pending) (*batch, []*inflight.Pending
 	g.apply = g.applied.Sub(began)
 	l.applying.Observe(g.apply)
 	return g, queue
+}
+
+// discard notes that transactions were not applied, for watches and for callers that ask for the outcome later.
+func discard(members ...*inflight.Pending) {
+	for _, p := range members {
+		p.Txn.Result.Reset()
+		p.Txn.Result.Status = logentry.StatusConflict
+	}
 }
 
 // txns yields the transactions of the group.
@@ -394,7 +400,8 @@ func (l *Log) finish(g *batch) {
 		l.syncing.Observe(synced)
 		l.trips.Note(0, base.Stages{Quorum: synced, Apply: g.apply})
 	}
-	if g.err == nil || inflight.IsNotApplied(g.err) {
+	// A group that was dropped has not waited for the disk, so it says nothing about one before it whose sync has failed.
+	if g.err == nil || inflight.IsNotApplied(g.err) && l.durable.failed.Err() == nil {
 		l.durable.Reach(uint64(g.version))
 	}
 	for _, p := range g.members {
