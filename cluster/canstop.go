@@ -3,7 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"maps"
+	"time"
 
 	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/cluster/internal/placement"
@@ -22,16 +22,23 @@ func (c *Cluster) CanStop(ctx context.Context, node string, unfit map[string]str
 	if n, found := o.State.Node(node); !found || !n.Member() {
 		return check, fmt.Errorf("%w: there is no node %q", base.ErrNotFound, node)
 	}
-	all := map[string]string{}
-	for _, id := range placement.MemberIDs(o.State) {
-		if !o.Answered(id) {
-			all[id] = "does not answer"
+	if check = o.StopCheck(node, unfit); !check.OK {
+		return check, nil
+	}
+	// A lag of a few entries may be one of a gigabyte, or of a whole copy. So the others have to reach what their leaders have now.
+	required := map[base.GroupID]uint64{}
+	for began := time.Now(); ; {
+		if check = o.SettledStopCheck(node, unfit, required); check.OK || time.Since(began) >= stopCheckTime || c.sleep(ctx, tick/5) != nil {
+			return check, nil
+		}
+		if o, err = c.observeOrRecall(ctx); err != nil {
+			return check, err
 		}
 	}
-	maps.Copy(all, unfit)
-	placement.FillStopCheck(&check, o.Groups(), o.State.ShardsOf, all)
-	return check, nil
 }
+
+// stopCheckTime is how long CanStop waits for an election, and for replicas that follow closely.
+const stopCheckTime = 2 * time.Second
 
 // PlanDrain returns which replicas a drain of a node would move, and changes nothing. It fails as Drain
 // does if no node could take the replicas, but not if too few copies would be left.

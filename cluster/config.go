@@ -40,6 +40,8 @@ type Config struct {
 	// Lineage is not empty if the data directory has data of a node without a cluster, which can only become the first
 	// node of one. The id of that cluster begins with it: see replication.Lineage.
 	Lineage string
+	// MemberOf is the id of the cluster that the data of the directory belong to; empty if there is none.
+	MemberOf string
 
 	Network replication.Network
 	// Each returns an address for each node that a peer's address may lead to, see mux.Mux.Each; nil if each leads to one.

@@ -141,6 +141,7 @@ func (c *Cluster) join(ctx context.Context, m *bootstrap.Membership) error {
 	}
 	q := membership.JoinRequest{Cluster: m.Cluster, Node: c.self()}
 	var last error
+	sent := false // a request that a member may have applied
 	for told := time.Now(); ; {
 		var reasons []error
 		for _, addr := range slices.Concat(m.Addresses, c.cfg.Peers) { // members may have moved since
@@ -152,12 +153,12 @@ func (c *Cluster) join(ctx context.Context, m *bootstrap.Membership) error {
 			buf, err := c.pool.Call(attempt, addr, method, q.Append(nil))
 			cancel()
 			if err == nil {
-				return c.saveJoined(m, buf)
+				return mayHaveJoined(c.saveJoined(m, buf))
 			}
 			if errors.Is(err, base.ErrInvalid) {
 				return err
 			}
-			reasons = append(reasons, err)
+			reasons, sent = append(reasons, err), sent || peer.MayBeApplied(err)
 		}
 		if last == nil || ctx.Err() == nil { // the errors of a round that was cut short say less
 			last = errors.Join(reasons...)
@@ -166,10 +167,23 @@ func (c *Cluster) join(ctx context.Context, m *bootstrap.Membership) error {
 			c.cfg.Logger.Warn("no member adds this node yet", "error", last)
 			told = time.Now()
 		}
-		if c.poll(ctx) != nil {
-			return fmt.Errorf("%w: no member added this node: %v", base.ErrUnavailable, last)
+		if c.poll(ctx) == nil {
+			continue
 		}
+		err := fmt.Errorf("%w: no member has confirmed that it added this node: %v; %w", base.ErrUnavailable, last, base.Ended(ctx))
+		if sent {
+			return mayHaveJoined(err)
+		}
+		return err
 	}
+}
+
+// mayHaveJoined returns the error of a join that the cluster may know of; nil if there is none.
+func mayHaveJoined(err error) error {
+	if err == nil {
+		return nil
+	}
+	return goesOn(fmt.Errorf("%w; the node may be a member now: open it again with this directory", err))
 }
 
 // saveJoined saves that the node is a member.
@@ -182,7 +196,10 @@ func (c *Cluster) saveJoined(m *bootstrap.Membership, buf []byte) error {
 	c.network.SetCluster(m.Cluster)
 	c.catalog.Update(state)
 	// The catalog first: a node that knows only that it is a member cannot find the others.
-	if err := errors.Join(c.cfg.Files.Save(catalogFile, state.Encode()), c.save()); err != nil {
+	if err := c.cfg.Files.Save(catalogFile, state.Encode()); err != nil {
+		return err
+	}
+	if err := c.save(); err != nil {
 		return err
 	}
 	return c.announceMembership()

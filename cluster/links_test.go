@@ -93,3 +93,35 @@ func TestExpiredNodeLeadsNothing(t *testing.T) {
 		t.Errorf("%d writes failed: %v", failed, err)
 	}
 }
+
+// A node with a copied configuration asks a member that does not reach the original. The original stays the member.
+func TestNamesakeBehindACutLink(t *testing.T) {
+	if testkit.Simulate(t, TestNamesakeBehindACutLink) {
+		return
+	}
+	h := newHarness(t)
+	h.grow(3, 1)
+	h.settled(1, 3, 3)
+	asked, original := h.nodes[0], h.nodes[1]
+	h.net.OneWay(asked.cfg.Address, original.cfg.Address)
+	h.net.OneWay(original.cfg.Address, asked.cfg.Address)
+	testkit.Eventually(t, waitTimeout, "leaders that all reach", func() bool {
+		p, third := h.observe(), h.nodes[2].cfg.NodeID
+		return p.leaders[h.state().GroupOf(0).Group] == third && p.leaders[base.CatalogGroup] == third
+	})
+	namesake := h.add(1)
+	namesake.cfg.NodeID, namesake.cfg.Peers = original.cfg.NodeID, []string{asked.cfg.Address}
+	cfg := namesake.cfg
+	endpoint := h.net.Node(cfg.Address)
+	defer endpoint.Close()
+	cfg.Network = endpoint
+	ctx, cancel := context.WithTimeout(h.ctx, waitTimeout)
+	defer cancel()
+	if c, err := Open(ctx, cfg); err == nil {
+		c.disconnect()
+		t.Error("the namesake has joined")
+	}
+	if n, _ := h.state().Node(original.cfg.NodeID); n.Addr != original.cfg.Address {
+		t.Errorf("the member is at %s", n.Addr)
+	}
+}

@@ -43,6 +43,9 @@ func (c *Cluster) followLoop(ctx context.Context) {
 		changed := c.catalog.Changed()
 		state := c.catalog.State()
 		if err := c.checkMember(state); err != nil {
+			if errors.Is(err, base.ErrRemoved) { // at its next start the others may refuse to tell this node
+				_ = c.saveCatalog(state)
+			}
 			c.fence(err)
 			return
 		}

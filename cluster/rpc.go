@@ -158,12 +158,16 @@ func (c *Cluster) addMember(ctx context.Context, n membership.Founder, settles b
 			return nil, fmt.Errorf("%w: the catalog that has answered lacks this member: its node runs with an older copy of its directory", base.ErrUnavailable)
 		}
 		replaces := found && old.Directory != n.Directory
+		alive := false
 		if replaces {
-			if err := c.checkMayReturn(n.ID, old.LastRemoval()); err != nil {
+			err := c.checkMayReturn(n.ID, old.LastRemoval())
+			if err != nil {
+				return nil, err
+			}
+			if alive, err = c.isRunning(ctx, old); err != nil {
 				return nil, err
 			}
 		}
-		alive := replaces && c.isRunning(ctx, old)
 		if replaces && !alive && old.Member() && !slices.Contains(old.Past, n.Directory) {
 			if err := c.checkReplaceable(ctx, s, n.ID); err != nil {
 				return nil, err
@@ -179,13 +183,18 @@ func (c *Cluster) addMember(ctx context.Context, n membership.Founder, settles b
 	})
 }
 
-// isRunning reports whether a node answers at its address and has the directory that the catalog knows.
-func (c *Cluster) isRunning(ctx context.Context, n catalog.NodeRecord) bool {
+// isRunning reports whether a node answers at its address and has the directory that the catalog knows. Silence alone
+// does not show that a member is gone: the link may be cut, and a replaced directory can never come back.
+func (c *Cluster) isRunning(ctx context.Context, n catalog.NodeRecord) (bool, error) {
 	if n.ID == c.cfg.NodeID && n.Directory == c.membership.Directory {
-		return true
+		return true, nil
 	}
 	directory, _, err := c.identify(ctx, n.Addr)
-	return err == nil && directory == n.Directory
+	if view := c.lastGossip.Load(); err != nil && n.Member() && n.ID != c.cfg.NodeID && (view.Alive[n.ID] || view.Suspect[n.ID]) {
+		return false, fmt.Errorf("%w: node %q does not answer at %s, but is not known to be down yet; if it runs, give this node another id",
+			base.ErrUnavailable, n.ID, n.Addr)
+	}
+	return err == nil && directory == n.Directory, nil
 }
 
 // identify returns the id of the directory of the node at an address, and the boot number of its start.

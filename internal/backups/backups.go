@@ -207,7 +207,7 @@ func Verified(dir string, sound bool) error {
 }
 
 // Remove deletes the backup in dir, also one that was not finished when its process ended. The error wraps ErrInvalid
-// if there is none, and ErrConflict if it may still be written.
+// if there is none, and ErrConflict if it may still be written. Its outcome is "applied" if only the rest of the files could not be deleted.
 func Remove(dir string) error {
 	dir = filepath.Clean(dir)
 	if info, err := os.Lstat(dir); err == nil && info.Mode()&fs.ModeSymlink != 0 {
@@ -229,11 +229,12 @@ func Remove(dir string) error {
 		}
 		err = nil
 	}
-	if err == nil {
-		err = errors.Join(os.RemoveAll(dir), removeMark(dir, verified), removeMark(dir, failed), removeMark(dir, misdated))
-	}
 	if err != nil {
 		return fmt.Errorf("%w: removing the backup %s: %w", base.ErrUnavailable, dir, err)
+	}
+	if err := errors.Join(os.RemoveAll(dir), removeMark(dir, verified), removeMark(dir, failed), removeMark(dir, misdated)); err != nil {
+		return &base.Error{Outcome: base.OutcomeApplied, Shard: -1,
+			Err: fmt.Errorf("%w: the backup %s is gone, but files of it are left; delete them by hand: %w", base.ErrUnavailable, dir, err)}
 	}
 	return nil
 }

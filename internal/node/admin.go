@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/distributedcache/cache/cluster"
 	"github.com/distributedcache/cache/internal/alerting"
+	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diagnosis"
 	"github.com/distributedcache/cache/metrics"
@@ -261,6 +263,10 @@ func (n *Node) makeBackup(ctx context.Context, dir string, roles bool, progress 
 func (n *Node) backup(ctx context.Context, dir string, roles bool, progress func(base.Progress)) error {
 	if err := apart(n.cfg.Dir, dir); err != nil {
 		return err
+	}
+	// Such a backup counts among those that a schedule keeps, so older ones would be removed for it.
+	if name := filepath.Base(dir); backups.Scheduled(name) && n.mayManage("removebackup") != nil {
+		return fmt.Errorf("%w: names like %s are for the backups of a schedule; take another", base.ErrInvalid, name)
 	}
 	keys, lacking := n.backupKeys(ctx)
 	from, done, err := n.snapshot(ctx)

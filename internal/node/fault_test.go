@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/distributedcache/cache/cluster"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
 	"github.com/distributedcache/cache/storage"
@@ -282,4 +283,22 @@ func TestFirstWatchOnAFullDisk(t *testing.T) {
 		}
 		break
 	}
+}
+
+// A lack of descriptors does not pass for damaged roles, which the operator would be told to remove.
+func TestStartWithoutDescriptorsForTheRoles(t *testing.T) {
+	disk := vfs.NewMem()
+	n, err := Open(testkit.Context(t), testConfig(testkit.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if strings.HasSuffix(op.Path, cluster.PolicyFile) {
+			return syscall.EMFILE
+		}
+		return nil
+	})), storage.Synced))
+	if err == nil {
+		_ = n.Close()
+	}
+	if !errors.Is(err, syscall.EMFILE) {
+		t.Errorf("the node starts with %v", err)
+	}
+	openTest(t, testConfig(disk, storage.Synced))
 }

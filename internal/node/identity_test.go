@@ -199,3 +199,21 @@ func (c *trio) testRemoved(t *testing.T) {
 	c.close(2)
 	c.refused(t, c.config(2, c.disks[2], ""), base.ErrRemoved, "empty data directory")
 }
+
+// A member whose files of the cluster are lost founds no cluster of its own, which would leave it of no use.
+func TestMemberWithoutItsMembership(t *testing.T) {
+	if testkit.Simulate(t, TestMemberWithoutItsMembership) {
+		return
+	}
+	c := newTrio(t)
+	c.close(2)
+	if err := c.disks[2].RemoveAll("/db/cluster"); err != nil {
+		t.Fatal(err)
+	}
+	cfg := c.config(2, c.disks[2], "")
+	cfg.Cluster.Peers, cfg.Cluster.Expect = nil, 0
+	c.refused(t, cfg, base.ErrCorrupt, "MEMBERSHIP is missing")
+	if _, err := c.disks[2].Stat("/db/cluster/MEMBERSHIP"); err == nil {
+		t.Error("the directory has a new membership")
+	}
+}

@@ -79,7 +79,7 @@ func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Iden
 	cc := n.cfg.Cluster
 	cfg := cluster.Config{
 		NodeID: cmp.Or(id.NodeID, n.cfg.NodeID), Address: cc.Advertise, Zone: cc.Zone, Name: cc.Name, Peers: cc.Peers, Expect: cc.Expect,
-		Shards: cmp.Or(id.Shards, n.cfg.Shards), Replication: cc.Replication, Lineage: lineage, Network: cc.Network, Files: dir,
+		Shards: cmp.Or(id.Shards, n.cfg.Shards), Replication: cc.Replication, Lineage: lineage, MemberOf: id.ClusterID, Network: cc.Network, Files: dir,
 		Clock: n.cfg.Clock, Logger: n.cfg.Logger, DeadNodeGrace: cc.DeadNodeGrace, Asked: cc.Asked, MaxClockOffset: cc.MaxClockOffset,
 		Alert: n.alert, Report: n.answerReport, Calls: n.calls, Expired: n.certificateExpired.Load, ShardBytes: cc.ShardBytes, Version: base.ReadBuildInfo().Version,
 	}

@@ -66,6 +66,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, &base.Error{Op: "open", Shard: -1, Outcome: base.OutcomeNotApplied, Err: err}
 	}
 	n, err := open(ctx, cfg.withDefaults())
+	if join, ok := err.(*base.Error); ok && join.Outcome == base.OutcomeUnknown { //nolint:errorlint // one wrapped deeper speaks of something else
+		return nil, &base.Error{Op: "open", Shard: -1, Outcome: join.Outcome, Err: base.OneKind(join.Err)}
+	}
 	if err != nil {
 		return nil, &base.Error{Op: "open", Shard: -1, Outcome: base.OutcomeNotApplied, Err: base.OneKind(err)}
 	}

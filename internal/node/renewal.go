@@ -68,8 +68,13 @@ func (r *renewal) refusal(used, next *tls.Config) error {
 	if was.VerifyHostname(r.host) == nil && is.VerifyHostname(r.host) != nil {
 		return fmt.Errorf("the new certificate does not name %s, which other nodes dial", r.host)
 	}
-	if _, _, found, _ := security.NodeOf(is); r.requireNodeID && !found {
+	cluster, node, found, _ := security.NodeOf(is)
+	if r.requireNodeID && !found {
 		return errors.New("the new certificate names no node, and RequireNodeID is set")
+	}
+	// The files are compared with those that were read before, which may have been refused here.
+	if ownCluster, own, named, _ := security.NodeOf(was); named && found && (cluster != ownCluster || node != own) {
+		return fmt.Errorf("the new certificate is of node %q of cluster %q; put the files of this node there", node, cluster)
 	}
 	return nil
 }

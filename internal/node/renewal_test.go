@@ -1,6 +1,8 @@
 package node
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -75,4 +77,26 @@ func TestCertificateExpiresInItsFile(t *testing.T) {
 			time.Sleep(time.Hour + time.Minute)
 		}
 	})
+}
+
+// The certificate of another node is refused, whatever files were read in between.
+func TestRenewalForAnotherNode(t *testing.T) {
+	ca, err := security.NewDevCA(filepath.Join(t.TempDir(), "certs"), "bank")
+	if err != nil {
+		t.Fatal(err)
+	}
+	of := func(node string) *tls.Config {
+		cfg, err := signed(t, ca, time.Now(), security.NodeURI("bank", node))()
+		if err == nil {
+			cfg.Certificates[0].Leaf, err = x509.ParseCertificate(cfg.Certificates[0].Certificate[0])
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return cfg
+	}
+	var r renewal
+	if own, other := r.refusal(of("n"), of("n")), r.refusal(of("n"), of("m")); own != nil || other == nil {
+		t.Errorf("its own: %v; that of another node: %v", own, other)
+	}
 }

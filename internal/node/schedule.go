@@ -368,7 +368,8 @@ func (n *Node) removeBackups(names []string) {
 func (n *Node) RemoveBackup(ctx context.Context, dir string) error {
 	return n.manage(ctx, call{name: "removebackup", about: dir}, -1, n.auditable, func() error {
 		err := backups.Remove(dir)
-		if err == nil && n.cfg.Backup.Every != 0 && !backups.Scheduled(filepath.Base(dir)) {
+		_, gone := errors.AsType[*base.Error](err) // in part
+		if (err == nil || gone) && n.cfg.Backup.Every != 0 && !backups.Scheduled(filepath.Base(dir)) {
 			n.forgetBackup(ctx, dir)
 		}
 		return err

@@ -321,6 +321,11 @@ func (n *Node) mayAny(need access.Access, r base.Range) error {
 	if err != nil {
 		return err
 	}
+	// MayOperate stands for the narrower rights that are asked for with it, unless all of them are denied.
+	open := func(right access.Access) bool { return need&right != 0 && !g.Denies(right) }
+	if narrow := need & (access.MayMonitor | access.MayBackup); narrow != 0 && !open(access.MayMonitor) && !open(access.MayBackup) {
+		need &^= access.MayOperate
+	}
 	for right := access.Access(1); right != 0; right <<= 1 {
 		if need&right != 0 && g.Range(r, right) {
 			return nil

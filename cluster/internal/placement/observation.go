@@ -22,6 +22,8 @@ type Observation struct {
 	View    View
 	// ShardBytes is about how much data a shard has; 0 if that is not known, or does not count.
 	ShardBytes int64
+	// Required has, by group, an index of the log that a replica must have applied to count as caught up; may be nil.
+	Required map[base.GroupID]uint64
 }
 
 // MemberIDs returns the names of the members.
@@ -63,7 +65,7 @@ func (o *Observation) Down(node string) bool { return !o.Answered(node) && !o.Vi
 // Nodes returns the nodes as the planner sees them, given how long they have been down.
 func (o *Observation) Nodes(d *FailureDetector, grace time.Duration) []shard.Node {
 	var nodes []shard.Node
-	busy := func(n catalog.NodeRecord) bool { return n.Drains() || !o.Answered(n.ID) }
+	busy := func(n catalog.NodeRecord) bool { return n.Drains() || !o.Answered(n.ID) || o.View.Full[n.ID] }
 	takers := len(slices.DeleteFunc(o.State.Members(), busy)) // nodes that may get the replicas of others
 	for _, n := range o.State.Members() {
 		node := shard.Node{ID: n.ID, Zone: n.Zone, Calls: o.View.Calls[n.ID]}
@@ -171,7 +173,8 @@ func (o *Observation) replicas(rec *catalog.GroupRecord, leader *replication.Rep
 		return all
 	}
 	follows := func(r *shard.Replica) bool {
-		return caughtUp(leader, status[replication.LocalReplica{Group: rec.Group, Replica: r.ID}])
+		s := status[replication.LocalReplica{Group: rec.Group, Replica: r.ID}]
+		return caughtUp(leader, s) && s.Applied >= o.Required[rec.Group]
 	}
 	member := func(m replication.Member) *shard.Replica {
 		i, found := at[m.Replica]

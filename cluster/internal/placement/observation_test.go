@@ -199,13 +199,14 @@ func TestDrainingNodeRestarts(t *testing.T) {
 		return map[base.GroupID][]string{0: nodes[:3], base.CatalogGroup: nodes[:3]}
 	}
 	for _, test := range []struct {
-		forced bool
-		silent string
-		want   int // steps
+		forced       bool
+		silent, full string
+		want         int // steps
 	}{
-		{false, "n2 n3", 0},
-		{true, "n2 n3", 2}, // one in each group
-		{false, "n2", 2},
+		{false, "n2 n3", "", 0},
+		{true, "n2 n3", "", 2}, // one in each group
+		{false, "n2", "", 2},
+		{false, "n2", "n3", 0},
 	} {
 		state, writes := catalogtest.FoundedOn(t, 4, 1, 3, place)
 		drain := catalog.Draining
@@ -222,6 +223,7 @@ func TestDrainingNodeRestarts(t *testing.T) {
 			o.Answers["n0"] = append(o.Answers["n0"], replication.ReplicaStatus{Group: group, Replica: 1, Leader: 1, Term: 3, Voters: voters})
 			o.Answers["n1"] = append(o.Answers["n1"], replication.ReplicaStatus{Group: group, Replica: 2, Leader: 1, Term: 3})
 		}
+		o.View.Full = map[string]bool{test.full: true}
 		if !strings.Contains(test.silent, "n3") {
 			o.Answers["n3"] = nil
 		}
