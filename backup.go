@@ -2,6 +2,7 @@ package cache
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/distributedcache/cache/internal/backups"
@@ -61,10 +62,15 @@ func ListBackups(dir string) ([]BackupInfo, error) {
 
 // RemoveBackup deletes the backup in a directory, and the directory, also if its process ended before it was
 // finished. A directory that is no backup gives [ErrInvalid] and is left alone, a backup that may still be written gives [ErrConflict].
+// An error with [OutcomeApplied] says that the backup is gone and files of it are left.
 func RemoveBackup(dir string) error {
 	err := errNoBackupDir()
 	if dir != "" {
 		err = backups.Remove(dir)
+	}
+	if partly, ok := errors.AsType[*Error](err); ok {
+		partly.Op = "removebackup"
+		return partly
 	}
 	if err != nil {
 		return refused("removebackup", Key{}, err)

@@ -121,7 +121,7 @@ func Max(n int64) WriteOption { return maxOption(n) }
 // speaks of the repetition only: the first call may have been applied. A repetition must ask
 // for the same: the same key, or the same operations in the same order. An id is
 // remembered where its write is, so another payload gives [ErrRequestReused] if
-// that is found there, and is a write of its own if it has other keys. What a
+// that is found there, and may be a write of its own if it has other keys. What a
 // [Cache.Update] writes is not compared, as its function may write something else
 // each time: the first call with the id counts. id must not be zero. In a batch
 // it belongs to the batch as a whole, not to one of its operations.
@@ -153,7 +153,7 @@ func Linearizable() ReadOption { return linearizableOption{} }
 
 // Stale allows the read to be served from this node's own replica if it is at
 // most max behind, whatever other nodes are down. max must not be negative. In solo every
-// read is current. A replica that may be older is not read: another node is asked, and if none
+// read is current, but does not wait for the disk: a crash may take back a write that it has shown. A replica that may be older is not read: another node is asked, and if none
 // answers, a [*StaleError] says how old it may be. After a restart without a majority the age
 // is counted from the newest write of the shard.
 //

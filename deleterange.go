@@ -45,7 +45,8 @@ func (tx *Tx) DeleteRange(r Range) error {
 // DeleteRangeOp removes all keys of r, which is a range of one primary, see [Cache.DeleteRange]. It has to stand before the other
 // operations of its batch, which may write keys of r anew. Their conditions are judged, as in any batch, by the state before the batch.
 // Such a batch runs as a [Cache.Update]: it needs the right to read r, each key counts against [LimitOptions].MaxBatchOps, and a
-// repetition with a request id returns no removed versions and no sums; that of a refused touch gives [ErrVersionMismatch].
+// repetition with a request id returns no removed versions and no sums. That of a refused batch has no [*VersionError], and that of a
+// refused touch gives [ErrVersionMismatch].
 func DeleteRangeOp(r Range) Op {
 	op := Op{write: base.Write{Kind: base.WriteDelete, Key: r.Start}, rng: &r, made: true}
 	if _, single := r.SinglePrimary(); !single {

@@ -19,7 +19,7 @@ var (
 	// was applied; run it again.
 	ErrConflict = base.ErrConflict
 	// ErrRequestReused: this request id was used before with another payload.
-	// Nothing was applied; take a new id for a new request.
+	// Nothing was applied by this call, while the earlier one may have been; take a new id only for a new request.
 	ErrRequestReused = base.ErrRequestReused
 	// ErrUnauthenticated: the caller did not prove who it is.
 	ErrUnauthenticated = base.ErrUnauthenticated

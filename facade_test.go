@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -323,6 +325,18 @@ func TestIndependentOperationsLeaveRoomForOneAnother(t *testing.T) {
 	}
 }
 
+func TestShardsOfADeletedRangeLeaveRoomForOneAnother(t *testing.T) {
+	if testkit.Simulate(t, TestShardsOfADeletedRangeLeaveRoomForOneAnother) {
+		return
+	}
+	c := open(t, cache.Options{Dir: t.TempDir(), Limits: cache.LimitOptions{MaxInFlight: 2}})
+	for range 10 {
+		if err := c.DeleteRange(t.Context(), cache.All()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // AnyVersion means the same in a condition as in the error of one that did not hold.
 func TestAnyVersionInAConditionIsPresence(t *testing.T) {
 	c := open(t, cache.Options{})
@@ -451,4 +465,15 @@ func TestRestoreAndCheckNeedTheirArguments(t *testing.T) {
 	wantError(t, "verify nothing", cache.VerifyBackup(ctx, ""), cache.ErrInvalid)
 	c := open(t, cache.Options{})
 	wantError(t, "backup nowhere", drain(c.Admin().Backup(ctx, "")), cache.ErrInvalid)
+}
+
+// A removal that leaves a file behind has destroyed the backup all the same.
+func TestRemoveBackupInPart(t *testing.T) {
+	c, dir := open(t, cache.Options{}), filepath.Join(t.TempDir(), "b")
+	if err := errors.Join(drain(c.Admin().Backup(t.Context(), dir)), os.MkdirAll(filepath.Join(dir+".verified", "x"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if e, ok := errors.AsType[*cache.Error](cache.RemoveBackup(dir)); !ok || e.Outcome != cache.OutcomeApplied {
+		t.Errorf("the removal gives %v", e)
+	}
 }

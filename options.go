@@ -63,7 +63,7 @@ type Options struct {
 	// NodeID names this node, in at most 128 bytes of printable ASCII without
 	// spaces. The name is kept in Dir, where it must not change any more. The empty
 	// string takes what Dir has; a new directory gets a random one. A first Open that
-	// fails, such as one that did not reach its Peers, may have fixed the name
+	// fails after the node has joined, or has taken part in a founding, has fixed the name
 	// too, but there are no data yet: to rename the node, start with an empty directory.
 	NodeID string
 	// Shards is the number of shards, 1 to 1024, default 30. The number is fixed

@@ -7,11 +7,14 @@ import (
 	"iter"
 	"reflect"
 	"time"
+
+	"github.com/distributedcache/cache/internal/base"
 )
 
 // Codec turns values of type T into bytes and back. Both methods may be called
 // by several goroutines at once. Encode must return a slice that nobody
-// changes afterwards, Decode may keep the slice it is given.
+// changes afterwards, Decode may keep the slice it is given. A repetition with [WithRequestID] has to bring the same
+// bytes: if equal values may encode differently, as with a nonce, repeat the same [Op], or use [Table.Update].
 type Codec[T any] interface {
 	Encode(value T) ([]byte, error)
 	Decode(data []byte) (T, error)
@@ -154,7 +157,7 @@ func (t *Table[T]) PutTx(tx *Tx, key Key, value T, opts ...WriteOption) error {
 func (t *Table[T]) encode(value T) ([]byte, error) {
 	data, err := t.codec.Encode(value)
 	if err != nil {
-		return nil, fmt.Errorf("%w: encoding the value: %w", ErrInvalid, err)
+		return nil, base.OfKind(ErrInvalid, fmt.Errorf("encoding the value: %w", err))
 	}
 	return data, nil
 }
@@ -174,7 +177,8 @@ func (t *Table[T]) entry(op string, item Item, opts []ReadOption) (Entry[T], err
 	}
 	value, err := t.codec.Decode(item.Value)
 	if err != nil {
-		return Entry[T]{}, refused(op, item.Key, undecoded{fmt.Errorf("%w as %v: %w", ErrDecode, reflect.TypeFor[T](), err)})
+		// The error of a codec that reads the cache itself must not pass for that of this key, above all not ErrNotFound.
+		return Entry[T]{}, refused(op, item.Key, undecoded{base.OfKind(ErrDecode, fmt.Errorf("no %v: %w", reflect.TypeFor[T](), err))})
 	}
 	e.Value = value
 	return e, nil

@@ -146,3 +146,28 @@ func TestTableScanGoesOnBehindOtherData(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 }
+
+// lookupCodec fails as a codec does that looks its schema up in the cache.
+type lookupCodec struct{}
+
+func (lookupCodec) Encode(int) ([]byte, error) { return nil, cache.ErrIndeterminate }
+func (lookupCodec) Decode([]byte) (int, error) { return 0, cache.ErrNotFound }
+
+// The error of a codec does not pass for one of the key: Update would begin a balance anew.
+func TestCodecThatReadsTheCache(t *testing.T) {
+	c, ctx, k := open(t, cache.Options{}), t.Context(), cache.K("balance", "")
+	if _, err := c.Put(ctx, k, []byte("1000")); err != nil {
+		t.Fatal(err)
+	}
+	table := cache.NewTable(c, lookupCodec{})
+	_, err := table.Update(ctx, k, func(e *cache.Entry[int]) error {
+		t.Errorf("the function gets %+v", e)
+		return nil
+	})
+	if !errors.Is(err, cache.ErrDecode) || errors.Is(err, cache.ErrNotFound) {
+		t.Errorf("Update: %v", err)
+	}
+	if _, err := table.Put(ctx, k, 1); !errors.Is(err, cache.ErrInvalid) || errors.Is(err, cache.ErrIndeterminate) {
+		t.Errorf("Put: %v", err)
+	}
+}

@@ -31,8 +31,12 @@ func (t *Table[T]) Update(ctx context.Context, key Key, fn func(e *Entry[T]) err
 			return err
 		}
 		e.Key = key
+		before := e
 		if err := fn(&e); err != nil {
 			return err
+		}
+		if before.Version == PendingVersion && e.ExpiresAt.Equal(before.ExpiresAt) { // a TTL counts from the commit, which is still to come
+			return t.PutTx(tx, key, e.Value, KeepTTL())
 		}
 		return t.PutTx(tx, key, e.Value, ExpiresAt(e.ExpiresAt))
 	}, opts...)

@@ -150,3 +150,21 @@ func ExampleRaw() {
 	fmt.Printf("%s\n", must(pages.Get(ctx, cache.K("page", "/"))).Value)
 	// Output: <html>
 }
+
+// A TTL counts from the commit, also if the transaction updates the entry that it has put.
+func TestTableUpdateOfAnOwnPut(t *testing.T) {
+	if testkit.Simulate(t, TestTableUpdateOfAnOwnPut) {
+		return
+	}
+	c, ctx, k := open(t, cache.Options{}), t.Context(), cache.K("p", "")
+	numbers := cache.NewTable(c, cache.JSON[int]())
+	_, err := c.Update(ctx, func(tx *cache.Tx) error {
+		time.Sleep(2 * time.Second)
+		in := numbers.In(tx)
+		return errors.Join(second(in.Put(ctx, k, 1, cache.TTL(time.Second))),
+			second(in.Update(ctx, k, func(e *cache.Entry[int]) error { e.Value++; return nil })))
+	})
+	if e, errGet := numbers.Get(ctx, k); err != nil || errGet != nil || e.Value != 2 || time.Until(e.ExpiresAt).Round(time.Second) != time.Second {
+		t.Errorf("%+v, %v, %v", e, err, errGet)
+	}
+}

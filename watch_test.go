@@ -380,6 +380,42 @@ func TestAlertOfASlowWatch(t *testing.T) {
 	}
 }
 
+// TestAlertOfAWatchThatHangsWithoutAChange: a loop may also hang at an existing item, or where it saves its cursor.
+func TestAlertOfAWatchThatHangsWithoutAChange(t *testing.T) {
+	if testkit.Simulate(t, TestAlertOfAWatchThatHangsWithoutAChange) {
+		return
+	}
+	for _, at := range []cache.EventKind{cache.EventPut, cache.EventCurrent} {
+		opts := cache.Options{}
+		opts.History.Retention = 10 * time.Minute
+		c := open(t, opts)
+		if _, err := c.Put(t.Context(), cache.K("a", ""), nil); err != nil {
+			t.Fatal(err)
+		}
+		behind := func() bool {
+			list, err := c.Admin().Alerts(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			return slices.ContainsFunc(list, func(a cache.Alert) bool { return a.Name == "watch_behind" })
+		}
+		time.Sleep(9 * time.Minute) // the age of the latest write does not count
+		for e, err := range c.Watch(t.Context(), cache.All(), cache.Snapshot()) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			if e.Kind == at {
+				time.Sleep(time.Minute)
+				early := behind()
+				if time.Sleep(8 * time.Minute); early || !behind() {
+					t.Errorf("at %v: the alert after a minute: %v, after nine: %v", at, early, behind())
+				}
+				break
+			}
+		}
+	}
+}
+
 // TestHistoryIsBounded: the changes that are kept take no more space than the option says, but all of it if one shard has them all. A
 // reader that is not far behind misses none.
 func TestHistoryIsBounded(t *testing.T) {
