@@ -91,7 +91,10 @@ func (d *drill) parse(args []string, stderr io.Writer) error {
 
 // step does a step under load, and prints what callers have noticed and the most that a node has used.
 func (d *drill) step(ctx context.Context, name string) error {
-	if name == stepRestore { // no node runs meanwhile
+	switch name {
+	case stepCrash:
+		return d.crash(ctx)
+	case stepRestore:
 		return d.restore(ctx)
 	}
 	began := time.Now()

@@ -10,7 +10,7 @@ import (
 // TestSize takes real time: the nodes are processes. The harness has the same changes with checkers.
 func TestSize(t *testing.T) {
 	t.Parallel()
-	dir, steps := t.TempDir(), "away,replace,grow,shrink,roll,backup,restore"
+	dir, steps := t.TempDir(), "away,replace,grow,shrink,roll,crash,backup,restore"
 	var stdout, stderr bytes.Buffer
 	args := []string{"size", "--dir", dir, "--shards", "4", "--keys", "300", "--rate", "20", "--clients", "4", "--for", "100ms", "--steps", steps}
 	if code := run(args, &stdout, &stderr); code != exitFine {

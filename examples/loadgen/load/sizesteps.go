@@ -7,12 +7,20 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/childprocess"
 )
 
-const stepRestore = "restore"
+// The steps in which the first node does not run all the time, so that nothing is measured beside them.
+const (
+	stepCrash   = "crash"
+	stepRestore = "restore"
+)
 
 // sizeStep is a step of a drill. It returns when the cluster is whole again.
 type sizeStep struct {
@@ -30,6 +38,7 @@ func sizeSteps() map[string]sizeStep {
 		"shrink":         {do: (*drill).shrink, cluster: true, adds: -1},
 		"roll":           {do: (*drill).roll, cluster: true},
 		backgroundBackup: {do: (*drill).backUp},
+		stepCrash:        {},
 		stepRestore:      {},
 	}
 }
@@ -115,6 +124,62 @@ func (d *drill) roll(ctx context.Context) error {
 func (d *drill) backUp(ctx context.Context) error {
 	dir := filepath.Join(d.dir, backgroundBackup)
 	return errors.Join(os.RemoveAll(dir), finish(d.admin().Backup(ctx, dir)))
+}
+
+// crash kills all nodes at once while they make calls, and prints the time from their start until all shards can be read.
+func (d *drill) crash(ctx context.Context) error {
+	if err := errors.Join(closePeers(d.peers), d.startAll(ctx)); err != nil { // the first needs a process that can be killed
+		return err
+	}
+	var calling sync.WaitGroup
+	for i, p := range d.peers {
+		share := &task{Work: d.work, Part: i, OutOf: len(d.peers), From: time.Now()}
+		share.Work.Duration += time.Hour
+		calling.Go(func() { _, _ = p.Ask(ctx, request{Load: share}) }) // ends with the process
+	}
+	pause(ctx, d.work.Duration)
+	for _, p := range d.peers {
+		calling.Go(p.Kill)
+	}
+	calling.Wait()
+	began := time.Now()
+	if err := d.startAll(ctx); err != nil {
+		return err
+	}
+	first := d.peers[0]
+	_, err := first.Ask(ctx, request{Books: true})
+	for err != nil && time.Since(began) < childprocess.StartTimeout && pause(ctx, settlePause) {
+		_, err = first.Ask(ctx, request{Books: true})
+	}
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(d.out, "%-8s %8.1f  from the start of all nodes until all shards were read\n", stepCrash, time.Since(began).Seconds())
+	d.peers = d.peers[1:]
+	if err = first.Close(); err == nil {
+		first, err = nodes().Open(ctx, first.Node)
+	}
+	if err != nil {
+		return err
+	}
+	if d.peers = slices.Insert(d.peers, 0, first); len(d.peers) == 1 {
+		return nil
+	}
+	return waitBalanced(ctx, d.admin(), first.ID)
+}
+
+// startAll starts all nodes again, each in a process of its own.
+func (d *drill) startAll(ctx context.Context) error {
+	var starting errgroup.Group
+	for i, p := range d.peers {
+		starting.Go(func() (err error) {
+			d.peers[i], err = nodes().Start(ctx, p.Node, os.Stderr)
+			return err
+		})
+	}
+	err := starting.Wait()
+	d.peers = slices.DeleteFunc(d.peers, func(p *peer) bool { return p == nil })
+	return err
 }
 
 // restore removes all nodes, restores the backup, and checks that it has all keys.
