@@ -17,10 +17,10 @@ import (
 func permitting() []command {
 	return []command{
 		{name: "role", args: "NAME", least: 1, most: 1, does: "makes a role with one rule, or adds a rule to it", run: role, flags: func(fs *flag.FlagSet, c *call) {
-			fs.Func("primary", "only keys with this `primary`", nonEmpty(&c.name))
-			fs.Func("prefix", "only primaries that start with this `text`; without either the rule applies to all keys", nonEmpty(&c.prefix))
-			fs.Func("allow", "`rights`, separated by commas: read, write; for all keys also monitor, backup, operate, audit, secure, renew", nonEmpty(&c.allow))
-			fs.Func("deny", "`rights` that no other role gives either", nonEmpty(&c.deny))
+			fs.Var(nonEmpty(&c.name), "primary", "only keys with this `primary`")
+			fs.Var(nonEmpty(&c.prefix), "prefix", "only primaries that start with this `text`; without either the rule applies to all keys")
+			fs.Var(nonEmpty(&c.allow), "allow", "`rights`, separated by commas: read, write; for all keys also monitor, backup, operate, audit, secure, renew")
+			fs.Var(nonEmpty(&c.deny), "deny", "`rights` that no other role gives either")
 			fs.BoolVar(&c.add, "add", false, "keep the other rules of the role")
 			fs.BoolVar(&c.replace, "replace", false, "drop the other rules of the role")
 		}},
@@ -29,12 +29,12 @@ func permitting() []command {
 			fs.BoolVar(&c.prune, "prune", false, "apply deletes roles that are not in the file, but for admin")
 		}},
 		{name: "token", args: "SUBJECT", least: 1, most: 1, does: "creates a token for a service and prints it", run: token, flags: func(fs *flag.FlagSet, c *call) {
-			fs.Func("roles", "`names` of its roles, separated by commas", nonEmpty(&c.roles))
-			fs.Func("ttl", "lifetime, a `duration` such as 12h or 30d", nonEmpty(&c.ttl))
+			fs.Var(nonEmpty(&c.roles), "roles", "`names` of its roles, separated by commas")
+			fs.Var(nonEmpty(&c.ttl), "ttl", "lifetime, a `duration` such as 12h or 30d")
 		}},
 		{name: "tokens", does: "the tokens, without their secrets", run: tokens},
 		{name: "renew", does: "has the token that cachectl uses live longer, if its roles allow renew", run: renew, flags: func(fs *flag.FlagSet, c *call) {
-			fs.Func("ttl", "lifetime from now on, a `duration` such as 12h or 30d", nonEmpty(&c.ttl))
+			fs.Var(nonEmpty(&c.ttl), "ttl", "lifetime from now on, a `duration` such as 12h or 30d")
 		}},
 		{name: "revoke", args: "ID", least: 1, most: 1, does: "revokes a token", run: revoke},
 	}
@@ -42,19 +42,18 @@ func permitting() []command {
 
 // nonEmpty reads a flag that must not be empty, as a variable is that is not set: a role would be about
 // all keys, a write would have no condition. Nor may the flag come twice: the first value, such as a denial, would be lost.
-func nonEmpty(to *string) func(string) error {
+func nonEmpty(to *string) flag.Value {
 	given := false
-	return func(value string) error {
+	return flagvalue.Of(to, func(value string) (string, error) {
 		if given {
-			return errors.New("the flag is given twice; separate the items of a list by commas, and add another rule with another call")
+			return *to, errors.New("the flag is given twice; separate the items of a list by commas, and add another rule with another call")
 		}
 		given = true
 		if value == "" {
-			return errors.New("it is empty, as a variable is that is not set; without the flag there is no such limit")
+			return *to, errors.New("it is empty, as a variable is that is not set; without the flag there is no such limit")
 		}
-		*to = value
-		return nil
-	}
+		return value, nil
+	})
 }
 
 // tokenJSON is a token as the servers have it; only the answer that makes it has Token.

@@ -155,6 +155,9 @@ func (c *call) parse(fs *flag.FlagSet, args []string) error {
 	case c.server == "": // as a variable is that is not set; the default may be another cluster
 		return usagef("--server is empty; want host:port, such as node1:8080")
 	}
+	if err := flagvalue.Swallowed(fs); err != nil {
+		return usagef("%v", err)
+	}
 	fs.Visit(func(f *flag.Flag) { c.timeoutGiven = c.timeoutGiven || f.Name == "timeout" })
 	return nil
 }

@@ -78,6 +78,7 @@ func TestCommandLine(t *testing.T) {
 		cachectl(t, command, "--server", "").want(t, exitUsage, "--server is empty")
 		cachectl(t, "--server=", command).want(t, exitUsage, "--server is empty")
 	}
+	cachectl(t, "role", "x", "--allow", "read", "--prefix", "--add").want(t, exitUsage, "--prefix has no value")
 	cachectl(t, "status", "--server", "a/b").want(t, exitUsage, "want host:port")
 	if got := cachectl(t, "--json", "stats"); !json.Valid([]byte(got.errors)) || got.out != "" {
 		t.Errorf("an error as JSON: %+v", got)

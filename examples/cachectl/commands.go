@@ -50,34 +50,34 @@ func keys() []command {
 		{name: "get", args: "PRIMARY [SECONDARY]", least: 1, most: 2, does: "prints a value; exit code 1 if there is none", run: get, flags: readFlags},
 		{name: "put", args: "PRIMARY SECONDARY [VALUE]", least: 2, most: 3, does: "stores a value, from stdin without VALUE, and prints its version", run: put, flags: func(fs *flag.FlagSet, c *call) {
 			conditionFlags(fs, c)
-			fs.Func("ttl", "`duration` after which it expires, such as 30m", nonEmpty(&c.ttl))
+			fs.Var(nonEmpty(&c.ttl), "ttl", "`duration` after which it expires, such as 30m")
 		}},
 		{name: "add", args: "PRIMARY SECONDARY [DELTA]", least: 2, most: 3, does: "adds 1, or DELTA, to the number there, and prints the sum", run: add, flags: func(fs *flag.FlagSet, c *call) {
 			conditionFlags(fs, c)
-			fs.Func("ttl", "`duration` after which the number expires, if there was none", nonEmpty(&c.ttl))
-			fs.Func("min", "refuse a sum below this `number`", nonEmpty(&c.least))
-			fs.Func("max", "refuse a sum above this `number`", nonEmpty(&c.most))
+			fs.Var(nonEmpty(&c.ttl), "ttl", "`duration` after which the number expires, if there was none")
+			fs.Var(nonEmpty(&c.least), "min", "refuse a sum below this `number`")
+			fs.Var(nonEmpty(&c.most), "max", "refuse a sum above this `number`")
 		}},
 		{name: "touch", args: "PRIMARY [SECONDARY]", least: 1, most: 2, does: "gives a value another time to live, or none, and prints its new version", run: touch, flags: func(fs *flag.FlagSet, c *call) {
 			conditionFlags(fs, c)
-			fs.Func("ttl", "`duration` after which it expires, such as 30m", nonEmpty(&c.ttl))
+			fs.Var(nonEmpty(&c.ttl), "ttl", "`duration` after which it expires, such as 30m")
 		}},
 		{name: "del", args: "PRIMARY [SECONDARY]", least: 1, most: 2, does: "deletes a key and prints the version that it had", run: del, flags: func(fs *flag.FlagSet, c *call) {
 			conditionFlags(fs, c)
 			fs.BoolVar(&c.whole, "range", false, "delete all keys of PRIMARY at once, or those with --prefix")
-			fs.Func("prefix", "with --range, only secondaries with this `prefix`", nonEmpty(&c.prefix))
+			fs.Var(nonEmpty(&c.prefix), "prefix", "with --range, only secondaries with this `prefix`")
 		}},
 		{name: "scan", args: "[PRIMARY]", most: 1, does: "lists the keys and values of a primary, or of all", run: scan, flags: func(fs *flag.FlagSet, c *call) {
 			readFlags(fs, c)
 			fs.IntVar(&c.n, "n", 100, "`number` of items; 0 is all")
-			fs.Func("prefix", "only secondaries with this `prefix`; without PRIMARY, primaries", nonEmpty(&c.prefix))
+			fs.Var(nonEmpty(&c.prefix), "prefix", "only secondaries with this `prefix`; without PRIMARY, primaries")
 			fs.BoolVar(&c.keysOnly, "keys-only", false, "without the values")
 			fs.BoolVar(&c.reverse, "reverse", false, "in reverse order")
 		}},
 		{name: "watch", args: "[PRIMARY]", most: 1, does: "prints each change of a primary, or of all, until it is interrupted", run: watch, flags: func(fs *flag.FlagSet, c *call) {
-			fs.Func("prefix", "only secondaries with this `prefix`; without PRIMARY, primaries", nonEmpty(&c.prefix))
+			fs.Var(nonEmpty(&c.prefix), "prefix", "only secondaries with this `prefix`; without PRIMARY, primaries")
 			fs.BoolVar(&c.snapshot, "snapshot", false, "begin with the items that exist")
-			fs.Func("cursor", "go on behind the event with this `cursor`, which --json prints", nonEmpty(&c.cursor))
+			fs.Var(nonEmpty(&c.cursor), "cursor", "go on behind the event with this `cursor`, which --json prints")
 		}},
 		{name: "mget", args: "PRIMARY SECONDARY [PRIMARY SECONDARY]...", least: 2, most: -1, does: "reads several values, not in one snapshot", run: mget, flags: readFlags},
 		{name: "mput", args: "PRIMARY SECONDARY VALUE [...]...", least: 3, most: -1, does: "stores several values atomically", run: mput},
@@ -157,7 +157,7 @@ func readFlags(fs *flag.FlagSet, c *call) {
 }
 
 func conditionFlags(fs *flag.FlagSet, c *call) {
-	fs.Func("if-version", "only if it has this `version`; 0: if it does not exist", nonEmpty(&c.ifVersion))
+	fs.Var(nonEmpty(&c.ifVersion), "if-version", "only if it has this `version`; 0: if it does not exist")
 }
 
 // post runs a command that is one request without a body.

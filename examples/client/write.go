@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -59,7 +60,11 @@ func (c *Client) DeleteRange(ctx context.Context, r cache.Range, opts ...cache.W
 	if q.id.IsZero() {
 		q.id = cache.NewRequestID()
 	}
-	q.path = "/api/kv/" + url.PathEscape(primary) + query(url.Values{"from": {from}, "to": {to}})
+	bounds := url.Values{"from": {from}, "to": {to}}
+	if maps.DeleteFunc(bounds, func(_ string, bound []string) bool { return bound[0] == "" }); len(bounds) == 0 {
+		bounds.Set("all", "true")
+	}
+	q.path = "/api/kv/" + url.PathEscape(primary) + query(bounds)
 	out, err := receive[struct{ OK bool }](ctx, c, q)
 	if err == nil && !out.OK {
 		return q.unreadable(errors.New("it does not say ok"))

@@ -142,3 +142,15 @@ func List(s string) []string {
 	}
 	return elements
 }
+
+// Swallowed returns an error if a flag that was parsed has another flag for its value. In "--dir $DIR --auth" with no DIR, --auth
+// would name a directory, and not count.
+func Swallowed(fs *flag.FlagSet) (err error) {
+	fs.Visit(func(f *flag.Flag) {
+		value := f.Value.String()
+		if name, _, _ := strings.Cut(strings.TrimLeft(value, "-"), "="); strings.HasPrefix(value, "--") && fs.Lookup(name) != nil {
+			err = fmt.Errorf("--%s has no value: the flag --%s follows it", f.Name, name)
+		}
+	})
+	return err
+}

@@ -138,7 +138,7 @@ func TestBackupsStayBelowTheirRoot(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range []string{
-		"", ".", "..", "../x", "a/../../x", "/", "/etc/x", elsewhere + "/x", "link/x", "link/../../x", "a\\u0000b", strings.Repeat("x", 600),
+		"", ".", "..", "../x", "a/../../x", "/", "/etc/x", elsewhere + "/x", "link/x", "link/../../x", "a\\u0000b", strings.Repeat("x", 300), strings.Repeat("x", 600),
 	} {
 		wantError(t, a.do("POST", "/api/storage/backup", `{"path":"`+path+`"}`), 400, "invalid", "")
 	}

@@ -28,6 +28,10 @@ func (s *server) authenticate(w http.ResponseWriter, r *http.Request) (*http.Req
 		r = r.WithContext(context.WithValue(r.Context(), ownerKey{}, true))
 		session, err = s.observe(r.Context(), cache.Principal{Name: admintoken.Role, Source: r.RemoteAddr})
 	}
+	if errors.Is(err, cache.ErrAuditUnavailable) && (s.token == nil || !s.token.Holds(token)) {
+		// The token was not checked, and the cause names files. The log has it with the alert.
+		err = refusedf(cache.ErrAuditUnavailable, "no token is checked until the audit can be written again; the log of the server says why")
+	}
 	if err != nil {
 		w.Header().Set("Connection", "close") // the body is not read
 		return nil, err

@@ -183,3 +183,40 @@ func keeperOf(t *testing.T, store *cache.Cache, token string) *admintoken.Keeper
 	}
 	return admintoken.New(store, file, slog.New(slog.DiscardHandler))
 }
+
+// failedDisk is a cache of three nodes that cannot write.
+type failedDisk struct{ admin }
+
+func (failedDisk) Health(context.Context) (cache.Health, error) {
+	return cache.Health{Reads: true, Problems: []string{"1 of 3 nodes is down: node2", "write /srv/ledger/000012.log: no space left on device"}}, nil
+}
+
+// TestStrangersSeeNoFiles: the errors of the storage and of the audit name files, and these answers need no valid token.
+func TestStrangersSeeNoFiles(t *testing.T) {
+	t.Parallel()
+	a, admin, _ := newGuardedAPI(t)
+	a.server.admin, a.server.token = failedDisk{a.server.admin}, keeperOf(t, a.store, admin)
+	if got := string(a.do("GET", "/readyz", "").body); strings.Contains(got, "/srv") || !strings.Contains(got, "node2") || !strings.Contains(got, "no writes") {
+		t.Errorf("a probe gets %s", got)
+	}
+	a.server.as = func(context.Context, string, string) (*cache.Session, error) {
+		return nil, refusedf(cache.ErrAuditUnavailable, "write /srv/audit/1.log: input/output error")
+	}
+	for token, sees := range map[string]bool{"x": false, admin: true} {
+		got := a.do("GET", "/api/health", "", "Authorization", "Bearer "+token)
+		if wantError(t, got, 503, "audit_unavailable", ""); strings.Contains(string(got.body), "/srv") != sees {
+			t.Errorf("want the file named: %v; got %s", sees, got.body)
+		}
+	}
+}
+
+// TestFailedRevocationLogsNoSecret: a token may be revoked by its text, and is still valid if that fails.
+func TestFailedRevocationLogsNoSecret(t *testing.T) {
+	t.Parallel()
+	a, admin, log := newGuardedAPI(t)
+	reader := tokenWith(t, a, admin, "read")
+	a.want(403, a.do("DELETE", "/api/auth/tokens/"+reader, "", "Authorization", "Bearer "+reader))
+	if text := log.String(); strings.Contains(text, reader) || !strings.Contains(text, "/api/auth/tokens/") {
+		t.Errorf("the log has %s", text)
+	}
+}

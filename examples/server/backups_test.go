@@ -35,3 +35,42 @@ func TestBackupsOfACallerWithoutTheRight(t *testing.T) {
 		t.Error("a refused backup has made a directory")
 	}
 }
+
+// A denial beats the right to operate, also where the server acts before it calls the cache.
+func TestBackupsOfAnOperatorWhoIsDeniedThem(t *testing.T) {
+	t.Parallel()
+	a, admin, _ := newGuardedAPI(t)
+	by := func(token, method, path, body string) answer {
+		return a.do(method, path, body, "Authorization", "Bearer "+token)
+	}
+	a.want(200, by(admin, "PUT", "/api/auth/roles/ops", `{"rules":[{"allow":["operate"],"deny":["backup"]}]}`))
+	operator := decode[tokenJSON](t, a.want(200, by(admin, "POST", "/api/auth/tokens", `{"subject":"o","roles":["ops"]}`))).Token
+	a.want(403, by(operator, "POST", "/api/storage/backup", `{"path":"nightly/x"}`))
+	if _, err := os.Stat(filepath.Join(a.server.backups.Path(), "nightly")); err == nil {
+		t.Error("a refused backup has made a directory")
+	}
+	a.want(200, by(operator, "GET", "/api/storage/backups", "")) // as a monitor
+	a.want(200, by(admin, "PUT", "/api/auth/roles/ops", `{"rules":[{"allow":["operate"],"deny":["backup","monitor"]}]}`))
+	a.want(403, by(operator, "GET", "/api/storage/backups", ""))
+	a.want(200, by(operator, "POST", "/api/storage/flush", ""))
+}
+
+// A backup with the name of a scheduled one displaces an older one, so it takes the right to remove backups.
+func TestBackupWithTheNameOfASchedule(t *testing.T) {
+	t.Parallel()
+	a, admin, _ := newGuardedAPI(t)
+	const body = `{"path":"auto-20260101T000001Z"}`
+	wantError(t, a.do("POST", "/api/storage/backup", body, "Authorization", "Bearer "+tokenWith(t, a, admin, "backup")), 400, "invalid", "")
+	a.want(200, a.do("POST", "/api/storage/backup", body, "Authorization", "Bearer "+admin))
+}
+
+// A removal that leaves files behind has destroyed the backup all the same.
+func TestRemovalOfABackupInPart(t *testing.T) {
+	t.Parallel()
+	a := newAPI(t, nil)
+	a.want(200, a.do("POST", "/api/storage/backup", `{"path":"b"}`))
+	if err := os.MkdirAll(filepath.Join(a.server.backups.Path(), "b.verified", "x"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	wantError(t, a.do("DELETE", "/api/storage/backups/b", ""), 500, "unavailable", "applied")
+}

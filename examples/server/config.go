@@ -249,6 +249,9 @@ func (c *config) parse(args []string, lookupEnv func(string) (string, bool)) (so
 		}
 		return src, fmt.Errorf("%w; run with --help for all flags", err)
 	}
+	if err := flagvalue.Swallowed(src.flags); err != nil {
+		return src, err
+	}
 	if src.flags.NArg() > 0 {
 		return src, fmt.Errorf("unexpected argument %q; run with --help for all flags", src.flags.Arg(0))
 	}
@@ -263,7 +266,7 @@ func (c *config) parse(args []string, lookupEnv func(string) (string, bool)) (so
 		values, fileErr := configfile.Read(c.file)
 		err = errors.Join(err, fileErr)
 		for _, name := range slices.Sorted(maps.Keys(values)) {
-			err = errors.Join(err, src.set(name, values[name].Text, values[name].At))
+			err = errors.Join(err, src.checkKept(name, values[name].Text, values[name].At), src.set(name, values[name].Text, values[name].At))
 		}
 	}
 	c.fillDefaults(src.from)
@@ -283,6 +286,15 @@ func (s *sources) set(name, value, from string) error {
 		return fmt.Errorf("%s: --%s=%q: %w", from, name, value, err)
 	}
 	return nil
+}
+
+// checkKept refuses an empty variable that would turn off a safeguard of the file: templates pass on a variable that is not set as an empty one.
+func (s *sources) checkKept(name, value, at string) error {
+	guards := slices.Contains([]string{"key-file", "audit-dir", "api-tls-cert", "api-tls-key", "metrics-address"}, name)
+	if !guards || value == "" || s.from[name] != envName(name) || s.flags.Lookup(name).Value.String() != "" {
+		return nil
+	}
+	return fmt.Errorf("%s is empty, and would take the place of the setting at %s; unset the variable, or give --%s= to do without", envName(name), at, name)
 }
 
 // flagName finds the flags that a message names.

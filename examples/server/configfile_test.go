@@ -198,3 +198,24 @@ func TestKeyFilesAreRelativeToTheFile(t *testing.T) {
 		}
 	}
 }
+
+// A variable that is not set, in a template or on a command line, turns no safeguard off.
+func TestVariableThatIsNotSet(t *testing.T) {
+	file := configIn(t, "security: {key_file: master.key, audit_directory: audit}\n")
+	for _, name := range []string{"CACHE_KEY_FILE", "CACHE_AUDIT_DIR"} {
+		if _, err := parseConfig([]string{"--config", file}, environment(name, "")); err == nil || !strings.Contains(err.Error(), name+" is empty") {
+			t.Errorf("an empty %s: %v", name, err)
+		}
+		if _, err := parseConfig(nil, environment(name, "")); err != nil {
+			t.Errorf("an empty %s without a file: %v", name, err)
+		}
+	}
+	if cfg, err := parseConfig([]string{"--config", file, "--key-file="}, environment()); err != nil || cfg.keyFile != "" {
+		t.Errorf("an empty flag: %q, %v", cfg.keyFile, err)
+	}
+	for _, name := range []string{"--audit-dir", "--key-file", "--zone"} {
+		if _, err := parseConfig([]string{name, "--auth"}, environment()); err == nil || !strings.Contains(err.Error(), name+" has no value") {
+			t.Errorf("%s --auth: %v", name, err)
+		}
+	}
+}

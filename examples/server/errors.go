@@ -206,8 +206,11 @@ func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if have := body.Error.Have; have != nil && *have != 0 {
 		w.Header().Set("ETag", etag(cache.Version(*have)))
 	}
-	s.log.Log(r.Context(), levelOf(r, status), "request failed",
-		"method", r.Method, "path", sentPath(r), "status", status, "error", err)
+	path := sentPath(r)
+	if r.Pattern == tokenPattern { // a whole token may stand for its id
+		path = tokenPattern
+	}
+	s.log.Log(r.Context(), levelOf(r, status), "request failed", "method", r.Method, "path", path, "status", status, "error", err)
 	writeJSON(w, status, body)
 }
 

@@ -35,6 +35,7 @@ func keyFromPath(escaped string) (cache.Key, error) {
 // query reads the parameters of a request. err is the first fault that it has found: what it has read counts only if there is none.
 type query struct {
 	values url.Values
+	raw    string
 	err    error
 }
 
@@ -46,7 +47,7 @@ func parseQuery(r *http.Request, allowed ...string) *query {
 			err = invalidf("unknown parameter %q; this route takes %s", name, cmp.Or(strings.Join(allowed, ", "), "none"))
 		}
 	}
-	return &query{values, err}
+	return &query{values, r.URL.RawQuery, err}
 }
 
 // fail notes an error, if it is the first.
@@ -123,13 +124,21 @@ func (q *query) number(name string, otherwise, most int) int {
 }
 
 // flag returns a parameter that is true, false or absent, which is false. A
-// name without a value is true.
+// name without a value is true. After a fault all flags are false.
 func (q *query) flag(name string) bool {
 	v := q.get(name)
 	if !slices.Contains([]string{"", "true", "false"}, v) {
 		q.fail(invalidf("%s=%q: want true or false", name, v))
 	}
-	return q.has(name) && v != "false"
+	return q.has(name) && v != "false" && q.err == nil
+}
+
+// consent is flag for a parameter that turns a safeguard off. It refuses "name=", which a script sends for a variable that is not set.
+func (q *query) consent(name string) bool {
+	if slices.Contains(strings.Split(q.raw, "&"), name+"=") {
+		q.fail(invalidf("%s has an empty value: want true or false", name))
+	}
+	return q.flag(name)
 }
 
 // base64 reports whether ?encoding=base64 is given.

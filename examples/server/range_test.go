@@ -37,7 +37,7 @@ func TestRangesAreDeleted(t *testing.T) {
 		}
 	}
 	fill()
-	for _, query := range []string{"", "?prefix=a&to=b", "?prefix=&from=a", "?encoding=base64"} {
+	for _, query := range []string{"", "?prefix=a&to=b", "?prefix=&from=a", "?encoding=base64", "?prefix=", "?to=", "?from=b&to=", "?from=&to=b", "?all=", "?all=false", "?all=true&prefix=a"} {
 		wantError(t, a.do("DELETE", "/api/kv/list%2F1"+query, ""), 400, "invalid", "not_applied")
 	}
 	left("a1", "a2", "b1", "c1")
@@ -47,6 +47,10 @@ func TestRangesAreDeleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	left("c1")
+	if err := c.DeleteRange(ctx, cache.Primary("list/1")); err != nil {
+		t.Fatal(err)
+	}
+	left()
 	if err := c.DeleteRange(ctx, cache.All()); !errors.Is(err, cache.ErrInvalid) {
 		t.Errorf("everything: %v", err)
 	}
@@ -72,7 +76,8 @@ func TestRangesAreDeleted(t *testing.T) {
 	}
 	a.want(200, a.do("POST", "/api/multiput", `{"ops":[{"op":"delete_range","primary":"list/1","prefix":"n"}]}`))
 	left()
-	for _, op := range []string{`"prefix":"a"`, `"primary":"a","encoding":"base64"`, `"primary":"a","key":"a:b"`, `"primary":"a","prefix":"a","from":"b"`, `"primary":""`, `"primary":"a","value":"x"`} {
+	for _, op := range []string{`"prefix":"a"`, `"primary":"a","encoding":"base64"`, `"primary":"a","key":"a:b"`, `"primary":"a","prefix":"a","from":"b"`, `"primary":""`, `"primary":"a","value":"x"`,
+		`"primary":"a","to":""`, `"primary":"a","prefix":""`} {
 		wantError(t, a.do("POST", "/api/multiput", `{"ops":[{"op":"delete_range",`+op+`}]}`), 400, "invalid", "not_applied")
 	}
 }

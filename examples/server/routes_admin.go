@@ -6,6 +6,8 @@ import (
 	"iter"
 	"net/http"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/distributedcache/cache"
@@ -293,7 +295,7 @@ func (s *server) readyz(w http.ResponseWriter, r *http.Request) error {
 }
 
 // publicHealth returns the health for a probe, which needs no token. With authentication it has the names of alerts in the place
-// of their messages, which name tokens, keys and directories.
+// of their messages, and no errors of the storage: these name tokens, keys and directories.
 func (s *server) publicHealth(ctx context.Context) (cache.Health, error) {
 	if !s.auth {
 		return s.admin.Health(ctx)
@@ -301,10 +303,21 @@ func (s *server) publicHealth(ctx context.Context) (cache.Health, error) {
 	before, errBefore := s.admin.Alerts(ctx)
 	health, err := s.admin.Health(ctx)
 	after, errAfter := s.admin.Alerts(ctx) // an alert may begin or end meanwhile
-	for _, a := range append(before, after...) {
-		if i := slices.Index(health.Problems, a.Message); i >= 0 {
-			health.Problems[i] = "the alert " + a.Name + " is active"
+	alerts := append(before, after...)
+	for i, problem := range health.Problems {
+		if j := slices.IndexFunc(alerts, func(a cache.Alert) bool { return a.Message == problem }); j >= 0 {
+			health.Problems[i] = "the alert " + alerts[j].Name + " is active"
+		} else if !health.Writes && !isCount(problem) {
+			health.Problems[i] = "this node takes no writes; /api/health says why"
 		}
 	}
+	health.Problems = slices.Compact(health.Problems)
 	return health, cmp.Or(err, errBefore, errAfter)
+}
+
+// isCount reports whether a problem counts nodes or shards, like "2 of 3 nodes are down".
+func isCount(problem string) bool {
+	first, _, _ := strings.Cut(problem, " ")
+	_, err := strconv.Atoi(first)
+	return err == nil
 }

@@ -124,9 +124,9 @@ type opJSON struct {
 	IfAbsent  bool           `json:"if_absent"`
 	IfPresent bool           `json:"if_present"`
 	Primary   *string        `json:"primary"` // delete_range only, as the next three, with which a scan of a primary selects keys
-	Prefix    string         `json:"prefix"`
-	From      string         `json:"from"`
-	To        string         `json:"to"`
+	Prefix    *string        `json:"prefix"`
+	From      *string        `json:"from"`
+	To        *string        `json:"to"`
 }
 
 // resultJSON is what became of one operation.
@@ -209,7 +209,7 @@ func (o *opJSON) op(encoded bool) (op cache.Op, err error) {
 		return op, err
 	case !slices.Contains(names, o.Op):
 		return op, invalidf("op %q: want %s", o.Op, strings.Join(names, ", "))
-	case o.Primary != nil || o.Prefix+o.From+o.To != "":
+	case o.Primary != nil || o.Prefix != nil || o.From != nil || o.To != nil:
 		return op, invalidf("primary, prefix, from and to are for op delete_range only")
 	case o.Op != "put" && (o.Value != nil || o.Encoding != nil || o.KeepTTL):
 		return op, invalidf("value, encoding and keep_ttl are for op put only")

@@ -77,7 +77,7 @@ func removeNode(ctx context.Context, q asked) (any, error) {
 
 // forced returns what the parameter force asks for.
 func (q *query) forced() []cache.AdminOption {
-	if q.flag("force") {
+	if q.consent("force") {
 		return []cache.AdminOption{cache.Force()}
 	}
 	return nil

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/distributedcache/cache"
@@ -136,13 +138,14 @@ func secondaries(primary, prefix, from, to string) (cache.Range, error) {
 	return rng, ordered(rng)
 }
 
-// deletePrimary answers DELETE /api/kv/{primary}?prefix=, or ?from= and ?to=: it removes these keys. Without a parameter the path may
-// just lack its secondary, so that is refused.
+// deletePrimary answers DELETE /api/kv/{primary}?prefix=, or ?from= and ?to=, or ?all=true: it removes these keys. Without a parameter the
+// path may just lack its secondary, and an empty bound may be a variable that is not set, so both are refused.
 func (s *server) deletePrimary(w http.ResponseWriter, r *http.Request) error {
-	q := parseQuery(r, "prefix", "from", "to")
-	rng := q.ofPrimary(r)
-	if !q.has("prefix") && !q.has("from") && !q.has("to") {
-		q.fail(invalidf("say which keys to delete: ?prefix= stands for all of the primary; a single key is %s/{secondary}", sentPath(r)))
+	q := parseQuery(r, "prefix", "from", "to", "all")
+	rng, bounded := q.ofPrimary(r), q.has("prefix") || q.has("from") || q.has("to")
+	q.fail(checkBounds(q.text("prefix"), q.text("from"), q.text("to")))
+	if q.consent("all") == bounded {
+		q.fail(invalidf("say which keys to delete: ?prefix=, or ?from= and ?to=, or ?all=true; a single key is %s/{secondary}", sentPath(r)))
 	}
 	opts := q.writeOptions(r)
 	if err := q.orBody(w, r); err != nil {
@@ -151,6 +154,14 @@ func (s *server) deletePrimary(w http.ResponseWriter, r *http.Request) error {
 	return reply(w, r, s.requestTimeout, func(ctx context.Context) (any, error) {
 		return okJSON{true}, s.storeOf(r).DeleteRange(ctx, rng, opts...)
 	})
+}
+
+// checkBounds refuses bounds of a deletion that are given and empty.
+func checkBounds(bounds ...*string) error {
+	if slices.ContainsFunc(bounds, func(b *string) bool { return b != nil && *b == "" }) {
+		return invalidf("an empty prefix, from or to would widen the deletion; leave out a bound that is not wanted")
+	}
+	return nil
 }
 
 // rangeOp returns the operation "delete_range" that o describes.
@@ -162,14 +173,15 @@ func (o *opJSON) rangeOp() (cache.Op, error) {
 	if *o != bare {
 		return cache.Op{}, invalidf("op delete_range has a primary and a prefix, or from and to, and nothing else")
 	}
-	primary := *o.Primary
-	if err := decodeBounds(o.Encoding, &primary, &bare.Prefix, &bare.From, &bare.To); err != nil {
+	text := func(s *string) string { return *cmp.Or(s, new(string)) }
+	primary, prefix, from, to := *o.Primary, text(o.Prefix), text(o.From), text(o.To)
+	if err := cmp.Or(checkBounds(o.Prefix, o.From, o.To), decodeBounds(o.Encoding, &primary, &prefix, &from, &to)); err != nil {
 		return cache.Op{}, err
 	}
 	if err := cache.K(primary, "").Validate(); err != nil {
 		return cache.Op{}, err
 	}
-	rng, err := secondaries(primary, bare.Prefix, bare.From, bare.To)
+	rng, err := secondaries(primary, prefix, from, to)
 	return cache.DeleteRangeOp(rng), err
 }
 

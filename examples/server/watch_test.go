@@ -100,6 +100,8 @@ func TestRoutesOfTheWholeCluster(t *testing.T) {
 		{"GET", "/api/stats?cluster=perhaps", 400, "invalid"},
 		{"GET", "/api/health?x", 400, "invalid"},
 		{"POST", "/api/cluster/nodes/node2/drain?dry_run=perhaps", 400, "invalid"},
+		{"POST", "/api/cluster/nodes/node2/drain?leaders_only=0", 400, "invalid"},
+		{"POST", "/api/cluster/nodes/node2/drain?dry_run=true&force=", 400, "invalid"},
 		{"DELETE", "/api/cluster/nodes/node2?dry_run=true", 400, "invalid"},
 	} {
 		wantError(t, a.do(c.method, c.path, ""), c.status, c.code, "")

@@ -2,10 +2,13 @@
 package apitls
 
 import (
+	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"log/slog"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -59,9 +62,31 @@ func Problem(shown *tls.Certificate, now time.Time) string {
 	return ""
 }
 
+// load is tls.LoadX509KeyPair, which would pass over a certificate of the chain that is cut or follows a byte order mark.
+func (c *certificate) load() (tls.Certificate, error) {
+	chain, err := os.ReadFile(c.certFile)
+	key, errKey := os.ReadFile(c.keyFile)
+	if err = cmp.Or(err, errKey); err != nil {
+		return tls.Certificate{}, err
+	}
+	mark := []byte("\uFEFF")
+	chain, key = bytes.ReplaceAll(chain, mark, nil), bytes.ReplaceAll(key, mark, nil)
+	cert, err := tls.X509KeyPair(chain, key)
+	begun := 0
+	for line := range bytes.Lines(chain) {
+		if !bytes.HasPrefix(bytes.TrimSpace(line), []byte("#")) {
+			begun += bytes.Count(line, []byte("-----BEGIN CERTIFICATE-----"))
+		}
+	}
+	if err == nil && len(cert.Certificate) < begun {
+		err = fmt.Errorf("only %d of the %d certificates in %s can be read; is the file cut?", len(cert.Certificate), begun, c.certFile)
+	}
+	return cert, err
+}
+
 func (c *certificate) read(now time.Time) error {
 	c.at = now
-	next, err := tls.LoadX509KeyPair(c.certFile, c.keyFile)
+	next, err := c.load()
 	if err != nil {
 		return err
 	}

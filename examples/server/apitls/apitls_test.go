@@ -48,6 +48,20 @@ func TestCertificateIsRenewed(t *testing.T) {
 	if second == first {
 		t.Error("the old certificate is still shown")
 	}
+	issue()
+	leaf, err := os.ReadFile(files.CertFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(files.CertFile, []byte(string(leaf)+string(leaf[:len(leaf)/2])), 0o600); err != nil || get() != second {
+		t.Errorf("a chain that is cut took the place of a good one: %v", err)
+	}
+	if err := os.WriteFile(files.CertFile, []byte(strings.Repeat("\uFEFF"+string(leaf), 2)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if second = get(); len(c.last.Load().Certificate) != 2 {
+		t.Error("a chain of files with byte order marks was not read as a whole")
+	}
 	ca.Lifetime = -time.Minute
 	if issue(); get() != second {
 		t.Error("an expired certificate took the place of a good one")

@@ -104,7 +104,9 @@ func (b *Root) Existing(path string) (name, dir string, err error) {
 		return "", "", failed(err)
 	}
 	defer root.Close()
-	if !isBackup(root, name) {
+	if found, err := isBackup(root, name); err != nil {
+		return "", "", err
+	} else if !found {
 		return "", "", fmt.Errorf("%w: there is no backup %q below %s on this server", cache.ErrNotFound, path, b.path)
 	}
 	return filepath.ToSlash(name), filepath.Join(b.path, name), nil
@@ -122,27 +124,45 @@ func (b *Root) Resolve(path string) (name, dir string, err error) {
 	}
 	defer root.Close()
 	for above := filepath.Dir(name); above != "."; above = filepath.Dir(above) {
-		if isBackup(root, above) {
+		if found, err := isBackup(root, above); err != nil {
+			return "", "", err
+		} else if found {
 			return "", "", fmt.Errorf("%w: path %q lies in the backup %q, and would spoil it", ErrExists, path, filepath.ToSlash(above))
 		}
 	}
-	if err := root.MkdirAll(filepath.Dir(name), 0o700); errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.ENOSPC) {
+	if err := root.MkdirAll(filepath.Dir(name), 0o700); ofDisk(err) {
 		return "", "", failed(err)
 	} else if err != nil {
 		return "", "", b.outside(path)
 	}
-	if _, err := root.Lstat(name); !errors.Is(err, fs.ErrNotExist) {
+	switch _, err := root.Lstat(name); {
+	case err == nil:
 		return "", "", fmt.Errorf("%w: path %q exists; take a new name for each backup", ErrExists, path)
+	case ofDisk(err):
+		return "", "", failed(err)
+	case !errors.Is(err, fs.ErrNotExist):
+		return "", "", invalidf("path: %v", err)
 	}
 	return filepath.ToSlash(name), filepath.Join(b.path, name), nil
 }
 
 // isBackup reports whether a directory has a backup, or the beginning of one that was never finished.
-func isBackup(root *os.Root, name string) bool {
-	return slices.ContainsFunc([]string{"MANIFEST.json", "shard-0000.stream"}, func(file string) bool {
-		_, err := root.Lstat(filepath.Join(name, file))
-		return err == nil
-	})
+func isBackup(root *os.Root, name string) (bool, error) {
+	for _, file := range []string{"MANIFEST.json", "shard-0000.stream"} {
+		if _, err := root.Lstat(filepath.Join(name, file)); err == nil {
+			return true, nil
+		} else if ofDisk(err) {
+			return false, failed(err)
+		}
+	}
+	return false, nil
+}
+
+// ofDisk reports whether err comes from the file system and would meet any name.
+func ofDisk(err error) bool {
+	errno, ok := errors.AsType[syscall.Errno](err)
+	ofName := []syscall.Errno{syscall.ENOTDIR, syscall.ELOOP, syscall.ENAMETOOLONG, syscall.EINVAL, syscall.EILSEQ}
+	return ok && !errors.Is(errno, fs.ErrNotExist) && !errors.Is(errno, fs.ErrExist) && !slices.Contains(ofName, errno)
 }
 
 func (b *Root) outside(path string) error {

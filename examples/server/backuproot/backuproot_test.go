@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 )
 
@@ -23,5 +24,17 @@ func TestRootIsReplaced(t *testing.T) {
 	}
 	if _, _, err := root.Resolve("b"); !errors.Is(err, ErrExists) {
 		t.Errorf("a second backup of that name: %v", err)
+	}
+}
+
+// An error of the disk does not say that a backup is absent, nor that its name is wrong.
+func TestErrorsOfTheDisk(t *testing.T) {
+	for errno, want := range map[syscall.Errno]bool{
+		syscall.EIO: true, syscall.EMFILE: true, syscall.EACCES: true, syscall.ENOSPC: true,
+		syscall.ENOENT: false, syscall.EEXIST: false, syscall.ENOTDIR: false, syscall.ENAMETOOLONG: false,
+	} {
+		if got := ofDisk(&os.PathError{Op: "lstat", Path: "b", Err: errno}); got != want {
+			t.Errorf("%v: %v", errno, got)
+		}
 	}
 }
