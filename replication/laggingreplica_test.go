@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
 )
@@ -51,4 +53,41 @@ func TestLaggingReplica(t *testing.T) {
 		rec, err := c.nodes[lags].store.Space(shard).Get(key)
 		return err == nil && bytes.Equal(rec.Value, value)
 	})
+}
+
+// After a power loss the replica has more entries than it may take, and does not know that they are committed. A new leader
+// tells it so only with further entries.
+func TestLaggingReplicaAfterAPowerLoss(t *testing.T) {
+	if testkit.Simulate(t, TestLaggingReplicaAfterAPowerLoss) {
+		return
+	}
+	c, ctx, key := newCluster(t, 3), testkit.Context(t), base.K("p", "s")
+	c.unapplied = 1 << 20
+	for _, n := range c.nodes {
+		n.fs = vfs.NewCrashableMem()
+	}
+	c.startAll()
+	value := testkit.Bytes(testkit.Rand(t), 256<<10)
+	write := func(h *Host) error {
+		_, err := h.Write(ctx, &base.Write{Key: key, Value: value}, base.RequestID{})
+		return err
+	}
+	shard := c.hostOf(0).ShardOf(key)
+	for range 32 {
+		if err := c.do(ctx, shard, write); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var crashed []vfs.FS
+	for _, n := range c.nodes {
+		crashed = append(crashed, n.fs.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{}))
+	}
+	c.stopAll()
+	for i, n := range c.nodes {
+		n.fs = crashed[i]
+	}
+	c.startAll()
+	if err := c.do(ctx, shard, write); err != nil {
+		t.Error(err)
+	}
 }

@@ -51,6 +51,14 @@ func (s *Store) BytesAfter(shard, replica, index uint64) uint64 {
 	return n.size.after(index)
 }
 
+// CommittedBytesAfter returns about what the entries of a replica take that follow an index, and that it knows to be committed.
+func (s *Store) CommittedBytesAfter(shard, replica, index uint64) uint64 {
+	n, _ := s.loadedReplica(shard, replica)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.size.after(index) - n.size.after(max(index, n.state.Commit))
+}
+
 // DiskBytes returns what the files of the engine take, those included that it keeps to
 // reuse them. It does not ask the engine, which also counts files that are gone.
 func (s *Store) DiskBytes() int64 { return diskio.BytesBelow(s.cfg.FS, s.engineDir()) }

@@ -50,7 +50,8 @@ func (f *hostFile) Read(p []byte) (int, error) {
 
 // ReadAt implements io.ReaderAt.
 func (f *hostFile) ReadAt(p []byte, off int64) (int, error) {
-	n, err := f.inner.ReadAt(p, off)
+	var n int
+	err := f.fs.guard.Read(func() (err error) { n, err = f.inner.ReadAt(p, off); return err })
 	if errors.Is(err, io.EOF) {
 		return n, io.EOF
 	}

@@ -326,7 +326,8 @@ func (f *hostFS) Lock(name string) (io.Closer, error) {
 // List implements vfs.FS of dragonboat.
 func (f *hostFS) List(dir string) ([]string, error) {
 	path := f.path(dir)
-	names, err := f.inner.List(path)
+	var names []string
+	err := f.guard.Read(func() (err error) { names, err = f.inner.List(path); return err })
 	if err != nil && f.failed() {
 		return nil, nil
 	}
@@ -336,7 +337,8 @@ func (f *hostFS) List(dir string) ([]string, error) {
 // Stat implements vfs.FS of dragonboat. After a failure every file exists, and so does a snapshot that was given up.
 func (f *hostFS) Stat(name string) (os.FileInfo, error) {
 	path := f.path(name)
-	info, err := f.inner.Stat(f.find(path))
+	var info os.FileInfo
+	err := f.guard.Read(func() (err error) { info, err = f.inner.Stat(f.find(path)); return err })
 	if err == nil {
 		return info, nil
 	}

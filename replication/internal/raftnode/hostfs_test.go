@@ -262,3 +262,39 @@ func TestCheckSettingsFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestReadsOutlastAShortage(t *testing.T) {
+	if testkit.Simulate(t, TestReadsOutlastAShortage) {
+		return
+	}
+	for _, kind := range []errorfs.OpKind{errorfs.OpList, errorfs.OpStat, errorfs.OpOpen, errorfs.OpFileReadAt} {
+		failures := 3
+		f := newHostFS(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind != kind || failures == 0 {
+				return nil
+			}
+			failures--
+			return syscall.EMFILE
+		})), testRoot, diskio.NewFence())
+		dir := f.PathJoin(testRoot, hostDir)
+		name := f.PathJoin(dir, "file")
+		if err := f.MkdirAll(dir, 0o750); err != nil {
+			t.Fatal(err)
+		}
+		file, err := f.Create(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = file.Write([]byte("x"))
+		err = errors.Join(err, file.Close())
+		names, listErr := f.List(dir)
+		_, statErr := f.Stat(name)
+		if file, openErr := f.Open(name); openErr == nil {
+			_, readErr := file.ReadAt(make([]byte, 1), 0)
+			err = errors.Join(err, readErr, file.Close())
+		}
+		if err := errors.Join(err, listErr, statErr, f.guard.Fence.Err()); err != nil || len(names) != 1 || failures != 0 {
+			t.Errorf("operation %d: %v, %v; %d failures are left", kind, names, err, failures)
+		}
+	}
+}

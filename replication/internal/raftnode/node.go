@@ -207,9 +207,10 @@ func (n *Node) open() (err error) {
 		Network: n.cfg.Network, Logger: n.cfg.Logger, Fenced: n.fence.Down,
 		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, DurableIndex: n.logs.DurableIndex, LastIndex: n.logs.LastIndex, OnDamaged: n.onDamaged,
 		CheckSpace: n.cfg.Store.Writable, HasSpaceFor: n.cfg.Store.HasSpaceFor, Pacer: n.pacer,
-		Keeps: n.keeps, OnDisconnect: n.replaceLeaders,
+		Keeps: n.keeps, OnDisconnect: n.replaceLeaders, OnCopyCut: n.emptyCutCopies,
 	})
 	n.removeFlags()
+	n.removeUnfinishedSnapshots()
 	n.files = newHostFS(n.cfg.FS, n.filesDir(), n.fence)
 	hc := config.NodeHostConfig{
 		NodeHostDir:    n.filesDir(),
@@ -256,10 +257,11 @@ func (n *Node) durable(group, replica uint64) error {
 	return n.cfg.Store.Sync()
 }
 
-// keeps reports whether a replica may get more entries, which raft has in memory until they are applied.
+// keeps reports whether a replica may get more entries, which raft has in memory until they are applied. Only committed
+// entries count. After a crash a replica may not know that its entries are committed, and learns it only with the next one.
 func (n *Node) keeps(group, replica uint64) bool {
 	m, found := n.stateMachines.Load(ReplicaID{Group: GroupOf(group), Replica: replica})
-	return !found || n.logs.BytesAfter(group, replica, m.(*StateMachine).Group.Index()) <= cmp.Or(n.cfg.MaxUnappliedBytes, maxUnappliedBytes)
+	return !found || n.logs.CommittedBytesAfter(group, replica, m.(*StateMachine).Group.Index()) <= cmp.Or(n.cfg.MaxUnappliedBytes, maxUnappliedBytes)
 }
 
 // removeFlags removes the flag files of dragonboat, which it makes anew out of its configuration. It does not start with
@@ -323,6 +325,8 @@ func (n *Node) Watch() {
 // Close stops raft.
 func (n *Node) Close() {
 	n.cancel()
+	// Compactions take the lock of a replica, which a write holds while it waits for space.
+	defer time.AfterFunc(2*closeTimeout, n.logs.StopWaiting).Stop()
 	n.compaction.Wait()
 	n.snapshotBeforeClose()
 	close(n.stop)

@@ -12,11 +12,17 @@ import (
 // the final directory exists. It takes its own snapshot for outdated then, removes the directory, and
 // makes or asks for another one later.
 
+// The ends of the names of directories in which dragonboat makes a snapshot, and receives one.
+const (
+	generatingSuffix = ".generating"
+	receivingSuffix  = ".receiving"
+)
+
 // unfinishedSnapshot returns the directory in which dragonboat makes a snapshot, if path is that or
 // below it; else "".
 func unfinishedSnapshot(path string) string {
 	for dir := path; filepath.Dir(dir) != dir; dir = filepath.Dir(dir) {
-		if strings.HasSuffix(dir, ".generating") || strings.HasSuffix(dir, ".receiving") {
+		if strings.HasSuffix(dir, generatingSuffix) || strings.HasSuffix(dir, receivingSuffix) {
 			return dir
 		}
 	}

@@ -4,23 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math"
-	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/raftio"
-	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/lni/dragonboat/v4/statemachine"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/transport"
-	"github.com/distributedcache/cache/storage"
 )
 
 // ReplicaSpec says which replica of a group a node starts.
@@ -118,34 +113,7 @@ func (n *Node) checkLogMatchesData(id base.GroupID, replica uint64, m *kvfsm.Gro
 		return fmt.Errorf("%w: group %d has data up to entry %d, its raft log ends at %d: the end of the log was lost; "+
 			"remove this replica and add the node anew", base.ErrCorrupt, id, m.Index(), last)
 	}
-	return nil
-}
-
-// snapshotPathParts is how many elements at the end of its path identify a snapshot: deployment,
-// partition, replica, entry and file.
-const snapshotPathParts = 5
-
-// emptySnapshotBytes is the size of a snapshot file that dragonboat has shrunk after it was
-// installed: a header, no sessions, a checksum and a tail.
-const emptySnapshotBytes = 1024 + 16 + 4 + 16
-
-// HasReceivedSnapshot reports whether the directory of a node has a whole snapshot that was received and not yet
-// installed. Snapshots that the node has taken itself are empty, as are those it has installed.
-func HasReceivedSnapshot(fsys storage.FS, dir string, snap raftpb.Snapshot) (bool, error) {
-	if snap.Filepath == "" || snap.Dummy {
-		return false, nil
-	}
-	// The directory may have had another name then.
-	parts := strings.Split(filepath.ToSlash(snap.Filepath), "/")
-	parts = parts[max(0, len(parts)-snapshotPathParts):]
-	info, err := fsys.Stat(fsys.PathJoin(append([]string{filesDirIn(fsys, dir), hostDir}, parts...)...))
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	if err != nil {
-		return false, fmt.Errorf("%w: %w", base.ErrUnavailable, err)
-	}
-	return info.Size() > emptySnapshotBytes, nil
+	return checkSnapshotFile(n.cfg.FS, n.cfg.Dir, snap)
 }
 
 // startReplica starts the replica in dragonboat.
