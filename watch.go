@@ -65,8 +65,8 @@ type HistoryOptions struct {
 }
 
 // Watch yields the changes of r in the order of their versions, from the moment on when it is ranged over. It ends
-// with the loop, or with an error, which is yielded once, with the zero Event. [Snapshot] has it begin with the items
-// that exist, [From] resumes behind an event that was seen, [KeysOnly] leaves values out, [Limit] ends it after n
+// with the loop, or with an error, which is yielded once, with an empty Event; if ctx has ended, that may have the cursor
+// that the watch has reached. [Snapshot] has it begin with the items that exist, [From] resumes behind an event that was seen, [KeysOnly] leaves values out, [Limit] ends it after n
 // changes; other options give [ErrInvalid].
 //
 // The writes of a transaction in r come one after the other, all but the last with Event.More: after an event

@@ -529,3 +529,36 @@ func TestWatchEndsAtOnce(t *testing.T) {
 		}
 	}
 }
+
+// A watch whose context ends tells how far it has got among the changes of other keys.
+func TestCursorOfACanceledWatch(t *testing.T) {
+	if testkit.Simulate(t, TestCursorOfACanceledWatch) {
+		return
+	}
+	c, own := open(t, cache.Options{}), cache.K("a", "own")
+	put := func(key cache.Key) {
+		if _, err := c.Put(t.Context(), key, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range c.Watch(t.Context(), cache.All()) { // the changes of all keys are kept from now on
+		break
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	var cursors []string
+	for e, err := range c.Watch(ctx, cache.OneKey(own)) {
+		if cursors = append(cursors, e.Cursor()); err == nil {
+			put(cache.K("a", "other"))
+		}
+	}
+	if len(cursors) != 2 || cursors[1] == "" || cursors[1] == cursors[0] {
+		t.Fatalf("the cursors of the first event and of the error: %q", cursors)
+	}
+	put(own)
+	for e, err := range c.Watch(t.Context(), cache.OneKey(own), cache.From(cursors[1]), cache.Limit(1)) {
+		if err != nil || e.Item.Key != own {
+			t.Fatal(e, err)
+		}
+	}
+}

@@ -18,8 +18,8 @@ const (
 	// is current, which must come every 10 s.
 	pollWait = 5 * time.Second
 	// pollTimeout is how long a server may take beyond pollWait before another one is asked: a process that stands still must not
-	// hold up a watch for long.
-	pollTimeout = 5 * time.Second
+	// hold up a watch for long. By default a server that passes over changes of other keys tells its progress after 5 s.
+	pollTimeout = 6 * time.Second
 )
 
 // Watch yields what changes in a range, as cache.Cache.Watch does. It asks one server after the other, and goes on behind what it

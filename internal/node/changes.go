@@ -46,8 +46,11 @@ func (n *Node) Watch(ctx context.Context, r base.Range, ro base.ReadOptions) ite
 				err = guard.mayGoOn(e.Kind == base.EventCurrent)
 			}
 			if err != nil {
+				if failed == nil { // the caller has no right to the event; that of a failure has a cursor at most
+					e = base.Event{}
+				}
 				err = n.holdBack(ctx, n.fail(opWatch, base.Key{}, -1, err))
-				yield(base.Event{}, err)
+				yield(e, err)
 				return
 			}
 			events++

@@ -72,7 +72,7 @@ func Read(ctx context.Context, w cache.Watcher, r *Request) (Page, error) {
 				continue
 			}
 		}
-		return p.result(watching, err)
+		return p.result(watching, e, err)
 	}
 	return p.Page, nil
 }
@@ -120,12 +120,14 @@ func (p *pager) add(e cache.Event) (full bool, _ error) {
 	return len(p.Events) == p.MaxEvents, nil
 }
 
-// result returns the page, or why there is none.
-func (p *pager) result(ctx context.Context, err error) (Page, error) {
+// result returns the page, or why there is none. last is the event with which the watch has ended.
+func (p *pager) result(ctx context.Context, last cache.Event, err error) (Page, error) {
 	over := errors.Is(context.Cause(ctx), errOver)
 	switch {
 	case err == nil, len(p.Events) > 0, over && p.Current != 0:
 		return p.Page, nil
+	case over && p.Cursor != "" && last.Cursor() != "" && last.Cursor() != p.Cursor: // it has passed over changes of other keys
+		return Page{Next: last.Cursor()}, nil
 	case over:
 		return Page{}, fmt.Errorf("%w: the watch has reported nothing yet; go on with the same cursor", cache.ErrUnavailable)
 	}

@@ -16,14 +16,19 @@ import (
 func TestMain(m *testing.M) { testkit.VerifyNoLeaks(m) }
 
 // script is a watch that reports its steps: "@3s" sleeps, "!" fails, "current 5" and "put 6" are events of these versions, "put+ 6"
-// one that others of its transaction follow.
+// one that others of its transaction follow. "skip c7" passes over changes of other keys up to a cursor.
 type script string
 
 var errScript = fmt.Errorf("%w: as the script says", cache.ErrTooOld)
 
 func (s script) Watch(ctx context.Context, _ cache.Range, _ ...cache.ReadOption) iter.Seq2[cache.Event, error] {
 	return func(yield func(cache.Event, error) bool) {
+		var last cache.Event
 		for step := range strings.SplitSeq(string(s)+", @1000h", ", ") {
+			if cursor, is := strings.CutPrefix(step, "skip "); is {
+				last = last.WithCursor(cursor)
+				continue
+			}
 			if pause, is := strings.CutPrefix(step, "@"); is {
 				d, err := time.ParseDuration(pause)
 				if err != nil {
@@ -33,7 +38,7 @@ func (s script) Watch(ctx context.Context, _ cache.Range, _ ...cache.ReadOption)
 				case <-time.After(d):
 					continue
 				case <-ctx.Done():
-					yield(cache.Event{}, fmt.Errorf("%w: %w", cache.ErrUnavailable, ctx.Err()))
+					yield(last, fmt.Errorf("%w: %w", cache.ErrUnavailable, ctx.Err()))
 					return
 				}
 			}
@@ -84,6 +89,8 @@ func TestPages(t *testing.T) {
 		{"no wait, and nothing has changed", "@20ms, current 5, put 6", 0, "[] c5 5", 20 * time.Millisecond, nil},
 		{"a wait that is shorter than the begin of the watch", "@3s, current 5", time.Second, "[] c5 5", 3 * time.Second, nil},
 		{"a watch that reports nothing", "@1h", time.Second, "", 6 * time.Second, cache.ErrUnavailable},
+		{"many changes of other keys", "skip c7", 0, "[] c7 0", 5 * time.Second, nil},
+		{"a watch that does not get on", "skip c1", 0, "", 5 * time.Second, cache.ErrUnavailable},
 		{"the past comes slowly", "put 3, @2s, put 4", time.Minute, "[3] c3 0", catchUp, nil},
 		{"a full page", "current 2, put 3, put+ 4, put 4, put 4, put 4", time.Minute, "[3 4 4] c4 4", 0, nil},
 		{"a page that ends inside a transaction", "current 2, put+ 4, put+ 4, put+ 4, put 4", time.Minute, "[4 4 4] c4 0", 0, nil},

@@ -87,7 +87,10 @@ func (s *Service) serve(ctx context.Context, q *query, local reads.Local) (a *an
 	case askBegin:
 		a, err = s.begin(ctx, q, machines)
 	case askItems:
-		a, err = s.items(ctx, q, machines)
+		if a, err = s.items(ctx, q, machines); err == nil {
+			// If a crash took back the write for which an item was left out, no change would report that item.
+			err = s.cfg.Reader.Log.WaitDurable(ctx, q.shards[0], a.clock)
+		}
 	default:
 		a, err = s.changes(ctx, q, local, machines)
 	}
@@ -402,8 +405,7 @@ func (s *Service) items(ctx context.Context, q *query, machines []*kvfsm.Machine
 			return nil, fmt.Errorf("%w: shard %d has changes since %v", base.ErrTooOld, m.Shard(), since.Time())
 		}
 	}
-	// If a crash took back the write for which an item was left out, no change would report that item.
-	return a, s.cfg.Reader.Log.WaitDurable(ctx, q.shards[0], a.clock)
+	return a, nil
 }
 
 func changeOf(it base.Item) storage.Change {

@@ -125,7 +125,9 @@ func (s *Service) leave(w *watch) {
 	defer s.mu.Unlock()
 	delete(s.watches, w)
 	if at := base.Version(w.reporting.Load()); at != 0 {
-		if behind := s.cfg.Reader.Now().Sub(at.Time()); behind >= s.left.behind || time.Since(s.left.at) > leftCounts/2 {
+		behind := s.cfg.Reader.Now().Sub(at.Time())
+		// A watch that has caught up says nothing about the others.
+		if since := time.Since(s.left.at); behind >= s.left.behind || since > leftCounts || since > leftCounts/2 && behind > currentInterval {
 			s.left.behind, s.left.at = behind, time.Now()
 		}
 	}

@@ -40,9 +40,20 @@ func (s *Service) Watch(ctx context.Context, r Request) iter.Seq2[base.Event, er
 		defer s.leave(w)
 		defer w.leave() // the loop of the caller may panic
 		if err := w.run(); err != nil && !w.stopped {
-			yield(base.Event{}, err)
+			yield(w.last(), err)
 		}
 	}
+}
+
+// last returns the event that comes with the error of a watch. If the caller has given up, the event has the cursor: the
+// watch may have passed over many changes of other keys since its latest event.
+func (w *watch) last() base.Event {
+	at := w.at
+	at.At = base.Position{Version: at.At.Before()} // a position inside a transaction may name a key of another range
+	if w.ctx.Err() == nil || at.At.Version == 0 || at.At.Compare(w.known) <= 0 {
+		return base.Event{}
+	}
+	return base.EventAt(base.Event{}, at)
 }
 
 // noDeadline ends with its context, and hides the deadline. The deadline of a watch is its lifetime, often hours: each request
@@ -63,6 +74,7 @@ type watch struct {
 	lanes    []*lane
 	wake     chan struct{}
 	at       base.WatchCursor // behind the latest event
+	known    base.Position    // of the latest cursor that the caller has
 	complete base.Version     // an EventCurrent needs all changes up to here
 	current  time.Time        // of the latest EventCurrent
 	served   time.Time        // when the shards have last answered
@@ -139,6 +151,7 @@ func (w *watch) place() (err error) {
 	w.at.Scanning = w.Snapshot
 	if w.Cursor != "" {
 		w.at, err = base.DecodeWatchCursor(w.Cursor)
+		w.known = w.at.At
 	}
 	if err == nil && !w.at.Scanned.IsZero() && !w.Range.Contains(w.at.Scanned) {
 		return fmt.Errorf("%w: the cursor is of a watch of another range", base.ErrInvalid)
@@ -434,7 +447,7 @@ func (w *watch) tell(e base.Event) {
 		return
 	}
 	w.s.events.Add(1)
-	w.failing = time.Time{}
+	w.failing, w.known = time.Time{}, w.at.At
 	began := time.Now()
 	if !w.yield(base.EventAt(e, w.at), nil) {
 		w.stopped = true
