@@ -191,6 +191,30 @@ func TestExpiryOfWhatABatchHasFound(t *testing.T) {
 	}
 }
 
+// The clock of a participant is past the expiry of a lease on the anchor, and so would be the version of the batch.
+func TestLeaseOnTheAnchorOfALaterBatch(t *testing.T) {
+	if testkit.Simulate(t, TestLeaseOnTheAnchorOfALaterBatch) {
+		return
+	}
+	c := newCluster(t, 4)
+	c.clock = testkit.NewClock(time.Time{})
+	c.foundOnThree()
+	h, ctx := c.hostOf(3), testkit.Context(t)
+	const ttl = 100 * time.Millisecond
+	for i, id := range []base.RequestID{{}, base.NewRequestID()} {
+		now := c.clock.Advance(time.Second)
+		lease := base.Write{Kind: base.WriteCheck, Cond: base.Cond{Kind: base.CondPresent}, Key: keyOn(h, 0, i)}
+		mustWrite(t, ctx, h, base.Write{Key: lease.Key, TTL: ttl})
+		c.clock.Advance(2 * ttl)
+		mustWrite(t, ctx, h, base.Write{Key: keyOn(h, 1, 100)})
+		c.clock.Set(now)
+		results, err := h.MultiWrite(ctx, []base.Write{lease, {Key: keyOn(h, 1, i)}}, id)
+		if e, ok := errors.AsType[*base.VersionError](err); !ok || e.Key != lease.Key {
+			t.Errorf("request id %v: %v, %v", id, results, err)
+		}
+	}
+}
+
 // An item that an Update has read expires before the commit, on the anchor: the function runs
 // again, and sees that.
 func TestExpiryOnTheAnchor(t *testing.T) {
@@ -359,6 +383,30 @@ func TestGivenUpWritesMakeRoom(t *testing.T) {
 		})
 	}
 	all.Wait()
+}
+
+// Few writes that were given up must not keep their places and their memory either.
+func TestFewGivenUpWritesMakeRoom(t *testing.T) {
+	if testkit.Simulate(t, TestFewGivenUpWritesMakeRoom) {
+		return
+	}
+	c := newCluster(t, 3)
+	c.startAll()
+	leader := c.leader(0)
+	h := leader.host
+	for i, n := range c.nodes {
+		if n != leader {
+			c.stop(i)
+		}
+	}
+	for range 5 {
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		_, err := h.Write(ctx, &base.Write{Key: keyOn(h, 0, 1), Value: make([]byte, 1<<20)}, base.RequestID{})
+		if cancel(); err == nil {
+			t.Fatal("a write without a majority")
+		}
+	}
+	testkit.Eventually(t, time.Minute, "no write that waits", func() bool { waiting, _ := h.InFlight(); return waiting == 0 })
 }
 
 // The deletion of a range waits like any write, so it counts among them.

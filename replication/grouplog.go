@@ -136,13 +136,14 @@ func (g *groupLog) startProposer() {
 	}
 }
 
-// scheduleLateCheck REQUIRES: g.mu is held.
+// scheduleLateCheck has the queue be purged and proposed a little later. REQUIRES: g.mu is held.
 func (g *groupLog) scheduleLateCheck() {
 	if g.mu.lateTimer == nil && !g.mu.closed {
 		g.mu.lateTimer = time.AfterFunc(lateBatch, func() {
 			g.mu.Lock()
 			defer g.mu.Unlock()
 			g.mu.lateTimer = nil
+			g.purgeQueue()
 			g.startProposer()
 		})
 	}

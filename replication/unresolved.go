@@ -56,6 +56,7 @@ func (g *groupLog) nextUnresolved() *unresolvedBatch {
 		return nil
 	}
 	g.mu.resolving = true
+	g.scheduleLateCheck() // without a majority the caller does not come back for the queue
 	return g.mu.unresolved[0]
 }
 

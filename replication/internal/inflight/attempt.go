@@ -117,9 +117,8 @@ func (a *attempt) ask(ctx context.Context) error {
 		}
 		owner.Deadline = min(owner.Deadline, until-2)
 	}
-	err := a.propose(ctx, a.txn.Anchor, logentry.Step{
-		Kind: logentry.StepDecide, Owner: owner, At: least, Shards: a.shards(), Outcome: a.known(true),
-	})
+	step := logentry.Step{Kind: logentry.StepDecide, Owner: owner, At: least, Shards: a.shards(), Outcome: a.known(true)}
+	err := a.propose(ctx, a.txn.Anchor, a.mindingExpiry(a.txn.Anchor, step))
 	if anchor.Status == logentry.StatusExpired && owner.Deadline < a.owner.Deadline {
 		anchor.Status = logentry.StatusConflict // not the transaction has expired, but an item that it has read
 	}
@@ -273,10 +272,7 @@ func (a *attempt) prepare(ctx context.Context, but int) error {
 	var all errgroup.Group
 	for i := range a.txn.Parts {
 		if i != but && a.parts[i] == open {
-			step := logentry.Step{Kind: a.kind, Owner: a.owner}
-			if a.FormatRaised() && slices.ContainsFunc(a.txn.Parts[i].Command.Writes, findsItem) {
-				step.Outcome.Until = logentry.NoExpiry
-			}
+			step := a.mindingExpiry(i, logentry.Step{Kind: a.kind, Owner: a.owner})
 			all.Go(func() error { return a.propose(ctx, i, step) })
 		}
 	}
@@ -290,6 +286,14 @@ func undecided(err error) error {
 		return NotApplied(fmt.Errorf("%w: not all shards answered: %v", base.ErrUnavailable, err))
 	}
 	return err
+}
+
+// mindingExpiry marks the step for a participant whose writes depend on items that may expire, see logentry.NoExpiry.
+func (a *attempt) mindingExpiry(i int, step logentry.Step) logentry.Step {
+	if a.FormatRaised() && slices.ContainsFunc(a.txn.Parts[i].Command.Writes, findsItem) {
+		step.Outcome.Until = logentry.NoExpiry
+	}
+	return step
 }
 
 // findsItem reports whether the result of a write depends on a stored item, which may expire before the decision.

@@ -48,7 +48,8 @@ type Result struct {
 	Until base.Version
 }
 
-// NoExpiry, as Step.Outcome.Until of a prepare, makes it a command of version 2, so that its result has Until.
+// NoExpiry, as Step.Outcome.Until of a prepare or a decision, makes it a command of version 2: the result of the prepare has Until, and
+// the decision judges its conditions by the version of the transaction.
 const NoExpiry = base.PendingVersion
 
 // Reset empties the result and keeps its memory.

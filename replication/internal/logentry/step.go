@@ -79,7 +79,7 @@ type Step struct {
 	Owner
 	At      base.Version   // of the transaction, for StepDecide and StepCommit
 	Shards  []base.ShardID // that take part, for StepDecide
-	Outcome Result         // of the transaction, for StepDecide and StepRefuse; for StepPrepare see NoExpiry
+	Outcome Result         // of the transaction, for StepDecide and StepRefuse; see also NoExpiry
 }
 
 // Owner names the transaction that owns a lock.
