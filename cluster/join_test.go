@@ -29,6 +29,12 @@ func TestJoinThatIsNotSaved(t *testing.T) {
 		t.Errorf("without a catalog the directory has %+v, %v", m, err)
 	}
 	files.fails.Store(false)
+	own := n.cfg.NodeID
+	n.cfg.NodeID = "another"
+	if err := n.open(); !errors.Is(err, base.ErrInvalid) {
+		t.Fatalf("under a second name: %v", err)
+	}
+	n.cfg.NodeID = own
 	n.start()
 	h.settled(1, 2, 2)
 }
