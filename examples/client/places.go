@@ -22,7 +22,7 @@ const (
 type places struct {
 	mu      sync.Mutex       // protects the fields below
 	servers map[string]int   // by the name of the node
-	known   []bool           // by server: its node is known
+	known   []bool           // by server: it has named its node, or has failed to answer
 	shards  uint64           // how many there are; 0 if that is not known
 	nodes   map[uint64]place // by shard
 }
@@ -91,6 +91,7 @@ func (p *places) choose(primary string, current int) int {
 func (p *places) forget(server int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.known[server] = true
 	for node, at := range p.servers {
 		if at == server {
 			delete(p.servers, node)

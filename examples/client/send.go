@@ -34,7 +34,8 @@ type request struct {
 	wait   time.Duration // for which the server waits before it answers
 	longer time.Duration // after wait, until another server is asked; 0: a part of the time that is left
 
-	answeredOnce bool // a repetition would get less of an answer
+	answeredOnce bool   // a repetition would get less of an answer
+	onSending    func() // is called for each part of a large body that a server takes; may be nil
 }
 
 // once reports whether it must not be sent again after a server may have got it.
@@ -109,10 +110,11 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 const minAnswerTimeout = time.Second
 
 // try has one server answer. It leaves time for those that have not been tried: a process that is stopped, or
-// whose disk hangs, still accepts connections and requests.
+// whose disk hangs, still accepts connections and requests. The last server of a round has the rest of the time, up to the
+// bounds of writes and watches.
 func (c *Client) try(ctx context.Context, server, tries int, q *request) (*answer, error) {
 	left := len(c.servers) - (tries-1)%len(c.servers)
-	if deadline, ok := ctx.Deadline(); ok && left > 1 && !q.once() {
+	if deadline, ok := ctx.Deadline(); ok && len(c.servers) > 1 && !q.once() {
 		timeout := max((time.Until(deadline)-q.wait)/time.Duration(left), minAnswerTimeout)
 		if q.write {
 			timeout = min(timeout, maxWriteSilence)
@@ -127,8 +129,11 @@ func (c *Client) try(ctx context.Context, server, tries int, q *request) (*answe
 			}
 		})
 		defer silent.Stop()
+		watched := *q
+		watched.onSending = func() { silent.Reset(timeout) }
+		q = &watched
 		ctx = httptrace.WithClientTrace(limited, &httptrace.ClientTrace{
-			WroteRequest:         func(httptrace.WroteRequestInfo) { silent.Reset(timeout) },
+			WroteRequest:         func(httptrace.WroteRequestInfo) { watched.onSending() },
 			GotFirstResponseByte: func() { answers.Store(true) },
 		})
 	}
@@ -192,6 +197,9 @@ func (c *Client) exchange(ctx context.Context, server, token string, q *request)
 	if err != nil {
 		return nil, q.failed(cache.OutcomeNotApplied, fmt.Errorf("%w: %w", cache.ErrInvalid, err))
 	}
+	if q.onSending != nil && len(q.body) > largeBody {
+		r.Body = sentBody{r.Body, q.onSending}
+	}
 	for name, value := range q.header {
 		r.Header.Set(name, value)
 	}
@@ -217,6 +225,20 @@ func (c *Client) exchange(ctx context.Context, server, token string, q *request)
 		return &answer{resp.Header, body}, nil
 	}
 	return nil, q.refusal(server, resp, body)
+}
+
+// largeBody is the size above which a body may not fit in the buffers of a connection: sending it to a stopped process blocks.
+const largeBody = 16 << 10
+
+// sentBody is a body that reports the progress of its sending.
+type sentBody struct {
+	io.ReadCloser
+	onRead func()
+}
+
+func (b sentBody) Read(p []byte) (int, error) {
+	b.onRead()
+	return b.ReadCloser.Read(p)
 }
 
 // lost returns the error of a request that got no answer.

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -119,5 +122,43 @@ func TestClientChecksAsACacheDoes(t *testing.T) {
 		if _, err := s.Get(without, there); !errors.Is(err, cache.ErrInvalid) {
 			t.Errorf("%T without a context: %v", s, err)
 		}
+	}
+}
+
+// A stopped process takes no more of a request than the buffers of its connection do.
+func TestClientLeavesAServerThatDoesNotRead(t *testing.T) {
+	stopped, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stopped.Close()
+	servers := append([]string{"http://" + stopped.Addr().String()}, slices.Repeat([]string{newAPI(t, nil).url}, 99)...)
+	var ops []cache.Op
+	for i := range 7 {
+		ops = append(ops, cache.PutOp(cache.K("k", strconv.Itoa(i)), make([]byte, 512<<10)))
+	}
+	if _, err := newClient(t, client.Options{Timeout: time.Minute}, servers...).MultiPut(t.Context(), ops); err != nil {
+		t.Error(err)
+	}
+}
+
+// The first server refuses once, and the last one is silent.
+func TestClientLeavesTheLastServer(t *testing.T) {
+	a := newAPI(t, nil)
+	var asked atomic.Int32
+	first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if asked.Add(1) == 1 {
+			panic(http.ErrAbortHandler)
+		}
+		a.server.handler().ServeHTTP(w, r)
+	}))
+	defer first.Close()
+	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
+	defer silent.Close()
+	for _, err := range newClient(t, client.Options{}, first.URL, silent.URL).Watch(t.Context(), cache.All()) {
+		if err != nil {
+			t.Error(err)
+		}
+		break
 	}
 }

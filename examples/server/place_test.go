@@ -16,6 +16,11 @@ import (
 // TestClientGoesWhereTheDataAre: once a client has heard which server is which node, it sends each request to one that has the
 // data, and to others if that one does not answer.
 func TestClientGoesWhereTheDataAre(t *testing.T) {
+	t.Run("all servers answer", func(t *testing.T) { goesWhereTheDataAre(t, false) })
+	t.Run("the first never has", func(t *testing.T) { goesWhereTheDataAre(t, true) })
+}
+
+func goesWhereTheDataAre(t *testing.T, firstIsGone bool) {
 	const count, shards = 5, 30
 	home := func(key cache.Key) []string { // of each key on three nodes
 		var nodes []string
@@ -26,6 +31,7 @@ func TestClientGoesWhereTheDataAre(t *testing.T) {
 	}
 	var far [count]atomic.Int64 // requests that a node without the data has got
 	var gone atomic.Bool        // node 0
+	gone.Store(firstIsGone)
 	shared := newAPI(t, nil).store
 	var servers []string
 	for i := range count {
@@ -41,6 +47,7 @@ func TestClientGoesWhereTheDataAre(t *testing.T) {
 		})
 		front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if i == 0 && gone.Load() {
+				far[i].Add(1)
 				panic(http.ErrAbortHandler)
 			}
 			a.server.handler().ServeHTTP(w, r)
