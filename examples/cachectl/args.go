@@ -118,20 +118,21 @@ func (c *call) parseCall(args []string) ([]string, error) {
 func (c *call) parseFlags(args []string) (words []string, err error) {
 	fs := c.flagSet()
 	for len(args) > 0 {
-		if isNumber := len(args[0]) > 1 && args[0][0] == '-' && args[0][1] >= '0' && args[0][1] <= '9'; isNumber {
-			words, args = append(words, args[0]), args[1:] // such as a balance; no flag begins with a digit
-			continue
+		arg, taken := args[0], 1
+		switch {
+		case arg == "--":
+			return append(words, args[1:]...), nil
+		case len(arg) < 2 || arg[0] != '-' || arg[1] >= '0' && arg[1] <= '9': // such as a balance; no flag begins with a digit
+			words = append(words, arg)
+		default:
+			if len(args) > 1 && flagvalue.TakesValue(fs, arg) {
+				taken++
+			}
+			if err := c.parse(fs, args[:taken]); err != nil {
+				return nil, err
+			}
 		}
-		if err := c.parse(fs, args); err != nil {
-			return nil, err
-		}
-		if fs.NArg() == 0 {
-			break
-		}
-		if before := len(args) - fs.NArg(); before > 0 && args[before-1] == "--" {
-			return append(words, fs.Args()...), nil
-		}
-		words, args = append(words, fs.Arg(0)), fs.Args()[1:]
+		args = args[taken:]
 	}
 	return words, nil
 }
@@ -155,7 +156,7 @@ func (c *call) parse(fs *flag.FlagSet, args []string) error {
 	case c.server == "": // as a variable is that is not set; the default may be another cluster
 		return usagef("--server is empty; want host:port, such as node1:8080")
 	}
-	if err := flagvalue.Swallowed(fs); err != nil {
+	if err := flagvalue.Swallowed(fs, args); err != nil {
 		return usagef("%v", err)
 	}
 	fs.Visit(func(f *flag.Flag) { c.timeoutGiven = c.timeoutGiven || f.Name == "timeout" })

@@ -68,6 +68,8 @@ func TestKeysOfOneServer(t *testing.T) {
 	}
 	ctl("add", "stock", "4711").want(t, exitOK, "1\n")
 	ctl("add", "stock", "4711", "-5", "--min", "-10").want(t, exitOK, "-4\n")
+	ctl("add", "stock", "4711", "--min", "0", "-5").want(t, exitFailed, "bounds")
+	ctl("scan", "stock", "--prefix=--json").want(t, exitOK, "")
 	ctl("add", "stock", "4711", "9", "--max", "4").want(t, exitFailed, "bounds")
 	ctl("add", "stock", "4711", "--json").want(t, exitOK, `"sum": -3`)
 	ctl("add", "stock", "4711", "much").want(t, exitUsage, "want a whole number")

@@ -143,14 +143,27 @@ func List(s string) []string {
 	return elements
 }
 
-// Swallowed returns an error if a flag that was parsed has another flag for its value. In "--dir $DIR --auth" with no DIR, --auth
-// would name a directory, and not count.
-func Swallowed(fs *flag.FlagSet) (err error) {
-	fs.Visit(func(f *flag.Flag) {
-		value := f.Value.String()
-		if name, _, _ := strings.Cut(strings.TrimLeft(value, "-"), "="); strings.HasPrefix(value, "--") && fs.Lookup(name) != nil {
-			err = fmt.Errorf("--%s has no value: the flag --%s follows it", f.Name, name)
+// TakesValue reports whether an argument is a flag whose value is the next argument.
+func TakesValue(fs *flag.FlagSet, arg string) bool {
+	f := fs.Lookup(strings.TrimLeft(arg, "-"))
+	if f == nil || !strings.HasPrefix(arg, "-") {
+		return false
+	}
+	b, ok := f.Value.(interface{ IsBoolFlag() bool })
+	return !ok || !b.IsBoolFlag()
+}
+
+// Swallowed returns an error if a flag among the arguments that were just parsed has the next flag for its value. In
+// "--dir $DIR --auth" with no DIR, --auth would name a directory, and not count.
+func Swallowed(fs *flag.FlagSet, args []string) error {
+	for args = args[:len(args)-fs.NArg()]; len(args) > 1; args = args[1:] {
+		if !TakesValue(fs, args[0]) {
+			continue
 		}
-	})
-	return err
+		if name, _, _ := strings.Cut(strings.TrimLeft(args[1], "-"), "="); strings.HasPrefix(args[1], "--") && fs.Lookup(name) != nil {
+			return fmt.Errorf("--%s has no value: the flag --%s follows it", strings.TrimLeft(args[0], "-"), name)
+		}
+		args = args[1:]
+	}
+	return nil
 }

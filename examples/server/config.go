@@ -249,7 +249,7 @@ func (c *config) parse(args []string, lookupEnv func(string) (string, bool)) (so
 		}
 		return src, fmt.Errorf("%w; run with --help for all flags", err)
 	}
-	if err := flagvalue.Swallowed(src.flags); err != nil {
+	if err := flagvalue.Swallowed(src.flags, args); err != nil {
 		return src, err
 	}
 	if src.flags.NArg() > 0 {
