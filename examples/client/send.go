@@ -114,6 +114,9 @@ const minAnswerTimeout = time.Second
 // bounds of writes and watches.
 func (c *Client) try(ctx context.Context, server, tries int, q *request) (*answer, error) {
 	left := len(c.servers) - (tries-1)%len(c.servers)
+	if q.longer > 0 {
+		left = min(left, 2) // a healthy server may need all of that time, however many others there are
+	}
 	if deadline, ok := ctx.Deadline(); ok && len(c.servers) > 1 && !q.once() {
 		timeout := max((time.Until(deadline)-q.wait)/time.Duration(left), minAnswerTimeout)
 		if q.write {

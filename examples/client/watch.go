@@ -18,7 +18,7 @@ const (
 	// is current, which must come every 10 s.
 	pollWait = 5 * time.Second
 	// pollTimeout is how long a server may take beyond pollWait before another one is asked: a process that stands still must not
-	// hold up a watch for long. By default a server that passes over changes of other keys tells its progress after 5 s.
+	// hold up a watch for long. A server that passes over changes of other keys tells its progress after 5 s at most.
 	pollTimeout = 6 * time.Second
 )
 

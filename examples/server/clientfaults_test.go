@@ -127,12 +127,13 @@ func TestClientChecksAsACacheDoes(t *testing.T) {
 
 // A stopped process takes no more of a request than the buffers of its connection do.
 func TestClientLeavesAServerThatDoesNotRead(t *testing.T) {
+	t.Parallel()
 	stopped, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer stopped.Close()
-	servers := append([]string{"http://" + stopped.Addr().String()}, slices.Repeat([]string{newAPI(t, nil).url}, 99)...)
+	servers := append([]string{"http://" + stopped.Addr().String()}, slices.Repeat([]string{newAPI(t, nil).url}, 11)...) // 5 s for each
 	var ops []cache.Op
 	for i := range 7 {
 		ops = append(ops, cache.PutOp(cache.K("k", strconv.Itoa(i)), make([]byte, 512<<10)))
@@ -156,6 +157,26 @@ func TestClientLeavesTheLastServer(t *testing.T) {
 	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 	defer silent.Close()
 	for _, err := range newClient(t, client.Options{}, first.URL, silent.URL).Watch(t.Context(), cache.All()) {
+		if err != nil {
+			t.Error(err)
+		}
+		break
+	}
+}
+
+// A server that passes over many changes of other keys needs seconds for its answer. It gets them also as one of many.
+func TestClientWaitsForAWatchThatCatchesUp(t *testing.T) {
+	t.Parallel()
+	a := newAPI(t, nil)
+	slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case <-time.After(2 * time.Second):
+			a.server.handler().ServeHTTP(w, r)
+		case <-r.Context().Done():
+		}
+	}))
+	defer slow.Close()
+	for _, err := range newClient(t, client.Options{}, slices.Repeat([]string{slow.URL}, 30)...).Watch(t.Context(), cache.All()) {
 		if err != nil {
 			t.Error(err)
 		}

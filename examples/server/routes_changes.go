@@ -31,13 +31,16 @@ type eventJSON struct {
 	Cursor string `json:"cursor"`
 }
 
+// maxWatchGrace bounds the time beyond its wait after which a watch tells its progress: clients then turn to another server.
+const maxWatchGrace = 5 * time.Second
+
 // changes answers GET /api/watch: it waits for changes in a range, and returns those that there are.
 func (s *server) changes(w http.ResponseWriter, r *http.Request) error {
 	q := parseQuery(r, "start", "end", "prefix", "from_primary", "to_primary", "primary", "limit", "cursor", "snapshot", "keys_only", "encoding", "wait")
 	read := &watchpage.Request{
 		Range: q.keys(), Cursor: q.get("cursor"), Snapshot: q.flag("snapshot"), KeysOnly: q.flag("keys_only"),
 		MaxEvents: q.number("limit", defaultPageItems, maxPageItems), MaxBytes: maxPageBytes,
-		Wait: q.wait(), Grace: s.requestTimeout, Stop: s.stopping,
+		Wait: q.wait(), Grace: min(s.requestTimeout, maxWatchGrace), Stop: s.stopping,
 	}
 	encoded := q.base64()
 	if err := q.orBody(w, r); err != nil {
