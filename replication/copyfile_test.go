@@ -79,7 +79,8 @@ func TestInterruptedCopyTakesNoSpace(t *testing.T) {
 	}
 }
 
-// A flipped bit in the file of a copy, before or after that has shrunk, gives ErrCorrupt or does no harm. The process goes on.
+// A flipped bit in the file of a copy, before or after that has shrunk, gives ErrCorrupt or does no harm; a missing file gives ErrCorrupt.
+// The process goes on.
 func TestDamagedFileOfACopy(t *testing.T) {
 	if testkit.Simulate(t, TestDamagedFileOfACopy) {
 		return
@@ -97,27 +98,31 @@ func TestDamagedFileOfACopy(t *testing.T) {
 	c.stopAll()
 	for _, disk := range []*vfs.MemFS{whole.Load(), disk} {
 		path, size := fileOfTheCopy(t, disk)
-		start := func(flipAt int64) error {
+		flip := func(at int64) func(vfs.FS) {
+			return func(disk vfs.FS) { flipBit(t, disk, path, at, rng.IntN(8)) }
+		}
+		start := func(damage func(vfs.FS)) error {
 			c.nodes[2].fs = disk.CrashClone(all)
-			if flipAt >= 0 {
-				flipBit(t, c.nodes[2].fs, path, flipAt, rng.IntN(8))
-			}
+			damage(c.nodes[2].fs)
 			c.start(2)
 			defer c.stop(2)
 			defer time.Sleep(time.Second) // dragonboat reads the file on a goroutine of its own
 			return c.hostOf(2).StartReplica(t.Context(), ReplicaSpec{Group: base.ShardID(0).OwnGroup(), Replica: 3})
 		}
-		if err := start(-1); err != nil {
+		if err := start(func(vfs.FS) {}); err != nil {
 			t.Errorf("a sound file of %d bytes: %v", size, err)
 		}
+		if err := start(func(disk vfs.FS) { _ = disk.Remove(path) }); !errors.Is(err, base.ErrCorrupt) {
+			t.Errorf("without the file of %d bytes: %v", size, err)
+		}
 		for _, at := range []int64{1, 1024, size - 17, 1024 + rng.Int64N(size-1024-16)} {
-			if err := start(at); !errors.Is(err, base.ErrCorrupt) {
+			if err := start(flip(at)); !errors.Is(err, base.ErrCorrupt) {
 				t.Errorf("byte %d of %d: %v", at, size, err)
 			}
 		}
 		for range 4 {
 			at := rng.Int64N(64) // the header
-			if err := start(at); err != nil && !errors.Is(err, base.ErrCorrupt) {
+			if err := start(flip(at)); err != nil && !errors.Is(err, base.ErrCorrupt) {
 				t.Errorf("byte %d of %d: %v", at, size, err)
 			}
 		}

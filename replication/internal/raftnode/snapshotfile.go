@@ -31,9 +31,12 @@ const (
 // partition, replica, entry and file.
 const snapshotPathParts = 5
 
+// hasFile reports whether dragonboat reads a file for a snapshot.
+func hasFile(snap raftpb.Snapshot) bool { return snap.Filepath != "" && !snap.Dummy }
+
 // snapshotFile returns the path and the size of the file of a snapshot in the directory of a node; "" if there is none.
 func snapshotFile(fsys storage.FS, dir string, snap raftpb.Snapshot) (path string, size int64, _ error) {
-	if snap.Filepath == "" || snap.Dummy {
+	if !hasFile(snap) {
 		return "", 0, nil
 	}
 	// The directory may have had another name then.
@@ -57,12 +60,15 @@ func HasReceivedSnapshot(fsys storage.FS, dir string, snap raftpb.Snapshot) (boo
 	return size > emptySnapshotBytes, err
 }
 
-// checkSnapshotFile returns an ErrCorrupt if the file of a snapshot is damaged. dragonboat reads the file when the replica
+// checkSnapshotFile returns an ErrCorrupt if the file of a snapshot is damaged or missing. dragonboat reads the file when the replica
 // starts, and would end the process.
 func checkSnapshotFile(fsys storage.FS, dir string, snap raftpb.Snapshot) error {
 	path, size, err := snapshotFile(fsys, dir, snap)
-	if err != nil || path == "" {
+	if err != nil || !hasFile(snap) {
 		return err
+	}
+	if path == "" {
+		return fmt.Errorf("%w: the snapshot %s is missing; remove this replica and add the node anew", base.ErrCorrupt, snap.Filepath)
 	}
 	sound := false
 	f, err := fsys.Open(path)
