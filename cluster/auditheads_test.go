@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
@@ -18,6 +19,7 @@ type heads struct {
 	seq   uint64
 	known map[string]uint64 // of other nodes
 	wrong []string
+	full  bool // it records nothing
 }
 
 func hashOf(seq uint64) string { return fmt.Sprintf("%064x", seq) }
@@ -32,6 +34,9 @@ func (a *heads) Head() (uint64, string) {
 func (a *heads) Anchor(node string, seq uint64, hash string) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if a.full {
+		return base.ErrAuditUnavailable
+	}
 	a.known[node] = max(a.known[node], seq)
 	if hash != hashOf(seq) {
 		a.wrong = append(a.wrong, fmt.Sprintf("%s: %d %s", node, seq, hash))
@@ -81,6 +86,31 @@ func TestAuditHeadsAreExchanged(t *testing.T) {
 	} {
 		if err := c.handleAuditHead(request); !errors.Is(err, base.ErrInvalid) {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// A member that fails does not cost a turn: the next one records the head.
+func TestAuditHeadPassesOverAMember(t *testing.T) {
+	if testkit.Simulate(t, TestAuditHeadPassesOverAMember) {
+		return
+	}
+	h := newHarness(t)
+	own, witness := &heads{known: map[string]uint64{}}, &heads{known: map[string]uint64{}}
+	h.audit = func(node string) Audit {
+		return map[string]*heads{"node-0": own, "node-1": witness, "node-2": {full: true}}[node]
+	}
+	h.grow(3, 1)
+	recorded := func() uint64 {
+		witness.mu.Lock()
+		defer witness.mu.Unlock()
+		return witness.known["node-0"]
+	}
+	for turn := range 6 {
+		before := recorded()
+		time.Sleep(auditHeadInterval + time.Second)
+		if recorded() == before {
+			t.Errorf("no head was recorded in turn %d", turn)
 		}
 	}
 }
