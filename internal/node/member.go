@@ -98,6 +98,7 @@ func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Iden
 	}
 	if m.cluster, err = cluster.Open(ctx, cfg); err == nil {
 		m.peers.cluster.Store(m.cluster)
+		m.peers.warnOfOtherName(m.cluster.NodeID(), n.cfg.Logger)
 	}
 	return err
 }

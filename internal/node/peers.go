@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/x509"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,7 @@ type peers struct {
 	// domain is the cluster that certificates have to name, if they name any.
 	domain  string
 	require bool                            // they have to
+	named   string                          // the node that the certificate of this node names; "" if none
 	cluster atomic.Pointer[cluster.Cluster] // nil while it is looked for
 	// shown has a validity by node, that of the certificate which the node has shown last: as many as the CA has signed.
 	shown sync.Map
@@ -41,7 +43,7 @@ func newPeers(cc *ClusterConfig, id *string) (*peers, error) {
 	case err != nil:
 		return nil, err
 	case found:
-		p.domain = domain
+		p.domain, p.named = domain, node
 	}
 	if !p.require {
 		return p, nil
@@ -51,6 +53,14 @@ func newPeers(cc *ClusterConfig, id *string) (*peers, error) {
 		return nil, fmt.Errorf("%w: RequireNodeID: the certificate of this node has to name it, with the URI %s", base.ErrInvalid, security.NodeURI(p.domain, *id))
 	}
 	return p, nil
+}
+
+// warnOfOtherName logs that the certificate of this node names another one. Removals are recorded by node id.
+func (p *peers) warnOfOtherName(id string, logger *slog.Logger) {
+	if p.named != "" && p.named != id {
+		logger.Warn("the certificate of this node names another node, so it stays valid if this node is removed; "+
+			"issue one for the id of this node", "node", id, "certificate", p.named)
+	}
 }
 
 // verify returns why the owner of a certificate is not let in.

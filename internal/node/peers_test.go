@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -9,12 +10,14 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
+	"log/slog"
 	"math/big"
 	"net"
 	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -157,5 +160,26 @@ func TestRequireNodeID(t *testing.T) {
 	}
 	if err := refused(t, guarded("two", nameless, first.member.cluster.Address())); !errors.Is(err, base.ErrUnavailable) {
 		t.Errorf("a nameless node: %v", err)
+	}
+}
+
+// A removal cannot shut out a certificate that has another name than its node, and the log says so.
+func TestCertificateWithAnotherName(t *testing.T) {
+	t.Parallel()
+	ca, err := security.NewDevCA(filepath.Join(t.TempDir(), "certs"), "bank")
+	if err != nil {
+		t.Fatal(err)
+	}
+	named := signed(t, ca, time.Now().Add(-time.Hour), security.NodeURI("bank", "one"))
+	for id, want := range map[string]bool{"one": false, "two": true, "": true} {
+		var log bytes.Buffer
+		cfg := guarded(id, named)
+		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		if err := openTest(t, cfg).Close(); err != nil {
+			t.Fatal(err)
+		}
+		if warned := strings.Contains(log.String(), "names another node"); warned != want {
+			t.Errorf("node %q: warned is %v, want %v", id, warned, want)
+		}
 	}
 }
