@@ -13,7 +13,8 @@ import (
 // [WithRequestID] may be given: a repetition returns the first sum.
 //
 // In a cluster that is being upgraded from a version without Add it gives [ErrUnavailable], until the last node is newer.
-// So do Touch, [ExpiresAt] and [KeepTTL]. Older versions cannot open a directory in which they were used.
+// So do Touch, [ExpiresAt] and [KeepTTL]. Older versions cannot open the directories of a cluster in which they were used,
+// nor that of a node by itself after an Add with a request id.
 func (c *Cache) Add(ctx context.Context, key Key, delta int64, opts ...WriteOption) (int64, Version, error) {
 	if ctx == nil {
 		return 0, 0, refused("add", key, errNilContext())

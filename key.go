@@ -42,10 +42,11 @@ func K(primary, secondary string) Key { return base.K(primary, secondary) }
 func ParseKey(s string) (Key, error) { return base.ParseKey(s) }
 
 // Version is the commit timestamp of a write in microseconds since the Unix
-// epoch. Versions of one shard rise strictly and never repeat: not after a
-// delete, an expiry or a restore. 0 stands for an absent key. A Version fits
-// the integers of a JSON number. Its method Time returns the commit time in
-// UTC, the zero Time for version 0.
+// epoch. Versions of one shard rise strictly and never repeat, not even after
+// a delete or an expiry. After a restore they are higher than those in the
+// backup, and than those that were lost unless a clock was ahead. 0 stands for
+// an absent key. A Version fits the integers of a JSON number. Its method Time
+// returns the commit time in UTC, the zero Time for version 0.
 //
 //	type Version uint64
 //

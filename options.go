@@ -228,7 +228,7 @@ type TLSOptions struct {
 	KeyFile string
 	// CAFile has the CAs in PEM that sign the certificates of nodes: whoever
 	// has a certificate of one of them is let in, unless it names another cluster
-	// or a node that was removed. Take a CA that signs nothing else. All three files
+	// or the NodeID of a node that was removed. Take a CA that signs nothing else. All three files
 	// may be replaced while the node runs: it reads them again within 30 s.
 	CAFile string
 	// Provider returns the certificates instead of the files, for those that
@@ -302,7 +302,7 @@ type ObserveOptions struct {
 }
 
 // AlertOptions are the limits from which a cache raises alerts about its own state. Zero stands for the default, a negative
-// number for never:
+// number for never, except in For:
 //
 //	type AlertOptions struct {
 //		// For is the time for which a limit has to be exceeded before there is an alert; 0 = 5 minutes.
