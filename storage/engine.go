@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/storage/internal/engine"
 )
 
 // How the engine is tuned.
@@ -21,10 +22,6 @@ const (
 	// beside the blocks: the engine takes the memory of memtables out of the
 	// cache, and without this room two of them could leave nothing for blocks.
 	memTablesInCache = 2
-	// compactL0 is how many sublevels of L0, doubled, make the engine compact it. Each
-	// time it rewrites what lies below, up to 20 MB, and a store without a log flushes
-	// small memtables whenever a replica goes. More would slow reads down.
-	compactL0 = 8
 	// memTablesInBase is how many memtables fit into the level below L0. It takes them all at once when L0 is compacted, and
 	// is rewritten each time: if it had room for one, twice as much would be written in all.
 	memTablesInBase, minBaseBytes = 4, 64 << 20
@@ -47,7 +44,7 @@ func engineOptions(cfg Config, cache *pebble.Cache) *pebble.Options {
 		DisableWAL:                  cfg.Durability == Volatile,
 		MemTableSize:                uint64(cfg.MemTableBytes),
 		MemTableStopWritesThreshold: memTablesBeforeStall,
-		L0CompactionThreshold:       compactL0,
+		L0CompactionThreshold:       2 * engine.CompactSublevels, // it counts each twice
 		L0StopWritesThreshold:       neverStallL0,
 		LBaseMaxBytes:               max(minBaseBytes, memTablesInBase*cfg.MemTableBytes),
 		FormatMajorVersion:          pebble.FormatValueSeparation, // a newer engine must not make it newer by itself

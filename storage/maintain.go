@@ -159,7 +159,7 @@ func (s *Store) watchL0() {
 		return
 	}
 	l0 := s.metrics.Read().Levels[0]
-	if s.pace.Adapt(time.Now(), &l0, s.cfg.MemTableBytes) {
+	if s.pace.Adapt(time.Now(), s.db, &l0, s.cfg.MemTableBytes) {
 		s.cfg.Logger.Info("writes wait for compactions", "sublevels", l0.Sublevels)
 	}
 }

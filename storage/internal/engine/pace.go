@@ -11,10 +11,13 @@ import (
 )
 
 const (
-	// StallSublevels is how many sublevels L0 may have before writes wait, since every read looks into each of them. They go on
-	// once there are resumeSublevels.
+	// CompactSublevels is how many sublevels of L0 make the engine compact it. Each time it rewrites what lies below, up to 20 MB,
+	// and a store without a log flushes small memtables whenever a replica goes. More would slow reads down.
+	CompactSublevels = 4
+	// StallSublevels is how many sublevels of L0 may be due before writes wait, since every read looks into each of them.
+	// They go on once there are resumeSublevels.
 	StallSublevels, resumeSublevels = 40, 38
-	// l0SlowFrom is how many sublevels L0 may have before writes are slowed down. With l0Balance of them they are as fast as
+	// l0SlowFrom is how many may be due before writes are slowed down. With l0Balance of them writes are as fast as
 	// compactions, and for each l0Doubles less or more twice or half as fast.
 	l0SlowFrom, l0Balance, l0Doubles = 8, 14, 4
 	// smallFlush is the part of a memtable that a flush has at least to count as a sublevel. A replica flushes before its
@@ -41,6 +44,7 @@ type Pace struct {
 	stalls atomic.Int64
 
 	// The goroutine that calls Adapt has the rest.
+	depth     depth
 	at        time.Time     // of the last measurement; zero: compactions had little to do
 	compacted int64         // bytes that had left L0
 	speed     float64       // at which they do, in bytes a second
@@ -48,12 +52,13 @@ type Pace struct {
 }
 
 // Adapt looks at the state of L0, and reports whether writes begin to wait.
-func (p *Pace) Adapt(now time.Time, l0 *pebble.LevelMetrics, memTableBytes int64) (stalls bool) {
-	p.delay.Store(p.delayAt(now, l0, memTableBytes))
+func (p *Pace) Adapt(now time.Time, db *pebble.DB, l0 *pebble.LevelMetrics, memTableBytes int64) (stalls bool) {
+	due := p.depth.due(db, l0)
+	p.delay.Store(p.delayAt(now, l0, due, memTableBytes))
 	switch {
-	case l0.Sublevels <= resumeSublevels:
+	case due <= resumeSublevels:
 		p.End()
-	case l0.Sublevels >= StallSublevels && p.stall.Load() == nil:
+	case due >= StallSublevels && p.stall.Load() == nil:
 		over := make(chan struct{})
 		p.stall.Store(&over)
 		p.stalls.Add(1)
@@ -91,9 +96,9 @@ func (p *Pace) Wait(bytes int, closing, failed <-chan struct{}, syncs *diskio.Sy
 	}
 }
 
-// delayAt returns the delay at a state of L0.
-func (p *Pace) delayAt(now time.Time, l0 *pebble.LevelMetrics, memTableBytes int64) int64 {
-	full := min(float64(l0.Sublevels), smallFlush*float64(l0.TablesSize)/float64(memTableBytes))
+// delayAt returns the delay at a state of L0, of which so many sublevels are due.
+func (p *Pace) delayAt(now time.Time, l0 *pebble.LevelMetrics, due float64, memTableBytes int64) int64 {
+	full := min(due, smallFlush*float64(l0.TablesSize)/float64(memTableBytes))
 	if full <= l0SlowFrom/2 {
 		p.at = time.Time{}
 	} else {
