@@ -83,8 +83,8 @@ type Remains struct {
 // is an error.
 //
 // The directories in from are not changed, so Recover may be called again with others. Recover
-// needs room for another copy of the data. A directory that is damaged is used as far as it
-// is sound, and the report says so. A directory that does not exist, is no data directory, is of another
+// needs room for another copy of the data. Of a directory that is damaged it uses the raft groups
+// whose data are sound, and the report says so. A directory that does not exist, is no data directory, is of another
 // cluster or of a node by itself gives [ErrInvalid]; a directory that a node has open gives
 // [ErrInUse]; if there are shards that no directory has, the error is [ErrUnavailable]. After
 // an error, or when ctx ends, opts.Dir is as it was.

@@ -20,6 +20,23 @@ import (
 // their directories and the versions of the keys.
 func closedCluster(t *testing.T, ctx context.Context) (dirs []string, versions map[string]cache.Version) {
 	t.Helper()
+	versions = map[string]cache.Version{}
+	dirs = closedAfter(t, ctx, func(nodes []*cache.Cache) {
+		for i := range 100 {
+			key := fmt.Sprint("k", i)
+			v, err := nodes[i%3].Put(ctx, cache.K(key, ""), []byte(key))
+			if err != nil {
+				t.Fatal(err)
+			}
+			versions[key] = v
+		}
+	})
+	return dirs, versions
+}
+
+// closedAfter makes a cluster of three nodes, closes them after work, and returns their directories.
+func closedAfter(t *testing.T, ctx context.Context, work func(nodes []*cache.Cache)) (dirs []string) {
+	t.Helper()
 	var nodes []*cache.Cache
 	var peers []string
 	net := newNetwork(t)
@@ -32,20 +49,12 @@ func closedCluster(t *testing.T, ctx context.Context) (dirs []string, versions m
 		shards, err := nodes[0].Admin().Shards(ctx)
 		return err == nil && !slices.ContainsFunc(shards, func(s cache.ShardInfo) bool { return len(s.Replicas) < 3 || s.State != "serving" })
 	})
-	versions = map[string]cache.Version{}
-	for i := range 100 {
-		key := fmt.Sprint("k", i)
-		v, err := nodes[i%3].Put(ctx, cache.K(key, ""), []byte(key))
-		if err != nil {
-			t.Fatal(err)
-		}
-		versions[key] = v
-	}
+	work(nodes)
 	for _, c := range nodes[1:] {
 		_ = c.Close()
 	}
 	_ = nodes[0].Close()
-	return dirs, versions
+	return dirs
 }
 
 // One directory of three is enough to go on, alone and with new peers; directories that are no

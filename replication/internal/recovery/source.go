@@ -38,6 +38,7 @@ type replica struct {
 	last         uint64               // newest entry of the log, or data
 	term         uint64               // of that entry; 0 if it is not known
 	cut          bool                 // the log is damaged behind last
+	unsound      bool                 // the data have turned out to be damaged
 }
 
 // openSource opens a directory. One that is damaged is no error, but a source with a
@@ -94,6 +95,10 @@ func (s *source) replicas() ([]*replica, error) {
 		return nil, nil
 	}
 	groups, err := kvfsm.GroupsIn(s.store.Snapshot, s.store.Identity().Shards)
+	if errors.Is(err, base.ErrCorrupt) {
+		s.Problem = err.Error()
+		return nil, nil
+	}
 	if err != nil {
 		return nil, err
 	}
