@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -161,4 +162,34 @@ func smallDisk(t *testing.T) string {
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
 	return dir
+}
+
+// Room is made as the manual says, by moving all files but the newest away, and the chain goes on.
+func TestAuditGoesOnAfterItsFilesWereMoved(t *testing.T) {
+	ctx, dir, archive := testkit.Context(t), filepath.Join(smallDisk(t), "audit"), t.TempDir()
+	opts := cache.Options{Dir: t.TempDir(), Shards: 1, Security: cache.SecurityOptions{Audit: cache.AuditOptions{Dir: dir, Strict: true}}}
+	c := open(t, opts)
+	for err := error(nil); err == nil; {
+		_, err = c.Put(ctx, cache.K(strings.Repeat("a", 1000), ""), nil)
+	}
+	for _, err := c.Put(ctx, cache.K("a", ""), nil); err == nil; {
+		_, err = c.Put(ctx, cache.K("a", ""), nil)
+	}
+	_ = c.Close()
+	files, err := filepath.Glob(filepath.Join(dir, "audit-*"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range files[:len(files)-1] {
+		data, err := os.ReadFile(path)
+		if err := errors.Join(err, os.WriteFile(filepath.Join(archive, filepath.Base(path)), data, 0o600), os.Remove(path)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := open(t, opts).Close(); err != nil {
+		t.Fatal(err)
+	}
+	if report, err := cache.VerifyAudit(ctx, archive, dir); err != nil || len(report.Problems) > 0 {
+		t.Errorf("%q, %v", report.Problems, err)
+	}
 }

@@ -426,6 +426,22 @@ func TestFileWithoutRecords(t *testing.T) {
 	}
 }
 
+// The chain does not begin anew, unasked, because the only file that is left has no record.
+func TestOnlyFileHasNoRecord(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, fileName("n", 3)), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	l, err := Open(config(dir, "n"))
+	if err == nil {
+		l.Close()
+	}
+	if !errors.Is(err, base.ErrCorrupt) {
+		t.Error(err)
+	}
+}
+
 // TestFileRemoved: records do not go on into a file that is gone. The audit says so, goes on
 // in another file, and Verify names the gap.
 func TestFileRemoved(t *testing.T) {

@@ -117,6 +117,10 @@ func (f *file) findEnd() error {
 			}
 			continue
 		}
+		if _, first, _ := parseName(name); size == 0 && first > 1 {
+			return fmt.Errorf("%w: %s has no record; put back the file before it, or move it away, and the audit begins anew",
+				base.ErrCorrupt, filepath.Join(f.dir, name))
+		}
 		if size == 0 {
 			return nil
 		}
@@ -276,7 +280,7 @@ func (f *file) write(lines []byte, end head) error {
 	return nil
 }
 
-// create begins the next file. One that a failure left without a record is used again.
+// create begins the next file.
 func (f *file) create() (err error) {
 	f.path = filepath.Join(f.dir, fileName(f.node, f.head.seq+1))
 	if f.f, err = os.OpenFile(f.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600); err != nil {
@@ -293,9 +297,13 @@ func (f *file) create() (err error) {
 	return nil
 }
 
-// drop closes the file, so that the next write makes another.
+// drop closes the file, so that the next write makes another. One without a record is removed: the newest file has the end of
+// the chain, and may be the only one that is left here.
 func (f *file) drop() error {
 	err := f.f.Close()
+	if f.size == 0 {
+		_ = os.Remove(f.path) // else create uses it again, or findEnd removes it
+	}
 	f.f, f.dirty = nil, false
 	return err
 }
