@@ -671,3 +671,30 @@ func TestSlowWatchEndsWithItsToken(t *testing.T) {
 		t.Errorf("after %v: %v", time.Since(began), err)
 	}
 }
+
+// The right to make backups is none to spoil them, nor to pass one off as that of a schedule.
+func TestBackupLeavesOthersAlone(t *testing.T) {
+	t.Parallel()
+	c, ctx, root := open(t, cache.Options{Shards: 2}), testkit.Context(t), t.TempDir()
+	if err := c.Admin().PutRole(ctx, cache.Role{Name: "job", Rules: []cache.Rule{{Range: cache.All(), Allow: cache.MayBackup}}}); err != nil {
+		t.Fatal(err)
+	}
+	s, err := c.AsPrincipal(ctx, cache.Principal{Name: "job", Roles: []string{"job"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	backup := func(name string) (err error) {
+		for _, err = range s.Admin().Backup(ctx, root+"/"+name) {
+		}
+		return err
+	}
+	if err := backup("monday"); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"monday/evening", "monday/a/b", "auto-20260101T000000Z/.", "auto-20260102T000000Z/x/.."} {
+		wantError(t, name, backup(name), cache.ErrInvalid)
+	}
+	if err := cache.VerifyBackup(ctx, filepath.Join(root, "monday")); err != nil {
+		t.Error(err)
+	}
+}

@@ -264,8 +264,11 @@ func (n *Node) backup(ctx context.Context, dir string, roles bool, progress func
 	if err := apart(n.cfg.Dir, dir); err != nil {
 		return err
 	}
+	if err := notInABackup(dir); err != nil {
+		return err
+	}
 	// Such a backup counts among those that a schedule keeps, so older ones would be removed for it.
-	if name := filepath.Base(dir); backups.Scheduled(name) && n.mayManage("removebackup") != nil {
+	if name := filepath.Base(resolved(dir)); backups.Scheduled(name) && n.mayManage("removebackup") != nil {
 		return fmt.Errorf("%w: names like %s are for the backups of a schedule; take another", base.ErrInvalid, name)
 	}
 	keys, lacking := n.backupKeys(ctx)

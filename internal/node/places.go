@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
 )
 
@@ -23,6 +24,16 @@ func apart(data, backup string) error {
 		return fmt.Errorf("%w: the backup %s lies in the data directory %s; name a directory outside of it", base.ErrInvalid, backup, data)
 	case Inside(d, b):
 		return fmt.Errorf("%w: the data directory %s lies in the backup %s; name a directory outside of it", base.ErrInvalid, data, backup)
+	}
+	return nil
+}
+
+// notInABackup refuses a place for a backup inside of another one, which could not be restored then.
+func notInABackup(dir string) error {
+	for at := resolved(dir); at != filepath.Dir(at); {
+		if at = filepath.Dir(at); backups.Shards(at) > 0 {
+			return fmt.Errorf("%w: %s lies in the backup %s; name a directory outside of it", base.ErrInvalid, dir, at)
+		}
 	}
 	return nil
 }
