@@ -219,14 +219,20 @@ func TestConditionsBesideADeleteRangeOp(t *testing.T) {
 		if !errors.Is(err, cache.ErrVersionMismatch) || !errors.As(results[1].Err, &found) || found.Have != v || results[0].Err == nil {
 			t.Errorf("%s: %v, %v", name, results, err)
 		}
+		if results[0].Culprit || !results[1].Culprit {
+			t.Errorf("%s: the culprits of %+v", name, results)
+		}
 	}
 	_, err = c.MultiPut(ctx, []cache.Op{wipe, cache.PutOp(count, nil), cache.PutOp(count, nil)})
 	wantError(t, "a key that is written twice", err, cache.ErrInvalid)
-	_, err = c.MultiPut(ctx, []cache.Op{wipe, cache.TouchOp(count, cache.TTL(time.Hour))})
+	results, err := c.MultiPut(ctx, []cache.Op{wipe, cache.PutOp(frozen, nil), cache.TouchOp(count, cache.TTL(time.Hour))})
 	wantError(t, "a touch of a key that the batch deletes", err, cache.ErrNotFound)
+	if results[1].Culprit || !results[2].Culprit {
+		t.Errorf("the culprits of %+v", results)
+	}
 	compare(t, c, map[cache.Key]string{frozen: "yes", count: "5"})
 
-	results, err := c.MultiPut(ctx, []cache.Op{wipe, cache.CheckOp(frozen, v), cache.AddOp(count, 2, cache.IfVersion(v))})
+	results, err = c.MultiPut(ctx, []cache.Op{wipe, cache.CheckOp(frozen, v), cache.AddOp(count, 2, cache.IfVersion(v))})
 	if err != nil || results[1].Version != v || results[2].Sum != 2 || results[2].Version <= v {
 		t.Error(results, err)
 	}

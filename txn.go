@@ -71,7 +71,10 @@ func resolveOps(ops []Op) ([]base.Write, error) {
 //		Version Version // of a put: the new one; of a delete: the removed one; of a check: the one found
 //		Err     error   // nil if the operation was applied
 //		Sum     int64   // of an add: the sum; with ErrBounds the number as it is
+//		Culprit bool    // it is a reason why its atomic batch was refused
 //	}
+//
+// All operations of a refused batch have an Err. That of a culprit is its own; the others repeat the error of the batch.
 type Result = base.Result
 
 // Tx is a transaction inside [Cache.View] or [Cache.Update]. A transaction buffers

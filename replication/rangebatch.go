@@ -18,11 +18,14 @@ type RangeBatch struct {
 	tx   *Tx     // of the last run
 	at   []int   // for each of Writes, its index in tx.writes
 	sums []int64 // for each of Writes, the sum of an add to a key of the ranges
+	// unsettled is the one of Writes that has ended the last run, as it fails on a key of the ranges; nil if none has.
+	unsettled *base.Write
 }
 
 // Run is the function of the Update.
 func (b *RangeBatch) Run(tx *Tx) error {
 	b.tx, b.at, b.sums = tx, make([]int, len(b.Writes)), make([]int64, len(b.Writes))
+	b.unsettled = nil
 	if len(b.Writes) > 0 {
 		if err := tx.limits.CheckWrites(b.Writes); err != nil {
 			return err
@@ -41,6 +44,7 @@ func (b *RangeBatch) Run(tx *Tx) error {
 		var err error
 		if _, deleted := tx.written[w.Key]; deleted && !w.Settled() {
 			if w, b.sums[i], err = w.Settle(nil); err != nil {
+				b.unsettled = &b.Writes[i]
 				return &base.Error{Key: b.Writes[i].Key, Outcome: base.OutcomeNotApplied, Err: err}
 			}
 		}
@@ -61,11 +65,10 @@ func (b *RangeBatch) Results(version base.Version, err error) []base.Result {
 	decided := b.decided(err)
 	for i := range b.Writes {
 		w := &b.Writes[i]
-		result := base.Result{Key: w.Key, Err: err}
+		result := base.Result{Key: w.Key, Err: err, Culprit: err != nil && w == b.unsettled}
 		switch {
 		case decided != nil:
-			result.Version, result.Err = decided[b.at[i]].Version, decided[b.at[i]].Err
-			if result.Sum = decided[b.at[i]].Sum; err == nil {
+			if result = decided[b.at[i]]; err == nil {
 				result.Sum += b.sums[i] // one of the two is 0
 			}
 		case err == nil && w.Stores():

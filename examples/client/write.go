@@ -184,6 +184,7 @@ type resultJSON struct {
 	Version cache.Version `json:"version"`
 	Sum     int64         `json:"sum"`
 	Error   *errorJSON    `json:"error"`
+	Culprit bool          `json:"culprit"`
 }
 
 // MultiPut applies a batch, as cache.Cache.MultiPut does. With cache.Independent a batch has
@@ -259,7 +260,7 @@ func newOpJSON(w *cache.WriteRequest) opJSON {
 func (q *request) results(in []resultJSON) []cache.Result {
 	results := make([]cache.Result, len(in))
 	for i := range in {
-		results[i].Version, results[i].Sum = in[i].Version, in[i].Sum
+		results[i] = cache.Result{Version: in[i].Version, Sum: in[i].Sum, Culprit: in[i].Culprit}
 		if i < len(q.writes) {
 			results[i].Key = q.writes[i].Key
 		}

@@ -123,7 +123,7 @@ func oneCall(ctx context.Context, s keyed, key cache.Key, rng *rand.Rand) (strin
 func outcomes(results []cache.Result) string {
 	var b strings.Builder
 	for _, r := range results {
-		fmt.Fprintf(&b, "%v %v %s; ", r.Key, r.Version != 0, kindOf(r.Err))
+		fmt.Fprintf(&b, "%v %v %s %v; ", r.Key, r.Version != 0, kindOf(r.Err), r.Culprit)
 	}
 	return b.String()
 }

@@ -135,6 +135,7 @@ type resultJSON struct {
 	Version uint64     `json:"version"`
 	Sum     *int64     `json:"sum,omitempty"` // of an add
 	Error   *errorJSON `json:"error,omitempty"`
+	Culprit bool       `json:"culprit,omitempty"` // it is a reason why its atomic batch was refused
 }
 
 // batchJSON is the answer to a batch.
@@ -166,7 +167,7 @@ func (s *server) multiPut(w http.ResponseWriter, r *http.Request) error {
 		}
 		results, err := s.storeOf(r).MultiPut(ctx, ops, opts...)
 		if err != nil {
-			return nil, failed(err, numberOf(ops, results), results...)
+			return nil, failed(err, numberOf(results), results...)
 		}
 		if repeated {
 			return batchJSON{Results: resultsJSON(results), Repeated: true}, nil
@@ -287,14 +288,10 @@ func (o *opJSON) options() (opts []cache.WriteOption, err error) {
 	return opts, nil
 }
 
-// numberOf returns the number that the first add found whose sum would be out of bounds. The errors of operations that have not
-// failed by themselves match ErrBounds too.
-func numberOf(ops []cache.Op, results []cache.Result) int64 {
-	for i, res := range results {
-		if !errors.Is(res.Err, cache.ErrBounds) || strings.Contains(res.Err.Error(), "as another operation of the batch") {
-			continue
-		}
-		if asked, err := cache.DescribeOps(ops[i]); err == nil && asked[0].Kind == "add" {
+// numberOf returns the number that the first add found whose sum would be out of bounds.
+func numberOf(results []cache.Result) int64 {
+	for _, res := range results {
+		if res.Culprit && errors.Is(res.Err, cache.ErrBounds) {
 			return res.Sum
 		}
 	}
@@ -317,7 +314,7 @@ func sumsJSON(ops []cache.Op, results []cache.Result) []resultJSON {
 func resultsJSON(results []cache.Result) []resultJSON {
 	out := make([]resultJSON, len(results))
 	for i, res := range results {
-		out[i] = resultJSON{Key: res.Key.String(), Version: uint64(res.Version)}
+		out[i] = resultJSON{Key: res.Key.String(), Version: uint64(res.Version), Culprit: res.Culprit}
 		if res.Err != nil {
 			body, _ := describe(failed(res.Err, res.Sum), true)
 			out[i].Error = &body

@@ -89,6 +89,7 @@ type Result struct {
 	Version Version // of a put: the new one; of a delete: the removed one; of a check: the one found
 	Err     error   // nil if the operation was applied
 	Sum     int64   // of an add: the sum; with ErrBounds the number as it is
+	Culprit bool    // it is a reason why its atomic batch was refused
 }
 
 // ReadOptions are the resolved options of one read.

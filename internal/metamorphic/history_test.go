@@ -354,6 +354,7 @@ func (h *history) multiWrite(ctx context.Context, writes []base.Write, id base.R
 	want, applied := h.model.Apply(h.commit(version), writes...)
 	if err != nil {
 		h.compareRefusal(err, want)
+		h.compareCulprits(got, want)
 		return got
 	}
 	if !applied {
@@ -371,6 +372,19 @@ func (h *history) multiWrite(ctx context.Context, writes []base.Write, id base.R
 		h.newVersion(version, writes...)
 	}
 	return got
+}
+
+// compareCulprits checks that a refused batch names a reason, and no operation that the model would apply.
+func (h *history) compareCulprits(got, want []base.Result) {
+	named := false
+	for i, r := range got {
+		if named = named || r.Culprit; r.Culprit && want[i].Err == nil {
+			h.fail("operation %d is a culprit, the model accepts it", i)
+		}
+	}
+	if !named {
+		h.fail("a refused batch has no culprit: %+v", got)
+	}
 }
 
 // each runs a batch of independent puts.
@@ -419,7 +433,7 @@ func (h *history) request(ctx context.Context) {
 		h.fail("repetition: %v", err)
 	}
 	for i := range again {
-		if again[i].Version != first[i].Version || again[i].Sum != first[i].Sum {
+		if again[i].Version != first[i].Version || again[i].Sum != first[i].Sum || again[i].Culprit != first[i].Culprit {
 			h.fail("repetition: result %d is %+v, was %+v", i, again[i], first[i])
 		}
 	}
