@@ -131,7 +131,7 @@ func (g *groupLog) proposeForwarded(ctx context.Context, entry []byte) ([]byte, 
 	if err != nil {
 		return nil, err
 	}
-	rs, err := g.log.engine.Propose(g.client, entry, timeout)
+	rs, err := g.proposeHere(entry, timeout)
 	if err != nil {
 		if err := g.proposalError(&proposalBatch{entry: entry}, err); err != nil {
 			return nil, err

@@ -38,7 +38,7 @@ func (g *groupLog) propose(b *proposalBatch) ([]byte, error) {
 				return results, nil
 			}
 		}
-		rs, err := g.log.engine.Propose(g.client, b.entry, timeout)
+		rs, err := g.proposeHere(b.entry, timeout)
 		if err == nil {
 			result, ok := g.awaitDecision(context.Background(), rs, term, timeout)
 			if ok {
@@ -52,6 +52,14 @@ func (g *groupLog) propose(b *proposalBatch) ([]byte, error) {
 			g.Pause()
 		}
 	}
+}
+
+// proposeHere gives an entry to this node's raft, which leads the group.
+func (g *groupLog) proposeHere(entry []byte, timeout time.Duration) (*dragonboat.RequestState, error) {
+	if r := g.Replica.Load(); r != nil {
+		entry = r.Group.GiveWay(entry)
+	}
+	return g.log.engine.Propose(g.client, entry, timeout)
 }
 
 // awaitDecision waits for the result of a proposal to this node's raft, and records whether that has answered.

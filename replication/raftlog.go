@@ -72,12 +72,13 @@ func (l *raftLog) Propose(ctx context.Context, txn *logentry.Txn) error {
 
 // proposeSingle applies a transaction on the shards of one group, once no other has locks that it needs.
 func (l *raftLog) proposeSingle(ctx context.Context, txn *logentry.Txn) error {
-	for attempt := 1; ; attempt++ {
+	var met inflight.Conflicts
+	for {
 		err := l.proposeCommand(ctx, txn)
 		if err != nil || txn.Result.Status != logentry.StatusLocked {
 			return err
 		}
-		if err := l.txns.ResolveConflict(ctx, txn.Parts[txn.Result.Part].Shard, txn.Result.Owner, attempt); err != nil {
+		if err := l.txns.ResolveConflict(ctx, txn.Parts[txn.Result.Part].Shard, txn.Result.Owner, &met); err != nil {
 			return err
 		}
 	}

@@ -41,9 +41,9 @@ func (l *raftLog) coordinate(ctx context.Context, txn *logentry.Txn) error {
 	return l.txns.Apply(ctx, txn)
 }
 
-// lockReads locks what a transaction has read, until release is called or the locks expire. After an
+// lockReads locks what a transaction has read, until the locks are released or expire. After an
 // error nothing is locked.
-func (l *raftLog) lockReads(ctx context.Context, txn *logentry.Txn) (release func(), _ error) {
+func (l *raftLog) lockReads(ctx context.Context, txn *logentry.Txn) (*inflight.ReadLocks, error) {
 	if !l.coordinating.Enter() {
 		return nil, inflight.NotApplied(base.ErrClosed)
 	}

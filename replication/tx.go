@@ -9,7 +9,6 @@ import (
 	"iter"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication/internal/inflight"
@@ -44,10 +43,7 @@ type Tx struct {
 	newestRead   base.Version
 	inconsistent bool // a key of another node was read twice and had changed between
 
-	// locked is an earlier run of the function, whose reads are locked until lockDeadline; nil if
-	// nothing is locked.
-	locked       *Tx
-	lockDeadline time.Time
+	locked *lockedRun // nil if nothing is locked
 }
 
 // Guard decides what the function of a transaction may do. It is not asked about the conditions of

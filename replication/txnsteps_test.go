@@ -218,12 +218,13 @@ func TestDeadCoordinatorIsEndedByWriters(t *testing.T) {
 // proposeTest writes one key, wherever its shard is led.
 func (l *raftLog) proposeTest(ctx context.Context, w *base.Write) (*logentry.Result, error) {
 	txn := &logentry.Txn{Parts: []logentry.Part{{Shard: 2, Command: logentry.Command{Writes: []base.Write{*w}}}}}
-	for attempt := 1; ; attempt++ {
+	var met inflight.Conflicts
+	for {
 		err := l.proposeCommand(ctx, txn)
 		if err != nil || txn.Result.Status != logentry.StatusLocked {
 			return &txn.Result, err
 		}
-		if err := l.txns.ResolveConflict(ctx, 2, txn.Result.Owner, attempt); err != nil {
+		if err := l.txns.ResolveConflict(ctx, 2, txn.Result.Owner, &met); err != nil {
 			return nil, err
 		}
 	}

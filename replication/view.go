@@ -16,29 +16,55 @@ import (
 	"github.com/distributedcache/cache/replication/internal/transport"
 )
 
-// attemptsWithoutLocks is the number of optimistic attempts before View takes read locks.
-const attemptsWithoutLocks = 3
+const (
+	// attemptsWithoutLocks is the number of optimistic attempts before View takes read locks.
+	attemptsWithoutLocks = 3
+	// maxOutlasted is after how many runs that took longer than their locks View takes no more: they hold up writes in vain.
+	maxOutlasted = 2
+)
+
+// lockedRun is an earlier run of the function of a View, whose reads are locked while it runs again.
+type lockedRun struct {
+	*Tx
+	locks  *inflight.ReadLocks // nil if it has read nothing
+	since  base.Version        // nothing that is locked is newer
+	until  time.Time           // half the time of the locks is over
+	proven bool                // they were in force during all of the next run
+}
+
+// release ends the locks, if there are any.
+func (r *lockedRun) release(ctx context.Context) {
+	if r != nil {
+		r.locks.Release(ctx)
+	}
+}
 
 // View runs fn on a consistent state of all shards. Where a snapshot is not consistent, it validates
 // what fn has read, and runs fn again if anything has changed; attempts bounds that, 0 = the default.
 // After some attempts it locks what fn has read while fn runs again, so that other writes wait.
 func (h *Host) View(ctx context.Context, limits base.Limits, attempts int, fn func(*Tx) error) error {
 	attempts = cmp.Or(attempts, defaultAttempts)
-	release, since, locked := func() {}, base.Version(0), (*Tx)(nil)
-	defer func() { release() }()
+	since, locked, outlasted := base.Version(0), (*lockedRun)(nil), 0
+	defer func() { locked.release(ctx) }()
 	for attempt := 1; ; attempt++ {
+		began := time.Now()
 		changed, err := h.viewOnce(ctx, limits, since, locked, fn)
 		if changed == nil {
 			return err
 		}
-		if attempt == attempts {
-			return fmt.Errorf("%w: the values that were read kept changing in %d attempts", base.ErrConflict, attempts)
+		long := time.Since(began) >= inflight.ReadLockTimeout
+		if long && locked != nil {
+			outlasted++
 		}
-		release()
-		release, since, locked = func() {}, changed.newestRead, nil
-		if attempt >= attemptsWithoutLocks {
-			if unlock, at, err := h.lockReads(ctx, changed); err == nil {
-				release, since, locked = unlock, max(since, at), changed
+		lockable := !long && outlasted < maxOutlasted
+		if attempt == attempts {
+			return errKeptChanging(attempts, lockable)
+		}
+		locked.release(ctx)
+		since, locked = changed.newestRead, nil
+		if attempt >= attemptsWithoutLocks && lockable {
+			if locked = h.lockReads(ctx, changed); locked != nil {
+				since = max(since, locked.since)
 				continue
 			}
 		}
@@ -48,29 +74,41 @@ func (h *Host) View(ctx context.Context, limits base.Limits, attempts int, fn fu
 	}
 }
 
-// lockReads locks what a transaction has read, for a while or until release is called. Nothing of it
-// is newer than since. An error, such as too many reads, means that nothing is locked.
-func (h *Host) lockReads(ctx context.Context, tx *Tx) (release func(), since base.Version, err error) {
-	txn := tx.txn(base.TxOptions{})
-	if len(txn.Parts) == 0 {
-		return func() {}, 0, nil
+// errKeptChanging is the error of a View that has used up its attempts.
+func errKeptChanging(attempts int, lockable bool) error {
+	err := fmt.Errorf("%w: the values that were read kept changing in %d attempts", base.ErrConflict, attempts)
+	if !lockable {
+		return fmt.Errorf("%w, and writes wait for a View for at most %v: read less in one", err, inflight.ReadLockTimeout)
 	}
-	release, err = h.raft.lockReads(ctx, txn)
+	return err
+}
+
+// lockReads locks what a transaction has read, for a while. It returns nil if it cannot, such as with too many reads.
+func (h *Host) lockReads(ctx context.Context, tx *Tx) *lockedRun {
+	run, txn := &lockedRun{Tx: tx}, tx.txn(base.TxOptions{})
+	if len(txn.Parts) > 0 {
+		var err error
+		if run.locks, err = h.raft.lockReads(ctx, txn); err != nil {
+			return nil
+		}
+	}
 	for i := range txn.Parts {
-		since = max(since, txn.Parts[i].Result.Version)
+		run.since = max(run.since, txn.Parts[i].Result.Version)
 	}
-	return release, since, err
+	return run
 }
 
 // viewOnce runs fn once. It returns the transaction if what that has read was not consistent. Expiry
 // is judged by a time not before since, from when on the reads of locked do not change.
-func (h *Host) viewOnce(ctx context.Context, limits base.Limits, since base.Version, locked *Tx, fn func(*Tx) error) (changed *Tx, err error) {
+func (h *Host) viewOnce(ctx context.Context, limits base.Limits, since base.Version, locked *lockedRun, fn func(*Tx) error) (changed *Tx, err error) {
 	tx, err := h.newTx(ctx, limits, true, false)
 	if err != nil {
 		return nil, err
 	}
 	defer tx.close()
-	tx.locked, tx.lockDeadline = locked, time.Now().Add(inflight.LockTimeout/4) // half the time of the locks
+	if tx.locked = locked; locked != nil {
+		locked.until = time.Now().Add(inflight.ReadLockTimeout / 2)
+	}
 	tx.view.SetNow(max(tx.view.Now(), uint64(since)))
 	if again, err := tx.finishReadOnly(tx.run(fn)); !again {
 		return nil, err
@@ -102,7 +140,7 @@ func (tx *Tx) validateReads() (bool, error) {
 	// An item that was read here may have expired before another node was read, which then showed
 	// what was written, or removed, after that.
 	now := tx.newestRead
-	if !tx.readsLocked() {
+	if !tx.readsLocked() || time.Now().After(tx.locked.until) {
 		now = max(now, base.VersionAt(tx.h.Now()), tx.h.log.NewestVersion())
 	}
 	if tx.firstExpiry != 0 && several && tx.firstExpiry <= now {
@@ -126,9 +164,19 @@ func (tx *Tx) validateReads() (bool, error) {
 	return tx.validateOthers(others)
 }
 
-// readsLocked reports whether everything that the transaction has read is locked.
+// stayedLocked reports whether everything that the transaction has read was locked all the while, so that no key can have come
+// and gone. Then the keys that a watermark has risen for are others.
+func (tx *Tx) stayedLocked() bool {
+	if !tx.readsLocked() {
+		return false
+	}
+	tx.locked.proven = tx.locked.proven || tx.locked.locks.Held(tx.ctx)
+	return tx.locked.proven
+}
+
+// readsLocked reports whether locks were taken on everything that the transaction has read.
 func (tx *Tx) readsLocked() bool {
-	if tx.locked == nil || time.Now().After(tx.lockDeadline) {
+	if tx.locked == nil {
 		return false
 	}
 	for key := range tx.reads {
@@ -165,7 +213,7 @@ func (tx *Tx) validateLocal(parts []logentry.Part) (bool, error) {
 			return false, err
 		}
 		r := tx.h.Shards[shard].Replica()
-		if r == nil || cmd.ReadsAbsence() && (v.PendingDelete || r.Machine.NewestDeleted() > tx.view.Watermark(shard)) {
+		if r == nil || cmd.ReadsAbsence() && (v.PendingDelete || r.Machine.NewestDeleted() > tx.view.Watermark(shard)) && !tx.stayedLocked() {
 			return false, nil
 		}
 	}
@@ -187,7 +235,7 @@ func (tx *Tx) validateOthers(parts []logentry.Part) (bool, error) {
 	}
 	for i, a := range answers {
 		watermark, _ := tx.view.Watermarks.First(parts[i].Shard)
-		if !a.OK || (parts[i].Command.ReadsAbsence() && a.Version > watermark) {
+		if !a.OK || (parts[i].Command.ReadsAbsence() && a.Version > watermark && !tx.stayedLocked()) {
 			return false, nil
 		}
 	}

@@ -55,6 +55,12 @@ func (t CallTimeout) reason() error {
 	return fmt.Errorf("the call has no deadline of its own, and Limits.CallTimeout is %v", time.Duration(t))
 }
 
+// Over reports whether a call without a deadline that has waited since a time has to end.
+func (t CallTimeout) Over(ctx context.Context, since time.Time) bool {
+	_, bounded := ctx.Deadline()
+	return !bounded && t != 0 && time.Since(since) >= time.Duration(t)
+}
+
 // Bound returns a context that ends by the time at the latest which a call has without a
 // deadline.
 func (t CallTimeout) Bound(ctx context.Context) (context.Context, context.CancelFunc) {

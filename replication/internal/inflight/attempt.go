@@ -33,8 +33,8 @@ const (
 
 // run makes one attempt. The transaction has ended unless run returns a conflict; then all its
 // locks are released.
-func (a *attempt) run(ctx context.Context, then func(*attempt) error) (*conflict, error) {
-	for tries := 1; ; tries++ {
+func (a *attempt) run(ctx context.Context, met *Conflicts, then func(*attempt) error) (*conflict, error) {
+	for {
 		err := a.ask(ctx)
 		if anchor := &a.txn.Parts[a.txn.Anchor].Result; a.over(anchor) { // the other participants do not matter
 			a.startAbort(ctx)
@@ -54,7 +54,7 @@ func (a *attempt) run(ctx context.Context, then func(*attempt) error) (*conflict
 			a.abort(ctx)
 			return blocked, nil
 		default:
-			if err := a.ResolveConflict(ctx, blocked.shard, blocked.by, tries); err != nil {
+			if err := a.ResolveConflict(ctx, blocked.shard, blocked.by, met); err != nil {
 				a.startAbort(ctx)
 				return nil, err
 			}

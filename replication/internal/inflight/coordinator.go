@@ -15,6 +15,10 @@ import (
 // LockTimeout is how long a transaction may keep its locks before others may end it.
 const LockTimeout = 5 * time.Second
 
+// ReadLockTimeout is that for LockReads. It is shorter, which makes them older than transactions that begin with them: their
+// function has run in vain before.
+const ReadLockTimeout = LockTimeout / 2
+
 // Shards is how a coordinator reaches the shards. Its methods may be called
 // concurrently.
 type Shards interface {
@@ -42,21 +46,45 @@ type Shards interface {
 
 // Coordinator applies transactions on several shards. Its methods may be called
 // concurrently.
-type Coordinator struct{ Shards }
+type Coordinator struct {
+	Shards
+	// CallTimeout bounds how long a call without a deadline meets conflicts.
+	CallTimeout base.CallTimeout
+}
 
 // Apply decides a transaction on all its shards.
 func (c Coordinator) Apply(ctx context.Context, txn *logentry.Txn) error {
 	return c.gather(ctx, txn, logentry.StepPrepare, func(a *attempt) error { return a.conclude(ctx) })
 }
 
-// LockReads locks all keys and ranges that a transaction has read, until release is called or the
-// locks expire. After an error there are no locks.
-func (c Coordinator) LockReads(ctx context.Context, txn *logentry.Txn) (release func(), _ error) {
+// ReadLocks are the locks of LockReads. A nil *ReadLocks has none.
+type ReadLocks struct{ a *attempt }
+
+// LockReads locks all keys and ranges that a transaction has read, until they are released or
+// expire. After an error there are no locks.
+func (c Coordinator) LockReads(ctx context.Context, txn *logentry.Txn) (locks *ReadLocks, _ error) {
 	err := c.gather(ctx, txn, logentry.StepLockReads, func(a *attempt) error {
-		release = func() { a.startAbort(ctx) }
+		locks = &ReadLocks{a}
 		return nil
 	})
-	return release, err
+	return locks, err
+}
+
+// Release releases the locks.
+func (l *ReadLocks) Release(ctx context.Context) {
+	if l != nil {
+		l.a.startAbort(ctx)
+	}
+}
+
+// Held reports whether all locks were in force until the call, whatever the clocks say: others end them only after the anchor has
+// found them expired, and then it always does. That takes an entry in its log.
+func (l *ReadLocks) Held(ctx context.Context) bool {
+	if l == nil {
+		return false
+	}
+	res, err := l.a.Step(ctx, l.a.owner.Anchor, logentry.Step{Kind: logentry.StepExpire, Owner: l.a.owner})
+	return err == nil && res.Status == logentry.StatusPending
 }
 
 // gather locks the keys of a transaction on all its shards, and then calls then. It retries
@@ -64,20 +92,21 @@ func (c Coordinator) LockReads(ctx context.Context, txn *logentry.Txn) (release 
 func (c Coordinator) gather(ctx context.Context, txn *logentry.Txn, kind logentry.StepKind, then func(*attempt) error) error {
 	timeout, deadline := LockTimeout, base.Version(0)
 	if kind == logentry.StepLockReads {
-		timeout /= 2 // older than those that began just now: it has run in vain before
+		timeout = ReadLockTimeout
 	}
-	for tries := 1; ; tries++ {
+	var met Conflicts
+	for {
 		deadline = c.deadline(txn, timeout, deadline)
 		a := &attempt{Coordinator: c, txn: txn, kind: kind, parts: make([]participantState, len(txn.Parts)), owner: logentry.Owner{
 			Txn:      base.NewRequestID(),
 			Anchor:   txn.Parts[txn.Anchor].Shard,
 			Deadline: deadline,
 		}}
-		blocked, err := a.run(ctx, then)
+		blocked, err := a.run(ctx, &met, then)
 		if blocked == nil {
 			return err
 		}
-		if err := c.ResolveConflict(ctx, blocked.shard, blocked.by, tries); err != nil {
+		if err := c.ResolveConflict(ctx, blocked.shard, blocked.by, &met); err != nil {
 			return err
 		}
 	}
@@ -106,10 +135,22 @@ type conflict struct {
 	by    logentry.Owner
 }
 
+// Conflicts are those that one call has met. The zero value has none.
+type Conflicts struct {
+	count int
+	first time.Time
+}
+
 // ResolveConflict handles a transaction that has locked a key of a shard: it waits until the lock is
 // released, commits a transaction that is decided, or ends one that is past its deadline. Without an owner it
-// only waits. tries counts the conflicts of the caller.
-func (c Coordinator) ResolveConflict(ctx context.Context, shard base.ShardID, by logentry.Owner, tries int) error {
+// only waits.
+func (c Coordinator) ResolveConflict(ctx context.Context, shard base.ShardID, by logentry.Owner, met *Conflicts) error {
+	if met.count++; met.count == 1 {
+		met.first = time.Now()
+	}
+	if c.CallTimeout.Over(ctx, met.first) {
+		return NotApplied(fmt.Errorf("%w: other transactions were in the way: %w", base.ErrUnavailable, c.CallTimeout.Ended(ctx)))
+	}
 	if by != (logentry.Owner{}) {
 		if c.WaitReleased(ctx, shard, by) {
 			return nil
@@ -122,7 +163,7 @@ func (c Coordinator) ResolveConflict(ctx context.Context, shard base.ShardID, by
 			return nil
 		}
 	}
-	return Backoff(ctx, tries)
+	return Backoff(ctx, met.count)
 }
 
 // ResolveLock reads the outcome of a transaction from its anchor, and has the shard commit or abort

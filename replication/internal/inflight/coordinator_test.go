@@ -67,7 +67,7 @@ func TestConflictBesideADeadline(t *testing.T) {
 	txn := onTwo(base.NewRequestID(), base.Cond{})
 	txn.Parts = append(txn.Parts, logentry.Part{Shard: 2})
 	txn.Anchor = 2
-	if err := (Coordinator{s}).Apply(testkit.Context(t), txn); err != nil || txn.Result.Status != logentry.StatusConflict {
+	if err := (Coordinator{Shards: s}).Apply(testkit.Context(t), txn); err != nil || txn.Result.Status != logentry.StatusConflict {
 		t.Errorf("%+v, %v", txn.Result, err)
 	}
 	if slices.Contains(s.steps, logentry.StepRefuse) {
@@ -91,7 +91,7 @@ func TestAnchorIsAskedOnce(t *testing.T) {
 		}
 	}}
 	txn := onTwo(base.NewRequestID(), base.Cond{Kind: base.CondVersion})
-	err := (Coordinator{s}).Apply(testkit.Context(t), txn)
+	err := (Coordinator{Shards: s}).Apply(testkit.Context(t), txn)
 	if res := txn.Result; err != nil || res.Status != logentry.StatusMismatch || !slices.Equal(res.Failed, []int{0}) || res.Versions[0] != 5 {
 		t.Errorf("%+v, %v", res, err)
 	}
@@ -110,7 +110,7 @@ func TestSilentAnchorAfterARefusal(t *testing.T) {
 	}
 	txn := onTwo(base.RequestID{}, base.Cond{Kind: base.CondVersion})
 	txn.Parts[0].Command.Reads = []logentry.Read{{Key: base.K("read", "")}}
-	if err := (Coordinator{s}).Apply(testkit.Context(t), txn); !IsNotApplied(err) || !slices.Contains(s.steps, logentry.StepAbort) {
+	if err := (Coordinator{Shards: s}).Apply(testkit.Context(t), txn); !IsNotApplied(err) || !slices.Contains(s.steps, logentry.StepAbort) {
 		t.Errorf("%v after the steps %v", err, s.steps)
 	}
 }
@@ -134,7 +134,7 @@ func TestRepetitionOnAFullAnchor(t *testing.T) {
 		return logentry.Result{Status: logentry.StatusMismatch, Versions: []base.Version{5}, Failed: []int{0}}
 	}}}
 	txn := onTwo(base.NewRequestID(), base.Cond{Kind: base.CondVersion})
-	if err := (Coordinator{s}).Apply(testkit.Context(t), txn); err != nil || !txn.Result.Replayed || txn.Result.Version != 5 {
+	if err := (Coordinator{Shards: s}).Apply(testkit.Context(t), txn); err != nil || !txn.Result.Replayed || txn.Result.Version != 5 {
 		t.Errorf("%+v, %v", txn.Result, err)
 	}
 }

@@ -102,9 +102,11 @@ func (m *Machine) prepare(b *storage.Batch, cmd *logentry.Command, res *logentry
 
 // locked sets the result of a command that conflicts with the locks of a transaction.
 func (m *Machine) locked(cmd *logentry.Command, res *logentry.Result) bool {
-	by, blocked := m.locks.blocks(cmd)
+	by, blocked := m.blocks(cmd)
 	if blocked {
 		res.Status, res.Owner = logentry.StatusLocked, by
+	} else {
+		m.waiters.passed(cmd)
 	}
 	return blocked
 }

@@ -20,6 +20,7 @@ type GroupMachine struct {
 	state    groupState
 	machines atomic.Pointer[[]*Machine] // by shard; empty unless the group is serving
 	origins  origins
+	waiters  waiters
 
 	clock      atomic.Uint64 // newest version given out
 	shownClock atomic.Uint64 // clock of what readers can see
@@ -277,13 +278,19 @@ func (g *GroupMachine) apply(b *storage.Batch, e *logentry.Entry, from, to int, 
 		return g.machineOf(e, from).Apply(b, cmd, res)
 	}
 	txn := e.Txn(from, to)
-	for i := range txn.Parts {
+	locked := false
+	for i := range txn.Parts { // all of them note what they wait for
 		part := &txn.Parts[i]
-		if by, blocked := g.Machine(part.Shard).locks.blocks(&part.Command); blocked {
+		if by, blocked := g.Machine(part.Shard).blocks(&part.Command); blocked && !locked {
 			res.Reset()
-			res.Status, res.Owner, res.Part = logentry.StatusLocked, by, i
-			return nil
+			res.Status, res.Owner, res.Part, locked = logentry.StatusLocked, by, i, true
 		}
+	}
+	if locked {
+		return nil
+	}
+	for i := range txn.Parts {
+		g.waiters.passed(&txn.Parts[i].Command)
 	}
 	err := ApplyParts(b, g.Machine, txn, g.Next(txn.Parts[0].Command.Stamp))
 	*res = txn.Result

@@ -1,0 +1,159 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/testkit"
+	"github.com/distributedcache/cache/replication/internal/inflight"
+)
+
+// repeatedly has so many goroutines call step until the test ends.
+func repeatedly(t *testing.T, goroutines int, step func(ctx context.Context, goroutine, n int) error) {
+	ctx, stop := context.WithCancel(context.Background())
+	var all sync.WaitGroup
+	t.Cleanup(func() { stop(); all.Wait() })
+	for i := range goroutines {
+		all.Go(func() {
+			time.Sleep(time.Duration(i) * netLatency / 2)
+			for n := 0; ctx.Err() == nil; n++ {
+				if err := step(ctx, i, n); err != nil && ctx.Err() == nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+}
+
+// Every payment reads a switch, so that some always have a lock on it. Who changes the switch comes first all the same, also
+// before the payments of a node without a replica.
+func TestWriteGoesBeforeLaterReaders(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(ctx context.Context, h *Host, key base.Key) error{
+		"put": func(ctx context.Context, h *Host, key base.Key) error {
+			_, err := h.Write(ctx, &base.Write{Key: key}, base.RequestID{})
+			return err
+		},
+		"batch": func(ctx context.Context, h *Host, key base.Key) error {
+			_, err := h.MultiWrite(ctx, []base.Write{{Key: keyOn(h, 1, 1)}, {Key: key}, {Key: keyOn(h, 2, 1)}}, base.RequestID{})
+			return err
+		},
+		"range": func(ctx context.Context, h *Host, key base.Key) error {
+			return h.DeleteRange(ctx, base.Primary(key.Primary), base.NewRequestID()) // with an id it is not deleted key by key
+		},
+	} {
+		t.Run(name, testkit.Bubble(func(t *testing.T) {
+			c := newClusterOn(t, 4, onFirst)
+			h := c.hostOf(1)
+			frozen := keyOn(h, 0, 1)
+			if err := h.Barrier(t.Context()); err != nil { // the elections are over
+				t.Fatal(err)
+			}
+			repeatedly(t, 24, func(ctx context.Context, i, _ int) error {
+				_, err := c.hostOf(i%4).Update(ctx, base.DefaultLimits(), base.TxOptions{}, func(tx *Tx) error {
+					_, err := tx.MultiGet([]base.Key{frozen})
+					return errors.Join(err, tx.Write(base.Write{Key: keyOn(h, 1, 10+i)}), tx.Write(base.Write{Key: keyOn(h, 2, 10+i)}))
+				})
+				return err
+			})
+			time.Sleep(100 * netLatency)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			if err := change(ctx, h, frozen); err != nil {
+				t.Error(err)
+			}
+		}))
+	}
+}
+
+// A call without a deadline waits for locks no longer than for anything else.
+func TestCallTimeoutBoundsTheWaitForLocks(t *testing.T) {
+	if testkit.Simulate(t, TestCallTimeoutBoundsTheWaitForLocks) {
+		return
+	}
+	c := newCluster(t, 1)
+	c.tune = func(cfg *Config) { cfg.CallTimeout = base.CallTimeout(inflight.ReadLockTimeout / 4) }
+	c.startAll()
+	h, ctx := c.hostOf(0), context.Background()
+	tx, err := h.newTx(ctx, base.DefaultLimits(), true, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tx.close()
+	locked := base.Write{Key: keyOn(h, 0, 1)}
+	if _, err := tx.MultiGet([]base.Key{locked.Key}); err != nil || h.lockReads(ctx, tx) == nil {
+		t.Fatal("nothing is locked:", err)
+	}
+	for _, writes := range [][]base.Write{{locked}, {locked, {Key: keyOn(h, 1, 1)}}} {
+		if _, err := h.MultiWrite(ctx, writes, base.RequestID{}); !errors.Is(err, base.ErrUnavailable) || !inflight.IsNotApplied(err) {
+			t.Errorf("%d writes: %v", len(writes), err)
+		}
+	}
+}
+
+// scanFor returns the function of a View that scans a range of all shards, and then does something.
+func scanFor(then func()) func(*Tx) error {
+	return func(tx *Tx) error {
+		for _, err := range tx.RangeScan(base.PrimaryPrefix("key-1-"), base.ReadOptions{}) {
+			if err != nil {
+				return err
+			}
+		}
+		then()
+		return nil
+	}
+}
+
+// comeAndGo puts a key and deletes it.
+func comeAndGo(ctx context.Context, h *Host, key base.Key) error {
+	_, put := h.Write(ctx, &base.Write{Key: key}, base.RequestID{})
+	_, deleted := h.Write(ctx, &base.Write{Key: key, Kind: base.WriteDelete}, base.RequestID{})
+	return errors.Join(put, deleted)
+}
+
+// Keys that come and go outside of what a View has locked do not disturb it, on a node with the shards or without.
+func TestViewBesideAQueue(t *testing.T) {
+	if testkit.Simulate(t, TestViewBesideAQueue) {
+		return
+	}
+	c := newClusterOn(t, 4, onFirst)
+	repeatedly(t, 1, func(ctx context.Context, _, n int) error {
+		return comeAndGo(ctx, c.hostOf(1), base.K("queue", fmt.Sprint(n)))
+	})
+	for _, node := range []int{0, 3} {
+		if err := c.hostOf(node).View(t.Context(), base.DefaultLimits(), attemptsWithoutLocks+1, scanFor(func() { time.Sleep(50 * netLatency) })); err != nil {
+			t.Errorf("node %d: %v", node, err)
+		}
+	}
+}
+
+// A View that outlasts its locks notices the keys that come and go then, and soon holds up no writes any more.
+func TestViewThatOutlastsItsLocks(t *testing.T) {
+	if testkit.Simulate(t, TestViewThatOutlastsItsLocks) {
+		return
+	}
+	c := newClusterOn(t, 4, onFirst)
+	for _, node := range []int{0, 3} {
+		held := 0
+		err := c.hostOf(node).View(t.Context(), base.DefaultLimits(), 12, scanFor(func() {
+			began := time.Now()
+			if err := comeAndGo(t.Context(), c.hostOf(1), keyOn(c.hostOf(1), 0, 1)); err != nil {
+				t.Error(err)
+			}
+			if time.Since(began) > inflight.ReadLockTimeout/2 {
+				held++
+				time.Sleep(100 * netLatency)
+			}
+		}))
+		if !errors.Is(err, base.ErrConflict) || !strings.Contains(err.Error(), "read less") || held != maxOutlasted {
+			t.Errorf("node %d: writes were held up %d times: %v", node, held, err)
+		}
+	}
+}
