@@ -50,18 +50,10 @@ func TestWriteGoesBeforeLaterReaders(t *testing.T) {
 		},
 	} {
 		t.Run(name, testkit.Bubble(func(t *testing.T) {
-			c := newClusterOn(t, 4, onFirst)
-			h := c.hostOf(1)
+			c, h := settled(t)
 			frozen := keyOn(h, 0, 1)
-			if err := h.Barrier(t.Context()); err != nil { // the elections are over
-				t.Fatal(err)
-			}
 			repeatedly(t, 24, func(ctx context.Context, i, _ int) error {
-				_, err := c.hostOf(i%4).Update(ctx, base.DefaultLimits(), base.TxOptions{}, func(tx *Tx) error {
-					_, err := tx.MultiGet([]base.Key{frozen})
-					return errors.Join(err, tx.Write(base.Write{Key: keyOn(h, 1, 10+i)}), tx.Write(base.Write{Key: keyOn(h, 2, 10+i)}))
-				})
-				return err
+				return readAndWrite(ctx, c.hostOf(i%4), frozen, keyOn(h, 1, 10+i), keyOn(h, 2, 10+i))
 			})
 			time.Sleep(100 * netLatency)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -70,6 +62,85 @@ func TestWriteGoesBeforeLaterReaders(t *testing.T) {
 				t.Error(err)
 			}
 		}))
+	}
+}
+
+// readAndWrite is an Update that reads a key and writes others.
+func readAndWrite(ctx context.Context, h *Host, read base.Key, written ...base.Key) error {
+	_, err := h.Update(ctx, base.DefaultLimits(), base.TxOptions{RequestID: base.NewRequestID()}, func(tx *Tx) error {
+		_, err := tx.MultiGet([]base.Key{read})
+		for _, key := range written {
+			err = errors.Join(err, tx.Write(base.Write{Key: key}))
+		}
+		return err
+	})
+	return err
+}
+
+// settled returns a cluster whose elections are over, and a node with replicas.
+func settled(t *testing.T) (*cluster, *Host) {
+	c := newClusterOn(t, 4, onFirst)
+	if err := c.hostOf(1).Barrier(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return c, c.hostOf(1)
+}
+
+// lockAsAView locks keys as a View does.
+func lockAsAView(t *testing.T, h *Host, keys ...base.Key) *lockedRun {
+	tx, err := h.newTx(t.Context(), base.DefaultLimits(), true, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tx.close()
+	if _, err := tx.MultiGet(keys); err != nil {
+		t.Fatal(err)
+	}
+	run := h.lockReads(t.Context(), tx)
+	if run == nil {
+		t.Fatal("nothing is locked")
+	}
+	return run
+}
+
+// Each key of a batch is locked most of the time, by transactions of its own.
+func TestBatchGoesBeforeLaterWriters(t *testing.T) {
+	if testkit.Simulate(t, TestBatchGoesBeforeLaterWriters) {
+		return
+	}
+	c, h := settled(t)
+	var batch []base.Write
+	for i := range 16 {
+		batch = append(batch, base.Write{Key: keyOn(h, 1, i)})
+	}
+	repeatedly(t, len(batch), func(ctx context.Context, i, _ int) error {
+		return readAndWrite(ctx, c.hostOf(i%3), batch[i].Key, batch[i].Key)
+	})
+	time.Sleep(100 * netLatency)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	if _, err := h.MultiWrite(ctx, batch, base.RequestID{}); err != nil {
+		t.Error(err)
+	}
+}
+
+// A write that waits for a View holds up no readers of its key: it would gain nothing.
+func TestReadersPassAWriteThatWaitsForAView(t *testing.T) {
+	if testkit.Simulate(t, TestReadersPassAWriteThatWaitsForAView) {
+		return
+	}
+	_, h := settled(t)
+	frozen := keyOn(h, 1, 1)
+	defer lockAsAView(t, h, frozen).release(t.Context())
+	repeatedly(t, 1, func(ctx context.Context, _, _ int) error {
+		_, err := h.Write(ctx, &base.Write{Key: frozen}, base.RequestID{})
+		return err
+	})
+	time.Sleep(inflight.ReadLockTimeout / 8)
+	ctx, cancel := context.WithTimeout(t.Context(), inflight.ReadLockTimeout/8)
+	defer cancel()
+	if err := readAndWrite(ctx, h, frozen, keyOn(h, 0, 1), keyOn(h, 2, 1)); err != nil {
+		t.Error(err)
 	}
 }
 
@@ -82,15 +153,8 @@ func TestCallTimeoutBoundsTheWaitForLocks(t *testing.T) {
 	c.tune = func(cfg *Config) { cfg.CallTimeout = base.CallTimeout(inflight.ReadLockTimeout / 4) }
 	c.startAll()
 	h, ctx := c.hostOf(0), context.Background()
-	tx, err := h.newTx(ctx, base.DefaultLimits(), true, false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer tx.close()
 	locked := base.Write{Key: keyOn(h, 0, 1)}
-	if _, err := tx.MultiGet([]base.Key{locked.Key}); err != nil || h.lockReads(ctx, tx) == nil {
-		t.Fatal("nothing is locked:", err)
-	}
+	lockAsAView(t, h, locked.Key)
 	for _, writes := range [][]base.Write{{locked}, {locked, {Key: keyOn(h, 1, 1)}}} {
 		if _, err := h.MultiWrite(ctx, writes, base.RequestID{}); !errors.Is(err, base.ErrUnavailable) || !inflight.IsNotApplied(err) {
 			t.Errorf("%d writes: %v", len(writes), err)

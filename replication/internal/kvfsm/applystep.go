@@ -102,11 +102,12 @@ func (m *Machine) prepare(b *storage.Batch, cmd *logentry.Command, res *logentry
 
 // locked sets the result of a command that conflicts with the locks of a transaction.
 func (m *Machine) locked(cmd *logentry.Command, res *logentry.Result) bool {
-	by, blocked := m.blocks(cmd)
+	size := sizeOf(cmd, len(cmd.Writes))
+	by, blocked := m.blocks(cmd, size)
 	if blocked {
 		res.Status, res.Owner = logentry.StatusLocked, by
 	} else {
-		m.waiters.passed(cmd)
+		m.waiters.passed(cmd, size)
 	}
 	return blocked
 }

@@ -278,10 +278,10 @@ func (g *GroupMachine) apply(b *storage.Batch, e *logentry.Entry, from, to int, 
 		return g.machineOf(e, from).Apply(b, cmd, res)
 	}
 	txn := e.Txn(from, to)
-	locked := false
+	locked, size := false, sizeOf(cmd, txn.Writes())
 	for i := range txn.Parts { // all of them note what they wait for
 		part := &txn.Parts[i]
-		if by, blocked := g.Machine(part.Shard).blocks(&part.Command); blocked && !locked {
+		if by, blocked := g.Machine(part.Shard).blocks(&part.Command, size); blocked && !locked {
 			res.Reset()
 			res.Status, res.Owner, res.Part, locked = logentry.StatusLocked, by, i, true
 		}
@@ -290,7 +290,7 @@ func (g *GroupMachine) apply(b *storage.Batch, e *logentry.Entry, from, to int, 
 		return nil
 	}
 	for i := range txn.Parts {
-		g.waiters.passed(&txn.Parts[i].Command)
+		g.waiters.passed(&txn.Parts[i].Command, size)
 	}
 	err := ApplyParts(b, g.Machine, txn, g.Next(txn.Parts[0].Command.Stamp))
 	*res = txn.Result

@@ -21,108 +21,144 @@ const (
 	maxWaiters = 256
 )
 
-// waiters has what writes were refused for lately because of locks that overlap in time, so that there may never be a moment without
-// one: the read locks of a key, or any locks in a range that is to be deleted. It is no part of the state: nothing that is applied
-// depends on it, only what the leader puts into the log.
+// waiters has the writes that were refused lately because of locks. Locks overlap in time, so there may never be a moment without
+// one unless others give way. It is no part of the state: nothing that is applied depends on it, only what the leader puts into the log.
 type waiters struct {
-	count  atomic.Int64 // of since; saves the lock while nothing waits
+	count  atomic.Int64 // of byKeys; saves the lock while nothing waits
 	mu     sync.Mutex   // protects the fields below
-	since  map[wanted]refusals
+	byKeys map[base.Range]waiter
 	tidied time.Time
 }
 
-// wanted is what a write waits for.
-type wanted struct {
-	keys    base.Range
-	deletes bool // it deletes a range; else it writes keys.Start
+// waiter stands for the writes that wait for a key, or to delete a range.
+type waiter struct {
+	keys        base.Range
+	before      rivals
+	deadline    base.Version // of the oldest transaction among them; 0 if one is no transaction
+	size        int          // of the largest among them, see sizeOf
+	first, last time.Time    // of their refusals
 }
 
-// refusals are the times of the first and of the last one.
-type refusals struct{ first, last time.Time }
+// rivals are those who give way to a waiter. Each value includes those above it.
+type rivals uint8
 
-// refused notes a refusal because of a transaction. One that is past its deadline does not count: if it cannot be ended, the
-// write would hold others up in vain.
-func (w *waiters) refused(what wanted, by logentry.Owner, stamp base.Version) {
-	if stamp > by.Deadline {
+const (
+	// otherViews give way while a View is in the way: that lasts, and transactions would wait for it in vain.
+	otherViews rivals = iota
+	// youngerReaders give way to a transaction. Among writers it keeps the locks that it gets.
+	youngerReaders
+	// allPrepares give way to a command that needs all its keys free at the same moment.
+	allPrepares
+)
+
+// hinderedBy reports whether a command has to give way.
+func (w waiter) hinderedBy(cmd *logentry.Command) bool {
+	switch cmd.Step.Kind {
+	case logentry.StepLockReads:
+	case logentry.StepPrepare:
+		writes := slices.ContainsFunc(cmd.Writes, func(write base.Write) bool { return w.keys.Contains(write.Key) })
+		if w.before == otherViews || w.before == youngerReaders && (writes || cmd.Step.Deadline <= w.deadline) {
+			return false
+		}
+	default:
+		return false
+	}
+	return (&txnLocks{cmd: cmd}).touches(w.keys)
+}
+
+// sizeOf returns how many keys a command of a transaction with so many writes needs at the same moment. It is 0 for a step of a
+// transaction on several groups.
+func sizeOf(cmd *logentry.Command, writes int) int {
+	if cmd.Step.Deadline != 0 {
+		return 0
+	}
+	return max(writes, 1)
+}
+
+// refused notes that a command has to wait for keys, and that by is the oldest transaction in its way. One that is past its deadline
+// does not count: if it cannot be ended, the command would hold others up in vain.
+func (w *waiters) refused(cmd *logentry.Command, size int, keys base.Range, by *txnLocks) {
+	if cmd.Stamp > by.Deadline {
 		return
 	}
-	now := time.Now()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	r, known := w.since[what]
-	if !known && len(w.since) >= maxWaiters {
-		return
-	}
-	if now.Sub(r.last) > precedenceLasts {
-		r.first = now
-	}
-	if w.since == nil {
-		w.since = map[wanted]refusals{}
-	}
-	for _, key := range []*base.Key{&what.keys.Start, &what.keys.End} { // the memory of a command is not ours to keep
+	for _, key := range []*base.Key{&keys.Start, &keys.End} { // the memory of a command is not ours to keep
 		*key = base.K(strings.Clone(key.Primary), strings.Clone(key.Secondary))
 	}
-	w.since[what] = refusals{r.first, now}
-	w.count.Store(int64(len(w.since)))
+	now := time.Now()
+	this := waiter{keys: keys, before: allPrepares, deadline: cmd.Step.Deadline, size: size, first: now, last: now}
+	switch {
+	case by.cmd.Step.Kind == logentry.StepLockReads:
+		this.before = otherViews
+	case size == 0:
+		this.before = youngerReaders
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	earlier, known := w.byKeys[keys]
+	if !known && len(w.byKeys) >= maxWaiters {
+		return
+	}
+	if now.Sub(earlier.last) <= precedenceLasts {
+		this.first, this.deadline, this.size = earlier.first, min(earlier.deadline, this.deadline), max(earlier.size, size)
+	}
+	if w.byKeys == nil {
+		w.byKeys = map[base.Range]waiter{}
+	}
+	w.byKeys[keys] = this
+	w.count.Store(int64(len(w.byKeys)))
 }
 
 // passed forgets the refusals of a command that no lock is in the way of any more.
-func (w *waiters) passed(cmd *logentry.Command) {
+func (w *waiters) passed(cmd *logentry.Command, size int) {
 	if w.count.Load() == 0 {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i := range cmd.Writes {
-		delete(w.since, wanted{keys: base.OneKey(cmd.Writes[i].Key)})
+		if keys := base.OneKey(cmd.Writes[i].Key); size >= w.byKeys[keys].size { // else it is not the one that has waited
+			delete(w.byKeys, keys)
+		}
 	}
 	if cmd.Step.Kind == logentry.StepDeleteRange {
-		delete(w.since, wanted{keys: cmd.Range, deletes: true})
+		delete(w.byKeys, cmd.Range)
 	}
 	if now := time.Now(); now.Sub(w.tidied) > precedenceLasts { // only a leader calls preceding
 		w.tidy(now)
 	}
-	w.count.Store(int64(len(w.since)))
+	w.count.Store(int64(len(w.byKeys)))
 }
 
 // tidy forgets the writes that have not come again. REQUIRES: mu is held.
 func (w *waiters) tidy(now time.Time) {
-	maps.DeleteFunc(w.since, func(_ wanted, r refusals) bool { return now.Sub(r.last) > precedenceLasts })
+	maps.DeleteFunc(w.byKeys, func(_ base.Range, one waiter) bool { return now.Sub(one.last) > precedenceLasts })
 	w.tidied = now
 }
 
-// preceding returns what others have to give way for now.
-func (w *waiters) preceding() (all []wanted) {
+// preceding returns the waiters that others have to give way to now.
+func (w *waiters) preceding() (all []waiter) {
 	if w.count.Load() == 0 {
 		return nil
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.tidy(time.Now())
-	w.count.Store(int64(len(w.since)))
-	for what, r := range w.since {
-		if r.last.Sub(r.first) >= waitBeforePrecedence {
-			all = append(all, what)
+	w.count.Store(int64(len(w.byKeys)))
+	for _, one := range w.byKeys {
+		if one.last.Sub(one.first) >= waitBeforePrecedence {
+			all = append(all, one)
 		}
 	}
 	return all
 }
 
-// hinderedBy reports whether the locks of a command would prolong the wait. One that writes the wanted key does not: it may be
-// the one that waits, and it has the key for itself.
-func (w wanted) hinderedBy(cmd *logentry.Command) bool {
-	if slices.ContainsFunc(cmd.Writes, func(write base.Write) bool { return w.keys.Contains(write.Key) }) {
-		return w.deletes
-	}
-	return (&txnLocks{cmd: cmd}).touches(w.keys)
-}
-
-// blocks is lockTable.blocks, which also notes the keys that a command waits for because others have read them.
-func (m *Machine) blocks(cmd *logentry.Command) (by logentry.Owner, blocked bool) {
+// blocks is lockTable.blocks, which also notes the keys that a command waits for.
+func (m *Machine) blocks(cmd *logentry.Command, size int) (by logentry.Owner, blocked bool) {
 	by, blocked = m.locks.blocks(cmd)
 	for i := 0; blocked && i < len(cmd.Writes); i++ {
-		if key := cmd.Writes[i].Key; m.locks.writers[key] == nil && m.locks.reads(key) {
-			m.waiters.refused(wanted{keys: base.OneKey(key)}, by, cmd.Stamp)
+		key := cmd.Writes[i].Key
+		if written := m.locks.writers[key] != nil; written && size > 0 || !written && m.locks.reads(key) {
+			m.waiters.refused(cmd, size, base.OneKey(key), m.locks.byTxn[by.Txn])
 		}
 	}
 	return by, blocked
@@ -141,9 +177,7 @@ func (g *GroupMachine) GiveWay(buf []byte) []byte {
 	}
 	changed := false
 	for i := range e.Commands {
-		cmd := &e.Commands[i]
-		locks := cmd.Step.Kind == logentry.StepPrepare || cmd.Step.Kind == logentry.StepLockReads
-		if locks && slices.ContainsFunc(preceding, func(w wanted) bool { return w.hinderedBy(cmd) }) {
+		if cmd := &e.Commands[i]; slices.ContainsFunc(preceding, func(w waiter) bool { return w.hinderedBy(cmd) }) {
 			cmd.Step.Deadline, changed = 1, true
 		}
 	}
