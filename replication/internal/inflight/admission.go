@@ -115,7 +115,7 @@ func (a *Admission) crowded(ctx context.Context, bytes, waiting, waitingBytes in
 	wait := time.Duration(0)
 	deadline, hurried := ctx.Deadline()
 	if ahead := work(waiting, waitingBytes); hurried && ahead >= minAhead {
-		wait = a.pace.wait(ahead)
+		wait = a.pace.delay(ahead)
 	}
 	full := waiting >= a.limit || bytes <= largeBytes && waitingBytes-a.large.Load() >= min(a.most, maxSmallBytes)
 	if full || wait > 0 && time.Until(deadline) < wait+wait/waitMargin {
@@ -193,7 +193,9 @@ func (a *Admission) enter(bytes int64) (waiting, total int64) {
 	if bytes > largeBytes {
 		a.large.Add(bytes)
 	}
-	return a.waiting.Add(1), a.bytes.Add(bytes)
+	waiting, total = a.waiting.Add(1), a.bytes.Add(bytes)
+	a.pace.waiting(work(waiting, total))
+	return waiting, total
 }
 
 // leave releases a transaction, and reports whether any are left.
@@ -201,11 +203,13 @@ func (a *Admission) leave(bytes, held int64) (left bool) {
 	if held > 0 {
 		a.copied.Release(held)
 	}
-	a.bytes.Add(-bytes)
+	total := a.bytes.Add(-bytes)
 	if bytes > largeBytes {
 		a.large.Add(-bytes)
 	}
-	return a.waiting.Add(-1) > 0
+	waiting := a.waiting.Add(-1)
+	a.pace.waiting(work(waiting, total))
+	return waiting > 0
 }
 
 // InFlight returns how many wait, and how many were refused.

@@ -83,6 +83,31 @@ func TestRefusedIfItWouldWaitTooLong(t *testing.T) {
 	})
 }
 
+// A log that had little to do is not taken for a slow one when a large value or a burst comes.
+func TestQuietLogIsNotSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := NewAdmission(100_000, 0)
+		for range 3 {
+			for range 2 * paceLook {
+				time.Sleep(100 * time.Millisecond)
+				a.Answer(enter(t, a, 1)[0], nil)
+			}
+			large, err := a.Enter(context.Background(), put(make([]byte, 1<<20)))
+			if err != nil {
+				t.Fatal(err)
+			}
+			burst := enter(t, a, 2*minAhead)
+			time.Sleep(20 * time.Millisecond)
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			if err := a.Check(ctx); err != nil {
+				t.Error(err)
+			}
+			cancel()
+			serve(a, append(burst, large), 100_000)
+		}
+	})
+}
+
 // TestFewAreNeverTooMany has a log that takes a second for a write. What waits goes into one
 // group, so nobody is refused, however little time he has.
 func TestFewAreNeverTooMany(t *testing.T) {

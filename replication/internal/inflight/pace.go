@@ -20,6 +20,8 @@ const (
 	returnUnit = 8
 	minReturn  = 1
 	maxReturn  = 2 * returnUnit
+	// unprovenWaits bounds the expected wait while the rate is not proven, in multiples of the time for which the backlog has been there.
+	unprovenWaits = 8
 )
 
 // work is what transactions cost: about one for each small write.
@@ -35,6 +37,10 @@ type pace struct {
 	returns atomic.Int64 // how fast those come who were refused, see returnUnit
 	booked  atomic.Int64 // when the last of them is to come
 
+	// On a quiet node the rate is what callers ask for, not what the log can do. That shows in a window with a backlog throughout.
+	proven  atomic.Bool
+	backlog atomic.Int64 // since when minAhead or more has been waiting; 0 if less is
+
 	// The window in which the log is measured.
 	closing atomic.Bool  // a goroutine is ending it
 	from    atomic.Int64 // when it began
@@ -46,6 +52,16 @@ type pace struct {
 }
 
 func (p *pace) now() int64 { return int64(time.Since(p.began)) }
+
+// waiting records how much work waits.
+func (p *pace) waiting(units int64) {
+	switch since := p.backlog.Load(); {
+	case units >= minAhead && since == 0:
+		p.backlog.Store(max(p.now(), 1))
+	case units < minAhead && since != 0:
+		p.backlog.Store(0)
+	}
+}
 
 // finish records finished work, and whether any is left.
 func (p *pace) finish(units int64, left bool) {
@@ -80,6 +96,9 @@ func (p *pace) look() {
 	if old := p.rate.Load(); measured > old || busy {
 		p.rate.Store(max((old+measured)/2, 1))
 	}
+	if since := p.backlog.Load(); since != 0 && since <= p.from.Load() && measured > 0 && !p.proven.Swap(true) {
+		p.rate.Store(max(p.rate.Load(), measured))
+	}
 	if busy {
 		p.returns.Store(max(p.returns.Load()/2, minReturn))
 	} else {
@@ -96,6 +115,18 @@ func (p *pace) wait(units int64) time.Duration {
 		return 0
 	}
 	return time.Duration(float64(units) / float64(rate) * float64(time.Second))
+}
+
+// delay returns how long a write is expected to wait behind a backlog of so many units.
+func (p *pace) delay(units int64) time.Duration {
+	if p.proven.Load() {
+		return p.wait(units)
+	}
+	since := p.backlog.Load()
+	if since == 0 {
+		return 0
+	}
+	return min(p.wait(units), unprovenWaits*time.Duration(p.now()-since))
 }
 
 // book returns the RetryAfter of a caller that is refused while so much work waits: the time for that
