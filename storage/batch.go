@@ -207,7 +207,7 @@ func (b *Batch) Apply() error {
 
 func (b *Batch) commit() (err error) {
 	defer b.crashed(&err)
-	if b.tombstones > 0 {
+	if b.tombstones > 0 || b.s.wasted.Load() > maxWastedSteps {
 		b.s.rotateMemTable(b.tombstones, b.ranges)
 	}
 	if b.ranges {
@@ -233,9 +233,13 @@ const (
 	// maxTombstones bounds the deleted ranges of a memtable. After each of them the next read cuts them all into pieces: n that
 	// overlap into n*n/2, which take 5 MB here.
 	maxTombstones = 512
+	// maxWastedSteps is how many steps over deleted and replaced keys, which take about half a second, make a memtable end, at most
+	// once in wasteInterval. Scans with up to fewWastedSteps do not count.
+	maxWastedSteps, fewWastedSteps = 2 << 20, 256
+	wasteInterval                  = 2 * time.Second
 )
 
-// rotation is the end of a memtable, for the sake of deleted ranges.
+// rotation is the end of a memtable, for the sake of deletions.
 type rotation struct {
 	at      time.Time
 	flushed <-chan struct{} // closed when the memtable is in files
@@ -243,14 +247,17 @@ type rotation struct {
 
 // rotateMemTable begins a new memtable for deleted ranges, if the present one has too many, or if they are of records. A scan skips
 // the deleted keys of older memtables and of files with one seek, but steps over each of those in the memtable of the deletion. A
+// memtable ends too when scans have stepped over many of its single deleted or replaced keys, as at the head of a queue. A
 // disk that is full has no room for the flush.
 func (s *Store) rotateMemTable(tombstones int64, ofRecords bool) {
 	now, last := time.Now(), s.rotated.Load()
 	crowded := s.tombstones.Add(tombstones) > maxTombstones
 	due := ofRecords && (last == nil || now.Sub(last.at) >= rotateInterval)
-	if !crowded && !due || s.full.Load() != nil {
+	wasteful := s.wasted.Load() > maxWastedSteps && (last == nil || now.Sub(last.at) >= wasteInterval)
+	if !crowded && !due && !wasteful || s.full.Load() != nil {
 		return
 	}
+	s.wasted.Store(0)
 	s.tombstones.Store(tombstones)
 	if crowded && last != nil { // memtables that wait are flushed together, and their ranges cut together
 		select {

@@ -35,7 +35,14 @@ func (sc *Scanner) Close() error {
 func (sc *Scanner) closeHandle() error {
 	sc.sn.s.pages.Put(sc.page)
 	sc.page = nil
-	sc.sn.s.steps.Add(int64(sc.it.Stats().ForwardStepCount[pebble.InternalIterCall]))
+	stats := sc.it.Stats()
+	steps := func(kind pebble.IteratorStatsKind) int {
+		return stats.ForwardStepCount[kind] + stats.ReverseStepCount[kind]
+	}
+	sc.sn.s.steps.Add(int64(stats.ForwardStepCount[pebble.InternalIterCall]))
+	if wasted := steps(pebble.InternalIterCall) - 2*steps(pebble.InterfaceCall); wasted > fewWastedSteps {
+		sc.sn.s.wasted.Add(int64(wasted))
+	}
 	return sc.it.Close()
 }
 

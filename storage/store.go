@@ -45,10 +45,11 @@ type Store struct {
 	// applied counts the changes that were applied, flushed is what applied was before the
 	// newest flush began that has ended.
 	applied, flushed atomic.Uint64
-	// rotated is when a deleted range last began a new memtable; rangeDeleted says that reclaim has yet to flush one.
+	// rotated is when deletions last began a new memtable; rangeDeleted says that reclaim has yet to flush one.
 	rotated      atomic.Pointer[rotation]
 	rangeDeleted atomic.Bool
 	tombstones   atomic.Int64 // deleted ranges since rotated
+	wasted       atomic.Int64 // steps of scans over deleted and replaced keys since rotated
 	// replaced remembers the shards that Import replaced.
 	replaced replacements
 

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 	"runtime"
 	"testing"
@@ -46,5 +47,49 @@ func TestOverlappingDeletionsStayCheap(t *testing.T) {
 			t.Errorf("%s: the next read allocates %d MiB", name, mib)
 		}
 		mustClose(t, s)
+	}
+}
+
+// The head of a queue does not get slower with each job that is done, although the memtable is far from full.
+func TestHeadOfAQueueStaysCheap(t *testing.T) {
+	if testkit.Simulate(t, TestHeadOfAQueueStaysCheap) {
+		return
+	}
+	cfg := memConfig(vfs.NewMem())
+	cfg.MemTableBytes = 64 << 20
+	s := mustOpen(t, cfg)
+	for range 8 { // memtables begin small, and double
+		if err := s.Flush(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const rounds, jobs = 400, 100
+	most := int64(0)
+	for round := range rounds {
+		job := func(i int) base.Key { return base.K("queue", fmt.Sprintf("%09d", round*jobs+i)) }
+		mustWrite(t, s, func(b *Batch) {
+			for i := range jobs {
+				b.Put(0, job(i), Record{Version: 1})
+			}
+		})
+		mustWrite(t, s, func(b *Batch) {
+			for i := range jobs {
+				b.Delete(0, job(i))
+			}
+		})
+		time.Sleep(100 * time.Millisecond)
+		snap, err := s.NewSnapshot()
+		if err != nil {
+			t.Fatal(err)
+		}
+		before, sc := s.ScanSteps(), snap.Scan()
+		_, _, err = sc.Page(t.Context(), nil, PageRequest{Range: base.Primary("queue")})
+		if err := errors.Join(err, sc.Close(), snap.Close()); err != nil {
+			t.Fatal(err)
+		}
+		most = max(most, s.ScanSteps()-before)
+	}
+	if most > rounds*jobs {
+		t.Errorf("a look at the empty queue took %d steps, after %d puts and as many deletes", most, rounds*jobs)
 	}
 }
