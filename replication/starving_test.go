@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -220,4 +222,61 @@ func TestViewThatOutlastsItsLocks(t *testing.T) {
 			t.Errorf("node %d: writes were held up %d times: %v", node, held, err)
 		}
 	}
+}
+
+// Every payment scans keys that have expired, more than a sweep takes at a time. They are removed all the same, and so are later ones.
+func TestExpiryBehindReadLocks(t *testing.T) {
+	if testkit.Simulate(t, TestExpiryBehindReadLocks) {
+		return
+	}
+	c := newCluster(t, 3)
+	c.startAll()
+	c.net.SetLatency(5 * time.Millisecond)
+	h := c.hostOf(1)
+	holds := keyOn(h, 0, 1).Primary
+	writes := []base.Write{{Key: keyOn(h, 0, 2), TTL: 2 * time.Second}}
+	for i := range sweepLimit + 10 {
+		writes = append(writes, base.Write{Key: base.K(holds, fmt.Sprint(i)), TTL: time.Second})
+	}
+	if _, err := h.MultiWrite(t.Context(), writes, base.RequestID{}); err != nil {
+		t.Fatal(err)
+	}
+	repeatedly(t, 6, func(ctx context.Context, i, _ int) error {
+		time.Sleep(time.Duration(i) * time.Millisecond)
+		_, err := c.hostOf(i%3).Update(ctx, base.DefaultLimits(), base.TxOptions{}, func(tx *Tx) error {
+			for _, err := range tx.RangeScan(base.Primary(holds), base.ReadOptions{KeysOnly: true}) {
+				if err != nil {
+					return err
+				}
+			}
+			return errors.Join(tx.Write(base.Write{Key: keyOn(h, 1, 10+i)}), tx.Write(base.Write{Key: keyOn(h, 2, 10+i)}))
+		})
+		return err
+	})
+	time.Sleep(sweepPatience + 4*time.Second)
+	if left, err := h.Shards[0].Space.Expired(0, math.MaxUint64, 0); err != nil || len(left) > 0 {
+		t.Errorf("%d expired keys are left: %v", len(left), err)
+	}
+}
+
+// Callers on one node that each append to a ledger take turns, although the key that they write is another in each run.
+func TestAppendersTakeTurns(t *testing.T) {
+	if testkit.Simulate(t, TestAppendersTakeTurns) {
+		return
+	}
+	_, h := settled(t)
+	repeatedly(t, 16, func(ctx context.Context, _, _ int) error {
+		_, err := h.Update(ctx, base.DefaultLimits(), base.TxOptions{MaxAttempts: 6}, func(tx *Tx) error {
+			last := 0
+			for item, err := range tx.RangeScan(base.Primary("ledger"), base.ReadOptions{Reverse: true, Limit: 1}) {
+				if err != nil {
+					return err
+				}
+				last, _ = strconv.Atoi(item.Key.Secondary)
+			}
+			return tx.Write(base.Write{Key: base.K("ledger", fmt.Sprintf("%09d", last+1))})
+		})
+		return err
+	})
+	time.Sleep(1000 * netLatency)
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/logentry"
 	"github.com/distributedcache/cache/replication/internal/reads"
@@ -29,6 +30,9 @@ const (
 	parallelSweeps = 8
 	// sweepTimeout bounds one command. It is longer than callers wait in an overload, when the sweeps have to go on.
 	sweepTimeout = 5 * time.Second
+	// sweepPatience is how long locks may keep an expired key from being removed before the sweep waits for them as a write does, for
+	// at most resolveTimeout.
+	sweepPatience = 5 * time.Second
 	// sweepWarnInterval is how long sweeps fail before the log tells of it, and again.
 	sweepWarnInterval = time.Minute
 )
@@ -140,7 +144,29 @@ func (h *Host) sweep(ctx context.Context, s *reads.Shard, r *reads.Replica, page
 	if err := h.log.Propose(ctx, txn); err != nil {
 		return false, err
 	}
+	if h.isHeldBack(s, r, expired) && h.insist(ctx, s, sweep) && !h.isHeldBack(s, r, expired) {
+		return true, nil
+	}
 	more = sweep.RequestsTo > 0 || len(expired) == sweepLimit && !slices.Equal(expired, *page)
 	*page = expired
 	return more, nil
+}
+
+// isHeldBack reports whether the first entry that a sweep was to remove is still there, long after its time.
+func (h *Host) isHeldBack(s *reads.Shard, r *reads.Replica, expired []storage.Expired) bool {
+	if h.raft == nil || len(expired) == 0 || expired[0].At+uint64(sweepPatience.Microseconds()) > h.ExpiryTime(r) {
+		return false
+	}
+	left, err := s.Space.Expired(expired[0].At, expired[0].At, 1)
+	return err == nil && len(left) > 0 && left[0] == expired[0]
+}
+
+// insist repeats a sweep together with a check of its first key. That waits until the key is free, and has others give way: read locks
+// that overlap would keep the key for ever, and with a page of such keys all that expire later.
+func (h *Host) insist(ctx context.Context, s *reads.Shard, sweep logentry.Sweep) (done bool) {
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	sweep.RequestsTo = 0
+	cmd := logentry.Command{Sweep: sweep, Writes: []base.Write{{Kind: base.WriteCheck, Key: sweep.Expired[0].Key}}}
+	return h.log.Propose(ctx, &logentry.Txn{Parts: []logentry.Part{{Shard: s.ID, Command: cmd}}}) == nil
 }

@@ -265,11 +265,16 @@ func (tx *Tx) recordItem(it base.Item) {
 	}
 }
 
-// keys returns the keys that the transaction has read or written, without those it has scanned.
+// keys returns the keys that the transaction has read or written, without those it has scanned. What it writes into a scanned
+// range, such as the next entry of a ledger, has another key in each run: its primary stands for it.
 func (tx *Tx) keys() []base.Key {
 	keys := slices.AppendSeq(make([]base.Key, 0, len(tx.reads)+len(tx.writes)), maps.Keys(tx.reads))
 	for i := range tx.writes {
-		keys = append(keys, tx.writes[i].Key)
+		key := tx.writes[i].Key
+		if slices.ContainsFunc(tx.ranges, func(r rangeRead) bool { return r.read.Range.Contains(key) }) {
+			key.Secondary = ""
+		}
+		keys = append(keys, key)
 	}
 	return keys
 }
