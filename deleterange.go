@@ -12,6 +12,9 @@ import (
 // repeat it: some may be left. It costs one entry of the log for each shard, however many keys there are. But a range of several
 // primaries that is watched, also in part, goes primary by primary, with a write for each. [WithRequestID] fits a single
 // primary; other options give [ErrInvalid].
+//
+// The call empties the read cache, which holds up other writes for some tenths of a second if that is full. That does not
+// happen for up to 256 keys of one primary without a request id, nor with [DeleteRangeOp].
 func (c *Cache) DeleteRange(ctx context.Context, r Range, opts ...WriteOption) error {
 	if ctx == nil {
 		return refused("deleterange", Key{}, errNilContext())
