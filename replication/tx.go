@@ -265,8 +265,8 @@ func (tx *Tx) recordItem(it base.Item) {
 	}
 }
 
-// keys returns the keys that the transaction has read or written, without those it has scanned. What it writes into a scanned
-// range, such as the next entry of a ledger, has another key in each run: its primary stands for it.
+// keys returns the keys that the transaction has read or written, without the scanned keys. A write into a scanned range, such
+// as the next entry of a ledger, has another key in each run, so the primary stands for that key.
 func (tx *Tx) keys() []base.Key {
 	keys := slices.AppendSeq(make([]base.Key, 0, len(tx.reads)+len(tx.writes)), maps.Keys(tx.reads))
 	for i := range tx.writes {

@@ -15,8 +15,8 @@ import (
 // LockTimeout is how long a transaction may keep its locks before others may end it.
 const LockTimeout = 5 * time.Second
 
-// ReadLockTimeout is that for LockReads. It is shorter, which makes them older than transactions that begin with them: their
-// function has run in vain before.
+// ReadLockTimeout is the LockTimeout of LockReads. The earlier deadline makes a View older than transactions that begin at the
+// same time: the View has run in vain before.
 const ReadLockTimeout = LockTimeout / 2
 
 // Shards is how a coordinator reaches the shards. Its methods may be called

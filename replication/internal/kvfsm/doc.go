@@ -6,8 +6,8 @@
 //   - Deterministic. It has no clock, no goroutine and no random numbers: the
 //     same commands in the same order give the same state and results on every
 //     replica. Whether a key has expired is decided by the stamp of the
-//     command and the clock of the group. Only waiters reads the time, and
-//     only a proposer asks it.
+//     command and the clock of the group. Only the list of waiters reads the
+//     time, and only a proposer consults that list.
 //   - The version of an applied command is max(clock+1, stamp), and becomes
 //     the clock. So versions of a group rise strictly, whatever the clocks of
 //     the proposers do.

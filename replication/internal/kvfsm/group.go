@@ -279,7 +279,7 @@ func (g *GroupMachine) apply(b *storage.Batch, e *logentry.Entry, from, to int, 
 	}
 	txn := e.Txn(from, to)
 	locked, size := false, sizeOf(cmd, txn.Writes())
-	for i := range txn.Parts { // all of them note what they wait for
+	for i := range txn.Parts { // each part notes the keys that it waits for
 		part := &txn.Parts[i]
 		if by, blocked := g.Machine(part.Shard).blocks(&part.Command, size); blocked && !locked {
 			res.Reset()
