@@ -129,6 +129,29 @@ func TestDamagedFileOfACopy(t *testing.T) {
 	}
 }
 
+// A copy that is damaged after it has arrived, and before it is installed, fails its node with ErrCorrupt. The process goes on.
+func TestCopyDamagedBeforeItIsInstalled(t *testing.T) {
+	for name, at := range map[string]int64{"header": 1, "first block": 2000, "last block": copyBytes} {
+		t.Run(name, testkit.Bubble(func(t *testing.T) {
+			var damaged atomic.Bool
+			c, _ := startCopy(t, func(_ *cluster, disk *vfs.MemFS, op errorfs.Op) {
+				arrived := strings.HasSuffix(op.Path, ".gbsnap") && strings.Contains(op.Path, "snapshot-1-3") && !isOfACopy(op)
+				if info, err := disk.Stat(op.Path); arrived && err == nil && info.Size() > copyBytes && !damaged.Swap(true) {
+					flipBit(t, disk, op.Path, at, 7)
+				}
+			})
+			select {
+			case err := <-c.nodes[2].fail:
+				if !errors.Is(err, base.ErrCorrupt) || !strings.Contains(err.Error(), ".gbsnap") {
+					t.Errorf("the node has failed with %v", err)
+				}
+			case <-time.After(time.Minute):
+				t.Errorf("the node goes on; damaged: %v", damaged.Load())
+			}
+		}))
+	}
+}
+
 // fileOfTheCopy returns the file of the newest snapshot of shard 0.
 func fileOfTheCopy(t *testing.T, disk vfs.FS) (newest string, size int64) {
 	for path, bytes := range testkit.Files(disk, "/raft") {

@@ -152,6 +152,35 @@ func (f *hostFile) Close() error {
 	return nil
 }
 
+// checkedFile is the file of a snapshot that is open for reading. Damage trips the fence.
+type checkedFile struct {
+	*hostFile
+	parts *snapshotReader
+}
+
+// checked returns the file of a snapshot as a checkedFile. It closes a file that it refuses.
+func checked(f *hostFile) (lni.File, error) {
+	var parts *snapshotReader
+	info, err := f.Stat()
+	if err == nil {
+		parts, err = newSnapshotReader(f, f.name, info.Size())
+	}
+	if err != nil {
+		f.fs.guard.Fence.Trip(err)
+		return nil, errors.Join(err, f.Close())
+	}
+	return &checkedFile{hostFile: f, parts: parts}, nil
+}
+
+// Read implements io.Reader.
+func (f *checkedFile) Read(p []byte) (int, error) {
+	n, err := f.parts.Read(p)
+	if err != nil && !errors.Is(err, io.EOF) {
+		f.fs.guard.Fence.Trip(err)
+	}
+	return n, err
+}
+
 // hostFileLock is a held lock.
 type hostFileLock struct {
 	held io.Closer

@@ -34,7 +34,7 @@ const (
 const writeCategory = vfs.DiskWriteCategory("replication-host")
 
 // hostFS is the vfs of dragonboat for what it keeps beside the log: flag files and snapshots. It puts
-// them on the file system of the store, and changes four things:
+// them on the file system of the store, and changes five things:
 //
 //   - dragonboat has the hostname in its paths and in a flag file, so that a renamed machine would
 //     start empty. Here the path has a fixed name instead, and the flag file none.
@@ -44,6 +44,7 @@ const writeCategory = vfs.DiskWriteCategory("replication-host")
 //     discarded and succeed. Every file that is asked for then exists, so dragonboat gives up by
 //     itself: it treats a snapshot as outdated, and a starting replica as removed
 //     (dragonboat.ErrReplicaRemoved). Errors of reads are returned, and it does panic on them.
+//   - dragonboat ends the process when it reads a damaged snapshot. Here the damage is an error of the read.
 //   - A full disk is no failure. A snapshot that finds no room is given up (noroom.go), and other
 //     changes, which are small, wait for space.
 //
@@ -231,6 +232,9 @@ func (f *hostFS) Open(name string, opts ...lni.OpenOption) (lni.File, error) {
 	opened := &hostFile{inner: inner, fs: f, name: path, unsynced: f.guard.NewUnsynced()}
 	for _, opt := range opts {
 		opt.Apply(opened)
+	}
+	if strings.HasSuffix(path, snapshotSuffix) {
+		return checked(opened)
 	}
 	return opened, nil
 }

@@ -18,6 +18,7 @@ import (
 
 // The file of a snapshot, as dragonboat writes it: a header, blocks that each end with their checksum, and a tail.
 const (
+	snapshotSuffix        = ".gbsnap"
 	snapshotVersion       = 2
 	snapshotHeaderBytes   = 1024
 	snapshotBlockBytes    = 2 << 20
@@ -60,8 +61,8 @@ func HasReceivedSnapshot(fsys storage.FS, dir string, snap raftpb.Snapshot) (boo
 	return size > emptySnapshotBytes, err
 }
 
-// checkSnapshotFile returns an ErrCorrupt if the file of a snapshot is damaged or missing. dragonboat reads the file when the replica
-// starts, and would end the process.
+// checkSnapshotFile returns an ErrCorrupt if the file of a snapshot is damaged or missing. If dragonboat met the damage while the
+// replica starts, the whole node would fail.
 func checkSnapshotFile(fsys storage.FS, dir string, snap raftpb.Snapshot) error {
 	path, size, err := snapshotFile(fsys, dir, snap)
 	if err != nil || !hasFile(snap) {
@@ -70,43 +71,77 @@ func checkSnapshotFile(fsys storage.FS, dir string, snap raftpb.Snapshot) error 
 	if path == "" {
 		return fmt.Errorf("%w: the snapshot %s is missing; remove this replica and add the node anew", base.ErrCorrupt, snap.Filepath)
 	}
-	sound := false
 	f, err := fsys.Open(path)
 	if err == nil {
-		sound, err = isSoundSnapshot(f, size)
+		var r *snapshotReader
+		if r, err = newSnapshotReader(f, path, size); err == nil {
+			_, err = io.Copy(io.Discard, r)
+		}
 		_ = f.Close() // nothing was written
 	}
-	switch {
-	case errors.Is(err, base.ErrCorrupt): // says the file system that decrypts
-		return err
-	case err != nil:
+	if err != nil && !errors.Is(err, base.ErrCorrupt) { // the file system that decrypts reports damage too
 		return fmt.Errorf("%w: %w", base.ErrUnavailable, err)
-	case !sound:
-		return fmt.Errorf("%w: the snapshot %s is damaged; remove this replica and add the node anew", base.ErrCorrupt, path)
 	}
+	return err
+}
+
+// snapshotReader reads the file of a snapshot up to its tail, and returns an ErrCorrupt instead of a part whose checksum is wrong.
+// dragonboat would end the process when it met such a part.
+type snapshotReader struct {
+	file    io.Reader
+	path    string
+	left    int64  // bytes of the blocks that are still in the file
+	buf     []byte // has room for a block
+	checked []byte // the part of buf that Read has not returned yet
+}
+
+// newSnapshotReader checks the header of a file, and returns a reader that begins with that header.
+func newSnapshotReader(file io.Reader, path string, size int64) (*snapshotReader, error) {
+	r := &snapshotReader{file: file, path: path, left: size - snapshotHeaderBytes - snapshotTailBytes}
+	if size < emptySnapshotBytes {
+		return nil, r.damaged()
+	}
+	r.buf = make([]byte, min(size, snapshotBlockBytes+snapshotChecksumBytes))
+	return r, r.load(snapshotHeaderBytes, isSoundHeader)
+}
+
+// Read implements io.Reader.
+func (r *snapshotReader) Read(p []byte) (int, error) {
+	if len(r.checked) == 0 {
+		if r.left == 0 {
+			return 0, io.EOF
+		}
+		if err := r.load(min(r.left, int64(len(r.buf))), isSoundBlock); err != nil {
+			return 0, err
+		}
+		r.left -= int64(len(r.checked))
+	}
+	n := copy(p, r.checked)
+	r.checked = r.checked[n:]
+	return n, nil
+}
+
+// load reads and checks the next part of the file.
+func (r *snapshotReader) load(size int64, isSound func([]byte) bool) error {
+	part := r.buf[:size]
+	switch _, err := io.ReadFull(r.file, part); {
+	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || err == nil && !isSound(part):
+		return r.damaged()
+	case err != nil:
+		return err
+	}
+	r.checked = part
 	return nil
 }
 
-// isSoundSnapshot reads a file of a size, and reports whether dragonboat can.
-func isSoundSnapshot(r io.Reader, size int64) (bool, error) {
-	if size < emptySnapshotBytes {
-		return false, nil
-	}
-	buf := make([]byte, min(size, snapshotBlockBytes+snapshotChecksumBytes))
-	if _, err := io.ReadFull(r, buf[:snapshotHeaderBytes]); err != nil || !isSoundHeader(buf[:snapshotHeaderBytes]) {
-		return false, err
-	}
-	for left := size - snapshotHeaderBytes - snapshotTailBytes; left > 0; left -= int64(len(buf)) {
-		block := buf[:min(left, int64(len(buf)))]
-		if _, err := io.ReadFull(r, block); err != nil {
-			return false, err
-		}
-		end := len(block) - snapshotChecksumBytes
-		if end <= 0 || crc32.ChecksumIEEE(block[:end]) != binary.BigEndian.Uint32(block[end:]) {
-			return false, nil
-		}
-	}
-	return true, nil
+func (r *snapshotReader) damaged() error {
+	return fmt.Errorf("%w: the snapshot %s is damaged; remove this replica and add the node anew", base.ErrCorrupt, r.path)
+}
+
+// isSoundBlock checks a block: data and their checksum.
+func isSoundBlock(block []byte) bool {
+	end := len(block) - snapshotChecksumBytes
+	return end > 0 && crc32.ChecksumIEEE(block[:end]) == binary.BigEndian.Uint32(block[end:])
 }
 
 // isSoundHeader checks a header: a length, a message, and its checksum, which is 0 in a file that was shrunk.
