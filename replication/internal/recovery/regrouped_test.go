@@ -255,14 +255,7 @@ func TestDamagedRaftLog(t *testing.T) {
 	}
 	applied := map[base.GroupID]int{0: 1, 1: 1, 2: 1}
 	logs.leave(t, fs, "/damaged", applied)
-	log, err := logstore.Open(logstore.Config{Dir: raftnode.LogDir(fs, "/damaged/raft"), FS: fs})
-	if err != nil {
-		t.Fatal(err)
-	}
-	bad := raftpb.Update{ShardID: raftnode.RaftID(0), ReplicaID: 1, EntriesToSave: []raftpb.Entry{{Index: 3, Term: 1, Type: raftpb.EncodedEntry, Cmd: []byte("bad")}}}
-	if err := errors.Join(log.SaveRaftState([]raftpb.Update{bad}, 1), log.Close()); err != nil {
-		t.Fatal(err)
-	}
+	damageEntry(t, fs, "/damaged", 3)
 	report, values := recoverPairs(t, fs, "/damaged")
 	if values != [bankShards]string{"second", "third", "third"} || !strings.Contains(report.Sources[0].Problem, "used up to entry 2") {
 		t.Errorf("%q, %+v", values, report)
@@ -271,6 +264,33 @@ func TestDamagedRaftLog(t *testing.T) {
 	logs.leave(t, fs, "/whole", applied)
 	if _, values := recoverPairs(t, fs, "/damaged", "/whole"); values != [bankShards]string{"fourth", "third", "third"} {
 		t.Errorf("with a sound directory: %q", values)
+	}
+}
+
+// Damage to an entry that the data have already costs nothing, and the report names it.
+func TestDamagedEntryThatWasApplied(t *testing.T) {
+	fs, logs := vfs.NewMem(), groupEntries{}
+	for i := range bankShards {
+		logs[base.GroupID(i)] = []logentry.Command{putPair(i, "first"), putPair(i, "second")}
+	}
+	logs.leave(t, fs, "/damaged", map[base.GroupID]int{0: 2, 1: 1, 2: 1})
+	damageEntry(t, fs, "/damaged", 2)
+	report, values := recoverPairs(t, fs, "/damaged")
+	if values != [bankShards]string{"second", "second", "second"} || !strings.Contains(report.Sources[0].Problem, "shard 0") {
+		t.Errorf("%q, %+v", values, report)
+	}
+}
+
+// damageEntry ends the log of shard 0 with an entry that cannot be decoded.
+func damageEntry(t *testing.T, fs vfs.FS, dir string, index uint64) {
+	t.Helper()
+	log, err := logstore.Open(logstore.Config{Dir: raftnode.LogDir(fs, fs.PathJoin(dir, "raft")), FS: fs})
+	if err != nil {
+		t.Fatal(err)
+	}
+	bad := raftpb.Update{ShardID: raftnode.RaftID(0), ReplicaID: 1, EntriesToSave: []raftpb.Entry{{Index: index, Term: 1, Type: raftpb.EncodedEntry, Cmd: []byte("bad")}}}
+	if err := errors.Join(log.SaveRaftState([]raftpb.Update{bad}, 1), log.Close()); err != nil {
+		t.Fatal(err)
 	}
 }
 
