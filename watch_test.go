@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -465,6 +466,40 @@ func TestHistoryIsBounded(t *testing.T) {
 		}
 	}
 	t.Error("there is no metric of the history")
+}
+
+// A watch of a quiet key misses nothing when a burst of another key overfills the history while the watch sleeps.
+func TestQuietWatchesBesideAFullHistory(t *testing.T) {
+	if testkit.Simulate(t, TestQuietWatchesBesideAFullHistory) {
+		return
+	}
+	opts := cache.Options{Storage: cache.StorageOptions{MemTableBytes: 1 << 20}}
+	opts.History.Retention, opts.History.MaxBytes = time.Minute, 1<<20
+	c, busy := open(t, opts), cache.K("ledger", "busy")
+	ctx, cancel := context.WithCancel(t.Context())
+	var watches sync.WaitGroup
+	defer watches.Wait()
+	defer cancel()
+	value, noise := make([]byte, 300<<10), rand.NewChaCha8([32]byte{})
+	for i := range 120 {
+		if i < 12 { // each watch wakes at other moments
+			watches.Go(func() {
+				for _, err := range c.Watch(ctx, cache.OneKey(cache.K("ledger", fmt.Sprint(i)))) {
+					if err != nil && ctx.Err() == nil {
+						t.Error(err)
+					}
+				}
+			})
+			new(follower).until(t, c, cache.OneKey(busy), current)
+		}
+		for j := 0; i%23 == 22 && j < 10; j++ {
+			_, _ = noise.Read(value)
+			if _, err := c.Put(ctx, busy, value); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(time.Second)
+	}
 }
 
 // A history at its bound loses its older half, also if another watch has just begun.

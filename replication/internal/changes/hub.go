@@ -2,7 +2,9 @@ package changes
 
 import (
 	"context"
+	"math"
 	"slices"
+	"sort"
 	"sync"
 	"time"
 
@@ -133,6 +135,16 @@ func (sub *subscription) mayHave(after, to base.Version) (first base.Version, ma
 	return sub.first, sub.last > after && sub.first <= to
 }
 
+// unreadAfter returns a version up to which there are no changes that the watch has not read.
+func (sub *subscription) unreadAfter() base.Version {
+	sub.hub.mu.Lock()
+	defer sub.hub.mu.Unlock()
+	if sub.last != 0 {
+		return sub.first - 1
+	}
+	return sub.hub.at.Before()
+}
+
 // read says that the watch has read all changes up to a version.
 func (sub *subscription) read(to base.Version) {
 	sub.hub.mu.Lock()
@@ -171,7 +183,7 @@ func (sub *subscription) signal() {
 
 // changed notes changes in (from, to], and wakes the watch. REQUIRES: hub.mu is held.
 func (sub *subscription) changed(from, to base.Version) {
-	if sub.last == 0 {
+	if sub.last == 0 || from < sub.first {
 		sub.first = from
 	}
 	sub.last = max(sub.last, to)
@@ -271,9 +283,7 @@ func (h *hub) note(a *answer, fresh time.Time) {
 				sub.changed(h.at.Before()+1, a.reached.Version)
 			}
 		}
-		for i := range a.changes {
-			h.tell(&a.changes[i])
-		}
+		h.tell(a.changes)
 		h.at = a.reached
 	}
 	if fresh.After(h.fresh) {
@@ -287,17 +297,51 @@ func (h *hub) note(a *answer, fresh time.Time) {
 	}
 }
 
-// tell notes a change with the watches that it concerns. REQUIRES: mu is held.
-func (h *hub) tell(c *storage.Change) {
-	for sub := range h.narrow[c.Key.Primary] {
-		if c.Touches(sub.r) {
-			sub.changed(c.Version, c.Version)
+// tell notes changes with the watches that they concern. Each watch searches for its range once, so a hub that is behind takes
+// little longer for its larger pages, and catches up. tell reorders the list. REQUIRES: mu is held.
+func (h *hub) tell(list []storage.Change) {
+	list = slices.DeleteFunc(list, func(c storage.Change) bool {
+		if c.Kind == base.EventDeleteRange {
+			h.tellRemoval(&c)
+		}
+		return c.Kind == base.EventDeleteRange
+	})
+	if len(list) == 0 {
+		return
+	}
+	slices.SortFunc(list, func(a, b storage.Change) int { return a.Key.Compare(b.Key) })
+	for i := range list {
+		if primary := list[i].Key.Primary; i == 0 || primary != list[i-1].Key.Primary {
+			for sub := range h.narrow[primary] {
+				sub.search(list[i:])
+			}
 		}
 	}
 	for sub := range h.wide {
-		if c.Touches(sub.r) {
-			sub.changed(c.Version, c.Version)
+		sub.search(list)
+	}
+}
+
+// tellRemoval notes the removal of a range, which is within one primary. REQUIRES: mu is held.
+func (h *hub) tellRemoval(c *storage.Change) {
+	for _, subs := range [...]map[*subscription]struct{}{h.narrow[c.Key.Primary], h.wide} {
+		for sub := range subs {
+			if c.Touches(sub.r) {
+				sub.changed(c.Version, c.Version)
+			}
 		}
+	}
+}
+
+// search notes those changes of a list, which is ordered by key, that are in the range. REQUIRES: hub.mu is held.
+func (sub *subscription) search(list []storage.Change) {
+	at := sort.Search(len(list), func(i int) bool { return list[i].Key.Compare(sub.r.Start) >= 0 })
+	first, last := base.Version(math.MaxUint64), base.Version(0)
+	for ; at < len(list) && sub.r.Contains(list[at].Key); at++ {
+		first, last = min(first, list[at].Version), max(last, list[at].Version)
+	}
+	if last != 0 {
+		sub.changed(first, last)
 	}
 }
 

@@ -92,6 +92,10 @@ type lane struct {
 	reached base.Position    // how far buf goes
 }
 
+// needsAfter returns the version behind which the lane needs all changes. A watch of a quiet range sleeps for seconds, in which
+// busy ranges may fill the whole history; its hub knows that it has missed nothing.
+func (l *lane) needsAfter() base.Version { return max(l.reached.Before(), l.sub.unreadAfter()) }
+
 // errRegrouped says that the shards have other groups than the lanes.
 var errRegrouped = errors.New("shards have another raft group")
 
@@ -198,7 +202,7 @@ func (w *watch) follow() error {
 			return err
 		}
 		if time.Now().After(w.renew) {
-			if _, err := w.keep(); err != nil {
+			if _, err := w.keep((*lane).needsAfter); err != nil {
 				return err
 			}
 		}
@@ -267,7 +271,8 @@ func (w *watch) begin() error {
 			return errRegrouped
 		}
 	}
-	newest, err := w.keep()
+	// The hubs know nothing of the time before, when the range may not have been watched.
+	newest, err := w.keep(func(l *lane) base.Version { return l.reached.Before() })
 	if err != nil {
 		return err
 	}
@@ -275,6 +280,7 @@ func (w *watch) begin() error {
 		w.at.At = base.Position{Version: newest}
 		for _, l := range w.lanes {
 			l.reached = w.at.At
+			l.sub.read(newest)
 		}
 	}
 	if w.current.IsZero() {
@@ -284,14 +290,14 @@ func (w *watch) begin() error {
 }
 
 // keep has the histories go on, and returns the newest version of any group. If the range was not watched for a while, they lack
-// the changes of that time.
-func (w *watch) keep() (newest base.Version, err error) {
+// the changes of that time. needs returns the version behind which a lane needs all changes.
+func (w *watch) keep(needs func(*lane) base.Version) (newest base.Version, err error) {
 	for _, l := range w.lanes {
 		a, err := w.s.ask(w.ctx, &query{kind: askBegin, shards: l.shards, rng: w.Range})
 		if err != nil {
 			return 0, err
 		}
-		if since := a.reached.Version; l.reached.Version != 0 && since > l.reached.Before() {
+		if since := a.reached.Version; l.reached.Version != 0 && since > needs(l) {
 			return 0, fmt.Errorf("%w: the changes are kept since %v", base.ErrTooOld, since.Time())
 		}
 		newest = max(newest, a.clock)
@@ -374,6 +380,9 @@ func (w *watch) fill(l *lane, goal base.Position) error {
 		a, err := w.s.ask(w.ctx, &query{kind: askChanges, shards: l.shards, rng: rng, after: l.reached, to: goal.Version, keysOnly: w.KeysOnly})
 		if err != nil {
 			return err
+		}
+		if a.reached.Compare(l.reached) > 0 {
+			w.served = time.Now()
 		}
 		if l.buf, l.reached = a.changes, a.reached; l.reached != goal {
 			return nil
@@ -509,10 +518,15 @@ func (w *watch) wait(caughtUp bool) error {
 	if len(w.lanes) > 1 && caughtUp { // groups without writes follow the time, and the cursor with them
 		wanted = max(wanted, base.VersionAt(w.s.cfg.Reader.Now().Add(-currentInterval)))
 	}
+	ready := wanted > w.at.At.Before() // the hubs may have got there since the pass began, and wake nobody for that
 	for _, l := range w.lanes {
 		if l.sub.state().seen < wanted {
 			l.sub.await(wanted)
+			ready = false
 		}
+	}
+	if ready {
+		return nil
 	}
 	pause := time.Second
 	if due := currentInterval - time.Since(w.current); caughtUp && due > 0 {
@@ -527,6 +541,9 @@ func (w *watch) wait(caughtUp bool) error {
 		return base.GivenUp(w.ctx)
 	case <-w.s.ctx.Done():
 		return base.ErrClosed
+	}
+	if _, _, err := w.horizon(); err != nil { // served is as old as the last pass, which may have been long
+		return err
 	}
 	if w.unreachable() {
 		return fmt.Errorf("%w: for %v nobody has known whether something has changed", base.ErrUnavailable, w.s.patience())

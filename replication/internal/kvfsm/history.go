@@ -105,23 +105,35 @@ func (h *history) add(b *storage.Batch, shard base.ShardID, c *storage.Change) {
 	h.newest.Store(max(h.newest.Load(), uint64(c.Version)))
 }
 
-// keep has the changes of a range be noted until a time.
+// keep has the changes of a range be noted until a time. A range inside a wider one gets an entry of its own, with the same
+// history: else a lasting watch of one key would keep all changes noted that a single look at everything has asked for.
 func (m *Machine) keep(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) {
 	res.Version = m.tick(cmd.Stamp)
 	list := slices.Clone(m.history.list())
 	next := WatchedRange{Range: cmd.Range, Since: res.Version, Until: cmd.Step.At}
-	covers := func(w WatchedRange) bool { return w.Range.Covers(next.Range) }
-	at := slices.IndexFunc(list, covers)
-	if at < 0 && len(list) >= narrowRanges {
+	cover := narrowestCover(list, next.Range)
+	if len(list) >= narrowRanges {
 		next.Range = widened(list, next.Range)
-		at = slices.IndexFunc(list, covers)
 	}
-	if at < 0 {
-		list = append(list, next)
+	if cover != nil && (next.Range.Covers(cover.Range) || !cover.Range.Covers(next.Range)) {
+		cover.Until = max(cover.Until, next.Until)
 	} else {
-		list[at].Until = max(list[at].Until, next.Until)
+		if since, _, kept := m.KeptSince(next.Range); kept {
+			next.Since = since
+		}
+		list = append(list, next)
 	}
 	m.saveWatched(b, list)
+}
+
+// narrowestCover returns an entry that covers r, and covers no other such entry; nil if there is none.
+func narrowestCover(list []WatchedRange, r base.Range) (cover *WatchedRange) {
+	for i, w := range list {
+		if w.Range.Covers(r) && (cover == nil || cover.Range.Covers(w.Range)) {
+			cover = &list[i]
+		}
+	}
+	return cover
 }
 
 // widened returns a range that covers r, and what will be watched next: where thousands watch a key each, the keys often have

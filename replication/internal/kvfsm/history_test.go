@@ -144,3 +144,16 @@ func TestExpiryUnderALock(t *testing.T) {
 	b.do(logentry.StatusApplied, commitCmd(210, 1, prepared+10))
 	b.wantHistory(100, "130 put k new")
 }
+
+// Somebody has looked at all changes once. A watch of one primary that begins later keeps its own range going, and not that one.
+func TestNarrowWatchKeepsNoWideRange(t *testing.T) {
+	b := newBench(t)
+	b.do(logentry.StatusApplied, keepCmd(100, 200, base.All()))
+	b.do(logentry.StatusApplied, keepCmd(150, 1000, base.Primary("leader"))) // its first renewal
+	b.do(logentry.StatusApplied, &logentry.Command{Stamp: 300, Sweep: logentry.Sweep{HistoryTo: 1, SparesWriters: true}})
+	b.do(logentry.StatusApplied, cmd(310, put("leader", "a"), put("ledger", "nobody watches")))
+	b.wantHistory(0, "310 put leader a")
+	if since, _, kept := b.m.KeptSince(base.Primary("leader")); !kept || since != 100 {
+		t.Errorf("the narrow watch has lost history: kept since %d: %v", since, kept)
+	}
+}
