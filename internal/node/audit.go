@@ -145,6 +145,9 @@ func (n *Node) audits(c *call, err error) bool {
 		return true
 	}
 	if c.name == "" {
+		if e, ok := errors.AsType[*base.Error](err); ok && e.Outcome == base.OutcomeNotApplied && errors.Is(err, base.ErrClosed) && n.life.left.Load() {
+			return false // the audit may be closed too, and would count the call as lost
+		}
 		switch c.op {
 		case metrics.OpGet, metrics.OpMultiGet, metrics.OpRangeScan, metrics.OpView, metrics.OpOutcome:
 			return n.cfg.Audit.Reads

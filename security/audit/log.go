@@ -48,7 +48,8 @@ const (
 	retireInterval = time.Hour
 	// maxRefusals is how many refusals a second make a line, the one that counts included.
 	maxRefusals = 10
-	// maxWaitingBytes bounds what waits for a disk that hangs. More is lost, and counted.
+	// maxWaitingBytes bounds what waits for a disk that hangs. More is lost, and counted. While the disk answers, callers
+	// wait for their records, so their number is the bound.
 	maxWaitingBytes = 16 << 20
 	// maxSpareBytes is the longest buffer that is kept for the next batch.
 	maxSpareBytes = 1 << 20
@@ -193,7 +194,7 @@ func isPlain(s string) bool {
 // are counted as lost then.
 func (l *Log) Append(records ...Record) error {
 	l.mu.Lock()
-	if l.closed || len(l.next.lines) > maxWaitingBytes {
+	if l.closed || l.hangs && len(l.next.lines) > maxWaitingBytes {
 		l.lost += len(records)
 		err := l.down
 		l.mu.Unlock()
@@ -331,7 +332,7 @@ func (l *Log) write() {
 			l.tick()
 		case <-l.stop:
 			l.flush()
-			l.tellLost()
+			l.finish()
 			if err := l.file.close(); err != nil {
 				l.cfg.Logger.Error("audit: the last records may not be durable", "error", err)
 			}
@@ -340,18 +341,20 @@ func (l *Log) write() {
 	}
 }
 
-// tellLost writes, at the end, how many records were lost since the last tick, or logs it: the next Log does not know.
-func (l *Log) tellLost() {
+// finish writes the counts since the last tick, which the next Log would not know, and then the record of the stop. No
+// record follows, or the next start would take the stop for a crash.
+func (l *Log) finish() {
 	l.mu.Lock()
-	lost := l.lost
+	lost, surplus := l.lost, l.surplus
 	l.mu.Unlock()
-	switch {
-	case lost == 0:
-	case l.own(&Record{Do: doLost, Count: lost}) != nil:
-		l.cfg.Logger.Error("audit: records were lost, and the audit cannot say so", "records", lost)
-	default:
-		_ = l.own(&Record{Do: doStop}) // if the stop is missing, the next start says so
+	if surplus > 0 && l.own(&Record{Do: doRefused, Count: surplus}) != nil {
+		lost++
 	}
+	if lost > 0 && l.own(&Record{Do: doLost, Count: lost}) != nil {
+		l.cfg.Logger.Error("audit: records were lost, and the audit cannot say so", "records", lost)
+		return
+	}
+	_ = l.own(&Record{Do: doStop}) // if the stop is missing, the next start says so
 }
 
 // flush writes what waits.
@@ -492,13 +495,6 @@ func (l *Log) own(r *Record) error {
 // Close writes what was appended and closes the files. A disk that hangs is left behind
 // after a while. It is idempotent.
 func (l *Log) Close() {
-	last := []Record{{Do: doStop}}
-	l.mu.Lock()
-	if l.surplus > 0 {
-		last, l.surplus = []Record{{Do: doRefused, Count: l.surplus}, {Do: doStop}}, 0
-	}
-	l.mu.Unlock()
-	_ = l.Append(last...)
 	l.mu.Lock()
 	again := l.closed
 	l.closed = true

@@ -11,6 +11,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"iter"
 	"maps"
 	"os"
 	"path/filepath"
@@ -51,10 +53,20 @@ type part struct {
 	first uint64
 }
 
+// gone reports whether a file could not be read because it was removed since it was listed. A link that leads nowhere was not.
+func (p part) gone(err error) bool {
+	if errors.Is(err, fs.ErrNotExist) {
+		_, err = os.Lstat(p.path)
+	}
+	return errors.Is(err, fs.ErrNotExist)
+}
+
 type verifier struct {
 	ctx     context.Context
 	report  Report
+	dirs    []string
 	more    int // problems that are not listed
+	unnoted int // notes that are not listed
 	anchors map[string][]anchor
 }
 
@@ -69,9 +81,8 @@ func Verify(ctx context.Context, dirs ...string) (Report, error) {
 	if len(nodes) == 0 {
 		return Report{}, fmt.Errorf("%w: there are no audit files in %q", base.ErrInvalid, dirs)
 	}
-	v := &verifier{ctx: ctx, anchors: map[string][]anchor{}}
+	v := &verifier{ctx: ctx, dirs: dirs, anchors: map[string][]anchor{}}
 	for node, parts := range nodes {
-		slices.SortFunc(parts, func(a, b part) int { return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(a.path, b.path)) })
 		parts, err := v.withoutCopies(parts)
 		if err == nil {
 			err = v.collect(parts)
@@ -93,6 +104,9 @@ func Verify(ctx context.Context, dirs ...string) (Report, error) {
 	v.absent(nodes, empty)
 	if v.more > 0 {
 		v.report.Problems = append(v.report.Problems, fmt.Sprintf("and %d more", v.more))
+	}
+	if v.unnoted > 0 {
+		v.report.Notes = append(v.report.Notes, fmt.Sprintf("and %d more", v.unnoted))
 	}
 	return v.report, nil
 }
@@ -143,9 +157,11 @@ func (v *verifier) noteLine(l *line) {
 }
 
 func (v *verifier) note(format string, args ...any) {
-	if len(v.report.Notes) < maxProblems {
-		v.report.Notes = append(v.report.Notes, fmt.Sprintf(format, args...))
+	if len(v.report.Notes) == maxProblems {
+		v.unnoted++
+		return
 	}
+	v.report.Notes = append(v.report.Notes, fmt.Sprintf(format, args...))
 }
 
 func (v *verifier) problem(format string, args ...any) {
@@ -191,8 +207,9 @@ func (v *verifier) lines(path string, fn func(n int, text []byte, whole bool)) e
 	}
 }
 
-// withoutCopies leaves out the copies of files, also those that were made while the node went on writing.
+// withoutCopies sorts the files of a node and leaves out copies, also those that were made while the node went on writing.
 func (v *verifier) withoutCopies(parts []part) ([]part, error) {
+	slices.SortFunc(parts, func(a, b part) int { return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(a.path, b.path)) })
 	kept := parts[:0]
 	for _, p := range parts {
 		if len(kept) == 0 || kept[len(kept)-1].first != p.first {
@@ -250,11 +267,28 @@ func (v *verifier) collect(parts []part) error {
 				v.anchors[l.About] = append(v.anchors[l.About], anchor{l.Head, l.Hash, p.path})
 			}
 		})
-		if err != nil {
+		if err != nil && !p.gone(err) { // chain checks that the file was removed for its age
 			return err
 		}
 	}
 	return nil
+}
+
+// follow yields the files of a node, and whether each is the newest. A node that runs may have begun files since they were listed.
+func (v *verifier) follow(node string, parts []part) iter.Seq2[part, bool] {
+	return func(yield func(part, bool) bool) {
+		for ; len(parts) > 0; parts = parts[1:] {
+			p := parts[0]
+			if len(parts) == 1 { // after an error here, the files that were listed before are checked
+				nodes, _, _ := partsIn(v.dirs)
+				later, _ := v.withoutCopies(slices.DeleteFunc(nodes[node], func(other part) bool { return other.first <= p.first }))
+				parts = slices.Concat(parts, later)
+			}
+			if !yield(p, len(parts) == 1) {
+				return
+			}
+		}
+	}
 }
 
 // chain checks the records of one node, and returns up to when others confirm them.
@@ -266,16 +300,18 @@ func (v *verifier) chain(node string, parts []part) (confirmed time.Time, err er
 	var retired uint64 // the last record that was removed for its age
 	var l line
 	hexPrev := make([]byte, 2*len(prev)) // prev as text
-	begin := parts[0].first
-	next := begin // the record that has to follow, also if a file was emptied
-	for i, p := range parts {
-		if p.first != next {
+	var oldest part                      // of the files that are there
+	var next uint64                      // the record that has to follow, also if a file was emptied
+	for p, newest := range v.follow(node, parts) {
+		if oldest == (part{}) {
+			oldest, last, next = p, 0, p.first
+		} else if p.first != next {
 			v.problem("%s: begins with record %d, but the file before it ends with %d", p.path, p.first, next-1)
 			last, prev, next = 0, [sha256.Size]byte{}, p.first
 		}
 		err := v.lines(p.path, func(n int, text []byte, whole bool) {
 			if !whole {
-				if i < len(parts)-1 {
+				if !newest {
 					v.problem("%s:%d: the record is cut off", p.path, n)
 				} // else the node is writing it, or was when the power failed
 				return
@@ -307,20 +343,27 @@ func (v *verifier) chain(node string, parts []part) (confirmed time.Time, err er
 			}
 			v.count(l.Time)
 		})
-		if err != nil {
+		if p.gone(err) && !newest {
+			oldest = part{}
+		} else if err != nil {
 			return confirmed, err
 		}
 	}
-	if begin > 1 && retired < begin-1 {
-		v.problem("%s: the records of node %s before %d are missing", parts[0].path, node, begin)
-	} else if begin > 1 {
-		v.note("node %s: its records before %s were removed for their age", node, firstTime(parts[0].path).UTC().Format(time.RFC3339))
-	}
+	v.checkBeginning(node, oldest, retired)
 	if len(anchors) > 0 {
 		a := anchors[len(anchors)-1]
 		v.problem("node %s: its records end with %d, but %s has the hash of record %d", node, last, a.by, a.seq)
 	}
 	return confirmed, nil
+}
+
+// checkBeginning checks that the records before the oldest file of a node were removed for their age, which those up to retired were.
+func (v *verifier) checkBeginning(node string, oldest part, retired uint64) {
+	if oldest.first > 1 && retired < oldest.first-1 {
+		v.problem("%s: the records of node %s before %d are missing", oldest.path, node, oldest.first)
+	} else if oldest.first > 1 {
+		v.note("node %s: its records before %s were removed for their age", node, firstTime(oldest.path).UTC().Format(time.RFC3339))
+	}
 }
 
 func (v *verifier) count(at time.Time) {
