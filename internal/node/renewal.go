@@ -74,7 +74,7 @@ func (r *renewal) refusal(used, next *tls.Config) error {
 	}
 	// The files are compared with those that were read before, which may have been refused here.
 	if ownCluster, own, named, _ := security.NodeOf(was); named && found && (cluster != ownCluster || node != own) {
-		return fmt.Errorf("the new certificate is of node %q of cluster %q; put the files of this node there", node, cluster)
+		return fmt.Errorf("the new certificate is of node %q of cluster %q; put the files of this node there, or restart the node if these are its files", node, cluster)
 	}
 	return nil
 }
