@@ -160,7 +160,8 @@ func (c *Cache) MultiGet(ctx context.Context, keys []Key, opts ...ReadOption) ([
 // is read in one cut of its own. In a cluster, what a transaction over several
 // shards writes at that moment may be in it before other writes are. Use
 // [Cache.View] for one cut of everything.
-// [Limit] and Item.Cursor with [From] read in pages.
+// [Limit] and Item.Cursor with [From] read in pages. A long scan goes on in the same way after
+// [ErrUnavailable], which it gets when another node that serves it stops.
 func (c *Cache) RangeScan(ctx context.Context, r Range, opts ...ReadOption) iter.Seq2[Item, error] {
 	if ctx == nil {
 		return failedScan(errNilContext())

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -279,4 +281,137 @@ func TestAppendersTakeTurns(t *testing.T) {
 		return err
 	})
 	time.Sleep(1000 * netLatency)
+}
+
+// Ledgers that share a primary, and no key, do not take turns because one of them has had a conflict.
+func TestLedgersOfOnePrimaryDoNotTakeTurns(t *testing.T) {
+	if testkit.Simulate(t, TestLedgersOfOnePrimaryDoNotTakeTurns) {
+		return
+	}
+	c, _ := settled(t)
+	h, ctx := c.leader(0).host, testkit.Context(t)
+	appendTo := func(ctx context.Context, primary, ledger string, meanwhile func()) error {
+		_, err := h.Update(ctx, base.DefaultLimits(), base.TxOptions{}, func(tx *Tx) error {
+			last := 0
+			for item, err := range tx.RangeScan(base.Primary(primary).Prefix(ledger), base.ReadOptions{Reverse: true, Limit: 1}) {
+				if err != nil {
+					return err
+				}
+				last, _ = strconv.Atoi(item.Key.Secondary[len(ledger):])
+			}
+			meanwhile()
+			return tx.Write(base.Write{Key: base.K(primary, fmt.Sprintf("%s%09d", ledger, last+1))})
+		})
+		return err
+	}
+	appended := func(primaryOf func(i int) string) int64 {
+		var count atomic.Int64
+		var stop atomic.Bool
+		var all sync.WaitGroup
+		for i := range 32 {
+			primary := primaryOf(i)
+			all.Go(func() {
+				for !stop.Load() {
+					if err := appendTo(ctx, primary, fmt.Sprintf("%02d/", i), func() {}); err != nil {
+						t.Error(err)
+						return
+					}
+					count.Add(1)
+				}
+			})
+		}
+		runs := 0 // one conflict, in a ledger that nobody else uses
+		err := appendTo(ctx, primaryOf(0), "other/", func() {
+			if runs++; runs == 1 {
+				mustWrite(t, ctx, h, base.Write{Key: base.K(primaryOf(0), "other/000000001")})
+			}
+			time.Sleep(20 * netLatency)
+		})
+		if err != nil {
+			t.Error(err)
+		}
+		before := count.Load()
+		time.Sleep(300 * netLatency)
+		after := count.Load()
+		stop.Store(true)
+		all.Wait()
+		return after - before
+	}
+	apart := appended(func(i int) string { return keyOn(h, 0, 100+i).Primary })
+	together := appended(func(int) string { return keyOn(h, 0, 1).Primary })
+	if together < apart/2 {
+		t.Errorf("%d entries in one primary, %d in several primaries of the same shard", together, apart)
+	}
+}
+
+// A batch that waits for a View on one shard holds up no payments on another shard of the group: it would gain nothing.
+func TestPaymentsPassABatchThatWaitsForAView(t *testing.T) {
+	if testkit.Simulate(t, TestPaymentsPassABatchThatWaitsForAView) {
+		return
+	}
+	g := oneGroup(t, 3)
+	g.regroup(2) // shards 0 and 1, 2 and 3
+	for i := range 3 {
+		g.c.waitCurrent(i)
+	}
+	h := g.c.hostOf(0)
+	viewed, hot := keyOn(h, 0, 1), keyOn(h, 1, 1)
+	var slowest atomic.Int64
+	repeatedly(t, 24, func(ctx context.Context, i, _ int) error {
+		began := time.Now()
+		err := readAndWrite(ctx, g.c.hostOf(i%3), hot, keyOn(h, 2, 10+i), keyOn(h, 3, 10+i))
+		if took := time.Since(began); took > inflight.ReadLockTimeout/8 {
+			slowest.Store(int64(took))
+		}
+		return err
+	})
+	time.Sleep(100 * netLatency)
+	slowest.Store(0)
+	defer lockAsAView(t, h, viewed).release(t.Context())
+	ctx, cancel := context.WithTimeout(t.Context(), 700*time.Millisecond)
+	defer cancel()
+	if _, err := h.MultiWrite(ctx, []base.Write{{Key: viewed}, {Key: hot}}, base.RequestID{}); err == nil {
+		t.Fatal("the batch has not waited for the View")
+	}
+	if took := time.Duration(slowest.Load()); took > 0 {
+		t.Errorf("a payment that has no key in common with the View took %v", took)
+	}
+}
+
+// A View that waits for a younger transaction on one shard keeps its locks on the others, also if a write waits for those.
+func TestViewDoesNotGiveWayBecauseOfItsOwnLocks(t *testing.T) {
+	if testkit.Simulate(t, TestViewDoesNotGiveWayBecauseOfItsOwnLocks) {
+		return
+	}
+	g := oneGroup(t, 3)
+	g.regroup(2) // shards 0 and 1, 2 and 3
+	c := g.c
+	c.waitCurrent(0)
+	h := c.hostOf(0)
+	ctx, stop := context.WithCancel(testkit.Context(t))
+	var all sync.WaitGroup
+	defer all.Wait()
+	defer stop()
+	tx, err := h.newTx(ctx, base.DefaultLimits(), true, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = scanFor(func() {})(tx)
+	tx.close()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.prepareOn(ctx, h, []base.Key{keyOn(h, 1, 1)})
+	all.Go(func() { h.lockReads(ctx, tx).release(ctx) })
+	time.Sleep(100 * netLatency)
+	m := h.Shards[0].Replica().Machine
+	before := m.Prepared()
+	if len(before) != 1 {
+		t.Fatalf("the locks on shard 0: %v", before)
+	}
+	all.Go(func() { _, _ = h.Write(ctx, &base.Write{Key: keyOn(h, 0, 1)}, base.RequestID{}) })
+	time.Sleep(inflight.ReadLockTimeout / 8)
+	if after := m.Prepared(); !slices.Equal(before, after) {
+		t.Errorf("the View has begun anew: its locks were %v, and are %v", before, after)
+	}
 }

@@ -73,8 +73,8 @@ func (h *Host) runSweeper(ctx context.Context) {
 			if left, err = h.sweepAll(ctx); err != nil && ctx.Err() == nil && failures.note(time.Now()) {
 				h.cfg.Logger.Warn("expired keys, old request ids and old changes cannot be removed", "error", err)
 			}
+			h.releaseOutcomes(ctx)
 		}
-		h.releaseOutcomes(ctx)
 	})
 }
 
@@ -141,23 +141,28 @@ func (h *Host) sweep(ctx context.Context, s *reads.Shard, r *reads.Replica, page
 	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 	defer cancel()
 	txn := &logentry.Txn{Parts: []logentry.Part{{Shard: s.ID, Command: logentry.Command{Sweep: sweep}}}}
+	moreRequests := r.Machine.RequestsUpTo(sweep.RequestsTo) >= sweepLimit // those that run out meanwhile wait for a page of their own
 	if err := h.log.Propose(ctx, txn); err != nil {
 		return false, err
 	}
 	if h.isHeldBack(s, r, expired) && h.insist(ctx, s, sweep) && !h.isHeldBack(s, r, expired) {
 		return true, nil
 	}
-	more = sweep.RequestsTo > 0 || len(expired) == sweepLimit && !slices.Equal(expired, *page)
+	more = moreRequests || len(expired) == sweepLimit && !slices.Equal(expired, *page)
 	*page = expired
 	return more, nil
 }
 
-// isHeldBack reports whether the first entry that a sweep was to remove is still there, long after its time.
+// isHeldBack reports whether the first entry that a sweep was to remove is still there, long after its time. Locks that are past their
+// deadline do not count: their anchor may have no majority, and to wait for them would hold up the sweeps of all shards.
 func (h *Host) isHeldBack(s *reads.Shard, r *reads.Replica, expired []storage.Expired) bool {
 	if h.raft == nil || len(expired) == 0 || expired[0].At+uint64(sweepPatience.Microseconds()) > h.ExpiryTime(r) {
 		return false
 	}
-	left, err := s.Space.Expired(expired[0].At, expired[0].At, 1)
+	if r.Machine.HasOverdueLock(expired[0].Key, base.VersionAt(h.Now())) {
+		return false
+	}
+	left, err := s.Space.ExpiredFrom(expired[0].At, expired[0].Key, expired[0].At, 1)
 	return err == nil && len(left) > 0 && left[0] == expired[0]
 }
 

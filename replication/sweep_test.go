@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"testing"
 	"time"
 
@@ -11,6 +12,8 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
+	"github.com/distributedcache/cache/replication/internal/inflight"
+	"github.com/distributedcache/cache/replication/internal/logentry"
 	"github.com/distributedcache/cache/storage"
 )
 
@@ -109,5 +112,46 @@ func TestFailureStreak(t *testing.T) {
 		if warnings != want {
 			t.Errorf("a failure every %v: %d warnings, want %d", pause, warnings, want)
 		}
+	}
+}
+
+// An expired key that is locked by a transaction whose anchor has no majority does not slow the removal of others down.
+func TestExpiryBesideALockThatCannotBeEnded(t *testing.T) {
+	if testkit.Simulate(t, TestExpiryBesideALockThatCannotBeEnded) {
+		return
+	}
+	const deadAnchor base.ShardID = 1
+	c := newClusterOn(t, 6, func(id base.ShardID) []int {
+		if id == deadAnchor {
+			return []int{3, 4, 5}
+		}
+		return []int{0, 1, 2}
+	})
+	ctx, h := short(t), c.hostOf(0)
+	testkit.Eventually(t, time.Minute, "node 0 to catch up", func() bool { return h.Shard(0).Readable() != nil })
+	mustWrite(t, ctx, h, base.Write{Key: keyOn(h, deadAnchor, 1)})
+	hold := keyOn(h, 0, 1)
+	mustWrite(t, ctx, h, base.Write{Key: hold, TTL: time.Second})
+	by := logentry.Owner{Txn: base.NewRequestID(), Anchor: deadAnchor, Deadline: base.VersionAt(time.Now().Add(inflight.LockTimeout))}
+	cmd := logentry.Command{Step: logentry.Step{Kind: logentry.StepPrepare, Owner: by}, Writes: []base.Write{{Key: hold}}}
+	txn := &logentry.Txn{Parts: []logentry.Part{{Shard: 0, Command: cmd}}}
+	if err := h.raft.proposeCommand(ctx, txn); err != nil || txn.Result.Status != logentry.StatusApplied {
+		t.Fatalf("prepare: %+v, %v", txn.Result, err)
+	}
+	c.stop(4)
+	c.stop(5)
+	time.Sleep(sweepPatience + 2*time.Second)
+	for n := range 12 {
+		var writes []base.Write
+		for i := range sweepLimit {
+			writes = append(writes, base.Write{Key: base.K(hold.Primary, fmt.Sprint(n, "-", i)), TTL: time.Second})
+		}
+		if _, err := h.MultiWrite(ctx, writes, base.RequestID{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	time.Sleep(5 * time.Second)
+	if left, err := h.Shards[0].Space.Expired(0, math.MaxUint64, 0); err != nil || len(left) > 1 {
+		t.Errorf("%d expired keys are left: %v", len(left), err)
 	}
 }

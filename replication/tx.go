@@ -9,6 +9,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication/internal/inflight"
@@ -266,13 +267,17 @@ func (tx *Tx) recordItem(it base.Item) {
 }
 
 // keys returns the keys that the transaction has read or written, without the scanned keys. A write into a scanned range, such
-// as the next entry of a ledger, has another key in each run, so the primary stands for that key.
+// as the next entry of a ledger, has another key in each run, so the scanned prefix stands for that key, or else its primary.
 func (tx *Tx) keys() []base.Key {
 	keys := slices.AppendSeq(make([]base.Key, 0, len(tx.reads)+len(tx.writes)), maps.Keys(tx.reads))
 	for i := range tx.writes {
 		key := tx.writes[i].Key
-		if slices.ContainsFunc(tx.ranges, func(r rangeRead) bool { return r.read.Range.Contains(key) }) {
-			key.Secondary = ""
+		if at := slices.IndexFunc(tx.ranges, func(r rangeRead) bool { return r.read.Range.Contains(key) }); at >= 0 {
+			prefix := tx.ranges[at].start
+			if prefix.Primary != key.Primary || !strings.HasPrefix(key.Secondary, prefix.Secondary) { // a start that may move with the time
+				prefix = base.K(key.Primary, "")
+			}
+			key = prefix
 		}
 		keys = append(keys, key)
 	}
@@ -404,6 +409,7 @@ func (tx *Tx) RangeScan(r base.Range, ro base.ReadOptions) iter.Seq2[base.Item, 
 type rangeRead struct {
 	shard base.ShardID
 	read  logentry.RangeRead
+	start base.Key // of the range that the scan was given; a reverse scan may have stopped before
 }
 
 // recordScan passes the items of a scan through, and records a digest of them for each shard, so that
@@ -465,7 +471,7 @@ func (tx *Tx) endScan(s *scanRead, complete bool) {
 		if d := s.digests[id]; d != nil {
 			read.Digest = d.Sum()
 		}
-		tx.ranges = append(tx.ranges, rangeRead{id, read})
+		tx.ranges = append(tx.ranges, rangeRead{id, read, s.whole.Start})
 	}
 }
 

@@ -279,8 +279,16 @@ func (s *Store) ScanSteps() int64 { return s.steps.Load() }
 // gets should go on where it was: from the beginning, each call steps over all
 // removed entries that the engine has not compacted yet.
 func (sp Space) Expired(from, to uint64, limit int) ([]Expired, error) {
+	return sp.ExpiredFrom(from, base.Key{}, to, limit)
+}
+
+// ExpiredFrom is Expired without the entries of the time from whose keys are before first.
+func (sp Space) ExpiredFrom(from uint64, first base.Key, to uint64, limit int) ([]Expired, error) {
 	prefix := keyenc.AppendPrefix(nil, sp.shard, keyenc.SpaceExpiry)
 	lower := binary.BigEndian.AppendUint64(slices.Clone(prefix), from)
+	if !first.IsZero() {
+		lower = keyenc.AppendExpiryKey(nil, sp.shard, from, first)
+	}
 	upper := keyenc.AppendPrefix(nil, sp.shard, keyenc.SpaceExpiry+1)
 	if to < ^uint64(0) {
 		upper = binary.BigEndian.AppendUint64(prefix, to+1)

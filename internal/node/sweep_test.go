@@ -122,3 +122,60 @@ func TestWatchesCostInProportion(t *testing.T) {
 		t.Errorf("%d entries are stepped over for each event", steps)
 	}
 }
+
+// The cost is in proportion too for keys that all expire in the same microsecond, as with ExpiresAt(midnight).
+func TestSweepingOfOneExpiryCostsInProportion(t *testing.T) {
+	if testkit.Simulate(t, TestSweepingOfOneExpiryCostsInProportion) {
+		return
+	}
+	steps := func(n int) int64 {
+		start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+		clock := testkit.NewClock(start)
+		cfg := testConfig(vfs.NewMem(), storage.Relaxed)
+		cfg.Clock, cfg.Shards = clock.Now, 1
+		cfg.Storage.MemTableBytes = 64 << 20 // no flush takes what was deleted away
+		node := openTest(t, cfg)
+		keyOf := func(i int) base.Key { return base.K("limit", fmt.Sprintf("%06d", i)) }
+		for i := range n {
+			mustWrite(t, node, base.Write{Key: keyOf(i), ExpiresAt: base.VersionAt(start.Add(time.Minute))})
+		}
+		before := node.store.ScanSteps()
+		clock.Advance(2 * time.Minute)
+		testkit.Eventually(t, time.Minute, "the sweep", func() bool {
+			last, err := node.store.Space(0).Head(keyOf(n - 1))
+			return err == nil && !last.Exists()
+		})
+		return node.store.ScanSteps() - before
+	}
+	if few, many := steps(2_000), steps(20_000); many > 15*few {
+		t.Errorf("%d entries were stepped over for 2,000 keys, %d for 20,000", few, many)
+	}
+}
+
+// While request ids run out one after the other, the sweeper removes them in pages, and rests between.
+func TestSweeperRestsBesideRequestIDs(t *testing.T) {
+	if testkit.Simulate(t, TestSweeperRestsBesideRequestIDs) {
+		return
+	}
+	disk := &slowDisk{ext: ".log", kinds: []errorfs.OpKind{errorfs.OpFileSync, errorfs.OpFileSyncData}}
+	cfg := testConfig(errorfs.Wrap(vfs.NewMem(), disk), storage.Synced)
+	cfg.Shards, cfg.Storage.MemTableBytes = 1, 64<<20
+	cfg.Requests = RequestConfig{Retention: 3 * time.Minute, MaxPerShard: 100_000}
+	n, ctx := openTest(t, cfg), testkit.Context(t)
+	disk.took.Store(int64(20 * time.Millisecond))
+	defer disk.took.Store(0) // Close syncs under a lock, which would stop simulated time
+	write := func(d time.Duration) (writes uint64) {
+		for began := time.Now(); time.Since(began) < d; writes++ {
+			if _, err := n.Write(ctx, put(base.K("counter", ""), "v"), base.NewRequestID()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return writes
+	}
+	write(cfg.Requests.Retention + 5*time.Second)
+	before := n.host.Status(0).Applied
+	writes := write(10 * time.Second)
+	if sweeps := n.host.Status(0).Applied - before - writes; sweeps > 60 { // 20 intervals
+		t.Errorf("%d sweeps beside %d writes", sweeps, writes)
+	}
+}

@@ -29,7 +29,7 @@ func (m *Machine) applyStep(b *storage.Batch, cmd *logentry.Command, res *logent
 		}
 	case logentry.StepAbort:
 		if t := m.locks.byTxn[cmd.Step.Txn]; t != nil {
-			m.release(b, t)
+			m.release(b, t, 0)
 		}
 	case logentry.StepExpire:
 		return m.expire(b, cmd, res)
@@ -103,11 +103,12 @@ func (m *Machine) prepare(b *storage.Batch, cmd *logentry.Command, res *logentry
 // locked sets the result of a command that conflicts with the locks of a transaction.
 func (m *Machine) locked(cmd *logentry.Command, res *logentry.Result) bool {
 	size := sizeOf(cmd, len(cmd.Writes))
-	by, blocked := m.blocks(cmd, size)
+	by, blocked := m.locks.blocks(cmd)
 	if blocked {
 		res.Status, res.Owner = logentry.StatusLocked, by
+		m.waits(cmd, size, m.locks.byTxn[by.Txn])
 	} else {
-		m.waiters.passed(cmd, size)
+		m.waiters.passed(m.shard, cmd, size)
 	}
 	return blocked
 }
@@ -191,14 +192,15 @@ func (m *Machine) expire(b *storage.Batch, cmd *logentry.Command, res *logentry.
 	}
 	m.tick(cmd.Stamp)
 	if t := m.locks.byTxn[cmd.Step.Txn]; t != nil {
-		m.release(b, t)
+		m.release(b, t, 0)
 	}
 	res.Status = logentry.StatusExpired
 	return nil
 }
 
-// release deletes the prepared command of a transaction and releases its locks.
-func (m *Machine) release(b *storage.Batch, t *txnLocks) {
+// release deletes the prepared command of a transaction and releases its locks. at is its version, 0 if it has not committed.
+func (m *Machine) release(b *storage.Batch, t *txnLocks, at base.Version) {
+	t.outcome.Store(&at)
 	b.Unset(m.shard, storage.KindTxn, preparedKey(t.Txn))
 	m.locks.drop(t)
 }
@@ -232,6 +234,6 @@ func (m *Machine) resolve(b *storage.Batch, t *txnLocks, at base.Version, res *l
 		case base.WriteCheck:
 		}
 	}
-	m.release(b, t)
+	m.release(b, t, at)
 	return nil
 }

@@ -26,10 +26,10 @@ func (m *Machine) deleteRange(b *storage.Batch, cmd *logentry.Command, res *loge
 	}
 	if by, blocked := m.locks.blocksRange(cmd.Range); blocked {
 		res.Status, res.Owner = logentry.StatusLocked, by
-		m.waiters.refused(cmd, 1, cmd.Range, m.locks.byTxn[by.Txn])
+		m.waiters.refused(cmd, 1, wanted{m.shard, cmd.Range, toWrite}, m.locks.byTxn[by.Txn])
 		return nil
 	}
-	m.waiters.passed(cmd, 1)
+	m.waiters.passed(m.shard, cmd, 1)
 	watched := slices.ContainsFunc(m.history.list(), func(w WatchedRange) bool { return w.Range.Overlaps(cmd.Range) })
 	if _, single := cmd.Range.SinglePrimary(); watched && !single && cmd.Request.IsZero() { // with an id the shard has all of the range
 		res.Status = logentry.StatusConflict

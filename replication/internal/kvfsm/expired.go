@@ -51,7 +51,8 @@ func (d *ExpiredFinder) Find(space storage.Space, m *Machine, now uint64, resolv
 // readable returns expired entries whose records can be read. Others stay, or they would fail the command for all.
 func (d *ExpiredFinder) readable(space storage.Space, now uint64, most int) (expired []storage.Expired, err error) {
 	for limit := most; ; limit *= 4 {
-		found, err := space.Expired(d.expiry.from(now), now, limit)
+		from, first := d.expiry.from(now)
+		found, err := space.ExpiredFrom(from, first, now, limit)
 		if err != nil {
 			return nil, err
 		}
@@ -68,7 +69,7 @@ func (d *ExpiredFinder) readable(space storage.Space, now uint64, most int) (exp
 			d.expiry.seen(expired, now)
 			return expired[:min(most, len(expired))], nil
 		case limit >= maxExpiredSearch:
-			d.expiry.at = last + 1
+			d.expiry.moveTo(last + 1)
 			return nil, nil
 		}
 	}
@@ -79,6 +80,7 @@ func (d *ExpiredFinder) readable(space storage.Space, now uint64, most int) (exp
 // all earlier ones, until the engine compacts them.
 type expiryCursor struct {
 	at   uint64    // microseconds since the Unix epoch, as in the expiry index
+	key  base.Key  // among the entries of that time, of which there may be millions; zero = the first
 	full time.Time // when a search last started at the beginning
 }
 
@@ -86,18 +88,20 @@ type expiryCursor struct {
 // whose clock is behind may write an entry that expires before the cursor.
 const fullExpirySearch = 5 * time.Minute
 
-func (c *expiryCursor) from(now uint64) uint64 {
+func (c *expiryCursor) from(now uint64) (uint64, base.Key) {
 	if now < c.at || time.Since(c.full) >= fullExpirySearch {
-		c.at, c.full = 0, time.Now()
+		*c = expiryCursor{full: time.Now()}
 	}
-	return c.at
+	return c.at, c.key
 }
+
+func (c *expiryCursor) moveTo(at uint64) { c.at, c.key = at, base.Key{} }
 
 // seen moves the cursor to the first entry that was found, which a transaction may keep from
 // being removed, or to the end of the search if it found none.
 func (c *expiryCursor) seen(found []storage.Expired, now uint64) {
-	if c.at = now; len(found) > 0 {
-		c.at = found[0].At
+	if c.moveTo(now); len(found) > 0 {
+		c.at, c.key = found[0].At, found[0].Key
 	}
 }
 
@@ -106,7 +110,9 @@ const lateWrites = 30 * time.Second
 
 // awaitWrites keeps the cursor where a write that is still to be applied may expire: a TTL counts from the version.
 func (c *expiryCursor) awaitWrites(resolved base.Version, now uint64) {
-	c.at = min(c.at, max(uint64(resolved), now-min(now, uint64(lateWrites.Microseconds()))))
+	if at := max(uint64(resolved), now-min(now, uint64(lateWrites.Microseconds()))); at < c.at {
+		c.moveTo(at)
+	}
 }
 
 // aging knows of some remembered requests that they are old, whatever the clocks say: one

@@ -278,23 +278,36 @@ func (g *GroupMachine) apply(b *storage.Batch, e *logentry.Entry, from, to int, 
 		return g.machineOf(e, from).Apply(b, cmd, res)
 	}
 	txn := e.Txn(from, to)
-	locked, size := false, sizeOf(cmd, txn.Writes())
-	for i := range txn.Parts { // each part notes the keys that it waits for
-		part := &txn.Parts[i]
-		if by, blocked := g.Machine(part.Shard).blocks(&part.Command, size); blocked && !locked {
-			res.Reset()
-			res.Status, res.Owner, res.Part, locked = logentry.StatusLocked, by, i, true
-		}
-	}
-	if locked {
+	if g.locked(txn, sizeOf(cmd, txn.Writes()), res) {
 		return nil
-	}
-	for i := range txn.Parts {
-		g.waiters.passed(&txn.Parts[i].Command, size)
 	}
 	err := ApplyParts(b, g.Machine, txn, g.Next(txn.Parts[0].Command.Stamp))
 	*res = txn.Result
 	return err
+}
+
+// locked is Machine.locked for a transaction with several parts. The result names the first part that has to wait.
+func (g *GroupMachine) locked(txn *logentry.Txn, size int, res *logentry.Result) bool {
+	var oldest *txnLocks
+	for i := range txn.Parts {
+		locks := &g.Machine(txn.Parts[i].Shard).locks
+		by, blocked := locks.blocks(&txn.Parts[i].Command)
+		if blocked && oldest == nil {
+			res.Reset()
+			res.Status, res.Owner, res.Part = logentry.StatusLocked, by, i
+		}
+		if blocked && (oldest == nil || by.Before(oldest.Owner)) {
+			oldest = locks.byTxn[by.Txn]
+		}
+	}
+	for i := range txn.Parts {
+		if part := &txn.Parts[i]; oldest != nil {
+			g.Machine(part.Shard).waits(&part.Command, size, oldest)
+		} else {
+			g.waiters.passed(part.Shard, &part.Command, size)
+		}
+	}
+	return oldest != nil
 }
 
 // ApplyParts applies a transaction on several shards: all parts are checked before any is written, and

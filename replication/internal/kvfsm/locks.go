@@ -31,12 +31,26 @@ func outcomeKey(id base.RequestID) []byte  { return append([]byte{outcomePrefix}
 type txnLocks struct {
 	logentry.Owner
 	cmd *logentry.Command
+	// outcome is set when the shard releases the locks: to the version of the transaction, or to 0 if it has not committed.
+	outcome atomic.Pointer[base.Version]
 }
 
 // PreparedTxn is a transaction that is prepared on a shard, with its writes there. It is immutable.
 type PreparedTxn struct {
 	logentry.Owner
 	Writes []base.Write
+	locks  *txnLocks // nil if it was read from a snapshot
+}
+
+// Outcome returns the version with which the shard has committed the transaction since, 0 if it has aborted it. The outcome
+// is not known while the transaction is prepared, and may stay unknown, as when the replica gets a snapshot.
+func (p PreparedTxn) Outcome() (at base.Version, known bool) {
+	if p.locks != nil {
+		if at := p.locks.outcome.Load(); at != nil {
+			return *at, true
+		}
+	}
+	return 0, false
 }
 
 // WritesIn reports whether the transaction writes in a range.
@@ -277,7 +291,7 @@ func (m *Machine) WriteLocks() []PreparedTxn {
 	list := make([]PreparedTxn, 0, len(v.byTxn))
 	for _, t := range v.byTxn {
 		if len(t.cmd.Writes) > 0 {
-			list = append(list, PreparedTxn{t.Owner, t.cmd.Writes})
+			list = append(list, PreparedTxn{t.Owner, t.cmd.Writes, t})
 		}
 	}
 	m.locks.list.Store(&list) // the lock keeps changes away
@@ -338,7 +352,7 @@ func (m *Machine) PreparedSince(sn *storage.Snapshot, known uint64) ([]PreparedT
 func (m *Machine) preparedIn(sn *storage.Snapshot, txns []base.RequestID, some bool) (list []PreparedTxn, err error) {
 	found := func(cmd *logentry.Command) {
 		if len(cmd.Writes) > 0 {
-			list = append(list, PreparedTxn{cmd.Step.Owner, cmd.Writes})
+			list = append(list, PreparedTxn{Owner: cmd.Step.Owner, Writes: cmd.Writes})
 		}
 	}
 	if !some {
@@ -384,6 +398,19 @@ func (m *Machine) HasPrepared(txn base.RequestID) bool {
 	defer v.RUnlock()
 	_, found := v.byTxn[txn]
 	return found
+}
+
+// HasOverdueLock reports whether a transaction that is past its deadline has a lock on the key.
+func (m *Machine) HasOverdueLock(key base.Key, now base.Version) bool {
+	v := &m.locks.visible
+	v.RLock()
+	defer v.RUnlock()
+	for _, t := range v.byTxn {
+		if now > t.Deadline && t.touches(base.OneKey(key)) {
+			return true
+		}
+	}
+	return false
 }
 
 // Unlocked returns nil if the transaction has no locks on the shard, else a channel that is closed

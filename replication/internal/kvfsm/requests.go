@@ -140,6 +140,11 @@ func (m *Machine) Expiring(keep int, before base.Version, last uint64, limit int
 	return to, nil
 }
 
+// RequestsUpTo returns how many requests are remembered up to a sequence number of Expiring.
+func (m *Machine) RequestsUpTo(sequence uint64) uint64 {
+	return sequence + 1 - min(m.requests.oldest.Load(), sequence+1)
+}
+
 // Recall looks the request up among the remembered ones. If it is there, res
 // gets the first result, or StatusReused if that was a different request. A zero id is that of none.
 func (m *Machine) Recall(b *storage.Batch, id base.RequestID, digest uint64, res *logentry.Result) (bool, error) {

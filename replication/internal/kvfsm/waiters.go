@@ -1,6 +1,7 @@
 package kvfsm
 
 import (
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -19,20 +20,48 @@ const (
 	precedenceLasts = 500 * time.Millisecond
 	// maxWaiters bounds the keys and ranges that a group remembers writes for.
 	maxWaiters = 256
+	// manyWrites is from how many writes on a step of a transaction on several groups cannot count on finding its keys free together.
+	manyWrites = 8
 )
 
-// waiters has the writes that were refused lately because of locks. Locks overlap in time, so there may never be a moment without
+// waiters has the commands that were refused lately because of locks. Locks overlap in time, so there may never be a moment without
 // one unless others give way. It is no part of the state: nothing that is applied depends on it, only what the leader puts into the log.
 type waiters struct {
 	count  atomic.Int64 // of byKeys; saves the lock while nothing waits
 	mu     sync.Mutex   // protects the fields below
-	byKeys map[base.Range]waiter
+	byKeys map[wanted]waiter
 	tidied time.Time
 }
 
-// waiter stands for the writes that wait for a key, or to delete a range.
+// wanted is the keys of a range that one shard has, and what commands want them for.
+type wanted struct {
+	shard base.ShardID
+	keys  base.Range
+	to    purpose
+}
+
+// purpose keeps waiters for the same keys apart that have different rivals.
+type purpose uint8
+
+const (
+	toWrite purpose = iota
+	// toWriteMany is the purpose of a step with manyWrites. Smaller prepares give way.
+	toWriteMany
+	// toRead is the purpose of the locks of a View, and of a command with a condition on a range. Prepares that write there give way.
+	toRead
+)
+
+// purposeOf returns what a command wants the keys of its writes for.
+func purposeOf(cmd *logentry.Command) purpose {
+	if cmd.Step.Deadline != 0 && len(cmd.Writes) >= manyWrites {
+		return toWriteMany
+	}
+	return toWrite
+}
+
+// waiter stands for the commands that wait for the same keys.
 type waiter struct {
-	keys        base.Range
+	wanted
 	before      rivals
 	deadline    base.Version // of the oldest transaction among them; 0 if one is no transaction
 	size        int          // of the largest among them, see sizeOf
@@ -55,9 +84,18 @@ const (
 func (w waiter) hinderedBy(cmd *logentry.Command) bool {
 	switch cmd.Step.Kind {
 	case logentry.StepLockReads:
+		if w.to == toRead {
+			return false
+		}
 	case logentry.StepPrepare:
 		writes := slices.ContainsFunc(cmd.Writes, func(write base.Write) bool { return w.keys.Contains(write.Key) })
-		if w.before == otherViews || w.before == youngerReaders && (writes || cmd.Step.Deadline <= w.deadline) {
+		switch {
+		case w.before == otherViews:
+			return false
+		case w.to == toRead:
+			return writes
+		case w.to == toWriteMany && purposeOf(cmd) == toWrite:
+		case w.before == youngerReaders && (writes || cmd.Step.Deadline <= w.deadline):
 			return false
 		}
 	default:
@@ -75,17 +113,17 @@ func sizeOf(cmd *logentry.Command, writes int) int {
 	return max(writes, 1)
 }
 
-// refused notes that a command has to wait for keys, and that by is the oldest transaction in its way. One that is past its deadline
+// refused notes that a command has to wait for keys of a shard, and that by is the oldest transaction in its way. One that is past its deadline
 // does not count: if it cannot be ended, the command would hold others up in vain.
-func (w *waiters) refused(cmd *logentry.Command, size int, keys base.Range, by *txnLocks) {
+func (w *waiters) refused(cmd *logentry.Command, size int, at wanted, by *txnLocks) {
 	if cmd.Stamp > by.Deadline {
 		return
 	}
-	for _, key := range []*base.Key{&keys.Start, &keys.End} { // the memory of a command is not ours to keep
+	for _, key := range []*base.Key{&at.keys.Start, &at.keys.End} { // the memory of a command is not ours to keep
 		*key = base.K(strings.Clone(key.Primary), strings.Clone(key.Secondary))
 	}
 	now := time.Now()
-	this := waiter{keys: keys, before: allPrepares, deadline: cmd.Step.Deadline, size: size, first: now, last: now}
+	this := waiter{wanted: at, before: allPrepares, deadline: cmd.Step.Deadline, size: size, first: now, last: now}
 	switch {
 	case by.cmd.Step.Kind == logentry.StepLockReads:
 		this.before = otherViews
@@ -94,7 +132,7 @@ func (w *waiters) refused(cmd *logentry.Command, size int, keys base.Range, by *
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	earlier, known := w.byKeys[keys]
+	earlier, known := w.byKeys[at]
 	if !known && len(w.byKeys) >= maxWaiters {
 		return
 	}
@@ -102,26 +140,30 @@ func (w *waiters) refused(cmd *logentry.Command, size int, keys base.Range, by *
 		this.first, this.deadline, this.size = earlier.first, min(earlier.deadline, this.deadline), max(earlier.size, size)
 	}
 	if w.byKeys == nil {
-		w.byKeys = map[base.Range]waiter{}
+		w.byKeys = map[wanted]waiter{}
 	}
-	w.byKeys[keys] = this
+	w.byKeys[at] = this
 	w.count.Store(int64(len(w.byKeys)))
 }
 
 // passed forgets the refusals of a command that no lock is in the way of any more.
-func (w *waiters) passed(cmd *logentry.Command, size int) {
+func (w *waiters) passed(shard base.ShardID, cmd *logentry.Command, size int) {
 	if w.count.Load() == 0 {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i := range cmd.Writes {
-		if keys := base.OneKey(cmd.Writes[i].Key); size >= w.byKeys[keys].size { // else it is not the one that has waited
-			delete(w.byKeys, keys)
+		at := wanted{shard, base.OneKey(cmd.Writes[i].Key), purposeOf(cmd)}
+		if size >= w.byKeys[at].size { // else it is not the one that has waited
+			delete(w.byKeys, at)
 		}
 	}
 	if cmd.Step.Kind == logentry.StepDeleteRange {
-		delete(w.byKeys, cmd.Range)
+		delete(w.byKeys, wanted{shard, cmd.Range, toWrite})
+	}
+	for keys := range wantedReads(cmd) {
+		delete(w.byKeys, wanted{shard, keys, toRead})
 	}
 	if now := time.Now(); now.Sub(w.tidied) > precedenceLasts { // only a leader calls preceding
 		w.tidy(now)
@@ -131,7 +173,7 @@ func (w *waiters) passed(cmd *logentry.Command, size int) {
 
 // tidy forgets the writes that have not come again. REQUIRES: mu is held.
 func (w *waiters) tidy(now time.Time) {
-	maps.DeleteFunc(w.byKeys, func(_ base.Range, one waiter) bool { return now.Sub(one.last) > precedenceLasts })
+	maps.DeleteFunc(w.byKeys, func(_ wanted, one waiter) bool { return now.Sub(one.last) > precedenceLasts })
 	w.tidied = now
 }
 
@@ -152,19 +194,57 @@ func (w *waiters) preceding() (all []waiter) {
 	return all
 }
 
-// blocks is lockTable.blocks, which also notes the keys that a command waits for.
-func (m *Machine) blocks(cmd *logentry.Command, size int) (by logentry.Owner, blocked bool) {
-	by, blocked = m.locks.blocks(cmd)
-	for i := 0; blocked && i < len(cmd.Writes); i++ {
+// waits notes the locked keys that a command waits for. oldest is the oldest transaction in its way, on whatever shard.
+func (m *Machine) waits(cmd *logentry.Command, size int, oldest *txnLocks) {
+	to := purposeOf(cmd)
+	for i := range cmd.Writes {
 		key := cmd.Writes[i].Key
-		if written := m.locks.writers[key] != nil; written && size > 0 || !written && m.locks.reads(key) {
-			m.waiters.refused(cmd, size, base.OneKey(key), m.locks.byTxn[by.Txn])
+		if written := m.locks.writers[key] != nil; written && (size > 0 || to == toWriteMany) || !written && m.locks.reads(key) {
+			m.waiters.refused(cmd, size, wanted{m.shard, base.OneKey(key), to}, oldest)
 		}
 	}
-	return by, blocked
+	if oldest.Deadline < cmd.Step.Deadline { // seconds older than the View, so its coordinator may be gone
+		return
+	}
+	for keys := range wantedReads(cmd) {
+		if m.locks.writesIn(keys) {
+			m.waiters.refused(cmd, size, wanted{m.shard, keys, toRead}, oldest)
+		}
+	}
 }
 
-// GiveWay returns an entry that the leader is about to propose, in which the prepares that would keep a write waiting have a deadline
+// wantedReads yields the reads of a command that are worth a wait: all that a View locks, and the ranges of a transaction within one group.
+// A key that a transaction has read will mostly have changed once its lock is gone.
+func wantedReads(cmd *logentry.Command) iter.Seq[base.Range] {
+	return func(yield func(base.Range) bool) {
+		view := cmd.Step.Kind == logentry.StepLockReads
+		for i := 0; view && i < len(cmd.Reads); i++ {
+			if !yield(base.OneKey(cmd.Reads[i].Key)) {
+				return
+			}
+		}
+		for i := 0; (view || cmd.Step.Deadline == 0) && i < len(cmd.Ranges); i++ {
+			if !yield(cmd.Ranges[i].Range) {
+				return
+			}
+		}
+	}
+}
+
+// writesIn reports whether a key of a range has a write lock.
+func (l *lockTable) writesIn(r base.Range) bool {
+	if r == base.OneKey(r.Start) {
+		return l.writers[r.Start] != nil
+	}
+	for key := range l.writers {
+		if r.Contains(key) {
+			return true
+		}
+	}
+	return false
+}
+
+// GiveWay returns an entry that the leader is about to propose, in which the prepares that would keep a command waiting have a deadline
 // in the past. Every replica refuses these, so their coordinators release their other locks and try again. Mostly it returns buf itself.
 func (g *GroupMachine) GiveWay(buf []byte) []byte {
 	preceding := g.waiters.preceding()
@@ -177,7 +257,9 @@ func (g *GroupMachine) GiveWay(buf []byte) []byte {
 	}
 	changed := false
 	for i := range e.Commands {
-		if cmd := &e.Commands[i]; slices.ContainsFunc(preceding, func(w waiter) bool { return w.hinderedBy(cmd) }) {
+		// A range of several primaries has the keys of other shards too, where its own transaction may be what a write waits for.
+		cmd, m := &e.Commands[i], g.machineOf(e, i)
+		if m != nil && slices.ContainsFunc(preceding, func(w waiter) bool { return w.shard == m.shard && w.hinderedBy(cmd) }) {
 			cmd.Step.Deadline, changed = 1, true
 		}
 	}

@@ -137,7 +137,8 @@ func (v *View) Resolve(ctx context.Context, shards []base.ShardID, match func(kv
 		return nil
 	}
 	// An anchor drops its record only after every shard has applied the transaction. So if the
-	// shards still have it prepared, it was undecided and not a record that has been dropped.
+	// shards still have it prepared, it was undecided and not a record that has been dropped. If
+	// they have ended it since, that outcome counts: among many transactions some always have.
 	prepared, err := v.stillPrepared(ctx, undecided)
 	if err != nil {
 		return err
@@ -145,7 +146,7 @@ func (v *View) Resolve(ctx context.Context, shards []base.ShardID, match func(kv
 	v.Uncertain = v.Uncertain || !prepared
 	for id, txns := range undecided {
 		for _, txn := range txns {
-			v.outcomes[txnKey{id, txn}] = 0
+			v.outcomes[txnKey{id, txn}], _ = v.outcomeOnShard(id, txn)
 		}
 	}
 	return nil
@@ -211,7 +212,7 @@ func (r *Reader) TxnOutcome(ctx context.Context, by logentry.Owner) (*kvfsm.Comm
 }
 
 // stillPrepared reports whether the shards, as they are now, still have all of the transactions
-// prepared.
+// prepared whose outcome they do not know.
 func (v *View) stillPrepared(ctx context.Context, txns map[base.ShardID][]base.RequestID) (bool, error) {
 	shards := slices.Collect(maps.Keys(txns))
 	ro := v.ro
@@ -232,11 +233,26 @@ func (v *View) stillPrepared(ctx context.Context, txns map[base.ShardID][]base.R
 	}
 	for id, txns := range txns {
 		replica := v.r.Shard(id).Replica()
-		if replica == nil || slices.ContainsFunc(txns, func(txn base.RequestID) bool { return !replica.Machine.HasPrepared(txn) }) {
+		vanished := func(txn base.RequestID) bool {
+			prepared := replica.Machine.HasPrepared(txn) // first, since the outcome is known before the locks go
+			_, known := v.outcomeOnShard(id, txn)
+			return !prepared && !known
+		}
+		if replica == nil || slices.ContainsFunc(txns, vanished) {
 			return false, nil
 		}
 	}
 	return v.Unconfirmed || v.r.Unchanged(local), nil
+}
+
+// outcomeOnShard is kvfsm.PreparedTxn.Outcome for a transaction that has locks in the view.
+func (v *View) outcomeOnShard(shard base.ShardID, txn base.RequestID) (at base.Version, known bool) {
+	for _, t := range v.locked[shard] {
+		if t.Txn == txn {
+			return t.Outcome()
+		}
+	}
+	return 0, false
 }
 
 // startedWithin reports whether all of the transactions started so lately that a stale read may

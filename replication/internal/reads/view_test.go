@@ -61,13 +61,19 @@ func newBench(t *testing.T) *bench {
 // step applies a step of the transaction on a shard.
 func (b *bench) step(id base.ShardID, kind logentry.StepKind, at base.Version, writes ...base.Write) {
 	b.t.Helper()
+	b.stepOf(1, id, kind, at, writes...)
+}
+
+// stepOf applies a step of transaction n, and returns its version.
+func (b *bench) stepOf(n byte, id base.ShardID, kind logentry.StepKind, at base.Version, writes ...base.Write) base.Version {
+	b.t.Helper()
 	cmd := &logentry.Command{Stamp: 10, Writes: writes}
 	switch kind {
 	case logentry.StepNone:
 	case logentry.StepDropRecords:
-		cmd.Step.Kind, cmd.DropRecords = kind, []base.RequestID{{1}}
+		cmd.Step.Kind, cmd.DropRecords = kind, []base.RequestID{{n}}
 	default:
-		cmd.Step = logentry.Step{Kind: kind, At: at, Owner: logentry.Owner{Txn: base.RequestID{1}, Anchor: anchor, Deadline: 1000}}
+		cmd.Step = logentry.Step{Kind: kind, At: at, Owner: logentry.Owner{Txn: base.RequestID{n}, Anchor: anchor, Deadline: 1000}}
 	}
 	batch := b.store.NewBatch()
 	defer batch.Release()
@@ -80,6 +86,7 @@ func (b *bench) step(id base.ShardID, kind logentry.StepKind, at base.Version, w
 	if err != nil || res.Status != logentry.StatusApplied {
 		b.t.Fatalf("step %d on shard %d: %+v, %v", kind, id, res, err)
 	}
+	return res.Version
 }
 
 func (b *bench) locks() []shardLocks { return b.reader.captureLocks(b.reader.AllShards) }
@@ -157,15 +164,17 @@ func TestViewFollowsDecisions(t *testing.T) {
 }
 
 // The replica lags: it has a transaction prepared that all other shards have applied, and whose
-// record the anchor has dropped.
+// record the anchor has dropped. A view that has only read the locks from its snapshot does not learn how they have ended.
 func TestViewDoubtsWhatMayBeForgotten(t *testing.T) {
 	b := newBench(t)
+	before := b.locks()
 	b.step(own, logentry.StepPrepare, 0, put("a", "new"))
-	lagging := b.view(b.locks())
+	lagging, informed := b.view(before), b.view(b.locks())
 	b.step(anchor, logentry.StepDecide, 20)
 	b.step(own, logentry.StepCommit, 20)
 	b.step(anchor, logentry.StepDropRecords, 0)
 	b.shows(lagging, "", true)
+	b.shows(informed, "a=new@20 ", false)
 }
 
 // A transaction is prepared and committed after the locks were captured and before the snapshot, which
@@ -194,5 +203,40 @@ func TestStaleReadOfOldLocks(t *testing.T) {
 	v.ro.MaxStale = time.Second
 	if prepared, err := v.stillPrepared(context.Background(), txns); prepared || !errors.Is(err, base.ErrUnavailable) {
 		t.Errorf("too old: %v, %v", prepared, err)
+	}
+}
+
+// busyLog is a log in which something happens during each read barrier.
+type busyLog struct {
+	*bench
+	meanwhile func()
+}
+
+func (l busyLog) WaitCurrent(context.Context, []base.ShardID) error { l.meanwhile(); return nil }
+
+// During each barrier one transaction ends and the next is prepared, as among many payments. No record is dropped.
+func TestScanBeginsWhileTransactionsEnd(t *testing.T) {
+	for _, end := range []logentry.StepKind{logentry.StepCommit, logentry.StepAbort} {
+		b := newBench(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		n := byte(1)
+		at := b.stepOf(n, own, logentry.StepPrepare, 0, put("a", "new"))
+		b.reader.Log = busyLog{b, func() {
+			if end == logentry.StepCommit {
+				at = b.stepOf(n, anchor, logentry.StepDecide, at)
+			}
+			b.stepOf(n, own, end, at)
+			n++
+			at = b.stepOf(n, own, logentry.StepPrepare, 0, put("a", "new"))
+			if n == 100 {
+				cancel()
+			}
+		}}
+		for _, err := range b.reader.Scan(ctx, base.All(), base.ReadOptions{}) {
+			if err != nil {
+				t.Errorf("transactions end with step %d: no item after %d barriers: %v", end, n-1, err)
+			}
+		}
 	}
 }
