@@ -25,6 +25,7 @@ type Options struct {
 	Token string
 	// TokenFrom, if not nil, returns the token in the place of Token: see [TokenFile] for one from a file. It is called
 	// for the first call, and when a server refuses the token that it returned last, for that at most once a second.
+	// All calls share one run of it, on a goroutine of its own, whose context ends after Timeout.
 	TokenFrom func(ctx context.Context) (string, error)
 	// TLS, if not nil, has the CAs that the certificates of the servers are from, and
 	// makes addresses without a scheme https.
@@ -69,7 +70,7 @@ func Open(servers []string, o Options) (*Client, error) {
 		}
 		c.servers = append(c.servers, base)
 	}
-	c.places.known = make([]bool, len(c.servers))
+	c.places.known, c.places.failed = make([]bool, len(c.servers)), map[int]time.Time{}
 	transport := &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
 		DialContext:         (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}).DialContext,

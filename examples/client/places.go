@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -14,17 +15,20 @@ const (
 	placeHeader = "X-Cache-Place" // see the README of the server
 	maxShards   = 1 << 16
 	maxNodes    = 1 << 10
+	// probeInterval is how often a server that has failed gets a call about data that no other known server has.
+	probeInterval = time.Minute
 )
 
 // places has the facts about a cluster that answers contain: which node each server is, and which nodes have the data of each shard.
 // A request then goes to a server that need not ask another one. Outdated knowledge only costs time: each server answers
 // for all keys.
 type places struct {
-	mu      sync.Mutex       // protects the fields below
-	servers map[string]int   // by the name of the node
-	known   []bool           // by server: it has named its node, or has failed to answer
-	shards  uint64           // how many there are; 0 if that is not known
-	nodes   map[uint64]place // by shard
+	mu      sync.Mutex        // protects the fields below
+	servers map[string]int    // by the name of the node
+	known   []bool            // by server: it has named its node, or has failed to answer
+	failed  map[int]time.Time // by server: when it has failed or was tried last, if it has not answered since
+	shards  uint64            // how many there are; 0 if that is not known
+	nodes   map[uint64]place  // by shard
 }
 
 // place is where the data of a shard are.
@@ -54,6 +58,7 @@ func (p *places) note(server int, header http.Header) {
 		clear(p.known)
 	}
 	p.servers[node], p.known[server] = server, true
+	delete(p.failed, server)
 	if p.nodes[number].text != nodes {
 		p.nodes[number] = place{nodes, strings.Fields(nodes)}
 	}
@@ -79,7 +84,7 @@ func (p *places) choose(primary string, current int) int {
 		}
 	}
 	if best < 0 && len(at.nodes) > 0 {
-		best = slices.Index(p.known, false)
+		best = p.probe()
 	}
 	if best < 0 {
 		return current
@@ -87,11 +92,22 @@ func (p *places) choose(primary string, current int) int {
 	return best
 }
 
+// probe returns a server that may tell a node which is not known; -1 if there is none. REQUIRES: mu is held.
+func (p *places) probe() int {
+	for server, at := range p.failed {
+		if time.Since(at) >= probeInterval {
+			p.failed[server] = time.Now()
+			return server
+		}
+	}
+	return slices.Index(p.known, false)
+}
+
 // forget is called when a server does not answer: until it does, others are chosen.
 func (p *places) forget(server int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.known[server] = true
+	p.known[server], p.failed[server] = true, time.Now()
 	for node, at := range p.servers {
 		if at == server {
 			delete(p.servers, node)

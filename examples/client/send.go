@@ -34,8 +34,9 @@ type request struct {
 	wait   time.Duration // for which the server waits before it answers
 	longer time.Duration // after wait, until another server is asked; 0: a part of the time that is left
 
-	answeredOnce bool   // a repetition would get less of an answer
-	onSending    func() // is called for each part of a large body that a server takes; may be nil
+	answeredOnce bool      // a repetition would get less of an answer
+	lastTry      time.Time // after which the write must not be sent again; zero if no server may have got it
+	onSending    func()    // is called for each part of a large body that a server takes; may be nil
 }
 
 // once reports whether it must not be sent again after a server may have got it.
@@ -68,16 +69,20 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 	defer cancel()
 	rest, maybe := firstRest, false // whether a server may have applied it
 	var since time.Time             // when the first try began that a server may have applied
+	patience := minAnswerTimeout
 	for tries := 1; ; tries++ {
+		began := time.Now()
 		if !maybe {
-			since = time.Now()
+			since = began
+		} else if q.write {
+			q.lastTry = since.Add(resendTime)
 		}
 		at := c.current.Load()
 		server := int(at) % len(c.servers)
 		if tries == 1 && q.key != (cache.Key{}) {
 			server = c.places.choose(q.key.Primary, server)
 		}
-		a, err := c.try(ctx, server, tries, q)
+		a, err := c.try(ctx, server, tries, patience, q)
 		if err == nil {
 			c.places.note(server, a.header)
 			return a, nil
@@ -90,6 +95,9 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 		others := tries < len(c.servers) && ofTheServer(err) && e.Outcome != cache.OutcomeApplied
 		if !cache.Retryable(err) && !errors.Is(err, cache.ErrIndeterminate) && !others || maybe && q.once() {
 			return nil, q.givenUp(err, e, maybe)
+		}
+		if time.Since(began) >= patience { // all servers may need longer for this call than their share of its time
+			patience *= 2
 		}
 		c.places.forget(server)
 		if server == int(at) {
@@ -106,19 +114,19 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 	}
 }
 
-// minAnswerTimeout is how long a server may take at least to begin its answer.
+// minAnswerTimeout is how long the first server may take at least to begin its answer.
 const minAnswerTimeout = time.Second
 
 // try has one server answer. It leaves time for those that have not been tried: a process that is stopped, or
 // whose disk hangs, still accepts connections and requests. The last server of a round has the rest of the time, up to the
-// bounds of writes and watches.
-func (c *Client) try(ctx context.Context, server, tries int, q *request) (*answer, error) {
+// bounds of writes and watches. Within these, each server has patience at least.
+func (c *Client) try(ctx context.Context, server, tries int, patience time.Duration, q *request) (*answer, error) {
 	left := len(c.servers) - (tries-1)%len(c.servers)
 	if q.longer > 0 {
 		left = min(left, 2) // a healthy server may need all of that time, however many others there are
 	}
 	if deadline, ok := ctx.Deadline(); ok && len(c.servers) > 1 && !q.once() {
-		timeout := max((time.Until(deadline)-q.wait)/time.Duration(left), minAnswerTimeout)
+		timeout := max((time.Until(deadline)-q.wait)/time.Duration(left), patience)
 		if q.write {
 			timeout = min(timeout, maxWriteSilence)
 		}
@@ -196,6 +204,9 @@ func (c *Client) ask(ctx context.Context, server string, q *request) (*answer, e
 
 // exchange sends the request with a token to one server.
 func (c *Client) exchange(ctx context.Context, server, token string, q *request) (*answer, error) {
+	if !q.lastTry.IsZero() && time.Now().After(q.lastTry) {
+		return nil, q.failed(cache.OutcomeNotApplied, fmt.Errorf("%w: the token has come so late that servers may have forgotten the request id", cache.ErrUnavailable))
+	}
 	r, err := http.NewRequestWithContext(ctx, q.method, server+q.path, bytes.NewReader(q.body))
 	if err != nil {
 		return nil, q.failed(cache.OutcomeNotApplied, fmt.Errorf("%w: %w", cache.ErrInvalid, err))

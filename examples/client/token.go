@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 	"time"
+
+	"golang.org/x/sync/singleflight"
 
 	"github.com/distributedcache/cache"
 )
@@ -25,14 +28,17 @@ const tokenPause = time.Second
 
 // tokens has the token that is sent, and where the next comes from.
 type tokens struct {
-	from func(context.Context) (string, error) // nil: it never changes
-	turn chan struct{}                         // has an element while a caller uses the rest
-	now  string
-	at   time.Time // when from was last called because of a refusal
+	from    func(context.Context) (string, error) // nil: it never changes
+	timeout time.Duration                         // of a call of from
+	flight  singleflight.Group
+
+	mu  sync.Mutex // protects the fields below
+	now string
+	at  time.Time // when from was last called because of a refusal
 }
 
 func newTokens(o *Options) (*tokens, error) {
-	t := &tokens{from: o.TokenFrom, turn: make(chan struct{}, 1)}
+	t := &tokens{from: o.TokenFrom, timeout: o.Timeout}
 	if o.Token != "" && o.TokenFrom != nil {
 		return nil, invalid("there are a Token and a TokenFrom; leave out one of them")
 	}
@@ -55,15 +61,32 @@ func (t *tokens) get(ctx context.Context, refused string) (string, error) {
 	if t.from == nil {
 		return t.now, nil
 	}
+	if token, current := t.current(refused); current {
+		return token, nil
+	}
+	// The fetch outlasts its caller: of many that wait, the first has least time left.
 	select {
-	case t.turn <- struct{}{}:
-		defer func() { <-t.turn }()
+	case r := <-t.flight.DoChan("", func() (any, error) { return t.fetch(context.WithoutCancel(ctx), refused) }):
+		return r.Val.(string), r.Err
 	case <-ctx.Done():
 		return "", fmt.Errorf("%w: waiting for a token: %w", cache.ErrUnavailable, ctx.Err())
 	}
-	if t.now != refused || t.now != "" && time.Since(t.at) < tokenPause {
-		return t.now, nil
+}
+
+// current returns the token, and false if another one has to be fetched.
+func (t *tokens) current(refused string) (string, bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.now, t.now != refused || t.now != "" && time.Since(t.at) < tokenPause
+}
+
+// fetch replaces a token that was refused.
+func (t *tokens) fetch(ctx context.Context, refused string) (string, error) {
+	if token, current := t.current(refused); current { // another fetch has ended just now
+		return token, nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, t.timeout)
+	defer cancel()
 	text, err := t.from(ctx)
 	if err == nil {
 		text, err = checkToken(text)
@@ -71,13 +94,16 @@ func (t *tokens) get(ctx context.Context, refused string) (string, error) {
 	if err == nil && text == "" {
 		err = errors.New("it is empty")
 	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if refused != "" {
+		t.at = time.Now()
+	}
 	if err != nil {
 		return "", fmt.Errorf("%w: the token cannot be had: %w", cache.ErrUnauthenticated, err)
 	}
-	if t.now = text; refused != "" {
-		t.at = time.Now()
-	}
-	return t.now, nil
+	t.now = text
+	return text, nil
 }
 
 // RenewToken has the token of the client live for ttl from now on, or for the default of the server if that is 0, and returns

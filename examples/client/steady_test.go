@@ -1,0 +1,170 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptrace"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/distributedcache/cache"
+)
+
+// playedServers stands for the network and the servers.
+type playedServers func(*http.Request) (*http.Response, error)
+
+func (p playedServers) RoundTrip(r *http.Request) (*http.Response, error) {
+	trace := httptrace.ContextClientTrace(r.Context())
+	trace.GotConn(httptrace.GotConnInfo{})
+	if trace.WroteRequest != nil {
+		trace.WroteRequest(httptrace.WroteRequestInfo{})
+	}
+	resp, err := p(r)
+	if err == nil && trace.GotFirstResponseByte != nil {
+		trace.GotFirstResponseByte()
+	}
+	return resp, err
+}
+
+// played returns a client of n servers, whose ports are 1 to n.
+func played(t *testing.T, n int, o Options, p playedServers) *Client {
+	t.Helper()
+	var servers []string
+	for i := range n {
+		servers = append(servers, fmt.Sprint("127.0.0.1:", i+1))
+	}
+	c, err := Open(servers, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.http.Transport = p
+	return c
+}
+
+func playedAnswer(status int, body string) *http.Response {
+	return &http.Response{StatusCode: status, Header: http.Header{"Etag": {`"1"`}}, Body: io.NopCloser(strings.NewReader(body))}
+}
+
+// The wait for a token counts for the time in which a write may be sent again.
+func TestNoLateTryAfterAWaitForAToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var fetched atomic.Int64
+		token := func(ctx context.Context) (string, error) {
+			if fetched.Add(1) == 1 {
+				return "old", nil
+			}
+			select {
+			case <-time.After(70 * time.Second):
+				return "new", nil
+			case <-ctx.Done():
+				return "", ctx.Err()
+			}
+		}
+		began, sent := time.Now(), 0
+		c := played(t, 2, Options{TokenFrom: token, Timeout: 5 * time.Minute}, func(r *http.Request) (*http.Response, error) {
+			if sent++; sent == 1 {
+				return nil, io.ErrUnexpectedEOF // applied
+			}
+			if r.Header.Get("Authorization") == "Bearer old" {
+				return playedAnswer(401, `{"error":{"code":"unauthenticated","message":"no","outcome":"not_applied"}}`), nil
+			}
+			t.Errorf("sent again after %v, when its id may be forgotten", time.Since(began))
+			return playedAnswer(200, `{"sum":200,"version":2}`), nil
+		})
+		if _, _, err := c.Add(t.Context(), cache.K("account", "balance"), 100); !errors.Is(err, cache.ErrIndeterminate) {
+			t.Errorf("want ErrIndeterminate: %v", err)
+		}
+		time.Sleep(2 * time.Minute) // a fetch in the background ends
+	})
+}
+
+// The source of tokens is slow once. Callers that never pause get a token afterwards.
+func TestTokenComesUnderSteadyCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var fetched, served atomic.Int64
+		token := func(ctx context.Context) (string, error) {
+			takes := 100 * time.Millisecond
+			if fetched.Add(1) == 1 {
+				takes = 2 * time.Second
+			}
+			select {
+			case <-time.After(takes):
+				return "secret", nil
+			case <-ctx.Done():
+				return "", ctx.Err()
+			}
+		}
+		c := played(t, 1, Options{TokenFrom: token}, func(*http.Request) (*http.Response, error) { return playedAnswer(200, "v"), nil })
+		var callers sync.WaitGroup
+		for range 1000 {
+			callers.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				if _, err := c.Get(ctx, cache.K("k", "")); err == nil {
+					served.Add(1)
+				}
+			})
+			time.Sleep(10 * time.Millisecond)
+		}
+		callers.Wait()
+		if served.Load() < 500 {
+			t.Errorf("%d of 1000 calls were served; TokenFrom was called %d times", served.Load(), fetched.Load())
+		}
+	})
+}
+
+// A server that was restarted gets the calls about its data again.
+func TestPlacesAfterARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		down, asked := "", map[string]int{}
+		c := played(t, 3, Options{}, func(r *http.Request) (*http.Response, error) {
+			if r.URL.Port() == down {
+				return nil, io.ErrUnexpectedEOF
+			}
+			asked[r.URL.Port()]++
+			resp := playedAnswer(200, "v")
+			resp.Header.Set(placeHeader, "shard=0/1; node=n"+r.URL.Port()+"; nodes=n3")
+			return resp, nil
+		})
+		calls := func(n int) {
+			clear(asked)
+			for range n {
+				if _, err := c.Get(t.Context(), cache.K("k", "")); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(10 * time.Second)
+			}
+		}
+		for _, down = range []string{"", "1", "2", "3", ""} {
+			calls(10)
+		}
+		calls(360)
+		if asked["3"] < 300 {
+			t.Errorf("in the hour after a rolling restart the calls went to %v; only 3 has the data", asked)
+		}
+	})
+}
+
+// Healthy servers need 1.2 s for a call that has 5 s.
+func TestSlowAnswerAmongManyServers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := played(t, 5, Options{Timeout: 5 * time.Second}, func(r *http.Request) (*http.Response, error) {
+			select {
+			case <-time.After(1200 * time.Millisecond):
+				return playedAnswer(200, `{"items":[{"key":"k:","version":0}]}`), nil
+			case <-r.Context().Done():
+				return nil, context.Cause(r.Context())
+			}
+		})
+		if _, err := c.MultiGet(t.Context(), []cache.Key{cache.K("k", "")}); err != nil {
+			t.Error(err)
+		}
+	})
+}
