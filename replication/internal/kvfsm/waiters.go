@@ -45,7 +45,7 @@ type purpose uint8
 
 const (
 	toWrite purpose = iota
-	// toWriteMany is the purpose of a step with manyWrites. Smaller prepares give way.
+	// toWriteMany is the purpose of a step with manyWrites. Younger prepares with fewer give way.
 	toWriteMany
 	// toRead is the purpose of the locks of a View, and of a command with a condition on a range. Prepares that write there give way.
 	toRead
@@ -94,7 +94,7 @@ func (w waiter) hinderedBy(cmd *logentry.Command) bool {
 			return false
 		case w.to == toRead:
 			return writes
-		case w.to == toWriteMany && purposeOf(cmd) == toWrite:
+		case w.to == toWriteMany && purposeOf(cmd) == toWrite && cmd.Step.Deadline > w.deadline:
 		case w.before == youngerReaders && (writes || cmd.Step.Deadline <= w.deadline):
 			return false
 		}
@@ -197,17 +197,19 @@ func (w *waiters) preceding() (all []waiter) {
 // waits notes the locked keys that a command waits for. oldest is the oldest transaction in its way, on whatever shard.
 func (m *Machine) waits(cmd *logentry.Command, size int, oldest *txnLocks) {
 	to := purposeOf(cmd)
+	// The coordinator of such a lock may be gone. Payments on other keys are not to stand still until its deadline.
+	stuck := oldest.cmd.Step.Kind == logentry.StepPrepare && cmd.Stamp > oldest.cmd.Step.At+base.Version(precedenceLasts.Microseconds())
+	if stuck && to == toWriteMany {
+		return
+	}
 	for i := range cmd.Writes {
 		key := cmd.Writes[i].Key
 		if written := m.locks.writers[key] != nil; written && (size > 0 || to == toWriteMany) || !written && m.locks.reads(key) {
 			m.waiters.refused(cmd, size, wanted{m.shard, base.OneKey(key), to}, oldest)
 		}
 	}
-	if oldest.Deadline < cmd.Step.Deadline { // seconds older than the View, so its coordinator may be gone
-		return
-	}
 	for keys := range wantedReads(cmd) {
-		if m.locks.writesIn(keys) {
+		if !stuck && m.locks.writesIn(keys) {
 			m.waiters.refused(cmd, size, wanted{m.shard, keys, toRead}, oldest)
 		}
 	}
@@ -244,6 +246,34 @@ func (l *lockTable) writesIn(r base.Range) bool {
 	return false
 }
 
+// givesWay reports whether a command for a shard has to give way. Waiters of other shards do not count, although a range of several
+// primaries has their keys: they may wait for the transaction of the command. Of two commands that both wait, only the later one gives way.
+func givesWay(cmd *logentry.Command, shard base.ShardID, preceding []waiter) bool {
+	var first *waiter
+	for i, w := range preceding {
+		if w.shard == shard && (first == nil || w.first.Before(first.first)) && w.hinderedBy(cmd) {
+			first = &preceding[i]
+		}
+	}
+	return first != nil && !slices.ContainsFunc(preceding, func(w waiter) bool {
+		return w.shard == shard && !w.first.After(first.first) && w.standsFor(cmd)
+	})
+}
+
+// standsFor reports whether a step of a transaction on several groups is among the commands of the waiter.
+func (w waiter) standsFor(cmd *logentry.Command) bool {
+	if w.to != toRead {
+		writes := slices.ContainsFunc(cmd.Writes, func(write base.Write) bool { return w.keys.Contains(write.Key) })
+		return writes && w.size == 0 && w.to == purposeOf(cmd)
+	}
+	for keys := range wantedReads(cmd) {
+		if keys == w.keys {
+			return true
+		}
+	}
+	return false
+}
+
 // GiveWay returns an entry that the leader is about to propose, in which the prepares that would keep a command waiting have a deadline
 // in the past. Every replica refuses these, so their coordinators release their other locks and try again. Mostly it returns buf itself.
 func (g *GroupMachine) GiveWay(buf []byte) []byte {
@@ -257,9 +287,7 @@ func (g *GroupMachine) GiveWay(buf []byte) []byte {
 	}
 	changed := false
 	for i := range e.Commands {
-		// A range of several primaries has the keys of other shards too, where its own transaction may be what a write waits for.
-		cmd, m := &e.Commands[i], g.machineOf(e, i)
-		if m != nil && slices.ContainsFunc(preceding, func(w waiter) bool { return w.shard == m.shard && w.hinderedBy(cmd) }) {
+		if cmd, m := &e.Commands[i], g.machineOf(e, i); m != nil && givesWay(cmd, m.shard, preceding) {
 			cmd.Step.Deadline, changed = 1, true
 		}
 	}
