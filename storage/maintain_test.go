@@ -305,6 +305,32 @@ func TestFewDeletesMakeRoom(t *testing.T) {
 	becomes(t, "writable", func() bool { return s.Writable() == nil })
 }
 
+// Deletes make room also if the values are old, and their shard is larger than the free space.
+func TestDeletesMakeRoomInALargeShard(t *testing.T) {
+	if testkit.Simulate(t, TestDeletesMakeRoomInALargeShard) {
+		return
+	}
+	cfg := memConfig(sizedFS{vfs.NewMem(), 32 << 20})
+	cfg.DiskReserveBytes, cfg.MemTableBytes, cfg.Durability = 8<<20, 2<<20, Volatile
+	s := mustOpen(t, cfg)
+	const values = 104 // 26 MiB
+	value := string(testkit.Bytes(testkit.Rand(t), 256<<10))
+	for i := range values {
+		mustPut(t, s, 0, testKey(i), base.Version(i+1), value)
+	}
+	if err := s.Compact(t.Context(), nil); err != nil { // old data are in the last level
+		t.Fatal(err)
+	}
+	time.Sleep(2 * diskPollInterval)
+	wantErr(t, "Writable", s.Writable(), base.ErrNoSpace)
+	mustWrite(t, s, func(b *Batch) {
+		for i := range values {
+			b.Delete(0, testKey(i))
+		}
+	})
+	testkit.Eventually(t, time.Minute, "room after all values were deleted", func() bool { return s.Writable() == nil })
+}
+
 // TestSyncOfNothingNew counts flushes.
 func TestSyncOfNothingNew(t *testing.T) {
 	cfg := memConfig(vfs.NewMem())

@@ -1,12 +1,16 @@
 package storage
 
 import (
+	"bytes"
+	"cmp"
 	"context"
+	"slices"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
-	"github.com/distributedcache/cache/internal/keyenc"
 )
 
 const (
@@ -48,16 +52,16 @@ func (s *Store) reclaim() {
 }
 
 // freeSpace compacts the shards if that gains much. A compaction has its input and its output
-// on the disk for a while, so shards are left alone that the free space has no room for.
+// on the disk for a while, so a shard that the free space has no room for is compacted in pieces.
 func (s *Store) freeSpace(ctx context.Context, disk *diskUsage) error {
 	if err := s.Flush(ctx); err != nil || s.garbage() <= disk.reserve/minGarbageShare {
 		return err
 	}
 	for i := range s.id.Shards + 1 {
-		shard := s.id.nthShard(i)
-		bytes, err := s.shardBytes(shard)
-		if err == nil && bytes > 0 && bytes < disk.free/2 {
-			err = s.compactShard(ctx, shard)
+		shard := spanOf(s.id.nthShard(i))
+		fits, err := s.compactIfFits(ctx, shard, disk)
+		if err == nil && !fits {
+			err = s.compactPieces(ctx, shard, disk)
 		}
 		if err != nil {
 			return err
@@ -66,14 +70,60 @@ func (s *Store) freeSpace(ctx context.Context, disk *diskUsage) error {
 	return nil
 }
 
+// compactIfFits compacts a span if its files take less than half of the free space, and reports whether they do.
+func (s *Store) compactIfFits(ctx context.Context, span pebble.KeyRange, disk *diskUsage) (fits bool, _ error) {
+	size, err := s.spanBytes(span)
+	if fits = size < disk.free/2; err != nil || size == 0 || !fits {
+		return fits, err
+	}
+	return true, s.compactSpan(ctx, span)
+}
+
+// compactPieces compacts the parts of a span that have deletes, one file of the last level at a time, until writes are accepted again.
+func (s *Store) compactPieces(ctx context.Context, span pebble.KeyRange, disk *diskUsage) error {
+	pieces, err := s.piecesWithDeletes(span)
+	for i := 0; err == nil && i < len(pieces) && s.full.Load() != nil; i++ {
+		_, err = s.compactIfFits(ctx, pieces[i], cmp.Or(s.disk.Load(), disk))
+	}
+	return err
+}
+
+// piecesWithDeletes cuts a span where the files of the last level begin, and returns the pieces that files with deletes overlap.
+func (s *Store) piecesWithDeletes(span pebble.KeyRange) (pieces []pebble.KeyRange, err error) {
+	if err := s.enter(); err != nil {
+		return nil, err
+	}
+	defer s.leave()
+	defer diskio.RecoverPanic(s.cfg.Logger, "list the data files", &err)
+	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(span.Start, span.End))
+	if err != nil {
+		return nil, s.ioError("list the data files", err)
+	}
+	last := len(levels) - 1
+	for _, file := range levels[last] {
+		if cut := file.Smallest.UserKey; bytes.Compare(cut, span.Start) > 0 {
+			pieces, span.Start = append(pieces, pebble.KeyRange{Start: span.Start, End: cut}), cut
+		}
+	}
+	above := slices.Concat(levels[:last]...)
+	return slices.DeleteFunc(append(pieces, span), func(piece pebble.KeyRange) bool {
+		return !slices.ContainsFunc(above, func(file pebble.SSTableInfo) bool {
+			return file.TableStats.NumDeletions > 0 &&
+				bytes.Compare(file.Smallest.UserKey, piece.End) < 0 && bytes.Compare(file.Largest.UserKey, piece.Start) >= 0
+		})
+	}), nil
+}
+
 // shardBytes estimates what the data files hold of a shard.
-func (s *Store) shardBytes(shard base.ShardID) (bytes int64, err error) {
+func (s *Store) shardBytes(shard base.ShardID) (int64, error) { return s.spanBytes(spanOf(shard)) }
+
+func (s *Store) spanBytes(span pebble.KeyRange) (size int64, err error) {
 	if err := s.enter(); err != nil {
 		return 0, err
 	}
 	defer s.leave()
 	defer diskio.RecoverPanic(s.cfg.Logger, "estimate the size of a shard", &err)
-	n, err := s.db.EstimateDiskUsage(keyenc.AppendShardStart(nil, shard), keyenc.AppendShardEnd(nil, shard))
+	n, err := s.db.EstimateDiskUsage(span.Start, span.End)
 	return int64(n), s.ioError("estimate the size of a shard", err)
 }
 

@@ -226,7 +226,16 @@ func (id Identity) nthShard(i int) base.ShardID {
 	return base.ShardID(i)
 }
 
-func (s *Store) compactShard(ctx context.Context, shard base.ShardID) (err error) {
+func (s *Store) compactShard(ctx context.Context, shard base.ShardID) error {
+	return s.compactSpan(ctx, spanOf(shard))
+}
+
+// spanOf returns the physical keys of a shard.
+func spanOf(shard base.ShardID) pebble.KeyRange {
+	return pebble.KeyRange{Start: keyenc.AppendShardStart(nil, shard), End: keyenc.AppendShardEnd(nil, shard)}
+}
+
+func (s *Store) compactSpan(ctx context.Context, span pebble.KeyRange) (err error) {
 	if err := s.enter(); err != nil {
 		return err
 	}
@@ -235,9 +244,7 @@ func (s *Store) compactShard(ctx context.Context, shard base.ShardID) (err error
 	asked := ctx
 	ctx, cancel := s.untilUnusable(ctx)
 	defer cancel()
-	start := keyenc.AppendShardStart(nil, shard)
-	end := keyenc.AppendShardEnd(nil, shard)
-	err = s.db.Compact(ctx, start, end, true)
+	err = s.db.Compact(ctx, span.Start, span.End, true)
 	switch {
 	case asked.Err() != nil:
 		return base.GivenUp(asked)
