@@ -25,7 +25,7 @@ type Options struct {
 	Token string
 	// TokenFrom, if not nil, returns the token in the place of Token: see [TokenFile] for one from a file. It is called
 	// for the first call, and when a server refuses the token that it returned last, for that at most once a second.
-	// All calls share one run of it, on a goroutine of its own, whose context ends after Timeout.
+	// All calls share one run of it, on a goroutine of its own, whose context has no values and ends after Timeout.
 	TokenFrom func(ctx context.Context) (string, error)
 	// TLS, if not nil, has the CAs that the certificates of the servers are from, and
 	// makes addresses without a scheme https.

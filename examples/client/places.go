@@ -15,7 +15,7 @@ const (
 	placeHeader = "X-Cache-Place" // see the README of the server
 	maxShards   = 1 << 16
 	maxNodes    = 1 << 10
-	// probeInterval is how often a server that has failed gets a call about data that no other known server has.
+	// probeInterval is how often a server that has failed gets a read of data that no other known server has.
 	probeInterval = time.Minute
 )
 
@@ -55,7 +55,9 @@ func (p *places) note(server int, header http.Header) {
 	defer p.mu.Unlock()
 	if p.shards != count || len(p.servers) > maxNodes {
 		p.shards, p.nodes, p.servers = count, map[uint64]place{}, map[string]int{}
-		clear(p.known)
+		for i := range p.known {
+			_, p.known[i] = p.failed[i]
+		}
 	}
 	p.servers[node], p.known[server] = server, true
 	delete(p.failed, server)
@@ -65,42 +67,38 @@ func (p *places) note(server int, header http.Header) {
 }
 
 // choose returns the server for a request about a primary: the current one if that has its data, else one that has, the leader
-// of the shard if possible. While the nodes of some servers are not known, these are tried, and say so.
-func (p *places) choose(primary string, current int) int {
+// of the shard if possible. While the nodes of some servers are not known, these are tried, and say so. With mayProbe
+// the server may be one that has failed.
+func (p *places) choose(primary string, current int, mayProbe bool) (server int, failed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.shards == 0 {
-		return current
+		return current, false
 	}
 	at := p.nodes[xxhash.Sum64String(primary)%p.shards]
 	best := -1
 	for _, node := range at.nodes {
 		server, known := p.servers[node]
 		if known && server == current {
-			return current
+			return current, false
 		}
 		if known && best < 0 {
 			best = server
 		}
 	}
 	if best < 0 && len(at.nodes) > 0 {
-		best = p.probe()
+		for server, when := range p.failed {
+			if mayProbe && time.Since(when) >= probeInterval {
+				p.failed[server] = time.Now()
+				return server, true
+			}
+		}
+		best = slices.Index(p.known, false)
 	}
 	if best < 0 {
-		return current
+		return current, false
 	}
-	return best
-}
-
-// probe returns a server that may tell a node which is not known; -1 if there is none. REQUIRES: mu is held.
-func (p *places) probe() int {
-	for server, at := range p.failed {
-		if time.Since(at) >= probeInterval {
-			p.failed[server] = time.Now()
-			return server
-		}
-	}
-	return slices.Index(p.known, false)
+	return best, false
 }
 
 // forget is called when a server does not answer: until it does, others are chosen.

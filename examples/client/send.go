@@ -78,11 +78,11 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 			q.lastTry = since.Add(resendTime)
 		}
 		at := c.current.Load()
-		server := int(at) % len(c.servers)
+		server, sent := int(at)%len(c.servers), q
 		if tries == 1 && q.key != (cache.Key{}) {
-			server = c.places.choose(q.key.Primary, server)
+			server, sent = c.route(ctx, server, q)
 		}
-		a, err := c.try(ctx, server, tries, patience, q)
+		a, err := c.try(ctx, server, tries, patience, sent)
 		if err == nil {
 			c.places.note(server, a.header)
 			return a, nil
@@ -114,19 +114,33 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 	}
 }
 
+// route returns the first server for a request about a key, and the request for it. Only a read with time to spare finds out whether a
+// server that has failed is back, and does not wait long for that.
+func (c *Client) route(ctx context.Context, current int, q *request) (int, *request) {
+	deadline, _ := ctx.Deadline()
+	server, failed := c.places.choose(q.key.Primary, current, !q.write && time.Until(deadline) > 2*dialTimeout)
+	if failed {
+		probe := *q
+		probe.longer = minAnswerTimeout
+		return server, &probe
+	}
+	return server, q
+}
+
 // minAnswerTimeout is how long the first server may take at least to begin its answer.
 const minAnswerTimeout = time.Second
 
 // try has one server answer. It leaves time for those that have not been tried: a process that is stopped, or
 // whose disk hangs, still accepts connections and requests. The last server of a round has the rest of the time, up to the
-// bounds of writes and watches. Within these, each server has patience at least.
+// bounds of writes and watches. Within these, each server has patience, if that leaves as much to the others.
 func (c *Client) try(ctx context.Context, server, tries int, patience time.Duration, q *request) (*answer, error) {
 	left := len(c.servers) - (tries-1)%len(c.servers)
 	if q.longer > 0 {
 		left = min(left, 2) // a healthy server may need all of that time, however many others there are
 	}
 	if deadline, ok := ctx.Deadline(); ok && len(c.servers) > 1 && !q.once() {
-		timeout := max((time.Until(deadline)-q.wait)/time.Duration(left), patience)
+		rest := time.Until(deadline) - q.wait
+		timeout := max(rest/time.Duration(left), min(patience, rest/2), minAnswerTimeout)
 		if q.write {
 			timeout = min(timeout, maxWriteSilence)
 		}

@@ -168,3 +168,34 @@ func TestSlowAnswerAmongManyServers(t *testing.T) {
 		}
 	})
 }
+
+// Servers that are stopped, and still accept requests, leave time for a sound one. Later they cost a read a second now and then, and a write nothing.
+func TestStoppedServers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := played(t, 5, Options{}, func(r *http.Request) (*http.Response, error) {
+			if r.URL.Port() <= "2" {
+				<-r.Context().Done()
+				return nil, context.Cause(r.Context())
+			}
+			resp := playedAnswer(200, `{"version":2}`)
+			resp.Header.Set(placeHeader, "shard=0/1; node=n"+r.URL.Port()+"; nodes=n1 n2")
+			return resp, nil
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		key := cache.K("k", "")
+		if _, err := c.Get(ctx, key); err != nil {
+			t.Fatal(err)
+		}
+		for range 5 {
+			time.Sleep(probeInterval)
+			began := time.Now()
+			if _, err := c.Put(t.Context(), key, nil); err != nil || time.Since(began) > 0 {
+				t.Errorf("a write: %v after %v", err, time.Since(began))
+			}
+			if _, err := c.Get(t.Context(), key); err != nil || time.Since(began) > minAnswerTimeout {
+				t.Errorf("a read: %v after %v", err, time.Since(began))
+			}
+		}
+	})
+}

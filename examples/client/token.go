@@ -66,7 +66,7 @@ func (t *tokens) get(ctx context.Context, refused string) (string, error) {
 	}
 	// The fetch outlasts its caller: of many that wait, the first has least time left.
 	select {
-	case r := <-t.flight.DoChan("", func() (any, error) { return t.fetch(context.WithoutCancel(ctx), refused) }):
+	case r := <-t.flight.DoChan("", func() (any, error) { return t.fetch(refused) }):
 		return r.Val.(string), r.Err
 	case <-ctx.Done():
 		return "", fmt.Errorf("%w: waiting for a token: %w", cache.ErrUnavailable, ctx.Err())
@@ -81,11 +81,11 @@ func (t *tokens) current(refused string) (string, bool) {
 }
 
 // fetch replaces a token that was refused.
-func (t *tokens) fetch(ctx context.Context, refused string) (string, error) {
+func (t *tokens) fetch(refused string) (string, error) {
 	if token, current := t.current(refused); current { // another fetch has ended just now
 		return token, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, t.timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), t.timeout)
 	defer cancel()
 	text, err := t.from(ctx)
 	if err == nil {
