@@ -52,7 +52,8 @@ func TestPaymentsPassTheWaitForADeadCoordinator(t *testing.T) {
 			c.Ranges = []logentry.RangeRead{{Range: base.All()}}
 			return c
 		},
-		"batch": func() *logentry.Command { return stepNow(logentry.StepPrepare, 2, batchWith("dead", "fee")...) },
+		"batch in one group": func() *logentry.Command { return cmd(0, put("dead", ""), put("fee", "")) },
+		"batch":              func() *logentry.Command { return stepNow(logentry.StepPrepare, 2, batchWith("dead", "fee")...) },
 	} {
 		t.Run(name, testkit.Bubble(func(t *testing.T) {
 			b := newBench(t)

@@ -199,7 +199,7 @@ func (m *Machine) waits(cmd *logentry.Command, size int, oldest *txnLocks) {
 	to := purposeOf(cmd)
 	// The coordinator of such a lock may be gone. Payments on other keys are not to stand still until its deadline.
 	stuck := oldest.cmd.Step.Kind == logentry.StepPrepare && cmd.Stamp > oldest.cmd.Step.At+base.Version(precedenceLasts.Microseconds())
-	if stuck && to == toWriteMany {
+	if stuck && (to == toWriteMany || size > 1) {
 		return
 	}
 	for i := range cmd.Writes {
