@@ -46,7 +46,7 @@ func engineOptions(cfg Config, cache *pebble.Cache) *pebble.Options {
 		MemTableStopWritesThreshold: memTablesBeforeStall,
 		L0CompactionThreshold:       2 * engine.CompactSublevels, // it counts each twice
 		L0StopWritesThreshold:       neverStallL0,
-		LBaseMaxBytes:               max(minBaseBytes, memTablesInBase*cfg.MemTableBytes),
+		LBaseMaxBytes:               baseBytes(cfg.MemTableBytes),
 		FormatMajorVersion:          pebble.FormatValueSeparation, // a newer engine must not make it newer by itself
 		CompactionConcurrencyRange:  func() (int, int) { return 1, min(2, runtime.GOMAXPROCS(0)) },
 		MaxOpenFiles:                openFiles(diskio.OpenFilesLimit()),
@@ -76,3 +76,6 @@ func openFiles(limit int) int { return min(max(limit/4, minOpenFiles), maxOpenFi
 func newBlockCache(cfg Config) *pebble.Cache {
 	return pebble.NewCache(cfg.BlockCacheBytes + memTablesInCache*cfg.MemTableBytes)
 }
+
+// baseBytes returns the size of the level below L0.
+func baseBytes(memTableBytes int64) int64 { return max(minBaseBytes, memTablesInBase*memTableBytes) }

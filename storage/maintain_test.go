@@ -305,15 +305,15 @@ func TestFewDeletesMakeRoom(t *testing.T) {
 	becomes(t, "writable", func() bool { return s.Writable() == nil })
 }
 
-// Deletes make room also if the values are old, and their shard is larger than the free space.
+// Deletes make room also if the values are old, and their shard is larger than half of the free space.
 func TestDeletesMakeRoomInALargeShard(t *testing.T) {
 	if testkit.Simulate(t, TestDeletesMakeRoomInALargeShard) {
 		return
 	}
-	cfg := memConfig(sizedFS{vfs.NewMem(), 32 << 20})
-	cfg.DiskReserveBytes, cfg.MemTableBytes, cfg.Durability = 8<<20, 2<<20, Volatile
+	cfg := memConfig(sizedFS{vfs.NewMem(), 220 << 20})
+	cfg.DiskReserveBytes, cfg.MemTableBytes, cfg.Durability = 144<<20, 2<<20, Volatile
 	s := mustOpen(t, cfg)
-	const values = 104 // 26 MiB
+	const values = 320 // 80 MiB
 	value := string(testkit.Bytes(testkit.Rand(t), 256<<10))
 	for i := range values {
 		mustPut(t, s, 0, testKey(i), base.Version(i+1), value)

@@ -79,25 +79,30 @@ func (s *Store) compactIfFits(ctx context.Context, span pebble.KeyRange, disk *d
 	return true, s.compactSpan(ctx, span)
 }
 
-// compactPieces compacts the parts of a span that have deletes, one file of the last level at a time, until writes are accepted again.
+// compactPieces compacts the parts of a span that have deletes, until writes are accepted again. However small the part is, the first
+// step may rewrite all of L0 and of the level below. Without room for that nothing is done: the compaction would fill the disk, and wait.
 func (s *Store) compactPieces(ctx context.Context, span pebble.KeyRange, disk *diskUsage) error {
-	pieces, err := s.piecesWithDeletes(span)
+	pieces, l0Bytes, err := s.piecesWithDeletes(span)
+	if disk.free < l0Bytes+2*baseBytes(s.cfg.MemTableBytes) {
+		return err
+	}
 	for i := 0; err == nil && i < len(pieces) && s.full.Load() != nil; i++ {
 		_, err = s.compactIfFits(ctx, pieces[i], cmp.Or(s.disk.Load(), disk))
 	}
 	return err
 }
 
-// piecesWithDeletes cuts a span where the files of the last level begin, and returns the pieces that files with deletes overlap.
-func (s *Store) piecesWithDeletes(span pebble.KeyRange) (pieces []pebble.KeyRange, err error) {
+// piecesWithDeletes cuts a span where the files of the last level begin, and returns the pieces that files with deletes overlap,
+// and the size of L0.
+func (s *Store) piecesWithDeletes(span pebble.KeyRange) (pieces []pebble.KeyRange, l0Bytes int64, err error) {
 	if err := s.enter(); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	defer s.leave()
 	defer diskio.RecoverPanic(s.cfg.Logger, "list the data files", &err)
 	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(span.Start, span.End))
 	if err != nil {
-		return nil, s.ioError("list the data files", err)
+		return nil, 0, s.ioError("list the data files", err)
 	}
 	last := len(levels) - 1
 	for _, file := range levels[last] {
@@ -105,13 +110,13 @@ func (s *Store) piecesWithDeletes(span pebble.KeyRange) (pieces []pebble.KeyRang
 			pieces, span.Start = append(pieces, pebble.KeyRange{Start: span.Start, End: cut}), cut
 		}
 	}
-	above := slices.Concat(levels[:last]...)
+	above, l0 := slices.Concat(levels[:last]...), s.metrics.Read().Levels[0]
 	return slices.DeleteFunc(append(pieces, span), func(piece pebble.KeyRange) bool {
 		return !slices.ContainsFunc(above, func(file pebble.SSTableInfo) bool {
 			return file.TableStats.NumDeletions > 0 &&
 				bytes.Compare(file.Smallest.UserKey, piece.End) < 0 && bytes.Compare(file.Largest.UserKey, piece.Start) >= 0
 		})
-	}), nil
+	}), l0.AggregateSize(), nil
 }
 
 // shardBytes estimates what the data files hold of a shard.
