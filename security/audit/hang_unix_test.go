@@ -16,26 +16,21 @@ import (
 )
 
 // TestDiskHangs: a caller waits for a disk that does not answer only so long, the next ones not at
-// all, and what was lost meanwhile is counted. Pipes without a reader stand in for files on it: to open
-// one takes until there is a reader.
+// all, and what was lost meanwhile is counted. A pipe without a reader stands in for the second file: to open
+// it takes until there is a reader.
 // Time is real: simulated time stands still while a goroutine waits in the kernel.
 func TestDiskHangs(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := config(dir, "n")
 	cfg.fileBytes, cfg.timeout = 1, appendTimeout
+	cfg.fsync = func(*os.File) error { return nil } // a slow sync would look like the hang, and lose nothing
 	l := mustOpen(t, cfg)
-	var pipes []string
-	for seq := range uint64(200) { // more than calls come before the first file ends
-		path := filepath.Join(dir, fileName("n", seq+2))
-		err := syscall.Mkfifo(path, 0o600)
-		if err != nil && !errors.Is(err, os.ErrExist) {
-			t.Fatal(err)
-		}
-		if err == nil {
-			pipes = append(pipes, path)
-		}
+	pipe := filepath.Join(dir, fileName("n", 2))
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
 	}
+	testkit.Eventually(t, time.Minute, "the end of the first file", func() bool { seq, _ := l.Head(); return seq == 1 })
 	hangs := func() bool {
 		err := l.Append(Record{Do: "put"})
 		return errors.Is(err, base.ErrAuditUnavailable) && strings.Contains(err.Error(), "did not answer")
@@ -44,13 +39,12 @@ func TestDiskHangs(t *testing.T) {
 	if !hangs() {
 		t.Error("the next call does not say that the disk hangs")
 	}
-	for _, path := range pipes { // what hangs fails now, since a pipe cannot be truncated
-		reader, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-		if err := errors.Join(err, os.Remove(path)); err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = reader.Close() }()
+	// What hangs fails now, since a pipe cannot be truncated. The log removes the pipe as a file without records.
+	reader, err := os.OpenFile(pipe, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		t.Fatal(err)
 	}
+	defer func() { _ = reader.Close() }()
 	testkit.Eventually(t, time.Minute, "calls that are written again", func() bool { return l.Append(Record{Do: "put"}) == nil })
 	testkit.Eventually(t, time.Minute, "a count of what was lost", func() bool {
 		for _, path := range files(t, dir) {
