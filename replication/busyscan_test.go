@@ -12,6 +12,15 @@ import (
 	"github.com/distributedcache/cache/internal/testkit"
 )
 
+// delay gives raft messages and requests between the nodes a latency.
+func (c *cluster) delay(latency time.Duration) {
+	c.net.SetLatency(latency)
+	slow := passFn(func(context.Context, string, string) error { time.Sleep(latency); return nil })
+	for _, n := range c.nodes {
+		n.remote.passing.Store(&slow)
+	}
+}
+
 // A scan of all accounts begins while payments between several groups go on, none of which conflict.
 func TestScanBesideManyPayments(t *testing.T) {
 	if testkit.Simulate(t, TestScanBesideManyPayments) {
@@ -30,11 +39,7 @@ func TestScanBesideManyPayments(t *testing.T) {
 			mustWrite(t, ctx, h, base.Write{Key: accounts[n][id]})
 		}
 	}
-	c.net.SetLatency(latency)
-	slow := passFn(func(context.Context, string, string) error { time.Sleep(latency); return nil })
-	for _, n := range c.nodes {
-		n.remote.passing.Store(&slow)
-	}
+	c.delay(latency)
 	var stop atomic.Bool
 	var all sync.WaitGroup
 	defer all.Wait()

@@ -256,7 +256,7 @@ func TestExpiryBehindReadLocks(t *testing.T) {
 		return err
 	})
 	time.Sleep(sweepPatience + 4*time.Second)
-	if left, err := h.Shards[0].Space.Expired(0, math.MaxUint64, 0); err != nil || len(left) > 0 {
+	if left, err := h.Shards[0].Space.Expired(0, base.Key{}, math.MaxUint64, 0); err != nil || len(left) > 0 {
 		t.Errorf("%d expired keys are left: %v", len(left), err)
 	}
 }

@@ -162,7 +162,7 @@ func (h *Host) isHeldBack(s *reads.Shard, r *reads.Replica, expired []storage.Ex
 	if r.Machine.HasOverdueLock(expired[0].Key, base.VersionAt(h.Now())) {
 		return false
 	}
-	left, err := s.Space.ExpiredFrom(expired[0].At, expired[0].Key, expired[0].At, 1)
+	left, err := s.Space.Expired(expired[0].At, expired[0].Key, expired[0].At, 1)
 	return err == nil && len(left) > 0 && left[0] == expired[0]
 }
 

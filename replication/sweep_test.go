@@ -151,7 +151,7 @@ func TestExpiryBesideALockThatCannotBeEnded(t *testing.T) {
 		}
 	}
 	time.Sleep(5 * time.Second)
-	if left, err := h.Shards[0].Space.Expired(0, math.MaxUint64, 0); err != nil || len(left) > 1 {
+	if left, err := h.Shards[0].Space.Expired(0, base.Key{}, math.MaxUint64, 0); err != nil || len(left) > 1 {
 		t.Errorf("%d expired keys are left: %v", len(left), err)
 	}
 }

@@ -439,7 +439,7 @@ func TestClockThatJumpsForgetsNothing(t *testing.T) {
 	}
 	b.clock.Advance(24 * time.Hour)
 	testkit.Eventually(t, time.Minute, "the sweeper", func() bool {
-		left, err := b.any().Shards[0].Space.Expired(0, 1<<62, 1)
+		left, err := b.any().Shards[0].Space.Expired(0, base.Key{}, 1<<62, 1)
 		return err == nil && len(left) == 0
 	})
 	if again, err := b.any().Write(b.ctx, &w, id); err != nil || again != first {

@@ -18,11 +18,7 @@ func paymentsInto(t *testing.T) (h *Host, primary string) {
 	h = c.hostOf(1)
 	primary = keyOn(h, 0, 1).Primary
 	mustWrite(t, t.Context(), h, base.Write{Key: base.K(primary, "old")})
-	c.net.SetLatency(latency)
-	slow := passFn(func(context.Context, string, string) error { time.Sleep(latency); return nil })
-	for _, n := range c.nodes {
-		n.remote.passing.Store(&slow)
-	}
+	c.delay(latency)
 	repeatedly(t, 64, func(ctx context.Context, i, n int) error {
 		time.Sleep(time.Duration((7*i+3*n)%16) * latency / 4) // out of step with the others
 		_, err := c.hostOf(i%3).MultiWrite(ctx, []base.Write{

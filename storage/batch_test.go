@@ -208,11 +208,11 @@ func TestExpiryIndex(t *testing.T) {
 		b.Put(1, base.K("stays", ""), Record{Version: 50})
 		b.Put(2, base.K("elsewhere", ""), Record{Version: 51, ExpiresAt: 1})
 	})
-	due, err := s.Space(1).Expired(0, 95, 3)
+	due, err := s.Space(1).Expired(0, base.Key{}, 95, 3)
 	if err != nil || len(due) != 3 || due[0].At != 91 || due[2].At != 93 || due[0].Key != testKey(9) || due[0].Version != 10 {
 		t.Fatalf("%+v, %v", due, err)
 	}
-	if all, err := s.Space(1).Expired(0, ^uint64(0), 0); err != nil || len(all) != 10 {
+	if all, err := s.Space(1).Expired(0, base.Key{}, ^uint64(0), 0); err != nil || len(all) != 10 {
 		t.Fatalf("%d entries, %v", len(all), err)
 	}
 	mustWrite(t, s, func(b *Batch) {
@@ -221,10 +221,10 @@ func TestExpiryIndex(t *testing.T) {
 			b.DropExpiry(1, e)
 		}
 	})
-	if due, err = s.Space(1).Expired(0, 95, 0); err != nil || len(due) != 2 || due[0].At != 94 {
+	if due, err = s.Space(1).Expired(0, base.Key{}, 95, 0); err != nil || len(due) != 2 || due[0].At != 94 {
 		t.Fatalf("%+v, %v", due, err)
 	}
-	if due, err = s.Space(3).Expired(0, 95, 0); err != nil || len(due) != 0 {
+	if due, err = s.Space(3).Expired(0, base.Key{}, 95, 0); err != nil || len(due) != 0 {
 		t.Fatalf("%+v, %v", due, err)
 	}
 }

@@ -79,30 +79,39 @@ func (s *Store) compactIfFits(ctx context.Context, span pebble.KeyRange, disk *d
 	return true, s.compactSpan(ctx, span)
 }
 
-// compactPieces compacts the parts of a span that have deletes, until writes are accepted again. However small the part is, the first
-// step may rewrite all of L0 and of the level below. Without room for that nothing is done: the compaction would fill the disk, and wait.
+// compactPieces compacts the parts of a span that have deletes, until writes are accepted again.
 func (s *Store) compactPieces(ctx context.Context, span pebble.KeyRange, disk *diskUsage) error {
-	pieces, l0Bytes, err := s.piecesWithDeletes(span)
-	if disk.free < l0Bytes+2*baseBytes(s.cfg.MemTableBytes) {
-		return err
+	if !s.hasRoomForL0(disk) {
+		return nil
 	}
+	pieces, err := s.piecesWithDeletes(span)
 	for i := 0; err == nil && i < len(pieces) && s.full.Load() != nil; i++ {
 		_, err = s.compactIfFits(ctx, pieces[i], cmp.Or(s.disk.Load(), disk))
 	}
 	return err
 }
 
-// piecesWithDeletes cuts a span where the files of the last level begin, and returns the pieces that files with deletes overlap,
-// and the size of L0.
-func (s *Store) piecesWithDeletes(span pebble.KeyRange) (pieces []pebble.KeyRange, l0Bytes int64, err error) {
+// hasRoomForL0 reports whether the free space holds L0 and the level below, which a compaction of the smallest piece may
+// rewrite. A compaction without that room would fill the disk, and wait.
+func (s *Store) hasRoomForL0(disk *diskUsage) bool {
+	if s.enter() != nil {
+		return false
+	}
+	defer s.leave()
+	m := s.metrics.Read()
+	return disk.free >= m.Levels[0].AggregateSize()+2*baseBytes(s.cfg.MemTableBytes)
+}
+
+// piecesWithDeletes cuts a span where the files of the last level begin, and returns the pieces that files with deletes overlap.
+func (s *Store) piecesWithDeletes(span pebble.KeyRange) (pieces []pebble.KeyRange, err error) {
 	if err := s.enter(); err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	defer s.leave()
 	defer diskio.RecoverPanic(s.cfg.Logger, "list the data files", &err)
 	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(span.Start, span.End))
 	if err != nil {
-		return nil, 0, s.ioError("list the data files", err)
+		return nil, s.ioError("list the data files", err)
 	}
 	last := len(levels) - 1
 	for _, file := range levels[last] {
@@ -110,13 +119,13 @@ func (s *Store) piecesWithDeletes(span pebble.KeyRange) (pieces []pebble.KeyRang
 			pieces, span.Start = append(pieces, pebble.KeyRange{Start: span.Start, End: cut}), cut
 		}
 	}
-	above, l0 := slices.Concat(levels[:last]...), s.metrics.Read().Levels[0]
+	above := slices.Concat(levels[:last]...)
 	return slices.DeleteFunc(append(pieces, span), func(piece pebble.KeyRange) bool {
 		return !slices.ContainsFunc(above, func(file pebble.SSTableInfo) bool {
 			return file.TableStats.NumDeletions > 0 &&
 				bytes.Compare(file.Smallest.UserKey, piece.End) < 0 && bytes.Compare(file.Largest.UserKey, piece.Start) >= 0
 		})
-	}), l0.AggregateSize(), nil
+	}), nil
 }
 
 // shardBytes estimates what the data files hold of a shard.

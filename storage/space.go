@@ -278,12 +278,8 @@ func (s *Store) ScanSteps() int64 { return s.steps.Load() }
 // [from, to], oldest first; limit 0 means all. A caller that removes what it
 // gets should go on where it was: from the beginning, each call steps over all
 // removed entries that the engine has not compacted yet.
-func (sp Space) Expired(from, to uint64, limit int) ([]Expired, error) {
-	return sp.ExpiredFrom(from, base.Key{}, to, limit)
-}
-
-// ExpiredFrom is Expired without the entries of the time from whose keys are before first.
-func (sp Space) ExpiredFrom(from uint64, first base.Key, to uint64, limit int) ([]Expired, error) {
+// Of the entries of the time from, those with keys before first are left out.
+func (sp Space) Expired(from uint64, first base.Key, to uint64, limit int) ([]Expired, error) {
 	prefix := keyenc.AppendPrefix(nil, sp.shard, keyenc.SpaceExpiry)
 	lower := binary.BigEndian.AppendUint64(slices.Clone(prefix), from)
 	if !first.IsZero() {

@@ -81,7 +81,7 @@ func TestClosed(t *testing.T) {
 	_, getErr := s.Space(0).Get(key)
 	_, headErr := s.Space(0).Head(key)
 	_, _, valueErr := s.Space(0).Value(KindMeta, nil)
-	_, expiredErr := s.Space(0).Expired(0, 1, 1)
+	_, expiredErr := s.Space(0).Expired(0, base.Key{}, 1, 1)
 	_, _, lastErr := s.Space(0).Last(KindMeta)
 	_, snErr := s.NewSnapshot()
 	_, snGetErr := sn.Get(0, key)
@@ -316,7 +316,7 @@ func TestDropShard(t *testing.T) {
 	if _, found, err := s.Space(1).Value(KindMeta, []byte("m")); found || err != nil {
 		t.Fatal(found, err)
 	}
-	if due, err := s.Space(1).Expired(0, 9, 0); err != nil || len(due) != 0 {
+	if due, err := s.Space(1).Expired(0, base.Key{}, 9, 0); err != nil || len(due) != 0 {
 		t.Fatal(due, err)
 	}
 	mustPut(t, s, 1, base.K("a", ""), 2, "y")

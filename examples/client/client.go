@@ -70,7 +70,7 @@ func Open(servers []string, o Options) (*Client, error) {
 		}
 		c.servers = append(c.servers, base)
 	}
-	c.places.known, c.places.failed = make([]bool, len(c.servers)), map[int]time.Time{}
+	c.places.named, c.places.failed = make([]bool, len(c.servers)), map[int]time.Time{}
 	transport := &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
 		DialContext:         (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}).DialContext,

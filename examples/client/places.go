@@ -2,7 +2,6 @@ package client
 
 import (
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -25,7 +24,7 @@ const (
 type places struct {
 	mu      sync.Mutex        // protects the fields below
 	servers map[string]int    // by the name of the node
-	known   []bool            // by server: it has named its node, or has failed to answer
+	named   []bool            // by server: an answer has named its node
 	failed  map[int]time.Time // by server: when it has failed or was tried last, if it has not answered since
 	shards  uint64            // how many there are; 0 if that is not known
 	nodes   map[uint64]place  // by shard
@@ -55,11 +54,9 @@ func (p *places) note(server int, header http.Header) {
 	defer p.mu.Unlock()
 	if p.shards != count || len(p.servers) > maxNodes {
 		p.shards, p.nodes, p.servers = count, map[uint64]place{}, map[string]int{}
-		for i := range p.known {
-			_, p.known[i] = p.failed[i]
-		}
+		clear(p.named)
 	}
-	p.servers[node], p.known[server] = server, true
+	p.servers[node], p.named[server] = server, true
 	delete(p.failed, server)
 	if p.nodes[number].text != nodes {
 		p.nodes[number] = place{nodes, strings.Fields(nodes)}
@@ -87,13 +84,16 @@ func (p *places) choose(primary string, current int, mayProbe bool) (server int,
 		}
 	}
 	if best < 0 && len(at.nodes) > 0 {
-		for server, when := range p.failed {
-			if mayProbe && time.Since(when) >= probeInterval {
+		for server, named := range p.named {
+			when, failed := p.failed[server]
+			if failed && mayProbe && time.Since(when) >= probeInterval {
 				p.failed[server] = time.Now()
 				return server, true
 			}
+			if !failed && !named {
+				return server, false
+			}
 		}
-		best = slices.Index(p.known, false)
 	}
 	if best < 0 {
 		return current, false
@@ -105,7 +105,7 @@ func (p *places) choose(primary string, current int, mayProbe bool) (server int,
 func (p *places) forget(server int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.known[server], p.failed[server] = true, time.Now()
+	p.failed[server] = time.Now()
 	for node, at := range p.servers {
 		if at == server {
 			delete(p.servers, node)

@@ -96,7 +96,7 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 		if !cache.Retryable(err) && !errors.Is(err, cache.ErrIndeterminate) && !others || maybe && q.once() {
 			return nil, q.givenUp(err, e, maybe)
 		}
-		if time.Since(began) >= patience { // all servers may need longer for this call than their share of its time
+		if time.Since(began) >= patience { // the call may take longer than an equal share of the time on every server
 			patience *= 2
 		}
 		c.places.forget(server)
@@ -132,7 +132,7 @@ const minAnswerTimeout = time.Second
 
 // try has one server answer. It leaves time for those that have not been tried: a process that is stopped, or
 // whose disk hangs, still accepts connections and requests. The last server of a round has the rest of the time, up to the
-// bounds of writes and watches. Within these, each server has patience, if that leaves as much to the others.
+// bounds of writes and watches. Within these bounds a server gets patience at least, up to half of the remaining time.
 func (c *Client) try(ctx context.Context, server, tries int, patience time.Duration, q *request) (*answer, error) {
 	left := len(c.servers) - (tries-1)%len(c.servers)
 	if q.longer > 0 {
@@ -219,7 +219,7 @@ func (c *Client) ask(ctx context.Context, server string, q *request) (*answer, e
 // exchange sends the request with a token to one server.
 func (c *Client) exchange(ctx context.Context, server, token string, q *request) (*answer, error) {
 	if !q.lastTry.IsZero() && time.Now().After(q.lastTry) {
-		return nil, q.failed(cache.OutcomeNotApplied, fmt.Errorf("%w: the token has come so late that servers may have forgotten the request id", cache.ErrUnavailable))
+		return nil, q.failed(cache.OutcomeNotApplied, fmt.Errorf("%w: the write was not sent again, since servers may have forgotten its request id by now", cache.ErrUnavailable))
 	}
 	r, err := http.NewRequestWithContext(ctx, q.method, server+q.path, bytes.NewReader(q.body))
 	if err != nil {

@@ -296,7 +296,7 @@ func TestTTL(t *testing.T) {
 	mustWrite(t, n, put(base.K("session", "2"), "y"))
 	testkit.Eventually(t, time.Minute, "the sweep", func() bool {
 		clock.Advance(time.Second)
-		expired, err := n.store.Space(n.shardOf(key)).Expired(0, ^uint64(0), 10)
+		expired, err := n.store.Space(n.shardOf(key)).Expired(0, base.Key{}, ^uint64(0), 10)
 		return err == nil && len(expired) == 0
 	})
 	if rec, err := n.store.Space(n.shardOf(key)).Get(key); err != nil || rec.Version != 0 {

@@ -133,7 +133,7 @@ func TestSweepingOfOneExpiryCostsInProportion(t *testing.T) {
 		clock := testkit.NewClock(start)
 		cfg := testConfig(vfs.NewMem(), storage.Relaxed)
 		cfg.Clock, cfg.Shards = clock.Now, 1
-		cfg.Storage.MemTableBytes = 64 << 20 // no flush takes what was deleted away
+		cfg.Storage.MemTableBytes = 64 << 20 // no flush drops the deleted entries
 		node := openTest(t, cfg)
 		keyOf := func(i int) base.Key { return base.K("limit", fmt.Sprintf("%06d", i)) }
 		for i := range n {

@@ -16,8 +16,8 @@ import (
 )
 
 // TestDiskHangs: a caller waits for a disk that does not answer only so long, the next ones not at
-// all, and what was lost meanwhile is counted. A pipe without a reader stands in for the second file: to open
-// it takes until there is a reader.
+// all, and the lost records are counted. A pipe without a reader stands in for the second file: opening
+// a pipe takes until there is a reader.
 // Time is real: simulated time stands still while a goroutine waits in the kernel.
 func TestDiskHangs(t *testing.T) {
 	t.Parallel()

@@ -52,7 +52,7 @@ func (d *ExpiredFinder) Find(space storage.Space, m *Machine, now uint64, resolv
 func (d *ExpiredFinder) readable(space storage.Space, now uint64, most int) (expired []storage.Expired, err error) {
 	for limit := most; ; limit *= 4 {
 		from, first := d.expiry.from(now)
-		found, err := space.ExpiredFrom(from, first, now, limit)
+		found, err := space.Expired(from, first, now, limit)
 		if err != nil {
 			return nil, err
 		}

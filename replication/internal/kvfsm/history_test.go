@@ -145,7 +145,7 @@ func TestExpiryUnderALock(t *testing.T) {
 	b.wantHistory(100, "130 put k new")
 }
 
-// Somebody has looked at all changes once. A watch of one primary that begins later keeps its own range going, and not that one.
+// A short watch of all keys is followed by a lasting watch of one primary. The wide range ends, and the narrow range keeps its history.
 func TestNarrowWatchKeepsNoWideRange(t *testing.T) {
 	b := newBench(t)
 	b.do(logentry.StatusApplied, keepCmd(100, 200, base.All()))

@@ -163,7 +163,7 @@ func TestSweep(t *testing.T) {
 	b.apply(cmd(100, short("gone")), cmd(100, short("kept")), cmd(100, short("again")))
 	b.apply(cmd(105, put("kept", "w")), cmd(105, short("again")))
 	sweep := func(now base.Version) *logentry.Command {
-		expired, err := b.space().Expired(0, uint64(now), 100)
+		expired, err := b.space().Expired(0, base.Key{}, uint64(now), 100)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -193,7 +193,7 @@ func TestSweep(t *testing.T) {
 		t.Error("a sweep that removes is not noted as a removal")
 	}
 	b.apply(sweep(1000))
-	if left, _ := b.space().Expired(0, ^uint64(0), 100); len(left) != 0 {
+	if left, _ := b.space().Expired(0, base.Key{}, ^uint64(0), 100); len(left) != 0 {
 		t.Errorf("left in the index: %+v", left)
 	}
 }
@@ -298,7 +298,7 @@ func TestDeterminism(t *testing.T) {
 			c.Request, c.Digest = base.RequestID{byte(rng.IntN(50) + 1)}, 1
 		}
 		if rng.IntN(10) == 0 {
-			expired, err := one.space().Expired(0, uint64(c.Stamp), 10)
+			expired, err := one.space().Expired(0, base.Key{}, uint64(c.Stamp), 10)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -422,7 +422,7 @@ func TestSweepAfterAWriteThatKeepsTheExpiry(t *testing.T) {
 	b.does(cmd(100, base.Write{Key: base.K("n", ""), Value: []byte("4"), TTL: 900 * time.Microsecond}))
 	found := b.expired("n")
 	b.does(cmd(999, testkit.Add("n", 1)), &logentry.Command{Stamp: 1001, Sweep: logentry.Sweep{Expired: []logentry.Expired{found}}})
-	left, err := b.space().Expired(0, 2000, 10)
+	left, err := b.space().Expired(0, base.Key{}, 2000, 10)
 	if err != nil || len(left) != 1 {
 		t.Fatalf("the expiry index has %+v, %v", left, err)
 	}

@@ -191,7 +191,7 @@ func TestDeletesLeaveTheExpiryIndex(t *testing.T) {
 		b.apply(&logentry.Command{Stamp: 100 + 2*i, Writes: []base.Write{w}})
 		b.apply(&logentry.Command{Stamp: 101 + 2*i, Writes: []base.Write{{Kind: base.WriteDelete, Key: w.Key}}})
 	}
-	if left, err := b.space().Expired(0, 1<<62, 100); len(left) > 0 || err != nil {
+	if left, err := b.space().Expired(0, base.Key{}, 1<<62, 100); len(left) > 0 || err != nil {
 		t.Errorf("%d entries are left, %v", len(left), err)
 	}
 }

@@ -435,7 +435,7 @@ func TestExpiryCountsFromTheCommit(t *testing.T) {
 		if rec := b.record("k"); rec.Version != 70 || rec.ExpiresAt != 170 {
 			b.t.Errorf("%+v", rec)
 		}
-		due, err := b.space().Expired(0, 170, 10)
+		due, err := b.space().Expired(0, base.Key{}, 170, 10)
 		if err != nil || len(due) != 1 || due[0].Version != 70 {
 			b.t.Errorf("due: %+v, %v", due, err)
 		}
