@@ -210,6 +210,10 @@ func (c *Cluster) saveJoined(m *bootstrap.Membership, buf []byte) error {
 func (c *Cluster) registerLoop(ctx context.Context) {
 	refused := ""
 	for {
+		if err := c.checkOriginal(ctx); err != nil {
+			c.fence(err)
+			return
+		}
 		err := c.register(ctx)
 		if err == nil {
 			c.wakeRefresh()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -82,6 +83,39 @@ func TestResetCopyBesideItsOriginal(t *testing.T) {
 	if err := copied.open(); !errors.Is(err, base.ErrInUse) {
 		t.Errorf("the copy starts with %v", err)
 	}
+}
+
+// The original starts after its copy has looked for it. The copy, which was reset, does not go on beside it.
+func TestOriginalStartsAfterItsCopyHasLooked(t *testing.T) {
+	if testkit.Simulate(t, TestOriginalStartsAfterItsCopyHasLooked) {
+		return
+	}
+	h := newHarness(t)
+	h.grow(3, 1)
+	h.settled(1, 3, 3)
+	original := h.nodes[2]
+	original.stop()
+	copied := h.add(1)
+	copied.cfg.NodeID, copied.files.files = original.cfg.NodeID, maps.Clone(original.files.files)
+	_, err := vfs.Clone(original.fs, copied.fs, "/", "/")
+	m, errLoad := membership.Load(copied.files, "")
+	if err := errors.Join(err, errLoad); err != nil {
+		t.Fatal(err)
+	}
+	m.Directory = membership.NewID()
+	if err := errors.Join(copied.files.Save(membership.File, m.Encode()), copied.files.Save(foundingFile, nil)); err != nil {
+		t.Fatal(err)
+	}
+	h.audit = func(string) Audit { // between Open and Start of the copy
+		h.audit = nil
+		original.start()
+		time.Sleep(time.Second)
+		return nil
+	}
+	if err := copied.open(); !errors.Is(err, base.ErrInUse) {
+		t.Fatalf("the copy starts with %v", err)
+	}
+	h.settled(1, 3, 3)
 }
 
 // A node that has heard of its removal knows of it at its next start, when nobody tells it.

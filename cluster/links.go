@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -64,6 +65,8 @@ func (c *Cluster) checkLink(ctx context.Context, node string) {
 		return
 	}
 	others := slices.DeleteFunc(slices.Sorted(maps.Keys(view.Alive)), func(id string) bool { return id == node || id == c.cfg.NodeID })
+	// Only a few are asked, and the first by name may all be on one of the two sides of the cut.
+	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	c.links.Check(ctx, node, addr, others)
 }
 

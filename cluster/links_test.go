@@ -125,3 +125,20 @@ func TestNamesakeBehindACutLink(t *testing.T) {
 		t.Errorf("the member is at %s", n.Addr)
 	}
 }
+
+// Two zones do not reach one another. The only node that reaches both is the last by name.
+func TestCutBetweenZones(t *testing.T) {
+	if testkit.Simulate(t, TestCutBetweenZones) {
+		return
+	}
+	h := newHarness(t)
+	h.grow(7, 1)
+	h.settled(1, 3, 5)
+	for _, a := range h.nodes[:4] {
+		for _, b := range h.nodes[4:6] {
+			h.net.OneWay(a.cfg.Address, b.cfg.Address)
+			h.net.OneWay(b.cfg.Address, a.cfg.Address)
+		}
+	}
+	testkit.Eventually(t, waitTimeout, "a detour", func() bool { return h.nodes[0].get().links.Detour("node-4") == "node-6" })
+}

@@ -266,3 +266,41 @@ func TestAwaitsReplacement(t *testing.T) {
 		}
 	}
 }
+
+// A gone node keeps its vote in a group that only a full node could take, and loses it in none that another can.
+func TestFullNodeIsNoPlace(t *testing.T) {
+	place := func(nodes []string) map[base.GroupID][]string {
+		return map[base.GroupID][]string{0: nodes[:3], base.CatalogGroup: nodes[:3]}
+	}
+	for _, test := range []struct {
+		full   string
+		forced bool
+		want   []shard.Kind // one in each group
+	}{
+		{"n3", false, nil},
+		{"n3", true, []shard.Kind{shard.RemoveMember, shard.RemoveMember}},
+		{"n1", false, []shard.Kind{shard.AllocateReplica, shard.AllocateReplica}},
+	} {
+		state, writes := catalogtest.FoundedOn(t, 4, 1, 3, place)
+		if test.forced {
+			more, err := state.SetState("n2", catalog.ForcedDrain, time.Now())
+			if err != nil {
+				t.Fatal(err)
+			}
+			state = catalogtest.Applied(t, state, append(writes, more...))
+		}
+		o := &Observation{State: state, Answers: map[string][]replication.ReplicaStatus{"n3": nil}}
+		for _, group := range []base.GroupID{0, base.CatalogGroup} {
+			voters := []replication.Member{catalogtest.On("n0", 1), catalogtest.On("n1", 2), catalogtest.On("n2", 3)}
+			o.Answers["n0"] = append(o.Answers["n0"], replication.ReplicaStatus{Group: group, Replica: 1, Leader: 1, Term: 3, Voters: voters})
+			o.Answers["n1"] = append(o.Answers["n1"], replication.ReplicaStatus{Group: group, Replica: 2, Leader: 1, Term: 3})
+		}
+		o.View.Full = map[string]bool{test.full: true}
+		var d FailureDetector
+		d.Observe(MemberIDs(state), o.Down, time.Now(), time.Second)
+		steps := Next(o, &d, 0).Steps
+		if !slices.EqualFunc(steps, test.want, func(s shard.Step, kind shard.Kind) bool { return s.Kind == kind }) {
+			t.Errorf("%+v: %v", test, steps)
+		}
+	}
+}

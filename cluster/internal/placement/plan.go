@@ -37,8 +37,28 @@ func Next(o *Observation, failures *FailureDetector, grace time.Duration) Plan {
 	p.Target = shard.Target(p.Nodes, p.Groups)
 	p.Leaders = shard.Leaders(o.LeaderCandidates(p.Nodes), p.Groups, p.Target)
 	p.Steps, p.Short = shard.Plan(p.Nodes, p.Groups, p.Target, p.Leaders)
+	p.Steps = slices.DeleteFunc(p.Steps, func(s shard.Step) bool { return o.dropsIrreplaceable(&p, s) })
 	o.divideFirst(&p)
 	return p
+}
+
+// dropsIrreplaceable is keepIrreplaceable for one group: it reports whether a step takes the vote of a gone member that no node
+// can replace now, as those without a copy are full or silent, and leaves an even number.
+func (o *Observation) dropsIrreplaceable(p *Plan, s shard.Step) bool {
+	record, _ := o.State.Node(s.Node)
+	gone := func(n shard.Node) bool { return n.ID == s.Node && n.State == shard.NodeGone }
+	if s.Kind != shard.RemoveMember || record.Drains() || !slices.ContainsFunc(p.Nodes, gone) {
+		return false
+	}
+	i := slices.IndexFunc(p.Groups, func(g shard.GroupPlacement) bool { return g.ID == s.Group })
+	g, target := &p.Groups[i], p.Target[i]
+	kept := 0 // sound voters that are wanted, and that of the step
+	for _, r := range g.Replicas {
+		if r.Voter && !r.Lost && !r.Orphan && (r.ID == s.Replica || slices.Contains(target, r.Node)) {
+			kept++
+		}
+	}
+	return len(target)%2 == 0 && kept == len(target)+1 && kept == g.Voters()
 }
 
 // WantedGroups returns how many groups there should be: what an operator wants, or else as the nodes and the copies to be
