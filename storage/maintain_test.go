@@ -331,6 +331,40 @@ func TestDeletesMakeRoomInALargeShard(t *testing.T) {
 	testkit.Eventually(t, time.Minute, "room after all values were deleted", func() bool { return s.Writable() == nil })
 }
 
+// A few deletes make room once a snapshot that still sees their values is closed.
+func TestDeletesMakeRoomAfterASnapshot(t *testing.T) {
+	if testkit.Simulate(t, TestDeletesMakeRoomAfterASnapshot) {
+		return
+	}
+	cfg := memConfig(sizedFS{vfs.NewMem(), 400 << 20})
+	cfg.DiskReserveBytes, cfg.MemTableBytes, cfg.Durability = 144<<20, 2<<20, Volatile
+	s := mustOpen(t, cfg)
+	const values = 16400 // 256 MiB
+	value := string(testkit.Bytes(testkit.Rand(t), 16<<10))
+	for i := range values {
+		mustPut(t, s, 0, testKey(i), base.Version(i+1), value)
+	}
+	if err := s.Compact(t.Context(), nil); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(2 * diskPollInterval)
+	wantErr(t, "Writable", s.Writable(), base.ErrNoSpace)
+	snap, err := s.NewSnapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	mustWrite(t, s, func(b *Batch) {
+		for i := 0; i < values; i += 11 { // the engine itself rewrites files of which a tenth is deleted
+			b.Delete(0, testKey(i))
+		}
+	})
+	time.Sleep(time.Minute)
+	if err := snap.Close(); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, time.Minute, "room", func() bool { return s.Writable() == nil })
+}
+
 // TestSyncOfNothingNew counts flushes.
 func TestSyncOfNothingNew(t *testing.T) {
 	cfg := memConfig(vfs.NewMem())

@@ -20,6 +20,8 @@ const (
 	minReclaimPause    = 500 * time.Millisecond
 	// minGarbageShare is which part of the reserve, one in so many bytes, must be gained.
 	minGarbageShare = 8
+	// snapshotPatience is how long a full disk waits for snapshots to be closed, as that of a backup.
+	snapshotPatience = 10 * time.Minute
 )
 
 // reclaim makes room while writes are refused for want of space. What was deleted gives its
@@ -32,6 +34,7 @@ func (s *Store) reclaim() {
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	var flushed time.Time // for a deleted range
+	var older olderSnapshots
 	for {
 		select {
 		case <-pause.C:
@@ -40,7 +43,7 @@ func (s *Store) reclaim() {
 		}
 		began := time.Now()
 		if disk := s.disk.Load(); s.full.Load() != nil && disk != nil {
-			if err := s.freeSpace(ctx, disk); err != nil && ctx.Err() == nil {
+			if err := s.freeSpace(ctx, disk, &older); err != nil && ctx.Err() == nil {
 				s.cfg.Logger.Warn("make room on a full disk", "error", err)
 			}
 		} else if time.Since(flushed) >= rotateInterval && s.rangeDeleted.Swap(false) {
@@ -51,10 +54,44 @@ func (s *Store) reclaim() {
 	}
 }
 
+// olderSnapshots are those that may see what was deleted before a flush. A compaction beside them would move the deletes into the last
+// level together with their values, and few deletes do not have that level rewritten.
+type olderSnapshots struct {
+	open  []handle
+	since time.Time
+}
+
+// note notes the snapshots that are open, unless earlier ones are still waited for.
+func (o *olderSnapshots) note(all *handles) {
+	if len(o.open) > 0 {
+		return
+	}
+	all.Lock()
+	defer all.Unlock()
+	o.since = time.Now()
+	for h := range all.handles {
+		if _, is := h.(*Snapshot); is {
+			o.open = append(o.open, h)
+		}
+	}
+}
+
+// over reports whether the noted snapshots are closed, or were waited for long enough.
+func (o *olderSnapshots) over(all *handles) bool {
+	all.Lock()
+	defer all.Unlock()
+	o.open = slices.DeleteFunc(o.open, func(h handle) bool {
+		_, open := all.handles[h]
+		return !open || time.Since(o.since) > snapshotPatience
+	})
+	return len(o.open) == 0
+}
+
 // freeSpace compacts the shards if that gains much. A compaction has its input and its output
 // on the disk for a while, so a shard that the free space has no room for is compacted in pieces.
-func (s *Store) freeSpace(ctx context.Context, disk *diskUsage) error {
-	if err := s.Flush(ctx); err != nil || s.garbage() <= disk.reserve/minGarbageShare {
+func (s *Store) freeSpace(ctx context.Context, disk *diskUsage, older *olderSnapshots) error {
+	older.note(&s.open)
+	if err := s.Flush(ctx); err != nil || !older.over(&s.open) || s.garbage() <= disk.reserve/minGarbageShare {
 		return err
 	}
 	for i := range s.id.Shards + 1 {

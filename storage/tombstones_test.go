@@ -26,7 +26,7 @@ func TestOverlappingDeletionsStayCheap(t *testing.T) {
 		cfg.MemTableBytes = 64 << 20
 		s := mustOpen(t, cfg)
 		for range 4 { // memtables begin small, and double
-			if err := s.Flush(t.Context()); err != nil {
+			if err := s.flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -59,7 +59,7 @@ func TestHeadOfAQueueStaysCheap(t *testing.T) {
 	cfg.MemTableBytes = 64 << 20
 	s := mustOpen(t, cfg)
 	for range 8 { // memtables begin small, and double
-		if err := s.Flush(t.Context()); err != nil {
+		if err := s.flush(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
