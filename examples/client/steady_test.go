@@ -120,6 +120,14 @@ func TestTokenComesUnderSteadyCalls(t *testing.T) {
 	})
 }
 
+// A panic of TokenFrom fails the call, not the program.
+func TestTokenFromPanics(t *testing.T) {
+	c := played(t, 1, Options{TokenFrom: func(context.Context) (string, error) { panic("no vault") }}, nil)
+	if _, err := c.Get(t.Context(), cache.K("k", "")); !errors.Is(err, cache.ErrUnauthenticated) || !strings.Contains(err.Error(), "no vault") {
+		t.Errorf("got %v", err)
+	}
+}
+
 // A server that was restarted gets the calls about its data again.
 func TestPlacesAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -87,7 +87,7 @@ func (t *tokens) fetch(refused string) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), t.timeout)
 	defer cancel()
-	text, err := t.from(ctx)
+	text, err := t.ask(ctx)
 	if err == nil {
 		text, err = checkToken(text)
 	}
@@ -104,6 +104,16 @@ func (t *tokens) fetch(refused string) (string, error) {
 	}
 	t.now = text
 	return text, nil
+}
+
+// ask calls from. A panic becomes an error: on the goroutine of a fetch no caller could recover it.
+func (t *tokens) ask(ctx context.Context) (text string, err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			err = fmt.Errorf("TokenFrom panicked: %v", r)
+		}
+	}()
+	return t.from(ctx)
 }
 
 // RenewToken has the token of the client live for ttl from now on, or for the default of the server if that is 0, and returns
