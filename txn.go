@@ -113,6 +113,9 @@ func (c *Cache) View(ctx context.Context, fn func(tx *Tx) error, opts ...TxOptio
 // Write with tx what fn has read. Another write of such a key inside fn, as by [Cache.Put],
 // conflicts with each run, until [ErrConflict] is returned.
 //
+// After eight runs, other writes of what fn has read wait while it runs again,
+// for at most 2.5 s.
+//
 // [WithRequestID], [MaxAttempts] and [Repeated] may be given. With an id that was applied
 // before, the first outcome is returned; fn may run but has no effect, and Repeated tells.
 // The same holds if the first call wrote nothing: its version is 0.

@@ -6,6 +6,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/metrics"
 	"github.com/distributedcache/cache/replication/internal/changes"
+	"github.com/distributedcache/cache/replication/internal/inflight"
 	"github.com/distributedcache/cache/replication/internal/logentry"
 	"github.com/distributedcache/cache/replication/internal/reads"
 )
@@ -22,6 +23,9 @@ type log interface {
 	// that says whether txn was applied; after one the log may still use txn, so the caller must
 	// neither change nor reuse it.
 	Propose(ctx context.Context, txn *logentry.Txn) error
+	// Claim has writes wait that would change the reads of txn, and other claims too whose reads the writes of txn would change. Reads
+	// that begin after the call see all writes that do not wait. The writes of txn are checks. The claim is nil if the log cannot give one now.
+	Claim(ctx context.Context, txn *logentry.Txn) *inflight.Claim
 	// Leads reports whether this node runs the background work of a shard.
 	Leads(shard base.ShardID) bool
 	// ResolveTransactions finishes the transactions on a shard whose coordinator has not.

@@ -46,7 +46,8 @@ type cluster struct {
 	// applyDuringSnapshot is RaftConfig.applyDuringSnapshot.
 	applyDuringSnapshot bool
 	// tune, if set, changes how a node is opened.
-	tune func(*Config)
+	tune   func(*Config)
+	format Format // nil: all nodes have this version
 	// tuneRaft is RaftConfig.tune.
 	tuneRaft func(*config.NodeHostConfig)
 	peers    []peer
@@ -132,7 +133,7 @@ func (c *cluster) open(i int) error {
 	n.remote = newTestRemote(c, c.peers[i].Node)
 	rc := RaftConfig{
 		Dir: "/raft", FS: n.fs, Node: c.peers[i].Node, Address: c.peers[i].Address, Network: n.endpoint, Router: n.remote,
-		OnFail: func(err error) { n.fail <- err },
+		OnFail: func(err error) { n.fail <- err }, Format: c.format,
 	}
 	rc.applyLock, rc.unapplied = n.applying, c.unapplied
 	rc.tune, rc.fullBatch, rc.applyDuringSnapshot, rc.LogBytes = c.tuneRaft, c.full, c.applyDuringSnapshot, c.logBytes

@@ -72,7 +72,7 @@ func (l *raftLog) Propose(ctx context.Context, txn *logentry.Txn) error {
 
 // proposeSingle applies a transaction on the shards of one group, once no other has locks that it needs.
 func (l *raftLog) proposeSingle(ctx context.Context, txn *logentry.Txn) error {
-	var met inflight.Conflicts
+	met := inflight.Conflicts{Unclaim: txn.Unclaim}
 	for {
 		err := l.proposeCommand(ctx, txn)
 		if err != nil || txn.Result.Status != logentry.StatusLocked {

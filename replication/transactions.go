@@ -51,6 +51,18 @@ func (l *raftLog) lockReads(ctx context.Context, txn *logentry.Txn) (*inflight.R
 	return l.txns.LockReads(ctx, txn)
 }
 
+// Claim implements log.
+func (l *raftLog) Claim(ctx context.Context, txn *logentry.Txn) *inflight.Claim {
+	if !(shards{l}).FormatRaised() { // the commit would be a command of version 3
+		return nil
+	}
+	locks, err := l.lockReads(ctx, txn)
+	if err != nil {
+		return nil
+	}
+	return locks.Claim(ctx)
+}
+
 // shards implements inflight.Shards.
 type shards struct{ *raftLog }
 

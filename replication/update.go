@@ -15,50 +15,97 @@ import (
 const (
 	// defaultAttempts is how often View and Update run their function at most.
 	defaultAttempts = 64
+	// attemptsWithoutClaim is the number of optimistic attempts before Update has other writes wait.
+	attemptsWithoutClaim = 8
+	// maxClaimedInVain is how long runs with a claim may fail before Update takes no more: they hold up writes.
+	maxClaimedInVain = maxOutlasted * inflight.ReadLockTimeout
 	// queueTimeout is how long an Update waits for others that want the same key. An Update that takes
 	// longer may wait for a shard that this one does not need.
 	queueTimeout = time.Second
 )
 
+// update is one call of Update.
+type update struct {
+	h       *Host
+	limits  base.Limits
+	opts    base.TxOptions
+	fn      func(*Tx) error
+	queued  *inflight.Waiter // nil before the first conflict
+	claim   *inflight.Claim  // of the next run; mostly nil
+	claimed *Tx              // the run whose keys claim has
+}
+
 // Update runs fn and applies what it wrote, if nothing that it read has changed; otherwise it runs fn
-// again. Calls that conflict on a key queue for it. The version is that of the writes, 0 if there were
-// none.
+// again. Calls that conflict on a key queue for it, and after some attempts other writes wait while fn
+// runs. The version is that of the writes, 0 if there were none.
 func (h *Host) Update(ctx context.Context, limits base.Limits, opts base.TxOptions, fn func(*Tx) error) (base.Version, error) {
-	attempts := cmp.Or(opts.MaxAttempts, defaultAttempts)
+	attempts, inVain := cmp.Or(opts.MaxAttempts, defaultAttempts), time.Duration(0)
 	opts.Repeats(false)
-	var queued *inflight.Waiter
-	defer func() { queued.Leave() }()
+	u := update{h: h, limits: limits, opts: opts, fn: fn}
+	defer func() {
+		u.claim.Release()
+		u.queued.Leave()
+	}()
 	for attempt := 1; ; attempt++ {
-		mayYield := queued == nil && attempt < attempts
-		version, changed, err := h.updateOnce(ctx, limits, opts, attempt == 1 && attempts > 1, mayYield, fn)
+		began, mayYield := time.Now(), u.queued == nil && u.claim == nil && attempt < attempts
+		version, changed, err := u.run(ctx, attempt == 1 && attempts > 1, mayYield)
 		if changed == nil {
 			return version, err
 		}
+		took := time.Since(began)
+		if u.claim != nil {
+			inVain += min(took, inflight.ReadLockTimeout)
+		}
+		lockable := took < inflight.ReadLockTimeout && inVain < maxClaimedInVain
+		u.claim.Release()
+		u.claim = nil
 		if attempt == attempts {
 			// An earlier call with the same id may have made the change.
 			if version, known, err := h.earlierResult(ctx, opts, reads.Local{}); err != nil || known {
 				return version, err
 			}
-			return 0, inflight.NotApplied(fmt.Errorf("%w: the values that the transaction read kept changing in %d attempts", base.ErrConflict, attempts))
+			return 0, inflight.NotApplied(errKeptChanging(attempts, lockable))
 		}
-		if keys := changed.keys(); queued == nil || !queued.Covers(keys) {
-			queued.Leave()
-			if queued = h.updateQueue.Enqueue(keys); queued != nil {
-				queued.Reads = changed.reads
-				outer := queued.Enclosing()
-				if outer == nil {
-					queued.Wait(ctx, queueTimeout)
-					continue
-				}
-				if err := changed.checkOuterReads(outer.Reads); err != nil {
-					return 0, err
-				}
-			}
-		}
-		if err := inflight.Backoff(ctx, attempt); err != nil {
+		if err := u.awaitTurn(ctx, changed, attempt); err != nil {
 			return 0, err
 		}
+		if attempt >= attemptsWithoutClaim && lockable {
+			u.claim, u.claimed = h.claim(ctx, changed), changed
+		}
 	}
+}
+
+// awaitTurn waits before the next run: behind the calls of this node that want the keys of the last run, or for a random time.
+func (u *update) awaitTurn(ctx context.Context, last *Tx, attempt int) error {
+	if keys := last.keys(); u.queued == nil || !u.queued.Covers(keys) {
+		u.queued.Leave()
+		if u.queued = u.h.updateQueue.Enqueue(keys); u.queued != nil {
+			u.queued.Reads = last.reads
+			outer := u.queued.Enclosing()
+			if outer == nil {
+				u.queued.Wait(ctx, queueTimeout)
+				return nil
+			}
+			if err := last.checkOuterReads(outer.Reads); err != nil {
+				return err
+			}
+		}
+	}
+	return inflight.Backoff(ctx, attempt)
+}
+
+// claim claims the keys and ranges of a run for the next one. It returns nil if it cannot.
+func (h *Host) claim(ctx context.Context, last *Tx) *inflight.Claim {
+	txn := last.txn(base.TxOptions{})
+	if len(txn.Parts) == 0 {
+		return nil
+	}
+	for _, part := range txn.Parts {
+		for i, w := range part.Command.Writes {
+			part.Command.Writes[i] = base.Write{Kind: base.WriteCheck, Key: w.Key}
+		}
+	}
+	return h.log.Claim(ctx, txn)
 }
 
 // checkOuterReads returns an error if the transaction, which runs inside the function of another
@@ -74,26 +121,29 @@ func (tx *Tx) checkOuterReads(read map[base.Key]base.Version) error {
 	return nil
 }
 
-// updateOnce runs fn once and tries to commit what it wrote. The first run reads the local replicas
-// without a read barrier, since the commit checks the reads. updateOnce returns the transaction if the
+// run runs the function once and tries to commit what it wrote. The first run reads the local replicas
+// without a read barrier, since the commit checks the reads. run returns the transaction if the
 // function has to run again: something that it read has changed, or, with mayYield, other calls queue
 // for one of its keys.
-func (h *Host) updateOnce(ctx context.Context, limits base.Limits, opts base.TxOptions, first, mayYield bool, fn func(*Tx) error) (version base.Version, changed *Tx, err error) {
-	id := opts.RequestID
+func (u *update) run(ctx context.Context, first, mayYield bool) (version base.Version, changed *Tx, err error) {
+	h, opts, id := u.h, u.opts, u.opts.RequestID
 	if id.IsZero() { // else an earlier call with the id may have been applied, which has to be looked up
 		if err := h.admission.Check(ctx); err != nil {
 			return 0, nil, err
 		}
 	}
-	tx, err := h.newTx(ctx, limits, false, first)
+	tx, err := h.newTx(ctx, u.limits, false, first)
 	if err != nil {
 		return 0, nil, err
 	}
 	defer tx.close()
+	if u.claim != nil {
+		tx.locked = &lockedRun{Tx: u.claimed, locks: u.claim.Locks}
+	}
 	if version, known, err := h.earlierResult(ctx, opts, tx.view.Confirmed()); err != nil || known {
 		return version, nil, err
 	}
-	err = tx.run(fn)
+	err = tx.run(u.fn)
 	tx.done = true
 	if err != nil && !id.IsZero() {
 		// An earlier call with this id may have been applied just now, and fn may have failed because
@@ -114,6 +164,7 @@ func (h *Host) updateOnce(ctx context.Context, limits base.Limits, opts base.TxO
 		return 0, tx, nil
 	}
 	txn := tx.txn(opts)
+	u.claim.HandTo(txn)
 	if err := h.propose(ctx, txn); err != nil {
 		return 0, nil, err
 	}

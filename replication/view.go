@@ -74,11 +74,11 @@ func (h *Host) View(ctx context.Context, limits base.Limits, attempts int, fn fu
 	}
 }
 
-// errKeptChanging is the error of a View that has used up its attempts.
+// errKeptChanging is the error of a View or an Update that has used up its attempts.
 func errKeptChanging(attempts int, lockable bool) error {
 	err := fmt.Errorf("%w: the values that were read kept changing in %d attempts", base.ErrConflict, attempts)
 	if !lockable {
-		return fmt.Errorf("%w, and writes wait for a View for at most %v: read less in one", err, inflight.ReadLockTimeout)
+		return fmt.Errorf("%w, and other writes wait for a transaction for at most %v: read less in one", err, inflight.ReadLockTimeout)
 	}
 	return err
 }

@@ -94,7 +94,7 @@ func (c Coordinator) gather(ctx context.Context, txn *logentry.Txn, kind logentr
 	if kind == logentry.StepLockReads {
 		timeout = ReadLockTimeout
 	}
-	var met Conflicts
+	met := Conflicts{Unclaim: txn.Unclaim}
 	for {
 		deadline = c.deadline(txn, timeout, deadline)
 		a := &attempt{Coordinator: c, txn: txn, kind: kind, parts: make([]participantState, len(txn.Parts)), owner: logentry.Owner{
@@ -137,8 +137,9 @@ type conflict struct {
 
 // Conflicts are those that one call has met. The zero value has none.
 type Conflicts struct {
-	count int
-	first time.Time
+	Unclaim func() // see logentry.Txn
+	count   int
+	first   time.Time
 }
 
 // ResolveConflict handles a transaction that has locked a key of a shard: it waits until the lock is
@@ -147,6 +148,9 @@ type Conflicts struct {
 func (c Coordinator) ResolveConflict(ctx context.Context, shard base.ShardID, by logentry.Owner, met *Conflicts) error {
 	if met.count++; met.count == 1 {
 		met.first = time.Now()
+		if met.Unclaim != nil {
+			met.Unclaim()
+		}
 	}
 	if c.CallTimeout.Over(ctx, met.first) {
 		return NotApplied(fmt.Errorf("%w: other transactions were in the way: %w", base.ErrUnavailable, c.CallTimeout.Ended(ctx)))

@@ -86,7 +86,7 @@ func (m *Machine) prepare(b *storage.Batch, cmd *logentry.Command, res *logentry
 	}
 	res.Version = m.tick(cmd.Stamp)
 	held := *cmd
-	held.Step.At = res.Version
+	held.Step.At, held.Claim = res.Version, base.RequestID{}
 	if err := m.settleAll(b, &held, res); err != nil {
 		return err
 	}
@@ -203,6 +203,13 @@ func (m *Machine) release(b *storage.Batch, t *txnLocks, at base.Version) {
 	t.outcome.Store(&at)
 	b.Unset(m.shard, storage.KindTxn, preparedKey(t.Txn))
 	m.locks.drop(t)
+}
+
+// endClaim releases the locks of a StepLockReads, see Command.Claim.
+func (m *Machine) endClaim(b *storage.Batch, claim base.RequestID) {
+	if t := m.locks.byTxn[claim]; t != nil && t.cmd.Step.Kind == logentry.StepLockReads {
+		m.release(b, t, 0)
+	}
 }
 
 // resolve applies the prepared writes of a transaction. Its version is at least the one that the prepare

@@ -274,6 +274,11 @@ func (g *GroupMachine) apply(b *storage.Batch, e *logentry.Entry, from, to int, 
 			return nil
 		}
 	}
+	for i := from; i < to; i++ {
+		if claim := e.Commands[i].Claim; !claim.IsZero() {
+			g.machineOf(e, i).endClaim(b, claim)
+		}
+	}
 	if to-from == 1 {
 		return g.machineOf(e, from).Apply(b, cmd, res)
 	}

@@ -237,7 +237,7 @@ func (m *Machine) Resolved() base.Version {
 	v.RLock()
 	defer v.RUnlock()
 	for _, t := range v.byTxn {
-		if len(t.cmd.Writes) > 0 { // its writes get the version of the prepare at least
+		if len(preparedWrites(t.cmd)) > 0 { // its writes get the version of the prepare at least
 			clock = min(clock, t.cmd.Step.At-1)
 		}
 	}

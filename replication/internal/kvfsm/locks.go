@@ -35,6 +35,14 @@ type txnLocks struct {
 	outcome atomic.Pointer[base.Version]
 }
 
+// preparedWrites returns the writes that a stored command applies if its transaction commits. Those of a claim only lock their keys.
+func preparedWrites(cmd *logentry.Command) []base.Write {
+	if cmd.Step.Kind == logentry.StepLockReads {
+		return nil
+	}
+	return cmd.Writes
+}
+
 // PreparedTxn is a transaction that is prepared on a shard, with its writes there. It is immutable.
 type PreparedTxn struct {
 	logentry.Owner
@@ -181,7 +189,7 @@ func (l *lockTable) publish() {
 func (l *lockTable) show() {
 	released := false
 	for _, s := range l.staged {
-		for i := range s.cmd.Writes {
+		for i := range preparedWrites(s.cmd) {
 			if key := s.cmd.Writes[i].Key; s.held {
 				l.visible.writers[key] = s.Owner
 			} else {
@@ -290,7 +298,7 @@ func (m *Machine) WriteLocks() []PreparedTxn {
 	defer v.RUnlock()
 	list := make([]PreparedTxn, 0, len(v.byTxn))
 	for _, t := range v.byTxn {
-		if len(t.cmd.Writes) > 0 {
+		if len(preparedWrites(t.cmd)) > 0 {
 			list = append(list, PreparedTxn{t.Owner, t.cmd.Writes, t})
 		}
 	}
@@ -351,7 +359,7 @@ func (m *Machine) PreparedSince(sn *storage.Snapshot, known uint64) ([]PreparedT
 // does.
 func (m *Machine) preparedIn(sn *storage.Snapshot, txns []base.RequestID, some bool) (list []PreparedTxn, err error) {
 	found := func(cmd *logentry.Command) {
-		if len(cmd.Writes) > 0 {
+		if len(preparedWrites(cmd)) > 0 {
 			list = append(list, PreparedTxn{Owner: cmd.Step.Owner, Writes: cmd.Writes})
 		}
 	}

@@ -90,7 +90,7 @@ func (w waiter) hinderedBy(cmd *logentry.Command) bool {
 	case logentry.StepPrepare:
 		writes := slices.ContainsFunc(cmd.Writes, func(write base.Write) bool { return w.keys.Contains(write.Key) })
 		switch {
-		case w.before == otherViews:
+		case w.before == otherViews, !cmd.Claim.IsZero(): // a claim has had its turn
 			return false
 		case w.to == toRead:
 			return writes

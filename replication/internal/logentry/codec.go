@@ -13,6 +13,8 @@ const (
 	// settlingVersion is that of commands with something that replicas of version 1 do not know, see
 	// Command.version. Nodes use them once all members know them.
 	settlingVersion = 2
+	// claimVersion is version 2 with a Claim. Members that know version 2 know this one.
+	claimVersion = 3
 )
 
 // Limits of a decoded command. They are wider than what a node accepts from
@@ -102,6 +104,7 @@ const (
 // Append appends the binary form of c:
 //
 //	version u8 | sections u8 | stamp u64
+//	[claim 16 bytes, in version 3]
 //	[request 16 bytes | digest u64]
 //	[count, reads: key, version u64]
 //	[count, ranges: start key, end key, digest u64]
@@ -117,6 +120,9 @@ func (c *Command) Append(buf []byte) []byte {
 	version := c.version()
 	buf = append(buf, version, c.sections())
 	buf = wire.AppendUint64(buf, uint64(c.Stamp))
+	if version == claimVersion {
+		buf = append(buf, c.Claim[:]...)
+	}
 	if !c.Request.IsZero() {
 		buf = append(buf, c.Request[:]...)
 		buf = wire.AppendUint64(buf, c.Digest)
@@ -133,13 +139,13 @@ func (c *Command) Append(buf []byte) []byte {
 	}
 	if !c.Sweep.Empty() {
 		buf = appendSweep(buf, &c.Sweep)
-		if version == settlingVersion {
+		if version >= settlingVersion {
 			buf = AppendVersion(buf, c.Sweep.HistoryTo)
 		}
 	}
 	if c.Step.Kind != StepNone {
 		buf = appendStep(buf, &c.Step)
-		if version == settlingVersion {
+		if version >= settlingVersion {
 			buf = appendSums(buf, &c.Step.Outcome)
 		}
 	}
@@ -202,14 +208,17 @@ func DecodeCommand(buf []byte) (*Command, error) {
 
 func (c *Command) decode(r *wire.Reader) error {
 	version := r.Byte()
-	if r.Err() == nil && version != commandVersion && version != settlingVersion {
-		return fmt.Errorf("%w: command of version %d, known are up to %d", base.ErrCorrupt, version, settlingVersion)
+	if r.Err() == nil && (version < commandVersion || version > claimVersion) {
+		return fmt.Errorf("%w: command of version %d, known are up to %d", base.ErrCorrupt, version, claimVersion)
 	}
 	sections := r.Byte()
 	if sections&^knownSections != 0 {
 		r.Fail("unknown sections %#x", sections)
 	}
 	c.Stamp = base.Version(r.Uint64())
+	if version == claimVersion {
+		r.Fixed(c.Claim[:])
+	}
 	if sections&hasRequest != 0 {
 		r.Fixed(c.Request[:])
 		c.Digest = r.Uint64()
@@ -226,14 +235,14 @@ func (c *Command) decode(r *wire.Reader) error {
 	}
 	if sections&hasSweep != 0 {
 		c.Sweep = decodeSweep(r)
-		if version == settlingVersion {
+		if version >= settlingVersion {
 			c.Sweep.HistoryTo = base.Version(r.Uint64())
 			c.Sweep.SparesWriters = !c.Sweep.Empty()
 		}
 	}
 	if sections&hasStep != 0 {
 		c.Step = decodeStep(r)
-		if version == settlingVersion {
+		if version >= settlingVersion {
 			readSums(r, &c.Step.Outcome)
 		}
 	}
@@ -250,10 +259,15 @@ func (c *Command) decode(r *wire.Reader) error {
 		c.Range = base.Range{Start: DecodeKey(r), End: DecodeKey(r)}
 	}
 	read := decodeWrite
-	if version == settlingVersion {
+	if version >= settlingVersion {
 		read = decodeAnyWrite
 	}
 	c.Writes = wire.ReadList(r, base.HardMaxBatchOps, 3, read)
+	return c.checkDecoded(r, version, sections)
+}
+
+// checkDecoded closes r, and refuses a command that Append would not have written so.
+func (c *Command) checkDecoded(r *wire.Reader, version, sections byte) error {
 	if n := len(c.Positions); n != c.positions() {
 		r.Fail("%d positions of %d writes", n, len(c.Writes))
 	}
@@ -301,8 +315,11 @@ func DecodeKey(r *wire.Reader) base.Key {
 // IsNew reports whether a replica of the release 2142add cannot apply the command.
 func (c *Command) IsNew() bool { return c.version() != commandVersion }
 
-// version returns the version of the binary form: 2 if there is anything that version 1 has no bytes for.
+// version returns the version of the binary form: the least that has bytes for all of the command.
 func (c *Command) version() byte {
+	if !c.Claim.IsZero() {
+		return claimVersion
+	}
 	if c.Sweep.SparesWriters && !c.Sweep.Empty() || c.Step.Outcome.HasSums() || c.Step.Kind.hasRange() {
 		return settlingVersion
 	}

@@ -39,6 +39,9 @@ type Command struct {
 	DropRecords []base.RequestID
 	// Range is what StepKeep and StepDeleteRange are about.
 	Range base.Range
+	// Claim, if not zero, names a StepLockReads whose locks the shard releases right before it runs
+	// the command, so that no other write comes between the two.
+	Claim base.RequestID
 }
 
 // Read says that a transaction saw Key at Version; 0 = absent.

@@ -184,7 +184,7 @@ func TestDecodeHostileCounts(t *testing.T) {
 			t.Errorf("%x: %v", tail, err)
 		}
 	}
-	if _, err := DecodeCommand([]byte{3}); err == nil || !strings.Contains(err.Error(), "version 3") {
+	if _, err := DecodeCommand([]byte{4}); err == nil || !strings.Contains(err.Error(), "version 4") {
 		t.Errorf("another version: %v", err)
 	}
 }

@@ -61,6 +61,21 @@ func TestSettlingGolden(t *testing.T) {
 	}
 }
 
+// claimingSample is a command of version 3.
+func claimingSample() *Command {
+	cmd := settlingSamples()["decide"]
+	cmd.Claim = base.RequestID{4, 2}
+	return cmd
+}
+
+func TestClaimGolden(t *testing.T) {
+	buf := claimingSample().Append(nil)
+	testkit.Golden(t, "command_v3_decide", buf)
+	if got, err := DecodeCommand(buf); err != nil || !reflect.DeepEqual(got, claimingSample()) || !got.IsNew() {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
 func resultsWithSums() []Result {
 	return []Result{
 		{Version: 9, Versions: []base.Version{9}},
@@ -102,6 +117,7 @@ func TestResultsWithSums(t *testing.T) {
 }
 
 func FuzzDecodeSettling(f *testing.F) {
+	f.Add(claimingSample().Append(nil))
 	for _, cmd := range settlingSamples() {
 		f.Add(cmd.Append(nil))
 	}

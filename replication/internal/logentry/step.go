@@ -31,8 +31,8 @@ const (
 	// StepDropRecords, on an anchor, drops the commit records of the transactions in
 	// DropRecords, once every participant has committed.
 	StepDropRecords
-	// StepLockReads is StepPrepare of a command that only reads, without the check: the current
-	// state of its keys and ranges stays locked until StepAbort.
+	// StepLockReads is StepPrepare of a transaction that never commits, without the check: the current state of its keys and ranges
+	// stays locked until StepAbort, or until a command names it as its Claim. Its writes are checks, which lock their keys exclusively.
 	StepLockReads
 	// StepDecide, on the anchor, checks the command as StepPrepare does, and applies
 	// it if it passes, with a version of at least At. That commits the transaction, as all

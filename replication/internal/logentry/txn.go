@@ -30,6 +30,9 @@ type Txn struct {
 	Decision *Txn
 	// Prepared is how many touches a commit may have to write, whose command has none.
 	Prepared int
+	// Unclaim releases the claim that an Update has on the keys of the transaction; nil if there is none. A log
+	// calls it before the transaction waits for locks, whose owner may wait for the claim.
+	Unclaim func()
 
 	end atomic.Uint32 // one of the following
 }

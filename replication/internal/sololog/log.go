@@ -58,6 +58,7 @@ type Log struct {
 	groups  chan []*batch
 	durable *durableVersion
 	watches *watches
+	claims  claims
 	yielder base.Yielder  // of the apply loop
 	ordered atomic.Uint64 // no visible write has a newer version
 
@@ -108,6 +109,9 @@ func (l *Log) Propose(ctx context.Context, txn *logentry.Txn) error {
 	if err := l.checkSpace(txn); err != nil {
 		return inflight.NotApplied(err)
 	}
+	if err := l.awaitClaims(ctx, txn); err != nil {
+		return err
+	}
 	p, err := l.admission.Enter(ctx, txn)
 	if err != nil {
 		return err
@@ -124,6 +128,9 @@ func (l *Log) Propose(ctx context.Context, txn *logentry.Txn) error {
 		l.admission.Withdraw(p)
 		err = inflight.NotApplied(base.ErrClosed)
 	} else {
+		if txn.Unclaim != nil { // later writes are behind this one
+			txn.Unclaim()
+		}
 		err = l.admission.Await(ctx, p, "the disk")
 	}
 	if scanned && err != nil && inflight.IsNotApplied(err) {
