@@ -58,17 +58,14 @@ func TestJoinWithAnotherID(t *testing.T) {
 	h.settled(1, 2, 2)
 }
 
-// An older copy has got a new id, and was stopped before the cluster has heard of that. Meanwhile the original runs again.
-func TestResetCopyBesideItsOriginal(t *testing.T) {
-	if testkit.Simulate(t, TestResetCopyBesideItsOriginal) {
-		return
-	}
-	h := newHarness(t)
+// resetCopy founds a cluster of three, and stops one node. It returns that node and a copy of it whose directory has got a new id.
+func resetCopy(t *testing.T, h *harness) (original, copied *testNode) {
+	t.Helper()
 	h.grow(3, 1)
 	h.settled(1, 3, 3)
-	original := h.nodes[2]
+	original = h.nodes[2]
 	original.stop()
-	copied := h.add(1)
+	copied = h.add(1)
 	copied.cfg.NodeID, copied.files.files = original.cfg.NodeID, maps.Clone(original.files.files)
 	_, err := vfs.Clone(original.fs, copied.fs, "/", "/")
 	m, errLoad := membership.Load(copied.files, "")
@@ -79,6 +76,16 @@ func TestResetCopyBesideItsOriginal(t *testing.T) {
 	if err := errors.Join(copied.files.Save(membership.File, m.Encode()), copied.files.Save(foundingFile, nil)); err != nil {
 		t.Fatal(err)
 	}
+	return original, copied
+}
+
+// An older copy has got a new id, and was stopped before the cluster has heard of that. Meanwhile the original runs again.
+func TestResetCopyBesideItsOriginal(t *testing.T) {
+	if testkit.Simulate(t, TestResetCopyBesideItsOriginal) {
+		return
+	}
+	h := newHarness(t)
+	original, copied := resetCopy(t, h)
 	original.start()
 	if err := copied.open(); !errors.Is(err, base.ErrInUse) {
 		t.Errorf("the copy starts with %v", err)
@@ -91,21 +98,7 @@ func TestOriginalStartsAfterItsCopyHasLooked(t *testing.T) {
 		return
 	}
 	h := newHarness(t)
-	h.grow(3, 1)
-	h.settled(1, 3, 3)
-	original := h.nodes[2]
-	original.stop()
-	copied := h.add(1)
-	copied.cfg.NodeID, copied.files.files = original.cfg.NodeID, maps.Clone(original.files.files)
-	_, err := vfs.Clone(original.fs, copied.fs, "/", "/")
-	m, errLoad := membership.Load(copied.files, "")
-	if err := errors.Join(err, errLoad); err != nil {
-		t.Fatal(err)
-	}
-	m.Directory = membership.NewID()
-	if err := errors.Join(copied.files.Save(membership.File, m.Encode()), copied.files.Save(foundingFile, nil)); err != nil {
-		t.Fatal(err)
-	}
+	original, copied := resetCopy(t, h)
 	h.audit = func(string) Audit { // between Open and Start of the copy
 		h.audit = nil
 		original.start()
