@@ -135,7 +135,7 @@ func Independent() TxOption { return independentOption{} }
 
 // MaxAttempts bounds how often the function of a [Cache.View] or [Cache.Update] is run
 // before they give up with [ErrConflict]. 0 means the default. A [Cache.MultiPut] has no
-// function, and ignores it.
+// function, and ignores it unless it has a [DeleteRangeOp].
 func MaxAttempts(n int) TxOption { return attemptsOption(n) }
 
 // Repeated sets a variable to whether a [Cache.Update] with a request id only repeated a transaction that had been

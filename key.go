@@ -42,7 +42,7 @@ func K(primary, secondary string) Key { return base.K(primary, secondary) }
 func ParseKey(s string) (Key, error) { return base.ParseKey(s) }
 
 // Version is the commit timestamp of a write in microseconds since the Unix
-// epoch. Versions of one shard rise strictly and never repeat, not even after
+// epoch. Versions of one key rise strictly and never repeat, not even after
 // a delete or an expiry. After a restore they are higher than those in the
 // backup, and than those that were lost unless a clock was ahead. 0 stands for
 // an absent key. A Version fits the integers of a JSON number. Its method Time

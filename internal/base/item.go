@@ -10,7 +10,7 @@ import (
 )
 
 // Version is the commit timestamp of a write in microseconds since the Unix
-// epoch. Versions of one shard rise strictly and never repeat: not after a
+// epoch. Versions of one key rise strictly and never repeat: not after a
 // delete, an expiry, a failover or a restore. 0 stands for an absent key. A
 // Version fits the integers of a JSON number.
 type Version uint64
