@@ -114,7 +114,7 @@ func (c *Cache) View(ctx context.Context, fn func(tx *Tx) error, opts ...TxOptio
 // conflicts with each run, until [ErrConflict] is returned.
 //
 // After eight runs, other writes of what fn has read wait while it runs again,
-// for at most 2.5 s a run, until such runs have failed for 5 s together.
+// for at most 5 s a run, until such runs have failed for 5 s together.
 //
 // [WithRequestID], [MaxAttempts] and [Repeated] may be given. With an id that was applied
 // before, the first outcome is returned; fn may run but has no effect, and Repeated tells.

@@ -154,7 +154,7 @@ func TestUpdateThatOutlastsItsClaim(t *testing.T) {
 			}
 			return nil
 		})
-		if !errors.Is(err, base.ErrConflict) || held != maxOutlasted {
+		if !errors.Is(err, base.ErrConflict) || held != 1 {
 			t.Errorf("writes were held up %d times: %v", held, err)
 		}
 	})
@@ -241,6 +241,36 @@ func TestCrossedClaims(t *testing.T) {
 		}
 		both.Wait()
 	})
+}
+
+// Claims on one account after the other never pause. A batch of all accounts gets older than they are, and keeps the locks that it gets.
+func TestBatchBesideSteadyClaims(t *testing.T) {
+	if testkit.Simulate(t, TestBatchBesideSteadyClaims) {
+		return
+	}
+	_, h := settled(t)
+	var batch []base.Write
+	for i := range 12 {
+		batch = append(batch, base.Write{Key: keyOn(h, base.ShardID(i%len(h.Shards)), i)})
+	}
+	repeatedly(t, len(batch), func(ctx context.Context, i, _ int) error {
+		tx, err := h.newTx(ctx, base.DefaultLimits(), false, false)
+		if err != nil {
+			return err
+		}
+		_, err = tx.MultiGet([]base.Key{batch[i].Key})
+		err = errors.Join(err, tx.Write(batch[i]))
+		tx.close()
+		defer h.claim(ctx, tx).Release()
+		time.Sleep(time.Duration(30+i) * time.Millisecond)
+		return err
+	})
+	time.Sleep(100 * netLatency)
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	if _, err := h.MultiWrite(ctx, batch, base.RequestID{}); err != nil {
+		t.Error(err)
+	}
 }
 
 // formerFormat is the Format of a cluster with a member of 2142add.

@@ -18,7 +18,7 @@ const (
 	// attemptsWithoutClaim is the number of optimistic attempts before Update has other writes wait.
 	attemptsWithoutClaim = 8
 	// maxClaimedInVain is how long runs with a claim may fail before Update takes no more: they hold up writes.
-	maxClaimedInVain = maxOutlasted * inflight.ReadLockTimeout
+	maxClaimedInVain = inflight.LockTimeout
 	// queueTimeout is how long an Update waits for others that want the same key. An Update that takes
 	// longer may wait for a shard that this one does not need.
 	queueTimeout = time.Second
@@ -54,9 +54,9 @@ func (h *Host) Update(ctx context.Context, limits base.Limits, opts base.TxOptio
 		}
 		took := time.Since(began)
 		if u.claim != nil {
-			inVain += min(took, inflight.ReadLockTimeout)
+			inVain += took
 		}
-		lockable := took < inflight.ReadLockTimeout && inVain < maxClaimedInVain
+		lockable := took < inflight.LockTimeout && inVain < maxClaimedInVain
 		u.claim.Release()
 		u.claim = nil
 		if attempt == attempts {
@@ -64,7 +64,7 @@ func (h *Host) Update(ctx context.Context, limits base.Limits, opts base.TxOptio
 			if version, known, err := h.earlierResult(ctx, opts, reads.Local{}); err != nil || known {
 				return version, err
 			}
-			return 0, inflight.NotApplied(errKeptChanging(attempts, lockable))
+			return 0, inflight.NotApplied(errKeptChanging(attempts, lockable, inflight.LockTimeout))
 		}
 		if err := u.awaitTurn(ctx, changed, attempt); err != nil {
 			return 0, err

@@ -58,7 +58,7 @@ func (h *Host) View(ctx context.Context, limits base.Limits, attempts int, fn fu
 		}
 		lockable := !long && outlasted < maxOutlasted
 		if attempt == attempts {
-			return errKeptChanging(attempts, lockable)
+			return errKeptChanging(attempts, lockable, inflight.ReadLockTimeout)
 		}
 		locked.release(ctx)
 		since, locked = changed.newestRead, nil
@@ -75,10 +75,10 @@ func (h *Host) View(ctx context.Context, limits base.Limits, attempts int, fn fu
 }
 
 // errKeptChanging is the error of a View or an Update that has used up its attempts.
-func errKeptChanging(attempts int, lockable bool) error {
+func errKeptChanging(attempts int, lockable bool, locksLast time.Duration) error {
 	err := fmt.Errorf("%w: the values that were read kept changing in %d attempts", base.ErrConflict, attempts)
 	if !lockable {
-		return fmt.Errorf("%w, and other writes wait for a transaction for at most %v: read less in one", err, inflight.ReadLockTimeout)
+		return fmt.Errorf("%w, and other writes wait for a transaction for at most %v: read less in one", err, locksLast)
 	}
 	return err
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// Claim has other writes wait while an Update that keeps meeting conflicts runs its function, for at most ReadLockTimeout. A claim only
+// Claim has other writes wait while an Update that keeps meeting conflicts runs its function, for at most LockTimeout. A claim only
 // saves attempts: the commit checks its reads as without one. A nil *Claim is no claim.
 type Claim struct {
 	Locks   *ReadLocks // nil if the log has no locks

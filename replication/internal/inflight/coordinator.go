@@ -91,7 +91,7 @@ func (l *ReadLocks) Held(ctx context.Context) bool {
 // until there is no conflict.
 func (c Coordinator) gather(ctx context.Context, txn *logentry.Txn, kind logentry.StepKind, then func(*attempt) error) error {
 	timeout, deadline := LockTimeout, base.Version(0)
-	if kind == logentry.StepLockReads {
+	if kind == logentry.StepLockReads && txn.Writes() == 0 { // a claim that was older than each transaction would starve large ones
 		timeout = ReadLockTimeout
 	}
 	met := Conflicts{Unclaim: txn.Unclaim}

@@ -35,7 +35,7 @@ type txnLocks struct {
 	outcome atomic.Pointer[base.Version]
 }
 
-// preparedWrites returns the writes that a stored command applies if its transaction commits. Those of a claim only lock their keys.
+// preparedWrites returns the writes that a command applies if its transaction commits. Those of a claim only lock their keys.
 func preparedWrites(cmd *logentry.Command) []base.Write {
 	if cmd.Step.Kind == logentry.StepLockReads {
 		return nil

@@ -153,7 +153,7 @@ func (w *waiters) passed(shard base.ShardID, cmd *logentry.Command, size int) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for i := range cmd.Writes {
+	for i := range preparedWrites(cmd) {
 		at := wanted{shard, base.OneKey(cmd.Writes[i].Key), purposeOf(cmd)}
 		if size >= w.byKeys[at].size { // else it is not the one that has waited
 			delete(w.byKeys, at)
@@ -202,9 +202,11 @@ func (m *Machine) waits(cmd *logentry.Command, size int, oldest *txnLocks) {
 	if stuck && (to == toWriteMany || size > 1) {
 		return
 	}
-	for i := range cmd.Writes {
+	for i := range preparedWrites(cmd) {
 		key := cmd.Writes[i].Key
-		if written := m.locks.writers[key] != nil; written && (size > 0 || to == toWriteMany) || !written && m.locks.reads(key) {
+		writer := m.locks.writers[key]
+		claimed := writer != nil && writer.cmd.Step.Kind == logentry.StepLockReads // for as long as a function runs
+		if claimed || writer != nil && (size > 0 || to == toWriteMany) || writer == nil && m.locks.reads(key) {
 			m.waiters.refused(cmd, size, wanted{m.shard, base.OneKey(key), to}, oldest)
 		}
 	}
@@ -263,7 +265,7 @@ func givesWay(cmd *logentry.Command, shard base.ShardID, preceding []waiter) boo
 // standsFor reports whether a step of a transaction on several groups is among the commands of the waiter.
 func (w waiter) standsFor(cmd *logentry.Command) bool {
 	if w.to != toRead {
-		writes := slices.ContainsFunc(cmd.Writes, func(write base.Write) bool { return w.keys.Contains(write.Key) })
+		writes := slices.ContainsFunc(preparedWrites(cmd), func(write base.Write) bool { return w.keys.Contains(write.Key) })
 		return writes && w.size == 0 && w.to == purposeOf(cmd)
 	}
 	for keys := range wantedReads(cmd) {

@@ -33,7 +33,7 @@ type claim struct {
 }
 
 func newClaim(txn *logentry.Txn) *claim {
-	c := &claim{txn: txn, keys: map[base.Key]struct{}{}, until: time.Now().Add(inflight.ReadLockTimeout), released: make(chan struct{})}
+	c := &claim{txn: txn, keys: map[base.Key]struct{}{}, until: time.Now().Add(inflight.LockTimeout), released: make(chan struct{})}
 	for i := range txn.Parts {
 		for _, read := range txn.Parts[i].Command.Reads {
 			c.keys[read.Key] = struct{}{}
