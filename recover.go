@@ -21,7 +21,7 @@ type (
 	//		Complete bool
 	//		Sources  []RecoverSource
 	//		Shards   []RecoveredShard
-	//		Undone   int               // transactions that were taken back whole, as one of their shards has lost its part
+	//		Undone   int               // transactions that were taken back whole, as a shard has lost its part of them, or of one that they rest on
 	//		Torn     []TornTransaction // transactions that are there in part and could not be taken back
 	//		Notes    []string          // what may be missing, or there without having been acknowledged; one sentence each
 	//	}

@@ -183,7 +183,7 @@ type RecoverReport struct {
 	Complete bool              `json:"complete"`
 	Sources  []RecoverSource   `json:"sources"`
 	Shards   []RecoveredShard  `json:"shards"`
-	Undone   int               `json:"undone"` // transactions that were taken back whole, as one of their shards has lost its part
+	Undone   int               `json:"undone"` // transactions that were taken back whole, as a shard has lost its part of them, or of one that they rest on
 	Torn     []TornTransaction `json:"torn"`   // transactions that are there in part and could not be taken back
 	Notes    []string          `json:"notes"`  // what may be missing, or there without having been acknowledged; one sentence each
 }

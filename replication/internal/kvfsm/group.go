@@ -260,6 +260,12 @@ func (g *GroupMachine) ApplyEntry(b *storage.Batch, e *logentry.Entry, index uin
 	return results, nil
 }
 
+// Repeats reports whether ApplyEntry would pass over an entry, since its number is decided.
+func (g *GroupMachine) Repeats(e *logentry.Entry) bool {
+	_, over := g.origins.recall(e)
+	return over
+}
+
 // apply runs a transaction: the commands [from, to) of an entry.
 func (g *GroupMachine) apply(b *storage.Batch, e *logentry.Entry, from, to int, res *logentry.Result) error {
 	cmd := &e.Commands[from]

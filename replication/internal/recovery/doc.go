@@ -54,7 +54,8 @@
 // sent. So the logs are applied in causal order (see [replayer]): a decision only after the
 // prepares that it rests on, a commit only after its decision. A transaction of which one
 // of these was lost is rolled back on all shards, and with it what rests on it, by the conditions that
-// the state machine checks in any case. What is left prepared ends as its anchor has it.
+// the state machine checks in any case. That takes a second pass, in which each entry does no more than it did
+// in the first, and has the same versions. What is left prepared ends as its anchor has it.
 //
 // What the data already had cannot be rolled back. A shard's clock tells whether it had a part
 // in a transaction: its version is above the clock of any shard that never got that far.

@@ -99,7 +99,12 @@ func (b *bank) propose(shard int, cmd logentry.Command) logentry.Result {
 	return results
 }
 
-func applyEntry(t *testing.T, s *storage.Store, m *kvfsm.Machine, buf []byte, index uint64) (res logentry.Result) {
+func applyEntry(t *testing.T, s *storage.Store, m *kvfsm.Machine, buf []byte, index uint64) logentry.Result {
+	t.Helper()
+	return applyAll(t, s, m, buf, index)[0]
+}
+
+func applyAll(t *testing.T, s *storage.Store, m *kvfsm.Machine, buf []byte, index uint64) []logentry.Result {
 	t.Helper()
 	e, err := logentry.DecodeEntry(buf)
 	if err != nil {
@@ -111,8 +116,13 @@ func applyEntry(t *testing.T, s *storage.Store, m *kvfsm.Machine, buf []byte, in
 	if err == nil {
 		err = batch.Apply()
 	}
+	res := make([]logentry.Result, e.Transactions())
+	into := make([]*logentry.Result, len(res))
+	for i := range res {
+		into[i] = &res[i]
+	}
 	if err == nil {
-		err = logentry.DecodeResults(results, []*logentry.Result{&res})
+		err = logentry.DecodeResults(results, into)
 	}
 	if err != nil {
 		t.Fatal(err)

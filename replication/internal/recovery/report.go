@@ -49,7 +49,7 @@ func (r *recovery) conclude(p *replayer) error {
 			r.torn(d.at, have, missing)
 		}
 	}
-	r.report.Undone = len(p.evidence.rolledBack)
+	r.report.Undone = len(p.evidence.rolledBack) + p.dependents
 	return nil
 }
 
@@ -176,7 +176,7 @@ func (r *recovery) finishReport() {
 	r.note(short, "of the shards %v less than a majority of the replicas was there: writes that were acknowledged in the last moments before the others were lost may be missing")
 	r.note(unconfirmed, "the last entries of the shards %v are not known to be committed: they may contain writes that were never acknowledged")
 	if rep.Undone > 0 {
-		rep.Notes = append(rep.Notes, fmt.Sprintf("%d transactions were rolled back on all shards, since one has lost its part of them", rep.Undone))
+		rep.Notes = append(rep.Notes, fmt.Sprintf("%d transactions were rolled back on all shards, since one has lost its part of them, or since they rest on such a transaction", rep.Undone))
 	}
 	if len(rep.Torn) > 0 {
 		rep.Notes = append(rep.Notes, fmt.Sprintf("%d transactions were applied in part only: see torn", len(rep.Torn)))
