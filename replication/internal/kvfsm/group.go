@@ -269,6 +269,9 @@ func (g *GroupMachine) Repeats(e *logentry.Entry) bool {
 // apply runs a transaction: the commands [from, to) of an entry.
 func (g *GroupMachine) apply(b *storage.Batch, e *logentry.Entry, from, to int, res *logentry.Result) error {
 	cmd := &e.Commands[from]
+	if cmd.After > g.Clock() {
+		g.clock.Store(uint64(cmd.After))
+	}
 	if cmd.Step.Kind.Regroups() {
 		res.Reset()
 		return g.regroup(b, cmd, res)

@@ -42,6 +42,8 @@ type Command struct {
 	// Claim, if not zero, names a StepLockReads whose locks the shard releases right before it runs
 	// the command, so that no other write comes between the two.
 	Claim base.RequestID
+	// After is the least clock that the command meets. It is in no log: a recovery sets it for the clock that the cluster had.
+	After base.Version
 }
 
 // Read says that a transaction saw Key at Version; 0 = absent.

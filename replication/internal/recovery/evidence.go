@@ -20,6 +20,7 @@ type evidence struct {
 	// There are no more than the logs have.
 	accepted  map[txnPart]bool
 	committed map[base.RequestID]decision // commits that were applied from logs as they are
+	dropped   map[base.RequestID]bool     // whose records the logs drop; they are kept
 
 	commits  map[base.RequestID]decision // that shards have received
 	decided  map[base.RequestID]decision // by their anchors, with at least this version
@@ -37,6 +38,7 @@ func newEvidence() evidence {
 	return evidence{
 		rolledBack: map[base.RequestID]bool{}, accepted: map[txnPart]bool{}, committed: map[base.RequestID]decision{}, aborted: map[txnPart]bool{},
 		commits: map[base.RequestID]decision{}, decided: map[base.RequestID]decision{}, finished: map[base.RequestID]bool{},
+		dropped: map[base.RequestID]bool{},
 	}
 }
 

@@ -30,20 +30,16 @@ func outcomeOf(res *logentry.Result) txnOutcome {
 func (o *originalOutcome) impose(e *logentry.Entry) {
 	releases, places := releasesOfClaims(e)
 	var stays []bool
-	for from, to := range e.Split() {
+	for from := range e.Split() {
 		was, step := o.txns[len(stays)], &e.Commands[from].Step
 		switch {
 		case step.Kind == logentry.StepExpire: // has released the locks on the anchor, or done nothing
 			step.Kind, was.applied = logentry.StepAbort, was.status == logentry.StatusExpired
 		case step.Kind == logentry.StepCommit: // without a version it has found nothing prepared
 			was.applied = was.applied && was.version != 0
-		case was.applied && !step.Kind.Regroups():
-			for i := from; i < to; i++ {
-				e.Commands[i].Stamp = max(e.Commands[i].Stamp, was.version)
-			}
-			if step.Deadline != 0 { // the new stamp is not to be too late
-				step.Deadline = max(step.Deadline, was.version)
-			}
+		case step.Kind.Regroups(), step.Kind == logentry.StepDecide && was.version == step.At: // the clock has not given the version
+		case was.applied && was.version > e.Commands[from].Stamp: // it has its version from the clock
+			e.Commands[from].After = was.version - 1
 		}
 		stays = append(stays, was.applied)
 	}
@@ -69,17 +65,14 @@ func releasesOfClaims(e *logentry.Entry) (cmds []logentry.Command, places []loge
 func (p *replayer) restoreClock(s *groupLog, e *logentry.Entry) {
 	if p.verbatim {
 		s.outcomes = append(s.outcomes, originalOutcome{clock: s.machine.Clock()})
-	} else if clock := s.outcomes[s.applied].clock; s.machine.Clock() < clock && len(s.machine.Machines()) > 0 {
-		e.Commands = append([]logentry.Command{{Stamp: clock}}, e.Commands...)
-		if e.Places != nil {
-			e.Places = append([]logentry.Place{{Shard: s.machine.Machines()[0].Shard()}}, e.Places...)
-		}
+	} else if len(e.Commands) > 0 {
+		e.Commands[0].After = max(e.Commands[0].After, s.outcomes[s.applied].clock)
 	}
 	s.applied++
 }
 
 // noteOutcome keeps the result of a transaction in the first pass. In the second it counts the writes of a single entry that are refused
-// now: they rest on a transaction that was rolled back.
+// now, and rolls back the transactions whose decisions are: they rest on one that was rolled back.
 func (p *replayer) noteOutcome(s *groupLog, first *logentry.Command, res *logentry.Result) {
 	now := outcomeOf(res)
 	switch kind := first.Step.Kind; {
@@ -88,5 +81,9 @@ func (p *replayer) noteOutcome(s *groupLog, first *logentry.Command, res *logent
 		was.txns = append(was.txns, now)
 	case !now.applied && (kind == logentry.StepNone || kind == logentry.StepDeleteRange):
 		p.dependents++
+	case !now.applied && kind == logentry.StepDecide: // perhaps no log has its commit
+		if _, received := p.evidence.commits[first.Step.Txn]; !received {
+			p.evidence.rolledBack[first.Step.Txn] = true
+		}
 	}
 }

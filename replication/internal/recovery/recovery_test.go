@@ -22,7 +22,7 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-var rounds = flag.Int("rounds", 12, "how many clusters TestMoneyAddsUp recovers")
+var rounds = flag.Int("rounds", 12, "how many clusters each random test recovers")
 
 func TestMain(m *testing.M) { testkit.VerifyNoLeaks(m) }
 
