@@ -19,7 +19,7 @@ type evidence struct {
 	// accepted has the last answers to prepares and decisions that were applied from logs.
 	// There are no more than the logs have.
 	accepted  map[txnPart]bool
-	committed map[base.RequestID]decision // commits that were applied from logs as they are
+	committed map[base.RequestID]decision // commits that were applied from logs
 	dropped   map[base.RequestID]bool     // whose records the logs drop; they are kept
 
 	commits  map[base.RequestID]decision // that shards have received
@@ -63,9 +63,12 @@ func (v *evidence) record(shardOf func(*logentry.Entry, int) base.ShardID, e *lo
 }
 
 // outcome returns the version at which the logs say that a transaction was applied, though
-// its anchor has no record of it. clock is that of the anchor.
+// its anchor has no record of it. clock is that of the anchor's data.
 func (v *evidence) outcome(txn base.RequestID, clock base.Version) (at base.Version, applied bool) {
 	if d, received := v.commits[txn]; received {
+		return d.at, true
+	}
+	if d, received := v.committed[txn]; received {
 		return d.at, true
 	}
 	if !v.finished[txn] {

@@ -85,15 +85,14 @@ func (p *replayer) restoreOutcomes() error {
 			continue
 		}
 		for _, t := range m.Prepared() {
-			a := p.machine(t.Anchor)
-			if a == nil || p.evidence.rolledBack[t.Txn] {
+			if p.machine(t.Anchor) == nil || p.evidence.rolledBack[t.Txn] {
 				continue
 			}
 			known, err := kvfsm.LoadCommitRecord(p.store.Space(t.Anchor), t.Txn)
 			if err != nil {
 				return err
 			}
-			if at, applied := p.evidence.outcome(t.Txn, a.Clock()); applied && known == nil {
+			if at, applied := p.evidence.outcome(t.Txn, p.initial[t.Anchor]); applied && known == nil {
 				kvfsm.SaveCommitRecord(b, t.Anchor, &kvfsm.CommitRecord{Txn: t.Txn, At: at, Shards: []base.ShardID{t.Anchor, m.Shard()}})
 			}
 		}

@@ -1,7 +1,10 @@
 package recovery
 
 import (
+	"slices"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
@@ -142,4 +145,43 @@ func TestUndoneWithoutACommit(t *testing.T) {
 	w.commit(0, unread, 0, 2)
 	w.decide(0, markKey(0), 0, 1)
 	w.recoverWithout(2)
+}
+
+// A sealed anchor has refused to drop a record, so a late question has found it, and has used up no version. No entry is lost.
+func TestExpireBehindARefusedDrop(t *testing.T) {
+	w := newTail(t)
+	owner := w.commit(0, unread, 0, 1)
+	w.giveUp(func() {
+		w.send(0, logentry.Command{Step: logentry.Step{Kind: logentry.StepDropRecords}, DropRecords: []base.RequestID{owner.Txn}})
+	})
+	w.now = owner.Deadline + 100
+	v := w.placed(make([]logentry.Place, 2), logentry.Command{Step: logentry.Step{Kind: logentry.StepExpire, Owner: owner}}, logentry.Command{Writes: putQuiet("1")}).Version
+	w.acked(0, logentry.Command{Reads: []logentry.Read{{Key: quietKey(0), Version: v}}, Writes: putQuiet("2")})
+	w.recoverWithout()
+}
+
+// The data of the anchor have dropped the record, and the decision is further back than lookBack reads. A participant has lost its commit.
+func TestDecisionBeyondLookBack(t *testing.T) {
+	for name, shards := range map[string][]base.ShardID{"the drop tells": {0, 2}, "another commit tells": {0, 1, 2}} {
+		t.Run(name, func(t *testing.T) {
+			w := newTail(t)
+			owner, fs, anchor := w.commit(0, unread, shards...), vfs.NewMem(), w.of[0].ID()
+			last := map[base.GroupID]int{w.of[2].ID(): len(w.log) - 1, w.of[1].ID(): len(w.log)}
+			w.ended[0] = slices.Repeat([]int{len(w.log) - 1}, len(shards))
+			fill := func(entries int) {
+				for range entries {
+					w.acked(0, logentry.Command{Writes: putQuiet("1")})
+				}
+			}
+			fill(lookBackEntries * (3 - len(shards)))
+			w.acked(0, logentry.Command{Step: logentry.Step{Kind: logentry.StepDropRecords}, DropRecords: []base.RequestID{owner.Txn}})
+			fill(lookBackEntries * (len(shards) - 2))
+			data := map[base.GroupID]int{anchor: len(w.log)}
+			fill(1)
+			w.leave(fs, "/a", data, map[base.GroupID]int{anchor: len(w.log)})
+			w.leave(fs, "/b", nil, last)
+			last[anchor] = len(w.log)
+			w.checkDirs(fs, []string{"/a", "/b"}, last, true)
+		})
+	}
 }

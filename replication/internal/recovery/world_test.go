@@ -52,6 +52,14 @@ type world struct {
 	moved  int      // where in the log the first Take of the regrouping is
 	marks  [][]base.ShardID
 	open   []func() bool
+
+	seals     base.Version  // number of the last regrouping
+	eras      []int         // where in the log each regrouping has its first Take
+	meanwhile func(func())  // is given the next command, to propose it to a sealed group
+	deltas    map[int][]int // what a transaction adds to the purses of its shards
+	blind     map[int][]int // where in the log a transaction that rests on nothing is prepared and decided
+	ended     map[int][]int // where each shard has applied its part
+	truncated bool          // the logs begin about where the data end
 }
 
 // logged is an entry of a log, with what was so after it.
@@ -63,7 +71,7 @@ type logged struct {
 }
 
 func newWorld(t *testing.T, rng *rand.Rand, layout ...[]base.ShardID) *world {
-	w := &world{t: t, rng: rng, now: 1e9, store: openStore(t, vfs.NewMem(), "/truth")}
+	w := &world{t: t, rng: rng, now: 1e9, store: openStore(t, vfs.NewMem(), "/truth"), deltas: map[int][]int{}, blind: map[int][]int{}, ended: map[int][]int{}}
 	t.Cleanup(func() { _ = w.store.Close() })
 	w.found(0, layout)
 	return w
@@ -92,14 +100,18 @@ func (w *world) found(at base.Version, layout [][]base.ShardID) {
 	}
 }
 
-func (w *world) regroup() {
+func (w *world) regroup() { w.regroupAround(func() {}) }
+
+func (w *world) regroupAround(refused func()) {
 	at := base.Version(0)
+	w.seals++
 	for id, g := range w.of {
 		if serves, _ := g.State(); serves {
-			at = max(at, w.entry(base.ShardID(id), logentry.Command{Step: logentry.Step{Kind: logentry.StepSeal, At: 1}}).Version)
+			at = max(at, w.entry(base.ShardID(id), logentry.Command{Step: logentry.Step{Kind: logentry.StepSeal, At: w.seals}}).Version)
 		}
 	}
-	w.moved = len(w.log)
+	refused()
+	w.moved, w.eras = len(w.log), append(w.eras, len(w.log))
 	w.found(at, nil)
 }
 
@@ -118,6 +130,10 @@ func applyTo(s *storage.Store, g *kvfsm.GroupMachine, buf []byte) []logentry.Res
 
 // entry proposes a command, at times behind one for the bystanders, and returns its result.
 func (w *world) entry(id base.ShardID, cmd logentry.Command) logentry.Result {
+	if around := w.meanwhile; around != nil {
+		w.meanwhile = nil
+		around(func() { w.entry(id, cmd) })
+	}
 	if w.rng.IntN(3) > 0 || cmd.Step.Kind.Regroups() || len(cmd.Ranges) > 0 {
 		return w.placed([]logentry.Place{{Shard: id}}, cmd)
 	}
@@ -222,15 +238,19 @@ func (w *world) transaction() func() bool {
 		})
 	}
 	w.marks = append(w.marks, shards)
+	blind := w.vary(n, parts)
 	note := func(res logentry.Result) bool {
 		applied := res.Status == logentry.StatusApplied
 		if last := &w.log[len(w.log)-1]; applied && res.Version != 0 {
-			last.txns = append(last.txns, n)
+			last.txns, w.ended[n] = append(last.txns, n), append(w.ended[n], len(w.log)-1)
+		}
+		if blind && applied && res.Version != 0 && len(w.blind[n]) < len(shards) {
+			w.blind[n] = append(w.blind[n], len(w.log)-1)
 		}
 		return applied
 	}
 	if len(shards) == 2 && w.of[shards[0]] == w.of[shards[1]] {
-		note(w.placed([]logentry.Place{{Shard: shards[0], More: true, Anchor: true, Positions: []int{0, 1}}, {Shard: shards[1], Positions: []int{2, 3}}}, parts...))
+		note(w.placed([]logentry.Place{{Shard: shards[0], More: true, Anchor: true, Positions: []int{0, 1, 2}}, {Shard: shards[1], Positions: []int{3, 4, 5}}}, parts...))
 		return func() bool { return false }
 	}
 	step := logentry.Step{Kind: logentry.StepPrepare, Owner: logentry.Owner{Txn: base.NewRequestID(), Anchor: shards[0], Deadline: w.now + 60}}
@@ -240,11 +260,17 @@ func (w *world) transaction() func() bool {
 		case i <= others:
 			parts[i].Step = logentry.Step{Kind: logentry.StepPrepare, Owner: step.Owner}
 			res := w.entry(shards[i], parts[i])
+			if blind && res.Status == logentry.StatusApplied {
+				w.blind[n] = append(w.blind[n], len(w.log)-1)
+			}
 			if step.At = max(step.At, res.Version); res.Status != logentry.StatusApplied {
 				step.Kind, i = logentry.StepAbort, others+1
 			}
 		case i == others+1:
 			parts[0].Step = logentry.Step{Kind: logentry.StepDecide, Owner: step.Owner, At: step.At, Shards: shards}
+			if !parts[0].Request.IsZero() {
+				parts[0].Positions, parts[0].Step.Outcome.Versions = []int{0, 1, 2}, make([]base.Version, 3*len(shards))
+			}
 			res := w.entry(shards[0], parts[0])
 			if step.Kind = logentry.StepAbort; note(res) {
 				step.Kind, step.At = logentry.StepCommit, res.Version
@@ -255,7 +281,9 @@ func (w *world) transaction() func() bool {
 			w.entry(shards[0], logentry.Command{Step: logentry.Step{Kind: logentry.StepDropRecords}, DropRecords: []base.RequestID{step.Txn}})
 			return w.rng.IntN(4) == 0
 		default: // of a node that has met the locks before
-			w.entry(shards[0], logentry.Command{Step: logentry.Step{Kind: logentry.StepExpire, Owner: step.Owner}})
+			if w.entry(shards[0], logentry.Command{Step: logentry.Step{Kind: logentry.StepExpire, Owner: step.Owner}}).Status == logentry.StatusExpired {
+				w.entry(shards[1], logentry.Command{Step: logentry.Step{Kind: logentry.StepAbort, Owner: step.Owner}})
+			}
 			return false
 		}
 		return true
@@ -286,9 +314,9 @@ func (w *world) cut() (data, last map[base.GroupID]int, ahead bool) {
 	return data, last, ahead
 }
 
-func (w *world) leave(fs vfs.FS, data, last map[base.GroupID]int) {
-	s := openStore(w.t, fs, "/left")
-	log := must(logstore.Open(logstore.Config{Dir: raftnode.LogDir(fs, "/left/raft"), FS: fs}))
+func (w *world) leave(fs vfs.FS, dir string, data, last map[base.GroupID]int) {
+	s := openStore(w.t, fs, dir)
+	log := must(logstore.Open(logstore.Config{Dir: raftnode.LogDir(fs, dir+"/raft"), FS: fs}))
 	for _, id := range slices.Sorted(maps.Keys(last)) {
 		g := must(kvfsm.OpenGroup(s, id))
 		u := raftpb.Update{ShardID: raftnode.RaftID(id), ReplicaID: 1, State: raftpb.State{Term: 1, Vote: 1}}
@@ -303,15 +331,24 @@ func (w *world) leave(fs vfs.FS, data, last map[base.GroupID]int) {
 		}
 		must(0, log.SaveBootstrapInfo(u.ShardID, 1, raftpb.Bootstrap{Addresses: map[uint64]string{1: "a", 2: "b", 3: "c"}}))
 		must(0, log.SaveRaftState([]raftpb.Update{u}, 1))
+		if to := g.Index() - min(g.Index(), uint64(w.rng.IntN(3))); w.truncated && to > 0 {
+			u.Snapshot = raftpb.Snapshot{Index: to, Term: 1, OnDiskIndex: to}
+			must(0, errors.Join(log.SaveSnapshots([]raftpb.Update{u}), log.RemoveEntriesTo(u.ShardID, 1, to)))
+		}
 	}
 	must(0, errors.Join(log.Close(), s.Close()))
 }
 
 func (w *world) check(data, last map[base.GroupID]int, ahead bool) {
-	t, fs := w.t, vfs.NewMem()
-	w.leave(fs, data, last)
+	fs := vfs.NewMem()
+	w.leave(fs, "/left", data, last)
+	w.checkDirs(fs, []string{"/left"}, last, ahead)
+}
+
+func (w *world) checkDirs(fs vfs.FS, dirs []string, last map[base.GroupID]int, ahead bool) {
+	t := w.t
 	report, err := Run(testkit.Context(t), Config{
-		Store: storage.Config{Dir: "/new", FS: fs, DiskReserveBytes: -1, MemTableBytes: 1 << 20}, From: []string{"/left"}, RaftDir: "raft",
+		Store: storage.Config{Dir: "/new", FS: fs, DiskReserveBytes: -1, MemTableBytes: 1 << 20}, From: dirs, RaftDir: "raft",
 	})
 	if err != nil {
 		t.Fatalf("recovery fails: %v", err)
@@ -341,7 +378,11 @@ func (w *world) check(data, last map[base.GroupID]int, ahead bool) {
 			torn++
 		}
 	}
+	w.checkExact(s, last, &report)
 	switch {
+	case torn == 0 && len(report.Torn) > 0:
+		t.Errorf("torn falsely: %v", report.Torn)
+	case w.truncated && ahead: // beyond what Torn promises
 	case torn > len(report.Torn):
 		t.Errorf("torn unreported: %d, reported are %v", torn, report.Torn)
 	case len(report.Torn) > 0 && !ahead:
