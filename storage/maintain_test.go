@@ -333,6 +333,9 @@ func TestDeletesMakeRoomInALargeShard(t *testing.T) {
 
 // A few deletes make room once a snapshot that still sees their values is closed.
 func TestDeletesMakeRoomAfterASnapshot(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 256 MiB")
+	}
 	if testkit.Simulate(t, TestDeletesMakeRoomAfterASnapshot) {
 		return
 	}
