@@ -73,6 +73,7 @@ func (p *Policy) take(item *base.Item) error {
 		if err == nil && (t.ID != name || p.tokens[name] != nil || len(p.tokens) == MaxTokens) {
 			err = corruptf("token %q is misplaced or one too many", name)
 		}
+		t.written = item.Version.Time()
 		p.tokens[name] = &t
 		return err
 	}

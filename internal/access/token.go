@@ -24,8 +24,9 @@ const (
 // record is a token as it is kept.
 type record struct {
 	Token
-	hash  [sha256.Size]byte // of the whole token
-	grant func() *Grant     // compiled at its first use: sessions wait while a policy is built
+	hash    [sha256.Size]byte // of the whole token
+	written time.Time         // by the version of its item
+	grant   func() *Grant     // compiled at its first use: sessions wait while a policy is built
 }
 
 // newToken returns a new token and its id.
@@ -85,6 +86,14 @@ func (p *Policy) Holder(t *Token) (g *Grant, expires time.Time) {
 		return nil, time.Time{}
 	}
 	return known.grant(), known.Expires
+}
+
+// Life returns the time from the last renewal of a token, or from its creation, to its end.
+func (p *Policy) Life(t *Token) time.Duration {
+	if known := p.tokens[t.ID]; known != nil && known.written.After(t.Created) && known.written.Before(t.Expires) {
+		return t.Expires.Sub(known.written)
+	}
+	return t.Expires.Sub(t.Created)
 }
 
 // plain reports whether text can stand in a log as it is.

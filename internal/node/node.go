@@ -152,7 +152,7 @@ func (n *Node) openAlone(dir *storage.Directory, engine storage.Config) (err err
 	if n.store, err = dir.Open(engine); err != nil {
 		return err
 	}
-	if n.rules, err = openPolicy(dir); err != nil {
+	if n.rules, err = openPolicy(dir, n.cfg.Clock); err != nil {
 		return errors.Join(err, n.store.Close())
 	}
 	n.observe()

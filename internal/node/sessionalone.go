@@ -16,7 +16,8 @@ import (
 // ownPolicy keeps the roles and tokens of a node by itself in a small file beside its data.
 type ownPolicy struct {
 	files  cluster.Files
-	broken error // why the file cannot be read
+	clock  base.Clock // for the versions of records, which tell when a token was renewed
+	broken error      // why the file cannot be read
 	policy atomic.Pointer[access.Policy]
 
 	mu     sync.Mutex // protects the rest, and the file
@@ -26,8 +27,8 @@ type ownPolicy struct {
 
 // openPolicy reads the policy of a node by itself. If the policy cannot be read, only sessions
 // are refused: the process is served. The error is a lack of descriptors or memory.
-func openPolicy(files cluster.Files) (*ownPolicy, error) {
-	p := &ownPolicy{files: files}
+func openPolicy(files cluster.Files, clock base.Clock) (*ownPolicy, error) {
+	p := &ownPolicy{files: files, clock: clock}
 	items, err := cluster.LoadPolicy(files)
 	if diskio.IsExhausted(err) {
 		return nil, err
@@ -72,7 +73,7 @@ func (p *ownPolicy) ChangePolicy(_ context.Context, fn func(*access.Policy) ([]b
 	for _, w := range writes {
 		items = slices.DeleteFunc(items, func(it base.Item) bool { return it.Key == w.Key })
 		if w.Kind == base.WritePut {
-			items = append(items, base.Item{Key: w.Key, Value: w.Value, Version: 1})
+			items = append(items, base.Item{Key: w.Key, Value: w.Value, Version: max(1, base.VersionAt(p.clock()))})
 		}
 	}
 	policy, err := access.New(items)

@@ -32,10 +32,6 @@ type tokenUses struct {
 type tokenUse struct {
 	uses *tokenUses
 	last atomic.Int64 // minute
-
-	// Only the watcher uses these.
-	expires time.Time     // when it looked
-	life    time.Duration // that was left when this was new to it
 }
 
 func (u *tokenUses) of(id string) *tokenUse {
@@ -69,11 +65,7 @@ func (n *Node) lookTokens(now time.Time) {
 		if !ok {
 			continue
 		}
-		use := found.(*tokenUse)
-		if !use.expires.Equal(t.Expires) {
-			use.expires, use.life = t.Expires, t.Expires.Sub(now)
-		}
-		if minute-use.last.Load() > usedWithin || !endsSoon(&t, policy.Grant(t.Roles).Overall(access.MayRenew), use.life, now) {
+		if minute-found.(*tokenUse).last.Load() > usedWithin || !endsSoon(&t, policy.Grant(t.Roles).Overall(access.MayRenew), policy.Life(&t), now) {
 			continue
 		}
 		ending = append(ending, fmt.Sprintf("%s of %q at %s", t.ID, t.Subject, t.Expires.UTC().Format(time.RFC3339)))
@@ -92,12 +84,12 @@ func (n *Node) lookTokens(now time.Time) {
 		strings.Join(ending[:min(len(ending), shownTokens)], ", ")+more, len(ending) > 0)
 }
 
-// endsSoon reports whether somebody should replace a token. Of a token that its holder can renew it is not known when
-// that was done last: left is how long it had to live when this end of it was new.
-func endsSoon(t *access.Token, renewable bool, left time.Duration, now time.Time) bool {
+// endsSoon reports whether somebody should replace a token. Of a token that its holder can renew once more, only the life
+// that the last renewal gave it counts.
+func endsSoon(t *access.Token, renewable bool, renewedFor time.Duration, now time.Time) bool {
 	life := t.Expires.Sub(t.Created)
 	if renewable && life < access.MaxTTL {
-		life = left
+		life = renewedFor
 	}
 	return t.Expires.Sub(now) < min(tokenAlarm, life/4)
 }

@@ -103,3 +103,44 @@ func TestTokenNearItsLastEnd(t *testing.T) {
 		}
 	}
 }
+
+// TestTokenEndsAfterARestart: the life of a renewed token counts from its renewal, also for a node that was not running then.
+func TestTokenEndsAfterARestart(t *testing.T) {
+	const day = 24 * time.Hour
+	clock, cfg := testkit.NewClock(time.Time{}), testConfig(vfs.NewMem(), storage.Synced)
+	cfg.Clock = clock.Now
+	n, ctx := openUnwatched(t, cfg), t.Context()
+	if err := n.PutRole(ctx, access.Role{Name: "renewer", Rules: []access.Rule{{Allow: access.MayRenew}}}); err != nil {
+		t.Fatal(err)
+	}
+	secret, _, err := n.CreateToken(ctx, "service", []string{"renewer"}, 30*day)
+	if err != nil {
+		t.Fatal(err)
+	}
+	use := func() *Node {
+		session, err := n.As(ctx, secret, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = session.Get(ctx, base.K("p", ""), base.ReadOptions{})
+		return session
+	}
+	clock.Advance(29 * day)
+	if _, err := use().RenewToken(ctx, 8*day); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		after time.Duration
+		alert bool
+	}{{5 * day, false}, {day + time.Hour, true}} {
+		if err := n.Close(); err != nil {
+			t.Fatal(err)
+		}
+		clock.Advance(step.after)
+		n = openUnwatched(t, cfg)
+		use()
+		if n.lookTokens(clock.Now()); n.alerted(alertToken) != step.alert {
+			t.Errorf("%v later, the alert is not %v", step.after, step.alert)
+		}
+	}
+}

@@ -46,7 +46,7 @@ func (n *Node) watch(ctx context.Context) {
 			n.lookBackupKeys()
 			n.lookWatches()
 			if looks > 0 { // no token was used before
-				n.lookTokens(n.cfg.Clock())
+				n.lookTokens(n.host.Wall())
 			}
 		}
 		n.look()
