@@ -480,20 +480,21 @@ func TestText(t *testing.T) {
 
 // TestRotateKeys: the old key may go once each node of the cluster has a new one.
 func TestRotateKeys(t *testing.T) {
-	node := func(self, oldKeys string) string {
+	node := func(self, key, oldKeys string) string {
 		nodes := `{"nodes": [{"id": "n1", "state": "active"}, {"id": "n2", "state": "failed"}, {"id": "n0", "state": "removed"}]}`
 		return fakeServer(t, map[string]string{
 			"/api/cluster/nodes":      strings.Replace(nodes, `"`+self+`"`, `"`+self+`", "self": true`, 1),
-			"/api/storage/rotatekeys": `{"progress": {"done_bytes": 40000000}, "took_ms": 3000, "old_keys": ` + oldKeys + `}`,
+			"/api/storage/rotatekeys": `{"progress": {"done_bytes": 40000000}, "took_ms": 3000, "key_file": "` + key + `", "old_key_files": [` + oldKeys + `]}`,
 		})
 	}
-	n1, n2 := node("n1", "1"), node("n2", "1")
+	n1, n2 := node("n1", "k2028", `"k2027"`), node("n2", "k2028", `"k2027"`)
 	stopped := httptest.NewServer(nil)
 	stopped.Close()
-	cachectl(t, "rotate-keys", "--server", n1+","+n2+","+n1).want(t, exitOK, "the old key may go")
+	cachectl(t, "rotate-keys", "--server", n1+","+n2+","+n1).want(t, exitOK, "the old key may go: k2027; keep a copy for as long as there are backups from before. Needed from now on: k2028")
+	cachectl(t, "rotate-keys", "--server", n1+","+node("n2", "k2027", `"k2026"`)).want(t, exitNo, "same as before, and still needed: by n2")
 	cachectl(t, "rotate-keys", "--server", n1).want(t, exitNo, "still needed: by n2")
 	cachectl(t, "rotate-keys", "--server", n1+","+stopped.URL).want(t, exitNo, "still needed: by n2")
-	cachectl(t, "rotate-keys", "--server", n1+","+node("n2", "0")).want(t, exitNo, "same as before, and still needed: by n2")
+	cachectl(t, "rotate-keys", "--server", n1+","+node("n2", "k2028", "")).want(t, exitNo, "same as before, and still needed: by n2")
 	got := cachectl(t, "rotate-keys", "--json", "--server", n1)
 	if got.code != exitNo || !strings.Contains(got.out, `"old_key_may_go": false`) {
 		t.Errorf("%+v", got)

@@ -16,10 +16,11 @@ import (
 
 // rotated is what became of the keys of one node.
 type rotated struct {
-	Node     string         `json:"node"`
-	Progress cache.Progress `json:"progress"`
-	TookMS   int64          `json:"took_ms"`
-	OldKeys  int            `json:"old_keys"` // that its server was started with
+	Node        string         `json:"node"`
+	Progress    cache.Progress `json:"progress"`
+	TookMS      int64          `json:"took_ms"`
+	KeyFile     string         `json:"key_file"`      // that it needs from now on
+	OldKeyFiles []string       `json:"old_key_files"` // that its server was started with, too
 }
 
 // rotateKeys has each server that was named encrypt its files with a new key, one after the other. It says whether
@@ -57,11 +58,15 @@ func rotateKeys(ctx context.Context, c *call, _ []string) error {
 	return yesOrNo(mayGo, nil)
 }
 
-// verdictOnOldKey says whether the old master key may go. A server that was started with a single key has kept that key.
+// verdictOnOldKey says whether the old master key may go. A server that was started with a single key has kept that key, and so
+// has one whose newest key is an old one of another. The verdict names the files: all servers may still run as for the rotation before.
 func verdictOnOldKey(done []rotated, missing []string, failed bool) (verdict string, mayGo bool) {
-	var unchanged []string
+	var unchanged, old, needed []string
 	for _, one := range done {
-		if one.OldKeys == 0 {
+		old, needed = append(old, one.OldKeyFiles...), append(needed, one.KeyFile)
+	}
+	for _, one := range done {
+		if len(one.OldKeyFiles) == 0 || slices.Contains(old, one.KeyFile) {
 			unchanged = append(unchanged, one.Node)
 		}
 	}
@@ -74,7 +79,12 @@ func verdictOnOldKey(done []rotated, missing []string, failed bool) (verdict str
 		return "the master key is the same as before, and still needed: by " + strings.Join(unchanged, ", ") +
 			". To replace it, restart the server with --key-file NEW,OLD and run this again", false
 	}
-	return "the old key may go; keep a copy for as long as there are backups from before", true
+	return "the old key may go: " + eachOnce(old) + "; keep a copy for as long as there are backups from before. Needed from now on: " + eachOnce(needed), true
+}
+
+// eachOnce lists names without repetitions.
+func eachOnce(names []string) string {
+	return strings.Join(slices.Compact(slices.Sorted(slices.Values(names))), ", ")
 }
 
 // rotateOne has the server rotate, and notes it in members, with the nodes that this one knows. It returns nil for a

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -349,12 +350,15 @@ func (c *config) createKey(log *slog.Logger, read ...string) error {
 	return nil
 }
 
-// oldKeys returns the number of older master keys that a rotation makes unnecessary. Without a new key they still wrap the data keys.
-func (c *config) oldKeys() int {
-	if files := flagvalue.List(c.keyFile); len(files) > 0 && files[0] != "" {
-		return len(files) - 1
+// rotatedKeys says which master key a rotation leaves needed, and which ones not. Without a new key the old ones still wrap the data keys.
+func (c *config) rotatedKeys() workJSON {
+	files := flagvalue.List(c.keyFile)
+	if len(files) == 0 || files[0] == "" {
+		return workJSON{}
 	}
-	return 0
+	current := files[0]
+	old := slices.DeleteFunc(files[1:], func(file string) bool { return file == "" || filepath.Clean(file) == filepath.Clean(current) })
+	return workJSON{KeyFile: current, OldKeyFiles: old}
 }
 
 // cacheOptions returns the options of the cache that cfg asks for.

@@ -150,8 +150,9 @@ type workJSON struct {
 	Path     string         `json:"path,omitempty"` // of a backup, below the backup root
 	Progress cache.Progress `json:"progress"`
 	TookMS   int64          `json:"took_ms"`
-	// OldKeys is, after a rotation, the number of files behind the first in --key-file, which the directory needs no more.
-	OldKeys int `json:"old_keys,omitempty"`
+	// After a rotation the directory needs KeyFile, the first of --key-file, and none of OldKeyFiles, the others.
+	KeyFile     string   `json:"key_file,omitempty"`
+	OldKeyFiles []string `json:"old_key_files,omitempty"`
 }
 
 // workOf answers when long work is done. known has the fields of the answer that do not depend on the work.

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/distributedcache/cache"
@@ -65,9 +66,9 @@ func TestServeEncryptedWithAudit(t *testing.T) {
 
 // Without a new key no old one may go, whatever a rotation does.
 func TestOldKeys(t *testing.T) {
-	for list, want := range map[string]int{"": 0, "new": 0, "new,old": 1, ",old": 0, " ,old,older": 0} {
-		if got := (&config{keyFile: list}).oldKeys(); got != want {
-			t.Errorf("--key-file %q: %d keys may go, want %d", list, got, want)
+	for list, want := range map[string]string{"": "", "new": "", "new,old": "old", ",old": "", " ,old,older": "", "new,": "", "new,./new,old": "old"} {
+		if got := strings.Join((&config{keyFile: list}).rotatedKeys().OldKeyFiles, ","); got != want {
+			t.Errorf("--key-file %q: %q may go, want %q", list, got, want)
 		}
 	}
 }
