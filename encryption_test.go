@@ -150,6 +150,25 @@ func TestKeyBesideWhatItEncrypts(t *testing.T) {
 	opts.Security.Encryption.Keys = cache.KeyFile(key)
 	_, err := cache.Open(opts)
 	wantError(t, "a key in the data directory", err, cache.ErrInvalid)
+
+	old := filepath.Join(t.TempDir(), "old")
+	if err := cache.NewKeyFile(old); err != nil {
+		t.Fatal(err)
+	}
+	opts = cache.Options{Dir: t.TempDir(), Shards: 1}
+	opts.Security.Encryption.Keys = cache.KeyFile(old)
+	if err := open(t, opts).Close(); err != nil {
+		t.Fatal(err)
+	}
+	key = filepath.Join(opts.Dir, "kek")
+	if err := cache.NewKeyFile(key); err != nil {
+		t.Fatal(err)
+	}
+	opts.Security.Encryption.Keys = cache.KeyFile(key, old)
+	var rotation error
+	for _, rotation = range open(t, opts).Admin().RotateKeys(t.Context()) {
+	}
+	wantError(t, "a rotation to such a key", rotation, cache.ErrInvalid)
 }
 
 // silent is a key provider that does not answer.

@@ -175,16 +175,8 @@ func unwrapAll(record keysRecord, p Provider) (*keyState, error) {
 }
 
 // Create makes the first key of a directory that has none. plain says that there are files
-// that are not encrypted. It returns nil if p wants no encryption. The error wraps ErrInvalid if the
-// master key is a file in the directory: a copy of that would have both.
+// that are not encrypted. It returns nil if p wants no encryption.
 func Create(fsys vfs.FS, dir string, p Provider, plain bool) (*Keys, error) {
-	asked := p
-	if b, ok := p.(bound); ok {
-		asked = b.Provider
-	}
-	if file, ok := asked.(keyFile); ok && file.current != "" && file.within(dir) {
-		return nil, fmt.Errorf("%w: the key file %s is in the directory that it encrypts; move it to where no copy of that goes", base.ErrInvalid, file.current)
-	}
 	k := &Keys{fsys: fsys, dir: dir, record: keysRecord{Format: keysFormat, Plain: plain}}
 	k.state.Store(&keyState{plain: plain})
 	if err := k.add(context.Background(), p); err != nil || k.disabled() {
@@ -193,8 +185,16 @@ func Create(fsys vfs.FS, dir string, p Provider, plain bool) (*Keys, error) {
 	return k, nil
 }
 
-// add makes a new key the current one, and has p wrap the others too.
+// add makes a new key the current one, and has p wrap the others too. The error wraps ErrInvalid if the
+// master key is a file in the directory: a copy of that would have both.
 func (k *Keys) add(ctx context.Context, p Provider) error {
+	asked := p
+	if b, ok := p.(bound); ok {
+		asked = b.Provider
+	}
+	if file, ok := asked.(keyFile); ok && file.current != "" && file.within(k.dir) {
+		return fmt.Errorf("%w: the key file %s is in the directory that it encrypts; move it to where no copy of that goes", base.ErrInvalid, file.current)
+	}
 	key, wrapped, err := NewKey(ctx, p)
 	if err == nil && wrapped != nil {
 		err = CheckWrapped(ctx, p, key, wrapped)
