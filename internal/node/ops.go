@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/distributedcache/cache/internal/access"
 	"github.com/distributedcache/cache/internal/base"
@@ -212,7 +213,11 @@ func (n *Node) MultiWrite(ctx context.Context, ws []base.Write, to base.TxOption
 	for i := range ws {
 		n.metrics.TouchKey(ws[i].Key, metrics.Written, len(ws[i].Value))
 	}
-	if results, err = n.host.MultiWrite(ctx, ws, to.RequestID); err != nil {
+	id := to.RequestID
+	if !slices.ContainsFunc(ws, func(w base.Write) bool { return w.Kind != base.WriteCheck }) && n.onlyReads() {
+		id = base.RequestID{}
+	}
+	if results, err = n.host.MultiWrite(ctx, ws, id); err != nil {
 		n.failEach(results)
 		return results, n.holdBack(ctx, n.failWrite("multiput", base.Key{}, -1, to.RequestID, err))
 	}
@@ -313,6 +318,9 @@ func (n *Node) transact(ctx context.Context, op metrics.Op, need access.Access, 
 }
 
 func (n *Node) update(ctx context.Context, c *call, to base.TxOptions, run func(*Tx) error) (base.Version, error) {
+	if !to.RequestID.IsZero() && n.onlyReads() {
+		to.RequestID, run = base.RequestID{}, withoutWrites(run)
+	}
 	if c.trail == nil {
 		return n.host.Update(ctx, n.cfg.Limits, to, run)
 	}
@@ -326,6 +334,17 @@ func (n *Node) update(ctx context.Context, c *call, to base.TxOptions, run func(
 		c.trail.wrote = nil // the first time it was written down
 	}
 	return version, err
+}
+
+// withoutWrites refuses the writes of a transaction that has no request id any more, also if its caller gets the right meanwhile.
+func withoutWrites(run func(*Tx) error) func(*Tx) error {
+	return func(tx *Tx) error {
+		err := run(tx)
+		if err == nil && len(tx.AppendWritten(nil)) > 0 {
+			return missing(access.MayWrite)
+		}
+		return err
+	}
 }
 
 // errNotReturned is what counts for a transaction whose function panics.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -100,13 +101,11 @@ func (n *Node) AsObserver(ctx context.Context, p access.Principal) (*Node, error
 		return nil, n.fail(opAs, base.Key{}, -1, err)
 	}
 	p.Roles = nil
-	none := &ownPolicy{}
-	policy, err := access.New(nil)
+	none, err := access.New(nil)
 	if err != nil {
 		return nil, n.fail(opAs, base.Key{}, -1, err)
 	}
-	none.policy.Store(policy)
-	return &Node{core: n.core, who: &session{principal: p, rules: none, clock: n.host.Wall, observes: true}}, nil
+	return &Node{core: n.core, who: &session{principal: p, rules: fixedPolicy(none), clock: n.host.Wall, observes: true}}, nil
 }
 
 // observes reports whether an administrative call only looks at the state of nodes.
@@ -296,6 +295,10 @@ func (n *Node) mayEnter(need access.Access) error {
 	}
 	return err
 }
+
+// onlyReads reports whether the caller may write no key. Its request ids are not kept then: it has nothing to repeat,
+// and they would displace those of writers, or answer for their writes.
+func (n *Node) onlyReads() bool { return errors.Is(n.mayEnter(access.MayWrite), base.ErrPermission) }
 
 // Check returns why the caller has none of the rights on all keys of a range.
 func (n *Node) Check(ctx context.Context, need access.Access, r base.Range) error {

@@ -100,9 +100,28 @@ func (n *Node) grants(rules []access.Rule) string {
 	return strings.Join(all, "; ")
 }
 
-// secure changes the policy.
+// secure changes the policy. The caller needs its right also under the very policy that it changes: while the call
+// waited, another one may have taken the right away.
 func (n *Node) secure(ctx context.Context, c call, fn func(*access.Policy) ([]base.Write, error)) error {
-	return n.manage(ctx, c, -1, n.begin, func() error { return n.rules.ChangePolicy(ctx, fn) })
+	guarded := func(p *access.Policy) ([]base.Write, error) {
+		writes, err := fn(p)
+		if err == nil && len(writes) == 0 {
+			return nil, nil // an attempt before this one may have ended the caller's own right
+		}
+		if refusal := n.under(p).mayManage(c.name); refusal != nil {
+			return nil, refusal
+		}
+		return writes, err
+	}
+	return n.manage(ctx, c, -1, n.begin, func() error { return n.rules.ChangePolicy(ctx, guarded) })
+}
+
+// under returns the node in the hands of the same caller, whose rights are those of one policy.
+func (n *Node) under(p *access.Policy) *Node {
+	if n.who == nil {
+		return n
+	}
+	return &Node{core: n.core, who: &session{principal: n.who.principal, token: n.who.token, rules: fixedPolicy(p), clock: n.who.clock}}
 }
 
 // Roles returns all roles, ordered by name.

@@ -45,6 +45,13 @@ func openPolicy(files cluster.Files, clock base.Clock) (*ownPolicy, error) {
 	return p, nil
 }
 
+// fixedPolicy returns policies that are only read, and always say p.
+func fixedPolicy(p *access.Policy) policies {
+	fixed := &ownPolicy{closed: true}
+	fixed.policy.Store(p)
+	return fixed
+}
+
 // Policy implements policies.
 func (p *ownPolicy) Policy() (*access.Policy, error) { return p.policy.Load(), p.broken }
 

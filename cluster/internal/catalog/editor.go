@@ -58,6 +58,9 @@ func (e *Editor) Edit(ctx context.Context, fn func(*State) ([]base.Write, error)
 			return nil, indeterminate(unknown, err)
 		}
 		writes, err := fn(s)
+		if errors.Is(err, base.ErrPermission) || errors.Is(err, base.ErrUnauthenticated) {
+			return nil, indeterminate(unknown, err) // whoever ended the right may have overwritten the write too
+		}
 		if err != nil || len(writes) == 0 {
 			return s, err
 		}

@@ -212,6 +212,16 @@ func TestEditorErrors(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
+	runs := 0
+	_, err := (&Editor{KV: failingKV{kv, ok, unknown}}).Edit(t.Context(), func(s *State) ([]base.Write, error) {
+		if runs++; runs > 1 {
+			return nil, base.ErrPermission
+		}
+		return drain(s)
+	})
+	if !errors.Is(err, base.ErrIndeterminate) {
+		t.Errorf("unknown, then the right has ended: %v", err)
+	}
 }
 
 func TestCache(t *testing.T) {
