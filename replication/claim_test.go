@@ -292,3 +292,107 @@ func TestNoClaimDuringAnUpgrade(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// Each of many accounts is claimed again and again, and gets payments meanwhile. Whoever needs them all gets through.
+func TestManyKeysBesideSteadyClaims(t *testing.T) {
+	t.Parallel()
+	const accounts = 32
+	account := func(i int) base.Key { return base.K("accounts", strconv.Itoa(i)) }
+	scan := func(tx *Tx) (err error) {
+		for _, err = range tx.RangeScan(base.Primary("accounts"), base.ReadOptions{}) {
+		}
+		return err
+	}
+	each := func(tx *Tx) (err error) {
+		for i := 0; i < accounts && err == nil; i++ {
+			_, err = tx.MultiGet([]base.Key{account(i)})
+		}
+		return err
+	}
+	write := func(tx *Tx) (err error) {
+		for i := 0; i < accounts && err == nil; i++ {
+			err = tx.Write(base.Write{Key: account(i)})
+		}
+		return err
+	}
+	both := func(tx *Tx) error { return errors.Join(each(tx), write(tx)) }
+	for name, c := range map[string]struct {
+		groups, update bool
+		use            func(*Tx) error
+	}{
+		"view, scan": {true, false, scan}, "view, keys": {true, false, each},
+		"update, scan": {true, true, scan}, "update, keys": {true, true, each},
+		"one group, scan": {false, true, scan}, "one group, keys": {false, true, each},
+		"writes": {true, true, write}, "one group, writes": {false, true, write},
+		"reads and writes": {true, true, both}, "one group, reads and writes": {false, true, both},
+	} {
+		if testing.Short() && name != "view, keys" {
+			continue
+		}
+		t.Run(name, testkit.Bubble(func(t *testing.T) {
+			var nodes *cluster
+			if c.groups {
+				nodes, _ = settled(t)
+			} else {
+				nodes = oneGroup(t, 4).c
+			}
+			h, rival := nodes.hostOf(3), nodes.hostOf(1)
+			other := keyOn(h, (h.ShardOf(account(0))+1)%base.ShardID(len(h.Shards)), 1)
+			repeatedly(t, accounts, func(ctx context.Context, i, n int) error {
+				if n == 0 {
+					time.Sleep(time.Duration(i) * 28 * time.Millisecond)
+				}
+				var payments sync.WaitGroup
+				defer payments.Wait()
+				_, err := rival.Update(ctx, base.DefaultLimits(), base.TxOptions{}, func(tx *Tx) error {
+					_, err := tx.MultiGet([]base.Key{account(i)})
+					payments.Go(func() { _, _ = rival.Write(ctx, &base.Write{Key: account(i)}, base.RequestID{}) })
+					time.Sleep(100 * time.Millisecond)
+					return errors.Join(err, tx.Write(base.Write{Key: account(i)}))
+				})
+				return err
+			})
+			time.Sleep(2 * time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
+			defer cancel()
+			fn := func(tx *Tx) error {
+				_, err := tx.MultiGet([]base.Key{other})
+				err = errors.Join(err, c.use(tx))
+				time.Sleep(50 * time.Millisecond)
+				if c.update {
+					err = errors.Join(err, tx.Write(base.Write{Key: other}))
+				}
+				return err
+			}
+			var err error
+			if c.update {
+				_, err = h.Update(ctx, base.DefaultLimits(), base.TxOptions{}, fn)
+			} else {
+				err = h.View(ctx, base.DefaultLimits(), 0, fn)
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		}))
+	}
+}
+
+// A node that is stopped while a function runs leaves no claim behind.
+func TestStopEndsClaims(t *testing.T) {
+	if testkit.Simulate(t, TestStopEndsClaims) {
+		return
+	}
+	c := oneGroup(t, 4).c
+	h, rival := c.hostOf(3), c.hostOf(1)
+	key := keyOn(h, 0, 1)
+	err := starved(t, h, rival, key, func(*Tx) error {
+		h.Drain()
+		if waitsForAClaim(t, putting(t, rival, key)) {
+			t.Error("the claim has stayed")
+		}
+		return nil
+	})
+	if !errors.Is(err, base.ErrClosed) {
+		t.Error(err)
+	}
+}

@@ -222,6 +222,9 @@ func (l *raftLog) drain() {
 	l.recordGC.StopWaiting()
 	if !l.fence.Down() { // both wait longer while there is progress
 		l.coordinating.CloseWithin(closeTimeout / 2)
+		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout/2)
+		defer cancel()
+		l.txns.Holding.ReleaseAll(ctx)
 		l.followUps.CloseWithin(closeTimeout / 2)
 	}
 	deadline := time.Now().Add(closeTimeout / 2)

@@ -50,41 +50,13 @@ type Coordinator struct {
 	Shards
 	// CallTimeout bounds how long a call without a deadline meets conflicts.
 	CallTimeout base.CallTimeout
+	// Holding has the results of LockReads until they are released.
+	Holding *Holding
 }
 
 // Apply decides a transaction on all its shards.
 func (c Coordinator) Apply(ctx context.Context, txn *logentry.Txn) error {
 	return c.gather(ctx, txn, logentry.StepPrepare, func(a *attempt) error { return a.conclude(ctx) })
-}
-
-// ReadLocks are the locks of LockReads. A nil *ReadLocks has none.
-type ReadLocks struct{ a *attempt }
-
-// LockReads locks all keys and ranges that a transaction has read, until they are released or
-// expire. After an error there are no locks.
-func (c Coordinator) LockReads(ctx context.Context, txn *logentry.Txn) (locks *ReadLocks, _ error) {
-	err := c.gather(ctx, txn, logentry.StepLockReads, func(a *attempt) error {
-		locks = &ReadLocks{a}
-		return nil
-	})
-	return locks, err
-}
-
-// Release releases the locks.
-func (l *ReadLocks) Release(ctx context.Context) {
-	if l != nil {
-		l.a.startAbort(ctx)
-	}
-}
-
-// Held reports whether all locks were in force until the call, whatever the clocks say: others end them only after the anchor has
-// found them expired, and then it always does. That takes an entry in its log.
-func (l *ReadLocks) Held(ctx context.Context) bool {
-	if l == nil {
-		return false
-	}
-	res, err := l.a.Step(ctx, l.a.owner.Anchor, logentry.Step{Kind: logentry.StepExpire, Owner: l.a.owner})
-	return err == nil && res.Status == logentry.StatusPending
 }
 
 // gather locks the keys of a transaction on all its shards, and then calls then. It retries

@@ -68,10 +68,19 @@ func (m *Machine) takes(b *storage.Batch, cmd *logentry.Command, res *logentry.R
 	}
 	if m.late(cmd) || m.locks.byTxn[cmd.Step.Txn] != nil {
 		res.Status, res.Version = logentry.StatusExpired, max(m.Clock(), cmd.Stamp) // for a later deadline
+		m.waitsAfterGivingWay(cmd)
 		return false, nil
 	}
 	if m.locked(cmd, res) {
-		return false, nil
+		if cmd.Step.Kind != logentry.StepPrepare || !m.locks.byTxn[res.Owner.Txn].isClaim() {
+			return false, nil
+		}
+		// Claims may never pause. An Update that would wait in vain counts an attempt instead, towards a claim of its own.
+		changed, err := m.checkReads(b, cmd, res)
+		if changed {
+			res.Owner = logentry.Owner{}
+		}
+		return false, err
 	}
 	if cmd.Step.Kind == logentry.StepLockReads {
 		return true, nil

@@ -244,17 +244,26 @@ func (l *lockTable) blocks(cmd *logentry.Command) (by logentry.Owner, blocked bo
 			}
 		}
 	}
+	// A claim has written nothing yet. It only keeps out readers whose locks would be in the way of its commit.
+	locks := cmd.Step.Kind == logentry.StepPrepare || cmd.Step.Kind == logentry.StepLockReads
 	for i := range cmd.Reads {
-		found(l.writers[cmd.Reads[i].Key])
+		if t := l.writers[cmd.Reads[i].Key]; locks || !t.isClaim() {
+			found(t)
+		}
 	}
 	for i := range cmd.Ranges {
 		for key, t := range l.writers {
-			if cmd.Ranges[i].Range.Contains(key) {
+			if cmd.Ranges[i].Range.Contains(key) && (locks || !t.isClaim()) {
 				found(t)
 			}
 		}
 	}
 	return by, blocked
+}
+
+// isClaim reports whether there are locks, and those of a claim that keeps others from reading. They last for as long as a function runs.
+func (t *txnLocks) isClaim() bool {
+	return t != nil && t.cmd.Step.Kind == logentry.StepLockReads && len(t.cmd.Writes) > 0
 }
 
 // reads reports whether a transaction has read the key, or that it is absent.

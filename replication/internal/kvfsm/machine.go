@@ -97,28 +97,36 @@ func (m *Machine) Apply(b *storage.Batch, cmd *logentry.Command, res *logentry.R
 // changes nothing.
 func (m *Machine) Check(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {
 	m.applied.Add(1)
+	if changed, err := m.checkReads(b, cmd, res); err != nil || changed {
+		return err
+	}
+	return m.checkConditions(b, cmd, res)
+}
+
+// checkReads reports whether something has changed that the command has read, and then sets res.Status.
+func (m *Machine) checkReads(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) (changed bool, _ error) {
 	now := m.judges(cmd)
 	for _, read := range cmd.Reads {
 		have, err := m.version(b, read.Key, now)
 		if err != nil {
-			return err
+			return false, err
 		}
 		if have != read.Version {
 			res.Status = logentry.StatusConflict
-			return nil
+			return true, nil
 		}
 	}
 	for _, read := range cmd.Ranges {
 		same, err := m.Unchanged(context.Background(), read, now)
 		if err != nil {
-			return err
+			return false, err
 		}
 		if !same {
 			res.Status = logentry.StatusConflict
-			return nil
+			return true, nil
 		}
 	}
-	return m.checkConditions(b, cmd, res)
+	return false, nil
 }
 
 // checkConditions evaluates all conditions against the state before the

@@ -22,6 +22,8 @@ const (
 	maxWaiters = 256
 	// manyWrites is from how many writes on a step of a transaction on several groups cannot count on finding its keys free together.
 	manyWrites = 8
+	// gaveWay is the deadline of a step that has to give way.
+	gaveWay base.Version = 1
 )
 
 // waiters has the commands that were refused lately because of locks. Locks overlap in time, so there may never be a moment without
@@ -40,6 +42,12 @@ type wanted struct {
 	to    purpose
 }
 
+func (w wanted) reads() bool { return w.to == toRead || w.to == toClaim }
+
+func (w wanted) isWrittenBy(writes []base.Write) bool {
+	return slices.ContainsFunc(writes, func(write base.Write) bool { return w.keys.Contains(write.Key) })
+}
+
 // purpose keeps waiters for the same keys apart that have different rivals.
 type purpose uint8
 
@@ -47,8 +55,13 @@ const (
 	toWrite purpose = iota
 	// toWriteMany is the purpose of a step with manyWrites. Younger prepares with fewer give way.
 	toWriteMany
-	// toRead is the purpose of the locks of a View, and of a command with a condition on a range. Prepares that write there give way.
+	// toRead is the purpose of the locks of a View, and of a command with a condition on a range. Prepares and claims that write there give way.
 	toRead
+	// toClaim is the purpose of a claim with a key that it reads and writes. Prepares that write there give way.
+	toClaim
+	// toPassClaims is the purpose of a command with many keys, with all that lies between them. Claims there give way: each lasts
+	// so long that one of the keys would always have one, and comes again so late that a waiter for its key would be forgotten.
+	toPassClaims
 )
 
 // purposeOf returns what a command wants the keys of its writes for.
@@ -82,17 +95,20 @@ const (
 
 // hinderedBy reports whether a command has to give way.
 func (w waiter) hinderedBy(cmd *logentry.Command) bool {
+	if w.to == toPassClaims {
+		return cmd.Step.Kind == logentry.StepLockReads && w.isWrittenBy(cmd.Writes)
+	}
 	switch cmd.Step.Kind {
 	case logentry.StepLockReads:
-		if w.to == toRead {
-			return false
+		if w.reads() {
+			return w.to == toRead && w.isWrittenBy(cmd.Writes)
 		}
 	case logentry.StepPrepare:
-		writes := slices.ContainsFunc(cmd.Writes, func(write base.Write) bool { return w.keys.Contains(write.Key) })
+		writes := w.isWrittenBy(cmd.Writes)
 		switch {
 		case w.before == otherViews, !cmd.Claim.IsZero(): // a claim has had its turn
 			return false
-		case w.to == toRead:
+		case w.reads():
 			return writes
 		case w.to == toWriteMany && purposeOf(cmd) == toWrite && cmd.Step.Deadline > w.deadline:
 		case w.before == youngerReaders && (writes || cmd.Step.Deadline <= w.deadline):
@@ -102,6 +118,26 @@ func (w waiter) hinderedBy(cmd *logentry.Command) bool {
 		return false
 	}
 	return (&txnLocks{cmd: cmd}).touches(w.keys)
+}
+
+// spanOf returns the range from the first key of a command to its last, if it needs many keys; size counts those of other shards too.
+func spanOf(cmd *logentry.Command, size int) (span base.Range, many bool) {
+	if max(size, len(cmd.Reads), len(cmd.Writes)) < manyWrites {
+		return span, false
+	}
+	keys := make([]base.Key, 0, len(cmd.Reads)+len(cmd.Writes))
+	for i := range cmd.Reads {
+		keys = append(keys, cmd.Reads[i].Key)
+	}
+	for i := range cmd.Writes {
+		keys = append(keys, cmd.Writes[i].Key)
+	}
+	if len(keys) == 0 {
+		return span, false
+	}
+	span = base.OneKey(slices.MaxFunc(keys, base.Key.Compare))
+	span.Start = slices.MinFunc(keys, base.Key.Compare)
+	return span, true
 }
 
 // sizeOf returns how many keys a command of a transaction with so many writes needs at the same moment. It is 0 for a step of a
@@ -162,8 +198,11 @@ func (w *waiters) passed(shard base.ShardID, cmd *logentry.Command, size int) {
 	if cmd.Step.Kind == logentry.StepDeleteRange {
 		delete(w.byKeys, wanted{shard, cmd.Range, toWrite})
 	}
-	for keys := range wantedReads(cmd) {
-		delete(w.byKeys, wanted{shard, keys, toRead})
+	for keys, to := range wantedReads(cmd) {
+		delete(w.byKeys, wanted{shard, keys, to})
+	}
+	if span, many := spanOf(cmd, size); many {
+		delete(w.byKeys, wanted{shard, span, toPassClaims})
 	}
 	if now := time.Now(); now.Sub(w.tidied) > precedenceLasts { // only a leader calls preceding
 		w.tidy(now)
@@ -197,38 +236,71 @@ func (w *waiters) preceding() (all []waiter) {
 // waits notes the locked keys that a command waits for. oldest is the oldest transaction in its way, on whatever shard.
 func (m *Machine) waits(cmd *logentry.Command, size int, oldest *txnLocks) {
 	to := purposeOf(cmd)
-	// The coordinator of such a lock may be gone. Payments on other keys are not to stand still until its deadline.
-	stuck := oldest.cmd.Step.Kind == logentry.StepPrepare && cmd.Stamp > oldest.cmd.Step.At+base.Version(precedenceLasts.Microseconds())
-	if stuck && (to == toWriteMany || size > 1) {
+	if oldest.stuckAt(cmd.Stamp) && (to == toWriteMany || size > 1) {
 		return
 	}
 	for i := range preparedWrites(cmd) {
 		key := cmd.Writes[i].Key
 		writer := m.locks.writers[key]
-		claimed := writer != nil && writer.cmd.Step.Kind == logentry.StepLockReads // for as long as a function runs
-		if claimed || writer != nil && (size > 0 || to == toWriteMany) || writer == nil && m.locks.reads(key) {
+		if writer.isClaim() || writer != nil && (size > 0 || to == toWriteMany) || writer == nil && m.locks.reads(key) {
 			m.waiters.refused(cmd, size, wanted{m.shard, base.OneKey(key), to}, oldest)
 		}
 	}
-	for keys := range wantedReads(cmd) {
-		if !stuck && m.locks.writesIn(keys) {
-			m.waiters.refused(cmd, size, wanted{m.shard, keys, toRead}, oldest)
+	m.waitsToRead(cmd, size, oldest)
+}
+
+// waitsToRead is the part of waits that locks of a View or a claim need too.
+func (m *Machine) waitsToRead(cmd *logentry.Command, size int, oldest *txnLocks) {
+	if oldest.stuckAt(cmd.Stamp) {
+		return
+	}
+	if oldest.isClaim() {
+		if span, many := spanOf(cmd, size); many {
+			m.waiters.refused(cmd, size, wanted{m.shard, span, toPassClaims}, oldest)
+		}
+	}
+	for keys, to := range wantedReads(cmd) {
+		if m.locks.writesIn(keys) {
+			m.waiters.refused(cmd, size, wanted{m.shard, keys, to}, oldest)
 		}
 	}
 }
 
+// waitsAfterGivingWay notes what a View or a claim that gave way would have waited for. Some write may always wait behind some
+// claim, so it would never be refused for locks, and never get precedence.
+func (m *Machine) waitsAfterGivingWay(cmd *logentry.Command) {
+	if cmd.Step.Kind != logentry.StepLockReads || cmd.Step.Deadline != gaveWay {
+		return
+	}
+	if by, blocked := m.locks.blocks(cmd); blocked {
+		m.waitsToRead(cmd, 0, m.locks.byTxn[by.Txn])
+	}
+}
+
+// stuckAt reports whether the coordinator of a prepare may be gone. Payments on other keys are not to stand still until its deadline.
+func (t *txnLocks) stuckAt(now base.Version) bool {
+	return t.cmd.Step.Kind == logentry.StepPrepare && now > t.cmd.Step.At+base.Version(precedenceLasts.Microseconds())
+}
+
 // wantedReads yields the reads of a command that are worth a wait: all that a View locks, and the ranges of a transaction within one group.
 // A key that a transaction has read will mostly have changed once its lock is gone.
-func wantedReads(cmd *logentry.Command) iter.Seq[base.Range] {
-	return func(yield func(base.Range) bool) {
-		view := cmd.Step.Kind == logentry.StepLockReads
+func wantedReads(cmd *logentry.Command) iter.Seq2[base.Range, purpose] {
+	return func(yield func(base.Range, purpose) bool) {
+		view, written := cmd.Step.Kind == logentry.StepLockReads, map[base.Key]bool{}
+		for i := 0; view && i < len(cmd.Writes); i++ {
+			written[cmd.Writes[i].Key] = true
+		}
 		for i := 0; view && i < len(cmd.Reads); i++ {
-			if !yield(base.OneKey(cmd.Reads[i].Key)) {
+			to := toRead
+			if written[cmd.Reads[i].Key] {
+				to = toClaim
+			}
+			if !yield(base.OneKey(cmd.Reads[i].Key), to) {
 				return
 			}
 		}
 		for i := 0; (view || cmd.Step.Deadline == 0) && i < len(cmd.Ranges); i++ {
-			if !yield(cmd.Ranges[i].Range) {
+			if !yield(cmd.Ranges[i].Range, toRead) {
 				return
 			}
 		}
@@ -264,12 +336,15 @@ func givesWay(cmd *logentry.Command, shard base.ShardID, preceding []waiter) boo
 
 // standsFor reports whether a step of a transaction on several groups is among the commands of the waiter.
 func (w waiter) standsFor(cmd *logentry.Command) bool {
-	if w.to != toRead {
-		writes := slices.ContainsFunc(preparedWrites(cmd), func(write base.Write) bool { return w.keys.Contains(write.Key) })
-		return writes && w.size == 0 && w.to == purposeOf(cmd)
+	if w.to == toPassClaims {
+		span, many := spanOf(cmd, 0)
+		return many && span == w.keys
 	}
-	for keys := range wantedReads(cmd) {
-		if keys == w.keys {
+	if !w.reads() {
+		return w.isWrittenBy(preparedWrites(cmd)) && w.size == 0 && w.to == purposeOf(cmd)
+	}
+	for keys, to := range wantedReads(cmd) {
+		if keys == w.keys && to == w.to {
 			return true
 		}
 	}
@@ -290,7 +365,7 @@ func (g *GroupMachine) GiveWay(buf []byte) []byte {
 	changed := false
 	for i := range e.Commands {
 		if cmd, m := &e.Commands[i], g.machineOf(e, i); m != nil && givesWay(cmd, m.shard, preceding) {
-			cmd.Step.Deadline, changed = 1, true
+			cmd.Step.Deadline, changed = gaveWay, true
 		}
 	}
 	if !changed {
