@@ -293,11 +293,31 @@ func TestNoClaimDuringAnUpgrade(t *testing.T) {
 	}
 }
 
-// Each of many accounts is claimed again and again, and gets payments meanwhile. Whoever needs them all gets through.
+func numberedAccount(i int) base.Key { return base.K("accounts", strconv.Itoa(i)) }
+
+// claimInTurn has each of some accounts claimed again and again, and paid into meanwhile, so that a few always have a claim.
+func claimInTurn(t *testing.T, rival *Host, accounts int) {
+	repeatedly(t, accounts, func(ctx context.Context, i, n int) error {
+		if n == 0 {
+			time.Sleep(time.Duration(i) * 28 * time.Millisecond)
+		}
+		var payments sync.WaitGroup
+		defer payments.Wait()
+		_, err := rival.Update(ctx, base.DefaultLimits(), base.TxOptions{}, func(tx *Tx) error {
+			_, err := tx.MultiGet([]base.Key{numberedAccount(i)})
+			payments.Go(func() { _, _ = rival.Write(ctx, &base.Write{Key: numberedAccount(i)}, base.RequestID{}) })
+			time.Sleep(100 * time.Millisecond)
+			return errors.Join(err, tx.Write(base.Write{Key: numberedAccount(i)}))
+		})
+		return err
+	})
+	time.Sleep(2 * time.Second)
+}
+
+// Whoever needs all accounts gets through, although they are claimed in turn.
 func TestManyKeysBesideSteadyClaims(t *testing.T) {
 	t.Parallel()
 	const accounts = 32
-	account := func(i int) base.Key { return base.K("accounts", strconv.Itoa(i)) }
 	scan := func(tx *Tx) (err error) {
 		for _, err = range tx.RangeScan(base.Primary("accounts"), base.ReadOptions{}) {
 		}
@@ -305,13 +325,13 @@ func TestManyKeysBesideSteadyClaims(t *testing.T) {
 	}
 	each := func(tx *Tx) (err error) {
 		for i := 0; i < accounts && err == nil; i++ {
-			_, err = tx.MultiGet([]base.Key{account(i)})
+			_, err = tx.MultiGet([]base.Key{numberedAccount(i)})
 		}
 		return err
 	}
 	write := func(tx *Tx) (err error) {
 		for i := 0; i < accounts && err == nil; i++ {
-			err = tx.Write(base.Write{Key: account(i)})
+			err = tx.Write(base.Write{Key: numberedAccount(i)})
 		}
 		return err
 	}
@@ -337,22 +357,8 @@ func TestManyKeysBesideSteadyClaims(t *testing.T) {
 				nodes = oneGroup(t, 4).c
 			}
 			h, rival := nodes.hostOf(3), nodes.hostOf(1)
-			other := keyOn(h, (h.ShardOf(account(0))+1)%base.ShardID(len(h.Shards)), 1)
-			repeatedly(t, accounts, func(ctx context.Context, i, n int) error {
-				if n == 0 {
-					time.Sleep(time.Duration(i) * 28 * time.Millisecond)
-				}
-				var payments sync.WaitGroup
-				defer payments.Wait()
-				_, err := rival.Update(ctx, base.DefaultLimits(), base.TxOptions{}, func(tx *Tx) error {
-					_, err := tx.MultiGet([]base.Key{account(i)})
-					payments.Go(func() { _, _ = rival.Write(ctx, &base.Write{Key: account(i)}, base.RequestID{}) })
-					time.Sleep(100 * time.Millisecond)
-					return errors.Join(err, tx.Write(base.Write{Key: account(i)}))
-				})
-				return err
-			})
-			time.Sleep(2 * time.Second)
+			other := keyOn(h, (h.ShardOf(numberedAccount(0))+1)%base.ShardID(len(h.Shards)), 1)
+			claimInTurn(t, rival, accounts)
 			ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
 			defer cancel()
 			fn := func(tx *Tx) error {
