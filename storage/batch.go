@@ -24,6 +24,7 @@ type Batch struct {
 	b *pebble.Batch
 	// touched are the records written, for the read cache.
 	touched []readcache.Touch
+	deletes bool // records are deleted
 	ranges  bool // a range of records is deleted
 	// tombstones counts the deleted ranges, of records and of changes.
 	tombstones int64
@@ -70,6 +71,7 @@ func (b *Batch) Delete(shard base.ShardID, key base.Key) {
 	op := b.b.DeleteDeferred(keyenc.RecordKeyLen(key))
 	keyenc.AppendRecordKey(op.Key[:0], shard, key)
 	_ = op.Finish()
+	b.deletes = true
 	if b.s.reads != nil {
 		b.touched = append(b.touched, readcache.Touch{Key: key, Shard: shard, Deleted: true})
 	}
@@ -81,7 +83,7 @@ func (b *Batch) DeleteRange(shard base.ShardID, r base.Range) {
 		return
 	}
 	_ = b.b.DeleteRange(keyenc.AppendRecordKey(nil, shard, r.Start), keyenc.AppendRangeEnd(nil, shard, r.End), nil)
-	b.ranges = true
+	b.deletes, b.ranges = true, true
 	b.tombstones++
 }
 
@@ -220,6 +222,9 @@ func (b *Batch) commit() (err error) {
 		err = b.s.db.Apply(b.b, pebble.NoSync)
 	}
 	b.s.applied.Add(1)
+	if b.deletes {
+		b.s.deletions.Add(1)
+	}
 	if err != nil {
 		return b.s.ioError("apply", err)
 	}
@@ -315,6 +320,6 @@ func (b *Batch) Release() {
 		b.touched = nil
 	}
 	b.own.Reset()
-	b.applied, b.ranges, b.tombstones = false, false, 0
+	b.applied, b.deletes, b.ranges, b.tombstones = false, false, false, 0
 	s.batches.Put(b)
 }

@@ -331,14 +331,16 @@ func TestDeletesMakeRoomInALargeShard(t *testing.T) {
 	testkit.Eventually(t, time.Minute, "room after all values were deleted", func() bool { return s.Writable() == nil })
 }
 
-// A few deletes make room once a snapshot that still sees their values is closed.
+// A few deletes make room once a snapshot that still sees their values is closed. One from after them does not matter.
 func TestDeletesMakeRoomAfterASnapshot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes 256 MiB")
 	}
-	if testkit.Simulate(t, TestDeletesMakeRoomAfterASnapshot) {
-		return
-	}
+	t.Run("older", testkit.Bubble(func(t *testing.T) { deleteBesideASnapshot(t, true) }))
+	t.Run("younger", testkit.Bubble(func(t *testing.T) { deleteBesideASnapshot(t, false) }))
+}
+
+func deleteBesideASnapshot(t *testing.T, older bool) {
 	cfg := memConfig(sizedFS{vfs.NewMem(), 400 << 20})
 	cfg.DiskReserveBytes, cfg.MemTableBytes, cfg.Durability = 144<<20, 2<<20, Volatile
 	s := mustOpen(t, cfg)
@@ -352,18 +354,27 @@ func TestDeletesMakeRoomAfterASnapshot(t *testing.T) {
 	}
 	time.Sleep(2 * diskPollInterval)
 	wantErr(t, "Writable", s.Writable(), base.ErrNoSpace)
+	deleteSome := func() {
+		mustWrite(t, s, func(b *Batch) {
+			for i := 0; i < values; i += 11 { // the engine itself rewrites files of which a tenth is deleted
+				b.Delete(0, testKey(i))
+			}
+		})
+	}
+	if !older {
+		deleteSome()
+	}
 	snap, err := s.NewSnapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
-	mustWrite(t, s, func(b *Batch) {
-		for i := 0; i < values; i += 11 { // the engine itself rewrites files of which a tenth is deleted
-			b.Delete(0, testKey(i))
+	defer snap.Close()
+	if older {
+		deleteSome()
+		time.Sleep(time.Minute)
+		if err := snap.Close(); err != nil {
+			t.Fatal(err)
 		}
-	})
-	time.Sleep(time.Minute)
-	if err := snap.Close(); err != nil {
-		t.Fatal(err)
 	}
 	testkit.Eventually(t, time.Minute, "room", func() bool { return s.Writable() == nil })
 }

@@ -46,9 +46,12 @@ func (s *Store) reclaim() {
 			if err := s.freeSpace(ctx, disk, &older); err != nil && ctx.Err() == nil {
 				s.cfg.Logger.Warn("make room on a full disk", "error", err)
 			}
-		} else if time.Since(flushed) >= rotateInterval && s.rangeDeleted.Swap(false) {
-			_, flushed = s.Flush(ctx), time.Now() // a failure trips the fence
-			began = flushed
+		} else {
+			older = olderSnapshots{} // when the disk is full again, others matter
+			if time.Since(flushed) >= rotateInterval && s.rangeDeleted.Swap(false) {
+				_, flushed = s.Flush(ctx), time.Now() // a failure trips the fence
+				began = flushed
+			}
 		}
 		pause.Reset(max(reclaimPauseFactor*time.Since(began), minReclaimPause))
 	}
@@ -61,8 +64,8 @@ type olderSnapshots struct {
 	since time.Time
 }
 
-// note notes the snapshots that are open, unless earlier ones are still waited for.
-func (o *olderSnapshots) note(all *handles) {
+// note notes the snapshots that are open and have not seen so many deletions, unless earlier ones are still waited for.
+func (o *olderSnapshots) note(all *handles, deletions uint64) {
 	if len(o.open) > 0 {
 		return
 	}
@@ -70,7 +73,7 @@ func (o *olderSnapshots) note(all *handles) {
 	defer all.Unlock()
 	o.since = time.Now()
 	for h := range all.handles {
-		if _, is := h.(*Snapshot); is {
+		if snap, is := h.(*Snapshot); is && snap.deletions < deletions {
 			o.open = append(o.open, h)
 		}
 	}
@@ -90,7 +93,7 @@ func (o *olderSnapshots) over(all *handles) bool {
 // freeSpace compacts the shards if that gains much. A compaction has its input and its output
 // on the disk for a while, so a shard that the free space has no room for is compacted in pieces.
 func (s *Store) freeSpace(ctx context.Context, disk *diskUsage, older *olderSnapshots) error {
-	older.note(&s.open)
+	older.note(&s.open, s.deletions.Load())
 	if err := s.Flush(ctx); err != nil || !older.over(&s.open) || s.garbage() <= disk.reserve/minGarbageShare {
 		return err
 	}

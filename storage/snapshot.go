@@ -15,9 +15,10 @@ import (
 // Import of a shard invalidates older snapshots of that shard: reads of it
 // give ErrUnavailable from then on.
 type Snapshot struct {
-	s     *Store
-	snap  *pebble.Snapshot
-	taken uint64 // see replacements
+	s         *Store
+	snap      *pebble.Snapshot
+	taken     uint64 // see replacements
+	deletions uint64 // of the store, which it sees
 }
 
 // NewSnapshot returns a view of everything that is applied now.
@@ -26,8 +27,8 @@ func (s *Store) NewSnapshot() (*Snapshot, error) {
 		return nil, err
 	}
 	defer s.leave()
-	taken := s.replaced.taken()
-	sn := &Snapshot{s: s, snap: s.db.NewSnapshot(), taken: taken}
+	taken, deletions := s.replaced.taken(), s.deletions.Load()
+	sn := &Snapshot{s: s, snap: s.db.NewSnapshot(), taken: taken, deletions: deletions}
 	s.register(sn)
 	return sn, nil
 }

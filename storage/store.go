@@ -48,8 +48,9 @@ type Store struct {
 	// rotated is when deletions last began a new memtable; rangeDeleted says that reclaim has yet to flush one.
 	rotated      atomic.Pointer[rotation]
 	rangeDeleted atomic.Bool
-	tombstones   atomic.Int64 // deleted ranges since rotated
-	wasted       atomic.Int64 // steps of scans over deleted and replaced keys since rotated
+	deletions    atomic.Uint64 // counts the applied batches that delete records
+	tombstones   atomic.Int64  // deleted ranges since rotated
+	wasted       atomic.Int64  // steps of scans over deleted and replaced keys since rotated
 	// replaced remembers the shards that Import replaced.
 	replaced replacements
 
