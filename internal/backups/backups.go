@@ -29,6 +29,8 @@ const (
 	// misdated is added to the name of a backup that was seen with a date in the future. When that date has come, its data
 	// are older than it says.
 	misdated = ".misdated"
+	// lacking is added to the name of a backup for the file with the nodes whose master keys do not open it.
+	lacking = ".lacking"
 	// maxDepth is how many directories may be around a backup, such as nightly/2026-12.
 	maxDepth = 4
 	// unfinishedRest is how long nothing was written to a backup without a manifest before it counts as given up:
@@ -206,6 +208,27 @@ func Verified(dir string, sound bool) error {
 	return os.WriteFile(mark, text, 0o600)
 }
 
+// MarkLacking notes the nodes whose master keys do not open the backup in dir, each with the reason.
+func MarkLacking(dir string, nodes map[string]string) error {
+	if len(nodes) == 0 {
+		return removeMark(dir, lacking)
+	}
+	text, err := json.Marshal(nodes)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Clean(dir)+lacking, text, 0o600)
+}
+
+// Lacking returns what MarkLacking has noted; nil if there is no note that can be read.
+func Lacking(dir string) (nodes map[string]string) {
+	text, err := os.ReadFile(filepath.Clean(dir) + lacking)
+	if err != nil || json.Unmarshal(text, &nodes) != nil {
+		return nil
+	}
+	return nodes
+}
+
 // Remove deletes the backup in dir, also one that was not finished when its process ended. The error wraps ErrInvalid
 // if there is none, and ErrConflict if it may still be written. Its outcome is "applied" if only the rest of the files could not be deleted.
 func Remove(dir string) error {
@@ -232,7 +255,7 @@ func Remove(dir string) error {
 	if err != nil {
 		return fmt.Errorf("%w: removing the backup %s: %w", base.ErrUnavailable, dir, err)
 	}
-	if err := errors.Join(os.RemoveAll(dir), removeMark(dir, verified), removeMark(dir, failed), removeMark(dir, misdated)); err != nil {
+	if err := errors.Join(os.RemoveAll(dir), removeMark(dir, verified), removeMark(dir, failed), removeMark(dir, misdated), removeMark(dir, lacking)); err != nil {
 		return &base.Error{Outcome: base.OutcomeApplied, Shard: -1,
 			Err: fmt.Errorf("%w: the backup %s is gone, but files of it are left; delete them by hand: %w", base.ErrUnavailable, dir, err)}
 	}
@@ -280,12 +303,15 @@ func GivenUp(root string) (names []string) {
 	return names
 }
 
-// Own returns the backups of a list that a node has made by itself, or any node of its cluster. Others may use the same
-// directory. A backup that does not say who made it, as those of the first release, counts.
+// Own returns the backups of a list that any node of a cluster has made, and those that a node has made by itself before these: later
+// ones are of a restored copy. Others may use the same directory. A backup that does not say who made it, as those of the first release, counts.
 func Own(list []base.BackupInfo, cluster, node string) []base.BackupInfo {
+	ofCluster := func(b base.BackupInfo) bool { return b.Cluster != "" && b.Cluster == cluster }
 	return slices.DeleteFunc(slices.Clone(list), func(b base.BackupInfo) bool {
-		own := b.Node == "" || b.Cluster == "" && b.Node == node || b.Cluster != "" && b.Cluster == cluster
-		return !own
+		if b.Cluster == "" && b.Node == node {
+			return slices.ContainsFunc(list, func(other base.BackupInfo) bool { return ofCluster(other) && other.Created.Before(b.Created) })
+		}
+		return b.Node != "" && !ofCluster(b)
 	})
 }
 
@@ -300,12 +326,10 @@ func Unsound(root string, list []base.BackupInfo) (names []string) {
 	return names[min(1, len(names)):]
 }
 
-// Unchecked returns the newest of a list of backups below root if a schedule has made it and not verified it to the end; else "".
+// Unchecked returns the newest of a list of backups below root if a schedule has made it and not found it sound; else "".
+// A verification may have been interrupted, or have failed for a reason that has passed.
 func Unchecked(root string, list []base.BackupInfo) string {
 	if len(list) == 0 || list[0].Verified != nil || !Scheduled(list[0].Name) || Misdated(root, list[0]) {
-		return ""
-	}
-	if _, err := os.Lstat(filepath.Join(root, list[0].Name) + failed); err == nil {
 		return ""
 	}
 	return list[0].Name

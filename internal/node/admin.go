@@ -284,6 +284,7 @@ func (n *Node) backup(ctx context.Context, dir string, roles bool, progress func
 	}
 	err = storage.Backup(ctx, keys, n.store.KeepReserve(from, dir), n.store.Identity(), dir, progress)
 	if err == nil {
+		n.markLacking(dir, lacking)
 		n.noteLacking(dir, lacking)
 	}
 	return err

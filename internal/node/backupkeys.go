@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/cluster"
+	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/storage"
@@ -153,10 +154,13 @@ func (n *Node) RekeyBackup(ctx context.Context, dir string) error {
 			}
 		}
 		err := storage.RekeyBackup(ctx, dir, keys.Own, keys)
-		if err == nil && n.backups.isNewest(dir) {
+		if err != nil {
+			return err
+		}
+		if n.markLacking(dir, lacking); n.backups.isNewest(dir) {
 			n.noteLacking(dir, lacking)
 		}
-		return err
+		return nil
 	})
 }
 
@@ -174,8 +178,16 @@ func errNoMasterKey() error {
 	return fmt.Errorf("%w: there is no master key; name one in EncryptionOptions", base.ErrInvalid)
 }
 
+// markLacking notes beside a backup whose master keys do not open it, for the next start.
+func (n *Node) markLacking(dir string, lacking map[string]string) {
+	if err := backups.MarkLacking(dir, lacking); err != nil {
+		n.cfg.Logger.Warn("it could not be noted whose keys do not open a backup", "backup", dir, "error", err)
+	}
+}
+
 // noteLacking notes whose master keys do not open the newest backup.
 func (n *Node) noteLacking(dir string, lacking map[string]string) {
+	dir = resolved(dir)
 	n.backups.mu.Lock()
 	n.backups.newest, n.backups.lacking = dir, lacking
 	n.backups.mu.Unlock()
@@ -198,16 +210,22 @@ func (n *Node) lookBackupKeys() {
 		dir, strings.Join(nodes, ", ")), len(nodes) > 0)
 }
 
-// checkBackupKey finds out whether the master key of this node opens a backup that it has found.
-func (n *Node) checkBackupKey(ctx context.Context, dir string) {
+// checkBackupKey finds out whether the master key of this node opens a backup that it has found. Of one that it has made it
+// also recalls the others.
+func (n *Node) checkBackupKey(ctx context.Context, dir, maker string) {
 	if n.backups.isNewest(dir) {
 		return
 	}
 	err := storage.OpenBackup(ctx, n.cfg.Storage.Keys, dir)
+	lacking := map[string]string{}
+	if maker == n.id {
+		maps.Copy(lacking, backups.Lacking(dir))
+	}
 	switch {
 	case errors.Is(err, base.ErrInvalid):
-		n.noteLacking(dir, map[string]string{n.id: err.Error()})
-	case err == nil:
-		n.noteLacking(dir, nil)
+		lacking[n.id] = err.Error()
+	case err != nil:
+		return
 	}
+	n.noteLacking(dir, lacking)
 }

@@ -25,6 +25,8 @@ type question struct {
 	Events int `json:"events,omitempty"`
 	// LostBackup is the directory of a backup that was removed or found corrupt; older versions ignore it.
 	LostBackup string `json:"lost_backup,omitempty"`
+	// Scheduled has a node without a schedule tell of no backup, since it counts any; older versions ignore it.
+	Scheduled bool `json:"scheduled,omitempty"`
 }
 
 // Reports has every node of the cluster report on itself.
@@ -97,6 +99,9 @@ func (n *Node) report(ctx context.Context, q question) base.NodeReport {
 	r := base.NodeReport{
 		Node: n.id, Build: ReadBuildInfo(), Health: n.health(ctx), Alerts: n.metrics.Alerts(), Stats: n.stats(),
 		SlowOps: n.metrics.SlowOps(q.Slow), Applied: map[int]uint64{}, Events: n.events.last(q.Events),
+	}
+	if q.Scheduled && n.cfg.Backup.Every == 0 {
+		r.Stats.Backup = base.BackupStats{}
 	}
 	all := n.metrics.Hot(math.MaxInt)
 	for _, k := range all {

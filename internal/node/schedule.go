@@ -68,7 +68,8 @@ func backupPlace(data, dir string) error {
 	return err
 }
 
-// backupState is what this node knows of its backups.
+// backupState is what this node knows of its backups. Directories are resolved, since each has many names; as their disk may hang,
+// that is done without the lock.
 type backupState struct {
 	mu      sync.Mutex // protects the fields below
 	last    base.BackupStats
@@ -85,22 +86,25 @@ type backupState struct {
 }
 
 func (s *backupState) setUnverified(dir string, made base.BackupStats) {
+	dir = resolved(dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.unverifiedDir, s.unverified = filepath.Clean(dir), made
+	s.unverifiedDir, s.unverified = dir, made
 }
 
 // unverifiedIn returns the last backup by hand if it is in dir, else zero.
 func (s *backupState) unverifiedIn(dir string) base.BackupStats {
+	dir = resolved(dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.unverifiedDir != filepath.Clean(dir) {
+	if s.unverifiedDir != dir {
 		return base.BackupStats{}
 	}
 	return s.unverified
 }
 
 func (s *backupState) isNewest(dir string) bool {
+	dir = resolved(dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.newest == dir
@@ -119,19 +123,20 @@ func (s *backupState) stats() base.BackupStats {
 }
 
 func (s *backupState) set(dir string, last base.BackupStats) {
+	dir = resolved(dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if last.LastUnix >= s.last.LastUnix {
-		s.last, s.lastDir = last, filepath.Clean(dir)
+		s.last, s.lastDir = last, dir
 	}
 }
 
-// forget has the backup in dir no longer count as the last one.
+// forget has the backup in dir, which is resolved, no longer count as the last one.
 func (s *backupState) forget(dir string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.doubted = true
-	if s.lastDir == filepath.Clean(dir) {
+	if s.lastDir == dir {
 		s.last, s.lastDir = base.BackupStats{}, ""
 	}
 }
@@ -225,13 +230,14 @@ func (n *Node) findLastBackup(ctx context.Context) {
 	})
 	dir := func(b base.BackupInfo) string { return filepath.Join(n.cfg.Backup.Dir, filepath.FromSlash(b.Name)) }
 	for _, b := range sound {
-		counts := !n.cfg.Backup.Roles || backups.Scheduled(b.Name) // one by hand may lack the roles
+		counts := !n.cfg.Backup.Roles || backups.Scheduled(b.Name)              // one by hand may lack the roles
+		counts = counts && (n.member == nil || b.Cluster != "" || b.Node == "") // else it may be of a restored copy
 		if counts && b.Created.Unix() > n.backups.stats().LastUnix {
 			n.backups.set(dir(b), base.BackupStats{LastUnix: b.Created.Unix(), Bytes: b.Bytes})
 		}
 	}
 	if len(sound) > 0 {
-		n.checkBackupKey(ctx, dir(sound[0]))
+		n.checkBackupKey(ctx, dir(sound[0]), sound[0].Node)
 	}
 }
 
@@ -251,7 +257,7 @@ func (n *Node) newestBackup(ctx context.Context, now time.Time) time.Time {
 	}
 	n.findLastBackup(ctx)
 	last = known()
-	for _, r := range n.askAll(ctx, question{}) {
+	for _, r := range n.askAll(ctx, question{Scheduled: n.member != nil && n.member.cluster.LeadsCatalog()}) {
 		last = latest(now, last.Unix(), r.Stats.Backup.LastUnix)
 	}
 	n.backups.setOfAll(last)
@@ -378,6 +384,7 @@ func (n *Node) RemoveBackup(ctx context.Context, dir string) error {
 
 // forgetBackup has a backup that was removed or is corrupt count on no node that can be reached.
 func (n *Node) forgetBackup(ctx context.Context, dir string) {
+	dir = resolved(dir)
 	n.backups.forget(dir)
 	if n.member != nil {
 		n.askAll(ctx, question{LostBackup: dir})

@@ -39,6 +39,10 @@ func TestWhichBackupPostponesTheSchedule(t *testing.T) {
 		"without roles": {false, false, func(*Node, string) error { return nil }},
 		"removed":       {true, false, remove},
 		"corrupt":       {true, false, spoil},
+		"corrupt, by a link": {true, false, func(n *Node, dir string) error {
+			link := filepath.Join(t.TempDir(), "link")
+			return errors.Join(os.Symlink(filepath.Dir(dir), link), spoil(n, filepath.Join(link, filepath.Base(dir))))
+		}},
 	} {
 		t.Run(name, testkit.Bubble(func(t *testing.T) {
 			cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
@@ -125,6 +129,87 @@ func TestAlertIfNoBackupEverSucceeds(t *testing.T) {
 		time.Sleep(2 * backupRetry * backupLook)
 		if alerts, err := n.Alerts(t.Context()); err != nil || len(alerts) != 1 || alerts[0].Name != alertBackup {
 			t.Errorf("%v, %v", alerts, err)
+		}
+	})
+}
+
+// A member without a schedule knows nothing of what the scheduled backups have to be, so its backups postpone none.
+func TestBackupOfAMemberWithoutASchedule(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := newNet(t)
+		cfg := memberConfig(t, network, testkit.NewCrashFS(), "a:1")
+		cfg.Backup = BackupConfig{Dir: t.TempDir(), Every: 10 * time.Minute, Keep: 2, Roles: true}
+		leader, other := openTest(t, cfg), openTest(t, memberConfig(t, network, testkit.NewCrashFS(), "b:1", "a:1"))
+		if err := other.Backup(t.Context(), filepath.Join(t.TempDir(), "by hand"), false, nil); err != nil {
+			t.Fatal(err)
+		}
+		if time.Sleep(backupLook); len(leader.ownBackups()) == 0 {
+			t.Error("a backup without roles, which nobody has verified, has postponed the schedule")
+		}
+	})
+}
+
+// A restored copy runs without peers, with the name of a member and the directory of the cluster's backups.
+func TestDrillPostponesNoBackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		schedule := BackupConfig{Dir: t.TempDir(), Every: time.Minute, Keep: 2}
+		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg.NodeID, cfg.Backup = "n1", schedule
+		openTest(t, cfg)
+		time.Sleep(22 * time.Second)
+		cfg = memberConfig(t, newNet(t), testkit.NewCrashFS(), "a:1")
+		cfg.NodeID, cfg.Backup = "n1", schedule
+		member := openTest(t, cfg)
+		time.Sleep(3 * time.Minute)
+		own := slices.DeleteFunc(member.ownBackups(), func(b base.BackupInfo) bool { return b.Cluster == "" })
+		if len(own) != schedule.Keep || time.Since(own[0].Created) > 2*schedule.Every {
+			t.Errorf("the backups of the cluster: %+v", own)
+		}
+	})
+}
+
+// A backup whose verification met an outage of the key service is verified later, and then takes the place of an older one.
+func TestBackupAfterAnOutageOfKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		keys, cfg := &unwrapping{Provider: testkit.Keys(1)}, testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg.Storage.Keys, cfg.Backup = keys, BackupConfig{Dir: t.TempDir(), Keep: 1}
+		n := openTest(t, cfg)
+		if err := n.backUpNow(t.Context(), time.Now()); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		keys.tell = func() error { return base.ErrUnavailable }
+		if err := n.backUpNow(t.Context(), time.Now()); err == nil {
+			t.Fatal("it was verified without its key")
+		}
+		keys.tell = nil
+		n.tidyBackups(t.Context(), time.Now())
+		if list := n.ownBackups(); len(list) != 1 || list[0].Verified == nil || time.Since(list[0].Created) >= time.Minute {
+			t.Errorf("%+v", list)
+		}
+	})
+}
+
+// The node that has made a backup still knows after a restart whose keys do not open it.
+func TestLackingKeysAfterARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := newNet(t)
+		config := func(key uint32, addr string, peers ...string) Config {
+			cfg := memberConfig(t, network, testkit.NewCrashFS(), addr, peers...)
+			cfg.Storage.Keys = testkit.Keys(key)
+			return cfg
+		}
+		cfg, plain := config(1, "a:1"), config(2, "b:1", "a:1")
+		cfg.Backup, plain.Storage.Keys = BackupConfig{Dir: t.TempDir(), Every: time.Hour, Keep: 2}, nil
+		maker := openTest(t, cfg)
+		openTest(t, plain)
+		time.Sleep(backupLook + 10*time.Second)
+		if !maker.alerted(alertBackupKeys) || maker.Close() != nil {
+			t.Fatal("no alert for a node without a master key")
+		}
+		maker = openTest(t, cfg)
+		if time.Sleep(10 * time.Second); !maker.alerted(alertBackupKeys) {
+			t.Error("the restart has ended the alert")
 		}
 	})
 }
