@@ -1,6 +1,7 @@
 package cache_test
 
 import (
+	"reflect"
 	"sync"
 	"testing"
 	"time"
@@ -80,5 +81,41 @@ func TestReaderLeavesNoRequestID(t *testing.T) {
 	}
 	if _, err := c.Get(ctx, payment); err != nil {
 		t.Errorf("the payment: %v", err)
+	}
+}
+
+// TestAddRules: of rules that are added at once none is lost, and a repetition adds nothing.
+func TestAddRules(t *testing.T) {
+	t.Parallel()
+	c, ctx := open(t, cache.Options{Shards: 1}), t.Context()
+	rules := []cache.Rule{{Range: cache.All(), Allow: cache.MayRead}, {Range: cache.All(), Allow: cache.MayMonitor}}
+	for _, primary := range []string{"vip", "staff", "board"} {
+		rules = append(rules, cache.Rule{Range: cache.Primary(primary), Deny: cache.MayRead})
+	}
+	var first []cache.Role
+	for range 2 {
+		var all sync.WaitGroup
+		for _, rule := range rules {
+			all.Go(func() {
+				if err := c.Admin().AddRules(ctx, cache.Role{Name: "teller", Rules: []cache.Rule{rule}}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		all.Wait()
+		roles, err := c.Admin().Roles(ctx)
+		if err != nil || first != nil && !reflect.DeepEqual(roles, first) {
+			t.Errorf("%v after a repetition, %v before: %v", roles, first, err)
+		}
+		first = roles
+	}
+	s, err := c.AsPrincipal(ctx, cache.Principal{Name: "ann", Roles: []string{"teller"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for primary, may := range map[string]bool{"vip": false, "staff": false, "board": false, "bob": true} {
+		if err := s.Check(ctx, cache.MayRead, cache.Primary(primary)); (err == nil) != may {
+			t.Errorf("%s: %v", primary, err)
+		}
 	}
 }

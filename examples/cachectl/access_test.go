@@ -38,12 +38,15 @@ func (s *roleServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		answer = tokenJSON{Token: "dc1_secret", ID: "4711", Subject: "payments"}
 	case strings.HasPrefix(r.URL.Path, "/api/auth/tokens/"):
 		s.revoked = append(s.revoked, strings.TrimPrefix(r.URL.Path, "/api/auth/tokens/"))
-	case name != r.URL.Path && r.Method == http.MethodPut:
+	case name != r.URL.Path && (r.Method == http.MethodPut || r.Method == http.MethodPost):
 		var in roles.Role
 		if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
 			w.WriteHeader(http.StatusBadRequest)
 		}
 		in.Name = name
+		if have := s.roles[name].Rules; r.Method == http.MethodPost {
+			in.Rules = append(have, slices.DeleteFunc(in.Rules, func(rule roles.Rule) bool { return strings.Contains(rulesText(have...), rulesText(rule)) })...)
+		}
 		if role, err := in.Parse(); err != nil {
 			w.WriteHeader(http.StatusBadRequest)
 		} else {

@@ -44,7 +44,7 @@ func (c *call) connect(ctx context.Context) (err error) {
 		return nil
 	}
 	c.connection = connection{limit: c.timeout}
-	if c.command.long && !c.timeoutGiven {
+	if c.command.long && !c.given["timeout"] {
 		c.limit = math.MaxInt64
 	}
 	if c.token, err = c.readToken(); err != nil {

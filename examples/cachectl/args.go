@@ -44,8 +44,7 @@ type call struct {
 	whole     bool // all keys of a primary
 	json      bool
 	timeout   time.Duration
-	// timeoutGiven is set if --timeout was typed, also with the value of the default.
-	timeoutGiven bool
+	given     map[string]bool // the flags that were typed, also with the value of the default
 
 	// Those of some.
 	settings cache.ClusterSettings // to change
@@ -78,6 +77,7 @@ func (c *call) globalFlags(fs *flag.FlagSet) {
 
 // parseCall finds the command and its arguments. Flags may stand anywhere; what follows -- is no flag.
 func (c *call) parseCall(args []string) ([]string, error) {
+	c.given = map[string]bool{}
 	c.command = &command{} // which has the flags of all
 	fs := c.flagSet()
 	own := fs.Bool("version", false, "")
@@ -105,6 +105,11 @@ func (c *call) parseCall(args []string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	for _, v := range [][2]string{{"CACHECTL_SERVER", "server"}, {"CACHECTL_TOKEN_FILE", "token-file"}} {
+		if value, set := c.env(v[0]); set && value == "" && !c.given[v[1]] {
+			return nil, usagef("%s is empty, as a variable is that is not set; unset it if the default is meant", v[0])
+		}
+	}
 	if c.writing, err = c.writeOptions(); err != nil {
 		return nil, err
 	}
@@ -120,6 +125,8 @@ func (c *call) parseFlags(args []string) (words []string, err error) {
 	for len(args) > 0 {
 		arg, taken := args[0], 1
 		switch {
+		case arg == "--" && len(args) == 1:
+			return nil, usagef("nothing follows --, which ends the flags; if it is meant as an argument, write -- --")
 		case arg == "--":
 			return append(words, args[1:]...), nil
 		case len(arg) < 2 || arg[0] != '-' || arg[1] >= '0' && arg[1] <= '9': // such as a balance; no flag begins with a digit
@@ -128,7 +135,11 @@ func (c *call) parseFlags(args []string) (words []string, err error) {
 			if len(args) > 1 && flagvalue.TakesValue(fs, arg) {
 				taken++
 			}
-			if err := c.parse(fs, args[:taken]); err != nil {
+			err := c.parse(fs, args[:taken])
+			if errors.Is(err, flag.ErrHelp) && len(words) > 0 { // it may be a value, and nothing was done
+				return nil, usagef("%s after an argument: cachectl help %s lists the flags, and what follows -- is none", arg, c.command.name)
+			}
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -159,8 +170,14 @@ func (c *call) parse(fs *flag.FlagSet, args []string) error {
 	if err := flagvalue.Swallowed(fs, args); err != nil {
 		return usagef("%v", err)
 	}
-	fs.Visit(func(f *flag.Flag) { c.timeoutGiven = c.timeoutGiven || f.Name == "timeout" })
-	return nil
+	var err error
+	fs.Visit(func(f *flag.Flag) {
+		c.given[f.Name] = true
+		if (f.Name == "token-file" || f.Name == "key-file") && f.Value.String() == "" { // without it the command does something else
+			err = usagef("--%s is empty, as a variable is that is not set", f.Name)
+		}
+	})
+	return err
 }
 
 // nearest suggests a command that begins alike.

@@ -85,6 +85,26 @@ func TestCommandLine(t *testing.T) {
 	}
 }
 
+// What a script leaves of a placeholder or of a variable that is not set must not turn a command into another one.
+func TestSlipsOfScripts(t *testing.T) {
+	server := fakeServer(t, nil)
+	for text, args := range map[string][]string{
+		"nothing follows --":    {"del", "acct", "--"},
+		"-h after an argument":  {"put", "eve", "memo", "-h"},
+		"--token-file is empty": {"del", "acct", "--token-file", ""},
+		"--key-file is empty":   {"rekey", "monday", "--key-file", ""},
+		"is not UTF-8":          {"role", "teller", "--prefix", "M\xfcller", "--deny", "read"},
+	} {
+		cachectl(t, append([]string{"--server", server}, args...)...).want(t, exitUsage, text)
+	}
+	for _, name := range []string{"CACHECTL_SERVER", "CACHECTL_TOKEN_FILE"} {
+		c := &call{env: func(asked string) (string, bool) { return "", asked == name }}
+		if _, err := c.parseCall([]string{"del", "--range", "acct"}); err == nil || !strings.Contains(err.Error(), name+" is empty") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 // An error of the connection says what is wrong and what helps.
 func TestServersThatCannotBeAsked(t *testing.T) {
 	gone := httptest.NewServer(http.NotFoundHandler())
@@ -369,6 +389,7 @@ func TestCerts(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	cachectl(t, "certs", "--dir", dir, "node1", "node2=10.0.0.2,db2.example").want(t, exitOK, "Copy ca.pem")
 	cachectl(t, "certs", "--dir", dir, "node3", "--json").want(t, exitOK, "node3.pem") // of the same CA
+	cachectl(t, "certs", "--dir", dir, "--cluster", "test", "node2").want(t, exitUsage, `has the CA of the cluster "default"`)
 	for _, name := range []string{"ca.pem", "node1.pem", "node2.key", "node3.pem"} {
 		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
 			t.Error(err)

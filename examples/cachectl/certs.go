@@ -16,14 +16,20 @@ import (
 func certs(_ context.Context, c *call, args []string) error {
 	_, err := os.Stat(filepath.Join(c.dir, "ca.key"))
 	var ca *security.DevCA
+	which := "a new CA"
 	switch {
 	case err == nil:
 		ca, err = security.OpenDevCA(c.dir)
+		which = "the CA that was in " + c.dir
 	case errors.Is(err, fs.ErrNotExist):
 		ca, err = security.NewDevCA(c.dir, c.name)
 	}
 	if err != nil {
 		return err
+	}
+	of := ca.Certificate().Subject.Organization[0]
+	if c.given["cluster"] && of != c.name {
+		return usagef("%s has the CA of the cluster %q; for %q name another directory with --dir", c.dir, of, c.name)
 	}
 	made := map[string]security.CertFiles{}
 	for _, arg := range args {
@@ -41,6 +47,7 @@ func certs(_ context.Context, c *call, args []string) error {
 	if c.json {
 		return c.printJSON(made)
 	}
+	c.printf("Signed by %s, of the cluster %q:\n", which, of)
 	for _, arg := range args {
 		node, _, _ := strings.Cut(arg, "=")
 		c.printf("%s: %s, %s\n", node, made[node].CertFile, made[node].KeyFile)

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
@@ -76,25 +77,24 @@ func role(ctx context.Context, c *call, args []string) error {
 	switch {
 	case rule.Allow == nil && rule.Deny == nil:
 		return usagef("--allow or --deny names the rights of the role")
+	case !utf8.ValidString(c.name + " " + c.prefix): // JSON would put other characters in their place
+		return usagef("--primary or --prefix is not UTF-8; for such keys give the rule a start and an end, with cachectl roles apply")
 	case c.add && c.replace:
 		return usagef("--add keeps the other rules, --replace drops them; leave out one of them")
 	}
-	there, err := c.rolesOfServers(ctx)
-	if err != nil {
-		return err
-	}
-	next := roles.Role{Name: args[0], Rules: []roles.Rule{rule}}
-	if have, ok := there[args[0]]; ok && !c.replace && !sameRules(have, next) {
-		if !c.add {
+	next, method := roles.Role{Name: args[0], Rules: []roles.Rule{rule}}, http.MethodPut
+	if c.add {
+		method = http.MethodPost
+	} else if !c.replace {
+		there, err := c.rolesOfServers(ctx)
+		if err != nil {
+			return err
+		}
+		if have, ok := there[args[0]]; ok && !sameRules(have, next) {
 			return usagef("the role %s has other rules (%s): --add keeps them, --replace drops them", args[0], rulesText(have.Rules...))
 		}
-		next.Rules = have.Rules
-		only := func(r roles.Rule) roles.Role { return roles.Role{Name: next.Name, Rules: []roles.Rule{r}} }
-		if !slices.ContainsFunc(have.Rules, func(r roles.Rule) bool { return sameRules(only(r), only(rule)) }) {
-			next.Rules = append(have.Rules, rule)
-		}
 	}
-	return wrongArgument(c.change(ctx, http.MethodPut, rolePath(next.Name), next, "role "+next.Name), "")
+	return wrongArgument(c.change(ctx, method, rolePath(next.Name), next, "role "+next.Name), "")
 }
 
 // sameRules reports whether two roles mean the same; one that is not valid is like no other.

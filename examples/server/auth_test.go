@@ -49,7 +49,8 @@ func TestRolesAndTokens(t *testing.T) {
 		return a.do(method, path, body, "Authorization", "Bearer "+token)
 	}
 	rules := `{"rules":[{"primary_prefix":"account-","allow":["read","write"]},{"primary":"account-vip","deny":["write"]}]}`
-	a.want(200, by(admin, "PUT", "/api/auth/roles/teller", rules))
+	a.want(200, by(admin, "PUT", "/api/auth/roles/teller", `{"rules":[{"primary_prefix":"account-","allow":["read","write"]}]}`))
+	a.want(200, by(admin, "POST", "/api/auth/roles/teller", `{"rules":[{"primary":"account-vip","deny":["write"]}]}`))
 	if got := a.want(200, by(admin, "GET", "/api/auth/roles", "")); !strings.Contains(string(got.body), strings.TrimPrefix(rules, "{")) {
 		t.Errorf("roles %s", got.body)
 	}

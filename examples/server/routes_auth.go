@@ -22,7 +22,7 @@ func listRoles(ctx context.Context, q asked) (any, error) {
 	return map[string]any{"roles": mapEach(all, roles.Of)}, err
 }
 
-// putRole answers PUT /api/auth/roles/{name}.
+// putRole answers PUT /api/auth/roles/{name}, and POST, which keeps the rules that are there.
 func (s *server) putRole(ctx context.Context, r *http.Request, in *roles.Role) (any, error) {
 	name := r.PathValue("name")
 	if in.Name != "" && in.Name != name {
@@ -32,6 +32,9 @@ func (s *server) putRole(ctx context.Context, r *http.Request, in *roles.Role) (
 	role, err := in.Parse()
 	if err != nil {
 		return nil, err
+	}
+	if r.Method == http.MethodPost {
+		return okJSON{true}, s.adminOf(r).AddRules(ctx, role)
 	}
 	return okJSON{true}, s.adminOf(r).PutRole(ctx, role)
 }

@@ -76,6 +76,7 @@ type admin interface {
 	RemoveWith(ctx context.Context, nodeID string, opts ...cache.AdminOption) error
 	TransferLeader(ctx context.Context, shard int, nodeID string) error
 	PutRole(ctx context.Context, r cache.Role) error
+	AddRules(ctx context.Context, r cache.Role) error
 	DeleteRole(ctx context.Context, name string) error
 	Roles(ctx context.Context) ([]cache.Role, error)
 	CreateToken(ctx context.Context, subject string, roles []string, ttl time.Duration) (secret string, t cache.Token, err error)
@@ -292,7 +293,7 @@ func (s *server) routes() map[string]route {
 		backupPattern + "/verify":          post(s.forAdmin(s.verifyBackup)),
 		backupPattern + "/rekey":           post(s.forAdmin(s.changeBackup(admin.RekeyBackup))),
 		"/api/auth/roles":                  get(s.answer(listRoles)),
-		rolePattern:                        {http.MethodPut: changeBy(s.putRole), http.MethodDelete: changeOf(s, "name", admin.DeleteRole)},
+		rolePattern:                        {http.MethodPut: changeBy(s.putRole), http.MethodPost: changeBy(s.putRole), http.MethodDelete: changeOf(s, "name", admin.DeleteRole)},
 		"/api/auth/tokens":                 {http.MethodGet: s.answer(listTokens), http.MethodPost: changeBy(s.createToken)},
 		tokenPattern:                       {http.MethodDelete: changeOf(s, "id", admin.RevokeToken)},
 		ownTokenPattern:                    post(s.answer(s.renewToken, "ttl")),

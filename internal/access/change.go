@@ -36,6 +36,25 @@ func (p *Policy) PutRole(r Role) ([]base.Write, error) {
 	return p.put(key, value, old)
 }
 
+// WithPresentRules returns the role of that name as it is, with the rules of r that it lacks behind its own.
+func (p *Policy) WithPresentRules(r Role) Role {
+	have := p.roles[r.Name]
+	if have == nil {
+		return r
+	}
+	whole := Role{Name: r.Name, Rules: slices.Clone(have.Rules)}
+	for _, rule := range r.Rules {
+		// A stored rule may have taken in the rights of the one behind it.
+		includes := func(own Rule) bool {
+			return own.Range == rule.Range && rule.Allow&^own.Allow == 0 && rule.Deny&^own.Deny == 0
+		}
+		if !slices.ContainsFunc(whole.Rules, includes) {
+			whole.Rules = append(whole.Rules, rule)
+		}
+	}
+	return whole
+}
+
 // put writes a record in the place of others that had so many bytes.
 func (p *Policy) put(key base.Key, value []byte, old int) ([]base.Write, error) {
 	if size := sizeOf(key, value); size > old && p.bytes-old+size > MaxPolicyBytes {

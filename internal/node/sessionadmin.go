@@ -17,6 +17,16 @@ func (n *Node) PutRole(ctx context.Context, r access.Role) error {
 	return n.secure(ctx, c, func(p *access.Policy) ([]base.Write, error) { return p.PutRole(r) })
 }
 
+// AddRules adds a role, or those of its rules that the role of that name lacks.
+func (n *Node) AddRules(ctx context.Context, r access.Role) error {
+	whole := r
+	c := call{name: "putrole", about: r.Name, grants: func() string { return n.grants(whole.Rules) }}
+	return n.secure(ctx, c, func(p *access.Policy) ([]base.Write, error) {
+		whole = p.WithPresentRules(r)
+		return p.PutRole(whole)
+	})
+}
+
 // DeleteRole removes a role that no token has.
 func (n *Node) DeleteRole(ctx context.Context, name string) error {
 	return n.secure(ctx, call{name: "deleterole", about: name}, once(func(p *access.Policy) ([]base.Write, error) {
