@@ -2,20 +2,26 @@ package cache_test
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache"
 )
 
 // settings are the values of the primary "config" by their keys, in the memory of each process: to read one takes nanoseconds.
-type settings struct{ sync.Map }
+type settings struct {
+	values atomic.Pointer[map[cache.Key]string] // nil before the first ones are complete; a map is not changed any more
+}
 
-// follow keeps the settings as those of the cache until ctx ends. It calls current whenever they are complete.
-func (s *settings) follow(ctx context.Context, w cache.Watcher, current func()) error {
+// follow keeps the settings as those of the cache until ctx ends. It calls changed whenever there are new ones.
+func (s *settings) follow(ctx context.Context, w cache.Watcher, changed func()) error {
+	next, complete := map[cache.Key]string{}, false
 	for cursor := ""; ; {
 		for e, err := range w.Watch(ctx, cache.Primary("config"), cache.Snapshot(), cache.From(cursor)) {
 			if err != nil {
@@ -28,16 +34,16 @@ func (s *settings) follow(ctx context.Context, w cache.Watcher, current func()) 
 			cursor = e.Cursor()
 			switch e.Kind {
 			case cache.EventPut:
-				s.Store(e.Item.Key, string(e.Item.Value))
+				next[e.Item.Key] = string(e.Item.Value)
 			case cache.EventCurrent:
-				current()
-			default: // one key is gone, a range, or all
-				s.Range(func(key, _ any) bool {
-					if e.Removes(key.(cache.Key)) {
-						s.Delete(key)
-					}
-					return true
-				})
+				complete = true
+			default: // one key is gone, a range, or all: a snapshot follows then
+				maps.DeleteFunc(next, func(key cache.Key, _ string) bool { return e.Removes(key) })
+				complete = complete && e.Kind != cache.EventReset
+			}
+			if complete && !e.More { // readers see neither a part of a snapshot nor of a transaction
+				s.values.Store(new(maps.Clone(next)))
+				changed()
 			}
 		}
 	}
@@ -51,12 +57,12 @@ func Example_configuration() {
 	must(c.Put(ctx, cache.K("config", "fee"), []byte("2")))
 	var s settings
 	err := s.follow(ctx, c, func() {
-		fmt.Println(s.Load(cache.K("config", "fee")))
+		fmt.Println((*s.values.Load())[cache.K("config", "fee")])
 		cancel()
 	})
 	fmt.Println(errors.Is(err, context.Canceled))
 	// Output:
-	// 2 true
+	// 2
 	// true
 }
 
@@ -83,18 +89,22 @@ func Example_rateLimiter() {
 	// false <nil>
 }
 
-// pay moves an amount from one account to another, once for each payment, however often it is called.
+// pay moves an amount from one account to another, once for each payment, however often it is called. A payment that was
+// declined needs a new name for another attempt.
 func pay(ctx context.Context, c *cache.Cache, payment, from, to string, amount int64) error {
 	if amount <= 0 { // it would take money from the receiver, whose balance has no bound here
 		return fmt.Errorf("%w: payment %s of %d", cache.ErrInvalid, payment, amount)
 	}
 	text := fmt.Sprintf("%d from %s to %s", amount, from, to)
+	// The entry keeps a payment from being made twice. The id has a refusal remembered too: a call whose outcome was
+	// unknown may still arrive, after the customer has been told no.
+	sum := sha256.Sum256([]byte(payment + "\n" + text))
 	_, err := c.MultiPut(ctx, []cache.Op{
 		cache.PutOp(cache.K("account/"+from, "entry/"+payment), []byte(text), cache.IfAbsent()), // first: the error is that of the first operation that fails
 		cache.PutOp(cache.K("account/"+to, "entry/"+payment), []byte(text), cache.IfAbsent()),
 		cache.AddOp(cache.K("account/"+from, "balance"), -amount, cache.Min(0)),
 		cache.AddOp(cache.K("account/"+to, "balance"), amount),
-	})
+	}, cache.WithRequestID(cache.RequestID(sum[:16])))
 	taken, ok := errors.AsType[*cache.VersionError](err)
 	if !ok {
 		return err
@@ -165,9 +175,12 @@ func takeJob(ctx context.Context, c *cache.Cache, worker string) (cache.Item, ca
 	return cache.Item{}, 0, cache.ErrNotFound
 }
 
-// finishJob removes a job, unless its lease has ended.
+// finishJob removes a job, unless its lease has ended or the job was put anew.
 func finishJob(ctx context.Context, c *cache.Cache, job cache.Item, lease cache.Version) error {
-	_, err := c.MultiPut(ctx, []cache.Op{cache.DeleteOp(leaseOf(job), cache.IfVersion(lease)), cache.DeleteOp(job.Key)})
+	_, err := c.MultiPut(ctx, []cache.Op{
+		cache.DeleteOp(leaseOf(job), cache.IfVersion(lease)),
+		cache.DeleteOp(job.Key, cache.IfVersion(job.Version)),
+	})
 	return err
 }
 
@@ -286,39 +299,59 @@ func Example_index() {
 	// email/ann@example.org customer/1
 }
 
-// lead waits until no process leads, and makes this one the leader for ten seconds. The version that it returns is the fencing
-// token: each leader has a greater one than those before it.
-func lead(ctx context.Context, c *cache.Cache, leader cache.Key, name string) (cache.Version, error) {
+const (
+	leaseTime = 10 * time.Second // after which another process may lead
+	leadTime  = 8 * time.Second  // for which this one does; the rest is for clocks that differ
+)
+
+// term is the time of a leader.
+type term struct {
+	token cache.Version // for fencing: it is greater than all before it
+	until time.Time     // the deadline of all work under the lock
+}
+
+// lead waits until no process leads, and makes this one the leader.
+func lead(ctx context.Context, c *cache.Cache, leader cache.Key, name string) (term, error) {
 	for e, err := range c.Watch(ctx, cache.OneKey(leader), cache.KeysOnly()) {
 		if err != nil {
-			return 0, err
+			return term{}, err
 		}
 		if e.Kind == cache.EventPut {
 			continue // somebody leads
 		}
-		token, err := c.Put(ctx, leader, []byte(name), cache.IfAbsent(), cache.TTL(10*time.Second))
+		until := time.Now().Add(leadTime) // before the call, whose answer may be late
+		token, err := c.Put(ctx, leader, []byte(name), cache.IfAbsent(), cache.TTL(leaseTime))
 		if !errors.Is(err, cache.ErrVersionMismatch) {
-			return token, err
+			return term{token, until}, err
 		}
 	}
-	return 0, ctx.Err()
+	return term{}, ctx.Err()
 }
 
-// A lock, or the election of a leader. The leader renews its time every third second, and stops to lead if that fails.
+// renew returns the next term, with a new token. A leader that is cut off gets an error before another one is elected.
+func (t term) renew(ctx context.Context, c *cache.Cache, leader cache.Key) (term, error) {
+	ctx, cancel := context.WithDeadline(ctx, t.until)
+	defer cancel()
+	until := time.Now().Add(leadTime)
+	token, err := c.Touch(ctx, leader, cache.TTL(leaseTime), cache.IfVersion(t.token))
+	return term{token, until}, err
+}
+
+// A lock, or the election of a leader. The leader renews its term every third second, and stops to lead if that fails.
 func Example_leader() {
 	c, ctx, leader := inMemory(), context.Background(), cache.K("nightly-report", "leader")
 	defer c.Close()
 	first := must(lead(ctx, c, leader, "a"))
-	first = must(c.Touch(ctx, leader, cache.TTL(10*time.Second), cache.IfVersion(first)))
+	first = must(first.renew(ctx, c, leader))
 
-	elected := make(chan cache.Version)
+	elected := make(chan term)
 	go func() { elected <- must(lead(ctx, c, leader, "b")) }()
-	must(c.Delete(ctx, leader, cache.IfVersion(first))) // it resigns; if it dies, the key expires
+	must(c.Delete(ctx, leader, cache.IfVersion(first.token))) // it resigns; if it dies, the key expires
 	second := <-elected
-	fmt.Println("the token is greater:", second > first)
+	fmt.Println("the token is greater:", second.token > first.token)
 
 	// What the first one still writes is refused. Other systems refuse what has a smaller token than they have seen.
-	_, err := c.MultiPut(ctx, []cache.Op{cache.CheckOp(leader, first), cache.PutOp(cache.K("nightly-report", "text"), nil)})
+	_, err := c.MultiPut(ctx, []cache.Op{cache.CheckOp(leader, first.token), cache.PutOp(cache.K("nightly-report", "text"), nil)})
 	fmt.Println("it is refused:", errors.Is(err, cache.ErrVersionMismatch))
 	// Output:
 	// the token is greater: true
@@ -341,7 +374,7 @@ func rate(ctx context.Context, c *cache.Cache, currency string, ask func() (stri
 		if !errors.Is(err, cache.ErrNotFound) {
 			return string(item.Value), err
 		}
-		_, err = c.MultiPut(ctx, []cache.Op{cache.CheckOp(stored, 0), cache.PutOp(asking, nil, cache.IfAbsent(), cache.TTL(10*time.Second))})
+		lease, err := c.MultiPut(ctx, []cache.Op{cache.CheckOp(stored, 0), cache.PutOp(asking, nil, cache.IfAbsent(), cache.TTL(10*time.Second))})
 		if errors.Is(err, cache.ErrVersionMismatch) {
 			continue // another caller asks
 		}
@@ -349,11 +382,14 @@ func rate(ctx context.Context, c *cache.Cache, currency string, ask func() (stri
 			return "", err
 		}
 		value, err := ask()
-		done := []cache.Op{cache.DeleteOp(asking)}
+		done := []cache.Op{cache.DeleteOp(asking, cache.IfVersion(lease[1].Version))}
 		if err == nil {
 			done = append(done, cache.PutOp(stored, []byte(value), cache.TTL(time.Minute)))
 		}
 		_, failed := c.MultiPut(ctx, done)
+		if errors.Is(failed, cache.ErrVersionMismatch) {
+			return value, err // it has taken so long that another caller may have stored a newer one
+		}
 		return value, errors.Join(err, failed)
 	}
 	return "", ctx.Err()

@@ -1,0 +1,118 @@
+package cache_test
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"testing"
+	"time"
+
+	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/internal/testkit"
+)
+
+// A job that is put anew while a worker has it stays, and a slow caller leaves a newer rate alone.
+func TestRecipesBesideSlowCallers(t *testing.T) {
+	if testkit.Simulate(t, TestRecipesBesideSlowCallers) {
+		return
+	}
+	c, ctx := open(t, cache.Options{}), t.Context()
+	must(c.Put(ctx, cache.K("mail", "job/1"), []byte("first")))
+	job, lease, err := takeJob(ctx, c, "worker")
+	check(err)
+	must(c.Put(ctx, job.Key, []byte("second")))
+	if err := finishJob(ctx, c, job, lease); !errors.Is(err, cache.ErrVersionMismatch) {
+		t.Errorf("a job that nobody has worked on is finished: %v", err)
+	}
+
+	must(rate(ctx, c, "EUR", func() (string, error) {
+		time.Sleep(11 * time.Second)
+		must(rate(ctx, c, "EUR", func() (string, error) { return "new", nil }))
+		return "old", nil
+	}))
+	if got := must(c.Get(ctx, cache.K("rates", "EUR"))); string(got.Value) != "new" {
+		t.Errorf("the rate is %s", got.Value)
+	}
+}
+
+// replay is a watch of these events.
+type replay []cache.Event
+
+func (r replay) Watch(context.Context, cache.Range, ...cache.ReadOption) iter.Seq2[cache.Event, error] {
+	return func(yield func(cache.Event, error) bool) {
+		for _, e := range r {
+			if !yield(e, nil) {
+				return
+			}
+		}
+		yield(cache.Event{}, cache.ErrClosed)
+	}
+}
+
+// Readers of the settings see no part of a transaction or of a snapshot.
+func TestSettingsAreWhole(t *testing.T) {
+	put := func(name, value string, more bool) cache.Event {
+		return cache.Event{Kind: cache.EventPut, Item: cache.Item{Key: cache.K("config", name), Value: []byte(value)}, More: more}
+	}
+	reset, current := cache.Event{Kind: cache.EventReset}, cache.Event{Kind: cache.EventCurrent}
+	var s settings
+	seen := ""
+	_ = s.follow(t.Context(), replay{
+		put("a", "1", false), put("b", "1", false), current, put("a", "2", true), put("b", "2", false),
+		reset, put("a", "3", false), put("b", "3", false), current, reset,
+	}, func() {
+		values := *s.values.Load()
+		seen += values[cache.K("config", "a")] + values[cache.K("config", "b")] + " "
+	})
+	if seen != "11 22 33 " {
+		t.Errorf("readers have seen %s", seen)
+	}
+}
+
+// A process that is cut off neither makes a payment that was declined meanwhile, nor leads beside another one.
+func TestRecipesOnACutNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster for examples")
+	}
+	if testkit.Simulate(t, TestRecipesOnACutNode) {
+		return
+	}
+	net, ctx, balance := newNetwork(t), t.Context(), cache.K("account/ann", "balance")
+	a, b, c := net.three()
+	serving(ctx, a, 3)
+	time.Sleep(10 * time.Second)
+	var followers []*cache.Cache
+	for _, n := range []*cache.Cache{a, b, c} {
+		_, _, err := n.Add(ctx, balance, 1)
+		if check(err); infoOf(t, n).ID != n.Nodes(balance)[0] {
+			followers = append(followers, n)
+		}
+	}
+	cut, other, leader := followers[0], followers[1], cache.K("report", "leader")
+	addr, first := addrOf(t, cut), must(lead(ctx, cut, leader, "cut"))
+	net.memory.Isolate(addr)
+	short, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+	defer cancel()
+	if err := pay(short, cut, "1", "ann", "bob", 70); err == nil {
+		t.Fatal("paid without a majority")
+	}
+	if err := pay(ctx, other, "1", "ann", "bob", 70); !errors.Is(err, cache.ErrBounds) {
+		t.Fatal(err)
+	}
+	_, _, err := other.Add(ctx, balance, 100)
+	check(err)
+	net.memory.Heal()
+	time.Sleep(3 * time.Second)
+	if got := must(other.Get(ctx, balance)); string(got.Value) != "103" {
+		t.Errorf("a declined payment was made: %s are left", got.Value)
+	}
+
+	net.memory.Isolate(addr)
+	defer net.memory.Heal()
+	if _, err := first.renew(ctx, cut, leader); err == nil {
+		t.Fatal("renewed without a majority")
+	}
+	if _, err := other.Get(ctx, leader); err != nil {
+		t.Errorf("the leader has learnt of its end after the others: %v", err)
+	}
+}
