@@ -22,8 +22,8 @@ type BackupOptions struct {
 	// backup of the cluster is older than Every and a twelfth, or there is none and two attempts have failed.
 	Every time.Duration
 	// Keep is the number of automatic backups that are kept, default 7. Backups of other names, and those of other
-	// caches in the same directory, are left alone. Caches without peers that have the same NodeID count as one: give a restored
-	// copy another NodeID or another Dir.
+	// caches in the same directory, are left alone. Those of a cache without peers count, once they are old, as those of any cache
+	// with its NodeID: give a restored copy another NodeID or another Dir.
 	Keep int
 	// Roles has the backups contain the roles too, for [RestoreWith].
 	Roles bool

@@ -1,6 +1,7 @@
 package cache_test
 
 import (
+	"errors"
 	"reflect"
 	"sync"
 	"testing"
@@ -81,6 +82,10 @@ func TestReaderLeavesNoRequestID(t *testing.T) {
 	}
 	if _, err := c.Get(ctx, payment); err != nil {
 		t.Errorf("the payment: %v", err)
+	}
+	// As for a service that has lost its right to write since it has paid.
+	if version, err := reader.Update(ctx, func(*cache.Tx) error { return errors.New("no funds") }, cache.WithRequestID(id)); version == 0 || err != nil {
+		t.Errorf("a repetition gets %v, %v", version, err)
 	}
 }
 

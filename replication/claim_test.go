@@ -402,3 +402,35 @@ func TestStopEndsClaims(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A View whose locks a stop has released does not go on as if its items could not expire.
+func TestViewAtAStop(t *testing.T) {
+	if testkit.Simulate(t, TestViewAtAStop) {
+		return
+	}
+	c, rival := settled(t)
+	h := c.hostOf(3)
+	lease, hold, hot := keyOn(h, 0, 1), keyOn(h, 1, 1), keyOn(h, 0, 2)
+	mustWrite(t, t.Context(), rival, base.Write{Key: hold})
+	mustWrite(t, t.Context(), rival, base.Write{Key: lease, TTL: 800 * time.Millisecond})
+	runs, torn := 0, false
+	err := h.View(t.Context(), base.DefaultLimits(), 0, func(tx *Tx) error {
+		first, err := tx.MultiGet([]base.Key{lease, hot})
+		if err != nil {
+			return err
+		}
+		if runs++; runs <= attemptsWithoutLocks {
+			mustWrite(t, t.Context(), rival, base.Write{Key: hot})
+		} else if runs == attemptsWithoutLocks+1 {
+			h.Drain()
+			time.Sleep(time.Until(first[0].ExpiresAt) + 10*time.Millisecond)
+			mustWrite(t, t.Context(), rival, base.Write{Kind: base.WriteDelete, Key: hold})
+		}
+		second, err := tx.MultiGet([]base.Key{hold})
+		torn = err == nil && first[0].Exists() && !second[0].Exists()
+		return err
+	})
+	if err == nil && torn {
+		t.Error("the View has seen the lease without the hold, which was deleted after its end")
+	}
+}

@@ -152,7 +152,10 @@ func (u *update) run(ctx context.Context, first, mayYield bool) (version base.Ve
 			return version, nil, err
 		}
 	}
-	if err != nil || (len(tx.writes) == 0 && id.IsZero()) {
+	if opts.OnlyWrites && len(tx.AppendWritten(nil)) == 0 {
+		opts.RequestID = base.RequestID{}
+	}
+	if err != nil || (len(tx.writes) == 0 && opts.RequestID.IsZero()) {
 		tx.writes = nil
 		again, err := tx.finishReadOnly(err)
 		if again {

@@ -140,7 +140,7 @@ func (tx *Tx) validateReads() (bool, error) {
 	// An item that was read here may have expired before another node was read, which then showed
 	// what was written, or removed, after that.
 	now := tx.newestRead
-	if !tx.readsLocked() || time.Now().After(tx.locked.until) {
+	if !tx.readsLocked() || time.Now().After(tx.locked.until) || tx.locked.locks.Released() {
 		now = max(now, base.VersionAt(tx.h.Now()), tx.h.log.NewestVersion())
 	}
 	if tx.firstExpiry != 0 && several && tx.firstExpiry <= now {

@@ -132,6 +132,8 @@ type TxOptions struct {
 	Repeated    *bool // is told whether the transaction had been decided before; may be nil
 	// Asked is what a batch asks for: another one with its RequestID is refused. nil for a function.
 	Asked []Write
+	// OnlyWrites has the RequestID of a function remembered only if that writes. It is looked up in any case.
+	OnlyWrites bool
 }
 
 // Repeats says whether a transaction had been decided before the call, whose function then does

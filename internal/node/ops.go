@@ -318,9 +318,7 @@ func (n *Node) transact(ctx context.Context, op metrics.Op, need access.Access, 
 }
 
 func (n *Node) update(ctx context.Context, c *call, to base.TxOptions, run func(*Tx) error) (base.Version, error) {
-	if !to.RequestID.IsZero() && n.onlyReads() {
-		to.RequestID, run = base.RequestID{}, withoutWrites(run)
-	}
+	to.OnlyWrites = !to.RequestID.IsZero() && n.onlyReads()
 	if c.trail == nil {
 		return n.host.Update(ctx, n.cfg.Limits, to, run)
 	}
@@ -334,17 +332,6 @@ func (n *Node) update(ctx context.Context, c *call, to base.TxOptions, run func(
 		c.trail.wrote = nil // the first time it was written down
 	}
 	return version, err
-}
-
-// withoutWrites refuses the writes of a transaction that has no request id any more, also if its caller gets the right meanwhile.
-func withoutWrites(run func(*Tx) error) func(*Tx) error {
-	return func(tx *Tx) error {
-		err := run(tx)
-		if err == nil && len(tx.AppendWritten(nil)) > 0 {
-			return missing(access.MayWrite)
-		}
-		return err
-	}
 }
 
 // errNotReturned is what counts for a transaction whose function panics.

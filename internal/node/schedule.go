@@ -76,6 +76,7 @@ type backupState struct {
 	lastDir string    // has last
 	ofAll   time.Time // the last one of the whole cluster that is known
 	doubted bool      // ofAll may be of a backup that is lost
+	makes   bool      // this node led the catalog when it looked last
 	// newest is the directory of the newest backup that is known here, and lacking the nodes whose master keys do not
 	// open it, with the reason.
 	newest  string
@@ -141,11 +142,11 @@ func (s *backupState) forget(dir string) {
 	}
 }
 
-// takeDoubt reports whether a backup was lost since the last call.
-func (s *backupState) takeDoubt() (doubted bool) {
+// takeDoubt reports whether a backup was lost since the last call, or this node has begun to make the backups: then fewer count.
+func (s *backupState) takeDoubt(makes bool) (doubted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	doubted, s.doubted = s.doubted, false
+	doubted, s.doubted, s.makes = s.doubted || makes && !s.makes, false, makes
 	return doubted
 }
 
@@ -246,7 +247,8 @@ func (n *Node) findLastBackup(ctx context.Context) {
 func (n *Node) newestBackup(ctx context.Context, now time.Time) time.Time {
 	n.backups.dropAhead(now)
 	var ofAll int64
-	if !n.backups.takeDoubt() {
+	makes := n.member != nil && n.member.cluster.LeadsCatalog()
+	if !n.backups.takeDoubt(makes) {
 		ofAll = n.backups.lastOfAll().Unix()
 	}
 	known := func() time.Time { return latest(now, n.backups.stats().LastUnix, ofAll) }
@@ -257,7 +259,7 @@ func (n *Node) newestBackup(ctx context.Context, now time.Time) time.Time {
 	}
 	n.findLastBackup(ctx)
 	last = known()
-	for _, r := range n.askAll(ctx, question{Scheduled: n.member != nil && n.member.cluster.LeadsCatalog()}) {
+	for _, r := range n.askAll(ctx, question{Scheduled: makes}) {
 		last = latest(now, last.Unix(), r.Stats.Backup.LastUnix)
 	}
 	n.backups.setOfAll(last)

@@ -33,6 +33,9 @@ func (l *ReadLocks) Release(ctx context.Context) {
 	}
 }
 
+// Released reports whether Release was called, which a stop of the node does while a function runs.
+func (l *ReadLocks) Released() bool { return l != nil && l.released.Load() }
+
 // Held reports whether all locks were in force until the call, whatever the clocks say: others end them only after the anchor has
 // found them expired, and then it always does. That takes an entry in its log.
 func (l *ReadLocks) Held(ctx context.Context) bool {
@@ -40,7 +43,7 @@ func (l *ReadLocks) Held(ctx context.Context) bool {
 		return false
 	}
 	res, err := l.a.Step(ctx, l.a.owner.Anchor, logentry.Step{Kind: logentry.StepExpire, Owner: l.a.owner})
-	return err == nil && res.Status == logentry.StatusPending && !l.released.Load()
+	return err == nil && res.Status == logentry.StatusPending && !l.Released()
 }
 
 // Holding has the locks under which functions of callers run, one for each such call. The zero value has none.
