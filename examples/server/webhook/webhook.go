@@ -31,16 +31,20 @@ const (
 	postTimeout = 5 * time.Second
 	firstRest   = time.Second
 	maxRest     = time.Minute
+	// repeatRest is between two rounds for the alerts that the receiver has missed.
+	repeatRest = 5 * time.Minute
 )
 
 // Sender sends alerts.
 type Sender struct {
-	url        string
-	node       string
-	log        *slog.Logger
-	queue      chan cache.Alert
-	http       *http.Client
-	retryPause time.Duration // before the second try
+	url         string
+	node        string
+	log         *slog.Logger
+	queue       chan cache.Alert
+	http        *http.Client
+	retryPause  time.Duration // before the second try
+	repeatPause time.Duration
+	missed      map[string]cache.Alert // by name, at most queued; only Run uses it
 }
 
 // URL is an address whose path may be a secret, as those of many receivers of alerts.
@@ -68,6 +72,7 @@ func ParseURL(s string) (URL, error) {
 func New(address, node string, log *slog.Logger) *Sender {
 	return &Sender{
 		url: address, node: node, log: log, queue: make(chan cache.Alert, queued), retryPause: firstRest,
+		repeatPause: repeatRest, missed: map[string]cache.Alert{},
 		http: &http.Client{
 			Transport:     &http.Transport{TLSHandshakeTimeout: postTimeout, IdleConnTimeout: time.Minute, MaxIdleConns: 1},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -92,8 +97,12 @@ func (s *Sender) Run(ctx context.Context) {
 	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(postTimeout, cancel) })()
+	repeat := time.NewTicker(s.repeatPause)
+	defer repeat.Stop()
 	for ctx.Err() == nil {
 		select {
+		case <-repeat.C:
+			s.repeat(ctx)
 		case a := <-s.queue:
 			s.deliver(ctx, sending, a)
 		case <-ctx.Done():
@@ -108,6 +117,7 @@ func (s *Sender) Run(ctx context.Context) {
 // try: an alert that ends must not overtake its beginning.
 func (s *Sender) deliver(ctx, sending context.Context, a cache.Alert) {
 	rest := s.retryPause
+	delete(s.missed, a.Name)
 	for try := 1; ; try++ {
 		last := ctx.Err() != nil || try == tries
 		again, err := s.send(sending, a)
@@ -116,6 +126,9 @@ func (s *Sender) deliver(ctx, sending context.Context, a cache.Alert) {
 			return
 		case !again || last:
 			s.log.Error("an alert could not be sent", "alert", a.Name, "tries", try, "error", err)
+			if len(s.missed) < queued {
+				s.missed[a.Name] = a
+			}
 			return
 		case try == 1:
 			s.log.Warn("an alert could not be sent; it is tried again", "alert", a.Name, "error", err)
@@ -125,6 +138,18 @@ func (s *Sender) deliver(ctx, sending context.Context, a cache.Alert) {
 		case <-ctx.Done():
 		}
 		rest = min(2*rest, maxRest)
+	}
+}
+
+// repeat sends the alerts again that the receiver has missed, for as long as no new one waits.
+func (s *Sender) repeat(ctx context.Context) {
+	for name, a := range s.missed {
+		if len(s.queue) > 0 || ctx.Err() != nil {
+			return
+		}
+		if _, err := s.send(ctx, a); err == nil {
+			delete(s.missed, name)
+		}
 	}
 }
 

@@ -96,7 +96,7 @@ func TestAlertsAreSent(t *testing.T) {
 	}
 }
 
-// A receiver that does not want an alert gets it once, and one that points elsewhere is not followed.
+// A receiver that does not want an alert does not hold up the next, and one that points elsewhere is not followed.
 func TestRefusals(t *testing.T) {
 	r := newReceiver(t, 400, 307)
 	s, _ := start(t, r)
@@ -162,4 +162,27 @@ func TestTheEndKeepsTheOrder(t *testing.T) {
 	if strings.Join(order, " ") != "firing resolved" {
 		t.Errorf("the receiver got %v", order)
 	}
+}
+
+// What a receiver has not taken is sent again later, in its latest state.
+func TestMissedAlertsAreRepeated(t *testing.T) {
+	r := newReceiver(t, 404, 404, 404)
+	s := New(r.URL+"/hook", "node1", slog.New(slog.DiscardHandler))
+	s.repeatPause = time.Second
+	for _, a := range []cache.Alert{{Name: "a", Active: true}, {Name: "b", Active: true}, {Name: "b"}} {
+		s.Alert(a)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { s.Run(ctx) })
+	defer running.Wait()
+	defer cancel()
+	testkit.Eventually(t, time.Minute, "a firing and b resolved", func() bool {
+		last := map[string]string{}
+		got := r.all()
+		for _, m := range got[min(3, len(got)):] {
+			last[m.Alerts[0].Labels["alertname"]] = m.Status
+		}
+		return last["a"] == "firing" && last["b"] == "resolved"
+	})
 }
