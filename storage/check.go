@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"slices"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -278,3 +279,20 @@ func (e *entryChecker) checkExpiry(phys, value []byte) {
 
 // DamagedFile returns the path of a data file in which a read has met damage since the store was opened; "" if none has.
 func (s *Store) DamagedFile() string { return s.events.DamagedFile() }
+
+// Recheck reads a data file that DamagedFile has named before the store was opened, and has that name it again if it is still there and
+// damaged. After an error that is not known.
+func (s *Store) Recheck(ctx context.Context, path string) error {
+	if err := s.enter(); err != nil {
+		return err
+	}
+	defer s.leave()
+	name := s.cfg.FS.PathBase(path)
+	switch err := s.checkTable(ctx, name); {
+	case pebble.IsCorruptionError(err), errors.Is(err, base.ErrCorrupt):
+		s.events.NoteDamage(s.cfg.FS.PathJoin(s.cfg.Dir, dataDir, name))
+	case !errors.Is(err, fs.ErrNotExist):
+		return err
+	}
+	return nil
+}

@@ -42,6 +42,9 @@ func (l *EngineLog) DamagedFile() string {
 	return ""
 }
 
+// NoteDamage has DamagedFile name a file in which somebody else than the engine has met damage.
+func (l *EngineLog) NoteDamage(path string) { l.damaged.Store(&path) }
+
 // Stalls returns how often writes had to wait for the engine.
 func (l *EngineLog) Stalls() int64 { return l.stalls.Load() }
 

@@ -237,7 +237,7 @@ func (f *guardFile) write(p []byte, rest func(done int) (int, error)) (int, erro
 	}
 	done := 0
 	ok := f.g.Write("write", f.name, func() error {
-		n, err := rest(done)
+		n, err := f.g.syncs.Write(func() (int, error) { return rest(done) })
 		done += n
 		f.g.spend(n)
 		return err

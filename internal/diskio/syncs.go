@@ -30,6 +30,7 @@ type Syncs struct {
 
 	epoch   atomic.Pointer[time.Time]
 	running atomic.Int64 // since when one runs, after the epoch; 0 if none does
+	writing atomic.Int64 // the same for a write, in which a disk may hang as well
 	took    latencyWindow
 
 	mu     sync.Mutex // protects the fields below; only slow syncs take it
@@ -41,9 +42,7 @@ type Syncs struct {
 // Sync runs one of the ways to sync a file; see the function Sync.
 func (s *Syncs) Sync(name string, fn func() error) error {
 	start := time.Now()
-	s.epoch.CompareAndSwap(nil, &start)
-	mark := int64(start.Sub(*s.epoch.Load())) + 1
-	first := s.running.CompareAndSwap(0, mark)
+	first := s.running.CompareAndSwap(0, s.markOf(start))
 	err := Sync(fn)
 	if first {
 		s.running.Store(0)
@@ -59,6 +58,22 @@ func (s *Syncs) Sync(name string, fn func() error) error {
 		s.observeSlow(took)
 	}
 	return err
+}
+
+// Write runs a write to a file, so that it is seen if it hangs.
+func (s *Syncs) Write(fn func() (int, error)) (int, error) {
+	if s.writing.CompareAndSwap(0, s.markOf(time.Now())) {
+		defer s.writing.Store(0)
+	}
+	return fn()
+}
+
+// markOf returns a time as running and writing have it.
+func (s *Syncs) markOf(at time.Time) int64 {
+	if s.epoch.Load() == nil {
+		s.epoch.CompareAndSwap(nil, new(at))
+	}
+	return max(int64(at.Sub(*s.epoch.Load())), 0) + 1
 }
 
 // BeginStall notes that a write begins to wait for flushes or compactions that lag behind. EndStall follows.
@@ -77,7 +92,7 @@ func (s *Syncs) SlowDown(wait func()) {
 // P99 returns how long 99 of 100 syncs took at most, in the last minute or two; 0 if there was none. While a sync
 // hangs, it is the age of that sync.
 func (s *Syncs) P99() time.Duration {
-	if waits := s.waits(); waits >= hangingSync {
+	if waits := s.Waits(); waits >= hangingSync {
 		return waits
 	}
 	s.mu.Lock()
@@ -113,17 +128,18 @@ func (s *Syncs) Slow() time.Duration {
 	s.rotate()
 	total := s.now + s.before
 	s.mu.Unlock()
-	if waits := s.waits(); waits >= slowSync {
+	if waits := s.Waits(); waits >= slowSync {
 		total += waits
 	}
 	return total
 }
 
-// waits returns for how long a sync has been running; 0 if none is.
-func (s *Syncs) waits() time.Duration {
-	mark := s.running.Load()
-	if mark == 0 {
-		return 0
+// Waits returns for how long a sync or a write has been running; 0 if none is.
+func (s *Syncs) Waits() (longest time.Duration) {
+	for _, mark := range []int64{s.running.Load(), s.writing.Load()} {
+		if mark != 0 {
+			longest = max(longest, time.Since(*s.epoch.Load())-time.Duration(mark))
+		}
 	}
-	return time.Since(*s.epoch.Load()) - time.Duration(mark)
+	return longest
 }

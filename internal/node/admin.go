@@ -117,6 +117,9 @@ func (n *Node) statsWith(p *metrics.Parts) base.Stats {
 // Kubernetes has.
 const shardTimeout = 500 * time.Millisecond
 
+// diskHangs is the age of a sync or a write from which a node counts as taking no writes.
+const diskHangs = 10 * time.Second
+
 // Health says whether this node can serve. It answers on a failed node too.
 func (n *Node) Health(ctx context.Context) (base.Health, error) {
 	return look(ctx, n, "health", func() (base.Health, error) { return n.health(ctx), nil })
@@ -130,6 +133,9 @@ func (n *Node) health(ctx context.Context) base.Health {
 	} else if err := n.host.Writable(); err != nil {
 		h.Writes = false
 		h.Problems = append(h.Problems, err.Error())
+	} else if waits := time.Duration(n.diskWaits.Load()); waits >= diskHangs {
+		h.Writes = false
+		h.Problems = append(h.Problems, fmt.Sprintf("the disk has not answered for %v", waits.Round(time.Second)))
 	}
 	if n.audit != nil && n.cfg.Audit.Strict && n.audit.Err() != nil { // the alert says why
 		h.Reads, h.Writes = false, false

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
@@ -16,19 +17,21 @@ const (
 	eventsFile = "EVENTS"
 	// eventsVersion is the version of the file.
 	eventsVersion = 1
-	// eventLooks is the number of looks of the watcher between two writes of the file: on a bad day an event may come with each.
-	eventLooks = 10
+	// saveInterval is between two writes of the file: on a bad day an event may come each second.
+	saveInterval = 10 * time.Second
 )
 
 // savedEvents is the contents of the file.
 type savedEvents struct {
 	Version int                 `json:"version"`
 	Events  []base.ClusterEvent `json:"events"` // the oldest first
+	// Damaged is the path of a data file in which a read has met damage.
+	Damaged string `json:"damaged,omitempty"`
 }
 
 // encodeEvents returns JSON with a checksum.
-func encodeEvents(list []base.ClusterEvent) []byte {
-	body, err := json.Marshal(savedEvents{eventsVersion, list})
+func encodeEvents(list []base.ClusterEvent, damaged string) []byte {
+	body, err := json.Marshal(savedEvents{eventsVersion, list, damaged})
 	if err != nil {
 		return nil // a clock that is beyond the year 9999
 	}
@@ -36,16 +39,16 @@ func encodeEvents(list []base.ClusterEvent) []byte {
 }
 
 // decodeEvents is the inverse of encodeEvents.
-func decodeEvents(buf []byte) ([]base.ClusterEvent, error) {
+func decodeEvents(buf []byte) (savedEvents, error) {
 	body, ok := wire.VerifyChecksum(buf)
 	var saved savedEvents
 	if !ok || json.Unmarshal(body, &saved) != nil || saved.Version < 1 || len(saved.Events) > keptEvents {
-		return nil, fmt.Errorf("%w: %s is damaged", base.ErrCorrupt, eventsFile)
+		return savedEvents{}, fmt.Errorf("%w: %s is damaged", base.ErrCorrupt, eventsFile)
 	}
 	if saved.Version > eventsVersion {
-		return nil, fmt.Errorf("%w: %s has version %d; this version knows up to %d", base.ErrInvalid, eventsFile, saved.Version, eventsVersion)
+		return savedEvents{}, fmt.Errorf("%w: %s has version %d; this version knows up to %d", base.ErrInvalid, eventsFile, saved.Version, eventsVersion)
 	}
-	return saved.Events, nil
+	return saved, nil
 }
 
 // loadEvents takes up the events of the time before the start.
@@ -55,10 +58,36 @@ func (n *Node) loadEvents() {
 		return err
 	})
 	if err == nil && buf != nil {
-		n.events.list, err = decodeEvents(buf)
+		var saved savedEvents
+		saved, err = decodeEvents(buf)
+		if n.events.list = saved.Events; saved.Damaged != "" {
+			n.suspect.Store(&saved.Damaged)
+		}
 	}
 	if err != nil {
 		n.cfg.Logger.Warn("the events of the time before this start are lost", "error", err)
+	}
+}
+
+// keepEvents saves the events from time to time, until ctx ends.
+func (n *Node) keepEvents(ctx context.Context) {
+	ticker := time.NewTicker(saveInterval)
+	defer ticker.Stop()
+	for {
+		n.recheckDamage(ctx)
+		n.saveEvents()
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+	}
+}
+
+// recheckDamage reads the data file that was damaged before this start. Else the node would count as sound until a call needs the file.
+func (n *Node) recheckDamage(ctx context.Context) {
+	if path := n.suspect.Load(); path != nil && n.store.Recheck(ctx, *path) == nil {
+		n.suspect.Store(nil)
 	}
 }
 
@@ -67,8 +96,12 @@ func (n *Node) saveEvents() {
 	if n.cfg.Dir == "" || n.store.Err() != nil || n.store.Writable() != nil {
 		return
 	}
+	damaged := n.store.DamagedFile()
+	if suspect := n.suspect.Load(); damaged == "" && suspect != nil {
+		damaged = *suspect
+	}
 	n.events.mu.Lock()
-	fresh, list := n.events.fresh, encodeEvents(n.events.list)
+	fresh, list := n.events.fresh, encodeEvents(n.events.list, damaged)
 	n.events.fresh = false
 	n.events.mu.Unlock()
 	if !fresh {
@@ -90,7 +123,7 @@ func noteOrigin(ctx context.Context, cfg Config, format string, args ...any) {
 		if id, _, err = dir.Identity(); err == nil {
 			var e events
 			e.add(base.ClusterEvent{At: cfg.Clock(), Node: id.NodeID, Kind: eventCall, By: process, Message: fmt.Sprintf(format, args...)})
-			err = dir.Save(eventsFile, encodeEvents(e.list))
+			err = dir.Save(eventsFile, encodeEvents(e.list, ""))
 		}
 	}
 	if err != nil {

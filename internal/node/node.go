@@ -52,6 +52,8 @@ type core struct {
 	watched            atomic.Bool               // see metrics.Parts
 	events             events
 	applying           applyTime
+	diskWaits          atomic.Int64           // a time.Duration, as the watcher has last seen it
+	suspect            atomic.Pointer[string] // a data file that was damaged before this start, until it was looked at
 
 	unregister func()
 	stopWatch  context.CancelFunc

@@ -55,3 +55,31 @@ func writeUntilLate(n *Node) (err error) {
 	}
 	return err
 }
+
+// TestWatcherOutlivesItsDisk: while the disk hangs, alerts go on and the health tells of it. The test runs in real time, as above.
+func TestWatcherOutlivesItsDisk(t *testing.T) {
+	t.Parallel()
+	var told atomic.Bool
+	var stalled atomic.Int32
+	resume := make(chan struct{})
+	cfg := testConfig(testkit.Faulty(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if (stalled.Load() > 0 || strings.Contains(op.Path, eventsFile)) && op.Kind == errorfs.OpFileWrite {
+			stalled.Add(1)
+			<-resume
+		}
+		return nil
+	})), storage.Synced)
+	cfg.OnAlert = func(a base.Alert) { told.CompareAndSwap(false, a.Name == alertFenced) }
+	n := openTest(t, cfg)
+	defer close(resume)
+	testkit.Eventually(t, time.Minute, "the write of the events", func() bool { return stalled.Load() > 0 })
+	if err := writeUntilLate(n); err == nil {
+		t.Fatal("the disk takes writes")
+	}
+	testkit.Eventually(t, time.Minute, "a health without writes", func() bool { return !n.health(t.Context()).Writes })
+	if d, err := n.Diagnose(t.Context()); err != nil || d.OK {
+		t.Errorf("%+v, %v", d, err)
+	}
+	n.life.fence(errors.New("input/output error"))
+	testkit.Eventually(t, time.Minute, "storage_failed", told.Load)
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/distributedcache/cache/internal/alerting"
@@ -39,6 +40,9 @@ func (n *Node) watch(ctx context.Context) {
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()
 	limits, seen := alerting.New(n.cfg.Alerts, n.metrics, time.Now()), &follower{}
+	var saver sync.WaitGroup // a disk that hangs must not stop the watcher
+	defer saver.Wait()
+	saver.Go(func() { n.keepEvents(ctx) })
 	var unused error
 	for looks := 0; ; looks++ {
 		if looks%minutely == 0 {
@@ -51,11 +55,9 @@ func (n *Node) watch(ctx context.Context) {
 		}
 		n.look()
 		limits.Look(time.Now(), n.sample(looks, seen))
-		if looks%eventLooks == 0 {
-			n.saveEvents()
-		}
 		select {
 		case <-ctx.Done():
+			n.lookFenced() // a program that closes a failed node may be faster than the next case
 			return
 		case <-n.life.Tripped():
 			n.look()
@@ -71,8 +73,7 @@ func (n *Node) look() {
 		n.member.port.Recheck() // a node may have been removed
 	}
 	n.lookAhead()
-	if err := n.life.Err(); err != nil && !errors.Is(err, base.ErrClosed) && !errors.Is(err, base.ErrRemoved) && !errors.Is(err, base.ErrInUse) {
-		n.metrics.Raise(alertFenced, "the storage failed and this node no longer serves; replace the disk or restore: "+err.Error())
+	if n.lookFenced() {
 		return
 	}
 	if path := n.store.DamagedFile(); path != "" {
@@ -87,10 +88,21 @@ func (n *Node) look() {
 	}
 }
 
+// lookFenced tells of a storage that has failed, and reports whether it has.
+func (n *Node) lookFenced() bool {
+	err := n.life.Err()
+	failed := err != nil && !errors.Is(err, base.ErrClosed) && !errors.Is(err, base.ErrRemoved) && !errors.Is(err, base.ErrInUse)
+	if failed {
+		n.metrics.Raise(alertFenced, "the storage failed and this node no longer serves; replace the disk or restore: "+err.Error())
+	}
+	return failed
+}
+
 // sample measures the values that alerts have limits for.
 func (n *Node) sample(looks int, seen *follower) alerting.Sample {
 	var p metrics.Parts
 	n.measure(&p)
+	n.diskWaits.Store(int64(p.DiskWaits))
 	s := alerting.Sample{
 		SlowSyncs: p.SlowSyncs, SyncP99: p.SyncP99, Stalled: p.Work.Store.Stalled + p.Work.RaftLog.Stalled, Held: p.Work.Store.Held(), Applied: n.applying.add(p.Work),
 		Shards: n.host.NumShards(), LeaderChanges: p.LeaderChanges,

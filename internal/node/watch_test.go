@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -168,6 +169,57 @@ func TestAlertOfDamagedData(t *testing.T) {
 	}
 	if n.look(); !n.alerted(alertDamaged) {
 		t.Error("no alert")
+	}
+}
+
+// A start looks again at the file that was damaged: the alert goes on if it still is, and only then.
+func TestDamageAfterARestart(t *testing.T) {
+	t.Parallel()
+	cfg, rnd := testConfig(vfs.Default, storage.Synced), testkit.Rand(t)
+	cfg.Dir = t.TempDir()
+	n := openUnwatched(t, cfg)
+	restart := func() {
+		t.Helper()
+		if err := n.Close(); err != nil {
+			t.Fatal(err)
+		}
+		n = openUnwatched(t, cfg)
+	}
+	key := func(i int) base.Key { return base.K("k", strconv.Itoa(i)) }
+	for i := range 100 {
+		mustWrite(t, n, put(key(i), string(testkit.Bytes(rnd, 4<<10))))
+	}
+	if err := n.Compact(t.Context(), func(base.Progress) {}); err != nil {
+		t.Fatal(err)
+	}
+	flip := func() {
+		tables, err := filepath.Glob(filepath.Join(cfg.Dir, "data", "*.sst"))
+		for _, table := range tables {
+			if buf, _ := os.ReadFile(table); len(buf) > 100<<10 {
+				buf[len(buf)/2] ^= 1
+				f, openErr := os.OpenFile(table, os.O_WRONLY, 0)
+				_, writeErr := f.WriteAt(buf, 0)
+				err = errors.Join(err, openErr, writeErr, f.Close())
+			}
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	restart()
+	flip()
+	for i := range 100 {
+		_, _ = n.Get(t.Context(), key(i), base.ReadOptions{})
+	}
+	for _, damaged := range []bool{true, true, false} {
+		if !damaged {
+			flip()
+		}
+		restart()
+		n.recheckDamage(t.Context())
+		if n.look(); n.alerted(alertDamaged) != damaged {
+			t.Errorf("the file is damaged: %v; the alert says otherwise", damaged)
+		}
 	}
 }
 
