@@ -16,7 +16,8 @@ func ExampleCache_DeleteRange() {
 	if err := c.DeleteRange(ctx, cache.Primary("statements").Prefix("2025-")); err != nil {
 		panic(err)
 	}
-	for item := range c.RangeScan(ctx, cache.Primary("statements")) {
+	for item, err := range c.RangeScan(ctx, cache.Primary("statements")) {
+		check(err)
 		fmt.Println(item.Key)
 	}
 	// Output: statements:2026-01
@@ -30,7 +31,8 @@ func ExampleDeleteRangeOp() {
 		cache.DeleteRangeOp(cache.Primary("rates")),
 		cache.PutOp(cache.K("rates", "CHF"), []byte("0.94")),
 	}))
-	for item := range c.RangeScan(ctx, cache.Primary("rates")) {
+	for item, err := range c.RangeScan(ctx, cache.Primary("rates")) {
+		check(err)
 		fmt.Println(item.Key)
 	}
 	// Output: rates:CHF

@@ -1,6 +1,7 @@
 package cache_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,10 @@ func invoice(ctx context.Context, c *cache.Cache, order string, id cache.Request
 		if err != nil && !errors.Is(err, cache.ErrNotFound) {
 			return err
 		}
-		n, _ := strconv.Atoi(string(last.Value))
+		n, err := strconv.Atoi(cmp.Or(string(last.Value), "0"))
+		if err != nil {
+			return err
+		}
 		number = strconv.Itoa(n + 1)
 		if err := tx.Put(cache.K("invoices", "last"), []byte(number)); err != nil {
 			return err

@@ -5,6 +5,7 @@ package accounts
 import (
 	"context"
 	"fmt"
+	"math"
 
 	"github.com/distributedcache/cache"
 )
@@ -17,7 +18,7 @@ func Key(i int) cache.Key { return cache.K(fmt.Sprintf("%s%06d", prefix, i), "")
 // Account is the value of one account.
 type Account struct {
 	Balance int64
-	// Sent counts the transfers out of this account, Refused those of them for which it had too little. They change in the
+	// Sent counts the transfers out of this account, Refused those of them for which it had too little, or the receiver too much. They change in the
 	// transaction of the transfer, so in the end they tell how often each was applied.
 	Sent, Refused int64
 }
@@ -25,20 +26,26 @@ type Account struct {
 // In returns the accounts of a store.
 func In(store cache.Store) *cache.Table[Account] { return cache.NewTable(store, cache.JSON[Account]()) }
 
-// Transfer moves amount between two different accounts. Without an error it is in the books, now or since an earlier call with the
-// same request id.
+// Transfer moves amount between two different accounts that exist. Without an error it is in the books, as paid or as refused, now or
+// since an earlier call with the same request id.
 func Transfer(ctx context.Context, store cache.Store, from, to cache.Key, amount int64, opts ...cache.TxOption) error {
+	if from == to || amount <= 0 { // the one would make money, the other take it from the receiver
+		return fmt.Errorf("%w: a transfer of %d from %v to %v", cache.ErrInvalid, amount, from, to)
+	}
 	_, err := store.Update(ctx, func(tx *cache.Tx) error {
 		accounts := In(store).In(tx)
 		both, err := accounts.MultiGet(ctx, []cache.Key{from, to})
 		if err != nil {
 			return err
 		}
+		if both[0].Version == 0 || both[1].Version == 0 {
+			return fmt.Errorf("%w: the account %v or %v", cache.ErrNotFound, from, to)
+		}
 		sender, receiver := both[0].Value, both[1].Value
 		sender.Sent++
 		// A refusal is written too, under the same id: else a repetition could not tell "refused" from "paid already, and now
 		// there is too little".
-		if sender.Balance < amount {
+		if sender.Balance < amount || receiver.Balance > math.MaxInt64-amount {
 			sender.Refused++
 		} else {
 			sender.Balance -= amount

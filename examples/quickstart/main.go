@@ -166,7 +166,7 @@ func (t *tour) update() error {
 			return err
 		}
 		return accounts.PutTx(tx, cache.K("account/ann", "fee"), 5)
-	})
+	}, cache.WithRequestID(cache.NewRequestID())) // a repetition after an unknown outcome takes the same id, and no second fee
 	if err != nil {
 		return err
 	}

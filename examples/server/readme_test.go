@@ -74,7 +74,7 @@ func TestReadme(t *testing.T) {
 					continue
 				}
 				if !strings.HasPrefix(code, "package main\n") {
-					fmt.Fprintf(&snippets, "\nfunc snippet%d(ctx context.Context, c *cache.Cache, annVersion, bobVersion cache.Version) error {\nif ctx != nil {\n%s\n}\nreturn nil\n}\n", count, code)
+					fmt.Fprintf(&snippets, "\nfunc snippet%d(ctx context.Context, c *cache.Cache, annVersion, bobVersion cache.Version, orderID, feeID cache.RequestID) error {\nif ctx != nil {\n%s\n}\nreturn nil\n}\n", count, code)
 					continue
 				}
 				out := runProgram(t, root, code)

@@ -21,8 +21,7 @@ import (
 type Cache interface {
 	Get(ctx context.Context, key cache.Key, opts ...cache.ReadOption) (cache.Item, error)
 	RangeScan(ctx context.Context, r cache.Range, opts ...cache.ReadOption) iter.Seq2[cache.Item, error]
-	Put(ctx context.Context, key cache.Key, value []byte, opts ...cache.WriteOption) (cache.Version, error)
-	Delete(ctx context.Context, key cache.Key, opts ...cache.WriteOption) (cache.Version, error)
+	MultiPut(ctx context.Context, ops []cache.Op, opts ...cache.TxOption) ([]cache.Result, error)
 }
 
 // Store keeps sessions. Its methods may be called by any number of goroutines at once. Those without a context wait as
@@ -38,6 +37,12 @@ func New(c Cache, prefix string) *Store { return &Store{cache: c, prefix: prefix
 // key returns the key of a session. Each has a primary of its own, so that they are spread over all shards.
 func (s *Store) key(token string) cache.Key { return cache.K(s.prefix+token, "") }
 
+// ended returns the key that says that a session was deleted.
+func (s *Store) ended(token string) cache.Key { return cache.K(s.prefix+token, "ended") }
+
+// endedFor is how long a deleted session cannot be stored again: longer than a request takes that had found it before.
+const endedFor = time.Hour
+
 // FindCtx returns the data of a session. A session that has ended, or never began, is not found, and that is no error.
 func (s *Store) FindCtx(ctx context.Context, token string) (data []byte, found bool, err error) {
 	if s.key(token).Validate() != nil { // tokens come from cookies
@@ -50,9 +55,13 @@ func (s *Store) FindCtx(ctx context.Context, token string) (data []byte, found b
 	return item.Value, err == nil, err
 }
 
-// CommitCtx stores the data of a session, which ends at expiry.
+// CommitCtx stores the data of a session, which ends at expiry. A session that was deleted within the last hour stays so: a request
+// that was under way at the logout does not bring it back.
 func (s *Store) CommitCtx(ctx context.Context, token string, data []byte, expiry time.Time) error {
-	_, err := s.cache.Put(ctx, s.key(token), data, cache.ExpiresAt(expiry))
+	_, err := s.cache.MultiPut(ctx, []cache.Op{cache.CheckOp(s.ended(token), 0), cache.PutOp(s.key(token), data, cache.ExpiresAt(expiry))})
+	if errors.Is(err, cache.ErrVersionMismatch) {
+		return nil
+	}
 	return err
 }
 
@@ -61,7 +70,7 @@ func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 	if s.key(token).Validate() != nil {
 		return nil
 	}
-	_, err := s.cache.Delete(ctx, s.key(token))
+	_, err := s.cache.MultiPut(ctx, []cache.Op{cache.DeleteOp(s.key(token)), cache.PutOp(s.ended(token), nil, cache.TTL(endedFor))})
 	return err
 }
 
@@ -72,7 +81,9 @@ func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		all[strings.TrimPrefix(item.Key.Primary, s.prefix)] = item.Value
+		if item.Key.Secondary == "" {
+			all[strings.TrimPrefix(item.Key.Primary, s.prefix)] = item.Value
+		}
 	}
 	return all, nil
 }

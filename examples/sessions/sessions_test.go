@@ -77,6 +77,8 @@ func TestStore(t *testing.T) {
 			}
 		}
 		see("map[]")
+		commit("b", "by a request that was under way", time.Hour)
+		see("map[]")
 	})
 }
 
