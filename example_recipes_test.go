@@ -181,6 +181,9 @@ func finishJob(ctx context.Context, c *cache.Cache, job cache.Item, lease cache.
 		cache.DeleteOp(leaseOf(job), cache.IfVersion(lease)),
 		cache.DeleteOp(job.Key, cache.IfVersion(job.Version)),
 	})
+	if changed, ok := errors.AsType[*cache.VersionError](err); ok && changed.Key == job.Key {
+		_, _ = c.Delete(ctx, leaseOf(job), cache.IfVersion(lease)) // else it expires
+	}
 	return err
 }
 
@@ -388,7 +391,10 @@ func rate(ctx context.Context, c *cache.Cache, currency string, ask func() (stri
 		}
 		_, failed := c.MultiPut(ctx, done)
 		if errors.Is(failed, cache.ErrVersionMismatch) {
-			return value, err // it has taken so long that another caller may have stored a newer one
+			failed = nil // it has taken so long that another caller may have stored a newer one
+			if err == nil {
+				_, _ = c.Put(ctx, stored, []byte(value), cache.IfAbsent(), cache.TTL(time.Minute)) // else the next caller asks again
+			}
 		}
 		return value, errors.Join(err, failed)
 	}

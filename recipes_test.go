@@ -24,6 +24,9 @@ func TestRecipesBesideSlowCallers(t *testing.T) {
 	if err := finishJob(ctx, c, job, lease); !errors.Is(err, cache.ErrVersionMismatch) {
 		t.Errorf("a job that nobody has worked on is finished: %v", err)
 	}
+	if next, _, err := takeJob(ctx, c, "worker"); err != nil || string(next.Value) != "second" {
+		t.Errorf("the next job is %s, %v", next.Value, err)
+	}
 
 	must(rate(ctx, c, "EUR", func() (string, error) {
 		time.Sleep(11 * time.Second)
@@ -32,6 +35,10 @@ func TestRecipesBesideSlowCallers(t *testing.T) {
 	}))
 	if got := must(c.Get(ctx, cache.K("rates", "EUR"))); string(got.Value) != "new" {
 		t.Errorf("the rate is %s", got.Value)
+	}
+	must(rate(ctx, c, "CHF", func() (string, error) { time.Sleep(11 * time.Second); return "slow", nil }))
+	if _, err := c.Get(ctx, cache.K("rates", "CHF")); err != nil {
+		t.Errorf("the answer of a slow source: %v", err)
 	}
 }
 

@@ -31,6 +31,7 @@ type Syncs struct {
 	epoch   atomic.Pointer[time.Time]
 	running atomic.Int64 // since when one runs, after the epoch; 0 if none does
 	writing atomic.Int64 // the same for a write, in which a disk may hang as well
+	ended   atomic.Int64 // when the latest sync ended
 	took    latencyWindow
 
 	mu     sync.Mutex // protects the fields below; only slow syncs take it
@@ -48,6 +49,7 @@ func (s *Syncs) Sync(name string, fn func() error) error {
 		s.running.Store(0)
 	}
 	took := time.Since(start)
+	s.ended.Store(s.markOf(start.Add(took)))
 	s.took.observe(took)
 	if strings.HasSuffix(name, ".log") {
 		s.Log.Observe(took)
@@ -92,7 +94,7 @@ func (s *Syncs) SlowDown(wait func()) {
 // P99 returns how long 99 of 100 syncs took at most, in the last minute or two; 0 if there was none. While a sync
 // hangs, it is the age of that sync.
 func (s *Syncs) P99() time.Duration {
-	if waits := s.Waits(); waits >= hangingSync {
+	if waits := s.waits(); waits >= hangingSync {
 		return waits
 	}
 	s.mu.Lock()
@@ -128,14 +130,23 @@ func (s *Syncs) Slow() time.Duration {
 	s.rotate()
 	total := s.now + s.before
 	s.mu.Unlock()
-	if waits := s.Waits(); waits >= slowSync {
+	if waits := s.waits(); waits >= slowSync {
 		total += waits
 	}
 	return total
 }
 
-// Waits returns for how long a sync or a write has been running; 0 if none is.
-func (s *Syncs) Waits() (longest time.Duration) {
+// Silent returns for how long the disk has had something to do and has ended no sync. One slow file among others does not count.
+func (s *Syncs) Silent() time.Duration {
+	waits := s.waits()
+	if waits == 0 {
+		return 0
+	}
+	return min(waits, time.Since(*s.epoch.Load())-time.Duration(s.ended.Load()))
+}
+
+// waits returns for how long a sync or a write has been running; 0 if none is.
+func (s *Syncs) waits() (longest time.Duration) {
 	for _, mark := range []int64{s.running.Load(), s.writing.Load()} {
 		if mark != 0 {
 			longest = max(longest, time.Since(*s.epoch.Load())-time.Duration(mark))

@@ -117,7 +117,7 @@ func (n *Node) statsWith(p *metrics.Parts) base.Stats {
 // Kubernetes has.
 const shardTimeout = 500 * time.Millisecond
 
-// diskHangs is the age of a sync or a write from which a node counts as taking no writes.
+// diskHangs is the silence of the disk from which a node counts as taking no writes.
 const diskHangs = 10 * time.Second
 
 // Health says whether this node can serve. It answers on a failed node too.

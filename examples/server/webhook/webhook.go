@@ -14,9 +14,11 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/distributedcache/cache"
@@ -25,6 +27,8 @@ import (
 const (
 	// queued is how many alerts may wait; there are some dozens of names.
 	queued = 256
+	// maxMissed bounds the names of alerts that are sent again.
+	maxMissed = 4096
 	// tries is how often one alert is sent at most. With the pauses that takes some five minutes.
 	tries = 10
 	// postTimeout bounds one request, and what is left at the end of the server.
@@ -44,7 +48,9 @@ type Sender struct {
 	http        *http.Client
 	retryPause  time.Duration // before the second try
 	repeatPause time.Duration
-	missed      map[string]cache.Alert // by name, at most queued; only Run uses it
+
+	mu     sync.Mutex             // protects missed
+	missed map[string]cache.Alert // the latest state of what the receiver has not taken, by name; at most maxMissed
 }
 
 // URL is an address whose path may be a secret, as those of many receivers of alerts.
@@ -80,13 +86,18 @@ func New(address, node string, log *slog.Logger) *Sender {
 	}
 }
 
-// Alert queues an alert that begins or ends. It does not block: if the queue is full, the alert is only
-// in the log.
+// Alert queues an alert that begins or ends. It does not block: if the queue is full, the alert is sent
+// with those that were missed.
 func (s *Sender) Alert(a cache.Alert) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, known := s.missed[a.Name]; known || len(s.missed) < maxMissed {
+		s.missed[a.Name] = a // until it is taken
+	}
 	select {
 	case s.queue <- a:
 	default:
-		s.log.Warn("too many alerts wait to be sent; this one is not", "alert", a.Name)
+		s.log.Warn("too many alerts wait to be sent; this one is sent later", "alert", a.Name)
 	}
 }
 
@@ -111,24 +122,22 @@ func (s *Sender) Run(ctx context.Context) {
 	for len(s.queue) > 0 {
 		s.deliver(ctx, sending, <-s.queue)
 	}
+	s.repeat(sending)
 }
 
 // deliver sends an alert until the receiver has accepted it, or another try cannot help. Once ctx has ended there is one more
 // try: an alert that ends must not overtake its beginning.
 func (s *Sender) deliver(ctx, sending context.Context, a cache.Alert) {
 	rest := s.retryPause
-	delete(s.missed, a.Name)
 	for try := 1; ; try++ {
 		last := ctx.Err() != nil || try == tries
 		again, err := s.send(sending, a)
 		switch {
 		case err == nil:
+			s.taken(a)
 			return
 		case !again || last:
 			s.log.Error("an alert could not be sent", "alert", a.Name, "tries", try, "error", err)
-			if len(s.missed) < queued {
-				s.missed[a.Name] = a
-			}
 			return
 		case try == 1:
 			s.log.Warn("an alert could not be sent; it is tried again", "alert", a.Name, "error", err)
@@ -143,13 +152,25 @@ func (s *Sender) deliver(ctx, sending context.Context, a cache.Alert) {
 
 // repeat sends the alerts again that the receiver has missed, for as long as no new one waits.
 func (s *Sender) repeat(ctx context.Context) {
-	for name, a := range s.missed {
+	s.mu.Lock()
+	missed := maps.Clone(s.missed)
+	s.mu.Unlock()
+	for _, a := range missed {
 		if len(s.queue) > 0 || ctx.Err() != nil {
 			return
 		}
 		if _, err := s.send(ctx, a); err == nil {
-			delete(s.missed, name)
+			s.taken(a)
 		}
+	}
+}
+
+// taken notes that the receiver has a state of an alert.
+func (s *Sender) taken(a cache.Alert) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.missed[a.Name] == a {
+		delete(s.missed, a.Name)
 	}
 }
 

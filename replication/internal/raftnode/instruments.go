@@ -108,7 +108,7 @@ func (n *Node) Measure(p *metrics.Parts) {
 	p.Barrier, p.LeaderChanges = in.Barrier.Read(), in.LeaderChanges.Load()
 	p.Shards = n.shards()
 	p.Syncs = map[string]base.Timings{"raftlog": syncs.Log.Read(), "data": syncs.Data.Read()}
-	p.SlowSyncs, p.SyncP99, p.DiskWaits = syncs.Slow(), syncs.P99(), syncs.Waits()
+	p.SlowSyncs, p.SyncP99, p.DiskWaits = syncs.Slow(), syncs.P99(), syncs.Silent()
 	p.Work = metrics.Work{Apply: make([]time.Duration, len(in.applying)), RaftLog: metrics.DiskWork{Stalled: syncs.Stalled.Total()}}
 	for i := range in.applying {
 		p.Work.Apply[i] = in.applying[i].Total()
