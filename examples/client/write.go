@@ -176,6 +176,7 @@ type opJSON struct {
 	Primary   string         `json:"primary,omitempty"` // of a range
 	From      string         `json:"from,omitempty"`
 	To        string         `json:"to,omitempty"`
+	All       bool           `json:"all,omitempty"`
 }
 
 // resultJSON is what became of one operation.
@@ -237,10 +238,10 @@ func newOpJSON(w *cache.WriteRequest) opJSON {
 	if w.Kind == "delete_range" {
 		primary, from, to := secondaries(w.Range)
 		if utf8.ValidString(primary) && utf8.ValidString(from) && utf8.ValidString(to) {
-			return opJSON{Op: w.Kind, Primary: primary, From: from, To: to}
+			return opJSON{Op: w.Kind, Primary: primary, From: from, To: to, All: from+to == ""}
 		}
 		encode := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) } // JSON would change the bytes
-		return opJSON{Op: w.Kind, Primary: encode(primary), From: encode(from), To: encode(to), Encoding: "base64"}
+		return opJSON{Op: w.Kind, Primary: encode(primary), From: encode(from), To: encode(to), All: from+to == "", Encoding: "base64"}
 	}
 	op := opJSON{
 		Op: w.Kind, Key: w.Key, ExpiresAt: w.ExpiresAt, KeepTTL: w.KeepTTL, Min: w.Min, Max: w.Max, IfVersion: w.IfVersion, IfPresent: w.IfPresent,

@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -99,10 +100,16 @@ func TestNumberOfARefusedBatch(t *testing.T) {
 	a := newAPI(t, nil)
 	a.want(200, a.do("POST", "/api/kv/b/n?add=5", ""))
 	const fine, ofA, ofB = `{"op":"put","key":"c:n","value":"1"}`, `{"op":"add","key":"a:n","delta":-1,"min":0}`, `{"op":"add","key":"b:n","delta":-10,"min":0}`
-	for ops, want := range map[string]int64{ofA + "," + ofB: 0, ofB + "," + ofA: 5, fine + "," + ofB: 5, `{"op":"delete_range","primary":"p"},` + ofB: 5} {
+	for ops, want := range map[string]int64{ofA + "," + ofB: 0, ofB + "," + ofA: 5, fine + "," + ofB: 5, `{"op":"delete_range","primary":"p","all":true},` + ofB: 5} {
 		body := wantError(t, a.do("POST", "/api/multiput", `{"ops":[`+ops+`]}`), 409, "out_of_bounds", "not_applied")
 		if body.Number == nil || *body.Number != want {
 			t.Errorf("%s: %+v; want the number %d", ops, body, want)
+		}
+	}
+	for range 2 { // no number is made up for an operation that is no culprit, or in a repetition
+		ops := `{"ops":[{"op":"delete_range","primary":"p","all":true},` + ofB + `,{"op":"add","key":"c:n","delta":10}]}`
+		if got := a.want(409, a.do("POST", "/api/multiput", ops, "Idempotency-Key", "refused")); strings.Contains(string(got.body), `"number":0`) {
+			t.Errorf("%s", got.body)
 		}
 	}
 }

@@ -127,14 +127,14 @@ var errNoNumber = errors.New("the value is no whole number")
 // writeFailure is the failure of a write, with what the cache says besides.
 type writeFailure struct {
 	error
-	number  int64          // as it is, if a sum would be out of bounds
+	number  *int64         // as it is, if a sum would be out of bounds; nil if that is not known
 	results []cache.Result // of the operations of a batch
 }
 
 func (e *writeFailure) Unwrap() error { return e.error }
 
 // failed returns the failure of a write that may have adds.
-func failed(err error, number int64, results ...cache.Result) error {
+func failed(err error, number *int64, results ...cache.Result) error {
 	if errors.Is(err, cache.ErrDecode) {
 		err = fmt.Errorf("%w: %w", errNoNumber, err)
 	}
@@ -169,7 +169,7 @@ func describe(err error, write bool) (errorJSON, int) {
 	}
 	wf, detailed := errors.AsType[*writeFailure](err)
 	if detailed && errors.Is(err, cache.ErrBounds) {
-		out.Number = &wf.number
+		out.Number = wf.number
 	}
 	if write {
 		out.Outcome = outcomeName(outcome)
@@ -190,7 +190,7 @@ func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 		status = statusClientClosed // for the metrics: the server is not at fault
 	}
 	if wf, ok := errors.AsType[*writeFailure](err); ok {
-		body.Results = resultsJSON(wf.results)
+		body.Results = resultsJSON(wf.results, true)
 	}
 	if body.Error.RequestID == "" {
 		if id, idErr := requestID(r); idErr == nil && !id.IsZero() {

@@ -112,7 +112,7 @@ func TestEverySentinelHasItsStatus(t *testing.T) {
 }
 
 func TestBatchThatWasAppliedInPart(t *testing.T) {
-	err := failed(&cache.Error{Outcome: cache.OutcomeUnknown, Err: cache.ErrAuditUnavailable}, 0, cache.Result{}, cache.Result{Err: cache.ErrNotFound})
+	err := failed(&cache.Error{Outcome: cache.OutcomeUnknown, Err: cache.ErrAuditUnavailable}, nil, cache.Result{}, cache.Result{Err: cache.ErrNotFound})
 	if body, status := describe(err, true); status != http.StatusInternalServerError || body.Outcome != "unknown" || body.RetryAfterMS != 0 {
 		t.Errorf("the answer invites to repeat the batch: %d, %+v", status, body)
 	}

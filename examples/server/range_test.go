@@ -69,15 +69,15 @@ func TestRangesAreDeleted(t *testing.T) {
 	}
 	left("new")
 	for _, sum := range []string{`"sum":7`, ""} {
-		body := a.want(200, a.do("POST", "/api/multiput", `{"ops":[{"op":"delete_range","primary":"x"},{"op":"add","key":"x:n","delta":7}]}`, "Idempotency-Key", "once")).body
+		body := a.want(200, a.do("POST", "/api/multiput", `{"ops":[{"op":"delete_range","primary":"x","all":true},{"op":"add","key":"x:n","delta":7}]}`, "Idempotency-Key", "once")).body
 		if !strings.Contains(string(body), sum) || sum == "" && strings.Contains(string(body), "sum") || !strings.Contains(string(body), `"x:n"`) {
 			t.Errorf("%s; want the sum at first, and no wrong one afterwards", body)
 		}
 	}
 	a.want(200, a.do("POST", "/api/multiput", `{"ops":[{"op":"delete_range","primary":"list/1","prefix":"n"}]}`))
 	left()
-	for _, op := range []string{`"prefix":"a"`, `"primary":"a","encoding":"base64"`, `"primary":"a","key":"a:b"`, `"primary":"a","prefix":"a","from":"b"`, `"primary":""`, `"primary":"a","value":"x"`,
-		`"primary":"a","to":""`, `"primary":"a","prefix":""`} {
+	for _, op := range []string{`"prefix":"a"`, `"primary":"a","all":true,"encoding":"base64"`, `"primary":"a","key":"a:b"`, `"primary":"a","prefix":"a","from":"b"`, `"primary":"","all":true`, `"primary":"a","value":"x"`,
+		`"primary":"a","to":""`, `"primary":"a","prefix":""`, `"primary":"a"`, `"primary":"a","prefix":"a","all":true`} {
 		wantError(t, a.do("POST", "/api/multiput", `{"ops":[{"op":"delete_range",`+op+`}]}`), 400, "invalid", "not_applied")
 	}
 }

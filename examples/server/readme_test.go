@@ -28,6 +28,7 @@ func codeBlocks(t *testing.T, file, language string) (blocks []string) {
 const snippetHeader = `package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,7 @@ import (
 
 var opts cache.Options
 
-var _ = []any{errors.New, fmt.Print, log.Print, strconv.Itoa, time.Now, context.Background, cache.K, security.NewDevCA, synctest.Test, testing.Short}
+var _ = []any{cmp.Or[int], errors.New, fmt.Print, log.Print, strconv.Itoa, time.Now, context.Background, cache.K, security.NewDevCA, synctest.Test, testing.Short}
 
 func main() {}
 `

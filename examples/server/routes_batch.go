@@ -127,6 +127,7 @@ type opJSON struct {
 	Prefix    *string        `json:"prefix"`
 	From      *string        `json:"from"`
 	To        *string        `json:"to"`
+	All       bool           `json:"all"` // delete_range without these
 }
 
 // resultJSON is what became of one operation.
@@ -170,7 +171,7 @@ func (s *server) multiPut(w http.ResponseWriter, r *http.Request) error {
 			return nil, failed(err, numberOf(results), results...)
 		}
 		if repeated {
-			return batchJSON{Results: resultsJSON(results), Repeated: true}, nil
+			return batchJSON{Results: resultsJSON(results, false), Repeated: true}, nil
 		}
 		return batchJSON{Results: sumsJSON(ops, results)}, nil
 	})
@@ -210,8 +211,8 @@ func (o *opJSON) op(encoded bool) (op cache.Op, err error) {
 		return op, err
 	case !slices.Contains(names, o.Op):
 		return op, invalidf("op %q: want %s", o.Op, strings.Join(names, ", "))
-	case o.Primary != nil || o.Prefix != nil || o.From != nil || o.To != nil:
-		return op, invalidf("primary, prefix, from and to are for op delete_range only")
+	case o.Primary != nil || o.Prefix != nil || o.From != nil || o.To != nil || o.All:
+		return op, invalidf("primary, prefix, from, to and all are for op delete_range only")
 	case o.Op != "put" && (o.Value != nil || o.Encoding != nil || o.KeepTTL):
 		return op, invalidf("value, encoding and keep_ttl are for op put only")
 	case (o.Op == "add") != (o.Delta != nil):
@@ -288,19 +289,19 @@ func (o *opJSON) options() (opts []cache.WriteOption, err error) {
 	return opts, nil
 }
 
-// numberOf returns the number that the first add found whose sum would be out of bounds.
-func numberOf(results []cache.Result) int64 {
+// numberOf returns the number that the first add found whose sum would be out of bounds; nil if the results do not say.
+func numberOf(results []cache.Result) *int64 {
 	for _, res := range results {
 		if res.Culprit && errors.Is(res.Err, cache.ErrBounds) {
-			return res.Sum
+			return &res.Sum
 		}
 	}
-	return 0
+	return nil
 }
 
 // sumsJSON is resultsJSON with the sums of the adds among the operations.
 func sumsJSON(ops []cache.Op, results []cache.Result) []resultJSON {
-	out := resultsJSON(results)
+	out := resultsJSON(results, false)
 	asked, err := cache.DescribeOps(ops...)
 	for i := range out {
 		if err == nil && asked[i].Kind == "add" && out[i].Error == nil {
@@ -310,13 +311,17 @@ func sumsJSON(ops []cache.Op, results []cache.Result) []resultJSON {
 	return out
 }
 
-// resultsJSON returns the JSON of results.
-func resultsJSON(results []cache.Result) []resultJSON {
+// resultsJSON returns the JSON of results. Of a batch that was refused as a whole, only the culprits have their numbers.
+func resultsJSON(results []cache.Result, refused bool) []resultJSON {
 	out := make([]resultJSON, len(results))
 	for i, res := range results {
 		out[i] = resultJSON{Key: res.Key.String(), Version: uint64(res.Version), Culprit: res.Culprit}
 		if res.Err != nil {
-			body, _ := describe(failed(res.Err, res.Sum), true)
+			number := &res.Sum
+			if refused && !res.Culprit {
+				number = nil
+			}
+			body, _ := describe(failed(res.Err, number), true)
 			out[i].Error = &body
 		}
 	}

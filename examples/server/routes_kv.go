@@ -195,7 +195,7 @@ func (s *server) changeKey(w http.ResponseWriter, r *http.Request, key cache.Key
 		}
 		sum, version, err := s.storeOf(r).Add(ctx, key, *delta, opts...)
 		if err != nil {
-			return nil, failed(err, sum)
+			return nil, failed(err, &sum)
 		}
 		w.Header().Set("ETag", etag(version))
 		return sumJSON{sum, uint64(version)}, nil

@@ -169,9 +169,12 @@ func (o *opJSON) rangeOp() (cache.Op, error) {
 	if o.Primary == nil {
 		return cache.Op{}, invalidf("op delete_range needs a primary")
 	}
-	bare := opJSON{Op: o.Op, Primary: o.Primary, Prefix: o.Prefix, From: o.From, To: o.To, Encoding: o.Encoding}
+	bare := opJSON{Op: o.Op, Primary: o.Primary, Prefix: o.Prefix, From: o.From, To: o.To, All: o.All, Encoding: o.Encoding}
 	if *o != bare {
-		return cache.Op{}, invalidf("op delete_range has a primary and a prefix, or from and to, and nothing else")
+		return cache.Op{}, invalidf("op delete_range has a primary and a prefix, or from and to, or all, and nothing else")
+	}
+	if o.All == (o.Prefix != nil || o.From != nil || o.To != nil) { // JavaScript leaves out what is undefined
+		return cache.Op{}, invalidf(`say which keys to delete: a prefix, or from and to, or "all": true`)
 	}
 	text := func(s *string) string { return *cmp.Or(s, new(string)) }
 	primary, prefix, from, to := *o.Primary, text(o.Prefix), text(o.From), text(o.To)
