@@ -229,7 +229,7 @@ func (c *Cluster) confirmPolicy(ctx context.Context) {
 // catalog. If they are damaged the cluster begins without any, which grants no access; the error says that they cannot be read for now.
 func (c *Cluster) soloPolicy() ([]base.Write, error) {
 	items, err := LoadPolicy(c.cfg.Files)
-	if diskio.IsExhausted(err) {
+	if err != nil && !errors.Is(err, base.ErrCorrupt) {
 		return nil, err
 	}
 	if err != nil {

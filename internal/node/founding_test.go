@@ -1,8 +1,13 @@
 package node
 
 import (
+	"errors"
 	"fmt"
+	"strings"
+	"syscall"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
@@ -88,5 +93,29 @@ func TestWatchOutlivesTheFounding(t *testing.T) {
 		if len(r.seen) != len(r.wrote) {
 			t.Errorf("%d of %d changes were seen", len(r.seen), len(r.wrote))
 		}
+	}
+}
+
+// A node whose roles and tokens cannot be read for now founds no cluster without them.
+func TestFoundingWaitsForThePolicy(t *testing.T) {
+	if testkit.Simulate(t, TestFoundingWaitsForThePolicy) {
+		return
+	}
+	ctx, disk := t.Context(), testkit.NewCrashFS()
+	alone := openTest(t, testConfig(disk, storage.Synced))
+	if err := errors.Join(alone.PutRole(ctx, readers()), alone.Close()); err != nil {
+		t.Fatal(err)
+	}
+	cfg := memberConfig(t, newNet(t), testkit.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if strings.Contains(op.Path, "POLICY") && op.Kind == errorfs.OpOpen {
+			return syscall.EACCES
+		}
+		return nil
+	})), "a:1")
+	if n, err := Open(ctx, cfg); err == nil {
+		t.Error("the cluster was founded", n.Close())
+	}
+	if roles, err := openTest(t, memberConfig(t, newNet(t), disk, "a:1")).Roles(ctx); err != nil || len(roles) != 1 {
+		t.Errorf("%v, %v", roles, err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"time"
@@ -42,6 +43,10 @@ func (n *Node) openMember(ctx context.Context, dir *storage.Directory, engine st
 	m, release, lineage := &member{}, dir.Release, ""
 	alone := found && id.ClusterID == ""
 	if alone {
+		if _, err := cluster.LoadPolicy(dir); err != nil && !errors.Is(err, base.ErrCorrupt) { // there is no way back later
+			dir.Release()
+			return fmt.Errorf("the roles and tokens of this node cannot be read, so it founds no cluster: %w", err)
+		}
 		if n.store, err = dir.Open(engine); err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -82,4 +83,40 @@ func TestWatcherOutlivesItsDisk(t *testing.T) {
 	}
 	n.life.fence(errors.New("input/output error"))
 	testkit.Eventually(t, time.Minute, "storage_failed", told.Load)
+}
+
+// TestCursorIsDurable: a watch begins at no version that a power loss could take back, and give to another write.
+func TestCursorIsDurable(t *testing.T) {
+	t.Parallel()
+	var stalled atomic.Bool
+	resume, waits := make(chan struct{}), make(chan struct{})
+	meet := sync.OnceFunc(func() { close(waits) })
+	n := openTest(t, testConfig(testkit.Faulty(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if stalled.Load() && strings.HasSuffix(op.Path, ".log") && op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
+			meet()
+			<-resume
+		}
+		return nil
+	})), storage.Synced))
+	for range n.Watch(t.Context(), base.All(), base.ReadOptions{}) {
+		break // the history of the range has begun
+	}
+	stalled.Store(true)
+	written := make(chan base.Version)
+	go func() {
+		version, _ := n.Write(t.Context(), put(base.K("k", ""), "v"), base.RequestID{})
+		written <- version
+	}()
+	<-waits
+	short, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	defer cancel()
+	cursor := ""
+	for e := range n.Watch(short, base.All(), base.ReadOptions{}) {
+		cursor = e.Cursor()
+	}
+	close(resume)
+	version := <-written
+	if at, err := base.DecodeWatchCursor(cursor); cursor != "" && (err != nil || at.At.Version >= version) {
+		t.Errorf("a cursor at %v before the write of %v was durable: %v", at.At.Version, version, err)
+	}
 }

@@ -85,7 +85,10 @@ func (s *Service) serve(ctx context.Context, q *query, local reads.Local) (a *an
 	}
 	switch q.kind {
 	case askBegin:
-		a, err = s.begin(ctx, q, machines)
+		if a, err = s.begin(ctx, q, machines); err == nil {
+			// If a crash took back the version at which the watch begins, later writes could get lower ones.
+			err = s.cfg.Reader.Log.WaitDurable(ctx, q.shards[0], a.clock)
+		}
 	case askItems:
 		if a, err = s.items(ctx, q, machines); err == nil {
 			// If a crash took back the write for which an item was left out, no change would report that item.
