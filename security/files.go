@@ -1,6 +1,7 @@
 package security
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"sync"
@@ -15,7 +16,8 @@ const renewEvery = 30 * time.Second
 // renewed are credentials in files that may be renewed on the disk.
 type renewed struct {
 	TLS
-	reading sync.Mutex // held while the files are read
+	reading sync.Mutex  // held while the files are read
+	first   *tls.Config // whose names later ones keep to: those in between may have been a mistake, and never used
 	last    atomic.Pointer[loaded]
 }
 
@@ -25,12 +27,9 @@ type loaded struct {
 }
 
 func (f *renewed) read() error {
-	var used *tls.Config
-	if last := f.last.Load(); last != nil {
-		used = last.cfg
-	}
-	cfg, err := f.renew(used)
+	cfg, err := f.renew(f.first)
 	if err == nil {
+		f.first = cmp.Or(f.first, cfg)
 		f.last.Store(&loaded{cfg: cfg, at: time.Now()})
 	}
 	return err

@@ -32,14 +32,20 @@ func (cc *ClusterConfig) UseFiles(files security.TLS) error {
 		}
 		return r.refusal(used, next)
 	}
-	_, err = r.current()
-	return err
+	first, err := r.current()
+	if err != nil {
+		return err
+	}
+	cluster, _, _, _ := security.NodeOf(first.Certificates[0].Leaf) // see newPeers
+	r.domain = cmp.Or(cluster, cc.Name)
+	return nil
 }
 
 // renewal chooses between the credentials in use and those that the files have now.
 type renewal struct {
 	newest        func() (*tls.Config, error)
 	host          string // what other nodes dial
+	domain        string // the cluster that they want certificates to name, if these name any
 	requireNodeID bool
 	used          atomic.Pointer[tls.Config]
 }
@@ -75,6 +81,9 @@ func (r *renewal) refusal(used, next *tls.Config) error {
 	// The files are compared with those that were read before, which may have been refused here.
 	if ownCluster, own, named, _ := security.NodeOf(was); named && found && (cluster != ownCluster || node != own) {
 		return fmt.Errorf("the new certificate is of node %q of cluster %q; put the files of this node there, or restart the node if these are its files", node, cluster)
+	}
+	if found && cluster != r.domain {
+		return fmt.Errorf("the new certificate names the cluster %q, and the nodes accept only %q; have one issued for that, or restart all nodes together", cluster, r.domain)
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"net/url"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -85,8 +86,8 @@ func TestRenewalForAnotherNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	of := func(node string) *tls.Config {
-		cfg, err := signed(t, ca, time.Now(), security.NodeURI("bank", node))()
+	with := func(uris ...*url.URL) *tls.Config {
+		cfg, err := signed(t, ca, time.Now(), uris...)()
 		if err == nil {
 			cfg.Certificates[0].Leaf, err = x509.ParseCertificate(cfg.Certificates[0].Certificate[0])
 		}
@@ -95,7 +96,11 @@ func TestRenewalForAnotherNode(t *testing.T) {
 		}
 		return cfg
 	}
-	var r renewal
+	of := func(node string) *tls.Config { return with(security.NodeURI("bank", node)) }
+	r := renewal{domain: "bank"}
+	if own, other := r.refusal(with(), of("n")), r.refusal(with(), with(security.NodeURI("bank.example", "n"))); own != nil || other == nil {
+		t.Errorf("the first name, of its cluster: %v; of one that the others do not accept: %v", own, other)
+	}
 	if own, other := r.refusal(of("n"), of("n")), r.refusal(of("n"), of("m")); own != nil || other == nil {
 		t.Errorf("its own: %v; that of another node: %v", own, other)
 	}
