@@ -290,7 +290,9 @@ func (s *sources) set(name, value, from string) error {
 
 // checkKept refuses an empty variable that would turn off a safeguard of the file: templates pass on a variable that is not set as an empty one.
 func (s *sources) checkKept(name, value, at string) error {
-	guards := slices.Contains([]string{"key-file", "audit-dir", "api-tls-cert", "api-tls-key", "metrics-address"}, name)
+	guards := slices.Contains([]string{
+		"key-file", "audit-dir", "audit-key-secret", "api-tls-cert", "api-tls-key", "metrics-address", "seeds", "admin-token-file", "alert-webhook",
+	}, name)
 	if !guards || value == "" || s.from[name] != envName(name) || s.flags.Lookup(name).Value.String() != "" {
 		return nil
 	}

@@ -202,6 +202,13 @@ func TestKeyFilesAreRelativeToTheFile(t *testing.T) {
 // A variable that is not set, in a template or on a command line, turns no safeguard off.
 func TestVariableThatIsNotSet(t *testing.T) {
 	file := configIn(t, "security: {key_file: master.key, audit_directory: audit}\n")
+	for name, text := range map[string]string{
+		"CACHE_SEEDS": "cluster: {seed_nodes: [\"a:8080\"]}\n", "CACHE_AUDIT_KEY_SECRET": "security: {audit_directory: audit, audit_key_secret: secret}\n",
+	} {
+		if _, err := parseConfig([]string{"--config", configIn(t, text)}, environment(name, "")); err == nil || !strings.Contains(err.Error(), name+" is empty") {
+			t.Errorf("an empty %s: %v", name, err)
+		}
+	}
 	for _, name := range []string{"CACHE_KEY_FILE", "CACHE_AUDIT_DIR"} {
 		if _, err := parseConfig([]string{"--config", file}, environment(name, "")); err == nil || !strings.Contains(err.Error(), name+" is empty") {
 			t.Errorf("an empty %s: %v", name, err)

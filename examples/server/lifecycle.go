@@ -200,6 +200,9 @@ func (s *server) sample(ctx context.Context) {
 	}
 }
 
+// errNotRestored is an error also of a server that was told to stop: its next start, without --restore, would serve nothing.
+var errNotRestored = errors.New("not restored")
+
 // open opens the cache, which, in a cluster, may have to wait for others.
 func (s *server) open(ctx context.Context, cfg config) (*cache.Cache, error) {
 	if err := cfg.createKey(s.log); err != nil {
@@ -219,8 +222,9 @@ func (s *server) open(ctx context.Context, cfg config) (*cache.Cache, error) {
 			if _, noData := os.Stat(filepath.Join(cfg.dataDir, "IDENTITY")); noData == nil {
 				advice = "; to use the data that is there, leave out --restore"
 			}
-			return nil, fmt.Errorf("restore %s into %s: %w%s", cfg.restore, cfg.dataDir, err, advice)
+			return nil, fmt.Errorf("%s was %w into %s: %w%s", cfg.restore, errNotRestored, cfg.dataDir, err, advice)
 		}
+		s.log.Info("restored", "backup", cfg.restore)
 	}
 	var find *seeds.Finder
 	if s.clusterAddr != "" {
@@ -293,10 +297,13 @@ func (s *server) run(ctx context.Context, p ports, maxConnections int, open func
 		case <-serving.Done():
 		}
 	}
-	err = cmp.Or(context.Cause(serving), err)
+	if !errors.Is(err, errNotRestored) {
+		if err = cmp.Or(context.Cause(serving), err); ctx.Err() != nil {
+			err = nil // told to stop, perhaps before it had started
+		}
+	}
 	s.draining.Store(true)
 	if ctx.Err() != nil {
-		err = nil // told to stop, perhaps before it had started
 		s.log.Info("stopping", "delay", s.drainDelay, "drain", drainTimeout)
 		if s.opened.Load() { // load balancers have to see the 503 of /readyz before the port closes
 			select {
@@ -331,6 +338,7 @@ func (c *config) createKey(log *slog.Logger, read ...string) error {
 	file := files[0]
 	if file == "" {
 		log.Warn("--key-file begins with a comma, so encryption ends: backups are in the clear from now on, and the data after rotate-keys")
+		return nil
 	}
 	known := []string{file, filepath.Join(c.dataDir, "KEYS")}
 	for _, dir := range read {

@@ -119,6 +119,11 @@ func TestServeRestoresABackup(t *testing.T) {
 	a.want(200, a.do("POST", "/api/storage/backup", `{"path":"b"}`))
 	cfg := testConfig(t)
 	cfg.restore = filepath.Join(a.server.backups.Path(), "b")
+	stopped, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := serve(stopped, cfg, logbook.From(slog.New(slog.DiscardHandler)), func(ports) {}); !errors.Is(err, errNotRestored) {
+		t.Errorf("a restore that was interrupted: %v", err)
+	}
 	at, stop := startServe(t, cfg)
 	client := &http.Client{Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()

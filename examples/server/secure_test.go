@@ -72,3 +72,11 @@ func TestOldKeys(t *testing.T) {
 		}
 	}
 }
+
+// A server that ends encryption needs no new key, also with an empty directory.
+func TestNoKeyToEndEncryption(t *testing.T) {
+	cfg := config{keyFile: ",old.key", dataDir: t.TempDir()}
+	if err := cfg.createKey(slog.New(slog.DiscardHandler)); err != nil {
+		t.Error(err)
+	}
+}

@@ -9,6 +9,8 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -107,6 +109,9 @@ func (a *Keeper) Holds(secret string) bool {
 // ensureRole gives the role of the administrator all rights if there is no such role, or if the file is missing and the role
 // cannot give them to itself. While the file is there, the role keeps the rights that it was left with.
 func (a *Keeper) ensureRole(ctx context.Context) error {
+	if _, err := os.Stat(filepath.Dir(a.file)); err != nil { // as of a disk that is not mounted: nobody has removed the file
+		return fmt.Errorf("the token of the administrator: %w", err)
+	}
 	_, err := os.Stat(a.file)
 	unlocks := errors.Is(err, fs.ErrNotExist)
 	roles, err := a.cache.Admin().Roles(ctx)
@@ -123,6 +128,9 @@ func (a *Keeper) ensureRole(ctx context.Context) error {
 		if role.Name == Role && (!unlocks || allowed&^denied&cache.MaySecure != 0) {
 			return nil
 		}
+	}
+	if slices.ContainsFunc(roles, func(role cache.Role) bool { return role.Name == Role }) {
+		a.log.Warn("the file of the token is missing, so the role of the administrator gets all its rights again", "file", a.file)
 	}
 	all := cache.MayRead | cache.MayWrite | cache.MayOperate | cache.MaySecure | cache.MayAudit
 	return a.cache.Admin().PutRole(ctx, cache.Role{Name: Role, Rules: []cache.Rule{{Range: cache.All(), Allow: all}}})

@@ -48,6 +48,13 @@ func TestAdminRoleStaysAsItIs(t *testing.T) {
 	if rights(cache.MayRead) != all {
 		t.Error("all are locked out")
 	}
+	if err := c.Admin().PutRole(t.Context(), cache.Role{Name: Role}); err != nil {
+		t.Fatal(err)
+	}
+	New(c, filepath.Join(t.TempDir(), "not mounted", "admin.token"), slog.New(slog.DiscardHandler)).First(t.Context())
+	if roles, err := c.Admin().Roles(t.Context()); err != nil || len(roles[0].Rules) != 0 {
+		t.Errorf("after a start without the disk of the token: %v, %v", roles, err)
+	}
 }
 
 // TestAdminTokenComesBack: the owner of the directory gets a new token by removing the file.

@@ -169,7 +169,7 @@ func (f *Finder) peers() (peers []string) {
 var errItself = errors.New("it leads to several servers, and this time to this one itself")
 
 // leadsElsewhere reports whether the host of an address, which leads to this server, has other IP addresses than those of
-// this machine.
+// this machine, or may have: a server that takes itself for the only one founds a cluster.
 func leadsElsewhere(ctx context.Context, address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
@@ -177,10 +177,10 @@ func leadsElsewhere(ctx context.Context, address string) bool {
 	}
 	ips, err := net.DefaultResolver.LookupIPAddr(ctx, host)
 	if err != nil || len(ips) < 2 {
-		return false
+		return err != nil
 	}
 	own, err := net.InterfaceAddrs()
-	return err == nil && slices.ContainsFunc(ips, func(ip net.IPAddr) bool {
+	return err != nil || slices.ContainsFunc(ips, func(ip net.IPAddr) bool {
 		return !ip.IP.IsLoopback() && !slices.ContainsFunc(own, func(a net.Addr) bool {
 			n, ok := a.(*net.IPNet)
 			return ok && n.IP.Equal(ip.IP)

@@ -36,6 +36,9 @@ func TestSeeds(t *testing.T) {
 	if leadsElsewhere(t.Context(), "localhost:1") || leadsElsewhere(t.Context(), "127.0.0.1:1") {
 		t.Error("this machine is taken for several")
 	}
+	if !leadsElsewhere(t.Context(), "no..name:1") { // which fails without a question to a name server
+		t.Error("a name that cannot be looked up is taken for this machine alone")
+	}
 	ctx := testkit.Context(t)
 	me, other := Address{Address: "m:1", Run: "me"}, Address{Address: "o:1", Run: "other"}
 	serving := Address{Address: "o:1", Run: "other", Serving: true}
