@@ -143,6 +143,7 @@ func (n *Node) compactLogs() {
 	for {
 		select {
 		case <-ticker.C:
+			n.recordStarts()
 			c.check()
 		case <-n.ctx.Done():
 			return

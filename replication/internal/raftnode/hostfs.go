@@ -53,6 +53,7 @@ type hostFS struct {
 	inner vfs.FS
 	root  string
 	guard *diskio.Guard
+	flush func() error // makes durable what the state machines have applied; may be nil
 
 	mu      sync.Mutex        // protects what follows
 	renamed map[string]string // new name -> old name of files that could not be renamed any more
@@ -279,6 +280,12 @@ func (f *hostFS) RemoveAll(name string) error {
 // Rename implements vfs.FS of dragonboat.
 func (f *hostFS) Rename(oldname, newname string) error {
 	from, to := f.path(oldname), f.path(newname)
+	// dragonboat empties the file of a copy also if it has not installed it, as the replica had applied all of it. The log is gone by then.
+	if f.flush != nil && strings.HasSuffix(from, ".shrunk") {
+		if err := f.flush(); err != nil {
+			f.guard.Fence.Trip(err) // so the file stays
+		}
+	}
 	done, err := f.change("rename", to, func() error { return f.inner.Rename(from, to) })
 	if !done && err == nil {
 		f.mu.Lock()

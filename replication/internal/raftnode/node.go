@@ -81,6 +81,7 @@ type Node struct {
 	// See PrioritizeSnapshots. copyingAt is when replicas were being copied last, in Unix nanoseconds.
 	underReplicated atomic.Bool
 	copyingAt       atomic.Int64
+	unrecorded      unrecorded
 	stateMachines   sync.Map // ReplicaID -> *StateMachine, of each replica that was started
 	memberships     sync.Map // ReplicaID -> *dragonboat.Membership, after the last change that readMembers saw
 	stop            chan struct{}
@@ -212,6 +213,7 @@ func (n *Node) open() (err error) {
 	n.removeFlags()
 	n.removeUnfinishedSnapshots()
 	n.files = newHostFS(n.cfg.FS, n.filesDir(), n.fence)
+	n.files.flush = n.cfg.Store.Sync
 	hc := config.NodeHostConfig{
 		NodeHostDir:    n.filesDir(),
 		NodeHostID:     hostID(n.cfg.Node),

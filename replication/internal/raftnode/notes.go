@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
@@ -33,8 +36,8 @@ func (n *Node) hasNote(kind string, r ReplicaID) (bool, error) {
 	return err == nil, diskio.Typed("read the record of a replica", err)
 }
 
-// writeNote writes a file. A failure is logged: the next start, or the next panic, tries again.
-func (n *Node) writeNote(kind string, r ReplicaID, text string) {
+// writeNote writes a file, and reports whether it has. A failure is logged: the next start, or the next panic, tries again.
+func (n *Node) writeNote(kind string, r ReplicaID, text string) bool {
 	path := n.notePath(kind, r)
 	dir := n.cfg.FS.PathDir(path)
 	err := diskio.MakeDir(n.cfg.FS, dir)
@@ -44,6 +47,7 @@ func (n *Node) writeNote(kind string, r ReplicaID, text string) {
 	if err = errors.Join(err, diskio.SyncDir(n.cfg.FS, dir)); err != nil {
 		n.cfg.Logger.Error("a replica cannot be recorded as "+kind, "group", r.Group, "replica", r.Replica, "error", err)
 	}
+	return err == nil
 }
 
 func (n *Node) writeFile(path, text string) error {
@@ -83,9 +87,41 @@ func (n *Node) checkNotes(r ReplicaID, hasLog bool) error {
 
 // recordStart records that a replica has a log.
 func (n *Node) recordStart(r ReplicaID) {
-	if started, _ := n.hasNote(startedNote, r); !started {
-		n.writeNote(startedNote, r, "")
+	if started, _ := n.hasNote(startedNote, r); started || n.writeNote(startedNote, r, "") {
+		return
 	}
+	n.unrecorded.mu.Lock()
+	defer n.unrecorded.mu.Unlock()
+	n.unrecorded.replicas = append(n.unrecorded.replicas, r)
+}
+
+// recordPause is between two attempts to record a start.
+const recordPause = 10 * time.Second
+
+// unrecorded has the replicas whose start could not be recorded. Without its log such a one would be taken for new, and its data deleted.
+type unrecorded struct {
+	mu       sync.Mutex // protects the fields below, and is held while their notes are written
+	replicas []ReplicaID
+	tried    time.Time
+}
+
+// recordStarts tries again what recordStart has failed to do.
+func (n *Node) recordStarts() {
+	u := &n.unrecorded
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if len(u.replicas) > 0 && time.Since(u.tried) >= recordPause {
+		u.replicas, u.tried = slices.DeleteFunc(u.replicas, func(r ReplicaID) bool { return n.writeNote(startedNote, r, "") }), time.Now()
+	}
+}
+
+// forgetStart takes recordStart back.
+func (n *Node) forgetStart(r ReplicaID) error {
+	u := &n.unrecorded
+	u.mu.Lock()
+	u.replicas = slices.DeleteFunc(u.replicas, func(other ReplicaID) bool { return other == r })
+	u.mu.Unlock()
+	return n.removeNote(startedNote, r)
 }
 
 // IsDamaged reports whether a replica that was started is damaged. This is known before OnDamage is called.
