@@ -11,23 +11,28 @@ import (
 	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/cluster/internal/membership"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/wire"
 )
 
-// loadCatalog reads the catalog that this node has seen last. It only tells which nodes to ask, so
-// a damaged file does no harm.
-func (c *Cluster) loadCatalog() {
+// loadCatalog reads the catalog that this node has seen last. The others have it too, so the node does without a
+// damaged file. It does not without a sound one, which tells an older catalog from a newer one.
+func (c *Cluster) loadCatalog() error {
 	state, err := membership.LoadFile(c.cfg.Files, catalogFile, catalog.Decode)
+	if diskio.IsUnreadable(err) {
+		return err
+	}
 	if err != nil {
 		c.cfg.Logger.Warn("the saved catalog cannot be read", "error", err)
 		c.catalogDamaged = true
 	}
 	if state == nil || !c.isOurs(state) {
 		c.catalogLost = true
-		return
+		return nil
 	}
 	c.catalog.Update(state)
 	c.savedEpoch = state.Epoch()
+	return nil
 }
 
 // wakeRefresh makes refreshLoop look for a newer catalog now.

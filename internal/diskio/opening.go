@@ -61,10 +61,15 @@ func (g *GuardFS) OpenEngine(c EngineConfig) (db *pebble.DB, err error) {
 	return db, openError(c.Log.Name, err)
 }
 
+// IsUnreadable reports whether the operating system has refused or failed to read a file. That may pass, and says neither
+// that the file is absent nor that it is damaged.
+func IsUnreadable(err error) bool {
+	return errors.Is(err, fs.ErrPermission) || errors.As(err, new(syscall.Errno)) && !errors.Is(err, fs.ErrNotExist)
+}
+
 // openError types the error of opening an engine. What is no error of the operating system is
 // corruption; the engine does not mark all of it as such.
 func openError(name string, err error) error {
-	var errno syscall.Errno
 	switch {
 	case err == nil:
 		return nil
@@ -72,7 +77,7 @@ func openError(name string, err error) error {
 		return err
 	case errors.Is(err, pebble.ErrDBDoesNotExist), errors.Is(err, pebble.ErrDBNotPristine):
 		return fmt.Errorf("%w: files of the %s are missing: %w", base.ErrCorrupt, name, err)
-	case errors.Is(err, fs.ErrPermission), errors.As(err, &errno) && !errors.Is(err, fs.ErrNotExist):
+	case IsUnreadable(err):
 		return Typed("open the "+name, err)
 	case strings.Contains(err.Error(), "unknown format major version"):
 		return fmt.Errorf("%w: a newer version has written the files of the %s: %w", base.ErrInvalid, name, err)

@@ -173,7 +173,7 @@ func CheckSeal(fsys vfs.FS, dir, data string) error {
 		return Typed("read "+SealFile, err)
 	}
 	name, err := atomicfs.ReadMarker(fsys, data, "manifest")
-	if IsExhausted(err) {
+	if IsUnreadable(err) {
 		return Typed("find the manifest", err)
 	}
 	number, known := manifestNumber(name)

@@ -50,7 +50,7 @@ func ReadTwice(fsys vfs.FS, path string, limit int64, check func([]byte) error) 
 		return Twice{Data: data, Copy: again}, nil
 	case IsExhausted(fault):
 		return Twice{}, fault
-	case IsExhausted(err):
+	case IsExhausted(err), IsUnreadable(err) && !IsUnreadable(fault) && !errors.Is(fault, base.ErrInvalid): // the copy may be sound
 		return Twice{}, err
 	case errors.Is(fault, base.ErrCorrupt) && errors.Is(err, base.ErrCorrupt):
 		return Twice{}, fmt.Errorf("%w; its copy is damaged too: restore a backup, or start a node of a cluster with an empty directory", fault)

@@ -109,6 +109,9 @@ func (n *Node) saveEvents() {
 	}
 	if err := n.store.Files().Save(eventsFile, list); err != nil {
 		n.cfg.Logger.Warn("the latest events cannot be saved", "error", err)
+		n.events.mu.Lock()
+		n.events.fresh = true
+		n.events.mu.Unlock()
 	}
 }
 

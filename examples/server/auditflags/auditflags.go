@@ -61,7 +61,10 @@ func (a *Config) Options(log *slog.Logger) (cache.AuditOptions, error) {
 	}
 	secret, err := os.ReadFile(a.keySecret)
 	if errors.Is(err, fs.ErrNotExist) {
-		files, _ := os.ReadDir(a.Dir) // a directory that cannot be read is told by the audit
+		files, unlisted := os.ReadDir(a.Dir)
+		if unlisted != nil && !errors.Is(unlisted, fs.ErrNotExist) {
+			return out, fmt.Errorf("--audit-key-secret: %s is missing, and there may be records already: %w", a.keySecret, unlisted)
+		}
 		if slices.ContainsFunc(files, func(f fs.DirEntry) bool { return strings.HasPrefix(f.Name(), "audit-") }) {
 			return out, fmt.Errorf("--audit-key-secret: %s is missing, but %s has records already; bring the file back or, if there never was one, make it: openssl rand -out %s 32",
 				a.keySecret, a.Dir, a.keySecret)

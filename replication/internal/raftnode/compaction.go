@@ -143,7 +143,7 @@ func (n *Node) compactLogs() {
 	for {
 		select {
 		case <-ticker.C:
-			n.recordStarts()
+			n.recordAgain()
 			c.check()
 		case <-n.ctx.Done():
 			return

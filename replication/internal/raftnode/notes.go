@@ -36,7 +36,7 @@ func (n *Node) hasNote(kind string, r ReplicaID) (bool, error) {
 	return err == nil, diskio.Typed("read the record of a replica", err)
 }
 
-// writeNote writes a file, and reports whether it has. A failure is logged: the next start, or the next panic, tries again.
+// writeNote writes a file, and reports whether it has. A failure is logged.
 func (n *Node) writeNote(kind string, r ReplicaID, text string) bool {
 	path := n.notePath(kind, r)
 	dir := n.cfg.FS.PathDir(path)
@@ -63,6 +63,10 @@ func (n *Node) writeFile(path, text string) error {
 }
 
 func (n *Node) removeNote(kind string, r ReplicaID) error {
+	u := &n.unrecorded
+	u.mu.Lock()
+	u.notes = slices.DeleteFunc(u.notes, func(one note) bool { return one.kind == kind && one.replica == r })
+	u.mu.Unlock()
 	if err := n.cfg.FS.Remove(n.notePath(kind, r)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -87,41 +91,47 @@ func (n *Node) checkNotes(r ReplicaID, hasLog bool) error {
 
 // recordStart records that a replica has a log.
 func (n *Node) recordStart(r ReplicaID) {
-	if started, _ := n.hasNote(startedNote, r); started || n.writeNote(startedNote, r, "") {
+	if started, _ := n.hasNote(startedNote, r); !started {
+		n.record(note{startedNote, r, ""})
+	}
+}
+
+// recordPause is between two attempts to write a note.
+const recordPause = 10 * time.Second
+
+// note is a file that is to be written.
+type note struct {
+	kind    string
+	replica ReplicaID
+	text    string
+}
+
+// unrecorded has the notes that could not be written. Without them a replica that has lost its log would be taken for new, and
+// a damaged one for sound.
+type unrecorded struct {
+	mu    sync.Mutex // protects the fields below, and is held while the notes are written again
+	notes []note
+	tried time.Time
+}
+
+// record writes a note, now or later.
+func (n *Node) record(one note) {
+	if n.writeNote(one.kind, one.replica, one.text) {
 		return
 	}
 	n.unrecorded.mu.Lock()
 	defer n.unrecorded.mu.Unlock()
-	n.unrecorded.replicas = append(n.unrecorded.replicas, r)
+	n.unrecorded.notes = append(n.unrecorded.notes, one)
 }
 
-// recordPause is between two attempts to record a start.
-const recordPause = 10 * time.Second
-
-// unrecorded has the replicas whose start could not be recorded. Without its log such a one would be taken for new, and its data deleted.
-type unrecorded struct {
-	mu       sync.Mutex // protects the fields below, and is held while their notes are written
-	replicas []ReplicaID
-	tried    time.Time
-}
-
-// recordStarts tries again what recordStart has failed to do.
-func (n *Node) recordStarts() {
+// recordAgain tries again what record has failed to do.
+func (n *Node) recordAgain() {
 	u := &n.unrecorded
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if len(u.replicas) > 0 && time.Since(u.tried) >= recordPause {
-		u.replicas, u.tried = slices.DeleteFunc(u.replicas, func(r ReplicaID) bool { return n.writeNote(startedNote, r, "") }), time.Now()
+	if len(u.notes) > 0 && time.Since(u.tried) >= recordPause {
+		u.notes, u.tried = slices.DeleteFunc(u.notes, func(one note) bool { return n.writeNote(one.kind, one.replica, one.text) }), time.Now()
 	}
-}
-
-// forgetStart takes recordStart back.
-func (n *Node) forgetStart(r ReplicaID) error {
-	u := &n.unrecorded
-	u.mu.Lock()
-	u.replicas = slices.DeleteFunc(u.replicas, func(other ReplicaID) bool { return other == r })
-	u.mu.Unlock()
-	return n.removeNote(startedNote, r)
 }
 
 // IsDamaged reports whether a replica that was started is damaged. This is known before OnDamage is called.
@@ -142,7 +152,7 @@ func (n *Node) onDamaged(group, replica uint64, cause error) {
 	cause = fmt.Errorf("replica %d of group %d: %w", r.Replica, r.Group, cause)
 	n.calls.Go(func() {
 		n.cfg.Logger.Error("a replica is damaged and is stopped", "error", cause)
-		n.writeNote(damagedNote, r, cause.Error())
+		n.record(note{damagedNote, r, cause.Error()})
 		if err := n.raft.StopReplica(group, replica); err != nil {
 			n.cfg.Logger.Warn("a damaged replica was not running", "group", r.Group, "replica", replica, "error", err)
 		}

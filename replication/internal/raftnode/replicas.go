@@ -209,7 +209,7 @@ func (n *Node) removeReplica(ctx context.Context, r ReplicaID) (err error) {
 	if err != nil && !errors.Is(err, dragonboat.ErrShardNotFound) {
 		return err
 	}
-	if err := n.forgetStart(r); err != nil {
+	if err := n.removeNote(startedNote, r); err != nil {
 		return err
 	}
 	if err := n.raft.SyncRemoveData(ctx, RaftID(r.Group), r.Replica); err != nil {

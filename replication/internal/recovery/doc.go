@@ -26,7 +26,7 @@
 //
 // A node that resumes by itself, because the coordinator is slow or has died, reports that, and the
 // snapshot is repeated. All nodes that may serve have to take part. A node that cannot be reached
-// fails the snapshot, unless gossip counts it as failed; so does a shard whose leader, as the other
+// fails the snapshot, unless gossip counts it as failed and it does not answer afterwards either; so does a shard whose leader, as the other
 // nodes know it, does not take part.
 //
 // A replica that installs a raft snapshot while it is paused shows nothing that is missing here: the
