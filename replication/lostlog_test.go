@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"sync/atomic"
@@ -92,4 +93,67 @@ func TestStartIsRecordedLater(t *testing.T) {
 	if kept, _ := c.nodes[1].store.HasShard(0); !once.Load() || !errors.Is(err, base.ErrCorrupt) || !kept {
 		t.Errorf("the start gives %v; the data are kept: %v", err, kept)
 	}
+}
+
+// A replica whose newest snapshot is a copy, long installed and shrunk, starts while the store has no room for a flush.
+func TestStartAfterACopyWithoutRoom(t *testing.T) {
+	if testkit.Simulate(t, TestStartAfterACopyWithoutRoom) {
+		return
+	}
+	c, ctx, disk := newCluster(t, 3), testkit.Context(t), vfs.NewCrashableMem()
+	c.nodes[2].fs = disk
+	c.startAll()
+	c.stop(2)
+	put := func(s base.ShardID, i int) {
+		if err := c.do(ctx, s, func(h *Host) error {
+			_, err := h.Write(ctx, &base.Write{Key: keyOn(h, s, i), Value: []byte("v")}, base.RequestID{})
+			return err
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for i := range 10 {
+		put(1, i)
+	}
+	for i := range 2 {
+		if err := c.hostOf(i).raft.engine.CompactLog(ctx, base.ShardID(1).OwnGroup(), 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	time.Sleep(time.Second)
+	c.start(2)
+	c.startReplicas(2, onAll)
+	c.waitCurrent(2)
+	time.Sleep(10 * time.Second)
+	put(0, 1) // to be replayed
+	time.Sleep(2 * time.Second)
+	crashed := disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: testkit.Rand(t)})
+	c.stop(2)
+	var full atomic.Bool
+	c.nodes[2].fs = testkit.Faulty(crashed, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if full.Load() && op.Kind == errorfs.OpFileWrite && strings.HasPrefix(op.Path, "/data") && strings.HasSuffix(op.Path, ".sst") {
+			return syscall.ENOSPC
+		}
+		return nil
+	}))
+	c.start(2)
+	full.Store(true)
+	for s := range base.ShardID(2) {
+		if err := c.hostOf(2).StartReplica(ctx, ReplicaSpec{Group: s.OwnGroup(), Replica: 3, Founders: c.founders()}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Second)
+	}
+	c.stop(0) // now the vote of node 2 is needed
+	time.Sleep(time.Minute)
+	for s := range base.ShardID(2) {
+		call, end := context.WithTimeout(ctx, 10*time.Second)
+		_, err := c.hostOf(1).Get(call, s, keyOn(c.hostOf(1), s, 1), base.ReadOptions{})
+		end()
+		if err != nil {
+			t.Errorf("shard %d: %v", s, err)
+		}
+	}
+	full.Store(false)
+	time.Sleep(10 * time.Second)
 }

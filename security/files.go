@@ -1,7 +1,6 @@
 package security
 
 import (
-	"cmp"
 	"crypto/tls"
 	"fmt"
 	"sync"
@@ -16,8 +15,7 @@ const renewEvery = 30 * time.Second
 // renewed are credentials in files that may be renewed on the disk.
 type renewed struct {
 	TLS
-	reading sync.Mutex  // held while the files are read
-	first   *tls.Config // whose names later ones keep to: those in between may have been a mistake, and never used
+	reading sync.Mutex // held while the files are read
 	last    atomic.Pointer[loaded]
 }
 
@@ -27,9 +25,12 @@ type loaded struct {
 }
 
 func (f *renewed) read() error {
-	cfg, err := f.renew(f.first)
+	var used *tls.Config
+	if last := f.last.Load(); last != nil {
+		used = last.cfg
+	}
+	cfg, err := f.renew(used)
 	if err == nil {
-		f.first = cmp.Or(f.first, cfg)
 		f.last.Store(&loaded{cfg: cfg, at: time.Now()})
 	}
 	return err

@@ -74,7 +74,10 @@ func (r *renewal) refusal(used, next *tls.Config) error {
 	if was.VerifyHostname(r.host) == nil && is.VerifyHostname(r.host) != nil {
 		return fmt.Errorf("the new certificate does not name %s, which other nodes dial", r.host)
 	}
-	cluster, node, found, _ := security.NodeOf(is)
+	cluster, node, found, err := security.NodeOf(is)
+	if err != nil {
+		return err
+	}
 	if r.requireNodeID && !found {
 		return errors.New("the new certificate names no node, and RequireNodeID is set")
 	}

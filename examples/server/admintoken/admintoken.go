@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -109,9 +108,6 @@ func (a *Keeper) Holds(secret string) bool {
 // ensureRole gives the role of the administrator all rights if there is no such role, or if the file is missing and the role
 // cannot give them to itself. While the file is there, the role keeps the rights that it was left with.
 func (a *Keeper) ensureRole(ctx context.Context) error {
-	if _, err := os.Stat(filepath.Dir(a.file)); err != nil { // as of a disk that is not mounted: nobody has removed the file
-		return fmt.Errorf("the token of the administrator: %w", err)
-	}
 	_, err := os.Stat(a.file)
 	unlocks := errors.Is(err, fs.ErrNotExist)
 	roles, err := a.cache.Admin().Roles(ctx)
@@ -138,6 +134,11 @@ func (a *Keeper) ensureRole(ctx context.Context) error {
 
 // renew makes a new token. The old one stays valid until it expires.
 func (a *Keeper) renew(ctx context.Context) error {
+	// Where no file can be made, as on a disk that is not mounted, nobody has removed one to unlock the role.
+	next := a.file + ".new"
+	if err := probe(next); err != nil {
+		return fmt.Errorf("the token of the administrator: %w", err)
+	}
 	if err := a.ensureRole(ctx); err != nil {
 		return err
 	}
@@ -145,11 +146,7 @@ func (a *Keeper) renew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	next := a.file + ".new"
-	if err = os.Remove(next); err == nil || errors.Is(err, fs.ErrNotExist) {
-		err = os.WriteFile(next, []byte(secret+"\n"), 0o600)
-	}
-	if err == nil {
+	if err = os.WriteFile(next, []byte(secret+"\n"), 0o600); err == nil {
 		err = os.Rename(next, a.file)
 	}
 	if err != nil {
@@ -158,4 +155,15 @@ func (a *Keeper) renew(ctx context.Context) error {
 	a.renewed = time.Now()
 	a.log.Info("a new token for the administrator", "file", a.file, "id", token.ID, "expires", token.Expires)
 	return nil
+}
+
+// probe returns why no file can be made at a path, and leaves none there.
+func probe(path string) error {
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		return err
+	}
+	return os.Remove(path)
 }

@@ -166,7 +166,7 @@ func (f *Finder) peers() (peers []string) {
 }
 
 // errItself says that the name of several servers has led to this one, which is not what it stands for.
-var errItself = errors.New("it leads to several servers, and this time to this one itself")
+var errItself = errors.New("it leads to this server itself, and to others too, or its name cannot be looked up again")
 
 // leadsElsewhere reports whether the host of an address, which leads to this server, has other IP addresses than those of
 // this machine, or may have: a server that takes itself for the only one founds a cluster.
@@ -194,10 +194,10 @@ func (f *Finder) askUntilAnswered(ctx context.Context, seed, own string) Address
 	for {
 		asking, cancel := context.WithTimeout(ctx, seedTimeout)
 		a, err := f.ask(asking, seed)
-		if err == nil && a.Run == own && f.shared(asking, seed) {
+		cancel()
+		if err == nil && a.Run == own && f.shared(ctx, seed) { // a slow name server needs time of its own
 			err = errItself
 		}
-		cancel()
 		if err == nil {
 			return a
 		}

@@ -277,11 +277,17 @@ func (f *hostFS) RemoveAll(name string) error {
 	return err
 }
 
+// isEmptied reports whether the file of a copy has no data any more. dragonboat empties it again at each start, also on a full disk.
+func (f *hostFS) isEmptied(path string) bool {
+	info, err := f.inner.Stat(path)
+	return err == nil && info.Size() <= emptySnapshotBytes
+}
+
 // Rename implements vfs.FS of dragonboat.
 func (f *hostFS) Rename(oldname, newname string) error {
 	from, to := f.path(oldname), f.path(newname)
 	// dragonboat empties the file of a copy also if it has not installed it, as the replica had applied all of it. The log is gone by then.
-	if f.flush != nil && strings.HasSuffix(from, ".shrunk") {
+	if f.flush != nil && strings.HasSuffix(from, ".shrunk") && !f.isEmptied(to) {
 		if err := f.flush(); err != nil {
 			f.guard.Fence.Trip(err) // so the file stays
 		}
