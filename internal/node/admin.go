@@ -102,7 +102,7 @@ func (n *Node) statsWith(p *metrics.Parts) base.Stats {
 	waiting, refused := n.host.InFlight()
 	stats := base.Stats{
 		Node: n.id, Uptime: n.cfg.Clock().Sub(n.opened), Shards: n.host.NumShards(),
-		Storage: n.store.Stats(), InFlight: waiting, Refused: refused, Backup: n.backups.stats(),
+		Storage: n.store.Stats(), InFlight: waiting, Refused: refused, Backup: n.backups.Stats(),
 	}
 	all := n.host.DiskBytes()
 	stats.Storage.RaftLogBytes, stats.Storage.DiskBytes = max(0, all-stats.Storage.DiskBytes), all
@@ -240,9 +240,9 @@ func (n *Node) Compact(ctx context.Context, progress func(base.Progress)) error 
 func (n *Node) Backup(ctx context.Context, dir string, roles bool, progress func(base.Progress)) error {
 	made, err := n.makeBackup(ctx, dir, roles, progress)
 	if n.cfg.Backup.Every == 0 {
-		n.backups.set(dir, made)
+		n.backups.Set(dir, made)
 	} else if err == nil && (roles || !n.cfg.Backup.Roles) {
-		n.backups.setUnverified(dir, made)
+		n.backups.SetUnverified(dir, made)
 	}
 	return err
 }
@@ -274,7 +274,7 @@ func (n *Node) backup(ctx context.Context, dir string, roles bool, progress func
 		return err
 	}
 	// Such a backup counts among those that a schedule keeps, so older ones would be removed for it.
-	if name := filepath.Base(resolved(dir)); backups.Scheduled(name) && n.mayManage("removebackup") != nil {
+	if name := filepath.Base(backups.Resolved(dir)); backups.Scheduled(name) && n.mayManage("removebackup") != nil {
 		return fmt.Errorf("%w: names like %s are for the backups of a schedule; take another", base.ErrInvalid, name)
 	}
 	keys, lacking := n.backupKeys(ctx)
@@ -429,7 +429,7 @@ func (n *Node) VerifyBackup(ctx context.Context, dir string) error {
 		err := storage.VerifyBackup(ctx, n.cfg.Storage.Keys, dir)
 		n.noteVerified(dir, err)
 		if err == nil {
-			n.backups.set(dir, n.backups.unverifiedIn(dir))
+			n.backups.Set(dir, n.backups.UnverifiedIn(dir))
 		} else if errors.Is(err, base.ErrCorrupt) {
 			n.forgetBackup(ctx, dir)
 		}

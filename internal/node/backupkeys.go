@@ -157,7 +157,7 @@ func (n *Node) RekeyBackup(ctx context.Context, dir string) error {
 		if err != nil {
 			return err
 		}
-		if n.markLacking(dir, lacking); n.backups.isNewest(dir) {
+		if n.markLacking(dir, lacking); n.backups.IsNewest(dir) {
 			n.noteLacking(dir, lacking)
 		}
 		return nil
@@ -187,17 +187,14 @@ func (n *Node) markLacking(dir string, lacking map[string]string) {
 
 // noteLacking notes whose master keys do not open the newest backup.
 func (n *Node) noteLacking(dir string, lacking map[string]string) {
-	dir = resolved(dir)
-	n.backups.mu.Lock()
-	n.backups.newest, n.backups.lacking = dir, lacking
-	n.backups.mu.Unlock()
+	n.backups.SetNewest(dir, lacking)
 	n.lookBackupKeys()
 }
 
 // lookBackupKeys tells of members whose master keys do not open the newest backup that this node has made, or has found
 // where it makes its own.
 func (n *Node) lookBackupKeys() {
-	dir, lacking := n.backups.lackingKeys()
+	dir, lacking := n.backups.LackingKeys()
 	if n.member != nil && len(lacking) > 0 {
 		members := n.member.cluster.Members()
 		maps.DeleteFunc(lacking, func(node, _ string) bool { return !slices.Contains(members, node) })
@@ -213,7 +210,7 @@ func (n *Node) lookBackupKeys() {
 // checkBackupKey finds out whether the master key of this node opens a backup that it has found. Of one that it has made it
 // also recalls the others.
 func (n *Node) checkBackupKey(ctx context.Context, dir, maker string) {
-	if n.backups.isNewest(dir) {
+	if n.backups.IsNewest(dir) {
 		return
 	}
 	err := storage.OpenBackup(ctx, n.cfg.Storage.Keys, dir)

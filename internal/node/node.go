@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/diskio"
@@ -43,7 +44,7 @@ type core struct {
 	rules    policies
 	uses     tokenUses
 	audit    *audit.Log // nil: off
-	backups  backupState
+	backups  backups.State
 	// recipient is how other nodes have the master key of this one open their backups; nil until it is made.
 	recipient atomic.Pointer[backupKey]
 	// certificateExpired is set by lookCertificate while other nodes refuse new connections of this node.

@@ -16,7 +16,7 @@ func apart(data, backup string) error {
 	if data == "" || backup == "" {
 		return nil
 	}
-	d, b := resolved(data), resolved(backup)
+	d, b := backups.Resolved(data), backups.Resolved(backup)
 	switch {
 	case d == b:
 		return fmt.Errorf("%w: %s cannot be a data directory and a backup; name another directory", base.ErrInvalid, data)
@@ -30,30 +30,12 @@ func apart(data, backup string) error {
 
 // notInABackup refuses a place for a backup inside of another one, which could not be restored then.
 func notInABackup(dir string) error {
-	for at := resolved(dir); at != filepath.Dir(at); {
+	for at := backups.Resolved(dir); at != filepath.Dir(at); {
 		if at = filepath.Dir(at); backups.Shards(at) > 0 {
 			return fmt.Errorf("%w: %s lies in the backup %s; name a directory outside of it", base.ErrInvalid, dir, at)
 		}
 	}
 	return nil
-}
-
-// resolved returns the absolute path without links, as far as there is anything yet.
-func resolved(path string) string {
-	abs, err := filepath.Abs(path)
-	if err != nil {
-		return filepath.Clean(path)
-	}
-	for rest := ""; ; {
-		if real, err := filepath.EvalSymlinks(abs); err == nil {
-			return filepath.Join(real, rest)
-		}
-		parent := filepath.Dir(abs)
-		if parent == abs {
-			return filepath.Join(abs, rest)
-		}
-		abs, rest = parent, filepath.Join(filepath.Base(abs), rest)
-	}
 }
 
 // Inside reports whether an absolute path is dir or below it.

@@ -87,7 +87,7 @@ func (n *Node) answerReport(ctx context.Context, text []byte) ([]byte, error) {
 		return n.answerBackupKey()
 	}
 	if q.LostBackup != "" {
-		n.backups.forget(q.LostBackup)
+		n.backups.Forget(q.LostBackup)
 		return []byte("{}"), nil
 	}
 	core := &Node{core: n.core} // the one who asked knows what its caller may see

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/distributedcache/cache/internal/backups"
@@ -55,7 +53,7 @@ func (n *Node) checkBackupPlace(ctx context.Context) error {
 // backupPlace returns why no backups can be made in a directory. A disk that had some, or that fails for now, is no
 // reason not to serve.
 func backupPlace(data, dir string) error {
-	if data != "" && Inside(resolved(dir), resolved(data)) {
+	if data != "" && Inside(backups.Resolved(dir), backups.Resolved(data)) {
 		return fmt.Errorf("%w: Backup.Dir %s lies in the data directory %s, whose loss would take the backups along; name a directory outside of it", base.ErrInvalid, dir, data)
 	}
 	err := backups.CheckPlace(dir)
@@ -68,118 +66,11 @@ func backupPlace(data, dir string) error {
 	return err
 }
 
-// backupState is what this node knows of its backups. Directories are resolved, since each has many names; as their disk may hang,
-// that is done without the lock.
-type backupState struct {
-	mu      sync.Mutex // protects the fields below
-	last    base.BackupStats
-	lastDir string    // has last
-	ofAll   time.Time // the last one of the whole cluster that is known
-	doubted bool      // ofAll may be of a backup that is lost
-	makes   bool      // this node led the catalog when it looked last
-	// newest is the directory of the newest backup that is known here, and lacking the nodes whose master keys do not
-	// open it, with the reason.
-	newest  string
-	lacking map[string]string
-	// unverified is the last backup by hand of a node with a schedule, and unverifiedDir its directory.
-	unverified    base.BackupStats
-	unverifiedDir string
-}
-
-func (s *backupState) setUnverified(dir string, made base.BackupStats) {
-	dir = resolved(dir)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.unverifiedDir, s.unverified = dir, made
-}
-
-// unverifiedIn returns the last backup by hand if it is in dir, else zero.
-func (s *backupState) unverifiedIn(dir string) base.BackupStats {
-	dir = resolved(dir)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.unverifiedDir != dir {
-		return base.BackupStats{}
-	}
-	return s.unverified
-}
-
-func (s *backupState) isNewest(dir string) bool {
-	dir = resolved(dir)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.newest == dir
-}
-
-func (s *backupState) lackingKeys() (dir string, lacking map[string]string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.newest, maps.Clone(s.lacking)
-}
-
-func (s *backupState) stats() base.BackupStats {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.last
-}
-
-func (s *backupState) set(dir string, last base.BackupStats) {
-	dir = resolved(dir)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if last.LastUnix >= s.last.LastUnix {
-		s.last, s.lastDir = last, dir
-	}
-}
-
-// forget has the backup in dir, which is resolved, no longer count as the last one.
-func (s *backupState) forget(dir string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.doubted = true
-	if s.lastDir == dir {
-		s.last, s.lastDir = base.BackupStats{}, ""
-	}
-}
-
-// takeDoubt reports whether a backup was lost since the last call, or this node has begun to make the backups: then fewer count.
-func (s *backupState) takeDoubt(makes bool) (doubted bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	doubted, s.doubted, s.makes = s.doubted || makes && !s.makes, false, makes
-	return doubted
-}
-
-// dropAhead forgets a last backup that a clock which was ahead has dated: it would hide all that follow.
-func (s *backupState) dropAhead(now time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.last.LastUnix >= now.Add(clockTolerance).Unix() {
-		s.last = base.BackupStats{}
-	}
-}
-
-// setOfAll notes the last backup of the whole cluster.
-func (s *backupState) setOfAll(last time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.ofAll = last
-}
-
-func (s *backupState) lastOfAll() time.Time {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.ofAll
-}
-
-// clockTolerance is how far ahead the time of a backup may be. Beyond that a clock was wrong, and the time says nothing.
-const clockTolerance = 10 * time.Minute
-
 // latest returns the latest of some times that are not ahead of now; zero if there is none.
 func latest(now time.Time, unix ...int64) (last time.Time) {
 	last = time.Unix(0, 0)
 	for _, u := range unix {
-		if at := time.Unix(u, 0); at.After(last) && at.Before(now.Add(clockTolerance)) {
+		if at := time.Unix(u, 0); at.After(last) && at.Before(now.Add(backups.ClockTolerance)) {
 			last = at
 		}
 	}
@@ -204,7 +95,7 @@ func (n *Node) keepBackups(ctx context.Context) {
 			if err != nil && ctx.Err() == nil {
 				n.cfg.Logger.Error("the scheduled backup failed; it is tried again", "error", err)
 				rest = backupRetry
-				if failed && n.backups.lastOfAll().Unix() <= 0 { // a process that is restarted often would never find one overdue
+				if failed && n.backups.LastOfAll().Unix() <= 0 { // a process that is restarted often would never find one overdue
 					n.metrics.Raise(alertBackup, fmt.Sprintf("no sound backup is known, and two attempts have failed: %v", err))
 				}
 			}
@@ -233,8 +124,8 @@ func (n *Node) findLastBackup(ctx context.Context) {
 	for _, b := range sound {
 		counts := !n.cfg.Backup.Roles || backups.Scheduled(b.Name)              // one by hand may lack the roles
 		counts = counts && (n.member == nil || b.Cluster != "" || b.Node == "") // else it may be of a restored copy
-		if counts && b.Created.Unix() > n.backups.stats().LastUnix {
-			n.backups.set(dir(b), base.BackupStats{LastUnix: b.Created.Unix(), Bytes: b.Bytes})
+		if counts && b.Created.Unix() > n.backups.Stats().LastUnix {
+			n.backups.Set(dir(b), base.BackupStats{LastUnix: b.Created.Unix(), Bytes: b.Bytes})
 		}
 	}
 	if len(sound) > 0 {
@@ -245,16 +136,16 @@ func (n *Node) findLastBackup(ctx context.Context) {
 // newestBackup returns when the newest sound backup was made that any node knows of. The others are asked only if a new
 // one seems to be due, or if a backup was lost.
 func (n *Node) newestBackup(ctx context.Context, now time.Time) time.Time {
-	n.backups.dropAhead(now)
+	n.backups.DropAhead(now)
 	var ofAll int64
 	makes := n.member != nil && n.member.cluster.LeadsCatalog()
-	if !n.backups.takeDoubt(makes) {
-		ofAll = n.backups.lastOfAll().Unix()
+	if !n.backups.TakeDoubt(makes) {
+		ofAll = n.backups.LastOfAll().Unix()
 	}
-	known := func() time.Time { return latest(now, n.backups.stats().LastUnix, ofAll) }
+	known := func() time.Time { return latest(now, n.backups.Stats().LastUnix, ofAll) }
 	last := known()
 	if now.Sub(last) < n.cfg.Backup.Every {
-		n.backups.setOfAll(last)
+		n.backups.SetOfAll(last)
 		return last
 	}
 	n.findLastBackup(ctx)
@@ -262,14 +153,14 @@ func (n *Node) newestBackup(ctx context.Context, now time.Time) time.Time {
 	for _, r := range n.askAll(ctx, question{Scheduled: makes}) {
 		last = latest(now, last.Unix(), r.Stats.Backup.LastUnix)
 	}
-	n.backups.setOfAll(last)
+	n.backups.SetOfAll(last)
 	return last
 }
 
 // tellOverdue raises an alert if there should be a new backup by now.
 func (n *Node) tellOverdue(why any) {
 	every, since, text := n.cfg.Backup.Every, n.opened, "no sound backup is known"
-	if last := n.backups.lastOfAll(); last.Unix() > 0 {
+	if last := n.backups.LastOfAll(); last.Unix() > 0 {
 		since, text = last, "the last sound backup is of "+last.UTC().Format(time.RFC3339)
 	}
 	if n.cfg.Clock().Sub(since) > every+every/12 {
@@ -317,8 +208,8 @@ func (n *Node) backUpNow(ctx context.Context, now time.Time) error {
 		n.removeBackups(backups.Unsound(c.Dir, n.ownBackups()))
 		return err
 	}
-	n.backups.set(dir, made)
-	if err := backups.MarkMisdated(c.Dir, n.ownBackups(), n.cfg.Clock().Add(clockTolerance)); err != nil {
+	n.backups.Set(dir, made)
+	if err := backups.MarkMisdated(c.Dir, n.ownBackups(), n.cfg.Clock().Add(backups.ClockTolerance)); err != nil {
 		n.cfg.Logger.Warn("it could not be noted that backups are dated ahead", "error", err)
 	}
 	n.cfg.Logger.Info("a backup was made and verified", "directory", dir, "took", n.cfg.Clock().Sub(now).Round(time.Millisecond))
@@ -386,8 +277,8 @@ func (n *Node) RemoveBackup(ctx context.Context, dir string) error {
 
 // forgetBackup has a backup that was removed or is corrupt count on no node that can be reached.
 func (n *Node) forgetBackup(ctx context.Context, dir string) {
-	dir = resolved(dir)
-	n.backups.forget(dir)
+	dir = backups.Resolved(dir)
+	n.backups.Forget(dir)
 	if n.member != nil {
 		n.askAll(ctx, question{LostBackup: dir})
 	}

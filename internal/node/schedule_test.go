@@ -68,7 +68,7 @@ func TestOverdueBackup(t *testing.T) {
 	if err != nil || len(d.Problems) != 1 || d.Problems[0].Do == "" || !d.OK {
 		t.Errorf("%+v, %v", d, err)
 	}
-	n.backups.set("elsewhere", base.BackupStats{LastUnix: time.Now().Add(5 * time.Minute).Unix()}) // another node has made one
+	n.backups.Set("elsewhere", base.BackupStats{LastUnix: time.Now().Add(5 * time.Minute).Unix()}) // another node has made one
 	testkit.Eventually(t, time.Minute, "the end of the alert", func() bool {
 		alerts, err := n.Alerts(testkit.Context(t))
 		return err == nil && len(alerts) == 0
@@ -135,12 +135,12 @@ func TestUnsoundBackupDoesNotCount(t *testing.T) {
 	n := openTest(t, cfg)
 	byHand := base.BackupStats{}
 	keys.tell = func() error { // the backup is being verified
-		n.backups.set("elsewhere", byHand)
+		n.backups.Set("elsewhere", byHand)
 		return base.ErrUnavailable
 	}
 	for _, byHand = range []base.BackupStats{{}, {LastUnix: time.Now().Add(time.Minute).Unix(), Bytes: 1}} {
 		err := n.backUpNow(testkit.Context(t), time.Now().Add(time.Duration(byHand.Bytes)*time.Second))
-		if got := n.backups.stats(); err == nil || got != byHand {
+		if got := n.backups.Stats(); err == nil || got != byHand {
 			t.Errorf("%+v counts, want %+v; %v", got, byHand, err)
 		}
 	}
@@ -182,7 +182,7 @@ func TestUnsoundBackupsDoNotPileUp(t *testing.T) {
 	n = openTest(t, cfg)
 	testkit.Eventually(t, time.Minute, "a sound backup", func() bool {
 		list, err := backups.List(dir)
-		return err == nil && len(list) > 0 && list[0].Verified != nil && n.backups.stats().LastUnix >= list[0].Created.Unix()
+		return err == nil && len(list) > 0 && list[0].Verified != nil && n.backups.Stats().LastUnix >= list[0].Created.Unix()
 	})
 }
 
@@ -240,7 +240,7 @@ func TestBackupOfTheFuture(t *testing.T) {
 	cfg.Backup, cfg.NodeID = BackupConfig{Dir: dir, Every: 24 * time.Hour, Keep: 1}, "n1"
 	time.Sleep(time.Second) // for another name
 	n := openTest(t, cfg)
-	n.backups.set("elsewhere", base.BackupStats{LastUnix: list[0].Created.Unix()}) // as if this run had made it
+	n.backups.Set("elsewhere", base.BackupStats{LastUnix: list[0].Created.Unix()}) // as if this run had made it
 	time.Sleep(90 * time.Second)
 	first, err := backups.List(dir)
 	if err != nil || len(first) != 2 {
@@ -309,7 +309,7 @@ func TestOverdueBackupAfterARestart(t *testing.T) {
 	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
 	cfg.Storage.Keys, cfg.Backup = keys, BackupConfig{Dir: t.TempDir(), Every: 24 * time.Hour, Keep: 2}
 	n := openTest(t, cfg)
-	n.backups.set("elsewhere", base.BackupStats{LastUnix: now.Add(-30 * 24 * time.Hour).Unix()})
+	n.backups.Set("elsewhere", base.BackupStats{LastUnix: now.Add(-30 * 24 * time.Hour).Unix()})
 	keys.tell = func() error { return base.ErrUnavailable }
 	if err := n.backUpIfDue(testkit.Context(t)); err == nil {
 		t.Fatal("a backup whose key cannot be unwrapped is sound")
@@ -440,11 +440,11 @@ func TestUnverifiedBackupDoesNotCount(t *testing.T) {
 		if err := n.Backup(ctx, dir, false, nil); err != nil {
 			t.Fatal(err)
 		}
-		if got := n.backups.stats(); got.LastUnix != 0 {
+		if got := n.backups.Stats(); got.LastUnix != 0 {
 			t.Errorf("before it is verified: %+v", got)
 		}
-		if err := n.VerifyBackup(ctx, dir); err != nil || n.backups.stats().LastUnix != time.Now().Unix() {
-			t.Errorf("after it is verified: %+v, %v", n.backups.stats(), err)
+		if err := n.VerifyBackup(ctx, dir); err != nil || n.backups.Stats().LastUnix != time.Now().Unix() {
+			t.Errorf("after it is verified: %+v, %v", n.backups.Stats(), err)
 		}
 	})
 }
@@ -533,8 +533,8 @@ func TestDateOfAMisdatedBackupComes(t *testing.T) {
 		t.Fatal(err)
 	}
 	clock.Advance(48 * time.Hour)
-	if n.findLastBackup(ctx); n.backups.stats().LastUnix > first.Created.Add(2*time.Hour).Unix() {
-		t.Errorf("the last backup is taken to be of %v", time.Unix(n.backups.stats().LastUnix, 0))
+	if n.findLastBackup(ctx); n.backups.Stats().LastUnix > first.Created.Add(2*time.Hour).Unix() {
+		t.Errorf("the last backup is taken to be of %v", time.Unix(n.backups.Stats().LastUnix, 0))
 	}
 	for _, n.cfg.Backup.Keep = range []int{2, 1} {
 		n.tidyBackups(ctx, clock.Now())
