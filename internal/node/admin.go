@@ -284,7 +284,7 @@ func (n *Node) backup(ctx context.Context, dir string, roles bool, progress func
 	}
 	defer done()
 	if roles {
-		if from, err = n.withRoles(from); err != nil {
+		if from, err = n.withRoles(ctx, from); err != nil {
 			return err
 		}
 	}

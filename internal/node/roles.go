@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/distributedcache/cache/cluster"
@@ -14,8 +15,8 @@ import (
 func rolesEntry() []byte { return []byte("roles") }
 
 // withRoles adds the roles to what a backup is made of.
-func (n *Node) withRoles(from storage.Source) (storage.Source, error) {
-	policy, err := n.rules.Policy()
+func (n *Node) withRoles(ctx context.Context, from storage.Source) (storage.Source, error) {
+	policy, err := n.confirmedPolicy(ctx)
 	if err != nil {
 		return nil, err
 	}
