@@ -15,8 +15,8 @@ import (
 	"github.com/distributedcache/cache/internal/wire"
 )
 
-// loadCatalog reads the catalog that this node has seen last. The others have it too, so the node does without a
-// damaged file. It does not without a sound one, which tells an older catalog from a newer one.
+// loadCatalog reads the catalog that this node has seen last. A damaged file is passed over, since other nodes have the catalog.
+// A file that cannot be read is an error: the saved catalog tells an older one from a newer one.
 func (c *Cluster) loadCatalog() error {
 	state, err := membership.LoadFile(c.cfg.Files, catalogFile, catalog.Decode)
 	if diskio.IsUnreadable(err) {

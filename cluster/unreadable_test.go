@@ -36,7 +36,7 @@ func TestCatalogThatCannotBeRead(t *testing.T) {
 	}
 }
 
-// A node that gossip has given up, and that answers, may pass on what it applies while the others pause for a snapshot.
+// A node that gossip has given up, and that answers, may pass on decisions while the other nodes pause for a snapshot.
 func TestSnapshotFindsNodesThatGossipLacks(t *testing.T) {
 	if testkit.Simulate(t, TestSnapshotFindsNodesThatGossipLacks) {
 		return

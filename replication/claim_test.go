@@ -314,7 +314,7 @@ func claimInTurn(t *testing.T, rival *Host, accounts int) {
 	time.Sleep(2 * time.Second)
 }
 
-// Whoever needs all accounts gets through, although they are claimed in turn.
+// A call that needs all accounts gets through, although the accounts are claimed in turn.
 func TestManyKeysBesideSteadyClaims(t *testing.T) {
 	t.Parallel()
 	const accounts = 32

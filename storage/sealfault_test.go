@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// A manifest that was cut is refused, whichever listing of the directory fails.
+// A manifest that was cut is refused, also if one listing of the directory fails.
 func TestCutManifestBesideAReadError(t *testing.T) {
 	mem := vfs.NewMem()
 	s := mustOpen(t, memConfig(mem))

@@ -173,7 +173,7 @@ func (o *opJSON) rangeOp() (cache.Op, error) {
 	if *o != bare {
 		return cache.Op{}, invalidf("op delete_range has a primary and a prefix, or from and to, or all, and nothing else")
 	}
-	if o.All == (o.Prefix != nil || o.From != nil || o.To != nil) { // JavaScript leaves out what is undefined
+	if o.All == (o.Prefix != nil || o.From != nil || o.To != nil) { // JavaScript omits undefined fields
 		return cache.Op{}, invalidf(`say which keys to delete: a prefix, or from and to, or "all": true`)
 	}
 	text := func(s *string) string { return *cmp.Or(s, new(string)) }

@@ -42,7 +42,7 @@ func (l *EngineLog) DamagedFile() string {
 	return ""
 }
 
-// NoteDamage has DamagedFile name a file in which somebody else than the engine has met damage.
+// NoteDamage has DamagedFile name a file in which a check outside of the engine has met damage.
 func (l *EngineLog) NoteDamage(path string) { l.damaged.Store(&path) }
 
 // Stalls returns how often writes had to wait for the engine.

@@ -84,7 +84,7 @@ func (n *Node) lookTokens(now time.Time) {
 		strings.Join(ending[:min(len(ending), shownTokens)], ", ")+more, len(ending) > 0)
 }
 
-// endsSoon reports whether somebody should replace a token. Of a token that its holder can renew once more, only the life
+// endsSoon reports whether a token is due for replacement. Of a token that its holder can renew once more, only the life
 // that the last renewal gave it counts.
 func endsSoon(t *access.Token, renewable bool, renewedFor time.Duration, now time.Time) bool {
 	life := t.Expires.Sub(t.Created)

@@ -59,7 +59,7 @@ func (e *Editor) Edit(ctx context.Context, fn func(*State) ([]base.Write, error)
 		}
 		writes, err := fn(s)
 		if errors.Is(err, base.ErrPermission) || errors.Is(err, base.ErrUnauthenticated) {
-			return nil, indeterminate(unknown, err) // whoever ended the right may have overwritten the write too
+			return nil, indeterminate(unknown, err) // the change that ended the right may have overwritten the write too
 		}
 		if err != nil || len(writes) == 0 {
 			return s, err
