@@ -33,6 +33,9 @@ func Claim(cfg Config) (*Directory, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := diskio.SyncFound(cfg.FS, dir, cfg.FS.PathJoin(dir, filesDir)); err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
 	d := &Directory{lock: lock, ballast: newBallast(cfg)}
 	if err := d.ballast.Relieve(func() error { d.cfg = cfg; return d.cfg.encrypt() }); err != nil {
 		return nil, errors.Join(err, lock.Close())

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -151,7 +152,7 @@ func identify(fsys vfs.FS, cfg Config) (id Identity, fresh bool, err error) {
 func (s *Store) SetCluster(id string) error {
 	next := s.id
 	next.ClusterID = id
-	if err := writeIdentity(s.fs, s.cfg.Dir, next); err != nil {
+	if err := cmp.Or(writeIdentity(s.fs, s.cfg.Dir, next), s.fence.Err()); err != nil {
 		return diskio.Typed("write "+identityFile, err)
 	}
 	s.id = next

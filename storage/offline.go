@@ -39,8 +39,7 @@ func OpenOffline(cfg Config) (*Offline, error) {
 	s.cache = newBlockCache(cfg)
 	if err = s.openReadOnly(); err != nil {
 		s.fs.Release()
-		s.cache.Unref()
-		return nil, errors.Join(err, lock.Close())
+		return nil, errors.Join(err, s.closeEngine(), lock.Close())
 	}
 	sn, err := s.NewSnapshot()
 	if err != nil {

@@ -128,7 +128,7 @@ func (t *restoreTarget) checkEmpty() error {
 		return diskio.Typed("restore", err)
 	}
 	for _, name := range names {
-		if name != archive.LostFound && (name != diskio.LockFile || t.lock == nil) {
+		if name != archive.LostFound && name != diskio.LockFile { // an attempt before may have left its lock file
 			return fmt.Errorf("%w: a restore needs a new or empty directory, %s has %.80q", base.ErrInvalid, t.cfg.Dir, name)
 		}
 	}

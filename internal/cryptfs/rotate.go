@@ -257,8 +257,8 @@ func (k *Keys) rewrite(path string, slowly bool) error {
 	if err == nil {
 		out := io.Writer(struct{ io.Writer }{to})
 		if slowly {
-			to = vfs.NewSyncingFile(to, vfs.SyncingFileOptions{BytesPerSync: rotationSyncBytes})
-			out = paced{Writer: to, limiter: diskio.NewLimiter(rotationBytesPerSecond)}
+			syncing := vfs.NewSyncingFile(to, vfs.SyncingFileOptions{BytesPerSync: rotationSyncBytes}) // its Close would leave the file open after an error
+			out = paced{Writer: syncing, limiter: diskio.NewLimiter(rotationBytesPerSecond)}
 		}
 		_, err = io.CopyBuffer(out, struct{ io.Reader }{from}, make([]byte, 256<<10))
 		if err == nil {

@@ -12,8 +12,9 @@ import (
 // does so only while a compaction waits.
 type compactionScheduler struct {
 	db       pebble.DBForCompaction
-	granting sync.Mutex // held by grant, which takes locks of the engine
-	mu       sync.Mutex // protects what follows; taken with locks of the engine held
+	fenced   <-chan struct{} // once it is closed no compaction begins: one that cannot read its files would be repeated without a pause
+	granting sync.Mutex      // held by grant, which takes locks of the engine
+	mu       sync.Mutex      // protects what follows; taken with locks of the engine held
 	running  int
 	refusals int         // of TrySchedule; a compaction waits after each
 	settled  int         // after so many refusals none waited any more
@@ -42,11 +43,21 @@ func (s *compactionScheduler) Unregister() {
 	defer s.granting.Unlock()
 }
 
+// ended reports whether the engine is closed or fenced. REQUIRES: mu is held.
+func (s *compactionScheduler) ended() bool {
+	select {
+	case <-s.fenced:
+		return true
+	default:
+		return s.closed
+	}
+}
+
 // TrySchedule implements pebble.CompactionScheduler.
 func (s *compactionScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed {
+	if s.ended() {
 		return false, nil
 	}
 	if s.running < s.db.GetAllowedWithoutPermission() {
@@ -88,7 +99,7 @@ func (s *compactionScheduler) grant() {
 func (s *compactionScheduler) take() (refusals int, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || s.refusals == s.settled {
+	if s.ended() || s.refusals == s.settled {
 		return 0, false
 	}
 	if s.running >= s.db.GetAllowedWithoutPermission() {

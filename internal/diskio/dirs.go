@@ -44,6 +44,18 @@ func SyncDir(fsys vfs.FS, dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
+// SyncFound makes the names in directories durable that a start has found. A process that has ended between a change and
+// its sync leaves names that the next one relies on, and that a power loss would take away. A missing directory is no error, nor is
+// a full disk, on which a node has to start.
+func SyncFound(fsys vfs.FS, dirs ...string) error {
+	for _, dir := range dirs {
+		if err := SyncDir(fsys, dir); err != nil && !errors.Is(err, fs.ErrNotExist) && !IsNoSpace(err) {
+			return Typed("sync "+dir, err)
+		}
+	}
+	return nil
+}
+
 // Reuse is fsys.ReuseForWrite as an operation that can be repeated. That renames the file
 // and then opens it; when only the second step failed, there is no old name any more.
 func Reuse(fsys vfs.FS, oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {

@@ -1,6 +1,7 @@
 package diskio
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,8 @@ type EngineLog struct {
 	// with locks of the engine held, so it must neither block nor call the engine.
 	OnChange func()
 
-	failures atomic.Int32 // of background work, in a row
+	closing  <-chan struct{} // of the store; set by OpenEngine
+	failures atomic.Int32    // of background work, in a row
 	stalls   atomic.Int64
 	damaged  atomic.Pointer[string]
 }
@@ -107,8 +109,11 @@ func (l *EngineLog) backgroundDone(err error) {
 	}
 }
 
-// backgroundError is called for each failed flush or compaction, which the engine retries at once.
+// backgroundError is called for each failed flush, compaction or reading of statistics, which the engine retries at once.
 func (l *EngineLog) backgroundError(err error) {
+	if l.Fence.Down() && readsStatistics() {
+		<-l.closing // or else a file that cannot be read keeps a processor busy until then
+	}
 	if l.Fence.Down() || errors.Is(err, base.ErrClosed) || errors.Is(err, pebble.ErrCancelledCompaction) {
 		runtime.Gosched()
 		return
@@ -117,6 +122,12 @@ func (l *EngineLog) backgroundError(err error) {
 	if pebble.IsCorruptionError(err) || !IsTransient(err) && l.failures.Add(1) >= maxBackgroundFailures {
 		l.Fence.Trip(Typed(l.Name+": background work", err))
 	}
+}
+
+// readsStatistics reports whether the caller is the goroutine with which an engine reads the statistics of its data files. Only
+// that goroutine reports errors without holding locks.
+func readsStatistics() bool {
+	return bytes.Contains(debug.Stack(), []byte(".(*DB).collectTableStats("))
 }
 
 // RecoverPanic is deferred around calls of an engine: bytes that are damaged but pass their

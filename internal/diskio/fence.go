@@ -31,3 +31,10 @@ func (f *Fence) Down() bool { return f.ctx.Err() != nil }
 
 // Tripped is closed when the fence trips.
 func (f *Fence) Tripped() <-chan struct{} { return f.ctx.Done() }
+
+// Until returns a context that also ends when the fence trips.
+func (f *Fence) Until(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(f.ctx, cancel)
+	return ctx, func() { stop(); cancel() }
+}

@@ -138,7 +138,7 @@ func (g *Guard) Sync(name string, fn, rewrite func() error) bool {
 func (g *Guard) Read(fn func() error) error {
 	err := fn()
 	if err != nil && IsExhausted(err) && g.retries.Load() {
-		err = g.retry(err, fn, IsExhausted, g.ReadTimeout, func(error) {})
+		err = g.retry(fn, IsExhausted, g.ReadTimeout, func(error) {})
 	}
 	return err
 }
@@ -152,14 +152,16 @@ func (g *Guard) retryWrite(err error, fn func() error) error {
 	}
 	g.reason.Store(&err)
 	g.waiting.Add(1)
-	err = g.retry(err, fn, g.passes, g.WriteTimeout, note)
+	err = g.retry(fn, g.passes, g.WriteTimeout, note)
 	g.waiting.Add(-1)
 	g.OnWait()
 	return err
 }
 
-// retry repeats fn, which has failed with err, until it succeeds, fails for good, or waiting ends.
-func (g *Guard) retry(err error, fn func() error, passes func(error) bool, timeout time.Duration, note func(error)) error {
+// retry repeats fn, which has failed, until it succeeds, fails for good, or waiting ends. The first repetition comes
+// without a pause, since the caller may hold locks of an engine.
+func (g *Guard) retry(fn func() error, passes func(error) bool, timeout time.Duration, note func(error)) error {
+	err := fn()
 	for began := time.Now(); err != nil && passes(err) && (timeout == 0 || time.Since(began) < timeout); err = fn() {
 		note(err)
 		pause := RetryPause

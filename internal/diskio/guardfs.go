@@ -65,6 +65,10 @@ func (g *GuardFS) open(op, name string, category vfs.DiskWriteCategory, fn func(
 	return g.memory.Create(name, category)
 }
 
+func isTable(name string) bool {
+	return strings.HasSuffix(name, tableSuffix) || strings.HasSuffix(name, blobSuffix)
+}
+
 func isCompaction(category vfs.DiskWriteCategory) bool {
 	return category == compactionCategory || category == blobRewriteCategory
 }
@@ -74,7 +78,7 @@ func (g *GuardFS) wrap(f vfs.File, name string, category vfs.DiskWriteCategory) 
 		File:       f,
 		g:          g,
 		name:       name,
-		table:      strings.HasSuffix(name, tableSuffix) || strings.HasSuffix(name, blobSuffix),
+		table:      isTable(name),
 		compaction: isCompaction(category),
 		manifest:   g.Seal.Digest(name),
 		unsynced:   g.NewUnsynced(),
@@ -110,7 +114,7 @@ func (g *GuardFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteC
 	})
 }
 
-// Open implements vfs.FS. Files that are only read are not wrapped.
+// Open implements vfs.FS. Errors of reads are returned, and do not fence.
 func (g *GuardFS) Open(name string, opts ...vfs.OpenOption) (f vfs.File, err error) {
 	if g.Fence.Down() {
 		if f, err := g.memory.Open(name, opts...); err == nil {
@@ -118,7 +122,34 @@ func (g *GuardFS) Open(name string, opts ...vfs.OpenOption) (f vfs.File, err err
 		}
 	}
 	err = g.Read(func() (err error) { f, err = g.FS.Open(name, opts...); return err })
-	return f, err
+	if err != nil || !isTable(name) {
+		return f, err
+	}
+	info, err := f.Stat()
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return finishedTable{f, info}, nil
+}
+
+// finishedTable is a data file whose Stat cannot fail: the engine would leave the file open then.
+type finishedTable struct {
+	vfs.File
+	info vfs.FileInfo
+}
+
+// Stat implements vfs.File.
+func (f finishedTable) Stat() (vfs.FileInfo, error) { return f.info, nil }
+
+// List implements vfs.FS. While the engine opens, a failure fences and is not returned: an engine that gives up after its
+// first flush frees memory that its goroutines still use, and these panic.
+func (g *GuardFS) List(dir string) ([]string, error) {
+	names, err := g.FS.List(dir)
+	if g.opening.Load() && IsUnreadable(err) {
+		g.check("list", dir, err)
+		return nil, nil
+	}
+	return names, err
 }
 
 // Stat implements vfs.FS.
@@ -131,10 +162,19 @@ func (g *GuardFS) Stat(name string) (vfs.FileInfo, error) {
 	return g.FS.Stat(name)
 }
 
-// OpenDir implements vfs.FS. The directory is wrapped because it is synced.
-func (g *GuardFS) OpenDir(name string) (f vfs.File, err error) {
-	if err := g.Read(func() (err error) { f, err = g.FS.OpenDir(name); return err }); err != nil {
-		return nil, err
+// OpenDir implements vfs.FS. A directory is opened to be synced, so that counts as a write, unless the directory is missing.
+func (g *GuardFS) OpenDir(name string) (f vfs.File, missing error) {
+	opened := g.Write("open", name, func() (err error) {
+		if f, err = g.FS.OpenDir(name); errors.Is(err, fs.ErrNotExist) {
+			missing, err = err, nil
+		}
+		return err
+	})
+	switch {
+	case missing != nil:
+		return nil, missing
+	case !opened:
+		return g.memory.OpenDir("/")
 	}
 	return g.wrap(f, name, ""), nil
 }
@@ -189,143 +229,3 @@ func (g *GuardFS) Lock(name string) (io.Closer, error) { return Lock(g.FS, name)
 
 // Unwrap implements vfs.FS.
 func (g *GuardFS) Unwrap() vfs.FS { return g.FS }
-
-// guardFile is a file of GuardFS that can be written.
-type guardFile struct {
-	vfs.File
-	g    *GuardFS
-	name string
-	// table says that this is a data file, compaction that a compaction writes it. A data file
-	// that was half written at the failure gets errors, so that the engine writes it anew, to
-	// memory. All other files get success.
-	table, compaction bool
-	manifest          *ManifestDigest // nil: not a manifest
-	// unsynced is what was written of a file that is no table. size is where Write goes on.
-	unsynced Unsynced
-	size     int64
-}
-
-// afterFailure is the result of every operation after the disk has failed.
-func (f *guardFile) afterFailure() error {
-	if f.table {
-		return f.g.Fence.Err()
-	}
-	return nil
-}
-
-// Write implements vfs.File.
-func (f *guardFile) Write(p []byte) (int, error) {
-	f.manifest.Add(p)
-	if !f.table {
-		f.unsynced.Wrote(p, f.size)
-	}
-	f.size += int64(len(p))
-	return f.write(p, func(done int) (int, error) { return f.File.Write(p[done:]) })
-}
-
-// WriteAt implements vfs.File.
-func (f *guardFile) WriteAt(p []byte, off int64) (int, error) {
-	if !f.table {
-		f.unsynced.Wrote(p, off)
-	}
-	return f.write(p, func(done int) (int, error) { return f.File.WriteAt(p[done:], off+int64(done)) })
-}
-
-func (f *guardFile) write(p []byte, rest func(done int) (int, error)) (int, error) {
-	if f.compaction && f.g.closing.Err() != nil {
-		return 0, fmt.Errorf("%w: compaction", base.ErrClosed) // Close does not wait for compactions
-	}
-	done := 0
-	ok := f.g.Write("write", f.name, func() error {
-		n, err := f.g.syncs.Write(func() (int, error) { return rest(done) })
-		done += n
-		f.g.spend(n)
-		return err
-	})
-	if err := f.afterFailure(); !ok && err != nil {
-		return done, err
-	}
-	return len(p), nil
-}
-
-// sync syncs the file, and then records the length of a manifest in the seal before the engine
-// may go on. A failure fences, but for a data file that finds no space: the engine writes it anew.
-func (f *guardFile) sync(fn func() error) error {
-	if f.table && f.g.WaitForSpace && f.g.retries.Load() {
-		return f.syncTable(fn)
-	}
-	ok := f.g.Sync(f.name, fn, func() error { return f.unsynced.Rewrite(f.File.WriteAt) })
-	if ok && f.manifest != nil {
-		seal := func() error { return f.g.Seal.Write(f.manifest) }
-		ok = f.g.Write("seal", f.name, seal) && f.g.Sync(f.name, f.g.Seal.Sync, seal)
-	}
-	if ok {
-		return nil
-	}
-	return f.afterFailure()
-}
-
-func (f *guardFile) syncTable(fn func() error) (full error) {
-	ok := f.g.Sync(f.name, func() error {
-		err := fn()
-		if IsNoSpace(err) {
-			full = err
-			return nil
-		}
-		return err
-	}, nil)
-	if !ok {
-		return f.afterFailure()
-	}
-	if full != nil { // the engine begins again at once
-		Pause(f.g.SpaceInterval, f.g.closing.Done(), f.g.Fence.Tripped())
-	}
-	return full
-}
-
-// synced forgets what is durable now.
-func (f *guardFile) synced(err error) error {
-	if err == nil {
-		f.unsynced.Synced()
-	}
-	return err
-}
-
-// Sync implements vfs.File.
-func (f *guardFile) Sync() error { return f.synced(f.sync(f.File.Sync)) }
-
-// SyncData implements vfs.File.
-func (f *guardFile) SyncData() error { return f.synced(f.sync(f.File.SyncData)) }
-
-// SyncTo implements vfs.File.
-func (f *guardFile) SyncTo(length int64) (full bool, err error) {
-	err = f.sync(func() (err error) { full, err = f.File.SyncTo(length); return err })
-	if full {
-		err = f.synced(err)
-	}
-	return full, err
-}
-
-// preallocateShare is how much free space there must be to preallocate a part of it. The engine asks for the
-// whole size of each log, and several logs that are nearly empty would fill a small disk, or the reserve.
-const preallocateShare = 16
-
-// Preallocate implements vfs.File. It is only advice to the file system.
-func (f *guardFile) Preallocate(offset, length int64) error {
-	if f.g.Fence.Down() {
-		return nil
-	}
-	if usage, err := f.g.GetDiskUsage(f.g.PathDir(f.name)); err != nil || usage.AvailBytes/preallocateShare >= uint64(length) {
-		_ = f.File.Preallocate(offset, length)
-	}
-	return nil
-}
-
-// Close implements vfs.File.
-func (f *guardFile) Close() error {
-	if err := f.File.Close(); err != nil {
-		f.g.check("close", f.name, err)
-		return f.afterFailure()
-	}
-	return nil
-}

@@ -26,7 +26,7 @@ type EngineConfig struct {
 }
 
 // OpenEngine opens the engine of a store. Before that it looks for corruption that the engine would
-// take for the torn end of a file. The error is typed.
+// take for the torn end of a file. The error is typed. The caller has to look at the fence too.
 func (g *GuardFS) OpenEngine(c EngineConfig) (db *pebble.DB, err error) {
 	defer RecoverPanic(c.Log.Logger, "open", &err)
 	dir := g.PathJoin(c.Root, c.Dir)
@@ -43,7 +43,8 @@ func (g *GuardFS) OpenEngine(c EngineConfig) (db *pebble.DB, err error) {
 	}
 	opts := c.Options
 	opts.FS, opts.Logger, opts.EventListener = g, c.Log, c.Log.Listener()
-	opts.Experimental.CompactionScheduler = new(compactionScheduler)
+	opts.Experimental.CompactionScheduler = &compactionScheduler{fenced: g.Fence.Tripped()}
+	c.Log.closing = g.closing.Done()
 	opts.ReadOnly, opts.ErrorIfNotExists, opts.ErrorIfNotPristine = c.ReadOnly, !c.Fresh, c.Fresh
 	if c.ReadOnly {
 		db, err = pebble.Open(dir, opts)
