@@ -94,7 +94,7 @@ func (c *Cluster) refreshFromShard(ctx context.Context) error {
 	}
 	if state, err := catalog.Build(items); err != nil {
 		c.cfg.Logger.Error("the catalog cannot be read", "error", err)
-	} else if state.Founded() && c.isOurs(state) {
+	} else if state.Founded() && c.isOurs(state) && !c.catalog.Forgets(state) {
 		c.catalogLost = false
 		c.catalog.Update(state)
 		c.policy.Confirm(began)

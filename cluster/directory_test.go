@@ -12,6 +12,7 @@ import (
 	"github.com/distributedcache/cache/cluster/internal/membership"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
@@ -71,9 +72,11 @@ func TestOlderCopyThatIsNeeded(t *testing.T) {
 // The first node is set back to the time when it was alone, and is started first. Its catalog gets the latest epoch and lacks the
 // others, which must keep their data.
 func TestOlderCopyOfALoneFounder(t *testing.T) {
-	if testkit.Simulate(t, TestOlderCopyOfALoneFounder) {
-		return
-	}
+	t.Run("sound", testkit.Bubble(func(t *testing.T) { olderCopyOfALoneFounder(t, false) }))
+	t.Run("without a saved catalog", testkit.Bubble(func(t *testing.T) { olderCopyOfALoneFounder(t, true) }))
+}
+
+func olderCopyOfALoneFounder(t *testing.T, catalogDamaged bool) {
 	h := newHarness(t)
 	h.grow(1, 1)
 	h.settled(1, 1, 1)
@@ -99,13 +102,23 @@ func TestOlderCopyOfALoneFounder(t *testing.T) {
 		t.Fatalf("beside the older copy: %v", err)
 	}
 	first.stop()
+	saved := h.nodes[1].files.files[catalogFile]
+	if catalogDamaged {
+		h.nodes[1].files.files[catalogFile] = []byte("damaged")
+		h.nodes[1].cfg.Peers = []string{first.cfg.Address, h.nodes[2].cfg.Address}
+	}
 	h.nodes[1].start() // and finds nobody
 	first.start()
 	time.Sleep(5 * time.Second)
 	if members := first.get().Members(); len(members) != 1 {
-		t.Errorf("%v are members of the older copy", members)
+		t.Fatalf("%v are members of the older copy", members)
 	}
 	first.stop()
+	if catalogDamaged { // the third node alone is no majority of the catalog
+		h.nodes[1].stop()
+		h.nodes[1].files.files[catalogFile] = saved
+		h.nodes[1].start()
+	}
 	h.nodes[2].start()
 	first.wipe()
 	first.cfg.Peers = []string{h.nodes[1].cfg.Address}

@@ -154,7 +154,7 @@ func (c *Cluster) addMember(ctx context.Context, n membership.Founder, settles b
 			return nil, fmt.Errorf("%w: cluster %s has taken the place of %s", base.ErrInvalid, s.Settings().ClusterID, c.membership.Cluster)
 		}
 		old, found := s.Node(n.ID)
-		if _, was := c.catalog.State().Node(n.ID); n.ID == c.cfg.NodeID && was && !found { // see catalog.Cache.Forgets
+		if n.ID == c.cfg.NodeID && s.Founded() && !found { // see catalog.Cache.Forgets
 			return nil, fmt.Errorf("%w: the catalog that has answered lacks this member: its node runs with an older copy of its directory", base.ErrUnavailable)
 		}
 		replaces := found && old.Directory != n.Directory

@@ -42,13 +42,11 @@ func (c *Cache) Update(s *State) bool {
 	return true
 }
 
-// Forgets reports whether a State with a later epoch lacks the record of Self that the present one has. Records of nodes stay, also after
-// a removal, so such a State does not descend from the present State: a node has gone on alone from an older copy of its directory.
+// Forgets reports whether a State with a later epoch lacks the record of Self. A node has a record from its founding or its join on, also after
+// a removal, so such a State is from before that time, or from a node that has gone on alone with an older copy of its directory.
 func (c *Cache) Forgets(s *State) bool {
-	have := c.State()
-	_, had := have.Node(c.Self)
 	_, has := s.Node(c.Self)
-	return had && !has && s.Epoch() > have.Epoch()
+	return c.Self != "" && s.Founded() && !has && s.Epoch() > c.State().Epoch()
 }
 
 // Changed returns a channel that is closed by the next update. A caller that
