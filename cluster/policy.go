@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"sync"
 	"time"
@@ -55,7 +54,7 @@ func RecoverPolicy(from []Files, into Files) (count int, at time.Time, err error
 	var faults []error
 	for _, files := range from {
 		state, err := membership.LoadFile(files, catalogFile, catalog.Decode)
-		if diskio.IsExhausted(err) || errors.Is(err, fs.ErrPermission) { // an older catalog may have tokens that were revoked
+		if diskio.IsUnreadable(err) { // an older catalog may have tokens that were revoked
 			return 0, at, err
 		}
 		faults = append(faults, err)

@@ -91,3 +91,8 @@ func (h replicas) Leader(group base.GroupID) (node string, term uint64) {
 	}
 	return g.NodeOf(leader), term
 }
+
+// ToldBeyond implements recovery.Replicas.
+func (h replicas) ToldBeyond(group base.GroupID, index uint64) []string {
+	return h.raft.engine.ToldBeyond(group, index)
+}

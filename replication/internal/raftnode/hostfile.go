@@ -156,6 +156,7 @@ func (f *hostFile) Close() error {
 type checkedFile struct {
 	*hostFile
 	parts *snapshotReader
+	info  os.FileInfo
 }
 
 // checked returns the file of a snapshot as a checkedFile. It closes a file that it refuses.
@@ -169,8 +170,11 @@ func checked(f *hostFile) (lni.File, error) {
 		f.fs.guard.Fence.Trip(err)
 		return nil, errors.Join(err, f.Close())
 	}
-	return &checkedFile{hostFile: f, parts: parts}, nil
+	return &checkedFile{hostFile: f, parts: parts, info: info}, nil
 }
+
+// Stat implements vfs.File of dragonboat, which would leave the file open after an error.
+func (f *checkedFile) Stat() (os.FileInfo, error) { return f.info, nil }
 
 // Read implements io.Reader.
 func (f *checkedFile) Read(p []byte) (int, error) {

@@ -335,6 +335,9 @@ func (f *hostFS) Lock(name string) (io.Closer, error) {
 	}
 	held, err := diskio.Lock(f.inner, path)
 	if err != nil {
+		if !errors.Is(err, base.ErrInUse) { // dragonboat drops the cause
+			f.guard.Fence.Trip(diskio.Typed("lock "+path, err))
+		}
 		return nil, err
 	}
 	return &hostFileLock{held: held, fs: f, name: path}, nil

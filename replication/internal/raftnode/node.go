@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -122,6 +123,14 @@ func (n *Node) Failed() error {
 	return nil
 }
 
+// blameFence replaces an error by the cause of the fence, if that is down. On a failed disk files and logs seem to be
+// missing or damaged.
+func (n *Node) blameFence(err *error) {
+	if *err != nil {
+		*err = cmp.Or(n.fence.Err(), *err)
+	}
+}
+
 // UnlessFailed runs fn, which uses the log store. It returns early if the node fails; fn then ends
 // during Close.
 func (n *Node) UnlessFailed(fn func() error) error {
@@ -168,6 +177,14 @@ func (n *Node) Leader(id base.GroupID) (replica, term uint64) {
 // SentCommit returns the highest commit index that this node has sent as leader of a shard.
 func (n *Node) SentCommit(id base.GroupID) uint64 { return n.transport.SentCommit(RaftID(id)) }
 
+// ToldBeyond returns the nodes to which this node has sent a commit index of a group above an entry.
+func (n *Node) ToldBeyond(id base.GroupID, index uint64) (nodes []string) {
+	for _, replica := range n.transport.ToldBeyond(RaftID(id), index) {
+		nodes = append(nodes, n.NodeOf(id, replica))
+	}
+	return nodes
+}
+
 // hostID returns the NodeHostID of a node, which must be a UUID.
 func hostID(node string) string {
 	var id [16]byte
@@ -193,6 +210,9 @@ func (n *Node) releaseOnFailure() (done func()) {
 
 // open starts the log store, the transport and dragonboat.
 func (n *Node) open() (err error) {
+	if err := n.syncFoundDirs(); err != nil {
+		return err
+	}
 	n.logs, err = logstore.Open(logstore.Config{
 		Dir: LogDir(n.cfg.FS, n.cfg.Dir), FS: n.cfg.FS, Logger: n.cfg.Logger, Fence: n.fence,
 		MemTableBytes: max(n.cfg.LogBytes/4, 1), Durable: n.durable, Relieve: n.cfg.Store.Relieve,
@@ -243,7 +263,7 @@ func (n *Node) open() (err error) {
 	if err == nil && n.raft == nil {
 		err = errors.New("raft did not start and gave no reason")
 	}
-	if err != nil {
+	if n.blameFence(&err); err != nil {
 		return errors.Join(fmt.Errorf("start raft: %w", err), n.logs.Close())
 	}
 	n.internals = internalsOf(n.raft)
@@ -272,6 +292,12 @@ func (n *Node) removeFlags() {
 	for _, name := range []string{statusFile, idFile} {
 		_ = n.cfg.FS.Remove(n.cfg.FS.PathJoin(n.filesDir(), name))
 	}
+}
+
+// syncFoundDirs makes the notes and the directories of the replicas durable. dragonboat syncs only the directories that it makes.
+func (n *Node) syncFoundDirs() error {
+	notes, host := n.cfg.NotesDir, n.cfg.FS.PathJoin(n.filesDir(), hostDir)
+	return diskio.SyncFound(n.cfg.FS, slices.Concat([]string{notes, n.filesDir(), host}, n.filesIn(notes, host), n.partitions())...)
 }
 
 // filesDir returns the NodeHostDir.

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,8 +38,9 @@ type ReplicaID struct {
 // StartReplica starts a replica of a group that has none running here, and returns its state
 // machine. It fails with ErrCorrupt if log and data on the disk do not belong together, and with
 // ErrInvalid if the disk has another replica of the group.
-func (n *Node) StartReplica(spec ReplicaSpec) (*kvfsm.GroupMachine, error) {
+func (n *Node) StartReplica(spec ReplicaSpec) (_ *kvfsm.GroupMachine, err error) {
 	defer n.releaseOnFailure()()
+	defer n.blameFence(&err)
 	known, err := n.wasStarted(spec.Group, spec.Replica)
 	if err != nil {
 		return nil, err
@@ -161,9 +163,6 @@ func (n *Node) startReplica(spec ReplicaSpec, m *kvfsm.GroupMachine, known bool)
 		MaxInMemLogSize:        maxInMemLogBytes,
 		DisableAutoCompactions: true,
 	})
-	if cause := n.fence.Err(); err != nil && cause != nil {
-		err = cause
-	}
 	if err != nil {
 		return fmt.Errorf("start replica %d of group %d: %w", spec.Replica, spec.Group, err)
 	}
@@ -241,7 +240,7 @@ func (n *Node) LocalReplicas() ([]ReplicaID, error) {
 
 func (n *Node) local() ([]ReplicaID, error) {
 	infos, err := n.logs.ListNodeInfo()
-	if err != nil {
+	if err = cmp.Or(err, n.Failed()); err != nil { // a log store that has failed lists nothing
 		return nil, err
 	}
 	var all []ReplicaID

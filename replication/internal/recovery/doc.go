@@ -27,7 +27,8 @@
 // A node that resumes by itself, because the coordinator is slow or has died, reports that, and the
 // snapshot is repeated. All nodes that may serve have to take part. A node that cannot be reached
 // fails the snapshot, unless gossip counts it as failed and it does not answer afterwards either; so does a shard whose leader, as the other
-// nodes know it, does not take part.
+// nodes know it, does not take part. A node that is left out may still hear from leaders. So the snapshot is repeated if a leader
+// has sent that node a commit index beyond the leader's own part; a node that stays silent is sent no new one.
 //
 // A replica that installs a raft snapshot while it is paused shows nothing that is missing here: the
 // leader had applied as much before it paused itself.

@@ -33,6 +33,8 @@ type Replicas interface {
 	Machines() map[base.ShardID]*kvfsm.Machine
 	// Leader returns the node that leads a group as far as is known, "" if none is, and its term.
 	Leader(group base.GroupID) (node string, term uint64)
+	// ToldBeyond returns the nodes that may know from this node that a group has committed entries after an index.
+	ToldBeyond(group base.GroupID, index uint64) []string
 }
 
 // Participant makes and keeps this node's parts of cluster snapshots.
@@ -78,6 +80,9 @@ func (p *Participant) HandleRequest(ctx context.Context, q *transport.Request) (
 		return nil, p.Pause(ctx, q.ID)
 	case transport.SnapshotResume:
 		states, err := p.Resume(q.ID)
+		if err == nil && len(q.Bytes) > 0 { // the release 2142add names no nodes
+			err = p.checkOutsiders(states, q.Bytes)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -187,6 +192,30 @@ func (p *Participant) Resume(id base.RequestID) ([]transport.ShardState, error) 
 		}
 	}
 	return states, nil
+}
+
+// checkOutsiders returns an error if a node that has not paused may have applied entries that this node's part lacks. A write to another
+// group may rest on these. If one group has all shards, each of its states is consistent.
+func (p *Participant) checkOutsiders(states []transport.ShardState, encodedNodes []byte) error {
+	paused, err := transport.DecodeNodes(encodedNodes)
+	if err != nil {
+		return err
+	}
+	applied := map[base.GroupID]uint64{}
+	for _, s := range states {
+		applied[s.Group] = s.Applied
+	}
+	if len(applied) == 1 && len(states) == p.store.Identity().Shards {
+		return nil
+	}
+	for group, index := range applied {
+		for _, node := range p.replicas.ToldBeyond(group, index) {
+			if !slices.Contains(paused, node) {
+				return fmt.Errorf("%w: node %q follows group %d and does not take part; mend its links or stop it", base.ErrUnavailable, node, group)
+			}
+		}
+	}
+	return nil
 }
 
 // open returns a part for a reader, which must call leave.

@@ -179,7 +179,11 @@ func (c *Snapshot) renewLeases(every time.Duration) {
 
 // callAll sends a request to all nodes at once.
 func (c *Snapshot) callAll(ctx context.Context, kind transport.RequestKind) ([][]byte, error) {
-	request := (&transport.Request{Kind: kind, ID: c.id}).Append(nil)
+	q := transport.Request{Kind: kind, ID: c.id}
+	if kind == transport.SnapshotResume {
+		q.Bytes = transport.AppendNodes(nil, c.nodes)
+	}
+	request := q.Append(nil)
 	answers := make([][]byte, len(c.nodes))
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

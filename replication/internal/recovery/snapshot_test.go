@@ -59,6 +59,8 @@ func (n *node) Machines() map[base.ShardID]*kvfsm.Machine {
 }
 
 // Leader implements Replicas.
+func (n *node) ToldBeyond(base.GroupID, uint64) []string { return nil }
+
 func (n *node) Leader(base.GroupID) (string, uint64) { return n.leader, n.term }
 
 // apply applies one entry as raftnode does.

@@ -72,7 +72,7 @@ func openSource(cfg storage.Config, dir, raftDir string) (*source, error) {
 }
 
 // passes reports whether another attempt may succeed where one failed with err. To go on without such a directory could lose writes.
-func passes(err error) bool { return cryptfs.IsNoAnswer(err) || diskio.IsExhausted(err) }
+func passes(err error) bool { return cryptfs.IsNoAnswer(err) || diskio.IsUnreadable(err) }
 
 func noLog(err error) string {
 	return fmt.Sprintf("its raft log cannot be read, so its last writes are missing: %v", err)

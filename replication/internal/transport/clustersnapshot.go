@@ -94,3 +94,21 @@ func DecodeShardStates(buf []byte) ([]ShardState, error) {
 	}
 	return states, err
 }
+
+// maxSnapshotNodes is far more than a cluster has.
+const maxSnapshotNodes = 1 << 16
+
+// AppendNodes appends the names of the nodes that take part in a snapshot. They have the version of their request.
+func AppendNodes(buf []byte, nodes []string) []byte {
+	return wire.AppendList(buf, nodes, wire.AppendString)
+}
+
+// DecodeNodes is the inverse of AppendNodes. The error wraps base.ErrInvalid.
+func DecodeNodes(buf []byte) ([]string, error) {
+	r := wire.NewReader(buf)
+	nodes := wire.ReadList(r, maxSnapshotNodes, 1, func(r *wire.Reader) string { return r.String(maxNodeBytes) })
+	if err := r.Close(); err != nil {
+		return nil, fmt.Errorf("%w: nodes of a snapshot: %w", base.ErrInvalid, err)
+	}
+	return nodes, nil
+}

@@ -43,7 +43,7 @@ const (
 	ReadIndex
 	// SnapshotPause stops a node from applying entries, and takes its part of the cluster snapshot ID.
 	SnapshotPause
-	// SnapshotResume ends that. The answer is a status with the applied index of each shard.
+	// SnapshotResume ends that. Bytes has the nodes that take part, see AppendNodes. The answer is a status with the applied index of each shard.
 	SnapshotResume
 	// SnapshotExport sends Shard of the snapshot in pieces, see BeginStreamPiece.
 	SnapshotExport

@@ -94,6 +94,7 @@ func TestRequestBytes(t *testing.T) {
 	testkit.Golden(t, "verdict_v1_no", Answer{}.Append(nil))
 	testkit.Golden(t, "status_v1", AppendStatus(nil, sampleStatus()))
 	testkit.Golden(t, "groups_v1", sampleGroupStates())
+	testkit.Golden(t, "nodes_v1", sampleNodes())
 	testkit.Golden(t, "shards_v1", sampleShardStates())
 	testkit.Golden(t, "export_v1_end", sampleSummary().AppendEnd(nil))
 	testkit.Golden(t, "export_v1_data", append(BeginStreamPiece(nil), "data"...))
@@ -204,6 +205,10 @@ func decoders() map[string]func([]byte) (value any, again []byte, err error) {
 		"groups": func(buf []byte) (any, []byte, error) {
 			s, err := DecodeGroupStates(buf)
 			return s, AppendGroupStates(nil, s), err
+		},
+		"nodes": func(buf []byte) (any, []byte, error) {
+			nodes, err := DecodeNodes(buf)
+			return nodes, AppendNodes(nil, nodes), err
 		},
 		"shards": func(buf []byte) (any, []byte, error) {
 			s, err := DecodeShardStates(buf)
@@ -361,6 +366,10 @@ func sampleShardStates() []byte {
 func FuzzDecodeGroupStates(f *testing.F) { fuzz(f, "groups", sampleGroupStates()) }
 
 func FuzzDecodeShardStates(f *testing.F) { fuzz(f, "shards", sampleShardStates()) }
+
+func sampleNodes() []byte { return AppendNodes(nil, []string{"node-1", "node-2"}) }
+
+func FuzzDecodeNodes(f *testing.F) { fuzz(f, "nodes", sampleNodes()) }
 
 func FuzzDecodeStreamPiece(f *testing.F) {
 	fuzz(f, "export", sampleSummary().AppendEnd(nil), append(BeginStreamPiece(nil), "data"...), nil)

@@ -135,6 +135,7 @@ type Transport struct {
 	buffers     sync.Pool     // of *[]byte, for outgoing batches
 	warnings    mux.LogLimit
 	stats       counters
+	told        toldCommits
 	sentCommits [maxGroups]atomic.Uint64 // by group: the highest commit index sent to a peer
 	isolated    [maxGroups]atomic.Uint64 // by group: the replica of this node that is isolated; 0 = none
 	responses   [maxGroups]response      // by group
@@ -157,12 +158,13 @@ func (t *Transport) SentCommit(group uint64) uint64 {
 
 // Forget drops what is known of a group that has no replica on this node any more.
 func (t *Transport) Forget(group uint64) {
+	t.told.forget(group)
 	if group < maxGroups {
 		t.sentCommits[group].Store(0)
 	}
 }
 
-// recordCommits updates sentCommits before a batch is sent, and lowers commit indexes to DurableIndex.
+// recordCommits updates sentCommits and told before a batch is sent, and lowers commit indexes to DurableIndex.
 // One goroutine for each peer calls it.
 func (t *Transport) recordCommits(messages []raftpb.Message) {
 	for i := range messages {
@@ -175,6 +177,7 @@ func (t *Transport) recordCommits(messages []raftpb.Message) {
 		if m.Commit > old && t.cfg.DurableIndex != nil {
 			m.Commit = min(m.Commit, t.cfg.DurableIndex(m.ShardID, m.From))
 		}
+		t.told.tell(m)
 		for m.Commit > old && !sent.CompareAndSwap(old, m.Commit) {
 			old = sent.Load()
 		}
