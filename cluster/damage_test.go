@@ -102,9 +102,11 @@ func TestLastReplicaIsKept(t *testing.T) {
 
 // Only a leader sends copies. One whose data are damaged has to leave that to another node.
 func TestDamagedLeaderHandsOver(t *testing.T) {
-	if testkit.Simulate(t, TestDamagedLeaderHandsOver) {
-		return
-	}
+	t.Run("wrong bytes", testkit.Bubble(func(t *testing.T) { damagedLeader(t, false) }))
+	t.Run("bad sector", testkit.Bubble(func(t *testing.T) { damagedLeader(t, true) }))
+}
+
+func damagedLeader(t *testing.T, unreadable bool) {
 	h, rng := newHarness(t), testkit.Rand(t)
 	h.grow(3, 1)
 	h.balanced(1, 3, 3)
@@ -123,7 +125,11 @@ func TestDamagedLeaderHandsOver(t *testing.T) {
 	if err := leader.store.Flush(h.ctx); err != nil {
 		t.Fatal(err)
 	}
-	damageLargestTable(t, leader.fs, "/data/data")
+	if unreadable {
+		leader.sectors.Break("/data/data")
+	} else {
+		damageLargestTable(t, leader.fs, "/data/data")
+	}
 
 	follower := h.nodes[(slices.Index(h.nodes, leader)+1)%len(h.nodes)]
 	follower.stop()

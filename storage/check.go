@@ -277,22 +277,29 @@ func (e *entryChecker) checkExpiry(phys, value []byte) {
 	}
 }
 
-// DamagedFile returns the path of a data file in which a read has met damage since the store was opened; "" if none has.
-func (s *Store) DamagedFile() string { return s.events.DamagedFile() }
+// DamagedFile returns the path of a data file in which a read has met damage since the store was opened, or else UnreadableFile.
+func (s *Store) DamagedFile() string { return cmp.Or(s.events.DamagedFile(), s.UnreadableFile()) }
 
-// Recheck reads a data file that DamagedFile has named before the store was opened, and has that name it again if it is still there and
-// damaged. After an error that is not known.
+// UnreadableFile returns the path of a data file that the disk has failed to read, until Recheck can read it; "" if there is none.
+func (s *Store) UnreadableFile() string { return s.fs.Unreadable.File() }
+
+// Recheck reads a data file that DamagedFile has named, also before the store was opened, and has that name it again if it is still there and
+// damaged or unreadable. After an error that is not known.
 func (s *Store) Recheck(ctx context.Context, path string) error {
 	if err := s.enter(); err != nil {
 		return err
 	}
 	defer s.leave()
 	name := s.cfg.FS.PathBase(path)
+	path = s.cfg.FS.PathJoin(s.cfg.Dir, dataDir, name)
 	switch err := s.checkTable(ctx, name); {
+	case s.fs.Unreadable.Note(path, err):
+		return nil
 	case pebble.IsCorruptionError(err), errors.Is(err, base.ErrCorrupt):
-		s.events.NoteDamage(s.cfg.FS.PathJoin(s.cfg.Dir, dataDir, name))
-	case !errors.Is(err, fs.ErrNotExist):
+		s.events.NoteDamage(path)
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
+	s.fs.Unreadable.Forget(path)
 	return nil
 }

@@ -193,7 +193,7 @@ groups:
         labels: {severity: page, cache_alert: data_damaged}
         annotations:
           summary: 'A data file on {{ $labels.node }} is damaged'
-          description: 'Look at the disk. If other nodes have copies of its shards, start the node with an empty directory. Else restore a backup.'
+          description: 'Look at the disk. If the alert stays and other nodes have copies of its shards, start the node with an empty directory. Else restore a backup.'
       - alert: ReplicaDamaged
         expr: 'max by (job, node, subject) (cache_alert_active{alert="replica_damaged"}) == 1'
         labels: {severity: page, cache_alert: replica_damaged}

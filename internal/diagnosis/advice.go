@@ -11,7 +11,7 @@ func all() []advice {
 		{noLeader, ""},
 		{noMajority, "start the nodes again that do not answer"},
 		{"not_a_member", "the message says why; to have the node back, start it with an empty directory"},
-		{"data_damaged", "look at the disk. If other nodes have copies of its shards, start the node with an empty directory; else keep the directory, and restore a backup"},
+		{"data_damaged", "look at the disk. If the alert stays and other nodes have copies of its shards, start the node with an empty directory; else keep the directory, and restore a backup"},
 		{"replica_damaged", "start the other nodes again that have copies of the shard"},
 		{"disk_space", "make room on the disk or delete data; writes resume by themselves. To take load off the node: add another one"},
 		{"certificate_expires", "renew the certificate and replace its files: they are read again within a minute, without a restart"},

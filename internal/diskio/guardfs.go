@@ -30,6 +30,8 @@ type GuardFS struct {
 	// sync of a manifest. Both are set before the engine is opened; nil: there is none.
 	Dir  *DirLock
 	Seal *Seal
+	// Unreadable hears of the errors with which data files are read.
+	Unreadable Unreadable
 
 	opening atomic.Bool // compactions are canceled meanwhile
 }
@@ -122,24 +124,15 @@ func (g *GuardFS) Open(name string, opts ...vfs.OpenOption) (f vfs.File, err err
 		}
 	}
 	err = g.Read(func() (err error) { f, err = g.FS.Open(name, opts...); return err })
-	if err != nil || !isTable(name) {
+	if !isTable(name) {
 		return f, err
 	}
-	info, err := f.Stat()
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
+	if err == nil {
+		f, err = g.finishedTable(f, name)
 	}
-	return finishedTable{f, info}, nil
+	g.Unreadable.Note(name, err)
+	return f, err
 }
-
-// finishedTable is a data file whose Stat cannot fail: the engine would leave the file open then.
-type finishedTable struct {
-	vfs.File
-	info vfs.FileInfo
-}
-
-// Stat implements vfs.File.
-func (f finishedTable) Stat() (vfs.FileInfo, error) { return f.info, nil }
 
 // List implements vfs.FS. While the engine opens, a failure fences and is not returned: an engine that gives up after its
 // first flush frees memory that its goroutines still use, and these panic.

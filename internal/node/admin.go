@@ -449,7 +449,7 @@ func offline(op string, ctx context.Context, fn func() error) error {
 		err = fn()
 	}
 	if err != nil {
-		return &base.Error{Op: op, Shard: -1, Outcome: base.OutcomeNotApplied, Err: base.OneKind(err)}
+		return failOutside(op, err)
 	}
 	return nil
 }

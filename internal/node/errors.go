@@ -28,6 +28,15 @@ func (n *Node) fail(op string, key base.Key, shard int, cause error) *base.Error
 	return e
 }
 
+// failOutside is fail for work without an open node.
+func failOutside(op string, cause error) error {
+	outcome := base.OutcomeNotApplied
+	if below, ok := cause.(*base.Error); ok && below.Outcome == base.OutcomeUnknown { //nolint:errorlint // one wrapped deeper speaks of something else
+		outcome, cause = below.Outcome, below.Err
+	}
+	return &base.Error{Op: op, Shard: -1, Outcome: outcome, Err: base.OneKind(cause)}
+}
+
 // failWrite is fail for a write that may carry a request id. If it does not, the layers below may
 // have made one.
 func (n *Node) failWrite(op string, key base.Key, shard int, id base.RequestID, cause error) error {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/wire"
 	"github.com/distributedcache/cache/storage"
 )
@@ -19,6 +20,8 @@ const (
 	eventsVersion = 1
 	// saveInterval is between two writes of the file: on a bad day an event may come each second.
 	saveInterval = 10 * time.Second
+	// rereadInterval is between two attempts to read an unreadable data file: a bad sector holds a disk up for seconds.
+	rereadInterval = time.Minute
 )
 
 // savedEvents is the contents of the file.
@@ -51,12 +54,16 @@ func decodeEvents(buf []byte) (savedEvents, error) {
 	return saved, nil
 }
 
-// loadEvents takes up the events of the time before the start.
-func (n *Node) loadEvents() {
+// loadEvents takes up the events of the time before the start. The node does without damaged ones; the error is a lack of
+// descriptors or memory.
+func (n *Node) loadEvents() error {
 	buf, err := n.store.Files().Load(eventsFile, func(buf []byte) error {
 		_, err := decodeEvents(buf)
 		return err
 	})
+	if diskio.IsExhausted(err) {
+		return err
+	}
 	if err == nil && buf != nil {
 		var saved savedEvents
 		saved, err = decodeEvents(buf)
@@ -67,12 +74,15 @@ func (n *Node) loadEvents() {
 	if err != nil {
 		n.cfg.Logger.Warn("the events of the time before this start are lost", "error", err)
 	}
+	return nil
 }
 
-// keepEvents saves the events from time to time, until ctx ends.
+// keepEvents saves the events from time to time, and looks again at the damaged file that they name, until ctx ends.
 func (n *Node) keepEvents(ctx context.Context) {
 	ticker := time.NewTicker(saveInterval)
 	defer ticker.Stop()
+	reread := time.NewTicker(rereadInterval)
+	defer reread.Stop()
 	for {
 		n.recheckDamage(ctx)
 		n.saveEvents()
@@ -80,6 +90,10 @@ func (n *Node) keepEvents(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
+		case <-reread.C:
+			if path := n.store.UnreadableFile(); path != "" {
+				_ = n.store.Recheck(ctx, path) // or else the next time
+			}
 		}
 	}
 }

@@ -66,7 +66,6 @@ func (n *Node) openMember(ctx context.Context, dir *storage.Directory, engine st
 		n.store, err = dir.Open(engine)
 	}
 	if err == nil {
-		n.observe()
 		err = n.openReplicas(dir, m, alone)
 	}
 	if err != nil {
@@ -117,6 +116,9 @@ func (n *Node) openReplicas(dir *storage.Directory, m *member, alone bool) (err 
 			err = errors.Join(err, n.store.Close())
 		}
 	}()
+	if err := n.observe(); err != nil {
+		return err
+	}
 	if alone {
 		if err := replication.Adopt(n.store); err != nil {
 			return err
@@ -197,8 +199,10 @@ func (n *Node) startMember(ctx context.Context) error {
 			return err
 		}
 	}
+	ctx, release := n.life.Until(ctx) // a node whose disk has failed would wait for its replicas in vain
+	defer release()
 	if err := c.Start(ctx, n.host); err != nil {
-		return err
+		return cmp.Or(n.life.Err(), err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, foundersTimeout)
 	defer cancel()

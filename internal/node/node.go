@@ -69,11 +69,8 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, &base.Error{Op: "open", Shard: -1, Outcome: base.OutcomeNotApplied, Err: err}
 	}
 	n, err := open(ctx, cfg.withDefaults())
-	if join, ok := err.(*base.Error); ok && join.Outcome == base.OutcomeUnknown { //nolint:errorlint // one wrapped deeper speaks of something else
-		return nil, &base.Error{Op: "open", Shard: -1, Outcome: join.Outcome, Err: base.OneKind(join.Err)}
-	}
 	if err != nil {
-		return nil, &base.Error{Op: "open", Shard: -1, Outcome: base.OutcomeNotApplied, Err: base.OneKind(err)}
+		return nil, failOutside("open", err)
 	}
 	return n, nil
 }
@@ -158,7 +155,9 @@ func (n *Node) openAlone(dir *storage.Directory, engine storage.Config) (err err
 	if n.rules, err = openPolicy(dir, n.cfg.Clock); err != nil {
 		return errors.Join(err, n.store.Close())
 	}
-	n.observe()
+	if err := n.observe(); err != nil {
+		return errors.Join(err, n.store.Close())
+	}
 	if n.host, err = replication.OpenSolo(n.hostConfig()); err != nil {
 		return errors.Join(err, n.store.Close())
 	}
@@ -166,7 +165,7 @@ func (n *Node) openAlone(dir *storage.Directory, engine storage.Config) (err err
 }
 
 // observe makes the instruments of the node, whose id is known by now.
-func (n *Node) observe() {
+func (n *Node) observe() error {
 	n.id = n.store.Identity().NodeID
 	n.metrics = metrics.New(metrics.Config{
 		Explain: func(key base.Key, took time.Duration) base.Stages {
@@ -174,8 +173,11 @@ func (n *Node) observe() {
 		},
 		Node: n.id, SlowOp: n.cfg.SlowOp, Logger: n.cfg.Logger, OnAlert: n.noteAlert, Clock: n.cfg.Clock,
 	})
-	n.loadEvents()
+	if err := n.loadEvents(); err != nil {
+		return err
+	}
 	n.happened(eventNode, "", "started, with version %s", base.ReadBuildInfo().Version)
+	return nil
 }
 
 // hostConfig is how the shards are run, with or without peers.

@@ -25,12 +25,12 @@ type ownPolicy struct {
 	closed bool
 }
 
-// openPolicy reads the policy of a node by itself. If the policy cannot be read, only sessions
-// are refused: the process is served. The error is a lack of descriptors or memory.
+// openPolicy reads the policy of a node by itself. If the policy is damaged, only sessions
+// are refused: the process is served. The error is a failed read, which the next start may not meet.
 func openPolicy(files cluster.Files, clock base.Clock) (*ownPolicy, error) {
 	p := &ownPolicy{files: files, clock: clock}
 	items, err := cluster.LoadPolicy(files)
-	if diskio.IsExhausted(err) {
+	if diskio.IsUnreadable(err) {
 		return nil, err
 	}
 	p.items = items

@@ -76,7 +76,12 @@ func (n *Node) look() {
 	if n.lookFenced() {
 		return
 	}
-	if path := n.store.DamagedFile(); path != "" {
+	switch path := n.store.DamagedFile(); path {
+	case "":
+		n.metrics.Clear(alertDamaged)
+	case n.store.UnreadableFile():
+		n.metrics.Raise(alertDamaged, "the disk has failed to read the data file "+path+"; the node tries again each minute, and ends this alert if that succeeds")
+	default:
 		n.metrics.Raise(alertDamaged, "the data file "+path+" is damaged: calls, backups and the removal of expired keys fail where they need it")
 	}
 	err := n.host.Writable()

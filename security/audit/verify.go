@@ -116,6 +116,9 @@ func partsIn(dirs []string) (nodes map[string][]part, empty []string, _ error) {
 	nodes = map[string][]part{}
 	for _, dir := range dirs {
 		entries, err := os.ReadDir(dir)
+		if diskio.IsUnreadable(err) {
+			return nil, nil, diskio.Typed("audit directory", err)
+		}
 		if err != nil {
 			return nil, nil, fmt.Errorf("%w: audit directory: %w", base.ErrInvalid, err)
 		}

@@ -225,7 +225,7 @@ func (m *StateMachine) SaveSnapshot(prepared any, w io.Writer, stop <-chan struc
 		}
 		if m.Store.Err() != nil {
 			m.fail("write a snapshot", err)
-		} else if errors.Is(err, base.ErrCorrupt) && m.OnUnreadable != nil {
+		} else if (errors.Is(err, base.ErrCorrupt) || m.Store.UnreadableFile() != "") && m.OnUnreadable != nil {
 			m.OnUnreadable(err)
 		}
 		return statemachine.ErrSnapshotStreaming

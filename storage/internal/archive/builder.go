@@ -212,18 +212,21 @@ func (b *Builder) Commit(m Manifest) error {
 		return err
 	}
 	// The files' names must be on disk before the manifest's is.
-	if err := diskio.SyncDir(vfs.Default, b.dir); err != nil {
-		return b.fault(".", err)
+	if err := b.syncNames(); err != nil {
+		return err
 	}
 	b.names = append(b.names, manifestTemp, ManifestName)
 	if err := b.replaceManifest(data); err != nil {
+		return err
+	}
+	if err := b.syncNames(); err != nil {
 		return err
 	}
 	_ = b.root.Close()
 	return nil
 }
 
-// replaceManifest makes data the manifest, durably.
+// replaceManifest makes data the manifest; syncNames makes that durable.
 func (b *Builder) replaceManifest(data []byte) error {
 	err := b.writeManifest(data)
 	if err == nil {
@@ -235,11 +238,11 @@ func (b *Builder) replaceManifest(data []byte) error {
 		}
 		return b.fault(ManifestName, err)
 	}
-	if err := diskio.SyncDir(vfs.Default, b.dir); err != nil {
-		return b.fault(".", err)
-	}
 	return nil
 }
+
+// syncNames makes the names of the files durable.
+func (b *Builder) syncNames() error { return b.fault(".", diskio.SyncDir(vfs.Default, b.dir)) }
 
 func (b *Builder) writeManifest(data []byte) error {
 	out, err := b.create(b.root, manifestTemp)

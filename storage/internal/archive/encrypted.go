@@ -163,7 +163,13 @@ func Rekey(dir string, unwrap Unwrap, rewrap func(key []byte) (Keys, error)) err
 			return b.fault(manifestTemp, err)
 		}
 	}
-	return b.replaceManifest(data)
+	if err := b.replaceManifest(data); err != nil {
+		return err
+	}
+	if err := b.syncNames(); err != nil {
+		return &base.Error{Outcome: base.OutcomeUnknown, Shard: -1, Err: fmt.Errorf("%w; keep the old and the new keys, and repeat the call with both", err)}
+	}
+	return nil
 }
 
 // rekeyTime is the age from which on a temporary manifest is that of an attempt that has ended.
