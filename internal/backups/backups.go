@@ -3,6 +3,7 @@
 package backups
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -40,8 +41,10 @@ const (
 	maxListed = 10_000
 )
 
-// List returns the backups below root, which may be a link, the newest first. A root that does not exist has none.
+// List returns the backups below root, which may be a link, the newest first. A root that does not exist has none. If the disk
+// fails to show some backups, the others are returned with the error.
 func List(root string) ([]base.BackupInfo, error) {
+	var unread error
 	list := []base.BackupInfo{}
 	if place, err := filepath.EvalSymlinks(root); err == nil {
 		root = place // WalkDir does not follow it
@@ -61,8 +64,13 @@ func List(root string) ([]base.BackupInfo, error) {
 		if err != nil {
 			return err
 		}
-		if info, found := describe(root, filepath.ToSlash(name)); found && name != "." {
+		switch info, err := describe(root, filepath.ToSlash(name)); {
+		case name == ".":
+		case err == nil:
 			list = append(list, info)
+			return fs.SkipDir
+		case !isAbsent(err) && !errors.Is(err, fs.ErrPermission):
+			unread = err
 			return fs.SkipDir
 		}
 		if strings.Count(name, string(filepath.Separator)) >= maxDepth || len(list) >= maxListed {
@@ -74,7 +82,15 @@ func List(root string) ([]base.BackupInfo, error) {
 		return nil, fmt.Errorf("%w: the backups in %s: %w", base.ErrUnavailable, root, err)
 	}
 	slices.SortFunc(list, func(a, b base.BackupInfo) int { return b.Created.Compare(a.Created) })
+	if unread != nil {
+		return list, fmt.Errorf("%w: a backup in %s cannot be read; try again, or move it away: %w", base.ErrUnavailable, root, unread)
+	}
 	return list, nil
+}
+
+// isAbsent reports whether an error says that a path leads to no file or directory.
+func isAbsent(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }
 
 // CheckPlace makes root if it is missing, and returns why no backup can be made in it. The error wraps ErrInvalid if that
@@ -90,13 +106,17 @@ func CheckPlace(root string) error {
 	if err == nil {
 		return nil
 	}
-	kind := base.ErrUnavailable
+	return fmt.Errorf("%w: no backup can be made in %s; name a directory that can be written: %w", kindOf(err), root, err)
+}
+
+// kindOf returns ErrInvalid for an error of the file system that does not pass by itself, else ErrUnavailable.
+func kindOf(err error) error {
 	for _, lasting := range []error{fs.ErrPermission, fs.ErrNotExist, syscall.ENOTDIR, syscall.EROFS, syscall.ENAMETOOLONG} {
 		if errors.Is(err, lasting) {
-			kind = base.ErrInvalid
+			return base.ErrInvalid
 		}
 	}
-	return fmt.Errorf("%w: no backup can be made in %s; name a directory that can be written: %w", kind, root, err)
+	return base.ErrUnavailable
 }
 
 // head is what is written first into a manifest.
@@ -149,32 +169,32 @@ func readMark(dir string, created time.Time) *time.Time {
 	return &mark[0]
 }
 
-// describe returns what can be seen of a backup without reading it.
-func describe(root, name string) (info base.BackupInfo, found bool) {
+// describe returns what can be seen of a backup without reading it. The error is fs.ErrNotExist for a directory that is none.
+func describe(root, name string) (info base.BackupInfo, err error) {
 	dir := filepath.Join(root, filepath.FromSlash(name))
 	stat, err := os.Lstat(filepath.Join(dir, manifest))
-	if err != nil || Shards(dir) == 0 { // other programs write manifests too
-		return info, false
+	if err != nil {
+		return info, err
+	}
+	files, err := os.ReadDir(dir)
+	if err != nil || countShards(files) == 0 { // other programs write manifests too
+		return info, cmp.Or(err, fs.ErrNotExist)
 	}
 	info = base.BackupInfo{Name: name, Created: stat.ModTime().UTC().Truncate(time.Second)}
 	h, err := readHead(dir)
 	if _, unreadable := errors.AsType[*fs.PathError](err); unreadable {
-		return info, false // without the name of its maker it would count as our own, and be removed in time
+		return info, err // without the name of its maker it would count as our own, and be removed in time
 	}
 	if err == nil && !h.Created.IsZero() {
 		info.Created, info.Node, info.Cluster = h.Created.UTC().Truncate(time.Second), h.Node, h.Cluster
 		info.Verified = readMark(dir, h.Created)
-	}
-	files, err := os.ReadDir(dir)
-	if err != nil {
-		return info, false
 	}
 	for _, f := range files {
 		if stat, err := f.Info(); err == nil {
 			info.Bytes += stat.Size()
 		}
 	}
-	return info, true
+	return info, nil
 }
 
 // removeMark removes a mark of the backup in dir, if there is one.
@@ -236,7 +256,9 @@ func Remove(dir string) error {
 	if info, err := os.Lstat(dir); err == nil && info.Mode()&fs.ModeSymlink != 0 {
 		return fmt.Errorf("%w: %s is a link; name the backup itself", base.ErrInvalid, dir)
 	}
-	if Shards(dir) == 0 {
+	if shards, err := Shards(dir); err != nil {
+		return err
+	} else if shards == 0 {
 		return fmt.Errorf("%w: %s is not a backup", base.ErrInvalid, dir)
 	}
 	// First the manifest: what is left after a crash is not taken for a backup.
@@ -277,7 +299,7 @@ func NameAt(at time.Time) string { return at.UTC().Format(scheduledName) }
 // unfinished returns when a backup without a manifest was last written to; false if dir has none.
 func unfinished(dir string) (written time.Time, found bool) {
 	files, err := os.ReadDir(dir)
-	if err != nil || Shards(dir) == 0 {
+	if err != nil || countShards(files) == 0 {
 		return written, false
 	}
 	for _, f := range files {
@@ -393,12 +415,15 @@ func TooOld(list []base.BackupInfo, keep int) (names []string) {
 }
 
 // Shards returns how many shards the backup in dir has, by its files; 0 if it is none.
-func Shards(dir string) int {
+func Shards(dir string) (int, error) {
 	files, err := os.ReadDir(dir)
-	if err != nil {
-		return 0
+	if err == nil || isAbsent(err) {
+		return countShards(files), nil
 	}
-	shards := 0
+	return 0, fmt.Errorf("%w: the backup cannot be read: %w", kindOf(err), err)
+}
+
+func countShards(files []fs.DirEntry) (shards int) {
 	for _, f := range files {
 		if matched, err := filepath.Match("shard-*.stream", f.Name()); err == nil && matched {
 			shards++

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -203,5 +204,19 @@ func TestUnreadableManifest(t *testing.T) {
 	}
 	if list, err := List(root); err != nil || len(Own(list, "ours", "n2")) > 0 {
 		t.Errorf("%+v, %v", list, err)
+	}
+}
+
+// A backup that the disk fails to show is not left out in silence, and the schedule goes on with the others.
+func TestListNamesABackupThatCannotBeRead(t *testing.T) {
+	root := t.TempDir()
+	backup(t, root, "sound", 0)
+	file := filepath.Join(backup(t, root, "failing", 0), manifest)
+	if err := errors.Join(os.Remove(file), os.Symlink(manifest, file)); err != nil {
+		t.Fatal(err)
+	}
+	list, err := List(root)
+	if !errors.Is(err, base.ErrUnavailable) || !strings.Contains(err.Error(), "failing") || !slices.Equal(names(list), []string{"sound"}) {
+		t.Errorf("%v, %v", names(list), err)
 	}
 }

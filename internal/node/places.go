@@ -31,7 +31,8 @@ func apart(data, backup string) error {
 // notInABackup refuses a place for a backup inside of another one, which could not be restored then.
 func notInABackup(dir string) error {
 	for at := backups.Resolved(dir); at != filepath.Dir(at); {
-		if at = filepath.Dir(at); backups.Shards(at) > 0 {
+		at = filepath.Dir(at)
+		if shards, _ := backups.Shards(at); shards > 0 { // the process may be unable to list directories above its own
 			return fmt.Errorf("%w: %s lies in the backup %s; name a directory outside of it", base.ErrInvalid, dir, at)
 		}
 	}

@@ -25,7 +25,11 @@ func Restore(ctx context.Context, backup string, roles bool, cfg Config) error {
 			return err
 		}
 		restored := restoredRoles{wanted: roles}
-		if has := backups.Shards(backup); has > 0 && cfg.Shards > 0 && has != cfg.Shards {
+		has, err := backups.Shards(backup)
+		if err != nil {
+			return err
+		}
+		if has > 0 && cfg.Shards > 0 && has != cfg.Shards {
 			if err := restoreResharded(ctx, backup, cfg, &restored); err != nil {
 				return err
 			}

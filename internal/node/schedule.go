@@ -60,7 +60,7 @@ func backupPlace(data, dir string) error {
 	if !errors.Is(err, base.ErrInvalid) {
 		return nil
 	}
-	if list, listed := backups.List(dir); listed == nil && len(list) > 0 {
+	if list, _ := backups.List(dir); len(list) > 0 {
 		return nil
 	}
 	return err
@@ -240,7 +240,7 @@ func (n *Node) tidyBackups(ctx context.Context, now time.Time) {
 func (n *Node) ownBackups() []base.BackupInfo {
 	list, err := backups.List(n.cfg.Backup.Dir)
 	if err != nil {
-		n.cfg.Logger.Warn("the backups cannot be listed, so none is removed", "error", err)
+		n.cfg.Logger.Warn("backups that cannot be listed are not removed", "error", err)
 	}
 	for i, b := range list {
 		if backups.Misdated(n.cfg.Backup.Dir, b) {
