@@ -56,3 +56,19 @@ func TestSnapshotBesideANodeThatDoesNotPause(t *testing.T) {
 	}
 	made.Close()
 }
+
+// The last entry that a node has heard of before it died is one of raft's own, which no state machine sees: that of an election.
+func TestSnapshotOfQuietGroupsBesideADeadNode(t *testing.T) {
+	if testkit.Simulate(t, TestSnapshotOfQuietGroupsBesideADeadNode) {
+		return
+	}
+	c := newCluster(t, 3)
+	c.startAll()
+	c.stop(2)
+	time.Sleep(5 * time.Second)
+	made, err := c.hostOf(0).Snapshot(testkit.Context(t), []string{c.peers[0].Node, c.peers[1].Node})
+	if err != nil {
+		t.Fatal(err)
+	}
+	made.Close()
+}

@@ -11,8 +11,6 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/lni/dragonboat/v4"
-
 	"github.com/distributedcache/cache/internal/base"
 )
 
@@ -113,36 +111,6 @@ func currentWorkerKind() (found *workerKind, ending bool) {
 		}
 	}
 	return nil, false
-}
-
-// hostInternals gives access to unexported fields of a NodeHost: those that wait for its
-// goroutines, and the locks of its replicas.
-type hostInternals struct{ host reflect.Value }
-
-func internalsOf(nh *dragonboat.NodeHost) hostInternals {
-	return hostInternals{reflect.ValueOf(nh).Elem()}
-}
-
-// field returns the field at a path. It panics if there is none; a test covers all paths.
-func (e hostInternals) field(path ...string) reflect.Value {
-	v := e.host
-	for _, name := range path {
-		v = v.FieldByName(name)
-		for v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface {
-			v = v.Elem()
-		}
-		v = reflect.NewAt(v.Type(), unsafe.Pointer(v.UnsafeAddr())).Elem() // may be used, though not exported
-	}
-	return v
-}
-
-// fieldPtr returns a pointer to a field whose type is known.
-func fieldPtr[T any](v reflect.Value, name string) *T {
-	f := v.FieldByName(name)
-	if f.Type() != reflect.TypeFor[T]() {
-		panic(fmt.Sprintf("%v.%s is a %v", v.Type(), name, f.Type()))
-	}
-	return (*T)(unsafe.Pointer(f.UnsafeAddr()))
 }
 
 // detachWorker makes dragonboat not wait for the calling goroutine any more. One that manages other

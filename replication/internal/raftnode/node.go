@@ -177,6 +177,10 @@ func (n *Node) Leader(id base.GroupID) (replica, term uint64) {
 // SentCommit returns the highest commit index that this node has sent as leader of a shard.
 func (n *Node) SentCommit(id base.GroupID) uint64 { return n.transport.SentCommit(RaftID(id)) }
 
+// Passed returns an index up to which the replica of a group has applied all entries, also those of elections and of changes of
+// members; 0 if none runs here. It does not wait for an entry that is being applied.
+func (n *Node) Passed(id base.GroupID) uint64 { return n.internals.lastApplied(RaftID(id)) }
+
 // ToldBeyond returns the nodes to which this node has sent a commit index of a group above an entry.
 func (n *Node) ToldBeyond(id base.GroupID, index uint64) (nodes []string) {
 	for _, replica := range n.transport.ToldBeyond(RaftID(id), index) {

@@ -33,6 +33,9 @@ type Replicas interface {
 	Machines() map[base.ShardID]*kvfsm.Machine
 	// Leader returns the node that leads a group as far as is known, "" if none is, and its term.
 	Leader(group base.GroupID) (node string, term uint64)
+	// Passed returns an index up to which the replica of a group has applied all entries. It counts those of raft itself too, which no
+	// state machine sees.
+	Passed(group base.GroupID) uint64
 	// ToldBeyond returns the nodes that may know from this node that a group has committed entries after an index.
 	ToldBeyond(group base.GroupID, index uint64) []string
 }
@@ -55,6 +58,7 @@ type Participant struct {
 type part struct {
 	snap        *storage.Snapshot
 	shards      map[base.ShardID]base.GroupID // that are complete in snap, with their groups
+	passed      map[base.GroupID]uint64       // snap has the effect of all entries up to these
 	resumed     atomic.Bool
 	resumeTimer *time.Timer
 	expiry      *time.Timer
@@ -81,7 +85,7 @@ func (p *Participant) HandleRequest(ctx context.Context, q *transport.Request) (
 	case transport.SnapshotResume:
 		states, err := p.Resume(q.ID)
 		if err == nil && len(q.Bytes) > 0 { // the release 2142add names no nodes
-			err = p.checkOutsiders(states, q.Bytes)
+			err = p.checkOutsiders(q.ID, states, q.Bytes)
 		}
 		if err != nil {
 			return nil, err
@@ -138,12 +142,17 @@ func (p *Participant) Pause(ctx context.Context, id base.RequestID) error {
 
 // take takes a snapshot of the store, and records which shards are complete in it.
 func (p *Participant) take() (*part, error) {
-	before := p.replicas.Machines()
+	before, passed := p.replicas.Machines(), map[base.GroupID]uint64{}
+	for _, m := range before {
+		if _, known := passed[m.ID()]; !known {
+			passed[m.ID()] = p.replicas.Passed(m.ID())
+		}
+	}
 	snap, err := p.store.NewSnapshot()
 	if err != nil {
 		return nil, err
 	}
-	taken := &part{snap: snap, shards: map[base.ShardID]base.GroupID{}}
+	taken := &part{snap: snap, shards: map[base.ShardID]base.GroupID{}, passed: passed}
 	for id, m := range p.replicas.Machines() {
 		if before[id] == m {
 			taken.shards[id] = m.ID()
@@ -196,14 +205,19 @@ func (p *Participant) Resume(id base.RequestID) ([]transport.ShardState, error) 
 
 // checkOutsiders returns an error if a node that has not paused may have applied entries that this node's part lacks. A write to another
 // group may rest on these. If one group has all shards, each of its states is consistent.
-func (p *Participant) checkOutsiders(states []transport.ShardState, encodedNodes []byte) error {
+func (p *Participant) checkOutsiders(id base.RequestID, states []transport.ShardState, encodedNodes []byte) error {
 	paused, err := transport.DecodeNodes(encodedNodes)
 	if err != nil {
 		return err
 	}
+	part, err := p.open(id)
+	if err != nil {
+		return err
+	}
+	defer p.leave(part)
 	applied := map[base.GroupID]uint64{}
 	for _, s := range states {
-		applied[s.Group] = s.Applied
+		applied[s.Group] = max(s.Applied, part.passed[s.Group])
 	}
 	if len(applied) == 1 && len(states) == p.store.Identity().Shards {
 		return nil

@@ -58,9 +58,13 @@ func (n *node) Machines() map[base.ShardID]*kvfsm.Machine {
 	return map[base.ShardID]*kvfsm.Machine{0: n.machine}
 }
 
-// Leader implements Replicas.
+// Passed implements Replicas.
+func (n *node) Passed(base.GroupID) uint64 { return 0 }
+
+// ToldBeyond implements Replicas.
 func (n *node) ToldBeyond(base.GroupID, uint64) []string { return nil }
 
+// Leader implements Replicas.
 func (n *node) Leader(base.GroupID) (string, uint64) { return n.leader, n.term }
 
 // apply applies one entry as raftnode does.

@@ -1,0 +1,53 @@
+package raftnode
+
+import (
+	"fmt"
+	"reflect"
+	"sync"
+	"unsafe"
+
+	"github.com/lni/dragonboat/v4"
+)
+
+// hostInternals gives access to unexported fields of a NodeHost: those that wait for its
+// goroutines, and the locks and positions of its replicas.
+type hostInternals struct{ host reflect.Value }
+
+func internalsOf(nh *dragonboat.NodeHost) hostInternals {
+	return hostInternals{reflect.ValueOf(nh).Elem()}
+}
+
+// field returns the field at a path. It panics if there is none; a test covers all paths.
+func (e hostInternals) field(path ...string) reflect.Value {
+	v := e.host
+	for _, name := range path {
+		v = v.FieldByName(name)
+		for v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface {
+			v = v.Elem()
+		}
+		v = reflect.NewAt(v.Type(), unsafe.Pointer(v.UnsafeAddr())).Elem() // may be used, though not exported
+	}
+	return v
+}
+
+// fieldPtr returns a pointer to a field whose type is known.
+func fieldPtr[T any](v reflect.Value, name string) *T {
+	f := v.FieldByName(name)
+	if f.Type() != reflect.TypeFor[T]() {
+		panic(fmt.Sprintf("%v.%s is a %v", v.Type(), name, f.Type()))
+	}
+	return (*T)(unsafe.Pointer(f.UnsafeAddr()))
+}
+
+// lastApplied returns the index of the last entry that a replica has applied; 0 if there is no replica.
+func (e hostInternals) lastApplied(shard uint64) uint64 {
+	node, found := fieldPtr[sync.Map](e.field("mu"), "shards").Load(shard)
+	if !found {
+		return 0
+	}
+	last := reflect.ValueOf(node).Elem().FieldByName("sm").Elem().FieldByName("lastApplied")
+	mu := fieldPtr[sync.Mutex](last, "Mutex")
+	mu.Lock()
+	defer mu.Unlock()
+	return *fieldPtr[uint64](last, "index")
+}
