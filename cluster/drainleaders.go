@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/distributedcache/cache/cluster/internal/peer"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication"
 )
 
 // DrainLeaders makes a node refuse to lead, until Undrain or its restart, and returns once other nodes
@@ -72,7 +74,11 @@ func (c *Cluster) mayLead(may bool) error {
 	}
 	host := c.host.Load()
 	c.transferLeaders(host, nil) // selfCheckLoop continues with it
-	if left := len(host.Led()); left > 0 {
+	state := c.catalog.State()
+	idle := func(g replication.Led) bool { // after a regrouping the old group stays for a while, and gets no further replicas
+		return g.Group != base.CatalogGroup && len(state.ShardsOf(g.Group)) == 0
+	}
+	if left := len(slices.DeleteFunc(host.Led(), idle)); left > 0 {
 		return goesOn(fmt.Errorf("%w: node %s still leads %d groups of shards, as no other node can take them over now; it goes on trying",
 			base.ErrUnavailable, c.cfg.NodeID, left))
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
@@ -52,4 +53,21 @@ func TestChangesOutlastTheirCalls(t *testing.T) {
 func mayBeApplied(err error) bool {
 	e, ok := err.(*base.Error) //nolint:errorlint // the node takes the outcome from the outermost error only
 	return ok && e.Outcome == base.OutcomeUnknown
+}
+
+// The group that has had all shards has its only replica on the first node. It has no shards any more, so it needs no other leader.
+func TestDrainLeadersAfterARegrouping(t *testing.T) {
+	if testkit.Simulate(t, TestDrainLeadersAfterARegrouping) {
+		return
+	}
+	h := newHarness(t)
+	h.grow(1, 4)
+	if err := h.nodes[0].get().Regroup(h.ctx, 2); err != nil {
+		t.Fatal(err)
+	}
+	h.grow(2, 4)
+	time.Sleep(3 * time.Second)
+	if err := h.nodes[1].get().DrainLeaders(h.ctx, "node-0"); err != nil {
+		t.Error(err)
+	}
 }
