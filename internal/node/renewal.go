@@ -20,17 +20,21 @@ func (cc *ClusterConfig) UseFiles(files security.TLS) error {
 		return err
 	}
 	host, _, _ := net.SplitHostPort(cmp.Or(cc.Advertise, cc.Addr)) // no certificate names ""
-	r := &renewal{newest: newest, host: host, requireNodeID: cc.RequireNodeID}
+	r := &renewal{host: host, requireNodeID: cc.RequireNodeID}
+	r.reader.Store(&newest)
 	cc.TLS = r.current
 	cc.CheckRenewal = func(used *tls.Config) error {
 		if err := files.CheckRenewal(used); err != nil {
 			return err
 		}
-		next, err := newest()
-		if err != nil {
-			return err
+		if r.check(used) == nil {
+			return nil
 		}
-		return r.refusal(used, next)
+		// A reader keeps to the first name that it has seen, also to one that was refused here.
+		if unbound, err := files.Credentials(); err == nil {
+			r.reader.Store(&unbound)
+		}
+		return r.check(used)
 	}
 	first, err := r.current()
 	if err != nil {
@@ -43,11 +47,22 @@ func (cc *ClusterConfig) UseFiles(files security.TLS) error {
 
 // renewal chooses between the credentials in use and those that the files have now.
 type renewal struct {
-	newest        func() (*tls.Config, error)
-	host          string // what other nodes dial
-	domain        string // the cluster that they want certificates to name, if these name any
+	reader        atomic.Pointer[func() (*tls.Config, error)] // of the files
+	host          string                                      // what other nodes dial
+	domain        string                                      // the cluster that they want certificates to name, if these name any
 	requireNodeID bool
 	used          atomic.Pointer[tls.Config]
+}
+
+func (r *renewal) newest() (*tls.Config, error) { return (*r.reader.Load())() }
+
+// check returns why the newest credentials cannot follow some others.
+func (r *renewal) check(used *tls.Config) error {
+	next, err := r.newest()
+	if err != nil {
+		return err
+	}
+	return r.refusal(used, next)
 }
 
 func (r *renewal) current() (*tls.Config, error) {

@@ -3,7 +3,10 @@ package node
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
+	"errors"
 	"net/url"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -104,4 +107,46 @@ func TestRenewalForAnotherNode(t *testing.T) {
 	if own, other := r.refusal(of("n"), of("n")), r.refusal(of("n"), of("m")); own != nil || other == nil {
 		t.Errorf("its own: %v; that of another node: %v", own, other)
 	}
+}
+
+// The first certificate with a name is of another cluster. The right one that follows is compared with the one in use.
+func TestRenewalAfterARefusedName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ca, err := security.NewDevCA(filepath.Join(t.TempDir(), "certs"), "bank")
+		if err != nil {
+			t.Fatal(err)
+		}
+		files, err := ca.Issue("n", "127.0.0.1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		replace := func(uris ...*url.URL) {
+			cfg, _ := signed(t, ca, time.Now(), uris...)()
+			key, err := x509.MarshalPKCS8PrivateKey(cfg.Certificates[0].PrivateKey)
+			err = errors.Join(err, os.WriteFile(files.KeyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600),
+				os.WriteFile(files.CertFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cfg.Certificates[0].Certificate[0]}), 0o600))
+			if err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+		}
+		replace()
+		cc := &ClusterConfig{Addr: "127.0.0.1:1", Name: "bank"}
+		if err := cc.UseFiles(security.TLS{CertFile: files.CertFile, KeyFile: files.KeyFile, CAFile: files.CAFile}); err != nil {
+			t.Fatal(err)
+		}
+		used, _ := cc.TLS()
+		for _, step := range []struct {
+			cluster, node string
+			taken         bool
+		}{{"other", "n", false}, {"bank", "n", true}, {"bank", "m", false}, {"bank", "n", true}} {
+			replace(security.NodeURI(step.cluster, step.node))
+			unused := cc.CheckRenewal(used)
+			now, err := cc.TLS()
+			if err != nil || (now != used) != step.taken || (unused == nil) != step.taken {
+				t.Fatalf("%+v: %v, %v", step, unused, err)
+			}
+			used = now
+		}
+	})
 }
