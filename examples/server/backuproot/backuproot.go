@@ -132,6 +132,8 @@ func (b *Root) Resolve(path string) (name, dir string, err error) {
 	}
 	if err := root.MkdirAll(filepath.Dir(name), 0o700); ofDisk(err) {
 		return "", "", failed(err)
+	} else if errors.As(err, new(syscall.Errno)) {
+		return "", "", invalidf("path %q: no directory can be made there: %v", path, err)
 	} else if err != nil {
 		return "", "", b.outside(path)
 	}

@@ -4,8 +4,11 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/distributedcache/cache"
 )
 
 // Another directory comes to be at the path, as when a volume is mounted there.
@@ -35,6 +38,21 @@ func TestErrorsOfTheDisk(t *testing.T) {
 	} {
 		if got := ofDisk(&os.PathError{Op: "lstat", Path: "b", Err: errno}); got != want {
 			t.Errorf("%v: %v", errno, got)
+		}
+	}
+}
+
+func TestNameBelowAFile(t *testing.T) {
+	root, err := Open(t.TempDir())
+	if err == nil {
+		err = os.WriteFile(filepath.Join(root.Path(), "notes"), nil, 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"notes/b", "notes/monday/b"} {
+		if _, _, err := root.Resolve(name); !errors.Is(err, cache.ErrInvalid) || !strings.Contains(err.Error(), "no directory can be made") {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
