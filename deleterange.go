@@ -42,7 +42,7 @@ func resolveDeleteRange(opts []WriteOption) (id RequestID, err error) {
 // DeleteRange deletes the keys of r that the transaction sees, its own writes included, and conflicts with keys that others add
 // meanwhile. Each key counts against [LimitOptions].MaxBatchOps; more give [ErrTooLarge]. After an error no key is deleted.
 func (tx *Tx) DeleteRange(r Range) error {
-	return txError("deleterange", Key{}, tx.tx.DeleteRange(r, HardMaxBatchOps))
+	return node.TxError(tx.Context(), "deleterange", Key{}, tx.tx.DeleteRange(r, HardMaxBatchOps))
 }
 
 // DeleteRangeOp removes all keys of r, which is a range of one primary, see [Cache.DeleteRange]. It has to stand before the other
@@ -76,14 +76,14 @@ func (c *Cache) multiPutRanges(ctx context.Context, ops []Op, writes []base.Writ
 		}
 	}
 	batch.Writes = writes[len(batch.Ranges):]
-	version, err := c.node.Update(ctx, func(tx *node.Tx) error { return txError("multiput", Key{}, batch.Run(tx)) }, to)
+	version, err := c.node.Update(ctx, func(tx *node.Tx) error { return node.TxError(ctx, "multiput", Key{}, batch.Run(tx)) }, to)
 	ofOps := err
 	if e, ok := errors.AsType[*Error](err); ok && e.Outcome == OutcomeApplied { // only the audit has failed
 		ofOps = nil
 	}
 	results := batch.Results(version, ofOps)
 	for i := range results {
-		results[i].Err = txError("multiput", results[i].Key, results[i].Err)
+		results[i].Err = node.TxError(ctx, "multiput", results[i].Key, results[i].Err)
 	}
 	return results, err
 }

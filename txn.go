@@ -2,7 +2,6 @@ package cache
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 
@@ -147,14 +146,14 @@ func resolveTxCall(ctx context.Context, fn func(tx *Tx) error, opts []TxOption) 
 // itself has put is [PendingVersion].
 func (tx *Tx) Get(key Key) (Item, error) {
 	item, err := tx.tx.Get(key)
-	return item, txError("get", key, err)
+	return item, node.TxError(tx.Context(), "get", key, err)
 }
 
 // MultiGet returns the items at keys as this transaction sees them, as many
 // and in the same order. A missing key has Version 0.
 func (tx *Tx) MultiGet(keys []Key) ([]Item, error) {
 	items, err := tx.tx.MultiGet(keys)
-	return items, txError("multiget", Key{}, err)
+	return items, node.TxError(tx.Context(), "multiget", Key{}, err)
 }
 
 // RangeScan returns the items of r as this transaction sees them, its own
@@ -172,7 +171,7 @@ func (tx *Tx) RangeScan(r Range, opts ...ReadOption) iter.Seq2[Item, error] {
 	}
 	return func(yield func(Item, error) bool) {
 		for item, err := range tx.tx.RangeScan(r, ro) {
-			if !yield(item, txError("rangescan", Key{}, err)) {
+			if !yield(item, node.TxError(tx.Context(), "rangescan", Key{}, err)) {
 				return
 			}
 		}
@@ -202,26 +201,7 @@ func (tx *Tx) write(op string, w base.Write, opts []WriteOption) error {
 	if err == nil {
 		err = tx.tx.Write(w)
 	}
-	return txError(op, w.Key, err)
-}
-
-// txError says in an error of a transaction which of its calls failed.
-func txError(op string, key Key, err error) error {
-	var detail *Error
-	switch {
-	case err == nil:
-		return nil
-	case !errors.As(err, &detail):
-		return refused(op, key, err)
-	case detail.Op != "":
-		return err
-	}
-	named := *detail
-	named.Op, named.Shard = op, -1
-	if !key.IsZero() {
-		named.Key = key
-	}
-	return &named
+	return node.TxError(tx.Context(), op, w.Key, err)
 }
 
 // Context returns the context of the View or Update.

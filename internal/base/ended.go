@@ -2,6 +2,7 @@ package base
 
 import (
 	"context"
+	"errors"
 	"fmt"
 )
 
@@ -22,3 +23,12 @@ func Ended(ctx context.Context) error {
 
 // GivenUp is the error of a call that had no effect and whose context has ended.
 func GivenUp(ctx context.Context) error { return fmt.Errorf("%w: %w", ErrUnavailable, Ended(ctx)) }
+
+// WithEnd has the error of a call that has waited in vain match the error of its context too, if that has ended, and returns e. A call
+// that retries may name the failure of its last attempt, and callers tell their own deadline from a fault by errors.Is.
+func WithEnd(ctx context.Context, e *Error) *Error {
+	if ended := ctx.Err(); ended != nil && !errors.Is(e.Err, ended) && (errors.Is(e.Err, ErrUnavailable) || errors.Is(e.Err, ErrIndeterminate)) {
+		e.Err = fmt.Errorf("%w (%w)", e.Err, Ended(ctx))
+	}
+	return e
+}

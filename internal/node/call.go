@@ -70,7 +70,7 @@ func (n *Node) manage(ctx context.Context, c call, shard int, ready func(context
 		err = fn()
 	}
 	if err != nil {
-		err = n.fail(op, base.Key{}, shard, err)
+		err = base.WithEnd(ctx, n.fail(op, base.Key{}, shard, err))
 	}
 	n.noteCall(&c, err)
 	return n.done(&c, err)

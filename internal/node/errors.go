@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -51,4 +52,22 @@ func (n *Node) failWrite(op string, key base.Key, shard int, id base.RequestID, 
 func outcomeUnknown(err error) bool {
 	e, ok := errors.AsType[*base.Error](err)
 	return ok && e.Outcome == base.OutcomeUnknown
+}
+
+// TxError says in an error of a transaction which of its calls has failed; nil stays nil.
+func TxError(ctx context.Context, op string, key base.Key, err error) error {
+	if err == nil {
+		return nil
+	}
+	named := base.Error{Outcome: base.OutcomeNotApplied, Err: err}
+	if detail, ok := errors.AsType[*base.Error](err); ok && detail.Op != "" {
+		return err
+	} else if ok {
+		named = *detail
+	}
+	named.Op, named.Shard = op, -1
+	if !key.IsZero() {
+		named.Key = key
+	}
+	return base.WithEnd(ctx, &named)
 }

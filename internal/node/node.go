@@ -284,7 +284,7 @@ func (n *Node) Ready(ctx context.Context) error {
 		})
 	}
 	if err != nil {
-		return n.fail("ready", base.Key{}, -1, err)
+		return base.WithEnd(ctx, n.fail("ready", base.Key{}, -1, err))
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func (n *Node) get(ctx context.Context, key base.Key, ro base.ReadOptions) (base
 		err = base.ErrNotFound
 	}
 	if err != nil {
-		return item, n.fail("get", key, int(id), err)
+		return item, base.WithEnd(ctx, n.fail("get", key, int(id), err))
 	}
 	return item, nil
 }
@@ -69,7 +69,7 @@ func (n *Node) MultiGet(ctx context.Context, keys []base.Key, ro base.ReadOption
 		return nil, n.fail("multiget", base.Key{}, -1, err)
 	}
 	if items, err = n.host.MultiGet(ctx, keys, ro); err != nil {
-		return nil, n.fail("multiget", base.Key{}, -1, err)
+		return nil, base.WithEnd(ctx, n.fail("multiget", base.Key{}, -1, err))
 	}
 	for i := range items {
 		n.metrics.TouchKey(keys[i], metrics.Read, len(items[i].Value))
@@ -104,7 +104,7 @@ func (n *Node) RangeScan(ctx context.Context, r base.Range, ro base.ReadOptions)
 				err = guard.stillMayScan() // rights may end under a long scan
 			}
 			if err != nil {
-				failed = n.fail("rangescan", base.Key{}, -1, err)
+				failed = base.WithEnd(ctx, n.fail("rangescan", base.Key{}, -1, err))
 				yield(base.Item{}, failed)
 				return
 			}
@@ -218,7 +218,7 @@ func (n *Node) MultiWrite(ctx context.Context, ws []base.Write, to base.TxOption
 		id = base.RequestID{}
 	}
 	if results, err = n.host.MultiWrite(ctx, ws, id); err != nil {
-		n.failEach(results)
+		n.failEach(ctx, results)
 		return results, n.holdBack(ctx, n.failWrite("multiput", base.Key{}, -1, to.RequestID, err))
 	}
 	return results, nil
@@ -235,7 +235,7 @@ func (n *Node) writeEach(ctx context.Context, ws []base.Write, to base.TxOptions
 		return nil, n.failWrite("multiput", base.Key{}, -1, to.RequestID, err)
 	}
 	results := n.host.IndependentWrites(ctx, ws)
-	n.failEach(results)
+	n.failEach(ctx, results)
 	for i := range results {
 		n.metrics.TouchKey(ws[i].Key, metrics.Written, len(ws[i].Value))
 	}
@@ -243,10 +243,10 @@ func (n *Node) writeEach(ctx context.Context, ws []base.Write, to base.TxOptions
 }
 
 // failEach is fail for the operations of a batch.
-func (n *Node) failEach(results []base.Result) {
+func (n *Node) failEach(ctx context.Context, results []base.Result) {
 	for i := range results {
 		if r := &results[i]; r.Err != nil {
-			r.Err = n.fail("multiput", r.Key, int(n.shardOf(r.Key)), r.Err)
+			r.Err = base.WithEnd(ctx, n.fail("multiput", r.Key, int(n.shardOf(r.Key)), r.Err))
 		}
 	}
 }
@@ -388,7 +388,7 @@ func (n *Node) Outcome(ctx context.Context, id base.RequestID) (outcome base.Out
 		outcome, version, err = n.host.Outcome(ctx, id)
 	}
 	if err != nil {
-		e := n.fail("outcome", base.Key{}, -1, err)
+		e := base.WithEnd(ctx, n.fail("outcome", base.Key{}, -1, err))
 		e.RequestID = id
 		return base.OutcomeUnknown, 0, e
 	}

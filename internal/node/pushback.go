@@ -30,7 +30,7 @@ type pushback struct {
 // holdBack returns the error of a write once its caller may have it: see pushback.
 func (n *Node) holdBack(ctx context.Context, err error) error {
 	if e, ok := err.(*base.Error); ok { //nolint:errorlint // as fail makes it
-		n.refusals.hold(ctx, n.life.Tripped(), e)
+		n.refusals.hold(ctx, n.life.Tripped(), base.WithEnd(ctx, e))
 	}
 	return err
 }

@@ -21,7 +21,7 @@ type CallError struct {
 func (e *CallError) Error() string {
 	what := "not sent"
 	if e.Sent {
-		what = "may have been executed"
+		what = "not answered"
 	}
 	return fmt.Sprintf("peer %s: request %s: %v", e.Addr, what, e.Err)
 }

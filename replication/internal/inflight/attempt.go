@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -283,7 +284,11 @@ func (a *attempt) prepare(ctx context.Context, but int) error {
 func undecided(err error) error {
 	if err != nil && !IsNotApplied(err) {
 		// There may be locks; they are released, or expire.
-		return NotApplied(fmt.Errorf("%w: not all shards answered: %v", base.ErrUnavailable, err))
+		cause := err.Error()
+		if _, rest, found := strings.Cut(cause, base.ErrIndeterminate.Error()+": "); found { // which speaks of the prepare only
+			cause = rest
+		}
+		return NotApplied(fmt.Errorf("%w: not all shards answered, so nothing was applied: %s", base.ErrUnavailable, cause))
 	}
 	return err
 }
