@@ -22,10 +22,7 @@ func TestRecoverBesideDamagedData(t *testing.T) {
 	dirs := closedAfter(t, ctx, func(nodes []*cache.Cache) {
 		var ops []cache.Op
 		for i := range keys {
-			value := make([]byte, 600)
-			for j := range value {
-				value[j] = byte(rng.Uint32())
-			}
+			value := testkit.Bytes(rng, 600)
 			ops = append(ops, cache.PutOp(cache.K(fmt.Sprint("k", i), ""), value))
 		}
 		if _, err := nodes[0].MultiPut(ctx, ops); err != nil {

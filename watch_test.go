@@ -387,7 +387,7 @@ func TestAlertOfAWatchThatHangsWithoutAChange(t *testing.T) {
 		return
 	}
 	for _, at := range []cache.EventKind{cache.EventPut, cache.EventCurrent} {
-		opts := cache.Options{}
+		opts := cache.Options{Shards: 2}
 		opts.History.Retention = 10 * time.Minute
 		c := open(t, opts)
 		if _, err := c.Put(t.Context(), cache.K("a", ""), nil); err != nil {
@@ -433,10 +433,7 @@ func TestHistoryIsBounded(t *testing.T) {
 	start, rng := f.cursor, testkit.Rand(t)
 	for i := range 300 { // 30 MB
 		for j := range 10 {
-			value := make([]byte, 10<<10)
-			for k := range value {
-				value[k] = byte(rng.Uint32())
-			}
+			value := testkit.Bytes(rng, 10<<10)
 			if _, err := c.Put(t.Context(), cache.K("ledger", fmt.Sprint(j)), value); err != nil {
 				t.Fatal(err)
 			}

@@ -113,10 +113,7 @@ func damagedLeader(t *testing.T, unreadable bool) {
 	leader := h.leader(h.state().GroupOf(0).Group)
 	leader.run(func(host *replication.Host) {
 		for i := range 16 {
-			value := make([]byte, 8<<10)
-			for j := range value { // compression would leave nothing to damage
-				value[j] = byte(rng.Uint32())
-			}
+			value := testkit.Bytes(rng, 8<<10) // compression would leave nothing to damage
 			if _, err := host.Write(h.ctx, &base.Write{Key: base.K("k", fmt.Sprint(i)), Value: value}, base.RequestID{}); err != nil {
 				t.Fatal(err)
 			}

@@ -17,7 +17,7 @@ func TestCallsWithoutADeadlineEnd(t *testing.T) {
 		return
 	}
 	b := &stepsBench{cluster: newCluster(t, 3), ctx: context.Background()}
-	b.tune = func(cfg *Config) { cfg.CallTimeout = base.CallTimeout(30 * time.Second) }
+	b.tune = func(cfg *Config) { cfg.CallTimeout = base.CallTimeout(testkit.Sized(30*time.Second, 4*time.Second)) }
 	b.startAll()
 	h := b.any()
 	keys := []base.Key{b.keyOn(0), b.keyOn(1)}

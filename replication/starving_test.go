@@ -354,6 +354,7 @@ func TestPaymentsPassABatchThatWaitsForAView(t *testing.T) {
 	for i := range 3 {
 		g.c.waitCurrent(i)
 	}
+	g.c.net.SetLatency(testkit.Sized(netLatency, 10*netLatency))
 	h := g.c.hostOf(0)
 	viewed, hot := keyOn(h, 0, 1), keyOn(h, 1, 1)
 	var slowest atomic.Int64

@@ -72,7 +72,7 @@ func TestBackupUnderLoad(t *testing.T) {
 	testkit.CheckNoLeaks(t)
 	r := testkit.Rand(t)
 	s := openStream(t, Config{Dir: t.TempDir(), Durability: Relaxed, MemTableBytes: 1 << 20})
-	fillStream(t, s, r, 20_000)
+	fillStream(t, s, r, testkit.Sized(20_000, 5000))
 	written, stop := pairWriter(t, s, r.Uint64())
 	defer stop()
 	testkit.Eventually(t, testTimeout, "some writes", func() bool { return written.Load() > 100 })

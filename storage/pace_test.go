@@ -25,9 +25,7 @@ func TestWritersKeepPaceWithCompactions(t *testing.T) {
 	value, longest, began := make([]byte, 32<<10), time.Duration(0), time.Now()
 	const batches = 2000
 	for i := range batches {
-		for j := range value {
-			value[j] = byte(rng.Uint32())
-		}
+		value = testkit.Bytes(rng, len(value))
 		before := time.Now()
 		mustPut(t, s, 0, base.K(strconv.Itoa(rng.IntN(100_000)), ""), base.Version(i+1), string(value))
 		longest = max(longest, time.Since(before))
@@ -51,9 +49,7 @@ func TestRisingKeysDoNotWait(t *testing.T) {
 	defer time.AfterFunc(time.Hour, func() { s.fence.Trip(base.ErrUnavailable) }).Stop() // ends a write that hangs
 	value, waited := make([]byte, 32<<10), time.Duration(0)
 	for i := range 2000 {
-		for j := range value {
-			value[j] = byte(rng.Uint32())
-		}
+		value = testkit.Bytes(rng, len(value))
 		before := time.Now()
 		mustPut(t, s, 0, base.K("ledger", fmt.Sprintf("%06d", i+i%2*6)), base.Version(i+1), string(value))
 		waited += time.Since(before)

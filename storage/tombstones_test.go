@@ -30,7 +30,7 @@ func TestOverlappingDeletionsStayCheap(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for i := range 8000 {
+		for i := range testkit.Sized(8000, 1500) {
 			mustWrite(t, s, func(b *Batch) { deletion(b, i) })
 		}
 		if waiting := s.db.Metrics().MemTable.Count; waiting > 5 {

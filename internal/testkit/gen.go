@@ -1,6 +1,7 @@
 package testkit
 
 import (
+	"encoding/binary"
 	"math/rand/v2"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -8,11 +9,11 @@ import (
 
 // Bytes returns n random bytes.
 func Bytes(r *rand.Rand, n int) []byte {
-	b := make([]byte, n)
-	for i := range b {
-		b[i] = byte(r.Uint32())
+	b := make([]byte, 0, n+7)
+	for len(b) < n {
+		b = binary.LittleEndian.AppendUint64(b, r.Uint64())
 	}
-	return b
+	return b[:n:n]
 }
 
 // Key returns a valid key that is made to cause trouble: from a small alphabet

@@ -51,6 +51,15 @@ func Fork(r *rand.Rand) *rand.Rand {
 	return rand.New(rand.NewPCG(r.Uint64(), r.Uint64()))
 }
 
+// Sized returns the size of a test, or that for short runs. The race detector needs the same paths, not the same amounts, and makes
+// the storage engine 15 to 50 times slower.
+func Sized[T any](full, short T) T {
+	if testing.Short() {
+		return short
+	}
+	return full
+}
+
 // NotShort leaves a test out of short runs, such as those with the race detector: there it takes long, and
 // others go through the same code.
 func NotShort(t testing.TB) {
