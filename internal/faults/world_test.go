@@ -1,4 +1,4 @@
-package diskfaults
+package faults
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -29,19 +30,24 @@ const (
 	callTimeout, maxAttempts = 30 * time.Second, 4
 	// settleTime is longer than a write of unknown outcome can be under way.
 	settleTime = 7 * time.Second
+	// victimName is the name of the first node, whose disk is the only one that fails.
+	victimName = "victim"
 )
 
 // world is one run of a scenario: the victim, whose disk fails, further nodes, and the data that they should have.
 type world struct {
 	*injector
 	books
-	t      *testing.T
-	rng    *rand.Rand
-	net    *faultnet.Net
-	victim *machine
-	others []*machine
-	keys   cryptfs.Provider // nil: directories are not encrypted
-	files  sync.Map         // see trackedFS
+	t       *testing.T
+	rng     *rand.Rand
+	net     *faultnet.Net
+	victim  *machine
+	shards  int
+	others  []*machine
+	keys    cryptfs.Provider                   // nil: directories are not encrypted
+	files   sync.Map                           // see trackedFS
+	cancel  atomic.Pointer[context.CancelFunc] // of the latest call
+	closing sync.WaitGroup                     // of interrupt
 }
 
 // machine is a disk, and the node that runs on it.
@@ -52,13 +58,14 @@ type machine struct {
 	clustered  bool
 	peers      []string
 	endpoint   *faultnet.Endpoint
-	dark       atomic.Bool // the node has lost power, and is being closed
+	dark       atomic.Bool               // the node has lost power, and is being closed
+	running    atomic.Pointer[node.Node] // Node, for other goroutines
 }
 
 // newWorld returns a world in which no node runs yet. An odd seed has the directories encrypted.
 func newWorld(t *testing.T, in *injector, seed uint64) *world {
-	w := &world{injector: in, t: t, rng: testkit.NewRand(seed ^ xxhash.Sum64String(t.Name())), net: faultnet.New(seed), victim: newMachine("victim")}
-	w.values = map[base.Key]string{}
+	w := &world{injector: in, t: t, rng: testkit.NewRand(seed ^ xxhash.Sum64String(t.Name())), net: faultnet.New(seed), victim: newMachine(victimName)}
+	w.values, w.shards = map[base.Key]string{}, 2
 	w.net.SetLatency(200 * time.Microsecond)
 	if seed%2 == 1 {
 		w.keys = testkit.Keys(1)
@@ -70,18 +77,38 @@ func newMachine(name string) *machine {
 	return &machine{name: name, dir: "/data", disk: testkit.NewCrashFS()}
 }
 
+func (w *world) all() []*machine { return append(slices.Clone(w.others), w.victim) }
+
 // config returns the configuration of a node by itself. The caches are so small that reads go to the disk.
 func (w *world) config(m *machine) node.Config {
 	disk := testkit.Faulty(trackedFS{m.disk, &w.files}, errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if m != w.victim || m.dark.Load() {
+		if m.name != victimName || m.dark.Load() {
 			return nil
 		}
-		return w.before(op)
+		err := w.before(op)
+		if err != nil && w.fault.interrupt != nil {
+			w.interrupt()
+			return nil
+		}
+		return err
 	}))
 	return node.Config{
-		Dir: m.dir, NodeID: m.name, Shards: 2, Limits: base.DefaultLimits(),
+		Dir: m.dir, NodeID: m.name, Shards: w.shards, Limits: base.DefaultLimits(),
 		Requests: node.RequestConfig{Retention: time.Hour, MaxPerShard: 1000},
 		Storage:  storage.Config{FS: disk, Keys: w.keys, DiskReserveBytes: -1, MemTableBytes: 1 << 20, BlockCacheBytes: 1, ReadCacheBytes: -1},
+	}
+}
+
+// interrupt cancels the call or closes the victim, and lets that get as far as it can while the caller is in an operation of the
+// disk. The caller may hold locks, so it cannot wait for simulated time.
+func (w *world) interrupt() {
+	if n := w.victim.running.Load(); n != nil && errors.Is(w.fault.interrupt, base.ErrClosed) {
+		w.closing.Go(func() { _ = n.Close() }) // stop gets the error too
+	} else {
+		(*w.cancel.Load())()
+	}
+	for range 2000 {
+		runtime.Gosched()
 	}
 }
 
@@ -98,6 +125,7 @@ func (w *world) open(ctx context.Context, m *machine) (err error) {
 	if m.Node, err = node.Open(ctx, cfg); err != nil {
 		_ = m.endpoint.Close()
 	}
+	m.running.Store(m.Node)
 	return err
 }
 
@@ -106,6 +134,8 @@ func (w *world) stop(m *machine) {
 	if m.Node == nil {
 		return
 	}
+	m.running.Store(nil)
+	w.closing.Wait() // simulated time would stand still for a second Close
 	if err := m.Close(); err != nil {
 		w.excuse("close", err)
 	}
@@ -135,6 +165,9 @@ func (w *world) excuse(call string, err error) {
 	}
 	w.t.Logf("%s: %v", call, err)
 	passes := errors.Is(err, base.ErrUnavailable) || errors.Is(err, base.ErrNoSpace) || errors.Is(err, base.ErrIndeterminate)
+	if w.fault.interrupt != nil {
+		passes = errors.Is(err, w.fault.interrupt) || errors.Is(err, context.Canceled) || errors.Is(err, base.ErrIndeterminate)
+	}
 	if !passes || errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrInvalid) {
 		w.t.Errorf("%s has the wrong kind of error: %v", call, err)
 	}
@@ -146,6 +179,7 @@ func (w *world) insist(call string, fn func(context.Context) error) {
 	for range maxAttempts {
 		w.restorePower(func() { w.crashKeeping(w.victim, 50*w.rng.IntN(2)) })
 		ctx, cancel := context.WithTimeout(w.t.Context(), callTimeout)
+		w.cancel.Store(&cancel)
 		err := fn(ctx)
 		cancel()
 		if err == nil {
@@ -247,7 +281,7 @@ func (w *world) mustBeWhole() {
 
 // close ends all nodes.
 func (w *world) close() {
-	for _, m := range append(w.others, w.victim) {
+	for _, m := range w.all() {
 		w.stop(m)
 	}
 	w.net.Close()

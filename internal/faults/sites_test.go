@@ -1,4 +1,4 @@
-package diskfaults
+package faults
 
 import (
 	"flag"
@@ -22,8 +22,8 @@ var faultCount = flag.Int("faults", 4, "how many faults each scenario meets; 0 =
 
 func TestMain(m *testing.M) { testkit.VerifyNoLeaks(m) }
 
-// TestFaults has each scenario meet faults, one in each run.
-func TestFaults(t *testing.T) {
+// TestDisk has each scenario meet faults, one in each run.
+func TestDisk(t *testing.T) {
 	seed := testkit.Seed(t)
 	var runs, fired atomic.Int32
 	t.Cleanup(func() { // the sites of background work are not met in each run

@@ -1,4 +1,4 @@
-package diskfaults
+package faults
 
 import (
 	"context"

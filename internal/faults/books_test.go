@@ -1,4 +1,4 @@
-package diskfaults
+package faults
 
 import (
 	"context"
@@ -184,26 +184,24 @@ func (w *world) scan(ro base.ReadOptions) {
 	})
 }
 
-// get reads all keys of the books, one of them by itself.
+// getAll reads all keys of the books, one of them by itself.
+func (b *books) getAll(ctx context.Context, n *node.Node) (map[base.Key]string, error) {
+	keys := slices.SortedFunc(maps.Keys(b.values), base.Key.Compare)
+	first, err := n.Get(ctx, keys[0], base.ReadOptions{})
+	if err != nil {
+		return nil, err
+	}
+	items, err := n.MultiGet(ctx, keys[1:], base.ReadOptions{})
+	got := map[base.Key]string{}
+	for _, item := range append(items, first) {
+		got[item.Key] = string(item.Value)
+	}
+	return got, err
+}
+
 func (w *world) get() {
 	w.t.Helper()
-	keys := slices.SortedFunc(maps.Keys(w.values), base.Key.Compare)
-	w.do("get", func(ctx context.Context, n *node.Node) error {
-		first, err := n.Get(ctx, keys[0], base.ReadOptions{})
-		if err != nil {
-			return err
-		}
-		items, err := n.MultiGet(ctx, keys[1:], base.ReadOptions{})
-		if err != nil {
-			return err
-		}
-		got := map[base.Key]string{}
-		for _, item := range append(items, first) {
-			got[item.Key] = string(item.Value)
-		}
-		w.mustEqual("in a get", got)
-		return nil
-	})
+	w.do("get", getCall(w).run)
 }
 
 // mirror is a copy of the data that a watch keeps.
@@ -212,19 +210,27 @@ type mirror struct {
 	cursor string
 }
 
-// follow brings a mirror up to date, and compares it with the books. The changes since the last call have to be puts.
+// update takes in the changes since the last call, which have to be puts.
+func (m *mirror) update(ctx context.Context, n *node.Node) error {
+	for e, err := range n.Watch(ctx, base.All(), base.ReadOptions{Cursor: m.cursor, Snapshot: m.cursor == ""}) {
+		if err != nil {
+			return err
+		}
+		if e.Kind == base.EventCurrent {
+			m.cursor = e.Cursor()
+			break
+		}
+		m.values[e.Item.Key] = string(e.Item.Value)
+	}
+	return nil
+}
+
+// follow brings a mirror up to date, and compares it with the books.
 func (w *world) follow(m *mirror) {
 	w.t.Helper()
 	w.do("watch", func(ctx context.Context, n *node.Node) error {
-		for e, err := range n.Watch(ctx, base.All(), base.ReadOptions{Cursor: m.cursor, Snapshot: m.cursor == ""}) {
-			if err != nil {
-				return err
-			}
-			if e.Kind == base.EventCurrent {
-				m.cursor = e.Cursor()
-				break
-			}
-			m.values[e.Item.Key] = string(e.Item.Value)
+		if err := m.update(ctx, n); err != nil {
+			return err
 		}
 		w.mustEqual("in a watch", m.values)
 		return nil

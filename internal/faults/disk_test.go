@@ -1,6 +1,7 @@
-package diskfaults
+package faults
 
 import (
+	"context"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
@@ -14,6 +15,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/distributedcache/cache/internal/base"
 )
 
 // site is a place at which the product uses the file system.
@@ -30,12 +33,15 @@ type fault struct {
 	nth int
 }
 
-// failure is a way in which an operation fails.
+// failure is a way in which an operation fails, or is interrupted.
 type failure struct {
 	name  string
 	errno syscall.Errno
 	lasts bool // all later operations fail too, until the disk is repaired
 	power bool // the machine loses its power, and a part of the changes that were not synced
+	// interrupt is the error with which the program ends its call while the operation is under way: context.Canceled, or
+	// ErrClosed if it closes the node. The operation succeeds.
+	interrupt error
 }
 
 // String returns a name that stays the same as long as the functions of the site do.
@@ -45,7 +51,10 @@ func (f fault) String() string {
 
 // failuresOf returns the ways in which a kind of operation can fail.
 func failuresOf(kind errorfs.OpKind) []failure {
-	all := []failure{{name: "EIO", errno: syscall.EIO}, {name: "dead", errno: syscall.EIO, lasts: true}}
+	all := []failure{
+		{name: "EIO", errno: syscall.EIO}, {name: "dead", errno: syscall.EIO, lasts: true},
+		{name: "cancel", interrupt: context.Canceled}, {name: "close", interrupt: base.ErrClosed},
+	}
 	if slices.Contains([]errorfs.OpKind{errorfs.OpCreate, errorfs.OpOpen, errorfs.OpOpenDir, errorfs.OpList, errorfs.OpLock,
 		errorfs.OpReuseForWrite, errorfs.OpRemoveAll}, kind) {
 		all = append(all, failure{name: "EMFILE", errno: syscall.EMFILE})
@@ -72,7 +81,7 @@ type injector struct {
 
 var numbers = regexp.MustCompile(`[0-9a-fA-F]*[0-9][0-9a-fA-F]*`)
 
-// before returns the error of an operation that is to fail.
+// before returns the error of an operation that is to fail, or its interrupt.
 func (in *injector) before(op errorfs.Op) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -85,7 +94,9 @@ func (in *injector) before(op errorfs.Op) error {
 		if in.counts[at]++; f == nil || at != f.site || in.counts[at] != f.nth {
 			return nil
 		}
-		in.fired, in.dead = true, f.lasts
+		if in.fired, in.dead = true, f.lasts; f.interrupt != nil {
+			return f.interrupt
+		}
 	}
 	return &fs.PathError{Op: "fault", Path: op.Path, Err: f.errno}
 }
@@ -130,7 +141,7 @@ func callers() string {
 		f, more = frames.Next()
 		name := path.Base(f.Function)
 		pkg, _, _ := strings.Cut(name, ".")
-		if strings.HasPrefix(f.Function, "github.com/") && !slices.Contains([]string{"diskfaults", "testkit", "errorfs", "vfs"}, pkg) && !slices.Contains(names, name) {
+		if strings.HasPrefix(f.Function, "github.com/") && !slices.Contains([]string{"faults", "testkit", "errorfs", "vfs"}, pkg) && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}

@@ -1,0 +1,32 @@
+// Package faults meets the product with one fault at a time, at each place where the fault can occur.
+//
+// # The disk
+//
+// A scenario, such as a start after a power loss, first runs on a sound disk, which records the sites: the call stacks
+// that lead to an operation of the file system. Then the scenario runs once for each site and each error that can occur
+// there, and with a program that cancels its call or closes the node just then. Whatever fails:
+//
+//   - the process goes on, and no call hangs;
+//   - an error is ErrUnavailable, ErrNoSpace, ErrIndeterminate or names the interrupt, so no operator is told to give up a sound directory;
+//   - no read returns a wrong answer, and a write that was called not applied is absent;
+//   - on a disk that works again the node starts, and has all data, roles and tokens, also after a power loss;
+//   - no file and no goroutine is left after Close or a failed Open.
+//
+// Among all tests some faults are drawn at random. These commands try all, and one by the name that a failure shows:
+//
+//	go test ./internal/faults -run TestDisk -timeout 0 -faults 0
+//	go test ./internal/faults -faults 0 -run 'TestDisk/start/EIO-5d41402a' -seed N
+//
+// # Calls on a cluster
+//
+// A call, such as a batch, a backup or a drain, runs on a cluster that is otherwise quiet: load would repair what a fault leaves behind.
+// At a random moment of the call a mishap meets its node, another node or the network. Then:
+//
+//   - the call returns with its context, and its error matches that of the context;
+//   - its outcome and its message agree with its effect;
+//   - it can be repeated, also while one other node or one link is still down, unless it moves replicas or leaders.
+//
+// Among all tests each call meets one mishap. This command tries each pair at ten moments:
+//
+//	go test ./internal/faults -run TestMishaps -timeout 0 -moments 10
+package faults

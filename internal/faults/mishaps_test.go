@@ -1,0 +1,245 @@
+package faults
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"math"
+	"regexp"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/testkit"
+)
+
+var momentCount = flag.Int("moments", 0, "at how many moments each call meets each mishap; 0 = one mishap at one moment")
+
+// patience is the deadline of a call that meets a mishap, and promptly the time in which a call has to notice the end of its context.
+const patience, promptly = 15 * time.Second, 1500 * time.Millisecond
+
+// mishap meets a call of the victim.
+type mishap struct {
+	begin func(*world)
+	// bearable says that the victim and a majority go on. Such a mishap lasts while the call is repeated.
+	bearable bool
+}
+
+var mishaps = map[string]mishap{
+	"cancel":       {func(w *world) { (*w.cancel.Load())() }, true},
+	"close":        {func(w *world) { w.stop(w.victim) }, false},
+	"isolate":      {func(w *world) { w.net.Isolate(w.victim.name) }, false},
+	"deafen":       {func(w *world) { w.block(w.all(), w.victim) }, false},
+	"lose-answers": {loseAnswers, true},
+	"reset":        {func(w *world) { w.net.CutAll() }, true},
+	"cut-link":     {cutLink, true},
+	"close-other":  {func(w *world) { w.stop(w.anyOther()) }, true},
+	"crash-other":  {func(w *world) { w.crash(w.anyOther()) }, true},
+	"deafen-other": {func(w *world) { w.block(w.all(), w.anyOther()) }, true},
+	"mute-other":   {func(w *world) { w.block([]*machine{w.anyOther()}, w.all()...) }, true},
+}
+
+func (w *world) anyOther() *machine { return w.others[w.rng.IntN(len(w.others))] }
+
+// block holds up the messages from some nodes to others.
+func (w *world) block(from []*machine, to ...*machine) {
+	for _, sender := range from {
+		for _, receiver := range to {
+			if sender != receiver {
+				w.net.OneWay(sender.name, receiver.name)
+			}
+		}
+	}
+}
+
+// cutLink separates any two nodes.
+func cutLink(w *world) {
+	all, order := w.all(), w.rng.Perm(len(w.others)+1)
+	two := []*machine{all[order[0]], all[order[1]]}
+	w.block(two, two...)
+}
+
+// loseAnswers drops all messages to the victim for some seconds.
+func loseAnswers(w *world) {
+	w.block(w.others, w.victim)
+	time.Sleep(time.Duration(w.rng.Int64N(int64(patience / 2))))
+	w.net.CutAll()
+	w.net.Heal()
+}
+
+// TestMishaps has each call on a cluster meet a mishap while it is under way, one in each run.
+func TestMishaps(t *testing.T) {
+	seed := testkit.Seed(t)
+	var runs atomic.Int32
+	t.Cleanup(func() { t.Logf("%d faults", runs.Load()) })
+	for _, name := range slices.Sorted(maps.Keys(clusterCalls)) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var takes time.Duration
+			kinds := slices.Sorted(maps.Keys(mishaps))
+			onACluster(t, seed, func(w *world) {
+				c := clusterCalls[name](w)
+				began := time.Now()
+				w.do(name, c.run)
+				takes = time.Since(began)
+				if *momentCount == 0 {
+					kinds = kinds[w.rng.IntN(len(kinds)):][:1]
+				}
+			})
+			for _, kind := range kinds {
+				for i := range max(*momentCount, 1) {
+					t.Run(fmt.Sprintf("%s-%02d", kind, i), func(t *testing.T) {
+						runs.Add(1)
+						onACluster(t, seed, func(w *world) { w.try(clusterCalls[name](w), mishaps[kind], w.momentIn(takes)) })
+					})
+				}
+			}
+		})
+	}
+}
+
+// onACluster runs a test in simulated time on four nodes with four raft groups. The victim is any of the nodes.
+func onACluster(t *testing.T, seed uint64, test func(*world)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, new(injector), seed)
+		defer w.close()
+		w.shards, w.victim.clustered = 8, true
+		w.start()
+		w.do("regroup", func(ctx context.Context, n *node.Node) error { return n.Regroup(ctx, 4) })
+		w.do("accounts", batchCall(w).run)
+		for range 3 {
+			w.addNode(w.victim.name)
+		}
+		w.settle()
+		all := w.all()
+		w.rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+		w.victim, w.others = all[0], all[1:]
+		test(w)
+		w.audit()
+		w.do("a write to all shards", batchCall(w).run)
+	})
+	runtime.GC() // see play
+}
+
+// settle waits until all nodes serve, and all replicas are in their places.
+func (w *world) settle() {
+	w.t.Helper()
+	for began := time.Now(); ; time.Sleep(250 * time.Millisecond) {
+		repairs, err := w.victim.Repairs(w.t.Context())
+		lacks := func(m *machine) bool {
+			shards, err := m.Shards(w.t.Context())
+			return err != nil || slices.ContainsFunc(shards, func(s base.ShardInfo) bool { return s.Missing > 0 || s.State != "serving" })
+		}
+		if err == nil && len(repairs.Moves) == 0 && !slices.ContainsFunc(w.all(), lacks) {
+			return
+		}
+		if time.Since(began) > 2*time.Minute {
+			w.t.Fatalf("the cluster does not settle: %+v, %v", repairs, err)
+		}
+	}
+}
+
+// momentIn returns a moment of a call. Long calls do most in their first milliseconds, and then wait.
+func (w *world) momentIn(takes time.Duration) time.Duration {
+	const first = 200 * time.Microsecond
+	if takes < 50*first || w.rng.IntN(3) == 0 {
+		return time.Duration(w.rng.Int64N(int64(takes) + 1))
+	}
+	return time.Duration(float64(first) * math.Pow(float64(takes/first), w.rng.Float64()))
+}
+
+// try has a call meet a mishap at a moment, and checks all that follows.
+func (w *world) try(c call, m mishap, moment time.Duration) {
+	err := w.meet(c, m, moment)
+	if c.needsAll || !m.bearable {
+		w.heal()
+	}
+	time.Sleep(settleTime)
+	w.mustAgree(c, err)
+	w.heal()
+}
+
+// meet returns the error of a call that meets a mishap.
+func (w *world) meet(c call, m mishap, after time.Duration) (err error) {
+	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+	defer cancel()
+	w.cancel.Store(&cancel)
+	n, began, returned := w.victim.Node, time.Now(), make(chan struct{})
+	var both sync.WaitGroup
+	both.Go(func() {
+		defer close(returned)
+		err = c.run(ctx, n)
+		w.t.Logf("the mishap comes after %v; %s answers after %v: %v", after, w.victim.name, time.Since(began), err)
+		if err != nil && ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
+			w.t.Errorf("wrong cause: the error does not match %q", ctx.Err())
+		}
+	})
+	both.Go(func() { time.Sleep(after); m.begin(w) })
+	select {
+	case <-returned:
+	case <-ctx.Done():
+	}
+	select {
+	case <-returned:
+	case <-time.After(promptly):
+		w.t.Error("wrong delay: the call outlasts its context")
+	}
+	both.Wait()
+	return err
+}
+
+// heal ends every mishap.
+func (w *world) heal() {
+	w.net.Heal()
+	for _, m := range w.all() {
+		if m.Node == nil {
+			w.insist("restart", func(ctx context.Context) error { return w.open(ctx, m) })
+		}
+	}
+	w.settle()
+}
+
+var doubt = regexp.MustCompile("unknown|may have")
+
+// mustAgree compares the result of a call with its effect, and repeats the call.
+func (w *world) mustAgree(c call, result error) {
+	outcome := base.OutcomeApplied
+	if result != nil {
+		passing := []error{base.ErrUnavailable, base.ErrIndeterminate, base.ErrClosed, context.Canceled, context.DeadlineExceeded}
+		e, typed := errors.AsType[*base.Error](result)
+		if !typed || !slices.ContainsFunc(passing, func(kind error) bool { return errors.Is(result, kind) }) {
+			w.t.Fatalf("wrong kind of error: %v", result)
+		}
+		if outcome = e.Outcome; outcome == base.OutcomeNotApplied && doubt.MatchString(result.Error()) {
+			w.t.Error("wrong message for a call that was not applied")
+		}
+	}
+	applied := w.mustHave(c, outcome)
+	w.do("the repetition", func(ctx context.Context, n *node.Node) error {
+		if err := c.run(ctx, n); !applied || !errors.Is(err, c.again) {
+			return err
+		}
+		return nil
+	})
+	w.mustHave(c, base.OutcomeApplied)
+}
+
+// mustHave reports whether a call is applied, and fails the test if an outcome says otherwise.
+func (w *world) mustHave(c call, outcome base.Outcome) (applied bool) {
+	if c.applied == nil {
+		return false
+	}
+	w.do("the check", func(ctx context.Context, n *node.Node) (err error) { applied, err = c.applied(ctx, n); return err })
+	if outcome != base.OutcomeUnknown && applied != (outcome == base.OutcomeApplied) {
+		w.t.Errorf("wrong outcome: %v", outcome)
+	}
+	return applied
+}
