@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -69,5 +70,33 @@ func TestDrainLeadersAfterARegrouping(t *testing.T) {
 	time.Sleep(3 * time.Second)
 	if err := h.nodes[1].get().DrainLeaders(h.ctx, "node-0"); err != nil {
 		t.Error(err)
+	}
+}
+
+// Raft takes no writes while it waits for the replica that is to lead.
+func TestTransferToADeadNodeStopsNoWrites(t *testing.T) {
+	if testkit.Simulate(t, TestTransferToADeadNodeStopsNoWrites) {
+		return
+	}
+	h := newHarness(t)
+	h.grow(3, 1)
+	h.settled(1, 3, 3)
+	h.nodes[2].kill()
+	time.Sleep(5 * time.Second)
+	ended := make(chan error, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(h.ctx, 10*time.Second)
+		defer cancel()
+		ended <- h.nodes[0].get().TransferLeader(ctx, 0, "node-2")
+	}()
+	for ; len(ended) == 0; time.Sleep(50 * time.Millisecond) {
+		began := time.Now()
+		_, err := h.nodes[1].host.Write(h.ctx, &base.Write{Key: base.K("a", "")}, base.RequestID{})
+		if took := time.Since(began); err != nil || took > 100*time.Millisecond {
+			t.Errorf("a write took %v: %v", took, err)
+		}
+	}
+	if err := <-ended; !errors.Is(err, base.ErrUnavailable) || mayBeApplied(err) || !strings.Contains(err.Error(), "node-2") {
+		t.Errorf("the transfer: %v", err)
 	}
 }

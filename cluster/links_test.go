@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"errors"
+	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -65,6 +67,27 @@ func TestCutLink(t *testing.T) {
 		return len(far.get().links.Cut(0))+len(leader.get().links.Cut(0)) == 0
 	})
 	write("after")
+}
+
+// A leader at a cut link hands over to the node that it reaches. Raft would take no writes while it waits for the other one.
+func TestHandOverBesideACutLink(t *testing.T) {
+	t.Parallel()
+	for far := 1; far <= 2; far++ {
+		t.Run(strconv.Itoa(far), testkit.Bubble(func(t *testing.T) {
+			h := newHarness(t)
+			h.grow(3, 1)
+			name := h.settled(1, 3, 3).leaders[h.state().GroupOf(0).Group]
+			at := slices.IndexFunc(h.nodes, func(n *testNode) bool { return n.cfg.NodeID == name })
+			leader, other := h.nodes[at], h.nodes[(at+far)%3]
+			h.net.OneWay(leader.cfg.Address, other.cfg.Address)
+			h.net.OneWay(other.cfg.Address, leader.cfg.Address)
+			testkit.Eventually(t, waitTimeout, "a detour", func() bool { return leader.get().links.Detour(other.cfg.NodeID) != "" })
+			began := time.Now()
+			if err := leader.get().DrainLeaders(h.ctx, name); err != nil || time.Since(began) > tick/2 {
+				t.Errorf("after %v: %v", time.Since(began), err)
+			}
+		}))
+	}
 }
 
 // A node whose certificate has expired gives up its leadership while others can still reach it. If all have expired, one goes on leading.
