@@ -38,16 +38,15 @@ const (
 type world struct {
 	*injector
 	books
-	t       *testing.T
-	rng     *rand.Rand
-	net     *faultnet.Net
-	victim  *machine
-	shards  int
-	others  []*machine
-	keys    cryptfs.Provider                   // nil: directories are not encrypted
-	files   sync.Map                           // see trackedFS
-	cancel  atomic.Pointer[context.CancelFunc] // of the latest call
-	closing sync.WaitGroup                     // of interrupt
+	t      *testing.T
+	rng    *rand.Rand
+	net    *faultnet.Net
+	victim *machine
+	shards int
+	others []*machine
+	keys   cryptfs.Provider                   // nil: directories are not encrypted
+	files  sync.Map                           // see trackedFS
+	cancel atomic.Pointer[context.CancelFunc] // of the latest call
 }
 
 // machine is a disk, and the node that runs on it.
@@ -58,8 +57,27 @@ type machine struct {
 	clustered  bool
 	peers      []string
 	endpoint   *faultnet.Endpoint
-	dark       atomic.Bool               // the node has lost power, and is being closed
-	running    atomic.Pointer[node.Node] // Node, for other goroutines
+	dark       atomic.Bool // the node has lost power, and is being closed
+
+	mu      sync.Mutex // protects running
+	running *node.Node // Node, while another goroutine may close it
+	closing sync.WaitGroup
+}
+
+func (m *machine) setRunning(n *node.Node) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.running = n
+}
+
+// beginClose closes the node in the background, and reports whether one runs.
+func (m *machine) beginClose() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if n := m.running; n != nil {
+		m.closing.Go(func() { _ = n.Close() }) // stop gets the error too
+	}
+	return m.running != nil
 }
 
 // newWorld returns a world in which no node runs yet. An odd seed has the directories encrypted.
@@ -102,9 +120,7 @@ func (w *world) config(m *machine) node.Config {
 // interrupt cancels the call or closes the victim, and lets that get as far as it can while the caller is in an operation of the
 // disk. The caller may hold locks, so it cannot wait for simulated time.
 func (w *world) interrupt() {
-	if n := w.victim.running.Load(); n != nil && errors.Is(w.fault.interrupt, base.ErrClosed) {
-		w.closing.Go(func() { _ = n.Close() }) // stop gets the error too
-	} else {
+	if !errors.Is(w.fault.interrupt, base.ErrClosed) || !w.victim.beginClose() {
 		(*w.cancel.Load())()
 	}
 	for range 2000 {
@@ -125,7 +141,7 @@ func (w *world) open(ctx context.Context, m *machine) (err error) {
 	if m.Node, err = node.Open(ctx, cfg); err != nil {
 		_ = m.endpoint.Close()
 	}
-	m.running.Store(m.Node)
+	m.setRunning(m.Node)
 	return err
 }
 
@@ -134,8 +150,8 @@ func (w *world) stop(m *machine) {
 	if m.Node == nil {
 		return
 	}
-	m.running.Store(nil)
-	w.closing.Wait() // simulated time would stand still for a second Close
+	m.setRunning(nil)
+	m.closing.Wait() // simulated time would stand still for a second Close
 	if err := m.Close(); err != nil {
 		w.excuse("close", err)
 	}
@@ -233,7 +249,11 @@ func (w *world) addNode(peers ...string) *machine {
 				return err
 			}
 		}
-		return w.open(ctx, m)
+		err := w.open(ctx, m)
+		if err != nil && w.victim.Node != nil {
+			return cmp.Or(w.victim.Err(), err)
+		}
+		return err
 	})
 	return m
 }

@@ -283,6 +283,9 @@ func (n *Node) Ready(ctx context.Context) error {
 			return nil
 		})
 	}
+	if err != nil && n.life.Down() {
+		err = n.life.refusal()
+	}
 	if err != nil {
 		return base.WithEnd(ctx, n.fail("ready", base.Key{}, -1, err))
 	}

@@ -68,3 +68,24 @@ func TestReadyWaitsUntilSessionsAreServed(t *testing.T) {
 		t.Errorf("ready, and a session gets %v", err)
 	}
 }
+
+// A loop that repeats Ready while its error is retryable has to end with the node.
+func TestReadyEndsWithClose(t *testing.T) {
+	if testkit.Simulate(t, TestReadyEndsWithClose) {
+		return
+	}
+	net := newNet(t)
+	cfg := memberConfig(t, net, testkit.NewCrashFS(), "a:1")
+	first, second := openTest(t, cfg), openTest(t, memberConfig(t, net, testkit.NewCrashFS(), "b:1", "a:1"))
+	time.Sleep(5 * time.Second) // both get a vote
+	if err := errors.Join(first.Close(), second.Close()); err != nil {
+		t.Fatal(err)
+	}
+	n := openTest(t, cfg)
+	ended := make(chan error)
+	go func() { ended <- n.Ready(t.Context()) }()
+	synctest.Wait()
+	if err := errors.Join(n.Close(), <-ended); !errors.Is(err, base.ErrClosed) || base.Retryable(err) {
+		t.Errorf("it ended with %v", err)
+	}
+}
