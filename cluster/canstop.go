@@ -44,7 +44,7 @@ const stopCheckTime = 2 * time.Second
 // does if no node could take the replicas, but not if too few copies would be left.
 func (c *Cluster) PlanDrain(ctx context.Context, node string) (base.DrainPlan, error) {
 	plan := base.DrainPlan{Node: node, Moves: []base.Move{}}
-	o, err := c.observe(ctx)
+	o, err := c.observeToDecide(ctx)
 	if err != nil {
 		return plan, err
 	}

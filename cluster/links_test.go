@@ -90,6 +90,21 @@ func TestHandOverBesideACutLink(t *testing.T) {
 	}
 }
 
+// A connection that breaks under a question does not make its node count as down, with the advice to use force.
+func TestDrainWhileConnectionsBreak(t *testing.T) {
+	if testkit.Simulate(t, TestDrainWhileConnectionsBreak) {
+		return
+	}
+	h := newHarness(t)
+	h.grow(4, 4)
+	h.settled(4, 3, 3)
+	h.net.SetLatency(time.Millisecond)
+	time.AfterFunc(time.Millisecond/4, h.net.CutAll)
+	if _, err := h.nodes[1].get().beginDrain(h.ctx, "node-0", false); err != nil {
+		t.Error(err)
+	}
+}
+
 // A node whose certificate has expired gives up its leadership while others can still reach it. If all have expired, one goes on leading.
 func TestExpiredNodeLeadsNothing(t *testing.T) {
 	if testkit.Simulate(t, TestExpiredNodeLeadsNothing) {

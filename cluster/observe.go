@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 
 	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/cluster/internal/peer"
@@ -18,6 +19,19 @@ func (c *Cluster) observe(ctx context.Context) (*placement.Observation, error) {
 	state, err := c.readCatalog(ctx)
 	o.State = state
 	return o, err
+}
+
+// observeToDecide is observe for a call that is refused while nodes are down. It looks again if a node that gossip knows as
+// alive has not answered: a connection may have broken just then.
+func (c *Cluster) observeToDecide(ctx context.Context) (*placement.Observation, error) {
+	o, err := c.observe(ctx)
+	if err != nil || !slices.ContainsFunc(placement.MemberIDs(o.State), func(id string) bool { return o.View.Alive[id] && !o.Answered(id) }) {
+		return o, err
+	}
+	if err := c.poll(ctx); err != nil {
+		return nil, err
+	}
+	return c.observe(ctx)
 }
 
 // shardBytes returns about how much data a shard has.

@@ -21,6 +21,7 @@ type call struct {
 	applied  func(context.Context, *node.Node) (bool, error) // nil for a call without a lasting effect
 	again    error                                           // what run gives once it is applied
 	needsAll bool                                            // it may fail while a minority is down
+	refusal  error                                           // what it gives if it finds a node down before it begins
 }
 
 // clusterCalls prepare a call of the victim. A call about a node names the first of the others.
@@ -260,7 +261,7 @@ func drainCall(w *world) call {
 		run: func(ctx context.Context, n *node.Node) error {
 			return n.Drain(ctx, w.others[0].name, false, func(base.Progress) {})
 		},
-		applied: w.inState("draining"), needsAll: true,
+		applied: w.inState("draining"), needsAll: true, refusal: base.ErrInvalid,
 	}
 }
 

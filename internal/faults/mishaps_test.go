@@ -29,22 +29,30 @@ const patience, promptly = 15 * time.Second, 1500 * time.Millisecond
 // mishap meets a call of the victim.
 type mishap struct {
 	begin func(*world)
-	// bearable says that the victim and a majority go on. Such a mishap lasts while the call is repeated.
-	bearable bool
+	harm  harm
 }
 
+// harm is how bad a mishap is.
+type harm int
+
+const (
+	harmless harm = iota // all nodes go on reaching each other
+	bearable             // the victim and a majority go on; the mishap lasts while the call is repeated
+	grave
+)
+
 var mishaps = map[string]mishap{
-	"cancel":       {func(w *world) { (*w.cancel.Load())() }, true},
-	"close":        {func(w *world) { w.stop(w.victim) }, false},
-	"isolate":      {func(w *world) { w.net.Isolate(w.victim.name) }, false},
-	"deafen":       {func(w *world) { w.block(w.all(), w.victim) }, false},
-	"lose-answers": {loseAnswers, true},
-	"reset":        {func(w *world) { w.net.CutAll() }, true},
-	"cut-link":     {cutLink, true},
-	"close-other":  {func(w *world) { w.stop(w.anyOther()) }, true},
-	"crash-other":  {func(w *world) { w.crash(w.anyOther()) }, true},
-	"deafen-other": {func(w *world) { w.block(w.all(), w.anyOther()) }, true},
-	"mute-other":   {func(w *world) { w.block([]*machine{w.anyOther()}, w.all()...) }, true},
+	"cancel":       {func(w *world) { (*w.cancel.Load())() }, harmless},
+	"close":        {func(w *world) { w.stop(w.victim) }, grave},
+	"isolate":      {func(w *world) { w.net.Isolate(w.victim.name) }, grave},
+	"deafen":       {func(w *world) { w.block(w.all(), w.victim) }, grave},
+	"lose-answers": {loseAnswers, bearable},
+	"reset":        {func(w *world) { w.net.CutAll() }, harmless},
+	"cut-link":     {cutLink, bearable},
+	"close-other":  {func(w *world) { w.stop(w.anyOther()) }, bearable},
+	"crash-other":  {func(w *world) { w.crash(w.anyOther()) }, bearable},
+	"deafen-other": {func(w *world) { w.block(w.all(), w.anyOther()) }, bearable},
+	"mute-other":   {func(w *world) { w.block([]*machine{w.anyOther()}, w.all()...) }, bearable},
 }
 
 func (w *world) anyOther() *machine { return w.others[w.rng.IntN(len(w.others))] }
@@ -159,11 +167,11 @@ func (w *world) momentIn(takes time.Duration) time.Duration {
 // try has a call meet a mishap at a moment, and checks all that follows.
 func (w *world) try(c call, m mishap, moment time.Duration) {
 	err := w.meet(c, m, moment)
-	if c.needsAll || !m.bearable {
+	if c.needsAll || m.harm == grave {
 		w.heal()
 	}
 	time.Sleep(settleTime)
-	w.mustAgree(c, err)
+	w.mustAgree(c, m, err)
 	w.heal()
 }
 
@@ -210,10 +218,13 @@ func (w *world) heal() {
 var doubt = regexp.MustCompile("unknown|may have")
 
 // mustAgree compares the result of a call with its effect, and repeats the call.
-func (w *world) mustAgree(c call, result error) {
+func (w *world) mustAgree(c call, m mishap, result error) {
 	outcome := base.OutcomeApplied
 	if result != nil {
 		passing := []error{base.ErrUnavailable, base.ErrIndeterminate, base.ErrClosed, context.Canceled, context.DeadlineExceeded}
+		if c.refusal != nil && m.harm != harmless {
+			passing = append(passing, c.refusal)
+		}
 		e, typed := errors.AsType[*base.Error](result)
 		if !typed || !slices.ContainsFunc(passing, func(kind error) bool { return errors.Is(result, kind) }) {
 			w.t.Fatalf("wrong kind of error: %v", result)
