@@ -19,9 +19,9 @@ import (
 type call struct {
 	run      func(context.Context, *node.Node) error
 	applied  func(context.Context, *node.Node) (bool, error) // nil for a call without a lasting effect
-	again    error                                           // what run gives once it is applied
-	needsAll bool                                            // it may fail while a minority is down
-	refusal  error                                           // what it gives if it finds a node down before it begins
+	again    error                                           // the error of a repetition after a success
+	needsAll bool                                            // the call may fail while a minority is down
+	refusal  error                                           // the error of a call that finds a node down at the start
 }
 
 // clusterCalls prepare a call of the victim. A call about a node names the first of the others.

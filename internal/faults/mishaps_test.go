@@ -23,7 +23,7 @@ import (
 
 var momentCount = flag.Int("moments", 0, "at how many moments each call meets each mishap; 0 = one mishap at one moment")
 
-// patience is the deadline of a call that meets a mishap, and promptly the time in which a call has to notice the end of its context.
+// patience is the deadline of a call that meets a mishap. promptly bounds the time from the end of the context to the return.
 const patience, promptly = 15 * time.Second, 1500 * time.Millisecond
 
 // mishap meets a call of the victim.
