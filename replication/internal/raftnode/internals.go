@@ -18,8 +18,9 @@ func internalsOf(nh *dragonboat.NodeHost) hostInternals {
 }
 
 // field returns the field at a path. It panics if there is none; a test covers all paths.
-func (e hostInternals) field(path ...string) reflect.Value {
-	v := e.host
+func (e hostInternals) field(path ...string) reflect.Value { return fieldOf(e.host, path...) }
+
+func fieldOf(v reflect.Value, path ...string) reflect.Value {
 	for _, name := range path {
 		v = v.FieldByName(name)
 		for v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface {
@@ -39,13 +40,22 @@ func fieldPtr[T any](v reflect.Value, name string) *T {
 	return (*T)(unsafe.Pointer(f.UnsafeAddr()))
 }
 
+// replica returns dragonboat's struct of a running replica.
+func (e hostInternals) replica(shard uint64) (_ reflect.Value, found bool) {
+	node, found := fieldPtr[sync.Map](e.field("mu"), "shards").Load(shard)
+	if !found {
+		return reflect.Value{}, false
+	}
+	return reflect.ValueOf(node).Elem(), true
+}
+
 // lastApplied returns the index of the last entry that a replica has applied; 0 if there is no replica.
 func (e hostInternals) lastApplied(shard uint64) uint64 {
-	node, found := fieldPtr[sync.Map](e.field("mu"), "shards").Load(shard)
+	node, found := e.replica(shard)
 	if !found {
 		return 0
 	}
-	last := reflect.ValueOf(node).Elem().FieldByName("sm").Elem().FieldByName("lastApplied")
+	last := node.FieldByName("sm").Elem().FieldByName("lastApplied")
 	mu := fieldPtr[sync.Mutex](last, "Mutex")
 	mu.Lock()
 	defer mu.Unlock()

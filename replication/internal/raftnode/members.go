@@ -83,6 +83,9 @@ func (n *Node) Describe(ctx context.Context, s *transport.ReplicaStatus) {
 			s.Term = term
 			return // without a quorum it does not count as leader
 		}
+		if len(now.Nodes) == 1 && len(now.NonVotings) > 0 { // the reconciler asks until the learners have caught up
+			internalsOf(n.raft).dropStrandedReads(RaftID(s.Group))
+		}
 		s.ConfigChange = now.ConfigChangeID
 		s.Voters, s.Learners = n.members(now.Nodes), n.members(now.NonVotings)
 		s.Removed = slices.Sorted(maps.Keys(now.Removed))

@@ -1,0 +1,26 @@
+package raftnode
+
+import (
+	"sync"
+)
+
+// dropStrandedReads makes the only voter of a group forget its pending ReadIndex rounds. A round that is under way when the last other
+// voter is removed is never confirmed, and dragonboat sends no heartbeats to learners while a round is pending. A learner that has missed
+// its first message would wait for ever, and the group would never get a second copy. The callers of these rounds time out, as they do anyway.
+//
+// The call does nothing while raft works on the group.
+func (e hostInternals) dropStrandedReads(shard uint64) {
+	node, found := e.replica(shard)
+	if !found {
+		return
+	}
+	mu := fieldPtr[sync.Mutex](node, "raftMu")
+	if !mu.TryLock() {
+		return
+	}
+	defer mu.Unlock()
+	if raft := fieldOf(node, "p", "raft"); fieldOf(raft, "remotes").Len() == 1 {
+		fieldOf(raft, "readIndex", "pending").Clear()
+		fieldOf(raft, "readIndex", "queue").SetZero()
+	}
+}
