@@ -104,13 +104,15 @@ func byID(a, b *Replica) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compar
 func (c *groupPlan) dropRank(r *Replica) int {
 	switch state := c.states.of(r.Node); {
 	case r.Node == c.g.Leader:
-		return 3
-	case state == NodeDraining:
+		return 4
+	case state == NodeSuspect:
 		return 0
-	case state == NodeSuspect || state == NodeFull:
+	case state == NodeDraining:
 		return 1
-	default:
+	case state == NodeFull:
 		return 2
+	default:
+		return 3
 	}
 }
 

@@ -60,16 +60,18 @@ type placement struct {
 
 // shardPlacement is the placement of one shard.
 type shardPlacement struct {
-	index int // among the groups
-	group base.GroupID
-	load  int    // what a replica adds to the load of a node: its shards, none for the catalog
-	size  int    // wanted number of replicas
-	had   []bool // by node: there is a replica that may stay
-	stuck []int  // nodes that are suspect or full, to which one was on its way
-	in    []bool // by node: placed there
-	count int    // how many of in
-	zones []int  // by zone: how many of in
-	score []float64
+	index  int // among the groups
+	group  base.GroupID
+	load   int    // what a replica adds to the load of a node: its shards, none for the catalog
+	size   int    // wanted number of replicas
+	had    []bool // by node: there is a replica that may stay
+	voters int    // replicas that may stay, and vote
+	silent []int  // the suspect nodes of these
+	stuck  []int  // nodes that are suspect or full, to which one was on its way
+	in     []bool // by node: placed there
+	count  int    // how many of in
+	zones  []int  // by zone: how many of in
+	score  []float64
 }
 
 func newPlacement(nodes []Node, groups []GroupPlacement) *placement {
@@ -115,6 +117,12 @@ func (p *placement) observe(states states, index int, g *GroupPlacement) *shardP
 			p.put(s, i)
 		default:
 			s.stuck = append(s.stuck, i)
+		}
+		if r != nil && votes(r) {
+			s.voters++
+			if node.State == NodeSuspect {
+				s.silent = append(s.silent, i)
+			}
 		}
 		if s.had[i] || node.State == NodeActive {
 			eligible++
@@ -190,7 +198,11 @@ func (p *placement) fixed(node int) bool { return p.nodes[node].State == NodeSus
 // trim takes replicas out of a group that has more than it should: in the zone
 // that has most of them, on the node that is loaded most. If a move is under
 // way, this never is the replica that was added by it: see DESIGN.md.
+// Of too many voters those on suspect nodes go first: a smaller group has no vote to spare.
 func (p *placement) trim(s *shardPlacement) {
+	for _, node := range s.silent[:min(len(s.silent), max(s.voters-s.size, 0))] {
+		p.take(s, node)
+	}
 	for s.count > s.size {
 		worst := -1
 		for i, in := range s.in {

@@ -32,28 +32,33 @@ func checkTarget(nodes []shard.Node, g shard.GroupPlacement, target []string) er
 		})
 	}
 	has := func(id string) bool { return find(id, false) }
-	kept := 0
 	for _, id := range target {
 		n, ok := byID[id]
 		if !ok || n.State == shard.NodeSuspect && !has(id) {
 			return fmt.Errorf("%s may have none", id)
-		}
-		if n.State == shard.NodeSuspect {
-			kept++
 		}
 	}
 	size := min(g.Factor, len(list))
 	if size > 2 {
 		size -= 1 - size%2
 	}
-	eligible := 0
+	eligible, voters, silent, dropped := 0, 0, 0, 0
 	for _, n := range list {
 		if n.State == shard.NodeActive || has(n.ID) {
 			eligible++
 		}
-		if n.State == shard.NodeSuspect && find(n.ID, true) && !slices.Contains(target, n.ID) && kept < len(target) {
-			return fmt.Errorf("suspect %s loses its replica to %v", n.ID, target)
+		if !find(n.ID, true) {
+			continue
 		}
+		if voters++; n.State == shard.NodeSuspect {
+			if silent++; !slices.Contains(target, n.ID) {
+				dropped++
+			}
+		}
+	}
+	answers := func(id string) bool { return byID[id].State != shard.NodeSuspect }
+	if want := min(silent, max(voters-len(target), 0)); dropped < want || dropped > want && slices.ContainsFunc(target, answers) {
+		return fmt.Errorf("%d suspect nodes lose their votes to %v, want %d", dropped, target, want)
 	}
 	if eligible >= size && len(target) != size || len(target) > size || eligible > 0 && len(target) == 0 {
 		return fmt.Errorf("%d replicas, want %d", len(target), size)
@@ -445,6 +450,8 @@ func TestTargetWaitsForNobody(t *testing.T) {
 		{"draining, and the id was given only", "A1 B2 C3 D4.", "C=draining D=suspect F=gone G=gone", "A B E"},
 		{"draining, and no other place", "A1 B2 C3 D4~", "C=draining D=suspect E=gone F=gone G=gone", "A B D"},
 		{"a voter stays", "A1 B2 C3 D4", "C=draining D=suspect", "A B D"},
+		{"a group that shrinks keeps the votes that work", "A1 B2 C3 D4 E5", "C=draining D=suspect", "A B E"},
+		{"a learner does not displace a voter", "A1 B2 C3 D4~", "A=suspect B=suspect C=suspect", "A B C"},
 		{"of two, one can be elsewhere", "A1 B2 C3 D4~ E5~", "B=gone C=gone D=suspect E=suspect G=gone", "A D F"},
 	} {
 		nodes, g := parse(t, c.replicas, c.states)
