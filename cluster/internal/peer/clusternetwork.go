@@ -31,6 +31,9 @@ type ClusterNetwork struct {
 // errOtherCluster is what a refused node is told.
 var errOtherCluster = fmt.Errorf("%w: %s", base.ErrInvalid, base.OfAnotherCluster)
 
+// errNoCluster is what members are told by a node that is about to join, such as one with a new disk.
+var errNoCluster = fmt.Errorf("%w: the node at this address has not joined a cluster yet", base.ErrUnavailable)
+
 // refusalLogInterval is the least time between log lines, in seconds: refused nodes try again at once.
 const refusalLogInterval = 10
 
@@ -66,15 +69,18 @@ func (n *ClusterNetwork) Serve(kind byte, handle func(net.Conn)) (stop func(), e
 			return
 		}
 		_ = conn.SetReadDeadline(time.Time{})
-		if tag := binary.BigEndian.Uint64(buf[:]); tag != n.tag.Load() && tag != 0 {
-			if now := time.Now().Unix(); now-n.refused.Swap(now) > refusalLogInterval {
-				n.Logger.Warn("a connection from a node of another cluster was refused", "from", conn.RemoteAddr())
-			}
-			if kind == Kind {
-				Refuse(conn, errOtherCluster)
-			}
+		tag, own, reason := binary.BigEndian.Uint64(buf[:]), n.tag.Load(), errOtherCluster
+		switch now := time.Now().Unix(); {
+		case tag == own || tag == 0:
+			handle(conn)
 			return
+		case own == 0:
+			reason = errNoCluster
+		case now-n.refused.Swap(now) > refusalLogInterval:
+			n.Logger.Warn("a connection from a node of another cluster was refused", "from", conn.RemoteAddr())
 		}
-		handle(conn)
+		if kind == Kind {
+			Refuse(conn, reason)
+		}
 	})
 }
