@@ -66,8 +66,13 @@ func (c *Cluster) refuseGroups(ctx context.Context, o *placement.Observation, m 
 		}
 	}
 	c.setWaits(fmt.Sprintf("the nodes did not start %d groups within %v; take fewer, or add nodes", m.Wanted, prepareTimeout))
-	_, err := c.editor.Edit(ctx, func(s *catalog.State) ([]base.Write, error) {
-		if s.Regrouping().Wanted != m.Wanted {
+	return c.forgetGroups(ctx, m.Wanted)
+}
+
+// forgetGroups leaves the number of groups to the cluster, unless an operator has asked for another number meanwhile.
+func (c *Cluster) forgetGroups(ctx context.Context, wanted int) error {
+	_, err := c.edit(ctx, func(s *catalog.State) ([]base.Write, error) {
+		if s.Regrouping().Wanted != wanted {
 			return nil, nil
 		}
 		return s.WantGroups(0)
