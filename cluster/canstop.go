@@ -12,7 +12,7 @@ import (
 )
 
 // CanStop reports whether every shard, and the catalog, would keep a majority of its replicas if
-// a node stopped now. No majority counts the nodes in unfit, which has the reasons. It fails with ErrNotFound for an unknown node.
+// a node stopped now, or after the moves that are due. No majority counts the nodes in unfit, which has the reasons. It fails with ErrNotFound for an unknown node.
 func (c *Cluster) CanStop(ctx context.Context, node string, unfit map[string]string) (base.StopCheck, error) {
 	check := base.StopCheck{Node: node, Shards: []int{}}
 	o, err := c.observeOrRecall(ctx)
@@ -28,7 +28,10 @@ func (c *Cluster) CanStop(ctx context.Context, node string, unfit map[string]str
 	// A lag of a few entries may be one of a gigabyte, or of a whole copy. So the others have to reach what their leaders have now.
 	required := map[base.GroupID]uint64{}
 	for began := time.Now(); ; {
-		if check = o.SettledStopCheck(node, unfit, required); check.OK || time.Since(began) >= stopCheckTime || c.sleep(ctx, tick/5) != nil {
+		if check = o.SettledStopCheck(node, unfit, required); check.OK {
+			return o.StopCheckAhead(node, unfit, o.Nodes(&c.reconciler.failures, c.deadNodeGrace())), nil
+		}
+		if time.Since(began) >= stopCheckTime || c.sleep(ctx, tick/5) != nil {
 			return check, nil
 		}
 		if o, err = c.observeOrRecall(ctx); err != nil {
@@ -44,7 +47,7 @@ const stopCheckTime = 2 * time.Second
 // does if no node could take the replicas, but not if too few copies would be left.
 func (c *Cluster) PlanDrain(ctx context.Context, node string) (base.DrainPlan, error) {
 	plan := base.DrainPlan{Node: node, Moves: []base.Move{}}
-	o, err := c.observeToDecide(ctx)
+	o, err := c.observe(ctx)
 	if err != nil {
 		return plan, err
 	}

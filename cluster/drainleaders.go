@@ -15,7 +15,12 @@ import (
 // lead its shards. It keeps its replicas. The error wraps ErrNotFound for an unknown node, and
 // ErrUnavailable if the node does not answer or goes on leading a shard that no other node can lead.
 func (c *Cluster) DrainLeaders(ctx context.Context, node string) error {
-	if n, found := c.catalog.State().Node(node); !found || !n.Member() {
+	if !slices.Contains(c.Members(), node) { // the node may have just joined
+		if _, err := c.readCatalog(ctx); err != nil {
+			return err
+		}
+	}
+	if !slices.Contains(c.Members(), node) {
 		return fmt.Errorf("%w: there is no node %q", base.ErrNotFound, node)
 	}
 	return c.setMayLead(ctx, node, false)
@@ -29,7 +34,7 @@ func (c *Cluster) setMayLead(ctx context.Context, node string, may bool) error {
 	if may {
 		request[0] = 1
 	}
-	_, err := c.call(ctx, node, methodLead, request)
+	_, err := c.callTwice(ctx, node, methodLead, request)
 	if e, ok := errors.AsType[*peer.CallError](err); ok && e.Sent {
 		return goesOn(err)
 	}

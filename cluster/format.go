@@ -40,7 +40,7 @@ func (c *Cluster) askFormat(ctx context.Context, nodes []string, request byte) e
 	var all errgroup.Group
 	for _, node := range nodes {
 		all.Go(func() error {
-			if _, err := c.call(ctx, node, methodFormat, []byte{request}); err != nil {
+			if _, err := c.callTwice(ctx, node, methodFormat, []byte{request}); err != nil {
 				return fmt.Errorf("%w: adds, touches, times of expiry, deleted ranges and watches need all nodes of this version, and node %s does not say "+
 					"that it has it; upgrade, start or remove that node: %v", base.ErrUnavailable, node, err)
 			}

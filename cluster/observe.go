@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"slices"
 
 	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/cluster/internal/peer"
@@ -15,23 +14,12 @@ import (
 // a raft group and not in the catalog has been removed from the catalog.
 func (c *Cluster) observe(ctx context.Context) (*placement.Observation, error) {
 	o := &placement.Observation{View: *c.gossipView()}
-	o.Answers = c.askStatus(ctx, placement.MemberIDs(c.catalog.State())...)
+	o.Answers = peer.AskEach(ctx, rpcTimeout, c.Members(), func(ctx context.Context, node string) ([]replication.ReplicaStatus, error) {
+		return peer.AskTwice(ctx, o.View.Alive[node], func() ([]replication.ReplicaStatus, error) { return c.host.Load().StatusOf(ctx, node) })
+	})
 	state, err := c.readCatalog(ctx)
 	o.State = state
 	return o, err
-}
-
-// observeToDecide is observe for a call that is refused while nodes are down. It looks again if a node that gossip knows as
-// alive has not answered: a connection may have broken just then.
-func (c *Cluster) observeToDecide(ctx context.Context) (*placement.Observation, error) {
-	o, err := c.observe(ctx)
-	if err != nil || !slices.ContainsFunc(placement.MemberIDs(o.State), func(id string) bool { return o.View.Alive[id] && !o.Answered(id) }) {
-		return o, err
-	}
-	if err := c.poll(ctx); err != nil {
-		return nil, err
-	}
-	return c.observe(ctx)
 }
 
 // shardBytes returns about how much data a shard has.

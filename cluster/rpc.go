@@ -8,6 +8,7 @@ import (
 
 	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/cluster/internal/membership"
+	"github.com/distributedcache/cache/cluster/internal/peer"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/wire"
 	"github.com/distributedcache/cache/replication"
@@ -219,4 +220,9 @@ func redirect(err error) (node string, redirected bool) {
 		return string(there.Details), true
 	}
 	return "", false
+}
+
+// callTwice is call for an idempotent request whose failure a user would see; see peer.AskTwice.
+func (c *Cluster) callTwice(ctx context.Context, node string, method uint8, request []byte) ([]byte, error) {
+	return peer.AskTwice(ctx, true, func() ([]byte, error) { return c.call(ctx, node, method, request) })
 }

@@ -527,3 +527,10 @@ func TestRotateKeys(t *testing.T) {
 		t.Errorf("without an output: %s", &said)
 	}
 }
+
+// A drain that stands still shows the reason.
+func TestDrainShowsWhyItWaits(t *testing.T) {
+	waits := `{"progress": {"done": 1, "total": 4, "waits": "node node3 does not answer"}}` + "\n"
+	server := fakeServer(t, map[string]string{"/api/cluster/nodes/node2/drain": waits + `{"ok": true}`})
+	cachectl(t, "drain", "node2", "--server", server).want(t, exitOK, "1 of 4 replicas have moved; the drain waits: node node3 does not answer")
+}

@@ -110,7 +110,11 @@ func drain(ctx context.Context, c *call, args []string) error {
 		case line.OK && !c.json:
 			c.printf("%s has no replicas any more; stop it, and then: cachectl remove %s\n", args[0], args[0])
 		case line.Progress != nil && !c.json:
-			if text := fmt.Sprintf("%d of %d replicas have moved", line.Progress.Done, line.Progress.Total); text != last {
+			text := fmt.Sprintf("%d of %d replicas have moved", line.Progress.Done, line.Progress.Total)
+			if line.Progress.Waits != "" {
+				text += "; the drain waits: " + line.Progress.Waits
+			}
+			if text != last {
 				_, _ = fmt.Fprintln(c.errors, text)
 				last = text
 			}

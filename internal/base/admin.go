@@ -150,6 +150,8 @@ type Progress struct {
 	Total      int64  `json:"total"`
 	DoneBytes  int64  `json:"done_bytes"`
 	TotalBytes int64  `json:"total_bytes"`
+	// Waits says why a drain stands still, and what ends that; "" while the work goes on.
+	Waits string `json:"waits,omitempty"`
 }
 
 // Plan lists the steps of a rebalance; it is empty when nothing needs to move.

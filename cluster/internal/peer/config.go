@@ -80,7 +80,7 @@ func (c Config) withDefaults() Config {
 	c.Heartbeat = cmp.Or(c.Heartbeat, 400*time.Millisecond)
 	c.DeadAfter = cmp.Or(c.DeadAfter, 1500*time.Millisecond)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 5*time.Minute)
-	c.MaxBackoff = cmp.Or(c.MaxBackoff, 200*time.Millisecond)
+	c.MaxBackoff = cmp.Or(c.MaxBackoff, defaultMaxBackoff)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }

@@ -209,7 +209,7 @@ func (e *endpoint) renew(old *clientChannel) {
 
 // firstBackoff is the pause after the first failure to connect. It doubles up
 // to Config.MaxBackoff.
-const firstBackoff = 50 * time.Millisecond
+const firstBackoff, defaultMaxBackoff = 50 * time.Millisecond, 200 * time.Millisecond
 
 // failedLocked notes a failure, after which nothing is tried for a while.
 func (e *endpoint) failedLocked(err error) {

@@ -1,0 +1,47 @@
+package placement
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/shard"
+)
+
+// DrainWaits returns what has to happen before further replicas can leave a draining node; "" if some are on their way, or no
+// cause is known.
+func DrainWaits(o *Observation, p *Plan, node string) string {
+	led, moves, tooFew := true, false, false
+	var heirs []string // of the groups that the node leads, and for which no other leader is found
+	for i, g := range p.Groups {
+		if g.Leader == node && (p.Leaders[i] == "" || p.Leaders[i] == node) {
+			heirs = append(heirs, p.Target[i]...)
+		}
+		holds := slices.ContainsFunc(g.Replicas, func(r shard.Replica) bool { return r.Node == node })
+		led = led && (g.Leader != "" || g.ID != base.CatalogGroup)
+		tooFew = tooFew || holds && len(p.Target[i]) < g.Keep
+		// The copies of all groups share their limits.
+		moves = moves || g.Leader != "" && slices.ContainsFunc(g.Replicas, func(r shard.Replica) bool {
+			return r.Member && !r.Voter && !r.CaughtUp && o.Answered(r.Node) && !o.View.Full[r.Node]
+		})
+	}
+	if led && (moves || len(p.Steps) > 0) {
+		return ""
+	}
+	var causes []string
+	for _, id := range MemberIDs(o.State) {
+		switch {
+		case !o.Answered(id):
+			causes = append(causes, fmt.Sprintf("node %s does not answer, start it again", id))
+		case id != node && o.View.Full[id]:
+			causes = append(causes, fmt.Sprintf("the disk of node %s is full, make room there", id))
+		case slices.Contains(heirs, id) && o.View.RefusesToLead[id]:
+			causes = append(causes, fmt.Sprintf("node %s refuses to lead, undrain it or look at its alerts", id))
+		}
+	}
+	if led && tooFew {
+		causes = append(causes, fmt.Sprintf("too few nodes can take the %d copies that ReplicationFactor asks for, add one or force the drain", WantedCopies(o.State.Settings())))
+	}
+	return strings.Join(causes, "; ")
+}
