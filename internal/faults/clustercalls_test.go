@@ -257,18 +257,20 @@ func (w *world) inState(states ...string) func(context.Context, *node.Node) (boo
 }
 
 func drainCall(w *world) call {
+	name := w.others[0].name
 	return call{
 		run: func(ctx context.Context, n *node.Node) error {
-			return n.Drain(ctx, w.others[0].name, false, func(base.Progress) {})
+			return n.Drain(ctx, name, false, func(base.Progress) {})
 		},
 		applied: w.inState("draining"), needsAll: true, refusal: base.ErrInvalid,
 	}
 }
 
 func undrainCall(w *world) call {
+	name := w.others[0].name
 	w.do("drain", drainCall(w).run)
 	return call{
-		run:     func(ctx context.Context, n *node.Node) error { return n.Undrain(ctx, w.others[0].name) },
+		run:     func(ctx context.Context, n *node.Node) error { return n.Undrain(ctx, name) },
 		applied: w.inState("joining", "active"), needsAll: true,
 	}
 }
@@ -282,7 +284,8 @@ func removeCall(w *world) call {
 }
 
 func drainLeadersCall(w *world) call {
-	return call{run: func(ctx context.Context, n *node.Node) error { return n.DrainLeaders(ctx, w.others[0].name) }, needsAll: true}
+	name := w.others[0].name
+	return call{run: func(ctx context.Context, n *node.Node) error { return n.DrainLeaders(ctx, name) }, needsAll: true}
 }
 
 func transferLeaderCall(w *world) call {

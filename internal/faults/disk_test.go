@@ -11,12 +11,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/node"
 )
 
 // site is a place at which the product uses the file system.
@@ -198,4 +200,27 @@ func (t trackedFS) OpenDir(name string) (vfs.File, error) {
 func (t trackedFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := t.FS.OpenReadWrite(name, c, opts...)
 	return t.track(name, f, err)
+}
+
+// reserveBytes is the reserve of a fillingFS.
+const reserveBytes = 64 << 20
+
+// fillingFS is a disk that other programs may fill until half of the reserve is left.
+type fillingFS struct {
+	vfs.FS
+	full *atomic.Bool
+}
+
+// GetDiskUsage implements vfs.FS.
+func (f fillingFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	const total = 100 * reserveBytes
+	if f.full.Load() {
+		return vfs.DiskUsage{TotalBytes: total, AvailBytes: reserveBytes / 2, UsedBytes: total - reserveBytes/2}, nil
+	}
+	return vfs.DiskUsage{TotalBytes: total, AvailBytes: total}, nil
+}
+
+// mayFill gives a node a fillingFS.
+func mayFill(m *machine, cfg *node.Config) {
+	cfg.Storage.FS, cfg.Storage.DiskReserveBytes = fillingFS{cfg.Storage.FS, &m.full}, reserveBytes
 }

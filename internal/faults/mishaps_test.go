@@ -36,23 +36,56 @@ type mishap struct {
 type harm int
 
 const (
-	harmless harm = iota // all nodes go on reaching each other
+	routine  harm = iota // another operator gives an order, which no call may notice unless it moves replicas or leaders too
+	harmless             // all nodes go on reaching each other
 	bearable             // the victim and a majority go on; the mishap lasts while the call is repeated
 	grave
 )
 
 var mishaps = map[string]mishap{
-	"cancel":       {func(w *world) { (*w.cancel.Load())() }, harmless},
-	"close":        {func(w *world) { w.stop(w.victim) }, grave},
-	"isolate":      {func(w *world) { w.net.Isolate(w.victim.name) }, grave},
-	"deafen":       {func(w *world) { w.block(w.all(), w.victim) }, grave},
-	"lose-answers": {loseAnswers, bearable},
-	"reset":        {func(w *world) { w.net.CutAll() }, harmless},
-	"cut-link":     {cutLink, bearable},
-	"close-other":  {func(w *world) { w.stop(w.anyOther()) }, bearable},
-	"crash-other":  {func(w *world) { w.crash(w.anyOther()) }, bearable},
-	"deafen-other": {func(w *world) { w.block(w.all(), w.anyOther()) }, bearable},
-	"mute-other":   {func(w *world) { w.block([]*machine{w.anyOther()}, w.all()...) }, bearable},
+	"cancel":        {func(w *world) { (*w.cancel.Load())() }, harmless},
+	"close":         {func(w *world) { w.stop(w.victim) }, grave},
+	"isolate":       {func(w *world) { w.net.Isolate(w.victim.name) }, grave},
+	"deafen":        {func(w *world) { w.block(w.all(), w.victim) }, grave},
+	"lose-answers":  {loseAnswers, bearable},
+	"reset":         {func(w *world) { w.net.CutAll() }, harmless},
+	"cut-link":      {cutLink, bearable},
+	"close-other":   {func(w *world) { w.stop(w.anyOther()) }, bearable},
+	"crash-other":   {func(w *world) { w.crash(w.anyOther()) }, bearable},
+	"deafen-other":  {func(w *world) { w.block(w.all(), w.anyOther()) }, bearable},
+	"mute-other":    {func(w *world) { w.block([]*machine{w.anyOther()}, w.all()...) }, bearable},
+	"fill-other":    {func(w *world) { w.anyOther().full.Store(true) }, bearable},
+	"restart-other": {restartOther, bearable},
+	"join":          {func(w *world) { w.addNode(w.victim.name) }, routine},
+	"regroup":       {order(func(ctx context.Context, w *world, m *machine) error { return m.Regroup(ctx, w.shards) }), routine},
+	"hand-over":     {order(func(ctx context.Context, _ *world, m *machine) error { return m.DrainLeaders(ctx, m.name) }), routine},
+	"one-copy":      {order(keepOneCopy), routine},
+}
+
+// order returns a mishap that is an administrative call of any node. The call may fail.
+func order(run func(context.Context, *world, *machine) error) func(*world) {
+	return func(w *world) {
+		ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+		defer cancel()
+		m := w.all()[w.rng.IntN(len(w.others)+1)]
+		w.t.Logf("the order of %s: %v", m.name, run(ctx, w, m))
+	}
+}
+
+// keepOneCopy lowers the replication factor for a while.
+func keepOneCopy(ctx context.Context, _ *world, m *machine) error {
+	_, lowering := m.ChangeSettings(ctx, base.ClusterSettings{ReplicationFactor: 1})
+	time.Sleep(patience / 3)
+	_, raising := m.ChangeSettings(ctx, base.ClusterSettings{ReplicationFactor: 3})
+	return errors.Join(lowering, raising)
+}
+
+func restartOther(w *world) {
+	m := w.anyOther()
+	w.crash(m)
+	if err := w.open(w.t.Context(), m); err != nil {
+		w.t.Errorf("%s does not start: %v", m.name, err)
+	}
 }
 
 func (w *world) anyOther() *machine { return w.others[w.rng.IntN(len(w.others))] }
@@ -120,6 +153,7 @@ func onACluster(t *testing.T, seed uint64, test func(*world)) {
 		w := newWorld(t, new(injector), seed)
 		defer w.close()
 		w.shards, w.victim.clustered = 8, true
+		w.tune = mayFill
 		w.start()
 		w.do("regroup", func(ctx context.Context, n *node.Node) error { return n.Regroup(ctx, 4) })
 		w.do("accounts", batchCall(w).run)
@@ -150,7 +184,16 @@ func (w *world) settle() {
 			return
 		}
 		if time.Since(began) > 2*time.Minute {
-			w.t.Fatalf("the cluster does not settle: %+v, %v", repairs, err)
+			w.logReplicas()
+			w.t.Fatalf("the cluster does not settle: %+v, %v", repairs.Moves, err)
+		}
+	}
+}
+
+func (w *world) logReplicas() {
+	for _, m := range slices.DeleteFunc(w.all(), down) {
+		for _, r := range m.Replicas(w.t.Context()) {
+			w.t.Logf("%s has %+v", m.name, r)
 		}
 	}
 }
@@ -208,7 +251,7 @@ func (w *world) meet(c call, m mishap, after time.Duration) (err error) {
 func (w *world) heal() {
 	w.net.Heal()
 	for _, m := range w.all() {
-		if m.Node == nil {
+		if m.full.Store(false); m.Node == nil {
 			w.insist("restart", func(ctx context.Context) error { return w.open(ctx, m) })
 		}
 	}
@@ -222,11 +265,11 @@ func (w *world) mustAgree(c call, m mishap, result error) {
 	outcome := base.OutcomeApplied
 	if result != nil {
 		passing := []error{base.ErrUnavailable, base.ErrIndeterminate, base.ErrClosed, context.Canceled, context.DeadlineExceeded}
-		if c.refusal != nil && m.harm != harmless {
+		if c.refusal != nil && m.harm > harmless {
 			passing = append(passing, c.refusal)
 		}
 		e, typed := errors.AsType[*base.Error](result)
-		if !typed || !slices.ContainsFunc(passing, func(kind error) bool { return errors.Is(result, kind) }) {
+		if !typed || m.harm == routine && !c.needsAll || !slices.ContainsFunc(passing, func(kind error) bool { return errors.Is(result, kind) }) {
 			w.t.Fatalf("wrong kind of error: %v", result)
 		}
 		if outcome = e.Outcome; outcome == base.OutcomeNotApplied && doubt.MatchString(result.Error()) {

@@ -44,8 +44,10 @@ type world struct {
 	victim *machine
 	shards int
 	others []*machine
+	added  int                                // machines so far
 	keys   cryptfs.Provider                   // nil: directories are not encrypted
 	files  sync.Map                           // see trackedFS
+	tune   func(*machine, *node.Config)       // changes the configuration of a node; may be nil
 	cancel atomic.Pointer[context.CancelFunc] // of the latest call
 }
 
@@ -57,6 +59,7 @@ type machine struct {
 	clustered  bool
 	peers      []string
 	endpoint   *faultnet.Endpoint
+	full       atomic.Bool // see fillingFS
 	dark       atomic.Bool // the node has lost power, and is being closed
 
 	mu      sync.Mutex // protects running
@@ -137,6 +140,9 @@ func (w *world) open(ctx context.Context, m *machine) (err error) {
 			Advertise: m.name, Name: "bank", Peers: m.peers, Replication: 3, Network: m.endpoint, LogBytes: 4 << 20,
 			DeadNodeGrace: time.Hour, MaxClockOffset: time.Second, SnapshotEntries: 20, KeepEntries: 5,
 		}
+	}
+	if w.tune != nil {
+		w.tune(m, &cfg)
 	}
 	if m.Node, err = node.Open(ctx, cfg); err != nil {
 		_ = m.endpoint.Close()
@@ -238,11 +244,17 @@ func (w *world) start() {
 	w.do("start", func(ctx context.Context, n *node.Node) error { return n.Ready(ctx) })
 }
 
+// addMachine adds a machine for a node of a cluster, with a name that none has had.
+func (w *world) addMachine(peers ...string) *machine {
+	m := newMachine(fmt.Sprint("other-", w.added))
+	m.clustered, m.peers = true, peers
+	w.others, w.added = append(w.others, m), w.added+1
+	return m
+}
+
 // addNode starts a further node, which joins the cluster of its peers or founds one.
 func (w *world) addNode(peers ...string) *machine {
-	m := newMachine(fmt.Sprint("other-", len(w.others)))
-	m.clustered, m.peers = true, peers
-	w.others = append(w.others, m)
+	m := w.addMachine(peers...)
 	w.insist("a further node", func(ctx context.Context) error {
 		if slices.Contains(peers, w.victim.name) {
 			if err := w.revive(ctx); err != nil {

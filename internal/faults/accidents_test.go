@@ -1,0 +1,72 @@
+package faults
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+)
+
+// accident lets something happen that no check has allowed, and ends it. The cluster need not serve meanwhile.
+func (o *operator) accident() {
+	m, lasts := o.pick(up), 2*o.aWhile()
+	switch o.rng.IntN(5) {
+	case 0:
+		o.blackOut(lasts, slices.DeleteFunc(o.all(), down)...)
+	case 1:
+		o.blackOut(lasts, m)
+	case 2:
+		o.note("isolate %s for %v", m.name, lasts)
+		o.net.Isolate(m.name)
+		time.Sleep(lasts)
+	case 3:
+		o.note("cut %s from here for %v", m.name, lasts)
+		o.block([]*machine{m, o.victim}, m, o.victim)
+		time.Sleep(lasts)
+	case 4:
+		o.note("fill the disk of %s for %v", m.name, lasts)
+		m.full.Store(true)
+		time.Sleep(lasts)
+		m.full.Store(false)
+	}
+	o.net.Heal()
+	time.Sleep(settleTime)
+}
+
+// blackOut takes the power from machines for a while.
+func (o *operator) blackOut(lasts time.Duration, machines ...*machine) {
+	for _, m := range machines {
+		o.note("no power for %s for %v", m.name, lasts)
+		m.endpoint.Cut()
+	}
+	for _, m := range machines {
+		o.crashKeeping(m, 50*o.rng.IntN(2))
+	}
+	time.Sleep(lasts)
+	var starts sync.WaitGroup
+	for _, m := range machines {
+		starts.Go(func() {
+			if err := o.openAndWait(m); err != nil {
+				o.t.Error(err)
+			}
+		})
+	}
+	if starts.Wait(); o.t.Failed() {
+		o.t.FailNow()
+	}
+}
+
+// openAndWait starts a node, and waits until the node serves.
+func (o *operator) openAndWait(m *machine) error {
+	ctx, cancel := context.WithTimeout(o.t.Context(), 2*callTimeout)
+	defer cancel()
+	err := o.open(ctx, m)
+	if err == nil {
+		err = m.Ready(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("%s does not start: %w", m.name, err)
+	}
+	return nil
+}

@@ -1,0 +1,186 @@
+package faults
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math"
+	"runtime"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/distributedcache/cache/internal/alerting"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/testkit"
+)
+
+var shiftCount = flag.Int("shifts", 2, "how many clusters TestOperator looks after")
+
+const (
+	// ordersPerShift and maxMachines bound a run.
+	ordersPerShift, maxMachines = 25, 6
+	// longestStall bounds a write beside orders: an election, and a regrouping that is given up.
+	longestStall = 5 * time.Second
+)
+
+// operator gives orders in any sequence and seldom waits for their end, but obeys refusals and CanStop. The victim of the world is
+// the node that gets the next order.
+type operator struct {
+	*world
+	began  time.Time
+	mirror mirror
+}
+
+// TestOperator has an operator work on a cluster, which has to serve all the time, and to come to rest afterwards.
+func TestOperator(t *testing.T) {
+	seed := testkit.Seed(t)
+	for i := range *shiftCount {
+		t.Run(fmt.Sprintf("%03d", i), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				o := &operator{world: newWorld(t, new(injector), seed), began: time.Now(), mirror: mirror{values: map[base.Key]string{}}}
+				defer o.close()
+				o.shift()
+			})
+			runtime.GC() // see play
+		})
+	}
+}
+
+func (o *operator) shift() {
+	o.shards, o.victim.clustered = 8, true
+	zones, shardBytes := uint64(1+2*o.rng.IntN(2)), o.rng.Int64N(2)<<30 // large shards are divided before they are copied
+	o.note("%d zones, shards of %d bytes", zones, shardBytes)
+	o.tune = func(m *machine, cfg *node.Config) {
+		mayFill(m, cfg)
+		cfg.Cluster.Zone, cfg.Cluster.ShardBytes = fmt.Sprint("zone-", xxhash.Sum64String(m.name)%zones), func() int64 { return shardBytes }
+	}
+	o.start()
+	for range 2 + o.rng.IntN(3) {
+		o.join()
+	}
+	o.settle()
+	orders := []func(){
+		o.join, o.join, o.drain, o.drain, o.undrain, o.undrain, o.remove, o.retire, o.changeSettings, o.changeSettings, o.regroup, o.drainLeaders,
+		o.transferLeader, o.stopNode, o.stopNode, o.stopNode, o.startNode, o.startNode, o.backup, o.grantAndRevoke,
+	}
+	pace := []time.Duration{100 * time.Millisecond, time.Hour}[o.rng.IntN(2)] // of writes, which repair much that an order leaves behind
+	for range ordersPerShift {
+		o.turnTo(o.pick(up))
+		orders[o.rng.IntN(len(orders))]()
+		for end := time.Now().Add(o.aWhile()); time.Now().Before(end); time.Sleep(min(pace, time.Until(end))) {
+			o.mustWrite()
+		}
+		if o.rng.IntN(6) == 0 {
+			o.accident()
+		}
+		o.mustServe()
+	}
+	for o.pick(down) != nil {
+		o.startNode()
+	}
+	o.mustComeToRest()
+}
+
+func up(m *machine) bool   { return m.Node != nil }
+func down(m *machine) bool { return m.Node == nil }
+
+// pick returns any machine that fits; nil if none does.
+func (o *operator) pick(fits func(*machine) bool) *machine {
+	all := slices.DeleteFunc(o.all(), func(m *machine) bool { return !fits(m) })
+	if len(all) == 0 {
+		return nil
+	}
+	return all[o.rng.IntN(len(all))]
+}
+
+func (o *operator) anyName() string { return o.pick(func(*machine) bool { return true }).name }
+
+// turnTo makes a machine the victim.
+func (o *operator) turnTo(m *machine) {
+	if i := slices.Index(o.others, m); i >= 0 {
+		o.others[i], o.victim = o.victim, m
+	}
+}
+
+// aWhile returns 10 ms to 10 s.
+func (o *operator) aWhile() time.Duration {
+	return time.Duration(float64(10*time.Millisecond) * math.Pow(1000, o.rng.Float64()))
+}
+
+func (o *operator) note(format string, args ...any) {
+	o.t.Logf("%7.3f s, %s: %s", time.Since(o.began).Seconds(), o.victim.name, fmt.Sprintf(format, args...))
+}
+
+// order makes a call that may be refused, or outlast the wait.
+func (o *operator) order(name string, wait time.Duration, run func(context.Context, *node.Node) error) error {
+	ctx, cancel := context.WithTimeout(o.t.Context(), wait)
+	defer cancel()
+	err := run(ctx, o.victim.Node)
+	o.note("%s: %v", name, err)
+	passing := []error{nil, base.ErrInvalid, base.ErrUnavailable, context.DeadlineExceeded}
+	if !slices.ContainsFunc(passing, func(kind error) bool { return errors.Is(err, kind) }) {
+		o.t.Errorf("wrong kind of error: %v", err)
+	}
+	return err
+}
+
+// mustServe writes to all shards, and reads all data, also by a watch.
+func (o *operator) mustServe() {
+	o.mustWrite()
+	defer o.mustNotStall("reads", time.Now())
+	o.audit()
+	o.follow(&o.mirror)
+}
+
+func (o *operator) mustWrite() {
+	defer o.mustNotStall("a write", time.Now())
+	writes, to := o.accounts(), base.TxOptions{RequestID: base.NewRequestID()}
+	o.do("a write to all shards", func(ctx context.Context, n *node.Node) error { _, err := n.MultiWrite(ctx, writes, to); return err })
+	enter(o.values, writes)
+}
+
+func (o *operator) mustNotStall(calls string, began time.Time) {
+	if took := time.Since(began); took > longestStall {
+		o.t.Errorf("wrong delay: %v for %s", took, calls)
+	} else if took > longestStall/10 {
+		o.note("%v for %s", took, calls)
+	}
+}
+
+// lasting are the alerts about the past: leaders have moved often, and a backup was made while a node was down.
+var lasting = []string{alerting.LeadersMove, "backup_keys"}
+
+// mustComeToRest takes all drains back, adds the nodes that the factor needs, and waits until nothing is left to do or to report.
+func (o *operator) mustComeToRest() {
+	o.note("the shift ends")
+	for _, m := range o.all() {
+		o.do("undrain", func(ctx context.Context, n *node.Node) error { return n.Undrain(ctx, m.name) })
+	}
+	settings, err := o.victim.Settings(o.t.Context())
+	for err == nil && len(o.all()) < settings.ReplicationFactor {
+		o.join()
+	}
+	o.settle()
+	for began := time.Now(); ; time.Sleep(time.Second) {
+		found, err := o.victim.Diagnose(o.t.Context())
+		found.Problems = slices.DeleteFunc(found.Problems, func(p base.Problem) bool { return slices.Contains(lasting, p.Name) })
+		repairs, _ := o.victim.Repairs(o.t.Context())
+		if err == nil && len(found.Problems) == 0 && repairs.Waits == "" {
+			break
+		}
+		if time.Since(began) > 90*time.Second {
+			o.t.Fatalf("problems remain: %+v, %q, %v", found, repairs.Waits, err)
+		}
+	}
+	for _, m := range o.all() {
+		o.turnTo(m)
+		o.mustServe()
+	}
+}
