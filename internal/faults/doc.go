@@ -20,13 +20,28 @@
 // # Calls on a cluster
 //
 // A call, such as a batch, a backup or a drain, runs on a cluster that is otherwise quiet: load would repair what a fault leaves behind.
-// At a random moment of the call a mishap meets its node, another node or the network. Then:
+// At a random moment of the call a mishap meets its node, another node or the network, or another operator gives an order. Then:
 //
 //   - the call returns with its context, and its error matches that of the context;
 //   - its outcome and its message agree with its effect;
+//   - it does not fail beside an order, unless it moves replicas or leaders too;
 //   - it can be repeated, also while one other node or one link is still down, unless it moves replicas or leaders.
 //
 // Among all tests each call meets one mishap. This command tries each pair at ten moments:
 //
 //	go test ./internal/faults -run TestMishaps -timeout 0 -moments 10
+//
+// # An operator
+//
+// An operator adds, drains, stops and removes nodes, and changes settings and groups, in any sequence. The operator seldom waits for
+// the end of an order, but obeys refusals and CanStop. Accidents, such as a power loss of all nodes, come between. Then:
+//
+//   - outside of accidents no write, scan or watch fails or stalls, and all give the acknowledged data;
+//   - a drain ends, or says why it waits;
+//   - a backup, and the disks at any moment, give all data back; of fewer disks Recover says if data are missing or torn;
+//   - at the end the cluster comes to rest, and the diagnosis finds no problem.
+//
+// Among all tests the operator looks after two clusters. This command takes a hundred:
+//
+//	go test ./internal/faults -run TestOperator -timeout 0 -shifts 100
 package faults

@@ -33,19 +33,24 @@ const (
 // the node that gets the next order.
 type operator struct {
 	*world
-	began  time.Time
-	mirror mirror
+	began   time.Time
+	mirror  mirror
+	images  map[*machine]testkit.CrashFS
+	removed []*machine
 }
 
 // TestOperator has an operator work on a cluster, which has to serve all the time, and to come to rest afterwards.
 func TestOperator(t *testing.T) {
 	seed := testkit.Seed(t)
+	t.Logf("%d steps", *shiftCount*ordersPerShift)
 	for i := range *shiftCount {
 		t.Run(fmt.Sprintf("%03d", i), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				o := &operator{world: newWorld(t, new(injector), seed), began: time.Now(), mirror: mirror{values: map[base.Key]string{}}}
+				o := &operator{world: newWorld(t, new(injector), seed), began: time.Now(), images: map[*machine]testkit.CrashFS{}}
+				o.mirror.values = map[base.Key]string{}
 				defer o.close()
+				o.found()
 				o.shift()
 			})
 			runtime.GC() // see play
@@ -53,32 +58,45 @@ func TestOperator(t *testing.T) {
 	}
 }
 
-func (o *operator) shift() {
+// found starts a cluster of three to five nodes.
+func (o *operator) found() {
 	o.shards, o.victim.clustered = 8, true
 	zones, shardBytes := uint64(1+2*o.rng.IntN(2)), o.rng.Int64N(2)<<30 // large shards are divided before they are copied
-	o.note("%d zones, shards of %d bytes", zones, shardBytes)
+	latency := []time.Duration{200 * time.Microsecond, 10 * time.Millisecond}[o.rng.IntN(2)]
+	o.note("%d zones, shards of %d bytes, latency %v", zones, shardBytes, latency)
+	o.net.SetLatency(latency)
 	o.tune = func(m *machine, cfg *node.Config) {
 		mayFill(m, cfg)
-		cfg.Cluster.Zone, cfg.Cluster.ShardBytes = fmt.Sprint("zone-", xxhash.Sum64String(m.name)%zones), func() int64 { return shardBytes }
+		if m.clustered {
+			cfg.Cluster.Zone, cfg.Cluster.ShardBytes = fmt.Sprint("zone-", xxhash.Sum64String(m.name)%zones), func() int64 { return shardBytes }
+		}
 	}
 	o.start()
 	for range 2 + o.rng.IntN(3) {
 		o.join()
 	}
 	o.settle()
+}
+
+func (o *operator) shift() {
 	orders := []func(){
 		o.join, o.join, o.drain, o.drain, o.undrain, o.undrain, o.remove, o.retire, o.changeSettings, o.changeSettings, o.regroup, o.drainLeaders,
-		o.transferLeader, o.stopNode, o.stopNode, o.stopNode, o.startNode, o.startNode, o.backup, o.grantAndRevoke,
+		o.transferLeader, o.stopNode, o.stopNode, o.stopNode, o.startNode, o.startNode, o.restoreDrill, o.takeImages, o.grantAndRevoke,
 	}
-	pace := []time.Duration{100 * time.Millisecond, time.Hour}[o.rng.IntN(2)] // of writes, which repair much that an order leaves behind
+	pace := []time.Duration{250 * time.Millisecond, time.Hour}[o.rng.IntN(2)] // of writes, which repair much that an order leaves behind
 	for range ordersPerShift {
 		o.turnTo(o.pick(up))
 		orders[o.rng.IntN(len(orders))]()
 		for end := time.Now().Add(o.aWhile()); time.Now().Before(end); time.Sleep(min(pace, time.Until(end))) {
 			o.mustWrite()
 		}
-		if o.rng.IntN(6) == 0 {
+		switch o.rng.IntN(6) {
+		case 0:
 			o.accident()
+		case 1:
+			o.recoverDrill()
+		case 2:
+			o.salvageDrill()
 		}
 		o.mustServe()
 	}

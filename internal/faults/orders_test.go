@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"testing/synctest"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
@@ -28,21 +31,40 @@ func (o *operator) boot(m *machine) {
 	}
 }
 
+// startNode starts a node that is down, from an image of its disk if there is one.
 func (o *operator) startNode() {
-	if m := o.pick(down); m != nil {
-		o.boot(m)
+	m := o.pick(down)
+	if m == nil {
+		return
 	}
+	if image, found := o.images[m]; found && used(m) {
+		o.note("put the image of %s back", m.name)
+		m.disk = image
+	}
+	delete(o.images, m)
+	o.boot(m)
+}
+
+// takeImages copies the disks of all nodes that run, as a hypervisor does.
+func (o *operator) takeImages() {
+	o.note("images")
+	synctest.Wait()
+	for _, m := range slices.DeleteFunc(o.all(), down) {
+		o.images[m] = m.disk.Crash(vfs.CrashCloneCfg{})
+	}
+}
+
+func (o *operator) canStop(m *machine) bool {
+	var check base.StopCheck
+	o.do("can-stop", func(ctx context.Context, n *node.Node) (err error) { check, err = n.CanStop(ctx, m.name); return err })
+	o.note("can-stop %s: %v %s", m.name, check.OK, check.Reason)
+	return check.OK
 }
 
 // stopNode ends a node if CanStop allows that: in order, by a power loss, or with the loss of its disk.
 func (o *operator) stopNode() {
 	m := o.pick(func(m *machine) bool { return up(m) && m != o.victim })
-	if m == nil {
-		return
-	}
-	var check base.StopCheck
-	o.do("can-stop", func(ctx context.Context, n *node.Node) (err error) { check, err = n.CanStop(ctx, m.name); return err })
-	if o.note("can-stop %s: %v %s", m.name, check.OK, check.Reason); !check.OK {
+	if m == nil || !o.canStop(m) {
 		return
 	}
 	time.Sleep(o.aWhile())
@@ -105,6 +127,7 @@ func (o *operator) removeNode(m *machine, force bool) (removed bool) {
 	}
 	o.stop(m)
 	o.others = slices.DeleteFunc(o.others, func(other *machine) bool { return other == m })
+	o.removed = append(o.removed, m)
 	return true
 }
 
@@ -131,9 +154,4 @@ func (o *operator) drainLeaders() {
 func (o *operator) transferLeader() {
 	name := o.anyName()
 	_ = o.order("transfer a leader to "+name, o.aWhile(), func(ctx context.Context, n *node.Node) error { return n.TransferLeader(ctx, 0, name) })
-}
-
-func (o *operator) backup() {
-	o.note("backup")
-	o.do("backup", backupCall(o.world).run)
 }
