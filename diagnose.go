@@ -157,7 +157,8 @@ func (a *Admin) Reports(ctx context.Context, n int) ([]NodeReport, error) {
 func (a *Admin) Diagnose(ctx context.Context) (Diagnosis, error) { return a.node.Diagnose(ctx) }
 
 // CanStop reports whether every shard would keep a majority of its replicas if a node were
-// stopped now. Nodes that cannot replicate, such as those with a full disk or an expired certificate, count for no
+// stopped now, or after the moves that are due; with one copy of each shard only a drained node can stop.
+// Nodes that cannot replicate, such as those with a full disk or an expired certificate, count for no
 // majority, and StopCheck.Reason names them. Other replicas have 2 s to reach what their leaders have at the call; while a shard has no
 // leader the answer is no. In a rolling restart, ask before each node until it is yes. An unknown node gives [ErrNotFound].
 func (a *Admin) CanStop(ctx context.Context, nodeID string) (StopCheck, error) {

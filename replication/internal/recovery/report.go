@@ -172,7 +172,7 @@ func (r *recovery) finishReport() {
 	}
 	r.note(empty, "no directory had the shards %v: they are empty")
 	r.note(behind, "the shards %v lack entries that are known to have been committed")
-	r.note(short, "of the shards %v less than a majority of the replicas was there: writes that were acknowledged in the last moments before the others were lost may be missing")
+	r.note(short, "of the shards %v less than a majority of the replicas was there: writes that were acknowledged after these replicas had last kept up with the others may be missing")
 	r.note(unconfirmed, "the last entries of the shards %v are not known to be committed: they may contain writes that were never acknowledged")
 	if rep.Undone > 0 {
 		rep.Notes = append(rep.Notes, fmt.Sprintf("%d transactions were rolled back on all shards, since one has lost its part of them, or since they rest on such a transaction", rep.Undone))
