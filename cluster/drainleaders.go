@@ -36,7 +36,9 @@ func (c *Cluster) setMayLead(ctx context.Context, node string, may bool) error {
 	}
 	_, err := c.callTwice(ctx, node, methodLead, request)
 	if e, ok := errors.AsType[*peer.CallError](err); ok && e.Sent {
-		return goesOn(err)
+		return goesOn(fmt.Errorf("node %s has not confirmed the order, repeat it: %w", node, err))
+	} else if ok {
+		return fmt.Errorf("node %s cannot be reached, repeat the call once it answers; each start lets it lead again: %w", node, err)
 	}
 	return err
 }

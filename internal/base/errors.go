@@ -123,8 +123,11 @@ func (e *Error) Error() string {
 		b.WriteString(e.Node)
 	}
 	if e.Err != nil {
-		b.WriteString(": ")
-		b.WriteString(e.Err.Error())
+		cause := e.Err.Error()
+		if inner, ok := errors.AsType[*Error](e.Err); ok && inner.Op == "" { // only there for its outcome
+			cause = strings.Replace(cause, inner.Error(), strings.TrimPrefix(inner.Error(), "cache: "), 1)
+		}
+		b.WriteString(": " + cause)
 	}
 	if e.RetryAfter > 0 {
 		fmt.Fprintf(&b, " (retry after %v)", e.RetryAfter)

@@ -108,3 +108,10 @@ func TestOneKind(t *testing.T) {
 		}
 	}
 }
+
+func TestErrorNamesThePackageOnce(t *testing.T) {
+	inner := &base.Error{Outcome: base.OutcomeUnknown, Err: errors.New("no answer")}
+	if got := (&base.Error{Op: "drain", Err: fmt.Errorf("%w; asked again", inner)}).Error(); got != "cache: drain: no answer; asked again" {
+		t.Error(got)
+	}
+}
