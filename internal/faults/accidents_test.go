@@ -6,12 +6,14 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/distributedcache/cache/internal/testkit/faultnet"
 )
 
 // accident lets something happen that no check has allowed, and ends it. The cluster need not serve meanwhile.
 func (o *operator) accident() {
 	m, lasts := o.pick(up), 2*o.aWhile()
-	switch o.rng.IntN(5) {
+	switch o.rng.IntN(7) {
 	case 0:
 		o.blackOut(lasts, slices.DeleteFunc(o.all(), down)...)
 	case 1:
@@ -29,6 +31,17 @@ func (o *operator) accident() {
 		m.full.Store(true)
 		time.Sleep(lasts)
 		m.full.Store(false)
+	case 5:
+		o.note("a bad network for %v", lasts)
+		o.net.SetFaults(faultnet.Faults{Drop: 0.1, Delay: 0.05, Duplicate: 0.05, Reorder: 0.05, Cut: 0.01, MaxDelay: time.Second})
+		time.Sleep(lasts)
+		o.net.SetFaults(faultnet.Faults{})
+	case 6:
+		skew := time.Duration(1-2*o.rng.IntN(2)) * 2 * time.Minute
+		o.note("the clock of %s is off by %v for %v", m.name, skew, lasts)
+		m.skew.Store(int64(skew))
+		time.Sleep(lasts)
+		m.skew.Store(0)
 	}
 	o.net.Heal()
 	time.Sleep(settleTime)

@@ -36,6 +36,7 @@ type operator struct {
 	began   time.Time
 	mirror  mirror
 	images  map[*machine]testkit.CrashFS
+	written []func(context.Context, *node.Node) error // with request ids
 	removed []*machine
 }
 
@@ -67,6 +68,7 @@ func (o *operator) found() {
 	o.net.SetLatency(latency)
 	o.tune = func(m *machine, cfg *node.Config) {
 		mayFill(m, cfg)
+		cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(m.skew.Load())) }
 		if m.clustered {
 			cfg.Cluster.Zone, cfg.Cluster.ShardBytes = fmt.Sprint("zone-", xxhash.Sum64String(m.name)%zones), func() int64 { return shardBytes }
 		}
@@ -149,9 +151,10 @@ func (o *operator) order(name string, wait time.Duration, run func(context.Conte
 	return err
 }
 
-// mustServe writes to all shards, and reads all data, also by a watch.
+// mustServe writes to all shards, repeats an earlier write without effect, and reads all data, also by a watch.
 func (o *operator) mustServe() {
 	o.mustWrite()
+	o.do("a repetition", o.written[o.rng.IntN(len(o.written))])
 	defer o.mustNotStall("reads", time.Now())
 	o.audit()
 	o.follow(&o.mirror)
@@ -160,7 +163,9 @@ func (o *operator) mustServe() {
 func (o *operator) mustWrite() {
 	defer o.mustNotStall("a write", time.Now())
 	writes, to := o.accounts(), base.TxOptions{RequestID: base.NewRequestID()}
-	o.do("a write to all shards", func(ctx context.Context, n *node.Node) error { _, err := n.MultiWrite(ctx, writes, to); return err })
+	write := func(ctx context.Context, n *node.Node) error { _, err := n.MultiWrite(ctx, writes, to); return err }
+	o.do("a write to all shards", write)
+	o.written = append(o.written, write)
 	enter(o.values, writes)
 }
 
@@ -172,8 +177,8 @@ func (o *operator) mustNotStall(calls string, began time.Time) {
 	}
 }
 
-// lasting are the alerts about the past: leaders have moved often, and a backup was made while a node was down.
-var lasting = []string{alerting.LeadersMove, "backup_keys"}
+// lasting are the alerts about the past: leaders have moved often, a clock was ahead, and a backup was made while a node was down.
+var lasting = []string{alerting.LeadersMove, "versions_ahead", "backup_keys"}
 
 // mustComeToRest takes all drains back, adds the nodes that the factor needs, and waits until nothing is left to do or to report.
 func (o *operator) mustComeToRest() {

@@ -59,8 +59,9 @@ type machine struct {
 	clustered  bool
 	peers      []string
 	endpoint   *faultnet.Endpoint
-	full       atomic.Bool // see fillingFS
-	dark       atomic.Bool // the node has lost power, and is being closed
+	full       atomic.Bool  // see fillingFS
+	skew       atomic.Int64 // of the clock, in nanoseconds; only in TestOperator
+	dark       atomic.Bool  // the node has lost power, and is being closed
 
 	mu      sync.Mutex // protects running
 	running *node.Node // Node, while another goroutine may close it
