@@ -39,7 +39,7 @@
 //   - outside of accidents no write, scan or watch fails or stalls, and all give the acknowledged data;
 //   - a drain ends, or says why it waits;
 //   - a backup, and the disks at any moment, give all data back; of fewer disks Recover says if data are missing or torn;
-//   - at the end the cluster comes to rest, and the diagnosis finds no problem.
+//   - at the end the cluster comes to rest, the diagnosis finds no problem, and no node has data of shards that are elsewhere.
 //
 // Among all tests the operator looks after two clusters. This command takes a hundred:
 //

@@ -13,11 +13,13 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/alerting"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
 	"github.com/distributedcache/cache/internal/testkit"
+	"github.com/distributedcache/cache/storage"
 )
 
 var shiftCount = flag.Int("shifts", 2, "how many clusters TestOperator looks after")
@@ -205,5 +207,39 @@ func (o *operator) mustComeToRest() {
 	for _, m := range o.all() {
 		o.turnTo(m)
 		o.mustServe()
+		o.mustHaveOnlyItsShards()
 	}
+}
+
+// mustHaveOnlyItsShards waits until the disk of the victim has no data of shards that are elsewhere.
+func (o *operator) mustHaveOnlyItsShards() {
+	for began := time.Now(); ; time.Sleep(patience) {
+		left := o.leftovers()
+		if len(left) == 0 {
+			return
+		}
+		if time.Since(began) > 2*time.Minute { // groups that have ended stay for one
+			o.t.Fatalf("wrong disk: %s keeps the shards %v", o.victim.name, left)
+		}
+	}
+}
+
+func (o *operator) leftovers() (left []int) {
+	o.flush()
+	o.do("a look at the disk", func(ctx context.Context, n *node.Node) error {
+		synctest.Wait()
+		store, err := storage.OpenOffline(storage.Config{Dir: o.victim.dir, FS: o.victim.disk.Crash(vfs.CrashCloneCfg{}), Keys: o.keys})
+		if err != nil {
+			return err
+		}
+		shards, err := n.Shards(ctx)
+		for _, s := range shards {
+			has, failed := store.HasShard(base.ShardID(s.Shard))
+			if err = errors.Join(err, failed); has && !slices.Contains(s.Replicas, o.victim.name) {
+				left = append(left, s.Shard)
+			}
+		}
+		return errors.Join(err, store.Close())
+	})
+	return left
 }
