@@ -319,7 +319,7 @@ func (b *Bootstrapper) requests() map[string][]byte {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	requests := map[string][]byte{}
-	for _, addr := range b.core.targets() {
+	for _, addr := range append(b.core.targets(), b.core.aliases()...) {
 		requests[addr] = encodeMessage(b.core.message(addr))
 	}
 	return requests

@@ -197,6 +197,10 @@ func (c *core) handleAnswer(addr string, m *message) {
 		delete(c.contacts, addr)
 		return
 	}
+	if m.cluster != nil && slices.Contains(c.aliases(), addr) {
+		delete(c.ownAddrs, addr)
+		c.contacts[addr] = &contact{listed: true}
+	}
 	x := c.contacts[addr]
 	if x == nil {
 		return
@@ -254,6 +258,14 @@ func (c *core) addContact(addr string) {
 
 // targets returns the addresses to call.
 func (c *core) targets() []string { return slices.Sorted(maps.Keys(c.contacts)) }
+
+// aliases returns the listed addresses that have led to this node. They are called too until the node accepts a proposal: the
+// name of a service, or one that was out of date, may lead to a member of a cluster later.
+func (c *core) aliases() []string {
+	return slices.DeleteFunc(slices.Clone(c.peers), func(addr string) bool {
+		return c.durable.accepted != nil || !c.ownAddrs[addr] || addr == c.self.Addr
+	})
+}
 
 // record takes in what a message says of its sender.
 func (c *core) record(m *message) {
