@@ -12,6 +12,7 @@ import (
 	"github.com/distributedcache/cache/cluster/internal/membership"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/internal/mux"
 	"github.com/distributedcache/cache/internal/wire"
 )
 
@@ -150,7 +151,7 @@ func (c *Cluster) catalogSources() (addrs []string) {
 	addresses := c.gossipAddresses()
 	replicas := append([]string{c.leaderNode(base.CatalogGroup)}, c.replicaNodes(base.CatalogGroup)...)
 	for _, node := range slices.Concat(replicas, slices.Sorted(maps.Keys(addresses))) {
-		addrs = append(addrs, addresses[node])
+		addrs = append(addrs, mux.Target(node, addresses[node]))
 	}
 	for _, node := range replicas {
 		if addr, err := c.router.address(node); err == nil {
@@ -173,7 +174,11 @@ const (
 // has answered, or the time is over. It returns the newest one, and whether any member answered.
 func (c *Cluster) askMembers(ctx context.Context) (newest *catalog.State, answered bool) {
 	newest = c.catalog.State()
-	addrs := c.others(slices.Concat(c.catalogSources(), c.seeds()))
+	addrs := c.catalogSources()
+	for i := range addrs { // members may have exchanged their addresses, and any of them can tell
+		_, addrs[i] = mux.SplitTarget(addrs[i])
+	}
+	addrs = c.others(append(addrs, c.seeds()...))
 	addrs = addrs[:min(len(addrs), maxAsked)]
 	alone := newest.Founded() && len(newest.Members()) < 2 // or the directory is a copy from that time, which peers can tell
 	if len(addrs) == 0 || alone && len(c.cfg.Peers) == 0 {

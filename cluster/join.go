@@ -49,9 +49,12 @@ func (c *Cluster) listen() (err error) {
 	return err
 }
 
+// seedChannelAge is for how long requests to a plain address go to the same process. Then its name is looked up again.
+const seedChannelAge = 5 * time.Second
+
 // peerConfig returns the configuration of RPCs.
 func (c *Cluster) peerConfig() peer.Config {
-	return peer.Config{Network: c.network, Logger: c.cfg.Logger}
+	return peer.Config{Network: c.network, Logger: c.cfg.Logger, AnyNodeAge: seedChannelAge}
 }
 
 // bootstrapSettings are what this node and others have to agree on to found a cluster.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/mux"
 	"github.com/distributedcache/cache/replication"
 )
 
@@ -215,7 +216,7 @@ func (c *Cluster) updateRaftAddresses() {
 		}
 	}
 	for node, addr := range addrs {
-		host.SetAddress(node, addr)
+		host.SetAddress(node, mux.Target(node, addr))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/distributedcache/cache/cluster/internal/membership"
 	"github.com/distributedcache/cache/cluster/internal/peer"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/mux"
 	"github.com/distributedcache/cache/internal/wire"
 	"github.com/distributedcache/cache/replication"
 )
@@ -190,7 +191,7 @@ func (c *Cluster) isRunning(ctx context.Context, n catalog.NodeRecord) (bool, er
 	if n.ID == c.cfg.NodeID && n.Directory == c.membership.Directory {
 		return true, nil
 	}
-	directory, _, err := c.identify(ctx, n.Addr)
+	directory, _, err := c.identify(ctx, n)
 	if view := c.lastGossip.Load(); err != nil && n.Member() && n.ID != c.cfg.NodeID && (view.Alive[n.ID] || view.Suspect[n.ID]) {
 		return false, fmt.Errorf("%w: node %q does not answer at %s, but is not known to be down yet; if it runs, give this node another id",
 			base.ErrUnavailable, n.ID, n.Addr)
@@ -198,11 +199,11 @@ func (c *Cluster) isRunning(ctx context.Context, n catalog.NodeRecord) (bool, er
 	return err == nil && directory == n.Directory, nil
 }
 
-// identify returns the id of the directory of the node at an address, and the boot number of its start.
-func (c *Cluster) identify(ctx context.Context, addr string) (directory string, boot uint64, err error) {
+// identify returns the id of the directory of the process that runs as a node at its address, and the boot number of its start.
+func (c *Cluster) identify(ctx context.Context, n catalog.NodeRecord) (directory string, boot uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	answer, err := c.pool.Call(ctx, addr, methodIdentify, []byte{1}) // the last release answers in full only if there is a byte
+	answer, err := c.pool.Call(ctx, mux.Target(n.ID, n.Addr), methodIdentify, []byte{1}) // the last release answers in full only if there is a byte
 	if err != nil {
 		return "", 0, err
 	}

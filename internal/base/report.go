@@ -40,6 +40,9 @@ type ClusterEvent struct {
 	Message string    `json:"message"`
 }
 
+// OfAnotherNode is in NodeReport.Error if a node with another id runs at the address.
+const OfAnotherNode = "another node answers at this address"
+
 // OfAnotherCluster is in NodeReport.Error if a node runs at the address, but with the data directory of another cluster.
 const OfAnotherCluster = "the node at this address has the directory of another cluster"
 

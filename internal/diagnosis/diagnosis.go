@@ -129,6 +129,9 @@ func explainUnreachable(node, err string) (why, do string) {
 	case strings.Contains(err, base.OfAnotherCluster):
 		return "it runs with the data directory of another cluster",
 			"stop " + node + " and start it with its own directory, or with an empty one, which is filled by the others"
+	case strings.Contains(err, base.OfAnotherNode):
+		return err[strings.Index(err, base.OfAnotherNode):],
+			"if " + node + " runs, correct its advertised address, or its name in the name servers; else start it again, with its directory; if it is gone for good: cachectl remove " + node
 	case strings.Contains(lower, "certificate"):
 		return "certificates are refused (" + err + ")", "renew the certificates of all nodes; they are read again within a minute"
 	case strings.Contains(lower, "refused") || strings.Contains(lower, "reset"):

@@ -20,7 +20,7 @@ func (o *operator) accident() {
 		o.blackOut(lasts, m)
 	case 2:
 		o.note("isolate %s for %v", m.name, lasts)
-		o.net.Isolate(m.name)
+		o.net.Isolate(m.ip)
 		time.Sleep(lasts)
 	case 3:
 		o.note("cut %s from here for %v", m.name, lasts)
@@ -57,6 +57,19 @@ func (o *operator) blackOut(lasts time.Duration, machines ...*machine) {
 		o.crashKeeping(m, 50*o.rng.IntN(2))
 	}
 	time.Sleep(lasts)
+	known := o.schedule(machines...)
+	for _, m := range machines {
+		m.peers = nil
+		for _, peer := range o.all() {
+			m.peers = append(m.peers, peer.name)
+		}
+	}
+	o.openAll(machines...)
+	time.Sleep(time.Until(known))
+}
+
+// openAll starts nodes at the same time, and waits until they serve.
+func (o *operator) openAll(machines ...*machine) {
 	var starts sync.WaitGroup
 	for _, m := range machines {
 		starts.Go(func() {

@@ -45,7 +45,7 @@ const (
 var mishaps = map[string]mishap{
 	"cancel":        {func(w *world) { (*w.cancel.Load())() }, harmless},
 	"close":         {func(w *world) { w.stop(w.victim) }, grave},
-	"isolate":       {func(w *world) { w.net.Isolate(w.victim.name) }, grave},
+	"isolate":       {func(w *world) { w.net.Isolate(w.victim.ip) }, grave},
 	"deafen":        {func(w *world) { w.block(w.all(), w.victim) }, grave},
 	"lose-answers":  {loseAnswers, bearable},
 	"reset":         {func(w *world) { w.net.CutAll() }, harmless},
@@ -95,7 +95,7 @@ func (w *world) block(from []*machine, to ...*machine) {
 	for _, sender := range from {
 		for _, receiver := range to {
 			if sender != receiver {
-				w.net.OneWay(sender.name, receiver.name)
+				w.net.OneWay(sender.ip, receiver.ip)
 			}
 		}
 	}

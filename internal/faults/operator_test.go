@@ -37,9 +37,16 @@ type operator struct {
 	*world
 	began   time.Time
 	mirror  mirror
+	names   nameServer
 	images  map[*machine]testkit.CrashFS
 	written []func(context.Context, *node.Node) error // with request ids
 	removed []*machine
+}
+
+func newOperator(t *testing.T, seed uint64) *operator {
+	return &operator{
+		world: newWorld(t, new(injector), seed), began: time.Now(), mirror: mirror{values: map[base.Key]string{}}, images: map[*machine]testkit.CrashFS{},
+	}
 }
 
 // TestOperator has an operator work on a cluster, which has to serve all the time, and to come to rest afterwards.
@@ -50,8 +57,7 @@ func TestOperator(t *testing.T) {
 		t.Run(fmt.Sprintf("%03d", i), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				o := &operator{world: newWorld(t, new(injector), seed), began: time.Now(), images: map[*machine]testkit.CrashFS{}}
-				o.mirror.values = map[base.Key]string{}
+				o := newOperator(t, seed)
 				defer o.close()
 				o.found()
 				o.shift()
@@ -66,15 +72,20 @@ func (o *operator) found() {
 	o.shards, o.victim.clustered = 8, true
 	zones, shardBytes := uint64(1+2*o.rng.IntN(2)), o.rng.Int64N(2)<<30 // large shards are divided before they are copied
 	latency := []time.Duration{200 * time.Microsecond, 10 * time.Millisecond}[o.rng.IntN(2)]
-	o.note("%d zones, shards of %d bytes, latency %v", zones, shardBytes, latency)
+	byName := o.rng.IntN(2) == 0
+	o.note("%d zones, shards of %d bytes, latency %v, advertised by name: %v", zones, shardBytes, latency, byName)
 	o.net.SetLatency(latency)
 	o.tune = func(m *machine, cfg *node.Config) {
 		mayFill(m, cfg)
 		cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(m.skew.Load())) }
 		if m.clustered {
 			cfg.Cluster.Zone, cfg.Cluster.ShardBytes = fmt.Sprint("zone-", xxhash.Sum64String(m.name)%zones), func() int64 { return shardBytes }
+			if cfg.Cluster.Network = (resolving{m.endpoint, &o.names}); !byName {
+				cfg.Cluster.Advertise = m.ip
+			}
 		}
 	}
+	time.Sleep(time.Until(o.schedule(o.victim)))
 	o.start()
 	for range 2 + o.rng.IntN(3) {
 		o.join()

@@ -26,9 +26,9 @@ func (o *operator) join() {
 func (o *operator) boot(m *machine) {
 	o.note("start %s", m.name)
 	m.peers = []string{o.victim.name}
-	if err := o.openAndWait(m); err != nil {
-		o.t.Fatal(err)
-	}
+	known := o.schedule(m)
+	o.openAll(m)
+	time.Sleep(time.Until(known))
 }
 
 // startNode starts a node that is down, from an image of its disk if there is one.

@@ -55,6 +55,7 @@ type world struct {
 type machine struct {
 	*node.Node // nil while it is down
 	name, dir  string
+	ip         string // its place in the network; the name, but in TestOperator
 	disk       testkit.CrashFS
 	clustered  bool
 	peers      []string
@@ -96,7 +97,7 @@ func newWorld(t *testing.T, in *injector, seed uint64) *world {
 }
 
 func newMachine(name string) *machine {
-	return &machine{name: name, dir: "/data", disk: testkit.NewCrashFS()}
+	return &machine{name: name, ip: name, dir: "/data", disk: testkit.NewCrashFS()}
 }
 
 func (w *world) all() []*machine { return append(slices.Clone(w.others), w.victim) }
@@ -135,7 +136,7 @@ func (w *world) interrupt() {
 // open opens the node of a machine.
 func (w *world) open(ctx context.Context, m *machine) (err error) {
 	cfg := w.config(m)
-	m.endpoint = w.net.Node(m.name)
+	m.endpoint = w.net.Node(m.ip)
 	if m.clustered {
 		cfg.Cluster = &node.ClusterConfig{
 			Advertise: m.name, Name: "bank", Peers: m.peers, Replication: 3, Network: m.endpoint, LogBytes: 4 << 20,

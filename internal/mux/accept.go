@@ -103,6 +103,11 @@ func (m *Mux) handshake(a *incoming) (net.Conn, *service, error) {
 		}
 	}
 	kind, err := readHello(conn)
+	if err == nil && kind == kindName {
+		if _, err = conn.Write(m.introduction()); err == nil {
+			kind, err = readHello(conn)
+		}
+	}
 	if err != nil {
 		return nil, nil, m.refuse(conn, m.classify(err))
 	}

@@ -1,6 +1,7 @@
 package mux
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,7 +14,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Dial opens a connection of a kind to the node at addr, a host and a port, and
+// Dial opens a connection of a kind to the node at addr, a host and a port or a Target, and
 // returns it when the node has accepted it, which must serve the kind. It gives
 // up when ctx is done, or after ten seconds; neither affects a connection that
 // is open. The connection belongs to the caller, who must close it.
@@ -33,7 +34,11 @@ func (m *Mux) Dial(ctx context.Context, addr string, kind byte) (net.Conn, error
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.limits.dialTimeout)
 	defer cancel()
-	conn, err := m.dial(ctx, addr, kind)
+	node, addr := SplitTarget(addr)
+	conn, err := m.dial(ctx, node, addr, kind)
+	if errors.Is(err, errNoIntroduction) {
+		conn, err = m.dial(ctx, "", addr, kind)
+	}
 	switch {
 	case err == nil:
 		return conn, nil
@@ -44,7 +49,7 @@ func (m *Mux) Dial(ctx context.Context, addr string, kind byte) (net.Conn, error
 	}
 }
 
-func (m *Mux) dial(ctx context.Context, addr string, kind byte) (net.Conn, error) {
+func (m *Mux) dial(ctx context.Context, node, addr string, kind byte) (net.Conn, error) {
 	addr, ip, _ := strings.Cut(addr, pin)
 	raw, err := m.connect(ctx, addr, ip)
 	if err != nil {
@@ -57,7 +62,7 @@ func (m *Mux) dial(ctx context.Context, addr string, kind byte) (net.Conn, error
 		conn, err = m.dialTLS(ctx, raw, addr)
 	}
 	if err == nil {
-		err = m.sendHello(conn, kind)
+		err = m.sendHello(conn, node, kind)
 	}
 	if !stop() {
 		err = errors.Join(context.Cause(ctx), err)
@@ -155,12 +160,28 @@ func weight(err error) int {
 
 // sendHello sends the hello and reads the answer. The answer is read even if the hello
 // could not be sent, because a peer that refuses says why before it closes.
-func (m *Mux) sendHello(conn net.Conn, kind byte) error {
-	hello := newGreeting(kind)
-	_, failed := conn.Write(hello[:])
-	err := readAnswer(conn)
+func (m *Mux) sendHello(conn net.Conn, node string, kind byte) error {
+	question, hello := newGreeting(kindName), newGreeting(kind)
+	hellos := hello[:]
+	if node != "" {
+		hellos = append(question[:], hellos...)
+	}
+	_, failed := conn.Write(hellos)
+	err := readAnswerOf(conn, node)
 	if err == nil {
 		return failed
 	}
 	return errors.Join(m.classify(err), failed)
+}
+
+// readAnswerOf reads the answer to a hello, and before it the introduction if a node is wanted.
+func readAnswerOf(r io.Reader, wanted string) error {
+	if wanted == "" {
+		return readAnswer(r)
+	}
+	answered, err := readIntroduction(r)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(CheckTarget(wanted, answered), readAnswer(r))
 }

@@ -9,6 +9,9 @@
 // connection would fail with none: the peer refused our certificate, does not
 // serve the kind, has another version, or one side has TLS and the other not.
 //
+// To a Target the side that dials sends a question for the node's id in front of its hello, and drops the connection if
+// another node answers. A node of an older version refuses the question, and is dialled again without it.
+//
 // Invariants:
 //   - With TLS no byte of a hello is looked at before both sides have shown a
 //     certificate that the other has verified. It is TLS 1.3 only, whatever

@@ -36,6 +36,8 @@ var (
 	ErrVersion = errors.New("the peer speaks another version of the protocol")
 	// ErrNotServed: the peer does not serve the kind, perhaps not yet.
 	ErrNotServed = errors.New("the peer does not serve connections of this kind")
+	// ErrOtherNode: the peer is not the node of the Target.
+	ErrOtherNode = errors.New(base.OfAnotherNode)
 	// ErrBusy: there were too many connections.
 	ErrBusy = errors.New("too many connections")
 )
@@ -71,7 +73,7 @@ var errEnded = errors.New("the connection ended")
 // categoryOf returns which of the errors above err is, errEnded, or nil.
 func categoryOf(fault error) error {
 	for _, target := range []error{
-		ErrTLSPeer, ErrPlaintextPeer, ErrUntrusted, ErrRejected, ErrHandshake, ErrNotPeer, ErrVersion, ErrNotServed, ErrBusy,
+		ErrTLSPeer, ErrPlaintextPeer, ErrUntrusted, ErrRejected, ErrHandshake, ErrNotPeer, ErrVersion, ErrNotServed, ErrOtherNode, ErrBusy,
 	} {
 		if errors.Is(fault, target) {
 			return target

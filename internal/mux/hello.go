@@ -21,6 +21,8 @@ const (
 	KindGossip byte = 4
 	// KindCalls carries requests between nodes.
 	KindCalls byte = 5
+	// kindName asks for the id of the node. A second hello follows, with the kind of the connection.
+	kindName byte = 6
 
 	maxKind = KindCalls
 )

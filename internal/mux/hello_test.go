@@ -31,6 +31,19 @@ func TestGolden(t *testing.T) {
 	}
 }
 
+func TestGoldenIntroduction(t *testing.T) {
+	const golden = "dcr\x01\x00\x05node1"
+	var m Mux
+	m.Introduce("node1")
+	if got := string(m.introduction()); got != golden {
+		t.Errorf("%q, want %q", got, golden)
+	}
+	r := strings.NewReader(golden + "more")
+	if node, err := readIntroduction(r); node != "node1" || err != nil || r.Len() != len("more") {
+		t.Errorf("%q, %v; %d bytes are left", node, err, r.Len())
+	}
+}
+
 func TestHello(t *testing.T) {
 	for in, want := range map[string]error{
 		"dcr\x01\x03":                  nil,
@@ -78,6 +91,8 @@ func FuzzHello(f *testing.F) {
 	for _, seed := range []string{"", "dcr", "dcr\x02\x01", "GET / HTTP/1.1\r\n", "\x16\x03\x01\x06\x00\x01", "SSH-2.0-x\r\n", "\x80\x2e\x01\x00\x02"} {
 		f.Add([]byte(seed))
 	}
+	const acceptedByA = "dcr\x01\x00\x01adcr\x01\x00"
+	f.Add([]byte(acceptedByA))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		r := bytes.NewReader(in)
 		kind, err := readHello(r)
@@ -94,7 +109,9 @@ func FuzzHello(f *testing.F) {
 		if _, ok := answerTo(err); ok && errors.Is(err, ErrNotPeer) {
 			t.Fatal("a stranger is answered")
 		}
-		_ = readAnswer(bytes.NewReader(in))
+		if err := readAnswerOf(bytes.NewReader(in), "a"); (err == nil) != bytes.HasPrefix(in, []byte(acceptedByA)) {
+			t.Fatalf("%q as an answer: %v", in, err)
+		}
 	})
 }
 

@@ -21,7 +21,9 @@ import (
 // Network opens and accepts the connections between nodes. The kind says what a connection is
 // for. A Mux is one.
 type Network interface {
-	// Dial opens a connection to the node at addr. It gives up when ctx is done, which does not
+	// Introduce sets the id of this node, which a Dial of a Target checks. It is called before Serve.
+	Introduce(node string)
+	// Dial opens a connection to the node at addr, which may be a Target. It gives up when ctx is done, which does not
 	// affect a connection that is open.
 	Dial(ctx context.Context, addr string, kind byte) (net.Conn, error)
 	// Serve hands every connection of the kind that a peer opens to handle, each on a goroutine of
@@ -136,6 +138,7 @@ type Mux struct {
 	mu struct {
 		sync.Mutex
 		closed     bool
+		node       string // see Introduce
 		services   map[byte]*service
 		conns      map[*incoming]struct{}
 		dialled    map[*peerConn]struct{} // as many as the callers of Dial keep open

@@ -79,6 +79,7 @@ func (w *world) config(id, addr string, seeds ...string) Config {
 // open starts a node that the test need not close.
 func (w *world) open(cfg Config) *Gossip {
 	w.t.Helper()
+	cfg.Network.Introduce(cfg.NodeID)
 	g, err := Start(cfg)
 	if err != nil {
 		w.t.Fatal(err)

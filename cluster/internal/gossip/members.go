@@ -13,6 +13,8 @@ import (
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/memberlist"
+
+	"github.com/distributedcache/cache/internal/mux"
 )
 
 // Member is a node that is alive or suspect.
@@ -149,10 +151,13 @@ func joinTarget(addr string) string {
 	return "@" + addr + "/" + net.JoinHostPort(placeholder(addr).String(), strconv.Itoa(placeholderPort))
 }
 
-// destination returns where to send what memberlist sends to a: the address in
+// destination returns where to send what memberlist sends to a: the node and address in
 // the name. Without a name a is what a packet said about its sender.
 func destination(a memberlist.Address) string {
-	if a.Name != "" {
+	if who, ok := parseName(a.Name); ok {
+		return mux.Target(who.id, who.addr)
+	}
+	if a.Name != "" { // see joinTarget
 		return a.Name[strings.LastIndexByte(a.Name, '@')+1:]
 	}
 	return a.Addr

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/distributedcache/cache/internal/mux"
 	"github.com/distributedcache/cache/internal/testkit"
 )
 
@@ -33,8 +34,11 @@ func newTCPNet(t *testing.T) *tcpNet {
 
 func (n *tcpNet) addr() string { return n.listener.Addr().String() }
 
+func (n *tcpNet) Introduce(string) {}
+
 func (n *tcpNet) Dial(ctx context.Context, addr string, kind byte) (net.Conn, error) {
 	var d net.Dialer
+	_, addr = mux.SplitTarget(addr)
 	conn, err := d.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err

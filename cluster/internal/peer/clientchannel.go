@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/mux"
 	"github.com/distributedcache/cache/internal/wire"
 )
 
@@ -166,6 +167,9 @@ func (s *clientChannel) tick(now time.Time) {
 	}
 	age := now.Sub(s.born)
 	s.retired = s.retired || age >= 2*maxConnAge || now.Sub(s.lastUse) >= s.cfg.IdleTimeout
+	if node, _ := mux.SplitTarget(s.endpoint.addr); node == "" && s.cfg.AnyNodeAge > 0 && age >= s.cfg.AnyNodeAge {
+		s.retired = true
+	}
 	end := s.retired && (!busy || age >= 2*maxConnAge && s.streams == 0) // a backup of a shard may take hours
 	renew := !s.retired && !now.Before(s.renewAt)
 	if renew {

@@ -61,6 +61,8 @@ type Config struct {
 	DeadAfter time.Duration
 	// IdleTimeout is how long a channel without calls stays open: 5 minutes.
 	IdleTimeout time.Duration
+	// AnyNodeAge ends a channel to an address that is no mux.Target, since it may lead to the wrong node. 0 is no such limit.
+	AnyNodeAge time.Duration
 	// MaxBackoff bounds the pause after a failure to connect, in which all
 	// calls fail at once: 200 ms. After a partition a node has to be reached again as
 	// fast as raft reaches it, or it leads shards that others cannot use.

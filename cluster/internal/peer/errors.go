@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/mux"
 )
 
 // CallError says that a peer did not answer. It matches base.ErrUnavailable
@@ -23,7 +24,8 @@ func (e *CallError) Error() string {
 	if e.Sent {
 		what = "not answered"
 	}
-	return fmt.Sprintf("peer %s: request %s: %v", e.Addr, what, e.Err)
+	_, addr := mux.SplitTarget(e.Addr)
+	return fmt.Sprintf("peer %s: request %s: %v", addr, what, e.Err)
 }
 
 // Unwrap returns an error that matches base.ErrUnavailable and the cause.

@@ -14,6 +14,7 @@ type Endpoint struct {
 
 	// guarded by net.mu
 	closed   bool
+	node     string
 	services map[byte]*service
 }
 
@@ -25,6 +26,13 @@ type service struct {
 
 // Addr returns the address of the node.
 func (e *Endpoint) Addr() string { return e.addr }
+
+// Introduce implements mux.Network.
+func (e *Endpoint) Introduce(node string) {
+	e.net.mu.Lock()
+	defer e.net.mu.Unlock()
+	e.node = node
+}
 
 // Dial opens a connection to the node at addr, which must serve the kind.
 func (e *Endpoint) Dial(ctx context.Context, addr string, kind byte) (net.Conn, error) {

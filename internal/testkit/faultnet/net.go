@@ -11,6 +11,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/distributedcache/cache/internal/mux"
 )
 
 // KindMessages is the kind of connections whose frames are messages of their
@@ -262,6 +264,7 @@ func (n *Net) dial(ctx context.Context, from *Endpoint, to string, kind byte) (n
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.mu.stats.Dials++
+	wanted, to := mux.SplitTarget(to)
 	peer := n.mu.nodes[to]
 	there, back := pair{from.addr, to}, pair{to, from.addr}
 	if from.closed || peer == nil || peer.services[kind] == nil || n.mu.refuse[to] || n.blockedLocked(there) || n.blockedLocked(back) {
@@ -270,6 +273,9 @@ func (n *Net) dial(ctx context.Context, from *Endpoint, to string, kind byte) (n
 			return nil, errNoNode
 		}
 		return nil, ErrRefused
+	}
+	if err := mux.CheckTarget(wanted, peer.node); err != nil {
+		return nil, err
 	}
 	a := &conn{local: Addr(from.addr), peer: Addr(to), ends: [2]*Endpoint{from, peer}}
 	a.out, a.in = n.newLink(there, kind, a), n.newLink(back, kind, a)
