@@ -14,5 +14,7 @@
 // Each connection holds a bounded number of bytes; a writer waits, as long as
 // its deadline allows, until the other side reads.
 //
+// Route and SetBandwidth add the delays and the silence of a network between machines.
+//
 // One mutex, Net.mu, guards everything.
 package faultnet

@@ -62,7 +62,9 @@ func (e *Endpoint) stop(kind byte, s *service) {
 		delete(e.services, kind)
 	}
 	for c := range s.conns {
-		c.cutLocked(errCut)
+		if !e.closed || !c.in.dark {
+			c.cutLocked(errCut)
+		}
 	}
 	e.net.mu.Unlock()
 	s.wg.Wait()
@@ -84,19 +86,27 @@ func (e *Endpoint) acceptLocked(c *conn, s *service) {
 
 // Cut ends the node at once, as a loss of power does: nothing it says from now on is heard. Close has to
 // follow. Node returns a new one for the address then, as if it had restarted.
-func (e *Endpoint) Cut() {
+func (e *Endpoint) Cut() { e.end(true) }
+
+// end takes the node out of the network, once.
+func (e *Endpoint) end(powerLoss bool) {
 	e.net.mu.Lock()
-	e.closed = true
-	if e.net.mu.nodes[e.addr] == e {
+	present, silently := e.net.mu.nodes[e.addr] == e, powerLoss && e.net.mu.routed
+	if e.closed = true; present {
 		delete(e.net.mu.nodes, e.addr)
 	}
+	if present && silently {
+		e.net.darkenLocked(e)
+	}
 	e.net.mu.Unlock()
-	e.net.cutIf(func(c *conn) bool { return c.ends[0] == e || c.ends[1] == e })
+	if present && !silently {
+		e.net.cutIf(func(c *conn) bool { return c.ends[0] == e || c.ends[1] == e })
+	}
 }
 
 // Close stops all services of the node and cuts its connections.
 func (e *Endpoint) Close() error {
-	e.Cut()
+	e.end(false)
 	e.net.mu.Lock()
 	services := map[byte]*service{}
 	for kind, s := range e.services {

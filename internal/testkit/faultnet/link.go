@@ -28,6 +28,7 @@ type link struct {
 	pending []piece  // on the way, the one due first in front
 	arrived [][]byte // and not read yet
 	held    int      // bytes of both
+	dark    bool     // one side has lost power, and nothing arrives
 	ended   bool     // no more is written
 
 	reader, writer side
@@ -99,7 +100,9 @@ func (l *link) wait(s *side) {
 }
 
 // halted reports whether a partition holds up the link. It halts streams, and swallows messages.
-func (l *link) halted() bool { return l.kind != KindMessages && l.net.blockedLocked(l.pair) }
+func (l *link) halted() bool {
+	return l.dark || (l.kind != KindMessages || l.net.mu.bandwidth > 0) && l.net.blockedLocked(l.pair)
+}
 
 // nextDue returns when the next piece arrives, or zero.
 func (l *link) nextDue() time.Time {
@@ -111,7 +114,7 @@ func (l *link) nextDue() time.Time {
 
 // advance has the pieces arrive that are due.
 func (l *link) advance() {
-	if len(l.pending) == 0 || l.reader.err == nil && l.halted() {
+	if len(l.pending) == 0 || l.dark || l.reader.err == nil && l.halted() {
 		return
 	}
 	due, now, lost := 0, time.Now(), l.kind == KindMessages && l.net.blockedLocked(l.pair)
@@ -167,7 +170,7 @@ func (l *link) read(p []byte) (int, error) {
 			return 0, os.ErrDeadlineExceeded
 		case len(l.arrived) > 0 || len(p) == 0:
 			return l.take(p), nil
-		case l.ended && len(l.pending) == 0:
+		case l.ended && len(l.pending) == 0 && !l.dark:
 			return 0, io.EOF
 		}
 	}
@@ -203,14 +206,15 @@ func (l *link) write(p []byte) (n int, err error) {
 		case l.writer.expired():
 			return n, os.ErrDeadlineExceeded
 		case l.held >= maxHeldBytes || len(l.pending) >= maxPending:
-			if l.reader.err != nil {
+			if l.reader.err != nil && !l.dark {
 				return n, syscall.EPIPE
 			}
 			l.wait(&l.writer)
 			continue
 		}
-		part := p[n:min(len(p), n+maxHeldBytes)]
+		part := l.pace(p[n:min(len(p), n+maxHeldBytes)])
 		l.rest = append(l.rest, part...)
+		l.net.mu.stats.Bytes += uint64(len(part))
 		l.split(false)
 		if n += len(part); n == len(p) {
 			return n, nil

@@ -1,6 +1,7 @@
 package faultnet
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,6 +46,7 @@ type Stats struct {
 	Dropped, Delayed, Duplicated, Reordered, Cut uint64
 	Blocked                                      uint64 // dropped by a partition
 	Dials, Refused                               uint64
+	Bytes                                        uint64 // that were written
 	FramesOfKind                                 map[byte]uint64
 }
 
@@ -57,17 +59,21 @@ type Net struct {
 
 	mu struct {
 		sync.Mutex
-		closed  bool
-		nodes   map[string]*Endpoint
-		faults  Faults
-		latency time.Duration
-		special map[pair]Faults
-		rands   map[pair]*rand.Rand
-		blocked map[pair]bool
-		groups  map[string]int // of Partition; nil is none
-		refuse  map[string]bool
-		conns   map[*conn]struct{} // the side of each that dialed
-		stats   Stats
+		closed    bool
+		nodes     map[string]*Endpoint
+		faults    Faults
+		latency   time.Duration
+		bandwidth int                  // see SetBandwidth
+		busyUntil map[string]time.Time // with sending, by address
+		special   map[pair]Faults
+		rands     map[pair]*rand.Rand
+		blocked   map[pair]bool
+		groups    map[string]int // of Partition; nil is none
+		refuse    map[string]bool
+		routed    bool               // see Route
+		dark      map[string]bool    // addresses of machines without power
+		conns     map[*conn]struct{} // the side of each that dialed
+		stats     Stats
 	}
 }
 
@@ -78,8 +84,9 @@ func New(seed uint64) *Net {
 	n.mu.nodes = map[string]*Endpoint{}
 	n.mu.special = map[pair]Faults{}
 	n.mu.rands = map[pair]*rand.Rand{}
+	n.mu.busyUntil = map[string]time.Time{}
 	n.mu.blocked = map[pair]bool{}
-	n.mu.refuse = map[string]bool{}
+	n.mu.refuse, n.mu.dark = map[string]bool{}, map[string]bool{}
 	n.mu.conns = map[*conn]struct{}{}
 	n.mu.stats.FramesOfKind = map[byte]uint64{}
 	return n
@@ -108,6 +115,12 @@ func (n *Net) Node(addr string) *Endpoint {
 	}
 	e := &Endpoint{net: n, addr: addr, services: map[byte]*service{}, closed: n.mu.closed}
 	n.mu.nodes[addr] = e
+	delete(n.mu.dark, addr)
+	for c := range n.mu.conns {
+		if c.in.dark && (c.local == Addr(addr) || c.peer == Addr(addr)) { // the machine is back, and knows nothing of it
+			c.cutLocked(errCut)
+		}
+	}
 	return e
 }
 
@@ -258,7 +271,7 @@ func (n *Net) randLocked(p pair) *rand.Rand {
 
 // dial connects two nodes.
 func (n *Net) dial(ctx context.Context, from *Endpoint, to string, kind byte) (net.Conn, error) {
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(n.reach(ctx, from, to), ctx.Err()); err != nil {
 		return nil, err
 	}
 	n.mu.Lock()
