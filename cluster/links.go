@@ -23,15 +23,16 @@ const cutTime = 3 * time.Second
 // linkLoop checks the links to nodes that did not answer, and those that are cut until they are not.
 func (c *Cluster) linkLoop(ctx context.Context) {
 	var raised alerts
+	var again <-chan time.Time // nil while all links work; doubts must not put it off, since those of a dead node never end
 	for {
-		var again <-chan time.Time // there is nothing to do while all links work
-		if len(c.links.Cut(0)) > 0 {
+		if again == nil && len(c.links.Cut(0)) > 0 {
 			again = time.After(2 * tick)
 		}
 		select {
 		case node := <-c.links.Doubted:
 			c.checkLink(ctx, node)
 		case <-again:
+			again = nil
 			for node := range c.links.Cut(0) {
 				c.checkLink(ctx, node)
 			}

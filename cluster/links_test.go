@@ -180,3 +180,23 @@ func TestCutBetweenZones(t *testing.T) {
 	}
 	testkit.Eventually(t, waitTimeout, "a detour", func() bool { return h.nodes[0].get().links.Detour("node-4") == "node-6" })
 }
+
+// Requests to a dead node have its link checked without a pause. A detour through that node has to end all the same.
+func TestDetourThroughADeadNodeEnds(t *testing.T) {
+	if testkit.Simulate(t, TestDetourThroughADeadNodeEnds) {
+		return
+	}
+	h := newHarness(t)
+	h.grow(3, 1)
+	h.settled(1, 3, 3)
+	c := h.nodes[0].get()
+	h.nodes[2].kill()
+	c.links.Set("node-1", "node-2")
+	for range 20 {
+		_, _ = c.call(h.ctx, "node-2", methodIdentify, nil)
+		time.Sleep(tick / 2)
+	}
+	if _, err := c.call(h.ctx, "node-1", methodIdentify, nil); err != nil {
+		t.Error(err)
+	}
+}
