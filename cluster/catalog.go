@@ -174,11 +174,7 @@ const (
 // has answered, or the time is over. It returns the newest one, and whether any member answered.
 func (c *Cluster) askMembers(ctx context.Context) (newest *catalog.State, answered bool) {
 	newest = c.catalog.State()
-	addrs := c.catalogSources()
-	for i := range addrs { // members may have exchanged their addresses, and any of them can tell
-		_, addrs[i] = mux.SplitTarget(addrs[i])
-	}
-	addrs = c.others(append(addrs, c.seeds()...))
+	addrs := c.others(slices.Concat(c.catalogSources(), c.seeds()))
 	addrs = addrs[:min(len(addrs), maxAsked)]
 	alone := newest.Founded() && len(newest.Members()) < 2 // or the directory is a copy from that time, which peers can tell
 	if len(addrs) == 0 || alone && len(c.cfg.Peers) == 0 {
@@ -231,6 +227,9 @@ func (c *Cluster) newerCatalog(ctx context.Context, addr string, epoch base.Vers
 				err = errors.New("another cluster")
 			}
 			return s, err
+		}
+		if errors.Is(err, mux.ErrOtherNode) { // members have exchanged their addresses, and any of them can tell
+			_, addr = mux.SplitTarget(addr)
 		}
 		if c.sleep(ctx, tick/10) != nil {
 			return nil, err

@@ -34,7 +34,8 @@
 // # An operator
 //
 // An operator adds, drains, stops and removes nodes, and changes settings and groups, in any sequence. The operator seldom waits for
-// the end of an order, but obeys refusals and CanStop. Accidents, such as a power loss of all nodes, come between. Then:
+// the end of an order, but obeys refusals and CanStop. Accidents, such as a power loss of all nodes, come between. Machines
+// come back at other addresses, and their names follow late. Then:
 //
 //   - outside of accidents no write, scan or watch fails or stalls, and all give the acknowledged data;
 //   - a drain ends, or says why it waits;

@@ -154,6 +154,7 @@ func onACluster(t *testing.T, seed uint64, test func(*world)) {
 		defer w.close()
 		w.shards, w.victim.clustered = 8, true
 		w.tune = mayFill
+		w.net.Route()
 		w.start()
 		w.do("regroup", func(ctx context.Context, n *node.Node) error { return n.Regroup(ctx, 4) })
 		w.do("accounts", batchCall(w).run)

@@ -71,10 +71,11 @@ func TestOperator(t *testing.T) {
 func (o *operator) found() {
 	o.shards, o.victim.clustered = 8, true
 	zones, shardBytes := uint64(1+2*o.rng.IntN(2)), o.rng.Int64N(2)<<30 // large shards are divided before they are copied
-	latency := []time.Duration{200 * time.Microsecond, 10 * time.Millisecond}[o.rng.IntN(2)]
+	latency := []time.Duration{200 * time.Microsecond, 10 * time.Millisecond, 50 * time.Millisecond}[o.rng.IntN(3)]
 	byName := o.rng.IntN(2) == 0
 	o.note("%d zones, shards of %d bytes, latency %v, advertised by name: %v", zones, shardBytes, latency, byName)
 	o.net.SetLatency(latency)
+	o.net.Route()
 	o.tune = func(m *machine, cfg *node.Config) {
 		mayFill(m, cfg)
 		cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(m.skew.Load())) }

@@ -53,7 +53,7 @@ func dial(ctx context.Context, e *endpoint) (*clientChannel, error) {
 	s.out, s.lastUse, s.renewAt = newSendQueue(&s.mu), s.born, s.born.Add(maxConnAge)
 	s.ctx, s.end = context.WithCancelCause(e.pool.ctx)
 	stop := context.AfterFunc(ctx, func() { s.end(context.Cause(ctx)) })
-	calls, long, err := s.connect(ctx)
+	calls, err := s.connect(ctx)
 	if !stop() {
 		err = errors.Join(err, context.Cause(ctx))
 	}
@@ -61,15 +61,15 @@ func dial(ctx context.Context, e *endpoint) (*clientChannel, error) {
 		s.end(err)
 		return nil, err
 	}
-	e.pool.wg.Go(func() { s.run(calls, long) }) // safe while the pool closes: this goroutine is one of wg
+	e.pool.wg.Go(func() { s.run(calls) }) // safe while the pool closes: this goroutine is one of wg
 	return s, nil
 }
 
-// connect opens the streams that last as long as the channel.
-func (s *clientChannel) connect(ctx context.Context) (calls, long *stream, err error) {
-	calls, err = s.open(ctx, roleCalls)
+// connect opens the stream of calls. That takes four round trips.
+func (s *clientChannel) connect(ctx context.Context) (*stream, error) {
+	calls, err := s.open(ctx, roleCalls)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	message, err := calls.recv()
 	if err == nil {
@@ -78,11 +78,16 @@ func (s *clientChannel) connect(ctx context.Context) (calls, long *stream, err e
 	if err == nil && s.token == 0 {
 		err = errSettings
 	}
-	if err != nil {
-		return nil, nil, err
+	return calls, err
+}
+
+// receiveLong opens the stream of long responses, and reads it. Until then these come on the stream of calls.
+func (s *clientChannel) receiveLong() {
+	long, err := s.open(s.ctx, roleLong)
+	if err == nil {
+		err = receive(long, s.handle)
 	}
-	long, err = s.open(ctx, roleLong)
-	return calls, long, err
+	s.end(err) // it is unknown which responses were lost
 }
 
 // handleSettings takes in the first frames of the server.
@@ -118,10 +123,10 @@ func (s *clientChannel) open(ctx context.Context, r role) (*stream, error) {
 }
 
 // run serves the channel until it ends, and then answers the calls that are left.
-func (s *clientChannel) run(calls, long *stream) {
+func (s *clientChannel) run(calls *stream) {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.end(receive(calls, s.handle)) })
-	wg.Go(func() { s.end(receive(long, s.handle)) }) // it is unknown which responses were lost
+	wg.Go(s.receiveLong)
 	wg.Go(func() { s.end(s.out.send(s.ctx, calls)) })
 	wg.Go(s.watch)
 	<-s.ctx.Done()
