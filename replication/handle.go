@@ -123,7 +123,7 @@ func (g *groupLog) proposeForwarded(ctx context.Context, entry []byte) ([]byte, 
 	}
 	oldest, newest := g.log.stampBounds()
 	entry = e.Limit(entry, oldest, newest)
-	timeout := g.log.reads.MaxAttemptTimeout
+	timeout := g.log.reads.RequestTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, max(time.Until(deadline), g.log.reads.AttemptTimeout))
 	}
@@ -138,11 +138,11 @@ func (g *groupLog) proposeForwarded(ctx context.Context, entry []byte) ([]byte, 
 		}
 		return nil, inflight.NotApplied(fmt.Errorf("%w: %w", base.ErrUnavailable, err))
 	}
-	result, ok := g.awaitDecision(ctx, rs, term, timeout)
+	result, _ := g.awaitDecision(ctx, rs, term, timeout)
 	if err := g.log.fence.Err(); err != nil {
 		return nil, inflight.Indeterminate(fmt.Errorf("the leader of group %d has failed: %v", g.ID, err))
 	}
-	if data := result.GetResult(); ok && data.Value == raftnode.EntryApplied {
+	if data := result.GetResult(); result.Completed() && data.Value == raftnode.EntryApplied {
 		return data.Data, nil
 	}
 	if result.Dropped() {

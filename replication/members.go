@@ -187,3 +187,8 @@ func (h *Host) SetFullNodes(ctx context.Context, full map[string]bool) {
 		g.quorumFull.Store(quorumFull[g.ID])
 	}
 }
+
+// BarrierRequest returns a short request that the leader of a group answers. Other nodes name their leader in a *NotLeaderError.
+func BarrierRequest(group base.GroupID) []byte {
+	return (&transport.Request{Kind: transport.Barrier, Group: group}).Append(nil)
+}

@@ -18,6 +18,8 @@ import (
 // the shard applies the entry once. An error is a *base.Error.
 func (g *groupLog) propose(b *proposalBatch) ([]byte, error) {
 	timeout := g.log.reads.AttemptTimeout
+	// A leader loses no entry within its term, and a second copy would only wait behind the first.
+	logged, loggedIn := (*dragonboat.RequestState)(nil), uint64(0)
 	for again := false; ; again = true {
 		if err := g.mayPropose(b); err != nil {
 			return nil, err
@@ -38,19 +40,27 @@ func (g *groupLog) propose(b *proposalBatch) ([]byte, error) {
 				return results, nil
 			}
 		}
-		rs, err := g.proposeHere(b.entry, timeout)
-		if err == nil {
-			result, ok := g.awaitDecision(context.Background(), rs, term, timeout)
-			if ok {
-				return g.entryResults(result)
+		if logged == nil || loggedIn != term {
+			var err error
+			if logged, err = g.proposeHere(b.entry, g.log.reads.RequestTimeout); err != nil {
+				logged = nil
+				if err := g.proposalError(b, err); err != nil {
+					return nil, err
+				}
+				g.Pause()
+				continue
 			}
-			b.maybeLogged = b.maybeLogged || !result.Dropped()
-			timeout = min(2*timeout, g.log.reads.MaxAttemptTimeout)
-		} else if err := g.proposalError(b, err); err != nil {
-			return nil, err
-		} else {
-			g.Pause()
+			loggedIn = term
 		}
+		result, ended := g.awaitDecision(context.Background(), logged, term, timeout)
+		if result.Completed() {
+			return g.entryResults(result)
+		}
+		if ended {
+			logged = nil
+		}
+		b.maybeLogged = b.maybeLogged || !result.Dropped()
+		timeout = min(2*timeout, g.log.reads.MaxAttemptTimeout)
 	}
 }
 
@@ -63,15 +73,15 @@ func (g *groupLog) proposeHere(entry []byte, timeout time.Duration) (*dragonboat
 }
 
 // awaitDecision waits for the result of a proposal to this node's raft, and records whether that has answered.
-func (g *groupLog) awaitDecision(ctx context.Context, rs *dragonboat.RequestState, term uint64, timeout time.Duration) (dragonboat.RequestResult, bool) {
-	result, ok := g.AwaitResult(ctx, rs, term, timeout)
+func (g *groupLog) awaitDecision(ctx context.Context, rs *dragonboat.RequestState, term uint64, timeout time.Duration) (_ dragonboat.RequestResult, ended bool) {
+	result, ended := g.AwaitResult(ctx, rs, term, timeout)
 	switch {
-	case ok || result.Dropped():
+	case result.Completed() || result.Dropped():
 		g.silentTerm.Store(0)
 	case ctx.Err() == nil && g.Term() == term:
 		g.silentTerm.Store(term)
 	}
-	return result, ok
+	return result, ended
 }
 
 // isSilent reports whether this node's raft, which takes itself for the leader in a term, has left a proposal without
@@ -164,7 +174,7 @@ func (g *groupLog) forward(b *proposalBatch) (results []byte, done bool, _ error
 	if g.gone() { // it still answers for the entries that it may have
 		life = g.log.reads.Background()
 	}
-	// For about as long as the leader's own attempt, because callers may have gone by then.
+	// Not for all the time that is left, because callers may have gone by then.
 	ctx, cancel := context.WithTimeout(life, min(g.log.reads.RequestTimeout-time.Since(b.started), 2*g.log.reads.MaxAttemptTimeout))
 	defer cancel()
 	results, err := g.log.reads.Reader.Remote.Propose(ctx, g.ID, b.entry)

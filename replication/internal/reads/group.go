@@ -130,7 +130,8 @@ func (g *Group) pauseFor(d time.Duration) {
 // AwaitResult waits for the result of a proposal or a ReadIndex that was made in a term. It gives
 // up after timeout, and as soon as the term has ended, because the next leader may lack what this
 // one has not committed. While the node is closing it waits for AttemptTimeout at most.
-func (g *Group) AwaitResult(ctx context.Context, rs *dragonboat.RequestState, term uint64, timeout time.Duration) (dragonboat.RequestResult, bool) {
+// ended says that raft has answered: rs must not be used again.
+func (g *Group) AwaitResult(ctx context.Context, rs *dragonboat.RequestState, term uint64, timeout time.Duration) (_ dragonboat.RequestResult, ended bool) {
 	n := g.node
 	started, poll := time.Now(), 2*n.Tick
 	timer := time.NewTimer(poll)
@@ -150,7 +151,7 @@ func (g *Group) AwaitResult(ctx context.Context, rs *dragonboat.RequestState, te
 				// drops requests at once, so without a pause the caller would spin.
 				g.pauseFor(n.Tick / 8)
 			}
-			return result, result.Completed()
+			return result, true
 		case <-n.Engine.Fence().Tripped():
 			return dragonboat.RequestResult{}, false
 		case <-ctx.Done():
@@ -189,7 +190,7 @@ func (g *Group) readIndex(started time.Time, r *GroupReplica) error {
 		rs, err := n.Engine.ReadIndex(g.ID, n.AttemptTimeout)
 		switch {
 		case err == nil:
-			if _, ok := g.AwaitResult(context.Background(), rs, term, n.AttemptTimeout); ok {
+			if result, _ := g.AwaitResult(context.Background(), rs, term, n.AttemptTimeout); result.Completed() {
 				return nil
 			}
 		case errors.Is(err, dragonboat.ErrShardClosed), errors.Is(err, dragonboat.ErrShardNotFound):

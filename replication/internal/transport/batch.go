@@ -108,6 +108,15 @@ func (w *batchWriter) sentRecently(m *raftpb.Message, now time.Time) bool {
 	return false
 }
 
+// restartPauses has the pauses that have begun with a batch begin at its end: on a slow network they would be over by then.
+func (w *batchWriter) restartPauses(began time.Time) {
+	for _, last := range w.recent {
+		if last.at.Equal(began) {
+			last.at = time.Now()
+		}
+	}
+}
+
 func commandBytes(entries []raftpb.Entry) int {
 	n := 0
 	for i := range entries {
@@ -128,6 +137,7 @@ func (w *batchWriter) write(buf []byte, batch raftpb.MessageBatch) (kept []byte,
 	defer func() { w.buf = nil }()
 	w.beginFrame()
 	skip, now := w.redundantHeartbeats(requests), time.Now()
+	defer w.restartPauses(now)
 	for i := range requests {
 		if skip[i] || w.sentRecently(&requests[i], now) {
 			continue

@@ -86,8 +86,11 @@ func (c Client) Propose(ctx context.Context, group base.GroupID, entry []byte) (
 	return c.Ask(ctx, &Request{Kind: Propose, Group: group, Bytes: entry})
 }
 
-// ProposeTo has a node decide a log entry if it leads the group.
+// ProposeTo has a node decide a log entry if it leads the group. The entry may be long, so a barrier asks first.
 func (c Client) ProposeTo(ctx context.Context, node string, group base.GroupID, entry []byte) ([]byte, error) {
+	if _, err := c.router.AskNode(ctx, node, (&Request{Kind: Barrier, Group: group}).Append(nil)); err != nil {
+		return nil, err
+	}
 	return c.router.AskNode(ctx, node, (&Request{Kind: Propose, Group: group, Bytes: entry}).Append(nil))
 }
 

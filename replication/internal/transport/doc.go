@@ -11,6 +11,7 @@
 // A connection is of one kind and goes one way. Messages: each batch that
 // dragonboat hands over is encoded into one pooled buffer and written at once,
 // as one frame; a batch over the limit is split, within a message if need be.
+// While entries are heavy, other messages take a second connection; see lanes.
 // Snapshots: each chunk is a frame, paced by a limiter that all streams of the
 // node share, and at the end of the stream both sides say so.
 //

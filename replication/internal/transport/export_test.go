@@ -1,6 +1,10 @@
 package transport
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/lni/dragonboat/v4/raftio"
+)
 
 // The time-outs of connections.
 const (
@@ -45,3 +49,6 @@ func (r *Registry) RemoveAddress(name string) {
 		n.address.Store(nil)
 	}
 }
+
+// FirstLane returns a connection that sends each batch as it is, before it returns, however heavy.
+func FirstLane(c raftio.IConnection) raftio.IConnection { return c.(*lanes).main }

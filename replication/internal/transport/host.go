@@ -55,11 +55,17 @@ func (h *hostTransport) Close() error {
 
 // GetConnection implements raftio.ITransport.
 func (h *hostTransport) GetConnection(ctx context.Context, target string) (raftio.IConnection, error) {
-	c := &messageConn{dial: func() (*sender, error) { return h.dial(ctx, target, mux.KindMessages) }}
-	if err := c.open(); err != nil {
+	ctx, cancel := context.WithCancel(ctx)
+	open := func() (*messageConn, error) {
+		c := &messageConn{dial: func() (*sender, error) { return h.dial(ctx, target, mux.KindMessages) }}
+		return c, c.open()
+	}
+	main, err := open()
+	if err != nil {
+		cancel()
 		return nil, err
 	}
-	return c, nil
+	return &lanes{main: main, open: open, cancel: cancel}, nil
 }
 
 // GetSnapshotConnection implements raftio.ITransport.

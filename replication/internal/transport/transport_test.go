@@ -105,7 +105,13 @@ func batchOf(entries ...[]byte) raftpb.MessageBatch {
 	return raftpb.MessageBatch{DeploymentId: 5, BinVer: raftio.TransportBinVersion, SourceAddress: nodeID(1), Requests: []raftpb.Message{m}}
 }
 
+// connect returns a single connection; lanes_test.go has the tests of two.
 func connect(t testing.TB, p *peer, target string) raftio.IConnection {
+	t.Helper()
+	return transport.FirstLane(connectLanes(t, p, target))
+}
+
+func connectLanes(t testing.TB, p *peer, target string) raftio.IConnection {
 	t.Helper()
 	c, err := p.GetConnection(testkit.Context(t), target)
 	if err != nil {
