@@ -137,7 +137,9 @@ func (w *batchWriter) write(buf []byte, batch raftpb.MessageBatch) (kept []byte,
 	defer func() { w.buf = nil }()
 	w.beginFrame()
 	skip, now := w.redundantHeartbeats(requests), time.Now()
-	defer w.restartPauses(now)
+	if isHeavy(requests) { // others begin no pause
+		defer w.restartPauses(now)
+	}
 	for i := range requests {
 		if skip[i] || w.sentRecently(&requests[i], now) {
 			continue

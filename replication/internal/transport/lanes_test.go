@@ -35,7 +35,7 @@ func TestHeartbeatsPassEntries(t *testing.T) {
 		t.Run(name, testkit.Bubble(func(t *testing.T) {
 			a, b, n := pairOver(t, func(*transport.Config) {})
 			n.SetBandwidth(1 << 20)
-			c := connectLanes(t, a, "b")
+			c := connect(t, a, "b")
 			defer c.Close()
 			if name == "none" {
 				n.RefuseDials("b")
@@ -62,7 +62,7 @@ func TestBacklogOfACutLink(t *testing.T) {
 	}
 	a, _, n := pairOver(t, func(*transport.Config) {})
 	n.SetBandwidth(1 << 20)
-	c := connectLanes(t, a, "b")
+	c := connect(t, a, "b")
 	defer c.Close()
 	n.Isolate("b")
 	for index := range uint64(70) {

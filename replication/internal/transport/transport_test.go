@@ -105,13 +105,7 @@ func batchOf(entries ...[]byte) raftpb.MessageBatch {
 	return raftpb.MessageBatch{DeploymentId: 5, BinVer: raftio.TransportBinVersion, SourceAddress: nodeID(1), Requests: []raftpb.Message{m}}
 }
 
-// connect returns a single connection; lanes_test.go has the tests of two.
 func connect(t testing.TB, p *peer, target string) raftio.IConnection {
-	t.Helper()
-	return transport.FirstLane(connectLanes(t, p, target))
-}
-
-func connectLanes(t testing.TB, p *peer, target string) raftio.IConnection {
 	t.Helper()
 	c, err := p.GetConnection(testkit.Context(t), target)
 	if err != nil {
@@ -149,7 +143,7 @@ func TestBatchesOverTCP(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			testkit.CheckNoLeaks(t)
 			a, b := tcpPeer(t, listen, transport.Config{}), tcpPeer(t, listen, transport.Config{})
-			c := connect(t, a, b.addr)
+			c := transport.FirstLane(connect(t, a, b.addr))
 			defer c.Close()
 			for i := range 100 {
 				sendBatch(t, c, batchOf([]byte("first"), bytes.Repeat([]byte{byte(i)}, 1000*i)))
@@ -356,7 +350,7 @@ func TestSlowReader(t *testing.T) {
 	}
 	defer stop()
 	defer close(release)
-	slow, fast := connect(t, a, "slow"), connect(t, a, "b")
+	slow, fast := transport.FirstLane(connect(t, a, "slow")), connect(t, a, "b")
 	defer slow.Close()
 	defer fast.Close()
 	large := batchOf(make([]byte, 1<<20))
@@ -666,7 +660,7 @@ func BenchmarkBatches(b *testing.B) {
 				}
 				batch.Requests = append(batch.Requests, m)
 			}
-			conn := connect(b, from, to.addr)
+			conn := transport.FirstLane(connect(b, from, to.addr))
 			defer conn.Close()
 			b.ReportAllocs()
 			sent := uint64(0)
