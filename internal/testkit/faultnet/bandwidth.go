@@ -1,6 +1,9 @@
 package faultnet
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // sliceBytes is how much a connection sends before the others of its node have their turns.
 const sliceBytes = 32 << 10
@@ -16,12 +19,16 @@ func (n *Net) SetBandwidth(bytesPerSecond int) {
 // pace returns the part of p that is sent next, once its turn has come. It releases Net.mu meanwhile.
 func (l *link) pace(p []byte) []byte {
 	n := l.net
-	if n.mu.bandwidth == 0 {
+	way, rate := pair{from: l.pair.from}, cmp.Or(n.mu.limps[l.pair.from].SendBytesPerSec, n.mu.bandwidth)
+	if receives := n.mu.limps[l.pair.to].ReceiveBytesPerSec; receives > 0 {
+		way, rate = pair{to: l.pair.to}, receives
+	}
+	if rate == 0 {
 		return p
 	}
 	p, l.raw = p[:min(len(p), sliceBytes)], true
-	wait := max(time.Until(n.mu.busyUntil[l.pair.from]), 0) + time.Duration(len(p))*time.Second/time.Duration(n.mu.bandwidth)
-	n.mu.busyUntil[l.pair.from] = time.Now().Add(wait)
+	wait := max(time.Until(n.mu.busyUntil[way]), 0) + time.Duration(len(p))*time.Second/time.Duration(rate)
+	n.mu.busyUntil[way] = time.Now().Add(wait)
 	if wait > time.Millisecond {
 		n.mu.Unlock()
 		defer n.mu.Lock()

@@ -14,7 +14,7 @@
 // Each connection holds a bounded number of bytes; a writer waits, as long as
 // its deadline allows, until the other side reads.
 //
-// Route and SetBandwidth add the delays and the silence of a network between machines.
+// Route and SetBandwidth add the delays and the silence of a network between machines, SetLimp those of one bad machine.
 //
 // One mutex, Net.mu, guards everything.
 package faultnet

@@ -92,7 +92,7 @@ func (l *link) schedule(p piece) {
 	if f.drop || f.cut {
 		return
 	}
-	p.due = now.Add(f.delay)
+	p.due = now.Add(f.delay + l.limp(p))
 	if f.grid > 0 { // what arrives together takes the scheduler less time
 		p.due = p.due.Truncate(f.grid).Add(f.grid)
 	}

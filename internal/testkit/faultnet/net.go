@@ -63,8 +63,9 @@ type Net struct {
 		nodes     map[string]*Endpoint
 		faults    Faults
 		latency   time.Duration
-		bandwidth int                  // see SetBandwidth
-		busyUntil map[string]time.Time // with sending, by address
+		bandwidth int                // see SetBandwidth
+		busyUntil map[pair]time.Time // of machines that send, or receive: the other address is empty
+		limps     map[string]Limp    // by address
 		special   map[pair]Faults
 		rands     map[pair]*rand.Rand
 		blocked   map[pair]bool
@@ -84,7 +85,8 @@ func New(seed uint64) *Net {
 	n.mu.nodes = map[string]*Endpoint{}
 	n.mu.special = map[pair]Faults{}
 	n.mu.rands = map[pair]*rand.Rand{}
-	n.mu.busyUntil = map[string]time.Time{}
+	n.mu.busyUntil = map[pair]time.Time{}
+	n.mu.limps = map[string]Limp{}
 	n.mu.blocked = map[pair]bool{}
 	n.mu.refuse, n.mu.dark = map[string]bool{}, map[string]bool{}
 	n.mu.conns = map[*conn]struct{}{}

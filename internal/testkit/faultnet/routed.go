@@ -47,15 +47,16 @@ func (n *Net) reach(ctx context.Context, from *Endpoint, target string) error {
 func (n *Net) handshake(from *Endpoint, to string) (takes time.Duration, answers bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	roundTrip := 2 * (n.mu.latency + n.mu.limps[from.addr].Delay + n.mu.limps[to].Delay)
 	switch {
 	case !n.mu.routed || from.closed:
 		return 0, true
 	case n.mu.dark[to] || n.blockedLocked(pair{from.addr, to}) || n.blockedLocked(pair{to, from.addr}):
 		return 0, false
 	case n.mu.nodes[to] == nil:
-		return 2 * n.mu.latency, true
+		return roundTrip, true
 	}
-	return 2 * handshakeTrips * n.mu.latency, true
+	return handshakeTrips * roundTrip, true
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
@@ -84,6 +85,11 @@ func (n *Net) darkenLocked(e *Endpoint) {
 		in.reader.fail(net.ErrClosed)
 		out.writer.fail(net.ErrClosed)
 		in.dark, out.dark = true, true
-		time.AfterFunc(deadPeerAfter, func() { n.cutIf(func(other *conn) bool { return other == c }) })
+		n.timeOut(c)
 	}
+}
+
+// timeOut ends a connection after deadPeerAfter.
+func (n *Net) timeOut(c *conn) {
+	time.AfterFunc(deadPeerAfter, func() { n.cutIf(func(other *conn) bool { return other == c }) })
 }
