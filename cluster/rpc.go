@@ -35,8 +35,11 @@ const (
 	methodEnter  uint8 = 15 // methodJoin of a node that knows catalog.SettlingFormat
 	methodAhead  uint8 = 16 // see tellAhead
 
+	methodSlowness uint8 = 17 // no payload; see slowness.Monitor.Answer
+
 	streamShard uint8 = 1 // from Host to Host; the answer comes in pieces
 	streamRelay uint8 = 2 // a relayed request of streamShard; the pieces are those of the node that it is for
+	streamEcho  uint8 = 3 // the only piece is the request
 )
 
 // handler serves the RPCs of other nodes.
@@ -83,6 +86,8 @@ func (h handler) Serve(ctx context.Context, method uint8, request []byte) ([]byt
 		return c.handleLead(request)
 	case methodEmpty:
 		return c.handleEmpty()
+	case methodSlowness:
+		return c.slowness.Answer(), nil
 	case methodAhead:
 		return nil, handleAhead(host, request)
 	}
@@ -110,6 +115,8 @@ func (h handler) Stream(ctx context.Context, method uint8, request []byte, send 
 	switch method {
 	case streamShard:
 		return host.HandleStream(ctx, request, send)
+	case streamEcho:
+		return send(request)
 	case streamRelay:
 		return h.c.links.PassStream(ctx, request, send)
 	default:

@@ -30,6 +30,7 @@ func Rules() map[string]string {
 		"replica_behind":      "ReplicaBehind",
 		"replica_damaged":     "ReplicaDamaged",
 		"slow_disk":           "FsyncSlow",
+		"slow_node":           "NodeSlow",
 		"storage_failed":      "StorageFailed",
 		"token_ends":          "TokenEnds",
 		"under_replicated":    "UnderReplicated",

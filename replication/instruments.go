@@ -30,3 +30,6 @@ func (l *raftLog) Measure(p *metrics.Parts) {
 		g.mu.Unlock()
 	}
 }
+
+// LogSyncs returns the syncs of the raft log since the start. The Host must be that of a cluster.
+func (h *Host) LogSyncs() base.Timings { return h.raft.engine.LogSyncs() }

@@ -182,6 +182,12 @@ groups:
         annotations:
           summary: 'The network between {{ $labels.node }} and {{ $labels.subject }} is cut, though others reach both'
           description: 'Look at routes, firewalls and switches between the two; their requests go through another node until then.'
+      - alert: NodeSlow
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="slow_node"}) == 1'
+        labels: {severity: ticket, cache_alert: slow_node}
+        annotations:
+          summary: '{{ $labels.node }} is much slower than other nodes: {{ $labels.subject }}'
+          description: 'It gives up its leaders by itself; send its callers to other nodes. cachectl doctor says where to look.'
       - alert: OptionsIgnored
         expr: 'max by (job, node, subject) (cache_alert_active{alert="options_ignored"}) == 1'
         labels: {severity: ticket, cache_alert: options_ignored}

@@ -140,6 +140,8 @@ func TestUnfit(t *testing.T) {
 		{"all is well", func(v *View) { v.Reports[1].CertificateEnds = &after }, map[string]time.Time{"node2": before}, "", ""},
 		{"a full disk", alert(1, "disk_space", "no room"), nil, "node2 has no room on its disk", ""},
 		{"a failed disk", alert(1, "storage_failed", "an error"), nil, "node2 has a disk that failed", ""},
+		{"a wrong MTU", alert(1, "slow_node:mtu", "lost"), nil, "node2 loses long messages", ""},
+		{"a slow network", alert(1, "slow_node:network", "late"), nil, "", ""},
 		{"a disk that stands still", func(v *View) { v.Reports[1].Stats.Storage.SyncP99 = 3 * time.Second }, nil, "node2 has a disk that takes 3s", ""},
 		{"no answer", func(v *View) { v.Reports[1].Error = "timeout" }, nil, "node2 does not answer", ""},
 		{"an expired certificate", func(v *View) { v.Reports[1].CertificateEnds = &before }, nil, "node2 has a certificate that expired at 2031-01-02T03:03:05Z", ""},

@@ -33,6 +33,8 @@ func unfitness(r *base.NodeReport, expired map[string]time.Time, now time.Time) 
 			return "has a disk that failed"
 		case "disk_space":
 			return "has no room on its disk"
+		case "slow_node:mtu":
+			return "loses long messages"
 		case "not_a_member":
 			return "is no member of the cluster any more"
 		}

@@ -13,7 +13,7 @@ import (
 // accident lets something happen that no check has allowed, and ends it. The cluster need not serve meanwhile.
 func (o *operator) accident() {
 	m, lasts := o.pick(up), 2*o.aWhile()
-	switch o.rng.IntN(7) {
+	switch o.rng.IntN(8) {
 	case 0:
 		o.blackOut(lasts, slices.DeleteFunc(o.all(), down)...)
 	case 1:
@@ -42,6 +42,12 @@ func (o *operator) accident() {
 		m.skew.Store(int64(skew))
 		time.Sleep(lasts)
 		m.skew.Store(0)
+	case 7:
+		limp := faultnet.SomeLimp(o.rng)
+		o.note("%s limps for %v: %+v", m.name, lasts, limp)
+		o.net.SetLimp(m.ip, limp)
+		time.Sleep(lasts)
+		o.net.SetLimp(m.ip, faultnet.Limp{})
 	}
 	o.net.Heal()
 	time.Sleep(settleTime)

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit/faultnet"
 )
 
@@ -60,6 +61,11 @@ func (n *Nemesis) faults() []fault {
 			c.Net.SetFaults(badFrames())
 			return func() { c.Net.SetFaults(faultnet.Faults{}) }
 		}},
+		{"limp", func() func() {
+			at := c.Address(some())
+			c.Net.SetLimp(at, faultnet.SomeLimp(n.Rand))
+			return func() { c.Net.SetLimp(at, faultnet.Limp{}) }
+		}},
 		{"restart a node", func() func() { i := some(); c.Stop(i); return restart(i) }},
 		{"crash a node", func() func() { i := some(); c.Crash(n.Rand, 50*n.Rand.IntN(3), i); return restart(i) }},
 		{"crash all nodes", func() func() {
@@ -82,6 +88,17 @@ func badFrames() faultnet.Faults {
 	return faultnet.Faults{Drop: 0.05, Delay: 0.05, Duplicate: 0.05, Reorder: 0.05, Cut: 0.001, MaxDelay: 30 * time.Millisecond}
 }
 
+// sendLongEntry logs a write that is refused, and so long that messages of raft take two connections for some seconds.
+func (n *Nemesis) sendLongEntry(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, upTo(n.Rand, 100*time.Millisecond))
+	defer cancel()
+	value := make([]byte, 70<<10)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
+	_, _ = n.Cluster.Client(n.Rand.IntN(n.Cluster.Nodes())).Put(ctx, base.Write{
+		Key: base.K(fmt.Sprint("long-", n.Rand.Int()), ""), Value: value, Cond: base.Cond{Kind: base.CondVersion, Version: 1},
+	})
+}
+
 // half returns a random half of the nodes.
 func (n *Nemesis) half() []string {
 	var group []string
@@ -95,7 +112,13 @@ func (n *Nemesis) half() []string {
 func (n *Nemesis) Run(ctx context.Context) {
 	n.done = make(map[string]int)
 	faults := n.faults()
+	if n.Rand.IntN(2) == 0 {
+		n.Cluster.Net.Route()
+	}
 	for ctx.Err() == nil {
+		if n.Rand.IntN(3) == 0 {
+			n.sendLongEntry(ctx)
+		}
 		f := faults[n.Rand.IntN(len(faults))]
 		n.done[f.name]++
 		n.hits.Add(1)

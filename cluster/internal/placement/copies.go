@@ -130,3 +130,19 @@ func LackingMessage(shards int, ofCatalog bool) string {
 	}
 	return fmt.Sprintf("%d shards have fewer working copies than ReplicationFactor asks for; add a node or bring back the missing ones", shards)
 }
+
+// WithoutNodes counts the shards that have too few copies on nodes that are up, whether those are complete or not.
+func (v *View) WithoutNodes(state *catalog.State) (count int) {
+	for _, rec := range state.Groups() {
+		working := 0
+		for _, r := range rec.Replicas {
+			if v.Alive[r.Node] && !state.Lost(r) {
+				working++
+			}
+		}
+		if working < WantedCopies(state.Settings()) {
+			count += len(rec.Owned())
+		}
+	}
+	return count
+}

@@ -3,6 +3,7 @@ package faultnet
 import (
 	"cmp"
 	"math"
+	"math/rand/v2"
 	"time"
 )
 
@@ -17,6 +18,12 @@ type Limp struct {
 	SendBytesPerSec, ReceiveBytesPerSec int
 	// MaxSendBytes and MaxReceiveBytes are a wrong MTU: a longer piece never arrives, and its connection stands still until it times out.
 	MaxSendBytes, MaxReceiveBytes int
+}
+
+// SomeLimp draws what is wrong with the network of a machine.
+func SomeLimp(rng *rand.Rand) Limp {
+	limps := []Limp{{Delay: time.Second >> rng.IntN(6)}, {Loss: rng.Float64() / 3}, {MaxSendBytes: 1400}, {MaxReceiveBytes: 1400}}
+	return limps[rng.IntN(len(limps))]
 }
 
 // SetLimp changes the network of the machine at an address.

@@ -101,6 +101,9 @@ func (n *Node) slowest(group base.GroupID, s *base.Stages) string {
 	return n.NodeOf(group, slowest)
 }
 
+// LogSyncs returns the syncs of the raft log since the start.
+func (n *Node) LogSyncs() base.Timings { return n.logs.Syncs().Log.Read() }
+
 // Measure measures all but what waits to be proposed.
 func (n *Node) Measure(p *metrics.Parts) {
 	in, syncs := &n.Instruments, n.logs.Syncs()

@@ -28,9 +28,11 @@ type lanes struct {
 	open   func() (*messageConn, error)
 	cancel context.CancelFunc // ends all dials and connections
 
-	main    *messageConn
-	backlog *backlog // owns main; nil while no batch is heavy
-	heavyAt time.Time
+	main     *messageConn
+	backlog  *backlog // owns main; nil while no batch is heavy
+	heavyAt  time.Time
+	openings uint32    // of main, at the last look
+	brokenAt time.Time // when main was last found opened anew beside a backlog
 
 	express   atomic.Pointer[messageConn] // nil unless it is open
 	dialing   atomic.Bool
@@ -42,6 +44,7 @@ type lanes struct {
 func (l *lanes) SendMessageBatch(batch raftpb.MessageBatch) error {
 	if isHeavy(batch.Requests) {
 		if l.heavyAt = time.Now(); l.backlog == nil {
+			l.openings = l.main.openings.Load()
 			l.backlog = startBacklog(l.main, batch)
 		}
 	} else if l.backlog != nil && time.Since(l.heavyAt) > calmTime && !l.dialing.Load() && l.backlog.isEmpty() {
@@ -61,7 +64,7 @@ func (l *lanes) SendMessageBatch(batch raftpb.MessageBatch) error {
 	if err := l.backlog.add(entries); err != nil {
 		return err
 	}
-	if batch.Requests = others; l.pass(batch) {
+	if batch.Requests = others; l.carriesEntries() && l.pass(batch) {
 		return nil
 	}
 	return l.backlog.add(others)
@@ -76,6 +79,15 @@ func isHeavy(messages []raftpb.Message) bool {
 		bytes += commandBytes(messages[i].Entries)
 	}
 	return bytes >= heavyBytes
+}
+
+// carriesEntries reports whether the first connection has lasted for a while. Where long packets are lost, it breaks again and again.
+// Heartbeats must not pass then: they would keep a leader in office that can decide nothing.
+func (l *lanes) carriesEntries() bool {
+	if openings := l.main.openings.Load(); openings != l.openings {
+		l.openings, l.brokenAt = openings, time.Now()
+	}
+	return time.Since(l.brokenAt) > calmTime
 }
 
 // pass sends a batch on the second connection, and reports whether it has. The peer may accept no further connection, as with an

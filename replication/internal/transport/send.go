@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/lni/dragonboat/v4/raftpb"
@@ -80,6 +81,7 @@ type messageConn struct {
 	writer   batchWriter
 	opened   time.Time
 	lastSent time.Time
+	openings atomic.Uint32 // may be read by any goroutine
 }
 
 const (
@@ -98,6 +100,7 @@ func (c *messageConn) open() error {
 	}
 	c.sender, c.writer = out, batchWriter{limit: out.t.cfg.MaxFrameBytes, send: out.write}
 	c.opened, c.lastSent = time.Now(), time.Now()
+	c.openings.Add(1)
 	return nil
 }
 

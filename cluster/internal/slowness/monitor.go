@@ -1,0 +1,125 @@
+package slowness
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/distributedcache/cache/cluster/internal/peer"
+	"github.com/distributedcache/cache/internal/base"
+)
+
+const (
+	// calmInterval is between rounds while none is late, so that a cluster at rest stays cheap.
+	calmInterval, alertInterval = 5 * time.Second, time.Second
+	// probeTimeout is longer than any round trip with which a node can stay leader.
+	probeTimeout = 2 * time.Second
+	// longBytes fills a jumbo frame.
+	longBytes = 10 << 10
+)
+
+// Config connects a Monitor to its node.
+type Config struct {
+	Self string
+	// Peers returns the other members that are up, sorted, and whether those among them that would lead are a majority of all members.
+	Peers func() (up []string, mayYield bool)
+	// Pool reaches a peer at its Address without a detour, which would measure another node.
+	Pool    *peer.Pool
+	Address func(node string) (string, error)
+	// Method returns the Monitor.Answer of a peer, and the stream Echo its request.
+	Method, Echo uint8
+	// Syncs returns the syncs of the raft log since the start.
+	Syncs func() base.Timings
+	// Alert tells that the node has become slow, or no longer is, for a cause.
+	Alert func(cause Cause, active bool)
+}
+
+// Monitor compares a node with its peers. The zero Monitor is that of a sound node. It is safe for concurrent use.
+type Monitor struct {
+	yields atomic.Bool
+	score  atomic.Pointer[score] // nil before the first round
+}
+
+// Yields reports whether the node should leave leadership to others.
+func (m *Monitor) Yields() bool { return m.yields.Load() }
+
+// Answer returns the answer to the probe of a peer.
+func (m *Monitor) Answer() []byte {
+	if s := m.score.Load(); s != nil {
+		return s.encode()
+	}
+	return score{}.encode()
+}
+
+// Run makes rounds until ctx ends.
+func (m *Monitor) Run(ctx context.Context, cfg Config) {
+	var j judge
+	for before := cfg.Syncs(); ; {
+		interval := alertInterval
+		if j.isCalm() {
+			interval = calmInterval
+		}
+		due := time.Now().Add(interval*3/4 + rand.N(interval/2)) // out of step with regular pauses
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Until(due)):
+		}
+		overdue := time.Since(due)
+		up, mayYield := cfg.Peers()
+		r := round{probes: cfg.probeNeighbours(ctx, up), at: time.Now(), overdue: overdue}
+		if now := cfg.Syncs(); now.Count > before.Count {
+			r.sync, before = (now.Sum-before.Sum)/time.Duration(now.Count-before.Count), now
+		}
+		was := j.cause
+		j.observe(r)
+		m.score.Store(new(j.score))
+		m.yields.Store(j.cause != "" && mayYield)
+		for _, cause := range []Cause{was, j.cause} {
+			if cause != "" && was != j.cause {
+				cfg.Alert(cause, cause == j.cause)
+			}
+		}
+	}
+}
+
+// probeNeighbours probes the two peers that follow this node by name. With one peer nobody could tell who is slow.
+func (c *Config) probeNeighbours(ctx context.Context, up []string) (probes [2]probe) {
+	if len(up) < len(probes) {
+		return probes
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	next, _ := slices.BinarySearch(up, c.Self)
+	var asking sync.WaitGroup
+	for i := range probes {
+		asking.Go(func() { probes[i] = c.probe(ctx, up[(next+i)%len(up)]) })
+	}
+	asking.Wait()
+	return probes
+}
+
+// probe asks a peer for its score, and after a prompt answer for the echo of a long message. A stream has a connection of
+// its own, so a lost message holds up no calls.
+func (c *Config) probe(ctx context.Context, node string) probe {
+	p, began := probe{peer: node}, time.Now()
+	addr, err := c.Address(node)
+	if err != nil {
+		return p
+	}
+	answer, err := c.Pool.Call(ctx, addr, c.Method, nil)
+	if err != nil {
+		return p
+	}
+	p.score, p.answered = decodeScore(answer)
+	if p.took = time.Since(began); p.took < lateAnswer {
+		err := c.Pool.Stream(ctx, addr, c.Echo, make([]byte, longBytes), func([]byte) error { return nil })
+		silent, _ := errors.AsType[*peer.CallError](err)
+		p.echoed, p.lost = err == nil, silent != nil && silent.Sent && time.Since(began) >= probeTimeout/2
+	}
+	return p
+}
