@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/cluster/internal/peer"
@@ -13,11 +15,15 @@ import (
 // observe observes the cluster. It asks the nodes before it reads the catalog: so a replica that is in
 // a raft group and not in the catalog has been removed from the catalog.
 func (c *Cluster) observe(ctx context.Context) (*placement.Observation, error) {
-	o := &placement.Observation{View: *c.gossipView()}
-	o.Answers = peer.AskEach(ctx, rpcTimeout, c.Members(), func(ctx context.Context, node string) ([]replication.ReplicaStatus, error) {
+	o, asked := &placement.Observation{View: *c.gossipView()}, c.Members()
+	o.Answers = peer.AskEach(ctx, rpcTimeout, asked, func(ctx context.Context, node string) ([]replication.ReplicaStatus, error) {
 		return peer.AskTwice(ctx, o.View.Alive[node], func() ([]replication.ReplicaStatus, error) { return c.host.Load().StatusOf(ctx, node) })
 	})
 	state, err := c.readCatalog(ctx)
+	if joined := slices.DeleteFunc(c.Members(), func(id string) bool { return slices.Contains(asked, id) }); err == nil && len(joined) > 0 {
+		maps.Copy(o.Answers, c.askStatus(ctx, joined...)) // they would count as down
+		state, err = c.readCatalog(ctx)
+	}
 	o.State = state
 	return o, err
 }

@@ -74,7 +74,7 @@ func (c *Cluster) settleFast(ctx context.Context, state *catalog.State) error {
 		case err != nil && !errors.Is(err, context.DeadlineExceeded):
 			return err
 		case ctx.Err() != nil:
-			return fmt.Errorf("%w: the disks are too busy to divide or merge groups", base.ErrUnavailable)
+			return fmt.Errorf("%w: a disk or a network is too slow to divide or merge groups; look at the alerts, and stop a node that is slow", base.ErrUnavailable)
 		}
 	}
 }

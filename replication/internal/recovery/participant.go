@@ -10,14 +10,15 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/wire"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/transport"
 	"github.com/distributedcache/cache/storage"
 )
 
 const (
-	// pauseLimit is how long a node stays paused if no Resume arrives.
-	pauseLimit = 300 * time.Millisecond
+	// pauseLimit is how long a node stays paused if no Resume arrives, beyond a round trip to the slowest node of up to maxRoundTrip.
+	pauseLimit, maxRoundTrip = 300 * time.Millisecond, time.Second
 	// partLease is how long a part is kept after the last request for it.
 	partLease = 2 * time.Minute
 	maxParts  = 4 // snapshots that a node has a part of at a time
@@ -81,7 +82,8 @@ func (p *Participant) Applying() sync.Locker { return p.applying }
 func (p *Participant) HandleRequest(ctx context.Context, q *transport.Request) ([]byte, error) {
 	switch q.Kind {
 	case transport.SnapshotPause:
-		return nil, p.Pause(ctx, q.ID)
+		roundTrip := min(wire.NewReader(q.Bytes).Uint64(), uint64(maxRoundTrip)) // 0 from the release 2142add
+		return nil, p.Pause(ctx, q.ID, pauseLimit+time.Duration(roundTrip))
 	case transport.SnapshotResume:
 		states, err := p.Resume(q.ID)
 		if err == nil && len(q.Bytes) > 0 { // the release 2142add names no nodes
@@ -101,9 +103,9 @@ func (p *Participant) HandleRequest(ctx context.Context, q *transport.Request) (
 // had its address before.
 var errPausedBefore = fmt.Errorf("%w: this node has paused for this snapshot before", base.ErrUnavailable)
 
-// Pause stops applying entries, and takes this node's part of a snapshot. Resume, or pauseLimit, ends
+// Pause stops applying entries, and takes this node's part of a snapshot. Resume, or the limit, ends
 // that. Nothing happens if ctx ends first, because the coordinator has given up by then.
-func (p *Participant) Pause(ctx context.Context, id base.RequestID) error {
+func (p *Participant) Pause(ctx context.Context, id base.RequestID, limit time.Duration) error {
 	p.mu.Lock()
 	_, known := p.parts[id]
 	full := len(p.parts) >= maxParts
@@ -135,7 +137,7 @@ func (p *Participant) Pause(ctx context.Context, id base.RequestID) error {
 		return errPausedBefore
 	}
 	p.parts[id] = part
-	part.resumeTimer = time.AfterFunc(pauseLimit, func() { p.resume(part) })
+	part.resumeTimer = time.AfterFunc(limit, func() { p.resume(part) })
 	part.expiry = time.AfterFunc(p.lease, func() { p.Release(id) })
 	return nil
 }
@@ -180,7 +182,7 @@ func (p *Participant) Resume(id base.RequestID) ([]transport.ShardState, error) 
 	defer p.leave(part)
 	part.resumeTimer.Stop()
 	if !p.resume(part) {
-		return nil, fmt.Errorf("%w: the node was paused for longer than %v, and has gone on", base.ErrUnavailable, pauseLimit)
+		return nil, fmt.Errorf("%w: the node has waited too long for a slow node, and has gone on; look at the alerts", base.ErrUnavailable)
 	}
 	var states []transport.ShardState
 	byGroup := map[base.GroupID][]base.ShardID{} // a position takes a scan, and a group may have a thousand shards

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/wire"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/sololog"
 	"github.com/distributedcache/cache/replication/internal/transport"
@@ -33,19 +34,20 @@ const (
 // Snapshot is a consistent snapshot of all shards of a cluster. The nodes keep their parts until it is
 // closed, or the node that has created it does not renew their leases.
 type Snapshot struct {
-	router  transport.Router // to the Participants of the nodes
-	id      base.RequestID
-	nodes   []string
-	sources [][]string   // for each shard the nodes whose replicas had applied the most
-	clock   base.Version // the newest version that any shard has given out
-	silent  sync.Map     // of the nodes that have let a stream wait for exportSilence
+	router    transport.Router // to the Participants of the nodes
+	id        base.RequestID
+	nodes     []string
+	roundTrip time.Duration // to the slowest of them
+	sources   [][]string    // for each shard the nodes whose replicas had applied the most
+	clock     base.Version  // the newest version that any shard has given out
+	silent    sync.Map      // of the nodes that have let a stream wait for exportSilence
 
 	stop     context.CancelFunc // ends the goroutine in renewing
 	renewing sync.WaitGroup
 }
 
 // TakeSnapshot takes a snapshot of so many shards, which has everything that was acknowledged before the
-// call. nodes must be all that may serve.
+// call. nodes must be all that may serve; of equal replicas the one on the earlier node is read.
 func TakeSnapshot(ctx context.Context, router transport.Router, nodes []string, shards int) (*Snapshot, error) {
 	pause, began := 10*time.Millisecond, time.Now()
 	for attempt := 1; ; attempt++ {
@@ -136,7 +138,9 @@ type shardOfGroup struct {
 // findLeaders returns the leaders that a majority has confirmed. Each has applied everything that was
 // acknowledged. A node that is about to stop does not answer, and leads nothing soon.
 func (c *Snapshot) findLeaders(ctx context.Context) (map[base.GroupID]leader, error) {
+	began := time.Now()
 	answers, err := c.callAll(ctx, transport.Status)
+	c.roundTrip = time.Since(began)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return nil, fmt.Errorf("find the leaders: %w", err)
 	}
@@ -180,7 +184,10 @@ func (c *Snapshot) renewLeases(every time.Duration) {
 // callAll sends a request to all nodes at once.
 func (c *Snapshot) callAll(ctx context.Context, kind transport.RequestKind) ([][]byte, error) {
 	q := transport.Request{Kind: kind, ID: c.id}
-	if kind == transport.SnapshotResume {
+	switch kind {
+	case transport.SnapshotPause:
+		q.Bytes = wire.AppendUint64(nil, uint64(c.roundTrip))
+	case transport.SnapshotResume:
 		q.Bytes = transport.AppendNodes(nil, c.nodes)
 	}
 	request := q.Append(nil)

@@ -107,7 +107,7 @@ func TestPauseHoldsUntilResume(t *testing.T) {
 		n := newNode(t)
 		id := base.NewRequestID()
 		n.apply()
-		n.must(n.Pause(t.Context(), id))
+		n.must(n.Pause(t.Context(), id, pauseLimit))
 		applied := make(chan struct{})
 		go func() { n.apply(); close(applied) }()
 		if !n.paused() {
@@ -141,7 +141,7 @@ func TestPausedNodesGoOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t)
 		id := base.NewRequestID()
-		n.must(n.Pause(t.Context(), id))
+		n.must(n.Pause(t.Context(), id, pauseLimit))
 		if !n.paused() {
 			t.Error("the node was not paused")
 		}
@@ -165,24 +165,24 @@ func TestParticipantIsBounded(t *testing.T) {
 		var ids []base.RequestID
 		for range maxParts {
 			id := base.NewRequestID()
-			n.must(n.Pause(t.Context(), id))
-			if err := n.Pause(t.Context(), id); !errors.Is(err, base.ErrUnavailable) {
+			n.must(n.Pause(t.Context(), id, pauseLimit))
+			if err := n.Pause(t.Context(), id, pauseLimit); !errors.Is(err, base.ErrUnavailable) {
 				t.Errorf("begun twice: %v", err)
 			}
 			_, err := n.Resume(id)
 			n.must(err)
 			ids = append(ids, id)
 		}
-		if err := n.Pause(t.Context(), base.NewRequestID()); !errors.Is(err, base.ErrOverloaded) {
+		if err := n.Pause(t.Context(), base.NewRequestID(), pauseLimit); !errors.Is(err, base.ErrOverloaded) {
 			t.Errorf("one snapshot too many: %v", err)
 		}
 		n.Release(ids[0])
-		n.must(n.Pause(t.Context(), base.NewRequestID()))
+		n.must(n.Pause(t.Context(), base.NewRequestID(), pauseLimit))
 		n.Close() // of a paused node
 		if n.paused() {
 			t.Error("closing does not resume")
 		}
-		if err := n.Pause(t.Context(), base.NewRequestID()); !errors.Is(err, base.ErrClosed) {
+		if err := n.Pause(t.Context(), base.NewRequestID(), pauseLimit); !errors.Is(err, base.ErrClosed) {
 			t.Errorf("froze a closed node: %v", err)
 		}
 		if n.paused() {
@@ -218,7 +218,7 @@ func TestLatePauseIsNone(t *testing.T) {
 	applying := n.Applying()
 	applying.Lock()
 	paused := make(chan error)
-	go func() { paused <- n.Pause(ctx, base.NewRequestID()) }()
+	go func() { paused <- n.Pause(ctx, base.NewRequestID(), pauseLimit) }()
 	cancel()
 	applying.Unlock()
 	if err := <-paused; !errors.Is(err, base.ErrUnavailable) {
@@ -375,7 +375,7 @@ func TestCloseEndsExport(t *testing.T) {
 	n.must(errors.Join(b.Apply(), b.Wait()))
 	b.Release()
 	id := base.NewRequestID()
-	n.must(n.Pause(t.Context(), id))
+	n.must(n.Pause(t.Context(), id, pauseLimit))
 	pieces := 0
 	err := n.Export(t.Context(), id, 0, func([]byte) error {
 		pieces++

@@ -41,7 +41,8 @@ const (
 	TransferLeader
 	// ReadIndex sends the ReadIndexQueries in Bytes. The answer has a ReadIndexReply for each.
 	ReadIndex
-	// SnapshotPause stops a node from applying entries, and takes its part of the cluster snapshot ID.
+	// SnapshotPause stops a node from applying entries, and takes its part of the cluster snapshot ID. Bytes may have the
+	// longest round trip to a node, as u64 nanoseconds.
 	SnapshotPause
 	// SnapshotResume ends that. Bytes has the nodes that take part, see AppendNodes. The answer is a status with the applied index of each shard.
 	SnapshotResume
