@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/distributedcache/cache/cluster/internal/peer"
@@ -46,15 +45,11 @@ func (c *Cluster) linkLoop(ctx context.Context) {
 
 // updateLinkAlerts raises an alert for each link that is cut, and clears those of the others.
 func (c *Cluster) updateLinkAlerts(a *alerts) {
-	cut := c.links.Cut(cutTime)
-	for name := range maps.Clone(a.Messages) {
-		if cut[strings.TrimPrefix(name, alertLinkDown)] == "" {
-			a.Unset(c.cfg.Alert, name)
-		}
+	due := map[string]string{}
+	for node, through := range c.links.Cut(cutTime) {
+		due[alertLinkDown+node] = fmt.Sprintf("the network between %s and %s is cut; requests go through %s, which reaches both", c.cfg.NodeID, node, through)
 	}
-	for node, through := range cut {
-		a.Set(c.cfg.Alert, alertLinkDown+node, fmt.Sprintf("the network between %s and %s is cut; requests go through %s, which reaches both", c.cfg.NodeID, node, through))
-	}
+	a.SetOnly(c.cfg.Alert, due)
 }
 
 // checkLink finds out whether a node is reached, and if only others reach it, through which.

@@ -6,17 +6,12 @@ import (
 	"github.com/distributedcache/cache/cluster/internal/slowness"
 )
 
-// alertSlowNode is raised while this node is much slower than others, with the cause.
-const alertSlowNode = "slow_node:"
-
 // slownessLoop compares the speed of this node with that of others.
 func (c *Cluster) slownessLoop(ctx context.Context) {
 	c.slowness.Run(ctx, slowness.Config{
 		Self: c.cfg.NodeID, Pool: c.pool, Address: c.router.address, Method: methodSlowness, Echo: streamEcho,
 		Syncs: c.host.Load().LogSyncs,
 		Peers: func() ([]string, bool) { return c.gossipView().Peers(c.catalog.State(), c.cfg.NodeID) },
-		Alert: func(cause slowness.Cause, active bool) {
-			c.cfg.Alert(alertSlowNode+string(cause), cause.Message(), active)
-		},
+		Alert: c.cfg.Alert,
 	})
 }

@@ -21,6 +21,7 @@ func Rules() map[string]string {
 		"hot_key":             "HotKey",
 		"leaders_move":        "LeadersMove",
 		"link_down":           "LinkDown",
+		"link_mtu":            "LinkMTU",
 		"no_leader":           "ShardWithoutLeader",
 		"no_majority":         "NoMajority",
 		"node_silent":         "NodeDown",

@@ -182,6 +182,12 @@ groups:
         annotations:
           summary: 'The network between {{ $labels.node }} and {{ $labels.subject }} is cut, though others reach both'
           description: 'Look at routes, firewalls and switches between the two; their requests go through another node until then.'
+      - alert: LinkMTU
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="link_mtu"}) == 1'
+        labels: {severity: ticket, cache_alert: link_mtu}
+        annotations:
+          summary: 'Long messages between {{ $labels.node }} and {{ $labels.subject }} are lost'
+          description: 'Lower the MTU of the nodes to what the switches and tunnels between them carry, or let ICMP pass.'
       - alert: NodeSlow
         expr: 'max by (job, node, subject) (cache_alert_active{alert="slow_node"}) == 1'
         labels: {severity: ticket, cache_alert: slow_node}

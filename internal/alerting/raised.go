@@ -16,6 +16,18 @@ func (a *Raised) Set(alert func(name, message string, active bool), name, messag
 	}
 }
 
+// SetOnly raises some alerts, with their messages by name, and clears all others.
+func (a *Raised) SetOnly(alert func(name, message string, active bool), due map[string]string) {
+	for name := range a.Messages {
+		if due[name] == "" {
+			a.Unset(alert, name)
+		}
+	}
+	for name, message := range due {
+		a.Set(alert, name, message)
+	}
+}
+
 // Unset clears an alert that was raised.
 func (a *Raised) Unset(alert func(name, message string, active bool), name string) {
 	if _, raised := a.Messages[name]; raised {

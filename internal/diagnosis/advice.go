@@ -18,6 +18,7 @@ func all() []advice {
 		{"certificate_unused", "put right files in their place: they are read again within a minute, without a restart"},
 		{nodeSilent, "start the node again; if it is gone for good: cachectl remove"},
 		{linkDown, "look at routes, firewalls and switches between the two nodes"},
+		{"link_mtu", "lower the MTU of the nodes to what the switches and tunnels between them carry, or let ICMP pass"},
 		{"clock_offset", "set the clock right, and see that it stays so: chronyc tracking, or timedatectl"},
 		{slowDisk, "look at the disk and at what else uses it; to take load off the node until then: cachectl drain --leaders-only"},
 		{"slow_node", "send its callers to other nodes until it is repaired; it gives up its leaders by itself"},

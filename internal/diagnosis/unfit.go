@@ -58,7 +58,8 @@ func AddCutOff(unfit map[string]string, reports []base.NodeReport, without strin
 	for i := range reports {
 		node := reports[i].Node
 		for _, a := range reports[i].Alerts {
-			other, cut := strings.CutPrefix(a.Name, "link_down:")
+			kind, other, _ := strings.Cut(a.Name, ":")
+			cut := kind == linkDown || kind == "link_mtu"
 			if cut && node != without && other != without && unfit[node] == "" && unfit[other] == "" {
 				unfit[node] = "does not reach " + other
 			}

@@ -82,6 +82,55 @@ func (b badNetwork) run(t *testing.T) {
 	c.MustAgree(testkit.Context(t))
 }
 
+// TestSlowNodeIsReplaced does what an operator would: a backup, a new node, a drain, and what the drain advises.
+func TestSlowNodeIsReplaced(t *testing.T) {
+	if testkit.Simulate(t, TestSlowNodeIsReplaced) {
+		return
+	}
+	c := NewCluster(t, ClusterConfig{Nodes: 3, Spare: 1, Shards: 4, Large: true, Seed: testkit.Rand(t).Uint64()})
+	ctx, n, slow := testkit.Context(t), c.node(1), c.peers[0].Node
+	keys := acknowledged(ctx, t, c.Client(1), "before", 20)
+	c.Net.SetLimp(c.Address(0), faultnet.Limp{Delay: 200 * time.Millisecond})
+	mustGiveWay(t, c, 0, "network")
+	if err := n.Backup(ctx, t.TempDir(), false, func(base.Progress) {}); err != nil {
+		t.Error(err)
+	}
+	c.members[3].later = true
+	c.Start(3)
+	err := n.Drain(ctx, slow, false, func(p base.Progress) {
+		if strings.Contains(p.Waits, "stop a node that is slow") {
+			c.Stop(0)
+		}
+	})
+	if err != nil || slices.Contains(c.running(), 0) {
+		t.Fatalf("the drain has failed, or has not said why it waits: %v", err)
+	}
+	if err := n.Remove(ctx, slow, false); err != nil {
+		t.Error(err)
+	}
+	mustFind(ctx, t, c.Client(3), keys)
+}
+
+// TestSlowNodeIsNoneWhereAllAre gives all nodes the same bad network.
+func TestSlowNodeIsNoneWhereAllAre(t *testing.T) {
+	t.Parallel()
+	for want, limp := range map[string]faultnet.Limp{"": {Delay: 45 * time.Millisecond}, "link_mtu": {MaxSendBytes: 9000}} {
+		t.Run(want, testkit.Bubble(func(t *testing.T) {
+			c := NewCluster(t, ClusterConfig{Nodes: 3, Shards: 4, Seed: testkit.Rand(t).Uint64()})
+			time.Sleep(10 * time.Second)
+			for node := range c.Nodes() {
+				c.Net.SetLimp(c.Address(node), limp)
+			}
+			time.Sleep(45 * time.Second)
+			for node := range c.Nodes() {
+				if kind, _, _ := strings.Cut(slowAlert(t, c, node)+alertOf(t, c, node, "link_mtu:"), ":"); kind != want {
+					t.Errorf("node %d has the alert %q, want %q", node, kind, want)
+				}
+			}
+		}))
+	}
+}
+
 // TestSlowNodeLeadsWhenItIsNeeded takes the leaders off both other nodes.
 func TestSlowNodeLeadsWhenItIsNeeded(t *testing.T) {
 	if testkit.Simulate(t, TestSlowNodeLeadsWhenItIsNeeded) {
@@ -143,21 +192,23 @@ func mustGiveWay(t *testing.T, c *Cluster, slow int, cause string) {
 		leaders := leadersSeenBy(t, c, (slow+1)%c.Nodes())
 		return !leaders[""] && !leaders[c.peers[slow].Node]
 	})
-	t.Logf("one of %d nodes gave way after %v: %s", c.Nodes(), time.Since(began).Round(time.Second), slowAlert(t, c, slow))
-	for node := range c.Nodes() {
+	t.Logf("one of %d nodes gave way after %v: %s", len(c.running()), time.Since(began).Round(time.Second), slowAlert(t, c, slow))
+	for _, node := range c.running() {
 		if alert := slowAlert(t, c, node); node != slow && alert != "" {
 			t.Errorf("node %d: %s", node, alert)
 		}
 	}
 }
 
-// slowAlert returns the whole name of the alert slow_node of a node, or "".
-func slowAlert(t *testing.T, c *Cluster, node int) string {
+func slowAlert(t *testing.T, c *Cluster, node int) string { return alertOf(t, c, node, "slow_node:") }
+
+// alertOf returns the whole name of an alert of a node, or "".
+func alertOf(t *testing.T, c *Cluster, node int, prefix string) string {
 	alerts, err := c.node(node).Alerts(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if i := slices.IndexFunc(alerts, func(a base.Alert) bool { return strings.HasPrefix(a.Name, "slow_node:") }); i >= 0 {
+	if i := slices.IndexFunc(alerts, func(a base.Alert) bool { return strings.HasPrefix(a.Name, prefix) }); i >= 0 {
 		return alerts[i].Name
 	}
 	return ""

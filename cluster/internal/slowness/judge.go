@@ -1,7 +1,6 @@
 package slowness
 
 import (
-	"fmt"
 	"time"
 )
 
@@ -16,31 +15,12 @@ const (
 	oftenLate, seldomLate = 10, 2
 	// oftenLost is more long messages in a row than a partition, or connections that a firewall has forgotten, can lose.
 	oftenLost = 3
+	// alwaysLost leaves a peer the time to find that the fault is its own.
+	alwaysLost = 2 * oftenLost
 	// A node stays slow for firstHold after the last sign of that. A node may be slow only under the load of a leader, so each relapse
 	// within maxHold makes the hold four times as long.
 	firstHold, maxHold = time.Minute, 16 * time.Minute
 )
-
-// Cause is why a node is slow.
-type Cause string
-
-// The causes. They are part of the name of an alert.
-const (
-	Disk    Cause = "disk"
-	Network Cause = "network"
-	MTU     Cause = "mtu"
-	Pauses  Cause = "pauses"
-)
-
-// Message describes the cause to an operator.
-func (c Cause) Message() string {
-	return map[Cause]string{
-		Disk:    fmt.Sprintf("syncs of this node often took %v or more, unlike those of others: look at its disk", lateSync),
-		Network: fmt.Sprintf("round trips of this node often took %v or more, unlike those of others: look at its bandwidth and lost packets", lateAnswer),
-		MTU:     "long messages to or from this node were lost while short ones arrived: look at the MTU of its interface, switch and tunnel",
-		Pauses:  fmt.Sprintf("the process of this node often stood still for %v or more, unlike others: look at its processors, their limits and swapping", lateStart),
-	}[c]
-}
 
 // probe is the result of a question to a peer.
 type probe struct {
@@ -55,16 +35,20 @@ type probe struct {
 // link is how the probes of one peer have gone.
 type link struct {
 	late history
-	// Since the last echo, up to oftenLost: the rounds, and the long messages that were lost.
+	// Since the last echo, up to alwaysLost: the rounds, and the long messages that were lost.
 	rounds, lost uint8
+	peerLoses    bool // with its other peer too, by its last answer
 }
 
 func (l link) add(p probe) link {
 	l.late = l.late.add(p.answered && p.took >= lateAnswer)
-	if l.rounds = min(l.rounds+1, oftenLost); p.echoed {
+	if l.rounds = min(l.rounds+1, alwaysLost); p.echoed {
 		l.rounds, l.lost = 0, 0
 	} else if p.lost {
-		l.lost = min(l.lost+1, oftenLost)
+		l.lost = min(l.lost+1, alwaysLost)
+	}
+	if p.answered {
+		l.peerLoses = p.score.lost >= oftenLost
 	}
 	return l
 }
@@ -83,7 +67,7 @@ type judge struct {
 	disk, pauses history
 	score        score
 
-	cause Cause // "" unless the node is slow
+	cause cause // "" unless the node is slow
 	hold  time.Duration
 	until time.Time // when the hold ends, or has ended
 }
@@ -114,17 +98,17 @@ func (j *judge) observe(r round) {
 }
 
 // compare returns why this node is slower than two peers; "" if it is not, or that is unknown.
-func (j *judge) compare(a, b probe) Cause {
+func (j *judge) compare(a, b probe) cause {
 	switch {
 	case j.score.lost >= oftenLost && (a.lost || b.lost) && max(a.score.lost, b.score.lost) == 0:
-		return MTU
+		return causeMTU
 	case !a.answered || !b.answered:
 	case j.score.pauses >= oftenLate && max(a.score.pauses, b.score.pauses) <= seldomLate:
-		return Pauses
+		return causePauses
 	case j.score.disk >= oftenLate && max(a.score.disk, b.score.disk) <= seldomLate:
-		return Disk
+		return causeDisk
 	case j.score.network >= oftenLate && max(a.score.network, b.score.network) <= seldomLate:
-		return Network
+		return causeNetwork
 	}
 	return ""
 }

@@ -2,7 +2,9 @@ package slowness
 
 import (
 	"bytes"
+	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -38,13 +40,13 @@ func TestVerdicts(t *testing.T) {
 		name  string
 		round round
 		after int
-		cause Cause // "" = never slow
+		cause cause // "" = never slow
 	}{
-		{"its network", roundOf(late(good), late(good), 0), oftenLate, Network},
-		{"its disk", roundOf(prompt(good), prompt(good), lateSync), oftenLate, Disk},
-		{"its MTU", roundOf(lossy(good), lossy(good), 0), oftenLost, MTU},
-		{"its MTU, beside long requests", roundOf(silent, lossy(good), 0), oftenLost, MTU},
-		{"its pauses, also in syncs", round{probes: [2]probe{prompt(good), prompt(good)}, sync: lateSync, overdue: lateStart}, oftenLate, Pauses},
+		{"its network", roundOf(late(good), late(good), 0), oftenLate, causeNetwork},
+		{"its disk", roundOf(prompt(good), prompt(good), lateSync), oftenLate, causeDisk},
+		{"its MTU", roundOf(lossy(good), lossy(good), 0), oftenLost, causeMTU},
+		{"its MTU, beside long requests", roundOf(silent, lossy(good), 0), oftenLost, causeMTU},
+		{"its pauses, also in syncs", round{probes: [2]probe{prompt(good), prompt(good)}, sync: lateSync, overdue: lateStart}, oftenLate, causePauses},
 		{"a machine for all", round{probes: [2]probe{prompt(bad), prompt(bad)}, overdue: lateStart}, 100, ""},
 		{"one link", roundOf(late(good), prompt(good), 0), 100, ""},
 		{"the MTU of one link", roundOf(prompt(good), lossy(good), 0), 100, ""},
@@ -59,6 +61,22 @@ func TestVerdicts(t *testing.T) {
 		}
 		if w.repeat(1, c.round); w.cause != c.cause {
 			t.Errorf("%s: the cause is %q, want %q", c.name, w.cause, c.cause)
+		}
+	}
+}
+
+func TestLostMessagesRaiseOneKindOfAlert(t *testing.T) {
+	good, bad := score{}, score{lost: alwaysLost}
+	for want, r := range map[string]round{
+		"slow_node:mtu":         roundOf(lossy(good), lossy(good), 0),
+		"":                      roundOf(lossy(bad), prompt(good), 0),
+		"link_mtu:a":            roundOf(lossy(good), prompt(good), 0),
+		"link_mtu:a link_mtu:b": roundOf(lossy(bad), lossy(bad), 0),
+	} {
+		w := newWatched()
+		w.repeat(300, r)
+		if got := strings.Join(slices.Sorted(maps.Keys(w.alerts())), " "); got != want {
+			t.Errorf("the alerts are %q, want %q", got, want)
 		}
 	}
 }

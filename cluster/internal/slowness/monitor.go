@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/cluster/internal/peer"
+	"github.com/distributedcache/cache/internal/alerting"
 	"github.com/distributedcache/cache/internal/base"
 )
 
@@ -34,8 +35,8 @@ type Config struct {
 	Method, Echo uint8
 	// Syncs returns the syncs of the raft log since the start.
 	Syncs func() base.Timings
-	// Alert tells that the node has become slow, or no longer is, for a cause.
-	Alert func(cause Cause, active bool)
+	// Alert raises or clears an alert by its name.
+	Alert func(name, message string, active bool)
 }
 
 // Monitor compares a node with its peers. The zero Monitor is that of a sound node. It is safe for concurrent use.
@@ -58,6 +59,7 @@ func (m *Monitor) Answer() []byte {
 // Run makes rounds until ctx ends.
 func (m *Monitor) Run(ctx context.Context, cfg Config) {
 	var j judge
+	var raised alerting.Raised
 	for before := cfg.Syncs(); ; {
 		interval := alertInterval
 		if j.isCalm() {
@@ -75,15 +77,10 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 		if now := cfg.Syncs(); now.Count > before.Count {
 			r.sync, before = (now.Sum-before.Sum)/time.Duration(now.Count-before.Count), now
 		}
-		was := j.cause
 		j.observe(r)
 		m.score.Store(new(j.score))
 		m.yields.Store(j.cause != "" && mayYield)
-		for _, cause := range []Cause{was, j.cause} {
-			if cause != "" && was != j.cause {
-				cfg.Alert(cause, cause == j.cause)
-			}
-		}
+		raised.SetOnly(cfg.Alert, j.alerts())
 	}
 }
 

@@ -1,0 +1,46 @@
+package slowness
+
+import "fmt"
+
+// cause is why a node is slow, and the end of the name of its alert.
+type cause string
+
+const (
+	causeDisk    cause = "disk"
+	causeNetwork cause = "network"
+	causeMTU     cause = "mtu"
+	causePauses  cause = "pauses"
+)
+
+const (
+	alertSlowNode = "slow_node:"
+	// alertLinkMTU ends with a peer. It is for lost messages for which no single node is to blame.
+	alertLinkMTU = "link_mtu:"
+)
+
+func (c cause) message() string {
+	switch c {
+	case causeDisk:
+		return fmt.Sprintf("syncs of this node often took %v or more, unlike those of others: look at its disk", lateSync)
+	case causeNetwork:
+		return fmt.Sprintf("round trips of this node often took %v or more, unlike those of others: look at its bandwidth and lost packets", lateAnswer)
+	case causePauses:
+		return fmt.Sprintf("this node often stood still for %v or more, unlike others: look at its processors, their limits and swapping", lateStart)
+	default:
+		return "long messages to or from this node were lost while short ones arrived: look at the MTU of its interface, switch and tunnel"
+	}
+}
+
+// alerts returns the messages of the alerts that are due, by name.
+func (j *judge) alerts() map[string]string {
+	due := map[string]string{}
+	if j.cause != "" {
+		due[alertSlowNode+string(j.cause)] = j.cause.message()
+	}
+	for peer, l := range j.links {
+		if blamed := j.cause == causeMTU || l.peerLoses && j.score.lost == 0; l.lost >= alwaysLost && !blamed {
+			due[alertLinkMTU+peer] = fmt.Sprintf("long messages between this node and %s are lost while short ones arrive", peer)
+		}
+	}
+	return due
+}
