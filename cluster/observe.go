@@ -17,7 +17,8 @@ import (
 func (c *Cluster) observe(ctx context.Context) (*placement.Observation, error) {
 	o, asked := &placement.Observation{View: *c.gossipView()}, c.Members()
 	o.Answers = peer.AskEach(ctx, rpcTimeout, asked, func(ctx context.Context, node string) ([]replication.ReplicaStatus, error) {
-		return peer.AskTwice(ctx, o.View.Alive[node], func() ([]replication.ReplicaStatus, error) { return c.host.Load().StatusOf(ctx, node) })
+		mayLive := o.View.Alive[node] || !c.isDown(node) // gossip may not know a node yet that has just started
+		return peer.AskTwice(ctx, mayLive, func() ([]replication.ReplicaStatus, error) { return c.host.Load().StatusOf(ctx, node) })
 	})
 	state, err := c.readCatalog(ctx)
 	if joined := slices.DeleteFunc(c.Members(), func(id string) bool { return slices.Contains(asked, id) }); err == nil && len(joined) > 0 {
