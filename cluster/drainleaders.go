@@ -75,8 +75,10 @@ func (c *Cluster) mayLead(may bool) error {
 	if c.leadersDrained.Swap(!may) == may {
 		c.cfg.Logger.Info("an operator has said whether this node leads shards", "leads", may)
 	}
-	c.publishMeta()
 	if may {
+		c.slowness.Reset()
+	}
+	if c.publishMeta(); may {
 		return nil
 	}
 	host := c.host.Load()

@@ -21,7 +21,7 @@ func all() []advice {
 		{"link_mtu", "lower the MTU of the nodes to what the switches and tunnels between them carry, or let ICMP pass"},
 		{"clock_offset", "set the clock right, and see that it stays so: chronyc tracking, or timedatectl"},
 		{slowDisk, "look at the disk and at what else uses it; to take load off the node until then: cachectl drain --leaders-only"},
-		{"slow_node", "send its callers to other nodes until it is repaired; it gives up its leaders by itself"},
+		{"slow_node", "it gives up its leaders by itself; send its callers to other nodes. After the repair: cachectl undrain"},
 		{"apply_busy", "write in larger batches, or use faster processors; if processors are idle, more raft groups in a cluster: Admin().Regroup"},
 		{"errors", "cachectl doctor or the log tell why; if callers are refused, there are more of them than the nodes can serve: add nodes"},
 		{"disk_filling", "delete data, make room on the disk, or add a node"},

@@ -212,7 +212,7 @@ func (o *operator) mustComeToRest() {
 		if err == nil && len(found.Problems) == 0 && repairs.Waits == "" {
 			break
 		}
-		if time.Since(began) > 90*time.Second {
+		if time.Since(began) > timeToClear(found.Problems) {
 			o.t.Fatalf("problems remain: %+v, %q, %v", found, repairs.Waits, err)
 		}
 	}
@@ -221,6 +221,18 @@ func (o *operator) mustComeToRest() {
 		o.mustServe()
 		o.mustHaveOnlyItsShards()
 	}
+}
+
+// timeToClear returns how long problems may stay. Calls between distant nodes are slow, and in a long shift they raise alerts
+// that last for five minutes after the last call.
+func timeToClear(problems []base.Problem) time.Duration {
+	isOther := func(p base.Problem) bool {
+		return p.Name+":" != alerting.WritesSlow && p.Name+":" != alerting.ReadsSlow
+	}
+	if len(problems) == 0 || slices.ContainsFunc(problems, isOther) {
+		return 90 * time.Second
+	}
+	return 5*time.Minute + 90*time.Second
 }
 
 // mustHaveOnlyItsShards waits until the disk of the victim has no data of shards that are elsewhere.

@@ -148,6 +148,11 @@ func TestSlowNodeLeadsWhenItIsNeeded(t *testing.T) {
 	if leaders := leadersSeenBy(t, c, 1); !leaders[c.peers[0].Node] {
 		t.Errorf("the leaders are %v", leaders)
 	}
+	c.Net.SetLimp(c.Address(0), faultnet.Limp{})
+	err := c.node(1).Undrain(t.Context(), c.peers[0].Node)
+	if time.Sleep(3 * time.Second); err != nil || slowAlert(t, c, 0) != "" {
+		t.Errorf("the alert outlasts the repair and Undrain: %v", err)
+	}
 }
 
 // TestSlowNodeByItsDisk has real time, for the reason of TestStalledDisk.

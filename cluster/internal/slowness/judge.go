@@ -1,8 +1,6 @@
 package slowness
 
-import (
-	"time"
-)
+import "time"
 
 const (
 	// lateAnswer is above the round trips that a cluster is made for, and below the 200 ms that a lost packet costs.
@@ -61,7 +59,7 @@ type round struct {
 	overdue time.Duration // at its beginning
 }
 
-// judge decides from rounds whether a node is slow. It is pure.
+// judge decides from rounds whether a node is slow. It has no clock, disk or network.
 type judge struct {
 	links        map[string]link // to the peers of the last round
 	disk, pauses history

@@ -42,11 +42,18 @@ type Config struct {
 // Monitor compares a node with its peers. The zero Monitor is that of a sound node. It is safe for concurrent use.
 type Monitor struct {
 	yields atomic.Bool
+	reset  atomic.Bool           // the next round begins anew
 	score  atomic.Pointer[score] // nil before the first round
 }
 
 // Yields reports whether the node should leave leadership to others.
 func (m *Monitor) Yields() bool { return m.yields.Load() }
+
+// Reset forgets all rounds, as after a repair. A node that is still slow finds that out again.
+func (m *Monitor) Reset() {
+	m.reset.Store(true)
+	m.yields.Store(false)
+}
 
 // Answer returns the answer to the probe of a peer.
 func (m *Monitor) Answer() []byte {
@@ -76,6 +83,9 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 		r := round{probes: cfg.probeNeighbours(ctx, up), at: time.Now(), overdue: overdue}
 		if now := cfg.Syncs(); now.Count > before.Count {
 			r.sync, before = (now.Sum-before.Sum)/time.Duration(now.Count-before.Count), now
+		}
+		if m.reset.Swap(false) {
+			j = judge{}
 		}
 		j.observe(r)
 		m.score.Store(new(j.score))
