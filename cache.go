@@ -86,6 +86,9 @@ func (c *Cache) Ready(ctx context.Context) error {
 // [ErrClosed], and so do calls that come later. In a cluster, a write that finds no
 // majority within two seconds ends with [ErrIndeterminate]. Calling Close again is
 // fine and returns the first result.
+//
+// Once an operation of the data directory has hung for a minute, Close gives [ErrUnavailable] and goes on in the
+// background. The process may end then, which is like a crash.
 func (c *Cache) Close() error { return c.node.Close() }
 
 // Done returns a channel that is closed when this node can no longer serve:

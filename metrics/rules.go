@@ -16,6 +16,7 @@ func Rules() map[string]string {
 		"copies_slow":         "CopiesSlow",
 		"data_damaged":        "DataDamaged",
 		"disk_filling":        "DiskFullIn4h",
+		"disk_hangs":          "DiskHangs",
 		"disk_space":          "DiskFull",
 		"errors":              "Errors",
 		"hot_key":             "HotKey",

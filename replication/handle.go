@@ -34,6 +34,9 @@ func (h *Host) HandleRequest(ctx context.Context, request []byte) ([]byte, error
 		if err := h.Err(); err != nil {
 			return nil, fmt.Errorf("%w: this node has failed: %v", base.ErrUnavailable, err)
 		}
+		if h.Withdrawn.Load() {
+			return nil, fmt.Errorf("%w: the disk of this node hangs", base.ErrUnavailable)
+		}
 		if h.retiring.Load() {
 			return nil, fmt.Errorf("%w: this node is about to stop", base.ErrUnavailable)
 		}

@@ -61,6 +61,7 @@ type Host struct {
 	workers         sync.WaitGroup
 	handlers        inflight.Tasks // calls of HandleRequest and HandleStream
 	retiring        atomic.Bool
+	raftBytes       atomic.Int64 // as DiskBytes has last found them
 }
 
 // OpenSolo opens every shard of a store for a node without peers.

@@ -95,6 +95,40 @@ func (h *Host) NodeStatus(ctx context.Context) []ReplicaStatus {
 	return slices.DeleteFunc(found, func(s ReplicaStatus) bool { return s.Replica == 0 })
 }
 
+// LedStatus is NodeStatus for the replicas that take themselves for leaders. No majority confirms that, so the call
+// also works while they apply nothing. Of the members it has the voters only.
+func (h *Host) LedStatus() (led []ReplicaStatus) {
+	for _, g := range h.raft.allGroups() {
+		r := g.Replica.Load()
+		if term, leads := g.LeaderTerm(); leads && r != nil {
+			led = append(led, ReplicaStatus{
+				Group: g.ID, Replica: r.ID, Applied: r.Group.Index(), Leader: r.ID, LeaderNode: h.raft.reads.Name, Term: term,
+				Voters: h.raft.engine.KnownVoters(g.ID),
+			})
+		}
+	}
+	return led
+}
+
+// HandOver is TransferLeader for a group that this node leads. It never asks another node, which may lead by now.
+func (h *Host) HandOver(ctx context.Context, group base.GroupID, replica uint64) error {
+	_, err := h.HandleRequest(ctx, (&transport.Request{Kind: transport.TransferLeader, Group: group, Member: replica}).Append(nil))
+	return err
+}
+
+// Withdraw says whether other nodes serve all reads in the place of this node's replicas. A replica that catches up during
+// the call is left for the next call.
+func (h *Host) Withdraw(on bool) {
+	if h.Withdrawn.Store(on); !on {
+		return
+	}
+	for _, g := range h.raft.allGroups() {
+		if r := g.Readable(); r != nil {
+			g.MarkBehind(r)
+		}
+	}
+}
+
 // maxParallelStatus is how many replicas are described at a time: each that leads takes a round
 // trip.
 const maxParallelStatus = 32

@@ -113,7 +113,7 @@ func (l *raftLog) proposeTo(ctx context.Context, g *groupLog, txn *logentry.Txn)
 	if err != nil {
 		return err
 	}
-	if r := g.Replica.Load(); r != nil && l.leads(g) {
+	if r := g.Replica.Load(); r != nil && l.leads(g) && !l.reads.Reader.Withdrawn.Load() {
 		l.prefetch(r, txn) // here only this caller waits for the disk
 	}
 	if !g.submit(p) {

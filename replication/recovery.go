@@ -59,13 +59,13 @@ func Reshard(ctx context.Context, from *storage.Store, to storage.Config, finish
 type Snapshot = recovery.Snapshot
 
 // Snapshot returns a state of all shards that has everything that was acknowledged anywhere before
-// the call. nodes are all that may serve. Writes wait for some milliseconds. The caller has to close
-// it.
-func (h *Host) Snapshot(ctx context.Context, nodes []string) (*Snapshot, error) {
+// the call. nodes are all that may serve, bystanders those of them whose disks are not to be used. Writes wait for some
+// milliseconds. The caller has to close the snapshot.
+func (h *Host) Snapshot(ctx context.Context, nodes []string, bystanders ...string) (*Snapshot, error) {
 	if err := h.Barrier(ctx); err != nil { // waits until all groups have leaders
 		return nil, err
 	}
-	return recovery.TakeSnapshot(ctx, h.raft.cfg.Router, nodes, len(h.Shards))
+	return recovery.TakeSnapshot(ctx, h.raft.cfg.Router, nodes, len(h.Shards), bystanders...)
 }
 
 // replicas implements recovery.Replicas.

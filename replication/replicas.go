@@ -116,10 +116,10 @@ func (h *Host) ShardBytes() int64 {
 // that are being sent or received.
 func (h *Host) DiskBytes() int64 {
 	bytes := h.Store.Stats().DiskBytes
-	if h.raft != nil {
-		bytes += h.raft.engine.DiskBytes()
+	if _, hangs := h.Store.Watchdog().Look(); h.raft != nil && !hangs { // metrics and reports have to tell of the hang
+		h.raftBytes.Store(h.raft.engine.DiskBytes())
 	}
-	return bytes
+	return bytes + h.raftBytes.Load()
 }
 
 // Writable returns why the disk of this node takes no writes, nil if it does.

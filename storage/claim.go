@@ -36,6 +36,8 @@ func Claim(cfg Config) (*Directory, error) {
 	if err := diskio.SyncFound(cfg.FS, dir, cfg.FS.PathJoin(dir, filesDir)); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
+	cfg.watchdog = new(diskio.Watchdog)
+	cfg.FS = cfg.watchdog.FS(cfg.FS)
 	d := &Directory{lock: lock, ballast: newBallast(cfg)}
 	if err := d.ballast.Relieve(func() error { d.cfg = cfg; return d.cfg.encrypt() }); err != nil {
 		return nil, errors.Join(err, lock.Close())
@@ -68,7 +70,7 @@ func (d *Directory) Open(cfg Config) (*Store, error) {
 	err := cfg.validate()
 	if err == nil {
 		cfg = cfg.withDefaults()
-		cfg.Dir, cfg.FS, cfg.keys = d.cfg.Dir, d.cfg.FS, d.cfg.keys
+		cfg.Dir, cfg.FS, cfg.keys, cfg.watchdog = d.cfg.Dir, d.cfg.FS, d.cfg.keys, d.cfg.watchdog
 		var s *Store
 		if s, err = open(cfg, d.lock, d.ballast); err == nil {
 			return s, nil

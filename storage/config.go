@@ -8,6 +8,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/internal/diskio"
 )
 
 // FormatVersion is the version of everything this package writes into a data
@@ -142,8 +143,9 @@ type Config struct {
 	// goroutine of the store. It must not call Close.
 	OnFence func(error)
 
-	inMemory bool          // Dir was ""
-	keys     *cryptfs.Keys // of an encrypted directory; FS uses them
+	inMemory bool             // Dir was ""
+	keys     *cryptfs.Keys    // of an encrypted directory; FS uses them
+	watchdog *diskio.Watchdog // sees the operations of FS; nil unless the directory was claimed
 }
 
 // withDefaults returns the config with every zero field filled in.

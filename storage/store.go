@@ -368,6 +368,9 @@ func (s *Store) Stats() base.StorageStats {
 // Syncs returns how long the syncs of the store take.
 func (s *Store) Syncs() *diskio.Syncs { return s.fs.Syncs() }
 
+// Watchdog returns the watchdog of the whole data directory.
+func (s *Store) Watchdog() *diskio.Watchdog { return s.cfg.watchdog }
+
 // Relieve frees some of the space that the store holds for times when others have filled the disk, and
 // reports whether there was any. It is for what cannot wait, such as votes.
 func (s *Store) Relieve() bool { return s.ballast.GiveUp() }

@@ -70,6 +70,13 @@ groups:
         annotations:
           summary: 'Writes on {{ $labels.node }} wait for its disk'
           description: 'Look at the disk and at what else uses it.'
+      - alert: DiskHangs
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="disk_hangs"}) == 1'
+        for: 1m
+        labels: {severity: page, cache_alert: disk_hangs}
+        annotations:
+          summary: 'The disk of {{ $labels.node }} hangs'
+          description: 'Look at the disk, and at the log of the kernel. The node recovers by itself once the disk answers.'
       - alert: ApplyBusy
         expr: 'max by (job, node, subject) (cache_alert_active{alert="apply_busy"}) == 1'
         labels: {severity: ticket, cache_alert: apply_busy}

@@ -16,6 +16,7 @@ const (
 	ReadsSlow      = "reads_slow:"
 	WritesSlow     = "writes_slow:"
 	SlowDisk       = "slow_disk"
+	DiskHangs      = "disk_hangs"
 	HotKey         = "hot_key"
 	UnusualLatency = "unusual_latency:"
 	UnusualRate    = "unusual_rate:"

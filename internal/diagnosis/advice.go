@@ -8,6 +8,7 @@ type advice struct{ name, do string }
 func all() []advice {
 	return []advice{
 		{"storage_failed", "replace the disk, and start the node with an empty directory: it gets its copies from the others. A node by itself: restore a backup"},
+		{diskHangs, "look at the disk, and at the log of the kernel; the node recovers by itself once the disk answers. If the disk is lost: stop the node, and cachectl remove"},
 		{noLeader, ""},
 		{noMajority, "start the nodes again that do not answer"},
 		{"not_a_member", "the message says why; to have the node back, start it with an empty directory"},

@@ -28,6 +28,7 @@ const (
 	copiesSlow      = "copies_slow"
 	noMajority      = "no_majority"
 	slowDisk        = "slow_disk"
+	diskHangs       = "disk_hangs"
 	hotKey          = "hot_key"
 	notServing      = "not_serving"
 	regroupWaits    = "regroup_waits"
@@ -62,6 +63,7 @@ func Of(v View) base.Diagnosis {
 	d.disks()
 	d.hot()
 	d.rest()
+	d.dropSymptomsOfHangs()
 	slices.SortStableFunc(d.problems, func(a, b base.Problem) int {
 		return cmp.Or(cmp.Compare(rank(a.Name), rank(b.Name)), cmp.Compare(a.Node, b.Node))
 	})
@@ -87,6 +89,13 @@ func (d *doctor) add(node, name, do, format string, args ...any) {
 // has reports whether a node has a problem of that name.
 func (d *doctor) has(node, name string) bool {
 	return slices.ContainsFunc(d.problems, func(p base.Problem) bool { return p.Node == node && p.Name == name })
+}
+
+// dropSymptomsOfHangs removes the problems whose advice is wrong for a node whose disk hangs.
+func (d *doctor) dropSymptomsOfHangs() {
+	d.problems = slices.DeleteFunc(slices.Clone(d.problems), func(p base.Problem) bool {
+		return (p.Name == nodeSilent || p.Name == slowDisk) && d.has(p.Node, diskHangs)
+	})
 }
 
 // nodes finds those that do not answer.

@@ -7,13 +7,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/distributedcache/cache/internal/testkit"
 	"github.com/distributedcache/cache/internal/testkit/faultnet"
 )
 
 // accident lets something happen that no check has allowed, and ends it. The cluster need not serve meanwhile.
 func (o *operator) accident() {
 	m, lasts := o.pick(up), 2*o.aWhile()
-	switch o.rng.IntN(8) {
+	switch o.rng.IntN(9) {
 	case 0:
 		o.blackOut(lasts, slices.DeleteFunc(o.all(), down)...)
 	case 1:
@@ -48,9 +49,24 @@ func (o *operator) accident() {
 		o.net.SetLimp(m.ip, limp)
 		time.Sleep(lasts)
 		o.net.SetLimp(m.ip, faultnet.Limp{})
+	case 8:
+		o.hang(m, patience+lasts)
 	}
 	o.net.Heal()
 	time.Sleep(settleTime)
+}
+
+// hang lets a disk hang for a while. If CanStop can do without its node, the others have to serve.
+func (o *operator) hang(m *machine, lasts time.Duration) {
+	kind, spare := testkit.SomeHang(o.rng), m != o.victim && o.canStop(m)
+	o.note("the disk of %s hangs for %v: %s", m.name, lasts, kind)
+	m.hang.Begin(kind, o.rng)
+	if time.Sleep(lasts); spare {
+		o.do("a write to all shards", batchCall(o.world).run)
+		o.restoreDrill()
+	}
+	m.hang.End()
+	time.Sleep(settleTime) // the node waits for a relapse
 }
 
 // blackOut takes the power from machines for a while.

@@ -55,6 +55,7 @@ var mishaps = map[string]mishap{
 	"deafen-other":  {func(w *world) { w.block(w.all(), w.anyOther()) }, bearable},
 	"mute-other":    {func(w *world) { w.block([]*machine{w.anyOther()}, w.all()...) }, bearable},
 	"fill-other":    {func(w *world) { w.anyOther().full.Store(true) }, bearable},
+	"hang-other":    {hangOther, bearable},
 	"restart-other": {restartOther, bearable},
 	"join":          {func(w *world) { w.addNode(w.victim.name) }, routine},
 	"regroup":       {order(func(ctx context.Context, w *world, m *machine) error { return m.Regroup(ctx, w.shards) }), routine},
@@ -78,6 +79,13 @@ func keepOneCopy(ctx context.Context, _ *world, m *machine) error {
 	time.Sleep(patience / 3)
 	_, raising := m.ChangeSettings(ctx, base.ClusterSettings{ReplicationFactor: 3})
 	return errors.Join(lowering, raising)
+}
+
+func hangOther(w *world) {
+	m, kind := w.anyOther(), testkit.SomeHang(w.rng)
+	w.t.Logf("the disk of %s hangs: %s", m.name, kind)
+	m.hang.Begin(kind, w.rng)
+	time.Sleep(patience) // until the node has withdrawn
 }
 
 func restartOther(w *world) {
@@ -252,6 +260,7 @@ func (w *world) meet(c call, m mishap, after time.Duration) (err error) {
 func (w *world) heal() {
 	w.net.Heal()
 	for _, m := range w.all() {
+		m.hang.End()
 		if m.full.Store(false); m.Node == nil {
 			w.insist("restart", func(ctx context.Context) error { return w.open(ctx, m) })
 		}

@@ -60,7 +60,8 @@ type machine struct {
 	clustered  bool
 	peers      []string
 	endpoint   *faultnet.Endpoint
-	full       atomic.Bool  // see fillingFS
+	full       atomic.Bool // see fillingFS
+	hang       testkit.Hang
 	skew       atomic.Int64 // of the clock, in nanoseconds; only in TestOperator
 	dark       atomic.Bool  // the node has lost power, and is being closed
 
@@ -146,6 +147,7 @@ func (w *world) open(ctx context.Context, m *machine) (err error) {
 	if w.tune != nil {
 		w.tune(m, &cfg)
 	}
+	cfg.Storage.FS = testkit.Faulty(cfg.Storage.FS, &m.hang)
 	if m.Node, err = node.Open(ctx, cfg); err != nil {
 		_ = m.endpoint.Close()
 	}
@@ -155,6 +157,7 @@ func (w *world) open(ctx context.Context, m *machine) (err error) {
 
 // stop closes the node of a machine, if it runs.
 func (w *world) stop(m *machine) {
+	m.hang.End()
 	if m.Node == nil {
 		return
 	}

@@ -62,7 +62,8 @@ type ClusterConfig struct {
 type member struct {
 	disk     testkit.CrashFS
 	offset   atomic.Int64 // of its clock
-	later    bool         // it joins the others
+	hang     testkit.Hang
+	later    bool // it joins the others
 	instance atomic.Pointer[instance]
 	trap     atomic.Pointer[trap]
 	ghosts   sync.WaitGroup // instances that have lost power and still end
@@ -158,7 +159,7 @@ func (c *Cluster) open(ctx context.Context, i int) error {
 	if cfg.Audit != nil { // which is on a real disk, that keeps what a ghost writes
 		m.ghosts.Wait()
 	}
-	cfg.Storage.FS = beforeSyncs(cfg.Storage.FS, func() {
+	cfg.Storage.FS = beforeSyncs(testkit.Faulty(cfg.Storage.FS, &m.hang), func() {
 		if trap := m.trap.Load(); trap != nil && trap.syncs.Add(-1) == 0 {
 			trap.spring()
 		}

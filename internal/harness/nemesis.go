@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/testkit"
 	"github.com/distributedcache/cache/internal/testkit/faultnet"
 )
 
@@ -65,6 +66,12 @@ func (n *Nemesis) faults() []fault {
 			at := c.Address(some())
 			c.Net.SetLimp(at, faultnet.SomeLimp(n.Rand))
 			return func() { c.Net.SetLimp(at, faultnet.Limp{}) }
+		}},
+		{"disk hangs", func() func() {
+			hang := &c.members[some()].hang
+			hang.Begin(testkit.SomeHang(n.Rand), n.Rand)
+			time.Sleep(min(n.Longest, 10*time.Second)) // after which the node withdraws
+			return hang.End
 		}},
 		{"restart a node", func() func() { i := some(); c.Stop(i); return restart(i) }},
 		{"crash a node", func() func() { i := some(); c.Crash(n.Rand, 50*n.Rand.IntN(3), i); return restart(i) }},

@@ -136,6 +136,8 @@ func (n *Node) health(ctx context.Context) base.Health {
 	} else if waits := time.Duration(n.diskWaits.Load()); waits >= diskHangs {
 		h.Writes = false
 		h.Problems = append(h.Problems, fmt.Sprintf("the disk has not answered for %v", waits.Round(time.Second)))
+	} else if hang, hangs := n.store.Watchdog().Look(); hang.Lost() || hangs && n.host.Withdrawn.Load() {
+		h.Writes = false // the alert says why
 	}
 	if n.audit != nil && n.cfg.Audit.Strict && n.audit.Err() != nil { // the alert says why
 		h.Reads, h.Writes = false, false

@@ -206,33 +206,37 @@ const leaveTimeout = 12 * time.Second
 // idempotent; every call returns after the node is closed, with the same error.
 func (n *Node) Close() error {
 	return n.life.close(func() error {
-		n.stopWatch()
-		n.workers.Wait()
-		n.leaveOutside()
-		n.unregister()
-		if n.member != nil {
-			hurry := time.AfterFunc(leaveTimeout, n.store.StopWaiting)
-			n.member.cluster.Close()
-			hurry.Stop()
-		}
-		n.clearAlerts()
-		n.happened(eventNode, "", "stopped")
-		n.saveEvents()
-		n.rules.ClosePolicy()
-		n.store.StopWaiting()
-		n.host.Close()
-		err := n.store.Close()
-		if n.audit != nil {
-			n.audit.Close()
-		}
-		if n.member != nil {
-			n.member.close()
-		}
-		if err != nil {
+		if err := n.store.Watchdog().UnlessLost(n.shut); err != nil {
 			return n.fail("close", base.Key{}, -1, err)
 		}
 		return nil
 	})
+}
+
+func (n *Node) shut() error {
+	n.stopWatch()
+	n.workers.Wait()
+	n.leaveOutside()
+	n.unregister()
+	if n.member != nil {
+		hurry := time.AfterFunc(leaveTimeout, n.store.StopWaiting)
+		n.member.cluster.Close()
+		hurry.Stop()
+	}
+	n.clearAlerts()
+	n.happened(eventNode, "", "stopped")
+	n.saveEvents()
+	n.rules.ClosePolicy()
+	n.store.StopWaiting()
+	n.host.Close()
+	err := n.store.Close()
+	if n.audit != nil {
+		n.audit.Close()
+	}
+	if n.member != nil {
+		n.member.close()
+	}
+	return err
 }
 
 // outsideTimeout bounds how long Close waits for disks and services of others.

@@ -76,6 +76,8 @@ func (n *Node) look() {
 	if n.lookFenced() {
 		return
 	}
+	hang, hangs := n.store.Watchdog().Look()
+	n.alert(alerting.DiskHangs, hang.String(), hangs)
 	switch path := n.store.DamagedFile(); path {
 	case "":
 		n.metrics.Clear(alertDamaged)

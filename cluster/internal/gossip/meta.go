@@ -11,6 +11,7 @@ type Meta struct {
 	CatalogEpoch uint64 // the newest that the node knows of
 	Draining     bool   // it refuses to lead shards
 	Full         bool   // its disk takes no writes
+	Withdrawn    bool   // its disk hangs, and other nodes lead all shards
 	Calls        uint16 // how many calls its callers make, see CallMeter
 	// Lacking is how many shards lack working copies, as the node that leads the catalog has counted them; 0 from
 	// others. Larger numbers than maxLacking travel as that.
@@ -44,9 +45,10 @@ const (
 	lackingMark = 1 << 15
 	maxLacking  = lackingMark - 1
 
-	flagDraining = 1 << 1
-	flagFull     = 1 << 2
-	knownFlags   = flagDraining | flagFull
+	flagWithdrawn = 1 << 0 // the release 2142add accepts this bit, and neither sets nor reads it
+	flagDraining  = 1 << 1
+	flagFull      = 1 << 2
+	knownFlags    = flagWithdrawn | flagDraining | flagFull
 )
 
 // clusterHash stands for a cluster id in an announcement.
@@ -57,6 +59,9 @@ func (a *announcement) append(buf []byte) []byte {
 	flags := byte(0)
 	if a.Draining {
 		flags |= flagDraining
+	}
+	if a.Withdrawn {
+		flags |= flagWithdrawn
 	}
 	if a.Full {
 		flags |= flagFull
@@ -84,7 +89,7 @@ func decodeAnnouncement(buf []byte) (a announcement, err error) {
 	a.protocolMin, a.protocolMax = uint16(protocol>>16), uint16(protocol)
 	a.CatalogEpoch = r.Uint64()
 	flags := r.Byte()
-	a.Draining, a.Full = flags&flagDraining != 0, flags&flagFull != 0
+	a.Draining, a.Full, a.Withdrawn = flags&flagDraining != 0, flags&flagFull != 0, flags&flagWithdrawn != 0
 	counts := r.Uint32()
 	a.Calls = uint16(counts >> 16)
 	if counts&lackingMark != 0 {

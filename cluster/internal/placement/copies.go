@@ -136,7 +136,7 @@ func (v *View) WithoutNodes(state *catalog.State) (count int) {
 	for _, rec := range state.Groups() {
 		working := 0
 		for _, r := range rec.Replicas {
-			if v.Alive[r.Node] && !state.Lost(r) {
+			if !v.Down(r.Node) && !state.Lost(r) {
 				working++
 			}
 		}

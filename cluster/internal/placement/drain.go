@@ -32,6 +32,8 @@ func DrainWaits(o *Observation, p *Plan, node string) string {
 	var causes []string
 	for _, id := range MemberIDs(o.State) {
 		switch {
+		case o.View.Withdrawn[id]:
+			causes = append(causes, fmt.Sprintf("the disk of node %s hangs, repair it", id))
 		case !o.Answered(id):
 			causes = append(causes, fmt.Sprintf("node %s does not answer, start it again", id))
 		case id != node && o.View.Full[id]:

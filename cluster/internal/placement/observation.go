@@ -59,8 +59,17 @@ func LeadersOf(answers map[string][]replication.ReplicaStatus) map[base.GroupID]
 // Answered reports whether a node has answered.
 func (o *Observation) Answered(node string) bool { _, found := o.Answers[node]; return found }
 
-// Down reports whether a node does not answer and is not alive by gossip.
-func (o *Observation) Down(node string) bool { return !o.Answered(node) && !o.View.Alive[node] }
+// Down reports whether a node does not answer and is down by gossip.
+func (o *Observation) Down(node string) bool { return !o.Answered(node) && o.View.Down(node) }
+
+// AllLed reports whether the nodes that have answered lead all groups of which a node has a replica.
+func (o *Observation) AllLed(node string) bool {
+	leaders := LeadersOf(o.Answers)
+	return o.State.Founded() && !slices.ContainsFunc(o.State.Groups(), func(g catalog.GroupRecord) bool {
+		_, has := g.On(node)
+		return has && g.State == catalog.GroupServing && leaders[g.Group].Node == ""
+	})
+}
 
 // Nodes returns the nodes as the planner sees them, given how long they have been down.
 func (o *Observation) Nodes(d *FailureDetector, grace time.Duration) []shard.Node {

@@ -185,6 +185,11 @@ func (n *Node) Voters(ctx context.Context, id base.GroupID) ([]transport.Member,
 	return n.members(now.Nodes), nil
 }
 
+// KnownVoters returns the voters of a group as far as this node's replica knows. It asks neither them nor the disk.
+func (n *Node) KnownVoters(id base.GroupID) []transport.Member {
+	return n.members(n.shardInfo(id).Replicas)
+}
+
 // NoLaterVote reports whether a replica on this node has not voted in a later term.
 func (n *Node) NoLaterVote(id base.GroupID, replica, term uint64) bool {
 	newest, known := n.logs.Term(RaftID(id), replica)

@@ -218,7 +218,7 @@ func (g *Group) CatchUp() {
 		if r == nil || r.Current {
 			return
 		}
-		if g.ReadIndex(r) == nil && g.SetCurrent(r, true) != nil {
+		if !n.Reader.Withdrawn.Load() && g.ReadIndex(r) == nil && g.SetCurrent(r, true) != nil {
 			return
 		}
 		g.Pause()

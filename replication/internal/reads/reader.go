@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -48,6 +49,8 @@ type Reader struct {
 	Near      *NearCache // nil without peers
 	// Rearranged is notified after a shard has got another group, or another replica on this node.
 	Rearranged base.Notifier
+	// Withdrawn says that the disk hangs: a replica that is not current stays so, and serves no stale reads either.
+	Withdrawn atomic.Bool
 }
 
 // Shard returns a shard, the catalog included.
@@ -85,7 +88,7 @@ func (r *Reader) ShardsIn(rng base.Range) []base.ShardID {
 func (r *Reader) readable(id base.ShardID, ro base.ReadOptions) *Replica {
 	s := r.Shard(id)
 	replica := s.Replica()
-	if replica == nil || replica.Current || ro.Stale && s.Staleness() <= ro.MaxStale {
+	if replica == nil || replica.Current || ro.Stale && !r.Withdrawn.Load() && s.Staleness() <= ro.MaxStale {
 		return replica
 	}
 	return nil

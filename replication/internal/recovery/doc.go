@@ -30,6 +30,10 @@
 // nodes know it, does not take part. A node that is left out may still hear from leaders. So the snapshot is repeated if a leader
 // has sent that node a commit index beyond the leader's own part; a node that stays silent is sent no new one.
 //
+// A node whose disk hangs can neither finish the entries that it applies nor be read. It is a bystander: it takes on no further
+// entries from before the leaders are found until all others have paused. The entries that it may show meanwhile were committed
+// before, so the leaders have applied them.
+//
 // A replica that installs a raft snapshot while it is paused shows nothing that is missing here: the
 // leader had applied as much before it paused itself.
 //

@@ -9,6 +9,7 @@ type gate struct {
 	changed *sync.Cond
 	inside  int  // goroutines that apply entries
 	closed  bool // the node is paused, or about to be
+	bars    int  // calls of bar without their unbar
 }
 
 func newGate() *gate {
@@ -21,7 +22,7 @@ func newGate() *gate {
 func (g *gate) Lock() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for g.closed {
+	for g.closed || g.bars > 0 {
 		g.changed.Wait()
 	}
 	g.inside++
@@ -55,5 +56,19 @@ func (g *gate) open() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.closed = false
+	g.changed.Broadcast()
+}
+
+// bar lets no goroutine in until unbar. Unlike close it does not wait for those inside, which may hang in the disk.
+func (g *gate) bar() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.bars++
+}
+
+func (g *gate) unbar() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.bars--
 	g.changed.Broadcast()
 }

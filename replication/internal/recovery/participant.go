@@ -46,8 +46,9 @@ type Participant struct {
 	store    *storage.Store
 	replicas Replicas
 	applying *gate      // closed while the node is paused
-	mu       sync.Mutex // protects parts and closed
+	mu       sync.Mutex // protects parts, standing and closed
 	parts    map[base.RequestID]*part
+	standing map[base.RequestID]*time.Timer // the snapshots of which this node is a bystander, with their limits
 	closed   bool
 
 	lease      time.Duration
@@ -71,6 +72,7 @@ type part struct {
 // NewParticipant returns the Participant of a node.
 func NewParticipant(store *storage.Store, replicas Replicas) *Participant {
 	p := &Participant{store: store, replicas: replicas, applying: newGate(), parts: map[base.RequestID]*part{}, lease: partLease}
+	p.standing = map[base.RequestID]*time.Timer{}
 	p.background, p.cancel = context.WithCancel(context.Background())
 	return p
 }
@@ -80,11 +82,15 @@ func (p *Participant) Applying() sync.Locker { return p.applying }
 
 // HandleRequest serves a request of TakeSnapshot.
 func (p *Participant) HandleRequest(ctx context.Context, q *transport.Request) ([]byte, error) {
-	switch q.Kind {
-	case transport.SnapshotPause:
+	switch bystander := string(q.Bytes) == standByMark; {
+	case q.Kind == transport.SnapshotPause && bystander:
+		return nil, p.standBy(q.ID)
+	case q.Kind == transport.SnapshotResume && bystander:
+		return p.resumeBystander(q.ID)
+	case q.Kind == transport.SnapshotPause:
 		roundTrip := min(wire.NewReader(q.Bytes).Uint64(), uint64(maxRoundTrip)) // 0 from the release 2142add
 		return nil, p.Pause(ctx, q.ID, pauseLimit+time.Duration(roundTrip))
-	case transport.SnapshotResume:
+	case q.Kind == transport.SnapshotResume:
 		states, err := p.Resume(q.ID)
 		if err == nil && len(q.Bytes) > 0 { // the release 2142add names no nodes
 			err = p.checkOutsiders(q.ID, states, q.Bytes)
@@ -103,6 +109,14 @@ func (p *Participant) HandleRequest(ctx context.Context, q *transport.Request) (
 // had its address before.
 var errPausedBefore = fmt.Errorf("%w: this node has paused for this snapshot before", base.ErrUnavailable)
 
+func errTooManyParts() error {
+	return fmt.Errorf("%w: %d backups are being made", base.ErrOverloaded, maxParts)
+}
+
+func errWentOn() error {
+	return fmt.Errorf("%w: the node has waited too long for a slow node, and has gone on; look at the alerts", base.ErrUnavailable)
+}
+
 // Pause stops applying entries, and takes this node's part of a snapshot. Resume, or the limit, ends
 // that. Nothing happens if ctx ends first, because the coordinator has given up by then.
 func (p *Participant) Pause(ctx context.Context, id base.RequestID, limit time.Duration) error {
@@ -114,7 +128,7 @@ func (p *Participant) Pause(ctx context.Context, id base.RequestID, limit time.D
 	case known:
 		return errPausedBefore
 	case full:
-		return fmt.Errorf("%w: %d backups are being made", base.ErrOverloaded, maxParts)
+		return errTooManyParts()
 	}
 	p.applying.close()
 	if ctx.Err() != nil {
@@ -182,7 +196,7 @@ func (p *Participant) Resume(id base.RequestID) ([]transport.ShardState, error) 
 	defer p.leave(part)
 	part.resumeTimer.Stop()
 	if !p.resume(part) {
-		return nil, fmt.Errorf("%w: the node has waited too long for a slow node, and has gone on; look at the alerts", base.ErrUnavailable)
+		return nil, errWentOn()
 	}
 	var states []transport.ShardState
 	byGroup := map[base.GroupID][]base.ShardID{} // a position takes a scan, and a group may have a thousand shards
@@ -287,6 +301,7 @@ func (p *Participant) Export(ctx context.Context, id base.RequestID, shard base.
 func (p *Participant) Release(id base.RequestID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.endStandBy(id)
 	if part := p.parts[id]; part != nil {
 		p.drop(id, part)
 	}
@@ -309,6 +324,9 @@ func (p *Participant) Close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.closed = true
+	for id := range p.standing {
+		p.endStandBy(id)
+	}
 	for id, part := range p.parts {
 		p.drop(id, part)
 	}

@@ -34,30 +34,34 @@ const (
 // Snapshot is a consistent snapshot of all shards of a cluster. The nodes keep their parts until it is
 // closed, or the node that has created it does not renew their leases.
 type Snapshot struct {
-	router    transport.Router // to the Participants of the nodes
-	id        base.RequestID
-	nodes     []string
-	roundTrip time.Duration // to the slowest of them
-	sources   [][]string    // for each shard the nodes whose replicas had applied the most
-	clock     base.Version  // the newest version that any shard has given out
-	silent    sync.Map      // of the nodes that have let a stream wait for exportSilence
+	router     transport.Router // to the Participants of the nodes
+	id         base.RequestID
+	bystanders []string      // pause without a part
+	nodes      []string      // with a part
+	roundTrip  time.Duration // to the slowest of them
+	sources    [][]string    // for each shard the nodes whose replicas had applied the most
+	clock      base.Version  // the newest version that any shard has given out
+	silent     sync.Map      // of the nodes that have let a stream wait for exportSilence
 
 	stop     context.CancelFunc // ends the goroutine in renewing
 	renewing sync.WaitGroup
 }
 
 // TakeSnapshot takes a snapshot of so many shards, which has everything that was acknowledged before the
-// call. nodes must be all that may serve; of equal replicas the one on the earlier node is read.
-func TakeSnapshot(ctx context.Context, router transport.Router, nodes []string, shards int) (*Snapshot, error) {
+// call. nodes must be all that may serve; of equal replicas the one on the earlier node is read. bystanders are those
+// of the nodes whose disks are not to be used.
+func TakeSnapshot(ctx context.Context, router transport.Router, nodes []string, shards int, bystanders ...string) (*Snapshot, error) {
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return slices.Contains(bystanders, node) })
 	pause, began := 10*time.Millisecond, time.Now()
 	for attempt := 1; ; attempt++ {
-		c := &Snapshot{router: router, id: base.NewRequestID(), nodes: nodes, stop: func() {}}
+		c := &Snapshot{router: router, id: base.NewRequestID(), nodes: nodes, bystanders: bystanders, stop: func() {}}
 		err := c.take(ctx, shards)
 		if err == nil {
 			c.renewLeases(renewInterval)
 			return c, nil
 		}
 		c.Close()
+		_, _ = c.callBystanders(ctx, transport.SnapshotRelease) // else they go on after their limit
 		if attempt >= attempts && time.Since(began) > electionTime || ctx.Err() != nil || !errors.Is(err, base.ErrUnavailable) {
 			return nil, err
 		}
@@ -76,10 +80,11 @@ type leader struct {
 	term uint64
 }
 
-// take pauses all nodes, resumes them, and chooses the replicas of each shard that count. A shard without
-// one whose node has led its group since before the pause may lack what was acknowledged: the store of a
-// node that starts again is older, and the other replicas learn only later what is committed.
+// take pauses all nodes, resumes them, and chooses the replicas of each shard that count.
 func (c *Snapshot) take(ctx context.Context, shards int) error {
+	if _, err := c.callBystanders(ctx, transport.SnapshotPause); err != nil {
+		return fmt.Errorf("pause the shards: %w", err)
+	}
 	leaders, err := c.findLeaders(ctx)
 	if err != nil {
 		return err
@@ -88,9 +93,19 @@ func (c *Snapshot) take(ctx context.Context, shards int) error {
 		return fmt.Errorf("pause the shards: %w", err)
 	}
 	answers, err := c.callAll(ctx, transport.SnapshotResume)
+	if err == nil {
+		err = c.resumeBystanders(ctx, leaders)
+	}
 	if err != nil {
 		return fmt.Errorf("resume the shards: %w", err)
 	}
+	return c.choose(answers, leaders, shards)
+}
+
+// choose finds the replicas that count in the answers to the resume. A shard without
+// one whose node has led its group since before the pause may lack what was acknowledged: the store of a
+// node that starts again is older, and the other replicas learn only later what is committed.
+func (c *Snapshot) choose(answers [][]byte, leaders map[base.GroupID]leader, shards int) error {
 	c.sources = make([][]string, shards)
 	newest, complete := make([]transport.ShardState, shards), map[shardOfGroup]bool{}
 	for i, answer := range answers {
@@ -124,10 +139,14 @@ func (c *Snapshot) take(ctx context.Context, shards int) error {
 			return fmt.Errorf("%w: no node has shard %d", base.ErrUnavailable, shard)
 		}
 		if group := newest[shard].Group; !complete[shardOfGroup{base.ShardID(shard), group}] {
-			return fmt.Errorf("%w: the leader of group %d changes", base.ErrUnavailable, group)
+			return errLeaderChanges(group)
 		}
 	}
 	return nil
+}
+
+func errLeaderChanges(group base.GroupID) error {
+	return fmt.Errorf("%w: the leader of group %d changes", base.ErrUnavailable, group)
 }
 
 type shardOfGroup struct {
@@ -181,21 +200,26 @@ func (c *Snapshot) renewLeases(every time.Duration) {
 	})
 }
 
-// callAll sends a request to all nodes at once.
+// callAll sends a request to all nodes with a part.
 func (c *Snapshot) callAll(ctx context.Context, kind transport.RequestKind) ([][]byte, error) {
 	q := transport.Request{Kind: kind, ID: c.id}
 	switch kind {
 	case transport.SnapshotPause:
 		q.Bytes = wire.AppendUint64(nil, uint64(c.roundTrip))
 	case transport.SnapshotResume:
-		q.Bytes = transport.AppendNodes(nil, c.nodes)
+		q.Bytes = transport.AppendNodes(nil, slices.Concat(c.nodes, c.bystanders))
 	}
+	return c.call(ctx, c.nodes, q)
+}
+
+// call sends a request to some nodes at once.
+func (c *Snapshot) call(ctx context.Context, nodes []string, q transport.Request) ([][]byte, error) {
 	request := q.Append(nil)
-	answers := make([][]byte, len(c.nodes))
+	answers := make([][]byte, len(nodes))
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var all errgroup.Group
-	for i, node := range c.nodes {
+	for i, node := range nodes {
 		all.Go(func() (err error) {
 			if answers[i], err = c.router.AskNode(ctx, node, request); err != nil {
 				err = fmt.Errorf("node %s: %w", node, err)

@@ -1,0 +1,47 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/distributedcache/cache/cluster/internal/placement"
+)
+
+// hangLoop takes this node out of service while its disk hangs. First the node refuses to lead. Once other nodes lead all its
+// groups it withdraws, and counts as down. So a node that the cluster cannot do without serves as far as its disk lets it.
+// Nothing in this loop may use the disk.
+func (c *Cluster) hangLoop(ctx context.Context) {
+	host := c.host.Load()
+	var hung, spared time.Time // when the disk last hung, and when others last led all groups
+	for c.poll(ctx) == nil {
+		if _, hangs := host.Store.Watchdog().Look(); hangs {
+			hung = time.Now()
+		}
+		c.hangs.Store(time.Since(hung) < stableTime) // a failing disk hangs again and again
+		if c.hangs.Load() && c.othersLead(ctx) {
+			spared = time.Now()
+		}
+		host.Withdraw(c.hangs.Load() && time.Since(spared) < attemptTimeout) // which outlasts an election
+	}
+}
+
+// othersLead reports whether other nodes lead all groups of this one. It follows the catalog first, since refreshLoop and
+// followLoop may wait for the disk.
+func (c *Cluster) othersLead(ctx context.Context) bool {
+	fetch, cancel := context.WithTimeout(ctx, watchTimeout)
+	defer cancel()
+	if c.catalog.State().Founded() {
+		c.fetchCatalog(fetch)
+	}
+	o := placement.Observation{State: c.catalog.State(), View: *c.gossipView()}
+	c.followGroups(o.State)
+	o.Answers = c.askStatus(ctx, slices.DeleteFunc(c.Members(), func(id string) bool { return id == c.cfg.NodeID || o.View.Down(id) })...)
+	return o.AllLed(c.cfg.NodeID)
+}
+
+// withdrawn reports whether this node has withdrawn. It may be called before Start.
+func (c *Cluster) withdrawn() bool {
+	host := c.host.Load()
+	return host != nil && host.Withdrawn.Load()
+}
