@@ -22,7 +22,11 @@ func (c *Cluster) hangLoop(ctx context.Context) {
 		if c.hangs.Load() && c.othersLead(ctx) {
 			spared = time.Now()
 		}
+		before := c.withdrawn()
 		host.Withdraw(c.hangs.Load() && time.Since(spared) < attemptTimeout) // which outlasts an election
+		if !before && c.withdrawn() {
+			c.server.Disconnect() // requests that wait for the disk go to other nodes
+		}
 	}
 }
 

@@ -26,13 +26,15 @@ func sampleAnnouncement() announcement {
 
 // TestGolden: nodes of different versions understand one another.
 func TestGolden(t *testing.T) {
-	a := sampleAnnouncement()
+	a, withdrawn := sampleAnnouncement(), sampleAnnouncement()
+	withdrawn.Withdrawn = true
 	for file, got := range map[string][]byte{
-		"meta_v1_reserved.hex": a.append(nil),
-		"hello_packets_v1.hex": hello{kind: frameHelloPackets, from: "node-1.example:7000"}.frame(),
-		"hello_stream_v1.hex":  hello{kind: frameHelloStream}.frame(),
-		"clock_v1.hex":         appendClock(nil, time.UnixMicro(1753000000000001)),
-		"name_v1.hex":          []byte(name{id: "node-1", boot: 42, addr: "node-1.example:7000"}.String() + " " + joinTarget("node-1.example:7000")),
+		"meta_v1_withdrawn.hex": withdrawn.append(nil),
+		"meta_v1_reserved.hex":  a.append(nil),
+		"hello_packets_v1.hex":  hello{kind: frameHelloPackets, from: "node-1.example:7000"}.frame(),
+		"hello_stream_v1.hex":   hello{kind: frameHelloStream}.frame(),
+		"clock_v1.hex":          appendClock(nil, time.UnixMicro(1753000000000001)),
+		"name_v1.hex":           []byte(name{id: "node-1", boot: 42, addr: "node-1.example:7000"}.String() + " " + joinTarget("node-1.example:7000")),
 	} {
 		file = filepath.Join("testdata", file)
 		want, err := os.ReadFile(file)
@@ -48,7 +50,7 @@ func TestGolden(t *testing.T) {
 
 func TestMetaRoundTrip(t *testing.T) {
 	a := sampleAnnouncement()
-	a.id, a.Calls, a.Lacking = strings.Repeat("n", maxNodeIDBytes), 11, 7
+	a.id, a.Calls, a.Lacking, a.Withdrawn = strings.Repeat("n", maxNodeIDBytes), 11, 7, true
 	buf := a.append(nil)
 	if len(buf) > memberlist.MetaMaxSize {
 		t.Fatalf("%d bytes", len(buf))

@@ -17,6 +17,7 @@ import (
 type serverChannel struct {
 	server   *Server
 	ctx      context.Context // ends with the channel
+	calls    *stream
 	handlers sync.WaitGroup
 	next     chan *request // to a goroutine that has answered one
 	idle     atomic.Int64  // such goroutines
@@ -48,7 +49,7 @@ func (r *request) Deadline() (time.Time, bool) { return r.deadline, !r.deadline.
 // serveCalls serves the stream of calls of a new channel.
 func (s *Server) serveCalls(ctx context.Context, calls *stream) error {
 	ctx, cancel := context.WithCancel(ctx)
-	channel := &serverChannel{server: s, ctx: ctx, next: make(chan *request), requests: map[uint64]*request{}}
+	channel := &serverChannel{server: s, ctx: ctx, calls: calls, next: make(chan *request), requests: map[uint64]*request{}}
 	channel.out, channel.long = newSendQueue(&channel.mu), newSendQueue(&channel.mu)
 	var token [8]byte
 	_, _ = rand.Read(token[:]) // never fails: crypto/rand documents it

@@ -41,7 +41,7 @@ type Snapshot struct {
 	roundTrip  time.Duration // to the slowest of them
 	sources    [][]string    // for each shard the nodes whose replicas had applied the most
 	clock      base.Version  // the newest version that any shard has given out
-	silent     sync.Map      // of the nodes that have let a stream wait for exportSilence
+	failed     sync.Map      // of the nodes whose streams have failed; true for a wait of exportSilence
 
 	stop     context.CancelFunc // ends the goroutine in renewing
 	renewing sync.WaitGroup
@@ -242,16 +242,17 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 	for {
 		var failed error
 		again := false
-		for _, node := range c.silentLast(c.sources[shard]) {
+		for _, node := range c.failedLast(c.sources[shard]) {
 			err := e.from(ctx, c.router, node, request)
 			if errors.Is(err, transport.ErrSilent) {
-				if _, known := c.silent.LoadOrStore(node, true); !known && len(c.sources[shard]) > 1 { // the others have not had their time yet
+				if before, _ := c.failed.Swap(node, true); before != true && len(c.sources[shard]) > 1 { // the others have not had their time yet
 					e.progress = time.Now()
 				}
 			}
 			if err == nil {
 				return storage.StreamInfo{Entries: e.end.Entries, StreamBytes: e.end.Bytes, Digest: e.end.Digest}, nil
 			}
+			c.failed.LoadOrStore(node, false)
 			again = again || errors.Is(err, base.ErrUnavailable) || errors.Is(err, base.ErrOverloaded)
 			err = fmt.Errorf("shard %d from node %s: %w", shard, node, err)
 			if failed != nil { // the kind of the error is that of the last attempt
@@ -272,11 +273,11 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 	}
 }
 
-// silentLast returns nodes in the order in which they are asked.
-func (c *Snapshot) silentLast(nodes []string) []string {
+// failedLast returns nodes in the order in which they are asked.
+func (c *Snapshot) failedLast(nodes []string) []string {
 	var first, last []string
 	for _, node := range nodes {
-		if _, silent := c.silent.Load(node); silent {
+		if _, failed := c.failed.Load(node); failed {
 			last = append(last, node)
 		} else {
 			first = append(first, node)
