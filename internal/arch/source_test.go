@@ -12,6 +12,7 @@ import (
 // them forbids. Each needs a reason.
 var allowedVars = map[string]string{
 	"internal/testkit.seedFlag":                        "a flag has to exist before the tests run",
+	"internal/testkit.anyHangFlag":                     "a flag has to exist before the tests run",
 	"internal/testkit.updateFlag":                      "a flag has to exist before the tests run",
 	"replication/internal/raftnode.processLogs":        "the loggers of dragonboat belong to the process and can be set only once",
 	"replication/internal/raftnode.raftEntrySlice":     "a variable of dragonboat's that has no other way to be set",

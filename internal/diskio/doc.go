@@ -8,4 +8,5 @@
 //   - DirLock locks a directory; dirs.go makes names durable.
 //   - CheckLogs and Seal find corruption that the engine would take for the torn end of a file.
 //   - Pacer limits the share of background work; Syncs measures how long syncs take.
+//   - Watchdog finds operations that do not return.
 package diskio

@@ -13,6 +13,8 @@ const (
 	// readLimit and otherLimit are the ages from which an operation hangs. A read fetches a block, while a sync, or the lookup of a
 	// name behind one, may wait for megabytes on a busy disk.
 	readLimit, otherLimit = 3 * time.Second, 10 * time.Second
+	// slowRead is ten times as long as a spinning disk takes for a block.
+	slowRead = 100 * time.Millisecond
 	// lostLimit is the age from which a disk is not merely busy.
 	lostLimit = time.Minute
 	// runPatience is how long UnlessLost waits at least: its work may not need the operation that hangs.
@@ -25,6 +27,7 @@ const (
 // Watchdog is ready for use, and has no goroutine: its owner calls Look at least once a second.
 type Watchdog struct {
 	reads, others pending
+	slowReads     atomic.Int64 // a time.Duration; see SlowReads
 
 	mu     sync.Mutex // protects looked and the ages of reads and others
 	looked time.Time
@@ -67,6 +70,16 @@ func (w *Watchdog) Look() (_ Hang, found bool) {
 	return Hang{}, false
 }
 
+// SlowReads returns the time that slow reads have taken since the start. A mean would hide them among the reads from memory.
+func (w *Watchdog) SlowReads() time.Duration { return time.Duration(w.slowReads.Load()) }
+
+func (w *Watchdog) endRead(g *generation, began time.Time) {
+	g.end()
+	if took := time.Since(began); took >= slowRead {
+		w.slowReads.Add(int64(took))
+	}
+}
+
 // UnlessLost returns the result of work, or an error that wraps base.ErrUnavailable once an operation is lost. Then work goes on in
 // the background, since nothing interrupts a system call.
 func (w *Watchdog) UnlessLost(work func() error) error {
@@ -84,7 +97,7 @@ func (w *Watchdog) UnlessLost(work func() error) error {
 	}
 }
 
-// pending counts running operations in two generations, so that an operation needs neither a clock nor a lock. New operations join
+// pending counts running operations in two generations, so that an operation needs no lock. New operations join
 // the young generation, which becomes the old one once that is empty.
 type pending struct {
 	young   atomic.Uint32 // the index in running

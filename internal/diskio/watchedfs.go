@@ -3,6 +3,7 @@ package diskio
 import (
 	"io"
 	"os"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -113,13 +114,13 @@ type watchedFile struct {
 
 // Read implements vfs.File.
 func (f *watchedFile) Read(p []byte) (int, error) {
-	defer f.dog.reads.begin().end()
+	defer f.dog.endRead(f.dog.reads.begin(), time.Now())
 	return f.File.Read(p)
 }
 
 // ReadAt implements vfs.File.
 func (f *watchedFile) ReadAt(p []byte, offset int64) (int, error) {
-	defer f.dog.reads.begin().end()
+	defer f.dog.endRead(f.dog.reads.begin(), time.Now())
 	return f.File.ReadAt(p, offset)
 }
 

@@ -44,6 +44,28 @@ func TestHangOfALeader(t *testing.T) {
 	}
 }
 
+// Reads that return, but late, stop the writes of a leader as well. Time is real here too.
+func TestHangOfEachRead(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, new(injector), testkit.Seed(t))
+	defer w.close()
+	slow := w.foundThree()
+	slow.hang.Begin(testkit.HangEachRead, w.rng)
+	update := func() { // of keys that are in files only
+		w.put("cold", 100)
+		w.do("flush", func(ctx context.Context, _ *node.Node) error { return slow.Flush(ctx) })
+	}
+	w.await("the alert", func() bool {
+		update()
+		alerts, _ := slow.Alerts(t.Context())
+		return slices.ContainsFunc(alerts, func(a base.Alert) bool { return a.Name == "slow_node:disk" })
+	})
+	w.await("another leader", func() bool { return w.infoOf(slow).Leaders == 0 })
+	w.total() // whose check reads all blocks, one after the other
+	w.do("a backup", backupCall(w).run)
+	w.audit()
+}
+
 // foundThree starts three nodes with one raft group, and with data in files. It returns the leader, which is not the victim.
 func (w *world) foundThree() (leader *machine) {
 	w.victim.clustered = true

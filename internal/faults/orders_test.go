@@ -100,7 +100,7 @@ func (o *operator) retire() {
 	err := o.order(fmt.Sprintf("retire %s, force %v", m.name, force), 2*callTimeout, func(ctx context.Context, n *node.Node) error {
 		return n.Drain(ctx, m.name, force, func(p base.Progress) { last = p })
 	})
-	if errors.Is(err, context.DeadlineExceeded) && last.Waits == "" {
+	if errors.Is(err, context.DeadlineExceeded) && (last.Waits == "" || last.Done == last.Total) {
 		o.logReplicas()
 		o.t.Fatalf("wrong drain: it stands still without a reason: %+v", last)
 	}

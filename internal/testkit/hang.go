@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
@@ -22,7 +23,8 @@ const (
 	HangWrites    HangKind = "writes"
 	HangReads     HangKind = "reads"
 	HangFlushes   HangKind = "flushes"
-	HangOne       HangKind = "one" // a single one of the next operations
+	HangEachRead  HangKind = "each-read" // for 300 ms
+	HangOne       HangKind = "one"       // a single one of the next operations
 )
 
 // SomeHang returns a kind that works in simulated time.
@@ -63,7 +65,11 @@ func (h *Hang) String() string { return "a hang" }
 
 // MaybeError implements errorfs.Injector.
 func (h *Hang) MaybeError(op errorfs.Op) error {
-	if now := h.now.Load(); now != nil && now.meets(op) {
+	switch now := h.now.Load(); {
+	case now == nil || !now.meets(op):
+	case now.kind == HangEachRead:
+		time.Sleep(300 * time.Millisecond)
+	default:
 		<-now.over
 	}
 	return nil
@@ -76,7 +82,7 @@ func (h *hanging) meets(op errorfs.Op) bool {
 		return op.Kind == errorfs.OpGetDiskUsage && op.Path == "/data"
 	case HangWrites:
 		return writes
-	case HangReads:
+	case HangReads, HangEachRead:
 		return op.Kind == errorfs.OpFileReadAt
 	case HangFlushes:
 		return writes && strings.HasPrefix(op.Path, "/data/data")

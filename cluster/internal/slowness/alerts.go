@@ -21,7 +21,7 @@ const (
 func (c cause) message() string {
 	switch c {
 	case causeDisk:
-		return fmt.Sprintf("syncs of this node often took %v or more, unlike those of others: look at its disk", lateSync)
+		return fmt.Sprintf("syncs or reads of this node often took %v or more, unlike those of others: look at its disk", lateSync)
 	case causeNetwork:
 		return fmt.Sprintf("round trips of this node often took %v or more, unlike those of others: look at its bandwidth and lost packets", lateAnswer)
 	case causePauses:

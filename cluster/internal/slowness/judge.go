@@ -7,6 +7,8 @@ const (
 	lateAnswer = 150 * time.Millisecond
 	// lateSync is the mean time of the syncs in a round from which on the round is late.
 	lateSync = 100 * time.Millisecond
+	// lateReads is the same for the sum of the slow reads: half of a round.
+	lateReads = alertInterval / 2
 	// lateStart is by how much a round begins too late in a process that stands still. Its probes run between the pauses, and miss them.
 	lateStart = 100 * time.Millisecond
 	// oftenLate is more rounds than a single pause of a process makes late; seldomLate is as many as a sound node may have.
@@ -56,6 +58,7 @@ type round struct {
 	at      time.Time
 	probes  [2]probe
 	sync    time.Duration // the mean since the round before; 0 if there was none
+	reads   time.Duration // that slow reads have taken since the round before
 	overdue time.Duration // at its beginning
 }
 
@@ -74,7 +77,7 @@ type judge struct {
 func (j *judge) observe(r round) {
 	a, b := r.probes[0], r.probes[1]
 	toA, toB := j.links[a.peer].add(a), j.links[b.peer].add(b)
-	j.links, j.disk = map[string]link{a.peer: toA, b.peer: toB}, j.disk.add(r.sync >= lateSync)
+	j.links, j.disk = map[string]link{a.peer: toA, b.peer: toB}, j.disk.add(r.sync >= lateSync || r.reads >= lateReads)
 	j.pauses = j.pauses.add(r.overdue >= lateStart)
 	j.score = score{network: min(toA.late.count(), toB.late.count()), disk: j.disk.count(), pauses: j.pauses.count()}
 	// The long requests of callers may keep one peer from answering at all.

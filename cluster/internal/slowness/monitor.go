@@ -35,6 +35,8 @@ type Config struct {
 	Method, Echo uint8
 	// Syncs returns the syncs of the raft log since the start.
 	Syncs func() base.Timings
+	// SlowReads returns the time that slow reads of the disk have taken since the start.
+	SlowReads func() time.Duration
 	// Alert raises or clears an alert by its name.
 	Alert func(name, message string, active bool)
 }
@@ -67,7 +69,7 @@ func (m *Monitor) Answer() []byte {
 func (m *Monitor) Run(ctx context.Context, cfg Config) {
 	var j judge
 	var raised alerting.Raised
-	for before := cfg.Syncs(); ; {
+	for before, read := cfg.Syncs(), cfg.SlowReads(); ; {
 		interval := alertInterval
 		if j.isCalm() {
 			interval = calmInterval
@@ -84,6 +86,8 @@ func (m *Monitor) Run(ctx context.Context, cfg Config) {
 		if now := cfg.Syncs(); now.Count > before.Count {
 			r.sync, before = (now.Sum-before.Sum)/time.Duration(now.Count-before.Count), now
 		}
+		r.reads = cfg.SlowReads() - read
+		read += r.reads
 		if m.reset.Swap(false) {
 			j = judge{}
 		}

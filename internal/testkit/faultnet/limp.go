@@ -10,7 +10,7 @@ import (
 // leastResend is after how long TCP on Linux first sends a packet again. The time doubles with each loss.
 const leastResend = 200 * time.Millisecond
 
-// Limp is what is wrong with the network of one machine, which still works. The zero Limp is a sound machine.
+// Limp is a fault in the network of one machine, which still works. The zero Limp is a sound machine.
 type Limp struct {
 	Delay time.Duration // added in each direction
 	Loss  float64       // the probability that a piece has to be sent again, which holds up its connection
@@ -20,7 +20,7 @@ type Limp struct {
 	MaxSendBytes, MaxReceiveBytes int
 }
 
-// SomeLimp draws what is wrong with the network of a machine.
+// SomeLimp returns a random Limp.
 func SomeLimp(rng *rand.Rand) Limp {
 	limps := []Limp{{Delay: time.Second >> rng.IntN(6)}, {Loss: rng.Float64() / 3}, {MaxSendBytes: 1400}, {MaxReceiveBytes: 1400}}
 	return limps[rng.IntN(len(limps))]

@@ -1,0 +1,40 @@
+package placement
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/shard"
+)
+
+// Transfers has the transfers of leadership that were requested lately.
+type Transfers map[base.GroupID]transfer
+
+// transfer is a request to a leader to transfer leadership to a replica.
+type transfer struct {
+	to uint64
+	at time.Time
+}
+
+// WithoutRepeated leaves out transfers of leadership that were requested less than an interval ago: a
+// leader waits until the target has all of its log. While no replica is missing it requests one more
+// transfer at most.
+func (asked Transfers) WithoutRepeated(p *Plan, now time.Time, interval time.Duration) []shard.Step {
+	transfers := 0
+	maps.DeleteFunc(asked, func(_ base.GroupID, t transfer) bool { return now.Sub(t.at) >= interval })
+	return slices.DeleteFunc(p.Steps, func(s shard.Step) bool {
+		if s.Kind != shard.TransferLeader {
+			return false
+		}
+		if t, found := asked[s.Group]; found && t.to == s.Replica {
+			return true
+		}
+		if transfers++; transfers > 1 && !p.Short {
+			return true
+		}
+		asked[s.Group] = transfer{to: s.Replica, at: now}
+		return false
+	})
+}

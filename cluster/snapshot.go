@@ -1,0 +1,90 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/distributedcache/cache/cluster/internal/catalog"
+	"github.com/distributedcache/cache/cluster/internal/placement"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication"
+)
+
+// snapshotAttempts is how often a snapshot is taken because the members have changed meanwhile.
+const snapshotAttempts = 5
+
+// Snapshot returns a consistent snapshot of all shards, which has every write that was acknowledged before the
+// call. All alive and suspect nodes take part, and others that turn out to answer. If those have changed meanwhile, the snapshot is taken
+// again, as a node that did not take part may have served writes; also if it failed while gossip found out
+// that one of them is down.
+func (c *Cluster) Snapshot(ctx context.Context) (*replication.Snapshot, error) {
+	before, err := c.readCatalog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var answering []string // of those that gossip has given up
+	for changes, began := 0, time.Now(); changes < snapshotAttempts; {
+		nodes, suspect := c.gossipView().MayServe(before)
+		nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, answering...))))
+		snapshot, failed := c.takeSnapshot(ctx, nodes)
+		after, err := c.readCatalog(ctx)
+		present, doubtful := c.gossipView().MayServe(after)
+		answering = c.othersThatAnswer(ctx, after, present)
+		present = append(present, answering...)
+		came := func(n string) bool { return !slices.Contains(nodes, n) }
+		same := err == nil && slices.EqualFunc(before.Members(), after.Members(), sameDirectory) && !slices.ContainsFunc(present, came)
+		unnoticed := errors.Is(failed, base.ErrUnavailable) && time.Since(began) < noticeTimeout
+		undecided := suspect || doubtful || unnoticed || len(present) < len(nodes) // whether the node that failed it is down
+		if same && (failed == nil || !undecided || time.Since(began) > giveUpTimeout) {
+			return snapshot, failed
+		}
+		if failed == nil {
+			snapshot.Close()
+		}
+		switch {
+		case err != nil:
+			return nil, cmp.Or(failed, err)
+		case !same:
+			changes++
+		default:
+			if c.poll(ctx) != nil {
+				return nil, failed
+			}
+		}
+		before = after
+	}
+	return nil, fmt.Errorf("%w: nodes came or went each time", base.ErrUnavailable)
+}
+
+// takeSnapshot takes a snapshot without the disks of nodes that have withdrawn. If that fails, it tries without those of all nodes that
+// refuse to lead: a slow disk may keep a node from pausing in time.
+func (c *Cluster) takeSnapshot(ctx context.Context, nodes []string) (*replication.Snapshot, error) {
+	among := func(set map[string]bool) []string {
+		return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !set[node] })
+	}
+	host, withdrawn := c.host.Load(), among(c.gossipView().Withdrawn)
+	snapshot, err := host.Snapshot(ctx, c.gossipView().FitFirst(nodes), withdrawn...)
+	if unfit := among(c.gossipView().RefusesToLead); errors.Is(err, base.ErrUnavailable) && !slices.Equal(unfit, withdrawn) {
+		if second, failed := host.Snapshot(ctx, nodes, unfit...); failed == nil {
+			return second, nil
+		}
+	}
+	return snapshot, err
+}
+
+// othersThatAnswer returns the members that are not in beside, and answer a request. Gossip may be wrong, and a node that does not pause for
+// a snapshot carries what one group has decided to another one that has not paused yet.
+func (c *Cluster) othersThatAnswer(ctx context.Context, s *catalog.State, beside []string) []string {
+	if s == nil { // the catalog could not be read
+		return nil
+	}
+	others := slices.DeleteFunc(placement.MemberIDs(s), func(id string) bool { return slices.Contains(beside, id) })
+	return slices.Collect(maps.Keys(c.askStatus(ctx, others...)))
+}
+
+func sameDirectory(a, b catalog.NodeRecord) bool { return a.ID == b.ID && a.Directory == b.Directory }
