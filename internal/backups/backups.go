@@ -197,6 +197,25 @@ func describe(root, name string) (info base.BackupInfo, err error) {
 	return info, nil
 }
 
+// removeFiles deletes the directory of a backup that has lost its manifest. It lists the directory once: as soon as that is
+// empty, a new backup may begin there.
+func removeFiles(dir string) error {
+	files, err := os.ReadDir(dir)
+	for _, f := range files {
+		err = cmp.Or(err, os.RemoveAll(filepath.Join(dir, f.Name())))
+	}
+	if err == nil {
+		err = os.Remove(dir)
+		if shards, _ := Shards(dir); shards > 0 {
+			return nil
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
 // removeMark removes a mark of the backup in dir, if there is one.
 func removeMark(dir, mark string) error {
 	if err := os.Remove(filepath.Clean(dir) + mark); !errors.Is(err, fs.ErrNotExist) {
@@ -277,7 +296,7 @@ func Remove(dir string) error {
 	if err != nil {
 		return fmt.Errorf("%w: removing the backup %s: %w", base.ErrUnavailable, dir, err)
 	}
-	if err := errors.Join(os.RemoveAll(dir), removeMark(dir, verified), removeMark(dir, failed), removeMark(dir, misdated), removeMark(dir, lacking)); err != nil {
+	if err := errors.Join(removeMark(dir, verified), removeMark(dir, failed), removeMark(dir, misdated), removeMark(dir, lacking), removeFiles(dir)); err != nil {
 		return &base.Error{Outcome: base.OutcomeApplied, Shard: -1,
 			Err: fmt.Errorf("%w: the backup %s is gone, but files of it are left; delete them by hand: %w", base.ErrUnavailable, dir, err)}
 	}

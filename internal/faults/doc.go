@@ -45,4 +45,13 @@
 // Among all tests the operator looks after two clusters. This command takes a hundred:
 //
 //	go test ./internal/faults -run TestOperator -timeout 0 -shifts 100
+//
+// In TestCrowd four operators give orders at the same moment; -crowds is its number of clusters.
+//
+// # A disk that hangs
+//
+// Simulated time allows one kind of hang only, see testkit.HangKind; a few tests have the others in real time. This command
+// has mishaps and accidents of all kinds:
+//
+//	SOAK_ONLY=hangs SOAK_SCALE=20 .ci/soak 0.2
 package faults

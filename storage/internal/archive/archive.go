@@ -90,7 +90,7 @@ func (a *Archive) noManifest() error {
 		return err
 	}
 	if slices.Contains(names, FileName(0)) || slices.Contains(names, manifestTemp) {
-		return fmt.Errorf("%w: backup %s: %s is missing: the backup was never finished, or was damaged",
+		return fmt.Errorf("%w: backup %s: %s is missing: the backup is being written or removed, was never finished, or was damaged",
 			base.ErrCorrupt, a.dir, ManifestName)
 	}
 	return fmt.Errorf("%w: %s is not a backup: it has no %s", base.ErrInvalid, a.dir, ManifestName)
@@ -130,8 +130,19 @@ type Inspect func(f File, contents io.Reader) error
 // every file with its size and checksum, and hands every file to inspect. It
 // goes on after a problem, so that the error, a *DamageError, names every
 // file that is missing, bad or should not be there. An error that says
-// nothing about the backup, such as one of ctx, ends it at once.
+// nothing about the backup, such as one of ctx, ends it at once. The error of a backup that was removed meanwhile wraps ErrConflict.
 func (a *Archive) Verify(ctx context.Context, inspect Inspect) error {
+	err := a.verifyAll(ctx, inspect)
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	if _, missing := a.root.Lstat(ManifestName); errors.Is(missing, fs.ErrNotExist) { // a removal begins with it
+		return fmt.Errorf("%w: the backup %s was removed while it was read; take another, and copy it first if a schedule removes old ones", base.ErrConflict, a.dir)
+	}
+	return err
+}
+
+func (a *Archive) verifyAll(ctx context.Context, inspect Inspect) error {
 	damage := &DamageError{Dir: a.dir}
 	if err := a.checkNames(damage); err != nil {
 		return err
