@@ -25,6 +25,7 @@ func (c *Cluster) hangLoop(ctx context.Context) {
 		before := c.withdrawn()
 		host.Withdraw(c.hangs.Load() && time.Since(spared) < attemptTimeout) // which outlasts an election
 		if !before && c.withdrawn() {
+			c.publishMeta()
 			c.server.Disconnect() // requests that wait for the disk go to other nodes
 		}
 	}

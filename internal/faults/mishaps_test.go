@@ -266,6 +266,9 @@ func (w *world) heal() {
 		}
 	}
 	w.settle()
+	w.await("the end of all withdrawals", func() bool {
+		return !slices.ContainsFunc(w.all(), func(m *machine) bool { return w.infoOf(m).State == "failed" })
+	})
 }
 
 var doubt = regexp.MustCompile("unknown|may have")
