@@ -134,10 +134,7 @@ func (w *world) mustServeOn(m *machine) {
 func TestHangOutlastsTheGrace(t *testing.T) {
 	t.Parallel()
 	onACluster(t, testkit.Seed(t), func(w *world) {
-		w.do("grace", func(ctx context.Context, n *node.Node) error {
-			_, err := n.ChangeSettings(ctx, base.ClusterSettings{DeadNodeGrace: 20 * time.Second})
-			return err
-		})
+		w.shortenGrace()
 		hung := w.anyOther()
 		w.beginHang(hung)
 		w.await("new replicas", func() bool { return w.infoOf(hung).Shards == 0 })
@@ -146,6 +143,13 @@ func TestHangOutlastsTheGrace(t *testing.T) {
 		hung.hang.End()
 		w.await("a node that leads again", func() bool { return w.infoOf(hung).Leaders > 0 && hung.Current() })
 		w.mustServeOn(hung)
+	})
+}
+
+func (w *world) shortenGrace() {
+	w.do("grace", func(ctx context.Context, n *node.Node) error {
+		_, err := n.ChangeSettings(ctx, base.ClusterSettings{DeadNodeGrace: 20 * time.Second})
+		return err
 	})
 }
 
@@ -186,6 +190,24 @@ func TestHangOfNodesThatAreNeeded(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Nodes that have withdrawn may still vote, so raft would agree to remove a majority of them. No group gives up such copies.
+func TestHangOfAMajorityCostsNoCopy(t *testing.T) {
+	t.Parallel()
+	onACluster(t, testkit.Seed(t), func(w *world) {
+		w.shortenGrace()
+		for _, m := range w.others[w.rng.IntN(2):] {
+			m.hang.Begin(testkit.HangFreeSpace, w.rng)
+		}
+		time.Sleep(90 * time.Second)
+		w.mustServeOn(w.victim)
+		shards, err := w.victim.Shards(w.t.Context())
+		if err != nil || slices.ContainsFunc(shards, func(s base.ShardInfo) bool { return len(s.Replicas) < 3 }) {
+			w.t.Errorf("wrong replicas: %+v, %v", shards, err)
+		}
+		w.heal()
+	})
 }
 
 // A watch that has begun before a hang goes on, on every other node.
