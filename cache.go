@@ -40,7 +40,8 @@ type Cache struct {
 func Open(opts Options) (*Cache, error) { return OpenContext(context.Background(), opts) }
 
 // OpenContext opens the cache described by opts, creating its directory if
-// there is none. ctx bounds the opening only, not the life of the cache.
+// there is none. ctx bounds the opening only, not the life of the cache. If a disk hangs, the call returns 30 s after ctx has ended,
+// and the directory stays in use until the disk answers.
 //
 // Options that are not valid give [ErrInvalid] naming every fault at once; so
 // does a directory of another shard count or of a newer format. A directory

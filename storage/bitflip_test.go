@@ -170,6 +170,7 @@ func (d *rotDir) mayLose(t *testing.T, f rotFault) int {
 func (d *rotDir) until(t *testing.T, path string, at int) int {
 	fs := d.fs.CrashClone(vfs.CrashCloneCfg{})
 	writeFile(t, fs, path, readFile(t, fs, path)[:at])
+	writeFile(t, fs, fs.PathJoin(d.config(fs).Dir, diskio.SealFile), nil) // which may know that the log was longer
 	s := mustOpen(t, d.config(fs))
 	defer mustClose(t, s)
 	return must(d.log.applied(s))

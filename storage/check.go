@@ -6,10 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
-
-	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/sstable"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
@@ -131,46 +127,16 @@ func (s *Store) checkLevels() (err error) {
 
 // checkTables reads every block of every data file that is in use.
 func (c *checker) checkTables(ctx context.Context, s *Store) error {
-	levels, err := s.db.SSTables()
-	if err != nil {
-		c.problem("list of data files: %v", err)
-		return nil
-	}
-	seen := map[string]bool{} // several tables may share one file
-	for _, t := range slices.Concat(levels...) {
-		name := fmt.Sprintf("%06d%s", uint64(t.BackingSSTNum), tableSuffix)
-		if seen[name] {
-			continue
-		}
-		seen[name] = true
+	for _, table := range diskio.Tables(s.db) {
+		err := s.fs.CheckTable(ctx, table.Name, 0)
 		if ctx.Err() != nil {
 			return base.GivenUp(ctx)
 		}
-		if err := s.checkTable(ctx, name); err != nil {
-			c.problem("data file %s: %v", name, err)
+		if err != nil {
+			c.problem("data file %s: %v", table.Name, err)
 		}
 	}
 	return nil
-}
-
-// checkTable reads every block of a data file and compares its checksum.
-func (s *Store) checkTable(ctx context.Context, name string) (err error) {
-	defer diskio.RecoverPanic(s.cfg.Logger, "check", &err)
-	f, err := s.cfg.FS.Open(s.cfg.FS.PathJoin(s.cfg.Dir, dataDir, name))
-	if err != nil {
-		return err
-	}
-	readable, err := sstable.NewSimpleReadable(f)
-	if err != nil {
-		return errors.Join(err, f.Close())
-	}
-	opts := engineOptions(s.cfg, s.cache)
-	opts.EnsureDefaults()
-	r, err := sstable.NewReader(ctx, readable, opts.MakeReaderOptions())
-	if err != nil {
-		return errors.Join(err, readable.Close())
-	}
-	return errors.Join(r.ValidateBlockChecksums(), r.Close())
 }
 
 // shardRange is the range of a shard, or a gap between shards, where nothing
@@ -275,31 +241,4 @@ func (e *entryChecker) checkExpiry(phys, value []byte) {
 	case version != head.Version:
 		e.problem("shard %s: record %s has version %d, but %d in the expiry index", e.name(), key, head.Version, version)
 	}
-}
-
-// DamagedFile returns the path of a data file in which a read has met damage since the store was opened, or else UnreadableFile.
-func (s *Store) DamagedFile() string { return cmp.Or(s.events.DamagedFile(), s.UnreadableFile()) }
-
-// UnreadableFile returns the path of a data file that the disk has failed to read, until Recheck can read it; "" if there is none.
-func (s *Store) UnreadableFile() string { return s.fs.Unreadable.File() }
-
-// Recheck reads a data file that DamagedFile has named, also before the store was opened, and has that name it again if it is still there and
-// damaged or unreadable. After an error that is not known.
-func (s *Store) Recheck(ctx context.Context, path string) error {
-	if err := s.enter(); err != nil {
-		return err
-	}
-	defer s.leave()
-	name := s.cfg.FS.PathBase(path)
-	path = s.cfg.FS.PathJoin(s.cfg.Dir, dataDir, name)
-	switch err := s.checkTable(ctx, name); {
-	case s.fs.Unreadable.Note(path, err):
-		return nil
-	case pebble.IsCorruptionError(err), errors.Is(err, base.ErrCorrupt):
-		s.events.NoteDamage(path)
-	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return err
-	}
-	s.fs.Unreadable.Forget(path)
-	return nil
 }

@@ -42,7 +42,7 @@ func Claim(cfg Config) (*Directory, error) {
 	if err := d.ballast.Relieve(func() error { d.cfg = cfg; return d.cfg.encrypt() }); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
-	d.Files = Files{d.cfg.FS, d.cfg.Dir, lock, d.ballast}
+	d.Files = Files{d.cfg.FS, d.cfg.Dir, lock, d.ballast, cfg.kept}
 	return d, nil
 }
 
@@ -70,7 +70,7 @@ func (d *Directory) Open(cfg Config) (*Store, error) {
 	err := cfg.validate()
 	if err == nil {
 		cfg = cfg.withDefaults()
-		cfg.Dir, cfg.FS, cfg.keys, cfg.watchdog = d.cfg.Dir, d.cfg.FS, d.cfg.keys, d.cfg.watchdog
+		cfg.Dir, cfg.FS, cfg.keys, cfg.watchdog, cfg.kept = d.cfg.Dir, d.cfg.FS, d.cfg.keys, d.cfg.watchdog, d.cfg.kept
 		var s *Store
 		if s, err = open(cfg, d.lock, d.ballast); err == nil {
 			return s, nil

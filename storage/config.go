@@ -144,12 +144,14 @@ type Config struct {
 	OnFence func(error)
 
 	inMemory bool             // Dir was ""
+	kept     *diskio.Kept     // the small files of the directory
 	keys     *cryptfs.Keys    // of an encrypted directory; FS uses them
 	watchdog *diskio.Watchdog // sees the operations of FS; nil unless the directory was claimed
 }
 
 // withDefaults returns the config with every zero field filled in.
 func (cfg Config) withDefaults() Config {
+	cfg.kept = new(diskio.Kept)
 	if cfg.Dir == "" {
 		cfg.FS = vfs.NewMem()
 		cfg.Dir = memDir

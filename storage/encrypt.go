@@ -126,6 +126,13 @@ func (s *Store) Keys() ([]cryptfs.KeyInfo, error) {
 	return s.cfg.keys.Info()
 }
 
+// WatchMasterKey is cryptfs.Keys.Watch. It returns at once if the directory is not encrypted, and may outlive the store.
+func (s *Store) WatchMasterKey(ctx context.Context, p cryptfs.Provider, report func(error)) {
+	if s.cfg.keys != nil {
+		s.cfg.keys.Watch(ctx, p, report)
+	}
+}
+
 func errNoKeys() error {
 	return fmt.Errorf("%w: the data directory is not encrypted; open it with a key provider first", base.ErrInvalid)
 }

@@ -22,6 +22,7 @@ type Files struct {
 	dir     string
 	lock    *diskio.DirLock
 	ballast *diskio.Ballast
+	kept    *diskio.Kept
 }
 
 func (f Files) path(name string) string { return f.fs.PathJoin(f.dir, filesDir, name) }
@@ -44,6 +45,7 @@ func (f Files) Load(name string, check func([]byte) error) ([]byte, error) {
 	if !file.Same() {
 		_ = f.Save(name, file.Data) // one copy is enough to go on
 	}
+	f.kept.Keep(f.fs, f.path(name), file.Data)
 	return file.Data, nil
 }
 
@@ -56,14 +58,14 @@ func (f Files) Save(name string, data []byte) error {
 	if err := diskio.MakeDir(f.fs, f.fs.PathJoin(f.dir, filesDir)); err != nil {
 		return diskio.Typed("write "+name, err)
 	}
-	err := f.ballast.Relieve(func() error { return diskio.ReplaceTwice(f.fs, f.path(name), data) })
+	err := f.ballast.Relieve(func() error { return f.kept.Replace(f.fs, f.path(name), data) })
 	return diskio.Typed("write "+name, err)
 }
 
 // Files returns the small files of the directory of a store.
-func (s *Store) Files() Files { return Files{s.cfg.FS, s.cfg.Dir, s.lock, s.ballast} }
+func (s *Store) Files() Files { return Files{s.cfg.FS, s.cfg.Dir, s.lock, s.ballast, s.cfg.kept} }
 
 // Files returns the small files of the directory. They can be loaded, and not saved.
 func (o *Offline) Files() Files {
-	return Files{diskio.ReadOnly(o.s.cfg.FS), o.s.cfg.Dir, o.s.lock, o.s.ballast}
+	return Files{diskio.ReadOnly(o.s.cfg.FS), o.s.cfg.Dir, o.s.lock, o.s.ballast, o.s.cfg.kept}
 }

@@ -110,14 +110,22 @@ func writeIdentity(fsys vfs.FS, dir string, id Identity) error {
 	return diskio.ReplaceTwice(fsys, fsys.PathJoin(dir, identityFile), id.encode())
 }
 
+// replaceIdentity is writeIdentity for a store that is open, whose patrol has to know.
+func (cfg *Config) replaceIdentity(fsys vfs.FS, id Identity) error {
+	return cfg.kept.Replace(fsys, fsys.PathJoin(cfg.Dir, identityFile), id.encode())
+}
+
 // mendIdentity writes both copies of the identity anew unless they are sound and the same. Directories of earlier versions have
 // no copy. A store opens without it.
 func mendIdentity(cfg Config, ballast *diskio.Ballast) {
 	id, file, err := loadIdentity(cfg.FS, cfg.Dir)
-	if err != nil || file.Same() {
+	if err != nil {
 		return
 	}
-	err = ballast.Relieve(func() error { return writeIdentity(cfg.FS, cfg.Dir, id) })
+	if cfg.kept.Keep(cfg.FS, cfg.FS.PathJoin(cfg.Dir, identityFile), file.Data); file.Same() {
+		return
+	}
+	err = ballast.Relieve(func() error { return cfg.replaceIdentity(cfg.FS, id) })
 	if file.Fault != nil || err != nil {
 		cfg.Logger.Warn("a copy of "+identityFile+" was damaged or missing", "fault", file.Fault, "mended", err == nil, "error", err)
 	}
@@ -152,7 +160,7 @@ func identify(fsys vfs.FS, cfg Config) (id Identity, fresh bool, err error) {
 func (s *Store) SetCluster(id string) error {
 	next := s.id
 	next.ClusterID = id
-	if err := cmp.Or(writeIdentity(s.fs, s.cfg.Dir, next), s.fence.Err()); err != nil {
+	if err := cmp.Or(s.cfg.replaceIdentity(s.fs, next), s.fence.Err()); err != nil {
 		return diskio.Typed("write "+identityFile, err)
 	}
 	s.id = next
@@ -186,7 +194,7 @@ func (s *Store) RaiseFormat() error {
 func (s *Store) writeIdentityNow(id Identity) error {
 	err := s.lock.Moved()
 	if err == nil {
-		err = s.ballast.Relieve(func() error { return writeIdentity(s.cfg.FS, s.cfg.Dir, id) })
+		err = s.ballast.Relieve(func() error { return s.cfg.replaceIdentity(s.cfg.FS, id) })
 	}
 	if err != nil && !diskio.IsTransient(err) {
 		s.fence.Trip(diskio.Typed("write "+identityFile, err))

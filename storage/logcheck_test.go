@@ -138,7 +138,7 @@ func TestTornLogIsNoRot(t *testing.T) {
 			left := Config{Dir: "/db", FS: clone, Keys: cfg.Keys}
 			err := left.openKeys()
 			if err == nil {
-				err = diskio.CheckLogs(left.FS, clone.PathJoin("/db", dataDir))
+				err = diskio.CheckLogs(left.FS, "/db", clone.PathJoin("/db", dataDir))
 			}
 			if err != nil {
 				t.Fatalf("round %d, clone %d: a torn log was taken for a rotten one: %v", round, i, err)

@@ -39,7 +39,8 @@ func open(cfg Config, lock *diskio.DirLock, ballast *diskio.Ballast) (*Store, er
 	err = s.openEngine(fresh)
 	if err == nil && fresh {
 		err = errors.Join(s.renewLog(), s.writeIdentity())
-	} else if err == nil {
+	}
+	if err == nil {
 		mendIdentity(cfg, ballast)
 	}
 	if cause := s.fence.Err(); cause != nil {
@@ -121,6 +122,7 @@ func (s *Store) start() {
 	s.tasks.Go(s.maintain)
 	if !s.cfg.inMemory {
 		s.tasks.Go(s.reclaim)
+		s.tasks.Go(s.patrol)
 	}
 	if s.cfg.OnFence != nil {
 		s.tasks.Go(s.notifyFence)

@@ -35,6 +35,8 @@ type Store struct {
 	lock    *diskio.DirLock
 	ballast *diskio.Ballast
 
+	findings diskio.Findings
+
 	// gate is entered by every use of db. Close shuts it and waits.
 	gate     *engine.Gate
 	batches  sync.Pool     // *Batch

@@ -126,6 +126,18 @@ groups:
         annotations:
           summary: 'The newest backup of {{ $labels.node }} does not open with the keys of all nodes'
           description: 'cachectl doctor names them; make a backup once all nodes answer.'
+      - alert: MasterKey
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="master_key"}) == 1'
+        labels: {severity: page, cache_alert: master_key}
+        annotations:
+          summary: '{{ $labels.node }} cannot use its master key, and would not start again'
+          description: 'Do not stop the node. Bring the key or its service back; if the key is lost, put a new one in its place, then: cachectl rotate-keys.'
+      - alert: FileRepaired
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="file_repaired"}) == 1'
+        labels: {severity: ticket, cache_alert: file_repaired}
+        annotations:
+          summary: 'A file of {{ $labels.node }} was removed or damaged, and was written anew'
+          description: 'Keep jobs that remove or rotate files away from the data directory; if there are none, look at the disk.'
       - alert: CertificateExpires
         expr: 'max by (job, node, subject) (cache_alert_active{alert="certificate_expires"}) == 1'
         for: 1h

@@ -219,8 +219,8 @@ func TestReusedLogAfterRotation(t *testing.T) {
 		if err == nil {
 			_, err = get(after.FS(), "data/2.log")
 		}
-		if err != nil || len(after.record.Keys) != 1 {
-			t.Fatalf("%d keys, %v", len(after.record.Keys), err)
+		if err != nil || len(after.record.Load().Keys) != 1 {
+			t.Fatalf("%d keys, %v", len(after.record.Load().Keys), err)
 		}
 	}
 }
@@ -548,7 +548,7 @@ func FuzzFile(f *testing.F) {
 // FuzzKeys: no bytes make decoding KEYS panic, and what is accepted is encoded as it was.
 func FuzzKeys(f *testing.F) {
 	_, _, keys := newFS(f, false)
-	f.Add(keys.record.encode())
+	f.Add(keys.record.Load().encode())
 	f.Add([]byte("{}\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if r, err := decodeKeys(data); err == nil {

@@ -16,7 +16,7 @@
 //
 // # Locks
 //
-// Keys.mu is a leaf but for the file KEYS, which is written under it. A file is for one
+// Only a rotation waits for the provider under a lock, Keys.rotating. A file is for one
 // writer at a time, as those of the engine are, and for any number of readers.
 //
 // # What it does not do

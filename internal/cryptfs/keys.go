@@ -35,8 +35,8 @@ const (
 )
 
 // Provider has the master key of a directory. It wraps and unwraps data keys, and never
-// hands out its own. It is called while a cache is opened, when keys are rotated, and for
-// backups. An error of Unwrap that wraps no error of the cache counts as a provider that
+// hands out its own. It is called while a cache is opened, when keys are rotated, for
+// backups, and by Watch. An error of Unwrap that wraps no error of the cache counts as a provider that
 // does not answer.
 //
 // A provider whose Wrap returns nothing wants no encryption: what is written from the next
@@ -111,15 +111,16 @@ type keyState struct {
 
 // Keys are the data keys of one directory, unwrapped.
 type Keys struct {
-	fsys  vfs.FS // without encryption
-	dir   string
-	state atomic.Pointer[keyState]
+	// File has the contents of KEYS, for the patrol of the directory.
+	File diskio.Kept
 
-	rotating sync.Mutex // held by the one rotation there may be
+	fsys   vfs.FS // without encryption
+	dir    string
+	state  atomic.Pointer[keyState]
+	record atomic.Pointer[keysRecord]
 
-	mu     sync.Mutex // protects record, and the file
-	record keysRecord
-	stale  bool // one of the two files is damaged or missing
+	rotating sync.Mutex // held by the one rotation there may be, which alone changes the keys of a directory in use
+	stale    bool       // one of the two files is damaged or missing
 
 	open    sync.Map // has the paths of tables that are being written; see place
 	readers readers
@@ -129,34 +130,37 @@ type Keys struct {
 // error wraps ErrCorrupt if they are damaged, ErrInvalid if p is nil or cannot unwrap them,
 // ErrUnavailable if it does not answer.
 func Load(fsys vfs.FS, dir string, p Provider) (*Keys, error) {
-	record, stale, err := readKeys(fsys, dir)
+	record, file, err := readKeys(fsys, dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	k := &Keys{fsys: fsys, dir: dir, record: record, stale: stale}
+	k := &Keys{fsys: fsys, dir: dir, stale: file.Fault != nil || file.Copy == nil} // a sound copy with other keys stays: KEYS may be that of another directory
+	k.record.Store(&record)
 	state, err := unwrapAll(record, p)
 	if err != nil {
 		return nil, err
 	}
 	k.state.Store(state)
+	if file.Same() {
+		k.File.Keep(fsys, fsys.PathJoin(dir, KeysFile), file.Data)
+	}
 	return k, nil
 }
 
-// readKeys returns what KEYS has, or its copy if KEYS is damaged or missing. stale says that one of the two is damaged or missing.
-// A sound copy with other keys stays: KEYS may be that of another directory.
-func readKeys(fsys vfs.FS, dir string) (record keysRecord, stale bool, err error) {
-	file, err := diskio.ReadTwice(fsys, fsys.PathJoin(dir, KeysFile), maxKeysBytes, func(buf []byte) error {
+// readKeys returns what KEYS has, or its copy if KEYS is damaged or missing.
+func readKeys(fsys vfs.FS, dir string) (record keysRecord, file diskio.Twice, err error) {
+	file, err = diskio.ReadTwice(fsys, fsys.PathJoin(dir, KeysFile), maxKeysBytes, func(buf []byte) error {
 		_, err := decodeKeys(buf)
 		return err
 	})
 	if err != nil {
-		return keysRecord{}, false, diskio.Typed("read "+KeysFile, err)
+		return keysRecord{}, file, diskio.Typed("read "+KeysFile, err)
 	}
 	record, err = decodeKeys(file.Data)
-	return record, file.Fault != nil || file.Copy == nil, err
+	return record, file, err
 }
 
 func unwrapAll(record keysRecord, p Provider) (*keyState, error) {
@@ -177,7 +181,8 @@ func unwrapAll(record keysRecord, p Provider) (*keyState, error) {
 // Create makes the first key of a directory that has none. plain says that there are files
 // that are not encrypted. It returns nil if p wants no encryption.
 func Create(fsys vfs.FS, dir string, p Provider, plain bool) (*Keys, error) {
-	k := &Keys{fsys: fsys, dir: dir, record: keysRecord{Format: keysFormat, Plain: plain}}
+	k := &Keys{fsys: fsys, dir: dir}
+	k.record.Store(&keysRecord{Format: keysFormat, Plain: plain})
 	k.state.Store(&keyState{plain: plain})
 	if err := k.add(context.Background(), p); err != nil || k.disabled() {
 		return nil, err
@@ -202,9 +207,8 @@ func (k *Keys) add(ctx context.Context, p Provider) error {
 	if err != nil {
 		return err
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	state, next := k.state.Load(), k.record
+	state, record := k.state.Load(), *k.record.Load()
+	next := record
 	if wrapped == nil {
 		if state.current == 0 {
 			return nil
@@ -214,7 +218,7 @@ func (k *Keys) add(ctx context.Context, p Provider) error {
 	}
 	id, keys := uint32(1), map[uint32][]byte{}
 	next.Keys = nil
-	for _, old := range k.record.Keys {
+	for _, old := range record.Keys {
 		id = max(id, old.ID+1)
 		keys[old.ID] = state.keys[old.ID]
 		if old.Wrapped, err = Wrap(ctx, p, keys[old.ID]); err == nil {
@@ -249,13 +253,14 @@ func CheckWrapped(ctx context.Context, p Provider, key, wrapped []byte) error {
 	return nil
 }
 
-// swap puts another record and state in the place of the present ones. k.mu is held.
+// swap puts another record and state in the place of the present ones.
 func (k *Keys) swap(record keysRecord, state *keyState) error {
-	if err := diskio.ReplaceTwice(k.fsys, k.fsys.PathJoin(k.dir, KeysFile), record.encode()); err != nil {
+	if err := k.File.Replace(k.fsys, k.fsys.PathJoin(k.dir, KeysFile), record.encode()); err != nil {
 		return diskio.Typed("write "+KeysFile, err)
 	}
-	k.record, k.stale = record, false
-	k.state.Store(state)
+	k.stale = false
+	k.state.Store(state) // first, so that it has all keys of the record
+	k.record.Store(&record)
 	return nil
 }
 

@@ -127,9 +127,7 @@ type KeyInfo struct {
 
 // Info returns the keys, and how much is encrypted with each.
 func (k *Keys) Info() ([]KeyInfo, error) {
-	k.mu.Lock()
-	record := k.record
-	k.mu.Unlock()
+	record := k.record.Load()
 	infos := map[uint32]*KeyInfo{}
 	for _, key := range record.Keys {
 		infos[key.ID] = &KeyInfo{ID: key.ID, Created: key.Created}
@@ -326,12 +324,11 @@ func (k *Keys) FinishRotation(p Provider) error {
 	if err != nil {
 		return diskio.Typed("renew the keys of files", err)
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	next := k.record
+	record := *k.record.Load()
+	next := record
 	next.Plain = used[0]
 	next.Keys = slices.DeleteFunc(slices.Clone(next.Keys), func(key keyRecord) bool { return !used[key.ID] })
-	if next.Plain == k.record.Plain && len(next.Keys) == len(k.record.Keys) {
+	if next.Plain == record.Plain && len(next.Keys) == len(record.Keys) {
 		return nil
 	}
 	keys := maps.Clone(state.keys)
@@ -341,12 +338,10 @@ func (k *Keys) FinishRotation(p Provider) error {
 
 // mend writes KEYS and its copy anew if one of them is not as it should be.
 func (k *Keys) mend() error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
 	if !k.stale {
 		return nil
 	}
-	return k.swap(k.record, k.state.Load())
+	return k.swap(*k.record.Load(), k.state.Load())
 }
 
 // place returns the path of a file without symbolic links: a store may use another name of its directory than

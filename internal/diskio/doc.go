@@ -7,6 +7,7 @@
 //   - Fence is the one-way state of having failed for good.
 //   - DirLock locks a directory; dirs.go makes names durable.
 //   - CheckLogs and Seal find corruption that the engine would take for the torn end of a file.
+//   - Patrol looks at the files of a running engine, repairs logs and Kept files, and reports the rest to Findings.
 //   - Pacer limits the share of background work; Syncs measures how long syncs take.
 //   - Watchdog finds operations that do not return.
 package diskio

@@ -17,7 +17,7 @@ type guardFile struct {
 	// that was half written at the failure gets errors, so that the engine writes it anew, to
 	// memory. All other files get success.
 	table, compaction bool
-	manifest          *ManifestDigest // nil: not a manifest
+	manifest, log     *fileDigest // nil: the file is not of that kind
 	// unsynced is what was written of a file that is no table. size is where Write goes on.
 	unsynced Unsynced
 	size     int64
@@ -37,6 +37,7 @@ func (f *guardFile) afterFailure() error {
 // Write implements vfs.File.
 func (f *guardFile) Write(p []byte) (int, error) {
 	f.manifest.Add(p)
+	f.log.Add(p)
 	if !f.table {
 		f.unsynced.Wrote(p, f.size)
 	}
@@ -93,7 +94,7 @@ func (f *guardFile) syncAndSeal(fn func() error) error {
 	}
 	ok := f.g.Sync(f.name, fn, func() error { return f.unsynced.Rewrite(f.File.WriteAt) })
 	if ok && f.manifest != nil {
-		seal := func() error { return f.g.Seal.Write(f.manifest) }
+		seal := func() error { return f.g.Seal.write(f.manifest) }
 		ok = f.g.Write("seal", f.name, seal) && f.g.Sync(f.name, f.g.Seal.Sync, seal)
 	}
 	if ok {
@@ -120,10 +121,15 @@ func (f *guardFile) syncTable(fn func() error) (full error) {
 	return full
 }
 
-// synced forgets what is durable now.
+// synced notes that all of the file is durable now.
 func (f *guardFile) synced(err error) error {
 	if err == nil {
 		f.unsynced.Synced()
+	}
+	if err == nil && f.log != nil && !f.g.Fence.Down() {
+		if r, first := f.g.Seal.noteLog(f.log); first {
+			f.g.sealLog(r, false)
+		}
 	}
 	return err
 }

@@ -26,14 +26,15 @@ type GuardFS struct {
 	vfs.FS
 	*Guard
 	memory *vfs.MemFS
-	// Dir is the lock of the directory and tells whether that was replaced. Seal records every
-	// sync of a manifest. Both are set before the engine is opened; nil: there is none.
+	// Dir is the lock of the directory and tells whether that was replaced. Seal records the
+	// syncs of manifests and logs. Both are set before the engine is opened; nil: there is none.
 	Dir  *DirLock
 	Seal *Seal
 	// Unreadable hears of the errors with which data files are read.
 	Unreadable Unreadable
 
-	opening atomic.Bool // compactions are canceled meanwhile
+	engine  EngineConfig // set by OpenEngine
+	opening atomic.Bool  // compactions are canceled meanwhile
 }
 
 const (
@@ -82,7 +83,8 @@ func (g *GuardFS) wrap(f vfs.File, name string, category vfs.DiskWriteCategory) 
 		name:       name,
 		table:      isTable(name),
 		compaction: isCompaction(category),
-		manifest:   g.Seal.Digest(name),
+		manifest:   g.Seal.beginManifest(name),
+		log:        g.Seal.beginLog(name),
 		unsynced:   g.NewUnsynced(),
 	}
 }

@@ -37,7 +37,8 @@ import (
 // A damaged chunk with no such chunk after it, that is within the last two or
 // three syncs before a crash, looks exactly like one that was never written. On
 // a busy machine it is the last five: the engine notes a sync after it has
-// answered the writer, whose next chunk may have the mark of the sync before.
+// answered the writer, whose next chunk may have the mark of the sync before. The seal
+// covers these too once they are a second old.
 
 // The layout of a log, which is the engine's.
 const (
@@ -48,9 +49,21 @@ const (
 	logKindLast    = 12
 )
 
-// CheckLogs looks for corruption in the logs of an engine that is not open. The
+// CheckLogs looks for corruption in the logs that an engine in dir, which is not open, will replay. Its seal is in root. The
 // error wraps ErrCorrupt and names the log.
-func CheckLogs(fsys vfs.FS, dir string) error {
+func CheckLogs(fsys vfs.FS, root, dir string) error {
+	oldest, err := oldestLog(fsys, dir)
+	if err == nil {
+		err = checkChunks(fsys, dir, oldest)
+	}
+	if err != nil || oldest == 0 {
+		return err
+	}
+	return checkSealedLogs(fsys, root, dir, oldest)
+}
+
+// checkChunks looks in each log from the oldest on for the proof that it is damaged.
+func checkChunks(fsys vfs.FS, dir string, oldest uint64) error {
 	names, err := fsys.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // there is no engine yet
@@ -60,7 +73,7 @@ func CheckLogs(fsys vfs.FS, dir string) error {
 	}
 	for _, name := range names {
 		num, index, ok := wal.ParseLogFilename(name)
-		if !ok || index != 0 {
+		if !ok || index != 0 || uint64(num) < oldest {
 			continue
 		}
 		f, err := fsys.Open(fsys.PathJoin(dir, name), vfs.SequentialReadsOption)

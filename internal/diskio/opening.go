@@ -30,17 +30,10 @@ type EngineConfig struct {
 func (g *GuardFS) OpenEngine(c EngineConfig) (db *pebble.DB, err error) {
 	defer RecoverPanic(c.Log.Logger, "open", &err)
 	dir := g.PathJoin(c.Root, c.Dir)
-	if c.Fresh {
-		err = Typed("create "+dir, dropUnfinished(g, dir))
-	} else {
-		err = CheckSeal(g, c.Root, dir)
-	}
-	if err != nil {
+	if err := g.prepare(c, dir); err != nil {
 		return nil, err
 	}
-	if err := CheckLogs(g, dir); err != nil {
-		return nil, err
-	}
+	g.engine = c
 	opts := c.Options
 	opts.FS, opts.Logger, opts.EventListener = g, c.Log, c.Log.Listener()
 	opts.Experimental.CompactionScheduler = &compactionScheduler{fenced: g.Fence.Tripped()}
@@ -50,7 +43,7 @@ func (g *GuardFS) OpenEngine(c EngineConfig) (db *pebble.DB, err error) {
 		db, err = pebble.Open(dir, opts)
 		return db, openError(c.Log.Name, err)
 	}
-	if g.Seal, err = OpenSeal(g.FS, c.Root); err != nil {
+	if g.Seal, err = openSeal(g.FS, c); err != nil {
 		return nil, Typed("open "+SealFile, err)
 	}
 	// The engine waits at the end of opening for compactions that have begun, and one may rewrite
@@ -58,8 +51,21 @@ func (g *GuardFS) OpenEngine(c EngineConfig) (db *pebble.DB, err error) {
 	g.opening.Store(true)
 	defer g.opening.Store(false)
 	opts.FS = OrderMarkers(g)
-	db, err = pebble.Open(dir, opts)
+	if db, err = pebble.Open(dir, opts); err == nil {
+		g.forgetLogs()
+	}
 	return db, openError(c.Log.Name, err)
+}
+
+// prepare checks the manifest and the logs of an engine that is about to open.
+func (g *GuardFS) prepare(c EngineConfig, dir string) error {
+	if c.Fresh {
+		return Typed("create "+dir, dropUnfinished(g, dir))
+	}
+	if err := CheckSeal(g, c.Root, dir); err != nil {
+		return err
+	}
+	return CheckLogs(g, c.Root, dir)
 }
 
 // IsUnreadable reports whether the operating system has refused or failed to read a file. That may pass, and says neither

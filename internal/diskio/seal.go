@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -35,24 +34,25 @@ const SealFile = "SEAL"
 const (
 	manifestTag = "MANIFEST-"
 
-	// The file is a ring of slots, so that writing one leaves the others.
+	// The file begins with a ring of slots, so that writing one leaves the others.
 	// Beside the last record of the manifest that is in use there may be those
 	// of a newer one that a crash kept from coming into use.
 	sealSlots     = 8
 	sealSlotBytes = 64 // never crosses a sector
+	sealRingBytes = sealSlots * sealSlotBytes
 )
 
-// sealRecord says that the first size bytes of a manifest were synced and
+// sealRecord says that the first size bytes of a manifest or a log were synced and
 // have this hash. Of the records, the one with the highest serial is newest.
 type sealRecord struct {
-	serial, manifest, size, hash uint64
+	serial, file, size, hash uint64
 }
 
 // encode returns the record as it is stored: the four numbers as u64 BE, and
 // their hash.
 func (r sealRecord) encode() []byte {
 	buf := make([]byte, 0, sealSlotBytes)
-	for _, v := range []uint64{r.serial, r.manifest, r.size, r.hash} {
+	for _, v := range []uint64{r.serial, r.file, r.size, r.hash} {
 		buf = binary.BigEndian.AppendUint64(buf, v)
 	}
 	buf = binary.BigEndian.AppendUint64(buf, xxhash.Sum64(buf))
@@ -65,55 +65,64 @@ func decodeSeal(slot []byte) (r sealRecord, ok bool) {
 	if len(slot) < 40 || xxhash.Sum64(slot[:32]) != binary.BigEndian.Uint64(slot[32:]) {
 		return sealRecord{}, false
 	}
-	for i, field := range []*uint64{&r.serial, &r.manifest, &r.size, &r.hash} {
+	for i, field := range []*uint64{&r.serial, &r.file, &r.size, &r.hash} {
 		*field = binary.BigEndian.Uint64(slot[8*i:])
 	}
 	return r, true
 }
 
+// offset returns the place of the record in its ring.
+func (r sealRecord) offset() int64 { return int64(r.serial % sealSlots * sealSlotBytes) }
+
 // Seal writes the records of one directory.
 type Seal struct {
-	mu     sync.Mutex // protects all below
-	f      vfs.File
-	serial uint64
+	f          vfs.File
+	coversLogs bool
+
+	mu            sync.Mutex // protects all below; not held while f is used
+	manifest, log sealRecord // the newest; file is 0 if there is none
 }
 
-// OpenSeal opens the seal of a directory to be written, and makes one if
-// there is none.
-func OpenSeal(fsys vfs.FS, dir string) (*Seal, error) {
-	records, err := readSeal(fsys, dir)
+// openSeal opens the seal of an engine to be written, and makes one if there is none.
+func openSeal(fsys vfs.FS, c EngineConfig) (*Seal, error) {
+	manifest, serial, err := sealedManifest(fsys, c.Root, fsys.PathJoin(c.Root, c.Dir))
 	if err != nil {
 		return nil, err
 	}
-	f, err := fsys.OpenReadWrite(fsys.PathJoin(dir, SealFile), vfs.WriteCategoryUnspecified)
+	f, err := fsys.OpenReadWrite(fsys.PathJoin(c.Root, SealFile), vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return nil, err
 	}
-	if err := SyncDir(fsys, dir); err != nil {
+	if err := SyncDir(fsys, c.Root); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	s := &Seal{f: f}
-	for _, r := range records {
-		s.serial = max(s.serial, r.serial)
-	}
-	return s, nil
+	manifest.serial = serial
+	return &Seal{f: f, coversLogs: !c.Options.DisableWAL, manifest: manifest}, nil
 }
 
-// Write records what was just synced of a manifest; Sync makes the record
-// durable. Only the goroutine that syncs the manifest calls them, and the
-// engine has one of those at a time.
-func (s *Seal) Write(d *ManifestDigest) error {
+// latest returns what was synced of the newest manifest and of the newest log.
+func (s *Seal) latest() (manifest, log sealRecord) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := sealRecord{serial: s.serial + 1, manifest: d.number, size: d.size, hash: d.hash.Sum64()}
-	if _, err := s.f.WriteAt(r.encode(), int64(r.serial%sealSlots*sealSlotBytes)); err != nil {
+	return s.manifest, s.log
+}
+
+// write records what was just synced of a manifest; Sync makes the record
+// durable. Only the goroutine that syncs the manifest calls them, and the
+// engine has one of those at a time.
+func (s *Seal) write(d *fileDigest) error {
+	last, _ := s.latest()
+	r := sealRecord{serial: last.serial + 1, file: d.number, size: d.size, hash: d.hash.Sum64()}
+	if _, err := s.f.WriteAt(r.encode(), r.offset()); err != nil {
 		return err
 	}
-	s.serial++
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.manifest = r
 	return nil
 }
 
-// Sync makes durable what Write has recorded.
+// Sync makes durable what write has recorded.
 func (s *Seal) Sync() error { return s.f.Sync() }
 
 // Close closes the file; a nil Seal has none.
@@ -124,26 +133,26 @@ func (s *Seal) Close() error {
 	return s.f.Close()
 }
 
-// ManifestDigest is the digest of what was written of a manifest. A nil one, of any
+// fileDigest is the digest of what was written of a manifest or a log. A nil one, of any
 // other file, ignores what is added.
-type ManifestDigest struct {
+type fileDigest struct {
 	number uint64
 	size   uint64
 	hash   *xxhash.Digest
 }
 
-// Digest returns an empty digest if the path is that of a new manifest and there
+// beginManifest returns an empty digest if the path is that of a new manifest and there
 // is a seal, else nil.
-func (s *Seal) Digest(path string) *ManifestDigest {
+func (s *Seal) beginManifest(path string) *fileDigest {
 	number, ok := manifestNumber(path)
 	if !ok || s == nil {
 		return nil
 	}
-	return &ManifestDigest{number: number, hash: xxhash.New()}
+	return &fileDigest{number: number, hash: xxhash.New()}
 }
 
 // Add takes what is about to be appended.
-func (d *ManifestDigest) Add(p []byte) {
+func (d *fileDigest) Add(p []byte) {
 	if d != nil {
 		d.size += uint64(len(p))
 		_, _ = d.hash.Write(p)
@@ -151,60 +160,73 @@ func (d *ManifestDigest) Add(p []byte) {
 }
 
 // readSeal returns all valid records of a directory.
-func readSeal(fsys vfs.FS, dir string) (records []sealRecord, err error) {
-	buf, err := ReadFile(fsys, fsys.PathJoin(dir, SealFile), sealSlots*sealSlotBytes)
+func readSeal(fsys vfs.FS, dir string) (manifests, logs []sealRecord, err error) {
+	buf, err := ReadFile(fsys, fsys.PathJoin(dir, SealFile), 2*sealRingBytes)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+		return nil, nil, nil
 	}
-	for slot := range slices.Chunk(buf, sealSlotBytes) {
-		if r, ok := decodeSeal(slot); ok {
-			records = append(records, r)
+	var rings [2][]sealRecord
+	for at := 0; at < len(buf); at += sealSlotBytes {
+		if r, ok := decodeSeal(buf[at:]); ok {
+			rings[at/sealRingBytes] = append(rings[at/sealRingBytes], r)
 		}
 	}
-	return records, err
+	return rings[0], rings[1], err
+}
+
+// currentManifest returns the name of the manifest in use; "" if the markers name none, which the engine reports.
+func currentManifest(fsys vfs.FS, dir string) (string, error) {
+	name, err := atomicfs.ReadMarker(fsys, dir, "manifest")
+	if IsUnreadable(err) {
+		return "", Typed("find the manifest", err)
+	}
+	return name, nil
 }
 
 // CheckSeal compares the manifest in use, of the engine in the directory data,
 // with its seal in dir. The error wraps ErrCorrupt. Without a seal there is
 // nothing to compare.
 func CheckSeal(fsys vfs.FS, dir, data string) error {
-	records, err := readSeal(fsys, dir)
+	newest, _, err := sealedManifest(fsys, dir, data)
+	if err != nil || newest.serial == 0 {
+		return err
+	}
+	return newest.check(fsys, fsys.PathJoin(data, manifestName(newest.file)))
+}
+
+// sealedManifest returns the newest record of the manifest in use, and the highest serial of all. A manifest without a record gets
+// one for no bytes, with serial 0.
+func sealedManifest(fsys vfs.FS, dir, data string) (newest sealRecord, serial uint64, err error) {
+	records, _, err := readSeal(fsys, dir)
 	if err != nil {
-		return Typed("read "+SealFile, err)
+		return newest, 0, Typed("read "+SealFile, err)
 	}
-	name, err := atomicfs.ReadMarker(fsys, data, "manifest")
-	if IsUnreadable(err) {
-		return Typed("find the manifest", err)
-	}
-	number, known := manifestNumber(name)
-	if err != nil || !known {
-		return nil // the engine says what is wrong with it
-	}
-	var newest sealRecord
+	name, err := currentManifest(fsys, data)
+	number, _ := manifestNumber(name)
+	newest = sealRecord{file: number, hash: xxhash.Sum64(nil)}
 	for _, r := range records {
-		if r.manifest == number && r.serial > newest.serial {
+		if serial = max(serial, r.serial); r.file == number && r.serial > newest.serial {
 			newest = r
 		}
 	}
-	if newest.serial == 0 {
-		return nil
-	}
-	return newest.check(fsys, fsys.PathJoin(data, name))
+	return newest, serial, err
 }
 
-// check compares a manifest with its seal.
+func manifestName(number uint64) string { return fmt.Sprintf("%s%06d", manifestTag, number) }
+
+// check compares a file with its record.
 func (r sealRecord) check(fsys vfs.FS, path string) error {
 	f, err := fsys.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %s is missing", base.ErrCorrupt, path)
 	}
 	if err != nil {
-		return Typed("open the manifest", err)
+		return Typed("open "+path, err)
 	}
 	hash := xxhash.New()
 	n, err := io.Copy(hash, io.LimitReader(f, int64(min(r.size, 1<<62))))
 	if err = errors.Join(err, f.Close()); err != nil {
-		return Typed("read the manifest", err)
+		return Typed("read "+path, err)
 	}
 	if uint64(n) < r.size {
 		return fmt.Errorf("%w: %s has been cut from %d to %d bytes", base.ErrCorrupt, path, r.size, n)

@@ -9,7 +9,7 @@ import (
 
 // TestSealGolden pins the storage format.
 func TestSealGolden(t *testing.T) {
-	r := sealRecord{serial: 1, manifest: 2, size: 3, hash: 0x0102030405060708}
+	r := sealRecord{serial: 1, file: 2, size: 3, hash: 0x0102030405060708}
 	const golden = "0000000000000001" + "0000000000000002" + "0000000000000003" + "0102030405060708" + "9cd46986debdda22"
 	buf := r.encode()
 	if got := hex.EncodeToString(buf); got != golden+strings.Repeat("00", 24) {
@@ -31,7 +31,7 @@ func TestSealGolden(t *testing.T) {
 }
 
 func FuzzSeal(f *testing.F) {
-	f.Add(sealRecord{serial: 1, manifest: 2, size: 3, hash: 4}.encode())
+	f.Add(sealRecord{serial: 1, file: 2, size: 3, hash: 4}.encode())
 	f.Fuzz(func(t *testing.T, slot []byte) {
 		if r, ok := decodeSeal(slot); ok && !bytes.Equal(r.encode()[:40], slot[:40]) {
 			t.Errorf("%x became %+v", slot, r)

@@ -81,7 +81,7 @@ func TestLackOfDescriptorsIsNoDamage(t *testing.T) {
 	}
 	_, ofCopy := ReadTwice(lacking("/F"+CopySuffix), "/F", 10, sound)
 	for what, err := range map[string]error{
-		"file": ofFile, "copy": ofCopy, "logs": CheckLogs(lacking("/data"), "/data"), "seal": CheckSeal(lacking("/data"), "/", "/data"),
+		"file": ofFile, "copy": ofCopy, "logs": CheckLogs(lacking("/data"), "/", "/data"), "seal": CheckSeal(lacking("/data"), "/", "/data"),
 	} {
 		if !IsExhausted(err) {
 			t.Errorf("%s: %v", what, err)

@@ -14,7 +14,7 @@ import (
 // accident lets something happen that no check has allowed, and ends it. The cluster need not serve meanwhile.
 func (o *operator) accident() {
 	m, lasts := o.pick(up), 2*o.aWhile()
-	switch o.rng.IntN(9) {
+	switch o.rng.IntN(10) {
 	case 0:
 		o.blackOut(lasts, slices.DeleteFunc(o.all(), down)...)
 	case 1:
@@ -51,6 +51,11 @@ func (o *operator) accident() {
 		o.net.SetLimp(m.ip, faultnet.Limp{})
 	case 8:
 		o.hang(m, patience+lasts)
+	case 9:
+		o.note("the logs of %s are removed", m.name)
+		o.damage(m, `\.log$`, damages["removed"])
+		time.Sleep(2 * time.Second)
+		o.blackOut(lasts, m)
 	}
 	o.net.Heal()
 	time.Sleep(settleTime)

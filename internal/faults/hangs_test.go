@@ -270,3 +270,26 @@ func TestHangAtClose(t *testing.T) {
 	time.Sleep(time.Second)
 	w.audit()
 }
+
+// Nor does Open wait for ever, whether the disk hangs before the directory is locked or afterwards.
+func TestHangAtOpen(t *testing.T) {
+	if testkit.Simulate(t, TestHangAtOpen) {
+		return
+	}
+	w := newWorld(t, new(injector), testkit.Seed(t))
+	defer w.close()
+	for _, kind := range []testkit.HangKind{testkit.HangAll, testkit.HangFreeSpace} {
+		w.put("account", 3)
+		w.crash(w.victim)
+		w.victim.hang.Begin(kind, w.rng)
+		stuck := time.AfterFunc(time.Minute, w.victim.hang.End)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		err := w.open(ctx, w.victim)
+		if cancel(); !stuck.Stop() || !errors.Is(err, base.ErrUnavailable) || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("wrong or late result of Open: %v", err)
+		}
+		w.victim.hang.End()
+		time.Sleep(time.Second)
+		w.audit()
+	}
+}

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/distributedcache/cache/cluster"
 	"github.com/distributedcache/cache/internal/base"
@@ -24,6 +25,13 @@ func (n *Node) RotateKeys(ctx context.Context, progress func(base.Progress)) err
 			n.recipient.Store(&backupKey{Recipient: r})
 		}
 		return err
+	})
+}
+
+// watchMasterKey raises an alert while the node could not unwrap its data keys.
+func (n *Node) watchMasterKey(ctx context.Context) {
+	n.store.WatchMasterKey(ctx, n.cfg.Storage.Keys, func(err error) {
+		n.alert(alertKey, fmt.Sprintf("the node serves, but would not start again, as it cannot use its master key: %v", err), err != nil)
 	})
 }
 

@@ -68,7 +68,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if err := alive(ctx); err != nil {
 		return nil, &base.Error{Op: "open", Shard: -1, Outcome: base.OutcomeNotApplied, Err: err}
 	}
-	n, err := open(ctx, cfg.withDefaults())
+	n, err := diskio.OpenWithin(ctx, func() (*Node, error) { return open(ctx, cfg.withDefaults()) })
 	if err != nil {
 		return nil, failOutside("open", err)
 	}
@@ -121,6 +121,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if n.member != nil {
 		n.workers.Go(func() { n.member.cluster.FinishRaise(watching) })
 	}
+	n.outside.Go(func() { n.watchMasterKey(watching) })
 	if n.member != nil && cfg.Storage.Keys != nil {
 		n.outside.Go(func() { n.prepareRecipient(watching) })
 	}

@@ -17,10 +17,12 @@ const watchInterval = time.Second
 
 // The names of the alerts.
 const (
-	alertDisk    = "disk_space"
-	alertFenced  = "storage_failed"
-	alertDamaged = "data_damaged"
-	alertAhead   = "versions_ahead"
+	alertDisk     = "disk_space"
+	alertFenced   = "storage_failed"
+	alertDamaged  = "data_damaged"
+	alertRepaired = "file_repaired"
+	alertKey      = "master_key"
+	alertAhead    = "versions_ahead"
 )
 
 // minutely is how many looks there are for one at what changes slowly, such as the certificate.
@@ -78,14 +80,9 @@ func (n *Node) look() {
 	}
 	hang, hangs := n.store.Watchdog().Look()
 	n.alert(alerting.DiskHangs, hang.String(), hangs)
-	switch path := n.store.DamagedFile(); path {
-	case "":
-		n.metrics.Clear(alertDamaged)
-	case n.store.UnreadableFile():
-		n.metrics.Raise(alertDamaged, "the disk has failed to read the data file "+path+"; the node tries again each minute, and ends this alert if that succeeds")
-	default:
-		n.metrics.Raise(alertDamaged, "the data file "+path+" is damaged: calls, backups and the removal of expired keys fail where they need it")
-	}
+	damage, repaired := n.store.Damage(), n.store.Findings().Repaired()
+	n.alert(alertDamaged, damage, damage != "")
+	n.alert(alertRepaired, "the file "+repaired+" was removed or damaged while the node ran; its contents were written anew from memory", repaired != "")
 	err := n.host.Writable()
 	switch {
 	case err == nil:

@@ -56,6 +56,8 @@ type Config struct {
 	// Fence is tripped when the disk fails. Once it is down, by whatever cause, nothing is
 	// written and every call blocks until release. nil: the store makes its own.
 	Fence *diskio.Fence
+	// Findings hears of files that are lost or damaged while the store is open; nil: nobody does.
+	Findings *diskio.Findings
 	// Relieve frees some space that the node holds, and reports whether there was any. The log has
 	// votes, without which a full disk could not even be read. nil frees none.
 	Relieve func() bool
@@ -77,6 +79,7 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Fence = cmp.Or(c.Fence, diskio.NewFence())
+	c.Findings = cmp.Or(c.Findings, new(diskio.Findings))
 	if c.Relieve == nil {
 		c.Relieve = func() bool { return false }
 	}
@@ -175,7 +178,11 @@ func (s *Store) finishCreation() error {
 func (s *Store) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
-	s.compactions.Go(func() { s.reclaim(ctx) })
+	s.tasks.Go(func() { s.reclaim(ctx) })
+	format := new(diskio.Kept)
+	format.Keep(s.cfg.FS, s.fs.PathJoin(s.cfg.Dir, formatFile), encodeFormat(formatVersion))
+	patrol := diskio.Patrol{FS: s.fs, DB: s.db, Kept: []*diskio.Kept{format}, Findings: s.cfg.Findings}
+	s.tasks.Go(func() { patrol.Run(ctx) })
 }
 
 // encodeFormat returns a format file: the version with a checksum.

@@ -280,7 +280,7 @@ func TestTornLogIsNoRot(t *testing.T) {
 		for range 12 {
 			clone := disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: []int{0, 30, 50, 80, 100}[rng.IntN(5)], RNG: testkit.Fork(rng)})
 			dir := clone.PathJoin(cfg.Dir, engineDir)
-			if err := errors.Join(diskio.CheckSeal(clone, cfg.Dir, dir), diskio.CheckLogs(clone, dir)); err != nil {
+			if err := errors.Join(diskio.CheckSeal(clone, cfg.Dir, dir), diskio.CheckLogs(clone, cfg.Dir, dir)); err != nil {
 				t.Errorf("a torn log was taken for a rotten one: %v", err)
 			}
 		}

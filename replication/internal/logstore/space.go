@@ -71,7 +71,7 @@ const logSuffix = ".log"
 // returns early when ctx ends, which must happen before the store closes.
 func (s *Store) ReclaimSpace(ctx context.Context, rewrite bool) {
 	done := make(chan struct{})
-	s.compactions.Go(func() {
+	s.tasks.Go(func() {
 		defer close(done)
 		if err := s.shrinkFiles(ctx, rewrite); err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Warn("make the files of the raft log smaller", "error", err)

@@ -35,9 +35,9 @@ type Store struct {
 	// Since the store was opened: bytes written, entries read, and the bytes of these.
 	appended, entriesRead, bytesRead atomic.Uint64
 
-	reclaimer   reclaimer
-	compactions sync.WaitGroup // the goroutines that compact
-	cancel      context.CancelFunc
+	reclaimer reclaimer
+	tasks     sync.WaitGroup // the goroutines that compact, and the patrol
+	cancel    context.CancelFunc
 
 	// open keeps the engine from being closed under a call.
 	open struct {
@@ -97,7 +97,7 @@ func (s *Store) Close() error {
 	s.open.closed = true
 	s.cancel()
 	s.fs.Release()
-	s.compactions.Wait()
+	s.tasks.Wait()
 	if err := errors.Join(s.flush(), s.closeEngine()); err != nil {
 		s.fence.Trip(diskio.Typed("close raft log", err))
 	}

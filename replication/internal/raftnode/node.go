@@ -219,7 +219,7 @@ func (n *Node) open() (err error) {
 	}
 	n.logs, err = logstore.Open(logstore.Config{
 		Dir: LogDir(n.cfg.FS, n.cfg.Dir), FS: n.cfg.FS, Logger: n.cfg.Logger, Fence: n.fence,
-		MemTableBytes: max(n.cfg.LogBytes/4, 1), Durable: n.durable, Relieve: n.cfg.Store.Relieve,
+		MemTableBytes: max(n.cfg.LogBytes/4, 1), Durable: n.durable, Relieve: n.cfg.Store.Relieve, Findings: n.cfg.Store.Findings(),
 	})
 	if err != nil {
 		return err

@@ -1,0 +1,41 @@
+package alerting
+
+import (
+	"crypto/x509"
+	"fmt"
+	"time"
+)
+
+const (
+	// certificateAlarm is how long before its end a certificate is told of, or in the last
+	// quarter of its life if that is shorter. Another CA has to be made known to all nodes first, which takes longer.
+	certificateAlarm = 14 * 24 * time.Hour
+	issuerAlarm      = 30 * 24 * time.Hour
+)
+
+// ExpiryMessage returns what is to be said of the first certificate of a chain to expire; "" if there is time.
+func ExpiryMessage(chain []*x509.Certificate, now time.Time) string {
+	var first *x509.Certificate
+	what, do := "", ""
+	for i, c := range chain {
+		alarm := issuerAlarm
+		if i == 0 {
+			alarm = certificateAlarm
+		}
+		if c.NotAfter.Sub(now) >= min(alarm, c.NotAfter.Sub(c.NotBefore)/4) || first != nil && !c.NotAfter.Before(first.NotAfter) {
+			continue
+		}
+		if first, what, do = c, "the certificate of this node", "renew it"; i > 0 {
+			what = fmt.Sprintf("the certificate of the CA %q, which that of this node depends on,", c.Subject)
+			do = "add a new CA to the CA files of all nodes, and then renew their certificates with it"
+		}
+	}
+	if first == nil {
+		return ""
+	}
+	left, until := first.NotAfter.Sub(now), first.NotAfter.UTC().Format(time.RFC3339)
+	if left <= 0 {
+		return fmt.Sprintf("%s expired at %s: the node reaches no other one; now %s, on all nodes", what, until, do)
+	}
+	return fmt.Sprintf("%s expires at %s, in %v; %s before, or the node is cut off", what, until, left.Round(time.Minute), do)
+}

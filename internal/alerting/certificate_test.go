@@ -1,0 +1,42 @@
+package alerting
+
+import (
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestAlertOfACertificate(t *testing.T) {
+	const day = 24 * time.Hour
+	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	for _, c := range []struct {
+		life, left time.Duration
+		want       string
+	}{
+		{365 * day, 15 * day, ""},
+		{365 * day, 13 * day, "in 312h0m0s"},
+		{365 * day, -time.Second, "expired at 2025-12-31T23:59:59Z"},
+		{day, 7 * time.Hour, ""},
+		{day, 5 * time.Hour, "expires at 2026-01-01T05:00:00Z"},
+	} {
+		own := &x509.Certificate{NotBefore: now.Add(c.left - c.life), NotAfter: now.Add(c.left)}
+		if got := ExpiryMessage([]*x509.Certificate{own}, now); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%v left of %v: %q", c.left, c.life, got)
+		}
+	}
+	until := func(d time.Duration, name string) *x509.Certificate {
+		return &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: now.Add(-900 * day), NotAfter: now.Add(d)}
+	}
+	for want, chain := range map[string][]*x509.Certificate{
+		"":                               {until(20*day, "node"), until(200*day, "between"), until(900*day, "root")},
+		`"CN=between", which`:            {until(12*day, "node"), until(2*day, "between"), until(9*day, "root")},
+		`"CN=root", which`:               {until(20*day, "node"), until(200*day, "between"), until(25*day, "root")},
+		"the certificate of this node e": {until(2*day, "node"), until(200*day, "between"), until(9*day, "root")},
+	} {
+		if got := ExpiryMessage(chain, now); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
