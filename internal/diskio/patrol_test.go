@@ -116,6 +116,18 @@ func TestKeptBesideWrites(t *testing.T) {
 	}
 }
 
+func TestRepairIsReportedForAnHour(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var found Findings
+		found.noteRepair("/KEYS")
+		for _, want := range []string{"/KEYS", ""} {
+			if time.Sleep(59 * time.Minute); found.Repaired() != want {
+				t.Errorf("%q, want %q", found.Repaired(), want)
+			}
+		}
+	})
+}
+
 // FuzzOldestLog: bytes behind a manifest, as a crash leaves them, never make an older log necessary again.
 func FuzzOldestLog(f *testing.F) {
 	disk := vfs.NewMem()

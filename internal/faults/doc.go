@@ -48,6 +48,11 @@
 //
 // In TestCrowd four operators give orders at the same moment; -crowds is its number of clusters.
 //
+// # Lost files and keys
+//
+// Files are removed, cut or overwritten, and the master key is replaced. A running node has to repair or report that, and a start must not
+// go on without acknowledged writes.
+//
 // # A disk that hangs
 //
 // Simulated time allows one kind of hang only, see testkit.HangKind; a few tests have the others in real time. This command

@@ -18,7 +18,7 @@ var scenarios = map[string]func(*world){
 	"upkeep": upkeep, "upkeep-member": inCluster(upkeep),
 	"keys": newKeys, "restore": restore, "found": found,
 	"recover": inCluster(recoverDirectory), "join": inCluster(join), "send": inCluster(sendACopy),
-	"lag": inCluster(catchUp), "regroup": inCluster(regroup),
+	"lag": inCluster(catchUp), "regroup": inCluster(regroup), "patrol": patrol,
 }
 
 func inCluster(scenario func(*world)) func(*world) {
@@ -131,6 +131,15 @@ func upkeep(w *world) {
 	w.audit()
 	w.stop(w.victim)
 	w.restore(backup)
+}
+
+// patrol has the victim look at all its files, and write some of them anew.
+func patrol(w *world) {
+	w.fill()
+	w.damage(w.victim, `\.copy$`, damages["removed"])
+	w.arm(true)
+	time.Sleep(patrolTime)
+	w.put("ann", 1)
 }
 
 // newKeys encrypts a directory, unless it is encrypted, and rotates its keys.
