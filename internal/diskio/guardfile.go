@@ -177,6 +177,11 @@ func (f *guardFile) Close() error {
 	if f.abandoned != nil {
 		return f.abandoned
 	}
+	if f.log != nil { // a cut at the end of this log would leave a gap before the writes of the next
+		if _, r := f.g.Seal.latest(); r.size > 0 {
+			f.g.sealLog(r, false)
+		}
+	}
 	if err := f.File.Close(); err != nil {
 		f.g.check("close", f.name, err)
 		return f.afterFailure()

@@ -13,6 +13,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/distributedcache/cache/internal/base"
 )
 
 func mustWork(t testing.TB, errs ...error) {
@@ -54,6 +56,26 @@ func TestSealOfLogs(t *testing.T) {
 		seal, err := ReadFile(disk, "/store/SEAL", 2000)
 		if err != nil || !bytes.HasPrefix(seal[512+64*(log.serial%8):], log.encode()) {
 			t.Fatalf("the seal lacks %+v: %v", log, err)
+		}
+	}
+}
+
+// A log that is closed and not yet flushed must not lose its last writes, wherever it is cut.
+func TestClosedLogIsSealedToItsEnd(t *testing.T) {
+	disk, path := vfs.NewMem(), ""
+	t.Run("write", func(t *testing.T) {
+		p := newPatrol(t, disk)
+		p.addTable(t, 0)
+		mustWork(t, p.DB.Set([]byte("first"), nil, pebble.Sync), p.DB.Set([]byte("last"), nil, pebble.Sync))
+		_, log := p.FS.Seal.latest()
+		path = p.path(logName(log.file))
+	})
+	whole, err := ReadFile(disk, path, 1<<20)
+	mustWork(t, err, CheckLogs(disk, "/store", "/store/engine"))
+	for size := range whole {
+		mustWork(t, WriteFile(disk, path, whole[:size]))
+		if err := CheckLogs(disk, "/store", "/store/engine"); !errors.Is(err, base.ErrCorrupt) {
+			t.Fatalf("%d of %d bytes: %v", size, len(whole), err)
 		}
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 // The engine replays the logs that it finds, as far as they go, and would not miss one that was removed or cut. So the seal
 // has a second ring of slots, one for each of the latest logs. No write waits for a sync of these: a slot gets the first
-// sync of its log at once, and later ones from the Patrol. Each record was true when it was written, so it may be lost or late.
+// and the last sync of its log at once, and others from the Patrol. Each record was true when it was written, so it may be lost or late.
 
 func logName(number uint64) string { return fmt.Sprintf("%06d.log", number) }
 
