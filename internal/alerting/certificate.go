@@ -13,7 +13,7 @@ const (
 	issuerAlarm      = 30 * 24 * time.Hour
 )
 
-// ExpiryMessage returns what is to be said of the first certificate of a chain to expire; "" if there is time.
+// ExpiryMessage returns the alert text for the first certificate of a chain to expire; "" if there is time.
 func ExpiryMessage(chain []*x509.Certificate, now time.Time) string {
 	var first *x509.Certificate
 	what, do := "", ""

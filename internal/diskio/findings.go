@@ -16,7 +16,7 @@ type Finding struct {
 	Fault Fault
 }
 
-// Fault says what is wrong with a file, as the predicate of a sentence.
+// Fault describes the defect of a file, as the predicate of a sentence.
 type Fault string
 
 // The faults of files.

@@ -100,14 +100,14 @@ func openSeal(fsys vfs.FS, c EngineConfig) (*Seal, error) {
 	return &Seal{f: f, coversLogs: !c.Options.DisableWAL, manifest: manifest}, nil
 }
 
-// latest returns what was synced of the newest manifest and of the newest log.
+// latest returns the records of the newest manifest and of the newest log.
 func (s *Seal) latest() (manifest, log sealRecord) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.manifest, s.log
 }
 
-// write records what was just synced of a manifest; Sync makes the record
+// write records the synced bytes of a manifest; Sync makes the record
 // durable. Only the goroutine that syncs the manifest calls them, and the
 // engine has one of those at a time.
 func (s *Seal) write(d *fileDigest) error {
@@ -133,7 +133,7 @@ func (s *Seal) Close() error {
 	return s.f.Close()
 }
 
-// fileDigest is the digest of what was written of a manifest or a log. A nil one, of any
+// fileDigest is the digest of the written bytes of a manifest or a log. A nil digest, of any
 // other file, ignores what is added.
 type fileDigest struct {
 	number uint64

@@ -80,7 +80,7 @@ func TestMasterKeyIsLost(t *testing.T) {
 	w.mustBeWhole()
 }
 
-// Whichever call of a rotation gets no answer, other calls do not wait for it, and the directory opens.
+// The provider fails at each step of a rotation in turn. Keys does not wait for the provider, and the directory opens.
 func TestMasterKeyFailsInARotation(t *testing.T) {
 	if testkit.Simulate(t, TestMasterKeyFailsInARotation) {
 		return
