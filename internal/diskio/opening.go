@@ -60,7 +60,10 @@ func (g *GuardFS) OpenEngine(c EngineConfig) (db *pebble.DB, err error) {
 // prepare checks the manifest and the logs of an engine that is about to open.
 func (g *GuardFS) prepare(c EngineConfig, dir string) error {
 	if c.Fresh {
-		return Typed("create "+dir, dropUnfinished(g, dir))
+		if err := dropUnfinished(g, dir); err != nil {
+			return Typed("create "+dir, err)
+		}
+		return checkChunks(g, dir, 0) // a seal may be that of a former engine
 	}
 	if err := CheckSeal(g, c.Root, dir); err != nil {
 		return err
