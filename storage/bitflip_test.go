@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -59,15 +60,20 @@ func (d *rotDir) config(fs FS) Config {
 }
 
 // newRotDir writes a history that leaves data files on several levels, a
-// manifest with many edits and, unless it is closed cleanly, a log.
+// manifest with many edits and, unless it is closed cleanly, a log. The test runs in simulated time: the engine
+// notes how far its log was synced a moment after it has answered, and the next batch waits for that.
 func newRotDir(t *testing.T, d *rotDir) *rotDir {
 	const batches = 150
 	mem := vfs.NewCrashableMem()
 	d.batches = batches
 	s := mustOpen(t, d.config(mem))
-	for n := range batches {
+	for n := 0; n < d.batches; n++ {
 		if err := d.log.write(s, n); err != nil {
 			t.Fatal(err)
+		}
+		synctest.Wait()
+		if s.db.Metrics().WAL.Size%diskio.LogBlockBytes == 0 { // this sync raises no mark, so others have to follow
+			d.batches = max(d.batches, n+1+rotTailBatches+2)
 		}
 		var err error
 		switch n {
@@ -192,6 +198,9 @@ const (
 // tail that was never written: then, and only then, the newest batches may be
 // missing, all of them from some batch on.
 func TestBitRot(t *testing.T) {
+	if testkit.Simulate(t, TestBitRot) {
+		return
+	}
 	r := testkit.Rand(t)
 	dirs := []*rotDir{
 		newRotDir(t, &rotDir{name: "closed", log: crashLog{seed: r.Uint64()}, clean: true}),

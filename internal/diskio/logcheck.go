@@ -37,12 +37,14 @@ import (
 // A damaged chunk with no such chunk after it, that is within the last two or
 // three syncs before a crash, looks exactly like one that was never written. On
 // a busy machine it is the last five: the engine notes a sync after it has
-// answered the writer, whose next chunk may have the mark of the sync before. The seal
-// covers these too once they are a second old.
+// answered the writer, whose next chunk may have the mark of the sync before. A sync that ends
+// exactly with a block raises no mark, and does not count. The seal covers all these once they are a second old.
+
+// LogBlockBytes is the size of the blocks of a log.
+const LogBlockBytes = 32 << 10
 
 // The layout of a log, which is the engine's.
 const (
-	logBlockBytes  = 32 << 10
 	logHeaderBytes = 19 // crc u32, length u16, kind u8, log u32, mark u64; little-endian
 	logMinHeader   = 7  // less than that at the end of a block is not looked at
 	logKindFirst   = 9
@@ -119,8 +121,8 @@ type logScan struct {
 func checkLog(r io.Reader, number uint32) error {
 	s := logScan{bad: -1}
 	binary.LittleEndian.PutUint32(s.number[:], number)
-	buf := make([]byte, logBlockBytes)
-	for at := int64(0); ; at += logBlockBytes {
+	buf := make([]byte, LogBlockBytes)
+	for at := int64(0); ; at += LogBlockBytes {
 		n, err := io.ReadFull(r, buf)
 		if n > 0 && s.block(buf[:n], at) {
 			return fmt.Errorf("%w: the bytes at %d are damaged: they had been written", base.ErrCorrupt, s.bad)

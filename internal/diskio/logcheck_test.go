@@ -3,6 +3,7 @@ package diskio
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -90,10 +91,25 @@ func FuzzCheckLog(f *testing.F) {
 	log, number := soundLog(f)
 	f.Add(log, number)
 	f.Add(append(log[:100:100], log[101:]...), number)
-	f.Add(make([]byte, logBlockBytes+1), uint32(0))
+	f.Add(make([]byte, LogBlockBytes+1), uint32(0))
 	f.Fuzz(func(t *testing.T, data []byte, number uint32) {
 		if err := checkLog(bytes.NewReader(data), number); err != nil && !errors.Is(err, base.ErrCorrupt) {
 			t.Fatal(err)
 		}
 	})
+}
+
+// A log whose first write is damaged looks empty, so its engine would pass for a new one.
+func TestDamagedLogOfAnUnfinishedEngine(t *testing.T) {
+	log, number := soundLog(t)
+	log[0] ^= 4
+	disk := vfs.NewMem()
+	mustWork(t, MakeDir(disk, "/db"))
+	f, err := disk.Create(fmt.Sprintf("/db/%06d.log", number), "")
+	mustWork(t, err)
+	_, err = f.Write(log)
+	mustWork(t, err, f.Close())
+	if err := NewGuardFS(disk, GuardConfig{Fence: NewFence()}).prepare(EngineConfig{Fresh: true}, "/db"); !errors.Is(err, base.ErrCorrupt) {
+		t.Errorf("%v, want ErrCorrupt", err)
+	}
 }

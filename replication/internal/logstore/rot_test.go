@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -46,6 +47,9 @@ type rotStep struct {
 	begin, end int64
 }
 
+// fillsBlock reports whether the sync of the step raises no mark, so that other steps have to follow: see diskio.CheckLogs.
+func (s rotStep) fillsBlock() bool { return s.end%diskio.LogBlockBytes == 0 }
+
 // newRotDir saves steps one by one. The test runs in simulated time: the engine notes how far its log was synced
 // a moment after it has answered, and the next step waits for that.
 func newRotDir(t *testing.T, rng *rand.Rand, name string, clean bool, memTableBytes int64) *rotDir {
@@ -68,7 +72,7 @@ func newRotDir(t *testing.T, rng *rand.Rand, name string, clean bool, memTableBy
 		}
 		begin = end
 		steps++
-		return steps <= rotSteps
+		return steps <= rotSteps || slices.ContainsFunc(d.synced[max(len(d.synced)-rotTail-2, 0):], rotStep.fillsBlock)
 	}
 	d.history.work(t, s, rng, 0, more, func() bool { return true })
 	if !clean {
