@@ -210,7 +210,7 @@ func (c *Cluster) isRunning(ctx context.Context, n catalog.NodeRecord) (bool, er
 func (c *Cluster) identify(ctx context.Context, n catalog.NodeRecord) (directory string, boot uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	answer, err := c.pool.Call(ctx, mux.Target(n.ID, n.Addr), methodIdentify, []byte{1}) // the last release answers in full only if there is a byte
+	answer, err := c.pool.Probe(ctx, mux.Target(n.ID, n.Addr), methodIdentify, []byte{1}) // the last release answers in full only if there is a byte
 	if err != nil {
 		return "", 0, err
 	}

@@ -76,6 +76,27 @@ func (p *Pool) Call(ctx context.Context, addr string, method uint8, request []by
 	return reply, err
 }
 
+// Probe is Call for a caller that takes a failure for the absence of the node. Neither the pause after an earlier failure nor an old
+// connection that breaks shows that, so Probe connects anew. The request has to be idempotent.
+func (p *Pool) Probe(ctx context.Context, addr string, method uint8, request []byte) ([]byte, error) {
+	for first := true; ; first = false {
+		p.endPause(addr)
+		reply, err := p.Call(ctx, addr, method, request)
+		if failure, unanswered := errors.AsType[*CallError](err); !first || !unanswered || !failure.Sent || ctx.Err() != nil {
+			return reply, err
+		}
+	}
+}
+
+// endPause lets the next call to an address try to connect.
+func (p *Pool) endPause(addr string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if e := p.endpoints[addr]; e != nil {
+		e.retryAt = time.Time{}
+	}
+}
+
 // Stream has the node at addr answer in pieces, on a stream of its own. yield
 // is called for each piece in order, which is valid until yield returns; while
 // it runs, the other side is held back. An error of yield ends the stream and
