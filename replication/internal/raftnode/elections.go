@@ -48,6 +48,7 @@ func (n *Node) replaceLeaders(ctx context.Context, leaders map[uint64]uint64, el
 			address = at
 		}
 	}
+	n.internals.resetBreakers(func(to string) bool { return to != address }) // votes have to reach a node that has just returned
 	if address == "" || !n.refuses(ctx, address) {
 		return
 	}

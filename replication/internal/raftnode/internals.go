@@ -11,10 +11,14 @@ import (
 
 // hostInternals gives access to unexported fields of a NodeHost: those that wait for its
 // goroutines, and the locks and positions of its replicas.
-type hostInternals struct{ host reflect.Value }
+type hostInternals struct {
+	host reflect.Value
+	// sending has the lock and the circuit breakers of the transport. Close takes the transport from the host while its goroutines run.
+	sending reflect.Value
+}
 
 func internalsOf(nh *dragonboat.NodeHost) hostInternals {
-	return hostInternals{reflect.ValueOf(nh).Elem()}
+	return hostInternals{host: reflect.ValueOf(nh).Elem()}
 }
 
 // field returns the field at a path. It panics if there is none; a test covers all paths.

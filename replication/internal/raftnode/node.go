@@ -232,7 +232,7 @@ func (n *Node) open() (err error) {
 		Network: n.cfg.Network, Logger: n.cfg.Logger, Fenced: n.fence.Down,
 		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, DurableIndex: n.logs.DurableIndex, LastIndex: n.logs.LastIndex, OnDamaged: n.onDamaged,
 		CheckSpace: n.cfg.Store.Writable, HasSpaceFor: n.cfg.Store.HasSpaceFor, Pacer: n.pacer,
-		Keeps: n.keeps, OnDisconnect: n.replaceLeaders, OnCopyCut: n.emptyCutCopies,
+		Keeps: n.keeps, OnConnect: n.resumeSending, OnDisconnect: n.replaceLeaders, OnCopyCut: n.emptyCutCopies,
 	})
 	n.removeFlags()
 	n.removeUnfinishedSnapshots()
@@ -271,6 +271,7 @@ func (n *Node) open() (err error) {
 		return errors.Join(fmt.Errorf("start raft: %w", err), n.logs.Close())
 	}
 	n.internals = internalsOf(n.raft)
+	n.internals.sending = n.internals.field("transport", "mu")
 	close(n.opened)
 	return nil
 }

@@ -65,6 +65,9 @@ func (h *hostTransport) GetConnection(ctx context.Context, target string) (rafti
 		cancel()
 		return nil, err
 	}
+	if h.cfg.OnConnect != nil {
+		h.cfg.OnConnect(target)
+	}
 	return &lanes{main: main, open: open, cancel: cancel}, nil
 }
 

@@ -87,8 +87,11 @@ type messageConn struct {
 const (
 	// idleTime is after how long without messages a peer may have ended the connection: two followers
 	// hardly ever talk, but for the votes that replace their leader. What is sent then would be lost, and
-	// dragonboat would send nothing more for up to two seconds.
-	idleTime = 500 * time.Millisecond
+	// dragonboat would send nothing more for up to two seconds. The time is longer than that between two heartbeats, and shorter
+	// than a restart, after which the leader sends nothing for 250 ms at least.
+	idleTime = 200 * time.Millisecond
+	// settledTime is the age from which a connection that fails is opened again at once.
+	settledTime = 500 * time.Millisecond
 	// closeTimeout is how long to look for the end of a connection. It has arrived long ago.
 	closeTimeout = time.Millisecond
 )
@@ -167,7 +170,7 @@ func (c *messageConn) writeBatch(batch raftpb.MessageBatch) (dropped int, err er
 // wasReset reports whether a write has failed in a way that another connection may mend, as when a firewall forgets its connections.
 // dragonboat would send nothing for longer than an election timeout. A peer that is slow, or ends each new connection, gets that pause.
 func (c *messageConn) wasReset(err error) bool {
-	return err != nil && !errors.Is(err, ErrFenced) && !errors.Is(err, os.ErrDeadlineExceeded) && time.Since(c.opened) >= idleTime
+	return err != nil && !errors.Is(err, ErrFenced) && !errors.Is(err, os.ErrDeadlineExceeded) && time.Since(c.opened) >= settledTime
 }
 
 // sendable leaves out messages from isolated replicas, and proposals, which raft forwards from a

@@ -77,6 +77,9 @@ type Config struct {
 	// closes; OnDisconnect must return then. nil: not called.
 	OnDisconnect func(ctx context.Context, leaders map[uint64]uint64, elect func(group, replica uint64))
 
+	// OnConnect is called when a connection for messages was opened to an address. nil: not called.
+	OnConnect func(address string)
+
 	// OnCopyCut is called when the copy for a replica of this node has ended halfway, before another one is admitted. nil: not called.
 	OnCopyCut func(group, replica uint64)
 

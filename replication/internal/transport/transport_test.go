@@ -570,6 +570,24 @@ func TestIdleConnectionsAreOpenedAgain(t *testing.T) {
 	})
 }
 
+// A peer that has started again a moment after the last batch gets the next batch.
+func TestPeerRestartsQuickly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := faultnet.New(testkit.Seed(t))
+		defer n.Close()
+		a, port := start(t, "a", transport.Config{Network: n.Node("a")}), n.Node("b")
+		start(t, "b", transport.Config{Network: port})
+		c := connect(t, a, "b")
+		defer c.Close()
+		sendBatch(t, c, batchOf([]byte("x")))
+		_ = port.Close()
+		time.Sleep(250 * time.Millisecond)
+		b := start(t, "b", transport.Config{Network: n.Node("b")})
+		sendBatch(t, c, batchOf([]byte("x")))
+		awaitBatches(t, b, 1)
+	})
+}
+
 // The end of a connection over which leaders have sent is reported, with these.
 func TestDisconnectedLeadersAreReported(t *testing.T) {
 	if testkit.Simulate(t, TestDisconnectedLeadersAreReported) {
