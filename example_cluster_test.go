@@ -141,6 +141,20 @@ func ExampleCache_cluster() {
 	// Output: 90
 }
 
+func ExampleAdmin_CompareReplicas() {
+	ctx, cancel := exampleContext()
+	defer cancel()
+	dir := must(os.MkdirTemp("", "cache-example"))
+	defer os.RemoveAll(dir)
+	nodes := threeNodes(ctx, dir)
+	defer closeAll(nodes)
+
+	must(nodes[0].Put(ctx, cache.K("account:ann", "balance"), []byte("100")))
+	found := must(nodes[1].Admin().CompareReplicas(ctx))
+	fmt.Println(found.OK, found.Items, found.Differences, found.Skipped)
+	// Output: true 1 [] []
+}
+
 func ExampleAdmin_Nodes_cluster() {
 	ctx, cancel := exampleContext()
 	defer cancel()

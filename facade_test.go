@@ -65,6 +65,7 @@ func calls(c *cache.Cache, dir string) []call {
 		{"Reports", func(ctx context.Context) error { return second(a.Reports(ctx, 1)) }},
 		{"Diagnose", func(ctx context.Context) error { return second(a.Diagnose(ctx)) }},
 		{"CanStop", func(ctx context.Context) error { return second(a.CanStop(ctx, "n")) }},
+		{"CompareReplicas", func(ctx context.Context) error { return second(a.CompareReplicas(ctx)) }},
 		{"DrainLeaders", func(ctx context.Context) error { return a.DrainLeaders(ctx, "n") }},
 		{"PlanDrain", func(ctx context.Context) error { return second(a.PlanDrain(ctx, "n")) }},
 		{"Repairs", func(ctx context.Context) error { return second(a.Repairs(ctx)) }},

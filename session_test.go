@@ -340,13 +340,14 @@ func TestNarrowAdministrators(t *testing.T) {
 			"diagnose": second(a.Diagnose(ctx)), "repairs": second(a.Repairs(ctx)), "canstop": second(a.CanStop(ctx, "nobody")),
 			"backup": drain(a.Backup(ctx, name)), "verifybackup": a.VerifyBackup(ctx, name), "removebackup": a.RemoveBackup(ctx, name),
 			"flush": a.Flush(ctx), "compact": drain(a.Compact(ctx)), "rebalance": second(a.Rebalance(ctx)), "roles": second(a.Roles(ctx)),
+			"compare": second(a.CompareReplicas(ctx)),
 		}
 	}
 	look := []string{"stats", "nodes", "shards", "health", "hotkeys", "slowops", "alerts", "reports", "diagnose", "repairs", "canstop"}
 	for right, allowed := range map[cache.Access][]string{
 		cache.MayMonitor: look,
 		cache.MayBackup:  {"backup", "verifybackup"},
-		cache.MayOperate: append([]string{"backup", "verifybackup", "removebackup", "flush", "compact", "rebalance"}, look...),
+		cache.MayOperate: append([]string{"backup", "verifybackup", "removebackup", "flush", "compact", "compare", "rebalance"}, look...),
 		cache.MayAudit:   {"roles"},
 		cache.MayRenew:   nil,
 	} {

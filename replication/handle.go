@@ -51,6 +51,9 @@ func (h *Host) HandleRequest(ctx context.Context, request []byte) ([]byte, error
 		return h.handleWriteOutcome(ctx, q.ID)
 	case transport.SnapshotPause, transport.SnapshotResume, transport.SnapshotRelease:
 		return h.snapshots.HandleRequest(ctx, q)
+	case transport.Verdict:
+		defer h.AvoidOutvoted()
+		return nil, h.Checker.HandleVerdict(q.Bytes)
 	case transport.Settle:
 		return h.handleSettle()
 	}
@@ -158,7 +161,7 @@ func (g *groupLog) proposeForwarded(ctx context.Context, entry []byte) ([]byte, 
 // just come to lead, that round may wait for the answer to this very request.
 func (g *groupLog) handleBarrier() error {
 	r := g.Replica.Load()
-	if r == nil {
+	if r == nil || g.Avoided() {
 		return &NotLeaderError{Group: g.ID}
 	}
 	if err := g.ReadIndex(r); err != nil {
@@ -174,7 +177,7 @@ func (h *Host) readLocal(ctx context.Context, id base.ShardID, fn func(*reads.Sh
 	notHere := &NotLeaderError{Group: g.ID}
 	r := g.Replica.Load()
 	switch {
-	case r == nil:
+	case r == nil || g.Avoided():
 		return nil, notHere
 	case r.Current:
 		if err := g.WaitCurrent(ctx); err != nil {
@@ -306,6 +309,8 @@ func (h *Host) HandleStream(ctx context.Context, request []byte, send func(piece
 	switch {
 	case q.Kind == transport.SnapshotExport && h.raft != nil:
 		return h.snapshots.Export(ctx, q.ID, q.Shard, send)
+	case q.Kind == transport.Digest:
+		return h.handleDigest(ctx, q, send)
 	case q.Kind != transport.Scan || h.raft == nil || len(q.Shards) == 0:
 		return fmt.Errorf("%w: request of kind %d has no answer in pieces", base.ErrInvalid, q.Kind)
 	}

@@ -41,6 +41,7 @@ type Config struct {
 // Host runs the shards of one node. Its methods may be called concurrently.
 type Host struct {
 	reads.Reader
+	Checker     *Checker // nil without peers
 	cfg         Config
 	clock       *base.SteadyClock // of versions and expiry; Reader.Now is its Now
 	log         log
@@ -120,6 +121,9 @@ func (h *Host) start(l log) {
 	if h.raft != nil {
 		h.workers.Go(func() { h.runResolver(ctx) })
 	}
+	if h.raft != nil && h.raft.cfg.Holders != nil {
+		h.workers.Go(func() { h.Checker.Run(ctx) })
+	}
 }
 
 // Close decides the writes that were accepted and stops. It must be called once, after the last
@@ -129,6 +133,7 @@ func (h *Host) Close() {
 	h.changes.Close()
 	h.log.Close()
 	if h.raft != nil {
+		h.Checker.Close()
 		h.snapshots.Close() // ends the exports that handlers wait for
 		h.handlers.Close()  // no request may reach raft after its Close
 		h.raft.engine.Close()

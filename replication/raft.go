@@ -53,6 +53,8 @@ type RaftConfig struct {
 	Network Network
 	// Router sends requests to the nodes that lead shards.
 	Router Router
+	// Holders returns the nodes that should have a replica of a shard; nil: this node begins no comparisons.
+	Holders func(base.ShardID) []string
 	// LogBytes is the size of the raft log of the node at rest, or half of the data if that is more.
 	LogBytes int64 // 0 = 64 MiB
 	// SnapshotEntries is after how many entries the log of a shard is compacted whatever its size,
@@ -119,8 +121,11 @@ func OpenRaft(cfg Config, rc RaftConfig) (*Host, error) {
 	h.Catalog, h.Remote = reads.NewShard(cfg.Store, base.CatalogShard), transport.NewClient(rc.Router, l.groupIDOf, cfg.CallTimeout)
 	h.Near, h.unknownOutcomes.Node = reads.NewNearCache(), rc.Node
 	h.snapshots = recovery.NewParticipant(cfg.Store, replicas{h})
+	if err := h.openChecker(l); err != nil {
+		return nil, err
+	}
 	nc := rc.node(cfg)
-	nc.ApplyLock = h.snapshots.Applying()
+	nc.ApplyLock, nc.Markers = h.snapshots.Applying(), &h.Checker.Markers
 	if rc.applyDuringSnapshot {
 		nc.ApplyLock = nil
 	}
@@ -130,6 +135,7 @@ func OpenRaft(cfg Config, rc RaftConfig) (*Host, error) {
 	nc.MaxUnappliedBytes = rc.unapplied
 	// These are not called before there are replicas.
 	nc.ProposeNoop = l.appendEmptyEntry
+	nc.Avoided = func(id base.GroupID) bool { return l.group(id).Avoided() }
 	nc.OnLeaderChange = func(id base.GroupID) { l.group(id).LeaderChanges.Notify() }
 	nc.OnRemoved = func(id base.GroupID) { l.group(id).Removed() }
 	nc.OnRegroup = func(id base.GroupID) { l.group(id).Regrouped() }

@@ -71,11 +71,11 @@ func (h *Host) Snapshot(ctx context.Context, nodes []string, bystanders ...strin
 // replicas implements recovery.Replicas.
 type replicas struct{ *Host }
 
-// Machines implements recovery.Replicas.
+// Machines implements recovery.Replicas. The replicas of an outvoted node count only while they serve reads.
 func (h replicas) Machines() map[base.ShardID]*kvfsm.Machine {
 	all := map[base.ShardID]*kvfsm.Machine{}
 	for _, s := range h.Shards {
-		if r := s.Replica(); r != nil {
+		if r := s.Replica(); r != nil && (r.Current || !h.Outvoted.Load()) {
 			all[s.ID] = r.Machine
 		}
 	}

@@ -254,7 +254,7 @@ func TestTimeout(t *testing.T) {
 		<-r.Context().Done()
 	}))
 	defer server.Close()
-	for _, command := range []string{"can-stop n1", "drain n1", "drain n1 --dry-run", "undrain n1", "remove n1", "rebalance", "revoke x", "token x --roles r", "backup b", "status"} {
+	for _, command := range []string{"can-stop n1", "compare", "drain n1", "drain n1 --dry-run", "undrain n1", "remove n1", "rebalance", "revoke x", "token x --roles r", "backup b", "status"} {
 		cachectl(t, append(strings.Fields(command), "--timeout", "50ms", "--server", server.URL)...).want(t, exitFailed, "did not answer in time")
 	}
 }

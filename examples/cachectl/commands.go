@@ -88,6 +88,7 @@ func keys() []command {
 func managing() []command {
 	return []command{
 		{name: "can-stop", args: "NODE", least: 1, most: 1, does: "whether a node can be stopped now; exit code 1 if not", run: canStop},
+		{name: "compare", does: "whether all copies have the same items; exit code 1 if not", long: true, run: compare},
 		{name: "drain", args: "NODE", least: 1, most: 1, does: "moves all replicas off a node", long: true, run: drain, flags: func(fs *flag.FlagSet, c *call) {
 			fs.BoolVar(&c.leadersOnly, "leaders-only", false, "the node keeps its replicas but leads no shard, until undrain or its restart")
 			fs.BoolVar(&c.dryRun, "dry-run", false, "only print what would move")

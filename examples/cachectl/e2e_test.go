@@ -113,6 +113,7 @@ func TestCluster(t *testing.T) {
 	}
 	s.well()
 	s.eventually(exitOK, "yes", "can-stop", "node3")
+	s.eventually(exitOK, "all copies are equal", "compare")
 	ctl := func(args ...string) result {
 		t.Helper()
 		return cachectl(t, append([]string{"--server", s.all()}, args...)...)

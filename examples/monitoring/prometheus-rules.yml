@@ -225,6 +225,24 @@ groups:
         annotations:
           summary: 'A data file on {{ $labels.node }} is damaged'
           description: 'Look at the disk. If the alert stays and other nodes have copies of its shards, start the node with an empty directory. Else restore a backup.'
+      - alert: ReplicaOutvoted
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="replica_outvoted"}) == 1'
+        labels: {severity: page, cache_alert: replica_outvoted}
+        annotations:
+          summary: 'A copy on {{ $labels.node }} has other items than most copies'
+          description: 'List the keys with cachectl compare, and check them. Then keep the directory, and start the node with an empty one.'
+      - alert: ReplicasDiffer
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="replicas_differ"}) == 1'
+        labels: {severity: page, cache_alert: replicas_differ}
+        annotations:
+          summary: 'A copy on {{ $labels.node }} differs from another, and no majority says which is right'
+          description: 'Keep all data directories, and start the nodes that are down. List the keys with cachectl compare.'
+      - alert: ReplicaUnchecked
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="replica_unchecked"}) == 1'
+        labels: {severity: ticket, cache_alert: replica_unchecked}
+        annotations:
+          summary: 'A copy on {{ $labels.node }} was not compared with the others for three days'
+          description: 'Run cachectl compare, which also says why a copy is skipped.'
       - alert: ReplicaDamaged
         expr: 'max by (job, node, subject) (cache_alert_active{alert="replica_damaged"}) == 1'
         labels: {severity: page, cache_alert: replica_damaged}

@@ -145,6 +145,20 @@ func (s *server) flush(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
+// compare answers POST /api/cluster/compare when all shards are compared. The work ends when the client goes away.
+func (s *server) compare(w http.ResponseWriter, r *http.Request) error {
+	if err := parseQuery(r).orBody(w, r); err != nil {
+		return err
+	}
+	unlimited(w)
+	result, err := s.adminOf(r).CompareReplicas(r.Context())
+	if err != nil {
+		return err
+	}
+	writeJSON(w, http.StatusOK, result)
+	return nil
+}
+
 // workJSON is the answer of long work: its last report.
 type workJSON struct {
 	Path     string         `json:"path,omitempty"` // of a backup, below the backup root

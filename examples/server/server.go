@@ -69,6 +69,7 @@ type admin interface {
 	Reports(ctx context.Context, n int) ([]cache.NodeReport, error)
 	Diagnose(ctx context.Context) (cache.Diagnosis, error)
 	CanStop(ctx context.Context, nodeID string) (cache.StopCheck, error)
+	CompareReplicas(ctx context.Context) (cache.Comparison, error)
 	PlanDrain(ctx context.Context, nodeID string) (cache.DrainPlan, error)
 	Repairs(ctx context.Context) (cache.Repairs, error)
 	Events(ctx context.Context, n int) ([]cache.ClusterEvent, error)
@@ -276,6 +277,7 @@ func (s *server) routes() map[string]route {
 		"/api/cluster/repairs":             get(answerOf(s, admin.Repairs)),
 		"/api/cluster/nodes":               get(listOf(s, "nodes", admin.Nodes)),
 		"/api/cluster/shards":              get(listOf(s, "shards", admin.Shards)),
+		"/api/cluster/compare":             post(s.compare),
 		"/api/cluster/rebalance":           post(s.answer(rebalance)),
 		"/api/cluster/settings":            {http.MethodGet: answerOf(s, admin.Settings), http.MethodPost: changeBy(s.changeSettings)},
 		seeds.Route:                        {http.MethodGet: s.address, http.MethodPost: s.invite},

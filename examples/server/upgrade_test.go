@@ -128,6 +128,15 @@ func (r *rows) check() {
 	r.t.Logf("%d writes acknowledged; the longest call took %v", total, time.Duration(r.longest.Load()))
 }
 
+// compare has the first server compare the replicas, and wants a text in the answer.
+func (r *rows) compare(want string) {
+	r.t.Helper()
+	status, body := fetch(r.t, r.client, http.MethodPost, r.url(0)+"/api/cluster/compare", "")
+	if r.t.Logf("comparison: %.200s", body); status != http.StatusOK || !strings.Contains(body, want) {
+		r.t.Errorf("the comparison lacks %s: %d %s", want, status, body)
+	}
+}
+
 // follow watches all rows, which needs servers of this version. Once the callers have ended, end wants each row to have come once.
 func (r *rows) follow() (end func()) {
 	ctx, stop := context.WithCancel(r.t.Context())
@@ -185,6 +194,7 @@ func TestUpgrade(t *testing.T) {
 		running[i] = s.launch(i)
 		s.await(i, "/readyz", "an upgraded server to be ready", always)
 		r.up[i].Unlock()
+		r.compare(`"differences":[]`)
 	}
 	endWatch := r.follow()
 	r.shards("shared groups", 3, func(groups int, leaders, _ map[string]int) bool {
@@ -211,6 +221,7 @@ func TestUpgrade(t *testing.T) {
 	callers.Wait()
 	endWatch()
 	r.check()
+	r.compare(`"ok":true`)
 	for i := range 3 {
 		end(i)
 	}

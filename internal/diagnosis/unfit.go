@@ -31,6 +31,8 @@ func unfitness(r *base.NodeReport, expired map[string]time.Time, now time.Time) 
 		switch a.Name {
 		case "storage_failed", "data_damaged":
 			return "has a disk that failed"
+		case "replica_outvoted":
+			return "has other data than the majority"
 		case diskHangs:
 			return "has a disk that hangs"
 		case "disk_space":

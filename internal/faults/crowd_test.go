@@ -49,6 +49,13 @@ func errands(rng *rand.Rand, about, backup string) map[string]errand {
 			_, err := n.ChangeSettings(ctx, base.ClusterSettings{ReplicationFactor: factor})
 			return err
 		}, nil},
+		"compare": {func(ctx context.Context, n *node.Node) error {
+			found, err := n.CompareReplicas(ctx)
+			if len(found.Differences) > 0 {
+				return fmt.Errorf("wrong replicas: %+v", found)
+			}
+			return err
+		}, []error{context.DeadlineExceeded}}, // each shard that moves costs some seconds of retries
 		"rotate keys":   {func(ctx context.Context, n *node.Node) error { return n.RotateKeys(ctx, nil) }, []error{base.ErrInUse}},
 		"compact":       {func(ctx context.Context, n *node.Node) error { return n.Compact(ctx, nil) }, nil},
 		"backup":        {func(ctx context.Context, n *node.Node) error { return n.Backup(ctx, backup, true, nil) }, taken},

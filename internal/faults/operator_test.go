@@ -221,6 +221,9 @@ func (o *operator) mustComeToRest() {
 		o.mustServe()
 		o.mustHaveOnlyItsShards()
 	}
+	if settings.ReplicationFactor > 1 {
+		o.mustHaveEqualReplicas()
+	}
 }
 
 // timeToClear returns how long problems may stay. Calls between distant nodes are slow, and in a long shift they raise alerts

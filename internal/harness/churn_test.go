@@ -248,9 +248,7 @@ func TestChurn(t *testing.T) {
 		testkit.NotShort(t)
 	}
 	rng := testkit.Rand(t)
-	cfg := ClusterConfig{
-		Nodes: churnCopies, Spare: churnMost - churnCopies, Shards: 5, Seed: rng.Uint64(), Large: true,
-	}
+	cfg := ClusterConfig{Nodes: churnCopies, Spare: churnMost - churnCopies, Shards: 5, Seed: rng.Uint64(), Large: true}
 	callers := 12
 	if invariants.Enabled { // everything takes many times as long
 		callers = 3
@@ -277,6 +275,7 @@ func TestChurn(t *testing.T) {
 	follow := newFollowers(t, c, rng, base.All(), base.Primary(Keys(1)[0].Primary))
 	follow.start(work, &clients)
 	clients.Go(scribble(work, c, testkit.Fork(rng)))
+	defer c.keepComparing(work, testkit.Fork(rng))()
 	defer clients.Wait()
 	defer end()
 	for range *churn {

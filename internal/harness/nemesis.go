@@ -122,6 +122,9 @@ func (n *Nemesis) Run(ctx context.Context) {
 	if n.Rand.IntN(2) == 0 {
 		n.Cluster.Net.Route()
 	}
+	if n.Rand.IntN(2) == 0 { // not always, as its log entries could hide faults of idle groups
+		defer n.Cluster.keepComparing(ctx, testkit.Fork(n.Rand))()
+	}
 	for ctx.Err() == nil {
 		if n.Rand.IntN(3) == 0 {
 			n.sendLongEntry(ctx)

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -84,6 +86,29 @@ func (c *Cluster) MustAgree(ctx context.Context) (where [][]int) {
 	}
 	c.t.Errorf("the replicas did not come to the same place in %d attempts", compareAttempts)
 	return nil
+}
+
+// keepComparing has any running nodes compare the replicas, until end is called. Faults may fail a comparison, but cause no difference.
+func (c *Cluster) keepComparing(ctx context.Context, rng *rand.Rand) (end func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var comparer sync.WaitGroup
+	var items int64
+	comparer.Go(func() {
+		for rest := time.Second; diskio.Pause(rest+upTo(rng, 10*time.Second), ctx.Done(), nil); {
+			if n := c.members[rng.IntN(len(c.members))].instance.Load(); n != nil {
+				found, _ := n.CompareReplicas(ctx)
+				rest = max(rest, time.Duration(found.Items)*time.Millisecond) // the cost does not grow with the data
+				if items += found.Items; len(found.Differences) > 0 {
+					c.t.Errorf("running replicas differ: %+v", found)
+				}
+			}
+		}
+	})
+	return func() {
+		cancel()
+		comparer.Wait()
+		c.t.Logf("%d items were compared between running replicas", items)
+	}
 }
 
 // level returns which replicas of running nodes are not at the same place in the log

@@ -40,11 +40,9 @@ func (n *Node) Keys(ctx context.Context) ([]cryptfs.KeyInfo, error) {
 	return look(ctx, n, "keys", n.store.Keys)
 }
 
-// Check reads a whole data directory that no cache has open. keys are for an encrypted one, and may
-// be nil.
-func Check(ctx context.Context, dir string, keys cryptfs.Provider) (report base.CheckReport, err error) {
+// Check reads a whole data directory that no cache has open.
+func Check(ctx context.Context, cfg storage.Config) (report base.CheckReport, err error) {
 	err = offline("check", ctx, func() (err error) {
-		cfg := storage.Config{Dir: dir, Keys: keys}
 		if report, err = storage.Check(ctx, cfg); err != nil || len(report.Problems) > 0 {
 			return err
 		}
@@ -54,7 +52,7 @@ func Check(ctx context.Context, dir string, keys cryptfs.Provider) (report base.
 	return report, err
 }
 
-// checkBesideStore returns a sentence for each damaged small file of a directory, and for a damaged raft log.
+// checkBesideStore returns a sentence for each damaged small file of a directory, for a damaged raft log, and for replicas that differ.
 func checkBesideStore(ctx context.Context, cfg storage.Config) ([]string, error) {
 	of, err := storage.OpenOffline(cfg)
 	if err != nil {
@@ -64,5 +62,9 @@ func checkBesideStore(ctx context.Context, cfg storage.Config) ([]string, error)
 	if err = replication.CheckRaftLog(ctx, of, raftDir); errors.Is(err, base.ErrCorrupt) {
 		problems, err = append(problems, "raft log: "+err.Error()), nil
 	}
-	return problems, errors.Join(filesErr, err, of.Close())
+	differs, findingsErr := replication.CheckFindings(of)
+	if differs != "" {
+		problems = append(problems, differs)
+	}
+	return problems, errors.Join(filesErr, err, findingsErr, of.Close())
 }

@@ -116,10 +116,10 @@ func TestKillProcess(t *testing.T) {
 func mustBeSealed(t *testing.T, dir string) {
 	t.Helper()
 	data := filepath.Join(dir, "data")
-	if _, err := Check(t.Context(), data, nil); !errors.Is(err, base.ErrInvalid) {
+	if _, err := Check(t.Context(), storage.Config{Dir: data}); !errors.Is(err, base.ErrInvalid) {
 		t.Errorf("checked without keys: %v", err)
 	}
-	if report, err := Check(t.Context(), data, killedConfig(dir).Storage.Keys); err != nil || len(report.Problems) > 0 {
+	if report, err := Check(t.Context(), storage.Config{Dir: data, Keys: killedConfig(dir).Storage.Keys}); err != nil || len(report.Problems) > 0 {
 		t.Errorf("checked with keys: %+v, %v", report, err)
 	}
 	err := filepath.WalkDir(data, func(path string, d fs.DirEntry, err error) error {

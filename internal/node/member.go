@@ -132,7 +132,7 @@ func (n *Node) openReplicas(dir *storage.Directory, m *member, alone bool) (err 
 		Dir: dir.FS().PathJoin(dir.Path(), raftDir), FS: dir.FS(), Node: m.cluster.NodeID(), Address: m.cluster.Address(),
 		Network: m.cluster.Network(), Router: m.cluster.Remote(), SnapshotBytesPerSecond: cc.SnapshotBytesPerSec,
 		SnapshotEntries: cc.SnapshotEntries, KeepEntries: cc.KeepEntries, LogBytes: cc.LogBytes, OnFail: n.life.fence, MaxClockOffset: cc.MaxClockOffset,
-		Format: m.cluster,
+		Format: m.cluster, Holders: m.cluster.Holders,
 	})
 	return err
 }

@@ -364,7 +364,7 @@ func rightFor(op string) access.Access {
 	switch op {
 	case "backup", "verifybackup":
 		return access.MayOperate | access.MayBackup
-	case "flush", "compact", "removebackup", "rekeybackup", "changesettings", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove", "transferleader":
+	case "flush", "compact", "compare", "removebackup", "rekeybackup", "changesettings", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove", "transferleader":
 		return access.MayOperate
 	case "putrole", "deleterole", "createtoken", "revoketoken", "rotatekeys":
 		return access.MaySecure

@@ -83,6 +83,9 @@ func (n *Node) look() {
 	damage, repaired := n.store.Damage(), n.store.Findings().Repaired()
 	n.alert(alertDamaged, damage, damage != "")
 	n.alert(alertRepaired, "the file "+repaired+" was removed or damaged while the node ran; its contents were written anew from memory", repaired != "")
+	if n.member != nil {
+		n.host.Checker.Alerts(n.alert)
+	}
 	err := n.host.Writable()
 	switch {
 	case err == nil:

@@ -102,3 +102,20 @@ func (s *State) Claim() ([]base.Write, error) {
 	}
 	return s.change().done(), nil
 }
+
+// Holders returns the nodes with a replica of a shard that is not lost; none before the cluster is founded.
+func (s *State) Holders(shard base.ShardID) (nodes []string) {
+	if !s.Founded() {
+		return nil
+	}
+	group, _ := s.Group(base.CatalogGroup)
+	if shard != base.CatalogShard {
+		group = s.GroupOf(shard)
+	}
+	for _, r := range group.Replicas {
+		if !s.Lost(r) {
+			nodes = append(nodes, r.Node)
+		}
+	}
+	return nodes
+}

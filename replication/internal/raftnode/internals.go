@@ -7,6 +7,7 @@ import (
 	"unsafe"
 
 	"github.com/lni/dragonboat/v4"
+	"github.com/lni/dragonboat/v4/raftpb"
 )
 
 // hostInternals gives access to unexported fields of a NodeHost: those that wait for its
@@ -64,4 +65,14 @@ func (e hostInternals) lastApplied(shard uint64) uint64 {
 	mu.Lock()
 	defer mu.Unlock()
 	return *fieldPtr[uint64](last, "index")
+}
+
+// members returns the members that a replica has applied, and the mutex that protects them; nil if the replica does not run.
+func (e hostInternals) members(r ReplicaID) (*raftpb.Membership, *sync.RWMutex) {
+	node, found := e.replica(RaftID(r.Group))
+	if !found || *fieldPtr[uint64](node, "replicaID") != r.Replica {
+		return nil, nil
+	}
+	machine := fieldOf(node, "sm")
+	return fieldPtr[raftpb.Membership](fieldOf(machine, "members"), "members"), fieldPtr[sync.RWMutex](machine, "mu")
 }

@@ -124,25 +124,12 @@ func (n *Node) membersOf(ctx context.Context, id base.GroupID) (*dragonboat.Memb
 	}
 }
 
-// readMembers returns the members of a shard, which nobody may change. dragonboat reads them under the mutex
-// that it holds while it applies, which is long when the disk stands still or a backup has paused the node. So
-// they are read once after each change; that there was none is known without the mutex.
+// readMembers returns the members of a shard, which nobody may change.
 func (n *Node) readMembers(ctx context.Context, id base.GroupID) (*dragonboat.Membership, error) {
 	if err := n.awaitIndex(ctx, id); err != nil {
 		return nil, err
 	}
-	info := n.shardInfo(id)
-	replica := ReplicaID{Group: id, Replica: info.ReplicaID}
-	if known, found := n.memberships.Load(replica); found {
-		if m := known.(*dragonboat.Membership); m.ConfigChangeID == info.ConfigChangeIndex {
-			return m, nil
-		}
-	}
-	members, err := n.raft.SyncGetShardMembership(ctx, RaftID(id))
-	if err == nil {
-		n.memberships.Store(replica, members)
-	}
-	return members, err
+	return n.appliedMembers(ctx, id)
 }
 
 // awaitIndex returns when the replica on this node has applied all that was committed when it was called.

@@ -20,6 +20,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/mux"
+	"github.com/distributedcache/cache/replication/internal/consistency"
 	"github.com/distributedcache/cache/replication/internal/logstore"
 	"github.com/distributedcache/cache/replication/internal/transport"
 	"github.com/distributedcache/cache/storage"
@@ -47,7 +48,9 @@ type Config struct {
 	// OnDamage is called on a goroutine of Node after a running replica was found to be damaged and
 	// was stopped.
 	OnDamage  func(ReplicaID, error)
-	ApplyLock sync.Locker // held while entries are applied; nil: no lock
+	ApplyLock sync.Locker             // held while entries are applied; nil: no lock
+	Markers   *consistency.Markers    // may be nil
+	Avoided   func(base.GroupID) bool // see StateMachineConfig
 	// LogBytes is the target size of an idle raft log, unless half of the data is more.
 	LogBytes int64
 	// MaxUnappliedBytes bounds the entries that a replica takes before it has applied them; 0 is 96 MiB.
@@ -84,7 +87,7 @@ type Node struct {
 	copyingAt       atomic.Int64
 	unrecorded      unrecorded
 	stateMachines   sync.Map // ReplicaID -> *StateMachine, of each replica that was started
-	memberships     sync.Map // ReplicaID -> *dragonboat.Membership, after the last change that readMembers saw
+	memberships     sync.Map // ReplicaID -> *dragonboat.Membership, see appliedMembers
 	stop            chan struct{}
 	// ctx is done when Close begins; compaction waits for compactLogs.
 	ctx        context.Context

@@ -133,16 +133,18 @@ func (n *Node) startReplica(spec ReplicaSpec, m *kvfsm.GroupMachine, known bool)
 	if err != nil {
 		return err
 	}
+	id := ReplicaID{Group: spec.Group, Replica: spec.Replica}
 	create := func(uint64, uint64) statemachine.IOnDiskStateMachine {
 		machine := NewStateMachine(StateMachineConfig{
-			Store: n.cfg.Store, Group: m, Fence: n.fence, ApplyLock: n.cfg.ApplyLock, Pacer: n.pacer,
+			Store: n.cfg.Store, Group: m, Fence: n.fence, ApplyLock: n.cfg.ApplyLock, Pacer: n.pacer, Markers: n.cfg.Markers, Avoided: n.cfg.Avoided,
 			OnApply: n.Instruments.ObserveApply, Applying: n.Instruments.applierOf(spec.Group), OnRegroup: n.cfg.OnRegroup,
-			OnNoData: func(err error) { n.onNoData(spec, err) },
+			BeforeApply: n.membersRenewer(id),
+			OnNoData:    func(err error) { n.onNoData(spec, err) },
 			OnUnreadable: func(err error) {
 				n.cfg.Logger.Error("damaged data keep this leader from sending a copy; replace this node once another one leads", "group", spec.Group, "error", err)
 			},
 		})
-		n.stateMachines.Store(ReplicaID{Group: spec.Group, Replica: spec.Replica}, machine)
+		n.stateMachines.Store(id, machine)
 		return machine
 	}
 	keep := n.cfg.KeepEntries

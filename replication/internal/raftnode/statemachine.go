@@ -14,6 +14,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/replication/internal/consistency"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/logentry"
 	"github.com/distributedcache/cache/storage"
@@ -40,6 +41,12 @@ type StateMachineConfig struct {
 	Pacer *diskio.Pacer
 	// ApplyLock is held while entries are applied; nil: no lock.
 	ApplyLock sync.Locker
+	// Markers are the entries after which comparisons need a snapshot; it may be nil.
+	Markers *consistency.Markers
+	// Avoided reports whether the data of a group may be wrong, so that no copy is sent; it may be nil.
+	Avoided func(base.GroupID) bool
+	// BeforeApply is called before each batch of entries, and before the wait for ApplyLock; it may be nil.
+	BeforeApply func()
 	// OnApply is called with how long a batch of entries took to apply; it may be nil.
 	OnApply func(time.Duration)
 	// Applying has the time for which entries are applied; nil: not measured.
@@ -89,6 +96,9 @@ func (m *StateMachine) Update(entries []statemachine.Entry) ([]statemachine.Entr
 			m.OnApply(took)
 		}
 	}()
+	if m.BeforeApply != nil {
+		m.BeforeApply()
+	}
 	if m.ApplyLock != nil {
 		m.ApplyLock.Lock()
 		defer m.ApplyLock.Unlock()
@@ -117,7 +127,7 @@ func failedResults(entries []statemachine.Entry) []statemachine.Entry {
 // maxAppliedBytes ends a storage batch: entries may write far more than they have, as touches do.
 const maxAppliedBytes = 16 << 20
 
-// apply applies the entries in one storage batch. Before an entry that reads storage it commits, and when the batch is large.
+// apply applies the entries in one storage batch. It commits before an entry that reads storage, after a marker, and when the batch is large.
 func (m *StateMachine) apply(entries []statemachine.Entry) error {
 	decoded, err := m.decode(entries)
 	if err != nil {
@@ -125,14 +135,18 @@ func (m *StateMachine) apply(entries []statemachine.Entry) error {
 	}
 	b := m.Store.NewBatch()
 	defer func() { b.Release() }()
+	nextBatch := func() error {
+		err := m.commit(b)
+		b.Release()
+		b = m.Store.NewBatch()
+		return err
+	}
 	for i, e := range decoded {
 		regroups := len(e.Commands) > 0 && e.Commands[0].Step.Kind.Regroups()
 		if (regroups || m.regrouped || readsRange(e) || b.Bytes() >= maxAppliedBytes) && !b.Empty() {
-			if err := m.commit(b); err != nil {
+			if err := nextBatch(); err != nil {
 				return err
 			}
-			b.Release()
-			b = m.Store.NewBatch()
 		}
 		m.regrouped = regroups
 		results, err := m.Group.ApplyEntry(b, e, entries[i].Index)
@@ -142,6 +156,12 @@ func (m *StateMachine) apply(entries []statemachine.Entry) error {
 		entries[i].Result = statemachine.Result{Value: EntryApplied, Data: results}
 		if results == nil {
 			entries[i].Result.Value = EntrySuperseded
+		}
+		if markers := m.Markers.In(e); len(markers) > 0 {
+			if err := nextBatch(); err != nil {
+				return err
+			}
+			m.Markers.Reach(markers, m.Store, m.Group.ID(), entries[i].Index)
 		}
 	}
 	return m.commit(b)
@@ -215,6 +235,9 @@ func (m *StateMachine) PrepareSnapshot() (any, error) {
 func (m *StateMachine) SaveSnapshot(prepared any, w io.Writer, stop <-chan struct{}) error {
 	snap := prepared.(*storage.Snapshot)
 	defer snap.Close()
+	if m.Avoided != nil && m.Avoided(m.Group.ID()) {
+		return statemachine.ErrSnapshotStreaming // the next leader sends the copy
+	}
 	m.copies.Add(1)
 	defer m.copies.Add(-1)
 	ctx, cancel := untilClosed(stop)

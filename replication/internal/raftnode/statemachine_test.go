@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,8 +16,10 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/testkit"
+	"github.com/distributedcache/cache/replication/internal/consistency"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/logentry"
+	"github.com/distributedcache/cache/replication/internal/transport"
 	"github.com/distributedcache/cache/storage"
 )
 
@@ -120,6 +123,48 @@ func TestWhatIsLostCanBeReplayed(t *testing.T) {
 	crashed.update(entries(3, "c", "d"))
 	if !crashed.has("c") || !crashed.has("d") {
 		t.Error("replayed entries are missing")
+	}
+}
+
+// Replicas answer alike for a marker, however raft divides the entries around the marker into batches.
+func TestMarkerInABatch(t *testing.T) {
+	q := &transport.Request{Shard: 1, ID: base.NewRequestID(), Bytes: []byte{1, 0, 9, 127}} // the first nine items
+	marker := logentry.Entry{Origin: 7, Sequence: 2, Floor: 2, Commands: []logentry.Command{
+		{Stamp: 100, Step: logentry.Step{Kind: logentry.StepDropRecords}, DropRecords: []base.RequestID{q.ID}},
+	}}
+	answers := map[string]bool{}
+	for size := 1; size <= 3; size++ {
+		r := newRig(t, vfs.NewMem())
+		checker, err := consistency.Open(consistency.Config{Store: r.store, Outvoted: new(atomic.Bool), Runs: func(base.ShardID) bool { return true }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.sm.Markers = &checker.Markers
+		log := slices.Concat(entries(1, "before"), []statemachine.Entry{{Index: 2, Cmd: marker.Append(nil)}}, entries(3, "later"))
+		var answer []byte
+		err = checker.HandleDigest(t.Context(), q, func(piece []byte) error {
+			for batch := range slices.Chunk(log, size) {
+				r.update(batch)
+			}
+			log, answer = nil, piece
+			return nil
+		})
+		if answers[string(answer)] = true; err != nil || len(answers) > 1 || !bytes.Contains(answer, []byte("before")) {
+			t.Errorf("batches of %d: %q, %v", size, answer, err)
+		}
+	}
+}
+
+func TestAvoidedReplicaSendsNoCopy(t *testing.T) {
+	r := newRig(t, vfs.NewMem())
+	r.sm.Avoided = func(base.GroupID) bool { return true }
+	prepared, err := r.sm.PrepareSnapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var stream bytes.Buffer
+	if err := r.sm.SaveSnapshot(prepared, &stream, nil); !errors.Is(err, statemachine.ErrSnapshotStreaming) || stream.Len() > 0 || r.fence.Down() {
+		t.Errorf("%d bytes were sent: %v; the fence has %v", stream.Len(), err, r.fence.Err())
 	}
 }
 

@@ -32,6 +32,9 @@ type Group struct {
 	term         leaderTerm // zero if this node does not lead, or has yet to learn it
 	learning     bool       // a goroutine looks up term
 	voterChanges int        // that this node has begun or ended
+
+	outvotedTerm  uint64    // the last term in which this node has led while it was outvoted
+	outvotedSince time.Time // when that was first seen
 }
 
 // Readable returns the replica if it is current, else nil.
@@ -210,6 +213,24 @@ func (g *Group) MarkBehind(r *GroupReplica) {
 	}
 }
 
+// handOverTime is how long an outvoted node has to lead a group before it serves reads. Such a node may win an election, and hands
+// over sooner than that if another node can lead.
+const handOverTime = 10 * time.Second
+
+// Avoided reports whether this node's replica must not be current, because the node is outvoted.
+func (g *Group) Avoided() bool {
+	if !g.node.Reader.Outvoted.Load() {
+		return false
+	}
+	term, leads := g.LeaderTerm()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if leads && g.outvotedTerm != term {
+		g.outvotedTerm, g.outvotedSince = term, time.Now()
+	}
+	return !leads || time.Since(g.outvotedSince) < handOverTime
+}
+
 // CatchUp waits until this node's replica is current, and marks it so.
 func (g *Group) CatchUp() {
 	n := g.node
@@ -218,7 +239,7 @@ func (g *Group) CatchUp() {
 		if r == nil || r.Current {
 			return
 		}
-		if !n.Reader.Withdrawn.Load() && g.ReadIndex(r) == nil && g.SetCurrent(r, true) != nil {
+		if !n.Reader.Withdrawn.Load() && !g.Avoided() && g.ReadIndex(r) == nil && g.SetCurrent(r, true) != nil {
 			return
 		}
 		g.Pause()

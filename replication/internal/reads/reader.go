@@ -51,6 +51,8 @@ type Reader struct {
 	Rearranged base.Notifier
 	// Withdrawn says that the disk hangs: a replica that is not current stays so, and serves no stale reads either.
 	Withdrawn atomic.Bool
+	// Outvoted says that data of this node differ from those of a majority. It acts like Withdrawn; Group.Avoided has the exception.
+	Outvoted atomic.Bool
 }
 
 // Shard returns a shard, the catalog included.
@@ -88,7 +90,7 @@ func (r *Reader) ShardsIn(rng base.Range) []base.ShardID {
 func (r *Reader) readable(id base.ShardID, ro base.ReadOptions) *Replica {
 	s := r.Shard(id)
 	replica := s.Replica()
-	if replica == nil || replica.Current || ro.Stale && !r.Withdrawn.Load() && s.Staleness() <= ro.MaxStale {
+	if replica == nil || replica.Current || ro.Stale && !r.Withdrawn.Load() && !r.Outvoted.Load() && s.Staleness() <= ro.MaxStale {
 		return replica
 	}
 	return nil

@@ -47,7 +47,8 @@
 // (Ongaro and Ousterhout, section 5.4.1), so no entry that any of the directories knows to
 // be committed is left out. The data come from the replica that has applied the most, and the
 // entries of the log that these data do not have are applied by the same state machine as in a cluster, also
-// those that are not known to be committed: they may have been acknowledged.
+// those that are not known to be committed: they may have been acknowledged. Data that a comparison has found to differ
+// are taken only if no other replica reaches the end of that log; the log itself does not depend on the data.
 //
 // A log that is damaged is used up to there. If the logs of several directories contradict one another, as those of
 // an older copy may, the directory with the oldest data is left out without which the rest can be recovered. The report

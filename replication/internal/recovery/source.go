@@ -12,6 +12,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/replication/internal/consistency"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/logstore"
 	"github.com/distributedcache/cache/replication/internal/raftnode"
@@ -26,6 +27,7 @@ type source struct {
 	committed map[base.GroupID]uint64 // newest entry that the log knows to be committed, whether it has it or not
 	newest    base.Version            // in the data of any group
 	leftOut   bool                    // since it contradicts the others
+	findings  consistency.Findings    // of comparisons with other nodes
 }
 
 // replica is what a source has of a raft group.
@@ -100,6 +102,11 @@ func (s *source) replicas() ([]*replica, error) {
 		return nil, nil
 	}
 	if err != nil {
+		return nil, err
+	}
+	if s.findings, err = consistency.FindingsIn(s.store.Snapshot); errors.Is(err, base.ErrCorrupt) {
+		s.Problem = err.Error()
+	} else if err != nil {
 		return nil, err
 	}
 	logs := map[base.GroupID]*logstore.ReplicaLog{}

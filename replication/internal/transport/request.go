@@ -59,8 +59,12 @@ const (
 	Settle
 	// Changes asks a node for the changes of Shard and others. Package changes defines Bytes and the answer.
 	Changes
+	// Digest asks a node for a digest of Shard as of the marker ID. Package consistency defines Bytes and the pieces of the answer.
+	Digest
+	// Verdict tells a node, in Bytes, how its replicas compare with the others.
+	Verdict
 
-	lastKind = Changes
+	lastKind = Verdict
 )
 
 // isQuestion reports whether a request to a leader changes nothing.

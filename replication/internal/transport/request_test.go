@@ -45,6 +45,8 @@ func requests() map[string]*Request {
 		"unsure":         {Kind: WriteOutcome, ID: id},
 		"confirm":        {Kind: ReadIndex, Bytes: AppendReadIndexQueries(nil, sampleQueries())},
 		"changes":        {Kind: Changes, Shard: 8, Bytes: []byte("query")},
+		"digest":         {Kind: Digest, Shard: 9, ID: id, Bytes: []byte("piece")},
+		"verdict":        {Kind: Verdict, Bytes: []byte("verdicts")},
 	}
 }
 

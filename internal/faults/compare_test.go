@@ -1,0 +1,316 @@
+package faults
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/distributedcache/cache/internal/access"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/testkit"
+	"github.com/distributedcache/cache/shard"
+	"github.com/distributedcache/cache/storage"
+)
+
+// inLedger runs a test on a cluster with an item that no later write touches, and the machines that have the item.
+func inLedger(t *testing.T, test func(o *operator, key base.Key, holders []*machine)) {
+	t.Parallel()
+	seed := testkit.Seed(t)
+	synctest.Test(t, func(t *testing.T) {
+		o := newOperator(t, seed)
+		defer o.close()
+		o.found()
+		time.Sleep(30 * time.Second) // shards move only once new nodes have been up for a while
+		o.settle()
+		o.mustWrite()
+		primary := "ledger"
+		for shard.Of(primary, o.shards) != 0 {
+			primary += "x"
+		}
+		o.put(primary, 200)
+		key := o.batch(primary, 200)[o.rng.IntN(200)].Key
+		names := o.victim.NodesOf(key)
+		test(o, key, slices.DeleteFunc(o.all(), func(m *machine) bool { return !slices.Contains(names, m.name) }))
+	})
+}
+
+// falsify gives an item another value on one machine, with the same version and sound checksums, as failing memory would.
+func (o *operator) falsify(m *machine, key base.Key, value string) {
+	o.t.Helper()
+	o.turnTo(m)
+	time.Sleep(5 * time.Second) // until the replica has the item
+	o.flush()
+	o.stop(m)
+	cfg := storage.Config{Dir: m.dir, FS: m.disk, Keys: o.keys, Shards: o.shards, Durability: storage.Volatile, DiskReserveBytes: -1}
+	dir, err := storage.Claim(cfg)
+	o.must(err)
+	id, _, err := dir.Identity()
+	o.must(err)
+	cfg.ClusterID = id.ClusterID
+	store, err := dir.Open(cfg)
+	o.must(err)
+	rec, err := store.Space(0).Get(key)
+	o.must(err)
+	rec.Value = []byte(value)
+	b := store.NewBatch()
+	b.Put(0, key, rec)
+	o.must(b.Apply())
+	b.Release()
+	o.must(errors.Join(store.Sync(), store.Close()))
+	o.start()
+	o.settle()
+}
+
+// startEmpty is the remedy for an outvoted node.
+func (o *operator) startEmpty(m *machine) {
+	o.turnTo(m)
+	o.stop(m)
+	m.disk, m.peers = newMachine(m.name).disk, []string{o.pick(up).name}
+	o.start()
+}
+
+// compare has the victim compare all replicas, and waits for the consequences.
+func (o *operator) compare() base.Comparison {
+	o.t.Helper()
+	found, err := o.victim.CompareReplicas(o.t.Context())
+	o.must(err)
+	time.Sleep(5 * time.Second)
+	return found
+}
+
+func (o *operator) mustFind(want ...base.Difference) {
+	o.t.Helper()
+	found := o.compare()
+	if found.OK != (len(want) == 0) || !reflect.DeepEqual(found.Differences, append([]base.Difference{}, want...)) {
+		o.t.Fatalf("wrong comparison: %+v, want %+v", found, want)
+	}
+}
+
+// mustHaveEqualReplicas compares until no replica is skipped: shards may still move.
+func (o *operator) mustHaveEqualReplicas() {
+	o.t.Helper()
+	for began, found := time.Now(), o.compare(); !found.OK; found = o.compare() {
+		if len(found.Differences) > 0 || time.Since(began) > time.Minute {
+			o.t.Fatalf("wrong replicas: %+v", found)
+		}
+	}
+}
+
+// mustAlert wants an alert on some machines, and on no other that runs.
+func (o *operator) mustAlert(name string, on ...*machine) {
+	o.t.Helper()
+	for _, m := range slices.DeleteFunc(o.all(), down) {
+		if message := o.alertOf(m, name); (message != "") != slices.Contains(on, m) {
+			o.t.Fatalf("wrong alert %s on %s: %q", name, m.name, message)
+		}
+	}
+}
+
+// mustReadRight reads all data in every way, on each machine.
+func (o *operator) mustReadRight(key base.Key) {
+	o.t.Helper()
+	for _, m := range o.all() {
+		o.turnTo(m)
+		o.get()
+		o.scan(base.ReadOptions{})
+		o.scan(base.ReadOptions{Stale: true, MaxStale: time.Hour})
+		o.follow(&mirror{values: map[base.Key]string{}})
+		o.do("update", func(ctx context.Context, n *node.Node) error {
+			_, err := n.Update(ctx, func(tx *node.Tx) error {
+				item, err := tx.Get(key)
+				if err == nil && string(item.Value) != o.values[key] {
+					o.t.Errorf("wrong value in a transaction on %s: %q", m.name, item.Value)
+				}
+				return err
+			}, base.TxOptions{})
+			return err
+		})
+	}
+	o.restoreDrill()
+}
+
+// A leader with a wrong value is found, serves no reads from then on, and is sound again with an empty directory.
+func TestOutvotedReplica(t *testing.T) {
+	inLedger(t, func(o *operator, key base.Key, holders []*machine) {
+		if found := o.compare(); !found.OK || found.Items != int64(len(o.values)) {
+			o.t.Fatalf("wrong comparison of %d items: %+v", len(o.values), found)
+		}
+		bad := holders[o.rng.IntN(len(holders))]
+		o.falsify(bad, key, "wrong")
+		o.do("transfer", func(ctx context.Context, n *node.Node) error { return n.TransferLeader(ctx, 0, bad.name) })
+		testkit.Eventually(o.t, patience, "a read of the wrong value", func() bool {
+			item, _ := bad.Get(o.t.Context(), key, base.ReadOptions{})
+			return string(item.Value) == "wrong"
+		})
+		o.turnTo(o.pick(up))
+		o.mustFind(base.Difference{Key: key, Outvoted: true, Nodes: []string{bad.name}})
+		o.mustAlert("replica_outvoted", bad)
+		o.mustReadRight(key)
+
+		for _, dark := range [][]*machine{{bad}, o.all()} { // the node may win an election
+			o.blackOut(time.Second, dark...)
+			o.mustReadRight(key)
+		}
+		o.mustAlert("replica_outvoted", bad)
+		o.turnTo(bad)
+		o.mustServe()
+
+		o.startEmpty(bad)
+		o.mustComeToRest()
+	})
+}
+
+// An outvoted node passes its data on to no other node, and its alert ends with its last replica.
+func TestOutvotedNodeIsDrained(t *testing.T) {
+	inLedger(t, func(o *operator, key base.Key, holders []*machine) {
+		bad := holders[0]
+		o.falsify(bad, key, "wrong")
+		o.compare()
+		o.join()
+		o.must(bad.Drain(o.t.Context(), bad.name, false, func(base.Progress) {}))
+		o.mustHaveEqualReplicas()
+		o.mustReadRight(key)
+		testkit.Eventually(o.t, 2*time.Minute, "the alert to end", func() bool { return o.alertOf(bad, "replica_outvoted") == "" })
+	})
+}
+
+// A lower replication factor leaves no shard with only the copy that is outvoted, nor too few copies to replace that.
+func TestOutvotedNodeIsNotLeftAlone(t *testing.T) {
+	inLedger(t, func(o *operator, key base.Key, holders []*machine) {
+		bad := holders[o.rng.IntN(len(holders))]
+		o.falsify(bad, key, "wrong")
+		o.compare()
+		o.do("factor", func(ctx context.Context, n *node.Node) error {
+			_, err := n.ChangeSettings(ctx, base.ClusterSettings{ReplicationFactor: 1})
+			return err
+		})
+		time.Sleep(time.Minute)
+		for range 3 { // the node may win an election
+			o.blackOut(time.Second, o.all()...)
+			time.Sleep(5 * time.Second)
+		}
+		o.mustReadRight(key)
+		if o.alertOf(bad, "replica_outvoted") != "" { // it still has its copy
+			o.startEmpty(bad)
+		}
+		o.mustComeToRest()
+	})
+}
+
+// The store of an outvoted node is flushed with its verdict, and so has applied the most. Recover takes its data only if no
+// other directory has the newest writes, and says so.
+func TestOutvotedNodeIsRecovered(t *testing.T) {
+	inLedger(t, func(o *operator, key base.Key, holders []*machine) {
+		bad := holders[0]
+		o.falsify(bad, key, "wrong")
+		o.compare()
+		o.mustWrite()
+		o.turnTo(bad)
+		o.flush()
+		mustRecover := func(from []*machine, sound bool) *machine {
+			spare, report, err := o.recoverFrom(from)
+			o.must(err)
+			warns := slices.ContainsFunc(report.Notes, func(note string) bool { return strings.Contains(note, "wrong values") })
+			if report.Complete != sound || warns == sound {
+				o.t.Errorf("wrong report of %d directories: %+v", len(from), report)
+			}
+			for _, s := range report.Sources {
+				if strings.Contains(s.Problem, "outvoted") != (s.Node == bad.name) {
+					o.t.Errorf("wrong problem of %s: %q", s.Node, s.Problem)
+				}
+			}
+			return spare
+		}
+		o.on(mustRecover(o.all(), true), o.audit)
+		o.on(mustRecover(slices.DeleteFunc(o.all(), func(m *machine) bool { return m == holders[1] }), true), o.audit)
+		mustRecover(slices.DeleteFunc(o.all(), func(m *machine) bool { return slices.Contains(holders[1:], m) }), false)
+
+		o.stop(bad)
+		report, err := node.Check(o.t.Context(), storage.Config{Dir: bad.dir, FS: bad.disk, Keys: o.keys})
+		if err != nil || len(report.Problems) != 1 || !strings.Contains(report.Problems[0], "outvoted") {
+			o.t.Errorf("wrong check: %+v, %v", report, err)
+		}
+	})
+}
+
+// Without a majority no node is blamed. A write of the key ends the difference.
+func TestReplicasDiffer(t *testing.T) {
+	inLedger(t, func(o *operator, key base.Key, holders []*machine) {
+		bad, sound, absent := holders[0], holders[1], holders[2]
+		o.falsify(bad, key, "wrong")
+		o.crash(absent)
+		o.mustFind(base.Difference{Key: key, Nodes: slices.Sorted(slices.Values([]string{bad.name, sound.name}))})
+		o.mustAlert("replicas_differ", bad, sound)
+		o.mustAlert("replica_outvoted")
+
+		o.put(key.Primary, 200)
+		found := o.compare()
+		others := func(s base.SkippedReplica) bool { return s.Node != absent.name }
+		if found.OK || len(found.Differences) > 0 || len(found.Skipped) == 0 || slices.ContainsFunc(found.Skipped, others) {
+			o.t.Errorf("wrong comparison without %s: %+v", absent.name, found)
+		}
+		o.mustAlert("replicas_differ")
+
+		o.crash(sound)
+		if found, err := bad.CompareReplicas(o.t.Context()); found.OK || !errors.Is(err, base.ErrUnavailable) {
+			o.t.Errorf("wrong comparison without a majority: %+v, %v", found, err)
+		}
+	})
+}
+
+// A cluster serves also if each replica is outvoted for another key.
+func TestAllReplicasAreOutvoted(t *testing.T) {
+	inLedger(t, func(o *operator, key base.Key, holders []*machine) {
+		for i, w := range o.batch(key.Primary, len(holders)) {
+			o.falsify(holders[i], w.Key, "wrong")
+		}
+		o.compare()
+		o.mustAlert("replica_outvoted", holders...)
+		time.Sleep(10 * time.Second)
+		o.put(key.Primary, 200)
+		o.blackOut(time.Second, o.all()...)
+		time.Sleep(15 * time.Second) // the leaders first try to hand over
+		for _, m := range o.all() {
+			o.turnTo(m)
+			o.mustServe()
+		}
+		o.restoreDrill()
+		o.mustFind()
+		o.mustAlert("replica_outvoted")
+	})
+}
+
+func TestComparisonHidesKeys(t *testing.T) {
+	inLedger(t, func(o *operator, key base.Key, holders []*machine) {
+		o.falsify(holders[0], key, "wrong")
+		for rights, want := range map[access.Access]base.Key{access.MayOperate: {}, access.MayOperate | access.MayRead: key} {
+			o.must(o.victim.PutRole(o.t.Context(), access.Role{Name: "operator", Rules: []access.Rule{{Range: base.All(), Allow: rights}}}))
+			session, err := o.victim.AsPrincipal(o.t.Context(), access.Principal{Name: "operator", Roles: []string{"operator"}})
+			o.must(err)
+			if found, err := session.CompareReplicas(o.t.Context()); err != nil || len(found.Differences) != 1 || found.Differences[0].Key != want {
+				o.t.Errorf("with the rights %v: %+v, %v", rights, found, err)
+			}
+		}
+	})
+}
+
+// A cluster finds a difference by itself, and its end.
+func TestDailyComparison(t *testing.T) {
+	inLedger(t, func(o *operator, key base.Key, holders []*machine) {
+		o.falsify(holders[0], key, "wrong")
+		turn := time.Now().Truncate(24 * time.Hour).Add(80 * time.Minute) // of the first shard
+		o.blackOut(time.Until(turn)-45*time.Second, o.all()...)
+		testkit.Eventually(o.t, 3*time.Minute, "the alert", func() bool { return o.alertOf(holders[0], "replica_outvoted") != "" })
+		o.mustAlert("replica_outvoted", holders[0])
+		o.put(key.Primary, 200)
+		o.blackOut(time.Second, holders[0]) // saves the pause between two comparisons
+		time.Sleep(80 * time.Second)
+		o.mustAlert("replica_outvoted")
+	})
+}

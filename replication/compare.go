@@ -1,0 +1,51 @@
+package replication
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication/internal/consistency"
+	"github.com/distributedcache/cache/replication/internal/transport"
+	"github.com/distributedcache/cache/storage"
+)
+
+// Checker compares the replicas of shards: see internal/consistency.
+type Checker = consistency.Checker
+
+// CheckFindings describes the replicas of a directory that comparisons have found to differ; "" if there are none.
+func CheckFindings(of *storage.Offline) (problem string, err error) {
+	found, err := consistency.FindingsIn(of.Snapshot)
+	return found.Problem(), err
+}
+
+func (h *Host) openChecker(l *raftLog) (err error) {
+	h.Checker, err = consistency.Open(consistency.Config{
+		Node: l.cfg.Node, Store: h.Store, Router: l.cfg.Router, Logger: h.cfg.Logger,
+		Holders: l.cfg.Holders, Leads: l.Leads, DropRecords: l.forget, Outvoted: &h.Outvoted,
+		Runs: func(shard base.ShardID) bool { return h.Shard(shard).Replica() != nil },
+	})
+	return err
+}
+
+func (h *Host) handleDigest(ctx context.Context, q *transport.Request, send func(piece []byte) error) error {
+	if err := h.checkShards(q.Shard); err != nil {
+		return err
+	}
+	if h.Withdrawn.Load() {
+		return fmt.Errorf("%w: the disk of this node hangs", base.ErrUnavailable)
+	}
+	return h.Checker.HandleDigest(ctx, q, send)
+}
+
+// AvoidOutvoted sends readers to other nodes while this node is outvoted. A replica that catches up during the call is left for the next call.
+func (h *Host) AvoidOutvoted() {
+	if !h.Outvoted.Load() {
+		return
+	}
+	for _, g := range h.raft.allGroups() {
+		if r := g.Readable(); r != nil && g.Avoided() {
+			g.MarkBehind(r)
+		}
+	}
+}

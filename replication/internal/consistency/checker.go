@@ -1,0 +1,157 @@
+package consistency
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication/internal/transport"
+	"github.com/distributedcache/cache/storage"
+)
+
+// Config is what a Checker needs of its node.
+type Config struct {
+	Node   string
+	Store  *storage.Store
+	Router transport.Router
+	Logger *slog.Logger
+	// Holders returns the nodes that should have a replica of a shard, also those that are down; none if that is not known yet.
+	Holders func(base.ShardID) []string
+	// Runs reports whether this node has a working replica of a shard, Leads whether that replica leads.
+	Runs, Leads func(base.ShardID) bool
+	// DropRecords proposes the command that serves as a marker.
+	DropRecords func(context.Context, base.ShardID, []base.RequestID) error
+	// Outvoted is set by the Checker while a replica of this node is outvoted.
+	Outvoted *atomic.Bool
+}
+
+// Checker coordinates comparisons, takes part in those of other nodes, and keeps the verdicts on the replicas of its node.
+// Its methods may be called concurrently.
+type Checker struct {
+	Markers Markers
+	cfg     Config
+	shards  []base.ShardID // all, with the catalog
+	closed  chan struct{}
+
+	saving sync.Mutex // protects saved, and is held while verdicts are changed and stored
+	saved  verdicts
+
+	mu       sync.Mutex                 // protects the fields below
+	differs  verdicts                   // without the verdict same
+	compared map[base.ShardID]time.Time // when the last verdict came, or the node started
+}
+
+// Open loads the verdicts of a node. It starts no goroutine.
+func Open(cfg Config) (*Checker, error) {
+	c := &Checker{cfg: cfg, closed: make(chan struct{}), differs: verdicts{}, compared: map[base.ShardID]time.Time{}}
+	for i := range cfg.Store.Identity().Shards {
+		c.shards = append(c.shards, base.ShardID(i))
+	}
+	c.shards = append(c.shards, base.CatalogShard)
+	for _, shard := range c.shards {
+		c.compared[shard] = time.Now()
+	}
+	sn, err := cfg.Store.NewSnapshot()
+	if err != nil {
+		return nil, err
+	}
+	defer sn.Close()
+	stored, err := FindingsIn(sn)
+	if errors.Is(err, base.ErrCorrupt) { // damaged data have their own remedies, for which the node has to start
+		cfg.Logger.Error("the results of earlier comparisons of replicas cannot be read", "error", err)
+	} else if err != nil {
+		return nil, err
+	}
+	c.saved = c.note(stored.differs)
+	return c, nil
+}
+
+// Close ends the waits for markers. It must be called once.
+func (c *Checker) Close() { close(c.closed) }
+
+// HandleVerdict serves a request of the kind transport.Verdict.
+func (c *Checker) HandleVerdict(payload []byte) error {
+	received, err := decodeVerdicts(payload)
+	if err != nil {
+		return err
+	}
+	return c.record(received)
+}
+
+// record lets verdicts take effect, and then stores them durably.
+func (c *Checker) record(received verdicts) error {
+	c.saving.Lock()
+	defer c.saving.Unlock()
+	differs := c.note(received)
+	if maps.Equal(differs, c.saved) {
+		return nil
+	}
+	b := c.cfg.Store.NewBatch()
+	defer b.Release()
+	b.Set(storage.NodeShard, storage.KindMeta, []byte(verdictsKey), differs.encode())
+	if err := b.Apply(); err != nil {
+		return err
+	}
+	c.saved = differs
+	return c.cfg.Store.Sync()
+}
+
+// note lets verdicts take effect, and returns a copy of c.differs.
+func (c *Checker) note(received verdicts) verdicts {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for shard, v := range received {
+		if c.compared[shard] = time.Now(); v == same {
+			delete(c.differs, shard)
+		} else {
+			c.differs[shard] = max(c.differs[shard], v) // a replica stays outvoted while a part of the majority is down
+		}
+	}
+	c.cfg.Outvoted.Store(slices.Contains(slices.Collect(maps.Values(c.differs)), outvoted))
+	return maps.Clone(c.differs)
+}
+
+// state returns the verdict on the replica of a shard, and its time.
+func (c *Checker) state(shard base.ShardID) (verdict, time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.differs[shard], c.compared[shard]
+}
+
+// Alerts raises or clears each alert of the comparisons. It does not use the disk.
+func (c *Checker) Alerts(alert func(name, message string, active bool)) {
+	var found [outvoted + 1][]base.ShardID
+	for _, shard := range c.shards {
+		if v, at := c.state(shard); v != same || time.Since(at) > overdueAfter {
+			found[v] = append(found[v], shard)
+		}
+	}
+	tell := func(name string, shards []base.ShardID, message string) {
+		if len(shards) > 0 {
+			message = fmt.Sprintf("this node's copy of %s %s", describe(shards), message)
+		}
+		alert(name, message, len(shards) > 0)
+	}
+	tell("replica_outvoted", found[outvoted], "has other items than most copies; other nodes lead and serve reads in its place, as far as they can")
+	tell("replicas_differ", found[disputed], "differs from another copy, and no majority says which is right")
+	tell("replica_unchecked", found[same], "was not compared with the other copies for three days")
+}
+
+// describe names the first of some shards, and counts the others.
+func describe(shards []base.ShardID) string {
+	text := fmt.Sprint("shard ", shards[0])
+	if shards[0] == base.CatalogShard {
+		text = "the catalog"
+	}
+	if len(shards) > 1 {
+		text += fmt.Sprintf(" (and of %d more)", len(shards)-1)
+	}
+	return text
+}

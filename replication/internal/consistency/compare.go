@@ -1,0 +1,155 @@
+package consistency
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/replication/internal/transport"
+	"github.com/distributedcache/cache/storage"
+)
+
+const (
+	// attempts is how often a piece is asked for, with retryPause between, before the replicas without an answer are skipped.
+	attempts   = 3
+	retryPause = time.Second
+	// maxMisses is after how many skipped replicas in a row a node is no longer asked: there may be a thousand shards.
+	maxMisses = 3
+	// orderedRest is how long Compare rests after a piece, as a multiple of the time for the piece.
+	orderedRest = 1
+)
+
+// Compare compares the replicas of all shards. With an error it returns the result so far.
+func (c *Checker) Compare(ctx context.Context) (base.Comparison, error) {
+	r := c.newRun(orderedRest)
+	for _, shard := range c.shards {
+		if err := r.compareShard(ctx, shard); err != nil {
+			return r.result, err
+		}
+	}
+	r.result.OK = len(r.result.Differences)+len(r.result.Skipped) == 0
+	return r.result, nil
+}
+
+// run is one comparison of some shards, on its coordinator.
+type run struct {
+	*Checker
+	pacer  *diskio.Pacer
+	misses map[string][]error // by node, since its last answer
+	result base.Comparison
+}
+
+func (c *Checker) newRun(rest int) *run {
+	empty := base.Comparison{Differences: []base.Difference{}, Skipped: []base.SkippedReplica{}}
+	return &run{Checker: c, pacer: diskio.NewPacer(rest), misses: map[string][]error{}, result: empty}
+}
+
+// compareShard adds a shard to the result. It begins again if a replica was skipped while the shard moved.
+func (r *run) compareShard(ctx context.Context, shard base.ShardID) error {
+	for attempt, before := 1, r.result; ; attempt++ {
+		holders := r.cfg.Holders(shard)
+		err := r.compareOn(ctx, shard, holders)
+		onlySkips := len(r.result.Skipped) > len(before.Skipped) && len(r.result.Differences) == len(before.Differences)
+		if err != nil || !onlySkips || attempt == attempts || slices.Equal(holders, r.cfg.Holders(shard)) {
+			return err
+		}
+		r.result = before
+	}
+}
+
+// compareOn compares the replicas on some nodes. A node learns of a difference at once, as the rest of the shard may take an hour.
+func (r *run) compareOn(ctx context.Context, shard base.ShardID, holders []string) error {
+	t, told := newTally(shard, holders, &r.result), map[string]verdict{}
+	if t.replicas == 0 {
+		return fmt.Errorf("%w: this node does not know the replicas of %s", base.ErrUnavailable, describe([]base.ShardID{shard}))
+	}
+	for _, node := range t.nodes {
+		if misses := r.misses[node]; len(misses) >= maxMisses {
+			t.skip(node, misses[len(misses)-1].Error())
+		}
+	}
+	for t.more() {
+		began := time.Now()
+		if err := r.comparePiece(ctx, t); err != nil {
+			return err
+		}
+		r.tell(ctx, t, told)
+		r.pacer.Rest(time.Since(began), ctx.Done())
+	}
+	t.finish()
+	r.tell(ctx, t, told)
+	return nil
+}
+
+// comparePiece gives the digests of its next piece to a tally.
+func (r *run) comparePiece(ctx context.Context, t *tally) error {
+	replies, err := r.askPatiently(ctx, t)
+	if err != nil {
+		return err
+	}
+	var digests []storage.Digest
+	for _, one := range replies {
+		if one.err != nil {
+			r.misses[one.node] = append(r.misses[one.node], one.err)
+			t.skip(one.node, one.err.Error())
+			continue
+		}
+		delete(r.misses, one.node)
+		digests = append(digests, one.digest)
+	}
+	if t.more() {
+		t.add(digests)
+	}
+	return nil
+}
+
+// askPatiently asks for the next piece until all replicas answer, or the attempts are used up.
+func (r *run) askPatiently(ctx context.Context, t *tally) ([]reply, error) {
+	for attempt := 1; ; attempt++ {
+		replies, err := r.ask(ctx, t.shard, t.nodes, t.next)
+		complete := err == nil
+		for _, one := range replies {
+			complete = complete && one.err == nil
+		}
+		switch {
+		case ctx.Err() != nil:
+			return nil, base.GivenUp(ctx)
+		case attempt == attempts && err != nil: // the outcome of the marker is of no concern to the caller
+			return nil, fmt.Errorf("%w: %s takes no writes, so its replicas cannot be compared: %v", base.ErrUnavailable, describe([]base.ShardID{t.shard}), err)
+		case attempt == attempts || complete:
+			return replies, nil
+		}
+		diskio.Pause(retryPause, ctx.Done(), nil)
+	}
+}
+
+// tell sends the verdicts of a tally that are not among those told, and adds them there.
+func (r *run) tell(ctx context.Context, t *tally, told map[string]verdict) {
+	for node, v := range t.verdicts {
+		if before, found := told[node]; found && before == v {
+			continue
+		}
+		told[node] = v
+		name := describe([]base.ShardID{t.shard})
+		if v != same {
+			r.cfg.Logger.Error("a replica differs from others", "of", name, "on", node, "outvoted", v == outvoted)
+		}
+		if err := r.send(ctx, node, verdicts{t.shard: v}); err != nil && ctx.Err() == nil {
+			r.cfg.Logger.Warn("a node has not got the result of a comparison", "of", name, "on", node, "error", err)
+		}
+	}
+}
+
+func (r *run) send(ctx context.Context, node string, v verdicts) error {
+	request := (&transport.Request{Kind: transport.Verdict, Bytes: v.encode()}).Append(nil)
+	for attempt := 1; ; attempt++ {
+		call, cancel := context.WithTimeout(ctx, readyTimeout)
+		_, err := r.cfg.Router.AskNode(call, node, request)
+		if cancel(); err == nil || attempt == attempts || !diskio.Pause(retryPause, ctx.Done(), nil) {
+			return err
+		}
+	}
+}

@@ -1,0 +1,49 @@
+package storage
+
+import (
+	"cmp"
+	"crypto/sha256"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/keyenc"
+	"github.com/distributedcache/cache/internal/wire"
+)
+
+// Digest sums up consecutive records of a shard: keys, versions, expiry times and values. Equal records give equal digests.
+// The zero Digest stands for no records.
+type Digest struct {
+	Items, Bytes int
+	Last         string // the stored form of the last key, which sorts as keys do; see KeyOf
+	Sum          [sha256.Size]byte
+}
+
+// Digest sums up the records behind the Last of another digest, also expired ones, until it has maxItems or maxBytes.
+// Replicas compare the results, so later versions must compute the same.
+func (sn *Snapshot) Digest(shard base.ShardID, after string, maxItems, maxBytes int) (d Digest, err error) {
+	lower := append(append(keyenc.AppendPrefix(nil, shard, keyenc.SpaceRecord), after...), 0)
+	var last, head []byte
+	h := sha256.New()
+	err = sn.s.scan(sn.snap, lower, keyenc.AppendRangeEnd(nil, shard, base.Key{}), func(key, value []byte) error {
+		last = append(last[:0], key[keyenc.PrefixLen:]...)
+		head = wire.AppendUvarint(wire.AppendBytes(head[:0], last), uint64(len(value)))
+		_, _ = h.Write(head)
+		_, _ = h.Write(value)
+		d.Items, d.Bytes = d.Items+1, d.Bytes+len(last)+len(value)
+		if d.Items >= maxItems || d.Bytes >= maxBytes {
+			return errEnough
+		}
+		return nil
+	})
+	if err = cmp.Or(sn.valid(shard), err); err != nil || d.Items == 0 {
+		return Digest{}, err
+	}
+	d.Last = string(last)
+	h.Sum(d.Sum[:0])
+	return d, nil
+}
+
+// KeyOf returns the key for the Last of a digest; zero if the stored form is damaged.
+func KeyOf(last string) base.Key {
+	key, _ := keyenc.DecodeBound([]byte(last))
+	return key
+}
