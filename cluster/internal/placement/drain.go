@@ -13,7 +13,7 @@ import (
 // cause is known.
 func DrainWaits(o *Observation, p *Plan, node string) string {
 	led, moves, tooFew := true, false, false
-	var heirs []string // of the groups that the node leads, and for which no other leader is found
+	heirs := slices.Clone(p.Unfit) // and those of the groups that the node leads, and for which no other leader is found
 	for i, g := range p.Groups {
 		if g.Leader == node && (p.Leaders[i] == "" || p.Leaders[i] == node) {
 			heirs = append(heirs, p.Target[i]...)

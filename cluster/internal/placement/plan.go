@@ -24,6 +24,8 @@ type Plan struct {
 	// Pieces is the number of groups into which the shards are to be divided before their data are copied; 0 if that is not
 	// necessary.
 	Pieces int
+	// Unfit are the nodes because of which a group cannot shrink now.
+	Unfit []string
 }
 
 // Next plans the next steps from an observation.
@@ -38,6 +40,7 @@ func Next(o *Observation, failures *FailureDetector, grace time.Duration) Plan {
 	p.Leaders = shard.Leaders(o.LeaderCandidates(p.Nodes), p.Groups, p.Target)
 	p.Steps, p.Short = shard.Plan(p.Nodes, p.Groups, p.Target, p.Leaders)
 	p.Steps = slices.DeleteFunc(p.Steps, func(s shard.Step) bool { return o.dropsIrreplaceable(&p, s) })
+	o.keepSoundCopies(&p)
 	o.divideFirst(&p)
 	return p
 }
