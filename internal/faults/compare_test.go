@@ -173,6 +173,10 @@ func TestOutvotedNodeIsDrained(t *testing.T) {
 		o.falsify(bad, key, "wrong")
 		o.compare()
 		o.join()
+		testkit.Eventually(o.t, patience, "the new node to answer", func() bool { // its name has just become known
+			plan, err := bad.PlanDrain(o.t.Context(), bad.name)
+			return err == nil && plan.Copies >= plan.Wanted
+		})
 		o.must(bad.Drain(o.t.Context(), bad.name, false, func(base.Progress) {}))
 		o.mustHaveEqualReplicas()
 		o.mustReadRight(key)
