@@ -76,10 +76,14 @@ func (c *Cluster) refreshCatalog(ctx context.Context) {
 	}
 }
 
-// refreshFromShard brings this node's copy up to date with the shard of the catalog. The error is that of a read.
+// refreshFromShard brings this node's copy up to date with the shard of the catalog. After a comparison of the replicas the epoch
+// is not enough, as the copy may be from a replica that was outvoted. The error is that of a call to the shard.
 func (c *Cluster) refreshFromShard(ctx context.Context) error {
-	began := time.Now()
-	if !c.catalogLost && c.catalog.State().Founded() {
+	began, host := time.Now(), c.host.Load()
+	compared := host.Checker.Compared(base.CatalogShard)
+	if !compared.Equal(c.reread) {
+		host.AvoidOutvoted()
+	} else if !c.catalogLost && c.catalog.State().Founded() {
 		same, err := c.unchangedCatalog(ctx)
 		if err != nil {
 			return err
@@ -89,18 +93,35 @@ func (c *Cluster) refreshFromShard(ctx context.Context) error {
 			return nil
 		}
 	}
-	items, err := c.host.Load().ReadCatalog(ctx)
+	items, err := host.ReadCatalog(ctx)
 	if err != nil {
 		return err
 	}
 	if state, err := catalog.Build(items); err != nil {
 		c.cfg.Logger.Error("the catalog cannot be read", "error", err)
 	} else if state.Founded() && c.isOurs(state) && !c.catalog.Forgets(state) {
+		if err := c.replaceWrongCopies(ctx, state); err != nil {
+			return err
+		}
 		c.catalogLost = false
 		c.catalog.Update(state)
 		c.policy.Confirm(began)
 	}
+	c.reread = compared
 	return nil
+}
+
+// replaceWrongCopies changes the epoch if this node's copy contradicts what was read from the shard. Other nodes may have got the same
+// copy, and only a new epoch has all of them read and save the catalog again.
+func (c *Cluster) replaceWrongCopies(ctx context.Context, read *catalog.State) error {
+	if !c.catalog.State().Contradicts(read) {
+		return nil
+	}
+	_, err := c.edit(ctx, (*catalog.State).Claim)
+	if err == nil {
+		c.cfg.Logger.Error("this node had wrong members, roles or tokens in memory; all nodes read them anew")
+	}
+	return err
 }
 
 // unchangedCatalog returns this node's copy if the shard still has its epoch, and nil otherwise. Only the epoch is

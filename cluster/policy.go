@@ -46,7 +46,7 @@ func LoadPolicy(files Files) ([]base.Item, error) {
 }
 
 // RecoverPolicy saves the roles and tokens of a cluster as the PolicyFile of a node by itself. from are the files of
-// nodes of the cluster; the newest catalog among them counts. RecoverPolicy returns the number of roles and tokens,
+// nodes of the cluster; the newest catalog among them counts, of several the first. RecoverPolicy returns the number of roles and tokens,
 // and the time of the last change of that catalog. The error wraps base.ErrCorrupt if no node has a catalog that can
 // be read.
 func RecoverPolicy(from []Files, into Files) (count int, at time.Time, err error) {

@@ -40,8 +40,14 @@ func inLedger(t *testing.T, test func(o *operator, key base.Key, holders []*mach
 	})
 }
 
-// falsify gives an item another value on one machine, with the same version and sound checksums, as failing memory would.
+// falsify gives an item of the first shard another value on one machine.
 func (o *operator) falsify(m *machine, key base.Key, value string) {
+	o.t.Helper()
+	o.falsifyIn(0, m, key, []byte(value))
+}
+
+// falsifyIn gives an item another value on one machine, with the same version and sound checksums, as failing memory would.
+func (o *operator) falsifyIn(of base.ShardID, m *machine, key base.Key, value []byte) {
 	o.t.Helper()
 	o.turnTo(m)
 	time.Sleep(5 * time.Second) // until the replica has the item
@@ -55,11 +61,11 @@ func (o *operator) falsify(m *machine, key base.Key, value string) {
 	cfg.ClusterID = id.ClusterID
 	store, err := dir.Open(cfg)
 	o.must(err)
-	rec, err := store.Space(0).Get(key)
+	rec, err := store.Space(of).Get(key)
 	o.must(err)
-	rec.Value = []byte(value)
+	rec.Value = value
 	b := store.NewBatch()
-	b.Put(0, key, rec)
+	b.Put(of, key, rec)
 	o.must(b.Apply())
 	b.Release()
 	o.must(errors.Join(store.Sync(), store.Close()))

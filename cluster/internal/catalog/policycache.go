@@ -38,8 +38,7 @@ func (r *PolicyCache) Parse(state *State) *ParsedPolicy {
 		return last
 	}
 	next := &ParsedPolicy{state: state, Items: state.Policy()}
-	same := func(a, b base.Item) bool { return a.Key == b.Key && a.Version == b.Version }
-	if last != nil && slices.EqualFunc(last.Items, next.Items, same) {
+	if last != nil && slices.EqualFunc(last.Items, next.Items, sameItem) {
 		next.Policy, next.Err = last.Policy, last.Err
 	} else {
 		next.Policy, next.Err = access.New(next.Items)

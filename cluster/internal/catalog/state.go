@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -156,6 +157,16 @@ func (s *State) Founded() bool { return s.versions[clusterKey()] != 0 }
 
 // Epoch numbers the State; 0 before the founding.
 func (s *State) Epoch() base.Version { return s.versions[epochKey()] }
+
+// Contradicts reports whether two States have the same epoch and other records. Then one of them is from a wrong replica.
+func (s *State) Contradicts(other *State) bool {
+	return s.Epoch() == other.Epoch() && !slices.EqualFunc(s.items, other.items, sameItem)
+}
+
+// sameItem also compares the values: a wrong replica has another value for the same version.
+func sameItem(a, b base.Item) bool {
+	return a.Key == b.Key && a.Version == b.Version && bytes.Equal(a.Value, b.Value)
+}
 
 // Settings returns what all nodes share; the zero Settings before the founding.
 func (s *State) Settings() Settings { return s.settings }

@@ -125,6 +125,12 @@ func (c *Checker) state(shard base.ShardID) (verdict, time.Time) {
 	return c.differs[shard], c.compared[shard]
 }
 
+// Compared returns when the replica of a shard has got its last verdict, or else when the node has started.
+func (c *Checker) Compared(shard base.ShardID) time.Time {
+	_, at := c.state(shard)
+	return at
+}
+
 // Alerts raises or clears each alert of the comparisons. It does not use the disk.
 func (c *Checker) Alerts(alert func(name, message string, active bool)) {
 	var found [outvoted + 1][]base.ShardID
