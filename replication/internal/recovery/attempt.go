@@ -26,9 +26,23 @@ type logDamage struct {
 func (d *logDamage) Error() string { return d.err.Error() }
 func (d *logDamage) Unwrap() error { return d.err }
 
-// fill puts the shards into the new store. If the sources contradict one another, one is left out: the one with the
-// oldest data without which the others can be recovered.
+// fill makes the new store that of a node by itself, with all shards.
 func (r *recovery) fill(ctx context.Context, store *storage.Store) error {
+	if err := r.avoidContradictions(ctx, store); err != nil {
+		return err
+	}
+	if err := r.avoidDoubted(ctx, store); err != nil {
+		return err
+	}
+	if err := MakeStandalone(store); err != nil {
+		return err
+	}
+	return r.finish(store)
+}
+
+// avoidContradictions puts the shards into the new store. If the sources contradict one another, one is left out: the one with the
+// oldest data without which the others can be recovered.
+func (r *recovery) avoidContradictions(ctx context.Context, store *storage.Store) error {
 	err := r.attempt(ctx, store)
 	left := slices.DeleteFunc(slices.Clone(r.sources), func(s *source) bool { return s.store == nil })
 	slices.SortStableFunc(left, func(a, b *source) int { return cmp.Compare(a.newest, b.newest) })
@@ -130,11 +144,5 @@ func (r *recovery) replayAll(ctx context.Context, store *storage.Store) error {
 		return err
 	}
 	r.reopened = p.reopened
-	if err := r.conclude(p); err != nil {
-		return err
-	}
-	if err := MakeStandalone(store); err != nil {
-		return err
-	}
-	return r.finish(store)
+	return r.conclude(p)
 }

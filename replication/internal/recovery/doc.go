@@ -48,7 +48,7 @@
 // be committed is left out. The data come from the replica that has applied the most, and the
 // entries of the log that these data do not have are applied by the same state machine as in a cluster, also
 // those that are not known to be committed: they may have been acknowledged. Data that a comparison has found to differ
-// are taken only if no other replica reaches the end of that log; the log itself does not depend on the data.
+// are taken only if no other replica reaches the end of that log, if need be through a regrouping; the log itself does not depend on the data.
 //
 // A log that is damaged is used up to there. If the logs of several directories contradict one another, as those of
 // an older copy may, the directory with the oldest data is left out without which the rest can be recovered. The report

@@ -154,7 +154,7 @@ func (r *recovery) finishReport() {
 		}
 		rep.Sources = append(rep.Sources, s.RecoverSource)
 	}
-	rep.Complete = len(rep.Shards) > 0 && len(rep.Torn) == 0 && !r.reopened && len(r.doubted) == 0
+	rep.Complete = len(rep.Shards) > 0 && len(rep.Torn) == 0 && !r.reopened && len(r.doubts.shards) == 0
 	if r.reopened {
 		rep.Notes = append(rep.Notes, "shards were about to get another raft group, of which no directory has anything: what that group has written is lost")
 	}
@@ -175,7 +175,7 @@ func (r *recovery) finishReport() {
 		}
 	}
 	r.note(empty, "no directory had the shards %v: they are empty")
-	r.note(r.doubted, "the shards %v may have wrong values: their data are of a copy that differs from others, since no better copy reaches their newest writes")
+	r.note(r.doubts.shards, "the shards %v may have wrong values: their data are of a copy that differs from others, since no better copy reaches their newest writes")
 	r.note(behind, "the shards %v lack entries that are known to have been committed")
 	r.note(short, "of the shards %v less than a majority of the replicas was there: writes that were acknowledged after these replicas had last kept up with the others may be missing")
 	r.note(unconfirmed, "the last entries of the shards %v are not known to be committed: they may contain writes that were never acknowledged")

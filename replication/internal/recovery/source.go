@@ -27,6 +27,7 @@ type source struct {
 	committed map[base.GroupID]uint64 // newest entry that the log knows to be committed, whether it has it or not
 	newest    base.Version            // in the data of any group
 	leftOut   bool                    // since it contradicts the others
+	held      []base.ShardID          // the shards of all its replicas
 	findings  consistency.Findings    // of comparisons with other nodes
 }
 
@@ -139,10 +140,15 @@ func (s *source) replicas() ([]*replica, error) {
 			return nil, err
 		}
 		if r != nil {
-			found = append(found, r)
+			found, s.held = append(found, r), append(s.held, r.shards...)
 		}
 	}
 	return found, nil
+}
+
+// hasAll reports whether the source has the data of some shards, in any of its groups.
+func (s *source) hasAll(shards []base.ShardID) bool {
+	return !slices.ContainsFunc(shards, func(id base.ShardID) bool { return !slices.Contains(s.held, id) })
 }
 
 // damaged notes that a group cannot be taken from the source.
