@@ -394,6 +394,33 @@ func TestTargetWithFullNodes(t *testing.T) {
 	}
 }
 
+// A group that shrinks keeps a voter on a full node only if it has too few others. If all nodes are full, all get room.
+func TestShrinkLeavesFullNodes(t *testing.T) {
+	for _, c := range []struct {
+		replicas, states string
+		factor           int
+		kept             string // by any of the groups
+	}{
+		{"A1 B2 C3", "A=full", 1, "BC"},
+		{"A1 B2 C3", "A=full C=full", 1, "B"},
+		{"A1 B2", "B=full", 1, "A"},
+		{"A1 B2 C3 D4 E5", "B=full D=full", 3, "ACE"},
+		{"A1 B2 C3", "A=full B=full C=full", 1, "ABC"},
+	} {
+		nodes, g := parse(t, c.replicas, c.states)
+		groups := make([]shard.GroupPlacement, 12)
+		for i := range groups {
+			g.ID, g.Factor = base.GroupID(i), c.factor
+			groups[i] = g
+		}
+		kept := slices.Concat(shard.Target(nodes[:len(g.Replicas)], groups)...)
+		slices.Sort(kept)
+		if got := strings.Join(slices.Compact(kept), ""); got != c.kept {
+			t.Errorf("%s with %s: copies stay on %s, want %s", c.replicas, c.states, got, c.kept)
+		}
+	}
+}
+
 // A copy on a draining node stays while the group would have too few without it.
 func TestDrainKeepsCopies(t *testing.T) {
 	for _, c := range []struct {

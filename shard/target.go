@@ -214,9 +214,17 @@ func (p *placement) trim(s *shardPlacement) {
 	}
 }
 
+// shrinks reports whether a group has more voters than a move explains. The move of a single copy cannot be told from a shrinking.
+func (s *shardPlacement) shrinks() bool { return s.voters > s.size+1 || s.size == 1 && s.voters == 2 }
+
+// worse reports whether a replica on a should go before one on b. A group that shrinks leaves full nodes first: with them it might take
+// no writes, and their data may be wrong, which others cannot see of a full node.
 func (p *placement) worse(s *shardPlacement, a, b int) bool {
 	if p.fixed(a) != p.fixed(b) {
 		return p.fixed(b)
+	}
+	if fullA, fullB := p.nodes[a].State == NodeFull, p.nodes[b].State == NodeFull; fullA != fullB && s.shrinks() {
+		return fullA
 	}
 	if za, zb := s.zones[p.zone[a]], s.zones[p.zone[b]]; za != zb {
 		return za > zb

@@ -190,16 +190,20 @@ func TestOutvotedNodeIsDrained(t *testing.T) {
 	})
 }
 
+func (o *operator) lowerFactor() {
+	o.do("factor", func(ctx context.Context, n *node.Node) error {
+		_, err := n.ChangeSettings(ctx, base.ClusterSettings{ReplicationFactor: 1})
+		return err
+	})
+}
+
 // A lower replication factor leaves no shard with only the copy that is outvoted, nor too few copies to replace that.
 func TestOutvotedNodeIsNotLeftAlone(t *testing.T) {
 	inLedger(t, func(o *operator, key base.Key, holders []*machine) {
 		bad := holders[o.rng.IntN(len(holders))]
 		o.falsify(bad, key, "wrong")
 		o.compare()
-		o.do("factor", func(ctx context.Context, n *node.Node) error {
-			_, err := n.ChangeSettings(ctx, base.ClusterSettings{ReplicationFactor: 1})
-			return err
-		})
+		o.lowerFactor()
 		time.Sleep(time.Minute)
 		for range 3 { // the node may win an election
 			o.blackOut(time.Second, o.all()...)
@@ -210,6 +214,24 @@ func TestOutvotedNodeIsNotLeftAlone(t *testing.T) {
 			o.startEmpty(bad)
 		}
 		o.mustComeToRest()
+	})
+}
+
+// The usual reason for a lower replication factor is a full disk. No shard is left with that node, which here is outvoted too.
+func TestOutvotedFullNodeIsNotLeftAlone(t *testing.T) {
+	inLedger(t, func(o *operator, key base.Key, holders []*machine) {
+		bad := holders[o.rng.IntN(len(holders))]
+		o.falsify(bad, key, "wrong")
+		o.compare()
+		bad.full.Store(true)
+		time.Sleep(10 * time.Second) // until the others know
+		o.turnTo(o.pick(func(m *machine) bool { return m != bad }))
+		o.lowerFactor()
+		testkit.Eventually(o.t, 2*time.Minute, "a single, sound copy", func() bool {
+			nodes := o.victim.NodesOf(key)
+			return len(nodes) == 1 && nodes[0] != bad.name
+		})
+		o.get()
 	})
 }
 

@@ -52,7 +52,7 @@ func (o *Observation) shrink(p *Plan, s shard.Step) (instead shard.Step, unfit [
 	return s, unfit
 }
 
-// unfit reports whether a node refuses to lead. A full disk does not count, as fewer copies make room.
+// unfit reports whether a node refuses to lead. A full disk does not count, as fewer copies make room; shard.Target avoids it.
 func (o *Observation) unfit(node string) bool {
 	return o.View.RefusesToLead[node] && !o.View.Full[node]
 }

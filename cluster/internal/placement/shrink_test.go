@@ -39,7 +39,6 @@ func TestShrinkKeepsSoundCopies(t *testing.T) {
 		for _, leader := range voters {
 			for _, unfit := range voters {
 				o := tooManyCopies(t, voters, leader)
-				usual, _ := removed(o)
 				o.View.RefusesToLead = map[string]bool{unfit.Node: true}
 				got, p := removed(o)
 				ok := got == "" || got == unfit.Node && unfit != leader
@@ -50,8 +49,12 @@ func TestShrinkKeepsSoundCopies(t *testing.T) {
 					t.Errorf("wrong removal of %q: %d voters, %s leads, %s is unfit", got, len(voters), leader.Node, unfit.Node)
 				}
 				o.View.Full = o.View.RefusesToLead
-				if got, _ := removed(o); usual != "" && got == "" {
-					t.Errorf("no removal: %d voters, %s leads, %s is full", len(voters), leader.Node, unfit.Node)
+				got, p = removed(o)
+				if ok = got == unfit.Node; unfit == leader { // another voter goes, or the leader hands over
+					ok = len(p.Steps) > 0 && !slices.Contains(p.Target[0], unfit.Node)
+				}
+				if !ok {
+					t.Errorf("wrong steps %v: %d voters, %s leads, %s is full", p.Steps, len(voters), leader.Node, unfit.Node)
 				}
 			}
 		}
