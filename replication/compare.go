@@ -3,9 +3,11 @@ package replication
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication/internal/consistency"
+	"github.com/distributedcache/cache/replication/internal/logentry"
 	"github.com/distributedcache/cache/replication/internal/transport"
 	"github.com/distributedcache/cache/storage"
 )
@@ -36,6 +38,18 @@ func (h *Host) handleDigest(ctx context.Context, q *transport.Request, send func
 		return fmt.Errorf("%w: the disk of this node hangs", base.ErrUnavailable)
 	}
 	return h.Checker.HandleDigest(ctx, q, send)
+}
+
+// leavesToNextLeader reports whether an entry has to wait until this node has handed over. Callers get the results of the leader, and an
+// outvoted leader could acknowledge a write that the majority refuses. Markers and the ends of transactions go on.
+func (g *groupLog) leavesToNextLeader(entry []byte) bool {
+	if !g.Avoided() {
+		return false
+	}
+	e, err := logentry.DecodeEntry(entry)
+	return err == nil && slices.ContainsFunc(e.Commands, func(c logentry.Command) bool {
+		return len(c.Writes)+len(c.Reads)+len(c.Ranges) > 0 || c.Step.Kind == logentry.StepDeleteRange
+	})
 }
 
 // AvoidOutvoted sends readers to other nodes while this node is outvoted. A replica that catches up during the call is left for the next call.

@@ -137,6 +137,9 @@ func (g *groupLog) proposeForwarded(ctx context.Context, entry []byte) ([]byte, 
 	if err != nil {
 		return nil, err
 	}
+	if g.leavesToNextLeader(entry) {
+		return nil, &NotLeaderError{Group: g.ID}
+	}
 	rs, err := g.proposeHere(entry, timeout)
 	if err != nil {
 		if err := g.proposalError(&proposalBatch{entry: entry}, err); err != nil {

@@ -35,6 +35,10 @@ func (g *groupLog) propose(b *proposalBatch) ([]byte, error) {
 			g.Pause()
 			continue
 		}
+		if g.leavesToNextLeader(b.entry) {
+			g.Pause()
+			continue
+		}
 		if g.isSilent(term) {
 			if results, done := g.proposeElsewhere(b, timeout); done {
 				return results, nil

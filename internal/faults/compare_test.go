@@ -172,6 +172,34 @@ func TestOutvotedReplica(t *testing.T) {
 	})
 }
 
+// An outvoted node may win an election. Before it hands over, it must not acknowledge an add that only its own value allows.
+func TestOutvotedLeaderAnswersNoWrite(t *testing.T) {
+	inLedger(t, func(o *operator, key base.Key, holders []*machine) {
+		bad, one := holders[0], base.Unbounded(1)
+		o.falsify(bad, key, "100")
+		o.compare()
+		for range 4 {
+			name := bad.NodesOf(key)[0]
+			leader := o.pick(func(m *machine) bool { return m.name == name })
+			if leader == bad {
+				time.Sleep(5 * time.Second)
+				continue
+			}
+			o.crash(leader)
+			o.turnTo(o.pick(up))
+			for range 10 {
+				ctx, cancel := context.WithTimeout(o.t.Context(), callTimeout)
+				sum, _, err := o.victim.Add(ctx, base.Write{Kind: base.WriteAdd, Key: key, Add: &one}, base.RequestID{})
+				if cancel(); !errors.Is(err, base.ErrDecode) {
+					o.t.Fatalf("wrong add to what is no number: %d, %v", sum, err)
+				}
+			}
+			o.boot(leader)
+			o.settle()
+		}
+	})
+}
+
 // An outvoted node passes its data on to no other node, and its alert ends with its last replica.
 func TestOutvotedNodeIsDrained(t *testing.T) {
 	inLedger(t, func(o *operator, key base.Key, holders []*machine) {

@@ -213,11 +213,11 @@ func (g *Group) MarkBehind(r *GroupReplica) {
 	}
 }
 
-// handOverTime is how long an outvoted node has to lead a group before it serves reads. Such a node may win an election, and hands
+// handOverTime is how long an outvoted node has to lead a group before it serves reads and writes. Such a node may win an election, and hands
 // over sooner than that if another node can lead.
 const handOverTime = 10 * time.Second
 
-// Avoided reports whether this node's replica must not be current, because the node is outvoted.
+// Avoided reports whether this node's replica must neither be current nor give results, because the node is outvoted.
 func (g *Group) Avoided() bool {
 	if !g.node.Reader.Outvoted.Load() {
 		return false
