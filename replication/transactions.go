@@ -137,7 +137,7 @@ func (l *raftLog) forget(ctx context.Context, anchor base.ShardID, txns []base.R
 // ResolveTransactions implements log.
 func (l *raftLog) ResolveTransactions(ctx context.Context, shard base.ShardID) error {
 	r := l.reads.Reader.Shard(shard).Replica()
-	if r == nil {
+	if r == nil || l.groupOf(shard).Avoided() { // an outvoted replica may have committed what the majority has refused
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)

@@ -155,3 +155,32 @@ func beginWatch(t *testing.T, h *Host, key base.Key) (awaitEnd func(want error))
 		}
 	}
 }
+
+// An outvoted anchor may have the record of a transaction that the majority has refused, so it commits no other shard.
+func TestOutvotedAnchorCommitsNothing(t *testing.T) {
+	if testkit.Simulate(t, TestOutvotedAnchorCommitsNothing) {
+		return
+	}
+	c := newCluster(t, 3)
+	c.clock = testkit.NewClock(time.Time{})
+	c.foundOnThree()
+	ctx, h := short(t), c.leader(1).host
+	step := logentry.Step{Owner: logentry.Owner{Txn: base.NewRequestID(), Anchor: 1, Deadline: base.VersionAt(c.clock.Now().Add(time.Hour))}}
+	for shard, kind := range []logentry.StepKind{logentry.StepPrepare, logentry.StepDecide} {
+		step.Kind = kind
+		cmd := logentry.Command{Step: step, Writes: []base.Write{{Key: keyOn(h, base.ShardID(shard), 1), Value: []byte("w")}}}
+		txn := &logentry.Txn{Parts: []logentry.Part{{Shard: base.ShardID(shard), Command: cmd}}}
+		if err := h.raft.proposeCommand(ctx, txn); err != nil || txn.Result.Status != logentry.StatusApplied {
+			t.Fatalf("shard %d: %+v, %v", shard, txn.Result, err)
+		}
+		step.At, step.Shards = txn.Result.Version, []base.ShardID{1, 0}
+	}
+	h.Outvoted.Store(true)
+	c.clock.Advance(2 * inflight.LockTimeout)
+	time.Sleep(5 * time.Second) // the resolver has its turns
+	if h.Status(0).Prepared != 1 {
+		t.Fatal("the outvoted node has ended the transaction")
+	}
+	h.Outvoted.Store(false)
+	testkit.Eventually(t, time.Minute, "the commit", func() bool { return h.Status(0).Prepared == 0 })
+}
