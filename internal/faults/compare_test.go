@@ -172,31 +172,42 @@ func TestOutvotedReplica(t *testing.T) {
 	})
 }
 
+// mustRefuseAdds adds to a value that is no number: by itself, and together with writes to all shards.
+func (o *operator) mustRefuseAdds(key base.Key) {
+	o.t.Helper()
+	ctx, cancel := context.WithTimeout(o.t.Context(), callTimeout)
+	defer cancel()
+	add := base.Write{Kind: base.WriteAdd, Key: key, Add: new(base.Unbounded(1))}
+	for range 3 {
+		if sum, _, err := o.victim.Add(ctx, add, base.RequestID{}); !errors.Is(err, base.ErrDecode) {
+			o.t.Fatalf("wrong add: %d, %v", sum, err)
+		}
+		if _, err := o.victim.MultiWrite(ctx, append(o.accounts(), add), base.TxOptions{}); !errors.Is(err, base.ErrDecode) {
+			o.t.Fatalf("wrong transaction: %v", err)
+		}
+	}
+}
+
 // An outvoted node may win an election. Before it hands over, it must not acknowledge an add that only its own value allows.
 func TestOutvotedLeaderAnswersNoWrite(t *testing.T) {
 	inLedger(t, func(o *operator, key base.Key, holders []*machine) {
-		bad, one := holders[0], base.Unbounded(1)
+		bad := holders[0]
 		o.falsify(bad, key, "100")
 		o.compare()
-		for range 4 {
+		for range 3 {
+			o.turnTo(bad)
 			name := bad.NodesOf(key)[0]
 			leader := o.pick(func(m *machine) bool { return m.name == name })
-			if leader == bad {
-				time.Sleep(5 * time.Second)
-				continue
+			if leader != bad {
+				o.crash(leader)
+				o.turnTo(o.pick(up))
+				o.mustRefuseAdds(key)
+				o.boot(leader)
 			}
-			o.crash(leader)
-			o.turnTo(o.pick(up))
-			for range 10 {
-				ctx, cancel := context.WithTimeout(o.t.Context(), callTimeout)
-				sum, _, err := o.victim.Add(ctx, base.Write{Kind: base.WriteAdd, Key: key, Add: &one}, base.RequestID{})
-				if cancel(); !errors.Is(err, base.ErrDecode) {
-					o.t.Fatalf("wrong add to what is no number: %d, %v", sum, err)
-				}
-			}
-			o.boot(leader)
 			o.settle()
 		}
+		o.must(bad.Err())
+		o.audit()
 	})
 }
 
