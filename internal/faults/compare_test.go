@@ -3,6 +3,7 @@ package faults
 import (
 	"context"
 	"errors"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -118,6 +119,18 @@ func (o *operator) mustAlert(name string, on ...*machine) {
 	}
 }
 
+// mustScanStale waits until a stale scan has all data: after a power loss a replica lacks its last writes. No scan may have the wrong value.
+func (o *operator) mustScanStale(key base.Key) {
+	o.t.Helper()
+	testkit.Eventually(o.t, patience, "all data in a stale scan", func() bool {
+		got, err := collect(o.victim.RangeScan(o.t.Context(), base.All(), base.ReadOptions{Stale: true, MaxStale: time.Hour}))
+		if value, found := got[key]; err != nil || found && value != o.values[key] {
+			o.t.Fatalf("wrong stale scan on %s: %q, %v", o.victim.name, value, err)
+		}
+		return maps.Equal(got, o.values)
+	})
+}
+
 // mustReadRight reads all data in every way, on each machine.
 func (o *operator) mustReadRight(key base.Key) {
 	o.t.Helper()
@@ -125,7 +138,7 @@ func (o *operator) mustReadRight(key base.Key) {
 		o.turnTo(m)
 		o.get()
 		o.scan(base.ReadOptions{})
-		o.scan(base.ReadOptions{Stale: true, MaxStale: time.Hour})
+		o.mustScanStale(key)
 		o.follow(&mirror{values: map[base.Key]string{}})
 		o.do("update", func(ctx context.Context, n *node.Node) error {
 			_, err := n.Update(ctx, func(tx *node.Tx) error {
