@@ -275,6 +275,7 @@ func (n *Node) open() (err error) {
 	}
 	n.internals = internalsOf(n.raft)
 	n.internals.sending = n.internals.field("transport", "mu")
+	n.internals.listenToConnections(connectionEvents{n})
 	close(n.opened)
 	return nil
 }
