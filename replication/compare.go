@@ -7,6 +7,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication/internal/consistency"
+	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/logentry"
 	"github.com/distributedcache/cache/replication/internal/transport"
 	"github.com/distributedcache/cache/storage"
@@ -50,6 +51,14 @@ func (g *groupLog) leavesToNextLeader(entry []byte) bool {
 	return err == nil && slices.ContainsFunc(e.Commands, func(c logentry.Command) bool {
 		return len(c.Writes)+len(c.Reads)+len(c.Ranges) > 0 || c.Step.Kind == logentry.StepDeleteRange
 	})
+}
+
+// withholdsCopy reports whether this node must send no copy of a group. An outvoted shard is never sent, also if the group cannot
+// write without it: a second wrong copy would outvote the right one.
+func (h *Host) withholdsCopy(g *groupLog) bool {
+	r := g.Replica.Load()
+	isOutvoted := func(m *kvfsm.Machine) bool { return h.Checker.IsOutvoted(m.Shard()) }
+	return g.Avoided() || r != nil && slices.ContainsFunc(r.Group.Machines(), isOutvoted)
 }
 
 // AvoidOutvoted sends readers to other nodes while this node is outvoted. A replica that catches up during the call is left for the next call.

@@ -135,7 +135,7 @@ func OpenRaft(cfg Config, rc RaftConfig) (*Host, error) {
 	nc.MaxUnappliedBytes = rc.unapplied
 	// These are not called before there are replicas.
 	nc.ProposeNoop = l.appendEmptyEntry
-	nc.Avoided = func(id base.GroupID) bool { return l.group(id).Avoided() }
+	nc.Avoided = func(id base.GroupID) bool { return h.withholdsCopy(l.group(id)) }
 	nc.OnLeaderChange = func(id base.GroupID) { l.group(id).LeaderChanges.Notify() }
 	nc.OnRemoved = func(id base.GroupID) { l.group(id).Removed() }
 	nc.OnRegroup = func(id base.GroupID) { l.group(id).Regrouped() }

@@ -218,6 +218,7 @@ func TestOutvotedLeaderAnswersNoWrite(t *testing.T) {
 				o.boot(leader)
 			}
 			o.settle()
+			o.compare() // all replicas have caught up: the outvoted node would send no copy
 		}
 		o.must(bad.Err())
 		o.audit()

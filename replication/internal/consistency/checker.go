@@ -125,6 +125,12 @@ func (c *Checker) state(shard base.ShardID) (verdict, time.Time) {
 	return c.differs[shard], c.compared[shard]
 }
 
+// IsOutvoted reports whether most replicas of a shard have other items than that of this node.
+func (c *Checker) IsOutvoted(shard base.ShardID) bool {
+	v, _ := c.state(shard)
+	return v == outvoted
+}
+
 // Compared returns when the replica of a shard has got its last verdict, or else when the node has started.
 func (c *Checker) Compared(shard base.ShardID) time.Time {
 	_, at := c.state(shard)

@@ -236,7 +236,7 @@ func (m *StateMachine) SaveSnapshot(prepared any, w io.Writer, stop <-chan struc
 	snap := prepared.(*storage.Snapshot)
 	defer snap.Close()
 	if m.Avoided != nil && m.Avoided(m.Group.ID()) {
-		return statemachine.ErrSnapshotStreaming // the next leader sends the copy
+		return statemachine.ErrSnapshotStreaming // another leader has to send the copy
 	}
 	m.copies.Add(1)
 	defer m.copies.Add(-1)
