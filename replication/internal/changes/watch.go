@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/storage"
 )
@@ -292,11 +294,12 @@ func (w *watch) begin() error {
 // keep has the histories go on, and returns the newest version of any group. If the range was not watched for a while, they lack
 // the changes of that time. needs returns the version behind which a lane needs all changes.
 func (w *watch) keep(needs func(*lane) base.Version) (newest base.Version, err error) {
-	for _, l := range w.lanes {
-		a, err := w.s.ask(w.ctx, &query{kind: askBegin, shards: l.shards, rng: w.Range})
-		if err != nil {
-			return 0, err
-		}
+	answers, err := w.askAllToBegin()
+	if err != nil {
+		return 0, err
+	}
+	for i, l := range w.lanes {
+		a := answers[i]
 		if since := a.reached.Version; l.reached.Version != 0 && since > needs(l) {
 			return 0, fmt.Errorf("%w: the changes are kept since %v", base.ErrTooOld, since.Time())
 		}
@@ -305,6 +308,23 @@ func (w *watch) keep(needs func(*lane) base.Version) (newest base.Version, err e
 	// The nodes that keep the range go by their own retention, which may be as short as a minute: they keep it for a minute and a half then.
 	w.renew = time.Now().Add(min(w.s.cfg.Retention/4, time.Minute))
 	return newest, nil
+}
+
+// maxParallelBegins is how many groups a watch asks at a time: all by default, and no burst with hundreds.
+const maxParallelBegins = 16
+
+// askAllToBegin returns the answer for each lane. Each takes several round trips, which must not add up.
+func (w *watch) askAllToBegin() ([]*answer, error) {
+	answers := make([]*answer, len(w.lanes))
+	all, ctx := errgroup.WithContext(w.ctx)
+	all.SetLimit(maxParallelBegins)
+	for i, l := range w.lanes {
+		all.Go(func() (err error) {
+			answers[i], err = w.s.ask(ctx, &query{kind: askBegin, shards: l.shards, rng: w.Range})
+			return err
+		})
+	}
+	return answers, all.Wait()
 }
 
 func (w *watch) leave() {
