@@ -111,8 +111,8 @@ func (c *Cluster) refreshFromShard(ctx context.Context) error {
 	return nil
 }
 
-// replaceWrongCopies changes the epoch if this node's copy contradicts what was read from the shard. Other nodes may have got the same
-// copy, and only a new epoch has all of them read and save the catalog again.
+// replaceWrongCopies changes the epoch if this node's copy contradicts the catalog in the shard. Other nodes may have got the same
+// copy, and only a new epoch has all nodes read and save the catalog again.
 func (c *Cluster) replaceWrongCopies(ctx context.Context, read *catalog.State) error {
 	if !c.catalog.State().Contradicts(read) {
 		return nil

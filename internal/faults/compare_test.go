@@ -77,7 +77,7 @@ func TestOutvotedNodeIsDrained(t *testing.T) {
 		o.falsify(bad, key, "wrong")
 		o.compare()
 		o.join()
-		testkit.Eventually(o.t, patience, "the new node to answer", func() bool { // its name has just become known
+		testkit.Eventually(o.t, patience, "the new node to answer", func() bool { // the node's name has just become known
 			plan, err := bad.PlanDrain(o.t.Context(), bad.name)
 			return err == nil && plan.Copies >= plan.Wanted
 		})

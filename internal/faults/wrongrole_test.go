@@ -63,7 +63,7 @@ func (o *operator) awaitReader(on ...*machine) {
 	}
 }
 
-// mustRecoverReader wants the right role in what is recovered from some machines.
+// mustRecoverReader wants the right role in a directory that is recovered from some machines.
 func (o *operator) mustRecoverReader(from []*machine) {
 	o.t.Helper()
 	spare, _, err := o.recoverFrom(from)
