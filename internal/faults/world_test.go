@@ -318,6 +318,9 @@ func (w *world) mustBeWhole() {
 
 // close ends all nodes.
 func (w *world) close() {
+	for _, m := range w.all() { // after a failure one node may wait for the disk of another
+		m.hang.End()
+	}
 	for _, m := range w.all() {
 		w.stop(m)
 	}

@@ -1,8 +1,10 @@
 package testkit
 
 import (
+	"bytes"
 	"flag"
 	"math/rand/v2"
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -66,13 +68,19 @@ func (h *Hang) String() string { return "a hang" }
 // MaybeError implements errorfs.Injector.
 func (h *Hang) MaybeError(op errorfs.Op) error {
 	switch now := h.now.Load(); {
-	case now == nil || !now.meets(op):
+	case now == nil || holdsLockOfProcess(op) || !now.meets(op):
 	case now.kind == HangEachRead:
 		time.Sleep(300 * time.Millisecond)
 	default:
 		<-now.over
 	}
 	return nil
+}
+
+// holdsLockOfProcess reports whether the caller has the mutex under which dragonboat finishes the snapshots of a whole process. If that
+// operation hung, it would stop all nodes of a test, which stand for processes of their own.
+func holdsLockOfProcess(op errorfs.Op) bool {
+	return strings.Contains(op.Path, "snapshot") && bytes.Contains(debug.Stack(), []byte(".FinalizeSnapshot("))
 }
 
 func (h *hanging) meets(op errorfs.Op) bool {
