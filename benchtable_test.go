@@ -12,9 +12,10 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/distributedcache/cache/internal/testkit"
 )
 
 var (
@@ -148,7 +149,7 @@ func (w *workload) measure(op operation, howLong time.Duration) (sample, error) 
 	var done atomic.Int64
 	errs := make([]error, w.workers)
 	var wg sync.WaitGroup
-	start, cpu := time.Now(), cpuTime()
+	start, cpu := time.Now(), testkit.CPUTime()
 	for i := range w.workers {
 		wg.Go(func() {
 			r := rand.New(rand.NewPCG(rand.Uint64(), uint64(i)))
@@ -164,16 +165,7 @@ func (w *workload) measure(op operation, howLong time.Duration) (sample, error) 
 	time.Sleep(howLong)
 	stop.Store(true)
 	wg.Wait()
-	took, used := time.Since(start), cpuTime()-cpu
+	took, used := time.Since(start), testkit.CPUTime()-cpu
 	n := float64(max(done.Load(), 1))
 	return sample{rate: n / took.Seconds(), cpuMicros: float64(used.Microseconds()) / n}, errors.Join(errs...)
-}
-
-// cpuTime returns the CPU time that this process has used.
-func cpuTime() time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		return 0
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

@@ -99,12 +99,12 @@ func BenchmarkWatchedPut(b *testing.B) {
 			value := make([]byte, valueBytes)
 			for b.Loop() {
 				for side, nodes := range [][]*cache.Cache{nobody, quiet, history} {
-					before := cpuTime()
+					before := testkit.CPUTime()
 					callers(b, watchedRound, func(w, i int) error {
 						_, err := nodes[w%n].Put(b.Context(), cache.K(fmt.Sprint("account", w, "-", i%1000), ""), value)
 						return err
 					})
-					cpu[side] += cpuTime() - before
+					cpu[side] += testkit.CPUTime() - before
 				}
 			}
 			b.ReportMetric(float64(cpu[0].Microseconds())/float64(b.N*watchedRound), "cpu-us/put")
@@ -138,7 +138,7 @@ func BenchmarkWatch(b *testing.B) {
 					close(all)
 				}
 			})
-			start, cpu := time.Since(began), cpuTime()
+			start, cpu := time.Since(began), testkit.CPUTime()
 			inParallel(b, func(w, i int) error {
 				if i--; i%readBatch != 0 {
 					return nil
@@ -157,7 +157,7 @@ func BenchmarkWatch(b *testing.B) {
 			})
 			<-all
 			b.ReportMetric(float64(events)/(time.Since(began)-start).Seconds(), "op/s")
-			b.ReportMetric(float64((cpuTime()-cpu).Microseconds())/float64(events), "cpu-us/op")
+			b.ReportMetric(float64((testkit.CPUTime()-cpu).Microseconds())/float64(events), "cpu-us/op")
 			for i := range reported {
 				reported[i] -= answered[i]
 			}

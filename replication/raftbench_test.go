@@ -17,7 +17,6 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -26,6 +25,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/childprocess"
 	"github.com/distributedcache/cache/internal/mux"
+	"github.com/distributedcache/cache/internal/testkit"
 	"github.com/distributedcache/cache/replication/internal/raftnode"
 	"github.com/distributedcache/cache/storage"
 )
@@ -325,7 +325,7 @@ func (n benchNode) measure(ctx context.Context, h *Host, order benchOrder) (repo
 	if n.Shards == 1 {
 		workers *= 3
 	}
-	before, _ := usage()
+	before, _ := testkit.Usage()
 	var ops atomic.Int64
 	var mu sync.Mutex
 	var group sync.WaitGroup
@@ -345,7 +345,7 @@ func (n benchNode) measure(ctx context.Context, h *Host, order benchOrder) (repo
 	group.Wait()
 	time.Sleep(time.Until(deadline))
 	report.Ops = ops.Load()
-	report.CPU, report.RSS = usage()
+	report.CPU, report.RSS = testkit.Usage()
 	report.CPU -= before
 	return report, failed
 }
@@ -384,11 +384,4 @@ func (n benchNode) work(h *Host, keys []base.Key, get bool, deadline time.Time) 
 		start = now
 	}
 	return micros, count, nil
-}
-
-// usage returns what this process has used: CPU time, and at most so many bytes of memory.
-func usage() (cpu time.Duration, rss int64) {
-	var u syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano()), u.Maxrss << 10
 }

@@ -89,10 +89,7 @@ func TestLife(t *testing.T) {
 	for _, n := range l.done {
 		events += n
 	}
-	cpu, err := CPUTime()
-	if err != nil {
-		t.Error(err)
-	}
+	cpu := testkit.CPUTime()
 	t.Logf("%.2f days, %.0f minutes for a minute of CPU; %v; %v; %d faults (%v); greatest latency in calm %v, of %d calls",
 		time.Since(l.began).Hours()/24, time.Since(l.began).Minutes()/cpu.Minutes(), l.total, l.money, events, l.done, l.calm.worst.Round(time.Microsecond), l.calm.calls)
 	if l.total.OK == 0 || l.money.Applied == 0 || events == 0 || l.calm.calls == 0 && *lifeTime >= time.Hour {

@@ -235,15 +235,9 @@ func measureTen(t *testing.T) {
 	}
 	time.Sleep(measureFor) // until the last work of the start is done
 	const idle = 10 * time.Second
-	before, err := CPUTime()
-	if err != nil {
-		t.Fatal(err)
-	}
+	before := testkit.CPUTime()
 	time.Sleep(idle)
-	after, err := CPUTime()
-	if err != nil {
-		t.Fatal(err)
-	}
+	after := testkit.CPUTime()
 	fmt.Printf("    idle: %.2f cores for all ten\n", (after-before).Seconds()/idle.Seconds())
 	start = time.Now()
 	var closing sync.WaitGroup

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -132,13 +131,4 @@ func (c *control) end() (m Measured, err error) {
 		m.P50, m.P99, m.Worst = l.took[n/2], l.took[n*99/100], l.took[n-1]
 	}
 	return m, nil
-}
-
-// CPUTime returns how much time the processors have spent on this process.
-func CPUTime() (time.Duration, error) {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		return 0, err
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano()), nil
 }

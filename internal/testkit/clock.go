@@ -43,3 +43,9 @@ func (c *Clock) Set(now time.Time) {
 	defer c.mu.Unlock()
 	c.now = now
 }
+
+// CPUTime returns how much time the processors have spent on this process.
+func CPUTime() time.Duration {
+	cpu, _ := Usage()
+	return cpu
+}

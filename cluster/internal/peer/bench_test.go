@@ -7,9 +7,10 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/distributedcache/cache/internal/testkit"
 )
 
 // benchPair is a server and a pool over the loopback interface. Method 0
@@ -39,13 +40,6 @@ func benchPair(b *testing.B, cfg Config, wire *narrow) (*Pool, string) {
 	return startPool(b, cfg), n.addr()
 }
 
-// cpuTime is what the process has used.
-func cpuTime() time.Duration {
-	var u syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
-
 // BenchmarkCall is calls of 256 bytes at several numbers of callers. cpu-us/op
 // is both sides together.
 func BenchmarkCall(b *testing.B) {
@@ -63,7 +57,7 @@ func BenchmarkCall(b *testing.B) {
 			left.Store(int64(b.N))
 			var wg sync.WaitGroup
 			b.ResetTimer()
-			before := cpuTime()
+			before := testkit.CPUTime()
 			for range callers {
 				wg.Go(func() {
 					for left.Add(-1) >= 0 {
@@ -75,7 +69,7 @@ func BenchmarkCall(b *testing.B) {
 				})
 			}
 			wg.Wait()
-			b.ReportMetric(float64((cpuTime()-before).Microseconds())/float64(b.N), "cpu-us/op")
+			b.ReportMetric(float64((testkit.CPUTime()-before).Microseconds())/float64(b.N), "cpu-us/op")
 			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "calls/s")
 		})
 	}
