@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"math"
 	"slices"
 	"sync"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/distributedcache/cache/cluster/internal/placement"
 	"github.com/distributedcache/cache/internal/alerting"
+	"github.com/distributedcache/cache/internal/errno"
 	"github.com/distributedcache/cache/internal/wire"
 )
 
@@ -52,7 +52,7 @@ func (c *Cluster) watchMembers(ctx context.Context) (changed bool) {
 	asked.Wait()
 	for i, node := range nodes {
 		// A node that stops says so in gossip, which forgets it at once; a restart is no crash.
-		missed := view.Alive[node] && errors.Is(errs[i], syscall.ECONNREFUSED) || view.Suspect[node] && errs[i] != nil
+		missed := view.Alive[node] && errno.Is(errs[i], syscall.ECONNREFUSED) || view.Suspect[node] && errs[i] != nil
 		if errs[i] == nil || missed {
 			changed = c.reconciler.failures.Watch(node, missed) || changed
 		}

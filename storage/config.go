@@ -37,7 +37,7 @@ const NodeShard base.ShardID = 0xFFFF
 type FS = vfs.FS
 
 // OSFS returns the file system of the operating system.
-func OSFS() FS { return vfs.Default }
+func OSFS() FS { return diskio.OS() }
 
 // Durability says when an applied batch is on disk.
 type Durability int
@@ -160,7 +160,7 @@ func (cfg Config) withDefaults() Config {
 		cfg.DiskReserveBytes = -1
 	}
 	if cfg.FS == nil {
-		cfg.FS = vfs.Default
+		cfg.FS = OSFS()
 	}
 	if cfg.MemTableBytes == 0 {
 		cfg.MemTableBytes = DefaultMemTableBytes

@@ -8,9 +8,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/diskio"
 )
 
 // KeepReserve returns from as the source of a backup into dir that does not use up the
@@ -18,17 +17,10 @@ import (
 // when there is no more than the reserve. A backup elsewhere is not bounded; a full
 // disk is a good reason for one.
 func (s *Store) KeepReserve(from Source, dir string) Source {
-	if !sameDisk(s.cfg.Dir, existing(dir)) {
+	if !diskio.SameDisk(s.cfg.Dir, existing(dir)) {
 		return from
 	}
 	return reservedSource{from, s}
-}
-
-// sameDisk reports whether two directories are on one file system, as far as that is known.
-func sameDisk(a, b string) bool {
-	x, err1 := vfs.Default.Stat(a)
-	y, err2 := vfs.Default.Stat(b)
-	return err1 == nil && err2 == nil && x.DeviceID() == y.DeviceID() && x.DeviceID() != vfs.DeviceID{}
 }
 
 // existing returns dir, or the nearest directory above that exists.

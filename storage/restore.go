@@ -183,7 +183,7 @@ func (t *restoreTarget) remove() {
 		}
 	}
 	_ = fsys.Remove(t.path(identityFile))
-	_ = fsys.Remove(t.path(diskio.LockFile))
+	_ = t.lock.RemoveFile(fsys)
 	if t.created {
 		_ = fsys.Remove(t.cfg.Dir)
 	}

@@ -34,6 +34,9 @@ func failed(code string, cause error, format string, args ...any) error {
 	return &failure{Code: code, Message: fmt.Sprintf(format, args...), cause: cause}
 }
 
+// refusedOnWindows is WSAECONNREFUSED.
+const refusedOnWindows syscall.Errno = 10061
+
 // explain says why a server could not be asked, and what to do about it.
 func explain(server string, err error) error {
 	if expired, ok := errors.AsType[x509.CertificateInvalidError](err); ok && expired.Reason == x509.Expired {
@@ -53,7 +56,7 @@ func explain(server string, err error) error {
 		return failed("unreachable", err, "there is no host %q: check --server", dns.Name)
 	}
 	switch {
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, refusedOnWindows):
 		return failed("unreachable", err, "nothing listens at %s: is the server running? --server, or CACHECTL_SERVER, names another address", server)
 	case errors.Is(err, context.Canceled):
 		return failed("canceled", err, "interrupted")

@@ -70,11 +70,14 @@ func listen(ctx context.Context, cfg config) (ports, error) {
 	return ports{rest, metrics}, nil
 }
 
+// takenOnWindows is WSAEADDRINUSE.
+const takenOnWindows syscall.Errno = 10048
+
 // listenAt listens on a port or, if that is taken and was not given, on any that is free.
 func listenAt(ctx context.Context, host string, at port, given bool) (net.Listener, error) {
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "tcp", net.JoinHostPort(host, at.String()))
-	if errors.Is(err, syscall.EADDRINUSE) && !given {
+	if !given && (errors.Is(err, syscall.EADDRINUSE) || errors.Is(err, takenOnWindows)) {
 		return lc.Listen(ctx, "tcp", net.JoinHostPort(host, "0"))
 	}
 	return l, err

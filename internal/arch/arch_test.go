@@ -19,6 +19,7 @@ var rules = map[string]func([]*file) []string{
 	"globals":       checkGlobals,
 	"banned":        checkBanned,
 	"statemachines": checkStateMachines,
+	"errnos":        checkErrnos,
 	"bubbles":       checkBubbles,
 	"docs":          checkDocs,
 }

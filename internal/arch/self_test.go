@@ -48,6 +48,7 @@ func TestRulesFindFaults(t *testing.T) {
 		{"banned", "shard/a.go", `package shard; import "fmt"; func f() { fmt.Println() }`, "fmt.Println"},
 		{"banned", "shard/a.go", `package shard; import "os"; var w = os.Stderr`, "os.Stderr"},
 		{"banned", "shard/a.go", `package shard; import "runtime"; func f() { runtime.GOMAXPROCS(4) }`, "GOMAXPROCS"},
+		{"errnos", "storage/a.go", `package storage; import ("errors"; "syscall"); func f(err error) bool { return errors.Is(err, syscall.ENOSPC) }`, "errno.Is"},
 		{"statemachines", "replication/internal/kvfsm/a.go", `package kvfsm; import _ "github.com/lni/dragonboat/v4"`, "state machine"},
 		{"bubbles", "shard/a_test.go", `package shard; import _ "testing/synctest"`, "bubblerace"},
 		{"docs", "shard/a.go", `package shard; func F() {}`, "F has no doc"},

@@ -177,6 +177,25 @@ func (f *file) bannedUse(n ast.Node) string {
 	return ""
 }
 
+// checkErrnos reports errors of POSIX that the product passes to errors.Is: Windows has other numbers.
+func checkErrnos(files []*file) (faults []string) {
+	for _, f := range files {
+		if f.test || f.example() || slices.Contains(testOnly, f.pkg) {
+			continue
+		}
+		ast.Inspect(f.syntax, func(n ast.Node) bool {
+			if call, ok := n.(*ast.CallExpr); ok && len(call.Args) == 2 {
+				p, fn, _ := f.qualified(call.Fun)
+				if of, name, _ := f.qualified(call.Args[1]); p == "errors" && fn == "Is" && of == "syscall" {
+					faults = append(faults, fmt.Sprintf("%s: errors.Is does not know syscall.%s on Windows; call errno.Is", f.at(n), name))
+				}
+			}
+			return true
+		})
+	}
+	return faults
+}
+
 // checkStateMachines reports imports of the dragonboat root package by the files
 // of state machines: calling a NodeHost from a state machine deadlocks.
 func checkStateMachines(files []*file) (faults []string) {

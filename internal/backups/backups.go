@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/errno"
 )
 
 const (
@@ -90,7 +91,7 @@ func List(root string) ([]base.BackupInfo, error) {
 
 // isAbsent reports whether an error says that a path leads to no file or directory.
 func isAbsent(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
+	return errors.Is(err, fs.ErrNotExist) || errno.Is(err, syscall.ENOTDIR)
 }
 
 // CheckPlace makes root if it is missing, and returns why no backup can be made in it. The error wraps ErrInvalid if that
@@ -111,10 +112,8 @@ func CheckPlace(root string) error {
 
 // kindOf returns ErrInvalid for an error of the file system that does not pass by itself, else ErrUnavailable.
 func kindOf(err error) error {
-	for _, lasting := range []error{fs.ErrPermission, fs.ErrNotExist, syscall.ENOTDIR, syscall.EROFS, syscall.ENAMETOOLONG} {
-		if errors.Is(err, lasting) {
-			return base.ErrInvalid
-		}
+	if errors.Is(err, fs.ErrPermission) || isAbsent(err) || errno.Is(err, syscall.EROFS, syscall.ENAMETOOLONG, syscall.EILSEQ) {
+		return base.ErrInvalid
 	}
 	return base.ErrUnavailable
 }

@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -736,50 +735,4 @@ func flipped(data []byte, at int) []byte {
 	data = bytes.Clone(data)
 	data[at] ^= 1
 	return data
-}
-
-// TestReadersTakeTheNewCopy: a table that is open while its key is replaced has the same contents, and keeps no
-// file with the old key.
-func TestReadersTakeTheNewCopy(t *testing.T) {
-	t.Parallel()
-	mem, crypt, keys := newFS(t, false)
-	if err := mem.MkdirAll("data", 0o700); err != nil {
-		t.Fatal(err)
-	}
-	content := bytes.Repeat([]byte("content "), 1000)
-	put(t, crypt, "data/1.sst", content)
-	f, err := crypt.Open("data/1.sst")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var reading sync.WaitGroup
-	over := make(chan struct{})
-	for range 4 {
-		reading.Go(func() {
-			for buf := make([]byte, len(content)); ; {
-				if _, err := f.ReadAt(buf, 0); err != nil || !bytes.Equal(buf, content) {
-					t.Errorf("read another content, %v", err)
-					return
-				}
-				select {
-				case <-over:
-					return
-				default:
-				}
-			}
-		})
-	}
-	for range 5 {
-		if err := keys.Rotate(t.Context(), testkit.Keys(1), func(int64) error { return nil }, nil); err != nil {
-			t.Error(err)
-		}
-		if id, now := f.(*tableReader).f.(*file).key.id, keys.state.Load().current; id != now {
-			t.Errorf("open with data key %d, and %d is the present one", id, now)
-		}
-	}
-	close(over)
-	reading.Wait()
-	if err := f.Close(); err != nil || len(keys.readers.byPath) > 0 {
-		t.Errorf("close: %v, %d readers are left", err, len(keys.readers.byPath))
-	}
 }

@@ -16,8 +16,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
 )
@@ -177,7 +175,7 @@ func NewKeyFile(path string) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
-		err = diskio.SyncDir(vfs.Default, filepath.Dir(path))
+		err = diskio.SyncDir(diskio.OS(), filepath.Dir(path))
 	}
 	if err != nil {
 		return diskio.Typed("key file", errors.Join(err, os.Remove(path)))

@@ -124,6 +124,12 @@ type Keys struct {
 
 	open    sync.Map // has the paths of tables that are being written; see place
 	readers readers
+
+	pinsOpenFiles bool // see diskio.PinsOpenFiles
+}
+
+func newKeys(fsys vfs.FS, dir string) *Keys {
+	return &Keys{fsys: fsys, dir: dir, pinsOpenFiles: diskio.PinsOpenFiles(fsys)}
 }
 
 // Load returns the keys of a directory, which must be locked, or nil if it has none. The
@@ -137,7 +143,8 @@ func Load(fsys vfs.FS, dir string, p Provider) (*Keys, error) {
 	if err != nil {
 		return nil, err
 	}
-	k := &Keys{fsys: fsys, dir: dir, stale: file.Fault != nil || file.Copy == nil} // a sound copy with other keys stays: KEYS may be that of another directory
+	k := newKeys(fsys, dir)
+	k.stale = file.Fault != nil || file.Copy == nil // a sound copy with other keys stays: KEYS may be that of another directory
 	k.record.Store(&record)
 	state, err := unwrapAll(record, p)
 	if err != nil {
@@ -181,7 +188,7 @@ func unwrapAll(record keysRecord, p Provider) (*keyState, error) {
 // Create makes the first key of a directory that has none. plain says that there are files
 // that are not encrypted. It returns nil if p wants no encryption.
 func Create(fsys vfs.FS, dir string, p Provider, plain bool) (*Keys, error) {
-	k := &Keys{fsys: fsys, dir: dir}
+	k := newKeys(fsys, dir)
 	k.record.Store(&keysRecord{Format: keysFormat, Plain: plain})
 	k.state.Store(&keyState{plain: plain})
 	if err := k.add(context.Background(), p); err != nil || k.disabled() {

@@ -18,14 +18,18 @@ type tableReader struct {
 	pos  int64 // of Read
 
 	// mu is held for reading while f is used, and for writing while it is replaced.
-	mu sync.RWMutex
-	f  vfs.File
+	mu     sync.RWMutex
+	f      vfs.File // nil if the reader is closed, or paused
+	paused bool     // the next use opens the file again
 }
 
 // readers are the tables that are open for reading, by their path.
 type readers struct {
 	sync.Mutex
 	byPath map[string]map[*tableReader]struct{}
+
+	// opening is held for reading while a table is opened, and for writing by pause. It is locked before the other mutexes.
+	opening sync.RWMutex
 }
 
 func (r *readers) add(t *tableReader) {
@@ -59,9 +63,26 @@ func (r *readers) of(path string) (all []*tableReader) {
 	return all
 }
 
+// pause runs fn while no reader has a table open. Reads of the table wait meanwhile.
+func (r *readers) pause(path string, fn func() error) error {
+	r.opening.Lock()
+	defer r.opening.Unlock()
+	for _, t := range r.of(path) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if t.f != nil {
+			_ = t.f.Close() // it was only read
+			t.f, t.paused = nil, true
+		}
+	}
+	return fn()
+}
+
 // openTable opens a table for reading. It is known before it is open, so that a rotation does not miss it.
 func (c *fileSystem) openTable(name string, opts []vfs.OpenOption) (_ vfs.File, err error) {
 	t := &tableReader{keys: c.keys, path: c.keys.place(name), open: func() (vfs.File, error) { return c.openFile(name, opts) }}
+	c.keys.readers.opening.RLock()
+	defer c.keys.readers.opening.RUnlock()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c.keys.readers.add(t)
@@ -76,38 +97,50 @@ func (c *fileSystem) openTable(name string, opts []vfs.OpenOption) (_ vfs.File, 
 func (t *tableReader) renew() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.f == nil {
+	if t.f == nil && !t.paused {
 		return nil // it could not be opened, or is closed
 	}
 	f, err := t.open()
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil // the engine has removed it, and closes it soon
-	}
 	if err != nil {
 		return err
 	}
-	err = t.f.Close()
-	t.f = f
+	if !t.paused {
+		err = t.f.Close()
+	}
+	t.f, t.paused = f, false
 	return err
+}
+
+// hold locks mu for reading and opens the file if it is paused. After an error mu is not locked.
+func (t *tableReader) hold() error {
+	for t.mu.RLock(); t.f == nil; t.mu.RLock() {
+		paused := t.paused
+		t.mu.RUnlock()
+		if !paused {
+			return fs.ErrClosed
+		}
+		if err := t.renew(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // use runs fn with the file.
 func (t *tableReader) use(fn func(vfs.File) error) error {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	if t.f == nil {
-		return fs.ErrClosed
+	if err := t.hold(); err != nil {
+		return err
 	}
+	defer t.mu.RUnlock()
 	return fn(t.f)
 }
 
 // ReadAt implements vfs.File.
 func (t *tableReader) ReadAt(p []byte, off int64) (n int, err error) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	if t.f == nil {
-		return 0, fs.ErrClosed
+	if err := t.hold(); err != nil {
+		return 0, err
 	}
+	defer t.mu.RUnlock()
 	return t.f.ReadAt(p, off)
 }
 
@@ -137,6 +170,10 @@ func (t *tableReader) Close() error {
 	t.keys.readers.remove(t)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.paused {
+		t.paused = false
+		return nil
+	}
 	if t.f == nil {
 		return fs.ErrClosed
 	}

@@ -265,9 +265,7 @@ func (k *Keys) rewrite(path string, slowly bool) error {
 		err = errors.Join(err, to.Close())
 	}
 	if err = errors.Join(err, from.Close()); err == nil {
-		if _, err = k.fsys.Stat(path); err == nil {
-			err = k.fsys.Rename(tmp, path)
-		}
+		err = k.replace(path, tmp)
 	}
 	if err != nil {
 		_ = k.fsys.Remove(tmp)
@@ -278,9 +276,25 @@ func (k *Keys) rewrite(path string, slowly bool) error {
 	}
 	err = diskio.SyncDir(k.fsys, k.fsys.PathDir(path))
 	for _, reader := range k.readers.of(k.place(path)) {
-		err = errors.Join(err, reader.renew())
+		if failed := reader.renew(); !errors.Is(failed, fs.ErrNotExist) { // else the engine has removed it, and closes it soon
+			err = errors.Join(err, failed)
+		}
 	}
 	return err
+}
+
+// replace puts a copy in the place of a file, unless the engine has removed that.
+func (k *Keys) replace(path, copied string) error {
+	rename := func() error {
+		if _, err := k.fsys.Stat(path); err != nil {
+			return err
+		}
+		return k.fsys.Rename(copied, path)
+	}
+	if k.pinsOpenFiles {
+		return k.readers.pause(k.place(path), rename)
+	}
+	return rename()
 }
 
 // FinishRotation finishes a rotation in a directory that is not in use yet: all files but tables take

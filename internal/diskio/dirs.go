@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/errno"
 )
 
 // MakeDir makes a directory and those above it, and the names of those that were
@@ -27,7 +28,7 @@ func MakeDir(fsys vfs.FS, dir string) error {
 		}
 	}
 	if err := fsys.MkdirAll(dir, 0o700); err != nil {
-		if errors.Is(err, syscall.ENOTDIR) {
+		if errno.Is(err, syscall.ENOTDIR) {
 			return fmt.Errorf("%w: %w", base.ErrInvalid, err)
 		}
 		return err

@@ -11,18 +11,19 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/errno"
 )
 
 // IsNoSpace reports whether err says that the disk, or the quota, is full.
 func IsNoSpace(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+	return errno.Is(err, syscall.ENOSPC, syscall.EDQUOT)
 }
 
 // IsExhausted reports whether err says that the process or the machine is out of file
 // descriptors or memory, or that a call was interrupted. Nothing is wrong with the disk:
 // the same call succeeds later.
 func IsExhausted(err error) bool {
-	return isAny(err, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EAGAIN, syscall.EINTR)
+	return errno.Is(err, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EAGAIN, syscall.EINTR)
 }
 
 func isAny(err error, targets ...error) bool {
@@ -57,7 +58,7 @@ func Sync(fn func() error) error { return restart(fn) }
 // restart runs a system call again if a signal has interrupted it.
 func restart(fn func() error) error {
 	for {
-		if err := fn(); !errors.Is(err, syscall.EINTR) {
+		if err := fn(); !errno.Is(err, syscall.EINTR) {
 			return err
 		}
 	}
@@ -80,8 +81,8 @@ func Typed(what string, err error) error {
 		return fmt.Errorf("%w: %s: out of file descriptors or memory; raise the limits of the process: %w", base.ErrUnavailable, what, err)
 	case errors.Is(err, pebble.ErrClosed):
 		return fmt.Errorf("%w: %s", base.ErrClosed, what)
-	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS),
-		errors.Is(err, fs.ErrExist), errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.ELOOP): // something else is there, or a link that leads nowhere
+	case errors.Is(err, fs.ErrPermission), errno.Is(err, syscall.EROFS, syscall.EILSEQ),
+		errors.Is(err, fs.ErrExist), errno.Is(err, syscall.ENOTDIR, syscall.ELOOP): // something else is there, or a link that leads nowhere
 		return fmt.Errorf("%w: %s: %w", base.ErrInvalid, what, err)
 	}
 	return fmt.Errorf("%w: %s: %w", base.ErrUnavailable, what, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/errno"
 )
 
 // LockFile is the name of the lock file in a locked directory.
@@ -122,6 +123,14 @@ func (l *DirLock) Moved() error {
 	return nil
 }
 
+// RemoveFile removes the file LOCK of a directory that is given up. The lock lasts until Close if the system allows that.
+func (l *DirLock) RemoveFile(fsys vfs.FS) (err error) {
+	if PinsOpenFiles(fsys) {
+		err, l.file = l.file.Close(), nil
+	}
+	return errors.Join(err, fsys.Remove(fsys.PathJoin(l.path, LockFile)))
+}
+
 // Close releases the lock.
 func (l *DirLock) Close() error {
 	var errs []error
@@ -144,7 +153,7 @@ func Lock(fsys vfs.FS, path string) (lock io.Closer, err error) {
 	if lockUnsupported(err) {
 		lock, err = fsys.Lock(path)
 	}
-	if errors.Is(err, syscall.EROFS) {
+	if errno.Is(err, syscall.EROFS) {
 		return io.NopCloser(nil), nil // no process can write there, so reading needs no lock
 	}
 	return lock, lockError(path, err)
@@ -154,7 +163,7 @@ func Lock(fsys vfs.FS, path string) (lock io.Closer, err error) {
 // locks within the process.
 func lockError(path string, err error) error {
 	var onPath *fs.PathError // creating the file failed
-	var errno syscall.Errno
+	var code syscall.Errno
 	switch {
 	case err == nil:
 		return nil
@@ -163,9 +172,9 @@ func lockError(path string, err error) error {
 	case lockUnsupported(err):
 		return fmt.Errorf("%w: the file system of %s has no file locks: mount it with locks, or use another: %w",
 			base.ErrInvalid, path, err)
-	case !errors.As(err, &errno), errno == syscall.EAGAIN:
+	case !errors.As(err, &code), errno.Is(code, syscall.EAGAIN, syscall.EBUSY):
 		return fmt.Errorf("%w: %s: another cache has it open, in this or another process", base.ErrInUse, path)
-	case errno == syscall.EACCES:
+	case errno.Is(code, syscall.EACCES):
 		return fmt.Errorf("%w: %s: %w", base.ErrInUse, path, err)
 	}
 	return Typed("lock "+path, err)

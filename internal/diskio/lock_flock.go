@@ -6,6 +6,8 @@ import (
 	"errors"
 	"os"
 	"syscall"
+
+	"github.com/distributedcache/cache/internal/errno"
 )
 
 // flock locks an open file or directory.
@@ -18,5 +20,5 @@ func funlock(f *os.File) error { return syscall.Flock(int(f.Fd()), syscall.LOCK_
 // lockUnsupported reports whether a file system refuses a kind of lock to every process. NFS
 // wants a file open for writing, which a directory cannot be, and says EBADF.
 func lockUnsupported(err error) bool {
-	return isAny(err, errors.ErrUnsupported, syscall.EBADF, syscall.EINVAL, syscall.ENOLCK)
+	return errors.Is(err, errors.ErrUnsupported) || errno.Is(err, syscall.EBADF, syscall.EINVAL, syscall.ENOLCK)
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/errno"
 )
 
 // Dial opens a connection of a kind to the node at addr, a host and a port or a Target, and
@@ -150,9 +151,9 @@ func (m *Mux) race(ctx context.Context, ips []string, port string) (net.Conn, er
 // one, and this machine has no way to another, no process listens.
 func weight(err error) int {
 	switch {
-	case errors.Is(err, syscall.ENETUNREACH), errors.Is(err, syscall.EADDRNOTAVAIL), errors.Is(err, syscall.EAFNOSUPPORT):
+	case errno.Is(err, syscall.ENETUNREACH, syscall.EADDRNOTAVAIL, syscall.EAFNOSUPPORT):
 		return 0
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case errno.Is(err, syscall.ECONNREFUSED):
 		return 1
 	}
 	return 2

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/errno"
 )
 
 // What can be wrong between two nodes. Dial returns them, wrapped together with
@@ -81,11 +82,13 @@ func categoryOf(fault error) error {
 	}
 	for _, target := range []error{
 		io.EOF, io.ErrUnexpectedEOF, net.ErrClosed, os.ErrDeadlineExceeded, context.Canceled, context.DeadlineExceeded,
-		syscall.ECONNRESET, syscall.EPIPE,
 	} {
 		if errors.Is(fault, target) {
 			return errEnded
 		}
+	}
+	if errno.Is(fault, syscall.ECONNRESET, syscall.EPIPE) {
+		return errEnded
 	}
 	return nil
 }

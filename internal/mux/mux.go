@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/errno"
 )
 
 // Network opens and accepts the connections between nodes. The kind says what a connection is
@@ -202,10 +203,10 @@ func listenError(address string, err error) error {
 	switch {
 	case errors.Is(err, base.ErrInvalid):
 		return fmt.Errorf("listening at %q: %w", address, err)
-	case errors.Is(err, syscall.EADDRINUSE):
+	case errno.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("%w: listening at %q: another program, or another node of this one, has the port; stop it or choose another port: %w",
 			base.ErrUnavailable, address, err)
-	case errors.Is(err, syscall.EADDRNOTAVAIL):
+	case errno.Is(err, syscall.EADDRNOTAVAIL):
 		return fmt.Errorf("%w: listening at %q: this host does not have the address: %w", base.ErrInvalid, address, err)
 	case errors.Is(err, os.ErrPermission):
 		return fmt.Errorf("%w: listening at %q: ports below 1024 need a privilege: %w", base.ErrInvalid, address, err)

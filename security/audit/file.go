@@ -19,8 +19,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
 )
@@ -68,12 +66,12 @@ type file struct {
 
 // open locks the files of the node and finds the end of the chain. It may be called again after an error.
 func (f *file) open() (err error) {
-	if err := diskio.MakeDir(vfs.Default, f.dir); err != nil {
+	if err := diskio.MakeDir(diskio.OS(), f.dir); err != nil {
 		return diskio.Typed("audit directory", err)
 	}
 	if f.lock == nil {
 		// Only ErrInUse counts: a full disk has no room for the lock, and not every file system has locks.
-		lock, err := diskio.Lock(vfs.Default, filepath.Join(f.dir, "."+url.PathEscape(f.node)+".lock"))
+		lock, err := diskio.Lock(diskio.OS(), filepath.Join(f.dir, "."+url.PathEscape(f.node)+".lock"))
 		if errors.Is(err, base.ErrInUse) {
 			return fmt.Errorf("%w: another cache writes the audit of node %q in %s: give each cache a directory of its own", base.ErrInUse, f.node, f.dir)
 		}
@@ -156,10 +154,10 @@ func (f *file) saveRest(path string, size int64) error {
 	}
 	side := fmt.Sprintf("%s.%d.cut", path, size)
 	f.amiss = fmt.Sprintf("%d bytes behind a hole were moved to %s", len(rest), filepath.Base(side))
-	if err := diskio.WriteFile(vfs.Default, side, rest); err != nil {
+	if err := diskio.WriteFile(diskio.OS(), side, rest); err != nil {
 		return err
 	}
-	return errors.Join(os.Chmod(side, 0o600), diskio.SyncDir(vfs.Default, f.dir))
+	return errors.Join(os.Chmod(side, 0o600), diskio.SyncDir(diskio.OS(), f.dir))
 }
 
 // names returns the files of the node, the oldest first.
@@ -289,7 +287,7 @@ func (f *file) create() (err error) {
 	}
 	f.size, f.began = 0, time.Now()
 	if err = f.f.Truncate(0); err == nil {
-		err = diskio.SyncDir(vfs.Default, f.dir)
+		err = diskio.SyncDir(diskio.OS(), f.dir)
 	}
 	if err != nil {
 		return errors.Join(err, f.drop())

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/errno"
 )
 
 // Config says where the audit of a node goes.
@@ -156,7 +157,7 @@ func (l *Log) start() (err error) {
 
 // passes reports whether the files may become usable by themselves, or by what is done to their disk.
 func passes(err error) bool {
-	return !errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, syscall.ENOTDIR)
+	return !errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrCorrupt) && !errno.Is(err, syscall.ENOTDIR)
 }
 
 // Key returns how a key appears in records.

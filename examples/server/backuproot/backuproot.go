@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -164,6 +165,9 @@ func isBackup(root *os.Root, name string) (bool, error) {
 func ofDisk(err error) bool {
 	errno, ok := errors.AsType[syscall.Errno](err)
 	ofName := []syscall.Errno{syscall.ENOTDIR, syscall.ELOOP, syscall.ENAMETOOLONG, syscall.EINVAL, syscall.EILSEQ}
+	if runtime.GOOS == "windows" {
+		ofName = append(ofName, 123, 206, 267) // ERROR_INVALID_NAME, ERROR_FILENAME_EXCED_RANGE, ERROR_DIRECTORY
+	}
 	return ok && !errors.Is(errno, fs.ErrNotExist) && !errors.Is(errno, fs.ErrExist) && !slices.Contains(ofName, errno)
 }
 

@@ -2,7 +2,6 @@ package raftnode
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"syscall"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/lni/dragonboat/v4"
 
+	"github.com/distributedcache/cache/internal/errno"
 	"github.com/distributedcache/cache/internal/mux"
 )
 
@@ -90,7 +90,7 @@ func (n *Node) refuses(ctx context.Context, address string) bool {
 		if err == nil {
 			_ = conn.Close()
 		}
-		if errors.Is(err, syscall.ECONNREFUSED) {
+		if errno.Is(err, syscall.ECONNREFUSED) {
 			return true
 		}
 		select {

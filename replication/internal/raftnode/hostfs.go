@@ -81,7 +81,7 @@ func newHostFS(inner vfs.FS, root string, fence *diskio.Fence) *hostFS {
 		Fence: fence, WaitForSpace: true, SpaceInterval: spaceInterval, WriteTimeout: exhaustedTimeout, ReadTimeout: exhaustedTimeout,
 	})
 	guard.Retry(true)
-	return &hostFS{inner: inner, root: root, guard: guard, renamed: map[string]string{}, noRoom: map[string]bool{}}
+	return &hostFS{inner: inner, root: slashed(inner, root), guard: guard, renamed: map[string]string{}, noRoom: map[string]bool{}}
 }
 
 // failed reports whether the disk, or anything else of the node, has failed.
@@ -89,7 +89,7 @@ func (f *hostFS) failed() bool { return f.guard.Fence.Down() }
 
 // path returns the path of a file without the hostname.
 func (f *hostFS) path(name string) string {
-	name = filepath.Clean(name)
+	name = slashed(f.inner, name)
 	rel, ok := strings.CutPrefix(name, strings.TrimSuffix(f.root, separator)+separator)
 	if !ok || rel == "" {
 		return name
@@ -98,14 +98,29 @@ func (f *hostFS) path(name string) string {
 	if rest == "" && slices.Contains([]string{statusFile, idFile, lockFile}, strings.TrimSuffix(first, tmpSuffix)) {
 		return name
 	}
-	return filepath.Join(f.root, hostDir, rest)
+	return f.below(hostDir, rest)
 }
 
-const separator = string(filepath.Separator)
+// below returns a path below the root.
+func (f *hostFS) below(elem ...string) string {
+	return filepath.ToSlash(filepath.Join(f.root, filepath.Join(elem...)))
+}
+
+// separator is that of all paths behind hostFS.path, also on Windows.
+const separator = "/"
+
+// slashed cleans a path of dragonboat. On Windows that has a drive and backslashes, and a file system in memory knows neither.
+func slashed(fsys vfs.FS, path string) string {
+	path = filepath.Clean(path)
+	if volume := filepath.VolumeName(path); volume != "" && !diskio.OnDisk(fsys) {
+		path = path[len(volume):]
+	}
+	return filepath.ToSlash(path)
+}
 
 // isFlag reports whether a path is one of the flag files in the root.
 func (f *hostFS) isFlag(path string) bool {
-	return path == filepath.Join(f.root, statusFile) || path == filepath.Join(f.root, idFile)
+	return path == f.below(statusFile) || path == f.below(idFile)
 }
 
 // expected returns the error that a caller has to expect: a file does or does not exist.

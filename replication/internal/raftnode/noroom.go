@@ -23,7 +23,7 @@ const (
 func unfinishedSnapshot(path string) string {
 	for dir := path; filepath.Dir(dir) != dir; dir = filepath.Dir(dir) {
 		if strings.HasSuffix(dir, generatingSuffix) || strings.HasSuffix(dir, receivingSuffix) {
-			return dir
+			return filepath.ToSlash(dir)
 		}
 	}
 	return ""

@@ -12,8 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/diskio"
@@ -132,7 +130,7 @@ func (b *Builder) makeDir(dir string) error {
 		return err
 	}
 	b.made = append(b.made, dir)
-	return diskio.SyncDir(vfs.Default, parent)
+	return diskio.SyncDir(diskio.OS(), parent)
 }
 
 // FileWriter writes one file of a backup.
@@ -242,7 +240,7 @@ func (b *Builder) replaceManifest(data []byte) error {
 }
 
 // syncNames makes the names of the files durable.
-func (b *Builder) syncNames() error { return b.fault(".", diskio.SyncDir(vfs.Default, b.dir)) }
+func (b *Builder) syncNames() error { return b.fault(".", diskio.SyncDir(diskio.OS(), b.dir)) }
 
 func (b *Builder) writeManifest(data []byte) error {
 	out, err := b.create(b.root, manifestTemp)
