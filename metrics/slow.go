@@ -47,8 +47,12 @@ func (l *slowLog) record(op base.SlowOp) {
 	if !ok {
 		return
 	}
+	key := "" // of a batch or a backup
+	if !op.Key.IsZero() {
+		key = cut(op.Key.String(), slowKeyBytes)
+	}
 	l.logger.Warn("SLOW operation",
-		"op", op.Op, "key", cut(op.Key.String(), slowKeyBytes), "keys", op.Keys,
+		"op", op.Op, "key", key, "keys", op.Keys,
 		"duration", op.Duration, "queue", op.Stages.Queue, "forward", op.Stages.Forward, "quorum", op.Stages.Quorum, "apply", op.Stages.Apply, "slowest", op.Stages.Slowest, "error", op.Err, "suppressed", suppressed)
 }
 

@@ -28,29 +28,34 @@ func (m *Mux) accept() {
 			m.logRefusal(m.listener.Addr(), err)
 			time.Sleep(acceptPause)
 		default:
-			if a := m.admit(conn); a != nil {
+			a, err := m.admit(conn)
+			if err == nil {
 				m.wg.Go(func() { m.serve(a) })
 				continue
 			}
-			m.logRefusal(conn.RemoteAddr(), ErrBusy)
+			m.logRefusal(conn.RemoteAddr(), err)
 			conn.Close()
 		}
 	}
 }
 
-// admit records an accepted connection, unless there are too many.
-func (m *Mux) admit(conn net.Conn) *incoming {
+// admit records an accepted connection, unless there are too many or the Mux is closed.
+func (m *Mux) admit(conn net.Conn) (*incoming, error) {
 	a := &incoming{raw: conn, since: time.Now()}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.accepted++
-	if m.mu.closed || len(m.mu.conns) >= m.limits.maxConns || !m.evictLocked(a.since) {
+	if m.mu.closed {
 		m.mu.refused++
-		return nil
+		return nil, net.ErrClosed
+	}
+	if len(m.mu.conns) >= m.limits.maxConns || !m.evictLocked(a.since) {
+		m.mu.refused++
+		return nil, ErrBusy
 	}
 	a.handshake = m.mu.handshakes.PushBack(a)
 	m.mu.conns[a] = struct{}{}
-	return a
+	return a, nil
 }
 
 // evictLocked reports whether there may be one more handshake. If there are too many,
@@ -113,7 +118,7 @@ func (m *Mux) handshake(a *incoming) (net.Conn, *service, error) {
 	}
 	s := m.assign(a, kind, conn)
 	if s == nil {
-		return nil, nil, m.refuse(conn, fmt.Errorf("%w: kind %d", ErrNotServed, kind))
+		return nil, nil, m.refuse(conn, notServed(kind))
 	}
 	err = answer(conn, answerOK)
 	if err == nil {
@@ -124,6 +129,14 @@ func (m *Mux) handshake(a *incoming) (net.Conn, *service, error) {
 		return nil, nil, err
 	}
 	return conn, s, nil
+}
+
+// notServed returns why a kind has no service. A node that runs serves all kinds of its version.
+func notServed(kind byte) error {
+	if checkKind(kind) != nil || kind == KindRPC {
+		return fmt.Errorf("%w: kind %d", ErrNotServed, kind)
+	}
+	return fmt.Errorf("%w: kind %d", errNotRunning, kind)
 }
 
 // classify returns why a hello or its answer failed: in TLS 1.3 the peer may reject

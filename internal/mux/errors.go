@@ -71,10 +71,13 @@ func classifyTLSError(err error) error {
 // errEnded is the category of connections that ended without a protocol error.
 var errEnded = errors.New("the connection ended")
 
+// errNotRunning is ErrNotServed at every start and stop of a node whose peers run.
+var errNotRunning = fmt.Errorf("%w now", ErrNotServed)
+
 // categoryOf returns which of the errors above err is, errEnded, or nil.
 func categoryOf(fault error) error {
 	for _, target := range []error{
-		ErrTLSPeer, ErrPlaintextPeer, ErrUntrusted, ErrRejected, ErrHandshake, ErrNotPeer, ErrVersion, ErrNotServed, ErrOtherNode, ErrBusy,
+		ErrTLSPeer, ErrPlaintextPeer, ErrUntrusted, ErrRejected, ErrHandshake, ErrNotPeer, ErrVersion, errNotRunning, ErrNotServed, ErrOtherNode, ErrBusy,
 	} {
 		if errors.Is(fault, target) {
 			return target
@@ -131,7 +134,11 @@ func (m *Mux) logRefusal(peer net.Addr, fault error) {
 	if errors.Is(fault, io.EOF) || errors.Is(fault, net.ErrClosed) {
 		return
 	}
-	if skipped, ok := m.logLimit.Allow(categoryOf(fault), time.Now()); ok {
+	switch skipped, ok := m.logLimit.Allow(categoryOf(fault), time.Now()); {
+	case !ok:
+	case errors.Is(fault, errNotRunning):
+		m.cfg.Logger.Info("a peer has to wait, as this node starts or stops", "peer", peer.String(), "skipped", skipped)
+	default:
 		text := fault.Error()
 		m.cfg.Logger.Warn("a connection was refused", "peer", peer.String(), "error", text[:min(len(text), maxLogBytes)], "skipped", skipped)
 	}

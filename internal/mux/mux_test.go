@@ -181,7 +181,7 @@ func TestServe(t *testing.T) {
 	if _, err := m.Dial(t.Context(), m.Addr(), mux.KindGossip); !errors.Is(err, mux.ErrNotServed) || !errors.Is(err, base.ErrUnavailable) {
 		t.Error(err)
 	}
-	log.await(t, "kind 4")
+	log.await(t, `level=INFO msg="a peer has to wait`) // as at each start, so it is no warning
 	c := dial(t, m, m, mux.KindRPC)
 	<-entered
 	stop() // the handler reads until its connection is closed
