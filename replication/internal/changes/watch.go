@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/storage"
 )
@@ -85,18 +83,6 @@ type watch struct {
 	// reporting is the version of the changes that are being reported; 0 while the watch waits for more.
 	reporting atomic.Uint64
 }
-
-// lane is the part of a watch that is on one raft group.
-type lane struct {
-	shards  []base.ShardID
-	sub     *subscription
-	buf     []storage.Change // read, and not yet reported
-	reached base.Position    // how far buf goes
-}
-
-// needsAfter returns the version behind which the lane needs all changes. A watch of a quiet range sleeps for seconds, in which
-// busy ranges may fill the whole history; its hub knows that it has missed nothing.
-func (l *lane) needsAfter() base.Version { return max(l.reached.Before(), l.sub.unreadAfter()) }
 
 // errRegrouped says that the shards have other groups than the lanes.
 var errRegrouped = errors.New("shards have another raft group")
@@ -294,7 +280,7 @@ func (w *watch) begin() error {
 // keep has the histories go on, and returns the newest version of any group. If the range was not watched for a while, they lack
 // the changes of that time. needs returns the version behind which a lane needs all changes.
 func (w *watch) keep(needs func(*lane) base.Version) (newest base.Version, err error) {
-	answers, err := w.askAllToBegin()
+	answers, err := w.askLanes(func(*lane) *query { return &query{kind: askBegin, rng: w.Range} })
 	if err != nil {
 		return 0, err
 	}
@@ -308,23 +294,6 @@ func (w *watch) keep(needs func(*lane) base.Version) (newest base.Version, err e
 	// The nodes that keep the range go by their own retention, which may be as short as a minute: they keep it for a minute and a half then.
 	w.renew = time.Now().Add(min(w.s.cfg.Retention/4, time.Minute))
 	return newest, nil
-}
-
-// maxParallelBegins is how many groups a watch asks at a time: all by default, and no burst with hundreds.
-const maxParallelBegins = 16
-
-// askAllToBegin returns the answer for each lane. Each takes several round trips, which must not add up.
-func (w *watch) askAllToBegin() ([]*answer, error) {
-	answers := make([]*answer, len(w.lanes))
-	all, ctx := errgroup.WithContext(w.ctx)
-	all.SetLimit(maxParallelBegins)
-	for i, l := range w.lanes {
-		all.Go(func() (err error) {
-			answers[i], err = w.s.ask(ctx, &query{kind: askBegin, shards: l.shards, rng: w.Range})
-			return err
-		})
-	}
-	return answers, all.Wait()
 }
 
 func (w *watch) leave() {
@@ -361,11 +330,11 @@ func (w *watch) currentDue(fresh time.Time) bool {
 // advance reports the changes up to a version.
 func (w *watch) advance(to base.Version) error {
 	for goal := (base.Position{Version: to}); !w.stopped && w.at.At.Compare(goal) < 0; {
+		if err := w.fill(goal); err != nil {
+			return err
+		}
 		least := goal
 		for _, l := range w.lanes {
-			if err := w.fill(l, goal); err != nil {
-				return err
-			}
 			if l.reached.Compare(least) < 0 {
 				least = l.reached
 			}
@@ -377,39 +346,6 @@ func (w *watch) advance(to base.Version) error {
 			w.at.At = least
 		}
 	}
-	return nil
-}
-
-// fill reads changes of a lane if it has none.
-func (w *watch) fill(l *lane, goal base.Position) error {
-	if len(l.buf) > 0 || l.reached.Compare(goal) >= 0 {
-		return nil
-	}
-	rng := w.Range
-	if w.at.Scanning { // the other keys are still to come
-		if rng = w.Range.Through(w.at.Scanned, false); w.at.Scanned.IsZero() {
-			l.reached = goal
-			l.sub.read(goal.Version)
-			return nil
-		}
-	}
-	if first, may := l.sub.mayHave(l.reached.Before(), goal.Version); may {
-		if first > l.reached.Version+1 { // else each of many watches would read the changes of all others
-			l.reached = base.Position{Version: first - 1}
-		}
-		a, err := w.s.ask(w.ctx, &query{kind: askChanges, shards: l.shards, rng: rng, after: l.reached, to: goal.Version, keysOnly: w.KeysOnly})
-		if err != nil {
-			return err
-		}
-		if a.reached.Compare(l.reached) > 0 {
-			w.served = time.Now()
-		}
-		if l.buf, l.reached = a.changes, a.reached; l.reached != goal {
-			return nil
-		}
-	}
-	l.reached = goal
-	l.sub.read(goal.Version)
 	return nil
 }
 
@@ -486,15 +422,15 @@ func (w *watch) tell(e base.Event) {
 
 // page reports the next existing items, as of the position of the watch.
 func (w *watch) page() error {
-	asOf := w.at.At.Version
+	answers, err := w.askLanes(func(*lane) *query {
+		return &query{kind: askItems, rng: w.Range, after: base.Position{Key: w.at.Scanned}, to: w.at.At.Version, keysOnly: w.KeysOnly}
+	})
+	if err != nil {
+		return err
+	}
 	bound, more := base.Key{}, false
-	for _, l := range w.lanes {
-		a, err := w.s.ask(w.ctx, &query{
-			kind: askItems, shards: l.shards, rng: w.Range, after: base.Position{Key: w.at.Scanned}, to: asOf, keysOnly: w.KeysOnly,
-		})
-		if err != nil {
-			return err
-		}
+	for i, l := range w.lanes {
+		a := answers[i]
 		l.buf = a.changes
 		w.complete = max(w.complete, a.clock)
 		if a.more && (!more || a.reached.Key.Compare(bound) < 0) {

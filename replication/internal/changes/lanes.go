@@ -1,0 +1,103 @@
+package changes
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/storage"
+)
+
+// maxParallelLanes is how many groups a watch asks at a time: all by default, and no burst with hundreds.
+const maxParallelLanes = 16
+
+// lane is the part of a watch that is on one raft group.
+type lane struct {
+	shards  []base.ShardID
+	sub     *subscription
+	buf     []storage.Change // read, and not yet reported
+	reached base.Position    // how far buf goes
+	page    int              // the number of changes in the latest answer
+}
+
+// needsAfter returns the version behind which the lane needs all changes. A watch of a quiet range sleeps for seconds, in which
+// busy ranges may fill the whole history; its hub knows that it has missed nothing.
+func (l *lane) needsAfter() base.Version { return max(l.reached.Before(), l.sub.unreadAfter()) }
+
+// askLanes returns the answer to the query of each lane, nil for a lane without a query. It fills in the shards. The groups are
+// asked side by side, so that their round trips do not add up.
+func (w *watch) askLanes(queryOf func(*lane) *query) ([]*answer, error) {
+	queries, answers := make([]*query, len(w.lanes)), make([]*answer, len(w.lanes))
+	var asked []int
+	for i, l := range w.lanes {
+		if queries[i] = queryOf(l); queries[i] != nil {
+			queries[i].shards = l.shards
+			asked = append(asked, i)
+		}
+	}
+	ask := func(ctx context.Context, i int) (err error) {
+		answers[i], err = w.s.ask(ctx, queries[i])
+		return err
+	}
+	switch len(asked) {
+	case 0:
+		return answers, nil
+	case 1: // most watches, which need no goroutine
+		return answers, ask(w.ctx, asked[0])
+	}
+	all, ctx := errgroup.WithContext(w.ctx)
+	all.SetLimit(maxParallelLanes)
+	for _, i := range asked {
+		all.Go(func() error { return ask(ctx, i) })
+	}
+	return answers, all.Wait()
+}
+
+// fill reads the next changes of the lanes that have reported half of their latest page. Lanes run empty in turn, and would else
+// wait for their round trips in turn. A lane holds less than two pages.
+func (w *watch) fill(goal base.Position) error {
+	answers, err := w.askLanes(func(l *lane) *query { return w.nextQuery(l, goal) })
+	if err != nil {
+		return err
+	}
+	for i, l := range w.lanes {
+		a := answers[i]
+		if a == nil {
+			continue
+		}
+		if a.reached.Compare(l.reached) > 0 {
+			w.served = time.Now()
+		}
+		if l.page = len(a.changes); len(l.buf) > 0 {
+			a.changes = slices.Concat(l.buf, a.changes)
+		}
+		if l.buf, l.reached = a.changes, a.reached; l.reached == goal {
+			l.sub.read(goal.Version)
+		}
+	}
+	return nil
+}
+
+// nextQuery returns the query for the next changes of a lane, or nil. A lane that is known to have no changes moves on to the goal.
+func (w *watch) nextQuery(l *lane, goal base.Position) *query {
+	if len(l.buf) > l.page/2 || l.reached.Compare(goal) >= 0 {
+		return nil
+	}
+	first, may := l.sub.mayHave(l.reached.Before(), goal.Version)
+	if !may || w.at.Scanning && w.at.Scanned.IsZero() {
+		l.reached = goal
+		l.sub.read(goal.Version)
+		return nil
+	}
+	if first > l.reached.Version+1 { // else each of many watches would read the changes of all others
+		l.reached = base.Position{Version: first - 1}
+	}
+	q := &query{kind: askChanges, rng: w.Range, after: l.reached, to: goal.Version, keysOnly: w.KeysOnly}
+	if w.at.Scanning { // the other keys are still to come
+		q.rng = w.Range.Through(w.at.Scanned, false)
+	}
+	return q
+}
