@@ -21,6 +21,9 @@ import (
 // bundle has each server that was named put its part into one file. Those that do not answer are noted
 // in it.
 func bundle(ctx context.Context, c *call, _ []string) error {
+	if c.file == "-" {
+		return c.printBundle(ctx)
+	}
 	file := cmp.Or(c.file, "bundle-"+time.Now().UTC().Format("20060102T150405Z")+".zip")
 	out, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -37,6 +40,22 @@ func bundle(ctx context.Context, c *call, _ []string) error {
 	}
 	got := len(flagvalue.List(c.server)) - len(missing)
 	return c.say(map[string]any{"file": file, "missing": missing}, "%s has %s%s\n", file, plural(got, "server"), without)
+}
+
+// printBundle writes the bundle to stdout, as in a container from which no file can be fetched.
+func (c *call) printBundle(ctx context.Context) error {
+	if c.out.terminal || c.json {
+		return usagef("-o - writes a zip file to stdout: add >bundle.zip, and leave out --json")
+	}
+	z := zip.NewWriter(c.out)
+	missing, err := c.addBundles(ctx, z)
+	if err != nil {
+		return err
+	}
+	if len(missing) > 0 {
+		_, _ = fmt.Fprintf(c.errors, "the bundle is without %s\n", strings.Join(missing, "; "))
+	}
+	return z.Close()
 }
 
 // addBundles copies the parts of all servers, and returns which are missing. It fails if all are.

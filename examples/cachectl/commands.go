@@ -139,7 +139,7 @@ func saving() []command {
 func helping() []command {
 	return []command{
 		{name: "bundle", does: "collects the state of the servers, for the analysis of a fault", run: bundle, flags: func(fs *flag.FlagSet, c *call) {
-			fs.Var(flagvalue.Path(&c.file, ""), "o", "`file` to write; default: bundle-<time>.zip")
+			fs.Var(flagvalue.Path(&c.file, ""), "o", "`file` to write, - for stdout; default: bundle-<time>.zip")
 			fs.Var(flagvalue.Duration(&c.since, 0), "since", "only the last `duration` of the log")
 			fs.BoolVar(&c.keys, "keys", false, "with the keys of slow operations and hot keys, which may be personal data")
 		}},

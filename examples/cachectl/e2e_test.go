@@ -216,6 +216,11 @@ func (s *servers) failures(ctl func(...string) result) {
 	if err := z.Close(); err != nil || !slices.Contains(names, "missing.txt") || len(names) < 19 {
 		s.t.Errorf("the bundle has %v, %v", names, err)
 	}
+	printed := ctl("bundle", "-o", "-").want(s.t, exitOK, "is without").out
+	if z, err := zip.NewReader(strings.NewReader(printed), int64(len(printed))); err != nil || len(z.File) != len(names) {
+		s.t.Errorf("the bundle on stdout has %d bytes: %v", len(printed), err)
+	}
+	ctl("bundle", "-o", "-", "--json").want(s.t, exitUsage, "leave out --json")
 
 	s.end(1, syscall.SIGKILL)
 	s.eventually(exitNo, "3 of 3 shards have no majority", "doctor")

@@ -4,10 +4,14 @@
 #     cache-2=cache-2.cache-peers,cache,localhost
 #   kubectl create secret generic cache-certs $(ls certs/ca.pem certs/cache-* | sed 's/^/--from-file=/')
 #   kubectl apply -f kubernetes.yaml
-#   kubectl exec cache-0 -- /server --help       there is no shell in the image
 #
-# The token of the administrator is in /data/cache/admin.token of each pod: kubectl cp needs tar, so mount the
-# volume, or name a place of yours with --admin-token-file.
+# There is no shell in the image. cachectl in a pod has the token of the administrator, so guard the right pods/exec:
+#
+#   kubectl exec cache-0 -- /cachectl status
+#   kubectl exec cache-0 -- /cachectl role teller --prefix account- --allow read,write
+#   kubectl exec cache-0 -- /cachectl token payments --roles teller --ttl 30d >payments.token
+#   kubectl exec cache-0 -- /cachectl can-stop cache-1 && kubectl delete pod cache-1
+#   kubectl exec cache-0 -- /cachectl bundle -o - >bundle.zip
 apiVersion: v1
 kind: Service
 metadata: {name: cache-peers, labels: {app: cache}}
@@ -84,6 +88,9 @@ spec:
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: GOMEMLIMIT, value: 1600MiB}
+            - {name: CACHECTL_SERVER, value: "https://localhost:8080"}
+            - {name: CACHECTL_CA, value: /certs/ca.pem}
+            - {name: CACHECTL_TOKEN_FILE, value: /data/cache/admin.token}
           ports:
             - {name: api, containerPort: 8080}
             - {name: cluster, containerPort: 9080}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -78,6 +79,7 @@ func TestKubernetesManifests(t *testing.T) {
 					SecurityContext map[string]any `yaml:"securityContext"`
 					Containers      []struct {
 						Args            []string
+						Env             []struct{ Name, Value string }
 						SecurityContext map[string]any `yaml:"securityContext"`
 					}
 				}
@@ -118,5 +120,10 @@ func TestKubernetesManifests(t *testing.T) {
 	cfg := takes(t, name, args)
 	if seeds := flagvalue.List(cfg.cluster.seeds); cfg.cluster.expect != len(seeds) || !strings.HasPrefix(seeds[0], cfg.advertise+":") || cfg.listenAddress != "0.0.0.0" {
 		t.Errorf("%d servers are expected, the seeds are %v and this one is at %s", cfg.cluster.expect, seeds, cfg.advertise)
+	}
+	for name, want := range map[string]string{"CACHECTL_TOKEN_FILE": cfg.dataDir + "/admin.token", "CACHECTL_SERVER": "https://localhost:" + cfg.port.String()} {
+		if !slices.Contains(pod.Containers[0].Env, struct{ Name, Value string }{name, want}) {
+			t.Errorf("cachectl in a pod needs %s=%s", name, want)
+		}
 	}
 }
