@@ -26,6 +26,12 @@ func IsExhausted(err error) bool {
 	return errno.Is(err, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EAGAIN, syscall.EINTR)
 }
 
+// cannotSync reports whether err says that a file system has no fsync for a file or a directory.
+func cannotSync(err error) bool {
+	on, ok := errors.AsType[*fs.PathError](err)
+	return ok && on.Op == "sync" && (errno.Is(on, syscall.EINVAL) || errors.Is(on, errors.ErrUnsupported))
+}
+
 func isAny(err error, targets ...error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
@@ -79,6 +85,9 @@ func Typed(what string, err error) error {
 		return fmt.Errorf("%w: %s: %w", base.ErrNoSpace, what, err)
 	case IsExhausted(err):
 		return fmt.Errorf("%w: %s: out of file descriptors or memory; raise the limits of the process: %w", base.ErrUnavailable, what, err)
+	case cannotSync(err):
+		return fmt.Errorf("%w: %s: the file system cannot make changes durable, like some network shares and folders that a virtual machine shares; use another: %w",
+			base.ErrInvalid, what, err)
 	case errors.Is(err, pebble.ErrClosed):
 		return fmt.Errorf("%w: %s", base.ErrClosed, what)
 	case errors.Is(err, fs.ErrPermission), errno.Is(err, syscall.EROFS, syscall.EILSEQ),

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -26,6 +27,19 @@ func TestClasses(t *testing.T) {
 		if typed := Typed("test", err); !errors.Is(typed, c.typ) || IsTransient(typed) != c.passes {
 			t.Errorf("%v: %v, passes %v", c.errno, typed, IsTransient(typed))
 		}
+	}
+}
+
+// A file system without an fsync for directories is named as the cause, and no attempt will do better.
+func TestFileSystemThatCannotSync(t *testing.T) {
+	for _, code := range []syscall.Errno{syscall.EINVAL, syscall.ENOTSUP} {
+		err := Typed("create directory", errors.Join(&fs.PathError{Op: "sync", Path: "x", Err: code}, nil))
+		if !errors.Is(err, base.ErrInvalid) || !strings.Contains(err.Error(), "cannot make changes durable") {
+			t.Errorf("%v: %v", code, err)
+		}
+	}
+	if err := Typed("read", &fs.PathError{Op: "read", Path: "x", Err: syscall.EINVAL}); !errors.Is(err, base.ErrUnavailable) {
+		t.Errorf("another operation: %v", err)
 	}
 }
 
