@@ -42,10 +42,15 @@ func grow(t *testing.T, dir func() string) []*cache.Cache {
 	return all
 }
 
-// The copies for new nodes are files that the raft engine renames and removes.
+// The copies for new nodes are directories that the raft engine renames and removes.
 func TestClusterGrows(t *testing.T) {
 	t.Parallel()
-	for name, dir := range map[string]func() string{"on disks": t.TempDir, "in memory": func() string { return "" }} {
+	scanned := func() string {
+		dir := t.TempDir()
+		meanwhile(t, func() error { return scan(dir) })
+		return dir
+	}
+	for name, dir := range map[string]func() string{"on scanned disks": scanned, "in memory": func() string { return "" }} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			all := grow(t, dir)
