@@ -197,8 +197,12 @@ func writeFile(file string, data []byte) error {
 	}
 	if err != nil {
 		_ = os.Remove(f.Name()) // the first error counts
+		return err
 	}
-	return err
+	if dir, err := os.Open(filepath.Dir(file)); err == nil { // so that the name outlasts a power loss, where the system can do that
+		_, _ = dir.Sync(), dir.Close()
+	}
+	return nil
 }
 
 // Dir returns the directory of the CA.

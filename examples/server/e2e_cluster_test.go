@@ -3,8 +3,10 @@ package main
 import (
 	"bufio"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -16,6 +18,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/server/seeds"
 	"github.com/distributedcache/cache/internal/testkit"
 )
 
@@ -39,11 +42,11 @@ func newServers(t *testing.T, n int) *servers {
 		client: &http.Client{Transport: &http.Transport{}, Timeout: time.Minute},
 	}
 	t.Cleanup(s.client.CloseIdleConnections)
-	var seeds []string
+	var all []string
 	for _, p := range s.ports {
-		seeds = append(seeds, "127.0.0.1:"+strconv.Itoa(p))
+		all = append(all, "127.0.0.1:"+strconv.Itoa(p))
 	}
-	s.args = []string{"--log-dir=", "--metrics-port=0", "--insecure", "--shards=6", "--request-timeout=20s", "--seeds", strings.Join(seeds, ",")}
+	s.args = []string{"--log-dir=", "--metrics-port=0", "--insecure", "--shards=6", "--request-timeout=20s", "--seeds", strings.Join(all, ",")}
 	return s
 }
 
@@ -183,6 +186,30 @@ func TestServersAreACluster(t *testing.T) {
 		if code := p.end(syscall.SIGTERM); code != exitStopped {
 			t.Errorf("server %d: exit code %d after SIGTERM\n%s", i, code, p.log.String())
 		}
+	}
+}
+
+// TestMajorityStartsWithoutItsAddresses: all servers have died, one for good, and the others have lost the file of the seeds.
+func TestMajorityStartsWithoutItsAddresses(t *testing.T) {
+	t.Parallel()
+	s := newServers(t, 3)
+	running := []*process{s.launch(0, "--expect=3"), s.launch(1, "--expect=3"), s.launch(2, "--expect=3")}
+	for i := range running {
+		s.await(i, "/readyz", "a server to be ready", always)
+	}
+	s.replicated(0, 3)
+	for _, p := range running {
+		p.end(syscall.SIGKILL)
+	}
+	if err := errors.Join(os.Remove(filepath.Join(s.dir, "0", "data", seeds.File)), os.Truncate(filepath.Join(s.dir, "1", "data", seeds.File), 0)); err != nil {
+		t.Fatal(err)
+	}
+	running = []*process{s.launch(0, "--expect=3"), s.launch(1, "--expect=3")}
+	for i := range running {
+		s.await(i, "/readyz", "two servers of three to be ready", always)
+	}
+	for _, p := range running {
+		p.end(syscall.SIGKILL)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/errno"
 )
 
@@ -215,20 +216,36 @@ func removeFiles(dir string) error {
 	return err
 }
 
-// removeMark removes a mark of the backup in dir, if there is one.
-func removeMark(dir, mark string) error {
-	if err := os.Remove(filepath.Clean(dir) + mark); !errors.Is(err, fs.ErrNotExist) {
+// writeMark writes a mark of the backup in dir, durably: the marks decide which backups are kept, and which alerts are raised.
+func writeMark(dir, mark string, text []byte) error {
+	f, err := os.OpenFile(filepath.Clean(dir)+mark, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
 		return err
 	}
-	return nil
+	_, err = f.Write(text)
+	return errors.Join(err, f.Sync(), f.Close(), syncMarks(dir))
+}
+
+// removeMark removes a mark of the backup in dir, if there is one.
+func removeMark(dir, mark string) error {
+	switch err := os.Remove(filepath.Clean(dir) + mark); {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	}
+	return syncMarks(dir)
+}
+
+func syncMarks(dir string) error {
+	return diskio.SyncDir(diskio.OS(), filepath.Dir(filepath.Clean(dir)))
 }
 
 // Failed notes that the schedule that has made the backup in dir could not verify it.
-func Failed(dir string) error { return os.WriteFile(filepath.Clean(dir)+failed, nil, 0o600) }
+func Failed(dir string) error { return writeMark(dir, failed, nil) }
 
 // Verified notes that the backup in dir was found to be sound, or, if not, that it was not.
 func Verified(dir string, sound bool) error {
-	mark := filepath.Clean(dir) + verified
 	if err := removeMark(dir, verified); err != nil || !sound {
 		return err
 	}
@@ -243,7 +260,7 @@ func Verified(dir string, sound bool) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(mark, text, 0o600)
+	return writeMark(dir, verified, text)
 }
 
 // MarkLacking notes the nodes whose master keys do not open the backup in dir, each with the reason.
@@ -255,7 +272,7 @@ func MarkLacking(dir string, nodes map[string]string) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Clean(dir)+lacking, text, 0o600)
+	return writeMark(dir, lacking, text)
 }
 
 // Lacking returns what MarkLacking has noted; nil if there is no note that can be read.
@@ -389,7 +406,7 @@ func UpTo(list []base.BackupInfo, name string) []base.BackupInfo {
 func MarkMisdated(root string, list []base.BackupInfo, future time.Time) (err error) {
 	for _, b := range list {
 		if b.Created.After(future) {
-			err = errors.Join(err, os.WriteFile(filepath.Join(root, b.Name)+misdated, nil, 0o600))
+			err = errors.Join(err, writeMark(filepath.Join(root, b.Name), misdated, nil))
 		}
 	}
 	return err

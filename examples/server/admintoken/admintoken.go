@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/server/durable"
 )
 
 const (
@@ -135,8 +136,7 @@ func (a *Keeper) ensureRole(ctx context.Context) error {
 // renew makes a new token. The old one stays valid until it expires.
 func (a *Keeper) renew(ctx context.Context) error {
 	// Where no file can be made, as on a disk that is not mounted, nobody has removed one to unlock the role.
-	next := a.file + ".new"
-	if err := probe(next); err != nil {
+	if err := probe(a.file + durable.TempSuffix); err != nil {
 		return fmt.Errorf("the token of the administrator: %w", err)
 	}
 	if err := a.ensureRole(ctx); err != nil {
@@ -146,10 +146,7 @@ func (a *Keeper) renew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err = os.WriteFile(next, []byte(secret+"\n"), 0o600); err == nil {
-		err = os.Rename(next, a.file)
-	}
-	if err != nil {
+	if err := durable.Replace(a.file, []byte(secret+"\n")); err != nil {
 		return errors.Join(fmt.Errorf("the token of the administrator: %w", err), a.cache.Admin().RevokeToken(ctx, token.ID))
 	}
 	a.renewed = time.Now()

@@ -19,6 +19,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/distributedcache/cache/examples/server/durable"
 )
 
 // Route is the route of the API that has the address of a node, and, with POST, asks a server by itself to be the first node of a
@@ -65,6 +67,9 @@ type Asker func(ctx context.Context, seed string) (Address, error)
 
 // File is in the data directory of each server that has been in a cluster.
 const File = "seeds.json"
+
+// catalogFile is in the data directory as soon as its node is in a cluster, which is before Save.
+const catalogFile = "cluster/CATALOG"
 
 // New returns the finder of the server whose data directory is dir. To found a cluster with others takes all of
 // the seeds; to join a cluster takes one seed that is a member.
@@ -284,13 +289,15 @@ func askSeed(ctx context.Context, client *http.Client, method, api string) (a Ad
 // hint: without them, or if they are wrong, seeds are waited for. member says that the server has been in a cluster.
 func (f *Finder) load() (known map[string]string, member bool) {
 	text, err := os.ReadFile(f.file)
-	if err == nil {
+	if member = err == nil; member {
 		err = json.Unmarshal(text, &known)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		f.log.Warn("cannot use what is known of the seeds", "file", f.file, "error", err)
 	}
-	return known, err == nil
+	// A member that takes itself for a new server waits for all seeds, so also a damaged file counts, and the node's own record.
+	_, noCatalog := os.Stat(filepath.Join(filepath.Dir(f.file), catalogFile))
+	return known, member || noCatalog == nil
 }
 
 // Save keeps the addresses for the next start, once the server is in the cluster.
@@ -298,10 +305,7 @@ func (f *Finder) load() (known map[string]string, member bool) {
 func (f *Finder) Save() {
 	text, err := json.Marshal(f.found)
 	if err == nil {
-		err = os.WriteFile(f.file+".new", text, 0o600)
-	}
-	if err == nil {
-		err = os.Rename(f.file+".new", f.file)
+		err = durable.Replace(f.file, text)
 	}
 	if err != nil {
 		f.log.Warn("cannot keep the addresses of the seeds", "file", f.file, "error", err)

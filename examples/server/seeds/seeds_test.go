@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -109,6 +110,24 @@ func TestSeedsThatAreInNoCluster(t *testing.T) {
 			t.Errorf("a member: %q, %v", peers, err)
 		}
 	})
+}
+
+// A majority starts beside a dead server also if a power loss has left the file empty, or none.
+func TestMemberWithoutItsAddresses(t *testing.T) {
+	for _, left := range []string{File, catalogFile} {
+		synctest.Test(t, func(t *testing.T) {
+			f := seedsOf(t, true, map[string]Address{"b": {Address: "b:1", Run: "b"}}, "b", "dead")
+			path := filepath.Join(filepath.Dir(f.file), left)
+			if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if peers, err := f.Find(ctx, "me"); err != nil || strings.Join(peers, " ") != "b:1" {
+				t.Errorf("with an empty %s: %q, %v", left, peers, err)
+			}
+		})
+	}
 }
 
 // A seed that is silent is named soon, with what was met, and then once in a while.
