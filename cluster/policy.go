@@ -124,7 +124,7 @@ func (c *Cluster) AwaitPolicy(ctx context.Context) (*access.Policy, error) {
 	return c.Policy()
 }
 
-// confirmEmptyPolicy reads the catalog for a caller with a token. A node does not keep an empty policy confirmed, and the first token
+// confirmEmptyPolicy reads the catalog. A node does not keep an empty policy confirmed, and the first role or token
 // may have been made while it was away. The call waits for at most policyTimeout.
 func (c *Cluster) confirmEmptyPolicy(ctx context.Context) (*access.Policy, error) {
 	limited, cancel := context.WithTimeout(ctx, policyTimeout)

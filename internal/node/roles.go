@@ -16,7 +16,7 @@ func rolesEntry() []byte { return []byte("roles") }
 
 // withRoles adds the roles to what a backup is made of.
 func (n *Node) withRoles(ctx context.Context, from storage.Source) (storage.Source, error) {
-	policy, err := n.confirmedPolicy(ctx)
+	policy, err := n.rules.AwaitPolicy(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -146,18 +146,10 @@ func (n *Node) Tokens(ctx context.Context) ([]access.Token, error) {
 
 func lookPolicy[T any](ctx context.Context, n *Node, op string, list func(*access.Policy) []T) ([]T, error) {
 	return look(ctx, n, op, func() ([]T, error) {
-		p, err := n.confirmedPolicy(ctx)
+		p, err := n.rules.AwaitPolicy(ctx)
 		if err != nil {
 			return nil, err
 		}
 		return list(p), nil
 	})
-}
-
-// confirmedPolicy returns the roles and tokens. A node that has just been started waits until it knows that they still count.
-func (n *Node) confirmedPolicy(ctx context.Context) (*access.Policy, error) {
-	if p, err := n.rules.Policy(); !errors.Is(err, base.ErrUnavailable) {
-		return p, err
-	}
-	return n.rules.AwaitPolicy(ctx)
 }
