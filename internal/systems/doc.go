@@ -1,3 +1,3 @@
-// Package systems tests through the public API what differs between operating systems: locks, open files, paths and the
-// errors of sockets. Its tests use real disks and loopback, and pass on every system; .ci/systems runs them on others.
+// Package systems tests through the public API what differs between operating systems: locks, open files, paths, the
+// errors of sockets, and power losses. Its tests use real disks and loopback; .ci/systems runs them on other systems.
 package systems
