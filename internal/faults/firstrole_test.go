@@ -29,7 +29,9 @@ func TestFirstRoleIsMissed(t *testing.T) {
 	}
 	w.net.Isolate(away.name)
 	time.Sleep(patience)
-	w.do("the first role", func(ctx context.Context, n *node.Node) error { return n.PutRole(ctx, roleWith("first", access.MayRead)) })
+	w.do("the first role", func(ctx context.Context, n *node.Node) error {
+		return n.PutRole(ctx, roleWith("first", access.MayRead))
+	})
 	if roles, err := away.Roles(t.Context()); !errors.Is(err, base.ErrUnavailable) {
 		t.Errorf("a node that is cut off has the roles %v, %v", roles, err)
 	}

@@ -21,7 +21,7 @@ import (
 
 var powerCuts = flag.Int("powercuts", 0, "how often TestPowerLoss cuts the power of each volume; it needs root, and mounts images")
 
-// TestPowerLoss has real file systems lose what was not synced, under load and during starts. The other tests of power losses
+// TestPowerLoss has real file systems lose their unsynced changes, under load and during starts. The other tests of power losses
 // rest on a model of a file system.
 func TestPowerLoss(t *testing.T) {
 	if *powerCuts == 0 {

@@ -59,7 +59,7 @@ func (v *volume) cut() error {
 	return nil
 }
 
-// restart mounts the volume anew, with what had reached its image. It fails if a file is still open.
+// restart mounts the volume anew, with the contents of its image. It fails if a file is still open.
 func (v *volume) restart() {
 	v.t.Helper()
 	must(v.t, syscall.Unmount(v.dir, 0))
