@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"runtime"
 )
 
 // TempSuffix ends the name of a file while it is written.
@@ -26,12 +25,9 @@ func Replace(path string, data []byte) error {
 		_ = os.Remove(f.Name()) // the first error counts
 		return err
 	}
-	if runtime.GOOS == "windows" { // which syncs no directory
-		return nil
+	// The new file is in use by now, so a system that cannot sync a directory is no reason to fail.
+	if dir, err := os.Open(filepath.Dir(path)); err == nil {
+		_, _ = dir.Sync(), dir.Close()
 	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return nil
 }
