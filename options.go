@@ -292,7 +292,7 @@ type ObserveOptions struct {
 	// label that the cache has too, such as node or version, that of the cache is cache_node or cache_version.
 	Registerer prometheus.Registerer
 	// SlowOp is the duration from which an operation is logged and listed by
-	// Admin.SlowOps; 0 is off.
+	// Admin.SlowOps; 0 is off. Backups and compactions do not count.
 	SlowOp time.Duration
 	// OnAlert is called when an alert begins and when it ends. It must not
 	// block and must not call the cache.

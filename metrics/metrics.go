@@ -91,7 +91,7 @@ func (s *Set) Start() Mark { return Mark(time.Since(s.epoch)) }
 func (s *Set) Done(op Op, start Mark, key base.Key, keys int, err error) {
 	d := time.Since(s.epoch) - time.Duration(start)
 	s.Observe(op, d, err)
-	if s.cfg.SlowOp > 0 && d >= s.cfg.SlowOp {
+	if s.cfg.SlowOp > 0 && d >= s.cfg.SlowOp && !op.isLong() {
 		s.recordSlow(op, d, key, keys, err)
 	}
 }

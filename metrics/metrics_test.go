@@ -134,6 +134,24 @@ func TestSlowOps(t *testing.T) {
 	}
 }
 
+func TestLongWorkIsNotSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		s := metrics.New(metrics.Config{SlowOp: time.Second, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		for _, op := range []metrics.Op{metrics.OpBackup, metrics.OpCompact} {
+			start := s.Start()
+			time.Sleep(time.Hour)
+			s.Done(op, start, base.Key{}, 0, nil)
+			if got := stats(t, s, op); got.Count != 1 || got.Max != time.Hour {
+				t.Errorf("%+v", got)
+			}
+		}
+		if ops := s.SlowOps(10); len(ops) > 0 || log.Len() > 0 {
+			t.Errorf("slow are %+v; the log has %q", ops, log.String())
+		}
+	})
+}
+
 func TestDoneKeepsOnlySlowOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := metrics.New(metrics.Config{SlowOp: time.Second})

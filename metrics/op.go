@@ -61,6 +61,9 @@ func (op Op) counted() Op {
 // WritesOne reports whether the operation is a write to one key.
 func (op Op) WritesOne() bool { return op == OpPut || op == OpDelete || op == OpAdd || op == OpTouch }
 
+// isLong reports whether the operation goes through all data, so that its duration is no sign of trouble.
+func (op Op) isLong() bool { return op == OpBackup || op == OpCompact }
+
 // ErrAborted stands for the error of a transaction's own function, such as that there is not
 // enough money.
 var ErrAborted = errors.New("aborted by its function")

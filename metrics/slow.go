@@ -47,7 +47,7 @@ func (l *slowLog) record(op base.SlowOp) {
 	if !ok {
 		return
 	}
-	key := "" // of a batch or a backup
+	key := "" // of a batch or a scan
 	if !op.Key.IsZero() {
 		key = cut(op.Key.String(), slowKeyBytes)
 	}
