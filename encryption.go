@@ -25,7 +25,7 @@ type EncryptionOptions struct {
 // KeyProvider wraps and unwraps data keys with a master key that it never hands out, such as
 // one in a key management service or an HSM. The provider is called when a cache is opened, when
 // keys are rotated, for backups, and every five minutes to see that it still works; not for reads and writes.
-// It must return when its context ends, after 30 s at the latest.
+// It must return when its context ends, after 30 s at the latest. A panic of the provider counts as its error.
 //
 //	type KeyProvider interface {
 //		Wrap(ctx context.Context, key []byte) (wrapped []byte, err error)

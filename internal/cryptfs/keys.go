@@ -46,8 +46,12 @@ type Provider interface {
 	Unwrap(ctx context.Context, wrapped []byte) (key []byte, err error)
 }
 
-// providerTimeout bounds each call of a Provider.
-const providerTimeout = 30 * time.Second
+const (
+	// providerTimeout bounds each call of a Provider.
+	providerTimeout = 30 * time.Second
+	// providerGrace is how long a caller that has given up still waits for a Provider: as long as Close waits for other services.
+	providerGrace = 5 * time.Second
+)
 
 // keysRecord is the file KEYS.
 type keysRecord struct {
@@ -297,9 +301,7 @@ func NewKey(ctx context.Context, p Provider) (key, wrapped []byte, err error) {
 
 // Wrap has a provider wrap a data key. It returns nil if that wants no encryption.
 func Wrap(ctx context.Context, p Provider, key []byte) ([]byte, error) {
-	ctx, cancel := callContext(ctx, p)
-	defer cancel()
-	wrapped, err := p.Wrap(ctx, bytes.Clone(key))
+	wrapped, err := call(ctx, p, Provider.Wrap, bytes.Clone(key))
 	if err == nil && len(wrapped) == 0 {
 		return nil, nil
 	}
@@ -312,9 +314,7 @@ func Wrap(ctx context.Context, p Provider, key []byte) ([]byte, error) {
 
 // Unwrap has a provider unwrap a data key.
 func Unwrap(ctx context.Context, p Provider, wrapped []byte) ([]byte, error) {
-	ctx, cancel := callContext(ctx, p)
-	defer cancel()
-	key, err := p.Unwrap(ctx, bytes.Clone(wrapped))
+	key, err := call(ctx, p, Provider.Unwrap, bytes.Clone(wrapped))
 	if err == nil && len(key) != KeyBytes {
 		err = fmt.Errorf("%w: the key provider unwrapped %d bytes, not %d: it is not that of this directory", base.ErrInvalid, len(key), KeyBytes)
 	}
@@ -356,11 +356,36 @@ func Bind(ctx context.Context, p Provider) Provider {
 	return bound{p, ctx}
 }
 
-// callContext returns the context of a call of p. If p is bound, its own takes the place of ctx: that is while
-// a directory is opened, which has no other.
-func callContext(ctx context.Context, p Provider) (context.Context, context.CancelFunc) {
+// call calls a method of p on a goroutine of its own, since the caller may hold the lock of a directory, or keep a store from
+// closing. A method that does not return gives an error: at once after a panic or runtime.Goexit, else providerGrace after the
+// end of ctx. The end of providerTimeout is no reason to give up, or each probe of Watch would leave a goroutine behind.
+//
+// If p is bound, its context takes the place of ctx: that is while a directory is opened, which has no other.
+func call(ctx context.Context, p Provider, method func(Provider, context.Context, []byte) ([]byte, error), in []byte) ([]byte, error) {
 	if b, ok := p.(bound); ok {
 		ctx = b.ctx
 	}
-	return context.WithTimeout(ctx, providerTimeout)
+	limited, cancel := context.WithTimeout(ctx, providerTimeout)
+	defer cancel()
+	out, err, ended := []byte(nil), errors.New("it has called runtime.Goexit"), make(chan struct{})
+	go func() {
+		defer close(ended)
+		defer func() {
+			if cause := recover(); cause != nil {
+				err = fmt.Errorf("it has panicked: %v", cause)
+			}
+		}()
+		out, err = method(p, limited, in)
+	}()
+	select {
+	case <-ended:
+		return out, err
+	case <-ctx.Done():
+	}
+	select {
+	case <-ended:
+		return out, err
+	case <-time.After(providerGrace):
+		return nil, fmt.Errorf("it has not returned %v after its context ended: %w", providerGrace, ctx.Err())
+	}
 }
