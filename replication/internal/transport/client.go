@@ -21,7 +21,8 @@ type Router interface {
 	// Ask sends a request to the node that leads a group, for Host.HandleRequest. It finds the
 	// leader, follows redirections and repeats until ctx ends; group is asked each time, since a
 	// shard may get another group meanwhile. An error is a *base.Error; its
-	// Outcome is OutcomeNotApplied only if no node can have acted on the request.
+	// Outcome is OutcomeNotApplied only if no node can have acted on the request. The error
+	// wraps base.ErrClosed only if this node is closed.
 	Ask(ctx context.Context, group func() base.GroupID, request []byte) ([]byte, error)
 	// AskNode sends a request to one node, once.
 	AskNode(ctx context.Context, node string, request []byte) ([]byte, error)
@@ -61,6 +62,9 @@ func (c Client) Ask(ctx context.Context, q *Request) ([]byte, error) {
 	if e, ok := errors.AsType[*base.Error](err); ok && q.Kind.isQuestion() {
 		failed := *e
 		failed.Outcome = base.OutcomeNotApplied
+		if errors.Is(e, base.ErrClosed) {
+			failed.Err = base.ErrClosed // and not ErrUnavailable too, which would have the caller try again
+		}
 		return nil, &failed
 	}
 	return answer, err
