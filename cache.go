@@ -83,7 +83,7 @@ func (c *Cache) Ready(ctx context.Context) error {
 
 // Close lets the writes that were accepted finish and releases everything: no
 // goroutine and no open file is left, but for what hangs for 5 s in a failed disk, the disk of the
-// backups or the key provider. Scans and transactions under way end with
+// backups, the key provider, OnFatal or OnAlert. Scans and transactions under way end with
 // [ErrClosed], and so do calls that come later. In a cluster, a write that finds no
 // majority within two seconds ends with [ErrIndeterminate]. Calling Close again is
 // fine and returns the first result.

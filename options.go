@@ -88,7 +88,8 @@ type Options struct {
 	Backup BackupOptions
 	// OnFatal is called once, with the cause, when the node is fenced, that
 	// is, can no longer serve because its disk failed, it was removed from its cluster, or a
-	// copy of its directory runs. Close does not call OnFatal. It must not block and must not call the cache.
+	// copy of its directory runs. Close does not call OnFatal. It must not block and must not call the cache:
+	// Close waits 5 s for it, also a Close that it calls itself. Wait for [Cache.Done] to close a fenced cache.
 	OnFatal func(error)
 }
 
@@ -295,7 +296,7 @@ type ObserveOptions struct {
 	// Admin.SlowOps; 0 is off. Backups and compactions do not count.
 	SlowOp time.Duration
 	// OnAlert is called when an alert begins and when it ends. It must not
-	// block and must not call the cache.
+	// block and must not call the cache: Close waits 5 s for it, and does not call it again if that was in vain.
 	OnAlert func(Alert)
 	// Alerts has the limits from which latencies, errors, slow disks and the like raise alerts.
 	Alerts AlertOptions

@@ -78,7 +78,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n := &Node{core: &core{
 		cfg: cfg, opened: cfg.Clock(), unregister: func() {}, stopWatch: func() {},
-		life: lifecycle{Fence: diskio.NewFence(), onFatal: cfg.OnFatal},
+		life: lifecycle{Fence: diskio.NewFence(), onFatal: cfg.OnFatal, logger: cfg.Logger, closing: make(chan struct{})},
 	}}
 	if err := n.checkBackupPlace(ctx); err != nil {
 		return nil, err
