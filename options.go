@@ -286,7 +286,7 @@ type RequestOptions struct {
 type ObserveOptions struct {
 	// Logger gets starts, stops, failures, alerts and slow operations. nil is
 	// silent. Calls and raft wait for its handler, so the handler must not block,
-	// such as on a pipe that nobody reads.
+	// such as on a pipe that nobody reads. It must not call the cache, whose locks may be held.
 	Logger *slog.Logger
 	// Registerer, if not nil, gets the cache's Prometheus metrics, which are
 	// unregistered by Close. Caches in one process may share one if their NodeIDs differ. If it adds a
