@@ -224,15 +224,29 @@ func (j *itemJSON) item(keysOnly bool) (item cache.Item, err error) {
 	return item, err
 }
 
-// addressOf returns the path and the query of a request about a key. A part of only dots is a parameter: in a path, proxies take
-// it for a step up or none, which makes another key of it.
+// addressOf returns the path and the query of a request about a key.
 func addressOf(key cache.Key, v url.Values) string {
-	if strings.Trim(key.Primary, ".") != "" && (key.Secondary == "" || strings.Trim(key.Secondary, ".") != "") {
-		return "/api/kv/" + url.PathEscape(key.Primary) + "/" + url.PathEscape(key.Secondary) + query(v)
+	if safeInPath(key.Primary) && safeInPath(key.Secondary) {
+		return "/api/kv/" + key.Primary + "/" + key.Secondary + query(v)
 	}
 	v.Set("primary", key.Primary)
 	v.Set("secondary", key.Secondary)
 	return "/api/kv" + query(v)
+}
+
+// addressOfPrimary is addressOf for all keys of a primary.
+func addressOfPrimary(primary string, v url.Values) string {
+	if safeInPath(primary) {
+		return "/api/kv/" + primary + query(v)
+	}
+	v.Set("primary", primary)
+	return "/api/kv" + query(v)
+}
+
+// safeInPath reports whether a part of a key needs no escaping and is more than dots. Proxies decode a path, merge its slashes and
+// resolve its dots, which names another key. They leave parameters alone.
+func safeInPath(part string) bool {
+	return part == "" || url.QueryEscape(part) == part && strings.Trim(part, ".") != ""
 }
 
 func consistency(read *cache.ReadRequest) url.Values {

@@ -64,7 +64,7 @@ func (c *Client) DeleteRange(ctx context.Context, r cache.Range, opts ...cache.W
 	if maps.DeleteFunc(bounds, func(_ string, bound []string) bool { return bound[0] == "" }); len(bounds) == 0 {
 		bounds.Set("all", "true")
 	}
-	q.path = "/api/kv/" + url.PathEscape(primary) + query(bounds)
+	q.path = addressOfPrimary(primary, bounds)
 	out, err := receive[struct{ OK bool }](ctx, c, q)
 	if err == nil && !out.OK {
 		return q.unreadable(errors.New("it does not say ok"))

@@ -1,0 +1,68 @@
+package main
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/client"
+	"github.com/distributedcache/cache/internal/testkit"
+)
+
+// forwarder returns a reverse proxy for the server. Like nginx with a path in proxy_pass, the proxy decodes the path of a request
+// and resolves its dots and double slashes.
+func (a *api) forwarder() *httputil.ReverseProxy {
+	target, err := url.Parse(a.url)
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	return &httputil.ReverseProxy{Transport: a.client.Transport, Rewrite: func(r *httputil.ProxyRequest) {
+		clean := path.Clean(r.In.URL.Path)
+		if strings.HasSuffix(r.In.URL.Path, "/") && clean != "/" {
+			clean += "/"
+		}
+		r.Out.URL.Path, r.Out.URL.RawPath = clean, ""
+		r.SetURL(target)
+	}}
+}
+
+// listening serves a handler until the test ends, and returns its address.
+func listening(t *testing.T, h http.Handler) string {
+	server := httptest.NewServer(h)
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+// A proxy that normalizes paths must not turn a call of the client into a call about another key.
+func TestClientKeepsKeysBehindAProxy(t *testing.T) {
+	a, ctx := newAPI(t, nil), testkit.Context(t)
+	c := newClient(t, client.Options{}, listening(t, a.forwarder()))
+	victim := cache.K("a", "b")
+	a.put(victim, "untouched")
+	for _, key := range []cache.Key{
+		cache.K("a/", "b"), cache.K("/a", "b"), cache.K("x/../a", "b"), cache.K("x", "../a/b"), cache.K("x", "/b"), cache.K("account/4711", ""),
+		cache.K("..", "b"), cache.K(".", "b"), cache.K("x", ".."), cache.K("x;y", "+ %2F\x00\xff"),
+	} {
+		_, err := c.Put(ctx, key, []byte("new"))
+		if _, stored := a.store.Get(ctx, key); err != nil || stored != nil {
+			t.Errorf("put %v: %v; then in the store: %v", key, err, stored)
+		}
+		if item, err := c.Get(ctx, key); err != nil || string(item.Value) != "new" {
+			t.Errorf("get %v: %q, %v", key, item.Value, err)
+		}
+		err = c.DeleteRange(ctx, cache.Primary(key.Primary))
+		var left []string
+		for item := range a.store.RangeScan(ctx, cache.All()) {
+			left = append(left, item.Key.String()+"="+string(item.Value))
+		}
+		if err != nil || !slices.Equal(left, []string{"a:b=untouched"}) {
+			t.Fatalf("after %v and the deletion of its primary: %v, %q", key, err, left)
+		}
+	}
+}
