@@ -55,6 +55,7 @@ type remoteError struct {
 	sentinel error
 	message  string
 	number   int64 // of cache.ErrBounds
+	repeated bool  // a proxy may have sent the write to another server before
 }
 
 func (e *remoteError) Error() string { return e.message }
@@ -73,10 +74,26 @@ func (q *request) refusal(server string, resp *http.Response, body []byte) error
 		return q.notCacheServer(server, resp.StatusCode)
 	}
 	err := q.described(out.Error)
+	if remote, ok := err.Err.(*remoteError); ok && err.Outcome == cache.OutcomeNotApplied && q.repeatedByProxy(resp) {
+		remote.repeated = true
+	}
 	if out.Results != nil {
 		return &batchError{cause: err, results: out.Results}
 	}
 	return err
+}
+
+// repeatedByProxy reports whether a server that cannot serve may have got the write after another server, whose answer was lost.
+// HTTP allows a proxy to repeat a PUT or a DELETE, and nginx does so by default. No cache server sends the header Server or Via.
+func (q *request) repeatedByProxy(resp *http.Response) bool {
+	proxied := resp.Header.Get("Server") != "" || resp.Header.Get("Via") != ""
+	return proxied && resp.StatusCode >= http.StatusInternalServerError && (q.method == http.MethodPut || q.method == http.MethodDelete)
+}
+
+// mayBeApplied reports whether a server may have applied the write that has failed with e.
+func mayBeApplied(e *cache.Error) bool {
+	remote, ok := e.Err.(*remoteError)
+	return e.Outcome == cache.OutcomeUnknown || ok && remote.repeated
 }
 
 // notCacheServer is the error of an answer that no cache server gives, such as that of a proxy.

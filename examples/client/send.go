@@ -91,7 +91,7 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 		if !errors.As(err, &e) {
 			return nil, err
 		}
-		maybe = maybe || e.Outcome == cache.OutcomeUnknown
+		maybe = maybe || mayBeApplied(e)
 		others := tries < len(c.servers) && ofTheServer(err) && e.Outcome != cache.OutcomeApplied
 		if !cache.Retryable(err) && !errors.Is(err, cache.ErrIndeterminate) && !others || maybe && q.once() {
 			return nil, q.givenUp(err, e, maybe)
