@@ -24,6 +24,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/examples/proxied"
 )
 
 // connection is how the requests of a command get to one of the servers.
@@ -130,7 +131,15 @@ func (c *call) ping(ctx context.Context, server string) error {
 	if err != nil || json.Valid(body) {
 		return err
 	}
-	return notCacheServer(server, resp.StatusCode, string(body))
+	return c.withProxy(resp.Request, notCacheServer(server, resp, string(body)))
+}
+
+// withProxy adds to the failure of a request that the request went to a proxy of the environment, if so.
+func (c *call) withProxy(r *http.Request, err error) error {
+	if f, ok := errors.AsType[*failure](err); ok {
+		f.Message += proxied.Note(c.http.Transport, r)
+	}
+	return err
 }
 
 // send sends a request to a server, and returns its answer, whatever that is. The body has to be closed.
@@ -152,7 +161,7 @@ func (c *call) send(ctx context.Context, server, token, method, path string, in 
 	}
 	resp, err := c.http.Do(r)
 	if err != nil {
-		return nil, explain(server, err)
+		return nil, c.withProxy(r, explain(server, err))
 	}
 	return resp, nil
 }
@@ -191,10 +200,14 @@ func (c *call) open(ctx context.Context, method, path string, in any, also ...in
 	if err != nil {
 		return nil, unanswered(method, path, err)
 	}
-	refused := refusal(server, resp.StatusCode, text)
+	refused := refusal(server, resp, text)
+	f := describe(refused)
 	gateway := resp.StatusCode == http.StatusBadGateway || resp.StatusCode == http.StatusGatewayTimeout
-	if f := describe(refused); gateway && f.Outcome == "" && f.Code != "indeterminate" { // some proxies answer in JSON
-		return nil, unanswered(method, path, failed("proxy", nil, "a proxy at %s has given up on the server (%d): raise its time-out, or ask the server itself", server, resp.StatusCode))
+	if gateway && f.Outcome == "" && f.Code != "indeterminate" { // some proxies answer in JSON
+		return nil, unanswered(method, path, failed("proxy", nil, "%s answers %d: %s", server, resp.StatusCode, proxied.Cause(resp)))
+	}
+	if f.Code == "no_cache" && resp.StatusCode >= http.StatusInternalServerError { // the proxy may have passed the request on
+		return nil, unanswered(method, path, refused)
 	}
 	return nil, c.withHealth(ctx, refused)
 }

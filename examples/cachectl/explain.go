@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/proxied"
 )
 
 // failure is an error that says what to do, with a word for programs.
@@ -39,6 +40,9 @@ const refusedOnWindows syscall.Errno = 10061
 
 // explain says why a server could not be asked, and what to do about it.
 func explain(server string, err error) error {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "proxyconnect" {
+		return failed("unreachable", err, "the proxy on the way to %s cannot be reached: %v", server, op.Err)
+	}
 	if expired, ok := errors.AsType[x509.CertificateInvalidError](err); ok && expired.Reason == x509.Expired {
 		return failed("certificate", err, "the certificate of %s is not valid now (it is from %s to %s): renew it, or set the clock of this machine right",
 			server, expired.Cert.NotBefore.Format(time.RFC3339), expired.Cert.NotAfter.Format(time.RFC3339))
@@ -79,11 +83,11 @@ func moreTelling(first, next error) error {
 }
 
 // notCacheServer explains an answer that no cache server gives.
-func notCacheServer(server string, status int, body string) error {
-	if strings.Contains(body, "HTTP request to an HTTPS server") {
+func notCacheServer(server string, resp *http.Response, body string) error {
+	if strings.Contains(body, "HTTP request to an HTTPS server") || strings.Contains(body, "HTTP request was sent to HTTPS port") { // Go, nginx
 		return failed("tls", nil, "%s speaks TLS: use https://%s, and --ca with the CA of its certificate", server, strings.TrimPrefix(server, "http://"))
 	}
-	return failed("no_cache", nil, "%s answers %d, and not as a cache server does: is it the address of the API?", server, status)
+	return failed("no_cache", nil, "%s answers %d, and not as a cache server does: %s", server, resp.StatusCode, proxied.Cause(resp))
 }
 
 // unanswered marks the failure of a request that was sent and not answered: if it is a change, its outcome is unknown.
@@ -157,16 +161,16 @@ func describe(err error) *failure {
 }
 
 // refusal explains what a server has refused.
-func refusal(server string, status int, body []byte) error {
+func refusal(server string, resp *http.Response, body []byte) error {
 	var out struct {
 		Error *failure `json:"error"`
 	}
 	if err := json.Unmarshal(body, &out); err != nil || out.Error == nil || out.Error.Code == "" {
-		return notCacheServer(server, status, string(body))
+		return notCacheServer(server, resp, string(body))
 	}
 	f := out.Error
 	switch {
-	case status == http.StatusUnauthorized:
+	case resp.StatusCode == http.StatusUnauthorized:
 		return failed(f.Code, cache.ErrUnauthenticated, "%s does not take the token, or got none; %s", server, tokenHint)
 	case f.Code == "not_found":
 		f.cause = cache.ErrNotFound

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/proxied"
 )
 
 // errorJSON is how a server describes a failure.
@@ -68,10 +69,10 @@ func (q *request) refusal(server string, resp *http.Response, body []byte) error
 		Results []resultJSON `json:"results"`
 	}
 	if err := json.Unmarshal(body, &out); err != nil || out.Error == nil || out.Error.Code == "" {
-		return q.notCacheServer(server, resp.StatusCode)
+		return q.notCacheServer(server, resp)
 	}
 	if q.write && out.Error.Outcome == "" && resp.StatusCode >= http.StatusInternalServerError { // a server names it; this is a gateway
-		return q.notCacheServer(server, resp.StatusCode)
+		return q.notCacheServer(server, resp)
 	}
 	err := q.described(out.Error)
 	if remote, ok := err.Err.(*remoteError); ok && err.Outcome == cache.OutcomeNotApplied && q.repeatedByProxy(resp) {
@@ -86,8 +87,8 @@ func (q *request) refusal(server string, resp *http.Response, body []byte) error
 // repeatedByProxy reports whether a server that cannot serve may have got the write after another server, whose answer was lost.
 // HTTP allows a proxy to repeat a PUT or a DELETE, and nginx does so by default. No cache server sends the header Server or Via.
 func (q *request) repeatedByProxy(resp *http.Response) bool {
-	proxied := resp.Header.Get("Server") != "" || resp.Header.Get("Via") != ""
-	return proxied && resp.StatusCode >= http.StatusInternalServerError && (q.method == http.MethodPut || q.method == http.MethodDelete)
+	throughProxy := resp.Header.Get("Server") != "" || resp.Header.Get("Via") != ""
+	return throughProxy && resp.StatusCode >= http.StatusInternalServerError && (q.method == http.MethodPut || q.method == http.MethodDelete)
 }
 
 // mayBeApplied reports whether a server may have applied the write that has failed with e.
@@ -97,15 +98,19 @@ func mayBeApplied(e *cache.Error) bool {
 }
 
 // notCacheServer is the error of an answer that no cache server gives, such as that of a proxy.
-func (q *request) notCacheServer(server string, status int) error {
+func (q *request) notCacheServer(server string, resp *http.Response) error {
 	cause, outcome := cache.ErrInvalid, cache.OutcomeNotApplied
-	if status >= http.StatusInternalServerError {
+	switch status := resp.StatusCode; {
+	case status >= http.StatusInternalServerError && q.write:
+		cause, outcome = cache.ErrIndeterminate, cache.OutcomeUnknown
+	case status >= http.StatusInternalServerError, status == http.StatusRequestTimeout:
 		cause = cache.ErrUnavailable
-		if q.write {
-			cause, outcome = cache.ErrIndeterminate, cache.OutcomeUnknown
-		}
+	case status == http.StatusTooManyRequests:
+		cause = cache.ErrOverloaded
+	case status == http.StatusRequestEntityTooLarge, status == http.StatusRequestURITooLong, status == http.StatusRequestHeaderFieldsTooLarge:
+		cause = cache.ErrTooLarge
 	}
-	return q.failed(outcome, fmt.Errorf("%w: %s answered %d, and not as a cache server does; is it the address of the API?", cause, server, status))
+	return q.failed(outcome, fmt.Errorf("%w: %s answered %d, and not as a cache server does; %s", cause, server, resp.StatusCode, proxied.Cause(resp)))
 }
 
 // batchError is the failure of a batch, with what each operation met.

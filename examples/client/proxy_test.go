@@ -3,6 +3,9 @@ package client
 import (
 	"errors"
 	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
 	"testing"
 
 	"github.com/distributedcache/cache"
@@ -38,4 +41,42 @@ func TestRefusalOfAWriteThatAProxyMayHaveRepeated(t *testing.T) {
 	wantRefused(err, cache.ErrPermission)
 	_, err = refusing("X-No-Proxy", http.StatusServiceUnavailable, "unavailable").Put(ctx, key, nil)
 	wantRefused(err, cache.ErrUnavailable)
+}
+
+// The page of a proxy gives the sentinel and the outcome that fit, and names the cause.
+func TestPagesOfAProxy(t *testing.T) {
+	for status, want := range map[int]struct {
+		sentinel error
+		cause    string
+	}{
+		301: {cache.ErrInvalid, "redirects to https://cache.test,"}, 401: {cache.ErrInvalid, "login"}, 404: {cache.ErrInvalid, "address of the API"},
+		408: {cache.ErrUnavailable, "in time"}, 413: {cache.ErrTooLarge, "body is too large"}, 414: {cache.ErrTooLarge, "too long"},
+		429: {cache.ErrOverloaded, "rate"}, 502: {cache.ErrIndeterminate, "no server"}, 504: {cache.ErrIndeterminate, "time-out"},
+	} {
+		resp := &http.Response{StatusCode: status, Header: http.Header{"Location": {"https://cache.test/api/kv/a/b"}}}
+		err := (&request{write: true}).refusal("http://proxy", resp, []byte("<html>"))
+		e, _ := errors.AsType[*cache.Error](err)
+		if !errors.Is(err, want.sentinel) || !strings.Contains(err.Error(), want.cause) || (e.Outcome == cache.OutcomeUnknown) != (status >= 500) {
+			t.Errorf("%d: want %q and %q: %v", status, want.sentinel, want.cause, err)
+		}
+	}
+}
+
+// An error names the proxy of the environment, without its password.
+func TestProxyOfTheEnvironment(t *testing.T) {
+	forward := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
+	defer forward.Close()
+	proxy := &url.URL{Scheme: "http", Host: forward.Listener.Addr().String(), User: url.UserPassword("ann", "secret")}
+	for _, server := range []string{"http://cache.test", "https://cache.test"} {
+		c, err := Open([]string{server}, Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.http.Transport.(*http.Transport).Proxy = http.ProxyURL(proxy) // net/http reads the environment once in a process
+		_, err = c.exchange(t.Context(), server, "", &request{method: http.MethodGet, path: "/healthz"})
+		if err == nil || !strings.Contains(err.Error(), "through "+proxy.Host) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%s: %v", server, err)
+		}
+		c.Close()
+	}
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/proxied"
 )
 
 // request is one call of a server.
@@ -242,7 +243,7 @@ func (c *Client) exchange(ctx context.Context, server, token string, q *request)
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
 	resp, err := c.http.Do(r.WithContext(httptrace.WithClientTrace(ctx, trace)))
 	if err != nil {
-		return nil, q.lost(ctx, err, connected.Load())
+		return nil, q.lost(ctx, fmt.Errorf("%w%s", err, proxied.Note(c.http.Transport, r)), connected.Load())
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
@@ -252,7 +253,7 @@ func (c *Client) exchange(ctx context.Context, server, token string, q *request)
 	if resp.StatusCode == http.StatusOK {
 		return &answer{resp.Header, body}, nil
 	}
-	return nil, q.refusal(server, resp, body)
+	return nil, q.refusal(server+proxied.Note(c.http.Transport, r), resp, body)
 }
 
 // largeBody is the size above which a body may not fit in the buffers of a connection: sending it to a stopped process blocks.

@@ -1,0 +1,47 @@
+// Package proxied has the knowledge about proxies that the client and cachectl share: the meaning of an answer that comes from a
+// proxy and not from a server, and which proxy the environment names. The package has no state.
+package proxied
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+)
+
+// Cause returns the likely cause of an answer that no cache server gives, and the remedy.
+func Cause(resp *http.Response) string {
+	if to, err := resp.Location(); err == nil && resp.StatusCode/100 == 3 {
+		// The query is left out: it may have a key, or the secret of a login.
+		return fmt.Sprintf("a proxy redirects to %s://%s, and no redirection is followed: name the address of the API itself", to.Scheme, to.Host)
+	}
+	switch resp.StatusCode {
+	case http.StatusUnauthorized, http.StatusForbidden, http.StatusProxyAuthRequired:
+		return "a proxy refuses the request, or wants a login of its own"
+	case http.StatusRequestEntityTooLarge:
+		return "the body is too large for a proxy: raise its limit"
+	case http.StatusRequestURITooLong, http.StatusRequestHeaderFieldsTooLarge:
+		return "the URL, which has the key, is too long for a proxy: raise its limit"
+	case http.StatusTooManyRequests:
+		return "a proxy limits the rate of requests"
+	case http.StatusRequestTimeout:
+		return "a proxy did not get the request in time"
+	case http.StatusBadGateway, http.StatusServiceUnavailable:
+		return "a proxy has no server that answers, or has lost the connection: look at the servers and at its health checks"
+	case http.StatusGatewayTimeout:
+		return "a proxy has given up on the server: raise its time-out, or ask the server itself"
+	}
+	return "is it the address of the API?"
+}
+
+// Note returns a remark for an error if the transport sends the request to a proxy of the environment, else "". Such a proxy may
+// be the cause, and users forget that they have one.
+func Note(transport http.RoundTripper, r *http.Request) string {
+	var proxy *url.URL
+	if t, ok := transport.(*http.Transport); ok && t.Proxy != nil {
+		proxy, _ = t.Proxy(r) // the request fails with the same error
+	}
+	if proxy == nil {
+		return ""
+	}
+	return fmt.Sprintf(" (asked through %s, the proxy in HTTP_PROXY or HTTPS_PROXY; NO_PROXY names exceptions)", proxy.Host)
+}
