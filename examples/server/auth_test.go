@@ -125,7 +125,7 @@ func TestEveryRouteNeedsAToken(t *testing.T) {
 			}
 		}
 	}
-	if open != 5 {
+	if open != 7 { // each method counts, and both probes have two
 		t.Errorf("%d routes are open", open)
 	}
 	a.want(200, a.do("GET", "/readyz", ""))

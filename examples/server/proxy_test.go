@@ -66,3 +66,21 @@ func TestClientKeepsKeysBehindAProxy(t *testing.T) {
 		}
 	}
 }
+
+// The health check of HAProxy asks with OPTIONS unless it is given a method.
+func TestProbesTakeOptions(t *testing.T) {
+	a := newAPI(t, nil)
+	monitoring := a.server.monitoring(a.server.handler(), 0)
+	for _, c := range []struct {
+		path     string
+		draining bool
+		status   int
+	}{{"/healthz", false, 200}, {"/readyz", false, 200}, {"/readyz", true, 503}} {
+		a.server.draining.Store(c.draining)
+		a.want(c.status, sendWhole(t, a, "OPTIONS "+c.path+" HTTP/1.0\r\n", 0))
+		w := httptest.NewRecorder()
+		if monitoring.ServeHTTP(w, httptest.NewRequest("OPTIONS", "http://localhost"+c.path, nil)); w.Code != c.status {
+			t.Errorf("%+v on the metrics port: %d", c, w.Code)
+		}
+	}
+}

@@ -158,6 +158,8 @@ func (s *server) monitoring(api http.Handler, port int) http.Handler {
 	mux.Handle("/", s.instruments.Handler())
 	mux.Handle("GET /healthz", api)
 	mux.Handle("GET /readyz", api)
+	mux.Handle("OPTIONS /healthz", api)
+	mux.Handle("OPTIONS /readyz", api)
 	mux.HandleFunc("GET /ui/", func(w http.ResponseWriter, r *http.Request) { s.toConsole(w, r, port) })
 	return mux
 }
@@ -300,13 +302,18 @@ func (s *server) routes() map[string]route {
 		tokenPattern:                       {http.MethodDelete: changeOf(s, "id", admin.RevokeToken)},
 		ownTokenPattern:                    post(s.answer(s.renewToken, "ttl")),
 		consolePattern:                     get(func(w http.ResponseWriter, r *http.Request) error { console.Serve(w, r); return nil }),
-		"/healthz":                         get(s.healthz),
-		"/readyz":                          get(s.readyz),
+		"/healthz":                         probe(s.healthz),
+		"/readyz":                          probe(s.readyz),
 	} {
 		early := slices.Contains([]string{seeds.Route, consolePattern, "/healthz", "/readyz"}, pattern)
 		routes[pattern] = route{pattern: pattern, methods: methods, early: early}
 	}
 	return routes
+}
+
+// probe returns the methods of a route for health checks. HAProxy asks with OPTIONS unless it is given a method.
+func probe(h handlerFunc) map[string]handlerFunc {
+	return map[string]handlerFunc{http.MethodGet: h, http.MethodOptions: h}
 }
 
 // The patterns of keys, and of the console.
