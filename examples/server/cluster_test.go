@@ -104,6 +104,9 @@ func TestDrainReports(t *testing.T) {
 		ca := &clusterAdmin{steps: []cache.Progress{{Done: 1, Total: 2}, {Done: 2, Total: 2}}, err: failure}
 		a := newAPI(t, func(s *server) { s.admin = ca })
 		got := a.want(200, a.do("POST", "/api/cluster/nodes/n/drain", ""))
+		if got.header.Get("X-Accel-Buffering") != "no" {
+			t.Error("nginx would hold the reports back")
+		}
 		lines := strings.Split(strings.TrimSpace(string(got.body)), "\n")
 		var last drainLine
 		if err := json.Unmarshal([]byte(lines[len(lines)-1]), &last); err != nil {

@@ -128,6 +128,7 @@ func (s *server) drain(w http.ResponseWriter, r *http.Request) error {
 	line := func(l drainLine) {
 		if !begun {
 			w.Header().Set("Content-Type", "application/x-ndjson")
+			w.Header().Set("X-Accel-Buffering", "no") // or nginx holds the lines back until its buffer is full
 			w.WriteHeader(http.StatusOK)
 			begun = true
 		}
