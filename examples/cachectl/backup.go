@@ -14,27 +14,59 @@ import (
 
 const backupsPath = "/api/storage/backups"
 
+// madeBackup is the answer of a server that has made a backup.
+type madeBackup struct {
+	Path     string         `json:"path"`
+	Node     string         `json:"node,omitempty"`
+	Progress cache.Progress `json:"progress"`
+	TookMS   int64          `json:"took_ms"`
+	Verified bool           `json:"verified"`
+}
+
+// backup has one request make and verify the backup: behind a load balancer a second request may reach another server.
 func backup(ctx context.Context, c *call, args []string) error {
-	made, _, err := work[struct {
-		Path     string         `json:"path"`
-		Progress cache.Progress `json:"progress"`
-		TookMS   int64          `json:"took_ms"`
-		Verified bool           `json:"verified"`
-	}](ctx, c, "backup", http.MethodPost, "/api/storage/backup", struct {
-		Path  string `json:"path"`
-		Roles bool   `json:"roles,omitempty"` // which older servers do not know
-	}{args[0], c.withRoles})
+	made, err := c.makeBackup(ctx, args[0], c.verify)
+	if f, ok := errors.AsType[*failure](err); ok && c.verify {
+		switch {
+		case f.Code == "invalid" && f.Outcome == "": // an older server does not know verify
+			made, err = c.makeBackup(ctx, args[0], false)
+		case f.Code == "corrupt" && f.Outcome == "applied": // the backup is damaged, and has to be repeated
+			c.printError(failed(f.Code, nil, "%s", f.Message))
+			return errNo
+		}
+	}
 	if err != nil {
 		return err
 	}
 	checked := ""
 	if c.verify {
-		if err := c.verifyOne(ctx, made.Path); err != nil {
+		if !made.Verified {
+			err = c.verifyOne(ctx, made.Path)
+		}
+		if err != nil {
 			return err
 		}
 		made.Verified, checked = true, ", and it is sound"
 	}
-	return c.say(made, "%s: %s in %s%s\n", made.Path, bytesText(made.Progress.DoneBytes), durationText(time.Duration(made.TookMS)*time.Millisecond), checked)
+	took := durationText(time.Duration(made.TookMS) * time.Millisecond)
+	return c.say(made, "%s: %s in %s%s%s\n", made.Path, bytesText(made.Progress.DoneBytes), took, onNode(made.Node), checked)
+}
+
+func (c *call) makeBackup(ctx context.Context, name string, verify bool) (madeBackup, error) {
+	made, _, err := work[madeBackup](ctx, c, "backup", http.MethodPost, "/api/storage/backup", struct {
+		Path   string `json:"path"`
+		Roles  bool   `json:"roles,omitempty"` // which older servers do not know
+		Verify bool   `json:"verify,omitempty"`
+	}{name, c.withRoles, verify})
+	return made, err
+}
+
+// onNode says which node has a backup. Older servers name none.
+func onNode(node string) string {
+	if node == "" {
+		return ""
+	}
+	return " on " + node
 }
 
 func (c *call) verifyOne(ctx context.Context, name string) error {
@@ -62,7 +94,7 @@ func backups(ctx context.Context, c *call, _ []string) error {
 			}
 			row(b.Created.Local().Format(time.DateTime), bytesText(b.Bytes), checked, b.Name)
 		}
-		_, _ = fmt.Fprintf(c.errors, "all below %s\n", all.Root)
+		_, _ = fmt.Fprintf(c.errors, "all below %s%s\n", all.Root, onNode(all.Node))
 	})
 }
 

@@ -67,6 +67,7 @@ type lists struct {
 	Backups []cache.BackupInfo
 
 	Root        string   // the directory of the backups
+	Node        string   // that has the backups
 	Unreachable []string // nodes whose part is missing
 }
 

@@ -2,10 +2,12 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -57,6 +59,36 @@ func TestProxyOfTheEnvironment(t *testing.T) {
 			if err := c.ping(t.Context(), server); err == nil || !strings.Contains(err.Error(), "through "+proxy.Host) || strings.Contains(err.Error(), "nothing listens") {
 				t.Errorf("%s through %s: %v", server, proxy, err)
 			}
+		}
+	}
+}
+
+// Behind a load balancer a second request reaches another server, which has no backup of that name, or another one.
+func TestBackupIsVerifiedWhereItWasMade(t *testing.T) {
+	for name, c := range map[string]struct {
+		status       int
+		answer, want string // to a request with verify
+		code         int
+		requests     int32
+	}{
+		"sound":           {200, `{"path": "b", "node": "n2", "verified": true}`, "on n2, and it is sound", exitOK, 1},
+		"damaged":         {500, `{"error": {"code": "corrupt", "message": "a bad sum", "outcome": "applied"}}`, "a bad sum", exitNo, 1},
+		"not made":        {500, `{"error": {"code": "corrupt", "message": "a bad sum"}}`, "a bad sum", exitFailed, 1},
+		"an older server": {400, `{"error": {"code": "invalid", "message": "unknown name"}}`, "and it is sound", exitOK, 3},
+	} {
+		var requests atomic.Int32
+		server := listening(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPost {
+				requests.Add(1)
+			}
+			if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), `"verify":true`) {
+				http.Error(w, c.answer, c.status)
+				return
+			}
+			fmt.Fprint(w, `{"path": "b"}`)
+		})
+		if cachectl(t, "backup", "b", "--verify", "--server", server).want(t, c.code, c.want); requests.Load() != c.requests {
+			t.Errorf("%s: %d requests, want %d", name, requests.Load(), c.requests)
 		}
 	}
 }

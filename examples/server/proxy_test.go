@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -82,5 +83,27 @@ func TestProbesTakeOptions(t *testing.T) {
 		if monitoring.ServeHTTP(w, httptest.NewRequest("OPTIONS", "http://localhost"+c.path, nil)); w.Code != c.status {
 			t.Errorf("%+v on the metrics port: %d", c, w.Code)
 		}
+	}
+}
+
+// spoiltAdmin finds every backup damaged.
+type spoiltAdmin struct{ admin }
+
+func (spoiltAdmin) VerifyBackup(context.Context, string) error { return cache.ErrCorrupt }
+
+// Behind a load balancer only the request that makes a backup is sure to reach the server that has the backup.
+func TestBackupVerifiesItself(t *testing.T) {
+	a := newAPI(t, func(s *server) { s.nodeID = "n1" })
+	made := decode[map[string]any](t, a.want(200, a.do("POST", "/api/storage/backup", `{"path": "monday", "verify": true}`)))
+	if made["verified"] != true || made["node"] != "n1" {
+		t.Errorf("made: %v", made)
+	}
+	if list := decode[map[string]any](t, a.want(200, a.do("GET", "/api/storage/backups", ""))); list["node"] != "n1" {
+		t.Errorf("listed: %v", list)
+	}
+	a = newAPI(t, func(s *server) { s.admin = spoiltAdmin{s.admin} })
+	wantError(t, a.do("POST", "/api/storage/backup", `{"path": "monday", "verify": true}`), 500, "corrupt", "applied")
+	if made := decode[map[string]any](t, a.want(200, a.do("POST", "/api/storage/backup", `{"path": "tuesday"}`))); made["verified"] != nil {
+		t.Errorf("without verify: %v", made)
 	}
 }

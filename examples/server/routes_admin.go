@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"iter"
 	"net/http"
 	"slices"
@@ -162,6 +163,8 @@ func (s *server) compare(w http.ResponseWriter, r *http.Request) error {
 // workJSON is the answer of long work: its last report.
 type workJSON struct {
 	Path     string         `json:"path,omitempty"` // of a backup, below the backup root
+	Node     string         `json:"node,omitempty"` // whose server has made the backup
+	Verified bool           `json:"verified,omitempty"`
 	Progress cache.Progress `json:"progress"`
 	TookMS   int64          `json:"took_ms"`
 	// After a rotation the directory needs KeyFile, the first of --key-file, and none of OldKeyFiles, the others.
@@ -183,8 +186,9 @@ func workOf(s *server, known workJSON, work func(admin, context.Context) iter.Se
 
 // backupJSON is the body of POST /api/storage/backup.
 type backupJSON struct {
-	Path  string `json:"path"`
-	Roles bool   `json:"roles"`
+	Path   string `json:"path"`
+	Roles  bool   `json:"roles"`
+	Verify bool   `json:"verify"` // behind a load balancer a second request may reach another server
 }
 
 // backup answers POST /api/storage/backup when the backup is complete.
@@ -195,8 +199,27 @@ func (s *server) backup(w http.ResponseWriter, r *http.Request) error {
 	}
 	return s.maintain(w, func() (workJSON, iter.Seq2[cache.Progress, error], error) {
 		name, dir, err := s.backups.Resolve(in.Path)
-		return workJSON{Path: name}, s.adminOf(r).BackupWith(r.Context(), dir, cache.BackupParts{Roles: in.Roles}), err
+		work := s.adminOf(r).BackupWith(r.Context(), dir, cache.BackupParts{Roles: in.Roles})
+		if in.Verify {
+			work = thenVerify(r.Context(), s.adminOf(r), dir, work)
+		}
+		return workJSON{Path: name, Node: s.nodeID, Verified: in.Verify}, work, err
 	})
+}
+
+// thenVerify returns the reports of a backup, and then reads the backup again.
+func thenVerify(ctx context.Context, a admin, dir string, backup iter.Seq2[cache.Progress, error]) iter.Seq2[cache.Progress, error] {
+	return func(yield func(cache.Progress, error) bool) {
+		for progress, err := range backup {
+			if !yield(progress, err) || err != nil {
+				return
+			}
+		}
+		if err := a.VerifyBackup(ctx, dir); err != nil {
+			err = fmt.Errorf("the backup was made, and its verification has failed: %w", err)
+			yield(cache.Progress{}, &cache.Error{Op: "backup", Shard: -1, Outcome: cache.OutcomeApplied, Err: err})
+		}
+	}
 }
 
 // backupPattern is the route of a single backup. Its name may have slashes, escaped or not.
@@ -205,7 +228,7 @@ const backupPattern = "/api/storage/backups/{name}"
 // listBackups answers GET /api/storage/backups with those below the backup root of this server.
 func (s *server) listBackups(_ context.Context, q asked) (any, error) {
 	all, err := s.backups.List()
-	return map[string]any{"root": s.backups.Path(), "backups": orEmpty(all)}, err
+	return map[string]any{"node": s.nodeID, "root": s.backups.Path(), "backups": orEmpty(all)}, err
 }
 
 // verifyBackup answers POST /api/storage/backups/{name}/verify once the whole backup was read.
