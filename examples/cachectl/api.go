@@ -29,7 +29,7 @@ import (
 
 // connection is how the requests of a command get to one of the servers.
 type connection struct {
-	servers []string // scheme://host:port; the first that answers is asked
+	servers []string // scheme://host:port, and the path of a proxy; the first that answers is asked
 	token   string
 	tls     *tls.Config
 	http    *http.Client  // nil until connect has found a server
@@ -91,8 +91,12 @@ func (c *call) base(server string) (string, error) {
 		scheme = "https://"
 	}
 	u, err := url.Parse(scheme + server)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" {
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
 		return "", usagef("--server %q: want host:port, such as node1:8080", server)
+	}
+	prefix, ok := proxied.Prefix(u, server)
+	if !ok {
+		return "", usagef("--server %q: want host:port, or the URL of a proxy without /api and /ui", server)
 	}
 	if u.Port() == "" {
 		u.Host = net.JoinHostPort(u.Hostname(), "8080")
@@ -100,7 +104,7 @@ func (c *call) base(server string) (string, error) {
 	if ip := net.ParseIP(u.Hostname()); c.token != "" && u.Scheme == "http" && u.Hostname() != "localhost" && (ip == nil || !ip.IsLoopback()) {
 		return "", usagef("the token would go to %s in the clear; name the CA of the servers with --ca, or use https://", server)
 	}
-	return u.Scheme + "://" + u.Host, nil
+	return u.Scheme + "://" + u.Host + prefix, nil
 }
 
 // choose puts the first server that answers in front. If none does, the error says why not the first.

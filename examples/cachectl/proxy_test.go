@@ -92,3 +92,16 @@ func TestBackupIsVerifiedWhereItWasMade(t *testing.T) {
 		}
 	}
 }
+
+// A proxy may offer the API below a path of its own.
+func TestServerBelowAPath(t *testing.T) {
+	server := listening(t, http.StripPrefix("/cache", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.Contains(r.URL.Path, "//") {
+			t.Errorf("asked %s", r.URL.Path)
+		}
+		fmt.Fprint(w, `{"version": 7, "nodes": [{"id": "n1"}]}`)
+	})).ServeHTTP)
+	cachectl(t, "nodes", "--server", server+"/cache/").want(t, exitOK, "n1")
+	cachectl(t, "put", "a", "b", "c", "--server", server+"/cache").want(t, exitOK, "7")
+	cachectl(t, "nodes", "--server", server+"/cache/api").want(t, exitUsage, "want host:port")
+}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/proxied"
 )
 
 // DefaultTimeout is how long a call may take whose context has no deadline.
@@ -37,7 +38,7 @@ type Options struct {
 // Client uses the servers of one cache. Its methods may be called by any number of
 // goroutines at once.
 type Client struct {
-	servers []string // scheme://host:port
+	servers []string // scheme://host:port, and the path of a proxy
 	current atomic.Int64
 	options Options
 	tokens  *tokens
@@ -45,9 +46,8 @@ type Client struct {
 	http    *http.Client
 }
 
-// Open returns a client of the servers at these addresses, such as "node1:8080" or
-// "https://cache.example:8443"; they are not called yet. Close it when it is not needed any
-// more.
+// Open returns a client of the servers at these addresses, such as "node1:8080", "https://cache.example:8443" or, for a proxy,
+// "https://gateway.example/cache"; they are not called yet. Close it when it is not needed any more.
 func Open(servers []string, o Options) (*Client, error) {
 	if len(servers) == 0 {
 		return nil, invalid("name at least one server, such as \"node1:8080\"")
@@ -103,14 +103,17 @@ func (o *Options) base(server string) (string, error) {
 		text = scheme + text
 	}
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || bare && u.Port() == "" ||
-		strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil {
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || bare && u.Port() == "" || u.RawQuery != "" || u.User != nil {
 		return "", invalid("server %q; want host:port, such as \"node1:8080\"", server)
+	}
+	prefix, ok := proxied.Prefix(u, server)
+	if !ok {
+		return "", invalid("server %q; want host:port, or the URL of a proxy without /api and /ui", server)
 	}
 	if (o.Token != "" || o.TokenFrom != nil) && u.Scheme == "http" && !loopback(u.Hostname()) {
 		return "", invalid("the token would go to %s in the clear; use https, and set Options.TLS if its CA is your own", server)
 	}
-	return u.Scheme + "://" + u.Host, nil
+	return u.Scheme + "://" + u.Host + prefix, nil
 }
 
 func loopback(host string) bool {

@@ -1,12 +1,20 @@
-// Package proxied has the knowledge about proxies that the client and cachectl share: the meaning of an answer that comes from a
-// proxy and not from a server, and which proxy the environment names. The package has no state.
+// Package proxied has the knowledge about proxies that the client and cachectl share: the path below which a proxy offers the
+// API, the meaning of an answer that comes from a proxy, and which proxy the environment names. The package has no state.
 package proxied
 
 import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 )
+
+// Prefix returns the escaped path of the address of a server, without a slash at its end. The path is not ok if the address was
+// written without a scheme, or if the path ends with /api or /ui: the server has these parts itself.
+func Prefix(u *url.URL, written string) (prefix string, ok bool) {
+	prefix = strings.TrimRight(u.EscapedPath(), "/")
+	return prefix, prefix == "" || strings.Contains(written, "://") && !strings.HasSuffix(prefix, "/api") && !strings.HasSuffix(prefix, "/ui")
+}
 
 // Cause returns the likely cause of an answer that no cache server gives, and the remedy.
 func Cause(resp *http.Response) string {

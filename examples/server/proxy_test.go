@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -105,5 +106,21 @@ func TestBackupVerifiesItself(t *testing.T) {
 	wantError(t, a.do("POST", "/api/storage/backup", `{"path": "monday", "verify": true}`), 500, "corrupt", "applied")
 	if made := decode[map[string]any](t, a.want(200, a.do("POST", "/api/storage/backup", `{"path": "tuesday"}`))); made["verified"] != nil {
 		t.Errorf("without verify: %v", made)
+	}
+}
+
+// A proxy may offer the API below a path of its own.
+func TestClientBelowAPath(t *testing.T) {
+	a, ctx := newAPI(t, nil), testkit.Context(t)
+	proxy := listening(t, http.StripPrefix("/bank/cache", a.forwarder()))
+	for _, path := range []string{"/bank/cache", "/bank/cache/"} {
+		if _, err := newClient(t, client.Options{}, proxy+path).Put(ctx, cache.K("a", "b"), nil); err != nil {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+	for _, wrong := range []string{proxy + "/api", proxy + "/cache/ui/", strings.TrimPrefix(proxy, "http://") + "/cache"} {
+		if _, err := client.Open([]string{wrong}, client.Options{}); !errors.Is(err, cache.ErrInvalid) {
+			t.Errorf("%s: %v", wrong, err)
+		}
 	}
 }
