@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"net/url"
 	"os"
 	"os/exec"
@@ -142,5 +144,62 @@ func TestConsoleForgetsErrors(t *testing.T) {
 	dom := page(t, a.url+"/ui/#/shards")
 	if late.asked.Load() < 2 || strings.Contains(dom, "no leader yet") || !strings.Contains(dom, "leads") {
 		t.Errorf("after %d requests the page is\n%s", late.asked.Load(), dom)
+	}
+}
+
+// operator is a script that uses the console as a person does, and notes in an attribute what the page says after each step.
+const operator = `
+const until = async (find) => { while (!find()) await new Promise((r) => setTimeout(r, 10)); return find(); };
+const press = async (text) => (await until(() => [...document.querySelectorAll('button')].find((b) => b.textContent === text))).click();
+const said = document.getElementById('status'), seen = [];
+const note = async (find) => { seen.push(await until(find)); document.documentElement.dataset.seen = seen.join('|'); said.textContent = ''; };
+const ended = () => !said.textContent.endsWith('...') && said.textContent;
+await note(() => document.querySelector('main').textContent.match(/version \S+/)?.[0]);
+document.querySelector('main input').value = 'blocked';
+await press('Read');
+await note(() => ended() || document.querySelector('main').textContent.match(/no such key/)?.[0]);
+location.hash = '#/overview';
+for (const action of ['Drain', 'Take the drain back']) {
+  await until(() => document.querySelector('option') && ![...document.querySelectorAll('p.faint')].some((p) => p.textContent === '...')); // loaded
+  await press(action);
+  await press('Do it');
+  await note(ended);
+}`
+
+// The proxy has the console below a path, makes tags weak, has error pages of its own, and ends a stream early.
+func TestConsoleBehindAProxy(t *testing.T) {
+	a := newAPI(t, nil)
+	version := a.put(cache.K("a", "b"), "value")
+	forwarder := a.forwarder()
+	forwarder.ModifyResponse = func(resp *http.Response) error {
+		resp.Header.Set("ETag", "W/"+resp.Header.Get("ETag"))
+		if resp.Request.URL.Path == "/ui" {
+			resp.Header.Del("Content-Length")
+			defer resp.Body.Close()
+			index, err := io.ReadAll(resp.Body)
+			resp.Body = io.NopCloser(strings.NewReader(string(index) + `<script type="module" src="/cache/operator.js"></script>`))
+			return err
+		}
+		return nil
+	}
+	proxy := listening(t, http.StripPrefix("/cache", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/operator.js":
+			w.Header().Set("Content-Type", "text/javascript")
+			fmt.Fprint(w, operator)
+		case r.URL.Query().Get("primary") == "blocked":
+			http.NotFound(w, r)
+		case strings.HasSuffix(r.URL.Path, "/drain"):
+			w.Header().Set("Content-Type", "application/x-ndjson")
+			fmt.Fprintln(w, `{"progress": {"done": 1, "total": 2}}`)
+		case strings.HasSuffix(r.URL.Path, "/undrain"):
+			w.WriteHeader(http.StatusGatewayTimeout)
+		default:
+			forwarder.ServeHTTP(w, r)
+		}
+	})))
+	want := fmt.Sprintf("version %d,|A proxy answers 404.|The reports have ended, but the work may go on.|A proxy answers 504. The server may or may not have done it.", version)
+	if dom := page(t, proxy+"/cache/ui#/keys?primary=a&secondary=b"); !strings.Contains(dom, want) {
+		t.Errorf("no %s in\n%s", want, dom)
 	}
 }

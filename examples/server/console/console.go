@@ -3,6 +3,7 @@
 package console
 
 import (
+	"bytes"
 	"embed"
 	"net/http"
 	"path"
@@ -22,6 +23,9 @@ func Serve(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		http.NotFound(w, r)
 		return
+	}
+	if r.URL.Path == "/ui" { // links are relative, since a proxy may have the console below a path
+		text = bytes.ReplaceAll(text, []byte(`"../ui/`), []byte(`"ui/`))
 	}
 	types := map[string]string{".html": "text/html", ".css": "text/css", ".js": "text/javascript"}
 	h := w.Header()

@@ -4,6 +4,7 @@
 const main = document.getElementById('main');
 const said = document.getElementById('status');
 const TOKEN = 'cache-token'; // kept until the tab is closed
+const ROOT = new URL('..', import.meta.url).href.slice(0, -1); // of the API; a proxy may have it below a path
 
 // el makes an element. Attributes of the form on... are listeners, and children are elements or text.
 function el(tag, attributes = {}, ...children) {
@@ -33,14 +34,15 @@ async function send(method, path, { headers = {}, body } = {}) {
   if (token) headers = { ...headers, Authorization: 'Bearer ' + token };
   let answer;
   try {
-    answer = await fetch(path, { method, headers, body, cache: 'no-store', redirect: 'error' });
+    answer = await fetch(ROOT + path, { method, headers, body, cache: 'no-store', redirect: 'error' });
   } catch {
     throw new Refusal(0, 'away', 'This server does not answer.');
   }
   if (answer.ok || (answer.status === 409 && path.endsWith('/can-stop'))) return answer;
   let error = {};
   try { error = (await answer.json()).error ?? {}; } catch { /* not from the cache */ }
-  throw new Refusal(answer.status, error.code, error.message ?? `The server answers ${answer.status}.`);
+  const doubt = method !== 'GET' && answer.status >= 500 ? ' The server may or may not have done it.' : '';
+  throw new Refusal(answer.status, error.code, error.message ?? `A proxy answers ${answer.status}.${doubt}`);
 }
 
 const get = async (path) => (await send('GET', path)).json();
@@ -53,7 +55,7 @@ function curl(method, path, { headers = {}, body } = {}) {
   if (sessionStorage.getItem(TOKEN)) words.push('-H', '"Authorization: Bearer $TOKEN"');
   for (const [name, value] of Object.entries(headers)) words.push('-H', quote(`${name}: ${value}`));
   if (body !== undefined) words.push('--data-raw', quote(body)); // which takes an @ as it is
-  return [...words, quote(location.origin + path)].join(' ');
+  return [...words, quote(ROOT + path)].join(' ');
 }
 
 // change shows the command, and sends the request if it is confirmed. It returns the answer, or
@@ -72,8 +74,11 @@ async function change(title, method, path, options = {}) {
   say(title + ' ...');
   const answer = await send(method, path, options);
   const text = await answer.text();
-  const failed = text.trim().split('\n').map((line) => { try { return JSON.parse(line).error; } catch { return undefined; } }).find(Boolean);
+  const lines = text.trim().split('\n').map((line) => { try { return JSON.parse(line); } catch { return undefined; } });
+  const failed = lines.map((line) => line?.error).find(Boolean);
   if (failed) throw new Refusal(200, failed.code, failed.message); // at the end of long work
+  const reports = answer.headers.get('Content-Type')?.startsWith('application/x-ndjson'); // a proxy may end them as if they were complete
+  if (reports && !lines.at(-1)?.ok) throw new Refusal(200, 'interrupted', 'The reports have ended, but the work may go on.');
   say(title + ': done.');
   return answer;
 }
@@ -306,9 +311,9 @@ async function showValue(out, path, name) {
   try {
     answer = await send('GET', path);
     value = new Uint8Array(await answer.arrayBuffer());
-    version = answer.headers.get('ETag').replaceAll('"', '');
+    version = answer.headers.get('ETag').match(/\d+/)[0]; // a proxy that compresses adds to the tag
   } catch (e) {
-    if (e.status !== 404) throw e;
+    if (e.code !== 'not_found') throw e;
   }
   let text;
   try { text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(value); } catch { /* binary */ }

@@ -16,12 +16,13 @@ func get(t *testing.T, path string) (status int, contentType, policy, body strin
 
 func TestFiles(t *testing.T) {
 	_, _, _, index := get(t, "/ui")
+	_, _, _, indexWithSlash := get(t, "/ui/")
 	for path, want := range map[string]string{"/ui": "text/html", "/ui/": "text/html", "/ui/style.css": "text/css", "/ui/console.js": "text/javascript"} {
 		status, contentType, policy, body := get(t, path)
 		if status != 200 || !strings.HasPrefix(contentType, want) || !strings.HasPrefix(policy, "default-src 'self'") || body == "" {
 			t.Errorf("%s: %d %s %s, %d bytes", path, status, contentType, policy, len(body))
 		}
-		if want != "text/html" && !strings.Contains(index, `"`+path+`"`) {
+		if want != "text/html" && (!strings.Contains(index, `"`+path[1:]+`"`) || !strings.Contains(indexWithSlash, `"..`+path+`"`)) {
 			t.Errorf("the page does not use %s", path)
 		}
 	}
