@@ -14,6 +14,9 @@
 // then ends with cache.ErrIndeterminate. Unlike with a Cache, such a write may be applied after a later one to the same key.
 // A call ends with its context, or after [Options].Timeout.
 //
+// The last server that is left to try gets all the remaining time. So name a load balancer twice: a call that it has given to a
+// server that hangs is then sent again. The client uses the proxy that HTTP_PROXY, HTTPS_PROXY and NO_PROXY name.
+//
 // Watch follows the changes of a range over restarts of servers. It asks for them again and again, and occupies a connection
 // while it waits.
 //

@@ -246,7 +246,7 @@ func (s *server) checkOrigin(r *http.Request) error {
 		return nil
 	}
 	return httpErrorf(http.StatusForbidden, "bad_host",
-		"this server listens on a loopback address and answers to IP addresses and localhost only, not to host %q", host)
+		"this server listens on a loopback address and answers to IP addresses and localhost only, not to host %q; a proxy has to send Host: localhost", host)
 }
 
 // routes returns the API, by path. Keys under /api/kv/ have no entry here:
