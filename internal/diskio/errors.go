@@ -90,7 +90,10 @@ func Typed(what string, err error) error {
 			base.ErrInvalid, what, err)
 	case errors.Is(err, pebble.ErrClosed):
 		return fmt.Errorf("%w: %s", base.ErrClosed, what)
-	case errors.Is(err, fs.ErrPermission), errno.Is(err, syscall.EROFS, syscall.EILSEQ),
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("%w: %s: %w; give the directory and its files to the user of this process (chown -R), as after a restore or a start by root",
+			base.ErrInvalid, what, err)
+	case errno.Is(err, syscall.EROFS, syscall.EILSEQ),
 		errors.Is(err, fs.ErrExist), errno.Is(err, syscall.ENOTDIR, syscall.ELOOP): // something else is there, or a link that leads nowhere
 		return fmt.Errorf("%w: %s: %w", base.ErrInvalid, what, err)
 	}

@@ -43,6 +43,14 @@ func TestFileSystemThatCannotSync(t *testing.T) {
 	}
 }
 
+// Files that root has restored are the usual reason for a denied access, and the error names the remedy.
+func TestFilesOfAnotherUser(t *testing.T) {
+	err := Typed("lock directory", &fs.PathError{Op: "open", Path: "x", Err: syscall.EACCES})
+	if !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), "chown -R") {
+		t.Error(err)
+	}
+}
+
 func TestSync(t *testing.T) {
 	for _, last := range []error{nil, syscall.EIO, syscall.ENOMEM} {
 		results := []error{syscall.EINTR, syscall.EINTR, last}
