@@ -105,3 +105,17 @@ func TestServerBelowAPath(t *testing.T) {
 	cachectl(t, "put", "a", "b", "c", "--server", server+"/cache").want(t, exitOK, "7")
 	cachectl(t, "nodes", "--server", server+"/cache/api").want(t, exitUsage, "want host:port")
 }
+
+// A load balancer has each node answer the question who it is, and gives all rotations to one. The others still need the old key.
+func TestRotationCountsWhereItWasDone(t *testing.T) {
+	var asked atomic.Int32
+	server := listening(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			fmt.Fprint(w, `{"node": "n1", "key_file": "new.key", "old_key_files": ["old.key"]}`)
+			return
+		}
+		first := asked.Add(1) == 1
+		fmt.Fprintf(w, `{"nodes": [{"id": "n1", "self": %t}, {"id": "n2", "self": %t}]}`, first, !first)
+	})
+	cachectl(t, "rotate-keys", "--server", server+","+server).want(t, exitNo, "the old key is still needed: by n2")
+}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -116,7 +117,7 @@ func (c *call) rotateOne(ctx context.Context, members map[string]bool) (*rotated
 	if err != nil {
 		return nil, err
 	}
-	one.Node = self
-	members[self] = true
+	one.Node = cmp.Or(one.Node, self) // a load balancer may have given the request to another server; older ones name no node
+	members[one.Node] = true
 	return &one, nil
 }

@@ -163,7 +163,7 @@ func (s *server) compare(w http.ResponseWriter, r *http.Request) error {
 // workJSON is the answer of long work: its last report.
 type workJSON struct {
 	Path     string         `json:"path,omitempty"` // of a backup, below the backup root
-	Node     string         `json:"node,omitempty"` // whose server has made the backup
+	Node     string         `json:"node,omitempty"` // that has done the work: behind a load balancer the client cannot know
 	Verified bool           `json:"verified,omitempty"`
 	Progress cache.Progress `json:"progress"`
 	TookMS   int64          `json:"took_ms"`
@@ -203,7 +203,7 @@ func (s *server) backup(w http.ResponseWriter, r *http.Request) error {
 		if in.Verify {
 			work = thenVerify(r.Context(), s.adminOf(r), dir, work)
 		}
-		return workJSON{Path: name, Node: s.nodeID, Verified: in.Verify}, work, err
+		return workJSON{Path: name, Verified: in.Verify}, work, err
 	})
 }
 
@@ -228,7 +228,7 @@ const backupPattern = "/api/storage/backups/{name}"
 // listBackups answers GET /api/storage/backups with those below the backup root of this server.
 func (s *server) listBackups(_ context.Context, q asked) (any, error) {
 	all, err := s.backups.List()
-	return map[string]any{"node": s.nodeID, "root": s.backups.Path(), "backups": orEmpty(all)}, err
+	return map[string]any{"node": s.node(), "root": s.backups.Path(), "backups": orEmpty(all)}, err
 }
 
 // verifyBackup answers POST /api/storage/backups/{name}/verify once the whole backup was read.
@@ -280,9 +280,17 @@ func (s *server) maintain(w http.ResponseWriter, begin func() (known workJSON, w
 		}
 		out.Progress = progress
 	}
-	out.TookMS = time.Since(start).Milliseconds()
+	out.Node, out.TookMS = s.node(), time.Since(start).Milliseconds()
 	writeJSON(w, http.StatusOK, out)
 	return nil
+}
+
+// node returns the id of this node. In a cluster that includes an id which was generated.
+func (s *server) node() string {
+	if s.places != nil {
+		return s.places.node
+	}
+	return s.nodeID
 }
 
 // unlimited lifts the write timeout of the connection for this one answer. Only a
