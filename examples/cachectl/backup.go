@@ -110,15 +110,22 @@ func rekey(ctx context.Context, c *call, args []string) error {
 	return c.say(map[string]string{"directory": args[0]}, "%s opens with %s now, and with no other key\n", args[0], files[0])
 }
 
+// directory returns the options of a data directory on this machine, with the keys of --key-file.
+func (c *call) directory(dir string) cache.Options {
+	opts := cache.Options{Dir: dir}
+	if files := flagvalue.List(c.file); len(files) > 0 {
+		opts.Security.Encryption.Keys = cache.KeyFile(files[0], files[1:]...)
+	}
+	return opts
+}
+
 // restore works on this machine, without a server.
 func restore(ctx context.Context, c *call, args []string) error {
 	if c.into == "" {
 		return usagef("restore needs --into with a new or empty directory")
 	}
-	opts := cache.Options{Dir: c.into, Shards: c.shards}
-	if files := flagvalue.List(c.file); len(files) > 0 {
-		opts.Security.Encryption.Keys = cache.KeyFile(files[0], files[1:]...)
-	}
+	opts := c.directory(c.into)
+	opts.Shards = c.shards
 	done := c.working("restore")
 	err := cache.RestoreWith(ctx, args[0], opts, cache.BackupParts{Roles: c.withRoles})
 	done()

@@ -125,6 +125,9 @@ func saving() []command {
 			fs.IntVar(&c.shards, "shards", 0, "`number` of shards, if it is to change")
 			fs.BoolVar(&c.withRoles, "roles", false, "with the roles of a backup that was made with them")
 		}},
+		{name: "check", args: "DIR", least: 1, most: 1, does: "reads the data directory of a stopped server on this machine; exit code 1 if it is damaged", long: true, run: check, flags: func(fs *flag.FlagSet, c *call) {
+			fs.Var(flagvalue.Path(&c.file, ""), "key-file", "`file` with the key of an encrypted directory; after a comma, older keys")
+		}},
 		{name: "audit", args: "DIRECTORY...", least: 1, most: -1, does: "checks audit files on this machine; exit code 1 if they were tampered with", run: verifyAudit},
 		{name: "audit-key", args: "PRIMARY [SECONDARY]", least: 1, most: 2, does: "how a key appears in an audit that hides keys", run: auditKey, flags: func(fs *flag.FlagSet, c *call) {
 			fs.Var(flagvalue.Path(&c.file, ""), "secret", "`file` with the secret, as the servers have it in --audit-key-secret")

@@ -1,0 +1,26 @@
+package main
+
+import (
+	"context"
+
+	"github.com/distributedcache/cache"
+)
+
+// check reads a data directory on this machine, without a server.
+func check(ctx context.Context, c *call, args []string) error {
+	done := c.working("reading the directory")
+	report, err := cache.CheckWith(ctx, c.directory(args[0]))
+	done()
+	if err != nil {
+		return err
+	}
+	if c.json {
+		report.Problems = append([]string{}, report.Problems...) // not null
+		return yesOrNo(len(report.Problems) == 0, c.printJSON(report))
+	}
+	c.printf("%s, %s; %s\n", plural(int(report.Records), "record"), bytesText(report.Bytes), plural(len(report.Problems), "problem"))
+	for _, p := range report.Problems {
+		c.printf("  %s\n", p)
+	}
+	return yesOrNo(len(report.Problems) == 0, nil)
+}
