@@ -1,17 +1,4 @@
-# A cluster of three servers. Make the certificates first; each pod looks for those with its name.
-#
-#   cachectl certs --dir certs cache-0=cache-0.cache-peers,cache,localhost cache-1=cache-1.cache-peers,cache,localhost \
-#     cache-2=cache-2.cache-peers,cache,localhost
-#   kubectl create secret generic cache-certs $(ls certs/ca.pem certs/cache-* | sed 's/^/--from-file=/')
-#   kubectl apply -f kubernetes.yaml
-#
-# There is no shell in the image. cachectl in a pod has the token of the administrator, so guard the right pods/exec:
-#
-#   kubectl exec cache-0 -- /cachectl status
-#   kubectl exec cache-0 -- /cachectl role teller --prefix account- --allow read,write
-#   kubectl exec cache-0 -- /cachectl token payments --roles teller --ttl 30d >payments.token
-#   kubectl exec cache-0 -- /cachectl can-stop cache-1 && kubectl delete pod cache-1
-#   kubectl exec cache-0 -- /cachectl bundle -o - >bundle.zip
+# A cluster of three servers. README.md has the secrets that it needs, and the commands for its worst days.
 apiVersion: v1
 kind: Service
 metadata: {name: cache-peers, labels: {app: cache}}
@@ -31,6 +18,14 @@ metadata: {name: cache, labels: {app: cache}}
 spec:
   selector: {app: cache}
   ports: [{name: api, port: 8080}]
+---
+# All pods share the volume of the backups, which outlives theirs. Name a storageClassName that offers ReadWriteMany, such as one for NFS.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: cache-backups}
+spec:
+  accessModes: [ReadWriteMany]
+  resources: {requests: {storage: 200Gi}}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -59,7 +54,9 @@ spec:
       terminationGracePeriodSeconds: 60
       # A Service named cache would set variables that begin like those of the server.
       enableServiceLinks: false
-      securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+      # Without OnRootMismatch each start of a pod opens all files of its volumes to the group.
+      securityContext:
+        {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}
       topologySpreadConstraints:
         - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: DoNotSchedule, labelSelector: {matchLabels: {app: cache}}}
       containers:
@@ -75,7 +72,10 @@ spec:
             - --expect=3
             - --cluster-port=9080
             - --data-dir=/data/cache
-            - --backup-root=/data/backups
+            - --key-file=/key/master.key
+            - --backup-root=/backups
+            - --backup-every=24h
+            - --backup-roles
             - --log-dir=
             - --log-format=json
             - --drain-delay=5s
@@ -102,10 +102,13 @@ spec:
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: backups, mountPath: /backups}
             - {name: certs, mountPath: /certs, readOnly: true}
+            - {name: key, mountPath: /key, readOnly: true}
       volumes:
-        - name: certs
-          secret: {secretName: cache-certs, defaultMode: 0440}
+        - {name: backups, persistentVolumeClaim: {claimName: cache-backups}}
+        - {name: certs, secret: {secretName: cache-certs, defaultMode: 0440}}
+        - {name: key, secret: {secretName: cache-key, defaultMode: 0440}}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

@@ -55,10 +55,15 @@ func (s *servers) url(i int) string { return "http://127.0.0.1:" + strconv.Itoa(
 // launch starts a server without waiting for the others, which it may need.
 func (s *servers) launch(i int, args ...string) *process {
 	s.t.Helper()
-	p := &process{t: s.t, drained: make(chan struct{}), api: s.url(i)}
 	dir := filepath.Join(s.dir, strconv.Itoa(i))
-	args = append([]string{"--port", strconv.Itoa(s.ports[i]), "--node-id", fmt.Sprintf("node%d", i+1),
-		"--data-dir", filepath.Join(dir, "data"), "--backup-root", filepath.Join(dir, "backups")}, append(s.args, args...)...)
+	return s.spawn(i, append([]string{"--port", strconv.Itoa(s.ports[i]), "--node-id", fmt.Sprintf("node%d", i+1),
+		"--data-dir", filepath.Join(dir, "data"), "--backup-root", filepath.Join(dir, "backups")}, append(s.args, args...)...))
+}
+
+// spawn starts server i with no other arguments than these.
+func (s *servers) spawn(i int, args []string) *process {
+	s.t.Helper()
+	p := &process{t: s.t, drained: make(chan struct{}), api: s.url(i)}
 	p.cmd = exec.CommandContext(s.t.Context(), s.binary, args...)
 	p.cmd.Dir = s.dir // for what its flags put nowhere else
 	stderr, err := p.cmd.StderrPipe()
