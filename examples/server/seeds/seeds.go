@@ -160,9 +160,17 @@ func (f *Finder) askUntilServing(ctx context.Context, seed, own string, member b
 }
 
 // peers returns the addresses that were found, without this server's; none if
-// there are no others.
-func (f *Finder) peers() (peers []string) {
-	for _, seed := range f.seeds {
+// there are no others. If no present seed has an address, as after a move to another network, the seeds of earlier starts stand in.
+func (f *Finder) peers() []string {
+	if peers := f.addressesOf(f.seeds); len(peers) > 0 {
+		return peers
+	}
+	return f.addressesOf(slices.Sorted(maps.Keys(f.found)))
+}
+
+// addressesOf returns the addresses of the other servers among seeds, each once.
+func (f *Finder) addressesOf(seeds []string) (peers []string) {
+	for _, seed := range seeds {
 		if a := f.found[seed]; a != "" && !slices.Contains(peers, a) {
 			peers = append(peers, a)
 		}

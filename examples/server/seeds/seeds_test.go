@@ -130,6 +130,26 @@ func TestMemberWithoutItsAddresses(t *testing.T) {
 	}
 }
 
+// The first member that moves to other addresses has seeds at which no server answers yet. Without peers --expect would be refused.
+func TestMemberWithRenamedSeeds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := seedsOf(t, true, map[string]Address{"a6": {Address: "a6:1", Run: "me"}}, "a6", "b6", "c6")
+		f.found = map[string]string{"a4": "", "b4": "b4:1", "c4": "c4:1"}
+		for start := range 2 {
+			f.Save()
+			if peers, err := f.Find(t.Context(), "me"); err != nil || strings.Join(peers, " ") != "b4:1 c4:1" {
+				t.Errorf("start %d: %q, %v", start, peers, err)
+			}
+		}
+		f.ask = func(_ context.Context, seed string) (Address, error) {
+			return Address{Address: seed + ":1", Run: seed}, nil
+		}
+		if peers, err := f.Find(t.Context(), "a6"); err != nil || strings.Join(peers, " ") != "b6:1 c6:1" {
+			t.Errorf("after all have moved: %q, %v", peers, err)
+		}
+	})
+}
+
 // A seed that is silent is named soon, with what was met, and then once in a while.
 func TestSilentSeed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
