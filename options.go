@@ -169,7 +169,8 @@ type ClusterOptions struct {
 	// Addr is the host:port to listen on, the one port of the node. A node
 	// with an Addr is clustered. Port 0 takes any that is free.
 	Addr string
-	// Advertise is what other nodes dial, default Addr with a routable host.
+	// Advertise is what other nodes dial, default Addr. If Addr stands for all addresses,
+	// the default is an IP address of the machine, if possible one that the certificate names.
 	Advertise string
 	// Peers are addresses of any members of the cluster. Peers may name the
 	// node itself and may be unreachable for now. A name with several IP addresses,

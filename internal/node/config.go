@@ -53,7 +53,9 @@ type ClusterConfig struct {
 	TLS func() (*tls.Config, error)
 	// CheckRenewal returns why files with newer credentials than these cannot be used; nil if there are no files.
 	CheckRenewal func(used *tls.Config) error
-	Insecure     bool
+	// onAddress is told the address that other nodes dial, once it is known; nil if there are no files.
+	onAddress func(address string)
+	Insecure  bool
 	// RequireNodeID lets in only nodes whose certificate names them.
 	RequireNodeID bool
 

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"net"
 	"time"
 
 	"github.com/distributedcache/cache/cluster"
@@ -97,7 +95,10 @@ func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Iden
 		}
 		cfg.Network, cfg.Each = m.port, m.port.Each
 		if cfg.Address == "" {
-			cfg.Address = reachable(cc.Addr, m.port.Addr(), n.cfg.Logger)
+			cfg.Address = m.port.Reachable()
+		}
+		if cc.onAddress != nil {
+			cc.onAddress(cfg.Address)
 		}
 	}
 	if m.cluster, err = cluster.Open(ctx, cfg); err == nil {
@@ -139,32 +140,6 @@ func (n *Node) openReplicas(dir *storage.Directory, m *member, alone bool) (err 
 
 // raftDir is where raft keeps its log and files, in the data directory.
 const raftDir = "raft"
-
-// reachable returns an address that others can dial for one that was asked for and is
-// listened at: a name as it is, since certificates may have nothing else; for all
-// interfaces the first that is not loopback.
-func reachable(asked, listening string, logger *slog.Logger) string {
-	host, port, err := net.SplitHostPort(listening)
-	if err != nil {
-		return listening
-	}
-	if name, _, err := net.SplitHostPort(asked); err == nil && name != "" && net.ParseIP(name) == nil {
-		return net.JoinHostPort(name, port)
-	}
-	if ip := net.ParseIP(host); ip == nil || !ip.IsUnspecified() {
-		return listening
-	}
-	addrs, err := net.InterfaceAddrs()
-	if err != nil { // such as under systemd without AF_NETLINK
-		logger.Error("no other machine can reach this node: the addresses of this one cannot be read; listen at one of them, or advertise it", "error", err)
-	}
-	for _, a := range addrs {
-		if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() {
-			return net.JoinHostPort(n.IP.String(), port)
-		}
-	}
-	return net.JoinHostPort("127.0.0.1", port)
-}
 
 // alert raises or clears an alert of the cluster.
 func (n *Node) alert(name, message string, active bool) {

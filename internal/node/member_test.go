@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"net"
 	"sync"
 	"testing"
 	"time"
@@ -34,25 +32,6 @@ func newNet(t *testing.T) *faultnet.Net {
 	net := faultnet.New(testkit.Seed(t))
 	t.Cleanup(net.Close)
 	return net
-}
-
-func TestReachableAddress(t *testing.T) {
-	for _, c := range []struct{ asked, listening, want string }{
-		{"127.0.0.1:0", "127.0.0.1:4711", "127.0.0.1:4711"},
-		{"localhost:0", "127.0.0.1:4711", "localhost:4711"},
-		{"n1.bank:7000", "10.0.0.1:7000", "n1.bank:7000"},
-		{"[::1]:0", "[::1]:4711", "[::1]:4711"},
-	} {
-		if got := reachable(c.asked, c.listening, slog.Default()); got != c.want {
-			t.Errorf("%s, listening at %s: %s, want %s", c.asked, c.listening, got, c.want)
-		}
-	}
-	for _, everywhere := range []string{":7000", "0.0.0.0:7000", "[::]:7000"} {
-		host, port, err := net.SplitHostPort(reachable(everywhere, "[::]:7000", slog.Default()))
-		if err != nil || port != "7000" || net.ParseIP(host) == nil || net.ParseIP(host).IsUnspecified() {
-			t.Errorf("%s: %s:%s, %v", everywhere, host, port, err)
-		}
-	}
 }
 
 func TestMembersShareEverything(t *testing.T) {

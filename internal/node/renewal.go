@@ -19,8 +19,12 @@ func (cc *ClusterConfig) UseFiles(files security.TLS) error {
 	if err != nil {
 		return err
 	}
-	host, _, _ := net.SplitHostPort(cmp.Or(cc.Advertise, cc.Addr)) // no certificate names ""
-	r := &renewal{host: host, requireNodeID: cc.RequireNodeID}
+	r := &renewal{requireNodeID: cc.RequireNodeID}
+	cc.onAddress = func(address string) {
+		host, _, _ := net.SplitHostPort(address) // no certificate names ""
+		r.host.Store(&host)
+	}
+	cc.onAddress(cmp.Or(cc.Advertise, cc.Addr))
 	r.reader.Store(&newest)
 	cc.TLS = r.current
 	cc.CheckRenewal = func(used *tls.Config) error {
@@ -48,7 +52,7 @@ func (cc *ClusterConfig) UseFiles(files security.TLS) error {
 // renewal chooses between the credentials in use and those that the files have now.
 type renewal struct {
 	reader        atomic.Pointer[func() (*tls.Config, error)] // of the files
-	host          string                                      // what other nodes dial
+	host          atomic.Pointer[string]                      // what other nodes dial
 	domain        string                                      // the cluster that they want certificates to name, if these name any
 	requireNodeID bool
 	used          atomic.Pointer[tls.Config]
@@ -86,8 +90,8 @@ func (r *renewal) current() (*tls.Config, error) {
 // refusal returns why other nodes that accept one certificate would refuse the next.
 func (r *renewal) refusal(used, next *tls.Config) error {
 	was, is := used.Certificates[0].Leaf, next.Certificates[0].Leaf
-	if was.VerifyHostname(r.host) == nil && is.VerifyHostname(r.host) != nil {
-		return fmt.Errorf("the new certificate does not name %s, which other nodes dial", r.host)
+	if host := r.host.Load(); host != nil && was.VerifyHostname(*host) == nil && is.VerifyHostname(*host) != nil {
+		return fmt.Errorf("the new certificate does not name %s, which other nodes dial", *host)
 	}
 	cluster, node, found, err := security.NodeOf(is)
 	if err != nil {

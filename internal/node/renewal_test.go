@@ -41,6 +41,25 @@ func withFiles(t *testing.T) (cc *ClusterConfig, issue func(host string) securit
 	return cc, issue
 }
 
+// A node that listens on all addresses knows only later which of them other nodes dial.
+func TestRenewalWithoutTheChosenAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cc, issue := withFiles(t)
+		files := issue("10.0.0.1")
+		cc.Addr = "[::]:1"
+		if err := cc.UseFiles(security.TLS{CertFile: files.CertFile, KeyFile: files.KeyFile, CAFile: files.CAFile}); err != nil {
+			t.Fatal(err)
+		}
+		cc.onAddress("10.0.0.1:1")
+		first, _ := cc.TLS()
+		issue("fd00::1")
+		time.Sleep(time.Minute)
+		if cfg, err := cc.TLS(); err != nil || cfg != first {
+			t.Errorf("a certificate that other nodes refuse was taken up: %v", err)
+		}
+	})
+}
+
 func TestRenewalForAnotherHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cc, issue := withFiles(t)

@@ -1,0 +1,79 @@
+package mux
+
+import (
+	"crypto/x509"
+	"net"
+	"slices"
+)
+
+// Reachable returns an address at which other nodes can dial the port. A name stays as it is, since certificates may have nothing
+// else. For all addresses it chooses one, and logs a warning if other nodes cannot use it.
+func (m *Mux) Reachable() string { return m.cfg.reachable(m.Addr(), net.InterfaceAddrs) }
+
+// reachable is Reachable for a port that listens at an address. interfaces returns the addresses of the machine.
+func (c *Config) reachable(listening string, interfaces func() ([]net.Addr, error)) string {
+	host, port, err := net.SplitHostPort(listening)
+	if err != nil {
+		return listening
+	}
+	if name, _, err := net.SplitHostPort(c.Listen); err == nil && name != "" && net.ParseIP(name) == nil {
+		return net.JoinHostPort(name, port)
+	}
+	if ip := net.ParseIP(host); ip == nil || !ip.IsUnspecified() {
+		return listening
+	}
+	addrs, err := interfaces()
+	if err != nil { // such as under systemd without AF_NETLINK
+		c.Logger.Error("the addresses of this machine cannot be read; listen at one of them, or advertise it", "error", err)
+	}
+	certified, checked := c.certifiedIPs()
+	ip := chooseIP(addrs, certified)
+	switch {
+	case ip.IsLoopback():
+		c.Logger.Warn("no other machine can reach this node, as this machine has no address yet; restart the node when it has, or advertise one", "advertised", ip)
+	case checked && !slices.ContainsFunc(certified, ip.Equal):
+		c.Logger.Warn("other nodes will refuse this node, as its certificate names no address of this machine; advertise a host that it names", "advertised", ip)
+	}
+	return net.JoinHostPort(ip.String(), port)
+}
+
+// certifiedIPs returns the IP addresses in the certificate of the node that other machines can dial. checked is false if the
+// certificate is not known here, or if nodes compare certificates with a fixed name.
+func (c *Config) certifiedIPs() (ips []net.IP, checked bool) {
+	if c.TLS == nil {
+		return nil, false
+	}
+	cfg, err := c.credentials()
+	if err != nil || cfg.ServerName != "" || len(cfg.Certificates) == 0 || len(cfg.Certificates[0].Certificate) == 0 {
+		return nil, false
+	}
+	own, err := x509.ParseCertificate(cfg.Certificates[0].Certificate[0])
+	if err != nil {
+		return nil, false
+	}
+	return slices.DeleteFunc(own.IPAddresses, func(ip net.IP) bool { return !ip.IsGlobalUnicast() }), true
+}
+
+// chooseIP returns the address to advertise. Other nodes accept only a certified one, and the first address of a machine is often
+// another: that of a bridge for containers, one of the other family, or a temporary IPv6 address.
+func chooseIP(interfaces []net.Addr, certified []net.IP) net.IP {
+	var own []net.IP
+	for _, a := range interfaces {
+		if n, ok := a.(*net.IPNet); ok {
+			own = append(own, n.IP)
+		}
+	}
+	if i := slices.IndexFunc(own, func(ip net.IP) bool { return slices.ContainsFunc(certified, ip.Equal) }); i >= 0 {
+		return own[i]
+	}
+	if len(certified) == 1 { // the machine gets it later, or a NAT has it; several may be those of several nodes
+		return certified[0]
+	}
+	if i := slices.IndexFunc(own, net.IP.IsGlobalUnicast); i >= 0 {
+		return own[i]
+	}
+	if i := slices.IndexFunc(own, net.IP.IsLoopback); i >= 0 {
+		return own[i]
+	}
+	return net.IPv4(127, 0, 0, 1)
+}
