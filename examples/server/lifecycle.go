@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -75,12 +76,22 @@ const takenOnWindows syscall.Errno = 10048
 
 // listenAt listens on a port or, if that is taken and was not given, on any that is free.
 func listenAt(ctx context.Context, host string, at port, given bool) (net.Listener, error) {
-	var lc net.ListenConfig
-	l, err := lc.Listen(ctx, "tcp", net.JoinHostPort(host, at.String()))
+	l, err := listenTCP(ctx, host, at)
 	if !given && (errors.Is(err, syscall.EADDRINUSE) || errors.Is(err, takenOnWindows)) {
-		return lc.Listen(ctx, "tcp", net.JoinHostPort(host, "0"))
+		return listenTCP(ctx, host, 0)
 	}
 	return l, err
+}
+
+// listenTCP listens on a port of a host. 0.0.0.0 and :: stand for all addresses of IPv4 and IPv6: on a Linux machine without
+// 127.0.0.1, net.Listen would take IPv4 alone for both.
+func listenTCP(ctx context.Context, host string, at port) (net.Listener, error) {
+	if runtime.GOOS == "linux" && net.ParseIP(host).IsUnspecified() {
+		if l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv6unspecified, Port: int(at)}); err == nil {
+			return l, nil
+		}
+	}
+	return new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, at.String()))
 }
 
 // close closes what an http.Server may have closed already.

@@ -188,7 +188,10 @@ func listen(cfg Config, limits limits) (*Mux, error) {
 	m.mu.conns, m.mu.dialled, m.mu.verified = map[*incoming]struct{}{}, map[*peerConn]struct{}{}, time.Now()
 	m.mu.handshakes = list.New()
 	lc := net.ListenConfig{KeepAliveConfig: keepalive, Control: m.cfg.control}
-	l, err := lc.Listen(context.Background(), "tcp", cfg.Listen)
+	l, err := listenOnBothFamilies(lc, cfg.Listen)
+	if err != nil {
+		l, err = lc.Listen(context.Background(), "tcp", cfg.Listen)
+	}
 	if err != nil {
 		return nil, listenError(cfg.Listen, err)
 	}

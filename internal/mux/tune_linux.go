@@ -1,6 +1,10 @@
 package mux
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
 	"syscall"
 	"time"
 )
@@ -19,4 +23,22 @@ func tune(raw syscall.RawConn, deadAfter time.Duration) error {
 		return err
 	}
 	return failed
+}
+
+// listenOnBothFamilies listens on all addresses of IPv4 and IPv6, and fails unless address stands for all. On a machine without
+// 127.0.0.1, package net would listen on IPv4 alone, also for "::".
+func listenOnBothFamilies(lc net.ListenConfig, address string) (net.Listener, error) {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil || host != "" && !net.ParseIP(host).IsUnspecified() {
+		return nil, errors.ErrUnsupported
+	}
+	control := lc.Control
+	lc.Control = func(network, address string, raw syscall.RawConn) error {
+		var failed error
+		err := raw.Control(func(fd uintptr) {
+			failed = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, syscall.IPV6_V6ONLY, 0)
+		})
+		return cmp.Or(err, failed, control(network, address, raw))
+	}
+	return lc.Listen(context.Background(), "tcp6", net.JoinHostPort("::", port))
 }

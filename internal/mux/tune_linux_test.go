@@ -39,3 +39,32 @@ func TestTuned(t *testing.T) {
 		}
 	}
 }
+
+func TestListenOnBothFamilies(t *testing.T) {
+	probe, err := net.Listen("tcp", "[::1]:0")
+	if err != nil {
+		t.Skip(err) // no IPv6 here
+	}
+	probe.Close()
+	lc := net.ListenConfig{Control: new(Config).control}
+	for address, all := range map[string]bool{":0": true, "0.0.0.0:0": true, "[::]:0": true, "[::1]:0": false, "localhost:0": false} {
+		l, err := listenOnBothFamilies(lc, address)
+		if (err == nil) != all {
+			t.Fatalf("%s: %v", address, err)
+		}
+		if !all {
+			continue
+		}
+		defer l.Close()
+		for _, ip := range []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback} {
+			conn, err := net.DialTCP("tcp", nil, &net.TCPAddr{IP: ip, Port: l.Addr().(*net.TCPAddr).Port})
+			if err != nil {
+				t.Fatalf("%s: %v", address, err)
+			}
+			conn.Close()
+		}
+	}
+	if _, err := listenOnBothFamilies(net.ListenConfig{Control: (&Config{Insecure: true}).control}, "[::]:0"); err == nil {
+		t.Error("it listens on all addresses without TLS")
+	}
+}

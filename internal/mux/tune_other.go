@@ -3,9 +3,16 @@
 package mux
 
 import (
+	"errors"
+	"net"
 	"syscall"
 	"time"
 )
 
 // tune does nothing where there is no TCP_USER_TIMEOUT.
 func tune(syscall.RawConn, time.Duration) error { return nil }
+
+// listenOnBothFamilies fails: not every system has sockets for both IPv4 and IPv6.
+func listenOnBothFamilies(net.ListenConfig, string) (net.Listener, error) {
+	return nil, errors.ErrUnsupported
+}
