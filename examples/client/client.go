@@ -73,7 +73,7 @@ func Open(servers []string, o Options) (*Client, error) {
 	c.places.named, c.places.failed = make([]bool, len(c.servers)), map[int]time.Time{}
 	transport := &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
-		DialContext:         (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}).DialContext,
+		DialContext:         (&net.Dialer{Timeout: dialTimeout, KeepAliveConfig: keepAlive()}).DialContext,
 		TLSClientConfig:     o.TLS.Clone(),
 		TLSHandshakeTimeout: dialTimeout,
 		MaxIdleConnsPerHost: 256,

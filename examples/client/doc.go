@@ -12,7 +12,8 @@
 // Each write but a batch with cache.Independent carries a request id, so it is applied once, however often it had
 // to be sent. Servers forget ids, so a write that one of them may have got is sent again for 45 s at most, and
 // then ends with cache.ErrIndeterminate. Unlike with a Cache, such a write may be applied after a later one to the same key.
-// A call ends with its context, or after [Options].Timeout.
+// A call ends with its context, or after [Options].Timeout. On Linux a connection that has died silently, as when a firewall has
+// forgotten it, is replaced after 5 to 10 s.
 //
 // The last server that is left to try gets all the remaining time. So name a load balancer twice: a call that it has given to a
 // server that hangs is then sent again. The client uses the proxy that HTTP_PROXY, HTTPS_PROXY and NO_PROXY name.

@@ -240,7 +240,10 @@ func (c *Client) exchange(ctx context.Context, server, token string, q *request)
 		r.Header[strings.ToLower("Idempotency-Key")] = []string{q.id.String()}
 	}
 	var connected atomic.Bool // before that nothing was sent
-	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
+	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
+		connected.Store(true)
+		limitUnacknowledged(got.Conn, q.ackTimeout())
+	}}
 	resp, err := c.http.Do(r.WithContext(httptrace.WithClientTrace(ctx, trace)))
 	if err != nil {
 		return nil, q.lost(ctx, fmt.Errorf("%w%s", err, proxied.Note(c.http.Transport, r)), connected.Load())
