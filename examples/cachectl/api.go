@@ -92,7 +92,7 @@ func (c *call) base(server string) (string, error) {
 	}
 	u, err := url.Parse(scheme + server)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
-		return "", usagef("--server %q: want host:port, such as node1:8080", server)
+		return "", usagef("--server %q: want host:port, such as node1:8080 or [fd00::1]:8080", server)
 	}
 	prefix, ok := proxied.Prefix(u, server)
 	if !ok {

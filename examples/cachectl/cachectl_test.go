@@ -534,3 +534,10 @@ func TestDrainShowsWhyItWaits(t *testing.T) {
 	server := fakeServer(t, map[string]string{"/api/cluster/nodes/node2/drain": waits + `{"ok": true}`})
 	cachectl(t, "drain", "node2", "--server", server).want(t, exitOK, "1 of 4 replicas have moved; the drain waits: node node3 does not answer")
 }
+
+func TestIPv6Servers(t *testing.T) {
+	cachectl(t, "status", "--server", "::1").want(t, exitUsage, "[fd00::1]:8080")
+	if !saidOf([]cache.Problem{{Name: "node_silent", Message: "n3 at [fd00:a::3]:9080 does not answer"}}, "[FD00:A:0::3]:8080") {
+		t.Error("doctor reports a server twice whose address is spelled in another way")
+	}
+}

@@ -57,7 +57,10 @@ func saidOf(problems []cache.Problem, server string) bool {
 	host, port, err := net.SplitHostPort(server[strings.LastIndexByte(server, '/')+1:])
 	n, numErr := strconv.Atoi(port)
 	return err == nil && numErr == nil && slices.ContainsFunc(problems, func(p cache.Problem) bool {
-		return p.Name == "node_silent" && strings.Contains(p.Message, " at "+net.JoinHostPort(host, strconv.Itoa(n+1000))+" ")
+		_, after, _ := strings.Cut(p.Message, " at ")
+		address, _, _ := strings.Cut(after, " ")
+		silent, at, _ := net.SplitHostPort(address)
+		return p.Name == "node_silent" && flagvalue.Host(silent) == flagvalue.Host(host) && at == strconv.Itoa(n+1000)
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -97,11 +98,22 @@ func unread(p string) (at int, why string) {
 // Address returns the value of a flag that is an address to listen on. port says which setting has its port.
 func Address(to *string, port string) flag.Value {
 	return Of(to, func(s string) (string, error) {
+		if strings.HasPrefix(s, "[") && strings.HasSuffix(s, "]") {
+			return *to, errors.New("want an IPv6 address without brackets, such as :: or fd00::1")
+		}
 		if _, _, err := net.SplitHostPort(s); err == nil || strings.ContainsAny(s, "[]/") {
 			return *to, fmt.Errorf("want an address such as 127.0.0.1 or ::1, and no port: %s has it", port)
 		}
 		return s, nil
 	})
+}
+
+// Host returns one spelling for all that mean the same name or IP address, to compare hosts by.
+func Host(host string) string {
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return ip.Unmap().String()
+	}
+	return strings.ToLower(host)
 }
 
 // Duration returns the value of a flag that is a duration, by default standard. -1 is one too, for what a negative

@@ -48,7 +48,7 @@ func parseSeeds(list string) ([]string, error) {
 		host, p, err := net.SplitHostPort(seed)
 		n, numErr := strconv.ParseUint(p, 10, 16)
 		if err != nil || numErr != nil || n == 0 || host == "" || strings.ContainsAny(host, " \t\"'/") {
-			return nil, fmt.Errorf("%q is no address of a server; want host:port, such as node1:8080", seed)
+			return nil, fmt.Errorf("%q is no address of a server; want host:port, such as node1:8080 or [fd00::1]:8080", seed)
 		}
 	}
 	return seeds, nil
@@ -129,16 +129,28 @@ func (c *config) fillDefaults(from map[string]string) {
 }
 
 // otherSeeds returns how many of the seeds are other servers.
-func (c *config) otherSeeds() (others int) {
+func (c *config) otherSeeds() int {
+	others := map[string]bool{}
 	for _, seed := range flagvalue.List(c.cluster.seeds) {
-		host, port, err := net.SplitHostPort(seed)
-		ip := net.ParseIP(host)
-		self := host == c.nodeID || host == c.listenAddress || host == c.advertise || c.loopback() && (host == "localhost" || ip != nil && ip.IsLoopback())
-		if err != nil || !self || port != c.port.String() {
-			others++
+		host, port, _ := net.SplitHostPort(seed) // parseSeeds has checked it
+		if host = flagvalue.Host(host); port != c.port.String() || !c.isOwnHost(host) {
+			others[net.JoinHostPort(host, port)] = true
 		}
 	}
-	return others
+	return len(others)
+}
+
+// isOwnHost reports whether a host, as flagvalue.Host spells it, is known to be that of this server. No name is looked up.
+func (c *config) isOwnHost(host string) bool {
+	ip := net.ParseIP(host)
+	if net.ParseIP(c.listenAddress).IsUnspecified() {
+		own, _ := net.InterfaceAddrs() // without them the server waits for one more
+		if slices.ContainsFunc(own, func(a net.Addr) bool { n, ok := a.(*net.IPNet); return ok && n.IP.Equal(ip) }) {
+			return true
+		}
+	}
+	return slices.ContainsFunc([]string{c.nodeID, c.listenAddress, c.advertise}, func(own string) bool { return flagvalue.Host(own) == host }) ||
+		c.loopback() && (host == "localhost" || ip.IsLoopback())
 }
 
 // certDir is where certificates are looked for that are not named: beside the configuration, or where

@@ -117,7 +117,7 @@ func flags(cfg *config) *flag.FlagSet {
 	fs.SetOutput(io.Discard) // parseConfig says what is wrong in one line
 	fs.Var(flagvalue.Of(&cfg.port, parsePort), "port", "`port` of the API; 0 takes a free one")
 	fs.Var(flagvalue.Address(&cfg.listenAddress, "--port, or server.listen_port in a file,"), "listen-address", "`address` to listen on; 0.0.0.0 or :: for all")
-	fs.Var(flagvalue.Address(&cfg.advertise, "--port, or server.listen_port in a file,"), "advertise", "`name` or address at which the other servers of the cluster reach this one; default: --listen-address")
+	fs.Var(flagvalue.Address(&cfg.advertise, "--cluster-port, or cluster.port in a file,"), "advertise", "`name` or address at which the other servers of the cluster reach this one; default: --listen-address")
 	fs.Var(flagvalue.Path(&cfg.dataDir, "./data"), "data-dir", "data `directory`; created if it does not exist")
 	fs.StringVar(&cfg.nodeID, "node-id", "", "`name` of this node; default: generated once and kept in the data directory")
 	fs.Var(flagvalue.Of(&cfg.metricsPort, parsePort), "metrics-port", "`port` of /metrics, /healthz and /readyz; 0 takes a free one")

@@ -91,7 +91,7 @@ func TestBadConfigExitsWithTwo(t *testing.T) {
 	}{
 		{args: []string{"--seeds", "a:1", "--node-id", "n1", "--listen-address", "10.0.0.1", "--auth=false"}, want: "cachectl certs --dir certs n1 a"},
 		{args: []string{"--listen-address", "127.0.0.1:8341"}, want: "no port: --port, or server.listen_port"},
-		{args: []string{"--metrics-address", "[::1]"}, want: "no port: --metrics-port"},
+		{args: []string{"--metrics-address", "[::1]:9090"}, want: "no port: --metrics-port"},
 		{args: []string{"--data-dir=~/data"}, want: "-data-dir: only shells expand ~"},
 		{env: []string{"CACHE_DATA_DIR", "~/data"}, want: `CACHE_DATA_DIR: --data-dir="~/data": only shells expand ~`},
 		{args: []string{"--key-file=~/key"}, want: "-key-file: only shells expand ~"},
@@ -150,6 +150,14 @@ func TestBadConfigExitsWithTwo(t *testing.T) {
 	}
 	if code := run([]string{"-h"}, environment(), &stderr); code != 0 || !strings.Contains(stderr.String(), "-backup-root") {
 		t.Errorf("help: exit code %d, %s", code, stderr.String())
+	}
+}
+
+func TestSlipsWithIPv6Addresses(t *testing.T) {
+	for arg, want := range map[string]string{"--listen-address=[::]": "without brackets", "--seeds=fd00::1:8080": "[fd00::1]:8080"} {
+		if _, err := parseConfig([]string{arg}, environment()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", arg, err)
+		}
 	}
 }
 

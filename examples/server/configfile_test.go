@@ -108,6 +108,22 @@ func TestSeedsOfAFileAreExpected(t *testing.T) {
 	}
 }
 
+// A server that counts itself, or another server twice, waits for one more server than there are.
+func TestSeedsOfAFileInOtherSpellings(t *testing.T) {
+	for _, c := range []struct{ listen, seeds string }{
+		{"fd00:a::1", "[FD00:A::1]:8080,[fd00:a::2]:8080"},
+		{"fd00:000a:0:0:0:0:0:1", "[fd00:a::1]:8080,[fd00:a::2]:8080,[FD00:A::2]:8080"},
+		{"10.0.0.1", "[::ffff:10.0.0.1]:8080,10.0.0.2:8080"},
+		{"n1.bank", "N1.Bank:8080,n2.bank:8080"},
+		{"::", "127.0.0.1:8080,127.0.0.1:8081"}, // one of all addresses
+	} {
+		cfg := config{listenAddress: c.listen, port: 8080, cluster: clusterConfig{seeds: c.seeds}}
+		if got := cfg.otherSeeds(); got != 1 {
+			t.Errorf("%+v: %d other servers", c, got)
+		}
+	}
+}
+
 // The flags refuse what the file cannot know to be wrong.
 func TestBadConfigFile(t *testing.T) {
 	for text, want := range map[string]string{
