@@ -133,6 +133,7 @@ func (d *doctor) missing() (shards int) {
 
 // explainUnreachable explains the error that a request to a node got.
 func explainUnreachable(node, err string) (why, do string) {
+	err = strings.ReplaceAll(err, "\n", "; ") // errors.Join puts line ends between errors
 	lower := strings.ToLower(err)
 	switch {
 	case strings.Contains(err, base.OfAnotherCluster):
