@@ -1,11 +1,14 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
@@ -48,4 +51,18 @@ func TestBackupOntoFullFileSystem(t *testing.T) {
 	if err := s.Err(); err != nil {
 		t.Errorf("the store was fenced: %v", err)
 	}
+}
+
+// A store that has crashed while its flushes lagged behind starts on a disk that another program has filled.
+func TestStartWithLongLogsOnAFullFileSystem(t *testing.T) {
+	small, cfg := mountSmall(t, 80<<20), memConfig(vfs.Default)
+	cfg.Dir, cfg.DiskReserveBytes = filepath.Join(small, "db"), 0
+	values := crashWithLogs(t, cfg, func(s *Store) {
+		s.lookAgain(t.Context()) // reads the size of the data
+		s.lookAgain(t.Context())
+	})
+	if err := os.WriteFile(filepath.Join(small, "core"), make([]byte, 80<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("the disk is not full: %v", err)
+	}
+	wantValues(t, cfg, values)
 }

@@ -90,11 +90,10 @@ func (s *Store) watchDisk() {
 	usage, err := s.cfg.FS.GetDiskUsage(s.cfg.Dir)
 	switch {
 	case err == nil:
-		missing := s.ballast.Missing()
 		view.free, view.size = int64(min(usage.AvailBytes, 1<<62)), int64(min(usage.TotalBytes, 1<<62))
 		view.reserve = reserveBytes(s.cfg, usage)
-		if missing > 0 && view.free-missing > view.reserve+view.reserve/8 && s.full.Load() == nil {
-			s.fillBallast() // which leaves the reserve free
+		if s.full.Load() == nil {
+			s.fillBallast(view)
 		}
 		defer s.disk.Store(&view) // once what follows from it counts
 	case !errors.Is(err, vfs.ErrUnsupported):
@@ -119,26 +118,10 @@ func (s *Store) watchDisk() {
 	}
 }
 
-func (s *Store) fillBallast() {
-	if err := s.ballast.Fill(); err != nil {
-		s.cfg.Logger.Debug("no space is held for a full disk", "error", err)
-	}
-}
-
 func (s *Store) refuseWrites(err error) {
 	if s.full.Swap(&err) == nil {
 		s.cfg.Logger.Warn("writes are refused", "error", err)
 	}
-}
-
-// newBallast returns the ballast of a directory. It has room for one memtable, which a store that
-// opens may have to write out.
-func newBallast(cfg Config) *diskio.Ballast {
-	bytes := int64(0)
-	if usage, err := cfg.FS.GetDiskUsage(cfg.Dir); err == nil {
-		bytes = min(reserveBytes(cfg, usage)/4, cfg.MemTableBytes)
-	}
-	return diskio.NewBallast(cfg.FS, cfg.Dir, bytes)
 }
 
 func reserveBytes(cfg Config, usage vfs.DiskUsage) int64 {

@@ -2,6 +2,7 @@ package diskio
 
 import (
 	"errors"
+	"strconv"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -10,9 +11,9 @@ import (
 // BallastDir is the name of the directory of a Ballast.
 const BallastDir = "BALLAST"
 
-// ballastPieces is the number of files of a Ballast, of which each is given up by itself: others may fill
-// the disk at once with what is more than needed.
-const ballastPieces = 4
+// A Ballast consists of several files, of which each is given up by itself: others may fill the disk at once with what is more
+// than needed. It has ballastPieces at first, and may grow to maxBallastPieces.
+const ballastPieces, maxBallastPieces = 4, 16
 
 // Ballast is space on the disk that a node holds in empty files with allocated blocks. When others have filled the
 // disk, the node gives the space up bit by bit, so that it can start, vote and save its small files. On a file
@@ -21,29 +22,32 @@ type Ballast struct {
 	fs  vfs.FS
 	dir string
 
-	mu    sync.Mutex // protects piece and held, and the files
-	piece int64      // size of each
-	held  int        // pieces that are there
+	piece int64 // size of each
+
+	mu     sync.Mutex // protects wanted and held, and the files
+	wanted int        // pieces that Fill makes
+	held   int        // pieces that are there
 }
 
-// NewBallast returns the ballast in a directory, with the pieces that are there, of which each has so
-// many bytes.
+// NewBallast returns a ballast of so many bytes in a directory, with the pieces that are there.
 func NewBallast(fsys vfs.FS, dir string, bytes int64) *Ballast {
-	b := &Ballast{fs: fsys, dir: fsys.PathJoin(dir, BallastDir), piece: bytes / ballastPieces}
+	b := &Ballast{fs: fsys, dir: fsys.PathJoin(dir, BallastDir), piece: bytes / ballastPieces, wanted: ballastPieces}
 	names, _ := fsys.List(b.dir)
-	b.held = min(len(names), ballastPieces)
+	b.held = min(len(names), maxBallastPieces)
 	return b
 }
 
-// Missing returns the number of bytes that Fill would take.
-func (b *Ballast) Missing() int64 {
+// Grow has Fill make a ballast of so many bytes, or of four times the first size if that is less. A ballast never shrinks.
+func (b *Ballast) Grow(bytes int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return int64(ballastPieces-b.held) * b.piece
+	if b.piece > 0 {
+		b.wanted = max(b.wanted, int(min(bytes/b.piece, maxBallastPieces)))
+	}
 }
 
 func (b *Ballast) path(piece int) string {
-	return b.fs.PathJoin(b.dir, string(rune('0'+piece)))
+	return b.fs.PathJoin(b.dir, strconv.Itoa(piece))
 }
 
 // GiveUp frees one piece, and reports whether there was one.
@@ -66,17 +70,17 @@ func (b *Ballast) Relieve(fn func() error) error {
 	return err
 }
 
-// Fill makes the pieces that are missing, as far as there is space.
-func (b *Ballast) Fill() error {
+// Fill makes the pieces that are missing, with at most spare bytes.
+func (b *Ballast) Fill(spare int64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.held == ballastPieces || b.piece == 0 {
+	if b.held >= b.wanted || b.piece == 0 || spare < b.piece {
 		return nil
 	}
 	if err := b.fs.MkdirAll(b.dir, 0o700); err != nil { // it need not survive a crash
 		return err
 	}
-	for ; b.held < ballastPieces; b.held++ {
+	for ; b.held < b.wanted && spare >= b.piece; b.held, spare = b.held+1, spare-b.piece {
 		f, err := b.fs.Create(b.path(b.held), vfs.WriteCategoryUnspecified)
 		if err != nil {
 			return err

@@ -35,6 +35,7 @@ type GuardFS struct {
 
 	engine  EngineConfig // set by OpenEngine
 	opening atomic.Bool  // compactions are canceled meanwhile
+	orphans orphans
 }
 
 const (
@@ -60,6 +61,9 @@ func (g *GuardFS) open(op, name string, category vfs.DiskWriteCategory, fn func(
 	g.CheckMoved()
 	var f vfs.File
 	if g.Write(op, name, func() (err error) { f, err = fn(); return err }) {
+		if g.opening.Load() {
+			g.orphans.note(name)
+		}
 		return g.wrap(f, name, category), nil
 	}
 	if err := g.memory.MkdirAll(g.memory.PathDir(name), 0o755); err != nil {

@@ -81,25 +81,37 @@ func TestFullDiskAtSync(t *testing.T) {
 	})
 }
 
-// TestBallast: pieces are given up one by one, and made again.
+// TestBallast: pieces are given up one by one, and made again as far as there is space.
 func TestBallast(t *testing.T) {
 	mem := vfs.NewMem()
 	b := NewBallast(mem, "", 4000)
-	if err := b.Fill(); err != nil {
-		t.Fatal(err)
+	fill := func(spare int64, want int) {
+		t.Helper()
+		err := b.Fill(spare)
+		if names, _ := mem.List(BallastDir); err != nil || len(names) != want {
+			t.Errorf("with %d bytes to spare: %v, want %d pieces; %v", spare, names, want, err)
+		}
 	}
+	fill(1<<30, 4)
 	tries := 0
-	err := b.Relieve(func() error {
+	if err := b.Relieve(func() error {
 		if tries++; tries < 3 {
 			return syscall.ENOSPC
 		}
 		return nil
-	})
-	if missing := b.Missing(); err != nil || missing != 2000 {
-		t.Errorf("%d missing, %v", missing, err)
+	}); err != nil {
+		t.Error(err)
 	}
+	fill(999, 2)
+	fill(1999, 3)
+	b.Grow(12_500)
+	b.Grow(0)
+	fill(1<<30, 12)
+	b.Grow(1 << 30)
+	fill(1<<30, 16)
+
 	b = NewBallast(mem, "", 4000) // after a restart
-	for range 2 {
+	for range 16 {
 		if !b.GiveUp() {
 			t.Error("there is some left")
 		}
@@ -107,12 +119,8 @@ func TestBallast(t *testing.T) {
 	if b.GiveUp() {
 		t.Error("there is none left")
 	}
-	if err := b.Fill(); err != nil {
-		t.Fatal(err)
-	}
-	if missing := b.Missing(); missing != 0 {
-		t.Errorf("%d missing", missing)
-	}
+	fill(-1, 0)
+	fill(1<<30, 4)
 }
 
 // TestDirectorySyncedAtOnce: several goroutines may sync one open directory at a time, as flushes and compactions of

@@ -41,6 +41,11 @@ func (e *EngineMetrics) Read() pebble.Metrics {
 			current = true
 		}
 	}
+	return e.Last()
+}
+
+// Last returns the metrics as they were read last. It does not wait for the engine.
+func (e *EngineMetrics) Last() pebble.Metrics {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.last

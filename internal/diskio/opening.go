@@ -54,6 +54,9 @@ func (g *GuardFS) OpenEngine(c EngineConfig) (db *pebble.DB, err error) {
 	if db, err = pebble.Open(dir, opts); err == nil {
 		g.forgetLogs()
 	}
+	if IsNoSpace(g.Fence.Err()) {
+		g.orphans.remove(g.FS)
+	}
 	return db, openError(c.Log.Name, err)
 }
 
