@@ -94,7 +94,7 @@ func (o *olderSnapshots) over(all *handles) bool {
 // on the disk for a while, so a shard that the free space has no room for is compacted in pieces.
 func (s *Store) freeSpace(ctx context.Context, disk *diskUsage, older *olderSnapshots) error {
 	older.note(&s.open, s.deletions.Load())
-	if err := s.Flush(ctx); err != nil || !older.over(&s.open) || s.garbage() <= disk.reserve/minGarbageShare {
+	if err := s.Flush(ctx); err != nil || !older.over(&s.open) || s.fs.Backoff.Holds() || s.garbage() <= disk.reserve/minGarbageShare {
 		return err
 	}
 	for i := range s.id.Shards + 1 {
@@ -132,7 +132,7 @@ func (s *Store) compactPieces(ctx context.Context, span pebble.KeyRange, disk *d
 }
 
 // hasRoomForL0 reports whether the free space holds L0 and the level below, which a compaction of the smallest piece may
-// rewrite. A compaction without that room would fill the disk, and wait.
+// rewrite. A compaction without that room would fill the disk, and fail.
 func (s *Store) hasRoomForL0(disk *diskUsage) bool {
 	if s.enter() != nil {
 		return false

@@ -203,24 +203,6 @@ func (s *Store) flush(ctx context.Context) (err error) {
 	}
 }
 
-// Compact rewrites all data files, so that deleted and overwritten data gives
-// its space back. progress, if not nil, is called after each shard.
-func (s *Store) Compact(ctx context.Context, progress func(base.Progress)) error {
-	total := int64(s.id.Shards + 1)
-	for i := range total {
-		if ctx.Err() != nil {
-			return base.GivenUp(ctx)
-		}
-		if err := s.compactShard(ctx, s.id.nthShard(int(i))); err != nil {
-			return err
-		}
-		if progress != nil {
-			progress(base.Progress{Stage: "compact", Done: i + 1, Total: total})
-		}
-	}
-	return nil
-}
-
 // nthShard numbers the shards with the node's own space last.
 func (id Identity) nthShard(i int) base.ShardID {
 	if i == id.Shards {
@@ -229,34 +211,9 @@ func (id Identity) nthShard(i int) base.ShardID {
 	return base.ShardID(i)
 }
 
-func (s *Store) compactShard(ctx context.Context, shard base.ShardID) error {
-	return s.compactSpan(ctx, spanOf(shard))
-}
-
 // spanOf returns the physical keys of a shard.
 func spanOf(shard base.ShardID) pebble.KeyRange {
 	return pebble.KeyRange{Start: keyenc.AppendShardStart(nil, shard), End: keyenc.AppendShardEnd(nil, shard)}
-}
-
-func (s *Store) compactSpan(ctx context.Context, span pebble.KeyRange) (err error) {
-	if err := s.enter(); err != nil {
-		return err
-	}
-	defer s.leave()
-	defer diskio.RecoverPanic(s.cfg.Logger, "compact", &err)
-	asked := ctx
-	ctx, cancel := s.untilUnusable(ctx)
-	defer cancel()
-	err = s.db.Compact(ctx, span.Start, span.End, true)
-	switch {
-	case asked.Err() != nil:
-		return base.GivenUp(asked)
-	case ctx.Err() != nil && s.fence.Err() == nil:
-		return errClosed()
-	case err != nil:
-		return s.ioError("compact", err)
-	}
-	return s.fence.Err()
 }
 
 // untilUnusable returns a context that also ends when the store is fenced or

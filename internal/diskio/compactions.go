@@ -13,8 +13,9 @@ import (
 type compactionScheduler struct {
 	db       pebble.DBForCompaction
 	fenced   <-chan struct{} // once it is closed no compaction begins: one that cannot read its files would be repeated without a pause
-	granting sync.Mutex      // held by grant, which takes locks of the engine
-	mu       sync.Mutex      // protects what follows; taken with locks of the engine held
+	backoff  *CompactionBackoff
+	granting sync.Mutex // held by grant, which takes locks of the engine
+	mu       sync.Mutex // protects what follows; taken with locks of the engine held
 	running  int
 	refusals int         // of TrySchedule; a compaction waits after each
 	settled  int         // after so many refusals none waited any more
@@ -53,6 +54,11 @@ func (s *compactionScheduler) ended() bool {
 	}
 }
 
+// mayBegin reports whether one more compaction may run. REQUIRES: mu is held.
+func (s *compactionScheduler) mayBegin() bool {
+	return s.running < s.db.GetAllowedWithoutPermission() && !s.backoff.Holds()
+}
+
 // TrySchedule implements pebble.CompactionScheduler.
 func (s *compactionScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	s.mu.Lock()
@@ -60,7 +66,7 @@ func (s *compactionScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle)
 	if s.ended() {
 		return false, nil
 	}
-	if s.running < s.db.GetAllowedWithoutPermission() {
+	if s.mayBegin() {
 		s.running++
 		return true, s
 	}
@@ -102,7 +108,7 @@ func (s *compactionScheduler) take() (refusals int, ok bool) {
 	if s.ended() || s.refusals == s.settled {
 		return 0, false
 	}
-	if s.running >= s.db.GetAllowedWithoutPermission() {
+	if !s.mayBegin() {
 		s.retry.Reset(retryCompaction)
 		return 0, false
 	}

@@ -118,7 +118,7 @@ func (l *EngineLog) backgroundError(err error) {
 		runtime.Gosched()
 		return
 	}
-	l.Logger.Warn(l.Name+": background work failed", "error", err)
+	l.Logger.Warn(l.Name+": background work failed", "error", err.Error()) // the error itself would print a stack
 	if pebble.IsCorruptionError(err) || !IsTransient(err) && l.failures.Add(1) >= maxBackgroundFailures {
 		l.Fence.Trip(Typed(l.Name+": background work", err))
 	}

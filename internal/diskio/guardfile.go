@@ -17,11 +17,12 @@ type guardFile struct {
 	// that was half written at the failure gets errors, so that the engine writes it anew, to
 	// memory. All other files get success.
 	table, compaction bool
+	backoff           *CompactionBackoff
 	manifest, log     *fileDigest // nil: the file is not of that kind
 	// unsynced is what was written of a file that is no table. size is where Write goes on.
 	unsynced Unsynced
 	size     int64
-	// abandoned is why a table could not be synced. The file is closed then, since the engine leaves it open, and a
+	// abandoned is why a table could not be written or synced. The file is closed then, since the engine leaves it open, and a
 	// removed file that is open keeps its space.
 	abandoned error
 }
@@ -61,12 +62,16 @@ func (f *guardFile) write(p []byte, rest func(done int) (int, error)) (int, erro
 		return 0, f.abandoned
 	}
 	done := 0
-	ok := f.g.Write("write", f.name, func() error {
+	ok := f.g.Write("write", f.name, f.backoff.limit(func() error {
 		n, err := f.g.syncs.Write(func() (int, error) { return rest(done) })
 		done += n
 		f.g.spend(n)
 		return err
-	})
+	}, &f.abandoned))
+	if f.abandoned != nil {
+		_ = f.File.Close()
+		return done, f.abandoned
+	}
 	if err := f.afterFailure(); !ok && err != nil {
 		return done, err
 	}
@@ -115,7 +120,8 @@ func (f *guardFile) syncTable(fn func() error) (full error) {
 	if !ok {
 		return f.afterFailure()
 	}
-	if full != nil { // the engine begins again at once
+	if full != nil { // the engine begins a flush again at once
+		f.backoff.giveUp()
 		Pause(f.g.SpaceInterval, f.g.closing.Done(), f.g.Fence.Tripped())
 	}
 	return full

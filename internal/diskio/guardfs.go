@@ -30,6 +30,8 @@ type GuardFS struct {
 	// syncs of manifests and logs. Both are set before the engine is opened; nil: there is none.
 	Dir  *DirLock
 	Seal *Seal
+	// Backoff is set before the engine is opened, or nil.
+	Backoff *CompactionBackoff
 	// Unreadable hears of the errors with which data files are read.
 	Unreadable Unreadable
 
@@ -60,7 +62,11 @@ func (g *GuardFS) CheckMoved() {
 func (g *GuardFS) open(op, name string, category vfs.DiskWriteCategory, fn func() (vfs.File, error)) (vfs.File, error) {
 	g.CheckMoved()
 	var f vfs.File
-	if g.Write(op, name, func() (err error) { f, err = fn(); return err }) {
+	var full error
+	if g.Write(op, name, g.backoffOf(category).limit(func() (err error) { f, err = fn(); return err }, &full)) {
+		if full != nil {
+			return nil, full
+		}
 		if g.opening.Load() {
 			g.orphans.note(name)
 		}
@@ -80,6 +86,14 @@ func isCompaction(category vfs.DiskWriteCategory) bool {
 	return category == compactionCategory || category == blobRewriteCategory
 }
 
+// backoffOf returns the back-off of the files of a category; nil if these wait for space.
+func (g *GuardFS) backoffOf(category vfs.DiskWriteCategory) *CompactionBackoff {
+	if isCompaction(category) {
+		return g.Backoff
+	}
+	return nil
+}
+
 func (g *GuardFS) wrap(f vfs.File, name string, category vfs.DiskWriteCategory) vfs.File {
 	return &guardFile{
 		File:       f,
@@ -87,6 +101,7 @@ func (g *GuardFS) wrap(f vfs.File, name string, category vfs.DiskWriteCategory) 
 		name:       name,
 		table:      isTable(name),
 		compaction: isCompaction(category),
+		backoff:    g.backoffOf(category),
 		manifest:   g.Seal.beginManifest(name),
 		log:        g.Seal.beginLog(name),
 		unsynced:   g.NewUnsynced(),

@@ -1,0 +1,84 @@
+package diskio
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	// compactionPatience is how long a compaction waits for space: another one may be about to end.
+	compactionPatience = 5 * time.Second
+	// minCompactionPause lets deletes through between two attempts. maxCompactionPause spares a disk that stays full.
+	minCompactionPause, maxCompactionPause = 5 * time.Second, 10 * time.Minute
+)
+
+// CompactionBackoff makes compactions give up when they find no space, and delays the next ones. A compaction that waited would keep
+// its output, so the disk would stay full to the last byte, and no delete could free it. With a nil CompactionBackoff compactions wait.
+type CompactionBackoff struct {
+	// Full reports whether the disk is below its reserve; only then do pauses grow. It must not block.
+	Full func() bool
+
+	mu     sync.Mutex // protects the fields below; taken with locks of the engine held
+	gaveUp time.Time
+	pause  time.Duration // 0: there is none
+	next   chan struct{} // closed by giveUp; nil: nobody waits
+}
+
+// NextFailure returns a channel that is closed when the next compaction gives up.
+func (b *CompactionBackoff) NextFailure() <-chan struct{} {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.next == nil {
+		b.next = make(chan struct{})
+	}
+	return b.next
+}
+
+// giveUp notes that a compaction has found no space.
+func (b *CompactionBackoff) giveUp() {
+	if b == nil {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.gaveUp, b.pause = time.Now(), min(max(2*b.pause, minCompactionPause), maxCompactionPause)
+	if b.next != nil {
+		close(b.next)
+		b.next = nil
+	}
+}
+
+// Holds reports whether no compaction may begin now.
+func (b *CompactionBackoff) Holds() bool {
+	if b == nil {
+		return false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	since := time.Since(b.gaveUp)
+	if since >= minCompactionPause && !b.Full() {
+		b.pause = 0
+	}
+	return since < b.pause
+}
+
+// limit returns op, an operation of a compaction that the guard repeats, with a bound on the wait for space. Then the result
+// reports success, so that the store is not fenced, and sets full.
+func (b *CompactionBackoff) limit(op func() error, full *error) func() error {
+	if b == nil {
+		return op
+	}
+	var began time.Time
+	return func() error {
+		err := op()
+		switch {
+		case !IsNoSpace(err):
+		case began.IsZero():
+			began = time.Now()
+		case time.Since(began) >= compactionPatience:
+			b.giveUp()
+			*full, err = err, nil
+		}
+		return err
+	}
+}

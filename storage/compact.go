@@ -1,0 +1,76 @@
+package storage
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/diskio"
+)
+
+// Compact rewrites all data files, so that deleted and overwritten data gives
+// its space back. progress, if not nil, is called after each shard.
+func (s *Store) Compact(ctx context.Context, progress func(base.Progress)) error {
+	total := int64(s.id.Shards + 1)
+	for i := range total {
+		if ctx.Err() != nil {
+			return base.GivenUp(ctx)
+		}
+		if err := s.compactShard(ctx, s.id.nthShard(int(i))); err != nil {
+			return err
+		}
+		if progress != nil {
+			progress(base.Progress{Stage: "compact", Done: i + 1, Total: total})
+		}
+	}
+	return nil
+}
+
+func (s *Store) compactShard(ctx context.Context, shard base.ShardID) error {
+	return s.compactSpan(ctx, spanOf(shard))
+}
+
+func (s *Store) compactSpan(ctx context.Context, span pebble.KeyRange) (err error) {
+	if err := s.enter(); err != nil {
+		return err
+	}
+	defer s.leave()
+	defer diskio.RecoverPanic(s.cfg.Logger, "compact", &err)
+	asked := ctx
+	ctx, cancel := s.untilUnusable(ctx)
+	defer cancel()
+	fitting, stop := s.whileCompactionsFit(ctx)
+	defer stop()
+	err = s.db.Compact(fitting, span.Start, span.End, true)
+	switch {
+	case asked.Err() != nil:
+		return base.GivenUp(asked)
+	case ctx.Err() != nil && s.fence.Err() == nil:
+		return errClosed()
+	case err != nil && fitting.Err() != nil:
+		return s.ioError("compact", context.Cause(fitting))
+	case err != nil:
+		return s.ioError("compact", err)
+	}
+	return s.fence.Err()
+}
+
+// whileCompactionsFit returns a context that ends with ErrNoSpace as its cause once a compaction finds no space, or while the
+// next one has to wait. The engine runs its own compactions first, so a further one would never begin.
+func (s *Store) whileCompactionsFit(parent context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(parent)
+	failure, cause := s.fs.Backoff.NextFailure(), fmt.Errorf("%w: a compaction has found no room for its output; free some space", base.ErrNoSpace)
+	if s.fs.Backoff.Holds() {
+		cancel(cause)
+	}
+	go func() {
+		select {
+		case <-failure:
+			cancel(cause)
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, func() { cancel(nil) }
+}
