@@ -21,13 +21,15 @@ import (
 
 var powerCuts = flag.Int("powercuts", 0, "how often TestPowerLoss cuts the power of each volume; it needs root, and mounts images")
 
+var fileSystems = []string{"ext4", "xfs", "btrfs"}
+
 // TestPowerLoss has real file systems lose their unsynced changes, under load and during starts. The other tests of power losses
 // rest on a model of a file system.
 func TestPowerLoss(t *testing.T) {
 	if *powerCuts == 0 {
 		t.Skip("it needs -powercuts")
 	}
-	for _, kind := range []string{"ext4", "xfs"} {
+	for _, kind := range fileSystems {
 		for _, nodes := range []int{1, 3} {
 			t.Run(fmt.Sprintf("%s/%d", kind, nodes), func(t *testing.T) {
 				v, rng, ports := newVolume(t, kind), testkit.Rand(t), testkit.Ports(t, nodes)
@@ -55,17 +57,21 @@ func TestPowerLossOfARelaxedNodeIsFound(t *testing.T) {
 	if *powerCuts == 0 {
 		t.Skip("it needs -powercuts")
 	}
-	v := newVolume(t, "ext4")
-	s := &site{t: t, volume: v, dir: v.dir, rng: testkit.Rand(t), ports: []int{0}, durability: cache.Relaxed}
-	for range 50 {
-		if err := s.live(); errors.Is(err, errLost) {
-			return
-		} else if err != nil {
-			t.Fatal(err)
-		}
-		v.restart()
+	for _, kind := range fileSystems {
+		t.Run(kind, func(t *testing.T) {
+			v := newVolume(t, kind)
+			s := &site{t: t, volume: v, dir: v.dir, rng: testkit.Rand(t), ports: []int{0}, durability: cache.Relaxed}
+			for range 50 {
+				if err := s.live(); errors.Is(err, errLost) {
+					return
+				} else if err != nil {
+					t.Fatal(err)
+				}
+				v.restart()
+			}
+			t.Errorf("none of %d writes was lost", s.total())
+		})
 	}
-	t.Errorf("none of %d writes was lost", s.total())
 }
 
 var errLost = errors.New("a write is lost")

@@ -29,6 +29,10 @@ func newVolume(t *testing.T, kind string) *volume {
 	v.run("mkfs."+kind, "-q", v.image)
 	v.run("mount", "-o", "loop", v.image, v.dir)
 	t.Cleanup(func() { must(t, syscall.Unmount(v.dir, syscall.MNT_DETACH)) })
+	if err := v.cut(); errors.Is(err, syscall.ENOTTY) {
+		t.Skipf("this kernel cannot shut %s down", kind)
+	}
+	v.restart()
 	return v
 }
 
