@@ -3,6 +3,8 @@ package diskio
 import (
 	"sync"
 	"time"
+
+	"github.com/distributedcache/cache/internal/base"
 )
 
 const (
@@ -17,21 +19,12 @@ const (
 type CompactionBackoff struct {
 	// Full reports whether the disk is below its reserve; only then do pauses grow. It must not block.
 	Full func() bool
+	// Failures is notified when a compaction gives up.
+	Failures base.Notifier
 
 	mu     sync.Mutex // protects the fields below; taken with locks of the engine held
 	gaveUp time.Time
 	pause  time.Duration // 0: there is none
-	next   chan struct{} // closed by giveUp; nil: nobody waits
-}
-
-// NextFailure returns a channel that is closed when the next compaction gives up.
-func (b *CompactionBackoff) NextFailure() <-chan struct{} {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.next == nil {
-		b.next = make(chan struct{})
-	}
-	return b.next
 }
 
 // giveUp notes that a compaction has found no space.
@@ -39,13 +32,10 @@ func (b *CompactionBackoff) giveUp() {
 	if b == nil {
 		return
 	}
+	defer b.Failures.Notify()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.gaveUp, b.pause = time.Now(), min(max(2*b.pause, minCompactionPause), maxCompactionPause)
-	if b.next != nil {
-		close(b.next)
-		b.next = nil
-	}
 }
 
 // Holds reports whether no compaction may begin now.

@@ -11,8 +11,8 @@ import (
 // BallastDir is the name of the directory of a Ballast.
 const BallastDir = "BALLAST"
 
-// A Ballast consists of several files, of which each is given up by itself: others may fill the disk at once with what is more
-// than needed. It has ballastPieces at first, and may grow to maxBallastPieces.
+// A Ballast consists of several files, and gives up one at a time: another program may take all freed space at once.
+// A Ballast has ballastPieces at first, and may grow to maxBallastPieces.
 const ballastPieces, maxBallastPieces = 4, 16
 
 // Ballast is space on the disk that a node holds in empty files with allocated blocks. When others have filled the
