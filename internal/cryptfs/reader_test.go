@@ -131,8 +131,13 @@ func rotateUnderReaders(t *testing.T, disk vfs.FS) {
 		if err := keys.Rotate(t.Context(), testkit.Keys(1), func(int64) error { return nil }, nil); err != nil {
 			t.Error(err)
 		}
-		if id, now := f.(*tableReader).f.(*file).key.id, keys.state.Load().current; id != now {
-			t.Errorf("open with data key %d, and %d is the present one", id, now)
+		if err := f.(*tableReader).use(func(open vfs.File) error { // a reader may be opening it just now
+			if id, now := open.(*file).key.id, keys.state.Load().current; id != now {
+				t.Errorf("open with data key %d, and %d is the present one", id, now)
+			}
+			return nil
+		}); err != nil {
+			t.Error(err)
 		}
 	}
 	close(over)
