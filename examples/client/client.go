@@ -33,6 +33,10 @@ type Options struct {
 	TLS *tls.Config
 	// Timeout bounds calls whose context has no deadline, default 30 s.
 	Timeout time.Duration
+	// Proxied says that an HTTP proxy is in front of the servers. A proxy may repeat a write whose answer it has lost, so a write that no
+	// server can serve then ends with cache.ErrIndeterminate. Set it for a proxy that adds neither the header Server nor Via to
+	// answers, such as HAProxy; the client recognizes the others.
+	Proxied bool
 }
 
 // Client uses the servers of one cache. Its methods may be called by any number of

@@ -75,8 +75,10 @@ func (q *request) refusal(server string, resp *http.Response, body []byte) error
 		return q.notCacheServer(server, resp)
 	}
 	err := q.described(out.Error)
-	if remote, ok := err.Err.(*remoteError); ok && err.Outcome == cache.OutcomeNotApplied && q.repeatedByProxy(resp) {
-		remote.repeated = true
+	if remote, ok := err.Err.(*remoteError); ok && q.write && err.Outcome == cache.OutcomeNotApplied && q.throughProxy(resp) {
+		// A proxy that has lost an answer may send a write again: nginx a PUT or a DELETE, a service mesh any request. A refusal
+		// that another server, or another moment, need not share then says nothing about the first delivery.
+		remote.repeated = resp.StatusCode >= http.StatusInternalServerError || cache.Retryable(remote)
 	}
 	if out.Results != nil {
 		return &batchError{cause: err, results: out.Results}
@@ -84,11 +86,9 @@ func (q *request) refusal(server string, resp *http.Response, body []byte) error
 	return err
 }
 
-// repeatedByProxy reports whether a server that cannot serve may have got the write after another server, whose answer was lost.
-// HTTP allows a proxy to repeat a PUT or a DELETE, and nginx does so by default. No cache server sends the header Server or Via.
-func (q *request) repeatedByProxy(resp *http.Response) bool {
-	throughProxy := resp.Header.Get("Server") != "" || resp.Header.Get("Via") != ""
-	return throughProxy && resp.StatusCode >= http.StatusInternalServerError && (q.method == http.MethodPut || q.method == http.MethodDelete)
+// throughProxy reports whether an answer has passed a proxy. No cache server sends the header Server or Via.
+func (q *request) throughProxy(resp *http.Response) bool {
+	return q.proxied || resp.Header.Get("Server") != "" || resp.Header.Get("Via") != ""
 }
 
 // mayBeApplied reports whether a server may have applied the write that has failed with e.

@@ -35,6 +35,7 @@ type request struct {
 	wait   time.Duration // for which the server waits before it answers
 	longer time.Duration // after wait, until another server is asked; 0: a part of the time that is left
 
+	proxied      bool      // see Options
 	answeredOnce bool      // a repetition would get less of an answer
 	lastTry      time.Time // after which the write must not be sent again; zero if no server may have got it
 	onSending    func()    // is called for each part of a large body that a server takes; may be nil
@@ -68,6 +69,7 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 	}
 	ctx, cancel := c.bound(ctx)
 	defer cancel()
+	q.proxied = c.options.Proxied
 	rest, maybe := firstRest, false // whether a server may have applied it
 	var since time.Time             // when the first try began that a server may have applied
 	patience := minAnswerTimeout
