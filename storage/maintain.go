@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/internal/errno"
 )
 
 // diskUsage is the result of the last check of the disk, in bytes.
@@ -109,6 +111,8 @@ func (s *Store) watchDisk() {
 	}
 	waiting := s.fs.Waiting()
 	switch {
+	case waiting != nil && view.size > 0 && view.free > max(need, view.size/10) && errno.Is(waiting, syscall.ENOSPC):
+		s.refuseWrites(diskio.Typed(fmt.Sprintf("writes wait although %d MiB are free; look at inodes (df -i) and quotas", view.free>>20), waiting))
 	case waiting != nil:
 		s.refuseWrites(diskio.Typed("writes wait", waiting))
 	case view.free < need:

@@ -1,7 +1,9 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -400,5 +402,31 @@ func TestSyncOfNothingNew(t *testing.T) {
 	}
 	if err := s.Sync(); err != nil || s.Stats().Flushes != 2 {
 		t.Errorf("something new was not written out, %v", err)
+	}
+}
+
+// A disk without inodes, or a quota, refuses files while df shows free space.
+func TestDiskFullOfFiles(t *testing.T) {
+	if testkit.Simulate(t, TestDiskFullOfFiles) {
+		return
+	}
+	fault := &diskFault{kinds: opMake, file: ".sst", nth: 1, lasts: true, err: syscall.ENOSPC}
+	disk := &diskFS{FS: testkit.Faulty(vfs.NewMem(), fault)}
+	disk.total.Store(4 << 30)
+	s := mustOpen(t, memConfig(disk))
+	mustPut(t, s, 0, base.K("a", ""), 1, "x")
+	fault.armed.Store(true)
+	flushed := make(chan error, 1)
+	go func() { flushed <- s.Flush(t.Context()) }()
+	for _, free := range []uint64{0, 2 << 30} {
+		disk.free.Store(free)
+		time.Sleep(4 * diskPollInterval)
+		if err := s.Writable(); !errors.Is(err, base.ErrNoSpace) || strings.Contains(err.Error(), "inodes") != (free > 0) {
+			t.Errorf("with %d free bytes: %v", free, err)
+		}
+	}
+	fault.armed.Store(false)
+	if err := <-flushed; err != nil {
+		t.Error(err)
 	}
 }

@@ -29,6 +29,7 @@ const (
 	noMajority      = "no_majority"
 	slowDisk        = "slow_disk"
 	diskHangs       = "disk_hangs"
+	diskSpace       = "disk_space"
 	hotKey          = "hot_key"
 	notServing      = "not_serving"
 	regroupWaits    = "regroup_waits"
@@ -63,7 +64,7 @@ func Of(v View) base.Diagnosis {
 	d.disks()
 	d.hot()
 	d.rest()
-	d.dropSymptomsOfHangs()
+	d.dropSymptomsOfDisks()
 	slices.SortStableFunc(d.problems, func(a, b base.Problem) int {
 		return cmp.Or(cmp.Compare(rank(a.Name), rank(b.Name)), cmp.Compare(a.Node, b.Node))
 	})
@@ -91,10 +92,10 @@ func (d *doctor) has(node, name string) bool {
 	return slices.ContainsFunc(d.problems, func(p base.Problem) bool { return p.Node == node && p.Name == name })
 }
 
-// dropSymptomsOfHangs removes the problems whose advice is wrong for a node whose disk hangs.
-func (d *doctor) dropSymptomsOfHangs() {
+// dropSymptomsOfDisks removes the problems whose advice is wrong for a node whose disk hangs or is full.
+func (d *doctor) dropSymptomsOfDisks() {
 	d.problems = slices.DeleteFunc(slices.Clone(d.problems), func(p base.Problem) bool {
-		return (p.Name == nodeSilent || p.Name == slowDisk) && d.has(p.Node, diskHangs)
+		return (p.Name == nodeSilent || p.Name == slowDisk) && d.has(p.Node, diskHangs) || p.Name == slowDisk && d.has(p.Node, diskSpace)
 	})
 }
 

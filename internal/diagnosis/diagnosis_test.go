@@ -90,6 +90,7 @@ func TestCauses(t *testing.T) {
 		}, true, []string{"disk_space a a: writes are refused"}},
 		{"a node of another cluster", func(v *View) { kill(v, "peer: "+base.OfAnotherCluster, 2) }, true,
 			[]string{"node_silent node3 it runs with the data directory of another cluster"}},
+		{"writes that wait for a full disk", func(v *View) { alert(1, "disk_space", "")(v); alert(1, "slow_disk", "")(v) }, true, []string{"disk_space node2 "}},
 		{"a clock", alert(1, "clock_offset", "the clock of this node is 2s away"), true, []string{"clock_offset node2 node2: the clock"}},
 		{"a certificate", alert(1, "certificate_expires", "the certificate of this node expired"), true, []string{"certificate_expires node2 node2: the certificate"}},
 		{"a certificate, seen by others", func(v *View) {

@@ -35,7 +35,7 @@ func unfitness(r *base.NodeReport, expired map[string]time.Time, now time.Time) 
 			return "has other data than the majority"
 		case diskHangs:
 			return "has a disk that hangs"
-		case "disk_space":
+		case diskSpace:
 			return "has no room on its disk"
 		case "slow_node:mtu":
 			return "loses long messages"
