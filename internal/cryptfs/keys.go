@@ -16,6 +16,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/internal/outside"
 	"github.com/distributedcache/cache/internal/wire"
 )
 
@@ -49,8 +50,6 @@ type Provider interface {
 const (
 	// providerTimeout bounds each call of a Provider.
 	providerTimeout = 30 * time.Second
-	// providerGrace is how long a caller that has given up still waits for a Provider: as long as Close waits for other services.
-	providerGrace = 5 * time.Second
 )
 
 // keysRecord is the file KEYS.
@@ -357,7 +356,7 @@ func Bind(ctx context.Context, p Provider) Provider {
 }
 
 // call calls a method of p on a goroutine of its own, since the caller may hold the lock of a directory, or keep a store from
-// closing. A method that does not return gives an error: at once after a panic or runtime.Goexit, else providerGrace after the
+// closing. A method that does not return gives an error: at once after a panic or runtime.Goexit, else outside.Grace after the
 // end of ctx. The end of providerTimeout is no reason to give up, or each probe of Watch would leave a goroutine behind.
 //
 // If p is bound, its context takes the place of ctx: that is while a directory is opened, which has no other.
@@ -367,25 +366,13 @@ func call(ctx context.Context, p Provider, method func(Provider, context.Context
 	}
 	limited, cancel := context.WithTimeout(ctx, providerTimeout)
 	defer cancel()
-	out, err, ended := []byte(nil), errors.New("it has called runtime.Goexit"), make(chan struct{})
-	go func() {
-		defer close(ended)
-		defer func() {
-			if cause := recover(); cause != nil {
-				err = fmt.Errorf("it has panicked: %v", cause)
-			}
-		}()
+	var out []byte
+	ended := outside.Start(func() (err error) {
 		out, err = method(p, limited, in)
-	}()
-	select {
-	case <-ended:
+		return err
+	})
+	if returned, err := outside.Outlast(ctx, outside.Grace, ended); returned {
 		return out, err
-	case <-ctx.Done():
 	}
-	select {
-	case <-ended:
-		return out, err
-	case <-time.After(providerGrace):
-		return nil, fmt.Errorf("it has not returned %v after its context ended: %w", providerGrace, ctx.Err())
-	}
+	return nil, fmt.Errorf("it has not returned %v after its context ended: %w", outside.Grace, ctx.Err())
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/outside"
 )
 
 // openGrace is the time in which an opening undoes its work after the end of its context, unless it hangs.
@@ -33,16 +34,9 @@ func OpenWithin[T io.Closer](ctx context.Context, open func() (T, error)) (none 
 			}
 		}
 	}()
-	select {
-	case r := <-done:
+	if returned, r := outside.Outlast(ctx, openGrace, done); returned {
 		return r.opened, r.err
-	case <-ctx.Done():
 	}
-	select {
-	case r := <-done:
-		return r.opened, r.err
-	case <-time.After(openGrace):
-		close(abandoned)
-		return none, fmt.Errorf("%w: a disk or the key provider hangs; the directory stays in use until that ends, or the process does", base.GivenUp(ctx))
-	}
+	close(abandoned)
+	return none, fmt.Errorf("%w: a disk or the key provider hangs; the directory stays in use until that ends, or the process does", base.GivenUp(ctx))
 }
