@@ -75,7 +75,8 @@ func (m *Mux) dial(ctx context.Context, node, addr string, kind byte) (net.Conn,
 		raw.Close()
 		return nil, err
 	}
-	m.track(conn)
+	m.closeStalled(raw.RemoteAddr())
+	m.track(conn, kind)
 	return conn, nil
 }
 

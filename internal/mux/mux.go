@@ -17,6 +17,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/errno"
+	"github.com/distributedcache/cache/internal/outside"
 )
 
 // Network opens and accepts the connections between nodes. The kind says what a connection is
@@ -134,7 +135,10 @@ type Mux struct {
 	names     *names
 	serverTLS *tls.Config // nil without TLS
 	logLimit  LogLimit
-	wg        sync.WaitGroup // accept, and a goroutine for each connection
+	wg        sync.WaitGroup  // accept, and a goroutine for each connection
+	tlsCalls  outside.Group   // handshakes and verifications, which run functions of the program
+	open      context.Context // ends with Close
+	end       context.CancelCauseFunc
 
 	mu struct {
 		sync.Mutex
@@ -196,6 +200,7 @@ func listen(cfg Config, limits limits) (*Mux, error) {
 		return nil, listenError(cfg.Listen, err)
 	}
 	m.listener = l
+	m.open, m.end = context.WithCancelCause(context.Background())
 	m.wg.Go(m.accept)
 	return m, nil
 }
@@ -265,11 +270,15 @@ func (m *Mux) Close() error {
 		a.raw.Close()
 	}
 	m.mu.Unlock()
+	m.end(net.ErrClosed)
 	m.names.close()
 	err := m.listener.Close()
 	m.wg.Wait()
 	if again {
 		return nil
+	}
+	if !outside.Await(&m.tlsCalls) {
+		m.cfg.Logger.Warn("a function of the TLS configuration hangs; the port is closed without waiting for it")
 	}
 	return err
 }

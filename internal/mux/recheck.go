@@ -1,6 +1,7 @@
 package mux
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -16,6 +17,7 @@ type peerConn struct {
 	state tls.ConnectionState
 	usage x509.ExtKeyUsage // of the peer's certificate
 	since time.Time
+	kind  byte // of a connection that was dialled
 }
 
 // Recheck asks VerifyPeer again about the peers of all connections, and closes those of whom it refuses now. At
@@ -32,35 +34,70 @@ func (m *Mux) Recheck() {
 			open = append(open, a.peer)
 		}
 	}
-	var today *tls.Config
 	due := time.Since(m.mu.verified) >= m.limits.verifyEvery
 	if due {
 		m.mu.verified = time.Now()
 	}
 	m.mu.Unlock()
-	if due {
-		today, _ = m.cfg.credentials() // without any there is nothing to verify with; new connections say why
-	}
-	for _, c := range open {
-		if err := m.recheck(c, today); err != nil {
-			m.logRefusal(c.raw.RemoteAddr(), err)
-			c.raw.Close()
+	open = slices.DeleteFunc(open, func(c *peerConn) bool {
+		if m.cfg.VerifyPeer == nil {
+			return false
 		}
+		err := m.cfg.VerifyPeer(c.state.PeerCertificates[0])
+		if err != nil {
+			m.expel(c, fmt.Errorf("%w: %w", ErrUntrusted, err))
+		}
+		return err != nil
+	})
+	if due {
+		m.verifyAgain(open)
 	}
 }
 
-// recheck returns why a connection must not go on. today are the credentials of the moment, nil if only VerifyPeer is
-// to be asked.
-func (m *Mux) recheck(c *peerConn, today *tls.Config) error {
-	if today == nil {
-		if m.cfg.VerifyPeer == nil {
-			return nil
+// verifyPatience is how long Recheck waits for the VerifyConnection of the program, which then goes on by itself.
+const verifyPatience = time.Second
+
+// verifyAgain verifies connections with the credentials of the moment. All chains come first, as VerifyConnection may hang.
+func (m *Mux) verifyAgain(open []*peerConn) {
+	today, err := m.cfg.credentials()
+	if err != nil {
+		return // there is nothing to verify with; new connections say why
+	}
+	verified := map[*peerConn]tls.ConnectionState{}
+	for _, c := range open {
+		state := c.state
+		if state.VerifiedChains, err = c.chains(today); err != nil {
+			m.expel(c, fmt.Errorf("%w: with the CAs of today its certificate cannot be verified: %w", ErrUntrusted, err))
+		} else {
+			verified[c] = state
 		}
-		if err := m.cfg.VerifyPeer(c.state.PeerCertificates[0]); err != nil {
-			return fmt.Errorf("%w: %w", ErrUntrusted, err)
+	}
+	ctx, cancel := context.WithTimeout(m.open, verifyPatience)
+	defer cancel()
+	err = m.tlsCalls.Do(ctx, func() error {
+		for c, state := range verified {
+			if m.open.Err() != nil {
+				break
+			}
+			if err := today.VerifyConnection(state); err != nil {
+				m.expel(c, err)
+			}
 		}
 		return nil
+	})
+	if err != nil {
+		m.cfg.Logger.Warn("VerifyConnection of the TLS configuration has not judged all open connections", "error", err)
 	}
+}
+
+// expel closes the connection of a peer that is not trusted any more.
+func (m *Mux) expel(c *peerConn, why error) {
+	m.logRefusal(c.raw.RemoteAddr(), why)
+	c.raw.Close()
+}
+
+// chains verifies the certificate of the peer with the CAs of today.
+func (c *peerConn) chains(today *tls.Config) ([][]*x509.Certificate, error) {
 	roots := today.ClientCAs
 	if c.usage == x509.ExtKeyUsageServerAuth {
 		roots = today.RootCAs
@@ -74,12 +111,7 @@ func (m *Mux) recheck(c *peerConn, today *tls.Config) error {
 		options.CurrentTime = c.since
 		chains, err = c.state.PeerCertificates[0].Verify(options)
 	}
-	if err != nil {
-		return fmt.Errorf("%w: with the CAs of today its certificate cannot be verified: %w", ErrUntrusted, err)
-	}
-	state := c.state
-	state.VerifiedChains = chains
-	return today.VerifyConnection(state)
+	return chains, err
 }
 
 // peerOf returns what Recheck has to know of a connection; nil without TLS.
@@ -91,13 +123,14 @@ func peerOf(conn net.Conn, usage x509.ExtKeyUsage) *peerConn {
 	return &peerConn{raw: c.raw, state: c.ConnectionState(), usage: usage, since: time.Now()}
 }
 
-// track has Recheck look at a connection that was dialled, until it is closed.
-func (m *Mux) track(conn net.Conn) {
+// track has Recheck and closeStalled look at a connection that was dialled, until it is closed.
+func (m *Mux) track(conn net.Conn, kind byte) {
 	c, ok := conn.(*tlsConn)
 	if !ok {
 		return
 	}
 	peer := peerOf(conn, x509.ExtKeyUsageServerAuth)
+	peer.kind = kind
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.dialled[peer] = struct{}{}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"strings"
 	"sync/atomic"
 
@@ -49,11 +50,9 @@ func (c *tlsConn) Close() error {
 
 // acceptTLS runs the handshake of a connection that came in.
 func (m *Mux) acceptTLS(raw net.Conn) (net.Conn, error) {
-	conn := tls.Server(raw, m.serverTLS)
-	if err := conn.Handshake(); err != nil {
-		return nil, classifyTLSError(err)
-	}
-	return &tlsConn{Conn: conn, raw: raw}, nil
+	ctx, cancel := context.WithTimeoutCause(m.open, m.limits.handshakeTimeout, os.ErrDeadlineExceeded)
+	defer cancel()
+	return m.shakeHands(ctx, &tlsConn{Conn: tls.Server(raw, m.serverTLS), raw: raw})
 }
 
 // dialTLS runs the handshake of a connection that was dialled.
@@ -65,11 +64,16 @@ func (m *Mux) dialTLS(ctx context.Context, raw net.Conn, addr string) (net.Conn,
 	if cfg.ServerName == "" {
 		cfg.ServerName = hostOf(addr)
 	}
-	conn := tls.Client(raw, cfg)
-	if err := conn.HandshakeContext(ctx); err != nil {
+	return m.shakeHands(ctx, &tlsConn{Conn: tls.Client(raw, cfg), raw: raw})
+}
+
+// shakeHands ends with ctx, also while a function of the credentials hangs, such as one that asks an HSM for a signature or a
+// responder for revocations. After an error the caller closes the raw connection.
+func (m *Mux) shakeHands(ctx context.Context, conn *tlsConn) (net.Conn, error) {
+	if err := m.tlsCalls.Do(ctx, func() error { return conn.HandshakeContext(ctx) }); err != nil {
 		return nil, classifyTLSError(err)
 	}
-	return &tlsConn{Conn: conn, raw: raw}, nil
+	return conn, nil
 }
 
 // hostOf returns the host of an address as certificates name it.

@@ -7,6 +7,8 @@ import (
 	"net"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // tcpUserTimeout is TCP_USER_TIMEOUT, which package syscall does not have.
@@ -41,4 +43,18 @@ func listenOnBothFamilies(lc net.ListenConfig, address string) (net.Listener, er
 		return cmp.Or(err, failed, control(network, address, raw))
 	}
 	return lc.Listen(context.Background(), "tcp6", net.JoinHostPort("::", port))
+}
+
+// stalledFor returns the age of the last acknowledgement on a connection whose retransmission timer has run out; 0 for any other.
+func stalledFor(conn net.Conn) (age time.Duration) {
+	raw, err := conn.(*net.TCPConn).SyscallConn()
+	if err != nil {
+		return 0
+	}
+	_ = raw.Control(func(fd uintptr) { // fails if the connection is closed
+		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil && info.Retransmits > 0 {
+			age = time.Duration(info.Last_ack_recv) * time.Millisecond
+		}
+	})
+	return age
 }

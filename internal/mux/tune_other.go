@@ -16,3 +16,6 @@ func tune(syscall.RawConn, time.Duration) error { return nil }
 func listenOnBothFamilies(net.ListenConfig, string) (net.Listener, error) {
 	return nil, errors.ErrUnsupported
 }
+
+// stalledFor returns 0 where the system does not tell of retransmissions.
+func stalledFor(net.Conn) time.Duration { return 0 }
