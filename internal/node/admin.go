@@ -5,14 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/distributedcache/cache/cluster"
 	"github.com/distributedcache/cache/internal/alerting"
-	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diagnosis"
 	"github.com/distributedcache/cache/metrics"
@@ -236,90 +234,6 @@ func (n *Node) Compact(ctx context.Context, progress func(base.Progress)) error 
 	return n.manage(ctx, call{op: metrics.OpCompact}, -1, n.begin, func() error { return n.store.Compact(ctx, progress) })
 }
 
-// Backup writes a consistent copy of everything that was acknowledged before
-// the call, in the whole cluster, into a new directory, with the roles if they are asked for. On a node with a schedule
-// the backup counts once it is verified, if it has all that those have, since it postpones the next scheduled one.
-func (n *Node) Backup(ctx context.Context, dir string, roles bool, progress func(base.Progress)) error {
-	made, err := n.makeBackup(ctx, dir, roles, progress)
-	if n.cfg.Backup.Every == 0 {
-		n.backups.Set(dir, made)
-	} else if err == nil && (roles || !n.cfg.Backup.Roles) {
-		n.backups.SetUnverified(dir, made)
-	}
-	return err
-}
-
-// makeBackup is Backup, but for noting what it made; that is zero if there is no backup.
-func (n *Node) makeBackup(ctx context.Context, dir string, roles bool, progress func(base.Progress)) (made base.BackupStats, err error) {
-	began, bytes := n.cfg.Clock(), int64(0)
-	err = n.manage(ctx, call{op: metrics.OpBackup, about: dir}, -1, n.begin, func() error {
-		err := n.backup(ctx, dir, roles, func(p base.Progress) {
-			bytes = p.DoneBytes
-			if progress != nil {
-				progress(p)
-			}
-		})
-		if err == nil {
-			now := n.cfg.Clock()
-			made = base.BackupStats{LastUnix: now.Unix(), Duration: now.Sub(began), Bytes: bytes}
-		}
-		return err
-	})
-	return made, err
-}
-
-func (n *Node) backup(ctx context.Context, dir string, roles bool, progress func(base.Progress)) error {
-	if err := apart(n.cfg.Dir, dir); err != nil {
-		return err
-	}
-	if err := notInABackup(dir); err != nil {
-		return err
-	}
-	// Such a backup counts among those that a schedule keeps, so older ones would be removed for it.
-	if name := filepath.Base(backups.Resolved(dir)); backups.Scheduled(name) && n.mayManage("removebackup") != nil {
-		return fmt.Errorf("%w: names like %s are for the backups of a schedule; take another", base.ErrInvalid, name)
-	}
-	keys, lacking := n.backupKeys(ctx)
-	from, done, err := n.snapshot(ctx)
-	if err != nil {
-		return err
-	}
-	defer done()
-	if roles {
-		if from, err = n.withRoles(ctx, from); err != nil {
-			return err
-		}
-	}
-	err = storage.Backup(ctx, keys, n.store.KeepReserve(from, dir), n.store.Identity(), dir, progress)
-	if err == nil {
-		n.markLacking(dir, lacking)
-		n.noteLacking(dir, lacking)
-	}
-	return err
-}
-
-// snapshot returns a consistent state of everything that was acknowledged before the call, and what releases it.
-func (n *Node) snapshot(ctx context.Context) (from storage.Source, done func(), err error) {
-	if n.member != nil {
-		c, err := n.member.cluster.Snapshot(ctx)
-		if err != nil {
-			return nil, nil, err
-		}
-		return c, func() { c.Close() }, nil
-	}
-	snap, err := n.store.NewSnapshot()
-	if err != nil {
-		return nil, nil, err
-	}
-	done = func() { _ = snap.Close() }
-	// The writes in the snapshot must be durable here before they are copied.
-	if err := n.host.Barrier(ctx); err != nil {
-		done()
-		return nil, nil, err
-	}
-	return snap, done, nil
-}
-
 // Rebalance spreads the shards evenly: on one node they are.
 func (n *Node) Rebalance(ctx context.Context) (base.Plan, error) {
 	plan := base.Plan{Moves: []base.Move{}}
@@ -427,7 +341,7 @@ func (n *Node) together(ctx context.Context, c call, shard int, fn func(*cluster
 
 // VerifyBackup is the function VerifyBackup for a caller that may ask for it.
 func (n *Node) VerifyBackup(ctx context.Context, dir string) error {
-	return n.manage(ctx, call{name: "verifybackup", about: dir}, -1, alive, func() error {
+	return n.manageBackup(ctx, call{name: "verifybackup", about: dir}, alive, func() error {
 		err := storage.VerifyBackup(ctx, n.cfg.Storage.Keys, dir)
 		n.noteVerified(dir, err)
 		if err == nil {

@@ -142,7 +142,7 @@ func pauseFor(ctx context.Context, d time.Duration) bool {
 // RekeyBackup gives an encrypted backup the present master keys of this node and of all others. All have to answer: the key
 // of a silent node may be the only one that is kept in a safe place.
 func (n *Node) RekeyBackup(ctx context.Context, dir string) error {
-	return n.manage(ctx, call{name: "rekeybackup", about: dir}, -1, n.begin, func() error {
+	return n.manageBackup(ctx, call{name: "rekeybackup", about: dir}, n.begin, func() error {
 		if n.cfg.Storage.Keys == nil {
 			return errNoMasterKey()
 		}

@@ -265,7 +265,7 @@ func (n *Node) removeBackups(names []string) {
 // RemoveBackup deletes a backup. One by hand no longer postpones the schedule. One of the schedule still does: a job that
 // takes each to another place would have backups made without a pause.
 func (n *Node) RemoveBackup(ctx context.Context, dir string) error {
-	return n.manage(ctx, call{name: "removebackup", about: dir}, -1, n.auditable, func() error {
+	return n.manageBackup(ctx, call{name: "removebackup", about: dir}, n.auditable, func() error {
 		err := backups.Remove(dir)
 		_, gone := errors.AsType[*base.Error](err) // in part
 		if (err == nil || gone) && n.cfg.Backup.Every != 0 && !backups.Scheduled(filepath.Base(dir)) {

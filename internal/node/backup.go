@@ -1,0 +1,129 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+
+	"github.com/distributedcache/cache/internal/backups"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/outside"
+	"github.com/distributedcache/cache/metrics"
+	"github.com/distributedcache/cache/storage"
+)
+
+// backupGrace is how long a call about a backup may go on after its context has ended. A key provider is given up before.
+const backupGrace = 2 * outside.Grace
+
+// manageBackup is manage for work on the disk of a backup. That disk may hang: then fn is left behind.
+func (n *Node) manageBackup(ctx context.Context, c call, ready func(context.Context) error, fn func() error) error {
+	return n.manage(ctx, c, -1, ready, func() error {
+		ended := make(chan error, 1)
+		go func() { ended <- fn() }()
+		if returned, err := outside.Outlast(ctx, backupGrace, ended); returned {
+			return err
+		}
+		return &base.Error{Outcome: base.OutcomeUnknown, Err: fmt.Errorf("%w: the work on %s does not end; look at its disk", base.GivenUp(ctx), c.about)}
+	})
+}
+
+// Backup writes a consistent copy of everything that was acknowledged before
+// the call, in the whole cluster, into a new directory, with the roles if they are asked for. On a node with a schedule
+// the backup counts once it is verified, if it has all that those have, since it postpones the next scheduled one.
+func (n *Node) Backup(ctx context.Context, dir string, roles bool, progress func(base.Progress)) error {
+	made, err := n.makeBackup(ctx, dir, roles, progress)
+	switch {
+	case err != nil:
+	case n.cfg.Backup.Every == 0:
+		n.backups.Set(dir, made)
+	case roles || !n.cfg.Backup.Roles:
+		n.backups.SetUnverified(dir, made)
+	}
+	return err
+}
+
+// makeBackup is Backup, but for noting what it made; that is zero if there is no backup.
+func (n *Node) makeBackup(ctx context.Context, dir string, roles bool, progress func(base.Progress)) (base.BackupStats, error) {
+	began, bytes := n.cfg.Clock(), int64(0)
+	err := n.manageBackup(ctx, call{op: metrics.OpBackup, about: dir}, n.begin, func() error {
+		return n.backup(ctx, dir, roles, func(p base.Progress) {
+			bytes = p.DoneBytes
+			if progress != nil {
+				progress(p)
+			}
+		})
+	})
+	if err != nil {
+		return base.BackupStats{}, err
+	}
+	now := n.cfg.Clock()
+	return base.BackupStats{LastUnix: now.Unix(), Duration: now.Sub(began), Bytes: bytes}, nil
+}
+
+func (n *Node) backup(ctx context.Context, dir string, roles bool, progress func(base.Progress)) error {
+	if err := apart(n.cfg.Dir, dir); err != nil {
+		return err
+	}
+	if err := notInABackup(dir); err != nil {
+		return err
+	}
+	// Such a backup counts among those that a schedule keeps, so older ones would be removed for it.
+	if name := filepath.Base(backups.Resolved(dir)); backups.Scheduled(name) && n.mayManage("removebackup") != nil {
+		return fmt.Errorf("%w: names like %s are for the backups of a schedule; take another", base.ErrInvalid, name)
+	}
+	keys, lacking := n.backupKeys(ctx)
+	from, done, err := n.lendSnapshot(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	if roles {
+		if from, err = n.withRoles(ctx, from); err != nil {
+			return err
+		}
+	}
+	err = storage.Backup(ctx, keys, n.store.KeepReserve(from, dir), n.store.Identity(), dir, progress)
+	if err == nil {
+		n.markLacking(dir, lacking)
+		n.noteLacking(dir, lacking)
+	}
+	return err
+}
+
+// lendSnapshot is snapshot with a state that is released also when the call or the node ends.
+func (n *Node) lendSnapshot(ctx context.Context) (storage.Source, func(), error) {
+	from, release, err := n.snapshot(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	lasting, cancel := n.life.Until(ctx)
+	from, done := storage.Lend(lasting, from, release, func() error {
+		if n.life.Down() {
+			return n.life.refusal()
+		}
+		return base.GivenUp(ctx)
+	})
+	return from, func() { done(); cancel() }, nil
+}
+
+// snapshot returns a consistent state of everything that was acknowledged before the call, and what releases it.
+func (n *Node) snapshot(ctx context.Context) (from storage.Source, done func(), err error) {
+	if n.member != nil {
+		c, err := n.member.cluster.Snapshot(ctx)
+		if err != nil {
+			return nil, nil, err
+		}
+		return c, func() { c.Close() }, nil
+	}
+	snap, err := n.store.NewSnapshot()
+	if err != nil {
+		return nil, nil, err
+	}
+	done = func() { _ = snap.Close() }
+	// The writes in the snapshot must be durable here before they are copied.
+	if err := n.host.Barrier(ctx); err != nil {
+		done()
+		return nil, nil, err
+	}
+	return snap, done, nil
+}
