@@ -61,10 +61,7 @@ func openWith(ctx context.Context, opts Options, open func(context.Context, node
 		return nil, refused("open", Key{}, err)
 	}
 	cfg := opts.resolve()
-	var err error
-	if cfg.Cluster, err = opts.resolveCluster(); err != nil {
-		return nil, refused("open", Key{}, err)
-	}
+	cfg.Cluster = opts.resolveCluster()
 	n, err := open(ctx, cfg)
 	if err != nil {
 		return nil, err
@@ -83,7 +80,7 @@ func (c *Cache) Ready(ctx context.Context) error {
 
 // Close lets the writes that were accepted finish and releases everything: no
 // goroutine and no open file is left, but for what hangs for 5 s in a failed disk, the disk of the
-// backups, the key provider, OnFatal or OnAlert. Scans and transactions under way end with
+// backups, or a function of the options, such as a provider or the logger. Scans and transactions under way end with
 // [ErrClosed], and so do calls that come later. In a cluster, a write that finds no
 // majority within two seconds ends with [ErrIndeterminate]. Calling Close again is
 // fine and returns the first result.

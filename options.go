@@ -88,7 +88,7 @@ type Options struct {
 	Backup BackupOptions
 	// OnFatal is called once, with the cause, when the node is fenced, that
 	// is, can no longer serve because its disk failed, it was removed from its cluster, or a
-	// copy of its directory runs. Close does not call OnFatal. It must not block and must not call the cache:
+	// copy of its directory runs. Close does not call OnFatal. It must not call the cache:
 	// Close waits 5 s for it, also a Close that it calls itself. Wait for [Cache.Done] to close a fenced cache.
 	OnFatal func(error)
 }
@@ -234,12 +234,14 @@ type TLSOptions struct {
 	// may be replaced while the node runs: it reads them again within 30 s.
 	CAFile string
 	// Provider returns the certificates instead of the files, for those that
-	// are kept elsewhere. The provider is called for each connection, from any goroutine,
-	// and must return quickly. The result is not changed, and must not be
+	// are kept elsewhere. The provider is called for each connection, from any goroutine; connections that begin
+	// together share a call. If a call takes more than 100 ms, the answer before it counts. An error refuses new connections: to outlast
+	// the outage of a vault, return the last certificate. The result is not changed, and must not be
 	// changed by the provider either. The result needs Certificates, or both
 	// GetCertificate and GetClientCertificate; and RootCAs, ClientCAs or both.
 	// InsecureSkipVerify is refused, VerifyPeerCertificate and VerifyConnection
-	// are heeded, versions and session resumption are overruled.
+	// are heeded, versions and session resumption are overruled. VerifyConnection is also asked about each open
+	// connection every 30 s, and its error ends that connection.
 	Provider func() (*tls.Config, error)
 	// RequireNodeID lets in only nodes whose certificate names them, with the URI
 	// spiffe://<cluster>/node/<NodeID>. The certificate of this node has to name it as well; without
@@ -286,8 +288,8 @@ type RequestOptions struct {
 // ObserveOptions configure logging, metrics and alerts.
 type ObserveOptions struct {
 	// Logger gets starts, stops, failures, alerts and slow operations. nil is
-	// silent. Calls and raft wait for its handler, so the handler must not block,
-	// such as on a pipe that nobody reads. It must not call the cache, whose locks may be held.
+	// silent. The cache waits 250 ms for the handler. Behind a handler that blocks for longer, such as on a pipe that nobody reads,
+	// 4,096 lines wait, and later lines are dropped and counted. The handler must not call the cache, whose locks may be held.
 	Logger *slog.Logger
 	// Registerer, if not nil, gets the cache's Prometheus metrics, which are
 	// unregistered by Close. Caches in one process may share one if their NodeIDs differ. If it adds a
@@ -296,8 +298,8 @@ type ObserveOptions struct {
 	// SlowOp is the duration from which an operation is logged and listed by
 	// Admin.SlowOps; 0 is off. Backups and compactions do not count.
 	SlowOp time.Duration
-	// OnAlert is called when an alert begins and when it ends. It must not
-	// block and must not call the cache: Close waits 5 s for it, and does not call it again if that was in vain.
+	// OnAlert is called when an alert begins and when it ends, for one alert at a time. The cache waits for it as for the Logger.
+	// It must not call the cache. Close waits 5 s for both, and does not call them again if that was in vain.
 	OnAlert func(Alert)
 	// Alerts has the limits from which latencies, errors, slow disks and the like raise alerts.
 	Alerts AlertOptions

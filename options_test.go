@@ -223,7 +223,7 @@ func TestPathsOutliveTheWorkingDirectory(t *testing.T) {
 		t.Errorf("backups go to %s", cfg.Backup.Dir)
 	}
 	o.Cluster.Addr, o.Security.TLS = "127.0.0.1:0", TLSOptions{CertFile: "cert.pem", KeyFile: "key.pem", CAFile: "ca.pem"}
-	if _, err := o.resolveCluster(); err == nil || !strings.Contains(err.Error(), string(filepath.Separator)+"cert.pem") {
+	if _, err := Open(o); err == nil || !strings.Contains(err.Error(), string(filepath.Separator)+"cert.pem") {
 		t.Errorf("the certificate: %v", err)
 	}
 }

@@ -306,11 +306,10 @@ func (o *Options) resolve() node.Config {
 }
 
 // resolveCluster returns what makes the node one of a cluster, nil if nothing does.
-// The error is one of the certificates.
-func (o *Options) resolveCluster() (*node.ClusterConfig, error) {
+func (o *Options) resolveCluster() *node.ClusterConfig {
 	c := &o.Cluster
 	if c.Addr == "" {
-		return nil, nil
+		return nil
 	}
 	grace := c.DeadNodeGrace.Truncate(time.Microsecond) // as the catalog keeps it
 	cfg := &node.ClusterConfig{
@@ -325,19 +324,10 @@ func (o *Options) resolveCluster() (*node.ClusterConfig, error) {
 	if c.SnapshotBytesPerSec > 0 {
 		cfg.SnapshotBytesPerSec = max(c.SnapshotBytesPerSec, minSnapshotRate)
 	}
-	if c.Insecure {
-		return cfg, nil
-	}
 	t := &o.Security.TLS
-	files := security.TLS{CertFile: absolute(t.CertFile), KeyFile: absolute(t.KeyFile), CAFile: absolute(t.CAFile), Provider: t.Provider}
+	cfg.TLS = security.TLS{CertFile: absolute(t.CertFile), KeyFile: absolute(t.KeyFile), CAFile: absolute(t.CAFile), Provider: t.Provider}
 	cfg.RequireNodeID = t.RequireNodeID
-	var err error
-	if t.Provider == nil {
-		err = cfg.UseFiles(files)
-	} else {
-		cfg.TLS, err = files.Credentials()
-	}
-	return cfg, err
+	return cfg
 }
 
 // absolute returns a path that stays right when the process changes its working directory.

@@ -10,6 +10,7 @@ func Rules() map[string]string {
 		"audit_failed":        "AuditFailed",
 		"backup_keys":         "BackupKeys",
 		"backup_old":          "BackupOld",
+		"callback_hangs":      "CallbackHangs",
 		"certificate_expires": "CertificateExpires",
 		"certificate_unused":  "CertificateUnused",
 		"clock_offset":        "ClockOffset",

@@ -150,8 +150,15 @@ groups:
         for: 10m
         labels: {severity: ticket, cache_alert: certificate_unused}
         annotations:
-          summary: '{{ $labels.node }} cannot use the new files with its certificate'
-          description: 'cachectl doctor says why; put right files in their place.'
+          summary: '{{ $labels.node }} cannot take up a new certificate'
+          description: 'cachectl doctor says why; put right files in their place, or bring their provider back.'
+      - alert: CallbackHangs
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="callback_hangs"}) == 1'
+        for: 5m
+        labels: {severity: ticket, cache_alert: callback_hangs}
+        annotations:
+          summary: 'The log of {{ $labels.node }}, or its receiver of alerts, hangs'
+          description: 'The node serves, but its lines or alerts wait, and may be dropped. Look at the log collector.'
       - alert: TokenEnds
         expr: 'max by (job, node, subject) (cache_alert_active{alert="token_ends"}) == 1'
         labels: {severity: ticket, cache_alert: token_ends}

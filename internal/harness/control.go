@@ -158,11 +158,7 @@ func runNode(cfg processConfig) error {
 			return Answer{}, errors.New("the node is not open yet")
 		})
 	}()
-	whole, err := cfg.node()
-	if err != nil {
-		return err
-	}
-	n, err := node.Open(ctx, whole)
+	n, err := node.Open(ctx, cfg.node())
 	if err != nil {
 		return err
 	}
@@ -172,7 +168,7 @@ func runNode(cfg processConfig) error {
 }
 
 // node returns the configuration of the node.
-func (cfg *processConfig) node() (node.Config, error) {
+func (cfg *processConfig) node() node.Config {
 	member := &node.ClusterConfig{
 		Addr: cfg.Addr, Advertise: cfg.Addr, Peers: cfg.Peers, Name: "harness", Expect: cfg.Expect, Replication: 3,
 		Insecure: cfg.Certs.CertFile == "", DeadNodeGrace: cfg.Grace, MaxClockOffset: 500 * time.Millisecond,
@@ -188,12 +184,10 @@ func (cfg *processConfig) node() (node.Config, error) {
 		whole.Storage.Keys = testkit.Keys(1)
 		whole.Audit = &node.AuditConfig{Dir: cfg.auditDir(), Writes: true}
 	}
-	var err error
 	if !member.Insecure {
-		files := security.TLS{CertFile: cfg.Certs.CertFile, KeyFile: cfg.Certs.KeyFile, CAFile: cfg.Certs.CAFile}
-		member.TLS, err = files.Credentials()
+		member.TLS = security.TLS{CertFile: cfg.Certs.CertFile, KeyFile: cfg.Certs.KeyFile, CAFile: cfg.Certs.CAFile}
 	}
-	return whole, err
+	return whole
 }
 
 func (cfg *processConfig) auditDir() string { return filepath.Join(cfg.Dir, "audit") }

@@ -1,6 +1,10 @@
 package node
 
 import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -10,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/outside"
 	"github.com/distributedcache/cache/internal/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -70,7 +75,7 @@ func TestCloseWaitsForACallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var told atomic.Bool
 		n := breakDisk(t, false, func(cfg *Config, _ func() *Node) {
-			cfg.OnFatal = func(error) { time.Sleep(outsideTimeout / 2); told.Store(true) }
+			cfg.OnFatal = func(error) { time.Sleep(outside.Grace / 2); told.Store(true) }
 		})
 		if _ = n.Close(); !told.Load() {
 			t.Error("OnFatal has outlived Close")
@@ -97,6 +102,59 @@ func TestCloseBesideAHangingOnAlert(t *testing.T) {
 		}
 		if close(release); calls.Load() != 1 {
 			t.Errorf("%d calls", calls.Load())
+		}
+	})
+}
+
+// A receiver of alerts that hangs stops neither the part of the node that raises one, nor the watcher. It gets all alerts later.
+func TestOnAlertHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		received := make(chan base.Alert)
+		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg.OnAlert = func(a base.Alert) { received <- a }
+		n := openTest(t, cfg)
+		n.metrics.Raise(alertKey, "the receiver hangs in this alert")
+		n.metrics.Clear(alertKey)
+		if time.Sleep(2 * callbackAlarm); !n.alerted(alertCallback) {
+			t.Error("no alert tells of the hang")
+		}
+		for _, want := range []base.Alert{{Name: alertKey, Active: true}, {Name: alertKey}, {Name: alertCallback, Active: true}, {Name: alertCallback}} {
+			if got := <-received; got.Name != want.Name || got.Active != want.Active {
+				t.Errorf("got %+v, want %+v", got, want)
+			}
+		}
+	})
+}
+
+// Lines that find no room behind a logger that hangs are counted in the log.
+func TestLoggerHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lines = 5000
+		var log bytes.Buffer
+		hang := func(_ []string, a slog.Attr) slog.Attr {
+			if a.Key == "hang" {
+				time.Sleep(time.Minute)
+			}
+			return a
+		}
+		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{ReplaceAttr: hang}))
+		n := openTest(t, cfg)
+		n.cfg.Logger.Info("the first", "hang", true)
+		if time.Sleep(2 * callbackAlarm); !n.alerted(alertCallback) {
+			t.Error("no alert tells of the hang")
+		}
+		for range lines {
+			n.cfg.Logger.Info("one more")
+		}
+		if time.Sleep(time.Minute); n.alerted(alertCallback) {
+			t.Error("the alert outlasts the hang")
+		}
+		if err := n.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if kept := strings.Count(log.String(), "one more"); kept == 0 || !strings.Contains(log.String(), fmt.Sprintf(" lines=%d ", lines-kept)) {
+			t.Errorf("%d lines were kept, and the log does not count the others", kept)
 		}
 	})
 }

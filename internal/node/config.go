@@ -1,7 +1,6 @@
 package node
 
 import (
-	"crypto/tls"
 	"log/slog"
 	"time"
 
@@ -9,6 +8,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication"
+	"github.com/distributedcache/cache/security"
 	"github.com/distributedcache/cache/storage"
 )
 
@@ -33,9 +33,9 @@ type Config struct {
 	Logger     *slog.Logger          // nil = silent
 	Registerer prometheus.Registerer // may be nil
 	SlowOp     time.Duration         // 0 = off
-	OnAlert    func(base.Alert)      // may be nil; must not block
+	OnAlert    func(base.Alert)      // may be nil
 	Alerts     base.AlertOptions
-	OnFatal    func(error) // may be nil; must not block
+	OnFatal    func(error) // may be nil
 	Clock      base.Clock  // nil = time.Now
 }
 
@@ -48,14 +48,8 @@ type ClusterConfig struct {
 	Expect      int
 	Replication int
 	Zone        string
-	// TLS returns the credentials of the node for each connection; nil is only for
-	// Insecure.
-	TLS func() (*tls.Config, error)
-	// CheckRenewal returns why files with newer credentials than these cannot be used; nil if there are no files.
-	CheckRenewal func(used *tls.Config) error
-	// onAddress is told the address that other nodes dial, once it is known; nil if there are no files.
-	onAddress func(address string)
-	Insecure  bool
+	TLS         security.TLS // empty only with Insecure
+	Insecure    bool
 	// RequireNodeID lets in only nodes whose certificate names them.
 	RequireNodeID bool
 

@@ -82,7 +82,7 @@ func (n *Node) noteAlert(a base.Alert) {
 		n.happened(eventAlert, "", "%s is over, after %v: %s", a.Name, n.cfg.Clock().Sub(a.Since).Round(time.Second), a.Message)
 	}
 	if n.cfg.OnAlert != nil {
-		n.life.callBack("OnAlert", func() { n.cfg.OnAlert(a) })
+		n.cfg.OnAlert(a)
 	}
 }
 

@@ -85,21 +85,23 @@ func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Iden
 		Clock: n.cfg.Clock, Logger: n.cfg.Logger, DeadNodeGrace: cc.DeadNodeGrace, Asked: cc.Asked, MaxClockOffset: cc.MaxClockOffset,
 		Alert: n.alert, Report: n.answerReport, Calls: n.calls, Expired: n.certificateExpired.Load, ShardBytes: cc.ShardBytes, Version: base.ReadBuildInfo().Version,
 	}
-	if m.peers, err = newPeers(cc, &cfg.NodeID); err != nil {
+	if m.peers, err = newPeers(cc, n.credentials, &cfg.NodeID); err != nil {
 		return err
 	}
 	cfg.CertifiedSince = m.peers.certifiedSince
 	if cfg.Network == nil {
-		if m.port, err = mux.Listen(mux.Config{Listen: cc.Addr, TLS: cc.TLS, VerifyPeer: m.peers.verify, Insecure: cc.Insecure, Logger: n.cfg.Logger}); err != nil {
+		port := mux.Config{Listen: cc.Addr, VerifyPeer: m.peers.verify, Insecure: cc.Insecure, Logger: n.cfg.Logger}
+		if n.credentials != nil {
+			port.TLS = n.credentials.Current
+		}
+		if m.port, err = mux.Listen(port); err != nil {
 			return err
 		}
 		cfg.Network, cfg.Each = m.port, m.port.Each
 		if cfg.Address == "" {
 			cfg.Address = m.port.Reachable()
 		}
-		if cc.onAddress != nil {
-			cc.onAddress(cfg.Address)
-		}
+		n.credentials.SetAddress(cfg.Address)
 	}
 	if m.cluster, err = cluster.Open(ctx, cfg); err == nil {
 		m.peers.cluster.Store(m.cluster)

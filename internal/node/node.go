@@ -10,8 +10,10 @@ import (
 
 	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/credentials"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/internal/outside"
 	"github.com/distributedcache/cache/metrics"
 	"github.com/distributedcache/cache/replication"
 	"github.com/distributedcache/cache/security/audit"
@@ -49,8 +51,9 @@ type core struct {
 	recipient atomic.Pointer[backupKey]
 	// certificateExpired is set by lookCertificate while other nodes refuse new connections of this node.
 	certificateExpired atomic.Bool
-	certificateEnd     atomic.Pointer[time.Time] // see certificateEnds
-	watched            atomic.Bool               // see metrics.Parts
+	credentials        *credentials.Source // nil without TLS
+	callbacks          callbacks
+	watched            atomic.Bool // see metrics.Parts
 	events             events
 	applying           applyTime
 	diskWaits          atomic.Int64           // a time.Duration, as the watcher has last seen it
@@ -75,26 +78,12 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	return n, nil
 }
 
-func open(ctx context.Context, cfg Config) (_ *Node, err error) {
-	n := &Node{core: &core{
-		cfg: cfg, opened: cfg.Clock(), unregister: func() {}, stopWatch: func() {},
-		life: lifecycle{Fence: diskio.NewFence(), onFatal: cfg.OnFatal, logger: cfg.Logger, closing: make(chan struct{})},
-	}}
-	if err := n.checkBackupPlace(ctx); err != nil {
-		return nil, err
-	}
-	engine := cfg.engine()
-	engine.Keys, engine.OnFence = cryptfs.Bind(ctx, engine.Keys), n.life.fence
-	dir, err := claim(ctx, engine)
-	if err != nil {
-		return nil, err
-	}
-	if cfg.Cluster != nil {
-		err = n.openMember(ctx, dir, engine)
-	} else {
-		err = n.openAlone(dir, engine)
-	}
-	if err != nil {
+func open(ctx context.Context, cfg Config) (*Node, error) {
+	n := &Node{core: &core{opened: cfg.Clock(), unregister: func() {}, stopWatch: func() {}}}
+	n.cfg = n.callbacks.guard(cfg)
+	n.life = lifecycle{Fence: diskio.NewFence(), onFatal: n.cfg.OnFatal}
+	if err := n.openData(ctx); err != nil {
+		n.leaveCallbacks()
 		return nil, err
 	}
 	if err := alive(ctx); err != nil { // replaying a log cannot be interrupted
@@ -103,8 +92,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if err := n.openAudit(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
-	if n.unregister, err = n.metrics.Register(cfg.Registerer, n.scrape); err != nil {
-		n.unregister = func() {}
+	if err := n.register(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
 	if n.member != nil {
@@ -126,6 +114,41 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		n.outside.Go(func() { n.prepareRecipient(watching) })
 	}
 	return n, nil
+}
+
+// openData opens the store and the shards. After an error nothing is open.
+func (n *Node) openData(ctx context.Context) error {
+	if err := n.openCredentials(ctx); err != nil {
+		return err
+	}
+	if err := n.checkBackupPlace(ctx); err != nil {
+		return err
+	}
+	engine := n.cfg.engine()
+	engine.Keys, engine.OnFence = cryptfs.Bind(ctx, engine.Keys), n.life.fence
+	dir, err := claim(ctx, engine)
+	if err != nil {
+		return err
+	}
+	if n.cfg.Cluster != nil {
+		return n.openMember(ctx, dir, engine)
+	}
+	return n.openAlone(dir, engine)
+}
+
+// register gives the metrics to the Registerer of the program. A panic of that, now or in Close, must not leave the directory locked.
+func (n *Node) register() error {
+	err := <-outside.Start(func() error {
+		unregister, err := n.metrics.Register(n.cfg.Registerer, n.scrape)
+		if err == nil {
+			n.unregister = unregister
+		}
+		return err
+	})
+	if err != nil && !errors.Is(err, base.ErrInvalid) {
+		return fmt.Errorf("%w: Observe.Registerer: %w", base.ErrInvalid, err)
+	}
+	return err
 }
 
 // claimPause is the pause between two attempts to get a directory that is in use.
@@ -207,6 +230,7 @@ const leaveTimeout = 12 * time.Second
 // idempotent; every call returns after the node is closed, with the same error.
 func (n *Node) Close() error {
 	return n.life.close(func() error {
+		defer n.leaveCallbacks()
 		if err := n.store.Watchdog().UnlessLost(n.shut); err != nil {
 			return n.fail("close", base.Key{}, -1, err)
 		}
@@ -218,7 +242,9 @@ func (n *Node) shut() error {
 	n.stopWatch()
 	n.workers.Wait()
 	n.leaveOutside()
-	n.unregister()
+	if err := <-outside.Start(func() error { n.unregister(); return nil }); err != nil {
+		n.cfg.Logger.Error("Observe.Registerer keeps the metrics of a closed cache", "error", err)
+	}
 	if n.member != nil {
 		hurry := time.AfterFunc(leaveTimeout, n.store.StopWaiting)
 		n.member.cluster.Close()
@@ -240,9 +266,6 @@ func (n *Node) shut() error {
 	return err
 }
 
-// outsideTimeout bounds how long Close waits for disks and services of others.
-const outsideTimeout = 5 * time.Second
-
 // leaveOutside waits for what uses disks and services of others. A call that hangs keeps no node from closing: its
 // goroutine ends when it answers, and finds the node closed.
 func (n *Node) leaveOutside() {
@@ -253,7 +276,7 @@ func (n *Node) leaveOutside() {
 	}()
 	select {
 	case <-done:
-	case <-time.After(outsideTimeout):
+	case <-time.After(outside.Grace):
 		n.cfg.Logger.Warn("the disk of the backups, or the key provider, does not answer; the node is closed without waiting for it")
 	}
 }

@@ -31,7 +31,7 @@ func (n *Node) parts() metrics.Parts {
 		Nodes:   map[string]int{"active": 1, "joining": 0, "draining": 0, "failed": 0},
 		Repairs: map[string]int64{"made": 0, "refused": 0, "failed": 0},
 	}
-	if end := n.certificateEnds(); end != nil {
+	if end := n.credentials.End(n.cfg.Clock()); end != nil {
 		p.CertEnd = *end
 	}
 	n.measure(&p)

@@ -3,18 +3,10 @@ package node
 import (
 	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"log/slog"
-	"math/big"
-	"net"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -30,30 +22,7 @@ import (
 // signed returns credentials of the CA that name what the URIs say, and are valid since then.
 func signed(t *testing.T, ca *security.DevCA, since time.Time, uris ...*url.URL) func() (*tls.Config, error) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(ca.Dir(), "ca.key"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	block, _ := pem.Decode(text)
-	caKey, err := x509.ParsePKCS8PrivateKey(block.Bytes)
-	if err != nil {
-		t.Fatal(err)
-	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), NotBefore: since, NotAfter: since.Add(2 * time.Hour), URIs: uris,
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, ca.Certificate(), key.Public(), caKey)
-	if err != nil {
-		t.Fatal(err)
-	}
-	pool := x509.NewCertPool()
-	pool.AddCert(ca.Certificate())
-	cfg := &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}, RootCAs: pool}
+	cfg := testkit.Signed(t, ca.Dir(), since, uris...)
 	return func() (*tls.Config, error) { return cfg, nil }
 }
 
@@ -62,7 +31,7 @@ func guarded(id string, creds func() (*tls.Config, error), peers ...string) Conf
 	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
 	cfg.NodeID, cfg.Shards = id, 1
 	cfg.Cluster = &ClusterConfig{
-		Addr: "127.0.0.1:0", Peers: peers, Name: "bank", Replication: 3, TLS: creds, DeadNodeGrace: time.Hour, MaxClockOffset: time.Second,
+		Addr: "127.0.0.1:0", Peers: peers, Name: "bank", Replication: 3, TLS: security.TLS{Provider: creds}, DeadNodeGrace: time.Hour, MaxClockOffset: time.Second,
 	}
 	return cfg
 }

@@ -112,7 +112,7 @@ func (n *Node) report(ctx context.Context, q question) base.NodeReport {
 		r.Repairs = n.member.cluster.RepairSteps()
 		r.RegroupWaits, r.RegroupWaitsFor = n.member.cluster.RegroupWaits()
 		r.Applied = n.host.Applied()
-		r.CertificateEnds = n.certificateEnds()
+		r.CertificateEnds = n.credentials.End(n.cfg.Clock())
 	}
 	return r
 }

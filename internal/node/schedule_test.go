@@ -17,6 +17,7 @@ import (
 	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/internal/outside"
 	"github.com/distributedcache/cache/internal/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -335,7 +336,7 @@ func TestCloseDuringAHangingBackup(t *testing.T) {
 		if err := n.Close(); err != nil {
 			t.Error(err)
 		}
-		if took := time.Since(began); took < outsideTimeout || took > 2*outsideTimeout {
+		if took := time.Since(began); took < outside.Grace || took > 2*outside.Grace {
 			t.Errorf("closing took %v", took)
 		}
 		close(keys.answers)

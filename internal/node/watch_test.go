@@ -1,7 +1,6 @@
 package node
 
 import (
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
@@ -81,29 +80,6 @@ func TestAlertsAtTheEnd(t *testing.T) {
 		if n.alerted(alertBackup) == (failed == nil) || n.alerted(alertFenced) != (want != "") {
 			t.Errorf("after %v: %v", failed, n.metrics.Alerts())
 		}
-	}
-}
-
-// TestAlertOfUnusedFiles: files that cannot take the place of the certificate in use are told of, with the reason, if the
-// next look finds them so too.
-func TestAlertOfUnusedFiles(t *testing.T) {
-	n := openUnwatched(t, testConfig(vfs.NewMem(), storage.Synced))
-	unused := errors.New("the key does not fit")
-	n.cfg.Cluster = &ClusterConfig{
-		TLS: func() (*tls.Config, error) { return &tls.Config{}, nil }, CheckRenewal: func(*tls.Config) error { return unused },
-	}
-	defer func() { n.cfg.Cluster = nil }()
-	failed := n.lookCertificate(nil)
-	if n.alerted(alertRenewal) {
-		t.Error("an alert while the files are being replaced")
-	}
-	failed = n.lookCertificate(failed)
-	if alerts := n.metrics.Alerts(); len(alerts) != 1 || alerts[0].Name != alertRenewal || !strings.Contains(alerts[0].Message, unused.Error()) {
-		t.Errorf("%+v", alerts)
-	}
-	unused = nil
-	if err := n.lookCertificate(failed); err != nil || n.alerted(alertRenewal) {
-		t.Errorf("the alert stays once the files are right: %v", err)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/lni/dragonboat/v4/logger"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/outside"
 )
 
 // processLogs is global because the loggers of dragonboat are: there is one for each of its packages,
@@ -75,7 +76,7 @@ func (r *logRouter) log(level slog.Level, pkg, format string, args []any) {
 	routes, _ := r.receivers()
 	message := ""
 	for i, s := range routes {
-		seen := slices.ContainsFunc(routes[:i], func(other *logRoute) bool { return other.logger == s.logger })
+		seen := slices.ContainsFunc(routes[:i], func(other *logRoute) bool { return outside.Origin(other.logger) == outside.Origin(s.logger) })
 		if seen || !s.logger.Enabled(context.Background(), level) {
 			continue
 		}

@@ -1,4 +1,4 @@
-package node
+package credentials
 
 import (
 	"crypto/tls"
@@ -13,14 +13,24 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
+	"github.com/distributedcache/cache/internal/testkit"
 	"github.com/distributedcache/cache/security"
-	"github.com/distributedcache/cache/storage"
 )
 
-// withFiles returns the configuration of a node at n:1 whose certificate lasts an hour, and what renews that for a host.
-func withFiles(t *testing.T) (cc *ClusterConfig, issue func(host string) security.CertFiles) {
+func TestMain(m *testing.M) { testkit.VerifyNoLeaks(m) }
+
+func sourceOf(t *testing.T, files security.CertFiles, cfg Config) *Source {
+	t.Helper()
+	cfg.TLS = security.TLS{CertFile: files.CertFile, KeyFile: files.KeyFile, CAFile: files.CAFile}
+	source, err := New(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return source
+}
+
+// withFiles returns the credentials of a node at n:1 whose certificate lasts an hour, and what renews that for a host.
+func withFiles(t *testing.T) (source *Source, issue func(host string) security.CertFiles) {
 	t.Helper()
 	ca, err := security.NewDevCA(filepath.Join(t.TempDir(), "certs"), "default")
 	if err != nil {
@@ -34,27 +44,19 @@ func withFiles(t *testing.T) (cc *ClusterConfig, issue func(host string) securit
 		}
 		return files
 	}
-	cc, files := &ClusterConfig{Addr: "n:1"}, issue("n")
-	if err := cc.UseFiles(security.TLS{CertFile: files.CertFile, KeyFile: files.KeyFile, CAFile: files.CAFile}); err != nil {
-		t.Fatal(err)
-	}
-	return cc, issue
+	return sourceOf(t, issue("n"), Config{Address: "n:1"}), issue
 }
 
 // A node that listens on all addresses knows only later which of them other nodes dial.
 func TestRenewalWithoutTheChosenAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cc, issue := withFiles(t)
-		files := issue("10.0.0.1")
-		cc.Addr = "[::]:1"
-		if err := cc.UseFiles(security.TLS{CertFile: files.CertFile, KeyFile: files.KeyFile, CAFile: files.CAFile}); err != nil {
-			t.Fatal(err)
-		}
-		cc.onAddress("10.0.0.1:1")
-		first, _ := cc.TLS()
+		_, issue := withFiles(t)
+		source := sourceOf(t, issue("10.0.0.1"), Config{Address: "[::]:1"})
+		source.SetAddress("10.0.0.1:1")
+		first, _ := source.Current()
 		issue("fd00::1")
 		time.Sleep(time.Minute)
-		if cfg, err := cc.TLS(); err != nil || cfg != first {
+		if cfg, err := source.Current(); err != nil || cfg != first {
 			t.Errorf("a certificate that other nodes refuse was taken up: %v", err)
 		}
 	})
@@ -62,42 +64,25 @@ func TestRenewalWithoutTheChosenAddress(t *testing.T) {
 
 func TestRenewalForAnotherHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cc, issue := withFiles(t)
-		first, _ := cc.TLS()
+		source, issue := withFiles(t)
+		first, _ := source.Current()
 		issue("n.example")
 		time.Sleep(time.Minute)
-		if cfg, err := cc.TLS(); err != nil || cfg != first {
+		if cfg, err := source.Current(); err != nil || cfg != first {
 			t.Errorf("the certificate for another host was taken up: %v", err)
 		}
-		if err := cc.CheckRenewal(first); err == nil || !strings.Contains(err.Error(), "does not name n,") {
+		if err := source.Unused(); err == nil || !strings.Contains(err.Error(), "does not name n,") {
 			t.Error(err)
 		}
 		time.Sleep(time.Hour)
 		issue("n.example")
-		if _, err := cc.TLS(); err == nil || !strings.Contains(err.Error(), "does not name n,") {
+		if _, err := source.Current(); err == nil || !strings.Contains(err.Error(), "does not name n,") {
 			t.Errorf("after the first has expired: %v", err)
 		}
 		issue("n")
 		time.Sleep(time.Minute)
-		if cfg, err := cc.TLS(); err != nil || cfg == first || cc.CheckRenewal(cfg) != nil {
+		if cfg, err := source.Current(); err != nil || cfg == first || source.Unused() != nil {
 			t.Errorf("a good certificate was not taken up: %v", err)
-		}
-	})
-}
-
-func TestCertificateExpiresInItsFile(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cfg := testConfig(vfs.NewMem(), storage.Synced)
-		cfg.Clock = time.Now
-		n := openUnwatched(t, cfg)
-		n.cfg.Cluster, _ = withFiles(t)
-		defer func() { n.cfg.Cluster = nil }()
-		for _, expired := range []bool{false, true} {
-			_ = n.lookCertificate(nil)
-			if n.certificateExpired.Load() != expired || n.certificateEnds() == nil {
-				t.Errorf("expired: %v, want %v; the end is %v", !expired, expired, n.certificateEnds())
-			}
-			time.Sleep(time.Hour + time.Minute)
 		}
 	})
 }
@@ -109,10 +94,8 @@ func TestRenewalForAnotherNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	with := func(uris ...*url.URL) *tls.Config {
-		cfg, err := signed(t, ca, time.Now(), uris...)()
-		if err == nil {
-			cfg.Certificates[0].Leaf, err = x509.ParseCertificate(cfg.Certificates[0].Certificate[0])
-		}
+		cfg := testkit.Signed(t, ca.Dir(), time.Now(), uris...)
+		cfg.Certificates[0].Leaf, err = x509.ParseCertificate(cfg.Certificates[0].Certificate[0])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -140,7 +123,7 @@ func TestRenewalAfterARefusedName(t *testing.T) {
 			t.Fatal(err)
 		}
 		replace := func(uris ...*url.URL) {
-			cfg, _ := signed(t, ca, time.Now(), uris...)()
+			cfg := testkit.Signed(t, ca.Dir(), time.Now(), uris...)
 			key, err := x509.MarshalPKCS8PrivateKey(cfg.Certificates[0].PrivateKey)
 			err = errors.Join(err, os.WriteFile(files.KeyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600),
 				os.WriteFile(files.CertFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cfg.Certificates[0].Certificate[0]}), 0o600))
@@ -150,18 +133,15 @@ func TestRenewalAfterARefusedName(t *testing.T) {
 			time.Sleep(time.Minute)
 		}
 		replace()
-		cc := &ClusterConfig{Addr: "127.0.0.1:1", Name: "bank"}
-		if err := cc.UseFiles(security.TLS{CertFile: files.CertFile, KeyFile: files.KeyFile, CAFile: files.CAFile}); err != nil {
-			t.Fatal(err)
-		}
-		used, _ := cc.TLS()
+		source := sourceOf(t, files, Config{Address: "127.0.0.1:1", Cluster: "bank"})
+		used, _ := source.Current()
 		for _, step := range []struct {
 			cluster, node string
 			taken         bool
 		}{{"other", "n", false}, {"bank", "n", true}, {"bank", "m", false}, {"bank", "n", true}} {
 			replace(security.NodeURI(step.cluster, step.node))
-			unused := cc.CheckRenewal(used)
-			now, err := cc.TLS()
+			unused := source.Unused()
+			now, err := source.Current()
 			if err != nil || (now != used) != step.taken || (unused == nil) != step.taken {
 				t.Fatalf("%+v: %v, %v", step, unused, err)
 			}

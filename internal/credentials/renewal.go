@@ -1,61 +1,56 @@
-package node
+package credentials
 
 import (
 	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
 	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache/security"
 )
 
-// UseFiles has the node take its credentials from files. A renewal that other nodes would refuse does not take
-// the place of a certificate that they accept; once that has expired, the node has none.
-func (cc *ClusterConfig) UseFiles(files security.TLS) error {
-	newest, err := files.Credentials()
-	if err != nil {
-		return err
-	}
-	r := &renewal{requireNodeID: cc.RequireNodeID}
-	cc.onAddress = func(address string) {
-		host, _, _ := net.SplitHostPort(address) // no certificate names ""
-		r.host.Store(&host)
-	}
-	cc.onAddress(cmp.Or(cc.Advertise, cc.Addr))
-	r.reader.Store(&newest)
-	cc.TLS = r.current
-	cc.CheckRenewal = func(used *tls.Config) error {
-		if err := files.CheckRenewal(used); err != nil {
-			return err
-		}
-		if r.check(used) == nil {
-			return nil
-		}
-		// A reader keeps to the first name that it has seen, also to one that was refused here.
-		if unbound, err := files.Credentials(); err == nil {
-			r.reader.Store(&unbound)
-		}
-		return r.check(used)
-	}
-	first, err := r.current()
-	if err != nil {
-		return err
-	}
-	cluster, _, _, _ := security.NodeOf(first.Certificates[0].Leaf) // see newPeers
-	r.domain = cmp.Or(cluster, cc.Name)
-	return nil
-}
-
-// renewal chooses between the credentials in use and those that the files have now.
+// renewal chooses between the credentials in use and those that the files have now. A renewal that other nodes would refuse
+// does not take the place of a certificate that they accept; once that has expired, the node has none.
 type renewal struct {
+	files         security.TLS
 	reader        atomic.Pointer[func() (*tls.Config, error)] // of the files
 	host          atomic.Pointer[string]                      // what other nodes dial
 	domain        string                                      // the cluster that they want certificates to name, if these name any
 	requireNodeID bool
 	used          atomic.Pointer[tls.Config]
+}
+
+// begin takes the first credentials of a reader of the files.
+func (r *renewal) begin(reader func() (*tls.Config, error), clusterName string) error {
+	r.reader.Store(&reader)
+	first, err := r.current()
+	if err != nil {
+		return err
+	}
+	named, _, _, _ := security.NodeOf(first.Certificates[0].Leaf) // the node refuses a malformed name
+	r.domain = cmp.Or(named, clusterName)
+	return nil
+}
+
+// checkFiles returns why the files cannot take the place of the credentials in use.
+func (r *renewal) checkFiles() error {
+	used := r.used.Load()
+	if used == nil { // there are no files
+		return nil
+	}
+	if err := r.files.CheckRenewal(used); err != nil {
+		return err
+	}
+	if r.check(used) == nil {
+		return nil
+	}
+	// A reader keeps to the first name that it has seen, also to one that was refused here.
+	if unbound, err := r.files.Credentials(); err == nil {
+		r.reader.Store(&unbound)
+	}
+	return r.check(used)
 }
 
 func (r *renewal) newest() (*tls.Config, error) { return (*r.reader.Load())() }

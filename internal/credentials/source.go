@@ -1,0 +1,133 @@
+// Package credentials supplies a running node with its certificate, from files or from a provider. It keeps to the certificate in use
+// while files have a renewal that other nodes would refuse, and while the disk of the files, or the provider, does not answer.
+package credentials
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/outside"
+	"github.com/distributedcache/cache/security"
+)
+
+// silenceAlarm is the time without an answer from which Unused reports it.
+const silenceAlarm = 10 * time.Second
+
+// Config says where credentials come from, and what other nodes expect of them.
+type Config struct {
+	TLS           security.TLS
+	Cluster       string // its name
+	Address       string // which other nodes dial, as far as it is known; see SetAddress
+	RequireNodeID bool
+}
+
+// Source has the credentials of one node. No method waits long. A nil Source is that of a node without TLS.
+type Source struct {
+	renewal renewal // idle with a provider
+	current *outside.Latest[*tls.Config]
+	check   *outside.Latest[struct{}] // of the files
+	end     atomic.Pointer[time.Time] // see End
+}
+
+// New gets and checks the first credentials. It returns nil if cfg names none.
+func New(ctx context.Context, cfg Config) (*Source, error) {
+	if cfg.TLS.Provider == nil && cfg.TLS.CertFile == "" {
+		return nil, nil
+	}
+	s := &Source{renewal: renewal{files: cfg.TLS, requireNodeID: cfg.RequireNodeID}}
+	s.SetAddress(cfg.Address)
+	select {
+	case err := <-outside.Start(func() error { return s.load(cfg) }):
+		if err == nil {
+			return s, nil
+		}
+		if !errors.Is(err, base.ErrInvalid) {
+			err = fmt.Errorf("%w: the provider of certificates: %w", base.ErrInvalid, err)
+		}
+		return nil, err
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: the provider of certificates, or the disk of their files, has not answered", base.GivenUp(ctx))
+	}
+}
+
+func (s *Source) load(cfg Config) error {
+	current, err := cfg.TLS.Credentials()
+	if err == nil && cfg.TLS.Provider == nil {
+		current, err = s.renewal.current, s.renewal.begin(current, cfg.Cluster)
+	}
+	if err != nil {
+		return err
+	}
+	first, err := current()
+	s.current = outside.NewLatest(first, current)
+	s.check = outside.NewLatest(struct{}{}, func() (struct{}, error) { return struct{}{}, s.renewal.checkFiles() })
+	return err
+}
+
+// SetAddress notes the address that other nodes dial.
+func (s *Source) SetAddress(address string) {
+	if s != nil {
+		host, _, _ := net.SplitHostPort(address) // no certificate names ""
+		s.renewal.host.Store(&host)
+	}
+}
+
+// Current returns the credentials for a new connection; nil without TLS.
+func (s *Source) Current() (*tls.Config, error) {
+	if s == nil {
+		return nil, nil
+	}
+	return s.current.Get()
+}
+
+// Unused returns why the node cannot take up a renewed certificate; nil if it can.
+func (s *Source) Unused() error {
+	if s == nil {
+		return nil
+	}
+	_, err := s.check.Get()
+	if silence := max(s.check.Silence(), s.current.Silence()); silence >= silenceAlarm {
+		return fmt.Errorf("the provider of certificates, or the disk of their files, has not answered for %v", silence.Round(time.Second))
+	}
+	return err
+}
+
+// Certificate returns the certificate of the node; nil if it has none that can be read here, as when a function chooses it.
+func (s *Source) Certificate() (*x509.Certificate, error) {
+	cfg, err := s.Current()
+	if err != nil || cfg == nil || len(cfg.Certificates) == 0 || len(cfg.Certificates[0].Certificate) == 0 {
+		return nil, err
+	}
+	if leaf := cfg.Certificates[0].Leaf; leaf != nil {
+		return leaf, nil
+	}
+	leaf, _ := x509.ParseCertificate(cfg.Certificates[0].Certificate[0])
+	return leaf, nil
+}
+
+// End returns the earliest end in the chain of the node's certificate; nil if it has none. While the certificate cannot
+// be had, as from files in which it has expired, the last end that was known counts.
+func (s *Source) End(now time.Time) (end *time.Time) {
+	if s == nil {
+		return nil
+	}
+	cfg, err := s.Current()
+	if err != nil || cfg == nil {
+		return s.end.Load()
+	}
+	if chain := security.Chain(cfg, now); len(chain) > 0 {
+		end = new(security.Expiry(chain))
+	}
+	s.end.Store(end)
+	return end
+}
+
+// Busy implements outside.Caller.
+func (s *Source) Busy() bool { return s != nil && (s.current.Busy() || s.check.Busy()) }
