@@ -59,3 +59,28 @@ func TestDiskHangs(t *testing.T) {
 		t.Errorf("%+v", report)
 	}
 }
+
+// A directory that hangs at the start fails a strict audit. Another audit counts its lost records, and begins when the directory answers.
+func TestDirectoryHangsAtTheStart(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "audit")
+	revive := testkit.DeadShare(t, dir)
+	cfg := config(dir, "n")
+	cfg.Strict, cfg.timeout = true, 200*time.Millisecond
+	cfg.fsync = func(*os.File) error { return nil } // a slow sync would look like the hang
+	if _, err := Open(cfg); !errors.Is(err, base.ErrAuditUnavailable) || !errors.Is(err, errSilent) {
+		t.Errorf("a strict audit: %v", err)
+	}
+	cfg.Strict = false
+	l := mustOpen(t, cfg)
+	if err := l.Append(Record{Do: "put"}); !errors.Is(err, errSilent) {
+		t.Errorf("a record: %v", err)
+	}
+	revive()
+	testkit.Eventually(t, time.Minute, "calls that are written", func() bool { return l.Append(Record{Do: "put"}) == nil })
+	l.Close()
+	text, err := os.ReadFile(files(t, dir)[0])
+	if report := verify(t, dir); err != nil || !countsLost(text) || len(report.Problems) > 0 {
+		t.Errorf("%v, %+v\n%s", err, report, text)
+	}
+}

@@ -1,19 +1,15 @@
 package audit
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/errno"
 )
 
 // Config says where the audit of a node goes.
@@ -112,52 +108,6 @@ type Log struct {
 	down              error
 	hangs             bool // the disk has not answered in time; calls do not wait until it does
 	closed            bool
-}
-
-// Open continues the audit of a node, or begins it. The error wraps ErrInUse if another Log has it open, ErrInvalid
-// if Dir is no directory, ErrCorrupt if its newest file does not end with a record. With Strict it also
-// wraps the reason why files cannot be written.
-func Open(cfg Config) (*Log, error) {
-	cfg.fileBytes = cmp.Or(cfg.fileBytes, maxFileBytes)
-	cfg.timeout = cmp.Or(cfg.timeout, appendTimeout)
-	l := &Log{cfg: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{}), over: make(chan struct{}), next: newBatch()}
-	l.file = file{dir: cfg.Dir, node: cfg.Node, fsync: (*os.File).Sync}
-	if cfg.fsync != nil {
-		l.file.fsync = cfg.fsync
-	}
-	err := l.file.open()
-	if err != nil && (cfg.Strict || !passes(err)) {
-		l.file.unlock()
-		return nil, err
-	}
-	l.end = l.file.head
-	l.giveUp = time.AfterFunc(cfg.timeout, l.hung)
-	if err != nil {
-		l.settle(newBatch(), err)
-	} else {
-		err = l.start() // there are no callers yet, so the disk may take longer than for them
-	}
-	go l.write()
-	if err != nil && cfg.Strict {
-		l.Close()
-		return nil, unavailable(err)
-	}
-	return l, nil
-}
-
-// start writes the first record of this Log.
-func (l *Log) start() (err error) {
-	if l.file.f != nil && l.file.size >= l.cfg.fileBytes {
-		err = l.file.close()
-	}
-	err = cmp.Or(err, l.own(&Record{Do: doStart, About: l.file.amiss}))
-	l.started = err == nil
-	return err
-}
-
-// passes reports whether the files may become usable by themselves, or by what is done to their disk.
-func passes(err error) bool {
-	return !errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrCorrupt) && !errno.Is(err, syscall.ENOTDIR)
 }
 
 // Key returns how a key appears in records.

@@ -1,0 +1,103 @@
+package audit
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/errno"
+	"github.com/distributedcache/cache/internal/outside"
+)
+
+// openTimeouts is how many timeouts of a batch Open waits for the directory.
+const openTimeouts = 10
+
+// errSilent is the cause for a directory that hangs at the start, as on a share whose file server is down.
+var errSilent = errors.New("the directory does not answer")
+
+// Open continues the audit of a node, or begins it. The error wraps ErrInUse if another Log has it open, ErrInvalid
+// if Dir is no directory, ErrCorrupt if its newest file does not end with a record. With Strict it also
+// wraps the reason why files cannot be written.
+func Open(cfg Config) (*Log, error) {
+	cfg.fileBytes = cmp.Or(cfg.fileBytes, maxFileBytes)
+	cfg.timeout = cmp.Or(cfg.timeout, appendTimeout)
+	l := &Log{cfg: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{}), over: make(chan struct{}), next: newBatch()}
+	l.file = file{dir: cfg.Dir, node: cfg.Node, fsync: (*os.File).Sync}
+	if cfg.fsync != nil {
+		l.file.fsync = cfg.fsync
+	}
+	answered := outside.Start(func() error { return touch(cfg.Dir) })
+	select {
+	case <-answered: // file.open meets the same error
+	case <-time.After(openTimeouts * cfg.timeout):
+		return l.openLater(answered)
+	}
+	err := l.file.open()
+	if err != nil && (cfg.Strict || !passes(err)) {
+		l.file.unlock()
+		return nil, err
+	}
+	l.end = l.file.head
+	l.giveUp = time.AfterFunc(cfg.timeout, l.hung)
+	if err != nil {
+		l.settle(newBatch(), err)
+	} else {
+		err = l.start() // there are no callers yet, so the disk may take longer than for them
+	}
+	go l.write()
+	if err != nil && cfg.Strict {
+		l.Close()
+		return nil, unavailable(err)
+	}
+	return l, nil
+}
+
+// touch opens a directory, since NFS may answer a stat from its cache.
+func touch(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+// openLater has the writer begin once the directory has answered. Until then records are counted as lost.
+func (l *Log) openLater(answered <-chan error) (*Log, error) {
+	cause := fmt.Errorf("%s: %w", l.cfg.Dir, errSilent)
+	if l.cfg.Strict {
+		return nil, unavailable(cause)
+	}
+	l.giveUp = time.AfterFunc(l.cfg.timeout, l.hung)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.hangs = true
+	l.setDown(cause)
+	go func() {
+		select {
+		case <-answered:
+		case <-l.stop:
+		}
+		l.settle(newBatch(), cause)
+		l.write()
+	}()
+	return l, nil
+}
+
+// start writes the first record of this Log.
+func (l *Log) start() (err error) {
+	if l.file.f != nil && l.file.size >= l.cfg.fileBytes {
+		err = l.file.close()
+	}
+	err = cmp.Or(err, l.own(&Record{Do: doStart, About: l.file.amiss}))
+	l.started = err == nil
+	return err
+}
+
+// passes reports whether the files may become usable by themselves, or by what is done to their disk.
+func passes(err error) bool {
+	return !errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrCorrupt) && !errno.Is(err, syscall.ENOTDIR)
+}
