@@ -29,6 +29,7 @@ import (
 	"github.com/distributedcache/cache/examples/server/instruments"
 	"github.com/distributedcache/cache/examples/server/limit"
 	"github.com/distributedcache/cache/examples/server/logbook"
+	"github.com/distributedcache/cache/examples/server/mount"
 	"github.com/distributedcache/cache/examples/server/proxies"
 	"github.com/distributedcache/cache/examples/server/seeds"
 	"github.com/distributedcache/cache/examples/server/webhook"
@@ -106,6 +107,12 @@ func (p ports) close() {
 // longer serve, which is an error. It calls started once both ports answer. A server by itself that
 // another one wants to join opens its directory again, as the first of a cluster.
 func serve(ctx context.Context, cfg config, book *logbook.Logs, started func(ports)) error {
+	if !mount.Await(ctx, book.Logger(), cfg.indispensable()...) {
+		if cfg.restore != "" {
+			return fmt.Errorf("%s was %w: the server was stopped before", cfg.restore, errNotRestored)
+		}
+		return nil
+	}
 	if _, err := os.Stat(filepath.Join(cfg.dataDir, seeds.File)); err == nil && !cfg.clustered() {
 		cfg.cluster.insecure = cfg.loopback() // it was in one when it was stopped
 	}
@@ -126,6 +133,12 @@ func serve(ctx context.Context, cfg config, book *logbook.Logs, started func(por
 			cfg.metricsPort = port(at.metrics.Addr().(*net.TCPAddr).Port)
 		}
 	}
+}
+
+// indispensable returns the paths without which the server cannot start. Those that are not set are empty.
+func (c *config) indispensable() []string {
+	peers := c.cluster.tls
+	return append(flagvalue.List(c.keyFile), c.dataDir, c.restore, peers.cert, peers.key, peers.ca, c.apiCert, c.apiKey, c.audit.KeySecret)
 }
 
 // serveAs serves until something has to change.
@@ -334,6 +347,10 @@ func (s *server) run(ctx context.Context, p ports, maxConnections int, open func
 // openBackups opens the backup root. Without one no backups can be made, unless they were asked for.
 func (c *config) openBackups(log *slog.Logger) (*backuproot.Root, error) {
 	b, err := backuproot.Open(c.backupRoot)
+	if errors.Is(err, mount.ErrHangs) { // all servers may share it, and none needs it to serve
+		log.Warn("no backups can be made until their place answers", "error", err)
+		return b, nil
+	}
 	if err != nil && !c.given.backupRoot && c.backupEvery == 0 {
 		log.Warn("no backups can be made here, as their place cannot be used; --backup-root names another", "error", err)
 		return backuproot.Unusable(err), nil

@@ -22,6 +22,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"runtime"
 	"strconv"
 	"syscall"
 
@@ -29,6 +30,7 @@ import (
 	"github.com/distributedcache/cache/examples/flagvalue"
 	"github.com/distributedcache/cache/examples/server/instruments"
 	"github.com/distributedcache/cache/examples/server/logbook"
+	"github.com/distributedcache/cache/examples/server/mount"
 )
 
 const (
@@ -38,6 +40,8 @@ const (
 )
 
 func main() {
+	// Linux hands SIGTERM to the first thread, also while that waits for a file server which is down. So this thread stays idle.
+	runtime.LockOSThread()
 	for _, name := range unknownVariables(os.Environ()) {
 		_, _ = fmt.Fprintf(os.Stderr, "server: there is no setting %s; --help lists the flags that variables stand for\n", name)
 	}
@@ -45,7 +49,9 @@ func main() {
 	if !isTerminal(os.Stderr) {
 		signal.Ignore(syscall.SIGHUP) // scripts of logrotate send it; the logs notice by themselves that they were moved
 	}
-	os.Exit(run(os.Args[1:], lookupSetting, os.Stderr))
+	code := make(chan int)
+	go func() { code <- run(os.Args[1:], lookupSetting, os.Stderr) }()
+	os.Exit(<-code)
 }
 
 // isTerminal reports whether w is a terminal, whose end is a reason to stop.
@@ -121,7 +127,7 @@ func run(args []string, lookupEnv func(string) (string, bool), stderr io.Writer)
 }
 
 // openLogs opens the log. Without a place for its files it goes to stderr only, unless the place was
-// asked for by name.
+// asked for by name and is wrong.
 func (c *config) openLogs(stderr io.Writer) (*logbook.Logs, error) {
 	o := logbook.Options{
 		Stderr: stderr, Level: c.logLevel, JSON: c.logFormat == "json",
@@ -131,7 +137,7 @@ func (c *config) openLogs(stderr io.Writer) (*logbook.Logs, error) {
 		o.Dir = "" // its report is all there is to say
 	}
 	book, err := logbook.Open(o)
-	if err != nil && !c.given.logDir {
+	if err != nil && !c.given.logDir || errors.Is(err, mount.ErrHangs) {
 		book.Logger().Warn("there is no log file, as its place cannot be used; --log-dir names another", "error", err)
 		err = nil
 	}

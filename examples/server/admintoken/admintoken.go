@@ -15,6 +15,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/server/durable"
+	"github.com/distributedcache/cache/examples/server/mount"
 )
 
 const (
@@ -35,6 +36,7 @@ const (
 type Keeper struct {
 	cache   *cache.Cache
 	file    string
+	mount   *mount.Path // of the file
 	log     *slog.Logger
 	renewed time.Time // when this Keeper has last made a token
 	warned  time.Time // the last warning; zero after a check that has succeeded
@@ -42,7 +44,7 @@ type Keeper struct {
 
 // New returns the keeper of a file for the servers of c.
 func New(c *cache.Cache, file string, log *slog.Logger) *Keeper {
-	return &Keeper{cache: c, file: file, log: log}
+	return &Keeper{cache: c, file: file, mount: mount.At(file), log: log}
 }
 
 // First makes sure that there is a token, before the server says that it serves.
@@ -77,10 +79,18 @@ func (a *Keeper) ensure(ctx context.Context) {
 	}
 }
 
+// read returns the token in the file.
+func (a *Keeper) read() (string, error) {
+	if err := a.mount.Check(); err != nil {
+		return "", err
+	}
+	text, err := os.ReadFile(a.file)
+	return strings.TrimSpace(string(text)), err
+}
+
 // isValid reports whether the token in the file will be valid for a while.
 func (a *Keeper) isValid(ctx context.Context) (bool, error) {
-	text, err := os.ReadFile(a.file)
-	secret := strings.TrimSpace(string(text))
+	secret, err := a.read()
 	if err == nil {
 		_, err = a.cache.As(ctx, secret)
 	}
@@ -101,8 +111,7 @@ func (a *Keeper) isValid(ctx context.Context) (bool, error) {
 
 // Holds reports whether secret is the token in the file, whatever its roles are now. It needs no other node.
 func (a *Keeper) Holds(secret string) bool {
-	text, err := os.ReadFile(a.file)
-	own := strings.TrimSpace(string(text))
+	own, err := a.read()
 	return err == nil && own != "" && subtle.ConstantTimeCompare([]byte(own), []byte(secret)) == 1
 }
 

@@ -12,11 +12,16 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/distributedcache/cache/examples/server/mount"
 )
 
 // certificateAge is after how long the files of the certificate are read again, so that a renewal
 // needs no restart.
 const certificateAge = 30 * time.Second
+
+// readPatience is how long a handshake waits for the files. examples/client allows a handshake two seconds.
+const readPatience = 1500 * time.Millisecond
 
 // New returns the TLS of the API, with the certificate that the files have at the time.
 func New(certFile, keyFile string, log *slog.Logger) (*tls.Config, error) {
@@ -107,11 +112,22 @@ func (c *certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if !c.mu.TryLock() {
 		return c.last.Load(), nil
 	}
-	defer c.mu.Unlock()
-	if now := time.Now(); now.Sub(c.at) > certificateAge {
+	now, read := time.Now(), make(chan struct{})
+	if now.Sub(c.at) <= certificateAge {
+		c.mu.Unlock()
+		return c.last.Load(), nil
+	}
+	go func() {
+		defer close(read)
+		defer c.mu.Unlock()
 		if err := c.read(now); err != nil {
 			c.log.Error("the certificate of the API cannot be read again; the last one is still used", "error", err)
 		}
+	}()
+	select {
+	case <-read:
+	case <-time.After(readPatience):
+		c.log.Warn("the certificate of the API was not read in time; the last one is still used", "file", c.certFile, "error", mount.ErrHangs)
 	}
 	return c.last.Load(), nil
 }

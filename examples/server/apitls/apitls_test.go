@@ -36,6 +36,9 @@ func TestCertificateIsRenewed(t *testing.T) {
 	get := func() string {
 		t.Helper()
 		c.at = time.Now().Add(-2 * certificateAge)
+		_, _ = c.get(nil)
+		c.mu.Lock() // on a busy machine the read may outlast that call
+		defer c.mu.Unlock()
 		cert, err := c.get(nil)
 		if err != nil {
 			t.Fatal(err)

@@ -21,7 +21,7 @@ type Config struct {
 	Dir           string
 	strict, reads bool
 	retain        time.Duration // 0 = for ever
-	keySecret     string        // file
+	KeySecret     string        // file
 }
 
 // minAuditSecret is the least length of a secret: a shorter one could be found by trying all.
@@ -33,13 +33,13 @@ func (a *Config) Declare(fs *flag.FlagSet) {
 	fs.BoolVar(&a.strict, "audit-strict", false, "refuse requests while the audit cannot be written")
 	fs.BoolVar(&a.reads, "audit-reads", false, "the audit has reads too")
 	fs.Var(flagvalue.Duration(&a.retain, 0), "audit-retain", "`duration` after which finished files of the audit are removed, such as 365d; 0 is never")
-	fs.Var(flagvalue.Path(&a.keySecret, ""), "audit-key-secret", "`file` with a secret that hides the keys in the audit, made if there is none; the same for all servers")
+	fs.Var(flagvalue.Path(&a.KeySecret, ""), "audit-key-secret", "`file` with a secret that hides the keys in the audit, made if there is none; the same for all servers")
 }
 
 // Validate calls fault for each combination of flags that is wrong.
 func (a *Config) Validate(fault func(bad bool, format string, args ...any)) {
 	fault(a.strict && a.Dir == "", "--audit-strict needs --audit-dir")
-	fault(a.Dir == "" && (a.reads || a.retain != 0 || a.keySecret != ""), "--audit-reads, --audit-retain and --audit-key-secret need --audit-dir")
+	fault(a.Dir == "" && (a.reads || a.retain != 0 || a.KeySecret != ""), "--audit-reads, --audit-retain and --audit-key-secret need --audit-dir")
 	fault(a.retain < 0, "--audit-retain is %v; the value must not be negative", a.retain)
 }
 
@@ -56,26 +56,26 @@ func (a *Config) WithoutSecret() cache.AuditOptions {
 // with another one nobody could find the same key in old and new records.
 func (a *Config) Options(log *slog.Logger) (cache.AuditOptions, error) {
 	out := a.WithoutSecret()
-	if a.keySecret == "" {
+	if a.KeySecret == "" {
 		return out, nil
 	}
-	secret, err := os.ReadFile(a.keySecret)
+	secret, err := os.ReadFile(a.KeySecret)
 	if errors.Is(err, fs.ErrNotExist) {
 		files, unlisted := os.ReadDir(a.Dir)
 		if unlisted != nil && !errors.Is(unlisted, fs.ErrNotExist) {
-			return out, fmt.Errorf("--audit-key-secret: %s is missing, and there may be records already: %w", a.keySecret, unlisted)
+			return out, fmt.Errorf("--audit-key-secret: %s is missing, and there may be records already: %w", a.KeySecret, unlisted)
 		}
 		if slices.ContainsFunc(files, func(f fs.DirEntry) bool { return strings.HasPrefix(f.Name(), "audit-") }) {
 			return out, fmt.Errorf("--audit-key-secret: %s is missing, but %s has records already; bring the file back or, if there never was one, make it: openssl rand -out %s 32",
-				a.keySecret, a.Dir, a.keySecret)
+				a.KeySecret, a.Dir, a.KeySecret)
 		}
-		if err = cache.NewKeyFile(a.keySecret); err == nil { // 32 random bytes that only the user of the server can read
-			log.Info("made a secret that hides the keys in the audit; copy it to the other servers", "file", a.keySecret)
-			secret, err = os.ReadFile(a.keySecret)
+		if err = cache.NewKeyFile(a.KeySecret); err == nil { // 32 random bytes that only the user of the server can read
+			log.Info("made a secret that hides the keys in the audit; copy it to the other servers", "file", a.KeySecret)
+			secret, err = os.ReadFile(a.KeySecret)
 		}
 	}
 	if err == nil && len(secret) < minAuditSecret {
-		err = fmt.Errorf("%s has %d bytes; want at least %d that are random", a.keySecret, len(secret), minAuditSecret)
+		err = fmt.Errorf("%s has %d bytes; want at least %d that are random", a.KeySecret, len(secret), minAuditSecret)
 	}
 	if err != nil {
 		return out, fmt.Errorf("--audit-key-secret: %w", err)

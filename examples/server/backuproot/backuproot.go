@@ -14,6 +14,8 @@ import (
 	"syscall"
 
 	"github.com/distributedcache/cache"
+
+	"github.com/distributedcache/cache/examples/server/mount"
 )
 
 // Root is the directory that all backups are written under. Names come
@@ -21,30 +23,36 @@ import (
 // links can leave. The directory is opened for each request: a volume may be mounted there later.
 type Root struct {
 	path     string // absolute
-	unusable error  // why there is no such directory; nil if there is
+	mount    *mount.Path
+	unusable error // why there is no such directory; nil if there is
 }
 
 // Unusable returns a root without a directory, in which no backups can be made because of err.
 func Unusable(err error) *Root { return &Root{unusable: err} }
 
-// Open opens a directory, and makes it if it is not there.
+// Open opens a directory, and makes it if it is not there. With mount.ErrHangs it returns a Root too, which works once its
+// file system answers.
 func Open(dir string) (*Root, error) {
 	path, err := filepath.Abs(dir)
+	b := &Root{path: path, mount: mount.At(path)}
 	var root *os.Root
 	if err == nil {
-		root, err = openRoot(path)
+		root, err = b.open()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("--backup-root: %w", err)
+		return b, fmt.Errorf("--backup-root: %w", err)
 	}
-	return &Root{path: path}, root.Close()
+	return b, root.Close()
 }
 
-func openRoot(path string) (*os.Root, error) {
-	if err := os.MkdirAll(path, 0o700); err != nil {
+func (b *Root) open() (*os.Root, error) {
+	if err := b.mount.Check(); err != nil {
 		return nil, err
 	}
-	return os.OpenRoot(path)
+	if err := os.MkdirAll(b.path, 0o700); err != nil {
+		return nil, err
+	}
+	return os.OpenRoot(b.path)
 }
 
 // failed is the error of a disk, rather than of a name.
@@ -69,6 +77,9 @@ func (b *Root) Path() string { return b.path }
 func (b *Root) List() ([]cache.BackupInfo, error) {
 	if b.unusable != nil {
 		return nil, nil
+	}
+	if err := b.mount.Check(); err != nil {
+		return nil, failed(err)
 	}
 	return cache.ListBackups(b.path)
 }
@@ -100,7 +111,7 @@ func (b *Root) Existing(path string) (name, dir string, err error) {
 	if name, err = b.local(path); err != nil {
 		return "", "", err
 	}
-	root, err := openRoot(b.path)
+	root, err := b.open()
 	if err != nil {
 		return "", "", failed(err)
 	}
@@ -119,7 +130,7 @@ func (b *Root) Resolve(path string) (name, dir string, err error) {
 	if name, err = b.local(path); err != nil {
 		return "", "", err
 	}
-	root, err := openRoot(b.path)
+	root, err := b.open()
 	if err != nil {
 		return "", "", failed(err)
 	}

@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/distributedcache/cache/examples/server/mount"
 )
 
 // Options say where the lines go.
@@ -89,6 +91,9 @@ func newHandler(w io.Writer, o Options) slog.Handler {
 }
 
 func (l *Logs) openFiles(o Options) error {
+	if err := mount.At(o.Dir).Check(); err != nil {
+		return err
+	}
 	if err := os.MkdirAll(o.Dir, 0o750); err != nil {
 		return err
 	}
