@@ -8,16 +8,18 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/internal/outside"
 )
 
 // probeInterval is between two calls with which Watch tries a provider, which may bill and log each; reprobeInterval follows a failure.
 const probeInterval, reprobeInterval = 5 * time.Minute, time.Minute
 
 // Watch finds out, until ctx ends, whether p could open the directory again. A running node has the data keys in memory, so it would not
-// miss its master key, and it alone can wrap them with another. report gets nil, or each failure that follows another.
+// miss its master key, and it alone can wrap them with another. report gets nil, each failure that follows another, and an error for a
+// probe that hangs.
 func (k *Keys) Watch(ctx context.Context, p Provider, report func(error)) {
 	for pause := probeInterval; diskio.Pause(pause, ctx.Done(), nil); {
-		switch err := k.probe(ctx, p); {
+		switch err := k.awaitProbe(ctx, p, report); {
 		case ctx.Err() != nil:
 			return
 		case err == nil:
@@ -28,6 +30,20 @@ func (k *Keys) Watch(ctx context.Context, p Provider, report func(error)) {
 		default:
 			pause = reprobeInterval
 		}
+	}
+}
+
+// awaitProbe returns the result of a probe, and reports a probe that takes as long as a failure and the pause after it. A provider may
+// ignore its context, as a key file on a share does.
+func (k *Keys) awaitProbe(ctx context.Context, p Provider, report func(error)) error {
+	const patience = providerTimeout + reprobeInterval
+	result := outside.Start(func() error { return k.probe(ctx, p) })
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(patience):
+		report(fmt.Errorf("%w: the key provider, or the disk of the key file, has not answered for %v", base.ErrUnavailable, patience))
+		return <-result
 	}
 }
 

@@ -103,3 +103,21 @@ func TestCloseDuringAHangingRotation(t *testing.T) {
 		}
 	})
 }
+
+// A key file on a share that hangs ignores its context, so its probe never fails. The node would not start again all the same.
+func TestAlertOfAHangingKeyProvider(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		keys := &hangingKeys{Provider: testkit.Keys(1), answers: make(chan struct{})}
+		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg.Storage.Keys = keys
+		n := openTest(t, cfg)
+		keys.hang.Store(true)
+		if time.Sleep(7 * time.Minute); !n.alerted(alertKey) {
+			t.Error("no alert")
+		}
+		close(keys.answers)
+		if synctest.Wait(); n.alerted(alertKey) {
+			t.Error("the alert outlasts the hang")
+		}
+	})
+}
