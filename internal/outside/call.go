@@ -74,7 +74,7 @@ func (g *Group) Do(ctx context.Context, f func() error) error {
 	if hanging := g.abandoned.Load(); hanging >= maxAbandoned {
 		return fmt.Errorf("%d earlier calls have not returned", hanging)
 	}
-	result, over := make(chan error, 1), new(atomic.Bool) // over: for the caller or for f, whichever is first
+	result, over := make(chan error, 1), new(atomic.Bool) // over: f has returned, or its caller has left
 	g.running.Add(1)
 	go run(f, func(err error) {
 		if over.Swap(true) {

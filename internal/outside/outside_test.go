@@ -100,7 +100,7 @@ func TestLatestBoundsCallsThatHang(t *testing.T) {
 	})
 }
 
-// The calls of each caller are made in their order, whichever of them are late or end their goroutine.
+// The calls of each caller are made in their order, also if some are late or end their goroutine.
 func TestRelayKeepsTheOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const calls = 200
