@@ -24,6 +24,8 @@ var (
 const (
 	// bulkBytes are in one shard, whose copy takes bulkTime. It arrives in chunks of 2 MiB.
 	bulkBytes, bulkTime = 9 << 20, 4 * time.Second
+	// bulkRetention is short, since a copy has the history too: that of an hour would take ten times bulkTime.
+	bulkRetention = time.Minute
 	// longestSilence is how long no write of a healthy node may succeed while only a minority has trouble.
 	longestSilence = 2 * time.Second
 )
@@ -31,7 +33,8 @@ const (
 // copying is a cluster in which one node after the other gets a large copy while something fails.
 type copying struct {
 	*smallDisks
-	victim int // the node that gets the copy
+	victim    int       // the node that gets the copy
+	rewritten time.Time // when the bulk was last written beside a watch
 }
 
 // TestCopyFaults interrupts the copy for an empty node when nine tenths have arrived, has two nodes join at once, and has one be away.
@@ -44,7 +47,7 @@ func TestCopyFaults(t *testing.T) {
 	c := &copying{smallDisks: newSmallDisks(t, func(cfg *node.Config) {
 		cfg.Cluster.SnapshotEntries, cfg.Cluster.KeepEntries = 0, 0 // logs are truncated by their size, as users have it
 		cfg.Cluster.SnapshotBytesPerSec, cfg.Cluster.LogBytes = int64(bulkBytes/bulkTime.Seconds()), 1<<20
-		cfg.History.Retention = time.Minute // a copy has the history too: that of an hour would take ten times bulkTime
+		cfg.History.Retention = bulkRetention
 	})}
 	c.workload.Think, c.bank.Think = time.Second, time.Second
 	c.writeBulk()
@@ -96,9 +99,9 @@ func (c *copying) faults() []copyFault {
 		{"receiver full", c.copyMost, func() { full(c.victim) }, longestSilence},
 		// Two of three nodes take no writes until the copy has arrived, which must not wait for space on its sender. The next
 		// leader may have to send another one.
-		{"sender full", c.copyMost, func() { full(c.leaderOfBulk()) }, 4 * bulkTime},
+		{"sender full", func() { c.awaitUsualSize(); c.copyMost() }, func() { full(c.leaderOfBulk()) }, 4 * bulkTime},
 		{"two join", func() {}, c.twoJoin, longestSilence},
-		{"away", c.cutOff, func() { time.Sleep(*awayTime); c.writeBulk(); c.Net.Heal() }, longestSilence},
+		{"away", c.cutOff, func() { time.Sleep(*awayTime); c.writeBulk(); c.rewritten = time.Now(); c.Net.Heal() }, longestSilence},
 	}
 }
 
@@ -107,6 +110,9 @@ func (c *copying) cutOff() {
 	c.Net.Isolate(c.Address(c.victim))
 	eachAdvances(c.t, "writes without a node", c.counters)
 }
+
+// awaitUsualSize waits until the history has dropped the bulk. Until then a copy has each value twice, and takes twice bulkTime.
+func (c *copying) awaitUsualSize() { time.Sleep(time.Until(c.rewritten.Add(bulkRetention * 5 / 4))) }
 
 // copyMost empties the disk of the victim, and returns when nine tenths of the large copy are there.
 func (c *copying) copyMost() {
