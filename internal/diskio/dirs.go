@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -13,6 +15,12 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/errno"
 )
+
+// IsForeign reports whether a name is one that file systems, file managers and programs that copy leave in any directory: .snapshot,
+// .nfs0001, .DS_Store, ._000007.sst and their like. No file of a node or of a backup has such a name.
+func IsForeign(name string) bool {
+	return strings.HasPrefix(name, ".") || slices.Contains([]string{"lost+found", "Thumbs.db", "desktop.ini", "@eaDir"}, name)
+}
 
 // MakeDir makes a directory and those above it, and the names of those that were
 // missing durable. Only the user of the process may read what it makes.

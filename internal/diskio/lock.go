@@ -117,7 +117,7 @@ func (l *DirLock) Moved() error {
 		return nil
 	}
 	now, err := os.Stat(l.path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(l.info, now) {
+	if errors.Is(err, fs.ErrNotExist) || errno.Is(err, syscall.ENOTDIR) || err == nil && !os.SameFile(l.info, now) {
 		return fmt.Errorf("%w: %s was moved, removed or replaced while it was open", base.ErrUnavailable, l.path)
 	}
 	return nil

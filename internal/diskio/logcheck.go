@@ -54,14 +54,17 @@ const (
 // CheckLogs looks for corruption in the logs that an engine in dir, which is not open, will replay. Its seal is in root. The
 // error wraps ErrCorrupt and names the log.
 func CheckLogs(fsys vfs.FS, root, dir string) error {
-	oldest, err := oldestLog(fsys, dir)
+	start, err := findReplayStart(fsys, dir)
 	if err == nil {
-		err = checkChunks(fsys, dir, oldest)
+		err = checkChunks(fsys, dir, start.oldestLog)
 	}
-	if err != nil || oldest == 0 {
+	if err != nil || start.oldestLog == 0 {
 		return err
 	}
-	return checkSealedLogs(fsys, root, dir, oldest)
+	if err := checkSealedLogs(fsys, root, dir, start.oldestLog); err != nil {
+		return err
+	}
+	return checkUnsealedLogs(fsys, root, dir, start)
 }
 
 // checkChunks looks in each log from the oldest on for the proof that it is damaged.

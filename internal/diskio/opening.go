@@ -80,6 +80,9 @@ func IsUnreadable(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.As(err, new(syscall.Errno)) && !errors.Is(err, fs.ErrNotExist)
 }
 
+// AdviceIncomplete ends the error about a directory that lacks files.
+const AdviceIncomplete = "if this is a copy, make it again as a whole, with its empty files; else restore a backup, or start a node of a cluster with an empty directory"
+
 // openError types the error of opening an engine. What is no error of the operating system is
 // corruption; the engine does not mark all of it as such.
 func openError(name string, err error) error {
@@ -89,7 +92,7 @@ func openError(name string, err error) error {
 	case errors.Is(err, base.ErrInUse), errors.Is(err, base.ErrInvalid):
 		return err
 	case errors.Is(err, pebble.ErrDBDoesNotExist), errors.Is(err, pebble.ErrDBNotPristine):
-		return fmt.Errorf("%w: files of the %s are missing: %w", base.ErrCorrupt, name, err)
+		return fmt.Errorf("%w: files of the %s are missing (%w); %s", base.ErrCorrupt, name, err, AdviceIncomplete)
 	case IsUnreadable(err):
 		return Typed("open the "+name, err)
 	case strings.Contains(err.Error(), "unknown format major version"):

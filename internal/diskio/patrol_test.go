@@ -50,8 +50,8 @@ func TestSealOfLogs(t *testing.T) {
 		p.addTable(t, i)
 		mustWork(t, p.DB.Set(nil, []byte("value"), pebble.Sync))
 		_, log := p.FS.Seal.latest()
-		if oldest, err := oldestLog(disk, "/store/engine"); err != nil || oldest != log.file {
-			t.Fatalf("the oldest log is %d, not %d: %v", oldest, log.file, err)
+		if start, err := findReplayStart(disk, "/store/engine"); err != nil || start.oldestLog != log.file {
+			t.Fatalf("the oldest log is %d, not %d: %v", start.oldestLog, log.file, err)
 		}
 		seal, err := ReadFile(disk, "/store/SEAL", 2000)
 		if err != nil || !bytes.HasPrefix(seal[512+64*(log.serial%8):], log.encode()) {
@@ -161,8 +161,8 @@ func FuzzOldestLog(f *testing.F) {
 	f.Add(manifest)
 	f.Add(manifest[:len(manifest)/2])
 	f.Fuzz(func(t *testing.T, tail []byte) {
-		if oldest, _ := readOldestLog(bytes.NewReader(append(bytes.Clone(manifest), tail...))); oldest < log.file {
-			t.Errorf("log %d, want %d at least", oldest, log.file)
+		if start, _ := readReplayStart(bytes.NewReader(append(bytes.Clone(manifest), tail...))); start.oldestLog < log.file {
+			t.Errorf("log %d, want %d at least", start.oldestLog, log.file)
 		}
 	})
 }

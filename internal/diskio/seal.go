@@ -89,7 +89,11 @@ func openSeal(fsys vfs.FS, c EngineConfig) (*Seal, error) {
 	if err != nil {
 		return nil, err
 	}
-	f, err := fsys.OpenReadWrite(fsys.PathJoin(c.Root, SealFile), vfs.WriteCategoryUnspecified)
+	path := fsys.PathJoin(c.Root, SealFile)
+	if err := unshareSeal(fsys, path); err != nil && !IsNoSpace(err) { // a node has to start on a full disk
+		return nil, err
+	}
+	f, err := fsys.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return nil, err
 	}
@@ -98,6 +102,19 @@ func openSeal(fsys vfs.FS, c EngineConfig) (*Seal, error) {
 	}
 	manifest.serial = serial
 	return &Seal{f: f, coversLogs: !c.Options.DisableWAL, manifest: manifest}, nil
+}
+
+// unshareSeal replaces a seal that has hard links, as after cp -al. The seal is the only file that a later start changes in
+// place, and the other directory would not open with these changes.
+func unshareSeal(fsys vfs.FS, path string) error {
+	if info, err := fsys.Stat(path); err != nil || !hasHardLinks(info) {
+		return nil
+	}
+	records, err := ReadFile(fsys, path, 2*sealRingBytes)
+	if err != nil {
+		return err
+	}
+	return ReplaceFile(fsys, path, records)
 }
 
 // latest returns the records of the newest manifest and of the newest log.
@@ -187,7 +204,10 @@ func currentManifest(fsys vfs.FS, dir string) (string, error) {
 // with its seal in dir. The error wraps ErrCorrupt. Without a seal there is
 // nothing to compare.
 func CheckSeal(fsys vfs.FS, dir, data string) error {
-	newest, _, err := sealedManifest(fsys, dir, data)
+	newest, serial, err := sealedManifest(fsys, dir, data)
+	if err == nil && newest.file != 0 && newest.serial < serial {
+		err = checkMarkers(fsys, dir, data, newest)
+	}
 	if err != nil || newest.serial == 0 {
 		return err
 	}

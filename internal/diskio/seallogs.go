@@ -1,15 +1,11 @@
 package diskio
 
 import (
-	"bufio"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/cockroachdb/pebble/v2/record"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/wal"
 
@@ -91,62 +87,4 @@ func checkSealedLogs(fsys vfs.FS, root, dir string, oldest uint64) error {
 		}
 	}
 	return nil
-}
-
-// oldestLog returns the number of the oldest log that the engine needs according to its manifest. Older logs are kept for their space only.
-// The number is 0 if the manifest is missing, which the engine reports.
-func oldestLog(fsys vfs.FS, dir string) (oldest uint64, err error) {
-	name, err := currentManifest(fsys, dir)
-	if name == "" {
-		return 0, err
-	}
-	f, err := fsys.Open(fsys.PathJoin(dir, name))
-	if err == nil {
-		oldest, err = readOldestLog(f)
-		err = errors.Join(err, f.Close())
-	}
-	if IsUnreadable(err) {
-		return 0, Typed("read the manifest", err)
-	}
-	return oldest, nil
-}
-
-// readOldestLog reads a manifest up to its first edit that is not whole, as the engine does.
-func readOldestLog(manifest io.Reader) (oldest uint64, err error) {
-	edits, buffered := record.NewReader(manifest, 0), bufio.NewReader(nil)
-	for {
-		edit, err := edits.Next()
-		if err != nil {
-			return oldest, err
-		}
-		buffered.Reset(edit)
-		number, err := logOfEdit(buffered)
-		if err == nil || errors.Is(err, io.EOF) {
-			_, err = buffered.WriteTo(io.Discard)
-		}
-		if err != nil {
-			return oldest, err
-		}
-		oldest = max(oldest, number)
-	}
-}
-
-// The tags of the two optional fields with which an edit of a manifest begins, as in LevelDB.
-const tagComparer, tagOldestLog = 1, 2
-
-// logOfEdit returns the oldest log that is needed after an edit; 0 if the edit does not say.
-func logOfEdit(edit *bufio.Reader) (uint64, error) {
-	for {
-		tag, err := edit.ReadByte()
-		if err != nil || tag != tagComparer && tag != tagOldestLog {
-			return 0, err
-		}
-		n, err := binary.ReadUvarint(edit)
-		if err != nil || tag == tagOldestLog {
-			return n, err
-		}
-		if _, err := edit.Discard(int(n)); err != nil {
-			return 0, err
-		}
-	}
 }

@@ -1,0 +1,14 @@
+//go:build unix
+
+package diskio
+
+import (
+	"io/fs"
+	"syscall"
+)
+
+// hasHardLinks reports whether a file is known to have several names.
+func hasHardLinks(info fs.FileInfo) bool {
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	return ok && stat.Nlink > 1
+}
