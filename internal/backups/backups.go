@@ -61,6 +61,8 @@ func List(root string) ([]base.BackupInfo, error) {
 			return err
 		case !entry.IsDir():
 			return nil
+		case dir != root && showsThePast(entry.Name()):
+			return fs.SkipDir
 		}
 		name, err := filepath.Rel(root, dir)
 		if err != nil {
@@ -88,6 +90,12 @@ func List(root string) ([]base.BackupInfo, error) {
 		return list, fmt.Errorf("%w: a backup in %s cannot be read; try again, or move it away: %w", base.ErrUnavailable, root, unread)
 	}
 	return list, nil
+}
+
+// showsThePast reports whether a file server keeps its snapshots or its removed files under a name. The copies there would stand for
+// a backup that is gone, or was found corrupt since.
+func showsThePast(name string) bool {
+	return slices.Contains([]string{".snapshot", ".snapshots", "~snapshot", "#snapshot", ".zfs", "#recycle", ".recycle"}, name)
 }
 
 // isAbsent reports whether an error says that a path leads to no file or directory.

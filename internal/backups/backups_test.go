@@ -37,6 +37,7 @@ func TestList(t *testing.T) {
 	root := t.TempDir()
 	backup(t, root, "nightly/2026/12/01", time.Hour)
 	dir := backup(t, root, "by hand", 2*time.Hour)
+	backup(t, root, "nightly/.snapshot/hourly.0/01", 2*time.Hour)
 	backup(t, root, "by hand/inside", 0) // of a backup nothing is listed
 	if err := os.Mkdir(filepath.Join(root, "unfinished"), 0o700); err != nil {
 		t.Fatal(err)

@@ -79,7 +79,7 @@ func (k *Keys) walk(dir string, fn func(found) error) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range names {
+	for _, name := range slices.DeleteFunc(names, diskio.IsForeign) {
 		path := k.fsys.PathJoin(dir, name)
 		info, err := k.fsys.Stat(path)
 		switch {

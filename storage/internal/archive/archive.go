@@ -93,6 +93,9 @@ func (a *Archive) noManifest() error {
 		return fmt.Errorf("%w: backup %s: %s is missing: the backup is being written or removed, was never finished, or was damaged",
 			base.ErrCorrupt, a.dir, ManifestName)
 	}
+	if slices.Contains(names, diskio.SealFile) {
+		return fmt.Errorf("%w: %s is not a backup, but a data directory: open it, or recover from it if its cluster is gone", base.ErrInvalid, a.dir)
+	}
 	return fmt.Errorf("%w: %s is not a backup: it has no %s", base.ErrInvalid, a.dir, ManifestName)
 }
 
@@ -174,14 +177,14 @@ func (a *Archive) checkNames(damage *DamageError) error {
 	for _, f := range a.manifest.Files {
 		known[f.Name] = true
 	}
-	names, err := list(a.root, len(known)+maxExtraNames)
+	names, err := list(a.root, 2*len(known)+maxExtraNames) // macOS may have put a hidden file beside each
 	if err != nil {
 		return diskio.Typed("backup "+a.dir, err)
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		if !known[name] {
-			damage.add(fmt.Sprintf("%.80q", name), "does not belong to the backup")
+		if !known[name] && !diskio.IsForeign(name) {
+			damage.add(fmt.Sprintf("%.80q", name), "does not belong to the backup: move it away")
 		}
 	}
 	return nil
