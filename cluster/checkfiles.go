@@ -11,7 +11,7 @@ import (
 )
 
 // CheckFiles reads the small files that a node needs, and returns a sentence for each that has no sound copy.
-func CheckFiles(files Files) (problems []string, err error) {
+func CheckFiles(files Files, member bool) (problems []string, err error) {
 	note := func(name string, failed error) {
 		if errors.Is(failed, base.ErrCorrupt) {
 			problems = append(problems, fmt.Sprintf("file %s: %v", name, failed))
@@ -19,7 +19,10 @@ func CheckFiles(files Files) (problems []string, err error) {
 			err = errors.Join(err, failed)
 		}
 	}
-	_, failed := membership.LoadFile(files, membership.File, membership.Decode)
+	m, failed := membership.LoadFile(files, membership.File, membership.Decode)
+	if member && m == nil && failed == nil {
+		problems = append(problems, "file "+membership.File+" is missing")
+	}
 	note(membership.File, failed)
 	_, failed = membership.LoadFile(files, catalogFile, catalog.Decode)
 	note(catalogFile, failed)

@@ -122,7 +122,7 @@ func fillBackup(ctx context.Context, from Source, id Identity, b *archive.Builde
 	created := time.Now().UTC().Truncate(time.Microsecond)
 	report := newReport(stageBackup, int64(id.Shards+1), 0, progress)
 	for i := range id.Shards + 1 {
-		n, err := backupShard(ctx, from, b, id.nthShard(i))
+		n, err := backupShard(ctx, from, b, nthShard(id, i))
 		if err != nil {
 			return err
 		}
@@ -174,7 +174,7 @@ func (r *report) add(done, doneBytes int64) {
 
 // VerifyBackup reads the whole backup in dir and checks everything that can
 // be checked without restoring it: the manifest, that each file is there and
-// no other, sizes, checksums, and that each file is a sound stream of its
+// no other but hidden ones, sizes, checksums, and that each file is a sound stream of its
 // shard whose every entry decodes. The error wraps ErrCorrupt and names each
 // bad file and what is wrong with it, or ErrInvalid if dir holds no backup, one
 // of a newer format, or one that is encrypted while keys is nil.

@@ -22,6 +22,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
 	"github.com/distributedcache/cache/storage/internal/archive"
+	"github.com/distributedcache/cache/storage/internal/datadir"
 )
 
 // backUp makes a backup of a store as it is now and returns its directory.
@@ -493,7 +494,7 @@ func TestInterruptedRestoreDoesNotOpen(t *testing.T) {
 		cfg.FS = clone
 		_, err := Open(cfg)
 		wantErr(t, fmt.Sprintf("open after a power cut at point %d", i), err, base.ErrCorrupt)
-		if !strings.Contains(err.Error(), "restore") && !strings.Contains(err.Error(), identityFile) {
+		if !strings.Contains(err.Error(), "restore") && !strings.Contains(err.Error(), datadir.IdentityFile) {
 			t.Errorf("%q does not say why", err)
 		}
 		err = RestoreBackup(testkit.Context(t), dir, cfg, nil, nil)

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/storage/internal/datadir"
 )
 
 // Directory is a data directory that is locked and not open yet. It is for a node
@@ -25,6 +26,9 @@ func Claim(cfg Config) (*Directory, error) {
 	}
 	cfg = cfg.withDefaults()
 	dir, err := diskio.Locate(cfg.FS, cfg.Dir)
+	if err == nil {
+		err = datadir.CheckPath(cfg.FS, dir) // before the lock leaves a file there
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -33,16 +37,19 @@ func Claim(cfg Config) (*Directory, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := diskio.SyncFound(cfg.FS, dir, cfg.FS.PathJoin(dir, filesDir)); err != nil {
+	if err := datadir.CheckWhole(cfg.FS, dir); err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
+	if err := diskio.SyncFound(cfg.FS, dir, cfg.FS.PathJoin(dir, datadir.FilesDir)); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	cfg.watchdog = new(diskio.Watchdog)
-	cfg.FS = cfg.watchdog.FS(cfg.FS)
+	cfg.FS = cfg.watchdog.FS(lock.FS(cfg.FS))
 	d := &Directory{lock: lock, ballast: newBallast(cfg)}
 	if err := d.ballast.Relieve(func() error { d.cfg = cfg; return d.cfg.encrypt() }); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
-	d.Files = Files{d.cfg.FS, d.cfg.Dir, lock, d.ballast, cfg.kept}
+	d.Files = Files{d.cfg.FS, d.cfg.Dir, d.ballast, cfg.kept}
 	return d, nil
 }
 
@@ -54,12 +61,12 @@ func (d *Directory) FS() FS { return d.cfg.FS }
 
 // Identity returns what the directory is, and whether it is anything yet.
 func (d *Directory) Identity() (id Identity, found bool, err error) {
-	id, err = readIdentity(d.cfg.FS, d.cfg.Dir)
+	id, err = datadir.ReadIdentity(d.cfg.FS, d.cfg.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Identity{}, false, nil
 	}
 	if err != nil {
-		return Identity{}, false, diskio.Typed("read "+identityFile, err)
+		return Identity{}, false, diskio.Typed("read "+datadir.IdentityFile, err)
 	}
 	return id, true, nil
 }

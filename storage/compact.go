@@ -18,7 +18,7 @@ func (s *Store) Compact(ctx context.Context, progress func(base.Progress)) error
 		if ctx.Err() != nil {
 			return base.GivenUp(ctx)
 		}
-		if err := s.compactShard(ctx, s.id.nthShard(int(i))); err != nil {
+		if err := s.compactShard(ctx, nthShard(s.id, int(i))); err != nil {
 			return err
 		}
 		if progress != nil {

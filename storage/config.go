@@ -9,21 +9,13 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/storage/internal/datadir"
 )
 
 // FormatVersion is the version of everything this package writes into a data
 // directory, and of what travels of it. It only ratchets: a directory of an
 // older version is upgraded, one of a newer version is refused.
-const FormatVersion = 1
-
-// The format in the identity of a directory is FormatVersion, and what it has besides that an older version would take
-// for damage. All else in it has FormatVersion.
-const (
-	formatKeys = 1 << iota // it is encrypted, or was
-	formatSums             // it remembers requests with sums, or has commands of version 2
-
-	newestFormat = FormatVersion + 1<<iota - 1
-)
+const FormatVersion = datadir.FormatVersion
 
 // DefaultShards is the shard count of a directory that is created without
 // saying how many.
@@ -194,8 +186,8 @@ func (cfg Config) validate() error {
 		return fmt.Errorf("%w: negative size", base.ErrInvalid)
 	case cfg.MemTableBytes >= 4<<30:
 		return fmt.Errorf("%w: a memtable of %d bytes; it must stay below 4 GiB", base.ErrInvalid, cfg.MemTableBytes)
-	case len(cfg.NodeID) > maxNodeIDBytes:
-		return fmt.Errorf("%w: node id of %d bytes; at most %d are allowed", base.ErrInvalid, len(cfg.NodeID), maxNodeIDBytes)
+	case len(cfg.NodeID) > datadir.MaxNodeIDBytes:
+		return fmt.Errorf("%w: node id of %d bytes; at most %d are allowed", base.ErrInvalid, len(cfg.NodeID), datadir.MaxNodeIDBytes)
 	}
 	return nil
 }

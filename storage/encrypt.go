@@ -11,7 +11,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/diskio"
-	"github.com/distributedcache/cache/storage/internal/archive"
+	"github.com/distributedcache/cache/storage/internal/datadir"
 )
 
 // openKeys puts the encryption of a directory under all that is read and written in it from
@@ -25,7 +25,7 @@ func (cfg *Config) openKeys() error {
 		return err
 	}
 	if keys == nil {
-		if id, err := readIdentity(cfg.FS, cfg.Dir); err == nil && id.has(formatKeys) {
+		if id, err := datadir.ReadIdentity(cfg.FS, cfg.Dir); err == nil && id.Has(datadir.FormatKeys) {
 			return fmt.Errorf("%w: the data directory is encrypted and has no %s", base.ErrCorrupt, cryptfs.KeysFile)
 		}
 		return nil
@@ -40,13 +40,13 @@ func (cfg *Config) encrypt() error {
 	if err := cfg.openKeys(); err != nil || cfg.inMemory || cfg.keys == nil && cfg.Keys == nil {
 		return err
 	}
-	id, err := readIdentity(cfg.FS, cfg.Dir)
+	id, err := datadir.ReadIdentity(cfg.FS, cfg.Dir)
 	exists := !errors.Is(err, fs.ErrNotExist)
 	if err == nil {
 		err = id.Fits(cfg.NodeID, cfg.Shards)
 	}
 	if err != nil && exists {
-		return diskio.Typed("read "+identityFile, err)
+		return diskio.Typed("read "+datadir.IdentityFile, err)
 	}
 	if cfg.keys == nil {
 		plain, err := cfg.hasFiles()
@@ -57,10 +57,10 @@ func (cfg *Config) encrypt() error {
 			return err
 		}
 	}
-	if exists && !id.has(formatKeys) { // from here on older versions refuse the directory
-		id.Format += formatKeys
-		if err := writeIdentity(cfg.FS, cfg.Dir, id); err != nil {
-			return diskio.Typed("write "+identityFile, err)
+	if exists && !id.Has(datadir.FormatKeys) { // from here on older versions refuse the directory
+		id.Format += datadir.FormatKeys
+		if err := datadir.WriteIdentity(cfg.FS, cfg.Dir, id); err != nil {
+			return diskio.Typed("write "+datadir.IdentityFile, err)
 		}
 	}
 	return cfg.keys.FinishRotation(cfg.Keys)
@@ -71,7 +71,7 @@ func (cfg *Config) encrypt() error {
 func (cfg *Config) hasFiles() (bool, error) {
 	names, err := cfg.FS.List(cfg.Dir)
 	for _, name := range names {
-		if name != diskio.LockFile && name != diskio.BallastDir && !strings.HasPrefix(name, cryptfs.KeysFile+".") && name != archive.LostFound {
+		if name != diskio.LockFile && name != diskio.BallastDir && !strings.HasPrefix(name, cryptfs.KeysFile+".") && !diskio.IsForeign(name) {
 			return true, nil
 		}
 	}
@@ -101,7 +101,7 @@ func (s *Store) RotateKeys(ctx context.Context, p cryptfs.Provider, progress fun
 	ctx, cancel := s.untilUnusable(ctx)
 	defer cancel()
 	s.lookAgain(ctx)
-	before := func(bytes int64) error { return cmp.Or(s.lock.Moved(), s.Writable(), s.checkRoomForCopy(bytes)) }
+	before := func(bytes int64) error { return cmp.Or(s.Writable(), s.checkRoomForCopy(bytes)) }
 	return s.cfg.keys.Rotate(ctx, p, before, progress)
 }
 

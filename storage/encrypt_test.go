@@ -19,6 +19,7 @@ import (
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/testkit"
+	"github.com/distributedcache/cache/storage/internal/datadir"
 )
 
 // testKeys is a provider of keys that is quick and no secret.
@@ -129,7 +130,7 @@ func TestEncryptionOfAnOlderDirectory(t *testing.T) {
 				t.Errorf("%s: %v", primary, err)
 			}
 		}
-		if !s.Identity().has(formatKeys) {
+		if !s.Identity().Has(datadir.FormatKeys) {
 			t.Errorf("format %d with encryption", s.Identity().Format)
 		}
 		mustClose(t, s)

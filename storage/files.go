@@ -7,10 +7,8 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/storage/internal/datadir"
 )
-
-// filesDir is where the small files of the node are, beside the data.
-const filesDir = "cluster"
 
 // maxFileBytes bounds a small file.
 const maxFileBytes = 64 << 20
@@ -20,12 +18,11 @@ const maxFileBytes = 64 << 20
 type Files struct {
 	fs      FS
 	dir     string
-	lock    *diskio.DirLock
 	ballast *diskio.Ballast
 	kept    *diskio.Kept
 }
 
-func (f Files) path(name string) string { return f.fs.PathJoin(f.dir, filesDir, name) }
+func (f Files) path(name string) string { return f.fs.PathJoin(f.dir, datadir.FilesDir, name) }
 
 // Load returns a small file; nil if there is none. check returns an error for damaged contents: the second copy of the
 // file takes its place then, and Load writes both anew. Load returns the error of check if both are damaged.
@@ -52,10 +49,7 @@ func (f Files) Load(name string, check func([]byte) error) ([]byte, error) {
 // Save replaces a small file and its copy: after a crash each has the old contents or the new. On a full disk it gives up
 // ballast. It fails if another directory has taken the place of this one.
 func (f Files) Save(name string, data []byte) error {
-	if err := f.lock.Moved(); err != nil {
-		return err
-	}
-	if err := diskio.MakeDir(f.fs, f.fs.PathJoin(f.dir, filesDir)); err != nil {
+	if err := diskio.MakeDir(f.fs, f.fs.PathJoin(f.dir, datadir.FilesDir)); err != nil {
 		return diskio.Typed("write "+name, err)
 	}
 	err := f.ballast.Relieve(func() error { return f.kept.Replace(f.fs, f.path(name), data) })
@@ -63,9 +57,9 @@ func (f Files) Save(name string, data []byte) error {
 }
 
 // Files returns the small files of the directory of a store.
-func (s *Store) Files() Files { return Files{s.cfg.FS, s.cfg.Dir, s.lock, s.ballast, s.cfg.kept} }
+func (s *Store) Files() Files { return Files{s.cfg.FS, s.cfg.Dir, s.ballast, s.cfg.kept} }
 
 // Files returns the small files of the directory. They can be loaded, and not saved.
 func (o *Offline) Files() Files {
-	return Files{diskio.ReadOnly(o.s.cfg.FS), o.s.cfg.Dir, o.s.lock, o.s.ballast, o.s.cfg.kept}
+	return Files{diskio.ReadOnly(o.s.cfg.FS), o.s.cfg.Dir, o.s.ballast, o.s.cfg.kept}
 }

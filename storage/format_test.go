@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/storage/internal/datadir"
 )
 
 func TestRaiseFormat(t *testing.T) {
@@ -25,8 +26,8 @@ func TestRaiseFormat(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		id, err := readIdentity(fs, "/db")
-		if err != nil || id.Format != 3 || id.has(formatKeys) {
+		id, err := datadir.ReadIdentity(fs, "/db")
+		if err != nil || id.Format != 3 || id.Has(datadir.FormatKeys) {
 			t.Errorf("%+v, %v", id, err)
 		}
 		if err := s.Close(); err != nil {

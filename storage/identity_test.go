@@ -11,6 +11,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/testkit"
+	"github.com/distributedcache/cache/storage/internal/datadir"
 )
 
 // TestDamagedIdentity: a directory opens as long as one copy of its identity is sound, and has two then.
@@ -28,7 +29,7 @@ func TestDamagedIdentity(t *testing.T) {
 	if err := reopen(); err != nil {
 		t.Fatal(err)
 	}
-	sound := must(diskio.ReadFile(mem, "/db/IDENTITY", maxIdentityBytes))
+	sound := must(diskio.ReadFile(mem, "/db/IDENTITY", datadir.MaxIdentityBytes))
 	both := []string{"/db/IDENTITY", "/db/IDENTITY.copy"}
 	for _, name := range both {
 		for what, damage := range map[string]func(){
@@ -46,7 +47,7 @@ func TestDamagedIdentity(t *testing.T) {
 				t.Fatalf("%s %s: %v", name, what, err)
 			}
 			for _, name := range both {
-				if buf, err := diskio.ReadFile(mem, name, maxIdentityBytes); err != nil || !bytes.Equal(buf, sound) {
+				if buf, err := diskio.ReadFile(mem, name, datadir.MaxIdentityBytes); err != nil || !bytes.Equal(buf, sound) {
 					t.Errorf("%s %s: not mended: %q, %v", name, what, buf, err)
 				}
 			}

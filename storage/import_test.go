@@ -113,7 +113,7 @@ func TestExportImport(t *testing.T) {
 			}
 			fillStream(t, to, r, 2000)
 			for i := range from.id.Shards + 1 {
-				shard := from.id.nthShard(i)
+				shard := nthShard(from.id, i)
 				data, wrote := export(t, from, shard)
 				read, err := to.Import(testkit.Context(t), shard, bytes.NewReader(data))
 				if err != nil {

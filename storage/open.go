@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/storage/internal/datadir"
 	"github.com/distributedcache/cache/storage/internal/engine"
 	"github.com/distributedcache/cache/storage/internal/readcache"
 	"github.com/distributedcache/cache/storage/internal/records"
@@ -93,7 +94,7 @@ func newStore(cfg Config, ballast *diskio.Ballast) *Store {
 // written last.
 func (s *Store) openEngine(fresh bool) (err error) {
 	s.db, err = s.fs.OpenEngine(diskio.EngineConfig{
-		Root: s.cfg.Dir, Dir: dataDir, Fresh: fresh, Options: engineOptions(s.cfg, s.cache), Log: s.events,
+		Root: s.cfg.Dir, Dir: datadir.EngineDir, Fresh: fresh, Options: engineOptions(s.cfg, s.cache), Log: s.events,
 	})
 	if err == nil {
 		s.metrics.Watch(s.db)
@@ -112,7 +113,7 @@ func (s *Store) renewLog() error {
 }
 
 func (s *Store) writeIdentity() error {
-	return diskio.Typed("write "+identityFile, writeIdentity(s.fs, s.cfg.Dir, s.id))
+	return diskio.Typed("write "+datadir.IdentityFile, datadir.WriteIdentity(s.fs, s.cfg.Dir, s.id))
 }
 
 // start starts what runs as long as the store is open.

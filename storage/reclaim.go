@@ -98,7 +98,7 @@ func (s *Store) freeSpace(ctx context.Context, disk *diskUsage, older *olderSnap
 		return err
 	}
 	for i := range s.id.Shards + 1 {
-		shard := spanOf(s.id.nthShard(i))
+		shard := spanOf(nthShard(s.id, i))
 		fits, err := s.compactIfFits(ctx, shard, disk)
 		if err == nil && !fits {
 			err = s.compactPieces(ctx, shard, disk)

@@ -10,12 +10,8 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/storage/internal/archive"
+	"github.com/distributedcache/cache/storage/internal/datadir"
 )
-
-// unfinishedIdentity is what the identity file holds while a restore runs. It
-// is no identity, so nothing opens a directory in which a restore was
-// interrupted, wherever that happened.
-const unfinishedIdentity = "a restore into this directory was not finished; remove it and restore again\n"
 
 // RestoreBackup makes a new data directory, cfg.Dir, out of the backup in
 // dir. cfg.Dir must be missing or empty. It checks the backup as VerifyBackup
@@ -107,7 +103,7 @@ func newRestoreTarget(cfg Config, node string, shards int) (*restoreTarget, erro
 		return nil, err
 	}
 	// The mark gets its name first and its contents then: even an empty one keeps the directory from being opened.
-	err = diskio.WriteFile(cfg.FS, t.path(identityFile), []byte(unfinishedIdentity))
+	err = diskio.WriteFile(cfg.FS, t.path(datadir.IdentityFile), []byte(datadir.UnfinishedIdentity))
 	if err == nil {
 		err = diskio.SyncDir(cfg.FS, t.cfg.Dir)
 	}
@@ -151,7 +147,7 @@ func (t *restoreTarget) build(fill func(*Store) error) error {
 		return err
 	}
 	// Without a copy, which could take the place of the mark. The next start makes one.
-	return diskio.Typed("restore", diskio.ReplaceFile(t.cfg.FS, t.path(identityFile), t.id.encode()))
+	return diskio.Typed("restore", diskio.ReplaceFile(t.cfg.FS, t.path(datadir.IdentityFile), t.id.Encode()))
 }
 
 // open opens a store on a new engine, but writes no identity.
@@ -173,16 +169,16 @@ func (t *restoreTarget) open() (*Store, error) {
 func (t *restoreTarget) remove() {
 	defer func() { _ = t.lock.Close() }()
 	fsys := t.cfg.FS
-	if t.lock.Moved() != nil || fsys.RemoveAll(t.path(dataDir)) != nil {
+	if t.lock.Moved() != nil || fsys.RemoveAll(t.path(datadir.EngineDir)) != nil {
 		return // the mark stays
 	}
 	names, _ := fsys.List(t.cfg.Dir)
 	for _, name := range names {
-		if name != identityFile && name != diskio.LockFile && name != archive.LostFound {
+		if name != datadir.IdentityFile && name != diskio.LockFile && name != archive.LostFound {
 			_ = fsys.RemoveAll(t.path(name))
 		}
 	}
-	_ = fsys.Remove(t.path(identityFile))
+	_ = fsys.Remove(t.path(datadir.IdentityFile))
 	_ = t.lock.RemoveFile(fsys)
 	if t.created {
 		_ = fsys.Remove(t.cfg.Dir)

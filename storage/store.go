@@ -15,6 +15,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/keyenc"
+	"github.com/distributedcache/cache/storage/internal/datadir"
 	"github.com/distributedcache/cache/storage/internal/engine"
 	"github.com/distributedcache/cache/storage/internal/readcache"
 )
@@ -204,7 +205,7 @@ func (s *Store) flush(ctx context.Context) (err error) {
 }
 
 // nthShard numbers the shards with the node's own space last.
-func (id Identity) nthShard(i int) base.ShardID {
+func nthShard(id Identity, i int) base.ShardID {
 	if i == id.Shards {
 		return NodeShard
 	}
@@ -367,7 +368,7 @@ func (s *Store) close() error {
 	err = cmp.Or(err, s.fence.Err()) // the very last write may have failed
 	s.reads.Close()
 	if err == nil {
-		diskio.RemoveOldLogs(s.fs, s.fs.PathJoin(s.cfg.Dir, dataDir))
+		diskio.RemoveOldLogs(s.fs, s.fs.PathJoin(s.cfg.Dir, datadir.EngineDir))
 	}
 	return cmp.Or(err, diskio.Typed("unlock", s.lock.Close()))
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/testkit"
+	"github.com/distributedcache/cache/storage/internal/datadir"
 )
 
 func TestReopenKeepsEverything(t *testing.T) {
@@ -128,14 +129,14 @@ func TestOpenRefusals(t *testing.T) {
 	_, err = Open(other)
 	wantErr(t, "other node", err, base.ErrInvalid)
 
-	id.Format = newestFormat + 1
-	if err := writeIdentity(mem, "/db", id); err != nil {
+	id.Format = datadir.NewestFormat + 1
+	if err := datadir.WriteIdentity(mem, "/db", id); err != nil {
 		t.Fatal(err)
 	}
 	_, err = Open(cfg)
 	wantErr(t, "newer format", err, base.ErrInvalid)
 	id.Format = FormatVersion
-	if err := writeIdentity(mem, "/db", id); err != nil {
+	if err := datadir.WriteIdentity(mem, "/db", id); err != nil {
 		t.Fatal(err)
 	}
 
@@ -246,42 +247,6 @@ func TestMissingFiles(t *testing.T) {
 			wantErr(t, missing, err, base.ErrCorrupt)
 		})
 	}
-}
-
-func TestIdentityFile(t *testing.T) {
-	id := Identity{Format: 1, NodeID: "n1", ClusterID: "c1", Shards: 30}
-	const golden = `{"format":1,"node_id":"n1","cluster_id":"c1","shards":30}` + "\n70bca9b5b3fad49a\n"
-	buf := id.encode()
-	if string(buf) != golden {
-		t.Fatalf("encoded as %q", buf)
-	}
-	if got, err := decodeIdentity(buf); err != nil || got != id {
-		t.Fatalf("%+v, %v", got, err)
-	}
-	for i := range buf {
-		for bit := range 8 {
-			bad := bytes.Clone(buf)
-			bad[i] ^= 1 << bit
-			if _, err := decodeIdentity(bad); !errors.Is(err, base.ErrCorrupt) {
-				t.Fatalf("bit %d of byte %d flipped: %v", bit, i, err)
-			}
-		}
-		if _, err := decodeIdentity(buf[:i]); !errors.Is(err, base.ErrCorrupt) {
-			t.Fatalf("cut at %d: %v", i, err)
-		}
-	}
-}
-
-func FuzzIdentity(f *testing.F) {
-	f.Add(Identity{Format: 1, NodeID: "n1", Shards: 30}.encode())
-	f.Add([]byte("{}\n0000000000000000\n"))
-	f.Fuzz(func(t *testing.T, buf []byte) {
-		if id, err := decodeIdentity(buf); err == nil && id.Shards < 1 {
-			t.Fatalf("%+v", id)
-		} else if err != nil && sentinels(err) != 1 {
-			t.Fatal(err)
-		}
-	})
 }
 
 // wantShards checks of the first shards whether there is anything of them.

@@ -115,7 +115,7 @@ func digests(t testing.TB, sn *Snapshot) map[base.ShardID][32]byte {
 	t.Helper()
 	all := map[base.ShardID][32]byte{}
 	for i := range sn.s.id.Shards + 1 {
-		shard := sn.s.id.nthShard(i)
+		shard := nthShard(sn.s.id, i)
 		info, err := sn.Export(context.Background(), shard, io.Discard)
 		if err != nil {
 			t.Fatal(err)

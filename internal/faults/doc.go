@@ -51,7 +51,7 @@
 // # Lost files and keys
 //
 // Files are removed, cut or overwritten, and the master key is replaced. A running node has to repair or report that, and a start must not
-// go on without acknowledged writes.
+// go on without acknowledged writes. A member that has lost whole parts of its directory must not vote as if it had never had them.
 //
 // # A disk that hangs
 //

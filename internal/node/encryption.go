@@ -58,7 +58,7 @@ func checkBesideStore(ctx context.Context, cfg storage.Config) ([]string, error)
 	if err != nil {
 		return nil, err
 	}
-	problems, filesErr := cluster.CheckFiles(of.Files())
+	problems, filesErr := cluster.CheckFiles(of.Files(), of.Identity().ClusterID != "")
 	if err = replication.CheckRaftLog(ctx, of, raftDir); errors.Is(err, base.ErrCorrupt) {
 		problems, err = append(problems, "raft log: "+err.Error()), nil
 	}

@@ -1,0 +1,119 @@
+package datadir
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/internal/wire"
+)
+
+// FormatVersion is the format of the entries in a data directory.
+const FormatVersion = 1
+
+// The format in the identity of a directory is FormatVersion, and what it has besides that an older version would take
+// for damage. All else in it has FormatVersion.
+const (
+	FormatKeys = 1 << iota // it is encrypted, or was
+	FormatSums             // it remembers requests with sums, or has commands of version 2
+
+	NewestFormat = FormatVersion + 1<<iota - 1
+)
+
+// UnfinishedIdentity is what the identity file holds while a restore runs. It
+// is no identity, so nothing opens a directory in which a restore was
+// interrupted, wherever that happened.
+const UnfinishedIdentity = "a restore into this directory was not finished; remove it and restore again\n"
+
+// MaxNodeIDBytes bounds node ids, which travel in every gossip message.
+const MaxNodeIDBytes = 128
+
+// MaxIdentityBytes bounds what is read of an identity file.
+const MaxIdentityBytes = 4096
+
+// Identity says what a data directory is. ClusterID is "" for a directory
+// that never was part of a cluster.
+type Identity struct {
+	Format    int    `json:"format"`
+	NodeID    string `json:"node_id"`
+	ClusterID string `json:"cluster_id,omitempty"`
+	Shards    int    `json:"shards"`
+}
+
+// Has reports whether the directory has something of which its format tells.
+func (id Identity) Has(what int) bool { return (id.Format-FormatVersion)&what != 0 }
+
+// Encode returns the identity as it is stored: JSON with a checksum.
+func (id Identity) Encode() []byte {
+	body, err := json.Marshal(id)
+	if err != nil {
+		panic(err) // a struct of strings and ints
+	}
+	return wire.AppendChecksum(body)
+}
+
+// decodeIdentity is the inverse of Encode.
+func decodeIdentity(buf []byte) (Identity, error) {
+	corrupt := func(why string) (Identity, error) {
+		return Identity{}, fmt.Errorf("%w: %s: %s", base.ErrCorrupt, IdentityFile, why)
+	}
+	if string(buf) == UnfinishedIdentity {
+		return corrupt(strings.TrimSpace(UnfinishedIdentity))
+	}
+	body, ok := wire.VerifyChecksum(buf)
+	if !ok {
+		return corrupt("checksum does not match")
+	}
+	var id Identity
+	if err := json.Unmarshal(body, &id); err != nil {
+		return corrupt("not JSON")
+	}
+	if id.Format > NewestFormat {
+		return Identity{}, fmt.Errorf("%w: the data directory has format %d; this version knows formats up to %d",
+			base.ErrInvalid, id.Format, NewestFormat)
+	}
+	if id.Format < 1 || id.Shards < 1 || id.Shards > base.MaxShards || id.NodeID == "" || len(id.NodeID) > MaxNodeIDBytes {
+		return corrupt("impossible values")
+	}
+	return id, nil
+}
+
+// Fits returns an error that wraps ErrInvalid and names both values if the directory is
+// that of another node, or has another number of shards. "" and 0 fit any.
+func (id Identity) Fits(node string, shards int) error {
+	if shards != 0 && shards != id.Shards {
+		return fmt.Errorf("%w: the data directory has %d shards, not %d; the number never changes", base.ErrInvalid, id.Shards, shards)
+	}
+	if node != "" && node != id.NodeID {
+		return fmt.Errorf("%w: the data directory belongs to node %q, not %q: open it with that name, or take an empty directory", base.ErrInvalid, id.NodeID, node)
+	}
+	return nil
+}
+
+// ReadIdentity reads the identity of a directory, or its copy if the file is damaged or missing. The error
+// wraps fs.ErrNotExist if there is none.
+func ReadIdentity(fsys vfs.FS, dir string) (Identity, error) {
+	id, _, err := LoadIdentity(fsys, dir)
+	return id, err
+}
+
+// LoadIdentity is ReadIdentity that also returns both copies.
+func LoadIdentity(fsys vfs.FS, dir string) (id Identity, file diskio.Twice, err error) {
+	file, err = diskio.ReadTwice(fsys, fsys.PathJoin(dir, IdentityFile), MaxIdentityBytes, func(buf []byte) error {
+		_, err := decodeIdentity(buf)
+		return err
+	})
+	if err == nil {
+		id, err = decodeIdentity(file.Data)
+	}
+	return id, file, err
+}
+
+// WriteIdentity replaces the identity of a directory, each of its two copies atomically.
+func WriteIdentity(fsys vfs.FS, dir string, id Identity) error {
+	return diskio.ReplaceTwice(fsys, fsys.PathJoin(dir, IdentityFile), id.Encode())
+}

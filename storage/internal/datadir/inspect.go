@@ -1,0 +1,140 @@
+package datadir
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/internal/errno"
+	"github.com/distributedcache/cache/storage/internal/archive"
+)
+
+// The names in a data directory.
+const (
+	IdentityFile = "IDENTITY"
+	EngineDir    = "data"
+	FilesDir     = "cluster" // the small files of the node
+
+	raftDir, replicasDir        = "raft", "raft-replicas"
+	membershipFile, catalogFile = "MEMBERSHIP", "CATALOG"
+	// A node writes eventsFile only after its identity and, if it has joined a cluster, after its raft log.
+	eventsFile = "EVENTS"
+)
+
+// maxNested bounds the entries of a directory that Nested looks into, as that may be any directory of the machine.
+const maxNested = 64
+
+// probe looks for names, and keeps the first error that leaves open whether a name is there.
+type probe struct {
+	fsys vfs.FS
+	dir  string
+	err  error
+}
+
+func (p *probe) path(names ...string) string {
+	return p.fsys.PathJoin(append([]string{p.dir}, names...)...)
+}
+
+func (p *probe) note(err error) {
+	if p.err == nil && diskio.IsUnreadable(err) && !errno.Is(err, syscall.ENOTDIR) {
+		p.err = diskio.Typed("data directory", err)
+	}
+}
+
+func (p *probe) has(names ...string) bool {
+	_, err := p.fsys.Stat(p.path(names...))
+	p.note(err)
+	return err == nil
+}
+
+// hasLike reports whether a name in a subdirectory matches a pattern.
+func (p *probe) hasLike(dir, pattern string) bool {
+	names, err := p.fsys.List(p.path(dir))
+	p.note(err)
+	return slices.ContainsFunc(names, func(name string) bool {
+		matches, _ := path.Match(pattern, name) // the patterns are valid
+		return matches
+	})
+}
+
+func (p *probe) hasRaftLog() bool { return p.hasTwice(raftDir+"/log", "FORMAT") }
+
+// hasRaft reports whether there is a raft log, or a record that a replica had one. Empty directories do not count: rsync makes those first.
+func (p *probe) hasRaft() bool {
+	return p.hasRaftLog() || p.hasLike(replicasDir+"/started", "shard-*")
+}
+
+// hasTwice reports whether a small file or its second copy is in a subdirectory.
+func (p *probe) hasTwice(dir, name string) bool {
+	return p.has(dir, name) || p.has(dir, name+diskio.CopySuffix)
+}
+
+// verdict returns the error that the names suggest, unless the disk has failed to show some.
+func (p *probe) verdict(err error) error {
+	if p.err != nil {
+		return p.err
+	}
+	return err
+}
+
+// isNode reports whether a directory is known to have an identity.
+func isNode(fsys vfs.FS, dir string) bool {
+	_, err := ReadIdentity(fsys, dir)
+	return err == nil
+}
+
+// CheckPath returns an ErrInvalid if a directory without an identity is a backup, or misses a data directory by one level. A start
+// would begin empty there, and put its files among those of the other. CheckPath writes nothing, and needs no lock.
+func CheckPath(fsys vfs.FS, dir string) error {
+	p := probe{fsys: fsys, dir: dir}
+	var err error
+	switch parent := fsys.PathDir(dir); {
+	case p.hasTwice("", IdentityFile):
+	case p.has(archive.FileName(0)):
+		err = fmt.Errorf("%w: %s is a backup, not a data directory: restore it into an empty directory", base.ErrInvalid, dir)
+	case p.hasTwice(EngineDir, IdentityFile):
+		err = fmt.Errorf("%w: %s is not a data directory, but %s is: name that one, or an empty directory", base.ErrInvalid, dir, p.path(EngineDir))
+	case slices.Contains([]string{EngineDir, FilesDir, raftDir, replicasDir}, fsys.PathBase(dir)) && isNode(fsys, parent):
+		err = fmt.Errorf("%w: %s is a part of the data directory %s: name that one, or an empty directory outside of it", base.ErrInvalid, dir, parent)
+	}
+	return p.verdict(err)
+}
+
+// CheckWhole returns an ErrCorrupt if a directory has lost the parts that would tell of the loss of others. A start would
+// take the node, or its replicas, for new: they would drop their data and forget their votes.
+func CheckWhole(fsys vfs.FS, dir string) error {
+	p := probe{fsys: fsys, dir: dir}
+	var lost string
+	switch ran := p.hasTwice(FilesDir, eventsFile); {
+	case !p.hasTwice("", IdentityFile):
+		hasVotes := p.hasTwice(FilesDir, membershipFile) && p.hasRaftLog() // such a member gets its data again
+		if p.hasLike(EngineDir, "*.sst") || (ran || p.hasRaft()) && !hasVotes {
+			lost = IdentityFile
+		}
+	case ran && p.hasTwice(FilesDir, catalogFile) && !p.hasRaft():
+		id, err := ReadIdentity(fsys, dir)
+		if p.note(err); id.ClusterID != "" { // a node by itself may have the catalog of a join that failed
+			lost = "raft log"
+		}
+	}
+	if lost == "" {
+		return p.verdict(nil)
+	}
+	return p.verdict(fmt.Errorf("%w: %s has files of a node, but no %s; %s", base.ErrCorrupt, dir, lost, diskio.AdviceIncomplete))
+}
+
+// Nested returns a data directory right below a directory without an identity, where cp -r puts it if the target exists; "" if there is none.
+func Nested(fsys vfs.FS, dir string) string {
+	names, _ := fsys.List(dir)
+	for _, name := range names[:min(len(names), maxNested)] {
+		if below := fsys.PathJoin(dir, name); !diskio.IsForeign(name) && isNode(fsys, below) {
+			return below
+		}
+	}
+	return ""
+}
