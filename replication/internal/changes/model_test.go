@@ -23,6 +23,13 @@ func TestModel(t *testing.T) {
 	}
 }
 
+// In this history a write gets the version of another that a restore has discarded.
+func TestVersionOfADiscardedWrite(t *testing.T) {
+	if fault := history(t, 12220977039978365414, ""); fault != "" {
+		t.Fatal(fault)
+	}
+}
+
 // TestGuards: each rule of a watch is needed. Without one of them the model finds a fault.
 func TestGuards(t *testing.T) {
 	testkit.NotShort(t)

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -51,6 +52,7 @@ type world struct {
 	open    []func() // the next steps of transactions
 	lineage uint32
 	backup  []savedGroup
+	saved   map[base.Version][]base.Key // together, at the time of the backup
 
 	client    *Service // of a node without replicas, on which all watches are
 	readers   []*reader
@@ -421,7 +423,7 @@ func (w *world) save() {
 	if len(w.open) > 0 {
 		return
 	}
-	w.backup = nil
+	w.backup, w.saved = nil, maps.Clone(w.together)
 	for _, g := range w.groups {
 		w.backup = append(w.backup, savedGroup{group{id: g.id, shards: g.shards, first: g.last()}, w.image(g)})
 	}
@@ -446,7 +448,7 @@ func (w *world) restore() {
 		}
 		w.groups = append(w.groups, &s.group)
 	}
-	w.backup = nil
+	w.backup, w.together = nil, w.saved // later writes are gone, and their versions may be given out again
 	w.lineage++
 	w.route()
 }
