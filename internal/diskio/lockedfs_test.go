@@ -12,13 +12,14 @@ import (
 )
 
 func TestNothingReachesAReplacedDirectory(t *testing.T) {
+	if PinsOpenFiles(OS()) {
+		t.Skip("Windows moves no directory that is open")
+	}
 	dir := filepath.Join(t.TempDir(), "data")
 	mustWork(t, os.Mkdir(dir, 0o700))
 	lock := mustLock(t, vfs.Default, dir)
 	defer lock.Close()
-	if err := os.Rename(dir, dir+".old"); err != nil {
-		t.Skip("an open directory cannot be moved:", err)
-	}
+	mustWork(t, os.Rename(dir, dir+".old"))
 	fsys, theirs, ours := lock.FS(vfs.Default), filepath.Join(dir, "theirs"), filepath.Join(dir, "ours")
 	mustWork(t, os.Mkdir(dir, 0o700), os.WriteFile(theirs, nil, 0o600))
 	failure := func(_ vfs.File, err error) error { return err }

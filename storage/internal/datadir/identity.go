@@ -15,11 +15,11 @@ import (
 // FormatVersion is the format of the entries in a data directory.
 const FormatVersion = 1
 
-// The format in the identity of a directory is FormatVersion, and what it has besides that an older version would take
-// for damage. All else in it has FormatVersion.
+// The format in an identity is FormatVersion plus a bit for each feature that an older version would take for damage.
+// The entries of the directory keep FormatVersion.
 const (
-	FormatKeys = 1 << iota // it is encrypted, or was
-	FormatSums             // it remembers requests with sums, or has commands of version 2
+	FormatKeys = 1 << iota // the directory is encrypted, or was
+	FormatSums             // the directory remembers requests with sums, or has commands of version 2
 
 	NewestFormat = FormatVersion + 1<<iota - 1
 )
@@ -32,7 +32,7 @@ const UnfinishedIdentity = "a restore into this directory was not finished; remo
 // MaxNodeIDBytes bounds node ids, which travel in every gossip message.
 const MaxNodeIDBytes = 128
 
-// MaxIdentityBytes bounds what is read of an identity file.
+// MaxIdentityBytes bounds the bytes that are read of an identity file.
 const MaxIdentityBytes = 4096
 
 // Identity says what a data directory is. ClusterID is "" for a directory
