@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -12,7 +11,6 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/mux"
 	"github.com/distributedcache/cache/internal/wire"
-	"github.com/distributedcache/cache/replication"
 )
 
 // The methods of requests between nodes. Their numbers are part of the protocol.
@@ -215,19 +213,6 @@ func (c *Cluster) identify(ctx context.Context, n catalog.NodeRecord) (directory
 		return "", 0, err
 	}
 	return membership.DecodeIdentity(answer)
-}
-
-// redirect returns the leader that an error names; "" if it names none.
-func redirect(err error) (node string, redirected bool) {
-	var here *replication.NotLeaderError
-	if errors.As(err, &here) {
-		return here.Node, true
-	}
-	var there *base.RemoteError
-	if errors.As(err, &there) && there.Kind == replication.NotLeaderDetails {
-		return string(there.Details), true
-	}
-	return "", false
 }
 
 // callTwice is call for an idempotent request whose failure a user would see; see peer.AskTwice.

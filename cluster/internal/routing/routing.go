@@ -1,0 +1,199 @@
+// Package routing brings a request to the leader of a raft group. It follows redirections, repeats the request with back-off,
+// and tells whether a failed request may have been applied.
+package routing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/distributedcache/cache/cluster/internal/peer"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication"
+)
+
+const (
+	// minBackoff and maxBackoff bound the time between two attempts, which is a quarter of the time that
+	// the request has taken: so it waits little longer than an election takes, some hundred
+	// milliseconds, and a shard without a leader is not asked often.
+	minBackoff = 2 * time.Millisecond
+	maxBackoff = 100 * time.Millisecond
+	// minAttemptTimeout is the time after which the first attempt may be given up, as the node may be cut off; see askWhileLeader.
+	// It doubles with each attempt that reaches it, up to maxAttemptTimeout. The request may be in flight more than once then.
+	minAttemptTimeout = 400 * time.Millisecond
+	maxAttemptTimeout = 10 * time.Second
+	// giveUpTimeout ends a request that has no deadline.
+	giveUpTimeout = 30 * time.Second
+)
+
+// Config connects Leaders to a cluster. The answers of its functions may be outdated.
+type Config struct {
+	Self         string // this node
+	AskNode      func(ctx context.Context, node string, request []byte) ([]byte, error)
+	LikelyLeader func(base.GroupID) string                  // by the replica of this node, or else by Leaders.Leader
+	Replicas     func(base.GroupID) []string                // the nodes that may have the group
+	Refresh      func()                                     // asks for a newer catalog, and does not wait
+	OnSilence    func(node string)                          // an attempt has reached its timeout
+	Sleep        func(context.Context, time.Duration) error // fails once the context ends or the node is closed
+}
+
+// Leaders sends requests to the leaders of groups. It is safe for concurrent use.
+type Leaders struct {
+	cfg     Config
+	leaders sync.Map // base.GroupID -> string, the node
+	asking  sync.Map // base.GroupID of the groups for which askForLeader runs
+}
+
+// New returns a Leaders that knows no leader yet.
+func New(cfg Config) *Leaders { return &Leaders{cfg: cfg} }
+
+// Leader returns the node that has last answered for a group, or that a redirection has named; "" if there is none.
+func (r *Leaders) Leader(group base.GroupID) string {
+	node, _ := r.leaders.Load(group)
+	name, _ := node.(string)
+	return name
+}
+
+// setLeader records which node leads a group; "" if that is not known.
+func (r *Leaders) setLeader(group base.GroupID, node string) {
+	if node == "" {
+		r.leaders.Delete(group)
+	} else if node != r.Leader(group) {
+		r.leaders.Store(group, node)
+	}
+}
+
+// Ask sends a request to the leader of a group until it is answered. Each attempt calls group, since shards may be regrouped.
+func (r *Leaders) Ask(ctx context.Context, group func() base.GroupID, request []byte) ([]byte, error) {
+	if _, bounded := ctx.Deadline(); !bounded {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, giveUpTimeout)
+		defer cancel()
+	}
+	a := routedRequest{Leaders: r, find: group, request: request, began: time.Now()}
+	for {
+		answer, err, done := a.attempt(ctx)
+		if done {
+			return answer, err
+		}
+		if err := a.backoff(ctx); err != nil {
+			return nil, a.unavailable(ctx, err)
+		}
+	}
+}
+
+// routedRequest is a request to the leader of a group.
+type routedRequest struct {
+	*Leaders
+	find         func() base.GroupID
+	group        base.GroupID // of the last attempt
+	request      []byte
+	began        time.Time
+	attempts     int
+	timeouts     int // attempts that reached their timeout
+	next         int // replica to ask if no leader is known
+	maybeApplied bool
+	err          error // of the last attempt
+}
+
+// attempt sends the request to one node. It is done if the answer, or the error, is for the caller.
+func (a *routedRequest) attempt(ctx context.Context) (answer []byte, err error, done bool) {
+	a.attempts++
+	a.group = a.find()
+	node := a.candidate()
+	if node == "" {
+		a.err = fmt.Errorf("%w: no node is known to have group %d", base.ErrUnavailable, a.group)
+		a.cfg.Refresh()
+		return nil, nil, false
+	}
+	answer, err = a.askWhileLeader(ctx, node, min(minAttemptTimeout<<min(a.timeouts, 10), maxAttemptTimeout))
+	if err == nil {
+		a.setLeader(a.group, node)
+		return answer, nil, true
+	}
+	a.err = err
+	if leader, redirected := redirect(err); redirected {
+		if leader == node {
+			leader = ""
+		}
+		a.setLeader(a.group, leader)
+		return nil, nil, false
+	}
+	a.maybeApplied = a.maybeApplied || peer.MayBeApplied(err)
+	if !errors.Is(err, base.ErrUnavailable) && !errors.Is(err, base.ErrIndeterminate) && !errors.Is(err, base.ErrClosed) {
+		return nil, a.outcome(err), true
+	}
+	a.setLeader(a.group, "")
+	if a.attempts%4 == 0 {
+		a.cfg.Refresh() // the replicas may have moved
+	}
+	return nil, nil, false
+}
+
+// candidate returns the node to ask next: the leader as this node's own replica knows it, which hears of
+// a new one first; in every other attempt, as the replica may be cut off, the leader that others have
+// named; or else the replicas in turn.
+func (a *routedRequest) candidate() string {
+	node := a.Leader(a.group)
+	if a.attempts%2 == 1 {
+		node = a.cfg.LikelyLeader(a.group)
+	}
+	if node != "" {
+		return node
+	}
+	nodes := a.cfg.Replicas(a.group)
+	if len(nodes) == 0 {
+		return ""
+	}
+	a.next++
+	return nodes[a.next%len(nodes)]
+}
+
+// backoff waits before the next attempt; not before the second one, which has a better candidate.
+func (a *routedRequest) backoff(ctx context.Context) error {
+	if a.attempts <= 1 {
+		return ctx.Err()
+	}
+	limit := min(max(minBackoff, time.Since(a.began)/4), maxBackoff)
+	return a.cfg.Sleep(ctx, limit/2+rand.N(limit/2))
+}
+
+// unavailable returns the error of a request that was given up, since its back-off has ended with cause.
+func (a *routedRequest) unavailable(ctx context.Context, cause error) error {
+	err := fmt.Errorf("%w: group %d did not answer in %d attempts: %v", base.ErrUnavailable, a.group, a.attempts, a.err)
+	if ctx.Err() != nil {
+		err = fmt.Errorf("%w (%w)", err, base.Ended(ctx))
+	} else if errors.Is(cause, base.ErrClosed) {
+		err = fmt.Errorf("%w (%w)", err, base.ErrClosed)
+	}
+	return a.outcome(err)
+}
+
+// outcome adds to an error whether the request may have been applied.
+func (a *routedRequest) outcome(err error) error {
+	e := &base.Error{Outcome: base.OutcomeNotApplied, Err: err}
+	if a.maybeApplied {
+		e.Outcome = base.OutcomeUnknown
+	}
+	var below *base.Error
+	if errors.As(a.err, &below) {
+		e.RetryAfter = below.RetryAfter
+	}
+	return e
+}
+
+// redirect returns the leader that an error names; "" if it names none.
+func redirect(err error) (node string, redirected bool) {
+	var here *replication.NotLeaderError
+	if errors.As(err, &here) {
+		return here.Node, true
+	}
+	var there *base.RemoteError
+	if errors.As(err, &there) && there.Kind == replication.NotLeaderDetails {
+		return string(there.Details), true
+	}
+	return "", false
+}
