@@ -16,7 +16,7 @@ type (
 	//	type RecoverReport struct {
 	//		Node string // id of the node that the new directory is of
 	//		// Complete says that a majority of the replicas of every shard was there. Then every write that was
-	//		// acknowledged is there too, if each directory is as its node has left it: an older copy does not show
+	//		// acknowledged is there too, if each directory is as its node has left it: an older copy need not show
 	//		// its age. It is false if the data of a shard had to be taken from a copy that a comparison had found to differ.
 	//		Complete bool
 	//		Sources  []RecoverSource

@@ -4,9 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/distributedcache/cache/cluster/internal/membership"
-
 	"github.com/distributedcache/cache/cluster/internal/catalog"
+	"github.com/distributedcache/cache/cluster/internal/membership"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication"
 )
@@ -66,13 +65,14 @@ func (c *Cluster) renumber(ctx context.Context) error {
 	return c.registerBoot(ctx)
 }
 
-// renumberLoop calls renumber at an interval. If a number cannot be registered, the next one will be.
+// renumberLoop calls markLog and renumber at an interval. If a number cannot be registered, the next one will be.
 func (c *Cluster) renumberLoop(ctx context.Context) {
 	for {
 		interval := max(bootInterval, time.Duration(len(c.catalog.State().Members()))*bootSpacing)
 		if c.sleep(ctx, interval) != nil || c.host.Load().Err() != nil {
 			return
 		}
+		c.markLog(ctx, c.host.Load())
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		if err := c.renumber(attempt); err != nil {
 			c.cfg.Logger.Info("a new boot number could not be registered", "error", err)

@@ -17,7 +17,8 @@ import (
 
 // CheckRaftLog reads the whole raft log of a directory that is not open, if it has one. The error wraps
 // ErrCorrupt if it is damaged, or missing in a directory of a cluster. dir is that of RaftConfig, below the data directory.
-func CheckRaftLog(ctx context.Context, of *storage.Offline, dir string) (err error) {
+// checkMark judges the mark of a log that is otherwise sound.
+func CheckRaftLog(ctx context.Context, of *storage.Offline, dir string, checkMark func(uint64) error) (err error) {
 	fsys := of.FS()
 	dir = fsys.PathJoin(of.Path(), dir)
 	cfg := logstore.Config{Dir: raftnode.LogDir(fsys, dir), FS: fsys}
@@ -54,7 +55,11 @@ func CheckRaftLog(ctx context.Context, of *storage.Offline, dir string) (err err
 			return err
 		}
 	}
-	return nil
+	mark, err := log.Mark()
+	if err != nil {
+		return err
+	}
+	return checkMark(mark)
 }
 
 // checkLogMatchesData returns ErrCorrupt if the data of a replica are newer or older than its log, so that it would not start.

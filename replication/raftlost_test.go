@@ -76,7 +76,7 @@ func TestLostDataAreRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return errors.Join(CheckRaftLog(ctx, of, "../raft"), of.Close())
+		return errors.Join(CheckRaftLog(ctx, of, "../raft", func(uint64) error { return nil }), of.Close())
 	}
 	if err := errors.Join(check(), c.nodes[0].fs.RemoveAll("/data")); err != nil {
 		t.Fatal(err)

@@ -90,6 +90,14 @@ func (h *Host) GroupsWithRecords() ([]base.GroupID, error) { return kvfsm.Groups
 // LocalReplicas returns the replicas that this node has on its disk, whether they run or not.
 func (h *Host) LocalReplicas() ([]LocalReplica, error) { return h.raft.engine.LocalReplicas() }
 
+// MarkLog dates the raft log durably with a number. After an error the log may have that mark or the former.
+func (h *Host) MarkLog(ctx context.Context, mark uint64) error {
+	return h.raft.engine.MarkLog(ctx, mark)
+}
+
+// FoundLogMark returns the mark that the raft log had when it was opened; 0 if it had none.
+func (h *Host) FoundLogMark() uint64 { return h.raft.engine.FoundLogMark() }
+
 // SetAddress records where the raft of a node can be reached.
 func (h *Host) SetAddress(node, address string) { h.raft.engine.SetAddress(node, address) }
 

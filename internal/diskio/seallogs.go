@@ -80,7 +80,8 @@ func checkSealedLogs(fsys vfs.FS, root, dir string, oldest uint64) error {
 		err := r.check(fsys, fsys.PathJoin(dir, logName(r.file)))
 		if errors.Is(err, base.ErrCorrupt) {
 			return fmt.Errorf("%w. It had acknowledged writes: put it back, restore a backup, or start a node of a cluster with an empty directory. "+
-				"To give up these writes, remove %s", err, fsys.PathJoin(root, SealFile))
+				"To give up these writes, remove %s; a node of a cluster must not start with such a directory, of which cache.Recover makes a new cluster",
+				err, fsys.PathJoin(root, SealFile))
 		}
 		if err != nil {
 			return err

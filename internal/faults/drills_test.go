@@ -75,24 +75,30 @@ func (o *operator) mustHaveOneBatch() {
 // used reports whether a machine has a data directory.
 func used(m *machine) bool { return testkit.TreeBytes(m.disk, m.dir) > 0 }
 
-// recoverFrom copies disks as a power loss would leave them to a spare machine, and recovers there. The cluster notices nothing.
+// recoverFrom is recoverDisks with a note in the history.
 func (o *operator) recoverFrom(machines []*machine) (*machine, base.RecoverReport, error) {
+	spare, report, err := o.recoverDisks(machines)
+	o.note("recover: %v, %+v", err, report)
+	return spare, report, err
+}
+
+// recoverDisks copies disks as a power loss would leave them to a spare machine, and recovers there. The cluster notices nothing.
+func (w *world) recoverDisks(machines []*machine) (*machine, base.RecoverReport, error) {
 	synctest.Wait() // all disks are of the same moment
 	spare := newMachine("spare")
 	var from []string
-	for _, i := range o.rng.Perm(len(machines)) {
+	for _, i := range w.rng.Perm(len(machines)) {
 		m := machines[i]
 		if !used(m) {
 			continue
 		}
-		to, disk := path.Join("/remains", m.name), m.disk.Crash(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * o.rng.IntN(2), RNG: o.rng})
+		to, disk := path.Join("/remains", m.name), m.disk.Crash(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * w.rng.IntN(2), RNG: w.rng})
 		if _, err := vfs.Clone(disk, spare.disk, m.dir, to); err != nil {
-			o.t.Fatal(err)
+			w.t.Fatal(err)
 		}
 		from = append(from, to)
 	}
-	report, err := node.Recover(o.t.Context(), from, nil, o.config(spare))
-	o.note("recover %v: %v, %+v", from, err, report)
+	report, err := node.Recover(w.t.Context(), from, nil, w.config(spare))
 	return spare, report, err
 }
 

@@ -141,6 +141,16 @@ func TestLostLogAtAStart(t *testing.T) {
 		w.crash(w.victim)
 		w.damage(w.victim, `\.log$|SEAL$`, damages["removed"])
 		w.values = before
+		if w.victim.clustered {
+			if err := w.open(w.t.Context(), w.victim); !errors.Is(err, base.ErrCorrupt) || !strings.Contains(err.Error(), "cache.Recover") {
+				w.t.Fatalf("wrong result of Open: %v", err)
+			}
+			spare, report, err := w.recoverDisks([]*machine{w.victim})
+			if err != nil || report.Complete {
+				w.t.Fatalf("wrong result of Recover: %+v, %v", report, err)
+			}
+			w.victim = spare
+		}
 		w.mustBeWhole()
 	})
 	onFilledNodes(t, "after Close", func(w *world) {

@@ -59,7 +59,8 @@ func checkBesideStore(ctx context.Context, cfg storage.Config) ([]string, error)
 		return nil, err
 	}
 	problems, filesErr := cluster.CheckFiles(of.Files(), of.Identity().ClusterID != "")
-	if err = replication.CheckRaftLog(ctx, of, raftDir); errors.Is(err, base.ErrCorrupt) {
+	checkMark := func(mark uint64) error { return cluster.CheckAge(of.Files(), mark, []storage.Files{of.Files()}) }
+	if err = replication.CheckRaftLog(ctx, of, raftDir, checkMark); errors.Is(err, base.ErrCorrupt) {
 		problems, err = append(problems, "raft log: "+err.Error()), nil
 	}
 	differs, findingsErr := replication.CheckFindings(of)

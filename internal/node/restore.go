@@ -75,7 +75,7 @@ func Recover(ctx context.Context, from []string, acceptLost []int, cfg Config) (
 	engine.Keys = cryptfs.Bind(ctx, engine.Keys)
 	err = offline("recover", ctx, func() (err error) {
 		report, err = replication.Recover(ctx, replication.RecoverConfig{
-			Store: engine, From: from, RaftDir: raftDir, AcceptLost: acceptLost, Finish: recoverPolicy,
+			Store: engine, From: from, RaftDir: raftDir, AcceptLost: acceptLost, CheckAge: cluster.CheckAge[storage.Files], Finish: recoverPolicy,
 		})
 		if err == nil {
 			noteOrigin(ctx, cfg, "recovered from %s", strings.Join(from, ", "))

@@ -13,12 +13,18 @@ const maxBoots = 64
 // directory that start at the same moment get different ones.
 const bootSpread = 1 << 20
 
+// KnownBoots returns the boot numbers that the catalog may have.
+func (m *Membership) KnownBoots() []uint64 {
+	if len(m.Boots) == 0 && m.Boot != 0 { // written by the first release
+		return []uint64{m.Boot}
+	}
+	return m.Boots
+}
+
 // NextBoot gives the directory a new boot number, which has to be saved before it is
 // registered.
 func (m *Membership) NextBoot(now time.Time) {
-	if len(m.Boots) == 0 && m.Boot != 0 { // written by the first release
-		m.Boots = []uint64{m.Boot}
-	}
+	m.Boots = m.KnownBoots()
 	m.Boot = max(m.Boot, uint64(max(now.UnixMicro(), 0))) + 1 + rand.Uint64N(bootSpread)
 	m.Boots = append(slices.Clone(m.Boots), m.Boot)
 	if len(m.Boots) > maxBoots { // the first is in the catalog, and one of the next may be: its answer may have been lost

@@ -26,6 +26,8 @@ type Membership struct {
 	Boot      uint64 `json:"boot"` // rises with each start, and at an interval while the node runs
 	// Boots are the boot numbers that the catalog may have: see catalog.Boots.
 	Boots []uint64 `json:"boots,omitempty"`
+	// LogMark has been durable in the raft log. A log with a lower mark is an older copy, or was lost.
+	LogMark uint64 `json:"log_mark,omitempty"`
 	// Cluster is empty until the node has founded or joined a cluster.
 	Cluster string `json:"cluster,omitempty"`
 	Shards  int    `json:"shards,omitempty"`

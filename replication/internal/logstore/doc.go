@@ -25,7 +25,7 @@
 //     Release. From then on they work on what the engine has in memory, so that
 //     the NodeHost can be closed; none of it reaches the disk.
 //   - No call returns an error, but for those that say that nothing was saved,
-//     a closed store, and ImportSnapshot.
+//     a closed store, SetMark and ImportSnapshot.
 //   - Nothing that is given is kept and nothing that is returned is shared.
 //   - Tables have checksums. The engine takes the first invalid bytes of its manifest and of
 //     its newest log for the end of them, as after a crash; Open checks both first, and
@@ -38,6 +38,7 @@
 //
 //	'b' shard:8 replica:8          bootstrap info
 //	'e' shard:8 replica:8 index:8  entry
+//	'm'                            mark:8, which dates the log; optional
 //	'n' shard:8 replica:8          record of the newest snapshot
 //	's' shard:8 replica:8          hard state: term, vote, commit index
 //

@@ -14,6 +14,7 @@ import (
 const (
 	kindBootstrap byte = 'b'
 	kindEntry     byte = 'e'
+	kindMark      byte = 'm'
 	kindSnapshot  byte = 'n'
 	kindState     byte = 's'
 )

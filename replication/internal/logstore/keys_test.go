@@ -25,6 +25,7 @@ func sampleRecords() map[string]anyRecord {
 	return map[string]anyRecord{
 		"bootstrap": &raftpb.Bootstrap{Addresses: map[uint64]string{2: "a"}, Join: true, Type: raftpb.OnDiskStateMachine},
 		"entry":     &raftpb.Entry{Term: 3, Index: 700, Type: raftpb.EncodedEntry, Key: 1 << 60, ClientID: 4, Cmd: []byte("command")},
+		"mark":      new(markRecord(1_795_000_000_000_000)),
 		"state":     &raftpb.State{Term: 3, Vote: 2, Commit: 700},
 		"snapshot": &raftpb.Snapshot{
 			Filepath: "p", FileSize: 9, Index: 700, Term: 3, Checksum: []byte{1}, Dummy: true, ShardID: 1, Type: raftpb.OnDiskStateMachine, OnDiskIndex: 699,

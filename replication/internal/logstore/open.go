@@ -151,6 +151,9 @@ func (s *Store) openEngine() error {
 		err = s.finishCreation()
 	}
 	if err == nil {
+		s.foundMark, err = s.readMark()
+	}
+	if err == nil {
 		mendFormat(s.cfg.FS, s.cfg.Dir)
 		s.huge.Watch(s.db, s.cfg.MemTableBytes)
 	}

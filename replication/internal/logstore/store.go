@@ -29,6 +29,8 @@ type Store struct {
 	huge  diskio.HugePages // of db
 	lock  io.Closer
 
+	foundMark uint64 // set by Open
+
 	released    chan struct{} // closed by release
 	releaseOnce sync.Once
 

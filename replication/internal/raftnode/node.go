@@ -85,6 +85,7 @@ type Node struct {
 	// See PrioritizeSnapshots. copyingAt is when replicas were being copied last, in Unix nanoseconds.
 	underReplicated atomic.Bool
 	copyingAt       atomic.Int64
+	marking         atomic.Bool // a write of MarkLog is under way
 	unrecorded      unrecorded
 	stateMachines   sync.Map // ReplicaID -> *StateMachine, of each replica that was started
 	memberships     sync.Map // ReplicaID -> *dragonboat.Membership, see appliedMembers
@@ -93,7 +94,7 @@ type Node struct {
 	ctx        context.Context
 	cancel     context.CancelFunc
 	compaction sync.WaitGroup
-	calls      sync.WaitGroup // goroutines of UnlessFailed, membersOf and onDamaged
+	calls      sync.WaitGroup // goroutines of UnlessFailed, MarkLog, membersOf and onDamaged
 
 	Instruments Instruments
 }

@@ -149,9 +149,8 @@ func (r *recovery) describe(id base.ShardID, s *groupLog) (base.RecoveredShard, 
 func (r *recovery) finishReport() {
 	rep := &r.report
 	for _, s := range r.sources {
-		if found := s.findings.Problem(); found != "" {
-			s.Problem = strings.TrimSuffix(found+"; "+s.Problem, "; ")
-		}
+		problems := slices.DeleteFunc([]string{s.findings.Problem(), s.Problem, s.older}, func(p string) bool { return p == "" })
+		s.Problem = strings.Join(problems, "; ")
 		rep.Sources = append(rep.Sources, s.RecoverSource)
 	}
 	rep.Complete = len(rep.Shards) > 0 && len(rep.Torn) == 0 && !r.reopened && len(r.doubts.shards) == 0

@@ -27,6 +27,7 @@ type source struct {
 	committed map[base.GroupID]uint64 // newest entry that the log knows to be committed, whether it has it or not
 	newest    base.Version            // in the data of any group
 	leftOut   bool                    // since it contradicts the others
+	older     string                  // the problem that findOlder has found; "" if none
 	held      []base.ShardID          // the shards of all its replicas
 	findings  consistency.Findings    // of comparisons with other nodes
 }
@@ -283,7 +284,7 @@ func countVoters(chosen *replica, all []*replica) (there, voters int, err error)
 	}
 	found := maps.Clone(members)
 	for _, r := range all {
-		if r.log != nil && !r.cut {
+		if r.log != nil && !r.cut && r.older == "" {
 			delete(found, r.log.ReplicaID)
 		}
 	}

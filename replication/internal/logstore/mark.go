@@ -1,0 +1,58 @@
+package logstore
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/distributedcache/cache/internal/diskio"
+)
+
+// markRecord is a number that dates the log. The owner keeps the number elsewhere too, and so recognizes an older copy of the log.
+type markRecord uint64
+
+const markBytes = 8
+
+// Marshal implements raftpb.Marshaler.
+func (m *markRecord) Marshal() ([]byte, error) {
+	return binary.BigEndian.AppendUint64(nil, uint64(*m)), nil
+}
+
+// MarshalTo implements raftpb.Marshaler.
+func (m *markRecord) MarshalTo(buf []byte) (int, error) {
+	return binary.Encode(buf, binary.BigEndian, uint64(*m))
+}
+
+// Unmarshal implements raftpb.Unmarshaler.
+func (m *markRecord) Unmarshal(buf []byte) error {
+	if len(buf) != markBytes {
+		return errors.New("a mark has a wrong length")
+	}
+	*m = markRecord(binary.BigEndian.Uint64(buf))
+	return nil
+}
+
+// SetMark makes a mark durable, after all earlier writes. Unlike the calls of raft it never succeeds on a store that has failed.
+func (s *Store) SetMark(mark uint64) error {
+	value, err := encodeRecord((*markRecord)(&mark))
+	if err != nil {
+		return err
+	}
+	err = s.do("mark the raft log", func() error {
+		return s.write(true, func(b *pebble.Batch) error { return b.Set([]byte{kindMark}, value, nil) })
+	})
+	return cmp.Or(err, s.fence.Err())
+}
+
+// FoundMark returns the mark that the log had when it was opened; 0 if it had none.
+func (s *Store) FoundMark() uint64 { return s.foundMark }
+
+// Mark returns the mark of the log; 0 if it has none.
+func (r *Offline) Mark() (uint64, error) { return r.s.readMark() }
+
+func (s *Store) readMark() (mark uint64, err error) {
+	_, err = s.get([]byte{kindMark}, (*markRecord)(&mark))
+	return mark, diskio.Typed("read the mark of the raft log", err)
+}

@@ -1,0 +1,35 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/storage"
+)
+
+// findOlder finds the sources that may lack entries which their nodes have acknowledged. Their data and logs are used,
+// but do not count towards a majority.
+func (r *recovery) findOlder() error {
+	var all []storage.Files
+	for _, s := range r.sources {
+		if s.store != nil {
+			all = append(all, s.store.Files())
+		}
+	}
+	for _, s := range r.sources {
+		if s.log == nil || r.cfg.CheckAge == nil {
+			continue
+		}
+		mark, err := s.log.Mark()
+		if err == nil {
+			err = r.cfg.CheckAge(s.store.Files(), mark, all)
+		}
+		if errors.Is(err, base.ErrCorrupt) {
+			s.older = fmt.Sprintf("it does not count towards a majority: %v", err)
+		} else if err != nil {
+			return fmt.Errorf("%s: %w", s.Dir, err)
+		}
+	}
+	return nil
+}
