@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,7 +60,7 @@ func CheckRaftLog(ctx context.Context, of *storage.Offline, dir string, checkMar
 	if err != nil {
 		return err
 	}
-	return checkMark(mark)
+	return cmp.Or(raftnode.CheckNotForked(fsys, dir+notesSuffix), checkMark(mark))
 }
 
 // checkLogMatchesData returns ErrCorrupt if the data of a replica are newer or older than its log, so that it would not start.

@@ -81,11 +81,14 @@ type RaftConfig struct {
 	unapplied uint64
 }
 
+// notesSuffix makes the default NotesDir of Dir.
+const notesSuffix = "-replicas"
+
 func (c RaftConfig) withDefaults() RaftConfig {
 	if c.FS == nil {
 		c.FS = storage.OSFS()
 	}
-	c.NotesDir = cmp.Or(c.NotesDir, c.Dir+"-replicas")
+	c.NotesDir = cmp.Or(c.NotesDir, c.Dir+notesSuffix)
 	c.LogBytes = cmp.Or(c.LogBytes, raftnode.DefaultLogBytes)
 	c.MaxClockOffset = cmp.Or(c.MaxClockOffset, 500*time.Millisecond)
 	c.fullBatch = cmp.Or(c.fullBatch, fullBatchCommands)

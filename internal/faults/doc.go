@@ -52,6 +52,7 @@
 //
 // Files are removed, cut or overwritten, and the master key is replaced. A running node has to repair or report that, and a start must not
 // go on without acknowledged writes. A member that has lost whole parts of its directory must not vote as if it had never had them.
+// Nodes whose volumes are set back to snapshots of different moments must not serve two histories.
 //
 // # A disk that hangs
 //

@@ -209,11 +209,11 @@ func (c *partialCluster) mustKeepTheWrite() {
 	c.mustReadAll(c.behind)
 }
 
-func (c *partialCluster) mustReadAll(m *machine) {
-	c.insist("a scan with two sound nodes", func(ctx context.Context) error {
+func (w *world) mustReadAll(m *machine) {
+	w.insist("a scan with two sound nodes", func(ctx context.Context) error {
 		got, err := collect(m.RangeScan(ctx, base.All(), base.ReadOptions{}))
 		if err == nil {
-			c.mustEqual("in the end", got)
+			w.mustEqual("in the end", got)
 		}
 		return err
 	})

@@ -167,6 +167,15 @@ func (s *Store) LastIndex(shard, replica uint64) (last uint64, known bool) {
 	return n.lastIndex.Load(), known
 }
 
+// Contradicts reports whether a replica knows an entry of an earlier term to be committed at an index. It reads no entry, and so
+// judges only terms that are later than the whole log.
+func (s *Store) Contradicts(shard, replica, index, term uint64) bool {
+	n, _ := s.loadedReplica(shard, replica)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return index > 0 && index <= min(n.state.Commit, n.lastIndex.Load()) && term > max(n.lastTerm, n.snapshotTerm)
+}
+
 // SetApplied raises the commit index of a replica to what its state machine has applied; the one on
 // disk may be behind. It must be called before the replica starts. dragonboat sends no snapshot until
 // a restarted replica has applied as much as before, and for that it could need the very replica that

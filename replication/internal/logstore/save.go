@@ -221,7 +221,7 @@ func (n *replicaState) putSnapshot(b *pebble.Batch, u *raftpb.Update) error {
 	if err != nil {
 		return err
 	}
-	n.snapshot = u.Snapshot.Index
+	n.snapshot, n.snapshotTerm = u.Snapshot.Index, u.Snapshot.Term
 	return b.Set(nodeKey(kindSnapshot, idOf(u)), value, nil)
 }
 

@@ -59,10 +59,11 @@ type Store struct {
 
 // replicaState caches the state of a replica as last written to the engine.
 type replicaState struct {
-	mu       sync.Mutex
-	state    raftpb.State
-	commit   uint64 // of the state that was written last
-	snapshot uint64 // the index of the snapshot record; 0 if there is none
+	mu           sync.Mutex
+	state        raftpb.State
+	commit       uint64 // of the state that was written last
+	snapshot     uint64 // the index of the snapshot record; 0 if there is none
+	snapshotTerm uint64
 	// configChange is the last entry that is known to change the members of the group. Any up to
 	// loaded may do so, the last one that the log had when it was read.
 	configChange, loaded uint64
@@ -228,7 +229,7 @@ func (s *Store) loadReplica(id raftio.NodeInfo) (*replicaState, error) {
 	if _, err := s.get(nodeKey(kindSnapshot, id), &snapshot); err != nil {
 		return nil, err
 	}
-	n.snapshot = snapshot.Index
+	n.snapshot, n.snapshotTerm = snapshot.Index, snapshot.Term
 	if n.state.Term > 0 { // raft does not start with less than its snapshot covers
 		n.state.Commit = max(n.state.Commit, n.snapshot)
 	}

@@ -86,6 +86,7 @@ type Node struct {
 	underReplicated atomic.Bool
 	copyingAt       atomic.Int64
 	marking         atomic.Bool // a write of MarkLog is under way
+	forked          atomic.Bool // onFork was called
 	unrecorded      unrecorded
 	stateMachines   sync.Map // ReplicaID -> *StateMachine, of each replica that was started
 	memberships     sync.Map // ReplicaID -> *dragonboat.Membership, see appliedMembers
@@ -94,13 +95,16 @@ type Node struct {
 	ctx        context.Context
 	cancel     context.CancelFunc
 	compaction sync.WaitGroup
-	calls      sync.WaitGroup // goroutines of UnlessFailed, MarkLog, membersOf and onDamaged
+	calls      sync.WaitGroup // goroutines of UnlessFailed, MarkLog, membersOf, onFork and onDamaged
 
 	Instruments Instruments
 }
 
 // Open starts raft without replicas.
 func Open(cfg Config) (*Node, error) {
+	if err := CheckNotForked(cfg.FS, cfg.NotesDir); err != nil {
+		return nil, err
+	}
 	n := &Node{cfg: cfg, fence: diskio.NewFence(), stop: make(chan struct{}), opened: make(chan struct{}), pacer: diskio.NewPacer(snapshotRest)}
 	n.logRoute = attachLogger(cfg.Logger, n.handlePanic)
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -237,6 +241,7 @@ func (n *Node) open() (err error) {
 		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, DurableIndex: n.logs.DurableIndex, LastIndex: n.logs.LastIndex, OnDamaged: n.onDamaged,
 		CheckSpace: n.cfg.Store.Writable, HasSpaceFor: n.cfg.Store.HasSpaceFor, Pacer: n.pacer,
 		Keeps: n.keeps, OnConnect: n.resumeSending, OnDisconnect: n.replaceLeaders, OnCopyCut: n.emptyCutCopies,
+		Contradicts: n.logs.Contradicts, OnFork: n.onFork,
 	})
 	n.removeFlags()
 	n.removeUnfinishedSnapshots()

@@ -26,7 +26,8 @@ const (
 // pass them on a second connection. One goroutine of dragonboat calls the methods.
 type lanes struct {
 	open   func() (*messageConn, error)
-	cancel context.CancelFunc // ends all dials and connections
+	filter func([]raftpb.Message) []raftpb.Message // returns the messages to send
+	cancel context.CancelFunc                      // ends all dials and connections
 
 	main     *messageConn
 	backlog  *backlog // owns main; nil while no batch is heavy
@@ -42,6 +43,7 @@ type lanes struct {
 
 // SendMessageBatch implements raftio.IConnection. After an error dragonboat calls Close.
 func (l *lanes) SendMessageBatch(batch raftpb.MessageBatch) error {
+	batch.Requests = l.filter(batch.Requests)
 	if isHeavy(batch.Requests) {
 		if l.heavyAt = time.Now(); l.backlog == nil {
 			l.openings = l.main.openings.Load()

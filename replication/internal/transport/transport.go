@@ -55,6 +55,11 @@ type Config struct {
 	LastIndex func(group, replica uint64) (last uint64, known bool)
 	OnDamaged func(group, replica uint64, cause error)
 
+	// Contradicts reports whether a replica of this node knows another entry to be committed at an index. Messages with such
+	// entries are dropped. OnFork is called for each that the sender knows to be committed too; it must not block. nil: no check.
+	Contradicts func(group, replica, index, term uint64) bool
+	OnFork      func(group, replica, index uint64)
+
 	// CheckSpace returns an error if the disk of this node is too full to receive more of a snapshot;
 	// nil: no check.
 	CheckSpace func() error
@@ -142,6 +147,7 @@ type Transport struct {
 	sentCommits [maxGroups]atomic.Uint64 // by group: the highest commit index sent to a peer
 	isolated    [maxGroups]atomic.Uint64 // by group: the replica of this node that is isolated; 0 = none
 	responses   [maxGroups]response      // by group
+	elections   [maxGroups]electionState // by group
 	followers   followers
 	incoming    incomingCopies
 	began       time.Time
@@ -164,6 +170,7 @@ func (t *Transport) Forget(group uint64) {
 	t.told.forget(group)
 	if group < maxGroups {
 		t.sentCommits[group].Store(0)
+		t.elections[group].skipped.Store(0)
 	}
 }
 

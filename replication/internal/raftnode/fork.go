@@ -1,0 +1,43 @@
+package raftnode
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/storage"
+)
+
+// forkedNote is the directory of the replicas whose committed entries the leader of their group contradicts. Their node
+// may have the only copy of acknowledged writes. So it does not start again, where a damaged replica would be replaced.
+const forkedNote = "forked"
+
+var errForked = fmt.Errorf("%w: this node has writes that the other nodes have gone on without, as when these were started with older snapshots of their disks. "+
+	"Keep this directory, from which cache.Recover gets those writes, and start the node with an empty one", base.ErrCorrupt)
+
+// onFork records a fork, and fences the node.
+func (n *Node) onFork(group, replica, index uint64) {
+	if n.forked.Swap(true) {
+		return
+	}
+	n.calls.Go(func() {
+		cause := fmt.Errorf("%w (group %d, entry %d)", errForked, GroupOf(group), index)
+		n.writeNote(forkedNote, ReplicaID{Group: GroupOf(group), Replica: replica}, cause.Error())
+		n.fence.Trip(cause)
+	})
+}
+
+// CheckNotForked returns ErrCorrupt if a fork is recorded in the NotesDir of a Config.
+func CheckNotForked(fsys storage.FS, notesDir string) error {
+	names, err := fsys.List(fsys.PathJoin(notesDir, forkedNote))
+	if len(slices.DeleteFunc(names, diskio.IsForeign)) > 0 {
+		return errForked
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return diskio.Typed("read the records of the replicas", err)
+}

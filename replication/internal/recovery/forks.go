@@ -1,0 +1,44 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/lni/dragonboat/v4/raftpb"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// checkOneHistory returns an error if the best log of a group has another entry than a replica knows to be committed. That log
+// must not be applied to the data of the replica, and only the operator can choose between the two.
+func checkOneHistory(best *replica, replicas []*replica) error {
+	for _, r := range replicas {
+		if r.log == nil || r.term == 0 || r.term >= best.term {
+			continue
+		}
+		term, err := best.termAt(min(max(r.committed[r.group], r.appliedIndex), r.log.Last, best.log.Last))
+		if err != nil {
+			return fmt.Errorf("%s: %w", best.Dir, err)
+		}
+		if term > r.term {
+			return fmt.Errorf("%w: %s has writes that %s has gone on without, as after a start with older snapshots of disks; "+
+				"recover them apart from each other, and compare the results", base.ErrInvalid, r.Dir, best.Dir)
+		}
+	}
+	return nil
+}
+
+// termAt returns the term of an entry; 0 if the log no longer has it, or is damaged there.
+func (r *replica) termAt(index uint64) (term uint64, err error) {
+	if index == r.log.Snapshot.Index {
+		return r.log.Snapshot.Term, nil
+	}
+	err = r.source.log.Entries(r.log.NodeInfo, index, func(e raftpb.Entry) error {
+		term = e.Term
+		return errStop
+	})
+	if errors.Is(err, errStop) || errors.Is(err, base.ErrCorrupt) {
+		err = nil
+	}
+	return term, err
+}
