@@ -188,13 +188,16 @@ func (d *directories) missing() string {
 		return err.Error()
 	}
 	for _, s := range shards {
-		if len(s.Replicas) != 3 || s.State != "serving" {
+		if len(s.Replicas) != 3 || s.State != "serving" || s.Missing > 0 { // a damaged replica is listed until it is replaced
 			return fmt.Sprintf("%+v", s)
 		}
 	}
 	for i := range 3 {
 		if n := d.node(i); n.Err() != nil || !n.Current() {
 			return fmt.Sprintf("node %d is behind: %v", i, n.Err())
+		}
+		if check, err := d.node(i).CanStop(d.ctx, d.peers[i].Node); err != nil || !check.OK { // also for the catalog
+			return fmt.Sprintf("node %d is needed: %+v, %v", i, check, err)
 		}
 	}
 	return ""
