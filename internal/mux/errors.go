@@ -130,8 +130,8 @@ func (l *LogLimit) Allow(category error, now time.Time) (skipped int, ok bool) {
 
 // logRefusal logs why a connection that came in was refused.
 func (m *Mux) logRefusal(peer net.Addr, fault error) {
-	// Monitoring only tests whether the port is open, which is not worth a line.
-	if errors.Is(fault, io.EOF) || errors.Is(fault, net.ErrClosed) {
+	// Monitoring and peers test whether the port is open, and hang up at any point, also by a reset. That is no refusal.
+	if errors.Is(fault, io.EOF) || errors.Is(fault, net.ErrClosed) || errno.Is(fault, syscall.ECONNRESET, syscall.EPIPE) {
 		return
 	}
 	switch skipped, ok := m.logLimit.Allow(categoryOf(fault), time.Now()); {

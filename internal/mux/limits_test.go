@@ -62,6 +62,22 @@ func TestGarbage(t *testing.T) {
 	})
 }
 
+// Load balancers end a check of the port by a reset, and a peer may give up in the middle of its greeting.
+func TestResetIsNoRefusal(t *testing.T) {
+	both(t, func(t *testing.T, cfg mux.Config) {
+		m, log := open(t, cfg, mux.Limits{})
+		c := dialRaw(t, m).(*net.TCPConn)
+		testkit.Eventually(t, testTimeout, "the connection", func() bool { return m.Stats().Accepted == 1 })
+		if err := errors.Join(c.SetLinger(0), c.Close()); err != nil {
+			t.Fatal(err)
+		}
+		testkit.Eventually(t, testTimeout, "its end", func() bool { return m.Stats() == mux.Stats{Accepted: 1, Refused: 1} })
+		if strings.Contains(log.String(), "refused") {
+			t.Error(log)
+		}
+	})
+}
+
 // TestOtherVersion: it is told which one would be spoken.
 func TestOtherVersion(t *testing.T) {
 	testkit.CheckNoLeaks(t)
