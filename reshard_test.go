@@ -40,8 +40,8 @@ func TestRestoreIntoOtherShards(t *testing.T) {
 		if err := cache.Restore(ctx, backup, cache.Options{Dir: into + end, Shards: shards}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := os.Stat(into + ".restoring"); err == nil {
-			t.Error("the second copy is still there")
+		if copies, _ := filepath.Glob(filepath.Join(into, "*", "data")); len(copies) > 0 {
+			t.Errorf("the second copy is still there: %v", copies)
 		}
 		restored := open(t, cache.Options{Dir: into})
 		if all, err := restored.Admin().Shards(ctx); err != nil || len(all) != shards {
@@ -61,6 +61,27 @@ func TestRestoreIntoOtherShards(t *testing.T) {
 		}
 		if err := cache.Restore(ctx, backup, cache.Options{Dir: into, Shards: 7}); !errors.Is(err, cache.ErrInvalid) {
 			t.Errorf("over data: %v", err)
+		}
+	}
+}
+
+// The target may be the root of a volume, on a system whose other disks are small, read-only or not encrypted.
+func TestRestoreStaysInItsDirectory(t *testing.T) {
+	ctx, backup := t.Context(), filepath.Join(t.TempDir(), "backup")
+	if err := drain(open(t, cache.Options{Dir: t.TempDir(), Shards: 2}).Admin().Backup(ctx, backup)); err != nil {
+		t.Fatal(err)
+	}
+	for _, shards := range []int{2, 3} {
+		above, longAgo := t.TempDir(), time.Unix(1e9, 0)
+		volume := filepath.Join(above, "volume")
+		if err := errors.Join(os.Mkdir(volume, 0o700), os.Chtimes(above, longAgo, longAgo)); err != nil {
+			t.Fatal(err)
+		}
+		if err := cache.Restore(ctx, backup, cache.Options{Dir: volume, Shards: shards}); err != nil {
+			t.Fatal(err)
+		}
+		if info, err := os.Stat(above); err != nil || !info.ModTime().Equal(longAgo) {
+			t.Errorf("%d shards: the directory above the target has changed, %v", shards, err)
 		}
 	}
 }

@@ -50,9 +50,9 @@ func Recover(ctx context.Context, cfg RecoverConfig) (base.RecoverReport, error)
 	return recovery.Run(ctx, cfg)
 }
 
-// Reshard makes a data directory with another number of shards: see internal/recovery.
-func Reshard(ctx context.Context, from *storage.Store, to storage.Config, finish func(*storage.Store) error) error {
-	return recovery.Reshard(ctx, from, to, finish)
+// Reshard fills a store that has another number of shards: see internal/recovery.
+func Reshard(ctx context.Context, from, into *storage.Store) error {
+	return recovery.Reshard(ctx, from, into)
 }
 
 // Snapshot is a consistent state of all shards of a cluster: see internal/recovery.

@@ -613,13 +613,16 @@ func TestBackupSparesTheReserve(t *testing.T) {
 	}
 }
 
-// TestFreshVolume: a new ext4 volume has a directory lost+found. It does not count, and a
-// restore that fails leaves it.
+// TestFreshVolume: a new volume or share has directories of its file system. They do not count, and a
+// restore that fails leaves them.
 func TestFreshVolume(t *testing.T) {
+	foreign := []string{"lost+found", ".snapshot", "~snapshot", ".zfs", "#recycle", "@eaDir", "System Volume Information", "$RECYCLE.BIN", ".fseventsd"}
 	volume := func() string {
 		dir := t.TempDir()
-		if err := os.Mkdir(filepath.Join(dir, archive.LostFound), 0o700); err != nil {
-			t.Fatal(err)
+		for _, name := range foreign {
+			if err := os.Mkdir(filepath.Join(dir, name), 0o700); err != nil {
+				t.Fatal(err)
+			}
 		}
 		return dir
 	}
@@ -633,10 +636,16 @@ func TestFreshVolume(t *testing.T) {
 	}
 	failing := func(*Store) error { return base.ErrInvalid }
 	wantErr(t, "a restore that fails", RestoreBackup(t.Context(), backup, Config{Dir: target, DiskReserveBytes: -1}, failing, nil), base.ErrInvalid)
-	if names := must(os.ReadDir(target)); len(names) != 1 {
+	if names := must(os.ReadDir(target)); len(names) != len(foreign) {
 		t.Errorf("left behind %v", names)
 	}
 	if err := RestoreBackup(t.Context(), backup, Config{Dir: target, DiskReserveBytes: -1}, nil, nil); err != nil {
 		t.Error(err)
 	}
+	wantErr(t, "a second restore", RestoreBackup(t.Context(), backup, Config{Dir: target, DiskReserveBytes: -1}, nil, nil), base.ErrInvalid)
+	home := volume()
+	if err := os.Mkdir(filepath.Join(home, ".ssh"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	wantErr(t, "a backup among hidden files of a user", Backup(t.Context(), BackupKeys{}, streamSnapshot(t, s), s.Identity(), home, nil), base.ErrInvalid)
 }

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,13 +26,7 @@ import (
 // belongs to no cluster. finish, if there is one, makes a store out of what was in the
 // backup before anybody can open it; it must not keep the store. progress may be nil.
 func RestoreBackup(ctx context.Context, dir string, cfg Config, finish func(*Store) error, progress func(base.Progress)) error {
-	if cfg.Dir == "" {
-		return fmt.Errorf("%w: a restore needs a data directory", base.ErrInvalid)
-	}
-	if err := cfg.validate(); err != nil {
-		return err
-	}
-	a, err := openBackup(ctx, dir, cfg.Keys)
+	a, err := openToRestore(ctx, dir, cfg)
 	if err != nil {
 		return err
 	}
@@ -47,6 +42,38 @@ func RestoreBackup(ctx context.Context, dir string, cfg Config, finish func(*Sto
 		}
 		return err
 	})
+}
+
+// ConvertBackup is RestoreBackup into any number of shards, cfg.Shards: convert fills the new store from a temporary one that has the
+// backup, and keeps neither. That one is inside of cfg.Dir, which may be the root of the only volume that is fit for the data.
+func ConvertBackup(ctx context.Context, dir string, cfg Config, convert func(from, into *Store) error) error {
+	a, err := openToRestore(ctx, dir, cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = a.Close() }()
+	m := a.Manifest()
+	return Build(cfg, m.Node, cfg.Shards, func(into *Store) error {
+		cfg.Dir = into.cfg.FS.PathJoin(into.cfg.Dir, importPrefix+"backup")
+		err := Build(cfg, m.Node, m.Shards, func(from *Store) error {
+			if err := from.importBackup(ctx, a, nil); err != nil {
+				return err
+			}
+			return convert(from, into)
+		})
+		return cmp.Or(err, diskio.Typed("restore", into.cfg.FS.RemoveAll(cfg.Dir)))
+	})
+}
+
+// openToRestore opens a backup, if the configuration of its target is valid.
+func openToRestore(ctx context.Context, dir string, cfg Config) (*archive.Archive, error) {
+	if cfg.Dir == "" {
+		return nil, fmt.Errorf("%w: a restore needs a data directory", base.ErrInvalid)
+	}
+	if err := cfg.validate(); err != nil {
+		return nil, err
+	}
+	return openBackup(ctx, dir, cfg.Keys)
 }
 
 // Build makes a new data directory, cfg.Dir, which must be missing or empty, of a node by
@@ -124,7 +151,7 @@ func (t *restoreTarget) checkEmpty() error {
 		return diskio.Typed("restore", err)
 	}
 	for _, name := range names {
-		if name != archive.LostFound && name != diskio.LockFile { // an attempt before may have left its lock file
+		if !diskio.IsOfVolume(name) && name != diskio.LockFile { // an attempt before may have left its lock file
 			return fmt.Errorf("%w: a restore needs a new or empty directory, %s has %.80q", base.ErrInvalid, t.cfg.Dir, name)
 		}
 	}
@@ -174,7 +201,7 @@ func (t *restoreTarget) remove() {
 	}
 	names, _ := fsys.List(t.cfg.Dir)
 	for _, name := range names {
-		if name != datadir.IdentityFile && name != diskio.LockFile && name != archive.LostFound {
+		if name != datadir.IdentityFile && name != diskio.LockFile && !diskio.IsOfVolume(name) {
 			_ = fsys.RemoveAll(t.path(name))
 		}
 	}

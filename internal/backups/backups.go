@@ -61,7 +61,7 @@ func List(root string) ([]base.BackupInfo, error) {
 			return err
 		case !entry.IsDir():
 			return nil
-		case dir != root && showsThePast(entry.Name()):
+		case dir != root && diskio.ShowsThePast(entry.Name()): // a copy would stand for a backup that is gone, or was found corrupt since
 			return fs.SkipDir
 		}
 		name, err := filepath.Rel(root, dir)
@@ -90,12 +90,6 @@ func List(root string) ([]base.BackupInfo, error) {
 		return list, fmt.Errorf("%w: a backup in %s cannot be read; try again, or move it away: %w", base.ErrUnavailable, root, unread)
 	}
 	return list, nil
-}
-
-// showsThePast reports whether a file server keeps its snapshots or its removed files under a name. The copies there would stand for
-// a backup that is gone, or was found corrupt since.
-func showsThePast(name string) bool {
-	return slices.Contains([]string{".snapshot", ".snapshots", "~snapshot", "#snapshot", ".zfs", "#recycle", ".recycle"}, name)
 }
 
 // isAbsent reports whether an error says that a path leads to no file or directory.
@@ -210,7 +204,9 @@ func describe(root, name string) (info base.BackupInfo, err error) {
 func removeFiles(dir string) error {
 	files, err := os.ReadDir(dir)
 	for _, f := range files {
-		err = cmp.Or(err, os.RemoveAll(filepath.Join(dir, f.Name())))
+		if !diskio.ShowsThePast(f.Name()) {
+			err = cmp.Or(err, os.RemoveAll(filepath.Join(dir, f.Name())))
+		}
 	}
 	if err == nil {
 		err = os.Remove(dir)

@@ -221,3 +221,17 @@ func TestListNamesABackupThatCannotBeRead(t *testing.T) {
 		t.Errorf("%v, %v", names(list), err)
 	}
 }
+
+// The snapshots of a volume stay when a backup at its root is removed.
+func TestRemovalSparesSnapshots(t *testing.T) {
+	root := t.TempDir()
+	volume, earlier := backup(t, root, "volume", 0), backup(t, root, "volume/.snapshots/1", time.Hour)
+	if err := removeFiles(volume); err == nil {
+		t.Error("no error, although the directory stays")
+	}
+	for dir, want := range map[string]int{volume: 0, earlier: 1} {
+		if got, err := Shards(dir); err != nil || got != want {
+			t.Errorf("%s has %d shards, want %d: %v", dir, got, want, err)
+		}
+	}
+}

@@ -18,8 +18,18 @@ import (
 
 // IsForeign reports whether a name is one that file systems, file managers and programs that copy leave in any directory: .snapshot,
 // .nfs0001, .DS_Store, ._000007.sst and their like. No file of a node or of a backup has such a name.
-func IsForeign(name string) bool {
-	return strings.HasPrefix(name, ".") || slices.Contains([]string{"lost+found", "Thumbs.db", "desktop.ini", "@eaDir"}, name)
+func IsForeign(name string) bool { return strings.HasPrefix(name, ".") || IsOfVolume(name) }
+
+// IsOfVolume reports whether a name is one that an empty volume or share may have. Other hidden files may be those of a user.
+func IsOfVolume(name string) bool {
+	return ShowsThePast(name) || slices.Contains([]string{
+		"lost+found", "System Volume Information", "Thumbs.db", "desktop.ini", "@eaDir", ".DS_Store", ".fseventsd", ".Spotlight-V100",
+	}, name)
+}
+
+// ShowsThePast reports whether a file system keeps its snapshots or its removed files under a name.
+func ShowsThePast(name string) bool {
+	return slices.Contains([]string{".snapshot", ".snapshots", "~snapshot", "#snapshot", ".zfs", "#recycle", ".recycle", "$recycle.bin"}, strings.ToLower(name))
 }
 
 // MakeDir makes a directory and those above it, and the names of those that were

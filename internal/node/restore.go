@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -41,31 +39,17 @@ func Restore(ctx context.Context, backup string, roles bool, cfg Config) error {
 	})
 }
 
-// restoreResharded restores into a directory that is to have another number of shards than the
-// backup. Meanwhile there is a second copy beside it.
-func restoreResharded(ctx context.Context, backup string, cfg Config, roles *restoredRoles) (err error) {
-	beside, err := filepath.Abs(cfg.Dir) // not below it, also if it is "." or ends with a slash
-	if err != nil {
-		return err
-	}
-	first := cfg
-	first.Dir, first.Shards = beside+".restoring", 0
-	engine := first.engine()
-	if err := storage.RestoreBackup(ctx, backup, engine, roles.take, nil); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(first.Dir)) }()
-	engine.Keys = cryptfs.Bind(ctx, engine.Keys)
-	dir, err := storage.Claim(engine)
-	if err != nil {
-		return err
-	}
-	from, err := dir.Open(engine)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, from.Close()) }()
-	return replication.Reshard(ctx, from, cfg.engine(), roles.save)
+// restoreResharded restores into a directory that is to have another number of shards than the backup.
+func restoreResharded(ctx context.Context, backup string, cfg Config, roles *restoredRoles) error {
+	return storage.ConvertBackup(ctx, backup, cfg.engine(), func(from, into *storage.Store) error {
+		if err := roles.take(from); err != nil {
+			return err
+		}
+		if err := replication.Reshard(ctx, from, into); err != nil {
+			return err
+		}
+		return roles.save(into)
+	})
 }
 
 // Recover makes a data directory of those that are left of a cluster.

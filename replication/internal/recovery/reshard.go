@@ -12,29 +12,23 @@ import (
 // reshardPage is how much is copied in one batch.
 const reshardPage = 1 << 20
 
-// Reshard makes a new data directory, to.Dir with to.Shards shards, of the records of a node by
-// itself that has another number of shards. They keep their versions and times of expiry, and later
-// versions are higher. Remembered requests are left behind. finish gets the new store before the directory can be opened.
-func Reshard(ctx context.Context, from *storage.Store, to storage.Config, finish func(*storage.Store) error) error {
-	return storage.Build(to, from.Identity().NodeID, to.Shards, func(into *storage.Store) error {
-		for i := range from.Identity().Shards {
-			if err := copyRecords(ctx, from, into, base.ShardID(i)); err != nil {
-				return err
-			}
-		}
-		b := into.NewBatch()
-		defer b.Release()
-		for kv, err := range from.Space(storage.NodeShard).Values(storage.KindMeta, nil, 0) {
-			if err != nil {
-				return err
-			}
-			b.Set(storage.NodeShard, storage.KindMeta, kv.Key, kv.Value) // the newest version is there
-		}
-		if err := kvfsm.Save(b); err != nil {
+// Reshard fills a new store with the records of a node by itself that has another number of shards. They keep their versions
+// and times of expiry, and later versions are higher. Remembered requests are left behind.
+func Reshard(ctx context.Context, from, into *storage.Store) error {
+	for i := range from.Identity().Shards {
+		if err := copyRecords(ctx, from, into, base.ShardID(i)); err != nil {
 			return err
 		}
-		return finish(into)
-	})
+	}
+	b := into.NewBatch()
+	defer b.Release()
+	for kv, err := range from.Space(storage.NodeShard).Values(storage.KindMeta, nil, 0) {
+		if err != nil {
+			return err
+		}
+		b.Set(storage.NodeShard, storage.KindMeta, kv.Key, kv.Value) // the newest version is there
+	}
+	return kvfsm.Save(b)
 }
 
 // copyRecords copies the records of one shard to where they belong.

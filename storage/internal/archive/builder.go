@@ -276,19 +276,19 @@ func (b *Builder) fault(name string, err error) error {
 	return diskio.Typed("backup file "+filepath.Join(b.dir, name), err)
 }
 
-// LostFound is the directory that a fresh volume has; it does not count as content.
-const LostFound = "lost+found"
-
-// list returns up to limit names of the directory, unsorted, without LostFound.
-func list(root *os.Root, limit int) ([]string, error) {
+// list returns up to limit names of the directory, unsorted, without those that diskio.IsOfVolume knows.
+func list(root *os.Root, limit int) (names []string, _ error) {
 	d, err := root.Open(".")
 	if err != nil {
 		return nil, err
 	}
-	names, err := d.Readdirnames(limit + 1)
+	for err == nil && len(names) < limit {
+		var more []string
+		more, err = d.Readdirnames(limit - len(names))
+		names = append(names, slices.DeleteFunc(more, diskio.IsOfVolume)...)
+	}
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}
-	names = slices.DeleteFunc(names, func(name string) bool { return name == LostFound })
-	return names[:min(len(names), limit)], errors.Join(err, d.Close())
+	return names, errors.Join(err, d.Close())
 }
