@@ -19,6 +19,15 @@ const (
 	mergeRestOfPieces = time.Minute
 )
 
+// CopiesInPieces reports whether the data are so large that their groups are divided for copies. Every node can tell that, so the
+// pieces are merged also if another node leads the catalog by then.
+func (o *Observation) CopiesInPieces() bool { return o.isLarge(o.State.Settings().Shards) }
+
+// isLarge reports whether a group of so many shards is too large for one copy.
+func (o *Observation) isLarge(shards int) bool {
+	return shards > 1 && o.ShardBytes*int64(shards) > 2*pieceBytes
+}
+
 // MayMerge reports whether groups may be merged so long after the last regrouping, which has divided them for copies or not.
 func (p *Plan) MayMerge(after time.Duration, forCopies bool) bool {
 	return after >= MergeRest || forCopies && after >= mergeRestOfPieces && !p.Short && len(p.Steps) == 0 && KeepUp(p.Groups)
@@ -36,7 +45,7 @@ func (o *Observation) markLarge(p *Plan) {
 	}
 	for i := range p.Groups {
 		g := &p.Groups[i]
-		g.Large = g.Shards > 1 && o.ShardBytes*int64(g.Shards) > 2*pieceBytes
+		g.Large = o.isLarge(g.Shards)
 	}
 }
 
