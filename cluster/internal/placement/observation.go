@@ -222,21 +222,3 @@ func caughtUp(leader, status *replication.ReplicaStatus) bool {
 	}
 	return status.Applied+catchUpEntries >= leader.Applied
 }
-
-// Lags returns the greatest lag of the replicas of each node that answers, in log entries.
-func (o *Observation) Lags() *map[string]uint64 {
-	newest := map[uint64]uint64{}
-	for _, answer := range o.Answers {
-		for _, s := range answer {
-			newest[uint64(s.Group)] = max(newest[uint64(s.Group)], s.Applied)
-		}
-	}
-	lags := make(map[string]uint64, len(o.Answers))
-	for node, answer := range o.Answers {
-		lags[node] = 0
-		for _, s := range answer {
-			lags[node] = max(lags[node], newest[uint64(s.Group)]-s.Applied)
-		}
-	}
-	return &lags
-}
