@@ -1,6 +1,7 @@
 package diskio
 
 import (
+	"bufio"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -22,6 +23,8 @@ type guardFile struct {
 	// unsynced is what was written of a file that is no table. size is where Write goes on.
 	unsynced Unsynced
 	size     int64
+	// buffer has the latest writes to a table; nil if all are in the file.
+	buffer *bufio.Writer
 	// abandoned is why a table could not be written or synced. The file is closed then, since the engine leaves it open, and a
 	// removed file that is open keeps its space.
 	abandoned error
@@ -37,17 +40,21 @@ func (f *guardFile) afterFailure() error {
 
 // Write implements vfs.File.
 func (f *guardFile) Write(p []byte) (int, error) {
+	if f.table {
+		return f.collect(p)
+	}
 	f.manifest.Add(p)
 	f.log.Add(p)
-	if !f.table {
-		f.unsynced.Wrote(p, f.size)
-	}
+	f.unsynced.Wrote(p, f.size)
 	f.size += int64(len(p))
-	return f.write(p, func(done int) (int, error) { return f.File.Write(p[done:]) })
+	return unbuffered{f}.Write(p)
 }
 
 // WriteAt implements vfs.File.
 func (f *guardFile) WriteAt(p []byte, off int64) (int, error) {
+	if err := f.flush(); err != nil {
+		return 0, err
+	}
 	if !f.table {
 		f.unsynced.Wrote(p, off)
 	}
@@ -80,15 +87,19 @@ func (f *guardFile) write(p []byte, rest func(done int) (int, error)) (int, erro
 
 // sync syncs the file. Only a table gets an error, and is given up then.
 func (f *guardFile) sync(fn func() error) error {
-	if f.abandoned != nil {
-		return f.abandoned
+	if err := f.flush(); err != nil {
+		return err
 	}
-	err := f.syncAndSeal(fn)
-	if err != nil {
+	return f.abandon(f.syncAndSeal(fn))
+}
+
+// abandon gives up the file unless err is nil, and returns the first such error.
+func (f *guardFile) abandon(err error) error {
+	if err != nil && f.abandoned == nil {
 		f.abandoned = err
 		_ = f.File.Close()
 	}
-	return err
+	return f.abandoned
 }
 
 // syncAndSeal syncs the file, and then records the length of a manifest in the seal before the engine
@@ -180,8 +191,8 @@ func (f *guardFile) Stat() (info vfs.FileInfo, err error) {
 
 // Close implements vfs.File.
 func (f *guardFile) Close() error {
-	if f.abandoned != nil {
-		return f.abandoned
+	if err := f.flush(); err != nil {
+		return err
 	}
 	if f.log != nil { // a cut at the end of this log would leave a gap before the writes of the next
 		if _, r := f.g.Seal.latest(); r.size > 0 {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -38,6 +39,7 @@ type GuardFS struct {
 	engine  EngineConfig // set by OpenEngine
 	opening atomic.Bool  // compactions are canceled meanwhile
 	orphans orphans
+	buffers sync.Pool // of *bufio.Writer, for tables
 }
 
 const (
