@@ -13,7 +13,7 @@
 //
 // Blocks run with bash -euo pipefail, one after the other, in the root of the
 // copy; curl fails on an HTTP error. What was started in the background gets a SIGTERM at the end of the
-// file and has to stop. A line that runs a program of Go's and was run before, perhaps for
+// file, or before the next such block, and has to stop. A "go run" or "go test" that has ended before, perhaps for
 // another file, is not run again, nor is a file with the commands of another one, such as a translation. It is an
 // error if the file has no block that is run.
 package ci
@@ -240,7 +240,7 @@ func (r *runner) block(b block) error {
 			continue
 		}
 		lines = append(lines, line)
-		r.done[command] = b.background == "" && strings.HasPrefix(command, "go ")
+		r.done[command] = b.background == "" && (strings.HasPrefix(command, "go run ") || strings.HasPrefix(command, "go test "))
 	}
 	r.ran++
 	if len(lines) == 0 {
@@ -290,6 +290,9 @@ func (r *runner) shell(script string) ([]byte, error) {
 
 // start runs a script in the background and waits until url answers 200.
 func (r *runner) start(script, url string) error {
+	if err := r.stop(); err != nil {
+		return err
+	}
 	client := http.Client{Timeout: 5 * time.Second}
 	if answers(&client, url) {
 		return fmt.Errorf("something else answers %s already", url)

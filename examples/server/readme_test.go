@@ -62,7 +62,7 @@ func TestReadme(t *testing.T) {
 	}
 	snippets, count := strings.Builder{}, 0
 	for name, hasProgram := range map[string]bool{
-		"README.md": true, "docs/guide.md": false, "docs/cluster.md": false, "docs/operations.md": false,
+		"README.md": true, "docs/guide.md": false, "docs/cluster.md": false, "docs/backups.md": false,
 		"docs/security.md": false,
 	} {
 		t.Run(name, func(t *testing.T) {
