@@ -58,11 +58,11 @@ func (s *Store) compactSpan(ctx context.Context, span pebble.KeyRange) (err erro
 }
 
 // whileCompactionsFit returns a context that ends with ErrNoSpace as its cause once a compaction finds no space, or while the
-// next one has to wait. The engine runs its own compactions first, so a further one would never begin.
+// next one has to wait on a full disk. The engine runs its own compactions first, so a further one would never begin.
 func (s *Store) whileCompactionsFit(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
 	failure, cause := s.fs.Backoff.Failures.Changed(), fmt.Errorf("%w: a compaction has found no room for its output; free some space", base.ErrNoSpace)
-	if s.fs.Backoff.Holds() {
+	if !s.fs.Backoff.Outwait(ctx.Done()) {
 		cancel(cause)
 	}
 	go func() {

@@ -52,6 +52,18 @@ func (b *CompactionBackoff) Holds() bool {
 	return since < b.pause
 }
 
+// Outwait waits for the end of the pause if the disk has room again, which takes minCompactionPause at most. It reports
+// whether compactions may begin.
+func (b *CompactionBackoff) Outwait(done <-chan struct{}) bool {
+	if b.Holds() && !b.Full() {
+		b.mu.Lock()
+		left := minCompactionPause - time.Since(b.gaveUp)
+		b.mu.Unlock()
+		Pause(left, done, nil)
+	}
+	return !b.Holds()
+}
+
 // limit returns op, an operation of a compaction that the guard repeats, with a bound on the wait for space. Then the result
 // reports success, so that the store is not fenced, and sets full.
 func (b *CompactionBackoff) limit(op func() error, full *error) func() error {

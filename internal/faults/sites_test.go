@@ -60,6 +60,7 @@ func delicateFaults(t *testing.T, scenario string, all []fault) (found []fault) 
 	}{
 		{"upkeep", "EIO", errorfs.OpFileStat, `rotateWAL`},
 		{"upkeep", "dead", errorfs.OpFileWrite, `sst\n`},
+		{"upkeep", "ENOSPC", errorfs.OpFileSyncData, `sst\n.*tableCompaction`},
 		{"start", "EIO", errorfs.OpList, `List\nv2.Open\n`},
 		{"first", "EIO", errorfs.OpOpen, `POLICY\n`},
 		{"first", "EIO", errorfs.OpOpenDir, `markerFS.Create.*ratchet`},
