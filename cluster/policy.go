@@ -147,8 +147,8 @@ func (c *Cluster) confirmEmptyPolicy(ctx context.Context) (*access.Policy, error
 func (c *Cluster) KnownPolicy() *access.Policy { return c.policy.Parse(c.catalog.State()).Policy }
 
 // ChangePolicy changes the roles and tokens of the cluster. When it returns, all members that
-// can be reached use the new ones. A member that cannot be reached serves no session after
-// policyTimeout.
+// can be reached use the new ones, and have saved them for RecoverPolicy. A member that cannot be reached serves no
+// session after policyTimeout.
 func (c *Cluster) ChangePolicy(ctx context.Context, fn func(*access.Policy) ([]base.Write, error)) error {
 	began := time.Now()
 	state, err := c.editor.Edit(ctx, func(s *catalog.State) ([]base.Write, error) {
@@ -173,7 +173,7 @@ func (c *Cluster) ChangePolicy(ctx context.Context, fn func(*access.Policy) ([]b
 // ClosePolicy does nothing: it is there for the interface that a node without a cluster implements, too.
 func (c *Cluster) ClosePolicy() {}
 
-// pushCatalog sends a State to all members.
+// pushCatalog sends a State to all members, and waits until they and this node have saved it.
 func (c *Cluster) pushCatalog(ctx context.Context, state *catalog.State) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pushTimeout)
 	defer cancel()
@@ -193,7 +193,19 @@ func (c *Cluster) pushCatalog(ctx context.Context, state *catalog.State) {
 			}
 		})
 	}
+	c.awaitSaved(ctx, state)
 	calls.Wait()
+}
+
+// awaitSaved waits until followLoop has saved a State that this node uses, or has failed to, for at most pushTimeout. A node whose disk
+// hangs does not wait.
+func (c *Cluster) awaitSaved(ctx context.Context, state *catalog.State) {
+	for end := time.Now().Add(pushTimeout); time.Now().Before(end) && c.catalog.State().Epoch() >= state.Epoch() && !c.hangs.Load(); {
+		ended := c.saveEnded.Changed()
+		if c.saveTried.Load() >= uint64(state.Epoch()) || c.wait(ctx, time.Until(end), ended, nil) != nil {
+			return
+		}
+	}
 }
 
 // handlePush takes over a State that another member has written.
@@ -209,6 +221,7 @@ func (c *Cluster) handlePush(ctx context.Context, request []byte) error {
 		c.catalog.Update(state)
 	}
 	c.confirmPolicy(ctx)
+	c.awaitSaved(ctx, state)
 	return nil
 }
 

@@ -50,7 +50,10 @@ func (c *Cluster) followLoop(ctx context.Context) {
 			c.fence(err)
 			return
 		}
-		if err := c.saveCatalog(state); err == nil {
+		err := c.saveCatalog(state)
+		c.saveTried.Store(uint64(state.Epoch()))
+		c.saveEnded.Notify()
+		if err == nil {
 			c.unsaved.Store(nil)
 			c.applyCatalog(ctx, state)
 		} else {

@@ -16,7 +16,7 @@ var scenarios = map[string]func(*world){
 	"start": startAfterACrash, "start-member": inCluster(startAfterACrash),
 	"calls": calls, "calls-member": inCluster(calls),
 	"upkeep": upkeep, "upkeep-member": inCluster(upkeep),
-	"keys": newKeys, "restore": restore, "found": found,
+	"keys": newKeys, "restore": restore, "reshard": restoreIntoMoreShards, "found": found,
 	"recover": inCluster(recoverDirectory), "join": inCluster(join), "send": inCluster(sendACopy),
 	"lag": inCluster(catchUp), "regroup": inCluster(regroup), "patrol": patrol,
 }
@@ -58,6 +58,16 @@ func (w *world) backup() string {
 func (w *world) restore(backup string) {
 	w.victim.dir, w.victim.clustered = "/restored", false
 	w.build("restore", func(ctx context.Context) error { return node.Restore(ctx, backup, true, w.config(w.victim)) })
+}
+
+// recover has the victim go on by itself with a directory that is recovered from its own.
+func (w *world) recover() {
+	from := []string{w.victim.dir}
+	w.victim.dir, w.victim.clustered = "/recovered", false
+	w.build("recover", func(ctx context.Context) error {
+		_, err := node.Recover(ctx, from, nil, w.config(w.victim))
+		return err
+	})
 }
 
 // build repeats a call that makes the directory of the victim. An attempt on a dead disk cannot remove its files, so the operator does.
@@ -162,6 +172,15 @@ func restore(w *world) {
 	w.restore(backup)
 }
 
+func restoreIntoMoreShards(w *world) {
+	w.fill()
+	backup := w.backup()
+	w.stop(w.victim)
+	w.shards++
+	w.arm(true)
+	w.restore(backup)
+}
+
 // found makes a cluster of a node by itself.
 func found(w *world) {
 	w.fill()
@@ -174,13 +193,8 @@ func found(w *world) {
 func recoverDirectory(w *world) {
 	w.fill()
 	w.crash(w.victim)
-	from := []string{w.victim.dir}
-	w.victim.dir, w.victim.clustered = "/recovered", false
 	w.arm(true)
-	w.build("recover", func(ctx context.Context) error {
-		_, err := node.Recover(ctx, from, nil, w.config(w.victim))
-		return err
-	})
+	w.recover()
 }
 
 // join has the empty victim get a copy.
