@@ -153,23 +153,33 @@ func Simulated() bool { return time.Now().Year() < 2020 }
 // runs the tests and fails if a goroutine outlives them.
 //
 //	func TestMain(m *testing.M) { testkit.VerifyNoLeaks(m) }
-func VerifyNoLeaks(m *testing.M) {
-	goleak.VerifyTestMain(m, leakOptions()...)
-}
+func VerifyNoLeaks(m *testing.M) { verifyNoLeaks(m, runtime.GOMAXPROCS(0)) }
 
 // VerifyNoLeaksOfMany is VerifyNoLeaks for a package whose tests mostly wait, for elections
-// and the like: it runs three times as many side by side as there are processors, unless
-// -parallel says how many. With the race detector they keep the processors busy, and wait no more.
+// and the like: it runs three times as many side by side as there are processors.
+// With the race detector they keep the processors busy, and wait no more.
 func VerifyNoLeaksOfMany(m *testing.M) {
+	if invariants.Enabled { // as it is with the race detector
+		VerifyNoLeaks(m)
+		return
+	}
+	verifyNoLeaks(m, 3*runtime.GOMAXPROCS(0))
+}
+
+// maxParallel bounds the tests of a package that run side by side, unless -parallel says how many. Each has a cluster in
+// memory, and go test runs a package on each processor too.
+const maxParallel = 6
+
+func verifyNoLeaks(m *testing.M, parallel int) {
 	flag.Parse()
-	given := invariants.Enabled // as it is with the race detector
+	given := false
 	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
 	if !given {
-		if err := flag.Set("test.parallel", strconv.Itoa(3*runtime.GOMAXPROCS(0))); err != nil {
+		if err := flag.Set("test.parallel", strconv.Itoa(min(parallel, maxParallel))); err != nil {
 			panic(err)
 		}
 	}
-	VerifyNoLeaks(m)
+	goleak.VerifyTestMain(m, leakOptions()...)
 }
 
 // CheckNoLeaks fails the test if, after its cleanups registered later than
