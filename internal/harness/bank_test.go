@@ -63,7 +63,7 @@ func bankRound(t *testing.T) {
 		t.Fatal(err)
 	}
 	nemesis := &Nemesis{Cluster: c, Rand: testkit.Fork(rng), Longest: *longest, Jump: jumpPastDeadlines}
-	faults := int(bankTime.Seconds()) / 2
+	faults := faultsIn(*bankTime)
 	b.Enough = nemesis.AtLeast(faults)
 	attack, end := context.WithCancel(ctx)
 	var attacker sync.WaitGroup

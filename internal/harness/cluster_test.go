@@ -42,6 +42,10 @@ func TestClusterIsLinearizable(t *testing.T) {
 // leastFaults is how many faults a round has at least.
 const leastFaults = 5
 
+// faultsIn returns how many faults a round of transactions has at least: about twice as many as fit into its time. A fault and the rest
+// behind it take a fifth of -longest on average, so a count that ignored that flag would let long faults prolong a round by days.
+func faultsIn(round time.Duration) int { return max(leastFaults, int(10*round / *longest)) }
+
 func linearRound(t *testing.T, cfg ClusterConfig) {
 	rng := testkit.Rand(t)
 	cfg.Seed = rng.Uint64()

@@ -46,7 +46,7 @@ func listRound(t *testing.T) {
 	least := leastListTxns * int(listTime.Seconds())
 	l := &ListLoad{Cluster: c, Clients: 24, Duration: *listTime, AtLeast: least, Timeout: 2 * time.Second, Think: 2 * time.Second, Rand: testkit.Fork(rng)}
 	nemesis := &Nemesis{Cluster: c, Rand: testkit.Fork(rng), Longest: *longest, Jump: jumpPastDeadlines}
-	faults := int(listTime.Seconds()) / 2
+	faults := faultsIn(*listTime)
 	l.Enough = nemesis.AtLeast(faults)
 	attack, end := context.WithCancel(ctx)
 	var attacker sync.WaitGroup
