@@ -1,8 +1,10 @@
 package main
 
 import (
+	"flag"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -141,16 +143,24 @@ func TestBadConfigFile(t *testing.T) {
 	}
 }
 
-// The names in the file and those of the flags belong together.
-func TestEverySettingHasItsFlag(t *testing.T) {
+// Each key of the file has a flag, and each flag has a key unless it is for one start only.
+func TestKeysAndFlagsBelongTogether(t *testing.T) {
 	fs := flags(new(config))
+	hasKey := map[string]bool{}
 	for section, all := range configfile.Settings() {
 		for name, s := range all {
 			if s.Flag != "" && fs.Lookup(s.Flag) == nil {
 				t.Errorf("%s.%s sets --%s, which there is not", section, name, s.Flag)
 			}
+			hasKey[s.Flag] = true
 		}
 	}
+	once := []string{"config", "check", "restore", "restore-roles", "recover", "accept-lost"}
+	fs.VisitAll(func(f *flag.Flag) {
+		if !hasKey[f.Name] && !slices.Contains(once, f.Name) {
+			t.Errorf("a file cannot set --%s", f.Name)
+		}
+	})
 }
 
 func TestCheckSaysWhereSettingsComeFrom(t *testing.T) {

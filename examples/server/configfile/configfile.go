@@ -41,6 +41,7 @@ func Settings() map[string]map[string]Setting {
 		},
 		"cluster": {
 			"node_id":            {"node-id", text},
+			"advertise":          {"advertise", text},
 			"seed_nodes":         {"seeds", texts},
 			"expect":             {"expect", number},
 			"port":               {"cluster-port", number},
@@ -84,6 +85,7 @@ func Settings() map[string]map[string]Setting {
 			"root":        {"backup-root", path},
 			"every_hours": {"backup-every", hours},
 			"keep":        {"backup-keep", number},
+			"roles":       {"backup-roles", boolean},
 		},
 		"logging": {
 			"directory":   {"log-dir", path},
