@@ -1,0 +1,21 @@
+# The settings of a server under systemd; README.md says how to install them, and ../server/README.md has all keys.
+# Relative paths begin in the directory of this file.
+server:
+  listen_address: 0.0.0.0
+  tls_cert: "certs/@NODE@.pem"
+  tls_key: "certs/@NODE@.key"
+cluster:
+  node_id: "@NODE@"
+  advertise: "@NODE@"
+  seed_nodes: ["node1:8080", "node2:8080", "node3:8080"]
+  expect: 3
+  tls_cert: "certs/@NODE@.pem"
+  tls_key: "certs/@NODE@.key"
+  tls_ca: certs/ca.pem
+security:
+  enable_authentication: true
+  key_file: master.key # not on the disk of the data
+  audit_directory: /var/lib/cache/audit
+backup:
+  every_hours: 24
+  roles: true
