@@ -99,7 +99,7 @@ const manyOthers = 0.1
 
 func (r *repeat) printOthers(out io.Writer) {
 	if r.OthersCPUs >= manyOthers {
-		fmt.Fprintf(out, "THE MACHINE WAS BUSY: other processes had %.1f of its CPUs\n", r.OthersCPUs)
+		fmt.Fprintf(out, "THE MACHINE WAS BUSY: other processes, other virtual machines or the nodes of --beside had %.1f of its CPUs\n", r.OthersCPUs)
 	}
 }
 
