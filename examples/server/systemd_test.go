@@ -18,7 +18,7 @@ import (
 	"testing"
 )
 
-// standIns take the place of the commands that need root or systemd. The test does what is asked of systemd, and answers with a line.
+// standIns take the place of the commands that need root or systemd. The test carries out each order for systemd, and answers with a line.
 const standIns = `
 useradd() { :; }
 chown() { ls "${@:3}" >/dev/null; }
