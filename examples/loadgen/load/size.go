@@ -12,8 +12,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/distributedcache/cache/examples/childprocess"
 )
 
 // drill is a run of loadgen size: nodes with much data, which go through steps while the first one makes calls.
@@ -47,7 +45,7 @@ func commandSize(ctx context.Context, args []string, stdout, stderr io.Writer) (
 		return err
 	}
 	fmt.Fprintf(stdout, "%s; filled in %.0f s\n", newResult().Machine, time.Since(began).Seconds())
-	fmt.Fprintln(stdout, "step      seconds  calls/s  failed   p99 ms   max ms  no write ms  raft log MiB  disk MiB  memory MiB")
+	fmt.Fprintln(stdout, "step      seconds  calls/s  failed   p99 ms  p99.9 ms   max ms  no write ms  raft log MiB  disk MiB  memory MiB  written MiB  CPU s")
 	d.named = d.nodes
 	for i, name := range d.steps {
 		d.work.Seed = uint64(i)
@@ -106,32 +104,21 @@ func (d *drill) step(ctx context.Context, name string) error {
 	during, end := context.WithCancel(ctx)
 	var beside sync.WaitGroup
 	var sum *tally
-	var raftLog, disk, memory int64
+	var used stepUsage
 	beside.Go(func() { sum = g.run(during, window{began, began.Add(24 * time.Hour)}) })
-	beside.Go(func() { raftLog, disk, memory = d.mostUsed(during) })
+	beside.Go(func() { used = d.watchUsage(during) })
 	err := sizeSteps()[name].do(d, ctx)
 	end()
 	beside.Wait()
 	took := time.Since(began)
 	all := summarize(sum, &workload{Duration: took}, cost{}).All
-	fmt.Fprintf(d.out, "%-8s %8.0f %8.0f %7d %8s %8s %12d %13d %9d %11d\n", name, took.Seconds(), all.PerSecond, all.Failed,
-		figure(all.Latency.P99), figure(all.Latency.Max), max(d.silent, time.Since(d.wrote)).Milliseconds(), raftLog>>20, disk>>20, memory>>20)
+	fmt.Fprintf(d.out, "%-8s %8.0f %8.0f %7d %8s %9s %8s %12d %13d %9d %11d %12d %6.0f\n", name, took.Seconds(), all.PerSecond, all.Failed,
+		figure(all.Latency.P99), figure(all.Latency.P999), figure(all.Latency.Max), max(d.silent, time.Since(d.wrote)).Milliseconds(),
+		used.raftLog>>20, used.disk>>20, used.memory>>20, used.written>>20, used.cpu.Seconds())
 	for _, kind := range slices.Sorted(maps.Keys(all.Errors)) {
 		fmt.Fprintf(d.out, "  failed: %d %s, such as: %s\n", all.Errors[kind].Count, kind, all.Errors[kind].Sample)
 	}
 	return errors.Join(err, ctx.Err())
-}
-
-// mostUsed returns the most bytes of raft log, disk and memory that a node has until ctx ends.
-func (d *drill) mostUsed(ctx context.Context) (raftLog, disk, memory int64) {
-	for more := true; more; more = pause(ctx, time.Second) {
-		for _, p := range d.running() {
-			a, _ := p.Ask(ctx, request{Stats: true}) // zero if the node is down
-			_, resident := childprocess.Usage(p.PID)
-			raftLog, disk, memory = max(raftLog, a.Storage.RaftLogBytes), max(disk, a.Storage.DiskBytes), max(memory, resident)
-		}
-	}
-	return raftLog, disk, memory
 }
 
 func (d *drill) running() []*peer {
