@@ -42,7 +42,8 @@ type groupLog struct {
 	log    *raftLog
 	client *client.Session // names the group to dragonboat; it numbers nothing, see raftLog.origin
 
-	quorumFull atomic.Bool // see Host.SetFullNodes
+	quorumFull   atomic.Bool                  // see Host.SetFullNodes
+	firstRefusal atomic.Pointer[firstRefusal] // see refuseForwarded
 	// silentTerm is the term in which raft on this node leads the group and did not answer the last proposal; 0 if
 	// it did. Its disk may stand still, so that it cannot learn that another node leads.
 	silentTerm atomic.Uint64

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -124,7 +125,7 @@ func (g *groupLog) proposeForwarded(ctx context.Context, entry []byte) ([]byte, 
 			continue // a node of 2142add would repeat the entry with the decision in it
 		}
 		if err := g.checkSpace(&e.Commands[from], e.Erases(from, to)); err != nil {
-			return nil, inflight.NotApplied(err) // the proposer removes what may be refused, see dropRefused
+			return nil, g.refuseForwarded(err)
 		}
 	}
 	oldest, newest := g.log.stampBounds()
@@ -158,6 +159,36 @@ func (g *groupLog) proposeForwarded(ctx context.Context, entry []byte) ([]byte, 
 		return nil, inflight.NotApplied(fmt.Errorf("%w: group %d has no leader now", base.ErrUnavailable, g.ID))
 	}
 	return nil, inflight.Indeterminate(fmt.Errorf("group %d has not committed the write", g.ID))
+}
+
+// fullLeaderGrace is how long a leader with a full disk has other nodes retry their writes. It notices the full disk and
+// transfers leadership within about a second, unless no other voter can lead.
+const fullLeaderGrace = 3 * time.Second
+
+// firstRefusal is when a leader first had no space for a forwarded entry in a term.
+type firstRefusal struct {
+	term uint64
+	at   time.Time
+}
+
+// refuseForwarded returns the response to a forwarded entry for which checkSpace returned cause. One full disk must not fail
+// the writes of other nodes, so they are sent on to the next leader if there may be one.
+func (g *groupLog) refuseForwarded(cause error) error {
+	term, err := g.checkLeads()
+	if err != nil {
+		return err
+	}
+	if errors.Is(cause, base.ErrNoSpace) && !g.quorumFull.Load() && len(g.log.engine.OtherVoters(g.ID)) > 1 {
+		first := g.firstRefusal.Load()
+		if first == nil || first.term != term {
+			first = &firstRefusal{term, time.Now()}
+			g.firstRefusal.Store(first)
+		}
+		if time.Since(first.at) < fullLeaderGrace {
+			return &NotLeaderError{Group: g.ID}
+		}
+	}
+	return inflight.NotApplied(cause) // the proposer removes what may be refused, see dropRefused
 }
 
 // handleBarrier runs a ReadIndex of its own. It must not join a read round: if this node has only
