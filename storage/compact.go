@@ -38,6 +38,7 @@ func (s *Store) compactSpan(ctx context.Context, span pebble.KeyRange) (err erro
 	}
 	defer s.leave()
 	defer diskio.RecoverPanic(s.cfg.Logger, "compact", &err)
+	defer s.fs.Hold.Lift()()
 	asked := ctx
 	ctx, cancel := s.untilUnusable(ctx)
 	defer cancel()

@@ -140,7 +140,7 @@ func reserveBytes(cfg Config, usage vfs.DiskUsage) int64 {
 	return int64(min(max(usage.TotalBytes/20, memTablesBeforeStall*uint64(cfg.MemTableBytes)), usage.TotalBytes/4, maxDefaultReserveBytes))
 }
 
-// watchL0 makes writes wait while compactions lag behind.
+// watchL0 postpones compactions while L0 is thin, and makes writes wait while compactions lag behind.
 func (s *Store) watchL0() {
 	if s.fence.Err() != nil {
 		s.pace.End()
@@ -148,8 +148,9 @@ func (s *Store) watchL0() {
 	}
 	m := s.metrics.Read()
 	s.idleTables.Store(idleMemTables(&m))
-	l0 := m.Levels[0]
-	if s.pace.Adapt(time.Now(), s.db, &l0, s.cfg.MemTableBytes) {
+	now, l0 := time.Now(), m.Levels[0]
+	s.fs.Hold.Set(s.hold.update(now, m.Levels[:], s.cfg.MemTableBytes, s.full.Load() == nil))
+	if s.pace.Adapt(now, s.db, &l0, s.hold.extra, s.cfg.MemTableBytes) {
 		s.cfg.Logger.Info("writes are waiting for compactions", "sublevels", l0.Sublevels)
 	}
 }

@@ -51,10 +51,11 @@ type pace struct {
 	measured  time.Duration // for how long the speed was measured, up to paceWindow
 }
 
-// Adapt looks at the state of L0, and reports whether writes begin to wait.
-func (p *pace) Adapt(now time.Time, db *pebble.DB, l0 *pebble.LevelMetrics, memTableBytes int64) (stalls bool) {
+// Adapt looks at the state of L0, and reports whether writes begin to wait. held is how many of its sublevels were left
+// uncompacted on purpose.
+func (p *pace) Adapt(now time.Time, db *pebble.DB, l0 *pebble.LevelMetrics, held int32, memTableBytes int64) (stalls bool) {
 	due := p.depth.due(db, l0)
-	p.delay.Store(p.delayAt(now, l0, due, memTableBytes))
+	p.delay.Store(p.delayAt(now, l0, due-float64(held), memTableBytes))
 	switch {
 	case due <= resumeSublevels:
 		p.End()

@@ -62,8 +62,9 @@ type Store struct {
 	// replaced remembers the shards that Import replaced.
 	replaced replacements
 
-	full  atomic.Pointer[error]     // why writes are refused for now; nil: they are not
-	pace  pace                      // of writes
+	full  atomic.Pointer[error] // why writes are refused for now; nil: they are not
+	pace  pace                  // of writes
+	hold  l0Hold
 	disk  atomic.Pointer[diskUsage] // result of the last check of the disk
 	steps atomic.Int64              // see ScanSteps
 
@@ -287,6 +288,9 @@ func (s *Store) replacing(what string, shard base.ShardID, fn func() error) (err
 	}
 	return s.fence.Err()
 }
+
+// MemTableBytes returns the configured size of a memtable.
+func (s *Store) MemTableBytes() int64 { return s.cfg.MemTableBytes }
 
 // Sizes returns about how many bytes the newest versions of all records take, and how many
 // are free on the disk above its reserve: a negative number if the reserve is in use, the

@@ -14,6 +14,7 @@ type compactionScheduler struct {
 	db       pebble.DBForCompaction
 	fenced   <-chan struct{} // once it is closed no compaction begins: one that cannot read its files would be repeated without a pause
 	backoff  *CompactionBackoff
+	hold     *CompactionHold
 	granting sync.Mutex // held by grant, which takes locks of the engine
 	mu       sync.Mutex // protects what follows; taken with locks of the engine held
 	running  int
@@ -56,7 +57,7 @@ func (s *compactionScheduler) ended() bool {
 
 // mayBegin reports whether one more compaction may run. REQUIRES: mu is held.
 func (s *compactionScheduler) mayBegin() bool {
-	return s.running < s.db.GetAllowedWithoutPermission() && !s.backoff.Holds()
+	return s.running < s.db.GetAllowedWithoutPermission() && !s.backoff.Holds() && !s.hold.holds()
 }
 
 // TrySchedule implements pebble.CompactionScheduler.

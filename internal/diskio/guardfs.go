@@ -33,6 +33,8 @@ type GuardFS struct {
 	Seal *Seal
 	// Backoff is set before the engine is opened, or nil.
 	Backoff *CompactionBackoff
+	// Hold postpones compactions that are not worth their cost yet.
+	Hold CompactionHold
 	// Unreadable hears of the errors with which data files are read.
 	Unreadable Unreadable
 

@@ -36,7 +36,7 @@ func (g *GuardFS) OpenEngine(c EngineConfig) (db *pebble.DB, err error) {
 	g.engine = c
 	opts := c.Options
 	opts.FS, opts.Logger, opts.EventListener = g, c.Log, c.Log.Listener()
-	opts.Experimental.CompactionScheduler = &compactionScheduler{fenced: g.Fence.Tripped(), backoff: g.Backoff}
+	opts.Experimental.CompactionScheduler = &compactionScheduler{fenced: g.Fence.Tripped(), backoff: g.Backoff, hold: &g.Hold}
 	c.Log.closing = g.closing.Done()
 	opts.ReadOnly, opts.ErrorIfNotExists, opts.ErrorIfNotPristine = c.ReadOnly, !c.Fresh, c.Fresh
 	if c.ReadOnly {

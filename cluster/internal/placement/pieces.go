@@ -7,10 +7,19 @@ import (
 	"github.com/distributedcache/cache/shard"
 )
 
-// pieceBytes is the size that groups have while their data are copied. The copy of a group is one stream: it begins anew if
-// the connection is cut, and the log of its sender cannot be truncated before its end. With pieces of this size a copy takes
-// seconds, and the cluster can divide all shards that a node can have before their data are copied.
-const pieceBytes = 256 << 20
+// Large groups are divided into pieces before they are copied. A snapshot transfer restarts if its connection breaks, and the
+// sender cannot truncate its log until it ends, so pieces should be small. But every piece forces flushes and adds a Raft group,
+// so beyond fewPieces they grow, up to maxPieceBytes.
+const (
+	minPieceBytes, maxPieceBytes = 256 << 20, 1 << 30
+	fewPieces                    = 8
+)
+
+// pieceBytes returns the target size of a piece.
+func (o *Observation) pieceBytes() int64 {
+	all := o.ShardBytes * int64(o.State.Settings().Shards)
+	return min(max((all+fewPieces-1)/fewPieces, minPieceBytes), maxPieceBytes)
+}
 
 // MergeRest is the least time after a regrouping before groups are merged again, mergeRestOfPieces that for groups that were divided
 // for the sake of copies, once these are made.
@@ -25,7 +34,7 @@ func (o *Observation) CopiesInPieces() bool { return o.isLarge(o.State.Settings(
 
 // isLarge reports whether a group of so many shards is too large for one copy.
 func (o *Observation) isLarge(shards int) bool {
-	return shards > 1 && o.ShardBytes*int64(shards) > 2*pieceBytes
+	return shards > 1 && o.ShardBytes*int64(shards) > 2*o.pieceBytes()
 }
 
 // MayMerge reports whether groups may be merged so long after the last regrouping, which has divided them for copies or not.
@@ -61,7 +70,7 @@ func (o *Observation) divideFirst(p *Plan) {
 	shards := o.State.Settings().Shards
 	most := min(shards, maxPieces)
 	pieces := 1
-	for pieces < most && o.ShardBytes*int64(shards) > pieceBytes*int64(pieces) { // it changes seldom while others write
+	for pieces < most && o.ShardBytes*int64(shards) > o.pieceBytes()*int64(pieces) { // it changes seldom while others write
 		pieces *= 2
 	}
 	if pieces = min(pieces, most); pieces > len(o.State.Serving()) {

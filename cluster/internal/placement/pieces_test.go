@@ -34,6 +34,8 @@ func TestDivideFirst(t *testing.T) {
 	}{
 		{"little data", 40 << 20, shard.NodeActive, func(*shard.GroupPlacement) {}, 0, true},
 		{"much data", 80 << 20, shard.NodeActive, func(*shard.GroupPlacement) {}, 4, false},
+		{"pieces grow rather than multiply", 600 << 20, shard.NodeActive, func(*shard.GroupPlacement) {}, 8, false},
+		{"pieces stay below 1 GiB", 700 << 20, shard.NodeActive, func(*shard.GroupPlacement) {}, shards, false},
 		{"more than the shards can be divided for", 10 << 30, shard.NodeActive, func(*shard.GroupPlacement) {}, shards, false},
 		{"another copy is being made", 80 << 20, shard.NodeActive, func(g *shard.GroupPlacement) { g.Replicas[1].Behind = true }, 0, true},
 		{"a node is silent", 80 << 20, shard.NodeSuspect, func(*shard.GroupPlacement) {}, 0, true},

@@ -41,8 +41,10 @@ const (
 	// dropTime is how long the engine may take to drop whole files after a truncation.
 	dropTime = 5 * time.Second
 	// maxReplayBytes bounds the entries after the snapshots of all logs, which are applied again after
-	// a crash. For an idle node it is a quarter.
-	maxReplayBytes = 32 << 20
+	// a crash. For an idle node it is a quarter. A snapshot flushes the store, so a busy node allows two
+	// memtables instead, up to busyReplayFactor times as much, and most flushes are of full memtables.
+	maxReplayBytes   = 32 << 20
+	busyReplayFactor = 4
 	// A log may have LogBytes/closedLogShare bytes after its snapshot when the node closes; else
 	// Close takes a snapshot, within closeTimeout.
 	closedLogShare = 64
@@ -62,6 +64,7 @@ type logSizes struct {
 	copying   bool  // somewhere in the cluster a replica is missing, and gets a copy for which the logs have to wait
 	disk      int64 // files of the log store
 	data      int64 // live data of the node
+	memTable  int64 // size of a memtable of the store
 	free      int64 // free disk space above the reserve; may be negative
 	idle      bool  // little is being appended
 }
@@ -100,6 +103,7 @@ func planCompaction(s logSizes, small int64) compactionPlan {
 		grow, replay = small/4, replay/4
 	} else {
 		limit += 4 * small
+		replay = min(max(replay, 2*s.memTable), busyReplayFactor*replay)
 	}
 	grow = max(min(grow, share/4), small/64) // a minimum, also on a full disk
 	held, keepLacked := s.copied, s.lacked > 0 && s.lacked <= copied
@@ -172,7 +176,9 @@ func (c *compactor) check() {
 	c.nothing = rest && !plan.compact && !plan.rewrite && !plan.diskLow
 	if plan.compact {
 		c.compact(c.ctx, c.logs.List(), plan)
-		c.logs.ReclaimSpace(c.ctx, false)
+		if rest || plan.diskLow || plan.rewrite { // a busy log reuses its write-ahead files, which makes syncs cheaper
+			c.logs.ReclaimSpace(c.ctx, false)
+		}
 		left := c.sizes(rest)
 		plan = planCompaction(left, c.cfg.LogBytes)
 		if left.logs < sizes.logs { // there is something to reclaim, also if nothing was appended since
@@ -214,7 +220,7 @@ func (c *compactor) rewriteIf(large bool) {
 
 // sizes returns the input of planCompaction.
 func (n *Node) sizes(rest bool) logSizes {
-	s, logs := logSizes{disk: n.logs.DiskBytes(), idle: rest}, n.logs.List()
+	s, logs := logSizes{disk: n.logs.DiskBytes(), memTable: n.cfg.Store.MemTableBytes(), idle: rest}, n.logs.List()
 	s.data, s.free = n.cfg.Store.Sizes()
 	groups := int64(len(logs)) - 1 // without the catalog
 	s.copying = (groups <= fewGroups || s.data > smallGroupBytes*groups) && time.Since(time.Unix(0, n.copyingAt.Load())) < copyingTime

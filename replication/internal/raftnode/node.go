@@ -331,10 +331,10 @@ func filesDirIn(fsys storage.FS, dir string) string { return fsys.PathJoin(dir, 
 
 // snapshotRest is how long a node pauses while it sends or receives snapshots, as a multiple of the
 // time spent on them, so that callers notice little when a node joins. snapshotRestUrgent applies
-// while shards lack replicas. While writers outrun a copy there is no rest, see paceCopies.
+// while shards lack replicas, when finishing early matters more. While writers outrun a copy there is no rest, see paceCopies.
 const (
-	snapshotRest       = 3
-	snapshotRestUrgent = 1
+	snapshotRest       = 1
+	snapshotRestUrgent = 0
 )
 
 // maxQueueBytes bounds the messages that wait to be sent to one peer, or to be processed by one
