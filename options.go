@@ -101,6 +101,8 @@ type Options struct {
 	Observe ObserveOptions
 	// Backup configures scheduled backups.
 	Backup BackupOptions
+	// Archive configures continuous backup, for point-in-time restore.
+	Archive ArchiveOptions
 	// OnFatal is called once, with the cause, when the node is fenced. A node is
 	// fenced, and stops serving, if its disk fails, it is removed from the cluster,
 	// or another node is running on a copy of its directory. Close does not trigger

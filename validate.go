@@ -15,6 +15,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
 	"github.com/distributedcache/cache/security"
@@ -42,6 +43,9 @@ const (
 	minBackupEvery = time.Minute // below it a node does nothing else
 	maxBackupEvery = 365 * 24 * time.Hour
 	maxBackupsKept = 10_000
+
+	minArchiveInterval  = 10 * time.Millisecond // below it an upload takes longer
+	maxArchiveRetention = 100 * 365 * 24 * time.Hour
 
 	maxPeers             = 128
 	maxExpect            = 128
@@ -95,6 +99,7 @@ func (o *Options) Validate() error {
 	if o.Backup.Every > 0 && o.Backup.Dir == "" {
 		f.add("Backup.Dir", o.Backup.Dir, "Backup.Every requires a backup directory")
 	}
+	f.archive(&o.Archive, &o.History)
 	if o.Observe.SlowOp < 0 {
 		f.add("Observe.SlowOp", o.Observe.SlowOp, "the value must not be negative; 0 disables it")
 	}
@@ -135,6 +140,16 @@ func (f *faults) localPaths(o *Options) {
 		if base.URLScheme(p[1]) != "" {
 			f.add(p[0], p[1], base.NotLocal)
 		}
+	}
+}
+
+// archive wants a history that outlasts several uploads, so that the alert fires before changes are lost.
+func (f *faults) archive(a *ArchiveOptions, h *HistoryOptions) {
+	f.durationWithin("Archive.Interval", a.Interval, minArchiveInterval, max(cmp.Or(h.Retention, DefaultHistoryRetention), minHistoryRetention)/8)
+	f.durationWithin("Archive.BaseEvery", a.BaseEvery, minBackupEvery, maxBackupEvery)
+	f.durationWithin("Archive.Retention", a.Retention, minBackupEvery, maxArchiveRetention)
+	if a.Store != nil && h.MaxBytes < 0 {
+		f.add("History.MaxBytes", h.MaxBytes, "Archive.Store requires the history")
 	}
 }
 
@@ -315,6 +330,10 @@ func (o *Options) resolve() node.Config {
 		Requests: node.RequestConfig{
 			Retention:   cmp.Or(o.Requests.Retention, DefaultRequestRetention),
 			MaxPerShard: cmp.Or(o.Requests.MaxPerShard, DefaultRequestMaxPerShard),
+		},
+		Archive: archiver.Options{
+			Store: o.Archive.Store, Interval: cmp.Or(o.Archive.Interval, DefaultArchiveInterval),
+			BaseEvery: cmp.Or(o.Archive.BaseEvery, DefaultArchiveBaseEvery), Retention: cmp.Or(o.Archive.Retention, DefaultArchiveRetention),
 		},
 		Eviction:   node.SortedEviction(o.Eviction),
 		Audit:      o.Security.Audit.resolve(),

@@ -48,6 +48,13 @@ type Parts struct {
 	Watched bool
 
 	Eviction []base.EvictionStatus
+	Archive  *ArchivePart // nil without an archive
+}
+
+// ArchivePart describes this node's share of continuous backup. The counters start with the node.
+type ArchivePart struct {
+	Status                 base.ArchiveStatus
+	Uploaded, Errors, Gaps int64
 }
 
 // Work is the time for which the parts of a node have worked since its start.
@@ -189,6 +196,32 @@ func watchList() []part {
 			value: one(func(p *Parts) int64 { return int64(p.WatchBehind.Seconds()) })},
 		{name: "history_bytes", help: "Estimated size of the change history retained on this node.", kind: prometheus.GaugeValue,
 			value: one(func(p *Parts) int64 { return p.HistoryBytes })},
+	}
+}
+
+// archiveList lists the metrics of continuous backup. A node without an archive has none of them.
+func archiveList() []part {
+	one := func(name, help string, kind prometheus.ValueType, read func(*ArchivePart) float64) part {
+		return part{name: name, help: help, kind: kind, value: func(p *Parts, emit func(float64, ...string)) {
+			if p.Archive != nil {
+				emit(read(p.Archive))
+			}
+		}}
+	}
+	const gauge, counter = prometheus.GaugeValue, prometheus.CounterValue
+	return []part{
+		one("archive_active", "1 on the archiving node, 0 on the others.", gauge,
+			func(a *ArchivePart) float64 { return float64(min(len(a.Status.Node), 1)) }),
+		one("archive_lag_seconds", "Age of the oldest commit that may be missing from the archive. It is 0 on nodes that do not archive.", gauge,
+			func(a *ArchivePart) float64 { return a.Status.Lag.Seconds() }),
+		one("archive_last_base_timestamp_seconds", "Unix time of the newest usable base backup, or 0 if there is none or this node does not archive.", gauge,
+			func(a *ArchivePart) float64 { return float64(max(a.Status.LastBase.Unix(), 0)) }),
+		one("archive_uploaded_bytes_total", "Bytes that this node has uploaded to the archive.", counter,
+			func(a *ArchivePart) float64 { return float64(a.Uploaded) }),
+		one("archive_errors_total", "Failed attempts to upload to the archive or to prune it.", counter,
+			func(a *ArchivePart) float64 { return float64(a.Errors) }),
+		one("archive_gaps_total", "Gaps that this node has recorded in the archive.", counter,
+			func(a *ArchivePart) float64 { return float64(a.Gaps) }),
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 	"github.com/distributedcache/cache/replication/internal/reads"
 	"github.com/distributedcache/cache/replication/internal/sololog"
+	"github.com/distributedcache/cache/storage"
 )
 
 // History says how much of the changes is kept for watches.
@@ -87,6 +88,20 @@ func (h *Host) advanceClock(ctx context.Context, shard base.ShardID) error {
 		_, err = h.raft.txns.Step(ctx, shard, logentry.Step{Kind: logentry.StepExpire, Owner: logentry.Owner{Txn: base.NewRequestID(), Anchor: shard}})
 	}
 	return err
+}
+
+// Tick commits an empty command, so that watches reach the current time even if nothing is written.
+func (h *Host) Tick(ctx context.Context) error { return h.advanceClock(ctx, 0) }
+
+// Lineage returns the lineage in the cursors of watches.
+func (h *Host) Lineage() (uint32, error) { return h.lineage() }
+
+// NewestIn returns a version that no change in a snapshot exceeds. The snapshot is a Snapshot, or one of a standalone node's store.
+func (h *Host) NewestIn(snapshot storage.Source) base.Version {
+	if s, ok := snapshot.(*Snapshot); ok {
+		return s.Newest()
+	}
+	return h.Reader.Log.NewestVersion()
 }
 
 // lineage names the history of all shards. That of a cluster is the beginning of its id, see Lineage. A restored or recovered

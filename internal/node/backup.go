@@ -96,6 +96,12 @@ func (n *Node) lendSnapshot(ctx context.Context) (storage.Source, func(), error)
 	if err != nil {
 		return nil, nil, err
 	}
+	from, done := n.lend(ctx, from, release)
+	return from, done, nil
+}
+
+// lend returns a snapshot that is also released when ctx or the node ends.
+func (n *Node) lend(ctx context.Context, from storage.Source, release func()) (storage.Source, func()) {
 	lasting, cancel := n.life.Until(ctx)
 	from, done := storage.Lend(lasting, from, release, func() error {
 		if n.life.Down() {
@@ -103,7 +109,7 @@ func (n *Node) lendSnapshot(ctx context.Context) (storage.Source, func(), error)
 		}
 		return base.GivenUp(ctx)
 	})
-	return from, func() { done(); cancel() }, nil
+	return from, func() { done(); cancel() }
 }
 
 // snapshot returns a consistent state of everything that was acknowledged before the call, and what releases it.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication"
 	"github.com/distributedcache/cache/security"
@@ -32,6 +33,7 @@ type Config struct {
 	Cluster    *ClusterConfig
 	Audit      *AuditConfig // nil = off
 	Backup     BackupConfig
+	Archive    archiver.Options      // off if Store is nil
 	Logger     *slog.Logger          // nil = silent
 	Registerer prometheus.Registerer // may be nil
 	SlowOp     time.Duration         // 0 = off

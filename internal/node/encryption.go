@@ -17,14 +17,17 @@ import (
 func (n *Node) RotateKeys(ctx context.Context, progress func(base.Progress)) error {
 	return n.manage(ctx, call{name: "rotatekeys"}, -1, n.begin, func() error {
 		err := n.store.RotateKeys(ctx, n.cfg.Storage.Keys, progress)
-		if err != nil || n.member == nil || n.cfg.Storage.Keys == nil {
+		if err != nil || n.cfg.Storage.Keys == nil {
 			return err
 		}
-		r, err := cryptfs.NewRecipient(ctx, n.cfg.Storage.Keys) // the master key may be another one by now
-		if err == nil {
+		if n.member != nil {
+			r, err := cryptfs.NewRecipient(ctx, n.cfg.Storage.Keys) // the master key may be another one by now
+			if err != nil {
+				return err
+			}
 			n.recipient.Store(&backupKey{Recipient: r})
 		}
-		return err
+		return n.rekeyArchive(ctx)
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
@@ -46,6 +47,7 @@ type core struct {
 	uses     tokenUses
 	audit    *audit.Log // nil: off
 	backups  backups.State
+	archiver atomic.Pointer[archiver.Archiver] // nil without an archive, and until the node has opened
 	// recipient is how other nodes have the master key of this one open their backups; nil until it is made.
 	recipient atomic.Pointer[backupKey]
 	// certificateExpired is set by lookCertificate while other nodes refuse new connections of this node.
@@ -119,6 +121,7 @@ func open(ctx context.Context, cfg Config) (*Node, error) {
 	if n.member != nil && cfg.Storage.Keys != nil {
 		n.outside.Go(func() { n.prepareRecipient(watching) })
 	}
+	n.startArchive(watching)
 	return n, nil
 }
 
@@ -134,6 +137,10 @@ func (n *Node) openData(ctx context.Context) error {
 	engine.Keys, engine.OnFence = cryptfs.Bind(ctx, engine.Keys), n.life.fence
 	dir, err := claim(ctx, engine)
 	if err != nil {
+		return err
+	}
+	if err := n.checkArchive(ctx, dir); err != nil {
+		dir.Release()
 		return err
 	}
 	if n.cfg.Cluster != nil {
@@ -283,7 +290,7 @@ func (n *Node) leaveOutside() {
 	select {
 	case <-done:
 	case <-time.After(outside.Grace):
-		n.cfg.Logger.Warn("the backup disk or key provider is not responding; closing the node without waiting for it")
+		n.cfg.Logger.Warn("the backup disk, archive or key provider is not responding; closing the node without waiting for it")
 	}
 }
 

@@ -42,7 +42,7 @@ func (n *Node) parts() metrics.Parts {
 	if p.Watches+p.Events+p.HistoryBytes > 0 {
 		n.watched.Store(true)
 	}
-	p.Watched, p.Eviction = n.watched.Load(), n.host.Evictor.Status()
+	p.Watched, p.Eviction, p.Archive = n.watched.Load(), n.host.Evictor.Status(), n.measureArchive()
 	if n.member == nil {
 		return p
 	}

@@ -30,6 +30,8 @@ type question struct {
 	LostBackup string `json:"lost_backup,omitempty"`
 	// Scheduled has a node without a schedule tell of no backup, since it counts any; older versions ignore it.
 	Scheduled bool `json:"scheduled,omitempty"`
+	// Archive asks for an archiveAnswer; older versions respond with a report.
+	Archive bool `json:"archive,omitempty"`
 }
 
 // Reports has every node of the cluster report on itself.
@@ -88,6 +90,9 @@ func (n *Node) answerReport(ctx context.Context, text []byte) ([]byte, error) {
 	}
 	if q.BackupKey {
 		return n.answerBackupKey()
+	}
+	if q.Archive {
+		return json.Marshal(archiveAnswer{n.ownArchiveStatus()})
 	}
 	if q.LostBackup != "" {
 		n.backups.Forget(q.LostBackup)

@@ -111,7 +111,7 @@ func (n *Node) AsObserver(ctx context.Context, p access.Principal) (*Node, error
 // observes reports whether an administrative call only looks at the state of nodes.
 func observes(op string) bool {
 	switch op {
-	case "nodes", "shards", "stats", "health", "hotkeys", "slowops", "alerts", "reports", "diagnose", "canstop", "plandrain", "repairs", "events", "settings", "eviction":
+	case "nodes", "shards", "stats", "health", "hotkeys", "slowops", "alerts", "reports", "diagnose", "canstop", "plandrain", "repairs", "events", "settings", "eviction", "archivestatus":
 		return true
 	}
 	return false

@@ -17,7 +17,7 @@ var layers = [][]string{
 	{"internal/cryptfs"},
 	{"shard", "security", "security/audit", "metrics", "internal/access", "internal/backups", "internal/diagnosis", "internal/eviction"},
 	{"storage", "internal/alerting"},
-	{"replication"},
+	{"replication", "internal/archiver"},
 	{"cluster"},
 	{"internal/node"},
 	{"."},
@@ -102,7 +102,7 @@ var owners = map[string][]string{
 	"golang.org/x/sys":                        {"storage", "security", "internal/mux"},
 	"go.yaml.in/yaml/v3":                      {"examples"},
 	"gopkg.in/yaml.v3":                        {"examples"},
-	"github.com/klauspost/compress":           {"storage", "replication", "cluster"},
+	"github.com/klauspost/compress":           {"storage", "replication", "cluster", "internal/archiver"},
 	"golang.org/x/crypto":                     {"security"},
 	"golang.org/x/time":                       {"*"},
 }

@@ -272,6 +272,9 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 	}
 }
 
+// Newest returns the newest version that any shard had assigned.
+func (c *Snapshot) Newest() base.Version { return c.clock }
+
 // failedLast returns nodes in the order in which they are asked.
 func (c *Snapshot) failedLast(nodes []string) []string {
 	var first, last []string

@@ -1,0 +1,182 @@
+package cache
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// Default values of [ArchiveOptions].
+const (
+	DefaultArchiveInterval  = time.Second
+	DefaultArchiveBaseEvery = 24 * time.Hour
+	DefaultArchiveRetention = 7 * 24 * time.Hour
+)
+
+// MaxObjectBytes is the size of the largest object in an [ObjectStore]. Objects are
+// usually below 5 MiB.
+const MaxObjectBytes = base.MaxObjectBytes
+
+// ArchiveOptions configures continuous backup: base backups and all changes since,
+// from which any moment inside the retention can be restored. In a cluster, one node
+// at a time uploads them. Use the same options on all nodes.
+//
+// Archiving never blocks or fails a write. If the store is unreachable, changes wait
+// in the history (see [HistoryOptions]) and the archive_behind alert fires. If they
+// leave the history first, the archive records a gap and takes a new base backup.
+//
+// The archive is encrypted if the data is. The current master key of any node opens
+// all of it, also after [Admin.RotateKeys].
+type ArchiveOptions struct {
+	// Store holds the archive; nil disables it. Several caches can share a store.
+	// If it rejects the credentials, Open returns [ErrInvalid] for a new data
+	// directory. A node that already has data starts and raises the alert.
+	Store ObjectStore
+	// Interval is the time between uploads of changes, and so about how much is
+	// lost with all nodes. It ranges from 10 ms to an eighth of History.Retention.
+	// The default is 1 second. An idle cache uploads once a minute.
+	Interval time.Duration
+	// BaseEvery is the time between base backups, at least 1 minute. The default
+	// is 24 hours. A restore replays the changes since the preceding base.
+	BaseEvery time.Duration
+	// Retention is how far back a restore can go, at least 1 minute. The default
+	// is 7 days. The newest base backup is never deleted.
+	Retention time.Duration
+}
+
+// ObjectStore holds the objects of an archive. Use [DirStore], package storage/s3, or
+// your own implementation.
+//
+// The methods are called concurrently, and must return when their context is done.
+// Failed calls are retried, and a panic is treated as an error. An error for rejected
+// credentials or a forbidden operation must wrap [io/fs.ErrPermission]. A listing must
+// include every object whose Put has returned.
+//
+//	type ObjectStore interface {
+//		// Put stores an object atomically and durably. It may be repeated with the same data.
+//		Put(ctx context.Context, name string, data []byte) error
+//		// Get returns an object. The error wraps fs.ErrNotExist if it is missing.
+//		Get(ctx context.Context, name string) ([]byte, error)
+//		// List yields all objects whose names start with prefix, in lexical order.
+//		List(ctx context.Context, prefix string) iter.Seq2[ObjectInfo, error]
+//		// Delete removes an object. A missing object is not an error.
+//		Delete(ctx context.Context, name string) error
+//	}
+type ObjectStore = base.ObjectStore
+
+// ObjectInfo describes an object in an [ObjectStore].
+//
+//	type ObjectInfo struct {
+//		Name  string
+//		Bytes int64
+//	}
+type ObjectInfo = base.ObjectInfo
+
+// DirStore returns an [ObjectStore] that keeps each object in a file under dir. The
+// directory is created by the first upload, and must be outside Options.Dir. In a
+// cluster, it must be a share that all nodes have mounted.
+func DirStore(dir string) (ObjectStore, error) {
+	store, err := archiver.Dir(dir)
+	if err != nil {
+		return nil, refused("dirstore", Key{}, err)
+	}
+	return store, nil
+}
+
+// ArchiveInterval is a range of versions, with the corresponding commit times.
+//
+//	type ArchiveInterval struct {
+//		From     Version
+//		To       Version
+//		FromTime time.Time
+//		ToTime   time.Time
+//	}
+type ArchiveInterval = base.ArchiveInterval
+
+// ArchiveLineage describes one history in an archive. A cache starts a new lineage
+// when it is created, restored or recovered, and after a crash with [Relaxed]
+// durability. It never changes or prunes another lineage.
+//
+//	type ArchiveLineage struct {
+//		ID string
+//		// Intervals are the restorable points, oldest first. Both ends are included.
+//		Intervals []ArchiveInterval
+//		// Gaps are changes that were never uploaded, for example during a long outage
+//		// of the store. Missing are changes whose objects have disappeared.
+//		Gaps      []ArchiveInterval
+//		Missing   []ArchiveInterval
+//		Newest    Version // the end of the log, even if it is not restorable
+//		Bases     int
+//		Segments  int
+//		Bytes     int64
+//		Encrypted bool
+//	}
+type ArchiveLineage = archiver.Description
+
+// InspectArchive lists the lineages in a store and their restorable intervals. It
+// reads only the names of objects, so it needs no key and does not detect corruption.
+func InspectArchive(ctx context.Context, store ObjectStore) ([]ArchiveLineage, error) {
+	if ctx == nil {
+		return nil, refused("inspectarchive", Key{}, errNilContext())
+	}
+	if store == nil {
+		return nil, refused("inspectarchive", Key{}, invalidf("the object store is nil"))
+	}
+	lineages, err := archiver.List(ctx, store, "")
+	if err != nil {
+		return nil, refused("inspectarchive", Key{}, err)
+	}
+	list := make([]ArchiveLineage, len(lineages))
+	for i, l := range lineages {
+		list[i] = l.Describe()
+	}
+	return list, nil
+}
+
+// ArchiveStatus is the state of continuous backup.
+//
+//	type ArchiveStatus struct {
+//		Enabled bool
+//		Lineage string
+//		Node    string // the archiving node; empty if there is none
+//		// Version and Time are the point up to which all changes have been uploaded.
+//		Version Version
+//		Time    time.Time
+//		// Lag is the age of the oldest commit that may be missing from the archive.
+//		// It is 0 if the cache is idle and everything has been uploaded.
+//		Lag time.Duration
+//		// LastBase is the time of the newest base backup that the uploaded changes
+//		// continue. While it is zero, the current state cannot be restored.
+//		LastBase   time.Time
+//		LastError  string // cleared by the next success
+//		PruneError string // why old objects cannot be deleted
+//		// LastGap is the newest range of lost changes that the archiving node has recorded.
+//		LastGap *ArchiveInterval
+//	}
+type ArchiveStatus = base.ArchiveStatus
+
+// ArchiveStatus returns the state of continuous backup, as the archiving node reports
+// it. It works on any node and does not access the store.
+func (a *Admin) ArchiveStatus(ctx context.Context) (ArchiveStatus, error) {
+	return a.node.ArchiveStatus(ctx)
+}
+
+// ParseRestoreTarget parses a time in RFC 3339 format, such as 2027-01-31T09:30:00Z,
+// or a decimal version. It returns one of the two, or [ErrInvalid].
+func ParseRestoreTarget(s string) (time.Time, Version, error) {
+	if v, err := strconv.ParseUint(s, 10, 53); err == nil && v > 0 {
+		return time.Time{}, Version(v), nil
+	}
+	t, err := time.Parse(time.RFC3339, s)
+	if err == nil && base.VersionAt(t) > 0 {
+		return t, 0, nil
+	}
+	why := "specify a version, or a time after 1970 in RFC 3339 format, such as 2027-01-31T09:30:00Z"
+	if _, err := time.Parse(time.RFC3339, s+"Z"); err == nil {
+		why = "the time has no zone and is therefore ambiguous; append Z for UTC, or an offset such as +01:00"
+	}
+	return time.Time{}, 0, refused("parserestoretarget", Key{}, invalidf("restore target %.80q: %s", s, why))
+}

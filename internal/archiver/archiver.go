@@ -1,0 +1,257 @@
+package archiver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"iter"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/distributedcache/cache/internal/backoff"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/storage"
+)
+
+const (
+	// pollInterval is how often a node checks whether it is the archiving node, and whether a base is due.
+	pollInterval = 250 * time.Millisecond
+	// maxRetryDelay bounds the delay between attempts to continue the log.
+	maxRetryDelay = 5 * time.Second
+	// drainTimeout bounds the last upload when the node closes. It is below outside.Grace.
+	drainTimeout = 3 * time.Second
+	// alertLag is the lag, beyond two intervals, that raises the alert. It is half of the shortest history.
+	alertLag = 30 * time.Second
+	// watchSilence is how long an idle watch may take to confirm that nothing has changed.
+	watchSilence = 15 * time.Second
+)
+
+// Options configures an Archiver. All fields must be set.
+type Options struct {
+	Store                          base.ObjectStore
+	Interval, BaseEvery, Retention time.Duration
+}
+
+// Source is the cache that is archived.
+type Source interface {
+	// Leads reports whether this node is the one that archives. Two nodes may do so for a moment.
+	Leads() bool
+	// Now returns the version that a commit would have now.
+	Now() base.Version
+	// Lineage identifies the history. It changes with a restore.
+	Lineage() (uint32, error)
+	// Watch yields the changes of all keys after a cursor, or from now on if that is empty.
+	Watch(ctx context.Context, cursor string) iter.Seq2[base.Event, error]
+	// Tick commits an empty command, so that the newest version is the current time.
+	Tick(ctx context.Context) error
+	// Snapshot returns the source of a backup, and a version that none of its changes exceeds. The caller must call done.
+	Snapshot(ctx context.Context) (_ storage.Source, newest base.Version, done func(), _ error)
+	// MasterKeys returns the master keys of the nodes.
+	MasterKeys(ctx context.Context) storage.BackupKeys
+	// Identity describes the data directory.
+	Identity() storage.Identity
+}
+
+// The tasks of an archiver, which fail independently.
+const (
+	taskLog   = "upload changes"
+	taskBase  = "upload a base backup"
+	taskKeys  = "upload a keyring"
+	taskPrune = "delete old objects"
+)
+
+// Archiver uploads the changes and base backups of a cache while its node is the archiving node.
+type Archiver struct {
+	opts    Options
+	source  Source
+	logger  *slog.Logger
+	objects objects
+	encoder *zstd.Encoder
+	ring    *keyring
+
+	uploaded, errors, gaps atomic.Int64
+
+	mu      sync.Mutex       // protects the fields below
+	session *session         // nil on other nodes
+	failing map[string]error // by task
+}
+
+// New returns an Archiver. keys is the node's master key, or nil.
+func New(opts Options, source Source, keys cryptfs.Provider, logger *slog.Logger) *Archiver {
+	return &Archiver{
+		opts: opts, source: source, logger: logger, objects: objects{opts.Store},
+		encoder: newEncoder(), ring: newKeyring(opts.Store, keys), failing: map[string]error{},
+	}
+}
+
+// Run archives whenever this node is the archiving node. When ctx ends, it uploads the last changes and returns.
+func (a *Archiver) Run(ctx context.Context) {
+	for probed, due := false, time.Now(); ctx.Err() == nil; pause(ctx, pollInterval) {
+		if a.source.Leads() {
+			a.lead(ctx)
+			probed = false
+		} else if !probed && !time.Now().Before(due) { // so that wrong credentials are noticed before a failover
+			bounded, cancel := context.WithTimeout(ctx, maxRetryDelay)
+			probed, due = a.report(ctx, taskLog, Probe(bounded, a.opts.Store)), time.Now().Add(time.Minute)
+			cancel()
+		}
+	}
+}
+
+// lead runs one session, until ctx ends or another node takes over.
+func (a *Archiver) lead(ctx context.Context) {
+	s := &session{Archiver: a, progress: progress{synced: time.Now()}}
+	a.setSession(s)
+	defer a.setSession(nil)
+	term, cancel := context.WithCancel(ctx)
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	defer cancel()
+	tasks.Go(func() {
+		for pause(term, pollInterval) && a.source.Leads() {
+		}
+		cancel()
+	})
+	if !a.retry(term, s.open) {
+		return
+	}
+	a.logger.Info("this node is now archiving", "lineage", s.prefix)
+	tasks.Go(func() { s.keepBases(term) })
+	tasks.Go(func() { s.keepKeys(term) })
+	for a.retry(term, s.advance) {
+		pause(term, a.opts.Interval-time.Since(s.roundBegan))
+	}
+	if ctx.Err() != nil && !s.broken {
+		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
+		defer cancel()
+		if _, err := s.round(last, false); err != nil {
+			a.logger.Warn("the last changes were not archived; the next archiving node will upload them", "error", err)
+		}
+	}
+}
+
+func (a *Archiver) setSession(s *session) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.session = s
+	clear(a.failing)
+}
+
+// retry calls a step of the log until it succeeds. It returns false if ctx ends first.
+func (a *Archiver) retry(ctx context.Context, step func(context.Context) error) bool {
+	for failures := 0; ctx.Err() == nil; failures++ {
+		if a.report(ctx, taskLog, step(ctx)) {
+			return true
+		}
+		pause(ctx, backoff.Delay(100*time.Millisecond, maxRetryDelay, failures))
+	}
+	return false
+}
+
+// report records the result of a task, and reports whether it succeeded. Only the first of consecutive errors is logged.
+func (a *Archiver) report(ctx context.Context, task string, err error) bool {
+	if ctx.Err() != nil {
+		return err == nil
+	}
+	a.mu.Lock()
+	failed := a.failing[task] != nil
+	a.failing[task] = err
+	a.mu.Unlock()
+	switch {
+	case err != nil:
+		if a.errors.Add(1); !failed {
+			a.logger.Error("the archiver cannot "+task+"; will retry", "error", err)
+		}
+	case failed:
+		a.logger.Info("the archiver can " + task + " again")
+	}
+	return err == nil
+}
+
+// put encodes and uploads an object.
+func (a *Archiver) put(ctx context.Context, name string, h header, plain []byte) error {
+	data, err := a.encode(name, h, plain)
+	if err != nil {
+		return err
+	}
+	return a.putEncoded(ctx, name, data)
+}
+
+func (a *Archiver) encode(name string, h header, plain []byte) ([]byte, error) {
+	var key []byte
+	h.key, key = a.ring.currentKey()
+	return encodeObject(a.encoder, name, h, key, plain)
+}
+
+func (a *Archiver) putEncoded(ctx context.Context, name string, data []byte) error {
+	err := a.objects.put(ctx, name, data)
+	if err == nil {
+		a.uploaded.Add(int64(len(data)))
+	}
+	return err
+}
+
+// Rekey starts a new data key, and makes the whole lineage readable with the current master keys. Any node may call it.
+func (a *Archiver) Rekey(ctx context.Context) error {
+	lineage, err := a.source.Lineage()
+	if err != nil {
+		return err
+	}
+	masters := a.source.MasterKeys(ctx)
+	if masters.Own == nil && len(masters.Others) > 0 {
+		a.logger.Warn("this node has no master key although other nodes do, so what it archives is not encrypted")
+	}
+	return a.ring.rotate(ctx, a.encoder, lineageName(lineage), a.source.Now(), masters)
+}
+
+// Counts returns the bytes uploaded, the failed attempts and the gaps since the node started.
+func (a *Archiver) Counts() (uploaded, errors, gaps int64) {
+	return a.uploaded.Load(), a.errors.Load(), a.gaps.Load()
+}
+
+// Status returns what this node knows. Node is empty unless it is the archiving node. alert is empty if all is well.
+func (a *Archiver) Status() (status base.ArchiveStatus, alert string) {
+	a.mu.Lock()
+	s, baseErr, pruneErr := a.session, a.failing[taskBase], a.failing[taskPrune]
+	err := cmp.Or(a.failing[taskLog], baseErr, a.failing[taskKeys])
+	a.mu.Unlock()
+	status.Enabled = true
+	if err != nil {
+		status.LastError = err.Error()
+	}
+	if pruneErr != nil {
+		status.PruneError = pruneErr.Error()
+	}
+	if errors.Is(err, fs.ErrPermission) {
+		alert = "the archive rejects this node's requests: " + status.LastError
+	}
+	if s == nil {
+		return status, alert
+	}
+	p := s.state()
+	status.Node, status.Lineage, status.LastGap = a.source.Identity().NodeID, p.lineage, p.gap
+	status.Version, status.Time = p.at, p.at.Time()
+	if lag := time.Since(p.synced); !p.idle || lag > watchSilence {
+		status.Lag = max(lag, 0)
+	}
+	if p.hasBase() {
+		status.LastBase = p.base.Newest.Time()
+	} else if baseErr != nil { // the log is useless without a base
+		status.Lag = max(status.Lag, a.source.Now().Time().Sub(p.since.Time()))
+	}
+	switch {
+	case status.Lag > alertLag+2*a.opts.Interval:
+		alert = fmt.Sprintf("the archive is %v behind, so newer commits cannot be restored from it: %s",
+			status.Lag.Round(time.Second), cmp.Or(status.LastError, "uploads are slow or blocked"))
+	case baseErr != nil && p.hasBase() && a.source.Now().Time().Sub(status.LastBase) > a.opts.BaseEvery+a.opts.BaseEvery/12:
+		alert = fmt.Sprintf("the newest base backup in the archive is from %s: %v", status.LastBase.Format(time.RFC3339), baseErr)
+	}
+	return status, alert
+}

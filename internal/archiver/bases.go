@@ -1,0 +1,170 @@
+package archiver
+
+import (
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/distributedcache/cache/internal/backoff"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/storage"
+)
+
+const (
+	// partRetryTime is how long the upload of a part is retried before the base, which may have taken hours, is abandoned.
+	partRetryTime = 5 * time.Minute
+	// maxBaseDelay bounds the delay between failed attempts at a base.
+	maxBaseDelay = 5 * time.Minute
+	// pruneInterval is how often old objects are deleted, in addition to after each base.
+	pruneInterval = time.Hour
+	// keysInterval is how often the archiving node checks whether nodes have joined or changed their master keys.
+	keysInterval = 30 * time.Second
+)
+
+// keepBases uploads bases when they are due, and prunes the lineage.
+func (s *session) keepBases(ctx context.Context) {
+	pruned := time.Now()
+	for failures := 0; ctx.Err() == nil; pause(ctx, pollInterval) {
+		p := s.state()
+		prune := time.Since(pruned) >= pruneInterval
+		if p.since != 0 && (!p.hasBase() || s.source.Now().Time().Sub(p.base.Newest.Time()) >= s.opts.BaseEvery) {
+			if s.report(ctx, taskBase, s.uploadBase(ctx)) {
+				failures, prune = 0, true
+			} else {
+				pause(ctx, backoff.Delay(time.Second, maxBaseDelay, failures))
+				failures++
+			}
+		}
+		if prune {
+			s.report(ctx, taskPrune, s.prune(ctx))
+			pruned = time.Now()
+		}
+	}
+}
+
+// keepKeys keeps the lineage readable with the master key of every node.
+func (s *session) keepKeys(ctx context.Context) {
+	for s.ring.provider != nil && pause(ctx, keysInterval) {
+		var err error
+		if s.ring.lacks(s.source.MasterKeys(ctx).Others) {
+			err = s.Rekey(ctx)
+		}
+		s.report(ctx, taskKeys, err)
+	}
+}
+
+// listBases returns the complete bases, oldest first, and records the newest one.
+func (s *session) listBases(ctx context.Context) (bases []Base, _ error) {
+	var newest Base
+	err := s.objects.each(ctx, s.prefix+basesDir, func(o base.ObjectInfo) bool {
+		if b, ok := parseBase(o.Name); ok {
+			bases, newest = append(bases, b), b
+		}
+		return true
+	})
+	if err == nil {
+		s.update(func(p *progress) { p.base = newest })
+	}
+	return bases, err
+}
+
+// uploadBase streams a backup into the store.
+func (s *session) uploadBase(ctx context.Context) error {
+	if err := s.reach(ctx, s.state().since); err != nil {
+		return err
+	}
+	began, id := time.Now(), s.source.Identity()
+	w := &partWriter{ctx: ctx, s: s, base: Base{From: s.state().at}} // before the snapshot, which therefore has all these changes
+	m := Manifest{DataFormat: storage.FormatVersion, Created: began.UTC(), Node: id.NodeID, Cluster: id.ClusterID, Shards: id.Shards}
+	if err := w.export(&m); err != nil {
+		return err
+	}
+	if err := s.reach(ctx, w.base.Newest); err != nil {
+		return err
+	}
+	plain, err := json.Marshal(m)
+	if err == nil {
+		err = w.upload(w.base.Name, plain)
+	}
+	if err != nil {
+		return err
+	}
+	s.update(func(p *progress) { p.base = w.base })
+	s.logger.Info("uploaded a base backup to the archive", "base", w.base.Name, "took", time.Since(began).Round(time.Millisecond))
+	return nil
+}
+
+// partWriter cuts the streams of a base into parts.
+type partWriter struct {
+	ctx   context.Context
+	s     *session
+	base  Base
+	buf   []byte
+	parts int
+}
+
+// export takes a snapshot, uploads its parts, and describes them in m.
+func (w *partWriter) export(m *Manifest) error {
+	_ = w.s.source.Tick(w.ctx) // if it fails, the base of an idle cache is dated a little earlier
+	from, newest, done, err := w.s.source.Snapshot(w.ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	w.base.Newest = max(newest, w.base.From)
+	w.base.Name = w.s.prefix + basesDir + rangeName(w.base.From, w.base.Newest)
+	for i := range m.Shards + 1 {
+		shard := streamShard(i, m.Shards)
+		info, err := from.Export(w.ctx, shard, w)
+		if err != nil {
+			return err
+		}
+		m.Streams = append(m.Streams, Stream{Shard: shard, Bytes: int64(info.StreamBytes), Entries: int64(info.Entries), Digest: hex.EncodeToString(info.Digest[:])})
+	}
+	err = w.flush()
+	m.Parts = w.parts
+	return err
+}
+
+// Write implements io.Writer.
+func (w *partWriter) Write(p []byte) (written int, _ error) {
+	for written < len(p) {
+		if len(w.buf) == objectBytes {
+			if err := w.flush(); err != nil {
+				return written, err
+			}
+		}
+		n := min(len(p)-written, objectBytes-len(w.buf))
+		w.buf, written = append(w.buf, p[written:written+n]...), written+n
+	}
+	return written, nil
+}
+
+func (w *partWriter) flush() error {
+	err := w.upload(w.base.Part(w.parts), w.buf)
+	w.buf, w.parts = w.buf[:0], w.parts+1
+	return err
+}
+
+// upload uploads a part or the manifest.
+func (w *partWriter) upload(name string, plain []byte) error {
+	data, err := w.s.encode(name, header{}, plain)
+	if err != nil {
+		return err
+	}
+	for began := time.Now(); ; {
+		if w.s.state().since > w.base.From {
+			return fmt.Errorf("%w: the archive missed changes during the base backup", base.ErrUnavailable)
+		}
+		err := w.s.putEncoded(w.ctx, name, data)
+		if !errors.Is(err, base.ErrUnavailable) || time.Since(began) > partRetryTime {
+			return err
+		}
+		if w.s.report(w.ctx, taskBase, err); !pause(w.ctx, maxRetryDelay) {
+			return err
+		}
+	}
+}

@@ -1,0 +1,15 @@
+// Package archiver implements continuous backup: base backups and a log of changes in an object store.
+//
+// The log is the output of a watch of all keys, cut into segments. A base is an ordinary backup, cut into parts. DESIGN.md
+// describes the objects and the reasons for them.
+//
+// Invariants:
+//
+//   - A segment has all changes in its range of versions, so it never splits a transaction.
+//   - A segment either continues one that is in the store, or is empty and marks the start of the log.
+//   - A manifest is written after its parts, and after the log has reached the newest version of its base. It is deleted first.
+//   - No name is written with two different contents, and nothing outside the node's own lineage is written or deleted.
+//
+// Archiver.mu and session.mu are leaves. keyring.loading is held during calls of the store and the key provider, and is taken
+// before keyring.mu.
+package archiver

@@ -1,0 +1,191 @@
+package archiver
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/storage"
+)
+
+// FormatVersion is the version of the objects in an archive. Each one is
+//
+//	"DCAR" | format u8 | key u64 | since u64 | last u64 | body | checksum u64
+//
+// The body is a zstd frame. If key is not 0, it is a cryptfs stream of the object's name, its header and that frame instead.
+// The checksum is the XXH64 of the name and all preceding bytes. So an object is valid only under its own name.
+const FormatVersion = 1
+
+const (
+	magic         = "DCAR"
+	headerBytes   = len(magic) + 1 + 3*8
+	checksumBytes = 8
+	// maxPlainBytes bounds the contents of an object. It leaves room for the overhead of compression and encryption.
+	maxPlainBytes = base.MaxObjectBytes - 1<<20
+)
+
+// header is the part of an object that can be read without a key.
+type header struct {
+	key uint64 // the ID of the data key; 0 if the object is not encrypted
+	// Only segments have the following. They let the next archiver continue from the newest segment alone.
+	since base.Version // the log continues all bases from this version on
+	last  base.Version // of the newest change up to the end of the segment; 0 if unknown
+}
+
+func (h header) append(buf []byte) []byte {
+	buf = append(append(buf, magic...), FormatVersion)
+	return wire.AppendUint64(wire.AppendUint64(wire.AppendUint64(buf, h.key), uint64(h.since)), uint64(h.last))
+}
+
+// newEncoder returns an encoder for the log and a base at the same time. It starts no goroutines.
+func newEncoder() *zstd.Encoder {
+	e, _ := zstd.NewWriter(nil, // the options are valid
+		zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(2), zstd.WithWindowSize(1<<20),
+		zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false), zstd.WithZeroFrames(true))
+	return e
+}
+
+// newDecoder returns a decoder for DecodeAll, which needs no Close.
+func newDecoder() *zstd.Decoder {
+	d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecoderMaxMemory(maxPlainBytes)) // the options are valid
+	return d
+}
+
+// encodeObject returns a new object. key is nil if h.key is 0.
+func encodeObject(e *zstd.Encoder, name string, h header, key, plain []byte) ([]byte, error) {
+	data := h.append(make([]byte, 0, headerBytes+len(plain)+len(plain)/1000+512))
+	if key == nil {
+		data = e.EncodeAll(plain, data)
+	} else {
+		var err error
+		if data, err = seal(data, key, e.EncodeAll(plain, h.append(append(make([]byte, 0, cap(data)), name...)))); err != nil {
+			return nil, err
+		}
+	}
+	return wire.AppendUint64(data, checksum(name, data)), nil
+}
+
+func checksum(name string, data []byte) uint64 {
+	sum := xxhash.New()
+	_, _ = sum.WriteString(name) // a hash does not fail
+	_, _ = sum.Write(data)
+	return sum.Sum64()
+}
+
+// seal appends the encrypted form of plain to buf.
+func seal(buf, key, plain []byte) ([]byte, error) {
+	out := bytes.NewBuffer(buf)
+	w, err := cryptfs.NewSealWriter(out, key)
+	if err != nil {
+		return nil, err
+	}
+	_, _ = w.Write(plain) // a buffer does not fail
+	err = w.Close()
+	return out.Bytes(), err
+}
+
+func unseal(key, sealed []byte) ([]byte, error) {
+	r, err := cryptfs.NewSealReader(bytes.NewReader(sealed), key)
+	if err != nil {
+		return nil, err
+	}
+	out := bytes.NewBuffer(make([]byte, 0, len(sealed)+bytes.MinRead))
+	_, err = io.Copy(out, r)
+	return out.Bytes(), err
+}
+
+func corrupt(name, format string, args ...any) error {
+	return fmt.Errorf("%w: archive object %s: %s", base.ErrCorrupt, name, fmt.Sprintf(format, args...))
+}
+
+// decodeHeader verifies the checksum of an object, and returns its header and its body.
+func decodeHeader(name string, data []byte) (header, []byte, error) {
+	end := len(data) - checksumBytes
+	if end < headerBytes || !bytes.HasPrefix(data, []byte(magic)) || checksum(name, data[:end]) != binary.BigEndian.Uint64(data[end:]) {
+		return header{}, nil, corrupt(name, "checksum mismatch; it is truncated, modified or renamed")
+	}
+	r := wire.NewReader(data[len(magic):end])
+	if v := r.Byte(); v != FormatVersion {
+		return header{}, nil, fmt.Errorf("%w: archive object %s has format %d, but only %d is supported; use a newer release", base.ErrInvalid, name, v, FormatVersion)
+	}
+	h := header{key: r.Uint64(), since: base.Version(r.Uint64()), last: base.Version(r.Uint64())}
+	return h, r.Rest(), nil
+}
+
+// decodeBody returns the contents of an object. key is nil if h.key is 0.
+func decodeBody(d *zstd.Decoder, name string, h header, key, body []byte) ([]byte, error) {
+	if key != nil {
+		opened, err := unseal(key, body)
+		if err != nil {
+			return nil, corrupt(name, "%v", err)
+		}
+		var ok bool
+		if body, ok = bytes.CutPrefix(opened, h.append([]byte(name))); !ok {
+			return nil, corrupt(name, "it was encrypted under another name or header")
+		}
+	}
+	plain, err := d.DecodeAll(body, nil)
+	if err != nil {
+		return nil, corrupt(name, "%v", err)
+	}
+	return plain, nil
+}
+
+// appendChange appends a change to the contents of a segment. previous is the version of the preceding change, or Segment.After.
+//
+//	kind u8 | version - previous | primary | secondary | put: expiry, value | range deletion: primary and secondary of the end
+//
+// Numbers are uvarints. Strings and values follow their length.
+func appendChange(buf []byte, previous base.Version, e *base.Event) []byte {
+	buf = wire.AppendUvarint(append(buf, byte(e.Kind)), uint64(e.Item.Version-previous))
+	buf = appendKey(buf, e.Item.Key)
+	switch e.Kind {
+	case base.EventPut:
+		buf = wire.AppendBytes(wire.AppendUvarint(buf, uint64(base.VersionAt(e.Item.ExpiresAt))), e.Item.Value)
+	case base.EventDeleteRange:
+		buf = appendKey(buf, e.End)
+	}
+	return buf
+}
+
+func appendKey(buf []byte, k base.Key) []byte {
+	return wire.AppendString(wire.AppendString(buf, k.Primary), k.Secondary)
+}
+
+// readKey accepts any length, because the bound of a range can be longer than a key.
+func readKey(r *wire.Reader) base.Key {
+	return base.Key{Primary: r.String(maxPlainBytes), Secondary: r.String(maxPlainBytes)}
+}
+
+// decodeChanges returns the changes in the contents of a segment. Their values alias plain.
+func decodeChanges(s Segment, plain []byte) (changes []storage.Change, _ error) {
+	r := wire.NewReader(plain)
+	for at := s.After; r.Len() > 0 && r.Err() == nil; {
+		c := storage.Change{Kind: base.EventKind(r.Byte())}
+		if at += base.Version(r.Number(uint64(s.To - at))); at == s.After {
+			r.Fail("a change precedes the segment")
+		}
+		c.Version, c.Key = at, readKey(r)
+		switch c.Kind {
+		case base.EventPut:
+			c.Record = storage.Record{Version: at, ExpiresAt: r.Uvarint(), Value: r.Bytes(base.HardMaxValueBytes)}
+		case base.EventDeleteRange:
+			c.End = readKey(r)
+		case base.EventDelete, base.EventExpire:
+		default:
+			r.Fail("unknown kind of change %d", c.Kind)
+		}
+		changes = append(changes, c)
+	}
+	if err := r.Close(); err != nil {
+		return nil, corrupt(s.Name, "%v", err)
+	}
+	return changes, nil
+}

@@ -1,0 +1,122 @@
+package archiver
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// Lineage lists the objects of one history.
+type Lineage struct {
+	ID       string
+	Bases    []Base    // ordered by From
+	Segments []Segment // ordered by After, then by To
+	Keyrings []string  // oldest first
+	Bytes    int64
+}
+
+// List returns the lineages in a store, or only the one with the given ID. It reads no objects, and ignores unknown names.
+func List(ctx context.Context, store base.ObjectStore, id string) (all []*Lineage, _ error) {
+	prefix := ""
+	if id != "" {
+		prefix = id + "/"
+	}
+	err := objects{store}.each(ctx, prefix, func(o base.ObjectInfo) bool {
+		id, _ := lineageOf(o.Name)
+		if n := len(all); n > 0 && all[n-1].ID == id {
+			all[n-1].add(o)
+		} else if l := (&Lineage{ID: id}); l.add(o) {
+			all = append(all, l)
+		}
+		return true
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, l := range all {
+		slices.SortFunc(l.Segments, func(a, b Segment) int { return cmp.Or(cmp.Compare(a.After, b.After), cmp.Compare(a.To, b.To)) })
+	}
+	return all, nil
+}
+
+// add reports whether the object belongs to an archive.
+func (l *Lineage) add(o base.ObjectInfo) bool {
+	if s, ok := parseSegment(o); ok {
+		l.Segments = append(l.Segments, s)
+	} else if b, ok := parseBase(o.Name); ok {
+		l.Bases = append(l.Bases, b)
+	} else if _, _, ok := parseKeyring(o.Name); ok {
+		l.Keyrings = append(l.Keyrings, o.Name)
+	} else if _, ok := parsePart(o.Name); !ok {
+		return false
+	}
+	l.Bytes += o.Bytes
+	return true
+}
+
+// Description says what can be restored from a lineage.
+type Description struct {
+	ID string `json:"id"`
+	// Intervals are the restorable points, oldest first. Both ends are included.
+	Intervals []base.ArchiveInterval `json:"intervals"`
+	// Gaps are changes that were never uploaded, for example during a long outage
+	// of the store. Missing are changes whose objects have disappeared.
+	Gaps      []base.ArchiveInterval `json:"gaps"`
+	Missing   []base.ArchiveInterval `json:"missing"`
+	Newest    base.Version           `json:"newest"` // the end of the log, even if it is not restorable
+	Bases     int                    `json:"bases"`
+	Segments  int                    `json:"segments"`
+	Bytes     int64                  `json:"bytes"`
+	Encrypted bool                   `json:"encrypted"`
+}
+
+func interval(from, to base.Version) base.ArchiveInterval {
+	return base.ArchiveInterval{From: from, To: to, FromTime: from.Time(), ToTime: to.Time()}
+}
+
+// Describe derives the restorable intervals from the names of the objects.
+func (l *Lineage) Describe() Description {
+	d := Description{
+		ID: l.ID, Bases: len(l.Bases), Segments: len(l.Segments), Bytes: l.Bytes, Encrypted: len(l.Keyrings) > 0,
+		Intervals: []base.ArchiveInterval{}, Gaps: []base.ArchiveInterval{}, Missing: []base.ArchiveInterval{},
+	}
+	var from base.Version // the log is unbroken from here to d.Newest
+	if len(l.Bases) > 0 { // anything older is about to be pruned
+		from, d.Newest = l.Bases[0].From, l.Bases[0].From
+	}
+	for _, s := range l.Segments {
+		if s.After > d.Newest {
+			d.Intervals = l.appendRestorable(d.Intervals, from, d.Newest)
+			switch {
+			case d.Newest == 0:
+			case s.Starts():
+				d.Gaps = append(d.Gaps, interval(d.Newest, s.After))
+			default:
+				d.Missing = append(d.Missing, interval(d.Newest, s.After))
+			}
+			from = s.After
+		}
+		d.Newest = max(d.Newest, s.To)
+	}
+	d.Intervals = l.appendRestorable(d.Intervals, from, d.Newest)
+	if n := len(l.Bases); n > 0 && l.Bases[n-1].Newest > d.Newest { // the log had reached it
+		d.Missing = append(d.Missing, interval(d.Newest, l.Bases[n-1].Newest))
+	}
+	return d
+}
+
+// appendRestorable appends the part of an unbroken log that follows a base.
+func (l *Lineage) appendRestorable(list []base.ArchiveInterval, from, to base.Version) []base.ArchiveInterval {
+	first := to + 1
+	for _, b := range l.Bases {
+		if b.From >= from {
+			first = min(first, b.Newest)
+		}
+	}
+	if first > to {
+		return list
+	}
+	return append(list, interval(first, to))
+}

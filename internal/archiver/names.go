@@ -1,0 +1,119 @@
+package archiver
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// The directories of a lineage.
+const (
+	logDir   = "/log/"
+	basesDir = "/bases/"
+	partsDir = "/parts/"
+	keysDir  = "/keys/"
+)
+
+// bucketVersions is the range of versions in one directory of the log: 1,000 seconds, or about one page of a listing.
+const bucketVersions = 1_000_000_000
+
+// Segment is an object with all changes whose versions are in (After, To].
+type Segment struct {
+	Name      string
+	After, To base.Version
+	Bytes     int64
+}
+
+// Starts reports whether the log starts with this segment: for the first time, or after a gap.
+func (s Segment) Starts() bool { return s.After == s.To }
+
+// Base is a base backup. It has all changes up to From, some up to Newest, and no later ones.
+type Base struct {
+	Name         string // of its manifest
+	From, Newest base.Version
+}
+
+// Part returns the name of a part of the base.
+func (b Base) Part(i int) string {
+	return fmt.Sprintf("%s/%08d", strings.Replace(b.Name, basesDir, partsDir, 1), i)
+}
+
+func lineageName(lineage uint32) string { return fmt.Sprintf("%08x", lineage) }
+
+func bucketName(lineage string, v base.Version) string {
+	return fmt.Sprintf("%s%s%07d/", lineage, logDir, v/bucketVersions)
+}
+
+// rangeName ends with a random number, so that two nodes never write the same name.
+func rangeName(first, second base.Version) string {
+	return fmt.Sprintf("%016d-%016d-%08x", first, second, rand.Uint32())
+}
+
+// segmentName starts with the end of the range, so that a listing ends with the newest segment.
+func segmentName(lineage string, after, to base.Version) string {
+	return bucketName(lineage, to) + rangeName(to, after)
+}
+
+func keyringName(lineage string, at base.Version, key uint64) string {
+	return fmt.Sprintf("%s%s%016d-%016x", lineage, keysDir, at, key)
+}
+
+// parseRange is the inverse of rangeName.
+func parseRange(s string) (first, second base.Version, ok bool) {
+	if len(s) != 42 || s[16] != '-' || s[33] != '-' {
+		return 0, 0, false
+	}
+	a, errA := strconv.ParseUint(s[:16], 10, 53)
+	b, errB := strconv.ParseUint(s[17:33], 10, 53)
+	_, errID := strconv.ParseUint(s[34:], 16, 32)
+	return base.Version(a), base.Version(b), cmp.Or(errA, errB, errID) == nil
+}
+
+// lineageOf returns the lineage of an object, and the rest of its name. Both are empty for an object of another program.
+func lineageOf(name string) (lineage, rest string) {
+	if len(name) < 9 || name[8] != '/' || strings.Trim(name[:8], "0123456789abcdef") != "" {
+		return "", ""
+	}
+	return name[:8], name[8:]
+}
+
+// within returns the part of a name that follows a directory of its lineage, or "".
+func within(name, dir string) string {
+	_, rest := lineageOf(name)
+	if rest, ok := strings.CutPrefix(rest, dir); ok {
+		return rest
+	}
+	return ""
+}
+
+func parseSegment(o base.ObjectInfo) (Segment, bool) {
+	_, file, _ := strings.Cut(within(o.Name, logDir), "/")
+	to, after, ok := parseRange(file)
+	return Segment{Name: o.Name, After: after, To: to, Bytes: o.Bytes}, ok && after <= to
+}
+
+func parseBase(name string) (Base, bool) {
+	from, newest, ok := parseRange(within(name, basesDir))
+	return Base{Name: name, From: from, Newest: newest}, ok && from <= newest
+}
+
+// parsePart returns the base that a part belongs to.
+func parsePart(name string) (Base, bool) {
+	lineage, _ := lineageOf(name)
+	dir, _, _ := strings.Cut(within(name, partsDir), "/")
+	return parseBase(lineage + basesDir + dir)
+}
+
+func parseKeyring(name string) (at base.Version, key uint64, ok bool) {
+	s := within(name, keysDir)
+	if len(s) != 33 || s[16] != '-' {
+		return 0, 0, false
+	}
+	v, errAt := strconv.ParseUint(s[:16], 10, 53)
+	key, errKey := strconv.ParseUint(s[17:], 16, 64)
+	return base.Version(v), key, cmp.Or(errAt, errKey) == nil
+}

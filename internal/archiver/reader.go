@@ -1,0 +1,128 @@
+package archiver
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/storage"
+)
+
+// Manifest describes a base. Its parts, concatenated, are the streams of all shards in order, followed by that of the node.
+type Manifest struct {
+	DataFormat int       `json:"data_format"` // of the streams
+	Created    time.Time `json:"created"`
+	Node       string    `json:"node"`
+	Cluster    string    `json:"cluster"` // empty for a standalone node
+	Shards     int       `json:"shards"`
+	Parts      int       `json:"parts"`
+	Streams    []Stream  `json:"streams"`
+}
+
+// Stream describes the stream of one shard, as storage.Snapshot.Export writes it.
+type Stream struct {
+	Shard   base.ShardID `json:"shard"`
+	Bytes   int64        `json:"bytes"`
+	Entries int64        `json:"entries"`
+	Digest  string       `json:"digest"` // hexadecimal
+}
+
+// maxParts bounds the parts of a base: they are numbered with eight digits.
+const maxParts = 100_000_000
+
+// streamShard returns the shard of the i-th stream of a base.
+func streamShard(i, shards int) base.ShardID {
+	if i == shards {
+		return storage.NodeShard
+	}
+	return base.ShardID(i)
+}
+
+func decodeManifest(name string, plain []byte) (m Manifest, _ error) {
+	if err := json.Unmarshal(plain, &m); err != nil {
+		return Manifest{}, corrupt(name, "%v", err)
+	}
+	if m.DataFormat != storage.FormatVersion {
+		return Manifest{}, fmt.Errorf("%w: base %s has data format %d, but only %d is supported", base.ErrInvalid, name, m.DataFormat, storage.FormatVersion)
+	}
+	if m.Shards < 1 || m.Shards > base.MaxShards || len(m.Streams) != m.Shards+1 || m.Parts < 1 || m.Parts > maxParts {
+		return Manifest{}, corrupt(name, "%d shards, %d streams and %d parts", m.Shards, len(m.Streams), m.Parts)
+	}
+	for i, s := range m.Streams {
+		if s.Shard != streamShard(i, m.Shards) || s.Bytes < 0 || s.Entries < 0 {
+			return Manifest{}, corrupt(name, "stream %d is invalid", i)
+		}
+	}
+	return m, nil
+}
+
+// Reader reads the objects of a lineage. It is safe for concurrent use.
+//
+// Its errors name the object. They wrap ErrCorrupt if that is damaged or missing, and then also fs.ErrNotExist. They wrap
+// ErrInvalid for a wrong master key, rejected credentials or a newer format, and ErrUnavailable if the store keeps failing.
+type Reader struct {
+	ring     *keyring
+	keyrings []string
+}
+
+// NewReader returns a Reader. keys may be nil if the lineage is not encrypted.
+func NewReader(store base.ObjectStore, l *Lineage, keys cryptfs.Provider) *Reader {
+	return &Reader{ring: newKeyring(store, keys), keyrings: l.Keyrings}
+}
+
+// Read returns the verified, decrypted and decompressed contents of an object.
+func (r *Reader) Read(ctx context.Context, name string) ([]byte, error) {
+	data, err := r.ring.objects.get(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	h, body, err := decodeHeader(name, data)
+	if err != nil {
+		return nil, err
+	}
+	key := r.ring.key(h.key)
+	if key == nil && h.key != 0 {
+		if key, err = r.findKey(ctx, name, h.key); err != nil {
+			return nil, err
+		}
+	}
+	return decodeBody(r.ring.decoder, name, h, key, body)
+}
+
+// findKey loads the data key of an object.
+func (r *Reader) findKey(ctx context.Context, name string, id uint64) ([]byte, error) {
+	if r.ring.provider == nil {
+		return nil, fmt.Errorf("%w: archive object %s is encrypted; provide the master key with --key-file or Encryption.Keys", base.ErrInvalid, name)
+	}
+	r.ring.loading.Lock()
+	defer r.ring.loading.Unlock()
+	skipped, err := r.ring.load(ctx, r.keyrings, id)
+	switch key := r.ring.key(id); {
+	case key != nil || err != nil:
+		return key, err
+	case skipped != nil:
+		return nil, fmt.Errorf("archive object %s: %w", name, skipped)
+	}
+	return nil, corrupt(name, "the keyring %s*-%016x with its data key is missing", keysDir[1:], id)
+}
+
+// Segment returns the changes in a segment, in version order. Their values share one buffer.
+func (r *Reader) Segment(ctx context.Context, s Segment) ([]storage.Change, error) {
+	plain, err := r.Read(ctx, s.Name)
+	if err != nil {
+		return nil, err
+	}
+	return decodeChanges(s, plain)
+}
+
+// Manifest returns the manifest of a base.
+func (r *Reader) Manifest(ctx context.Context, b Base) (Manifest, error) {
+	plain, err := r.Read(ctx, b.Name)
+	if err != nil {
+		return Manifest{}, err
+	}
+	return decodeManifest(b.Name, plain)
+}

@@ -1,0 +1,101 @@
+package archiver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"github.com/distributedcache/cache/internal/backoff"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/outside"
+)
+
+const (
+	// attempts is how often a call of the store is tried. The delays add up to about a second.
+	attempts = 5
+	// objectTimeout bounds one attempt on one object, and listTimeout one attempt at a listing.
+	objectTimeout = 2 * time.Minute
+	listTimeout   = 15 * time.Minute
+)
+
+// objects adds retries, timeouts and typed errors to a store, which is application code.
+type objects struct{ store base.ObjectStore }
+
+// call tries f until it succeeds or fails permanently. A missing object is an ErrCorrupt if it is required.
+func call(ctx context.Context, what string, timeout time.Duration, required bool, f func(context.Context) error) error {
+	for attempt := 1; ; attempt++ {
+		bounded, cancel := context.WithTimeout(ctx, timeout)
+		err := <-outside.Start(func() error { return f(bounded) })
+		cancel()
+		switch {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil:
+			return fmt.Errorf("cannot %s: %w", what, base.GivenUp(ctx))
+		case errors.Is(err, fs.ErrPermission):
+			return fmt.Errorf("%w: cannot %s; check the credentials and permissions of the archive: %w", base.ErrInvalid, what, err)
+		case required && errors.Is(err, fs.ErrNotExist):
+			return fmt.Errorf("%w: cannot %s: %w", base.ErrCorrupt, what, fs.ErrNotExist)
+		case errors.Is(err, base.ErrInvalid), errors.Is(err, base.ErrCorrupt), errors.Is(err, base.ErrTooLarge):
+			return fmt.Errorf("cannot %s: %w", what, err)
+		case attempt == attempts:
+			return fmt.Errorf("%w: cannot %s: %w", base.ErrUnavailable, what, err)
+		}
+		pause(ctx, backoff.EqualJitter(backoff.Delay(100*time.Millisecond, time.Second, attempt-1)))
+	}
+}
+
+func (o objects) put(ctx context.Context, name string, data []byte) error {
+	return call(ctx, "upload archive object "+name, objectTimeout, false, func(ctx context.Context) error { return o.store.Put(ctx, name, data) })
+}
+
+func (o objects) get(ctx context.Context, name string) (data []byte, err error) {
+	err = call(ctx, "read archive object "+name, objectTimeout, true, func(ctx context.Context) (err error) {
+		data, err = o.store.Get(ctx, name)
+		return err
+	})
+	return data, err
+}
+
+func (o objects) delete(ctx context.Context, name string) error {
+	return call(ctx, "delete archive object "+name, objectTimeout, false, func(ctx context.Context) error { return o.store.Delete(ctx, name) })
+}
+
+// each calls visit once for each object under a prefix, in order, until it returns false.
+func (o objects) each(ctx context.Context, prefix string, visit func(base.ObjectInfo) bool) error {
+	visited := ""
+	return call(ctx, "list the archive", listTimeout, false, func(ctx context.Context) error {
+		previous := ""
+		for info, err := range o.store.List(ctx, prefix) {
+			if err != nil {
+				return err
+			}
+			if info.Name < previous {
+				return fmt.Errorf("%w: the store lists %q after %q; it must list in lexical order", base.ErrInvalid, info.Name, previous)
+			}
+			if previous = info.Name; info.Name <= visited {
+				continue
+			}
+			if visited = info.Name; !visit(info) {
+				return nil
+			}
+		}
+		return ctx.Err() // a store may end an interrupted listing without an error
+	})
+}
+
+// Probe returns an error if the store cannot be listed. It wraps fs.ErrPermission if the credentials are rejected.
+func Probe(ctx context.Context, store base.ObjectStore) error {
+	return objects{store}.each(ctx, "", func(base.ObjectInfo) bool { return false })
+}
+
+// pause waits, and reports whether ctx is still live.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}

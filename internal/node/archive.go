@@ -1,0 +1,204 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"iter"
+	"time"
+
+	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/backups"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/metrics"
+	"github.com/distributedcache/cache/replication"
+	"github.com/distributedcache/cache/storage"
+)
+
+const (
+	alertArchive        = "archive_behind"
+	alertArchiveGap     = "archive_gap"
+	alertArchivePruning = "archive_pruning"
+	// gapAlertTime is how long the alert about a gap outlasts the next base backup.
+	gapAlertTime = time.Hour
+	// archiverChecks is how many checks of the alert pass before a node asks whether any other node is archiving.
+	archiverChecks = 30
+)
+
+// archiveAnswer is the response to a question with Archive. Nodes without an archive, or of older releases, omit the field.
+type archiveAnswer struct {
+	Status *base.ArchiveStatus `json:"archive_status,omitempty"`
+}
+
+// checkArchive returns an error if the archive is misconfigured. A node that has data starts even if its credentials are
+// rejected, because they may just have expired. It raises the alert instead.
+func (n *Node) checkArchive(ctx context.Context, dir *storage.Directory) error {
+	store := n.cfg.Archive.Store
+	if store == nil {
+		return nil
+	}
+	_, hasData, _ := dir.Identity() // opening the store reports the error
+	ctx, cancel := context.WithTimeout(ctx, placeTimeout)
+	defer cancel()
+	checked := make(chan error, 1)
+	n.outside.Go(func() {
+		var err error
+		if path, ok := store.(archiver.DirStore); ok && n.cfg.Dir != "" && Inside(backups.Resolved(string(path)), backups.Resolved(n.cfg.Dir)) {
+			err = fmt.Errorf("%w: the archive %s is inside the data directory %s and would be lost with it; choose a directory outside it", base.ErrInvalid, path, n.cfg.Dir)
+		} else if !hasData {
+			if err = archiver.Probe(ctx, store); !errors.Is(err, fs.ErrPermission) {
+				err = nil
+			}
+		}
+		checked <- err
+	})
+	select {
+	case err := <-checked:
+		return err
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+// startArchive starts the archiver, if there is an archive.
+func (n *Node) startArchive(ctx context.Context) {
+	if n.cfg.Archive.Store == nil {
+		return
+	}
+	a := archiver.New(n.cfg.Archive, archiveSource{n}, n.cfg.Storage.Keys, n.cfg.Logger)
+	n.archiver.Store(a)
+	n.outside.Go(func() { a.Run(ctx) })
+	n.workers.Go(func() { n.watchArchive(ctx, a) })
+}
+
+// watchArchive raises and clears the alerts. It has its own goroutine, because the store may hang.
+func (n *Node) watchArchive(ctx context.Context, a *archiver.Archiver) {
+	var gapOpen time.Time // when a gap was last seen without a base after it
+	var gapEnd base.Version
+	for checks, unattended := 1, 0; pauseFor(ctx, watchInterval); checks++ {
+		status, alert := a.Status()
+		if status.Node != "" {
+			unattended = 0
+		} else if checks%archiverChecks == 0 {
+			if unattended++; n.archiveStatus(ctx).Node != "" {
+				unattended = 0
+			}
+		}
+		if alert == "" && unattended > 1 {
+			alert = "no node is archiving; the cluster leader does that, so it needs a quorum and the same Options.Archive as this node"
+		}
+		n.alert(alertArchive, alert, alert != "")
+		n.alert(alertArchivePruning, "the archive keeps growing because old objects cannot be deleted: "+status.PruneError, status.PruneError != "")
+		if gap := status.LastGap; gap != nil && (gap.To != gapEnd || status.LastBase.IsZero()) {
+			gapOpen, gapEnd = time.Now(), gap.To
+			n.alert(alertArchiveGap, fmt.Sprintf("the archive lacks the changes from %s to %s; no point from then until the next base backup can be restored",
+				gap.FromTime.Format(time.RFC3339), gap.ToTime.Format(time.RFC3339)), true)
+		} else if time.Since(gapOpen) > gapAlertTime {
+			n.metrics.Clear(alertArchiveGap)
+		}
+	}
+}
+
+// ArchiveStatus returns the status of the archiving node, or that of this node if there is none.
+func (n *Node) ArchiveStatus(ctx context.Context) (base.ArchiveStatus, error) {
+	return look(ctx, n, "archivestatus", func() (base.ArchiveStatus, error) { return n.archiveStatus(ctx), nil })
+}
+
+func (n *Node) archiveStatus(ctx context.Context) (status base.ArchiveStatus) {
+	if own := n.ownArchiveStatus(); own != nil {
+		status = *own
+	}
+	if status.Node != "" || n.member == nil {
+		return status
+	}
+	asked, _ := json.Marshal(question{Archive: true}) // numbers and flags can always be encoded
+	for _, a := range n.member.cluster.AskAll(ctx, asked) {
+		var answer archiveAnswer
+		if a.Err != nil || json.Unmarshal(a.Body, &answer) != nil || answer.Status == nil {
+			continue
+		}
+		if other := *answer.Status; !status.Enabled || other.Node != "" && other.Version >= status.Version {
+			status = other
+		}
+	}
+	return status
+}
+
+// ownArchiveStatus returns nil if this node has no archive.
+func (n *Node) ownArchiveStatus() *base.ArchiveStatus {
+	a := n.archiver.Load()
+	if a == nil {
+		return nil
+	}
+	status, _ := a.Status()
+	return &status
+}
+
+// measureArchive returns nil if this node has no archive.
+func (n *Node) measureArchive() *metrics.ArchivePart {
+	status := n.ownArchiveStatus()
+	if status == nil {
+		return nil
+	}
+	p := &metrics.ArchivePart{Status: *status}
+	p.Uploaded, p.Errors, p.Gaps = n.archiver.Load().Counts()
+	return p
+}
+
+// rekeyArchive makes the archive readable with this node's current master key.
+func (n *Node) rekeyArchive(ctx context.Context) error {
+	a := n.archiver.Load()
+	if a == nil || n.cfg.Storage.Keys == nil {
+		return nil
+	}
+	if err := a.Rekey(ctx); err != nil {
+		return fmt.Errorf("the data keys were rotated, but the archive still needs the previous master key; keep that key and retry: %w", err)
+	}
+	return nil
+}
+
+// archiveSource implements archiver.Source. It bypasses permissions, the audit log and the metrics of calls.
+type archiveSource struct{ n *Node }
+
+// Leads implements archiver.Source.
+func (s archiveSource) Leads() bool { return s.n.member == nil || s.n.member.cluster.LeadsCatalog() }
+
+// Now implements archiver.Source.
+func (s archiveSource) Now() base.Version { return base.VersionAt(s.n.host.Now()) }
+
+// Lineage implements archiver.Source.
+func (s archiveSource) Lineage() (uint32, error) { return s.n.host.Lineage() }
+
+// Identity implements archiver.Source.
+func (s archiveSource) Identity() storage.Identity { return s.n.store.Identity() }
+
+// Tick implements archiver.Source.
+func (s archiveSource) Tick(ctx context.Context) error { return s.n.host.Tick(ctx) }
+
+// Watch implements archiver.Source.
+func (s archiveSource) Watch(ctx context.Context, cursor string) iter.Seq2[base.Event, error] {
+	return s.n.host.Watch(ctx, replication.WatchRequest{Range: base.All(), Cursor: cursor})
+}
+
+// MasterKeys implements archiver.Source.
+func (s archiveSource) MasterKeys(ctx context.Context) storage.BackupKeys {
+	keys, _ := s.n.backupKeys(ctx) // nodes that do not respond are added later
+	return keys
+}
+
+// Snapshot implements archiver.Source.
+func (s archiveSource) Snapshot(ctx context.Context) (_ storage.Source, newest base.Version, _ func(), _ error) {
+	from, release, err := s.n.snapshot(ctx)
+	if err != nil {
+		return nil, 0, nil, err
+	}
+	newest = s.n.host.NewestIn(from)
+	from, done := s.n.lend(ctx, from, release)
+	if from, err = s.n.withRoles(ctx, from); err != nil {
+		done()
+		return nil, 0, nil, err
+	}
+	return from, newest, done, nil
+}
