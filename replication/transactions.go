@@ -92,6 +92,7 @@ func (s shards) WaitReleased(ctx context.Context, shard base.ShardID, by logentr
 	if r == nil {
 		return false
 	}
+	s.reads.Reader.ExpectCommits(ctx, s.reads.Reader.Shard(shard).List[:], releaseTimeout)
 	timeout := time.After(releaseTimeout)
 	for seen := false; ; seen = true {
 		release := r.Machine.Unlocked(by.Txn)

@@ -126,6 +126,9 @@ var (
 // has read is current.
 func (h *Host) newTx(ctx context.Context, limits base.Limits, readOnly, unconfirmed bool) (*Tx, error) {
 	solo := h.log.ConsistentSnapshots()
+	if unconfirmed && !solo {
+		h.ExpectCommits(ctx, h.AllShards, 0) // a stale first run would be wasted
+	}
 	view, err := h.ViewAll(ctx, unconfirmed && !solo)
 	if err != nil {
 		return nil, err

@@ -180,6 +180,7 @@ func (s *Service) changes(ctx context.Context, q *query, local reads.Local, mach
 	if err := s.recent(ctx, q.shards); err != nil {
 		return nil, err
 	}
+	s.cfg.Reader.ExpectCommits(ctx, q.shards, q.wait)
 	to, err := s.await(ctx, q, local, machines)
 	if err == nil && q.wait > 0 && to <= q.after.Before() && s.heldUp(machines, to) {
 		err = fmt.Errorf("%w: an unresolved transaction is delaying the changes of shard %d", base.ErrUnavailable, q.shards[0])

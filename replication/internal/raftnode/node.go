@@ -376,6 +376,7 @@ func (n *Node) Watch() {
 
 // Close stops raft.
 func (n *Node) Close() {
+	n.transport.StopDelayingCommits()
 	n.cancel()
 	// Compactions take the lock of a replica, which a write holds while it waits for space.
 	defer time.AfterFunc(2*closeTimeout, n.logs.StopWaiting).Stop()

@@ -250,6 +250,7 @@ func (n *Node) HandleQueries(ctx context.Context, request []byte) ([]byte, error
 			replies[i].OK = n.Engine.NoLaterVote(q.Group, q.Replica, q.Term)
 			continue
 		}
+		n.Engine.SendCommits(q.Group, q.Replica) // the follower will wait until it has applied the entry
 		g := n.GroupByID(q.Group)
 		waiting.Add(1)
 		g.checkForFollower(check, q, func(r *GroupReplica, index uint64) {

@@ -12,6 +12,7 @@
 // dragonboat hands over is encoded into one pooled buffer and written at once,
 // as one frame; a batch over the limit is split, within a message if need be.
 // While entries are heavy, other messages take a second connection; see lanes.
+// A commit notice waits up to 2 ms for the next entry; see commitDelayer.
 // Snapshots: each chunk is a frame, paced by a limiter that all streams of the
 // node share, and at the end of the stream both sides say so.
 //
@@ -39,5 +40,6 @@
 // All formats are versioned, and decoders refuse what they do not know.
 //
 // Lock order: no lock of this package is held while another is taken or while
-// dragonboat, the Network or the Router is called.
+// dragonboat, the Network or the Router is called. The exception is
+// commitDelayer.sending, which is held for a whole send.
 package transport

@@ -51,4 +51,4 @@ func (r *Registry) RemoveAddress(name string) {
 }
 
 // FirstLane returns a connection that sends each batch as it is, before it returns, however heavy.
-func FirstLane(c raftio.IConnection) raftio.IConnection { return c.(*lanes).main }
+func FirstLane(c raftio.IConnection) raftio.IConnection { return c.(*commitDelayer).lanes.main }

@@ -26,6 +26,17 @@ type follower struct {
 	has atomic.Uint64
 	// full is how many bytes of entries wait in its memory to be applied, 0 if they are few enough.
 	full atomic.Uint64
+
+	allowsDelay atomic.Bool                   // its last acknowledgement allowed the delay of commit notices
+	promptUntil atomic.Int64                  // since followers.began: no notice is delayed before
+	delayedBy   atomic.Pointer[commitDelayer] // the connection that may hold a notice for it
+}
+
+// find returns a follower, or nil if it is not known.
+func (f *followers) find(group, id uint64) *follower {
+	known, _ := f.all.Load(replica{group, id})
+	r, _ := known.(*follower)
+	return r
 }
 
 // get returns a follower. It is nil if there are too many.
@@ -56,6 +67,9 @@ func (f *followers) note(m *raftpb.Message) {
 		return
 	}
 	r.heard.Store(int64(time.Since(f.began)))
+	if m.Type == raftpb.ReplicateResp {
+		r.noteAck(m)
+	}
 	switch {
 	case m.Type == raftpb.RateLimit:
 		r.full.Store(m.Hint)

@@ -23,7 +23,7 @@ const (
 
 // lanes sends the messages for one peer. Behind many entries, heartbeats and votes would come too late: groups would lose their
 // leaders, and serve no reads. So while batches are heavy, a goroutine sends the entries, in their order, and all other messages
-// pass them on a second connection. One goroutine of dragonboat calls the methods.
+// pass them on a second connection. One goroutine at a time calls the methods.
 type lanes struct {
 	open   func() (*messageConn, error)
 	filter func([]raftpb.Message) []raftpb.Message // returns the messages to send

@@ -151,6 +151,9 @@ type Transport struct {
 	followers   followers
 	incoming    incomingCopies
 	began       time.Time
+
+	expectedUntil [maxGroups]atomic.Int64 // by group, since began: see ExpectCommits
+	closing       atomic.Bool             // see StopDelayingCommits
 }
 
 // maxGroups bounds the numbers that raft has for groups, which begin with 1.
