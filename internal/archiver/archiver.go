@@ -128,7 +128,7 @@ func (a *Archiver) lead(ctx context.Context) {
 	for a.retry(term, s.advance) {
 		pause(term, a.opts.Interval-time.Since(s.roundBegan))
 	}
-	if ctx.Err() != nil && !s.broken {
+	if ctx.Err() != nil && s.state().since != 0 {
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 		defer cancel()
 		if _, err := s.round(last, false); err != nil {
@@ -243,7 +243,7 @@ func (a *Archiver) Status() (status base.ArchiveStatus, alert string) {
 	}
 	if p.hasBase() {
 		status.LastBase = p.base.Newest.Time()
-	} else if baseErr != nil { // the log is useless without a base
+	} else if baseErr != nil && p.since != 0 { // the log is useless without a base
 		status.Lag = max(status.Lag, a.source.Now().Time().Sub(p.since.Time()))
 	}
 	switch {

@@ -156,7 +156,7 @@ func (w *partWriter) upload(name string, plain []byte) error {
 		return err
 	}
 	for began := time.Now(); ; {
-		if w.s.state().since > w.base.From {
+		if since := w.s.state().since; since == 0 || since > w.base.From {
 			return fmt.Errorf("%w: the archive missed changes during the base backup", base.ErrUnavailable)
 		}
 		err := w.s.putEncoded(w.ctx, name, data)

@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/klauspost/compress/zstd"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
@@ -31,7 +32,7 @@ type keyring struct {
 	provider cryptfs.Provider // nil if there is no master key
 	decoder  *zstd.Decoder
 
-	loading sync.Mutex // serializes the readers and writers of keyring objects
+	loading *semaphore.Weighted // serializes the readers and writers of keyring objects
 
 	mu      sync.Mutex // protects the fields below
 	keys    map[uint64][]byte
@@ -40,7 +41,7 @@ type keyring struct {
 }
 
 func newKeyring(store base.ObjectStore, provider cryptfs.Provider) *keyring {
-	return &keyring{objects: objects{store}, provider: provider, decoder: newDecoder(), keys: map[uint64][]byte{}}
+	return &keyring{objects: objects{store}, provider: provider, decoder: newDecoder(), loading: semaphore.NewWeighted(1), keys: map[uint64][]byte{}}
 }
 
 // key returns a data key, or nil if it is unknown.
@@ -135,8 +136,10 @@ func (f *keyringFile) unwrap(unwrap func([]byte) ([]byte, error)) ([]byte, error
 
 // rotate starts a new data key, and uploads a keyring with all keys that this node can open. It uploads nothing if encryption is off.
 func (k *keyring) rotate(ctx context.Context, e *zstd.Encoder, lineage string, now base.Version, masters storage.BackupKeys) error {
-	k.loading.Lock()
-	defer k.loading.Unlock()
+	if k.loading.Acquire(ctx, 1) != nil {
+		return base.GivenUp(ctx)
+	}
+	defer k.loading.Release(1)
 	key, wrapped, err := cryptfs.NewKey(ctx, masters.Own)
 	if err != nil {
 		return err

@@ -25,7 +25,6 @@ type session struct {
 
 	// The goroutine of the log owns the following fields.
 	last       base.Version // see header
-	broken     bool         // the log cannot continue, and has to start again
 	buf        []byte       // the contents of the next segment
 	roundBegan time.Time
 	uploadedAt time.Time
@@ -36,17 +35,18 @@ type session struct {
 
 // progress is the state of a session that its goroutines share.
 type progress struct {
-	lineage   string
-	at, since base.Version // the end of the log; see header
-	synced    time.Time    // all commits before this time have been uploaded
-	gap       *base.ArchiveInterval
-	base      Base         // the newest
-	wanted    base.Version // a base needs the log to reach this version
-	idle      bool         // the log waits for a change, until wake is called
-	wake      context.CancelFunc
+	lineage string
+	at      base.Version // the end of the log
+	since   base.Version // see header; 0 if the log cannot continue, and has to start again
+	synced  time.Time    // all commits before this time have been uploaded
+	gap     *base.ArchiveInterval
+	base    Base         // the newest
+	wanted  base.Version // a base needs the log to reach this version
+	idle    bool         // the log waits for a change, until wake is called
+	wake    context.CancelFunc
 }
 
-func (p *progress) hasBase() bool { return p.base.Name != "" && p.base.From >= p.since }
+func (p *progress) hasBase() bool { return p.since != 0 && p.base.From >= p.since }
 
 func (s *session) state() progress {
 	s.mu.Lock()
@@ -79,10 +79,10 @@ func (s *session) open(ctx context.Context) (err error) {
 		return err
 	}
 	var h header
-	if s.broken = head.Name == ""; !s.broken {
+	if head.Name != "" {
 		if h, err = s.checkHead(ctx, head); errors.Is(err, base.ErrCorrupt) {
 			s.logger.Error("the archive cannot be continued; starting again with a new base backup", "error", err)
-			s.broken = true
+			h = header{}
 		} else if err != nil {
 			return err
 		}
@@ -90,7 +90,7 @@ func (s *session) open(ctx context.Context) (err error) {
 	if err := s.Rekey(ctx); err != nil {
 		return err
 	}
-	if current, _ := s.ring.currentKey(); h.key != current && s.ring.key(h.key) == nil {
+	if current, _ := s.ring.currentKey(); h.since != 0 && h.key != current && s.ring.key(h.key) == nil {
 		h.since = head.To + 1 // encryption was turned on or off, or the master key is a different one: take a new base
 	}
 	s.last, s.uploadedAt = h.last, time.Now()
@@ -143,13 +143,13 @@ func (s *session) checkHead(ctx context.Context, head Segment) (header, error) {
 // advance returns once it has uploaded something, or with an error.
 func (s *session) advance(ctx context.Context) error {
 	for {
-		if s.broken {
+		if s.state().since == 0 {
 			return s.start(ctx)
 		}
 		uploaded, err := s.round(ctx, true)
 		if errors.Is(err, base.ErrTooOld) || errors.Is(err, errHugeTransaction) {
 			s.logger.Error("the archive has missed changes; starting again with a new base backup", "error", err)
-			s.broken = true
+			s.update(func(p *progress) { p.since = 0 })
 		} else if uploaded || err != nil {
 			return err
 		}
@@ -175,7 +175,7 @@ func (s *session) start(ctx context.Context) error {
 	if err := s.put(ctx, segmentName(s.prefix, at, at), header{since: at}, nil); err != nil {
 		return err
 	}
-	s.broken, s.last, s.uploadedAt = false, 0, time.Now()
+	s.last, s.uploadedAt = 0, time.Now()
 	s.update(func(p *progress) {
 		if p.at, p.since, p.synced = at, at, began; end != 0 {
 			p.gap = new(interval(end, at))
@@ -198,36 +198,22 @@ func (s *session) due(p *progress) bool {
 func (s *session) round(ctx context.Context, wait bool) (uploaded bool, _ error) {
 	p := s.state()
 	s.roundBegan, s.buf = time.Now(), s.buf[:0]
-	due := s.due(&p) || !wait
-	if due {
-		_ = s.source.Tick(ctx) // if it fails, the log only lacks an empty segment
-	}
+	due := (s.due(&p) || !wait) && s.source.Tick(ctx) == nil
 	watching, wake := context.WithCancel(ctx)
 	defer wake()
 	defer s.update(func(p *progress) { p.idle = false })
 	previous, idle := p.at, false
 	for e, err := range s.source.Watch(watching, s.cursor(p.at)) {
 		switch v := e.Item.Version; {
-		case err != nil && ctx.Err() == nil && watching.Err() != nil:
+		case err != nil && ctx.Err() == nil && watching.Err() != nil: // woken by reach
 			return false, nil
 		case err != nil:
 			return uploaded, err
-		case e.Kind == base.EventCurrent && !idle && (len(s.buf) > 0 || uploaded || due && v > previous):
-			return true, s.upload(ctx, v, previous, s.roundBegan)
-		case !wait && e.Kind == base.EventCurrent:
-			return false, nil
-		case e.Kind == base.EventCurrent || idle:
-			again := idle // a change, or one of the later confirmations, may end the wait
-			s.update(func(p *progress) {
-				again = again && e.Kind != base.EventCurrent || s.due(p) && (again || !due)
-				p.idle, p.wake, p.synced = true, wake, time.Now()
-			})
-			if again {
+		case idle:
+			if p := s.markIdle(ctx, wake); e.Kind != base.EventCurrent || s.due(&p) {
 				return false, nil
 			}
-			idle = true
-			s.report(ctx, taskLog, nil)
-		default:
+		case e.Kind != base.EventCurrent:
 			if s.buf, previous = appendChange(s.buf, previous, &e), v; len(s.buf) > maxPlainBytes {
 				s.buf = nil
 				return uploaded, errHugeTransaction
@@ -237,11 +223,23 @@ func (s *session) round(ctx context.Context, wait bool) (uploaded bool, _ error)
 					return uploaded, err
 				}
 				uploaded = true
-				s.report(ctx, taskLog, nil)
+			}
+		case len(s.buf) > 0 || uploaded || !wait || v > p.at && (due || s.state().wanted > p.at):
+			return true, s.upload(ctx, v, previous, s.roundBegan)
+		default:
+			if idle = true; s.markIdle(ctx, wake).wanted != p.wanted { // reach was called too early to wake this round
+				return false, nil
 			}
 		}
 	}
 	return uploaded, base.ErrClosed // a watch ends only with an error
+}
+
+// markIdle records that everything so far has been uploaded.
+func (s *session) markIdle(ctx context.Context, wake context.CancelFunc) progress {
+	s.report(ctx, taskLog, nil)
+	s.update(func(p *progress) { p.idle, p.wake, p.synced = true, wake, time.Now() })
+	return s.state()
 }
 
 // upload extends the log to a version, with the buffered changes. last is the version of the newest of them.
@@ -259,6 +257,7 @@ func (s *session) upload(ctx context.Context, to, last base.Version, synced time
 	}
 	s.last, s.uploadedAt = last, time.Now()
 	s.update(func(p *progress) { p.at, p.synced = to, synced })
+	s.report(ctx, taskLog, nil)
 	return nil
 }
 

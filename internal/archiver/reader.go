@@ -97,8 +97,10 @@ func (r *Reader) findKey(ctx context.Context, name string, id uint64) ([]byte, e
 	if r.ring.provider == nil {
 		return nil, fmt.Errorf("%w: archive object %s is encrypted; provide the master key with --key-file or Encryption.Keys", base.ErrInvalid, name)
 	}
-	r.ring.loading.Lock()
-	defer r.ring.loading.Unlock()
+	if r.ring.loading.Acquire(ctx, 1) != nil {
+		return nil, base.GivenUp(ctx)
+	}
+	defer r.ring.loading.Release(1)
 	skipped, err := r.ring.load(ctx, r.keyrings, id)
 	switch key := r.ring.key(id); {
 	case key != nil || err != nil:
