@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"fmt"
+	"iter"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
@@ -53,6 +54,11 @@ func Recover(ctx context.Context, cfg RecoverConfig) (base.RecoverReport, error)
 // Reshard fills a store that has another number of shards: see internal/recovery.
 func Reshard(ctx context.Context, from, into *storage.Store) error {
 	return recovery.Reshard(ctx, from, into)
+}
+
+// RollForward applies archived changes to a store that MakeStandalone has prepared: see internal/recovery.
+func RollForward(ctx context.Context, store *storage.Store, changes iter.Seq2[[]storage.Change, error], to base.Version) error {
+	return recovery.RollForward(ctx, store, changes, to)
 }
 
 // Snapshot is a consistent state of all shards of a cluster: see internal/recovery.

@@ -222,17 +222,26 @@ func unwrapWith(ctx context.Context, keys cryptfs.Provider) archive.Unwrap {
 
 // verifyStream decodes the file of one shard.
 func verifyStream(ctx context.Context, m *archive.Manifest, f archive.File, r io.Reader) error {
-	sr, err := stream.NewReader(r)
+	info, err := VerifyStream(ctx, r, f.Shard, m.Shards)
 	if err != nil {
 		return err
 	}
-	if h := sr.Header(); h.Shard != f.Shard || int(h.Shards) != m.Shards || int(h.DataFormat) != m.DataFormat {
-		return fmt.Errorf("%w: the file is the stream of shard %d of %d, data format %d", base.ErrCorrupt, h.Shard, h.Shards, h.DataFormat)
+	return checkContents(f, info)
+}
+
+// VerifyStream decodes every entry of a stream, which must be that of the given shard and shard count.
+func VerifyStream(ctx context.Context, r io.Reader, shard base.ShardID, shards int) (StreamInfo, error) {
+	sr, err := stream.NewReader(r)
+	if err != nil {
+		return StreamInfo{}, err
+	}
+	if h := sr.Header(); h.Shard != shard || int(h.Shards) != shards || h.DataFormat != FormatVersion {
+		return StreamInfo{}, fmt.Errorf("%w: the file is the stream of shard %d of %d, data format %d", base.ErrCorrupt, h.Shard, h.Shards, h.DataFormat)
 	}
 	if err := readEntries(ctx, sr, func(_, _ []byte) error { return nil }); err != nil {
-		return err
+		return StreamInfo{}, err
 	}
-	return checkContents(f, sr.Info())
+	return sr.Info(), nil
 }
 
 // checkContents compares what a stream held with what the manifest says.

@@ -52,14 +52,19 @@ func ConvertBackup(ctx context.Context, dir string, cfg Config, convert func(fro
 	}
 	defer func() { _ = a.Close() }()
 	m := a.Manifest()
-	return Build(cfg, m.Node, cfg.Shards, func(into *Store) error {
+	return Convert(cfg, m.Node, m.Shards, func(from, into *Store) error {
+		if err := from.importBackup(ctx, a, nil); err != nil {
+			return err
+		}
+		return convert(from, into)
+	})
+}
+
+// Convert is Build for cfg.Shards shards. fill also gets an empty temporary store with the given shard count, inside cfg.Dir.
+func Convert(cfg Config, node string, shards int, fill func(temporary, into *Store) error) error {
+	return Build(cfg, node, cfg.Shards, func(into *Store) error {
 		cfg.Dir = into.cfg.FS.PathJoin(into.cfg.Dir, importPrefix+"backup")
-		err := Build(cfg, m.Node, m.Shards, func(from *Store) error {
-			if err := from.importBackup(ctx, a, nil); err != nil {
-				return err
-			}
-			return convert(from, into)
-		})
+		err := Build(cfg, node, shards, func(temporary *Store) error { return fill(temporary, into) })
 		return cmp.Or(err, diskio.Typed("restore", into.cfg.FS.RemoveAll(cfg.Dir)))
 	})
 }
