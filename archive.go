@@ -3,10 +3,12 @@ package cache
 import (
 	"context"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/node"
 )
 
 // Default values of [ArchiveOptions].
@@ -167,16 +169,121 @@ func (a *Admin) ArchiveStatus(ctx context.Context) (ArchiveStatus, error) {
 // ParseRestoreTarget parses a time in RFC 3339 format, such as 2027-01-31T09:30:00Z,
 // or a decimal version. It returns one of the two, or [ErrInvalid].
 func ParseRestoreTarget(s string) (time.Time, Version, error) {
-	if v, err := strconv.ParseUint(s, 10, 53); err == nil && v > 0 {
+	text := strings.Replace(strings.ToUpper(strings.TrimSpace(s)), " ", "T", 1) // RFC 3339 allows lower case, and a space for T
+	if v, err := strconv.ParseUint(text, 10, 53); err == nil && v > 0 {
 		return time.Time{}, Version(v), nil
 	}
-	t, err := time.Parse(time.RFC3339, s)
+	t, err := time.Parse(time.RFC3339, text)
 	if err == nil && base.VersionAt(t) > 0 {
 		return t, 0, nil
 	}
 	why := "specify a version, or a time after 1970 in RFC 3339 format, such as 2027-01-31T09:30:00Z"
-	if _, err := time.Parse(time.RFC3339, s+"Z"); err == nil {
+	if _, err := time.Parse(time.RFC3339, text+"Z"); err == nil {
 		why = "the time has no zone and is therefore ambiguous; append Z for UTC, or an offset such as +01:00"
 	}
 	return time.Time{}, 0, refused("parserestoretarget", Key{}, invalidf("restore target %.80q: %s", s, why))
+}
+
+// ArchiveRestoreOptions selects what [RestoreArchive] restores. The zero value
+// selects the latest point. Set at most one of ToTime and ToVersion.
+type ArchiveRestoreOptions struct {
+	// Lineage selects one history if the archive holds several, as it does after a
+	// restored cluster has archived to the same place. See [InspectArchive].
+	Lineage string
+	// ToTime restores the transactions that committed at or before this time.
+	ToTime time.Time
+	// ToVersion restores the transactions with this version or a lower one.
+	ToVersion Version
+	// Roles also restores the roles, as of the base backup. See [BackupParts].
+	Roles bool
+}
+
+// ArchiveRestored describes the result of [RestoreArchive]. It has JSON tags.
+//
+//	type ArchiveRestored struct {
+//		Lineage  string
+//		Version  Version   // the directory has exactly the transactions up to this version
+//		Time     time.Time // Version as a time
+//		Base     string    // object name of the base backup's manifest
+//		BaseTime time.Time // when the base backup was taken
+//		Segments int       // log segments read
+//		Changes  int64     // changes replayed
+//		Bytes    int64     // uncompressed base backup plus stored log segments
+//	}
+type ArchiveRestored = archiver.Restored
+
+// RestoreArchive restores a point in time from an archive into opts.Dir, which must
+// be empty or not exist. The directory holds exactly the transactions up to the
+// target, each one whole. Items keep their versions and expiry times, and later
+// writes get versions above the target. Request IDs are those of the base backup,
+// so a retry of a later request is applied again.
+//
+// It uses opts as [Restore] does, and the result starts a standalone node or a new
+// cluster in the same way. It only reads the store, which may still be in use. If
+// it fails or ctx is done, opts.Dir is left unchanged. It returns:
+//
+//   - [ErrInvalid] if the target is in a gap or outside the archive, with the
+//     nearest restorable points; if there are several lineages and none is
+//     selected; or if the master key or the store's credentials are wrong.
+//   - [ErrCorrupt], with the object's name, if an object is missing or corrupt.
+//   - [ErrUnavailable] if the store keeps failing.
+//
+// Nothing in an archive reveals that its very last objects were deleted, so check
+// the time in the result after restoring the latest point.
+func RestoreArchive(ctx context.Context, store ObjectStore, opts Options, what ArchiveRestoreOptions) (ArchiveRestored, error) {
+	var err error
+	switch {
+	case ctx == nil:
+		err = errNilContext()
+	case store == nil:
+		err = invalidf("the object store is nil")
+	case opts.Dir == "":
+		err = invalidf("Dir is empty; specify the directory to restore into")
+	case !what.ToTime.IsZero() && what.ToVersion != 0:
+		err = invalidf("ToTime and ToVersion are both set; specify one target")
+	default:
+		err = opts.Validate()
+	}
+	if err != nil {
+		return ArchiveRestored{}, refused("restore", Key{}, err)
+	}
+	if !what.ToTime.IsZero() {
+		what.ToVersion = max(base.VersionAt(what.ToTime), 1) // 0 would select the latest point
+	}
+	return node.RestoreArchive(ctx, store, what.Lineage, what.ToVersion, what.Roles, opts.resolve())
+}
+
+// ArchiveVerifyOptions configures [VerifyArchive].
+type ArchiveVerifyOptions struct {
+	// Lineage selects one lineage. The default is all.
+	Lineage string
+	// Keys provides the master key of an encrypted archive.
+	Keys KeyProvider
+}
+
+// ArchiveReport is the result of [VerifyArchive]. It has JSON tags.
+//
+//	type ArchiveReport struct {
+//		Lineages int
+//		Bases    int      // intact base backups
+//		Segments int      // intact log segments
+//		Changes  int64    // in those segments
+//		Bytes    int64    // stored size of the lineages
+//		Problems []string // missing and corrupt objects, at most 100
+//	}
+type ArchiveReport = archiver.Report
+
+// VerifyArchive downloads and decodes every base backup and log segment of an
+// archive, which may be in use. If objects are missing or corrupt, it returns
+// [ErrCorrupt] and lists them in the report's Problems. Any other error means the
+// verification could not finish. A recorded gap is not a problem; [InspectArchive]
+// lists those.
+func VerifyArchive(ctx context.Context, store ObjectStore, opts ArchiveVerifyOptions) (ArchiveReport, error) {
+	switch {
+	case ctx == nil:
+		return ArchiveReport{}, refused("verifyarchive", Key{}, errNilContext())
+	case store == nil:
+		return ArchiveReport{}, refused("verifyarchive", Key{}, invalidf("the object store is nil"))
+	}
+	return node.VerifyArchive(ctx, store, opts.Lineage, opts.Keys)
 }

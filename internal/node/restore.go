@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/cluster"
+	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
@@ -50,6 +51,65 @@ func restoreResharded(ctx context.Context, backup string, cfg Config, roles *res
 		}
 		return roles.save(into)
 	})
+}
+
+// RestoreArchive makes a data directory with the state of an archive at a version, or the latest one if to is 0.
+func RestoreArchive(ctx context.Context, store base.ObjectStore, lineage string, to base.Version, roles bool, cfg Config) (result archiver.Restored, err error) {
+	cfg = cfg.withDefaults()
+	err = offline("restore", ctx, func() error {
+		r, err := archiver.NewRestore(ctx, store, lineage, to, cfg.Storage.Keys)
+		if err != nil {
+			return err
+		}
+		if err := buildFromArchive(ctx, r, &restoredRoles{wanted: roles}, cfg); err != nil {
+			return err
+		}
+		result = r.Result
+		noteOrigin(ctx, cfg, "restored from archive lineage %s to %s (version %d)", result.Lineage, result.Time.Format(time.RFC3339Nano), result.Version)
+		return nil
+	})
+	return result, err
+}
+
+// buildFromArchive replays inside storage.Build, so the directory cannot be opened before it has reached the target.
+func buildFromArchive(ctx context.Context, r *archiver.Restore, roles *restoredRoles, cfg Config) error {
+	engine, m := cfg.engine(), &r.Manifest
+	engine.Durability = storage.Relaxed // closing the store syncs it; a Volatile one would wait forever on a full disk
+	fill := func(s *storage.Store) error {
+		if err := r.Import(ctx, s); err != nil {
+			return err
+		}
+		if err := roles.take(s); err != nil { // also ends prepared transactions: the log has those that committed later
+			return err
+		}
+		return replication.RollForward(ctx, s, r.Changes(ctx), r.Result.Version)
+	}
+	if cfg.Shards == 0 || cfg.Shards == m.Shards {
+		return storage.Build(engine, m.Node, m.Shards, func(s *storage.Store) error {
+			if err := fill(s); err != nil {
+				return err
+			}
+			return roles.save(s)
+		})
+	}
+	return storage.Convert(engine, m.Node, m.Shards, func(from, into *storage.Store) error {
+		if err := fill(from); err != nil {
+			return err
+		}
+		if err := replication.Reshard(ctx, from, into); err != nil {
+			return err
+		}
+		return roles.save(into)
+	})
+}
+
+// VerifyArchive reads all objects of a lineage, or of all lineages if it is empty.
+func VerifyArchive(ctx context.Context, store base.ObjectStore, lineage string, keys cryptfs.Provider) (report archiver.Report, err error) {
+	err = offline("verifyarchive", ctx, func() (err error) {
+		report, err = archiver.Verify(ctx, store, lineage, keys)
+		return err
+	})
+	return report, err
 }
 
 // Recover makes a data directory of those that are left of a cluster.

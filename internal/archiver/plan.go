@@ -1,0 +1,158 @@
+package archiver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// plan lists the objects that restore one version.
+type plan struct {
+	lineage  *Lineage
+	base     Base
+	segments []Segment // each continues the one before, and may overlap it
+	to       base.Version
+}
+
+// findPlan lists the archive and plans the restore of a version; 0 is the latest.
+func findPlan(ctx context.Context, store base.ObjectStore, lineage string, to base.Version) (p *plan, err error) {
+	for range 2 { // a listing is not atomic, so uploads and pruning during it can look like missing objects
+		var all []*Lineage
+		if all, err = listSome(ctx, store, lineage); err != nil {
+			return nil, err
+		}
+		if len(all) > 1 {
+			return nil, fmt.Errorf("%w: the archive holds the histories of several clusters or restores; specify one lineage: %s", base.ErrInvalid, summarize(all))
+		}
+		if p, err = all[0].plan(to); !errors.Is(err, base.ErrCorrupt) {
+			break
+		}
+	}
+	return p, err
+}
+
+// listSome is List, but returns at least one lineage. The name comes from a user, so it is compared, never used as a prefix.
+func listSome(ctx context.Context, store base.ObjectStore, lineage string) ([]*Lineage, error) {
+	all, err := List(ctx, store, "")
+	switch {
+	case err != nil:
+		return nil, err
+	case len(all) == 0:
+		return nil, fmt.Errorf("%w: no archive found; check the directory, or the bucket and prefix", base.ErrInvalid)
+	case lineage == "":
+		return all, nil
+	}
+	for _, l := range all {
+		if strings.EqualFold(l.ID, lineage) {
+			return []*Lineage{l}, nil
+		}
+	}
+	return nil, fmt.Errorf("%w: the archive has no lineage %.64q, only %s", base.ErrInvalid, lineage, summarize(all))
+}
+
+func summarize(all []*Lineage) string {
+	var list []string
+	for _, l := range all {
+		span := "nothing restorable"
+		if in := l.Describe().Intervals; len(in) > 0 {
+			span = in[0].FromTime.Format(time.RFC3339) + " to " + in[len(in)-1].ToTime.Format(time.RFC3339)
+		}
+		list = append(list, fmt.Sprintf("%s (%s)", l.ID, span))
+	}
+	return strings.Join(list, ", ")
+}
+
+// plan chooses the newest base that holds nothing after to. An older one would need the same segments and more.
+func (l *Lineage) plan(to base.Version) (*plan, error) {
+	if len(l.Bases) == 0 {
+		return nil, fmt.Errorf("%w: %s", base.ErrInvalid, l.noBase())
+	}
+	var end base.Version
+	for _, s := range l.Segments {
+		end = max(end, s.To)
+	}
+	for _, b := range l.Bases {
+		end = max(end, b.Newest)
+	}
+	if to == 0 {
+		to = end
+	}
+	if to > end {
+		return nil, fmt.Errorf("%w: %s is after the end of the archive; %s", base.ErrInvalid, point(to), l.nearest(to))
+	}
+	p := &plan{lineage: l, to: to}
+	for _, b := range l.Bases {
+		if b.Newest <= to {
+			p.base = b
+		}
+	}
+	if p.base.Name == "" {
+		return nil, fmt.Errorf("%w: %s is before the oldest base backup; %s", base.ErrInvalid, point(to), l.nearest(to))
+	}
+	return p, p.chain()
+}
+
+func (l *Lineage) noBase() string {
+	return fmt.Sprintf("lineage %s has no base backup in %s/bases/: the first one has not finished, or its manifest was deleted", l.ID, l.ID)
+}
+
+// chain finds the fewest segments that lead from the base to the target.
+func (p *plan) chain() error {
+	rest, previous := p.lineage.Segments, p.base.Name
+	for at := p.base.From; at < p.to; {
+		best := Segment{To: at}
+		for ; len(rest) > 0 && rest[0].After <= at; rest = rest[1:] {
+			if rest[0].To > best.To {
+				best = rest[0]
+			}
+		}
+		switch {
+		case best.To > at:
+			p.segments, at, previous = append(p.segments, best), best.To, best.Name
+		case len(rest) == 0:
+			return fmt.Errorf("%w: the log segments after version %d are missing, following %s; %s", base.ErrCorrupt, at, previous, p.lineage.nearest(p.to))
+		case rest[0].Starts():
+			return fmt.Errorf("%w: %s is in a gap, because archiving was interrupted for longer than the history is kept; %s",
+				base.ErrInvalid, point(p.to), p.lineage.nearest(p.to))
+		default:
+			return fmt.Errorf("%w: the log segments %s are missing, between %s and %s; %s",
+				base.ErrCorrupt, span(at, rest[0].After), previous, rest[0].Name, p.lineage.nearest(p.to))
+		}
+	}
+	return nil
+}
+
+// span describes missing segments. The name of a single one begins with the text in parentheses.
+func span(after, to base.Version) string {
+	return fmt.Sprintf("after version %d up to %d (%016d-%016d-*)", after, to, to, after)
+}
+
+// nearest describes the restorable points around a version that is not restorable.
+func (l *Lineage) nearest(v base.Version) string {
+	var before, after base.Version
+	for _, in := range l.Describe().Intervals {
+		if in.To < v {
+			before = in.To
+		} else if after == 0 {
+			after = in.From
+		}
+	}
+	switch {
+	case before != 0 && after != 0:
+		return fmt.Sprintf("the nearest restorable points are %s and %s", point(before), point(after))
+	case before != 0:
+		return "the latest restorable point is " + point(before)
+	case after != 0:
+		return "the earliest restorable point is " + point(after)
+	}
+	return "no point is restorable"
+}
+
+// point formats a version in both ways in which a user can give a target.
+func point(v base.Version) string {
+	return fmt.Sprintf("%s (version %d)", v.Time().Format(time.RFC3339Nano), v)
+}

@@ -1,0 +1,112 @@
+package archiver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/storage"
+)
+
+// Restored describes the result of a restore.
+type Restored struct {
+	Lineage  string       `json:"lineage"`
+	Version  base.Version `json:"version"`   // the directory has exactly the transactions up to this version
+	Time     time.Time    `json:"time"`      // Version as a time
+	Base     string       `json:"base"`      // object name of the base backup's manifest
+	BaseTime time.Time    `json:"base_time"` // when the base backup was taken
+	Segments int          `json:"segments"`  // log segments read
+	Changes  int64        `json:"changes"`   // changes replayed
+	Bytes    int64        `json:"bytes"`     // uncompressed base backup plus stored log segments
+}
+
+// Restore reads what restores one version: first Import, then Changes. It is not safe for concurrent use.
+type Restore struct {
+	Manifest Manifest // of the base
+	Result   Restored // complete after Changes
+
+	reader *Reader
+	plan   *plan
+}
+
+// NewRestore plans the restore of a version, or of the latest one if to is 0. lineage may be empty if the archive has only one.
+func NewRestore(ctx context.Context, store base.ObjectStore, lineage string, to base.Version, keys cryptfs.Provider) (*Restore, error) {
+	p, err := findPlan(ctx, store, lineage, to)
+	if err != nil {
+		return nil, err
+	}
+	r := &Restore{plan: p}
+	if r.reader, err = openReader(ctx, store, p.lineage, keys); err != nil {
+		return nil, err
+	}
+	if r.Manifest, err = r.reader.Manifest(ctx, p.base); err != nil {
+		return nil, r.explain(ctx, err)
+	}
+	r.Result = Restored{Lineage: p.lineage.ID, Version: p.to, Time: p.to.Time(), Base: p.base.Name, BaseTime: p.base.Newest.Time()}
+	return r, nil
+}
+
+// Import streams the base into an empty store that has the manifest's shard count.
+func (r *Restore) Import(ctx context.Context, into *storage.Store) error {
+	return r.explain(ctx, r.reader.streams(ctx, r.plan.base, &r.Manifest, func(shard base.ShardID, from io.Reader) (storage.StreamInfo, error) {
+		info, err := into.Import(ctx, shard, from)
+		r.Result.Bytes += int64(info.StreamBytes)
+		return info, err
+	}))
+}
+
+// Changes yields all changes after the base's From up to the target, once each and in version order.
+//
+// The base may contain some of them. A shard's clock cannot tell which: a transaction that was prepared when the base was
+// taken commits later, with a version below that clock.
+func (r *Restore) Changes(ctx context.Context) iter.Seq2[[]storage.Change, error] {
+	return func(yield func([]storage.Change, error) bool) {
+		at := r.plan.base.From
+		for list, err := range r.reader.segments(ctx, r.plan.segments) {
+			if err != nil {
+				yield(nil, r.explain(ctx, err))
+				return
+			}
+			s := r.plan.segments[r.Result.Segments]
+			list, at = list[countUpTo(list, at):countUpTo(list, r.plan.to)], s.To
+			r.Result.Segments++
+			r.Result.Changes += int64(len(list))
+			r.Result.Bytes += s.Bytes
+			if !yield(list, nil) {
+				return
+			}
+		}
+	}
+}
+
+// countUpTo returns how many changes of an ordered list have at most version v.
+func countUpTo(list []storage.Change, v base.Version) int {
+	n, _ := slices.BinarySearchFunc(list, v, func(c storage.Change, v base.Version) int {
+		if c.Version <= v {
+			return -1
+		}
+		return 1
+	})
+	return n
+}
+
+// explain adds the reason to the error of a missing object, if that is pruning.
+func (r *Restore) explain(ctx context.Context, err error) error {
+	if errors.Is(err, fs.ErrNotExist) && r.reader.pruned(ctx, r.plan.base) {
+		return fmt.Errorf("%w; its base backup was pruned during the restore, so choose a later target", err)
+	}
+	return err
+}
+
+// pruned reports whether a base that was listed is gone. Pruning deletes the manifest first.
+func (r *Reader) pruned(ctx context.Context, b Base) bool {
+	_, err := r.ring.objects.get(ctx, b.Name)
+	return errors.Is(err, fs.ErrNotExist)
+}
