@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache/examples/proxied"
@@ -39,7 +38,6 @@ type Options struct {
 // Client sends requests to the servers of one cluster. It is safe for concurrent use.
 type Client struct {
 	servers []string // scheme://host:port, and the path of a proxy
-	current atomic.Int64
 	options Options
 	tokens  *tokens
 	places  places
@@ -70,7 +68,7 @@ func Open(servers []string, o Options) (*Client, error) {
 		}
 		c.servers = append(c.servers, base)
 	}
-	c.places.named, c.places.failed = make([]bool, len(c.servers)), map[int]time.Time{}
+	c.places.servers = make([]serverState, len(c.servers))
 	transport := &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
 		DialContext:         (&net.Dialer{Timeout: dialTimeout, KeepAliveConfig: keepAlive()}).DialContext,

@@ -15,7 +15,7 @@ import (
 // Count returns the number of keys in r, up to [Limit] if that is given. The servers count in one request, which has to finish
 // within their request timeout. It returns [ErrUnavailable] if all servers run a release without Count.
 func (c *Client) Count(ctx context.Context, r Range, opts ...ReadOption) (int64, error) {
-	q := &request{op: "count", method: http.MethodGet}
+	q := &request{op: "count", primary: primaryOfRange(r), method: http.MethodGet}
 	read, cursor, err := describeScan(opts)
 	if err == nil {
 		r, err = (&base.ReadOptions{Cursor: cursor, Reverse: read.Reverse}).Narrow(r)

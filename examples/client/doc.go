@@ -16,9 +16,17 @@
 //
 // # Routing and failover
 //
-// A call for a single key goes to a server that holds a replica of it, once the client has learned the placement from earlier
-// responses. Other calls go to the server that responded last. If a server is unreachable or cannot serve the call, the client
-// tries the next one. A call ends when its context does, or after [Options].Timeout if the context has no deadline.
+// List the addresses of all servers. A call within one primary then goes to a server that holds a replica of it, which saves a
+// hop inside the cluster. This covers single keys, and batches, scans, counts, range deletions and watches. The client learns
+// the placement from responses, so the first calls, and the first after a replica has moved, may be forwarded. It uses only the
+// addresses that it was given.
+//
+// If there are more servers than replicas, the primaries of a shard are spread over its replicas. Otherwise, and for calls
+// across primaries, the client stays with one server, at first the first in the list.
+//
+// If a server is unreachable or cannot serve the call, the client tries the other replicas, then the remaining servers. It avoids
+// the failed server, and sends it an occasional call to detect its recovery. A call ends when its context does, or after
+// [Options].Timeout if the context has no deadline.
 //
 // On Linux, a connection that died silently, for example because a firewall dropped its state, is replaced within 5 to 10 seconds.
 //

@@ -18,7 +18,7 @@ import (
 
 // Get returns the item at key, or [ErrNotFound].
 func (c *Client) Get(ctx context.Context, key Key, opts ...ReadOption) (Item, error) {
-	q := &request{op: "get", key: key, method: http.MethodGet}
+	q := &request{op: "get", key: key, primary: key.Primary, method: http.MethodGet}
 	read, err := q.describeGet(opts)
 	if err != nil {
 		return Item{Key: key}, err
@@ -89,6 +89,7 @@ func (c *Client) MultiGet(ctx context.Context, keys []Key, opts ...ReadOption) (
 
 func (c *Client) getSome(ctx context.Context, keys []Key, read *callopt.ReadRequest) ([]Item, error) {
 	q := &request{op: "multiget", method: http.MethodPost, path: "/api/multiget" + query(consistency(read))}
+	q.primary = sharedPrimary(keys, func(key *Key) string { return key.Primary })
 	if err := q.encode(map[string][]Key{"keys": keys}); err != nil {
 		return nil, err
 	}
@@ -109,7 +110,7 @@ func (c *Client) RangeScan(ctx context.Context, r Range, opts ...ReadOption) ite
 			return
 		}
 		for left := read.Limit; ; {
-			q := &request{op: "rangescan", method: http.MethodGet, path: "/api/scan" + query(pageOf(r, &read, cursor, left))}
+			q := &request{op: "rangescan", primary: primaryOfRange(r), method: http.MethodGet, path: "/api/scan" + query(pageOf(r, &read, cursor, left))}
 			items, next, err := c.items(ctx, q, read.KeysOnly)
 			if err != nil {
 				yield(Item{}, err)

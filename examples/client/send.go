@@ -37,6 +37,8 @@ type request struct {
 	wait   time.Duration // for which the server waits before it answers
 	longer time.Duration // after wait, until another server is asked; 0: a part of the time that is left
 
+	primary string // by which it is routed; "" if it has none or several
+
 	proxied      bool      // see Options
 	answeredOnce bool      // a repetition would get less of an answer
 	lastTry      time.Time // after which the write must not be sent again; zero if no server may have got it
@@ -46,7 +48,7 @@ type request struct {
 // once reports whether it must not be sent again after a server may have got it.
 func (q *request) once() bool { return q.write && (q.id.IsZero() || q.answeredOnce) }
 
-// answer is a successful one.
+// answer is a response. One that comes with an error has no body.
 type answer struct {
 	header http.Header
 	body   []byte
@@ -75,6 +77,7 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 	rest, maybe := firstRest, false // whether a server may have applied it
 	var since time.Time             // when the first try began that a server may have applied
 	patience := minAnswerTimeout
+	var tried []int // the servers that have failed in this round
 	for tries := 1; ; tries++ {
 		began := time.Now()
 		if !maybe {
@@ -82,14 +85,10 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 		} else if q.write {
 			q.lastTry = since.Add(resendTime)
 		}
-		at := c.current.Load()
-		server, sent := int(at)%len(c.servers), q
-		if tries == 1 && q.key != (Key{}) {
-			server, sent = c.route(ctx, server, q)
-		}
+		server, sent := c.route(ctx, q, tried, tries == 1)
 		a, err := c.try(ctx, server, tries, patience, sent)
+		c.observe(ctx, server, a, err, time.Since(began)-q.wait)
 		if err == nil {
-			c.places.note(server, a.header)
 			return a, nil
 		}
 		var e *Error
@@ -99,18 +98,18 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 		maybe = maybe || mayBeApplied(e)
 		others := tries < len(c.servers) && ofTheServer(err) && e.Outcome != OutcomeApplied
 		transient := (Retryable(err) || errors.Is(err, ErrIndeterminate)) && !serverFault(err)
+		if transient || others {
+			c.places.moveOn(server)
+		}
 		if !transient && !others || maybe && q.once() {
 			return nil, q.givenUp(err, e, maybe)
 		}
 		if time.Since(began) >= patience { // the call may take longer than an equal share of the time on every server
 			patience *= 2
 		}
-		c.places.forget(server)
-		if server == int(at) {
-			c.current.CompareAndSwap(at, (at+1)%int64(len(c.servers)))
-		}
 		pause := time.Duration(0)
-		if tries%len(c.servers) == 0 { // every server has been tried
+		if tried = append(tried, server); len(tried) == len(c.servers) {
+			tried = tried[:0]
 			pause = max(rest/2+rand.N(rest/2), e.RetryAfter)
 			rest = min(2*rest, maxRest)
 		}
@@ -120,17 +119,33 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 	}
 }
 
-// route returns the first server for a request about a key, and the request for it. Only a read with time to spare finds out whether a
-// server that has failed is back, and does not wait long for that.
-func (c *Client) route(ctx context.Context, current int, q *request) (int, *request) {
+// route returns the server for an attempt, and the request to send to it. A probe of a server that has failed gets a short timeout.
+func (c *Client) route(ctx context.Context, q *request, tried []int, first bool) (int, *request) {
 	deadline, _ := ctx.Deadline()
-	server, failed := c.places.choose(q.key.Primary, current, !q.write && time.Until(deadline) > 2*dialTimeout)
-	if failed {
+	server, suspect := c.places.choose(routing{
+		primary: q.primary, tried: tried, write: q.write, mayProbe: first && !q.once(), spareTime: time.Until(deadline) > 2*dialTimeout,
+	})
+	if suspect {
 		probe := *q
 		probe.longer = minAnswerTimeout
 		return server, &probe
 	}
 	return server, q
+}
+
+// observe records what an attempt has shown about a server and about the placement. took excludes the wait of a long poll.
+func (c *Client) observe(ctx context.Context, server int, a *answer, err error, took time.Duration) {
+	if a != nil {
+		c.places.learn(server, a.header)
+	}
+	slow := took >= minAnswerTimeout
+	switch {
+	case a == nil && !slow && errors.Is(ctx.Err(), context.Canceled): // the caller gave up, which says nothing about the server
+	case errors.Is(err, ErrUnavailable), errors.Is(err, ErrIndeterminate), errors.Is(err, ErrClosed), ofTheServer(err):
+		c.places.avoid(server, slow || ctx.Err() != nil)
+	case a != nil: // includes ErrOverloaded: forwarding through other nodes would only add load
+		c.places.responded(server)
+	}
 }
 
 // minAnswerTimeout is how long the first server may take at least to begin its answer.
@@ -267,7 +282,7 @@ func (c *Client) exchange(ctx context.Context, server, token string, q *request)
 	if resp.StatusCode == http.StatusOK {
 		return &answer{resp.Header, body}, nil
 	}
-	return nil, q.refusal(server+proxied.Note(c.http.Transport, r), resp, body)
+	return &answer{header: resp.Header}, q.refusal(server+proxied.Note(c.http.Transport, r), resp, body)
 }
 
 // largeBody is the size above which a body may not fit in the buffers of a connection: sending it to a stopped process blocks.

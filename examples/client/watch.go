@@ -78,7 +78,7 @@ type eventJSON struct {
 // poll returns the next changes. A watch that has not been current for a while does not wait for any.
 func (w *watch) poll() (*changesJSON, error) {
 	v := pageOf(w.r, &w.read, w.cursor, w.read.Limit-w.told)
-	q := &request{op: "watch", method: http.MethodGet, longer: pollTimeout}
+	q := &request{op: "watch", primary: primaryOfRange(w.r), method: http.MethodGet, longer: pollTimeout}
 	if time.Since(w.current) < pollWait {
 		q.wait = pollWait
 	}

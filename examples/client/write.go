@@ -66,7 +66,7 @@ func (c *Client) DeleteRange(ctx context.Context, r Range, opts ...WriteOption) 
 	if maps.DeleteFunc(bounds, func(_ string, bound []string) bool { return bound[0] == "" }); len(bounds) == 0 {
 		bounds.Set("all", "true")
 	}
-	q.path = addressOfPrimary(primary, bounds)
+	q.primary, q.path = primary, addressOfPrimary(primary, bounds)
 	out, err := receive[struct{ OK bool }](ctx, c, q)
 	if err == nil && !out.OK {
 		return q.unreadable(errors.New("the field ok is missing"))
@@ -135,7 +135,7 @@ func (c *Client) change(
 		q.body = w.Value
 		q.header["Content-Type"] = "application/octet-stream"
 	}
-	q.path = addressOf(key, parameters(&w))
+	q.primary, q.path = key.Primary, addressOf(key, parameters(&w))
 	switch {
 	case w.IfPresent:
 		q.header["If-Match"] = "*"
@@ -220,6 +220,7 @@ func (c *Client) MultiPut(ctx context.Context, ops []Op, opts ...TxOption) ([]Re
 	if err := q.encode(&in); err != nil {
 		return nil, err
 	}
+	q.primary = sharedPrimary(q.writes, primaryOfWrite)
 	hasRange := slices.ContainsFunc(q.writes, func(w callopt.WriteRequest) bool { return w.Kind == "delete_range" })
 	if q.id = tx.RequestID; q.id.IsZero() && !tx.Independent {
 		q.id = NewRequestID()
@@ -239,6 +240,13 @@ func (c *Client) MultiPut(ctx context.Context, ops []Op, opts ...TxOption) ([]Re
 		*tx.Repeated = out.Repeated
 	}
 	return q.results(out.Results), nil
+}
+
+func primaryOfWrite(w *callopt.WriteRequest) string {
+	if w.Kind == "delete_range" {
+		return primaryOfRange(w.Range)
+	}
+	return w.Key.Primary
 }
 
 func newOpJSON(w *callopt.WriteRequest) opJSON {

@@ -37,6 +37,7 @@ func (s *server) multiGet(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return nil, err
 		}
+		s.places.note(w, keys[0])
 		items, err := readItems(ctx, s.storeOf(r), keys, opts, encoded)
 		return itemsJSON{items, strictjson.Warning(in.Keys...)}, err
 	})
@@ -161,6 +162,7 @@ func (s *server) multiPut(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return nil, err
 		}
+		s.places.noteOp(w, ops[0])
 		var repeated bool // is set for a batch with a delete_range only, whose sums are not remembered
 		opts := []cache.TxOption{cache.Repeated(&repeated)}
 		if in.Atomic != nil && !*in.Atomic {

@@ -49,6 +49,7 @@ func (s *server) changes(w http.ResponseWriter, r *http.Request) error {
 	if err := q.orBody(w, r); err != nil {
 		return err
 	}
+	s.places.noteRange(w, read.Range)
 	if read.Wait > 0 {
 		select {
 		case s.waits <- struct{}{}:

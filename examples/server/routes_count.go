@@ -39,6 +39,7 @@ func (s *server) count(w http.ResponseWriter, r *http.Request) error {
 	if q.err != nil {
 		return q.err
 	}
+	s.places.noteRange(w, rng)
 	return s.heavily(w, r, func(ctx context.Context) (any, error) {
 		n, err := s.storeOf(r).Count(ctx, rng, opts...)
 		return countJSON{n, q.warning()}, err

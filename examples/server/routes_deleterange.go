@@ -34,6 +34,7 @@ func (s *server) deletePrimary(w http.ResponseWriter, r *http.Request) error {
 	if err := q.orBody(w, r); err != nil {
 		return err
 	}
+	s.places.noteRange(w, rng)
 	out := deletionJSON{OK: true, Range: rng.String(), DryRun: dryRun}
 	if dryRun || count {
 		// A caller who may write but not read can still delete, and gets no count.

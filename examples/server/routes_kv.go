@@ -221,3 +221,24 @@ func (p *places) note(w http.ResponseWriter, key cache.Key) {
 	shard := xxhash.Sum64String(key.Primary) % uint64(p.shards)
 	w.Header().Set(placeHeader, fmt.Sprintf("shard=%d/%d; node=%s; nodes=%s", shard, p.shards, p.node, strings.Join(p.nodes(key), " ")))
 }
+
+// noteRange adds the header if rng lies within one primary.
+func (p *places) noteRange(w http.ResponseWriter, rng cache.Range) {
+	if _, single := rng.SinglePrimary(); single {
+		p.note(w, rng.Start)
+	}
+}
+
+// noteOp adds the header for the first operation of a batch.
+func (p *places) noteOp(w http.ResponseWriter, op cache.Op) {
+	if p == nil {
+		return
+	}
+	switch described, err := cache.DescribeOps(op); {
+	case err != nil: // the batch is about to be refused
+	case described[0].Kind == "delete_range":
+		p.noteRange(w, described[0].Range)
+	default:
+		p.note(w, described[0].Key)
+	}
+}

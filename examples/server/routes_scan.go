@@ -109,6 +109,7 @@ func (s *server) page(w http.ResponseWriter, r *http.Request, q *query, rng cach
 	if q.err != nil {
 		return q.err
 	}
+	s.places.noteRange(w, rng)
 	return s.heavily(w, r, func(ctx context.Context) (any, error) {
 		out, last, bytes := pageJSON{Items: []itemJSON{}, Warning: q.warning()}, cache.Item{}, 0
 		for item, err := range s.storeOf(r).RangeScan(ctx, rng, opts...) {
