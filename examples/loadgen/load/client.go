@@ -106,8 +106,11 @@ func (c *client) prepare(o string) {
 	case opScanShort:
 		first := c.keys(c.random)
 		c.span, c.limit = keysFrom(first), min(1+c.random.IntN(scanSize), c.work.Keys-first)
-	case opScanPrimary:
+	case opScanPrimary, opScanRows:
 		c.span, c.limit = rowsFrom(c.rows(c.random), c.random.IntN(rowsPerPrimary-scanSize+1)), scanSize
+		if o == opScanRows {
+			c.span.End = cache.PrimaryPrefix(rowPrefix).End
+		}
 	case opTransfer:
 		c.twoAccounts()
 	case opInsert:
@@ -176,7 +179,7 @@ func (c *client) call(ctx context.Context, o string) (err error) {
 		err = c.readMany(ctx)
 	case opMultiPut, opMultiPutPrimary:
 		_, err = c.store.MultiPut(ctx, c.opSet)
-	case opScan, opScanPrimary, opScanShort:
+	case opScan, opScanPrimary, opScanRows, opScanShort:
 		err = c.readRange(ctx)
 	case opTransfer:
 		err = accounts.Transfer(ctx, c.store, c.key, c.other, c.amount)

@@ -62,7 +62,11 @@ func compare(out io.Writer, before, after *result) error {
 	fmt.Fprintf(out, "ratios after/before of geometric means, with %.0f %% confidence intervals (Welch's t-test on logarithms)\n", confidence*100)
 	for i := range before.Runs {
 		a, b := &before.Runs[i], &after.Runs[i]
-		fmt.Fprintf(out, "\n%s; %d and %d repeats\n", plural(a.Nodes, "node", "nodes"), len(a.Repeats), len(b.Repeats))
+		title := a.title()
+		if a.Workload != "" {
+			title += ", " + a.Workload
+		}
+		fmt.Fprintf(out, "\n%s; %d and %d repeats\n", title, len(a.Repeats), len(b.Repeats))
 		if len(a.Repeats) < 2 || len(b.Repeats) < 2 {
 			fmt.Fprintln(out, "no intervals: they need two repeats on each side (--repeat)")
 		}

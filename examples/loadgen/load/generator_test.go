@@ -225,7 +225,7 @@ func (s halfStore) RangeScan(context.Context, cache.Range, ...cache.ReadOption) 
 
 // A read that finds less than there is fails.
 func TestShortReads(t *testing.T) {
-	for _, o := range []string{opMultiGet, opMultiGetPrimary, opScan, opScanPrimary} {
+	for _, o := range []string{opMultiGet, opMultiGetPrimary, opScan, opScanPrimary, opScanRows} {
 		for finds, short := range map[int]bool{scanSize: false, batchSize - 1: true} {
 			c := newClient(newTarget(halfStore{finds: finds}, &workload{Keys: 1000, Accounts: 2}), 1)
 			c.prepare(o)

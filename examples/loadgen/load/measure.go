@@ -14,11 +14,25 @@ import (
 // Measure loads data into any store, runs a workload on it and returns the contents of a result file. args are loadgen flags.
 // The store only needs the methods that the workload calls. pids are the processes whose CPU time is counted.
 func Measure(ctx context.Context, store cache.Store, pids []int, args ...string) ([]byte, error) {
-	c, err := parseRun(args, io.Discard)
-	if err != nil {
+	if err := Preload(ctx, store, args...); err != nil {
 		return nil, err
 	}
-	if err := newTarget(store, &c.work).preload(ctx, &task{OutOf: 1}); err != nil {
+	return MeasureLoaded(ctx, store, pids, args...)
+}
+
+// Preload writes the data that the workload in args needs. It is the first half of [Measure].
+func Preload(ctx context.Context, store cache.Store, args ...string) error {
+	c, err := parseRun(args, io.Discard)
+	if err != nil {
+		return err
+	}
+	return newTarget(store, &c.work).preload(ctx, &task{OutOf: 1})
+}
+
+// MeasureLoaded is [Measure] for a store that [Preload] has filled, so that several workloads can share the data.
+func MeasureLoaded(ctx context.Context, store cache.Store, pids []int, args ...string) ([]byte, error) {
+	c, err := parseRun(args, io.Discard)
+	if err != nil {
 		return nil, err
 	}
 	one, err := measureStore(ctx, store, pids, &c.work)

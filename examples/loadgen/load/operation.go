@@ -21,6 +21,7 @@ const (
 	opMultiPutPrimary = "multiput-primary" // the same inside one primary
 	opScan            = "scan"             // read scanSize keys in order, across primaries
 	opScanPrimary     = "scan-primary"     // the same inside one primary
+	opScanRows        = "scan-rows"        // the keys of scan-primary, in a range that is open to later primaries
 	opTransfer        = "transfer"         // read two accounts on different shards and write both
 	opSum             = "sum"              // add up all accounts as they are at one moment
 
@@ -46,7 +47,8 @@ const (
 // operations returns all names, in the order of reports.
 func operations() []string {
 	return []string{
-		opGet, opStaleGet, opPut, opCAS, opMultiGet, opMultiGetPrimary, opMultiPut, opMultiPutPrimary, opScan, opScanPrimary, opTransfer, opSum,
+		opGet, opStaleGet, opPut, opCAS, opMultiGet, opMultiGetPrimary, opMultiPut, opMultiPutPrimary, opScan, opScanPrimary, opScanRows,
+		opTransfer, opSum,
 		opInsert, opGetLatest, opScanShort, opGetPut, opPay, opPayHot, opPayHot2, opUpdateOne, opQueue, opSessionCreate, opSessionGet, opSessionRefresh,
 	}
 }
@@ -54,7 +56,7 @@ func operations() []string {
 // isWrite reports whether an operation writes.
 func isWrite(operation string) bool {
 	return !slices.Contains([]string{
-		opGet, opStaleGet, opMultiGet, opMultiGetPrimary, opScan, opScanPrimary, opSum, opGetLatest, opScanShort, opSessionGet,
+		opGet, opStaleGet, opMultiGet, opMultiGetPrimary, opScan, opScanPrimary, opScanRows, opSum, opGetLatest, opScanShort, opSessionGet,
 	}, operation)
 }
 

@@ -48,7 +48,7 @@ func (t *target) initialData(c *client) []dataSet {
 	sets := []dataSet{
 		{t.work.Keys, func(i int) cache.Op { return cache.PutOp(keyOf(i), c.newValue()) }},
 	}
-	if t.work.Mix.has(opMultiGetPrimary, opMultiPutPrimary, opScanPrimary) {
+	if t.work.Mix.has(opMultiGetPrimary, opMultiPutPrimary, opScanPrimary, opScanRows) {
 		sets = append(sets, dataSet{t.work.rowPrimaries() * rowsPerPrimary, func(i int) cache.Op {
 			return cache.PutOp(rowOf(i/rowsPerPrimary, i%rowsPerPrimary), c.newValue())
 		}})

@@ -37,7 +37,7 @@ func newResult() *result {
 // runs is all repeats of one configuration.
 type runs struct {
 	System   string   `json:"system,omitempty"`   // empty for the cache
-	Workload string   `json:"workload,omitempty"` // set by loadgen workloads, like Aged
+	Workload string   `json:"workload,omitempty"` // set by loadgen workloads and loadgen scale
 	Aged     bool     `json:"aged,omitempty"`
 	Nodes    int      `json:"nodes"`
 	Repeats  []repeat `json:"repeats"`

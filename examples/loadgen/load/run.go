@@ -25,7 +25,7 @@ func commandRun(ctx context.Context, args []string, stdout, stderr io.Writer) er
 	if err != nil {
 		return err
 	}
-	r, err := doRuns(ctx, []config{c}, nil, stderr)
+	r, err := doRuns(ctx, c, stderr)
 	if len(r.Runs) > 0 {
 		r.print(stdout)
 		err = errors.Join(err, r.write(c.json))
@@ -33,39 +33,32 @@ func commandRun(ctx context.Context, args []string, stdout, stderr io.Writer) er
 	return err
 }
 
-// doRuns does all repeats of all configurations, each with fresh nodes. They take turns: what changes with time, such as what
-// else the machine does, is then not taken for what they differ in. Interrupted, it returns what was complete, with the error.
-func doRuns(ctx context.Context, configs []config, held *quotas, progress io.Writer) (r *result, err error) {
-	r = newResult()
-	all := make([]runs, len(configs))
-	defer func() { r.Runs = slices.DeleteFunc(all, func(one runs) bool { return len(one.Repeats) == 0 }) }()
-	repeats := configs[0].repeat
-	for n := range repeats {
-		for i, c := range configs {
-			if repeats > 1 || len(configs) > 1 {
-				fmt.Fprintf(progress, "repeat %d of %d: %s\n", n+1, repeats, plural(c.nodes, "node", "nodes"))
-			}
-			c.work.Seed = uint64(n) // each repeat makes other calls, else what one sequence of them happens to hit would look certain
-			one, err := doRepeat(ctx, &c, held)
-			if err != nil {
-				return r, fmt.Errorf("%s: %w", plural(c.nodes, "node", "nodes"), err)
-			}
-			all[i].Nodes, all[i].Repeats = c.nodes, append(all[i].Repeats, one)
-			if one.Transfers != nil && !one.Transfers.AddsUp {
-				return r, errors.New("the accounts do not add up; this is a bug, please report it")
-			}
+// doRuns does all repeats of a configuration, each with fresh nodes. Interrupted, it returns what was complete, with the error.
+func doRuns(ctx context.Context, c config, progress io.Writer) (*result, error) {
+	r := newResult()
+	for n := range c.repeat {
+		if c.repeat > 1 {
+			fmt.Fprintf(progress, "repeat %d of %d: %s\n", n+1, c.repeat, plural(c.nodes, "node", "nodes"))
+		}
+		c.work.Seed = uint64(n) // each repeat makes other calls, else what one sequence of them happens to hit would look certain
+		if err := withCluster(ctx, &c, nil, func(l *loaded) error { return l.measureInto(ctx, r, &c, "") }); err != nil {
+			return r, fmt.Errorf("%s: %w", plural(c.nodes, "node", "nodes"), err)
 		}
 	}
 	return r, nil
 }
 
-// doRepeat starts nodes, measures them and stops them.
-func doRepeat(ctx context.Context, c *config, held *quotas) (r repeat, err error) {
-	err = withCluster(ctx, c, held, func(l *loaded) (err error) {
-		r, err = l.measureAndAudit(ctx, c)
+// measureInto runs the workload of c and adds it to r under a name.
+func (l *loaded) measureInto(ctx context.Context, r *result, c *config, name string) error {
+	one, err := l.measureAndAudit(ctx, c)
+	if err != nil {
 		return err
-	})
-	return r, err
+	}
+	r.add(runs{Workload: name, Nodes: c.nodes}, one)
+	if one.Transfers != nil && !one.Transfers.AddsUp {
+		return errors.New("the accounts do not add up; this is a bug, please report it")
+	}
+	return nil
 }
 
 // loaded is a running cluster that holds the initial data.
@@ -87,9 +80,6 @@ func withCluster(ctx context.Context, c *config, held *quotas, use func(*loaded)
 	if err != nil {
 		return err
 	}
-	if err := held.assign(l.peers); err != nil {
-		return err
-	}
 	if l.leaders, err = waitReady(ctx, l.peers[0]); err != nil {
 		return fmt.Errorf("wait for the shards: %w", err)
 	}
@@ -97,6 +87,9 @@ func withCluster(ctx context.Context, c *config, held *quotas, use func(*loaded)
 		l.callers = l.peers[:1]
 	}
 	if _, err := askAll(ctx, l.callers, c, func(t *task) request { return request{Preload: t} }); err != nil {
+		return err
+	}
+	if err := held.assign(l.peers); err != nil { // only now, because under quotas the preload takes longer than the measurement
 		return err
 	}
 	return use(l)

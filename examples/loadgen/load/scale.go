@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"maps"
 	"runtime"
 	"slices"
 	"strconv"
@@ -20,6 +19,42 @@ type scaleConfig struct {
 	config
 	steps []int   // numbers of nodes, rising
 	cpu   float64 // share of a CPU that each node is held to
+	rows  []scaleRow
+}
+
+// scaleRow is one row of the table: a workload that is measured on every cluster size.
+type scaleRow struct {
+	name         string
+	mix          mix
+	distribution string
+}
+
+// scaleRows returns gets and puts, each routed and unrouted. --mix replaces the operations, and --dist the two kinds of caller.
+// Reads come first, so that they do not pay for the compactions that writes leave behind.
+func (c *scaleConfig) scaleRows(fs *flag.FlagSet) (rows []scaleRow) {
+	if c.preset != "" {
+		return []scaleRow{{c.preset, c.work.Mix, c.work.Distribution}}
+	}
+	mixes, distributions := []mix{{{opGet, 1}}, {{opPut, 1}}}, []string{distLocal, distUniform}
+	if flagGiven(fs, "mix") {
+		mixes = []mix{c.work.Mix}
+	}
+	if flagGiven(fs, "dist") {
+		distributions = []string{c.work.Distribution}
+	}
+	callers := map[string]string{distLocal: "routed", distUniform: "unrouted", distZipf: "unrouted, zipf"}
+	for _, m := range mixes {
+		name := m.String()
+		if len(m) == 1 {
+			name = m[0].Operation
+		}
+		for _, d := range distributions {
+			if d != distLocal || m.has(opGet, opStaleGet, opPut, opCAS, opGetPut) || len(distributions) == 1 { // only single keys are routed
+				rows = append(rows, scaleRow{name + ", " + callers[d], m, d})
+			}
+		}
+	}
+	return rows
 }
 
 // parseSteps reads numbers of nodes, and returns them rising.
@@ -54,16 +89,38 @@ func commandScale(ctx context.Context, args []string, stdout, stderr io.Writer) 
 			"It needs the right to make control groups with CPU quotas, as root has: %w", err)
 	}
 	defer func() { err = errors.Join(err, q.close()) }()
-	var steps []config
-	for _, n := range c.steps {
-		steps = append(steps, c.forNodes(n))
-	}
-	r, err := doRuns(ctx, steps, q, stderr)
+	r, err := c.measure(ctx, q, stderr)
 	if len(r.Runs) > 0 {
 		r.printScale(stdout, c.cpu)
 		err = errors.Join(err, r.write(c.json))
 	}
 	return err
+}
+
+// measure starts one cluster for each size and repeat, and measures all rows on it. The sizes take turns, so that a change in the
+// machine's speed does not look like a difference between them. Interrupted, it returns what was complete, with the error.
+func (c *scaleConfig) measure(ctx context.Context, held *quotas, progress io.Writer) (*result, error) {
+	r := newResult()
+	for n := range c.repeat {
+		for _, size := range c.steps {
+			fmt.Fprintf(progress, "repeat %d of %d: %s\n", n+1, c.repeat, plural(size, "node", "nodes"))
+			step := c.forNodes(size)
+			err := withCluster(ctx, &step, held, func(l *loaded) error {
+				for i, row := range c.rows {
+					one := step
+					one.work.Mix, one.work.Distribution, one.work.Seed = row.mix, row.distribution, uint64(n*len(c.rows)+i)
+					if err := l.measureInto(ctx, r, &one, row.name); err != nil {
+						return fmt.Errorf("%s: %w", row.name, err)
+					}
+				}
+				return nil
+			})
+			if err != nil {
+				return r, fmt.Errorf("%s: %w", plural(size, "node", "nodes"), err)
+			}
+		}
+	}
+	return r, nil
 }
 
 // forNodes returns the configuration of a step: as many clients, keys and
@@ -89,9 +146,11 @@ func parseScale(args []string, stderr io.Writer) (scaleConfig, error) {
 	for _, name := range []string{"keys", "accounts", "rate"} {
 		fs.Lookup(name).Usage += " (per node)"
 	}
+	fs.Lookup("mix").DefValue, fs.Lookup("dist").DefValue = "get, then put", "local (routed), then uniform (unrouted)"
 	if err := c.parse(fs, args); err != nil {
 		return c, err
 	}
+	c.rows = c.scaleRows(fs)
 	most := c.steps[len(c.steps)-1]
 	least, room := float64(minQuota)/float64(quotaPeriod), float64(runtime.NumCPU())*(1-spareCPU)/float64(most)
 	if !flagGiven(fs, "cpu") {
@@ -105,43 +164,62 @@ func parseScale(args []string, stderr io.Writer) (scaleConfig, error) {
 	return c, k.err()
 }
 
-// printScale prints one line for each number of nodes.
+// printScale prints two Markdown tables: the rates with their fractions of linear growth, and the details of every measurement.
 func (r *result) printScale(out io.Writer, share float64) {
-	fmt.Fprintf(out, "%s\neach node is held to %.3g of a CPU, its generator included\n\n", r.Machine, share)
-	table := newTable(out)
-	fmt.Fprintln(table, "nodes\tfailed\tof linear from 1\tfrom 3\tper second\tp50 ms\tp99 ms\tp99.9 ms\tCPU s/1000\tCPU used\t")
-	for i := range r.Runs {
-		s := &r.Runs[i]
-		fmt.Fprintf(table, "%d\t%d\t%s\t%s\t", s.Nodes, s.lost(), r.linear(1, s), r.linear(3, s))
-		for _, m := range metrics() {
-			fmt.Fprintf(table, "%s\t", succeeded(s.values("all", m)))
+	var rows, sizes []string
+	for _, a := range r.Runs {
+		if !slices.Contains(rows, a.Workload) {
+			rows = append(rows, a.Workload)
 		}
-		cpu := geometricMean(s.values("all", metric{of: func(r *repeat, _ *outcome) float64 { return r.CPUPer1000 }}))
-		used := geometricMean(s.values("all", metric{of: func(r *repeat, _ *outcome) float64 { return r.CPUs }}))
-		fmt.Fprintf(table, "%s\t%.0f %%\t\n", figure(cpu), 100*used/share/float64(s.Nodes))
+		if !slices.Contains(sizes, a.title()) {
+			sizes = append(sizes, a.title())
+		}
 	}
-	_ = table.Flush()
-	for _, run := range r.Runs {
-		for i := range run.Repeats {
-			rep := &run.Repeats[i]
-			for _, kind := range slices.Sorted(maps.Keys(rep.All.Errors)) {
-				fmt.Fprintf(out, "%s: %d %s, such as: %s\n", plural(run.Nodes, "node", "nodes"), rep.All.Errors[kind].Count, kind, rep.All.Errors[kind].Sample)
+	base, largest := r.Runs[0].Nodes, r.find(sizes[len(sizes)-1], rows[0]).Nodes
+	if largest > replicated && slices.ContainsFunc(r.Runs, func(a runs) bool { return a.Nodes == replicated }) {
+		base = replicated
+	}
+	fmt.Fprintf(out, "%s\nEach node is limited to %.3g of a CPU, including its load generator.\n\nOperations per second:\n\n", r.Machine, share)
+	fmt.Fprintf(out, "| Operation | %s | %d to %d nodes, of linear |\n|---|%s\n", strings.Join(sizes, " | "), base, largest, strings.Repeat("--:|", len(sizes)+1))
+	for _, row := range rows {
+		fmt.Fprintf(out, "| %s |", row)
+		for _, size := range sizes {
+			fmt.Fprintf(out, " %s |", r.find(size, row).cell(metrics()[0]))
+		}
+		fmt.Fprintf(out, " %s |\n", r.linear(base, r.find(sizes[len(sizes)-1], row)))
+	}
+	fmt.Fprintf(out, "\nDetails:\n\n| Operation | Nodes | Of linear from %d | p50 ms | p99 ms | p99.9 ms | CPU s per 1,000 | Quota used | Failed |\n|---|%s\n",
+		base, strings.Repeat("--:|", 8))
+	for _, row := range rows {
+		for _, size := range sizes {
+			if a := r.find(size, row); a != nil {
+				fmt.Fprintf(out, "| %s | %d | %s |", row, a.Nodes, r.linear(base, a))
+				for _, m := range metrics()[1:] {
+					fmt.Fprintf(out, " %s |", succeeded(a.values("all", m)))
+				}
+				cpu := geometricMean(a.values("all", metric{of: func(r *repeat, _ *outcome) float64 { return r.CPUPer1000 }}))
+				used := geometricMean(a.values("all", metric{of: func(r *repeat, _ *outcome) float64 { return r.CPUs }}))
+				fmt.Fprintf(out, " %s | %.0f%% | %d |\n", figure(cpu), 100*used/share/float64(a.Nodes), a.lost())
 			}
-			rep.printOthers(out)
 		}
 	}
-	fmt.Fprintln(out, "\nof linear: throughput over that of 1 (3) nodes times as many nodes; with repeats, of geometric means, with its 95 % confidence interval")
-	fmt.Fprintln(out, "CPU used: of the share of all nodes; well below 100 % something else than CPU limits, such as the number of clients")
+	r.printWarnings(out)
 }
+
+// replicated is the smallest cluster in which every write is replicated as in a large one, and so the base for linear growth.
+const replicated = 3
 
 // linear returns which part of linear growth from a number of nodes came about,
 // with a confidence interval if there are repeats.
 func (r *result) linear(from int, to *runs) string {
+	if to == nil { // the run was interrupted
+		return "-"
+	}
 	perSecond := metrics()[0]
 	for i := range r.Runs {
 		base := &r.Runs[i]
 		grown, ok := ratioOf(base.values("all", perSecond), to.values("all", perSecond))
-		if base.Nodes != from || to.Nodes < from || !ok {
+		if base.Nodes != from || base.Workload != to.Workload || to.Nodes < from || !ok {
 			continue
 		}
 		part := float64(from) / float64(to.Nodes)

@@ -39,13 +39,13 @@ func TestScale(t *testing.T) {
 	if code != exitFine {
 		t.Fatalf("exit code %d: %s\n%s", code, stderr.String(), stdout.String())
 	}
-	for _, want := range []string{"is held to", "of linear", "CPU used"} {
+	for _, want := range []string{"is limited to", "1 to 2 nodes, of linear", "Quota used", "| get, routed |", "| put, unrouted |"} {
 		if !strings.Contains(stdout.String(), want) {
 			t.Errorf("no %q in\n%s", want, stdout.String())
 		}
 	}
 	r, err := readResult(file)
-	if err != nil || len(r.Runs) != 2 || r.Runs[1].Nodes != 2 {
+	if err != nil || len(r.Runs) != 8 || r.Runs[4].Nodes != 2 {
 		t.Fatalf("%+v: %v", r, err)
 	}
 	for i := range r.Runs {
@@ -89,20 +89,61 @@ func TestLinearInterval(t *testing.T) {
 	}
 }
 
-// Configurations take turns.
+func TestScaleRows(t *testing.T) {
+	for args, want := range map[string]string{
+		"":                          "get, routed; get, unrouted; put, routed; put, unrouted",
+		"--mix put":                 "put, routed; put, unrouted",
+		"--dist local":              "get, routed; put, routed",
+		"--mix transfer":            "transfer, unrouted",
+		"--mix get,put --dist zipf": "get=1,put=1, unrouted, zipf",
+		"--workload queue":          "queue",
+	} {
+		c, err := parseScale(strings.Fields("--nodes 1 "+args), io.Discard)
+		var names []string
+		for _, row := range c.rows {
+			names = append(names, row.name)
+		}
+		if got := strings.Join(names, "; "); err != nil || got != want {
+			t.Errorf("%q: %s, want %s: %v", args, got, want, err)
+		}
+	}
+}
+
+// Each row's ratio is relative to its own rate on three nodes. The last measurement is missing, as after an interrupt.
+func TestScaleTable(t *testing.T) {
+	r := &result{}
+	for _, m := range []struct {
+		nodes int
+		row   string
+		rate  float64
+	}{{1, "a", 9000}, {1, "b", 500}, {3, "a", 3000}, {3, "b", 600}, {3, "c", 1}, {10, "a", 7000}, {10, "b", 1000}} {
+		r.add(runs{Workload: m.row, Nodes: m.nodes}, repeat{All: outcome{Name: "all", PerSecond: m.rate}})
+	}
+	var out bytes.Buffer
+	r.printScale(&out, 0.18)
+	const want = `| Operation | 1 node | 3 nodes | 10 nodes | 3 to 10 nodes, of linear |
+|---|--:|--:|--:|--:|
+| a | 9,000 | 3,000 | 7,000 | 0.700 |
+| b | 500 | 600 | 1,000 | 0.500 |
+| c | - | 1 | - | - |
+`
+	if !strings.Contains(out.String(), want) {
+		t.Error(out.String())
+	}
+}
+
+// Cluster sizes take turns, and each cluster serves all rows.
 func TestRunsTakeTurns(t *testing.T) {
 	testkit.CITier(t)
 	t.Parallel()
-	c, err := parseRun(strings.Fields("--for 100ms --warmup 0s --keys 10 --clients 1 --shards 1 --relaxed --repeat 2"), io.Discard)
+	c, err := parseScale(strings.Fields("--nodes 1,2 --mix put --for 100ms --warmup 0s --keys 10 --clients 1 --shards 1 --repeat 2"), io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.dir = t.TempDir()
-	other := c
-	other.nodes = 2 // that know nothing of one another
+	c.dir, c.topology = t.TempDir(), topologySolo // nodes that know nothing of one another start faster
 	var progress bytes.Buffer
-	r, err := doRuns(t.Context(), []config{c, other}, nil, &progress)
-	if err != nil || len(r.Runs) != 2 || len(r.Runs[0].Repeats) != 2 || len(r.Runs[1].Repeats) != 2 || r.Runs[1].Nodes != 2 {
+	r, err := c.measure(t.Context(), nil, &progress)
+	if err != nil || len(r.Runs) != 4 || len(r.Runs[0].Repeats) != 2 || len(r.Runs[3].Repeats) != 2 || r.Runs[3].Nodes != 2 {
 		t.Fatalf("%d configurations: %v", len(r.Runs), err)
 	}
 	const want = "repeat 1 of 2: 1 node\nrepeat 1 of 2: 2 nodes\nrepeat 2 of 2: 1 node\nrepeat 2 of 2: 2 nodes\n"

@@ -175,7 +175,7 @@ func (a *runs) cell(m metric) string {
 		return "-"
 	}
 	mean := geometricMean(a.values("all", m))
-	if !(mean >= 1000) {
+	if !(mean >= 999.5) {
 		return figure(mean)
 	}
 	unit := 10
