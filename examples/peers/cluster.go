@@ -24,25 +24,28 @@ const (
 	startPatience = time.Minute
 )
 
-// spec is one node of a peer, and where all of them are.
+// spec is one node of a system, and where all of them are.
 type spec struct {
 	System string
 	Index  int
 	Dir    string
 	Peers  []string // their addresses for one another, by node
+	Shards int      // of the cache; 0 for its default
 }
 
-// node is a node of a peer in this process.
+// node is a node of a system in this process.
 type node interface {
 	// ready returns when it serves.
 	ready(ctx context.Context) error
-	// store returns the peer as this node's process uses it, with the methods that the workloads need.
+	// store returns the system as this node's process uses it, with the methods that the workloads need.
 	store(ctx context.Context) (cache.Store, error)
 	close()
 }
 
 func open(s spec) (node, error) {
 	switch s.System {
+	case cacheSystem:
+		return openCache(s)
 	case etcdSystem:
 		return openEtcd(s)
 	case natsSystem:
@@ -66,29 +69,17 @@ func serveNode(s spec) error {
 	return err
 }
 
-// measurePeer runs one task on a new cluster of a peer.
-func measurePeer(ctx context.Context, s settings, t task) (f figures, err error) {
-	err = withPeer(ctx, s, t.system, func(store cache.Store, pids []int) error {
-		text, err := load.Measure(ctx, store, pids, t.flags(s.window)...)
-		if err == nil {
-			f, err = parseReport(text)
-		}
-		return err
-	})
-	return f, err
-}
-
 // measureWorkloads runs loadgen's named workloads on etcd.
 func measureWorkloads(ctx context.Context, s settings, out, progress io.Writer) error {
 	etcd := load.System{Name: etcdSystem, Nodes: nodes, With: func(use func(cache.Store, []int) error) error {
-		return withPeer(ctx, s, etcdSystem, use)
+		return withCluster(ctx, s, etcdSystem, s.dirs[0], use)
 	}}
 	return load.MeasureWorkloads(ctx, etcd, out, progress, s.suite...)
 }
 
-// withPeer starts an empty cluster of three processes, of which this is the first, calls use, and removes the cluster.
-func withPeer(ctx context.Context, s settings, system string, use func(store cache.Store, pids []int) error) error {
-	dir, err := os.MkdirTemp(s.dir, "peers-")
+// withCluster starts an empty cluster of three processes, of which this is the first, calls use, and removes the cluster.
+func withCluster(ctx context.Context, s settings, system, parent string, use func(store cache.Store, pids []int) error) error {
+	dir, err := os.MkdirTemp(parent, "peers-")
 	if err != nil {
 		return err
 	}
@@ -98,7 +89,7 @@ func withPeer(ctx context.Context, s settings, system string, use func(store cac
 		return err
 	}
 	specOf := func(i int) spec {
-		return spec{System: system, Index: i, Dir: filepath.Join(dir, strconv.Itoa(i)), Peers: addrs}
+		return spec{System: system, Index: i, Dir: filepath.Join(dir, strconv.Itoa(i)), Peers: addrs, Shards: s.shards}
 	}
 	starting, cancel := context.WithTimeout(ctx, startPatience)
 	defer cancel()

@@ -57,7 +57,7 @@ func (n *etcdNode) ready(ctx context.Context) error {
 	}
 }
 
-// store has this node lead: the leader of the cache goes to its callers by itself.
+// store makes this node the leader.
 func (n *etcdNode) store(ctx context.Context) (cache.Store, error) {
 	server := n.etcd.Server
 	for self := server.MemberID(); server.Leader() != self; {

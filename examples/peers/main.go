@@ -1,9 +1,7 @@
-// Peers measures what an application would embed instead of the cache, side by side
-// with it: etcd, and the key-value store of NATS with every write synced. Each is a
-// cluster of three processes with three copies, with the load made inside the first of
-// them, on the same machine and in turn.
+// Peers runs the same load on the cache and on the stores that an application might embed instead. It compares a cluster of three
+// processes with etcd and NATS, and a standalone node with Badger and bbolt. All writes are synced, and the systems take turns.
 //
-// It is a module of its own, so that nobody who uses the cache depends on its peers.
+// It is a separate module, so that users of the cache do not depend on the other stores.
 package main
 
 import (
@@ -24,20 +22,24 @@ import (
 
 // The systems.
 const (
-	cacheSystem = "cache"
-	etcdSystem  = "etcd"
-	natsSystem  = "nats"
+	cacheSystem  = "cache"
+	etcdSystem   = "etcd"
+	natsSystem   = "nats"
+	badgerSystem = "badger"
+	boltSystem   = "bbolt"
 )
 
 // settings is what the flags say.
 type settings struct {
-	window  time.Duration // of a measurement
-	repeats int
-	systems []string
-	dir     string // where data is put
-	loadgen string // the load generator of the cache, built
-	shards  int    // of the cache; 0 = its default
-	only    *regexp.Regexp
+	window, warmUp time.Duration // of a measurement
+	repeats        int
+	standalone     bool
+	systems        []string
+	dirs           []string // parents of the data
+	keys           int      // 0 for the default of each setup
+	shards         int      // of the cache; 0 = its default
+	only           *regexp.Regexp
+	details        bool
 	// suite holds the flags for loadgen's named workloads. It is nil unless the workloads command was given.
 	suite []string
 }
@@ -70,14 +72,18 @@ func parse(args []string, out io.Writer) (settings, error) {
 	flags := flag.NewFlagSet("peers", flag.ContinueOnError)
 	flags.SetOutput(out)
 	flags.DurationVar(&s.window, "for", 5*time.Second, "duration of each measurement")
+	flags.DurationVar(&s.warmUp, "warmup", time.Second, "duration of the warm-up before each measurement")
 	flags.IntVar(&s.repeats, "repeat", 3, "number of runs; the systems alternate")
-	flags.StringVar(&s.dir, "dir", os.TempDir(), "parent directory for the data, which is removed afterwards")
-	flags.StringVar(&s.loadgen, "loadgen", "", "path of the loadgen binary: go build -o loadgen ./examples/loadgen")
+	flags.BoolVar(&s.standalone, "standalone", false, "compare a standalone node instead of a cluster")
+	flags.BoolVar(&s.details, "details", false, "also print latency and CPU time")
+	flags.IntVar(&s.keys, "keys", 0, "number of keys (default 100000; with -standalone, 250000 of 256 bytes and 75000 of 4 KiB)")
 	flags.IntVar(&s.shards, "shards", 0, "number of shards of the cache (0 for its default)")
-	only := flags.String("only", "", "run only the workloads whose name matches this regular expression")
-	systems := flags.String("systems", "cache,etcd,nats", "comma-separated systems to measure")
+	dirs := flags.String("dir", os.TempDir(), "comma-separated parent directories for the data, which is removed afterwards; each gets a table")
+	only := flags.String("only", "", "run only the operations whose ID matches this regular expression, such as get, put-64 or scan-primary")
+	systems := flags.String("systems", "", "comma-separated systems to measure (default cache,etcd,nats; with -standalone, cache,badger,bbolt)")
 	flags.Usage = func() {
-		fmt.Fprint(out, "Usage:\n  peers [flags]                                compare single operations across all systems\n"+
+		fmt.Fprint(out, "Usage:\n  peers [flags]                                compare a cluster with etcd and NATS\n"+
+			"  peers -standalone [flags]                    compare a standalone node with Badger and bbolt\n"+
 			"  peers [-dir DIR] workloads [loadgen flags]   run loadgen's named workloads on etcd\n\nFlags:\n")
 		flags.PrintDefaults()
 	}
@@ -88,30 +94,46 @@ func parse(args []string, out io.Writer) (settings, error) {
 	if s.only, err = regexp.Compile(*only); err != nil {
 		return s, fmt.Errorf("-only: %w", err)
 	}
-	s.systems = strings.Split(*systems, ",")
-	for _, name := range s.systems {
-		if !slices.Contains([]string{cacheSystem, etcdSystem, natsSystem}, name) {
-			return s, fmt.Errorf("-systems: there is no %q; use cache, etcd and nats", name)
+	if s.dirs, s.systems = strings.Split(*dirs, ","), s.knownSystems(); *systems != "" {
+		s.systems = strings.Split(*systems, ",")
+	}
+	if flags.Arg(0) == "workloads" {
+		s.suite = flags.Args()[1:]
+	} else if flags.NArg() > 0 {
+		return s, fmt.Errorf("unexpected argument %q", flags.Arg(0))
+	}
+	return s, s.check()
+}
+
+func (s settings) knownSystems() []string {
+	if s.standalone {
+		return []string{cacheSystem, badgerSystem, boltSystem}
+	}
+	return []string{cacheSystem, etcdSystem, natsSystem}
+}
+
+func (s settings) check() error {
+	for i, name := range s.systems {
+		if !slices.Contains(s.knownSystems(), name) || slices.Contains(s.systems[:i], name) {
+			return fmt.Errorf("-systems: %q is unknown or repeated; use cache, etcd and nats, or -standalone with cache, badger and bbolt", name)
+		}
+	}
+	for _, dir := range s.dirs {
+		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+			return fmt.Errorf("-dir: %q is not a directory", dir)
 		}
 	}
 	switch {
-	case flags.Arg(0) == "workloads":
-		s.suite = flags.Args()[1:]
-	case flags.NArg() > 0:
-		return s, fmt.Errorf("unexpected argument %q", flags.Arg(0))
-	case s.window <= 0 || s.repeats < 1:
-		return s, fmt.Errorf("-for and -repeat must be more than 0")
-	case s.shards < 0:
-		return s, fmt.Errorf("-shards must not be negative")
-	case s.loadgen == "" && slices.Contains(s.systems, cacheSystem):
-		return s, fmt.Errorf("-loadgen is needed for the cache: go build -o loadgen ./examples/loadgen")
+	case s.suite != nil && (s.standalone || len(s.dirs) > 1):
+		return errors.New("workloads runs etcd in one directory; omit -standalone and give one -dir")
+	case s.window < 100*time.Millisecond || s.repeats < 1:
+		return errors.New("-for must be at least 100ms, and -repeat at least 1")
+	case s.shards < 0 || s.warmUp < 0 || s.keys < 0:
+		return errors.New("-shards, -warmup and -keys must not be negative")
+	case len(s.workloads()) == 0:
+		return errors.New("-only matches no operation; the README lists their IDs")
 	}
-	return s, nil
-}
-
-// workloads returns what is to be measured.
-func (s settings) workloads() []workload {
-	return slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return !s.only.MatchString(w.name) })
+	return nil
 }
 
 // order returns the systems as a repeat has them: each begins in turn, so that none is
@@ -128,35 +150,20 @@ func run(ctx context.Context, s settings, out, progress io.Writer) error {
 	}
 	all := make(table)
 	for repeat := range s.repeats {
-		// A task of a peer that compares with several of the cache is done once.
-		done := make(map[task]figures)
-		for _, w := range s.workloads() {
-			for _, name := range s.order(repeat) {
-				t := w.task(name)
-				if !t.can() {
-					continue
+		for _, at := range s.setups() {
+			for _, system := range s.order(repeat) {
+				fmt.Fprintf(progress, "repeat %d of %d: %s in %s, %d-byte values\n", repeat+1, s.repeats, system, at.dir, at.valueBytes)
+				results, err := measureSystem(ctx, s, system, at)
+				if err != nil {
+					return fmt.Errorf("%s: %w", system, err)
 				}
-				if _, ok := done[t]; !ok {
-					fmt.Fprintf(progress, "repeat %d of %d: %s, %d clients: %s\n", repeat+1, s.repeats, w.name, w.clients, name)
-					f, err := measure(ctx, s, t)
-					if err != nil {
-						return fmt.Errorf("%s, %s: %w", name, w.name, err)
-					}
-					done[t] = f
+				for w, f := range results {
+					c := cell{at, w, system}
+					all[c] = append(all[c], f)
 				}
-				all.add(w, name, done[t])
 			}
 		}
 	}
 	all.print(out, s)
 	return nil
-}
-
-// measure has a system do a task, with a cluster of its own: one that had done others
-// before would have more to carry.
-func measure(ctx context.Context, s settings, t task) (figures, error) {
-	if t.system == cacheSystem {
-		return measureCache(ctx, s, t)
-	}
-	return measurePeer(ctx, s, t)
 }

@@ -6,10 +6,8 @@ import (
 	"flag"
 	"io"
 	"os"
-	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/distributedcache/cache/internal/childprocess"
 )
@@ -26,13 +24,18 @@ func TestParse(t *testing.T) {
 		args []string
 		want string // in the error; "" = none
 	}{
-		{[]string{"-loadgen", "x"}, ""},
-		{[]string{"-loadgen", "x", "-shards", "-1"}, "-shards"},
+		{nil, ""},
+		{[]string{"-shards", "-1"}, "-shards"},
 		{[]string{"-systems", "etcd"}, ""},
+		{[]string{"-standalone", "-systems", "cache,bbolt", "-dir", ".,.."}, ""},
 		{[]string{"workloads", "--for", "1s"}, ""},
-		{nil, "-loadgen is needed"},
-		{[]string{"-systems", "redis"}, `no "redis"`},
-		{[]string{"-systems", "etcd", "-repeat", "0"}, "more than 0"},
+		{[]string{"-standalone", "workloads"}, "omit -standalone"},
+		{[]string{"-systems", "redis"}, `"redis" is unknown`},
+		{[]string{"-systems", "etcd,etcd"}, "repeated"},
+		{[]string{"-systems", "badger"}, "-standalone"},
+		{[]string{"-dir", ".,missing"}, `"missing" is not a directory`},
+		{[]string{"-standalone", "-only", "batch"}, "matches no operation"},
+		{[]string{"-systems", "etcd", "-repeat", "0"}, "at least 1"},
 		{[]string{"-systems", "etcd", "x"}, "unexpected argument"},
 		{[]string{"-systems", "etcd", "-only", "("}, "-only"},
 	} {
@@ -58,21 +61,41 @@ func TestParseReport(t *testing.T) {
 	}
 }
 
-func TestTable(t *testing.T) {
-	all := make(table)
-	for i := range 3 {
-		all.add(workloads[0], "cache", figures{perSecond: 200 * float64(i+1), cpuPer1000: 1})
-		all.add(workloads[0], "etcd", figures{perSecond: 100 * float64(i+1), cpuPer1000: 4})
+func parsed(t *testing.T, args string) settings {
+	t.Helper()
+	s, err := parse(append([]string{"-dir", t.TempDir()}, strings.Fields(args)...), io.Discard)
+	if err != nil {
+		t.Fatal(err)
 	}
+	return s
+}
+
+func TestTable(t *testing.T) {
+	s, all := parsed(t, "-systems cache,etcd -only put -details"), make(table)
+	at, put := s.setups()[0], s.workloads()[0]
+	all[cell{at, put, "cache"}] = []figures{{perSecond: 2000}, {perSecond: 12345, p50: 1, p99: 2, cpuPer1000: 3}, {perSecond: 30000, p50: 9, p99: 9, cpuPer1000: 9}}
+	all[cell{at, put, "etcd"}] = []figures{{perSecond: 1000}, {perSecond: 12345}, {perSecond: 10000}}
 	var out bytes.Buffer
-	all.print(&out, settings{systems: []string{"cache", "etcd"}, only: regexp.MustCompile("put")})
-	for _, want := range []string{"| put | 1 | cache | 400 |", "| put | 1 | etcd | 200 |", "| 2.00 | 0.25 |", "| put | 64 | etcd | none |"} {
+	all.print(&out, s)
+	for _, want := range []string{
+		"| Operation | Clients | Cache | etcd | Cache / etcd |", "| Put | 1 | 12,300 | 10,000 | 2.00 (1.00 to 3.00) |", "| Put | 64 | - | - | - |",
+		"| Put | 1 | Cache | 1 | 2 | 3 |",
+	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, out.String())
 		}
 	}
-	if strings.Contains(out.String(), "scan") {
+	if strings.Contains(out.String(), "Scan") {
 		t.Errorf("more than was asked for:\n%s", out.String())
+	}
+}
+
+func TestFileSystem(t *testing.T) {
+	const mounts = "/dev/vda / ext4 rw 0 0\ntmpfs /mem/shm tmpfs rw 0 0\nudev /mem devtmpfs rw 0 0\n"
+	for dir, want := range map[string]string{"/mem/shm": "tmpfs", "/mem/shm/a": "tmpfs", "/memory": "ext4"} {
+		if got := fileSystem(mounts, dir); got != want {
+			t.Errorf("%s is on %s, want %s", dir, got, want)
+		}
 	}
 }
 
@@ -84,7 +107,7 @@ func TestOrderAndTasks(t *testing.T) {
 			t.Errorf("repeat %d: %s, want %s", repeat, got, want)
 		}
 	}
-	scans := workload{"scan of 100, in one primary", "scan-primary", 16}
+	scans := workload{op: "scan-primary", clients: 16}
 	for _, c := range []struct {
 		system string
 		want   task
@@ -92,24 +115,26 @@ func TestOrderAndTasks(t *testing.T) {
 	}{
 		{"cache", task{"cache", "scan-primary", 16}, true}, {"etcd", task{"etcd", "scan", 16}, true}, {"nats", task{"nats", "scan", 16}, false},
 	} {
-		if got := scans.task(c.system); got != c.want || got.can() != c.can {
+		if got := s.task(scans, c.system); got != c.want || got.can() != c.can {
 			t.Errorf("%+v, %v; want %+v", got, got.can(), c.want)
 		}
 	}
 }
 
-// Clusters of three processes of each peer do what the workloads ask of them; filling
-// one is puts.
+// Every system runs all operations that it has, without a failed call or a short scan.
 func TestPeers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts clusters")
 	}
-	s := settings{window: 100 * time.Millisecond, repeats: 1, systems: []string{"etcd", "nats"}, dir: t.TempDir(), only: regexp.MustCompile("^get|on all shards")}
-	var out bytes.Buffer
-	if err := run(t.Context(), s, &out, io.Discard); err != nil {
-		t.Fatal(err)
+	for args, wantEmpty := range map[string]int{"": 8, "-standalone": 0} { // NATS lacks four operations and their ratios
+		var out bytes.Buffer
+		if err := run(t.Context(), parsed(t, args+" -keys 1000 -for 300ms -warmup 0s -repeat 1"), &out, io.Discard); err != nil {
+			t.Fatal(err)
+		}
+		if text := out.String(); strings.Count(text, " - ") != wantEmpty || !strings.Contains(text, "| Put | 64 |") {
+			t.Error(text)
+		}
 	}
-	t.Log(out.String())
 }
 
 // etcd runs every named workload without a failed call.
@@ -117,7 +142,7 @@ func TestWorkloadsOnEtcd(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts clusters")
 	}
-	s := settings{dir: t.TempDir(), suite: strings.Fields("--keys 100 --accounts 10 --clients 2 --warmup 0s --for 100ms --timeout 1m")}
+	s := settings{dirs: []string{t.TempDir()}, suite: strings.Fields("--keys 100 --accounts 10 --clients 2 --warmup 0s --for 100ms --timeout 1m")}
 	var out bytes.Buffer
 	if err := run(t.Context(), s, &out, io.Discard); err != nil {
 		t.Fatal(err)

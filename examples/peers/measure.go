@@ -5,9 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
+	"runtime/debug"
 	"strconv"
+	"strings"
+
+	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/loadgen/load"
 )
 
 // figures are the results of a workload.
@@ -15,6 +18,63 @@ type figures struct {
 	perSecond  float64
 	p50, p99   float64 // milliseconds
 	cpuPer1000 float64 // seconds of all processes
+}
+
+// measureSystem starts a system, fills it once, runs the selected workloads on it and removes it.
+func measureSystem(ctx context.Context, s settings, system string, at setup) (map[workload]figures, error) {
+	var tasks []task
+	var ops []string
+	for _, w := range s.workloads() {
+		if t := s.task(w, system); t.can() {
+			tasks, ops = append(tasks, t), append(ops, t.op)
+		}
+	}
+	if len(tasks) == 0 {
+		return nil, nil
+	}
+	defer debug.FreeOSMemory() // the next system runs in this process too
+	common := []string{"--keys", strconv.Itoa(at.keys), "--value-bytes", strconv.Itoa(at.valueBytes),
+		"--warmup", s.warmUp.String(), "--for", s.window.String(), "--timeout", "10s"}
+	fill := func(store cache.Store) error {
+		return load.Preload(ctx, store, append(common, "--mix", strings.Join(ops, ","))...)
+	}
+	done := map[task]figures{}
+	run := func(store cache.Store, pids []int) error {
+		for _, t := range tasks {
+			if _, ok := done[t]; ok {
+				continue
+			}
+			if batcher, ok := store.(interface{ expectWriters(int) }); ok {
+				batcher.expectWriters(t.clients)
+			}
+			text, err := load.MeasureLoaded(ctx, store, pids, append(common, "--mix", t.op, "--clients", strconv.Itoa(t.clients))...)
+			if err == nil {
+				done[t], err = parseReport(text)
+			}
+			if err != nil {
+				return fmt.Errorf("%s: %w", t.op, err)
+			}
+		}
+		return nil
+	}
+	var err error
+	if s.standalone {
+		err = withStandalone(ctx, s, system, at.dir, fill, func(store cache.Store) error { return run(store, []int{os.Getpid()}) })
+	} else {
+		err = withCluster(ctx, s, system, at.dir, func(store cache.Store, pids []int) error {
+			if err := fill(store); err != nil {
+				return err
+			}
+			return run(store, pids)
+		})
+	}
+	results := map[workload]figures{}
+	for _, w := range s.workloads() {
+		if f, ok := done[s.task(w, system)]; ok {
+			results[w] = f
+		}
+	}
+	return results, err
 }
 
 // report is what is needed of a result file of the load generator.
@@ -33,31 +93,6 @@ type report struct {
 			CPUPer1000 float64 `json:"cpu_seconds_per_1000"`
 		} `json:"repeats"`
 	} `json:"runs"`
-}
-
-// measureCache measures the cache by its own load generator, which is in the first of
-// the three processes too and starts them anew.
-func measureCache(ctx context.Context, s settings, t task) (figures, error) {
-	dir, err := os.MkdirTemp(s.dir, "peers-")
-	if err != nil {
-		return figures{}, err
-	}
-	defer os.RemoveAll(dir)
-	file := filepath.Join(dir, "result.json")
-	args := append(t.flags(s.window), "--topology", "processes", "--nodes", strconv.Itoa(nodes), "--dir", dir, "--json", file)
-	if s.shards > 0 {
-		args = append(args, "--shards", strconv.Itoa(s.shards))
-	}
-	cmd := exec.CommandContext(ctx, s.loadgen, args...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	if text, err := cmd.CombinedOutput(); err != nil {
-		return figures{}, fmt.Errorf("%w\n%s", err, text)
-	}
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return figures{}, err
-	}
-	return parseReport(text)
 }
 
 // parseReport takes the figures of the only run of a result file.
