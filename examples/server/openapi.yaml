@@ -48,7 +48,7 @@ x-shared: # anchors for the rest of this file; not served
   - &flag {in: query, allowEmptyValue: true, schema: {type: boolean}}
   - &text {in: query, allowEmptyValue: true, schema: {type: string}}
   - &etag {description: "The version, in quotes.", schema: {type: string}}
-  - &place {description: "In a cluster, the key's shard, the responding node and the replicas (leader first): shard=7/30; node=n4; nodes=n2 n1 n3", schema: {type: string}}
+  - &place {description: "In a cluster, for a key, a range within one primary or the first key of a batch: the shard, the responding node and the replicas (leader first): shard=7/30; node=n4; nodes=n2 n1 n3", schema: {type: string}}
   - &primary {name: primary, in: path, required: true, description: "1 to 1,024 bytes, percent-encoded.", schema: {type: string}}
   - &nodeID {name: id, in: path, required: true, description: Node ID., schema: {type: string}}
   - &backupName {name: name, in: path, required: true, description: Path below the backup root. May contain slashes., schema: {type: string}}
@@ -86,7 +86,7 @@ x-shared: # anchors for the rest of this file; not served
   - &ifChanged {name: If-None-Match, in: header, description: Respond with 304 if the key has one of these versions., schema: {type: string}}
   - &value {description: "The value, up to 1 MiB.", content: {application/octet-stream: {schema: *binary}}}
   - &notModified {description: The key has the version in If-None-Match.}
-  - &page {description: One page., content: {application/json: {schema: {$ref: "#/components/schemas/Page"}}}}
+  - &page {description: One page., headers: {X-Cache-Place: *place}, content: {application/json: {schema: {$ref: "#/components/schemas/Page"}}}}
   - &written
     "200": {description: Applied., headers: {ETag: *etag, X-Cache-Place: *place}, content: {application/json: {schema: {$ref: "#/components/schemas/Written"}}}}
     default: *error
@@ -162,7 +162,7 @@ paths:
       description: Requires prefix, or from and to, or all=true. An empty bound is rejected.
       parameters: [*prefix, *from, *to, *all, *dryRun, *count, *idempotencyKey]
       responses:
-        "200": {description: "Deleted, or counted in a dry run.", content: {application/json: {schema: {$ref: "#/components/schemas/RangeDeletion"}}}}
+        "200": {description: "Deleted, or counted in a dry run.", headers: {X-Cache-Place: *place}, content: {application/json: {schema: {$ref: "#/components/schemas/RangeDeletion"}}}}
         default: *error
   /api/kv:
     description: >-
@@ -232,6 +232,7 @@ paths:
       responses:
         "200":
           description: The number of keys.
+          headers: {X-Cache-Place: *place}
           content: {application/json: {schema: {type: object, required: [count], properties: {count: *int64, warning: *warning}}}}
         default: *error
   /api/primaries:
@@ -284,6 +285,7 @@ paths:
       responses:
         "200":
           description: One item per key, in order. A missing key has version 0.
+          headers: {X-Cache-Place: *place}
           content: {application/json: {schema: {type: object, required: [items], properties: {items: {type: array, items: {$ref: "#/components/schemas/Item"}}, warning: *warning}}}}
         default: *error
   /api/multiput:
@@ -310,6 +312,7 @@ paths:
       responses:
         "200":
           description: One result per operation, in order.
+          headers: {X-Cache-Place: *place}
           content:
             application/json:
               schema:
