@@ -99,20 +99,19 @@ func (p *places) moveOn(server int) {
 
 // routing describes one attempt of a request to choose.
 type routing struct {
-	primary   string // "" if the request has none or several
-	tried     []int  // the servers that have failed it in this round; never all
-	write     bool
-	mayProbe  bool // it can be sent again if the probe fails
-	spareTime bool // it can wait for a server that hangs
+	primary  string // "" if the request has none or several
+	tried    []int  // the servers that have failed it in this round; never all
+	write    bool
+	mayProbe bool // it can be sent again if the probe fails
 }
 
-// choose returns the server for an attempt, and whether that server has failed before and is being probed.
-func (p *places) choose(r routing) (server int, suspect bool) {
+// choose returns the server for an attempt, whether it is a probe, and whether that server has failed before.
+func (p *places) choose(r routing) (server int, probe, failed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	fallback := p.fallback(r.tried)
 	if r.primary == "" || p.shards == 0 {
-		return fallback, false
+		return fallback, false, false
 	}
 	hash := xxhash.Sum64String(r.primary)
 	nodes := p.nodes[hash%p.shards].nodes
@@ -125,19 +124,19 @@ func (p *places) choose(r routing) (server int, suspect bool) {
 	// While every server can hold every shard, one server is fastest: the cluster moves the leader to it. In a larger cluster,
 	// preferring it would give it all requests for its shards, from every client with the same list.
 	if len(p.servers) <= len(nodes) && slices.Contains(holders, fallback) {
-		return fallback, false
+		return fallback, false, false
 	}
 	if r.mayProbe && len(holders) < len(nodes) {
 		if server := p.dueForProbe(r, nodes); server >= 0 {
 			p.servers[server].tried = time.Now()
-			return server, p.servers[server].failed
+			return server, true, p.servers[server].failed
 		}
 	}
 	if len(holders) == 0 {
-		return fallback, false
+		return fallback, false, false
 	}
 	// The rest of the hash spreads a shard's primaries over its replicas, and keeps each primary in one node's read cache.
-	return holders[hash/p.shards%uint64(len(holders))], false
+	return holders[hash/p.shards%uint64(len(holders))], false, false
 }
 
 // fallback returns the first untried server from the current one on, preferably one that has not failed.
@@ -162,7 +161,7 @@ func (p *places) dueForProbe(r routing, nodes []string) int {
 	for i, s := range p.servers {
 		interval := quickProbeInterval
 		switch {
-		case !s.failed && s.node != "", s.hung && !r.spareTime:
+		case !s.failed && s.node != "":
 			continue
 		case s.node != "" && !slices.Contains(nodes, s.node):
 			interval = rareProbeInterval // only a replacement at the same address could hold the shard

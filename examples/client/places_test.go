@@ -259,6 +259,39 @@ func TestRoutingRecoversAfterFailures(t *testing.T) {
 	}
 }
 
+// One missed deadline does not exclude a server for good, and probing it while it hangs does not fail a call.
+func TestRoutingWithShortDeadlines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hasty := func(ctx context.Context, c *Client, key Key) error {
+			ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+			defer cancel()
+			return callGet(ctx, c, key)
+		}
+		p := &playedCluster{nodes: 6}
+		c := p.warm(t, 6, hasty)
+		_ = p.one(t.Context(), c, hasty)
+		stopped := p.arrivals[0]
+		p.fault = func(node int, r *http.Request) (*http.Response, error) {
+			if node != stopped {
+				return nil, nil
+			}
+			<-r.Context().Done()
+			return nil, context.Cause(r.Context())
+		}
+		if err := p.one(t.Context(), c, hasty); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatal(err)
+		}
+		time.Sleep(probeInterval)
+		if p.round(t, c, hasty); p.count(stopped) != 1 {
+			t.Errorf("the stopped server got %d probes, want 1", p.count(stopped))
+		}
+		p.fault = nil
+		time.Sleep(probeInterval)
+		p.round(t, c, hasty)
+		p.wantEvenAndDirect(t)
+	})
+}
+
 // Neither overload nor a canceled call takes a server out of the rotation.
 func TestRoutingKeepsWorkingServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

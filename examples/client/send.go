@@ -40,6 +40,7 @@ type request struct {
 	primary string // by which it is routed; "" if it has none or several
 
 	proxied      bool      // see Options
+	hurried      bool      // longer also covers the time to connect
 	answeredOnce bool      // a repetition would get less of an answer
 	lastTry      time.Time // after which the write must not be sent again; zero if no server may have got it
 	onSending    func()    // is called for each part of a large body that a server takes; may be nil
@@ -119,18 +120,18 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 	}
 }
 
-// route returns the server for an attempt, and the request to send to it. A probe of a server that has failed gets a short timeout.
+// route returns the server for an attempt, and the request to send to it. A probe must not make the call fail, so it gets at most
+// half of the remaining time.
 func (c *Client) route(ctx context.Context, q *request, tried []int, first bool) (int, *request) {
+	server, probe, failed := c.places.choose(routing{primary: q.primary, tried: tried, write: q.write, mayProbe: first && !q.once()})
 	deadline, _ := ctx.Deadline()
-	server, suspect := c.places.choose(routing{
-		primary: q.primary, tried: tried, write: q.write, mayProbe: first && !q.once(), spareTime: time.Until(deadline) > 2*dialTimeout,
-	})
-	if suspect {
-		probe := *q
-		probe.longer = minAnswerTimeout
-		return server, &probe
+	half := (time.Until(deadline) - q.wait) / 2
+	if !probe || !failed && half > dialTimeout { // try leaves enough time by itself
+		return server, q
 	}
-	return server, q
+	hurried := *q
+	hurried.longer, hurried.hurried = min(minAnswerTimeout, max(half, 1)), true
+	return server, &hurried
 }
 
 // observe records what an attempt has shown about a server and about the placement. took excludes the wait of a long poll.
@@ -175,6 +176,9 @@ func (c *Client) try(ctx context.Context, server, tries int, patience time.Durat
 			}
 		})
 		defer silent.Stop()
+		if q.hurried {
+			silent.Reset(timeout)
+		}
 		watched := *q
 		watched.onSending = func() { silent.Reset(timeout) }
 		q = &watched

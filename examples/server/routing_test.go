@@ -87,12 +87,13 @@ func TestClientRoutesEveryKindOfCall(t *testing.T) {
 		servers = append(servers, front.URL)
 	}
 	for name, call := range routedCalls(t.Context()) {
-		c := newClient(t, client.Options{}, servers...)
+		c, account := newClient(t, client.Options{}, servers...), 0
 		// Rounds repeat while the client learns and the new cluster still moves replicas.
 		testkit.Eventually(t, time.Minute, name+" reaches every node, and only nodes with a replica", func() bool {
 			forwarded.Store(0)
-			for i := range 40 {
-				primary.Store(fmt.Sprint("account/", i))
+			for range 40 {
+				account++
+				primary.Store(fmt.Sprint("account/", account))
 				if err := call(c, primary.Load().(string)); err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
