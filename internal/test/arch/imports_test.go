@@ -20,7 +20,7 @@ var layers = [][]string{
 	{"replication", "internal/archiver"},
 	{"cluster"},
 	{"internal/node"},
-	{"."},
+	{".", "storage/s3"},
 	{"examples"},
 }
 
@@ -40,7 +40,7 @@ var parts = map[string][]string{
 	},
 	"examples": {
 		"examples/resp", "examples/resp/internal/proto", "examples/resp/internal/script",
-		"examples/internal/compactjson", "examples/internal/httperr", "examples/internal/evictflag", "examples/cachectl/internal/transfer",
+		"examples/internal/archiveurl", "examples/internal/compactjson", "examples/internal/httperr", "examples/internal/evictflag", "examples/cachectl/internal/transfer",
 		"examples/quickstart", "examples/readthrough", "examples/bank", "examples/server", "examples/cachectl", "examples/loadgen", "examples/loadgen/load",
 		"examples/accounts", "examples/client", "examples/childprocess", "examples/flagvalue", "examples/monitoring", "examples/server/configfile", "examples/server/logbook", "examples/server/history", "examples/server/webhook", "examples/server/console", "examples/server/limit", "examples/server/mount", "examples/server/strictjson",
 		"examples/proxied", "examples/roles", "examples/sessions", "examples/server/admintoken", "examples/server/apitls", "examples/server/auditflags", "examples/server/backuproot", "examples/server/durable", "examples/server/instruments", "examples/server/proxies", "examples/server/seeds", "examples/server/watchpage",
@@ -72,7 +72,7 @@ var testOnly = []string{
 	"internal/test/arch", "internal/test/cachetest", "internal/childprocess", "internal/test/faults", "internal/test/harness", "internal/test/metamorphic", "internal/test/systems", "internal/test/testkit", "internal/test/testkit/bubblerace", "internal/test/testkit/faultnet",
 	"replication/internal/logtest",
 	"cluster/internal/catalogtest",
-	"internal/test/servertest",
+	"internal/test/servertest", "internal/test/s3test",
 }
 
 // borrowers lists the other packages that import one of testOnly.
@@ -104,6 +104,8 @@ var owners = map[string][]string{
 	"gopkg.in/yaml.v3":                        {"examples"},
 	"github.com/klauspost/compress":           {"storage", "replication", "cluster", "internal/archiver"},
 	"golang.org/x/crypto":                     {"security"},
+	"github.com/minio/minio-go/v7":            {"storage/s3"},
+	"gopkg.in/ini.v1":                         {"storage/s3"}, // the parser of minio-go for AWS profiles
 	"golang.org/x/time":                       {"*"},
 }
 
@@ -182,6 +184,12 @@ func mayImport(from, to string) string {
 	toLayer, ok2 := layerOf(to)
 	if !ok1 || !ok2 {
 		return "one of them is not in the table"
+	}
+	if to == "storage/s3" { // public, unlike the rest of storage
+		if under(from, "examples") {
+			return ""
+		}
+		return "the library links no cloud SDK"
 	}
 	if sameTree(from, to) {
 		return ""

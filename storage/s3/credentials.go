@@ -1,0 +1,126 @@
+package s3
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"os"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"gopkg.in/ini.v1"
+)
+
+// credentialTimeout bounds a lookup. Outside a cloud, the address of the instance metadata may never respond.
+const credentialTimeout = 15 * time.Second
+
+// errNoCredentials counts as a denied permission.
+var errNoCredentials = errors.New("no usable credentials")
+
+// credentialChain implements the order in the package documentation. The SDK's own chain hides errors, and falls back
+// to the next identity or to anonymous requests. The SDK serializes calls of the methods of credentials.Provider.
+type credentialChain struct {
+	static credentials.Value
+	client *http.Client
+	closed context.Context      // ends with the store; the SDK detaches a lookup from its request
+	source credentials.Provider // of the latest credentials; nil before the first
+
+	latest atomic.Pointer[credentials.Value]
+}
+
+// Retrieve implements credentials.Provider.
+func (c *credentialChain) Retrieve() (credentials.Value, error) {
+	return c.RetrieveWithCredContext(nil)
+}
+
+// IsExpired implements credentials.Provider.
+func (c *credentialChain) IsExpired() bool { return c.source == nil || c.source.IsExpired() }
+
+// RetrieveWithCredContext implements credentials.Provider.
+func (c *credentialChain) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
+	ctx, cancel := context.WithTimeout(c.closed, credentialTimeout)
+	defer cancel()
+	source, value, err := c.lookUp(&credentials.CredContext{Client: c.client, Context: ctx})
+	if err != nil {
+		c.source = nil
+		return credentials.Value{}, fmt.Errorf("%w: %v", errNoCredentials, err)
+	}
+	c.source = source
+	c.latest.Store(&value)
+	return value, nil
+}
+
+func (c *credentialChain) lookUp(cc *credentials.CredContext) (credentials.Provider, credentials.Value, error) {
+	for _, source := range []credentials.Provider{&credentials.Static{Value: c.static}, &credentials.EnvAWS{}} {
+		value, err := source.RetrieveWithCredContext(cc)
+		if (value.AccessKeyID == "") != (value.SecretAccessKey == "") {
+			return nil, value, errors.New("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY must be set together")
+		}
+		if value.AccessKeyID != "" {
+			return source, value, err
+		}
+	}
+
+	file := &credentials.FileAWSCredentials{}
+	value, err := file.RetrieveWithCredContext(cc)
+	if err == nil && value.AccessKeyID != "" {
+		return file, value, nil
+	}
+	if err := profileError(err); err != nil {
+		return nil, value, err
+	}
+
+	const advice = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE"
+	if strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true") &&
+		!anySet("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI") {
+		return nil, value, errors.New(advice)
+	}
+	role := &credentials.IAM{}
+	if value, err = role.RetrieveWithCredContext(cc); err != nil {
+		return nil, value, fmt.Errorf("%s; looking for an IAM role failed: %w", advice, err)
+	}
+	return role, value, nil
+}
+
+// profileError explains why the AWS files supplied no credentials. It returns nil if they are not meant to: no variable
+// selects them, and there is no default profile with credentials.
+func profileError(err error) error {
+	_, unreadable := errors.AsType[*fs.PathError](err)
+	_, noHome := os.UserHomeDir()
+	_, noDefault := ini.Empty().GetSection("default") // the parser has no sentinel for this
+	switch named := anySet("AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE"); {
+	case !named && (err == nil || unreadable || noHome != nil || err.Error() == noDefault.Error()):
+		return nil
+	case unreadable:
+		return fmt.Errorf("read the AWS profile: %w", err)
+	}
+	// The parser's own message would quote the line, which may hold a key.
+	return fmt.Errorf("the AWS profile %q is missing, malformed or has no valid credentials; check it with: aws configure list",
+		cmp.Or(os.Getenv("AWS_PROFILE"), "default"))
+}
+
+func anySet(variables ...string) bool {
+	for _, name := range variables {
+		if os.Getenv(name) != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// redact removes the credentials from a message. A service or proxy may quote the request's headers in its response.
+func (c *credentialChain) redact(message string) string {
+	if v := c.latest.Load(); v != nil {
+		for _, secret := range []string{v.SessionToken, v.SecretAccessKey, v.AccessKeyID} {
+			if secret != "" {
+				message = strings.ReplaceAll(message, secret, "[redacted]")
+			}
+		}
+	}
+	return message
+}

@@ -1,0 +1,165 @@
+package s3
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/md5"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"net/http"
+	"os"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+const maxObjectBytes = base.MaxObjectBytes
+
+// Store is a prefix of a bucket. It is safe for concurrent use. Each call retries throttling, server errors and broken
+// connections up to ten times.
+type Store struct {
+	client      *minio.Core
+	transport   *http.Transport
+	credentials *credentialChain
+	stop        context.CancelFunc
+	bucket      string
+	prefix      string // empty, or ends with a slash
+}
+
+// New returns a store. It does not contact the service, so a wrong bucket or wrong credentials fail the first call.
+func New(c Config) (*Store, error) {
+	if err := c.Validate(); err != nil {
+		return nil, err
+	}
+	endpoint, _ := c.endpoint() // Validate has checked it
+	transport, err := newTransport(cmp.Or(c.CAFile, os.Getenv("AWS_CA_BUNDLE")))
+	if err != nil {
+		return nil, err
+	}
+	s := &Store{transport: transport, bucket: c.Bucket, prefix: strings.TrimPrefix(strings.Trim(c.Prefix, "/")+"/", "/")}
+	s.credentials = &credentialChain{client: &http.Client{Transport: transport}, static: credentials.Value{
+		AccessKeyID: c.AccessKeyID, SecretAccessKey: c.SecretAccessKey, SessionToken: c.SessionToken, SignerType: credentials.SignatureV4,
+	}}
+	opts := &minio.Options{
+		Creds: credentials.New(s.credentials), Secure: endpoint.Scheme == "https", Transport: wholeResponses{transport},
+		Region: cmp.Or(c.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
+	}
+	if c.PathStyle {
+		opts.BucketLookup = minio.BucketLookupPath
+	}
+	if s.client, err = minio.NewCore(endpoint.Host, opts); err != nil {
+		return nil, fmt.Errorf("%w: S3 endpoint: %w", base.ErrInvalid, err)
+	}
+	s.client.SetS3EnableDualstack(false) // use the same host names as the AWS tools, which firewalls allow
+	s.credentials.closed, s.stop = context.WithCancel(context.Background())
+	return s, nil
+}
+
+// Close releases the connections. Call it after closing the cache that uses the store.
+func (s *Store) Close() error {
+	s.stop()
+	s.transport.CloseIdleConnections()
+	return nil
+}
+
+// String returns the URL of the archive, such as s3://bank/prod.
+func (s *Store) String() string { return Config{Bucket: s.bucket, Prefix: s.prefix}.String() }
+
+// Put stores an object. After an error, the object is either absent or complete.
+func (s *Store) Put(ctx context.Context, name string, data []byte) error {
+	if len(data) > maxObjectBytes {
+		return s.tooLarge(name, int64(len(data)))
+	}
+	md5Sum, sha256Sum := md5.Sum(data), sha256.Sum256(data)
+	_, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, bytes.NewReader(data), int64(len(data)),
+		base64.StdEncoding.EncodeToString(md5Sum[:]), hex.EncodeToString(sha256Sum[:]),
+		minio.PutObjectOptions{DisableContentSha256: true}) // disables only chunked signing, which some services lack
+	return s.explain(ctx, "put", name, err)
+}
+
+// Get returns an object. The error for a missing object wraps [fs.ErrNotExist], and that for a missing bucket does not.
+func (s *Store) Get(ctx context.Context, name string) ([]byte, error) {
+	body, info, _, err := s.client.GetObject(ctx, s.bucket, s.prefix+name, minio.GetObjectOptions{})
+	if err != nil {
+		return nil, s.explain(ctx, "get", name, err)
+	}
+	defer body.Close()
+	var data bytes.Buffer
+	if _, err := io.Copy(&data, body); err != nil {
+		return nil, s.explain(ctx, "get", name, err)
+	}
+	if size := max(info.Size, int64(data.Len())); size > maxObjectBytes {
+		return nil, s.tooLarge(name, size)
+	}
+	return data.Bytes(), nil
+}
+
+// List returns the objects whose names start with prefix. An incomplete listing ends with an error.
+func (s *Store) List(ctx context.Context, prefix string) iter.Seq2[base.ObjectInfo, error] {
+	return func(yield func(base.ObjectInfo, error) bool) {
+		var err error
+		opts := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, FetchOwner: new(false)}
+		for object := range s.client.ListObjectsIter(ctx, s.bucket, opts) {
+			if err = object.Err; err != nil {
+				break
+			}
+			if strings.HasSuffix(object.Key, "/") {
+				continue // a folder that a web console has created
+			}
+			if !yield(base.ObjectInfo{Name: strings.TrimPrefix(object.Key, s.prefix), Bytes: object.Size}, nil) {
+				return
+			}
+		}
+		if err = cmp.Or(err, ctx.Err()); err != nil { // the SDK ends a canceled listing without an error
+			yield(base.ObjectInfo{}, s.explain(ctx, "list", prefix, err))
+		}
+	}
+}
+
+// Delete removes an object. A missing object is not an error.
+func (s *Store) Delete(ctx context.Context, name string) error {
+	err := s.explain(ctx, "delete", name, s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{}))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+func (s *Store) tooLarge(name string, size int64) error {
+	return fmt.Errorf("%w: %s/%s has %d bytes, and the limit is %d", base.ErrTooLarge, s, name, size, maxObjectBytes)
+}
+
+// explain converts an error of the SDK. The result does not wrap it, because its fields may quote credentials.
+func (s *Store) explain(ctx context.Context, op, name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	message := s.credentials.redact(err.Error())
+	response, _ := errors.AsType[minio.ErrorResponse](err)
+	if response.StatusCode != 0 {
+		message = fmt.Sprintf("%.300s (HTTP %d, %.60s)", message, response.StatusCode, s.credentials.redact(response.Code))
+	}
+	var kind error
+	switch {
+	case ctx.Err() != nil:
+		return fmt.Errorf("%s %s/%s: %w", op, s, name, ctx.Err())
+	case response.Code == minio.NoSuchKey:
+		kind = fs.ErrNotExist
+	case response.StatusCode == http.StatusForbidden, response.StatusCode == http.StatusUnauthorized,
+		response.Code == "ExpiredToken", response.Code == "InvalidToken", errors.Is(err, errNoCredentials):
+		kind = fs.ErrPermission
+	default:
+		return fmt.Errorf("%s %s/%s: %s", op, s, name, message)
+	}
+	return fmt.Errorf("%s %s/%s: %w: %s", op, s, name, kind, message)
+}
