@@ -24,6 +24,10 @@ type MergedScan struct {
 	shards []base.ShardID
 	req    PageRequest
 	m      *merge // nil after Close
+
+	// first is the primary in which the scan starts, until all its keys are read, and firstShard holds it. See StartIn.
+	first      string
+	firstShard base.ShardID
 }
 
 // ScanShards returns a scan over some shards. Of req, Shard does not count, MaxBytes bounds for each shard
@@ -32,6 +36,14 @@ func (sn *Snapshot) ScanShards(shards []base.ShardID, req PageRequest) *MergedSc
 	ms := &MergedScan{sn: sn, shards: shards, req: req, m: sn.s.merges.Get().(*merge)}
 	ms.m.begin(len(shards), req.Reverse)
 	return ms
+}
+
+// StartIn tells the scan that only this shard can hold the primary in which its range starts, see base.FirstPrimary.
+// The scan then reads no other shard until it has passed that primary. Call it before the first Page.
+func (ms *MergedScan) StartIn(shard base.ShardID) {
+	if !ms.req.Distinct && slices.Contains(ms.shards, shard) {
+		ms.first, ms.firstShard = base.FirstPrimary(ms.req.Range, ms.req.Reverse), shard
+	}
 }
 
 // Close ends the scan. It is idempotent.
@@ -52,23 +64,47 @@ func (ms *MergedScan) Page(ctx context.Context, maxItems int) (items []base.Item
 		return nil, false, nil
 	}
 	sc := ms.sn.Scan()
-	ms.req.MaxItems = maxItems
-	if len(ms.shards) > 1 {
+	m.items, ms.req.MaxItems = m.items[:0], maxItems
+	switch {
+	case len(ms.shards) == 1:
+		more, err = ms.pageOfShard(ctx, sc, ms.shards[0], ms.req.Range)
+	case ms.first != "":
+		more, err = ms.pageFromFirst(ctx, sc)
+	default:
 		more, err = ms.page(ctx, sc)
-	} else {
-		ms.req.Shard = ms.shards[0]
-		m.items, more, err = sc.Page(ctx, m.items[:0], ms.req)
-		if n := len(m.items); n > 0 {
-			ms.req.After = m.items[n-1].Key
-		}
 	}
 	return m.items, more, cmp.Or(err, sc.Close())
 }
 
-// page reads the next items of several shards into ms.m.items.
+// pageOfShard reads the next items of a range of one shard into ms.m.items.
+func (ms *MergedScan) pageOfShard(ctx context.Context, sc *Scanner, shard base.ShardID, r base.Range) (more bool, err error) {
+	m, req := ms.m, ms.req
+	req.Shard, req.Range = shard, r
+	m.items, more, err = sc.Page(ctx, m.items, req)
+	if n := len(m.items); n > 0 {
+		ms.req.After = m.items[n-1].Key
+	}
+	return more, err
+}
+
+// pageFromFirst reads the next items of the first primary into ms.m.items. If it ends, the merge fills the rest of the page.
+func (ms *MergedScan) pageFromFirst(ctx context.Context, sc *Scanner) (more bool, err error) {
+	req := &ms.req
+	if more, err = ms.pageOfShard(ctx, sc, ms.firstShard, base.InPrimary(req.Range, ms.first)); more || err != nil {
+		return more, err
+	}
+	req.Range, ms.first = base.AfterPrimary(req.Range, ms.first, req.Reverse), ""
+	if req.MaxItems > 0 {
+		if req.MaxItems -= len(ms.m.items); req.MaxItems == 0 {
+			return true, nil
+		}
+	}
+	return ms.page(ctx, sc)
+}
+
+// page appends the next items of several shards to ms.m.items.
 func (ms *MergedScan) page(ctx context.Context, sc *Scanner) (more bool, err error) {
 	s, m := ms.sn.s, ms.m
-	m.items = m.items[:0]
 	if err := s.enter(); err != nil {
 		return false, err
 	}
@@ -90,12 +126,12 @@ func (ms *MergedScan) page(ctx context.Context, sc *Scanner) (more bool, err err
 	}
 	m.returned, more = m.complete(ms.req.MaxItems)
 	p.Begin(slices.Grow(m.items, m.returned), PageRequest{MaxItems: m.returned})
-	for _, i := range m.sorted[:m.returned] {
-		if err := p.AddKey(m.key(i)); err != nil {
+	for _, s := range m.sorted[:m.returned] {
+		if err := p.AddKey(m.key(s)); err != nil {
 			p.Finish()
 			return false, err
 		}
-		if e := &m.entries[i]; e.own != nil {
+		if e := &m.entries[s.entry]; e.own != nil {
 			p.AddOwned(e.head, e.own)
 		} else {
 			p.AddItem(e.head, m.values[e.value.off:e.value.off+e.value.len], ms.req.KeysOnly)
@@ -158,7 +194,6 @@ func (ms *MergedScan) readRun(ctx context.Context, sc *Scanner, i, rank int) err
 	if err := sc.seek(lower, upper); err != nil {
 		return err
 	}
-	start := len(m.entries)
 	ok, err := sc.it.First(ctx, lower, upper, m.reverse)
 	for live := false; ok && err == nil; ok, err = sc.next(ctx, live && ms.req.Distinct) {
 		head, value, err := sc.record()
@@ -172,15 +207,15 @@ func (ms *MergedScan) readRun(ctx context.Context, sc *Scanner, i, rank int) err
 			value = nil
 		}
 		m.add(int32(i), sc.it.Key(), head, value)
-		if m.reached(rank, start) || full() {
+		if m.reached(rank) || full() {
 			break
 		}
 	}
 	r.more = ok
-	if len(m.entries) > start {
-		r.last = append(r.last[:0], m.key(int32(len(m.entries)-1))...)
+	if n := len(m.added); n > 0 {
+		r.last = append(r.last[:0], m.key(m.added[n-1])...)
 	}
-	m.sort(start)
+	m.sort()
 	if err == nil {
 		err = sc.sn.s.ioError("scan", sc.it.Error())
 	}
@@ -190,7 +225,9 @@ func (ms *MergedScan) readRun(ctx context.Context, sc *Scanner, i, rank int) err
 // merge has what was read of several shards and not returned yet.
 type merge struct {
 	entries []mergeEntry
-	sorted  []int32     // all entries in the order of the scan
+	sorted  []sortKey   // the entries in the order of the scan
+	added   []sortKey   // the entries of the current run, in order, until sort moves them to sorted
+	pivot   []byte      // see abbreviate
 	runs    []run       // by shard
 	keys    []byte      // of the entries; apart from the values, so that comparing them stays in fast memory
 	values  []byte      // the small ones
@@ -199,6 +236,12 @@ type merge struct {
 	reverse bool
 	// returned is how many of sorted were in the last page.
 	returned int
+}
+
+// sortKey stands for an entry in comparisons. The keys are only compared if their abbreviations are equal.
+type sortKey struct {
+	abbreviation uint64
+	entry        int32
 }
 
 // span is a part of a buffer.
@@ -226,7 +269,7 @@ type run struct {
 }
 
 func (m *merge) begin(shards int, reverse bool) {
-	m.reverse, m.returned = reverse, 0
+	m.reverse, m.returned, m.added, m.pivot = reverse, 0, m.added[:0], m.pivot[:0]
 	m.runs = slices.Grow(m.runs[:0], shards)[:shards]
 	for i := range m.runs {
 		m.runs[i] = run{last: m.runs[i].last[:0], more: true}
@@ -256,6 +299,7 @@ func (m *merge) add(run int32, key []byte, head Head, value []byte) {
 		e.value = span{len(m.values), len(value)}
 		m.values = append(m.values, value...)
 	}
+	m.added = append(m.added, sortKey{m.abbreviate(key), int32(len(m.entries))})
 	m.entries = append(m.entries, e)
 	m.runs[run].bytes += e.bytes()
 }
@@ -263,8 +307,8 @@ func (m *merge) add(run int32, key []byte, head Head, value []byte) {
 func (e *mergeEntry) bytes() int { return e.key.len + e.value.len + len(e.own) }
 
 // key returns the physical key of an entry.
-func (m *merge) key(i int32) []byte {
-	s := m.entries[i].key
+func (m *merge) key(k sortKey) []byte {
+	s := m.entries[k.entry].key
 	return m.keys[s.off : s.off+s.len]
 }
 
@@ -277,41 +321,73 @@ func (m *merge) before(a, b []byte) bool {
 	return c != 0 && (c < 0) != m.reverse
 }
 
-// reached reports whether the last entry has at least a rank among all. Those from start on are not in
-// sorted yet, and are in order.
-func (m *merge) reached(rank, start int) bool {
-	last := len(m.entries) - 1
-	rank -= last + 1 - start
-	return rank <= 0 || rank <= len(m.sorted) && m.before(m.key(m.sorted[rank-1]), m.key(int32(last)))
+// maxPivotBytes bounds the prefix that abbreviate skips.
+const maxPivotBytes = 1 << 10
+
+// abbreviate maps a physical key of any shard to a number. A key with a smaller number comes first in the scan.
+//
+// The keys of a page usually share a long prefix, so their first bytes would not tell them apart. The number therefore
+// says where the key departs from the pivot, which is the first key of the page, followed by the next six bytes.
+func (m *merge) abbreviate(key []byte) uint64 {
+	key = key[keyenc.PrefixLen:]
+	if len(m.pivot) == 0 {
+		m.pivot = append(m.pivot, key[:min(len(key), maxPivotBytes)]...)
+	}
+	shared := 0
+	for shared < len(key) && shared < len(m.pivot) && key[shared] == m.pivot[shared] {
+		shared++
+	}
+	var number [8]byte
+	if shared < len(m.pivot) && (shared == len(key) || key[shared] < m.pivot[shared]) {
+		binary.BigEndian.PutUint16(number[:], uint16(shared)) // before the pivot: the less it shares, the smaller
+	} else {
+		binary.BigEndian.PutUint16(number[:], ^uint16(shared))
+	}
+	copy(number[2:], key[shared:])
+	if m.reverse {
+		return ^binary.BigEndian.Uint64(number[:])
+	}
+	return binary.BigEndian.Uint64(number[:])
 }
 
-// sort merges the entries from start on, which are in order, into sorted.
-func (m *merge) sort(start int) {
+// less reports whether entry a comes before entry b in the scan.
+func (m *merge) less(a, b sortKey) bool {
+	return a.abbreviation < b.abbreviation || a.abbreviation == b.abbreviation && m.keyLess(a, b)
+}
+
+func (m *merge) keyLess(a, b sortKey) bool { return m.before(m.key(a), m.key(b)) }
+
+// reached reports whether the entry that was added last has at least a rank among all.
+func (m *merge) reached(rank int) bool {
+	rank -= len(m.added)
+	return rank <= 0 || rank <= len(m.sorted) && m.less(m.sorted[rank-1], m.added[len(m.added)-1])
+}
+
+// sort merges added into sorted.
+func (m *merge) sort() {
 	left := len(m.sorted)
-	for i := start; i < len(m.entries); i++ {
-		m.sorted = append(m.sorted, int32(i))
-	}
-	for i := len(m.entries) - 1; i >= start; i-- {
-		at := m.search(m.key(int32(i)), left, left/(i-start+1))
-		behind := i - start // new entries that come before this one
-		copy(m.sorted[at+behind+1:], m.sorted[at:left])
-		m.sorted[at+behind] = int32(i)
+	m.sorted = append(m.sorted, m.added...)
+	for i, k := range slices.Backward(m.added) {
+		at := m.search(k, left, left/(i+1))
+		copy(m.sorted[at+i+1:], m.sorted[at:left])
+		m.sorted[at+i] = k
 		left = at
 	}
+	m.added = m.added[:0]
 }
 
-// search returns where a key belongs among the first n of sorted: probably about so many before n.
-func (m *merge) search(key []byte, n, distance int) int {
+// search returns where an entry belongs among the first n of sorted: probably about so many before n.
+func (m *merge) search(k sortKey, n, distance int) int {
 	low, high := n, n
 	for step := distance + 1; low > 0; step *= 2 {
-		if low = max(low-step, 0); !m.before(key, m.key(m.sorted[low])) {
+		if low = max(low-step, 0); !m.less(k, m.sorted[low]) {
 			low++
 			break
 		}
 		high = low
 	}
 	for low < high {
-		if middle := (low + high) / 2; m.before(key, m.key(m.sorted[middle])) {
+		if middle := (low + high) / 2; m.less(k, m.sorted[middle]) {
 			high = middle
 		} else {
 			low = middle + 1
@@ -344,8 +420,8 @@ func (m *merge) drop() {
 	if m.returned == 0 {
 		return
 	}
-	for _, i := range m.sorted[:m.returned] {
-		e := &m.entries[i]
+	for _, s := range m.sorted[:m.returned] {
+		e := &m.entries[s.entry]
 		m.runs[e.run].bytes -= e.bytes()
 		e.run = -1
 	}
@@ -364,7 +440,10 @@ func (m *merge) drop() {
 		m.entries = append(m.entries, e)
 	}
 	clear(entries[len(m.entries):])
-	for i, old := range m.sorted {
-		m.sorted[i] = m.moved[old]
+	m.pivot = m.pivot[:0] // the scan has left the old one behind
+	for i := range m.sorted {
+		s := &m.sorted[i]
+		s.entry = m.moved[s.entry]
+		s.abbreviation = m.abbreviate(m.key(*s))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/keyenc"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -54,6 +55,17 @@ func allOf(n int) []base.ShardID {
 	return shards
 }
 
+// shardWith returns the shard on which fillShards has put a primary.
+func shardWith(t *testing.T, sn *Snapshot, primary string) base.ShardID {
+	for _, id := range allOf(4) {
+		if head, err := sn.Head(id, base.K(primary, "000")); err == nil && head.Exists() {
+			return id
+		}
+	}
+	t.Fatalf("no shard has %q", primary)
+	return 0
+}
+
 // TestMergedScanAgainstModel: each page is the beginning of what is left of the range, and together they
 // have all of it.
 func TestMergedScanAgainstModel(t *testing.T) {
@@ -77,6 +89,9 @@ func TestMergedScanAgainstModel(t *testing.T) {
 		}
 		want, _ := model.page(PageRequest{Range: req.Range, After: req.After, Reverse: req.Reverse, KeysOnly: req.KeysOnly, Now: req.Now})
 		ms := sn.ScanShards(allOf(4), req)
+		if first := base.FirstPrimary(req.Range, req.Reverse); first != "" && r.IntN(4) > 0 {
+			ms.StartIn(shardWith(t, sn, first))
+		}
 		for page, more := 0, true; more; page++ {
 			var got []base.Item
 			maxItems := r.IntN(200)
@@ -134,6 +149,42 @@ func TestMergedScanReadsLittle(t *testing.T) {
 		if most := items + items/4 + 30; steps > most {
 			t.Errorf("the engine made %d steps for %d items, want at most %d", steps, items, most)
 		}
+	}
+}
+
+// Abbreviations never contradict the order of their keys, whatever the pivot is.
+func TestAbbreviationsKeepTheOrder(t *testing.T) {
+	r := testkit.Rand(t)
+	for range 200 {
+		var m merge
+		m.begin(1, r.IntN(2) == 0)
+		prefix := strings.Repeat("p", []int{0, 20, maxPivotBytes - 2}[r.IntN(3)])
+		var keys [][]byte
+		for range 30 {
+			key := testkit.Key(r)
+			key.Primary = prefix + key.Primary
+			keys = append(keys, keyenc.AppendRecordKey(nil, base.ShardID(r.IntN(300)), key))
+		}
+		for _, a := range keys {
+			for _, b := range keys {
+				if m.abbreviate(a) < m.abbreviate(b) && !m.before(a, b) {
+					t.Fatalf("reverse %v, pivot %q: the abbreviation of %q is less than that of %q", m.reverse, m.pivot, a, b)
+				}
+			}
+		}
+	}
+}
+
+// Keys with a long common prefix have different abbreviations, so that they need no comparison.
+func TestAbbreviationsSkipACommonPrefix(t *testing.T) {
+	var m merge
+	seen := map[uint64]bool{}
+	for i := range 1000 {
+		key := base.K(fmt.Sprintf("customer/account/%012d", 123_456+i*7%1000), "")
+		seen[m.abbreviate(keyenc.AppendRecordKey(nil, 0, key))] = true
+	}
+	if len(seen) != 1000 {
+		t.Errorf("1000 keys have %d abbreviations", len(seen))
 	}
 }
 

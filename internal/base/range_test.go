@@ -162,3 +162,25 @@ func TestNarrow(t *testing.T) {
 		t.Errorf("a bad cursor: %v", err)
 	}
 }
+
+// A range is its part in the first primary, followed by its part after that primary.
+func TestRangeSplitsAtItsFirstPrimary(t *testing.T) {
+	rnd := testkit.Rand(t)
+	for range 2000 {
+		r, reverse := base.Range{Start: testkit.Key(rnd)}, rnd.IntN(2) == 0
+		if reverse || rnd.IntN(2) == 0 {
+			r.End = testkit.Key(rnd)
+		}
+		first := base.FirstPrimary(r, reverse)
+		if first == "" {
+			continue
+		}
+		head, rest := base.InPrimary(r, first), base.AfterPrimary(r, first, reverse)
+		for _, key := range []base.Key{r.Start, testkit.Key(rnd), base.K(first, ""), base.K(first, testkit.Key(rnd).Secondary), base.K(first+"\x00", "")} {
+			inside, same := r.Contains(key), key.Primary == first
+			if head.Contains(key) != (inside && same) || rest.Contains(key) != (inside && !same) {
+				t.Fatalf("%v, reverse %v, splits into %v and %v, which misplaces %v", r, reverse, head, rest, key)
+			}
+		}
+	}
+}

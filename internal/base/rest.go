@@ -47,3 +47,27 @@ func AfterPrimary(r Range, primary string, reverse bool) Range {
 	}
 	return r
 }
+
+// FirstPrimary returns the primary in which a scan of r starts, whether or not it has keys. It is empty if the bound
+// of r does not specify one.
+func FirstPrimary(r Range, reverse bool) string {
+	switch {
+	case !reverse:
+		return r.Start.Primary
+	case r.End.Secondary != "":
+		return r.End.Primary
+	}
+	return ""
+}
+
+// InPrimary returns the part of r whose keys have the given primary. It may be empty.
+func InPrimary(r Range, primary string) Range {
+	part := Primary(primary)
+	if r.Start.Compare(part.Start) > 0 {
+		part.Start = r.Start
+	}
+	if !r.End.IsZero() && r.End.Compare(part.End) < 0 {
+		part.End = r.End
+	}
+	return part
+}

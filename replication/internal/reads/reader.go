@@ -108,6 +108,9 @@ func (r *Reader) Split(shards []base.ShardID, ro base.ReadOptions) (local Local,
 		return Local{Shards: shards}, nil
 	}
 	local.Shards = make([]base.ShardID, 0, len(shards))
+	if len(shards) > 1 {
+		local.replicas = make([]*Replica, 0, len(shards))
+	}
 	for _, id := range shards {
 		if replica := r.readable(id, ro); replica != nil {
 			local.Shards, local.replicas = append(local.Shards, id), append(local.replicas, replica)

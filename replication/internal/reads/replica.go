@@ -26,7 +26,8 @@ type GroupReplica struct {
 	ID      uint64
 	Group   *kvfsm.GroupMachine
 	Current bool
-	shards  []*Replica // in the order of the shards
+	shards  []*Replica     // in the order of the shards
+	ids     []base.ShardID // of shards
 }
 
 // NewGroupReplica returns the replica of a group with the shards that it serves now.
@@ -34,13 +35,17 @@ func NewGroupReplica(id uint64, group *kvfsm.GroupMachine, current bool) *GroupR
 	r := &GroupReplica{ID: id, Group: group, Current: current}
 	for _, m := range group.Machines() {
 		r.shards = append(r.shards, &Replica{ID: id, Machine: m, Current: current})
+		r.ids = append(r.ids, m.Shard())
 	}
 	return r
 }
 
 // shard returns the replica of a shard; nil if the group does not serve it.
 func (r *GroupReplica) shard(id base.ShardID) *Replica {
-	at, found := slices.BinarySearchFunc(r.shards, id, func(s *Replica, id base.ShardID) int { return int(s.Machine.Shard()) - int(id) })
+	if int(id) < len(r.ids) && r.ids[id] == id { // the group has all shards
+		return r.shards[id]
+	}
+	at, found := slices.BinarySearch(r.ids, id)
 	if !found {
 		return nil
 	}

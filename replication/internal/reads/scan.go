@@ -85,10 +85,12 @@ func (v *View) Scan(ctx context.Context, shards []base.ShardID, r base.Range, ro
 			committed, err = v.withSurvivors(ctx, committed, r, ro)
 		}
 		var cursors []*transport.Cursor
+		enough := false // the first local page holds all that the caller wants
 		if err == nil && len(local) > 0 {
 			s := v.scanLocal(local, r, ro)
 			defer s.pages.Close()
 			err = s.read(ctx)
+			enough = len(committed) == 0 && s.filledFromFirst(ro.Limit)
 			cursors = []*transport.Cursor{{Items: s.page, Next: func() ([]base.Item, error) { return s.nextPage(ctx) }}}
 		}
 		if err != nil {
@@ -99,6 +101,9 @@ func (v *View) Scan(ctx context.Context, shards []base.ShardID, r base.Range, ro
 		if len(others) > 0 {
 			ro.Now = v.now
 			stored = v.r.Remote.Scan(ctx, others, r, ro, v.Watermarks.Note, cursors...)
+			if enough {
+				stored = pageFirst(cursors[0], stored)
+			}
 		}
 		items := Overlay(stored, committed, ro.Reverse)
 		if ro.Distinct {
@@ -116,6 +121,19 @@ func (v *View) Scan(ctx context.Context, shards []base.ShardID, r base.Range, ro
 				return
 			}
 		}
+	}
+}
+
+// pageFirst yields the current page of a cursor before it starts rest, which continues from that cursor.
+func pageFirst(c *transport.Cursor, rest iter.Seq2[base.Item, error]) iter.Seq2[base.Item, error] {
+	return func(yield func(base.Item, error) bool) {
+		for _, it := range c.Items {
+			if !yield(it, nil) {
+				return
+			}
+		}
+		c.Items = nil
+		rest(yield)
 	}
 }
 
@@ -217,6 +235,7 @@ type localScan struct {
 	items, maxItems int // of the next page, and of any
 	page            []base.Item
 	more            bool
+	first           string // the primary in which the scan starts, if that is known
 }
 
 func (v *View) scanLocal(shards []base.ShardID, r base.Range, ro base.ReadOptions) *localScan {
@@ -226,6 +245,9 @@ func (v *View) scanLocal(shards []base.ShardID, r base.Range, ro base.ReadOption
 	})}
 	if len(shards) > 1 {
 		s.maxItems = maxMergedItems
+	}
+	if s.first = base.FirstPrimary(r, ro.Reverse); s.first != "" && len(shards) > 1 {
+		s.pages.StartIn(v.r.ShardOf(base.Key{Primary: s.first}))
 	}
 	if ro.Limit > 0 {
 		s.items = min(ro.Limit, s.maxItems)
@@ -238,6 +260,12 @@ func (s *localScan) read(ctx context.Context) (err error) {
 	s.page, s.more, err = s.pages.Page(ctx, s.items)
 	s.items = min(s.items*pageGrowth, s.maxItems)
 	return err
+}
+
+// filledFromFirst reports whether the first page has limit items, all of the primary in which the scan starts. No other
+// shard can have an item before or between them.
+func (s *localScan) filledFromFirst(limit int) bool {
+	return limit > 0 && len(s.page) == limit && s.page[limit-1].Key.Primary == s.first
 }
 
 func (s *localScan) nextPage(ctx context.Context) ([]base.Item, error) {

@@ -71,3 +71,35 @@ func TestScanReadsLittle(t *testing.T) {
 		}
 	}
 }
+
+// A scan that stays in the primary where it starts reads no other shard.
+func TestScanStartsWithOneShard(t *testing.T) {
+	const rows, limit = 300, 100
+	r, primary := newScanReader(t, 30), scannedKey(scanned/2).Primary
+	row := func(i int) base.Key { return base.K(primary, fmt.Sprintf("%03d", i)) }
+	batch := r.Store.NewBatch()
+	defer batch.Release()
+	for i := range rows {
+		batch.Put(r.ShardOf(row(i)), row(i), storage.Record{Version: 1})
+	}
+	if err := batch.Apply(); err != nil {
+		t.Fatal(err)
+	}
+	for reverse, last := range map[bool]int{false: rows/2 + limit, true: rows/2 - limit} {
+		steps := func(rng base.Range) int64 {
+			before, got := r.Store.ScanSteps(), base.Key{}
+			for it, err := range r.Scan(t.Context(), rng, base.ReadOptions{After: row(rows / 2), Limit: limit, Reverse: reverse}) {
+				if got = it.Key; err != nil {
+					t.Fatal(err)
+				}
+			}
+			if got != row(last) {
+				t.Errorf("reverse %v: the scan of %v ended at %v, want %v", reverse, rng, got, row(last))
+			}
+			return r.Store.ScanSteps() - before
+		}
+		if all, one := steps(base.All()), steps(base.Primary(primary)); all != one {
+			t.Errorf("reverse %v: %d steps of the engine over all shards, %d in the primary", reverse, all, one)
+		}
+	}
+}
