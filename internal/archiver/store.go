@@ -15,19 +15,23 @@ import (
 const (
 	// attempts is how often a call of the store is tried. The delays add up to about a second.
 	attempts = 5
-	// objectTimeout bounds one attempt on one object, and listTimeout one attempt at a listing.
-	objectTimeout = 2 * time.Minute
+	// These bound one attempt. An upload gets writeTimeout, plus the time that its data takes at minUploadRate.
+	readTimeout   = 2 * time.Minute
 	listTimeout   = 15 * time.Minute
+	writeTimeout  = 20 * time.Second
+	minUploadRate = 64 << 10 // bytes per second
 )
 
 // objects adds retries, timeouts and typed errors to a store, which is application code.
 type objects struct{ store base.ObjectStore }
 
-// call tries f until it succeeds or fails permanently. A missing object is an ErrCorrupt if it is required.
-func call(ctx context.Context, what string, timeout time.Duration, required bool, f func(context.Context) error) error {
+// call tries f until it succeeds or fails permanently. For a read, a missing object is an ErrCorrupt. Only a read is
+// repeated after a timeout: the archiver has its own retries, and has to report the error first.
+func call(ctx context.Context, what string, timeout time.Duration, read bool, f func(context.Context) error) error {
 	for attempt := 1; ; attempt++ {
 		bounded, cancel := context.WithTimeout(ctx, timeout)
 		err := <-outside.Start(func() error { return f(bounded) })
+		timedOut := bounded.Err() != nil
 		cancel()
 		switch {
 		case err == nil:
@@ -36,11 +40,11 @@ func call(ctx context.Context, what string, timeout time.Duration, required bool
 			return fmt.Errorf("cannot %s: %w", what, base.GivenUp(ctx))
 		case errors.Is(err, fs.ErrPermission):
 			return fmt.Errorf("%w: cannot %s; check the credentials and permissions of the archive: %w", base.ErrInvalid, what, err)
-		case required && errors.Is(err, fs.ErrNotExist):
+		case read && errors.Is(err, fs.ErrNotExist):
 			return fmt.Errorf("%w: cannot %s: %w", base.ErrCorrupt, what, fs.ErrNotExist)
 		case errors.Is(err, base.ErrInvalid), errors.Is(err, base.ErrCorrupt), errors.Is(err, base.ErrTooLarge):
 			return fmt.Errorf("cannot %s: %w", what, err)
-		case attempt == attempts:
+		case attempt == attempts || timedOut && !read:
 			return fmt.Errorf("%w: cannot %s: %w", base.ErrUnavailable, what, err)
 		}
 		pause(ctx, backoff.EqualJitter(backoff.Delay(100*time.Millisecond, time.Second, attempt-1)))
@@ -48,11 +52,12 @@ func call(ctx context.Context, what string, timeout time.Duration, required bool
 }
 
 func (o objects) put(ctx context.Context, name string, data []byte) error {
-	return call(ctx, "upload archive object "+name, objectTimeout, false, func(ctx context.Context) error { return o.store.Put(ctx, name, data) })
+	timeout := writeTimeout + time.Duration(len(data)/minUploadRate)*time.Second
+	return call(ctx, "upload archive object "+name, timeout, false, func(ctx context.Context) error { return o.store.Put(ctx, name, data) })
 }
 
 func (o objects) get(ctx context.Context, name string) (data []byte, err error) {
-	err = call(ctx, "read archive object "+name, objectTimeout, true, func(ctx context.Context) (err error) {
+	err = call(ctx, "read archive object "+name, readTimeout, true, func(ctx context.Context) (err error) {
 		data, err = o.store.Get(ctx, name)
 		return err
 	})
@@ -60,7 +65,7 @@ func (o objects) get(ctx context.Context, name string) (data []byte, err error) 
 }
 
 func (o objects) delete(ctx context.Context, name string) error {
-	return call(ctx, "delete archive object "+name, objectTimeout, false, func(ctx context.Context) error { return o.store.Delete(ctx, name) })
+	return call(ctx, "delete archive object "+name, writeTimeout, false, func(ctx context.Context) error { return o.store.Delete(ctx, name) })
 }
 
 // each calls visit once for each object under a prefix, in order, until it returns false.

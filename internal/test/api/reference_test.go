@@ -134,6 +134,9 @@ func TestReferenceDefaults(t *testing.T) {
 		History:  cache.HistoryOptions{Retention: cache.DefaultHistoryRetention, MaxBytes: cache.DefaultHistoryMaxBytes},
 		Observe:  cache.ObserveOptions{Alerts: cache.AlertOptions{}.WithDefaults()},
 		Backup:   cache.BackupOptions{Keep: cache.DefaultBackupsKept},
+		Archive: cache.ArchiveOptions{
+			Interval: cache.DefaultArchiveInterval, BaseEvery: cache.DefaultArchiveBaseEvery, Retention: cache.DefaultArchiveRetention,
+		},
 	}), "")
 	defaults["Observe.Alerts.UnusualRate"] = reflect.ValueOf(0) // disabled, which WithDefaults expresses as +Inf
 	for name, row := range referenceRows(t, "options.md", "Field") {
