@@ -77,10 +77,11 @@ type config struct {
 	alertSecret    string // file
 	alerts         cache.AlertOptions
 	redis          redisConfig
+	archive        archiveConfig
 	maxBatchOps    int // 0 = default, see batchOps
 	maxValueMB     int
 	// given has the flags that were set, which no default may replace.
-	given struct{ auth, metricsPort, logDir, backupRoot bool }
+	given struct{ auth, metricsPort, logDir, backupRoot, restoreTo bool }
 	// origins is what --check prints, for bundles.
 	origins string
 }
@@ -216,6 +217,7 @@ func (s *sources) set(name, value, from string) error {
 func (s *sources) checkKept(name, value, at string) error {
 	guards := slices.Contains([]string{
 		"key-file", "audit-dir", "audit-key-secret", "api-tls-cert", "api-tls-key", "metrics-address", "seeds", "admin-token-file", "alert-webhook",
+		"archive", "s3-endpoint",
 	}, name)
 	if !guards || value == "" || s.from[name] != envName(name) || s.flags.Lookup(name).Value.String() != "" {
 		return nil
@@ -283,6 +285,7 @@ func (c *config) validate(where func(message string) string) error {
 	c.validateCluster(fault)
 	c.validateAccess(fault)
 	c.validateRedis(fault)
+	c.validateArchive(fault)
 	if len(errs) == 0 { // or the library would tell the same faults again
 		c.validateOptions(fault)
 	}

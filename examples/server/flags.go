@@ -33,6 +33,7 @@ func flagGroups() []flagGroup {
 		{"Audit log", func(c *config, fs *flag.FlagSet) { c.audit.Declare(fs) }},
 		{"Storage", storageFlags},
 		{"Backup and recovery", backupFlags},
+		{"Continuous backup", archiveFlags},
 		{"Logging", logFlags},
 		{"Monitoring", monitoringFlags},
 		{"Alerts", alertFlags},
@@ -108,8 +109,7 @@ func backupFlags(c *config, fs *flag.FlagSet) {
 	fs.Var(flagvalue.Duration(&c.backupEvery, 0), "backup-every", "`interval` between scheduled backups, which are also verified; 0 disables them")
 	fs.IntVar(&c.backupKeep, "backup-keep", 7, "`number` of scheduled backups to keep")
 	fs.BoolVar(&c.backupRoles, "backup-roles", false, "include the roles in scheduled backups")
-	fs.Var(flagvalue.Path(&c.restore, ""), "restore", "backup `directory` to restore into an empty --data-dir before starting")
-	fs.BoolVar(&c.restoreRoles, "restore-roles", false, "with --restore, also restore the roles")
+	restoreFlags(c, fs)
 	fs.Var(flagvalue.Paths(&c.recover), "recover", "surviving data `directories` after quorum loss, such as d1,d3; rebuilds --data-dir from them, prints a report and exits")
 	fs.Var(flagvalue.Text(&c.acceptLost, parseShards), "accept-lost", "`shards` that --recover may leave empty if no directory has them, such as 3,17")
 }

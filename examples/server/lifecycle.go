@@ -22,6 +22,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/examples/internal/archiveurl"
 	"github.com/distributedcache/cache/examples/server/admintoken"
 	"github.com/distributedcache/cache/examples/server/apitls"
 	"github.com/distributedcache/cache/examples/server/backuproot"
@@ -137,7 +138,7 @@ func serve(ctx context.Context, cfg config, book *logbook.Logs, started func(por
 // indispensable returns the paths without which the server cannot start. Those that are not set are empty.
 func (c *config) indispensable() []string {
 	peers := c.cluster.tls
-	return append(flagvalue.List(c.keyFile), c.dataDir, c.restore, peers.cert, peers.key, peers.ca, c.apiCert, c.apiKey, c.audit.KeySecret)
+	return append(flagvalue.List(c.keyFile), c.dataDir, c.restorePath(), peers.cert, peers.key, peers.ca, c.apiCert, c.apiKey, c.audit.KeySecret)
 }
 
 // serveAs serves until something has to change.
@@ -161,22 +162,10 @@ func serveAs(ctx context.Context, cfg config, book *logbook.Logs, started func(p
 		runID: rand.Text(), heavy: make(chan struct{}, maxHeavyRequests), waits: make(chan struct{}, (cfg.maxConnections+1)/2),
 		invited: make(chan struct{}, 1),
 	}
-	if s.proxies, err = proxies.Parse(cfg.trustedProxies); err != nil {
+	if err := s.prepare(ctx, p.rest.Addr()); err != nil {
 		return err
 	}
-	if s.alerting, err = cfg.alertSender(cmp.Or(cfg.nodeID, p.rest.Addr().String()), log); err != nil {
-		return err
-	}
-	if cfg.apiCert != "" {
-		if s.tls, err = apitls.New(cfg.apiCert, cfg.apiKey, log); err != nil {
-			return err
-		}
-	}
-	if cfg.clustered() {
-		if s.clusterAddr, err = cfg.clusterAddress(ctx, p.rest.Addr()); err != nil {
-			return err
-		}
-	}
+	defer archiveurl.Close(s.archiveStore)
 	defer s.redisPorts.stop()
 	if err := s.listenRedis(ctx); err != nil {
 		return err
@@ -209,6 +198,29 @@ func serveAs(ctx context.Context, cfg config, book *logbook.Logs, started func(p
 	if store != nil {
 		err = errors.Join(err, store.Close())
 	}
+	return err
+}
+
+// prepare sets up what the settings describe, for a server whose API listens at addr. After it succeeds, the caller
+// must close archiveStore.
+func (s *server) prepare(ctx context.Context, addr net.Addr) (err error) {
+	if s.proxies, err = proxies.Parse(s.trustedProxies); err != nil {
+		return err
+	}
+	if s.alerting, err = s.alertSender(cmp.Or(s.nodeID, addr.String()), s.log); err != nil {
+		return err
+	}
+	if s.apiCert != "" {
+		if s.tls, err = apitls.New(s.apiCert, s.apiKey, s.log); err != nil {
+			return err
+		}
+	}
+	if s.clustered() {
+		if s.clusterAddr, err = s.clusterAddress(ctx, addr); err != nil {
+			return err
+		}
+	}
+	s.archiveStore, err = s.archive.open()
 	return err
 }
 
@@ -247,16 +259,15 @@ func (s *server) open(ctx context.Context, cfg config) (*cache.Cache, error) {
 		opts.Observe.OnAlert = s.alerting.Alert
 	}
 	if cfg.restore != "" {
-		s.log.Info("restoring", "backup", cfg.restore, "data_dir", cfg.dataDir)
-		if err := cache.RestoreWith(ctx, cfg.restore, opts, cache.BackupParts{Roles: cfg.restoreRoles}); err != nil {
+		if err := s.restoreData(ctx, cfg, opts); err != nil {
 			advice := ""
 			if _, noData := os.Stat(filepath.Join(cfg.dataDir, "IDENTITY")); noData == nil {
 				advice = "; to use the existing data, omit --restore"
 			}
 			return nil, fmt.Errorf("%s was %w into %s: %w%s", cfg.restore, errNotRestored, cfg.dataDir, err, advice)
 		}
-		s.log.Info("restored", "backup", cfg.restore)
 	}
+	opts.Archive = cfg.archive.options(s.archiveStore)
 	var find *seeds.Finder
 	if s.clusterAddr != "" {
 		find = seeds.New(flagvalue.List(cfg.cluster.seeds), cfg.cluster.expect > 0, cfg.dataDir, cfg.seedAsker(), s.log)

@@ -28,6 +28,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/examples/internal/archiveurl"
 	"github.com/distributedcache/cache/examples/server/instruments"
 	"github.com/distributedcache/cache/examples/server/logbook"
 	"github.com/distributedcache/cache/examples/server/mount"
@@ -83,7 +84,7 @@ func run(args []string, lookupEnv func(string) (string, bool), stderr io.Writer)
 		_, _ = io.WriteString(stderr, usage())
 		return exitStopped
 	case err != nil:
-		_, _ = fmt.Fprintf(stderr, "server: %v\n", err)
+		_, _ = fmt.Fprintf(stderr, "server: %s\n", archiveurl.Redact(err.Error()))
 		return exitUsage
 	case cfg.check:
 		if _, err := fmt.Print(from.String()); err != nil {

@@ -26,6 +26,7 @@ var openAPISource []byte
 func generatedSchemas() map[string]any {
 	return map[string]any{
 		"Address": seeds.Address{}, "Alert": nodeAlert{}, "BackupInfo": cache.BackupInfo{}, "BuildInfo": cache.BuildInfo{},
+		"ArchiveLineage": cache.ArchiveLineage{}, "ArchiveStatus": cache.ArchiveStatus{},
 		"ClusterEvent": cache.ClusterEvent{}, "ClusterSettings": cache.ClusterSettings{}, "Comparison": comparisonJSON{},
 		"Diagnosis": cache.Diagnosis{}, "DrainPlan": cache.DrainPlan{}, "EvictionRule": cache.EvictionRule{}, "EvictionStatus": cache.EvictionStatus{},
 		"Health": cache.Health{}, "HotKey": nodeHotKey{},

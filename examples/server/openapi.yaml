@@ -672,6 +672,29 @@ paths:
     post: {tags: [Storage], operationId: verifyBackup, summary: Verify a backup, parameters: [*backupName], responses: *workOrError}
   /api/storage/backups/{name}/rekey:
     post: {tags: [Storage], operationId: rekeyBackup, summary: Protect an encrypted backup with the current master keys of all nodes, parameters: [*backupName], responses: *okOrError}
+  /api/storage/archive:
+    get:
+      tags: [Storage]
+      operationId: getArchiveStatus
+      summary: Show the state of the continuous backup
+      responses:
+        "200":
+          description: Without --archive, enabled is false.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ArchiveStatus"}}}
+        default: *error
+  /api/storage/archive/lineages:
+    get:
+      tags: [Storage]
+      operationId: listArchiveLineages
+      summary: List the restorable intervals of the archive
+      description: Lists every object in the store, which can take minutes. Concurrent requests wait for their turn.
+      responses:
+        "200":
+          description: One lineage for each cluster that has written to the archive.
+          content:
+            application/json:
+              schema: {type: object, required: [lineages], properties: {lineages: {type: array, items: {$ref: "#/components/schemas/ArchiveLineage"}}}}
+        default: *error
 
   /api/auth/roles:
     get:

@@ -19,6 +19,7 @@ func (c *config) validateOptions(fault func(bad bool, format string, args ...any
 	fault(slices.Contains(flagvalue.List(c.recover), ""), "--recover is %q, which contains an empty path", c.recover)
 	if c.recover == "" { // a recovery has neither an audit nor a cluster
 		opts.Security.Audit = c.audit.WithoutSecret()
+		opts.Archive = c.archive.options(struct{ cache.ObjectStore }{}) // a stand-in, which Validate never calls
 		if c.clustered() {
 			// The port and the peers are found at the start; any stand in for them.
 			c.setCluster(&opts, net.JoinHostPort(c.listenAddress, "10000"), []string{"peer:10000"})
@@ -53,6 +54,7 @@ func withFlags(message string) string {
 		"Dir": "data-dir", "NodeID": "node-id", "Backup.Every": "backup-every", "Backup.Keep": "backup-keep", "Security.Audit.Dir": "audit-dir",
 		"Cluster.Addr": "listen-address", "Cluster.Advertise": "advertise", "Cluster.Zone": "zone", "Cluster.Expect": "expect",
 		"Cluster.ReplicationFactor": "replication-factor", "Eviction": "evict",
+		"Archive.Interval": "archive-interval", "Archive.BaseEvery": "archive-base-every", "Archive.Retention": "archive-retention", "History.Retention": "history-retention",
 		"Observe.Alerts.For": "alert-after", "Observe.Alerts.ErrorShare": "alert-errors", "Observe.Alerts.HotKeyShare": "alert-hot-key",
 		"Observe.Alerts.UnusualLatency": "alert-unusual-latency", "Observe.Alerts.UnusualRate": "alert-unusual-rate",
 	}

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -61,6 +62,7 @@ type admin interface {
 	VerifyBackup(ctx context.Context, dir string) error
 	RemoveBackup(ctx context.Context, dir string) error
 	RekeyBackup(ctx context.Context, dir string) error
+	ArchiveStatus(ctx context.Context) (cache.ArchiveStatus, error)
 	Settings(ctx context.Context) (cache.ClusterSettings, error)
 	ChangeSettings(ctx context.Context, to cache.ClusterSettings) (cache.ClusterSettings, error)
 	Eviction(ctx context.Context) ([]cache.EvictionStatus, error)
@@ -120,6 +122,9 @@ type server struct {
 	waits       chan struct{}   // one element per request that waits for changes; others need connections too
 	stopping    context.Context // ends when no more requests may wait for changes
 	maintenance atomic.Bool     // another compaction or backup is in progress
+
+	archiveStore   cache.ObjectStore // nil without --archive
+	listingArchive sync.Mutex        // held while a request lists the store
 }
 
 // A handlerFunc answers a request or returns the error that answers it.
@@ -303,6 +308,8 @@ func (s *server) routes() map[string]route {
 		backupPattern:                      {http.MethodDelete: s.forAdmin(s.changeBackup(admin.RemoveBackup))},
 		backupPattern + "/verify":          post(s.forAdmin(s.verifyBackup)),
 		backupPattern + "/rekey":           post(s.forAdmin(s.changeBackup(admin.RekeyBackup))),
+		"/api/storage/archive":             get(answerOf(s, admin.ArchiveStatus)),
+		"/api/storage/archive/lineages":    get(s.listLineages),
 		"/api/auth/roles":                  get(s.answer(listRoles)),
 		rolePattern:                        {http.MethodPut: changeBy(s.putRole), http.MethodPost: changeBy(s.putRole), http.MethodDelete: changeOf(s, "name", admin.DeleteRole)},
 		"/api/auth/tokens":                 {http.MethodGet: s.answer(listTokens), http.MethodPost: changeBy(s.createToken)},

@@ -90,9 +90,29 @@ func Settings() map[string]map[string]Setting {
 			"keep":        {"backup-keep", number},
 			"roles":       {"backup-roles", boolean},
 		},
+		"archive": archive(),
+		"s3":      s3(),
 		"logging": logging(),
 		"alerts":  alerts(),
 		"redis":   redis(),
+	}
+}
+
+func archive() map[string]Setting {
+	return map[string]Setting{
+		"url":              {"archive", text},
+		"interval_ms":      {"archive-interval", milliseconds},
+		"base_every_hours": {"archive-base-every", hours},
+		"retention_hours":  {"archive-retention", hours},
+	}
+}
+
+func s3() map[string]Setting {
+	return map[string]Setting{
+		"endpoint":   {"s3-endpoint", text},
+		"region":     {"s3-region", text},
+		"path_style": {"s3-path-style", boolean},
+		"ca":         {"s3-ca", path},
 	}
 }
 

@@ -1,0 +1,151 @@
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/examples/internal/archiveurl"
+)
+
+// archiveConfig holds the settings of continuous backup and point-in-time restore.
+type archiveConfig struct {
+	url                            string
+	interval, baseEvery, retention time.Duration // 0 is the library's default
+	s3                             archiveurl.S3
+	restoreTo, restoreLineage      string
+}
+
+// archiveFlags accepts any text as a URL, because package flag would print a rejected one with its password.
+// validateArchive checks them.
+func archiveFlags(c *config, fs *flag.FlagSet) {
+	a := &c.archive
+	fs.StringVar(&a.url, "archive", "", "`URL` for continuous backup, s3://bucket/prefix or file:///path; use the same value on all nodes")
+	fs.Var(flagvalue.Duration(&a.interval, 0), "archive-interval", "`interval` between uploads of recent changes (default: 1s)")
+	fs.Var(flagvalue.Duration(&a.baseEvery, 0), "archive-base-every", "`interval` between base backups in the archive (default: 24h)")
+	fs.Var(flagvalue.Duration(&a.retention, 0), "archive-retention", "`duration` for which any point in time stays restorable (default: 7d)")
+	fs.StringVar(&a.s3.Endpoint, "s3-endpoint", "", archiveurl.EndpointUsage)
+	fs.StringVar(&a.s3.Region, "s3-region", "", archiveurl.RegionUsage)
+	fs.BoolVar(&a.s3.PathStyle, "s3-path-style", false, archiveurl.PathStyleUsage)
+	fs.Var(flagvalue.Path(&a.s3.CA, ""), "s3-ca", archiveurl.CAUsage)
+}
+
+func restoreFlags(c *config, fs *flag.FlagSet) {
+	fs.Var(flagvalue.Of(&c.restore, parseRestoreSource), "restore", "`source` to restore into an empty --data-dir before starting: a backup directory or an archive URL")
+	fs.BoolVar(&c.restoreRoles, "restore-roles", false, "with --restore, also restore the roles")
+	fs.StringVar(&c.archive.restoreTo, "restore-to", "", "`target` of a restore from an archive: an RFC 3339 time with a zone, or a version (default: the latest point)")
+	fs.StringVar(&c.archive.restoreLineage, "restore-lineage", "", "`ID` of the lineage to restore, if the archive has several")
+}
+
+func parseRestoreSource(s string) (string, error) {
+	if archiveurl.Is(s) {
+		return s, nil
+	}
+	return s, flagvalue.CheckPath("", s)
+}
+
+func (c *config) validateArchive(fault func(bad bool, format string, args ...any)) {
+	a, fromArchive := &c.archive, archiveurl.Is(c.restore)
+	if a.url != "" {
+		err := archiveurl.Check(a.url, a.s3)
+		fault(err != nil, "--archive: %v", err)
+	}
+	if fromArchive {
+		err := archiveurl.Check(c.restore, a.s3)
+		fault(err != nil, "--restore: %v", err)
+	}
+	if a.s3.Endpoint != "" { // even if it is unused, since --check and support bundles show it
+		err := archiveurl.Check("s3://bucket", a.s3)
+		fault(err != nil && (a.url == "" || archiveurl.Dir(a.url) != ""), "--s3-endpoint: %v", err)
+	}
+	if a.restoreTo != "" {
+		_, _, err := cache.ParseRestoreTarget(a.restoreTo)
+		fault(err != nil, "--restore-to: %v", err)
+	}
+	fault(fromArchive && c.given.restoreTo && a.restoreTo == "", "--restore-to is empty (unset shell variable?); omit it to restore the latest point")
+	fault(!fromArchive && a.restoreTo+a.restoreLineage != "", "--restore-to and --restore-lineage require --restore with an archive URL")
+	fault(a.url != "" && c.historyMB == 0, "--archive needs the history of changes, which --history-mb=0 disables")
+}
+
+// options returns the library's options, which are empty without --archive.
+func (a *archiveConfig) options(store cache.ObjectStore) cache.ArchiveOptions {
+	if a.url == "" {
+		return cache.ArchiveOptions{}
+	}
+	return cache.ArchiveOptions{Store: store, Interval: a.interval, BaseEvery: a.baseEvery, Retention: a.retention}
+}
+
+// open returns the store of --archive, or nil.
+func (a *archiveConfig) open() (cache.ObjectStore, error) {
+	if a.url == "" {
+		return nil, nil
+	}
+	store, err := archiveurl.Open(a.url, a.s3)
+	if err != nil {
+		return nil, fmt.Errorf("--archive: %w", err)
+	}
+	return store, nil
+}
+
+// restorePath returns the local directory that --restore reads, or "".
+func (c *config) restorePath() string {
+	if archiveurl.Is(c.restore) {
+		return archiveurl.Dir(c.restore)
+	}
+	return c.restore
+}
+
+// restoreData fills the data directory from a backup or an archive.
+func (s *server) restoreData(ctx context.Context, cfg config, opts cache.Options) error {
+	s.log.Info("restoring", "backup", cfg.restore, "data_dir", cfg.dataDir)
+	if !archiveurl.Is(cfg.restore) {
+		err := cache.RestoreWith(ctx, cfg.restore, opts, cache.BackupParts{Roles: cfg.restoreRoles})
+		if err == nil {
+			s.log.Info("restored", "backup", cfg.restore)
+		}
+		return err
+	}
+	store, err := archiveurl.OpenExisting(cfg.restore, cfg.archive.s3)
+	if err != nil {
+		return err
+	}
+	defer archiveurl.Close(store)
+	target := cache.ArchiveRestoreOptions{Lineage: cfg.archive.restoreLineage, Roles: cfg.restoreRoles}
+	if cfg.archive.restoreTo != "" {
+		target.ToTime, target.ToVersion, _ = cache.ParseRestoreTarget(cfg.archive.restoreTo) // validateArchive has checked it
+	}
+	got, err := cache.RestoreArchive(ctx, store, opts, target)
+	if err == nil {
+		s.log.Info("restored", "backup", cfg.restore, "lineage", got.Lineage, "version", got.Version, "restored_to", got.Time.UTC().Format(time.RFC3339Nano))
+	}
+	return err
+}
+
+// listLineages serves GET /api/storage/archive/lineages. It lists the whole store, which takes one S3 request per
+// 1,000 objects, so it has no time limit and runs one request at a time.
+func (s *server) listLineages(w http.ResponseWriter, r *http.Request) error {
+	if err := parseQuery(r).err; err != nil {
+		return err
+	}
+	ctx, cancel := s.bound(r)
+	defer cancel()
+	if _, err := s.adminOf(r).ArchiveStatus(ctx); err != nil { // checks the caller's permission
+		return err
+	}
+	var lineages []cache.ArchiveLineage
+	if s.archiveStore != nil {
+		unlimited(w)
+		s.listingArchive.Lock()
+		defer s.listingArchive.Unlock()
+		var err error
+		if lineages, err = cache.InspectArchive(r.Context(), s.archiveStore); err != nil {
+			return refusedf(cache.ErrUnavailable, "%v", err) // even with rejected credentials, the caller is not at fault
+		}
+	}
+	writeJSON(w, http.StatusOK, map[string]any{"lineages": orEmpty(lineages)})
+	return nil
+}
