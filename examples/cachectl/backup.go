@@ -10,6 +10,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/examples/internal/archiveurl"
 )
 
 const backupsPath = "/api/storage/backups"
@@ -126,16 +127,28 @@ func restore(ctx context.Context, c *call, args []string) error {
 	}
 	opts := c.directory(c.into)
 	opts.Shards = c.shards
-	done := c.working("restore")
-	err := cache.RestoreWith(ctx, args[0], opts, cache.BackupParts{Roles: c.withRoles})
-	done()
-	if err != nil {
-		return err
+	result, point := map[string]any{"directory": c.into}, ""
+	switch {
+	case archiveurl.Is(args[0]):
+		got, err := c.restoreArchive(ctx, args[0], opts)
+		if err != nil {
+			return err
+		}
+		result["restored"], point = got, restoredText(got)
+	case c.target+c.lineage != "":
+		return usagef("--restore-to and --restore-lineage need an archive URL, such as file:///path, instead of a backup directory")
+	default:
+		done := c.working("restore")
+		err := cache.RestoreWith(ctx, args[0], opts, cache.BackupParts{Roles: c.withRoles})
+		done()
+		if err != nil {
+			return err
+		}
 	}
 	start := "--data-dir " + c.into
 	if files := flagvalue.List(c.file); len(files) > 0 {
 		start += " --key-file " + files[0]
 	}
-	return c.say(map[string]string{"directory": c.into}, "%s is ready. Start a server with %s.\n"+
-		"For a cluster, start that server first, without --seeds. Then start the others with empty directories and its address in --seeds.\n", c.into, start)
+	return c.say(result, "%s%s is ready. Start a server with %s.\n"+
+		"For a cluster, start that server first, without --seeds. Then start the others with empty directories and its address in --seeds.\n", point, c.into, start)
 }

@@ -275,17 +275,18 @@ func backupCommands() []command {
 			pathFlag(fs, &f.file, "key-file", "", "comma-separated key `files`: the new key, then one that opens the backup")
 		},
 	}, {
-		name: "restore", args: "DIR", minArgs: 1, maxArgs: 1, fileArgs: true, run: restore,
-		short:   "Restore a backup into a new data directory",
-		details: "Runs locally, without a server.",
-		example: "restore /backups/monday --into data --roles",
+		name: "restore", args: "DIR|URL", minArgs: 1, maxArgs: 1, fileArgs: true, run: restore,
+		short:   "Restore a backup or an archive into a new data directory",
+		details: "Runs locally, without a server. URL is an archive, s3://bucket/prefix or file:///path.",
+		example: "restore /backups/monday --into data --roles\nrestore s3://bank/prod --restore-to 2027-01-31T09:30:00Z --into data --key-file master.key",
 		flags: func(fs *pflag.FlagSet, f *flags) {
 			pathFlag(fs, &f.into, "into", "", "new or empty data `directory` (required)")
 			pathFlag(fs, &f.file, "key-file", "", "comma-separated key `files`; the first encrypts the new directory, and any may open the backup")
 			fs.IntVar(&f.shards, "shards", 0, "change the `number` of shards")
 			fs.BoolVar(&f.withRoles, "roles", false, "also restore the roles; needs a backup created with --roles")
+			archiveRestoreFlags(fs, f)
 		},
-	}}
+	}, archiveCommand()}
 }
 
 func storageCommands() []command {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/examples/internal/archiveurl"
 	"github.com/distributedcache/cache/examples/internal/evictflag"
 )
 
@@ -17,6 +18,9 @@ type flags struct {
 	settings   cache.ClusterSettings // the changes to make
 	rules      evictflag.Rules
 	clearRules bool
+
+	s3              archiveurl.S3
+	target, lineage string // of an archive
 
 	add, replace, prune, withRoles, whole, test                                                bool
 	stale, force, dryRun, leadersOnly, verify, keysOnly, reverse, keys, withVersion, snapshot  bool

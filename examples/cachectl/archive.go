@@ -1,0 +1,222 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/internal/archiveurl"
+)
+
+const archivePath = "/api/storage/archive"
+
+func archiveCommand() command {
+	return command{
+		name: "archive", args: "status [URL] | verify URL", minArgs: 1, maxArgs: 2, long: true, run: archive,
+		short: "Show or verify a continuous backup",
+		details: "status lists the intervals of time that can be restored. Without URL it asks a server, and also shows the lag.\n" +
+			"It exits with 1 if archiving is off or failing, if nothing can be restored, or if objects are missing.\n" +
+			"verify reads every object, and exits with 1 if one is missing or corrupt.\n\n" +
+			"URL is s3://bucket/prefix or file:///path. With a URL, the command runs locally and needs no server.\n" +
+			"S3 credentials come from the AWS_* variables, ~/.aws/credentials or an IAM role.",
+		example: "archive status\narchive status s3://bank/prod\narchive verify s3://bank/prod --key-file master.key",
+		flags: func(fs *pflag.FlagSet, f *flags) {
+			s3Flags(fs, f)
+			nonEmptyFlag(fs, &f.lineage, "lineage", "with verify, check only the lineage with this `ID`")
+			pathFlag(fs, &f.file, "key-file", "", "with verify, comma-separated key `files` of an encrypted archive")
+		},
+	}
+}
+
+func s3Flags(fs *pflag.FlagSet, f *flags) {
+	fs.StringVar(&f.s3.Endpoint, "s3-endpoint", "", archiveurl.EndpointUsage)
+	fs.StringVar(&f.s3.Region, "s3-region", "", archiveurl.RegionUsage)
+	fs.BoolVar(&f.s3.PathStyle, "s3-path-style", false, archiveurl.PathStyleUsage)
+	pathFlag(fs, &f.s3.CA, "s3-ca", "", archiveurl.CAUsage)
+}
+
+func archiveRestoreFlags(fs *pflag.FlagSet, f *flags) {
+	s3Flags(fs, f)
+	nonEmptyFlag(fs, &f.target, "restore-to", "restore an archive to this `target`, an RFC 3339 time with a zone or a version (default: the latest point)")
+	nonEmptyFlag(fs, &f.lineage, "restore-lineage", "`ID` of the lineage to restore, if the archive has several")
+	for _, alias := range []string{"to", "lineage"} {
+		fs.VarPF(fs.Lookup("restore-"+alias).Value, alias, "", "").Hidden = true
+	}
+}
+
+func archive(ctx context.Context, c *call, args []string) error {
+	switch {
+	case args[0] == "status" && c.lineage+c.file != "":
+		return usagef("--lineage and --key-file apply only to archive verify")
+	case args[0] == "status" && len(args) == 1:
+		return c.serverArchiveStatus(ctx)
+	case args[0] != "status" && args[0] != "verify" || len(args) == 1:
+		return usagef("usage: cachectl archive status [URL], or cachectl archive verify URL")
+	}
+	if c.given["timeout"] {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.timeout)
+		defer cancel()
+	}
+	store, err := c.openArchive(args[1])
+	if err != nil {
+		return err
+	}
+	defer archiveurl.Close(store)
+	if args[0] == "verify" {
+		return c.verifyArchive(ctx, store)
+	}
+	done := c.working("listing the archive")
+	lineages, err := cache.InspectArchive(ctx, store)
+	done()
+	if err != nil {
+		return err
+	}
+	if c.json {
+		return yesOrNo(restorable(lineages, ""), c.printJSON(map[string]any{"lineages": append([]cache.ArchiveLineage{}, lineages...)}))
+	}
+	c.printLineages(lineages)
+	return yesOrNo(restorable(lineages, ""), c.out.err)
+}
+
+func (c *call) openArchive(url string) (cache.ObjectStore, error) {
+	if c.given["s3-endpoint"] && c.s3.Endpoint == "" { // the request would go to Amazon
+		return nil, usagef("--s3-endpoint is empty (unset shell variable?)")
+	}
+	if err := archiveurl.Check(url, c.s3); err != nil {
+		return nil, usagef("%v", err)
+	}
+	return archiveurl.OpenExisting(url, c.s3)
+}
+
+func (c *call) serverArchiveStatus(ctx context.Context) error {
+	status, _, err := ask[cache.ArchiveStatus](ctx, c, http.MethodGet, archivePath, nil)
+	if err != nil {
+		return err
+	}
+	if !status.Enabled {
+		return yesOrNo(false, c.say(status, "Continuous backup is off. Start the servers with --archive URL.\n"))
+	}
+	if !c.json { // first, because the listing fails whenever the store does
+		c.printArchiveStatus(status)
+	}
+	list, _, listErr := work[struct{ Lineages []cache.ArchiveLineage }](ctx, c, "listing the archive", http.MethodGet, archivePath+"/lineages", nil)
+	if c.json {
+		err = c.printJSON(struct {
+			cache.ArchiveStatus
+			Lineages []cache.ArchiveLineage `json:"lineages,omitzero"`
+		}{status, list.Lineages})
+	} else if listErr == nil {
+		c.printf("\n")
+		c.printLineages(list.Lineages)
+	}
+	if listErr != nil && status.LastError != "" {
+		c.printError(listErr)
+		return yesOrNo(false, err)
+	}
+	return yesOrNo(status.Node != "" && status.LastError == "" && restorable(list.Lineages, status.Lineage), cmp.Or(err, listErr))
+}
+
+func (c *call) printArchiveStatus(status cache.ArchiveStatus) {
+	c.printf("Archiving node:  %s\nLineage:         %s\n", cmp.Or(status.Node, "none"), cmp.Or(status.Lineage, "none"))
+	c.printf("Archived up to:  %s\nLag:             %v\n", timeText(status.Time), status.Lag.Round(time.Millisecond))
+	c.printf("Last base:       %s\n", timeText(status.LastBase))
+	if status.LastError != "" {
+		c.printf("Error:           %s\n", status.LastError)
+	}
+	if status.PruneError != "" {
+		c.printf("Pruning error:   %s\n", status.PruneError)
+	}
+}
+
+// restorable reports whether a lineage has a restorable interval and none lacks an object. An ID limits both to that lineage.
+func restorable(lineages []cache.ArchiveLineage, id string) (some bool) {
+	for _, l := range lineages {
+		if id != "" && l.ID != id {
+			continue
+		}
+		if len(l.Missing) > 0 {
+			return false
+		}
+		some = some || len(l.Intervals) > 0
+	}
+	return some
+}
+
+func (c *call) printLineages(lineages []cache.ArchiveLineage) {
+	if len(lineages) == 0 {
+		c.printf("The archive is empty.\n")
+	}
+	for _, l := range lineages {
+		encryption := "not encrypted"
+		if l.Encrypted {
+			encryption = "encrypted"
+		}
+		c.printf("Lineage %s: %s, %s, bases: %d, log segments: %d\n", l.ID, bytesText(l.Bytes), encryption, l.Bases, l.Segments)
+		if len(l.Intervals) == 0 {
+			c.printf("  Nothing can be restored until a base backup is complete.\n")
+		}
+		c.printIntervals("restorable", l.Intervals)
+		c.printIntervals("gap", l.Gaps)
+		c.printIntervals("MISSING", l.Missing)
+	}
+}
+
+func (c *call) printIntervals(kind string, intervals []cache.ArchiveInterval) {
+	for _, i := range intervals {
+		c.printf("  %-10s  %s to %s  (versions %d to %d)\n", kind, timeText(i.FromTime), timeText(i.ToTime), i.From, i.To)
+	}
+}
+
+// timeText formats a time so that --restore-to accepts it and means the same instant.
+func timeText(t time.Time) string {
+	if t.IsZero() {
+		return "none"
+	}
+	return t.UTC().Format("2006-01-02T15:04:05.000000Z")
+}
+
+func (c *call) verifyArchive(ctx context.Context, store cache.ObjectStore) error {
+	done := c.working("verifying the archive")
+	report, err := cache.VerifyArchive(ctx, store, cache.ArchiveVerifyOptions{Lineage: c.lineage, Keys: c.directory("").Security.Encryption.Keys})
+	done()
+	if err != nil && !errors.Is(err, cache.ErrCorrupt) {
+		return err
+	}
+	if err == nil {
+		return c.say(report, "The archive is intact: %s, bases: %d, log segments: %d, changes: %d\n", bytesText(report.Bytes), report.Bases, report.Segments, report.Changes)
+	}
+	problems := ""
+	for _, problem := range report.Problems {
+		problems += problem + "\n"
+	}
+	c.printError(err)
+	return yesOrNo(false, c.say(report, "%s", problems))
+}
+
+// restoreArchive writes a data directory from an archive, and returns the point that it has reached.
+func (c *call) restoreArchive(ctx context.Context, url string, opts cache.Options) (got cache.ArchiveRestored, err error) {
+	target := cache.ArchiveRestoreOptions{Lineage: c.lineage, Roles: c.withRoles}
+	if c.target != "" {
+		if target.ToTime, target.ToVersion, err = cache.ParseRestoreTarget(c.target); err != nil {
+			return got, usagef("--restore-to: %v", err)
+		}
+	}
+	store, err := c.openArchive(url)
+	if err != nil {
+		return got, err
+	}
+	defer archiveurl.Close(store)
+	defer c.working("restore")()
+	return cache.RestoreArchive(ctx, store, opts, target)
+}
+
+func restoredText(got cache.ArchiveRestored) string {
+	return fmt.Sprintf("Restored lineage %s to %s (version %d).\n", got.Lineage, timeText(got.Time), got.Version)
+}
