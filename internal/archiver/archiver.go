@@ -12,8 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/klauspost/compress/zstd"
-
 	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
@@ -73,7 +71,7 @@ type Archiver struct {
 	source  Source
 	logger  *slog.Logger
 	objects objects
-	encoder *zstd.Encoder
+	encoder *encoder
 	ring    *keyring
 
 	uploaded, errors, gaps atomic.Int64

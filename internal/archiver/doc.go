@@ -10,6 +10,5 @@
 //   - A manifest is written after its parts, and after the log has reached the newest version of its base. It is deleted first.
 //   - No name is written with two different contents, and nothing outside the node's own lineage is written or deleted.
 //
-// Archiver.mu and session.mu are leaves. keyring.loading is held during calls of the store and the key provider, and is taken
-// before keyring.mu.
+// All mutexes are leaves. The semaphore keyring.loading is held during calls of the store and the key provider.
 package archiver

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/klauspost/compress/zstd"
@@ -44,12 +45,19 @@ func (h header) append(buf []byte) []byte {
 	return wire.AppendUint64(wire.AppendUint64(wire.AppendUint64(buf, h.key), uint64(h.since)), uint64(h.last))
 }
 
-// newEncoder returns an encoder for the log and a base at the same time. It starts no goroutines.
-func newEncoder() *zstd.Encoder {
+// encoder makes objects, one at a time. The log and a base take turns, which halves their memory and leaves cores to callers.
+type encoder struct {
+	mu    sync.Mutex // protects the fields below
+	zstd  *zstd.Encoder
+	frame []byte
+}
+
+// newEncoder returns an encoder, which starts no goroutines.
+func newEncoder() *encoder {
 	e, _ := zstd.NewWriter(nil, // the options are valid
-		zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(2), zstd.WithWindowSize(1<<20),
-		zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false), zstd.WithZeroFrames(true))
-	return e
+		zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20),
+		zstd.WithEncoderCRC(false), zstd.WithZeroFrames(true))
+	return &encoder{zstd: e}
 }
 
 // newDecoder returns a decoder for DecodeAll, which needs no Close.
@@ -59,15 +67,21 @@ func newDecoder() *zstd.Decoder {
 }
 
 // encodeObject returns a new object. key is nil if h.key is 0.
-func encodeObject(e *zstd.Encoder, name string, h header, key, plain []byte) ([]byte, error) {
-	data := h.append(make([]byte, 0, headerBytes+len(plain)+len(plain)/1000+512))
+func encodeObject(e *encoder, name string, h header, key, plain []byte) (data []byte, err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	frame := e.frame[:0]
+	if key != nil {
+		frame = h.append(append(frame, name...))
+	}
+	if frame = e.zstd.EncodeAll(plain, frame); cap(frame) <= 2*objectBytes {
+		e.frame = frame
+	}
+	data = h.append(make([]byte, 0, headerBytes+int(cryptfs.SealedBytes(int64(len(frame))))+checksumBytes))
 	if key == nil {
-		data = e.EncodeAll(plain, data)
-	} else {
-		var err error
-		if data, err = seal(data, key, e.EncodeAll(plain, h.append(append(make([]byte, 0, cap(data)), name...)))); err != nil {
-			return nil, err
-		}
+		data = append(data, frame...)
+	} else if data, err = seal(data, key, frame); err != nil {
+		return nil, err
 	}
 	return wire.AppendUint64(data, checksum(name, data)), nil
 }

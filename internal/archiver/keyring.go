@@ -135,7 +135,7 @@ func (f *keyringFile) unwrap(unwrap func([]byte) ([]byte, error)) ([]byte, error
 }
 
 // rotate starts a new data key, and uploads a keyring with all keys that this node can open. It uploads nothing if encryption is off.
-func (k *keyring) rotate(ctx context.Context, e *zstd.Encoder, lineage string, now base.Version, masters storage.BackupKeys) error {
+func (k *keyring) rotate(ctx context.Context, e *encoder, lineage string, now base.Version, masters storage.BackupKeys) error {
 	if k.loading.Acquire(ctx, 1) != nil {
 		return base.GivenUp(ctx)
 	}
@@ -163,7 +163,7 @@ func (k *keyring) rotate(ctx context.Context, e *zstd.Encoder, lineage string, n
 }
 
 // upload writes the keyring object for a new key. REQUIRES: loading is held.
-func (k *keyring) upload(ctx context.Context, e *zstd.Encoder, name string, key, wrapped []byte, others map[string]*cryptfs.Recipient) error {
+func (k *keyring) upload(ctx context.Context, e *encoder, name string, key, wrapped []byte, others map[string]*cryptfs.Recipient) error {
 	lineage, _ := lineageOf(name)
 	names, err := k.objects.keyrings(ctx, lineage)
 	if err == nil {
