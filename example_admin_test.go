@@ -579,3 +579,20 @@ func ExampleEvictionRule() {
 	// oldest page evicted: true
 	// balance: 100
 }
+
+func ExampleOptions_archive() {
+	ctx, tmp := context.Background(), must(os.MkdirTemp("", "cache-example"))
+	defer os.RemoveAll(tmp)
+	store := must(cache.DirStore(filepath.Join(tmp, "archive")))
+	c := must(cache.Open(cache.Options{Dir: filepath.Join(tmp, "data"), Shards: 1, Archive: cache.ArchiveOptions{Store: store}}))
+	for must(c.Admin().ArchiveStatus(ctx)).LastBase.IsZero() { // nothing is restorable before the first base backup
+		time.Sleep(10 * time.Millisecond)
+	}
+	version := must(c.Put(ctx, cache.K("p", "s"), []byte("precious")))
+	check(c.Close()) // uploads the last changes
+
+	for _, lineage := range must(cache.InspectArchive(ctx, store)) {
+		fmt.Println(lineage.Bases, len(lineage.Gaps), lineage.Intervals[0].To >= version)
+	}
+	// Output: 1 0 true
+}
