@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"math"
 	"sync"
 
 	"github.com/cespare/xxhash/v2"
@@ -189,7 +190,7 @@ func decodeChanges(s Segment, plain []byte) (changes []storage.Change, _ error) 
 		c.Version, c.Key = at, readKey(r)
 		switch c.Kind {
 		case base.EventPut:
-			c.Record = storage.Record{Version: at, ExpiresAt: r.Uvarint(), Value: r.Bytes(base.HardMaxValueBytes)}
+			c.Record = storage.Record{Version: at, ExpiresAt: r.Number(math.MaxInt64), Value: r.Bytes(base.HardMaxValueBytes)}
 		case base.EventDeleteRange:
 			c.End = readKey(r)
 		case base.EventDelete, base.EventExpire:
