@@ -205,7 +205,7 @@ func (c *call) restoreArchive(ctx context.Context, url string, opts cache.Option
 	target := cache.ArchiveRestoreOptions{Lineage: c.lineage, Roles: c.withRoles}
 	if c.target != "" {
 		if target.ToTime, target.ToVersion, err = cache.ParseRestoreTarget(c.target); err != nil {
-			return got, usagef("--restore-to: %v", err)
+			return got, usagef("--restore-to: %v", errors.Unwrap(err))
 		}
 	}
 	store, err := c.openArchive(url)

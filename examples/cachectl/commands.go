@@ -283,7 +283,7 @@ func backupCommands() []command {
 			pathFlag(fs, &f.into, "into", "", "new or empty data `directory` (required)")
 			pathFlag(fs, &f.file, "key-file", "", "comma-separated key `files`; the first encrypts the new directory, and any may open the backup")
 			fs.IntVar(&f.shards, "shards", 0, "change the `number` of shards")
-			fs.BoolVar(&f.withRoles, "roles", false, "also restore the roles; needs a backup created with --roles")
+			fs.BoolVar(&f.withRoles, "roles", false, "also restore the roles; needs an archive, or a backup created with --roles")
 			archiveRestoreFlags(fs, f)
 		},
 	}, archiveCommand()}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"net/http"
@@ -64,7 +65,7 @@ func (c *config) validateArchive(fault func(bad bool, format string, args ...any
 	}
 	if a.restoreTo != "" {
 		_, _, err := cache.ParseRestoreTarget(a.restoreTo)
-		fault(err != nil, "--restore-to: %v", err)
+		fault(err != nil, "--restore-to: %v", errors.Unwrap(err))
 	}
 	fault(fromArchive && c.given.restoreTo && a.restoreTo == "", "--restore-to is empty (unset shell variable?); omit it to restore the latest point")
 	fault(!fromArchive && a.restoreTo+a.restoreLineage != "", "--restore-to and --restore-lineage require --restore with an archive URL")
@@ -143,7 +144,7 @@ func (s *server) listLineages(w http.ResponseWriter, r *http.Request) error {
 		defer s.listingArchive.Unlock()
 		var err error
 		if lineages, err = cache.InspectArchive(r.Context(), s.archiveStore); err != nil {
-			return refusedf(cache.ErrUnavailable, "%v", err) // even with rejected credentials, the caller is not at fault
+			return httpErrorf(http.StatusServiceUnavailable, "unavailable", "%v", err) // even with rejected credentials, the caller is not at fault
 		}
 	}
 	writeJSON(w, http.StatusOK, map[string]any{"lineages": orEmpty(lineages)})
