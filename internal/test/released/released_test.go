@@ -15,6 +15,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -316,7 +317,7 @@ func releases(t *testing.T) []string {
 	if err != nil || len(all) == 0 {
 		t.Fatal("no releases in testdata: ", err)
 	}
-	return all
+	return slices.DeleteFunc(all, func(dir string) bool { return filepath.ToSlash(dir) == continuousDir })
 }
 
 // compare checks that a cache has what its directory was saved with, and that it works.
