@@ -3,6 +3,7 @@ package transport
 import (
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -251,6 +252,9 @@ const (
 	maxPieceBytes   = 256 << 10
 )
 
+// itemOverhead bounds what an encoded item needs beyond its key and value: the version, the expiry and three lengths.
+const itemOverhead = 8 + 8 + 2 + 2 + 4
+
 // PageWriter sends the items of a scan as pages.
 type PageWriter struct {
 	page  Page
@@ -279,7 +283,8 @@ func (p *PageWriter) Add(it base.Item) error {
 
 // Flush sends the last page, which may be empty. It must be called at the end of each scan.
 func (p *PageWriter) Flush() error {
-	p.buf = p.page.Append(p.buf[:0])
+	size := p.bytes + itemOverhead*(len(p.page.Items)+len(p.page.Watermarks)+1)
+	p.buf = p.page.Append(slices.Grow(p.buf[:0], size))
 	p.page.Watermarks, p.page.Items, p.bytes = nil, p.page.Items[:0], 0
 	return p.send(p.buf)
 }
