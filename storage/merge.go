@@ -64,53 +64,75 @@ func (ms *MergedScan) Page(ctx context.Context, maxItems int) (items []base.Item
 		return nil, false, nil
 	}
 	sc := ms.sn.Scan()
-	m.items, ms.req.MaxItems = m.items[:0], maxItems
-	switch {
-	case len(ms.shards) == 1:
-		more, err = ms.pageOfShard(ctx, sc, ms.shards[0], ms.req.Range)
-	case ms.first != "":
-		more, err = ms.pageFromFirst(ctx, sc)
-	default:
+	ms.req.MaxItems = maxItems
+	if len(ms.shards) > 1 {
 		more, err = ms.page(ctx, sc)
+	} else {
+		ms.req.Shard = ms.shards[0]
+		m.items, more, err = sc.Page(ctx, m.items[:0], ms.req)
+		if n := len(m.items); n > 0 {
+			ms.req.After = m.items[n-1].Key
+		}
 	}
 	return m.items, more, cmp.Or(err, sc.Close())
 }
 
-// pageOfShard reads the next items of a range of one shard into ms.m.items.
-func (ms *MergedScan) pageOfShard(ctx context.Context, sc *Scanner, shard base.ShardID, r base.Range) (more bool, err error) {
-	m, req := ms.m, ms.req
-	req.Shard, req.Range = shard, r
-	m.items, more, err = sc.Page(ctx, m.items, req)
-	if n := len(m.items); n > 0 {
-		ms.req.After = m.items[n-1].Key
-	}
-	return more, err
-}
-
-// pageFromFirst reads the next items of the first primary into ms.m.items. If it ends, the merge fills the rest of the page.
-func (ms *MergedScan) pageFromFirst(ctx context.Context, sc *Scanner) (more bool, err error) {
-	req := &ms.req
-	if more, err = ms.pageOfShard(ctx, sc, ms.firstShard, base.InPrimary(req.Range, ms.first)); more || err != nil {
-		return more, err
-	}
-	req.Range, ms.first = base.AfterPrimary(req.Range, ms.first, req.Reverse), ""
-	if req.MaxItems > 0 {
-		if req.MaxItems -= len(ms.m.items); req.MaxItems == 0 {
-			return true, nil
-		}
-	}
-	return ms.page(ctx, sc)
-}
-
-// page appends the next items of several shards to ms.m.items.
+// page reads the next items of several shards into ms.m.items.
 func (ms *MergedScan) page(ctx context.Context, sc *Scanner) (more bool, err error) {
 	s, m := ms.sn.s, ms.m
+	m.items = m.items[:0]
 	if err := s.enter(); err != nil {
 		return false, err
 	}
 	defer s.leave()
 	defer diskio.RecoverPanic(s.cfg.Logger, "scan", &err)
 	p := sc.builder()
+	p.Begin(m.items, ms.req)
+	if ms.first != "" {
+		more, err = ms.addFirst(ctx, sc)
+	}
+	if !more && err == nil {
+		more, err = ms.addMerged(ctx, sc)
+	}
+	items := p.Finish()
+	sc.probeRuns(ctx)
+	for _, id := range ms.shards {
+		if invalid := ms.sn.valid(id); invalid != nil {
+			return false, invalid
+		}
+	}
+	if err != nil {
+		return false, err
+	}
+	if m.items = items; ms.first != "" {
+		ms.req.After = items[len(items)-1].Key
+	}
+	return more, nil
+}
+
+// addFirst adds the next items of the first primary to the page, and reports whether the page is full. If the primary ends,
+// it leaves the rest of the range and of the page in ms.req.
+func (ms *MergedScan) addFirst(ctx context.Context, sc *Scanner) (full bool, err error) {
+	p, req := sc.page, ms.req
+	req.Shard, req.Range = ms.firstShard, base.InPrimary(req.Range, ms.first)
+	if p.SetBounds(req) {
+		if err := sc.seek(p.Lower, p.Upper); err != nil {
+			return false, err
+		}
+		if more, err := sc.fill(ctx, req); more || err != nil {
+			return more, err
+		}
+	}
+	ms.req.Range, ms.first = base.AfterPrimary(ms.req.Range, ms.first, req.Reverse), ""
+	if req.MaxItems > 0 {
+		ms.req.MaxItems -= p.Len()
+	}
+	return p.Full(req), nil
+}
+
+// addMerged adds the next items of all shards to the page, and reports whether there may be more.
+func (ms *MergedScan) addMerged(ctx context.Context, sc *Scanner) (more bool, err error) {
+	m, p := ms.m, sc.page
 	if !p.SetBounds(ms.req) {
 		return false, nil
 	}
@@ -118,17 +140,10 @@ func (ms *MergedScan) page(ctx context.Context, sc *Scanner) (more bool, err err
 	if err := ms.read(ctx, sc); err != nil {
 		return false, err
 	}
-	sc.probeRuns(ctx)
-	for _, id := range ms.shards {
-		if invalid := ms.sn.valid(id); invalid != nil {
-			return false, invalid
-		}
-	}
 	m.returned, more = m.complete(ms.req.MaxItems)
-	p.Begin(slices.Grow(m.items, m.returned), PageRequest{MaxItems: m.returned})
+	p.Expect(m.returned)
 	for _, s := range m.sorted[:m.returned] {
 		if err := p.AddKey(m.key(s)); err != nil {
-			p.Finish()
 			return false, err
 		}
 		if e := &m.entries[s.entry]; e.own != nil {
@@ -137,7 +152,6 @@ func (ms *MergedScan) page(ctx context.Context, sc *Scanner) (more bool, err err
 			p.AddItem(e.head, m.values[e.value.off:e.value.off+e.value.len], ms.req.KeysOnly)
 		}
 	}
-	m.items = p.Finish()
 	return more, nil
 }
 

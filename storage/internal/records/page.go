@@ -102,6 +102,14 @@ func (p *Page) Begin(dst []base.Item, req Request) {
 	}
 }
 
+// Len returns how many items the page has.
+func (p *Page) Len() int { return len(p.marks) }
+
+// Expect makes room for exactly n more items.
+func (p *Page) Expect(n int) {
+	p.items, p.expected = slices.Grow(p.items, n), len(p.marks)+n
+}
+
 // AddKey decodes the key of the next item.
 func (p *Page) AddKey(phys []byte) error {
 	body := phys[keyenc.PrefixLen:]
