@@ -62,6 +62,7 @@ type peerState struct {
 	running atomic.Int32 // requests
 	lateAt  atomic.Int64 // Unix nanoseconds of when others were asked, as it did not answer soon
 	retryAt atomic.Int64 // Unix nanoseconds; 0 if the last request was answered
+	trips   transport.RoundTrips
 }
 
 func (n *Node) newCheck() *check {
@@ -188,8 +189,13 @@ func (c *check) sendTo(ctx context.Context, timeout time.Duration, node string, 
 	defer cancel()
 	peer := c.node.peer(node)
 	peer.running.Add(1)
+	began := time.Now()
 	replies, err := c.node.Reader.Remote.ReadIndex(ctx, node, messages)
 	peer.running.Add(-1)
+	if err == nil {
+		peer.trips.Observe(began, time.Now())
+		c.node.congested.Store(peer.trips.Congestion() > 0)
+	}
 	retryAt := int64(0)
 	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 		retryAt = time.Now().Add(c.node.AttemptTimeout).UnixNano()

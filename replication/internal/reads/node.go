@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -40,7 +41,8 @@ type Node struct {
 	queue   []*Group   // whose next round is to start
 	runners int        // goroutines that start rounds; at most maxRounds
 
-	peers sync.Map // node name -> *peerState
+	peers     sync.Map    // node name -> *peerState
+	congested atomic.Bool // the node that has answered last is, see transport.RoundTrips
 }
 
 // NewNode returns a Node without groups.

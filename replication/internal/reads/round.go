@@ -103,7 +103,7 @@ func (g *Group) endRound(r *round, by *GroupReplica, err error) {
 func (n *Node) startRounds(groups ...*Group) {
 	n.mu.Lock()
 	n.queue = append(n.queue, groups...)
-	if n.runners < maxRounds && n.Tasks.Spawn(n.runRounds) {
+	if n.runners < n.maxRunners() && n.Tasks.Spawn(n.runRounds) {
 		n.runners++
 	}
 	var refused []*Group
@@ -116,17 +116,26 @@ func (n *Node) startRounds(groups ...*Group) {
 	}
 }
 
-// runRounds starts rounds until none is queued.
+// maxRunners returns how many checks may be under way. A second one shortens the wait for a distant node. Under congestion it only
+// halves the readers that share a request.
+func (n *Node) maxRunners() int {
+	if n.congested.Load() {
+		return 1
+	}
+	return maxRounds
+}
+
+// runRounds starts rounds until none is queued, or until another goroutine is enough.
 func (n *Node) runRounds() {
 	for {
 		n.mu.Lock()
-		groups := n.queue
-		n.queue = nil
-		if len(groups) == 0 {
+		if len(n.queue) == 0 || n.runners > n.maxRunners() {
 			n.runners--
 			n.mu.Unlock()
 			return
 		}
+		groups := n.queue
+		n.queue = nil
 		n.mu.Unlock()
 
 		c := n.newCheck()

@@ -18,12 +18,16 @@ type sharedGets struct {
 }
 
 const (
-	// maxGetRequests is how many requests are under way to a node when gets begin to wait.
+	// maxGetRequests is how many requests are under way to a node when gets begin to wait. For a congested node it is one.
 	maxGetRequests = 2
 	// maxSharedGets is how many gets share a request.
 	maxSharedGets = 64
 	// maxGetWait is how long gets wait to be sent. Those under way may be held up by a transaction.
 	maxGetWait = 2 * time.Millisecond
+	// For a congested node they wait up to congestedWaitFactor times its queueing delay, which few requests exceed, and at
+	// most maxCongestedWait. Otherwise the slower a node is, the more and smaller requests it would get.
+	congestedWaitFactor = 4
+	maxCongestedWait    = 100 * time.Millisecond
 	// sharedGetTimeout and slowFactor bound a request that gets share, since one of its keys, or the node, may be
 	// slow. It may take that long, and so many times the average: when all nodes are slow, gets that went alone
 	// would only make them slower.
@@ -43,20 +47,24 @@ var errNotShared = fmt.Errorf("%w: no shared request", base.ErrUnavailable)
 // getQueue is what is under way to a node.
 type getQueue struct {
 	yielder base.Yielder
+	trips   RoundTrips
 
-	mu         sync.Mutex // protects what follows
-	running    int        // requests
-	next       *getBatch  // is about to be one, and takes more keys; nil if there is none
+	mu         sync.Mutex    // protects what follows
+	running    int           // requests that are under way, or may go
+	congestion time.Duration // of trips, after the last response
+	next       *getBatch     // is about to be one, and takes more keys; nil if there is none
 	aloneUntil time.Time
 }
 
 // getBatch is some gets that share a request. The first of them sends it.
 type getBatch struct {
-	keys []base.Key
-	due  chan struct{} // closed when it can go; nil: at once
-	done chan struct{} // closed when page and err are set
-	page *Page
-	err  error
+	keys    []base.Key
+	due     chan struct{} // closed when it can go; nil: at once
+	wait    time.Duration // for due, at most
+	started bool          // it counts as running; protected by getQueue.mu
+	done    chan struct{} // closed when page and err are set
+	page    *Page
+	err     error
 }
 
 // get reads a key from a node, perhaps together with others. An error may be that of another key or caller, so
@@ -115,19 +123,46 @@ func (q *getQueue) join(key base.Key) (b *getBatch, at int) {
 	now := time.Now()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	switch b = q.next; {
-	case now.Before(q.aloneUntil) || b != nil && len(b.keys) == maxSharedGets:
+	if now.Before(q.aloneUntil) {
 		return nil, 0
-	case b != nil:
-		b.keys = append(b.keys, key)
+	}
+	if b = q.next; b != nil {
+		if b.keys = append(b.keys, key); len(b.keys) == maxSharedGets {
+			q.seal(b)
+		}
 		return b, len(b.keys) - 1
 	}
 	b = &getBatch{keys: []base.Key{key}, err: errNotShared, done: make(chan struct{})}
-	if q.running >= maxGetRequests {
-		b.due = make(chan struct{})
+	if q.next = b; q.hasRoom() {
+		q.start(b)
+	} else {
+		b.due, b.wait = make(chan struct{}), min(max(maxGetWait, congestedWaitFactor*q.congestion), maxCongestedWait)
 	}
-	q.next = b
 	return b, 0
+}
+
+// hasRoom reports whether another request may go. REQUIRES: q.mu is held.
+func (q *getQueue) hasRoom() bool {
+	return q.running == 0 || q.running < maxGetRequests && q.congestion == 0
+}
+
+// start lets a request go, unless that was done before. It takes more keys until it is sealed. REQUIRES: q.mu is held.
+func (q *getQueue) start(b *getBatch) {
+	if b.started {
+		return
+	}
+	b.started = true
+	q.running++
+	if b.due != nil {
+		close(b.due)
+	}
+}
+
+// seal starts a request, and leaves later gets to another one. REQUIRES: q.mu is held.
+func (q *getQueue) seal(b *getBatch) {
+	if q.start(b); q.next == b {
+		q.next = nil
+	}
 }
 
 // send sends a request when it can go.
@@ -135,28 +170,29 @@ func (q *getQueue) send(ctx context.Context, c Client, node string, b *getBatch)
 	if b.due != nil {
 		select {
 		case <-b.due:
-		case <-time.After(maxGetWait):
+		case <-time.After(b.wait):
 		case <-ctx.Done():
 		}
 	}
 	q.yielder.LetReturn()
 	q.mu.Lock()
-	q.next = nil // later gets go with another one
-	q.running++
+	q.seal(b)
 	q.mu.Unlock()
 	began := time.Now()
 	b.page, b.err = c.getPage(ctx, c.gets.timeout(), node, b.keys, base.ReadOptions{})
 	took := time.Since(began)
 	if b.err == nil {
 		c.gets.answered(took)
+		q.trips.Observe(began, began.Add(took))
 	}
 	if b.err != nil && ctx.Err() == nil || b.valueBytes() > maxSharedValue*len(b.keys) {
 		q.rest(took)
 	}
+	congestion := q.trips.Congestion()
 	q.mu.Lock()
-	q.running--
-	if q.next != nil && q.next.due != nil && q.running == maxGetRequests-1 {
-		close(q.next.due)
+	q.running, q.congestion = q.running-1, congestion
+	if q.next != nil && q.hasRoom() {
+		q.start(q.next)
 	}
 	q.mu.Unlock()
 	close(b.done)

@@ -104,7 +104,7 @@ func TestGetsShareRequests(t *testing.T) {
 	}{
 		{"alone", time.Millisecond, nil, 1, []int{1}, 0, time.Millisecond},
 		{"together", time.Millisecond, nil, 20, []int{1, 1, 18}, 0, 2 * time.Millisecond},
-		{"more than one request takes", time.Millisecond, nil, 100, []int{1, 1, maxSharedGets}, 34, 2 * time.Millisecond},
+		{"more than one request takes", time.Millisecond, nil, 100, []int{1, 1, maxSharedGets, 34}, 0, 2 * time.Millisecond},
 		{"behind slow ones", sharedGetTimeout / 2, nil, 20, []int{1, 1, 18}, 0, sharedGetTimeout/2 + maxGetWait},
 		{"behind silent ones", time.Hour, nil, 20, []int{1, 1, 18}, 20, sharedGetTimeout + maxGetWait + time.Millisecond},
 		{"of a node that no longer leads", time.Millisecond, &NotLeaderError{}, 20, []int{1, 1, 18}, 20, 3 * time.Millisecond},
@@ -245,4 +245,74 @@ func TestLargeValuesAreNotShared(t *testing.T) {
 			t.Errorf("requests with %v keys, and %d alone", r.shared, r.single)
 		}
 	})
+}
+
+// A node that is far away gets further requests after maxGetWait. One that has become as slow through load gets one at a time.
+func TestGetsWaitForACongestedNode(t *testing.T) {
+	const slow, callers = 20 * time.Millisecond, 100
+	for name, c := range map[string]struct {
+		idle        time.Duration
+		least, most int
+		slowest     time.Duration
+	}{
+		"distant":   {slow, 30, callers, slow + maxGetWait},
+		"congested": {time.Millisecond, 5, 7, 2 * slow},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w, _ := newWorld(4, 1, 0)
+				took := c.idle
+				r := &getRouter{world: w, took: func(int) (time.Duration, error) { return took, nil }}
+				client := NewClient(r, base.ShardID.OwnGroup, 0)
+				get := func() {
+					began := time.Now()
+					if _, _, err := client.Get(t.Context(), 1, base.K("a", ""), base.ReadOptions{}); err != nil || time.Since(began) > c.slowest {
+						t.Errorf("a get returned %v after %v, want at most %v", err, time.Since(began), c.slowest)
+					}
+				}
+				for range 10 {
+					get()
+					took = slow
+				}
+				r.shared = nil
+				var all sync.WaitGroup
+				for range callers {
+					all.Go(get)
+					time.Sleep(time.Millisecond)
+				}
+				all.Wait()
+				if n := len(r.shared); n < c.least || n > c.most || r.single != 0 {
+					t.Errorf("%d shared and %d single requests, want %d to %d shared ones", n, r.single, c.least, c.most)
+				}
+			})
+		})
+	}
+}
+
+func TestCongestionEnds(t *testing.T) {
+	var trips RoundTrips
+	now := time.Now()
+	after := func(requests int, took time.Duration) time.Duration {
+		for range requests {
+			now = now.Add(took)
+			trips.Observe(now.Add(-took), now)
+		}
+		return trips.Congestion()
+	}
+	for _, step := range []struct {
+		what      string
+		requests  int
+		took      time.Duration
+		congested bool
+	}{
+		{"idle", 100, time.Millisecond, false},
+		{"jitter", 1, 5 * time.Millisecond, false},
+		{"load", 100, 10 * time.Millisecond, true},
+		{"idle again", 100, time.Millisecond, false},
+		{"a longer route", 7000, 10 * time.Millisecond, false},
+	} {
+		if got := after(step.requests, step.took); got > 0 != step.congested {
+			t.Errorf("%s: congestion of %v", step.what, got)
+		}
+	}
 }

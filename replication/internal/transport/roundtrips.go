@@ -1,0 +1,39 @@
+package transport
+
+import (
+	"sync"
+	"time"
+)
+
+// fastestLifetime is how long the fastest round trip counts. After that the route to the node may have changed.
+const fastestLifetime = time.Minute
+
+// RoundTrips tells a congested node from a distant one by the duration of small requests. The fastest one shows the distance, and
+// what the average takes beyond that is spent in queues, mostly for a CPU. More requests in flight hide distance, but they add to
+// congestion, where fewer and larger ones are faster. The zero value is ready for use, by any goroutine.
+type RoundTrips struct {
+	mu               sync.Mutex // protects the fields below
+	average, fastest time.Duration
+	fastestAt        time.Time
+}
+
+// Observe records a successful request.
+func (r *RoundTrips) Observe(began, ended time.Time) {
+	took := ended.Sub(began)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if took <= r.fastest || ended.Sub(r.fastestAt) > fastestLifetime {
+		r.fastest, r.fastestAt = took, ended
+	}
+	r.average += (took - r.average) / 8
+}
+
+// Congestion returns how long requests wait in queues on average, or 0 if that is no longer than the round trip itself.
+func (r *RoundTrips) Congestion() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if queued := r.average - r.fastest; queued > r.fastest {
+		return queued
+	}
+	return 0
+}
