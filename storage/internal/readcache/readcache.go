@@ -24,7 +24,7 @@ import (
 // pending. A reader that missed may insert what it read from the engine only
 // if no write touched the stripe since before it read.
 type Cache struct {
-	entries *otter.Cache[cacheKey, *slot]
+	entries *otter.Cache[uint64, *slot] // by the hash of the key, which is needed anyway; of two keys with one hash, one is cached
 	seed    maphash.Seed
 	stripes []stripe
 	// doorkeeper remembers a fingerprint of recent misses: once the cache has been full, only
@@ -55,11 +55,12 @@ type Entry struct {
 // bookkeeping of the cache nothing.
 type slot struct {
 	entry atomic.Pointer[Entry]
+	key   cacheKey
 	bytes int // of each value
 }
 
-func newSlot(e *Entry) *slot {
-	s := &slot{bytes: len(e.Value)}
+func newSlot(key cacheKey, e *Entry) *slot {
+	s := &slot{key: key, bytes: len(e.Value)}
 	s.entry.Store(e)
 	return s
 }
@@ -102,7 +103,7 @@ func New(maxBytes int64, log *slog.Logger) *Cache {
 		maxBytes:   int(maxBytes / maxEntryShare),
 	}
 	c.unused.Store(maxBytes)
-	c.entries = otter.Must(&otter.Options[cacheKey, *slot]{
+	c.entries = otter.Must(&otter.Options[uint64, *slot]{
 		MaximumWeight: uint64(maxBytes),
 		Weigher:       weight,
 		Executor:      c.run,
@@ -112,8 +113,8 @@ func New(maxBytes int64, log *slog.Logger) *Cache {
 }
 
 // weight returns how many bytes an entry takes.
-func weight(k cacheKey, s *slot) uint32 {
-	return uint32(k.key.Bytes() + s.bytes + entryOverheadBytes)
+func weight(_ uint64, s *slot) uint32 {
+	return uint32(s.key.key.Bytes() + s.bytes + entryOverheadBytes)
 }
 
 // Close waits for the goroutines of the cache.
@@ -157,7 +158,7 @@ func (c *Cache) Get(shard base.ShardID, key base.Key) (*Entry, Ticket) {
 		st.misses.Add(1)
 		return nil, Ticket{}
 	}
-	if s, ok := c.entries.GetIfPresent(cacheKey{key, shard}); ok {
+	if s, ok := c.entries.GetIfPresent(hash); ok && s.key == (cacheKey{key, shard}) {
 		st.hits.Add(1)
 		return s.entry.Load(), Ticket{}
 	}
@@ -177,14 +178,14 @@ func (c *Cache) Offer(t Ticket, shard base.ShardID, key base.Key, rec records.Re
 	if !t.ok || len(rec.Value) > c.maxBytes {
 		return
 	}
-	entry := newSlot(&Entry{Head: rec.Head(), Value: records.Clone(rec.Value)})
+	entry := newSlot(cacheKey{key, shard}, &Entry{Head: rec.Head(), Value: records.Clone(rec.Value)})
 	st := c.stripe(t.hash)
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if k := (cacheKey{key, shard}); st.pending.Load() == 0 && st.seq.Load() == t.seq {
-		c.entries.Set(k, entry)
+	if st.pending.Load() == 0 && st.seq.Load() == t.seq {
+		c.entries.Set(t.hash, entry)
 		if c.unused.Load() > 0 { // otherwise an eviction makes room
-			c.unused.Add(-int64(weight(k, entry)))
+			c.unused.Add(-int64(weight(t.hash, entry)))
 		}
 	}
 }
@@ -239,33 +240,33 @@ func (c *Cache) endOne(t *Touch, repr []byte, applied bool) {
 	// which order the engine took the two is unknown, so the entry goes.
 	alone := st.pending.Load() == 1 && st.seq.Load() == t.seq
 	k := cacheKey{t.Key, t.Shard}
-	if now, ok := c.entries.GetEntryQuietly(k); ok {
+	if now, ok := c.entries.GetEntryQuietly(t.hash); ok && now.Value.key == k {
 		if alone && applied && !t.Deleted && t.Len <= c.maxBytes && t.Off+t.Len <= len(repr) {
 			value := make([]byte, t.Len)
 			copy(value, repr[t.Off:])
 			if next := (&Entry{Head: t.Head, Value: value}); now.Value.bytes == t.Len {
 				now.Value.entry.Store(next)
 			} else {
-				c.entries.Set(k, newSlot(next))
+				c.entries.Set(t.hash, newSlot(k, next))
 			}
 		} else {
-			c.remove(k)
+			c.remove(t.hash)
 		}
 	}
 	st.seq.Add(1)
 	st.pending.Add(-1)
 }
 
-func (c *Cache) remove(k cacheKey) {
-	if s, ok := c.entries.Invalidate(k); ok {
-		c.unused.Add(int64(weight(k, s)))
+func (c *Cache) remove(hash uint64) {
+	if s, ok := c.entries.Invalidate(hash); ok {
+		c.unused.Add(int64(weight(hash, s)))
 	}
 }
 
 // Remove drops one entry. Call it between BeginAll and EndAll.
 func (c *Cache) Remove(shard base.ShardID, key base.Key) {
 	if c != nil {
-		c.remove(cacheKey{key, shard})
+		c.remove(c.hash(shard, key))
 	}
 }
 
@@ -274,9 +275,9 @@ func (c *Cache) RemoveIf(stale func(shard base.ShardID, key base.Key) bool) {
 	if c == nil {
 		return
 	}
-	for k := range c.entries.Keys() {
-		if stale(k.shard, k.key) {
-			c.remove(k)
+	for hash, s := range c.entries.All() {
+		if stale(s.key.shard, s.key.key) {
+			c.remove(hash)
 		}
 	}
 }
