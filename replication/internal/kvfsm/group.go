@@ -246,8 +246,12 @@ func (g *GroupMachine) ApplyEntry(b *storage.Batch, e *logentry.Entry, index uin
 	n := e.Transactions()
 	results = logentry.AppendResultsHead(make([]byte, 0, 8+24*n), n)
 	var res logentry.Result
+	var txn *logentry.Txn // shared by the transactions with several parts
+	if n < len(e.Commands) {
+		txn = new(logentry.Txn)
+	}
 	for from, to := range e.Split() {
-		if err := g.apply(b, e, from, to, &res); err != nil {
+		if err := g.apply(b, e, from, to, txn, &res); err != nil {
 			return nil, err
 		}
 		results = logentry.AppendResult(results, &res)
@@ -266,8 +270,8 @@ func (g *GroupMachine) Repeats(e *logentry.Entry) bool {
 	return over
 }
 
-// apply runs a transaction: the commands [from, to) of an entry.
-func (g *GroupMachine) apply(b *storage.Batch, e *logentry.Entry, from, to int, res *logentry.Result) error {
+// apply runs a transaction: the commands [from, to) of an entry. txn is scratch space if there are several.
+func (g *GroupMachine) apply(b *storage.Batch, e *logentry.Entry, from, to int, txn *logentry.Txn, res *logentry.Result) error {
 	cmd := &e.Commands[from]
 	if cmd.After > g.Clock() {
 		g.clock.Store(uint64(cmd.After))
@@ -291,7 +295,7 @@ func (g *GroupMachine) apply(b *storage.Batch, e *logentry.Entry, from, to int, 
 	if to-from == 1 {
 		return g.machineOf(e, from).Apply(b, cmd, res)
 	}
-	txn := e.Txn(from, to)
+	e.Txn(txn, from, to)
 	if g.locked(txn, sizeOf(cmd, txn.Writes()), res) {
 		return nil
 	}

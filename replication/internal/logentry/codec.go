@@ -209,10 +209,10 @@ func appendSweep(buf []byte, s *Sweep) []byte {
 // The error wraps base.ErrCorrupt.
 func DecodeCommand(buf []byte) (*Command, error) {
 	c := new(Command)
-	return c, c.decode(wire.NewReader(buf))
+	return c, c.decode(wire.NewReader(buf), &slab[base.Write]{})
 }
 
-func (c *Command) decode(r *wire.Reader) error {
+func (c *Command) decode(r *wire.Reader, writes *slab[base.Write]) error {
 	version := r.Byte()
 	if r.Err() == nil && (version < commandVersion || version > hotVersion) {
 		return fmt.Errorf("%w: command of version %d, supported up to %d", base.ErrCorrupt, version, hotVersion)
@@ -264,12 +264,25 @@ func (c *Command) decode(r *wire.Reader) error {
 	if sections&hasRange != 0 {
 		c.Range = base.Range{Start: DecodeKey(r), End: DecodeKey(r)}
 	}
-	read := decodeWrite
-	if version >= settlingVersion {
-		read = decodeAnyWrite
-	}
-	c.Writes = wire.ReadList(r, base.HardMaxBatchOps, 3, read)
+	c.Writes = readWrites(r, version, writes)
 	return c.finishDecoding(r, version, sections)
+}
+
+// readWrites reads the writes of a command into memory from a slab.
+func readWrites(r *wire.Reader, version byte, from *slab[base.Write]) []base.Write {
+	n := r.Count(base.HardMaxBatchOps, 3)
+	if n == 0 {
+		return nil
+	}
+	writes := from.take(n)
+	for i := range writes {
+		if version >= settlingVersion {
+			writes[i] = decodeAnyWrite(r)
+		} else {
+			writes[i] = decodeWrite(r)
+		}
+	}
+	return writes
 }
 
 // finishDecoding reads what follows the writes, closes r, and refuses a command that Append would not have written so.

@@ -103,17 +103,18 @@ func (e *Entry) Keep(stays func(i int) bool) {
 	e.Commands, e.Places = kept, places
 }
 
-// Txn returns the transaction of Commands[from:to].
-func (e *Entry) Txn(from, to int) *Txn {
-	t := &Txn{Parts: make([]Part, to-from)}
+// Txn sets t to the transaction of Commands[from:to]. It reuses the memory of t's parts and results.
+func (e *Entry) Txn(t *Txn, from, to int) {
+	t.Parts = slices.Grow(t.Parts[:0], to-from)[:to-from]
+	t.Result.Reset()
 	for i := range t.Parts {
-		place := &e.Places[from+i]
-		t.Parts[i] = Part{Shard: place.Shard, Command: e.Commands[from+i], Positions: place.Positions}
+		part, place := &t.Parts[i], &e.Places[from+i]
+		part.Shard, part.Command, part.Positions = place.Shard, e.Commands[from+i], place.Positions
+		part.Result.Reset()
 		if place.Anchor {
-			t.Anchor, t.Request, t.Digest = i, t.Parts[i].Command.Request, t.Parts[i].Command.Digest
+			t.Anchor, t.Request, t.Digest = i, part.Command.Request, part.Command.Digest
 		}
 	}
-	return t
 }
 
 // AppendEntryHead appends the head of an entry of n commands:
@@ -163,7 +164,26 @@ func AppendPlacedCommand(buf, scratch []byte, c *Command, at Place) (entry, reus
 	return AppendEntryCommand(buf, scratch, c)
 }
 
-func readPlace(r *wire.Reader) (at Place) {
+// slab hands out short slices from shared allocations. A batch over many shards has a command for every one or two writes.
+type slab[T any] struct {
+	free  []T
+	chunk int // elements of a new allocation, at least
+}
+
+// take returns n zero elements.
+func (s *slab[T]) take(n int) []T {
+	if n > len(s.free) || s.free == nil {
+		s.free = make([]T, max(n, s.chunk))
+	}
+	list := s.free[:n:n]
+	s.free = s.free[n:]
+	return list
+}
+
+// slabChunk bounds the elements of a slab's allocation, and so what stays unused.
+const slabChunk = 64
+
+func readPlace(r *wire.Reader, positions *slab[int]) (at Place) {
 	at.Shard = readShard(r)
 	flags := r.Byte()
 	if flags&^knownPlaceFlags != 0 {
@@ -171,7 +191,7 @@ func readPlace(r *wire.Reader) (at Place) {
 	}
 	at.More, at.Anchor = flags&placeMore != 0, flags&placeAnchor != 0
 	if flags&placePositions != 0 {
-		at.Positions = make([]int, r.Count(base.HardMaxBatchOps, 1))
+		at.Positions = positions.take(r.Count(base.HardMaxBatchOps, 1))
 		for i := range at.Positions {
 			at.Positions[i] = int(min(r.Uvarint(), base.HardMaxBatchOps))
 		}
@@ -185,11 +205,12 @@ func (e *Entry) faultOfPlaces() string {
 	if n := len(e.Places); n > 0 && e.Places[n-1].More {
 		return "the last transaction is incomplete"
 	}
+	var seen []bool
 	for from, to := range e.Split() {
 		if to-from == 1 {
 			continue
 		}
-		anchors, seen, writes := 0, map[int]bool{}, 0
+		anchors, writes := 0, 0
 		for i := from; i < to; i++ {
 			if e.Places[i].Anchor {
 				anchors++
@@ -198,17 +219,18 @@ func (e *Entry) faultOfPlaces() string {
 				return "a part does not fit its command"
 			}
 			writes += len(e.Commands[i].Writes)
+		}
+		if anchors != 1 {
+			return "a transaction does not have exactly one anchor"
+		}
+		seen = append(seen[:0], make([]bool, writes)...)
+		for i := from; i < to; i++ {
 			for _, n := range e.Places[i].Positions {
+				if n >= writes || seen[n] {
+					return "the position of a write is out of range or used twice"
+				}
 				seen[n] = true
 			}
-		}
-		for n := range seen {
-			if n >= writes {
-				return "a write has no position"
-			}
-		}
-		if anchors != 1 || len(seen) != writes {
-			return "a transaction has no anchor, or two writes at one position"
 		}
 	}
 	return ""
@@ -242,15 +264,17 @@ func DecodeEntry(buf []byte) (*Entry, error) {
 		e.Places = make([]Place, len(e.Commands))
 	}
 	var cmd wire.Reader // one for all of them
+	chunk := min(len(e.Commands), slabChunk)
+	positions, writes := slab[int]{chunk: chunk}, slab[base.Write]{chunk: chunk}
 	for i := range e.Commands {
 		if version == PlacedVersion {
-			e.Places[i] = readPlace(r)
+			e.Places[i] = readPlace(r, &positions)
 		}
 		cmd = *wire.NewReader(r.Bytes(r.Len()))
 		if r.Err() != nil {
 			break
 		}
-		if err := e.Commands[i].decode(&cmd); err != nil {
+		if err := e.Commands[i].decode(&cmd, &writes); err != nil {
 			return nil, err
 		}
 	}

@@ -72,7 +72,8 @@ func TestEntryOfSeveralShards(t *testing.T) {
 	for from, to := range got.Split() {
 		parts = append(parts, [2]int{from, to})
 	}
-	if txn := got.Txn(0, 2); got.Transactions() != 2 || !slices.Equal(parts, [][2]int{{0, 2}, {2, 3}}) || txn.Anchor != 1 || txn.Request != want.Commands[1].Request {
+	var txn Txn
+	if got.Txn(&txn, 0, 2); got.Transactions() != 2 || !slices.Equal(parts, [][2]int{{0, 2}, {2, 3}}) || txn.Anchor != 1 || txn.Request != want.Commands[1].Request {
 		t.Errorf("%d transactions %v, the first is %+v", got.Transactions(), parts, txn)
 	}
 	renewed, err := DecodeEntry(Renew(buf, 8, func(i int) bool { return i == 1 }))
