@@ -36,6 +36,28 @@ func ExampleRestore() {
 	// Output: precious true
 }
 
+func ExampleRestoreArchive() {
+	ctx, tmp := context.Background(), must(os.MkdirTemp("", "cache-example"))
+	defer os.RemoveAll(tmp)
+	store := must(cache.DirStore(filepath.Join(tmp, "archive")))
+
+	c := must(cache.Open(cache.Options{Dir: filepath.Join(tmp, "data"), Archive: cache.ArchiveOptions{Store: store}}))
+	for must(c.Admin().ArchiveStatus(ctx)).LastBase.IsZero() { // restorable from the first base backup on
+		time.Sleep(10 * time.Millisecond)
+	}
+	good := must(c.Put(ctx, cache.K("p", "s"), []byte("precious")))
+	check(c.DeleteRange(ctx, cache.All())) // a mistake
+	check(c.Close())                       // uploads the last changes
+
+	report := must(cache.VerifyArchive(ctx, store, cache.ArchiveVerifyOptions{}))
+	opts := cache.Options{Dir: filepath.Join(tmp, "restored")}
+	must(cache.RestoreArchive(ctx, store, opts, cache.ArchiveRestoreOptions{ToVersion: good}))
+	c = must(cache.Open(opts))
+	defer c.Close()
+	fmt.Println(report.Changes, string(must(c.Get(ctx, cache.K("p", "s"))).Value))
+	// Output: 2 precious
+}
+
 func ExampleAdmin_Backup() {
 	ctx, tmp := context.Background(), must(os.MkdirTemp("", "cache-example"))
 	defer os.RemoveAll(tmp)

@@ -404,6 +404,32 @@ func TestRestoreArchiveCanBeCanceled(t *testing.T) {
 	}
 }
 
+// A copy of the directory, taken between the base and the log, is what a crash would leave.
+func TestInterruptedRestoreDoesNotOpen(t *testing.T) {
+	if testkit.Simulate(t, TestInterruptedRestoreDoesNotOpen) {
+		return
+	}
+	n := openArchivedNode(t, restoreOptions(t, nil))
+	n.put("key", "", "x")
+	opts, crashed, last := restoreOptions(t, nil), restoreOptions(t, nil), slices.Max(n.store.names("/log/"))
+	wantRestored(t, hookedStore{n.store, func(name string) {
+		if name != last {
+			return
+		}
+		time.Sleep(time.Second) // until the store is quiet
+		if err := os.CopyFS(crashed.Dir, os.DirFS(opts.Dir)); err != nil {
+			t.Error(err)
+		}
+	}}, opts, cache.ArchiveRestoreOptions{}, everyItem(t, n.Cache))
+	c, err := cache.Open(crashed)
+	if err == nil {
+		_ = c.Close()
+	}
+	if err == nil || !strings.Contains(err.Error(), "restore") {
+		t.Errorf("opening an interrupted restore: %v", err)
+	}
+}
+
 func TestRestoreArchiveWhilePruning(t *testing.T) {
 	testkit.CITier(t)
 	if testkit.Simulate(t, TestRestoreArchiveWhilePruning) {

@@ -70,5 +70,9 @@
 // Nothing is written to the sources, and the new directory opens only if all of it is there (see
 // storage.Build).
 //
+// # Point-in-time restore
+//
+// RollForward applies archived changes to a restored snapshot. See internal/archiver/DESIGN.md.
+//
 // Lock order: Participant.applying, then Participant.mu.
 package recovery
