@@ -74,7 +74,7 @@ func TestEntryOfSeveralShards(t *testing.T) {
 	}
 	var txn Txn
 	if got.Txn(&txn, 0, 2); got.Transactions() != 2 || !slices.Equal(parts, [][2]int{{0, 2}, {2, 3}}) || txn.Anchor != 1 || txn.Request != want.Commands[1].Request {
-		t.Errorf("%d transactions %v, the first is %+v", got.Transactions(), parts, txn)
+		t.Errorf("%d transactions %v, the first is %+v", got.Transactions(), parts, &txn)
 	}
 	renewed, err := DecodeEntry(Renew(buf, 8, func(i int) bool { return i == 1 }))
 	if err != nil || len(renewed.Commands) != 1 || renewed.Commands[0].Stamp != 8 || renewed.Places[0].Shard != 4 {
