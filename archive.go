@@ -31,7 +31,8 @@ const MaxObjectBytes = base.MaxObjectBytes
 // leave the history first, the archive records a gap and takes a new base backup.
 //
 // The archive is encrypted if the data is. The current master key of any node opens
-// all of it, also after [Admin.RotateKeys].
+// the whole current lineage, also after [Admin.RotateKeys]. A node without a master
+// key does not continue an encrypted archive, and raises the alert instead.
 type ArchiveOptions struct {
 	// Store holds the archive; nil disables it. Several caches can share a store.
 	// If it rejects the credentials, Open returns [ErrInvalid] for a new data

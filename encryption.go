@@ -98,7 +98,8 @@ type KeyInfo = cryptfs.KeyInfo
 //
 // Afterward, the directory no longer needs any older master key, unless encryption
 // is being turned off (see [KeyProvider]). Earlier backups still need theirs.
-// The archive does not, because RotateKeys rewraps its keys too, and fails if it cannot.
+// So do earlier lineages of the archive (see [ArchiveLineage]). The current lineage
+// does not, because RotateKeys rewraps its keys too, and fails if it cannot.
 func (a *Admin) RotateKeys(ctx context.Context) iter.Seq2[Progress, error] {
 	return work(ctx, "rotatekeys", a.node.RotateKeys)
 }

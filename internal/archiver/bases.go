@@ -22,6 +22,8 @@ const (
 	pruneInterval = time.Hour
 	// keysInterval is how often the archiving node checks whether nodes have joined or changed their master keys.
 	keysInterval = 30 * time.Second
+	// maxKeyringAge is the age of the current keyring from which a base gets a new one.
+	maxKeyringAge = time.Hour
 )
 
 // keepBases uploads bases when they are due, and prunes the lineage.
@@ -75,6 +77,11 @@ func (s *session) listBases(ctx context.Context) (bases []Base, _ error) {
 func (s *session) uploadBase(ctx context.Context) error {
 	if err := s.reach(ctx, s.state().since); err != nil {
 		return err
+	}
+	if s.ring.provider != nil && s.ring.age() >= maxKeyringAge { // a lifecycle rule must not expire it long before the base
+		if err := s.Rekey(ctx); err != nil {
+			return err
+		}
 	}
 	began, id := time.Now(), s.source.Identity()
 	w := &partWriter{ctx: ctx, s: s, base: Base{From: s.state().at}} // before the snapshot, which therefore has all these changes

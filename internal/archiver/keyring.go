@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/klauspost/compress/zstd"
 	"golang.org/x/sync/semaphore"
@@ -38,6 +39,7 @@ type keyring struct {
 	keys    map[uint64][]byte
 	current uint64                        // encrypts new objects; 0 if they are not encrypted
 	readers map[string]*cryptfs.Recipient // the other nodes that can open the current key
+	rotated time.Time                     // when the current key was started
 }
 
 func newKeyring(store base.ObjectStore, provider cryptfs.Provider) *keyring {
@@ -55,6 +57,13 @@ func (k *keyring) currentKey() (id uint64, key []byte) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.current, k.keys[k.current]
+}
+
+// age returns the time since the current key was started.
+func (k *keyring) age() time.Duration {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return time.Since(k.rotated)
 }
 
 // lacks reports whether any of these nodes cannot open the current key with its present master key.
@@ -156,7 +165,7 @@ func (k *keyring) rotate(ctx context.Context, e *encoder, lineage string, now ba
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.current, k.readers = id, masters.Others; id != 0 {
+	if k.current, k.readers, k.rotated = id, masters.Others, time.Now(); id != 0 {
 		k.keys[id] = key
 	}
 	return nil

@@ -87,6 +87,9 @@ func (s *session) open(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if h.key != 0 && s.ring.provider == nil { // turning encryption off takes a provider
+		return fmt.Errorf("%w: the archive is encrypted, but this node has no master key; restart it with --key-file or Encryption.Keys", base.ErrInvalid)
+	}
 	if err := s.Rekey(ctx); err != nil {
 		return err
 	}
