@@ -147,7 +147,7 @@ func TestPrivateCA(t *testing.T) {
 		t.Errorf("an unknown CA was trusted: %v", err)
 	}
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
-	config.CAFile = writeFile(t, filepath.Join(t.TempDir(), "ca.pem"), string(ca))
+	config.CAFile = writeFile(t, filepath.Join(t.TempDir(), "ca.pem"), "\uFEFF"+string(ca)) // as Windows saves it
 	if err := s3test.Open(t, config).Put(t.Context(), "a", nil); err != nil || path.Load() != "/bank/p/a" {
 		t.Errorf("put to %v: %v", path.Load(), err)
 	}

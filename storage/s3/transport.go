@@ -25,6 +25,7 @@ func newTransport(caFile string) (*http.Transport, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read the S3 CA file: %w", err)
 		}
+		pem = bytes.ReplaceAll(pem, []byte("\uFEFF"), nil) // a byte order mark hides the certificate that follows it
 		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
 			return nil, fmt.Errorf("%w: the S3 CA file %s has no PEM certificate", base.ErrInvalid, caFile)
 		}
