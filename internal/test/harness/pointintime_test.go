@@ -67,6 +67,7 @@ func pointInTimeRound(t *testing.T, duration time.Duration, restores int) {
 	awaitRestorable(t, dir, history[0].version)
 
 	store.failing.Store(true)
+	c.Net.SetLatency(10 * time.Millisecond) // so that most bases are cut while transactions are prepared
 	underFaults(t, c, rng, nil, func(enough func() bool) {
 		var done atomic.Bool
 		var clerk sync.WaitGroup
