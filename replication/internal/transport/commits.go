@@ -77,7 +77,9 @@ func (f *follower) noteAck(m *raftpb.Message) {
 type commitDelayer struct {
 	t *Transport
 
-	sending sync.Mutex // serializes dragonboat's goroutine and the timer, and protects the fields below; taken before mu
+	// sending serializes dragonboat's goroutine and the timer, and protects the fields below; taken before mu. It is a
+	// semaphore because it is held during I/O, and waiting for a mutex would stop simulated time.
+	sending chan struct{}
 	lanes   *lanes
 	out     raftpb.MessageBatch // the header of the last batch, and a reusable buffer
 	err     error               // of the connection; nothing is sent any more
@@ -92,8 +94,8 @@ type commitDelayer struct {
 
 // SendMessageBatch implements raftio.IConnection. It also returns the error of an earlier flush.
 func (d *commitDelayer) SendMessageBatch(batch raftpb.MessageBatch) error {
-	d.sending.Lock()
-	defer d.sending.Unlock()
+	d.sending <- struct{}{}
+	defer func() { <-d.sending }()
 	if d.err != nil {
 		return d.err
 	}
@@ -196,8 +198,8 @@ func (d *commitDelayer) flushSoon() {
 }
 
 func (d *commitDelayer) flush() {
-	d.sending.Lock()
-	defer d.sending.Unlock()
+	d.sending <- struct{}{}
+	defer func() { <-d.sending }()
 	d.mu.Lock()
 	batch := d.out
 	batch.Requests, d.armed = d.takeDelayed(batch.Requests), false
@@ -210,8 +212,8 @@ func (d *commitDelayer) flush() {
 // Close implements raftio.IConnection. Delayed notices are lost, and the next heartbeat replaces them.
 func (d *commitDelayer) Close() {
 	d.lanes.cancel() // ends a flush that is blocked in a write
-	d.sending.Lock()
-	defer d.sending.Unlock()
+	d.sending <- struct{}{}
+	defer func() { <-d.sending }()
 	d.closed = true
 	d.mu.Lock()
 	if d.delayed = nil; d.timer != nil {

@@ -68,7 +68,7 @@ func (h *hostTransport) GetConnection(ctx context.Context, target string) (rafti
 	if h.cfg.OnConnect != nil {
 		h.cfg.OnConnect(target)
 	}
-	return &commitDelayer{t: h.Transport, lanes: &lanes{main: main, open: open, cancel: cancel, filter: h.skipTerms}}, nil
+	return &commitDelayer{t: h.Transport, sending: make(chan struct{}, 1), lanes: &lanes{main: main, open: open, cancel: cancel, filter: h.skipTerms}}, nil
 }
 
 // GetSnapshotConnection implements raftio.ITransport.
