@@ -1,7 +1,9 @@
 package cache
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -119,8 +121,9 @@ type ArchiveInterval = base.ArchiveInterval
 //	}
 type ArchiveLineage = archiver.Description
 
-// InspectArchive lists the lineages in a store and their restorable intervals. It
-// reads only the names of objects, so it needs no key and does not detect corruption.
+// InspectArchive lists the lineages in a store, the newest last, and their
+// restorable intervals. It reads only the names of objects, so it needs no key and
+// does not detect corruption.
 func InspectArchive(ctx context.Context, store ObjectStore) ([]ArchiveLineage, error) {
 	if ctx == nil {
 		return nil, refused("inspectarchive", Key{}, errNilContext())
@@ -136,6 +139,7 @@ func InspectArchive(ctx context.Context, store ObjectStore) ([]ArchiveLineage, e
 	for i, l := range lineages {
 		list[i] = l.Describe()
 	}
+	slices.SortStableFunc(list, func(a, b ArchiveLineage) int { return cmp.Compare(a.Newest, b.Newest) })
 	return list, nil
 }
 

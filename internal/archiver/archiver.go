@@ -51,8 +51,8 @@ type Source interface {
 	Tick(ctx context.Context) error
 	// Snapshot returns the source of a backup, and a version that none of its changes exceeds. The caller must call done.
 	Snapshot(ctx context.Context) (_ storage.Source, newest base.Version, done func(), _ error)
-	// MasterKeys returns the master keys of the nodes.
-	MasterKeys(ctx context.Context) storage.BackupKeys
+	// MasterKeys returns the master keys of the nodes, and whether no member's key is missing.
+	MasterKeys(ctx context.Context) (_ storage.BackupKeys, complete bool)
 	// Identity describes the data directory.
 	Identity() storage.Identity
 }
@@ -198,15 +198,26 @@ func (a *Archiver) putEncoded(ctx context.Context, name string, data []byte) err
 
 // Rekey starts a new data key, and makes the whole lineage readable with the current master keys. Any node may call it.
 func (a *Archiver) Rekey(ctx context.Context) error {
+	masters, _ := a.source.MasterKeys(ctx)
+	return a.writeKeyring(ctx, masters, true)
+}
+
+// shareKeys is Rekey, but keeps the data key while a member is missing. That member's master key may be the only one that
+// the operator has saved, and a new data key could not be wrapped for it.
+func (a *Archiver) shareKeys(ctx context.Context) error {
+	masters, complete := a.source.MasterKeys(ctx)
+	return a.writeKeyring(ctx, masters, complete)
+}
+
+func (a *Archiver) writeKeyring(ctx context.Context, masters storage.BackupKeys, newKey bool) error {
 	lineage, err := a.source.Lineage()
 	if err != nil {
 		return err
 	}
-	masters := a.source.MasterKeys(ctx)
 	if masters.Own == nil && len(masters.Others) > 0 {
 		a.logger.Warn("this node has no master key although other nodes do, so what it archives is not encrypted")
 	}
-	return a.ring.rotate(ctx, a.encoder, lineageName(lineage), a.source.Now(), masters)
+	return a.ring.rotate(ctx, a.encoder, lineageName(lineage), a.source.Now(), masters, newKey)
 }
 
 // Counts returns the bytes uploaded, the failed attempts and the gaps since the node started.

@@ -51,8 +51,8 @@ func (s *session) keepBases(ctx context.Context) {
 func (s *session) keepKeys(ctx context.Context) {
 	for s.ring.provider != nil && pause(ctx, keysInterval) {
 		var err error
-		if s.ring.lacks(s.source.MasterKeys(ctx).Others) {
-			err = s.Rekey(ctx)
+		if masters, complete := s.source.MasterKeys(ctx); s.ring.lacks(masters.Others) {
+			err = s.writeKeyring(ctx, masters, complete)
 		}
 		s.report(ctx, taskKeys, err)
 	}
@@ -79,7 +79,7 @@ func (s *session) uploadBase(ctx context.Context) error {
 		return err
 	}
 	if s.ring.provider != nil && s.ring.age() >= maxKeyringAge { // a lifecycle rule must not expire it long before the base
-		if err := s.Rekey(ctx); err != nil {
+		if err := s.shareKeys(ctx); err != nil {
 			return err
 		}
 	}

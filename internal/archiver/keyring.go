@@ -39,7 +39,7 @@ type keyring struct {
 	keys    map[uint64][]byte
 	current uint64                        // encrypts new objects; 0 if they are not encrypted
 	readers map[string]*cryptfs.Recipient // the other nodes that can open the current key
-	rotated time.Time                     // when the current key was started
+	rotated time.Time                     // when the current keyring was written
 }
 
 func newKeyring(store base.ObjectStore, provider cryptfs.Provider) *keyring {
@@ -59,7 +59,7 @@ func (k *keyring) currentKey() (id uint64, key []byte) {
 	return k.current, k.keys[k.current]
 }
 
-// age returns the time since the current key was started.
+// age returns the time since the current keyring was written.
 func (k *keyring) age() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -144,7 +144,8 @@ func (f *keyringFile) unwrap(unwrap func([]byte) ([]byte, error)) ([]byte, error
 }
 
 // rotate starts a new data key, and uploads a keyring with all keys that this node can open. It uploads nothing if encryption is off.
-func (k *keyring) rotate(ctx context.Context, e *encoder, lineage string, now base.Version, masters storage.BackupKeys) error {
+// Without newKey, it continues with the key of the newest keyring if it can open that.
+func (k *keyring) rotate(ctx context.Context, e *encoder, lineage string, now base.Version, masters storage.BackupKeys, newKey bool) error {
 	if k.loading.Acquire(ctx, 1) != nil {
 		return base.GivenUp(ctx)
 	}
@@ -155,7 +156,16 @@ func (k *keyring) rotate(ctx context.Context, e *encoder, lineage string, now ba
 	}
 	id := uint64(0)
 	if wrapped != nil {
-		id = rand.Uint64() | 1
+		newest, err := k.loadAll(ctx, lineage)
+		if err != nil {
+			return err
+		}
+		if id = rand.Uint64() | 1; !newKey && k.key(newest) != nil {
+			id, key = newest, k.key(newest)
+			if wrapped, err = cryptfs.Wrap(ctx, masters.Own, key); err != nil {
+				return err
+			}
+		}
 		if err := cryptfs.CheckWrapped(ctx, masters.Own, key, wrapped); err != nil {
 			return err
 		}
@@ -171,16 +181,20 @@ func (k *keyring) rotate(ctx context.Context, e *encoder, lineage string, now ba
 	return nil
 }
 
-// upload writes the keyring object for a new key. REQUIRES: loading is held.
-func (k *keyring) upload(ctx context.Context, e *encoder, name string, key, wrapped []byte, others map[string]*cryptfs.Recipient) error {
-	lineage, _ := lineageOf(name)
+// loadAll reads all keyrings of a lineage that this node can open, and returns the key ID of the newest one, or 0.
+// REQUIRES: loading is held.
+func (k *keyring) loadAll(ctx context.Context, lineage string) (newest uint64, _ error) {
 	names, err := k.objects.keyrings(ctx, lineage)
-	if err == nil {
-		_, err = k.load(ctx, names, 0) // skipped keyrings stay readable with their own master keys
+	if err != nil || len(names) == 0 {
+		return 0, err
 	}
-	if err != nil {
-		return err
-	}
+	_, newest, _ = parseKeyring(names[len(names)-1])
+	_, err = k.load(ctx, names, 0) // skipped keyrings stay readable with their own master keys
+	return newest, err
+}
+
+// upload writes the keyring object for a key. REQUIRES: loading is held.
+func (k *keyring) upload(ctx context.Context, e *encoder, name string, key, wrapped []byte, others map[string]*cryptfs.Recipient) error {
 	k.mu.Lock()
 	keys := maps.Clone(k.keys)
 	k.mu.Unlock()
@@ -195,6 +209,7 @@ func (k *keyring) upload(ctx context.Context, e *encoder, name string, key, wrap
 		f.Others = append(f.Others, sealed)
 	}
 	plain, _ := json.Marshal(keys) // numbers and bytes can always be encoded
+	var err error
 	if f.Sealed, err = seal(nil, key, plain); err != nil {
 		return err
 	}

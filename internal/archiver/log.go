@@ -90,7 +90,7 @@ func (s *session) open(ctx context.Context) (err error) {
 	if h.key != 0 && s.ring.provider == nil { // turning encryption off takes a provider
 		return fmt.Errorf("%w: the archive is encrypted, but this node has no master key; restart it with --key-file or Encryption.Keys", base.ErrInvalid)
 	}
-	if err := s.Rekey(ctx); err != nil {
+	if err := s.shareKeys(ctx); err != nil {
 		return err
 	}
 	if current, _ := s.ring.currentKey(); h.since != 0 && h.key != current && s.ring.key(h.key) == nil {

@@ -9,6 +9,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/distributedcache/cache/internal/alerting"
 	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
@@ -89,6 +90,9 @@ func (n *Node) watchArchive(ctx context.Context, a *archiver.Archiver) {
 		if alert == "" && unattended > 1 {
 			alert = "no node is archiving; the cluster leader does that, so it needs a quorum and the same Options.Archive as this node"
 		}
+		if alert == "" {
+			alert = n.archiveBacklog(status.Version).Message(status)
+		}
 		n.alert(alertArchive, alert, alert != "")
 		n.alert(alertArchivePruning, "the archive keeps growing because old objects cannot be deleted: "+status.PruneError, status.PruneError != "")
 		if gap := status.LastGap; gap != nil && (gap.To != gapEnd || status.LastBase.IsZero()) {
@@ -98,6 +102,21 @@ func (n *Node) watchArchive(ctx context.Context, a *archiver.Archiver) {
 		} else if time.Since(gapOpen) > gapAlertTime {
 			n.metrics.Clear(alertArchiveGap)
 		}
+	}
+}
+
+// archiveBacklog describes the changes after the archived version.
+func (n *Node) archiveBacklog(archived base.Version) alerting.Backlog {
+	return alerting.Backlog{
+		Interval: n.cfg.Archive.Interval, Shards: len(n.host.Shards), MaxBytes: n.cfg.History.MaxBytes,
+		Bytes: func() (sizes []int64) {
+			for _, s := range n.host.Shards {
+				if s.Replica() != nil {
+					sizes = append(sizes, n.store.HistoryBytes(s.ID, archived))
+				}
+			}
+			return sizes
+		},
 	}
 }
 
@@ -183,9 +202,9 @@ func (s archiveSource) Watch(ctx context.Context, cursor string) iter.Seq2[base.
 }
 
 // MasterKeys implements archiver.Source.
-func (s archiveSource) MasterKeys(ctx context.Context) storage.BackupKeys {
-	keys, _ := s.n.backupKeys(ctx) // nodes that do not respond are added later
-	return keys
+func (s archiveSource) MasterKeys(ctx context.Context) (_ storage.BackupKeys, complete bool) {
+	keys, lacking := s.n.backupKeys(ctx) // nodes that do not respond are added later
+	return keys, len(lacking) == 0
 }
 
 // Snapshot implements archiver.Source.

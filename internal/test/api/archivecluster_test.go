@@ -113,6 +113,24 @@ func TestArchiveFailsOverDuringAnUpload(t *testing.T) {
 	}
 }
 
+func TestArchiveStaysReadableWithTheKeyOfANodeThatIsDown(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestArchiveStaysReadableWithTheKeyOfANodeThatIsDown) {
+		return
+	}
+	c := openArchivingCluster(t)
+	time.Sleep(35 * time.Second) // all nodes are in the keyring
+	down := c.archiver()
+	if err := c.nodes[down].Close(); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(70 * time.Second) // a takeover and another base
+	for _, keys := range c.keys {
+		wantArchived(t, c.nodes[(down+1)%3], c.bucket, keys)
+		must(cache.VerifyArchive(t.Context(), c.bucket, cache.ArchiveVerifyOptions{Keys: keys}))
+	}
+}
+
 func TestArchiveFollowsGrowthFromThreeToSixNodes(t *testing.T) {
 	testkit.CITier(t)
 	if testkit.Simulate(t, TestArchiveFollowsGrowthFromThreeToSixNodes) {

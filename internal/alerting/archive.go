@@ -1,0 +1,49 @@
+package alerting
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+const (
+	// archiveHiccup is the lag, beyond two intervals, that is normal during a failover.
+	archiveHiccup = 3 * time.Second
+	// backlogShare is the share of the history's size limit from which the backlog is at risk. A full history can lose
+	// half of its changes at once.
+	backlogShare = 0.25
+)
+
+// Backlog describes the changes that wait in the history until they are archived.
+type Backlog struct {
+	Interval time.Duration // between uploads
+	Shards   int           // of the whole cache
+	MaxBytes int64         // History.MaxBytes
+	// Bytes returns the size of the backlog in each shard that has a replica on this node.
+	Bytes func() []int64
+}
+
+// Message returns an alert if the size limit of the history is about to drop changes that are not archived, or else "".
+// Under heavy writes, that happens before the lag alone raises an alert.
+func (b Backlog) Message(status base.ArchiveStatus) string {
+	if status.Node == "" || status.Version == 0 || status.Lag <= archiveHiccup+2*b.Interval {
+		return ""
+	}
+	var used int64
+	switch sizes := b.Bytes(); {
+	case len(sizes) == b.Shards: // the shards share the limit
+		for _, size := range sizes {
+			used += size
+		}
+	case len(sizes) > 0: // each shard has an equal part of it
+		used = slices.Max(sizes) * int64(b.Shards)
+	}
+	if float64(used) < backlogShare*float64(b.MaxBytes) {
+		return ""
+	}
+	return fmt.Sprintf("the archive is %v behind, and the waiting changes fill %d%% of the history, so a gap is near: %s",
+		status.Lag.Round(time.Second), min(100*used/b.MaxBytes, 100), cmp.Or(status.LastError, "uploads are slow or blocked"))
+}
