@@ -7,6 +7,9 @@ import "strings"
 func Rules() map[string]string {
 	return map[string]string{
 		"apply_busy":          "ApplyBusy",
+		"archive_behind":      "ArchiveBehind",
+		"archive_gap":         "ArchiveGap",
+		"archive_pruning":     "ArchivePruning",
 		"audit_failed":        "AuditFailed",
 		"backup_keys":         "BackupKeys",
 		"backup_old":          "BackupOld",

@@ -49,7 +49,7 @@ func TestPromtool(t *testing.T) {
 }
 
 // silent are the panels that have nothing to show in a cluster that was just started and is well.
-var silent = []string{"Backup age", "Unsuccessful operations by outcome"}
+var silent = []string{"Unsuccessful operations by outcome"}
 
 // mayHold are the rules that may hold in a cluster that was just started on a busy machine.
 var mayHold = []string{"UnderReplicated", "FsyncSlow", "WritesSlow", "ReadsSlow"}
@@ -61,12 +61,17 @@ func TestQueries(t *testing.T) {
 	path, ctx := program(t, "prometheus"), testkit.Context(t)
 	var targets, peers []string
 	var nodes []*cache.Cache
+	store, err := cache.DirStore(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
 	for i := range 3 {
 		reg := prometheus.NewRegistry()
 		reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 		c, err := cache.OpenContext(ctx, cache.Options{
 			Dir: t.TempDir(), NodeID: fmt.Sprintf("node%d", i+1), Shards: 3, Observe: cache.ObserveOptions{Registerer: reg},
 			Cluster: cache.ClusterOptions{Addr: "127.0.0.1:0", Peers: peers, Insecure: true},
+			Archive: cache.ArchiveOptions{Store: store},
 		})
 		if err != nil {
 			t.Fatal(err)

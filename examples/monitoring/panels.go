@@ -85,6 +85,16 @@ func latency(op string) *panel {
 	return lines(strings.ToUpper(op[:1])+op[1:]+" latency by node", "s", "{{node}} p50", quantile(0.5, op), "{{node}} p99", quantile(0.99, op), "{{node}} p99.9", quantile(0.999, op))
 }
 
+func archiveRow() row {
+	return row{"Continuous backup", []*panel{
+		lines("Archive lag", "s", "lag", of(`max(cache_archive_lag_seconds{JOB})`)).
+			says("Writes of this period would be lost with all nodes. Shows no data without an archive."),
+		lines("Archive uploads", "Bps", "{{node}}", of(`rate(cache_archive_uploaded_bytes_total{JOB}[RATE])`)),
+		lines("Archive errors and gaps", "short", "errors", of(`sum(increase(cache_archive_errors_total{JOB}[RATE]))`),
+			"gaps", of(`sum(increase(cache_archive_gaps_total{JOB}[RATE]))`)),
+	}}
+}
+
 func rows() []row {
 	const disk = `max by (node) (cache_storage_disk_free_bytes{JOB})`
 	return []row{
@@ -97,8 +107,8 @@ func rows() []row {
 			one("Put latency (p99)", "s", whileUp(`histogram_quantile(0.99, sum by (le) (rate(cache_operation_duration_seconds_bucket{JOB, op="put"}[RATE])))`), 0.05, 0.1),
 			one("Get latency (p99)", "s", whileUp(`histogram_quantile(0.99, sum by (le) (rate(cache_operation_duration_seconds_bucket{JOB, op="get"}[RATE])))`), 0.05, 0.1),
 			one("Highest disk usage", "percentunit", of(`max(1 - cache_storage_disk_free_bytes{JOB} / (cache_storage_disk_size_bytes{JOB} > 0))`), 0.7, 0.85),
-			one("Backup age", "s", of(`time() - max(cache_backup_last_success_timestamp_seconds{JOB} > 0)`), 26*3600, 50*3600).
-				says("Shows no data if no running node has created a backup."),
+			one("Backup age", "s", of(`time() - max({__name__=~"cache_backup_last_success_timestamp_seconds|cache_archive_last_base_timestamp_seconds", JOB} > 0)`), 26*3600, 50*3600).
+				says("Age of the newest full backup or base backup in the archive. Shows no data if no running node knows of one."),
 		}},
 		{"Traffic", []*panel{
 			lines("Operations", "ops", "{{op}}", of(`sum by (op) (rate(cache_operations_total{JOB}[RATE])) > 0`)),
@@ -143,6 +153,7 @@ func rows() []row {
 			lines("Lag of the slowest watch", "s", "{{node}}", of(`cache_watch_behind_seconds{JOB}`)),
 			lines("Change history size", "bytes", "{{node}}", of(`cache_history_bytes{JOB}`)),
 		}},
+		archiveRow(),
 		{"Process", []*panel{
 			lines("CPU usage (cores)", "short", "{{instance}}", ofNodes(`rate(process_cpu_seconds_total{JOB}[RATE])`)),
 			lines("Memory", "bytes", "{{instance}}", ofNodes(`process_resident_memory_bytes{JOB}`), "{{instance}} heap", ofNodes(`go_memstats_heap_inuse_bytes{JOB}`)),

@@ -48,6 +48,46 @@ tests:
         exp_alerts:
           - exp_labels: {job: cache, severity: ticket, cache_alert: backup_old}
             exp_annotations: {summary: 'A scheduled backup is overdue, or the last backup is more than 26 hours old', description: 'Check the log for backup errors, then run cachectl backup --verify. Add --roles if your scheduled backups include roles.'}
+  # Two clusters have no recent full backup. One of them has an archive with a recent base backup. The test clock starts
+  # at 0, so older times are negative.
+  - interval: 10s
+    input_series:
+      - {series: 'cache_uptime_seconds{job="cache-archived", node="a"}', values: '100000+10x90'}
+      - {series: 'cache_backup_last_success_timestamp_seconds{job="cache-archived", node="a"}', values: '-100000x90'}
+      - {series: 'cache_archive_last_base_timestamp_seconds{job="cache-archived", node="a"}', values: '-3600x90'}
+      - {series: 'cache_uptime_seconds{job="cache", node="a"}', values: '100000+10x90'}
+      - {series: 'cache_backup_last_success_timestamp_seconds{job="cache", node="a"}', values: '-100000x90'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: BackupOld
+        exp_alerts:
+          - exp_labels: {job: cache, severity: ticket, cache_alert: backup_old}
+            exp_annotations: {summary: 'A scheduled backup is overdue, or the last backup is more than 26 hours old', description: 'Check the log for backup errors, then run cachectl backup --verify. Add --roles if your scheduled backups include roles.'}
+  # The store is down, and a failover moves the alert to another node. The store returns after a gap, and forbids deletes.
+  - interval: 10s
+    input_series:
+      - {series: 'cache_alert_active{job="cache", node="a", alert="archive_behind"}', values: '0x5 1x12 stale'}
+      - {series: 'cache_alert_active{job="cache", node="b", alert="archive_behind"}', values: '0x11 1x18 stale'}
+      - {series: 'cache_alert_active{job="cache", node="b", alert="archive_gap"}', values: '0x30 1x90'}
+      - {series: 'cache_alert_active{job="cache", node="b", alert="archive_pruning"}', values: '0x30 1x90'}
+    alert_rule_test:
+      - {eval_time: 50s, alertname: ArchiveBehind}
+      - {eval_time: 1m, alertname: ArchiveBehind, exp_alerts: &behind [{
+          exp_labels: {job: cache, severity: page, cache_alert: archive_behind},
+          exp_annotations: {summary: 'The continuous backup is failing or behind', description: 'Run cachectl archive status. Fix the store or its credentials before the history runs out.'}}]}
+      - {eval_time: 150s, alertname: ArchiveBehind, exp_alerts: *behind}
+      - {eval_time: 6m, alertname: ArchiveBehind}
+      - eval_time: 6m
+        alertname: ArchiveGap
+        exp_alerts:
+          - exp_labels: {job: cache, severity: ticket, cache_alert: archive_gap}
+            exp_annotations: {summary: 'The continuous backup has a gap that cannot be restored', description: 'Check with cachectl archive status that a new base backup has finished. Keep more history to bridge longer outages.'}
+      - {eval_time: 6m, alertname: ArchivePruning}
+      - eval_time: 16m
+        alertname: ArchivePruning
+        exp_alerts:
+          - exp_labels: {job: cache, severity: ticket, cache_alert: archive_pruning}
+            exp_annotations: {summary: 'Old objects cannot be deleted from the archive', description: 'Allow deletes in the bucket or directory. Until then, the archive keeps growing.'}
   # All pods are gone, and no node is left to report it.
   - interval: 10s
     input_series:

@@ -114,9 +114,30 @@ groups:
         annotations:
           summary: 'The clocks of {{ $labels.node }} and {{ $labels.peer }} differ by {{ $value | humanizeDuration }}'
           description: 'Check time synchronization on both nodes, for example with chronyc tracking.'
-      # A node forgets manual backups when it restarts, so the rule looks back two days.
+      # The nodes know the upload interval, so they decide which lag is too much. The rule has no delay of its own, because
+      # the history that bridges the outage is running out.
+      - alert: ArchiveBehind
+        expr: 'max by (job) (cache_alert_active{alert="archive_behind"}) == 1'
+        labels: {severity: page, cache_alert: archive_behind}
+        annotations:
+          summary: 'The continuous backup is failing or behind'
+          description: 'Run cachectl archive status. Fix the store or its credentials before the history runs out.'
+      - alert: ArchiveGap
+        expr: 'max by (job) (cache_alert_active{alert="archive_gap"}) == 1'
+        labels: {severity: ticket, cache_alert: archive_gap}
+        annotations:
+          summary: 'The continuous backup has a gap that cannot be restored'
+          description: 'Check with cachectl archive status that a new base backup has finished. Keep more history to bridge longer outages.'
+      - alert: ArchivePruning
+        expr: 'max by (job) (cache_alert_active{alert="archive_pruning"}) == 1'
+        for: 10m
+        labels: {severity: ticket, cache_alert: archive_pruning}
+        annotations:
+          summary: 'Old objects cannot be deleted from the archive'
+          description: 'Allow deletes in the bucket or directory. Until then, the archive keeps growing.'
+      # A node forgets manual backups when it restarts, so the rule looks back two days. A base backup in the archive counts too.
       - alert: BackupOld
-        expr: 'time() - max by (job) (max_over_time(cache_backup_last_success_timestamp_seconds[2d])) > 26 * 3600 and max by (job) (cache_uptime_seconds) > 26 * 3600 or max by (job) (cache_alert_active{alert="backup_old"}) == 1'
+        expr: 'time() - max by (job) (max_over_time(cache_backup_last_success_timestamp_seconds[2d])) > 26 * 3600 and max by (job) (cache_uptime_seconds) > 26 * 3600 unless time() - max by (job) (max_over_time(cache_archive_last_base_timestamp_seconds[2d])) <= 26 * 3600 or max by (job) (cache_alert_active{alert="backup_old"}) == 1'
         for: 10m
         labels: {severity: ticket, cache_alert: backup_old}
         annotations:

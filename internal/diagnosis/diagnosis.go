@@ -36,6 +36,13 @@ const (
 	zoneQuorum      = "zone_quorum"
 )
 
+// The alerts about the archive. They concern the cluster, whichever node raises them.
+const (
+	archiveBehind  = "archive_behind"
+	archiveGap     = "archive_gap"
+	archivePruning = "archive_pruning"
+)
+
 const (
 	// regroupTime is how long shards may wait for other raft groups: copies have to be made before.
 	regroupTime = time.Minute
@@ -235,7 +242,7 @@ func (d *doctor) alerts() {
 				node = subject
 			case "replica_behind":
 				node = subject
-			case underReplicated, noMajority, copiesSlow:
+			case underReplicated, noMajority, copiesSlow, archiveBehind, archiveGap, archivePruning:
 				node = ""
 			}
 			key := a.Name + " " + node

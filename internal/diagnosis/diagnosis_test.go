@@ -136,6 +136,21 @@ func TestCauses(t *testing.T) {
 	}
 }
 
+func TestArchiveProblemsAreReportedOnce(t *testing.T) {
+	v := healthy()
+	alert(0, "archive_pruning", "access denied")(&v)
+	alert(0, "archive_gap", "a gap")(&v)
+	alert(1, "archive_behind", "no node is archiving")(&v)
+	alert(2, "archive_behind", "no node is archiving")(&v)
+	d := Of(v)
+	matches := slices.EqualFunc(d.Problems, []string{"no node is archiving", "a gap", "access denied"}, func(p base.Problem, message string) bool {
+		return p.Message == message && p.Node == "" && strings.Contains(p.Do, "archive")
+	})
+	if !matches || !d.OK {
+		t.Errorf("ok %v, %+v", d.OK, d.Problems)
+	}
+}
+
 // A node that answers, but cannot replicate, is as good as gone for a majority; one whose clock is wrong still votes.
 func TestUnfit(t *testing.T) {
 	now := time.Date(2031, 1, 2, 3, 4, 5, 0, time.UTC)
