@@ -148,6 +148,36 @@ func TestConsoleShowsADeadNode(t *testing.T) {
 		"0 replica leader - healthy", "1 leader replica down 1 replica missing", "2 replica replica down no leader")
 }
 
+// fixedArchive reports the same archive status on every call.
+type fixedArchive struct {
+	admin
+	status cache.ArchiveStatus
+}
+
+func (f fixedArchive) ArchiveStatus(context.Context) (cache.ArchiveStatus, error) {
+	return f.status, nil
+}
+
+func TestConsoleShowsTheArchive(t *testing.T) {
+	testkit.CITier(t)
+	at := func(hour int) time.Time { return time.Date(2031, 1, 2, hour, 0, 0, 0, time.Local) }
+	for want, status := range map[string]cache.ArchiveStatus{
+		"Continuous backup is off. Start the servers with --archive to restore to any moment.": {},
+		"Continuous backup on n1: nothing is archived yet. Nothing can be restored until the first base backup is complete.": {
+			Enabled: true, Node: "n1",
+		},
+		"Continuous backup on n1: archived up to 2031-01-02 09:00:00, lag 45 s. Last base backup: 2031-01-02 08:00:00.; " +
+			"Archiving is failing: <b>timeout; Pruning is failing: denied; " +
+			"The gap from 2031-01-02 05:00:00 to 2031-01-02 07:00:00 cannot be restored.": {
+			Enabled: true, Node: "n1", Time: at(9), Lag: 45 * time.Second, LastBase: at(8), LastError: "<b>timeout", PruneError: "denied",
+			LastGap: &cache.ArchiveInterval{FromTime: at(5), ToTime: at(7)},
+		},
+	} {
+		a := newAPI(t, func(s *server) { s.admin = fixedArchive{s.admin, status} })
+		drive(t, a, "backups", `see(await until(() => texts('h1 + div p').match(/^Continuous.*/)));`, want)
+	}
+}
+
 func TestClusterHistory(t *testing.T) {
 	a := newAPI(t, func(s *server) {
 		reports, err := s.admin.Reports(t.Context(), 0)

@@ -4,7 +4,7 @@
 import { change, get, token } from './api.js';
 import { overview, shards } from './cluster.js';
 import { button, el, guarded, keyParts, report, say, status, table } from './dom.js';
-import { bytes, date, took } from './format.js';
+import { bytes, date, span, took } from './format.js';
 import { keys } from './keys.js';
 
 const main = document.getElementById('main');
@@ -31,6 +31,20 @@ const stages = (s) => ['queue', 'forward', 'quorum', 'apply'].filter((name) => s
 
 const unreachable = (nodes) => (nodes.length ? el('p', { class: 'bad' }, `No response from ${[...new Set(nodes)].join(', ')}.`) : null);
 
+async function archiveParts() {
+  const a = await get('/api/storage/archive');
+  if (!a.enabled) return el('p', { class: 'faint' }, 'Continuous backup is off. Start the servers with --archive to restore to any moment.');
+  const progress = a.time ? `archived up to ${date(a.time)}, lag ${span(a.lag_ns)}` : 'nothing is archived yet';
+  const base = a.last_base ? `Last base backup: ${date(a.last_base)}.` : 'Nothing can be restored until the first base backup is complete.';
+  const line = (kind, text) => el('p', { class: kind }, text);
+  return [
+    a.node ? line('', `Continuous backup on ${a.node}: ${progress}. ${base}`) : line('bad', 'Continuous backup: no node is archiving.'),
+    a.last_error ? line('bad', `Archiving is failing: ${a.last_error}`) : null,
+    a.prune_error ? line('warn', `Pruning is failing: ${a.prune_error}`) : null,
+    a.last_gap ? line('warn', `The gap from ${date(a.last_gap.from_time)} to ${date(a.last_gap.to_time)} cannot be restored.`) : null,
+  ];
+}
+
 async function backupParts() {
   const { root, backups: all } = await get('/api/storage/backups');
   const verify = async (name) => {
@@ -43,7 +57,7 @@ async function backupParts() {
 
 function backups() {
   const name = el('input', { required: true, autocomplete: 'off', size: 30, value: 'manual/' + new Date().toISOString().slice(0, 16).replace(/[T:]/g, '-') });
-  return [el('h1', {}, 'Backups'), backupParts,
+  return [el('h1', {}, 'Backups'), archiveParts, el('h2', {}, 'Full backups'), backupParts,
     el('form', { onsubmit: guarded(async () => { if (await change('Create backup', 'POST', '/api/storage/backup', { body: JSON.stringify({ path: name.value }) })) await refresh(); }) },
       el('label', {}, 'Name', name), el('button', { class: 'primary' }, 'Create backup'))];
 }
