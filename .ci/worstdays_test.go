@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -66,6 +67,8 @@ func disasters() map[string]disaster {
 		"rolling upgrade":     func(string) error { return nil }, // the page restarts all servers
 		"quorum loss":         lostMajority,
 		"loss of all nodes":   lostMachines,
+
+		"loss of all nodes without an archive": lostMachines,
 	}
 }
 
@@ -253,6 +256,22 @@ func appliedEntries(n int) (index float64, _ error) {
 	return index, err
 }
 
+// awaitArchived waits until the archive can restore everything up to a moment.
+func (d *drill) awaitArchived(moment time.Time) error {
+	var out []byte
+	var err error
+	for deadline := time.Now().Add(stopTimeout); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
+		var status cache.ArchiveStatus
+		if out, err = d.runner.shell(". ./cluster.env; ./bin/cachectl archive status --json"); err == nil {
+			err = json.Unmarshal(out, &status)
+		}
+		if err == nil && status.Time.After(moment) {
+			return nil
+		}
+	}
+	return errors.Join(fmt.Errorf("the archive has not reached %v: %s", moment, out), err)
+}
+
 func lostMachines(dir string) error {
 	return errors.Join(killServer(dir, 1), killServer(dir, 2), killServer(dir, 3), wipe(dir, 1), wipe(dir, 2), wipe(dir, 3))
 }
@@ -359,6 +378,12 @@ func (d *drill) block(b block) error {
 		}
 	}
 	struck := time.Now()
+	fromArchive := strings.HasSuffix(goal.loses, "archive")
+	if fromArchive {
+		if err := d.awaitArchived(struck); err != nil {
+			return fmt.Errorf("%s: %w", goal.name, err)
+		}
+	}
 	if err := strike(d.runner.dir); err != nil {
 		return fmt.Errorf("%s: %w", goal.name, err)
 	}
@@ -372,6 +397,8 @@ func (d *drill) block(b block) error {
 	}
 	keeps := began
 	switch {
+	case fromArchive:
+		keeps = struck
 	case strings.HasSuffix(goal.loses, "backup"):
 		keeps = d.backedUp
 	case goal.loses != noLoss:

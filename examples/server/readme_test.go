@@ -45,6 +45,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/security"
+	"github.com/distributedcache/cache/storage/s3"
 )
 
 var (
@@ -57,7 +58,7 @@ var (
 
 var _ = []any{
 	cmp.Or[int], errors.New, fmt.Print, log.Print, slog.Default, strconv.Itoa, time.Now, context.Background,
-	cache.K, security.NewDevCA, synctest.Test, testing.Short, prometheus.NewRegistry,
+	cache.K, security.NewDevCA, synctest.Test, testing.Short, prometheus.NewRegistry, s3.New,
 }
 
 func main() {}
