@@ -20,6 +20,7 @@ security:
   enable_authentication: true
   key_file: master.key # keep it off the data disk
   audit_directory: /var/lib/cache/audit
+# Continuous backup is configured in archive.env, together with its credentials.
 backup:
   every_hours: 24
   roles: true

@@ -90,9 +90,12 @@ spec:
             - --tls-key=/certs/$(POD_NAME).key
             - --api-tls-cert=/certs/$(POD_NAME).pem
             - --api-tls-key=/certs/$(POD_NAME).key
+          # The URL and credentials of the archive. Without this secret, continuous backup is off.
+          envFrom: [{secretRef: {name: cache-archive, optional: true}}]
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: GOMEMLIMIT, value: 1600MiB}
+            - {name: SSL_CERT_DIR, value: /s3-ca} # the image has no CA certificates
             - {name: CACHECTL_SERVER, value: "https://localhost:8080"}
             - {name: CACHECTL_CA, value: /certs/ca.pem}
             - {name: CACHECTL_TOKEN_FILE, value: /data/cache/admin.token}
@@ -112,10 +115,12 @@ spec:
             - {name: backups, mountPath: /backups}
             - {name: certs, mountPath: /certs, readOnly: true}
             - {name: key, mountPath: /key, readOnly: true}
+            - {name: s3-ca, mountPath: /s3-ca, readOnly: true}
       volumes:
         - {name: backups, persistentVolumeClaim: {claimName: cache-backups}}
         - {name: certs, secret: {secretName: cache-certs, defaultMode: 0440}}
         - {name: key, secret: {secretName: cache-key, defaultMode: 0440}}
+        - {name: s3-ca, secret: {secretName: cache-s3-ca, optional: true}}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

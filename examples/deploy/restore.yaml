@@ -1,4 +1,5 @@
-# Restores the backup @BACKUP@ into a new volume for cache-0, and bootstraps a cluster on it. See README.md.
+# Restores @SOURCE@, an archive URL or a backup directory, into a new volume for cache-0, and bootstraps a
+# cluster on it. See README.md.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: data-cache-0, labels: {app: cache}}
@@ -19,7 +20,10 @@ spec:
       image: cache-server
       command: ["/server"]
       args:
-        - --restore=/backups/@BACKUP@
+        - --restore=@SOURCE@
+        # For an archive, uncomment to choose the moment, or one of several lineages.
+        # - --restore-to=2027-01-01T12:00:00Z
+        # - --restore-lineage=ID
         - --restore-roles
         - --node-id=cache-0
         - --listen-address=0.0.0.0
@@ -35,8 +39,10 @@ spec:
         - --tls-key=/certs/cache-0.key
         - --api-tls-cert=/certs/cache-0.pem
         - --api-tls-key=/certs/cache-0.key
+      envFrom: [{secretRef: {name: cache-archive, optional: true}}]
       env:
         - {name: GOMEMLIMIT, value: 1600MiB}
+        - {name: SSL_CERT_DIR, value: /s3-ca}
         - {name: CACHECTL_SERVER, value: "https://localhost:8080"}
         - {name: CACHECTL_CA, value: /certs/ca.pem}
         - {name: CACHECTL_TOKEN_FILE, value: /data/cache/admin.token}
@@ -48,8 +54,10 @@ spec:
         - {name: backups, mountPath: /backups}
         - {name: certs, mountPath: /certs, readOnly: true}
         - {name: key, mountPath: /key, readOnly: true}
+        - {name: s3-ca, mountPath: /s3-ca, readOnly: true}
   volumes:
     - {name: data, persistentVolumeClaim: {claimName: data-cache-0}}
     - {name: backups, persistentVolumeClaim: {claimName: cache-backups}}
     - {name: certs, secret: {secretName: cache-certs, defaultMode: 0440}}
     - {name: key, secret: {secretName: cache-key, defaultMode: 0440}}
+    - {name: s3-ca, secret: {secretName: cache-s3-ca, optional: true}}

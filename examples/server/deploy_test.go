@@ -4,8 +4,11 @@ import (
 	"encoding/json"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/distributedcache/cache/internal/test/servertest"
 )
 
 // takes wants the server to accept a command line that a file of examples/deploy has.
@@ -25,6 +28,34 @@ func deployed(t *testing.T, name string) string {
 		t.Fatal(err)
 	}
 	return string(text)
+}
+
+// documentedArchive is the archive URL in examples/deploy/README.md.
+const documentedArchive = "s3://bank/prod"
+
+// archiveEnv returns the documented archive.env with another URL, and with an endpoint on loopback.
+func archiveEnv(t *testing.T, url string) string {
+	t.Helper()
+	text := codeBlocks(t, "../deploy/README.md", "ini")[0]
+	return strings.NewReplacer(documentedArchive, url, "https://s3.example.com", "http://127.0.0.1:1").Replace(text)
+}
+
+// spawnWith starts a server with additional environment variables, given as NAME=value.
+func (s *servers) spawnWith(env, args []string) *servertest.Process {
+	s.t.Helper()
+	return servertest.Start(s.t, "env", s.dir, slices.Concat(env, []string{s.binary}, args)...)
+}
+
+func TestArchiveEnvFile(t *testing.T) {
+	env := map[string]string{}
+	for _, line := range strings.Fields(archiveEnv(t, documentedArchive)) {
+		name, value, _ := strings.Cut(line, "=")
+		env[name] = value
+	}
+	cfg, err := parseConfig(nil, func(name string) (string, bool) { return env[name], env[name] != "" })
+	if err != nil || cfg.archive.url != documentedArchive || cfg.archive.s3.Endpoint != "http://127.0.0.1:1" {
+		t.Errorf("%+v: %v", cfg.archive, err)
+	}
 }
 
 func TestSystemdUnit(t *testing.T) {

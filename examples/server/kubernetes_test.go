@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -55,8 +57,11 @@ type volume struct {
 }
 
 type container struct {
-	Args            []string
-	Env             []struct{ Name, Value string }
+	Args    []string
+	Env     []struct{ Name, Value string }
+	EnvFrom []struct {
+		SecretRef struct{ Name string } `yaml:"secretRef"`
+	} `yaml:"envFrom"`
 	SecurityContext map[string]any `yaml:"securityContext"`
 	VolumeMounts    []struct {
 		Name      string
@@ -89,8 +94,8 @@ func member(t *testing.T, ordinal int) pod {
 	return p
 }
 
-func restoring(t *testing.T) pod {
-	return manifest(t, "restore.yaml", "@BACKUP@", "monday")["Pod/cache-first"].Spec.pod
+func restoring(t *testing.T, source string) pod {
+	return manifest(t, "restore.yaml", "@SOURCE@", source)["Pod/cache-first"].Spec.pod
 }
 
 func recovering(t *testing.T) pod {
@@ -107,7 +112,7 @@ func TestKubernetesManifests(t *testing.T) {
 	if seeds := flagvalue.List(usual.cluster.seeds); usual.cluster.expect != len(seeds) || !strings.HasPrefix(seeds[0], usual.advertise+":") || usual.listenAddress != "0.0.0.0" {
 		t.Errorf("%d servers are expected, the seeds are %v and this one is at %s", usual.cluster.expect, seeds, usual.advertise)
 	}
-	for name, p := range map[string]pod{"kubernetes.yaml": member(t, 0), "restore.yaml": restoring(t), "recover.yaml": recovering(t)} {
+	for name, p := range map[string]pod{"kubernetes.yaml": member(t, 0), "restore.yaml": restoring(t, "/backups/monday"), "recover.yaml": recovering(t)} {
 		for _, c := range slices.Concat(p.InitContainers, p.Containers) {
 			// The standard "restricted" of Kubernetes refuses pods without these.
 			for want, have := range map[string]any{
@@ -131,8 +136,8 @@ func TestKubernetesManifests(t *testing.T) {
 	}
 }
 
-// TestKubernetesWorstDays takes the steps of examples/deploy/README.md with the arguments and volumes of the manifests: the cluster loses
-// its majority, and then all its volumes.
+// TestKubernetesWorstDays takes the steps of examples/deploy/README.md with the arguments and volumes of the manifests: the cluster is
+// restored from its archive, loses its majority, and is restored from a full backup.
 func TestKubernetesWorstDays(t *testing.T) {
 	testkit.CITier(t)
 	t.Parallel()
@@ -141,15 +146,20 @@ func TestKubernetesWorstDays(t *testing.T) {
 	k.do(http.MethodPut, "/api/kv/account/ann", "100")
 	k.do(http.MethodPost, "/api/storage/backup", `{"path": "monday", "roles": true}`)
 	k.do(http.MethodPut, "/api/kv/account/ann", "70")
-	k.await(0, "/api/cluster/nodes/cache-1/can-stop", "cache-2 to have the last write", always)
+	written := time.Now()
+	k.await(0, "/api/storage/archive", "the archive to have the last write", func(body string) bool {
+		var status cache.ArchiveStatus
+		return json.Unmarshal([]byte(body), &status) == nil && !status.LastBase.IsZero() && status.Time.After(written)
+	})
 
 	for _, day := range []struct {
 		first   pod
 		lost    []string
 		balance string
 	}{
+		{restoring(t, k.archive()), []string{"data-cache-0", "data-cache-1", "data-cache-2"}, "70"},
 		{recovering(t), []string{"data-cache-0", "data-cache-1"}, "70"},
-		{restoring(t), []string{"data-cache-0", "data-cache-1", "data-cache-2"}, "100"},
+		{restoring(t, "/backups/monday"), []string{"data-cache-0", "data-cache-1", "data-cache-2"}, "100"},
 	} {
 		k.scale(0)
 		k.deleteClaims(day.lost...)
@@ -259,8 +269,17 @@ func (k *kubelet) run(ordinal int, p pod) {
 		name, _, _ := strings.Cut(arg, "=")
 		return slices.Contains([]string{"--listen-address", "--advertise", "--drain-delay", "--cluster-port"}, name)
 	})
-	k.running = append(k.running, k.spawn(append(args, local...)))
+	var env []string
+	for _, from := range p.Containers[0].EnvFrom {
+		if from.SecretRef.Name == "cache-archive" {
+			env = strings.Fields(archiveEnv(k.t, k.archive()))
+		}
+	}
+	k.running = append(k.running, k.spawnWith(env, append(args, local...)))
 }
+
+// archive returns the URL of the directory that stands in for the bucket.
+func (k *kubelet) archive() string { return "file://" + filepath.Join(k.dir, "bucket") }
 
 // arguments returns those of a container, with the directories of its volumes and the addresses of the other pods.
 func (k *kubelet) arguments(p pod, c container) (args []string) {

@@ -38,12 +38,13 @@ const (
 	backUp
 	restartServer
 	quorumLoss
+	restoreArchiveBlock
 	restoreBackup
 	usualSettings
 )
 
 // TestSystemdWorstDays runs the commands of examples/deploy/README.md. It installs three machines, restarts one, and
-// recovers from quorum loss and from the loss of all data.
+// recovers from quorum loss, and then from the loss of all data with the archive and with a full backup.
 func TestSystemdWorstDays(t *testing.T) {
 	testkit.CITier(t)
 	t.Parallel()
@@ -64,11 +65,16 @@ until cachectl put account-ann balance 70 && cachectl can-stop node2; do sleep 1
 		first   *machine
 		lost    []*machine
 		balance string
-	}{{quorumLoss, all[2], all[:2], "70"}, {restoreBackup, all[0], all, "100"}} {
+	}{{quorumLoss, all[2], all[:2], "70"}, {restoreArchiveBlock, all[1], all, "70"}, {restoreBackup, all[0], all, "100"}} {
+		commands := blocks[day.block]
+		if day.block == restoreArchiveBlock { // the recovery has started a second lineage
+			lineage := day.first.shell(admin + "until cachectl archive status >answers; do sleep 1; done; sed -n 's/^Lineage: *//p' answers")
+			commands = strings.TrimSpace(commands) + " --restore-lineage " + lineage
+		}
 		for _, m := range day.lost {
 			m.shell("systemctl stop cache && rm -r /var/lib/cache/data")
 		}
-		day.first.shell(blocks[day.block])
+		day.first.shell(commands)
 		day.first.shell(admin + "until cachectl get account-ann balance; do sleep 1; done")
 		for _, m := range all {
 			if m != day.first {
@@ -115,6 +121,10 @@ func newMachines(t *testing.T) (all []*machine) {
 	if err := os.WriteFile(filepath.Join(s.dir, "server"), []byte("#!/bin/sh\nexec '"+s.binary+"' \"$@\"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+	archive := "file://" + filepath.Join(s.dir, "bucket")
+	if err := os.WriteFile(filepath.Join(s.dir, "archive.env"), []byte(archiveEnv(t, archive)), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	api := func(i int) string { return strings.TrimPrefix(s.url(i), "http://") }
 	for i := range 3 {
 		m := &machine{servers: s, name: fmt.Sprint("node", i+1), units: map[string]*servertest.Process{}}
@@ -122,7 +132,7 @@ func newMachines(t *testing.T) (all []*machine) {
 		m.local = strings.NewReplacer(
 			"/etc/", m.root+"/etc/", "/var/lib/", m.root+"/var/lib/", "/usr/local/", m.root+"/usr/local/",
 			"node1:8080", api(0), "node2:8080", api(1), "node3:8080", api(2), "$(hostname):8080", api(i), "9080", strconv.Itoa(s.ports[3+i]),
-			"node1 node2 node3", "node1=127.0.0.1 node2=127.0.0.1 node3=127.0.0.1", " --drain-delay 3s", "",
+			documentedArchive, archive, "node1 node2 node3", "node1=127.0.0.1 node2=127.0.0.1 node3=127.0.0.1", " --drain-delay 3s", "",
 			"listen_address: 0.0.0.0", fmt.Sprint("listen_address: 127.0.0.1\n  request_timeout_ms: 20000\n  listen_port: ", s.ports[i]),
 			`advertise: "@NODE@"`, fmt.Sprint("shard_count: 6\n  port: ", s.ports[3+i]), "\nbackup:\n", "\nmonitoring: {metrics_port: 0}\nbackup:\n",
 		)
@@ -184,9 +194,13 @@ func (m *machine) systemd(order string) {
 		}
 		_, rest, _ := strings.Cut(string(unit), "\nExecStart=")
 		line, _, _ := strings.Cut(rest, "\n")
-		m.start("cache", strings.Fields(line))
+		_, rest, _ = strings.Cut(string(unit), "\nEnvironmentFile=-")
+		envFile, _, _ := strings.Cut(rest, "\n")
+		m.start("cache", envFile, strings.Fields(line))
+	case words[0] == "run" && words[2] == "--property":
+		m.start(words[1], strings.TrimPrefix(words[3], "EnvironmentFile="), words[4:])
 	case words[0] == "run":
-		m.start(words[1], words[2:])
+		m.start(words[1], os.DevNull, words[2:])
 	case words[0] == "stop":
 		m.stop(words[1])
 	default:
@@ -194,12 +208,16 @@ func (m *machine) systemd(order string) {
 	}
 }
 
-func (m *machine) start(unit string, command []string) {
+func (m *machine) start(unit, envFile string, command []string) {
 	m.t.Helper()
 	if len(m.units) > 0 || filepath.Base(command[0]) != "cache-server" {
 		m.t.Fatalf("%s starts %q while %d servers run", m.name, command, len(m.units))
 	}
-	m.units[unit] = m.spawn(command[1:])
+	env, err := os.ReadFile(envFile)
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	m.units[unit] = m.spawnWith(strings.Fields(string(env)), command[1:])
 }
 
 func (m *machine) stop(unit string) {
