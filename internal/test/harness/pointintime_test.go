@@ -73,7 +73,7 @@ func pointInTimeRound(t *testing.T, duration time.Duration, restores int) {
 		var clerk sync.WaitGroup
 		clerkRand := testkit.Fork(rng)
 		clerk.Go(func() { history = append(history, keepNotes(ctx, b, clerkRand, &done)...) })
-		b.Enough = enough
+		b.Enough = func() bool { return enough() && store.manifests.Load() >= 2 }
 		b.Run(ctx)
 		done.Store(true)
 		clerk.Wait()
@@ -108,7 +108,8 @@ func pointInTimeRound(t *testing.T, duration time.Duration, restores int) {
 // unreliableStore delays uploads, rejects some, and loses the response to others.
 type unreliableStore struct {
 	base.ObjectStore
-	failing atomic.Bool
+	failing   atomic.Bool
+	manifests atomic.Int64 // of bases, uploaded while failing was set
 
 	mu  sync.Mutex
 	rng *rand.Rand
@@ -128,6 +129,9 @@ func (s *unreliableStore) Put(ctx context.Context, name string, data []byte) err
 	err := s.ObjectStore.Put(context.WithoutCancel(ctx), name, data) // a request may arrive after its node has died
 	if err == nil && draw == 1 {
 		return errors.New("connection reset")
+	}
+	if err == nil && strings.Contains(name, "/bases/") {
+		s.manifests.Add(1)
 	}
 	return err
 }
@@ -281,11 +285,11 @@ func awaitRestorable(t *testing.T, store base.ObjectStore, v base.Version) *arch
 // pickTargets returns random versions: those of commits, the ones just before, and the first that a base can restore.
 func pickTargets(rng *rand.Rand, history commits, l *archiver.Lineage, n int) (targets []base.Version) {
 	first := l.Describe().Intervals[0].From
+	for _, i := range rng.Perm(len(l.Bases))[:min(len(l.Bases), n/3)] {
+		targets = append(targets, l.Bases[i].Newest)
+	}
 	for len(targets) < n {
 		v := history[rng.IntN(len(history))].version - base.Version(rng.IntN(2))
-		if len(targets)%4 == 0 {
-			v = l.Bases[rng.IntN(len(l.Bases))].Newest
-		}
 		if v >= first && !slices.Contains(targets, v) {
 			targets = append(targets, v)
 		}
