@@ -201,6 +201,10 @@ type ArchiveRestoreOptions struct {
 	ToVersion Version
 	// Roles also restores the roles, as of the base backup. See [BackupParts].
 	Roles bool
+	// Unencrypted accepts unencrypted objects although Options has a master key, for
+	// example to restore a moment before encryption was enabled. They are refused by
+	// default, because anyone who can write to the store could have created them.
+	Unencrypted bool
 }
 
 // ArchiveRestored describes the result of [RestoreArchive]. It has JSON tags.
@@ -255,7 +259,8 @@ func RestoreArchive(ctx context.Context, store ObjectStore, opts Options, what A
 	if !what.ToTime.IsZero() {
 		what.ToVersion = max(base.VersionAt(what.ToTime), 1) // 0 would select the latest point
 	}
-	return node.RestoreArchive(ctx, store, what.Lineage, what.ToVersion, what.Roles, opts.resolve())
+	target := archiver.Target{Lineage: what.Lineage, To: what.ToVersion, Unencrypted: what.Unencrypted}
+	return node.RestoreArchive(ctx, store, target, what.Roles, opts.resolve())
 }
 
 // ArchiveVerifyOptions configures [VerifyArchive].

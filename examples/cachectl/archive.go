@@ -45,6 +45,7 @@ func archiveRestoreFlags(fs *pflag.FlagSet, f *flags) {
 	s3Flags(fs, f)
 	nonEmptyFlag(fs, &f.target, "restore-to", "restore an archive to this `target`, an RFC 3339 time with a zone or a version (default: the latest point)")
 	nonEmptyFlag(fs, &f.lineage, "restore-lineage", "`ID` of the lineage to restore, if the archive has several")
+	fs.BoolVar(&f.unencrypted, "restore-unencrypted", false, "with --key-file, also accept unencrypted archive objects")
 	for _, alias := range []string{"to", "lineage"} {
 		fs.VarPF(fs.Lookup("restore-"+alias).Value, alias, "", "").Hidden = true
 	}
@@ -202,7 +203,7 @@ func (c *call) verifyArchive(ctx context.Context, store cache.ObjectStore) error
 
 // restoreArchive writes a data directory from an archive, and returns the point that it has reached.
 func (c *call) restoreArchive(ctx context.Context, url string, opts cache.Options) (got cache.ArchiveRestored, err error) {
-	target := cache.ArchiveRestoreOptions{Lineage: c.lineage, Roles: c.withRoles}
+	target := cache.ArchiveRestoreOptions{Lineage: c.lineage, Roles: c.withRoles, Unencrypted: c.unencrypted}
 	if c.target != "" {
 		if target.ToTime, target.ToVersion, err = cache.ParseRestoreTarget(c.target); err != nil {
 			return got, usagef("--restore-to: %v", errors.Unwrap(err))

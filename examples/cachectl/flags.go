@@ -21,6 +21,7 @@ type flags struct {
 
 	s3              archiveurl.S3
 	target, lineage string // of an archive
+	unencrypted     bool   // accept unencrypted archive objects
 
 	add, replace, prune, withRoles, whole, test                                                bool
 	stale, force, dryRun, leadersOnly, verify, keysOnly, reverse, keys, withVersion, snapshot  bool

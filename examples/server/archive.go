@@ -19,6 +19,7 @@ type archiveConfig struct {
 	interval, baseEvery, retention time.Duration // 0 is the library's default
 	s3                             archiveurl.S3
 	restoreTo, restoreLineage      string
+	restoreUnencrypted             bool
 }
 
 // archiveFlags accepts any text as a URL, because package flag would print a rejected one with its password.
@@ -40,6 +41,7 @@ func restoreFlags(c *config, fs *flag.FlagSet) {
 	fs.BoolVar(&c.restoreRoles, "restore-roles", false, "with --restore, also restore the roles")
 	fs.StringVar(&c.archive.restoreTo, "restore-to", "", "`target` of a restore from an archive: an RFC 3339 time with a zone, or a version (default: the latest point)")
 	fs.StringVar(&c.archive.restoreLineage, "restore-lineage", "", "`ID` of the lineage to restore, if the archive has several")
+	fs.BoolVar(&c.archive.restoreUnencrypted, "restore-unencrypted", false, "with --key-file, also accept unencrypted archive objects")
 }
 
 func parseRestoreSource(s string) (string, error) {
@@ -115,7 +117,7 @@ func (s *server) restoreData(ctx context.Context, cfg config, opts cache.Options
 		return err
 	}
 	defer archiveurl.Close(store)
-	target := cache.ArchiveRestoreOptions{Lineage: cfg.archive.restoreLineage, Roles: cfg.restoreRoles}
+	target := cache.ArchiveRestoreOptions{Lineage: cfg.archive.restoreLineage, Roles: cfg.restoreRoles, Unencrypted: cfg.archive.restoreUnencrypted}
 	if cfg.archive.restoreTo != "" {
 		target.ToTime, target.ToVersion, _ = cache.ParseRestoreTarget(cfg.archive.restoreTo) // validateArchive has checked it
 	}

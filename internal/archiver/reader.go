@@ -66,6 +66,8 @@ func decodeManifest(name string, plain []byte) (m Manifest, _ error) {
 type Reader struct {
 	ring     *keyring
 	keyrings []string
+	// encryptedOnly refuses unencrypted objects. Only encryption shows that a holder of the master key wrote an object.
+	encryptedOnly bool
 }
 
 // NewReader returns a Reader. keys may be nil if the lineage is not encrypted.
@@ -82,6 +84,10 @@ func (r *Reader) Read(ctx context.Context, name string) ([]byte, error) {
 	h, body, err := decodeHeader(name, data)
 	if err != nil {
 		return nil, err
+	}
+	if h.key == 0 && r.encryptedOnly {
+		return nil, fmt.Errorf("%w: archive object %s is not encrypted, so it may be forged; if the cache was not encrypted at that time, "+
+			"restore with --restore-unencrypted or ArchiveRestoreOptions.Unencrypted", base.ErrInvalid, name)
 	}
 	key := r.ring.key(h.key)
 	if key == nil && h.key != 0 {

@@ -36,9 +36,16 @@ type Restore struct {
 	plan   *plan
 }
 
-// NewRestore plans the restore of a version, or of the latest one if to is 0. lineage may be empty if the archive has only one.
-func NewRestore(ctx context.Context, store base.ObjectStore, lineage string, to base.Version, keys cryptfs.Provider) (*Restore, error) {
-	p, err := findPlan(ctx, store, lineage, to)
+// Target selects what to restore.
+type Target struct {
+	Lineage     string       // may be empty if the archive has only one
+	To          base.Version // 0 is the latest
+	Unencrypted bool         // accept unencrypted objects even with a master key
+}
+
+// NewRestore plans the restore of a target.
+func NewRestore(ctx context.Context, store base.ObjectStore, target Target, keys cryptfs.Provider) (*Restore, error) {
+	p, err := findPlan(ctx, store, target.Lineage, target.To)
 	if err != nil {
 		return nil, err
 	}
@@ -46,6 +53,7 @@ func NewRestore(ctx context.Context, store base.ObjectStore, lineage string, to 
 	if r.reader, err = openReader(ctx, store, p.lineage, keys); err != nil {
 		return nil, err
 	}
+	r.reader.encryptedOnly = keys != nil && !target.Unencrypted
 	if r.Manifest, err = r.reader.Manifest(ctx, p.base); err != nil {
 		return nil, r.explain(ctx, err)
 	}

@@ -53,11 +53,11 @@ func restoreResharded(ctx context.Context, backup string, cfg Config, roles *res
 	})
 }
 
-// RestoreArchive makes a data directory with the state of an archive at a version, or the latest one if to is 0.
-func RestoreArchive(ctx context.Context, store base.ObjectStore, lineage string, to base.Version, roles bool, cfg Config) (result archiver.Restored, err error) {
+// RestoreArchive makes a data directory with the state of an archive at a target.
+func RestoreArchive(ctx context.Context, store base.ObjectStore, target archiver.Target, roles bool, cfg Config) (result archiver.Restored, err error) {
 	cfg = cfg.withDefaults()
 	err = offline("restore", ctx, func() error {
-		r, err := archiver.NewRestore(ctx, store, lineage, to, cfg.Storage.Keys)
+		r, err := archiver.NewRestore(ctx, store, target, cfg.Storage.Keys)
 		if err != nil {
 			return err
 		}

@@ -499,6 +499,28 @@ func (s hookedStore) Get(ctx context.Context, name string) ([]byte, error) {
 	return s.ObjectStore.Get(ctx, name)
 }
 
+// Anyone with write access to a bucket can create unencrypted objects, so a restore with a master key does not trust them.
+func TestRestoreArchiveWithAKeyRefusesUnencryptedObjects(t *testing.T) {
+	if testkit.Simulate(t, TestRestoreArchiveWithAKeyRefusesUnencryptedObjects) {
+		return
+	}
+	opts := restoreOptions(t, nil)
+	n := openArchivedNode(t, opts)
+	plain := n.put("account", "1", "not encrypted")
+	before := everyItem(t, n.Cache)
+	if err := n.Close(); err != nil {
+		t.Fatal(err)
+	}
+	keys := cache.KeyFile(masterKeyFile(t))
+	opts.Security.Encryption.Keys, opts.Archive.Store = keys, n.store
+	n = openArchivedNode(t, opts)
+	n.put("account", "2", "encrypted")
+
+	wantRestored(t, n.store, restoreOptions(t, keys), cache.ArchiveRestoreOptions{}, everyItem(t, n.Cache))
+	wantNotRestored(t, n.store, restoreOptions(t, keys), cache.ArchiveRestoreOptions{ToVersion: plain}, cache.ErrInvalid, "/bases/", "is not encrypted")
+	wantRestored(t, n.store, restoreOptions(t, keys), cache.ArchiveRestoreOptions{ToVersion: plain, Unencrypted: true}, before)
+}
+
 func TestRestoreArchiveAfterKeyRotation(t *testing.T) {
 	if testkit.Simulate(t, TestRestoreArchiveAfterKeyRotation) {
 		return

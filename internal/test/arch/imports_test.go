@@ -99,7 +99,7 @@ var owners = map[string][]string{
 	"github.com/spf13/cobra":                  {"examples/cachectl"},
 	"github.com/spf13/pflag":                  {"examples/cachectl"},
 	"github.com/prometheus/procfs":            {"examples"},
-	"golang.org/x/sys":                        {"storage", "security", "internal/mux"},
+	"golang.org/x/sys":                        {"storage", "security", "internal/mux", "examples"},
 	"go.yaml.in/yaml/v3":                      {"examples"},
 	"gopkg.in/yaml.v3":                        {"examples"},
 	"github.com/klauspost/compress":           {"storage", "replication", "cluster", "internal/archiver"},

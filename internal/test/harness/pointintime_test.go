@@ -303,7 +303,7 @@ func restoreItems(t *testing.T, c *Cluster, store base.ObjectStore, to base.Vers
 	t.Helper()
 	ctx := testkit.Context(t)
 	cfg := storage.Config{Dir: "/restored", FS: vfs.NewMem(), Keys: c.keys, DiskReserveBytes: -1, MemTableBytes: 2 << 20, BlockCacheBytes: 1 << 20, ReadCacheBytes: -1}
-	result, err := node.RestoreArchive(ctx, store, "", to, false, node.Config{Dir: cfg.Dir, Storage: cfg})
+	result, err := node.RestoreArchive(ctx, store, archiver.Target{To: to}, false, node.Config{Dir: cfg.Dir, Storage: cfg})
 	if err != nil {
 		t.Fatalf("version %d: %v", to, err)
 	}

@@ -178,7 +178,7 @@ func FuzzRoundTrip(f *testing.F) {
 	f.Fuzz(func(t *testing.T, primary, secondary string, value []byte, micros uint32) {
 		item := client.Item{Key: client.K(primary, secondary), Value: value}
 		if item.Key.Validate() != nil {
-			t.Skip()
+			t.Skip("not a valid key")
 		}
 		if micros > 0 {
 			item.ExpiresAt = time.UnixMicro(2e15 + int64(micros))
