@@ -51,8 +51,10 @@ func (d DirStore) Put(ctx context.Context, name string, data []byte) error {
 		return err
 	}
 	dir := filepath.Dir(file)
-	if err := makeDir(dir); err != nil {
-		return err
+	if _, err := os.Stat(dir); err != nil { // MakeDir would also sync the parent of an existing directory, on every upload
+		if err := diskio.MakeDir(diskio.OS(), dir); err != nil {
+			return err
+		}
 	}
 	f, err := os.CreateTemp(dir, ".upload-*")
 	if err != nil {
@@ -67,22 +69,6 @@ func (d DirStore) Put(ctx context.Context, name string, data []byte) error {
 		return err
 	}
 	return diskio.SyncDir(diskio.OS(), dir)
-}
-
-// makeDir durably creates a directory and its missing parents, for the owner only.
-func makeDir(dir string) error {
-	_, err := os.Stat(dir)
-	parent := filepath.Dir(dir)
-	if !errors.Is(err, fs.ErrNotExist) || parent == dir {
-		return err
-	}
-	if err := makeDir(parent); err != nil {
-		return err
-	}
-	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	return diskio.SyncDir(diskio.OS(), parent)
 }
 
 // Get implements base.ObjectStore.

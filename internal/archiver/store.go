@@ -9,6 +9,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/outside"
 )
 
@@ -98,9 +99,5 @@ func Probe(ctx context.Context, store base.ObjectStore) error {
 
 // pause waits, and reports whether ctx is still live.
 func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
+	return diskio.Pause(d, ctx.Done(), nil) && ctx.Err() == nil
 }
