@@ -7,22 +7,37 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/resp/internal/proto"
 )
 
-// hotKeys lets transactions with the same first key commit together. Separately they would
+// maxGroupingKeys bounds the keys of one transaction that hotKeys tracks, and with them the time
+// for which it holds its mutex.
+const maxGroupingKeys = 256
+
+// hotKeys lets transactions with a common key commit together. Separately they would
 // conflict, and the key would take one transaction per disk sync.
 //
-// At most one group runs per key. Connections that arrive meanwhile wait in a queue, and when the
-// group is done, the first of them executes the calls of the next ones along with its own.
+// A transaction picks the one of its keys that the most others in progress use. If a group holds that
+// key, the transaction waits in the key's queue. When the group is done, the first in the queue
+// executes the calls of the next ones along with its own. A waiting transaction holds no key, so
+// there is no deadlock. Grouping only saves work: isolation comes from the cache's transactions.
 type hotKeys struct {
-	mu     sync.Mutex
-	queues map[hotKey][]*waiter // has an entry while a group runs; a connection waits at most once
+	mu   sync.Mutex
+	keys map[hotKey]*keyState // has an entry while a transaction with the key waits or runs
 }
 
 type hotKey struct{ identity, key string }
 
+type keyState struct {
+	id     hotKey
+	users  int
+	holder *waiter   // executes the running group
+	queue  []*waiter // empty without a holder; a connection waits at most once
+}
+
 type waiter struct {
 	calls   []call
+	keys    []*keyState
 	arrived time.Time
 	wake    chan struct{}
 
@@ -31,13 +46,62 @@ type waiter struct {
 	err   error
 }
 
-// runOnHotKey executes calls after or together with the others that wait for key. If grouped is
+// groupingKeys returns the keys by which calls can be grouped with those of other connections, in order.
+func groupingKeys(calls []call) []string {
+	keys := appendGroupingKeys(nil, calls)
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+func appendGroupingKeys(keys []string, calls []call) []string {
+	for i := range calls {
+		switch k := &calls[i]; {
+		case k.multi != nil:
+			keys = appendGroupingKeys(keys, k.multi.queued)
+		case k.cmd == nil:
+		case len(keys) == 0 || k.readsAndWrites():
+			at := k.keyPositions()
+			for j := at.first; j > 0 && j <= at.last && len(keys) < maxGroupingKeys; j += at.step {
+				key := k.args[j]
+				keys = append(keys, string(key[:min(len(key), cache.MaxPrimaryBytes)]))
+			}
+		}
+	}
+	return keys
+}
+
+// readsAndWrites reports whether two such calls on one key usually conflict. Long pipelines of GET
+// and SET often overlap by chance, and would only lose time by waiting for each other.
+func (k *call) readsAndWrites() bool {
+	switch k.cmd.name {
+	case "set", "setex", "psetex", "mset":
+		return false
+	}
+	return k.cmd.is(writes)
+}
+
+// keyPositions returns the indexes of the call's keys in its arguments. first is 0 if it has none.
+func (k *call) keyPositions() keySpec {
+	at := k.cmd.keys
+	if k.cmd.name == "eval" || k.cmd.name == "evalsha" {
+		if n, ok := proto.ParseInt(k.args[2]); ok && n > 0 && n <= int64(len(k.args)-3) {
+			return keySpec{3, 2 + int(n), 1}
+		}
+	}
+	if at.last < 0 {
+		at.last += len(k.args)
+	}
+	return at
+}
+
+// runOnHotKey executes calls after or together with others that use one of keys. If grouped is
 // true, err may be the fault of another connection's call.
-func (c *conn) runOnHotKey(key []byte, calls []call) (grouped bool, err error) {
-	h, id := &c.s.hotKeys, hotKey{c.identity, string(key[:min(len(key), cache.MaxPrimaryBytes)])}
+func (c *conn) runOnHotKey(keys []string, calls []call) (grouped bool, err error) {
+	h := &c.s.hotKeys
 	w := &waiter{calls: calls, arrived: time.Now()}
-	if h.join(id, w) {
-		if <-w.wake; w.group == nil {
+	if h.join(w, c.identity, keys) {
+		<-w.wake
+		if w.group == nil {
 			return true, w.err
 		}
 	} else {
@@ -45,7 +109,7 @@ func (c *conn) runOnHotKey(key []byte, calls []call) (grouped bool, err error) {
 	}
 	err = cache.ErrIndeterminate // if commit panics
 	defer func() {
-		h.promote(id)
+		h.leave(w.group)
 		for _, other := range w.group[1:] {
 			other.err = err
 			close(other.wake)
@@ -60,35 +124,71 @@ func (c *conn) runOnHotKey(key []byte, calls []call) (grouped bool, err error) {
 	return len(w.group) > 1, c.commit(ctx, lists...)
 }
 
-// join queues w and reports true if a group is running for the key. Otherwise w's own group starts.
-func (h *hotKeys) join(id hotKey, w *waiter) (queued bool) {
+// join queues w and reports true if a group holds its most used key. Otherwise w's own group starts.
+func (h *hotKeys) join(w *waiter, identity string, keys []string) (queued bool) {
+	w.keys = make([]*keyState, len(keys))
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.queues == nil {
-		h.queues = map[hotKey][]*waiter{}
+	for i, key := range keys {
+		w.keys[i] = h.use(hotKey{identity, key})
 	}
-	queue, running := h.queues[id]
-	if running {
+	hottest := slices.MaxFunc(w.keys, func(a, b *keyState) int { return a.users - b.users })
+	if hottest.holder != nil {
 		w.wake = make(chan struct{})
-		queue = append(queue, w)
+		hottest.queue = append(hottest.queue, w)
+		return true
 	}
-	h.queues[id] = queue
-	return running
+	for _, key := range w.keys { // any of them may turn out to be hot
+		if key.holder == nil {
+			key.holder = w
+		}
+	}
+	return false
 }
 
-// promote starts the next group of a key, if anyone waits.
-func (h *hotKeys) promote(id hotKey) {
+func (h *hotKeys) use(id hotKey) *keyState {
+	if h.keys == nil {
+		h.keys = map[hotKey]*keyState{}
+	}
+	key := h.keys[id]
+	if key == nil {
+		key = &keyState{id: id}
+		h.keys[id] = key
+	}
+	key.users++
+	return key
+}
+
+// leave releases the keys of a group that is done.
+func (h *hotKeys) leave(group []*waiter) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	queue := h.queues[id]
+	for _, w := range group {
+		for _, key := range w.keys {
+			if key.holder == w {
+				key.promote()
+			}
+			key.users--
+			if key.users == 0 {
+				delete(h.keys, key.id)
+			}
+		}
+	}
+}
+
+// promote starts the next group of the key, if anyone waits.
+func (key *keyState) promote() {
+	queue := key.queue
 	if len(queue) == 0 {
-		delete(h.queues, id)
+		key.holder = nil
 		return
 	}
 	n := 1
 	for calls := len(queue[0].calls); n < len(queue) && calls+len(queue[n].calls) <= maxGroup; n++ {
 		calls += len(queue[n].calls)
 	}
-	queue[0].group, h.queues[id] = slices.Clip(queue[:n]), queue[n:]
-	close(queue[0].wake)
+	key.holder = queue[0]
+	key.holder.group = slices.Clip(queue[:n])
+	key.queue = queue[n:]
+	close(key.holder.wake)
 }

@@ -39,30 +39,6 @@ func (k *call) flags() flags {
 	return 0
 }
 
-// firstKey returns the key by which the call is grouped with those of other connections, or nil.
-func (k *call) firstKey() []byte {
-	switch {
-	case k.multi != nil:
-		return firstKey(k.multi.queued)
-	case k.cmd == nil:
-		return nil
-	case k.cmd.keys.first > 0:
-		return k.args[1]
-	case k.cmd.is(writes) && len(k.args) > 3 && string(k.args[2]) != "0": // a script
-		return k.args[3]
-	}
-	return nil
-}
-
-func firstKey(calls []call) []byte {
-	for i := range calls {
-		if key := calls[i].firstKey(); key != nil {
-			return key
-		}
-	}
-	return nil
-}
-
 // dispatch handles one command. Data commands are collected in c.pending and executed by drain.
 func (c *conn) dispatch(args arguments) {
 	cmd := lookup(c.table(), args[0])
@@ -227,8 +203,8 @@ func (c *conn) runAlone(calls []call, share bool) error {
 // transact executes calls atomically. With share they may join the calls of other connections.
 func (c *conn) transact(calls []call, share bool) error {
 	if share && combinedFlags(calls)&writes != 0 {
-		if key := firstKey(calls); key != nil {
-			if grouped, err := c.runOnHotKey(key, calls); !grouped || err == nil || mayBeApplied(err) || unavailable(err) {
+		if keys := groupingKeys(calls); len(keys) > 0 {
+			if grouped, err := c.runOnHotKey(keys, calls); !grouped || err == nil || mayBeApplied(err) || unavailable(err) {
 				return err
 			}
 		}
