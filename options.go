@@ -103,6 +103,12 @@ type Options struct {
 	Backup BackupOptions
 	// Archive configures continuous backup, for point-in-time restore.
 	Archive ArchiveOptions
+	// HoldFormat keeps a rollback possible. The node vetoes every change of format,
+	// including [Admin.FinalizeUpgrade], and a directory or cluster that it creates
+	// can be opened by the previous release. Calls that need a newer format return
+	// [ErrUnavailable]. It has no effect once an upgrade has been finalized, or on a
+	// node that joins a finalized cluster.
+	HoldFormat bool
 	// OnFatal is called once, with the cause, when the node is fenced. A node is
 	// fenced, and stops serving, if its disk fails, it is removed from the cluster,
 	// or another node is running on a copy of its directory. Close does not trigger

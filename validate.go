@@ -314,6 +314,7 @@ func (o *Options) resolve() node.Config {
 			ReadCacheBytes:   cmp.Or(o.Storage.ReadCacheBytes, DefaultReadCacheBytes),
 			Compression:      storage.Compression(o.Storage.Compression),
 			DiskReserveBytes: o.Storage.DiskReserveBytes,
+			HoldFormat:       o.HoldFormat,
 			Keys:             o.Security.Encryption.Keys,
 		},
 		SyncInterval: cmp.Or(o.Storage.SyncInterval, DefaultSyncInterval),

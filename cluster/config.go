@@ -42,6 +42,8 @@ type Config struct {
 	Lineage string
 	// MemberOf is the id of the cluster that the data of the directory belong to; empty if there is none.
 	MemberOf string
+	// HoldFormat makes this node veto every raise of the format. A cluster that it founds has the format of the previous release.
+	HoldFormat bool
 
 	Network replication.Network
 	// Each returns an address for each node that a peer's address may lead to, see mux.Mux.Each; nil if each leads to one.

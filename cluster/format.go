@@ -3,8 +3,10 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -13,55 +15,132 @@ import (
 	"github.com/distributedcache/cache/cluster/internal/placement"
 	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/storage"
 )
 
-// Raised implements replication.Format.
-func (c *Cluster) Raised() bool { return c.catalog.State().Settings().Format >= catalog.SettlingFormat }
-
-// Raise implements replication.Format. Once all members have said that they know the format, each notes on its disk that older
-// versions must not open its directory any more.
-func (c *Cluster) Raise(ctx context.Context) error {
-	return c.raise(ctx, catalog.SettlingFormat, formatKnown, formatStore)
+// format is one numbered format of the cluster. Each includes those before it.
+type format struct {
+	number   uint32 // catalog.Settings.Format
+	known    byte   // request of methodFormat: does the node support the format, and agree to it?
+	store    byte   // request of methodFormat: mark the directory, so that older releases refuse it
+	join     uint8  // the method with which a node joins if this is its newest format
+	explicit bool   // only an operator starts the raise, and the catalog records that decision first
+	refusal  string // begins the error of a raise that a member prevents
+	mark     func(*storage.Store) error
+	marked   func(*storage.Store) bool
 }
+
+// formats returns the formats that a cluster can be raised to, oldest first. The numbers are part of the protocol.
+func formats() []format {
+	return []format{
+		{
+			number: catalog.SettlingFormat, known: 0, store: 1, join: methodEnter,
+			refusal: "Add, Touch, expiry times, range deletes and watches require all nodes to be upgraded",
+			mark:    (*storage.Store).RaiseFormat, marked: (*storage.Store).FormatRaised,
+		},
+		{
+			number: catalog.HotFormat, known: 2, store: 3, join: methodEnterHot,
+			refusal: "the format for hot keys and eviction requires all nodes to agree",
+			mark:    (*storage.Store).RaiseHotFormat, marked: (*storage.Store).HotFormatRaised,
+		},
+		{
+			number: catalog.FinalFormat, known: 4, store: 5, join: methodEnterFinal, explicit: true,
+			refusal: "finalization requires all nodes to agree",
+			mark:    (*storage.Store).MarkFinalized, marked: (*storage.Store).Finalized,
+		},
+	}
+}
+
+// describeFormats is the request of methodFormat whose response is a base.NodeFormat as JSON. Releases up to 0.2.0 reject it.
+const describeFormats = 0xFF
+
+// formatNumbered returns a row of formats.
+func formatNumbered(number uint32) format { return formats()[number-catalog.SettlingFormat] }
+
+// formatOfStore returns the newest format that a directory is marked with.
+func formatOfStore(store *storage.Store) uint32 {
+	for _, f := range slices.Backward(formats()) {
+		if f.marked(store) {
+			return f.number
+		}
+	}
+	return catalog.Format
+}
+
+// formatOfJoin returns the newest format that a node knows which joins with a method.
+func formatOfJoin(method uint8) uint32 {
+	for _, f := range formats() {
+		if f.join == method {
+			return f.number
+		}
+	}
+	return catalog.Format
+}
+
+// uses reports whether the directories of all members are marked with a format, as far as this node has heard.
+func (c *Cluster) uses(number uint32) bool { return c.catalog.State().Settings().Format >= number }
+
+// Raised implements replication.Format.
+func (c *Cluster) Raised() bool { return c.uses(catalog.SettlingFormat) }
+
+// Raise implements replication.Format.
+func (c *Cluster) Raise(ctx context.Context) error { return c.raise(ctx, catalog.SettlingFormat) }
 
 // HotRaised implements replication.HotFormat.
-func (c *Cluster) HotRaised() bool { return c.catalog.State().Settings().Format >= catalog.HotFormat }
+func (c *Cluster) HotRaised() bool { return c.uses(catalog.HotFormat) }
 
 // RaiseHot implements replication.HotFormat.
-func (c *Cluster) RaiseHot(ctx context.Context) error {
-	err := c.raise(ctx, catalog.HotFormat, hotFormatKnown, hotFormatStore)
-	if err == nil && !c.founder {
-		c.cfg.Logger.Info("cluster format raised for hot keys; older releases can no longer join or open the data directories", "format", catalog.HotFormat)
-	}
-	return err
-}
+func (c *Cluster) RaiseHot(ctx context.Context) error { return c.raise(ctx, catalog.HotFormat) }
 
-// raise sends the requests to all members, one after the other, and then records the format in the catalog.
-func (c *Cluster) raise(ctx context.Context, format uint32, requests ...byte) error {
+// raise moves the cluster to a format. Any member can veto that in the first round, which stores nothing. Then each member marks
+// its directory, and the catalog records the format last.
+func (c *Cluster) raise(ctx context.Context, number uint32) error {
+	f := formatNumbered(number)
 	state, err := c.readCatalog(ctx)
-	if err != nil {
+	if err != nil || state.Settings().Format >= number {
 		return err
 	}
 	nodes := placement.MemberIDs(state)
-	for _, request := range requests {
-		if err := c.askFormat(ctx, nodes, request); err != nil {
+	described := c.describeMembers(ctx, nodes)
+	begun := raiseBegun(state, described, number)
+	if reasons := vetoes(described, number, begun); reasons != "" {
+		return f.interrupted(begun, fmt.Errorf("%w: %s, and %s", base.ErrUnavailable, f.refusal, reasons))
+	}
+	if f.explicit && !begun {
+		_, err := c.edit(ctx, func(s *catalog.State) ([]base.Write, error) { return s.DecideFormat(number, nodes) })
+		if err != nil {
 			return err
 		}
 	}
-	_, err = c.editor.Edit(ctx, func(s *catalog.State) ([]base.Write, error) { return s.RaiseFormat(format, nodes) })
-	return err
+	if err := c.markMembers(ctx, nodes, f); err != nil {
+		return f.interrupted(true, err)
+	}
+	if _, err := c.edit(ctx, func(s *catalog.State) ([]base.Write, error) { return s.RaiseFormat(number, nodes) }); err != nil {
+		return f.interrupted(true, err)
+	}
+	if !c.founder {
+		c.cfg.Logger.Info("cluster format raised; older releases can no longer join or open the data directories", "format", number)
+	}
+	return nil
 }
 
-// askFormat sends a request of methodFormat to nodes, which all have to agree.
-func (c *Cluster) askFormat(ctx context.Context, nodes []string, request byte) error {
+// interrupted returns the error of a raise. An operator has to know if it has begun, because that cannot be undone.
+func (f format) interrupted(begun bool, err error) error {
+	if !f.explicit || !begun {
+		return err
+	}
+	return goesOn(fmt.Errorf("%w; finalization has begun, and completes once all nodes are running this release", err))
+}
+
+// markMembers has nodes mark their directories with a format.
+func (c *Cluster) markMembers(ctx context.Context, nodes []string, f format) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	var all errgroup.Group
 	for _, node := range nodes {
 		all.Go(func() error {
-			if _, err := c.callTwice(ctx, node, methodFormat, []byte{request}); err != nil {
-				return fmt.Errorf("%w: Add, Touch, expiry times, range deletes and watches require all nodes to be upgraded, and node %s has not "+
-					"confirmed its version; upgrade, start or remove that node: %v", base.ErrUnavailable, node, err)
+			if _, err := c.callTwice(ctx, node, methodFormat, []byte{f.store}); err != nil {
+				return fmt.Errorf("%w: %s, and node %s has not marked its data directory: %v", base.ErrUnavailable, f.refusal, node, err)
 			}
 			return nil
 		})
@@ -69,27 +148,22 @@ func (c *Cluster) askFormat(ctx context.Context, nodes []string, request byte) e
 	return all.Wait()
 }
 
-// Founder reports whether this start of the node has founded the cluster.
-func (c *Cluster) Founder() bool { return c.founder }
-
 // The pause between two attempts of FinishRaise doubles from firstRaisePause up to maxRaisePause.
 const (
 	firstRaisePause = 50 * time.Millisecond
 	maxRaisePause   = 10 * time.Second
 )
 
-// FinishRaise raises the format of the cluster if the directory of this node has it already, as that of a founder does, and tries until
-// ctx ends. Otherwise the first call that needs the format would fail if a member is down then. A cluster that was upgraded keeps the way
-// back until such a call.
+// FinishRaise completes a raise that has begun, and tries until ctx ends. A raise has begun if the catalog has the decision, or
+// if the directory of this node is marked, as that of a founder is.
 func (c *Cluster) FinishRaise(ctx context.Context) {
-	store := c.host.Load().Store
 	for n := 0; ; n++ {
+		begun := max(c.catalog.State().DecidedFormat(), formatOfStore(c.host.Load().Store))
 		var err error
-		if store.HotFormatRaised() && !c.HotRaised() {
-			err = c.RaiseHot(ctx)
-		}
-		if store.FormatRaised() && !c.Raised() { // a member may know only this one
-			err = cmp.Or(c.Raise(ctx), err)
+		for _, f := range slices.Backward(formats()) { // a member may know only an older one
+			if f.number <= begun && !c.uses(f.number) {
+				err = cmp.Or(c.raise(ctx, f.number), err)
+			}
 		}
 		if err == nil || c.sleep(ctx, backoff.Delay(firstRaisePause, maxRaisePause, n)) != nil {
 			return
@@ -97,38 +171,38 @@ func (c *Cluster) FinishRaise(ctx context.Context) {
 	}
 }
 
-// The requests of methodFormat, for catalog.SettlingFormat and catalog.HotFormat.
-const (
-	formatKnown    = 0 // is the node of a version that knows the format?
-	formatStore    = 1 // may others send it what needs the format from now on?
-	hotFormatKnown = 2
-	hotFormatStore = 3
-)
-
-// handleFormat answers that this version knows a format. Older versions answer with an error.
+// handleFormat serves methodFormat. Every release responds with base.ErrInvalid to a request that it does not know.
 func (c *Cluster) handleFormat(request []byte) ([]byte, error) {
-	if len(request) != 1 || request[0] > hotFormatStore {
-		return nil, fmt.Errorf("%w: format not supported by this node", base.ErrInvalid)
+	if len(request) != 1 {
+		return nil, fmt.Errorf("%w: a format request has one byte", base.ErrInvalid)
 	}
-	switch host := c.host.Load(); {
-	case request[0] == formatKnown || request[0] == hotFormatKnown:
-		return nil, nil
-	case host == nil:
-		return nil, errStarting
-	case request[0] == hotFormatStore:
-		return nil, host.Store.RaiseHotFormat()
-	default:
-		return nil, host.Store.RaiseFormat()
+	if request[0] == describeFormats {
+		return json.Marshal(c.describeSelf())
 	}
+	host := c.host.Load()
+	for _, f := range formats() {
+		switch request[0] {
+		case f.known: // the first round of releases up to 0.2.0
+			if c.cfg.HoldFormat && (host == nil || !f.marked(host.Store)) {
+				return nil, fmt.Errorf("%w: the node runs with HoldFormat (--hold-format)", base.ErrUnavailable)
+			}
+			return nil, nil
+		case f.store:
+			if host == nil {
+				return nil, errStarting
+			}
+			return nil, f.mark(host.Store)
+		}
+	}
+	return nil, fmt.Errorf("%w: format not supported by this node", base.ErrInvalid)
 }
 
 // storeFormat notes the format of the cluster in the directory of this node, before the node gets what needs it.
 func (c *Cluster) storeFormat() error {
-	switch store := c.host.Load().Store; {
-	case c.HotRaised():
-		return store.RaiseHotFormat()
-	case c.Raised():
-		return store.RaiseFormat()
+	for _, f := range slices.Backward(formats()) {
+		if c.uses(f.number) {
+			return f.mark(c.host.Load().Store)
+		}
 	}
 	return nil
 }
@@ -136,26 +210,10 @@ func (c *Cluster) storeFormat() error {
 // joinMethod returns the newest method for joining that the member at an address knows. The method tells the member which formats
 // this node knows.
 func (c *Cluster) joinMethod(ctx context.Context, addr string) uint8 {
-	unknown := func(request byte) bool {
-		_, err := c.pool.Call(ctx, addr, methodFormat, []byte{request})
-		return errors.Is(err, base.ErrInvalid)
-	}
-	switch {
-	case !unknown(hotFormatKnown):
-		return methodEnterHot
-	case !unknown(formatKnown):
-		return methodEnter
+	for _, f := range slices.Backward(formats()) {
+		if _, err := c.pool.Call(ctx, addr, methodFormat, []byte{f.known}); !errors.Is(err, base.ErrInvalid) {
+			return f.join
+		}
 	}
 	return methodJoin
-}
-
-// formatOfJoin returns the newest format that a node knows which joins with a method.
-func formatOfJoin(method uint8) uint32 {
-	switch method {
-	case methodEnterHot:
-		return catalog.HotFormat
-	case methodEnter:
-		return catalog.SettlingFormat
-	}
-	return catalog.Format
 }

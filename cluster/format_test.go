@@ -40,8 +40,8 @@ func TestRaise(t *testing.T) {
 	for _, n := range h.all() {
 		testkit.Eventually(t, waitTimeout, "a node that knows the format", func() bool { return n.get().Raised() })
 		n.run(func(host *replication.Host) {
-			if format := host.Store.Identity().Format; format != 1 {
-				t.Errorf("%s: the identity of an open directory has changed to format %d", n.cfg.NodeID, format)
+			if format := host.Store.Identity().Format; format != 3 {
+				t.Errorf("%s: the directory has format %d, want 3", n.cfg.NodeID, format)
 			}
 		})
 	}
@@ -79,15 +79,15 @@ func TestRaiseHot(t *testing.T) {
 }
 
 func TestFormatRequests(t *testing.T) {
-	for _, bad := range [][]byte{nil, {4}, {0, 0}} {
+	for _, bad := range [][]byte{nil, {6}, {0, 0}} {
 		if _, err := new(Cluster).handleFormat(bad); !errors.Is(err, base.ErrInvalid) {
 			t.Errorf("%x: %v", bad, err)
 		}
 	}
-	if _, err := new(Cluster).handleFormat([]byte{formatKnown}); err != nil {
+	if _, err := new(Cluster).handleFormat([]byte{formats()[0].known}); err != nil {
 		t.Error(err)
 	}
-	if _, err := new(Cluster).handleFormat([]byte{formatStore}); !errors.Is(err, base.ErrUnavailable) {
+	if _, err := new(Cluster).handleFormat([]byte{formats()[0].store}); !errors.Is(err, base.ErrUnavailable) {
 		t.Errorf("before the node has started: %v", err)
 	}
 }

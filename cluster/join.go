@@ -97,6 +97,7 @@ func (c *Cluster) findCluster(ctx context.Context) error {
 		}
 		c.foundWith(res.Founded.ID, res.Founded.Settings.Shards, founders)
 	}
+	c.firstFormat = c.chooseFirstFormat(ctx)
 	if err := c.save(); err != nil {
 		return err
 	}
@@ -244,7 +245,7 @@ func (c *Cluster) register(ctx context.Context) error {
 			return err
 		}
 	}
-	if _, err := c.addMember(ctx, c.self(), catalog.HotFormat); err != nil {
+	if _, err := c.addMember(ctx, c.self(), catalog.FinalFormat); err != nil {
 		return err
 	}
 	return c.registerBoot(ctx)

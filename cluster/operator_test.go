@@ -121,7 +121,7 @@ func TestRequestsOutlastAConnection(t *testing.T) {
 		}
 	}
 	breakSoon()
-	if err := c.askFormat(h.ctx, c.Members(), formatKnown); err != nil {
+	if err := c.Raise(h.ctx); err != nil {
 		t.Errorf("the format: %v", err)
 	}
 	breakSoon()

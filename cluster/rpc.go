@@ -40,6 +40,8 @@ const (
 	methodEviction        uint8 = 20 // from eviction.Evictor to Evictor; sent only under catalog.HotFormat
 	methodEvictionOptions uint8 = 21 // no payload; the response is catalog.EncodeEviction of Config.Eviction
 
+	methodEnterFinal uint8 = 22 // methodJoin of a node that knows catalog.FinalFormat
+
 	streamShard uint8 = 1 // from Host to Host; the answer comes in pieces
 	streamRelay uint8 = 2 // a relayed request of streamShard; the pieces are those of the node that it is for
 	streamEcho  uint8 = 3 // the only piece is the request
@@ -70,7 +72,7 @@ func (h handler) Serve(ctx context.Context, method uint8, request []byte) ([]byt
 	switch method {
 	case methodShard:
 		return host.HandleRequest(ctx, request)
-	case methodJoin, methodEnter, methodEnterHot:
+	case methodJoin, methodEnter, methodEnterHot, methodEnterFinal:
 		return c.handleJoin(ctx, request, formatOfJoin(method))
 	case methodWake:
 		c.wakeRefresh()
@@ -191,9 +193,9 @@ func (c *Cluster) addMember(ctx context.Context, n founder, format uint32) (*cat
 				return nil, err
 			}
 		}
-		if s.Settings().Format > format {
+		if s.DecidedFormat() > format {
 			return nil, fmt.Errorf("%w: the cluster uses format %d, which the version on node %s does not support; upgrade that node",
-				base.ErrInvalid, s.Settings().Format, n.ID)
+				base.ErrInvalid, s.DecidedFormat(), n.ID)
 		}
 		return s.Join(catalog.Joining{
 			ID: n.ID, Directory: n.Directory, Addr: n.Addr, Zone: n.Zone, PreviousAlive: alive,

@@ -47,6 +47,7 @@ func Rules() map[string]string {
 		"under_replicated":    "UnderReplicated",
 		"unusual_latency":     "UnusualLatency",
 		"unusual_rate":        "UnusualRate",
+		"upgrade_pending":     "UpgradePending",
 		"versions_ahead":      "VersionsAhead",
 		"watch_behind":        "WatchBehind",
 		"writes_slow":         "WritesSlow",

@@ -25,6 +25,22 @@ type HotFormat interface {
 	RaiseHot(ctx context.Context) error
 }
 
+// FinalFormat is a Format that also tells whether the upgrade from 0.2.0 has been finalized.
+type FinalFormat interface {
+	// Finalized reports whether the directories of all members are marked with the newest format. It does not wait.
+	Finalized() bool
+}
+
+// Finalized reports whether this node may store and send what 0.2.0 cannot read. It does not wait. The nodes of a cluster
+// learn of finalization at different times, so a state machine must not depend on it: the proposer decides.
+func (h *Host) Finalized() bool {
+	if h.raft == nil {
+		return h.Store.Finalized()
+	}
+	format, ok := h.raft.cfg.Format.(FinalFormat)
+	return h.raft.cfg.Format == nil || ok && format.Finalized()
+}
+
 // raiseInterval is the time between two attempts to raise the HotFormat, and the timeout of each.
 const raiseInterval = 10 * time.Second
 

@@ -130,12 +130,20 @@ func fillBackup(ctx context.Context, from Source, id Identity, b *archive.Builde
 	}
 	return b.Commit(archive.Manifest{
 		Format:     archive.FormatVersion,
-		DataFormat: FormatVersion,
+		DataFormat: backupFormat(id),
 		Created:    created,
 		Node:       id.NodeID,
 		Cluster:    id.ClusterID,
 		Shards:     id.Shards,
 	})
+}
+
+// backupFormat returns the data format in the manifest of a backup. Releases up to 0.2.0 accept only FormatVersion.
+func backupFormat(id Identity) int {
+	if id.Finalized() {
+		return FinalizedFormat
+	}
+	return FormatVersion
 }
 
 // backupShard writes the file of one shard and returns its size.
@@ -205,9 +213,10 @@ func openBackup(ctx context.Context, dir string, keys cryptfs.Provider) (*archiv
 	if err != nil {
 		return nil, err
 	}
-	if f := a.Manifest().DataFormat; f != FormatVersion {
+	if f := a.Manifest().DataFormat; f != FormatVersion && f != FinalizedFormat {
 		_ = a.Close()
-		return nil, fmt.Errorf("%w: backup %s has data format %d, only %d is supported", base.ErrInvalid, dir, f, FormatVersion)
+		return nil, fmt.Errorf("%w: backup %s has data format %d, but only %d and %d are supported; use a newer release",
+			base.ErrInvalid, dir, f, FormatVersion, FinalizedFormat)
 	}
 	return a, nil
 }

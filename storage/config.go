@@ -125,6 +125,9 @@ type Config struct {
 	// DiskReserveBytes is how much of the disk stays free: below it Writable
 	// reports ErrNoSpace. 0 is what reserveBytes says; < 0 turns the reserve off.
 	DiskReserveBytes int64
+	// HoldFormat gives a new directory the format of the previous release. A standalone
+	// store then also refuses to raise its format; a cluster decides that for its members.
+	HoldFormat bool
 	// Logger receives what the engine reports; nil discards it.
 	Logger *slog.Logger
 	// Keys wraps the data keys of an encrypted directory. A directory that is not
@@ -134,6 +137,7 @@ type Config struct {
 	// goroutine of the store. It must not call Close.
 	OnFence func(error)
 
+	building bool             // Build is filling the store, and writes the identity last
 	inMemory bool             // Dir was ""
 	kept     *diskio.Kept     // the small files of the directory
 	keys     *cryptfs.Keys    // of an encrypted directory; FS uses them

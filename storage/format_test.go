@@ -11,7 +11,7 @@ import (
 
 func TestRaiseFormat(t *testing.T) {
 	fs := vfs.NewMem()
-	cfg := Config{Dir: "/db", FS: fs, Shards: 2, DiskReserveBytes: -1}
+	cfg := Config{Dir: "/db", FS: fs, ClusterID: "c", Shards: 2, DiskReserveBytes: -1}
 	for i, want := range []int{1, 3, 3} {
 		s, err := Open(cfg)
 		if err != nil {

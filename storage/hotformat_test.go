@@ -8,7 +8,7 @@ import (
 
 // Releases up to 7ec2b156 refuse a directory with a format above 4.
 func TestRaiseHotFormat(t *testing.T) {
-	cfg := Config{Dir: "/db", FS: vfs.NewMem(), Shards: 2, DiskReserveBytes: -1}
+	cfg := Config{Dir: "/db", FS: vfs.NewMem(), ClusterID: "c", Shards: 2, DiskReserveBytes: -1}
 	for i, want := range []int{1, 7} {
 		s, err := Open(cfg)
 		if err != nil {

@@ -63,7 +63,7 @@ func identify(fsys vfs.FS, cfg Config) (id Identity, fresh bool, err error) {
 // SetCluster makes the directory one of a cluster, for ever. What the store has of
 // a time without one must have been brought into the form that a cluster needs.
 func (s *Store) SetCluster(id string) error {
-	next := s.id
+	next := s.Identity()
 	next.ClusterID = id
 	if err := cmp.Or(s.cfg.replaceIdentity(s.fs, next), s.fence.Err()); err != nil {
 		return diskio.Typed("write "+identityFile, err)
@@ -77,11 +77,37 @@ func (s *Store) SetCluster(id string) error {
 func (s *Store) RaiseFormat() error { return s.raise(formatSums) }
 
 // RaiseHotFormat is RaiseFormat, also for what the release 7ec2b156 would take for damage: commands of version 4, and their commit records.
-func (s *Store) RaiseHotFormat() error { return s.raise(formatSums | formatHot) }
+func (s *Store) RaiseHotFormat() error { return s.raise(previousFeatures) }
+
+// MarkFinalized is RaiseHotFormat, also for what 0.2.0 cannot read. Inside Build it sets the format of the new directory.
+func (s *Store) MarkFinalized() error { return s.raise(finalFeatures) }
+
+// Finalized reports whether the directory is marked as finalized. In a cluster, other members may not be yet.
+func (s *Store) Finalized() bool { return s.features()&formatFinal != 0 }
+
+// checkHold returns an error if Config.HoldFormat forbids a raise.
+func (s *Store) checkHold() error {
+	switch {
+	case !s.cfg.HoldFormat || s.id.ClusterID != "":
+		return nil
+	case s.cfg.building:
+		return fmt.Errorf("%w: the data was written after an upgrade was finalized, so release %s cannot read it; "+
+			"retry without HoldFormat (--hold-format), or use an earlier backup", base.ErrInvalid, base.PreviousRelease)
+	}
+	return fmt.Errorf("%w: this needs a newer data format, but node %s holds the format; restart it without HoldFormat (--hold-format)",
+		base.ErrUnavailable, s.id.NodeID)
+}
 
 // raise adds features to the format in the identity on the disk.
 func (s *Store) raise(features int) error {
 	if s.features()&features == features {
+		return nil
+	}
+	if err := s.checkHold(); err != nil {
+		return err
+	}
+	if s.cfg.building {
+		s.raised.Or(int32(features))
 		return nil
 	}
 	s.raising.Lock()
@@ -124,6 +150,15 @@ func newIdentity(cfg Config) Identity {
 	id := Identity{Format: FormatVersion, NodeID: cfg.NodeID, Shards: cfg.Shards, ClusterID: cfg.ClusterID}
 	if cfg.keys != nil {
 		id.Format += formatKeys
+	}
+	switch {
+	case cfg.building: // the data may be from any release up to the previous one, unless its source says that it is newer
+		id.Format += previousFeatures
+	case cfg.ClusterID != "": // a member takes the format of its cluster
+	case cfg.HoldFormat:
+		id.Format += previousFeatures
+	default:
+		id.Format += finalFeatures
 	}
 	if id.Shards == 0 {
 		id.Shards = DefaultShards

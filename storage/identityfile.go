@@ -15,12 +15,22 @@ import (
 // The format in an identity is FormatVersion plus a bit for each feature that an older version would take for damage.
 // The entries of the directory keep FormatVersion.
 const (
-	formatKeys = 1 << iota // the directory is encrypted, or was
-	formatSums             // the directory remembers requests with sums, or has commands of version 2
-	formatHot              // the directory has commands of version 4, which transactions with hot keys use
+	formatKeys  = 1 << iota // the directory is encrypted, or was
+	formatSums              // the directory remembers requests with sums, or has commands of version 2
+	formatHot               // the directory has commands of version 4, which transactions with hot keys use
+	formatFinal             // the upgrade from 0.2.0 has been finalized
 
 	newestFormat = FormatVersion + 1<<iota - 1
 )
+
+// The features of a directory that 0.2.0 opens, and of a finalized one.
+const (
+	previousFeatures = formatSums | formatHot
+	finalFeatures    = previousFeatures | formatFinal
+)
+
+// FinalizedFormat is the format of a finalized directory without encryption, and the data format of its backups.
+const FinalizedFormat = FormatVersion + finalFeatures
 
 // unfinishedIdentity is what the identity file holds while a restore runs. It
 // is no identity, so nothing opens a directory in which a restore was
@@ -44,6 +54,9 @@ type Identity struct {
 
 // Has reports whether the directory has something of which its format tells.
 func (id Identity) Has(what int) bool { return (id.Format-FormatVersion)&what != 0 }
+
+// Finalized reports whether the directory may hold what 0.2.0 cannot read.
+func (id Identity) Finalized() bool { return id.Format >= FormatVersion && id.Has(formatFinal) }
 
 // Encode returns the identity as it is stored: JSON with a checksum.
 func (id Identity) Encode() []byte {

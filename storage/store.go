@@ -117,8 +117,12 @@ func (s *Store) Usable() error {
 	return s.fence.Err()
 }
 
-// Identity returns what the directory is.
-func (s *Store) Identity() Identity { return s.id }
+// Identity returns what the directory is, with its current format.
+func (s *Store) Identity() Identity {
+	id := s.id
+	id.Format = FormatVersion + s.features()
+	return id
+}
 
 // Fenced returns a channel that is closed when the engine failed for good.
 func (s *Store) Fenced() <-chan struct{} { return s.fence.Tripped() }

@@ -304,6 +304,12 @@ groups:
         annotations:
           summary: 'The rate of {{ $labels.subject }} on {{ $labels.node }} is far above or below that of recent hours'
           description: 'Check for changes in clients.'
+      - alert: UpgradePending
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="upgrade_pending"}) == 1'
+        labels: {severity: ticket, cache_alert: upgrade_pending}
+        annotations:
+          summary: 'The upgrade of {{ $labels.node }} has not been finalized for 14 days'
+          description: 'Run cachectl upgrade finalize once you no longer need to roll back.'
       - alert: VersionsAhead
         expr: 'max by (job, node, subject) (cache_alert_active{alert="versions_ahead"}) == 1'
         labels: {severity: ticket, cache_alert: versions_ahead}

@@ -181,7 +181,8 @@ func (c *call) changes() bool {
 func (c *call) administers() bool {
 	switch c.title() {
 	case "backup", "removebackup", "rekeybackup", "rotatekeys", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove",
-		"transferleader", "putrole", "deleterole", "createtoken", "renewtoken", "revoketoken", "changesettings", "seteviction", "compare":
+		"transferleader", "putrole", "deleterole", "createtoken", "renewtoken", "revoketoken", "changesettings", "seteviction", "compare",
+		"finalizeupgrade":
 		return true
 	}
 	return false

@@ -34,6 +34,8 @@ type events struct {
 	mu    sync.Mutex // protects the rest
 	list  []base.ClusterEvent
 	fresh bool // some are not in the file
+
+	unfinalized time.Time // see savedEvents
 }
 
 func (e *events) add(event base.ClusterEvent) {

@@ -30,11 +30,19 @@ type savedEvents struct {
 	Events  []base.ClusterEvent `json:"events"` // the oldest first
 	// Damaged is the path of a data file in which a read has met damage.
 	Damaged string `json:"damaged,omitempty"`
+	// Unfinalized is when this release first ran on the directory, until the upgrade is finalized. The previous release drops
+	// the field, so the time starts again after a rollback.
+	Unfinalized time.Time `json:"unfinalized,omitzero"`
 }
 
 // encodeEvents returns JSON with a checksum.
 func encodeEvents(list []base.ClusterEvent, damaged string) []byte {
-	body, err := json.Marshal(savedEvents{eventsVersion, list, damaged})
+	return savedEvents{Events: list, Damaged: damaged}.encode()
+}
+
+func (s savedEvents) encode() []byte {
+	s.Version = eventsVersion
+	body, err := json.Marshal(s)
 	if err != nil {
 		return nil // a clock that is beyond the year 9999
 	}
@@ -67,6 +75,7 @@ func (n *Node) loadEvents() error {
 	if err == nil && buf != nil {
 		var saved savedEvents
 		saved, err = decodeEvents(buf)
+		n.events.unfinalized = saved.Unfinalized
 		if n.events.list = saved.Events; saved.Damaged != "" {
 			n.suspect.Store(&saved.Damaged)
 		}
@@ -115,7 +124,7 @@ func (n *Node) saveEvents() {
 		damaged = *suspect
 	}
 	n.events.mu.Lock()
-	fresh, list := n.events.fresh, encodeEvents(n.events.list, damaged)
+	fresh, list := n.events.fresh, savedEvents{Events: n.events.list, Damaged: damaged, Unfinalized: n.events.unfinalized}.encode()
 	n.events.fresh = false
 	n.events.mu.Unlock()
 	if !fresh {

@@ -89,6 +89,7 @@ func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Iden
 		return err
 	}
 	cfg.Eviction = n.cfg.Eviction
+	cfg.HoldFormat = n.cfg.Storage.HoldFormat
 	cfg.CertifiedSince, cfg.Started, cfg.Labels = m.peers.certifiedSince, n.startTime(), n.currentLabels
 	if cfg.Network == nil {
 		port := mux.Config{Listen: cc.Addr, VerifyPeer: m.peers.verify, Insecure: cc.Insecure, Logger: n.cfg.Logger}
@@ -170,10 +171,8 @@ func (n *Node) startMember(ctx context.Context) error {
 	if n.audit != nil {
 		c.SetAudit(n.audit)
 	}
-	if c.Founder() { // before anything waits: after a restart only the directory says that the cluster is new
-		if err := n.host.Store.RaiseHotFormat(); err != nil {
-			return err
-		}
+	if err := c.MarkFounder(n.store); err != nil {
+		return err
 	}
 	ctx, release := n.life.Until(ctx) // a node whose disk has failed would wait for its replicas in vain
 	defer release()

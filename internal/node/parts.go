@@ -28,7 +28,7 @@ func (n *Node) scrape() (base.Stats, metrics.Parts) {
 func (n *Node) parts() metrics.Parts {
 	health := n.health(context.Background()) // which takes a moment only if shards are silent
 	p := metrics.Parts{
-		Build: ReadBuildInfo(), Reads: health.Reads, Writes: health.Writes,
+		Build: n.buildInfo(), Reads: health.Reads, Writes: health.Writes,
 		Nodes:   map[string]int{"active": 1, "joining": 0, "draining": 0, "failed": 0},
 		Repairs: map[string]int64{"made": 0, "refused": 0, "failed": 0},
 	}

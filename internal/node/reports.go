@@ -105,7 +105,7 @@ func (n *Node) answerReport(ctx context.Context, text []byte) ([]byte, error) {
 // report is what this node says of itself.
 func (n *Node) report(ctx context.Context, q question) base.NodeReport {
 	r := base.NodeReport{
-		Node: n.id, Build: ReadBuildInfo(), Health: n.health(ctx), Alerts: n.metrics.Alerts(), Stats: n.stats(),
+		Node: n.id, Build: n.buildInfo(), Health: n.health(ctx), Alerts: n.metrics.Alerts(), Stats: n.stats(),
 		SlowOps: n.metrics.SlowOps(q.Slow), Applied: map[int]uint64{}, Events: n.events.last(q.Events),
 	}
 	if !q.RangeKeys {
@@ -132,10 +132,10 @@ func (n *Node) report(ctx context.Context, q question) base.NodeReport {
 	return r
 }
 
-// ReadBuildInfo says which program runs.
+// ReadBuildInfo says which program runs, and the format of the directories that it creates by default.
 func ReadBuildInfo() base.BuildInfo {
 	b := base.ReadBuildInfo()
-	b.DataFormat = storage.FormatVersion
+	b.DataFormat = storage.FinalizedFormat
 	return b
 }
 

@@ -111,7 +111,8 @@ func (n *Node) AsObserver(ctx context.Context, p access.Principal) (*Node, error
 // observes reports whether an administrative call only looks at the state of nodes.
 func observes(op string) bool {
 	switch op {
-	case "nodes", "shards", "stats", "health", "hotkeys", "slowops", "alerts", "reports", "diagnose", "canstop", "plandrain", "repairs", "events", "settings", "eviction", "archivestatus":
+	case "nodes", "shards", "stats", "health", "hotkeys", "slowops", "alerts", "reports", "diagnose", "canstop", "plandrain", "repairs", "events", "settings", "eviction", "archivestatus",
+		"upgradestatus":
 		return true
 	}
 	return false
@@ -364,7 +365,8 @@ func rightFor(op string) access.Access {
 	switch op {
 	case "backup", "verifybackup":
 		return access.MayOperate | access.MayBackup
-	case "flush", "compact", "compare", "removebackup", "rekeybackup", "changesettings", "seteviction", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove", "transferleader":
+	case "flush", "compact", "compare", "removebackup", "rekeybackup", "changesettings", "seteviction", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove", "transferleader",
+		"finalizeupgrade":
 		return access.MayOperate
 	case "putrole", "deleterole", "createtoken", "revoketoken", "rotatekeys":
 		return access.MaySecure

@@ -75,6 +75,7 @@ func (n *Node) look() {
 		n.member.port.Recheck() // a node may have been removed
 	}
 	n.lookAhead()
+	n.lookUpgrade()
 	n.lookCallbacks()
 	if n.lookFenced() {
 		return

@@ -98,16 +98,24 @@ func Ignored(asked, have base.ClusterSettings) string {
 		", which takes precedence; change the cluster with Admin.ChangeSettings (cachectl settings), or change the node's options"
 }
 
+// checkOnlyMembers returns a conflict if the cluster has a member that is not among nodes.
+func (s *State) checkOnlyMembers(nodes []string) error {
+	for _, n := range s.Members() {
+		if !slices.Contains(nodes, n.ID) {
+			return conflict("node %s joined in the meantime", n.ID)
+		}
+	}
+	return nil
+}
+
 // RaiseFormat records that all members know a format. nodes are those that have said so; the error wraps
 // base.ErrConflict if there are others by now.
 func (s *State) RaiseFormat(format uint32, nodes []string) ([]base.Write, error) {
 	if err := s.checkFounded(); err != nil || s.settings.Format >= format {
 		return nil, err
 	}
-	for _, n := range s.Members() {
-		if !slices.Contains(nodes, n.ID) {
-			return nil, conflict("node %s joined in the meantime", n.ID)
-		}
+	if err := s.checkOnlyMembers(nodes); err != nil {
+		return nil, err
 	}
 	next := s.settings
 	next.Format = format

@@ -22,7 +22,8 @@ type State struct {
 	regrouping Regrouping
 	options    Options
 	eviction   []base.EvictionRule
-	groupOf    []int // by shard: the index of its group
+	upgrade    uint32 // see DecidedFormat
+	groupOf    []int  // by shard: the index of its group
 }
 
 // Placed is a replica together with its group.
@@ -93,6 +94,9 @@ func (s *State) take(item *base.Item) (err error) {
 	case evictionPrimary:
 		s.eviction, err = decodeEviction(item.Value)
 		return checkKey(err, item.Key, evictionKey())
+	case upgradePrimary:
+		s.upgrade, err = decodeUpgrade(item.Value)
+		return checkKey(err, item.Key, upgradeKey())
 	case bootPrimary:
 		s.boots[item.Key.Secondary], err = decodeBoot(item.Value)
 		return err

@@ -76,6 +76,8 @@ func calls(c *cache.Cache, dir string) []call {
 		{"Settings", func(ctx context.Context) error { return second(a.Settings(ctx)) }},
 		{"Eviction", func(ctx context.Context) error { return second(a.Eviction(ctx)) }},
 		{"SetEviction", func(ctx context.Context) error { return a.SetEviction(ctx, nil) }},
+		{"UpgradeStatus", func(ctx context.Context) error { return second(a.UpgradeStatus(ctx)) }},
+		{"FinalizeUpgrade", a.FinalizeUpgrade},
 		{"ChangeSettings", func(ctx context.Context) error { return second(a.ChangeSettings(ctx, cache.ClusterSettings{})) }},
 		{"Rebalance", func(ctx context.Context) error { _, err := a.Rebalance(ctx); return err }},
 		{"Drain", func(ctx context.Context) error { return drain(a.Drain(ctx, "n")) }},

@@ -1,0 +1,43 @@
+package base
+
+import "fmt"
+
+// PreviousRelease is the release that an upgrade can be rolled back to until it is finalized.
+const PreviousRelease = "0.2.0"
+
+// UpgradeStatus reports whether an upgrade has been finalized or can still be rolled back.
+type UpgradeStatus struct {
+	// Format is the format that the cluster or standalone node uses.
+	Format int `json:"format"`
+	// Finalized reports whether Format is the newest format of this release.
+	Finalized bool `json:"finalized"`
+	// Finalizing reports that finalization has begun. It completes by itself once
+	// all nodes are running this release.
+	Finalizing bool `json:"finalizing"`
+	// RollbackTo is the previous release, if the nodes can still return to it. It
+	// is empty once finalization has begun, and if quorum loss leaves that unknown.
+	RollbackTo string `json:"rollback_to"`
+	// Nodes lists all members, sorted by ID.
+	Nodes []NodeFormat `json:"nodes"`
+}
+
+// NodeFormat describes the formats of one node.
+type NodeFormat struct {
+	Node string `json:"node"`
+	// NewestFormat is the newest format that the node's release supports, or 0 if
+	// the node did not respond.
+	NewestFormat int `json:"newest_format"`
+	// Format is the format that the node's data directory is marked with, or 0 if
+	// that is unknown. Releases up to 0.2.0 do not report it.
+	Format int `json:"format"`
+	// HoldFormat reports whether the node runs with Options.HoldFormat.
+	HoldFormat bool `json:"hold_format"`
+	// Error is set if the node did not respond, is still starting or has failed.
+	Error string `json:"error,omitempty"`
+}
+
+// NotFinalized returns the error of a feature that needs the newest format. It wraps ErrUnavailable.
+func NotFinalized(feature string) error {
+	return fmt.Errorf("%w: %s requires a finalized upgrade; upgrade all nodes, then run \"cachectl upgrade finalize\" or call Admin.FinalizeUpgrade",
+		ErrUnavailable, feature)
+}

@@ -1,0 +1,72 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/distributedcache/cache/cluster"
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// alertUpgrade is raised once this release has run for upgradeGrace without finalization.
+const (
+	alertUpgrade = "upgrade_pending"
+	upgradeGrace = 14 * 24 * time.Hour
+)
+
+// Finalized reports whether this node may store and send what the previous release cannot read. It does not wait.
+func (n *Node) Finalized() bool { return n.host.Finalized() }
+
+// UpgradeStatus returns the format in use, and those of all nodes.
+func (n *Node) UpgradeStatus(ctx context.Context) (base.UpgradeStatus, error) {
+	return look(ctx, n, "upgradestatus", func() (base.UpgradeStatus, error) {
+		if n.member == nil {
+			return cluster.StandaloneUpgradeStatus(n.store, n.cfg.Storage.HoldFormat), nil
+		}
+		return n.member.cluster.UpgradeStatus(ctx), nil
+	})
+}
+
+// FinalizeUpgrade switches to the newest format, after which the previous release cannot run here.
+func (n *Node) FinalizeUpgrade(ctx context.Context) error {
+	return n.manage(ctx, call{name: "finalizeupgrade"}, -1, n.begin, func() error {
+		if n.member == nil {
+			return n.store.MarkFinalized()
+		}
+		return n.member.cluster.Finalize(ctx)
+	})
+}
+
+// lookUpgrade raises or clears alertUpgrade.
+func (n *Node) lookUpgrade() {
+	pending := n.events.trackUpgrade(n.Finalized(), n.cfg.Clock())
+	if pending < upgradeGrace {
+		n.metrics.Clear(alertUpgrade)
+		return
+	}
+	n.metrics.Raise(alertUpgrade, fmt.Sprintf("the upgrade has not been finalized for %d days, so features that need the new format are off; "+
+		"run \"cachectl upgrade finalize\" once you no longer need to roll back", pending/(24*time.Hour)))
+}
+
+// trackUpgrade returns how long the node has been waiting for finalization.
+func (e *events) trackUpgrade(finalized bool, now time.Time) time.Duration {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if finalized {
+		e.unfinalized = time.Time{}
+		return 0
+	}
+	if e.unfinalized.IsZero() || now.Before(e.unfinalized) {
+		e.unfinalized = now
+		e.fresh = true
+	}
+	return now.Sub(e.unfinalized)
+}
+
+// buildInfo is ReadBuildInfo with the format of this node's data directory.
+func (n *Node) buildInfo() base.BuildInfo {
+	b := base.ReadBuildInfo()
+	b.DataFormat = n.store.Identity().Format
+	return b
+}

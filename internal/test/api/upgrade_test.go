@@ -1,0 +1,221 @@
+package api_test
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/internal/test/cachetest"
+	"github.com/distributedcache/cache/internal/test/testkit"
+)
+
+// upgradeTest opens nodes with and without HoldFormat. A directory that is created with it stands for one of the previous release.
+type upgradeTest struct {
+	*testing.T
+	net  *cachetest.Network
+	root string
+}
+
+func newUpgradeTest(t *testing.T) *upgradeTest {
+	return &upgradeTest{T: t, net: cachetest.NewNetwork(t), root: t.TempDir()}
+}
+
+func (u *upgradeTest) must(err error) {
+	u.Helper()
+	if err != nil {
+		u.Fatal(err)
+	}
+}
+
+func (u *upgradeTest) standalone(n int, hold bool) cache.Options {
+	id := fmt.Sprint("n", n)
+	return cache.Options{
+		Dir: filepath.Join(u.root, id), NodeID: id, Shards: 2, HoldFormat: hold,
+		Storage: cache.StorageOptions{MemTableBytes: 1 << 20, DiskReserveBytes: -1},
+	}
+}
+
+// member returns the options of a node whose cluster is bootstrapped by node 1.
+func (u *upgradeTest) member(n int, hold bool) cache.Options {
+	opts := u.standalone(n, hold)
+	opts.Cluster = cache.ClusterOptions{Addr: fmt.Sprint("127.0.0.1:", n), Insecure: true}
+	if n > 1 {
+		opts.Cluster.Peers = []string{"127.0.0.1:1"}
+	}
+	return opts
+}
+
+func (u *upgradeTest) open(opts cache.Options) *cache.Cache {
+	u.Helper()
+	c, err := u.net.OpenWith(testkit.Context(u), opts)
+	u.must(err)
+	u.Cleanup(func() { _ = c.Close() })
+	u.must(c.Ready(testkit.Context(u)))
+	return c
+}
+
+// want checks the status through each node, and the format of every directory that is open.
+func (u *upgradeTest) want(finalized bool, nodes ...*cache.Cache) {
+	u.Helper()
+	format, dataFormat, rollback := 4, 7, "0.2.0"
+	if finalized {
+		format, dataFormat, rollback = 5, 15, ""
+	}
+	for _, c := range nodes {
+		local := c.Admin().UpgradeFinalized()
+		s, err := c.Admin().UpgradeStatus(u.Context())
+		u.must(err)
+		if local != finalized || s.Finalized != finalized || s.Finalizing || s.Format != format || s.RollbackTo != rollback {
+			u.Fatalf("UpgradeFinalized is %t and the status %+v, want finalized: %t", local, s, finalized)
+		}
+		reports, err := c.Admin().Reports(u.Context(), 1)
+		u.must(err)
+		for _, r := range reports {
+			if r.Error == "" && r.Build.DataFormat != dataFormat {
+				u.Fatalf("%s has data format %d, want %d", r.Node, r.Build.DataFormat, dataFormat)
+			}
+		}
+	}
+}
+
+func (u *upgradeTest) wantVeto(c *cache.Cache, reasons ...string) {
+	u.Helper()
+	err := c.Admin().FinalizeUpgrade(u.Context())
+	var failure *cache.Error
+	if !errors.Is(err, cache.ErrUnavailable) || !errors.As(err, &failure) || failure.Outcome != cache.OutcomeNotApplied {
+		u.Fatalf("FinalizeUpgrade: %v, want ErrUnavailable and not applied", err)
+	}
+	for _, reason := range reasons {
+		if !strings.Contains(err.Error(), reason) {
+			u.Errorf("%q does not contain %q", err, reason)
+		}
+	}
+	u.want(false, c)
+}
+
+func TestFinalizeStandalone(t *testing.T) {
+	u := newUpgradeTest(t)
+	c := u.open(u.standalone(1, true))
+	u.wantVeto(c, "n1 holds the format")
+	u.must(c.Close())
+
+	c = u.open(u.standalone(1, false))
+	u.must(c.Admin().PutRole(t.Context(), cache.Role{Name: "watcher", Rules: []cache.Rule{{Range: cache.All(), Allow: cache.MayMonitor}}}))
+	watcher, err := c.AsPrincipal(t.Context(), cache.Principal{Name: "ann", Roles: []string{"watcher"}})
+	u.must(err)
+	_, err = watcher.Admin().UpgradeStatus(t.Context())
+	u.must(err)
+	if err := watcher.Admin().FinalizeUpgrade(t.Context()); !errors.Is(err, cache.ErrPermission) {
+		t.Errorf("FinalizeUpgrade with MayMonitor: %v", err)
+	}
+	u.want(false, c)
+	for range 2 {
+		u.must(c.Admin().FinalizeUpgrade(t.Context()))
+		u.want(true, c)
+	}
+	events, err := c.Admin().Events(t.Context(), 1)
+	if err != nil || events[0].Message != "finalizeupgrade" {
+		t.Errorf("events: %v, %v", events, err)
+	}
+	u.must(c.Close())
+	u.want(true, u.open(u.standalone(1, true)), u.open(u.standalone(2, false)))
+}
+
+func TestFinalizeCluster(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestFinalizeCluster) {
+		return
+	}
+	u := newUpgradeTest(t)
+	u.must(u.open(u.standalone(1, true)).Close())
+	// Neither becoming a cluster nor the empty directory of a new member finalizes.
+	a, b := u.open(u.member(1, false)), u.open(u.member(2, false))
+	time.Sleep(15 * time.Second)
+	c := u.open(u.member(3, true))
+	time.Sleep(30 * time.Second)
+	u.want(false, a, b, c)
+
+	u.must(b.Close())
+	u.wantVeto(a, "n2 has not confirmed", "n3 holds the format")
+	b = u.open(u.member(2, false))
+	u.wantVeto(c, "n3 holds the format")
+	u.must(c.Close())
+	c = u.open(u.member(3, false))
+	time.Sleep(15 * time.Second)
+	u.want(false, a, b, c)
+
+	u.must(b.Admin().FinalizeUpgrade(t.Context()))
+	u.want(true, a, b, c)
+	u.want(true, u.open(u.member(4, true)))
+	u.must(c.Close())
+	u.must(a.Admin().FinalizeUpgrade(t.Context()))
+}
+
+// A new cluster starts finalized, unless any one of the nodes that bootstrap it holds the format.
+func TestFormatOfANewCluster(t *testing.T) {
+	for _, hold := range []bool{false, true} {
+		t.Run(fmt.Sprint("hold=", hold), testkit.Bubble(func(t *testing.T) {
+			u := newUpgradeTest(t)
+			nodes := make([]*cache.Cache, 3)
+			var opening errgroup.Group
+			for i := range nodes {
+				opts := u.member(i+1, hold && i == 1)
+				opts.Cluster.Expect = len(nodes)
+				opts.Cluster.Peers = []string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"}
+				opening.Go(func() (err error) {
+					nodes[i], err = u.net.OpenWith(t.Context(), opts)
+					if err == nil {
+						t.Cleanup(func() { _ = nodes[i].Close() })
+					}
+					return err
+				})
+			}
+			u.must(opening.Wait())
+			time.Sleep(5 * time.Second)
+			u.want(!hold, nodes...)
+		}))
+	}
+}
+
+// A restored or recovered directory is finalized if, and only if, its source was.
+func TestFormatSurvivesRestoreAndRecovery(t *testing.T) {
+	for _, finalized := range []bool{false, true} {
+		t.Run(fmt.Sprint("finalized=", finalized), testkit.Bubble(func(t *testing.T) {
+			u := newUpgradeTest(t)
+			u.must(u.open(u.standalone(1, true)).Close())
+			source := u.member(1, false)
+			c := u.open(source)
+			if finalized {
+				u.must(c.Admin().FinalizeUpgrade(t.Context()))
+			}
+			backup := filepath.Join(u.root, "backup")
+			for _, err := range c.Admin().Backup(t.Context(), backup) {
+				u.must(err)
+			}
+			u.must(c.Close())
+
+			for _, shards := range []int{2, 3} {
+				opts := u.standalone(shards, false)
+				opts.Shards = shards
+				u.must(cache.Restore(t.Context(), backup, opts))
+				u.want(finalized, u.open(opts))
+			}
+			_, err := cache.Recover(t.Context(), cache.Remains{Dirs: []string{source.Dir}}, u.standalone(4, false))
+			u.must(err)
+			u.want(finalized, u.open(u.standalone(4, false)))
+
+			err = cache.Restore(t.Context(), backup, u.standalone(5, true))
+			if !finalized {
+				u.must(err)
+			} else if !errors.Is(err, cache.ErrInvalid) || !strings.Contains(err.Error(), "HoldFormat") {
+				t.Errorf("a restore of a finalized backup with HoldFormat: %v", err)
+			}
+		}))
+	}
+}
