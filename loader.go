@@ -3,8 +3,6 @@ package cache
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"runtime/debug"
@@ -28,7 +26,7 @@ var (
 
 const (
 	// LoaderPrefix starts the primaries under which a [Loader] keeps its leases.
-	LoaderPrefix = "_loader/"
+	LoaderPrefix = base.LoaderPrefix // "_loader/"
 	// DefaultLoadTimeout is the default of [LoaderOptions].Timeout.
 	DefaultLoadTimeout = 10 * time.Second
 
@@ -36,10 +34,6 @@ const (
 	leaseMargin = 5 * time.Second
 	// leasePoll is how often a waiter reads the lease if it cannot watch it.
 	leasePoll = 100 * time.Millisecond
-
-	// The values of a lease key. Processes of different releases share them.
-	leaseLoading  = "loading"
-	leaseNotFound = "not found"
 )
 
 // LoaderOptions configure a [Loader]. No duration may be negative.
@@ -150,7 +144,7 @@ func (l *Loader) Invalidate(ctx context.Context, key Key) error {
 	if err := l.check(ctx, "invalidate", key); err != nil {
 		return err
 	}
-	if _, err := l.store.MultiPut(ctx, []Op{DeleteOp(key), DeleteOp(leaseKey(key))}); err != nil {
+	if _, err := l.store.MultiPut(ctx, []Op{DeleteOp(key), DeleteOp(base.LeaseKey(key))}); err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -168,16 +162,6 @@ func (l *Loader) check(ctx context.Context, op string, key Key) error {
 		return refused(op, key, err)
 	}
 	return nil
-}
-
-// leaseKey returns the key of the lease for loading key.
-func leaseKey(key Key) Key {
-	primary := LoaderPrefix + key.Primary
-	if len(primary) > base.MaxPrimaryBytes {
-		sum := sha256.Sum256([]byte(key.Primary))
-		primary = primary[:base.MaxPrimaryBytes-hex.EncodedLen(len(sum))] + hex.EncodeToString(sum[:])
-	}
-	return K(primary, key.Secondary)
 }
 
 // flight resolves one miss for all callers in this process. Its goroutine ends when the
@@ -247,7 +231,7 @@ func (l *Loader) fly(wanted context.Context, key Key, f *flight) {
 // resolve returns the value that another process has stored, or takes the lease and loads it.
 func (l *Loader) resolve(wanted context.Context, key Key, f *flight) ([]byte, error) {
 	// Cancellation must not interrupt a write: its outcome would be unknown, and the lease might stay behind.
-	ctx, lease := context.WithoutCancel(wanted), leaseKey(key)
+	ctx, lease := context.WithoutCancel(wanted), base.LeaseKey(key)
 	for wanted.Err() == nil {
 		f.validFor = l.callers(f)
 		items, err := l.store.MultiGet(wanted, []Key{key, lease})
@@ -258,14 +242,14 @@ func (l *Loader) resolve(wanted context.Context, key Key, f *flight) ([]byte, er
 			return nil, err
 		case items[0].Exists():
 			return items[0].Value, nil
-		case string(items[1].Value) == leaseNotFound:
+		case string(items[1].Value) == base.LeaseNotFound:
 			return nil, refused("load", key, ErrNotFound)
 		case items[1].Exists():
 			awaitChange(wanted, l.store, items[1], l.opts.Timeout+leaseMargin)
 			continue
 		}
 		results, err := l.store.MultiPut(ctx, []Op{
-			CheckOp(key, 0), PutOp(lease, []byte(leaseLoading), IfAbsent(), TTL(l.opts.Timeout+leaseMargin)),
+			CheckOp(key, 0), PutOp(lease, []byte(base.LeaseLoading), IfAbsent(), TTL(l.opts.Timeout+leaseMargin)),
 		})
 		if err == nil {
 			return l.loadAndStore(ctx, key, results[1].Version, f)
@@ -320,7 +304,7 @@ func (l *Loader) loadAndStore(ctx context.Context, key Key, token Version, f *fl
 
 	ctx, cancel := context.WithTimeout(ctx, leaseMargin)
 	defer cancel()
-	lease := leaseKey(key)
+	lease := base.LeaseKey(key)
 	release := func() { _, _ = l.store.Delete(ctx, lease, IfVersion(token)) } // if this fails, the lease expires
 	ops := []Op{CheckOp(key, 0), DeleteOp(lease, IfVersion(token))}
 	switch {
@@ -332,7 +316,7 @@ func (l *Loader) loadAndStore(ctx context.Context, key Key, token Version, f *fl
 		release()
 		return nil, loadErr
 	case l.opts.NegativeTTL > 0:
-		ops[1] = PutOp(lease, []byte(leaseNotFound), IfVersion(token), TTL(l.opts.NegativeTTL))
+		ops[1] = PutOp(lease, []byte(base.LeaseNotFound), IfVersion(token), TTL(l.opts.NegativeTTL))
 	}
 	f.validFor = l.callers(f)
 	_, err := l.store.MultiPut(ctx, ops)

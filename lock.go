@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -17,19 +15,13 @@ import (
 
 const (
 	// LockPrefix starts the primaries under which a [Lock] keeps its keys.
-	LockPrefix = "_lock/"
+	LockPrefix = base.LockPrefix // "_lock/"
 	// DefaultLockTTL is the default of [LockOptions].TTL.
 	DefaultLockTTL = 10 * time.Second
 
 	minLockTTL, maxLockTTL = 100 * time.Millisecond, 24 * time.Hour
-	// lockProbe is how often a waiter checks, by reading, whether the waiters ahead of it have stalled.
-	lockProbe = 2 * time.Second
-	// lockEntryTTL removes the queue entry of a crashed waiter if no later waiter does.
-	lockEntryTTL = time.Hour
 	// lockCleanup bounds a write that removes what a failed call has left behind.
 	lockCleanup = 2 * time.Second
-	// lockPurgeBatch is how many entries of crashed waiters one write removes.
-	lockPurgeBatch = 100
 )
 
 // The secondaries of a lock's primary, in key order. Processes of different releases share them.
@@ -78,9 +70,9 @@ type Lock struct {
 // AcquireLock blocks until it holds the named lock or ctx is done. The context applies only
 // to waiting. The caller must call [Lock.Release].
 //
-// Waiters are served in order of arrival, and a release wakes only the next one. Waiters that
-// have crashed delay the others by up to 8 seconds in total. AcquireLock keeps waiting while
-// the cluster is unavailable. If it fails, the caller does not hold the lock.
+// Waiters are served in order of arrival, and a release wakes only the next one. A waiter that
+// crashes leaves the queue within 7 seconds. AcquireLock keeps waiting while the cluster is
+// unavailable. If it fails, the caller does not hold the lock.
 func AcquireLock(ctx context.Context, s WatchStore, name string, o LockOptions) (*Lock, error) {
 	state, err := newLockState(ctx, s, name, o)
 	if err != nil {
@@ -110,23 +102,18 @@ func AcquireLock(ctx context.Context, s WatchStore, name string, o LockOptions) 
 }
 
 // TryLock is like [AcquireLock], but returns [ErrLocked] instead of waiting for another holder,
-// and does not retry after an error. If the lock is free and has waiters, TryLock gives the
-// first one two seconds to take it.
+// and does not retry after an error. If the lock is free and has waiters, TryLock gives
+// them up to two seconds to take it.
 func TryLock(ctx context.Context, s WatchStore, name string, o LockOptions) (*Lock, error) {
 	state, err := newLockState(ctx, s, name, o)
 	if err != nil {
 		return nil, err
 	}
-	seen, err := state.read(ctx)
-	first := seen.first
-	if err == nil && first.Exists() {
-		awaitChange(ctx, s, first, lockProbe)
-		seen, err = state.read(ctx)
-	}
+	seen, err := state.yieldToWaiters(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if !seen.lease.Exists() && (!seen.first.Exists() || seen.first.Key == first.Key) {
+	if !seen.lease.Exists() {
 		l, err := state.take(ctx, seen.holder, seen.first.Key)
 		if !errors.Is(err, ErrVersionMismatch) {
 			return l, err
@@ -315,116 +302,4 @@ func (s lockState) discard(ctx context.Context, key Key) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lockCleanup)
 	defer cancel()
 	_, _ = s.store.Delete(ctx, key)
-}
-
-// lockWaiter is one call of AcquireLock.
-//
-// Waiters do not renew their entries while the queue moves, so the cost of an acquisition does not depend on how long it waits.
-// Only when the first waiter leaves the lock free do the others rewrite their entries, and then remove those that were not
-// rewritten. A waiter that was merely slow restores its entry in the same place.
-type lockWaiter struct {
-	lockState
-	entry Key // in the queue; zero until the waiter has a ticket
-
-	stalled      Key // the first entry, when the lock was last seen free
-	stalledSince time.Time
-	rewritten    Version // of the first rewrite of entry during this stall
-}
-
-// step takes the lock, or else makes or waits for one change and returns neither a lock nor an error.
-func (w *lockWaiter) step(ctx context.Context) (*Lock, error) {
-	if w.entry.IsZero() {
-		return w.arrive(ctx)
-	}
-	queue, err := w.scan(ctx, lockQueue, w.entry.Secondary+"\x00", Reverse(), Limit(2)) // this waiter, and the one ahead
-	if err != nil {
-		return nil, err
-	}
-	if len(queue) == 0 || queue[0].Key != w.entry || time.Until(queue[0].ExpiresAt) < lockEntryTTL/2 {
-		if _, err := w.enqueue(ctx); err != nil || len(queue) == 0 || queue[0].Key != w.entry {
-			return nil, err
-		}
-	}
-	seen, err := w.read(ctx)
-	switch {
-	case err != nil:
-		return nil, err
-	case seen.first.Key == w.entry:
-		return w.take(ctx, seen.holder, w.entry)
-	case len(queue) > 1:
-		if err := w.checkStall(ctx, seen.first.Key); err != nil {
-			return nil, err
-		}
-		awaitChange(ctx, w.store, queue[1], lockProbe)
-	case seen.lease.Exists():
-		awaitChange(ctx, w.store, seen.lease, lockProbe)
-	}
-	return nil, nil
-}
-
-// arrive takes the lock if nobody holds or wants it, and otherwise joins the end of the queue.
-func (w *lockWaiter) arrive(ctx context.Context) (*Lock, error) {
-	seen, err := w.read(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if !seen.lease.Exists() && !seen.first.Exists() {
-		if l, err := w.take(ctx, seen.holder, Key{}); !errors.Is(err, ErrVersionMismatch) {
-			return l, err
-		}
-	}
-	last, err := w.scan(ctx, lockQueue, "", Reverse(), Limit(1))
-	if err != nil {
-		return nil, err
-	}
-	ticket := uint64(base.VersionAt(time.Now())) // the clock only orders concurrent arrivals
-	for _, item := range last {
-		digits, _, _ := strings.Cut(strings.TrimPrefix(item.Key.Secondary, lockQueue), "/")
-		previous, err := strconv.ParseUint(digits, 16, 63)
-		if err != nil {
-			return nil, refused("lock", item.Key, invalidf("this key does not belong to a lock; delete it"))
-		}
-		ticket = max(ticket, previous+1)
-	}
-	w.entry = w.key(fmt.Sprintf("%s%016x/%s", lockQueue, ticket, NewRequestID()))
-	_, err = w.enqueue(ctx)
-	return nil, err
-}
-
-func (w *lockWaiter) enqueue(ctx context.Context) (Version, error) {
-	return w.store.Put(ctx, w.entry, nil, TTL(lockEntryTTL))
-}
-
-// checkStall handles crashed waiters. first is the first entry if the lock is free, and zero if it is held.
-func (w *lockWaiter) checkStall(ctx context.Context, first Key) error {
-	if first.IsZero() || first != w.stalled {
-		w.stalled, w.stalledSince, w.rewritten = first, time.Now(), 0
-	}
-	if time.Since(w.stalledSince) < lockProbe {
-		return nil
-	}
-	version, err := w.enqueue(ctx)
-	if err != nil {
-		return err
-	}
-	// Every live waiter notices the stall within one probe, and rewrites its entry at each later one.
-	if w.rewritten = cmp.Or(w.rewritten, version); time.Since(w.stalledSince) < 3*lockProbe {
-		return nil
-	}
-	ahead, err := w.scan(ctx, lockQueue, w.entry.Secondary)
-	if err != nil {
-		return err
-	}
-	var ops []Op
-	for _, item := range ahead {
-		if item.Version < w.rewritten {
-			ops = append(ops, DeleteOp(item.Key, IfVersion(item.Version)))
-		}
-	}
-	for batch := range slices.Chunk(ops, lockPurgeBatch) {
-		if _, err := w.store.MultiPut(ctx, batch, Independent()); err != nil {
-			return err
-		}
-	}
-	return nil
 }
