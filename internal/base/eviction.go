@@ -31,9 +31,10 @@ const (
 	MaxEvictionBytes = 1 << 56
 )
 
-// NeverEvicted reports whether a primary belongs to a lock or to the lease of a loader.
+// NeverEvicted reports whether a primary belongs to a lock, the lease of a loader, or the scripts and cursors that
+// servers of the Redis protocol share.
 func NeverEvicted(primary string) bool {
-	return strings.HasPrefix(primary, "_loader/") || strings.HasPrefix(primary, "_lock/")
+	return IsLease(primary) || strings.HasPrefix(primary, "_redisdb/server/")
 }
 
 // CheckEviction returns an error that wraps ErrInvalid if the rules cannot be used together.
