@@ -90,6 +90,7 @@ func (c *call) openArchive(url string) (cache.ObjectStore, error) {
 	if c.given["s3-endpoint"] && c.s3.Endpoint == "" { // the request would go to Amazon
 		return nil, usagef("--s3-endpoint is empty (unset shell variable?)")
 	}
+	c.s3.PathStyleGiven = c.given["s3-path-style"]
 	if err := archiveurl.Check(url, c.s3); err != nil {
 		return nil, usagef("%v", err)
 	}

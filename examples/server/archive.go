@@ -34,6 +34,8 @@ func archiveFlags(c *config, fs *flag.FlagSet) {
 	fs.StringVar(&a.s3.Region, "s3-region", "", archiveurl.RegionUsage)
 	fs.BoolVar(&a.s3.PathStyle, "s3-path-style", false, archiveurl.PathStyleUsage)
 	fs.Var(flagvalue.Path(&a.s3.CA, ""), "s3-ca", archiveurl.CAUsage)
+	fs.StringVar(&a.s3.SSE, "s3-sse", "", "server-side encryption `algorithm` of uploads: AES256, aws:kms or aws:kms:dsse (default: that of the bucket)")
+	fs.StringVar(&a.s3.KMSKey, "s3-sse-kms-key", "", "`ID` or ARN of the KMS key that encrypts uploads; implies aws:kms")
 }
 
 func restoreFlags(c *config, fs *flag.FlagSet) {

@@ -13,14 +13,14 @@ import (
 
 const archiveYAML = `
 archive: {url: "s3://bank/prod", interval_ms: 500, base_every_hours: 6, retention_hours: 48}
-s3: {endpoint: "http://127.0.0.1:1", region: eu-west-1, path_style: true}
+s3: {endpoint: "http://127.0.0.1:1", region: eu-west-1, path_style: true, sse: "aws:kms", sse_kms_key: alias/bank}
 `
 
 func TestArchiveSettings(t *testing.T) {
 	file := configIn(t, archiveYAML)
 	want := archiveConfig{
 		url: "s3://bank/prod", interval: 500 * time.Millisecond, baseEvery: 6 * time.Hour, retention: 48 * time.Hour,
-		s3: archiveurl.S3{Endpoint: "http://127.0.0.1:1", Region: "eu-west-1", PathStyle: true},
+		s3: archiveurl.S3{Endpoint: "http://127.0.0.1:1", Region: "eu-west-1", PathStyle: true, PathStyleGiven: true, SSE: "aws:kms", KMSKey: "alias/bank"},
 	}
 	if cfg, err := parseConfig([]string{"--config", file}, environment()); err != nil || cfg.archive != want {
 		t.Errorf("got %+v, %v", cfg.archive, err)

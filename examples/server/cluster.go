@@ -112,6 +112,7 @@ func (c *config) fillDefaults(from map[string]string) {
 	c.given.auth, c.given.metricsPort = from["auth"] != "", from["metrics-port"] != ""
 	c.given.logDir, c.given.backupRoot = from["log-dir"] != "", from["backup-root"] != ""
 	c.given.restoreTo = from["restore-to"] != ""
+	c.archive.s3.PathStyleGiven = from["s3-path-style"] != ""
 	cc := &c.cluster
 	if c.file != "" && strings.HasPrefix(from["seeds"], c.file+":") && from["expect"] == "" {
 		cc.expect = 1 + c.otherSeeds() // the files of the servers of a cluster name one another

@@ -26,6 +26,12 @@ type Config struct {
 	// PathStyle puts the bucket in the path of each request instead of the host name. This is already the default for
 	// services other than those of Amazon, Google and Alibaba.
 	PathStyle bool
+	// VirtualHostStyle puts the bucket in the host name for any service, unless the endpoint is an IP address.
+	VirtualHostStyle bool
+	// SSE requests server-side encryption of uploads: "AES256", "aws:kms" or "aws:kms:dsse". By default, the bucket decides.
+	SSE string
+	// KMSKeyID is the ID or ARN of the KMS key that encrypts uploads. With it, SSE defaults to "aws:kms".
+	KMSKeyID string
 	// CAFile is a PEM file with the CAs that may sign the endpoint's certificate. The default is AWS_CA_BUNDLE, then the
 	// system's CAs.
 	CAFile string
@@ -49,6 +55,7 @@ func (c Config) GoString() string { return c.String() }
 // a rejected value, which may contain a secret.
 func (c Config) Validate() error {
 	_, err := c.endpoint()
+	sse := c.encryption()
 	switch prefix := "/" + strings.Trim(c.Prefix, "/") + "/"; {
 	case err != nil:
 	case s3utils.CheckValidBucketName(c.Bucket) != nil || strings.Contains(c.Bucket, ":"):
@@ -57,10 +64,27 @@ func (c Config) Validate() error {
 		err = errors.New(`the S3 prefix must not have an empty, "." or ".." segment`)
 	case (c.AccessKeyID == "") != (c.SecretAccessKey == "") || c.SessionToken != "" && c.AccessKeyID == "":
 		err = errors.New("static S3 credentials need both AccessKeyID and SecretAccessKey")
+	case c.PathStyle && c.VirtualHostStyle:
+		err = errors.New("set only one of PathStyle and VirtualHostStyle")
+	case sse.algorithm != "" && sse.algorithm != "AES256" && !sse.usesKMS():
+		err = errors.New("the S3 server-side encryption must be AES256, aws:kms or aws:kms:dsse")
+	case sse.keyID != "" && !sse.usesKMS():
+		err = errors.New("a KMS key needs the S3 server-side encryption aws:kms or aws:kms:dsse")
 	default:
 		return nil
 	}
 	return fmt.Errorf("%w: %w", base.ErrInvalid, err)
+}
+
+func (c Config) encryption() encryption {
+	e := encryption{algorithm: strings.ToLower(strings.TrimSpace(c.SSE)), keyID: strings.TrimSpace(c.KMSKeyID)}
+	switch {
+	case e.algorithm == "aes256":
+		e.algorithm = "AES256"
+	case e.algorithm == "" && e.keyID != "":
+		e.algorithm = "aws:kms"
+	}
+	return e
 }
 
 func (c Config) endpoint() (*url.URL, error) {

@@ -48,6 +48,9 @@ func TestInvalidConfig(t *testing.T) {
 		"such as https":                func(c *s3.Config) { c.Endpoint = "ftp://127.0.0.1:1" },
 		"bucket name":                  func(c *s3.Config) { c.Bucket = "id:hunter2" },
 		"segment":                      func(c *s3.Config) { c.Prefix = "a/../b" },
+		"must be AES256":               func(c *s3.Config) { c.SSE = "hunter2" },
+		"a KMS key needs":              func(c *s3.Config) { c.SSE, c.KMSKeyID = "AES256", "key" },
+		"only one of":                  func(c *s3.Config) { c.PathStyle, c.VirtualHostStyle = true, true },
 		"need both":                    func(c *s3.Config) { c.AccessKeyID = "" },
 		"no PEM certificate":           func(c *s3.Config) { c.CAFile = writeFile(t, filepath.Join(t.TempDir(), "ca"), "hunter2") },
 	} {
@@ -80,19 +83,12 @@ func TestCredentialsAreNeverShown(t *testing.T) {
 
 // TestCredentialSources covers the variables and files. The sources that ask another host stay disabled.
 func TestCredentialSources(t *testing.T) {
-	for _, pair := range os.Environ() {
-		if name, _, _ := strings.Cut(pair, "="); strings.HasPrefix(name, "AWS_") {
-			t.Setenv(name, "")
-		}
-	}
-	home := t.TempDir()
-	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
-	t.Setenv("HOME", home)
-	t.Setenv("USERPROFILE", home)
+	home := emptyHome(t)
 	var signed atomic.Value
 	config := mock(t, func(_ http.ResponseWriter, r *http.Request) { signed.Store(r.Header.Get("Authorization")) })
 	config.AccessKeyID, config.SecretAccessKey = "", ""
 	store := s3test.Open(t, config)
+	store.DialOnly(strings.TrimPrefix(config.Endpoint, "http://"))
 	signsAs := func(id string) {
 		t.Helper()
 		if err := store.Put(t.Context(), "a", nil); err != nil || !strings.Contains(signed.Load().(string), "Credential="+id+"/") {

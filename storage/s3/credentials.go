@@ -27,6 +27,7 @@ var errNoCredentials = errors.New("no usable credentials")
 type credentialChain struct {
 	static credentials.Value
 	client *http.Client
+	region string               // of STS; may be empty
 	closed context.Context      // ends with the store; the SDK detaches a lookup from its request
 	source credentials.Provider // of the latest credentials; nil before the first
 
@@ -66,6 +67,9 @@ func (c *credentialChain) lookUp(cc *credentials.CredContext) (credentials.Provi
 		}
 	}
 
+	if p := readProfile(profileName()); p.assumesRole() || p.runsProcess() {
+		return c.fromProfile(cc, p, 0)
+	}
 	file := &credentials.FileAWSCredentials{}
 	value, err := file.RetrieveWithCredContext(cc)
 	if err == nil && value.AccessKeyID != "" {
@@ -74,14 +78,21 @@ func (c *credentialChain) lookUp(cc *credentials.CredContext) (credentials.Provi
 	if err := profileError(err); err != nil {
 		return nil, value, err
 	}
+	return fromMachine(cc)
+}
 
+func profileName() string { return cmp.Or(os.Getenv("AWS_PROFILE"), "default") }
+
+// fromMachine returns the credentials of the pod, container or instance.
+func fromMachine(cc *credentials.CredContext) (credentials.Provider, credentials.Value, error) {
 	const advice = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE"
 	if strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true") &&
 		!anySet("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI") {
-		return nil, value, errors.New(advice)
+		return nil, credentials.Value{}, errors.New(advice)
 	}
 	role := &credentials.IAM{}
-	if value, err = role.RetrieveWithCredContext(cc); err != nil {
+	value, err := role.RetrieveWithCredContext(cc)
+	if err != nil {
 		return nil, value, fmt.Errorf("%s; looking for an IAM role failed: %w", advice, err)
 	}
 	return role, value, nil
@@ -99,9 +110,7 @@ func profileError(err error) error {
 	case unreadable:
 		return fmt.Errorf("read the AWS profile: %w", err)
 	}
-	// The parser's own message would quote the line, which may hold a key.
-	return fmt.Errorf("the AWS profile %q is missing, malformed or has no valid credentials; check it with: aws configure list",
-		cmp.Or(os.Getenv("AWS_PROFILE"), "default"))
+	return unusableProfile(profileName())
 }
 
 func anySet(variables ...string) bool {

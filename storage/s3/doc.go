@@ -10,7 +10,8 @@
 // Package cache does not link this package or its SDK.
 //
 // The bucket must exist. Archiving needs the permissions s3:PutObject, s3:GetObject and s3:ListBucket, and pruning also needs
-// s3:DeleteObject. Uploads carry a Content-MD5 header, which buckets with Object Lock require.
+// s3:DeleteObject. Uploads carry a Content-MD5 header, which buckets with Object Lock require. They also carry
+// If-None-Match if the bucket's policy demands it.
 //
 // # Credentials
 //
@@ -21,6 +22,7 @@
 //  2. AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN.
 //  3. The profile AWS_PROFILE, or "default", in AWS_SHARED_CREDENTIALS_FILE and AWS_CONFIG_FILE, which default to
 //     ~/.aws/credentials and ~/.aws/config. Keys that change in these files take effect without a restart.
+//     A profile may also use SSO, credential_process or role_arn.
 //  4. A web identity token (EKS), the container's role (ECS, EKS Pod Identity), or the role of the EC2 instance unless
 //     AWS_EC2_METADATA_DISABLED is true.
 //

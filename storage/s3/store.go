@@ -4,18 +4,16 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/md5"
-	"crypto/sha256"
-	"encoding/base64"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"iter"
+	"net"
 	"net/http"
 	"os"
 	"strings"
+	"sync/atomic"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -34,6 +32,8 @@ type Store struct {
 	stop        context.CancelFunc
 	bucket      string
 	prefix      string // empty, or ends with a slash
+	encryption  encryption
+	createOnly  atomic.Bool // the bucket demands If-None-Match
 }
 
 // New returns a store. It does not contact the service, so a wrong bucket or wrong credentials fail the first call.
@@ -54,8 +54,13 @@ func New(c Config) (*Store, error) {
 		Creds: credentials.New(s.credentials), Secure: endpoint.Scheme == "https", Transport: wholeResponses{transport},
 		Region: cmp.Or(c.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
 	}
-	if c.PathStyle {
+	s.credentials.region = opts.Region
+	s.encryption = c.encryption()
+	switch {
+	case c.PathStyle:
 		opts.BucketLookup = minio.BucketLookupPath
+	case c.VirtualHostStyle && net.ParseIP(endpoint.Hostname()) == nil:
+		opts.BucketLookup = minio.BucketLookupDNS
 	}
 	if s.client, err = minio.NewCore(endpoint.Host, opts); err != nil {
 		return nil, fmt.Errorf("%w: S3 endpoint: %w", base.ErrInvalid, err)
@@ -75,19 +80,8 @@ func (s *Store) Close() error {
 // String returns the URL of the archive, such as s3://bank/prod.
 func (s *Store) String() string { return Config{Bucket: s.bucket, Prefix: s.prefix}.String() }
 
-// Put stores an object. After an error, the object is either absent or complete.
-func (s *Store) Put(ctx context.Context, name string, data []byte) error {
-	if len(data) > maxObjectBytes {
-		return s.tooLarge(name, int64(len(data)))
-	}
-	md5Sum, sha256Sum := md5.Sum(data), sha256.Sum256(data)
-	_, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, bytes.NewReader(data), int64(len(data)),
-		base64.StdEncoding.EncodeToString(md5Sum[:]), hex.EncodeToString(sha256Sum[:]),
-		minio.PutObjectOptions{DisableContentSha256: true}) // disables only chunked signing, which some services lack
-	return s.explain(ctx, "put", name, err)
-}
-
-// Get returns an object. The error for a missing object wraps [fs.ErrNotExist], and that for a missing bucket does not.
+// Get returns an object. The error for a missing object wraps [fs.ErrNotExist], and that for a missing bucket
+// wraps cache.ErrInvalid.
 func (s *Store) Get(ctx context.Context, name string) ([]byte, error) {
 	body, info, _, err := s.client.GetObject(ctx, s.bucket, s.prefix+name, minio.GetObjectOptions{})
 	if err != nil {
@@ -149,12 +143,21 @@ func (s *Store) explain(ctx context.Context, op, name string, err error) error {
 	if response.StatusCode != 0 {
 		message = fmt.Sprintf("%.300s (HTTP %d, %.60s)", message, response.StatusCode, s.credentials.redact(response.Code))
 	}
+	if op == "put" && denied(err) {
+		message += "; if the bucket's policy demands encryption, check --s3-sse and --s3-sse-kms-key (Config.SSE and KMSKeyID)"
+	}
+	if lookup, ok := errors.AsType[*net.DNSError](err); ok && strings.HasPrefix(lookup.Name, s.bucket+".") {
+		message += "; if the service has no host name for each bucket, set --s3-path-style (Config.PathStyle)"
+	}
 	var kind error
 	switch {
 	case ctx.Err() != nil:
 		return fmt.Errorf("%s %s/%s: %w", op, s, name, ctx.Err())
 	case response.Code == minio.NoSuchKey:
 		kind = fs.ErrNotExist
+	case advice(response.Code) != "":
+		kind = base.ErrInvalid
+		message += "; " + advice(response.Code)
 	case response.StatusCode == http.StatusForbidden, response.StatusCode == http.StatusUnauthorized,
 		response.Code == "ExpiredToken", response.Code == "InvalidToken", errors.Is(err, errNoCredentials):
 		kind = fs.ErrPermission
@@ -162,4 +165,19 @@ func (s *Store) explain(ctx context.Context, op, name string, err error) error {
 		return fmt.Errorf("%s %s/%s: %s", op, s, name, message)
 	}
 	return fmt.Errorf("%s %s/%s: %w: %s", op, s, name, kind, message)
+}
+
+// advice returns the remedy for an error code that neither a retry nor other credentials would fix, or "".
+func advice(code string) string {
+	switch code {
+	case minio.NoSuchBucket:
+		return "check the name of the bucket and the endpoint, or create the bucket"
+	case "AuthorizationHeaderMalformed", "PermanentRedirect":
+		return "check the region and the endpoint of the bucket"
+	case "InvalidObjectState":
+		return "the object is in cold storage such as Glacier, so restore it in S3 first, and exclude the archive from lifecycle transitions"
+	case "RequestTimeTooSkewed":
+		return "correct the clock of this machine"
+	}
+	return ""
 }

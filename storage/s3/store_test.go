@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/test/s3test"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage/s3"
@@ -36,6 +37,7 @@ func TestRealServer(t *testing.T) {
 	server := s3test.Start(t)
 	for name, test := range map[string]func(*testing.T, s3test.Server){
 		"objects": testObjects, "long listing": testLongListing, "retries": testRetries, "refusals": testRefusals,
+		"encryption policy": testEncryptionPolicy, "create-only policy": testCreateOnlyPolicy,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, server) })
 	}
@@ -155,7 +157,7 @@ func testRefusals(t *testing.T, server s3test.Server) {
 	_, getErr := store.Get(t.Context(), "a")
 	_, listErr := list(t.Context(), store, "")
 	for _, err := range []error{getErr, listErr} {
-		if err == nil || errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "NoSuchBucket") {
+		if !errors.Is(err, base.ErrInvalid) || errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "NoSuchBucket") {
 			t.Errorf("without the bucket: %v", err)
 		}
 	}

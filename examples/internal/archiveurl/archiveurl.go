@@ -20,13 +20,16 @@ import (
 type S3 struct {
 	Endpoint, Region, CA string
 	PathStyle            bool
+	PathStyleGiven       bool // otherwise the endpoint decides
+	SSE                  string
+	KMSKey               string
 }
 
 // Help texts of the S3 flags.
 const (
 	EndpointUsage  = "`URL` of the S3 service, such as https://s3.example.com:9000 (default: $AWS_ENDPOINT_URL, or Amazon S3)"
 	RegionUsage    = "`region` of the bucket (default: $AWS_REGION, or ask the service)"
-	PathStyleUsage = "put the bucket in the request path instead of the host name; automatic except for Amazon, Google and Alibaba"
+	PathStyleUsage = "put the bucket in the request path or, if false, in the host name (default: the path, except for Amazon, Google and Alibaba)"
 	CAUsage        = "PEM `file` with the CAs of the S3 service (default: $AWS_CA_BUNDLE, or the system's CAs)"
 )
 
@@ -50,6 +53,8 @@ func parse(raw string, flags S3) (dir string, bucket s3.Config, err error) {
 				"AWS_SECRET_ACCESS_KEY, and use the --s3-* flags")
 		}
 		bucket = s3.Config{Endpoint: flags.Endpoint, Region: flags.Region, PathStyle: flags.PathStyle, CAFile: flags.CA}
+		bucket.VirtualHostStyle = flags.PathStyleGiven && !flags.PathStyle
+		bucket.SSE, bucket.KMSKeyID = flags.SSE, flags.KMSKey
 		bucket.Bucket, bucket.Prefix, _ = strings.Cut(rest, "/")
 		if err := bucket.Validate(); err != nil {
 			return "", bucket, errors.New(strings.TrimPrefix(err.Error(), cache.ErrInvalid.Error()+": "))

@@ -109,10 +109,12 @@ func archive() map[string]Setting {
 
 func s3() map[string]Setting {
 	return map[string]Setting{
-		"endpoint":   {"s3-endpoint", text},
-		"region":     {"s3-region", text},
-		"path_style": {"s3-path-style", boolean},
-		"ca":         {"s3-ca", path},
+		"endpoint":    {"s3-endpoint", text},
+		"region":      {"s3-region", text},
+		"path_style":  {"s3-path-style", boolean},
+		"ca":          {"s3-ca", path},
+		"sse":         {"s3-sse", text},
+		"sse_kms_key": {"s3-sse-kms-key", text},
 	}
 }
 
