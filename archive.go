@@ -3,6 +3,8 @@ package cache
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +13,7 @@ import (
 	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/timetext"
 )
 
 // Default values of [ArchiveOptions].
@@ -171,20 +174,22 @@ func (a *Admin) ArchiveStatus(ctx context.Context) (ArchiveStatus, error) {
 	return a.node.ArchiveStatus(ctx)
 }
 
-// ParseRestoreTarget parses a time in RFC 3339 format, such as 2027-01-31T09:30:00Z,
-// or a decimal version. It returns one of the two, or [ErrInvalid].
+// ParseRestoreTarget parses a decimal version, or a time with a zone, such as
+// 2027-01-31T09:30:00Z, 2027-01-31 17:30:00 +0800 or 2027-01-31 09:30 UTC. It returns
+// one of the two, or [ErrInvalid].
 func ParseRestoreTarget(s string) (time.Time, Version, error) {
-	text := strings.Replace(strings.ToUpper(strings.TrimSpace(s)), " ", "T", 1) // RFC 3339 allows lower case, and a space for T
-	if v, err := strconv.ParseUint(text, 10, 53); err == nil && v > 0 {
+	if v, err := strconv.ParseUint(strings.TrimSpace(s), 10, 53); err == nil && v > 0 {
 		return time.Time{}, Version(v), nil
 	}
-	t, err := time.Parse(time.RFC3339, text)
+	t, err := timetext.Parse(s, nil)
 	if err == nil && base.VersionAt(t) > 0 {
 		return t, 0, nil
 	}
 	why := "specify a version, or a time after 1970 in RFC 3339 format, such as 2027-01-31T09:30:00Z"
-	if _, err := time.Parse(time.RFC3339, text+"Z"); err == nil {
-		why = "the time has no zone and is therefore ambiguous; append Z for UTC, or an offset such as +01:00"
+	if errors.Is(err, timetext.ErrNoZone) {
+		local, _ := timetext.Parse(s, time.Local) // only the zone was missing
+		why = fmt.Sprintf("%v; add the offset of the clock that showed it (in the zone of this machine and RFC 3339 format, it is %s)",
+			err, local.Format(time.RFC3339Nano))
 	}
 	return time.Time{}, 0, refused("parserestoretarget", Key{}, invalidf("restore target %.80q: %s", s, why))
 }

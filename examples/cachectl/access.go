@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/internal/timetext"
 )
 
 // tokenJSON is a token as the servers have it; only the answer that makes it has Token.
@@ -48,13 +49,13 @@ func renew(ctx context.Context, c *call, _ []string) error {
 	if err != nil {
 		return wrongArgument(err, "")
 	}
-	return c.say(renewed, "token %s of %s expires at %s\n", renewed.ID, renewed.Subject, renewed.Expires.Local().Format(time.DateTime))
+	return c.say(renewed, "token %s of %s expires at %s\n", renewed.ID, renewed.Subject, timetext.Format(renewed.Expires))
 }
 
 func tokens(ctx context.Context, c *call, _ []string) error {
 	return c.list(ctx, "/api/auth/tokens", []string{"ID", "SUBJECT", "ROLES", "EXPIRES"}, func(all *lists, row func(...any)) {
 		for _, k := range all.Tokens {
-			expires := k.Expires.Local().Format(time.DateTime)
+			expires := timetext.Format(k.Expires)
 			if k.Expires.Before(time.Now()) {
 				expires += " (expired)"
 			}

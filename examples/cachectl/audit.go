@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/internal/timetext"
 )
 
 // verifyAudit checks audit files on this machine, without a server: an auditor should not have to trust one.
@@ -29,12 +30,12 @@ func verifyAudit(ctx context.Context, c *call, dirs []string) error {
 func (c *call) printAudit(r *cache.AuditReport) {
 	c.printf("%s", plural(int(r.Records), "record"))
 	if r.Records > 0 {
-		c.printf(" from %s to %s", r.First.Local().Format(time.DateTime), r.Last.Local().Format(time.DateTime))
+		c.printf(" from %s to %s", timetext.Format(r.First), timetext.Format(r.Last))
 	}
 	if r.Confirmed.IsZero() {
 		c.printf("; unconfirmed: at least one node's records have not been witnessed by another node\n")
 	} else {
-		c.printf("; confirmed by other nodes up to %s\n", r.Confirmed.Local().Format(time.DateTime))
+		c.printf("; confirmed by other nodes up to %s\n", timetext.Format(r.Confirmed))
 	}
 	c.printf("%s\n", plural(len(r.Problems), "problem"))
 	for _, p := range r.Problems {

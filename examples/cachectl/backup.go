@@ -11,6 +11,7 @@ import (
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
 	"github.com/distributedcache/cache/examples/internal/archiveurl"
+	"github.com/distributedcache/cache/internal/timetext"
 )
 
 const backupsPath = "/api/storage/backups"
@@ -91,9 +92,9 @@ func backups(ctx context.Context, c *call, _ []string) error {
 		for _, b := range all.Backups {
 			checked := "no"
 			if b.Verified != nil {
-				checked = b.Verified.Local().Format(time.DateTime)
+				checked = timetext.Format(*b.Verified)
 			}
-			row(b.Created.Local().Format(time.DateTime), bytesText(b.Bytes), checked, b.Name)
+			row(timetext.Format(b.Created), bytesText(b.Bytes), checked, b.Name)
 		}
 		_, _ = fmt.Fprintf(c.errors, "backup root: %s%s\n", all.Root, onNode(all.Node))
 	})

@@ -10,9 +10,9 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/internal/timetext"
 )
 
 func nodePath(id, what string) string { return "/api/cluster/nodes/" + url.PathEscape(id) + what }
@@ -198,7 +198,7 @@ func repairs(ctx context.Context, c *call, _ []string) error {
 	c.printf("\n")
 	t := newTable(c.out, "TIME", "NODE", "STEP", "ERROR")
 	for _, s := range r.Steps {
-		t.row(s.At.Local().Format(time.TimeOnly), s.Node, s.Step, s.Error)
+		t.row(timetext.Format(s.At), s.Node, s.Step, s.Error)
 	}
 	return t.end()
 }

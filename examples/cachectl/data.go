@@ -15,6 +15,7 @@ import (
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/client"
 	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/internal/timetext"
 )
 
 // maxStale is how old an answer may be with --stale.
@@ -222,7 +223,7 @@ func (c *call) printItems(items []cache.Item) error {
 				value = "(none)"
 			}
 			if !item.ExpiresAt.IsZero() {
-				expires = item.ExpiresAt.Local().Format(time.DateTime)
+				expires = timetext.Format(item.ExpiresAt)
 			}
 			cells := []any{shellWord(item.Key.Primary), shellWord(item.Key.Secondary), value, item.Version, expires}
 			row(cells[:len(columns)]...)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/internal/timetext"
 )
 
 // doctor prints the problems, their causes and remedies. Each server that was named is also asked separately:
@@ -158,7 +159,7 @@ func slow(ctx context.Context, c *call, _ []string) error {
 	return c.table(answer, columns, func(row func(...any)) {
 		for _, o := range out.Slow {
 			primary, secondary := keyCells(o.Key)
-			row(o.At.Local().Format(time.TimeOnly), o.Node, o.Op, primary, secondary, o.Keys, durationText(o.Duration), durationText(o.Stages.Queue),
+			row(timetext.Format(o.At), o.Node, o.Op, primary, secondary, o.Keys, durationText(o.Duration), durationText(o.Stages.Queue),
 				durationText(o.Stages.Forward), durationText(o.Stages.Quorum), durationText(o.Stages.Apply), orDash(o.Stages.Slowest), o.Err)
 		}
 		c.unreachable(out.Unreachable)
@@ -184,7 +185,7 @@ func alerts(ctx context.Context, c *call, _ []string) error {
 	}
 	return c.list(ctx, "/api/monitoring/alerts?cluster=true", []string{"SINCE", "NODE", "ALERT", "MESSAGE"}, func(all *lists, row func(...any)) {
 		for _, a := range all.Alerts {
-			row(a.Since.Local().Format(time.DateTime), a.Node, a.Name, a.Message)
+			row(timetext.Format(a.Since), a.Node, a.Name, a.Message)
 		}
 	})
 }
@@ -193,7 +194,7 @@ func events(ctx context.Context, c *call, _ []string) error {
 	path := fmt.Sprintf("/api/monitoring/events?n=%d", c.n)
 	return c.list(ctx, path, []string{"TIME", "NODE", "KIND", "CALLER", "MESSAGE"}, func(all *lists, row func(...any)) {
 		for _, e := range all.Events {
-			row(e.At.Local().Format(time.DateTime), e.Node, e.Kind, orDash(e.By), e.Message)
+			row(timetext.Format(e.At), e.Node, e.Kind, orDash(e.By), e.Message)
 		}
 	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/internal/timetext"
 )
 
 // keyFromPath returns the key of an escaped path /api/kv/{primary}/{secondary}.
@@ -112,17 +113,12 @@ func parseDuration(name, s string) (time.Duration, error) {
 	return d, nil
 }
 
-// timestamp matches RFC 3339 and the variants that databases and date(1) print: a space for the T, and
-// a zone such as +08 or +0800. An unescaped plus sign in a query arrives as a space.
-var timestamp = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[Tt ](\d\d:\d\d:\d\d(?:[.,]\d+)?) ?(?:[Zz]|([-+ ])(\d\d)(?::?(\d\d))?)$`)
+// lostPlus matches an offset whose plus sign was not escaped in a URL, and so became a space.
+var lostPlus = regexp.MustCompile(`(:\d\d:\d\d(?:[.,]\d+)?)  ?(\d\d(?::?\d\d)?)$`)
 
 // parseTime reads a point in time. It requires a zone, because client and server may be in different ones.
 func parseTime(name, s string) (time.Time, error) {
-	text := s
-	if m := timestamp.FindStringSubmatch(s); m != nil {
-		text = m[1] + "T" + m[2] + cmp.Or(strings.TrimSpace(m[3]), "+") + cmp.Or(m[4], "00") + ":" + cmp.Or(m[5], "00")
-	}
-	at, err := time.Parse(time.RFC3339Nano, text)
+	at, err := timetext.Parse(lostPlus.ReplaceAllString(s, "$1+$2"), nil)
 	if err != nil {
 		return at, invalidf("%s=%q: expected a time with a zone, such as 2030-12-31T23:59:59Z", name, s)
 	}

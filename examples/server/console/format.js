@@ -17,5 +17,12 @@ export function span(ns) {
   return `${Math.floor(s)} s`;
 }
 
-// date returns the browser's local time, such as 2031-01-02 03:04:05.
-export const date = (t) => new Date(t).toLocaleString('sv');
+// date returns the browser's local time as cachectl prints it, such as 2031-01-02T03:04:05+08:00.
+export function date(t) {
+  const at = new Date(t);
+  if (Number.isNaN(at.getTime())) return '';
+  const offset = -at.getTimezoneOffset() * 60000;
+  const local = new Date(at.getTime() + offset).toISOString().slice(0, 19);
+  if (offset === 0) return local + 'Z';
+  return local + (offset < 0 ? '-' : '+') + new Date(Math.abs(offset)).toISOString().slice(11, 16);
+}

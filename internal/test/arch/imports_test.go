@@ -10,7 +10,7 @@ import (
 // package may import those of lower layers, never its own or a higher one.
 // Packages that do not exist yet are in it because their place is decided.
 var layers = [][]string{
-	{"internal/backoff", "internal/errno", "internal/outside", "internal/wire"},
+	{"internal/backoff", "internal/errno", "internal/outside", "internal/timetext", "internal/wire"},
 	{"internal/base"},
 	{"internal/callopt"},
 	{"internal/diskio", "internal/keyenc", "internal/mux"},
@@ -64,6 +64,11 @@ var forbidden = []struct{ from, to, why string }{
 var sharedTypes = map[string][]string{
 	"examples/client":           {"internal/base", "internal/callopt"},
 	"examples/internal/httperr": {"internal/base"},
+
+	// The programs read and print times as ParseRestoreTarget reads them.
+	"examples/cachectl":                   {"internal/timetext"},
+	"examples/cachectl/internal/transfer": {"internal/timetext"},
+	"examples/server":                     {"internal/timetext"},
 }
 
 // testOnly lists packages that serve tests. They may import anything, and only
