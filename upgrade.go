@@ -8,13 +8,42 @@ import (
 
 // UpgradeStatus reports whether an upgrade has been finalized or can still be rolled
 // back.
+//
+//	type UpgradeStatus struct {
+//		// Format is the format that the cluster or standalone node uses.
+//		Format int
+//		// Finalized reports whether Format is the newest format of this release.
+//		Finalized bool
+//		// Finalizing reports that finalization has begun. It completes by itself once
+//		// all nodes are running this release.
+//		Finalizing bool
+//		// RollbackTo is the previous release, if the nodes can still return to it. It
+//		// is empty once finalization has begun, and if quorum loss leaves that unknown.
+//		RollbackTo string
+//		// Nodes lists all members, sorted by ID.
+//		Nodes []NodeFormat
+//	}
 type UpgradeStatus = base.UpgradeStatus
 
 // NodeFormat describes the formats of one node in an [UpgradeStatus].
+//
+//	type NodeFormat struct {
+//		Node string
+//		// NewestFormat is the newest format that the node's release supports, or 0 if
+//		// the node did not respond.
+//		NewestFormat int
+//		// Format is the format that the node's data directory is marked with, or 0 if
+//		// that is unknown. Releases up to 0.2.0 do not report it.
+//		Format int
+//		// HoldFormat reports whether the node runs with Options.HoldFormat.
+//		HoldFormat bool
+//		// Error is set if the node did not respond, is still starting or has failed.
+//		Error string
+//	}
 type NodeFormat = base.NodeFormat
 
 // UpgradeStatus returns the format in use and the formats of each node. It waits up
-// to 5 seconds for nodes that do not respond, and lists them with an error.
+// to 3 seconds for nodes that do not respond, and lists them with an error.
 func (a *Admin) UpgradeStatus(ctx context.Context) (UpgradeStatus, error) {
 	return a.node.UpgradeStatus(ctx)
 }

@@ -112,7 +112,7 @@ func describeStore(store *storage.Store, hold bool) base.NodeFormat {
 
 // describeMembers returns the formats of members, in the same order.
 func (c *Cluster) describeMembers(ctx context.Context, nodes []string) []base.NodeFormat {
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	return describeAll(nodes, func(node string, request byte) ([]byte, error) {
 		return c.callTwice(ctx, node, methodFormat, []byte{request})

@@ -1,0 +1,116 @@
+package cluster
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/distributedcache/cache/cluster/internal/catalog"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testkit"
+)
+
+// interruptFinalization returns a cluster whose last node recorded the decision to finalize, marked its own directory, and died.
+func interruptFinalization(t *testing.T) (h *harness, survivor *Cluster, dead *testNode) {
+	h = newHarness(t)
+	h.grow(3, 2)
+	h.settled(2, 3, 3)
+	survivor, dead = h.nodes[0].get(), h.nodes[2]
+	if err := dead.store.MarkFinalized(); err != nil {
+		t.Fatal(err)
+	}
+	dead.stop()
+	decide := func(nodes []string) error {
+		_, err := survivor.edit(h.ctx, func(s *catalog.State) ([]base.Write, error) { return s.DecideFormat(catalog.FinalFormat, nodes) })
+		return err
+	}
+	if err := decide(survivor.Members()[:2]); !errors.Is(err, base.ErrConflict) {
+		t.Fatalf("a decision without a node that has just joined: %v", err)
+	}
+	if err := decide(survivor.Members()); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(2 * stableTime)
+	if s := survivor.UpgradeStatus(h.ctx); !s.Finalizing || s.Finalized || s.RollbackTo != "" || survivor.Finalized() {
+		t.Fatalf("status: %+v", s)
+	}
+	return h, survivor, dead
+}
+
+func (h *harness) awaitFinalized() {
+	h.t.Helper()
+	for _, n := range h.running() {
+		testkit.Eventually(h.t, waitTimeout, "finalization to complete", n.get().Finalized)
+		if !n.store.Finalized() {
+			h.t.Errorf("the previous release could still open the directory of %s", n.cfg.NodeID)
+		}
+	}
+}
+
+func TestInterruptedFinalizationCompletes(t *testing.T) {
+	testkit.CITier(t)
+	t.Run("the node returns", testkit.Bubble(func(t *testing.T) {
+		h, survivor, dead := interruptFinalization(t)
+		var failure *base.Error
+		if err := survivor.Finalize(h.ctx); !errors.As(err, &failure) || failure.Outcome != base.OutcomeUnknown {
+			t.Errorf("Finalize: %v, want an unknown outcome", err)
+		}
+		old := founder{ID: "old", Directory: strings.Repeat("a", 32), Addr: "old:1"}
+		if _, err := survivor.addMember(h.ctx, old, formatOfJoin(methodEnterHot)); !errors.Is(err, base.ErrInvalid) {
+			t.Errorf("a node of the previous release joins: %v", err)
+		}
+		dead.cfg.HoldFormat = true // too late
+		dead.start()
+		h.awaitFinalized()
+	}))
+	t.Run("the node is removed", testkit.Bubble(func(t *testing.T) {
+		h, survivor, dead := interruptFinalization(t)
+		if err := survivor.Remove(h.ctx, dead.cfg.NodeID, true); err != nil {
+			t.Fatal(err)
+		}
+		h.awaitFinalized()
+	}))
+}
+
+func TestHoldFormatVetoesEveryRaise(t *testing.T) {
+	if testkit.Simulate(t, TestHoldFormatVetoesEveryRaise) {
+		return
+	}
+	h := newHarness(t)
+	h.grow(1, 2)
+	h.tune = func(cfg *Config) { cfg.HoldFormat = true }
+	h.grow(1, 2)
+	for _, f := range formats() {
+		err := h.nodes[0].get().raise(h.ctx, f.number)
+		if !errors.Is(err, base.ErrUnavailable) || !strings.Contains(err.Error(), "node-1 holds the format") {
+			t.Errorf("format %d: %v", f.number, err)
+		}
+		if _, err := h.nodes[1].get().handleFormat([]byte{f.known}); !errors.Is(err, base.ErrUnavailable) {
+			t.Errorf("format %d, asked by an older release: %v", f.number, err)
+		}
+	}
+	for _, n := range h.all() {
+		if n.store.FormatRaised() || n.get().catalog.State().DecidedFormat() != catalog.Format {
+			t.Errorf("%s has stored something despite the veto", n.cfg.NodeID)
+		}
+	}
+}
+
+// Each release rejects the format requests that were added after it.
+func TestDescribeOlderReleases(t *testing.T) {
+	for firstUnknown, want := range map[byte]int{0: 2, 2: 3, 4: 4} {
+		nodes := describeAll([]string{"old"}, func(_ string, request byte) ([]byte, error) {
+			if request >= firstUnknown {
+				return nil, base.ErrInvalid
+			}
+			return nil, nil
+		})
+		if nodes[0] != (base.NodeFormat{Node: "old", NewestFormat: want}) {
+			t.Errorf("%+v, want newest format %d", nodes[0], want)
+		}
+		if veto := vetoes(nodes, catalog.FinalFormat, true); !strings.Contains(veto, "node old runs an older release") {
+			t.Errorf("newest format %d: veto %q", want, veto)
+		}
+	}
+}
