@@ -16,13 +16,10 @@ import (
 // The only option accepted is [WithRequestID], and only for a range within one
 // primary. Anything else returns [ErrInvalid].
 //
-// The cost is one log entry per shard, regardless of the number of keys. However,
-// if any part of a multi-primary range is being watched, it costs one write per
-// primary.
-//
-// DeleteRange clears the read cache, which can stall other writes for a few tenths
-// of a second when that cache is full. This does not happen for up to 256 keys of
-// one primary without a request ID, or with [DeleteRangeOp].
+// The cost is one log entry per shard, regardless of the number of keys. Keys that
+// a [Cache.Watch] covers also cost one history entry each. Until an upgrade from
+// 0.2.0 is finalized, a multi-primary range that is watched or archived costs one
+// write per primary.
 func (c *Cache) DeleteRange(ctx context.Context, r Range, opts ...WriteOption) error {
 	if ctx == nil {
 		return refused("deleterange", Key{}, errNilContext())

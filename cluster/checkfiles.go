@@ -29,5 +29,7 @@ func CheckFiles(files Files, member bool) (problems []string, err error) {
 	note(foundingFile, failed)
 	_, failed = LoadPolicy(files)
 	note(PolicyFile, failed)
+	_, failed = LoadEviction(files)
+	note(EvictionFile, failed)
 	return problems, err
 }

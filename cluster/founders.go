@@ -41,6 +41,13 @@ func (c *Cluster) writeFirstCatalog(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	rules, err := LoadEviction(c.cfg.Files)
+	if err != nil {
+		return err
+	}
+	if rules != nil {
+		policy = append(policy, catalog.FirstEviction(rules))
+	}
 	_, err = c.editor.Edit(ctx, func(s *catalog.State) ([]base.Write, error) {
 		if s.Founded() && s.Settings().ClusterID == settings.ClusterID {
 			return nil, nil
@@ -50,6 +57,9 @@ func (c *Cluster) writeFirstCatalog(ctx context.Context) error {
 	c.wakeReconciliation() // the groups have yet to take their shards
 	if err == nil && len(policy) > 0 {
 		err = c.cfg.Files.Save(PolicyFile, nil) // the catalog has it now
+	}
+	if err == nil && rules != nil {
+		err = c.cfg.Files.Save(EvictionFile, nil)
 	}
 	return err
 }

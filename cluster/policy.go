@@ -47,7 +47,7 @@ func LoadPolicy(files Files) ([]base.Item, error) {
 // RecoverPolicy saves the roles and tokens of a cluster as the PolicyFile of a node by itself. from are the files of
 // nodes of the cluster; the newest catalog among them counts, of several the first. RecoverPolicy returns the number of roles and tokens,
 // and the time of the last change of that catalog. The error wraps base.ErrCorrupt if no node has a catalog that can
-// be read.
+// be read. It also saves the eviction rules, as the EvictionFile.
 func RecoverPolicy(from []Files, into Files) (count int, at time.Time, err error) {
 	var newest *catalog.State
 	var faults []error
@@ -63,6 +63,11 @@ func RecoverPolicy(from []Files, into Files) (count int, at time.Time, err error
 	}
 	if newest == nil {
 		return 0, at, fmt.Errorf("%w: no directory has a readable catalog (%v)", base.ErrCorrupt, errors.Join(faults...))
+	}
+	if rules := savedEviction(newest); rules != nil {
+		if err := into.Save(EvictionFile, rules); err != nil {
+			return 0, at, err
+		}
 	}
 	items := newest.Policy()
 	if len(items) == 0 {

@@ -49,7 +49,7 @@ func (g *groupLog) leavesToNextLeader(entry []byte) bool {
 	}
 	e, err := logentry.DecodeEntry(entry)
 	return err == nil && slices.ContainsFunc(e.Commands, func(c logentry.Command) bool {
-		return len(c.Writes)+len(c.Reads)+len(c.Ranges) > 0 || c.Step.Kind == logentry.StepDeleteRange
+		return len(c.Writes)+len(c.Reads)+len(c.Ranges) > 0 || c.Step.Kind.DeletesRange()
 	})
 }
 

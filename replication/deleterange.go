@@ -26,16 +26,16 @@ const (
 // DeleteRange removes all keys of a range: those of one primary at once. If only some primaries may be gone, the error is
 // base.ErrIndeterminate, whatever has stopped the others.
 func (h *Host) DeleteRange(ctx context.Context, r base.Range, id base.RequestID) error {
-	defer h.WroteRange(r)
-	shards := h.ShardsIn(r)
 	if _, single := r.SinglePrimary(); single {
-		return h.deleteAtOnce(ctx, shards[0], r, id)
+		_, err := h.DeleteInPrimary(ctx, r, id)
+		return err
 	}
+	defer h.WroteRange(r)
 	if !id.IsZero() {
 		return inflight.NotApplied(fmt.Errorf("%w: a request id requires a range within a single primary", base.ErrInvalid))
 	}
 	d := &deletion{h: h, r: r}
-	err := d.byShard(ctx, shards)
+	err := d.byShard(ctx, h.ShardsIn(r))
 	if err == nil && d.watched.Load() {
 		err = d.byPrimary(ctx)
 	}
@@ -66,13 +66,13 @@ func (d *deletion) run(command func() error) error {
 	return err
 }
 
-// byShard has each shard remove its part of the range with one command.
+// byShard has each shard remove its part of the range.
 func (d *deletion) byShard(ctx context.Context, shards []base.ShardID) error {
 	var all errgroup.Group
 	all.SetLimit(d.h.parallel(maxParallelDeletes))
 	for _, shard := range shards {
 		all.Go(func() error {
-			err := d.run(func() error { return d.h.deleteOnShard(ctx, shard, d.r, base.RequestID{}) })
+			err := d.run(func() error { return d.clearShard(ctx, shard) })
 			if errors.Is(err, base.ErrConflict) {
 				d.watched.Store(true)
 				return nil
@@ -83,8 +83,21 @@ func (d *deletion) byShard(ctx context.Context, shards []base.ShardID) error {
 	return all.Wait()
 }
 
+// clearShard removes a shard's part of the range. That takes one command, unless applications watch many of its keys.
+func (d *deletion) clearShard(ctx context.Context, shard base.ShardID) error {
+	for rest := d.r; !d.failed.Load(); {
+		res, err := d.h.deleteOnShard(ctx, shard, rest, base.RequestID{})
+		if err != nil || res.Resume.IsZero() {
+			return err
+		}
+		d.touched.Store(true)
+		rest.Start = res.Resume
+	}
+	return nil
+}
+
 // byPrimary removes the primaries that the range has now, each by itself. One scan finds them all, so that the call ends however fast
-// others add primaries.
+// others add primaries. Only a cluster that is not finalized needs it.
 func (d *deletion) byPrimary(ctx context.Context) error {
 	var all errgroup.Group
 	all.SetLimit(d.h.parallel(maxParallelPrimaries))
@@ -97,42 +110,53 @@ func (d *deletion) byPrimary(ctx context.Context) error {
 			continue
 		}
 		last = item.Key.Primary
-		part := base.Primary(last)
-		if d.r.Start.Compare(part.Start) > 0 {
-			part.Start = d.r.Start
-		}
-		if !d.r.Covers(part) {
-			part.End = d.r.End
-		}
+		part := base.Intersection(d.r, base.Primary(last))
 		all.Go(func() error {
-			return d.run(func() error { return d.h.deleteAtOnce(ctx, d.h.ShardOf(item.Key), part, base.RequestID{}) })
+			return d.run(func() error {
+				_, err := d.h.deleteAtOnce(ctx, part, base.RequestID{})
+				return err
+			})
 		})
 	}
 	return all.Wait()
 }
 
-// deleteAtOnce removes the keys of a range that are all on one shard.
-func (h *Host) deleteAtOnce(ctx context.Context, shard base.ShardID, r base.Range, id base.RequestID) error {
-	if id.IsZero() {
-		if done, err := h.deleteFew(ctx, r); done || err != nil {
-			return err
-		}
-	}
-	return h.deleteOnShard(ctx, shard, r, id)
+// DeleteInPrimary is DeleteRange for a range within one primary. It returns the version of the deletion, which may be 0 if the
+// range was empty.
+func (h *Host) DeleteInPrimary(ctx context.Context, r base.Range, id base.RequestID) (base.Version, error) {
+	defer h.WroteRange(r)
+	return h.deleteAtOnce(ctx, r, id)
 }
 
-// deleteOnShard removes the keys that one shard has of a range.
-func (h *Host) deleteOnShard(ctx context.Context, shard base.ShardID, r base.Range, id base.RequestID) error {
-	txn := &logentry.Txn{Request: id, Parts: []logentry.Part{{Shard: shard, Command: logentry.Command{
-		Step: logentry.Step{Kind: logentry.StepDeleteRange}, Range: r,
-	}}}}
+// deleteAtOnce removes the keys of a range within one primary.
+func (h *Host) deleteAtOnce(ctx context.Context, r base.Range, id base.RequestID) (base.Version, error) {
+	if id.IsZero() {
+		version, err := h.deleteFew(ctx, r)
+		if !errors.Is(err, errManyKeys) && !errors.Is(err, base.ErrConflict) {
+			return version, err
+		}
+	}
+	res, err := h.deleteOnShard(ctx, h.ShardOf(r.Start), r, id)
+	if err != nil {
+		return 0, err
+	}
+	return res.Version, nil
+}
+
+// deleteOnShard proposes one command that removes keys of a range.
+func (h *Host) deleteOnShard(ctx context.Context, shard base.ShardID, r base.Range, id base.RequestID) (*logentry.Result, error) {
+	step := logentry.Step{Kind: logentry.StepDeleteRange}
+	if h.Finalized() {
+		step.Kind = logentry.StepClear
+	}
+	txn := &logentry.Txn{Request: id, Parts: []logentry.Part{{Shard: shard, Command: logentry.Command{Step: step, Range: r}}}}
 	if !id.IsZero() {
 		txn.Digest = kvfsm.DigestRange(r)
 	}
 	if err := h.propose(ctx, txn); err != nil {
-		return err
+		return nil, err
 	}
-	return inflight.Refusal(&txn.Result, func(int) *base.Write { return nil })
+	return &txn.Result, inflight.Refusal(&txn.Result, func(int) *base.Write { return nil })
 }
 
 // DeleteRange removes the keys of a range one by one, at most so many. After an error it has removed none.
@@ -190,15 +214,11 @@ func (tx *Tx) deleteAll(keys []base.Key) error {
 // errManyKeys says that a range has more keys than a transaction may delete.
 var errManyKeys = fmt.Errorf("%w: the range has more keys than a transaction may write", base.ErrTooLarge)
 
-// deleteFew removes the keys of a range one by one, in a transaction, and reports whether it has.
-func (h *Host) deleteFew(ctx context.Context, r base.Range) (done bool, _ error) {
+// deleteFew removes the keys of a range one by one, in a transaction. It returns errManyKeys if there are more than fewKeys.
+func (h *Host) deleteFew(ctx context.Context, r base.Range) (base.Version, error) {
 	limits := base.DefaultLimits()
 	limits.MaxBatchBytes = base.HardMaxBatchBytes
-	_, err := h.Update(ctx, limits, base.TxOptions{MaxAttempts: 2}, func(tx *Tx) error {
+	return h.Update(ctx, limits, base.TxOptions{MaxAttempts: 2}, func(tx *Tx) error {
 		return tx.DeleteRange(r, fewKeys)
 	})
-	if errors.Is(err, errManyKeys) || errors.Is(err, base.ErrConflict) {
-		return false, nil
-	}
-	return err == nil, err
 }

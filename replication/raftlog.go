@@ -148,7 +148,7 @@ func (l *raftLog) admit(ctx context.Context, g *groupLog, txn *logentry.Txn) (*i
 	}
 	// coordinate has admitted the whole transaction that a step belongs to. The catalog is never
 	// refused: it is how a cluster gets out of trouble, and little is written there.
-	if kind.Releases() && kind != logentry.StepDeleteRange || kind == logentry.StepPrepare || g.ID == base.CatalogGroup {
+	if kind.Releases() && !kind.DeletesRange() || kind == logentry.StepPrepare || g.ID == base.CatalogGroup {
 		return l.admission.Force(txn), nil
 	}
 	return l.admission.Enter(ctx, txn)

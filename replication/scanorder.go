@@ -25,7 +25,7 @@ type entryWrites struct {
 // mayChangeScans reports whether a member of the entry may write into a range that txn scanned. Each call
 // passes the members of the previous call and any that were added since.
 func (e *entryWrites) mayChangeScans(members []*inflight.Pending, txn *logentry.Txn) bool {
-	if !txn.HasRanges() {
+	if !txn.HasRanges() && !txn.Parts[0].Command.ClearsPrimaries() {
 		return false
 	}
 	if e.byShard == nil {
@@ -41,7 +41,11 @@ func (e *entryWrites) mayChangeScans(members []*inflight.Pending, txn *logentry.
 	e.indexed = len(members)
 	for i := range txn.Parts {
 		part := &txn.Parts[i]
-		for _, scan := range part.Command.Ranges {
+		scans := part.Command.Ranges
+		if part.Command.ClearsPrimaries() {
+			scans = []logentry.RangeRead{{Range: part.Command.Range}}
+		}
+		for _, scan := range scans {
 			for _, cmd := range e.byShard[part.Shard] {
 				e.checks += 1 + len(cmd.Writes) + len(cmd.Sweep.Expired)
 				if e.checks > maxOverlapChecks || mayWriteIn(cmd, scan.Range) {
@@ -59,7 +63,7 @@ func mayWriteRecords(cmd *logentry.Command) bool {
 	case logentry.StepNone, logentry.StepDecide:
 		return len(cmd.Writes)+len(cmd.Sweep.Expired) > 0
 	case logentry.StepPrepare, logentry.StepLockReads, logentry.StepAbort, logentry.StepExpire,
-		logentry.StepDropRecords, logentry.StepRefuse, logentry.StepKeep:
+		logentry.StepDropRecords, logentry.StepRefuse, logentry.StepKeep, logentry.StepPolicy:
 		return false
 	}
 	return true
@@ -71,7 +75,7 @@ func mayWriteIn(cmd *logentry.Command, r base.Range) bool {
 	case logentry.StepNone, logentry.StepDecide:
 		return slices.ContainsFunc(cmd.Writes, func(w base.Write) bool { return w.Kind != base.WriteCheck && r.Contains(w.Key) }) ||
 			slices.ContainsFunc(cmd.Sweep.Expired, func(e logentry.Expired) bool { return r.Contains(e.Key) })
-	case logentry.StepDeleteRange:
+	case logentry.StepDeleteRange, logentry.StepClear:
 		return cmd.Range.Overlaps(r)
 	}
 	return true // a commit does not carry the keys that were prepared

@@ -126,3 +126,14 @@ func prefixEnd(p string) string {
 	}
 	return p[:last] + string([]byte{p[last] + 1})
 }
+
+// Intersection returns the range of the keys that are in both ranges. It may be empty.
+func Intersection(a, b Range) Range {
+	if b.Start.Compare(a.Start) > 0 {
+		a.Start = b.Start
+	}
+	if a.End.IsZero() || !b.End.IsZero() && b.End.Compare(a.End) < 0 {
+		a.End = b.End
+	}
+	return a
+}

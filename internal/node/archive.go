@@ -72,6 +72,7 @@ func (n *Node) startArchive(ctx context.Context) {
 	n.archiver.Store(a)
 	n.outside.Go(func() { a.Run(ctx) })
 	n.workers.Go(func() { n.watchArchive(ctx, a) })
+	n.workers.Go(func() { n.followPolicy(ctx) })
 }
 
 // watchArchive raises and clears the alerts. It has its own goroutine, because the store may hang.
@@ -209,15 +210,15 @@ func (s archiveSource) MasterKeys(ctx context.Context) (_ storage.BackupKeys, co
 
 // Snapshot implements archiver.Source.
 func (s archiveSource) Snapshot(ctx context.Context) (_ storage.Source, newest base.Version, _ func(), _ error) {
+	policy, err := s.n.policyToSave(ctx, true) // first, so that it is not newer than any restore point of the base
+	if err != nil {
+		return nil, 0, nil, err
+	}
 	from, release, err := s.n.snapshot(ctx)
 	if err != nil {
 		return nil, 0, nil, err
 	}
 	newest = s.n.host.NewestIn(from)
 	from, done := s.n.lend(ctx, from, release)
-	if from, err = s.n.withRoles(ctx, from); err != nil {
-		done()
-		return nil, 0, nil, err
-	}
-	return from, newest, done, nil
+	return policy.addTo(from), newest, done, nil
 }

@@ -77,11 +77,11 @@ func (n *Node) backup(ctx context.Context, dir string, roles bool, progress func
 		return err
 	}
 	defer done()
-	if roles {
-		if from, err = n.withRoles(ctx, from); err != nil {
-			return err
-		}
+	policy, err := n.policyToSave(ctx, roles)
+	if err != nil {
+		return err
 	}
+	from = policy.addTo(from)
 	err = storage.Backup(ctx, keys, n.store.KeepReserve(from, dir), n.store.Identity(), dir, progress)
 	if err == nil {
 		n.markLacking(dir, lacking)

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -24,13 +23,13 @@ func setEvictionCall(rules []base.EvictionRule) call {
 
 // startEviction starts to enforce the eviction rules, until ctx ends. A standalone node without rules runs nothing.
 func (n *Node) startEviction(ctx context.Context) error {
-	e, rules := &n.host.Evictor, n.cfg.Eviction
+	e, rules := &n.host.Evictor, n.evictionRules()
 	cfg := eviction.Config{Shards: n.host.EvictionShards(), Limits: n.cfg.Limits, Logger: n.cfg.Logger}
 	switch {
 	case n.member != nil:
 		cfg.Cluster = n.member.cluster
 		e.Init(cfg)
-		if len(rules) > 0 {
+		if len(n.cfg.Eviction) > 0 {
 			n.workers.Go(func() { n.offerEviction(ctx) })
 		}
 	case len(rules) == 0:
@@ -67,7 +66,7 @@ func (n *Node) offerEviction(ctx context.Context) {
 // Eviction returns the eviction rules with their usage.
 func (n *Node) Eviction(ctx context.Context) ([]base.EvictionStatus, error) {
 	return look(ctx, n, "eviction", func() ([]base.EvictionStatus, error) {
-		rules := n.cfg.Eviction
+		rules := n.evictionRules()
 		if n.member != nil {
 			var err error
 			if rules, err = n.member.cluster.ConfirmEviction(ctx); err != nil {
@@ -99,9 +98,15 @@ func (n *Node) SetEviction(ctx context.Context, rules []base.EvictionRule) error
 				}
 			}
 		}
+		var err error
 		if n.member == nil {
-			return fmt.Errorf("%w: a standalone node takes its eviction rules from Options.Eviction (--evict); restart it to change them", base.ErrInvalid)
+			err = n.setOwnEviction(rules)
+		} else {
+			err = n.member.cluster.SetEviction(ctx, rules, false)
 		}
-		return n.member.cluster.SetEviction(ctx, rules, false)
+		if err == nil {
+			n.policyChanged(ctx)
+		}
+		return err
 	})
 }

@@ -34,20 +34,22 @@ type Node struct {
 
 // core is what all callers share.
 type core struct {
-	cfg      Config
-	id       string
-	opened   time.Time
-	store    *storage.Store
-	host     *replication.Host
-	member   *member // nil without a cluster
-	metrics  *metrics.Set
-	life     lifecycle
-	refusals pushback
-	rules    policies
-	uses     tokenUses
-	audit    *audit.Log // nil: off
-	backups  backups.State
-	archiver atomic.Pointer[archiver.Archiver] // nil without an archive, and until the node has opened
+	cfg       Config
+	id        string
+	opened    time.Time
+	store     *storage.Store
+	host      *replication.Host
+	member    *member // nil without a cluster
+	metrics   *metrics.Set
+	life      lifecycle
+	refusals  pushback
+	rules     policies
+	eviction  ownEviction   // unused in a cluster
+	recording chan struct{} // holds an element while recordPolicy runs
+	uses      tokenUses
+	audit     *audit.Log // nil: off
+	backups   backups.State
+	archiver  atomic.Pointer[archiver.Archiver] // nil without an archive, and until the node has opened
 	// recipient is how other nodes have the master key of this one open their backups; nil until it is made.
 	recipient atomic.Pointer[backupKey]
 	// certificateExpired is set by lookCertificate while other nodes refuse new connections of this node.
@@ -85,6 +87,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 func open(ctx context.Context, cfg Config) (*Node, error) {
 	n := &Node{core: &core{opened: cfg.Clock(), unregister: func() {}, stopWatch: func() {}}}
 	n.cfg = n.callbacks.guard(cfg)
+	n.recording = make(chan struct{}, 1)
 	n.labels.Store(&cfg.Labels)
 	n.life = lifecycle{Fence: diskio.NewFence(), onFatal: n.cfg.OnFatal}
 	if err := n.openData(ctx); err != nil {
@@ -190,6 +193,9 @@ func (n *Node) openAlone(dir *storage.Directory, engine storage.Config) (err err
 		return err
 	}
 	if n.rules, err = openPolicy(dir, n.cfg.Clock); err != nil {
+		return errors.Join(err, n.store.Close())
+	}
+	if err := n.loadOwnEviction(); err != nil {
 		return errors.Join(err, n.store.Close())
 	}
 	if err := n.observe(); err != nil {

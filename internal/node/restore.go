@@ -23,7 +23,7 @@ func Restore(ctx context.Context, backup string, roles bool, cfg Config) error {
 		if err := apart(cfg.Dir, backup); err != nil {
 			return err
 		}
-		restored := restoredRoles{wanted: roles}
+		restored := restoredPolicy{withRoles: roles}
 		has, err := backups.Shards(backup)
 		if err != nil {
 			return err
@@ -41,15 +41,15 @@ func Restore(ctx context.Context, backup string, roles bool, cfg Config) error {
 }
 
 // restoreResharded restores into a directory that is to have another number of shards than the backup.
-func restoreResharded(ctx context.Context, backup string, cfg Config, roles *restoredRoles) error {
+func restoreResharded(ctx context.Context, backup string, cfg Config, policy *restoredPolicy) error {
 	return storage.ConvertBackup(ctx, backup, cfg.engine(), func(from, into *storage.Store) error {
-		if err := roles.take(from); err != nil {
+		if err := policy.take(from); err != nil {
 			return err
 		}
 		if err := replication.Reshard(ctx, from, into); err != nil {
 			return err
 		}
-		return roles.save(into)
+		return policy.save(into)
 	})
 }
 
@@ -61,7 +61,7 @@ func RestoreArchive(ctx context.Context, store base.ObjectStore, target archiver
 		if err != nil {
 			return err
 		}
-		if err := buildFromArchive(ctx, r, &restoredRoles{wanted: roles}, cfg); err != nil {
+		if err := buildFromArchive(ctx, r, &restoredPolicy{withRoles: roles}, cfg); err != nil {
 			return err
 		}
 		result = r.Result
@@ -72,24 +72,24 @@ func RestoreArchive(ctx context.Context, store base.ObjectStore, target archiver
 }
 
 // buildFromArchive replays inside storage.Build, so the directory cannot be opened before it has reached the target.
-func buildFromArchive(ctx context.Context, r *archiver.Restore, roles *restoredRoles, cfg Config) error {
+func buildFromArchive(ctx context.Context, r *archiver.Restore, policy *restoredPolicy, cfg Config) error {
 	engine, m := cfg.engine(), &r.Manifest
 	engine.Durability = storage.Relaxed // closing the store syncs it; a Volatile one would wait forever on a full disk
 	fill := func(s *storage.Store) error {
 		if err := r.Import(ctx, s); err != nil {
 			return err
 		}
-		if err := roles.take(s); err != nil { // also ends prepared transactions: the log has those that committed later
+		if err := policy.take(s); err != nil { // also ends prepared transactions: the log has those that committed later
 			return err
 		}
-		return replication.RollForward(ctx, s, r.Changes(ctx), r.Result.Version)
+		return replication.RollForward(ctx, s, policy.follow(r.Changes(ctx)), r.Result.Version)
 	}
 	if cfg.Shards == 0 || cfg.Shards == m.Shards {
 		return storage.Build(engine, m.Node, m.Shards, func(s *storage.Store) error {
 			if err := fill(s); err != nil {
 				return err
 			}
-			return roles.save(s)
+			return policy.save(s)
 		})
 	}
 	return storage.Convert(engine, m.Node, m.Shards, func(from, into *storage.Store) error {
@@ -99,7 +99,7 @@ func buildFromArchive(ctx context.Context, r *archiver.Restore, roles *restoredR
 		if err := replication.Reshard(ctx, from, into); err != nil {
 			return err
 		}
-		return roles.save(into)
+		return policy.save(into)
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -113,6 +114,7 @@ func (n *Node) grants(rules []access.Rule) string {
 // secure changes the policy. The caller needs its right also under the very policy that it changes: while the call
 // waited, another one may have taken the right away.
 func (n *Node) secure(ctx context.Context, c call, fn func(*access.Policy) ([]base.Write, error)) error {
+	changesRoles := false
 	guarded := func(p *access.Policy) ([]base.Write, error) {
 		writes, err := fn(p)
 		if err == nil && len(writes) == 0 {
@@ -121,9 +123,16 @@ func (n *Node) secure(ctx context.Context, c call, fn func(*access.Policy) ([]ba
 		if refusal := n.under(p).mayManage(c.name); refusal != nil {
 			return nil, refusal
 		}
+		changesRoles = slices.ContainsFunc(writes, func(w base.Write) bool { return w.Key.Primary == access.RolePrimary })
 		return writes, err
 	}
-	return n.manage(ctx, c, -1, n.begin, func() error { return n.rules.ChangePolicy(ctx, guarded) })
+	return n.manage(ctx, c, -1, n.begin, func() error {
+		err := n.rules.ChangePolicy(ctx, guarded)
+		if err == nil && changesRoles {
+			n.policyChanged(ctx)
+		}
+		return err
+	})
 }
 
 // under returns the node in the hands of the same caller, whose rights are those of one policy.

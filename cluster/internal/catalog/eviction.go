@@ -18,6 +18,17 @@ func EncodeEviction(rules []base.EvictionRule) []byte {
 	})
 }
 
+// EncodeOnlyEviction returns the encoding of a State that has nothing but valid eviction rules.
+func EncodeOnlyEviction(rules []base.EvictionRule) []byte {
+	s := State{items: []base.Item{{Key: evictionKey(), Value: EncodeEviction(rules), Version: 1}}}
+	return s.Encode()
+}
+
+// FirstEviction returns the write that gives a new cluster valid eviction rules, for State.Found.
+func FirstEviction(rules []base.EvictionRule) base.Write {
+	return base.Write{Kind: base.WritePut, Key: evictionKey(), Value: EncodeEviction(rules)}
+}
+
 func decodeEviction(buf []byte) ([]base.EvictionRule, error) {
 	fault := func(rules *[]base.EvictionRule) string {
 		if err := base.CheckEviction(*rules); err != nil {

@@ -288,6 +288,10 @@ func (s *Service) beginReading(ctx context.Context) error {
 func (s *Service) read(q *query, machines []*kvfsm.Machine, to base.Version) (a *answer, err error) {
 	a = &answer{reached: base.Position{Version: to}}
 	read, bytes := 0, 0
+	wanted := q.rng
+	if q.kind == askChanges && wanted != base.Feed() { // a hub asks for the keys of all watches, the feed included
+		wanted = base.WithoutFeedRecords(wanted)
+	}
 	for _, m := range machines {
 		if m.Changed() <= q.after.Before() {
 			continue
@@ -296,7 +300,7 @@ func (s *Service) read(q *query, machines []*kvfsm.Machine, to base.Version) (a 
 		before := len(a.changes)
 		a.changes, reached, err = s.cfg.Reader.Store.Changes(a.changes, storage.ChangeRequest{
 			// What is behind the page of another shard would be read again.
-			Shard: m.Shard(), After: q.after, To: a.reached.Version, Range: q.rng, KeysOnly: q.keysOnly || q.kind == askKeys,
+			Shard: m.Shard(), After: q.after, To: a.reached.Version, Range: wanted, KeysOnly: q.keysOnly || q.kind == askKeys,
 			MaxItems: pageItems, MaxSkipped: pageSkipped, MaxBytes: max(pageBytes/len(machines), pageBytes/16),
 		})
 		if err != nil {

@@ -36,8 +36,11 @@ func (m *Machine) applyStep(b *storage.Batch, cmd *logentry.Command, res *logent
 		m.dropRecords(b, cmd)
 	case logentry.StepKeep:
 		m.keep(b, cmd, res)
-	case logentry.StepDeleteRange:
+	case logentry.StepDeleteRange, logentry.StepClear:
 		return m.deleteRange(b, cmd, res)
+	case logentry.StepPolicy:
+		res.Version = m.tick(cmd.Stamp)
+		m.feed(b, res.Version, FeedRecord{Kind: FeedPolicy, Policy: cmd.Policy})
 	default:
 		return fmt.Errorf("%w: unknown step %d", base.ErrCorrupt, cmd.Step.Kind)
 	}

@@ -18,7 +18,7 @@ func DigestRange(r base.Range) uint64 {
 // deleteRange removes all keys of a range with one entry of the store, however many there are. Their entries in the expiry
 // index stay until a sweep finds them.
 //
-// A watched range that other shards have parts of is refused with StatusConflict. Its event would say that all keys of the range are gone,
+// StepDeleteRange refuses a watched range that other shards have parts of with StatusConflict. Its event would say that all keys of the range are gone,
 // also those that the other shards still have, or have got since their own command. The caller deletes primary by primary then.
 func (m *Machine) deleteRange(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {
 	if found, err := m.Recall(b, cmd.Request, cmd.Digest, res); err != nil || found {
@@ -30,17 +30,15 @@ func (m *Machine) deleteRange(b *storage.Batch, cmd *logentry.Command, res *loge
 		return nil
 	}
 	m.waiters.passed(m.shard, cmd, 1)
+	if cmd.ClearsPrimaries() {
+		return m.clearPrimaries(b, cmd, res)
+	}
 	watched := slices.ContainsFunc(m.history.list(), func(w WatchedRange) bool { return w.Range.Overlaps(cmd.Range) })
 	if _, single := cmd.Range.SinglePrimary(); watched && !single && cmd.Request.IsZero() { // with an id the shard has all of the range
 		res.Status = logentry.StatusConflict
 		return nil
 	}
-	m.applied.Add(1)
-	version := m.tick(cmd.Stamp)
-	res.Version = version
-	b.DeleteRange(m.shard, cmd.Range)
-	m.removed.Store(uint64(version))
-	m.watermark.remove(version)
+	version := m.removeRange(b, cmd, cmd.Range, res)
 	if watched {
 		m.history.add(b, m.shard, &storage.Change{Kind: base.EventDeleteRange, Version: version, Key: cmd.Range.Start, End: cmd.Range.End})
 	}
@@ -48,6 +46,39 @@ func (m *Machine) deleteRange(b *storage.Batch, cmd *logentry.Command, res *loge
 		return nil
 	}
 	return m.Remember(b, cmd.Request, cmd.Digest, version, res)
+}
+
+// clearPrimaries deletes the shard's part of a range of several primaries. The feed gets one record. Other watches get events for
+// the keys in their ranges, and if those are many, the command deletes only the first primaries.
+func (m *Machine) clearPrimaries(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {
+	events, resume, err := m.listRemovals(cmd.Range, m.Next(cmd.Stamp))
+	if err != nil {
+		return err
+	}
+	deleted := cmd.Range
+	if !resume.IsZero() {
+		deleted.End = resume
+		res.Resume = resume
+	}
+	version := m.removeRange(b, cmd, deleted, res)
+	m.feed(b, version, FeedRecord{Kind: FeedClear, Range: deleted})
+	for i := range events {
+		m.history.add(b, m.shard, &events[i])
+	}
+	return nil
+}
+
+// removeRange deletes the records in r, and returns the version of the command.
+func (m *Machine) removeRange(b *storage.Batch, cmd *logentry.Command, r base.Range, res *logentry.Result) base.Version {
+	m.applied.Add(1)
+	res.Version = m.tick(cmd.Stamp)
+	if cmd.Step.Kind == logentry.StepClear { // a remembered result without versions is that of a request that wrote nothing
+		res.Versions = append(res.Versions, res.Version)
+	}
+	b.DeleteRange(m.shard, r)
+	m.removed.Store(uint64(res.Version))
+	m.watermark.remove(res.Version)
+	return res.Version
 }
 
 // blocksRange reports whether transactions have locks on keys of a range, and returns the oldest owner.

@@ -83,6 +83,8 @@ func Detach(store *storage.Store) (newest base.Version, err error) {
 		return 0, err
 	}
 	var machines []*Machine
+	b := store.NewBatch()
+	defer b.Release()
 	for i := range store.Identity().Shards {
 		m, err := Open(store, base.ShardID(i), 0)
 		if err != nil {
@@ -94,6 +96,8 @@ func Detach(store *storage.Store) (newest base.Version, err error) {
 				return 0, err
 			}
 		}
+		m.endFeed(b) // the new directory has its own archive, and may have an older format
+		m.requests.markRestored(b, m.shard)
 		newest = max(newest, m.Clock())
 	}
 	for _, m := range machines { // no sooner: all decisions have been asked for now
@@ -101,7 +105,7 @@ func Detach(store *storage.Store) (newest base.Version, err error) {
 			return 0, err
 		}
 	}
-	return newest, nil
+	return newest, Save(b)
 }
 
 // ForgetGroups deletes what a store has of groups, but for those that have always had one shard. Then each

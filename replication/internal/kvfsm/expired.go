@@ -22,6 +22,7 @@ type Retention struct {
 type ExpiredFinder struct {
 	aging  aging
 	expiry expiryCursor
+	began  time.Time // of the first search; the retention of restored requests counts from here
 }
 
 // maxExpiredSearch is how many entries one search looks at, as long as none of them can be read.
@@ -30,6 +31,9 @@ const maxExpiredSearch = 1 << 14
 // Find returns what a command may remove now. expired are the entries of the keys among it. resolved is a version
 // up to which all writes were applied before the call.
 func (d *ExpiredFinder) Find(space storage.Space, m *Machine, now uint64, resolved base.Version, keep Retention) (sweep logentry.Sweep, expired []storage.Expired, err error) {
+	if d.began.IsZero() {
+		d.began = time.Now()
+	}
 	if expired, err = d.readable(space, now, keep.Limit); err != nil {
 		return sweep, nil, err
 	}
@@ -43,6 +47,9 @@ func (d *ExpiredFinder) Find(space storage.Space, m *Machine, now uint64, resolv
 	last, err := d.aging.last(keep.Least, func() (uint64, error) { return lastSequence(space) })
 	if err == nil {
 		before := base.Version(max(int64(now)-keep.Retention.Microseconds(), 0))
+		if m.requests.hasRestored() && time.Since(d.began) < keep.Retention {
+			before = 0
+		}
 		sweep.RequestsTo, err = m.Expiring(keep.Requests, before, last, keep.Limit)
 	}
 	return sweep, expired, err

@@ -25,7 +25,8 @@ type WatchedRange struct {
 	Since, Until base.Version // by the clock of the shard
 }
 
-// maxWatchedRanges bounds what each write is compared with. One more, for the whole shard, takes the place of others.
+// maxWatchedRanges bounds what each write is compared with. One more, for the whole shard, takes the place of others,
+// and another is the feed.
 // Behind narrowRanges a range is widened, see widened.
 const (
 	maxWatchedRanges = 64
@@ -79,7 +80,7 @@ func decodeWatched(buf []byte) ([]WatchedRange, error) {
 	if v := r.Byte(); r.Err() == nil && v != watchedVersion {
 		r.Fail("version %d, expected %d", v, watchedVersion)
 	}
-	list := wire.ReadList(r, maxWatchedRanges+1, 20, func(r *wire.Reader) WatchedRange {
+	list := wire.ReadList(r, maxWatchedRanges+2, 20, func(r *wire.Reader) WatchedRange {
 		return WatchedRange{
 			Range: base.Range{Start: logentry.DecodeKey(r), End: logentry.DecodeKey(r)},
 			Since: base.Version(r.Uint64()), Until: base.Version(r.Uint64()),
@@ -112,7 +113,7 @@ func (m *Machine) keep(b *storage.Batch, cmd *logentry.Command, res *logentry.Re
 	list := slices.Clone(m.history.list())
 	next := WatchedRange{Range: cmd.Range, Since: res.Version, Until: cmd.Step.At}
 	cover := narrowestCover(list, next.Range)
-	if len(list) >= narrowRanges {
+	if len(list) >= narrowRanges && !next.isFeed() {
 		next.Range = widened(list, next.Range)
 	}
 	if cover != nil && (next.Range.Covers(cover.Range) || !cover.Range.Covers(next.Range)) {
@@ -129,7 +130,7 @@ func (m *Machine) keep(b *storage.Batch, cmd *logentry.Command, res *logentry.Re
 // narrowestCover returns an entry that covers r, and covers no other such entry; nil if there is none.
 func narrowestCover(list []WatchedRange, r base.Range) (cover *WatchedRange) {
 	for i, w := range list {
-		if w.Range.Covers(r) && (cover == nil || cover.Range.Covers(w.Range)) {
+		if w.serves(r) && (cover == nil || cover.Range.Covers(w.Range)) {
 			cover = &list[i]
 		}
 	}
@@ -198,7 +199,7 @@ func (m *Machine) Watched() []WatchedRange { return m.history.list() }
 // not. A reader calls it after it has read the history: removals are known here before they are visible.
 func (m *Machine) KeptSince(r base.Range) (since, until base.Version, kept bool) {
 	for _, w := range m.history.list() {
-		if !w.Range.Covers(r) {
+		if !w.serves(r) {
 			continue
 		}
 		if !kept || w.Since < since {
@@ -237,7 +238,7 @@ func (m *Machine) Resolved() base.Version {
 	v.RLock()
 	defer v.RUnlock()
 	for _, t := range v.byTxn {
-		if len(preparedWrites(t.cmd)) > 0 { // its writes get the version of the prepare at least
+		if len(preparedWrites(t.cmd)) > 0 || holdsRequest(t.cmd) { // its writes and its request ID get the version of the prepare at least
 			clock = min(clock, t.cmd.Step.At-1)
 		}
 	}

@@ -282,6 +282,9 @@ func (m *Machine) sweep(b *storage.Batch, cmd *logentry.Command, version base.Ve
 	if to := cmd.Sweep.RequestsTo; to > 0 {
 		m.requests.forget(b, m.shard, to, forgotten)
 	}
+	if n := len(forgotten); n > 0 {
+		m.feed(b, version, FeedRecord{Kind: FeedForget, ForgetTo: forgotten[n-1].at})
+	}
 	if to := cmd.Sweep.HistoryTo; to > 0 {
 		m.trim(b, to, version)
 	}

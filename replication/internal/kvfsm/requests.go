@@ -1,6 +1,7 @@
 package kvfsm
 
 import (
+	"cmp"
 	"fmt"
 	"sync/atomic"
 
@@ -20,17 +21,26 @@ import (
 // entry more has the number of the next, since all replicas must go on alike:
 //
 //	'n'                       -> next sequence number u64
+//
+// A restore may leave a few holes in the sequence. It also records where it has ended, see markRestored:
+//
+//	'r'                       -> next sequence number u64
 const (
 	byID       = 'i'
 	byNothing  = 'n'
+	byRestore  = 'r'
 	bySequence = 's'
 )
+
+// rememberedBytes is enough for the encoded result of a payment.
+const rememberedBytes = 128
 
 // requestLog knows the remembered requests by their sequence numbers.
 type requestLog struct {
 	first, next uint64 // the remembered ones are [first, next)
 	count       atomic.Int64
 	oldest      atomic.Uint64 // first, for readers on other goroutines
+	restored    atomic.Uint64 // requests before this one predate a restore
 }
 
 func idKey(id base.RequestID) []byte { return append([]byte{byID}, id[:]...) }
@@ -38,6 +48,9 @@ func idKey(id base.RequestID) []byte { return append([]byte{byID}, id[:]...) }
 func sequenceKey(seq uint64) []byte { return wire.AppendUint64([]byte{bySequence}, seq) }
 
 func (l *requestLog) open(space storage.Space) error {
+	if err := l.loadRestored(space); err != nil {
+		return err
+	}
 	for kv, err := range space.Values(storage.KindRequest, []byte{bySequence}, 1) {
 		if err != nil {
 			return err
@@ -182,17 +195,27 @@ func (m *Machine) recall(b *storage.Batch, id base.RequestID, digest uint64, txn
 // version, which becomes the clock of the shard.
 func (m *Machine) Remember(b *storage.Batch, id base.RequestID, digest uint64, at base.Version, res *logentry.Result) error {
 	m.clock.Store(uint64(max(m.Clock(), at)))
-	l := &m.requests
-	entry := logentry.Remembered{Sequence: l.next, Digest: digest, At: at, Result: *res}
-	b.Set(m.shard, storage.KindRequest, idKey(id), entry.Append(nil))
-	index := append(wire.AppendUint64(nil, uint64(at)), id[:]...)
-	b.Set(m.shard, storage.KindRequest, sequenceKey(l.next), index)
-	l.set(l.first, l.next+1)
+	entry := logentry.Remembered{Digest: digest, At: at, Result: *res}
+	m.requests.add(b, m.shard, id, &entry)
+	// The clock may be past the version of a prepared transaction. A restore must get its writes and its ID together.
+	if res.Status == logentry.StatusApplied {
+		at = cmp.Or(res.Version, at)
+	}
+	m.feed(b, at, FeedRecord{Kind: FeedRequest, Request: id, Result: &entry})
 	return nil
 }
 
-// upTo returns the ids of the remembered requests up to the given sequence number.
-func (l *requestLog) upTo(b *storage.Batch, shard base.ShardID, to uint64) (ids []base.RequestID, _ error) {
+// add stores a request under the next sequence number, which it sets in entry.
+func (l *requestLog) add(b *storage.Batch, shard base.ShardID, id base.RequestID, entry *logentry.Remembered) {
+	entry.Sequence = l.next
+	b.Set(shard, storage.KindRequest, idKey(id), entry.Append(make([]byte, 0, rememberedBytes)))
+	index := append(wire.AppendUint64(nil, uint64(entry.At)), id[:]...)
+	b.Set(shard, storage.KindRequest, sequenceKey(l.next), index)
+	l.set(l.first, l.next+1)
+}
+
+// upTo returns the remembered requests up to the given sequence number.
+func (l *requestLog) upTo(b *storage.Batch, shard base.ShardID, to uint64) (entries []sequenceEntry, _ error) {
 	for seq := l.first; seq <= to && seq < l.next; seq++ {
 		value, found, err := b.Value(shard, storage.KindRequest, sequenceKey(seq))
 		if err != nil {
@@ -203,17 +226,17 @@ func (l *requestLog) upTo(b *storage.Batch, shard base.ShardID, to uint64) (ids 
 			if err != nil {
 				return nil, err
 			}
-			ids = append(ids, r.id)
+			entries = append(entries, r)
 		}
 	}
-	return ids, nil
+	return entries, nil
 }
 
-// forget removes the remembered requests up to the given sequence number, whose ids upTo has
+// forget removes the remembered requests up to the given sequence number, whose entries upTo has
 // returned.
-func (l *requestLog) forget(b *storage.Batch, shard base.ShardID, to uint64, ids []base.RequestID) {
-	for _, id := range ids {
-		b.Unset(shard, storage.KindRequest, idKey(id))
+func (l *requestLog) forget(b *storage.Batch, shard base.ShardID, to uint64, entries []sequenceEntry) {
+	for _, e := range entries {
+		b.Unset(shard, storage.KindRequest, idKey(e.id))
 	}
 	for seq := l.first; seq <= to && seq < l.next; seq++ {
 		b.Unset(shard, storage.KindRequest, sequenceKey(seq))

@@ -210,7 +210,7 @@ func (w *waiters) passed(shard base.ShardID, cmd *logentry.Command, size int) {
 			delete(w.byKeys, at)
 		}
 	}
-	if cmd.Step.Kind == logentry.StepDeleteRange {
+	if cmd.Step.Kind.DeletesRange() {
 		delete(w.byKeys, wanted{shard, cmd.Range, toWrite})
 	}
 	for keys, to := range wantedReads(cmd) {

@@ -48,6 +48,7 @@ func (c *Command) check() (bytes int, err error) {
 		{"expired entries", len(c.Sweep.Expired), maxExpired},
 		{"transactions", len(c.DropRecords), maxDropRecords},
 		{"writes", len(c.Writes), base.HardMaxBatchOps},
+		{"bytes of roles", len(c.Policy), base.HardMaxValueBytes},
 	} {
 		if count.n > count.most {
 			return 0, fmt.Errorf("%w: a command with %d %s, at most %d fit", base.ErrTooLarge, count.n, count.what, count.most)
@@ -55,7 +56,7 @@ func (c *Command) check() (bytes int, err error) {
 	}
 	const perItem = 40 // at most, beside keys and values
 	bytes = perItem * (len(c.Reads) + 2*len(c.Ranges) + len(c.Writes) + len(c.Sweep.Expired) + len(c.DropRecords))
-	bytes += 8 * len(c.Step.Outcome.Versions)
+	bytes += 8*len(c.Step.Outcome.Versions) + len(c.Policy)
 	long := func(k base.Key) bool {
 		bytes += k.Bytes()
 		return len(k.Primary) > maxBound || len(k.Secondary) > maxBound
@@ -115,6 +116,7 @@ const (
 //	[count, positions uvarint]
 //	[count, forgotten transactions 16 bytes]
 //	[start key, end key of Range]
+//	[policy, with StepPolicy]
 //	count, writes
 //	[shared adds, in version 4, see appendShared]
 //
@@ -160,6 +162,9 @@ func (c *Command) Append(buf []byte) []byte {
 	}
 	if c.Step.Kind.hasRange() {
 		buf = AppendKey(AppendKey(buf, c.Range.Start), c.Range.End)
+	}
+	if c.Step.Kind == StepPolicy {
+		buf = wire.AppendBytes(buf, c.Policy)
 	}
 	buf = wire.AppendUvarint(buf, uint64(len(c.Writes)))
 	for i := range c.Writes {
@@ -263,6 +268,9 @@ func (c *Command) decode(r *wire.Reader, writes *slab[base.Write]) error {
 	}
 	if sections&hasRange != 0 {
 		c.Range = base.Range{Start: DecodeKey(r), End: DecodeKey(r)}
+	}
+	if c.Step.Kind == StepPolicy {
+		c.Policy = r.Bytes(base.HardMaxValueBytes)
 	}
 	c.Writes = readWrites(r, version, writes)
 	return c.finishDecoding(r, version, sections)

@@ -37,8 +37,10 @@ type Command struct {
 	Positions []int
 	// DropRecords has the transactions whose records StepDropRecords deletes.
 	DropRecords []base.RequestID
-	// Range is what StepKeep and StepDeleteRange are about.
+	// Range is what StepKeep, StepDeleteRange and StepClear are about.
 	Range base.Range
+	// Policy is what StepPolicy records. Replicas do not interpret it.
+	Policy []byte
 	// Claim, if not zero, names a StepLockReads whose locks the shard releases right before it runs
 	// the command, so that no other write comes between the two.
 	Claim base.RequestID
@@ -94,6 +96,18 @@ func (s *Sweep) Empty() bool { return len(s.Expired) == 0 && s.RequestsTo == 0 &
 func (c *Command) ReadsAbsence() bool {
 	absent := func(r Read) bool { return r.Version == 0 }
 	return len(c.Ranges) > 0 || slices.ContainsFunc(c.Reads, absent)
+}
+
+// ScansStore reports whether applying the command scans storage, which does not show the writes of an open batch.
+func (c *Command) ScansStore() bool { return len(c.Ranges) > 0 || c.ClearsPrimaries() }
+
+// ClearsPrimaries reports whether the command is a StepClear of several primaries, which scans the watched parts of its Range.
+func (c *Command) ClearsPrimaries() bool {
+	if c.Step.Kind != StepClear {
+		return false
+	}
+	_, single := c.Range.SinglePrimary()
+	return !single
 }
 
 // Erases reports whether the command removes something and writes nothing else, which is

@@ -46,6 +46,8 @@ type Result struct {
 	// Until is, if not 0, when the first item expires on which the writes of a prepared transaction rest. The
 	// version of the transaction must be less.
 	Until base.Version
+	// Resume is, if not zero, the start of the range that an applied StepClear has left for another command.
+	Resume base.Key
 }
 
 // NoExpiry, as Step.Outcome.Until of a prepare or a decision, makes it a command of version 2: the result of the prepare has Until, and
@@ -100,6 +102,8 @@ const (
 )
 
 const (
+	// statusResume marks a result with Resume.
+	statusResume = 0x10
 	// statusSums marks a result with sums.
 	statusSums = 0x20
 	// statusReplayed marks a result that is that of an earlier request.
@@ -115,8 +119,8 @@ func AppendResultsHead(buf []byte, n int) []byte {
 }
 
 // AppendResult appends status u8 | version u64 | versions | failed, and with
-// StatusLocked the owner and the number of the part, if it is not 0. Sums come last; the head then has to say so,
-// see MarkSums.
+// StatusLocked the owner and the number of the part, if it is not 0. Resume follows if it is set. Sums come last;
+// the head then has to say so, see MarkSums.
 func AppendResult(buf []byte, res *Result) []byte {
 	status := byte(res.Status)
 	if res.HasSums() {
@@ -128,12 +132,18 @@ func AppendResult(buf []byte, res *Result) []byte {
 	if res.Part > 0 {
 		status |= statusPartLocked
 	}
+	if !res.Resume.IsZero() {
+		status |= statusResume
+	}
 	buf = appendOutcome(append(buf, status), res)
 	if res.Status == StatusLocked {
 		buf = appendOwner(buf, res.Owner)
 	}
 	if res.Part > 0 {
 		buf = wire.AppendUvarint(buf, uint64(res.Part))
+	}
+	if !res.Resume.IsZero() {
+		buf = AppendKey(buf, res.Resume)
 	}
 	if res.HasSums() {
 		buf = appendSums(buf, res)
@@ -158,7 +168,7 @@ func DecodeResults(buf []byte, into []*Result) error {
 	for _, res := range into {
 		status := r.Byte()
 		partLocked, sums := status&statusPartLocked != 0, status&statusSums != 0
-		res.Status, res.Replayed = Status(status&^(statusReplayed|statusPartLocked|statusSums)), status&statusReplayed != 0
+		res.Status, res.Replayed = Status(status&^(statusReplayed|statusPartLocked|statusSums|statusResume)), status&statusReplayed != 0
 		if res.Status > lastStatus || partLocked && res.Status != StatusLocked || sums && version != resultsSumsVersion {
 			r.Fail("unknown status %d", status)
 		}
@@ -170,6 +180,13 @@ func DecodeResults(buf []byte, into []*Result) error {
 		res.Part = 0
 		if partLocked {
 			res.Part = int(readShard(r))
+		}
+		res.Resume = base.Key{}
+		if status&statusResume != 0 {
+			res.Resume = DecodeKey(r)
+			if res.Resume.IsZero() {
+				r.Fail("no key to resume at")
+			}
 		}
 		res.Sums, res.Until = res.Sums[:0], 0
 		if sums {

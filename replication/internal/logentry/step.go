@@ -56,8 +56,13 @@ const (
 	StepKeep
 	// StepDeleteRange removes all keys in Command.Range.
 	StepDeleteRange
+	// StepClear replaces StepDeleteRange once the upgrade from 0.2.0 is finalized. It also accepts a watched range of several
+	// primaries, and may then stop early, see Result.Resume.
+	StepClear
+	// StepPolicy adds Command.Policy to the feed of the archiver. It needs the same format.
+	StepPolicy
 
-	lastStep = StepDeleteRange
+	lastStep = StepPolicy
 )
 
 // Regroups reports whether a step changes which shards a raft group has. Such a command is alone in
@@ -65,7 +70,10 @@ const (
 func (k StepKind) Regroups() bool { return k >= StepSeal && k <= StepTake }
 
 // hasRange reports whether a command with the step has a Range.
-func (k StepKind) hasRange() bool { return k == StepKeep || k == StepDeleteRange }
+func (k StepKind) hasRange() bool { return k == StepKeep || k.DeletesRange() }
+
+// DeletesRange reports whether a command with the step deletes keys of its Range.
+func (k StepKind) DeletesRange() bool { return k == StepDeleteRange || k == StepClear }
 
 // Releases reports whether a step releases locks. It writes little, and refusing it
 // would help no caller.

@@ -195,10 +195,10 @@ func (m *StateMachine) commit(b *storage.Batch) error {
 	return b.Wait()
 }
 
-// readsRange reports whether an entry has conditions on ranges. They are checked against storage, so the proposer
+// readsRange reports whether an entry scans ranges. They are read from storage, so the proposer
 // never puts one behind a command of the same entry that may write into its range.
 func readsRange(e *logentry.Entry) bool {
-	return slices.ContainsFunc(e.Commands, func(c logentry.Command) bool { return len(c.Ranges) > 0 })
+	return slices.ContainsFunc(e.Commands, func(c logentry.Command) bool { return c.ScansStore() })
 }
 
 // Lookup implements IOnDiskStateMachine. Reads go to storage, not through here.

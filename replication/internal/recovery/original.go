@@ -79,7 +79,7 @@ func (p *replayer) noteOutcome(s *groupLog, first *logentry.Command, res *logent
 	case p.verbatim:
 		was := &s.outcomes[s.applied-1]
 		was.txns = append(was.txns, now)
-	case !now.applied && (kind == logentry.StepNone || kind == logentry.StepDeleteRange):
+	case !now.applied && (kind == logentry.StepNone || kind.DeletesRange()):
 		p.dependents++
 	case !now.applied && kind == logentry.StepDecide: // perhaps no log has its commit
 		if _, received := p.evidence.commits[first.Step.Txn]; !received {

@@ -13,12 +13,15 @@ import (
 const reshardPage = 1 << 20
 
 // Reshard fills a new store with the records of a node by itself that has another number of shards. They keep their versions
-// and times of expiry, and later versions are higher. Remembered requests are left behind.
+// and times of expiry, and later versions are higher. It also copies the newest remembered requests.
 func Reshard(ctx context.Context, from, into *storage.Store) error {
 	for i := range from.Identity().Shards {
 		if err := copyRecords(ctx, from, into, base.ShardID(i)); err != nil {
 			return err
 		}
+	}
+	if err := kvfsm.CopyRequests(ctx, from, into); err != nil {
+		return err
 	}
 	b := into.NewBatch()
 	defer b.Release()

@@ -30,6 +30,7 @@ const (
 // nothing newer than to.
 func RollForward(ctx context.Context, store *storage.Store, changes iter.Seq2[[]storage.Change, error], to base.Version) error {
 	w := window{store: store, shards: make([]map[base.Key]*storage.Change, store.Identity().Shards)}
+	w.requests = make([][]kvfsm.FeedRecord, len(w.shards))
 	for i := range w.shards {
 		w.shards[i] = map[base.Key]*storage.Change{}
 	}
@@ -59,13 +60,17 @@ func RollForward(ctx context.Context, store *storage.Store, changes iter.Seq2[[]
 
 // window holds the changes that are not written yet.
 type window struct {
-	store  *storage.Store
-	shards []map[base.Key]*storage.Change // the last change of each key
-	bytes  int                            // of all changes added, since a replaced one may share its memory with others
+	store    *storage.Store
+	shards   []map[base.Key]*storage.Change // the last change of each key
+	requests [][]kvfsm.FeedRecord           // by shard, in version order
+	bytes    int                            // of all changes added, since a replaced one may share its memory with others
 }
 
 func (w *window) add(c *storage.Change) error {
 	w.bytes += c.Bytes()
+	if base.IsFeedRecord(c.Kind, c.Key) {
+		return w.addRecord(c)
+	}
 	if c.Kind != base.EventDeleteRange {
 		w.shards[shard.Of(c.Key.Primary, len(w.shards))][c.Key] = c
 		return nil
@@ -80,6 +85,18 @@ func (w *window) add(c *storage.Change) error {
 		}
 	}
 	return nil
+}
+
+func (w *window) addRecord(c *storage.Change) error {
+	record, err := kvfsm.DecodeFeedRecord(c, len(w.shards))
+	switch record.Kind {
+	case kvfsm.FeedRequest, kvfsm.FeedForget:
+		w.requests[record.Shard] = append(w.requests[record.Shard], record)
+	case kvfsm.FeedClear:
+		return w.deleteRange(record.Shard, record.Range)
+	case kvfsm.FeedPolicy: // not part of the store
+	}
+	return err
 }
 
 // deleteRange leaves the expiry entries of the range to the sweeper, as a running node does.
@@ -101,6 +118,10 @@ func (w *window) flush(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return base.GivenUp(ctx)
 			}
+			if err := kvfsm.ReplayRequests(w.store, base.ShardID(id), w.requests[id]); err != nil {
+				return err
+			}
+			w.requests[id] = nil
 			return w.flushShard(base.ShardID(id))
 		})
 	}

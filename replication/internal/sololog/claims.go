@@ -53,7 +53,7 @@ func (c *claim) hinders(txn *logentry.Txn) bool {
 	}
 	for i := range txn.Parts {
 		cmd := &txn.Parts[i].Command
-		if slices.ContainsFunc(cmd.Writes, claimed) || cmd.Step.Kind == logentry.StepDeleteRange && c.overlaps(cmd.Range) {
+		if slices.ContainsFunc(cmd.Writes, claimed) || cmd.Step.Kind.DeletesRange() && c.overlaps(cmd.Range) {
 			return true
 		}
 	}

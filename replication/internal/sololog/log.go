@@ -292,7 +292,8 @@ func (l *Log) applyGroup(queue []*inflight.Pending) (*batch, []*inflight.Pending
 		if len(g.members) == maxGroupMembers {
 			break
 		}
-		if !g.writes.Empty() && g.writes.Bytes()+int(p.Bytes) > maxGroupBytes {
+		scans := len(p.Txn.Parts) == 1 && p.Txn.Parts[0].Command.ScansStore()
+		if !g.writes.Empty() && (scans || g.writes.Bytes()+int(p.Bytes) > maxGroupBytes) {
 			break
 		}
 		queue = queue[1:]

@@ -120,7 +120,7 @@ func (w *watch) touches(txn *logentry.Txn) bool {
 	}
 	for i := range txn.Parts {
 		part := &txn.Parts[i]
-		if removed := part.Command.Range; part.Command.Step.Kind == logentry.StepDeleteRange && slices.ContainsFunc(w.ranges[part.Shard], removed.Overlaps) {
+		if removed := part.Command.Range; part.Command.Step.Kind.DeletesRange() && slices.ContainsFunc(w.ranges[part.Shard], removed.Overlaps) {
 			return true
 		}
 		for _, e := range part.Command.Sweep.Expired {

@@ -1,0 +1,96 @@
+package node
+
+import (
+	"fmt"
+	"iter"
+
+	"github.com/distributedcache/cache/cluster"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication"
+	"github.com/distributedcache/cache/storage"
+)
+
+// restoredPolicy carries the roles and eviction rules from a backup or an archive into the new directory.
+type restoredPolicy struct {
+	withRoles bool
+	savedPolicy
+}
+
+// take makes a restored store that of a standalone node, and removes the policy from it.
+func (r *restoredPolicy) take(store *storage.Store) (err error) {
+	if r.roles, err = takeNodeEntry(store, rolesEntry); err != nil {
+		return err
+	}
+	if r.withRoles && r.roles == nil {
+		return fmt.Errorf("%w: the backup contains no roles; restore without roles, or use a backup that includes them", base.ErrInvalid)
+	}
+	if r.eviction, err = takeNodeEntry(store, evictionEntry); err != nil {
+		return err
+	}
+	return replication.MakeStandalone(store) // which waits until all of it is durable
+}
+
+// takeNodeEntry removes one of the node's own entries, and returns its value; nil if there is none.
+func takeNodeEntry(store *storage.Store, key string) ([]byte, error) {
+	value, found, err := store.Space(storage.NodeShard).Value(storage.KindMeta, []byte(key))
+	if err != nil || !found {
+		return nil, err
+	}
+	b := store.NewBatch()
+	defer b.Release()
+	b.Unset(storage.NodeShard, storage.KindMeta, []byte(key))
+	return value, b.Apply()
+}
+
+// follow passes archived changes on, and keeps the newest policy among them.
+func (r *restoredPolicy) follow(changes iter.Seq2[[]storage.Change, error]) iter.Seq2[[]storage.Change, error] {
+	return func(yield func([]storage.Change, error) bool) {
+		for list, err := range changes {
+			for i := 0; i < len(list) && err == nil; i++ {
+				err = r.apply(&list[i])
+			}
+			if !yield(list, err) {
+				return
+			}
+		}
+	}
+}
+
+func (r *restoredPolicy) apply(c *storage.Change) error {
+	buf, ok := replication.RecordedPolicy(c)
+	if !ok {
+		return nil
+	}
+	p, err := decodeSavedPolicy(buf)
+	if err == nil && p.epoch >= r.epoch { // the records of two nodes can overtake each other
+		r.savedPolicy = p
+	}
+	return err
+}
+
+// save puts the policy into the new directory, where the first start finds it, before that directory can be opened.
+func (r *restoredPolicy) save(store *storage.Store) error {
+	if len(r.eviction) > 0 {
+		if _, err := cluster.DecodeEviction(r.eviction); err != nil {
+			return err
+		}
+		if err := store.Files().Save(cluster.EvictionFile, r.eviction); err != nil {
+			return err
+		}
+	}
+	if !r.withRoles {
+		return nil
+	}
+	if _, err := cluster.DecodePolicy(r.roles); err != nil {
+		return err
+	}
+	return store.Files().Save(cluster.PolicyFile, r.roles)
+}
+
+// takeAndSave is for a store that has the shards of the backup.
+func (r *restoredPolicy) takeAndSave(store *storage.Store) error {
+	if err := r.take(store); err != nil {
+		return err
+	}
+	return r.save(store)
+}

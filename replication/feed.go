@@ -1,0 +1,30 @@
+package replication
+
+import (
+	"context"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication/internal/kvfsm"
+	"github.com/distributedcache/cache/replication/internal/logentry"
+	"github.com/distributedcache/cache/storage"
+)
+
+// RecordPolicy adds the encoded roles and eviction rules to the changes that the archiver uploads. It has no effect while no
+// archiver watches, or before the upgrade is finalized.
+func (h *Host) RecordPolicy(ctx context.Context, policy []byte) error {
+	if !h.Finalized() {
+		return nil
+	}
+	return h.log.Propose(ctx, &logentry.Txn{Parts: []logentry.Part{{Command: logentry.Command{
+		Step: logentry.Step{Kind: logentry.StepPolicy}, Policy: policy,
+	}}}})
+}
+
+// RecordedPolicy returns what was passed to RecordPolicy, if an archived change is such a record.
+func RecordedPolicy(c *storage.Change) (policy []byte, ok bool) {
+	if !base.IsFeedRecord(c.Kind, c.Key) {
+		return nil, false
+	}
+	record := kvfsm.FeedRecord{Kind: kvfsm.FeedPolicy}
+	return c.Record.Value, c.Key == record.Change(c.Version).Key
+}
