@@ -79,7 +79,7 @@ type config struct {
 	redis          redisConfig
 	archive        archiveConfig
 	maxBatchOps    int // 0 = default, see batchOps
-	maxValueMB     int
+	maxValueMB     int // 0 = default, see valueBytes
 	// given has the flags that were set, which no default may replace.
 	given struct{ auth, metricsPort, logDir, backupRoot, restoreTo bool }
 	// origins is what --check prints, for bundles.
@@ -274,7 +274,7 @@ func (c *config) validate(where func(message string) string) error {
 	bounds(fault, "memtable-mb", c.memtableMB, 1, 2048)
 	bounds(fault, "block-cache-mb", c.blockCacheMB, 1, 1<<20)
 	bounds(fault, "read-cache-mb", c.readCacheMB, 0, 1<<20)
-	bounds(fault, "max-value-mb", c.maxValueMB, 1, cache.HardMaxValueBytes>>20)
+	bounds(fault, "max-value-mb", cmp.Or(c.maxValueMB, 1), 1, cache.HardMaxValueBytes>>20)
 	bounds(fault, "max-batch-ops", c.batchOps(), 1, cache.HardMaxBatchOps)
 	fault(c.slowOp < 0, "--slow-op is %v; it must not be negative", c.slowOp)
 	fault(c.backupEvery != 0 && c.backupEvery < time.Minute, "--backup-every is %v; expected at least 1m, or 0 to disable scheduled backups", c.backupEvery)

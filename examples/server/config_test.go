@@ -25,7 +25,7 @@ func environment(pairs ...string) func(string) (string, bool) {
 func TestConfig(t *testing.T) {
 	cfg, err := parseConfig(nil, environment())
 	want := config{
-		maxValueMB: 1, redis: redisConfig{sentinelName: "mymaster", scripts: true, maxConnections: 10_000},
+		redis:         redisConfig{sentinelName: "mymaster", scripts: true, maxConnections: 10_000},
 		listenAddress: "127.0.0.1", port: 8080, metricsPort: 9090, dataDir: "./data", backupRoot: "./backups",
 		logLevel: slog.LevelInfo, maxConnections: 1000, requestTimeout: 5 * time.Second,
 		tokenExpiry: 24 * time.Hour, monitoring: true, slowOp: 100 * time.Millisecond, memtableMB: 64, blockCacheMB: 128, readCacheMB: 64,

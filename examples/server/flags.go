@@ -95,8 +95,8 @@ func securityFlags(c *config, fs *flag.FlagSet) {
 func storageFlags(c *config, fs *flag.FlagSet) {
 	fs.Var(flagvalue.Of(&c.evict, c.addEviction), "evict", "eviction `rule` PREFIX=SIZE, such as page:=2GiB, or *=SIZE for all keys; repeatable; use the same rules on all nodes")
 	fs.IntVar(&c.memtableMB, "memtable-mb", 64, "memtable `size` in MiB")
-	fs.IntVar(&c.maxBatchOps, "max-batch-ops", 0, "maximum `number` of operations in a batch or transaction; use the same value on all nodes (default: 1000, or 10000 with --redis-port)")
-	fs.IntVar(&c.maxValueMB, "max-value-mb", maxValueBytes>>20, "maximum `size` of a value in MiB, at most 4; use the same value on all nodes")
+	fs.IntVar(&c.maxBatchOps, "max-batch-ops", 0, "maximum `number` of operations in a batch or transaction; use the same value on all nodes (default: 1000, or 100000 with --redis-port)")
+	fs.IntVar(&c.maxValueMB, "max-value-mb", 0, "maximum `size` of a value in MiB, at most 4; use the same value on all nodes (default: 1, or 4 with --redis-port)")
 	fs.IntVar(&c.blockCacheMB, "block-cache-mb", cache.DefaultBlockCacheBytes>>20, "block cache `size` in MiB")
 	fs.IntVar(&c.readCacheMB, "read-cache-mb", cache.DefaultReadCacheBytes>>20, "`size` in MiB of the cache for hot values; 0 disables it")
 	fs.Var(flagvalue.Duration(&c.historyKept, cache.DefaultHistoryRetention), "history-retention", "`duration` for which changes are retained for watches; use the same value on all nodes")

@@ -432,7 +432,7 @@ func cacheOptions(cfg config, in *instruments.Instruments, log *slog.Logger) cac
 		Shards:   cfg.shards,
 		Eviction: cfg.evictionRules(),
 		Limits: cache.LimitOptions{
-			MaxValueBytes: cfg.valueBytes(), MaxBatchOps: cfg.batchOps(), MaxBatchBytes: maxBatchBytes,
+			MaxValueBytes: cfg.valueBytes(), MaxBatchOps: cfg.batchOps(), MaxBatchBytes: cfg.batchBytes(),
 		},
 		Storage: cache.StorageOptions{
 			MemTableBytes: int64(cfg.memtableMB) << 20, BlockCacheBytes: int64(cfg.blockCacheMB) << 20,

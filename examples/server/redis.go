@@ -28,16 +28,13 @@ type redisConfig struct {
 	maxConnections     int
 }
 
-// redisBatchOps is the default of --max-batch-ops with --redis-port. EXPIRE and RENAME rewrite a whole hash in one batch.
-const redisBatchOps = 10_000
-
 func redisFlags(c *config, fs *flag.FlagSet) {
 	r := &c.redis
 	fs.Var(flagvalue.Of(&r.port, parseOptionalPort), "redis-port", "`port` for Redis clients, usually 6379; uses the address, TLS and authentication of the API (default: off)")
 	fs.Var(flagvalue.Of(&r.sentinelPort, parseOptionalPort), "redis-sentinel-port", "`port` at which Sentinel clients ask which server to use, usually 26379 (default: off)")
 	fs.StringVar(&r.sentinelName, "redis-sentinel-name", resp.DefaultSentinelName, "master `name` that Sentinel clients ask for; use the same value on all nodes")
 	fs.Var(flagvalue.Address(&r.advertise, "--redis-port (redis.port)"), "redis-advertise", "`host` name or IP address that Sentinel clients are told to dial (default: --advertise)")
-	fs.BoolVar(&r.allowFlush, "redis-allow-flush", false, "allow FLUSHDB and FLUSHALL, which erase all data, including that of other programs")
+	fs.BoolVar(&r.allowFlush, "redis-allow-flush", false, "allow FLUSHDB and FLUSHALL; database 0 includes the data of Go and HTTP clients")
 	fs.BoolVar(&r.scripts, "redis-scripts", true, "allow Lua scripts")
 	fs.IntVar(&r.maxConnections, "redis-max-connections", resp.DefaultMaxConnections, "maximum `number` of open connections on each Redis port; further clients get an error")
 }
@@ -51,16 +48,27 @@ func parseOptionalPort(s string) (string, error) {
 	return p.String(), err
 }
 
-// batchOps returns the limit of operations in a batch.
-func (c *config) batchOps() int {
+// defaultLimit returns the hard limit with --redis-port, and the usual one otherwise. Redis clients
+// expect no limits, and EXPIRE and RENAME rewrite a whole hash in one batch.
+func (c *config) defaultLimit(usual, hard int) int {
 	if c.redis.port != "" {
-		return cmp.Or(c.maxBatchOps, redisBatchOps)
+		return hard
 	}
-	return cmp.Or(c.maxBatchOps, maxBatchOps)
+	return usual
 }
 
+// batchOps returns the limit of operations in a batch.
+func (c *config) batchOps() int {
+	return cmp.Or(c.maxBatchOps, c.defaultLimit(maxBatchOps, cache.HardMaxBatchOps))
+}
+
+// batchBytes returns the size limit of a batch.
+func (c *config) batchBytes() int { return c.defaultLimit(maxBatchBytes, cache.HardMaxBatchBytes) }
+
 // valueBytes returns the size limit of a value.
-func (c *config) valueBytes() int { return cmp.Or(c.maxValueMB<<20, maxValueBytes) }
+func (c *config) valueBytes() int {
+	return cmp.Or(c.maxValueMB<<20, c.defaultLimit(maxValueBytes, cache.HardMaxValueBytes))
+}
 
 func (c *config) redisOptions() resp.Options {
 	r := &c.redis

@@ -25,13 +25,13 @@ func TestRedisFlags(t *testing.T) {
 			t.Errorf("%s: %v, want an error with %q", line, err, want)
 		}
 	}
-	for line, want := range map[string][2]int{
-		"--redis-port=":     {1000, 1 << 20},
-		"--redis-port=6379": {10_000, 1 << 20},
-		"--redis-port=6379 --max-batch-ops=50 --max-value-mb=4": {50, 4 << 20},
+	for line, want := range map[string][3]int{
+		"--redis-port=":     {1000, 1 << 20, 4 << 20},
+		"--redis-port=6379": {100_000, 4 << 20, 16 << 20},
+		"--redis-port=6379 --max-batch-ops=50 --max-value-mb=1": {50, 1 << 20, 16 << 20},
 	} {
 		cfg, err := parse(line)
-		if limits := cacheOptions(cfg, new(instruments.Instruments), nil).Limits; err != nil || [2]int{limits.MaxBatchOps, limits.MaxValueBytes} != want {
+		if limits := cacheOptions(cfg, new(instruments.Instruments), nil).Limits; err != nil || [3]int{limits.MaxBatchOps, limits.MaxValueBytes, limits.MaxBatchBytes} != want {
 			t.Errorf("%s: %+v, %v", line, limits, err)
 		}
 	}
