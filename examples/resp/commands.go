@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
@@ -21,45 +20,58 @@ type command struct {
 	arity int // number of words; -n means at least n
 	flags flags
 	keys  keySpec
-	// run executes a data command. It may be called again after a conflict.
+	// run executes a data command, with primaries in place of its keys. It may be called again after a conflict.
 	run func(t *txn, args arguments) proto.Value
 	// local executes a command that concerns the connection or calls the cache by itself.
 	local func(c *conn, args arguments) proto.Value
 
-	calls *atomic.Int64
+	stats *commandStats
 }
 
 type flags uint16
 
 const (
-	reads      flags = 1 << iota // reads one item or one range, so it needs no transaction when alone
-	readsMany                    // needs a View
-	writes                       // needs an Update
-	splits                       // alone and over a limit, it is applied in parts
-	noScript                     // a data command that scripts may not call
-	noMulti                      // refused inside MULTI
-	controls                     // executed, not queued, inside MULTI
-	anonymous                    // allowed before AUTH
-	subscribed                   // allowed on a subscribed RESP2 connection
-	replies                      // sends its own replies
+	reads        flags = 1 << iota // reads one item or one range, so it needs no transaction when alone
+	readsMany                      // needs a View
+	writes                         // needs an Update
+	splits                         // alone and over a limit, it is applied in parts
+	noScript                       // a data command that scripts may not call
+	noMulti                        // refused inside MULTI
+	controls                       // executed, not queued, inside MULTI
+	anonymous                      // allowed before AUTH
+	subscribed                     // allowed on a subscribed RESP2 connection
+	replies                        // sends its own replies
+	alone                          // may take long, so it shares no transaction with its pipeline
+	usesDatabase                   // a local command that reads or writes keys
 )
 
 func (c *command) is(f flags) bool { return c.flags&f != 0 }
 
+func (c *command) needsDatabase() bool { return c.is(reads | readsMany | writes | usesDatabase) }
+
 // keySpec gives the positions of a command's keys, as COMMAND reports them.
 type keySpec struct{ first, last, step int }
+
+// lastIn returns the index of the last argument that can be a key.
+func (at keySpec) lastIn(args arguments) int {
+	if at.last < 0 {
+		return at.last + len(args)
+	}
+	return at.last
+}
 
 // commandTables returns the commands of the data port and of the Sentinel port.
 func commandTables() (data, sentinel map[string]*command) {
 	data, sentinel = map[string]*command{}, map[string]*command{}
 	for _, c := range slices.Concat(stringCommands(), hashCommands(), keyCommands(), otherCommands(), sharedCommands()) {
-		c.calls = new(atomic.Int64)
+		c.stats = new(commandStats)
 		data[c.name] = &c
 	}
 	for _, c := range append(sharedCommands(), command{name: "sentinel", arity: -2, local: (*conn).sentinel},
 		command{name: "ping", arity: -1, flags: subscribed, local: (*conn).ping}) {
-		if c.calls = new(atomic.Int64); data[c.name] != nil {
-			c.calls = data[c.name].calls
+		c.stats = new(commandStats)
+		if data[c.name] != nil {
+			c.stats = data[c.name].stats
 		}
 		sentinel[c.name] = &c
 	}
@@ -130,11 +142,11 @@ func keyCommands() []command {
 		{name: "persist", arity: 2, flags: writes, keys: key, run: persist},
 		{name: "rename", arity: 3, flags: writes, keys: two, run: rename(true)},
 		{name: "renamenx", arity: 3, flags: writes, keys: two, run: rename(false)},
-		{name: "keys", arity: 2, flags: reads, run: keys},
+		{name: "keys", arity: 2, flags: reads | alone, run: keys},
 		{name: "scan", arity: -2, flags: reads, run: scan},
-		{name: "dbsize", arity: 1, flags: reads, run: dbSize},
-		{name: "flushdb", arity: -1, flags: noMulti, local: (*conn).flushAll},
-		{name: "flushall", arity: -1, flags: noMulti, local: (*conn).flushAll},
+		{name: "dbsize", arity: 1, flags: reads | alone, run: dbSize},
+		{name: "flushdb", arity: -1, flags: noMulti | usesDatabase, local: (*conn).flushDatabases},
+		{name: "flushall", arity: -1, flags: noMulti | usesDatabase, local: (*conn).flushDatabases},
 	}
 }
 
@@ -149,7 +161,7 @@ func otherCommands() []command {
 		{name: "evalsha", arity: -3, flags: writes | noScript, run: eval(true, false)},
 		{name: "eval_ro", arity: -3, flags: readsMany | noScript, run: eval(false, true)},
 		{name: "evalsha_ro", arity: -3, flags: readsMany | noScript, run: eval(true, true)},
-		{name: "script", arity: -2, flags: noScript, run: scriptCommand},
+		{name: "script", arity: -2, flags: noScript | alone, run: scriptCommand},
 		{name: "publish", arity: 3, run: publish},
 		{name: "ping", arity: -1, flags: subscribed, run: ping},
 		{name: "echo", arity: 2, run: func(_ *txn, args arguments) proto.Value { return proto.Bulk(args[1]) }},
@@ -157,12 +169,12 @@ func otherCommands() []command {
 		{name: "select", arity: 2, run: selectDB},
 		{name: "wait", arity: 3, local: (*conn).wait},
 		{name: "config", arity: -2, local: (*conn).config},
-		{name: "dc.get", arity: 3, flags: noMulti, local: (*conn).dcGet},
-		{name: "dc.mget", arity: -3, flags: noMulti, local: (*conn).dcMGet},
-		{name: "dc.put", arity: -4, flags: noMulti, local: (*conn).dcPut},
-		{name: "dc.del", arity: -3, flags: noMulti, local: (*conn).dcDel},
-		{name: "dc.scan", arity: -5, flags: noMulti, local: (*conn).dcScan},
-		{name: "dc.batch", arity: -4, flags: noMulti, local: (*conn).dcBatch},
+		{name: "dc.get", arity: 3, flags: noMulti | usesDatabase, local: (*conn).dcGet},
+		{name: "dc.mget", arity: -3, flags: noMulti | usesDatabase, local: (*conn).dcMGet},
+		{name: "dc.put", arity: -4, flags: noMulti | usesDatabase, local: (*conn).dcPut},
+		{name: "dc.del", arity: -3, flags: noMulti | usesDatabase, local: (*conn).dcDel},
+		{name: "dc.scan", arity: -5, flags: noMulti | usesDatabase, local: (*conn).dcScan},
+		{name: "dc.batch", arity: -4, flags: noMulti | usesDatabase, local: (*conn).dcBatch},
 		{name: "dc.outcome", arity: 2, flags: noMulti, local: (*conn).dcOutcome},
 	}
 }

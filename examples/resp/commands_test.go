@@ -34,7 +34,6 @@ func TestDataModel(t *testing.T) {
 		GET "\x00publish" => -ERR ...reserved...
 		SET "\x00publish" v => -ERR ...reserved...
 		DC.PUT "\x00publish" a v => -ERR ...reserved...
-		SELECT 1 => -ERR DB index is out of range
 		LPUSH l v => -ERR unknown command 'LPUSH', with args beginning with: 'l' 'v'...
 		CONFIG SET a b => -ERR unknown subcommand 'SET'. Try CONFIG HELP.
 		CLIENT TRACKING on => -ERR unknown subcommand 'TRACKING'. Try CLIENT HELP.
@@ -149,9 +148,9 @@ func TestScanCursors(t *testing.T) {
 	c, other := s.dial(), s.dial()
 	c.call(append([]string{"MSET", "other", "v"}, numbered(50, "k%02d v")...)...)
 	c.call(append([]string{"HSET", "k10"}, numbered(100, "f%03d v")...)...)
-	page := func(c *client, command string) (next string, words []string) {
-		words = strings.Fields(strings.NewReplacer("[", "", "]", "", `"`, "").Replace(c.do(command)))
-		return words[0], words[1:]
+	page := func(c *client, command string) (next string, rest []string) {
+		all := words(c.do(command))
+		return all[0], all[1:]
 	}
 	var last string
 	for format, want := range map[string][]string{"SCAN %s MATCH k* COUNT 7": numbered(50, "k%02d"), "HSCAN k10 %s": numbered(100, "f%03d v")} {

@@ -59,6 +59,7 @@ type conn struct {
 	outbox      *outbox // carries all output from the first subscription on
 	quit        bool    // close after sending out
 
+	db       database
 	resp3    bool
 	name     string
 	store    store          // nil until authenticated

@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ const (
 
 // parser reads the arguments of a DC command. The first error sticks.
 type parser struct {
+	db   database
 	rest arguments
 	err  error
 }
@@ -59,16 +61,34 @@ func (p *parser) end() error {
 	return p.err
 }
 
-func (p *parser) bound() cache.Key {
-	return cache.K(string(p.next("primary")), string(p.next("secondary")))
+// bound reads a key and adds the prefix of the database. An empty primary stays empty.
+func (p *parser) bound() (key cache.Key) {
+	if primary := p.next("primary"); len(primary) > 0 {
+		key.Primary = p.db.primary(primary)
+	}
+	key.Secondary = string(p.next("secondary"))
+	return key
 }
 
 func (p *parser) key() cache.Key {
-	key := p.bound()
-	if key.Primary == publishPrimary && p.err == nil {
+	if p.more() && p.db.reserves(p.rest[0]) {
 		p.err = errReserved
 	}
-	return key
+	return p.bound()
+}
+
+// ranges reads two bounds and returns the parts of the database between them, in order.
+func (p *parser) ranges() []cache.Range {
+	r := cache.Range{Start: p.bound(), End: p.bound()}
+	if !r.End.IsZero() && r.Start.Compare(r.End) > 0 {
+		p.fail("the start of the range is after its end")
+	}
+	p.err = cmp.Or(p.err, r.Validate())
+	if p.db == 0 {
+		return without(r, reservedPrefix)
+	}
+	whole := cache.PrimaryPrefix(p.db.prefix())
+	return []cache.Range{{Start: cmp.Or(r.Start, whole.Start), End: cmp.Or(r.End, whole.End)}}
 }
 
 func (p *parser) integer(what string) int64 {
@@ -152,7 +172,7 @@ func (p *parser) op() (op cache.Op, isAdd bool) {
 }
 
 // itemReply returns [primary, secondary, value, version, expiry in Unix milliseconds or 0], or null.
-func itemReply(item cache.Item) proto.Value {
+func (db database) itemReply(item cache.Item) proto.Value {
 	if !item.Exists() {
 		return proto.Null()
 	}
@@ -160,18 +180,21 @@ func itemReply(item cache.Item) proto.Value {
 	if !item.ExpiresAt.IsZero() {
 		expires = item.ExpiresAt.UnixMilli()
 	}
-	return proto.Array(proto.String(item.Key.Primary), proto.String(item.Key.Secondary), proto.Bulk(item.Value), proto.Int(item.Version), proto.Int(expires))
+	primary := strings.TrimPrefix(item.Key.Primary, db.prefix())
+	return proto.Array(proto.String(primary), proto.String(item.Key.Secondary), proto.Bulk(item.Value), proto.Int(item.Version), proto.Int(expires))
 }
 
 func (c *conn) dcGet(args arguments) proto.Value {
 	ctx, cancel := c.s.timeout()
 	defer cancel()
-	t := txn{r: direct{ctx, c.store}, budget: maxReplyBytes}
-	item := t.get(cache.K(string(args[1]), string(args[2])))
+	p := parser{db: c.db, rest: args[1:]}
+	key := p.key()
+	t := txn{r: direct{ctx, c.store}, budget: maxReplyBytes, err: p.err}
+	item := t.get(key)
 	if t.err != nil {
 		return c.s.errorReply(t.err)
 	}
-	return itemReply(item)
+	return c.db.itemReply(item)
 }
 
 func (c *conn) dcMGet(args arguments) proto.Value {
@@ -179,8 +202,12 @@ func (c *conn) dcMGet(args arguments) proto.Value {
 		return wrongArity("dc.mget")
 	}
 	var keys []cache.Key
-	for p := (parser{rest: args[1:]}); p.more(); {
-		keys = append(keys, p.bound())
+	p := parser{db: c.db, rest: args[1:]}
+	for p.more() {
+		keys = append(keys, p.key())
+	}
+	if p.err != nil {
+		return c.s.errorReply(p.err)
 	}
 	ctx, cancel := c.s.timeout()
 	defer cancel()
@@ -194,13 +221,13 @@ func (c *conn) dcMGet(args arguments) proto.Value {
 	}
 	list := make([]proto.Value, len(items))
 	for i, item := range items {
-		list[i] = itemReply(item)
+		list[i] = c.db.itemReply(item)
 	}
 	return proto.Array(list...)
 }
 
 func (c *conn) dcPut(args arguments) proto.Value {
-	p := parser{rest: args[1:]}
+	p := parser{db: c.db, rest: args[1:]}
 	key, value, opts := p.key(), p.next("value"), p.options("ifversion", "px", "id")
 	if err := p.end(); err != nil {
 		return c.s.errorReply(err)
@@ -211,7 +238,7 @@ func (c *conn) dcPut(args arguments) proto.Value {
 }
 
 func (c *conn) dcDel(args arguments) proto.Value {
-	p := parser{rest: args[1:]}
+	p := parser{db: c.db, rest: args[1:]}
 	key, opts := p.key(), p.options("ifversion", "id")
 	if err := p.end(); err != nil {
 		return c.s.errorReply(err)
@@ -240,7 +267,7 @@ func (c *conn) refusalReply(index int, r cache.Result) proto.Value {
 }
 
 func (c *conn) dcBatch(args arguments) proto.Value {
-	p := parser{rest: args[1:]}
+	p := parser{db: c.db, rest: args[1:]}
 	var opts []cache.TxOption
 	if p.take("id") {
 		opts = append(opts, cache.WithRequestID(p.requestID()))
@@ -273,11 +300,8 @@ func (c *conn) dcBatch(args arguments) proto.Value {
 }
 
 func (c *conn) dcScan(args arguments) proto.Value {
-	p, limit := parser{rest: args[1:]}, defaultPageItems
-	r := cache.Range{Start: p.bound(), End: p.bound()}
-	if !r.End.IsZero() && r.Start.Compare(r.End) > 0 {
-		p.fail("the start of the range is after its end")
-	}
+	p, limit := parser{db: c.db, rest: args[1:]}, defaultPageItems
+	ranges, inOrder := p.ranges(), slices.All[[]cache.Range]
 	var opts []cache.ReadOption
 	for p.more() {
 		switch {
@@ -285,6 +309,7 @@ func (c *conn) dcScan(args arguments) proto.Value {
 			limit = int(p.between("LIMIT", 1, maxPageItems))
 		case p.take("reverse"):
 			opts = append(opts, cache.Reverse())
+			inOrder = slices.Backward[[]cache.Range]
 		case p.take("cursor"):
 			opts = append(opts, cache.From(string(p.next("cursor"))))
 		default:
@@ -296,12 +321,15 @@ func (c *conn) dcScan(args arguments) proto.Value {
 	t := txn{r: direct{ctx, c.store}, err: p.err}
 	var list []proto.Value
 	last, next, bytes := cache.Item{}, "", 0
-	for item := range t.scan(r, append(opts, cache.Limit(limit+1))...) { // the extra item shows that there is another page
-		if bytes += item.Key.Bytes() + len(item.Value); len(list) == limit || bytes > maxPageBytes && len(list) > 0 {
-			next = last.Cursor()
-			break
+page:
+	for _, r := range inOrder(ranges) {
+		for item := range t.scan(r, append(opts, cache.Limit(limit+1))...) { // the extra item shows that there is another page
+			if bytes += item.Key.Bytes() + len(item.Value); len(list) == limit || bytes > maxPageBytes && len(list) > 0 {
+				next = last.Cursor()
+				break page
+			}
+			list, last = append(list, c.db.itemReply(item)), item
 		}
-		list, last = append(list, itemReply(item)), item
 	}
 	if t.err != nil {
 		return c.s.errorReply(t.err)
@@ -310,7 +338,7 @@ func (c *conn) dcScan(args arguments) proto.Value {
 }
 
 func (c *conn) dcOutcome(args arguments) proto.Value {
-	p := parser{rest: args[1:]}
+	p := parser{db: c.db, rest: args[1:]}
 	id := p.requestID()
 	if p.err != nil {
 		return c.s.errorReply(p.err)

@@ -12,6 +12,15 @@
 // The string k is the item K(k, ""), and field f of the hash k is K(k, f). docs/redis.md lists the
 // commands and the differences from Redis.
 //
+// # Databases and shared state
+//
+// In databases 1 to 15 the primary is [DatabasePrefix] followed by k. txn.execute replaces the keys
+// in a command's arguments with primaries, so only commands that list keys know about databases.
+//
+// The servers of a cluster share scan cursors (cursors.go) and loaded scripts (scriptstore.go) as
+// items under "_redisdb/server/", which belong to no database. They write these with the cache's
+// own permissions. Nothing under "_redisdb/" is written until the upgrade is finalized.
+//
 // # Execution
 //
 // Each connection has one goroutine, which parses, executes and replies. A data command is written
@@ -25,5 +34,6 @@
 //
 // # Locks
 //
-// hub.mu may be held while outbox.mu is taken. All other locks are leaves.
+// hub.mu may be held while outbox.mu is taken, and scriptFlushes.mu while the script cache is
+// cleared. All other locks are leaves.
 package resp

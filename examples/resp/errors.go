@@ -17,6 +17,7 @@ const (
 	errNotInteger = "ERR value is not an integer or out of range"
 	errNotFloat   = "ERR value is not a valid float"
 	errOverflow   = "ERR increment or decrement would overflow"
+	errWrongType  = "WRONGTYPE Operation against a key holding the wrong kind of value"
 	errNoAuth     = "NOAUTH Authentication required."
 )
 
@@ -25,10 +26,11 @@ const errSessionEnded = "NOAUTH Authentication required. The token has expired o
 
 var (
 	errReplyTooLarge = fmt.Errorf("the command reads more than the limit of %d MiB; read in pages with SCAN or HSCAN", maxReplyBytes>>20)
-	errReserved      = fmt.Errorf("%w: the key %q is reserved for PUBLISH", cache.ErrInvalid, publishPrimary)
+	errReserved      = fmt.Errorf("%w: the key %q and keys that start with %q are reserved", cache.ErrInvalid, publishPrimary, reservedPrefix)
 	errEmptyName     = fmt.Errorf("%w: a key or field must have at least 1 byte", cache.ErrInvalid)
 	errLongChannel   = fmt.Errorf("%w: a channel name can have at most %d bytes", cache.ErrTooLarge, cache.MaxPrimaryBytes)
 	errSkipped       = fmt.Errorf("%w: not executed because the outcome of an earlier command in the pipeline is unknown", cache.ErrUnavailable)
+	errTooSlow       = errors.New("the command reads too many keys to finish in time, and nothing was applied; read in pages with SCAN or HSCAN")
 	errSlowGroup     = errors.New("the commands are too slow to share a transaction")
 )
 
@@ -83,7 +85,7 @@ func (s *Server) errorReply(err error) proto.Value {
 	case errors.Is(err, cache.ErrNoSpace):
 		return proto.Errorf("OOM %v", err)
 	}
-	for _, fault := range []error{cache.ErrTooLarge, cache.ErrInvalid, cache.ErrDecode, cache.ErrRequestReused, errReplyTooLarge, script.ErrLimit} {
+	for _, fault := range []error{cache.ErrTooLarge, cache.ErrInvalid, cache.ErrDecode, cache.ErrRequestReused, errReplyTooLarge, errTooSlow, script.ErrLimit} {
 		if errors.Is(err, fault) {
 			return proto.Errorf("ERR %v", err)
 		}

@@ -29,13 +29,22 @@ func (s *Server) compile(source []byte) (*script.Program, proto.Value) {
 	return p, proto.Value{}
 }
 
-// loaded returns the cached program with this digest, or nil.
-func (s *Server) loaded(sha []byte) *script.Program {
+// loaded returns the program with this digest, or nil if neither this server nor the cluster has it.
+func (t *txn) loaded(digest []byte) *script.Program {
 	const digits = 40
-	if len(sha) != digits {
+	if len(digest) != digits || t.err != nil {
 		return nil
 	}
-	p, _ := s.scripts.get(strings.ToLower(string(sha)))
+	sha := strings.ToLower(string(digest))
+	if p, found := t.s.scripts.get(sha); found {
+		return p
+	}
+	source, found, err := t.s.storedScript(t.ctx, sha)
+	t.fail(err)
+	if !found {
+		return nil
+	}
+	p, _ := t.s.compile(source) // after NOSCRIPT the client sends the source, and sees the error
 	return p
 }
 
@@ -53,20 +62,23 @@ func eval(byDigest, readOnly bool) func(*txn, arguments) proto.Value {
 		case numKeys < 0:
 			return proto.Error("ERR Number of keys can't be negative")
 		}
+		t.fail(t.s.renewScriptLease(t.ctx))
 		var p *script.Program
 		refusal := proto.Error("NOSCRIPT No matching script. Please use EVAL.")
 		if byDigest {
-			p = t.s.loaded(args[1])
+			p = t.loaded(args[1])
 		} else {
 			p, refusal = t.s.compile(args[1])
 		}
 		if p == nil {
 			return refusal
 		}
+		callerDB := t.db
 		reply, err := t.s.lua.Run(p, args[3:3+numKeys], args[3+numKeys:], func(args arguments) (proto.Value, error) {
 			reply := t.callFromScript(args, readOnly)
 			return reply, t.err
 		})
+		t.db = callerDB // a SELECT ends with its script
 		t.fail(err)
 		t.chargeReply(&reply)
 		return reply
@@ -92,12 +104,13 @@ func (t *txn) callFromScript(args arguments, readOnly bool) proto.Value {
 	case readOnly && (cmd.is(writes) || cmd.name == "publish"):
 		return proto.Error("ERR Write commands are not allowed from read-only scripts.")
 	default:
-		return cmd.run(t, args)
+		return t.execute(cmd, args)
 	}
 }
 
 // scriptCommand implements SCRIPT LOAD, EXISTS and FLUSH.
 func scriptCommand(t *txn, args arguments) proto.Value {
+	t.fail(t.s.renewScriptLease(t.ctx))
 	sub := keyword(args[1])
 	switch {
 	case t.s.opts.DisableScripts:
@@ -107,11 +120,14 @@ func scriptCommand(t *txn, args arguments) proto.Value {
 		if p == nil {
 			return refusal
 		}
+		if err := t.s.shareScript(t.ctx, t.session, p.SHA, args[2]); err != nil {
+			return t.s.errorReply(err)
+		}
 		return proto.String(p.SHA)
 	case sub == "exists" && len(args) > 2:
 		var found []proto.Value
 		for _, sha := range args[2:] {
-			found = append(found, proto.Bool(t.s.loaded(sha) != nil))
+			found = append(found, proto.Bool(t.loaded(sha) != nil))
 		}
 		return proto.Array(found...)
 	case sub == "load" || sub == "exists":
@@ -121,6 +137,8 @@ func scriptCommand(t *txn, args arguments) proto.Value {
 	case len(args) > 3 || len(args) == 3 && keyword(args[2]) != "sync" && keyword(args[2]) != "async":
 		return proto.Error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 	}
-	t.s.scripts.clear()
+	if err := t.s.flushScripts(t.ctx, t.session); err != nil {
+		return t.s.errorReply(err)
+	}
 	return proto.OK()
 }

@@ -54,20 +54,29 @@ func hlen(t *txn, args arguments) proto.Value {
 	return proto.Int(n)
 }
 
-// inheritedExpiry returns the expiry of a new field: the one that all fields share, or none.
+// expiryProbes is how many fields at each end of a hash decide the expiry of a new field. Redis
+// commands give all fields the same expiry, so reading more would only make large hashes slow.
+const expiryProbes = 8
+
+// inheritedExpiry returns the expiry of a new field: the one that the probed fields share, or none.
 func (t *txn) inheritedExpiry(hash string) (shared time.Time) {
-	for item := range t.fields(hash, cache.KeysOnly(), cache.Limit(1)) { // enough for a permanent hash
-		shared = item.ExpiresAt
+	seen := 0
+	agree := func(opts ...cache.ReadOption) bool {
+		for item := range t.fields(hash, append(opts, cache.KeysOnly(), cache.Limit(expiryProbes))...) {
+			if seen == 0 {
+				shared = item.ExpiresAt
+			}
+			seen++
+			if shared.IsZero() || !item.ExpiresAt.Equal(shared) {
+				return false
+			}
+		}
+		return true
 	}
-	if shared.IsZero() {
+	if agree() && (seen < expiryProbes || agree(cache.Reverse())) {
 		return shared
 	}
-	for item := range t.fields(hash, cache.KeysOnly()) {
-		if !item.ExpiresAt.Equal(shared) {
-			return time.Time{}
-		}
-	}
-	return shared
+	return time.Time{}
 }
 
 // putField overwrites or creates the field that old was read from.

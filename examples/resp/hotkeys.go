@@ -63,7 +63,7 @@ func appendGroupingKeys(keys []string, calls []call) []string {
 			at := k.keyPositions()
 			for j := at.first; j > 0 && j <= at.last && len(keys) < maxGroupingKeys; j += at.step {
 				key := k.args[j]
-				keys = append(keys, string(key[:min(len(key), cache.MaxPrimaryBytes)]))
+				keys = append(keys, k.db.primary(key[:min(len(key), cache.MaxPrimaryBytes)]))
 			}
 		}
 	}
@@ -88,9 +88,7 @@ func (k *call) keyPositions() keySpec {
 			return keySpec{3, 2 + int(n), 1}
 		}
 	}
-	if at.last < 0 {
-		at.last += len(k.args)
-	}
+	at.last = at.lastIn(k.args)
 	return at
 }
 

@@ -189,23 +189,3 @@ func rename(overwrite bool) func(*txn, arguments) proto.Value {
 		return proto.OK()
 	}
 }
-
-// flushAll implements FLUSHDB and FLUSHALL.
-func (c *conn) flushAll(args arguments) proto.Value {
-	if len(args) > 2 || len(args) == 2 && keyword(args[1]) != "sync" && keyword(args[1]) != "async" {
-		return proto.Error(errSyntax)
-	}
-	if !c.s.opts.AllowFlush {
-		return proto.Error("ERR this command would erase all data in the cache, including that of other programs; start the server with --redis-allow-flush to permit it")
-	}
-	ctx, cancel := c.s.timeout()
-	defer cancel()
-	err := check(ctx, c.session, cache.MayOperate, cache.All())
-	if err == nil {
-		err = c.store.DeleteRange(ctx, cache.All())
-	}
-	if err != nil {
-		return c.s.errorReply(err)
-	}
-	return proto.OK()
-}

@@ -16,6 +16,9 @@ type multi struct {
 	bytes   int   // reserved for them
 	failed  bool  // a command was refused, so EXEC will be too
 	watched watchSet
+
+	lastSelect arguments // nil if no SELECT is queued
+	endDB      database  // after the queued commands have run
 }
 
 // watchSet holds the fingerprints of watched keys.
@@ -75,7 +78,10 @@ func (c *conn) queue(cmd *command, args arguments) proto.Value {
 	for i, arg := range args {
 		copied[i] = bytes.Clone(arg)
 	}
-	m.queued, m.flags = append(m.queued, call{cmd: cmd, args: copied}), m.flags|cmd.flags
+	if cmd.name == "select" {
+		m.lastSelect = copied
+	}
+	m.queued, m.flags = append(m.queued, call{cmd: cmd, args: copied, db: c.db}), m.flags|cmd.flags
 	return proto.Status("QUEUED")
 }
 
@@ -85,11 +91,15 @@ func (c *conn) exec(args arguments) (none proto.Value) {
 	case m == nil:
 		c.answer(proto.Error("ERR EXEC without MULTI"))
 	case m.failed:
+		c.db.refuseSelect(m.lastSelect)
 		c.endMulti()
 		c.answer(proto.Error("EXECABORT Transaction discarded because of previous errors."))
 	default:
 		c.multi, m.watched, c.watched = nil, c.watched, watchSet{}
 		c.enqueue(call{cmd: c.s.commands["exec"], args: args, multi: m})
+		if m.lastSelect != nil { // the result decides the database of the next command
+			c.drain()
+		}
 	}
 	return none
 }
@@ -107,14 +117,20 @@ func (m *multi) run(t *txn) proto.Value {
 	results := make([]proto.Value, len(m.queued))
 	for i, k := range m.queued {
 		if k.cmd.run != nil && t.err == nil {
-			results[i] = k.cmd.run(t, k.args)
+			results[i] = t.execute(k.cmd, k.args)
 		}
 	}
+	m.endDB = t.db
 	return proto.Array(results...)
 }
 
 // finishExec executes the queued commands that touch no data, once the others have committed.
 func (c *conn) finishExec(k *call) {
+	if k.reply.IsError() {
+		c.db.refuseSelect(k.multi.lastSelect)
+	} else if k.multi.lastSelect != nil && len(k.reply.Items) > 0 {
+		c.db = k.multi.endDB
+	}
 	t := txn{budget: maxReplyBytes}
 	for i := range k.reply.Items {
 		switch queued := k.multi.queued[i]; {
@@ -161,6 +177,13 @@ func (c *conn) watch(args arguments) (reply proto.Value) {
 	defer cancel()
 	t, w := txn{r: direct{ctx, c.store}}, &c.watched
 	defer func() { w.incomplete = w.incomplete || reply.IsError() }()
+	if refusal := c.s.checkDatabase(c.db); refusal != "" {
+		return proto.Error(refusal)
+	}
+	args, err := c.db.resolve(args, keySpec{1, -1, 1})
+	if err != nil {
+		return c.s.errorReply(err)
+	}
 	if w.keys == nil {
 		w.keys = map[string]fingerprint{}
 	}

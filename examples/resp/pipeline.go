@@ -25,6 +25,7 @@ const (
 type call struct {
 	cmd   *command // nil if reply is final
 	args  arguments
+	db    database
 	multi *multi // of an EXEC
 	reply proto.Value
 }
@@ -51,16 +52,19 @@ func (c *conn) dispatch(args arguments) {
 		if c.multi != nil {
 			c.multi.failed = true
 		}
+		c.noteRefusal(cmd, args)
 		c.answer(refusal)
 		return
 	}
-	cmd.calls.Add(1)
+	cmd.stats.calls.Add(1)
 	switch {
 	case c.multi != nil && !cmd.is(controls):
 		c.answer(c.queue(cmd, args))
 	case cmd.name == "ping" && c.subscribedRESP2():
 		c.answer(c.ping(args))
-	case cmd.name == "publish": // alone, so that its reply can report a failure
+	case cmd.name == "select": // pending commands keep their database
+		c.answer(cmd.stats.countFailure(c.s.selectDatabase(&c.db, args)))
+	case cmd.is(alone):
 		c.drain()
 		c.enqueue(call{cmd: cmd, args: args})
 		c.drain()
@@ -74,7 +78,10 @@ func (c *conn) dispatch(args arguments) {
 		if c.drain(); c.quit {
 			return
 		}
-		if reply := cmd.local(c, args); !cmd.is(replies) || reply.IsError() {
+		began := time.Now()
+		reply := cmd.stats.countFailure(cmd.local(c, args))
+		cmd.stats.nanoseconds.Add(int64(time.Since(began)))
+		if !cmd.is(replies) || reply.IsError() {
 			c.emit(reply)
 		}
 	}
@@ -94,7 +101,21 @@ func (c *conn) refuse(cmd *command, args arguments) proto.Value {
 	case c.subscribedRESP2() && !cmd.is(subscribed):
 		return proto.Errorf("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context", cmd.name)
 	}
+	if refusal := c.s.checkDatabase(c.db); refusal != "" && cmd.needsDatabase() && c.multi == nil {
+		return proto.Error(refusal)
+	}
 	return proto.Value{}
+}
+
+// noteRefusal records that a command, which is nil if unknown, was not executed.
+func (c *conn) noteRefusal(cmd *command, args arguments) {
+	if cmd == nil {
+		return
+	}
+	cmd.stats.rejected.Add(1)
+	if cmd.name == "select" {
+		c.db.refuseSelect(args)
+	}
 }
 
 // answer sends a reply after those of the pending commands.
@@ -107,6 +128,7 @@ func (c *conn) answer(reply proto.Value) {
 }
 
 func (c *conn) enqueue(k call) {
+	k.db = c.db
 	if c.pending = append(c.pending, k); len(c.pending) >= maxGroup {
 		c.drain()
 	}
@@ -118,6 +140,7 @@ func (c *conn) drain() {
 	if len(calls) == 0 {
 		return
 	}
+	began := time.Since(c.s.started) // cheaper than time.Now
 	var err error
 	switch {
 	case c.quit:
@@ -142,6 +165,7 @@ func (c *conn) drain() {
 		}
 		c.finish(k, err)
 	}
+	shareTime(c.pending, time.Since(c.s.started)-began)
 	if clear(c.pending); cap(c.pending) > maxGroup/4 && len(c.pending) == 1 {
 		c.pending = nil // the burst is over
 	}
@@ -156,13 +180,19 @@ func (c *conn) finish(k *call, err error) {
 	if k.multi != nil {
 		c.finishExec(k)
 	}
+	if k.cmd != nil {
+		k.cmd.stats.countFailure(k.reply)
+	}
 	c.emit(k.reply)
 	k.reply = proto.Value{}
 }
 
 func (k *call) isPlainGet() bool {
-	return k.cmd != nil && k.cmd.name == "get" && len(k.args[1]) > 0 && len(k.args[1]) <= cache.MaxPrimaryBytes && string(k.args[1]) != publishPrimary
+	return k.cmd != nil && k.cmd.name == "get" && k.db.accepts(k.args[1]) && len(k.args[1]) <= cache.MaxPrimaryBytes-maxPrefixBytes
 }
+
+// stringKey returns the item of the call's first key, which its database must accept.
+func (k *call) stringKey() cache.Key { return cache.K(k.db.primary(k.args[1]), "") }
 
 // runGets answers a pipeline of GETs. After an error it returns those that are left.
 func (c *conn) runGets(calls []call) ([]call, error) {
@@ -172,15 +202,20 @@ func (c *conn) runGets(calls []call) ([]call, error) {
 	for ; len(calls) > 0 && !c.quit; calls = calls[len(keys):] {
 		keys = keys[:0]
 		for i := range min(len(calls), maxMultiGet) {
-			keys = append(keys, stringKey(calls[i].args[1]))
+			keys = append(keys, calls[i].stringKey())
 		}
 		items, err := c.store.MultiGet(ctx, keys)
 		if err != nil {
 			return calls, err
 		}
+		hits := 0
 		for _, item := range items {
+			if item.Exists() {
+				hits++
+			}
 			c.emit(valueOf(item))
 		}
+		c.s.stats.countLookups(hits, len(items)-hits)
 	}
 	return nil, nil
 }
@@ -242,14 +277,18 @@ func (c *conn) commit(ctx context.Context, lists ...[]call) error {
 	default:
 		err = run(direct{ctx, c.store}, nil)
 	}
-	if err != nil || len(t.published) == 0 {
+	if err != nil {
 		return err
 	}
-	if err = c.s.broadcast(t.published); err != nil && lists[0][0].cmd.name != "publish" {
-		c.s.log.Warn("Redis messages were dropped after their transaction committed", "error", err)
-		return nil
+	if err := c.s.shareCursors(ctx, t.cursors); err != nil {
+		if needs&writes == 0 {
+			return err
+		}
+		c.s.log.Warn("a Redis cursor was not stored after its transaction committed", "error", err)
 	}
-	return err
+	c.s.stats.countLookups(t.hits, t.misses)
+	t.sendMessages()
+	return nil
 }
 
 func (t *txn) runAll(lists [][]call, grouped bool) error {
@@ -259,14 +298,16 @@ func (t *txn) runAll(lists [][]call, grouped bool) error {
 	}
 	for _, calls := range lists {
 		for i := range calls {
-			switch k := &calls[i]; {
+			k := &calls[i]
+			t.call, t.db = k, k.db
+			switch {
 			case k.cmd == nil:
 			case grouped && time.Since(began) > maxGroupTime:
 				return errSlowGroup
 			case k.multi != nil:
 				k.reply = k.multi.run(t)
 			default:
-				k.reply = k.cmd.run(t, k.args)
+				k.reply = t.execute(k.cmd, k.args)
 			}
 			if t.err != nil {
 				return t.err
@@ -282,7 +323,7 @@ func (c *conn) runInParts(k *call) error {
 	keys, size, bytes := k.args[1:], min(len(k.args)/2, cache.HardMaxBatchOps/4), 0
 	for len(keys) > 0 {
 		size = max(min(size, len(keys)), 1)
-		part := []call{{cmd: k.cmd, args: append(arguments{k.args[0]}, keys[:size]...)}}
+		part := []call{{cmd: k.cmd, db: k.db, args: append(arguments{k.args[0]}, keys[:size]...)}}
 		err := c.transact(part, false)
 		if errors.Is(err, cache.ErrTooLarge) && size > 1 {
 			size /= 2
@@ -290,7 +331,7 @@ func (c *conn) runInParts(k *call) error {
 		}
 		if errors.Is(err, cache.ErrTooLarge) && k.cmd.is(writes) { // one large hash
 			ctx, cancel := c.s.timeout()
-			part[0].reply, err = proto.Int(1), c.store.DeleteRange(ctx, cache.Primary(string(keys[0])))
+			part[0].reply, err = proto.Int(1), c.store.DeleteRange(ctx, cache.Primary(k.db.primary(keys[0])))
 			cancel()
 		}
 		reply := part[0].reply

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
@@ -107,37 +106,6 @@ func (h *hub) deliver(ctx context.Context, m message, version cache.Version) {
 	}
 }
 
-func publish(t *txn, args arguments) proto.Value {
-	m := message{string(args[1]), args[2]}
-	if len(m.channel) > cache.MaxPrimaryBytes {
-		t.fail(errLongChannel)
-		return proto.Null()
-	}
-	t.fail(check(t.ctx, t.session, cache.MayWrite, cache.Primary(m.channel)))
-	t.charge(len(m.payload))
-	t.published = append(t.published, m)
-	return proto.Int(t.s.channels.receivers(m.channel))
-}
-
-// broadcast sends messages to all servers, in order. It uses the cache itself, because the
-// publisher's permissions concern the channel and not publishPrimary.
-func (s *Server) broadcast(messages []message) (failures error) {
-	ctx, cancel := s.timeout()
-	defer cancel()
-	for _, m := range messages {
-		version, err := s.cache.Put(ctx, cache.K(publishPrimary, m.channel), m.payload, cache.TTL(time.Microsecond))
-		if err != nil {
-			failures = err
-		}
-		for newest := &s.channels.published; ; {
-			if old := newest.Load(); old >= uint64(version) || newest.CompareAndSwap(old, uint64(version)) {
-				break
-			}
-		}
-	}
-	return failures
-}
-
 // awaitFeed starts the watch if necessary and waits until it has begun. The caller must hold a pin.
 func (s *Server) awaitFeed(ctx context.Context) error {
 	h := s.channels
@@ -175,7 +143,7 @@ func (s *Server) runFeed(f *feed) {
 				s.log.Debug("the watch for Redis messages was interrupted", "error", err)
 				continue
 			case event.Kind == cache.EventPut:
-				h.deliver(s.ctx, message{event.Item.Key.Secondary, event.Item.Value}, event.Item.Version)
+				s.receive(event.Item)
 			case event.Kind == cache.EventCurrent && !begun:
 				begun = true
 				close(f.ready)

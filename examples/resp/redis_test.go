@@ -106,27 +106,46 @@ func unordered(reply string) string {
 	return fmt.Sprint(slices.Sorted(slices.Values(strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(reply)))))
 }
 
+// randomBatch returns a lone command or a pipeline.
+func randomBatch(r *rand.Rand, command func(*rand.Rand) string) []string {
+	batch := make([]string, 1+r.IntN(2)*r.IntN(20))
+	for i := range batch {
+		batch[i] = command(r)
+	}
+	return batch
+}
+
+// clientPair is two connections that get the same commands.
+type clientPair struct {
+	ours    *client
+	redis   *client
+	history *[]string // of all pairs
+	inMulti bool
+	sloppy  bool // the reply has no defined order
+}
+
+func (p *clientPair) compare(t *testing.T, batch ...string) {
+	for _, c := range []*client{p.redis, p.ours} {
+		c.write(strings.Join(batch, "\r\n") + "\r\n")
+	}
+	for _, command := range batch {
+		name, _, _ := strings.Cut(command, " ")
+		p.sloppy = p.inMulti && p.sloppy || slices.Contains([]string{"KEYS", "HGETALL", "HKEYS", "HVALS"}, name)
+		p.inMulti = name == "MULTI" || p.inMulti && name != "EXEC" && name != "DISCARD"
+		got, want := p.ours.read(), p.redis.read()
+		*p.history = append(*p.history, fmt.Sprintf("%v: %s => %s", p.ours.RemoteAddr(), command, want))
+		if history := *p.history; got != want && (!p.sloppy || unordered(got) != unordered(want)) {
+			t.Fatalf("%s\nbut we replied %s", strings.Join(history[max(len(history)-30, 0):], "\n"), got)
+		}
+	}
+}
+
 func TestRandomSequencesAgainstRedis(t *testing.T) {
 	testkit.CITier(t)
-	r, redis, ours := testkit.Rand(t), startRedis(t), start(t, Options{}).dial()
 	var history []string
-	for inMulti, sloppy := false, false; len(history) < 10_000; {
-		batch := make([]string, 1+r.IntN(2)*r.IntN(20))
-		for i := range batch {
-			batch[i] = randomCommand(r)
-		}
-		for _, c := range []*client{redis, ours} {
-			c.write(strings.Join(batch, "\r\n") + "\r\n")
-		}
-		for _, command := range batch {
-			name, _, _ := strings.Cut(command, " ")
-			sloppy = inMulti && sloppy || slices.Contains([]string{"KEYS", "HGETALL", "HKEYS", "HVALS"}, name)
-			inMulti = name == "MULTI" || inMulti && name != "EXEC" && name != "DISCARD"
-			got, want := ours.read(), redis.read()
-			history = append(history, command+" => "+want)
-			if got != want && (!sloppy || unordered(got) != unordered(want)) {
-				t.Fatalf("%s\nbut we replied %s", strings.Join(history[max(len(history)-30, 0):], "\n"), got)
-			}
-		}
+	r := testkit.Rand(t)
+	pair := clientPair{redis: startRedis(t), ours: start(t, Options{}).dial(), history: &history}
+	for len(history) < 10_000 {
+		pair.compare(t, randomBatch(r, randomCommand)...)
 	}
 }

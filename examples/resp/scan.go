@@ -2,8 +2,8 @@ package resp
 
 import (
 	"cmp"
+	"context"
 	"iter"
-	"math/rand/v2"
 	"strconv"
 	"time"
 
@@ -12,37 +12,72 @@ import (
 )
 
 const (
-	cursorLifetime = 10 * time.Minute
-	maxCursorBytes = 32 << 20
+	// maxListingTime is how long KEYS and DBSIZE continue past the request timeout while they make progress.
+	maxListingTime = time.Minute
 	// maxScanCount bounds the COUNT of one page. It is a hint in Redis too.
 	maxScanCount = 10_000
 	// maxScanPageBytes ends a page of HSCAN early.
 	maxScanPageBytes = 1 << 20
 )
 
-// cursor is where a SCAN or HSCAN continues. Clients parse cursors as numbers, so positions stay
-// on the server.
-type cursor struct {
-	hash  string // empty for SCAN
-	after string // the last key or field examined; empty at the start
+// keys yields the keys of the database that start with prefix and sort after the given key: at
+// least limit if there are that many, or all for 0.
+func (t *txn) keys(prefix, after string, limit int) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		dbPrefix, ranges := t.db.prefix(), t.db.ranges(prefix)
+		t.fail(check(t.ctx, t.session, cache.MayRead, ranges...))
+		for _, r := range ranges {
+			r = rangeAfter(r, dbPrefix+after)
+			for primary := range t.primaries(r, limit) {
+				if primary != publishPrimary && !yield(primary[len(dbPrefix):]) {
+					return
+				}
+			}
+		}
+	}
 }
 
-// primaries yields the keys that start with prefix and sort after the given key: at least limit if there are that many, or all for 0.
-func (t *txn) primaries(prefix, after string, limit int) iter.Seq[string] {
+// rangeAfter returns the part of r that follows all items of a primary.
+func rangeAfter(r cache.Range, primary string) cache.Range {
+	if primary != "" && primary >= r.Start.Primary {
+		r.Start = cache.Primary(primary).End
+	}
+	return r
+}
+
+// primaries yields the primaries in r: more than limit if there are that many, or all for 0.
+func (t *txn) primaries(r cache.Range, limit int) iter.Seq[string] {
 	d, ok := t.r.(direct)
 	if !ok {
-		return t.primariesInTx(prefix, after, max(cmp.Or(limit, scanBatch), 32))
+		return t.primariesInTx(r, max(cmp.Or(limit, scanBatch), 32))
+	}
+	if limit > 0 {
+		limit++ // for publishPrimary
 	}
 	return func(yield func(string) bool) {
-		if t.err != nil || len(prefix) > cache.MaxPrimaryBytes {
-			return
+		// list reports whether it was still making progress when it timed out.
+		list := func(ctx context.Context) (resume bool) {
+			last := ""
+			for primary, err := range d.store.Primaries(ctx, r, cache.Limit(limit)) {
+				if err != nil && last != "" && ctx.Err() != nil {
+					r = rangeAfter(r, last)
+					return true
+				}
+				t.fail(err)
+				if t.err != nil || !yield(primary) {
+					break
+				}
+				last = primary
+			}
+			return false
 		}
-		if limit > 0 {
-			limit++ // for publishPrimary
-		}
-		for key, err := range d.store.Primaries(d.ctx, cache.PrimaryPrefix(prefix), cache.After(cache.K(after, "")), cache.Limit(limit)) {
-			if t.fail(err); err != nil || key != publishPrimary && !yield(key) {
-				return
+		began := time.Now()
+		for resume := true; resume && t.err == nil && !r.Empty(); {
+			ctx, cancel := t.s.timeout()
+			resume = list(ctx)
+			cancel()
+			if resume && time.Since(began) > maxListingTime {
+				t.fail(errTooSlow)
 			}
 		}
 	}
@@ -50,21 +85,18 @@ func (t *txn) primaries(prefix, after string, limit int) iter.Seq[string] {
 
 // primariesInTx is primaries for a transaction, which has to see its own writes and can only scan.
 // It reads about batch items at a time and then seeks, which skips the rest of a large hash.
-func (t *txn) primariesInTx(prefix, after string, batch int) iter.Seq[string] {
+func (t *txn) primariesInTx(r cache.Range, batch int) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		r := cache.PrimaryPrefix(prefix)
-		for read := batch; read == batch && len(prefix) <= cache.MaxPrimaryBytes; {
-			if after != "" && after >= r.Start.Primary {
-				r.Start = cache.Primary(after).End
-			}
-			if read = 0; r.Empty() {
-				return
-			}
+		last := ""
+		for read := batch; read == batch && !r.Empty(); r = rangeAfter(r, last) {
+			read = 0
 			for item := range t.scan(r, cache.KeysOnly(), cache.Limit(batch)) {
-				if read++; item.Key.Primary == after {
+				read++
+				if item.Key.Primary == last {
 					continue
 				}
-				if after = item.Key.Primary; after != publishPrimary && !yield(after) {
+				last = item.Key.Primary
+				if !yield(last) {
 					return
 				}
 			}
@@ -81,7 +113,7 @@ func keys(t *txn, args arguments) proto.Value {
 		return patternTooLong()
 	}
 	var list []proto.Value
-	for key := range t.primaries(pattern.prefix(), "", 0) {
+	for key := range t.keys(pattern.prefix(), "", 0) {
 		if pattern.matches(key) {
 			t.charge(len(key))
 			list = append(list, proto.String(key))
@@ -92,7 +124,7 @@ func keys(t *txn, args arguments) proto.Value {
 
 func dbSize(t *txn, _ arguments) proto.Value {
 	n := 0
-	for range t.primaries("", "", 0) {
+	for range t.keys("", "", 0) {
 		n++
 	}
 	return proto.Int(n)
@@ -107,12 +139,12 @@ type scanRequest struct {
 }
 
 // parseScan parses a cursor and the options that follow it.
-func (s *Server) parseScan(hash string, args arguments) (q scanRequest, refusal proto.Value) {
+func (t *txn) parseScan(hash string, args arguments) (q scanRequest, refusal proto.Value) {
 	q = scanRequest{cursor: cursor{hash: hash}, pattern: "*", count: 10}
 	id, err := strconv.ParseUint(string(args[0]), 10, 64)
 	known := err == nil
 	if known && id != 0 {
-		q.cursor, known = s.cursors.get(id)
+		q.cursor, known = t.findCursor(id)
 	}
 	if !known || q.hash != hash {
 		return q, proto.Error("ERR invalid cursor")
@@ -143,41 +175,40 @@ func (s *Server) parseScan(hash string, args arguments) (q scanRequest, refusal 
 }
 
 // page returns the reply of a scan. If there is more, it registers a cursor at next.
-func (s *Server) page(list []proto.Value, more bool, next cursor) proto.Value {
+func (t *txn) page(list []proto.Value, more bool, next cursor) proto.Value {
 	id := uint64(0)
 	if more {
-		id = 1 + rand.Uint64N(1<<53-1) // exact as a JavaScript or Lua number
-		s.cursors.put(id, next, len(next.hash)+len(next.after))
+		id = t.newCursor(next)
 	}
 	return proto.Array(proto.String(strconv.FormatUint(id, 10)), proto.Array(list...))
 }
 
 func scan(t *txn, args arguments) proto.Value {
-	q, refusal := t.s.parseScan("", args[1:])
+	q, refusal := t.parseScan("", args[1:])
 	if refusal.IsError() {
 		return refusal
 	}
 	var list []proto.Value
-	for key := range t.primaries(q.pattern.prefix(), q.after, q.count+1) {
+	for key := range t.keys(q.pattern.prefix(), q.after, q.count+1) {
 		if q.count--; q.count < 0 {
 			break
 		}
-		if q.after = key; q.pattern.matches(q.after) && (q.kind == "" || q.kind == typeOf(t.first(key))) {
+		if q.after = key; q.pattern.matches(q.after) && (q.kind == "" || q.kind == typeOf(t.first(t.db.prefix()+key))) {
 			t.charge(len(q.after))
 			list = append(list, proto.String(q.after))
 		}
 	}
-	return t.s.page(list, q.count < 0, q.cursor)
+	return t.page(list, q.count < 0, q.cursor)
 }
 
 func hscan(t *txn, args arguments) proto.Value {
-	q, refusal := t.s.parseScan(string(args[1]), args[2:])
+	q, refusal := t.parseScan(string(args[1]), args[2:])
 	if refusal.IsError() {
 		return refusal
 	}
 	prefix := q.pattern.prefix()
 	if !t.usable(cache.K(q.hash, prefix)) {
-		return t.s.page(nil, false, q.cursor)
+		return t.page(nil, false, q.cursor)
 	}
 	var list []proto.Value
 	bytes, more := 0, false
@@ -191,5 +222,5 @@ func hscan(t *txn, args arguments) proto.Value {
 			list, bytes = append(list, proto.String(q.after), proto.Bulk(item.Value)), bytes+len(item.Value)
 		}
 	}
-	return t.s.page(list, more, q.cursor)
+	return t.page(list, more, q.cursor)
 }

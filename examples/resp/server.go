@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"strings"
@@ -38,7 +39,7 @@ type Options struct {
 	// Audit must be set if the cache writes an audit log. Commands from different client hosts then
 	// never share a transaction, so each record names the right source.
 	Audit bool
-	// AllowFlush enables FLUSHDB and FLUSHALL, which erase all data in the cache.
+	// AllowFlush enables FLUSHDB and FLUSHALL. Database 0 includes the data of Go and HTTP clients.
 	AllowFlush bool
 	// DisableScripts rejects EVAL, EVALSHA and SCRIPT.
 	DisableScripts bool
@@ -67,6 +68,12 @@ type Server struct {
 	sentinel map[string]*command // of the Sentinel port
 	started  time.Time
 	runID    string
+
+	finalized     func() bool // reports whether no node can return to version 0.2.0
+	firstSlot     uint32      // see cursorSlots
+	cursorCount   atomic.Uint32
+	scriptFlushes scriptFlushes
+	census        census
 
 	lua      script.Engine
 	scripts  *boundedMap[string, *script.Program]
@@ -114,6 +121,8 @@ func New(c *cache.Cache, opts Options) (*Server, error) {
 		cursors:   newBoundedMap[uint64, cursor](maxCursorBytes, cursorLifetime),
 		listeners: map[net.Listener]bool{}, conns: [2]map[*conn]bool{{}, {}},
 	}
+	s.finalized = c.Admin().UpgradeFinalized
+	s.firstSlot = rand.Uint32()
 	s.lua.Logger = s.log
 	s.commands, s.sentinel = commandTables()
 	s.channels, s.switches = newHub(), newHub()

@@ -150,6 +150,7 @@ func (c *conn) reset(arguments) proto.Value {
 	c.logOut()
 	c.setProtocol(false)
 	c.name = ""
+	c.db = 0
 	return proto.Status("RESET")
 }
 
@@ -174,15 +175,6 @@ func (c *conn) ping(args arguments) proto.Value {
 func serverTime(*txn, arguments) proto.Value {
 	now := time.Now()
 	return proto.Array(proto.Strings(strconv.FormatInt(now.Unix(), 10), strconv.Itoa(now.Nanosecond()/1000))...)
-}
-
-func selectDB(_ *txn, args arguments) proto.Value {
-	if db, ok := proto.ParseInt(args[1]); !ok {
-		return proto.Error(errNotInteger)
-	} else if db != 0 {
-		return proto.Error("ERR DB index is out of range")
-	}
-	return proto.OK()
 }
 
 // wait returns at once, because a write has reached a majority when it is acknowledged.
@@ -214,7 +206,7 @@ func (c *conn) config(args arguments) proto.Value {
 		return wrongArity("config|get")
 	}
 	settings := map[string]string{
-		"databases": "1", "timeout": "0", "save": "", "appendonly": "yes", "maxmemory": "0", "maxmemory-policy": "noeviction",
+		"databases": strconv.Itoa(Databases), "timeout": "0", "save": "", "appendonly": "yes", "maxmemory": "0", "maxmemory-policy": "noeviction",
 	}
 	var found []string
 	for _, name := range slices.Sorted(maps.Keys(settings)) {

@@ -119,7 +119,11 @@ func set(t *txn, args arguments) proto.Value {
 	if o.expiry == "keepttl" {
 		o.expires = old.ExpiresAt
 	}
-	if o.condition == "nx" && old.Exists() || o.condition == "xx" && !old.Exists() {
+	hash := o.condition != "" && t.isHash(old)
+	if hash && o.get { // after NX, nil would mean that the value was stored
+		return proto.Error(errWrongType)
+	}
+	if exists := old.Exists() || hash; o.condition == "nx" && exists || o.condition == "xx" && !exists {
 		reply = proto.Null()
 	} else {
 		t.put(key, args[2], o.expires)
@@ -186,7 +190,7 @@ func msetNX(t *txn, args arguments) proto.Value {
 		return wrongArity("msetnx")
 	}
 	for i := 1; i < len(args); i += 2 {
-		if t.get(stringKey(args[i])).Exists() {
+		if old := t.get(stringKey(args[i])); old.Exists() || t.isHash(old) {
 			return proto.Int(0)
 		}
 	}
@@ -298,7 +302,7 @@ func addFloat(old cache.Item, delta *big.Float, notFloat string) proto.Value {
 // runBlind executes a lone SET or increment as a single write. It reads nothing, so it cannot
 // conflict. handled is false for other commands and for anything unusual, which take a transaction.
 func (c *conn) runBlind(k *call) (handled bool, err error) {
-	if !k.cmd.is(writes) || len(k.args[1]) == 0 || string(k.args[1]) == publishPrimary {
+	if !k.cmd.is(writes) || !k.db.accepts(k.args[1]) {
 		return false, nil
 	}
 	switch k.cmd.name {
@@ -328,9 +332,9 @@ func (c *conn) blindPut(k *call, value []byte, expires time.Time) (err error) {
 	ctx, cancel := c.s.timeout()
 	defer cancel()
 	if k.reply = proto.OK(); expires.IsZero() {
-		_, err = c.store.Put(ctx, stringKey(k.args[1]), value)
+		_, err = c.store.Put(ctx, k.stringKey(), value)
 	} else {
-		_, err = c.store.Put(ctx, stringKey(k.args[1]), value, cache.ExpiresAt(expires))
+		_, err = c.store.Put(ctx, k.stringKey(), value, cache.ExpiresAt(expires))
 	}
 	return err
 }
@@ -338,7 +342,7 @@ func (c *conn) blindPut(k *call, value []byte, expires time.Time) (err error) {
 func (c *conn) blindAdd(k *call, delta int64) error {
 	ctx, cancel := c.s.timeout()
 	defer cancel()
-	sum, _, err := c.store.Add(ctx, stringKey(k.args[1]), delta)
+	sum, _, err := c.store.Add(ctx, k.stringKey(), delta)
 	switch {
 	case errors.Is(err, cache.ErrDecode):
 		k.reply = proto.Error(errNotInteger)

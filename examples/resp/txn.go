@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/resp/internal/proto"
 )
 
 const (
@@ -16,6 +17,9 @@ const (
 	itemOverhead = 80
 	// maxTouches is the library's limit of touches in a transaction.
 	maxTouches = 128
+	// slowReadItems is how many items a transaction must have read for a timeout to be blamed on its
+	// size rather than on the cluster.
+	slowReadItems = 10_000
 )
 
 // reader is the read half of a *cache.Tx.
@@ -54,10 +58,39 @@ type txn struct {
 	r       reader
 	tx      *cache.Tx // nil if the commands only read
 
-	err       error
-	budget    int // bytes that may still be read
-	touches   int
-	published []message // sent after the commit
+	call *call // being executed
+	db   database
+
+	err        error
+	budget     int // bytes that may still be read
+	touches    int
+	published  []message // sent after the commit
+	publishers []*call   // of each message
+	cursors    []cursor  // shared after the commit
+	found      int       // items read
+	hits       int       // keys that read-only commands found
+	misses     int
+}
+
+// execute runs a data command in the current database.
+func (t *txn) execute(cmd *command, args arguments) proto.Value {
+	if refusal := t.s.checkDatabase(t.db); refusal != "" && cmd.needsDatabase() {
+		return proto.Error(refusal)
+	}
+	args, err := t.db.resolve(args, cmd.keys)
+	if err != nil {
+		t.fail(err)
+		return proto.Null()
+	}
+	before := t.found
+	reply := cmd.run(t, args)
+	if cmd.keys.first > 0 && !cmd.is(writes) {
+		keys := cmd.keys.lastIn(args) - cmd.keys.first + 1
+		hits := min(t.found-before, keys)
+		t.hits += hits
+		t.misses += keys - hits
+	}
+	return reply
 }
 
 func (t *txn) fail(err error) {
@@ -91,9 +124,6 @@ func storable(key cache.Key) bool {
 
 // usable reports whether key is to be looked up. Keys that cannot exist are simply absent.
 func (t *txn) usable(key cache.Key) bool {
-	if key.Primary == publishPrimary {
-		t.fail(errReserved)
-	}
 	return t.err == nil && storable(key)
 }
 
@@ -109,6 +139,7 @@ func (t *txn) get(key cache.Key) cache.Item {
 		}
 		return cache.Item{Key: key}
 	}
+	t.found++
 	t.charge(len(item.Value))
 	return item
 }
@@ -129,6 +160,9 @@ func (t *txn) getAll(keys []cache.Key) []cache.Item {
 		t.fail(err)
 		for j, item := range found {
 			items[places[j]] = item
+			if item.Exists() {
+				t.found++
+			}
 			t.charge(len(item.Value))
 		}
 		chunk, places = chunk[:0], places[:0]
@@ -142,7 +176,12 @@ func (t *txn) scan(r cache.Range, opts ...cache.ReadOption) iter.Seq[cache.Item]
 			return
 		}
 		for item, err := range t.r.RangeScan(r, opts...) {
-			if t.fail(err); t.err != nil || !yield(item) {
+			if t.found > slowReadItems && errors.Is(err, context.DeadlineExceeded) {
+				err = errTooSlow
+			}
+			t.fail(err)
+			t.found++
+			if t.err != nil || !yield(item) {
 				return
 			}
 		}
@@ -173,6 +212,9 @@ func (t *txn) first(key string) cache.Item {
 	}
 	return cache.Item{}
 }
+
+// isHash reports whether the key of a string that was read is in use by a hash only.
+func (t *txn) isHash(str cache.Item) bool { return !str.Exists() && t.first(str.Key.Primary).Exists() }
 
 // put stores a value that expires at the given time, or never if that is zero.
 func (t *txn) put(key cache.Key, value []byte, expires time.Time) {
@@ -218,10 +260,15 @@ func (t *txn) setExpiry(key string, count int, expires time.Time) {
 	}
 }
 
-// check returns an error unless the session has a permission on all of r.
-func check(ctx context.Context, session *cache.Session, need cache.Access, r cache.Range) error {
+// check returns an error unless the session has a permission on all of the ranges.
+func check(ctx context.Context, session *cache.Session, need cache.Access, ranges ...cache.Range) error {
 	if session == nil {
 		return nil
 	}
-	return session.Check(ctx, need, r)
+	for _, r := range ranges {
+		if err := session.Check(ctx, need, r); err != nil {
+			return err
+		}
+	}
+	return nil
 }
