@@ -29,6 +29,8 @@ type transferFlags struct {
 	delimiter, encoding, zone             string
 	redisURL, redisCA, redisMatch, format string
 	bom                                   bool
+	toDatabase                            int
+	ifAbsent                              bool
 }
 
 func transferCommands() []command {
@@ -49,7 +51,8 @@ func transferCommands() []command {
 		name: "import", args: "FILE|-", maxArgs: 1, fileArgs: true, run: importing.runImport, suggestFor: []string{"load", "migrate"},
 		short: "Load keys from JSON Lines, CSV or Redis",
 		details: "The columns are primary, value and, optionally, secondary and expires_at. Existing keys are overwritten, and\n" +
-			"the last of duplicate keys wins. A bad row stops the import. It is safe to run the import again.\n\n" +
+			"the last of duplicate keys wins. Expired rows, locks and loader leases are skipped. A bad row stops the import.\n" +
+			"It is safe to run the import again.\n\n" +
 			"With --from, it copies strings and hashes from Redis with their TTLs, and lists the keys of other types.",
 		example: "import users.csv --dry-run\nimport - < all.jsonl\nimport customers.csv --primary-column id --value-column email\n" +
 			"import --from redis://redis1:6379/0",
@@ -59,6 +62,7 @@ func transferCommands() []command {
 
 func (t *transferFlags) importFlags(fs *pflag.FlagSet, f *flags) {
 	fs.BoolVar(&f.dryRun, "dry-run", false, "check the input without contacting a cache server")
+	fs.BoolVar(&t.ifAbsent, "if-absent", false, "keep existing keys instead of overwriting them")
 	nonEmptyFlag(fs, &t.format, "format", "input `format`: jsonl or csv (default: detected)")
 	nonEmptyFlag(fs, &t.delimiter, "delimiter", "CSV delimiter `character`: , ; | or tab (default: detected)")
 	nonEmptyFlag(fs, &t.encoding, "encoding", "`name` of the encoding, such as gb18030 (default: UTF-8 or UTF-16)")
@@ -70,6 +74,7 @@ func (t *transferFlags) importFlags(fs *pflag.FlagSet, f *flags) {
 	fs.BoolVar(&t.file.IgnoreUnknown, "ignore-unknown", false, "ignore other columns; implied by the column flags")
 	// A plain string cannot fail to parse, so pflag never quotes the password in an error.
 	fs.StringVar(&t.redisURL, "from", "", "redis:// or rediss:// `URL` to copy from; the password may be in $REDISCLI_AUTH")
+	fs.IntVar(&t.toDatabase, "to-db", 0, "`number` of the Redis database to copy into, from 0 to 15")
 	pathFlag(fs, &t.redisCA, "from-ca", "", "CA certificate `file` of a rediss:// server")
 	nonEmptyFlag(fs, &t.redisMatch, "match", "copy only the Redis keys that match this `pattern`, such as 'session:*'")
 }
@@ -141,8 +146,9 @@ type importRun struct {
 	Skipped int  `json:"skipped"` // Redis keys of other types
 	DryRun  bool `json:"dry_run"`
 
-	call *call
-	bar  *progressBar
+	ifAbsent bool
+	call     *call
+	bar      *progressBar
 }
 
 func (t *transferFlags) runImport(ctx context.Context, c *call, args []string) error {
@@ -150,7 +156,7 @@ func (t *transferFlags) runImport(ctx context.Context, c *call, args []string) e
 	if fromRedis == (len(args) == 1) || !fromRedis && strings.Contains(args[0], "://") {
 		return usagef("expected either a FILE, - for standard input, or --from redis://HOST")
 	}
-	others, source := []string{"from-ca", "match"}, "a file"
+	others, source := []string{"from-ca", "match", "to-db"}, "a file"
 	if fromRedis {
 		source, others = "Redis", []string{
 			"format", "delimiter", "encoding", "timezone", "primary-column", "secondary-column", "value-column", "expires-column", "ignore-unknown",
@@ -161,7 +167,7 @@ func (t *transferFlags) runImport(ctx context.Context, c *call, args []string) e
 			return usagef("--%s does not apply to an import from %s", name, source)
 		}
 	}
-	r := &importRun{DryRun: c.dryRun, call: c, bar: newProgressBar(c.errors, true)}
+	r := &importRun{DryRun: c.dryRun, ifAbsent: t.ifAbsent, call: c, bar: newProgressBar(c.errors, true)}
 	if fromRedis {
 		return r.fromRedis(ctx, t)
 	}
@@ -191,6 +197,12 @@ func (r *importRun) fromRedis(ctx context.Context, t *transferFlags) error {
 	if err != nil {
 		return usagef("--from: %v", err)
 	}
+	if t.toDatabase < 0 || t.toDatabase >= transfer.Databases {
+		return usagef("--to-db %d: expected a number from 0 to %d", t.toDatabase, transfer.Databases-1)
+	}
+	if db := address.Database(); db != 0 && !r.call.given["to-db"] {
+		r.warn(fmt.Sprintf("copying database %d into database 0; pass --to-db to choose another", db))
+	}
 	o := transfer.RedisOptions{
 		Match: t.redisMatch, Timeout: r.call.timeout, Warn: r.warn,
 		Progress: func(keys, total int64) { r.bar.done, r.bar.total = keys, total },
@@ -213,7 +225,7 @@ func (r *importRun) fromRedis(ctx context.Context, t *transferFlags) error {
 			return usagef("--from-ca %s contains no PEM certificate", t.redisCA)
 		}
 	}
-	return r.run(ctx, transfer.ReadRedis(ctx, address, o))
+	return r.run(ctx, transfer.IntoDatabase(transfer.ReadRedis(ctx, address, o), t.toDatabase))
 }
 
 func (r *importRun) warn(message string) {
@@ -228,13 +240,15 @@ func (r *importRun) warn(message string) {
 // run imports rows and prints the result.
 func (r *importRun) run(ctx context.Context, rows iter.Seq2[transfer.Row, error]) (err error) {
 	defer runtime.KeepAlive(make([]byte, ballastBytes))
-	c, verb := r.call, "imported"
+	c, load := r.call, transfer.Import
+	if r.ifAbsent {
+		load = transfer.ImportAbsent
+	}
 	if rows = counted(rows, r.bar); r.DryRun {
-		verb = "would import"
-		r.Counts, err = transfer.Import(ctx, nil, rows)
+		r.Counts, err = load(ctx, nil, rows)
 	} else {
 		err = c.withClient(ctx, func(ctx context.Context, cl *client.Client) (err error) {
-			r.Counts, err = transfer.Import(ctx, cl, rows)
+			r.Counts, err = load(ctx, cl, rows)
 			return err
 		})
 	}
@@ -246,14 +260,39 @@ func (r *importRun) run(ctx context.Context, rows iter.Seq2[transfer.Row, error]
 		c.applied = true
 		surviveBrokenPipe()
 	}
-	summary := verb + " " + plural(r.Rows, "row")
+	if r.Approximate {
+		r.warn("the input has too many unsorted keys to count every duplicate")
+	}
+	return c.say(r, "%s\n", r.summary())
+}
+
+// summary describes a complete import, and accounts for every row that added no key.
+func (r *importRun) summary() string {
+	verb, written := "imported", "written"
+	if r.DryRun {
+		verb, written = "would import", "to write"
+	}
+	var others []string
+	if r.Duplicates > 0 {
+		others = append(others, plural(r.Duplicates, "duplicate"))
+	}
 	if r.Expired > 0 {
-		summary += fmt.Sprintf(" (%d already expired)", r.Expired)
+		others = append(others, fmt.Sprintf("%d already expired", r.Expired))
+	}
+	if r.Existing > 0 {
+		others = append(others, fmt.Sprintf("%d already present", r.Existing))
+	}
+	if r.Internal > 0 {
+		others = append(others, plural(r.Internal, "internal key"))
+	}
+	summary := verb + " " + plural(r.Rows, "row")
+	if len(others) > 0 {
+		summary += fmt.Sprintf(" (%s): %s %s", strings.Join(others, ", "), plural(r.Written, "key"), written)
 	}
 	if r.Skipped > 0 {
 		summary += fmt.Sprintf(", skipping %s of other types", plural(r.Skipped, "key"))
 	}
-	return c.say(r, "%s\n", summary)
+	return summary
 }
 
 // failure adds the number of rows written to err. It drops the cause, whose advice against repeating a write does not apply.

@@ -94,7 +94,20 @@ func TestExportAndImport(t *testing.T) {
 		t.Errorf("the CSV changed the data: %.300s", got.out)
 	}
 	target("primary,value,expires_at\na,old,2001-01-01T00:00:00Z\n", "import", "-").want(t, exitOK, "imported 1 row (1 already expired)")
-	target("", "get", "a").want(t, exitNo, "")
+	target("", "get", "a").want(t, exitOK, "=1+1")
+}
+
+func TestImportIfAbsent(t *testing.T) {
+	testkit.CITier(t)
+	t.Parallel()
+	ctl := standalone(t, "--max-batch-ops=3")
+	ctl("primary,value\na,1\na,2\na,live\n", "import", "-").want(t, exitOK, "imported 3 rows (2 duplicates): 1 key written\n")
+	const rows = "primary,value\na,old\nb,first\nb,second\nc,1\nd,1\nb,third\n"
+	ctl(rows, "import", "-", "--if-absent").want(t, exitOK, "imported 6 rows (2 duplicates, 1 already present): 3 keys written\n")
+	ctl(rows, "import", "-", "--if-absent").want(t, exitOK, "4 already present): 0 keys written\n")
+	tooLarge := "primary,value\ne,1\nf," + strings.Repeat("x", 1<<20+1) + "\ng,1\n"
+	ctl(tooLarge, "import", "-", "--if-absent").want(t, exitFailed, "line 3: ")
+	ctl("", "export", "--format=csv").want(t, exitOK, "a,,live,\nb,,first,\nc,,1,\nd,,1,\ne,,1,\n").want(t, exitOK, "exported 5 rows")
 }
 
 // startRedis runs redis-server on loopback and returns its address and a function that sends a command.
@@ -176,8 +189,11 @@ func TestImportFromRedis(t *testing.T) {
 			t.Fatalf("%s should not expire", line)
 		}
 	}
-	ctl("import", "--from", url+"/3").want(t, exitOK, "imported 1 row\n")
+	ctl("import", "--from", url+"/3").want(t, exitOK, "imported 1 row\n").want(t, exitOK, "database 3 into database 0")
 	ctl("get", "other").want(t, exitOK, "3")
+	ctl("import", "--from", url+"/3", "--to-db=16").want(t, exitUsage, "from 0 to 15")
+	ctl("import", "--from", url+"/3", "--to-db=5").want(t, exitOK, "imported 1 row\n")
+	ctl("get", "_redisdb/5/other").want(t, exitOK, "3")
 
 	do("HSET", "odd", "", "x")
 	do("SETRANGE", "huge", 5<<20, "x")

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -197,13 +198,17 @@ func needsGuard(cell []byte) bool {
 	return len(cell) > 0 && (len(rest) == 0 || cell[0] == '\t' || cell[0] == '\r' || strings.ContainsRune("=+-@＝＋－＠", first))
 }
 
+// signedNumber matches the cells that start like a formula but are only a number, with either decimal separator. They are
+// exported without a guard. Import still removes one, because release 0.2.0 guards them.
+var signedNumber = regexp.MustCompile(`^[+-](\d+|\d*[.,]\d+|\d{1,3}(,\d{2,3})+(\.\d+)?|\d{1,3}(\.\d{3})+(,\d+)?)([eE][+-]?\d+)?$`)
+
 // appendCSV appends a line with the cells of an item.
 func appendCSV(b []byte, item client.Item, delimiter byte) ([]byte, error) {
 	for _, cell := range [][]byte{[]byte(item.Key.Primary), []byte(item.Key.Secondary), item.Value} {
 		if !utf8.Valid(cell) {
 			return nil, fmt.Errorf("key %v or its value is binary, which CSV cannot represent; use --format jsonl", item.Key)
 		}
-		guard := needsGuard(cell)
+		guard := needsGuard(cell) && !signedNumber.Match(cell)
 		quote := guard || bytes.ContainsAny(cell, "\",;\t|\r\n") || len(bytes.TrimSpace(cell)) < len(cell)
 		if quote {
 			b, cell = append(b, '"'), bytes.ReplaceAll(cell, []byte(`"`), []byte(`""`))

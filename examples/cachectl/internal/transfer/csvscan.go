@@ -63,7 +63,10 @@ func (s *csvScanner) scanCell() (byte, error) {
 	}
 	start := len(s.text)
 	for ; err == nil && c != s.delimiter && c != '\n' && c != '\r'; c, err = s.in.ReadByte() {
-		if quoted && (c != ' ' || !s.trim) {
+		if quoted && (c == ' ' || c == '\t') { // padding; banks add a tab so that Excel keeps the cell as text
+			continue
+		}
+		if quoted {
 			return 0, inputErrorf(s.line, `text follows a closing quote; write a quote inside a quoted cell as ""`)
 		}
 		if s.text = append(s.text, c); len(s.text) > maxRowBytes {

@@ -23,7 +23,7 @@ type ExportOptions struct {
 const flushBytes = 64 << 10
 
 // Export writes items to w and returns the number of rows written. It writes only whole rows, even if it fails.
-// It formats and writes one batch of items while the next one is read.
+// It formats and writes one batch of items while the next one is read. Internal keys are left out.
 func Export(w io.Writer, items iter.Seq2[client.Item, error], o ExportOptions) (written int, err error) {
 	batches, stopped := make(chan []client.Item), make(chan struct{})
 	var writeErr, readErr error
@@ -53,6 +53,9 @@ func Export(w io.Writer, items iter.Seq2[client.Item, error], o ExportOptions) (
 	for item, err := range items {
 		if readErr = err; err != nil {
 			break
+		}
+		if isInternal(item.Key) {
+			continue
 		}
 		batch, size = append(batch, item), size+item.Key.Bytes()+len(item.Value)
 		if (len(batch) == batchRows || size >= batchBytes) && !flush() {

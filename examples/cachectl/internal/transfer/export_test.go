@@ -43,3 +43,14 @@ func TestExportStopsReadingWhenItCannotWrite(t *testing.T) {
 		t.Errorf("%d rows written, %d read, error %v", written, read, err)
 	}
 }
+
+func TestExportLeavesOutInternalKeys(t *testing.T) {
+	var items []client.Item
+	for _, primary := range []string{"_loader/a", "_lock/job", "_locker", "_redisdb/1/a", "_redisdb/server/\xff"} {
+		items = append(items, client.Item{Key: client.K(primary, "")})
+	}
+	got, err := export(ExportOptions{Format: CSV}, items...)
+	if want := "primary,secondary,value,expires_at\n_locker,,,\n_redisdb/1/a,,,\n"; got != want || err != nil {
+		t.Errorf("exported %q, error %v", got, err)
+	}
+}

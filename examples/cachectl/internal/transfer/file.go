@@ -60,6 +60,7 @@ type file struct {
 	FileOptions
 	in        *bufio.Reader // UTF-8, not yet validated
 	converted bool
+	lookahead utf8Lookahead      // unused if the encoding is known
 	given     [fieldCount]string // the names in the options
 	warned    map[string]bool
 }
@@ -93,6 +94,9 @@ func (f *file) open(r io.Reader) (func() (Row, error), error) {
 		return nil, err
 	} else if e != nil {
 		f.in, f.converted = bufio.NewReaderSize(e.NewDecoder().Reader(f.in), headBytes), true
+	} else if !bytes.HasPrefix(head, []byte(byteOrderMark)) {
+		f.lookahead.in = f.in
+		f.in = bufio.NewReaderSize(&f.lookahead, headBytes)
 	}
 	if head, err = f.head(); err != nil {
 		return nil, err
@@ -150,11 +154,14 @@ func (f *file) detectEncoding(head []byte) (encoding.Encoding, error) {
 
 // checkText rejects bytes that are invalid in the file's encoding. Decoders replace those with U+FFFD.
 func (f *file) checkText(line int, text []byte) error {
+	const advice = "specify the file's encoding, such as --encoding gb18030 or --encoding windows-1252"
 	switch {
 	case f.converted && bytes.Contains(text, []byte("\ufffd")):
 		return inputErrorf(line, "the text is invalid in the file's encoding, or contains U+FFFD; check --encoding, or save the file as UTF-8")
 	case !utf8.Valid(text):
-		return inputErrorf(line, "invalid UTF-8; specify the file's encoding, such as --encoding gb18030 or --encoding windows-1252")
+		return inputErrorf(line, "invalid UTF-8; %s", advice)
+	case f.lookahead.invalidLine > 0 && !isASCII(text):
+		return inputErrorf(line, "the text may be misread, because line %d is invalid UTF-8; %s", f.lookahead.invalidLine, advice)
 	}
 	return nil
 }

@@ -70,6 +70,8 @@ func TestFilesAsTheyAreSaved(t *testing.T) {
 		"title":           {text: "\"Q1\" customers; draft\n\n" + plain, warning: "line 3: ignoring the text above"},
 		"sep line":        {text: "sep=;\n" + replace(",", ";"), warning: "line 2: ignoring the text above"},
 		"padding":         {text: replace(",", " , ", "00420", `"00420"`), warning: "spaces around"},
+		"tab after quote": {text: replace("00420", "\"00420\"\t", "expires_at", "\"expires_at\"\t", "1.50", "\"1.50\" \t")},
+		"quotes and tabs": {text: replace(",", "\t", "00420", `"00420" `, "zip", `"zip"`)},
 		"concatenated":    {text: replace("b,,", "\ufeffprimary,secondary,value,expires_at\nb,,"), warning: "line 3: ignoring a repeated header"},
 		"offset":          {text: replace("2040-01-31T18:00:00Z", "2040-02-01 02:00:00+08")},
 		"local time":      {text: replace("2040-01-31T18:00:00Z", "2040/2/1 2:00"), o: FileOptions{Zone: time.FixedZone("", 8*3600)}},
@@ -162,7 +164,7 @@ func TestExportedBytes(t *testing.T) {
 	got, err = export(ExportOptions{Format: CSV}, expiring, item("=1+1", "@a", "-30"), item(" +1", "'=1", "'a"), item("\t1", "＝1", `"`), item("b", "", "\xff"))
 	if want := `primary,secondary,value,expires_at
 a,,00420,2040-01-31T18:00:00.000001Z
-"'=1+1","'@a","'-30",
+"'=1+1","'@a",-30,
 "' +1","''=1",'a,
 "'	1","'＝1","""",
 `; got != want || err == nil || !strings.Contains(err.Error(), "--format jsonl") {
@@ -170,14 +172,59 @@ a,,00420,2040-01-31T18:00:00.000001Z
 	}
 }
 
+func TestNumbersAreExportedWithoutAGuard(t *testing.T) {
+	for guarded, values := range map[bool][]string{
+		false: {"-30", "+30", "-0.02", "-.5", "-1e-7", "-1,5", "-1,234.56", "-1.234,56", "-12,34,567"},
+		true:  {"-", "-1+2", "-1-1", "--1", "-A1", "-E1", "-Inf", "-1e", "-1.2.3", "-1\n=2", "\t-1", "=1", "－1"},
+	} {
+		for _, value := range values {
+			text, err := export(ExportOptions{Format: CSV}, client.Item{Key: client.K("a", ""), Value: []byte(value)})
+			if err != nil || strings.Contains(text, "'") != guarded {
+				t.Errorf("%q is exported as %q, error %v", value, text, err)
+			}
+			released := "primary,secondary,value,expires_at\na,,\"'" + value + "\",\n" // as 0.2.0 writes it
+			for _, text := range []string{text, released} {
+				if got, _, err := readText(text, FileOptions{}); err != nil || !slices.Equal(got, []string{"a||" + value + "|"}) {
+					t.Errorf("%q reads as %q, error %v", text, got, err)
+				}
+			}
+		}
+	}
+}
+
+// In GBK, 卢平 is also valid UTF-8, while 张伟 is not.
+func TestWrongEncodingYieldsNoGarbledRow(t *testing.T) {
+	for header, format := range map[string]string{"primary,value\n": "%s,1\n", "\n": `{"primary":"%s","value":1}` + "\n"} {
+		for _, n := range []int{1, headBytes / 4} {
+			ascii := strings.Repeat(fmt.Sprintf(format, "ann"), n)
+			text := header + ascii + fmt.Sprintf(format, "卢平") + ascii + fmt.Sprintf(format, "张伟")
+			rows, _, err := readText(encode(t, simplifiedchinese.GBK, text), FileOptions{})
+			want := fmt.Sprintf("line %d: the text may be misread, because line %d is invalid UTF-8", n+2, 2*n+3)
+			if len(rows) != n || !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("%d rows, error %v; want %d and %s", len(rows), err, n, want)
+			}
+		}
+	}
+}
+
+func TestLookaheadMayEndWithinACharacter(t *testing.T) {
+	for shift := range 2 {
+		text := strings.Repeat("a", shift) + strings.Repeat("张", (lookaheadBytes+headBytes)/3)
+		r := utf8Lookahead{in: strings.NewReader(text)}
+		if got, err := io.ReadAll(&r); string(got) != text || err != nil || r.invalidLine != 0 {
+			t.Errorf("%d of %d bytes, invalid line %d, error %v", len(got), len(text), r.invalidLine, err)
+		}
+	}
+}
+
 func FuzzRoundTrip(f *testing.F) {
-	for _, s := range []string{"a", " ", "'", "''", "' ", "'=1", "=1", "a\r\nb\r", "\"", "a,b;c\t|", "\x00", "\ufeff", "\ufffd\n", "\xff", "\u2028", `\ud800`, "primary"} {
+	for _, s := range []string{"a", " ", "'", "''", "' ", "'=1", "=1", "-30", "'-30", "-1,5", "a\r\nb\r", "\"", "a,b;c\t|", "\x00", "\ufeff", "\ufffd\n", "\xff", "\u2028", `\ud800`, "primary"} {
 		f.Add(s, s, []byte(s), uint32(0))
 		f.Add(s, "", []byte{}, uint32(123456789))
 	}
 	f.Fuzz(func(t *testing.T, primary, secondary string, value []byte, micros uint32) {
 		item := client.Item{Key: client.K(primary, secondary), Value: value}
-		if item.Key.Validate() != nil {
+		if item.Key.Validate() != nil || isInternal(item.Key) {
 			t.Skip("not a valid key")
 		}
 		if micros > 0 {

@@ -16,10 +16,16 @@ type Store interface {
 	MultiPut(ctx context.Context, ops []client.Op, opts ...client.TxOption) ([]client.Result, error)
 }
 
-// Counts is the result of an import.
+// Counts is the result of an import. Rows is the sum of the other counts.
 type Counts struct {
-	Rows    int `json:"rows"`    // written, including those that a later row replaced
-	Expired int `json:"expired"` // rows among them whose expiry time had passed
+	Rows       int `json:"rows"`
+	Written    int `json:"written"`    // distinct keys
+	Duplicates int `json:"duplicates"` // rows with the key of an earlier row
+	Expired    int `json:"expired"`    // skipped, because their expiry time had passed
+	Existing   int `json:"existing"`   // skipped by ImportAbsent
+	Internal   int `json:"internal"`   // skipped, because they belong to a lock, a loader or a server
+	// Approximate means that there were too many keys to recognize every duplicate.
+	Approximate bool `json:"approximate,omitempty"`
 }
 
 // The size of a batch, within the default limits of a server.
@@ -34,7 +40,17 @@ const (
 // Batches are atomic and are written one at a time, while the next one is read. That keeps the written rows a prefix of
 // the input and lets the last of duplicate keys win.
 func Import(ctx context.Context, store Store, rows iter.Seq2[Row, error]) (Counts, error) {
-	w := writer{store: store}
+	w := writer{store: store, seen: newKeySet()}
+	return w.run(ctx, rows)
+}
+
+// ImportAbsent is like [Import], but never overwrites a key, so the first of duplicate keys wins. Its batches are not atomic.
+func ImportAbsent(ctx context.Context, store Store, rows iter.Seq2[Row, error]) (Counts, error) {
+	w := writer{store: store, seen: newKeySet(), ifAbsent: true}
+	return w.run(ctx, rows)
+}
+
+func (w *writer) run(ctx context.Context, rows iter.Seq2[Row, error]) (Counts, error) {
 	batches, stopped := make(chan []Row), make(chan struct{})
 	var writeErr, readErr error
 	go func() {
@@ -77,8 +93,10 @@ func Import(ctx context.Context, store Store, rows iter.Seq2[Row, error]) (Count
 }
 
 type writer struct {
-	store  Store
-	counts Counts
+	store    Store
+	ifAbsent bool
+	seen     *keySet
+	counts   Counts
 }
 
 // write stores a batch. It splits one that the server rejects, which adapts to lower limits and finds the row at fault.
@@ -86,20 +104,12 @@ func (w *writer) write(ctx context.Context, rows []Row) error {
 	if len(rows) == 0 {
 		return nil
 	}
-	var err error
-	if w.store != nil {
-		_, err = w.store.MultiPut(ctx, putOps(rows))
-	}
+	now := time.Now()
+	existing, err := w.send(ctx, w.putOps(rows, now))
 	e, _ := errors.AsType[*client.Error](err)
 	switch {
 	case err == nil, e != nil && e.Outcome == client.OutcomeApplied:
-		now := time.Now()
-		for i := range rows {
-			if at := rows[i].ExpiresAt; !at.IsZero() && at.Before(now) {
-				w.counts.Expired++
-			}
-		}
-		w.counts.Rows += len(rows)
+		w.count(rows, now, existing)
 		return err
 	case errors.Is(err, client.ErrIndeterminate):
 		return fmt.Errorf("a batch of %d rows may or may not have been written: %w", len(rows), err)
@@ -114,16 +124,69 @@ func (w *writer) write(ctx context.Context, rows []Row) error {
 	return w.write(ctx, rows[len(rows)/2:])
 }
 
-// putOps returns a put for the last row of each key, because a batch must not write a key twice.
-func putOps(rows []Row) []client.Op {
+// putOps returns one put for each key to import, because a batch must not write a key twice.
+func (w *writer) putOps(rows []Row, now time.Time) []client.Op {
 	ops, index := make([]client.Op, 0, len(rows)), make(map[client.Key]int, len(rows))
 	for _, row := range rows {
-		op := client.PutOp(row.Key, row.Value, client.ExpiresAt(row.ExpiresAt))
-		if i, ok := index[row.Key]; ok {
-			ops[i] = op
-		} else {
+		if isInternal(row.Key) || row.expired(now) {
+			continue
+		}
+		opts := []client.WriteOption{client.ExpiresAt(row.ExpiresAt)}
+		if w.ifAbsent {
+			opts = append(opts, client.IfAbsent())
+		}
+		op := client.PutOp(row.Key, row.Value, opts...)
+		if i, ok := index[row.Key]; !ok {
 			index[row.Key], ops = len(ops), append(ops, op)
+		} else if !w.ifAbsent {
+			ops[i] = op
 		}
 	}
 	return ops
+}
+
+// send applies a batch, and returns the keys that were not written because they exist.
+func (w *writer) send(ctx context.Context, ops []client.Op) (existing map[client.Key]bool, err error) {
+	if w.store == nil || len(ops) == 0 {
+		return nil, nil
+	}
+	if !w.ifAbsent {
+		_, err := w.store.MultiPut(ctx, ops)
+		return nil, err
+	}
+	results, err := w.store.MultiPut(ctx, ops, client.Independent())
+	existing = make(map[client.Key]bool)
+	for _, result := range results {
+		if errors.Is(result.Err, client.ErrVersionMismatch) {
+			existing[result.Key] = true
+		} else if result.Err != nil && err == nil { // other rows of the batch may have been written
+			return nil, fmt.Errorf("%w: %w", client.ErrIndeterminate, result.Err)
+		}
+	}
+	return existing, err
+}
+
+// count adds a batch that was applied to the result.
+func (w *writer) count(rows []Row, now time.Time, existing map[client.Key]bool) {
+	for _, row := range rows {
+		if isInternal(row.Key) {
+			w.counts.Internal++
+			continue
+		}
+		if row.expired(now) {
+			w.counts.Expired++
+			continue
+		}
+		repeated := w.seen.add(row.Key)
+		switch {
+		case repeated:
+			w.counts.Duplicates++
+		case existing[row.Key]:
+			w.counts.Existing++
+		default:
+			w.counts.Written++
+		}
+	}
+	w.counts.Rows += len(rows)
+	w.counts.Approximate = w.seen.inexact
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 
@@ -62,13 +63,44 @@ func TestImportWritesAllRowsBeforeABadOne(t *testing.T) {
 		}
 		store := mapStore{}
 		counts, err := Import(t.Context(), store, ReadFile(strings.NewReader(text), FileOptions{}))
-		if counts.Rows != want.rows || !strings.Contains(fmt.Sprint(err), want.err) {
+		if counts != (Counts{Rows: want.rows, Written: 700, Duplicates: want.rows - 700}) || !strings.Contains(fmt.Sprint(err), want.err) {
 			t.Errorf("%q: %+v, error %v", bad, counts, err)
 		}
 		for i := want.rows - 700; i < want.rows; i++ {
 			if got := store[fmt.Sprint("k", i%700)]; got != fmt.Sprint(i) || len(store) != 700 {
 				t.Fatalf("%q: row %d is not the last of its key: %q, %d keys", bad, i, got, len(store))
 			}
+		}
+	}
+}
+
+func TestImportSkipsExpiredRowsAndInternalKeys(t *testing.T) {
+	const text = `primary,value,expires_at
+live,old,2001-01-01T00:00:00Z
+new,1,
+new,2,2001-01-01T00:00:00Z
+_lock/job,earlier holder,
+_loader/new,not found,
+_redisdb/server/script,1,
+_redisdb/1/a,1,
+`
+	store := mapStore{"live": "1", "_lock/job": "holder"}
+	counts, err := Import(t.Context(), store, ReadFile(strings.NewReader(text), FileOptions{}))
+	want := mapStore{"live": "1", "_lock/job": "holder", "new": "1", "_redisdb/1/a": "1"}
+	if err != nil || counts != (Counts{Rows: 7, Written: 2, Expired: 2, Internal: 3}) || !maps.Equal(store, want) {
+		t.Errorf("%+v, stored %v, error %v", counts, store, err)
+	}
+}
+
+func TestFullKeySetKnowsWhenItIsInexact(t *testing.T) {
+	for keys, want := range map[string]bool{"abcd": false, "abcda": false, "cba": false, "abcc": true, "dcba": true} {
+		s := newKeySet()
+		s.room = 2
+		for _, key := range keys {
+			s.add(client.K(string(key), ""))
+		}
+		if s.inexact != want {
+			t.Errorf("%s: inexact is %v", keys, s.inexact)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/client"
 )
 
@@ -27,6 +28,15 @@ type Row struct {
 	Value     []byte
 	ExpiresAt time.Time // zero if the key does not expire
 	Line      int       // where the row starts in its file; 0 for a row from Redis
+}
+
+// redisServerPrefix starts the primaries under which servers share Redis scripts and cursors.
+const redisServerPrefix = "_redisdb/server/"
+
+// isInternal reports whether a key is the state of running processes, such as a lock, and so must not be copied.
+func isInternal(key client.Key) bool {
+	p := key.Primary
+	return strings.HasPrefix(p, cache.LockPrefix) || strings.HasPrefix(p, cache.LoaderPrefix) || strings.HasPrefix(p, redisServerPrefix)
 }
 
 // InputError reports input that cannot be imported.
@@ -49,6 +59,8 @@ func (e *InputError) Unwrap() error { return e.Err }
 func inputErrorf(line int, format string, args ...any) error {
 	return &InputError{line, fmt.Errorf(format, args...)}
 }
+
+func (r *Row) expired(now time.Time) bool { return !r.ExpiresAt.IsZero() && !r.ExpiresAt.After(now) }
 
 // reject returns err with the position of the row.
 func (r *Row) reject(err error) error {
