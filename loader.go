@@ -32,8 +32,6 @@ const (
 
 	// leaseMargin is how long a lease outlasts the load timeout, and so the time allowed for storing the result.
 	leaseMargin = 5 * time.Second
-	// leasePoll is how often a waiter reads the lease if it cannot watch it.
-	leasePoll = 100 * time.Millisecond
 )
 
 // LoaderOptions configure a [Loader]. No duration may be negative.
@@ -46,6 +44,21 @@ type LoaderOptions struct {
 	// Timeout bounds one load: [DefaultLoadTimeout] by default, a day at most. If the loading
 	// process crashes, another one takes over after Timeout plus 5 seconds.
 	Timeout time.Duration
+	// BypassAfter, if set, limits how long Get waits for each response of the cache. If the cache
+	// is slower, unavailable or overloaded, Get calls the source and returns its result uncached.
+	// Each process then loads for itself, and the permissions of a [Session] are not checked.
+	// Zero returns the cache's error instead, which protects the source.
+	BypassAfter time.Duration
+}
+
+// LoaderStats counts the work of one [Loader] since it was created.
+type LoaderStats struct {
+	// Loads is the number of calls of the source.
+	Loads int64
+	// Uncached is how many of their results the cache failed to store, or was bypassed for.
+	Uncached int64
+	// LastCacheError is the cause of the latest uncached result.
+	LastCacheError error
 }
 
 // Loader is a read-through cache in front of a slow source, such as a database or
@@ -57,20 +70,24 @@ type LoaderOptions struct {
 // under the primary [LoaderPrefix] + key.Primary and the key's own secondary. (If that
 // primary would be too long, its end is replaced by a hash.) A remembered
 // [ErrNotFound] is stored there too, so neither appears in scans of the key's primary.
-// A [Session] needs [MayRead] and [MayWrite] on both the keys and their leases, for
-// example on PrimaryPrefix("rates/") and PrimaryPrefix(LoaderPrefix + "rates/").
+// A [Session] needs [MayRead] and [MayWrite] on the keys, which also covers their leases.
 //
 // A Put or a [Loader.Invalidate] on any node during a load wins: the loaded value is not
 // stored. A running load cannot see a plain Delete, nor a Put whose value is already
 // gone again. After changing the source, call Invalidate.
+//
+// A Put hides a remembered ErrNotFound at once. It is forgotten when a Loader reads the new
+// value, or when that value is evicted.
 type Loader struct {
 	store   WatchStore
 	load    func(context.Context, Key) ([]byte, error)
 	opts    LoaderOptions
-	invalid error // of the arguments of NewLoader
+	invalid error          // of the arguments of NewLoader
+	checked *checkedValues // nil without NegativeTTL
 
-	mu      sync.Mutex // protects flights and their counters; a leaf
+	mu      sync.Mutex // protects stats, flights and their counters; a leaf
 	flights map[Key]*flight
+	stats   LoaderStats
 }
 
 // LoaderPanicError is returned by [Loader.Get] if the load function panicked.
@@ -96,19 +113,31 @@ func NewLoader(s WatchStore, load func(context.Context, Key) ([]byte, error), o 
 	switch {
 	case s == nil || load == nil:
 		l.invalid = invalidf("NewLoader needs a store and a load function")
-	case o.TTL < 0 || o.NegativeTTL < 0 || o.Timeout < 0:
+	case o.TTL < 0 || o.NegativeTTL < 0 || o.Timeout < 0 || o.BypassAfter < 0:
 		l.invalid = invalidf("LoaderOptions %+v: a duration cannot be negative", o)
+	}
+	if o.NegativeTTL > 0 {
+		l.checked = newCheckedValues()
 	}
 	return l
 }
 
+// Stats returns the Loader's counters. A rising Uncached means that the cache is not protecting the source.
+func (l *Loader) Stats() LoaderStats {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.stats
+}
+
 // Get returns the value at key, loading and storing it if the cache has none. The
-// value belongs to the caller. A hit costs one [Cache.Get].
+// value belongs to the caller. A hit costs one [Cache.Get]. With a NegativeTTL, the first
+// hit on a value that was recently stored by others costs two.
 //
 // An error of the source is returned unchanged to every caller in this process that is
 // waiting for the key, and a panic as a [*LoaderPanicError]. Neither is cached, and a
 // waiter in another process then loads the key itself. A load that exceeds the timeout
-// returns [ErrUnavailable]. If the loaded value cannot be stored, Get returns that error.
+// returns [ErrUnavailable]. A value that cannot be stored, for example because it is too large
+// or the disk is full, is returned uncached and counted in [Loader.Stats].
 //
 // When ctx ends, Get returns. The load continues for the other callers and the cache.
 func (l *Loader) Get(ctx context.Context, key Key) ([]byte, error) {
@@ -116,11 +145,17 @@ func (l *Loader) Get(ctx context.Context, key Key) ([]byte, error) {
 		return nil, err
 	}
 	for retried := false; ; {
-		item, err := l.store.Get(ctx, key)
-		if !errors.Is(err, ErrNotFound) {
-			return item.Value, err
+		item, err := l.read(ctx, key)
+		switch {
+		case err == nil:
+			l.dropOlderLease(ctx, item)
+			return item.Value, nil
+		case errors.Is(err, ErrNotFound):
+			err = nil
+		case ctx.Err() != nil || !l.mayBypass(err):
+			return nil, err
 		}
-		f, ticket := l.join(ctx, key)
+		f, ticket := l.join(ctx, key, err)
 		select {
 		case <-f.done:
 		case <-ctx.Done():
@@ -164,6 +199,36 @@ func (l *Loader) check(ctx context.Context, op string, key Key) error {
 	return nil
 }
 
+// bounded returns the context for one call of the cache.
+func (l *Loader) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	if l.opts.BypassAfter == 0 {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, l.opts.BypassAfter)
+}
+
+func (l *Loader) read(ctx context.Context, key Key) (Item, error) {
+	ctx, cancel := l.bounded(ctx)
+	defer cancel()
+	return l.store.Get(ctx, key)
+}
+
+// takeLease is not interrupted when ctx ends: the outcome would be unknown, and the lease might stay behind.
+func (l *Loader) takeLease(ctx context.Context, key Key) ([]Result, error) {
+	ctx, cancel := l.bounded(context.WithoutCancel(ctx))
+	defer cancel()
+	lease := PutOp(base.LeaseKey(key), []byte(base.LeaseLoading), IfAbsent(), TTL(l.opts.Timeout+leaseMargin))
+	return l.store.MultiPut(ctx, []Op{CheckOp(key, 0), lease})
+}
+
+// mayBypass reports whether an error of the cache permits a load without a lease.
+func (l *Loader) mayBypass(err error) bool {
+	if errors.Is(err, ErrNoSpace) || errors.Is(err, ErrQuota) {
+		return true
+	}
+	return l.opts.BypassAfter > 0 && (Retryable(err) || errors.Is(err, ErrIndeterminate) || errors.Is(err, context.DeadlineExceeded))
+}
+
 // flight resolves one miss for all callers in this process. Its goroutine ends when the
 // load does, or, while another process holds the lease, when the last caller has left.
 type flight struct {
@@ -182,14 +247,15 @@ type flight struct {
 var errAbandoned = errors.New("load abandoned")
 
 // join adds the caller to the flight for key, starting one if needed. ticket is its position among the callers, from 1.
-func (l *Loader) join(ctx context.Context, key Key) (f *flight, ticket int) {
+// If cacheErr is set, a new flight bypasses the cache.
+func (l *Loader) join(ctx context.Context, key Key, cacheErr error) (f *flight, ticket int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if f = l.flights[key]; f == nil {
 		wanted, abandon := context.WithCancel(context.WithoutCancel(ctx))
 		f = &flight{abandon: abandon, done: make(chan struct{})}
 		l.flights[key] = f
-		go l.fly(wanted, key, f)
+		go l.fly(wanted, key, f, cacheErr)
 	}
 	f.joined++
 	f.waiting++
@@ -214,10 +280,20 @@ func (l *Loader) callers(f *flight) int {
 }
 
 // fly runs a flight. wanted ends when no caller is waiting.
-func (l *Loader) fly(wanted context.Context, key Key, f *flight) {
+func (l *Loader) fly(wanted context.Context, key Key, f *flight, cacheErr error) {
 	defer close(f.done)
 	defer f.abandon()
-	f.value, f.err = l.resolve(wanted, key, f)
+	open, done := delayClose(context.WithoutCancel(wanted), l.store)
+	defer done()
+	defer context.AfterFunc(open, f.abandon)()
+	switch {
+	case isClosing(open):
+		f.err = refused("load", key, ErrClosed)
+	case cacheErr != nil:
+		f.value, f.err = l.bypass(open, key, f, cacheErr)
+	default:
+		f.value, f.err = l.resolve(open, wanted, key, f)
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.flights[key] == f {
@@ -229,18 +305,21 @@ func (l *Loader) fly(wanted context.Context, key Key, f *flight) {
 }
 
 // resolve returns the value that another process has stored, or takes the lease and loads it.
-func (l *Loader) resolve(wanted context.Context, key Key, f *flight) ([]byte, error) {
-	// Cancellation must not interrupt a write: its outcome would be unknown, and the lease might stay behind.
-	ctx, lease := context.WithoutCancel(wanted), base.LeaseKey(key)
+// ctx ends when the cache closes.
+func (l *Loader) resolve(ctx, wanted context.Context, key Key, f *flight) ([]byte, error) {
+	lease := base.LeaseKey(key)
 	for wanted.Err() == nil {
 		f.validFor = l.callers(f)
-		items, err := l.store.MultiGet(wanted, []Key{key, lease})
+		timely, cancel := l.bounded(wanted)
+		items, err := l.store.MultiGet(timely, []Key{key, lease})
+		cancel()
 		switch {
 		case err != nil && wanted.Err() != nil:
 			return nil, errAbandoned
 		case err != nil:
-			return nil, err
+			return l.bypass(ctx, key, f, err)
 		case items[0].Exists():
+			l.dropLease(ctx, items[0], items[1])
 			return items[0].Value, nil
 		case string(items[1].Value) == base.LeaseNotFound:
 			return nil, refused("load", key, ErrNotFound)
@@ -248,53 +327,35 @@ func (l *Loader) resolve(wanted context.Context, key Key, f *flight) ([]byte, er
 			awaitChange(wanted, l.store, items[1], l.opts.Timeout+leaseMargin)
 			continue
 		}
-		results, err := l.store.MultiPut(ctx, []Op{
-			CheckOp(key, 0), PutOp(lease, []byte(base.LeaseLoading), IfAbsent(), TTL(l.opts.Timeout+leaseMargin)),
-		})
+		results, err := l.takeLease(ctx, key)
 		if err == nil {
 			return l.loadAndStore(ctx, key, results[1].Version, f)
 		}
 		if !errors.Is(err, ErrVersionMismatch) {
-			return nil, err
+			return l.bypass(ctx, key, f, err)
 		}
 	}
 	return nil, errAbandoned
 }
 
-// awaitChange returns when the lease of another process may have changed, or after longest.
-func awaitChange(ctx context.Context, w Watcher, lease Item, longest time.Duration) {
-	// The event of an expiry can be seconds late. The bounds allow for clocks that differ.
-	ctx, cancel := context.WithTimeout(ctx, min(max(time.Until(lease.ExpiresAt), leasePoll), longest))
-	defer cancel()
-	held := false
-	for e, err := range w.Watch(ctx, OneKey(lease.Key), Snapshot(), KeysOnly()) {
-		if err != nil { // watches may be disabled; any other cause shows in the next read
-			break
-		}
-		if held = e.Kind == EventCurrent && held || e.Kind == EventPut && e.Item.Version == lease.Version; !held {
-			return
-		}
+// bypass calls the source without a lease if cacheErr permits that, and otherwise returns cacheErr.
+func (l *Loader) bypass(ctx context.Context, key Key, f *flight, cacheErr error) ([]byte, error) {
+	if !l.mayBypass(cacheErr) {
+		return nil, cacheErr
 	}
-	pause(ctx, leasePoll)
+	f.validFor = l.callers(f)
+	value, err := l.callSource(ctx, key)
+	if err == nil || errors.Is(err, ErrNotFound) {
+		l.countUncached(cacheErr)
+	}
+	return value, err
 }
 
-// pause returns after d, or when ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}
-
-// doneOf returns the channel of [Cache.Done] for the cache behind s, or nil if s is another implementation.
-func doneOf(s Store) <-chan struct{} {
-	switch s := s.(type) {
-	case *Cache:
-		return s.Done()
-	case *Session:
-		return s.node.Done()
-	}
-	return nil
+func (l *Loader) countUncached(cause error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.stats.Uncached++
+	l.stats.LastCacheError = cause
 }
 
 // loadAndStore calls the source under the lease with the given version, and ends that lease.
@@ -302,10 +363,9 @@ func (l *Loader) loadAndStore(ctx context.Context, key Key, token Version, f *fl
 	beforeLoad := l.callers(f)
 	value, loadErr := l.callSource(ctx, key)
 
-	ctx, cancel := context.WithTimeout(ctx, leaseMargin)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseMargin)
 	defer cancel()
 	lease := base.LeaseKey(key)
-	release := func() { _, _ = l.store.Delete(ctx, lease, IfVersion(token)) } // if this fails, the lease expires
 	ops := []Op{CheckOp(key, 0), DeleteOp(lease, IfVersion(token))}
 	switch {
 	case loadErr == nil && l.opts.TTL > 0:
@@ -313,30 +373,43 @@ func (l *Loader) loadAndStore(ctx context.Context, key Key, token Version, f *fl
 	case loadErr == nil:
 		ops[0] = PutOp(key, value, IfAbsent())
 	case !errors.Is(loadErr, ErrNotFound):
-		release()
+		discard(ctx, l.store, lease, IfVersion(token))
 		return nil, loadErr
 	case l.opts.NegativeTTL > 0:
 		ops[1] = PutOp(lease, []byte(base.LeaseNotFound), IfVersion(token), TTL(l.opts.NegativeTTL))
 	}
 	f.validFor = l.callers(f)
-	_, err := l.store.MultiPut(ctx, ops)
+	timely, stop := l.bounded(ctx)
+	defer stop()
+	results, err := l.store.MultiPut(timely, ops)
 	if err == nil {
+		l.checked.add(key, results[0].Version)
 		return value, loadErr
 	}
-	release()
-	if !errors.Is(err, ErrVersionMismatch) {
+	if !discard(ctx, l.store, lease, IfVersion(token)) { // an Invalidate may have won
+		f.validFor = beforeLoad
+	}
+	switch {
+	case errors.Is(err, ErrPermission), errors.Is(err, ErrUnauthenticated):
 		return nil, err
+	case errors.Is(err, ErrVersionMismatch): // a Put or an Invalidate has won, or the lease has expired
+		f.validFor = beforeLoad
+	default:
+		l.countUncached(err)
 	}
-	// A Put or an Invalidate has won, or the lease has expired.
-	if item, err := l.store.Get(ctx, key); !errors.Is(err, ErrNotFound) {
-		return item.Value, err
+	beforeRead := l.callers(f)
+	if item, err := l.read(ctx, key); err == nil {
+		f.validFor = beforeRead
+		return item.Value, nil
 	}
-	f.validFor = beforeLoad
 	return value, loadErr
 }
 
 // callSource runs the load function. It returns at the timeout even if the function ignores its context.
 func (l *Loader) callSource(ctx context.Context, key Key) ([]byte, error) {
+	l.mu.Lock()
+	l.stats.Loads++
+	l.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, l.opts.Timeout)
 	defer cancel()
 	type result struct {
@@ -365,6 +438,9 @@ func (l *Loader) callSource(ctx context.Context, key Key) ([]byte, error) {
 		}
 	case <-ctx.Done():
 	case <-doneOf(l.store):
+		return nil, refused("load", key, ErrClosed)
+	}
+	if isClosing(ctx) {
 		return nil, refused("load", key, ErrClosed)
 	}
 	return nil, refused("load", key, fmt.Errorf("%w: the source did not respond within LoaderOptions.Timeout (%v): %w", ErrUnavailable, l.opts.Timeout, ctx.Err()))

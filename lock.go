@@ -20,14 +20,14 @@ const (
 	DefaultLockTTL = 10 * time.Second
 
 	minLockTTL, maxLockTTL = 100 * time.Millisecond, 24 * time.Hour
-	// lockCleanup bounds a write that removes what a failed call has left behind.
-	lockCleanup = 2 * time.Second
+	// lockHolderMargin is how long the holder key outlasts its lease: far longer than a prepared batch may take to commit.
+	lockHolderMargin = 30 * time.Second
 )
 
 // The secondaries of a lock's primary, in key order. Processes of different releases share them.
 //
-// The lock is held while a lease exists. Only the lease is renewed, so the version of the holder key can serve as the token.
-// The holder key does not expire: it tells the next holder which lease to write to, and that write waits for any
+// The lock is held while a lease exists. The token is the version of the write that created it.
+// The holder key outlasts the lease: it tells the next holder which lease to write to, and that write waits for any
 // cross-shard batch that has passed its Guard but is not yet committed. The queue only determines whose turn it is.
 const (
 	lockHolder = "holder" // the value is the ID of the latest lease
@@ -53,13 +53,16 @@ type LockOptions struct {
 // A process can be paused for longer than any TTL. Add [Lock.Guard] to the batches that the
 // lock protects, and pass [Lock.Token] to external systems.
 //
+// [Cache.Close] cannot know that the holder has stopped its work. It closes [Lock.Lost], and lets
+// the lock expire a fifth of the TTL later. Call Release first to free it at once.
+//
 // The keys of a lock have the primary [LockPrefix] + name. A [Session] needs [MayRead] and
 // [MayWrite] on that primary.
 type Lock struct {
 	lockState
 	lease     Key
 	token     Version
-	releaseID RequestID
+	releaseID RequestID // also the ID of the lease
 
 	lost     <-chan struct{}
 	stop     context.CancelFunc // closes lost and stops the renewals
@@ -78,12 +81,16 @@ func AcquireLock(ctx context.Context, s WatchStore, name string, o LockOptions) 
 	if err != nil {
 		return nil, err
 	}
+	ctx, done := delayClose(ctx, s)
+	defer done()
 	w := lockWaiter{lockState: state}
 	for failures := 0; ; {
 		l, err := w.step(ctx)
 		switch {
 		case l != nil:
 			return l, nil
+		case isClosing(ctx):
+			err = refused("lock", w.key(""), ErrClosed)
 		case ctx.Err() != nil:
 			err = refused("lock", w.key(""), base.GivenUp(ctx))
 		case err == nil:
@@ -95,7 +102,7 @@ func AcquireLock(ctx context.Context, s WatchStore, name string, o LockOptions) 
 			continue
 		}
 		if !w.entry.IsZero() {
-			w.discard(ctx, w.entry)
+			discard(ctx, s, w.entry)
 		}
 		return nil, err
 	}
@@ -147,10 +154,15 @@ func (l *Lock) Lost() <-chan struct{} { return l.lost }
 // [ErrVersionMismatch] if the lock had already expired, and never affects a later holder. After
 // any other error, call Release again or let the lock expire. Once Release has succeeded,
 // further calls do nothing.
+//
+// Release keeps trying for two seconds after ctx has ended, so it can be deferred with the
+// context of a request.
 func (l *Lock) Release(ctx context.Context) error {
 	if ctx == nil {
 		return refused("unlock", l.key(""), errNilContext())
 	}
+	ctx, cancel := outlast(ctx)
+	defer cancel()
 	l.stop()
 	select {
 	case <-l.stopped:
@@ -159,7 +171,7 @@ func (l *Lock) Release(ctx context.Context) error {
 	if l.released.Load() {
 		return nil
 	}
-	ops := []Op{DeleteOp(l.lease, IfPresent()), DeleteOp(l.key(lockHolder), IfVersion(l.token))}
+	ops := []Op{DeleteOp(l.lease, IfPresent()), DeleteOp(l.key(lockHolder))}
 	_, err := l.store.MultiPut(ctx, ops, WithRequestID(l.releaseID))
 	switch {
 	case err == nil:
@@ -170,15 +182,33 @@ func (l *Lock) Release(ctx context.Context) error {
 	return err
 }
 
+// keep renews the lease, and shortens it if the cache is closed first.
+func (l *Lock) keep(held context.Context, sent time.Time) {
+	defer close(l.stopped)
+	l.renew(held, sent)
+	if isClosing(held) {
+		ctx, cancel := cleanupContext(held)
+		defer cancel()
+		_, _ = l.store.MultiPut(ctx, l.expireAfter(l.ttl/5)) // if this fails, the whole TTL applies
+	}
+}
+
+// expireAfter returns a batch that sets the remaining time of the lock, and fails if it is no longer held.
+func (l *Lock) expireAfter(ttl time.Duration) []Op {
+	return []Op{
+		PutOp(l.lease, nil, IfPresent(), TTL(ttl)),
+		PutOp(l.key(lockHolder), []byte(l.releaseID.String()), IfPresent(), TTL(ttl+lockHolderMargin)),
+	}
+}
+
 // renew extends the lease until ctx ends or the lock is lost. sent is when the write that took the lock was sent.
 func (l *Lock) renew(ctx context.Context, sent time.Time) {
-	defer close(l.stopped)
 	defer l.stop()
 	// Measured from before a write, because its response may be delayed. The margin allows for clock skew.
 	left := func() time.Duration { return l.ttl - l.ttl/5 - time.Since(sent) }
 	deadline := time.AfterFunc(left(), l.stop) // fires even if a write hangs
 	defer deadline.Stop()
-	ops := []Op{PutOp(l.lease, nil, IfPresent(), TTL(l.ttl)), CheckOp(l.key(lockHolder), l.token)}
+	ops := l.expireAfter(l.ttl)
 	for wait := l.ttl/3 - time.Since(sent); ; {
 		select {
 		case <-time.After(wait):
@@ -274,7 +304,10 @@ func (s lockState) scan(ctx context.Context, from, to string, opts ...ReadOption
 func (s lockState) take(ctx context.Context, holder Item, entry Key) (*Lock, error) {
 	id := NewRequestID()
 	l := &Lock{lockState: s, lease: s.key(lockLease + id.String()), releaseID: id, stopped: make(chan struct{})}
-	ops := []Op{PutOp(s.key(lockHolder), []byte(id.String()), IfVersion(holder.Version)), PutOp(l.lease, nil, TTL(s.ttl))}
+	ops := []Op{
+		PutOp(s.key(lockHolder), []byte(id.String()), IfVersion(holder.Version), TTL(s.ttl+lockHolderMargin)),
+		PutOp(l.lease, nil, TTL(s.ttl)),
+	}
 	if holder.Exists() {
 		ops = append(ops, DeleteOp(s.key(lockLease+string(holder.Value)), IfAbsent()))
 	}
@@ -286,20 +319,17 @@ func (s lockState) take(ctx context.Context, holder Item, entry Key) (*Lock, err
 	defer cancel()
 	results, err := s.store.MultiPut(timely, ops)
 	if errors.Is(err, ErrIndeterminate) {
-		s.discard(ctx, l.lease)
+		discard(ctx, s.store, l.lease)
 	}
 	if err != nil {
 		return nil, err
 	}
-	held, stop := context.WithCancel(context.WithoutCancel(ctx))
+	open, done := delayClose(context.WithoutCancel(ctx), s.store)
+	held, stop := context.WithCancel(open)
 	l.token, l.lost, l.stop = results[0].Version, held.Done(), stop
-	go l.renew(held, sent)
+	go func() {
+		defer done()
+		l.keep(held, sent)
+	}()
 	return l, nil
-}
-
-// discard removes a key even if ctx has ended. If that fails, the key is treated like that of a crashed process.
-func (s lockState) discard(ctx context.Context, key Key) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lockCleanup)
-	defer cancel()
-	_, _ = s.store.Delete(ctx, key)
 }

@@ -19,6 +19,7 @@ type lifecycle struct {
 	left    atomic.Bool // close was called
 	once    sync.Once   // of close
 	result  error       // of close
+	delays  closeDelays
 }
 
 func (l *lifecycle) end(cause error) {
@@ -38,6 +39,7 @@ func (l *lifecycle) fence(cause error) {
 // close ends the node and runs shut, once.
 func (l *lifecycle) close(shut func() error) error {
 	l.once.Do(func() {
+		l.delays.finish()
 		l.end(base.ErrClosed)
 		l.left.Store(true)
 		l.result = shut()

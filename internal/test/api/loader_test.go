@@ -88,7 +88,7 @@ func (r *loaderRig) start(ctx context.Context, process int) func() (string, erro
 func (r *loaderRig) want(what string, get func() (string, error), want string, wantErr error) {
 	r.t.Helper()
 	if got, err := get(); got != want || !errors.Is(err, wantErr) {
-		r.t.Errorf("%s: %s = %q, %v; want %q, %v", r.key.Primary, what, got, err, want, wantErr)
+		r.t.Errorf("%s: %s = %.40q, %v; want %.40q, %v", r.key.Primary, what, got, err, want, wantErr)
 	}
 }
 
@@ -142,7 +142,7 @@ func TestLoader(t *testing.T) {
 			"not found, no TTL":   {defaults, notFoundIsForgotten},
 			"not found, then put": {cache.LoaderOptions{NegativeTTL: time.Hour}, putWinsOverNotFound},
 			"crash":               {defaults, leaseOfCrashedProcessExpires},
-			"too large":           {defaults, unstorableValueIsAnError},
+			"too large":           {defaults, unstorableValueIsReturned},
 		} {
 			r := newLoaderRig(t, nodes, name, s.opts)
 			if s.run(r); r.keysIn(cache.Primary(cache.LoaderPrefix+name)) > 0 {
@@ -302,9 +302,22 @@ func leaseOfCrashedProcessExpires(r *loaderRig) {
 	}
 }
 
-func unstorableValueIsAnError(r *loaderRig) {
-	r.source = func(context.Context, int64) ([]byte, error) { return make([]byte, cache.DefaultMaxValueBytes+1), nil }
-	r.wantGet(0, "", cache.ErrTooLarge, 1)
+func unstorableValueIsReturned(r *loaderRig) {
+	large := strings.Repeat("x", cache.DefaultMaxValueBytes+1)
+	r.source = func(context.Context, int64) ([]byte, error) { return []byte(large), nil }
+	first := r.start(r.t.Context(), 0)
+	r.wantGet(0, large, nil, 1)
+	r.want("the first Get", first, large, nil)
+	r.wantGet(0, large, nil, 2)
+	r.wantUncached(2, cache.ErrTooLarge)
+	putWins(r)
+}
+
+func (r *loaderRig) wantUncached(n int64, cause error) {
+	r.t.Helper()
+	if got := r.loaders[0].Stats(); got.Loads != r.loads.Load() || got.Uncached != n || !errors.Is(got.LastCacheError, cause) {
+		r.t.Errorf("%s: %+v, want %d uncached because of %v", r.key.Primary, got, n, cause)
+	}
 }
 
 func TestLoaderWithoutWatches(t *testing.T) {
@@ -322,12 +335,8 @@ func TestLoaderPermissions(t *testing.T) {
 	onOneAndThreeNodes(t, func(t *testing.T, nodes []*cache.Cache) {
 		const both = cache.MayRead | cache.MayWrite
 		keys := cache.Rule{Range: cache.PrimaryPrefix("rates/"), Allow: both}
-		leases := cache.Rule{Range: cache.PrimaryPrefix(cache.LoaderPrefix + "rates/"), Allow: both}
 		ctx, key := t.Context(), cache.K("rates/today", "EUR")
-		if _, err := cache.NewLoader(as(t, nodes[0], keys), echoKey, cache.LoaderOptions{}).Get(ctx, key); !errors.Is(err, cache.ErrPermission) {
-			t.Errorf("without permissions on the lease: %v", err)
-		}
-		session := as(t, nodes[0], keys, leases)
+		session := as(t, nodes[0], keys)
 		slow := func(ctx context.Context, key cache.Key) ([]byte, error) {
 			time.Sleep(loadTime)
 			return echoKey(ctx, key)
