@@ -1,12 +1,12 @@
 //go:build ignore
 
-// The program api adds to a test file, which it reads and writes, what the packages cache and
-// security of this checkout offer and the file does not use yet. So the file compiles only as long as
+// The program api adds to a test file, which it reads and writes, what the importable
+// packages of this checkout offer and the file does not use yet. So the file compiles only as long as
 // the programs do that were written against any of the versions in it. Functions and methods keep the type of
 // the first version that has them. Run the program in a checkout of the landed
 // version:
 //
-//	go run .ci/api.go COMMIT < internal/test/api/api_released_test.go > NEW
+//	go run .ci/api.go COMMIT < internal/test/released/api/api_test.go > NEW
 package main
 
 import (
@@ -34,7 +34,9 @@ func main() {
 	if len(os.Args) != 2 {
 		log.Fatal("usage: go run .ci/api.go COMMIT")
 	}
-	list := exec.Command("go", "list", "-export", "-deps", "-json=ImportPath,Export", ".", "./security")
+	list := exec.Command("go", "list", "-export", "-deps", "-json=ImportPath,Export")
+	paths := importable()
+	list.Args = append(list.Args, paths...)
 	list.Stderr = os.Stderr
 	out, err := list.Output()
 	if err != nil {
@@ -53,7 +55,7 @@ func main() {
 	from := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
 	w := &writer{imports: map[string]bool{}, public: map[string]string{}}
 	var packages []*types.Package
-	for _, path := range []string{module, module + "/security"} {
+	for _, path := range paths {
 		p, err := from.Import(path)
 		if err != nil {
 			log.Fatal(err)
@@ -78,6 +80,25 @@ func main() {
 	}
 	_, _ = os.Stdout.Write(text)
 }
+
+// importable returns the packages that other modules can import, starting with package cache.
+func importable() []string {
+	out, err := exec.Command("go", "list", "-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...").Output()
+	if err != nil {
+		log.Fatal(err)
+	}
+	return slices.DeleteFunc(strings.Fields(string(out)), isInternal)
+}
+
+func isInternal(path string) bool { return strings.Contains(path, "/internal/") }
+
+// packageName returns the last element of a path, apart from a major version.
+func packageName(path string) string {
+	path = majorVersion.ReplaceAllString(path, "")
+	return path[strings.LastIndex(path, "/")+1:]
+}
+
+var majorVersion = regexp.MustCompile(`/v\d+$`)
 
 // addTo returns the released file with the declarations that it lacks.
 func (w *writer) addTo(released, commit string) ([]byte, error) {
@@ -141,7 +162,9 @@ func (w *writer) publish(p *types.Package) {
 	for _, name := range p.Scope().Names() {
 		if t, ok := p.Scope().Lookup(name).(*types.TypeName); ok && t.Exported() && t.IsAlias() {
 			if named, ok := types.Unalias(t.Type()).(*types.Named); ok && named.Obj().Pkg() != nil {
-				w.public[named.Obj().Pkg().Path()+"."+named.Obj().Name()] = p.Path() + "." + name
+				if inner := named.Obj().Pkg().Path() + "." + named.Obj().Name(); w.public[inner] == "" {
+					w.public[inner] = p.Path() + "." + name
+				}
 			}
 		}
 	}
@@ -161,21 +184,21 @@ func (w *writer) write(t types.Type) (string, bool) {
 		}
 		dot := strings.LastIndex(full, ".")
 		path := full[:dot]
-		inner = inner || strings.HasPrefix(path, module+"/") && path != module+"/security"
+		inner = inner || isInternal(path) || !token.IsExported(full[dot+1:])
 		used = append(used, path)
-		return path[strings.LastIndex(path, "/")+1:] + full[dot:]
+		return packageName(path) + full[dot:]
 	})
 	if inner || strings.Contains(s, "interface{") && strings.Contains(s, "<") {
 		return "", false
 	}
 	w.pending = append(w.pending, used...)
-	return s, true
+	return strings.ReplaceAll(s, "#rv", "r"), true // the compiler names some results #rv1, #rv2 and so on
 }
 
 func (w *writer) line(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	for _, path := range w.pending {
-		if strings.Contains(text, path[strings.LastIndex(path, "/")+1:]+".") {
+		if strings.Contains(text, packageName(path)+".") {
 			w.imports[path] = true
 		}
 	}
@@ -188,28 +211,24 @@ func (w *writer) object(p *types.Package, o types.Object) {
 	t, known := w.write(o.Type())
 	switch o := o.(type) {
 	case *types.Const:
-		w.imports[p.Path()] = true
 		if basic, ok := o.Type().(*types.Basic); ok && basic.Info()&types.IsUntyped != 0 {
-			w.line("_ = %s", name)
-		} else if known {
-			w.line("_ %s = %s", t, name)
-		}
-	case *types.Var:
-		if known {
-			w.imports[p.Path()] = true
-			w.line("_ %s = %s", t, name)
+			known = false
 		}
 	case *types.Func:
 		if params := o.Signature().TypeParams(); params != nil {
-			t, known = w.write(instance(o.Signature(), params))
-			name += "[string]"
-		}
-		if known {
-			w.imports[p.Path()] = true
-			w.line("_ %s = %s", t, name)
+			function, args := w.instance(o.Signature(), params)
+			t, known = w.write(function)
+			name += args
 		}
 	case *types.TypeName:
 		w.typeName(p, o, name)
+		return
+	}
+	w.imports[p.Path()] = true
+	if known {
+		w.line("_ %s = %s", t, name)
+	} else {
+		w.line("_ = %s", name)
 	}
 }
 
@@ -218,7 +237,8 @@ func (w *writer) object(p *types.Package, o types.Object) {
 func (w *writer) typeName(p *types.Package, o *types.TypeName, name string) {
 	t := types.Unalias(o.Type())
 	if named, ok := t.(*types.Named); ok && named.TypeParams() != nil {
-		t, name = instance(named, named.TypeParams()), name+"[string]"
+		instance, args := w.instance(named, named.TypeParams())
+		t, name = instance, name+args
 	}
 	named, ok := t.(*types.Named)
 	if !ok {
@@ -227,14 +247,14 @@ func (w *writer) typeName(p *types.Package, o *types.TypeName, name string) {
 	w.imports[p.Path()] = true
 	w.line("_ *%s", name)
 	if s, ok := named.Underlying().(*types.Struct); ok {
-		plain := types.Comparable(named)
 		for f := range s.Fields() {
-			plain = plain && f.Exported()
 			if t, known := w.write(f.Type()); known && f.Exported() {
 				w.line("_ = %s{%s: *new(%s)}", name, f.Name(), t)
+			} else if f.Exported() {
+				w.line("_ = &new(%s).%s", name, f.Name())
 			}
 		}
-		if plain {
+		if types.Comparable(named) {
 			w.line("_ map[%s]bool", name)
 		}
 	}
@@ -253,6 +273,9 @@ func (w *writer) methods(named *types.Named, name string) {
 	for m := range types.NewMethodSet(receiver).Methods() {
 		signature := m.Type().(*types.Signature)
 		method, known := w.write(unnamed(nil, signature))
+		if m.Obj().Exported() && !known {
+			w.line("_ = %s.%s", expression, m.Obj().Name())
+		}
 		if !m.Obj().Exported() || !known {
 			complete = false
 			continue
@@ -281,12 +304,22 @@ func unnamed(receiver types.Type, s *types.Signature) *types.Signature {
 	return types.NewSignatureType(nil, nil, nil, tuple(receiver, s.Params()), tuple(nil, s.Results()), s.Variadic())
 }
 
-// instance returns a generic type or function for strings.
-func instance(t types.Type, params *types.TypeParamList) types.Type {
-	args := slices.Repeat([]types.Type{types.Typ[types.String]}, params.Len())
+// instance instantiates a generic type or function, and also returns the type arguments as a program writes them. Each is
+// string if the constraint allows that, and otherwise the constraint itself.
+func (w *writer) instance(t types.Type, params *types.TypeParamList) (types.Type, string) {
+	var args []types.Type
+	var names []string
+	for param := range params.TypeParams() {
+		arg := types.Type(types.Typ[types.String])
+		if !types.Satisfies(arg, param.Underlying().(*types.Interface)) {
+			arg = param.Constraint()
+		}
+		name, _ := w.write(arg)
+		args, names = append(args, arg), append(names, name)
+	}
 	of, err := types.Instantiate(nil, t, args, true)
 	if err != nil {
 		log.Fatal(err)
 	}
-	return of
+	return of, "[" + strings.Join(names, ", ") + "]"
 }

@@ -212,7 +212,7 @@ const snapshotTries = 4
 
 // snapshotWithGaps returns an engine snapshot and gaps that are empty in it: those of a list that was current both before and
 // after the snapshot was taken.
-func (s *Store) snapshotWithGaps() (*pebble.Snapshot, gapList) {
+func (s *Store) snapshotWithGaps() (*pebble.Snapshot, *gapList) {
 	for range snapshotTries {
 		list := s.gaps.list.Load()
 		snap := s.db.NewSnapshot()
@@ -220,7 +220,7 @@ func (s *Store) snapshotWithGaps() (*pebble.Snapshot, gapList) {
 			return snap, nil
 		}
 		if s.gaps.list.Load() == list {
-			return snap, *list
+			return snap, list
 		}
 		_ = snap.Close() // fails only when closed twice
 	}

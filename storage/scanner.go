@@ -97,7 +97,11 @@ func (sc *Scanner) seek(lower, upper []byte) error {
 		sc.it.SetBounds(lower, upper)
 		return nil
 	}
-	it, err := newIterator(sc.sn.snap, sc.sn.gaps, lower, upper)
+	var gaps gapList
+	if sc.sn.gaps != nil {
+		gaps = *sc.sn.gaps
+	}
+	it, err := newIterator(sc.sn.snap, gaps, lower, upper)
 	if err != nil {
 		return sc.sn.s.ioError("scan", err)
 	}

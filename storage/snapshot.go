@@ -17,9 +17,9 @@ import (
 type Snapshot struct {
 	s         *Store
 	snap      *pebble.Snapshot
-	gaps      gapList // empty in snap
-	taken     uint64  // see replacements
-	deletions uint64  // of the store, which it sees
+	gaps      *gapList // empty in snap, or nil; a pointer keeps Snapshot comparable
+	taken     uint64   // see replacements
+	deletions uint64   // of the store, which it sees
 }
 
 // NewSnapshot returns a view of everything that is applied now.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -132,14 +133,20 @@ func TestReleasedFlags(t *testing.T) {
 		"rebalance", "leader", "backup verify roles", "backups", "verify", "rekey key-file=", "restore into= key-file= shards= roles",
 		"check key-file=", "audit", "audit-key secret=", "flush", "compact", "rotate-keys", "role primary= prefix= allow= deny= add replace",
 		"roles dry-run prune", "token roles= ttl=", "tokens", "renew ttl=", "revoke", "bundle o= since= keys", "certs dir= cluster=", "version", "completion",
+		// Since 0.2.0.
+		"count prefix= stale", "del dry-run", "get verbose", "ls limit= n= prefix= reverse stale", "mget verbose", "scan limit= verbose",
+		"export bom delimiter= format= prefix=", "import delimiter= dry-run encoding= format= from= from-ca= ignore-unknown match= timezone=",
+		"import expires-column= primary-column= secondary-column= value-column=", "alerts test", "bundle output=", "events limit=",
+		"hot limit=", "slow limit=", "eviction clear set=page:=2GiB", "archive key-file= lineage= s3-ca= s3-endpoint= s3-path-style s3-region=",
+		"restore restore-lineage= restore-to= restore-unencrypted s3-ca= s3-endpoint= s3-path-style s3-region=",
 	} {
 		for _, dashes := range []string{"-", "--"} {
 			words := strings.Fields(line)
 			args := words[:1:1]
 			for _, flag := range words[1:] {
-				name, hasValue := strings.CutSuffix(flag, "=")
+				name, value, hasValue := strings.Cut(flag, "=")
 				if args = append(args, dashes+name); hasValue {
-					args = append(args, "0")
+					args = append(args, cmp.Or(value, "0"))
 				}
 			}
 			cachectl(t, append(args, "--help")...).want(t, exitOK, "Usage:\n  cachectl "+words[0])

@@ -1,0 +1,40 @@
+package released
+
+import (
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/distributedcache/cache/internal/test/servertest"
+	"github.com/distributedcache/cache/internal/test/testkit"
+)
+
+// The server, cachectl and peers check their own flags.
+func TestReleasedFlagsOfExamples(t *testing.T) {
+	testkit.CITier(t)
+	for command, flags := range map[string]string{
+		"bank":        `accounts for merchant nodes processes shards`,
+		"quickstart":  `dir`,
+		"readthrough": `for`,
+		"loadgen": `accounts aged all-call arrivals beside clients cpuprofile dir dist for json keys mix nodes rate relaxed
+			repeat rf shards timeout topology value-bytes warmup workload`,
+		"loadgen scale": `accounts aged arrivals clients cpu dir dist for json keys mix nodes rate repeat rf shards timeout
+			value-bytes warmup workload`,
+		"loadgen size": `accounts aged arrivals clients dir dist for json keys mix nodes rate repeat rf shards steps timeout
+			value-bytes warmup workload`,
+		"loadgen workloads": `accounts arrivals clients dir for include json keys nodes only rate repeat rf shards timeout value-bytes
+			warmup`,
+	} {
+		words := strings.Fields(command + " -h")
+		help, err := exec.Command(servertest.Binary(t, words[0]), words[1:]...).CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s: %v: %s", command, err, help)
+		}
+		for name := range strings.FieldsSeq(flags) {
+			if !regexp.MustCompile(`(?m)^ +--?` + name + `\s`).Match(help) {
+				t.Errorf("%s has lost -%s", command, name)
+			}
+		}
+	}
+}
