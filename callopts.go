@@ -142,7 +142,9 @@ func Linearizable() ReadOption { return callopt.Linearizable() }
 
 // Stale allows a read to return data up to max old, so that the local replica can
 // serve it even while other nodes are down. max must not be negative. A stale read
-// may miss recent writes, including those made through this node.
+// may miss recent writes made through other nodes. It includes those that this node
+// has acknowledged, unless the replica has lost contact with a quorum. It waits for
+// them for up to 500 ms, or half the time until its deadline.
 //
 // If the local replica may be older than max, the read goes to another node. If
 // none responds, it fails with a [*StaleError] giving the replica's possible age.

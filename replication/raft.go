@@ -123,6 +123,7 @@ func OpenRaft(cfg Config, rc RaftConfig) (*Host, error) {
 	h, l := newHost(cfg, base.NewSteadyClock(cfg.Clock)), &raftLog{cfg: rc}
 	h.Catalog, h.Remote = reads.NewShard(cfg.Store, base.CatalogShard), transport.NewClient(rc.Router, l.groupIDOf, cfg.CallTimeout)
 	h.Near, h.unknownOutcomes.Node = reads.NewNearCache(), rc.Node
+	h.Own = reads.NewOwnWrites()
 	h.snapshots = recovery.NewParticipant(cfg.Store, replicas{h})
 	if err := h.openChecker(l); err != nil {
 		return nil, err

@@ -41,6 +41,7 @@ func (h *Host) propose(ctx context.Context, txn *logentry.Txn) error {
 	}
 	err := h.log.Propose(ctx, txn)
 	if h.Near != nil && err == nil { // after an error the log may still use txn, and nobody has been told of it
+		h.Own.Record(txn)
 		for i := range txn.Parts {
 			for j := range txn.Parts[i].Command.Writes {
 				h.Wrote(txn.Parts[i].Command.Writes[j].Key)

@@ -25,7 +25,7 @@ func (r *Reader) Count(ctx context.Context, rng base.Range, ro base.ReadOptions)
 	if remote := ro; len(v.Others) > 0 && !rest.Empty() {
 		remote.Now = v.now
 		both.Go(func() (err error) {
-			elsewhere, err = r.Remote.Count(ctx, v.Others, rest, remote)
+			elsewhere, err = r.Remote.Count(ctx, v.Others, rest, r.scanWithOwn(ctx, v.Others, rest, remote))
 			return err
 		})
 	}

@@ -144,8 +144,7 @@ func (r *Reader) WroteRange(rng base.Range) {
 // others for the other half.
 func (r *Reader) getElsewhere(ctx context.Context, id base.ShardID, key base.Key, ro base.ReadOptions) (base.Item, error) {
 	if r.Near == nil || !ro.Stale || ro.MaxStale <= 0 || ro.KeysOnly || ro.Now != 0 {
-		it, _, err := r.Remote.Get(ctx, id, key, ro)
-		return it, err
+		return r.getRemote(ctx, id, key, ro)
 	}
 	if it, found := r.Near.get(key, ro.MaxStale, r.Now()); found {
 		return it, nil
@@ -154,9 +153,17 @@ func (r *Reader) getElsewhere(ctx context.Context, id base.ShardID, key base.Key
 	writes, answer := r.Near.ask(key), (*nearItem)(nil)
 	defer func() { r.Near.keep(key, writes, answer) }()
 	sent := time.Now()
-	it, _, err := r.Remote.Get(ctx, id, key, ro)
+	it, err := r.getRemote(ctx, id, key, ro)
 	if err == nil {
 		answer = &nearItem{it, sent, ro.MaxStale}
 	}
+	return it, err
+}
+
+func (r *Reader) getRemote(ctx context.Context, id base.ShardID, key base.Key, ro base.ReadOptions) (it base.Item, err error) {
+	err = r.askWithOwn(ctx, ro, r.Own.ofKeys(ro, key), func(ctx context.Context, ro base.ReadOptions) (err error) {
+		it, _, err = r.Remote.Get(ctx, id, key, ro)
+		return err
+	})
 	return it, err
 }

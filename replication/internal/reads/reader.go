@@ -47,6 +47,7 @@ type Reader struct {
 	Log       Log
 	Remote    transport.Client
 	Near      *NearCache // nil without peers
+	Own       *OwnWrites // nil without peers
 	// Rearranged is notified after a shard has got another group, or another replica on this node.
 	Rearranged base.Notifier
 	// Withdrawn says that the disk hangs: a replica that is not current stays so, and serves no stale reads either.
@@ -190,6 +191,7 @@ func (r *Reader) ExpiryTime(replica *Replica) uint64 {
 // Get reads one key of a shard. A key that is absent or has expired gives an Item of version 0.
 func (r *Reader) Get(ctx context.Context, id base.ShardID, key base.Key, ro base.ReadOptions) (base.Item, error) {
 	s := r.Shard(id)
+	r.awaitOwn(ctx, s.List[:], r.Own.ofKeys(ro, key))
 	for {
 		replica := r.readable(id, ro)
 		if replica == nil {
@@ -248,8 +250,10 @@ func itemOf(key base.Key, rec storage.Record) base.Item {
 // has expired gives an Item of version 0.
 func (r *Reader) MultiGet(ctx context.Context, keys []base.Key, ro base.ReadOptions) ([]base.Item, error) {
 	items := make([]base.Item, len(keys))
+	shards, own := r.ShardsOf(keys), r.Own.ofKeys(ro, keys...)
+	r.awaitOwn(ctx, shards, own)
 	for {
-		local, others := r.Split(r.ShardsOf(keys), ro)
+		local, others := r.Split(shards, ro)
 		if len(others) == 0 {
 			err := r.MultiGetLocal(ctx, local.Shards, keys, nil, items, ro, math.MaxInt)
 			if r.Unchanged(local) {
@@ -266,12 +270,16 @@ func (r *Reader) MultiGet(ctx context.Context, keys []base.Key, ro base.ReadOpti
 			}
 		}
 		var both errgroup.Group
-		both.Go(func() error { return r.Remote.MultiGet(ctx, keys, elsewhere, items, ro, r.ShardOf, nil) })
+		both.Go(func() error {
+			return r.askWithOwn(ctx, ro, own, func(ctx context.Context, ro base.ReadOptions) error {
+				return r.Remote.MultiGet(ctx, keys, elsewhere, items, ro, r.ShardOf, nil)
+			})
+		})
 		if len(here) > 0 {
 			both.Go(func() error { return r.MultiGetLocal(ctx, local.Shards, keys, here, items, ro, math.MaxInt) })
 		}
 		if err := both.Wait(); r.Unchanged(local) {
-			return items, r.staleError(err, r.ShardsOf(keys), ro)
+			return items, r.staleError(err, shards, ro)
 		}
 	}
 }

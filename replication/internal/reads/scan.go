@@ -56,6 +56,7 @@ func (r *Reader) openScan(ctx context.Context, rng base.Range, ro base.ReadOptio
 		return nil, nil, rest, err
 	}
 	shards = r.ShardsIn(rest)
+	r.awaitOwn(ctx, shards, r.Own.ofRange(ro, rest))
 	if v, err = r.ViewRange(ctx, shards, rest, ro); err != nil {
 		return nil, nil, rest, r.staleError(err, shards, ro)
 	}
@@ -100,7 +101,7 @@ func (v *View) Scan(ctx context.Context, shards []base.ShardID, r base.Range, ro
 		stored := transport.Merge(cursors, ro.Reverse)
 		if len(others) > 0 {
 			ro.Now = v.now
-			stored = v.r.Remote.Scan(ctx, others, r, ro, v.Watermarks.Note, cursors...)
+			stored = v.r.Remote.Scan(ctx, others, r, v.r.scanWithOwn(ctx, others, r, ro), v.Watermarks.Note, cursors...)
 			if enough {
 				stored = pageFirst(cursors[0], stored)
 			}

@@ -1,0 +1,182 @@
+package reads
+
+import (
+	"context"
+	"errors"
+	"hash/maphash"
+	"sync/atomic"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication/internal/logentry"
+)
+
+const (
+	// ownStripes is how many marks the primaries share. A collision costs a barrier at most.
+	ownStripes = 4096
+	// ownWriteTimeout is how long a stale read waits for a write of its node, before it treats the node as disconnected.
+	ownWriteTimeout = 500 * time.Millisecond
+)
+
+// OwnWrites remembers the latest writes that this node has acknowledged, so that its stale reads include them.
+// It is safe for concurrent use. A nil OwnWrites remembers none.
+type OwnWrites struct {
+	seed  maphash.Seed
+	epoch time.Time
+
+	primaries [ownStripes]writeMark
+	ranges    writeMark // deletions, which may cover any primary
+	all       writeMark
+}
+
+// ownWrite is an upper bound for the versions and times of some writes. Version 0 means that there are none.
+type ownWrite struct {
+	version base.Version
+	at      time.Duration // since OwnWrites.epoch
+}
+
+func (w ownWrite) merge(other ownWrite) ownWrite {
+	return ownWrite{max(w.version, other.version), max(w.at, other.at)}
+}
+
+// writeMark is an ownWrite that only rises.
+type writeMark struct {
+	version atomic.Int64
+	at      atomic.Int64
+}
+
+func (m *writeMark) load() ownWrite {
+	return ownWrite{base.Version(m.version.Load()), time.Duration(m.at.Load())}
+}
+
+func (m *writeMark) raise(w ownWrite) {
+	raiseTo(&m.at, int64(w.at))
+	raiseTo(&m.version, int64(w.version))
+}
+
+func raiseTo(n *atomic.Int64, to int64) {
+	for {
+		if old := n.Load(); old >= to || n.CompareAndSwap(old, to) {
+			return
+		}
+	}
+}
+
+// NewOwnWrites returns an OwnWrites without writes.
+func NewOwnWrites() *OwnWrites { return &OwnWrites{seed: maphash.MakeSeed(), epoch: time.Now()} }
+
+// Record notes a decided transaction. It must precede Reader.Wrote, or the near cache could keep an older response.
+func (o *OwnWrites) Record(txn *logentry.Txn) {
+	if o == nil || txn.Result.Status != logentry.StatusApplied {
+		return
+	}
+	w := ownWrite{txn.Result.Version, time.Since(o.epoch)}
+	o.all.raise(w)
+	for i := range txn.Parts {
+		cmd := &txn.Parts[i].Command
+		if cmd.Step.Kind != logentry.StepNone && len(cmd.Writes)+len(cmd.Reads)+len(cmd.Ranges) == 0 { // a step on a range
+			o.ranges.raise(w)
+		}
+		for j := range cmd.Writes {
+			o.stripe(cmd.Writes[j].Key).raise(w)
+		}
+	}
+}
+
+func (o *OwnWrites) stripe(key base.Key) *writeMark {
+	return &o.primaries[maphash.String(o.seed, key.Primary)%ownStripes]
+}
+
+// ofKeys returns the writes that a read of keys has to include. Linearizable reads include them anyway.
+func (o *OwnWrites) ofKeys(ro base.ReadOptions, keys ...base.Key) ownWrite {
+	if o == nil || !ro.Stale {
+		return ownWrite{}
+	}
+	w := o.ranges.load()
+	for _, key := range keys {
+		w = w.merge(o.stripe(key).load())
+	}
+	return w
+}
+
+// ofRange is ofKeys for a range.
+func (o *OwnWrites) ofRange(ro base.ReadOptions, r base.Range) ownWrite {
+	if o == nil || !ro.Stale {
+		return ownWrite{}
+	}
+	if _, single := r.SinglePrimary(); single {
+		return o.ofKeys(ro, r.Start)
+	}
+	return o.all.load()
+}
+
+// tighten returns options with which any replica includes w, and whether they differ from ro.
+func (o *OwnWrites) tighten(ro base.ReadOptions, w ownWrite) (base.ReadOptions, bool) {
+	allowed := ro.MaxStale
+	if w.version != 0 {
+		ro.MaxStale = min(allowed, time.Since(o.epoch)-w.at)
+	}
+	return ro, ro.MaxStale < allowed
+}
+
+// ownWriteContext bounds the wait for a write. It leaves the caller time to read without it.
+func ownWriteContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	timeout := ownWriteTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/2)
+	}
+	return context.WithTimeout(ctx, timeout)
+}
+
+// tryBarrier reports whether the groups of the shards have confirmed a read in time.
+func (r *Reader) tryBarrier(ctx context.Context, shards []base.ShardID) bool {
+	ctx, cancel := ownWriteContext(ctx)
+	defer cancel()
+	return r.Log.WaitCurrent(ctx, shards) == nil
+}
+
+// awaitOwn lets the local replicas of shards catch up with w, unless they have lost contact with their groups.
+func (r *Reader) awaitOwn(ctx context.Context, shards []base.ShardID, w ownWrite) {
+	if w.version == 0 {
+		return
+	}
+	var behind []base.ShardID
+	for _, id := range shards {
+		g := r.Shard(id).Group()
+		replica := g.Readable()
+		if replica != nil && replica.Group.ShownClock() < w.version && !g.confirmedAfter(replica, r.Own.epoch.Add(w.at)) {
+			behind = append(behind, id)
+		}
+	}
+	if len(behind) > 0 {
+		r.tryBarrier(ctx, behind)
+	}
+}
+
+// confirmedAfter reports whether a successful read round of a replica started after a time.
+func (g *Group) confirmedAfter(r *GroupReplica, t time.Time) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.confirmed.replica == r.ID && g.confirmed.started.After(t)
+}
+
+// askWithOwn runs a read on other nodes so that it includes w. If they have no quorum for that, it runs it as requested.
+func (r *Reader) askWithOwn(ctx context.Context, ro base.ReadOptions, w ownWrite, read func(context.Context, base.ReadOptions) error) error {
+	if tight, differs := r.Own.tighten(ro, w); differs {
+		bounded, cancel := ownWriteContext(ctx)
+		defer cancel()
+		if err := read(bounded, tight); !errors.Is(err, base.ErrUnavailable) {
+			return err
+		}
+	}
+	return read(ctx, ro)
+}
+
+// scanWithOwn returns the options for a scan on other nodes. A scan can take any time and cannot be repeated, so a barrier
+// tells beforehand whether they have a quorum.
+func (r *Reader) scanWithOwn(ctx context.Context, others []base.ShardID, rng base.Range, ro base.ReadOptions) base.ReadOptions {
+	if tight, differs := r.Own.tighten(ro, r.Own.ofRange(ro, rng)); differs && r.tryBarrier(ctx, others) {
+		return tight
+	}
+	return ro
+}
