@@ -123,7 +123,7 @@ type Options struct {
 // EvictionRule bounds the size of the keys whose primaries start with a prefix. When
 // they exceed MaxBytes, the least recently used are removed, and watches report
 // [EventExpire] for them. A primary that fits one batch (see [LimitOptions]) is removed
-// as a whole. Larger primaries lose single items.
+// as a whole. Larger primaries lose single items, unless a node has [EvictWholeLabel].
 //
 // The bound is soft: the size can exceed it by a quarter during writes, and returns to
 // between 80% and 100% of it afterward. Locks and the leases of a [Loader] are never

@@ -87,6 +87,12 @@ func (s evictionShards) Evict(ctx context.Context, shard base.ShardID, victims [
 	return s.evict(ctx, shard, all)
 }
 
+// EvictPrimary implements eviction.Shards.
+func (s evictionShards) EvictPrimary(ctx context.Context, shard base.ShardID, primary string) error {
+	_, err := s.h.deleteOnShard(ctx, shard, base.Primary(primary), base.RequestID{})
+	return err
+}
+
 func (s evictionShards) evict(ctx context.Context, shard base.ShardID, victims []*eviction.Victim) error {
 	replica, err := s.replica(shard)
 	if err != nil || len(victims) == 0 {

@@ -23,6 +23,7 @@ type Batch struct {
 	b *pebble.Batch
 	// touched are the records written, for the read cache.
 	touched []readcache.Touch
+	metered []meteredPut  // see MeterPuts
 	deletes int64         // single records that are deleted
 	ranges  []recordRange // ranges of records that are deleted
 	// found and foundBytes count the records that Head found in the store. Their mean size stands in for that of deleted records.
@@ -58,8 +59,8 @@ func (b *Batch) Put(shard base.ShardID, key base.Key, rec Record) {
 	if b.s.reads != nil {
 		b.touched = append(b.touched, readcache.Touch{Key: key, Shard: shard, Off: b.b.Len() - len(rec.Value), Len: len(rec.Value), Head: rec.Head()})
 	}
-	if meter := b.s.meter.Load(); meter != nil {
-		(*meter)(shard, key.Primary, key.Bytes()+len(rec.Value))
+	if b.s.meter.Load() != nil {
+		b.metered = append(b.metered, meteredPut{shard, key.Primary, key.Bytes() + len(rec.Value)})
 	}
 	if rec.ExpiresAt == 0 {
 		return
@@ -225,6 +226,7 @@ func (b *Batch) Apply() error {
 	b.s.reads.Begin(b.touched)
 	err := b.commit()
 	b.s.reads.End(b.touched, b.b.Repr(), err == nil)
+	b.reportPuts()
 	return err
 }
 
@@ -341,6 +343,11 @@ func (b *Batch) Release() {
 	b.touched = b.touched[:0]
 	if cap(b.touched) > retainedTouches {
 		b.touched = nil
+	}
+	clear(b.metered)
+	b.metered = b.metered[:0]
+	if cap(b.metered) > retainedTouches {
+		b.metered = nil
 	}
 	b.own.Reset()
 	b.applied, b.deletes, b.ranges, b.tombstones = false, 0, nil, 0

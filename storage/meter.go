@@ -10,12 +10,28 @@ import (
 // putMeter is told the size of a record's key and value.
 type putMeter = func(shard base.ShardID, primary string, bytes int)
 
-// MeterPuts has fn called for each record that is put into a batch from now on. fn must not block. nil removes it.
+// MeterPuts has fn called for each record that is put into a batch from now on, once snapshots include it.
+// fn must not block. nil removes it.
 func (s *Store) MeterPuts(fn func(shard base.ShardID, primary string, bytes int)) {
 	if fn == nil {
 		s.meter.Store(nil)
 	} else {
 		s.meter.Store(&fn)
+	}
+}
+
+// meteredPut is a record that the meter is told of when its batch is applied.
+type meteredPut struct {
+	shard   base.ShardID
+	primary string
+	bytes   int
+}
+
+func (b *Batch) reportPuts() {
+	if meter := b.s.meter.Load(); meter != nil {
+		for _, put := range b.metered {
+			(*meter)(put.shard, put.primary, put.bytes)
+		}
 	}
 }
 

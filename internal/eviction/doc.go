@@ -16,12 +16,17 @@
 // Nodes also send each other the sizes and samples of the shards that they lead. When the total exceeds the bound, each leader
 // computes the same cutoff: the time after which targetPercent of the bound was last used. It scans again and removes what is
 // older. The cutoff is counted from the newest end, so it does not depend on what other leaders have already removed, and a
-// missing report only makes a leader remove less.
+// missing report only makes a leader remove less. A large primary that does not fit next to the newer ones is removed in
+// place of the older ones (plan.go).
 //
 // # Safety
 //
 // Victims come from a snapshot of the rule's range, and are removed only at the version that was seen. The rule is confirmed with
 // the cluster after the snapshot is taken, so a key that is written after its rule was removed is never evicted.
+//
+// With Config.Whole, a range deletion removes a primary that has too many keys for one command, or that keeps a rule over its
+// bound by changing all the time. It checks no versions. Instead it is proposed within RuleLease of confirming the rule, and
+// a change of the rules waits for that long.
 //
 // rule.mu and Evictor.mu are leaves.
 package eviction

@@ -45,7 +45,7 @@ func TestCutoffOfFarMoreDataThanTheBound(t *testing.T) {
 		s.add(i*7919%items+1, 10)
 	}
 	samples := s.finish()
-	kept := (items - int64(cutoffOf(samples, bound*targetPercent/100, bound))) * 10
+	kept := (items - int64(planOf(samples, bound*targetPercent/100, bound, false).cutoff)) * 10
 	if len(samples) > maxSamples || s.total != 10*items || kept > bound || kept < bound*8/10 {
 		t.Errorf("%d samples of %d bytes keep %d bytes", len(samples), s.total, kept)
 	}

@@ -19,12 +19,14 @@ type Shards interface {
 	Now() time.Time
 	// Led reports whether this node leads a shard, and a version that changes with each write to it.
 	Led(shard base.ShardID) (clock base.Version, leads bool)
-	// Meter has fn called for each record that is put into a local replica; nil stops that.
+	// Meter has fn called for each record that is put into a local replica, once Scan sees it; nil stops that.
 	Meter(fn func(shard base.ShardID, primary string, bytes int))
 	// Scan visits the unexpired items of a range in one snapshot, without their values, until visit fails.
 	Scan(ctx context.Context, shard base.ShardID, r base.Range, visit func(item *base.Item, bytes int64) error) error
 	// Evict removes the victims that have not changed and are not locked, and marks them as Removed.
 	Evict(ctx context.Context, shard base.ShardID, victims []Victim) error
+	// EvictPrimary atomically removes a primary of any size, whether or not it has changed.
+	EvictPrimary(ctx context.Context, shard base.ShardID, primary string) error
 }
 
 // Victim is a whole primary, or one item of a large primary.
@@ -48,12 +50,20 @@ type Cluster interface {
 	BroadcastEviction(ctx context.Context, message []byte)
 }
 
+// WholeLabel is the node label that turns Config.Whole on for the cluster.
+const WholeLabel = "cache.evict-whole"
+
+// RuleLease is how long after it has confirmed a rule a node may still propose Shards.EvictPrimary.
+const RuleLease = time.Second
+
 // Config configures an Evictor.
 type Config struct {
 	Shards  Shards
 	Cluster Cluster     // nil on a standalone node
 	Limits  base.Limits // a primary that fits a batch is evicted whole
 	Logger  *slog.Logger
+	// Whole reports whether larger primaries are evicted whole too. It may wait for other nodes.
+	Whole func() bool
 }
 
 // Evictor enforces the eviction rules on one node. The zero value has no rules. Init must be called before SetRules and Run.
@@ -120,8 +130,8 @@ func (e *Evictor) SetRules(rules []base.EvictionRule) {
 
 // wrote counts a write, and wakes the scanner whenever another 32nd of the bound has been written.
 func (e *Evictor) wrote(s *state, shard base.ShardID, primary string, bytes int64) {
-	r := s.ruleOf(primary)
-	if r == nil || int(shard) >= len(r.written) { // the catalog is not data
+	r := s.ruleOf(strings.TrimPrefix(primary, base.LoaderPrefix)) // a marker counts under the rule of its key
+	if r == nil || int(shard) >= len(r.written) {                 // the catalog is not data
 		return
 	}
 	r.written[shard].Add(bytes)

@@ -100,4 +100,10 @@ func (t readTimes) last(hash uint64) base.Version {
 }
 
 // rankOf orders candidates by last use. The hash breaks ties, so that a cutoff can fall inside one batch of writes.
-func rankOf(used base.Version, hash uint64) uint64 { return uint64(used)<<11 | hash>>53 }
+func rankOf(used base.Version, hash uint64) uint64 { return uint64(used)<<tagBits | hash>>(64-tagBits) }
+
+// tagBits is how many bits of a rank come from the hash.
+const tagBits = 11
+
+// tagOf returns the part of a rank that does not change with use. It nearly always tells a rule's few large candidates apart.
+func tagOf(rank uint64) uint64 { return rank & (1<<tagBits - 1) }

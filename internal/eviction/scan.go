@@ -34,15 +34,20 @@ func (e *Evictor) maintain(ctx context.Context, s *state, r *rule) {
 		return
 	}
 	var err error
-	if due || changed && r.cutoff() != 0 { // keys may have been deleted since the last measurement
+	earlier := r.plan()
+	if due || changed && !earlier.empty() { // keys may have been deleted since the last measurement
 		began := time.Now()
-		err = e.scanAll(ctx, s, r, led, 0)
+		err = e.scanAll(ctx, s, r, led, plan{})
 		r.scanned, r.took = time.Now(), time.Since(began)
 	}
 	stuck := false
-	if cutoff := r.cutoff(); cutoff != 0 { // also after an error: one unreadable shard must not stop the others
+	p := r.plan()
+	if p.empty() && r.urgent() && len(earlier.tags) > 0 { // else the primaries of whichever leader measured last would look newest
+		p = plan{limit: earlier.limit, tags: earlier.tags}
+	}
+	if !p.empty() { // also after an error: one unreadable shard must not stop the others
 		before := r.evicted.Load()
-		err = errors.Join(err, e.scanAll(ctx, s, r, led, cutoff))
+		err = errors.Join(err, e.scanAll(ctx, s, r, led, p))
 		stuck = r.evicted.Load() == before
 	}
 	if err != nil || stuck {
@@ -62,7 +67,7 @@ func (e *Evictor) survey(r *rule) (led []base.ShardID, changed, due bool) {
 		id := base.ShardID(i)
 		if clock, leads := e.cfg.Shards.Led(id); leads {
 			led, written = append(led, id), written+u.pending
-			changed, due = changed || clock != u.clock, due || !u.local
+			changed, due = changed || clock != u.clock || u.pending > 0, due || !u.local
 		} else if u.local {
 			r.update(id, func(u *usage) { u.local, u.received = false, time.Now() }) // until the new leader reports
 		}
@@ -74,16 +79,17 @@ func (e *Evictor) survey(r *rule) (led []base.ShardID, changed, due bool) {
 	return led, changed, due || changed && age >= max(refreshInterval, refreshShare*r.took)
 }
 
-// scanAll evicts what is ranked up to cutoff on the shards, and measures the rest. With cutoff 0 it only measures.
-func (e *Evictor) scanAll(ctx context.Context, s *state, r *rule, shards []base.ShardID, cutoff uint64) error {
+// scanAll evicts the victims of a plan on the shards, and measures the rest. With an empty plan it only measures.
+func (e *Evictor) scanAll(ctx context.Context, s *state, r *rule, shards []base.ShardID, p plan) error {
 	e.collectReads(s)
 	var all errgroup.Group
-	if all.SetLimit(parallelScans); cutoff != 0 {
+	all.SetLimit(parallelScans)
+	if !p.empty() {
 		all.SetLimit(parallelEvictions)
 	}
 	for _, shard := range shards {
 		all.Go(func() error {
-			sc := scan{e: e, times: s.times, rule: r, shard: shard, cutoff: cutoff}
+			sc := scan{e: e, times: s.times, rule: r, shard: shard, plan: p}
 			sc.kept.step = r.MaxBytes/samplesPerBound + 1
 			return sc.run(ctx)
 		})
@@ -93,23 +99,36 @@ func (e *Evictor) scanAll(ctx context.Context, s *state, r *rule, shards []base.
 
 // scan is one pass over a rule's keys on a shard.
 type scan struct {
-	e      *Evictor
-	times  readTimes
-	rule   *rule
-	shard  base.ShardID
-	cutoff uint64
-	kept   sampler
+	e     *Evictor
+	times readTimes
+	rule  *rule
+	shard base.ShardID
+	plan  plan
+	kept  sampler
 
-	primary string
-	hash    uint64      // of primary
-	items   []base.Item // of primary, while it still fits a batch
-	sizes   []int64     // of items
-	bytes   int64       // their sum
-	large   bool        // primary does not fit a batch
+	primary scannedPrimary
 
 	victims        []Victim
 	keys, keyBytes int // of victims
 	confirmed      bool
+	failed         error // of the last evictPrimary that failed
+}
+
+// scannedPrimary is what a scan has seen of its current primary.
+type scannedPrimary struct {
+	name     string
+	hash     uint64
+	used     base.Version // the last use of any item
+	count    int
+	bytes    int64
+	keyBytes int
+
+	items []base.Item // that are not judged yet; none if unlisted
+	sizes []int64     // of items
+
+	large    bool // it does not fit a batch
+	byItem   bool // it is large, and loses single items
+	unlisted bool // it is evicted whole, and one command cannot list its keys
 }
 
 func (sc *scan) run(ctx context.Context) error {
@@ -123,63 +142,120 @@ func (sc *scan) run(ctx context.Context) error {
 		err = sc.endPrimary(ctx)
 	}
 	if err == nil {
+		err = sc.judgeMarkers(ctx)
+	}
+	if err == nil {
 		err = sc.flush(ctx)
 	}
 	if err != nil {
 		return err
 	}
 	measured := usage{bytes: sc.kept.total, samples: sc.kept.finish(), local: true, mark: mark, clock: clock}
-	r.update(sc.shard, func(u *usage) { *u = measured })
+	r.update(sc.shard, func(u *usage) {
+		if !u.local {
+			measured.clock = 0 // measure once more: a batch that was being applied when the rule was set is not metered
+		}
+		*u = measured
+	})
 	r.refresh() // writers may be waiting
-	return nil
+	return sc.failed
 }
 
 func (sc *scan) visit(ctx context.Context, item *base.Item, bytes int64) error {
 	if base.NeverEvicted(item.Key.Primary) {
 		return nil
 	}
-	if item.Key.Primary != sc.primary {
+	p := &sc.primary
+	if item.Key.Primary != p.name {
 		if err := sc.endPrimary(ctx); err != nil {
 			return err
 		}
-		sc.primary, sc.hash, sc.large = item.Key.Primary, xxhash.Sum64String(item.Key.Primary), false
+		hash := xxhash.Sum64String(item.Key.Primary)
+		*p = scannedPrimary{name: item.Key.Primary, hash: hash, used: sc.times.last(hash), items: p.items[:0], sizes: p.sizes[:0]}
 	}
-	sc.items, sc.sizes, sc.bytes = append(sc.items, *item), append(sc.sizes, bytes), sc.bytes+bytes
-	limits, n := &sc.e.cfg.Limits, len(sc.items)
-	sc.large = sc.large || n > min(limits.MaxBatchOps, maxWholeKeys) || n > 1 && sc.bytes > int64(limits.MaxBatchBytes)
-	if !sc.large {
-		return nil
+	p.count++
+	p.bytes += bytes
+	p.keyBytes += item.Key.Bytes()
+	p.items = append(p.items, *item)
+	p.sizes = append(p.sizes, bytes)
+	limits := &sc.e.cfg.Limits
+	if !p.large && (p.count > min(limits.MaxBatchOps, maxWholeKeys) || p.count > 1 && p.bytes > int64(limits.MaxBatchBytes)) {
+		p.large = true
+		p.byItem = !sc.e.cfg.Whole()
 	}
-	for i := range sc.items {
-		hash := hashIn(sc.hash, sc.items[i].Key.Secondary)
-		rank := rankOf(max(sc.items[i].Version, sc.times.last(hash)), hash)
-		if err := sc.judge(ctx, sc.items[i:i+1], sample{rank, sc.sizes[i]}); err != nil {
-			return err
-		}
+	if p.byItem {
+		return sc.judgeItems(ctx)
 	}
-	sc.items, sc.sizes, sc.bytes = sc.items[:0], sc.sizes[:0], 0
+	p.used = max(p.used, item.Version, sc.times.last(hashIn(p.hash, item.Key.Secondary)))
+	p.unlisted = p.large && (p.count > maxWholeKeys || p.keyBytes > commandKeyBytes)
+	if p.unlisted {
+		p.items, p.sizes = p.items[:0], p.sizes[:0]
+	}
 	return nil
 }
 
-// endPrimary judges a primary that fits a batch by the last use of any of its items.
-func (sc *scan) endPrimary(ctx context.Context) error {
-	if len(sc.items) == 0 {
-		return nil
-	}
-	used := sc.times.last(sc.hash)
-	for i := range sc.items {
-		if used = max(used, sc.items[i].Version); sc.items[i].Key.Secondary != "" {
-			used = max(used, sc.times.last(hashIn(sc.hash, sc.items[i].Key.Secondary)))
+// judgeItems judges each of the current primary's items by its own last use.
+func (sc *scan) judgeItems(ctx context.Context) error {
+	p := &sc.primary
+	for i := range p.items {
+		hash := hashIn(p.hash, p.items[i].Key.Secondary)
+		rank := rankOf(max(p.items[i].Version, sc.times.last(hash)), hash)
+		if err := sc.judge(ctx, p.items[i:i+1], false, sample{rank, p.sizes[i]}); err != nil {
+			return err
 		}
 	}
-	err := sc.judge(ctx, sc.items, sample{rankOf(used, sc.hash), sc.bytes})
-	sc.items, sc.sizes, sc.bytes = sc.items[:0], sc.sizes[:0], 0
-	return err
+	p.items, p.sizes = p.items[:0], p.sizes[:0]
+	return nil
+}
+
+// judgeMarkers judges the not-found markers that loaders keep for the rule's keys. Reads do not count as their use, so a
+// marker never outranks a value that was written after it.
+func (sc *scan) judgeMarkers(ctx context.Context) error {
+	sc.confirmed = false // this is another snapshot
+	leases := base.LeaseRange(base.PrimaryPrefix(sc.rule.Prefix))
+	return sc.e.cfg.Shards.Scan(ctx, sc.shard, leases, func(item *base.Item, bytes int64) error {
+		if !base.IsMarker(item.Key, int(bytes)-item.Key.Bytes()) {
+			return nil
+		}
+		return sc.judge(ctx, []base.Item{*item}, false, sample{rankOf(item.Version, hashKey(item.Key)), bytes})
+	})
+}
+
+// endPrimary judges a whole primary by the last use of any of its items.
+func (sc *scan) endPrimary(ctx context.Context) error {
+	p := &sc.primary
+	if p.count == 0 || p.byItem {
+		return nil
+	}
+	s := sample{rankOf(p.used, p.hash), p.bytes}
+	if p.unlisted && sc.plan.evicts(s) {
+		sc.evictPrimary(ctx, p.name, p.count, s)
+		return nil
+	}
+	return sc.judge(ctx, p.items, true, s)
+}
+
+// evictPrimary removes a primary without checking its versions, so it confirms the rule again. A failure, such as a lock that
+// is held for long, does not stop the scan.
+func (sc *scan) evictPrimary(ctx context.Context, primary string, count int, s sample) {
+	ctx, cancel := context.WithTimeout(ctx, RuleLease)
+	defer cancel()
+	sc.confirmed = false
+	err := sc.confirm(ctx)
+	if err == nil {
+		err = sc.e.cfg.Shards.EvictPrimary(ctx, sc.shard, primary)
+	}
+	if err != nil {
+		sc.failed = err
+		sc.kept.add(s.rank, s.bytes)
+		return
+	}
+	sc.rule.evicted.Add(int64(count))
 }
 
 // judge keeps items, or adds them to the next command.
-func (sc *scan) judge(ctx context.Context, items []base.Item, s sample) error {
-	if s.rank > sc.cutoff {
+func (sc *scan) judge(ctx context.Context, items []base.Item, whole bool, s sample) error {
+	if !sc.plan.evicts(s) {
 		sc.kept.add(s.rank, s.bytes)
 		return nil
 	}
@@ -192,7 +268,7 @@ func (sc *scan) judge(ctx context.Context, items []base.Item, s sample) error {
 			return err
 		}
 	}
-	sc.victims = append(sc.victims, Victim{Items: slices.Clone(items), Whole: !sc.large, sample: s})
+	sc.victims = append(sc.victims, Victim{Items: slices.Clone(items), Whole: whole, sample: s})
 	sc.keys, sc.keyBytes = sc.keys+len(items), sc.keyBytes+keyBytes
 	return nil
 }
@@ -207,9 +283,12 @@ func (sc *scan) flush(ctx context.Context) error {
 	}
 	err := sc.e.cfg.Shards.Evict(ctx, sc.shard, sc.victims)
 	for _, v := range sc.victims {
-		if v.Removed {
+		switch {
+		case v.Removed:
 			sc.rule.evicted.Add(int64(len(v.Items)))
-		} else {
+		case err == nil && v.Whole && sc.plan.forces(v.sample) && sc.rule.urgent() && sc.e.cfg.Whole(): // its writers never pause
+			sc.evictPrimary(ctx, v.Items[0].Key.Primary, len(v.Items), v.sample)
+		default:
 			sc.kept.add(v.rank, v.bytes)
 		}
 	}
@@ -221,6 +300,9 @@ func (sc *scan) flush(ctx context.Context) error {
 func (sc *scan) confirm(ctx context.Context) (err error) {
 	cluster := sc.e.cfg.Cluster
 	if cluster == nil {
+		if s := sc.e.state.Load(); s == nil || !slices.Contains(s.asked, sc.rule.EvictionRule) {
+			return errRuleChanged
+		}
 		return nil
 	}
 	rules := cluster.EvictionRules()

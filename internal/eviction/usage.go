@@ -19,6 +19,8 @@ const (
 	samplesPerBound = 1024
 	// maxSamples bounds the samples of one shard.
 	maxSamples = samplesPerBound + 1
+	// urgentAfter is how long a rule may exceed its bound before use no longer saves a large victim.
+	urgentAfter = 3 * time.Second
 	// reportLifetime is how long the report of another node counts.
 	reportLifetime = 10 * time.Second
 )
@@ -39,6 +41,7 @@ type rule struct {
 	took      time.Duration // how long it took
 	notBefore time.Time     // of the next scan, after a failure
 	warned    time.Time
+	overSince time.Time // zero while the rule is within its bound
 }
 
 // usage is the last measurement of a rule on one shard.
@@ -93,37 +96,30 @@ func (r *rule) update(shard base.ShardID, change func(*usage)) {
 	change(&r.shards[shard])
 }
 
-// cutoff returns the highest rank to evict, or 0 if the rule is within its bound or this node has nothing that old.
-func (r *rule) cutoff() uint64 {
+// plan returns what to evict. It is empty if the rule is within its bound or this node has no victim.
+func (r *rule) plan() plan {
 	shards, measured, _ := r.refresh()
 	if measured <= r.MaxBytes {
-		return 0
+		r.overSince = time.Time{}
+		return plan{}
+	}
+	if r.overSince.IsZero() {
+		r.overSince = time.Now()
 	}
 	var all []sample
 	for _, u := range shards {
 		all = append(all, u.samples...)
 	}
-	cutoff := cutoffOf(all, r.percent(targetPercent), r.MaxBytes)
+	p := planOf(all, r.percent(targetPercent), r.MaxBytes, r.urgent())
 	for _, u := range shards {
-		if u.local && slices.ContainsFunc(u.samples, func(s sample) bool { return s.rank <= cutoff }) {
-			return cutoff
+		if u.local && slices.ContainsFunc(u.samples, p.evicts) {
+			return p
 		}
 	}
-	return 0
+	return plan{}
 }
 
-// cutoffOf returns the highest rank to evict so that the newest target bytes stay, but no more than limit.
-func cutoffOf(samples []sample, target, limit int64) uint64 {
-	slices.SortFunc(samples, newestFirst)
-	var kept int64
-	for _, s := range samples {
-		if kept >= target || kept+s.bytes > limit {
-			return s.rank
-		}
-		kept += s.bytes
-	}
-	return 0
-}
+func (r *rule) urgent() bool { return !r.overSince.IsZero() && time.Since(r.overSince) >= urgentAfter }
 
 func newestFirst(a, b sample) int { return cmp.Compare(b.rank, a.rank) }
 
@@ -137,7 +133,12 @@ type sampler struct {
 
 func (s *sampler) add(rank uint64, bytes int64) {
 	s.total += bytes
-	if s.open = (sample{rank, s.open.bytes + bytes}); s.open.bytes >= s.step {
+	if bytes >= s.step { // a plan needs the exact size of a large candidate
+		s.samples = append(s.samples, sample{rank, bytes})
+	} else {
+		s.open = sample{rank, s.open.bytes + bytes}
+	}
+	if s.open.bytes >= s.step {
 		s.samples, s.open = append(s.samples, s.open), sample{}
 	}
 	if len(s.samples) >= 4*maxSamples {

@@ -24,7 +24,7 @@ func setEvictionCall(rules []base.EvictionRule) call {
 // startEviction starts to enforce the eviction rules, until ctx ends. A standalone node without rules runs nothing.
 func (n *Node) startEviction(ctx context.Context) error {
 	e, rules := &n.host.Evictor, n.evictionRules()
-	cfg := eviction.Config{Shards: n.host.EvictionShards(), Limits: n.cfg.Limits, Logger: n.cfg.Logger}
+	cfg := eviction.Config{Shards: n.host.EvictionShards(), Limits: n.cfg.Limits, Logger: n.cfg.Logger, Whole: n.evictsWhole}
 	switch {
 	case n.member != nil:
 		cfg.Cluster = n.member.cluster
@@ -98,12 +98,7 @@ func (n *Node) SetEviction(ctx context.Context, rules []base.EvictionRule) error
 				}
 			}
 		}
-		var err error
-		if n.member == nil {
-			err = n.setOwnEviction(rules)
-		} else {
-			err = n.member.cluster.SetEviction(ctx, rules, false)
-		}
+		err := n.replaceEviction(ctx, rules)
 		if err == nil {
 			n.policyChanged(ctx)
 		}

@@ -74,7 +74,7 @@ func (o *OwnWrites) Record(txn *logentry.Txn) {
 	o.all.raise(w)
 	for i := range txn.Parts {
 		cmd := &txn.Parts[i].Command
-		if cmd.Step.Kind != logentry.StepNone && len(cmd.Writes)+len(cmd.Reads)+len(cmd.Ranges) == 0 { // a step on a range
+		if cmd.Step.Kind.DeletesRange() {
 			o.ranges.raise(w)
 		}
 		for j := range cmd.Writes {
