@@ -31,13 +31,14 @@ const MaxObjectBytes = base.MaxObjectBytes
 // from which any moment inside the retention can be restored. In a cluster, one node
 // at a time uploads them. Use the same options on all nodes.
 //
-// Archiving never blocks or fails a write. If the store is unreachable, changes wait
-// in the history (see [HistoryOptions]) and the archive_behind alert fires. If they
-// leave the history first, the archive records a gap and takes a new base backup.
+// Archiving never blocks or fails a write. If one node cannot reach the store, another
+// takes over. If none can, changes wait in the history and the archive_behind alert
+// fires. If they exceed History.MaxBytes, the archive records a gap and takes a new
+// base backup.
 //
 // The archive is encrypted if the data is. The current master key of any node opens
 // the whole current lineage, also after [Admin.RotateKeys]. A node without a master
-// key does not continue an encrypted archive, and raises the alert instead.
+// key does not archive if other nodes have one, or if the archive is encrypted.
 type ArchiveOptions struct {
 	// Store holds the archive; nil disables it. Several caches can share a store.
 	// If it rejects the credentials, Open returns [ErrInvalid] for a new data
@@ -63,6 +64,9 @@ type ArchiveOptions struct {
 // credentials or a forbidden operation must wrap [io/fs.ErrPermission]. A listing must
 // include every object whose Put has returned.
 //
+// A store may also have a method ListAfter(ctx, prefix, after string), which is List for
+// the names greater than after. Without it, [InspectArchive] lists every object.
+//
 //	type ObjectStore interface {
 //		// Put stores an object atomically and durably. It may be repeated with the same data.
 //		Put(ctx context.Context, name string, data []byte) error
@@ -85,7 +89,8 @@ type ObjectInfo = base.ObjectInfo
 
 // DirStore returns an [ObjectStore] that keeps each object in a file under dir. The
 // directory is created by the first upload, and must be outside Options.Dir. In a
-// cluster, it must be a share that all nodes have mounted.
+// cluster, it must be a share that all nodes have mounted. If the directory disappears
+// later, the store fails instead of creating it again.
 func DirStore(dir string) (ObjectStore, error) {
 	store, err := archiver.Dir(dir)
 	if err != nil {
@@ -125,22 +130,31 @@ type ArchiveInterval = base.ArchiveInterval
 type ArchiveLineage = archiver.Description
 
 // InspectArchive lists the lineages in a store, the newest last, and their
-// restorable intervals. It reads only the names of objects, so it needs no key and
-// does not detect corruption.
+// restorable intervals. It needs no key and does not detect corruption.
+//
+// Of a log with more than about 8,000 objects, it lists only both ends. For the rest it
+// relies on the regular checks of the archiving node, or else reports it as Unchecked.
 func InspectArchive(ctx context.Context, store ObjectStore) ([]ArchiveLineage, error) {
+	return InspectArchiveWith(ctx, store, ArchiveInspectOptions{})
+}
+
+// ArchiveInspectOptions configures [InspectArchiveWith].
+type ArchiveInspectOptions struct {
+	// Full lists every object, which takes one S3 request per 1,000.
+	Full bool
+}
+
+// InspectArchiveWith is [InspectArchive] with options.
+func InspectArchiveWith(ctx context.Context, store ObjectStore, opts ArchiveInspectOptions) ([]ArchiveLineage, error) {
 	if ctx == nil {
 		return nil, refused("inspectarchive", Key{}, errNilContext())
 	}
 	if store == nil {
 		return nil, refused("inspectarchive", Key{}, invalidf("the object store is nil"))
 	}
-	lineages, err := archiver.List(ctx, store, "")
+	list, err := archiver.Inspect(ctx, store, opts.Full)
 	if err != nil {
 		return nil, refused("inspectarchive", Key{}, err)
-	}
-	list := make([]ArchiveLineage, len(lineages))
-	for i, l := range lineages {
-		list[i] = l.Describe()
 	}
 	slices.SortStableFunc(list, func(a, b ArchiveLineage) int { return cmp.Compare(a.Newest, b.Newest) })
 	return list, nil
@@ -169,9 +183,20 @@ func InspectArchive(ctx context.Context, store ObjectStore) ([]ArchiveLineage, e
 type ArchiveStatus = base.ArchiveStatus
 
 // ArchiveStatus returns the state of continuous backup, as the archiving node reports
-// it. It works on any node and does not access the store.
+// it. It works on any node. The archiving node first checks that the store has the
+// newest objects, at most every five seconds, and waits up to a second for that.
 func (a *Admin) ArchiveStatus(ctx context.Context) (ArchiveStatus, error) {
 	return a.node.ArchiveStatus(ctx)
+}
+
+// ArchiveBase takes a base backup now, and returns the status once it is in the archive.
+// That also ends the alerts archive_damaged and archive_conflict. It works on any node
+// and needs [MayBackup] or [MayOperate].
+//
+// It returns [ErrInvalid] without an archive, and [ErrUnavailable] if archiving keeps
+// failing. The archiving node continues with the base after an error, or if ctx is done.
+func (a *Admin) ArchiveBase(ctx context.Context) (ArchiveStatus, error) {
+	return a.node.ArchiveBase(ctx)
 }
 
 // ParseRestoreTarget parses a decimal version, or a time with a zone, such as
@@ -198,7 +223,9 @@ func ParseRestoreTarget(s string) (time.Time, Version, error) {
 // selects the latest point. Set at most one of ToTime and ToVersion.
 type ArchiveRestoreOptions struct {
 	// Lineage selects one history if the archive holds several, as it does after a
-	// restored cluster has archived to the same place. See [InspectArchive].
+	// restored cluster has archived to the same place. See [InspectArchive]. If a copy
+	// of the cache has written to the same lineage, the error lists branches, such as
+	// 0a1b2c3d@1800000000000000, which can be specified here too.
 	Lineage string
 	// ToTime restores the transactions that committed at or before this time.
 	ToTime time.Time
@@ -239,7 +266,8 @@ type ArchiveRestored = archiver.Restored
 //   - [ErrInvalid] if the target is in a gap or outside the archive, with the
 //     nearest restorable points; if there are several lineages and none is
 //     selected; or if the master key or the store's credentials are wrong.
-//   - [ErrCorrupt], with the object's name, if an object is missing or corrupt.
+//   - [ErrCorrupt], with the object's name, if an object is missing or corrupt; or
+//     if the lineage has two histories at the target.
 //   - [ErrUnavailable] if the store keeps failing.
 //
 // Nothing in an archive reveals that its very last objects were deleted, so check

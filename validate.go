@@ -327,6 +327,7 @@ func (o *Options) resolve() node.Config {
 		},
 		History: node.HistoryConfig{
 			Retention: cmp.Or(o.History.Retention, DefaultHistoryRetention), MaxBytes: cmp.Or(o.History.MaxBytes, DefaultHistoryMaxBytes),
+			Archived: o.Archive.Store != nil,
 		},
 		Requests: node.RequestConfig{
 			Retention:   cmp.Or(o.Requests.Retention, DefaultRequestRetention),

@@ -8,6 +8,8 @@ func Rules() map[string]string {
 	return map[string]string{
 		"apply_busy":          "ApplyBusy",
 		"archive_behind":      "ArchiveBehind",
+		"archive_conflict":    "ArchiveConflict",
+		"archive_damaged":     "ArchiveDamaged",
 		"archive_gap":         "ArchiveGap",
 		"archive_pruning":     "ArchivePruning",
 		"audit_failed":        "AuditFailed",

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -23,6 +24,8 @@ import (
 type History struct {
 	Retention time.Duration // 0 = an hour
 	MaxBytes  int64         // on this node; below 0 nothing can be watched; 0 = a gibibyte
+	// Archived keeps the changes after Host.SetArchived beyond the retention, up to MaxBytes.
+	Archived bool
 }
 
 const (
@@ -136,6 +139,8 @@ type historyTrim struct {
 
 // historyRoom is the last answer of historyFits.
 type historyRoom struct {
+	archived atomic.Uint64 // see SetArchived
+
 	mu     sync.Mutex // protects the fields below, and is held while the sizes are estimated
 	looked time.Time
 	fits   bool
@@ -153,6 +158,9 @@ func (h *Host) historyFits() bool {
 	return h.room.fits
 }
 
+// SetArchived records that the archive has all changes up to a version. See History.Archived.
+func (h *Host) SetArchived(v base.Version) { h.room.archived.Store(uint64(v)) }
+
 // historyTo returns the version up to which the history of a shard is to be removed now; 0 = nothing.
 func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
 	t, changed := &h.trims[m.Shard()], m.Changed() // before the ranges: a range that is added later begins after this version
@@ -163,6 +171,15 @@ func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
 	t.looked = time.Now()
 	now := base.VersionAt(h.Now())
 	oldest := now - base.Version(h.cfg.History.Retention.Microseconds())
+	archived := base.Version(h.room.archived.Load())
+	_, until, recordsAll := m.KeptSince(base.Feed())
+	if !recordsAll {
+		_, until, recordsAll = m.KeptSince(base.All())
+	}
+	held := h.cfg.History.Archived && recordsAll
+	if held {
+		oldest = min(oldest, archived)
+	}
 	if _, free := h.Store.Sizes(); free < scarceBytes {
 		oldest = max(oldest, now-base.Version(time.Minute.Microseconds()))
 	} else if used := h.Store.HistoryBytes(m.Shard(), m.TrimmedTo()); used > h.cfg.History.MaxBytes/int64(len(h.Shards)) && !h.historyFits() {
@@ -171,6 +188,11 @@ func (h *Host) historyTo(m *kvfsm.Machine) (to base.Version, err error) {
 		for now-oldest > base.Version(time.Second.Microseconds()) && h.Store.HistoryBytes(m.Shard(), oldest) > used/4*3 {
 			oldest += (now - oldest) / 2
 		}
+		if held && h.Store.HistoryBytes(m.Shard(), archived) <= used/4*3 { // the archived changes free enough
+			oldest = min(oldest, archived)
+		}
+	} else if held && until < now+base.Version(historyInterval.Microseconds()) {
+		return 0, nil // trimming would also drop the range, which the archiver has yet to renew
 	}
 	// No watch can read the changes from before all ranges, and HistoryBytes does not count them.
 	if oldest = max(oldest, m.TrimmedTo()); len(watched) == 0 {

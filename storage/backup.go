@@ -34,7 +34,7 @@ type Source interface {
 // makes it. Writes to the store go on meanwhile and are not part of it. The backup is complete and durable if
 // the error is nil; after an error nothing of it is left. One that was
 // interrupted, by a crash say, has no manifest and is refused by VerifyBackup
-// and RestoreBackup. progress may be nil; it is called after each shard.
+// and RestoreBackup. progress may be nil; it is called after each shard, and at the end with the size on disk.
 //
 // It is encrypted with a key of its own, as keys say.
 //
@@ -128,7 +128,7 @@ func fillBackup(ctx context.Context, from Source, id Identity, b *archive.Builde
 		}
 		report.add(1, n)
 	}
-	return b.Commit(archive.Manifest{
+	err := b.Commit(archive.Manifest{
 		Format:     archive.FormatVersion,
 		DataFormat: backupFormat(id),
 		Created:    created,
@@ -136,6 +136,10 @@ func fillBackup(ctx context.Context, from Source, id Identity, b *archive.Builde
 		Cluster:    id.ClusterID,
 		Shards:     id.Shards,
 	})
+	if err == nil { // the manifest and encryption add to the streams
+		report.add(0, max(b.Bytes()-report.p.DoneBytes, 0))
+	}
+	return err
 }
 
 // backupFormat returns the data format in the manifest of a backup. Releases up to 0.2.0 accept only FormatVersion.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -18,16 +19,18 @@ const archivePath = "/api/storage/archive"
 
 func archiveCommand() command {
 	return command{
-		name: "archive", args: "status [URL] | verify URL", minArgs: 1, maxArgs: 2, long: true, run: archive,
-		short: "Show or verify a continuous backup",
+		name: "archive", args: "status [URL] | verify URL | base", minArgs: 1, maxArgs: 2, long: true, run: archive,
+		short: "Show or verify a continuous backup, or take a base backup",
 		details: "status lists the intervals of time that can be restored. Without URL it asks a server, and also shows the lag.\n" +
 			"It exits with 1 if archiving is off or failing, if nothing can be restored, or if objects are missing.\n" +
-			"verify reads every object, and exits with 1 if one is missing or corrupt.\n\n" +
+			"verify reads every object, and exits with 1 if one is missing or corrupt.\n" +
+			"base makes the servers upload a base backup now, and waits for it.\n\n" +
 			"URL is s3://bucket/prefix or file:///path. With a URL, the command runs locally and needs no server.\n" +
 			"S3 credentials come from the AWS_* variables, ~/.aws/credentials or an IAM role.",
 		example: "archive status\narchive status s3://bank/prod\narchive verify s3://bank/prod --key-file master.key",
 		flags: func(fs *pflag.FlagSet, f *flags) {
 			s3Flags(fs, f)
+			fs.BoolVar(&f.fullListing, "full", false, "with status, list every object instead of both ends of a long log")
 			nonEmptyFlag(fs, &f.lineage, "lineage", "with verify, check only the lineage with this `ID`")
 			pathFlag(fs, &f.file, "key-file", "", "with verify, comma-separated key `files` of an encrypted archive")
 		},
@@ -53,12 +56,16 @@ func archiveRestoreFlags(fs *pflag.FlagSet, f *flags) {
 
 func archive(ctx context.Context, c *call, args []string) error {
 	switch {
-	case args[0] == "status" && c.lineage+c.file != "":
+	case args[0] != "status" && c.fullListing:
+		return usagef("--full applies only to archive status")
+	case args[0] != "verify" && c.lineage+c.file != "":
 		return usagef("--lineage and --key-file apply only to archive verify")
+	case args[0] == "base" && len(args) == 1:
+		return c.archiveBase(ctx)
 	case args[0] == "status" && len(args) == 1:
 		return c.serverArchiveStatus(ctx)
 	case args[0] != "status" && args[0] != "verify" || len(args) == 1:
-		return usagef("usage: cachectl archive status [URL], or cachectl archive verify URL")
+		return usagef("usage: cachectl archive status [URL], cachectl archive verify URL, or cachectl archive base")
 	}
 	if c.given["timeout"] {
 		var cancel context.CancelFunc
@@ -74,7 +81,7 @@ func archive(ctx context.Context, c *call, args []string) error {
 		return c.verifyArchive(ctx, store)
 	}
 	done := c.working("listing the archive")
-	lineages, err := cache.InspectArchive(ctx, store)
+	lineages, err := cache.InspectArchiveWith(ctx, store, cache.ArchiveInspectOptions{Full: c.fullListing})
 	done()
 	if err != nil {
 		return err
@@ -97,6 +104,14 @@ func (c *call) openArchive(url string) (cache.ObjectStore, error) {
 	return archiveurl.OpenExisting(url, c.s3)
 }
 
+func (c *call) archiveBase(ctx context.Context) error {
+	status, _, err := work[cache.ArchiveStatus](ctx, c, "base backup", http.MethodPost, archivePath+"/base", nil)
+	if err != nil {
+		return err
+	}
+	return c.say(status, "Lineage %s has a new base backup from %s.\n", status.Lineage, timeText(status.LastBase))
+}
+
 func (c *call) serverArchiveStatus(ctx context.Context) error {
 	status, _, err := ask[cache.ArchiveStatus](ctx, c, http.MethodGet, archivePath, nil)
 	if err != nil {
@@ -108,7 +123,11 @@ func (c *call) serverArchiveStatus(ctx context.Context) error {
 	if !c.json { // first, because the listing fails whenever the store does
 		c.printArchiveStatus(status)
 	}
-	list, _, listErr := work[struct{ Lineages []cache.ArchiveLineage }](ctx, c, "listing the archive", http.MethodGet, archivePath+"/lineages", nil)
+	path := archivePath + "/lineages"
+	if c.fullListing {
+		path += "?full"
+	}
+	list, _, listErr := work[struct{ Lineages []cache.ArchiveLineage }](ctx, c, "listing the archive", http.MethodGet, path, nil)
 	if c.json {
 		err = c.printJSON(struct {
 			cache.ArchiveStatus
@@ -122,7 +141,8 @@ func (c *call) serverArchiveStatus(ctx context.Context) error {
 		c.printError(listErr)
 		return yesOrNo(false, err)
 	}
-	return yesOrNo(status.Node != "" && status.LastError == "" && restorable(list.Lineages, status.Lineage), cmp.Or(err, listErr))
+	working := status.Node != "" && status.LastError == "" && !status.LastBase.IsZero() && !status.Conflict
+	return yesOrNo(working && restorable(list.Lineages, status.Lineage), cmp.Or(err, listErr))
 }
 
 func (c *call) printArchiveStatus(status cache.ArchiveStatus) {
@@ -131,6 +151,12 @@ func (c *call) printArchiveStatus(status cache.ArchiveStatus) {
 	c.printf("Last base:       %s\n", timeText(status.LastBase))
 	if status.LastError != "" {
 		c.printf("Error:           %s\n", status.LastError)
+	}
+	if status.Damage != "" {
+		c.printf("Lost objects:    %s\n", status.Damage)
+	}
+	if status.Conflict {
+		c.printf("Conflict:        a second writer has archived to this lineage; stop it, then run cachectl archive base\n")
 	}
 	if status.PruneError != "" {
 		c.printf("Pruning error:   %s\n", status.PruneError)
@@ -143,7 +169,7 @@ func restorable(lineages []cache.ArchiveLineage, id string) (some bool) {
 		if id != "" && l.ID != id {
 			continue
 		}
-		if len(l.Missing) > 0 {
+		if len(l.Missing) > 0 || l.Conflict {
 			return false
 		}
 		some = some || len(l.Intervals) > 0
@@ -161,13 +187,37 @@ func (c *call) printLineages(lineages []cache.ArchiveLineage) {
 			encryption = "encrypted"
 		}
 		c.printf("Lineage %s: %s, %s, bases: %d, log segments: %d\n", l.ID, bytesText(l.Bytes), encryption, l.Bases, l.Segments)
+		c.printIdentity(l)
 		if len(l.Intervals) == 0 {
 			c.printf("  Nothing can be restored until a base backup is complete.\n")
 		}
 		c.printIntervals("restorable", l.Intervals)
 		c.printIntervals("gap", l.Gaps)
 		c.printIntervals("MISSING", l.Missing)
+		if l.Unchecked != nil {
+			c.printIntervals("unchecked", []cache.ArchiveInterval{*l.Unchecked})
+			c.printf("  The unchecked objects were neither listed nor counted. Add --full to include them.\n")
+		}
+		if l.Conflict {
+			c.printf("  CONFLICT    a second writer has archived to this lineage since the last base backup\n")
+		}
 	}
+	if len(lineages) > 1 {
+		c.printf("\nA restore needs --restore-lineage ID. Choose by nodes, keys and origin: the last one written may be a drill.\n")
+	}
+}
+
+// printIdentity prints what tells a lineage apart from others.
+func (c *call) printIdentity(l cache.ArchiveLineage) {
+	if len(l.Nodes) == 0 {
+		c.printf("  Its nodes, keys and origin are not recorded.\n")
+		return
+	}
+	c.printf("  nodes       %s (archived from host %s)\n", strings.Join(l.Nodes, ", "), cmp.Or(l.Host, "unknown"))
+	if !l.KeysTime.IsZero() {
+		c.printf("  keys        %d at %s\n", l.Keys, timeText(l.KeysTime))
+	}
+	c.printf("  origin      %s\n", l.Origin)
 }
 
 func (c *call) printIntervals(kind string, intervals []cache.ArchiveInterval) {

@@ -281,10 +281,13 @@ func TestArchiveOnS3(t *testing.T) {
 		"encrypted standalone": func(t *testing.T, s s3test.Server) {
 			testRoundTrip(t, s, "s3://bank/secret", 1, "--key-file", masterKey(t))
 		},
-		"cluster":           func(t *testing.T, s s3test.Server) { testRoundTrip(t, s, "s3://bank/cluster", 3) },
-		"wrong credentials": testWrongCredentials,
-		"pruning":           func(t *testing.T, s s3test.Server) { testPruning(t, s, "pruned", s3test.None) },
-		"forbidden deletes": func(t *testing.T, s s3test.Server) { testPruning(t, s, "locked", s3test.Deny) },
+		"cluster":                 func(t *testing.T, s s3test.Server) { testRoundTrip(t, s, "s3://bank/cluster", 3) },
+		"emptied bucket":          testEmptiedBucket,
+		"clone":                   testClone,
+		"listing from the middle": testListAfter,
+		"wrong credentials":       testWrongCredentials,
+		"pruning":                 func(t *testing.T, s s3test.Server) { testPruning(t, s, "pruned", s3test.None) },
+		"forbidden deletes":       func(t *testing.T, s s3test.Server) { testPruning(t, s, "locked", s3test.Deny) },
 	} {
 		t.Run(name, func(t *testing.T) { test(t, service) })
 	}

@@ -22,6 +22,7 @@ type flags struct {
 	s3              archiveurl.S3
 	target, lineage string // of an archive
 	unencrypted     bool   // accept unencrypted archive objects
+	fullListing     bool   // list every object of an archive
 
 	add, replace, prune, withRoles, whole, test                                                bool
 	stale, force, dryRun, leadersOnly, verify, keysOnly, reverse, keys, withVersion, snapshot  bool

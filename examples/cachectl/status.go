@@ -21,6 +21,7 @@ type view struct {
 	lists
 	Health   cache.Diagnosis
 	Settings cache.ClusterSettings // zero from versions without this route
+	Archive  cache.ArchiveStatus   // likewise
 	At       time.Time
 }
 
@@ -35,6 +36,7 @@ func loadView(ctx context.Context, c *call, hot int) (*view, error) {
 		asking.Go(func() error { return c.get(ctx, path, out) })
 	}
 	asking.Go(func() error { _ = c.get(ctx, settingsPath, &v.Settings); return nil })
+	asking.Go(func() error { _ = c.get(ctx, archivePath, &v.Archive); return nil })
 	err := asking.Wait()
 	v.At = time.Now()
 	return v, err
@@ -54,6 +56,7 @@ func status(ctx context.Context, c *call, _ []string) error {
 	if c.json {
 		return yesOrNo(first.healthy(), c.printJSON(map[string]any{
 			"health": first.Health, "nodes": first.Nodes, "shards": first.Shards, "reports": first.Reports, "settings": first.Settings,
+			"archive": first.Archive,
 		}))
 	}
 	select {
@@ -135,6 +138,12 @@ func (v *view) summary() string {
 		state = fmt.Sprintf("%d without a leader, %d under-replicated", leaderless, missing)
 	}
 	work := map[bool]string{true: "ok", false: "DEGRADED"}
+	if a := v.Archive; !a.LastBase.IsZero() && !a.Conflict {
+		last = max(last, a.Time.Unix())
+		if a.Lag == 0 { // nothing has changed since
+			last = time.Now().Unix()
+		}
+	}
 	backup := "unknown"
 	if last > 0 {
 		backup = durationText(time.Since(time.Unix(last, 0)).Round(time.Minute)) + " ago"

@@ -122,6 +122,18 @@ groups:
         annotations:
           summary: 'The continuous backup is failing or behind'
           description: 'Run cachectl archive status. Fix the store or its credentials before the history runs out.'
+      - alert: ArchiveConflict
+        expr: 'max by (job) (cache_alert_active{alert="archive_conflict"}) == 1'
+        labels: {severity: page, cache_alert: archive_conflict}
+        annotations:
+          summary: 'A copy of the cache has written to its archive'
+          description: 'Stop the copy or give it another archive. Then run cachectl archive base on the original.'
+      - alert: ArchiveDamaged
+        expr: 'max by (job) (cache_alert_active{alert="archive_damaged"}) == 1'
+        labels: {severity: page, cache_alert: archive_damaged}
+        annotations:
+          summary: 'The continuous backup has lost objects'
+          description: 'Look for a lifecycle rule or an unmounted share. Then run cachectl archive base.'
       - alert: ArchiveGap
         expr: 'max by (job) (cache_alert_active{alert="archive_gap"}) == 1'
         labels: {severity: ticket, cache_alert: archive_gap}

@@ -130,11 +130,27 @@ func (s *server) restoreData(ctx context.Context, cfg config, opts cache.Options
 	return err
 }
 
-// listLineages serves GET /api/storage/archive/lineages. It lists the whole store, which takes one S3 request per
-// 1,000 objects, so it has no time limit and runs one request at a time.
-func (s *server) listLineages(w http.ResponseWriter, r *http.Request) error {
-	if err := parseQuery(r).err; err != nil {
+// archiveBase serves POST /api/storage/archive/base. It responds once the base backup is in the archive.
+func (s *server) archiveBase(w http.ResponseWriter, r *http.Request) error {
+	if err := parseQuery(r).orBody(w, r); err != nil {
 		return err
+	}
+	unlimited(w)
+	status, err := s.adminOf(r).ArchiveBase(r.Context())
+	if err != nil {
+		return err
+	}
+	writeJSON(w, http.StatusOK, status)
+	return nil
+}
+
+// listLineages serves GET /api/storage/archive/lineages. A full listing takes one S3 request per 1,000 objects, so the
+// route has no time limit and runs one request at a time.
+func (s *server) listLineages(w http.ResponseWriter, r *http.Request) error {
+	q := parseQuery(r, "full")
+	opts := cache.ArchiveInspectOptions{Full: q.flag("full")}
+	if q.err != nil {
+		return q.err
 	}
 	ctx, cancel := s.bound(r)
 	defer cancel()
@@ -147,7 +163,7 @@ func (s *server) listLineages(w http.ResponseWriter, r *http.Request) error {
 		s.listingArchive.Lock()
 		defer s.listingArchive.Unlock()
 		var err error
-		if lineages, err = cache.InspectArchive(r.Context(), s.archiveStore); err != nil {
+		if lineages, err = cache.InspectArchiveWith(r.Context(), s.archiveStore, opts); err != nil {
 			return httpErrorf(http.StatusServiceUnavailable, "unavailable", "%v", err) // even with rejected credentials, the caller is not at fault
 		}
 	}

@@ -682,12 +682,24 @@ paths:
           description: Without --archive, enabled is false.
           content: {application/json: {schema: {$ref: "#/components/schemas/ArchiveStatus"}}}
         default: *error
+  /api/storage/archive/base:
+    post:
+      tags: [Storage]
+      operationId: createArchiveBase
+      summary: Upload a base backup to the archive now
+      responses:
+        "200":
+          description: The base backup is complete.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ArchiveStatus"}}}
+        default: *error
   /api/storage/archive/lineages:
     get:
       tags: [Storage]
       operationId: listArchiveLineages
       summary: List the restorable intervals of the archive
-      description: Lists every object in the store, which can take minutes. Concurrent requests wait for their turn.
+      description: Lists both ends of a long log. Concurrent requests wait for their turn.
+      parameters:
+        - {name: full, in: query, description: "List every object, which can take minutes.", schema: {type: boolean}}
       responses:
         "200":
           description: One lineage for each cluster that has written to the archive.

@@ -62,6 +62,7 @@ type admin interface {
 	VerifyBackup(ctx context.Context, dir string) error
 	RemoveBackup(ctx context.Context, dir string) error
 	RekeyBackup(ctx context.Context, dir string) error
+	ArchiveBase(ctx context.Context) (cache.ArchiveStatus, error)
 	ArchiveStatus(ctx context.Context) (cache.ArchiveStatus, error)
 	Settings(ctx context.Context) (cache.ClusterSettings, error)
 	ChangeSettings(ctx context.Context, to cache.ClusterSettings) (cache.ClusterSettings, error)
@@ -309,6 +310,7 @@ func (s *server) routes() map[string]route {
 		backupPattern + "/verify":          post(s.forAdmin(s.verifyBackup)),
 		backupPattern + "/rekey":           post(s.forAdmin(s.changeBackup(admin.RekeyBackup))),
 		"/api/storage/archive":             get(answerOf(s, admin.ArchiveStatus)),
+		"/api/storage/archive/base":        post(s.archiveBase),
 		"/api/storage/archive/lineages":    get(s.listLineages),
 		"/api/auth/roles":                  get(s.answer(listRoles)),
 		rolePattern:                        {http.MethodPut: changeBy(s.putRole), http.MethodPost: changeBy(s.putRole), http.MethodDelete: changeOf(s, "name", admin.DeleteRole)},

@@ -29,6 +29,8 @@ const (
 	alertLag = 30 * time.Second
 	// watchSilence is how long an idle watch may take to confirm that nothing has changed.
 	watchSilence = 15 * time.Second
+	// damageTime is how long the status reports lost objects that a new base has made up for.
+	damageTime = time.Hour
 )
 
 // Options configures an Archiver. All fields must be set.
@@ -55,14 +57,26 @@ type Source interface {
 	MasterKeys(ctx context.Context) (_ storage.BackupKeys, complete bool)
 	// Identity describes the data directory.
 	Identity() storage.Identity
+	// Finalized reports whether version 0.2.0 no longer has to read the archive.
+	Finalized() bool
+	// AllowPlaintext returns ErrInvalid if another node encrypts its data, and ErrUnavailable if too few nodes respond.
+	AllowPlaintext(ctx context.Context) error
+	// Nodes returns the IDs of all members, in order.
+	Nodes() []string
+	// Origin says where the data came from.
+	Origin(ctx context.Context) string
+	// CountKeys returns the number of keys.
+	CountKeys(ctx context.Context) (int64, error)
 }
 
 // The tasks of an archiver, which fail independently.
 const (
-	taskLog   = "upload changes"
-	taskBase  = "upload a base backup"
-	taskKeys  = "upload a keyring"
-	taskPrune = "delete old objects"
+	taskLog     = "upload changes"
+	taskBase    = "upload a base backup"
+	taskKeys    = "upload a keyring"
+	taskPrune   = "delete old objects"
+	taskCheck   = "check the archive"
+	taskSummary = "upload a summary"
 )
 
 // Archiver uploads the changes and base backups of a cache while its node is the archiving node.
@@ -75,10 +89,13 @@ type Archiver struct {
 	ring    *keyring
 
 	uploaded, errors, gaps atomic.Int64
+	noPlaintext            atomic.Pointer[error] // why unencrypted data must not be uploaded
 
-	mu      sync.Mutex       // protects the fields below
-	session *session         // nil on other nodes
-	failing map[string]error // by task
+	mu         sync.Mutex       // protects the fields below
+	session    *session         // nil on other nodes
+	failing    map[string]error // by task
+	position   Position
+	progressed time.Time // see noteProgress
 }
 
 // New returns an Archiver. keys is the node's master key, or nil.
@@ -105,7 +122,7 @@ func (a *Archiver) Run(ctx context.Context) {
 
 // lead runs one session, until ctx ends or another node takes over.
 func (a *Archiver) lead(ctx context.Context) {
-	s := &session{Archiver: a, progress: progress{synced: time.Now()}}
+	s := &session{Archiver: a, writer: newWriter(), checkNow: make(chan chan struct{}), progress: progress{synced: time.Now()}}
 	a.setSession(s)
 	defer a.setSession(nil)
 	term, cancel := context.WithCancel(ctx)
@@ -117,12 +134,18 @@ func (a *Archiver) lead(ctx context.Context) {
 		}
 		cancel()
 	})
+	tasks.Go(func() { s.inheritLag(term) })
 	if !a.retry(term, s.open) {
 		return
 	}
 	a.logger.Info("this node is now archiving", "lineage", s.prefix)
 	tasks.Go(func() { s.keepBases(term) })
 	tasks.Go(func() { s.keepKeys(term) })
+	tasks.Go(func() { s.guardPlaintext(term) })
+	tasks.Go(func() { s.keepChecking(term) })
+	if s.objects.seeks() || s.state().at == 0 { // otherwise every takeover would list the whole store
+		tasks.Go(func() { s.warnOfNeighbors(term) })
+	}
 	for a.retry(term, s.advance) {
 		pause(term, a.opts.Interval-time.Since(s.roundBegan))
 	}
@@ -139,7 +162,21 @@ func (a *Archiver) setSession(s *session) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.session = s
+	a.progressed = time.Now()
 	clear(a.failing)
+}
+
+// current returns nil unless this is the archiving node.
+func (a *Archiver) current() *session {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.session
+}
+
+func (a *Archiver) failure(task string) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.failing[task]
 }
 
 // retry calls a step of the log until it succeeds. It returns false if ctx ends first.
@@ -183,15 +220,29 @@ func (a *Archiver) put(ctx context.Context, name string, h header, plain []byte)
 }
 
 func (a *Archiver) encode(name string, h header, plain []byte) ([]byte, error) {
+	h.finalized = a.source.Finalized()
 	var key []byte
 	h.key, key = a.ring.currentKey()
+	if refusal := a.noPlaintext.Load(); key == nil && refusal != nil {
+		return nil, *refusal
+	}
 	return encodeObject(a.encoder, name, h, key, plain)
+}
+
+// putUnencrypted uploads an object that has none of the cache's data.
+func (a *Archiver) putUnencrypted(ctx context.Context, name string, plain []byte) error {
+	data, err := encodeObject(a.encoder, name, header{}, nil, plain)
+	if err != nil {
+		return err
+	}
+	return a.objects.put(ctx, name, data)
 }
 
 func (a *Archiver) putEncoded(ctx context.Context, name string, data []byte) error {
 	err := a.objects.put(ctx, name, data)
 	if err == nil {
 		a.uploaded.Add(int64(len(data)))
+		a.noteProgress()
 	}
 	return err
 }
@@ -214,9 +265,6 @@ func (a *Archiver) writeKeyring(ctx context.Context, masters storage.BackupKeys,
 	if err != nil {
 		return err
 	}
-	if masters.Own == nil && len(masters.Others) > 0 {
-		a.logger.Warn("this node has no master key although other nodes do, so what it archives is not encrypted")
-	}
 	return a.ring.rotate(ctx, a.encoder, lineageName(lineage), a.source.Now(), masters, newKey)
 }
 
@@ -229,7 +277,8 @@ func (a *Archiver) Counts() (uploaded, errors, gaps int64) {
 func (a *Archiver) Status() (status base.ArchiveStatus, alert string) {
 	a.mu.Lock()
 	s, baseErr, pruneErr := a.session, a.failing[taskBase], a.failing[taskPrune]
-	err := cmp.Or(a.failing[taskLog], baseErr, a.failing[taskKeys])
+	err := cmp.Or(a.failing[taskLog], baseErr, a.failing[taskKeys], a.failing[taskCheck])
+	checkErr, progressed := a.failing[taskCheck], a.progressed
 	a.mu.Unlock()
 	status.Enabled = true
 	if err != nil {
@@ -237,6 +286,9 @@ func (a *Archiver) Status() (status base.ArchiveStatus, alert string) {
 	}
 	if pruneErr != nil {
 		status.PruneError = pruneErr.Error()
+	}
+	if refusal := a.noPlaintext.Load(); s != nil && refusal != nil {
+		alert = "nothing is archived: " + (*refusal).Error()
 	}
 	if errors.Is(err, fs.ErrPermission) {
 		alert = "the archive rejects this node's requests: " + status.LastError
@@ -247,6 +299,10 @@ func (a *Archiver) Status() (status base.ArchiveStatus, alert string) {
 	p := s.state()
 	status.Node, status.Lineage, status.LastGap = a.source.Identity().NodeID, p.lineage, p.gap
 	status.Version, status.Time = p.at, p.at.Time()
+	status.Conflict = p.inConflict()
+	if !p.hasBase() || time.Since(p.damagedAt) < damageTime {
+		status.Damage = p.damage
+	}
 	if lag := time.Since(p.synced); !p.idle || lag > watchSilence {
 		status.Lag = max(lag, 0)
 	}
@@ -259,6 +315,8 @@ func (a *Archiver) Status() (status base.ArchiveStatus, alert string) {
 	case status.Lag > alertLag+2*a.opts.Interval:
 		alert = fmt.Sprintf("the archive is %v behind, so newer commits cannot be restored from it: %s",
 			status.Lag.Round(time.Second), cmp.Or(status.LastError, "uploads are slow or blocked"))
+	case checkErr != nil && time.Since(progressed) > checkInterval:
+		alert = "the archive cannot be checked, so it may not be restorable: " + checkErr.Error()
 	case baseErr != nil && p.hasBase() && a.source.Now().Time().Sub(status.LastBase) > a.opts.BaseEvery+a.opts.BaseEvery/12:
 		alert = fmt.Sprintf("the newest base backup in the archive is from %s: %v", status.LastBase.Format(time.RFC3339), baseErr)
 	}

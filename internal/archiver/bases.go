@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/distributedcache/cache/internal/backoff"
@@ -29,20 +30,63 @@ const (
 // keepBases uploads bases when they are due, and prunes the lineage.
 func (s *session) keepBases(ctx context.Context) {
 	pruned := time.Now()
+	var tried, retry time.Time
 	for failures := 0; ctx.Err() == nil; pause(ctx, pollInterval) {
 		p := s.state()
 		prune := time.Since(pruned) >= pruneInterval
-		if p.since != 0 && (!p.hasBase() || s.source.Now().Time().Sub(p.base.Newest.Time()) >= s.opts.BaseEvery) {
+		due := !p.hasBase() || p.baseRequested() || s.source.Now().Time().Sub(p.base.Newest.Time()) >= s.opts.BaseEvery
+		if p.since != 0 && due && (time.Now().After(retry) || p.requested.After(tried)) {
+			tried = time.Now()
 			if s.report(ctx, taskBase, s.uploadBase(ctx)) {
 				failures, prune = 0, true
 			} else {
-				pause(ctx, backoff.Delay(time.Second, maxBaseDelay, failures))
+				retry = time.Now().Add(backoff.Delay(time.Second, maxBaseDelay, failures))
 				failures++
 			}
 		}
 		if prune {
 			s.report(ctx, taskPrune, s.prune(ctx))
 			pruned = time.Now()
+		}
+	}
+}
+
+// RequestBase asks for a base that begins after a time, and reports whether one is complete. Repeating it takes no further base.
+func (a *Archiver) RequestBase(after time.Time) (done bool) {
+	if s := a.current(); s != nil {
+		s.update(func(p *progress) {
+			if after.After(p.requested) && !after.After(time.Now()) {
+				p.requested = after
+			}
+			done = p.hasBase() && p.baseBegan.After(after)
+		})
+	}
+	return done
+}
+
+// checkPlaintext decides whether a node that does not encrypt may upload. If the other nodes do not respond, the last decision stands.
+func (s *session) checkPlaintext(ctx context.Context) (err error) {
+	if current, _ := s.ring.currentKey(); current == 0 {
+		err = s.source.AllowPlaintext(ctx)
+	}
+	if err == nil {
+		s.noPlaintext.Store(nil)
+	} else if errors.Is(err, base.ErrInvalid) {
+		s.noPlaintext.Store(&err)
+	}
+	return err
+}
+
+// guardPlaintext repeats checkPlaintext regularly, and every second for a while after the members have changed.
+func (s *session) guardPlaintext(ctx context.Context) {
+	nodes, changed, checked := s.source.Nodes(), time.Now(), time.Now()
+	for pause(ctx, time.Second) {
+		if now := s.source.Nodes(); !slices.Equal(now, nodes) {
+			nodes, changed = now, time.Now()
+		}
+		if time.Since(changed) < keysInterval || time.Since(checked) >= keysInterval {
+			_ = s.checkPlaintext(ctx) // the next upload reports it
+			checked = time.Now()
 		}
 	}
 }
@@ -58,24 +102,25 @@ func (s *session) keepKeys(ctx context.Context) {
 	}
 }
 
-// listBases returns the complete bases, oldest first, and records the newest one.
+// listBases returns the complete bases, oldest first.
 func (s *session) listBases(ctx context.Context) (bases []Base, _ error) {
-	var newest Base
 	err := s.objects.each(ctx, s.prefix+basesDir, func(o base.ObjectInfo) bool {
 		if b, ok := parseBase(o.Name); ok {
-			bases, newest = append(bases, b), b
+			bases = append(bases, b)
 		}
 		return true
 	})
-	if err == nil {
-		s.update(func(p *progress) { p.base = newest })
-	}
 	return bases, err
 }
 
 // uploadBase streams a backup into the store.
 func (s *session) uploadBase(ctx context.Context) error {
-	if err := s.reach(ctx, s.state().since); err != nil {
+	before := s.state()
+	from := before.since
+	if before.baseRequested() { // it has to begin after everything that a second writer has uploaded
+		from = max(from, s.source.Now())
+	}
+	if err := s.reach(ctx, from); err != nil {
 		return err
 	}
 	if s.ring.provider != nil && s.ring.age() >= maxKeyringAge { // a lifecycle rule must not expire it long before the base
@@ -99,7 +144,12 @@ func (s *session) uploadBase(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.update(func(p *progress) { p.base = w.base })
+	s.update(func(p *progress) {
+		p.base, p.baseBegan = w.base, began
+		if before.baseRequested() && p.damagedAt.Before(before.requested) { // the operator has responded
+			p.damage = ""
+		}
+	})
 	s.logger.Info("uploaded a base backup to the archive", "base", w.base.Name, "took", time.Since(began).Round(time.Millisecond))
 	return nil
 }
@@ -122,7 +172,7 @@ func (w *partWriter) export(m *Manifest) error {
 	}
 	defer done()
 	w.base.Newest = max(newest, w.base.From)
-	w.base.Name = w.s.prefix + basesDir + rangeName(w.base.From, w.base.Newest)
+	w.base.Name = w.s.sign(w.s.prefix + basesDir + rangeName(w.base.From, w.base.Newest))
 	for i := range m.Shards + 1 {
 		shard := streamShard(i, m.Shards)
 		info, err := from.Export(w.ctx, shard, w)

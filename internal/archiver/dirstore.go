@@ -32,7 +32,7 @@ func Dir(dir string) (base.ObjectStore, error) {
 	if info, err := os.Stat(abs); err == nil && !info.IsDir() {
 		return nil, fmt.Errorf("%w: the archive %s is not a directory", base.ErrInvalid, dir)
 	}
-	return DirStore(abs), nil
+	return &Share{DirStore: DirStore(abs)}, nil
 }
 
 // file returns the path of an object. Names that start with a dot are reserved for unfinished uploads.
@@ -101,14 +101,14 @@ func (d DirStore) Delete(ctx context.Context, name string) error {
 // List implements base.ObjectStore.
 func (d DirStore) List(ctx context.Context, prefix string) iter.Seq2[base.ObjectInfo, error] {
 	return func(yield func(base.ObjectInfo, error) bool) {
-		if _, err := d.walk(ctx, "", prefix, yield); err != nil {
+		if _, err := d.walk(ctx, "", prefix, "", yield); err != nil {
 			yield(base.ObjectInfo{}, err)
 		}
 	}
 }
 
 // walk yields the objects in dir, which is empty or ends with a slash. It reports whether the caller wants more.
-func (d DirStore) walk(ctx context.Context, dir, prefix string, yield func(base.ObjectInfo, error) bool) (more bool, _ error) {
+func (d DirStore) walk(ctx context.Context, dir, prefix, after string, yield func(base.ObjectInfo, error) bool) (more bool, _ error) {
 	entries, err := os.ReadDir(filepath.Join(string(d), filepath.FromSlash(dir)))
 	if errors.Is(err, fs.ErrNotExist) {
 		return true, nil
@@ -122,20 +122,23 @@ func (d DirStore) walk(ctx context.Context, dir, prefix string, yield func(base.
 		if e.Name()[0] == '.' || diskio.IsOfVolume(e.Name()) || !strings.HasPrefix(name, prefix) && !strings.HasPrefix(prefix, name+"/") {
 			continue
 		}
+		if name+"0" <= after { // so is everything under name+"/"
+			continue
+		}
 		switch info, err := os.Stat(filepath.Join(string(d), filepath.FromSlash(name))); {
 		case errors.Is(err, fs.ErrNotExist): // it was just pruned
 		case err != nil:
 			return false, err
 		case info.IsDir():
 			found = append(found, base.ObjectInfo{Name: name + "/"})
-		case strings.HasPrefix(name, prefix):
+		case strings.HasPrefix(name, prefix) && name > after:
 			found = append(found, base.ObjectInfo{Name: name, Bytes: info.Size()})
 		}
 	}
 	slices.SortFunc(found, func(a, b base.ObjectInfo) int { return strings.Compare(a.Name, b.Name) })
 	for _, o := range found {
 		if _, file := path.Split(o.Name); file == "" {
-			more, err = d.walk(ctx, o.Name, prefix, yield)
+			more, err = d.walk(ctx, o.Name, prefix, after, yield)
 		} else {
 			more = yield(o, nil)
 		}

@@ -25,6 +25,9 @@ import (
 // The checksum is the XXH64 of the name and all preceding bytes. So an object is valid only under its own name.
 const FormatVersion = 1
 
+// finalizedFormat has the same layout. It marks the data of a finalized cluster, which version 0.2.0 would misread.
+const finalizedFormat = 2
+
 const (
 	magic         = "DCAR"
 	headerBytes   = len(magic) + 1 + 3*8
@@ -35,14 +38,19 @@ const (
 
 // header is the part of an object that can be read without a key.
 type header struct {
-	key uint64 // the ID of the data key; 0 if the object is not encrypted
+	finalized bool   // the object has finalizedFormat
+	key       uint64 // the ID of the data key; 0 if the object is not encrypted
 	// Only segments have the following. They let the next archiver continue from the newest segment alone.
 	since base.Version // the log continues all bases from this version on
 	last  base.Version // of the newest change up to the end of the segment; 0 if unknown
 }
 
 func (h header) append(buf []byte) []byte {
-	buf = append(append(buf, magic...), FormatVersion)
+	format := byte(FormatVersion)
+	if h.finalized {
+		format = finalizedFormat
+	}
+	buf = append(append(buf, magic...), format)
 	return wire.AppendUint64(wire.AppendUint64(wire.AppendUint64(buf, h.key), uint64(h.since)), uint64(h.last))
 }
 
@@ -127,10 +135,11 @@ func decodeHeader(name string, data []byte) (header, []byte, error) {
 		return header{}, nil, corrupt(name, "checksum mismatch; it is truncated, modified or renamed")
 	}
 	r := wire.NewReader(data[len(magic):end])
-	if v := r.Byte(); v != FormatVersion {
-		return header{}, nil, fmt.Errorf("%w: archive object %s has format %d, but only %d is supported; use a newer release", base.ErrInvalid, name, v, FormatVersion)
+	v := r.Byte()
+	if v != FormatVersion && v != finalizedFormat {
+		return header{}, nil, fmt.Errorf("%w: archive object %s has format %d, but the newest supported is %d; use a newer release", base.ErrInvalid, name, v, finalizedFormat)
 	}
-	h := header{key: r.Uint64(), since: base.Version(r.Uint64()), last: base.Version(r.Uint64())}
+	h := header{finalized: v == finalizedFormat, key: r.Uint64(), since: base.Version(r.Uint64()), last: base.Version(r.Uint64())}
 	return h, r.Rest(), nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/distributedcache/cache/internal/base"
 )
@@ -36,9 +37,13 @@ func List(ctx context.Context, store base.ObjectStore, id string) (all []*Lineag
 		return nil, err
 	}
 	for _, l := range all {
-		slices.SortFunc(l.Segments, func(a, b Segment) int { return cmp.Or(cmp.Compare(a.After, b.After), cmp.Compare(a.To, b.To)) })
+		sortSegments(l.Segments)
 	}
 	return all, nil
+}
+
+func sortSegments(list []Segment) {
+	slices.SortFunc(list, func(a, b Segment) int { return cmp.Or(cmp.Compare(a.After, b.After), cmp.Compare(a.To, b.To)) })
 }
 
 // add reports whether the object belongs to an archive.
@@ -70,6 +75,18 @@ type Description struct {
 	Segments  int                    `json:"segments"`
 	Bytes     int64                  `json:"bytes"`
 	Encrypted bool                   `json:"encrypted"`
+	// Nodes, Host, Origin and Keys tell lineages apart. They are empty if only
+	// version 0.2.0 has written the lineage.
+	Nodes    []string  `json:"nodes,omitempty"`
+	Host     string    `json:"host,omitempty"`   // of the archiving node
+	Origin   string    `json:"origin,omitempty"` // such as the restore that created it
+	Keys     int64     `json:"keys"`
+	KeysTime time.Time `json:"keys_time,omitzero"` // when Keys was counted
+	// Conflict is set if a second writer was seen after the newest base backup.
+	Conflict bool `json:"conflict,omitempty"`
+	// Unchecked is a part of a long log that was not listed. Intervals assumes
+	// that no object in it is missing, and Segments and Bytes omit it.
+	Unchecked *base.ArchiveInterval `json:"unchecked,omitempty"`
 }
 
 func interval(from, to base.Version) base.ArchiveInterval {

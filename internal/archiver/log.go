@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -22,6 +23,12 @@ type session struct {
 	*Archiver
 	id     uint32 // the lineage; set by open, like prefix
 	prefix string
+	opened base.Version // when open ran
+
+	writer    string // see sign
+	signed    atomic.Uint32
+	checkNow  chan chan struct{} // takes a request while the checker is idle, which closes it when done
+	checkSoon atomic.Bool
 
 	// The goroutine of the log owns the following fields.
 	last       base.Version // see header
@@ -29,7 +36,7 @@ type session struct {
 	roundBegan time.Time
 	uploadedAt time.Time
 
-	mu       sync.Mutex // protects progress, which only the goroutine of the log changes, apart from base and wanted
+	mu       sync.Mutex // protects progress; only the goroutine of the log changes at and since
 	progress progress
 }
 
@@ -44,6 +51,23 @@ type progress struct {
 	wanted  base.Version // a base needs the log to reach this version
 	idle    bool         // the log waits for a change, until wake is called
 	wake    context.CancelFunc
+
+	advanced  bool      // this session has uploaded a segment, or found nothing to upload
+	requested time.Time // an operator wants a base that begins after this time
+	baseBegan time.Time // of the last base of this session
+
+	// The checker's findings.
+	index     logIndex     // never modified
+	indexed   base.Version // index is complete up to here
+	damage    string       // the last loss of objects
+	damagedAt time.Time
+	conflict  base.Version // a second writer has uploaded segments up to here
+}
+
+func (p *progress) inConflict() bool { return p.conflict > p.base.From }
+
+func (p *progress) baseRequested() bool {
+	return !p.requested.IsZero() && !p.baseBegan.After(p.requested)
 }
 
 func (p *progress) hasBase() bool { return p.since != 0 && p.base.From >= p.since }
@@ -75,7 +99,9 @@ func (s *session) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if _, err := s.listBases(ctx); err != nil {
+	s.Learn(Position{Lineage: s.prefix, Archived: head.To})
+	bases, err := s.listBases(ctx)
+	if err != nil {
 		return err
 	}
 	var h header
@@ -93,54 +119,62 @@ func (s *session) open(ctx context.Context) (err error) {
 	if err := s.shareKeys(ctx); err != nil {
 		return err
 	}
+	if err := s.checkPlaintext(ctx); err != nil {
+		return err
+	}
 	if current, _ := s.ring.currentKey(); h.since != 0 && h.key != current && s.ring.key(h.key) == nil {
 		h.since = head.To + 1 // encryption was turned on or off, or the master key is a different one: take a new base
 	}
-	s.last, s.uploadedAt = h.last, time.Now()
-	s.update(func(p *progress) { p.at, p.since = head.To, h.since })
+	if head.Name == "" && s.Position().Archived != 0 {
+		s.noteDamage("the whole log is missing, unless the archive was moved on purpose")
+	}
+	s.last = h.last // uploadedAt stays zero: a segment at once shows this session to any other writer
+	s.opened = max(s.source.Now(), head.To)
+	s.update(func(p *progress) {
+		p.at, p.since = head.To, h.since
+		if len(bases) > 0 {
+			p.base = bases[len(bases)-1]
+		}
+	})
 	return nil
 }
 
 // findHead returns the newest segment, or the zero Segment. It avoids listing the whole log, which can take minutes.
-func (s *session) findHead(ctx context.Context) (head Segment, _ error) {
+func (s *session) findHead(ctx context.Context) (Segment, error) {
 	now := s.source.Now()
-	for _, prefix := range []string{bucketName(s.prefix, now), bucketName(s.prefix, now-bucketVersions), s.prefix + logDir} {
-		err := s.objects.each(ctx, prefix, func(o base.ObjectInfo) bool {
-			if segment, ok := parseSegment(o); ok {
-				head = segment
-			}
-			return true
-		})
-		if err != nil || head.Name != "" {
-			return head, err
-		}
-	}
-	return head, nil
+	return s.objects.lastSegment(ctx, bucketName(s.prefix, now), bucketName(s.prefix, now-bucketVersions), s.prefix+logDir)
 }
 
-// checkHead returns the header of the newest segment. It returns ErrCorrupt if the segment is damaged, or if the cache lacks the
-// last archived change. That happens if its directories were replaced with older copies, and the two histories must not be mixed.
+// checkHead returns the header of the newest segment. It returns ErrCorrupt if the segment is damaged, or if the cache's last
+// change up to its end is not the archived one. Then one of the two comes from a copy, and the histories must not be mixed.
 func (s *session) checkHead(ctx context.Context, head Segment) (header, error) {
-	data, err := s.objects.get(ctx, head.Name)
+	h, err := s.objects.header(ctx, head.Name)
 	if err != nil {
-		return header{}, err
-	}
-	h, _, err := decodeHeader(head.Name, data)
-	if err != nil || h.last == 0 {
 		return h, err
 	}
-	for e, err := range s.source.Watch(ctx, s.cursor(h.last-1)) {
-		switch {
-		case errors.Is(err, base.ErrTooOld): // the history has moved past that change
-			return h, nil
-		case err != nil:
-			return h, fmt.Errorf("cannot read the history: %v", err)
-		case e.Kind != base.EventCurrent && e.Item.Version == h.last:
-			return h, nil
-		}
-		break
+	after, found := h.last-1, false
+	if h.last == 0 { // nothing has changed since the log started
+		after, found = min(h.since, head.To), true
 	}
-	return h, fmt.Errorf("%w: the archive has a change at version %d that the cache lacks; its data is an older copy", base.ErrCorrupt, h.last)
+	for e, err := range s.source.Watch(ctx, s.cursor(after)) {
+		if errors.Is(err, base.ErrTooOld) { // the history has moved past that change
+			return h, nil
+		} else if err != nil {
+			return h, fmt.Errorf("cannot read the history: %v", err)
+		}
+		v := e.Item.Version
+		if e.Kind == base.EventCurrent || v > head.To {
+			break
+		}
+		if v > h.last && changesKeys(e.Kind, e.Item.Key) {
+			return h, fmt.Errorf("%w: the cache has a change at version %d that the archive lacks; a copy of the cache has written to it", base.ErrCorrupt, v)
+		}
+		found = found || v == h.last
+	}
+	if !found {
+		return h, fmt.Errorf("%w: the archive has a change at version %d that the cache lacks; its data is an older copy", base.ErrCorrupt, h.last)
+	}
+	return h, nil
 }
 
 // advance returns once it has uploaded something, or with an error.
@@ -175,10 +209,11 @@ func (s *session) start(ctx context.Context) error {
 	if at <= end {
 		return fmt.Errorf("%w: the archive ends at %v, which is ahead of the cache; check the clocks", base.ErrUnavailable, end.Time())
 	}
-	if err := s.put(ctx, segmentName(s.prefix, at, at), header{since: at}, nil); err != nil {
+	if err := s.put(ctx, s.sign(segmentName(s.prefix, at, at)), header{since: at}, nil); err != nil {
 		return err
 	}
 	s.last, s.uploadedAt = 0, time.Now()
+	s.noteAdvance(at)
 	s.update(func(p *progress) {
 		if p.at, p.since, p.synced = at, at, began; end != 0 {
 			p.gap = new(interval(end, at))
@@ -238,9 +273,17 @@ func (s *session) round(ctx context.Context, wait bool) (uploaded bool, _ error)
 	return uploaded, base.ErrClosed // a watch ends only with an error
 }
 
+// noteAdvance records that the log works, and has reached a version.
+func (s *session) noteAdvance(to base.Version) {
+	s.update(func(p *progress) { p.advanced = true })
+	s.Learn(Position{Lineage: s.prefix, Archived: to})
+	s.noteProgress()
+}
+
 // markIdle records that everything so far has been uploaded.
 func (s *session) markIdle(ctx context.Context, wake context.CancelFunc) progress {
 	s.report(ctx, taskLog, nil)
+	s.noteAdvance(s.state().at)
 	s.update(func(p *progress) { p.idle, p.wake, p.synced = true, wake, time.Now() })
 	return s.state()
 }
@@ -251,7 +294,7 @@ func (s *session) upload(ctx context.Context, to, last base.Version, synced time
 		last = s.last
 	}
 	if p := s.state(); to > p.at {
-		if err := s.put(ctx, segmentName(s.prefix, p.at, to), header{since: p.since, last: last}, s.buf); err != nil {
+		if err := s.put(ctx, s.sign(segmentName(s.prefix, p.at, to)), header{since: p.since, last: last}, s.buf); err != nil {
 			return err
 		}
 	}
@@ -259,6 +302,7 @@ func (s *session) upload(ctx context.Context, to, last base.Version, synced time
 		s.buf = nil
 	}
 	s.last, s.uploadedAt = last, time.Now()
+	s.noteAdvance(to)
 	s.update(func(p *progress) { p.at, p.synced = to, synced })
 	s.report(ctx, taskLog, nil)
 	return nil

@@ -12,10 +12,12 @@ import (
 
 // The directories of a lineage.
 const (
-	logDir   = "/log/"
-	basesDir = "/bases/"
-	partsDir = "/parts/"
-	keysDir  = "/keys/"
+	logDir    = "/log/"
+	basesDir  = "/bases/"
+	partsDir  = "/parts/"
+	keysDir   = "/keys/"
+	aboutDir  = "/about/"
+	probesDir = "/probes/"
 )
 
 // bucketVersions is the range of versions in one directory of the log: 1,000 seconds, or about one page of a listing.
@@ -39,13 +41,34 @@ type Base struct {
 
 // Part returns the name of a part of the base.
 func (b Base) Part(i int) string {
-	return fmt.Sprintf("%s/%08d", strings.Replace(b.Name, basesDir, partsDir, 1), i)
+	return fmt.Sprintf("%s%08d", b.partsPrefix(), i)
 }
+
+func (b Base) partsPrefix() string { return strings.Replace(b.Name, basesDir, partsDir, 1) + "/" }
 
 func lineageName(lineage uint32) string { return fmt.Sprintf("%08x", lineage) }
 
 func bucketName(lineage string, v base.Version) string {
 	return fmt.Sprintf("%s%s%07d/", lineage, logDir, v/bucketVersions)
+}
+
+// bucketStart returns a name that precedes all segments in the directory of a version, and follows all earlier ones.
+func bucketStart(lineage string, v base.Version) string { return bucketName(lineage, v) + "0" }
+
+// summaryName counts down, so that a listing starts with the newest summary.
+func summaryName(lineage string, at base.Version) string {
+	return fmt.Sprintf("%s%s%016d-%08x", lineage, aboutDir, 1<<53-at, rand.Uint32())
+}
+
+// newWriter returns the random digits by which a session recognizes its own objects.
+func newWriter() string { return fmt.Sprintf("%05x", rand.Uint32N(1<<20)) }
+
+// writerOf returns the writer in the name of a segment or a base.
+func writerOf(name string) string { return name[len(name)-8:][:5] }
+
+// sign replaces the random number in the name of a segment or a base with the session's writer and a counter.
+func (s *session) sign(name string) string {
+	return fmt.Sprintf("%s%s%03x", name[:len(name)-8], s.writer, s.signed.Add(1)%(1<<12))
 }
 
 // rangeName ends with a random number, so that two nodes never write the same name.

@@ -26,7 +26,7 @@ func findPlan(ctx context.Context, store base.ObjectStore, lineage string, to ba
 			return nil, err
 		}
 		if len(all) > 1 {
-			return nil, fmt.Errorf("%w: the archive holds the histories of several clusters or restores; specify one lineage: %s", base.ErrInvalid, summarize(all))
+			return nil, fmt.Errorf("%w: the archive holds the histories of several clusters or restores; specify one lineage: %s", base.ErrInvalid, summarize(ctx, store, all))
 		}
 		if p, err = all[0].plan(to); !errors.Is(err, base.ErrCorrupt) {
 			break
@@ -46,20 +46,27 @@ func listSome(ctx context.Context, store base.ObjectStore, lineage string) ([]*L
 	case lineage == "":
 		return all, nil
 	}
+	id, end, isBranch := strings.Cut(lineage, "@")
 	for _, l := range all {
-		if strings.EqualFold(l.ID, lineage) {
-			return []*Lineage{l}, nil
+		if strings.EqualFold(l.ID, id) {
+			if isBranch {
+				l, err = l.branch(end)
+			}
+			return []*Lineage{l}, err
 		}
 	}
-	return nil, fmt.Errorf("%w: the archive has no lineage %.64q, only %s", base.ErrInvalid, lineage, summarize(all))
+	return nil, fmt.Errorf("%w: the archive has no lineage %.64q, only %s", base.ErrInvalid, lineage, summarize(ctx, store, all))
 }
 
-func summarize(all []*Lineage) string {
+func summarize(ctx context.Context, store base.ObjectStore, all []*Lineage) string {
 	var list []string
 	for _, l := range all {
 		span := "nothing restorable"
 		if in := l.Describe().Intervals; len(in) > 0 {
 			span = in[0].FromTime.Format(time.RFC3339) + " to " + in[len(in)-1].ToTime.Format(time.RFC3339)
+		}
+		if m, _ := (objects{store}).summary(ctx, l.ID); len(m.Nodes) > 0 { // the list is useful without it
+			span += fmt.Sprintf("; nodes %s; %d keys; %s", strings.Join(m.Nodes, " "), m.Keys, m.Origin)
 		}
 		list = append(list, fmt.Sprintf("%s (%s)", l.ID, span))
 	}

@@ -22,6 +22,9 @@ const (
 
 // prune deletes the objects of this lineage that no point inside the retention needs. It never runs during uploadBase.
 func (s *session) prune(ctx context.Context) error {
+	if p := s.state(); p.inConflict() || p.damage != "" && !p.hasBase() { // the newest bases may be of no use
+		return nil
+	}
 	now := min(s.source.Now(), s.state().at).Time() // an archive that has stalled keeps its last days
 	bases, err := s.listBases(ctx)
 	if err != nil {
@@ -54,7 +57,27 @@ func (s *session) prune(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.pruneKeyrings(ctx, min(oldest, cutoff))
+	if err := s.pruneKeyrings(ctx, min(oldest, cutoff)); err != nil {
+		return err
+	}
+	return s.pruneNotes(ctx, cutoff)
+}
+
+// pruneNotes deletes the probes and the replaced summaries from before a version. A bucket may lock younger objects.
+func (s *session) pruneNotes(ctx context.Context, before base.Version) error {
+	newest, err := s.objects.first(ctx, s.prefix+aboutDir, "")
+	if err != nil {
+		return err
+	}
+	lastKept := max(newest, summaryName(s.prefix, before))
+	err = s.deleteWhere(ctx, s.prefix+aboutDir, func(o base.ObjectInfo) (remove, more bool) { return o.Name > lastKept, true })
+	if err != nil {
+		return err
+	}
+	return s.deleteWhere(ctx, s.prefix+probesDir, func(o base.ObjectInfo) (remove, more bool) {
+		at, _, ok := parseRange(within(o.Name, probesDir))
+		return ok && at < before, true
+	})
 }
 
 // pruneKeyrings deletes the keyrings that were replaced before a version.

@@ -57,6 +57,9 @@ func NewRestore(ctx context.Context, store base.ObjectStore, target Target, keys
 	if r.Manifest, err = r.reader.Manifest(ctx, p.base); err != nil {
 		return nil, r.explain(ctx, err)
 	}
+	if err := r.reader.checkOneHistory(ctx, p.lineage, p.base.From, p.to); err != nil {
+		return nil, err
+	}
 	r.Result = Restored{Lineage: p.lineage.ID, Version: p.to, Time: p.to.Time(), Base: p.base.Name, BaseTime: p.base.Newest.Time()}
 	return r, nil
 }

@@ -71,10 +71,15 @@ func (o objects) delete(ctx context.Context, name string) error {
 
 // each calls visit once for each object under a prefix, in order, until it returns false.
 func (o objects) each(ctx context.Context, prefix string, visit func(base.ObjectInfo) bool) error {
-	visited := ""
+	return o.eachAfter(ctx, prefix, "", visit)
+}
+
+// eachAfter is each for the names that are greater than after.
+func (o objects) eachAfter(ctx context.Context, prefix, after string, visit func(base.ObjectInfo) bool) error {
+	visited := after
 	return call(ctx, "list the archive", listTimeout, false, func(ctx context.Context) error {
 		previous := ""
-		for info, err := range o.store.List(ctx, prefix) {
+		for info, err := range o.list(ctx, prefix, after) {
 			if err != nil {
 				return err
 			}

@@ -99,7 +99,7 @@ func (rep *Report) addObjects(ctx context.Context, store base.ObjectStore, l *Li
 			return err
 		}
 	}
-	return nil
+	return rep.note(r.checkOneHistory(ctx, l, 0, l.Describe().Newest))
 }
 
 func (r *Reader) verifyBase(ctx context.Context, b Base) error {

@@ -53,4 +53,10 @@ type ArchiveStatus struct {
 	PruneError string    `json:"prune_error,omitempty"` // why old objects cannot be deleted
 	// LastGap is the newest range of lost changes that the archiving node has recorded.
 	LastGap *ArchiveInterval `json:"last_gap,omitempty"`
+	// Damage describes objects that the archive has lost. The archiving node takes a
+	// new base backup, and reports the loss for an hour or until one is requested.
+	Damage string `json:"damage,omitempty"`
+	// Conflict is set if a copy of this cache has written to the same lineage since
+	// the newest base backup.
+	Conflict bool `json:"conflict,omitempty"`
 }

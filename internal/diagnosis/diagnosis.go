@@ -38,9 +38,11 @@ const (
 
 // The alerts about the archive. They concern the cluster, whichever node raises them.
 const (
-	archiveBehind  = "archive_behind"
-	archiveGap     = "archive_gap"
-	archivePruning = "archive_pruning"
+	archiveBehind   = "archive_behind"
+	archiveConflict = "archive_conflict"
+	archiveDamaged  = "archive_damaged"
+	archiveGap      = "archive_gap"
+	archivePruning  = "archive_pruning"
 )
 
 const (
@@ -242,7 +244,7 @@ func (d *doctor) alerts() {
 				node = subject
 			case "replica_behind":
 				node = subject
-			case underReplicated, noMajority, copiesSlow, archiveBehind, archiveGap, archivePruning:
+			case underReplicated, noMajority, copiesSlow, archiveBehind, archiveConflict, archiveDamaged, archiveGap, archivePruning:
 				node = ""
 			}
 			key := a.Name + " " + node

@@ -2,10 +2,8 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"iter"
 	"time"
 
@@ -19,19 +17,16 @@ import (
 )
 
 const (
-	alertArchive        = "archive_behind"
-	alertArchiveGap     = "archive_gap"
-	alertArchivePruning = "archive_pruning"
+	alertArchive         = "archive_behind"
+	alertArchiveGap      = "archive_gap"
+	alertArchivePruning  = "archive_pruning"
+	alertArchiveDamaged  = "archive_damaged"
+	alertArchiveConflict = "archive_conflict"
 	// gapAlertTime is how long the alert about a gap outlasts the next base backup.
 	gapAlertTime = time.Hour
 	// archiverChecks is how many checks of the alert pass before a node asks whether any other node is archiving.
 	archiverChecks = 30
 )
-
-// archiveAnswer is the response to a question with Archive. Nodes without an archive, or of older releases, omit the field.
-type archiveAnswer struct {
-	Status *base.ArchiveStatus `json:"archive_status,omitempty"`
-}
 
 // checkArchive returns an error if the archive is misconfigured. A node that has data starts even if its credentials are
 // rejected, because they may just have expired. It raises the alert instead.
@@ -46,10 +41,10 @@ func (n *Node) checkArchive(ctx context.Context, dir *storage.Directory) error {
 	checked := make(chan error, 1)
 	n.outside.Go(func() {
 		var err error
-		if path, ok := store.(archiver.DirStore); ok && n.cfg.Dir != "" && Inside(backups.Resolved(string(path)), backups.Resolved(n.cfg.Dir)) {
+		if path := n.archiveDir(); path != "" && n.cfg.Dir != "" && Inside(backups.Resolved(path), backups.Resolved(n.cfg.Dir)) {
 			err = fmt.Errorf("%w: the archive %s is inside the data directory %s and would be lost with it; choose a directory outside it", base.ErrInvalid, path, n.cfg.Dir)
 		} else if !hasData {
-			if err = archiver.Probe(ctx, store); !errors.Is(err, fs.ErrPermission) {
+			if err = archiver.Probe(ctx, store); !errors.Is(err, base.ErrInvalid) {
 				err = nil
 			}
 		}
@@ -69,8 +64,18 @@ func (n *Node) startArchive(ctx context.Context) {
 		return
 	}
 	a := archiver.New(n.cfg.Archive, archiveSource{n}, n.cfg.Storage.Keys, n.cfg.Logger)
+	file := n.loadArchiveFile(a)
 	n.archiver.Store(a)
-	n.outside.Go(func() { a.Run(ctx) })
+	stopped := make(chan struct{})
+	n.outside.Go(func() {
+		defer close(stopped)
+		a.Run(ctx)
+	})
+	n.workers.Go(func() { file.keep(ctx, stopped) })
+	if n.member != nil {
+		n.workers.Go(func() { n.superviseArchive(ctx, a) })
+		n.outside.Go(func() { n.offerToArchive(ctx, a) })
+	}
 	n.workers.Go(func() { n.watchArchive(ctx, a) })
 	n.workers.Go(func() { n.followPolicy(ctx) })
 }
@@ -84,7 +89,7 @@ func (n *Node) watchArchive(ctx context.Context, a *archiver.Archiver) {
 		if status.Node != "" {
 			unattended = 0
 		} else if checks%archiverChecks == 0 {
-			if unattended++; n.archiveStatus(ctx).Node != "" {
+			if unattended++; n.archiveStatus(ctx, archiveRequest{}).Node != "" {
 				unattended = 0
 			}
 		}
@@ -96,6 +101,8 @@ func (n *Node) watchArchive(ctx context.Context, a *archiver.Archiver) {
 		}
 		n.alert(alertArchive, alert, alert != "")
 		n.alert(alertArchivePruning, "the archive keeps growing because old objects cannot be deleted: "+status.PruneError, status.PruneError != "")
+		n.alert(alertArchiveDamaged, "the archive has lost objects, so points before the next base backup may not be restorable: "+status.Damage, status.Damage != "")
+		n.alert(alertArchiveConflict, "a second writer, such as a cloned machine, has archived to lineage "+status.Lineage, status.Conflict)
 		if gap := status.LastGap; gap != nil && (gap.To != gapEnd || status.LastBase.IsZero()) {
 			gapOpen, gapEnd = time.Now(), gap.To
 			n.alert(alertArchiveGap, fmt.Sprintf("the archive lacks the changes from %s to %s; no point from then until the next base backup can be restored",
@@ -123,27 +130,16 @@ func (n *Node) archiveBacklog(archived base.Version) alerting.Backlog {
 
 // ArchiveStatus returns the status of the archiving node, or that of this node if there is none.
 func (n *Node) ArchiveStatus(ctx context.Context) (base.ArchiveStatus, error) {
-	return look(ctx, n, "archivestatus", func() (base.ArchiveStatus, error) { return n.archiveStatus(ctx), nil })
+	return look(ctx, n, "archivestatus", func() (base.ArchiveStatus, error) {
+		return n.archiveStatus(ctx, archiveRequest{Check: true}), nil
+	})
 }
 
-func (n *Node) archiveStatus(ctx context.Context) (status base.ArchiveStatus) {
-	if own := n.ownArchiveStatus(); own != nil {
-		status = *own
+func (n *Node) archiveStatus(ctx context.Context, r archiveRequest) base.ArchiveStatus {
+	if answer := n.askArchiver(ctx, r); answer.Status != nil {
+		return *answer.Status
 	}
-	if status.Node != "" || n.member == nil {
-		return status
-	}
-	asked, _ := json.Marshal(question{Archive: true}) // numbers and flags can always be encoded
-	for _, a := range n.member.cluster.AskAll(ctx, asked) {
-		var answer archiveAnswer
-		if a.Err != nil || json.Unmarshal(a.Body, &answer) != nil || answer.Status == nil {
-			continue
-		}
-		if other := *answer.Status; !status.Enabled || other.Node != "" && other.Version >= status.Version {
-			status = other
-		}
-	}
-	return status
+	return base.ArchiveStatus{}
 }
 
 // ownArchiveStatus returns nil if this node has no archive.
@@ -183,7 +179,9 @@ func (n *Node) rekeyArchive(ctx context.Context) error {
 type archiveSource struct{ n *Node }
 
 // Leads implements archiver.Source.
-func (s archiveSource) Leads() bool { return s.n.member == nil || s.n.member.cluster.LeadsCatalog() }
+func (s archiveSource) Leads() bool {
+	return s.n.member == nil || s.n.member.archiveDuty.fallsTo(s.n.id, s.n.member.cluster.LeadsCatalog())
+}
 
 // Now implements archiver.Source.
 func (s archiveSource) Now() base.Version { return base.VersionAt(s.n.host.Now()) }

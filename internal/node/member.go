@@ -19,6 +19,8 @@ type member struct {
 	port    *mux.Mux // nil if the network was given
 	peers   *peers
 	cluster *cluster.Cluster
+
+	archiveDuty archiveDuty
 }
 
 func (m *member) close() {

@@ -31,7 +31,8 @@ type question struct {
 	// Scheduled has a node without a schedule tell of no backup, since it counts any; older versions ignore it.
 	Scheduled bool `json:"scheduled,omitempty"`
 	// Archive asks for an archiveAnswer; older versions respond with a report.
-	Archive bool `json:"archive,omitempty"`
+	Archive        bool           `json:"archive,omitempty"`
+	ArchiveRequest archiveRequest `json:"archive_request,omitzero"`
 }
 
 // Reports has every node of the cluster report on itself.
@@ -92,7 +93,7 @@ func (n *Node) answerReport(ctx context.Context, text []byte) ([]byte, error) {
 		return n.answerBackupKey()
 	}
 	if q.Archive {
-		return json.Marshal(archiveAnswer{n.ownArchiveStatus()})
+		return json.Marshal(n.answerArchive(ctx, q.ArchiveRequest))
 	}
 	if q.LostBackup != "" {
 		n.backups.Forget(q.LostBackup)

@@ -363,7 +363,7 @@ func rightFor(op string) access.Access {
 		return access.MayOperate | access.MayMonitor
 	}
 	switch op {
-	case "backup", "verifybackup":
+	case "backup", "verifybackup", "archivebase":
 		return access.MayOperate | access.MayBackup
 	case "flush", "compact", "compare", "removebackup", "rekeybackup", "changesettings", "seteviction", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove", "transferleader",
 		"finalizeupgrade":

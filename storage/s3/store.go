@@ -100,9 +100,17 @@ func (s *Store) Get(ctx context.Context, name string) ([]byte, error) {
 
 // List returns the objects whose names start with prefix. An incomplete listing ends with an error.
 func (s *Store) List(ctx context.Context, prefix string) iter.Seq2[base.ObjectInfo, error] {
+	return s.ListAfter(ctx, prefix, "")
+}
+
+// ListAfter is [Store.List] for the names that are greater than after.
+func (s *Store) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[base.ObjectInfo, error] {
 	return func(yield func(base.ObjectInfo, error) bool) {
 		var err error
 		opts := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, FetchOwner: new(false)}
+		if after != "" {
+			opts.StartAfter = s.prefix + after
+		}
 		for object := range s.client.ListObjectsIter(ctx, s.bucket, opts) {
 			if err = object.Err; err != nil {
 				break

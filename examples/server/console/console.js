@@ -39,6 +39,8 @@ async function archiveParts() {
   const line = (kind, text) => el('p', { class: kind }, text);
   return [
     a.node ? line('', `Continuous backup on ${a.node}: ${progress}. ${base}`) : line('bad', 'Continuous backup: no node is archiving.'),
+    a.damage ? line('bad', `The archive has lost objects: ${a.damage}`) : null,
+    a.conflict ? line('bad', 'A second writer, such as a cloned machine, has archived to this lineage.') : null,
     a.last_error ? line('bad', `Archiving is failing: ${a.last_error}`) : null,
     a.prune_error ? line('warn', `Pruning is failing: ${a.prune_error}`) : null,
     a.last_gap ? line('warn', `The gap from ${date(a.last_gap.from_time)} to ${date(a.last_gap.to_time)} cannot be restored.`) : null,

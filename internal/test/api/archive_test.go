@@ -228,7 +228,7 @@ func TestArchiveAlertsBeforeAGapAndRecovers(t *testing.T) {
 	} {
 		t.Run(name, testkit.Bubble(func(t *testing.T) {
 			o, store := archiveOptions(t, nil)
-			o.History.Retention = 4 * time.Minute
+			o.History.MaxBytes = smallHistory
 			c := cachetest.Open(t, o)
 			awaitArchived(t, c)
 			store.inject(fault)
@@ -245,6 +245,7 @@ func TestArchiveAlertsBeforeAGapAndRecovers(t *testing.T) {
 			wantArchiveAlerts(t, c)
 
 			store.inject(fault)
+			overflowHistory(t, c)
 			writeFor(t, c, 15*time.Minute, 10*time.Second)
 			if s := archiveStatus(t, c); s.Lag < 14*time.Minute || s.LastError == "" {
 				t.Errorf("during a long outage: %+v", s)

@@ -290,13 +290,14 @@ func TestRestoreArchiveRefusesTargetsThatItLacks(t *testing.T) {
 		return
 	}
 	opts := restoreOptions(t, nil)
-	opts.History.Retention = time.Minute
+	opts.History.MaxBytes = smallHistory
 	n := openArchivedNode(t, opts)
 	n.put("before", "", "x")
 	before := everyItem(t, n.Cache)
 	n.store.down.Store(true)
+	overflowHistory(t, n.Cache)
 	var lost cache.Version
-	for i := range 100 { // for longer than the history lasts
+	for i := range 100 {
 		lost = n.put("during", fmt.Sprint(i%2), "x")
 	}
 	n.store.down.Store(false)

@@ -43,6 +43,7 @@ func createFile(root *os.Root, name string) (Output, error) {
 // Builder writes one backup. Add the files in the order of the shards, the
 // node's own last, then Commit; or Abort. It is not for concurrent use.
 type Builder struct {
+	bytes  int64 // set by Commit
 	dir    string
 	root   *os.Root
 	create CreateFunc
@@ -220,9 +221,17 @@ func (b *Builder) Commit(m Manifest) error {
 	if err := b.syncNames(); err != nil {
 		return err
 	}
+	for _, name := range b.names {
+		if info, err := b.root.Stat(name); err == nil { // the temporary manifest is gone
+			b.bytes += info.Size()
+		}
+	}
 	_ = b.root.Close()
 	return nil
 }
+
+// Bytes returns the size of the files of a committed backup.
+func (b *Builder) Bytes() int64 { return b.bytes }
 
 // replaceManifest makes data the manifest; syncNames makes that durable.
 func (b *Builder) replaceManifest(data []byte) error {

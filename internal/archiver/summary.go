@@ -1,0 +1,163 @@
+package archiver
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+const (
+	summaryVersion = 1
+	// A summary is replaced after summaryInterval or summarySegments, which bounds what Inspect has to list.
+	summaryInterval = time.Hour
+	summarySegments = 3000
+	// countPause is the time between two counts of the keys, for each key. Counting then takes about a thousandth of a core.
+	countPause = time.Millisecond
+	// liveTime is how long after its last segment a lineage counts as being written.
+	liveTime = 2 * idleInterval
+)
+
+// summary identifies a lineage for an operator, and spares Inspect most of the listing. No restore depends on it.
+// It is not encrypted, and has neither keys nor values.
+type summary struct {
+	Version   int          `json:"version"`
+	Nodes     []string     `json:"nodes"`
+	Host      string       `json:"host"` // of the archiving node
+	Origin    string       `json:"origin"`
+	Keys      int64        `json:"keys"`
+	Counted   time.Time    `json:"counted"`
+	Conflict  base.Version `json:"conflict,omitempty"` // see progress
+	PartBytes int64        `json:"part_bytes"`
+	LogTo     base.Version `json:"log_to"` // Log has the directories before this one
+	Log       logIndex     `json:"log"`
+}
+
+func decodeSummary(name string, plain []byte) (m summary, _ error) {
+	if err := json.Unmarshal(plain, &m); err != nil {
+		return summary{}, corrupt(name, "%v", err)
+	}
+	if m.Version != summaryVersion {
+		return summary{}, corrupt(name, "unknown version %d", m.Version)
+	}
+	for i, b := range m.Log {
+		if b.From != bucketOf(b.From) || b.From >= m.LogTo || i > 0 && b.From <= m.Log[i-1].From {
+			return summary{}, corrupt(name, "directory %d is out of order", i)
+		}
+	}
+	return m, nil
+}
+
+// summary returns the newest summary of a lineage, or the zero value if there is none or it is unusable.
+func (o objects) summary(ctx context.Context, lineage string) (m summary, _ error) {
+	name, err := o.first(ctx, lineage+aboutDir, "")
+	if name == "" {
+		return m, err
+	}
+	plain, err := NewReader(o.store, &Lineage{}, nil).Read(ctx, name)
+	if err == nil {
+		m, err = decodeSummary(name, plain)
+	}
+	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrInvalid) {
+		return summary{}, nil
+	}
+	return m, err
+}
+
+// summarizer keeps the summary of a session's lineage current.
+type summarizer struct {
+	*session
+	next      summary
+	written   summary
+	writtenAt time.Time
+}
+
+// keepSummary continues from the summary of an earlier session, which may be zero.
+func (s *session) keepSummary(ctx context.Context, previous summary) {
+	w := &summarizer{session: s, next: previous}
+	w.next.Version = summaryVersion
+	w.next.Host, _ = os.Hostname() // it is only a hint
+	if w.next.Origin == "" {
+		w.next.Origin = s.source.Origin(ctx)
+	}
+	for ; ctx.Err() == nil; pause(ctx, checkInterval) {
+		s.report(ctx, taskSummary, w.refresh(ctx))
+	}
+}
+
+// refresh uploads a summary if the last one is outdated.
+func (w *summarizer) refresh(ctx context.Context) error {
+	w.countKeys(ctx)
+	p := w.state()
+	w.next.Nodes = w.source.Nodes()
+	w.next.Conflict = p.conflict
+	w.next.LogTo = bucketOf(p.indexed)
+	w.next.Log = p.index.before(p.indexed)
+	if !w.outdated() && w.writtenAt.After(p.damagedAt) {
+		return nil
+	}
+	w.next.PartBytes = 0
+	err := w.objects.each(ctx, w.prefix+partsDir, func(o base.ObjectInfo) bool {
+		w.next.PartBytes += o.Bytes
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	plain, err := json.Marshal(w.next)
+	if err != nil {
+		return err
+	}
+	if err := w.putUnencrypted(ctx, summaryName(w.prefix, w.source.Now()), plain); err != nil {
+		return err
+	}
+	w.written, w.writtenAt = w.next, time.Now()
+	return nil
+}
+
+// countKeys keeps the previous count if that is recent, or if counting fails.
+func (w *summarizer) countKeys(ctx context.Context) {
+	if time.Since(w.next.Counted).Abs() < time.Duration(w.next.Keys)*countPause {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	if keys, err := w.source.CountKeys(ctx); err == nil {
+		w.next.Keys, w.next.Counted = keys, time.Now().UTC()
+	}
+}
+
+func (w *summarizer) outdated() bool {
+	old, next := &w.written, &w.next
+	had, _ := old.Log.size()
+	has, _ := next.Log.before(old.LogTo).size()
+	added, _ := next.Log.since(old.LogTo).size()
+	switch {
+	case time.Since(w.writtenAt) >= summaryInterval, has != had, added >= summarySegments:
+		return true
+	case max(next.Keys-old.Keys, old.Keys-next.Keys) > old.Keys/10:
+		return true
+	}
+	return next.Conflict != old.Conflict || !slices.Equal(next.Nodes, old.Nodes)
+}
+
+// warnOfNeighbors logs the other lineages that are being written. Caches may share a store, but more often this is a
+// restore drill with the settings of production.
+func (s *session) warnOfNeighbors(ctx context.Context) {
+	ids, _ := s.objects.lineages(ctx) // the other tasks report a failing store
+	now := s.source.Now()
+	for _, id := range ids {
+		if id == s.prefix {
+			continue
+		}
+		head, _ := s.objects.lastSegment(ctx, bucketName(id, now), bucketName(id, now-bucketVersions))
+		if age := now.Time().Sub(head.To.Time()); head.Name != "" && age < liveTime {
+			s.logger.Warn("another live lineage uses this archive, so a restore must specify one; give a drill or a test its own archive",
+				"lineage", s.prefix, "other_lineage", id, "last_written", head.To.Time())
+		}
+	}
+}

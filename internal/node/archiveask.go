@@ -1,0 +1,196 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/base"
+)
+
+const (
+	// basePollInterval is how often ArchiveBase asks whether the base is complete.
+	basePollInterval = 500 * time.Millisecond
+	// baseFailureTime is how long ArchiveBase waits while archiving fails. It outlasts a failover.
+	baseFailureTime = 20 * time.Second
+)
+
+// archiveRequest accompanies a question with Archive. Version 0.2.0 ignores it.
+type archiveRequest struct {
+	Check     bool      `json:"check,omitempty"`     // check the store first
+	Seek      bool      `json:"seek,omitempty"`      // find out whether this node could take over
+	Appoint   string    `json:"appoint,omitempty"`   // the node that archives
+	BaseAfter time.Time `json:"base_after,omitzero"` // take a base after this time, from archiveAnswer.Now
+}
+
+// archiveAnswer is the response to a question with Archive. It is empty without an archive. Version 0.2.0 sends only Status.
+type archiveAnswer struct {
+	Status   *base.ArchiveStatus `json:"archive_status,omitempty"`
+	Position archiver.Position   `json:"archive_position,omitzero"`
+	Now      time.Time           `json:"archive_now,omitzero"`
+	Origin   string              `json:"archive_origin,omitempty"`
+	Stalled  bool                `json:"archive_stalled,omitempty"`
+	Able     bool                `json:"archive_able,omitempty"`
+	BaseDone bool                `json:"archive_base_done,omitempty"`
+}
+
+func (n *Node) answerArchive(ctx context.Context, r archiveRequest) archiveAnswer {
+	a := n.archiver.Load()
+	if a == nil {
+		return archiveAnswer{}
+	}
+	if r.Appoint != "" {
+		n.member.archiveDuty.appoint(r.Appoint)
+	}
+	if r.Seek {
+		n.member.archiveDuty.sought.Store(true)
+	}
+	if r.Check {
+		a.Check(ctx)
+	}
+	done := !r.BaseAfter.IsZero() && a.RequestBase(r.BaseAfter)
+	return archiveAnswer{
+		Status: n.ownArchiveStatus(), Position: a.Position(), Now: time.Now(), Origin: n.origin(),
+		Stalled: a.Stalled(), Able: n.member != nil && n.member.archiveDuty.able.Load(), BaseDone: done,
+	}
+}
+
+// askAboutArchive returns the answers of the members that have an archive, and learns from them how far that reaches.
+func (n *Node) askAboutArchive(ctx context.Context, r archiveRequest) map[string]archiveAnswer {
+	if n.member == nil {
+		return nil
+	}
+	answers := map[string]archiveAnswer{}
+	asked, _ := json.Marshal(question{Archive: true, ArchiveRequest: r}) // it can always be encoded
+	for _, a := range n.member.cluster.AskAll(ctx, asked) {
+		var answer archiveAnswer
+		if a.Err != nil || json.Unmarshal(a.Body, &answer) != nil || answer.Status == nil {
+			continue
+		}
+		answers[a.Node] = answer
+		if own := n.archiver.Load(); own != nil {
+			own.Learn(archiver.Position{Lineage: answer.Status.Lineage, Archived: answer.Status.Version, Enabled: answer.Position.Enabled})
+		}
+	}
+	return answers
+}
+
+// askArchiver returns the answer of the archiving node, or another if there is none.
+func (n *Node) askArchiver(ctx context.Context, r archiveRequest) archiveAnswer {
+	best := n.answerArchive(ctx, r)
+	if best.Status != nil && best.Status.Node != "" {
+		return best
+	}
+	for _, other := range n.askAboutArchive(ctx, r) {
+		if best.Status == nil || other.Status.Node != "" && other.Status.Version >= best.Status.Version {
+			best = other
+		}
+	}
+	return best
+}
+
+// ArchiveBase makes the archiving node take a base backup, and waits for it.
+func (n *Node) ArchiveBase(ctx context.Context) (status base.ArchiveStatus, err error) {
+	err = n.manage(ctx, call{name: "archivebase"}, -1, n.begin, func() (err error) {
+		status, err = n.awaitBase(ctx)
+		return err
+	})
+	return status, err
+}
+
+func (n *Node) awaitBase(ctx context.Context) (none base.ArchiveStatus, _ error) {
+	var request archiveRequest
+	for working := time.Now(); ; {
+		answer := n.askArchiver(ctx, request)
+		status := answer.Status
+		switch {
+		case status == nil:
+			return none, fmt.Errorf("%w: continuous backup is off; set Options.Archive or --archive", base.ErrInvalid)
+		case answer.Now.IsZero():
+			return none, fmt.Errorf("%w: the archiving node runs an older version; upgrade it first", base.ErrUnavailable)
+		case answer.BaseDone:
+			return *status, nil
+		case status.Node != "" && request.BaseAfter.IsZero():
+			request.BaseAfter = answer.Now
+			continue
+		case status.Node != "" && status.LastError == "":
+			working = time.Now()
+		}
+		err := n.begin(ctx)
+		if time.Since(working) > baseFailureTime {
+			err = fmt.Errorf("%w: the base backup is not complete: %s", base.ErrUnavailable, cmp.Or(status.LastError, "no node is archiving"))
+		}
+		if err == nil && !pauseFor(ctx, basePollInterval) {
+			err = base.GivenUp(ctx)
+		}
+		if err != nil { // the archiving node keeps trying
+			return none, &base.Error{Outcome: base.OutcomeUnknown, Err: err}
+		}
+	}
+}
+
+// origin returns the event of noteOrigin, or "" if this directory has none or no longer has it.
+func (n *Node) origin() string {
+	n.events.mu.Lock()
+	defer n.events.mu.Unlock()
+	if len(n.events.list) == 0 {
+		return ""
+	}
+	first := n.events.list[0].Message
+	if strings.HasPrefix(first, "restored from ") || strings.HasPrefix(first, "recovered from ") {
+		return first
+	}
+	return ""
+}
+
+// Origin implements archiver.Source.
+func (s archiveSource) Origin(ctx context.Context) string {
+	origin := s.n.origin()
+	for _, answer := range s.n.askAboutArchive(ctx, archiveRequest{}) {
+		origin = cmp.Or(origin, answer.Origin)
+	}
+	return cmp.Or(origin, "original data (no restore on record)")
+}
+
+// Finalized implements archiver.Source.
+func (s archiveSource) Finalized() bool { return s.n.Finalized() }
+
+// Nodes implements archiver.Source.
+func (s archiveSource) Nodes() []string {
+	if s.n.member == nil {
+		return []string{s.n.id}
+	}
+	return slices.Sorted(slices.Values(s.n.member.cluster.Members()))
+}
+
+// CountKeys implements archiver.Source.
+func (s archiveSource) CountKeys(ctx context.Context) (int64, error) {
+	return s.n.host.Count(ctx, base.All(), base.ReadOptions{})
+}
+
+// AllowPlaintext implements archiver.Source.
+func (s archiveSource) AllowPlaintext(ctx context.Context) error {
+	if s.n.member == nil {
+		return nil
+	}
+	asked, _ := json.Marshal(question{BackupKey: true}) // it can always be encoded
+	answers, silent := s.n.member.cluster.AskAll(ctx, asked), 0
+	for _, a := range answers {
+		switch key, _ := decodeBackupKey(a); {
+		case a.Node == s.n.id:
+		case a.Err != nil:
+			silent++
+		case key != nil && (key.Recipient != nil || key.Wait):
+			return fmt.Errorf("%w: node %s encrypts its data, but this node has no master key; restart it with --key-file or Encryption.Keys", base.ErrInvalid, a.Node)
+		}
+	}
+	if 2*silent >= len(answers) {
+		return fmt.Errorf("%w: too few nodes respond to tell whether the cluster is encrypted", base.ErrUnavailable)
+	}
+	return nil
+}
