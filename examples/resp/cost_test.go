@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/internal/test/cachetest"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -29,6 +30,29 @@ func TestNewFieldReadsFewFields(t *testing.T) {
 		DC.PUT h permanent v => ...
 		HSET h next v => 1
 		DC.GET h next => [... 0]`)
+}
+
+func TestLargeHashIsDeletedAsARange(t *testing.T) {
+	s := serve(t, cachetest.Open(t, cache.Options{Limits: cache.LimitOptions{MaxBatchOps: cache.HardMaxBatchOps}}), Options{})
+	c := s.dial()
+	c.call(append([]string{"HSET", "h"}, numbered(maxFieldDeletes+1, "f%d v")...)...)
+	c.run("EXPIRE h 3600 => 1\nRENAME h g => +OK")
+	before := s.opStats(t, "update").Keys
+	c.run("DEL g h => 1\nDBSIZE => 0")
+	if n := s.opStats(t, "update").Keys - before; before == 0 || n != 0 {
+		t.Errorf("transactions wrote %d keys before DEL and %d for it", before, n)
+	}
+}
+
+func (s *testServer) opStats(t *testing.T, name string) cache.OpStats {
+	stats, err := s.cache.Admin().Stats(t.Context())
+	must(t, err)
+	for _, op := range stats.Ops {
+		if op.Op == name {
+			return op
+		}
+	}
+	return cache.OpStats{}
 }
 
 // slowStore takes some time for each primary that it lists.

@@ -85,6 +85,7 @@ func TestCursorsWorkOnAnyServer(t *testing.T) {
 }
 
 func TestScriptsWorkOnAnyServer(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestScriptsWorkOnAnyServer) {
 		return
 	}
@@ -104,6 +105,7 @@ func TestScriptsWorkOnAnyServer(t *testing.T) {
 }
 
 func TestStoredScriptsAreBounded(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestStoredScriptsAreBounded) {
 		return
 	}
@@ -123,14 +125,6 @@ func TestStoredScriptsAreBounded(t *testing.T) {
 
 // writesToPublish returns how many writes carry a pipeline of n messages, and checks their delivery.
 func writesToPublish(t *testing.T, from, to *testServer, n int) int64 {
-	puts := func() int64 {
-		stats, err := from.cache.Admin().Stats(t.Context())
-		must(t, err)
-		if i := slices.IndexFunc(stats.Ops, func(op cache.OpStats) bool { return op.Op == "put" }); i >= 0 {
-			return stats.Ops[i].Count
-		}
-		return 0
-	}
 	listener := to.dial()
 	defer listener.Close()
 	listener.run(`PSUBSCRIBE * => ["psubscribe" "*" 1]`)
@@ -138,12 +132,12 @@ func writesToPublish(t *testing.T, from, to *testServer, n int) int64 {
 	for i := range n {
 		fmt.Fprintf(&lines, "PUBLISH c%d %d => 0\n", i%3, i)
 	}
-	before := puts()
+	before := from.opStats(t, "put").Count
 	from.dial().pipeline(lines.String())
 	for i := range n {
 		listener.expect(fmt.Sprintf(`["pmessage" "*" "c%d" "%d"]`, i%3, i))
 	}
-	return puts() - before
+	return from.opStats(t, "put").Count - before
 }
 
 func TestPipelinedMessagesShareAWrite(t *testing.T) {

@@ -17,6 +17,8 @@ const (
 	itemOverhead = 80
 	// maxTouches is the library's limit of touches in a transaction.
 	maxTouches = 128
+	// maxFieldDeletes is the size of a hash above which DEL prefers one range deletion, whatever the batch limit.
+	maxFieldDeletes = 10_000
 	// slowReadItems is how many items a transaction must have read for a timeout to be blamed on its
 	// size rather than on the cluster.
 	slowReadItems = 10_000
@@ -239,11 +241,15 @@ func (t *txn) remove(key cache.Key) {
 
 // removeAll deletes the string and the fields of key, and reports whether there were any.
 func (t *txn) removeAll(key string) (existed bool) {
+	removed := 0
 	for item := range t.items(key, cache.KeysOnly()) {
 		t.remove(item.Key)
-		existed = true
+		removed++
+		if removed > maxFieldDeletes && t.call.cmd.is(splits) {
+			t.fail(cache.ErrTooLarge) // runInParts deletes the range instead
+		}
 	}
-	return existed
+	return removed > 0
 }
 
 // setExpiry gives all items of key one expiry, or none if expires is zero.
