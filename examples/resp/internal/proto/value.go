@@ -3,6 +3,7 @@
 package proto
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 )
@@ -10,7 +11,8 @@ import (
 // Kind is the type of a reply.
 type Kind uint8
 
-// The kinds of replies. RESP2 encodes maps and pushes as arrays, and verbatim text as a bulk string.
+// The kinds of replies. RESP2 encodes maps, sets and pushes as arrays, and verbatim text, doubles
+// and big numbers as bulk strings.
 const (
 	KindNull Kind = iota
 	KindNullArray
@@ -22,15 +24,19 @@ const (
 	KindArray
 	KindMap // Items alternate between keys and values
 	KindPush
+	KindSet
+	KindDouble    // in Text
+	KindBigNumber // in Text
 )
 
 // Value is a reply, independent of the protocol version. The zero Value is the null reply.
 type Value struct {
-	Kind  Kind
-	Int   int64
-	Text  string // of a status or an error, and of a bulk string if Bytes is nil
-	Bytes []byte
-	Items []Value
+	Kind   Kind
+	Format [3]byte // of verbatim text; the default is txt
+	Int    int64
+	Text   string // of a status or an error, and of a bulk string if Bytes is nil
+	Bytes  []byte
+	Items  []Value
 }
 
 // Null returns the null reply.
@@ -106,10 +112,18 @@ func (v *Value) Append(buf []byte, resp3 bool) []byte {
 		return appendLine(append(buf, '-'), v.Text)
 	case KindInt:
 		return appendHeader(buf, ':', v.Int)
+	case KindDouble, KindBigNumber:
+		if resp3 && v.Kind == KindDouble {
+			return appendLine(append(buf, ','), v.Text)
+		} else if resp3 {
+			return appendLine(append(buf, '('), v.Text)
+		}
+		fallthrough
 	case KindBulk, KindVerbatim:
 		size := int64(len(v.Text) + len(v.Bytes))
 		if resp3 && v.Kind == KindVerbatim {
-			buf = append(appendHeader(buf, '=', size+4), "txt:"...)
+			format := cmp.Or(v.Format, [3]byte{'t', 'x', 't'})
+			buf = append(appendHeader(buf, '=', size+4), format[0], format[1], format[2], ':')
 		} else {
 			buf = appendHeader(buf, '$', size)
 		}
@@ -120,6 +134,8 @@ func (v *Value) Append(buf []byte, resp3 bool) []byte {
 		marker, count = '%', count/2
 	} else if resp3 && v.Kind == KindPush {
 		marker = '>'
+	} else if resp3 && v.Kind == KindSet {
+		marker = '~'
 	}
 	buf = appendHeader(buf, marker, int64(count))
 	for i := range v.Items {

@@ -1,10 +1,6 @@
 package script
 
-import (
-	"strings"
-
-	lua "github.com/yuin/gopher-lua"
-)
+import "strings"
 
 const (
 	maxCaptures   = 32
@@ -16,7 +12,7 @@ const (
 	capturePosition = -2
 )
 
-// matcher matches Lua 5.1 patterns by backtracking. Unlike gopher-lua's matcher it counts its
+// matcher matches Lua 5.1 patterns by backtracking. It counts its
 // steps, because a short pattern can take exponential time.
 type matcher struct {
 	m          *machine
@@ -28,7 +24,7 @@ type matcher struct {
 
 type capture struct{ start, end int }
 
-func (x *matcher) fail(message string) { x.m.state.RaiseError("%s", message) }
+func (x *matcher) fail(message string) { x.m.failCaller("%s", message) }
 
 // search finds the first match at or after from.
 func (x *matcher) search(pattern string, from int, anchored bool) bool {
@@ -42,9 +38,9 @@ func (x *matcher) search(pattern string, from int, anchored bool) bool {
 }
 
 // capture returns capture i of the last match. Without captures, capture 0 is the whole match.
-func (x *matcher) capture(i int) lua.LValue {
+func (x *matcher) capture(i int) value {
 	if i == 0 && len(x.captures) == 0 {
-		return lua.LString(x.subject[x.start:x.end])
+		return x.subject[x.start:x.end]
 	}
 	if i >= len(x.captures) {
 		x.fail("invalid capture index")
@@ -54,17 +50,15 @@ func (x *matcher) capture(i int) lua.LValue {
 	case captureOpen:
 		x.fail("unfinished capture")
 	case capturePosition:
-		return lua.LNumber(c.start + 1)
+		return float64(c.start + 1)
 	}
-	return lua.LString(x.subject[c.start:c.end])
+	return x.subject[c.start:c.end]
 }
 
-func (x *matcher) pushCaptures(l *lua.LState) int {
-	n := max(len(x.captures), 1)
-	for i := range n {
-		l.Push(x.capture(i))
+func (x *matcher) pushCaptures() {
+	for i := range max(len(x.captures), 1) {
+		x.m.push(x.capture(i))
 	}
-	return n
 }
 
 // match returns where a match of pattern that begins at offset at ends, or noMatch.
@@ -181,8 +175,11 @@ func (x *matcher) special(pattern string, at int) (rest string, end int) {
 		return rest, at
 	}
 	i := int(pattern[1]) - '1'
-	if i < 0 || i >= len(x.captures) || x.captures[i].end < 0 {
+	if i < 0 || i >= len(x.captures) || x.captures[i].end == captureOpen {
 		x.fail("invalid capture index")
+	}
+	if x.captures[i].end == capturePosition {
+		return "", noMatch
 	}
 	text := x.subject[x.captures[i].start:x.captures[i].end]
 	if x.m.step(1); !strings.HasPrefix(x.subject[at:], text) {

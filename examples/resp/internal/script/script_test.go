@@ -43,10 +43,6 @@ func TestMemoryBudget(t *testing.T) {
 		"local s = 'x'; while true do s = s .. s end",
 		"local s = 'x'; while true do pcall(function() s = s .. s end) end",
 		"return string.rep('x', 1e12)",
-		"local t = {}; t[6e7] = 1",
-		"return {[6e7] = 1}",
-		"rawset({}, 6e7, 1)",
-		"table.insert({}, 6e7, 1)",
 		"local t = {}; while true do t = {t} end",
 		"local f; while true do local g = f; f = function() return g end end",
 		"local t = {}; while true do t[#t+1] = redis.call('get', 'k') end",
@@ -59,6 +55,9 @@ func TestEndlessScripts(t *testing.T) {
 	testkit.CITier(t)
 	expectStopped(t,
 		"while true do end",
+		"::again:: goto again",
+		"table.insert({}, -2e9, 1)",
+		"xpcall(error, function() repeat until false end)",
 		"while true do pcall(function() while true do end end) end",
 		"local function f() return f() end; f()",
 		"local t = {}; while true do t[#t+1] = true end",
@@ -78,11 +77,16 @@ func TestSandbox(t *testing.T) {
 			"return(require) return(setfenv) return(getfenv) return(debug) return(coroutine) return(collectgarbage) return(cjson)"),
 		readOnlyMessage: {
 			"leak = 1", "_G.leak = 1", "function leak() end", "math.pi = 3", "redis.call = nil", "rawset(_G, 'leak', 1)",
-			"table.insert(string, 1)", "setmetatable(_G, nil)", "KEYS = {}",
+			"table.insert(string, 1)", "setmetatable(_G, nil)", "KEYS = {}", "getmetatable('').__index.len = nil",
+			"getmetatable('').__index = nil", "getmetatable(_G).__index = nil", "setmetatable({}, {__newindex = math}).pi = 3",
 		},
-		"attempt to index": {"getmetatable('').__index.len = nil", "getmetatable(_G).__index.leak = 1"},
+		"attempt to index": {"getmetatable(_G).__index.leak = 1"},
 		"table expected":   {"setmetatable('', {})", "setmetatable(1, {})"},
-		"overflow":         {"local function f() return 1 + f() end; f()", "return unpack({}, 1, 1e8)"},
+		"overflow": {
+			"local function f() return 1 + f() end; f()", "return unpack({}, 1, 1e8)",
+			"local t = setmetatable({}, {__index = function(t, k) return t[k] end}); return t.x", "return ('x'):rep(1e6):byte(1, -1)",
+			"local function f() return " + strings.Repeat("{", 200) + "f()" + strings.Repeat("}", 200) + " end; f()",
+		},
 	} {
 		for _, source := range sources {
 			if reply, err := evaluate(t, e, source); err != nil || !reply.IsError() || !strings.Contains(reply.Text, want) {
@@ -93,11 +97,61 @@ func TestSandbox(t *testing.T) {
 }
 
 func TestCompileRejects(t *testing.T) {
-	for _, source := range []string{"return (", "return " + strings.Repeat("-(", 10_000) + "x" + strings.Repeat(")", 10_000), strings.Repeat(" ", MaxSource+1)} {
+	for _, source := range []string{
+		"break", "return 1e+ ", "return function() return ... end", "goto nowhere", "::a:: ::a::", "goto a; local x; ::a:: return x",
+		"return (", "return " + strings.Repeat("-(", 10_000) + "x" + strings.Repeat(")", 10_000), strings.Repeat(" ", MaxSource+1),
+	} {
 		if _, err := Compile([]byte(source)); err == nil {
 			t.Errorf("compiled %.40s", source)
 		}
 	}
+}
+
+// Redis has no goto, but release 0.2.0 accepts it.
+func TestGoto(t *testing.T) {
+	const source = `local sum = 0
+		::again::
+		for i = 1, 5 do
+			if i % 2 == 0 then goto continue end
+			local odd = i
+			sum = sum + odd
+			if sum == 4 then goto again end
+			::continue::
+		end
+		return sum`
+	if reply, err := evaluate(t, newEngine(), source); err != nil || reply.Int != 13 {
+		t.Errorf("%+v, %v; want 13", reply, err)
+	}
+}
+
+// These are the results of Redis 7.2. The other tests compare with 7.0, which writes 17 digits.
+func TestFormatExact(t *testing.T) {
+	for text := range strings.FieldsSeq("0.1 -1234567.5 0.000001 1e-7 1.2345e-4 0.0012345678 1.23451234567e+4 1700000000.123456 1e+19 -inf") {
+		if n, _ := parseNumber(text); formatExact(n) != text {
+			t.Errorf("got %s, want %s", formatExact(n), text)
+		}
+	}
+}
+
+func expectNoPanic(t *testing.T, err error) {
+	if _, panicked := errors.AsType[runtime.Error](err); panicked {
+		t.Error(err)
+	}
+}
+
+func FuzzScripts(f *testing.F) {
+	for line := range strings.Lines(readFile(f, scriptsFile)) {
+		source, _, _ := strings.Cut(line, " => ")
+		f.Add(source)
+	}
+	e := newEngine()
+	f.Fuzz(func(t *testing.T, source string) {
+		p, err := Compile([]byte(source))
+		if err == nil {
+			_, err = e.Run(p, nil, nil, func([][]byte) (proto.Value, error) { return proto.OK(), nil })
+		}
+		expectNoPanic(t, err)
+	})
 }
 
 // Patterns and format strings come from scripts, so no input may cause a Go panic.
@@ -110,9 +164,7 @@ func FuzzStringFunctions(f *testing.F) {
 	}
 	e := newEngine()
 	f.Fuzz(func(t *testing.T, subject, pattern, replacement string) {
-		reply, _ := e.Run(p, nil, [][]byte{[]byte(subject), []byte(pattern), []byte(replacement)}, nil)
-		if text := string(reply.Append(nil, false)); strings.Contains(text, "runtime error: ") && !strings.Contains(subject+replacement, "runtime") {
-			t.Error(text)
-		}
+		_, err := e.Run(p, nil, [][]byte{[]byte(subject), []byte(pattern), []byte(replacement)}, nil)
+		expectNoPanic(t, err)
 	})
 }

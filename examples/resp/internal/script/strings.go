@@ -1,83 +1,88 @@
 package script
 
 import (
-	"fmt"
 	"math"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
-// stringFunctions replaces the string functions of gopher-lua that allocate, cannot be
-// interrupted, or treat strings as UTF-8.
-func (m *machine) stringFunctions() map[string]lua.LGFunction {
-	transform := func(change func([]byte)) lua.LGFunction {
-		return func(l *lua.LState) int {
-			s := checkString(l, 1)
-			m.charge(len(s))
-			b := []byte(s)
-			change(b)
-			l.Push(lua.LString(b))
-			return 1
-		}
+func stringFunctions() map[string]native {
+	return map[string]native{
+		"byte":    stringByte,
+		"char":    stringChar,
+		"find":    func(m *machine, args arguments) { find(m, args, true) },
+		"format":  format,
+		"gmatch":  gmatch,
+		"gsub":    gsub,
+		"len":     func(m *machine, args arguments) { m.push(float64(len(args.text(1)))) },
+		"lower":   shiftLetters('A', 'a'),
+		"match":   func(m *machine, args arguments) { find(m, args, false) },
+		"rep":     stringRep,
+		"reverse": transform(slices.Reverse[[]byte]),
+		"sub":     stringSub,
+		"upper":   shiftLetters('a', 'A'),
 	}
-	shift := func(from, to byte) lua.LGFunction {
-		return transform(func(b []byte) {
-			for i, c := range b {
-				if c-from < 26 {
-					b[i] = c - from + to
-				}
+}
+
+func transform(change func([]byte)) native {
+	return func(m *machine, args arguments) {
+		s := args.text(1)
+		m.charge(len(s))
+		b := []byte(s)
+		change(b)
+		m.push(string(b))
+	}
+}
+
+func shiftLetters(from, to byte) native {
+	return transform(func(b []byte) {
+		for i, c := range b {
+			if c-from < 26 {
+				b[i] = c - from + to
 			}
-		})
-	}
-	return map[string]lua.LGFunction{
-		"lower": shift('A', 'a'), "upper": shift('a', 'A'), "reverse": transform(slices.Reverse[[]byte]),
-		"find":   func(l *lua.LState) int { return m.find(l, true) },
-		"match":  func(l *lua.LState) int { return m.find(l, false) },
-		"gmatch": m.gmatch, "gsub": m.gsub, "format": m.format, "byte": stringByte, "char": m.stringChar,
-		"rep": func(l *lua.LState) int {
-			checkNumber(l, 2)
-			s, n := checkString(l, 1), max(optInt(l, 2, 0), 0)
-			m.charge(len(s) * n)
-			l.Push(lua.LString(strings.Repeat(s, n)))
-			return 1
-		},
+		}
+	})
+}
+
+// substring returns the bytes from position first to last, which count from 1 and may be out of range.
+func substring(s string, first, last int) string {
+	last = min(last, len(s))
+	return s[min(max(first-1, 0), last):last]
+}
+
+func stringSub(m *machine, args arguments) {
+	s := args.text(1)
+	m.push(substring(s, args.position(2, s), args.positionOr(3, s, len(s))))
+}
+
+func stringRep(m *machine, args arguments) {
+	s := args.text(1)
+	n := min(max(toInteger(args.number(2)), 0), maxBytes+1)
+	m.charge(int(min(int64(len(s))*n, maxBytes+1)))
+	m.push(strings.Repeat(s, int(n)))
+}
+
+func stringByte(m *machine, args arguments) {
+	s := args.text(1)
+	first := args.positionOr(2, s, 1)
+	s = substring(s, first, args.positionOr(3, s, first))
+	m.reserveStack(len(s))
+	for i := range len(s) {
+		m.push(float64(s[i]))
 	}
 }
 
-// position converts an index that counts from the end if it is negative.
-func position(i, length int) int {
-	if i < 0 {
-		return max(i+length+1, 0)
-	}
-	return i
-}
-
-func stringByte(l *lua.LState) int {
-	s := checkString(l, 1)
-	first := position(optInt(l, 2, 1), len(s))
-	last, top := min(position(optInt(l, 3, first), len(s)), len(s)), l.GetTop()
-	for i := max(first, 1); i <= last; i++ {
-		l.Push(lua.LNumber(s[i-1]))
-	}
-	return l.GetTop() - top
-}
-
-func (m *machine) stringChar(l *lua.LState) int {
-	m.charge(l.GetTop())
-	b := make([]byte, l.GetTop())
+func stringChar(m *machine, args arguments) {
+	m.charge(args.count())
+	b := make([]byte, args.count())
 	for i := range b {
-		c := optInt(l, i+1, -1)
+		c := args.integer(i + 1)
 		if c < 0 || c > 255 {
-			l.ArgError(i+1, "invalid value")
+			args.fail(i+1, "invalid value")
 		}
 		b[i] = byte(c)
 	}
-	l.Push(lua.LString(b))
-	return 1
+	m.push(string(b))
 }
 
 // builder is a string under construction that is charged to the run.
@@ -91,165 +96,105 @@ func (b *builder) add(s string) {
 	b.out.WriteString(s)
 }
 
-// directive matches a conversion of string.format: flags, width, precision and verb.
-var directive = regexp.MustCompile(`^%([-+ #0]{0,5})(\d{0,2})(\.\d{0,2})?([cdiouxXeEfgGqs])`)
-
-func (m *machine) format(l *lua.LState) int {
-	b, rest := builder{m: m}, checkString(l, 1)
-	for arg := 2; ; {
-		at := strings.IndexByte(rest, '%')
-		if at < 0 {
-			b.add(rest)
-			l.Push(lua.LString(b.out.String()))
-			return 1
-		}
-		b.add(rest[:at])
-		if rest = rest[at:]; strings.HasPrefix(rest, "%%") {
-			b.add("%")
-			rest = rest[2:]
-			continue
-		}
-		d := directive.FindStringSubmatch(rest[:min(len(rest), 16)])
-		if d == nil {
-			l.RaiseError("invalid option '%.2s' to 'format'", rest)
-		}
-		b.add(formatArg(l, arg, d[1], d[2], d[3], d[4]))
-		rest, arg = rest[len(d[0]):], arg+1
-	}
-}
-
-func formatArg(l *lua.LState, arg int, flags, width, precision, verb string) string {
-	spec := "%" + flags + width + precision
-	var text string
-	switch verb {
-	case "d", "i":
-		return fmt.Sprintf(spec+"d", int64(checkNumber(l, arg)))
-	case "o", "u", "x", "X":
-		return fmt.Sprintf(spec+strings.Replace(verb, "u", "d", 1), uint64(int64(checkNumber(l, arg))))
-	case "q":
-		return `"` + strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`).Replace(checkString(l, arg)) + `"`
-	case "c":
-		text = string([]byte{byte(int64(checkNumber(l, arg)))})
-	case "s": // by bytes, where fmt would count characters
-		if text = checkString(l, arg); precision != "" {
-			n, _ := strconv.Atoi(precision[1:]) // a bare point means 0
-			text = text[:min(n, len(text))]
-		}
-	default:
-		n := checkNumber(l, arg)
-		if precision == "" {
-			spec += ".6"
-		}
-		if !math.IsInf(n, 0) && !math.IsNaN(n) {
-			return fmt.Sprintf(spec+verb, n)
-		}
-		text = formatNumber(n)
-	}
-	n, _ := strconv.Atoi(width) // no width means 0
-	padding := strings.Repeat(" ", max(n-len(text), 0))
-	if strings.Contains(flags, "-") {
-		return text + padding
-	}
-	return padding + text
-}
-
 // find implements string.find, which returns positions, and string.match.
-func (m *machine) find(l *lua.LState, positions bool) int {
-	subject, pattern := checkString(l, 1), checkString(l, 2)
-	from := min(max(position(optInt(l, 3, 1), len(subject))-1, 0), len(subject))
-	if positions && (lua.LVAsBool(l.Get(4)) || !strings.ContainsAny(pattern, "^$*+?.([%-")) {
-		at := strings.Index(subject[from:], pattern)
-		if at < 0 {
-			l.Push(lua.LNil)
-			return 1
-		}
-		l.Push(lua.LNumber(from + at + 1))
-		l.Push(lua.LNumber(from + at + len(pattern)))
-		return 2
-	}
-	pattern, anchored := strings.CutPrefix(pattern, "^")
-	x := matcher{m: m, subject: subject}
-	if !x.search(pattern, from, anchored) {
-		l.Push(lua.LNil)
-		return 1
-	}
-	if !positions {
-		return x.pushCaptures(l)
-	}
-	l.Push(lua.LNumber(x.start + 1))
-	l.Push(lua.LNumber(x.end))
-	if len(x.captures) == 0 {
-		return 2
-	}
-	return 2 + x.pushCaptures(l)
-}
-
-func (m *machine) gmatch(l *lua.LState) int {
-	m.charge(objectBytes)
-	x, pattern, from := matcher{m: m, subject: checkString(l, 1)}, checkString(l, 2), 0
-	l.Push(l.NewFunction(func(l *lua.LState) int {
-		if !x.search(pattern, from, false) {
-			return 0
-		}
-		from = max(x.end, x.start+1)
-		return x.pushCaptures(l)
-	}))
-	return 1
-}
-
-func (m *machine) gsub(l *lua.LState) int {
-	subject := checkString(l, 1)
-	pattern, anchored := strings.CutPrefix(checkString(l, 2), "^")
-	l.CheckTypes(3, lua.LTString, lua.LTNumber, lua.LTTable, lua.LTFunction)
-	x, b := matcher{m: m, subject: subject}, builder{m: m}
-	count, copied, limit := 0, 0, optInt(l, 4, math.MaxInt32)
-	for from := 0; count < limit && (!anchored || count == 0) && x.search(pattern, from, anchored); count++ {
-		b.add(subject[copied:x.start])
-		x.replace(l, &b, l.Get(3))
-		copied, from = x.end, max(x.end, x.start+1)
-	}
-	b.add(subject[copied:])
-	l.Push(lua.LString(b.out.String()))
-	l.Push(lua.LNumber(count))
-	return 2
-}
-
-// replace adds the replacement for the current match to b.
-func (x *matcher) replace(l *lua.LState, b *builder, with lua.LValue) {
-	whole := x.subject[x.start:x.end]
-	if template, ok := asString(with); ok {
-		for i := 0; i < len(template); i++ {
-			x.m.step(1)
-			escaped := template[i] == '%' && i+1 < len(template)
-			if escaped {
-				i++
-			}
-			switch c := template[i]; {
-			case !escaped || c < '0' || c > '9':
-				b.add(template[i : i+1])
-			case c == '0':
-				b.add(whole)
-			default:
-				text, _ := asString(x.capture(int(c - '1')))
-				b.add(text)
-			}
+func find(m *machine, args arguments, positions bool) {
+	subject, pattern := args.text(1), args.text(2)
+	from := min(max(args.positionOr(3, subject, 1)-1, 0), len(subject))
+	if positions && (truthy(args.get(4)) || !strings.ContainsAny(beforeNUL(pattern), "^$*+?.([%-")) {
+		if at := strings.Index(subject[from:], pattern); at >= 0 {
+			m.push(float64(from+at+1), float64(from+at+len(pattern)))
+		} else {
+			m.push(nil)
 		}
 		return
 	}
-	var result lua.LValue
-	if with.Type() == lua.LTTable {
-		result = l.GetTable(with, x.capture(0))
-	} else {
-		l.Push(with)
-		l.Call(x.pushCaptures(l), 1)
-		result = l.Get(-1)
-		l.Pop(1)
+	pattern, anchored := strings.CutPrefix(beforeNUL(pattern), "^")
+	x := matcher{m: m, subject: subject}
+	if !x.search(pattern, from, anchored) {
+		m.push(nil)
+		return
+	}
+	if positions {
+		m.push(float64(x.start+1), float64(x.end))
+	}
+	if !positions || len(x.captures) > 0 {
+		x.pushCaptures()
+	}
+}
+
+func gmatch(m *machine, args arguments) {
+	m.charge(2 * objectBytes)
+	subject, pattern := args.text(1), beforeNUL(args.text(2))
+	from := 0
+	m.push(&function{native: func(m *machine, _ arguments) {
+		x := matcher{m: m, subject: subject}
+		if x.search(pattern, from, false) {
+			from = max(x.end, x.start+1)
+			x.pushCaptures()
+		}
+	}})
+}
+
+func gsub(m *machine, args arguments) {
+	subject := args.text(1)
+	pattern, anchored := strings.CutPrefix(beforeNUL(args.text(2)), "^")
+	limit := args.integerOr(4, math.MaxInt32)
+	switch args.get(3).(type) {
+	case nil, bool:
+		args.fail(3, "string/function/table expected")
+	}
+	x, b := matcher{m: m, subject: subject}, builder{m: m}
+	count, copied := 0, 0
+	for from := 0; count < limit && (!anchored || count == 0) && x.search(pattern, from, anchored); count++ {
+		b.add(subject[copied:x.start])
+		x.replace(&b, args.get(3))
+		copied, from = x.end, max(x.end, x.start+1)
+	}
+	b.add(subject[copied:])
+	m.push(b.out.String(), float64(count))
+}
+
+// replace adds the replacement for the current match to b.
+func (x *matcher) replace(b *builder, with value) {
+	var result value
+	switch with.(type) {
+	case *table:
+		result = x.m.index(with, x.capture(0), nil)
+	case *function:
+		base := len(x.m.stack)
+		x.pushCaptures()
+		x.m.call(with, base, nil)
+		result = x.m.popFirst(base)
+	default:
+		x.expand(b, describe(with))
+		return
 	}
 	text, ok := asString(result)
-	if lua.LVIsFalse(result) {
-		text = whole
+	if !truthy(result) {
+		text = x.subject[x.start:x.end]
 	} else if !ok {
-		l.RaiseError("invalid replacement value (a %s)", result.Type())
+		x.m.failCaller("invalid replacement value (a %s)", typeName(result))
 	}
 	b.add(text)
+}
+
+// expand adds a template to b, with the captures in place of %1 to %9.
+func (x *matcher) expand(b *builder, template string) {
+	for i := 0; i < len(template); i++ {
+		x.m.step(1)
+		escaped := template[i] == '%'
+		if escaped {
+			i++
+		}
+		switch {
+		case i == len(template): // Lua reads the terminator of its C string
+			b.add("\x00")
+		case !escaped || template[i] < '0' || template[i] > '9':
+			b.add(template[i : i+1])
+		case template[i] == '0':
+			b.add(x.subject[x.start:x.end])
+		default:
+			b.add(describe(x.capture(int(template[i] - '1'))))
+		}
+	}
 }
