@@ -24,6 +24,8 @@ import (
 
 const limiterScript = "local n = redis.call('incr', KEYS[1]); if n == 1 then redis.call('pexpire', KEYS[1], ARGV[1]) end; return n"
 
+const twoLimitsScript = "return {redis.call('incr', KEYS[1]), redis.call('incr', KEYS[2])}"
+
 type workload struct {
 	name string
 	args []string // for redis-benchmark
@@ -43,6 +45,8 @@ func workloads() []workload {
 		{"HSET", []string{"HSET", "h:__rand_int__", "field", value}},
 		{"HGETALL", []string{"HGETALL", "h:__rand_int__"}},
 		{"script, many keys", limiter("limit:__rand_int__")},
+		{"script, hot key first", []string{"EVAL", twoLimitsScript, "2", "total", "limit:__rand_int__"}},
+		{"script, hot key second", []string{"EVAL", twoLimitsScript, "2", "limit:__rand_int__", "total"}},
 		{"script, -c 1 -P 64", append([]string{"-c", "1", "-P", "64"}, limiter("limit:__rand_int__")...)},
 	}
 }
