@@ -100,6 +100,9 @@ type (
 	//		Kind    string // "node", "alert", "leader", "call", "change" or "delete_range"
 	//		By      string // the caller, for kind "call"
 	//		Message string
+	//		// RestoreTo is, for kind "delete_range", the version at which an archive still has
+	//		// the deleted keys. It is 0 without an archive, or if the version is unknown.
+	//		RestoreTo Version
 	//	}
 	ClusterEvent = base.ClusterEvent
 	// RepairStep is one step taken to repair or rebalance the cluster.

@@ -42,6 +42,9 @@ type ClusterEvent struct {
 	Kind    string    `json:"kind"`         // "node", "alert", "leader", "call", "change" or "delete_range"
 	By      string    `json:"by,omitempty"` // the caller, for kind "call"
 	Message string    `json:"message"`
+	// RestoreTo is, for kind "delete_range", the version at which an archive still has
+	// the deleted keys. It is 0 without an archive, or if the version is unknown.
+	RestoreTo Version `json:"restore_to,omitempty"`
 }
 
 // OfAnotherNode is in NodeReport.Error if a node with another id runs at the address.

@@ -82,13 +82,14 @@ func (n *Node) DeleteRange(ctx context.Context, r base.Range, id base.RequestID)
 	if err == nil && n.who != nil {
 		err = n.who.mayAll(access.MayWrite, r)
 	}
+	var restoreTo base.Version
 	if err == nil {
-		err = n.host.DeleteRange(ctx, r, id)
+		restoreTo, err = n.deleteRange(ctx, r, id)
 	}
 	if err != nil {
 		err = n.holdBack(ctx, n.failWrite(op, base.Key{}, -1, id, err))
 	}
-	n.noteDeletion(deletedRanges{r, 1}, err)
+	n.noteDeletion(deletedRanges{r, 1}, restoreTo, err)
 	if n.audit != nil && n.audits(&c, err) {
 		c.scan = n.audit.Range(r)
 	}

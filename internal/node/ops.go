@@ -322,7 +322,8 @@ func (n *Node) transact(ctx context.Context, op metrics.Op, need access.Access, 
 	if err != nil {
 		err = n.failWrite(op.String(), base.Key{}, -1, to.RequestID, err)
 	}
-	if n.noteDeletion(last.deleted, err); err != nil {
+	n.noteDeletion(last.deleted, versionBefore(version), err)
+	if err != nil {
 		return 0, n.holdBack(ctx, err)
 	}
 	return version, nil

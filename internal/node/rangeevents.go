@@ -1,9 +1,11 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/distributedcache/cache/internal/base"
 )
@@ -22,8 +24,8 @@ type deletedRanges struct {
 }
 
 // noteDeletion records range deletions that ended with err, unless they were certainly not applied.
-// The keys come last, after ": ", so that hideRanges can cut them off.
-func (n *Node) noteDeletion(d deletedRanges, err error) {
+// The keys come last, after ": ", so that hideRanges can cut them off. restoreTo is 0 if it is unknown.
+func (n *Node) noteDeletion(d deletedRanges, restoreTo base.Version, err error) {
 	if d.count == 0 || err != nil && !outcomeUnknown(err) {
 		return
 	}
@@ -38,7 +40,43 @@ func (n *Node) noteDeletion(d deletedRanges, err error) {
 	if n.who != nil {
 		by = n.who.principal.Name
 	}
-	n.happened(eventDeleteRange, by, "%s: %v", what, d.first)
+	at := n.cfg.Clock()
+	if n.cfg.Archive.Store == nil {
+		restoreTo = 0
+	}
+	if restoreTo != 0 {
+		what += fmt.Sprintf(" (restore to version %d)", restoreTo)
+		if restoreTo.Time().Before(at) {
+			at = restoreTo.Time() // a restore to the event's time must not include the deletion either
+		}
+	}
+	n.events.add(base.ClusterEvent{
+		At: at, Node: n.id, Kind: eventDeleteRange, By: by, Message: fmt.Sprintf("%s: %v", what, d.first), RestoreTo: restoreTo,
+	})
+}
+
+// versionBefore returns the version before a commit, or 0 if that of the commit is unknown.
+func versionBefore(commit base.Version) base.Version { return max(commit, 1) - 1 }
+
+// restorePointTimeout bounds how long an unavailable group delays the deletion in the others.
+const restorePointTimeout = 3 * time.Second
+
+// deleteRange deletes a range. It returns the version to restore to, or 0, even with an error.
+func (n *Node) deleteRange(ctx context.Context, r base.Range, id base.RequestID) (restoreTo base.Version, _ error) {
+	if _, single := r.SinglePrimary(); single {
+		commit, err := n.host.DeleteInPrimary(ctx, r, id)
+		return versionBefore(commit), err
+	}
+	if n.cfg.Archive.Store != nil {
+		timeout := restorePointTimeout
+		if deadline, ok := ctx.Deadline(); ok {
+			timeout = min(timeout, time.Until(deadline)/2)
+		}
+		bounded, cancel := context.WithTimeout(ctx, timeout)
+		restoreTo, _ = n.host.RestorePoint(bounded) // the deletion may still succeed, as it must on a full disk
+		cancel()
+	}
+	return restoreTo, n.host.DeleteRange(ctx, r, id)
 }
 
 // dropOldRangeEvent makes room for one more range deletion in list.

@@ -30,8 +30,8 @@ func TestRangeDeletionsLeaveEvents(t *testing.T) {
 	if err := n.DeleteRange(ctx, base.Primary("c"), base.RequestID{}); err != nil {
 		t.Fatal(err)
 	}
-	n.noteDeletion(deletedRanges{base.Primary("d"), 1}, &base.Error{Outcome: base.OutcomeUnknown})
-	n.noteDeletion(deletedRanges{base.Primary("e"), 1}, &base.Error{Outcome: base.OutcomeNotApplied})
+	n.noteDeletion(deletedRanges{base.Primary("d"), 1}, 0, &base.Error{Outcome: base.OutcomeUnknown})
+	n.noteDeletion(deletedRanges{base.Primary("e"), 1}, 0, &base.Error{Outcome: base.OutcomeNotApplied})
 	var got []string
 	for _, e := range slices.Backward(n.events.last(keptEvents)) {
 		if e.Kind == eventDeleteRange {
