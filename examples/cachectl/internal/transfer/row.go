@@ -11,6 +11,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/client"
+	"github.com/distributedcache/cache/internal/timetext"
 )
 
 const (
@@ -112,23 +113,12 @@ func parseExpiry(text string, zone *time.Location) (time.Time, error) {
 	if text = strings.TrimSpace(text); text == "" {
 		return time.Time{}, nil
 	}
-	if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
+	t, err := timetext.Parse(text, zone)
+	switch {
+	case err == nil:
 		return t, nil
-	}
-	plain := strings.NewReplacer("/", "-", " UTC", "Z", "T", " ").Replace(strings.ToUpper(text))
-	for _, layout := range []string{"2006-1-2 15:04:05", "2006-1-2 15:04", "2006-1-2"} {
-		for _, offset := range []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700"} {
-			if t, err := time.Parse(layout+offset, plain); err == nil && strings.Contains(layout, ":") {
-				return t, nil
-			}
-		}
-		if _, err := time.Parse(layout, plain); err != nil {
-			continue
-		}
-		if zone == nil {
-			return time.Time{}, fmt.Errorf("expiry time %q has no time zone; add one, or pass --timezone, such as UTC or Asia/Shanghai", text)
-		}
-		return time.ParseInLocation(layout, plain, zone)
+	case errors.Is(err, timetext.ErrNoZone):
+		return time.Time{}, fmt.Errorf("expiry time %q has no time zone; add one, or pass --timezone, such as UTC or Asia/Shanghai", text)
 	}
 	return time.Time{}, fmt.Errorf("expiry time %.60q: expected a time such as 2030-01-31T18:00:00Z, or nothing for no expiry", text)
 }
