@@ -59,7 +59,16 @@ func (s *State) SetNewest(dir string, lacking map[string]string) {
 	dir = Resolved(dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.newest, s.lacking = dir, lacking
+	s.newest, s.lacking = dir, maps.Clone(lacking)
+}
+
+// KeyAdded notes that the master key of a node now opens the backup in dir, which is resolved.
+func (s *State) KeyAdded(dir, node string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.newest == dir {
+		delete(s.lacking, node)
+	}
 }
 
 // LackingKeys returns the newest backup, and the nodes whose master keys do not open it.

@@ -71,7 +71,7 @@ func (n *Node) backup(ctx context.Context, dir string, roles bool, progress func
 	if name := filepath.Base(backups.Resolved(dir)); backups.Scheduled(name) && n.mayManage("removebackup") != nil {
 		return fmt.Errorf("%w: names like %s are reserved for scheduled backups; choose another", base.ErrInvalid, name)
 	}
-	keys, lacking := n.backupKeys(ctx)
+	keys, lacking, awaited := n.newBackupKeys(ctx)
 	from, done, err := n.lendSnapshot(ctx)
 	if err != nil {
 		return err
@@ -86,6 +86,7 @@ func (n *Node) backup(ctx context.Context, dir string, roles bool, progress func
 	if err == nil {
 		n.markLacking(dir, lacking)
 		n.noteLacking(dir, lacking)
+		n.awaitKeys(dir, awaited)
 	}
 	return err
 }

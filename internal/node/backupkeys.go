@@ -148,7 +148,7 @@ func (n *Node) RekeyBackup(ctx context.Context, dir string) error {
 		}
 		keys, lacking := n.backupKeys(ctx)
 		for _, node := range slices.Sorted(maps.Keys(lacking)) {
-			if why := lacking[node]; why == nodeSilent || why == providerSilent {
+			if why := lacking[node]; isSilent(why) {
 				return fmt.Errorf("%w: the backup would lose the master key of node %s: %s; nothing was changed. Retry when the node responds, or remove it",
 					base.ErrUnavailable, node, why)
 			}
@@ -157,6 +157,7 @@ func (n *Node) RekeyBackup(ctx context.Context, dir string) error {
 		if err != nil {
 			return err
 		}
+		n.awaitKeys(dir, slices.Sorted(maps.Keys(lacking)))
 		if n.markLacking(dir, lacking); n.backups.IsNewest(dir) {
 			n.noteLacking(dir, lacking)
 		}

@@ -35,7 +35,8 @@ type events struct {
 	list  []base.ClusterEvent
 	fresh bool // some are not in the file
 
-	unfinalized time.Time // see savedEvents
+	unfinalized time.Time     // see savedEvents
+	peerKeys    savedPeerKeys // shares the file
 }
 
 func (e *events) add(event base.ClusterEvent) {

@@ -33,6 +33,8 @@ type savedEvents struct {
 	// Unfinalized is when this release first ran on the directory, until the upgrade is finalized. The previous release drops
 	// the field, so the time starts again after a rollback.
 	Unfinalized time.Time `json:"unfinalized,omitzero"`
+	// PeerKeys is also dropped by a rollback, during which it would become stale.
+	PeerKeys savedPeerKeys `json:"peer_keys,omitzero"`
 }
 
 // encodeEvents returns JSON with a checksum.
@@ -76,6 +78,7 @@ func (n *Node) loadEvents() error {
 		var saved savedEvents
 		saved, err = decodeEvents(buf)
 		n.events.unfinalized = saved.Unfinalized
+		n.events.peerKeys = saved.PeerKeys
 		if n.events.list = saved.Events; saved.Damaged != "" {
 			n.suspect.Store(&saved.Damaged)
 		}
@@ -124,7 +127,8 @@ func (n *Node) saveEvents() {
 		damaged = *suspect
 	}
 	n.events.mu.Lock()
-	fresh, list := n.events.fresh, savedEvents{Events: n.events.list, Damaged: damaged, Unfinalized: n.events.unfinalized}.encode()
+	saved := savedEvents{Events: n.events.list, Damaged: damaged, Unfinalized: n.events.unfinalized, PeerKeys: n.events.peerKeys}
+	fresh, list := n.events.fresh, saved.encode()
 	n.events.fresh = false
 	n.events.mu.Unlock()
 	if !fresh {

@@ -123,6 +123,7 @@ func open(ctx context.Context, cfg Config) (*Node, error) {
 	n.outside.Go(func() { n.watchMasterKey(watching) })
 	if n.member != nil && cfg.Storage.Keys != nil {
 		n.outside.Go(func() { n.prepareRecipient(watching) })
+		n.outside.Go(func() { n.keepPeerKeys(watching) })
 	}
 	n.startArchive(watching)
 	return n, nil

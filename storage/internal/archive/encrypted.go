@@ -129,6 +129,19 @@ func decryptManifest(data []byte, unwrap Unwrap) (manifest, key []byte, err erro
 // Rekey gives the encrypted backup in dir other keys, in the place of all that it had. rewrap is called with its key,
 // and returns the new forms of that. Only the manifest is replaced, at once: after a crash it is the old or the new one.
 func Rekey(dir string, unwrap Unwrap, rewrap func(key []byte) (Keys, error)) error {
+	return changeKeys(dir, unwrap, func(key []byte, _ Keys) (Keys, error) { return rewrap(key) })
+}
+
+// AddKeys is like Rekey, but keeps the keys that the backup has.
+func AddKeys(dir string, unwrap Unwrap, sealFor func(key []byte) ([]cryptfs.SealedKey, error)) error {
+	return changeKeys(dir, unwrap, func(key []byte, keys Keys) (Keys, error) {
+		added, err := sealFor(key)
+		keys.Others = append(keys.Others, added...)
+		return keys, err
+	})
+}
+
+func changeKeys(dir string, unwrap Unwrap, rewrap func(key []byte, old Keys) (Keys, error)) error {
 	a, err := Open(dir, unwrap)
 	if err != nil {
 		return err
@@ -145,12 +158,16 @@ func Rekey(dir string, unwrap Unwrap, rewrap func(key []byte) (Keys, error)) err
 	if err != nil {
 		return diskio.Typed("backup "+a.dir, err)
 	}
-	keys, err := rewrap(a.key)
+	if m == nil {
+		return errChanged(a.dir)
+	}
+	keys, err := rewrap(a.key, Keys{Wrapped: m.Key, Others: m.Others})
 	if err != nil {
 		return err
 	}
 	m.Key, m.Others = keys.Wrapped, keys.Others
-	if data, err = m.encode(); err != nil {
+	rekeyed, err := m.encode()
+	if err != nil {
 		return err
 	}
 	b := &Builder{dir: a.dir, root: a.root, create: createFile}
@@ -163,13 +180,23 @@ func Rekey(dir string, unwrap Unwrap, rewrap func(key []byte) (Keys, error)) err
 			return b.fault(manifestTemp, err)
 		}
 	}
-	if err := b.replaceManifest(data); err != nil {
+	// A key service may be slow. Keys that another call has removed meanwhile must not return.
+	if now, err := a.root.ReadFile(ManifestName); err != nil {
+		return diskio.Typed("backup "+a.dir, err)
+	} else if !bytes.Equal(now, data) {
+		return errChanged(a.dir)
+	}
+	if err := b.replaceManifest(rekeyed); err != nil {
 		return err
 	}
 	if err := b.syncNames(); err != nil {
 		return &base.Error{Outcome: base.OutcomeUnknown, Shard: -1, Err: fmt.Errorf("%w; keep both the old and new keys, and retry with both", err)}
 	}
 	return nil
+}
+
+func errChanged(dir string) error {
+	return fmt.Errorf("%w: another call has changed backup %s, so this one changed nothing; retry", base.ErrUnavailable, dir)
 }
 
 // rekeyTime is the age from which on a temporary manifest is that of an attempt that has ended.

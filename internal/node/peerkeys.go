@@ -1,0 +1,194 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/distributedcache/cache/internal/backups"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/storage"
+)
+
+// A backup also opens with the master key of a node that is down. The backup is sealed for the public key that the node
+// shared last. The node may return with another master key, so its current public key is added once it responds.
+
+const (
+	// peerKeysInterval is how often public keys are refreshed, and peerKeysRetry how often while one is awaited.
+	peerKeysInterval = time.Minute
+	peerKeysRetry    = 5 * time.Second
+	// maxAwaitingBackups covers hourly backups during an outage of ten days. Older ones keep the keys that they have.
+	maxAwaitingBackups = 256
+)
+
+// savedPeerKeys is saved with the events, so it survives a restart. Its maps and slices are replaced, never modified.
+type savedPeerKeys struct {
+	// Last has the latest public key of each member that has responded, or nil if it has no master key.
+	Last     map[string]*cryptfs.Recipient `json:"last,omitempty"`
+	Awaiting []awaitingBackup              `json:"awaiting,omitempty"` // oldest first
+}
+
+// awaitingBackup is a backup that lacks the current keys of some nodes.
+type awaitingBackup struct {
+	Dir   string   `json:"dir"`
+	Nodes []string `json:"nodes"`
+}
+
+func (n *Node) peerKeys() savedPeerKeys {
+	n.events.mu.Lock()
+	defer n.events.mu.Unlock()
+	return n.events.peerKeys
+}
+
+// updatePeerKeys calls update, which must not block, under the lock of the events.
+func (n *Node) updatePeerKeys(update func(*savedPeerKeys)) {
+	n.events.mu.Lock()
+	defer n.events.mu.Unlock()
+	before := n.events.peerKeys
+	update(&n.events.peerKeys)
+	if !reflect.DeepEqual(before, n.events.peerKeys) {
+		n.events.fresh = true
+	}
+}
+
+func isSilent(reason string) bool { return reason == nodeSilent || reason == providerSilent }
+
+// rememberKeys records the result of backupKeys, and forgets former members.
+func (n *Node) rememberKeys(current map[string]*cryptfs.Recipient, lacking map[string]string) {
+	n.updatePeerKeys(func(s *savedPeerKeys) {
+		last := map[string]*cryptfs.Recipient{}
+		maps.Copy(last, current)
+		for node, reason := range lacking {
+			key, known := s.Last[node]
+			switch {
+			case !isSilent(reason):
+				last[node] = nil
+			case known:
+				last[node] = key
+			}
+		}
+		s.Last = last
+	})
+}
+
+// encryptsForPeers reports whether this node is in a cluster and encrypts its backups.
+func (n *Node) encryptsForPeers() bool {
+	own := n.recipient.Load()
+	return n.member != nil && n.cfg.Storage.Keys != nil && (own == nil || own.Recipient != nil)
+}
+
+// newBackupKeys is backupKeys with the remembered keys of silent nodes. awaited has the nodes without a current key.
+func (n *Node) newBackupKeys(ctx context.Context) (keys storage.BackupKeys, lacking map[string]string, awaited []string) {
+	keys, lacking = n.backupKeys(ctx)
+	if !n.encryptsForPeers() {
+		return keys, lacking, nil
+	}
+	n.rememberKeys(keys.Others, lacking)
+	awaited = slices.Sorted(maps.Keys(lacking))
+	size := 0
+	for _, key := range keys.Others {
+		size += len(key.Wrapped) + recipientExtras
+	}
+	last := n.peerKeys().Last
+	for _, node := range awaited {
+		if key := last[node]; key != nil && size+len(key.Wrapped) <= maxRecipientBytes {
+			size += len(key.Wrapped) + recipientExtras
+			keys.Others[node] = key
+			delete(lacking, node)
+		}
+	}
+	return keys, lacking, awaited
+}
+
+// awaitKeys sets the nodes whose keys are still to be added to a backup.
+func (n *Node) awaitKeys(dir string, nodes []string) {
+	dir = backups.Resolved(dir)
+	n.updatePeerKeys(func(s *savedPeerKeys) {
+		list := slices.DeleteFunc(slices.Clone(s.Awaiting), func(b awaitingBackup) bool { return b.Dir == dir })
+		if len(nodes) > 0 {
+			list = append(list, awaitingBackup{Dir: dir, Nodes: nodes})
+		}
+		s.Awaiting = list[max(0, len(list)-maxAwaitingBackups):]
+	})
+}
+
+// keepPeerKeys refreshes the public keys and adds them to the backups that await them, until ctx ends. It may hang in
+// the disk of a backup.
+func (n *Node) keepPeerKeys(ctx context.Context) {
+	var asked time.Time
+	for pauseFor(ctx, peerKeysRetry) {
+		if n.life.Down() || !n.encryptsForPeers() {
+			continue
+		}
+		n.recheckOwnKey(ctx)
+		saved, members := n.peerKeys(), n.member.cluster.Members()
+		if len(saved.Awaiting) == 0 && len(saved.Last) == len(members)-1 && time.Since(asked) < peerKeysInterval {
+			continue
+		}
+		asked = time.Now()
+		keys, lacking := n.backupKeys(ctx)
+		n.rememberKeys(keys.Others, lacking)
+		var failure error
+		for _, b := range saved.Awaiting {
+			failure = cmp.Or(failure, n.completeBackup(ctx, b, keys.Others, members))
+		}
+		if failure != nil && ctx.Err() == nil {
+			n.cfg.Logger.Warn("cannot add the master key of a node to a backup; will retry", "error", failure)
+			pauseFor(ctx, peerKeysInterval)
+		}
+	}
+}
+
+// completeBackup adds those of the awaited keys that are available. An error is worth a retry.
+func (n *Node) completeBackup(ctx context.Context, b awaitingBackup, current map[string]*cryptfs.Recipient, members []string) error {
+	added := map[string]*cryptfs.Recipient{}
+	var rest []string
+	for _, node := range b.Nodes {
+		if current[node] != nil {
+			added[node] = current[node]
+		} else if slices.Contains(members, node) {
+			rest = append(rest, node)
+		}
+	}
+	if len(added) > 0 {
+		switch err := storage.AddBackupKeys(ctx, b.Dir, storage.BackupKeys{Own: n.cfg.Storage.Keys, Others: added}); {
+		case errors.Is(err, base.ErrInvalid), errors.Is(err, base.ErrCorrupt), errors.Is(err, base.ErrTooLarge):
+			n.cfg.Logger.Warn("cannot add master keys to a backup; if it still exists, rekey it", "backup", b.Dir, "nodes", b.Nodes, "error", err)
+			rest = nil
+		case err != nil:
+			return err
+		default:
+			n.keysAdded(b.Dir, added)
+		}
+	}
+	if len(rest) < len(b.Nodes) {
+		n.awaitKeys(b.Dir, rest)
+	}
+	return nil
+}
+
+// keysAdded updates the mark of a backup and the alert.
+func (n *Node) keysAdded(dir string, added map[string]*cryptfs.Recipient) {
+	lacking := backups.Lacking(dir)
+	for node := range added {
+		delete(lacking, node)
+		n.backups.KeyAdded(dir, node)
+		n.cfg.Logger.Info("added the master key of a node to a backup", "backup", dir, "peer", node)
+	}
+	n.markLacking(dir, lacking)
+	n.lookBackupKeys()
+}
+
+// recheckOwnKey ends the alert about a backup in a shared directory once another node has added the key of this one.
+func (n *Node) recheckOwnKey(ctx context.Context) {
+	dir, lacking := n.backups.LackingKeys()
+	if lacking[n.id] != "" && storage.OpenBackup(ctx, n.cfg.Storage.Keys, dir) == nil {
+		n.backups.KeyAdded(dir, n.id)
+		n.lookBackupKeys()
+	}
+}
