@@ -39,6 +39,7 @@ type config struct {
 	requestTimeout time.Duration
 	drainDelay     time.Duration
 	shards         int
+	holdFormat     bool
 	restore        string
 	restoreRoles   bool
 	recover        string // the directories, separated by commas

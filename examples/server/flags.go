@@ -102,6 +102,7 @@ func storageFlags(c *config, fs *flag.FlagSet) {
 	fs.Var(flagvalue.Duration(&c.historyKept, cache.DefaultHistoryRetention), "history-retention", "`duration` for which changes are retained for watches; use the same value on all nodes")
 	fs.IntVar(&c.historyMB, "history-mb", cache.DefaultHistoryMaxBytes>>20, "maximum `size` in MiB of the retained changes; 0 disables watches; use the same value on all nodes")
 	fs.Var(flagvalue.Of(&c.compression, parseCompression), "compression", "compression `algorithm` for data files: fast, none or zstd")
+	fs.BoolVar(&c.holdFormat, "hold-format", false, "veto every change of format, and create data that the previous release can open")
 }
 
 func backupFlags(c *config, fs *flag.FlagSet) {

@@ -441,6 +441,8 @@ func cacheOptions(cfg config, in *instruments.Instruments, log *slog.Logger) cac
 		},
 		History: cache.HistoryOptions{Retention: cfg.historyKept, MaxBytes: cmp.Or(int64(cfg.historyMB)<<20, -1)}, // below 0 is none
 		Observe: cache.ObserveOptions{Logger: log, Registerer: in.Registry, SlowOp: cfg.slowOp, Alerts: cfg.alerts},
+
+		HoldFormat: cfg.holdFormat,
 	}
 }
 

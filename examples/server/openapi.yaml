@@ -614,6 +614,20 @@ paths:
           application/json:
             schema: {type: object, properties: {replication_factor: *int64, dead_node_grace_ns: *int64, shards: {type: integer, description: Cannot be changed.}}}
       responses: *settings
+  /api/cluster/upgrade:
+    get:
+      tags: [Cluster]
+      operationId: getUpgradeStatus
+      summary: Show the format in use, and whether a rollback is possible
+      responses: &upgrade
+        "200": {description: The status., content: {application/json: {schema: {$ref: "#/components/schemas/UpgradeStatus"}}}}
+        default: *error
+    post:
+      tags: [Cluster]
+      operationId: finalizeUpgrade
+      summary: Finalize the upgrade
+      description: Cannot be undone, and is safe to repeat. Returns 503 if a node is down, runs an older release or has --hold-format.
+      responses: *upgrade
   /api/cluster/address:
     get:
       tags: [Cluster]

@@ -70,6 +70,14 @@ func rebalance(ctx context.Context, q asked) (any, error) {
 	return plan, err
 }
 
+// finalizeUpgrade answers POST /api/cluster/upgrade with the new cache.UpgradeStatus.
+func finalizeUpgrade(ctx context.Context, q asked) (any, error) {
+	if err := q.FinalizeUpgrade(ctx); err != nil {
+		return nil, err
+	}
+	return q.UpgradeStatus(ctx)
+}
+
 // removeNode answers DELETE /api/cluster/nodes/{id}?force=.
 func removeNode(ctx context.Context, q asked) (any, error) {
 	return okJSON{true}, q.RemoveWith(ctx, q.PathValue("id"), q.force...)

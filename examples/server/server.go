@@ -66,6 +66,8 @@ type admin interface {
 	ArchiveStatus(ctx context.Context) (cache.ArchiveStatus, error)
 	Settings(ctx context.Context) (cache.ClusterSettings, error)
 	ChangeSettings(ctx context.Context, to cache.ClusterSettings) (cache.ClusterSettings, error)
+	UpgradeStatus(ctx context.Context) (cache.UpgradeStatus, error)
+	FinalizeUpgrade(ctx context.Context) error
 	Eviction(ctx context.Context) ([]cache.EvictionStatus, error)
 	SetEviction(ctx context.Context, rules []cache.EvictionRule) error
 	Rebalance(ctx context.Context) (cache.Plan, error)
@@ -295,6 +297,7 @@ func (s *server) routes() map[string]route {
 		"/api/cluster/rebalance":           post(s.answer(rebalance)),
 		"/api/cluster/eviction":            {http.MethodGet: listOf(s, "rules", admin.Eviction), http.MethodPost: changeBy(s.setEviction)},
 		"/api/cluster/settings":            {http.MethodGet: answerOf(s, admin.Settings), http.MethodPost: changeBy(s.changeSettings)},
+		"/api/cluster/upgrade":             {http.MethodGet: answerOf(s, admin.UpgradeStatus), http.MethodPost: s.answer(finalizeUpgrade)},
 		seeds.Route:                        {http.MethodGet: s.address, http.MethodPost: s.invite},
 		"/api/cluster/nodes/{id}":          {http.MethodDelete: s.answer(removeNode, "force")},
 		"/api/cluster/nodes/{id}/can-stop": get(s.canStop),

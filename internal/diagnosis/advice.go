@@ -54,7 +54,7 @@ func all() []advice {
 		{regroupWaits, "start the node named in the message, or remove it with cachectl remove. New nodes then receive their share of the shards"},
 		{"options_ignored", "change the cluster settings with cachectl settings, or correct the node's options"},
 		{"audit_failed", "make the audit log directory writable again"},
-		{"upgrade_pending", "check the nodes with `cachectl upgrade status`, then run `cachectl upgrade finalize`, which cannot be undone"},
+		{"upgrade_pending", "check the nodes with cachectl upgrade status, then run cachectl upgrade finalize, which cannot be undone"},
 		{"versions_ahead", "no action is needed, as the condition clears automatically. Check that the clocks are synchronized"},
 		{hotKey, "split the data over several keys, cache the value briefly in the clients, or read it with consistency=stale"},
 	}

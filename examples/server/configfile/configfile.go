@@ -83,6 +83,7 @@ func Settings() map[string]map[string]Setting {
 			"evict":              {"evict", texts},
 			"history_mb":         {"history-mb", mebibytes},
 			"enable_compression": {"compression", compression},
+			"hold_format":        {"hold-format", boolean},
 		},
 		"backup": {
 			"root":        {"backup-root", path},
