@@ -107,8 +107,14 @@ const (
 )
 
 // New returns a server for c. Call Shutdown before closing c. Invalid options return [cache.ErrInvalid].
+//
+// New sets [cache.EvictWholeLabel], so that eviction never leaves a part of a hash. A program with
+// eviction rules should also put it in its Options.Labels, to cover the time before New.
 func New(c *cache.Cache, opts Options) (*Server, error) {
 	if err := opts.Validate(); err != nil {
+		return nil, err
+	}
+	if err := c.SetLabel(cache.EvictWholeLabel, "true"); err != nil {
 		return nil, err
 	}
 	opts.MaxConnections = cmp.Or(opts.MaxConnections, DefaultMaxConnections)

@@ -431,6 +431,7 @@ func cacheOptions(cfg config, in *instruments.Instruments, log *slog.Logger) cac
 		NodeID:   cfg.nodeID,
 		Shards:   cfg.shards,
 		Eviction: cfg.evictionRules(),
+		Labels:   cfg.redis.labels(),
 		Limits: cache.LimitOptions{
 			MaxValueBytes: cfg.valueBytes(), MaxBatchOps: cfg.batchOps(), MaxBatchBytes: cfg.batchBytes(),
 		},

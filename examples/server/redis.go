@@ -48,6 +48,14 @@ func parseOptionalPort(s string) (string, error) {
 	return p.String(), err
 }
 
+// labels keeps Redis hashes whole from the start, because eviction begins before the Redis port serves.
+func (r *redisConfig) labels() map[string]string {
+	if r.port == "" {
+		return nil
+	}
+	return map[string]string{cache.EvictWholeLabel: "true"}
+}
+
 // defaultLimit returns the hard limit with --redis-port, and the usual one otherwise. Redis clients
 // expect no limits, and EXPIRE and RENAME rewrite a whole hash in one batch.
 func (c *config) defaultLimit(usual, hard int) int {
