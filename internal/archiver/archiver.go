@@ -89,6 +89,7 @@ type Archiver struct {
 	ring    *keyring
 
 	uploaded, errors, gaps atomic.Int64
+	logErrors              atomic.Int64          // those of taskLog
 	noPlaintext            atomic.Pointer[error] // why unencrypted data must not be uploaded
 
 	mu         sync.Mutex       // protects the fields below
@@ -198,6 +199,10 @@ func (a *Archiver) report(ctx context.Context, task string, err error) bool {
 	a.mu.Lock()
 	failed := a.failing[task] != nil
 	a.failing[task] = err
+	if task == taskLog && err != nil { // see checker.run
+		a.logErrors.Add(1)
+		delete(a.failing, taskCheck)
+	}
 	a.mu.Unlock()
 	switch {
 	case err != nil:

@@ -150,6 +150,7 @@ func (s *session) uploadBase(ctx context.Context) error {
 			p.damage = ""
 		}
 	})
+	s.Learn(Position{Base: w.base.Newest})
 	s.logger.Info("uploaded a base backup to the archive", "base", w.base.Name, "took", time.Since(began).Round(time.Millisecond))
 	return nil
 }

@@ -17,6 +17,8 @@ const (
 	// minCheckInterval bounds the checks that status requests cause, and checkWait how long a request waits for one.
 	minCheckInterval = 5 * time.Second
 	checkWait        = time.Second
+	// checkTimeout bounds every check but the first, so that a hanging request does not suspend them.
+	checkTimeout = time.Minute
 	// recentVersions is the end of the log that every check lists: five minutes.
 	recentVersions = 300_000_000
 	// requestedBuckets is how many earlier directories of the log a requested check lists. A regular one lists one.
@@ -79,18 +81,31 @@ func (s *session) keepChecking(ctx context.Context) {
 	summaries.Go(func() { s.keepSummary(ctx, previous) })
 	for ok := true; pause(ctx, minCheckInterval); {
 		if s.checkSoon.Swap(false) || !ok {
-			ok = s.report(ctx, taskCheck, c.check(ctx, 1))
+			ok = c.run(ctx, 1)
 			continue
 		}
 		select {
 		case done := <-s.checkNow:
-			ok = s.report(ctx, taskCheck, c.check(ctx, requestedBuckets))
+			ok = c.run(ctx, requestedBuckets)
 			close(done)
 		case <-time.After(checkInterval - minCheckInterval):
-			ok = s.report(ctx, taskCheck, c.check(ctx, 1))
+			ok = c.run(ctx, 1)
 		case <-ctx.Done():
 		}
 	}
+}
+
+// run checks the store, and reports whether it could. An outage that the log has met too is left to the log, so that its
+// error ends when uploads resume.
+func (c *checker) run(ctx context.Context, buckets int) bool {
+	bounded, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	outage, errorsBefore := c.failure(taskLog) != nil, c.logErrors.Load()
+	err := c.check(bounded, buckets)
+	if err != nil && (outage || c.logErrors.Load() != errorsBefore) {
+		return false
+	}
+	return c.report(ctx, taskCheck, err)
 }
 
 // check lists the newest objects and some earlier directories of the log. Its error means that it could not finish.

@@ -95,7 +95,9 @@ func (s *session) open(ctx context.Context) (err error) {
 	}
 	s.prefix = lineageName(s.id)
 	s.update(func(p *progress) { p.lineage = s.prefix })
-	head, err := s.findHead(ctx)
+	s.Learn(Position{Lineage: s.prefix})
+	known := s.Position() // before the listings, which therefore have all of this
+	head, err := s.findHead(ctx, s.prefix)
 	if err != nil {
 		return err
 	}
@@ -125,24 +127,20 @@ func (s *session) open(ctx context.Context) (err error) {
 	if current, _ := s.ring.currentKey(); h.since != 0 && h.key != current && s.ring.key(h.key) == nil {
 		h.since = head.To + 1 // encryption was turned on or off, or the master key is a different one: take a new base
 	}
-	if head.Name == "" && s.Position().Archived != 0 {
-		s.noteDamage("the whole log is missing, unless the archive was moved on purpose")
-	}
+	newest := s.newestBase(known, head, bases)
 	s.last = h.last // uploadedAt stays zero: a segment at once shows this session to any other writer
 	s.opened = max(s.source.Now(), head.To)
 	s.update(func(p *progress) {
 		p.at, p.since = head.To, h.since
-		if len(bases) > 0 {
-			p.base = bases[len(bases)-1]
-		}
+		p.base = newest
 	})
 	return nil
 }
 
 // findHead returns the newest segment, or the zero Segment. It avoids listing the whole log, which can take minutes.
-func (s *session) findHead(ctx context.Context) (Segment, error) {
-	now := s.source.Now()
-	return s.objects.lastSegment(ctx, bucketName(s.prefix, now), bucketName(s.prefix, now-bucketVersions), s.prefix+logDir)
+func (a *Archiver) findHead(ctx context.Context, lineage string) (Segment, error) {
+	now := a.source.Now()
+	return a.objects.lastSegment(ctx, bucketName(lineage, now), bucketName(lineage, now-bucketVersions), lineage+logDir)
 }
 
 // checkHead returns the header of the newest segment. It returns ErrCorrupt if the segment is damaged, or if the cache's last

@@ -87,6 +87,11 @@ func (s *session) keepSummary(ctx context.Context, previous summary) {
 	for ; ctx.Err() == nil; pause(ctx, checkInterval) {
 		s.report(ctx, taskSummary, w.refresh(ctx))
 	}
+	if s.source.Leads() && s.failure(taskLog) == nil { // the node is closing, and this may be the lineage's last summary
+		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		_ = w.refresh(last) // the previous one remains
+	}
 }
 
 // refresh uploads a summary if the last one is outdated.

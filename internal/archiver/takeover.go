@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -22,6 +23,7 @@ const (
 type Position struct {
 	Lineage  string       `json:"lineage"`
 	Archived base.Version `json:"archived"` // all changes up to here have been uploaded; 0 if unknown
+	Base     base.Version `json:"base"`     // Base.Newest of the newest base; 0 if unknown
 	Enabled  base.Version `json:"enabled"`  // when the node first ran with an archive
 }
 
@@ -37,9 +39,10 @@ func (a *Archiver) Learn(p Position) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if p.Lineage != "" && p.Lineage != a.position.Lineage {
-		a.position.Lineage, a.position.Archived = p.Lineage, 0
+		a.position = Position{Lineage: p.Lineage, Enabled: a.position.Enabled}
 	}
 	a.position.Archived = max(a.position.Archived, p.Archived)
+	a.position.Base = max(a.position.Base, p.Base)
 	a.position.Enabled = earliest(a.position.Enabled, p.Enabled)
 }
 
@@ -70,19 +73,49 @@ func (a *Archiver) CanTakeOver(ctx context.Context) error {
 		return err
 	}
 	lineage := lineageName(id)
-	segment, err := a.objects.first(ctx, lineage+logDir, "")
+	head, err := a.findHead(ctx, lineage)
 	if err != nil {
 		return err
 	}
-	if segment == "" && a.Position().Archived != 0 {
+	if head.Name == "" && a.Position().Archived != 0 {
 		return fmt.Errorf("%w: this node's archive lacks lineage %s", base.ErrUnavailable, lineage)
 	}
 	if a.ring.provider == nil {
-		if err := a.source.AllowPlaintext(ctx); err != nil {
+		if err := a.canContinueWithoutKey(ctx, head); err != nil {
 			return err
 		}
 	}
 	return a.putUnencrypted(ctx, lineage+probesDir+rangeName(a.source.Now(), 0), nil)
+}
+
+func (a *Archiver) canContinueWithoutKey(ctx context.Context, head Segment) error {
+	if head.Name != "" {
+		h, err := a.objects.header(ctx, head.Name)
+		if err != nil {
+			return err
+		}
+		if h.key != 0 {
+			return fmt.Errorf("%w: the archive is encrypted", base.ErrInvalid)
+		}
+	}
+	return a.source.AllowPlaintext(ctx)
+}
+
+// newestBase returns the base that a new session continues. It returns none if the store lacks objects that this node knows of.
+func (s *session) newestBase(known Position, head Segment, bases []Base) (newest Base) {
+	if len(bases) > 0 {
+		newest = bases[len(bases)-1]
+	}
+	switch {
+	case head.Name == "" && known.Archived != 0:
+		s.noteDamage("the whole log is missing, unless the archive was moved on purpose")
+	case known.Base != 0 && !slices.ContainsFunc(bases, func(b Base) bool { return b.Newest >= known.Base }):
+		s.noteDamage("the base backup of " + point(known.Base) + " is missing")
+	default:
+		s.Learn(Position{Base: newest.Newest})
+		return newest
+	}
+	return Base{}
 }
 
 // inheritLag dates the lag of a session that cannot upload from the oldest unarchived change, so that neither a restart nor

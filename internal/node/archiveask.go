@@ -74,7 +74,10 @@ func (n *Node) askAboutArchive(ctx context.Context, r archiveRequest) map[string
 		}
 		answers[a.Node] = answer
 		if own := n.archiver.Load(); own != nil {
-			own.Learn(archiver.Position{Lineage: answer.Status.Lineage, Archived: answer.Status.Version, Enabled: answer.Position.Enabled})
+			own.Learn(archiver.Position{
+				Lineage: answer.Status.Lineage, Archived: answer.Status.Version,
+				Base: base.VersionAt(answer.Status.LastBase), Enabled: answer.Position.Enabled,
+			})
 		}
 	}
 	return answers
