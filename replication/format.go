@@ -37,8 +37,12 @@ func (h *Host) Finalized() bool {
 	if h.raft == nil {
 		return h.Store.Finalized()
 	}
-	format, ok := h.raft.cfg.Format.(FinalFormat)
-	return h.raft.cfg.Format == nil || ok && format.Finalized()
+	return h.raft.finalized()
+}
+
+func (l *raftLog) finalized() bool {
+	format, ok := l.cfg.Format.(FinalFormat)
+	return l.cfg.Format == nil || ok && format.Finalized()
 }
 
 // raiseInterval is the time between two attempts to raise the HotFormat, and the timeout of each.

@@ -72,6 +72,8 @@ func (h *Host) HandleRequest(ctx context.Context, request []byte) ([]byte, error
 		return nil, g.handleBarrier()
 	case transport.TxnOutcome:
 		return h.handleTxnOutcome(ctx, q)
+	case transport.Turn:
+		return h.raft.turnQueue.Handle(ctx, q.ID, q.Bytes)
 	case transport.FindRequest:
 		return h.handleFindRequest(ctx, q)
 	case transport.CheckReads:

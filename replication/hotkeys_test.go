@@ -202,6 +202,9 @@ func TestHotKeysWaitForTheUpgrade(t *testing.T) {
 	b.merchant, b.fees = keyOn(b.any(), 1, 98), keyOn(b.any(), 2, 99)
 	var hot atomic.Int64
 	b.raftlog().txns.Shards = steered{b.raftlog().txns.Shards, func(cmd *logentry.Command) {
+		if cmd.Concurrent {
+			t.Error("a command of version 5 before the upgrade is finalized")
+		}
 		if cmd.Hot {
 			hot.Add(1)
 		}

@@ -32,9 +32,10 @@ type raftLog struct {
 	changing  sync.Mutex                 // held while a replica starts or is removed
 
 	txns          inflight.Coordinator
-	coordinating  inflight.Tasks // transactions over several shards whose callers wait
-	followUps     inflight.Tasks // transactions that are finished after their callers were answered
-	followUpSlots chan struct{}  // one element for each of followUps
+	coordinating  inflight.Tasks     // transactions over several shards whose callers wait
+	followUps     inflight.Tasks     // transactions that are finished after their callers were answered
+	followUpSlots chan struct{}      // one element for each of followUps
+	turnQueue     inflight.TurnQueue // in use while this node leads turnShard
 	recordGC      *inflight.RecordGC
 	nextRaise     atomic.Int64 // Unix nanoseconds, see shards.WantHotFormat
 
@@ -60,6 +61,7 @@ func (l *raftLog) Propose(ctx context.Context, txn *logentry.Txn) error {
 		}
 		return nil
 	}
+	l.markConcurrent(txn)
 	if (len(txn.Parts) == 1 || l.commonGroup(txn) != nil && txn.Check() == nil) && !l.txns.Hot.Adopts(txn) {
 		if err := l.proposeSingle(ctx, txn); !errors.Is(err, errScattered) {
 			return err

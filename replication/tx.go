@@ -37,6 +37,7 @@ type Tx struct {
 	result  *logentry.Result // of the commit, unless that was a repetition
 
 	reads        map[base.Key]base.Version
+	presenceOnly map[base.Key]bool // those of reads whose version does not matter, see lookupFor
 	ranges       []rangeRead
 	scanning     []*scanRead  // scans that have begun and not ended
 	unrecorded   error        // why a read is not among reads; the function may overlook it
@@ -271,6 +272,7 @@ func (tx *Tx) recordRead(key base.Key, it base.Item) error {
 	}
 	tx.recordItem(it)
 	if first, again := tx.reads[key]; again {
+		delete(tx.presenceOnly, key)
 		tx.inconsistent = tx.inconsistent || first != it.Version
 		return nil
 	}
@@ -305,7 +307,7 @@ func (tx *Tx) Write(w base.Write) error {
 		return err
 	}
 	if w.Cond.Kind != base.CondNone || w.Kind == base.WriteTouch {
-		it, err := tx.lookup(w.Key)
+		it, err := tx.lookupFor(&w)
 		if err != nil {
 			return err
 		}

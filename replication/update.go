@@ -31,6 +31,8 @@ type update struct {
 	opts    base.TxOptions
 	fn      func(*Tx) error
 	queued  *inflight.Waiter // nil before the first conflict
+	nested  bool             // an Update that is ahead in the queue has started this one
+	turn    *inflight.Turn   // among the calls of all nodes; mostly nil
 	claim   *inflight.Claim  // of the next run; mostly nil
 	claimed *Tx              // the run whose keys claim has
 }
@@ -44,11 +46,13 @@ func (h *Host) Update(ctx context.Context, limits base.Limits, opts base.TxOptio
 	u := update{h: h, limits: limits, opts: opts, fn: fn}
 	defer func() {
 		u.claim.Release()
+		u.turn.End(ctx)
 		u.queued.Leave()
 	}()
+	unconfirmed := true
 	for attempt := 1; ; attempt++ {
 		began, mayYield := time.Now(), u.queued == nil && u.claim == nil && attempt < attempts
-		version, changed, err := u.run(ctx, attempt == 1 && attempts > 1, mayYield)
+		version, changed, err := u.run(ctx, unconfirmed && attempt < attempts, mayYield)
 		if changed == nil {
 			return version, err
 		}
@@ -69,6 +73,12 @@ func (h *Host) Update(ctx context.Context, limits base.Limits, opts base.TxOptio
 		if err := u.awaitTurn(ctx, changed, attempt); err != nil {
 			return 0, err
 		}
+		hadTurn := u.turn != nil
+		if err := u.awaitOtherNodes(ctx, changed, attempt); err != nil {
+			return 0, err
+		}
+		// The last commit has mostly reached the local replicas before the turn arrives.
+		unconfirmed = !hadTurn && u.turn.Waited() && attempt < attemptsWithoutClaim
 		if attempt >= attemptsWithoutClaim && lockable {
 			u.claim, u.claimed = h.claim(ctx, changed), changed
 		}
@@ -78,10 +88,13 @@ func (h *Host) Update(ctx context.Context, limits base.Limits, opts base.TxOptio
 // awaitTurn waits before the next run: behind the calls of this node that want the keys of the last run, or for a random time.
 func (u *update) awaitTurn(ctx context.Context, last *Tx, attempt int) error {
 	if keys := last.keys(); u.queued == nil || !u.queued.Covers(keys) {
+		u.turn.End(ctx) // those ahead in the new queue may be waiting for it
+		u.turn = nil
 		u.queued.Leave()
 		if u.queued = u.h.updateQueue.Enqueue(keys); u.queued != nil {
 			u.queued.Reads = last.reads
 			outer := u.queued.Enclosing()
+			u.nested = outer != nil
 			if outer == nil {
 				u.queued.Wait(ctx, queueStall)
 				return nil
@@ -122,18 +135,18 @@ func (tx *Tx) checkOuterReads(read map[base.Key]base.Version) error {
 	return nil
 }
 
-// run runs the function once and tries to commit what it wrote. The first run reads the local replicas
+// run runs the function once and tries to commit what it wrote. An unconfirmed run reads the local replicas
 // without a read barrier, since the commit checks the reads. run returns the transaction if the
 // function has to run again: something that it read has changed, or, with mayYield, other calls queue
 // for one of its keys.
-func (u *update) run(ctx context.Context, first, mayYield bool) (version base.Version, changed *Tx, err error) {
+func (u *update) run(ctx context.Context, unconfirmed, mayYield bool) (version base.Version, changed *Tx, err error) {
 	h, opts, id := u.h, u.opts, u.opts.RequestID
 	if id.IsZero() { // else an earlier call with the id may have been applied, which has to be looked up
 		if err := h.admission.Check(ctx); err != nil {
 			return 0, nil, err
 		}
 	}
-	tx, err := h.newTx(ctx, u.limits, false, first)
+	tx, err := h.newTx(ctx, u.limits, false, unconfirmed)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -164,7 +177,7 @@ func (u *update) run(ctx context.Context, first, mayYield bool) (version base.Ve
 		}
 		return 0, nil, err
 	}
-	if tx.inconsistent || mayYield && h.updateQueue.Len() > 0 && h.updateQueue.Busy(tx.keys()) {
+	if tx.inconsistent || mayYield && u.shouldYield(tx) {
 		return 0, tx, nil
 	}
 	return u.commit(ctx, tx, opts)
@@ -172,7 +185,8 @@ func (u *update) run(ctx context.Context, first, mayYield bool) (version base.Ve
 
 // commit proposes what a run has read and written. It returns the transaction if that conflicted.
 func (u *update) commit(ctx context.Context, tx *Tx, opts base.TxOptions) (version base.Version, changed *Tx, err error) {
-	h, txn := u.h, tx.txn(opts)
+	h, txn := u.h, tx.txnToCommit(opts)
+	txn.HasTurn = u.turn != nil
 	u.claim.HandTo(txn)
 	if err := h.propose(ctx, txn); err != nil {
 		return 0, nil, err

@@ -17,12 +17,13 @@ import (
 // attempt is one attempt to apply a transaction on several shards.
 type attempt struct {
 	Coordinator
-	txn   *logentry.Txn
-	kind  logentry.StepKind // proposed to the participants; after StepPrepare the anchor decides
-	owner logentry.Owner
-	parts []participantState // of the parts of txn
-	home  int                // the part whose shard stores the result of the request; the anchor unless there is a plan
-	plan  *plan              // nil without hot keys
+	txn       *logentry.Txn
+	kind      logentry.StepKind // proposed to the participants; after StepPrepare the anchor decides
+	owner     logentry.Owner
+	parts     []participantState // of the parts of txn
+	home      int                // the part whose shard stores the result of the request; the anchor unless there is a plan
+	handovers int                // how often it may still ask again at once, see handoverRetries
+	plan      *plan              // nil without hot keys
 
 	verdict *logentry.Verdict // of the decision, if it has one
 	retry   *conflict         // set if another attempt at the request has kept this one from recording a refusal
@@ -57,6 +58,8 @@ func (a *attempt) run(ctx context.Context, met *Conflicts, then func(*attempt) e
 		case blocked == nil:
 			err := then(a)
 			return a.retry, err
+		case a.handovers > 0 && blocked.by != (logentry.Owner{}):
+			a.handovers--
 		case a.adopts(met) || !mayWait:
 			a.abort(ctx)
 			return blocked, nil
@@ -325,6 +328,7 @@ func (a *attempt) propose(ctx context.Context, i int, step logentry.Step) error 
 	part.Result.Reset()
 	cmd := part.Command
 	cmd.Step = step
+	cmd.Probe = cmd.Concurrent && step.Kind == logentry.StepPrepare && i == a.txn.Anchor // see checkAnchor
 	a.markHot(i, &cmd)
 	one := &logentry.Txn{Parts: []logentry.Part{{Shard: part.Shard, Command: cmd}}}
 	if i == a.home && step.Kind != logentry.StepLockReads && !a.txn.Request.IsZero() {

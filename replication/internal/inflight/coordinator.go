@@ -57,6 +57,8 @@ type Coordinator struct {
 	Holding *Holding
 	// Hot chooses the anchors of transactions with hot keys. If it is nil, each keeps its own.
 	Hot *HotKeys
+	// Turns queues the transactions that keep conflicting. If it is nil, they only retry.
+	Turns *Turns
 }
 
 // Apply decides a transaction on all its shards.
@@ -72,8 +74,19 @@ func (c Coordinator) gather(ctx context.Context, txn *logentry.Txn, kind logentr
 		timeout = ReadLockTimeout
 	}
 	met := Conflicts{Unclaim: txn.Unclaim}
+	var turn *Turn
+	defer func() { turn.End(ctx) }()
 	for {
 		a := &attempt{Coordinator: c, txn: txn, kind: kind, home: txn.Anchor, plan: c.planFor(txn, kind, &met)}
+		if turn == nil && c.needsTurn(txn, &met) {
+			var err error
+			if turn, err = c.Turns.await(ctx, usesOf(txn, a.plan)); err != nil {
+				return err
+			}
+		}
+		if turn.Waited() || txn.HasTurn && txn.Unclaim == nil {
+			a.handovers = handoverRetries
+		}
 		if a.plan != nil || kind == logentry.StepPrepare && len(txn.Parts) == 1 {
 			a.txn = arrange(txn, a.plan)
 		}
@@ -84,8 +97,11 @@ func (c Coordinator) gather(ctx context.Context, txn *logentry.Txn, kind logentr
 		if a.txn != txn {
 			txn.Result, txn.Decision = a.txn.Result, a.txn.Decision
 		}
-		if err != nil && a.plan != nil && a.plan.adopted {
+		if err != nil && a.plan != nil && (a.plan.adopted || a.plan.linked) {
 			c.Hot.forget()
+		}
+		if blocked == nil && err == nil && outlivedItsItem(txn) {
+			blocked = &conflict{}
 		}
 		if blocked == nil {
 			return err
@@ -94,6 +110,21 @@ func (c Coordinator) gather(ctx context.Context, txn *logentry.Txn, kind logentr
 			return err
 		}
 	}
+}
+
+// needsTurn reports whether a transaction should wait for its turn before the next attempt. One with a claim must not: it holds locks.
+func (c Coordinator) needsTurn(txn *logentry.Txn, met *Conflicts) bool {
+	if c.Turns == nil || !txn.Parts[0].Command.Concurrent || txn.Unclaim != nil || txn.HasTurn {
+		return false
+	}
+	return met.count >= ConflictsBeforeTurn || c.Turns.Contended(txn)
+}
+
+// outlivedItsItem reports whether writes to one shard, with an adopted anchor, were refused because an item expired between the prepare and
+// the decision. Their caller has read nothing, and does not expect a conflict.
+func outlivedItsItem(txn *logentry.Txn) bool {
+	cmd := &txn.Parts[0].Command
+	return txn.Result.Status == logentry.StatusConflict && len(txn.Parts) == 1 && len(cmd.Reads)+len(cmd.Ranges) == 0
 }
 
 // deadline returns when others may end an attempt that begins now. A transaction

@@ -7,8 +7,9 @@
 //     which is the commit point; the caller gets the answer, and the other shards apply what they have
 //     prepared. Package kvfsm has what the shards do, and why no later step can contradict a decision.
 //     The anchor judges its own condition once, when it is asked to decide, and that is the answer.
-//   - HotKeys picks another anchor for transactions that add to hot keys, and the adds that share their locks.
+//   - HotKeys picks another anchor for transactions that write hot keys, and the adds that share their locks.
 //     replication/TRANSACTIONS.md describes the whole protocol.
+//   - Turns has transactions that still conflict wait in a TurnQueue, which one node keeps for the cluster.
 //   - RecordGC deletes the commit records that anchors no longer need. ConflictQueue orders the Updates
 //     of one node that have met on a key.
 //

@@ -61,6 +61,9 @@ func (c Coordinator) blockedAt(txn *logentry.Txn, part *logentry.Part, res *loge
 	if !res.SharedLock() || !c.HotFormatRaised() {
 		return false
 	}
+	if p != nil && p.anchor == res.Owner.Anchor && p.sharesAll(part) {
+		return false // something other than the anchor is in the way
+	}
 	met.shared++
 	enough := conflictsBeforeAdoption
 	if p != nil && p.anchor < res.Owner.Anchor { // of two anchors that block each other, the higher one yields first
@@ -71,6 +74,11 @@ func (c Coordinator) blockedAt(txn *logentry.Txn, part *logentry.Part, res *loge
 	}
 	met.shared = 0
 	return c.Hot.adopt(part, res.Owner.Anchor)
+}
+
+// sharesAll reports whether the plan shares every add of a part that can be shared.
+func (p *plan) sharesAll(part *logentry.Part) bool {
+	return !slices.ContainsFunc(part.Command.Writes, func(w base.Write) bool { return canShare(part, &w) && !slices.Contains(p.hot, w.Key) })
 }
 
 // adopts notes the locks that the attempt has met, and reports whether the next attempt should have another anchor.

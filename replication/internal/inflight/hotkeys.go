@@ -1,6 +1,7 @@
 package inflight
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,16 +21,18 @@ const (
 	minHalfLife  = 250 * time.Millisecond
 	maxHalfLife  = 5 * time.Second
 	halfLifeAdds = 256
-	// heatSlots is how many keys are counted at a time. Keys that meet in a slot wear each other down.
+	// heatSlots is how many keys are counted at a time. Each key may use one of two slots. If others have both, it wears the colder one down.
 	heatSlots = 1024
 	// adoptionPeriod is how long an adopted anchor is used. Periods begin on all nodes at the same time: otherwise the nodes
 	// could keep adopting an anchor from one another after its own key has cooled down.
 	adoptionPeriod = 5 * time.Second
+	// linkLasts is how long hot keys follow a leader after the last transaction that connected them to it.
+	linkLasts = 2 * time.Second
 	// maxAdopted bounds the keys with an adopted anchor.
 	maxAdopted = 1024
 )
 
-// HotKeys finds the keys that this node's transactions add to most often, and chooses anchors for those transactions. Its choices
+// HotKeys finds the keys that this node's transactions write most often, and chooses anchors for those transactions. Its choices
 // affect only speed. The zero value is ready for use, and its methods may be called concurrently.
 type HotKeys struct {
 	adoptions atomic.Int64 // len(adopted); saves the lock while there are none
@@ -44,11 +47,28 @@ type HotKeys struct {
 	serial  uint64    // of the newest adoption
 }
 
-// heat counts the recent adds to one key.
+// heat counts the recent writes to one key.
 type heat struct {
 	hash  uint64
 	count int
 	tick  int64 // HotKeys.tick when count was last updated
+	link  link
+}
+
+// link names the leader of a hot key: the key whose shard was the anchor of its last transaction. Links spread through transactions with
+// several hot keys, so that all connected keys get one anchor.
+type link struct {
+	hash  uint64
+	shard base.ShardID
+	seen  time.Time // when the leader itself was in a transaction
+}
+
+// candidate is a hot key whose shard may become the anchor of a transaction.
+type candidate struct {
+	link
+	count     int
+	linked    bool // it is the leader of one of the transaction's keys
+	exclusive bool // its write cannot be shared
 }
 
 // adoption is the anchor of the transactions that were found to share a key.
@@ -61,23 +81,43 @@ type adoption struct {
 type plan struct {
 	anchor  base.ShardID
 	adopted bool       // other transactions have chosen the anchor, which may have none of the keys
+	linked  bool       // the anchor is that of connected keys, and may have none of the keys either
 	hot     []base.Key // those that are not on the anchor are shared
 }
 
 // eligible reports whether a transaction may use a plan.
 func eligible(txn *logentry.Txn) bool {
-	return txn.Unclaim == nil && txn.Adds() && txn.Writes() <= logentry.MaxHotWrites
+	return txn.Unclaim == nil && (txn.Parts[0].Command.Concurrent || txn.Adds()) && txn.Writes() <= logentry.MaxHotWrites
+}
+
+// heats reports whether a write of a part counts toward making its key hot.
+func heats(part *logentry.Part, w *base.Write) bool {
+	return w.Kind == base.WriteAdd || part.Command.Concurrent && w.Kind != base.WriteCheck
+}
+
+func hashKey(key base.Key) uint64 {
+	return 31*xxhash.Sum64String(key.Primary) + xxhash.Sum64String(key.Secondary)
+}
+
+// slot returns the slot that counts a key, or else the one that the key competes for. REQUIRES: h.mu is held.
+func (h *HotKeys) slot(hash uint64) *heat {
+	first, second := &h.slots[hash%heatSlots], &h.slots[(hash>>32)%heatSlots]
+	for _, s := range [...]*heat{first, second} {
+		s.count, s.tick = s.count>>(h.tick-s.tick), h.tick
+	}
+	if first.hash == hash || second.hash != hash && first.count <= second.count {
+		return first
+	}
+	return second
 }
 
 // count adds hits, 0 or 1, to the count of a key and returns it. REQUIRES: h.mu is held.
-func (h *HotKeys) count(key base.Key, hits int, now time.Time) int {
+func (h *HotKeys) count(hash uint64, hits int, now time.Time) int {
 	h.adds += hits
 	if age := now.Sub(h.ticked); age >= maxHalfLife || age >= minHalfLife && h.adds >= halfLifeAdds {
 		h.tick, h.ticked, h.adds = h.tick+max(1, int64(age/maxHalfLife)), now, 0
 	}
-	hash := 31*xxhash.Sum64String(key.Primary) + xxhash.Sum64String(key.Secondary)
-	s := &h.slots[hash%heatSlots]
-	s.count, s.tick = s.count>>(h.tick-s.tick), h.tick
+	s := h.slot(hash)
 	switch {
 	case s.hash == hash:
 		s.count += hits
@@ -85,7 +125,7 @@ func (h *HotKeys) count(key base.Key, hits int, now time.Time) int {
 		s.count -= hits
 		return 0
 	case hits > 0:
-		s.hash, s.count = hash, hits
+		*s = heat{hash: hash, count: hits, tick: h.tick}
 	}
 	return s.count
 }
@@ -98,26 +138,24 @@ func (h *HotKeys) expire(now time.Time) {
 	}
 }
 
-// forget drops all adoptions, after a transaction has failed that used one. Its anchor may be unavailable.
+// forget drops all adoptions and links, after a transaction has failed that used one. Its anchor may be unavailable.
 func (h *HotKeys) forget() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.adopted = nil
 	h.adoptions.Store(0)
+	for i := range h.slots {
+		h.slots[i].link = link{}
+	}
 }
 
-// plan counts the adds of a transaction so many times, and returns its plan; nil if it has no hot key. The anchor is the one that was
-// adopted last for any of the keys. Without one it is the shard of the hottest key. Of keys that are about equally hot, the lowest
-// shard wins, so that nodes agree without talking to each other.
+// plan counts the writes of a transaction so many times, and returns its plan; nil if it has no hot key. The anchor is the one that was
+// adopted last for any of the keys, or else the one that elect picks.
 func (h *HotKeys) plan(txn *logentry.Txn, hits int) *plan {
-	type candidate struct {
-		shard base.ShardID
-		count int
-	}
-	var p plan
+	var hot []base.Key
 	var candidates []candidate
 	var newest adoption
-	now, hottest := time.Now(), 0
+	now := time.Now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.expire(now)
@@ -125,27 +163,81 @@ func (h *HotKeys) plan(txn *logentry.Txn, hits int) *plan {
 		part := &txn.Parts[i]
 		for j := range part.Command.Writes {
 			w := &part.Command.Writes[j]
-			if w.Kind != base.WriteAdd {
+			if !heats(part, w) {
 				continue
 			}
-			count := h.count(w.Key, hits, now)
+			hash := hashKey(w.Key)
+			count := h.count(hash, hits, now)
 			a, adopted := h.adopted[w.Key]
+			if !adopted && count < hotCount {
+				continue
+			}
+			shared := canShare(part, w)
+			candidates = append(candidates, candidate{link: link{hash, part.Shard, now}, count: count, exclusive: !shared})
+			if !shared {
+				continue
+			}
+			hot = append(hot, w.Key)
+			candidates = h.appendLeader(candidates, hash, now)
 			if a.serial > newest.serial {
 				newest = a
 			}
-			if adopted || count >= hotCount {
-				p.hot, candidates, hottest = append(p.hot, w.Key), append(candidates, candidate{part.Shard, count}), max(hottest, count)
-			}
 		}
 	}
-	if len(p.hot) == 0 {
+	if len(candidates) == 0 {
 		return nil
 	}
-	if newest.serial != 0 {
-		return &plan{anchor: newest.anchor, adopted: true, hot: p.hot}
+	leader := elect(candidates)
+	if hits > 0 {
+		h.connect(hot, leader, newest)
 	}
-	candidates = slices.DeleteFunc(candidates, func(c candidate) bool { return 2*c.count < hottest })
-	return &plan{anchor: slices.MinFunc(candidates, func(a, b candidate) int { return int(a.shard) - int(b.shard) }).shard, hot: p.hot}
+	if newest.serial != 0 {
+		return &plan{anchor: newest.anchor, adopted: true, hot: hot}
+	}
+	return &plan{anchor: leader.shard, linked: leader.linked, hot: hot}
+}
+
+// appendLeader appends the leader of a key, if it has one that is still hot. REQUIRES: h.mu is held.
+func (h *HotKeys) appendLeader(candidates []candidate, hash uint64, now time.Time) []candidate {
+	s := h.slot(hash)
+	if s.hash != hash || now.Sub(s.link.seen) > linkLasts {
+		return candidates
+	}
+	count := h.count(s.link.hash, 0, now)
+	if count < hotCount {
+		return candidates
+	}
+	return append(candidates, candidate{link: s.link, count: count, linked: true})
+}
+
+// elect picks among the keys that are about as hot as the hottest. A key that cannot be shared wins, because only the anchor spares it a
+// lock. Then the lowest shard wins, so that nodes agree without talking to each other. It reorders its argument.
+func elect(candidates []candidate) candidate {
+	hottest := slices.MaxFunc(candidates, func(a, b candidate) int { return a.count - b.count }).count
+	candidates = slices.DeleteFunc(candidates, func(c candidate) bool {
+		if c.linked { // random changes of the counts must not depose a leader
+			return 4*c.count < hottest
+		}
+		return 2*c.count < hottest
+	})
+	if slices.ContainsFunc(candidates, func(c candidate) bool { return c.exclusive }) {
+		candidates = slices.DeleteFunc(candidates, func(c candidate) bool { return !c.exclusive })
+	}
+	return slices.MinFunc(candidates, func(a, b candidate) int { return cmp.Or(cmp.Compare(a.shard, b.shard), b.seen.Compare(a.seen)) })
+}
+
+// connect passes the leader and the adoption of a transaction on to all its hot keys. REQUIRES: h.mu is held.
+func (h *HotKeys) connect(keys []base.Key, leader candidate, a adoption) {
+	for _, key := range keys {
+		hash := hashKey(key)
+		if s := h.slot(hash); s.hash == hash && !leader.exclusive {
+			s.link = leader.link
+		}
+		if a.serial != 0 && len(h.adopted) < maxAdopted {
+			h.adopted[key] = a
+		}
+	}
+	h.adoptions.Store(int64(len(h.adopted)))
 }
 
 // Adopts reports whether a transaction within one raft group should use two-phase commit all the same, because transactions with another
@@ -158,14 +250,14 @@ func (h *HotKeys) Adopts(txn *logentry.Txn) bool {
 	return p != nil && p.adopted
 }
 
-// locked counts the adds of a part that was refused because of locks, and reports whether one of them is hot. Without this a node
+// locked counts the writes of a part that was refused because of locks, and reports whether one of them is hot. Without this a node
 // whose transactions are stuck behind one another would see too few of them to find the key.
 func (h *HotKeys) locked(part *logentry.Part) (hot bool) {
 	now := time.Now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i := range part.Command.Writes {
-		if w := &part.Command.Writes[i]; w.Kind == base.WriteAdd && h.count(w.Key, 1, now) >= hotCount {
+		if w := &part.Command.Writes[i]; heats(part, w) && h.count(hashKey(w.Key), 1, now) >= hotCount {
 			hot = true
 		}
 	}
@@ -192,8 +284,8 @@ func (h *HotKeys) adopt(part *logentry.Part, anchor base.ShardID) (some bool) {
 
 // canShare reports whether a write of a part can be a shared add. It cannot if the transaction has read or checked the key.
 func canShare(part *logentry.Part, w *base.Write) bool {
-	return logentry.Shareable(w) &&
+	return part.Command.CanShare(w) &&
 		!slices.ContainsFunc(part.Command.Writes, func(o base.Write) bool { return o.Key == w.Key && o.Kind != base.WriteAdd }) &&
-		!slices.ContainsFunc(part.Command.Reads, func(r logentry.Read) bool { return r.Key == w.Key }) &&
+		!slices.ContainsFunc(part.Command.Reads, func(r logentry.Read) bool { return r.Key == w.Key && !part.Command.ReadsPresence(r) }) &&
 		!slices.ContainsFunc(part.Command.Ranges, func(r logentry.RangeRead) bool { return r.Range.Contains(w.Key) })
 }

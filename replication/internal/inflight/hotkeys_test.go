@@ -62,3 +62,31 @@ func TestAdoptionEnds(t *testing.T) {
 		}
 	})
 }
+
+func TestConnectedHotKeysGetOneAnchor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var h HotKeys
+		anchorOf := func(from, to int) base.ShardID {
+			txn := addsTo(strconv.Itoa(from), strconv.Itoa(to))
+			txn.Parts[0].Shard, txn.Parts[1].Shard = base.ShardID(from), base.ShardID(to)
+			time.Sleep(time.Millisecond)
+			if p := h.plan(txn, 1); p != nil {
+				return p.anchor
+			}
+			return 0
+		}
+		for i := range 500 { // two rings of five accounts
+			first := 1 + i%2*10
+			if got := anchorOf(first+i%5, first+(i+1)%5); i > 200 && int(got) != first {
+				t.Fatalf("payment %d has the anchor %d, want %d", i, got, first)
+			}
+		}
+		for range linkLasts.Milliseconds() {
+			anchorOf(1, 2)
+			anchorOf(3, 4)
+		}
+		if got := anchorOf(3, 4); got != 3 {
+			t.Errorf("accounts that are no longer connected to others have the anchor %d", got)
+		}
+	})
+}

@@ -100,6 +100,9 @@ func (m *Machine) prepare(b *storage.Batch, cmd *logentry.Command, res *logentry
 	if cmd.Hot && cmd.Step.At > res.Version {
 		res.Version = m.tick(cmd.Step.At)
 	}
+	if cmd.Probe {
+		return nil
+	}
 	m.reportShared(cmd, res)
 	held := *cmd
 	held.Step.At, held.Claim = res.Version, base.RequestID{}

@@ -61,6 +61,22 @@ func preparedWrites(cmd *logentry.Command) []base.Write {
 	return cmd.Writes
 }
 
+// readLocks yields the keys on which a command needs read locks. A key may repeat.
+func readLocks(cmd *logentry.Command) iter.Seq[base.Key] {
+	return func(yield func(base.Key) bool) {
+		for _, read := range cmd.Reads {
+			if !cmd.ReadsPresence(read) && !yield(read.Key) {
+				return
+			}
+		}
+		for i := range cmd.Writes {
+			if w := &cmd.Writes[i]; cmd.ChecksOnly(w) && !yield(w.Key) {
+				return
+			}
+		}
+	}
+}
+
 // PreparedTxn is a transaction that is prepared on a shard, with its writes there. It is immutable.
 type PreparedTxn struct {
 	logentry.Owner
@@ -179,17 +195,18 @@ func (l *lockTable) add(cmd *logentry.Command) {
 	l.recent.add(t.Txn)
 	l.byTxn[t.Txn] = t
 	for i := range cmd.Writes {
-		if key := cmd.Writes[i].Key; cmd.Shares(key) {
-			l.sharers[key] = append(l.sharers[key], t)
-		} else {
-			l.writers[key] = t
+		switch w := &cmd.Writes[i]; {
+		case cmd.ChecksOnly(w):
+		case cmd.Shares(w.Key):
+			l.sharers[w.Key] = append(l.sharers[w.Key], t)
+		default:
+			l.writers[w.Key] = t
 		}
 	}
 	if holdsRequest(cmd) {
 		l.requests[cmd.Request] = t
 	}
-	for i := range cmd.Reads {
-		key := cmd.Reads[i].Key
+	for key := range readLocks(cmd) {
 		l.readers[key] = append(l.readers[key], t)
 	}
 	if len(cmd.Ranges) > 0 {
@@ -202,6 +219,9 @@ func (l *lockTable) add(cmd *logentry.Command) {
 func (l *lockTable) drop(t *txnLocks) {
 	delete(l.byTxn, t.Txn)
 	for i := range t.cmd.Writes {
+		if t.cmd.ChecksOnly(&t.cmd.Writes[i]) {
+			continue
+		}
 		if key := t.cmd.Writes[i].Key; !t.cmd.Shares(key) {
 			delete(l.writers, key)
 		} else if l.sharers[key] = without(l.sharers[key], t); len(l.sharers[key]) == 0 {
@@ -211,8 +231,7 @@ func (l *lockTable) drop(t *txnLocks) {
 	if holdsRequest(t.cmd) {
 		delete(l.requests, t.cmd.Request)
 	}
-	for i := range t.cmd.Reads {
-		key := t.cmd.Reads[i].Key
+	for key := range readLocks(t.cmd) {
 		if l.readers[key] = without(l.readers[key], t); len(l.readers[key]) == 0 {
 			delete(l.readers, key)
 		}
@@ -246,6 +265,7 @@ func (l *lockTable) show() {
 	for _, s := range l.staged {
 		for i := range preparedWrites(s.cmd) {
 			switch key := s.cmd.Writes[i].Key; {
+			case s.cmd.ChecksOnly(&s.cmd.Writes[i]):
 			case !s.cmd.Shares(key) && s.held:
 				l.visible.writers[key] = s.Owner
 			case !s.cmd.Shares(key):
@@ -305,6 +325,9 @@ func (l *lockTable) blocks(cmd *logentry.Command) (by logentry.Owner, blocked bo
 		}
 	}
 	for i := range cmd.Writes {
+		if cmd.ChecksOnly(&cmd.Writes[i]) {
+			continue
+		}
 		key := cmd.Writes[i].Key
 		found(l.writers[key])
 		foundAll(l.readers[key])
@@ -319,11 +342,11 @@ func (l *lockTable) blocks(cmd *logentry.Command) (by logentry.Owner, blocked bo
 	}
 	// A claim has written nothing yet. It only keeps out readers whose locks would be in the way of its commit.
 	locks := cmd.Step.Kind == logentry.StepPrepare || cmd.Step.Kind == logentry.StepLockReads
-	for i := range cmd.Reads {
-		if t := l.writers[cmd.Reads[i].Key]; locks || !t.isClaim() {
+	for key := range readLocks(cmd) {
+		if t := l.writers[key]; locks || !t.isClaim() {
 			found(t)
 		}
-		foundAll(l.sharers[cmd.Reads[i].Key])
+		foundAll(l.sharers[key])
 	}
 	for i := range cmd.Ranges {
 		for key, sharers := range l.sharers {

@@ -116,6 +116,9 @@ func (m *Machine) checkReads(b *storage.Batch, cmd *logentry.Command, res *logen
 		if err != nil {
 			return false, err
 		}
+		if have != 0 && cmd.ReadsPresence(read) {
+			continue
+		}
 		if have != read.Version {
 			res.Status = logentry.StatusConflict
 			return true, nil
@@ -257,6 +260,9 @@ func (m *Machine) sweep(b *storage.Batch, cmd *logentry.Command, version base.Ve
 		head, err := b.Head(m.shard, e.Key)
 		if err != nil {
 			return err
+		}
+		if head.ExpiresAt != 0 && len(m.locks.sharers[e.Key]) > 0 {
+			continue // their commits have versions before the expiry, and would bring the key back
 		}
 		if e.At == 0 && head.Version == e.Version { // an eviction
 			e.At = head.ExpiresAt

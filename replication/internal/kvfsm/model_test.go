@@ -3,6 +3,7 @@ package kvfsm
 import (
 	"errors"
 	"flag"
+	"slices"
 	"testing"
 
 	"github.com/distributedcache/cache/internal/test/testkit"
@@ -41,7 +42,9 @@ const (
 	between = 1100 // after the first deadline, before the second
 )
 
-func scenarios() []scenario { return append(conflicts(), repetitions()...) }
+func scenarios() []scenario {
+	return slices.Concat(conflicts(), repetitions(), sharedChecks(), sharedAdds())
+}
 
 // conflicts are transactions that meet.
 func conflicts() []scenario {
@@ -166,6 +169,9 @@ func TestModelFindsFaults(t *testing.T) {
 		{"a decision before the last prepare, on three shards", three, faultInjection{decideEarly: true}},
 		{"a record that is forgotten too early", transfers, faultInjection{forgetEarly: true}},
 		{"a decision that is taken after others have ended the transaction", transfers, faultInjection{expireLeaves: true}},
+		{"checks without locks", sharedChecks()[0], faultInjection{checksUnlocked: true}},
+		{"a shared add that is decided after its key has expired", sharedAdds()[0], faultInjection{ignoreExpiry: true}},
+		{"a key that two anchors share", sharedAdds()[1], faultInjection{ownAnchors: true}},
 		{"requests that are lost on a move", repeated, faultInjection{dropKind: storage.KindRequest, dropPrefix: "is"}},
 		{"prepared transactions that are lost on a move", transfers, faultInjection{dropKind: storage.KindTxn, dropPrefix: "p"}},
 		{"decisions that are lost on a move", transfers, faultInjection{dropKind: storage.KindTxn, dropPrefix: "o"}},

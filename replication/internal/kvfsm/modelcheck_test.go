@@ -30,6 +30,9 @@ func (m *model) check(w *world) error {
 			}
 		}
 	}
+	if _, err := m.replayCounter(w); err != nil {
+		return err
+	}
 	return m.checkOrder(w)
 }
 
@@ -199,7 +202,7 @@ func (m *model) checkQuiet(w *world) error {
 			return err
 		}
 	}
-	return m.check(w)
+	return errors.Join(m.check(w), m.checkCounter(w))
 }
 
 // checkOutcome: who asks for the request later is told the truth.
@@ -280,7 +283,7 @@ type explorer struct {
 // explore returns the first violation; nil if there is none.
 func (m *model) explore() (explored, error) {
 	x := &explorer{model: m, seed: maphash.MakeSeed(), seen: map[uint64]struct{}{}}
-	err := x.visit(world{})
+	err := x.visit(m.firstWorld())
 	if err != nil {
 		return x.explored, &violation{err, slices.Clone(x.way)}
 	}

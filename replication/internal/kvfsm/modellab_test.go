@@ -58,6 +58,7 @@ type stepID struct {
 	stamp base.Version
 	at    base.Version
 	reads [maxParts]base.Version
+	add   addState
 }
 
 type labKey struct {
@@ -306,7 +307,9 @@ func (l *lab) facts(m *Machine) facts {
 	for id, t := range m.locks.byTxn {
 		f.held[id[0]] = t.cmd.Step.At
 		for i := range t.cmd.Writes {
-			f.writes[t.cmd.Writes[i].Key.Primary] = id[0]
+			if w := &t.cmd.Writes[i]; w.Kind != base.WriteCheck {
+				f.writes[w.Key.Primary] = id[0]
+			}
 		}
 	}
 	decided, err := m.CommitRecords(100)

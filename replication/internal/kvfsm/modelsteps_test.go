@@ -135,6 +135,9 @@ func (m *model) conclude(w *world, i int) {
 	if waiting > 1 || waiting == 1 && !m.bug.decideEarly {
 		return
 	}
+	if a.add.until != 0 && a.gave >= a.add.until {
+		worst = max(worst, logentry.StatusConflict)
+	}
 	if worst == logentry.StatusApplied {
 		a.phase, a.decision, a.at = deciding, onTheWay, max(a.gave, 1)
 	} else {
@@ -178,6 +181,7 @@ func (m *model) decision(w *world, i int, stamp base.Version) labStep {
 			c.Step.Outcome = logentry.Result{Status: logentry.StatusMismatch, Versions: []base.Version{0, 0}, Failed: []int{1}}
 		}
 	}
+	a.add.decide(t, c, &id)
 	return logged(i, sequence, c, id)
 }
 
@@ -190,6 +194,9 @@ func (m *model) deliverDecision(w *world, e event) error {
 	a.decision = arrived
 	if a.at != 0 && res.Status == logentry.StatusApplied && !res.Replayed {
 		a.decided = res.Version
+		if a.add.shared {
+			a.add.number = res.Sums[0].Number
+		}
 	}
 	switch {
 	case a.phase == done:
@@ -241,6 +248,9 @@ func (m *model) othersStep(w *world, e event) error {
 	c, id := m.command(w, e.try, kinds[e.kind], e.stamp)
 	if e.kind == deliverForget {
 		c.DropRecords = []base.RequestID{c.Step.Txn}
+	}
+	if e.kind == deliverCommit {
+		a.add.commit(c, &id)
 	}
 	shard := t.parts[p].shard
 	before := w.shards[shard]

@@ -44,15 +44,20 @@ type part struct {
 	shard       int
 	read, write bool
 	cond        base.CondKind
+	check       bool        // what was read is checked by a base.WriteCheck
+	counter     *base.Write // what is written, without its key, if the shard is counterShard
 }
 
 // faultInjection is a bug that a model is to find.
 type faultInjection struct {
-	decideEarly  bool // before the last prepare was answered
-	forgetEarly  bool // before all shards have followed
-	expireLeaves bool // what the anchor holds, so that a late decision is taken
-	dropKind     storage.Kind
-	dropPrefix   string // which entries of that kind a shard loses that moves
+	decideEarly    bool // before the last prepare was answered
+	forgetEarly    bool // before all shards have followed
+	expireLeaves   bool // what the anchor holds, so that a late decision is taken
+	ignoreExpiry   bool // of what the prepares have found
+	ownAnchors     bool // all prepares name the same anchor, whichever decides
+	checksUnlocked bool // a prepare that checks takes no lock
+	dropKind       storage.Kind
+	dropPrefix     string // which entries of that kind a shard loses that moves
 }
 
 // scenario is a small model.
@@ -62,7 +67,9 @@ type scenario struct {
 	stamps []base.Version // that a message may carry: nobody's clock is right
 	tries  []try
 	bug    faultInjection
-	states int // about so many, if they are many
+	// counter, if not nil, is the first write to the key of counterShard. See modelshared_test.go.
+	counter *base.Write
+	states  int // about so many, if they are many
 }
 
 type phase uint8
@@ -116,6 +123,8 @@ type attempt struct {
 	prepare [maxParts]int8
 	status  [maxParts]logentry.Status
 	gave    base.Version // the greatest version of those that were answered
+
+	add addState
 
 	decision int8
 	waited   bool         // for somebody who was in the way of it
@@ -298,6 +307,10 @@ func (m *model) apply(w *world, i, p int, s labStep) (*logentry.Result, error) {
 		return nil, err
 	}
 	w.shards[shard] = next
+	if t.parts[p].counter != nil {
+		m.noteCounter(w, i, p, old, s, res)
+		return res, nil
+	}
 	before, after := m.lab.states[old].facts.records[key], m.lab.states[next].facts.records[key]
 	if before.Version != after.Version {
 		by := slices.IndexFunc(m.tries, func(t try) bool { return t.name == string(after.Value) })
@@ -336,6 +349,7 @@ func (m *model) part(w *world, i, p int, c *logentry.Command, id *stepID) {
 	if t.parts[p].write {
 		c.Writes = []base.Write{{Key: key, Value: []byte(t.name), Cond: base.Cond{Kind: t.parts[p].cond}}}
 	}
+	m.sharePart(&t.parts[p], key, c)
 	if t.request && p == t.anchor {
 		c.Request, c.Digest = txnID(theRequest), 1
 	}

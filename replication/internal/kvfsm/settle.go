@@ -74,16 +74,15 @@ func (m *Machine) settleAll(b *storage.Batch, cmd *logentry.Command, res *logent
 	settled := false
 	for i := range cmd.Writes {
 		w := &cmd.Writes[i]
-		if cmd.Shares(w.Key) {
-			continue
-		}
+		var expires base.Version
 		if res.Versions[i] != 0 || !w.Settled() {
 			head, err := b.Head(m.shard, w.Key)
 			if err != nil {
 				return err
 			}
-			if at := base.Version(head.ExpiresAt); at > res.Version && (res.Until == 0 || at < res.Until) {
-				res.Until = at
+			expires = base.Version(head.ExpiresAt)
+			if expires > res.Version && (res.Until == 0 || expires < res.Until) {
+				res.Until = expires
 			}
 		}
 		if w.Settled() {
@@ -92,6 +91,10 @@ func (m *Machine) settleAll(b *storage.Batch, cmd *logentry.Command, res *logent
 		if !settled {
 			cmd.Writes, settled = slices.Clone(cmd.Writes), true
 			w = &cmd.Writes[i]
+		}
+		if cmd.Shares(w.Key) { // it stays an add, and keeps the expiry of the key for its commit and for readers
+			w.TTL, w.ExpiresAt = 0, expires
+			continue
 		}
 		var err error
 		if *w, _, err = m.settle(b, w, res.Version); err != nil {

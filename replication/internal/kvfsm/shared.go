@@ -12,8 +12,8 @@ import (
 // everything else and reports its value. The anchor checks the bounds and computes the sums in the order of its log, and each commit
 // brings its sum back. See replication/TRANSACTIONS.md.
 
-// sharing returns a prepare with only those shared adds that the shard can share, each with the key's current value. A key that
-// expires, or that is not a number, is handled like any other add.
+// sharing returns a prepare with only those shared adds that the shard can share, each with the key's current value. The others
+// lock their keys exclusively.
 func (m *Machine) sharing(b *storage.Batch, cmd *logentry.Command) (*logentry.Command, error) {
 	if len(cmd.Shared) == 0 {
 		return cmd, nil
@@ -22,22 +22,31 @@ func (m *Machine) sharing(b *storage.Batch, cmd *logentry.Command) (*logentry.Co
 	narrowed.Shared = nil
 	for i := range cmd.Writes {
 		w := &cmd.Writes[i]
-		if !logentry.Shareable(w) || !cmd.Shares(w.Key) {
+		if !cmd.CanShare(w) || !cmd.Shares(w.Key) {
 			continue
 		}
 		rec, err := b.Get(m.shard, w.Key)
 		if err != nil {
 			return nil, err
 		}
-		add := logentry.SharedAdd{Key: w.Key, Add: *w.Add}
-		if rec.Exists() {
-			if add.Number, err = base.ParseNumber(rec.Value); err != nil || rec.ExpiresAt != 0 {
-				continue
-			}
+		if number, ok := m.sharedNumber(cmd, w, rec); ok {
+			narrowed.Shared = append(narrowed.Shared, logentry.SharedAdd{Key: w.Key, Add: *w.Add, Number: number})
 		}
-		narrowed.Shared = append(narrowed.Shared, add)
 	}
 	return &narrowed, nil
+}
+
+// sharedNumber returns the number in a record, and whether an add to it can be shared. It can if only its sum depends on the order of
+// the adds. For a missing key, the order would also decide whether a condition holds and which add sets the expiry.
+func (m *Machine) sharedNumber(cmd *logentry.Command, w *base.Write, rec storage.Record) (int64, bool) {
+	if !rec.Exists() {
+		return 0, logentry.IsPlainAdd(w)
+	}
+	if rec.ExpiresAt != 0 && (!cmd.Concurrent || rec.Expired(uint64(m.judges(cmd)))) {
+		return 0, false
+	}
+	number, err := base.ParseNumber(rec.Value)
+	return number, err == nil
 }
 
 // reportShared puts into the result of a prepare, for each shared add, the version up to which the key's value includes all adds.
@@ -86,17 +95,18 @@ func (m *Machine) commitShared(b *storage.Batch, w *base.Write, commit *logentry
 	}
 	var put base.Write
 	if add := logentry.FindShared(commit.Shared, w.Key); add != nil {
-		put = add.Put()
+		put = add.Put(w)
 	} else { // only in a recovery that has lost the verdict, and reports the transaction
 		unbounded := base.Unbounded(w.Add.Delta)
-		if put, _, err = m.settle(b, &base.Write{Kind: base.WriteAdd, Key: w.Key, Add: &unbounded}, at); err != nil {
+		if put, _, err = m.settle(b, &base.Write{Kind: base.WriteAdd, Key: w.Key, Add: &unbounded, ExpiresAt: w.ExpiresAt}, at); err != nil {
 			return err
 		}
 	}
 	if head.Version < at {
 		m.put(b, &put, at)
 	} else {
-		m.note(b, storage.Change{Kind: base.EventPut, Version: at, Key: w.Key, Record: storage.Record{Version: at, Value: put.Value}})
+		rec := storage.Record{Version: at, ExpiresAt: logentry.ExpiryOf(&put, at), Value: put.Value}
+		m.note(b, storage.Change{Kind: base.EventPut, Version: at, Key: w.Key, Record: rec})
 	}
 	return nil
 }

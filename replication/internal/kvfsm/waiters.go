@@ -44,8 +44,8 @@ type wanted struct {
 
 func (w wanted) reads() bool { return w.to == toRead || w.to == toClaim }
 
-func (w wanted) isWrittenBy(writes []base.Write) bool {
-	return slices.ContainsFunc(writes, func(write base.Write) bool { return w.keys.Contains(write.Key) })
+func (w wanted) isWrittenBy(cmd *logentry.Command) bool {
+	return slices.ContainsFunc(cmd.Writes, func(write base.Write) bool { return w.keys.Contains(write.Key) && !cmd.ChecksOnly(&write) })
 }
 
 // isSharedBy reports whether a command has a shared add to one of the keys. Such locks overlap in time, as those of readers do.
@@ -69,11 +69,16 @@ const (
 	toPassClaims
 	// toShare is the purpose of a shared add. It is toWrite, but other shared adds give way to toWrite and not to this.
 	toShare
+	// toCheck is the purpose of a check that takes a read lock. Prepares and claims that write there give way.
+	toCheck
 )
 
 // purposeAt returns what a command wants the key of one of its writes for.
-func purposeAt(cmd *logentry.Command, key base.Key) purpose {
-	if cmd.Shares(key) {
+func purposeAt(cmd *logentry.Command, w *base.Write) purpose {
+	if cmd.ChecksOnly(w) {
+		return toCheck
+	}
+	if cmd.Shares(w.Key) {
 		return toShare
 	}
 	return purposeOf(cmd)
@@ -111,20 +116,22 @@ const (
 // hinderedBy reports whether a command has to give way.
 func (w waiter) hinderedBy(cmd *logentry.Command) bool {
 	if w.to == toPassClaims {
-		return cmd.Step.Kind == logentry.StepLockReads && w.isWrittenBy(cmd.Writes)
+		return cmd.Step.Kind == logentry.StepLockReads && w.isWrittenBy(cmd)
 	}
 	switch cmd.Step.Kind {
 	case logentry.StepLockReads:
-		if w.reads() {
-			return w.to == toRead && w.isWrittenBy(cmd.Writes)
+		if w.reads() || w.to == toCheck {
+			return w.to != toClaim && w.isWrittenBy(cmd)
 		}
 	case logentry.StepPrepare:
-		writes := w.isWrittenBy(cmd.Writes)
+		writes := w.isWrittenBy(cmd)
 		switch {
 		case w.before == otherViews, !cmd.Claim.IsZero(): // a claim has had its turn
 			return false
 		case w.reads():
 			return writes
+		case w.to == toCheck:
+			return writes && cmd.Step.Deadline > w.deadline
 		case w.to == toWriteMany && purposeOf(cmd) == toWrite && cmd.Step.Deadline > w.deadline:
 		case w.before == youngerReaders && (writes && (w.to == toShare || !w.isSharedBy(cmd)) || cmd.Step.Deadline <= w.deadline):
 			return false
@@ -205,7 +212,7 @@ func (w *waiters) passed(shard base.ShardID, cmd *logentry.Command, size int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i := range preparedWrites(cmd) {
-		at := wanted{shard, base.OneKey(cmd.Writes[i].Key), purposeAt(cmd, cmd.Writes[i].Key)}
+		at := wanted{shard, base.OneKey(cmd.Writes[i].Key), purposeAt(cmd, &cmd.Writes[i])}
 		if size >= w.byKeys[at].size { // else it is not the one that has waited
 			delete(w.byKeys, at)
 		}
@@ -258,8 +265,9 @@ func (m *Machine) waits(cmd *logentry.Command, size int, oldest *txnLocks) {
 		key := cmd.Writes[i].Key
 		writer := m.locks.writers[key]
 		shared := len(m.locks.sharers[key]) > 0 && !cmd.Shares(key) // a shared add adopts the anchor of the others instead
-		if shared || writer.isClaim() || writer != nil && (size > 0 || to == toWriteMany) || writer == nil && m.locks.reads(key) {
-			m.waiters.refused(cmd, size, wanted{m.shard, base.OneKey(key), purposeAt(cmd, key)}, oldest)
+		read := writer == nil && !cmd.ChecksOnly(&cmd.Writes[i]) && m.locks.reads(key)
+		if shared || read || writer.isClaim() || writer != nil && (size > 0 || to == toWriteMany) {
+			m.waiters.refused(cmd, size, wanted{m.shard, base.OneKey(key), purposeAt(cmd, &cmd.Writes[i])}, oldest)
 		}
 	}
 	m.waitsToRead(cmd, size, oldest)
@@ -362,7 +370,9 @@ func (w waiter) standsFor(cmd *logentry.Command) bool {
 		return many && span == w.keys
 	}
 	if !w.reads() {
-		return w.isWrittenBy(preparedWrites(cmd)) && w.size == 0 && w.to == purposeAt(cmd, w.keys.Start)
+		return w.size == 0 && slices.ContainsFunc(preparedWrites(cmd), func(write base.Write) bool {
+			return w.keys.Contains(write.Key) && w.to == purposeAt(cmd, &write)
+		})
 	}
 	for keys, to := range wantedReads(cmd) {
 		if keys == w.keys && to == w.to {

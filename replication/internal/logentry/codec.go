@@ -17,6 +17,9 @@ const (
 	claimVersion = 3
 	// hotVersion is version 2 for a command that is Hot. It has no Claim. Nodes use it once all members know it.
 	hotVersion = 4
+	// concurrentVersion is that of a Concurrent command. Its flags tell whether it also is Hot, has a Claim or is a Probe. Nodes use it
+	// once the upgrade from 0.2.0 is finalized.
+	concurrentVersion = 5
 )
 
 // Limits of a decoded command. They are wider than what a node accepts from
@@ -107,7 +110,8 @@ const (
 // Append appends the binary form of c:
 //
 //	version u8 | sections u8 | stamp u64
-//	[claim 16 bytes, in version 3]
+//	[flags u8, in version 5]
+//	[claim 16 bytes, in version 3 or with its flag]
 //	[request 16 bytes | digest u64]
 //	[count, reads: key, version u64]
 //	[count, ranges: start key, end key, digest u64]
@@ -118,16 +122,14 @@ const (
 //	[start key, end key of Range]
 //	[policy, with StepPolicy]
 //	count, writes
-//	[shared adds, in version 4, see appendShared]
+//	[shared adds, in version 4 or with their flag, see appendShared]
 //
 // A key is two length-prefixed strings; counts and lengths are uvarints.
 func (c *Command) Append(buf []byte) []byte {
 	version := c.version()
 	buf = append(buf, version, c.sections())
 	buf = wire.AppendUint64(buf, uint64(c.Stamp))
-	if version == claimVersion {
-		buf = append(buf, c.Claim[:]...)
-	}
+	buf = c.appendVariant(buf, version)
 	if !c.Request.IsZero() {
 		buf = append(buf, c.Request[:]...)
 		buf = wire.AppendUint64(buf, c.Digest)
@@ -170,7 +172,7 @@ func (c *Command) Append(buf []byte) []byte {
 	for i := range c.Writes {
 		buf = appendWrite(buf, &c.Writes[i])
 	}
-	if version == hotVersion {
+	if c.Hot {
 		buf = appendShared(buf, c.Shared)
 	}
 	return buf
@@ -219,17 +221,15 @@ func DecodeCommand(buf []byte) (*Command, error) {
 
 func (c *Command) decode(r *wire.Reader, writes *slab[base.Write]) error {
 	version := r.Byte()
-	if r.Err() == nil && (version < commandVersion || version > hotVersion) {
-		return fmt.Errorf("%w: command of version %d, supported up to %d", base.ErrCorrupt, version, hotVersion)
+	if r.Err() == nil && (version < commandVersion || version > concurrentVersion) {
+		return fmt.Errorf("%w: command of version %d, supported up to %d", base.ErrCorrupt, version, concurrentVersion)
 	}
 	sections := r.Byte()
 	if sections&^knownSections != 0 {
 		r.Fail("unknown sections %#x", sections)
 	}
 	c.Stamp = base.Version(r.Uint64())
-	if version == claimVersion {
-		r.Fixed(c.Claim[:])
-	}
+	c.readVariant(r, version)
 	if sections&hasRequest != 0 {
 		r.Fixed(c.Request[:])
 		c.Digest = r.Uint64()
@@ -295,8 +295,8 @@ func readWrites(r *wire.Reader, version byte, from *slab[base.Write]) []base.Wri
 
 // finishDecoding reads what follows the writes, closes r, and refuses a command that Append would not have written so.
 func (c *Command) finishDecoding(r *wire.Reader, version, sections byte) error {
-	if version == hotVersion {
-		c.Hot, c.Shared = true, readShared(r)
+	if c.Hot {
+		c.Shared = readShared(r)
 		c.checkHot(r)
 	}
 	if n := len(c.Positions); n != c.positions() {
@@ -348,6 +348,9 @@ func (c *Command) IsNew() bool { return c.version() != commandVersion }
 
 // version returns the version of the binary form: the least that has bytes for all of the command.
 func (c *Command) version() byte {
+	if c.Concurrent {
+		return concurrentVersion
+	}
 	if c.Hot {
 		return hotVersion
 	}

@@ -49,6 +49,10 @@ type Command struct {
 	Hot bool
 	// Shared lists the adds whose sums the anchor computes. Only a Hot command has any.
 	Shared []SharedAdd
+	// Concurrent makes it a command of version 5, which needs fewer exclusive locks. See ChecksOnly, ReadsPresence and CanShare.
+	Concurrent bool
+	// Probe has a Concurrent prepare check its part without locking it, for a transaction that another shard has refused.
+	Probe bool
 	// After is the least clock that the command meets. It is in no log: a recovery sets it for the clock that the cluster had.
 	After base.Version
 	// KeepRecords has StepDropRecords do everything but delete the records. It is in no log: a recovery needs them later.

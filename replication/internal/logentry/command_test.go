@@ -184,7 +184,7 @@ func TestDecodeHostileCounts(t *testing.T) {
 			t.Errorf("%x: %v", tail, err)
 		}
 	}
-	if _, err := DecodeCommand([]byte{5}); err == nil || !strings.Contains(err.Error(), "version 5") {
+	if _, err := DecodeCommand([]byte{6}); err == nil || !strings.Contains(err.Error(), "version 6") {
 		t.Errorf("another version: %v", err)
 	}
 }

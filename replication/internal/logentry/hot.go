@@ -27,14 +27,10 @@ type SharedAdd struct {
 	Version  base.Version
 }
 
-// Put returns the write that stores the sum of a committed add.
-func (a *SharedAdd) Put() base.Write {
-	return base.Write{Key: a.Key, Value: strconv.AppendInt(nil, a.Number, 10)}
-}
-
-// Shareable reports whether a write can be a SharedAdd: an add without a condition or an expiry.
-func Shareable(w *base.Write) bool {
-	return w.Kind == base.WriteAdd && w.Cond.Kind == base.CondNone && w.TTL == 0 && w.ExpiresAt == 0
+// Put returns the write that stores the sum of a committed add. prepared is the add as its shard has prepared it, which has the
+// expiry of the key.
+func (a *SharedAdd) Put(prepared *base.Write) base.Write {
+	return base.Write{Key: a.Key, Value: strconv.AppendInt(nil, a.Number, 10), ExpiresAt: prepared.ExpiresAt}
 }
 
 // FindShared returns the add to a key; nil if there is none.

@@ -68,5 +68,8 @@ func FuzzDecodeHot(f *testing.F) {
 	for _, cmd := range hotSamples() {
 		f.Add(cmd.Append(nil))
 	}
+	for _, cmd := range concurrentSamples() {
+		f.Add(cmd.Append(nil))
+	}
 	f.Fuzz(func(t *testing.T, buf []byte) { mustRefuseOrMatch(t, "fuzz", buf) })
 }

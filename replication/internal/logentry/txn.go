@@ -33,6 +33,8 @@ type Txn struct {
 	// Unclaim releases the claim that an Update has on the keys of the transaction; nil if there is none. A log
 	// calls it before the transaction waits for locks, whose owner may wait for the claim.
 	Unclaim func()
+	// HasTurn says that the Update which commits the transaction has already waited for its turn.
+	HasTurn bool
 
 	end atomic.Uint32 // one of the following
 }

@@ -57,7 +57,8 @@ func (v *View) hideOrphans(shard base.ShardID) error {
 				if v.sums == nil {
 					v.sums = map[base.Key]base.Item{}
 				}
-				shown[add.Key], v.sums[add.Key] = t.At, base.Item{Key: add.Key, Version: t.At, Value: add.Put().Value}
+				put := add.Put(t.WriteOf(add.Key))
+				shown[add.Key], v.sums[add.Key] = t.At, v.committedItem(&put, t.At)
 			}
 		}
 	}

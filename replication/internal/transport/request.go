@@ -68,8 +68,11 @@ const (
 	Count
 	// Primaries is a Scan for the first key of each primary. Older releases are treated as for Count.
 	Primaries
+	// Turn asks the leader of Shard for the turn ID of a transaction, or ends it. Package inflight defines Bytes and the response. It is
+	// sent once the upgrade from 0.2.0 is finalized.
+	Turn
 
-	lastKind = Primaries
+	lastKind = Turn
 )
 
 // isQuestion reports whether a request to a leader changes nothing.

@@ -1,0 +1,122 @@
+package replication
+
+import (
+	"context"
+	"slices"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication/internal/inflight"
+	"github.com/distributedcache/cache/replication/internal/logentry"
+	"github.com/distributedcache/cache/replication/internal/transport"
+)
+
+// turnShard is the shard whose leader keeps the cluster's inflight.TurnQueue.
+const turnShard base.ShardID = 0
+
+// AskTurn implements inflight.TurnSender.
+func (s shards) AskTurn(ctx context.Context, id base.RequestID, request []byte) ([]byte, error) {
+	if s.Leads(turnShard) {
+		return s.turnQueue.Handle(ctx, id, request)
+	}
+	return s.reads.Reader.Remote.Ask(ctx, &transport.Request{Kind: transport.Turn, Shard: turnShard, ID: id, Bytes: request})
+}
+
+// markConcurrent has a transaction use commands of version 5, if they can make a difference and all members know them.
+func (l *raftLog) markConcurrent(txn *logentry.Txn) {
+	first := &txn.Parts[0]
+	if first.Shard == base.CatalogShard || !first.Command.Sweep.Empty() { // the check of a sweep has to wait for readers, see Host.insist
+		return
+	}
+	if l.commonGroup(txn) != nil && !checksOrAdds(txn) || !l.finalized() {
+		return
+	}
+	for i := range txn.Parts {
+		txn.Parts[i].Command.Concurrent = true
+	}
+}
+
+func checksOrAdds(txn *logentry.Txn) bool {
+	for i := range txn.Parts {
+		if slices.ContainsFunc(txn.Parts[i].Command.Writes, func(w base.Write) bool { return w.Kind == base.WriteCheck || w.Kind == base.WriteAdd }) {
+			return true
+		}
+	}
+	return false
+}
+
+// lookupFor returns the item by which the condition of a write is judged. It notes if the function has learned no more of the key than that
+// it exists.
+func (tx *Tx) lookupFor(w *base.Write) (base.Item, error) {
+	_, read := tx.reads[w.Key]
+	_, written := tx.written[w.Key]
+	it, err := tx.lookup(w.Key)
+	if err != nil || read || written || !it.Exists() || w.Kind != base.WriteAdd || w.Cond.Kind != base.CondPresent {
+		return it, err
+	}
+	if tx.h.raft != nil && tx.h.Finalized() {
+		if tx.presenceOnly == nil {
+			tx.presenceOnly = map[base.Key]bool{}
+		}
+		tx.presenceOnly[w.Key] = true
+	}
+	return it, nil
+}
+
+// txnToCommit is txn in which an add with IfPresent does not conflict with other adds, see logentry.Command.ReadsPresence.
+func (tx *Tx) txnToCommit(opts base.TxOptions) *logentry.Txn {
+	txn := tx.txn(opts)
+	for i := 0; i < len(txn.Parts) && len(tx.presenceOnly) > 0; i++ {
+		cmd := &txn.Parts[i].Command
+		cmd.Concurrent = true
+		for j := range cmd.Writes {
+			w := &cmd.Writes[j]
+			if w.Kind != base.WriteAdd || !tx.presenceOnly[w.Key] {
+				continue
+			}
+			at, _ := slices.BinarySearchFunc(cmd.Reads, w.Key, func(r logentry.Read, key base.Key) int { return r.Key.Compare(key) })
+			cmd.Reads[at].Version = base.AnyVersion
+			w.Cond.Kind = base.CondPresent
+		}
+	}
+	return txn
+}
+
+// shouldYield reports whether a run should wait behind other calls and run again, instead of committing. Keys that it only reads, or only
+// adds to, are no reason to join this node's queue: a queue for a stop switch or a fee account would never end.
+func (u *update) shouldYield(tx *Tx) bool {
+	if u.h.updateQueue.Len() > 0 && u.h.updateQueue.Busy(slices.DeleteFunc(tx.keys(), tx.shares)) {
+		return true
+	}
+	l := u.h.raft
+	if l == nil || len(tx.reads) == len(tx.presenceOnly) || l.txns.Turns.Calm() {
+		return false
+	}
+	return l.txns.Turns.Contended(tx.txnToCommit(base.TxOptions{}))
+}
+
+// shares reports whether transactions that use a key as this one does can run together.
+func (tx *Tx) shares(key base.Key) bool {
+	_, read := tx.reads[key]
+	i, written := tx.written[key]
+	if !written {
+		return read && len(tx.ranges) == 0 // else it may stand for a scanned prefix, see keys
+	}
+	return tx.writes[i].Kind == base.WriteAdd && (!read || tx.presenceOnly[key])
+}
+
+// awaitOtherNodes waits behind the conflicting transactions of all nodes. Updates within one group do not start such a queue: they take no
+// locks, so one of them always succeeds.
+func (u *update) awaitOtherNodes(ctx context.Context, last *Tx, attempt int) (err error) {
+	l := u.h.raft
+	if l == nil || u.turn != nil || u.nested || !l.finalized() {
+		return nil
+	}
+	txn := last.txnToCommit(u.opts)
+	if len(txn.Parts) == 0 {
+		return nil
+	}
+	if attempt >= inflight.ConflictsBeforeTurn && l.commonGroup(txn) == nil || l.txns.Turns.Contended(txn) {
+		u.turn, err = l.txns.Turns.Await(ctx, txn)
+	}
+	return err
+}

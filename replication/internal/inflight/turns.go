@@ -1,0 +1,176 @@
+package inflight
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication/internal/logentry"
+)
+
+const (
+	// ConflictsBeforeTurn is how many conflicts a call meets before it waits for its turn. The first is often with the caller's previous
+	// transaction, whose commit is still on its way.
+	ConflictsBeforeTurn = 2
+	// handoverRetries is how often an attempt that has waited for its turn asks a locked shard again, and keeps its other locks meanwhile.
+	// The commit of its predecessor is on its way. The number is bounded, so this cannot deadlock.
+	handoverRetries = 2
+	// contendedFor is how long new transactions queue for a key after one had to wait for it.
+	contendedFor = 500 * time.Millisecond
+	// maxContended bounds the keys that a node remembers as contended.
+	maxContended = 4096
+	// maxWaitingTurns bounds the requests of a node that wait at the queue. It is a quarter of what a connection carries at a time.
+	maxWaitingTurns = 256
+	// turnTimeout bounds one request to the queue. After a failure, the node does not use the queue for turnsPause.
+	turnTimeout = turnPoll + 300*time.Millisecond
+	turnsPause  = 5 * time.Second
+)
+
+// TurnSender is how Turns reaches the TurnQueue of the cluster.
+type TurnSender interface {
+	// AskTurn returns the response of TurnQueue.Handle.
+	AskTurn(ctx context.Context, id base.RequestID, request []byte) ([]byte, error)
+	// Background is Shards.Background.
+	Background(ctx context.Context, fn func(context.Context)) bool
+}
+
+// Turns has transactions that keep conflicting run one after another, instead of taking locks from each other. It affects only speed: the
+// shards check and lock as always, and transactions continue without a turn if the queue fails. Its methods may be called concurrently.
+type Turns struct {
+	sender  TurnSender
+	timeout base.CallTimeout
+	slots   chan struct{} // one element for each waiting request
+
+	mu          sync.Mutex           // protects the fields below
+	contended   map[uint64]time.Time // until when, by key
+	calmAt      time.Time            // the latest of these times
+	pausedUntil time.Time
+}
+
+// NewTurns returns the Turns of a node. timeout bounds the wait of a call without a deadline.
+func NewTurns(sender TurnSender, timeout base.CallTimeout) *Turns {
+	return &Turns{sender: sender, timeout: timeout, slots: make(chan struct{}, maxWaitingTurns), contended: map[uint64]time.Time{}}
+}
+
+// Turn is the turn of one transaction. A nil *Turn is none.
+type Turn struct {
+	sender TurnSender
+	id     base.RequestID
+	waited bool
+}
+
+// Calm reports whether no key is contended.
+func (t *Turns) Calm() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Now().After(t.calmAt)
+}
+
+// Contended reports whether transactions have lately waited for a key of txn.
+func (t *Turns) Contended(txn *logentry.Txn) bool {
+	if t.Calm() {
+		return false
+	}
+	uses, now := usesOf(txn, nil), time.Now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.ContainsFunc(uses, func(u use) bool { return now.Before(t.contended[u.key]) })
+}
+
+// Await waits for the turn of a transaction that holds no locks. The caller must end the turn. It is nil if the transaction has to do
+// without. An error means that the call has run out of time, and nothing was applied.
+func (t *Turns) Await(ctx context.Context, txn *logentry.Txn) (*Turn, error) {
+	return t.await(ctx, usesOf(txn, nil))
+}
+
+func (t *Turns) await(ctx context.Context, uses []use) (*Turn, error) {
+	if len(uses) == 0 {
+		return nil, nil
+	}
+	bounded, cancel := t.timeout.Bound(ctx)
+	defer cancel()
+	var turn *Turn
+	select {
+	case t.slots <- struct{}{}:
+		turn = t.poll(bounded, uses)
+		<-t.slots
+	case <-bounded.Done():
+	}
+	if turn == nil && bounded.Err() != nil {
+		return nil, NotApplied(fmt.Errorf("%w: blocked by other transactions: %w", base.ErrUnavailable, t.timeout.Ended(ctx)))
+	}
+	return turn, nil
+}
+
+// poll asks the queue until it grants a turn. It returns nil if the queue fails or the context ends.
+func (t *Turns) poll(ctx context.Context, uses []use) *Turn {
+	if t.paused() {
+		return nil
+	}
+	turn := &Turn{sender: t.sender, id: base.NewRequestID()}
+	for {
+		response, err := turn.ask(ctx, turnMessage{waiting: true, uses: uses})
+		if err != nil && ctx.Err() == nil {
+			t.pause()
+		}
+		if err != nil || ctx.Err() != nil {
+			turn.End(ctx)
+			return nil
+		}
+		t.noteContended(response.uses)
+		if !response.waiting {
+			turn.waited = len(response.uses) > 0
+			return turn
+		}
+	}
+}
+
+func (t *Turns) paused() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Now().Before(t.pausedUntil)
+}
+
+func (t *Turns) pause() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.pausedUntil = time.Now().Add(turnsPause)
+}
+
+func (t *Turns) noteContended(uses []use) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.contended)+len(uses) > maxContended {
+		clear(t.contended)
+	}
+	for _, u := range uses {
+		t.calmAt = time.Now().Add(contendedFor)
+		t.contended[u.key] = t.calmAt
+	}
+}
+
+func (t *Turn) ask(ctx context.Context, request turnMessage) (turnMessage, error) {
+	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
+	defer cancel()
+	response, err := t.sender.AskTurn(ctx, t.id, request.encode())
+	if err != nil {
+		return turnMessage{}, err
+	}
+	return decodeTurnMessage(response)
+}
+
+// Waited reports whether the turn came after that of a conflicting transaction.
+func (t *Turn) Waited() bool { return t != nil && t.waited }
+
+// End lets the next transactions run.
+func (t *Turn) End(ctx context.Context) {
+	if t == nil {
+		return
+	}
+	t.sender.Background(ctx, func(ctx context.Context) {
+		_, _ = t.ask(ctx, turnMessage{}) // after a failure, the lease ends the turn
+	})
+}

@@ -1,0 +1,61 @@
+package logentry
+
+import (
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/wire"
+)
+
+// ChecksOnly reports whether a write of the command is a check that locks its key as a read does. In older commands, a check locks
+// exclusively. Claims and sweeps depend on that, and are never Concurrent.
+func (c *Command) ChecksOnly(w *base.Write) bool { return c.Concurrent && w.Kind == base.WriteCheck }
+
+// ReadsPresence reports whether a read of the command holds for any version of its key. The command also adds to that key with
+// base.CondPresent. The lock of the add keeps the key from being deleted, so the read takes none.
+func (c *Command) ReadsPresence(r Read) bool { return c.Concurrent && r.Version == base.AnyVersion }
+
+// CanShare reports whether a write of the command can be a SharedAdd, if the stored item allows it.
+func (c *Command) CanShare(w *base.Write) bool {
+	return IsPlainAdd(w) || c.Concurrent && w.Kind == base.WriteAdd && w.Cond.Kind != base.CondVersion
+}
+
+// IsPlainAdd reports whether a write is an add without a condition or an expiry. It treats a missing key like a stored 0.
+func IsPlainAdd(w *base.Write) bool {
+	return w.Kind == base.WriteAdd && w.Cond.Kind == base.CondNone && w.TTL == 0 && w.ExpiresAt == 0
+}
+
+// The flags of a command of version 5.
+const (
+	flagHot = 1 << iota
+	flagClaim
+	flagProbe
+)
+
+func (c *Command) flags() byte { return bitsOf(c.Hot, !c.Claim.IsZero(), c.Probe) }
+
+// appendVariant appends the flags and the claim, if the version has them.
+func (c *Command) appendVariant(buf []byte, version byte) []byte {
+	if version == concurrentVersion {
+		buf = append(buf, c.flags())
+	}
+	if version != hotVersion && !c.Claim.IsZero() {
+		buf = append(buf, c.Claim[:]...)
+	}
+	return buf
+}
+
+// readVariant is the inverse of appendVariant.
+func (c *Command) readVariant(r *wire.Reader, version byte) {
+	flags := bitsOf(version == hotVersion, version == claimVersion)
+	c.Concurrent = version == concurrentVersion
+	if c.Concurrent {
+		flags = r.Byte()
+	}
+	c.Hot = flags&flagHot != 0
+	c.Probe = flags&flagProbe != 0
+	if flags&flagClaim != 0 {
+		r.Fixed(c.Claim[:])
+	}
+	if r.Err() == nil && c.flags() != flags {
+		r.Fail("flags %#x of a command", flags)
+	}
+}
