@@ -89,6 +89,8 @@ func (c *Cache) Ready(ctx context.Context) error {
 // with [ErrIndeterminate]. Close may be called more than once and always returns
 // the result of the first call.
 //
+// Close first gives each [Lock] and [Loader] up to two seconds, in total, to end its leases.
+//
 // No goroutines or open files remain after Close, unless they stay blocked for 5
 // seconds in a failed disk, the backup disk, or a callback from the options, such
 // as a provider or the logger.
