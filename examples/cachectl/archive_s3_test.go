@@ -286,6 +286,7 @@ func TestArchiveOnS3(t *testing.T) {
 		"clone":                   testClone,
 		"listing from the middle": testListAfter,
 		"wrong credentials":       testWrongCredentials,
+		"mistyped bucket":         testMistypedBucket,
 		"pruning":                 func(t *testing.T, s s3test.Server) { testPruning(t, s, "pruned", s3test.None) },
 		"forbidden deletes":       func(t *testing.T, s s3test.Server) { testPruning(t, s, "locked", s3test.Deny) },
 	} {
@@ -321,6 +322,14 @@ func testRoundTrip(t *testing.T, service s3test.Server, url string, nodes int, k
 	restored.running[0].API()
 	if got, total := restored.balances(); !maps.Equal(got, bank.at(target)) || total != testAccounts*openingBalance {
 		t.Errorf("the total is %d; the restored balances are\n%v\nwant\n%v", total, got, bank.at(target))
+	}
+}
+
+func testMistypedBucket(t *testing.T, service s3test.Server) {
+	s := startServers(t, 1)
+	s.launch(0, "--archive", "s3://bnak/prod", "--s3-endpoint", service.Endpoint, "--shards=1")
+	if code, log := s.running[0].Wait(), s.running[0].Log(); code != 1 || !strings.Contains(log, "check the name of the bucket") {
+		t.Errorf("a first start exited with %d:\n%s", code, log)
 	}
 }
 
