@@ -126,6 +126,18 @@ type ArchiveInterval = base.ArchiveInterval
 //		Segments  int
 //		Bytes     int64
 //		Encrypted bool
+//		// Nodes, Host, Origin and Keys tell lineages apart. They are empty if only
+//		// version 0.2.0 has written the lineage.
+//		Nodes    []string
+//		Host     string // of the archiving node
+//		Origin   string // such as the restore that created it
+//		Keys     int64
+//		KeysTime time.Time // when Keys was counted
+//		// Conflict is set if a second writer was seen after the newest base backup.
+//		Conflict bool
+//		// Unchecked is a part of a long log that was not listed. Intervals assumes
+//		// that no object in it is missing, and Segments and Bytes omit it.
+//		Unchecked *ArchiveInterval
 //	}
 type ArchiveLineage = archiver.Description
 
@@ -179,6 +191,12 @@ func InspectArchiveWith(ctx context.Context, store ObjectStore, opts ArchiveInsp
 //		PruneError string // why old objects cannot be deleted
 //		// LastGap is the newest range of lost changes that the archiving node has recorded.
 //		LastGap *ArchiveInterval
+//		// Damage describes objects that the archive has lost. The archiving node takes a
+//		// new base backup, and reports the loss for an hour or until one is requested.
+//		Damage string
+//		// Conflict is set if a copy of this cache has written to the same lineage since
+//		// the newest base backup.
+//		Conflict bool
 //	}
 type ArchiveStatus = base.ArchiveStatus
 

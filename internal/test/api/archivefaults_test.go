@@ -31,6 +31,7 @@ func overflowHistory(t *testing.T, c *cache.Cache) {
 }
 
 func TestArchiveNoticesLostObjectsAndTakesABase(t *testing.T) {
+	testkit.CITier(t)
 	for name, lost := range map[string]func(*faultyBucket) []string{
 		"everything":       func(b *faultyBucket) []string { return b.names("") },
 		"the manifest":     func(b *faultyBucket) []string { return b.names("/bases/") },
@@ -44,9 +45,6 @@ func TestArchiveNoticesLostObjectsAndTakesABase(t *testing.T) {
 				continue // see TestArchiveReplacesObjectsLostWhileItWasDown
 			}
 			t.Run(name+"/"+when, testkit.Bubble(func(t *testing.T) {
-				if name != "everything" {
-					testkit.CITier(t)
-				}
 				keys := cache.KeyFile(masterKeyFile(t))
 				o, store := archiveOptions(t, keys)
 				c := cachetest.Open(t, o)
