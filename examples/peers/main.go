@@ -78,6 +78,7 @@ func parse(args []string, out io.Writer) (settings, error) {
 	flags.BoolVar(&s.details, "details", false, "also print latency and CPU time")
 	flags.IntVar(&s.keys, "keys", 0, "number of keys (default 100000; with -standalone, 250000 of 256 bytes and 75000 of 4 KiB)")
 	flags.IntVar(&s.shards, "shards", 0, "number of shards of the cache (0 for its default)")
+	flags.String("loadgen", "", "ignored: the load generator is built in")
 	dirs := flags.String("dir", os.TempDir(), "comma-separated parent directories for the data, which is removed afterwards; each gets a table")
 	only := flags.String("only", "", "run only the operations whose ID matches this regular expression, such as get, put-64 or scan-primary")
 	systems := flags.String("systems", "", "comma-separated systems to measure (default cache,etcd,nats; with -standalone, cache,badger,bbolt)")

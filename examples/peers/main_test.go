@@ -49,6 +49,27 @@ func TestParse(t *testing.T) {
 	}
 }
 
+func TestReleasedCommandLines(t *testing.T) {
+	parsed(t, "-standalone -details -keys 10 -warmup 0s")
+	for pattern, want := range map[string]string{
+		"^put$":         "put-1 put-64 put-256",
+		"linearizable":  "get",
+		"atomic.batch":  "batch batch-primary",
+		"on.all.shards": "scan batch",
+		"^scan.*in.one": "scan-primary",
+		"^scan$|put-1$": "scan put-1",
+		"batch-primary": "batch-primary",
+	} {
+		var ids []string
+		for _, w := range parsed(t, "-loadgen bin/loadgen -for 1s -repeat 1 -shards 3 -systems cache -only "+pattern).workloads() {
+			ids = append(ids, w.id)
+		}
+		if got := strings.Join(ids, " "); got != want {
+			t.Errorf("-only %s selects %q, want %q", pattern, got, want)
+		}
+	}
+}
+
 func TestParseReport(t *testing.T) {
 	f, err := parseReport([]byte(`{"runs":[{"repeats":[{"all":{"count":9,"per_second":3,"latency":{"p50_ms":1,"p99_ms":2}},"cpu_seconds_per_1000":0.5}]}]}`))
 	if err != nil || f != (figures{3, 1, 2, 0.5}) {
