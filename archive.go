@@ -249,7 +249,7 @@ type ArchiveRestoreOptions struct {
 	ToTime time.Time
 	// ToVersion restores the transactions with this version or a lower one.
 	ToVersion Version
-	// Roles also restores the roles, as of the base backup. See [BackupParts].
+	// Roles also restores the roles, as of the target. See [BackupParts].
 	Roles bool
 	// Unencrypted accepts unencrypted objects although Options has a master key, for
 	// example to restore a moment before encryption was enabled. They are refused by
@@ -274,8 +274,9 @@ type ArchiveRestored = archiver.Restored
 // RestoreArchive restores a point in time from an archive into opts.Dir, which must
 // be empty or not exist. The directory holds exactly the transactions up to the
 // target, each one whole. Items keep their versions and expiry times, and later
-// writes get versions above the target. Request IDs are those of the base backup,
-// so a retry of a later request is applied again.
+// writes get versions above the target. Request IDs and eviction rules are those of
+// the target, and the retention of the IDs restarts, so a retried request is applied
+// once. [ArchiveRestored].Warning is set if the archive predates that guarantee.
 //
 // It uses opts as [Restore] does, and the result starts a standalone node or a new
 // cluster in the same way. It only reads the store, which may still be in use. If

@@ -270,5 +270,9 @@ func (c *call) restoreArchive(ctx context.Context, url string, opts cache.Option
 }
 
 func restoredText(got cache.ArchiveRestored) string {
-	return fmt.Sprintf("Restored lineage %s to %s (version %d).\n", got.Lineage, timeText(got.Time), got.Version)
+	text := fmt.Sprintf("Restored lineage %s to %s (version %d).\n", got.Lineage, timeText(got.Time), got.Version)
+	if got.Warning != "" {
+		text += "Warning: " + got.Warning + ".\n"
+	}
+	return text
 }

@@ -47,8 +47,8 @@ type Source interface {
 	Now() base.Version
 	// Lineage identifies the history. It changes with a restore.
 	Lineage() (uint32, error)
-	// Watch yields the changes of all keys after a cursor, or from now on if that is empty.
-	Watch(ctx context.Context, cursor string) iter.Seq2[base.Event, error]
+	// Watch yields the changes in a range after a cursor, or from now on if that is empty.
+	Watch(ctx context.Context, r base.Range, cursor string) iter.Seq2[base.Event, error]
 	// Tick commits an empty command, so that the newest version is the current time.
 	Tick(ctx context.Context) error
 	// Snapshot returns the source of a backup, and a version that none of its changes exceeds. The caller must call done.
@@ -89,6 +89,7 @@ type Archiver struct {
 	ring    *keyring
 
 	uploaded, errors, gaps atomic.Int64
+	feed                   atomic.Bool           // the log archives base.Feed, and objects have finalizedFormat
 	logErrors              atomic.Int64          // those of taskLog
 	noPlaintext            atomic.Pointer[error] // why unencrypted data must not be uploaded
 
@@ -225,7 +226,7 @@ func (a *Archiver) put(ctx context.Context, name string, h header, plain []byte)
 }
 
 func (a *Archiver) encode(name string, h header, plain []byte) ([]byte, error) {
-	h.finalized = a.source.Finalized()
+	h.finalized = a.feed.Load()
 	var key []byte
 	h.key, key = a.ring.currentKey()
 	if refusal := a.noPlaintext.Load(); key == nil && refusal != nil {

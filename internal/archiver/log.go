@@ -150,11 +150,15 @@ func (s *session) checkHead(ctx context.Context, head Segment) (header, error) {
 	if err != nil {
 		return h, err
 	}
+	if h.finalized && !s.source.Finalized() {
+		return h, fmt.Errorf("%w: the archive is that of a finalized upgrade, but the cache is not finalized; its data is an older copy", base.ErrCorrupt)
+	}
+	s.feed.Store(h.finalized)
 	after, found := h.last-1, false
 	if h.last == 0 { // nothing has changed since the log started
 		after, found = min(h.since, head.To), true
 	}
-	for e, err := range s.source.Watch(ctx, s.cursor(after)) {
+	for e, err := range s.watch(ctx, s.cursor(after)) {
 		if errors.Is(err, base.ErrTooOld) { // the history has moved past that change
 			return h, nil
 		} else if err != nil {
@@ -181,7 +185,13 @@ func (s *session) advance(ctx context.Context) error {
 		if s.state().since == 0 {
 			return s.start(ctx)
 		}
-		uploaded, err := s.round(ctx, true)
+		var uploaded bool
+		var err error
+		if s.feedDue() {
+			err = s.switchToFeed(ctx)
+		} else {
+			uploaded, err = s.round(ctx, true)
+		}
 		if errors.Is(err, base.ErrTooOld) || errors.Is(err, errHugeTransaction) {
 			s.logger.Error("the archive has missed changes; starting again with a new base backup", "error", err)
 			s.update(func(p *progress) { p.since = 0 })
@@ -193,9 +203,10 @@ func (s *session) advance(ctx context.Context) error {
 
 // start starts the log at the present, with an empty segment. If there are earlier ones, that records a gap.
 func (s *session) start(ctx context.Context) error {
+	s.feed.Store(s.source.Finalized())
 	_ = s.source.Tick(ctx) // if it fails, the log may start a little earlier
 	began, end, at := time.Now(), s.state().at, base.Version(0)
-	for e, err := range s.source.Watch(ctx, "") {
+	for e, err := range s.watch(ctx, "") {
 		if err != nil {
 			return err
 		}
@@ -225,7 +236,7 @@ var errHugeTransaction = errors.New("a transaction is too large for one object")
 
 // due reports whether the log must advance even if nothing has changed.
 func (s *session) due(p *progress) bool {
-	return p.wanted > p.at || time.Since(s.uploadedAt) >= idleInterval
+	return p.wanted > p.at || time.Since(s.uploadedAt) >= idleInterval || s.feedDue()
 }
 
 // round uploads all changes that were committed before it began. If there are none and wait is set, it returns when there is
@@ -239,7 +250,7 @@ func (s *session) round(ctx context.Context, wait bool) (uploaded bool, _ error)
 	defer wake()
 	defer s.update(func(p *progress) { p.idle = false })
 	previous, idle := p.at, false
-	for e, err := range s.source.Watch(watching, s.cursor(p.at)) {
+	for e, err := range s.watch(watching, s.cursor(p.at)) {
 		switch v := e.Item.Version; {
 		case err != nil && ctx.Err() == nil && watching.Err() != nil: // woken by reach
 			return false, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -20,6 +21,8 @@ type Manifest struct {
 	Shards     int       `json:"shards"`
 	Parts      int       `json:"parts"`
 	Streams    []Stream  `json:"streams"`
+	// Feed says that the log after this base has request IDs, roles and eviction rules.
+	Feed bool `json:"feed,omitempty"`
 }
 
 // Stream describes the stream of one shard, as storage.Snapshot.Export writes it.
@@ -68,6 +71,7 @@ type Reader struct {
 	keyrings []string
 	// encryptedOnly refuses unencrypted objects. Only encryption shows that a holder of the master key wrote an object.
 	encryptedOnly bool
+	finalized     atomic.Bool // an object of finalizedFormat was read
 }
 
 // NewReader returns a Reader. keys may be nil if the lineage is not encrypted.
@@ -88,6 +92,9 @@ func (r *Reader) Read(ctx context.Context, name string) ([]byte, error) {
 	if h.key == 0 && r.encryptedOnly {
 		return nil, fmt.Errorf("%w: archive object %s is not encrypted, so it may be forged; if the cache was not encrypted at that time, "+
 			"restore with --restore-unencrypted or ArchiveRestoreOptions.Unencrypted", base.ErrInvalid, name)
+	}
+	if h.finalized {
+		r.finalized.Store(true)
 	}
 	key := r.ring.key(h.key)
 	if key == nil && h.key != 0 {

@@ -18,13 +18,14 @@ import (
 // Restored describes the result of a restore.
 type Restored struct {
 	Lineage  string       `json:"lineage"`
-	Version  base.Version `json:"version"`   // the directory has exactly the transactions up to this version
-	Time     time.Time    `json:"time"`      // Version as a time
-	Base     string       `json:"base"`      // object name of the base backup's manifest
-	BaseTime time.Time    `json:"base_time"` // when the base backup was taken
-	Segments int          `json:"segments"`  // log segments read
-	Changes  int64        `json:"changes"`   // changes replayed
-	Bytes    int64        `json:"bytes"`     // uncompressed base backup plus stored log segments
+	Version  base.Version `json:"version"`           // the directory has exactly the transactions up to this version
+	Time     time.Time    `json:"time"`              // Version as a time
+	Base     string       `json:"base"`              // object name of the base backup's manifest
+	BaseTime time.Time    `json:"base_time"`         // when the base backup was taken
+	Segments int          `json:"segments"`          // log segments read
+	Changes  int64        `json:"changes"`           // changes replayed
+	Bytes    int64        `json:"bytes"`             // uncompressed base backup plus stored log segments
+	Warning  string       `json:"warning,omitempty"` // what the archive lacks for this version; usually empty
 }
 
 // Restore reads what restores one version: first Import, then Changes. It is not safe for concurrent use.
@@ -61,8 +62,15 @@ func NewRestore(ctx context.Context, store base.ObjectStore, target Target, keys
 		return nil, err
 	}
 	r.Result = Restored{Lineage: p.lineage.ID, Version: p.to, Time: p.to.Time(), Base: p.base.Name, BaseTime: p.base.Newest.Time()}
+	if !r.Manifest.Feed && p.to > p.base.Newest {
+		r.Result.Warning = "request IDs and roles are those of the base backup, which predates \"cachectl upgrade finalize\"; " +
+			"a retry of a later write would be applied again"
+	}
 	return r, nil
 }
+
+// Finalized reports whether any object read so far was written after the upgrade from 0.2.0 was finalized.
+func (r *Restore) Finalized() bool { return r.reader.finalized.Load() }
 
 // Import streams the base into an empty store that has the manifest's shard count.
 func (r *Restore) Import(ctx context.Context, into *storage.Store) error {
@@ -88,7 +96,11 @@ func (r *Restore) Changes(ctx context.Context) iter.Seq2[[]storage.Change, error
 			s := r.plan.segments[r.Result.Segments]
 			list, at = list[countUpTo(list, at):countUpTo(list, r.plan.to)], s.To
 			r.Result.Segments++
-			r.Result.Changes += int64(len(list))
+			for i := range list {
+				if !base.IsFeedRecord(list[i].Kind, list[i].Key) {
+					r.Result.Changes++
+				}
+			}
 			r.Result.Bytes += s.Bytes
 			if !yield(list, nil) {
 				return

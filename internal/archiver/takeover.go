@@ -153,7 +153,7 @@ func (s *session) oldestUnarchived(ctx context.Context) (base.Version, error) {
 		return 0, err
 	}
 	cursor := base.WatchCursor{Lineage: id, At: base.Position{Version: known.Archived}}
-	for e, err := range s.source.Watch(ctx, cursor.Encode()) {
+	for e, err := range s.source.Watch(ctx, archivedRange(s.source.Finalized()), cursor.Encode()) {
 		switch {
 		case errors.Is(err, base.ErrTooOld):
 			return known.Archived, nil

@@ -69,6 +69,7 @@ func (n *Node) startArchive(ctx context.Context) {
 	stopped := make(chan struct{})
 	n.outside.Go(func() {
 		defer close(stopped)
+		n.awaitFormat(ctx)
 		a.Run(ctx)
 	})
 	n.workers.Go(func() { file.keep(ctx, stopped) })
@@ -78,6 +79,16 @@ func (n *Node) startArchive(ctx context.Context) {
 	}
 	n.workers.Go(func() { n.watchArchive(ctx, a) })
 	n.workers.Go(func() { n.followPolicy(ctx) })
+}
+
+// awaitFormat gives a new cluster a few seconds to record that it is finalized. Otherwise its archive would start in the older
+// format, and need a second base backup.
+func (n *Node) awaitFormat(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	for n.store.Finalized() && !n.Finalized() && ctx.Err() == nil {
+		pauseFor(ctx, 50*time.Millisecond)
+	}
 }
 
 // watchArchive raises and clears the alerts. It has its own goroutine, because the store may hang.
@@ -196,8 +207,8 @@ func (s archiveSource) Identity() storage.Identity { return s.n.store.Identity()
 func (s archiveSource) Tick(ctx context.Context) error { return s.n.host.Tick(ctx) }
 
 // Watch implements archiver.Source.
-func (s archiveSource) Watch(ctx context.Context, cursor string) iter.Seq2[base.Event, error] {
-	return s.n.host.Watch(ctx, replication.WatchRequest{Range: base.All(), Cursor: cursor})
+func (s archiveSource) Watch(ctx context.Context, r base.Range, cursor string) iter.Seq2[base.Event, error] {
+	return s.n.host.Watch(ctx, replication.WatchRequest{Range: r, Cursor: cursor})
 }
 
 // MasterKeys implements archiver.Source.

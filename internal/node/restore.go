@@ -65,6 +65,9 @@ func RestoreArchive(ctx context.Context, store base.ObjectStore, target archiver
 			return err
 		}
 		result = r.Result
+		if result.Warning != "" {
+			cfg.Logger.Warn(result.Warning, "base", result.BaseTime)
+		}
 		noteOrigin(ctx, cfg, "restored from archive lineage %s to %s (version %d)", result.Lineage, result.Time.Format(time.RFC3339Nano), result.Version)
 		return nil
 	})
@@ -82,7 +85,10 @@ func buildFromArchive(ctx context.Context, r *archiver.Restore, policy *restored
 		if err := policy.take(s); err != nil { // also ends prepared transactions: the log has those that committed later
 			return err
 		}
-		return replication.RollForward(ctx, s, policy.follow(r.Changes(ctx)), r.Result.Version)
+		if err := replication.RollForward(ctx, s, policy.follow(r.Changes(ctx)), r.Result.Version); err != nil || !r.Finalized() {
+			return err
+		}
+		return s.MarkFinalized()
 	}
 	if cfg.Shards == 0 || cfg.Shards == m.Shards {
 		return storage.Build(engine, m.Node, m.Shards, func(s *storage.Store) error {

@@ -1,0 +1,43 @@
+package archiver
+
+import (
+	"context"
+	"iter"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// archivedRange returns the feed, or the range that has only the changes of keys.
+func archivedRange(feed bool) base.Range {
+	if feed {
+		return base.Feed()
+	}
+	return base.All()
+}
+
+// watch yields what the log archives after a cursor.
+func (s *session) watch(ctx context.Context, cursor string) iter.Seq2[base.Event, error] {
+	return s.source.Watch(ctx, archivedRange(s.feed.Load()), cursor)
+}
+
+// feedDue reports whether the upgrade was finalized, and the log has not switched to the feed yet.
+func (s *session) feedDue() bool { return !s.feed.Load() && s.source.Finalized() }
+
+// switchToFeed starts the feed, and uploads the changes from before its start, so that the log has no gap. Those lack request
+// IDs and roles, so a new base follows. The switch is durable with the next segment; until then a new session repeats it.
+func (s *session) switchToFeed(ctx context.Context) error {
+	for e, err := range s.source.Watch(ctx, base.Feed(), "") {
+		if err != nil {
+			return err
+		}
+		if e.Kind == base.EventCurrent {
+			break
+		}
+	}
+	if _, err := s.round(ctx, false); err != nil {
+		return err
+	}
+	s.update(func(p *progress) { p.since = p.at + 1 })
+	s.feed.Store(true)
+	return nil
+}
