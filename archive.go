@@ -268,6 +268,7 @@ type ArchiveRestoreOptions struct {
 //		Segments int       // log segments read
 //		Changes  int64     // changes replayed
 //		Bytes    int64     // uncompressed base backup plus stored log segments
+//		Warning  string    // what the archive lacks for this version; usually empty
 //	}
 type ArchiveRestored = archiver.Restored
 

@@ -98,7 +98,7 @@ type Remains struct {
 //
 // The [EncryptionOptions] in opts apply to all directories. Pass the master keys of
 // encrypted sources as old keys to [KeyFile]; the new directory is encrypted with
-// the current key. It also receives the cluster's roles and tokens, as of a time
+// the current key. It also receives the cluster's eviction rules, roles and tokens, as of a time
 // given in the report.
 //
 // The result is the directory of a standalone node; opts.Cluster is validated but
