@@ -45,3 +45,21 @@ func TestEvictionSparesWhatChangedAfterTheScan(t *testing.T) {
 		}
 	}
 }
+
+// A scan takes the metered writes for measured, so it has to see them.
+func TestEvictionMetersOnlyVisibleWrites(t *testing.T) {
+	h, key := newSolo(t), base.K("p", "")
+	shards, seen := h.EvictionShards(), 0
+	shards.Meter(func(shard base.ShardID, _ string, _ int) {
+		err := shards.Scan(t.Context(), shard, base.All(), func(*base.Item, int64) error {
+			seen++
+			return nil
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+	if _, err := h.Write(t.Context(), &base.Write{Key: key}, base.RequestID{}); err != nil || seen != 1 {
+		t.Errorf("a scan saw %d of 1 metered writes: %v", seen, err)
+	}
+}
