@@ -88,10 +88,11 @@ func (s *testServer) logIn(t *testing.T, role string, rules ...cache.Rule) *clie
 func TestDatabases(t *testing.T) {
 	t.Run("one by one", func(t *testing.T) { start(t, Options{AllowFlush: true}).dial().run(databaseTable) })
 	t.Run("pipelined", func(t *testing.T) { start(t, Options{AllowFlush: true}).dial().pipeline(databaseTable) })
-	t.Run("redis-server", func(t *testing.T) {
-		testkit.CITier(t)
-		startRedis(t).run(databaseTable)
-	})
+}
+
+func TestDatabasesAgainstRedis(t *testing.T) {
+	testkit.CITier(t)
+	startRedis(t).run(databaseTable)
 }
 
 func TestDatabaseLayout(t *testing.T) {
