@@ -286,6 +286,9 @@ func (c *Cache) MultiPut(ctx context.Context, ops []Op, opts ...TxOption) ([]Res
 		return nil, refused("multiput", Key{}, errNilContext())
 	}
 	to, err := resolveTx(opts)
+	if err == nil && to.Pinned {
+		err = callopt.PinnedWrite()
+	}
 	if err != nil {
 		return nil, refused("multiput", Key{}, err)
 	}

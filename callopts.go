@@ -33,7 +33,7 @@ type ReadOption = callopt.ReadOption
 type WriteOption = callopt.WriteOption
 
 // TxOption configures a batch or transaction. See [Independent], [MaxAttempts],
-// [Repeated] and [WithRequestID].
+// [Pinned], [Repeated] and [WithRequestID].
 //
 //	type TxOption interface {
 //		// contains filtered or unexported methods
@@ -123,6 +123,18 @@ func Independent() TxOption { return callopt.Independent() }
 // function before failing with [ErrConflict]. 0 selects the default of 64.
 // [Cache.MultiPut] ignores it unless the batch contains a [DeleteRangeOp].
 func MaxAttempts(n int) TxOption { return callopt.MaxAttempts(n) }
+
+// Pinned makes [Cache.View] call its function exactly once, on a snapshot that
+// contains every write acknowledged before the call. The view takes no locks, and
+// items do not expire in it. Use it for reports and exports.
+//
+// In a cluster with several Raft groups, taking the snapshot pauses all writes for
+// about two round trips. View returns [ErrOverloaded] if the cluster already keeps
+// 16 such snapshots, and [ErrUnavailable] until an upgrade from 0.2.0 is finalized.
+// A read returns [ErrUnavailable] if the nodes that keep its shard's snapshot fail.
+//
+// [Cache.Update] and [Cache.MultiPut] reject this option with [ErrInvalid].
+func Pinned() TxOption { return callopt.Pinned() }
 
 // Repeated reports, in *is, whether a [Cache.Update] was a retry of a request ID
 // that had already been applied. The variable is set whenever Update succeeds.

@@ -84,6 +84,7 @@ func DescribeOps(ops ...Op) ([]WriteRequest, error) {
 //		MaxAttempts int // 0 means the default
 //		RequestID   RequestID
 //		Repeated    *bool // the pointer passed to Repeated, or nil
+//		Pinned      bool
 //	}
 type TxRequest = callopt.TxRequest
 

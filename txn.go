@@ -63,7 +63,8 @@ type Tx struct {
 // [ErrInvalid]. An error from fn is returned unchanged.
 //
 // Concurrent writes can cause fn to be called again, so it should not carry state
-// from one call to the next. View accepts [MaxAttempts].
+// from one call to the next. If a slow fn must be called again, that call is
+// [Pinned]. View accepts [Pinned] and [MaxAttempts].
 func (c *Cache) View(ctx context.Context, fn func(tx *Tx) error, opts ...TxOption) error {
 	to, err := resolveTxCall(ctx, fn, opts)
 	if err == nil && !to.RequestID.IsZero() {
@@ -99,6 +100,9 @@ func (c *Cache) View(ctx context.Context, fn func(tx *Tx) error, opts ...TxOptio
 // effect.
 func (c *Cache) Update(ctx context.Context, fn func(tx *Tx) error, opts ...TxOption) (Version, error) {
 	to, err := resolveTxCall(ctx, fn, opts)
+	if err == nil && to.Pinned {
+		err = callopt.PinnedWrite()
+	}
 	if err != nil {
 		return 0, refused("update", Key{}, err)
 	}

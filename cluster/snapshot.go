@@ -23,6 +23,18 @@ const snapshotAttempts = 5
 // again, as a node that did not take part may have served writes; also if it failed while gossip found out
 // that one of them is down.
 func (c *Cluster) Snapshot(ctx context.Context) (*replication.Snapshot, error) {
+	return c.snapshotWith(ctx, (*replication.Host).Snapshot)
+}
+
+// ViewSnapshot is Snapshot for pinned views. It does not count against the limit of concurrent backups.
+func (c *Cluster) ViewSnapshot(ctx context.Context) (*replication.Snapshot, error) {
+	return c.snapshotWith(ctx, (*replication.Host).ViewSnapshot)
+}
+
+// snapshotFunc takes a snapshot on the given nodes.
+type snapshotFunc func(h *replication.Host, ctx context.Context, nodes []string, bystanders ...string) (*replication.Snapshot, error)
+
+func (c *Cluster) snapshotWith(ctx context.Context, take snapshotFunc) (*replication.Snapshot, error) {
 	before, err := c.readCatalog(ctx)
 	if err != nil {
 		return nil, err
@@ -31,7 +43,7 @@ func (c *Cluster) Snapshot(ctx context.Context) (*replication.Snapshot, error) {
 	for changes, began := 0, time.Now(); changes < snapshotAttempts; {
 		nodes, suspect := c.gossipView().MayServe(before)
 		nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, answering...))))
-		snapshot, failed := c.takeSnapshot(ctx, nodes)
+		snapshot, failed := c.takeSnapshot(ctx, take, nodes)
 		after, err := c.readCatalog(ctx)
 		present, doubtful := c.gossipView().MayServe(after)
 		answering = c.othersThatAnswer(ctx, after, present)
@@ -63,14 +75,14 @@ func (c *Cluster) Snapshot(ctx context.Context) (*replication.Snapshot, error) {
 
 // takeSnapshot takes a snapshot without the disks of nodes that have withdrawn. If that fails, it tries without those of all nodes that
 // refuse to lead: a slow disk may keep a node from pausing in time.
-func (c *Cluster) takeSnapshot(ctx context.Context, nodes []string) (*replication.Snapshot, error) {
+func (c *Cluster) takeSnapshot(ctx context.Context, take snapshotFunc, nodes []string) (*replication.Snapshot, error) {
 	among := func(set map[string]bool) []string {
 		return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !set[node] })
 	}
 	host, withdrawn := c.host.Load(), among(c.gossipView().Withdrawn)
-	snapshot, err := host.Snapshot(ctx, c.gossipView().FitFirst(nodes), withdrawn...)
+	snapshot, err := take(host, ctx, c.gossipView().FitFirst(nodes), withdrawn...)
 	if unfit := among(c.gossipView().RefusesToLead); errors.Is(err, base.ErrUnavailable) && !slices.Equal(unfit, withdrawn) {
-		if second, failed := host.Snapshot(ctx, nodes, unfit...); failed == nil {
+		if second, failed := take(host, ctx, nodes, unfit...); failed == nil {
 			return second, nil
 		}
 	}

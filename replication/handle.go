@@ -50,7 +50,9 @@ func (h *Host) HandleRequest(ctx context.Context, request []byte) ([]byte, error
 		return h.changes.Handle(ctx, q.Bytes)
 	case transport.WriteOutcome:
 		return h.handleWriteOutcome(ctx, q.ID)
-	case transport.SnapshotPause, transport.SnapshotResume, transport.SnapshotRelease:
+	case transport.SnapshotGet, transport.SnapshotPage:
+		return h.snapshots.Read(ctx, q)
+	case transport.SnapshotPause, transport.SnapshotPin, transport.SnapshotResume, transport.SnapshotRelease:
 		return h.snapshots.HandleRequest(ctx, q)
 	case transport.Verdict:
 		defer h.AvoidOutvoted()
@@ -345,6 +347,8 @@ func (h *Host) HandleStream(ctx context.Context, request []byte, send func(piece
 	switch {
 	case q.Kind == transport.SnapshotExport && h.raft != nil:
 		return h.snapshots.Export(ctx, q.ID, q.Shard, send)
+	case q.Kind == transport.SnapshotTxns && h.raft != nil:
+		return h.snapshots.SendTxns(q, send)
 	case q.Kind == transport.Digest:
 		return h.handleDigest(ctx, q, send)
 	case q.Kind != transport.Scan && q.Kind != transport.Count && q.Kind != transport.Primaries || h.raft == nil || len(q.Shards) == 0:

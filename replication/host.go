@@ -51,6 +51,7 @@ type Host struct {
 	admission   *inflight.Admission // to log
 	updateQueue *inflight.ConflictQueue
 	snapshots   *recovery.Participant // nil without peers
+	cuts        *recovery.Cuts        // nil without peers
 	changes     *changes.Service
 	soloLineage *sololog.Lineage // nil with peers
 
@@ -136,6 +137,7 @@ func (h *Host) Close() {
 	h.log.Close()
 	if h.raft != nil {
 		h.Checker.Close()
+		h.cuts.Close()
 		h.snapshots.Close() // ends the exports that handlers wait for
 		h.handlers.Close()  // no request may reach raft after its Close
 		h.raft.engine.Close()

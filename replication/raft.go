@@ -2,6 +2,7 @@ package replication
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
@@ -55,6 +56,8 @@ type RaftConfig struct {
 	Router Router
 	// Holders returns the nodes that should have a replica of a shard; nil: this node begins no comparisons.
 	Holders func(base.ShardID) []string
+	// ViewSnapshot calls Host.ViewSnapshot with all nodes that may serve. If it is nil, views of several groups cannot be pinned.
+	ViewSnapshot func(context.Context) (*Snapshot, error)
 	// LogBytes is the size of the raft log of the node at rest, or half of the data if that is more.
 	LogBytes int64 // 0 = 64 MiB
 	// SnapshotEntries is after how many entries the log of a shard is compacted whatever its size,
@@ -149,6 +152,7 @@ func OpenRaft(cfg Config, rc RaftConfig) (*Host, error) {
 		return nil, err
 	}
 	l.open(h, engine)
+	h.cuts = recovery.NewCuts(h.takeCut)
 	h.raft, h.maxRequestAge = l, 2*requestTimeout // a write may be proposed for so long after its caller has gone
 	h.workers.Go(engine.Watch)
 	h.start(l)

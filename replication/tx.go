@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication/internal/inflight"
@@ -20,7 +21,8 @@ import (
 type Tx struct {
 	ctx    context.Context // of the call of View or Update
 	h      *Host
-	view   *reads.View
+	view   *reads.View // nil in a view of a cut
+	source txSource    // view, or the cut
 	limits base.Limits
 	guard  Guard // nil allows everything
 
@@ -45,10 +47,19 @@ type Tx struct {
 	newestRead   base.Version
 	inconsistent bool // a key of another node was read twice and had changed between
 
-	locked *lockedRun // nil if nothing is locked
+	locked *lockedRun    // nil if nothing is locked
+	took   time.Duration // by the function of a View
 
 	deleted  []base.Range // by DeleteRange
 	keysRead int          // see Keys
+}
+
+// txSource is what a transaction reads from: see reads.View.
+type txSource interface {
+	IsLocal(shard base.ShardID) bool
+	Get(ctx context.Context, key base.Key) (base.Item, error)
+	MultiGetOthers(ctx context.Context, keys []base.Key, at []int, items []base.Item) error
+	Scan(ctx context.Context, shards []base.ShardID, r base.Range, ro base.ReadOptions) iter.Seq2[base.Item, error]
 }
 
 // Guard decides what the function of a transaction may do. It is not asked about the conditions of
@@ -134,7 +145,7 @@ func (h *Host) newTx(ctx context.Context, limits base.Limits, readOnly, unconfir
 	if err != nil {
 		return nil, err
 	}
-	tx := &Tx{ctx: ctx, h: h, view: view, limits: limits, readOnly: readOnly, consistent: solo || view.Consistent()}
+	tx := &Tx{ctx: ctx, h: h, view: view, source: view, limits: limits, readOnly: readOnly, consistent: solo || view.Consistent()}
 	tx.track = !readOnly || !tx.consistent
 	if tx.track {
 		tx.written = make(map[base.Key]int)
@@ -198,7 +209,7 @@ func (tx *Tx) MultiGet(keys []base.Key) ([]base.Item, error) {
 	items := make([]base.Item, len(keys))
 	var others []int // positions of keys that other nodes have
 	for i, key := range keys {
-		if _, own := tx.written[key]; !own && !tx.view.IsLocal(tx.h.ShardOf(key)) {
+		if _, own := tx.written[key]; !own && !tx.source.IsLocal(tx.h.ShardOf(key)) {
 			if err := errors.Join(tx.usable(), key.Validate()); err != nil {
 				return nil, err
 			}
@@ -213,7 +224,7 @@ func (tx *Tx) MultiGet(keys []base.Key) ([]base.Item, error) {
 	if len(others) == 0 {
 		return items, nil
 	}
-	if err := tx.view.MultiGetOthers(tx.ctx, keys, others, items); err != nil {
+	if err := tx.source.MultiGetOthers(tx.ctx, keys, others, items); err != nil {
 		return nil, err
 	}
 	for _, i := range others {
@@ -236,7 +247,7 @@ func (tx *Tx) lookup(key base.Key) (base.Item, error) {
 
 // stored returns what the store has of a key, without the writes of the transaction.
 func (tx *Tx) stored(key base.Key) (base.Item, error) {
-	it, err := tx.view.Get(tx.ctx, key)
+	it, err := tx.source.Get(tx.ctx, key)
 	if err != nil {
 		return base.Item{Key: key}, err
 	}
@@ -388,7 +399,7 @@ func (tx *Tx) RangeScan(r base.Range, ro base.ReadOptions) iter.Seq2[base.Item, 
 		if left > 0 { // each own item may hide a stored one
 			ro.Limit = max(left+len(own), 0) // 0 if the sum overflows
 		}
-		stored := tx.recordScan(tx.view.Scan(tx.ctx, tx.h.ShardsIn(rest), rest, ro), rest, ro.Reverse)
+		stored := tx.recordScan(tx.source.Scan(tx.ctx, tx.h.ShardsIn(rest), rest, ro), rest, ro.Reverse)
 		for it, err := range reads.Overlay(stored, own, ro.Reverse) {
 			if err == nil && !it.Exists() {
 				continue // deleted by the transaction

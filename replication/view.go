@@ -41,7 +41,8 @@ func (r *lockedRun) release(ctx context.Context) {
 
 // View runs fn on a consistent state of all shards. Where a snapshot is not consistent, it validates
 // what fn has read, and runs fn again if anything has changed; attempts bounds that, 0 = the default.
-// After some attempts it locks what fn has read while fn runs again, so that other writes wait.
+// After some attempts it locks what fn has read while fn runs again, so that other writes wait. A slow fn
+// runs again on a cut instead, if one can be taken.
 func (h *Host) View(ctx context.Context, limits base.Limits, attempts int, fn func(*Tx) error) error {
 	attempts = cmp.Or(attempts, defaultAttempts)
 	since, locked, outlasted := base.Version(0), (*lockedRun)(nil), 0
@@ -62,6 +63,12 @@ func (h *Host) View(ctx context.Context, limits base.Limits, attempts int, fn fu
 		}
 		locked.release(ctx)
 		since, locked = changed.newestRead, nil
+		if shouldPin(attempt, changed.took) {
+			ran, err := h.viewCut(ctx, limits, fn)
+			if ran || ctx.Err() != nil {
+				return err
+			}
+		}
 		if attempt >= attemptsWithoutLocks && lockable {
 			if locked = h.lockReads(ctx, changed); locked != nil {
 				since = max(since, locked.since)
@@ -110,7 +117,10 @@ func (h *Host) viewOnce(ctx context.Context, limits base.Limits, since base.Vers
 		locked.until = time.Now().Add(inflight.ReadLockTimeout / 2)
 	}
 	tx.view.SetNow(max(tx.view.Now(), uint64(since)))
-	if again, err := tx.finishReadOnly(tx.run(fn)); !again {
+	began := time.Now()
+	err = tx.run(fn)
+	tx.took = time.Since(began)
+	if again, err := tx.finishReadOnly(err); !again {
 		return nil, err
 	}
 	return tx, nil

@@ -141,6 +141,8 @@ type TxOptions struct {
 	Subject Key
 	// OnlyWrites has the RequestID of a function remembered only if that writes. It is looked up in any case.
 	OnlyWrites bool
+	// Pinned has a View run its function once, on a snapshot that the nodes keep for it.
+	Pinned bool
 }
 
 // Repeats says whether a transaction had been decided before the call, whose function then does

@@ -140,6 +140,7 @@ type TxRequest struct {
 	MaxAttempts int // 0 means the default
 	RequestID   base.RequestID
 	Repeated    *bool // the pointer passed to Repeated, or nil
+	Pinned      bool
 }
 
 // DescribeTx returns what opts ask for, and cache.ErrInvalid if that contradicts itself.
@@ -148,5 +149,5 @@ func DescribeTx(opts ...TxOption) (TxRequest, error) {
 	if err != nil {
 		return TxRequest{}, refused("", base.Key{}, err)
 	}
-	return TxRequest{Independent: to.Independent, MaxAttempts: to.MaxAttempts, RequestID: to.RequestID, Repeated: to.Repeated}, nil
+	return TxRequest{Independent: to.Independent, MaxAttempts: to.MaxAttempts, RequestID: to.RequestID, Repeated: to.Repeated, Pinned: to.Pinned}, nil
 }

@@ -31,6 +31,7 @@ type (
 	maxOption         int64
 	requestIDOption   base.RequestID
 	independentOption struct{}
+	pinnedOption      struct{}
 	attemptsOption    int
 	repeatedOption    struct{ is *bool }
 	subjectOption     base.Key
@@ -54,6 +55,7 @@ func (minOption) writeOption()         {}
 func (maxOption) writeOption()         {}
 func (requestIDOption) writeOption()   {}
 func (requestIDOption) txOption()      {}
+func (pinnedOption) txOption()         {}
 func (independentOption) txOption()    {}
 func (attemptsOption) txOption()       {}
 func (repeatedOption) txOption()       {}
@@ -96,6 +98,9 @@ func WithRequestID(id base.RequestID) WriteTxOption { return requestIDOption(id)
 
 // Independent implements cache.Independent.
 func Independent() TxOption { return independentOption{} }
+
+// Pinned implements cache.Pinned.
+func Pinned() TxOption { return pinnedOption{} }
 
 // MaxAttempts implements cache.MaxAttempts.
 func MaxAttempts(n int) TxOption { return attemptsOption(n) }

@@ -137,12 +137,17 @@ func checkExpiry(w *base.Write, t time.Time) (base.Version, error) {
 	return max(base.VersionAt(t.Add(time.Microsecond-1)), 1), nil
 }
 
+// PinnedWrite returns the error of a write that was given Pinned.
+func PinnedWrite() error { return invalidf("Pinned applies only to View") }
+
 // ResolveTx returns what opts ask for.
 func ResolveTx(opts []TxOption) (to base.TxOptions, err error) {
 	for _, o := range opts {
 		switch o := o.(type) {
 		case independentOption:
 			to.Independent = true
+		case pinnedOption:
+			to.Pinned = true
 		case attemptsOption:
 			if o < 0 {
 				return to, invalidf("MaxAttempts(%d): the number must not be negative; 0 is the default", int(o))

@@ -138,6 +138,7 @@ func (n *Node) openReplicas(dir *storage.Directory, m *member, alone bool) (err 
 	raft.Dir, raft.FS = dir.FS().PathJoin(dir.Path(), raftDir), dir.FS()
 	raft.Node, raft.Address, raft.Network = m.cluster.NodeID(), m.cluster.Address(), m.cluster.Network()
 	raft.Router, raft.Format, raft.Holders, raft.OnFail = m.cluster.Remote(), m.cluster, m.cluster.Holders, n.life.fence
+	raft.ViewSnapshot = m.cluster.ViewSnapshot
 	n.host, err = replication.OpenRaft(n.hostConfig(), raft)
 	return err
 }

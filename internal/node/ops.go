@@ -309,10 +309,13 @@ func (n *Node) transact(ctx context.Context, op metrics.Op, need access.Access, 
 	}
 	counted = errNotReturned
 	var last txRun
-	if run := n.callersOwn(c.trail, &last, fn); op == metrics.OpView {
-		err = n.host.View(ctx, n.cfg.Limits, to.MaxAttempts, run)
-	} else {
+	switch run := n.callersOwn(c.trail, &last, fn); {
+	case op != metrics.OpView:
 		version, err = n.update(ctx, &c, to, run)
+	case to.Pinned:
+		err = n.host.PinnedView(ctx, n.cfg.Limits, run)
+	default:
+		err = n.host.View(ctx, n.cfg.Limits, to.MaxAttempts, run)
 	}
 	counted, c.keys = nil, last.keys
 	if own, ok := err.(*ownError); ok {

@@ -24,7 +24,7 @@ func (p *Participant) standBy(id base.RequestID) error {
 		return base.ErrClosed
 	case p.standing[id] != nil:
 		return errPausedBefore
-	case len(p.standing) >= maxParts:
+	case len(p.standing) >= maxParts+maxViewParts:
 		return errTooManyParts()
 	}
 	p.applying.bar()
@@ -38,7 +38,7 @@ func (p *Participant) endStandBy(id base.RequestID) bool {
 	if found {
 		limit.Stop()
 		delete(p.standing, id)
-		p.applying.unbar()
+		p.applying.open()
 	}
 	return found
 }

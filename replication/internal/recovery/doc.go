@@ -40,6 +40,8 @@
 // What is prepared in a snapshot and not decided was never acknowledged; MakeStandalone aborts it when
 // the snapshot is restored.
 //
+// A pinned view reads such a snapshot in place, through a [Cut]. See replication/TRANSACTIONS.md.
+//
 // # Directories that are left: which replica
 //
 // Of each shard the replica counts whose log is the most up to date: the highest term of

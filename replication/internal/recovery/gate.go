@@ -7,9 +7,8 @@ import "sync"
 type gate struct {
 	mu      sync.Mutex // protects the rest
 	changed *sync.Cond
-	inside  int  // goroutines that apply entries
-	closed  bool // the node is paused, or about to be
-	bars    int  // calls of bar without their unbar
+	inside  int // goroutines that apply entries
+	bars    int // calls of bar or close without their open
 }
 
 func newGate() *gate {
@@ -22,7 +21,7 @@ func newGate() *gate {
 func (g *gate) Lock() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for g.closed || g.bars > 0 {
+	for g.bars > 0 {
 		g.changed.Wait()
 	}
 	g.inside++
@@ -32,43 +31,33 @@ func (g *gate) Lock() {
 func (g *gate) Unlock() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.inside--; g.inside == 0 && g.closed {
+	if g.inside--; g.inside == 0 && g.bars > 0 {
 		g.changed.Broadcast()
 	}
 }
 
-// close lets nobody in any more, and returns when nobody is inside. If the gate is closed already, it waits
-// for its turn.
+// close lets nobody in any more, and returns when nobody is inside. Pauses may overlap. If they took turns, two
+// snapshots that reach the nodes in different orders would block each other, and all writes, until pauseLimit.
 func (g *gate) close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for g.closed {
-		g.changed.Wait()
-	}
-	g.closed = true
+	g.bars++
 	for g.inside > 0 {
 		g.changed.Wait()
 	}
 }
 
-// open ends what close began.
+// open ends what close or bar began.
 func (g *gate) open() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.closed = false
-	g.changed.Broadcast()
-}
-
-// bar lets no goroutine in until unbar. Unlike close it does not wait for those inside, which may hang in the disk.
-func (g *gate) bar() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.bars++
-}
-
-func (g *gate) unbar() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.bars--
 	g.changed.Broadcast()
+}
+
+// bar lets no goroutine in until open. Unlike close it does not wait for those inside, which may hang in the disk.
+func (g *gate) bar() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.bars++
 }

@@ -21,7 +21,10 @@ const (
 	pauseLimit, maxRoundTrip = 300 * time.Millisecond, time.Second
 	// partLease is how long a part is kept after the last request for it.
 	partLease = 2 * time.Minute
-	maxParts  = 4 // snapshots that a node has a part of at a time
+	maxParts  = 4 // snapshots for backups that a node has a part of at a time
+	// maxViewParts and viewLease are maxParts and partLease for pinned views, which are counted separately.
+	maxViewParts = 16
+	viewLease    = 30 * time.Second
 	// pieceBytes is how much of a shard is sent at a time. After each piece Export sleeps for as long
 	// as the piece took, maxSendPause at most, to leave half of the disk and the processor to others.
 	pieceBytes   = 256 << 10
@@ -61,6 +64,7 @@ type part struct {
 	snap        *storage.Snapshot
 	shards      map[base.ShardID]base.GroupID // that are complete in snap, with their groups
 	passed      map[base.GroupID]uint64       // snap has the effect of all entries up to these
+	forViews    bool
 	resumed     atomic.Bool
 	resumeTimer *time.Timer
 	expiry      *time.Timer
@@ -87,9 +91,9 @@ func (p *Participant) HandleRequest(ctx context.Context, q *transport.Request) (
 		return nil, p.standBy(q.ID)
 	case q.Kind == transport.SnapshotResume && bystander:
 		return p.resumeBystander(q.ID)
-	case q.Kind == transport.SnapshotPause:
+	case q.Kind == transport.SnapshotPause || q.Kind == transport.SnapshotPin:
 		roundTrip := min(wire.NewReader(q.Bytes).Uint64(), uint64(maxRoundTrip)) // 0 from the release 2142add
-		return nil, p.Pause(ctx, q.ID, pauseLimit+time.Duration(roundTrip))
+		return nil, p.pause(ctx, q.ID, pauseLimit+time.Duration(roundTrip), q.Kind == transport.SnapshotPin)
 	case q.Kind == transport.SnapshotResume:
 		states, err := p.Resume(q.ID)
 		if err == nil && len(q.Bytes) > 0 { // the release 2142add names no nodes
@@ -120,15 +124,43 @@ func errWentOn() error {
 // Pause stops applying entries, and takes this node's part of a snapshot. Resume, or the limit, ends
 // that. Nothing happens if ctx ends first, because the coordinator has given up by then.
 func (p *Participant) Pause(ctx context.Context, id base.RequestID, limit time.Duration) error {
-	p.mu.Lock()
-	_, known := p.parts[id]
-	full := len(p.parts) >= maxParts
-	p.mu.Unlock()
+	return p.pause(ctx, id, limit, false)
+}
+
+// admit returns why the node cannot keep another part. REQUIRES: p.mu is held.
+func (p *Participant) admit(id base.RequestID, forViews bool) error {
+	kept := 0
+	for _, part := range p.parts {
+		if part.forViews == forViews {
+			kept++
+		}
+	}
 	switch {
-	case known:
+	case p.closed:
+		return base.ErrClosed
+	case p.parts[id] != nil:
 		return errPausedBefore
-	case full:
+	case forViews && kept >= maxViewParts:
+		return fmt.Errorf("%w: views have already pinned %d snapshots; retry when one has finished", base.ErrOverloaded, maxViewParts)
+	case !forViews && kept >= maxParts:
 		return errTooManyParts()
+	}
+	return nil
+}
+
+func (p *Participant) leaseOf(part *part) time.Duration {
+	if part.forViews {
+		return viewLease
+	}
+	return p.lease
+}
+
+func (p *Participant) pause(ctx context.Context, id base.RequestID, limit time.Duration, forViews bool) error {
+	p.mu.Lock()
+	err := p.admit(id, forViews)
+	p.mu.Unlock()
+	if err != nil {
+		return err
 	}
 	p.applying.close()
 	if ctx.Err() != nil {
@@ -142,17 +174,15 @@ func (p *Participant) Pause(ctx context.Context, id base.RequestID, limit time.D
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if _, known = p.parts[id]; known || p.closed {
+	if err := p.admit(id, forViews); err != nil {
 		p.applying.open()
 		_ = part.snap.Close()
-		if p.closed {
-			return base.ErrClosed
-		}
-		return errPausedBefore
+		return err
 	}
+	part.forViews = forViews
 	p.parts[id] = part
 	part.resumeTimer = time.AfterFunc(limit, func() { p.resume(part) })
-	part.expiry = time.AfterFunc(p.lease, func() { p.Release(id) })
+	part.expiry = time.AfterFunc(p.leaseOf(part), func() { p.Release(id) })
 	return nil
 }
 
@@ -270,7 +300,7 @@ func (p *Participant) leave(part *part) {
 	if part.released {
 		_ = part.snap.Close()
 	} else {
-		part.expiry.Reset(p.lease)
+		part.expiry.Reset(p.leaseOf(part))
 	}
 }
 

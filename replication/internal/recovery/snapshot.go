@@ -39,6 +39,8 @@ type Snapshot struct {
 	bystanders []string      // pause without a part
 	nodes      []string      // with a part
 	roundTrip  time.Duration // to the slowest of them
+	forViews   bool
+	paused     time.Duration // how long writes waited, at most
 	sources    [][]string    // for each shard the nodes whose replicas had applied the most
 	clock      base.Version  // the newest version that any shard has given out
 	failed     sync.Map      // of the nodes whose streams have failed; true for a wait of exportSilence
@@ -51,24 +53,37 @@ type Snapshot struct {
 // call. nodes must be all that may serve; of equal replicas the one on the earlier node is read. bystanders are those
 // of the nodes whose disks are not to be used.
 func TakeSnapshot(ctx context.Context, router transport.Router, nodes []string, shards int, bystanders ...string) (*Snapshot, error) {
+	return takeSnapshot(ctx, router, nodes, shards, bystanders, false)
+}
+
+// TakeViewSnapshot is TakeSnapshot for a Cut.
+func TakeViewSnapshot(ctx context.Context, router transport.Router, nodes []string, shards int, bystanders ...string) (*Snapshot, error) {
+	return takeSnapshot(ctx, router, nodes, shards, bystanders, true)
+}
+
+func takeSnapshot(ctx context.Context, router transport.Router, nodes []string, shards int, bystanders []string, forViews bool) (*Snapshot, error) {
+	renewEvery := renewInterval
+	if forViews {
+		renewEvery = viewLease / 6
+	}
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return slices.Contains(bystanders, node) })
 	began := time.Now()
 	for attempt := 1; ; attempt++ {
-		c := &Snapshot{router: router, id: base.NewRequestID(), nodes: nodes, bystanders: bystanders, stop: func() {}}
+		c := &Snapshot{router: router, id: base.NewRequestID(), nodes: nodes, bystanders: bystanders, forViews: forViews, stop: func() {}}
 		err := c.take(ctx, shards)
 		if err == nil {
-			c.renewLeases(renewInterval)
+			c.renewLeases(renewEvery)
 			return c, nil
 		}
 		c.Close()
-		_, _ = c.callBystanders(ctx, transport.SnapshotRelease) // else they go on after their limit
+		_, _ = c.callBystanders(context.WithoutCancel(ctx), transport.SnapshotRelease) // else they go on after their limit
 		if attempt >= attempts && time.Since(began) > electionTime || ctx.Err() != nil || !errors.Is(err, base.ErrUnavailable) {
 			return nil, err
 		}
 		select {
 		case <-ctx.Done():
 			return nil, fmt.Errorf("%w: %w", err, base.Ended(ctx))
-		case <-time.After(backoff.EqualJitter(backoff.Delay(10*time.Millisecond, maxRetryPause, attempt-1))): // two snapshots at a time fail each other
+		case <-time.After(backoff.EqualJitter(backoff.Delay(10*time.Millisecond, maxRetryPause, attempt-1))): // on nodes of 0.2.0, concurrent snapshots fail each other
 		}
 	}
 }
@@ -88,7 +103,12 @@ func (c *Snapshot) take(ctx context.Context, shards int) error {
 	if err != nil {
 		return err
 	}
-	if _, err := c.callAll(ctx, transport.SnapshotPause); err != nil {
+	pause, began := transport.SnapshotPause, time.Now()
+	if c.forViews {
+		pause = transport.SnapshotPin
+		ctx = context.WithoutCancel(ctx) // a release that overtook its pause would leave the node paused until pauseLimit
+	}
+	if _, err := c.callAll(ctx, pause); err != nil {
 		return fmt.Errorf("pause the shards: %w", err)
 	}
 	answers, err := c.callAll(ctx, transport.SnapshotResume)
@@ -98,6 +118,7 @@ func (c *Snapshot) take(ctx context.Context, shards int) error {
 	if err != nil {
 		return fmt.Errorf("resume the shards: %w", err)
 	}
+	c.paused = time.Since(began)
 	return c.choose(answers, leaders, shards)
 }
 
@@ -203,7 +224,7 @@ func (c *Snapshot) renewLeases(every time.Duration) {
 func (c *Snapshot) callAll(ctx context.Context, kind transport.RequestKind) ([][]byte, error) {
 	q := transport.Request{Kind: kind, ID: c.id}
 	switch kind {
-	case transport.SnapshotPause:
+	case transport.SnapshotPause, transport.SnapshotPin:
 		q.Bytes = wire.AppendUint64(nil, uint64(c.roundTrip))
 	case transport.SnapshotResume:
 		q.Bytes = transport.AppendNodes(nil, slices.Concat(c.nodes, c.bystanders))

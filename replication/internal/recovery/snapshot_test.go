@@ -90,7 +90,7 @@ func (n *node) apply() {
 // paused reports whether entries have to wait.
 func (n *node) paused() bool {
 	n.applying.mu.Lock()
-	free := !n.applying.closed
+	free := n.applying.bars == 0
 	n.applying.mu.Unlock()
 	return !free
 }

@@ -71,8 +71,17 @@ const (
 	// Turn asks the leader of Shard for the turn ID of a transaction, or ends it. Package inflight defines Bytes and the response. It is
 	// sent once the upgrade from 0.2.0 is finalized.
 	Turn
+	// SnapshotPin is SnapshotPause for pinned views. It and the next three kinds are sent once the upgrade from 0.2.0 is finalized.
+	SnapshotPin
+	// SnapshotTxns streams the prepared transactions and commit records of Shards in the snapshot ID, see kvfsm.AppendTxns.
+	SnapshotTxns
+	// SnapshotGet reads Keys in the snapshot ID. The response is a Page with the items of the first keys, at least one.
+	SnapshotGet
+	// SnapshotPage reads the first items of Range on Shards in the snapshot ID. The response is a Page. An item of version 0
+	// marks the end of the range.
+	SnapshotPage
 
-	lastKind = Turn
+	lastKind = SnapshotPage
 )
 
 // isQuestion reports whether a request to a leader changes nothing.

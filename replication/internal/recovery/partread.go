@@ -1,0 +1,123 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication/internal/kvfsm"
+	"github.com/distributedcache/cache/replication/internal/transport"
+	"github.com/distributedcache/cache/shard"
+	"github.com/distributedcache/cache/storage"
+)
+
+// maxPageItems bounds the items of one response to a Cut. A response also ends after pieceBytes.
+const maxPageItems = 1000
+
+// Read serves a transport.SnapshotGet or transport.SnapshotPage.
+func (p *Participant) Read(ctx context.Context, q *transport.Request) ([]byte, error) {
+	part, err := p.open(q.ID)
+	if err != nil {
+		return nil, err
+	}
+	defer p.leave(part)
+	if q.Kind == transport.SnapshotGet {
+		return part.get(q, p.store.Identity().Shards)
+	}
+	return part.page(ctx, q)
+}
+
+// SendTxns serves a transport.SnapshotTxns.
+func (p *Participant) SendTxns(q *transport.Request, send func(piece []byte) error) error {
+	part, err := p.open(q.ID)
+	if err != nil {
+		return err
+	}
+	defer p.leave(part)
+	if err := part.check(q.Shards...); err != nil {
+		return err
+	}
+	var txns []byte
+	for _, id := range q.Shards {
+		txns, err = kvfsm.AppendTxns(txns, part.snap, id)
+		if err != nil {
+			return err
+		}
+	}
+	for piece := range slices.Chunk(txns, pieceBytes) {
+		if err := send(piece); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// check returns an error unless the part has the shards. A missing shard would look empty.
+func (p *part) check(shards ...base.ShardID) error {
+	if len(shards) == 0 {
+		return fmt.Errorf("%w: the request specifies no shard", base.ErrInvalid)
+	}
+	for _, id := range shards {
+		if _, found := p.shards[id]; !found {
+			return fmt.Errorf("%w: the node's part of the snapshot lacks shard %d", base.ErrUnavailable, id)
+		}
+	}
+	return nil
+}
+
+func (p *part) get(q *transport.Request, shards int) ([]byte, error) {
+	var page transport.Page
+	bytes := 0
+	for _, key := range q.Keys {
+		id := shard.Of(key.Primary, shards)
+		if err := p.check(id); err != nil {
+			return nil, err
+		}
+		rec, err := p.snap.Get(id, key)
+		if err != nil {
+			return nil, err
+		}
+		page.Items = append(page.Items, itemAt(key, rec, q.Read.Now))
+		bytes += len(rec.Value)
+		if bytes >= pieceBytes {
+			break
+		}
+	}
+	return page.Append(nil), nil
+}
+
+// itemAt returns the item of a record, with version 0 if it has expired by now.
+func itemAt(key base.Key, rec storage.Record, now uint64) base.Item {
+	if rec.Expired(now) {
+		return base.Item{Key: key}
+	}
+	it := base.Item{Key: key, Value: rec.Value, Version: rec.Version}
+	if rec.ExpiresAt != 0 {
+		it.ExpiresAt = base.Version(rec.ExpiresAt).Time()
+	}
+	return it
+}
+
+func (p *part) page(ctx context.Context, q *transport.Request) ([]byte, error) {
+	if err := p.check(q.Shards...); err != nil {
+		return nil, err
+	}
+	scan := p.snap.ScanShards(q.Shards, storage.PageRequest{
+		Range: q.Range, Reverse: q.Read.Reverse, KeysOnly: q.Read.KeysOnly, Now: q.Read.Now, MaxBytes: pieceBytes / len(q.Shards),
+	})
+	defer scan.Close()
+	items, more, err := scan.Page(ctx, min(max(q.Read.Limit, 1), maxPageItems))
+	if err != nil {
+		return nil, err
+	}
+	fit := 0
+	for bytes := 0; fit < len(items) && bytes < pieceBytes; fit++ {
+		bytes += items[fit].Key.Bytes() + len(items[fit].Value)
+	}
+	page := transport.Page{Items: items[:fit]}
+	if fit == 0 || fit == len(items) && !more {
+		page.Items = append(page.Items, base.Item{})
+	}
+	return page.Append(nil), nil
+}

@@ -1,0 +1,76 @@
+package replication
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication/internal/recovery"
+)
+
+const (
+	// slowRun is how long the function of a View must take for a cut to be cheaper than another optimistic attempt.
+	slowRun = time.Second
+	// maxLockedRun is how long it must take for a cut to be cheaper than read locks.
+	maxLockedRun = 100 * time.Millisecond
+)
+
+// shouldPin reports whether a View continues on a cut after a failed attempt.
+func shouldPin(attempt int, took time.Duration) bool {
+	return took >= slowRun || took >= maxLockedRun && attempt >= attemptsWithoutLocks
+}
+
+// PinnedView runs fn once, without locks, on a consistent state of all shards that has every acknowledged write.
+func (h *Host) PinnedView(ctx context.Context, limits base.Limits, fn func(*Tx) error) error {
+	tx, err := h.newTx(ctx, limits, true, false)
+	if err != nil {
+		return err
+	}
+	if !tx.consistent {
+		tx.close()
+		_, err = h.viewCut(ctx, limits, fn)
+		return err
+	}
+	defer tx.close()
+	_, err = tx.finishReadOnly(tx.run(fn))
+	return err
+}
+
+// viewCut runs fn on a cut. ran is false if no cut could be taken.
+func (h *Host) viewCut(ctx context.Context, limits base.Limits, fn func(*Tx) error) (ran bool, _ error) {
+	if h.raft.cfg.ViewSnapshot == nil {
+		return false, fmt.Errorf("%w: a pinned view requires RaftConfig.ViewSnapshot", base.ErrInvalid)
+	}
+	if !h.Finalized() {
+		return false, base.NotFinalized("a pinned view across nodes")
+	}
+	bounded, cancel := h.cfg.CallTimeout.Bound(ctx)
+	cut, release, err := h.cuts.Acquire(bounded)
+	cancel()
+	if err != nil {
+		return false, err
+	}
+	defer release()
+	defer context.AfterFunc(ctx, release)() // fn may be stuck
+	tx := &Tx{ctx: ctx, h: h, source: cut, limits: limits, readOnly: true, consistent: true}
+	defer func() { tx.done = true }()
+	return true, tx.run(fn)
+}
+
+func (h *Host) takeCut(ctx context.Context) (*recovery.Cut, error) {
+	now := base.VersionAt(h.Now()) // a later time could expire an item whose renewal the snapshot lacks
+	snapshot, err := h.raft.cfg.ViewSnapshot(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("pin a snapshot: %w", err)
+	}
+	return recovery.OpenCut(ctx, snapshot, h.raft.cfg.Node, now)
+}
+
+// ViewSnapshot is Snapshot for pinned views. It does not count against the limit of concurrent backups.
+func (h *Host) ViewSnapshot(ctx context.Context, nodes []string, bystanders ...string) (*Snapshot, error) {
+	if err := h.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	return recovery.TakeViewSnapshot(ctx, h.raft.cfg.Router, nodes, len(h.Shards), bystanders...)
+}
