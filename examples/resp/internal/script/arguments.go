@@ -15,6 +15,12 @@ type arguments struct {
 
 func (a arguments) count() int { return len(a.values) }
 
+// hasRoom reports whether Lua lets a library function return n values.
+func (a arguments) hasRoom(n int) bool {
+	const maxValues = 8000
+	return n <= 0 || a.count()+n <= maxValues
+}
+
 // get returns argument n, or nil if it is missing.
 func (a arguments) get(n int) value {
 	if n > len(a.values) {

@@ -63,6 +63,7 @@ func (m *machine) charge(n int) {
 func (m *machine) reserveStack(n int) {
 	size := (len(m.stack)+min(n, maxStackBytes))*slotBytes + m.frame.levels*levelBytes
 	if size > maxStackBytes {
+		m.refused = true
 		m.fail("stack overflow")
 	}
 	if size > m.peakStack {

@@ -11,10 +11,13 @@ const (
 	// maxNesting bounds the depth of the syntax tree, and with it the recursion of the compiler.
 	maxNesting = 500
 	// maxLocals bounds the local variables that are in scope together, including those of enclosing
-	// functions, and with them the time to resolve a name. Lua allows 200 per function.
+	// functions, and with them the time to resolve a name.
 	maxLocals = 1000
-	// maxUpvalues bounds the variables that a function captures. Lua allows 60.
-	maxUpvalues = 255
+
+	// Lua's limits for one function.
+	maxOwnLocals = 200
+	maxUpvalues  = 60
+	maxRegisters = 250
 )
 
 // code is a compiled function.
@@ -73,7 +76,10 @@ type compiler struct {
 	locals      []*variable    // in scope
 	upvalues    map[string]int // indexes in code.captures
 	blocks      []*blockScope
+	predictions map[ast.Expr]prediction
+	zero        value // the first constant 0 or -0
 	loops       int
+	loopLocals  int // hidden variables that Lua has for the enclosing loops
 	usesVarargs bool
 	outerDepth  int
 	outerLocals int
@@ -81,8 +87,10 @@ type compiler struct {
 	line        int // the last that was compiled, to which Lua attributes an operation
 }
 
-func (c *compiler) fail(format string, args ...any) {
-	panic(fmt.Errorf("%s:%d: %s", chunkName, c.line, fmt.Sprintf(format, args...)))
+func (c *compiler) fail(format string, args ...any) { failSyntax(c.line, format, args...) }
+
+func failSyntax(line int, format string, args ...any) {
+	panic(fmt.Errorf("%s:%d: %s", chunkName, line, fmt.Sprintf(format, args...)))
 }
 
 func (c *compiler) enter(node ast.PositionHolder) {
@@ -101,6 +109,9 @@ func (c *compiler) declare(names ...string) []*variable {
 	first := len(c.locals)
 	for _, name := range names {
 		c.locals = append(c.locals, &variable{origin: origin{"local", name}, slot: len(c.locals)})
+	}
+	if len(c.locals)+c.loopLocals > maxOwnLocals {
+		c.fail("function has more than %d local variables", maxOwnLocals)
 	}
 	if c.outerLocals+len(c.locals) > maxLocals {
 		c.fail("more than %d local variables are in scope", maxLocals)
@@ -152,7 +163,7 @@ func (c *compiler) upvalue(name *ast.IdentExpr) (index int, found bool) {
 }
 
 func compileChunk(chunk []ast.Stmt) *code {
-	c := compiler{code: &code{variadic: true, line: 1}}
+	c := compiler{code: &code{variadic: true, line: 1}, predictions: map[ast.Expr]prediction{}}
 	c.code.body = c.block(chunk)
 	return c.code
 }
@@ -161,7 +172,7 @@ func compileChunk(chunk []ast.Stmt) *code {
 func (c *compiler) function(e *ast.FunctionExpr) expression {
 	compiled := &code{variadic: e.ParList.HasVargs, line: c.line}
 	inner := compiler{
-		code: compiled, upvalues: map[string]int{}, line: c.line,
+		code: compiled, upvalues: map[string]int{}, predictions: c.predictions, line: c.line,
 		outer: c, outerDepth: c.outerDepth + c.depth, outerLocals: c.outerLocals + len(c.locals),
 	}
 	compiled.parameters = inner.declare(e.ParList.Names...)

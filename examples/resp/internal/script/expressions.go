@@ -13,6 +13,9 @@ type pusher func(m *machine)
 func constant(v value) expression { return func(*machine) value { return v } }
 
 func (c *compiler) expression(e ast.Expr) expression {
+	if c.isNumeral(e) {
+		return constantAfter(c.effects(e), c.intern(e))
+	}
 	c.enter(e)
 	defer c.leave()
 	switch e := e.(type) {
@@ -24,12 +27,6 @@ func (c *compiler) expression(e ast.Expr) expression {
 		return constant(false)
 	case *ast.StringExpr:
 		return constant(e.Value)
-	case *ast.NumberExpr:
-		n, ok := parseNumber(e.Value)
-		if !ok {
-			c.fail("malformed number near '%s'", e.Value)
-		}
-		return constant(n)
 	case *ast.IdentExpr:
 		return c.identifier(e)
 	case *ast.AttrGetExpr:
@@ -44,23 +41,21 @@ func (c *compiler) expression(e ast.Expr) expression {
 	case *ast.Comma3Expr:
 		return firstOf(c.varargs())
 	case *ast.LogicalOpExpr:
-		return c.logical(e)
+		return c.logical(e, c.expression)
 	case *ast.RelationalOpExpr:
 		return c.binary(e.Lhs, e.Rhs, comparisonOperator(e.Operator))
 	case *ast.ArithmeticOpExpr:
-		event, compute := arithmeticOperator(e.Operator)
-		op := &arithmetic{event, compute, c.origin(e.Lhs), c.origin(e.Rhs)}
-		return c.binary(e.Lhs, e.Rhs, op.apply)
+		return c.arithmetic(e)
 	case *ast.StringConcatOpExpr:
 		return c.concat(e)
 	case *ast.UnaryMinusOpExpr:
-		op := &arithmetic{event: "__unm", compute: func(a, _ float64) float64 { return -a }, left: c.origin(e.Expr)}
-		return c.unary(e.Expr, func(m *machine, v value) value { return op.apply(m, v, v) })
+		op := &arithmetic{event: "__unm", compute: func(a, _ float64) float64 { return -a }, steps: 1, left: c.origin(e.Expr)}
+		return c.unary(c.expression(e.Expr), func(m *machine, v value) value { return op.apply(m, v, v) })
 	case *ast.UnaryNotOpExpr:
-		return c.unary(e.Expr, func(_ *machine, v value) value { return !truthy(v) })
+		return c.unary(c.condition(e.Expr), func(_ *machine, v value) value { return !truthy(v) })
 	case *ast.UnaryLenOpExpr:
 		from := c.origin(e.Expr)
-		return c.unary(e.Expr, func(m *machine, v value) value { return m.length(v, from) })
+		return c.unary(c.expression(e.Expr), func(m *machine, v value) value { return m.length(v, from) })
 	}
 	c.fail("unsupported expression %T", e)
 	return nil
@@ -99,8 +94,7 @@ func (c *compiler) identifier(e *ast.IdentExpr) expression {
 	}
 }
 
-func (c *compiler) unary(e ast.Expr, apply func(*machine, value) value) expression {
-	operand := c.expression(e)
+func (c *compiler) unary(operand expression, apply func(*machine, value) value) expression {
 	line := c.line
 	return func(m *machine) value {
 		v := operand(m)
@@ -122,6 +116,11 @@ func (c *compiler) binary(lhs, rhs ast.Expr, apply func(m *machine, a, b value) 
 			return apply(m, v.load(m), b)
 		}
 	}
+	return c.combine(left, right, apply)
+}
+
+func (c *compiler) combine(left, right expression, apply func(m *machine, a, b value) value) expression {
+	line := c.line
 	return func(m *machine) value {
 		a := left(m)
 		b := right(m)
@@ -130,10 +129,14 @@ func (c *compiler) binary(lhs, rhs ast.Expr, apply func(m *machine, a, b value) 
 	}
 }
 
-func (c *compiler) logical(e *ast.LogicalOpExpr) expression {
-	left := c.expression(e.Lhs)
-	right := c.expression(e.Rhs)
+func (c *compiler) logical(e *ast.LogicalOpExpr, compileRight func(ast.Expr) expression) expression {
 	decisive := e.Operator == "or"
+	compileLeft := c.condition
+	if decisive {
+		compileLeft = c.expression
+	}
+	left := compileLeft(e.Lhs)
+	right := compileRight(e.Rhs)
 	return func(m *machine) value {
 		if v := left(m); truthy(v) == decisive {
 			return v
@@ -200,6 +203,9 @@ func (c *compiler) expansion(e ast.Expr) pusher {
 }
 
 func (c *compiler) list(list []ast.Expr) pusher {
+	if len(c.locals)+len(list) >= maxRegisters {
+		c.fail("function or expression too complex")
+	}
 	var single []expression
 	var rest pusher
 	for i, e := range list {

@@ -33,6 +33,11 @@ type run struct {
 	fatal  error
 	random rand48
 
+	// refused is set before an error that Redis would not raise. If pcall caught that, the script
+	// would continue to another result.
+	refused bool
+
+	callbacks int // in progress
 	steps     int
 	bytes     int64
 	allowed   int64
@@ -117,6 +122,17 @@ func (m *machine) call(callee value, base int, name *origin) {
 	m.callers = m.callers[:last]
 }
 
+// callBack is a call from a library function, an operator or a for loop. Lua limits their nesting.
+func (m *machine) callBack(callee value, base int, name *origin) {
+	const maxCallbacks = 200
+	m.callbacks++
+	if m.callbacks >= maxCallbacks {
+		m.fail("C stack overflow")
+	}
+	m.call(callee, base, name)
+	m.callbacks--
+}
+
 // interpret runs a Lua function, and those that replace it by tail calls.
 func (m *machine) interpret(fn *function, base int) {
 	levels := m.frame.levels
@@ -152,25 +168,27 @@ func (m *machine) varargs() []value { return m.stack[m.frame.base-m.frame.vararg
 func (m *machine) invoke(callee value, args ...value) value {
 	base := len(m.stack)
 	m.push(args...)
-	m.call(callee, base, nil)
+	m.callBack(callee, base, nil)
 	return m.popFirst(base)
 }
 
 // try calls callee and pushes its results. If it raises an error, try returns that and pushes nothing.
 func (m *machine) try(callee value, args ...value) (failure *raised) {
 	base, current, depth := len(m.stack), m.frame, len(m.callers)
+	callbacks := m.callbacks
 	defer func() {
-		if m.raised == nil { // success, or a panic that scripts must not catch
+		if m.raised == nil || m.refused && depth > 0 { // success, or a panic that scripts must not catch
 			return
 		}
 		_ = recover()
 		failure, m.raised = m.raised, nil
+		m.callbacks = callbacks
 		m.frame = current
 		m.callers = m.callers[:depth]
 		m.stack = m.stack[:base]
 	}()
 	m.push(args...)
-	m.call(callee, base, nil)
+	m.callBack(callee, base, nil)
 	return nil
 }
 

@@ -8,6 +8,11 @@ import (
 func mathFunctions() map[string]native {
 	const radiansPerDegree = math.Pi / 180
 	functions := map[string]native{
+		"abs":        func(m *machine, args arguments) { m.push(math.Abs(args.number(1))) },
+		"atan2":      binaryFunction(func(y, x float64) float64 { return signNaN(atan2(y, x), x, y) }, seriesSteps),
+		"fmod":       binaryFunction(fmod, 0),
+		"mod":        binaryFunction(fmod, 0),
+		"pow":        binaryFunction(pow, seriesSteps),
 		"frexp":      frexp,
 		"ldexp":      ldexp,
 		"max":        extreme(func(n, best float64) bool { return n > best }),
@@ -17,21 +22,40 @@ func mathFunctions() map[string]native {
 		"randomseed": func(m *machine, args arguments) { m.random.seed(uint32(args.integer(1))) },
 	}
 	for name, f := range map[string]func(float64) float64{
-		"abs": math.Abs, "ceil": math.Ceil, "floor": math.Floor, "sqrt": math.Sqrt,
-		"exp": exp, "log": log, "log10": log10,
-		"sin": math.Sin, "cos": math.Cos, "tan": math.Tan,
-		"asin": math.Asin, "acos": math.Acos, "atan": math.Atan,
-		"sinh": math.Sinh, "cosh": math.Cosh, "tanh": math.Tanh,
+		"ceil": math.Ceil, "floor": math.Floor, "sqrt": math.Sqrt,
 		"deg": func(x float64) float64 { return x / radiansPerDegree },
 		"rad": func(x float64) float64 { return x * radiansPerDegree },
 	} {
-		functions[name] = func(m *machine, args arguments) { m.push(f(args.number(1))) }
+		functions[name] = unaryFunction(f, 0, invalid)
 	}
-	for name, f := range map[string]func(x, y float64) float64{"atan2": math.Atan2, "fmod": math.Mod, "mod": math.Mod, "pow": pow} {
-		functions[name] = func(m *machine, args arguments) { m.push(f(args.number(1), args.number(2))) }
+	for name, f := range map[string]func(float64) float64{
+		"exp": exp, "log": log, "sin": sin, "cos": cos, "tan": tan, "atan": atan, "sinh": sinh, "cosh": cosh, "tanh": tanh,
+	} {
+		functions[name] = unaryFunction(f, seriesSteps, invalid)
+	}
+	for name, f := range map[string]func(float64) float64{"log10": log10, "asin": asin, "acos": acos} {
+		functions[name] = unaryFunction(f, seriesSteps, math.NaN())
 	}
 	return functions
 }
+
+// unaryFunction wraps f, whose result outside its domain is the NaN undefined.
+func unaryFunction(f func(float64) float64, steps int, undefined float64) native {
+	return func(m *machine, args arguments) {
+		m.step(steps)
+		x := args.number(1)
+		m.push(signNaN(f(x), x, undefined))
+	}
+}
+
+func binaryFunction(f func(x, y float64) float64, steps int) native {
+	return func(m *machine, args arguments) {
+		m.step(steps)
+		m.push(f(args.number(1), args.number(2)))
+	}
+}
+
+func fmod(x, y float64) float64 { return signNaN(math.Mod(x, y), x, y) }
 
 func frexp(m *machine, args arguments) {
 	fraction, exponent := math.Frexp(args.number(1))
@@ -79,20 +103,21 @@ func (r *rand48) fraction() float64 {
 
 func random(m *machine, args arguments) {
 	fraction := m.random.fraction()
-	low := 1.0
+	low := 1
 	switch args.count() {
 	case 0:
 		m.push(fraction)
 		return
 	case 1:
 	case 2:
-		low = math.Trunc(args.number(1))
+		low = args.integer(1)
 	default:
 		m.failCaller("wrong number of arguments")
 	}
-	high := math.Trunc(args.number(args.count()))
+	high := args.integer(args.count())
 	if low > high {
 		args.fail(args.count(), "interval is empty")
 	}
-	m.push(math.Floor(fraction*(high-low+1)) + low)
+	size := int32(high - low + 1) // wraps around in Redis too
+	m.push(math.Floor(fraction*float64(size)) + float64(low))
 }

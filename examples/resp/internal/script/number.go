@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -17,6 +18,22 @@ func beforeNUL(s string) string {
 }
 
 func isFinite(n float64) bool { return !math.IsInf(n, 0) && !math.IsNaN(n) }
+
+// invalid is the NaN that x86 gives for an operation such as 0/0. Scripts see it as "-nan".
+var invalid = math.Copysign(math.NaN(), -1)
+
+// signNaN returns the result of an operation on a and b. A NaN gets the sign that it has on x86.
+func signNaN(result, a, b float64) float64 {
+	switch {
+	case !math.IsNaN(result):
+		return result
+	case math.IsNaN(a):
+		return a
+	case math.IsNaN(b):
+		return b
+	}
+	return invalid
+}
 
 // toInteger truncates n. Out of range, it returns what Redis gets on x86.
 func toInteger(n float64) int64 {
@@ -39,7 +56,7 @@ func formatNumber(n float64) string {
 	return "inf"
 }
 
-// formatExact converts like Redis 7.2 does for commands and replies, with the fewest digits that identify n.
+// formatExact converts like Redis 7.2 does for commands and replies.
 func formatExact(n float64) string {
 	if !isFinite(n) {
 		return formatNumber(n)
@@ -47,14 +64,21 @@ func formatExact(n float64) string {
 	if n == math.Trunc(n) && math.Abs(n) <= 1<<62 {
 		return strconv.FormatInt(int64(n), 10)
 	}
-	mantissa, suffix, _ := strings.Cut(strconv.FormatFloat(n, 'e', -1, 64), "e")
-	exponent, _ := strconv.Atoi(suffix)
-	_, fraction, _ := strings.Cut(mantissa, ".")
-	lastDigit := exponent - len(fraction) // its power of ten
-	if -7 < lastDigit && lastDigit < 8 || -4 < exponent && exponent < 4 {
-		return strconv.FormatFloat(n, 'f', -1, 64)
+	if n < 0 {
+		return "-" + formatExact(-n)
 	}
-	return fmt.Sprintf("%se%+d", mantissa, exponent)
+	significand, tens := decimalDigits(n)
+	digits := strconv.FormatUint(significand, 10)
+	point := len(digits) + tens
+	switch {
+	case tens > 7 || tens < -6 && (point < -2 || point > 4):
+		return fmt.Sprintf("%se%+d", strings.TrimSuffix(digits[:1]+"."+digits[1:], "."), point-1)
+	case tens >= 0:
+		return digits + strings.Repeat("0", tens)
+	case point > 0:
+		return digits[:point] + "." + digits[point:]
+	}
+	return "0." + strings.Repeat("0", -point) + digits
 }
 
 // splitSign removes the whitespace and the sign of a numeral.
@@ -66,9 +90,14 @@ func splitSign(s string) (digits string, negative bool) {
 	return digits, negative
 }
 
+var nanWithPayload = regexp.MustCompile(`^(?i:nan)\(\w*\)$`)
+
 // parseNumber converts like Lua 5.1, with C's strtod.
 func parseNumber(s string) (float64, bool) {
 	s, negative := splitSign(s)
+	if strings.HasSuffix(s, ")") && nanWithPayload.MatchString(s) {
+		s = "nan"
+	}
 	if s == "" || s[0] == '+' || s[0] == '-' || strings.Contains(s, "_") {
 		return 0, false
 	}

@@ -104,6 +104,7 @@ func (m *machine) setIndex(object, key, v value, from *origin) {
 type arithmetic struct {
 	event   value
 	compute func(a, b float64) float64
+	steps   int
 	left    *origin
 	right   *origin
 }
@@ -111,21 +112,21 @@ type arithmetic struct {
 func arithmeticOperator(symbol string) (event value, compute func(a, b float64) float64) {
 	switch symbol {
 	case "+":
-		return "__add", func(a, b float64) float64 { return a + b }
+		return "__add", func(a, b float64) float64 { return signNaN(a+b, a, b) }
 	case "-":
-		return "__sub", func(a, b float64) float64 { return a - b }
+		return "__sub", func(a, b float64) float64 { return signNaN(a-b, a, b) }
 	case "*":
-		return "__mul", func(a, b float64) float64 { return a * b }
+		return "__mul", func(a, b float64) float64 { return signNaN(a*b, a, b) }
 	case "/":
-		return "__div", func(a, b float64) float64 { return a / b }
+		return "__div", func(a, b float64) float64 { return signNaN(a/b, a, b) }
 	case "%": // the conversion prevents a fused multiply-add, which rounds differently
-		return "__mod", func(a, b float64) float64 { return a - float64(math.Floor(a/b)*b) }
+		return "__mod", func(a, b float64) float64 { return signNaN(a-float64(math.Floor(a/b)*b), a, b) }
 	}
 	return "__pow", pow
 }
 
 func (op *arithmetic) apply(m *machine, a, b value) value {
-	m.step(1)
+	m.step(op.steps)
 	x, leftOK := asNumber(a)
 	y, rightOK := asNumber(b)
 	if leftOK && rightOK {

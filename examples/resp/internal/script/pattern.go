@@ -64,6 +64,7 @@ func (x *matcher) pushCaptures() {
 // match returns where a match of pattern that begins at offset at ends, or noMatch.
 func (x *matcher) match(pattern string, at int) int {
 	if x.depth++; x.depth > maxMatchDepth {
+		x.m.refused = true
 		x.fail("pattern too complex")
 	}
 	defer func() { x.depth-- }()

@@ -9,6 +9,13 @@ import "math"
 // wide is the sum of two floats, which has about 30 significant digits. high is its rounded value.
 type wide struct{ high, low float64 }
 
+var wideOne = wide{high: 1}
+
+func (a wide) negated() wide { return wide{-a.high, -a.low} }
+
+// scaled returns a * 2^twos.
+func (a wide) scaled(twos int) wide { return wide{math.Ldexp(a.high, twos), math.Ldexp(a.low, twos)} }
+
 func exactSum(a, b float64) wide {
 	sum := a + b
 	fromB := sum - a
@@ -37,19 +44,28 @@ func timesLn2(n float64) wide {
 	return wide{rounded, math.Ln2 - rounded}.times(wide{high: n})
 }
 
-// seriesTerms makes both series below accurate to the precision of wide.
-const seriesTerms = 21
+const (
+	// seriesTerms makes both series below accurate to the precision of wide.
+	seriesTerms = 21
+	// seriesSteps is the number of instructions that a function with a series counts as.
+	seriesSteps = 20
+	// maxExponent is a magnitude beyond which exp is certain to be infinite or zero.
+	maxExponent = 1000
+)
 
 // wideExp sums the Taylor series, after taking out a power of two.
 func wideExp(x wide) float64 {
-	twos := math.Round(x.high / math.Ln2)
-	x = x.plus(timesLn2(-twos))
-	one := wide{high: 1}
-	sum := one
+	twos := int(math.Round(x.high / math.Ln2))
+	x = x.plus(timesLn2(float64(-twos)))
+	sum := wideOne
 	for n := seriesTerms; n > 0; n-- {
-		sum = one.plus(sum.times(x).over(wide{high: float64(n)}))
+		sum = wideOne.plus(sum.times(x).over(wide{high: float64(n)}))
 	}
-	return math.Ldexp(sum.high, int(twos))
+	// A subnormal result has fewer bits. Adding the smallest normal number rounds at the right one.
+	if normal := math.Ldexp(0x1p-1022, -twos); sum.high < normal {
+		return math.Ldexp(sum.plus(wide{high: normal}).high-normal, twos)
+	}
+	return math.Ldexp(sum.high, twos)
 }
 
 // wideLog sums the series of 2 artanh((x-1)/(x+1)), after taking out a power of two.
@@ -70,7 +86,7 @@ func wideLog(x float64) wide {
 func isOrdinary(x float64) bool { return x != 0 && isFinite(x) }
 
 func exp(x float64) float64 {
-	if math.Abs(x) < 1000 {
+	if math.Abs(x) < maxExponent {
 		return wideExp(wide{high: x})
 	}
 	return math.Exp(x)
@@ -83,18 +99,38 @@ func log(x float64) float64 {
 	return math.Log(x)
 }
 
+// log10 takes out a power of two and rounds after each operation, as glibc does. It is exact for
+// powers of ten. The conversions prevent fused multiply-adds.
 func log10(x float64) float64 {
-	if x > 0 && isFinite(x) {
-		return wideLog(x).over(wideLog(10)).high
+	if x <= 0 || !isFinite(x) {
+		return math.Log10(x)
 	}
-	return math.Log10(x)
+	const (
+		perTwo  = math.Ln2 / math.Ln10
+		leading = 0x1.34413509f6p-2 // the bits of perTwo whose multiples are exact
+	)
+	fraction, twos := math.Frexp(x)
+	if x >= 1 {
+		fraction, twos = 2*fraction, twos-1
+	}
+	n := float64(twos)
+	return float64(n*(perTwo-leading)) + float64(math.Log10E*log(fraction)) + n*leading
 }
 
 func pow(x, y float64) float64 {
 	estimate := math.Pow(x, y)
-	smallInteger := x == math.Trunc(x) && y == math.Trunc(y) && y > 0 && math.Abs(estimate) < 1<<53
-	if smallInteger || y == 2 || !isOrdinary(x) || !isOrdinary(y) || !isOrdinary(estimate) {
+	if math.IsNaN(x) && math.Abs(math.Mod(y, 2)) == 1 {
+		return math.Abs(x) // as in glibc
+	}
+	if y == 2 || !isOrdinary(x) || !isOrdinary(y) || math.IsNaN(estimate) {
+		return signNaN(estimate, x, y)
+	}
+	if y == math.Trunc(y) && y > 0 && x == math.Trunc(x) && math.Abs(estimate) < 1<<53 {
+		return estimate // exact
+	}
+	logarithm := wideLog(math.Abs(x))
+	if math.Abs(logarithm.high*y) > maxExponent {
 		return estimate
 	}
-	return math.Copysign(wideExp(wideLog(math.Abs(x)).times(wide{high: y})), estimate)
+	return math.Copysign(wideExp(logarithm.times(wide{high: y})), estimate)
 }

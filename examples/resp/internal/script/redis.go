@@ -2,6 +2,7 @@ package script
 
 import (
 	"fmt"
+	"math"
 	"strings"
 
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
@@ -22,6 +23,7 @@ func redisFunctions() map[string]native {
 func redisConstants() map[string]value {
 	return map[string]value{
 		"LOG_DEBUG": 0.0, "LOG_VERBOSE": 1.0, "LOG_NOTICE": 2.0, "LOG_WARNING": 3.0,
+		"REPL_NONE": 0.0, "REPL_AOF": 1.0, "REPL_SLAVE": 2.0, "REPL_REPLICA": 2.0, "REPL_ALL": 3.0,
 		"REDIS_VERSION": "7.2.0", "REDIS_VERSION_NUM": float64(0x070200),
 	}
 }
@@ -56,7 +58,15 @@ func sha1Hex(m *machine, args arguments) {
 
 func logMessage(m *machine, args arguments) {
 	const maxLogged = 1024 // also the charge, which bounds the lines of a run
-	args.number(1)
+	level, isNumber := asNumber(args.get(1))
+	switch {
+	case args.count() < 2:
+		m.raise(m.tagged("err", "ERR redis.log() requires two arguments or more."))
+	case !isNumber:
+		m.raise(m.tagged("err", "ERR First argument must be a number (log level)."))
+	case level <= -1 || level >= 4 || math.IsNaN(level):
+		m.raise(m.tagged("err", "ERR Invalid debug level."))
+	}
 	m.charge(maxLogged)
 	m.engine.Logger.Debug("redis.log", "message", fmt.Sprintf("%.*s", maxLogged, describe(args.required(2))))
 }
@@ -83,6 +93,7 @@ func (m *machine) commandWords(args []value) ([][]byte, proto.Value) {
 	if len(args) == 0 {
 		return nil, proto.Error("ERR Please specify at least one argument for this redis lib call")
 	}
+	m.charge(len(args) * slotBytes)
 	words := make([][]byte, len(args))
 	for i, arg := range args {
 		switch arg := arg.(type) {

@@ -172,11 +172,42 @@ func TestManyGeneratedProgramsAgainstRedis(t *testing.T) {
 	compareGenerated(t, testkit.Sized(100_000, 1000))
 }
 
+func TestGeneratedSyntaxAgainstRedis(t *testing.T) {
+	testkit.CITier(t)
+	redis := startReference(t)
+	g, r := readGrammar(t), testkit.Rand(t)
+	sources := make([]string, 200)
+	for i := range sources {
+		var source strings.Builder
+		g.expand(&source, r, "syntax", 5)
+		sources[i] = source.String()
+	}
+	for _, n := range []int{60, 61, 196, 197, 200, 201} {
+		names := "v0"
+		for i := 1; i < n; i++ {
+			names += ", v" + strconv.Itoa(i)
+		}
+		for _, use := range []string{"", " for i = 1, 2 do end", " return function() return " + names + " end"} {
+			sources = append(sources, "local "+names+use)
+		}
+	}
+	for i, reply := range redis.replies(2, sources...) {
+		_, err := Compile([]byte(sources[i]))
+		expectNoPanic(t, err)
+		if (err != nil) != strings.HasPrefix(reply, "-ERR Error compiling") {
+			t.Errorf("%q: %v; Redis replies %q", sources[i], err, reply)
+		}
+	}
+}
+
 // compareGenerated requires the same bytes as from Redis, including all error messages.
 func compareGenerated(t *testing.T, programs int) {
 	const maxFailures = 10
 	redis, e := startReference(t), newEngine()
 	g, r := readGrammar(t), testkit.Rand(t)
+	if redis.replies(2, "return redis.REDIS_VERSION_NUM >= 0x070200")[0] != ":1\r\n" {
+		g["spelling"] = g["spelling"][:1]
+	}
 	sources := make([]string, 100)
 	failures := 0
 	for batch := range programs / len(sources) {

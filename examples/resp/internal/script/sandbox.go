@@ -8,15 +8,29 @@ import (
 	"strings"
 )
 
+// missingGlobals exist only in Redis.
+var missingGlobals = strings.Fields("bit cjson cmsgpack collectgarbage coroutine gcinfo load loadstring struct")
+
+// withMissing adds the functions of a library that only Redis implements. Calling one ends the script.
+func withMissing(functions map[string]native, names ...string) map[string]native {
+	for _, name := range names {
+		functions[name] = func(m *machine, _ arguments) {
+			m.refused = true
+			m.failCaller("function '%s' is not supported", name)
+		}
+	}
+	return functions
+}
+
 // install builds the globals. They are all that a script can reach.
 func (m *machine) install() {
-	stringLibrary := m.library(stringFunctions(), nil)
+	stringLibrary := m.library(withMissing(stringFunctions(), "dump", "gfind"), nil)
 	m.stringMeta = m.library(nil, map[string]value{"__index": stringLibrary})
 	m.globals = m.library(baseFunctions(), map[string]value{
 		"string":   stringLibrary,
-		"table":    m.library(tableFunctions(), nil),
+		"table":    m.library(withMissing(tableFunctions(), "foreach", "foreachi", "setn"), nil),
 		"math":     m.library(mathFunctions(), map[string]value{"pi": math.Pi, "huge": math.Inf(1)}),
-		"redis":    m.library(redisFunctions(), redisConstants()),
+		"redis":    m.library(withMissing(redisFunctions(), "acl_check_cmd", "breakpoint", "debug", "set_repl", "setresp"), redisConstants()),
 		"_VERSION": "Lua 5.1",
 		"_G":       false,
 		"KEYS":     false,
@@ -24,6 +38,7 @@ func (m *machine) install() {
 	})
 	m.setGlobal("_G", m.globals)
 	m.globals.meta = m.library(map[string]native{"__index": func(m *machine, args arguments) {
+		m.refused = slices.Contains(missingGlobals, args.text(2))
 		m.failCaller("Script attempted to access nonexistent global variable '%.128s'", args.text(2))
 	}}, nil)
 }
@@ -191,6 +206,9 @@ func selectArguments(m *machine, args arguments) {
 func unpack(m *machine, args arguments) {
 	t := args.table(1)
 	first, last := args.integerOr(2, 1), args.integerOr(3, t.length())
+	if !args.hasRoom(last - first + 1) {
+		m.failCaller("too many results to unpack")
+	}
 	m.reserveStack(max(last-first+1, 0))
 	for i := first; i <= last; i++ {
 		m.step(1)

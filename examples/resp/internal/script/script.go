@@ -63,6 +63,7 @@ func Compile(source []byte) (p *Program, err error) {
 	if err != nil {
 		return nil, errors.New(strings.Join(strings.Fields(err.Error()), " "))
 	}
+	checkTokens(string(source))
 	return &Program{SHA: Digest(source), Size: len(source), main: &function{code: compileChunk(chunk)}}, nil
 }
 

@@ -57,6 +57,7 @@ func TestEndlessScripts(t *testing.T) {
 		"while true do end",
 		"::again:: goto again",
 		"table.insert({}, -2e9, 1)",
+		"local s = 'ab' .. ('c'):rep(30); return s:rep(8e5):find(s:rep(4e5) .. 'x', 1, true)",
 		"xpcall(error, function() repeat until false end)",
 		"while true do pcall(function() while true do end end) end",
 		"local function f() return f() end; f()",
@@ -70,6 +71,10 @@ func TestEndlessScripts(t *testing.T) {
 	)
 }
 
+func TestLibrariesCannotBeListed(t *testing.T) {
+	expectStopped(t, "for name in pairs(math) do end", "pcall(next, _G)", "return {set = string}")
+}
+
 func TestSandbox(t *testing.T) {
 	e := newEngine()
 	for want, sources := range map[string][]string{
@@ -80,10 +85,14 @@ func TestSandbox(t *testing.T) {
 			"table.insert(string, 1)", "setmetatable(_G, nil)", "KEYS = {}", "getmetatable('').__index.len = nil",
 			"getmetatable('').__index = nil", "getmetatable(_G).__index = nil", "setmetatable({}, {__newindex = math}).pi = 3",
 		},
+		"too many results": {"return unpack({}, 1, 1e8)"},
+		"variable 'cjson'": {"pcall(function() return cjson.decode('1') end)", "xpcall(function() return cjson end, type)"},
+		"not supported":    {"pcall(redis.setresp, 3)", "pcall(pcall, table.foreach, {}, type)"},
+		"too complex":      {"pcall(string.find, '', ('a?'):rep(300))"},
 		"attempt to index": {"getmetatable(_G).__index.leak = 1"},
 		"table expected":   {"setmetatable('', {})", "setmetatable(1, {})"},
 		"overflow": {
-			"local function f() return 1 + f() end; f()", "return unpack({}, 1, 1e8)",
+			"local function f() return 1 + f() end; f()", "local function f() return 1 + f() end; pcall(f)",
 			"local t = setmetatable({}, {__index = function(t, k) return t[k] end}); return t.x", "return ('x'):rep(1e6):byte(1, -1)",
 			"local function f() return " + strings.Repeat("{", 200) + "f()" + strings.Repeat("}", 200) + " end; f()",
 		},
@@ -126,7 +135,8 @@ func TestGoto(t *testing.T) {
 
 // These are the results of Redis 7.2. The other tests compare with 7.0, which writes 17 digits.
 func TestFormatExact(t *testing.T) {
-	for text := range strings.FieldsSeq("0.1 -1234567.5 0.000001 1e-7 1.2345e-4 0.0012345678 1.23451234567e+4 1700000000.123456 1e+19 -inf") {
+	for text := range strings.FieldsSeq("0.1 -1234567.5 0.000001 1e-7 1.2345e-4 0.0012345678 1.23451234567e+4 1700000000.123456 1e+19 -inf " +
+		"99999999999999990000000 5e-324 1.7976931348623157e+308") {
 		if n, _ := parseNumber(text); formatExact(n) != text {
 			t.Errorf("got %s, want %s", formatExact(n), text)
 		}

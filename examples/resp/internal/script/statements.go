@@ -38,6 +38,9 @@ func (c *compiler) statement(s ast.Stmt) statement {
 	case *ast.FuncDefStmt:
 		return c.functionDefinition(s)
 	case *ast.FuncCallStmt:
+		if s.Expr.(*ast.FuncCallExpr).AdjustRet {
+			c.fail("syntax error: a statement cannot be in parentheses")
+		}
 		call := c.expression(s.Expr)
 		return func(m *machine) flow {
 			call(m)
@@ -151,7 +154,7 @@ func (c *compiler) block(stmts []ast.Stmt) statement {
 }
 
 func (c *compiler) conditional(s *ast.IfStmt) statement {
-	condition := c.expression(s.Condition)
+	condition := c.condition(s.Condition)
 	then := c.block(s.Then)
 	var otherwise statement
 	if len(s.Else) > 0 {
@@ -171,6 +174,10 @@ func (c *compiler) conditional(s *ast.IfStmt) statement {
 // loopBody compiles the body of a loop with its variables.
 func (c *compiler) loopBody(stmts []ast.Stmt, names ...string) (statement, []*variable) {
 	defer c.endScope(len(c.locals))
+	if len(names) > 0 {
+		c.loopLocals += 3
+		defer func() { c.loopLocals -= 3 }()
+	}
 	variables := c.declare(names...)
 	c.loops++
 	body := c.block(stmts)
@@ -179,7 +186,7 @@ func (c *compiler) loopBody(stmts []ast.Stmt, names ...string) (statement, []*va
 }
 
 func (c *compiler) whileLoop(s *ast.WhileStmt) statement {
-	condition := c.expression(s.Condition)
+	condition := c.condition(s.Condition)
 	body, _ := c.loopBody(s.Stmts)
 	return func(m *machine) flow {
 		outcome := flowNext
@@ -237,7 +244,7 @@ func (c *compiler) iteratorLoop(s *ast.GenericForStmt) statement {
 		for {
 			m.frame.line = line
 			m.push(state, control)
-			m.call(m.callable(iterator, base, nil), base, name)
+			m.callBack(m.callable(iterator, base, nil), base, name)
 			m.popInto(variables, base)
 			control = variables[0].load(m)
 			if control == nil {

@@ -57,7 +57,8 @@ func stringSub(m *machine, args arguments) {
 
 func stringRep(m *machine, args arguments) {
 	s := args.text(1)
-	n := min(max(toInteger(args.number(2)), 0), maxBytes+1)
+	// A huge count exceeds the budget. A negative one wraps around, as in Redis.
+	n := min(max(toInteger(args.number(2)), int64(args.integer(2)), 0), maxBytes+1)
 	m.charge(int(min(int64(len(s))*n, maxBytes+1)))
 	m.push(strings.Repeat(s, int(n)))
 }
@@ -66,6 +67,9 @@ func stringByte(m *machine, args arguments) {
 	s := args.text(1)
 	first := args.positionOr(2, s, 1)
 	s = substring(s, first, args.positionOr(3, s, first))
+	if !args.hasRoom(len(s)) {
+		m.failCaller("stack overflow (string slice too long)")
+	}
 	m.reserveStack(len(s))
 	for i := range len(s) {
 		m.push(float64(s[i]))
@@ -101,7 +105,7 @@ func find(m *machine, args arguments, positions bool) {
 	subject, pattern := args.text(1), args.text(2)
 	from := min(max(args.positionOr(3, subject, 1)-1, 0), len(subject))
 	if positions && (truthy(args.get(4)) || !strings.ContainsAny(beforeNUL(pattern), "^$*+?.([%-")) {
-		if at := strings.Index(subject[from:], pattern); at >= 0 {
+		if at := m.indexOf(subject[from:], pattern); at >= 0 {
 			m.push(float64(from+at+1), float64(from+at+len(pattern)))
 		} else {
 			m.push(nil)
@@ -119,6 +123,23 @@ func find(m *machine, args arguments, positions bool) {
 	}
 	if !positions || len(x.captures) > 0 {
 		x.pushCaptures()
+	}
+}
+
+// indexOf is strings.Index within the budget. For a long text, that function can take quadratic time.
+func (m *machine) indexOf(subject, text string) int {
+	const prefixBytes = 32
+	prefix := text[:min(len(text), prefixBytes)]
+	for at := 0; ; at++ {
+		m.step(1)
+		skipped := strings.Index(subject[at:], prefix)
+		if skipped < 0 {
+			return noMatch
+		}
+		at += skipped
+		if strings.HasPrefix(subject[at:], text) {
+			return at
+		}
 	}
 }
 
@@ -163,7 +184,7 @@ func (x *matcher) replace(b *builder, with value) {
 	case *function:
 		base := len(x.m.stack)
 		x.pushCaptures()
-		x.m.call(with, base, nil)
+		x.m.callBack(with, base, nil)
 		result = x.m.popFirst(base)
 	default:
 		x.expand(b, describe(with))

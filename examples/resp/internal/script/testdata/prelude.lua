@@ -5,7 +5,7 @@ local function tick() fuel = fuel - 1; if fuel < 0 then error('out of fuel', 0) 
 local function real(n) return n ~= n and 0 or n end
 local function cut(s, ...) return s:sub(1, 30), ... end
 local function show(v, depth)
-  if type(v) == 'number' then return v ~= v and 'nan' or ('%.17g'):format(v) end
+  if type(v) == 'number' then return ('%.17g'):format(v) end
   if type(v) == 'string' then return '"' .. v .. '"' end
   if type(v) == 'function' or type(v) == 'table' and depth == 0 then return type(v) end
   if type(v) ~= 'table' then return tostring(v) end
