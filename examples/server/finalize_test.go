@@ -293,7 +293,8 @@ func TestRollbackFinalizeAndRestore(t *testing.T) {
 	d.wantCtl(true, "format 5, finalized", "upgrade", "finalize")
 	d.wantCtl(true, "", "version")
 	d.earlierRefuses("data format 15", "--restore", d.backup("after"))
-	d.earlierRefuses("the cluster uses format 5", "--cluster-port=0", "--insecure", "--seeds", strings.TrimPrefix(d.url(0), "http://"))
+	d.earlierRefuses("the cluster uses format 5", "--node-id=node5", "--cluster-port=0", "--insecure",
+		"--seeds", strings.TrimPrefix(d.url(0), "http://"))
 	d.awaitArchive(finalized)
 	d.awaitPayments(300) // these are restored from segments, not from the base
 	stop()

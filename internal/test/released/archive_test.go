@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -57,6 +59,7 @@ func writeContinuousBackup(t *testing.T, to string) {
 	must(nil, c.Close())
 
 	var err error
+	o.Eviction = savedRules
 	o.Archive.Store, err = cache.DirStore(objects)
 	must(nil, err)
 	c, err = cache.Open(o)
@@ -83,6 +86,7 @@ func writeContinuousBackup(t *testing.T, to string) {
 	save(t, to, "earlier", read(t, c))
 	must(nil, os.WriteFile(filepath.Join(to, earlierFile), fmt.Appendln(nil, earlier), 0o644))
 	must(nil, c.DeleteRange(ctx, cache.Primary("account-1"), cache.WithRequestID(cache.NewRequestID())))
+	fillLog(t, c)
 	latest, err := c.Put(ctx, cache.K("step", ""), []byte("2"))
 	must(nil, err)
 	save(t, to, "latest", read(t, c))
@@ -124,7 +128,13 @@ func TestReleasedContinuousBackupsAreRestored(t *testing.T) {
 				if _, err := cache.RestoreArchive(ctx, store, options(t, release, to), what); err != nil {
 					t.Fatal(err)
 				}
-				compare(t, release, name, open(t, release, to))
+				c := open(t, release, to)
+				compare(t, release, name, c)
+				finalized := !slices.Contains([]string{"format-1", "057db2ad"}, strings.TrimSuffix(filepath.Base(release), "-encrypted"))
+				checkRestored(t, c, finalized)
+				if finalized && name == "latest" {
+					checkLog(t, c)
+				}
 			}
 		})
 	}

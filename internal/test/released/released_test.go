@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/internal/test/cachetest"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -213,7 +214,9 @@ func TestWrite(t *testing.T) {
 func writeArchives(t *testing.T, to string) {
 	t.Helper()
 	dir := t.TempDir()
-	solo := open(t, to, filepath.Join(dir, "solo"))
+	o := options(t, to, filepath.Join(dir, "solo"))
+	o.Eviction = savedRules
+	solo := cachetest.Open(t, o)
 	fill(t, solo)
 	save(t, to, "solo", read(t, solo))
 	pack(t, filepath.Join(dir, "solo"), filepath.Join(to, "solo-crashed.tar.gz"))
@@ -231,6 +234,7 @@ func writeArchives(t *testing.T, to string) {
 	three := filepath.Join(dir, "cluster")
 	nodes := openCluster(t, to, three)
 	fill(t, nodes[1])
+	fillLog(t, nodes[1])
 	save(t, to, "cluster", read(t, nodes[0]))
 	pack(t, three, filepath.Join(to, "cluster-crashed.tar.gz"))
 	closeAll(t, nodes)
@@ -365,23 +369,25 @@ func format(t *testing.T, dir string) int {
 	return id.Format
 }
 
-// TestReleasedFormats wants a directory of each format in testdata, up to the newest one that this version writes.
+// TestReleasedFormats wants a directory in testdata of each format that this version or an earlier one writes.
 func TestReleasedFormats(t *testing.T) {
 	testkit.CITier(t)
-	have, newest := map[int]string{}, 0
+	have := map[int]string{}
 	for _, release := range releases(t) {
 		have[format(t, unpack(t, filepath.Join(release, "solo-closed.tar.gz")))] = release
+		have[format(t, filepath.Join(unpack(t, filepath.Join(release, "cluster-closed.tar.gz")), "0"))] = release
 	}
-	for _, release := range have { // some have a key
+	want := map[int]bool{1: true, 2: true, 3: true, 4: true, 7: true, 8: true} // up to 0.2.0
+	for _, release := range have {                                             // some have a key
 		dir := t.TempDir()
 		c := open(t, release, dir)
 		fill(t, c)
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
 		}
-		newest = max(newest, format(t, dir))
+		want[format(t, dir)] = true
 	}
-	for f := 1; f <= newest; f++ {
+	for f := range want {
 		if have[f] == "" {
 			t.Errorf("testdata has no directory of format %d; the flag -write adds one", f)
 		}
@@ -397,7 +403,10 @@ func TestReleasedDirectoriesOpen(t *testing.T) {
 				if report, err := cache.CheckWith(testkit.Context(t), options(t, release, dir)); err != nil || len(report.Problems) > 0 {
 					t.Errorf("check: %v %v", report.Problems, err)
 				}
-				compare(t, release, "solo", open(t, release, dir))
+				finalized := format(t, dir) >= finalizedFormat
+				c := open(t, release, dir)
+				compare(t, release, "solo", c)
+				checkFinalization(t, c, finalized)
 			})
 		}
 	}
@@ -469,7 +478,9 @@ func TestReleasedBackupsAreRestored(t *testing.T) {
 			if err := cache.Restore(testkit.Context(t), backup, options(t, release, to)); err != nil {
 				t.Fatal(err)
 			}
-			compare(t, release, "solo", open(t, release, to))
+			c := open(t, release, to)
+			compare(t, release, "solo", c)
+			checkRestored(t, c, format(t, unpack(t, filepath.Join(release, "solo-closed.tar.gz"))) >= finalizedFormat)
 		})
 	}
 }
