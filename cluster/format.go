@@ -15,8 +15,17 @@ import (
 	"github.com/distributedcache/cache/cluster/internal/placement"
 	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/storage"
 )
+
+// formatMarks are the formats that the node's store records in its data directory.
+type formatMarks interface {
+	RaiseFormat() error
+	FormatRaised() bool
+	RaiseHotFormat() error
+	HotFormatRaised() bool
+	MarkFinalized() error
+	Finalized() bool
+}
 
 // format is one numbered format of the cluster. Each includes those before it.
 type format struct {
@@ -26,8 +35,8 @@ type format struct {
 	join     uint8  // the method with which a node joins if this is its newest format
 	explicit bool   // only an operator starts the raise, and the catalog records that decision first
 	refusal  string // begins the error of a raise that a member prevents
-	mark     func(*storage.Store) error
-	marked   func(*storage.Store) bool
+	mark     func(formatMarks) error
+	marked   func(formatMarks) bool
 }
 
 // formats returns the formats that a cluster can be raised to, oldest first. The numbers are part of the protocol.
@@ -36,17 +45,17 @@ func formats() []format {
 		{
 			number: catalog.SettlingFormat, known: 0, store: 1, join: methodEnter,
 			refusal: "Add, Touch, expiry times, range deletes and watches require all nodes to be upgraded",
-			mark:    (*storage.Store).RaiseFormat, marked: (*storage.Store).FormatRaised,
+			mark:    formatMarks.RaiseFormat, marked: formatMarks.FormatRaised,
 		},
 		{
 			number: catalog.HotFormat, known: 2, store: 3, join: methodEnterHot,
 			refusal: "the format for hot keys and eviction requires all nodes to agree",
-			mark:    (*storage.Store).RaiseHotFormat, marked: (*storage.Store).HotFormatRaised,
+			mark:    formatMarks.RaiseHotFormat, marked: formatMarks.HotFormatRaised,
 		},
 		{
 			number: catalog.FinalFormat, known: 4, store: 5, join: methodEnterFinal, explicit: true,
 			refusal: "finalization requires all nodes to agree",
-			mark:    (*storage.Store).MarkFinalized, marked: (*storage.Store).Finalized,
+			mark:    formatMarks.MarkFinalized, marked: formatMarks.Finalized,
 		},
 	}
 }
@@ -58,7 +67,7 @@ const describeFormats = 0xFF
 func formatNumbered(number uint32) format { return formats()[number-catalog.SettlingFormat] }
 
 // formatOfStore returns the newest format that a directory is marked with.
-func formatOfStore(store *storage.Store) uint32 {
+func formatOfStore(store formatMarks) uint32 {
 	for _, f := range slices.Backward(formats()) {
 		if f.marked(store) {
 			return f.number

@@ -12,7 +12,7 @@ import (
 	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/cluster/internal/placement"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/storage"
+	"github.com/distributedcache/cache/replication"
 )
 
 // Finalized implements replication.FinalFormat.
@@ -65,8 +65,8 @@ func (c *Cluster) UpgradeStatus(ctx context.Context) base.UpgradeStatus {
 }
 
 // StandaloneUpgradeStatus is UpgradeStatus for a standalone node. hold is its HoldFormat option.
-func StandaloneUpgradeStatus(store *storage.Store, hold bool) base.UpgradeStatus {
-	self := describeStore(store, hold)
+func StandaloneUpgradeStatus(host *replication.Host, hold bool) base.UpgradeStatus {
+	self := describeHost(host, hold)
 	status := base.UpgradeStatus{Format: self.Format, Finalized: self.Format >= catalog.FinalFormat, Nodes: []base.NodeFormat{self}}
 	if !status.Finalized {
 		status.RollbackTo = base.PreviousRelease
@@ -97,12 +97,13 @@ func vetoes(nodes []base.NodeFormat, number uint32, begun bool) string {
 
 func (c *Cluster) describeSelf() base.NodeFormat {
 	if host := c.host.Load(); host != nil {
-		return describeStore(host.Store, c.cfg.HoldFormat)
+		return describeHost(host, c.cfg.HoldFormat)
 	}
 	return base.NodeFormat{Node: c.cfg.NodeID, NewestFormat: catalog.FinalFormat, HoldFormat: c.cfg.HoldFormat, Error: errStarting.Error()}
 }
 
-func describeStore(store *storage.Store, hold bool) base.NodeFormat {
+func describeHost(host *replication.Host, hold bool) base.NodeFormat {
+	store := host.Store
 	n := base.NodeFormat{Node: store.Identity().NodeID, NewestFormat: catalog.FinalFormat, Format: int(formatOfStore(store)), HoldFormat: hold}
 	if err := store.Err(); err != nil {
 		n.Error = err.Error()
@@ -185,9 +186,9 @@ func (c *Cluster) chooseFirstFormat(ctx context.Context) uint32 {
 
 // MarkFounder marks the directory with the first format of the cluster, if this node is a Founder. FinishRaise then raises the
 // cluster to it. Call it before anything waits: after a restart only the directory says that the cluster is new.
-func (c *Cluster) MarkFounder(store *storage.Store) error {
+func (c *Cluster) MarkFounder(host *replication.Host) error {
 	if !c.founder {
 		return nil
 	}
-	return formatNumbered(c.firstFormat).mark(store)
+	return formatNumbered(c.firstFormat).mark(host.Store)
 }

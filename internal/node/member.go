@@ -174,7 +174,7 @@ func (n *Node) startMember(ctx context.Context) error {
 	if n.audit != nil {
 		c.SetAudit(n.audit)
 	}
-	if err := c.MarkFounder(n.store); err != nil {
+	if err := c.MarkFounder(n.host); err != nil {
 		return err
 	}
 	ctx, release := n.life.Until(ctx) // a node whose disk has failed would wait for its replicas in vain

@@ -22,7 +22,7 @@ func (n *Node) Finalized() bool { return n.host.Finalized() }
 func (n *Node) UpgradeStatus(ctx context.Context) (base.UpgradeStatus, error) {
 	return look(ctx, n, "upgradestatus", func() (base.UpgradeStatus, error) {
 		if n.member == nil {
-			return cluster.StandaloneUpgradeStatus(n.store, n.cfg.Storage.HoldFormat), nil
+			return cluster.StandaloneUpgradeStatus(n.host, n.cfg.Storage.HoldFormat), nil
 		}
 		return n.member.cluster.UpgradeStatus(ctx), nil
 	})

@@ -85,17 +85,21 @@ func Settings() map[string]map[string]Setting {
 			"enable_compression": {"compression", compression},
 			"hold_format":        {"hold-format", boolean},
 		},
-		"backup": {
-			"root":        {"backup-root", path},
-			"every_hours": {"backup-every", hours},
-			"keep":        {"backup-keep", number},
-			"roles":       {"backup-roles", boolean},
-		},
+		"backup":  backup(),
 		"archive": archive(),
 		"s3":      s3(),
 		"logging": logging(),
 		"alerts":  alerts(),
 		"redis":   redis(),
+	}
+}
+
+func backup() map[string]Setting {
+	return map[string]Setting{
+		"root":        {"backup-root", path},
+		"every_hours": {"backup-every", hours},
+		"keep":        {"backup-keep", number},
+		"roles":       {"backup-roles", boolean},
 	}
 }
 
