@@ -26,12 +26,12 @@ func mathFunctions() map[string]native {
 		"deg": func(x float64) float64 { return x / radiansPerDegree },
 		"rad": func(x float64) float64 { return x * radiansPerDegree },
 	} {
-		functions[name] = unaryFunction(f, 0, invalid)
+		functions[name] = unaryFunction(f, 0, invalid())
 	}
 	for name, f := range map[string]func(float64) float64{
 		"exp": exp, "log": log, "sin": sin, "cos": cos, "tan": tan, "atan": atan, "sinh": sinh, "cosh": cosh, "tanh": tanh,
 	} {
-		functions[name] = unaryFunction(f, seriesSteps, invalid)
+		functions[name] = unaryFunction(f, seriesSteps, invalid())
 	}
 	for name, f := range map[string]func(float64) float64{"log10": log10, "asin": asin, "acos": acos} {
 		functions[name] = unaryFunction(f, seriesSteps, math.NaN())

@@ -19,8 +19,8 @@ func beforeNUL(s string) string {
 
 func isFinite(n float64) bool { return !math.IsInf(n, 0) && !math.IsNaN(n) }
 
-// invalid is the NaN that x86 gives for an operation such as 0/0. Scripts see it as "-nan".
-var invalid = math.Copysign(math.NaN(), -1)
+// invalid returns the NaN that x86 gives for an operation such as 0/0. Scripts see it as "-nan".
+func invalid() float64 { return math.Copysign(math.NaN(), -1) }
 
 // signNaN returns the result of an operation on a and b. A NaN gets the sign that it has on x86.
 func signNaN(result, a, b float64) float64 {
@@ -32,7 +32,7 @@ func signNaN(result, a, b float64) float64 {
 	case math.IsNaN(b):
 		return b
 	}
-	return invalid
+	return invalid()
 }
 
 // toInteger truncates n. Out of range, it returns what Redis gets on x86.

@@ -9,7 +9,7 @@ import "math"
 // wide is the sum of two floats, which has about 30 significant digits. high is its rounded value.
 type wide struct{ high, low float64 }
 
-var wideOne = wide{high: 1}
+func wideOne() wide { return wide{high: 1} }
 
 func (a wide) negated() wide { return wide{-a.high, -a.low} }
 
@@ -57,9 +57,9 @@ const (
 func wideExp(x wide) float64 {
 	twos := int(math.Round(x.high / math.Ln2))
 	x = x.plus(timesLn2(float64(-twos)))
-	sum := wideOne
+	sum := wideOne()
 	for n := seriesTerms; n > 0; n-- {
-		sum = wideOne.plus(sum.times(x).over(wide{high: float64(n)}))
+		sum = wideOne().plus(sum.times(x).over(wide{high: float64(n)}))
 	}
 	// A subnormal result has fewer bits. Adding the smallest normal number rounds at the right one.
 	if normal := math.Ldexp(0x1p-1022, -twos); sum.high < normal {

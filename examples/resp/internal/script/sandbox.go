@@ -9,7 +9,7 @@ import (
 )
 
 // missingGlobals exist only in Redis.
-var missingGlobals = strings.Fields("bit cjson cmsgpack collectgarbage coroutine gcinfo load loadstring struct")
+const missingGlobals = "bit cjson cmsgpack collectgarbage coroutine gcinfo load loadstring struct"
 
 // withMissing adds the functions of a library that only Redis implements. Calling one ends the script.
 func withMissing(functions map[string]native, names ...string) map[string]native {
@@ -38,7 +38,7 @@ func (m *machine) install() {
 	})
 	m.setGlobal("_G", m.globals)
 	m.globals.meta = m.library(map[string]native{"__index": func(m *machine, args arguments) {
-		m.refused = slices.Contains(missingGlobals, args.text(2))
+		m.refused = slices.Contains(strings.Fields(missingGlobals), args.text(2))
 		m.failCaller("Script attempted to access nonexistent global variable '%.128s'", args.text(2))
 	}}, nil)
 }

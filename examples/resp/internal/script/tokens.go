@@ -2,7 +2,6 @@ package script
 
 import (
 	"regexp"
-	"slices"
 	"strings"
 )
 
@@ -11,8 +10,6 @@ var tokenPattern = regexp.MustCompile(`^(?s:\s+|(?:--)?\[=*\[|--[^\n]*|\.?\d[\d.
 	`"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|.)`)
 
 var escapePattern = regexp.MustCompile(`(?s)\\(?:\d{3}|.)`)
-
-var keywords = strings.Fields("and break do else elseif end false for function if in local nil not or repeat return then true until while")
 
 // syntaxState says what the tokens so far allow next.
 type syntaxState uint8
@@ -80,6 +77,8 @@ func (c *tokenChecker) advance(token string) syntaxState {
 		return stateSeparated
 	case "do", "then", "else", "repeat":
 		return stateSeparated
+	case "and", "break", "elseif", "end", "false", "for", "if", "in", "nil", "not", "or", "return", "true", "until", "while":
+		return stateOther
 	case "function":
 		return stateHeader
 	case "local":
@@ -96,9 +95,7 @@ func (c *tokenChecker) advance(token string) syntaxState {
 	case first == '[':
 		return c.afterLiteral()
 	case first == '_' || inNamedClass('a', first):
-		if !slices.Contains(keywords, token) {
-			return stateCallable
-		}
+		return stateCallable
 	case strings.ContainsAny(token, "0123456789"):
 		// gopher-lua would split a hexadecimal number at its exponent.
 		if _, ok := parseNumber(token); !ok || strings.ContainsAny(token, "pP") {

@@ -3,7 +3,6 @@ package script
 import (
 	"math"
 	"math/big"
-	"sync"
 )
 
 const (
@@ -13,27 +12,23 @@ const (
 	negligible = 0x1p-60
 )
 
-// quarterTurn returns pi/2, the sum of n! / (1*3*...*(2n+1)).
-var quarterTurn = sync.OnceValue(func() *big.Float {
-	sum := new(big.Float)
-	term := big.NewFloat(1).SetPrec(reductionBits)
-	for n := 1.0; n <= reductionBits; n++ {
-		sum.Add(sum, term)
-		term.Mul(term, big.NewFloat(n))
-		term.Quo(term, big.NewFloat(2*n+1))
-	}
-	return sum
-})
+// halfPi has reductionBits fractional bits.
+const halfPi = "0x1." +
+	"921fb54442d18469898cc51701b839a252049c1114cf98e804177d4c76273644a29410f31c6809bb" +
+	"df2a33679a748636605614dbe4be286e9fc26adadaa3848bc90b6aecc4bcfd8de89885d34c6fdad6" +
+	"17feb96de80d6fdbdc70d7f6b5133f4b5d3e4822f8963fcc9250cca3d9c8b67b8400f97142c77e0b" +
+	"31b4906c38aba734d22c7f51fa499ebf06caba47b9475b2c38c5e6ac410aa5773daa520ee12d2cda"
 
 // reduceAngle splits x into quarter turns, modulo 4, and a rest of at most pi/4.
 func reduceAngle(x float64) (quarters uint, rest wide) {
 	if math.Abs(x) <= math.Pi/4 {
 		return 0, wide{high: x}
 	}
+	quarterTurn, _ := new(big.Float).SetPrec(reductionBits).SetString(halfPi)
 	angle := big.NewFloat(x)
-	work := new(big.Float).Quo(angle, quarterTurn())
+	work := new(big.Float).Quo(angle, quarterTurn)
 	turns, _ := work.Add(work, big.NewFloat(math.Copysign(0.5, x))).Int(nil)
-	work.Mul(work.SetInt(turns), quarterTurn())
+	work.Mul(work.SetInt(turns), quarterTurn)
 	rest.high, _ = work.Sub(angle, work).Float64()
 	rest.low, _ = work.Sub(work, big.NewFloat(rest.high)).Float64()
 	return 2*turns.Bit(1) + turns.Bit(0), rest
@@ -42,16 +37,16 @@ func reduceAngle(x float64) (quarters uint, rest wide) {
 // sineSeries returns the sine of a reduced angle.
 func sineSeries(x wide) wide {
 	square := x.times(x).negated()
-	sum := wideOne
+	sum := wideOne()
 	for n := 28.0; n > 0; n -= 2 {
-		sum = wideOne.plus(sum.times(square).over(wide{high: n * (n + 1)}))
+		sum = wideOne().plus(sum.times(square).over(wide{high: n * (n + 1)}))
 	}
 	return sum.times(x)
 }
 
 // otherLeg returns the square root of 1 - x*x.
 func otherLeg(x wide) wide {
-	square := wideOne.plus(x).times(wideOne.plus(x.negated()))
+	square := wideOne().plus(x).times(wideOne().plus(x.negated()))
 	root := wide{high: math.Sqrt(square.high)}
 	return root.plus(square.over(root)).scaled(-1)
 }
