@@ -254,8 +254,8 @@ func countExpiring(items []cache.Item) (n int) {
 	return n
 }
 
-func TestRestoreArchiveKeepsOnlyTheRequestIDsOfTheBase(t *testing.T) {
-	if testkit.Simulate(t, TestRestoreArchiveKeepsOnlyTheRequestIDsOfTheBase) {
+func TestRestoreArchiveKeepsTheRequestIDsOfBaseAndLog(t *testing.T) {
+	if testkit.Simulate(t, TestRestoreArchiveKeepsTheRequestIDsOfBaseAndLog) {
 		return
 	}
 	ctx, opts := testkit.Context(t), restoreOptions(t, nil)
@@ -276,8 +276,8 @@ func TestRestoreArchiveKeepsOnlyTheRequestIDsOfTheBase(t *testing.T) {
 	if v, err := c.Put(ctx, cache.K("early", ""), []byte("x"), cache.WithRequestID(early)); err != nil || v != inBase {
 		t.Errorf("a retry from before the base got version %d, want %d: %v", v, inBase, err)
 	}
-	if v, err := c.Put(ctx, cache.K("late", ""), []byte("x"), cache.WithRequestID(late)); err != nil || v <= inLog {
-		t.Errorf("a retry from after the base got version %d, want more than %d: %v", v, inLog, err)
+	if v, err := c.Put(ctx, cache.K("late", ""), []byte("x"), cache.WithRequestID(late)); err != nil || v != inLog {
+		t.Errorf("a retry from after the base got version %d, want %d: %v", v, inLog, err)
 	}
 	roles, err := c.Admin().Roles(ctx)
 	if err != nil || !slices.ContainsFunc(roles, func(r cache.Role) bool { return r.Name == "teller" }) {
