@@ -5,7 +5,21 @@ import (
 	"iter"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/storage"
 )
+
+// firstShardCleared is the secondary of the record with which shard 0 takes part in a range deletion. See kvfsm.FeedRecord.
+const firstShardCleared = "\x03\x00"
+
+// countChanges counts the changes of keys, and a range deletion once for all shards. Other records of the feed do not count.
+func countChanges(list []storage.Change) (n int64) {
+	for i := range list {
+		if c := &list[i]; !base.IsFeedRecord(c.Kind, c.Key) || c.Key.Secondary == firstShardCleared {
+			n++
+		}
+	}
+	return n
+}
 
 // archivedRange returns the feed, or the range that has only the changes of keys.
 func archivedRange(feed bool) base.Range {

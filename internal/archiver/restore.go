@@ -96,11 +96,7 @@ func (r *Restore) Changes(ctx context.Context) iter.Seq2[[]storage.Change, error
 			s := r.plan.segments[r.Result.Segments]
 			list, at = list[countUpTo(list, at):countUpTo(list, r.plan.to)], s.To
 			r.Result.Segments++
-			for i := range list {
-				if !base.IsFeedRecord(list[i].Kind, list[i].Key) {
-					r.Result.Changes++
-				}
-			}
+			r.Result.Changes += countChanges(list)
 			r.Result.Bytes += s.Bytes
 			if !yield(list, nil) {
 				return

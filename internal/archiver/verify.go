@@ -94,7 +94,7 @@ func (rep *Report) addObjects(ctx context.Context, store base.ObjectStore, l *Li
 	for changes, err := range r.segments(ctx, l.Segments) {
 		if err == nil {
 			rep.Segments++
-			rep.Changes += int64(len(changes))
+			rep.Changes += countChanges(changes)
 		} else if rep.note(err) != nil {
 			return err
 		}
