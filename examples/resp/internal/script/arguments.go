@@ -15,9 +15,9 @@ type arguments struct {
 
 func (a arguments) count() int { return len(a.values) }
 
-// hasRoom reports whether Lua lets a library function return n values.
+// hasRoom reports whether a library function may return n values. Redis allows 8,000, but scripts for 0.2.0 may rely on more.
 func (a arguments) hasRoom(n int) bool {
-	const maxValues = 8000
+	const maxValues = 64 << 10
 	return n <= 0 || a.count()+n <= maxValues
 }
 

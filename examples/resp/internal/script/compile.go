@@ -75,6 +75,7 @@ type compiler struct {
 	outer       *compiler
 	locals      []*variable    // in scope
 	upvalues    map[string]int // indexes in code.captures
+	blocks      []*blockScope
 	predictions map[ast.Expr]prediction
 	zero        value // the first constant 0 or -0
 	loops       int

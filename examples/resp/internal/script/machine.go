@@ -28,6 +28,7 @@ type run struct {
 	caller Caller
 	frame  frame
 	tail   *function // of flowTailCall
+	label  *label    // of flowGoto
 	raised *raised   // while a Lua error unwinds the Go stack
 	fatal  error
 	random rand48

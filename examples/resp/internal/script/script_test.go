@@ -55,6 +55,7 @@ func TestEndlessScripts(t *testing.T) {
 	testkit.CITier(t)
 	expectStopped(t,
 		"while true do end",
+		"::again:: goto again",
 		"table.insert({}, -2e9, 1)",
 		"local s = 'ab' .. ('c'):rep(30); return s:rep(8e5):find(s:rep(4e5) .. 'x', 1, true)",
 		"xpcall(error, function() repeat until false end)",
@@ -106,12 +107,29 @@ func TestSandbox(t *testing.T) {
 
 func TestCompileRejects(t *testing.T) {
 	for _, source := range []string{
-		"break", "return 1e+ ", "return function() return ... end", "goto a; ::a::", "::a::",
+		"break", "return 1e+ ", "return function() return ... end", "goto nowhere", "::a:: ::a::", "goto a; local x; ::a:: return x",
 		"return (", "return " + strings.Repeat("-(", 10_000) + "x" + strings.Repeat(")", 10_000), strings.Repeat(" ", MaxSource+1),
 	} {
 		if _, err := Compile([]byte(source)); err == nil {
 			t.Errorf("compiled %.40s", source)
 		}
+	}
+}
+
+// Redis has no goto, but release 0.2.0 accepts it.
+func TestGoto(t *testing.T) {
+	const source = `local sum = 0
+		::again::
+		for i = 1, 5 do
+			if i % 2 == 0 then goto continue end
+			local odd = i
+			sum = sum + odd
+			if sum == 4 then goto again end
+			::continue::
+		end
+		return sum`
+	if reply, err := evaluate(t, newEngine(), source); err != nil || reply.Int != 13 {
+		t.Errorf("%+v, %v; want 13", reply, err)
 	}
 }
 

@@ -1,6 +1,8 @@
 package script
 
 import (
+	"slices"
+
 	"github.com/yuin/gopher-lua/ast"
 )
 
@@ -12,6 +14,7 @@ type flow uint8
 const (
 	flowNext     flow = iota
 	flowBreak         // out of the innermost loop
+	flowGoto          // to machine.label
 	flowReturn        // the results are on the stack
 	flowTailCall      // of machine.tail, whose arguments are on the stack
 )
@@ -63,23 +66,86 @@ func (c *compiler) statement(s ast.Stmt) statement {
 			c.fail("no loop to break")
 		}
 		return func(*machine) flow { return flowBreak }
-	case *ast.GotoStmt, *ast.LabelStmt:
-		c.fail("Lua 5.1 has no goto or labels; use break or return")
+	case *ast.GotoStmt:
+		return c.jump(s.Label)
+	case *ast.LabelStmt:
+		return func(*machine) flow { return flowNext }
 	}
 	c.fail("unsupported statement %T", s)
 	return nil
 }
 
+// blockScope has the labels of a block. Redis has no goto, but scripts written for this server may use it.
+type blockScope struct {
+	labels  map[string]*label
+	current int // index of the statement being compiled
+}
+
+type label struct {
+	block *blockScope
+	index int
+	// reachableFrom is the first statement that can jump here without skipping a declaration.
+	reachableFrom int
+}
+
+func (c *compiler) findLabels(stmts []ast.Stmt) *blockScope {
+	scope := &blockScope{labels: map[string]*label{}}
+	lastDeclaration := 0
+	for i, s := range stmts {
+		switch s := s.(type) {
+		case *ast.LocalAssignStmt:
+			lastDeclaration = i
+		case *ast.LabelStmt:
+			if scope.labels[s.Name] != nil {
+				c.fail("label '%s' already defined", s.Name)
+			}
+			scope.labels[s.Name] = &label{block: scope, index: i, reachableFrom: lastDeclaration}
+		}
+	}
+	for _, s := range slices.Backward(stmts) { // no variable is used after the final labels
+		final, ok := s.(*ast.LabelStmt)
+		if !ok {
+			break
+		}
+		scope.labels[final.Name].reachableFrom = 0
+	}
+	return scope
+}
+
+func (c *compiler) jump(name string) statement {
+	for _, scope := range slices.Backward(c.blocks) {
+		if to := scope.labels[name]; to != nil {
+			if scope.current < to.reachableFrom {
+				c.fail("<goto %s> jumps into the scope of a local variable", name)
+			}
+			return func(m *machine) flow {
+				m.step(1)
+				m.label = to
+				return flowGoto
+			}
+		}
+	}
+	c.fail("no visible label '%s' for <goto>", name)
+	return nil
+}
+
 func (c *compiler) block(stmts []ast.Stmt) statement {
 	defer c.endScope(len(c.locals))
+	scope := c.findLabels(stmts)
+	c.blocks = append(c.blocks, scope)
 	compiled := make([]statement, len(stmts))
 	for i, s := range stmts {
+		scope.current = i
 		compiled[i] = c.statement(s)
 	}
+	c.blocks = c.blocks[:len(c.blocks)-1]
 	return func(m *machine) flow {
 		m.step(1)
-		for _, execute := range compiled {
-			if outcome := execute(m); outcome != flowNext {
+		for i := 0; i < len(compiled); i++ {
+			outcome := compiled[i](m)
+			if outcome == flowGoto && m.label.block == scope {
+				i = m.label.index
+			} else if outcome != flowNext {
 				return outcome
 			}
 		}
