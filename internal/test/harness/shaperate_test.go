@@ -115,6 +115,7 @@ func TestCommonShapesKeepTheirRate(t *testing.T) {
 		return
 	}
 	b, rates := newShapeBench(t), map[string]float64{}
+	time.Sleep(time.Until(time.Now().Truncate(5 * time.Second).Add(5 * time.Second))) // adoptions end at these times, which would distort a short run
 	for _, c := range []struct {
 		name    string
 		against string

@@ -75,6 +75,28 @@ func TestSharedLocksDoNotStarveOthers(t *testing.T) {
 	}
 }
 
+// A payment that does not come again holds others up for about two of its retries.
+func TestPrecedenceFollowsTheRetries(t *testing.T) {
+	for _, retry := range []time.Duration{30 * time.Millisecond, 150 * time.Millisecond} {
+		t.Run(retry.String(), testkit.Bubble(func(t *testing.T) {
+			b := newBench(t)
+			b.does(stepNow(logentry.StepPrepare, 1, put(sharedKey, "1")))
+			for range 2 {
+				b.do(logentry.StatusLocked, stampedNow(concurrent(cmd(0, testkit.Add(sharedKey, 1)))))
+				time.Sleep(retry)
+			}
+			next := stepNow(logentry.StepPrepare, 2, put(sharedKey, "2"))
+			if !b.givesWay(next) {
+				t.Error("no precedence at the time of the next retry")
+			}
+			time.Sleep(2 * retry)
+			if b.givesWay(next) {
+				t.Error("still precedence after two missed retries")
+			}
+		}))
+	}
+}
+
 func TestSweepWaitsForSharedAdds(t *testing.T) {
 	b, one := newBench(t), base.Unbounded(1)
 	b.does(cmd(1, base.Write{Key: base.K(sharedKey, ""), Value: []byte("4"), ExpiresAt: 500}))

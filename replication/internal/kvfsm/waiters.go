@@ -18,6 +18,9 @@ const (
 	waitBeforePrecedence = 25 * time.Millisecond
 	// precedenceLasts is how long after its last refusal a write is expected to come again.
 	precedenceLasts = 500 * time.Millisecond
+	// briefPrecedence replaces precedenceLasts for a payment, unless its retries have been slower. A payment may never come again in the same
+	// form: it may share its adds, change its anchor, or wait for its turn behind those that give way to it.
+	briefPrecedence = 60 * time.Millisecond
 	// maxWaiters bounds the keys and ranges that a group remembers writes for.
 	maxWaiters = 256
 	// manyWrites is from how many writes on a step of a transaction on several groups cannot count on finding its keys free together.
@@ -96,9 +99,10 @@ func purposeOf(cmd *logentry.Command) purpose {
 type waiter struct {
 	wanted
 	before      rivals
-	deadline    base.Version // of the oldest transaction among them; 0 if one is no transaction
-	size        int          // of the largest among them, see sizeOf
-	first, last time.Time    // of their refusals
+	deadline    base.Version  // of the oldest transaction among them; 0 if one is no transaction
+	size        int           // of the largest among them, see sizeOf
+	first, last time.Time     // of their refusals
+	lasts       time.Duration // how long after the last one others give way
 }
 
 // rivals are those who give way to a waiter. Each value includes those above it.
@@ -181,7 +185,10 @@ func (w *waiters) refused(cmd *logentry.Command, size int, at wanted, by *txnLoc
 		*key = base.K(strings.Clone(key.Primary), strings.Clone(key.Secondary))
 	}
 	now := time.Now()
-	this := waiter{wanted: at, before: allPrepares, deadline: cmd.Step.Deadline, size: size, first: now, last: now}
+	this := waiter{wanted: at, before: allPrepares, deadline: cmd.Step.Deadline, size: size, first: now, last: now, lasts: precedenceLasts}
+	if cmd.Concurrent && !at.reads() && max(size, len(cmd.Writes)) < manyWrites {
+		this.lasts = briefPrecedence
+	}
 	switch {
 	case by.cmd.Step.Kind == logentry.StepLockReads:
 		this.before = otherViews
@@ -196,6 +203,7 @@ func (w *waiters) refused(cmd *logentry.Command, size int, at wanted, by *txnLoc
 	}
 	if now.Sub(earlier.last) <= precedenceLasts {
 		this.first, this.deadline, this.size = earlier.first, min(earlier.deadline, this.deadline), max(earlier.size, size)
+		this.lasts = max(this.lasts, earlier.lasts, 2*now.Sub(earlier.last))
 	}
 	if w.byKeys == nil {
 		w.byKeys = map[wanted]waiter{}
@@ -215,6 +223,9 @@ func (w *waiters) passed(shard base.ShardID, cmd *logentry.Command, size int) {
 		at := wanted{shard, base.OneKey(cmd.Writes[i].Key), purposeAt(cmd, &cmd.Writes[i])}
 		if size >= w.byKeys[at].size { // else it is not the one that has waited
 			delete(w.byKeys, at)
+		}
+		if unshared := (wanted{shard, at.keys, toWrite}); at.to == toShare && w.byKeys[unshared].deadline == cmd.Step.Deadline {
+			delete(w.byKeys, unshared) // an earlier attempt of this transaction
 		}
 	}
 	if cmd.Step.Kind.DeletesRange() {
@@ -248,7 +259,7 @@ func (w *waiters) preceding() (all []waiter) {
 	w.tidy(time.Now())
 	w.count.Store(int64(len(w.byKeys)))
 	for _, one := range w.byKeys {
-		if one.last.Sub(one.first) >= waitBeforePrecedence {
+		if one.last.Sub(one.first) >= waitBeforePrecedence && time.Since(one.last) <= one.lasts {
 			all = append(all, one)
 		}
 	}
