@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
+	"time"
 
 	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/base"
@@ -91,4 +92,31 @@ func (f *paymentFeature) check() {
 			f.violation("%v has %s, want %d with each payment applied once (error %v)", key, item.Value, want, err)
 		}
 	}
+}
+
+// reportFeature sums the accounts of the payments in pinned views.
+type reportFeature struct{ *site }
+
+func (f reportFeature) start(*archiver.Restored) {}
+
+func (f reportFeature) step(ctx context.Context, rng *rand.Rand) error {
+	report := func(tx *node.Tx) error {
+		time.Sleep(upTo(rng, time.Second))
+		total := 0
+		for item, err := range tx.RangeScan(accountsIn(), base.ReadOptions{}) {
+			if err != nil {
+				return err
+			}
+			total += number(item)
+		}
+		if total != 0 {
+			f.violation("the accounts in a pinned view add up to %d", total)
+		}
+		return nil
+	}
+	return f.c.on(rng.IntN(siteNodes), func(n *node.Node) error { return n.View(ctx, report, pinned) })
+}
+
+func (f reportFeature) check() {
+	f.eventually("a pinned report", func() error { return f.step(f.ctx, f.rng) })
 }

@@ -35,6 +35,7 @@ func shapeRound(t *testing.T, shapes []Shape) {
 	l := &ShapeLoad{
 		Cluster: c, Ledger: Ledger{Prefix: "ledger/", Balance: 30, TTL: 300 * time.Millisecond}, Shapes: shapes,
 		Clients: 32, Timeout: 2 * time.Second, Think: 200 * time.Millisecond, Rand: testkit.Fork(rng),
+		Views: []base.TxOptions{{}, {Pinned: true}},
 	}
 	c.Net.SetLatency(2 * time.Millisecond) // so that payments overlap
 	least, began := 40*int(hotTime.Seconds()), time.Now()
