@@ -29,6 +29,7 @@ type transferFlags struct {
 	delimiter, encoding, zone             string
 	redisURL, redisCA, redisMatch, format string
 	bom                                   bool
+	consistent                            bool
 	toDatabase                            int
 	ifAbsent                              bool
 }
@@ -39,12 +40,13 @@ func transferCommands() []command {
 		name: "export", args: "[PRIMARY]", maxArgs: 1, run: exporting.export, suggestFor: []string{"dump"},
 		short: "Write keys to standard output as JSON Lines or CSV",
 		details: "JSON Lines preserves any bytes. CSV holds only text, and a cell that looks like a formula gets a leading\n" +
-			"apostrophe, which import removes. An export is not a snapshot: use backup for a consistent copy.",
+			"apostrophe, which import removes. An export is a snapshot only with --consistent.",
 		example: "export > all.jsonl\nexport --prefix user: --format csv --bom > users.csv",
 		flags: func(fs *pflag.FlagSet, f *flags) {
 			prefixFlag(fs, f)
 			nonEmptyFlag(fs, &exporting.format, "format", "output `format`: jsonl (default) or csv")
 			nonEmptyFlag(fs, &exporting.delimiter, "delimiter", "CSV delimiter `character`: , (default) ; | or tab")
+			fs.BoolVar(&exporting.consistent, "consistent", false, "export all keys as of one moment, without blocking writes")
 			fs.BoolVar(&exporting.bom, "bom", false, "start CSV with a byte order mark, which Excel needs to recognize UTF-8")
 		},
 	}, {
@@ -117,7 +119,11 @@ func (t *transferFlags) export(ctx context.Context, c *call, args []string) erro
 	err := c.withClient(ctx, func(ctx context.Context, cl *client.Client) (err error) {
 		defer bar.clear()
 		options := transfer.ExportOptions{Format: t.file.Format, Delimiter: t.file.Delimiter, BOM: t.bom}
-		rows, err = transfer.Export(c.out, counted(cl.RangeScan(ctx, c.scanRange(args)), bar), options)
+		items := cl.RangeScan(ctx, c.scanRange(args))
+		if t.consistent {
+			items = c.snapshotItems(ctx, c.scanRange(args))
+		}
+		rows, err = transfer.Export(c.out, counted(items, bar), options)
 		return err
 	})
 	if err != nil {

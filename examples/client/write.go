@@ -207,6 +207,9 @@ func (c *Client) MultiPut(ctx context.Context, ops []Op, opts ...TxOption) ([]Re
 	if err != nil {
 		return nil, q.failed(OutcomeNotApplied, errors.Unwrap(err))
 	}
+	if tx.Pinned {
+		return nil, q.failed(OutcomeNotApplied, callopt.PinnedWrite())
+	}
 	in := struct {
 		Atomic bool     `json:"atomic"`
 		Ops    []opJSON `json:"ops"`

@@ -101,7 +101,7 @@ func (s *server) adminOf(r *http.Request) admin {
 func rightsOf(r *http.Request) cache.Access {
 	look := r.Method == http.MethodGet || r.Method == http.MethodHead
 	switch r.Pattern {
-	case keyPattern, primaryPattern, outcomePattern, "/api/scan", "/api/count", "/api/primaries", "/api/watch", "/api/multiget", "/api/multiput", "/api/version":
+	case keyPattern, primaryPattern, outcomePattern, "/api/scan", "/api/export", "/api/count", "/api/primaries", "/api/watch", "/api/multiget", "/api/multiput", "/api/version":
 		return 0
 	case ownTokenPattern:
 		return cache.MayRenew
@@ -162,7 +162,7 @@ func (s *server) denied(r *http.Request) error {
 		if key, err := keyFromPath(sentPath(r)); err == nil {
 			return session.Check(ctx, need, cache.Primary(key.Primary).Between(key.Secondary, key.Secondary+"\x00"))
 		}
-	case primaryPattern, "/api/scan", "/api/count", "/api/primaries", "/api/multiget":
+	case primaryPattern, "/api/scan", "/api/export", "/api/count", "/api/primaries", "/api/multiget":
 		need = cache.MayRead
 	case "/api/version":
 		return nil

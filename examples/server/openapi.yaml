@@ -218,6 +218,25 @@ paths:
         [{<<: *text, name: prefix, description: Selects primaries with this prefix.}, *fromPrimary, *toPrimary, *start, *end,
          *limit, *cursor, *reverse, *keysOnly, *encoding, *consistency, *staleness]
       responses: {"200": *page, default: *error}
+  /api/export:
+    get:
+      tags: [Keys]
+      operationId: exportKeys
+      summary: Stream a consistent snapshot
+      description: Select keys as for a count. The export is complete only if its last line has ok.
+      parameters:
+        [{<<: *text, name: primary, description: Selects the keys of this primary.},
+         {<<: *text, name: prefix, description: "Selects primaries with this prefix or, with primary, secondaries."},
+         *fromPrimary, *toPrimary, *start, *end, *encoding]
+      responses:
+        "200":
+          description: Lines with items in key order. The last line has ok or error.
+          content:
+            application/x-ndjson:
+              schema:
+                type: object
+                properties: {items: {type: array, items: {$ref: "#/components/schemas/Item"}}, ok: *boolean, error: {$ref: "#/components/schemas/Error"}}
+        default: *error
   /api/count:
     get:
       tags: [Keys]

@@ -121,6 +121,7 @@ type server struct {
 	instruments *instruments.Instruments
 	log         *slog.Logger
 	heavy       chan struct{} // one element per heavy request under way
+	exports     atomic.Int32  // in progress
 	draining    atomic.Bool
 	waits       chan struct{}   // one element per request that waits for changes; others need connections too
 	stopping    context.Context // ends when no more requests may wait for changes
@@ -273,6 +274,7 @@ func (s *server) routes() map[string]route {
 		primaryPattern:                     {http.MethodGet: s.scanPrimary, http.MethodDelete: s.deletePrimary},
 		outcomePattern:                     get(s.answer(s.outcome)),
 		"/api/scan":                        get(s.scan),
+		"/api/export":                      get(s.export),
 		"/api/count":                       get(s.count),
 		"/api/primaries":                   get(s.primaries),
 		"/api/watch":                       get(s.changes),
