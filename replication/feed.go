@@ -28,3 +28,16 @@ func RecordedPolicy(c *storage.Change) (policy []byte, ok bool) {
 	record := kvfsm.FeedRecord{Kind: kvfsm.FeedPolicy}
 	return c.Record.Value, c.Key == record.Change(c.Version).Key
 }
+
+// ChangeOfItems returns what an archived change does to items. A record of a range deletion on the given shard becomes an
+// EventDeleteRange, any other record nil, and everything else is returned unchanged.
+func ChangeOfItems(c *storage.Change, shard base.ShardID, shards int) (*storage.Change, error) {
+	if !base.IsFeedRecord(c.Kind, c.Key) {
+		return c, nil
+	}
+	record, err := kvfsm.DecodeFeedRecord(c, shards)
+	if err != nil || record.Kind != kvfsm.FeedClear || record.Shard != shard {
+		return nil, err
+	}
+	return &storage.Change{Kind: base.EventDeleteRange, Version: c.Version, Key: record.Range.Start, End: record.Range.End}, nil
+}

@@ -286,7 +286,7 @@ func backupCommands() []command {
 			fs.BoolVar(&f.withRoles, "roles", false, "also restore the roles; needs an archive, or a backup created with --roles")
 			archiveRestoreFlags(fs, f)
 		},
-	}, archiveCommand()}
+	}, archiveCommand(), historyCommand()}
 }
 
 func storageCommands() []command {

@@ -71,12 +71,26 @@ func (r *Reader) segments(ctx context.Context, list []Segment) iter.Seq2[[]stora
 
 // streams calls read with the snapshot stream of each shard of a base, and compares the result with the manifest.
 func (r *Reader) streams(ctx context.Context, b Base, m *Manifest, read func(base.ShardID, io.Reader) (storage.StreamInfo, error)) error {
-	next, stop := iter.Pull2(fetch(ctx, m.Parts, func(int) int64 { return fetchBytes / fetchParts }, func(ctx context.Context, i int) ([]byte, error) {
-		return r.Read(ctx, b.Part(i))
+	return r.section(ctx, b, baseSection{streams: m.Streams, endPart: m.Parts}, read)
+}
+
+// baseSection locates consecutive streams in the parts of a base.
+type baseSection struct {
+	streams   []Stream
+	firstPart int
+	endPart   int   // exclusive
+	skip      int64 // bytes of the first part that precede the streams
+}
+
+// section is streams for some of the shards.
+func (r *Reader) section(ctx context.Context, b Base, at baseSection, read func(base.ShardID, io.Reader) (storage.StreamInfo, error)) error {
+	next, stop := iter.Pull2(fetch(ctx, at.endPart-at.firstPart, func(int) int64 { return fetchBytes / fetchParts }, func(ctx context.Context, i int) ([]byte, error) {
+		return r.Read(ctx, b.Part(at.firstPart+i))
 	}))
 	defer stop()
 	parts := &partsReader{next: next}
-	for _, s := range m.Streams {
+	_, _ = io.CopyN(io.Discard, parts, at.skip) // after a failure, the first stream fails too
+	for _, s := range at.streams {
 		info, err := read(s.Shard, io.LimitReader(parts, s.Bytes))
 		if parts.err != nil {
 			return parts.err
