@@ -346,6 +346,63 @@ func Example_index() {
 	// email/ann@example.org customer/1
 }
 
+// openWithIBAN creates an account and its index entry. It returns [cache.ErrVersionMismatch] if either exists.
+func openWithIBAN(ctx context.Context, s cache.Store, account, iban string) error {
+	_, err := s.MultiPut(ctx, []cache.Op{
+		cache.PutOp(cache.K("iban/"+iban, ""), []byte(account), cache.IfAbsent()),
+		cache.PutOp(cache.K(account, "balance"), []byte("0"), cache.IfAbsent()),
+	})
+	return err
+}
+
+// creditIBAN credits the account that has an IBAN, and returns its balance. It returns [cache.ErrVersionMismatch] if the
+// IBAN was reassigned or the account was closed after the lookup.
+func creditIBAN(ctx context.Context, s cache.Store, iban string, amount int64) (int64, error) {
+	entry, err := s.Get(ctx, cache.K("iban/"+iban, ""))
+	if err != nil {
+		return 0, err
+	}
+	results, err := s.MultiPut(ctx, []cache.Op{
+		cache.AddOp(cache.K(string(entry.Value), "balance"), amount, cache.IfPresent()),
+		cache.CheckOp(entry.Key, entry.Version),
+	})
+	if err != nil {
+		return 0, err
+	}
+	return results[0].Sum, nil
+}
+
+// A lookup by IBAN. It needs no transaction function, so it also works over the HTTP client.
+func Example_iban() {
+	c, ctx := inMemory(), context.Background()
+	defer c.Close()
+	const iban = "DE89370400440532013000"
+	store := cache.Remote(c)
+	check(openWithIBAN(ctx, store, "account/1", iban))
+	fmt.Println("taken:", errors.Is(openWithIBAN(ctx, store, "account/2", iban), cache.ErrVersionMismatch))
+	fmt.Println("balance:", must(creditIBAN(ctx, store, iban, 250)))
+	// Output:
+	// taken: true
+	// balance: 250
+}
+
+func ExampleLock_GuardTx() {
+	c, ctx := inMemory(), context.Background()
+	defer c.Close()
+	lock := must(cache.AcquireLock(ctx, c, "end-of-day", cache.LockOptions{}))
+	closeDay := func(tx *cache.Tx) error {
+		if err := lock.GuardTx(tx); err != nil {
+			return err
+		}
+		return tx.Put(cache.K("day", "state"), []byte("closed"))
+	}
+	must(c.Update(ctx, closeDay))
+	check(lock.Release(ctx))
+	_, err := c.Update(ctx, closeDay)
+	fmt.Println("refused without the lock:", errors.Is(err, cache.ErrVersionMismatch))
+	// Output: refused without the lock: true
+}
+
 // lead waits until this process is the leader, and then runs work. The context of work ends if leadership is lost.
 func lead(ctx context.Context, s cache.WatchStore, name string, work func(context.Context, *cache.Lock) error) error {
 	lock, err := cache.AcquireLock(ctx, s, name, cache.LockOptions{TTL: 10 * time.Second})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/node"
 )
 
 const (
@@ -143,6 +144,26 @@ func (l *Lock) Guard() Op {
 	default:
 		return CheckOp(l.lease, AnyVersion)
 	}
+}
+
+// GuardTx is [Lock.Guard] for [Cache.Update]: the writes of tx are applied only if the lock is
+// still held at the commit. Otherwise Update returns [ErrVersionMismatch], and so does GuardTx
+// if the loss is already known. Renewals do not make the transaction run again.
+//
+// A [Session] needs [MayRead] on the lock's primary. In a View, GuardTx returns [ErrInvalid].
+func (l *Lock) GuardTx(tx *Tx) error {
+	if tx == nil {
+		return refused("guard", l.key(""), invalidf("the transaction is nil"))
+	}
+	held := base.Cond{Kind: base.CondPresent}
+	var lost error
+	select {
+	case <-l.lost:
+		held = base.Cond{Kind: base.CondVersion, Version: 1} // fails the commit even if the caller ignores the error
+		lost = fmt.Errorf("%w: the lock is no longer held", ErrVersionMismatch)
+	default:
+	}
+	return node.TxError(tx.Context(), "guard", l.key(""), cmp.Or(tx.tx.Require(l.lease, held), lost))
 }
 
 // Lost returns a channel that is closed when the holder must stop its work: renewal has failed,

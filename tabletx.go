@@ -28,6 +28,8 @@ func (t *Table[T]) In(tx *Tx) *Table[T] { return &Table[T]{store: txStore{tx}, c
 // error, nothing is stored. As with [Cache.Update], fn may be called more than
 // once. A request ID that was already used for another key returns
 // [ErrRequestReused]; use RequestID.Derive to give each update its own ID.
+//
+// Over [Remote], Update uses compare-and-set and accepts no request ID.
 func (t *Table[T]) Update(ctx context.Context, key Key, fn func(e *Entry[T]) error, opts ...TxOption) (Version, error) {
 	if fn == nil {
 		return 0, refused("update", key, invalidf("the update function is nil"))
@@ -35,7 +37,9 @@ func (t *Table[T]) Update(ctx context.Context, key Key, fn func(e *Entry[T]) err
 	if to, err := resolveTx(opts); err == nil && !to.RequestID.IsZero() {
 		opts = append(slices.Clip(opts), callopt.Subject(key))
 	}
-	return t.store.Update(ctx, func(tx *Tx) error {
+	ran := false
+	update := func(tx *Tx) error {
+		ran = true
 		e, err := t.GetTx(tx, key)
 		if err != nil && !errors.Is(err, ErrNotFound) {
 			return err
@@ -49,7 +53,16 @@ func (t *Table[T]) Update(ctx context.Context, key Key, fn func(e *Entry[T]) err
 			return t.PutTx(tx, key, e.Value, KeepTTL())
 		}
 		return t.PutTx(tx, key, e.Value, ExpiresAt(e.ExpiresAt))
-	}, opts...)
+	}
+	version, err := t.store.Update(ctx, update, opts...)
+	if ran || !errors.Is(err, errRemoteTx) { // unlike the store's type, the error also shows through a wrapper
+		return version, err
+	}
+	to, err := resolveTxCall(ctx, update, opts)
+	if err != nil {
+		return 0, refused("update", key, err)
+	}
+	return t.compareAndSet(ctx, key, fn, to)
 }
 
 // txStore is a transaction as a Store.

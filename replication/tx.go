@@ -50,6 +50,7 @@ type Tx struct {
 	locked *lockedRun    // nil if nothing is locked
 	took   time.Duration // by the function of a View
 
+	required []base.Write // see Require
 	deleted  []base.Range // by DeleteRange
 	keysRead int          // see Keys
 }

@@ -185,6 +185,10 @@ func (u *update) run(ctx context.Context, unconfirmed, mayYield bool) (version b
 
 // commit proposes what a run has read and written. It returns the transaction if that conflicted.
 func (u *update) commit(ctx context.Context, tx *Tx, opts base.TxOptions) (version base.Version, changed *Tx, err error) {
+	written := len(tx.writes)
+	if err := tx.bufferRequired(); err != nil {
+		return 0, nil, inflight.NotApplied(err)
+	}
 	h, txn := u.h, tx.txnToCommit(opts)
 	txn.HasTurn = u.turn != nil
 	u.claim.HandTo(txn)
@@ -192,6 +196,7 @@ func (u *update) commit(ctx context.Context, tx *Tx, opts base.TxOptions) (versi
 		return 0, nil, err
 	}
 	if txn.Result.Status == logentry.StatusConflict {
+		tx.writes = tx.writes[:written] // the next run neither queues for the required keys nor claims them
 		return 0, tx, nil
 	}
 	if txn.Result.Status == logentry.StatusReused && opts.Asked == nil {

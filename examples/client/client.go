@@ -33,6 +33,10 @@ type Options struct {
 	// a write that no server can serve then fails with [ErrIndeterminate]. The client detects proxies that add a Server or Via
 	// header. Set this for those that do not, such as HAProxy.
 	Proxied bool
+	// WrapTransport, if set, is called once to wrap the client's transport, for example for tracing. The wrapper sees every
+	// attempt of a call, including its token and the values of its context. It must send each request through next, at most
+	// once, with the request's context or one derived from it.
+	WrapTransport func(next http.RoundTripper) http.RoundTripper
 }
 
 // Client sends requests to the servers of one cluster. It is safe for concurrent use.
@@ -42,6 +46,7 @@ type Client struct {
 	tokens  *tokens
 	places  places
 	http    *http.Client
+	network *http.Transport // of http, without the wrapper
 }
 
 // Open returns a client for the given servers. An address is host:port, a URL such as "https://cache.example:8443", or the URL
@@ -69,7 +74,7 @@ func Open(servers []string, o Options) (*Client, error) {
 		c.servers = append(c.servers, base)
 	}
 	c.places.servers = make([]serverState, len(c.servers))
-	transport := &http.Transport{
+	c.network = &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
 		DialContext:         (&net.Dialer{Timeout: dialTimeout, KeepAliveConfig: keepAlive()}).DialContext,
 		TLSClientConfig:     o.TLS.Clone(),
@@ -79,7 +84,13 @@ func Open(servers []string, o Options) (*Client, error) {
 		ForceAttemptHTTP2:   false,
 		DisableCompression:  true,
 	}
-	c.http = &http.Client{Transport: transport, CheckRedirect: stay}
+	c.http = &http.Client{Transport: c.network, CheckRedirect: stay}
+	if o.WrapTransport != nil {
+		c.http.Transport = o.WrapTransport(contextRequired{c.network})
+		if c.http.Transport == nil {
+			return nil, invalid("WrapTransport returned nil")
+		}
+	}
 	return c, nil
 }
 
@@ -120,7 +131,7 @@ func loopback(host string) bool {
 }
 
 // Close closes idle connections. It does not interrupt calls in progress.
-func (c *Client) Close() { c.http.CloseIdleConnections() }
+func (c *Client) Close() { c.network.CloseIdleConnections() }
 
 func invalid(format string, args ...any) error {
 	return &Error{Shard: -1, Outcome: OutcomeNotApplied, Err: fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))}

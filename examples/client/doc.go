@@ -50,6 +50,11 @@
 // retried if the load balancer sends it to a server that hangs. The client honors HTTP_PROXY, HTTPS_PROXY and NO_PROXY. See also
 // [Options].Proxied.
 //
+// # Tables, loaders, locks and tracing
+//
+// Pass the client to cache.Remote to use it with cache.Table, cache.Loader and cache.Lock. To trace requests, set
+// [Options].WrapTransport.
+//
 // # Limitations
 //
 // There is no View or Update, because transaction functions run inside a node. For read-modify-write, use [IfVersion] or the

@@ -276,7 +276,7 @@ func (c *Client) exchange(ctx context.Context, server, token string, q *request)
 	}}
 	resp, err := c.http.Do(r.WithContext(httptrace.WithClientTrace(ctx, trace)))
 	if err != nil {
-		return nil, q.lost(ctx, fmt.Errorf("%w%s", err, proxied.Note(c.http.Transport, r)), connected.Load())
+		return nil, q.lost(ctx, fmt.Errorf("%w%s", err, proxied.Note(c.network, r)), connected.Load())
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
@@ -286,7 +286,7 @@ func (c *Client) exchange(ctx context.Context, server, token string, q *request)
 	if resp.StatusCode == http.StatusOK {
 		return &answer{resp.Header, body}, nil
 	}
-	return &answer{header: resp.Header}, q.refusal(server+proxied.Note(c.http.Transport, r), resp, body)
+	return &answer{header: resp.Header}, q.refusal(server+proxied.Note(c.network, r), resp, body)
 }
 
 // largeBody is the size above which a body may not fit in the buffers of a connection: sending it to a stopped process blocks.
