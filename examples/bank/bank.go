@@ -23,7 +23,7 @@ type bank struct {
 	cfg    config
 	dir    string
 	began  time.Time
-	phases []phase // with --merchant
+	phases []phase // with --merchant or --report
 
 	mu      sync.Mutex // protects out, and the fields below with what they hold
 	out     io.Writer
@@ -76,7 +76,7 @@ func runBank(ctx context.Context, cfg config, stdout io.Writer) (err error) {
 		err = errors.Join(err, os.RemoveAll(dir))
 	}()
 	// What has begun may end in its own time when ctx has ended.
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), cfg.duration+growTimeout+settleTimeout)
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*cfg.duration+growTimeout+settleTimeout)
 	defer cancel()
 	if err := b.prepare(ctx); err != nil {
 		return err
@@ -90,15 +90,23 @@ func runBank(ctx context.Context, cfg config, stdout io.Writer) (err error) {
 	}
 	b.summed(books.Sum, nil)
 	b.now.merchant = books.Merchant
-	return b.summary()
+	if err := b.summary(); err != nil || !cfg.report {
+		return err
+	}
+	return errors.Join(b.checkLimit(books), b.checkHistory(last))
 }
 
 // audit returns the request that adds up all accounts.
-func (b *bank) audit() request { return request{Sum: !b.cfg.merchant, SumLedger: b.cfg.merchant} }
+func (b *bank) audit() request {
+	if b.cfg.report {
+		return request{Report: &reportRequest{Accounts: b.cfg.accounts}}
+	}
+	return request{Sum: !b.cfg.merchant, SumLedger: b.cfg.merchant}
+}
 
 // opening returns the initial balance of each account.
 func (b *bank) opening() int64 {
-	if b.cfg.merchant {
+	if b.cfg.hasMerchant() {
 		return customerFunds
 	}
 	return openingBalance
@@ -118,9 +126,17 @@ func (b *bank) prepare(ctx context.Context) error {
 	if err := starting.Wait(); err != nil {
 		return err
 	}
+	if b.cfg.report {
+		if _, err := b.awaitArchive(ctx); err != nil {
+			return err
+		}
+		if _, _, err := b.askUntilAnswered(ctx, request{OpenMerchant: true}); err != nil {
+			return err
+		}
+	}
 	for from := 0; from < b.cfg.accounts; from += openChunk {
 		q := request{Open: &[2]int{from, min(from+openChunk, b.cfg.accounts)}}
-		if b.cfg.merchant {
+		if b.cfg.hasMerchant() {
 			q = request{OpenCustomers: q.Open}
 		}
 		if _, _, err := b.askUntilAnswered(ctx, q); err != nil {
@@ -146,6 +162,9 @@ func (b *bank) work(ctx, last context.Context) error {
 	callers, move, disturb, between, limit := workers, b.transfer, b.injectFaults, auditInterval, b.cfg.duration
 	if b.cfg.merchant { // an audit pauses the payments to the merchant, so audits are less frequent
 		callers, move, disturb, between, limit = payers, b.payment, b.growAndFail, showInterval, limit+growTimeout+settleTimeout
+	}
+	if b.cfg.report {
+		callers, move, disturb, between, limit = payers, b.limitedPayment, b.runReport, showInterval, 2*limit+settleTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -297,7 +316,7 @@ func (b *bank) summary() error {
 	b.say("audits     %d completed, %d wrong, %d timed out", now.sums, now.wrong, now.unread)
 	b.say("transfers  %d completed, %d retries, longest pause %v", now.settled, now.retried, round(now.longest))
 	recorded, confirmed, unit := now.sum.Sent, now.settled, "transfers"
-	if b.cfg.merchant {
+	if b.cfg.hasMerchant() {
 		recorded, confirmed, unit = now.merchant, now.paid, "in payments"
 		b.say("merchant   received %d, %d payments declined, each payment applied exactly once: %s", recorded, now.declined, yesOrNo[recorded == confirmed])
 	} else {

@@ -11,6 +11,11 @@
 // sends every payment to one hot merchant account. The cluster grows from three to six nodes and then loses one. The summary has the
 // payment rate of each phase. All nodes share this machine's CPUs and disk, so more nodes do not raise the rate.
 //
+//	go run ./examples/bank --report --archive bank-archive
+//
+// makes guarded payments with a daily limit on six nodes, while a 30-second report sums all accounts. It then checks the merchant's
+// balance against the archive, and prints a cachectl history command that explains a customer's balance.
+//
 // The exit code is 0 if every audit was correct and every transfer was applied exactly once, 1 if not or if the run failed, and 2
 // for an invalid flag.
 package main
@@ -32,7 +37,12 @@ type config struct {
 	nodes, accounts, shards int
 	duration                time.Duration
 	processes, merchant     bool
+	report                  bool
+	archive                 string
 }
+
+// hasMerchant reports whether customers pay a merchant instead of one another.
+func (c config) hasMerchant() bool { return c.merchant || c.report }
 
 const (
 	exitFine   = 0
@@ -75,8 +85,21 @@ func parse(args []string, stderr io.Writer) (cfg config, err error) {
 	fs.IntVar(&cfg.shards, "shards", 12, "`number` of shards that the accounts are spread over")
 	fs.BoolVar(&cfg.processes, "processes", false, "run each node as a separate process, and kill it with SIGKILL")
 	fs.BoolVar(&cfg.merchant, "merchant", false, "send all payments to one hot account, grow the cluster, kill a node, and report the rate of each phase")
+	fs.BoolVar(&cfg.report, "report", false, "make guarded payments during a report that takes --for, without faults; --nodes defaults to 6")
+	fs.StringVar(&cfg.archive, "archive", "", "with --report, keep the continuous backup in this `directory`")
 	if err := fs.Parse(args); err != nil {
 		return cfg, err
+	}
+	nodesGiven := false
+	fs.Visit(func(f *flag.Flag) { nodesGiven = nodesGiven || f.Name == "nodes" })
+	if cfg.report && !nodesGiven {
+		cfg.nodes = reportNodes
+	}
+	if cfg.report && cfg.merchant {
+		err = errors.New("specify --report or --merchant, not both")
+	}
+	if cfg.archive != "" && !cfg.report {
+		err = errors.New("--archive needs --report")
 	}
 	for _, f := range []struct {
 		name         string

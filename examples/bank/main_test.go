@@ -90,6 +90,7 @@ func TestMerchantBooks(t *testing.T) {
 func TestBadFlags(t *testing.T) {
 	for _, args := range [][]string{
 		{"--nodes", "2"}, {"--nodes", "8"}, {"--accounts", "1"}, {"--shards", "0"}, {"--for", "0s"}, {"x"}, {"--no"}, {"--merchant", "--shards", "1"},
+		{"--merchant", "--report"}, {"--archive", "dir"},
 	} {
 		var stdout, stderr bytes.Buffer
 		if code := run(args, &stdout, &stderr); code != exitUsage || stderr.Len() == 0 {

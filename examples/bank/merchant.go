@@ -97,18 +97,23 @@ func balanced(ctx context.Context, c *cache.Cache) (bool, error) {
 // payment makes one payment to the merchant, and retries it with the same ID until its result is known.
 func (b *bank) payment(ctx context.Context) {
 	t := transfer{ID: cache.NewRequestID(), From: rand.N(b.cfg.accounts), Amount: 1 + rand.Int64N(maxAmount)}
-	if a, known := b.settle(ctx, request{Pay: &t}); known {
+	b.settlePayment(ctx, request{Pay: &t}, t.Amount)
+}
+
+// settlePayment is settle that also counts the amount, or that the payment was declined.
+func (b *bank) settlePayment(ctx context.Context, q request, amount int64) {
+	if a, known := b.settle(ctx, q); known {
 		b.count(func(n *numbers) {
 			if a.Declined {
 				n.declined++
 			} else {
-				n.paid += t.Amount
+				n.paid += amount
 			}
 		})
 	}
 }
 
-// phase is a part of a run with --merchant.
+// phase is a part of a run with --merchant or --report.
 type phase struct {
 	name     string
 	payments int64
@@ -127,10 +132,7 @@ func (b *bank) growAndFail(ctx, last context.Context) error {
 		return nil
 	}
 	grown := b.cfg.nodes + addedNodes
-	for _, next := range []struct {
-		name string
-		run  func() error
-	}{
+	return b.runPhases(ctx, []step{
 		{fmt.Sprintf("%d nodes", b.cfg.nodes), steady},
 		{fmt.Sprintf("growing to %d nodes", grown), func() error { return b.grow(ctx, last) }},
 		{fmt.Sprintf("%d nodes", grown), steady},
@@ -138,7 +140,18 @@ func (b *bank) growAndFail(ctx, last context.Context) error {
 			b.kill()
 			return steady()
 		}},
-	} {
+	})
+}
+
+// step is a phase that is still to run.
+type step struct {
+	name string
+	run  func() error
+}
+
+// runPhases runs the steps in order, and records the payment rate of each.
+func (b *bank) runPhases(ctx context.Context, steps []step) error {
+	for _, next := range steps {
 		if ctx.Err() != nil { // interrupted
 			return nil
 		}

@@ -50,6 +50,12 @@ type request struct {
 	Pay           *transfer
 	SumLedger     bool
 	Balanced      bool
+
+	// These are for --report.
+	OpenMerchant bool
+	PayGuarded   *guardedPayment
+	Report       *reportRequest
+	ArchiveBase  bool
 }
 
 type answer struct {
@@ -58,6 +64,9 @@ type answer struct {
 
 	Merchant           int64 // its balance
 	Declined, Balanced bool
+
+	MostSpent int64 // by one customer in one day
+	Archive   cache.ArchiveStatus
 }
 
 func nodes() childprocess.Nodes[request, answer] {
@@ -82,6 +91,14 @@ func answerTo(ctx context.Context, c *cache.Cache, q request) (a answer, err err
 		a.Sum, a.Merchant, err = sumLedger(ctx, c)
 	case q.Balanced:
 		a.Balanced, err = balanced(ctx, c)
+	case q.OpenMerchant:
+		_, _, err = c.Add(ctx, merchantKey(), 0)
+	case q.PayGuarded != nil:
+		a.Declined, err = payGuarded(ctx, c, *q.PayGuarded)
+	case q.Report != nil:
+		a, err = report(ctx, c, *q.Report)
+	case q.ArchiveBase:
+		a.Archive, err = c.Admin().ArchiveBase(ctx)
 	}
 	return a, err
 }
@@ -99,7 +116,7 @@ func (b *bank) newMember(addr string, peers []string, expect int) *member {
 	defer b.mu.Unlock()
 	id := fmt.Sprintf("node-%d", len(b.members)+1)
 	m := &member{Node: childprocess.Node{
-		ID: id, Dir: filepath.Join(b.dir, id), Shards: b.cfg.shards,
+		ID: id, Dir: filepath.Join(b.dir, id), Shards: b.cfg.shards, ArchiveDir: b.archiveDir(),
 		// They are small, as several nodes share one machine.
 		Storage: cache.StorageOptions{MemTableBytes: 8 << 20, BlockCacheBytes: 8 << 20, ReadCacheBytes: 8 << 20},
 		Cluster: cache.ClusterOptions{Addr: addr, Peers: peers, Expect: expect, Insecure: true},
@@ -148,6 +165,10 @@ const callTimeout = 2 * time.Second
 
 // ask asks some node that is up.
 func (b *bank) ask(ctx context.Context, q request) (answer, error) {
+	return b.askWithin(ctx, callTimeout, q)
+}
+
+func (b *bank) askWithin(ctx context.Context, timeout time.Duration, q request) (answer, error) {
 	b.mu.Lock()
 	var up []*childprocess.Peer[request, answer]
 	for _, m := range b.members {
@@ -159,7 +180,7 @@ func (b *bank) ask(ctx context.Context, q request) (answer, error) {
 	if len(up) == 0 {
 		return answer{}, errors.New("no node is up")
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return up[rand.N(len(up))].Ask(ctx, q)
 }

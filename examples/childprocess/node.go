@@ -25,13 +25,23 @@ type Node struct {
 	Shards  int
 	Storage cache.StorageOptions
 	Cluster cache.ClusterOptions
+	// ArchiveDir, if set, is the directory of a continuous backup.
+	ArchiveDir string
 }
 
 func (n *Node) open(ctx context.Context, log *slog.Logger) (*cache.Cache, error) {
 	ctx, cancel := context.WithTimeout(ctx, StartTimeout)
 	defer cancel()
+	var archive cache.ArchiveOptions
+	if n.ArchiveDir != "" {
+		store, err := cache.DirStore(n.ArchiveDir)
+		if err != nil {
+			return nil, err
+		}
+		archive.Store = store
+	}
 	return cache.OpenContext(ctx, cache.Options{
-		Dir: n.Dir, NodeID: n.ID, Shards: n.Shards, Storage: n.Storage, Cluster: n.Cluster,
+		Dir: n.Dir, NodeID: n.ID, Shards: n.Shards, Storage: n.Storage, Cluster: n.Cluster, Archive: archive,
 		Observe: cache.ObserveOptions{Logger: log},
 	})
 }
