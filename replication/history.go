@@ -112,7 +112,6 @@ func (h *Host) NewestIn(snapshot storage.Source) base.Version {
 func (h *Host) lineage() (uint32, error) {
 	id := h.Store.Identity().ClusterID
 	if id == "" {
-		// The first watch needs both. On a full disk RaiseFormat fails, and Get would wait beyond the deadline of the caller.
 		if err := h.Store.RaiseFormat(); err != nil {
 			return 0, err
 		}

@@ -115,6 +115,18 @@ func (s *Store) raise(features int) error {
 	if s.features()&features == features {
 		return nil
 	}
+	return s.rewriteIdentity(features)
+}
+
+// ProbeSpace writes a small file, and so returns ErrNoSpace on a full disk. A synced batch would wait for space instead.
+func (s *Store) ProbeSpace() error {
+	s.raising.Lock()
+	defer s.raising.Unlock()
+	return s.rewriteIdentity(0)
+}
+
+// rewriteIdentity writes the identity with additional features. REQUIRES: s.raising is held.
+func (s *Store) rewriteIdentity(features int) error {
 	if err := s.enter(); err != nil {
 		return err
 	}

@@ -48,6 +48,11 @@ func (l *Lineage) Get() (uint32, error) {
 	if l.id != 0 {
 		return l.id, nil
 	}
+	if l.synced {
+		if err := l.store.ProbeSpace(); err != nil { // save would wait beyond the deadline of the caller
+			return 0, err
+		}
+	}
 	var b [4]byte
 	for l.id == 0 {
 		_, _ = rand.Read(b[:]) // never fails
