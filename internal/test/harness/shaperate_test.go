@@ -140,6 +140,24 @@ func TestCommonShapesKeepTheirRate(t *testing.T) {
 	}
 }
 
+// TestConnectedAccountsAgreeOnAnAnchor runs sets of ten hot accounts across the moment when adoptions end, in simulated time.
+func TestConnectedAccountsAgreeOnAnAnchor(t *testing.T) {
+	testkit.LongTier(t)
+	if testkit.Simulate(t, TestConnectedAccountsAgreeOnAnAnchor) {
+		return
+	}
+	b := newShapeBench(t)
+	plain := b.crowd("plain", paying(0, adding(Cold), adding(Cold)), 700)
+	for _, name := range []string{"b", "c", "d", "e", "f", "g"} {
+		time.Sleep(time.Until(time.Now().Truncate(5 * time.Second).Add(9700 * time.Millisecond)))
+		ratio := b.crowd(name, paying(10, adding(AnyHot), adding(AnyHot)), 700) / plain
+		t.Logf("accounts %s: %.2f of plain payments", name, ratio)
+		if ratio < 0.4 {
+			t.Errorf("accounts %s: want at least 0.4", name)
+		}
+	}
+}
+
 // TestSlowestShapes is a benchmark. It prints the generated shapes in which 32 callers gain least over one.
 func TestSlowestShapes(t *testing.T) {
 	testkit.LongTier(t)

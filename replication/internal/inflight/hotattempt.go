@@ -11,6 +11,10 @@ import (
 // the last transactions of a period.
 const conflictsBeforeAdoption = 2
 
+// conflictsBeforeYielding replaces it for a call whose own anchor is the lower one. With a similar number, two sets of nodes can keep
+// exchanging their anchors instead of agreeing on one.
+const conflictsBeforeYielding = 12
+
 // planFor returns the plan for the next attempt at a transaction; nil if it keeps the anchor that it came with.
 func (c Coordinator) planFor(txn *logentry.Txn, kind logentry.StepKind, met *Conflicts) *plan {
 	if c.Hot == nil || kind != logentry.StepPrepare || !eligible(txn) || !c.HotFormatRaised() {
@@ -67,7 +71,7 @@ func (c Coordinator) blockedAt(txn *logentry.Txn, part *logentry.Part, res *loge
 	met.shared++
 	enough := conflictsBeforeAdoption
 	if p != nil && p.anchor < res.Owner.Anchor { // of two anchors that block each other, the higher one yields first
-		enough++
+		enough = conflictsBeforeYielding
 	}
 	if met.shared < enough {
 		return false
