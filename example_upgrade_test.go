@@ -29,6 +29,6 @@ func ExampleAdmin_FinalizeUpgrade() {
 
 	// Call this once all nodes are upgraded and you no longer need to roll back.
 	err = c.Admin().FinalizeUpgrade(context.Background())
-	fmt.Println(c.Admin().UpgradeFinalized(), err)
+	fmt.Println(c.UpgradeFinalized(), err)
 	// Output: true <nil>
 }

@@ -62,4 +62,4 @@ func (a *Admin) FinalizeUpgrade(ctx context.Context) error { return a.node.Final
 // UpgradeFinalized reports whether the newest format is in use. It does not block and
 // needs no permission. A node that is cut off from its cluster may still report false
 // after finalization.
-func (a *Admin) UpgradeFinalized() bool { return a.node.Finalized() }
+func (c *Cache) UpgradeFinalized() bool { return c.node.Finalized() }

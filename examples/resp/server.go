@@ -127,7 +127,7 @@ func New(c *cache.Cache, opts Options) (*Server, error) {
 		cursors:   newBoundedMap[uint64, cursor](maxCursorBytes, cursorLifetime),
 		listeners: map[net.Listener]bool{}, conns: [2]map[*conn]bool{{}, {}},
 	}
-	s.finalized = c.Admin().UpgradeFinalized
+	s.finalized = c.UpgradeFinalized
 	s.firstSlot = rand.Uint32()
 	s.lua.Logger = s.log
 	s.commands, s.sentinel = commandTables()

@@ -68,7 +68,7 @@ func (u *upgradeTest) want(finalized bool, nodes ...*cache.Cache) {
 		format, dataFormat, rollback = 5, 15, ""
 	}
 	for _, c := range nodes {
-		local := c.Admin().UpgradeFinalized()
+		local := c.UpgradeFinalized()
 		s, err := c.Admin().UpgradeStatus(u.Context())
 		u.must(err)
 		if local != finalized || s.Finalized != finalized || s.Finalizing || s.Format != format || s.RollbackTo != rollback {

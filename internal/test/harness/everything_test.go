@@ -148,7 +148,7 @@ func (s *site) startFeatures(from *archiver.Restored) {
 	s.must(s.c.Ready(s.ctx))
 	s.eventually("several Raft groups", func() error { return s.c.node(0).Regroup(s.ctx, siteShards/2) })
 	s.settled()
-	if !s.api(0).Admin().UpgradeFinalized() {
+	if !s.api(0).UpgradeFinalized() {
 		s.violation("the cluster is not finalized, although the first one was new")
 	}
 	s.badges = newBadges(s.t) // tokens are not restored

@@ -66,10 +66,10 @@ func checkRestored(t *testing.T, c *cache.Cache, finalized bool) {
 // checkFinalization checks that opening and using a cache has not finalized it, and that an operator can.
 func checkFinalization(t *testing.T, c *cache.Cache, finalized bool) {
 	t.Helper()
-	if got := c.Admin().UpgradeFinalized(); got != finalized {
+	if got := c.UpgradeFinalized(); got != finalized {
 		t.Errorf("finalized is %t, want %t", got, finalized)
 	}
-	if err := c.Admin().FinalizeUpgrade(testkit.Context(t)); err != nil || !c.Admin().UpgradeFinalized() {
+	if err := c.Admin().FinalizeUpgrade(testkit.Context(t)); err != nil || !c.UpgradeFinalized() {
 		t.Errorf("the upgrade is not finalized: %v", err)
 	}
 }
