@@ -403,3 +403,14 @@ func (c clusterClient) write(ctx context.Context, w base.Write) (version base.Ve
 	})
 	return version, err
 }
+
+// node returns a node, which must be up.
+func (c *Cluster) node(i int) *node.Node {
+	l := c.members[i].instance.Load()
+	if l == nil {
+		c.t.Helper()
+		c.t.Fatalf("node %d is down", i)
+		return nil
+	}
+	return l.Node
+}

@@ -127,17 +127,6 @@ func (c *Cluster) mustBeOne(ctx context.Context, nodes ...int) {
 // settlePatience is how long tests wait for what takes minutes, such as the replacement of a dead node.
 const settlePatience = 30 * time.Minute
 
-// node returns a node, which must be up.
-func (c *Cluster) node(i int) *node.Node {
-	l := c.members[i].instance.Load()
-	if l == nil {
-		c.t.Helper()
-		c.t.Fatalf("node %d is down", i)
-		return nil
-	}
-	return l.Node
-}
-
 // TestFirstCallsWhileANodeIsDown: a new cluster needs no node but a majority for its first add, watch or deleted range. One that was
 // upgraded has to ask all members for their version first.
 func TestFirstCallsWhileANodeIsDown(t *testing.T) {
