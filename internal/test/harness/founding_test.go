@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/node"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
