@@ -66,7 +66,7 @@ func (p *Policy) take(item *base.Item) error {
 		if err == nil && (r.Name != name || p.roles[name] != nil || len(p.roles) == MaxRoles) {
 			err = corruptf("role %q is misplaced, duplicated or over the limit", name)
 		}
-		p.roles[name] = &role{Role: r, grant: grantOf(withLeases(r.Rules))}
+		p.roles[name] = &role{Role: r, grant: grantOf(withCursors(withLeases(r.Rules)))}
 		return err
 	case TokenPrimary:
 		t, err := decodeToken(item.Value)

@@ -1,0 +1,22 @@
+package access
+
+import (
+	"testing"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+func TestDenialsCoverRedisCursors(t *testing.T) {
+	for _, deny := range []Access{MayRead, MayWrite} {
+		role := Role{Name: "app", Rules: []Rule{{Allow: MayRead | MayWrite}, {Range: base.PrimaryPrefix("session:"), Deny: deny}}}
+		p, err := New([]base.Item{{Key: base.K(RolePrimary, role.Name), Value: encodeRole(&role)}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, need := range []Access{MayRead, MayWrite} {
+			if got := p.Grant([]string{role.Name}).Key(base.K(redisCursors, "1f"), need); got != (need != deny) {
+				t.Errorf("with %v denied on sessions, %v on a cursor is allowed: %t", deny, need, got)
+			}
+		}
+	}
+}
