@@ -86,7 +86,7 @@ func (d *deletion) byShard(ctx context.Context, shards []base.ShardID) error {
 // clearShard removes a shard's part of the range. That takes one command, unless applications watch many of its keys.
 func (d *deletion) clearShard(ctx context.Context, shard base.ShardID) error {
 	for rest := d.r; !d.failed.Load(); {
-		res, err := d.h.deleteOnShard(ctx, shard, rest, base.RequestID{})
+		res, err := d.h.deleteOnShard(ctx, shard, rest, base.RequestID{}, 0)
 		if err != nil || res.Resume.IsZero() {
 			return err
 		}
@@ -136,18 +136,19 @@ func (h *Host) deleteAtOnce(ctx context.Context, r base.Range, id base.RequestID
 			return version, err
 		}
 	}
-	res, err := h.deleteOnShard(ctx, h.ShardOf(r.Start), r, id)
+	res, err := h.deleteOnShard(ctx, h.ShardOf(r.Start), r, id, 0)
 	if err != nil {
 		return 0, err
 	}
 	return res.Version, nil
 }
 
-// deleteOnShard proposes one command that removes keys of a range.
-func (h *Host) deleteOnShard(ctx context.Context, shard base.ShardID, r base.Range, id base.RequestID) (*logentry.Result, error) {
+// deleteOnShard proposes one command that removes keys of a range. If until is not 0, a finalized cluster refuses the command
+// once the shard may have a write with a later version.
+func (h *Host) deleteOnShard(ctx context.Context, shard base.ShardID, r base.Range, id base.RequestID, until base.Version) (*logentry.Result, error) {
 	step := logentry.Step{Kind: logentry.StepDeleteRange}
 	if h.Finalized() {
-		step.Kind = logentry.StepClear
+		step = logentry.Step{Kind: logentry.StepClear, At: until}
 	}
 	txn := &logentry.Txn{Request: id, Parts: []logentry.Part{{Shard: shard, Command: logentry.Command{Step: step, Range: r}}}}
 	if !id.IsZero() {

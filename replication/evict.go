@@ -87,9 +87,17 @@ func (s evictionShards) Evict(ctx context.Context, shard base.ShardID, victims [
 	return s.evict(ctx, shard, all)
 }
 
-// EvictPrimary implements eviction.Shards.
+// EvictPrimary implements eviction.Shards. The command carries the deadline of ctx, because it may outlive the call and its rule.
 func (s evictionShards) EvictPrimary(ctx context.Context, shard base.ShardID, primary string) error {
-	_, err := s.h.deleteOnShard(ctx, shard, base.Primary(primary), base.RequestID{})
+	now := s.h.Now()
+	if replica := s.h.Shard(shard).Replica(); replica != nil { // its clock may be ahead
+		now = base.Version(s.h.ExpiryTime(replica)).Time()
+	}
+	var until base.Version
+	if deadline, ok := ctx.Deadline(); ok {
+		until = base.VersionAt(now.Add(time.Until(deadline)))
+	}
+	_, err := s.h.deleteOnShard(ctx, shard, base.Primary(primary), base.RequestID{}, until)
 	return err
 }
 

@@ -24,6 +24,10 @@ func (m *Machine) deleteRange(b *storage.Batch, cmd *logentry.Command, res *loge
 	if found, err := m.Recall(b, cmd.Request, cmd.Digest, res); err != nil || found {
 		return err
 	}
+	if cmd.Step.At != 0 && m.Clock() > cmd.Step.At {
+		res.Status = logentry.StatusExpired
+		return nil
+	}
 	if by, blocked := m.locks.blocksRange(cmd.Range); blocked {
 		res.Status, res.Owner = logentry.StatusLocked, by
 		m.waiters.refused(cmd, 1, wanted{m.shard, cmd.Range, toWrite}, m.locks.byTxn[by.Txn])

@@ -43,3 +43,12 @@ func TestDeleteRange(t *testing.T) {
 	b.do(logentry.StatusApplied, &logentry.Command{Stamp: 200, Sweep: logentry.Sweep{Expired: []logentry.Expired{{Key: base.K("p", ""), At: 110, Version: 100}}}})
 	b.value("p", "2")
 }
+
+func TestLateClearKeepsNewerWrites(t *testing.T) {
+	b := newBench(t)
+	evict := &logentry.Command{Stamp: 100, Step: logentry.Step{Kind: logentry.StepClear, At: 150}, Range: base.Primary("p")}
+	b.do(logentry.StatusApplied, evict)
+	b.do(logentry.StatusApplied, cmd(200, put("p", "new")))
+	b.do(logentry.StatusExpired, evict)
+	b.value("p", "new")
+}

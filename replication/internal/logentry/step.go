@@ -57,7 +57,7 @@ const (
 	// StepDeleteRange removes all keys in Command.Range.
 	StepDeleteRange
 	// StepClear replaces StepDeleteRange once the upgrade from 0.2.0 is finalized. It also accepts a watched range of several
-	// primaries, and may then stop early, see Result.Resume.
+	// primaries, and may then stop early, see Result.Resume. If At is set and the clock is past it, the result is StatusExpired.
 	StepClear
 	// StepPolicy adds Command.Policy to the feed of the archiver. It needs the same format.
 	StepPolicy
