@@ -56,6 +56,11 @@ func Reshard(ctx context.Context, from, into *storage.Store) error {
 	return recovery.Reshard(ctx, from, into)
 }
 
+// UncopiedRequests returns how many of the oldest request IDs Reshard leaves out for a store with so many shards.
+func UncopiedRequests(from *storage.Store, shards int) (int, error) {
+	return kvfsm.UncopiedRequests(from, shards)
+}
+
 // RollForward applies archived changes to a store that MakeStandalone has prepared: see internal/recovery.
 func RollForward(ctx context.Context, store *storage.Store, changes iter.Seq2[[]storage.Change, error], to base.Version) error {
 	return recovery.RollForward(ctx, store, changes, to)

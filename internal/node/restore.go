@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,11 +47,27 @@ func restoreResharded(ctx context.Context, backup string, cfg Config, policy *re
 		if err := policy.take(from); err != nil {
 			return err
 		}
-		if err := replication.Reshard(ctx, from, into); err != nil {
+		warning, err := reshard(ctx, from, into)
+		if err != nil {
 			return err
+		}
+		if warning != "" {
+			cfg.Logger.Warn(warning)
 		}
 		return policy.save(into)
 	})
+}
+
+// reshard copies a store into one with another shard count. The warning is empty unless request IDs were dropped.
+func reshard(ctx context.Context, from, into *storage.Store) (warning string, _ error) {
+	dropped, err := replication.UncopiedRequests(from, into.Identity().Shards)
+	if err != nil {
+		return "", err
+	}
+	if dropped > 0 {
+		warning = fmt.Sprintf("changing the shard count dropped the oldest %d request IDs; a retry of those writes would be applied again", dropped)
+	}
+	return warning, replication.Reshard(ctx, from, into)
 }
 
 // RestoreArchive makes a data directory with the state of an archive at a target.
@@ -102,9 +119,11 @@ func buildFromArchive(ctx context.Context, r *archiver.Restore, policy *restored
 		if err := fill(from); err != nil {
 			return err
 		}
-		if err := replication.Reshard(ctx, from, into); err != nil {
+		warning, err := reshard(ctx, from, into)
+		if err != nil {
 			return err
 		}
+		r.Result.Warning = cmp.Or(r.Result.Warning, warning)
 		return policy.save(into)
 	})
 }

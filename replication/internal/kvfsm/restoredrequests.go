@@ -134,6 +134,22 @@ func CopyRequests(ctx context.Context, from, into *storage.Store) error {
 	return nil
 }
 
+// UncopiedRequests returns how many requests CopyRequests leaves out for a store with so many shards.
+func UncopiedRequests(from *storage.Store, shards int) (left int, _ error) {
+	counts := make([]int, greatestCommonDivisor(from.Identity().Shards, shards))
+	for shard := range from.Identity().Shards {
+		var l requestLog
+		if err := l.open(from.Space(base.ShardID(shard))); err != nil {
+			return 0, err
+		}
+		counts[shard%len(counts)] += int(l.count.Load())
+	}
+	for _, count := range counts {
+		left += max(0, count-maxReshardedRequests/shards)
+	}
+	return left, nil
+}
+
 // newestRequests returns up to limit requests of the shards first, first+step and so on, oldest first.
 func newestRequests(store *storage.Store, first, step, limit int) (records []FeedRecord, _ error) {
 	trim := func() {
