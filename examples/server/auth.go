@@ -112,7 +112,7 @@ func rightsOf(r *http.Request) cache.Access {
 		return cache.MaySecure
 	case "/api/storage/rotatekeys":
 		return cache.MaySecure
-	case "/api/storage/backup", backupPattern + "/verify":
+	case "/api/storage/backup", "/api/storage/archive/base", backupPattern + "/verify":
 		return cache.MayOperate | cache.MayBackup
 	case "/api/storage/backups":
 		return cache.MayOperate | cache.MayBackup | cache.MayMonitor

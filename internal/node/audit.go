@@ -182,7 +182,7 @@ func (c *call) administers() bool {
 	switch c.title() {
 	case "backup", "removebackup", "rekeybackup", "rotatekeys", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove",
 		"transferleader", "putrole", "deleterole", "createtoken", "renewtoken", "revoketoken", "changesettings", "seteviction", "compare",
-		"finalizeupgrade":
+		"finalizeupgrade", "archivebase":
 		return true
 	}
 	return false
