@@ -161,14 +161,15 @@ func (f fixedArchive) ArchiveStatus(context.Context) (cache.ArchiveStatus, error
 func TestConsoleShowsTheArchive(t *testing.T) {
 	testkit.CITier(t)
 	at := func(hour int) time.Time { return time.Date(2031, 1, 2, hour, 0, 0, 0, time.Local) }
+	shown := func(hour int) string { return at(hour).Format(time.RFC3339) }
 	for want, status := range map[string]cache.ArchiveStatus{
 		"Continuous backup is off. Start the servers with --archive to restore to any moment.": {},
 		"Continuous backup on n1: nothing is archived yet. Nothing can be restored until the first base backup is complete.": {
 			Enabled: true, Node: "n1",
 		},
-		"Continuous backup on n1: archived up to 2031-01-02 09:00:00, lag 45 s. Last base backup: 2031-01-02 08:00:00.; " +
+		"Continuous backup on n1: archived up to " + shown(9) + ", lag 45 s. Last base backup: " + shown(8) + ".; " +
 			"Archiving is failing: <b>timeout; Pruning is failing: denied; " +
-			"The gap from 2031-01-02 05:00:00 to 2031-01-02 07:00:00 cannot be restored.": {
+			"The gap from " + shown(5) + " to " + shown(7) + " cannot be restored.": {
 			Enabled: true, Node: "n1", Time: at(9), Lag: 45 * time.Second, LastBase: at(8), LastError: "<b>timeout", PruneError: "denied",
 			LastGap: &cache.ArchiveInterval{FromTime: at(5), ToTime: at(7)},
 		},
