@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"time"
@@ -139,6 +140,7 @@ func restore(ctx context.Context, c *call, args []string) error {
 	case c.target+c.lineage != "":
 		return usagef("--restore-to and --restore-lineage need an archive URL, such as file:///path, instead of a backup directory")
 	default:
+		opts.Observe.Logger = slog.New(slog.NewTextHandler(c.errors, &slog.HandlerOptions{Level: slog.LevelWarn}))
 		done := c.working("restore")
 		err := cache.RestoreWith(ctx, args[0], opts, cache.BackupParts{Roles: c.withRoles})
 		done()
