@@ -7,25 +7,17 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io/fs"
-	"log/slog"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
-	"runtime"
-	"slices"
 	"sync"
-	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
 	"github.com/distributedcache/cache/examples/internal/archiveurl"
-	"github.com/distributedcache/cache/examples/server/admintoken"
 	"github.com/distributedcache/cache/examples/server/apitls"
-	"github.com/distributedcache/cache/examples/server/backuproot"
 	"github.com/distributedcache/cache/examples/server/history"
 	"github.com/distributedcache/cache/examples/server/instruments"
 	"github.com/distributedcache/cache/examples/server/limit"
@@ -34,74 +26,6 @@ import (
 	"github.com/distributedcache/cache/examples/server/proxies"
 	"github.com/distributedcache/cache/examples/server/seeds"
 )
-
-// Timeouts of the HTTP servers. They keep a slow or silent peer from holding
-// one of the connections for ever. The largest value passes in time at 50 KiB/s,
-// in base64 too; batches have less time, see batch. Long work (compaction,
-// backup) lifts the write timeout for itself.
-const (
-	readHeaderTimeout = 5 * time.Second
-	readTimeout       = 30 * time.Second // for a whole request to arrive
-	sendTimeout       = 30 * time.Second // for its answer to leave, see newHTTPServer
-	idleTimeout       = 2 * time.Minute
-	// maxHeaderBytes has room for the longest pair of percent-encoded range
-	// bounds and a cursor.
-	maxHeaderBytes = 64 << 10
-	// drainTimeout bounds how long a stop waits for requests under way.
-	drainTimeout = 10 * time.Second
-	// metricsConnections is plenty for scrapers.
-	metricsConnections = 32
-)
-
-// ports are what the server listens on; metrics is nil without monitoring.
-type ports struct{ rest, metrics net.Listener }
-
-// listen opens both ports. If the default metrics port is taken, another one is used.
-func listen(ctx context.Context, cfg config) (ports, error) {
-	rest, err := listenAt(ctx, cfg.listenAddress, cfg.port, true)
-	if err != nil {
-		return ports{}, fmt.Errorf("listen for the API: %w", err)
-	}
-	if !cfg.monitoring {
-		return ports{rest: rest}, nil
-	}
-	metrics, err := listenAt(ctx, cmp.Or(cfg.metricsAddress, cfg.listenAddress), cfg.metricsPort, cfg.given.metricsPort)
-	if err != nil {
-		return ports{}, errors.Join(fmt.Errorf("listen for metrics: %w", err), rest.Close())
-	}
-	return ports{rest, metrics}, nil
-}
-
-// takenOnWindows is WSAEADDRINUSE.
-const takenOnWindows syscall.Errno = 10048
-
-// listenAt listens on a port or, if that is taken and was not given, on any that is free.
-func listenAt(ctx context.Context, host string, at port, given bool) (net.Listener, error) {
-	l, err := listenTCP(ctx, host, at)
-	if !given && (errors.Is(err, syscall.EADDRINUSE) || errors.Is(err, takenOnWindows)) {
-		return listenTCP(ctx, host, 0)
-	}
-	return l, err
-}
-
-// listenTCP listens on a port of a host. 0.0.0.0 and :: stand for all addresses of IPv4 and IPv6: on a Linux machine without
-// 127.0.0.1, net.Listen would take IPv4 alone for both.
-func listenTCP(ctx context.Context, host string, at port) (net.Listener, error) {
-	if runtime.GOOS == "linux" && net.ParseIP(host).IsUnspecified() {
-		if l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv6unspecified, Port: int(at)}); err == nil {
-			return l, nil
-		}
-	}
-	return new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, at.String()))
-}
-
-// close closes what an http.Server may have closed already.
-func (p ports) close() {
-	_ = p.rest.Close()
-	if p.metrics != nil {
-		_ = p.metrics.Close()
-	}
-}
 
 // serve opens the cache and serves it until ctx ends or the cache can no
 // longer serve, which is an error. It calls started once both ports answer. A server by itself that
@@ -243,64 +167,6 @@ func (s *server) sample(ctx context.Context) {
 	}
 }
 
-// errNotRestored is an error also of a server that was told to stop: its next start, without --restore, would serve nothing.
-var errNotRestored = errors.New("not restored")
-
-// open opens the cache, which, in a cluster, may have to wait for others.
-func (s *server) open(ctx context.Context, cfg config) (*cache.Cache, error) {
-	if err := cfg.createKey(s.log); err != nil {
-		return nil, err
-	}
-	opts, err := cacheOptions(cfg, s.instruments, s.log), error(nil)
-	if opts.Security.Audit, err = cfg.audit.Options(s.log); err != nil {
-		return nil, err
-	}
-	if s.alerting != nil {
-		opts.Observe.OnAlert = s.alerting.Alert
-	}
-	if cfg.restore != "" {
-		if err := s.restoreData(ctx, cfg, opts); err != nil {
-			advice := ""
-			if _, noData := os.Stat(filepath.Join(cfg.dataDir, "IDENTITY")); noData == nil {
-				advice = "; to use the existing data, omit --restore"
-			}
-			return nil, fmt.Errorf("%s was %w into %s: %w%s", cfg.restore, errNotRestored, cfg.dataDir, err, advice)
-		}
-	}
-	opts.Archive = cfg.archive.options(s.archiveStore)
-	var find *seeds.Finder
-	if s.clusterAddr != "" {
-		find = seeds.New(flagvalue.List(cfg.cluster.seeds), cfg.cluster.expect > 0, cfg.dataDir, cfg.seedAsker(), s.log)
-		peers, err := find.Find(ctx, s.runID)
-		if err != nil {
-			return nil, err
-		}
-		cfg.setCluster(&opts, s.clusterAddr, peers)
-	}
-	store, err := cache.OpenContext(ctx, opts)
-	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", cfg.dataDir, err)
-	}
-	if find != nil {
-		find.Save()
-	}
-	if cfg.auth {
-		file := cmp.Or(cfg.adminTokenFile, filepath.Join(cfg.dataDir, "admin.token"))
-		s.token = admintoken.New(store, file, s.log)
-		s.token.First(ctx)
-	}
-	if s.clusterAddr != "" {
-		stats, err := store.Admin().Stats(ctx)
-		if err != nil {
-			return nil, errors.Join(err, store.Close())
-		}
-		s.places = &places{node: stats.Node, shards: stats.Shards, nodes: store.Nodes}
-	}
-	s.store, s.admin, s.as, s.observe, s.done, s.cause = store, store.Admin(), store.AsFrom, store.AsObserver, store.Done(), store.Err
-	s.opened.Store(true)
-	return store, nil
-}
-
 // run opens the cache and serves p until ctx ends, which is no error, or the
 // cache is fenced. Both HTTP servers have stopped when it returns.
 func (s *server) run(ctx context.Context, p ports, maxConnections int, open func(ctx context.Context) error, started func()) (err error) {
@@ -361,169 +227,5 @@ func (s *server) run(ctx context.Context, p ports, maxConnections int, open func
 	return err
 }
 
-// openBackups opens the backup root. Without one no backups can be made, unless they were asked for.
-func (c *config) openBackups(log *slog.Logger) (*backuproot.Root, error) {
-	b, err := backuproot.Open(c.backupRoot)
-	if errors.Is(err, mount.ErrHangs) { // all servers may share it, and none needs it to serve
-		log.Warn("the backup directory is not responding; backups will fail until it does", "error", err)
-		return b, nil
-	}
-	if err != nil && !c.given.backupRoot && c.backupEvery == 0 {
-		log.Warn("backups are disabled because the backup directory is unusable; check --backup-root", "error", err)
-		return backuproot.Unusable(err), nil
-	}
-	return b, err
-}
-
-// createKey makes the key of a data directory that is about to be encrypted, if there is none
-// yet. If that directory is encrypted already, the key was named wrong; so it was if directories that are to be read are
-// encrypted, and no other key is named.
-func (c *config) createKey(log *slog.Logger, read ...string) error {
-	files := flagvalue.List(c.keyFile)
-	if len(files) == 0 || c.restore != "" && len(files) == 1 { // the key of the backup
-		return nil
-	}
-	file := files[0]
-	if file == "" {
-		log.Warn("--key-file starts with a comma, which turns encryption off: new backups are unencrypted, and so is the data after rotate-keys")
-		return nil
-	}
-	known := []string{file, filepath.Join(c.dataDir, "KEYS")}
-	for _, dir := range read {
-		if len(files) == 1 {
-			known = append(known, filepath.Join(dir, "KEYS"))
-		}
-	}
-	for _, path := range known {
-		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-			return err // nil if it is there
-		}
-	}
-	if err := cache.NewKeyFile(file); err != nil {
-		return err
-	}
-	log.Warn("created a master key; keep a copy elsewhere, because the data cannot be read without it", "key_file", file)
-	return nil
-}
-
-// rotatedKeys says which master key a rotation leaves needed, and which ones not. Without a new key the old ones still wrap the data keys.
-func (c *config) rotatedKeys() workJSON {
-	files := flagvalue.List(c.keyFile)
-	if len(files) == 0 || files[0] == "" {
-		return workJSON{}
-	}
-	current := files[0]
-	old := slices.DeleteFunc(files[1:], func(file string) bool { return file == "" || filepath.Clean(file) == filepath.Clean(current) })
-	return workJSON{KeyFile: current, OldKeyFiles: old}
-}
-
-// cacheOptions returns the options of the cache that cfg asks for.
-func cacheOptions(cfg config, in *instruments.Instruments, log *slog.Logger) cache.Options {
-	var security cache.SecurityOptions
-	if cfg.keyFile != "" {
-		files := flagvalue.List(cfg.keyFile)
-		security.Encryption.Keys = cache.KeyFile(files[0], files[1:]...)
-	}
-	return cache.Options{
-		Backup:   cache.BackupOptions{Dir: cfg.backupRoot, Every: cfg.backupEvery, Keep: cfg.backupKeep, Roles: cfg.backupRoles},
-		Security: security,
-		Dir:      cfg.dataDir,
-		NodeID:   cfg.nodeID,
-		Shards:   cfg.shards,
-		Eviction: cfg.evictionRules(),
-		Labels:   cfg.redis.labels(),
-		Limits: cache.LimitOptions{
-			MaxValueBytes: cfg.valueBytes(), MaxBatchOps: cfg.batchOps(), MaxBatchBytes: cfg.batchBytes(),
-		},
-		Storage: cache.StorageOptions{
-			MemTableBytes: int64(cfg.memtableMB) << 20, BlockCacheBytes: int64(cfg.blockCacheMB) << 20,
-			ReadCacheBytes: cmp.Or(int64(cfg.readCacheMB)<<20, -1), // below 0 is none
-			Compression:    cfg.compression,
-		},
-		History: cache.HistoryOptions{Retention: cfg.historyKept, MaxBytes: cmp.Or(int64(cfg.historyMB)<<20, -1)}, // below 0 is none
-		Observe: cache.ObserveOptions{Logger: log, Registerer: in.Registry, SlowOp: cfg.slowOp, Alerts: cfg.alerts},
-
-		HoldFormat: cfg.holdFormat,
-	}
-}
-
-// limited bounds the connections of the API. While others wait, connections that are idle are closed, and the rest after
-// their next answer: clients that keep theirs open would shut out all others.
-func (s *server) limited(l net.Listener, most int, api *http.Server) net.Listener {
-	var taken atomic.Bool
-	var order sync.Mutex
-	return limit.Listener(l, most, func(full bool) {
-		if full {
-			s.log.Warn("connection limit reached and clients are waiting; closing idle connections", "max_connections", most)
-		}
-		taken.Store(full)
-		go func() { // it closes connections, which tells the listener
-			order.Lock()
-			defer order.Unlock()
-			api.SetKeepAlivesEnabled(!taken.Load())
-		}()
-	})
-}
-
-// newHTTPServer returns a server whose write timeout, which net/http counts from the
-// end of the header, has room for all that may come before the answer: a write that
-// was applied must not lose it.
-func newHTTPServer(h http.Handler, requestTimeout time.Duration, log *slog.Logger) *http.Server {
-	return &http.Server{
-		Handler:           h,
-		ReadHeaderTimeout: readHeaderTimeout,
-		ReadTimeout:       readTimeout,
-		WriteTimeout:      readTimeout + max(requestTimeout, clusterTimeout) + sendTimeout,
-		IdleTimeout:       idleTimeout,
-		MaxHeaderBytes:    maxHeaderBytes,
-		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelWarn),
-	}
-}
-
-// logAddresses says where the server can be reached.
-func logAddresses(log *slog.Logger, cfg config, p ports, clusterAddr string) {
-	metrics := "off"
-	if p.metrics != nil {
-		metrics = "http://" + p.metrics.Addr().String() + "/metrics"
-		if at := p.metrics.Addr().(*net.TCPAddr).Port; cfg.metricsPort != 0 && at != int(cfg.metricsPort) {
-			log.Warn("the default metrics port is in use, so a free one was picked; set --metrics-port", "taken", int(cfg.metricsPort), "used", at)
-		}
-	}
-	dir, _ := filepath.Abs(cfg.dataDir) // "" without a working directory
-	log.Info("serving", "api", cfg.scheme()+"://"+p.rest.Addr().String(), "metrics", metrics,
-		"data_dir", dir, "backup_root", cfg.backupRoot, "pid", os.Getpid())
-	if clusterAddr != "" {
-		log.Info("running as a cluster node", "cluster", clusterAddr)
-		if cfg.cluster.insecure {
-			log.Info("TLS between nodes is disabled (allowed on loopback addresses only)")
-		}
-		if cfg.shards > 128 {
-			log.Warn("a high shard count slows startup and uses more memory; two or three shards per node are enough", "shards", cfg.shards)
-		}
-	}
-	if cfg.requestTimeout < time.Second {
-		log.Warn("--request-timeout is very short; under load, writes may time out with an unknown outcome", "request_timeout", cfg.requestTimeout)
-	}
-	if !cfg.loopback() && !cfg.auth {
-		log.Warn("authentication is disabled; any client that reaches this address can read and write all data", "listen_address", cfg.listenAddress)
-	}
-}
-
 // errInvited ends a server without a cluster that another one wants to join.
 var errInvited = errors.New("another server wants to join")
-
-// drain stops the servers: no new connections, requests under way may finish
-// within drainTimeout, what is left then is cut off.
-func drain(servers ...*http.Server) error {
-	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
-	defer cancel()
-	var errs []error
-	for _, s := range servers {
-		err := s.Shutdown(ctx)
-		if errors.Is(err, context.DeadlineExceeded) {
-			err = s.Close() // a graceful stop is bounded; that is no failure
-		}
-		errs = append(errs, err)
-	}
-	return errors.Join(errs...)
-}

@@ -1,0 +1,121 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/examples/server/admintoken"
+	"github.com/distributedcache/cache/examples/server/backuproot"
+	"github.com/distributedcache/cache/examples/server/instruments"
+	"github.com/distributedcache/cache/examples/server/mount"
+	"github.com/distributedcache/cache/examples/server/seeds"
+)
+
+// errNotRestored is an error also of a server that was told to stop: its next start, without --restore, would serve nothing.
+var errNotRestored = errors.New("not restored")
+
+// open opens the cache, which, in a cluster, may have to wait for others.
+func (s *server) open(ctx context.Context, cfg config) (*cache.Cache, error) {
+	if err := cfg.createKey(s.log); err != nil {
+		return nil, err
+	}
+	opts, err := cacheOptions(cfg, s.instruments, s.log), error(nil)
+	if opts.Security.Audit, err = cfg.audit.Options(s.log); err != nil {
+		return nil, err
+	}
+	if s.alerting != nil {
+		opts.Observe.OnAlert = s.alerting.Alert
+	}
+	if cfg.restore != "" {
+		if err := s.restoreData(ctx, cfg, opts); err != nil {
+			advice := ""
+			if _, noData := os.Stat(filepath.Join(cfg.dataDir, "IDENTITY")); noData == nil {
+				advice = "; to use the existing data, omit --restore"
+			}
+			return nil, fmt.Errorf("%s was %w into %s: %w%s", cfg.restore, errNotRestored, cfg.dataDir, err, advice)
+		}
+	}
+	opts.Archive = cfg.archive.options(s.archiveStore)
+	var find *seeds.Finder
+	if s.clusterAddr != "" {
+		find = seeds.New(flagvalue.List(cfg.cluster.seeds), cfg.cluster.expect > 0, cfg.dataDir, cfg.seedAsker(), s.log)
+		peers, err := find.Find(ctx, s.runID)
+		if err != nil {
+			return nil, err
+		}
+		cfg.setCluster(&opts, s.clusterAddr, peers)
+	}
+	store, err := cache.OpenContext(ctx, opts)
+	if err != nil {
+		return nil, fmt.Errorf("open %s: %w", cfg.dataDir, err)
+	}
+	if find != nil {
+		find.Save()
+	}
+	if cfg.auth {
+		file := cmp.Or(cfg.adminTokenFile, filepath.Join(cfg.dataDir, "admin.token"))
+		s.token = admintoken.New(store, file, s.log)
+		s.token.First(ctx)
+	}
+	if s.clusterAddr != "" {
+		stats, err := store.Admin().Stats(ctx)
+		if err != nil {
+			return nil, errors.Join(err, store.Close())
+		}
+		s.places = &places{node: stats.Node, shards: stats.Shards, nodes: store.Nodes}
+	}
+	s.store, s.admin, s.as, s.observe, s.done, s.cause = store, store.Admin(), store.AsFrom, store.AsObserver, store.Done(), store.Err
+	s.opened.Store(true)
+	return store, nil
+}
+
+// openBackups opens the backup root. Without one no backups can be made, unless they were asked for.
+func (c *config) openBackups(log *slog.Logger) (*backuproot.Root, error) {
+	b, err := backuproot.Open(c.backupRoot)
+	if errors.Is(err, mount.ErrHangs) { // all servers may share it, and none needs it to serve
+		log.Warn("the backup directory is not responding; backups will fail until it does", "error", err)
+		return b, nil
+	}
+	if err != nil && !c.given.backupRoot && c.backupEvery == 0 {
+		log.Warn("backups are disabled because the backup directory is unusable; check --backup-root", "error", err)
+		return backuproot.Unusable(err), nil
+	}
+	return b, err
+}
+
+// cacheOptions returns the options of the cache that cfg asks for.
+func cacheOptions(cfg config, in *instruments.Instruments, log *slog.Logger) cache.Options {
+	var security cache.SecurityOptions
+	if cfg.keyFile != "" {
+		files := flagvalue.List(cfg.keyFile)
+		security.Encryption.Keys = cache.KeyFile(files[0], files[1:]...)
+	}
+	return cache.Options{
+		Backup:   cache.BackupOptions{Dir: cfg.backupRoot, Every: cfg.backupEvery, Keep: cfg.backupKeep, Roles: cfg.backupRoles},
+		Security: security,
+		Dir:      cfg.dataDir,
+		NodeID:   cfg.nodeID,
+		Shards:   cfg.shards,
+		Eviction: cfg.evictionRules(),
+		Labels:   cfg.redis.labels(),
+		Limits: cache.LimitOptions{
+			MaxValueBytes: cfg.valueBytes(), MaxBatchOps: cfg.batchOps(), MaxBatchBytes: cfg.batchBytes(),
+		},
+		Storage: cache.StorageOptions{
+			MemTableBytes: int64(cfg.memtableMB) << 20, BlockCacheBytes: int64(cfg.blockCacheMB) << 20,
+			ReadCacheBytes: cmp.Or(int64(cfg.readCacheMB)<<20, -1), // below 0 is none
+			Compression:    cfg.compression,
+		},
+		History: cache.HistoryOptions{Retention: cfg.historyKept, MaxBytes: cmp.Or(int64(cfg.historyMB)<<20, -1)}, // below 0 is none
+		Observe: cache.ObserveOptions{Logger: log, Registerer: in.Registry, SlowOp: cfg.slowOp, Alerts: cfg.alerts},
+
+		HoldFormat: cfg.holdFormat,
+	}
+}
