@@ -33,7 +33,7 @@ type ReadOption = callopt.ReadOption
 type WriteOption = callopt.WriteOption
 
 // TxOption configures a batch or transaction. See [Independent], [MaxAttempts],
-// [Pinned], [Repeated] and [WithRequestID].
+// [Pinned], [Pipelined], [Repeated] and [WithRequestID].
 //
 //	type TxOption interface {
 //		// contains filtered or unexported methods
@@ -135,6 +135,19 @@ func MaxAttempts(n int) TxOption { return callopt.MaxAttempts(n) }
 //
 // [Cache.Update] and [Cache.MultiPut] reject this option with [ErrInvalid].
 func Pinned() TxOption { return callopt.Pinned() }
+
+// Pipelined speeds up concurrent calls of [Cache.Update] or [Table.Update] on the
+// same key. The function may read a value that another pipelined call on this node
+// is still committing, so that many calls share one disk write and round trip. Such
+// an item has version [PendingVersion].
+//
+// The call stays strictly serializable. If the value does not commit, the run is
+// discarded and the function is called again. It must not store or depend on
+// Item.Version.
+//
+// Where pipelining cannot apply, the call runs normally. Other calls ignore this
+// option.
+func Pipelined() TxOption { return callopt.Pipelined() }
 
 // Repeated reports, in *is, whether a [Cache.Update] was a retry of a request ID
 // that had already been applied. The variable is set whenever Update succeeds.

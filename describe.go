@@ -85,6 +85,7 @@ func DescribeOps(ops ...Op) ([]WriteRequest, error) {
 //		RequestID   RequestID
 //		Repeated    *bool // the pointer passed to Repeated, or nil
 //		Pinned      bool
+//		Pipelined   bool
 //	}
 type TxRequest = callopt.TxRequest
 

@@ -143,6 +143,8 @@ type TxOptions struct {
 	OnlyWrites bool
 	// Pinned has a View run its function once, on a snapshot that the nodes keep for it.
 	Pinned bool
+	// Pipelined lets an Update read what the one before it is still committing.
+	Pipelined bool
 }
 
 // Repeats says whether a transaction had been decided before the call, whose function then does

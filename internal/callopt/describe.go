@@ -141,6 +141,7 @@ type TxRequest struct {
 	RequestID   base.RequestID
 	Repeated    *bool // the pointer passed to Repeated, or nil
 	Pinned      bool
+	Pipelined   bool
 }
 
 // DescribeTx returns what opts ask for, and cache.ErrInvalid if that contradicts itself.
@@ -149,5 +150,12 @@ func DescribeTx(opts ...TxOption) (TxRequest, error) {
 	if err != nil {
 		return TxRequest{}, refused("", base.Key{}, err)
 	}
-	return TxRequest{Independent: to.Independent, MaxAttempts: to.MaxAttempts, RequestID: to.RequestID, Repeated: to.Repeated, Pinned: to.Pinned}, nil
+	return TxRequest{
+		Independent: to.Independent,
+		MaxAttempts: to.MaxAttempts,
+		RequestID:   to.RequestID,
+		Repeated:    to.Repeated,
+		Pinned:      to.Pinned,
+		Pipelined:   to.Pipelined,
+	}, nil
 }

@@ -32,6 +32,7 @@ type (
 	requestIDOption   base.RequestID
 	independentOption struct{}
 	pinnedOption      struct{}
+	pipelinedOption   struct{}
 	attemptsOption    int
 	repeatedOption    struct{ is *bool }
 	subjectOption     base.Key
@@ -56,6 +57,7 @@ func (maxOption) writeOption()         {}
 func (requestIDOption) writeOption()   {}
 func (requestIDOption) txOption()      {}
 func (pinnedOption) txOption()         {}
+func (pipelinedOption) txOption()      {}
 func (independentOption) txOption()    {}
 func (attemptsOption) txOption()       {}
 func (repeatedOption) txOption()       {}
@@ -101,6 +103,9 @@ func Independent() TxOption { return independentOption{} }
 
 // Pinned implements cache.Pinned.
 func Pinned() TxOption { return pinnedOption{} }
+
+// Pipelined implements cache.Pipelined.
+func Pipelined() TxOption { return pipelinedOption{} }
 
 // MaxAttempts implements cache.MaxAttempts.
 func MaxAttempts(n int) TxOption { return attemptsOption(n) }

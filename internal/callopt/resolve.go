@@ -148,6 +148,8 @@ func ResolveTx(opts []TxOption) (to base.TxOptions, err error) {
 			to.Independent = true
 		case pinnedOption:
 			to.Pinned = true
+		case pipelinedOption:
+			to.Pipelined = true
 		case attemptsOption:
 			if o < 0 {
 				return to, invalidf("MaxAttempts(%d): the number must not be negative; 0 is the default", int(o))
