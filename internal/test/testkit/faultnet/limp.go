@@ -36,7 +36,7 @@ func (n *Net) SetLimp(addr string, limp Limp) {
 // limp returns by how much the machines of a link delay a piece. A piece that never arrives halts the link.
 func (l *link) limp(p piece) time.Duration {
 	from, to := l.net.mu.limps[l.pair.from], l.net.mu.limps[l.pair.to]
-	delay, loss := from.Delay+to.Delay, max(from.Loss, to.Loss)
+	delay, loss := from.Delay+to.Delay+l.net.mu.distances[l.pair], max(from.Loss, to.Loss)
 	for pause := leastResend; loss > 0 && delay < deadPeerAfter && l.rand.Float64() < loss; pause *= 2 {
 		delay += pause
 	}

@@ -63,9 +63,10 @@ type Net struct {
 		nodes     map[string]*Endpoint
 		faults    Faults
 		latency   time.Duration
-		bandwidth int                // see SetBandwidth
-		busyUntil map[pair]time.Time // of machines that send, or receive: the other address is empty
-		limps     map[string]Limp    // by address
+		bandwidth int                    // see SetBandwidth
+		busyUntil map[pair]time.Time     // of machines that send, or receive: the other address is empty
+		limps     map[string]Limp        // by address
+		distances map[pair]time.Duration // one way; see SetRoundTrip
 		special   map[pair]Faults
 		rands     map[pair]*rand.Rand
 		blocked   map[pair]bool
@@ -86,6 +87,7 @@ func New(seed uint64) *Net {
 	n.mu.special = map[pair]Faults{}
 	n.mu.rands = map[pair]*rand.Rand{}
 	n.mu.busyUntil = map[pair]time.Time{}
+	n.mu.distances = map[pair]time.Duration{}
 	n.mu.limps = map[string]Limp{}
 	n.mu.blocked = map[pair]bool{}
 	n.mu.refuse, n.mu.dark = map[string]bool{}, map[string]bool{}

@@ -47,7 +47,7 @@ func (n *Net) reach(ctx context.Context, from *Endpoint, target string) error {
 func (n *Net) handshake(from *Endpoint, to string) (takes time.Duration, answers bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	roundTrip := 2 * (n.mu.latency + n.mu.limps[from.addr].Delay + n.mu.limps[to].Delay)
+	roundTrip := 2 * (n.mu.latency + n.mu.distances[pair{from.addr, to}] + n.mu.limps[from.addr].Delay + n.mu.limps[to].Delay)
 	switch {
 	case !n.mu.routed || from.closed:
 		return 0, true
