@@ -266,6 +266,15 @@ type ClusterOptions struct {
 	// SnapshotBytesPerSec limits the bandwidth of snapshot transfers. 0 means
 	// unlimited. Values below 64 KiB are raised to 64 KiB.
 	SnapshotBytesPerSec int64
+	// ReadLeases lets this node serve frequent linearizable reads without asking
+	// another node, for the shards that it leads and for those that have three
+	// replicas. Set it on all nodes. It takes effect once the upgrade from 0.2.0
+	// is finalized. Writes pause for about 100 ms when a node fails.
+	//
+	// Leases rely on clocks whose rates differ by less than 10 %. A virtual machine
+	// that is paused together with its clocks can serve stale reads for up to 90 ms
+	// after it resumes. Writes and their conditions never depend on a lease.
+	ReadLeases bool
 }
 
 // SecurityOptions configures node authentication, audit logging and encryption at

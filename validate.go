@@ -364,6 +364,7 @@ func (o *Options) resolveCluster() *node.ClusterConfig {
 		Asked:         ClusterSettings{ReplicationFactor: c.ReplicationFactor, DeadNodeGrace: grace},
 	}
 	cfg.Raft.MaxClockOffset = cmp.Or(c.MaxClockOffset, DefaultMaxClockOffset)
+	cfg.Raft.ReadLeases = c.ReadLeases
 	if c.SnapshotBytesPerSec > 0 {
 		cfg.Raft.SnapshotBytesPerSecond = max(c.SnapshotBytesPerSec, minSnapshotRate)
 	}

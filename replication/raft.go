@@ -68,6 +68,8 @@ type RaftConfig struct {
 	SnapshotBytesPerSecond int64
 	// MaxClockOffset is how far another node may advance the clock of a shard ahead of its leader's.
 	MaxClockOffset time.Duration // 0 = 500 ms
+	// ReadLeases makes this node take and grant read leases.
+	ReadLeases bool
 	// Format tells whether all members know commands of version 2; nil if they do.
 	Format Format
 	// OnFail is called once, on a goroutine of the Host, when this node has failed, for instance its

@@ -26,6 +26,7 @@ type clusterConfig struct {
 	zone        string
 	replication int
 	insecure    bool
+	readLeases  bool // alone, it does not make the server a cluster node
 	tls         tlsFiles
 }
 
@@ -56,7 +57,9 @@ func parseSeeds(list string) ([]string, error) {
 
 // clustered reports whether the server is one of a cluster: any of the flags
 // that only mean something then makes it so.
-func (c *config) clustered() bool { return c.cluster != clusterConfig{} }
+func (c *config) clustered() bool {
+	return c.cluster != clusterConfig{readLeases: c.cluster.readLeases}
+}
 
 // clusterPortOffset is how far the default port for the other nodes is above that of the API.
 const clusterPortOffset = 1000
@@ -66,7 +69,7 @@ func (c *config) setCluster(opts *cache.Options, addr string, peers []string) {
 	cc := c.cluster
 	opts.Cluster = cache.ClusterOptions{
 		Addr: addr, Advertise: c.advertised(addr), Peers: peers, Expect: cc.expect,
-		Zone: cc.zone, ReplicationFactor: cc.replication, Insecure: cc.insecure,
+		Zone: cc.zone, ReplicationFactor: cc.replication, Insecure: cc.insecure, ReadLeases: cc.readLeases,
 	}
 	opts.Security.TLS = cache.TLSOptions{CertFile: cc.tls.cert, KeyFile: cc.tls.key, CAFile: cc.tls.ca}
 }

@@ -74,6 +74,7 @@ func clusterFlags(c *config, fs *flag.FlagSet) {
 	fs.Var(flagvalue.Address(&c.advertise, "--cluster-port (cluster.port)"), "advertise", "`host` name or IP address at which other nodes reach this one (default: --listen-address)")
 	fs.Var(flagvalue.Text(&cc.port, parsePort), "cluster-port", "`port` for traffic between nodes; 0 picks a free one, as does the default if it is in use (default: --port + 1000)")
 	fs.StringVar(&cc.zone, "zone", "", "`name` of this node's failure domain, such as a rack; replicas are spread across zones")
+	fs.BoolVar(&cc.readLeases, "read-leases", false, "serve frequent linearizable reads without asking other nodes; unsafe on virtual machines that are paused with their clocks")
 	fs.IntVar(&cc.replication, "replication-factor", 0, "`number` of replicas per shard (default: 3)")
 	fs.IntVar(&c.shards, "shards", 0, "`number` of shards, fixed when the data directory or cluster is created (default: 30)")
 	fs.BoolVar(&cc.insecure, "insecure", false, "disable TLS between nodes; allowed only on loopback addresses, where it is implied without certificates")

@@ -47,6 +47,7 @@ func Settings() map[string]map[string]Setting {
 			"port":               {"cluster-port", number},
 			"zone":               {"zone", text},
 			"replication_factor": {"replication-factor", number},
+			"read_leases":        {"read-leases", boolean},
 			"shard_count":        {"shards", number},
 			"insecure":           {"insecure", boolean},
 			"tls_cert":           {"tls-cert", path},
