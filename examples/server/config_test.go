@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"log/slog"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -149,8 +150,11 @@ func TestBadConfigExitsWithTwo(t *testing.T) {
 	if code := run([]string{"--version"}, environment("CACHE_PORT", "x"), &stderr); code != exitStopped || stderr.Len() > 0 {
 		t.Errorf("version: exit code %d, %s", code, stderr.String())
 	}
-	if code := run([]string{"-h"}, environment(), &stderr); code != 0 || !strings.Contains(stderr.String(), "-backup-root") {
-		t.Errorf("help: exit code %d, %s", code, stderr.String())
+	help := exec.Command(serverBinary(t), "-h")
+	help.Stderr = &stderr
+	out, err := help.Output()
+	if err != nil || stderr.Len() > 0 || !bytes.Contains(out, []byte("  cache_server [flags]")) || !bytes.Contains(out, []byte("--backup-root")) {
+		t.Errorf("help: %v\nstdout: %s\nstderr: %s", err, out, &stderr)
 	}
 }
 

@@ -43,7 +43,7 @@ func flagGroups() []flagGroup {
 // flags sets cfg to the defaults and returns the flag set that fills it.
 func flags(cfg *config) *flag.FlagSet {
 	*cfg = config{}
-	fs := flag.NewFlagSet("server", flag.ContinueOnError)
+	fs := flag.NewFlagSet("cache_server", flag.ContinueOnError)
 	fs.SetOutput(io.Discard) // config.parse reports errors in one line
 	for _, g := range flagGroups() {
 		g.declare(cfg, fs)
@@ -177,13 +177,13 @@ func usage() string {
 	b.WriteString(`Run a DistributedCache node and serve its HTTP API.
 
 Usage:
-  server [flags]
-  server --version
+  cache_server [flags]
+  cache_server --version
 
 Examples:
-  server --data-dir ./data                                       start a standalone node
-  server --data-dir ./data2 --port 8081 --seeds 127.0.0.1:8080   join it with a second one
-  server --config server.yaml --check                            validate a configuration
+  cache_server --data-dir ./data                                       start a standalone node
+  cache_server --data-dir ./data2 --port 8081 --seeds 127.0.0.1:8080   join it with a second one
+  cache_server --config server.yaml --check                            validate a configuration
 `)
 	for _, g := range flagGroups() {
 		fmt.Fprintf(&b, "\n%s:\n", g.title)

@@ -1,4 +1,4 @@
-// Command server is the stand-alone form of the cache: one process that opens
+// Command server, installed as cache_server, is the stand-alone form of the cache: one process that opens
 // a data directory and serves it over HTTP with JSON.
 //
 //	go run ./examples/server
@@ -44,7 +44,7 @@ func main() {
 	// Linux hands SIGTERM to the first thread, also while that waits for a file server which is down. So this thread stays idle.
 	runtime.LockOSThread()
 	for _, name := range unknownVariables(os.Environ()) {
-		_, _ = fmt.Fprintf(os.Stderr, "server: ignoring unknown variable %s; see --help for the settings\n", name)
+		_, _ = fmt.Fprintf(os.Stderr, "cache_server: ignoring unknown variable %s; see --help for the settings\n", name)
 	}
 	signal.Ignore(syscall.SIGPIPE) // what reads stderr may end, or be started again as journald is
 	if !isTerminal(os.Stderr) {
@@ -67,36 +67,29 @@ func isTerminal(w io.Writer) bool {
 }
 
 // run is main without the process: arguments and environment in, exit code
-// out, everything it has to say on stderr.
+// out, errors and the log on stderr.
 func run(args []string, lookupEnv func(string) (string, bool), stderr io.Writer) int {
 	if len(args) == 1 && (args[0] == "--version" || args[0] == "-version") {
 		// It is no setting: as one it could come from CACHE_VERSION, which deployments have for their own use.
 		b := cache.ReadBuildInfo()
-		if _, err := fmt.Println("server", b.Version, b.Go, b.Revision); err != nil {
-			return exitFailed
-		}
-		return exitStopped
+		return printResult(fmt.Sprintln("cache_server", b.Version, b.Go, b.Revision))
 	}
 	var cfg config
 	from, err := cfg.parse(args, lookupEnv)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
-		_, _ = io.WriteString(stderr, usage())
-		return exitStopped
+		return printResult(usage())
 	case err != nil:
-		_, _ = fmt.Fprintf(stderr, "server: %s\n", archiveurl.Redact(err.Error()))
+		_, _ = fmt.Fprintf(stderr, "cache_server: %s\n", archiveurl.Redact(err.Error()))
 		return exitUsage
 	case cfg.check:
-		if _, err := fmt.Print(from.String()); err != nil {
-			return exitFailed
-		}
-		return exitStopped
+		return printResult(from.String())
 	}
 	cfg.origins = from.String()
 	book, err := cfg.openLogs(stderr)
 	if err != nil {
 		_ = book.Close() // the error is that of its files
-		_, _ = fmt.Fprintf(stderr, "server: --log-dir: %v\n", err)
+		_, _ = fmt.Fprintf(stderr, "cache_server: --log-dir: %v\n", err)
 		return exitFailed
 	}
 	defer func() { _ = book.Close() }()
@@ -124,6 +117,14 @@ func run(args []string, lookupEnv func(string) (string, bool), stderr io.Writer)
 		return exitFailed
 	}
 	log.Info("stopped")
+	return exitStopped
+}
+
+// printResult writes what the user asked for to stdout, and returns the exit code.
+func printResult(text string) int {
+	if _, err := fmt.Print(text); err != nil {
+		return exitFailed
+	}
 	return exitStopped
 }
 
