@@ -1,14 +1,9 @@
-// TestServer drives a server binary from outside, as its users do: it starts
-// it, talks HTTP to it, stops it with SIGTERM and kills it with SIGKILL, and
-// wants every acknowledged write back each time.
-//
-//	go build -o /tmp/server ./examples/server
-//	go test -v .ci/servercheck_test.go -args -server /tmp/server -dir /tmp/data
-package ci
+//go:build unix
+
+package endtoend
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -22,21 +17,17 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/test/servertest"
+	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
 // patience bounds each wait; only a failure waits for all of it.
 const patience = 60 * time.Second
 
-var (
-	binary = flag.String("server", "", "the server's binary")
-	dir    = flag.String("dir", "", "directory for its data; must not exist yet")
-)
-
+// TestServer starts a server, uses it over HTTP, and stops it with SIGTERM and SIGKILL. Every
+// acknowledged write must survive.
 func TestServer(t *testing.T) {
-	if err := os.Mkdir(*dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	c := &check{t: t, binary: *binary, dir: *dir}
+	testkit.CITier(t)
+	c := &check{t: t, binary: servertest.Binary(t, "server"), dir: t.TempDir()}
 	if err := c.run(); err != nil {
 		t.Fatalf("%v\nlog of the server:\n%s", err, c.server.Log())
 	}

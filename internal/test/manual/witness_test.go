@@ -1,4 +1,6 @@
-package ci
+//go:build unix
+
+package manual
 
 import (
 	"context"

@@ -1,6 +1,8 @@
-// TestReadme runs the sh blocks of Markdown files in a copy of the tree.
+//go:build unix
+
+// Package manual runs the sh blocks of Markdown files in a copy of the tree.
 //
-//	go test -v .ci/{readme,worstdays,witness}_test.go -args [-done 'a command to leave out'] README.md
+//	go test -v ./internal/test/manual -args [-done 'a command to leave out'] README.md
 //
 // A comment before a block changes how it runs:
 //
@@ -8,15 +10,15 @@
 //	<!-- ci: background http://... --> the block runs in the background, and the next
 //	                                   one starts when the URL returns 200
 //	<!-- ci: drill: name -->           the named failure is injected first, and the block
-//	                                   must recover from it; see worstdays_test.go
+//	                                   must recover from it; see drills_test.go
 //
 // Blocks run in order with bash -euo pipefail in the root of the copy, and curl fails on HTTP errors. A background block
 // gets SIGTERM at the end of its file or before the next background block, and must then exit. A "go run" or "go test"
 // that has already finished is not repeated, and neither is a file with the same commands as another, such as a
-// translation. A file in which no block runs is an error.
+// translation. A file in which no block runs is an error, and so is a new file that .gitignore does not cover.
 //
 // The pages in tutorialPages share one cluster. Specifying any of them runs all of them, in that order.
-package ci
+package manual
 
 import (
 	"bytes"
@@ -44,10 +46,10 @@ const (
 
 var done = flag.String("done", "", "a command line that was run already and is left out")
 
-func TestReadme(t *testing.T) {
-	t.Chdir("..")
+func TestCommands(t *testing.T) {
+	t.Chdir("../../..")
 	if flag.NArg() == 0 {
-		t.Fatal("name the files after -args")
+		t.Skip("specify the pages after -args, or run .ci/run readme")
 	}
 	if err := run(flag.Args(), *done); err != nil {
 		t.Fatal(err)
@@ -69,6 +71,10 @@ func run(files []string, done string) error {
 	}
 	// An HTTP error makes curl fail, which it does not by itself.
 	if err := os.WriteFile(filepath.Join(dir, ".curlrc"), []byte("fail\n"), 0o600); err != nil {
+		return err
+	}
+	sources, err := unignoredFiles(dir)
+	if err != nil {
 		return err
 	}
 	r := &runner{dir: dir, done: map[string]bool{done: true}}
@@ -105,7 +111,7 @@ func run(files []string, done string) error {
 			return err
 		}
 	}
-	return nil
+	return checkLeftovers(dir, sources)
 }
 
 // tutorialPages use the cluster that the first of them starts.
@@ -136,7 +142,7 @@ func load(name string) (text string, blocks []block, err error) {
 
 // copyTree copies the sources, without what .gitignore and git keep.
 func copyTree(dst, src string) error {
-	skip := []string{".git", "bin", "data"}
+	skip := []string{".git", "bin", "data", "dist"}
 	return filepath.WalkDir(src, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
