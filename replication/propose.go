@@ -13,6 +13,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication/internal/inflight"
 	"github.com/distributedcache/cache/replication/internal/logentry"
+	"github.com/distributedcache/cache/replication/internal/raftnode"
 )
 
 // propose proposes a batch until it is decided, and returns its results. It may do so many times:
@@ -72,6 +73,9 @@ func (g *groupLog) propose(b *proposalBatch) ([]byte, error) {
 // proposeHere gives an entry to this node's raft, which leads the group.
 func (g *groupLog) proposeHere(entry []byte, timeout time.Duration) (*dragonboat.RequestState, error) {
 	if r := g.Replica.Load(); r != nil {
+		if err := g.log.engine.CheckRoom(raftnode.ReplicaID{Group: g.ID, Replica: r.ID}, r.Group.Index(), entry); err != nil {
+			return nil, err
+		}
 		entry = r.Group.GiveWay(entry)
 	}
 	return g.log.engine.Propose(g.client, entry, timeout)

@@ -240,7 +240,7 @@ func (n *Node) open() (err error) {
 		Network: n.cfg.Network, Logger: n.cfg.Logger, Fenced: n.fence.Down,
 		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, DurableIndex: n.logs.DurableIndex, LastIndex: n.logs.LastIndex, OnDamaged: n.onDamaged,
 		CheckSpace: n.cfg.Store.Writable, HasSpaceFor: n.cfg.Store.HasSpaceFor, Pacer: n.pacer,
-		Keeps: n.keeps, OnConnect: n.resumeSending, OnDisconnect: n.replaceLeaders, OnCopyCut: n.emptyCutCopies,
+		Keeps: n.keeps, WithholdsAck: n.withholdsAck, OnConnect: n.resumeSending, OnDisconnect: n.replaceLeaders, OnCopyCut: n.emptyCutCopies,
 		Contradicts: n.logs.Contradicts, OnFork: n.onFork,
 	})
 	n.removeFlags()
@@ -345,14 +345,6 @@ const maxQueueBytes = 64 << 20
 // disk holds up those that share its worker, on followers too. A node has few groups, and each worker wakes
 // it five times a second.
 const ApplyWorkers = 4
-
-// maxInMemLogBytes bounds the entries that one replica keeps in memory. Proposals beyond that are
-// refused.
-const maxInMemLogBytes = 64 << 20
-
-// maxUnappliedBytes bounds the entries that a replica takes before it has applied them. It is more than
-// maxInMemLogBytes, so that a leader whose followers all lag behind hears of it before they drop entries.
-const maxUnappliedBytes = maxInMemLogBytes * 3 / 2
 
 // Watch fences the node when its store fails, and calls OnFail when the node fails. It returns after
 // that, or when the node is closed. The owner runs it on a goroutine.

@@ -160,7 +160,7 @@ func (n *Node) startReplica(spec ReplicaSpec, m *kvfsm.GroupMachine, known bool)
 		SnapshotEntries:        n.cfg.SnapshotEntries,
 		CompactionOverhead:     keep,
 		OrderedConfigChange:    true,
-		MaxInMemLogSize:        maxInMemLogBytes,
+		MaxInMemLogSize:        noRateLimit,
 		DisableAutoCompactions: true,
 	})
 	if err != nil {

@@ -68,6 +68,7 @@ type StateMachine struct {
 	copies    atomic.Int32 // that are being sent or installed
 	regrouped bool         // since the last commit
 	lost      bool         // OnNoData was called: nothing is applied any more
+	acks      ackGate
 }
 
 // NewStateMachine returns the state machine of a group.
@@ -87,6 +88,16 @@ func (m *StateMachine) Open(<-chan struct{}) (uint64, error) { return m.Group.In
 
 // Update implements IOnDiskStateMachine.
 func (m *StateMachine) Update(entries []statemachine.Entry) ([]statemachine.Entry, error) {
+	for rest := entries; len(rest) > 0; {
+		n := applyStep(rest)
+		m.update(rest[:n])
+		rest = rest[n:]
+	}
+	return entries, nil
+}
+
+// update applies entries and sets their results.
+func (m *StateMachine) update(entries []statemachine.Entry) {
 	began := time.Now()
 	m.Applying.Begin(began)
 	defer func() {
@@ -104,24 +115,23 @@ func (m *StateMachine) Update(entries []statemachine.Entry) ([]statemachine.Entr
 		defer m.ApplyLock.Unlock()
 	}
 	if m.Fence.Down() || m.lost {
-		return failedResults(entries), nil
+		markFailed(entries)
+		return
 	}
 	if err := m.apply(entries); errors.Is(err, kvfsm.ErrNoData) {
 		m.lost = true
 		m.OnNoData(err)
-		return failedResults(entries), nil
+		markFailed(entries)
 	} else if err != nil {
 		m.fail("apply", err)
-		return failedResults(entries), nil
+		markFailed(entries)
 	}
-	return entries, nil
 }
 
-func failedResults(entries []statemachine.Entry) []statemachine.Entry {
+func markFailed(entries []statemachine.Entry) {
 	for i := range entries {
 		entries[i].Result = statemachine.Result{Value: EntryFailed}
 	}
-	return entries
 }
 
 // maxAppliedBytes ends a storage batch: entries may write far more than they have, as touches do.

@@ -8,8 +8,8 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// followerTimeout is after what time without a message a replica counts as gone: what it lacks is not kept for it, and
-// what it has said about its memory does not count. A machine that is overloaded may be silent for seconds.
+// followerTimeout is after what time without a message a replica counts as gone: what it lacks is not kept for it.
+// A machine that is overloaded may be silent for seconds.
 const followerTimeout = 20 * time.Second
 
 // followers has what the leaders of this node hear from the other replicas of their groups.
@@ -24,8 +24,6 @@ type follower struct {
 	heard atomic.Int64 // since followers.began
 	// has is the last entry that it has acknowledged, or that of the copy that is being sent to it.
 	has atomic.Uint64
-	// full is how many bytes of entries wait in its memory to be applied, 0 if they are few enough.
-	full atomic.Uint64
 
 	allowsDelay atomic.Bool                   // its last acknowledgement allowed the delay of commit notices
 	promptUntil atomic.Int64                  // since followers.began: no notice is delayed before
@@ -70,10 +68,7 @@ func (f *followers) note(m *raftpb.Message) {
 	if m.Type == raftpb.ReplicateResp {
 		r.noteAck(m)
 	}
-	switch {
-	case m.Type == raftpb.RateLimit:
-		r.full.Store(m.Hint)
-	case m.Type == raftpb.ReplicateResp && !m.Reject:
+	if m.Type == raftpb.ReplicateResp && !m.Reject {
 		r.has.Store(m.LogIndex)
 	}
 }
@@ -100,18 +95,6 @@ func (f *followers) of(group uint64, yield func(*follower)) {
 		}
 		return true
 	})
-}
-
-// fullness returns what the follower says whose memory has the least to apply. The others lag behind, and raft goes on
-// without them: so a leader waits only if all of them are full.
-func (f *followers) fullness(group uint64) uint64 {
-	least, found := uint64(0), false
-	f.of(group, func(r *follower) {
-		if full := r.full.Load(); !found || full < least {
-			least, found = full, true
-		}
-	})
-	return least
 }
 
 // NeededAfter returns the entry after which a replica that follows a leader of this node lacks entries; false if none

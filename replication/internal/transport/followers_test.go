@@ -9,20 +9,13 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// Of the followers of a leader only the one with the least to apply can make it wait, and the log is kept for the one that
-// has the least.
+// The log is kept for the follower that has the least.
 func TestFollowers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &hostTransport{Transport: New(Config{})}
-		receive := func(m raftpb.Message) raftpb.Message {
+		receive := func(m raftpb.Message) {
 			m.ShardID = 7
-			return h.filterIncoming([]raftpb.Message{m})[0]
-		}
-		full := func(from, bytes, want uint64) {
-			t.Helper()
-			if m := receive(raftpb.Message{Type: raftpb.RateLimit, From: from, Hint: bytes}); m.Hint != want {
-				t.Errorf("replica %d has %d bytes to apply, and raft hears of %d, not %d", from, bytes, m.Hint, want)
-			}
+			h.filterIncoming([]raftpb.Message{m})
 		}
 		needed := func(want uint64) {
 			t.Helper()
@@ -31,9 +24,6 @@ func TestFollowers(t *testing.T) {
 			}
 		}
 		receive(raftpb.Message{Type: raftpb.ReplicateResp, From: 2, LogIndex: 90})
-		full(3, 100, 0)
-		full(2, 70, 70)
-		full(3, 100, 70)
 		needed(90)
 		h.followers.noteCopy(&raftpb.Chunk{ShardID: 7, ReplicaID: 3, Index: 40})
 		needed(40)
@@ -43,7 +33,6 @@ func TestFollowers(t *testing.T) {
 		receive(raftpb.Message{Type: raftpb.HeartbeatResp, From: 2})
 		time.Sleep(followerTimeout/2 + time.Second)
 		needed(90) // the other one is gone
-		full(2, 100, 100)
 		time.Sleep(11 * followerTimeout)
 		if _, lacking := h.NeededAfter(7); lacking || h.followers.count.Load() != 0 {
 			t.Errorf("%d followers are remembered that were not heard of for long", h.followers.count.Load())

@@ -132,7 +132,7 @@ func (c *messageConn) SendMessageBatch(batch raftpb.MessageBatch) error {
 	}
 	own := c.t.sendable(batch.Requests)
 	c.t.stats.dropped.Add(uint64(len(batch.Requests) - len(own)))
-	batch.Requests = own
+	batch.Requests = c.t.withoutWithheldAcks(own)
 	c.t.recordCommits(batch.Requests)
 	dropped, err := c.writeBatch(batch)
 	if c.wasReset(err) {
@@ -182,6 +182,20 @@ func (t *Transport) sendable(messages []raftpb.Message) []raftpb.Message {
 		return messages
 	}
 	return slices.DeleteFunc(slices.Clone(messages), refused)
+}
+
+// withoutWithheldAcks applies Config.WithholdsAck, once to each acknowledgement. It does not change messages.
+func (t *Transport) withoutWithheldAcks(messages []raftpb.Message) []raftpb.Message {
+	if t.cfg.WithholdsAck == nil {
+		return messages
+	}
+	// Newest first: if only one acknowledgement passes, it should be the one that covers the most.
+	for i := len(messages) - 1; i >= 0; i-- {
+		if m := &messages[i]; m.Type == raftpb.ReplicateResp && !m.Reject && t.cfg.WithholdsAck(m.ShardID, m.From) {
+			messages = slices.Concat(messages[:i], messages[i+1:])
+		}
+	}
+	return messages
 }
 
 // pieceBytes is how much of a chunk is written at once: little enough to

@@ -77,6 +77,10 @@ type Config struct {
 	// nil: no check.
 	Keeps func(group, replica uint64) bool
 
+	// WithholdsAck reports whether to drop an acknowledgement of a replica of this node, which slows its leader down.
+	// nil: all are sent.
+	WithholdsAck func(group, replica uint64) bool
+
 	// OnDisconnect is called when a connection ends over which leaders have sent, with these: their
 	// replicas by group. elect has a replica of this node start an election. ctx ends when the host
 	// closes; OnDisconnect must return then. nil: not called.
