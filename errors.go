@@ -76,6 +76,9 @@ var (
 	// ErrTooOld means the cursor of a [Cache.Watch] is older than the retained
 	// history. Restart the watch with [Snapshot].
 	ErrTooOld = base.ErrTooOld
+	// ErrStandby means this site is a standby or was superseded. Nothing was applied;
+	// send the call to the primary. It also matches [ErrUnavailable].
+	ErrStandby = base.ErrStandby
 )
 
 // Error is the error type returned by failed operations. Use [errors.Is] to test

@@ -70,6 +70,9 @@ var (
 	ErrTooOld = errors.New("cursor is older than the retained history")
 )
 
+// ErrStandby is the ErrUnavailable of a site that is not the primary. It has no code, because it never crosses between nodes.
+var ErrStandby = fmt.Errorf("%w: this site is not the primary", ErrUnavailable)
+
 // Outcome says what became of a write.
 type Outcome int
 

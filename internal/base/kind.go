@@ -14,6 +14,9 @@ type ofKind struct{ kind, cause error }
 func (e *ofKind) Error() string { return fmt.Sprintf("%v: %v", e.kind, e.cause) }
 
 func (e *ofKind) Is(target error) bool {
+	if errors.Is(target, ErrStandby) {
+		return errors.Is(e.kind, ErrUnavailable) && errors.Is(e.cause, target)
+	}
 	if CodeOf(target) != CodeNone {
 		return target == e.kind //nolint:errorlint // sentinels
 	}

@@ -76,6 +76,15 @@ type Write struct {
 	TTL       time.Duration // of the new value; 0 = does not expire
 	ExpiresAt Version       // instead of TTL, when the new value expires; 0 = see TTL
 	Add       *Addition     // WriteAdd only
+	Original  Version       // of a put that a standby replays: its version on the primary
+}
+
+// VersionIn returns the version that a put gets in a transaction with the given version.
+func (w *Write) VersionIn(txn Version) Version {
+	if w.Original != 0 {
+		return w.Original
+	}
+	return txn
 }
 
 // Bytes returns how much the write counts against the limit of a batch.

@@ -1,0 +1,42 @@
+package base
+
+import "time"
+
+// SiteRole says whether a cluster or standalone node accepts writes.
+type SiteRole string
+
+// The roles of a site.
+const (
+	SitePrimary    SiteRole = "primary"
+	SiteStandby    SiteRole = "standby"
+	SiteSuperseded SiteRole = "superseded"
+)
+
+// StandbyStatus describes the role of a site, and how far a standby is behind.
+type StandbyStatus struct {
+	Role SiteRole `json:"role"`
+	// Transition is "demoting" or "promoting" while the role changes. Role is
+	// SiteStandby during both.
+	Transition string `json:"transition,omitempty"`
+	// Lineage is the history that a standby follows, or that a promotion started.
+	Lineage string `json:"lineage,omitempty"`
+	// Version and Time are the point up to which a standby has all transactions. On
+	// a primary they are the point of its promotion, if any. On a superseded site
+	// they are the point after which the new primary lacks its writes.
+	Version Version   `json:"version"`
+	Time    time.Time `json:"time,omitzero"`
+	// Lag is how far a standby is behind, including Delay. It is 0 if the standby
+	// has everything and the primary is idle or demoted.
+	Lag   time.Duration `json:"lag_ns"`
+	Delay time.Duration `json:"delay_ns,omitempty"` // StandbyOptions.Delay
+	// Bottleneck is set if Lag exceeds Delay by ten seconds. It is "upload" if
+	// changes reach the archive late or not at all, "download" if reading the
+	// archive takes most of the time, and "apply" if the standby's writes do.
+	Bottleneck string `json:"bottleneck,omitempty"`
+	// Ended reports that the primary was demoted and the standby has all its writes.
+	Ended bool `json:"ended,omitempty"`
+	// Error says why replay or a change of role is not progressing.
+	Error string `json:"error,omitempty"`
+	// Warning says what a forced promotion has left undone.
+	Warning string `json:"warning,omitempty"`
+}
