@@ -95,13 +95,11 @@ func (p *placement) zoneBounds() (nodes []int, least, most []float64) {
 		for level < s.size && at(level+1) <= s.size {
 			level++
 		}
-		over := 0
-		if at(level) < s.size {
-			over = 1
-		}
+		extra := s.size - at(level)
 		for z, n := range nodes {
-			least[z] += float64(min(n, level) * s.load)
-			most[z] += float64(min(n, level+over) * s.load)
+			must, may := p.extraReplicas(z, nodes, level, extra)
+			least[z] += float64(min(n, level+must) * s.load)
+			most[z] += float64(min(n, level+may) * s.load)
 		}
 	}
 	return nodes, least, most
@@ -162,7 +160,7 @@ func (p *placement) move(from, to int) bool {
 	zf, zt := p.zone[from], p.zone[to]
 	var best *shardPlacement
 	for _, s := range p.shards {
-		if !s.in[from] || s.in[to] || zf != zt && s.zones[zf] <= s.zones[zt] || p.gain(s, from, to) <= 0 {
+		if !s.in[from] || s.in[to] || p.spreadGain(s, zf, zt) < 0 || p.gain(s, from, to) <= 0 {
 			continue
 		}
 		if best == nil || p.better(s, best, from, to) {

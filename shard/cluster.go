@@ -51,6 +51,9 @@ type Node struct {
 	// Calls is the logarithm, to the base of two, of how many calls a second the callers of the
 	// node make; 0 if there are few.
 	Calls uint16
+	// ZoneRank is not negative, and the same for all nodes of a zone. Zones with a lower rank lead, and get the
+	// replicas that cannot be spread evenly.
+	ZoneRank int
 }
 
 // Replica is one replica of a group, as the catalog and raft tell of it.

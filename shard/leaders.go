@@ -9,7 +9,7 @@ import (
 
 // Leaders returns the node that should lead each group, in the order of
 // groups, or "" if no replica of the group may lead. Only voters on active
-// nodes may; those that stay (target has their node) before those that go.
+// nodes may; those that stay (target has their node) before those that go, and of these the ones with the lowest ZoneRank.
 // Every active node leads the same number of groups of shards, as far as these can be divided, if
 // there is any choice of leaders like that; otherwise as close to it as can be. The catalog is led beside them.
 // A group whose leader may stay keeps it unless that is needed. If one group has all shards, it is led
@@ -47,9 +47,10 @@ func newLeadership(nodes []Node, groups []GroupPlacement, target [][]string) *le
 	}
 	l.led = make([][]int, len(l.nodes))
 	states, only := statesOf(nodes), onlyGroup(groups)
+	ranks := zoneRanksOf(nodes)
 	for i := range groups {
 		l.leads[i] = -1
-		l.can[i] = l.candidates(states, &groups[i], target[i])
+		l.can[i] = l.preferred(l.candidates(states, &groups[i], target[i]), ranks)
 		if groups[i].ID != base.CatalogGroup {
 			l.order = append(l.order, i)
 		}

@@ -20,9 +20,11 @@ import (
 // before its replacement votes. DESIGN.md has the order of steps and why.
 func Plan(nodes []Node, groups []GroupPlacement, target [][]string, leaders []string) (steps []Step, short bool) {
 	states, most := statesOf(nodes), maxBalanced
+	ranks := zoneRanksOf(nodes)
 	var all []*groupPlan
 	for i := range groups {
 		c := newGroupPlan(states, &groups[i], target[i], leaders[i])
+		c.wrongZone = ranks[leaders[i]] < ranks[groups[i].Leader]
 		all = append(all, c)
 		if c.short() {
 			short, most = true, maxRepaired
@@ -46,6 +48,8 @@ type groupPlan struct {
 	g      *GroupPlacement
 	want   []string
 	leader string // wanted
+	// wrongZone says that the wanted leader has a lower ZoneRank than the present one.
+	wrongZone bool
 
 	voters  int        // replicas whose vote raft counts
 	healthy int        // voters that answer
@@ -166,7 +170,7 @@ func (c *groupPlan) next(t *catchUps) (Step, bool) {
 			return step, ok
 		}
 	}
-	for _, try := range []func() (Step, bool){c.deleteReplica, c.dropLearner, c.dropDead, c.dropSurplus, c.promote} {
+	for _, try := range []func() (Step, bool){c.leadFromPreferredZone, c.deleteReplica, c.dropLearner, c.dropDead, c.dropSurplus, c.promote} {
 		if step, ok := try(); ok {
 			return step, ok
 		}

@@ -47,6 +47,8 @@ type placement struct {
 	nodes    []Node
 	zone     []int // of each node
 	zones    int
+	rank     []int // of each zone
+	ranks    int   // the highest rank plus one
 	suspects bool
 
 	shards []*shardPlacement // sorted by group, the catalog last
@@ -83,6 +85,8 @@ func newPlacement(nodes []Node, groups []GroupPlacement) *placement {
 		if !ok {
 			z = len(number)
 			number[n.Zone] = z
+			p.rank = append(p.rank, n.ZoneRank)
+			p.ranks = max(p.ranks, n.ZoneRank+1)
 		}
 		p.zone[i] = z
 		p.suspects = p.suspects || n.State == NodeSuspect
@@ -226,7 +230,7 @@ func (p *placement) worse(s *shardPlacement, a, b int) bool {
 	if fullA, fullB := p.nodes[a].State == NodeFull, p.nodes[b].State == NodeFull; fullA != fullB && s.shrinks() {
 		return fullA
 	}
-	if za, zb := s.zones[p.zone[a]], s.zones[p.zone[b]]; za != zb {
+	if za, zb := p.addCost(s, p.zone[a]), p.addCost(s, p.zone[b]); za != zb {
 		return za > zb
 	}
 	if la, lb := p.less(a, s.load), p.less(b, s.load); la != lb {
@@ -261,12 +265,12 @@ func (p *placement) best(s *shardPlacement) int {
 	fewest := math.MaxInt
 	for i := range p.nodes {
 		if free(i) {
-			fewest = min(fewest, s.zones[p.zone[i]])
+			fewest = min(fewest, p.addCost(s, p.zone[i]))
 		}
 	}
 	best, bestTier := -1, 0
 	for i := range p.nodes {
-		if !free(i) || s.zones[p.zone[i]] != fewest {
+		if !free(i) || p.addCost(s, p.zone[i]) != fewest {
 			continue
 		}
 		tier := p.tier(i)
@@ -298,7 +302,7 @@ func (p *placement) tier(node int) int {
 }
 
 // spread moves replicas of a shard from zones that have two or more of them
-// than another zone that has a node for it.
+// than another zone that has a node for it, or one more than such a zone of a lower rank.
 func (p *placement) spread(s *shardPlacement) {
 	for range s.count {
 		to := p.best(s)
@@ -307,7 +311,7 @@ func (p *placement) spread(s *shardPlacement) {
 		}
 		from := -1
 		for i, in := range s.in {
-			if in && s.zones[p.zone[i]] >= s.zones[p.zone[to]]+2 && (from < 0 || p.worse(s, i, from)) {
+			if in && p.spreadGain(s, p.zone[i], p.zone[to]) > 0 && (from < 0 || p.worse(s, i, from)) {
 				from = i
 			}
 		}

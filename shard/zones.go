@@ -1,0 +1,70 @@
+package shard
+
+import (
+	"cmp"
+	"slices"
+)
+
+// addCost orders the zones for the next replica of a group: by the replicas that they have of it, then by rank.
+func (p *placement) addCost(s *shardPlacement, zone int) int {
+	return s.zones[zone]*p.ranks + p.rank[zone]
+}
+
+// spreadGain is positive if moving a replica between two zones improves the spread of its group, and negative if it worsens it.
+func (p *placement) spreadGain(s *shardPlacement, from, to int) int {
+	if from == to {
+		return 0
+	}
+	return p.addCost(s, from) - p.ranks - p.addCost(s, to)
+}
+
+// extraReplicas returns whether a zone must and whether it may get one of a group's extra replicas, as 0 or 1. Those are
+// left over once each zone has level replicas, or one on each of its nodes.
+func (p *placement) extraReplicas(zone int, nodes []int, level, extra int) (least, most int) {
+	before, equal := 0, 0
+	for z, n := range nodes {
+		switch {
+		case n <= level:
+		case p.rank[z] < p.rank[zone]:
+			before++
+		case p.rank[z] == p.rank[zone]:
+			equal++
+		}
+	}
+	switch {
+	case before >= extra:
+		return 0, 0
+	case before+equal <= extra:
+		return 1, 1
+	}
+	return 0, 1
+}
+
+// zoneRanks has Node.ZoneRank by node.
+type zoneRanks map[string]int
+
+func zoneRanksOf(nodes []Node) zoneRanks {
+	ranks := make(zoneRanks, len(nodes))
+	for _, n := range nodes {
+		ranks[n.ID] = n.ZoneRank
+	}
+	return ranks
+}
+
+// preferred keeps the candidates with the lowest rank.
+func (l *leadership) preferred(candidates []int, ranks zoneRanks) []int {
+	if len(candidates) == 0 {
+		return nil
+	}
+	compare := func(a, b int) int { return cmp.Compare(ranks[l.nodes[a]], ranks[l.nodes[b]]) }
+	best := slices.MinFunc(candidates, compare)
+	return slices.DeleteFunc(candidates, func(n int) bool { return compare(n, best) > 0 })
+}
+
+// leadFromPreferredZone transfers leadership to a zone of a lower rank. Unlike balance, it does not wait for missing replicas.
+func (c *groupPlan) leadFromPreferredZone() (Step, bool) {
+	if !c.wrongZone {
+		return Step{}, false
+	}
+	return c.transferLeader()
+}
