@@ -23,6 +23,8 @@ const (
 	fullBatchCommands  = 64
 	fullBatchBytes     = 256 << 10
 	lateBatch          = 50 * time.Millisecond
+	// distantBatch is the duration of batches from which on the quorum is probably at another site; see lateAfter.
+	distantBatch = 8 * time.Millisecond
 	// maxEntryBytes and maxBatchWrites end a batch. Larger ones hardly cost less for each write, and
 	// more callers of one give up before it is decided.
 	maxEntryBytes  = 1 << 20
@@ -140,7 +142,7 @@ func (g *groupLog) startProposer() {
 // scheduleLateCheck has the queue be purged and proposed a little later. REQUIRES: g.mu is held.
 func (g *groupLog) scheduleLateCheck() {
 	if g.mu.lateTimer == nil && !g.mu.closed {
-		g.mu.lateTimer = time.AfterFunc(lateBatch, func() {
+		g.mu.lateTimer = time.AfterFunc(g.lateAfter(), func() {
 			g.mu.Lock()
 			defer g.mu.Unlock()
 			g.mu.lateTimer = nil
@@ -153,7 +155,16 @@ func (g *groupLog) scheduleLateCheck() {
 // mayStart reports whether another batch may start beside so many. REQUIRES: g.mu is held.
 func (g *groupLog) mayStart(inFlight int) bool {
 	full := len(g.mu.queue) >= g.log.cfg.fullBatch || g.mu.queueBytes >= fullBatchBytes
-	return inFlight == 0 || inFlight < maxInFlightBatches && (full || time.Since(g.mu.lastStart) >= lateBatch)
+	return inFlight == 0 || inFlight < maxInFlightBatches && (full || time.Since(g.mu.lastStart) >= g.lateAfter())
+}
+
+// lateAfter returns how long after the newest batch another one may start. With a distant quorum, the batches in flight are
+// spread over the round trip, so that a write does not wait for one round trip before its own. REQUIRES: g.mu is held.
+func (g *groupLog) lateAfter() time.Duration {
+	if g.mu.took > distantBatch {
+		return min(g.mu.took/maxInFlightBatches, lateBatch)
+	}
+	return lateBatch
 }
 
 // close refuses later writes.
