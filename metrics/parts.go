@@ -21,8 +21,10 @@ type Parts struct {
 
 	Shards        []ShardPart // of which this node has a replica
 	LeaderChanges uint64
-	QueueEntries  int64 // writes that no log entry has taken yet
-	QueueBytes    int64
+	// LeaderTransfers is the part of LeaderChanges that was planned.
+	LeaderTransfers uint64
+	QueueEntries    int64 // writes that no log entry has taken yet
+	QueueBytes      int64
 
 	Stages  map[string]base.Timings // of writes
 	Barrier base.Timings
@@ -138,6 +140,8 @@ func partList() []part {
 			value: perShard(func(s *ShardPart) float64 { return float64(s.Applied) })},
 		{name: "raft_leader_changes_total", help: "Shard leader changes seen by this node.", kind: counter,
 			value: one(func(p *Parts) float64 { return float64(p.LeaderChanges) })},
+		{name: "raft_leader_transfers_total", help: "Shard leader changes in which the old leader handed over.", kind: counter,
+			value: one(func(p *Parts) float64 { return float64(p.LeaderTransfers) })},
 		{name: "raft_queue_entries", help: "Writes queued for the shard logs.", kind: gauge,
 			value: one(func(p *Parts) float64 { return float64(p.QueueEntries) })},
 		{name: "raft_queue_bytes", help: "Size of the writes queued for the shard logs.", kind: gauge,

@@ -119,7 +119,8 @@ tests:
       - {series: 'cache_operations_total{job="cache", node="a", op="put", outcome="ok"}', values: '0+100x90'}
       - {series: 'cache_operations_total{job="cache", node="a", op="put", outcome="unavailable"}', values: '0x30 0+100x60'}
       - {series: 'cache_shards{job="cache", node="a"}', values: '30x90'}
-      - {series: 'cache_raft_leader_changes_total{job="cache", node="a"}', values: '0+1x90'}
+      - {series: 'cache_raft_leader_changes_total{job="cache", node="a"}', values: '0+10x90'}
+      - {series: 'cache_raft_leader_transfers_total{job="cache", node="a"}', values: '0+9x90'}
     alert_rule_test:
       - {eval_time: 5m, alertname: Errors}
       - {eval_time: 12m, alertname: LeadersMove}

@@ -100,9 +100,9 @@ groups:
         annotations:
           summary: '{{ $value | humanizePercentage }} of {{ $labels.op }} operations on {{ $labels.node }} take longer than 134 ms'
           description: 'Run cachectl slow to see where the time is spent.'
-      # The threshold allows for a rolling restart, which moves each leader twice.
+      # Planned transfers, as in a rolling restart or a drill, do not count.
       - alert: LeadersMove
-        expr: 'max by (job) (increase(cache_raft_leader_changes_total[10m])) > 20 + 2 * max by (job) (cache_shards)'
+        expr: 'max by (job) (increase(cache_raft_leader_changes_total[10m]) - increase(cache_raft_leader_transfers_total[10m])) > 20 + 2 * max by (job) (cache_shards)'
         labels: {severity: ticket, cache_alert: leaders_move}
         annotations:
           summary: 'Shard leaders changed {{ $value | humanize }} times in 10 minutes'

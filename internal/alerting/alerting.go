@@ -42,8 +42,7 @@ const (
 	countsPerRate = 30 / math.Ln2
 	// leaderless is how long a shard may have no leader: an election takes less than a second.
 	leaderless = 10 * time.Second
-	// Each restart of a node moves the leaders away that it has, and some back again. A rolling
-	// restart is no fault: movesPerShard times in movesWithin are, and moves on top.
+	// A few elections are no fault. More than moves, plus movesPerShard for each shard, within movesWithin minutes are.
 	movesWithin, movesPerShard, moves = 10, 2, 20
 	// The alert is raised if the disk will be full within forecast, and that is so for fillingFor. The
 	// rate is that of the last hour, once half of that is known.
@@ -63,9 +62,9 @@ type Sample struct {
 	Stalled       time.Duration // in which all writes waited for flushes or compactions, since the start
 	Held          time.Duration // the same with the time in which writes were slowed down
 	Shards        int
-	Leaderless    int // shards with a replica here that knows no leader
-	LeaderChanges uint64
-	Left          int64 // bytes of the disk above its reserve; 0 if it was not measured
+	Leaderless    int    // shards with a replica here that knows no leader
+	LeaderChanges uint64 // without planned transfers
+	Left          int64  // bytes of the disk above its reserve; 0 if it was not measured
 	// Lags is by how many log entries the copies of each node are behind at most. One node of a
 	// cluster knows them, the others have none.
 	Lags map[string]uint64

@@ -114,7 +114,7 @@ func (n *Node) sample(looks int, seen *follower) alerting.Sample {
 	n.diskWaits.Store(int64(p.DiskWaits))
 	s := alerting.Sample{
 		SlowSyncs: p.SlowSyncs, SyncTail: p.SyncTail, Stalled: p.Work.Store.Stalled + p.Work.RaftLog.Stalled, Held: p.Work.Store.Held(), Applied: n.applying.add(p.Work),
-		Shards: n.host.NumShards(), LeaderChanges: p.LeaderChanges,
+		Shards: n.host.NumShards(), LeaderChanges: p.LeaderChanges - p.LeaderTransfers,
 		Copies: alerting.Copies{Sending: p.Work.Sending, Limited: p.Work.Limited, Bytes: p.Work.CopyBytes},
 	}
 	leads := 0

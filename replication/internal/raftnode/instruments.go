@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,6 +27,19 @@ type Instruments struct {
 	applying [ApplyWorkers]base.BusyTime
 	// LeaderChanges counts the shards that went from one leader to another, as seen by this node.
 	LeaderChanges atomic.Uint64
+	// leaderTransfers is the part of LeaderChanges in which the old leader handed over.
+	leaderTransfers atomic.Uint64
+	transferTerms   sync.Map // by base.GroupID: the latest term that began with a transfer
+}
+
+func (in *Instruments) noteTransfer(group, term uint64) { in.transferTerms.Store(GroupOf(group), term) }
+
+// countLeaderChange records that a group with so many shards has another leader in a term.
+func (in *Instruments) countLeaderChange(group base.GroupID, term uint64, shards int) {
+	in.LeaderChanges.Add(uint64(shards))
+	if in.transferTerms.CompareAndDelete(group, term) {
+		in.leaderTransfers.Add(uint64(shards))
+	}
 }
 
 // ObserveApply records how long a batch of entries took to apply.
@@ -60,7 +74,7 @@ func (in *Instruments) applierOf(group base.GroupID) *base.BusyTime {
 // listener receives leader changes, on one goroutine of dragonboat.
 type listener struct {
 	onLeader func(base.GroupID) // may be nil
-	changes  *atomic.Uint64
+	counts   *Instruments
 	shards   func(base.GroupID) int
 	last     map[uint64]uint64 // shard -> last known leader
 }
@@ -70,7 +84,8 @@ type listener struct {
 func (l listener) LeaderUpdated(info raftio.LeaderInfo) {
 	if info.LeaderID != 0 {
 		if last := l.last[info.ShardID]; last != 0 && last != info.LeaderID {
-			l.changes.Add(uint64(max(l.shards(GroupOf(info.ShardID)), 1)))
+			group := GroupOf(info.ShardID)
+			l.counts.countLeaderChange(group, info.Term, max(l.shards(group), 1))
 		}
 		l.last[info.ShardID] = info.LeaderID
 	}
@@ -108,6 +123,7 @@ func (n *Node) LogSyncs() base.Timings { return n.logs.Syncs().Log.Read() }
 func (n *Node) Measure(p *metrics.Parts) {
 	in, syncs := &n.Instruments, n.logs.Syncs()
 	p.Stages = map[string]base.Timings{"forward": in.Forward.Read(), "quorum": in.Quorum.Read(), "apply": in.Apply.Read()}
+	p.LeaderTransfers = in.leaderTransfers.Load() // first, so that it never exceeds LeaderChanges
 	p.Barrier, p.LeaderChanges = in.Barrier.Read(), in.LeaderChanges.Load()
 	p.Shards = n.shards()
 	p.Syncs = map[string]base.Timings{"raftlog": syncs.Log.Read(), "data": syncs.Data.Read()}

@@ -241,7 +241,7 @@ func (n *Node) open() (err error) {
 		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, DurableIndex: n.logs.DurableIndex, LastIndex: n.logs.LastIndex, OnDamaged: n.onDamaged,
 		CheckSpace: n.cfg.Store.Writable, HasSpaceFor: n.cfg.Store.HasSpaceFor, Pacer: n.pacer,
 		Keeps: n.keeps, WithholdsAck: n.withholdsAck, OnConnect: n.resumeSending, OnDisconnect: n.replaceLeaders, OnCopyCut: n.emptyCutCopies,
-		Contradicts: n.logs.Contradicts, OnFork: n.onFork,
+		Contradicts: n.logs.Contradicts, OnFork: n.onFork, OnTransfer: n.Instruments.noteTransfer,
 	})
 	n.removeFlags()
 	n.removeUnfinishedSnapshots()
@@ -264,7 +264,7 @@ func (n *Node) open() (err error) {
 			LogDB:               config.GetTinyMemLogDBConfig(),
 		},
 	}
-	hc.RaftEventListener = listener{onLeader: n.cfg.OnLeaderChange, changes: &n.Instruments.LeaderChanges, shards: n.shardsOf, last: map[uint64]uint64{}}
+	hc.RaftEventListener = listener{onLeader: n.cfg.OnLeaderChange, counts: &n.Instruments, shards: n.shardsOf, last: map[uint64]uint64{}}
 	hc.Expert.LogDB.Shards = logstore.StepWorkers // must divide ExecShards; nothing else of it is used
 	if n.cfg.Tune != nil {
 		n.cfg.Tune(&hc)

@@ -86,6 +86,9 @@ type Config struct {
 	// closes; OnDisconnect must return then. nil: not called.
 	OnDisconnect func(ctx context.Context, leaders map[uint64]uint64, elect func(group, replica uint64))
 
+	// OnTransfer is called when the leader of a term is being elected because its predecessor hands over. nil: not called.
+	OnTransfer func(group, term uint64)
+
 	// OnConnect is called when a connection for messages was opened to an address. nil: not called.
 	OnConnect func(address string)
 
