@@ -59,7 +59,7 @@ const (
 
 // Of returns the diagnosis.
 func Of(v View) base.Diagnosis {
-	d := &doctor{View: v, unreachable: map[string]string{}}
+	d := &doctor{View: v, unreachable: map[string]string{}, lags: v.findLags()}
 	for _, r := range v.Reports {
 		if r.Error != "" {
 			d.unreachable[r.Node] = r.Error
@@ -70,6 +70,7 @@ func Of(v View) base.Diagnosis {
 	d.links()
 	d.alerts()
 	d.disks()
+	d.laggards()
 	d.hot()
 	d.zones()
 	d.rest()
@@ -89,6 +90,7 @@ type doctor struct {
 	View
 	unreachable map[string]string // nodes that do not answer, and why
 	leaderless  []base.ShardInfo  // shards without a leader
+	lags        map[string]lag    // by node
 	problems    []base.Problem
 }
 
@@ -242,7 +244,7 @@ func (d *doctor) alerts() {
 			switch kind {
 			case nodeSilent:
 				node = subject
-			case "replica_behind":
+			case replicaBehind:
 				node = subject
 			case underReplicated, noMajority, copiesSlow, archiveBehind, archiveConflict, archiveDamaged, archiveGap, archivePruning:
 				node = ""
@@ -257,13 +259,13 @@ func (d *doctor) alerts() {
 	}
 }
 
-// follows reports whether an alert says what another problem has said: copies are missing since a node is away or the
+// follows reports whether an alert says what another problem has said: copies are missing since a node is away or lags or the
 // copying takes long, and the catalog has no majority like other shards. Shards without a leader and hot keys are looked for
 // in all nodes together.
 func (d *doctor) follows(kind string) bool {
 	switch kind {
 	case underReplicated:
-		return len(d.unreachable) > 0 || d.copiesSlow()
+		return len(d.unreachable) > 0 || len(d.lags) > 0 || d.copiesSlow()
 	case noMajority:
 		return len(d.leaderless) > 0
 	case noLeader, hotKey, linkDown:
