@@ -25,6 +25,11 @@ type Member struct {
 	Serving bool
 	// Self marks the node that was asked.
 	Self bool
+	// Zone is the node's Options.Cluster.Zone. It is empty on a standalone node.
+	Zone string
+	// ZoneRank is the index of Zone in [Admin.LeaderZones], or the length of that list if Zone is
+	// not in it. Leaders are on the healthy nodes with the lowest rank, so clients should prefer those.
+	ZoneRank int
 }
 
 // Members returns the nodes of the cluster, ordered by ID. A standalone node returns only

@@ -75,6 +75,7 @@ func (c *Cluster) Presence() []base.Member {
 		}
 		members = append(members, m)
 	}
+	setZones(members, c.catalog.State())
 	slices.SortFunc(members, func(a, b base.Member) int { return strings.Compare(a.ID, b.ID) })
 	return members
 }

@@ -17,11 +17,13 @@ const (
 
 // Member is one node's view of a cluster member. The root package documents the fields.
 type Member struct {
-	ID      string
-	Labels  map[string]string
-	Started time.Time
-	Serving bool
-	Self    bool
+	ID       string
+	Labels   map[string]string
+	Started  time.Time
+	Serving  bool
+	Self     bool
+	Zone     string
+	ZoneRank int
 }
 
 // CheckLabels returns an error that wraps ErrInvalid unless labels are within the limits and printable.

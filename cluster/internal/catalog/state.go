@@ -24,6 +24,8 @@ type State struct {
 	eviction   []base.EvictionRule
 	upgrade    uint32 // see DecidedFormat
 	groupOf    []int  // by shard: the index of its group
+
+	leaderZones []string
 }
 
 // Placed is a replica together with its group.
@@ -88,6 +90,9 @@ func (s *State) take(item *base.Item) (err error) {
 	case regroupingPrimary:
 		s.regrouping, err = decodeRegrouping(item.Value)
 		return checkKey(err, item.Key, regroupingKey())
+	case leaderZonesPrimary:
+		s.leaderZones, err = decodeLeaderZones(item.Value)
+		return checkKey(err, item.Key, leaderZonesKey())
 	case optionsPrimary:
 		s.options, err = decodeOptions(item.Value)
 		return checkKey(err, item.Key, optionsKey())

@@ -77,7 +77,7 @@ func (o *Observation) Nodes(d *FailureDetector, grace time.Duration) []shard.Nod
 	busy := func(n catalog.NodeRecord) bool { return n.Drains() || !o.Answered(n.ID) || o.View.Full[n.ID] }
 	takers := len(slices.DeleteFunc(o.State.Members(), busy)) // nodes that may get the replicas of others
 	for _, n := range o.State.Members() {
-		node := shard.Node{ID: n.ID, Zone: n.Zone, Calls: o.View.Calls[n.ID]}
+		node := shard.Node{ID: n.ID, Zone: n.Zone, Calls: o.View.Calls[n.ID], ZoneRank: o.State.ZoneRank(n.ID)}
 		switch {
 		case o.Down(n.ID) && d.DownFor(n.ID, grace):
 			node.State = shard.NodeGone

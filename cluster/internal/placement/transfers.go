@@ -20,7 +20,7 @@ type transfer struct {
 
 // WithoutRepeated leaves out transfers of leadership that were requested less than an interval ago: a
 // leader waits until the target has all of its log. While no replica is missing it requests one more
-// transfer at most.
+// transfer at most, except to preferred zones.
 func (asked Transfers) WithoutRepeated(p *Plan, now time.Time, interval time.Duration) []shard.Step {
 	transfers := 0
 	maps.DeleteFunc(asked, func(_ base.GroupID, t transfer) bool { return now.Sub(t.at) >= interval })
@@ -31,7 +31,7 @@ func (asked Transfers) WithoutRepeated(p *Plan, now time.Time, interval time.Dur
 		if t, found := asked[s.Group]; found && t.to == s.Replica {
 			return true
 		}
-		if transfers++; transfers > 1 && !p.Short {
+		if transfers++; transfers > 1 && !p.Short && !p.toPreferredZone(s) {
 			return true
 		}
 		asked[s.Group] = transfer{to: s.Replica, at: now}

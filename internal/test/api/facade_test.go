@@ -73,6 +73,8 @@ func calls(c *cache.Cache, dir string) []call {
 		{"Compact", func(ctx context.Context) error { return drain(a.Compact(ctx)) }},
 		{"Backup", func(ctx context.Context) error { return drain(a.Backup(ctx, dir)) }},
 		{"Regroup", func(ctx context.Context) error { return a.Regroup(ctx, 0) }},
+		{"LeaderZones", func(ctx context.Context) error { return second(a.LeaderZones(ctx)) }},
+		{"SetLeaderZones", func(ctx context.Context) error { return a.SetLeaderZones(ctx, nil) }},
 		{"Settings", func(ctx context.Context) error { return second(a.Settings(ctx)) }},
 		{"Eviction", func(ctx context.Context) error { return second(a.Eviction(ctx)) }},
 		{"SetEviction", func(ctx context.Context) error { return a.SetEviction(ctx, nil) }},
