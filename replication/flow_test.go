@@ -56,6 +56,7 @@ func TestWritesSlowDownEvenly(t *testing.T) {
 		return
 	}
 	c, key := newCluster(t, 3), base.K("p", "s")
+	c.logBytes = 1 << 40 // no snapshots: one would wait for a mutex of a sleeping replica, which stops simulated time
 	delays := make([]applyDelay, 3)
 	for i, n := range c.nodes {
 		n.applying = &delays[i]
