@@ -3,7 +3,7 @@
 //
 //	go run ./examples/loadgen --nodes 3 --workload ycsb-a
 //
-// README.md describes the workloads and the subcommands workloads, scale, size and compare.
+// README.md describes the workloads and the subcommands workloads, scale, size, failover and compare.
 //
 // The exit code is 0 if the measurement completed, 1 if it failed, was interrupted or found that money was lost, and 2 for
 // invalid flags.

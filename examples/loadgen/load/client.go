@@ -197,6 +197,8 @@ func (c *client) call(ctx context.Context, o string) (err error) {
 		_, err = c.store.MultiPut(ctx, c.opSet, cache.WithRequestID(cache.NewRequestID()))
 	case opUpdateOne:
 		err = c.updateCounter(ctx)
+	case opUpdatePipelined:
+		err = c.updateCounter(ctx, cache.Pipelined())
 	case opQueue:
 		err = c.enqueueAndTake(ctx)
 	case opSessionCreate, opSessionRefresh:

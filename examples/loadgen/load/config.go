@@ -19,6 +19,8 @@ type config struct {
 	allCall     bool // every node makes calls, not only the first
 	replication int
 	relaxed     bool
+	readLeases  bool
+	apart       bool // the first node has its own process too
 	background  string
 	preset      string // name of the workload
 	repeat      int
@@ -72,6 +74,8 @@ const (
 
 const dirUsage = "parent `directory` for the data, which is removed afterwards (default: the system's temporary directory)"
 
+const readLeasesUsage = "turn on read leases in a cluster"
+
 // bind defines the flags of the commands that run a single workload.
 func (c *config) bind(fs *flag.FlagSet) {
 	w := &c.work
@@ -88,6 +92,7 @@ func (c *config) bindCommon(fs *flag.FlagSet) {
 	w := &c.work
 	fs.IntVar(&w.Shards, "shards", cache.DefaultShards, "`number` of shards")
 	fs.IntVar(&c.replication, "rf", cache.DefaultReplicationFactor, "replication `factor`")
+	fs.BoolVar(&c.readLeases, "read-leases", false, readLeasesUsage)
 	fs.IntVar(&w.Keys, "keys", 10_000, "`number` of keys")
 	fs.IntVar(&w.ValueBytes, "value-bytes", 256, "value `size` in bytes; values are incompressible")
 	fs.IntVar(&w.Accounts, "accounts", 1000, "`number` of accounts for payments, transfers and sums")
@@ -209,6 +214,7 @@ Usage:
   loadgen workloads [flags]   run all named workloads on several cluster sizes and print a table
   loadgen scale [flags]       measure how throughput grows with the number of nodes
   loadgen size [flags]        measure failures and maintenance on a large data set
+  loadgen failover [flags]    measure the write pause when a node is killed
   loadgen compare A B         compare two result files
 
 Flags for one workload:

@@ -22,7 +22,7 @@ func increment(old []byte) ([]byte, error) {
 }
 
 // updateCounter increments the shared counter in a read-modify-write transaction.
-func (c *client) updateCounter(ctx context.Context) error {
+func (c *client) updateCounter(ctx context.Context, opts ...cache.TxOption) error {
 	if other, ok := c.store.(KeyUpdater); ok {
 		return other.UpdateKey(ctx, counterKey(), increment)
 	}
@@ -36,6 +36,6 @@ func (c *client) updateCounter(ctx context.Context) error {
 			return err
 		}
 		return tx.Put(counterKey(), next)
-	})
+	}, opts...)
 	return err
 }

@@ -25,18 +25,19 @@ const (
 	opTransfer        = "transfer"         // read two accounts on different shards and write both
 	opSum             = "sum"              // add up all accounts as they are at one moment
 
-	opInsert         = "insert"          // write a new key
-	opGetLatest      = "get-latest"      // read a recently inserted key
-	opScanShort      = "scan-short"      // read 1 to scanSize keys in order, across primaries
-	opGetPut         = "get-put"         // read a key, then overwrite it unconditionally
-	opPay            = "pay"             // atomically debit a customer and credit one of many shops
-	opPayHot         = "pay-hot"         // the same, always to one shop
-	opPayHot2        = "pay-hot2"        // the same, plus a fee to one other account
-	opUpdateOne      = "update-one"      // increment one shared key with Update
-	opQueue          = "queue"           // enqueue a job, then claim and delete one of the oldest
-	opSessionCreate  = "session-create"  // write a new key with a TTL
-	opSessionGet     = "session-get"     // read a recent session, which may have expired
-	opSessionRefresh = "session-refresh" // rewrite a recent session with a new TTL
+	opInsert          = "insert"           // write a new key
+	opGetLatest       = "get-latest"       // read a recently inserted key
+	opScanShort       = "scan-short"       // read 1 to scanSize keys in order, across primaries
+	opGetPut          = "get-put"          // read a key, then overwrite it unconditionally
+	opPay             = "pay"              // atomically debit a customer and credit one of many shops
+	opPayHot          = "pay-hot"          // the same, always to one shop
+	opPayHot2         = "pay-hot2"         // the same, plus a fee to one other account
+	opUpdateOne       = "update-one"       // increment one shared key with Update
+	opUpdatePipelined = "update-pipelined" // the same with the option Pipelined
+	opQueue           = "queue"            // enqueue a job, then claim and delete one of the oldest
+	opSessionCreate   = "session-create"   // write a new key with a TTL
+	opSessionGet      = "session-get"      // read a recent session, which may have expired
+	opSessionRefresh  = "session-refresh"  // rewrite a recent session with a new TTL
 )
 
 const (
@@ -50,6 +51,7 @@ func operations() []string {
 		opGet, opStaleGet, opPut, opCAS, opMultiGet, opMultiGetPrimary, opMultiPut, opMultiPutPrimary, opScan, opScanPrimary, opScanRows,
 		opTransfer, opSum,
 		opInsert, opGetLatest, opScanShort, opGetPut, opPay, opPayHot, opPayHot2, opUpdateOne, opQueue, opSessionCreate, opSessionGet, opSessionRefresh,
+		opUpdatePipelined,
 	}
 }
 
@@ -111,6 +113,11 @@ func (m *mix) sum() (sum float64) {
 // has reports whether any of the operations is done.
 func (m *mix) has(some ...string) bool {
 	return slices.ContainsFunc(*m, func(w weighted) bool { return w.Weight > 0 && slices.Contains(some, w.Operation) })
+}
+
+// writes reports whether any operation writes.
+func (m *mix) writes() bool {
+	return slices.ContainsFunc(*m, func(w weighted) bool { return w.Weight > 0 && isWrite(w.Operation) })
 }
 
 // pick returns the operation for x, which is uniform in [0, 1).

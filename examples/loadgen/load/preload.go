@@ -64,7 +64,7 @@ func (t *target) initialData(c *client) []dataSet {
 			dataSet{t.work.Accounts, func(i int) cache.Op { return cache.PutOp(customerOf(i), funds) }},
 			dataSet{t.work.Accounts, func(i int) cache.Op { return cache.PutOp(shopOf(i), []byte("0")) }})
 	}
-	if t.work.Mix.has(opUpdateOne) {
+	if t.work.Mix.has(opUpdateOne, opUpdatePipelined) {
 		sets = append(sets, dataSet{1, func(int) cache.Op { return cache.PutOp(counterKey(), []byte("0")) }})
 	}
 	return sets

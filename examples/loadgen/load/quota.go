@@ -74,7 +74,8 @@ func (q *quotas) assign(peers []*peer) error {
 		return nil
 	}
 	for _, p := range peers {
-		if err := errors.Join(q.group(p.ID), q.write(p.ID, "cgroup.procs", strconv.Itoa(p.PID))); err != nil {
+		pid := strconv.Itoa(p.PID) // node IDs repeat among clusters
+		if err := errors.Join(q.group(pid), q.write(pid, "cgroup.procs", pid)); err != nil {
 			return err
 		}
 	}

@@ -24,6 +24,7 @@ const maxStripes = 8
 type recorder struct {
 	window
 	stripes []*stripe
+	pause   writePause
 }
 
 type stripe struct {
@@ -51,6 +52,9 @@ type event struct {
 
 // record counts an event.
 func (r *recorder) record(client int, e event) {
+	if e.err == nil && !e.missed && isWrite(e.what) {
+		r.pause.note(r.window, e.intended.Add(e.latency))
+	}
 	s := r.stripes[client%len(r.stripes)]
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -73,7 +77,7 @@ func (r *recorder) record(client int, e event) {
 
 // total returns what has been recorded, when all clients have ended.
 func (r *recorder) total() *tally {
-	var sum tally
+	sum := tally{WritePause: r.pause.note(r.window, time.Now())}
 	for _, s := range r.stripes {
 		sum.merge(&s.part)
 	}
@@ -87,6 +91,8 @@ type tally struct {
 	Missed int64               // calls that were due and never started
 	// Stuck calls began before the window and ended behind it, so that no other figure has them.
 	Stuck int64
+	// WritePause is the longest time in which one generator completed no write.
+	WritePause time.Duration
 
 	// Transfers of the whole run, also outside the window.
 	Confirmed, Unknown int64
@@ -116,6 +122,7 @@ func (t *tally) merge(other *tally) {
 	for name, theirs := range other.Ops {
 		t.of(name).merge(theirs)
 	}
+	t.WritePause = max(t.WritePause, other.WritePause)
 	t.Late += other.Late
 	t.Missed += other.Missed
 	t.Stuck += other.Stuck

@@ -52,6 +52,8 @@ type repeat struct {
 	Missed int64 `json:"missed"` // calls that were due and did not start before the end
 	Stuck  int64 `json:"stuck"`  // calls that began before the measurement and ended behind it, which no other figure has
 
+	WritePause float64 `json:"longest_write_pause_ms,omitempty"` // 0 if the workload only reads
+
 	cost
 	CPUPer1000 float64        `json:"cpu_seconds_per_1000"` // of all processes; operations that succeeded
 	CPUs       float64        `json:"cpus"`                 // how many all processes had in use
@@ -89,6 +91,9 @@ const prompt = 10 * time.Millisecond
 func summarize(t *tally, w *workload, c cost) repeat {
 	seconds := w.Duration.Seconds()
 	r := repeat{Late: t.Late, Missed: t.Missed, Stuck: t.Stuck, cost: c, CPUs: c.cpu() / seconds}
+	if w.Mix.writes() {
+		r.WritePause = 1000 * t.WritePause.Seconds()
+	}
 	all := newOpTally()
 	for _, name := range operations() {
 		if ops := t.Ops[name]; ops != nil {

@@ -75,7 +75,7 @@ func withCluster(ctx context.Context, c *config, held *quotas, use func(*loaded)
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(l.dir)) }()
-	l.peers, err = openPeers(ctx, c, l.dir, held != nil)
+	l.peers, err = openPeers(ctx, c, l.dir, c.apart || held != nil)
 	defer func() { err = errors.Join(err, closePeers(l.peers), held.release()) }()
 	if err != nil {
 		return err
@@ -93,6 +93,14 @@ func withCluster(ctx context.Context, c *config, held *quotas, use func(*loaded)
 		return err
 	}
 	return use(l)
+}
+
+// killAll ends the nodes without a graceful stop, which is slow under a quota or without a quorum.
+func (l *loaded) killAll() {
+	for _, p := range l.peers {
+		p.Kill()
+	}
+	l.peers = nil
 }
 
 // measureAndAudit runs the workload of c and checks that no money was lost.
@@ -204,6 +212,7 @@ func openPeers(ctx context.Context, c *config, dir string, apart bool) ([]*peer,
 		}
 		if addrs != nil {
 			node.Cluster = cache.ClusterOptions{Addr: addrs[i], Peers: addrs, Expect: c.nodes, ReplicationFactor: c.replication, Insecure: true}
+			node.Cluster.ReadLeases = c.readLeases
 		}
 		opening.Go(func() (err error) {
 			if apart || i > 0 {

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -20,6 +21,8 @@ type scaleConfig struct {
 	steps []int   // numbers of nodes, rising
 	cpu   float64 // share of a CPU that each node is held to
 	rows  []scaleRow
+	// together loads all sizes at once instead of in turn.
+	together bool
 }
 
 // scaleRow is one row of the table: a workload that is measured on every cluster size.
@@ -100,6 +103,9 @@ func commandScale(ctx context.Context, args []string, stdout, stderr io.Writer) 
 // measure starts one cluster for each size and repeat, and measures all rows on it. The sizes take turns, so that a change in the
 // machine's speed does not look like a difference between them. Interrupted, it returns what was complete, with the error.
 func (c *scaleConfig) measure(ctx context.Context, held *quotas, progress io.Writer) (*result, error) {
+	if c.together {
+		return c.measureTogether(ctx, held, progress)
+	}
 	r := newResult()
 	for n := range c.repeat {
 		for _, size := range c.steps {
@@ -140,8 +146,14 @@ func parseScale(args []string, stderr io.Writer) (scaleConfig, error) {
 	fs := flag.NewFlagSet("loadgen scale", flag.ContinueOnError)
 	fs.SetOutput(stderr)
 	fs.Var(flagvalue.Of(&c.steps, parseSteps), "nodes", "comma-separated cluster `sizes`")
-	fs.Float64Var(&c.cpu, "cpu", 0, "CPU `quota` per node, in cores (default: the most that fits the largest cluster)")
+	fs.Float64Var(&c.cpu, "cpu", 0, "CPU `quota` per node, in cores (default: the most that fits the machine)")
 	fs.StringVar(&c.dir, "dir", memoryDir, "parent `directory` for the data, which is removed afterwards")
+	fs.BoolVar(&c.together, "together", false, "load all sizes at the same time, so that changes in the machine's speed cancel out")
+	only := regexp.MustCompile("")
+	fs.Func("only", "measure only the rows whose name matches this `regexp`, such as ', routed'", func(text string) (err error) {
+		only, err = regexp.Compile(text)
+		return err
+	})
 	c.bind(fs)
 	for _, name := range []string{"keys", "accounts", "rate"} {
 		fs.Lookup(name).Usage += " (per node)"
@@ -150,14 +162,21 @@ func parseScale(args []string, stderr io.Writer) (scaleConfig, error) {
 	if err := c.parse(fs, args); err != nil {
 		return c, err
 	}
-	c.rows = c.scaleRows(fs)
+	c.rows = slices.DeleteFunc(c.scaleRows(fs), func(row scaleRow) bool { return !only.MatchString(row.name) })
 	most := c.steps[len(c.steps)-1]
-	least, room := float64(minQuota)/float64(quotaPeriod), float64(runtime.NumCPU())*(1-spareCPU)/float64(most)
+	running := most
+	if c.together {
+		for _, size := range c.steps[:len(c.steps)-1] {
+			running += size
+		}
+	}
+	least, room := float64(minQuota)/float64(quotaPeriod), float64(runtime.NumCPU())*(1-spareCPU)/float64(running)
 	if !flagGiven(fs, "cpu") {
 		c.cpu = min(room, 1)
 	}
 	var k checker
-	k.want(c.cpu >= least && c.cpu <= room, "--cpu is %.3g; %d nodes on %d CPUs can be held to %.3g to %.3g each", c.cpu, most, runtime.NumCPU(), least, room)
+	k.want(c.cpu >= least && c.cpu <= room, "--cpu is %.3g; %d nodes on %d CPUs can be held to %.3g to %.3g each", c.cpu, running, runtime.NumCPU(), least, room)
+	k.want(len(c.rows) > 0, "--only matches no row")
 	c.check(&k)
 	largest := c.forNodes(most)
 	largest.check(&k)

@@ -20,11 +20,9 @@ type drill struct {
 	steps []string
 	out   io.Writer
 
-	mu     sync.Mutex // protects the fields below
-	peers  []*peer    // the first is in this process
-	named  int        // nodes so far
-	wrote  time.Time  // when the latest write succeeded
-	silent time.Duration
+	mu    sync.Mutex // protects the fields below
+	peers []*peer    // the first is in this process
+	named int        // nodes so far
 }
 
 // commandSize is loadgen size.
@@ -96,7 +94,7 @@ func (d *drill) step(ctx context.Context, name string) error {
 		return d.restore(ctx)
 	}
 	began := time.Now()
-	d.wrote, d.silent, d.work.WarmUp = began, 0, 0
+	d.work.WarmUp = 0
 	g := newGenerator(newTarget(d.peers[0].Cache, &d.work), &task{OutOf: 1})
 	for i, c := range g.callers {
 		g.callers[i] = drillCaller{c, d}
@@ -113,7 +111,7 @@ func (d *drill) step(ctx context.Context, name string) error {
 	took := time.Since(began)
 	all := summarize(sum, &workload{Duration: took}, cost{}).All
 	fmt.Fprintf(d.out, "%-8s %8.0f %8.0f %7d %8s %9s %8s %12d %13d %9d %11d %12d %6.0f\n", name, took.Seconds(), all.PerSecond, all.Failed,
-		figure(all.Latency.P99), figure(all.Latency.P999), figure(all.Latency.Max), max(d.silent, time.Since(d.wrote)).Milliseconds(),
+		figure(all.Latency.P99), figure(all.Latency.P999), figure(all.Latency.Max), sum.WritePause.Milliseconds(),
 		used.raftLog>>20, used.disk>>20, used.memory>>20, used.written>>20, used.cpu.Seconds())
 	for _, kind := range slices.Sorted(maps.Keys(all.Errors)) {
 		fmt.Fprintf(d.out, "  failed: %d %s, such as: %s\n", all.Errors[kind].Count, kind, all.Errors[kind].Sample)
@@ -127,7 +125,7 @@ func (d *drill) running() []*peer {
 	return slices.Clone(d.peers)
 }
 
-// drillCaller notes the longest time without a successful write. Its calls go on when their step ends, so that they do not fail for that.
+// drillCaller lets calls finish when their step ends, so that they do not fail for that.
 type drillCaller struct {
 	caller
 	d *drill
@@ -136,11 +134,5 @@ type drillCaller struct {
 func (c drillCaller) call(ctx context.Context, operation string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.d.work.Timeout)
 	defer cancel()
-	err := c.caller.call(ctx, operation)
-	if err == nil && isWrite(operation) {
-		c.d.mu.Lock()
-		defer c.d.mu.Unlock()
-		c.d.silent, c.d.wrote = max(c.d.silent, time.Since(c.d.wrote)), time.Now()
-	}
-	return err
+	return c.caller.call(ctx, operation)
 }

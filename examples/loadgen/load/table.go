@@ -61,6 +61,9 @@ func (r *repeat) print(out io.Writer) {
 			fmt.Fprintf(out, "%s failed: %d %s, such as: %s\n", o.Name, o.Errors[kind].Count, kind, o.Errors[kind].Sample)
 		}
 	}
+	if r.WritePause > 0 {
+		fmt.Fprintf(out, "longest write pause: %s ms\n", figure(r.WritePause))
+	}
 	if r.Stuck > 0 {
 		fmt.Fprintf(out, "STUCK: %d calls began before the measured time and ended behind it; nothing above has them\n", r.Stuck)
 	}
