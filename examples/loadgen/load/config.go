@@ -20,6 +20,7 @@ type config struct {
 	replication int
 	relaxed     bool
 	readLeases  bool
+	leader      int  // number of the node that has to lead; 0 leaves that to the cluster
 	apart       bool // the first node has its own process too
 	background  string
 	preset      string // name of the workload
@@ -228,6 +229,7 @@ func parseRun(args []string, stderr io.Writer) (config, error) {
 	fs.StringVar(&c.topology, "topology", topologySolo, "`topology`: solo (a standalone node) or processes (a cluster with one process per node)")
 	fs.IntVar(&c.nodes, "nodes", 0, "`number` of nodes (default 1, or 3 with --topology processes); more than 1 implies --topology processes")
 	fs.BoolVar(&c.allCall, "all-call", false, "generate load on every node, not only on the first")
+	fs.IntVar(&c.leader, "leader", 0, "keep the leader on the node with this `number`; 2 makes the calling node a follower (default: it moves to the callers)")
 	fs.BoolVar(&c.relaxed, "relaxed", false, "acknowledge writes before fsync (solo only)")
 	fs.StringVar(&c.dir, "dir", "", dirUsage)
 	fs.StringVar(&c.profile, "cpuprofile", "", "write a CPU profile of the first node's process during the last measurement to this `file`")
@@ -257,6 +259,8 @@ func parseRun(args []string, stderr io.Writer) (config, error) {
 	k.want(c.nodes >= 1 && c.nodes <= maxNodes, "--nodes is %d; want 1 to %d", c.nodes, maxNodes)
 	k.want(!solo || c.nodes == 1, "--nodes is %d; --topology solo runs one node", c.nodes)
 	k.want(!solo || !strings.Contains(c.background, backgroundRebalance), "--beside rebalance requires a cluster")
+	k.want(c.leader >= 0 && c.leader <= c.nodes, "--leader is %d; want 1 to %d", c.leader, c.nodes)
+	k.want(c.leader == 0 || !solo && c.nodes <= c.replication, "--leader requires a cluster in which every node holds all data")
 	k.want(solo || !c.relaxed, "--relaxed requires --topology solo: a cluster acknowledges a write once a quorum has synced it")
 	c.check(&k)
 	return c, k.err()

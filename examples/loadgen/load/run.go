@@ -80,6 +80,11 @@ func withCluster(ctx context.Context, c *config, held *quotas, use func(*loaded)
 	if err != nil {
 		return err
 	}
+	if c.leader > 0 {
+		if err := pinLeader(ctx, l.peers[0].Cache.Admin(), nodeName(c.leader-1)); err != nil {
+			return fmt.Errorf("--leader: %w", err)
+		}
+	}
 	if l.leaders, err = waitReady(ctx, l.peers[0]); err != nil {
 		return fmt.Errorf("wait for the shards: %w", err)
 	}
@@ -93,6 +98,20 @@ func withCluster(ctx context.Context, c *config, held *quotas, use func(*loaded)
 		return err
 	}
 	return use(l)
+}
+
+// pinLeader keeps the leader of the only group on a node, which is alone in a zone of the same name.
+func pinLeader(ctx context.Context, admin *cache.Admin, node string) error {
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	defer cancel()
+	err := admin.SetLeaderZones(ctx, []string{node})
+	for err != nil && pause(ctx, settlePause) { // until the node has joined
+		err = admin.SetLeaderZones(ctx, []string{node})
+	}
+	if err != nil {
+		return err
+	}
+	return admin.TransferLeader(ctx, 0, node)
 }
 
 // killAll ends the nodes without a graceful stop, which is slow under a quota or without a quorum.
@@ -213,6 +232,9 @@ func openPeers(ctx context.Context, c *config, dir string, apart bool) ([]*peer,
 		if addrs != nil {
 			node.Cluster = cache.ClusterOptions{Addr: addrs[i], Peers: addrs, Expect: c.nodes, ReplicationFactor: c.replication, Insecure: true}
 			node.Cluster.ReadLeases = c.readLeases
+		}
+		if c.leader > 0 {
+			node.Cluster.Zone = node.ID // see pinLeader
 		}
 		opening.Go(func() (err error) {
 			if apart || i > 0 {
