@@ -29,6 +29,7 @@ import (
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
 	"github.com/distributedcache/cache/examples/internal/archiveurl"
+	"github.com/distributedcache/cache/examples/server/heapfloor"
 	"github.com/distributedcache/cache/examples/server/instruments"
 	"github.com/distributedcache/cache/examples/server/logbook"
 	"github.com/distributedcache/cache/examples/server/mount"
@@ -50,9 +51,12 @@ func main() {
 	if !isTerminal(os.Stderr) {
 		signal.Ignore(syscall.SIGHUP) // scripts of logrotate send it; the logs notice by themselves that they were moved
 	}
+	floor := make([]byte, heapfloor.Bytes(os.Getenv, os.DirFS("/")))
 	code := make(chan int)
 	go func() { code <- run(os.Args[1:], lookupSetting, os.Stderr) }()
-	os.Exit(<-code)
+	status := <-code
+	runtime.KeepAlive(floor)
+	os.Exit(status)
 }
 
 // isTerminal reports whether w is a terminal, whose end is a reason to stop.
