@@ -21,7 +21,7 @@ func openCache(s spec) (node, error) {
 	id := fmt.Sprint("node-", s.Index)
 	c, err := cache.OpenContext(ctx, cache.Options{
 		Dir: s.Dir, NodeID: id, Shards: s.Shards,
-		Cluster: cache.ClusterOptions{Addr: s.Peers[s.Index], Peers: s.Peers, Expect: len(s.Peers), Insecure: true},
+		Cluster: cache.ClusterOptions{Addr: s.Peers[s.Index], Peers: s.Peers, Expect: len(s.Peers), Insecure: true, ReadLeases: s.ReadLeases},
 	})
 	if err != nil {
 		return nil, err

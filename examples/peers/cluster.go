@@ -31,6 +31,8 @@ type spec struct {
 	Dir    string
 	Peers  []string // their addresses for one another, by node
 	Shards int      // of the cache; 0 for its default
+	// ReadLeases is the option of the cache.
+	ReadLeases bool
 }
 
 // node is a node of a system in this process.
@@ -89,7 +91,7 @@ func withCluster(ctx context.Context, s settings, system, parent string, use fun
 		return err
 	}
 	specOf := func(i int) spec {
-		return spec{System: system, Index: i, Dir: filepath.Join(dir, strconv.Itoa(i)), Peers: addrs, Shards: s.shards}
+		return spec{System: system, Index: i, Dir: filepath.Join(dir, strconv.Itoa(i)), Peers: addrs, Shards: s.shards, ReadLeases: s.readLeases}
 	}
 	starting, cancel := context.WithTimeout(ctx, startPatience)
 	defer cancel()

@@ -40,8 +40,11 @@ type settings struct {
 	shards         int      // of the cache; 0 = its default
 	only           *regexp.Regexp
 	details        bool
+	readLeases     bool
 	// suite holds the flags for loadgen's named workloads. It is nil unless the workloads command was given.
 	suite []string
+	// script holds the arguments of the run command, or nil.
+	script []string
 }
 
 func main() {
@@ -76,6 +79,7 @@ func parse(args []string, out io.Writer) (settings, error) {
 	flags.IntVar(&s.repeats, "repeat", 3, "number of runs; the systems alternate")
 	flags.BoolVar(&s.standalone, "standalone", false, "compare a standalone node instead of a cluster")
 	flags.BoolVar(&s.details, "details", false, "also print latency and CPU time")
+	flags.BoolVar(&s.readLeases, "read-leases", false, "turn on read leases in the cache's cluster")
 	flags.IntVar(&s.keys, "keys", 0, "number of keys (default 100000; with -standalone, 250000 of 256 bytes and 75000 of 4 KiB)")
 	flags.IntVar(&s.shards, "shards", 0, "number of shards of the cache (0 for its default)")
 	flags.String("loadgen", "", "ignored: the load generator is built in")
@@ -85,6 +89,7 @@ func parse(args []string, out io.Writer) (settings, error) {
 	flags.Usage = func() {
 		fmt.Fprint(out, "Usage:\n  peers [flags]                                compare a cluster with etcd and NATS\n"+
 			"  peers -standalone [flags]                    compare a standalone node with Badger and bbolt\n"+
+			"  peers -systems NAME [flags] run FILL LOAD...  run loads, each a string of loadgen flags, and print JSON\n"+
 			"  peers [-dir DIR] workloads [loadgen flags]   run loadgen's named workloads on etcd\n\nFlags:\n")
 		flags.PrintDefaults()
 	}
@@ -100,6 +105,8 @@ func parse(args []string, out io.Writer) (settings, error) {
 	}
 	if flags.Arg(0) == "workloads" {
 		s.suite = flags.Args()[1:]
+	} else if flags.Arg(0) == "run" {
+		s.script = flags.Args()[1:]
 	} else if flags.NArg() > 0 {
 		return s, fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	}
@@ -127,6 +134,8 @@ func (s settings) check() error {
 	switch {
 	case s.suite != nil && (s.standalone || len(s.dirs) > 1):
 		return errors.New("workloads runs etcd in one directory; omit -standalone and give one -dir")
+	case s.script != nil && (len(s.script) < 2 || len(s.systems) > 1 || len(s.dirs) > 1):
+		return errors.New("run needs one of -systems, one -dir, the flags that fill the store and at least one load")
 	case s.window < 100*time.Millisecond || s.repeats < 1:
 		return errors.New("-for must be at least 100ms, and -repeat at least 1")
 	case s.shards < 0 || s.warmUp < 0 || s.keys < 0:
@@ -148,6 +157,9 @@ func (s settings) order(repeat int) []string {
 func run(ctx context.Context, s settings, out, progress io.Writer) error {
 	if s.suite != nil {
 		return measureWorkloads(ctx, s, out, progress)
+	}
+	if s.script != nil {
+		return runScript(ctx, s, out)
 	}
 	all := make(table)
 	for repeat := range s.repeats {

@@ -57,17 +57,7 @@ func measureSystem(ctx context.Context, s settings, system string, at setup) (ma
 		}
 		return nil
 	}
-	var err error
-	if s.standalone {
-		err = withStandalone(ctx, s, system, at.dir, fill, func(store cache.Store) error { return run(store, []int{os.Getpid()}) })
-	} else {
-		err = withCluster(ctx, s, system, at.dir, func(store cache.Store, pids []int) error {
-			if err := fill(store); err != nil {
-				return err
-			}
-			return run(store, pids)
-		})
-	}
+	err := withSystem(ctx, s, system, at.dir, fill, run)
 	results := map[workload]figures{}
 	for _, w := range s.workloads() {
 		if f, ok := done[s.task(w, system)]; ok {
@@ -75,6 +65,19 @@ func measureSystem(ctx context.Context, s settings, system string, at setup) (ma
 		}
 	}
 	return results, err
+}
+
+// withSystem starts a system in a directory, fills it, calls use and removes it.
+func withSystem(ctx context.Context, s settings, system, dir string, fill func(cache.Store) error, use func(cache.Store, []int) error) error {
+	if s.standalone {
+		return withStandalone(ctx, s, system, dir, fill, func(store cache.Store) error { return use(store, []int{os.Getpid()}) })
+	}
+	return withCluster(ctx, s, system, dir, func(store cache.Store, pids []int) error {
+		if err := fill(store); err != nil {
+			return err
+		}
+		return use(store, pids)
+	})
 }
 
 // report is what is needed of a result file of the load generator.

@@ -1,0 +1,166 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+)
+
+// part is a table of the page, and the jobs that measure one round of it.
+type part struct {
+	name     string
+	unit     string
+	duration time.Duration // of one run
+	rows     []string
+	columns  []column
+	jobs     []job
+}
+
+// job starts a system in an empty directory, measures some cells and stops the system.
+type job struct {
+	name string
+	run  func(ctx context.Context, dir string, record recorder) error
+}
+
+// recorder takes a measurement.
+type recorder func(c cell, value float64)
+
+// load is a row and its loadgen flags.
+type load struct {
+	row   string
+	flags string
+}
+
+func rowsOf(loads ...load) (rows []string) {
+	for _, l := range loads {
+		rows = append(rows, l.row)
+	}
+	return rows
+}
+
+const (
+	perSecond = "Calls per second"
+	defaults  = "Defaults"
+	leases    = "Read leases"
+)
+
+// parts returns all tables. Every measured cell adds almost a minute. The page describes the settings, so change both together.
+func (s *session) parts() []part {
+	return []part{s.cluster(), s.failover(), s.scale(), s.hotKey(), s.embedded(), s.redis()}
+}
+
+func (s *session) keysFlag(usual int) string { return fmt.Sprintf("--keys %d ", cmp.Or(s.keys, usual)) }
+
+func (s *session) cluster() part {
+	keys := s.keysFlag(20_000)
+	fill := keys + "--aged --mix get,pay-hot"
+	get1 := load{"Get, 1 caller", keys + "--mix get --clients 1"}
+	get := load{"Get, 64 callers", keys + "--mix get"}
+	skewed := load{"YCSB B, 64 callers", keys + "--workload ycsb-b"}
+	put1 := load{"Put, 1 caller", keys + "--mix put --clients 1"}
+	put := load{"Put, 64 callers", keys + "--mix put"}
+	pay := load{"Payments to one account, 64 callers", keys + "--workload payments-hot"}
+	return part{
+		name:     "cluster",
+		unit:     perSecond,
+		duration: s.duration,
+		rows:     rowsOf(get1, get, skewed, put1, put, pay),
+		columns:  []column{{title: defaults}, {title: "etcd"}, ratio(defaults, "etcd"), {title: leases}, ratio(leases, defaults), ratio(leases, "etcd")},
+		jobs: []job{
+			s.peers(defaults, "-systems cache", fill, get1, get, skewed, put1, put, pay),
+			s.peers(leases, "-systems cache -read-leases", fill, get1, get, skewed),
+			s.peers("etcd", "-systems etcd", fill, get, skewed, put1, put, pay),
+		},
+	}
+}
+
+func (s *session) hotKey() part {
+	const row = "`Update` of one key, 64 callers"
+	const fill = "--keys 1 --mix update-one"
+	return part{
+		name:     "hotkey",
+		unit:     perSecond,
+		duration: s.duration,
+		rows:     []string{row},
+		columns:  []column{{title: "Plain"}, {title: "Pipelined"}, ratio("Pipelined", "Plain")},
+		jobs: []job{
+			s.peers("Plain", "-systems cache", fill, load{row, "--mix update-one"}),
+			s.peers("Pipelined", "-systems cache", fill, load{row, "--mix update-pipelined"}),
+		},
+	}
+}
+
+func (s *session) embedded() part {
+	keys := s.keysFlag(100_000)
+	get := load{"Get, 2 callers", keys + "--mix get --clients 2"}
+	scan := load{"Scan of 100 primaries, 2 callers", keys + "--mix scan --clients 2"}
+	put := load{"Put of 4 KiB, 64 callers", keys + "--mix put --value-bytes 4096"}
+	return part{
+		name:     "embedded",
+		unit:     perSecond,
+		duration: s.duration,
+		rows:     rowsOf(get, scan, put),
+		columns:  []column{{title: defaults}, {title: "One shard"}, {title: "Badger"}, {title: "bbolt"}, ratio(defaults, "Badger"), ratio(defaults, "bbolt")},
+		jobs: []job{
+			s.peers(defaults, "-standalone -systems cache", keys, get, scan, put),
+			s.peers("One shard", "-standalone -systems cache -shards 1", keys, scan),
+			s.peers("Badger", "-standalone -systems badger", keys, scan, put),
+			s.peers("bbolt", "-standalone -systems bbolt", keys, get, scan),
+		},
+	}
+}
+
+func (s *session) failover() part {
+	p := part{
+		name:     "failover",
+		unit:     "Longest write pause in ms",
+		duration: time.Second,
+		columns:  []column{{title: defaults}, {title: leases}},
+	}
+	for _, kill := range []load{{"Leader killed", "--kill leader"}, {"Follower killed", "--kill follower"}} {
+		p.rows = append(p.rows, kill.row)
+		for _, c := range p.columns {
+			flags := fmt.Sprintf("failover %s --for %v --read-leases=%t", kill.flags, p.duration, c.title == leases)
+			p.jobs = append(p.jobs, s.loadgen(flags, func(r run, record recorder) {
+				record(cell{kill.row, c.title}, r.Repeats[0].WritePause)
+			}))
+		}
+	}
+	return p
+}
+
+func (s *session) scale() part {
+	rows := map[string]string{"get, routed": "Get, routed", "put, routed": "Put, routed", "get, unrouted": "Get, unrouted"}
+	flags := fmt.Sprintf("scale --together --nodes 3,10 --cpu 0.135 --only ^get|,.routed --timeout 1m --warmup %v --for %v %s",
+		s.warmUp(), s.duration, s.keysFlag(2000))
+	return part{
+		name:     "scale",
+		unit:     perSecond,
+		duration: s.duration,
+		rows:     []string{"Get, routed", "Put, routed", "Get, unrouted"},
+		columns:  []column{{title: "3 nodes"}, {title: "10 nodes"}, {"Fraction of linear", "10 nodes", "3 nodes", 0.3}},
+		jobs: []job{s.loadgen(flags, func(r run, record recorder) {
+			record(cell{rows[r.Workload], fmt.Sprint(r.Nodes, " nodes")}, r.Repeats[0].All.PerSecond)
+		})},
+	}
+}
+
+func (s *session) redis() part {
+	const row = "`SET`, 50 connections"
+	return part{
+		name:     "redis",
+		unit:     "Commands per second",
+		duration: s.duration,
+		rows:     []string{row},
+		columns:  []column{{title: "Server"}, {title: "Redis"}, ratio("Server", "Redis")},
+		jobs: []job{
+			s.redisSet(cell{row, "Server"}, "server", func(dir string, ports []string) []string {
+				return []string{"--data-dir", dir, "--log-dir=", "--monitoring=false", "--redis-port", ports[0], "--port", ports[1]}
+			}),
+			s.redisSet(cell{row, "Redis"}, "redis-server", func(dir string, ports []string) []string {
+				return []string{"--dir", dir, "--bind", "127.0.0.1", "--port", ports[0], "--save", "", "--appendonly", "yes", "--appendfsync", "always"}
+			}),
+		},
+	}
+}

@@ -1,0 +1,92 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// result is what the page needs of a loadgen result file.
+type result struct {
+	Runs []run `json:"runs"`
+}
+
+// run is one workload on one cluster.
+type run struct {
+	Workload string `json:"workload"`
+	Nodes    int    `json:"nodes"`
+	Repeats  [1]struct {
+		WritePause float64 `json:"longest_write_pause_ms"`
+		All        struct {
+			PerSecond float64         `json:"per_second"`
+			Failed    int64           `json:"failed"`
+			Errors    json.RawMessage `json:"errors"`
+		} `json:"all"`
+	} `json:"repeats"`
+}
+
+// eachRun calls use for the runs of a result in which all calls succeeded, and returns an error for the others.
+func eachRun(text []byte, use func(run)) error {
+	var r result
+	err := json.Unmarshal(text, &r)
+	for _, one := range r.Runs {
+		if all := one.Repeats[0].All; all.Failed > 0 || all.PerSecond == 0 {
+			err = errors.Join(err, fmt.Errorf("%.0f calls per second succeeded, and %d failed: %s", all.PerSecond, all.Failed, all.Errors))
+			continue
+		}
+		use(one)
+	}
+	return err
+}
+
+func (s *session) warmUp() time.Duration { return s.duration / 20 }
+
+// command returns a program that is interrupted when ctx ends, so that it can stop its own children.
+func (s *session) command(ctx context.Context, name string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, filepath.Join(s.bin, name), args...)
+	cmd.Stderr = os.Stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.WaitDelay = 15 * time.Second
+	return cmd
+}
+
+// peers returns a job that fills one system and runs loads on it in order.
+func (s *session) peers(column, flags, fill string, loads ...load) job {
+	return job{column, func(ctx context.Context, dir string, record recorder) error {
+		args := append(strings.Fields(flags), "-dir", dir, "-for", s.duration.String(), "-warmup", s.warmUp().String(), "run", fill)
+		for _, l := range loads {
+			args = append(args, l.flags)
+		}
+		rest, failures := s.command(ctx, "peers", args...).Output()
+		for _, l := range loads {
+			var line []byte
+			line, rest, _ = bytes.Cut(rest, []byte("\n"))
+			if err := eachRun(line, func(r run) { record(cell{l.row, column}, r.Repeats[0].All.PerSecond) }); err != nil {
+				failures = errors.Join(failures, fmt.Errorf("%s: %w", l.row, err))
+			}
+		}
+		return failures
+	}}
+}
+
+// loadgen returns a job that runs a command of loadgen.
+func (s *session) loadgen(flags string, use func(run, recorder)) job {
+	return job{"loadgen " + flags, func(ctx context.Context, dir string, record recorder) error {
+		file := filepath.Join(dir, "result.json")
+		cmd := s.command(ctx, "loadgen", append(strings.Fields(flags), "--dir", dir, "--json", file)...)
+		cmd.Stdout = s.out
+		failure := cmd.Run()
+		text, err := os.ReadFile(file)
+		if err == nil {
+			err = eachRun(text, func(r run) { use(r, record) })
+		}
+		return errors.Join(failure, err)
+	}}
+}
