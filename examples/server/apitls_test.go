@@ -38,6 +38,7 @@ func TestServeWithTLSAndTokens(t *testing.T) {
 	cfg.auth, cfg.apiCert, cfg.apiKey, cfg.shards = true, files.CertFile, files.KeyFile, 2
 	cfg.cluster.tls = tlsFiles{cert: files.CertFile, key: files.KeyFile, ca: files.CAFile}
 	cfg.cluster.port = "0" // any that is free
+	cfg.metricsTLS = true
 	at, stop := startServe(t, cfg)
 	defer func() {
 		if err := stop(); err != nil {
@@ -51,6 +52,9 @@ func TestServeWithTLSAndTokens(t *testing.T) {
 	url := "https://" + at.rest.Addr().String()
 	if status, body := fetch(t, client, "GET", url+"/api/stats", ""); status != http.StatusUnauthorized {
 		t.Errorf("without a token: %d %s", status, body)
+	}
+	if status, body := fetch(t, client, "GET", "https://"+at.metrics.Addr().String()+"/metrics", ""); status != http.StatusOK {
+		t.Errorf("metrics: %d %s", status, body)
 	}
 	var token []byte
 	testkit.Eventually(t, testTimeout, "the token, which a server does not wait for if the election takes long", func() bool {

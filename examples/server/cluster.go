@@ -24,6 +24,7 @@ type clusterConfig struct {
 	port        string // "" = not given
 	expect      int
 	zone        string
+	leaderZones string // separated by commas
 	replication int
 	insecure    bool
 	readLeases  bool // alone, it does not make the server a cluster node

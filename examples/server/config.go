@@ -30,6 +30,7 @@ type config struct {
 	listenAddress  string
 	advertise      string // where others reach this server; "" = listenAddress
 	port           port
+	metricsTLS     bool
 	metricsPort    port
 	dataDir        string
 	nodeID         string
@@ -302,6 +303,7 @@ func bounds[T int | time.Duration](fault func(bool, string, ...any), flag string
 // was asked for by name.
 func (c *config) validateAccess(fault func(bad bool, format string, args ...any)) {
 	fault((c.apiCert == "") != (c.apiKey == ""), "--api-tls-cert and --api-tls-key must be set together")
+	fault(c.metricsTLS && c.apiCert == "", "--metrics-tls requires --api-tls-cert and --api-tls-key")
 	fault(c.adminTokenFile != "" && !c.auth, "--admin-token-file requires --auth")
 	fault(!c.loopback() && !c.given.auth, "--listen-address %s is reachable from other machines, which could read and write all data: "+
 		"add --auth with --api-tls-cert and --api-tls-key, or pass --auth=false if you trust the network", c.listenAddress)
@@ -324,6 +326,7 @@ func (c *config) validateCluster(fault func(bad bool, format string, args ...any
 		"--restore creates the first node of a new cluster; omit --seeds and --expect, then start the other servers with this one as their seed")
 	fault(c.restore != "" && c.recover != "", "--restore and --recover cannot be combined")
 	fault(c.acceptLost != "" && c.recover == "", "--accept-lost requires --recover")
+	fault(cc.leaderZones != "" && cc.zone == "", "--default-leader-zones requires --zone")
 	fault(cc.expect < 0, "--expect is %d; it must not be negative", cc.expect)
 	fault(cc.replication < 0, "--replication-factor is %d; it must not be negative", cc.replication)
 	fault(cc.port != "" && cc.port != "0" && (cc.port == c.port.String() || cc.port == c.metricsPort.String()),

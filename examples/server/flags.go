@@ -75,6 +75,7 @@ func clusterFlags(c *config, fs *flag.FlagSet) {
 	fs.Var(flagvalue.Text(&cc.port, parsePort), "cluster-port", "`port` for traffic between nodes; 0 picks a free one, as does the default if it is in use (default: --port + 1000)")
 	fs.StringVar(&cc.zone, "zone", "", "`name` of this node's failure domain, such as a rack; replicas are spread across zones")
 	fs.BoolVar(&cc.readLeases, "read-leases", false, "serve frequent linearizable reads without asking other nodes; unsafe on virtual machines that are paused with their clocks")
+	fs.Var(flagvalue.Text(&cc.leaderZones, parseDefaultZones), "default-leader-zones", "`zones` that should lead, such as a,b; applied at each start if the cluster has no leader zones, even if they were cleared")
 	fs.IntVar(&cc.replication, "replication-factor", 0, "`number` of replicas per shard (default: 3)")
 	fs.IntVar(&c.shards, "shards", 0, "`number` of shards, fixed when the data directory or cluster is created (default: 30)")
 	fs.BoolVar(&cc.insecure, "insecure", false, "disable TLS between nodes; allowed only on loopback addresses, where it is implied without certificates")
@@ -130,6 +131,7 @@ func monitoringFlags(c *config, fs *flag.FlagSet) {
 	fs.BoolVar(&c.monitoring, "monitoring", true, "open the metrics port")
 	fs.Var(flagvalue.Of(&c.metricsPort, parsePort), "metrics-port", "`port` for /metrics, /healthz and /readyz; 0 picks a free one, as does the default if it is in use")
 	fs.Var(flagvalue.Address(&c.metricsAddress, "--metrics-port (monitoring.metrics_port)"), "metrics-address", "`address` of the metrics port, which requires no token (default: --listen-address)")
+	fs.BoolVar(&c.metricsTLS, "metrics-tls", false, "serve the metrics port over TLS, with the API certificate")
 	fs.Var(flagvalue.Duration(&c.slowOp, defaultSlowOp), "slow-op", "`latency` above which an operation is logged and listed as slow; 0 disables this")
 	fs.Var(flagvalue.Duration(&c.retention, 24*time.Hour), "retention", "`duration` for which /api/monitoring/history keeps its per-minute samples in memory")
 }

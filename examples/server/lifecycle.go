@@ -20,7 +20,6 @@ import (
 	"github.com/distributedcache/cache/examples/server/apitls"
 	"github.com/distributedcache/cache/examples/server/history"
 	"github.com/distributedcache/cache/examples/server/instruments"
-	"github.com/distributedcache/cache/examples/server/limit"
 	"github.com/distributedcache/cache/examples/server/logbook"
 	"github.com/distributedcache/cache/examples/server/mount"
 	"github.com/distributedcache/cache/examples/server/proxies"
@@ -110,6 +109,7 @@ func serveAs(ctx context.Context, cfg config, book *logbook.Logs, started func(p
 		if s.token != nil {
 			looking.Go(func() { s.token.Run(keeping) })
 		}
+		looking.Go(func() { applyDefaultZones(keeping, store.Admin(), flagvalue.List(cfg.cluster.leaderZones), log) })
 		looking.Go(func() { s.sample(keeping) })
 		return s.startRedis(store)
 	}
@@ -192,7 +192,7 @@ func (s *server) run(ctx context.Context, p ports, maxConnections int, open func
 	}
 	serveOn(api, rest)
 	if p.metrics != nil {
-		serveOn(scrape, limit.Listener(p.metrics, metricsConnections, func(bool) {}))
+		serveOn(scrape, s.metricsListener(p.metrics))
 	}
 
 	if err = open(serving); err == nil {

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,6 +13,8 @@ import (
 	"runtime"
 	"syscall"
 	"time"
+
+	"github.com/distributedcache/cache/examples/server/limit"
 )
 
 // ports are what the server listens on; metrics is nil without monitoring.
@@ -64,11 +67,24 @@ func (p ports) close() {
 	}
 }
 
+// metricsListener limits the connections of the metrics port, and adds TLS if that was asked for.
+func (s *server) metricsListener(l net.Listener) net.Listener {
+	l = limit.Listener(l, metricsConnections, func(bool) {})
+	if !s.metricsTLS {
+		return l
+	}
+	return tls.NewListener(l, s.tls)
+}
+
 // logAddresses says where the server can be reached.
 func logAddresses(log *slog.Logger, cfg config, p ports, clusterAddr string) {
 	metrics := "off"
 	if p.metrics != nil {
-		metrics = "http://" + p.metrics.Addr().String() + "/metrics"
+		scheme := "http://"
+		if cfg.metricsTLS {
+			scheme = "https://"
+		}
+		metrics = scheme + p.metrics.Addr().String() + "/metrics"
 		if at := p.metrics.Addr().(*net.TCPAddr).Port; cfg.metricsPort != 0 && at != int(cfg.metricsPort) {
 			log.Warn("the default metrics port is in use, so a free one was picked; set --metrics-port", "taken", int(cfg.metricsPort), "used", at)
 		}
