@@ -16,10 +16,10 @@ RAFTBENCH_ONLY ?=
 MEASURE_BYTES ?= 1073741824
 
 .DEFAULT_GOAL := help
-.PHONY: help build test test-long race lint fuzz bench campaign raftbench performance soak ci release cover clean
+.PHONY: help build test test-long race lint fuzz bench campaign raftbench performance soak manifests ci dist release cover clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## compile everything
 	$(GO) build ./...
@@ -55,10 +55,19 @@ performance: ## rewrites the tables of docs/performance.md; PERF_PARTS='cluster 
 soak: ## clusters under faults for SOAK_HOURS=8, with seeds from SOAK_SEED=n on; totals at the end
 	.ci/soak $(SOAK_HOURS) $(SOAK_SEED)
 
+manifests: ## regenerate the plain Kubernetes manifests from the Helm chart
+	.ci/deploy-tools helm
+	TEST_TIER=long $(GO) test ./examples/server -run TestChartGeneratesTheManifests -update
+
 ci: ## the default tier, the CI tier and the linters: what every change has to pass
 	.ci/run
 
-release: test-long ## runs the long tier, checks this commit and builds the archives of the server and cachectl; RELEASE_FOR='linux/amd64 darwin/arm64'
+dist: ## archives, deb and rpm packages, OCI images and the Helm chart, into dist; RELEASE_FOR='linux/amd64 darwin/arm64'
+	.ci/deploy-tools nfpm
+	rm -rf dist
+	PATH="$(CURDIR)/bin:$$PATH" $(GO) run ./examples/internal/dist dist $(RELEASE_FOR)
+
+release: test-long ## runs the long tier, checks this commit, and runs make dist in a clean clone of it
 	.ci/release $(RELEASE_FOR)
 
 cover: ## test coverage by package and function, into coverage.out

@@ -40,7 +40,7 @@ var parts = map[string][]string{
 	},
 	"examples": {
 		"examples/resp", "examples/resp/internal/proto", "examples/resp/internal/script",
-		"examples/internal/archiveurl", "examples/internal/compactjson", "examples/internal/httperr", "examples/internal/evictflag", "examples/cachectl/internal/transfer",
+		"examples/internal/archiveurl", "examples/internal/compactjson", "examples/internal/dist", "examples/internal/httperr", "examples/internal/evictflag", "examples/cachectl/internal/transfer",
 		"examples/quickstart", "examples/readthrough", "examples/bank", "examples/server", "examples/cachectl", "examples/loadgen", "examples/loadgen/load",
 		"examples/loadgen/report", "examples/server/heapfloor",
 		"examples/accounts", "examples/client", "examples/childprocess", "examples/flagvalue", "examples/monitoring", "examples/server/configfile", "examples/server/logbook", "examples/server/history", "examples/server/webhook", "examples/server/console", "examples/server/limit", "examples/server/mount", "examples/server/strictjson",
@@ -65,6 +65,7 @@ var forbidden = []struct{ from, to, why string }{
 var sharedTypes = map[string][]string{
 	"examples/client":           {"internal/base", "internal/callopt"},
 	"examples/internal/httperr": {"internal/base"},
+	"examples/internal/dist":    {"internal/base"},
 
 	// The programs read and print times as ParseRestoreTarget reads them.
 	"examples/cachectl":                   {"internal/timetext"},
@@ -109,7 +110,7 @@ var owners = map[string][]string{
 	"go.yaml.in/yaml/v3":                      {"examples"},
 	"gopkg.in/yaml.v3":                        {"examples"},
 	"github.com/klauspost/compress":           {"storage", "replication", "cluster", "internal/archiver"},
-	"golang.org/x/crypto":                     {"security"},
+	"golang.org/x/crypto":                     {"security", "examples/internal/dist"},
 	"github.com/minio/minio-go/v7":            {"storage/s3"},
 	"gopkg.in/ini.v1":                         {"storage/s3"}, // the parser of minio-go for AWS profiles
 	"golang.org/x/time":                       {"*"},
