@@ -9,7 +9,7 @@ import (
 )
 
 // missingGlobals exist only in Redis.
-const missingGlobals = "bit cjson cmsgpack collectgarbage coroutine gcinfo load loadstring struct"
+const missingGlobals = "bit cmsgpack collectgarbage coroutine gcinfo load loadstring"
 
 // withMissing adds the functions of a library that only Redis implements. Calling one ends the script.
 func withMissing(functions map[string]native, names ...string) map[string]native {
@@ -31,6 +31,8 @@ func (m *machine) install() {
 		"table":    m.library(withMissing(tableFunctions(), "foreach", "foreachi", "setn"), nil),
 		"math":     m.library(mathFunctions(), map[string]value{"pi": math.Pi, "huge": math.Inf(1)}),
 		"redis":    m.library(withMissing(redisFunctions(), "acl_check_cmd", "breakpoint", "debug", "set_repl", "setresp"), redisConstants()),
+		"cjson":    m.jsonLibrary(),
+		"struct":   m.library(structFunctions(), nil),
 		"_VERSION": "Lua 5.1",
 		"_G":       false,
 		"KEYS":     false,
@@ -250,6 +252,8 @@ func describe(v value) string {
 	switch v.(type) {
 	case nil:
 		return "nil"
+	case jsonNull:
+		return "userdata: (nil)"
 	case bool:
 		return fmt.Sprint(v)
 	}

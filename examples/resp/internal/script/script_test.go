@@ -55,6 +55,9 @@ func TestEndlessScripts(t *testing.T) {
 	testkit.CITier(t)
 	expectStopped(t,
 		"while true do end",
+		"local t = {}; for i = 1, 60 do t = {t, t} end; pcall(cjson.encode, t)",
+		"pcall(cjson.decode, '[' .. ('{},'):rep(1e6) .. '1]')",
+		"local s, t = ('x'):rep(1e6), {}; for i = 1, 100 do t[i] = s end; pcall(struct.pack, ('s'):rep(100), unpack(t))",
 		"::again:: goto again",
 		"table.insert({}, -2e9, 1)",
 		"local s = 'ab' .. ('c'):rep(30); return s:rep(8e5):find(s:rep(4e5) .. 'x', 1, true)",
@@ -79,15 +82,15 @@ func TestSandbox(t *testing.T) {
 	e := newEngine()
 	for want, sources := range map[string][]string{
 		"nonexistent global variable": strings.Fields("return(os) return(io) return(print) return(load) return(loadstring) return(dofile) " +
-			"return(require) return(setfenv) return(getfenv) return(debug) return(coroutine) return(collectgarbage) return(cjson)"),
+			"return(require) return(setfenv) return(getfenv) return(debug) return(coroutine) return(collectgarbage) return(cmsgpack)"),
 		readOnlyMessage: {
 			"leak = 1", "_G.leak = 1", "function leak() end", "math.pi = 3", "redis.call = nil", "rawset(_G, 'leak', 1)",
 			"table.insert(string, 1)", "setmetatable(_G, nil)", "KEYS = {}", "getmetatable('').__index.len = nil",
 			"getmetatable('').__index = nil", "getmetatable(_G).__index = nil", "setmetatable({}, {__newindex = math}).pi = 3",
 		},
 		"too many results": {"return unpack({}, 1, 1e8)"},
-		"variable 'cjson'": {"pcall(function() return cjson.decode('1') end)", "xpcall(function() return cjson end, type)"},
-		"not supported":    {"pcall(redis.setresp, 3)", "pcall(pcall, table.foreach, {}, type)"},
+		"variable 'bit'":   {"pcall(function() return bit.bnot(1) end)", "xpcall(function() return bit end, type)"},
+		"not supported":    {"pcall(redis.setresp, 3)", "pcall(cjson.encode_number_precision, 3)", "pcall(pcall, table.foreach, {}, type)"},
 		"too complex":      {"pcall(string.find, '', ('a?'):rep(300))"},
 		"attempt to index": {"getmetatable(_G).__index.leak = 1"},
 		"table expected":   {"setmetatable('', {})", "setmetatable(1, {})"},

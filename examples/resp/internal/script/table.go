@@ -51,7 +51,7 @@ func powerOfTwo(n int) int {
 
 func hashOf(key value) uint32 {
 	switch key := key.(type) {
-	case nil:
+	case nil, jsonNull:
 		return 0
 	case string:
 		hash := uint32(len(key))

@@ -1,6 +1,6 @@
 package script
 
-// value is a Lua value: nil, bool, float64, string, *table or *function. Go's == is Lua's rawequal.
+// value is a Lua value: nil, bool, float64, string, jsonNull, *table or *function. Go's == is Lua's rawequal.
 type value = any
 
 // function is a library function, or a Lua function with the variables that it captured.
@@ -23,6 +23,8 @@ func typeName(v value) string {
 		return "number"
 	case string:
 		return "string"
+	case jsonNull:
+		return "userdata"
 	case *table:
 		return "table"
 	}
