@@ -42,7 +42,7 @@ func programs(t *testing.T) (clients [][]string, cpp string) {
 	for _, build := range [][]string{
 		{"go", "build", "-C", "testdata/go", "-o", goClient, "."},
 		{"cmake", "-S", root + "/examples/cpp", "-B", cpp, "-DCMAKE_CXX_FLAGS=-Werror"},
-		{"cmake", "--build", cpp, "--parallel", "2"},
+		{"cmake", "--build", cpp, "--parallel", "2", "--target", "example", "failover"},
 	} {
 		_, err := output(build[0], build[1:]...)
 		must(t, err)

@@ -1,0 +1,120 @@
+//go:build unix
+
+package endtoend
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/distributedcache/cache/internal/test/servertest"
+	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/security"
+)
+
+const serviceExampleOutput = `get: 100
+put_if_version_match 90: stored
+put_if_version_match 80: version_mismatch
+multi_get: 50
+multi_get: 40
+multi_get: absent
+range_scan: checking = 50
+range_scan: savings = 40
+after remove: absent
+`
+
+// cppProgram is the path of a program that takes a host and a port.
+type cppProgram string
+
+// expect runs the program against a server, and checks that its output contains want.
+func (p cppProgram) expect(t *testing.T, api, want string, args ...string) {
+	t.Helper()
+	address, err := url.Parse(api)
+	must(t, err)
+	out, err := exec.Command(string(p), append([]string{address.Hostname(), address.Port()}, args...)...).CombinedOutput()
+	if !strings.Contains(string(out), want) {
+		t.Errorf("%s %q: %v\n%s\nwant %q", filepath.Base(string(p)), args, err, out, want)
+	}
+}
+
+func TestCPPInterface(t *testing.T) {
+	testkit.CITier(t)
+	need(t, "cmake", "--version")
+	need(t, "pkg-config", "libcurl", "nlohmann_json")
+	build := t.TempDir()
+	run(t, "cmake", "-S", "testdata/cpp", "-B", build, "-DCMAKE_CXX_FLAGS=-Werror")
+	run(t, "cmake", "--build", build, "--target", "checks", "service_example")
+	example := cppProgram(filepath.Join(build, "client", "service_example"))
+	checks := cppProgram(filepath.Join(build, "checks"))
+
+	t.Run("plain", func(t *testing.T) {
+		api := servertest.Standalone(t, servertest.Binary(t, "server"), t.TempDir()).API()
+		example.expect(t, strings.Replace(api, "127.0.0.1", "localhost", 1), serviceExampleOutput)
+		checks.expect(t, api, "ok\n", "calls")
+		checks.expect(t, lossyProxy(t, api), "ok\n", "lost")
+	})
+	t.Run("TLS and token", func(t *testing.T) {
+		api, caFile, token := startSecured(t)
+		example.expect(t, api, "check the port and the TLS settings")
+		t.Setenv("CACHE_CA_FILE", caFile)
+		example.expect(t, strings.Replace(api, "127.0.0.1", "localhost", 1), "tls: ")
+		example.expect(t, api, "unauthenticated: ")
+		file := filepath.Join(t.TempDir(), "token")
+		t.Setenv("CACHE_TOKEN_FILE", file)
+		example.expect(t, api, "is missing")
+		for text, want := range map[string]string{
+			"\n":                       "is empty",
+			"\xff\xfea\x00":            "UTF-16",
+			"\ufeff" + token + " \r\n": serviceExampleOutput,
+		} {
+			must(t, os.WriteFile(file, []byte(text), 0o600))
+			example.expect(t, api, want)
+		}
+		must(t, os.WriteFile(file, []byte(token), 0o600))
+		checks.expect(t, api, "ok\n", "narrow")
+	})
+}
+
+// lossyProxy forwards all requests, but drops the response to every other write.
+func lossyProxy(t *testing.T, api string) string {
+	target, err := url.Parse(api)
+	must(t, err)
+	forward := httputil.NewSingleHostReverseProxy(target)
+	var writes atomic.Int64
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/api/multiput" && writes.Add(1)%2 == 1 {
+			forward.ServeHTTP(httptest.NewRecorder(), r)
+			panic(http.ErrAbortHandler)
+		}
+		forward.ServeHTTP(w, r)
+	}))
+	t.Cleanup(proxy.Close)
+	return proxy.URL
+}
+
+// startSecured starts a server with a certificate for 127.0.0.1, and creates a token for the prefix "account:".
+func startSecured(t *testing.T) (api, caFile, token string) {
+	dir := t.TempDir()
+	ca, err := security.NewDevCA(filepath.Join(dir, "certs"), "default")
+	must(t, err)
+	files, err := ca.Issue("api", "127.0.0.1")
+	must(t, err)
+	api = servertest.Standalone(t, servertest.Binary(t, "server"), dir, "--auth", "--api-tls-cert", files.CertFile, "--api-tls-key", files.KeyFile).API()
+	admin, err := os.ReadFile(filepath.Join(dir, "data", "admin.token"))
+	must(t, err)
+	send := func(method, path, body string) string {
+		return run(t, "curl", "-fsS", "--noproxy", "*", "--cacert", files.CAFile, "--oauth2-bearer", strings.TrimSpace(string(admin)), "-X", method, "-d", body, api+path)
+	}
+	send("PUT", "/api/auth/roles/teller", `{"rules": [{"primary_prefix": "account:", "allow": ["read", "write"]}]}`)
+	var created struct{ Token string }
+	must(t, json.Unmarshal([]byte(send("POST", "/api/auth/tokens", `{"subject": "cpp", "roles": ["teller"], "ttl": "1h"}`)), &created))
+	return api, files.CAFile, created.Token
+}
