@@ -1,0 +1,38 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_dispatch:
+    inputs:
+      long:
+        description: Run the long tier instead
+        type: boolean
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: ${{ inputs.long && 180 || 90 }}
+    container:
+      image: golang:1.26-bookworm # .ci/run installs Debian 12 packages
+      options: --init --shm-size=2g
+    env:
+      GOTOOLCHAIN: auto # the race detector needs a later Go
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the upgrade tests build earlier releases
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run ${{ inputs.long && 'long' || '' }}
