@@ -55,6 +55,9 @@ func TestSizes(t *testing.T) {
 // the raft engine.
 func TestGoMod(t *testing.T) {
 	for _, name := range []string{"go.mod", "examples/peers/go.mod", "examples/peers/go.work"} {
+		if omittedFromModuleZip(t, name) {
+			continue
+		}
 		mod, err := os.ReadFile(filepath.Join(moduleRoot(t), name))
 		if err != nil {
 			t.Fatal(err)

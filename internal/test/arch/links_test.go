@@ -26,6 +26,10 @@ func checkLinks(pages map[string]string, exists func(string) bool) (faults []str
 			anchors[name+"#"+strings.ReplaceAll(notInAnchors.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-")] = true
 		}
 	}
+	unread := func(file string) bool {
+		_, read := pages[file]
+		return path.Ext(file) == ".md" && !read
+	}
 	for name, page := range pages {
 		for _, link := range linkTarget.FindAllStringSubmatch(fencedBlock.ReplaceAllString(page, ""), -1) {
 			if strings.Contains(link[1], ":") {
@@ -36,7 +40,7 @@ func checkLinks(pages map[string]string, exists func(string) bool) (faults []str
 			if file != "" {
 				to = path.Join(path.Dir(name), file)
 			}
-			if !exists(to) || anchor != "" && !anchors[to+"#"+anchor] {
+			if !exists(to) || anchor != "" && !unread(to) && !anchors[to+"#"+anchor] {
 				faults = append(faults, fmt.Sprintf("%s: %s leads nowhere", name, link[1]))
 			}
 		}
@@ -44,11 +48,19 @@ func checkLinks(pages map[string]string, exists func(string) bool) (faults []str
 	return faults
 }
 
+// omittedFromModuleZip reports whether the tests run in a downloaded module, and the file belongs to
+// examples/peers. That is a module of its own, so the download does not contain it.
+func omittedFromModuleZip(t *testing.T, file string) bool {
+	const nested = "examples/peers"
+	_, err := os.Stat(filepath.Join(moduleRoot(t), nested))
+	return os.IsNotExist(err) && under(file, nested)
+}
+
 // TestLinks: the links between the documents lead to files and headings that exist.
 func TestLinks(t *testing.T) {
 	root, pages := moduleRoot(t), map[string]string{}
 	err := filepath.WalkDir(root, func(file string, d fs.DirEntry, err error) error {
-		if err == nil && file == filepath.Join(root, "bin") { // installed tools bring their own documents
+		if err == nil && d.IsDir() && (file == filepath.Join(root, "bin") || file == filepath.Join(root, "dist")) { // installed tools bring their own documents
 			return filepath.SkipDir
 		}
 		if err != nil || filepath.Ext(file) != ".md" {
@@ -67,7 +79,7 @@ func TestLinks(t *testing.T) {
 	}
 	for _, fault := range checkLinks(pages, func(file string) bool {
 		_, err := os.Stat(filepath.Join(root, file))
-		return err == nil
+		return err == nil || omittedFromModuleZip(t, file)
 	}) {
 		t.Error(fault)
 	}
