@@ -19,11 +19,6 @@ import (
 // Add preserves the expiry of an existing key; [TTL] and [ExpiresAt] apply only
 // when it creates the key. It also accepts conditions and [WithRequestID]. A retry
 // with the same request ID returns the original sum.
-//
-// During a rolling upgrade from a release without Add, Add, Touch, [ExpiresAt] and
-// [KeepTTL] return [ErrUnavailable] until every node is upgraded. Such releases
-// cannot open the directories of a cluster that has used these features, or the
-// directory of a standalone node that has run an Add with a request ID.
 func (c *Cache) Add(ctx context.Context, key Key, delta int64, opts ...WriteOption) (int64, Version, error) {
 	if ctx == nil {
 		return 0, 0, refused("add", key, errNilContext())
