@@ -10,7 +10,7 @@ import (
 // package may import those of lower layers, never its own or a higher one.
 // Packages that do not exist yet are in it because their place is decided.
 var layers = [][]string{
-	{"internal/backoff", "internal/errno", "internal/outside", "internal/timetext", "internal/wire"},
+	{"internal/backoff", "internal/errno", "internal/leasefault", "internal/outside", "internal/timetext", "internal/wire"},
 	{"internal/base"},
 	{"internal/callopt"},
 	{"internal/diskio", "internal/keyenc", "internal/mux"},
@@ -31,7 +31,7 @@ var parts = map[string][]string{
 	"storage": {"storage/internal/archive", "storage/internal/readcache", "storage/internal/records", "storage/internal/stream"},
 	"replication": {
 		"replication/internal/changes", "replication/internal/consistency", "replication/internal/inflight", "replication/internal/kvfsm", "replication/internal/logentry", "replication/internal/logstore",
-		"replication/internal/raftnode", "replication/internal/reads", "replication/internal/recovery",
+		"replication/internal/lease", "replication/internal/raftnode", "replication/internal/reads", "replication/internal/recovery",
 		"replication/internal/sololog", "replication/internal/transport",
 	},
 	"cluster": {
