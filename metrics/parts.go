@@ -26,6 +26,8 @@ type Parts struct {
 	QueueEntries    int64 // writes that no log entry has taken yet
 	QueueBytes      int64
 
+	LeaseReads map[string]uint64 // by result; nil without read leases
+
 	Stages  map[string]base.Timings // of writes
 	Barrier base.Timings
 	Syncs   map[string]base.Timings // by the kind of file
@@ -108,6 +110,21 @@ type part struct {
 	timings    func(p *Parts, emit func(t base.Timings, labels ...string))
 }
 
+// leaseReads describes the counter of reads that may use a read lease.
+func leaseReads() part {
+	return part{
+		name:   "lease_reads_total",
+		help:   "Linearizable reads that a read lease served locally (hit), or that had to ask other nodes (miss).",
+		kind:   prometheus.CounterValue,
+		labels: []string{"result"},
+		value: func(p *Parts, emit func(float64, ...string)) {
+			for result, n := range p.LeaseReads {
+				emit(float64(n), result)
+			}
+		},
+	}
+}
+
 // partList lists what is exposed of Parts.
 func partList() []part {
 	const gauge, counter = prometheus.GaugeValue, prometheus.CounterValue
@@ -151,6 +168,7 @@ func partList() []part {
 			timings: func(p *Parts, emit timings) { each(p.Stages, emit) }},
 		{name: "read_barrier_seconds", help: "Time that reads waited for a quorum to confirm the leader.",
 			timings: func(p *Parts, emit timings) { emit(p.Barrier) }},
+		leaseReads(),
 		{name: "disk_sync_duration_seconds", help: "Latency of fsync calls.", labels: []string{"file"},
 			timings: func(p *Parts, emit timings) { each(p.Syncs, emit) }},
 

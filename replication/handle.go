@@ -81,11 +81,23 @@ func (h *Host) HandleRequest(ctx context.Context, request []byte) ([]byte, error
 	case transport.CheckReads:
 		return h.handleCheckReads(ctx, q)
 	case transport.AddLearner, transport.Promote, transport.RemoveMember, transport.TransferLeader:
-		return nil, g.ChangeVoters(func() error {
-			return h.raft.engine.ChangeMembership(ctx, q, func(ctx context.Context) error { return h.raft.truncateLog(ctx, g) })
-		})
+		return nil, g.handleChange(ctx, q)
 	}
 	return nil, fmt.Errorf("%w: request of kind %d requires a streamed response", base.ErrInvalid, q.Kind)
+}
+
+// handleChange changes the members or the leader of a group that this node leads.
+func (g *groupLog) handleChange(ctx context.Context, q *transport.Request) error {
+	if q.Kind != transport.AddLearner {
+		resume := g.SuspendLeases()
+		defer resume()
+		if _, err := g.checkLeads(); err != nil { // Raft would forward a transfer to the new leader
+			return err
+		}
+	}
+	return g.ChangeVoters(func() error {
+		return g.log.engine.ChangeMembership(ctx, q, func(ctx context.Context) error { return g.log.truncateLog(ctx, g) })
+	})
 }
 
 func (h *Host) checkShards(ids ...base.ShardID) error {

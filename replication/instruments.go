@@ -22,6 +22,9 @@ func (l *raftLog) Explain(shard base.ShardID, took time.Duration) base.Stages {
 // Measure implements metrics.Instruments.
 func (l *raftLog) Measure(p *metrics.Parts) {
 	l.engine.Measure(p)
+	if leases := l.reads.Reader.Leases; leases != nil {
+		p.LeaseReads = map[string]uint64{"hit": leases.Hits.Load(), "miss": leases.Misses.Load()}
+	}
 	p.Stages["queue"] = l.admission.Waited.Read()
 	p.QueueEntries, p.QueueBytes = 0, 0
 	for _, g := range l.allGroups() { // writes that are in no batch yet

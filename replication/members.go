@@ -112,6 +112,9 @@ func (h *Host) LedStatus() (led []ReplicaStatus) {
 
 // HandOver is TransferLeader for a group that this node leads. It never asks another node, which may lead by now.
 func (h *Host) HandOver(ctx context.Context, group base.GroupID, replica uint64) error {
+	if h.raft != nil {
+		h.raft.engine.Leases().PrepareHandOver()
+	}
 	_, err := h.HandleRequest(ctx, (&transport.Request{Kind: transport.TransferLeader, Group: group, Member: replica}).Append(nil))
 	return err
 }

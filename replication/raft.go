@@ -13,8 +13,10 @@ import (
 	"github.com/lni/dragonboat/v4/config"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/leasefault"
 	"github.com/distributedcache/cache/internal/mux"
 	"github.com/distributedcache/cache/replication/internal/inflight"
+	"github.com/distributedcache/cache/replication/internal/lease"
 	"github.com/distributedcache/cache/replication/internal/raftnode"
 	"github.com/distributedcache/cache/replication/internal/reads"
 	"github.com/distributedcache/cache/replication/internal/recovery"
@@ -70,6 +72,8 @@ type RaftConfig struct {
 	MaxClockOffset time.Duration // 0 = 500 ms
 	// ReadLeases makes this node take and grant read leases.
 	ReadLeases bool
+	// LeaseFaults is nil outside the tests of this module.
+	LeaseFaults *leasefault.Faults
 	// Format tells whether all members know commands of version 2; nil if they do.
 	Format Format
 	// OnFail is called once, on a goroutine of the Host, when this node has failed, for instance its
@@ -142,6 +146,10 @@ func OpenRaft(cfg Config, rc RaftConfig) (*Host, error) {
 		nc.ApplyLock = rc.applyLock
 	}
 	nc.MaxUnappliedBytes = rc.unapplied
+	if rc.ReadLeases {
+		nc.Leases = lease.NewKeeper(rc.LeaseFaults)
+		h.Leases = reads.NewLeaseReads()
+	}
 	// These are not called before there are replicas.
 	nc.ProposeNoop = l.appendEmptyEntry
 	nc.Avoided = func(id base.GroupID) bool { return h.withholdsCopy(l.group(id)) }
@@ -167,6 +175,7 @@ func (l *raftLog) open(h *Host, engine *raftnode.Node) {
 	l.reads = reads.NewNode(reads.Config{
 		Name: l.cfg.Node, Reader: &h.Reader, Engine: engine, Clock: h.clock, CallTimeout: cfg.CallTimeout,
 		GroupByID: func(id base.GroupID) *reads.Group { return l.group(id).Group },
+		Finalized: l.finalized,
 		Tick:      waitUnit, AttemptTimeout: 25 * waitUnit, MaxAttemptTimeout: 250 * waitUnit, RequestTimeout: requestTimeout, MaxClockOffset: l.cfg.MaxClockOffset,
 	})
 	l.fence = engine.Fence()

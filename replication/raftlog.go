@@ -222,6 +222,7 @@ func (l *raftLog) drain() {
 	if !l.drained.CompareAndSwap(false, true) {
 		return
 	}
+	time.Sleep(l.engine.Leases().Retire())
 	l.recordGC.StopWaiting()
 	if !l.fence.Down() { // both wait longer while there is progress
 		l.coordinating.CloseWithin(closeTimeout / 2)

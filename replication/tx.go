@@ -142,7 +142,7 @@ func (h *Host) newTx(ctx context.Context, limits base.Limits, readOnly, unconfir
 	if unconfirmed && !solo {
 		h.ExpectCommits(ctx, h.AllShards, 0) // a stale first run would be wasted
 	}
-	view, err := h.ViewAll(ctx, unconfirmed && !solo)
+	view, err := h.txView(ctx, readOnly, unconfirmed && !solo)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/distributedcache/cache/replication/internal/inflight"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/logentry"
+	"github.com/distributedcache/cache/replication/internal/reads"
 	"github.com/distributedcache/cache/replication/internal/transport"
 )
 
@@ -197,12 +198,21 @@ func (tx *Tx) readsLocked() bool {
 	return slices.EqualFunc(tx.ranges, tx.locked.ranges, func(a, b rangeRead) bool { return a.shard == b.shard && a.read.Range == b.read.Range })
 }
 
+// txView returns a view of all shards for a transaction. An Update never relies on a read lease, since it looks up its request
+// ID in the view, and may refuse a write because of what it reads.
+func (h *Host) txView(ctx context.Context, readOnly, unconfirmed bool) (*reads.View, error) {
+	if readOnly && !unconfirmed {
+		return h.ViewLeased(ctx)
+	}
+	return h.ViewAll(ctx, unconfirmed)
+}
+
 // validateLocal reads the parts again in a new view.
 func (tx *Tx) validateLocal(parts []logentry.Part) (bool, error) {
 	if len(parts) == 0 {
 		return true, nil
 	}
-	v, err := tx.h.ViewAll(tx.ctx, false)
+	v, err := tx.h.txView(tx.ctx, tx.readOnly, false)
 	if err != nil {
 		return false, err
 	}

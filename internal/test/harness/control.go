@@ -173,7 +173,7 @@ func (cfg *processConfig) node() node.Config {
 	member := &node.ClusterConfig{
 		Addr: cfg.Addr, Advertise: cfg.Addr, Peers: cfg.Peers, Name: "harness", Expect: cfg.Expect, Replication: 3,
 		Insecure: cfg.Certs.CertFile == "", DeadNodeGrace: cfg.Grace,
-		Raft: replication.RaftConfig{MaxClockOffset: 500 * time.Millisecond, SnapshotEntries: 5000, KeepEntries: 500},
+		Raft: replication.RaftConfig{MaxClockOffset: 500 * time.Millisecond, SnapshotEntries: 5000, KeepEntries: 500, ReadLeases: cfg.ReadLeases},
 	}
 	whole := node.Config{
 		Dir: filepath.Join(cfg.Dir, "data"), NodeID: cfg.Node, Shards: cfg.Shards, Limits: base.DefaultLimits(),

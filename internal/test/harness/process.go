@@ -25,6 +25,7 @@ type processConfig struct {
 	Dir        string
 	Certs      security.CertFiles // zero = plaintext on loopback
 	Sealed     bool
+	ReadLeases bool
 }
 
 // ProcessesConfig says what a cluster of processes is like.
@@ -32,6 +33,7 @@ type ProcessesConfig struct {
 	Nodes, Shards int
 	Grace         time.Duration // until a dead node is replaced; 0 = 1 min
 	Sealed        bool          // the disks are encrypted, and writes are in an audit
+	ReadLeases    bool
 	// place may say where a node runs: its address, and the command that the process
 	// is the rest of.
 	place func(i int) (cfg processConfig, within []string)
@@ -109,6 +111,7 @@ func (c *Processes) add(n int) {
 		}
 		p.cfg.Node, p.cfg.Dir = fmt.Sprint("node-", i), c.t.TempDir()
 		p.cfg.Shards, p.cfg.Grace, p.cfg.Sealed = c.cfg.Shards, c.cfg.Grace, c.cfg.Sealed
+		p.cfg.ReadLeases = c.cfg.ReadLeases
 		c.nodes = append(c.nodes, p)
 	}
 }

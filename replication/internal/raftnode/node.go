@@ -21,6 +21,7 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/mux"
 	"github.com/distributedcache/cache/replication/internal/consistency"
+	"github.com/distributedcache/cache/replication/internal/lease"
 	"github.com/distributedcache/cache/replication/internal/logstore"
 	"github.com/distributedcache/cache/replication/internal/transport"
 	"github.com/distributedcache/cache/storage"
@@ -51,6 +52,7 @@ type Config struct {
 	ApplyLock sync.Locker             // held while entries are applied; nil: no lock
 	Markers   *consistency.Markers    // may be nil
 	Avoided   func(base.GroupID) bool // see StateMachineConfig
+	Leases    *lease.Keeper           // nil without read leases
 	// LogBytes is the target size of an idle raft log, unless half of the data is more.
 	LogBytes int64
 	// MaxUnappliedBytes bounds the entries that a replica takes before it has applied them; 0 is 96 MiB.
@@ -222,6 +224,7 @@ func (n *Node) releaseOnFailure() (done func()) {
 
 // open starts the log store, the transport and dragonboat.
 func (n *Node) open() (err error) {
+	receiveFrom := n.oldPromisesEnd()
 	if err := n.syncFoundDirs(); err != nil {
 		return err
 	}
@@ -241,7 +244,7 @@ func (n *Node) open() (err error) {
 		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, DurableIndex: n.logs.DurableIndex, LastIndex: n.logs.LastIndex, OnDamaged: n.onDamaged,
 		CheckSpace: n.cfg.Store.Writable, HasSpaceFor: n.cfg.Store.HasSpaceFor, Pacer: n.pacer,
 		Keeps: n.keeps, WithholdsAck: n.withholdsAck, OnConnect: n.resumeSending, OnDisconnect: n.replaceLeaders, OnCopyCut: n.emptyCutCopies,
-		Contradicts: n.logs.Contradicts, OnFork: n.onFork, OnTransfer: n.Instruments.noteTransfer,
+		Contradicts: n.logs.Contradicts, OnFork: n.onFork, Leases: n.cfg.Leases, ReceiveFrom: receiveFrom, OnTransfer: n.Instruments.noteTransfer,
 	})
 	n.removeFlags()
 	n.removeUnfinishedSnapshots()

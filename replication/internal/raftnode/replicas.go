@@ -68,6 +68,7 @@ func (n *Node) StartReplica(spec ReplicaSpec) (_ *kvfsm.GroupMachine, err error)
 	if err := n.checkLogMatchesData(spec.Group, spec.Replica, m, known); err != nil {
 		return nil, err
 	}
+	n.addLeaseGate(self)
 	if err := n.startReplica(spec, m, known); err != nil {
 		return m, err
 	}
@@ -219,6 +220,7 @@ func (n *Node) removeReplica(ctx context.Context, r ReplicaID) (err error) {
 	// dragonboat forgets the members only if the replica was removed from its group, not if the group has ended.
 	n.registry.RemoveShard(RaftID(r.Group))
 	n.transport.Forget(RaftID(r.Group))
+	n.cfg.Leases.Remove(RaftID(r.Group))
 	return n.removeNote(damagedNote, r)
 }
 

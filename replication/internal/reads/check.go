@@ -18,6 +18,10 @@ const (
 	checkTimeoutPart = 4
 	// maxRequestsPerNode is how many requests to one node may run at a time.
 	maxRequestsPerNode = 8
+	// lateTime is for how long a node that responded late is asked after the others.
+	lateTime = 5 * time.Second
+	// distanceUnit is the precision with which round trips are compared, so that the nodes of one site count as equally near.
+	distanceUnit = 2 * time.Millisecond
 )
 
 // check is one batched leadership check for several shards: at most two requests to each node.
@@ -52,6 +56,7 @@ type shardCheck struct {
 	outstanding int // queries without an answer
 	finished    bool
 	index       uint64
+	request     *leaseRequest // may be nil
 	// done is called once: whether enough nodes have agreed, and which entry the local replica has
 	// to apply.
 	done func(ok bool, index uint64)
@@ -63,6 +68,27 @@ type peerState struct {
 	lateAt  atomic.Int64 // Unix nanoseconds of when others were asked, as it did not answer soon
 	retryAt atomic.Int64 // Unix nanoseconds; 0 if the last request was answered
 	trips   transport.RoundTrips
+}
+
+// recentlyLateAt returns lateAt, or 0 if that is too long ago to count.
+func (p *peerState) recentlyLateAt(now time.Time) int64 {
+	if at := p.lateAt.Load(); now.UnixNano()-at < int64(lateTime) {
+		return at
+	}
+	return 0
+}
+
+// sortVoters puts the voters first that respond in time, and among them the nearest.
+func (n *Node) sortVoters(voters []transport.Member) {
+	now := time.Now()
+	slices.SortStableFunc(voters, func(a, b transport.Member) int {
+		p, q := n.peer(a.Node), n.peer(b.Node)
+		return cmp.Or(
+			cmp.Compare(p.recentlyLateAt(now), q.recentlyLateAt(now)),
+			cmp.Compare(p.trips.Fastest()/distanceUnit, q.trips.Fastest()/distanceUnit),
+			cmp.Compare(p.lateAt.Load(), q.lateAt.Load()),
+		)
+	})
 }
 
 func (n *Node) newCheck() *check {
@@ -96,13 +122,16 @@ func (c *check) add(to target, q query) { c.queries[to] = append(c.queries[to], 
 // addLeader asks the voters of a shard whether this node's replica r still leads in a term. done
 // gets the highest commit index that the leader has sent, since followers may show as much. It is
 // false if too few voters can be asked.
-func (c *check) addLeader(g *Group, r *GroupReplica, term uint64, done func(ok bool, index uint64)) bool {
+func (c *check) addLeader(g *Group, r *GroupReplica, term uint64, request *leaseRequest, done func(ok bool, index uint64)) bool {
 	host := g.node.Engine
 	voters := g.Voters(r, term)
 	if !isVoter(voters, r.ID) || !host.NoLaterVote(g.ID, r.ID, term) {
 		return false
 	}
-	s := &shardCheck{needed: majority(voters) - 1, index: host.SentCommit(g.ID), done: done}
+	if len(voters) < leaseVoters {
+		request.cancel()
+	}
+	s := &shardCheck{needed: majority(voters) - 1, index: host.SentCommit(g.ID), request: request, done: done}
 	if s.needed == 0 {
 		done(true, s.index)
 		return true
@@ -116,13 +145,11 @@ func (c *check) addLeader(g *Group, r *GroupReplica, term uint64, done func(ok b
 	if len(others) < s.needed {
 		return false
 	}
-	slices.SortStableFunc(others, func(a, b transport.Member) int {
-		return cmp.Compare(c.node.peer(a.Node).lateAt.Load(), c.node.peer(b.Node).lateAt.Load())
-	})
+	c.node.sortVoters(others)
 	s.outstanding = len(others)
 	c.open++
 	for i, v := range others {
-		to, q := target{node: v.Node}, query{transport.ReadIndexQuery{Group: g.ID, Replica: v.Replica, Term: term}, s}
+		to, q := target{node: v.Node}, query{transport.ReadIndexQuery{Group: g.ID, Replica: v.Replica, Term: term, Lease: request.pending()}, s}
 		if i < s.needed {
 			c.add(to, q)
 			continue
@@ -137,15 +164,18 @@ func (c *check) addLeader(g *Group, r *GroupReplica, term uint64, done func(ok b
 
 // addFollower asks the leader of a shard which entry this node's replica r has to apply. It is
 // false if the leader cannot be asked.
-func (c *check) addFollower(g *Group, r *GroupReplica, leader uint64, done func(ok bool, index uint64)) bool {
+func (c *check) addFollower(g *Group, r *GroupReplica, leader, term uint64, request *leaseRequest, done func(ok bool, index uint64)) bool {
 	to := target{node: g.NodeOf(leader), toLeader: true}
 	voted, known := g.node.Engine.LastTerm(g.ID, r.ID)
 	if !known || !c.isReachable(to.node) {
 		return false
 	}
+	if voted != term {
+		request.cancel()
+	}
 	c.open++
-	message := transport.ReadIndexQuery{Group: g.ID, Replica: r.ID, Term: voted, Follower: true}
-	c.add(to, query{message, &shardCheck{needed: 1, outstanding: 1, done: done}})
+	message := transport.ReadIndexQuery{Group: g.ID, Replica: r.ID, Term: voted, Follower: true, Lease: request.pending()}
+	c.add(to, query{message, &shardCheck{needed: 1, outstanding: 1, request: request, done: done}})
 	return true
 }
 
@@ -211,22 +241,25 @@ func (c *check) handleReplies(queries []query, replies []transport.ReadIndexRepl
 		if i < len(replies) {
 			reply = replies[i]
 		}
-		if s := q.shard; c.countReply(s, reply.OK) {
+		if s := q.shard; c.countReply(s, reply) {
 			s.done(s.needed == 0, max(s.index, reply.Index))
 		}
 	}
 }
 
 // countReply reports whether the shard has its result by this reply.
-func (c *check) countReply(s *shardCheck, ok bool) bool {
+func (c *check) countReply(s *shardCheck, reply transport.ReadIndexReply) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if s.finished {
 		return false
 	}
 	s.outstanding--
-	if ok {
+	if reply.OK {
 		s.needed--
+		if !reply.Lease {
+			s.request.cancel()
+		}
 	}
 	s.finished = s.needed == 0 || s.outstanding < s.needed
 	if s.finished {
@@ -254,6 +287,7 @@ func (n *Node) HandleQueries(ctx context.Context, request []byte) ([]byte, error
 	for i, q := range queries {
 		if !q.Follower {
 			replies[i].OK = n.Engine.NoLaterVote(q.Group, q.Replica, q.Term)
+			replies[i].Lease = replies[i].OK && q.Lease && n.promiseLease(q)
 			continue
 		}
 		n.Engine.SendCommits(q.Group, q.Replica) // the follower will wait until it has applied the entry
@@ -263,7 +297,9 @@ func (n *Node) HandleQueries(ctx context.Context, request []byte) ([]byte, error
 			reply := func() {
 				defer waiting.Done()
 				if r != nil && g.waitApplied(r, index, n.Tick/2) {
-					replies[i] = transport.ReadIndexReply{OK: true, Index: r.Group.Index()}
+					// The index is read after the grant, so that it covers any snapshot that the follower has acknowledged.
+					granted := q.Lease && g.grantLease(r, q)
+					replies[i] = transport.ReadIndexReply{OK: true, Index: r.Group.Index(), Lease: granted}
 				}
 			}
 			if r == nil || g.AppliedIndex(r) >= index || !n.Tasks.Spawn(reply) {
@@ -297,7 +333,7 @@ func (g *Group) checkForFollower(c *check, q transport.ReadIndexQuery, done func
 		done(r, host.SentCommit(g.ID))
 		return
 	}
-	added := c.addLeader(g, r, term, func(ok bool, index uint64) {
+	added := c.addLeader(g, r, term, nil, func(ok bool, index uint64) {
 		if ok {
 			done(r, index)
 		} else {

@@ -42,5 +42,10 @@
 // Whatever is in doubt (an error, a slow node, a term that has ended) falls back to ReadIndex of
 // raft for that round.
 //
+// # Read leases
+//
+// While reads are frequent, a round also requests a lease (package lease), which extends its proof into the near future. Gets,
+// scans and read-only transactions then skip the round. WaitCurrent always runs one.
+//
 // Lock order: Node.mu and Group.mu before inflight.Tasks.mu. All mutexes are leaves otherwise.
 package reads

@@ -21,7 +21,8 @@ type Group struct {
 	Replica       atomic.Pointer[GroupReplica]
 	LeaderChanges base.Notifier
 
-	node *Node
+	node  *Node
+	lease groupLease
 
 	mu           sync.Mutex // protects what follows
 	next         *round     // readers join it until it starts

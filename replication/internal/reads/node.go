@@ -20,6 +20,8 @@ type Config struct {
 	Clock  *base.SteadyClock
 	// GroupByID returns a group, with or without a replica.
 	GroupByID func(base.GroupID) *Group
+	// Finalized reports whether all nodes understand requests for leases.
+	Finalized func() bool
 
 	CallTimeout       base.CallTimeout // for readers without a deadline
 	Tick              time.Duration    // a fifteenth of an election timeout

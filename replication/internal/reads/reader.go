@@ -46,8 +46,9 @@ type Reader struct {
 	AllShards []base.ShardID // without the catalog
 	Log       Log
 	Remote    transport.Client
-	Near      *NearCache // nil without peers
-	Own       *OwnWrites // nil without peers
+	Near      *NearCache  // nil without peers
+	Own       *OwnWrites  // nil without peers
+	Leases    *LeaseReads // nil without read leases
 	// Rearranged is notified after a shard has got another group, or another replica on this node.
 	Rearranged base.Notifier
 	// Withdrawn says that the disk hangs: a replica that is not current stays so, and serves no stale reads either.
@@ -198,9 +199,11 @@ func (r *Reader) Get(ctx context.Context, id base.ShardID, key base.Key, ro base
 			it, err := r.getElsewhere(ctx, id, key, ro)
 			return it, r.staleError(err, s.List[:], ro)
 		}
-		err := r.wait(ctx, s.List[:], ro)
 		it := base.Item{Key: key}
-		if err == nil {
+		var err error
+		if r.Leases != nil && r.keyLeased(s, key, ro) {
+			it, err = r.getLeased(ctx, s, replica, key, ro)
+		} else if err = r.wait(ctx, s.List[:], ro); err == nil {
 			it, err = r.getLocal(ctx, s, replica, key, ro)
 		}
 		if s.Replica() == replica {
@@ -290,7 +293,10 @@ const checkItems = 64
 // MultiGetLocal reads the keys at the given positions, nil = all, from the local replicas of the
 // shards that they are on. Values of more than room bytes together give ErrTooLarge.
 func (r *Reader) MultiGetLocal(ctx context.Context, shards []base.ShardID, keys []base.Key, at []int, items []base.Item, ro base.ReadOptions, room int) error {
-	if err := r.wait(ctx, shards, ro); err != nil {
+	get := r.getLocal
+	if r.keysLeased(keys, at, ro) {
+		get = r.getLeased
+	} else if err := r.wait(ctx, shards, ro); err != nil {
 		return err
 	}
 	n := len(keys)
@@ -311,7 +317,7 @@ func (r *Reader) MultiGetLocal(ctx context.Context, shards []base.ShardID, keys 
 			return errNoReplica(s.ID)
 		}
 		var err error
-		if items[i], err = r.getLocal(ctx, s, replica, keys[i], ro); err != nil {
+		if items[i], err = get(ctx, s, replica, keys[i], ro); err != nil {
 			return err
 		}
 		if ro.KeysOnly {

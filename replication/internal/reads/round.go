@@ -20,6 +20,7 @@ type round struct {
 	done    chan struct{} // closed after err is set
 	err     error
 	timeout base.CallTimeout
+	request leaseRequest
 }
 
 func (r *round) wait(ctx context.Context) error {
@@ -83,6 +84,8 @@ func (g *Group) beginRound() *round {
 func (g *Group) endRound(r *round, by *GroupReplica, err error) {
 	if by != nil && err == nil {
 		g.recordConfirmed(by, r.started)
+		g.holdLease(r, by)
+		g.node.Reader.Leases.refill()
 	}
 	g.node.Engine.Instruments.Barrier.Since(r.joined)
 	r.err = err
@@ -157,9 +160,11 @@ func (g *Group) startRound(c *check) {
 	switch {
 	case r == nil || leader == 0 || n.Engine.Fence().Down():
 	case leader == r.ID:
-		added = c.addLeader(g, r, term, func(ok bool, index uint64) { g.finishRound(round, r, ok, index, n.Tick/2) })
+		round.request.lease = g.requestLease(r, leader, term)
+		added = c.addLeader(g, r, term, &round.request, func(ok bool, index uint64) { g.finishRound(round, r, ok, index, n.Tick/2) })
 	default:
-		added = c.addFollower(g, r, leader, func(ok bool, index uint64) { g.finishRound(round, r, ok, index, n.AttemptTimeout) })
+		round.request.lease = g.requestLease(r, leader, term)
+		added = c.addFollower(g, r, leader, term, &round.request, func(ok bool, index uint64) { g.finishRound(round, r, ok, index, n.AttemptTimeout) })
 	}
 	if !added {
 		g.finishRound(round, r, false, 0, 0)
@@ -190,6 +195,7 @@ func (g *Group) finishRound(round *round, r *GroupReplica, checked bool, index u
 // confirmByRaft runs a round by raft's ReadIndex. If the local replica cannot be confirmed, the
 // round makes sure that the group has a leader, which serves the reads.
 func (g *Group) confirmByRaft(round *round) {
+	round.request.cancel()
 	n := g.node
 	sent := n.Engine.SentCommit(g.ID)
 	if r := g.Readable(); r != nil {

@@ -83,11 +83,15 @@ func (r *Reader) newView(locks []shardLocks, local Local, ro base.ReadOptions) (
 // ViewAll returns a view of all shards. If it may be unconfirmed, no other node is asked whether
 // the local replicas are current.
 func (r *Reader) ViewAll(ctx context.Context, unconfirmed bool) (*View, error) {
+	return r.viewAll(unconfirmed, func(shards []base.ShardID) error { return r.Log.WaitCurrent(ctx, shards) })
+}
+
+func (r *Reader) viewAll(unconfirmed bool, confirm func([]base.ShardID) error) (*View, error) {
 	for {
 		local, others := r.Split(r.AllShards, base.ReadOptions{})
 		var err error
 		if !unconfirmed {
-			err = r.Log.WaitCurrent(ctx, local.Shards)
+			err = confirm(local.Shards)
 		}
 		var v *View
 		if err == nil {
@@ -109,7 +113,7 @@ func (r *Reader) ViewAll(ctx context.Context, unconfirmed bool) (*View, error) {
 func (r *Reader) ViewRange(ctx context.Context, shards []base.ShardID, rng base.Range, ro base.ReadOptions) (*View, error) {
 	for {
 		local, others := r.Split(shards, ro)
-		err := r.wait(ctx, local.Shards, ro)
+		err := r.waitUnlessLeased(ctx, local.Shards, rng, ro)
 		var v *View
 		if err == nil {
 			_, single := rng.SinglePrimary()

@@ -28,6 +28,7 @@ func (h *hostTransport) Name() string { return "cache-transport" }
 
 // Start implements raftio.ITransport: from now on connections are served.
 func (h *hostTransport) Start() error {
+	h.cfg.Leases.Open(h.deliver)
 	for _, s := range []struct {
 		kind   byte
 		handle func(net.Conn)
@@ -50,6 +51,7 @@ func (h *hostTransport) Close() error {
 	}
 	h.stops = nil
 	h.repeater.close()
+	h.cfg.Leases.Close()
 	return nil
 }
 

@@ -19,6 +19,8 @@ type ReadIndexQuery struct {
 	Replica  uint64
 	Term     uint64
 	Follower bool
+	// Lease also requests a read lease. Release 0.2.0 rejects that, so it needs a finalized upgrade.
+	Lease bool
 }
 
 // maxReadIndexQueries allows one query for each group.
@@ -26,12 +28,12 @@ const maxReadIndexQueries = maxStates
 
 // AppendReadIndexQueries appends count uvarint, then for each query
 //
-//	group uvarint | replica, term u64 | follower u8
+//	group uvarint | replica, term u64 | flags u8: follower, lease
 func AppendReadIndexQueries(buf []byte, queries []ReadIndexQuery) []byte {
 	buf = wire.AppendUvarint(buf, uint64(len(queries)))
 	for _, c := range queries {
 		buf = wire.AppendUvarint(buf, uint64(c.Group))
-		buf = appendBool(wire.AppendUint64(wire.AppendUint64(buf, c.Replica), c.Term), c.Follower)
+		buf = appendWithLease(wire.AppendUint64(wire.AppendUint64(buf, c.Replica), c.Term), c.Follower, c.Lease)
 	}
 	return buf
 }
@@ -40,7 +42,9 @@ func AppendReadIndexQueries(buf []byte, queries []ReadIndexQuery) []byte {
 func DecodeReadIndexQueries(buf []byte) ([]ReadIndexQuery, error) {
 	r := wire.NewReader(buf)
 	queries := wire.ReadList(r, maxReadIndexQueries, 18, func(r *wire.Reader) ReadIndexQuery {
-		return ReadIndexQuery{Group: readGroup(r), Replica: r.Uint64(), Term: r.Uint64(), Follower: readBool(r)}
+		q := ReadIndexQuery{Group: readGroup(r), Replica: r.Uint64(), Term: r.Uint64()}
+		q.Follower, q.Lease = readWithLease(r)
+		return q
 	})
 	if err := r.Close(); err != nil {
 		return nil, fmt.Errorf("%w: queries: %w", base.ErrInvalid, err)
@@ -53,13 +57,14 @@ func DecodeReadIndexQueries(buf []byte) ([]ReadIndexQuery, error) {
 type ReadIndexReply struct {
 	OK    bool
 	Index uint64
+	Lease bool // the requested lease is promised
 }
 
-// AppendReadIndexReplies appends version u8 | count uvarint | for each: ok u8, index u64.
+// AppendReadIndexReplies appends version u8 | count uvarint | for each: flags u8 (ok, lease), index u64.
 func AppendReadIndexReplies(buf []byte, replies []ReadIndexReply) []byte {
 	buf = wire.AppendUvarint(append(buf, answerVersion), uint64(len(replies)))
 	for _, a := range replies {
-		buf = wire.AppendUint64(appendBool(buf, a.OK), a.Index)
+		buf = wire.AppendUint64(appendWithLease(buf, a.OK, a.Lease), a.Index)
 	}
 	return buf
 }
@@ -71,7 +76,27 @@ func DecodeReadIndexReplies(buf []byte) ([]ReadIndexReply, error) {
 		return nil, err
 	}
 	replies := wire.ReadList(r, maxReadIndexQueries, 9, func(r *wire.Reader) ReadIndexReply {
-		return ReadIndexReply{OK: readBool(r), Index: r.Uint64()}
+		ok, lease := readWithLease(r)
+		return ReadIndexReply{OK: ok, Index: r.Uint64(), Lease: lease}
 	})
 	return replies, closeAnswer(r, "ReadIndex replies")
+}
+
+// leaseBit is the second bit of the flags of a query or reply.
+const leaseBit = 2
+
+func appendWithLease(buf []byte, first, lease bool) []byte {
+	buf = appendBool(buf, first)
+	if lease {
+		buf[len(buf)-1] |= leaseBit
+	}
+	return buf
+}
+
+func readWithLease(r *wire.Reader) (first, lease bool) {
+	flags := r.Byte()
+	if flags&^leaseBit > 1 {
+		r.Fail("flags %#x", flags)
+	}
+	return flags&1 != 0, flags&leaseBit != 0
 }

@@ -179,7 +179,7 @@ func randomStatus(rng *rand.Rand) []ReplicaStatus {
 
 func randomQueries(rng *rand.Rand) []ReadIndexQuery {
 	return upTo(rng, 9, func() ReadIndexQuery {
-		return ReadIndexQuery{Group: base.GroupID(randomShard(rng)), Replica: rng.Uint64(), Term: rng.Uint64(), Follower: rng.IntN(2) == 0}
+		return ReadIndexQuery{Group: base.GroupID(randomShard(rng)), Replica: rng.Uint64(), Term: rng.Uint64(), Follower: rng.IntN(2) == 0, Lease: rng.IntN(2) == 0}
 	})
 }
 

@@ -28,6 +28,13 @@ func (r *RoundTrips) Observe(began, ended time.Time) {
 	r.average += (took - r.average) / 8
 }
 
+// Fastest returns the shortest recent round trip, or 0 if there was none.
+func (r *RoundTrips) Fastest() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.fastest
+}
+
 // Congestion returns how long requests wait in queues on average, or 0 if that is no longer than the round trip itself.
 func (r *RoundTrips) Congestion() time.Duration {
 	r.mu.Lock()

@@ -17,6 +17,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/mux"
+	"github.com/distributedcache/cache/replication/internal/lease"
 )
 
 // DefaultMaxFrameBytes is more than kvfsm.MaxCommandBytes: what fits in no frame is never decided.
@@ -94,6 +95,11 @@ type Config struct {
 
 	// OnCopyCut is called when the copy for a replica of this node has ended halfway, before another one is admitted. nil: not called.
 	OnCopyCut func(group, replica uint64)
+
+	// Leases delays incoming messages to keep the promises of read leases; nil without them.
+	Leases *lease.Keeper
+	// ReceiveFrom is the time before which no message is received.
+	ReceiveFrom time.Time
 
 	// Fenced reports whether the node has failed, after which nothing is sent. It is called for each
 	// write; nil: never.
