@@ -25,7 +25,7 @@ const (
 
 // MaxObjectBytes is the size of the largest object in an [ObjectStore]. Objects are
 // usually below 5 MiB.
-const MaxObjectBytes = base.MaxObjectBytes
+const MaxObjectBytes = base.MaxObjectBytes // 256 << 20
 
 // ArchiveOptions configures continuous backup: base backups and all changes since,
 // from which any moment inside the retention can be restored. In a cluster, one node

@@ -95,7 +95,11 @@ var (
 //		Err        error         // the cause; wraps a sentinel
 //	}
 //
+//	// Error returns one line that names the operation, the key, shortened if it is
+//	// long, and the cause.
 //	func (e *Error) Error() string
+//
+//	// Unwrap returns the cause.
 //	func (e *Error) Unwrap() error
 type Error = base.Error
 
@@ -108,7 +112,10 @@ type Error = base.Error
 //		Want, Have Version
 //	}
 //
+//	// Error says what was wanted and what was found.
 //	func (e *VersionError) Error() string
+//
+//	// Is makes errors.Is(err, ErrVersionMismatch) true.
 //	func (e *VersionError) Is(target error) bool
 type VersionError = base.VersionError
 
@@ -122,7 +129,10 @@ type VersionError = base.VersionError
 //		Err      error         // why no other node responded
 //	}
 //
+//	// Error says how old the copy may be.
 //	func (e *StaleError) Error() string
+//
+//	// Unwrap returns why no other node answered.
 //	func (e *StaleError) Unwrap() error
 type StaleError = base.StaleError
 
@@ -132,6 +142,7 @@ type StaleError = base.StaleError
 //
 //	type Outcome int
 //
+//	// String returns "unknown", "not applied" or "applied".
 //	func (o Outcome) String() string
 type Outcome = base.Outcome
 

@@ -4,8 +4,8 @@ import "github.com/distributedcache/cache/internal/base"
 
 // Maximum key sizes, in bytes. A primary must not be empty; a secondary may be.
 const (
-	MaxPrimaryBytes   = base.MaxPrimaryBytes
-	MaxSecondaryBytes = base.MaxSecondaryBytes
+	MaxPrimaryBytes   = base.MaxPrimaryBytes   // 1024
+	MaxSecondaryBytes = base.MaxSecondaryBytes // 3072
 )
 
 // Key identifies a value. Primary determines the shard, so all keys with the same
@@ -23,12 +23,29 @@ const (
 //		Secondary string
 //	}
 //
+//	// Bytes returns the length of both levels together.
 //	func (k Key) Bytes() int
+//
+//	// Compare returns -1, 0 or +1 as k is ordered before, at or after other.
 //	func (k Key) Compare(other Key) int
+//
+//	// IsZero reports whether k is the zero key, which names nothing.
 //	func (k Key) IsZero() bool
+//
+//	// MarshalText encodes the key as String does, so that a key in JSON or in a
+//	// log is one string whatever bytes it has. The zero key is the empty text.
 //	func (k Key) MarshalText() ([]byte, error)
+//
+//	// String returns k as "primary:secondary". Bytes that would make that
+//	// ambiguous or unprintable are percent-encoded, so ParseKey(k.String()) == k
+//	// for every key, and the result is safe in a log line or a terminal.
 //	func (k Key) String() string
+//
+//	// UnmarshalText decodes what MarshalText encoded.
 //	func (k *Key) UnmarshalText(text []byte) (err error)
+//
+//	// Validate returns an error that wraps ErrInvalid or ErrTooLarge if k may not
+//	// name a value.
 //	func (k Key) Validate() error
 type Key = base.Key
 
@@ -53,17 +70,19 @@ func ParseKey(s string) (Key, error) { return base.ParseKey(s) }
 //
 //	type Version uint64
 //
+//	// Time returns the commit time that v stands for, in UTC; the zero Time for
+//	// version 0.
 //	func (v Version) Time() time.Time
 type Version = base.Version
 
 // AnyVersion matches any version of an existing key. It appears in
 // [VersionError].Want when an [IfPresent] condition fails.
-const AnyVersion = base.AnyVersion
+const AnyVersion = base.AnyVersion // ^Version(0)
 
 // PendingVersion is the placeholder version of an item written by a transaction
 // that has not committed yet. All writes in the transaction share it, so
 // [IfVersion] cannot distinguish between them.
-const PendingVersion = base.PendingVersion
+const PendingVersion = base.PendingVersion // Version(1 << 53 - 1)
 
 // Item is a key with its value, version and expiry time.
 //
@@ -79,7 +98,12 @@ const PendingVersion = base.PendingVersion
 //		ExpiresAt time.Time // zero if the item does not expire
 //	}
 //
+//	// Cursor returns an opaque, URL-safe string from which a RangeScan resumes
+//	// right after this item, in either direction.
 //	func (i Item) Cursor() string
+//
+//	// Exists reports whether the item was found; MultiGet returns items that do
+//	// not exist for missing keys.
 //	func (i Item) Exists() bool
 type Item = base.Item
 
@@ -99,16 +123,44 @@ type Item = base.Item
 //		Start, End Key
 //	}
 //
+//	// After returns the part of r that comes after key, in the direction of the
+//	// scan. The zero key leaves r as it is.
 //	func (r Range) After(key Key, reverse bool) Range
+//
+//	// Between narrows a range made by Primary, perhaps narrowed before, to secondaries in
+//	// [from, to). An empty to means the end of the primary. Scans of other ranges that were
+//	// narrowed so give ErrInvalid.
 //	func (r Range) Between(from, to string) Range
+//
+//	// Contains reports whether key lies in r.
 //	func (r Range) Contains(key Key) bool
+//
+//	// Covers reports whether all keys of other lie in r.
 //	func (r Range) Covers(other Range) bool
+//
+//	// Empty reports whether no key can lie in r.
 //	func (r Range) Empty() bool
+//
+//	// Overlaps reports whether some key may lie in both ranges.
 //	func (r Range) Overlaps(other Range) bool
+//
+//	// Prefix narrows a range made by Primary to the keys whose secondary starts
+//	// with the given string. Scans of other ranges that were narrowed so give ErrInvalid.
 //	func (r Range) Prefix(secondary string) Range
+//
+//	// SinglePrimary returns the only primary that keys of r can have, if there is
+//	// just one.
 //	func (r Range) SinglePrimary() (string, bool)
+//
+//	// String returns the range as "[start, end)".
 //	func (r Range) String() string
+//
+//	// Through returns the part of r up to and including key, in the direction of
+//	// the scan. With the zero key that part is empty.
 //	func (r Range) Through(key Key, reverse bool) Range
+//
+//	// Validate returns an error that wraps ErrInvalid if r cannot be scanned. An
+//	// empty range is valid: it has no items.
 //	func (r Range) Validate() error
 type Range = base.Range
 
@@ -132,10 +184,21 @@ func OneKey(key Key) Range { return base.OneKey(key) }
 //
 //	type RequestID [16]byte
 //
+//	// Derive returns the ID for one step of a request that makes several writes. The same id and step
+//	// always give the same result, in any process and release, so a retry of the request retries each step.
+//	// The zero ID derives the zero ID: unrelated requests that lack an ID must not come to share one.
 //	func (id RequestID) Derive(step string) RequestID
+//
+//	// IsZero reports whether id is the zero id, which names no request.
 //	func (id RequestID) IsZero() bool
+//
+//	// MarshalText encodes the id as String does.
 //	func (id RequestID) MarshalText() ([]byte, error)
+//
+//	// String returns the id as 32 hexadecimal digits.
 //	func (id RequestID) String() string
+//
+//	// UnmarshalText decodes what MarshalText encoded.
 //	func (id *RequestID) UnmarshalText(text []byte) (err error)
 type RequestID = base.RequestID
 

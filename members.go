@@ -9,7 +9,7 @@ import (
 // EvictWholeLabel is the node label "cache.evict-whole". While any member has it with the value
 // "true", an [EvictionRule] removes only whole primaries, whatever their size. Put it in
 // Options.Labels of every node, so that it applies from the start and while other nodes are down.
-const EvictWholeLabel = eviction.WholeLabel
+const EvictWholeLabel = eviction.WholeLabel // "cache.evict-whole"
 
 // Member describes one node of a cluster, as seen by the node that called [Cache.Members].
 type Member struct {

@@ -48,10 +48,10 @@ const (
 
 // Hard limits: the highest values allowed for the corresponding [Options].
 const (
-	MaxShards         = base.MaxShards
-	HardMaxValueBytes = base.HardMaxValueBytes
-	HardMaxBatchOps   = base.HardMaxBatchOps
-	HardMaxBatchBytes = base.HardMaxBatchBytes
+	MaxShards         = base.MaxShards         // 1024
+	HardMaxValueBytes = base.HardMaxValueBytes // 4 << 20
+	HardMaxBatchOps   = base.HardMaxBatchOps   // 100_000
+	HardMaxBatchBytes = base.HardMaxBatchBytes // 16 << 20
 )
 
 // Options configures a cache. Zero fields take their default values, so setting
@@ -427,6 +427,9 @@ type ObserveOptions struct {
 //		UnusualRate float64
 //	}
 //
+//	// Faults tells of the fields that cannot be meant, with their values and what is allowed.
 //	func (o AlertOptions) Faults(tell func(field string, value any, why string))
+//
+//	// WithDefaults returns the options with what holds for zero, and an infinite limit for never.
 //	func (o AlertOptions) WithDefaults() AlertOptions
 type AlertOptions = base.AlertOptions

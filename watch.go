@@ -13,6 +13,7 @@ import (
 //
 //	type EventKind uint8
 //
+//	// String returns the name of the kind, such as "put" or "delete_range".
 //	func (k EventKind) String() string
 type EventKind = base.EventKind
 
@@ -45,8 +46,13 @@ const (
 //		// contains filtered or unexported fields
 //	}
 //
+//	// Cursor returns a URL-safe string from which a watch resumes right behind the event. It is not encrypted.
 //	func (e Event) Cursor() string
+//
+//	// Removes reports whether a key is gone with the event: the key itself, or all of a range, or, with EventReset, all.
 //	func (e Event) Removes(key Key) bool
+//
+//	// WithCursor returns the event with another cursor: for clients and fakes that pass on events of a cache elsewhere.
 //	func (e Event) WithCursor(cursor string) Event
 type Event = base.Event
 

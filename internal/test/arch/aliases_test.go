@@ -82,7 +82,7 @@ func checkAliases(files []*file) (faults []string, texts map[string][]byte) {
 			}
 		}
 	}
-	edits := map[*file]map[int]edit{}
+	edits := a.constantComments()
 	for id, target := range targets {
 		if e, ok := a.comment(id, target); ok {
 			f := a.types[id].file
@@ -99,7 +99,12 @@ func checkAliases(files []*file) (faults []string, texts map[string][]byte) {
 		for _, from := range slices.Backward(slices.Sorted(maps.Keys(list))) {
 			text = slices.Concat(text[:from], []byte(list[from].text), text[list[from].to:])
 		}
-		texts[f.path] = text
+		formatted, err := format.Source(text)
+		if err != nil {
+			a.faults = append(a.faults, fmt.Sprintf("%s: %v", f.path, err))
+			continue
+		}
+		texts[f.path] = formatted
 	}
 	return slices.Compact(slices.Sorted(slices.Values(a.faults))), texts
 }
@@ -182,7 +187,7 @@ func (a *aliases) show(alias string, id typeID) []string {
 				}
 			case *ast.FuncDecl:
 				if strings.HasPrefix(funcName(decl), id.name+".") {
-					decl.Doc, decl.Body = nil, nil
+					decl.Body = nil
 					methods[decl.Name.Name] = a.print(fset, exports, decl)
 				}
 			}
@@ -190,7 +195,7 @@ func (a *aliases) show(alias string, id typeID) []string {
 	}
 	text = "package p\n\n" + text + "\n"
 	for _, name := range slices.Sorted(maps.Keys(methods)) {
-		text += "\n" + methods[name]
+		text += "\n" + methods[name] + "\n"
 	}
 	source, err := format.Source([]byte(text))
 	if err != nil {

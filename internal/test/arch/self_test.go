@@ -150,10 +150,10 @@ func TestGoModRules(t *testing.T) {
 // TestAliasesFindFaults shows an alias whose comment has nothing of its type, and a type without a public name.
 func TestAliasesFindFaults(t *testing.T) {
 	files := slices.Concat(
-		source(t, "a.go", "package cache\n\nimport \"github.com/distributedcache/cache/internal/base\"\n\n// Item is one.\ntype Item = base.Item\n"),
-		source(t, "internal/base/a.go", "package base\n\ntype Item struct {\n\tValue []byte `json:\"value\"` // of the key\n\tKind Kind\n\thidden int\n}\n\ntype Kind int\n\nfunc (i Item) Exists() bool { return true }\n"))
+		source(t, "a.go", "package cache\n\nimport \"github.com/distributedcache/cache/internal/base\"\n\n// Item is one.\ntype Item = base.Item\n\nconst Max = base.Max // 1\n"),
+		source(t, "internal/base/a.go", "package base\n\ntype Item struct {\n\tValue []byte `json:\"value\"` // of the key\n\tKind Kind\n\thidden int\n}\n\ntype Kind int\n\nconst Max = 2\n\n// Exists reports it.\nfunc (i Item) Exists() bool { return true }\n"))
 	faults, texts := checkAliases(files)
-	if all := strings.Join(faults, "\n"); len(faults) != 2 || !strings.Contains(all, "comment of Item") || !strings.Contains(all, "internal/base.Kind, which has no name") {
+	if all := strings.Join(faults, "\n"); len(faults) != 3 || !strings.Contains(all, "comment of Item") || !strings.Contains(all, "internal/base.Kind, which has no name") {
 		t.Errorf("faults: %q", faults)
 	}
 	const want = `// Item is one.
@@ -164,8 +164,11 @@ func TestAliasesFindFaults(t *testing.T) {
 //		// contains filtered or unexported fields
 //	}
 //
+//	// Exists reports it.
 //	func (i Item) Exists() bool
 type Item = base.Item
+
+const Max = base.Max // 2
 `
 	if got := string(texts["a.go"]); !strings.HasSuffix(got, want) {
 		t.Errorf("the file becomes\n%s", got)
