@@ -112,14 +112,11 @@ func (m *Machine) Check(b *storage.Batch, cmd *logentry.Command, res *logentry.R
 func (m *Machine) checkReads(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) (changed bool, _ error) {
 	now := m.judges(cmd)
 	for _, read := range cmd.Reads {
-		have, err := m.version(b, read.Key, now)
+		holds, err := m.readHolds(b, cmd, read, now)
 		if err != nil {
 			return false, err
 		}
-		if have != 0 && cmd.ReadsPresence(read) {
-			continue
-		}
-		if have != read.Version {
+		if !holds {
 			res.Status = logentry.StatusConflict
 			return true, nil
 		}
@@ -130,6 +127,19 @@ func (m *Machine) checkReads(b *storage.Batch, cmd *logentry.Command, res *logen
 	}
 	res.Status = logentry.StatusConflict
 	return true, nil
+}
+
+// readHolds reports whether a key is as the command has read it.
+func (m *Machine) readHolds(b *storage.Batch, cmd *logentry.Command, read logentry.Read, now base.Version) (bool, error) {
+	if !cmd.ReadsContent(read) {
+		have, err := m.version(b, read.Key, now)
+		return have == read.Version || have != 0 && cmd.ReadsPresence(read), err
+	}
+	rec, err := b.Get(m.shard, read.Key)
+	if err != nil || !rec.Exists() || rec.Expired(uint64(now)) {
+		return false, err
+	}
+	return logentry.ContentOf(rec.Value, base.Version(rec.ExpiresAt)) == *read.Content, nil
 }
 
 // checkConditions evaluates all conditions against the state before the

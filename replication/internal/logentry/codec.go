@@ -68,6 +68,9 @@ func (c *Command) check() (bytes int, err error) {
 		if long(c.Reads[i].Key) {
 			return 0, errLongKey
 		}
+		if c.Reads[i].Content != nil {
+			bytes += len(Content{})
+		}
 	}
 	for i := range c.Ranges {
 		if r := &c.Ranges[i].Range; long(r.Start) || long(r.End) {
@@ -113,7 +116,7 @@ const (
 //	[flags u8, in version 5]
 //	[claim 16 bytes, in version 3 or with its flag]
 //	[request 16 bytes | digest u64]
-//	[count, reads: key, version u64]
+//	[count, reads: key, version u64, [content 32 bytes, see ReadsContent]]
 //	[count, ranges: start key, end key, digest u64]
 //	[count, expired: key, at u64, version u64 | requestsTo uvarint | historyTo u64, since version 2]
 //	[step, see appendStep]
@@ -135,9 +138,7 @@ func (c *Command) Append(buf []byte) []byte {
 		buf = wire.AppendUint64(buf, c.Digest)
 	}
 	if len(c.Reads) > 0 {
-		buf = wire.AppendList(buf, c.Reads, func(buf []byte, r Read) []byte {
-			return AppendVersion(AppendKey(buf, r.Key), r.Version)
-		})
+		buf = wire.AppendList(buf, c.Reads, c.appendRead)
 	}
 	if len(c.Ranges) > 0 {
 		buf = wire.AppendList(buf, c.Ranges, func(buf []byte, r RangeRead) []byte {
@@ -235,9 +236,7 @@ func (c *Command) decode(r *wire.Reader, writes *slab[base.Write]) error {
 		c.Digest = r.Uint64()
 	}
 	if sections&hasReads != 0 {
-		c.Reads = wire.ReadList(r, maxReads, 10, func(r *wire.Reader) Read {
-			return Read{Key: DecodeKey(r), Version: base.Version(r.Uint64())}
-		})
+		c.Reads = wire.ReadList(r, maxReads, 10, c.decodeRead)
 	}
 	if sections&hasRanges != 0 {
 		c.Ranges = wire.ReadList(r, maxRanges, 12, func(r *wire.Reader) RangeRead {

@@ -63,6 +63,7 @@ type Command struct {
 type Read struct {
 	Key     base.Key
 	Version base.Version
+	Content *Content // see Command.ReadsContent
 }
 
 // RangeRead says that a transaction saw, in its part of Range that lies on the

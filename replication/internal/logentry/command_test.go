@@ -23,7 +23,7 @@ func samples() map[string]*Command {
 		"put":   {Stamp: 1700000000000000, Writes: []base.Write{{Key: base.K("acct", "balance"), Value: []byte("100")}}},
 		"everything": {
 			Stamp: 1700000000000001, Request: id, Digest: 0x1122334455667788,
-			Reads:  []Read{{base.K("a", ""), 7}, {base.K("b", "x"), 0}},
+			Reads:  []Read{{Key: base.K("a", ""), Version: 7}, {Key: base.K("b", "x"), Version: 0}},
 			Ranges: []RangeRead{{base.Primary("acct"), 99}, {base.All(), 0}},
 			Sweep: Sweep{
 				Expired:    []Expired{{Key: base.K("old", "\x00"), At: 5, Version: 3}},

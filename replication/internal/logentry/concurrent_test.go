@@ -15,7 +15,12 @@ func concurrentSamples() map[string]*Command {
 	shared.Writes[0].Cond.Kind = base.CondPresent
 	shared.Reads = []Read{{Key: shared.Writes[0].Key, Version: base.AnyVersion}}
 	check := []base.Write{{Kind: base.WriteCheck, Key: base.K("shop", "closed"), Cond: base.Cond{Kind: base.CondVersion}}}
+	guessed := []Read{
+		{Key: base.K("a", ""), Version: base.PendingVersion, Content: new(ContentOf([]byte("100"), 77))},
+		{Key: base.K("b", ""), Version: 3},
+	}
 	return map[string]*Command{
+		"guess":  {Stamp: 5, Concurrent: true, Reads: guessed},
 		"shared": shared,
 		"check":  {Stamp: 5, Concurrent: true, Writes: check},
 		"probe":  {Stamp: 5, Concurrent: true, Probe: true, Claim: base.RequestID{9}, Writes: check, Step: Step{Kind: StepPrepare}},

@@ -35,6 +35,8 @@ type Txn struct {
 	Unclaim func()
 	// HasTurn says that the Update which commits the transaction has already waited for its turn.
 	HasTurn bool
+	// Order is nil unless a pipelined Update commits the transaction.
+	Order Order
 
 	end atomic.Uint32 // one of the following
 }
