@@ -51,6 +51,15 @@ func (s *sharedResults) note(cmd *logentry.Command, res *logentry.Result, shard 
 	}
 }
 
+// keepExclusive keeps a prepare in the second pass from sharing an add that the cluster did not share. After a rollback the
+// stored item may allow it, but the decision does not list that add, so no shard would check its bounds.
+func (s *sharedResults) keepExclusive(prepare *logentry.Command) {
+	prepare.Shared = slices.DeleteFunc(slices.Clone(prepare.Shared), func(add logentry.SharedAdd) bool {
+		_, shared := s.original[sharedKey{prepare.Step.Txn, add.Key}]
+		return !shared
+	})
+}
+
 // rebase rewrites a decision or a commit in the second pass.
 func (s *sharedResults) rebase(cmd *logentry.Command) {
 	if v := s.verdicts[cmd.Step.Txn]; v != nil && cmd.Step.Kind == logentry.StepCommit {

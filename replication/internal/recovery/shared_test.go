@@ -19,9 +19,14 @@ type fee struct {
 }
 
 func (s *script) prepareFee(txn byte, delta int64) *fee {
-	f := &fee{script: s, txn: txn, add: testkit.Add("fees", delta), shards: []base.ShardID{0, 1}}
+	return s.prepareAdd(txn, testkit.Add("fees", delta), false)
+}
+
+// prepareAdd prepares an add, which the shard shares if the stored item allows it.
+func (s *script) prepareAdd(txn byte, add base.Write, concurrent bool) *fee {
+	f := &fee{script: s, txn: txn, add: add, shards: []base.ShardID{0, 1}}
 	f.prepared = s.acked(s.entry(1, logentry.Command{
-		Hot: true, Step: txnStep(logentry.StepPrepare, txn, 0, 0), Writes: []base.Write{f.add}, Shared: []logentry.SharedAdd{{Key: f.add.Key}},
+		Hot: true, Concurrent: concurrent, Step: txnStep(logentry.StepPrepare, txn, 0, 0), Writes: []base.Write{f.add}, Shared: []logentry.SharedAdd{{Key: f.add.Key}},
 	}))
 	return f
 }
@@ -45,6 +50,9 @@ func (f *fee) decide(want logentry.Status) logentry.Command {
 	decide := logentry.Command{Hot: true, Step: txnStep(logentry.StepDecide, f.txn, 0, f.prepared.Version, f.shards...), Shared: []logentry.SharedAdd{
 		{Key: f.add.Key, Add: *f.add.Add, Number: f.prepared.Sums[0].Number, Version: f.prepared.Versions[0]},
 	}}
+	if f.prepared.Sums[0].End != logentry.SumNone { // the shard has computed the sum under an exclusive lock
+		decide.Shared = nil
+	}
 	decide.Step.Outcome.Versions = []base.Version{base.PendingVersion}
 	res, end := f.entry(0, decide)[0], logentry.Command{Step: txnStep(logentry.StepAbort, f.txn, 0, 0)}
 	if res.Status != want {
