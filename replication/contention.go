@@ -105,17 +105,17 @@ func (tx *Tx) shares(key base.Key) bool {
 }
 
 // awaitOtherNodes waits behind the conflicting transactions of all nodes. Updates within one group do not start such a queue: they take no
-// locks, so one of them always succeeds.
+// locks, so one of them always succeeds. Pipelined ones do, because each conflict wastes a whole chain.
 func (u *update) awaitOtherNodes(ctx context.Context, last *Tx, attempt int) (err error) {
 	l := u.h.raft
-	if l == nil || u.turn != nil || u.nested || !l.finalized() {
+	if l == nil || u.turn != nil || u.guesses != nil || u.nested || !l.finalized() {
 		return nil
 	}
 	txn := last.txnToCommit(u.opts)
 	if len(txn.Parts) == 0 {
 		return nil
 	}
-	if attempt >= inflight.ConflictsBeforeTurn && l.commonGroup(txn) == nil || l.txns.Turns.Contended(txn) {
+	if attempt >= inflight.ConflictsBeforeTurn && (u.opts.Pipelined || l.commonGroup(txn) == nil) || l.txns.Turns.Contended(txn) {
 		u.turn, err = l.txns.Turns.Await(ctx, txn)
 	}
 	return err

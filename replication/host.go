@@ -50,6 +50,7 @@ type Host struct {
 	raft        *raftLog            // the same as log; nil without peers
 	admission   *inflight.Admission // to log
 	updateQueue *inflight.ConflictQueue
+	pipeline    *inflight.Pipeline
 	snapshots   *recovery.Participant // nil without peers
 	cuts        *recovery.Cuts        // nil without peers
 	changes     *changes.Service
@@ -101,6 +102,7 @@ const leastRequestAge = time.Minute
 func newHost(cfg Config, clock *base.SteadyClock) *Host {
 	h := &Host{cfg: cfg, clock: clock, updateQueue: inflight.NewConflictQueue(cfg.MaxInFlight)}
 	h.admission = inflight.NewSmallAdmission(cfg.MaxInFlight, cmp.Or(cfg.MemoryBytes, math.MaxInt64), cfg.CallTimeout)
+	h.pipeline = inflight.NewPipeline(h.parallel(maxPipelineDepth), queueStall)
 	h.Store, h.Now = cfg.Store, clock.Now
 	h.drafts.New = func() any { return new(inflight.Draft) }
 	for i := range cfg.Store.Identity().Shards {

@@ -72,7 +72,7 @@ func (l *raftLog) Propose(ctx context.Context, txn *logentry.Txn) error {
 
 // proposeSingle applies a transaction on the shards of one group, once no other has locks that it needs.
 func (l *raftLog) proposeSingle(ctx context.Context, txn *logentry.Txn) error {
-	met := inflight.Conflicts{Unclaim: txn.Unclaim}
+	met := inflight.Conflicts{Unclaim: txn.Unclaim, Order: txn.Order}
 	for {
 		err := l.proposeCommand(ctx, txn)
 		if err != nil || txn.Result.Status != logentry.StatusLocked {
@@ -122,6 +122,9 @@ func (l *raftLog) proposeTo(ctx context.Context, g *groupLog, txn *logentry.Txn)
 	if !g.submit(p) {
 		l.admission.Withdraw(p)
 		return inflight.NotApplied(base.ErrClosed)
+	}
+	if txn.Order != nil {
+		txn.Order.Queued()
 	}
 	return l.admission.Await(ctx, p, "a quorum")
 }

@@ -47,6 +47,10 @@ type Tx struct {
 	newestRead   base.Version
 	inconsistent bool // a key of another node was read twice and had changed between
 
+	guesses       inflight.Guesses // what pipelined predecessors are committing; it hides what source has
+	guessed       inflight.Guesses // those that were read
+	needsVersions bool             // see noteCondition
+
 	locked *lockedRun    // nil if nothing is locked
 	took   time.Duration // by the function of a View
 
@@ -210,7 +214,7 @@ func (tx *Tx) MultiGet(keys []base.Key) ([]base.Item, error) {
 	items := make([]base.Item, len(keys))
 	var others []int // positions of keys that other nodes have
 	for i, key := range keys {
-		if _, own := tx.written[key]; !own && !tx.source.IsLocal(tx.h.ShardOf(key)) {
+		if _, own := tx.written[key]; !own && tx.guesses[key] == nil && !tx.source.IsLocal(tx.h.ShardOf(key)) {
 			if err := errors.Join(tx.usable(), key.Validate()); err != nil {
 				return nil, err
 			}
@@ -248,6 +252,9 @@ func (tx *Tx) lookup(key base.Key) (base.Item, error) {
 
 // stored returns what the store has of a key, without the writes of the transaction.
 func (tx *Tx) stored(key base.Key) (base.Item, error) {
+	if g := tx.guesses[key]; g != nil {
+		return tx.readGuess(g)
+	}
 	it, err := tx.source.Get(tx.ctx, key)
 	if err != nil {
 		return base.Item{Key: key}, err
@@ -258,24 +265,26 @@ func (tx *Tx) stored(key base.Key) (base.Item, error) {
 // pendingItem returns what the transaction's own write will leave.
 func (tx *Tx) pendingItem(i int) (base.Item, error) {
 	w := tx.writes[i]
-	if w.Kind == base.WriteDelete {
-		return base.Item{Key: w.Key}, nil
-	}
 	if !w.Settled() {
 		var err error
 		if w, err = tx.settle(w); err != nil {
 			return base.Item{Key: w.Key}, err
 		}
 	}
+	return tx.itemAfter(&w), nil
+}
+
+// itemAfter returns what an uncommitted put or delete will leave.
+func (tx *Tx) itemAfter(w *base.Write) base.Item {
 	now := base.Version(tx.view.Now())
-	if w.ExpiresAt != 0 && w.ExpiresAt <= now {
-		return base.Item{Key: w.Key}, nil
+	if w.Kind == base.WriteDelete || w.ExpiresAt != 0 && w.ExpiresAt <= now {
+		return base.Item{Key: w.Key}
 	}
 	it := base.Item{Key: w.Key, Value: append([]byte{}, w.Value...), Version: base.PendingVersion} // not nil, as when it is stored
-	if at := logentry.ExpiryOf(&w, now); at != 0 {
+	if at := logentry.ExpiryOf(w, now); at != 0 {
 		it.ExpiresAt = base.Version(at).Time()
 	}
-	return it, nil
+	return it
 }
 
 func (tx *Tx) recordRead(key base.Key, it base.Item) error {
@@ -323,6 +332,7 @@ func (tx *Tx) Write(w base.Write) error {
 		if err != nil {
 			return err
 		}
+		tx.noteCondition(&w)
 		if !w.Cond.Holds(it.Version) {
 			return inflight.NotApplied(inflight.Mismatch(&w, it.Version))
 		}
@@ -370,6 +380,9 @@ func (tx *Tx) buffer(w base.Write) (int, error) {
 	tx.writes = append(tx.writes, w)
 	return len(tx.writes) - 1, nil
 }
+
+// dropWrites leaves only the reads of a run that will not commit.
+func (tx *Tx) dropWrites() { tx.writes, tx.written, tx.order = nil, nil, nil }
 
 // RangeScan yields the items of a range as the transaction sees them.
 func (tx *Tx) RangeScan(r base.Range, ro base.ReadOptions) iter.Seq2[base.Item, error] {

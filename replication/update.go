@@ -30,11 +30,16 @@ type update struct {
 	limits  base.Limits
 	opts    base.TxOptions
 	fn      func(*Tx) error
+	call    inflight.Call
 	queued  *inflight.Waiter // nil before the first conflict
-	nested  bool             // an Update that is ahead in the queue has started this one
+	nested  bool             // an Update that is ahead in the queue may have started this one
 	turn    *inflight.Turn   // among the calls of all nodes; mostly nil
 	claim   *inflight.Claim  // of the next run; mostly nil
 	claimed *Tx              // the run whose keys claim has
+
+	pipelined bool             // the next run may read guesses and publish its own
+	guesses   inflight.Guesses // for the next run; nil if it starts a chain
+	queuedAt  time.Time
 }
 
 // Update runs fn and applies what it wrote, if nothing that it read has changed; otherwise it runs fn
@@ -43,7 +48,8 @@ type update struct {
 func (h *Host) Update(ctx context.Context, limits base.Limits, opts base.TxOptions, fn func(*Tx) error) (base.Version, error) {
 	attempts, inVain := cmp.Or(opts.MaxAttempts, defaultAttempts), time.Duration(0)
 	opts.Repeats(false)
-	u := update{h: h, limits: limits, opts: opts, fn: fn}
+	u := update{h: h, limits: limits, opts: opts, fn: fn, call: h.updateQueue.Begin()}
+	u.pipelined = opts.Pipelined && opts.Asked == nil && attempts > 1 && h.mayPipeline()
 	defer func() {
 		u.claim.Release()
 		u.turn.End(ctx)
@@ -70,36 +76,60 @@ func (h *Host) Update(ctx context.Context, limits base.Limits, opts base.TxOptio
 			}
 			return 0, inflight.NotApplied(errKeptChanging(attempts, lockable, inflight.LockTimeout))
 		}
-		if err := u.awaitTurn(ctx, changed, attempt); err != nil {
+		u.pipelined = u.pipelined && attempt < min(pipelinedAttempts, attempts-1)
+		if unconfirmed, err = u.awaitNextRun(ctx, changed, attempt); err != nil {
 			return 0, err
 		}
-		hadTurn := u.turn != nil
-		if err := u.awaitOtherNodes(ctx, changed, attempt); err != nil {
-			return 0, err
-		}
-		// The last commit has mostly reached the local replicas before the turn arrives.
-		unconfirmed = !hadTurn && u.turn.Waited() && attempt < attemptsWithoutClaim
 		if attempt >= attemptsWithoutClaim && lockable {
 			u.claim, u.claimed = h.claim(ctx, changed), changed
 		}
 	}
 }
 
+// awaitNextRun waits behind the calls that conflict with the last run. It reports whether the next one can do without a read barrier.
+func (u *update) awaitNextRun(ctx context.Context, last *Tx, attempt int) (unconfirmed bool, _ error) {
+	if u.pipelined || u.guesses != nil {
+		u.endTurn(ctx) // it belongs to a chain that has failed
+		u.guesses = nil
+	}
+	if err := u.awaitTurn(ctx, last, attempt); err != nil {
+		return false, err
+	}
+	u.pipelined = u.pipelined && u.queued != nil && !u.nested
+	unconfirmed = u.follow(ctx, last)
+	hadTurn := u.turn != nil
+	if err := u.awaitOtherNodes(ctx, last, attempt); err != nil || u.pipelined {
+		return unconfirmed, err
+	}
+	// The last commit has mostly reached the local replicas before the turn arrives.
+	return !hadTurn && u.turn.Waited() && attempt < attemptsWithoutClaim, nil
+}
+
+func (u *update) endTurn(ctx context.Context) {
+	u.turn.End(ctx)
+	u.turn = nil
+}
+
+func (u *update) leaveQueue() {
+	u.queued.Leave()
+	u.queued = nil
+}
+
 // awaitTurn waits before the next run: behind the calls of this node that want the keys of the last run, or for a random time.
 func (u *update) awaitTurn(ctx context.Context, last *Tx, attempt int) error {
 	if keys := last.keys(); u.queued == nil || !u.queued.Covers(keys) {
-		u.turn.End(ctx) // those ahead in the new queue may be waiting for it
-		u.turn = nil
+		u.endTurn(ctx) // those ahead in the new queue may be waiting for it
 		u.queued.Leave()
 		if u.queued = u.h.updateQueue.Enqueue(keys); u.queued != nil {
 			u.queued.Reads = last.reads
-			outer := u.queued.Enclosing()
-			u.nested = outer != nil
-			if outer == nil {
+			u.queuedAt = time.Now()
+			outer, mayWait := u.call.Enclosing(u.queued)
+			u.nested = !mayWait
+			if mayWait {
 				u.queued.Wait(ctx, queueStall)
 				return nil
 			}
-			if err := last.checkOuterReads(outer.Reads); err != nil {
+			if err := last.checkOuterReads(outer); err != nil {
 				return err
 			}
 		}
@@ -124,11 +154,14 @@ func (h *Host) claim(ctx context.Context, last *Tx) *inflight.Claim {
 }
 
 // checkOuterReads returns an error if the transaction, which runs inside the function of another
-// Update, writes what that has read: the outer one could never be applied.
-func (tx *Tx) checkOuterReads(read map[base.Key]base.Version) error {
+// Update, writes what that has read: the outer one could never be applied. outer is nil if it is unknown.
+func (tx *Tx) checkOuterReads(outer *inflight.Waiter) error {
+	if outer == nil {
+		return nil
+	}
 	for i := range tx.writes {
 		key := tx.writes[i].Key
-		if _, found := read[key]; found {
+		if _, found := outer.Reads[key]; found {
 			return inflight.NotApplied(fmt.Errorf("%w: a nested Update writes %v, which the outer Update has read; write it through the outer Tx, or after the outer Update returns", base.ErrInvalid, key))
 		}
 	}
@@ -154,23 +187,33 @@ func (u *update) run(ctx context.Context, unconfirmed, mayYield bool) (version b
 	if u.claim != nil {
 		tx.locked = &lockedRun{Tx: u.claimed, locks: u.claim.Locks}
 	}
-	if version, known, err := h.earlierResult(ctx, opts, tx.view.Confirmed()); err != nil || known {
-		return version, nil, err
-	}
-	err = tx.run(u.fn)
-	tx.done = true
-	if err != nil && !id.IsZero() {
-		// An earlier call with this id may have been applied just now, and fn may have failed because
-		// of what that wrote.
-		if version, known, err := h.earlierResult(ctx, opts, reads.Local{}); err != nil || known {
+	tx.guesses = u.guesses
+	if tx.guesses == nil { // a chain cannot wait for the lookup; the first run has made one, and the commit makes another
+		if version, known, err := h.earlierResult(ctx, opts, tx.view.Confirmed()); err != nil || known {
 			return version, nil, err
 		}
+	}
+	returned, err := u.runFunction(ctx, tx)
+	u.pipelined = u.pipelined && tx.fitsPipeline()
+	if !returned || tx.guessed != nil && !u.pipelined {
+		return 0, tx, nil
 	}
 	if opts.OnlyWrites && len(tx.AppendWritten(nil)) == 0 {
 		opts.RequestID = base.RequestID{}
 	}
-	if err != nil || (len(tx.writes) == 0 && opts.RequestID.IsZero()) {
-		tx.writes, tx.order = nil, nil
+	readOnly := err != nil || len(tx.writes) == 0 && opts.RequestID.IsZero()
+	if readOnly && tx.guessed != nil {
+		return u.finishGuessed(ctx, tx, err)
+	}
+	if err != nil && !id.IsZero() {
+		// An earlier call with this id may have been applied just now, and fn may have failed because
+		// of what that wrote.
+		if version, known, err := h.earlierResult(ctx, u.opts, reads.Local{}); err != nil || known {
+			return version, nil, err
+		}
+	}
+	if readOnly {
+		tx.dropWrites()
 		again, err := tx.finishReadOnly(err)
 		if again {
 			return 0, tx, nil
@@ -189,10 +232,19 @@ func (u *update) commit(ctx context.Context, tx *Tx, opts base.TxOptions) (versi
 	if err := tx.bufferRequired(); err != nil {
 		return 0, nil, inflight.NotApplied(err)
 	}
+	var guesses []inflight.Guess
+	if u.pipelined {
+		guesses = tx.predictWrites()
+	}
 	h, txn := u.h, tx.txnToCommit(opts)
 	txn.HasTurn = u.turn != nil
 	u.claim.HandTo(txn)
-	if err := h.propose(ctx, txn); err != nil {
+	if u.pipelined {
+		err = u.proposePipelined(ctx, tx, txn, guesses, h.propose)
+	} else {
+		err = h.propose(ctx, txn)
+	}
+	if err != nil {
 		return 0, nil, err
 	}
 	if txn.Result.Status == logentry.StatusConflict {

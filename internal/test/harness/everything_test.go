@@ -48,6 +48,7 @@ func everything(s *site) []*featureLoad {
 	return []*featureLoad{
 		{name: "roles", clients: 1, pause: 4 * time.Second, feature: &roleFeature{site: s}},
 		{name: "payments", clients: 6, pause: 2 * time.Second, feature: &paymentFeature{site: s}},
+		{name: "pipelined updates", clients: 1, pause: 6 * time.Second, feature: &pipelinedFeature{site: s}},
 		{name: "reports", clients: 2, pause: 5 * time.Second, feature: reportFeature{s}},
 		{name: "locks", clients: 3, pause: 3 * time.Second, feature: &lockFeature{site: s}},
 		{name: "loader", clients: 2, pause: time.Second, feature: &loaderFeature{site: s}},

@@ -41,11 +41,14 @@ type ListLoad struct {
 	Torn bool
 	// Hot lists counters that every writing transaction adds to, see hotlists.go.
 	Hot []base.Key
+	// Pipelined has the clients contend for one list in pipelined Updates, see pipelinedlists.go.
+	Pipelined bool
 
 	began    time.Time
 	appends  atomic.Int64
 	adds     atomic.Int64
 	succeed  atomic.Int64
+	guessed  atomic.Int64
 	mu       sync.Mutex // protects the rest
 	clock    stopwatch
 	recorded []ListTxn
@@ -92,6 +95,9 @@ func (l *ListLoad) names() (all []string) {
 func (l *ListLoad) draw(rng *rand.Rand, readOnly bool) (ops []ListOp) {
 	names := l.names()
 	names = names[len(names)-activeLists:]
+	if l.Pipelined {
+		names = contendedLists(names)
+	}
 	for range 1 + rng.IntN(4) {
 		op := ListOp{Key: names[rng.IntN(len(names))]}
 		if !readOnly && rng.IntN(2) == 0 {
@@ -117,6 +123,8 @@ func (l *ListLoad) one(ctx context.Context, rng *rand.Rand, client int) {
 			return n.View(ctx, func(tx *node.Tx) error { return l.run(tx, t.Ops) }, base.TxOptions{})
 		case l.counter(t.Ops[0]) != nil:
 			return l.addOnly(ctx, n, t.Ops)
+		case l.Pipelined:
+			return l.updatePipelined(ctx, rng, n, t.Ops)
 		default:
 			_, err := n.Update(ctx, func(tx *node.Tx) error { return l.run(tx, t.Ops) }, base.TxOptions{})
 			return err

@@ -24,6 +24,7 @@ type attempt struct {
 	home      int                // the part whose shard stores the result of the request; the anchor unless there is a plan
 	handovers int                // how often it may still ask again at once, see handoverRetries
 	plan      *plan              // nil without hot keys
+	order     logentry.Order     // nil unless the transaction is pipelined
 
 	verdict *logentry.Verdict // of the decision, if it has one
 	retry   *conflict         // set if another attempt at the request has kept this one from recording a refusal
@@ -116,6 +117,10 @@ func (a *attempt) ask(ctx context.Context) error {
 		if part.Until != 0 && (until == 0 || part.Until < until) {
 			until = part.Until
 		}
+	}
+	if a.order != nil && !a.order.AwaitPredecessors(ctx) {
+		anchor.Status = logentry.StatusConflict
+		return nil
 	}
 	owner := a.owner
 	if until != 0 {
@@ -331,6 +336,9 @@ func (a *attempt) propose(ctx context.Context, i int, step logentry.Step) error 
 	cmd.Probe = cmd.Concurrent && step.Kind == logentry.StepPrepare && i == a.txn.Anchor // see checkAnchor
 	a.markHot(i, &cmd)
 	one := &logentry.Txn{Parts: []logentry.Part{{Shard: part.Shard, Command: cmd}}}
+	if step.Kind == logentry.StepDecide {
+		one.Order = a.order
+	}
 	if i == a.home && step.Kind != logentry.StepLockReads && !a.txn.Request.IsZero() {
 		one.Request, one.Digest = a.txn.Request, a.txn.Digest // a prepare too finds the result of a repeated request before any lock
 		if step.Kind != logentry.StepPrepare {

@@ -1,11 +1,10 @@
 package inflight
 
 import (
-	"bytes"
 	"context"
-	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache/internal/backoff"
@@ -19,11 +18,12 @@ import (
 // A Waiter joins the queues of all its keys in one step. So of any two waiters one is ahead of the
 // other on every key that they share, and there is no deadlock.
 type ConflictQueue struct {
-	limit int
+	limit   int
+	nesting nesting
 
-	mu          sync.Mutex             // protects what follows, and the mutable fields of each Waiter; a leaf
-	queues      map[base.Key]*keyQueue // none is empty
-	byGoroutine map[[24]byte][]*Waiter // in order of arrival; more than one if Updates are nested
+	mu          sync.Mutex                  // protects what follows, and the mutable fields of each Waiter; a leaf
+	queues      map[base.Key]*keyQueue      // none is empty
+	byGoroutine map[goroutineName][]*Waiter // those that are identified; more than one if Updates are nested
 	waiters     int
 }
 
@@ -35,7 +35,12 @@ type keyQueue struct {
 
 // NewConflictQueue returns a queue for at most limit waiters.
 func NewConflictQueue(limit int) *ConflictQueue {
-	return &ConflictQueue{limit: limit, queues: make(map[base.Key]*keyQueue), byGoroutine: make(map[[24]byte][]*Waiter)}
+	return &ConflictQueue{
+		limit:       limit,
+		nesting:     nesting{marker: findMarker()},
+		queues:      make(map[base.Key]*keyQueue),
+		byGoroutine: make(map[goroutineName][]*Waiter),
+	}
 }
 
 // Waiter is one transaction in the queues of its keys. It is the turn of the first in each queue.
@@ -45,34 +50,24 @@ type Waiter struct {
 	ready   chan struct{}
 	missing int  // queues in which others are ahead
 	removed bool // from the queues of its keys, because they had stalled
-	// goroutine is the one that runs the transaction. It may start another one inside it.
-	goroutine [24]byte
+	// goroutine is the one that runs the transaction. It is zero until identify is called.
+	goroutine   goroutineName
+	runsUnnamed atomic.Bool // the function is running, and goroutine is zero
 	// Reads is for the caller: what the transaction has read.
 	Reads map[base.Key]base.Version
-}
-
-// goroutine returns the name of the calling goroutine as stack traces show it, "goroutine 18 [".
-// It takes some microseconds.
-func goroutine() (name [24]byte) {
-	n := runtime.Stack(name[:], false)
-	if end := bytes.IndexByte(name[:n], '['); end > 0 {
-		clear(name[end:])
-	}
-	return name
 }
 
 // Enqueue adds a transaction to the queues of its keys, which may repeat; it takes over the slice.
 // It returns nil if the limit is reached. The caller must call Leave.
 func (q *ConflictQueue) Enqueue(keys []base.Key) *Waiter {
 	slices.SortFunc(keys, base.Key.Compare)
-	w := &Waiter{queue: q, keys: slices.Compact(keys), ready: make(chan struct{}), goroutine: goroutine()}
+	w := &Waiter{queue: q, keys: slices.Compact(keys), ready: make(chan struct{})}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.waiters >= q.limit {
 		return nil
 	}
 	q.waiters++
-	q.byGoroutine[w.goroutine] = append(q.byGoroutine[w.goroutine], w)
 	for _, key := range w.keys {
 		queue := q.queues[key]
 		if queue == nil {
@@ -170,22 +165,6 @@ func (w *Waiter) Progress() {
 			queue.moved = now
 		}
 	}
-}
-
-// Enclosing returns an earlier waiter of the same goroutine that shares a key with w, nil if there is
-// none. Waiting for it would be a deadlock.
-func (w *Waiter) Enclosing() *Waiter {
-	w.queue.mu.Lock()
-	defer w.queue.mu.Unlock()
-	for _, other := range w.queue.byGoroutine[w.goroutine] {
-		if other == w {
-			break
-		}
-		if slices.ContainsFunc(w.keys, other.has) {
-			return other
-		}
-	}
-	return nil
 }
 
 func (w *Waiter) has(key base.Key) bool {

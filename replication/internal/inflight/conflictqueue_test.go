@@ -129,24 +129,41 @@ func TestAloneOnTheKeys(t *testing.T) {
 
 // TestNobodyWaitsForHimself queues a goroutine behind itself.
 func TestNobodyWaitsForHimself(t *testing.T) {
-	l := NewConflictQueue(10)
-	outer := l.Enqueue(keys("a", "b"))
-	inner, beside := l.Enqueue(keys("b", "c")), l.Enqueue(keys("d"))
-	if inner.Enclosing() != outer || outer.Enclosing() != nil || beside.Enclosing() != nil {
-		t.Error("whoever is ahead of itself is not found, or somebody else is")
+	q := NewConflictQueue(10)
+	expect := func(want *Waiter, wantWait bool, names ...string) {
+		call, w := q.Begin(), q.Enqueue(keys(names...))
+		defer w.Leave()
+		if outer, mayWait := call.Enclosing(w); outer != want || mayWait != wantWait {
+			t.Errorf("keys %v: outer %p, may wait %t; want %p, %t", names, outer, mayWait, want, wantWait)
+		}
 	}
-	found := make(chan *Waiter)
-	go func() {
-		other := l.Enqueue(keys("a", "b", "c", "d"))
-		defer other.Leave()
-		found <- other.Enclosing()
-	}()
-	if <-found != nil {
-		t.Error("two goroutines are taken for one")
+	elsewhere := func(fn func()) {
+		var other sync.WaitGroup
+		other.Go(fn)
+		other.Wait()
 	}
-	for _, g := range []*Waiter{outer, inner, beside} {
-		g.Leave()
+	call, outer := q.Begin(), q.Enqueue(keys("a", "b"))
+	defer outer.Leave()
+	call.Run(outer, func() { elsewhere(func() { expect(nil, true, "a") }) })
+	call.Run(outer, func() {
+		if len(q.byGoroutine) != 0 {
+			t.Error("a goroutine was identified before any call was nested")
+		}
+		expect(nil, false, "b", "c")
+	})
+	call.Run(outer, func() {
+		atDepth(200, func() { expect(outer, false, "b", "c") })
+		expect(nil, true, "d")
+		elsewhere(func() { q.Begin().Run(nil, func() { expect(nil, true, "a", "b") }) })
+	})
+}
+
+func atDepth(frames int, fn func()) {
+	if frames == 0 {
+		fn()
+		return
 	}
+	atDepth(frames-1, fn)
 }
 
 // Waiters stay in a queue that moves, however long it is. Retries of the first waiter count as movement.

@@ -73,11 +73,11 @@ func (c Coordinator) gather(ctx context.Context, txn *logentry.Txn, kind logentr
 	if kind == logentry.StepLockReads && txn.Writes() == 0 { // a claim that was older than each transaction would starve large ones
 		timeout = ReadLockTimeout
 	}
-	met := Conflicts{Unclaim: txn.Unclaim}
+	met := Conflicts{Unclaim: txn.Unclaim, Order: txn.Order}
 	var turn *Turn
 	defer func() { turn.End(ctx) }()
 	for {
-		a := &attempt{Coordinator: c, txn: txn, kind: kind, home: txn.Anchor, plan: c.planFor(txn, kind, &met)}
+		a := &attempt{Coordinator: c, txn: txn, kind: kind, home: txn.Anchor, order: txn.Order, plan: c.planFor(txn, kind, &met)}
 		if turn == nil && c.needsTurn(txn, &met) {
 			var err error
 			if turn, err = c.Turns.await(ctx, usesOf(txn, a.plan)); err != nil {
@@ -89,6 +89,9 @@ func (c Coordinator) gather(ctx context.Context, txn *logentry.Txn, kind logentr
 		}
 		if a.plan != nil || kind == logentry.StepPrepare && len(txn.Parts) == 1 {
 			a.txn = arrange(txn, a.plan)
+		}
+		if a.order != nil {
+			a.order.Anchored(ctx, a.txn.Parts[a.txn.Anchor].Shard)
 		}
 		deadline = c.deadline(a.txn, timeout, deadline)
 		a.parts = make([]participantState, len(a.txn.Parts))
@@ -152,7 +155,8 @@ type conflict struct {
 
 // Conflicts are those that one call has met. The zero value has none.
 type Conflicts struct {
-	Unclaim func() // see logentry.Txn
+	Unclaim func()         // see logentry.Txn
+	Order   logentry.Order // as above
 	count   int
 	shared  int // those with shared locks, since the last adoption
 	first   time.Time
@@ -166,6 +170,9 @@ func (c Coordinator) ResolveConflict(ctx context.Context, shard base.ShardID, by
 		met.first = time.Now()
 		if met.Unclaim != nil {
 			met.Unclaim()
+		}
+		if met.Order != nil {
+			met.Order.Blocked()
 		}
 	}
 	if c.CallTimeout.Over(ctx, met.first) {

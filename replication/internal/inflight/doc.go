@@ -11,7 +11,7 @@
 //     replication/TRANSACTIONS.md describes the whole protocol.
 //   - Turns has transactions that still conflict wait in a TurnQueue, which one node keeps for the cluster.
 //   - RecordGC deletes the commit records that anchors no longer need. ConflictQueue orders the Updates
-//     of one node that have met on a key.
+//     of one node that have met on a key, and Pipeline lets them build on each other before they commit.
 //
 // Invariants:
 //

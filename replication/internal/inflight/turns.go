@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -27,6 +28,8 @@ const (
 	// turnTimeout bounds one request to the queue. After a failure, the node does not use the queue for turnsPause.
 	turnTimeout = turnPoll + 300*time.Millisecond
 	turnsPause  = 5 * time.Second
+	// turnSharing is how long pipelined transactions may join a turn. It leaves most of turnLease for their commits.
+	turnSharing = 100 * time.Millisecond
 )
 
 // TurnSender is how Turns reaches the TurnQueue of the cluster.
@@ -55,11 +58,14 @@ func NewTurns(sender TurnSender, timeout base.CallTimeout) *Turns {
 	return &Turns{sender: sender, timeout: timeout, slots: make(chan struct{}, maxWaitingTurns), contended: map[uint64]time.Time{}}
 }
 
-// Turn is the turn of one transaction. A nil *Turn is none.
+// Turn is the turn of one transaction, and of those pipelined behind it. A nil *Turn is none.
 type Turn struct {
-	sender TurnSender
-	id     base.RequestID
-	waited bool
+	sender  TurnSender
+	id      base.RequestID
+	waited  bool
+	granted time.Time
+	sharers atomic.Int64  // negative once all have ended the turn
+	ended   chan struct{} // closed when the queue has been told
 }
 
 // Calm reports whether no key is contended.
@@ -110,7 +116,7 @@ func (t *Turns) poll(ctx context.Context, uses []use) *Turn {
 	if t.paused() {
 		return nil
 	}
-	turn := &Turn{sender: t.sender, id: base.NewRequestID()}
+	turn := &Turn{sender: t.sender, id: base.NewRequestID(), ended: make(chan struct{})}
 	for {
 		response, err := turn.ask(ctx, turnMessage{waiting: true, uses: uses})
 		if err != nil && ctx.Err() == nil {
@@ -123,6 +129,7 @@ func (t *Turns) poll(ctx context.Context, uses []use) *Turn {
 		t.noteContended(response.uses)
 		if !response.waiting {
 			turn.waited = len(response.uses) > 0
+			turn.granted = time.Now()
 			return turn
 		}
 	}
@@ -165,12 +172,29 @@ func (t *Turn) ask(ctx context.Context, request turnMessage) (turnMessage, error
 // Waited reports whether the turn came after that of a conflicting transaction.
 func (t *Turn) Waited() bool { return t != nil && t.waited }
 
-// End lets the next transactions run.
+// admits reports whether a call that has waited on this node since queuedAt may share the turn. Later calls leave the
+// keys to other nodes first.
+func (t *Turn) admits(queuedAt time.Time) bool {
+	return !queuedAt.After(t.granted) && time.Since(t.granted) < turnSharing
+}
+
+// share makes the turn last for one more call of End. It is false if the turn is over.
+func (t *Turn) share() bool {
+	for n := t.sharers.Load(); n >= 0; n = t.sharers.Load() {
+		if t.sharers.CompareAndSwap(n, n+1) {
+			return true
+		}
+	}
+	return false
+}
+
+// End lets the next transactions run, once all that share the turn have called it.
 func (t *Turn) End(ctx context.Context) {
-	if t == nil {
+	if t == nil || t.sharers.Add(-1) != -1 {
 		return
 	}
 	t.sender.Background(ctx, func(ctx context.Context) {
 		_, _ = t.ask(ctx, turnMessage{}) // after a failure, the lease ends the turn
+		close(t.ended)
 	})
 }

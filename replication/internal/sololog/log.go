@@ -131,6 +131,9 @@ func (l *Log) Propose(ctx context.Context, txn *logentry.Txn) error {
 		if txn.Unclaim != nil { // later writes are behind this one
 			txn.Unclaim()
 		}
+		if txn.Order != nil {
+			txn.Order.Queued()
+		}
 		err = l.admission.Await(ctx, p, "the disk")
 	}
 	if scanned && err != nil && inflight.IsNotApplied(err) {

@@ -1,0 +1,115 @@
+package inflight
+
+import (
+	"bytes"
+	"runtime"
+	"slices"
+	"sync/atomic"
+)
+
+// An Update that is called from the function of another must not queue behind that one. Only the name of the goroutine
+// identifies the outer call, and reading it formats the whole stack. So a call first looks for a marker among its return
+// addresses, which is cheap, and only calls that overlap with a nested one read their names.
+
+// nesting detects nested Updates.
+type nesting struct {
+	marker  uintptr       // the return address in runMarked
+	running atomic.Int64  // functions of Updates
+	found   atomic.Uint64 // nested calls so far
+}
+
+//go:noinline
+func runMarked(fn func()) { fn() }
+
+func findMarker() uintptr {
+	var pc [1]uintptr
+	runMarked(func() { runtime.Callers(2, pc[:]) })
+	return pc[0]
+}
+
+// inFunction reports whether the calling goroutine is running the function of an Update.
+func (n *nesting) inFunction() bool {
+	if n.running.Load() == 0 {
+		return false
+	}
+	var pcs [64]uintptr
+	for skip := 0; ; skip += len(pcs) {
+		count := runtime.Callers(skip, pcs[:])
+		if slices.Contains(pcs[:count], n.marker) {
+			return true
+		}
+		if count < len(pcs) {
+			return false
+		}
+	}
+}
+
+// Call is one call of Update. Its methods must be called on the goroutine of that call.
+type Call struct {
+	nesting *nesting
+	nested  bool
+	found   uint64 // nesting.found before the call
+}
+
+// Begin starts a Call.
+func (q *ConflictQueue) Begin() Call {
+	c := Call{nesting: &q.nesting, nested: q.nesting.inFunction(), found: q.nesting.found.Load()}
+	if c.nested {
+		q.nesting.found.Add(1)
+	}
+	return c
+}
+
+// Run runs the function of the call. w is its place in the queue, or nil.
+func (c Call) Run(w *Waiter, fn func()) {
+	if w != nil && c.nesting.found.Load() != c.found {
+		w.identify()
+	} else if w != nil {
+		w.runsUnnamed.Store(true)
+		defer w.runsUnnamed.Store(false)
+	}
+	c.nesting.running.Add(1)
+	defer c.nesting.running.Add(-1)
+	runMarked(fn)
+}
+
+// Enclosing reports whether w may wait for its turn. It must not if an Update that shares a key with it may have started
+// this call. outer is that Update, if it is known. It is known in its next run at the latest.
+func (c Call) Enclosing(w *Waiter) (outer *Waiter, mayWait bool) {
+	if !c.nested {
+		return nil, true
+	}
+	w.identify()
+	q := w.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, other := range q.byGoroutine[w.goroutine] {
+		if other != w && slices.ContainsFunc(w.keys, other.has) {
+			return other, false
+		}
+	}
+	for _, key := range w.keys {
+		if queue := q.queues[key]; queue != nil && queue.waiters[0].runsUnnamed.Load() {
+			return nil, false
+		}
+	}
+	return nil, true
+}
+
+// goroutineName is how stack traces begin: "goroutine 18 ".
+type goroutineName [32]byte
+
+// identify records that the calling goroutine runs the transaction of w.
+func (w *Waiter) identify() {
+	if w.goroutine != (goroutineName{}) {
+		return
+	}
+	n := runtime.Stack(w.goroutine[:], false)
+	if end := bytes.IndexByte(w.goroutine[:n], '['); end > 0 {
+		clear(w.goroutine[end:])
+	}
+	q := w.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.byGoroutine[w.goroutine] = append(q.byGoroutine[w.goroutine], w)
+}

@@ -1,0 +1,127 @@
+package replication
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication/internal/inflight"
+	"github.com/distributedcache/cache/replication/internal/logentry"
+	"github.com/distributedcache/cache/replication/internal/reads"
+)
+
+// A pipelined Update reads what the one before it is still committing, and commits only if the key then has that value
+// and expiry. Safety rests on that condition alone. See "Pipelined updates" in TRANSACTIONS.md.
+
+const (
+	// pipelinedAttempts is how many runs of a call may be pipelined. It leaves two ordinary ones before the call takes a claim.
+	pipelinedAttempts = attemptsWithoutClaim - 2
+	// maxPipelineDepth bounds the commits under way for one key, and so the runs that one failure wastes. They fill a log entry.
+	maxPipelineDepth = maxBatchWrites
+)
+
+// mayPipeline reports whether all members can check a read by its content. A standalone node stores no commands.
+func (h *Host) mayPipeline() bool { return h.raft == nil || h.Finalized() }
+
+// follow takes the guesses for the next run, and waits for the pipelined commits that it cannot build on. It reports
+// whether the run can do without a read barrier.
+func (u *update) follow(ctx context.Context, last *Tx) (unconfirmed bool) {
+	p := u.h.pipeline
+	if p.Idle() || u.turn != nil {
+		return false
+	}
+	keys := slices.DeleteFunc(last.keys(), last.onlyAdds)
+	if !u.pipelined {
+		p.Drain(ctx, keys)
+		return false
+	}
+	guesses, waited := p.Follow(ctx, keys, u.queuedAt)
+	if guesses == nil || ctx.Err() != nil {
+		return false
+	}
+	u.guesses = guesses
+	u.turn = guesses.ShareTurn()
+	return !waited
+}
+
+// runFunction runs the function of the Update. It is false after a panic that rests on a wrong guess.
+func (u *update) runFunction(ctx context.Context, tx *Tx) (returned bool, err error) {
+	defer func() {
+		tx.done = true
+		if !returned && tx.guessed != nil && !u.confirmGuesses(ctx, tx) {
+			_ = recover()
+		}
+	}()
+	u.call.Run(u.queued, func() { err = tx.run(u.fn) })
+	return true, err
+}
+
+// finishGuessed ends a run that has read guesses and commits nothing. err is that of its function.
+func (u *update) finishGuessed(ctx context.Context, tx *Tx, err error) (_ base.Version, changed *Tx, _ error) {
+	if !u.confirmGuesses(ctx, tx) {
+		return 0, tx, nil
+	}
+	// A predecessor may have been a call with the same request ID.
+	if version, known, err := u.h.earlierResult(ctx, u.opts, reads.Local{}); err != nil || known {
+		return version, nil, err
+	}
+	return 0, nil, err
+}
+
+// confirmGuesses reports whether all that a run has read was true at one moment. It drops the run's writes, and has the log
+// check its reads right behind its predecessors, so that a declined call does not hold up those after it.
+func (u *update) confirmGuesses(ctx context.Context, tx *Tx) bool {
+	tx.dropWrites()
+	txn := tx.txn(base.TxOptions{})
+	if tx.inconsistent || !tx.fitsPipeline() || !u.h.inOneLog(txn) {
+		u.pipelined = false
+		return false
+	}
+	if err := u.proposePipelined(ctx, tx, txn, nil, u.h.log.Propose); err != nil {
+		u.pipelined = false
+		return false
+	}
+	return txn.Result.Status == logentry.StatusApplied
+}
+
+// proposePipelined proposes the transaction of a run behind its predecessors, and lets the next call build on its writes.
+func (u *update) proposePipelined(ctx context.Context, tx *Tx, txn *logentry.Txn, writes []inflight.Guess,
+	propose func(context.Context, *logentry.Txn) error,
+) error {
+	wasQueued := u.queued != nil
+	link := u.h.pipeline.Start(inflight.Run{
+		Reads:   slices.DeleteFunc(slices.Collect(maps.Keys(tx.reads)), tx.onlyAdds),
+		Guessed: tx.guessed,
+		Writes:  writes,
+		Turn:    u.turn,
+		Pass:    u.leaveQueue,
+	})
+	if link == nil {
+		txn.Result.Status = logentry.StatusConflict
+		return nil
+	}
+	applied := false
+	defer func() { link.End(applied) }()
+	tx.requireGuesses(txn)
+	txn.Order = link
+	txn.HasTurn = txn.HasTurn || tx.guessed != nil
+	if u.h.inOneLog(txn) && !link.AwaitPredecessors(ctx) {
+		txn.Result.Status = logentry.StatusConflict
+		return nil
+	}
+	if err := propose(ctx, txn); err != nil {
+		return err
+	}
+	applied = txn.Result.Status == logentry.StatusApplied && !txn.Result.Replayed
+	if txn.Result.Status == logentry.StatusConflict && !link.Conflicted(ctx) && wasQueued {
+		// Another writer has interfered. This call now holds the queue until it wins, so that no chain fails with it again.
+		u.pipelined = false
+	}
+	return nil
+}
+
+// inOneLog reports whether a transaction needs no two-phase commit.
+func (h *Host) inOneLog(txn *logentry.Txn) bool {
+	return h.raft == nil || h.raft.commonGroup(txn) != nil
+}

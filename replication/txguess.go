@@ -1,0 +1,95 @@
+package replication
+
+import (
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication/internal/inflight"
+	"github.com/distributedcache/cache/replication/internal/logentry"
+)
+
+const (
+	// maxGuessBytes bounds a value that the next Update can build on. Every replica hashes it while other writes wait.
+	maxGuessBytes = 64 << 10
+	// maxPipelinedKeys bounds the reads, and the writes, of a pipelined run. Larger transactions cannot choose their anchor.
+	maxPipelinedKeys = logentry.MaxHotWrites
+)
+
+// readGuess returns the item that a predecessor is committing.
+func (tx *Tx) readGuess(g *inflight.Guess) (base.Item, error) {
+	if tx.guessed == nil {
+		tx.guessed = inflight.Guesses{}
+	}
+	tx.guessed[g.Key] = g
+	it := tx.itemAfter(g.Write)
+	return it, tx.recordRead(g.Key, it)
+}
+
+// noteCondition records if a write compares the version of a guess, which is not known yet, with a real one.
+func (tx *Tx) noteCondition(w *base.Write) {
+	want := w.Cond.Version
+	if w.Cond.Kind == base.CondVersion && want != 0 && want != base.PendingVersion && tx.guessed[w.Key] != nil {
+		tx.needsVersions = true
+	}
+}
+
+// fitsPipeline reports whether the run can be pipelined. Scans are checked by versions, and do not show guesses.
+func (tx *Tx) fitsPipeline() bool {
+	return !tx.needsVersions && len(tx.ranges)+len(tx.scanning) == 0 && max(len(tx.reads), len(tx.writes)) <= maxPipelinedKeys
+}
+
+// onlyAdds reports whether the run adds to a key without knowing its value.
+func (tx *Tx) onlyAdds(key base.Key) bool {
+	_, written := tx.written[key]
+	return written && tx.shares(key)
+}
+
+// predictWrites returns what the commit will leave. It replaces the TTLs of predictable writes with expiry times,
+// which would otherwise depend on the version of the commit.
+func (tx *Tx) predictWrites() []inflight.Guess {
+	guesses := make([]inflight.Guess, 0, len(tx.writes))
+	for i := range tx.writes {
+		if w := &tx.writes[i]; w.Kind != base.WriteCheck {
+			guesses = append(guesses, inflight.Guess{Key: w.Key, Shard: tx.h.ShardOf(w.Key), Write: tx.predict(w)})
+		}
+	}
+	return guesses
+}
+
+// predict returns the put or delete that a write comes to; nil if that is unknown or too large.
+func (tx *Tx) predict(w *base.Write) *base.Write {
+	if _, read := tx.reads[w.Key]; !w.Settled() && (!read || tx.presenceOnly[w.Key]) {
+		return nil
+	}
+	if w.TTL > 0 {
+		now := max(base.VersionAt(tx.h.Now()), tx.h.log.NewestVersion())
+		w.ExpiresAt = base.Version(logentry.ExpiryOf(w, now))
+		w.TTL = 0
+	}
+	result := *w
+	if !w.Settled() {
+		var err error
+		if result, err = tx.settle(result); err != nil {
+			return nil // the commit reports it
+		}
+	}
+	if len(result.Value) > maxGuessBytes {
+		return nil
+	}
+	return &result
+}
+
+// requireGuesses has the commit check the guessed items by their content. One that was absent is checked as always.
+func (tx *Tx) requireGuesses(txn *logentry.Txn) {
+	if tx.guessed == nil {
+		return
+	}
+	for i := range txn.Parts {
+		cmd := &txn.Parts[i].Command
+		cmd.Concurrent = true
+		for j, read := range cmd.Reads {
+			if cmd.ReadsContent(read) {
+				w := tx.guessed[read.Key].Write
+				cmd.Reads[j].Content = new(logentry.ContentOf(w.Value, w.ExpiresAt))
+			}
+		}
+	}
+}
