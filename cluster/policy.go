@@ -106,7 +106,7 @@ func (c *Cluster) Policy() (*access.Policy, error) {
 }
 
 func errUnconfirmed() error {
-	return fmt.Errorf("%w: this node has not reached the cluster catalog for %v, so its roles and tokens may be out of date",
+	return fmt.Errorf("%w: this node has lost contact with a quorum of the cluster for %v, so its roles and tokens may be out of date",
 		base.ErrUnavailable, policyTimeout)
 }
 
