@@ -142,8 +142,9 @@ func Pinned() TxOption { return callopt.Pinned() }
 // an item has version [PendingVersion].
 //
 // The call stays strictly serializable. If the value does not commit, the run is
-// discarded and the function is called again. It must not store or depend on
-// Item.Version.
+// discarded, even if it failed or panicked, and the function is called again. It
+// must not store or depend on Item.Version. A [TTL] counts from the end of the
+// function.
 //
 // Where pipelining cannot apply, the call runs normally. Other calls ignore this
 // option.

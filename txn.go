@@ -79,7 +79,7 @@ func (c *Cache) View(ctx context.Context, fn func(tx *Tx) error, opts ...TxOptio
 // Update runs fn in a strictly serializable read-write transaction. It returns the
 // version of the transaction's writes, or 0 if there were none. If fn returns an
 // error, nothing is applied and the error is returned unchanged. A panic in fn
-// always propagates to the caller.
+// propagates to the caller.
 //
 // Transactions are optimistic. The writes commit atomically if nothing fn read has
 // changed; otherwise fn is called again. It must therefore have no side effects
@@ -94,8 +94,8 @@ func (c *Cache) View(ctx context.Context, fn func(tx *Tx) error, opts ...TxOptio
 // blocked while it runs. This lasts up to 5 seconds per attempt, and stops once
 // such attempts have failed for 5 seconds in total.
 //
-// Update accepts [WithRequestID], [MaxAttempts] and [Repeated]. If the request ID
-// was already applied, Update returns the original outcome, even if that
+// Update accepts [WithRequestID], [MaxAttempts], [Pipelined] and [Repeated]. If the
+// request ID was already applied, Update returns the original outcome, even if that
 // transaction wrote nothing (version 0). In that case fn may be called but has no
 // effect.
 func (c *Cache) Update(ctx context.Context, fn func(tx *Tx) error, opts ...TxOption) (Version, error) {
