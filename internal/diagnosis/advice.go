@@ -8,7 +8,7 @@ type advice struct{ name, do string }
 func all() []advice {
 	return []advice{
 		{"storage_failed", "replace the disk and start the node with an empty data directory, so that it receives its replicas from the other nodes. On a standalone node, restore a backup"},
-		{diskHangs, "check the disk and the kernel log. The node recovers when the disk responds again. If the disk is lost, stop the node and run cachectl remove"},
+		{diskHangs, "check the disk and the kernel log. The node recovers when the disk responds again. If the disk is lost, replace it and start the node with an empty data directory"},
 		{noLeader, ""},
 		{noMajority, "restart the unreachable nodes. If they are permanently lost, see docs/disaster-recovery.md"},
 		{"not_a_member", "to add the node to the cluster again, start it with an empty data directory"},
@@ -21,7 +21,7 @@ func all() []advice {
 		{"certificate_expires", "renew the certificate and replace its files. The node reloads them within a minute, without a restart"},
 		{"certificate_unused", "install valid certificate files, or restore access to their disk or provider. The node retries without a restart"},
 		{"callback_hangs", "find out what blocks the application's logger or alert callback, such as a log collector, a disk or an alert receiver"},
-		{nodeSilent, "restart the node. If it is permanently lost, run cachectl remove"},
+		{nodeSilent, "restart the node. If it is permanently lost, add a replacement node, then run cachectl remove"},
 		{linkDown, "check the routes, firewalls and switches between the two nodes"},
 		{archiveConflict, "stop the copy or give it another archive, then run cachectl archive base on the original"},
 		{archiveBehind, "run cachectl archive status, and fix the store, its credentials or the network before the history runs out. All nodes need the same archive settings"},

@@ -124,7 +124,7 @@ func (d *doctor) nodes() {
 		if missing > 0 {
 			after = fmt.Sprintf("; %d shards are under-replicated until it returns", missing)
 		}
-		why, do := explainUnreachable(r.Node, r.Error)
+		why, do := d.explainUnreachable(r.Node, r.Error)
 		if end, expired := d.Expired[r.Node]; expired {
 			why += fmt.Sprintf(", and its certificate expired at %s, which prevents it from starting", end.UTC().Format(time.RFC3339))
 			do = "renew the certificate of " + r.Node + ", replace its files, and start the node if it is not running"
@@ -144,7 +144,7 @@ func (d *doctor) missing() (shards int) {
 }
 
 // explainUnreachable explains the error that a request to a node got.
-func explainUnreachable(node, err string) (why, do string) {
+func (d *doctor) explainUnreachable(node, err string) (why, do string) {
 	err = strings.ReplaceAll(err, "\n", "; ") // errors.Join puts line ends between errors
 	lower := strings.ToLower(err)
 	switch {
@@ -153,14 +153,14 @@ func explainUnreachable(node, err string) (why, do string) {
 			"stop " + node + " and start it with its own data directory, or with an empty one to receive its replicas again"
 	case strings.Contains(err, base.OfAnotherNode):
 		return err[strings.Index(err, base.OfAnotherNode):],
-			"if " + node + " is running, correct its advertised address or DNS record. Otherwise restart it with its data directory. If it is permanently lost, run cachectl remove " + node
+			"if " + node + " is running, correct its advertised address or DNS record. Otherwise restart it with its data directory. " + d.ifLost(node)
 	case strings.Contains(lower, "certificate"):
 		return "certificate verification failed (" + err + ")", "renew the certificates of all nodes. They are reloaded within a minute"
 	case strings.Contains(lower, "refused") || strings.Contains(lower, "reset"):
-		return "its process is not running", "check its log for the cause, then restart " + node + " with its data directory. If it is permanently lost, run cachectl remove " + node
+		return "its process is not running", "check its log for the cause, then restart " + node + " with its data directory. " + d.ifLost(node)
 	default:
 		return "its process or the network has failed (" + err + ")",
-			"check the host of " + node + " and its network. If it is permanently lost, run cachectl remove " + node
+			"check the host of " + node + " and its network. " + d.ifLost(node)
 	}
 }
 
@@ -254,7 +254,7 @@ func (d *doctor) alerts() {
 				continue
 			}
 			seen[key] = true
-			d.add(node, kind, Advice(kind), "%s", named(node, a.Message))
+			d.add(node, kind, d.adviceFor(node, kind), "%s", named(node, a.Message))
 		}
 	}
 }

@@ -59,7 +59,7 @@ func alert(node int, name, message string) func(*View) {
 
 // The error of a connection that is not answered joins several, with line ends between them.
 func TestErrorOfANodeIsOneLine(t *testing.T) {
-	if why, _ := explainUnreachable("node2", "dial tcp [fd00::2]:9080: i/o timeout\ncontext deadline exceeded"); strings.Contains(why, "\n") {
+	if why, _ := new(doctor).explainUnreachable("node2", "dial tcp [fd00::2]:9080: i/o timeout\ncontext deadline exceeded"); strings.Contains(why, "\n") {
 		t.Error(why)
 	}
 }

@@ -1,0 +1,43 @@
+package diagnosis
+
+import (
+	"slices"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// ifLost says what to do about a node that will not return. The cluster refuses to remove it without a quorum, or if too few
+// nodes would be left for the replicas.
+func (d *doctor) ifLost(node string) string {
+	const lead = "If it is permanently lost, "
+	gone := func(id string) bool { return id == node || d.unreachable[id] != "" }
+	wanted := 0
+	for _, s := range d.Shards {
+		left := len(slices.DeleteFunc(slices.Clone(s.Replicas), gone))
+		if left < len(s.Replicas) && 2*left <= len(s.Replicas) {
+			return lead + "restore quorum first (see docs/disaster-recovery.md)"
+		}
+		wanted = max(wanted, left+s.Missing)
+		if s.State != "moving" { // a move adds a replica for a while
+			wanted = max(wanted, len(s.Replicas))
+		}
+	}
+	available := 0
+	for _, r := range d.Reports {
+		if !gone(r.Node) && !slices.ContainsFunc(d.Nodes, func(n base.NodeInfo) bool { return n.ID == r.Node && n.State == "draining" }) {
+			available++
+		}
+	}
+	if available < wanted {
+		return lead + "add a replacement node first, then run cachectl remove " + node
+	}
+	return lead + "run cachectl remove " + node
+}
+
+// adviceFor is Advice for an alert about a node.
+func (d *doctor) adviceFor(node, name string) string {
+	if name == nodeSilent {
+		return "restart " + node + ". " + d.ifLost(node)
+	}
+	return Advice(name)
+}
