@@ -16,11 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/server/instruments"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -61,23 +60,28 @@ func TestQueries(t *testing.T) {
 	path, ctx := program(t, "prometheus"), testkit.Context(t)
 	var targets, peers []string
 	var nodes []*cache.Cache
+	var requests []func()
 	store, err := cache.DirStore(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range 3 {
-		reg := prometheus.NewRegistry()
-		reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+		in := instruments.New()
+		reg := in.Registry
 		c, err := cache.OpenContext(ctx, cache.Options{
 			Dir: t.TempDir(), NodeID: fmt.Sprintf("node%d", i+1), Shards: 3, Observe: cache.ObserveOptions{Registerer: reg},
-			Cluster: cache.ClusterOptions{Addr: "127.0.0.1:0", Peers: peers, Insecure: true},
-			Archive: cache.ArchiveOptions{Store: store},
+			Cluster:  cache.ClusterOptions{Addr: "127.0.0.1:0", Peers: peers, Insecure: true},
+			Archive:  cache.ArchiveOptions{Store: store},
+			Eviction: []cache.EvictionRule{{Prefix: "cached/", MaxBytes: 1 << 30}},
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
 		nodes = append(nodes, c)
+		request, stop := serveFrontEnds(t, c, in)
+		defer stop()
+		requests = append(requests, request)
 		if infos, err := c.Admin().Nodes(ctx); err != nil {
 			t.Fatal(err)
 		} else if i == 0 {
@@ -98,6 +102,7 @@ func TestQueries(t *testing.T) {
 	p := start(t, path, targets)
 	testkit.Eventually(t, 2*time.Minute, "every panel has something to show", func() bool {
 		for i, c := range nodes {
+			requests[i]()
 			key := cache.K("some", fmt.Sprint(i))
 			if _, err := c.Put(ctx, key, []byte("thing")); err != nil {
 				t.Fatal(err)

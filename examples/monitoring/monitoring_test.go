@@ -115,6 +115,9 @@ func TestMetricsExist(t *testing.T) {
 	if len(known) < 60 {
 		t.Fatalf("only %d metrics are known", len(known))
 	}
+	for name := range exported(t) { // adds those of the server
+		known[name] = true
+	}
 	used := map[string]bool{}
 	for where, expr := range expressions() {
 		for _, name := range metricName.FindAllString(expr, -1) {

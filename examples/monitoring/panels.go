@@ -95,6 +95,35 @@ func archiveRow() row {
 	}}
 }
 
+func httpRow() row {
+	return row{"HTTP API", []*panel{
+		lines("HTTP requests by route", "reqps", "{{method}} {{route}}", of(`sum by (method, route) (rate(cache_http_requests_total{JOB}[RATE])) > 0`)).
+			says("Shows no data for an embedded cache."),
+		lines("HTTP responses by status", "reqps", "{{code}}", of(`sum by (code) (rate(cache_http_requests_total{JOB}[RATE]))`)),
+		lines("HTTP latency (p99)", "s", "{{route}}",
+			of(`histogram_quantile(0.99, sum by (route, le) (rate(cache_http_request_duration_seconds_bucket{JOB, route!="/api/watch"}[RATE])))`)),
+	}}
+}
+
+func redisRow() row {
+	return row{"Redis protocol", []*panel{
+		lines("Redis commands", "ops", "{{command}}", of(`sum by (command) (rate(cache_redis_commands_total{JOB}[RATE])) > 0`)).
+			says("Shows no data without --redis-port."),
+		lines("Redis errors", "ops", "{{code}}", of(`sum by (code) (rate(cache_redis_errors_total{JOB}[RATE])) > 0`)),
+		lines("Redis connections", "short", "{{instance}} {{port}}", of(`cache_redis_connections{JOB}`),
+			"{{instance}} rejected/s", of(`rate(cache_redis_rejected_connections_total{JOB}[RATE])`)),
+	}}
+}
+
+func evictionRow() row {
+	return row{"Eviction", []*panel{
+		lines("Size by eviction rule", "bytes", "{{prefix}} size", of(`max by (prefix) (cache_eviction_bytes{JOB})`),
+			"{{prefix}} bound", of(`max by (prefix) (cache_eviction_max_bytes{JOB})`)).
+			says("Shows no data without eviction rules."),
+		lines("Evicted keys", "ops", "{{prefix}} evicted", of(`sum by (prefix) (rate(cache_evicted_keys_total{JOB}[RATE]))`)),
+	}}
+}
+
 func rows() []row {
 	const disk = `max by (node) (cache_storage_disk_free_bytes{JOB})`
 	return []row{
@@ -153,6 +182,9 @@ func rows() []row {
 			lines("Lag of the slowest watch", "s", "{{node}}", of(`cache_watch_behind_seconds{JOB}`)),
 			lines("Change history size", "bytes", "{{node}}", of(`cache_history_bytes{JOB}`)),
 		}},
+		httpRow(),
+		redisRow(),
+		evictionRow(),
 		archiveRow(),
 		{"Process", []*panel{
 			lines("CPU usage (cores)", "short", "{{instance}}", ofNodes(`rate(process_cpu_seconds_total{JOB}[RATE])`)),
