@@ -60,7 +60,7 @@ func newHTTPServer(h http.Handler, requestTimeout time.Duration, log *slog.Logge
 		WriteTimeout:      readTimeout + max(requestTimeout, clusterTimeout) + sendTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
-		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelWarn),
+		ErrorLog:          slog.NewLogLogger(quietProbes{log.Handler()}, slog.LevelWarn),
 	}
 }
 
