@@ -29,6 +29,9 @@ func (s *server) authenticate(w http.ResponseWriter, r *http.Request) (*http.Req
 		r = r.WithContext(context.WithValue(r.Context(), ownerKey{}, true))
 		session, err = s.observe(r.Context(), cache.Principal{Name: admintoken.Role, Source: r.RemoteAddr})
 	}
+	if errors.Is(err, cache.ErrUnavailable) && s.token != nil {
+		err = s.token.Suggest(err)
+	}
 	if errors.Is(err, cache.ErrAuditUnavailable) && (s.token == nil || !s.token.Holds(token)) {
 		// The token was not checked, and the cause names files. The log has it with the alert.
 		err = refusedf(cache.ErrAuditUnavailable, "authentication is suspended until the audit log is writable again; see the server log")

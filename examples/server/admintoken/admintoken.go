@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -115,6 +116,12 @@ func (a *Keeper) Holds(secret string) bool {
 	return err == nil && own != "" && subtle.ConstantTimeCompare([]byte(own), []byte(secret)) == 1
 }
 
+// Suggest adds to the error of a token that could not be checked which token still works. The caller is not
+// authenticated, so it learns only the name of the file.
+func (a *Keeper) Suggest(err error) error {
+	return fmt.Errorf("%w; to see the state of the cluster, use the token in the file %s on this server", err, filepath.Base(a.file))
+}
+
 // ensureRole gives the role of the administrator all rights if there is no such role, or if the file is missing and the role
 // cannot give them to itself. While the file is there, the role keeps the rights that it was left with.
 func (a *Keeper) ensureRole(ctx context.Context) error {
@@ -151,7 +158,11 @@ func (a *Keeper) renew(ctx context.Context) error {
 	if err := a.ensureRole(ctx); err != nil {
 		return err
 	}
-	secret, token, err := a.cache.Admin().CreateToken(ctx, Role, []string{Role}, adminTTL)
+	stats, err := a.cache.Admin().Stats(ctx)
+	if err != nil {
+		return err
+	}
+	secret, token, err := a.cache.Admin().CreateToken(ctx, subjectOf(stats.Node), []string{Role}, adminTTL)
 	if err != nil {
 		return err
 	}
@@ -161,6 +172,13 @@ func (a *Keeper) renew(ctx context.Context) error {
 	a.renewed = time.Now()
 	a.log.Info("created a new administrator token", "file", a.file, "id", token.ID, "expires", token.Expires)
 	return nil
+}
+
+// subjectOf returns the subject of a node's token, by which an operator finds the token of a removed node.
+func subjectOf(node string) string {
+	const maxSubjectBytes = 128
+	subject := Role + "@" + node
+	return subject[:min(len(subject), maxSubjectBytes)]
 }
 
 // probe returns why no file can be made at a path, and leaves none there.

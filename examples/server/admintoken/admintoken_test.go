@@ -131,3 +131,18 @@ func TestRevokedTokenIsReplaced(t *testing.T) {
 }
 
 func TestMain(m *testing.M) { testkit.VerifyNoLeaks(m) }
+
+func TestTokenNamesItsNode(t *testing.T) {
+	t.Parallel()
+	for node, want := range map[string]string{"n1": "admin@n1", strings.Repeat("n", 128): "admin@" + strings.Repeat("n", 122)} {
+		c, err := cache.Open(cache.Options{NodeID: node})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		New(c, filepath.Join(t.TempDir(), "admin.token"), slog.New(slog.DiscardHandler)).First(t.Context())
+		if tokens, err := c.Admin().Tokens(t.Context()); err != nil || len(tokens) != 1 || tokens[0].Subject != want {
+			t.Errorf("tokens %+v, %v; want one of %s", tokens, err, want)
+		}
+	}
+}
