@@ -44,7 +44,14 @@ function nodeTable(nodes) {
 }
 
 async function healthParts() {
-  const { ok, problems } = await get('/api/health');
+  let health;
+  try {
+    health = await get('/api/health');
+  } catch (e) {
+    if (e.code !== 'unavailable') throw e;
+    return el('p', { class: 'banner bad' }, e.message); // without a quorum, the server cannot check the token
+  }
+  const { ok, problems } = health;
   if (ok && problems.length === 0) return el('p', { class: 'banner good' }, 'Healthy: all reads and writes are available.');
   return [
     ok ? el('p', { class: 'banner warn' }, 'Needs attention: reads and writes are still available.')

@@ -12,14 +12,26 @@ const nav = document.querySelector('nav');
 const signOut = document.getElementById('sign-out');
 const INVALID_TOKEN = 'The token is invalid, expired or revoked.';
 
+// sumByKey adds up what the nodes have counted for each key, and returns the hottest key first.
+function sumByKey(counts) {
+  const sums = new Map();
+  for (const h of counts) {
+    const sum = sums.get(h.key) ?? { ...h, count: 0, nodes: [] };
+    sum.count += h.count;
+    sum.nodes.push(h.node);
+    sums.set(h.key, sum);
+  }
+  return [...sums.values()].sort((a, b) => b.count - a.count);
+}
+
 async function activityParts() {
-  const [hot, slow] = await Promise.all([get('/api/monitoring/hotkeys?cluster=true&n=20'), get('/api/monitoring/slow?cluster=true&n=50')]);
-  const hotRows = hot.hotkeys.map((h) => [...keyParts(h), h.node, { number: h.count.toLocaleString('en') }]);
+  const [hot, slow] = await Promise.all([get('/api/monitoring/hotkeys?cluster=true&n=1000'), get('/api/monitoring/slow?cluster=true&n=50')]);
+  const hotRows = sumByKey(hot.hotkeys).slice(0, 20).map((h) => [...keyParts(h), h.nodes.sort().join(', '), { number: h.count.toLocaleString('en') }]);
   const slowRows = slow.slow.map((s) => [date(s.at), s.node, s.op, ...keyParts(s), { number: s.keys }, { number: took(s.duration_ns) }, stages(s.stages), s.error ?? '']);
   return [
     unreachable([...hot.unreachable, ...slow.unreachable]),
     el('h2', {}, 'Hot keys'),
-    table('Hot keys', ['Primary', 'Secondary', 'Node', 'Recent operations (estimate)'], hotRows, { empty: 'No hot keys.' }),
+    table('Hot keys', ['Primary', 'Secondary', 'Nodes', 'Recent operations (estimate)'], hotRows, { empty: 'No hot keys.' }),
     el('h2', {}, 'Slow operations'),
     table('Slow operations', ['Time', 'Node', 'Operation', 'Primary', 'Secondary', 'Keys', 'Duration', 'Stages', 'Error'], slowRows, { empty: 'No slow operations.' }),
   ];
@@ -96,6 +108,7 @@ async function refresh(quietly = false) {
   }));
   if (mine !== turn) return;
   results.forEach((r, i) => live[i][0].classList.toggle('stale', r.status === 'rejected')); // old data must not look current
+  for (const [where] of live) if (!where.shownAt) where.replaceChildren(el('p', { class: 'faint' }, 'Not available.'));
   const failed = results.find((r) => r.status === 'rejected');
   if (failed) report(failed.reason);
   else if (!quietly || (trouble && status.textContent === trouble)) say('');
