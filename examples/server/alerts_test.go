@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/distributedcache/cache"
 )
 
 func TestTestAlert(t *testing.T) {
@@ -45,5 +47,18 @@ func TestTestAlert(t *testing.T) {
 	got := wantError(t, a.do("POST", "/api/monitoring/alerts/test", ""), 502, "webhook_failed", "")
 	if !strings.Contains(got.Message, "sign not match") || strings.Contains(got.Message, "hidden") {
 		t.Error(got.Message)
+	}
+}
+
+func TestShortClusterID(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	c, err := cache.Open(cache.Options{Dir: dir, Shards: 1, Cluster: cache.ClusterOptions{Addr: "127.0.0.1:0", Insecure: true}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if id := shortClusterID(dir); len(id) != 8 {
+		t.Errorf("the cluster ID starts with %q", id)
 	}
 }

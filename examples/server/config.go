@@ -75,6 +75,7 @@ type config struct {
 	backupKeep     int
 	backupRoles    bool
 	alertWebhook   webhook.URL
+	alertCluster   string
 	alertFormat    webhook.Format
 	alertSecret    string // file
 	alerts         cache.AlertOptions

@@ -101,6 +101,7 @@ func serveAs(ctx context.Context, cfg config, book *logbook.Logs, started func(p
 	defer stopSending()
 	if s.alerting != nil {
 		keeper.Go(func() { s.alerting.Run(sending) })
+		defer context.AfterFunc(ctx, s.alerting.Leave)()
 	}
 	open := func(ctx context.Context) (err error) {
 		if store, err = s.open(ctx, cfg); err != nil {

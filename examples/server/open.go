@@ -59,6 +59,7 @@ func (s *server) open(ctx context.Context, cfg config) (*cache.Cache, error) {
 	if find != nil {
 		find.Save()
 	}
+	s.shareAlerts(store)
 	if cfg.auth {
 		file := cmp.Or(cfg.adminTokenFile, filepath.Join(cfg.dataDir, "admin.token"))
 		s.token = admintoken.New(store, file, s.log)

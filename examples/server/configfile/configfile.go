@@ -152,6 +152,7 @@ func alerts() map[string]Setting {
 	return map[string]Setting{
 		"webhook":         {"alert-webhook", text},
 		"format":          {"alert-format", text},
+		"cluster":         {"alert-cluster", text},
 		"secret_file":     {"alert-secret-file", path},
 		"after_seconds":   {"alert-after", seconds},
 		"error_share":     {"alert-errors", decimal},

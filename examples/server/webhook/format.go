@@ -51,11 +51,22 @@ func (f Format) spacing() time.Duration {
 	return map[Format]time.Duration{Slack: time.Second, DingTalk: 3 * time.Second}[f]
 }
 
+func (f Format) isChat() bool { return f == Slack || f == DingTalk }
+
 // Receiver says where and how alerts are delivered.
 type Receiver struct {
 	URL    URL
 	Format Format
 	Secret []byte // signs the requests to a DingTalk robot; may be empty
+	// Cluster is the name by which the receiver knows the cluster. It may be empty.
+	Cluster string
+}
+
+// origin is where an alert comes from.
+type origin struct {
+	node      string
+	cluster   string // may be empty
+	clusterID string // empty until the node has opened, so it is never a label
 }
 
 // endpoint returns the URL of a request that is sent at now.
@@ -88,12 +99,15 @@ func severity(condition string) string {
 	return "ticket"
 }
 
-// labelsOf returns the labels of an alert of node, named as Prometheus would name them.
-func labelsOf(a cache.Alert, node string) map[string]string {
+// labelsOf returns the labels of an alert, named as Prometheus would name them.
+func labelsOf(a cache.Alert, from origin) map[string]string {
 	name, subject, found := strings.Cut(a.Name, ":")
-	labels := map[string]string{"alertname": cmp.Or(a.Rule, name), "cache_alert": name, "node": node, "severity": severity(name)}
+	labels := map[string]string{"alertname": cmp.Or(a.Rule, name), "cache_alert": name, "node": from.node, "severity": severity(name)}
 	if found {
 		labels["subject"] = subject // the node or shard that it is about
+	}
+	if from.cluster != "" {
+		labels["cluster"] = from.cluster
 	}
 	return labels
 }
@@ -105,29 +119,48 @@ func statusOf(a cache.Alert) string {
 	return "resolved"
 }
 
-// message returns the request body for an alert of node that is sent at now.
-func (f Format) message(a cache.Alert, node string, now time.Time) any {
+// message returns the request body for an alert that is sent at now.
+func (f Format) message(a cache.Alert, from origin, now time.Time) any {
 	switch f {
 	case Alertmanager:
-		return alertmanagerMessage(a, node, now)
+		return alertmanagerMessage(a, from, now)
 	case Slack: // unescaped, a key such as <!channel> in the text would notify everyone
-		escaped := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;").Replace(chatText(a, node))
+		escaped := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;").Replace(chatText(a, from))
 		return map[string]any{"text": escaped, "mrkdwn": false}
 	case DingTalk:
-		return map[string]any{"msgtype": "text", "text": map[string]string{"content": chatText(a, node)}}
+		return map[string]any{"msgUuid": messageID(a, from), "msgtype": "text", "text": map[string]string{"content": chatText(a, from)}}
 	}
-	return webhookMessage(a, node, now)
+	return webhookMessage(a, from, now)
 }
 
 // chatText always contains "DistributedCache", which a DingTalk robot can use as its keyword.
-func chatText(a cache.Alert, node string) string {
-	labels := labelsOf(a, node)
-	return fmt.Sprintf("[%s] DistributedCache %s on %s (severity: %s)\n%s\nSince %s",
-		strings.ToUpper(statusOf(a)), labels["alertname"], node, labels["severity"], a.Message, a.Since.UTC().Format(time.RFC3339))
+func chatText(a cache.Alert, from origin) string {
+	labels := labelsOf(a, from)
+	headline := labels["alertname"]
+	switch condition, subject := labels["cache_alert"], labels["subject"]; {
+	case condition == "node_silent", condition == "replica_behind":
+		headline += " on " + subject
+	case condition == "link_down", condition == "link_mtu":
+		headline += " from " + from.node + " to " + subject
+	case subject != "":
+		headline += " (" + subject + ") on " + from.node
+	case !isShared(a):
+		headline += " on " + from.node
+	}
+	if cluster := cmp.Or(from.cluster, from.clusterID); cluster != "" {
+		headline += " in cluster " + cluster
+	}
+	return fmt.Sprintf("[%s] DistributedCache %s (severity: %s)\n%s\nSince %s, reported by %s",
+		strings.ToUpper(statusOf(a)), headline, labels["severity"], a.Message, a.Since.UTC().Format(time.RFC3339), from.node)
+}
+
+// messageID is the same for each try at a message, so that DingTalk shows it once even if a response is lost.
+func messageID(a cache.Alert, from origin) string {
+	return fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendln(nil, from.node, a.Name, a.Since.UnixNano(), a.Active, a.Message)))
 }
 
 // alertmanagerMessage has no status: Alertmanager resolves an alert when its endsAt has passed.
-func alertmanagerMessage(a cache.Alert, node string, now time.Time) any {
+func alertmanagerMessage(a cache.Alert, from origin, now time.Time) any {
 	starts, ends := a.Since, now
 	if starts.After(now) { // the clock was set back; Alertmanager rejects an end before the start
 		starts = now
@@ -136,23 +169,23 @@ func alertmanagerMessage(a cache.Alert, node string, now time.Time) any {
 		ends = now.Add(alertLifetime)
 	}
 	return []map[string]any{{
-		"labels": labelsOf(a, node), "annotations": map[string]string{"summary": a.Message}, "startsAt": starts.UTC(), "endsAt": ends.UTC(),
+		"labels": labelsOf(a, from), "annotations": map[string]string{"summary": a.Message}, "startsAt": starts.UTC(), "endsAt": ends.UTC(),
 	}}
 }
 
-func webhookMessage(a cache.Alert, node string, now time.Time) any {
+func webhookMessage(a cache.Alert, from origin, now time.Time) any {
 	status, ends := statusOf(a), time.Time{} // zero while it is active
 	if !a.Active {
 		ends = now.UTC()
 	}
-	labels, notes := labelsOf(a, node), map[string]string{"summary": a.Message}
+	labels, notes := labelsOf(a, from), map[string]string{"summary": a.Message}
 	return map[string]any{
-		"version": "4", "groupKey": fmt.Sprintf("{}:{alertname=%q, node=%q}", a.Name, node), "truncatedAlerts": 0, "status": status,
+		"version": "4", "groupKey": fmt.Sprintf("{}:{alertname=%q, node=%q}", a.Name, from.node), "truncatedAlerts": 0, "status": status,
 		"receiver": "webhook", "groupLabels": map[string]string{"alertname": labels["alertname"]}, "commonLabels": labels, "commonAnnotations": notes,
 		"externalURL": "",
 		"alerts": []map[string]any{{
 			"status": status, "labels": labels, "annotations": notes, "startsAt": a.Since.UTC(), "endsAt": ends,
-			"generatorURL": "", "fingerprint": node + "/" + a.Name,
+			"generatorURL": "", "fingerprint": from.node + "/" + a.Name,
 		}},
 	}
 }

@@ -19,23 +19,24 @@ import (
 func TestMessages(t *testing.T) {
 	now := time.Date(2031, 1, 2, 3, 10, 0, 0, time.UTC)
 	a := cache.Alert{Name: "node_silent:n2", Rule: "NodeDown", Message: "<!channel> & co", Since: now.Add(-time.Minute), Active: true}
-	const labels = `"labels":{"alertname":"NodeDown","cache_alert":"node_silent","node":"n1","severity":"page","subject":"n2"}`
-	const head, tail = `[FIRING] DistributedCache NodeDown on n1 (severity: page)\n`, `\nSince 2031-01-02T03:09:00Z`
+	from := origin{node: "n1", cluster: "prod", clusterID: "0a1b"}
+	const labels = `"labels":{"alertname":"NodeDown","cache_alert":"node_silent","cluster":"prod","node":"n1","severity":"page","subject":"n2"}`
+	const head, tail = `[FIRING] DistributedCache NodeDown on n2 in cluster prod (severity: page)\n`, `\nSince 2031-01-02T03:09:00Z, reported by n1`
 	for format, want := range map[Format]string{
 		Webhook:      labels,
 		Alertmanager: `[{"annotations":{"summary":"<!channel> & co"},"endsAt":"2031-01-02T03:14:00Z",` + labels + `,"startsAt":"2031-01-02T03:09:00Z"}]`,
 		Slack:        `{"mrkdwn":false,"text":"` + head + `&lt;!channel&gt; &amp; co` + tail + `"}`,
-		DingTalk:     `{"msgtype":"text","text":{"content":"` + head + `<!channel> & co` + tail + `"}}`,
+		DingTalk:     `"msgtype":"text","text":{"content":"` + head + `<!channel> & co` + tail + `"}}`,
 	} {
 		var got strings.Builder
 		enc := json.NewEncoder(&got)
 		enc.SetEscapeHTML(false)
-		if err := enc.Encode(format.message(a, "n1", now)); err != nil || !strings.Contains(got.String(), want) {
+		if err := enc.Encode(format.message(a, from, now)); err != nil || !strings.Contains(got.String(), want) {
 			t.Errorf("%v: %v\n got  %s want %s", format, err, &got, want)
 		}
 	}
 	a.Active = false
-	if got, _ := json.Marshal(Alertmanager.message(a, "n1", now)); !bytes.Contains(got, []byte(`"endsAt":"2031-01-02T03:10:00Z"`)) {
+	if got, _ := json.Marshal(Alertmanager.message(a, from, now)); !bytes.Contains(got, []byte(`"endsAt":"2031-01-02T03:10:00Z"`)) {
 		t.Errorf("resolved: %s", got)
 	}
 }
@@ -48,7 +49,7 @@ func TestEndpoints(t *testing.T) {
 		{Receiver{URL: "http://am:9093", Format: Alertmanager}, "http://am:9093/api/v2/alerts"},
 		{Receiver{URL: "http://am/prefix/api/v2/alerts", Format: Alertmanager}, "http://am/prefix/api/v2/alerts"},
 		// printf '1700000000000\nSEC1' | openssl dgst -sha256 -hmac SEC1 -binary | base64
-		{Receiver{"http://d/send?access_token=t", DingTalk, []byte("SEC1")}, "http://d/send?access_token=t&sign=ukR4%2BWoOOBTGaOauYqugxVrMSFyr92q4hPxJxuOkiio%3D&timestamp=1700000000000"},
+		{Receiver{URL: "http://d/send?access_token=t", Format: DingTalk, Secret: []byte("SEC1")}, "http://d/send?access_token=t&sign=ukR4%2BWoOOBTGaOauYqugxVrMSFyr92q4hPxJxuOkiio%3D&timestamp=1700000000000"},
 	} {
 		if got, err := c.to.endpoint(time.UnixMilli(1700000000000)); err != nil || got.String() != c.want {
 			t.Errorf("%v, %v; want %s", got, err, c.want)
@@ -84,6 +85,14 @@ func TestRejectionsAreLoggedWithTheirBody(t *testing.T) {
 		{DingTalk, 200, "<html>Sign in</html>", "Sign in"},
 		{DingTalk, 200, `{"errcode":0}`, ""},
 		{Slack, 200, "ok", ""},
+		{Slack, 200, `{"ok":false,"error":"channel_not_found"}`, "channel_not_found"},
+		{Slack, 200, "invalid_payload", "invalid_payload"},
+		{Slack, 200, `{"success":true}`, ""},
+		{Webhook, 200, `{"code":19002,"msg":"params error"}`, "params error"},
+		{Webhook, 200, `{"success":false}`, "success"},
+		{Webhook, 200, `{"code":200,"status":["queued"]}`, ""},
+		{Webhook, 200, "thanks", ""},
+		{Alertmanager, 200, "<html>Sign in</html>", "Sign in"},
 	} {
 		receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(c.status)

@@ -38,7 +38,7 @@ func (r *rejection) Error() string {
 // send posts an alert once. again says whether a retry may help.
 func (s *Sender) send(ctx context.Context, a cache.Alert) (again bool, err error) {
 	now := time.Now()
-	body, err := json.Marshal(s.to.Format.message(a, s.node, now))
+	body, err := json.Marshal(s.to.Format.message(a, s.origin(), now))
 	if err != nil {
 		return false, err
 	}
@@ -61,6 +61,7 @@ func (s *Sender) send(ctx context.Context, a cache.Alert) (again bool, err error
 	reply, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes)) // judged as far as it arrived
 	accepted, again := s.to.Format.judge(resp.StatusCode, reply)
 	if accepted {
+		s.announce(a)
 		return false, nil
 	}
 	seconds, _ := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 16)
@@ -78,9 +79,25 @@ func (f Format) judge(status int, body []byte) (accepted, again bool) {
 		Code *int `json:"errcode"`
 	}
 	if json.Unmarshal(body, &reply) != nil || reply.Code == nil {
-		return f != DingTalk, false
+		return f != DingTalk && !f.reportsFailure(body), false
 	}
 	return *reply.Code == 0, slices.Contains([]int{-1, 130101, 410100}, *reply.Code) // busy, or rate limited
+}
+
+// reportsFailure recognizes a rejection in the body of a successful response: the usual JSON fields, an error text in
+// place of Slack's "ok", or the page of a proxy in place of Alertmanager's empty response.
+func (f Format) reportsFailure(body []byte) bool {
+	var reply map[string]any
+	if json.Unmarshal(body, &reply) == nil {
+		code, _ := reply["code"].(float64) // 0, 1 and 200 commonly mean success
+		return reply["ok"] == false || reply["success"] == false || reply["status"] == "error" ||
+			code >= http.StatusBadRequest && reply["msg"] != "success"
+	}
+	text := strings.TrimSpace(string(body))
+	if f == Slack {
+		return text != "" && !strings.EqualFold(text, "ok") && !json.Valid(body)
+	}
+	return f == Alertmanager && strings.HasPrefix(text, "<")
 }
 
 // quote returns the start of a response body on one line. Error pages often repeat the URL, so

@@ -1,7 +1,7 @@
 // Package webhook sends alerts to a receiver: Alertmanager, one of its webhook receivers, Slack or DingTalk.
 //
-// It posts to the one address that the operator has configured: it follows no redirection and asks no
-// proxy. Alerts wait in a bounded queue, so that raising one never blocks.
+// It posts to the one address that the operator has configured, through the proxy that the environment
+// specifies, and follows no redirects. Alerts wait in a bounded queue, so that raising one never blocks.
 package webhook
 
 import (
@@ -47,8 +47,16 @@ type Sender struct {
 	repeatPause time.Duration
 	spacing     time.Duration // between two messages
 
-	mu     sync.Mutex             // protects missed
-	missed map[string]cache.Alert // the latest state of what must be sent again, by name; at most maxMissed
+	// Only Run uses these.
+	held     []heldAlert
+	down     []string // IDs of nodes
+	receipts []string // oldest first
+
+	mu        sync.Mutex // protects the fields below
+	peers     Peers      // nil until Join
+	clusterID string
+	leaving   bool
+	missed    map[string]cache.Alert // the latest state of what must be sent again, by name; at most maxMissed
 }
 
 // URL is an address whose path may be a secret, as those of many receivers of alerts.
@@ -87,7 +95,7 @@ func NewSender(to Receiver, node string, log *slog.Logger) *Sender {
 		to: to, spacing: to.Format.spacing(), node: node, log: log, queue: make(chan cache.Alert, queued), retryPause: firstRest,
 		repeatPause: repeatPause, missed: map[string]cache.Alert{},
 		http: &http.Client{
-			Transport:     &http.Transport{TLSHandshakeTimeout: postTimeout, IdleConnTimeout: time.Minute, MaxIdleConns: 1},
+			Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, TLSHandshakeTimeout: postTimeout, IdleConnTimeout: time.Minute, MaxIdleConns: 1},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
 	}
@@ -95,6 +103,12 @@ func NewSender(to Receiver, node string, log *slog.Logger) *Sender {
 
 // Node returns the name of the node that the alerts carry.
 func (s *Sender) Node() string { return s.node }
+
+func (s *Sender) origin() origin {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return origin{node: s.node, cluster: s.to.Cluster, clusterID: s.clusterID}
+}
 
 // Test sends a test alert now, without retries, and returns why the receiver did not accept it.
 // It leaves no open incident behind: a webhook receiver also gets the resolution, and
@@ -116,6 +130,9 @@ func (s *Sender) Test(ctx context.Context) error {
 func (s *Sender) Alert(a cache.Alert) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.leaving && s.peers != nil && !a.Active && s.to.Format.isChat() && isShared(a) {
+		return
+	}
 	if _, known := s.missed[a.Name]; known || len(s.missed) < maxMissed {
 		s.missed[a.Name] = a // until it is taken
 	}
@@ -140,10 +157,17 @@ func (s *Sender) Run(ctx context.Context) {
 		case <-repeat.C:
 			s.repeat(ctx, s.spacing)
 		case a := <-s.queue:
-			s.deliver(ctx, sending, a)
-			pause(ctx, s.spacing)
+			if !s.hold(a) {
+				s.deliver(ctx, sending, a)
+				pause(ctx, s.spacing)
+			}
+		case <-s.nextTurn():
+			s.release(ctx, sending)
 		case <-ctx.Done():
 		}
+	}
+	for len(s.held) > 0 {
+		s.release(ctx, sending)
 	}
 	for len(s.queue) > 0 {
 		s.deliver(ctx, sending, <-s.queue)
@@ -190,7 +214,7 @@ func (s *Sender) repeat(ctx context.Context, spacing time.Duration) {
 	missed := maps.Clone(s.missed)
 	s.mu.Unlock()
 	for _, a := range missed {
-		if len(s.queue) > 0 || ctx.Err() != nil {
+		if len(s.queue)+len(s.held) > 0 || ctx.Err() != nil {
 			return
 		}
 		if _, err := s.send(ctx, a); err == nil {
