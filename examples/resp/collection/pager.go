@@ -1,0 +1,129 @@
+package collection
+
+import (
+	"bytes"
+	"fmt"
+)
+
+// pager holds the pages that a collection has read or changed. Its first error sticks.
+type pager struct {
+	opts       Options
+	kind       Kind
+	generation Generation
+	lastPage   uint64 // numbers are not reused
+	lastStored uint64 // lastPage in the stored header
+	pages      map[uint64]page
+	err        error
+}
+
+// page is a node or a large value. With neither, it has been freed.
+type page struct {
+	node  *node
+	value []byte
+	dirty bool
+}
+
+func (p *pager) corrupt(format string, args ...any) {
+	if p.err == nil {
+		p.err = fmt.Errorf("%w: %s", ErrCorrupt, fmt.Sprintf(format, args...))
+	}
+}
+
+func (p *pager) keep(number uint64, content page) {
+	if p.pages == nil {
+		p.pages = map[uint64]page{}
+	}
+	p.pages[number] = content
+}
+
+func (p *pager) allocate(content page) uint64 {
+	content.dirty = true
+	p.lastPage++
+	p.keep(p.lastPage, content)
+	return p.lastPage
+}
+
+// free deletes a page. It ignores the number 0.
+func (p *pager) free(number uint64) {
+	if number > p.lastStored {
+		delete(p.pages, number)
+	} else if number != 0 {
+		p.keep(number, page{dirty: true})
+	}
+}
+
+func (p *pager) read(number uint64) (value []byte) {
+	if p.err == nil && p.opts.Read != nil {
+		value = p.opts.Read(p.generation.page(number))
+	}
+	if len(value) == 0 {
+		p.corrupt("page %d is missing", number)
+	}
+	return value
+}
+
+// child returns child i of a branch, or nil after an error. An attempt of a transaction can read pages
+// of different moments, so even an intact store can return a child that does not match its parent.
+func (p *pager) child(parent *node, i int) *node {
+	e := &parent.entries[i]
+	content, known := p.pages[e.child]
+	if !known {
+		if n, ok := decodePage(p.read(e.child), p.kind, p.lastStored); ok {
+			content.node = n
+			p.keep(e.child, content)
+		}
+	}
+	if n := content.node; n == nil || n.level != parent.level-1 || n.count() != e.count {
+		p.corrupt("page %d does not match its parent", e.child)
+	}
+	if p.err != nil {
+		return nil
+	}
+	return content.node
+}
+
+// edit is child for a caller that changes the node.
+func (p *pager) edit(parent *node, i int) *node {
+	n := p.child(parent, i)
+	p.keep(parent.entries[i].child, page{node: n, dirty: true})
+	return n
+}
+
+// forget releases the memory of a page, unless it has changed.
+func (p *pager) forget(number uint64) {
+	if !p.pages[number].dirty {
+		delete(p.pages, number)
+	}
+}
+
+// newKey returns the key for an element. A value of more than inline bytes gets its own page.
+func (p *pager) newKey(e Element, inline int) key {
+	if len(e.Value) <= inline {
+		return key{data: e.Value, score: e.Score}
+	}
+	return key{data: e.Value[:p.opts.prefixBytes()], score: e.Score, large: p.allocate(page{value: e.Value})}
+}
+
+// element returns all of a key.
+func (p *pager) element(k key) Element {
+	if k.large == 0 {
+		return Element{k.data, k.score}
+	}
+	content, known := p.pages[k.large]
+	if !known {
+		content.value = p.read(k.large)
+		p.keep(k.large, content)
+	}
+	if len(content.value) <= len(k.data) || !bytes.HasPrefix(content.value, k.data) {
+		p.corrupt("page %d does not match its element", k.large)
+	}
+	return Element{content.value, k.score}
+}
+
+// compareValue orders the value of k and another. It reads a large value only if its prefix does not decide.
+func (p *pager) compareValue(k key, value []byte) int {
+	if k.large != 0 && bytes.HasPrefix(value, k.data) {
+		return bytes.Compare(p.element(k).Value, value)
+	}
+	return bytes.Compare(k.data, value)
+}
