@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/distributedcache/cache/examples/resp/collection"
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
 )
 
@@ -20,6 +21,8 @@ type command struct {
 	arity int // number of words; -n means at least n
 	flags flags
 	keys  keySpec
+	// awaits is the type that a blocking command waits for, and otherwise 0.
+	awaits collection.Kind
 	// run executes a data command, with primaries in place of its keys. It may be called again after a conflict.
 	run func(t *txn, args arguments) proto.Value
 	// local executes a command that concerns the connection or calls the cache by itself.
@@ -31,18 +34,20 @@ type command struct {
 type flags uint16
 
 const (
-	reads        flags = 1 << iota // reads one item or one range, so it needs no transaction when alone
-	readsMany                      // needs a View
-	writes                         // needs an Update
-	splits                         // alone and over a limit, it is applied in parts
-	noScript                       // a data command that scripts may not call
-	noMulti                        // refused inside MULTI
-	controls                       // executed, not queued, inside MULTI
-	anonymous                      // allowed before AUTH
-	subscribed                     // allowed on a subscribed RESP2 connection
-	replies                        // sends its own replies
-	alone                          // may take long, so it shares no transaction with its pipeline
-	usesDatabase                   // a local command that reads or writes keys
+	reads         flags = 1 << iota // usually reads one item or one range, so it starts without a transaction when alone
+	readsMany                       // needs a View
+	writes                          // needs an Update
+	splits                          // alone and over a limit, it is applied in parts
+	noScript                        // a data command that scripts may not call
+	noMulti                         // refused inside MULTI
+	controls                        // executed, not queued, inside MULTI
+	anonymous                       // allowed before AUTH
+	subscribed                      // allowed on a subscribed RESP2 connection
+	replies                         // sends its own replies
+	alone                           // may take long, so it shares no transaction with its pipeline
+	usesDatabase                    // a local command that reads or writes keys
+	onCollections                   // reaches its keys through txn.open
+	onHash                          // its key must not be a collection
 )
 
 func (c *command) is(f flags) bool { return c.flags&f != 0 }
@@ -63,7 +68,7 @@ func (at keySpec) lastIn(args arguments) int {
 // commandTables returns the commands of the data port and of the Sentinel port.
 func commandTables() (data, sentinel map[string]*command) {
 	data, sentinel = map[string]*command{}, map[string]*command{}
-	for _, c := range slices.Concat(stringCommands(), hashCommands(), keyCommands(), otherCommands(), sharedCommands()) {
+	for _, c := range slices.Concat(stringCommands(), hashCommands(), collectionCommands(), keyCommands(), otherCommands(), sharedCommands()) {
 		c.stats = new(commandStats)
 		data[c.name] = &c
 	}
@@ -105,7 +110,7 @@ func stringCommands() []command {
 
 func hashCommands() []command {
 	key := keySpec{1, 1, 1}
-	return []command{
+	commands := []command{
 		{name: "hget", arity: 3, flags: reads, keys: key, run: hget},
 		{name: "hmget", arity: -3, flags: readsMany, keys: key, run: hmget},
 		{name: "hgetall", arity: 2, flags: reads, keys: key, run: hlist(true, true)},
@@ -122,6 +127,10 @@ func hashCommands() []command {
 		{name: "hincrby", arity: 4, flags: writes, keys: key, run: hincrBy},
 		{name: "hincrbyfloat", arity: 4, flags: writes, keys: key, run: hincrByFloat},
 	}
+	for i := range commands {
+		commands[i].flags |= onHash
+	}
+	return commands
 }
 
 func keyCommands() []command {
@@ -130,7 +139,7 @@ func keyCommands() []command {
 		{name: "del", arity: -2, flags: writes | splits, keys: all, run: del},
 		{name: "unlink", arity: -2, flags: writes | splits, keys: all, run: del},
 		{name: "exists", arity: -2, flags: readsMany | splits, keys: all, run: exists},
-		{name: "type", arity: 2, flags: reads, keys: key, run: keyType},
+		{name: "type", arity: 2, flags: readsMany, keys: key, run: keyType},
 		{name: "expire", arity: -3, flags: writes, keys: key, run: expire("ex")},
 		{name: "pexpire", arity: -3, flags: writes, keys: key, run: expire("px")},
 		{name: "expireat", arity: -3, flags: writes, keys: key, run: expire("exat")},
@@ -163,6 +172,7 @@ func otherCommands() []command {
 		{name: "evalsha_ro", arity: -3, flags: readsMany | noScript, run: eval(true, true)},
 		{name: "script", arity: -2, flags: noScript | alone, run: scriptCommand},
 		{name: "publish", arity: 3, run: publish},
+		{name: "pubsub", arity: -2, run: pubsubCommand},
 		{name: "ping", arity: -1, flags: subscribed, run: ping},
 		{name: "echo", arity: 2, run: func(_ *txn, args arguments) proto.Value { return proto.Bulk(args[1]) }},
 		{name: "time", arity: 1, run: serverTime},

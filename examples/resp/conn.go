@@ -92,7 +92,7 @@ func (c *conn) serve() {
 	defer c.close()
 	defer func() { // as in net/http, a bug in one command must not take down the node
 		if cause := recover(); cause != nil {
-			c.s.log.Error("panic in a Redis command", "cause", cause, "stack", string(debug.Stack()))
+			c.logPanic(cause)
 		}
 	}()
 	if secure, ok := c.nc.(*tls.Conn); ok {
@@ -110,6 +110,10 @@ func (c *conn) serve() {
 		c.process()
 	}
 	c.flush()
+}
+
+func (c *conn) logPanic(cause any) {
+	c.s.log.Error("panic in a Redis command", "cause", cause, "stack", string(debug.Stack()))
 }
 
 // process executes all complete commands in the buffer and sends the replies.

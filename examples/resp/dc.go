@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/resp/collection"
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
 )
 
@@ -74,7 +75,20 @@ func (p *parser) key() cache.Key {
 	if p.more() && p.db.reserves(p.rest[0]) {
 		p.err = errReserved
 	}
-	return p.bound()
+	key := p.bound()
+	if collection.IsPage(key.Secondary) {
+		p.err = errMarker
+	}
+	return key
+}
+
+// item reads a key and the value to store there.
+func (p *parser) item() (cache.Key, []byte) {
+	key, value := p.key(), p.next("value")
+	if hasMarker(key, value) {
+		p.err = errMarker
+	}
+	return key, value
 }
 
 // ranges reads two bounds and returns the parts of the database between them, in order.
@@ -159,7 +173,8 @@ func (p *parser) op() (op cache.Op, isAdd bool) {
 	name := p.next("operation")
 	switch keyword(name) {
 	case "put":
-		return cache.PutOp(p.key(), p.next("value"), p.options("ifversion", "px")...), false
+		key, value := p.item()
+		return cache.PutOp(key, value, p.options("ifversion", "px")...), false
 	case "del":
 		return cache.DeleteOp(p.key(), p.options("ifversion")...), false
 	case "add":
@@ -228,7 +243,8 @@ func (c *conn) dcMGet(args arguments) proto.Value {
 
 func (c *conn) dcPut(args arguments) proto.Value {
 	p := parser{db: c.db, rest: args[1:]}
-	key, value, opts := p.key(), p.next("value"), p.options("ifversion", "px", "id")
+	key, value := p.item()
+	opts := p.options("ifversion", "px", "id")
 	if err := p.end(); err != nil {
 		return c.s.errorReply(err)
 	}
@@ -321,14 +337,19 @@ func (c *conn) dcScan(args arguments) proto.Value {
 	t := txn{r: direct{ctx, c.store}, err: p.err}
 	var list []proto.Value
 	last, next, bytes := cache.Item{}, "", 0
+	examined := 0
 page:
 	for _, r := range inOrder(ranges) {
 		for item := range t.scan(r, append(opts, cache.Limit(limit+1))...) { // the extra item shows that there is another page
-			if bytes += item.Key.Bytes() + len(item.Value); len(list) == limit || bytes > maxPageBytes && len(list) > 0 {
+			if bytes += item.Key.Bytes() + len(item.Value); examined == limit || bytes > maxPageBytes && examined > 0 {
 				next = last.Cursor()
 				break page
 			}
-			list, last = append(list, c.db.itemReply(item)), item
+			examined++
+			last = item
+			if !collection.IsPage(item.Key.Secondary) {
+				list = append(list, c.db.itemReply(item))
+			}
 		}
 	}
 	if t.err != nil {

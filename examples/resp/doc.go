@@ -32,8 +32,15 @@
 // transaction intact, as in Redis. An error in txn.err, such as a limit or a missing permission,
 // aborts the whole transaction.
 //
+// # Collections
+//
+// Package collection defines how lists, sets and sorted sets are stored. A transaction keeps those that
+// it uses in memory (collections.go), and writes them at its end or before another kind of command sees
+// their keys. Removing one deletes only its header. The master later deletes the pages (sweeper.go), which
+// are hidden until then (leftovers.go). A blocked client holds no transaction (blocked.go).
+//
 // # Locks
 //
 // hub.mu may be held while outbox.mu is taken, and scriptFlushes.mu while the script cache is
-// cleared. All other locks are leaves.
+// cleared. The turns of blocked clients are held during their transaction. All other locks are leaves.
 package resp

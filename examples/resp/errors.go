@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/resp/collection"
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
 	"github.com/distributedcache/cache/examples/resp/internal/script"
 )
@@ -32,6 +33,12 @@ var (
 	errSkipped       = fmt.Errorf("%w: not executed because the outcome of an earlier command in the pipeline is unknown", cache.ErrUnavailable)
 	errTooSlow       = errors.New("the command reads too many keys to finish in time, and nothing was applied; read in pages with SCAN or HSCAN")
 	errSlowGroup     = errors.New("the commands are too slow to share a transaction")
+
+	errNeedsSnapshot = errors.New("the command needs a transaction")
+	errTooManyPages  = fmt.Errorf("%w: the command reads more than the limit of %d MiB of collections; use smaller ranges", cache.ErrTooLarge, maxReplyBytes>>20)
+	errMarker        = fmt.Errorf("%w: strings and fields that start with %+q are reserved for collections", cache.ErrInvalid, collection.Marker)
+
+	errCollectionsNotFinalized = errors.New("lists, sets and sorted sets need a finalized upgrade; upgrade all nodes and run 'cachectl upgrade finalize'")
 )
 
 func wrongArity(name string) proto.Value {
@@ -84,6 +91,8 @@ func (s *Server) errorReply(err error) proto.Value {
 		return proto.Errorf("CLUSTERDOWN %v", err)
 	case errors.Is(err, cache.ErrNoSpace):
 		return proto.Errorf("OOM %v", err)
+	case errors.Is(err, errCollectionsNotFinalized), errors.Is(err, collection.ErrCorrupt):
+		return proto.Errorf("ERR %v", err)
 	}
 	for _, fault := range []error{cache.ErrTooLarge, cache.ErrInvalid, cache.ErrDecode, cache.ErrRequestReused, errReplyTooLarge, errTooSlow, script.ErrLimit} {
 		if errors.Is(err, fault) {

@@ -59,10 +59,15 @@ func hlen(t *txn, args arguments) proto.Value {
 const expiryProbes = 8
 
 // inheritedExpiry returns the expiry of a new field: the one that the probed fields share, or none.
+// It stops the command if the key is a collection.
 func (t *txn) inheritedExpiry(hash string) (shared time.Time) {
-	seen := 0
-	agree := func(opts ...cache.ReadOption) bool {
-		for item := range t.fields(hash, append(opts, cache.KeysOnly(), cache.Limit(expiryProbes))...) {
+	t.rejectCollection(hash)
+	if !t.usable(cache.K(hash, "")) {
+		return shared
+	}
+	fields, seen := cache.Primary(hash).Between("\x00", ""), 0
+	agree := func(rest func(cache.Range) cache.Range, opts ...cache.ReadOption) bool {
+		for item := range t.scanItems(fields, rest, append(opts, cache.KeysOnly(), cache.Limit(expiryProbes))...) {
 			if seen == 0 {
 				shared = item.ExpiresAt
 			}
@@ -73,7 +78,7 @@ func (t *txn) inheritedExpiry(hash string) (shared time.Time) {
 		}
 		return true
 	}
-	if agree() && (seen < expiryProbes || agree(cache.Reverse())) {
+	if agree(afterPages) && (seen < expiryProbes || agree(beforePages, cache.Reverse())) {
 		return shared
 	}
 	return time.Time{}

@@ -97,7 +97,7 @@ func serve(t testing.TB, c *cache.Cache, opts Options) *testServer {
 	return &testServer{s, dialData, dialSentinel}
 }
 
-// client shows replies as text: +OK, -ERR x, 1, "bulk", nil, nil[], [array], {map} and >[push].
+// client shows replies as text: +OK, -ERR x, 1, "bulk", nil, nil[], [array], {map}, ~[set] and >[push].
 type client struct {
 	t testing.TB
 	net.Conn
@@ -170,7 +170,7 @@ func (c *client) read() string {
 		return strconv.QuoteToASCII(string(body[:n]))
 	case kind == '%':
 		return "{" + c.readList(2*n) + "}"
-	case kind == '*' || kind == '>':
+	case kind == '*' || kind == '>' || kind == '~':
 		return strings.TrimPrefix(line[:1], "*") + "[" + c.readList(n) + "]"
 	}
 	return line

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/resp/collection"
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
 )
 
@@ -54,20 +55,25 @@ func exists(t *txn, args arguments) proto.Value {
 	return proto.Int(n)
 }
 
-// typeOf returns the type of the key whose first item this is.
-func typeOf(first cache.Item) string {
-	switch {
-	case !first.Exists():
-		return "none"
-	case first.Key.Secondary == "":
-		return "string"
+// typeOf returns the type of a key, as TYPE names it.
+func (t *txn) typeOf(key string) string {
+	for first := range t.items(key, cache.KeysOnly(), cache.Limit(1)) {
+		switch {
+		case first.Key.Secondary != "":
+			return "hash"
+		case !isHeader(first):
+			return "string"
+		}
+		c, err := collection.Open(first.Value, collection.Options{})
+		t.failKey(key, err)
+		if err == nil {
+			return c.Kind().String()
+		}
 	}
-	return "hash"
+	return "none"
 }
 
-func keyType(t *txn, args arguments) proto.Value {
-	return proto.Status(typeOf(t.first(string(args[1]))))
-}
+func keyType(t *txn, args arguments) proto.Value { return proto.Status(t.typeOf(string(args[1]))) }
 
 // lifetime summarizes the items of a key.
 type lifetime struct {
@@ -179,6 +185,10 @@ func rename(overwrite bool) func(*txn, arguments) proto.Value {
 		if from != to {
 			t.removeAll(to)
 			for item := range t.items(from) {
+				if item.Key.Secondary == "" && isHeader(item) {
+					t.moveCollection(item, to)
+					break
+				}
 				t.put(cache.K(to, item.Key.Secondary), item.Value, item.ExpiresAt)
 				t.remove(item.Key)
 			}

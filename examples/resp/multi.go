@@ -32,6 +32,7 @@ type watchSet struct {
 type fingerprint [sha256.Size]byte
 
 func (t *txn) fingerprint(key string) (f fingerprint) {
+	t.closeCollection(key)
 	h := sha256.New()
 	var record []byte
 	for item := range t.items(key, cache.KeysOnly()) {

@@ -28,6 +28,8 @@ type call struct {
 	db    database
 	multi *multi // of an EXEC
 	reply proto.Value
+
+	filled []string // see txn.filled
 }
 
 func (k *call) flags() flags {
@@ -64,6 +66,9 @@ func (c *conn) dispatch(args arguments) {
 		c.answer(c.ping(args))
 	case cmd.name == "select": // pending commands keep their database
 		c.answer(cmd.stats.countFailure(c.s.selectDatabase(&c.db, args)))
+	case cmd.awaits != 0:
+		c.drain()
+		c.runBlocking(cmd, args)
 	case cmd.is(alone):
 		c.drain()
 		c.enqueue(call{cmd: cmd, args: args})
@@ -213,7 +218,11 @@ func (c *conn) runGets(calls []call) ([]call, error) {
 			if item.Exists() {
 				hits++
 			}
-			c.emit(valueOf(item))
+			if isHeader(item) {
+				c.emit(calls[0].cmd.stats.countFailure(proto.Error(errWrongType)))
+			} else {
+				c.emit(valueOf(item))
+			}
 		}
 		c.s.stats.countLookups(hits, len(items)-hits)
 	}
@@ -235,8 +244,17 @@ func (c *conn) runAlone(calls []call, share bool) error {
 	return err
 }
 
-// transact executes calls atomically. With share they may join the calls of other connections.
+// transact is commitSharing that also serves the clients who wait for what the calls have added.
 func (c *conn) transact(calls []call, share bool) error {
+	err := c.commitSharing(calls, share)
+	if err == nil {
+		c.s.serveBlocked(filledKeys(calls))
+	}
+	return err
+}
+
+// commitSharing executes calls atomically. With share they may join the calls of other connections.
+func (c *conn) commitSharing(calls []call, share bool) error {
 	if share && combinedFlags(calls)&writes != 0 {
 		if keys := groupingKeys(calls); len(keys) > 0 {
 			if grouped, err := c.runOnHotKey(keys, calls); !grouped || err == nil || mayBeApplied(err) || unavailable(err) {
@@ -273,9 +291,12 @@ func (c *conn) commit(ctx context.Context, lists ...[]call) error {
 	case needs&writes != 0:
 		_, err = c.store.Update(ctx, func(tx *cache.Tx) error { return run(tx, tx) })
 	case needs&readsMany != 0 || needs&reads != 0 && grouped:
-		err = c.store.View(ctx, func(tx *cache.Tx) error { return run(tx, nil) })
+		err = errNeedsSnapshot
 	default:
 		err = run(direct{ctx, c.store}, nil)
+	}
+	if errors.Is(err, errNeedsSnapshot) {
+		err = c.store.View(ctx, func(tx *cache.Tx) error { return run(tx, nil) })
 	}
 	if err != nil {
 		return err
@@ -300,6 +321,7 @@ func (t *txn) runAll(lists [][]call, grouped bool) error {
 		for i := range calls {
 			k := &calls[i]
 			t.call, t.db = k, k.db
+			k.filled = nil
 			switch {
 			case k.cmd == nil:
 			case grouped && time.Since(began) > maxGroupTime:
@@ -314,7 +336,11 @@ func (t *txn) runAll(lists [][]call, grouped bool) error {
 			}
 		}
 	}
-	return nil
+	t.closeCollections()
+	if t.err != nil {
+		return t.err
+	}
+	return t.s.recordPaged(t.ctx, t.paged)
 }
 
 // runInParts executes a DEL, UNLINK, EXISTS or MGET that is too large for one transaction.

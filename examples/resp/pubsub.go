@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
@@ -14,6 +15,9 @@ import (
 // publishPrimary carries messages between servers. PUBLISH puts an item there that expires at
 // once, so watches see it and scans do not.
 const publishPrimary = "\x00publish"
+
+// feedLinger is how often a feed checks that it still has subscribers.
+const feedLinger = 5 * time.Second
 
 type message struct {
 	channel string
@@ -47,18 +51,26 @@ type hub struct {
 	mu       sync.Mutex // protects the fields below
 	channels map[string]map[*outbox]subscriber
 	patterns map[string]map[*outbox]subscriber
-	feed     *feed // nil while no watch runs
-	pins     int   // subscriptions in progress, which keep the watch running
+	sources  map[topic]cache.Range // the result of source for each of those
+	feeds    map[cache.Range]*feed // by source
+	pins     int                   // subscriptions in progress, which keep the watches running
 }
 
-// feed is a running watch of publishPrimary.
+// feed is a running watch: of publishPrimary for messages, or of databases for notifications.
 type feed struct {
-	ready chan struct{} // closed when the watch has begun or failed to
-	err   error
+	source cache.Range
+	roles  roleFilter
+	ready  chan struct{} // closed when the watch has begun or failed to
+	err    error
 }
 
 func newHub() *hub {
-	return &hub{channels: map[string]map[*outbox]subscriber{}, patterns: map[string]map[*outbox]subscriber{}}
+	return &hub{
+		channels: map[string]map[*outbox]subscriber{},
+		patterns: map[string]map[*outbox]subscriber{},
+		sources:  map[topic]cache.Range{},
+		feeds:    map[cache.Range]*feed{},
+	}
 }
 
 func (h *hub) table(t topic) map[string]map[*outbox]subscriber {
@@ -83,39 +95,49 @@ func (h *hub) receivers(channel string) int {
 
 // deliver queues a message for its subscribers. It never waits for one.
 func (h *hub) deliver(ctx context.Context, m message, version cache.Version) {
-	send := func(subscribers map[*outbox]subscriber, header ...string) {
+	h.send(cache.Primary(publishPrimary), m, func(sub subscriber) (bool, error) {
+		if version <= sub.since {
+			return false, nil
+		}
+		return true, check(ctx, sub.session, cache.MayRead, cache.Primary(m.channel))
+	})
+}
+
+// send queues a message for the subscribers of a source that admit accepts. An error disconnects the subscriber.
+func (h *hub) send(source cache.Range, m message, admit func(subscriber) (bool, error)) {
+	send := func(t topic, header ...string) {
+		if h.sources[t] != source {
+			return
+		}
 		push := proto.Push(append(proto.Strings(header...), proto.Bulk(m.payload))...)
-		for o, sub := range subscribers {
-			if version <= sub.since {
-				continue
-			}
-			if err := check(ctx, sub.session, cache.MayRead, cache.Primary(m.channel)); err != nil {
+		for o, sub := range h.table(t)[t.name] {
+			if ok, err := admit(sub); err != nil {
 				o.end(o.c.s.errorReply(err))
-			} else {
+			} else if ok {
 				o.push(push)
 			}
 		}
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	send(h.channels[m.channel], "message", m.channel)
-	for pattern, subscribers := range h.patterns {
+	send(topic{name: m.channel}, "message", m.channel)
+	for pattern := range h.patterns {
 		if glob(pattern).matches(m.channel) {
-			send(subscribers, "pmessage", pattern, m.channel)
+			send(topic{pattern, true}, "pmessage", pattern, m.channel)
 		}
 	}
 }
 
 // awaitFeed starts the watch if necessary and waits until it has begun. The caller must hold a pin.
-func (s *Server) awaitFeed(ctx context.Context) error {
+func (s *Server) awaitFeed(ctx context.Context, source cache.Range) error {
 	h := s.channels
 	h.mu.Lock()
-	if h.feed == nil {
-		f := &feed{ready: make(chan struct{})}
-		h.feed = f
+	f := h.feeds[source]
+	if f == nil {
+		f = &feed{source: source, ready: make(chan struct{})}
+		h.feeds[source] = f
 		s.workers.Go(func() { s.runFeed(f) })
 	}
-	f := h.feed
 	h.mu.Unlock()
 	select {
 	case <-f.ready:
@@ -128,12 +150,23 @@ func (s *Server) awaitFeed(ctx context.Context) error {
 // runFeed delivers the messages of all servers, until nobody subscribes or the server stops.
 func (s *Server) runFeed(f *feed) {
 	h, cursor, begun := s.channels, "", false
+	notifies, checked := f.source != cache.Primary(publishPrimary), time.Now()
 	for s.ctx.Err() == nil {
-		for event, err := range s.cache.Watch(s.ctx, cache.Primary(publishPrimary), cache.From(cursor)) {
+		opts := []cache.ReadOption{cache.From(cursor)}
+		if notifies {
+			opts = append(opts, cache.KeysOnly())
+		}
+		for event, err := range s.cache.Watch(s.ctx, f.source, opts...) {
+			if begun && time.Since(checked) > feedLinger {
+				checked = time.Now()
+				if h.dropFeed(f) {
+					return
+				}
+			}
 			switch {
 			case err != nil && !begun:
 				f.err = err
-				h.dropFeed(true)
+				h.dropFeed(f)
 				close(f.ready)
 				return
 			case errors.Is(err, cache.ErrTooOld):
@@ -142,13 +175,13 @@ func (s *Server) runFeed(f *feed) {
 			case err != nil:
 				s.log.Debug("the watch for Redis messages was interrupted", "error", err)
 				continue
-			case event.Kind == cache.EventPut:
+			case notifies && (event.Kind == cache.EventDelete || event.Kind == cache.EventExpire):
+				s.notify(f, event)
+			case !notifies && event.Kind == cache.EventPut:
 				s.receive(event.Item)
 			case event.Kind == cache.EventCurrent && !begun:
 				begun = true
 				close(f.ready)
-			case event.Kind == cache.EventCurrent && h.dropFeed(false):
-				return
 			}
 			cursor = event.Cursor()
 		}
@@ -168,11 +201,15 @@ func (h *hub) pin() (unpin func()) {
 }
 
 // dropFeed forgets the watch if it has failed or has no subscribers, and reports whether it did.
-func (h *hub) dropFeed(failed bool) bool {
+func (h *hub) dropFeed(f *feed) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if failed || len(h.channels)+len(h.patterns)+h.pins == 0 {
-		h.feed = nil
+	used := h.pins > 0
+	for _, source := range h.sources {
+		used = used || source == f.source
 	}
-	return h.feed == nil
+	if f.err != nil || !used {
+		delete(h.feeds, f.source)
+	}
+	return h.feeds[f.source] == nil
 }

@@ -92,6 +92,11 @@ func randomCommand(r *rand.Rand) string {
 		"HSTRLEN $h $f|HINCRBY $h $f $v|HINCRBYFLOAT $h $f $v|DEL $k $k|EXISTS $k $k|TYPE $k|EXPIREAT $k $t $c|EXPIRETIME $k|PERSIST $k|"+
 		"RENAME $s $s|RENAMENX $h $h|RENAME $h $h|KEYS $g|DBSIZE|MULTI|EXEC|EXEC|DISCARD|"+
 		`EVAL "return {redis.pcall('incr',KEYS[1]),redis.call('hdel',KEYS[2],ARGV[1])}" 2 $s $h $f`, "|")
+	return fillTemplate(r, templates, words)
+}
+
+// fillTemplate picks a template, and one of the words for each of its variables.
+func fillTemplate(r *rand.Rand, templates []string, words map[string][]string) string {
 	parts := strings.Fields(templates[r.IntN(len(templates))])
 	for i, part := range parts {
 		if choices := words[part]; choices != nil {
@@ -103,7 +108,7 @@ func randomCommand(r *rand.Rand) string {
 
 // unordered sorts the words of a reply, for commands whose order Redis does not define.
 func unordered(reply string) string {
-	return fmt.Sprint(slices.Sorted(slices.Values(strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(reply)))))
+	return fmt.Sprint(slices.Sorted(slices.Values(strings.Fields(strings.NewReplacer("[", " ", "]", " ").Replace(reply)))))
 }
 
 // randomBatch returns a lone command or a pipeline.
@@ -130,7 +135,7 @@ func (p *clientPair) compare(t *testing.T, batch ...string) {
 	}
 	for _, command := range batch {
 		name, _, _ := strings.Cut(command, " ")
-		p.sloppy = p.inMulti && p.sloppy || slices.Contains([]string{"KEYS", "HGETALL", "HKEYS", "HVALS"}, name)
+		p.sloppy = p.inMulti && p.sloppy || slices.Contains([]string{"KEYS", "HGETALL", "HKEYS", "HVALS", "SMEMBERS", "SINTER", "SUNION", "SDIFF"}, name)
 		p.inMulti = name == "MULTI" || p.inMulti && name != "EXEC" && name != "DISCARD"
 		got, want := p.ours.read(), p.redis.read()
 		*p.history = append(*p.history, fmt.Sprintf("%v: %s => %s", p.ours.RemoteAddr(), command, want))

@@ -1,13 +1,13 @@
 package resp
 
 import (
-	"cmp"
 	"context"
 	"iter"
 	"strconv"
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/resp/collection"
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
 )
 
@@ -28,7 +28,7 @@ func (t *txn) keys(prefix, after string, limit int) iter.Seq[string] {
 		t.fail(check(t.ctx, t.session, cache.MayRead, ranges...))
 		for _, r := range ranges {
 			r = rangeAfter(r, dbPrefix+after)
-			for primary := range t.primaries(r, limit) {
+			for primary := range t.visiblePrimaries(r, limit) {
 				if primary != publishPrimary && !yield(primary[len(dbPrefix):]) {
 					return
 				}
@@ -45,15 +45,8 @@ func rangeAfter(r cache.Range, primary string) cache.Range {
 	return r
 }
 
-// primaries yields the primaries in r: more than limit if there are that many, or all for 0.
-func (t *txn) primaries(r cache.Range, limit int) iter.Seq[string] {
-	d, ok := t.r.(direct)
-	if !ok {
-		return t.primariesInTx(r, max(cmp.Or(limit, scanBatch), 32))
-	}
-	if limit > 0 {
-		limit++ // for publishPrimary
-	}
+// primaries yields the first limit primaries in r, or all for 0.
+func (t *txn) primaries(d direct, r cache.Range, limit int) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		// list reports whether it was still making progress when it timed out.
 		list := func(ctx context.Context) (resume bool) {
@@ -83,22 +76,29 @@ func (t *txn) primaries(r cache.Range, limit int) iter.Seq[string] {
 	}
 }
 
-// primariesInTx is primaries for a transaction, which has to see its own writes and can only scan.
+// primariesInTx is visiblePrimaries for a transaction, which has to see its own writes and can only scan.
 // It reads about batch items at a time and then seeks, which skips the rest of a large hash.
 func (t *txn) primariesInTx(r cache.Range, batch int) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		last := ""
-		for read := batch; read == batch && !r.Empty(); r = rangeAfter(r, last) {
+		for read := batch; read == batch && !r.Empty(); {
 			read = 0
+			reached := ""
 			for item := range t.scan(r, cache.KeysOnly(), cache.Limit(batch)) {
 				read++
-				if item.Key.Primary == last {
+				reached = item.Key.Primary
+				if reached == last || collection.IsPage(item.Key.Secondary) {
 					continue
 				}
 				last = item.Key.Primary
 				if !yield(last) {
 					return
 				}
+			}
+			if reached == last {
+				r = rangeAfter(r, last)
+			} else {
+				r.Start = pagesOf(reached).End
 			}
 		}
 	}
@@ -193,7 +193,7 @@ func scan(t *txn, args arguments) proto.Value {
 		if q.count--; q.count < 0 {
 			break
 		}
-		if q.after = key; q.pattern.matches(q.after) && (q.kind == "" || q.kind == typeOf(t.first(t.db.prefix()+key))) {
+		if q.after = key; q.pattern.matches(q.after) && (q.kind == "" || q.kind == t.typeOf(t.db.prefix()+key)) {
 			t.charge(len(q.after))
 			list = append(list, proto.String(q.after))
 		}
@@ -213,7 +213,7 @@ func hscan(t *txn, args arguments) proto.Value {
 	var list []proto.Value
 	bytes, more := 0, false
 	r := cache.Primary(q.hash).Prefix(prefix).Between(q.after+"\x00", "")
-	for item := range t.scan(r, cache.Limit(q.count+1)) {
+	for item := range t.scanItems(r, afterPages, cache.Limit(q.count+1)) {
 		if more = q.count == 0 || bytes > maxScanPageBytes; more {
 			break
 		}

@@ -75,6 +75,10 @@ type Server struct {
 	scriptFlushes scriptFlushes
 	census        census
 
+	pageBytes int                            // of collections; 0 except in tests
+	recorded  *boundedMap[string, time.Time] // see recordReuse
+	blocked   blockedClients
+
 	lua      script.Engine
 	scripts  *boundedMap[string, *script.Program]
 	cursors  *boundedMap[uint64, cursor]
@@ -108,7 +112,7 @@ const (
 
 // New returns a server for c. Call Shutdown before closing c. Invalid options return [cache.ErrInvalid].
 //
-// New sets [cache.EvictWholeLabel], so that eviction never leaves a part of a hash. A program with
+// New sets [cache.EvictWholeLabel], so that eviction never leaves a part of a key. A program with
 // eviction rules should also put it in its Options.Labels, to cover the time before New.
 func New(c *cache.Cache, opts Options) (*Server, error) {
 	if err := opts.Validate(); err != nil {
@@ -129,6 +133,8 @@ func New(c *cache.Cache, opts Options) (*Server, error) {
 	}
 	s.finalized = c.UpgradeFinalized
 	s.firstSlot = rand.Uint32()
+	s.recorded = newBoundedMap[string, time.Time](maxRecordedBytes, recordReuse)
+	s.blocked.keys = map[string]*awaitedKey{}
 	s.lua.Logger = s.log
 	s.commands, s.sentinel = commandTables()
 	s.channels, s.switches = newHub(), newHub()
@@ -140,6 +146,7 @@ func New(c *cache.Cache, opts Options) (*Server, error) {
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.workers.Go(s.monitor)
+	s.workers.Go(s.runSweeper)
 	return s, nil
 }
 

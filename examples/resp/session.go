@@ -207,6 +207,7 @@ func (c *conn) config(args arguments) proto.Value {
 	}
 	settings := map[string]string{
 		"databases": strconv.Itoa(Databases), "timeout": "0", "save": "", "appendonly": "yes", "maxmemory": "0", "maxmemory-policy": "noeviction",
+		"notify-keyspace-events": "Egx",
 	}
 	var found []string
 	for _, name := range slices.Sorted(maps.Keys(settings)) {

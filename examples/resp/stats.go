@@ -155,7 +155,7 @@ func (c *conn) infoSections(keyspace []string) [][]string {
 	return [][]string{
 		append(server, line("distributedcache_version", cache.ReadBuildInfo().Version), line("process_id", os.Getpid()),
 			line("uptime_in_seconds", int(uptime.Seconds())), line("uptime_in_days", int(uptime.Hours()/24))),
-		{"Clients", line("connected_clients", s.connections(dataPort)), line("maxclients", s.opts.MaxConnections), "blocked_clients:0"},
+		{"Clients", line("connected_clients", s.connections(dataPort)), line("maxclients", s.opts.MaxConnections), line("blocked_clients", s.blocked.clients.Load())},
 		{"Memory", line("used_memory", used), fmt.Sprintf("used_memory_human:%.2fM", float64(used)/(1<<20)), "maxmemory:0", "maxmemory_policy:noeviction"},
 		{"Persistence", "loading:0", "aof_enabled:1"},
 		{"Stats", line("total_connections_received", s.stats.accepted.Load()), line("total_commands_processed", total),

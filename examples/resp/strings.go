@@ -11,12 +11,13 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/resp/collection"
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
 )
 
-// valueOf returns an item's value, or null if it does not exist.
+// valueOf returns an item's value, or null if it does not exist or is a collection.
 func valueOf(item cache.Item) proto.Value {
-	if !item.Exists() {
+	if !item.Exists() || item.Key.Secondary == "" && isHeader(item) {
 		return proto.Null()
 	}
 	return proto.Bulk(item.Value)
@@ -30,7 +31,7 @@ func valuesOf(items []cache.Item) proto.Value {
 	return proto.Array(values...)
 }
 
-func get(t *txn, args arguments) proto.Value { return valueOf(t.get(stringKey(args[1]))) }
+func get(t *txn, args arguments) proto.Value { return valueOf(t.getString(args[1])) }
 
 func mget(t *txn, args arguments) proto.Value {
 	keys := make([]cache.Key, len(args)-1)
@@ -41,7 +42,7 @@ func mget(t *txn, args arguments) proto.Value {
 }
 
 func strlen(t *txn, args arguments) proto.Value {
-	return proto.Int(len(t.get(stringKey(args[1])).Value))
+	return proto.Int(len(t.getString(args[1]).Value))
 }
 
 func getRange(t *txn, args arguments) proto.Value {
@@ -50,7 +51,7 @@ func getRange(t *txn, args arguments) proto.Value {
 	if !startOK || !endOK {
 		return proto.Error(errNotInteger)
 	}
-	value := t.get(stringKey(args[1])).Value
+	value := t.getString(args[1]).Value
 	if start < 0 && end < 0 && start > end {
 		return proto.Bulk(nil)
 	}
@@ -120,7 +121,7 @@ func set(t *txn, args arguments) proto.Value {
 		o.expires = old.ExpiresAt
 	}
 	hash := o.condition != "" && t.isHash(old)
-	if hash && o.get { // after NX, nil would mean that the value was stored
+	if (hash || isHeader(old)) && o.get { // after NX, nil would mean that the value was stored
 		return proto.Error(errWrongType)
 	}
 	if exists := old.Exists() || hash; o.condition == "nx" && exists || o.condition == "xx" && !exists {
@@ -146,13 +147,13 @@ func setEx(unit string) func(*txn, arguments) proto.Value {
 }
 
 func getSet(t *txn, args arguments) proto.Value {
-	old := t.get(stringKey(args[1]))
+	old := t.getString(args[1])
 	t.put(old.Key, args[2], time.Time{})
 	return valueOf(old)
 }
 
 func getDel(t *txn, args arguments) proto.Value {
-	old := t.get(stringKey(args[1]))
+	old := t.getString(args[1])
 	if old.Exists() {
 		t.remove(old.Key)
 	}
@@ -164,7 +165,7 @@ func getEx(t *txn, args arguments) proto.Value {
 	if refusal.Text == errSyntax {
 		return refusal
 	}
-	old := t.get(stringKey(args[1]))
+	old := t.getString(args[1])
 	switch {
 	case !old.Exists(): // Redis checks the expiry only for a key that exists
 	case refusal.IsError():
@@ -199,7 +200,7 @@ func msetNX(t *txn, args arguments) proto.Value {
 }
 
 func appendString(t *txn, args arguments) proto.Value {
-	old := t.get(stringKey(args[1]))
+	old := t.getString(args[1])
 	value := append(old.Value, args[2]...)
 	t.put(old.Key, value, old.ExpiresAt)
 	return proto.Int(len(value))
@@ -227,7 +228,7 @@ func incr(t *txn, args arguments) proto.Value {
 	if refusal.IsError() {
 		return refusal
 	}
-	old := t.get(stringKey(args[1]))
+	old := t.getString(args[1])
 	reply := addInteger(old, delta, errNotInteger)
 	if !reply.IsError() {
 		t.put(old.Key, strconv.AppendInt(nil, reply.Int, 10), old.ExpiresAt)
@@ -248,7 +249,7 @@ func addInteger(old cache.Item, delta int64, notInteger string) proto.Value {
 }
 
 func incrByFloat(t *txn, args arguments) proto.Value {
-	delta, old := parseFloat(args[2]), t.get(stringKey(args[1]))
+	delta, old := parseFloat(args[2]), t.getString(args[1])
 	if delta == nil {
 		return proto.Error(errNotFloat)
 	}
@@ -329,6 +330,9 @@ func (c *conn) runBlind(k *call) (handled bool, err error) {
 }
 
 func (c *conn) blindPut(k *call, value []byte, expires time.Time) (err error) {
+	if collection.IsHeader(value) {
+		return errMarker
+	}
 	ctx, cancel := c.s.timeout()
 	defer cancel()
 	if k.reply = proto.OK(); expires.IsZero() {
@@ -346,6 +350,9 @@ func (c *conn) blindAdd(k *call, delta int64) error {
 	switch {
 	case errors.Is(err, cache.ErrDecode):
 		k.reply = proto.Error(errNotInteger)
+		if item, err := c.store.Get(ctx, k.stringKey()); err == nil && isHeader(item) {
+			k.reply = proto.Error(errWrongType)
+		}
 	case errors.Is(err, cache.ErrBounds):
 		k.reply = proto.Error(errOverflow)
 	default:

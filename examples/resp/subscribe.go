@@ -42,18 +42,17 @@ func subscribe(pattern bool) func(*conn, arguments) proto.Value {
 		var topics []topic
 		for _, name := range args[1:] {
 			t := topic{string(name), pattern}
-			if len(name) > cache.MaxPrimaryBytes {
-				return c.s.errorReply(errLongChannel)
-			}
-			if err := check(ctx, c.session, cache.MayRead, t.keys()); err != nil {
-				return c.s.errorReply(err)
+			if refusal := c.checkTopic(ctx, t); refusal.IsError() {
+				return refusal
 			}
 			topics = append(topics, t)
 		}
 		if c.port == dataPort {
 			defer c.s.channels.pin()()
-			if err := c.s.awaitFeed(ctx); err != nil {
-				return c.s.errorReply(err)
+			for _, t := range topics {
+				if err := c.s.awaitFeed(ctx, t.source()); err != nil {
+					return c.s.errorReply(err)
+				}
 			}
 		}
 		for _, t := range topics {
@@ -109,11 +108,13 @@ func (c *conn) setSubscription(t topic, on bool, kind string) {
 	case on && !c.topics[t]:
 		if table[t.name] == nil {
 			table[t.name] = map[*outbox]subscriber{}
+			h.sources[t] = t.source()
 		}
 		table[t.name][c.outbox], c.topics[t] = subscriber{c.session, cache.Version(h.published.Load())}, true
 	case !on && c.topics[t]:
 		if delete(table[t.name], c.outbox); len(table[t.name]) == 0 {
 			delete(table, t.name)
+			delete(h.sources, t)
 		}
 		delete(c.topics, t)
 		c.s.reserve(-t.size())

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/resp/collection"
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
 )
 
@@ -62,6 +63,12 @@ type txn struct {
 
 	call *call // being executed
 	db   database
+	// wrongType stops the running command like err, and becomes its reply. The transaction continues.
+	wrongType bool
+
+	collections map[string]*opened // by primary
+	pagesRead   int                // bytes
+	paged       []string           // primaries to record before the commit
 
 	err        error
 	budget     int // bytes that may still be read
@@ -84,8 +91,16 @@ func (t *txn) execute(cmd *command, args arguments) proto.Value {
 		t.fail(err)
 		return proto.Null()
 	}
+	t.closeKeys(cmd, args)
 	before := t.found
 	reply := cmd.run(t, args)
+	if cmd.is(onHash) && t.found == before && (!cmd.is(writes) || cmd.name == "hdel") && !reply.IsError() { // see also inheritedExpiry
+		t.rejectCollection(string(args[1]))
+	}
+	if t.wrongType {
+		t.wrongType = false
+		reply = proto.Error(errWrongType)
+	}
 	if cmd.keys.first > 0 && !cmd.is(writes) {
 		keys := cmd.keys.lastIn(args) - cmd.keys.first + 1
 		hits := min(t.found-before, keys)
@@ -100,6 +115,8 @@ func (t *txn) fail(err error) {
 		t.err = err
 	}
 }
+
+func (t *txn) stopped() bool { return t.err != nil || t.wrongType }
 
 // charge accounts for one element of a reply.
 func (t *txn) charge(bytes int) {
@@ -126,12 +143,45 @@ func storable(key cache.Key) bool {
 
 // usable reports whether key is to be looked up. Keys that cannot exist are simply absent.
 func (t *txn) usable(key cache.Key) bool {
-	return t.err == nil && storable(key)
+	return !t.stopped() && storable(key) && !collection.IsPage(key.Secondary)
 }
 
 // get returns the item at key, which may not exist.
 func (t *txn) get(key cache.Key) cache.Item {
 	if !t.usable(key) {
+		return cache.Item{Key: key}
+	}
+	item := t.lookup(key)
+	if item.Exists() {
+		t.found++
+		t.charge(len(item.Value))
+	}
+	return item
+}
+
+// getString is get for the key of a string command.
+func (t *txn) getString(key []byte) cache.Item {
+	item := t.get(stringKey(key))
+	if isHeader(item) {
+		t.wrongType = true
+	}
+	return item
+}
+
+// rejectCollection stops a hash command that has found no field if its key is a collection.
+func (t *txn) rejectCollection(key string) {
+	if t.stopped() {
+		return
+	}
+	t.wrongType = isHeader(t.lookup(cache.K(key, "")))
+	if errors.Is(t.err, cache.ErrPermission) { // a role may cover only some fields
+		t.err = nil
+	}
+}
+
+// lookup is get for an item that is not part of a reply. It can also read pages.
+func (t *txn) lookup(key cache.Key) cache.Item {
+	if t.err != nil || !storable(key) {
 		return cache.Item{Key: key}
 	}
 	item, err := t.r.Get(key)
@@ -141,8 +191,6 @@ func (t *txn) get(key cache.Key) cache.Item {
 		}
 		return cache.Item{Key: key}
 	}
-	t.found++
-	t.charge(len(item.Value))
 	return item
 }
 
@@ -190,8 +238,12 @@ func (t *txn) scan(r cache.Range, opts ...cache.ReadOption) iter.Seq[cache.Item]
 	}
 }
 
-// items yields the string and the fields of key.
+// items yields the string and the fields of key, or only the header of a collection.
 func (t *txn) items(key string, opts ...cache.ReadOption) iter.Seq[cache.Item] {
+	if header := t.lookup(cache.K(key, "")); isHeader(header) {
+		t.found++
+		return func(yield func(cache.Item) bool) { yield(header) }
+	}
 	return t.itemsFrom(key, "", opts...)
 }
 
@@ -204,12 +256,12 @@ func (t *txn) itemsFrom(key, secondary string, opts ...cache.ReadOption) iter.Se
 	if !t.usable(cache.K(key, "")) {
 		return func(func(cache.Item) bool) {}
 	}
-	return t.scan(cache.Primary(key).Between(secondary, ""), opts...)
+	return t.scanItems(cache.Primary(key).Between(secondary, ""), afterPages, opts...)
 }
 
 // first returns the first item of key, without its value. It does not exist if the key does not.
 func (t *txn) first(key string) cache.Item {
-	for item := range t.items(key, cache.KeysOnly(), cache.Limit(1)) {
+	for item := range t.itemsFrom(key, "", cache.KeysOnly(), cache.Limit(1)) {
 		return item
 	}
 	return cache.Item{}
@@ -220,10 +272,24 @@ func (t *txn) isHash(str cache.Item) bool { return !str.Exists() && t.first(str.
 
 // put stores a value that expires at the given time, or never if that is zero.
 func (t *txn) put(key cache.Key, value []byte, expires time.Time) {
+	if !t.stopped() && hasMarker(key, value) {
+		t.fail(errMarker)
+	}
+	t.write(key, value, expires)
+}
+
+// hasMarker reports whether an item would be taken for a part of a collection.
+func hasMarker(key cache.Key, value []byte) bool {
+	return collection.IsPage(key.Secondary) || key.Secondary == "" && collection.IsHeader(value)
+}
+
+// write is put for any item.
+func (t *txn) write(key cache.Key, value []byte, expires time.Time) {
 	switch {
+	case t.stopped():
 	case key.Primary == "":
 		t.fail(errEmptyName)
-	case !t.usable(key):
+	case !storable(key):
 		t.fail(key.Validate())
 	case expires.IsZero():
 		t.fail(t.tx.Put(key, value))
@@ -234,7 +300,7 @@ func (t *txn) put(key cache.Key, value []byte, expires time.Time) {
 
 // remove deletes an item that exists.
 func (t *txn) remove(key cache.Key) {
-	if t.err == nil {
+	if !t.stopped() {
 		t.fail(t.tx.Delete(key))
 	}
 }
@@ -256,7 +322,7 @@ func (t *txn) removeAll(key string) (existed bool) {
 func (t *txn) setExpiry(key string, count int, expires time.Time) {
 	if t.touches+count > maxTouches {
 		for item := range t.items(key) {
-			t.put(item.Key, item.Value, expires)
+			t.write(item.Key, item.Value, expires)
 		}
 		return
 	}

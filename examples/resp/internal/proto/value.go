@@ -27,6 +27,7 @@ const (
 	KindSet
 	KindDouble    // in Text
 	KindBigNumber // in Text
+	KindPairs     // a flat array in RESP2, and an array of pairs in RESP3
 )
 
 // Value is a reply, independent of the protocol version. The zero Value is the null reply.
@@ -79,6 +80,12 @@ func Array(items ...Value) Value { return Value{Kind: KindArray, Items: items} }
 
 // Map returns a map of alternating keys and values.
 func Map(items ...Value) Value { return Value{Kind: KindMap, Items: items} }
+
+// Set returns an unordered collection.
+func Set(items ...Value) Value { return Value{Kind: KindSet, Items: items} }
+
+// Pairs returns alternating members and scores.
+func Pairs(items ...Value) Value { return Value{Kind: KindPairs, Items: items} }
 
 // Push returns an out-of-band message.
 func Push(items ...Value) Value { return Value{Kind: KindPush, Items: items} }
@@ -137,8 +144,15 @@ func (v *Value) Append(buf []byte, resp3 bool) []byte {
 	} else if resp3 && v.Kind == KindSet {
 		marker = '~'
 	}
+	paired := resp3 && v.Kind == KindPairs
+	if paired {
+		count /= 2
+	}
 	buf = appendHeader(buf, marker, int64(count))
 	for i := range v.Items {
+		if paired && i%2 == 0 {
+			buf = appendHeader(buf, '*', 2)
+		}
 		buf = v.Items[i].Append(buf, resp3)
 	}
 	return buf

@@ -1,0 +1,286 @@
+package resp
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/resp/collection"
+)
+
+const (
+	// awaitedKeyBytes is reserved for the goroutines and the watch of an awaited key.
+	awaitedKeyBytes = 16 << 10
+	// awaitedLinger keeps a key's watch for a worker that returns after its job.
+	awaitedLinger = 5 * time.Second
+	// maxAwaitedWatches leaves half of a node's watches to others. Further keys are polled.
+	maxAwaitedWatches = 5000
+	// Without a watch, a key is read once per pollInterval, or less often beyond pollsPerInterval keys.
+	pollInterval     = 100 * time.Millisecond
+	pollsPerInterval = 1000
+	// pollsPerWatch is how many polls pass between attempts to start a watch.
+	pollsPerWatch = 50
+)
+
+// blockedClients holds the clients that wait in a blocking command. Each awaited key has a goroutine
+// that pops on their behalf, in arrival order, and one that wakes it when the key's header changes.
+type blockedClients struct {
+	clients atomic.Int64
+
+	mu   sync.Mutex // protects keys and their fields clients and round
+	keys map[string]*awaitedKey
+}
+
+type awaitedKey struct {
+	primary string
+	wake    chan struct{} // holds a token if the key must be checked again
+	clients []*blockedClient
+	round   chan struct{} // closed once the next check has served its clients
+}
+
+type blockedClient struct {
+	c       *conn
+	sources []string
+	done    atomic.Bool // served, timed out or disconnected
+	// turn holds a token while someone pops for the client, and protects call.reply. All keys take
+	// turns in arrival order, so they cannot deadlock.
+	turn chan struct{}
+	call call
+}
+
+func (key *awaitedKey) signal() {
+	select {
+	case key.wake <- struct{}{}:
+	default:
+	}
+}
+
+// addBlocked queues a client at its sources, unless the server lacks the memory.
+func (s *Server) addBlocked(b *blockedClient) bool {
+	s.blocked.mu.Lock()
+	defer s.blocked.mu.Unlock()
+	bytes := len(b.sources) * entryOverhead
+	for _, primary := range b.sources {
+		if s.blocked.keys[primary] == nil && bytes <= maxHeldBytes {
+			bytes += awaitedKeyBytes
+		}
+	}
+	if !s.reserve(bytes) {
+		return false
+	}
+	s.blocked.clients.Add(1)
+	for _, primary := range b.sources {
+		key := s.blocked.keys[primary]
+		if key == nil {
+			key = &awaitedKey{primary: primary, wake: make(chan struct{}, 1), round: make(chan struct{})}
+			s.blocked.keys[primary] = key
+			s.workers.Go(func() { s.runAwaited(key) })
+		}
+		key.clients = append(key.clients, b)
+		key.signal() // an element may have arrived since the client looked
+	}
+	return true
+}
+
+func (s *Server) removeBlocked(b *blockedClient) {
+	s.blocked.mu.Lock()
+	defer s.blocked.mu.Unlock()
+	for _, primary := range b.sources {
+		key := s.blocked.keys[primary]
+		key.clients = slices.DeleteFunc(key.clients, func(other *blockedClient) bool { return other == b })
+	}
+	s.blocked.clients.Add(-1)
+	s.reserve(-len(b.sources) * entryOverhead)
+}
+
+// wake starts a check of those primaries that have clients, and returns the rounds to wait for.
+func (bc *blockedClients) wake(primaries []string) (rounds []chan struct{}) {
+	if len(primaries) == 0 {
+		return nil
+	}
+	bc.mu.Lock()
+	defer bc.mu.Unlock()
+	for _, primary := range primaries {
+		if key := bc.keys[primary]; key != nil && len(key.clients) > 0 {
+			rounds = append(rounds, key.round)
+			key.signal()
+		}
+	}
+	return rounds
+}
+
+// serveBlocked waits until the clients that are blocked on the primaries have taken what is there.
+func (s *Server) serveBlocked(primaries []string) {
+	rounds := s.blocked.wake(primaries)
+	if len(rounds) == 0 {
+		return
+	}
+	ctx, cancel := s.timeout()
+	defer cancel()
+	for _, round := range rounds {
+		select {
+		case <-round:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// runAwaited serves the clients of a key until it has had none for a while.
+func (s *Server) runAwaited(key *awaitedKey) {
+	defer s.reserve(-awaitedKeyBytes)
+	ctx, cancel := context.WithCancel(s.ctx)
+	defer cancel()
+	s.workers.Go(func() { s.watchAwaited(ctx, key) })
+	linger := time.NewTicker(awaitedLinger)
+	defer linger.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-linger.C:
+			if s.blocked.dropIfUnused(key) {
+				return
+			}
+		case <-key.wake:
+			clients, round := s.blocked.beginRound(key)
+			if len(clients) > 0 {
+				linger.Reset(awaitedLinger)
+				s.serveRound(key.primary, clients)
+			}
+			close(round)
+		}
+	}
+}
+
+func (bc *blockedClients) dropIfUnused(key *awaitedKey) bool {
+	bc.mu.Lock()
+	defer bc.mu.Unlock()
+	if len(key.clients) > 0 {
+		return false
+	}
+	delete(bc.keys, key.primary)
+	close(key.round)
+	return true
+}
+
+func (bc *blockedClients) beginRound(key *awaitedKey) (clients []*blockedClient, round chan struct{}) {
+	bc.mu.Lock()
+	defer bc.mu.Unlock()
+	round = key.round
+	key.round = make(chan struct{})
+	return slices.Clone(key.clients), round
+}
+
+func (bc *blockedClients) awaitedKeys() int {
+	bc.mu.Lock()
+	defer bc.mu.Unlock()
+	return len(bc.keys)
+}
+
+// watchAwaited signals after each change of the key, and once the watch has begun.
+func (s *Server) watchAwaited(ctx context.Context, key *awaitedKey) {
+	header := cache.Primary(key.primary).Between("", "\x00")
+	for polls := 0; ctx.Err() == nil; polls++ {
+		keys := s.blocked.awaitedKeys()
+		if polls%pollsPerWatch == 0 && keys <= maxAwaitedWatches {
+			for event := range s.cache.Watch(ctx, header, cache.KeysOnly()) {
+				if event.Kind != cache.EventDelete {
+					key.signal()
+				}
+			}
+		}
+		s.sleep(pollInterval * time.Duration(1+keys/pollsPerInterval))
+		key.signal()
+	}
+}
+
+// serveRound pops for as many clients as the key has elements.
+func (s *Server) serveRound(primary string, clients []*blockedClient) {
+	ctx, cancel := s.timeout()
+	header, err := s.cache.Get(ctx, cache.K(primary, ""))
+	cancel()
+	if errors.Is(err, cache.ErrNotFound) || err == nil && !isHeader(header) {
+		return
+	}
+	available := len(clients) // after an error all of them try, and get their own
+	if c, err := collection.Open(header.Value, collection.Options{}); err == nil {
+		available = c.Len()
+		clients = slices.DeleteFunc(clients, func(b *blockedClient) bool { return b.call.cmd.awaits != c.Kind() })
+	}
+	for available > 0 && len(clients) > 0 && !s.closing.Load() {
+		var group []*blockedClient
+		group, clients = takeTurns(clients, min(available, maxGroup))
+		failed := s.popFor(group, primary)
+		available -= len(group) - failed
+		for _, b := range group {
+			<-b.turn
+		}
+	}
+}
+
+// takeTurns returns up to limit of the first clients that still wait and may share a transaction.
+func takeTurns(clients []*blockedClient, limit int) (group, rest []*blockedClient) {
+	for ; len(clients) > 0 && len(group) < limit; clients = clients[1:] {
+		b := clients[0]
+		b.turn <- struct{}{}
+		switch {
+		case b.done.Load():
+			<-b.turn
+		case len(group) > 0 && b.c.identity != group[0].c.identity:
+			<-b.turn
+			return group, clients
+		default:
+			group = append(group, b)
+		}
+	}
+	return group, clients
+}
+
+// popFor executes the commands of a group with its token, and returns how many of them failed.
+func (s *Server) popFor(group []*blockedClient, primary string) (failed int) {
+	if len(group) == 0 {
+		return 0
+	}
+	calls := make([]call, len(group))
+	for i, b := range group {
+		calls[i] = b.call.only(primary)
+	}
+	err := group[0].c.commitRecovering(calls)
+	if err != nil && len(group) > 1 && !mayBeApplied(err) && !unavailable(err) {
+		for i := range group {
+			failed += s.popFor(group[i:i+1], primary)
+		}
+		return failed
+	}
+	s.blocked.wake(filledKeys(calls)) // without waiting, since moves can form a cycle
+	for i, b := range group {
+		b.call.reply = calls[i].reply
+		if err != nil {
+			b.call.reply = s.errorReply(err)
+		}
+		if b.call.reply.IsError() {
+			failed++
+		}
+		if !b.call.foundNothing() {
+			b.done.Store(true)
+			b.c.interrupt()
+		}
+	}
+	return failed
+}
+
+// commitRecovering is commitSharing for the goroutine that holds the turn of a blocked connection. That
+// may execute the commands of other connections too, and a bug in one must not take down the node.
+func (c *conn) commitRecovering(calls []call) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			c.logPanic(cause)
+			err = cache.ErrIndeterminate
+		}
+	}()
+	return c.commitSharing(calls, true)
+}

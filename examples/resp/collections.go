@@ -1,0 +1,306 @@
+package resp
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/resp/collection"
+	"github.com/distributedcache/cache/examples/resp/internal/proto"
+)
+
+// opened is a collection that a transaction uses. Its changes stay in memory until it is closed, so
+// the commands of a group decode and encode each page once.
+type opened struct {
+	*collection.Collection
+	header   cache.Item // as stored; it may not exist
+	expires  time.Time
+	recorded bool // the registry has the key
+}
+
+func isHeader(item cache.Item) bool { return collection.IsHeader(item.Value) }
+
+func newGeneration() collection.Generation { return collection.Generation(rand.Uint64()) }
+
+func (t *txn) newCollection(kind collection.Kind) *collection.Collection {
+	return collection.New(kind, newGeneration(), collection.Options{PageBytes: t.s.pageBytes})
+}
+
+// open returns the collection at key, which is empty if the key does not exist. For another type it
+// sets t.wrongType, and returns an empty collection that is never stored.
+func (t *txn) open(key []byte, kind collection.Kind) *opened {
+	o := t.collections[string(key)]
+	if o == nil {
+		o = t.load(string(key), kind)
+	}
+	switch {
+	case t.stopped():
+	case o.Len() == 0:
+		if o.Kind() != kind {
+			o.Collection = t.newCollection(kind)
+		}
+		o.expires = time.Time{}
+		return o
+	case o.Kind() == kind:
+		t.found++
+		return o
+	default:
+		t.wrongType = true
+	}
+	return &opened{Collection: t.newCollection(kind)}
+}
+
+// load reads a key for open. The result is nil if the command has stopped.
+func (t *txn) load(key string, kind collection.Kind) *opened {
+	header := t.lookup(cache.K(key, ""))
+	o := &opened{header: header, expires: header.ExpiresAt}
+	switch {
+	case isHeader(header):
+		o.Collection = t.decode(header)
+	case header.Exists() || t.hasFields(key):
+		t.wrongType = true
+	default:
+		o.Collection = t.newCollection(kind)
+	}
+	if t.stopped() {
+		return nil
+	}
+	o.recorded = o.Paged()
+	if t.collections == nil {
+		t.collections = map[string]*opened{}
+	}
+	t.collections[key] = o
+	return o
+}
+
+// decode returns the collection of a header, or nil if the transaction fails.
+func (t *txn) decode(header cache.Item) *collection.Collection {
+	key := header.Key.Primary
+	read := func(secondary string) []byte {
+		t.needSnapshot()
+		value := t.lookup(cache.K(key, secondary)).Value
+		t.chargePage(value)
+		return value
+	}
+	t.chargePage(header.Value)
+	c, err := collection.Open(header.Value, collection.Options{Read: read, PageBytes: t.s.pageBytes})
+	t.failKey(key, err)
+	return c
+}
+
+func (t *txn) chargePage(value []byte) {
+	t.pagesRead += len(value) + itemOverhead
+	if t.pagesRead > maxReplyBytes {
+		t.fail(errTooManyPages)
+	}
+}
+
+func (t *txn) failKey(key string, err error) {
+	if err != nil {
+		t.fail(fmt.Errorf("key %.128q: %w; restore or delete it", key, err))
+	}
+}
+
+// needSnapshot makes a command that began without a transaction start again in a View.
+func (t *txn) needSnapshot() {
+	if _, ok := t.r.(direct); ok {
+		t.fail(errNeedsSnapshot)
+	}
+}
+
+// hasFields reports whether key is a hash. It avoids the range of pages, where a queue leaves many tombstones.
+func (t *txn) hasFields(key string) bool {
+	t.needSnapshot()
+	if !t.usable(cache.K(key, "")) {
+		return false
+	}
+	fields := cache.Primary(key).Between("\x00", "")
+	for _, r := range []cache.Range{beforePages(fields), afterPages(fields)} {
+		for range t.scan(r, cache.KeysOnly(), cache.Limit(1)) {
+			return true
+		}
+	}
+	return false
+}
+
+// closeCollection writes the changes of a collection, if it is open.
+func (t *txn) closeCollection(key string) {
+	o := t.collections[key]
+	if o == nil {
+		return
+	}
+	delete(t.collections, key)
+	t.failKey(key, o.Err())
+	if o.Len() > 0 && !o.header.Exists() && !t.s.finalized() {
+		t.fail(errCollectionsNotFinalized)
+	}
+	if o.Len() > 0 && o.Paged() && !o.recorded {
+		t.paged = append(t.paged, key)
+	}
+	for _, change := range o.Changes() {
+		if change.Value != nil || change.Secondary != "" {
+			t.apply(key, change, o.expires)
+		}
+	}
+	if o.Len() == 0 && o.header.Exists() {
+		t.remove(o.header.Key)
+	}
+}
+
+func (t *txn) apply(key string, change collection.Change, expires time.Time) {
+	switch item := cache.K(key, change.Secondary); {
+	case change.Value == nil:
+		t.remove(item)
+	case change.Secondary == "":
+		t.write(item, change.Value, expires)
+	default:
+		t.write(item, change.Value, time.Time{})
+	}
+}
+
+func (t *txn) closeCollections() {
+	for key := range t.collections {
+		t.closeCollection(key)
+	}
+}
+
+// closeKeys closes the collections that a command is about to see as items.
+func (t *txn) closeKeys(cmd *command, args arguments) {
+	switch at := cmd.keys; {
+	case len(t.collections) == 0 || cmd.is(onCollections):
+	case at.first > 0:
+		for i := at.first; i <= at.lastIn(args); i += at.step {
+			t.closeCollection(string(args[i]))
+		}
+	case cmd.is(reads): // it lists keys
+		t.closeCollections()
+	}
+}
+
+// moveCollection implements RENAME. The copy has a new generation, since the sweeper may already be
+// deleting the pages that this one left at the destination earlier.
+func (t *txn) moveCollection(header cache.Item, to string) {
+	c := t.decode(header)
+	if c == nil {
+		return
+	}
+	err := c.Copy(newGeneration(), func(change collection.Change) { t.apply(to, change, header.ExpiresAt) })
+	t.failKey(header.Key.Primary, err)
+	if c.Paged() {
+		t.paged = append(t.paged, to)
+	}
+	t.remove(header.Key)
+	t.filled([]byte(to))
+}
+
+// removeRange deletes the ranks in [from, to). If those are all, it leaves the pages to the sweeper.
+func (t *txn) removeRange(o *opened, from, to int) {
+	if from < to && to-from == o.Len() && o.Err() == nil {
+		o.Collection = t.newCollection(o.Kind())
+	} else {
+		o.RemoveRange(from, to)
+	}
+}
+
+// element returns a value as part of a reply.
+func (t *txn) element(value []byte) proto.Value {
+	t.charge(len(value))
+	return proto.Bulk(value)
+}
+
+// elements returns the ranks in [from, to) for a reply. With scores, each is followed by its own.
+func (t *txn) elements(o *opened, from, to int, reverse, scores bool) []proto.Value {
+	const maxPrepared = 1024
+	list := make([]proto.Value, 0, min(max(to-from, 0), maxPrepared))
+	for e := range o.Range(from, to, reverse) {
+		list = t.appendElement(list, e, scores)
+		if t.err != nil {
+			break
+		}
+	}
+	return list
+}
+
+func (t *txn) appendElement(list []proto.Value, e collection.Element, score bool) []proto.Value {
+	list = append(list, t.element(e.Value))
+	if score {
+		t.charge(0)
+		list = append(list, scoreReply(e.Score))
+	}
+	return list
+}
+
+// end is one end of a list or a sorted set.
+type end bool
+
+const (
+	front end = false
+	back  end = true
+)
+
+// pop removes and returns up to count elements, with their scores if they have any.
+func (t *txn) pop(o *opened, at end, count int64) []proto.Value {
+	from, to := 0, int(min(count, int64(o.Len())))
+	if at == back {
+		from, to = o.Len()-to, o.Len()
+	}
+	list := t.elements(o, from, to, at == back, o.Kind() == collection.SortedSet)
+	o.RemoveRange(from, to)
+	return list
+}
+
+// indexes is an inclusive range of ranks, where negative ones count from the end.
+type indexes struct {
+	start int64
+	stop  int64
+}
+
+func parseIndexes(start, stop []byte) (indexes, bool) {
+	first, firstOK := proto.ParseInt(start)
+	last, lastOK := proto.ParseInt(stop)
+	return indexes{first, last}, firstOK && lastOK
+}
+
+// ranks returns the half-open range that x selects among length elements.
+func (x indexes) ranks(length int) (from, to int) {
+	if x.start < 0 {
+		x.start = max(x.start+int64(length), 0)
+	}
+	if x.stop < 0 {
+		x.stop += int64(length)
+	}
+	x.stop = min(x.stop, int64(length)-1)
+	if x.start > x.stop {
+		return 0, 0
+	}
+	return int(x.start), int(x.stop) + 1
+}
+
+// parseCount parses the optional count that follows the key of a pop.
+func parseCount(args arguments) (count int64, refusal proto.Value) {
+	if len(args) == 2 {
+		return 1, refusal
+	}
+	count, ok := proto.ParseInt(args[2])
+	if len(args) > 3 {
+		refusal = proto.Error(errSyntax)
+	} else if !ok || count < 0 {
+		refusal = proto.Error("ERR value is out of range, must be positive")
+	}
+	return count, refusal
+}
+
+func collectionCommands() []command {
+	commands := slices.Concat(listCommands(), setCommands(), sortedSetCommands(), blockingCommands())
+	for i := range commands {
+		commands[i].flags |= onCollections
+	}
+	return commands
+}
+
+// cardinality implements LLEN, SCARD and ZCARD.
+func cardinality(kind collection.Kind) func(*txn, arguments) proto.Value {
+	return func(t *txn, args arguments) proto.Value { return proto.Int(t.open(args[1], kind).Len()) }
+}
