@@ -8,13 +8,16 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"net/http"
 	"os"
 	"runtime"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/pflag"
 
+	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/cachectl/internal/transfer"
 	"github.com/distributedcache/cache/examples/client"
 )
@@ -55,7 +58,7 @@ func transferCommands() []command {
 		details: "The columns are primary, value and, optionally, secondary and expires_at. Existing keys are overwritten, and\n" +
 			"the last of duplicate keys wins. Expired rows, locks and loader leases are skipped. A bad row stops the import.\n" +
 			"It is safe to run the import again.\n\n" +
-			"With --from, it copies strings and hashes from Redis with their TTLs, and lists the keys of other types.",
+			"With --from, it copies strings, hashes, lists, sets and sorted sets with their TTLs, and lists all other keys.",
 		example: "import users.csv --dry-run\nimport - < all.jsonl\nimport customers.csv --primary-column id --value-column email\n" +
 			"import --from redis://redis1:6379/0",
 		flags: importing.importFlags,
@@ -119,9 +122,12 @@ func (t *transferFlags) export(ctx context.Context, c *call, args []string) erro
 	err := c.withClient(ctx, func(ctx context.Context, cl *client.Client) (err error) {
 		defer bar.clear()
 		options := transfer.ExportOptions{Format: t.file.Format, Delimiter: t.file.Delimiter, BOM: t.bom}
-		items := cl.RangeScan(ctx, c.scanRange(args))
+		items := transfer.WholeCollections(cl.RangeScan(ctx, c.scanRange(args)), &transfer.Rereader{
+			Get:      func(key client.Key) (client.Item, error) { return cl.Get(ctx, key) },
+			Snapshot: func(primary string) transfer.Items { return c.snapshotItems(ctx, client.Primary(primary)) },
+		})
 		if t.consistent {
-			items = c.snapshotItems(ctx, c.scanRange(args))
+			items = transfer.WholeCollections(c.snapshotItems(ctx, c.scanRange(args)), nil)
 		}
 		rows, err = transfer.Export(c.out, counted(items, bar), options)
 		return err
@@ -195,7 +201,28 @@ func (t *transferFlags) runImport(ctx context.Context, c *call, args []string) e
 		}
 	}
 	t.file.Warn = r.warn
-	return r.run(ctx, transfer.ReadFile(progressReader{in, r.bar}, t.file))
+	supported := sync.OnceValue(func() error { return r.checkCollections(ctx) })
+	return r.run(ctx, transfer.JoinCollections(transfer.ReadFile(progressReader{in, r.bar}, t.file), supported))
+}
+
+var errNoCollections = errors.New("lists, sets and sorted sets need a finalized upgrade")
+
+// checkCollections returns an error unless all servers can read Redis lists, sets and sorted sets. It wraps
+// errNoCollections if trying again cannot help.
+func (r *importRun) checkCollections(ctx context.Context) error {
+	if r.DryRun {
+		return nil
+	}
+	status, _, err := ask[cache.UpgradeStatus](ctx, r.call, http.MethodGet, "/api/cluster/upgrade", nil)
+	switch {
+	case err == nil && status.Finalized:
+		return nil
+	case err == nil || describe(err).Code == "no_route":
+		return fmt.Errorf("%w; upgrade all nodes and run 'cachectl upgrade finalize'", errNoCollections)
+	case describe(err).Code == "permission_denied":
+		return fmt.Errorf("%w, and checking that needs the monitor permission", errNoCollections)
+	}
+	return err
 }
 
 func (r *importRun) fromRedis(ctx context.Context, t *transferFlags) error {
@@ -217,6 +244,14 @@ func (r *importRun) fromRedis(ctx context.Context, t *transferFlags) error {
 			r.warn(fmt.Sprintf("skipped %s %s", kind, shellWord(key)))
 		},
 	}
+	o.Collections = sync.OnceValues(func() (bool, error) {
+		err := r.checkCollections(ctx)
+		if errors.Is(err, errNoCollections) {
+			r.warn(err.Error())
+			return false, nil
+		}
+		return true, err
+	})
 	o.Password, _ = r.call.env("REDISCLI_AUTH")
 	if t.redisCA != "" {
 		if !strings.HasPrefix(t.redisURL, "rediss:") {

@@ -164,8 +164,8 @@ func TestImportFromRedis(t *testing.T) {
 	do("PEXPIREAT", "s1", expires.UnixMilli())
 	do("PEXPIREAT", "big", expires.UnixMilli())
 	do("HSET", "user", "zip", "00420")
-	do("RPUSH", "jobs", 1)
-	do("ZADD", "top ten", 1, "a")
+	do("XADD", "jobs", "*", "a", 1)
+	do("XADD", "top ten", "*", "a", 1)
 	do("SELECT", 3)
 	do("SET", "other", "3")
 
@@ -175,7 +175,7 @@ func TestImportFromRedis(t *testing.T) {
 	ctl("import", "--from", url, "--dry-run", "--match", "s7*").want(t, exitOK, "would import 12 rows")
 	ctl("export").want(t, exitOK, "exported 0 rows")
 	ctl("import", "--from", url).want(t, exitOK, "imported 1403 rows, skipping 2 keys of other types").
-		want(t, exitOK, "skipped list jobs\n").want(t, exitOK, "skipped zset 'top ten'\n").want(t, exitOK, "database 3 also has keys")
+		want(t, exitOK, "skipped stream jobs\n").want(t, exitOK, "skipped stream 'top ten'\n").want(t, exitOK, "database 3 also has keys")
 	all := ctl("export").want(t, exitOK, "exported 1403 rows").
 		want(t, exitOK, `{"key":"binary%FF:","value":"AP4=","encoding":"base64"}`).
 		want(t, exitOK, `{"primary":"empty","secondary":"","value":""}`).

@@ -81,10 +81,13 @@ func (w *writer) run(ctx context.Context, rows iter.Seq2[Row, error]) (Counts, e
 			break
 		}
 		bytes := row.Key.Bytes() + len(row.Value)
-		if (len(batch) == batchRows || size+bytes > batchBytes) && !flush() {
+		if (len(batch) == batchRows || size+bytes > batchBytes || row.paged != nil) && !flush() {
 			break
 		}
 		batch, size = append(batch, row), size+bytes
+		if row.paged != nil && !flush() { // it is a batch of its own
+			break
+		}
 	}
 	flush()
 	close(batches)
@@ -103,6 +106,9 @@ type writer struct {
 func (w *writer) write(ctx context.Context, rows []Row) error {
 	if len(rows) == 0 {
 		return nil
+	}
+	if rows[0].paged != nil {
+		return w.writePaged(ctx, rows[0])
 	}
 	now := time.Now()
 	existing, err := w.send(ctx, w.putOps(rows, now))
@@ -128,7 +134,7 @@ func (w *writer) write(ctx context.Context, rows []Row) error {
 func (w *writer) putOps(rows []Row, now time.Time) []client.Op {
 	ops, index := make([]client.Op, 0, len(rows)), make(map[client.Key]int, len(rows))
 	for _, row := range rows {
-		if isInternal(row.Key) || row.expired(now) {
+		if row.internal() || row.expired(now) {
 			continue
 		}
 		opts := []client.WriteOption{client.ExpiresAt(row.ExpiresAt)}
@@ -169,24 +175,25 @@ func (w *writer) send(ctx context.Context, ops []client.Op) (existing map[client
 // count adds a batch that was applied to the result.
 func (w *writer) count(rows []Row, now time.Time, existing map[client.Key]bool) {
 	for _, row := range rows {
-		if isInternal(row.Key) {
-			w.counts.Internal++
+		n := 1 + row.pageRows
+		w.counts.Rows += n
+		if row.internal() {
+			w.counts.Internal += n
 			continue
 		}
 		if row.expired(now) {
-			w.counts.Expired++
+			w.counts.Expired += n
 			continue
 		}
 		repeated := w.seen.add(row.Key)
 		switch {
 		case repeated:
-			w.counts.Duplicates++
+			w.counts.Duplicates += n
 		case existing[row.Key]:
-			w.counts.Existing++
+			w.counts.Existing += n
 		default:
-			w.counts.Written++
+			w.counts.Written += n
 		}
 	}
-	w.counts.Rows += len(rows)
 	w.counts.Approximate = w.seen.inexact
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/distributedcache/cache/examples/client"
+	"github.com/distributedcache/cache/examples/resp/collection"
 )
 
 // RedisOptions describes an import from Redis. The functions must not be nil.
@@ -28,6 +29,8 @@ type RedisOptions struct {
 	Warn     func(message string)
 	Skip     func(key, kind string)  // a key of an unsupported type
 	Progress func(keys, total int64) // total is 0 if unknown
+	// Collections reports whether to copy lists, sets and sorted sets. Otherwise they are skipped.
+	Collections func() (bool, error)
 }
 
 // ErrRedisURL reports an invalid URL. It does not quote the URL, which may contain a password.
@@ -72,7 +75,7 @@ type redisReader struct {
 // errStopped means that the consumer wants no more rows.
 var errStopped = errors.New("stopped")
 
-// ReadRedis yields a row for each string and each hash field, in the layout of package resp. An error ends the sequence.
+// ReadRedis yields a row for each string, hash field and collection, in the layout of package resp. An error ends the sequence.
 func ReadRedis(ctx context.Context, a RedisAddress, o RedisOptions) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		conn, err := redis.DialContext(ctx, "tcp", a.host,
@@ -158,6 +161,7 @@ func (r *redisReader) pipeline(keys []string, commands ...string) {
 
 func (r *redisReader) copyKeys(keys []string) error {
 	var texts, hashes []string
+	collections := map[string]collection.Kind{}
 	r.pipeline(keys, "TYPE")
 	for _, key := range keys {
 		switch kind, err := redis.String(r.conn.Receive()); {
@@ -167,12 +171,19 @@ func (r *redisReader) copyKeys(keys []string) error {
 			texts = append(texts, key)
 		case kind == "hash":
 			hashes = append(hashes, key)
+		case collectionKind(kind) != 0:
+			collections[key] = collectionKind(kind)
 		case kind != "none": // it was deleted after SCAN
 			r.Skip(key, kind)
 		}
 	}
 	if err := r.copyStrings(texts); err != nil {
 		return err
+	}
+	for key, kind := range collections {
+		if err := r.copyCollection(key, kind); err != nil {
+			return keyError(key, err)
+		}
 	}
 	for _, key := range hashes {
 		if err := r.copyHash(key); err != nil {
@@ -225,6 +236,9 @@ func (r *redisReader) copyStrings(keys []string) error {
 		}
 		if err = cmp.Or(getErr, err); err != nil {
 			return keyError(key, err)
+		}
+		if collection.IsHeader(value) {
+			return keyError(key, errors.New("the string starts with the bytes that are reserved for collections"))
 		}
 		if !r.yield(Row{Key: client.K(key, ""), Value: value, ExpiresAt: expiry(asked, ttl)}, nil) {
 			return errStopped

@@ -1,5 +1,6 @@
 // Package transfer implements cachectl import and export: it reads rows from CSV, JSON Lines and Redis, writes them to a
-// server in batches, and formats items as CSV and JSON Lines. Memory use does not depend on the number of rows.
+// server in batches, and formats items as CSV and JSON Lines. Memory use does not depend on the number of rows,
+// except that a Redis list, set or sorted set is held whole.
 package transfer
 
 import (
@@ -11,6 +12,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/client"
+	"github.com/distributedcache/cache/examples/resp/collection"
 	"github.com/distributedcache/cache/internal/timetext"
 )
 
@@ -29,6 +31,10 @@ type Row struct {
 	Value     []byte
 	ExpiresAt time.Time // zero if the key does not expire
 	Line      int       // where the row starts in its file; 0 for a row from Redis
+
+	// Of the header of a Redis list, set or sorted set:
+	paged    *pageSet // nil if it never had pages
+	pageRows int      // further rows of the file that it stands for
 }
 
 // redisServerPrefix starts the primaries under which servers share Redis scripts and cursors.
@@ -60,6 +66,9 @@ func (e *InputError) Unwrap() error { return e.Err }
 func inputErrorf(line int, format string, args ...any) error {
 	return &InputError{line, fmt.Errorf(format, args...)}
 }
+
+// internal also covers a page without its header.
+func (r *Row) internal() bool { return isInternal(r.Key) || collection.IsPage(r.Key.Secondary) }
 
 func (r *Row) expired(now time.Time) bool { return !r.ExpiresAt.IsZero() && !r.ExpiresAt.After(now) }
 
