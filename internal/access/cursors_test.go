@@ -14,8 +14,10 @@ func TestDenialsCoverRedisCursors(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, need := range []Access{MayRead, MayWrite} {
-			if got := p.Grant([]string{role.Name}).Key(base.K(redisCursors, "1f"), need); got != (need != deny) {
-				t.Errorf("with %v denied on sessions, %v on a cursor is allowed: %t", deny, need, got)
+			for _, primary := range []string{redisCursors, redisCollections} {
+				if got := p.Grant([]string{role.Name}).Key(base.K(primary, "1f"), need); got != (need != deny) {
+					t.Errorf("with %v denied on sessions, %v on %s is allowed: %t", deny, need, primary, got)
+				}
 			}
 		}
 	}
