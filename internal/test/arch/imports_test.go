@@ -39,7 +39,7 @@ var parts = map[string][]string{
 		"cluster/internal/peer", "cluster/internal/placement", "cluster/internal/slowness",
 	},
 	"examples": {
-		"examples/resp", "examples/resp/internal/proto", "examples/resp/internal/script",
+		"examples/resp", "examples/resp/collection", "examples/resp/internal/proto", "examples/resp/internal/script",
 		"examples/internal/archiveurl", "examples/internal/compactjson", "examples/internal/dist", "examples/internal/httperr", "examples/internal/evictflag", "examples/cachectl/internal/transfer",
 		"examples/quickstart", "examples/readthrough", "examples/bank", "examples/server", "examples/cachectl", "examples/loadgen", "examples/loadgen/load",
 		"examples/loadgen/report", "examples/server/heapfloor",
