@@ -122,6 +122,9 @@ func (p *Policy) Grant(names []string) *Grant {
 	return g
 }
 
+// HasRole reports whether a role exists.
+func (p *Policy) HasRole(name string) bool { return p.roles[name] != nil }
+
 // Roles returns all roles, ordered by name. They belong to the caller.
 func (p *Policy) Roles() []Role {
 	roles := make([]Role, 0, len(p.roles))

@@ -126,6 +126,7 @@ func (n *Node) sign(r *audit.Record) {
 		return
 	}
 	r.Who, r.Via = n.who.principal.Name, n.who.principal.Source
+	r.Token = n.who.credential.ID
 	if n.who.token != nil {
 		r.Token = n.who.token.ID
 	}

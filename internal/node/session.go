@@ -30,13 +30,14 @@ type policies interface {
 
 // session is a caller that may do what its roles say. They are looked at in every call.
 type session struct {
-	principal access.Principal
-	token     *access.Token // nil if the process vouches for the principal
-	rules     policies
-	clock     base.Clock
-	use       *tokenUse // of the token; nil without one that was verified
-	observes  bool      // it may look at the state of this node, whatever rules say
-	last      atomic.Pointer[cachedGrant]
+	principal  access.Principal
+	token      *access.Token // nil if the process vouches for the principal
+	credential Credential    // zero unless the process verifies one
+	rules      policies
+	clock      base.Clock
+	use        *tokenUse // of the token; nil without one that was verified
+	observes   bool      // it may look at the state of this node, whatever rules say
+	last       atomic.Pointer[cachedGrant]
 }
 
 // cachedGrant is what a principal may do under one policy.
@@ -44,6 +45,7 @@ type cachedGrant struct {
 	policy  *access.Policy
 	grant   *access.Grant // nil if its token was revoked
 	expires time.Time     // of its token, which may have been renewed
+	roles   []string      // of its credential
 }
 
 var (
@@ -134,7 +136,7 @@ func (n *Node) in(p access.Principal, token *access.Token) *Node {
 func (n *Node) Via(source string) *Node {
 	p := n.who.principal
 	p.Source = source
-	who := &session{principal: p, token: n.who.token, rules: n.who.rules, clock: n.who.clock, use: n.who.use, observes: n.who.observes}
+	who := &session{principal: p, token: n.who.token, credential: n.who.credential, rules: n.who.rules, clock: n.who.clock, use: n.who.use, observes: n.who.observes}
 	return &Node{core: n.core, who: who}
 }
 
@@ -144,6 +146,9 @@ func (n *Node) Principal() access.Principal {
 		return access.Principal{}
 	}
 	p := n.who.principal
+	if n.who.credential.Roles != nil {
+		p.Roles, _ = n.who.credential.Roles() // an invalid credential has none
+	}
 	p.Roles = slices.Clone(p.Roles)
 	return p
 }
@@ -153,6 +158,9 @@ func (s *session) grant() (*access.Grant, error) {
 	policy, err := s.rules.Policy()
 	if err != nil {
 		return nil, err
+	}
+	if s.credential.Roles != nil {
+		return s.credentialGrant(policy)
 	}
 	at := s.last.Load()
 	if at == nil || at.policy != policy {

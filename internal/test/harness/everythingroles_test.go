@@ -59,6 +59,10 @@ func (f *roleFeature) step(ctx context.Context, rng *rand.Rand) error {
 // readable returns the branches that the role may read through a node.
 func (f *roleFeature) readable(via int) (branches []int) {
 	session, err := f.api(via).AsPrincipal(f.ctx, cache.Principal{Name: "teller", Roles: []string{branchRole}})
+	if via%2 == 0 {
+		roles := func() ([]string, error) { return []string{branchRole}, nil }
+		session, err = f.api(via).AsIdentity(f.ctx, cache.Identity{Name: "teller", Roles: roles})
+	}
 	if err != nil {
 		f.t.Log(err)
 		return nil

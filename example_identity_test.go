@@ -1,0 +1,45 @@
+package cache_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"sync/atomic"
+
+	"github.com/distributedcache/cache"
+)
+
+// A session follows a login that your service manages.
+func ExampleCache_AsIdentity() {
+	ctx := context.Background()
+	c, err := cache.Open(cache.Options{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	teller := cache.Role{Name: "teller", Rules: []cache.Rule{{Range: cache.PrimaryPrefix("account-"), Allow: cache.MayWrite}}}
+	if err := c.Admin().PutRole(ctx, teller); err != nil {
+		log.Fatal(err)
+	}
+
+	var signedOut atomic.Bool
+	s, err := c.AsIdentity(ctx, cache.Identity{Name: "ann", Credential: "login-17", Roles: func() ([]string, error) {
+		if signedOut.Load() {
+			return nil, errors.New("the user has signed out")
+		}
+		return []string{"teller"}, nil
+	}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	_, err = s.Put(ctx, cache.K("account-1", "balance"), []byte("70"))
+	fmt.Println(err)
+
+	signedOut.Store(true)
+	_, err = s.Put(ctx, cache.K("account-1", "balance"), []byte("0"))
+	fmt.Println(errors.Is(err, cache.ErrUnauthenticated))
+	// Output:
+	// <nil>
+	// true
+}
