@@ -413,10 +413,14 @@ func (tx *Tx) RangeScan(r base.Range, ro base.ReadOptions) iter.Seq2[base.Item, 
 		if left > 0 { // each own item may hide a stored one
 			ro.Limit = max(left+len(own), 0) // 0 if the sum overflows
 		}
+		hidden := tx.hiddenIn(r)
+		if hidden != nil {
+			ro.Limit = 0
+		}
 		stored := tx.recordScan(tx.source.Scan(tx.ctx, tx.h.ShardsIn(rest), rest, ro), rest, ro.Reverse)
 		for it, err := range reads.Overlay(stored, own, ro.Reverse) {
-			if err == nil && !it.Exists() {
-				continue // deleted by the transaction
+			if err == nil && (!it.Exists() || hidden != nil && hidden(it.Key)) {
+				continue // deleted by the transaction, or hidden from its caller
 			}
 			tx.keysRead++
 			if err == nil {

@@ -18,6 +18,8 @@ type Grant struct {
 	spans []span // the first starts before every key; neighbours differ
 	// allow and deny are those of all spans together.
 	allow, deny Access
+	// derived restricts the access to derived keys further. It may be nil.
+	derived *Grant
 }
 
 // nothing is what no role at all allows.
@@ -86,11 +88,16 @@ func (g *Grant) under(key base.Key) int {
 func (s *span) has(need Access) bool { return s.allow&^s.deny&need == need }
 
 // Key reports whether all of the rights are there on a key.
-func (g *Grant) Key(key base.Key, need Access) bool { return g.spans[g.under(key)].has(need) }
+func (g *Grant) Key(key base.Key, need Access) bool {
+	return g.spans[g.under(key)].has(need) && !g.withholds(key, need)
+}
 
 // Range reports whether all of the rights are there on every key of a range, and on its
-// start if it is empty.
+// start if it is empty. Derived keys count only if the range has no others; see Hides.
 func (g *Grant) Range(r base.Range, need Access) bool {
+	if g.derived != nil && withinDerived(r) && !g.derived.Range(r, need) {
+		return false
+	}
 	first := g.under(r.Start)
 	for i := first; i < len(g.spans); i++ {
 		if i > first && !r.End.IsZero() && g.spans[i].start.Compare(r.End) >= 0 {

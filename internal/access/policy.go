@@ -66,7 +66,7 @@ func (p *Policy) take(item *base.Item) error {
 		if err == nil && (r.Name != name || p.roles[name] != nil || len(p.roles) == MaxRoles) {
 			err = corruptf("role %q is misplaced, duplicated or over the limit", name)
 		}
-		p.roles[name] = &role{Role: r, grant: grantOf(withCursors(withLeases(r.Rules)))}
+		p.roles[name] = &role{Role: r, grant: grantOfRole(r.Rules)}
 		return err
 	case TokenPrimary:
 		t, err := decodeToken(item.Value)
@@ -106,13 +106,15 @@ func (p *Policy) Grant(names []string) *Grant {
 	if g != nil {
 		return g
 	}
-	var all []*Grant
+	var all, derived []*Grant
 	for _, r := range p.roles {
 		if set[r.index/64]&(1<<(r.index%64)) != 0 {
 			all = append(all, r.grant)
+			derived = append(derived, r.grant.derived)
 		}
 	}
 	g = union(all)
+	g.derived = union(derived)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.grants) == maxGrants {

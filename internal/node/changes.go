@@ -39,7 +39,7 @@ func (n *Node) Watch(ctx context.Context, r base.Range, ro base.ReadOptions) ite
 			end.about = fmt.Sprintf("%d events", events)
 			_ = n.done(&end, err) // the events have been seen
 		}()
-		for e, failed := range n.host.Watch(ctx, replication.WatchRequest{
+		for e, failed := range n.watchVisible(ctx, replication.WatchRequest{
 			Range: r, Cursor: ro.Cursor, Snapshot: ro.Snapshot, KeysOnly: ro.KeysOnly, Limit: ro.Limit,
 		}) {
 			if err = failed; err == nil && guard != nil {

@@ -27,7 +27,7 @@ func (n *Node) count(ctx context.Context, r base.Range, ro base.ReadOptions) (in
 	if err := n.beginScan(ctx, "count", r, guard); err != nil {
 		return 0, err
 	}
-	count, err := n.host.Count(ctx, r, ro)
+	count, err := n.countVisible(ctx, r, ro)
 	if err == nil && guard != nil {
 		err = guard.MayScan(r) // permissions may have ended during a long count
 	}

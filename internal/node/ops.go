@@ -106,7 +106,7 @@ func (n *Node) scan(ctx context.Context, op metrics.Op, r base.Range, ro base.Re
 			return
 		}
 		n.host.Evictor.Scanned(r)
-		for item, err := range n.host.Scan(ctx, r, ro) {
+		for item, err := range n.scanVisible(ctx, r, ro) {
 			if err == nil && guard != nil {
 				err = guard.stillMayScan() // rights may end under a long scan
 			}
