@@ -332,6 +332,7 @@ func (o *Options) resolve() node.Config {
 		Requests: node.RequestConfig{
 			Retention:   cmp.Or(o.Requests.Retention, DefaultRequestRetention),
 			MaxPerShard: cmp.Or(o.Requests.MaxPerShard, DefaultRequestMaxPerShard),
+			Configured:  o.Requests.Retention != 0,
 		},
 		Archive: archiver.Options{
 			Store: o.Archive.Store, Interval: cmp.Or(o.Archive.Interval, DefaultArchiveInterval),

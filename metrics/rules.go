@@ -45,6 +45,7 @@ func Rules() map[string]string {
 		"slow_disk":           "FsyncSlow",
 		"slow_node":           "NodeSlow",
 		"storage_failed":      "StorageFailed",
+		"request_ids_dropped": "RequestIDsDropped",
 		"token_ends":          "TokenEnds",
 		"under_replicated":    "UnderReplicated",
 		"unusual_latency":     "UnusualLatency",

@@ -62,6 +62,7 @@ type Host struct {
 	due             []kvfsm.ExpiredFinder // by shard; used by the sweeper only
 	trims           []historyTrim         // as due
 	room            historyRoom
+	requestDrop     atomic.Pointer[RequestDrop]
 	stopSweeper     context.CancelFunc
 	workers         sync.WaitGroup
 	handlers        inflight.Tasks // calls of HandleRequest and HandleStream

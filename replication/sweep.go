@@ -145,6 +145,7 @@ func (h *Host) sweep(ctx context.Context, s *reads.Shard, r *reads.Replica, pace
 	if err != nil || sweep.Empty() {
 		return false, err
 	}
+	h.noteRequestDrop(s.ID, r.Machine, sweep.RequestsTo, now)
 	sweep.SparesWriters = h.raft != nil && (sweep.HistoryTo != 0 || h.raft.cfg.Format == nil || h.raft.cfg.Format.Raised())
 	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 	defer cancel()

@@ -145,7 +145,7 @@ tests:
         alertname: ApplyBusy
         exp_alerts:
           - exp_labels: {job: cache, node: a, severity: ticket, cache_alert: apply_busy}
-            exp_annotations: {summary: 'a cannot apply writes as fast as they arrive', description: 'Use larger batches or faster CPUs. If a cluster has idle cores, add Raft groups with Admin().Regroup.'}
+            exp_annotations: {summary: 'a cannot apply writes as fast as they arrive', description: 'Use larger batches or faster CPUs. If a cluster has idle cores, add Raft groups with cachectl regroup.'}
       - eval_time: 15m
         alertname: FsyncSlow
         exp_alerts:

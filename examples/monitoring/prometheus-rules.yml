@@ -83,7 +83,7 @@ groups:
         labels: {severity: ticket, cache_alert: apply_busy}
         annotations:
           summary: '{{ $labels.node }} cannot apply writes as fast as they arrive'
-          description: 'Use larger batches or faster CPUs. If a cluster has idle cores, add Raft groups with Admin().Regroup.'
+          description: 'Use larger batches or faster CPUs. If a cluster has idle cores, add Raft groups with cachectl regroup.'
       # The latency rules count samples above a bucket bound: more than 1%, and at least five. histogram_quantile interpolates,
       # and would report 133 ms for operations that all take 70 ms. To change a limit, choose another value of le.
       - alert: WritesSlow
@@ -201,12 +201,18 @@ groups:
         annotations:
           summary: 'A token in use on {{ $labels.node }} expires soon or has expired'
           description: 'Run cachectl alerts to identify it, and issue a replacement with cachectl token.'
+      - alert: RequestIDsDropped
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="request_ids_dropped"}) == 1'
+        labels: {severity: ticket, cache_alert: request_ids_dropped}
+        annotations:
+          summary: '{{ $labels.node }} drops request IDs before their retention ends'
+          description: 'A late retry is applied again. Raise --request-ids-per-shard on all nodes.'
       - alert: WatchBehind
         expr: 'max by (job, node, subject) (cache_alert_active{alert="watch_behind"}) == 1'
         labels: {severity: ticket, cache_alert: watch_behind}
         annotations:
           summary: 'A watcher on {{ $labels.node }} is about to miss changes'
-          description: 'Speed up the watcher or narrow its range. Until then, increase History.Retention.'
+          description: 'Speed up the watcher or narrow its range. Until then, increase --history-retention.'
       - alert: VersionsDiffer
         expr: 'count by (job) (count by (job, version, revision) (cache_build_info)) > 1'
         for: 2h

@@ -42,7 +42,7 @@ func (w *Watch) applying(now time.Time, s *Sample) {
 		help := "use larger batches or faster CPUs"
 		if s.MoreGroups != nil {
 			if groups := s.MoreGroups(); groups > 0 {
-				help = fmt.Sprintf("if CPUs are idle, add Raft groups (Admin().Regroup with %d), otherwise use larger batches or faster CPUs", groups)
+				help = fmt.Sprintf("if CPUs are idle, add Raft groups (cachectl regroup %d), otherwise use larger batches or faster CPUs", groups)
 			}
 		}
 		return fmt.Sprintf("writes are queuing because an apply loop is busy %.0f%% of the time; %s", 100*busy, help)
@@ -94,7 +94,7 @@ func (w *Watch) copies(now time.Time, s Copies) {
 func (c *copying) message(now time.Time) string {
 	limit := "the bottleneck is the disk, CPU or network of this node or of the receivers"
 	if sending := c.last.Sending - c.first.Sending; 2*(c.last.Limited-c.first.Limited) > sending {
-		limit = "the bottleneck is SnapshotBytesPerSec, so raise it"
+		limit = "the bottleneck is SnapshotBytesPerSec (--snapshot-mb-per-sec), so raise it"
 	}
 	return fmt.Sprintf("%d of %d shards are still under-replicated after %v of snapshot transfers (this node sent %d MB); %s",
 		c.last.Shards, c.most, now.Sub(c.began).Round(time.Minute), (c.last.Bytes-c.first.Bytes)/1e6, limit)

@@ -46,12 +46,12 @@ func TestApplyBusy(t *testing.T) {
 	groups := 4
 	s.MoreGroups = func() int { return groups }
 	n.work(time.Second, s, 1, 0, 0)
-	if got := n.message(ApplyBusy); !strings.Contains(got, "Regroup with 4") {
+	if got := n.message(ApplyBusy); !strings.Contains(got, "cachectl regroup 4") {
 		t.Errorf("message %q where more groups are possible", got)
 	}
 	groups = 0
 	n.work(time.Second, s, 1, 0, 0)
-	if got := n.message(ApplyBusy); strings.Contains(got, "Regroup") {
+	if got := n.message(ApplyBusy); strings.Contains(got, "regroup") {
 		t.Errorf("message %q where they are not", got)
 	}
 	n.work(3*time.Minute, s, 0.3, 0, 0)

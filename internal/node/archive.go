@@ -105,7 +105,7 @@ func (n *Node) watchArchive(ctx context.Context, a *archiver.Archiver) {
 			}
 		}
 		if alert == "" && unattended > 1 {
-			alert = "no node is archiving; the cluster leader does that, so it needs a quorum and the same Options.Archive as this node"
+			alert = "no node is archiving; the cluster leader does that, so it needs a quorum and the same --archive (Options.Archive) as this node"
 		}
 		if alert == "" {
 			alert = n.archiveBacklog(status.Version).Message(status)

@@ -77,6 +77,7 @@ type HistoryConfig = replication.History
 type RequestConfig struct {
 	Retention   time.Duration
 	MaxPerShard int
+	Configured  bool // the user has set Retention
 }
 
 func (cfg Config) withDefaults() Config {

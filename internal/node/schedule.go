@@ -177,7 +177,7 @@ func (n *Node) backUpIfDue(ctx context.Context) error {
 		return nil
 	}
 	if n.member != nil && !n.member.cluster.LeadsCatalog() {
-		n.tellOverdue("the cluster leader has not taken it; use the same Options.Backup on all nodes")
+		n.tellOverdue("the cluster leader has not taken it; use the same --backup-every (Options.Backup) on all nodes")
 		return nil
 	}
 	if err := n.backUpNow(ctx, now); err != nil {

@@ -51,6 +51,7 @@ func (n *Node) watch(ctx context.Context) {
 			unused = n.lookCertificate(unused)
 			n.lookBackupKeys()
 			n.lookWatches()
+			n.lookRequests()
 			if looks > 0 { // no token was used before
 				n.lookTokens(n.host.Wall())
 			}
