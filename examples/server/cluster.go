@@ -73,6 +73,7 @@ func (c *config) setCluster(opts *cache.Options, addr string, peers []string) {
 		Zone: cc.zone, ReplicationFactor: cc.replication, Insecure: cc.insecure, ReadLeases: cc.readLeases,
 	}
 	opts.Security.TLS = cache.TLSOptions{CertFile: cc.tls.cert, KeyFile: cc.tls.key, CAFile: cc.tls.ca}
+	c.tuning.setCluster(opts)
 }
 
 // clusterAddress returns what to listen on for the other nodes, for a server

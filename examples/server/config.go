@@ -80,6 +80,7 @@ type config struct {
 	alertSecret    string // file
 	alerts         cache.AlertOptions
 	redis          redisConfig
+	tuning         tuningConfig
 	archive        archiveConfig
 	maxBatchOps    int // 0 = default, see batchOps
 	maxValueMB     int // 0 = default, see valueBytes
@@ -287,6 +288,7 @@ func (c *config) validate(where func(message string) string) error {
 	c.audit.Validate(fault)
 	c.validateCluster(fault)
 	c.validateAccess(fault)
+	c.tuning.validate(fault)
 	c.validateRedis(fault)
 	c.validateArchive(fault)
 	if len(errs) == 0 { // or the library would tell the same faults again

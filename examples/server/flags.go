@@ -68,6 +68,7 @@ func apiFlags(c *config, fs *flag.FlagSet) {
 }
 
 func clusterFlags(c *config, fs *flag.FlagSet) {
+	c.tuning.clusterFlags(fs)
 	cc := &c.cluster
 	fs.Var(flagvalue.Text(&cc.seeds, parseSeeds), "seeds", "API `addresses` of other servers, such as node1:8080,node2:8080; may include this server")
 	fs.IntVar(&cc.expect, "expect", 0, "`number` of new servers that bootstrap a cluster together; list all of them in --seeds")
@@ -95,6 +96,7 @@ func securityFlags(c *config, fs *flag.FlagSet) {
 }
 
 func storageFlags(c *config, fs *flag.FlagSet) {
+	c.tuning.storageFlags(fs)
 	fs.Var(flagvalue.Of(&c.evict, c.addEviction), "evict", "eviction `rule` PREFIX=SIZE, such as page:=2GiB, or *=SIZE for all keys; repeatable; use the same rules on all nodes")
 	fs.IntVar(&c.memtableMB, "memtable-mb", 64, "memtable `size` in MiB")
 	fs.IntVar(&c.maxBatchOps, "max-batch-ops", 0, "maximum `number` of operations in a batch or transaction; use the same value on all nodes (default: 1000, or 100000 with --redis-port)")

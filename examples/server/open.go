@@ -106,13 +106,16 @@ func cacheOptions(cfg config, in *instruments.Instruments, log *slog.Logger) cac
 		Shards:   cfg.shards,
 		Eviction: cfg.evictionRules(),
 		Labels:   cfg.redis.labels(),
+		Requests: cfg.tuning.requests,
 		Limits: cache.LimitOptions{
 			MaxValueBytes: cfg.valueBytes(), MaxBatchOps: cfg.batchOps(), MaxBatchBytes: cfg.batchBytes(),
+			MaxInFlight: cfg.tuning.maxInFlight,
 		},
 		Storage: cache.StorageOptions{
 			MemTableBytes: int64(cfg.memtableMB) << 20, BlockCacheBytes: int64(cfg.blockCacheMB) << 20,
-			ReadCacheBytes: cmp.Or(int64(cfg.readCacheMB)<<20, -1), // below 0 is none
-			Compression:    cfg.compression,
+			ReadCacheBytes:   cmp.Or(int64(cfg.readCacheMB)<<20, -1), // below 0 is none
+			Compression:      cfg.compression,
+			DiskReserveBytes: int64(cfg.tuning.diskReserveMB) << 20,
 		},
 		History: cache.HistoryOptions{Retention: cfg.historyKept, MaxBytes: cmp.Or(int64(cfg.historyMB)<<20, -1)}, // below 0 is none
 		Observe: cache.ObserveOptions{Logger: log, Registerer: in.Registry, SlowOp: cfg.slowOp, Alerts: cfg.alerts},

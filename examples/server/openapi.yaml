@@ -590,6 +590,14 @@ paths:
       operationId: rebalance
       summary: Rebalance now instead of in the background
       responses: {"200": {description: The planned moves., content: {application/json: {schema: {$ref: "#/components/schemas/Plan"}}}}, default: *error}
+  /api/cluster/regroup:
+    post:
+      tags: [Cluster]
+      operationId: regroup
+      summary: Set the number of Raft groups
+      description: With 0, the cluster chooses the number.
+      requestBody: {required: true, content: {application/json: {schema: {type: object, required: [groups], properties: {groups: {type: integer}}}}}}
+      responses: *okOrError
   /api/cluster/compare:
     post:
       tags: [Cluster]

@@ -15,22 +15,30 @@ import (
 // validateOptions calls fault for what the library would refuse at the start, as far as that needs neither the disk
 // nor the network. The library is asked, so that its bounds are not repeated here. The settings must fit one another.
 func (c *config) validateOptions(fault func(bad bool, format string, args ...any)) {
-	opts := cacheOptions(*c, new(instruments.Instruments), nil)
+	opts := c.staticOptions()
 	fault(slices.Contains(flagvalue.List(c.recover), ""), "--recover is %q, which contains an empty path", c.recover)
+	if c.recover == "" && c.clustered() {
+		at := int(c.port) + clusterPortOffset
+		fault(c.cluster.port == "" && at > 65535, "the default --cluster-port would be %d, which is out of range; set it explicitly", at)
+		fault(strings.ContainsAny(c.advertise, "@ "), "--advertise is %q; expected a host name or IP address", c.advertise) // Validate takes it, gossip does not
+	}
+	for _, err := range each(opts.Validate()) {
+		fault(true, "%s", withFlags(strings.TrimPrefix(err.Error(), cache.ErrInvalid.Error()+": ")))
+	}
+}
+
+// staticOptions returns the options of the cache, with stand-ins for what needs the disk or the network.
+func (c *config) staticOptions() cache.Options {
+	opts := cacheOptions(*c, new(instruments.Instruments), nil)
 	if c.recover == "" { // a recovery has neither an audit nor a cluster
 		opts.Security.Audit = c.audit.WithoutSecret()
 		opts.Archive = c.archive.options(struct{ cache.ObjectStore }{}) // a stand-in, which Validate never calls
 		if c.clustered() {
 			// The port and the peers are found at the start; any stand in for them.
 			c.setCluster(&opts, net.JoinHostPort(c.listenAddress, "10000"), []string{"peer:10000"})
-			at := int(c.port) + clusterPortOffset
-			fault(c.cluster.port == "" && at > 65535, "the default --cluster-port would be %d, which is out of range; set it explicitly", at)
-			fault(strings.ContainsAny(c.advertise, "@ "), "--advertise is %q; expected a host name or IP address", c.advertise) // Validate takes it, gossip does not
 		}
 	}
-	for _, err := range each(opts.Validate()) {
-		fault(true, "%s", withFlags(strings.TrimPrefix(err.Error(), cache.ErrInvalid.Error()+": ")))
-	}
+	return opts
 }
 
 // each returns the errors that one joins.
@@ -50,14 +58,7 @@ var optionName = regexp.MustCompile(`"(\\.|[^"\\])*"|[A-Z][\w.]*`)
 
 // withFlags returns a message of the library with flags in the place of its options.
 func withFlags(message string) string {
-	flags := map[string]string{
-		"Dir": "data-dir", "NodeID": "node-id", "Backup.Every": "backup-every", "Backup.Keep": "backup-keep", "Security.Audit.Dir": "audit-dir",
-		"Cluster.Addr": "listen-address", "Cluster.Advertise": "advertise", "Cluster.Zone": "zone", "Cluster.Expect": "expect",
-		"Cluster.ReplicationFactor": "replication-factor", "Eviction": "evict",
-		"Archive.Interval": "archive-interval", "Archive.BaseEvery": "archive-base-every", "Archive.Retention": "archive-retention", "History.Retention": "history-retention",
-		"Observe.Alerts.For": "alert-after", "Observe.Alerts.ErrorShare": "alert-errors", "Observe.Alerts.HotKeyShare": "alert-hot-key",
-		"Observe.Alerts.UnusualLatency": "alert-unusual-latency", "Observe.Alerts.UnusualRate": "alert-unusual-rate",
-	}
+	flags := optionFlags()
 	return optionName.ReplaceAllStringFunc(message, func(name string) string {
 		if flag, known := flags[name]; known {
 			return "--" + flag

@@ -71,6 +71,7 @@ type admin interface {
 	Eviction(ctx context.Context) ([]cache.EvictionStatus, error)
 	SetEviction(ctx context.Context, rules []cache.EvictionRule) error
 	Rebalance(ctx context.Context) (cache.Plan, error)
+	Regroup(ctx context.Context, groups int) error
 	Undrain(ctx context.Context, nodeID string) error
 	DrainLeaders(ctx context.Context, nodeID string) error
 	Reports(ctx context.Context, n int) ([]cache.NodeReport, error)
@@ -297,6 +298,7 @@ func (s *server) routes() map[string]route {
 		"/api/cluster/shards":              get(listOf(s, "shards", admin.Shards)),
 		"/api/cluster/compare":             post(s.compare),
 		"/api/cluster/rebalance":           post(s.answer(rebalance)),
+		"/api/cluster/regroup":             post(changeBy(s.regroup)),
 		"/api/cluster/eviction":            {http.MethodGet: listOf(s, "rules", admin.Eviction), http.MethodPost: changeBy(s.setEviction)},
 		"/api/cluster/settings":            {http.MethodGet: answerOf(s, admin.Settings), http.MethodPost: changeBy(s.changeSettings)},
 		"/api/cluster/upgrade":             {http.MethodGet: answerOf(s, admin.UpgradeStatus), http.MethodPost: s.answer(finalizeUpgrade)},

@@ -39,34 +39,8 @@ func Settings() map[string]map[string]Setting {
 			"tls_cert":           {"api-tls-cert", path},
 			"tls_key":            {"api-tls-key", path},
 		},
-		"cluster": {
-			"node_id":              {"node-id", text},
-			"advertise":            {"advertise", text},
-			"seed_nodes":           {"seeds", texts},
-			"expect":               {"expect", number},
-			"port":                 {"cluster-port", number},
-			"zone":                 {"zone", text},
-			"default_leader_zones": {"default-leader-zones", texts},
-			"replication_factor":   {"replication-factor", number},
-			"read_leases":          {"read-leases", boolean},
-			"shard_count":          {"shards", number},
-			"insecure":             {"insecure", boolean},
-			"tls_cert":             {"tls-cert", path},
-			"tls_key":              {"tls-key", path},
-			"tls_ca":               {"tls-ca", path},
-		},
-		"security": {
-			"enable_authentication": {"auth", boolean},
-			"token_expiry_hours":    {"token-expiry", hours},
-			"admin_token_file":      {"admin-token-file", path},
-			"audit_directory":       {"audit-dir", path},
-			"audit_strict":          {"audit-strict", boolean},
-			"audit_reads":           {"audit-reads", boolean},
-			"audit_retain_hours":    {"audit-retain", hours},
-			"audit_key_secret":      {"audit-key-secret", path},
-			"trusted_proxies":       {"trusted-proxies", texts},
-			"key_file":              {"key-file", paths},
-		},
+		"cluster":  cluster(),
+		"security": security(),
 		"monitoring": {
 			"enable_monitoring": {"monitoring", boolean},
 			"metrics_port":      {"metrics-port", number},
@@ -86,7 +60,13 @@ func Settings() map[string]map[string]Setting {
 			"evict":              {"evict", texts},
 			"history_mb":         {"history-mb", mebibytes},
 			"enable_compression": {"compression", compression},
+			"max_in_flight":      {"max-in-flight", number},
+			"disk_reserve_mb":    {"disk-reserve-mb", mebibytes},
 			"hold_format":        {"hold-format", boolean},
+		},
+		"requests": {
+			"retention_hours": {"request-id-retention", hours},
+			"max_per_shard":   {"request-ids-per-shard", number},
 		},
 		"backup":  backup(),
 		"archive": archive(),
@@ -94,6 +74,44 @@ func Settings() map[string]map[string]Setting {
 		"logging": logging(),
 		"alerts":  alerts(),
 		"redis":   redis(),
+	}
+}
+
+func cluster() map[string]Setting {
+	return map[string]Setting{
+		"node_id":              {"node-id", text},
+		"advertise":            {"advertise", text},
+		"seed_nodes":           {"seeds", texts},
+		"expect":               {"expect", number},
+		"port":                 {"cluster-port", number},
+		"zone":                 {"zone", text},
+		"default_leader_zones": {"default-leader-zones", texts},
+		"replication_factor":   {"replication-factor", number},
+		"read_leases":          {"read-leases", boolean},
+		"name":                 {"cluster-name", text},
+		"require_node_id":      {"require-node-id", boolean},
+		"max_clock_offset_ms":  {"max-clock-offset", milliseconds},
+		"snapshot_mb_per_sec":  {"snapshot-mb-per-sec", mebibytes},
+		"shard_count":          {"shards", number},
+		"insecure":             {"insecure", boolean},
+		"tls_cert":             {"tls-cert", path},
+		"tls_key":              {"tls-key", path},
+		"tls_ca":               {"tls-ca", path},
+	}
+}
+
+func security() map[string]Setting {
+	return map[string]Setting{
+		"enable_authentication": {"auth", boolean},
+		"token_expiry_hours":    {"token-expiry", hours},
+		"admin_token_file":      {"admin-token-file", path},
+		"audit_directory":       {"audit-dir", path},
+		"audit_strict":          {"audit-strict", boolean},
+		"audit_reads":           {"audit-reads", boolean},
+		"audit_retain_hours":    {"audit-retain", hours},
+		"audit_key_secret":      {"audit-key-secret", path},
+		"trusted_proxies":       {"trusted-proxies", texts},
+		"key_file":              {"key-file", paths},
 	}
 }
 
