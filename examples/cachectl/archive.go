@@ -32,7 +32,7 @@ func archiveCommand() command {
 			s3Flags(fs, f)
 			fs.BoolVar(&f.fullListing, "full", false, "with status, list every object instead of both ends of a long log")
 			nonEmptyFlag(fs, &f.lineage, "lineage", "with verify, check only the lineage with this `ID`")
-			pathFlag(fs, &f.file, "key-file", "", "with verify, comma-separated key `files` of an encrypted archive")
+			masterKeyFlags(fs, f, "with verify, comma-separated key `files` of an encrypted archive")
 		},
 	}
 }
@@ -60,6 +60,8 @@ func archive(ctx context.Context, c *call, args []string) error {
 		return usagef("--full applies only to archive status")
 	case args[0] != "verify" && c.lineage+c.file != "":
 		return usagef("--lineage and --key-file apply only to archive verify")
+	case args[0] != "verify" && c.keyCommand != "":
+		return usagef("--key-command applies only to archive verify")
 	case args[0] == "base" && len(args) == 1:
 		return c.archiveBase(ctx)
 	case args[0] == "status" && len(args) == 1:

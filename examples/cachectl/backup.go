@@ -103,22 +103,20 @@ func backups(ctx context.Context, c *call, _ []string) error {
 
 // rekey gives a backup other master keys: those of the servers, or one in a file for a directory on this machine.
 func rekey(ctx context.Context, c *call, args []string) error {
-	files := flagvalue.List(c.file)
-	if len(files) == 0 {
+	keys := c.masterKeys()
+	if keys == nil {
 		return c.change(ctx, http.MethodPost, backupsPath+"/"+url.PathEscape(args[0])+"/rekey", nil, "rekey "+args[0])
 	}
-	if err := cache.RekeyBackup(ctx, args[0], cache.KeyFile(files[0], files[1:]...)); err != nil {
+	if err := cache.RekeyBackup(ctx, args[0], keys); err != nil {
 		return err
 	}
-	return c.say(map[string]string{"directory": args[0]}, "%s can now be opened only with %s\n", args[0], files[0])
+	return c.say(map[string]string{"directory": args[0]}, "%s can now be opened only with %s\n", args[0], c.currentKey())
 }
 
-// directory returns the options of a data directory on this machine, with the keys of --key-file.
+// directory returns the options of a data directory on this machine, with its master keys.
 func (c *call) directory(dir string) cache.Options {
 	opts := cache.Options{Dir: dir}
-	if files := flagvalue.List(c.file); len(files) > 0 {
-		opts.Security.Encryption.Keys = cache.KeyFile(files[0], files[1:]...)
-	}
+	opts.Security.Encryption.Keys = c.masterKeys()
 	return opts
 }
 
@@ -149,7 +147,9 @@ func restore(ctx context.Context, c *call, args []string) error {
 		}
 	}
 	start := "--data-dir " + c.into
-	if files := flagvalue.List(c.file); len(files) > 0 {
+	if c.keyCommand != "" {
+		start += " and the same --key-command"
+	} else if files := flagvalue.List(c.file); len(files) > 0 {
 		start += " --key-file " + files[0]
 	}
 	return c.say(result, "%s%s is ready. Start a server with %s.\n"+

@@ -272,7 +272,7 @@ func backupCommands() []command {
 		details: "Uses the current master keys of the servers. With --key-file, NAME is a local directory and no server is needed.",
 		example: "rekey monday\nrekey /backups/monday --key-file new.key,old.key",
 		flags: func(fs *pflag.FlagSet, f *flags) {
-			pathFlag(fs, &f.file, "key-file", "", "comma-separated key `files`: the new key, then one that opens the backup")
+			masterKeyFlags(fs, f, "comma-separated key `files`: the new key, then one that opens the backup")
 		},
 	}, {
 		name: "restore", args: "DIR|URL", minArgs: 1, maxArgs: 1, fileArgs: true, run: restore,
@@ -281,7 +281,7 @@ func backupCommands() []command {
 		example: "restore /backups/monday --into data --roles\nrestore s3://bank/prod --restore-to 2027-01-31T09:30:00Z --into data --key-file master.key",
 		flags: func(fs *pflag.FlagSet, f *flags) {
 			pathFlag(fs, &f.into, "into", "", "new or empty data `directory` (required)")
-			pathFlag(fs, &f.file, "key-file", "", "comma-separated key `files`; the first encrypts the new directory, and any may open the backup")
+			masterKeyFlags(fs, f, "comma-separated key `files`; the first encrypts the new directory, and any may open the backup")
 			fs.IntVar(&f.shards, "shards", 0, "change the `number` of shards")
 			fs.BoolVar(&f.withRoles, "roles", false, "also restore the roles; needs an archive, or a backup created with --roles")
 			archiveRestoreFlags(fs, f)
@@ -296,7 +296,7 @@ func storageCommands() []command {
 		details: "Runs locally and reads all data. Exits with 1 if it finds corruption.",
 		example: "check /var/lib/cache/data",
 		flags: func(fs *pflag.FlagSet, f *flags) {
-			pathFlag(fs, &f.file, "key-file", "", "comma-separated key `files` of an encrypted directory, newest first")
+			masterKeyFlags(fs, f, "comma-separated key `files` of an encrypted directory, newest first")
 		},
 	}, {
 		name: "flush", long: true, run: post("/api/storage/flush"),

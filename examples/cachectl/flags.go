@@ -11,6 +11,7 @@ import (
 	"github.com/distributedcache/cache/examples/flagvalue"
 	"github.com/distributedcache/cache/examples/internal/archiveurl"
 	"github.com/distributedcache/cache/examples/internal/evictflag"
+	"github.com/distributedcache/cache/examples/internal/keycommand"
 )
 
 // flags holds the values of the flags that belong to individual commands.
@@ -18,6 +19,7 @@ type flags struct {
 	settings   cache.ClusterSettings // the changes to make
 	rules      evictflag.Rules
 	clearRules bool
+	keyCommand keycommand.Command
 
 	s3              archiveurl.S3
 	target, lineage string // of an archive

@@ -42,7 +42,7 @@ func historyCommand() command {
 			nonEmptyFlag(fs, &own.to, "to", "end at this `point` (default: the latest)")
 			nonEmptyFlag(fs, &f.prefix, "prefix", "only secondaries with this `prefix`")
 			nonEmptyFlag(fs, &f.lineage, "lineage", "`ID` of the lineage, if the archive has several")
-			pathFlag(fs, &f.file, "key-file", "", "comma-separated key `files` of an encrypted archive")
+			masterKeyFlags(fs, f, "comma-separated key `files` of an encrypted archive")
 			fs.BoolVar(&f.unencrypted, "unencrypted", false, "with --key-file, also accept unencrypted archive objects")
 		},
 	}

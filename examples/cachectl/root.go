@@ -172,7 +172,7 @@ func (c *call) newCommand(spec *command) *cobra.Command {
 func (c *call) checkFlags(fs *pflag.FlagSet) (err error) {
 	c.given = map[string]bool{}
 	fs.Visit(func(f *pflag.Flag) { c.given[f.Name] = true })
-	for _, name := range []string{"server", "token-file", "key-file"} {
+	for _, name := range []string{"server", "token-file", "key-file", "key-command"} {
 		if c.given[name] && fs.Lookup(name).Value.String() == "" {
 			return usagef("--%s is empty (unset shell variable?)", name)
 		}

@@ -78,7 +78,7 @@ func verdictOnOldKey(done []rotated, missing []string, failed bool) (verdict str
 		return "the old key is still needed: run this command again when all servers are reachable", false
 	case len(unchanged) > 0:
 		return "the master key is unchanged and still needed by " + strings.Join(unchanged, ", ") +
-			". To replace it, restart the server with --key-file NEW,OLD and run this command again", false
+			". To replace it, restart the server with --key-file NEW,OLD and run this command again. A --key-command must print the new key, then the old one", false
 	}
 	return "the old key can be retired: " + eachOnce(old) + ". Keep a copy as long as older backups exist. Current key: " + eachOnce(needed), true
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
 	"github.com/distributedcache/cache/examples/internal/evictflag"
+	"github.com/distributedcache/cache/examples/internal/keycommand"
 	"github.com/distributedcache/cache/examples/server/auditflags"
 	"github.com/distributedcache/cache/examples/server/configfile"
 	"github.com/distributedcache/cache/examples/server/history"
@@ -54,6 +55,7 @@ type config struct {
 	audit          auditflags.Config
 	trustedProxies string // addresses or networks, separated by commas
 	keyFile        string // the current one, then older ones, separated by commas
+	keyCommand     keycommand.Command
 	tokenExpiry    time.Duration
 	monitoring     bool
 	slowOp         time.Duration
@@ -209,7 +211,7 @@ func (s *sources) set(name, value, from string) error {
 	}
 	s.from[name] = from
 	if err := s.flags.Set(name, value); err != nil {
-		if name == "alert-webhook" { // whose path is a secret
+		if name == "alert-webhook" || name == "key-command" { // which may contain secrets
 			value = "..."
 		}
 		return fmt.Errorf("%s: --%s=%q: %w", from, name, value, err)
@@ -221,7 +223,7 @@ func (s *sources) set(name, value, from string) error {
 func (s *sources) checkKept(name, value, at string) error {
 	guards := slices.Contains([]string{
 		"key-file", "audit-dir", "audit-key-secret", "api-tls-cert", "api-tls-key", "metrics-address", "seeds", "admin-token-file", "alert-webhook",
-		"archive", "s3-endpoint",
+		"archive", "s3-endpoint", "key-command",
 	}, name)
 	if !guards || value == "" || s.from[name] != envName(name) || s.flags.Lookup(name).Value.String() != "" {
 		return nil
@@ -307,6 +309,7 @@ func bounds[T int | time.Duration](fault func(bool, string, ...any), flag string
 func (c *config) validateAccess(fault func(bad bool, format string, args ...any)) {
 	fault((c.apiCert == "") != (c.apiKey == ""), "--api-tls-cert and --api-tls-key must be set together")
 	fault(c.metricsTLS && c.apiCert == "", "--metrics-tls requires --api-tls-cert and --api-tls-key")
+	fault(c.keyCommand != "" && slices.Contains(flagvalue.List(c.keyFile), ""), "with --key-command, --key-file lists old keys and cannot turn encryption off")
 	fault(c.adminTokenFile != "" && !c.auth, "--admin-token-file requires --auth")
 	fault(!c.loopback() && !c.given.auth, "--listen-address %s is reachable from other machines, which could read and write all data: "+
 		"add --auth with --api-tls-cert and --api-tls-key, or pass --auth=false if you trust the network", c.listenAddress)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/examples/internal/keycommand"
 	"github.com/distributedcache/cache/examples/server/logbook"
 	"github.com/distributedcache/cache/examples/server/proxies"
 	"github.com/distributedcache/cache/examples/server/webhook"
@@ -92,6 +93,7 @@ func securityFlags(c *config, fs *flag.FlagSet) {
 	fs.Var(flagvalue.Path(&c.apiCert, ""), "api-tls-cert", "PEM `file` with the API certificate; without it the API is plain HTTP")
 	fs.Var(flagvalue.Path(&c.apiKey, ""), "api-tls-key", "PEM `file` with the private key of --api-tls-cert")
 	fs.Var(flagvalue.Text(&c.trustedProxies, proxies.Parse), "trusted-proxies", "`addresses` or networks of proxies whose X-Forwarded-For header is trusted, such as 10.0.0.7,10.1.0.0/16")
+	fs.Var(flagvalue.Of(&c.keyCommand, keycommand.Parse), "key-command", "`command` that prints the master key in base64, followed by older keys; runs without a shell; --key-file then lists only older keys")
 	fs.Var(flagvalue.Paths(&c.keyFile), "key-file", "master key `file` for encryption at rest, followed by older keys after commas; created if it is missing and the data is not encrypted yet")
 }
 
@@ -228,8 +230,10 @@ var singleDash = regexp.MustCompile(`^(flag provided but not defined: |flag need
 func flagError(err error) error {
 	message := singleDash.ReplaceAllString(err.Error(), "${1}--")
 	message = strings.Replace(message, "flag provided but not defined: ", "unknown flag ", 1)
-	if _, why, secret := strings.Cut(message, " for flag --alert-webhook: "); secret {
-		message = `--alert-webhook="...": ` + why
+	for _, name := range []string{"--alert-webhook", "--key-command"} {
+		if _, why, secret := strings.Cut(message, " for flag "+name+": "); secret {
+			message = name + `="...": ` + why
+		}
 	}
 	return fmt.Errorf("%s; see --help", message)
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +17,9 @@ import (
 // yet. If that directory is encrypted already, the key was named wrong; so it was if directories that are to be read are
 // encrypted, and no other key is named.
 func (c *config) createKey(log *slog.Logger, read ...string) error {
+	if c.keyCommand != "" {
+		return nil
+	}
 	files := flagvalue.List(c.keyFile)
 	if len(files) == 0 || c.restore != "" && len(files) == 1 { // the key of the backup
 		return nil
@@ -52,4 +56,21 @@ func (c *config) rotatedKeys() workJSON {
 	current := files[0]
 	old := slices.DeleteFunc(files[1:], func(file string) bool { return file == "" || filepath.Clean(file) == filepath.Clean(current) })
 	return workJSON{KeyFile: current, OldKeyFiles: old}
+}
+
+// rotateKeys answers POST /api/storage/rotatekeys. The keys of a command are named by their fingerprints. They are read before
+// the rotation, so that a key which is replaced meanwhile is not reported as unused.
+func (s *server) rotateKeys(w http.ResponseWriter, r *http.Request) error {
+	if s.keyCommand == "" {
+		return workOf(s, s.rotatedKeys(), admin.RotateKeys)(w, r)
+	}
+	if err := s.mayManage(r); err != nil {
+		return err
+	}
+	names, err := s.keyCommand.Fingerprints(r.Context())
+	if err != nil {
+		return refusedf(cache.ErrUnavailable, "%v", err)
+	}
+	keys := workJSON{KeyFile: names[0], OldKeyFiles: append(names[1:], flagvalue.List(s.keyFile)...)}
+	return workOf(s, keys, admin.RotateKeys)(w, r)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/examples/internal/keycommand"
 	"github.com/distributedcache/cache/examples/server/admintoken"
 	"github.com/distributedcache/cache/examples/server/backuproot"
 	"github.com/distributedcache/cache/examples/server/instruments"
@@ -94,10 +95,7 @@ func (c *config) openBackups(log *slog.Logger) (*backuproot.Root, error) {
 // cacheOptions returns the options of the cache that cfg asks for.
 func cacheOptions(cfg config, in *instruments.Instruments, log *slog.Logger) cache.Options {
 	var security cache.SecurityOptions
-	if cfg.keyFile != "" {
-		files := flagvalue.List(cfg.keyFile)
-		security.Encryption.Keys = cache.KeyFile(files[0], files[1:]...)
-	}
+	security.Encryption.Keys = keycommand.Provider(cfg.keyCommand, flagvalue.List(cfg.keyFile))
 	return cache.Options{
 		Backup:   cache.BackupOptions{Dir: cfg.backupRoot, Every: cfg.backupEvery, Keep: cfg.backupKeep, Roles: cfg.backupRoles},
 		Security: security,

@@ -310,7 +310,7 @@ func (s *server) routes() map[string]route {
 		"/api/cluster/shards/{n}/leader":   post(changeBy(s.moveLeader)),
 		"/api/storage/flush":               post(s.flush),
 		"/api/storage/compact":             post(workOf(s, workJSON{}, admin.Compact)),
-		"/api/storage/rotatekeys":          post(workOf(s, s.rotatedKeys(), admin.RotateKeys)),
+		"/api/storage/rotatekeys":          post(s.rotateKeys),
 		"/api/storage/backup":              post(s.forAdmin(s.backup)),
 		"/api/storage/backups":             get(s.forAdmin(s.answer(s.listBackups))),
 		backupPattern:                      {http.MethodDelete: s.forAdmin(s.changeBackup(admin.RemoveBackup))},
