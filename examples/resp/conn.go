@@ -106,6 +106,7 @@ func (c *conn) serve() {
 	if c.refusal != "" {
 		c.fail(c.refusal)
 	}
+	c.logInWithCertificate()
 	for !c.quit && c.read() {
 		c.process()
 	}

@@ -56,6 +56,9 @@ type Options struct {
 	Logger *slog.Logger
 	// Registerer, if not nil, receives the server's metrics until Shutdown.
 	Registerer prometheus.Registerer
+	// Authenticator, if not nil, checks passwords and client certificates. It requires Auth. By
+	// default, only the cache's own tokens are accepted.
+	Authenticator Authenticator
 }
 
 // Server serves one cache. Its methods are safe for concurrent use. A cache can have only one
@@ -158,6 +161,8 @@ func (o *Options) Validate() error {
 	switch {
 	case o.MaxConnections < 0 || o.RequestTimeout < 0:
 		why = "the connection limit and the request timeout must not be negative"
+	case o.Authenticator != nil && !o.Auth:
+		why = "an Authenticator requires Auth"
 	case len(o.SentinelName) > maxName || strings.ContainsFunc(o.SentinelName, unprintable):
 		why = fmt.Sprintf("the Sentinel name %.64q must be short printable ASCII without spaces", o.SentinelName)
 	case len(o.Advertise) > maxName || strings.ContainsFunc(o.Advertise, unprintable) ||

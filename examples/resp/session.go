@@ -1,9 +1,9 @@
 package resp
 
 import (
+	"crypto/sha256"
 	"errors"
 	"maps"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -34,19 +34,22 @@ func (c *conn) logIn(token string) proto.Value {
 	}
 	ctx, cancel := c.s.timeout()
 	defer cancel()
-	source := c.nc.RemoteAddr().String()
-	if host, _, err := net.SplitHostPort(source); err == nil { // connections of a host may share a transaction
-		source = host
-	}
-	session, err := c.s.cache.AsFrom(ctx, token, source)
+	session, err := c.s.authenticateToken(ctx, token, c.source())
 	if errors.Is(err, cache.ErrUnauthenticated) {
 		return proto.Error("WRONGPASS invalid username-password pair or user is disabled.")
 	} else if err != nil {
 		return c.s.errorReply(err)
 	}
-	c.store, c.session, c.identity, c.in.Limit = session, session, token, maxRequestBytes
+	c.useSession(session, "token "+token)
+	return proto.OK()
+}
+
+// useSession makes the connection act for the holder of a credential.
+func (c *conn) useSession(session *cache.Session, credential string) {
+	digest := sha256.Sum256([]byte(credential)) // short, because commands on hot keys compare it
+	c.store, c.session, c.identity, c.in.Limit = session, session, string(digest[:]), maxRequestBytes
 	if c.s.opts.Audit {
-		c.identity += " " + source
+		c.identity += " " + c.source()
 	}
 	if len(c.topics) > 0 { // the subscriptions continue under the new token
 		h := c.hub()
@@ -57,7 +60,6 @@ func (c *conn) logIn(token string) proto.Value {
 			subscribers[c.outbox] = subscriber{session, subscribers[c.outbox].since}
 		}
 	}
-	return proto.OK()
 }
 
 func (c *conn) setProtocol(resp3 bool) {
@@ -148,6 +150,7 @@ func (c *conn) reset(arguments) proto.Value {
 	c.unsubscribeAll()
 	c.endMulti()
 	c.logOut()
+	c.logInWithCertificate()
 	c.setProtocol(false)
 	c.name = ""
 	c.db = 0
