@@ -54,6 +54,9 @@ func (c *call) connect(ctx context.Context) (err error) {
 	if c.tls, err = c.readCA(); err != nil {
 		return err
 	}
+	if err := c.addClientCertificate(); err != nil {
+		return err
+	}
 	for _, s := range flagvalue.List(c.server) {
 		base, err := c.base(s)
 		if err != nil {
@@ -300,10 +303,13 @@ func decode(body json.RawMessage, out any) error {
 // readToken returns the token, "" if there is none.
 func (c *call) readToken() (string, error) {
 	file, named := c.tokenFile, c.tokenFile != ""
+	if !named && c.clientCert != "" { // a token would take precedence
+		return "", nil
+	}
 	if !named {
 		file = filepath.Join("data", "admin.token")
 	}
-	if strings.HasPrefix(file, "dc1_") { // as all tokens do
+	if strings.HasPrefix(file, "dc1_") || strings.HasPrefix(file, "eyJ") { // as our tokens and JWTs do
 		return "", usagef("--token-file takes the path of a file, not the token itself, which other users could see in the process list")
 	}
 	text, err := os.ReadFile(file)
@@ -330,7 +336,7 @@ func (c *call) readCA() (*tls.Config, error) {
 		file = filepath.Join("certs", "ca.pem")
 	}
 	text, err := os.ReadFile(file)
-	if !named && (err != nil || !strings.Contains(c.server, "https://")) {
+	if !named && (err != nil || !strings.Contains(c.server, "https://") && c.clientCert == "") {
 		return nil, nil
 	}
 	if err != nil {

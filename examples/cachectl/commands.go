@@ -338,7 +338,7 @@ func accessCommands() []command {
 			fs.BoolVar(&f.dryRun, "dry-run", false, "with apply, show the changes without making them")
 			fs.BoolVar(&f.prune, "prune", false, "with apply, delete roles that are not in the file, except admin")
 		},
-	}, {
+	}, whoamiCommand(), {
 		name: "token", args: "SUBJECT", minArgs: 1, maxArgs: 1, run: token,
 		short:   "Create an access token",
 		details: "The token is printed once and cannot be retrieved later.",

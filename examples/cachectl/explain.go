@@ -177,7 +177,7 @@ func refusal(server string, resp *http.Response, body []byte) error {
 	f := &failure{Code: out.Error.Code, Message: out.Error.Message, Outcome: out.Error.Outcome, RequestID: out.Error.RequestID}
 	switch {
 	case resp.StatusCode == http.StatusUnauthorized:
-		return failed(f.Code, cache.ErrUnauthenticated, "authentication failed at %s; %s", server, tokenHint)
+		return failed(f.Code, cache.ErrUnauthenticated, "authentication failed at %s; %s\nthe server reports: %s", server, tokenHint, f.Message)
 	case f.Code == "not_found":
 		f.cause = cache.ErrNotFound
 	case f.Code == "no_route":

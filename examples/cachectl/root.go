@@ -46,11 +46,13 @@ type call struct {
 	connection
 
 	// Global flags.
-	server    string
-	tokenFile string
-	ca        string
-	json      bool
-	timeout   time.Duration
+	server     string
+	tokenFile  string
+	ca         string
+	clientCert string
+	clientKey  string
+	json       bool
+	timeout    time.Duration
 
 	flags
 	given   map[string]bool // the flags on the command line, even those set to their default
@@ -129,6 +131,8 @@ func (c *call) globalFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&c.server, "server", cmp.Or(env("CACHECTL_SERVER"), defaultServer), "comma-separated server `addresses` [$CACHECTL_SERVER]")
 	pathFlag(fs, &c.tokenFile, "token-file", env("CACHECTL_TOKEN_FILE"), "`file` with the access token; data/admin.token is used if present [$CACHECTL_TOKEN_FILE]")
 	pathFlag(fs, &c.ca, "ca", env("CACHECTL_CA"), "CA certificate `file`; for https://, certs/ca.pem is used if present [$CACHECTL_CA]")
+	pathFlag(fs, &c.clientCert, "client-cert", env("CACHECTL_CLIENT_CERT"), "PEM `file` with a client certificate, instead of a token [$CACHECTL_CLIENT_CERT]")
+	pathFlag(fs, &c.clientKey, "client-key", env("CACHECTL_CLIENT_KEY"), "PEM `file` with its private key, unless --client-cert contains it [$CACHECTL_CLIENT_KEY]")
 	fs.BoolVar(&c.json, "json", false, "print results and errors as JSON")
 	durationFlag(fs, &c.timeout, "timeout", defaultTimeout, "time limit per request; long-running commands have none unless it is set")
 	fs.BoolP("help", "h", false, "show help")
@@ -172,12 +176,12 @@ func (c *call) newCommand(spec *command) *cobra.Command {
 func (c *call) checkFlags(fs *pflag.FlagSet) (err error) {
 	c.given = map[string]bool{}
 	fs.Visit(func(f *pflag.Flag) { c.given[f.Name] = true })
-	for _, name := range []string{"server", "token-file", "key-file", "key-command"} {
+	for _, name := range []string{"server", "token-file", "key-file", "key-command", "client-cert"} {
 		if c.given[name] && fs.Lookup(name).Value.String() == "" {
 			return usagef("--%s is empty (unset shell variable?)", name)
 		}
 	}
-	for _, v := range [][2]string{{"CACHECTL_SERVER", "server"}, {"CACHECTL_TOKEN_FILE", "token-file"}} {
+	for _, v := range [][2]string{{"CACHECTL_SERVER", "server"}, {"CACHECTL_TOKEN_FILE", "token-file"}, {"CACHECTL_CLIENT_CERT", "client-cert"}} {
 		if value, set := c.env(v[0]); set && value == "" && !c.given[v[1]] {
 			return usagef("%s is empty; unset it to use the default", v[0])
 		}

@@ -26,6 +26,7 @@ type Options struct {
 	// goroutine with a context that has no values and expires after Timeout.
 	TokenFrom func(ctx context.Context) (string, error)
 	// TLS configures connections to the servers, typically with their CA. If it is set, addresses without a scheme use https.
+	// It may have a client certificate instead of a token. GetClientCertificate is called again when a server rejects that.
 	TLS *tls.Config
 	// Timeout limits calls whose context has no deadline. The default is [DefaultTimeout].
 	Timeout time.Duration

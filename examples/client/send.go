@@ -237,6 +237,9 @@ func (c *Client) ask(ctx context.Context, server string, q *request) (*answer, e
 	if !errors.Is(err, ErrUnauthenticated) {
 		return a, err
 	}
+	if token == "" && c.options.TLS != nil && c.options.TLS.GetClientCertificate != nil {
+		return c.reconnect(ctx, server, q)
+	}
 	next, tokenErr := c.tokens.get(ctx, token)
 	switch {
 	case tokenErr != nil:

@@ -15,16 +15,12 @@ import (
 // callerKey is where the context of a request has the session of its token.
 type callerKey struct{}
 
-// authenticate returns r with the session that its token stands for.
+// authenticate returns r with the session that its token or certificate stands for.
 func (s *server) authenticate(w http.ResponseWriter, r *http.Request) (*http.Request, error) {
 	if q := r.URL.Query(); q.Has("access_token") || q.Has("token") {
 		return nil, invalidf("tokens in URLs end up in logs; revoke this token and send the new one in an Authorization: Bearer header")
 	}
-	token, err := bearer(r)
-	if err != nil {
-		return nil, err
-	}
-	session, err := s.as(r.Context(), token, r.RemoteAddr)
+	session, token, err := s.identify(r)
 	if errors.Is(err, cache.ErrUnavailable) && looksOnly(r) && s.token != nil && s.token.Holds(token) {
 		r = r.WithContext(context.WithValue(r.Context(), ownerKey{}, true))
 		session, err = s.observe(r.Context(), cache.Principal{Name: admintoken.Role, Source: r.RemoteAddr})
@@ -104,7 +100,7 @@ func (s *server) adminOf(r *http.Request) admin {
 func rightsOf(r *http.Request) cache.Access {
 	look := r.Method == http.MethodGet || r.Method == http.MethodHead
 	switch r.Pattern {
-	case keyPattern, primaryPattern, outcomePattern, "/api/scan", "/api/export", "/api/count", "/api/primaries", "/api/watch", "/api/multiget", "/api/multiput", "/api/version":
+	case keyPattern, primaryPattern, outcomePattern, "/api/scan", "/api/export", "/api/count", "/api/primaries", "/api/watch", "/api/multiget", "/api/multiput", "/api/version", whoamiPattern:
 		return 0
 	case ownTokenPattern:
 		return cache.MayRenew
@@ -167,7 +163,7 @@ func (s *server) denied(r *http.Request) error {
 		}
 	case primaryPattern, "/api/scan", "/api/export", "/api/count", "/api/primaries", "/api/multiget":
 		need = cache.MayRead
-	case "/api/version":
+	case "/api/version", whoamiPattern:
 		return nil
 	}
 	// Which keys it is about is not known: who may do nothing with any is refused.

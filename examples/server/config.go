@@ -50,6 +50,7 @@ type config struct {
 	metricsAddress string // "" = listenAddress
 	auth           bool
 	adminTokenFile string
+	identitiesFile string
 	apiCert        string
 	apiKey         string
 	audit          auditflags.Config
@@ -290,6 +291,7 @@ func (c *config) validate(where func(message string) string) error {
 	c.audit.Validate(fault)
 	c.validateCluster(fault)
 	c.validateAccess(fault)
+	c.validateIdentities(fault)
 	c.tuning.validate(fault)
 	c.validateRedis(fault)
 	c.validateArchive(fault)

@@ -89,6 +89,7 @@ func clusterFlags(c *config, fs *flag.FlagSet) {
 func securityFlags(c *config, fs *flag.FlagSet) {
 	fs.BoolVar(&c.auth, "auth", false, "require a bearer token; on a non-loopback address you must pass --auth or --auth=false")
 	fs.Var(flagvalue.Path(&c.adminTokenFile, ""), "admin-token-file", "`file` to which --auth writes the administrator token (default: admin.token in --data-dir)")
+	fs.Var(flagvalue.Path(&c.identitiesFile, ""), "identities", "YAML `file` that maps client certificates and OIDC tokens to roles; reloaded within 10 seconds")
 	fs.Var(flagvalue.Duration(&c.tokenExpiry, defaultTokenExpiry), "token-expiry", "`duration` for which a new token is valid if its request has no ttl")
 	fs.Var(flagvalue.Path(&c.apiCert, ""), "api-tls-cert", "PEM `file` with the API certificate; without it the API is plain HTTP")
 	fs.Var(flagvalue.Path(&c.apiKey, ""), "api-tls-key", "PEM `file` with the private key of --api-tls-cert")

@@ -61,7 +61,7 @@ func serve(ctx context.Context, cfg config, book *logbook.Logs, started func(por
 // indispensable returns the paths without which the server cannot start. Those that are not set are empty.
 func (c *config) indispensable() []string {
 	peers := c.cluster.tls
-	return append(flagvalue.List(c.keyFile), c.dataDir, c.restorePath(), peers.cert, peers.key, peers.ca, c.apiCert, c.apiKey, c.audit.KeySecret)
+	return append(flagvalue.List(c.keyFile), c.dataDir, c.restorePath(), peers.cert, peers.key, peers.ca, c.apiCert, c.apiKey, c.audit.KeySecret, c.identitiesFile)
 }
 
 // serveAs serves until something has to change.
@@ -89,6 +89,10 @@ func serveAs(ctx context.Context, cfg config, book *logbook.Logs, started func(p
 		return err
 	}
 	defer archiveurl.Close(s.archiveStore)
+	if err := s.openIdentities(); err != nil {
+		return err
+	}
+	defer s.identities.Close()
 	defer s.redisPorts.stop()
 	if err := s.listenRedis(ctx); err != nil {
 		return err
@@ -179,7 +183,7 @@ func (s *server) run(ctx context.Context, p ports, maxConnections int, open func
 	scrape := newHTTPServer(s.monitoring(handler, p.rest.Addr().(*net.TCPAddr).Port), s.requestTimeout, s.log)
 	rest := s.limited(p.rest, maxConnections, api)
 	if s.tls != nil {
-		rest = tls.NewListener(rest, s.tls)
+		rest = tls.NewListener(rest, s.clientTLS())
 	}
 	serving, end := context.WithCancelCause(ctx)
 	defer end(nil)

@@ -74,6 +74,7 @@ func (s *server) open(ctx context.Context, cfg config) (*cache.Cache, error) {
 		s.places = &places{node: stats.Node, shards: stats.Shards, nodes: store.Nodes}
 	}
 	s.store, s.admin, s.as, s.observe, s.done, s.cause = store, store.Admin(), store.AsFrom, store.AsObserver, store.Done(), store.Err
+	s.asIdentity = store.AsIdentity
 	s.opened.Store(true)
 	return store, nil
 }

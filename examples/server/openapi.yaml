@@ -792,12 +792,22 @@ paths:
       summary: Revoke a token on all nodes
       parameters: [{name: id, in: path, required: true, description: Token ID., schema: {type: string}}]
       responses: *okOrError
+  /api/auth/whoami:
+    get:
+      tags: [Access]
+      operationId: whoami
+      summary: Show the principal and roles of the request's token or certificate
+      responses:
+        "200":
+          description: The principal. Without --auth, its name is process.
+          content: {application/json: {schema: {type: object, required: [name, roles], properties: {name: *string, roles: {type: array, items: *string}}}}}
+        default: *error
   /api/auth/token:
     post: {tags: [Access], operationId: renewToken, summary: Extend the lifetime of the request's token, description: Needs the renew permission., parameters: [{<<: *ttl, allowEmptyValue: true}], responses: *token}
 
 components:
   securitySchemes:
-    bearer: {type: http, scheme: bearer, description: Required if the server runs with --auth.}
+    bearer: {type: http, scheme: bearer, description: A token of the cache or of an OIDC issuer. Required with --auth unless the client has a certificate.}
   responses:
     OK: {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/OK"}}}}
     Error:

@@ -147,6 +147,9 @@ func (s *server) startRedis(c *cache.Cache) (err error) {
 		return nil
 	}
 	opts.Logger, opts.Registerer = s.log, s.instruments.Registry
+	if s.identities != nil {
+		opts.Authenticator = s
+	}
 	if r.server, err = resp.New(c, opts); err != nil {
 		return err
 	}
@@ -158,7 +161,7 @@ func (s *server) startRedis(c *cache.Cache) (err error) {
 		_ = tcp.SetDeadline(time.Time{})
 		var l net.Listener = tcp
 		if s.tls != nil {
-			l = tls.NewListener(l, s.tls)
+			l = tls.NewListener(l, s.clientTLS())
 		}
 		serve, name := r.server.Serve, "redis"
 		if i == 1 {

@@ -37,7 +37,7 @@ func TestRightsComeFirst(t *testing.T) {
 	nobody := tokenWith(t, a, admin)
 	for pattern, rt := range a.server.routes() {
 		for method := range rt.methods {
-			if rt.early || pattern == "/api/version" { // open to all, or to all who have a token
+			if rt.early || pattern == "/api/version" || pattern == whoamiPattern { // open to all, or to all who have a token
 				continue
 			}
 			for what, request := range map[string][2]string{

@@ -19,6 +19,10 @@ import (
 func (s *server) diagnosis(ctx context.Context, a admin) (cache.Diagnosis, error) {
 	d, err := a.Diagnose(ctx)
 	d.Problems = orEmpty(d.Problems)
+	for _, p := range s.identities.Problems() {
+		p.Node = s.nodeID
+		d.Problems = append(d.Problems, p)
+	}
 	if err != nil || s.tls == nil {
 		return d, err
 	}

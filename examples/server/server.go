@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/internal/identity"
 	"github.com/distributedcache/cache/examples/server/admintoken"
 	"github.com/distributedcache/cache/examples/server/backuproot"
 	"github.com/distributedcache/cache/examples/server/console"
@@ -108,6 +109,9 @@ type server struct {
 	token   *admintoken.Keeper                                                   // nil without authentication
 	places  *places                                                              // nil without a cluster
 	opened  atomic.Bool
+
+	identities *identity.Verifier                                                   // nil without --identities
+	asIdentity func(ctx context.Context, id cache.Identity) (*cache.Session, error) // set together with as
 
 	proxies     proxies.List  // which say from whom a request is
 	tls         *tls.Config   // of the API; nil = plain HTTP
@@ -324,6 +328,7 @@ func (s *server) routes() map[string]route {
 		"/api/auth/tokens":                 {http.MethodGet: s.answer(listTokens), http.MethodPost: changeBy(s.createToken)},
 		tokenPattern:                       {http.MethodDelete: changeOf(s, "id", admin.RevokeToken)},
 		ownTokenPattern:                    post(s.answer(s.renewToken, "ttl")),
+		whoamiPattern:                      get(s.answer(s.whoami)),
 		consolePattern:                     get(func(w http.ResponseWriter, r *http.Request) error { console.Serve(w, r); return nil }),
 		openAPIPattern:                     get(serveOpenAPI()),
 		"/healthz":                         probe(s.healthz),

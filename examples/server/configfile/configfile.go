@@ -111,6 +111,7 @@ func security() map[string]Setting {
 		"audit_retain_hours":    {"audit-retain", hours},
 		"audit_key_secret":      {"audit-key-secret", path},
 		"trusted_proxies":       {"trusted-proxies", texts},
+		"identities":            {"identities", path},
 		"key_command":           {"key-command", text},
 		"key_file":              {"key-file", paths},
 	}

@@ -160,7 +160,7 @@ function showSignIn(rejected) {
   };
   main.replaceChildren(
     el('h1', {}, 'Sign in'),
-    el('p', {}, "Enter an access token. The administrator's token is in the file admin.token in the server's data directory."),
+    el('p', {}, "Enter an access token, or a token from your identity provider. The administrator's token is in the file admin.token in the server's data directory."),
     el('form', { onsubmit: submit }, el('label', {}, 'Token', input), el('button', { class: 'primary' }, 'Sign in')),
     problem);
   input.focus();

@@ -40,7 +40,7 @@ var parts = map[string][]string{
 	},
 	"examples": {
 		"examples/resp", "examples/resp/collection", "examples/resp/internal/proto", "examples/resp/internal/script",
-		"examples/internal/archiveurl", "examples/internal/compactjson", "examples/internal/dist", "examples/internal/httperr", "examples/internal/evictflag", "examples/internal/keycommand", "examples/cachectl/internal/transfer",
+		"examples/internal/archiveurl", "examples/internal/compactjson", "examples/internal/dist", "examples/internal/httperr", "examples/internal/evictflag", "examples/internal/identity", "examples/internal/keycommand", "examples/cachectl/internal/transfer",
 		"examples/quickstart", "examples/readthrough", "examples/bank", "examples/server", "examples/cachectl", "examples/loadgen", "examples/loadgen/load",
 		"examples/loadgen/report", "examples/server/heapfloor",
 		"examples/accounts", "examples/client", "examples/childprocess", "examples/flagvalue", "examples/monitoring", "examples/server/configfile", "examples/server/logbook", "examples/server/history", "examples/server/webhook", "examples/server/console", "examples/server/limit", "examples/server/mount", "examples/server/strictjson",
@@ -79,7 +79,7 @@ var testOnly = []string{
 	"internal/test/arch", "internal/test/cachetest", "internal/childprocess", "internal/test/faults", "internal/test/harness", "internal/test/metamorphic", "internal/test/systems", "internal/test/sites", "internal/test/testkit", "internal/test/testkit/bubblerace", "internal/test/testkit/faultnet",
 	"replication/internal/logtest",
 	"cluster/internal/catalogtest",
-	"internal/test/servertest", "internal/test/s3test", "internal/test/kubetest",
+	"internal/test/identitytest", "internal/test/servertest", "internal/test/s3test", "internal/test/kubetest",
 }
 
 // borrowers lists the other packages that import one of testOnly.
@@ -103,6 +103,8 @@ var owners = map[string][]string{
 	"golang.org/x/sync":                       {"*"},
 	"github.com/gomodule/redigo":              {"examples/cachectl"},
 	"golang.org/x/text":                       {"examples/cachectl"},
+	"github.com/coreos/go-oidc/v3":            {"examples/internal/identity"},
+	"github.com/go-jose/go-jose/v4":           {"examples/internal/identity"},
 	"github.com/spf13/cobra":                  {"examples/cachectl"},
 	"github.com/spf13/pflag":                  {"examples/cachectl"},
 	"github.com/prometheus/procfs":            {"examples"},
