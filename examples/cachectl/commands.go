@@ -244,7 +244,7 @@ func clusterCommands() []command {
 		short:   "Check that all replicas hold the same data",
 		details: "Exits with 1 if any replica differs or was skipped.",
 		example: "compare",
-	}, regroupCommand(), upgradeCommand()}
+	}, regroupCommand(), initCommand(), upgradeCommand()}
 }
 
 func backupCommands() []command {
