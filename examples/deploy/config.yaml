@@ -20,6 +20,10 @@ security:
   enable_authentication: true
   key_file: master.key # keep it off the data disk
   audit_directory: /var/lib/cache/audit
+# A write that is retried with the same request ID within this time is applied once.
+requests:
+  retention_hours: 24
+  max_per_shard: 1000000
 # Continuous backup is configured in archive.env, together with its credentials.
 backup:
   every_hours: 24

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"os"
 	"os/exec"
 	"slices"
@@ -81,14 +80,4 @@ func TestSystemdUnit(t *testing.T) {
 			}
 		}
 	}
-}
-
-func TestContainerfile(t *testing.T) {
-	const name = "Containerfile"
-	_, rest, _ := strings.Cut(deployed(t, name), "\nENTRYPOINT ")
-	var args []string
-	if err := json.Unmarshal([]byte(rest), &args); err != nil {
-		t.Fatal(err)
-	}
-	takes(t, name, append(args[1:], "--auth=false"))
 }

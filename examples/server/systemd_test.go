@@ -35,6 +35,7 @@ systemd-run() { systemctl run "$2" "${@:6}"; }
 const (
 	makeKeys = iota
 	installServer
+	configureServer
 	backUp
 	restartServer
 	quorumLoss
@@ -52,7 +53,7 @@ func TestSystemdWorstDays(t *testing.T) {
 	admin, _, _ := strings.Cut(blocks[backUp], "until ")
 	all[0].shell(blocks[makeKeys])
 	for _, m := range all {
-		m.shell(blocks[installServer])
+		m.shell(blocks[installServer] + blocks[configureServer])
 	}
 	all[0].shell(admin + `
 until cachectl status && cachectl put account-ann balance 100 && cachectl role teller --prefix account- --allow read; do sleep 1; done`)
@@ -118,7 +119,7 @@ func newMachines(t *testing.T) (all []*machine) {
 	if err := os.Symlink(servertest.Binary(t, "cachectl"), filepath.Join(s.dir, "cachectl")); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(s.dir, "server"), []byte("#!/bin/sh\nexec '"+s.binary+"' \"$@\"\n"), 0o700); err != nil {
+	if err := os.WriteFile(filepath.Join(s.dir, "cache_server"), []byte("#!/bin/sh\nexec '"+s.binary+"' \"$@\"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	archive := "file://" + filepath.Join(s.dir, "bucket")
@@ -210,7 +211,7 @@ func (m *machine) systemd(order string) {
 
 func (m *machine) start(unit, envFile string, command []string) {
 	m.t.Helper()
-	if len(m.units) > 0 || filepath.Base(command[0]) != "cache-server" {
+	if len(m.units) > 0 || filepath.Base(command[0]) != "cache_server" {
 		m.t.Fatalf("%s starts %q while %d servers run", m.name, command, len(m.units))
 	}
 	env, err := os.ReadFile(envFile)
