@@ -33,7 +33,7 @@ func (s evictionShards) Meter(fn func(base.ShardID, string, int)) { s.h.Store.Me
 // Led implements eviction.Shards.
 func (s evictionShards) Led(shard base.ShardID) (base.Version, bool) {
 	r := s.h.Shard(shard).Replica()
-	if r == nil || !s.h.log.Leads(shard) {
+	if r == nil || !s.h.log.Leads(shard) || r.Machine.Site().Fenced {
 		return 0, false
 	}
 	return r.Machine.Clock(), true

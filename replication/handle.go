@@ -74,6 +74,8 @@ func (h *Host) HandleRequest(ctx context.Context, request []byte) ([]byte, error
 		return nil, g.handleBarrier()
 	case transport.TxnOutcome:
 		return h.handleTxnOutcome(ctx, q)
+	case transport.Site:
+		return h.handleSite(ctx)
 	case transport.Turn:
 		return h.raft.turnQueue.Handle(ctx, q.ID, q.Bytes)
 	case transport.FindRequest:

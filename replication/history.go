@@ -117,6 +117,9 @@ func (h *Host) lineage() (uint32, error) {
 		}
 		return h.soloLineage.Get()
 	}
+	if promoted := h.promotedLineage(); promoted != 0 {
+		return promoted, nil
+	}
 	lineage, err := strconv.ParseUint(id[:min(len(id), 8)], 16, 32)
 	if err != nil {
 		return 0, fmt.Errorf("%w: the cluster has the id %q", base.ErrCorrupt, id)

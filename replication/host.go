@@ -54,7 +54,8 @@ type Host struct {
 	snapshots   *recovery.Participant // nil without peers
 	cuts        *recovery.Cuts        // nil without peers
 	changes     *changes.Service
-	soloLineage *sololog.Lineage // nil with peers
+	soloLineage *sololog.Lineage     // nil with peers
+	site        atomic.Pointer[Site] // see noteSite
 
 	maxRequestAge   time.Duration // requests are remembered for so long at least, even if the clock jumps
 	drafts          sync.Pool     // of *inflight.Draft

@@ -96,7 +96,7 @@ func (l *raftLog) proposeCommand(ctx context.Context, txn *logentry.Txn) error {
 		}
 		err := l.proposeTo(ctx, g, txn)
 		if !errors.Is(err, errRegrouped) && (err != nil || txn.Result.Status != logentry.StatusRegrouped) {
-			return err
+			return inflight.OrFenced(txn, err)
 		}
 		if attempt == 1 { // the time of a call without a deadline covers all attempts
 			bounded, cancel := l.reads.CallTimeout.Bound(ctx)

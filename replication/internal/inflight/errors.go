@@ -24,6 +24,14 @@ func Indeterminate(cause error) *base.Error {
 	return &base.Error{Outcome: base.OutcomeUnknown, Err: base.OfKind(base.ErrIndeterminate, cause)}
 }
 
+// OrFenced returns the error of a proposal, which is base.ErrStandby if a fenced shard has refused it.
+func OrFenced(txn *logentry.Txn, err error) error {
+	if err == nil && txn.Result.Status == logentry.StatusFenced {
+		return NotApplied(base.ErrStandby)
+	}
+	return err
+}
+
 // Refusal turns the result of a refused transaction into an error.
 func Refusal(res *logentry.Result, at func(int) *base.Write) error {
 	switch res.Status {

@@ -226,6 +226,9 @@ func (m *Machine) resolve(b *storage.Batch, t *txnLocks, commit *logentry.Comman
 		m.watermark.lag(at, m.tick(0))
 	}
 	res.Version = at
+	if err := m.applySite(b, t.cmd); err != nil {
+		return err
+	}
 	for i := range t.cmd.Writes {
 		w := &t.cmd.Writes[i]
 		switch w.Kind {

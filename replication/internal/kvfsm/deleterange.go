@@ -28,12 +28,19 @@ func (m *Machine) deleteRange(b *storage.Batch, cmd *logentry.Command, res *loge
 		res.Status = logentry.StatusExpired
 		return nil
 	}
+	if cmd.Site != nil && m.locked(cmd, res) {
+		return nil
+	}
 	if by, blocked := m.locks.blocksRange(cmd.Range); blocked {
 		res.Status, res.Owner = logentry.StatusLocked, by
 		m.waiters.refused(cmd, 1, wanted{m.shard, cmd.Range, toWrite}, m.locks.byTxn[by.Txn])
 		return nil
 	}
 	m.waiters.passed(m.shard, cmd, 1)
+	if cmd.Site != nil {
+		m.removeRange(b, cmd, cmd.Range, res)
+		return m.applySite(b, cmd)
+	}
 	if cmd.ClearsPrimaries() {
 		return m.clearPrimaries(b, cmd, res)
 	}

@@ -97,6 +97,7 @@ func Detach(store *storage.Store) (newest base.Version, err error) {
 			}
 		}
 		m.endFeed(b) // the new directory has its own archive, and may have an older format
+		m.leaveSite(b)
 		m.requests.markRestored(b, m.shard)
 		newest = max(newest, m.Clock())
 	}

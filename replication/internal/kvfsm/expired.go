@@ -20,9 +20,10 @@ type Retention struct {
 
 // ExpiredFinder finds what has run out on a shard. It is used by one goroutine.
 type ExpiredFinder struct {
-	aging  aging
-	expiry expiryCursor
-	began  time.Time // of the first search; the retention of restored requests counts from here
+	aging    aging
+	expiry   expiryCursor
+	began    time.Time // of the first search; the retention of restored requests counts from here
+	restored uint64    // requestLog.restored at that time; a promotion changes it
 }
 
 // maxExpiredSearch is how many entries one search looks at, as long as none of them can be read.
@@ -31,8 +32,12 @@ const maxExpiredSearch = 1 << 14
 // Find returns what a command may remove now. expired are the entries of the keys among it. resolved is a version
 // up to which all writes were applied before the call.
 func (d *ExpiredFinder) Find(space storage.Space, m *Machine, now uint64, resolved base.Version, keep Retention) (sweep logentry.Sweep, expired []storage.Expired, err error) {
-	if d.began.IsZero() {
-		d.began = time.Now()
+	site := m.Site()
+	if restored := m.requests.restored.Load(); d.began.IsZero() || restored != d.restored || site.Fenced {
+		d.began, d.restored = time.Now(), restored
+	}
+	if site.Fenced {
+		now = uint64(site.Replayed)
 	}
 	if expired, err = d.readable(space, now, keep.Limit); err != nil {
 		return sweep, nil, err
@@ -41,7 +46,7 @@ func (d *ExpiredFinder) Find(space storage.Space, m *Machine, now uint64, resolv
 	for _, e := range expired {
 		sweep.Expired = append(sweep.Expired, logentry.Expired{Key: e.Key, At: e.At, Version: e.Version})
 	}
-	if m.Requests() == 0 {
+	if m.Requests() == 0 || site.Fenced { // a standby forgets requests when its primary does
 		return sweep, expired, nil
 	}
 	last, err := d.aging.last(keep.Least, func() (uint64, error) { return lastSequence(space) })

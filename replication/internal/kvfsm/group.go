@@ -273,8 +273,8 @@ func (g *GroupMachine) Repeats(e *logentry.Entry) bool {
 // apply runs a transaction: the commands [from, to) of an entry. txn is scratch space if there are several.
 func (g *GroupMachine) apply(b *storage.Batch, e *logentry.Entry, from, to int, txn *logentry.Txn, res *logentry.Result) error {
 	cmd := &e.Commands[from]
-	if cmd.After > g.Clock() {
-		g.clock.Store(uint64(cmd.After))
+	if floor := cmd.Floor(); floor > g.Clock() {
+		g.clock.Store(uint64(floor))
 	}
 	if cmd.Step.Kind.Regroups() {
 		res.Reset()
@@ -334,6 +334,11 @@ func (g *GroupMachine) locked(txn *logentry.Txn, size int, res *logentry.Result)
 func ApplyParts(b *storage.Batch, machine func(base.ShardID) *Machine, txn *logentry.Txn, version base.Version) error {
 	res := &txn.Result
 	res.Reset()
+	for i := range txn.Parts {
+		if part := &txn.Parts[i]; machine(part.Shard).refusedBySite(&part.Command, res) {
+			return nil
+		}
+	}
 	anchor := machine(txn.Parts[txn.Anchor].Shard)
 	if found, err := anchor.Recall(b, txn.Request, txn.Digest, res); err != nil || found {
 		if res.Status == logentry.StatusLocked {

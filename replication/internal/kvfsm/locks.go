@@ -319,6 +319,7 @@ func (l *lockTable) blocks(cmd *logentry.Command) (by logentry.Owner, blocked bo
 			by, blocked = t.Owner, true
 		}
 	}
+	found(l.siteLock(cmd))
 	foundAll := func(list []*txnLocks) {
 		for _, t := range list {
 			found(t)

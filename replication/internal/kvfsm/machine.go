@@ -19,6 +19,7 @@ type Machine struct {
 	locks    lockTable
 	records  recordSet
 	history  history
+	site     atomic.Pointer[Site]
 
 	removed   atomic.Uint64 // clock after the newest removal of a key
 	watermark watermark
@@ -35,6 +36,11 @@ func (m *Machine) load() error {
 	space := m.store.Space(m.shard)
 	m.removed.Store(m.clock.Load()) // not known; too high only makes a reader wait
 	m.watermark.open(m.Clock())
+	site, err := LoadSite(space)
+	if err != nil {
+		return err
+	}
+	m.site.Store(site)
 	if err := m.history.load(space, m.Clock()); err != nil {
 		return err
 	}
@@ -74,6 +80,9 @@ func (m *Machine) Requests() int { return int(m.requests.count.Load()) }
 // outcome is in res. An error is a failure of storage, never of the command.
 func (m *Machine) Apply(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {
 	res.Reset()
+	if m.refusedBySite(cmd, res) {
+		return nil
+	}
 	if cmd.Step.Kind != logentry.StepNone {
 		return m.applyStep(b, cmd, res)
 	}
@@ -200,6 +209,9 @@ func (m *Machine) Write(b *storage.Batch, cmd *logentry.Command, version base.Ve
 // write is Write for a version that is the clock already.
 func (m *Machine) write(b *storage.Batch, cmd *logentry.Command, version base.Version, res *logentry.Result) error {
 	res.Version = version
+	if err := m.applySite(b, cmd); err != nil {
+		return err
+	}
 	for i := range cmd.Writes {
 		w := &cmd.Writes[i]
 		if !w.Settled() {
@@ -229,6 +241,7 @@ func (m *Machine) write(b *storage.Batch, cmd *logentry.Command, version base.Ve
 // put writes a record. If it expires, it replaces the key's entry in the expiry index, which a
 // key that is overwritten often would fill otherwise.
 func (m *Machine) put(b *storage.Batch, w *base.Write, version base.Version) {
+	version = w.VersionIn(version)
 	expires := logentry.ExpiryOf(w, version)
 	if expires != 0 {
 		m.dropExpiry(b, w.Key)

@@ -104,7 +104,7 @@ func UnappliedWrites(txns []byte) (map[base.Key]UnappliedWrite, error) {
 // resolve returns the effect of a prepared write of the transaction.
 func (d *CommitRecord) resolve(w base.Write) (UnappliedWrite, error) {
 	if w.Kind != base.WriteAdd {
-		return UnappliedWrite{Write: w, At: d.At}, nil
+		return UnappliedWrite{Write: w, At: w.VersionIn(d.At)}, nil
 	}
 	if d.Verdict != nil {
 		if add := logentry.FindShared(d.Verdict.Shared, w.Key); add != nil {

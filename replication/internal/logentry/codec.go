@@ -59,7 +59,7 @@ func (c *Command) check() (bytes int, err error) {
 	}
 	const perItem = 40 // at most, beside keys and values
 	bytes = perItem * (len(c.Reads) + 2*len(c.Ranges) + len(c.Writes) + len(c.Sweep.Expired) + len(c.DropRecords))
-	bytes += 8*len(c.Step.Outcome.Versions) + len(c.Policy)
+	bytes += 8*len(c.Step.Outcome.Versions) + len(c.Policy) + c.Site.Bytes()
 	long := func(k base.Key) bool {
 		bytes += k.Bytes()
 		return len(k.Primary) > maxBound || len(k.Secondary) > maxBound
@@ -126,6 +126,7 @@ const (
 //	[policy, with StepPolicy]
 //	count, writes
 //	[shared adds, in version 4 or with their flag, see appendShared]
+//	[site, with its flag, see appendSite]
 //
 // A key is two length-prefixed strings; counts and lengths are uvarints.
 func (c *Command) Append(buf []byte) []byte {
@@ -176,7 +177,7 @@ func (c *Command) Append(buf []byte) []byte {
 	if c.Hot {
 		buf = appendShared(buf, c.Shared)
 	}
-	return buf
+	return c.appendSite(buf)
 }
 
 // sections returns the bits of the sections that c has.
@@ -298,6 +299,7 @@ func (c *Command) finishDecoding(r *wire.Reader, version, sections byte) error {
 		c.Shared = readShared(r)
 		c.checkHot(r)
 	}
+	c.readSite(r)
 	if n := len(c.Positions); n != c.positions() {
 		r.Fail("%d positions of %d writes", n, len(c.Writes))
 	}

@@ -53,6 +53,8 @@ type Command struct {
 	Concurrent bool
 	// Probe has a Concurrent prepare check its part without locking it, for a transaction that another shard has refused.
 	Probe bool
+	// Site is nil unless the command replays changes on a standby, or changes the role of the site.
+	Site *Site
 	// After is the least clock that the command meets. It is in no log: a recovery sets it for the clock that the cluster had.
 	After base.Version
 	// KeepRecords has StepDropRecords do everything but delete the records. It is in no log: a recovery needs them later.
@@ -120,7 +122,7 @@ func (c *Command) ClearsPrimaries() bool {
 // transaction may erase. So do the locks of a View, which must end on a full disk too.
 func (c *Command) Erases() bool {
 	if len(c.Writes) == 0 {
-		return !c.Sweep.Empty() || c.Step.Kind == StepPrepare || c.Step.Kind == StepLockReads
+		return !c.Sweep.Empty() || c.Step.Kind == StepPrepare || c.Step.Kind == StepLockReads || c.Site != nil
 	}
 	return !c.stores()
 }

@@ -28,9 +28,13 @@ const (
 	flagHot = 1 << iota
 	flagClaim
 	flagProbe
+	_
+	flagSite
 )
 
-func (c *Command) flags() byte { return bitsOf(c.Hot, !c.Claim.IsZero(), c.Probe) }
+func (c *Command) flags() byte {
+	return bitsOf(c.Hot, !c.Claim.IsZero(), c.Probe, false, c.Site != nil)
+}
 
 // appendVariant appends the flags and the claim, if the version has them.
 func (c *Command) appendVariant(buf []byte, version byte) []byte {
@@ -52,6 +56,9 @@ func (c *Command) readVariant(r *wire.Reader, version byte) {
 	}
 	c.Hot = flags&flagHot != 0
 	c.Probe = flags&flagProbe != 0
+	if flags&flagSite != 0 {
+		c.Site = new(Site)
+	}
 	if flags&flagClaim != 0 {
 		r.Fixed(c.Claim[:])
 	}

@@ -21,8 +21,9 @@ const (
 	StatusExpired                 // the transaction has ended without being applied
 	StatusPending                 // the transaction may still be applied
 	StatusRegrouped               // the group no longer has the shard; nothing was applied
+	StatusFenced                  // the site is not the primary; nothing was applied
 
-	lastStatus = StatusRegrouped
+	lastStatus = StatusFenced
 )
 
 // Result is what became of a command. A replayed result is that of the first

@@ -237,6 +237,7 @@ func (v *View) getLocal(ctx context.Context, shard base.ShardID, key base.Key) (
 // committedItem returns what a write of a committed transaction leaves.
 func (v *View) committedItem(w *base.Write, at base.Version) base.Item {
 	it := base.Item{Key: w.Key}
+	at = w.VersionIn(at)
 	expires := logentry.ExpiryOf(w, at)
 	v.PendingDelete = v.PendingDelete || w.Kind == base.WriteDelete || expires == uint64(at)
 	if w.Kind == base.WritePut && !(storage.Head{Version: at, ExpiresAt: expires}).Expired(v.now) {

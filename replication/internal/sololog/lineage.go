@@ -68,6 +68,20 @@ func (l *Lineage) Get() (uint32, error) {
 	return l.id, nil
 }
 
+// Set starts the lineage of a promotion.
+func (l *Lineage) Set(id uint32) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.id = id
+	if !l.synced {
+		return nil
+	}
+	if err := l.store.ProbeSpace(); err != nil {
+		return err
+	}
+	return l.save()
+}
+
 func (l *Lineage) save() error {
 	b := l.store.NewBatch()
 	defer b.Release()

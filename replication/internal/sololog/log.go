@@ -139,7 +139,7 @@ func (l *Log) Propose(ctx context.Context, txn *logentry.Txn) error {
 	if scanned && err != nil && inflight.IsNotApplied(err) {
 		l.watches.end(txn)
 	}
-	return err
+	return inflight.OrFenced(txn, err)
 }
 
 // prepare reads from disk what the apply loop needs, so that the loop does not wait. It is false if
@@ -372,6 +372,9 @@ func (l *Log) changed(g *batch, txn *logentry.Txn, now base.Version) bool {
 // version. An error is one of storage.
 func (l *Log) execute(b *storage.Batch, txn *logentry.Txn, now base.Version) error {
 	stamp := max(l.head.clock+1, now)
+	if len(txn.Parts) > 0 {
+		stamp = max(stamp, txn.Parts[0].Command.Floor()+1)
+	}
 	var err error
 	switch len(txn.Parts) {
 	case 0: // a barrier: the answer comes after everything before it

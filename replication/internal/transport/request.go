@@ -80,14 +80,16 @@ const (
 	// SnapshotPage reads the first items of Range on Shards in the snapshot ID. The response is a Page. An item of version 0
 	// marks the end of the range.
 	SnapshotPage
+	// Site asks the leader of Shard for its kvfsm.Site. It is sent once the upgrade from 0.2.0 is finalized.
+	Site
 
-	lastKind = SnapshotPage
+	lastKind = Site
 )
 
 // isQuestion reports whether a request to a leader changes nothing.
 func (k RequestKind) isQuestion() bool {
 	switch k {
-	case Get, Barrier, CheckReads, TxnOutcome, FindRequest:
+	case Get, Barrier, CheckReads, TxnOutcome, FindRequest, Site:
 		return true
 	default:
 		return false

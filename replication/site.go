@@ -1,0 +1,225 @@
+package replication
+
+import (
+	"context"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication/internal/inflight"
+	"github.com/distributedcache/cache/replication/internal/kvfsm"
+	"github.com/distributedcache/cache/replication/internal/logentry"
+	"github.com/distributedcache/cache/replication/internal/transport"
+	"github.com/distributedcache/cache/storage"
+)
+
+// siteShard stores the state of the site, and decides every change of it.
+const siteShard base.ShardID = 0
+
+// maxParallelSiteCommands bounds the commands of one fence or promotion. Those of a group share log entries.
+const maxParallelSiteCommands = 64
+
+// Site is what a shard stores about the role of its site. Package standby defines its State.
+type Site = kvfsm.Site
+
+// MakeStandby fences all shards of a restored store that is not running, and stores the first state of the site.
+func MakeStandby(store *storage.Store, position base.Version, state []byte) error {
+	b := store.NewBatch()
+	defer b.Release()
+	for shard := range base.ShardID(store.Identity().Shards) {
+		site := Site{Sequence: 1, Fenced: true, Replayed: position}
+		if shard == siteShard {
+			site.State = state
+		}
+		site.Save(b, shard)
+	}
+	return kvfsm.Save(b)
+}
+
+// ReadSite returns the current state of the site. The read is linearizable.
+func (h *Host) ReadSite(ctx context.Context) (*Site, error) {
+	site, err := h.readLocalSite(ctx)
+	if site == nil && err == nil {
+		var buf []byte
+		if buf, err = h.Remote.Ask(ctx, &transport.Request{Kind: transport.Site, Shard: siteShard}); err == nil {
+			site, err = kvfsm.DecodeSite(buf)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	h.noteSite(site)
+	return site, nil
+}
+
+// readLocalSite returns nil if this node has no current replica of siteShard.
+func (h *Host) readLocalSite(ctx context.Context) (*Site, error) {
+	s := h.Shard(siteShard)
+	for replica := s.Readable(); replica != nil; replica = s.Readable() {
+		var site *Site
+		err := h.log.WaitCurrent(ctx, s.List[:])
+		if err == nil {
+			site, err = kvfsm.LoadSite(s.Space)
+		}
+		if err == nil && site.Sequence != 0 {
+			err = h.log.WaitDurable(ctx, siteShard, replica.Machine.Clock())
+		}
+		if s.Replica() == replica {
+			return site, err
+		}
+	}
+	return nil, nil
+}
+
+func (h *Host) handleSite(ctx context.Context) ([]byte, error) {
+	site, err := h.readLocalSite(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if site == nil {
+		return nil, &NotLeaderError{Group: h.GroupOf(siteShard)}
+	}
+	return site.Append(nil), nil
+}
+
+// noteSite keeps the newest record of siteShard that this node has read.
+func (h *Host) noteSite(site *Site) {
+	for {
+		old := h.site.Load()
+		if old != nil && old.Sequence > site.Sequence || h.site.CompareAndSwap(old, site) {
+			return
+		}
+	}
+}
+
+// LocalSite returns the newest record among this node's replicas, or nil if it has none. It does not wait.
+func (h *Host) LocalSite() (newest *Site) {
+	for _, s := range h.Shards {
+		if r := s.Replica(); r != nil && (newest == nil || r.Machine.Site().Sequence > newest.Sequence) {
+			newest = r.Machine.Site()
+		}
+	}
+	return newest
+}
+
+// StoredSite is LocalSite for a node whose replicas may not have started yet. It skips unreadable shards, which fail by
+// themselves, and never returns nil.
+func (h *Host) StoredSite() *Site {
+	newest := &Site{}
+	for _, s := range h.Shards {
+		if site, err := kvfsm.LoadSite(s.Space); err == nil && site.Sequence > newest.Sequence {
+			newest = site
+		}
+	}
+	h.noteSite(newest)
+	return newest
+}
+
+// FencedHere reports whether this node has a fenced replica of any of the shards.
+func (h *Host) FencedHere(shards []base.ShardID) bool {
+	return slices.ContainsFunc(shards, func(id base.ShardID) bool {
+		r := h.Shard(id).Replica()
+		return r != nil && r.Machine.Site().Fenced
+	})
+}
+
+// promotedLineage returns the lineage that the last promotion has given this cluster, or 0.
+func (h *Host) promotedLineage() uint32 {
+	site, local := h.site.Load(), h.LocalSite()
+	if site == nil || local != nil && local.Sequence >= site.Sequence && !local.Fenced {
+		site = local
+	}
+	if site == nil {
+		return 0
+	}
+	return site.Lineage
+}
+
+// UpdateSite replaces the state of the site. It returns base.ErrConflict if from is no longer current.
+func (h *Host) UpdateSite(ctx context.Context, from *Site, state []byte) (*Site, error) {
+	if err := h.finishClears(ctx, from); err != nil {
+		return nil, err
+	}
+	next := Site{Sequence: from.Sequence + 1, Fenced: from.Fenced, Replayed: from.Replayed, Lineage: from.Lineage, State: state}
+	if _, err := h.proposeSite(ctx, sitePart(siteShard, logentry.Site{Sequence: next.Sequence, State: state})); err != nil {
+		return nil, err
+	}
+	if h.raft == nil && h.cfg.SyncInterval > 0 { // the other site acts on this state, so a crash must not take it back
+		return &next, h.Store.Sync()
+	}
+	return &next, nil
+}
+
+// finishClears applies the range deletions of the last replay. Repeating them is harmless until the next replay, and shards
+// refuse them after it.
+func (h *Host) finishClears(ctx context.Context, from *Site) error {
+	for _, c := range from.Clears {
+		part := sitePart(c.Shard, logentry.Site{Op: logentry.SiteReplay, Sequence: from.Sequence, Version: from.Replayed})
+		part.Command.Step.Kind = logentry.StepClear
+		part.Command.Range = c.Range
+		if _, err := h.proposeSite(ctx, part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// FenceShards makes all shards refuse the writes of applications. No committed write has a version above the result.
+func (h *Host) FenceShards(ctx context.Context, from *Site) (base.Version, error) {
+	return h.tellShards(ctx, logentry.Site{Op: logentry.SiteFence, Sequence: from.Sequence})
+}
+
+// ResumeShards undoes FenceShards.
+func (h *Host) ResumeShards(ctx context.Context, from *Site) error {
+	_, err := h.tellShards(ctx, logentry.Site{Op: logentry.SiteResume, Sequence: from.Sequence})
+	return err
+}
+
+// OpenShards makes the shards of a standby accept writes, in a new lineage that starts after the version fork.
+func (h *Host) OpenShards(ctx context.Context, from *Site, lineage uint32, fork base.Version, archived bool) error {
+	open := logentry.Site{Op: logentry.SiteOpen, Sequence: from.Sequence, Version: fork}
+	if archived {
+		h.clock.Reach(fork)
+		open.FeedUntil = base.VersionAt(h.Now().Add(2 * h.cfg.History.Retention))
+	}
+	if h.raft != nil {
+		open.Lineage = lineage
+	} else if err := h.soloLineage.Set(lineage); err != nil {
+		return err
+	}
+	_, err := h.tellShards(ctx, open)
+	return err
+}
+
+// tellShards commits a command on every shard, and returns the highest of their versions.
+func (h *Host) tellShards(ctx context.Context, change logentry.Site) (base.Version, error) {
+	versions := make([]base.Version, len(h.Shards))
+	var all errgroup.Group
+	all.SetLimit(h.parallel(maxParallelSiteCommands))
+	for i, shard := range h.AllShards {
+		all.Go(func() (err error) {
+			versions[i], err = h.proposeSite(ctx, sitePart(shard, change))
+			return err
+		})
+	}
+	err := all.Wait()
+	return slices.Max(versions), err
+}
+
+func sitePart(shard base.ShardID, change logentry.Site) logentry.Part {
+	return logentry.Part{Shard: shard, Command: logentry.Command{Concurrent: true, Site: &change}}
+}
+
+// proposeSite commits Site commands as one transaction, whose anchor is the first part.
+func (h *Host) proposeSite(ctx context.Context, parts ...logentry.Part) (base.Version, error) {
+	if !h.Finalized() {
+		return 0, base.NotFinalized("a standby")
+	}
+	h.clock.Reach(parts[0].Command.Floor())
+	txn := &logentry.Txn{Parts: parts, HasTurn: true}
+	if err := h.log.Propose(ctx, txn); err != nil {
+		return 0, err
+	}
+	return txn.Result.Version, inflight.Refusal(&txn.Result, nil)
+}
