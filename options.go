@@ -103,6 +103,8 @@ type Options struct {
 	Backup BackupOptions
 	// Archive configures continuous backup, for point-in-time restore.
 	Archive ArchiveOptions
+	// Standby configures replication to or from another site.
+	Standby StandbyOptions
 	// HoldFormat keeps a rollback possible. The node vetoes every change of format,
 	// including [Admin.FinalizeUpgrade], and a directory or cluster that it creates
 	// can be opened by the previous release. Calls that need a newer format return

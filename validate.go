@@ -100,6 +100,7 @@ func (o *Options) Validate() error {
 		f.add("Backup.Dir", o.Backup.Dir, "Backup.Every requires a backup directory")
 	}
 	f.archive(&o.Archive, &o.History)
+	f.standby(o)
 	if o.Observe.SlowOp < 0 {
 		f.add("Observe.SlowOp", o.Observe.SlowOp, "the value must not be negative; 0 disables it")
 	}
@@ -338,6 +339,7 @@ func (o *Options) resolve() node.Config {
 			Store: o.Archive.Store, Interval: cmp.Or(o.Archive.Interval, DefaultArchiveInterval),
 			BaseEvery: cmp.Or(o.Archive.BaseEvery, DefaultArchiveBaseEvery), Retention: cmp.Or(o.Archive.Retention, DefaultArchiveRetention),
 		},
+		Standby:    node.StandbyConfig(o.Standby),
 		Eviction:   node.SortedEviction(o.Eviction),
 		Audit:      o.Security.Audit.resolve(),
 		Backup:     node.BackupConfig{Dir: absolute(o.Backup.Dir), Every: o.Backup.Every, Keep: cmp.Or(o.Backup.Keep, DefaultBackupsKept), Roles: o.Backup.Roles},

@@ -53,6 +53,7 @@ type Parts struct {
 
 	Eviction []base.EvictionStatus
 	Archive  *ArchivePart // nil without an archive
+	Site     base.StandbyStatus
 }
 
 // ArchivePart describes this node's share of continuous backup. The counters start with the node.
@@ -244,6 +245,16 @@ func archiveList() []part {
 			func(a *ArchivePart) float64 { return float64(a.Errors) }),
 		one("archive_gaps_total", "Gaps that this node has recorded in the archive.", counter,
 			func(a *ArchivePart) float64 { return float64(a.Gaps) }),
+	}
+}
+
+// siteList lists the metrics of the site's role.
+func siteList() []part {
+	role := func(p *Parts, emit func(float64, ...string)) { emit(1, string(p.Site.Role)) }
+	lag := func(p *Parts, emit func(float64, ...string)) { emit(p.Site.Lag.Seconds()) }
+	return []part{
+		{name: "site_role", help: "1 for the role of this site: primary, standby or superseded.", kind: prometheus.GaugeValue, labels: []string{"role"}, value: role},
+		{name: "standby_lag_seconds", help: "How far a standby is behind its primary, including its delay. It is 0 on other sites.", kind: prometheus.GaugeValue, value: lag},
 	}
 }
 

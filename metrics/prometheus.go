@@ -53,7 +53,7 @@ func newCollector(set *Set, read func() (base.Stats, Parts), named func(label st
 		value := func(p *Parts, emit func(float64, ...string)) { emit(f.value(&p.stats)) }
 		c.parts = append(c.parts, partMetric{part{kind: f.kind, value: value}, desc(f.name, f.help)})
 	}
-	for _, p := range slices.Concat(partList(), watchList(), evictionList(), archiveList()) {
+	for _, p := range slices.Concat(partList(), watchList(), evictionList(), archiveList(), siteList()) {
 		c.parts = append(c.parts, partMetric{p, desc(p.name, p.help, p.labels...)})
 	}
 	return c

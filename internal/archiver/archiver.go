@@ -15,6 +15,7 @@ import (
 	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/storage"
 )
 
@@ -47,6 +48,8 @@ type Source interface {
 	Now() base.Version
 	// Lineage identifies the history. It changes with a restore.
 	Lineage() (uint32, error)
+	// Fork returns the version after which a promotion has started the lineage, or 0.
+	Fork() base.Version
 	// Watch yields the changes in a range after a cursor, or from now on if that is empty.
 	Watch(ctx context.Context, r base.Range, cursor string) iter.Seq2[base.Event, error]
 	// Tick commits an empty command, so that the newest version is the current time.
@@ -125,6 +128,7 @@ func (a *Archiver) Run(ctx context.Context) {
 // lead runs one session, until ctx ends or another node takes over.
 func (a *Archiver) lead(ctx context.Context) {
 	s := &session{Archiver: a, writer: newWriter(), checkNow: make(chan chan struct{}), progress: progress{synced: time.Now()}}
+	s.hurry = make(chan struct{}, 1)
 	a.setSession(s)
 	defer a.setSession(nil)
 	term, cancel := context.WithCancel(ctx)
@@ -132,7 +136,7 @@ func (a *Archiver) lead(ctx context.Context) {
 	defer tasks.Wait()
 	defer cancel()
 	tasks.Go(func() {
-		for pause(term, pollInterval) && a.source.Leads() {
+		for pause(term, pollInterval) && a.source.Leads() && !s.outdated() {
 		}
 		cancel()
 	})
@@ -149,7 +153,7 @@ func (a *Archiver) lead(ctx context.Context) {
 		tasks.Go(func() { s.warnOfNeighbors(term) })
 	}
 	for a.retry(term, s.advance) {
-		pause(term, a.opts.Interval-time.Since(s.roundBegan))
+		diskio.Pause(a.opts.Interval-time.Since(s.roundBegan), term.Done(), s.hurry)
 	}
 	if ctx.Err() != nil && s.state().since != 0 {
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)

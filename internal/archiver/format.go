@@ -190,9 +190,22 @@ func readKey(r *wire.Reader) base.Key {
 
 // decodeChanges returns the changes in the contents of a segment. Their values alias plain.
 func decodeChanges(s Segment, plain []byte) (changes []storage.Change, _ error) {
+	err := eachChange(s, plain, func(c *storage.Change) error {
+		changes = append(changes, *c)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return changes, nil
+}
+
+// eachChange calls visit with each change in the contents of a segment, until that fails. It reuses the change.
+func eachChange(s Segment, plain []byte, visit func(*storage.Change) error) error {
 	r := wire.NewReader(plain)
+	var c storage.Change
 	for at := s.After; r.Len() > 0 && r.Err() == nil; {
-		c := storage.Change{Kind: base.EventKind(r.Byte())}
+		c = storage.Change{Kind: base.EventKind(r.Byte())}
 		if at += base.Version(r.Number(uint64(s.To - at))); at == s.After {
 			r.Fail("a change precedes the segment")
 		}
@@ -206,10 +219,15 @@ func decodeChanges(s Segment, plain []byte) (changes []storage.Change, _ error) 
 		default:
 			r.Fail("unknown kind of change %d", c.Kind)
 		}
-		changes = append(changes, c)
+		if r.Err() != nil {
+			break
+		}
+		if err := visit(&c); err != nil {
+			return err
+		}
 	}
 	if err := r.Close(); err != nil {
-		return nil, corrupt(s.Name, "%v", err)
+		return corrupt(s.Name, "%v", err)
 	}
-	return changes, nil
+	return nil
 }

@@ -29,6 +29,7 @@ type session struct {
 	signed    atomic.Uint32
 	checkNow  chan chan struct{} // takes a request while the checker is idle, which closes it when done
 	checkSoon atomic.Bool
+	hurry     chan struct{} // ends the pause between two rounds
 
 	// The goroutine of the log owns the following fields.
 	last       base.Version // see header
@@ -215,6 +216,9 @@ func (s *session) start(ctx context.Context) error {
 			break
 		}
 	}
+	if fork := s.source.Fork(); fork != 0 && end == 0 { // standbys continue from there
+		at = fork
+	}
 	if at <= end {
 		return fmt.Errorf("%w: the archive ends at %v, which is ahead of the cache; check the clocks", base.ErrUnavailable, end.Time())
 	}
@@ -317,13 +321,19 @@ func (s *session) upload(ctx context.Context, to, last base.Version, synced time
 	return nil
 }
 
-// reach returns once the log has reached a version.
-func (s *session) reach(ctx context.Context, v base.Version) error {
+// want makes the log advance to a version, even if nothing changes.
+func (s *session) want(v base.Version) {
 	s.update(func(p *progress) {
-		if p.wanted = v; p.idle && p.at < v {
+		p.wanted = max(p.wanted, v)
+		if p.idle && p.at < v {
 			p.wake()
 		}
 	})
+}
+
+// reach returns once the log has reached a version.
+func (s *session) reach(ctx context.Context, v base.Version) error {
+	s.want(v)
 	for n := 0; s.state().at < v; n++ {
 		if !pause(ctx, min(time.Millisecond<<min(n, 8), pollInterval)) {
 			return base.GivenUp(ctx)

@@ -109,28 +109,42 @@ func (l *Lineage) noBase() string {
 
 // chain finds the fewest segments that lead from the base to the target.
 func (p *plan) chain() error {
-	rest, previous := p.lineage.Segments, p.base.Name
-	for at := p.base.From; at < p.to; {
+	var rest []Segment
+	p.segments, rest = chainSegments(p.lineage.Segments, p.base.From, p.to)
+	at, previous := p.base.From, p.base.Name
+	if n := len(p.segments); n > 0 {
+		at, previous = p.segments[n-1].To, p.segments[n-1].Name
+	}
+	switch {
+	case at >= p.to:
+		return nil
+	case len(rest) == 0:
+		return fmt.Errorf("%w: the log segments after version %d are missing, following %s; %s", base.ErrCorrupt, at, previous, p.lineage.nearest(p.to))
+	case rest[0].Starts():
+		return fmt.Errorf("%w: %s is in a gap, because archiving was interrupted for longer than the history is kept; %s",
+			base.ErrInvalid, point(p.to), p.lineage.nearest(p.to))
+	}
+	return fmt.Errorf("%w: the log segments %s are missing, between %s and %s; %s",
+		base.ErrCorrupt, span(at, rest[0].After), previous, rest[0].Name, p.lineage.nearest(p.to))
+}
+
+// chainSegments returns the fewest segments of an ordered list that lead from one version to another, or to the first hole.
+// rest are the later ones.
+func chainSegments(list []Segment, at, to base.Version) (chain, rest []Segment) {
+	for rest = list; at < to; {
 		best := Segment{To: at}
 		for ; len(rest) > 0 && rest[0].After <= at; rest = rest[1:] {
 			if rest[0].To > best.To {
 				best = rest[0]
 			}
 		}
-		switch {
-		case best.To > at:
-			p.segments, at, previous = append(p.segments, best), best.To, best.Name
-		case len(rest) == 0:
-			return fmt.Errorf("%w: the log segments after version %d are missing, following %s; %s", base.ErrCorrupt, at, previous, p.lineage.nearest(p.to))
-		case rest[0].Starts():
-			return fmt.Errorf("%w: %s is in a gap, because archiving was interrupted for longer than the history is kept; %s",
-				base.ErrInvalid, point(p.to), p.lineage.nearest(p.to))
-		default:
-			return fmt.Errorf("%w: the log segments %s are missing, between %s and %s; %s",
-				base.ErrCorrupt, span(at, rest[0].After), previous, rest[0].Name, p.lineage.nearest(p.to))
+		if best.To == at {
+			break
 		}
+		chain = append(chain, best)
+		at = best.To
 	}
-	return nil
+	return chain, rest
 }
 
 // span describes missing segments. The name of a single one begins with the text in parentheses.

@@ -50,6 +50,9 @@ func (s *session) prune(ctx context.Context) error {
 		return err
 	}
 	oldest := kept[0].From
+	if s.source.Fork() != 0 { // standbys need the log from the fork, which precedes the first base
+		oldest = min(oldest, cutoff)
+	}
 	err = s.deleteWhere(ctx, s.prefix+logDir, func(o base.ObjectInfo) (remove, more bool) {
 		segment, ok := parseSegment(o)
 		return ok && segment.To < oldest, !ok || segment.To < oldest
@@ -63,16 +66,16 @@ func (s *session) prune(ctx context.Context) error {
 	return s.pruneNotes(ctx, cutoff)
 }
 
-// pruneNotes deletes the probes and the replaced summaries from before a version. A bucket may lock younger objects.
+// pruneNotes deletes the probes and the replaced summaries and policies from before a version. A bucket may lock younger objects.
 func (s *session) pruneNotes(ctx context.Context, before base.Version) error {
-	newest, err := s.objects.first(ctx, s.prefix+aboutDir, "")
-	if err != nil {
-		return err
-	}
-	lastKept := max(newest, summaryName(s.prefix, before))
-	err = s.deleteWhere(ctx, s.prefix+aboutDir, func(o base.ObjectInfo) (remove, more bool) { return o.Name > lastKept, true })
-	if err != nil {
-		return err
+	for dir, limit := range map[string]string{aboutDir: summaryName(s.prefix, before), policyDir: policyName(s.prefix, before)} {
+		newest, err := s.objects.first(ctx, s.prefix+dir, "")
+		if err == nil && newest != "" {
+			err = s.deleteWhere(ctx, s.prefix+dir, func(o base.ObjectInfo) (remove, more bool) { return o.Name > max(newest, limit), true })
+		}
+		if err != nil {
+			return err
+		}
 	}
 	return s.deleteWhere(ctx, s.prefix+probesDir, func(o base.ObjectInfo) (remove, more bool) {
 		at, _, ok := parseRange(within(o.Name, probesDir))

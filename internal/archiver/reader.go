@@ -89,6 +89,11 @@ func (r *Reader) Read(ctx context.Context, name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	return r.open(ctx, name, h, body)
+}
+
+// open is Read for the results of decodeHeader.
+func (r *Reader) open(ctx context.Context, name string, h header, body []byte) (_ []byte, err error) {
 	if h.key == 0 && r.encryptedOnly {
 		return nil, fmt.Errorf("%w: archive object %s is not encrypted, so it may be forged; if the cache was not encrypted at that time, "+
 			"restore with --restore-unencrypted or ArchiveRestoreOptions.Unencrypted", base.ErrInvalid, name)

@@ -85,7 +85,7 @@ func (a *Archiver) CanTakeOver(ctx context.Context) error {
 			return err
 		}
 	}
-	return a.putUnencrypted(ctx, lineage+probesDir+rangeName(a.source.Now(), 0), nil)
+	return a.CanWrite(ctx)
 }
 
 func (a *Archiver) canContinueWithoutKey(ctx context.Context, head Segment) error {
@@ -145,6 +145,7 @@ func (s *session) inheritLag(ctx context.Context) {
 // oldestUnarchived returns the version of the oldest change that may be missing from the archive, or 0.
 func (s *session) oldestUnarchived(ctx context.Context) (base.Version, error) {
 	known := s.Position()
+	known.Archived = max(known.Archived, s.source.Fork())
 	if known.Archived == 0 {
 		return known.Enabled, nil
 	}

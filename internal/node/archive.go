@@ -36,6 +36,7 @@ func (n *Node) checkArchive(ctx context.Context, dir *storage.Directory) error {
 		return nil
 	}
 	_, hasData, _ := dir.Identity() // opening the store reports the error
+	n.hadData = hasData
 	ctx, cancel := context.WithTimeout(ctx, placeTimeout)
 	defer cancel()
 	checked := make(chan error, 1)
@@ -58,10 +59,10 @@ func (n *Node) checkArchive(ctx context.Context, dir *storage.Directory) error {
 	}
 }
 
-// startArchive starts the archiver, if there is an archive.
-func (n *Node) startArchive(ctx context.Context) {
+// startArchive starts the archiver, if there is an archive. It returns the lineage that was archived before this start.
+func (n *Node) startArchive(ctx context.Context) (lineage string) {
 	if n.cfg.Archive.Store == nil {
-		return
+		return ""
 	}
 	a := archiver.New(n.cfg.Archive, archiveSource{n}, n.cfg.Storage.Keys, n.cfg.Logger)
 	file := n.loadArchiveFile(a)
@@ -79,6 +80,7 @@ func (n *Node) startArchive(ctx context.Context) {
 	}
 	n.workers.Go(func() { n.watchArchive(ctx, a) })
 	n.workers.Go(func() { n.followPolicy(ctx) })
+	return file.loaded.Lineage
 }
 
 // awaitFormat gives a new cluster a few seconds to record that it is finalized. Otherwise its archive would start in the older
@@ -97,7 +99,7 @@ func (n *Node) watchArchive(ctx context.Context, a *archiver.Archiver) {
 	var gapEnd base.Version
 	for checks, unattended := 1, 0; pauseFor(ctx, watchInterval); checks++ {
 		status, alert := a.Status()
-		if status.Node != "" {
+		if status.Node != "" || n.site.Role() == base.SiteStandby {
 			unattended = 0
 		} else if checks%archiverChecks == 0 {
 			if unattended++; n.archiveStatus(ctx, archiveRequest{}).Node != "" {
@@ -177,7 +179,7 @@ func (n *Node) measureArchive() *metrics.ArchivePart {
 // rekeyArchive makes the archive readable with this node's current master key.
 func (n *Node) rekeyArchive(ctx context.Context) error {
 	a := n.archiver.Load()
-	if a == nil || n.cfg.Storage.Keys == nil {
+	if a == nil || n.cfg.Storage.Keys == nil || n.site.Role() == base.SiteStandby {
 		return nil
 	}
 	if err := a.Rekey(ctx); err != nil {
@@ -190,8 +192,11 @@ func (n *Node) rekeyArchive(ctx context.Context) error {
 type archiveSource struct{ n *Node }
 
 // Leads implements archiver.Source.
-func (s archiveSource) Leads() bool {
-	return s.n.member == nil || s.n.member.archiveDuty.fallsTo(s.n.id, s.n.member.cluster.LeadsCatalog())
+func (s archiveSource) Leads() bool { return s.n.hasArchiveDuty() && s.n.site.Archives() }
+
+// hasArchiveDuty reports whether this node archives on a primary, or replays on a standby.
+func (n *Node) hasArchiveDuty() bool {
+	return n.member == nil || n.member.archiveDuty.fallsTo(n.id, n.member.cluster.LeadsCatalog())
 }
 
 // Now implements archiver.Source.

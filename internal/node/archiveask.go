@@ -99,7 +99,7 @@ func (n *Node) askArchiver(ctx context.Context, r archiveRequest) archiveAnswer 
 
 // ArchiveBase makes the archiving node take a base backup, and waits for it.
 func (n *Node) ArchiveBase(ctx context.Context) (status base.ArchiveStatus, err error) {
-	err = n.manage(ctx, call{name: "archivebase"}, -1, n.begin, func() (err error) {
+	err = n.manage(ctx, call{name: "archivebase"}, -1, n.beginOnPrimary, func() (err error) {
 		status, err = n.awaitBase(ctx)
 		return err
 	})

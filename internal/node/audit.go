@@ -183,7 +183,7 @@ func (c *call) administers() bool {
 	switch c.title() {
 	case "backup", "removebackup", "rekeybackup", "rotatekeys", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove",
 		"transferleader", "putrole", "deleterole", "createtoken", "renewtoken", "revoketoken", "changesettings", "seteviction", "compare",
-		"finalizeupgrade", "archivebase":
+		"finalizeupgrade", "demote", "promote", "archivebase":
 		return true
 	}
 	return false

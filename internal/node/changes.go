@@ -39,7 +39,7 @@ func (n *Node) Watch(ctx context.Context, r base.Range, ro base.ReadOptions) ite
 			end.about = fmt.Sprintf("%d events", events)
 			_ = n.done(&end, err) // the events have been seen
 		}()
-		for e, failed := range n.watchVisible(ctx, replication.WatchRequest{
+		for e, failed := range n.watchOnPrimary(ctx, replication.WatchRequest{
 			Range: r, Cursor: ro.Cursor, Snapshot: ro.Snapshot, KeysOnly: ro.KeysOnly, Limit: ro.Limit,
 		}) {
 			if err = failed; err == nil && guard != nil {
@@ -75,7 +75,7 @@ func (c *longCall) mayGoOn(current bool) error {
 func (n *Node) DeleteRange(ctx context.Context, r base.Range, id base.RequestID) error {
 	const op = "deleterange"
 	c := call{op: metrics.OpDelete, start: n.metrics.Start(), request: id}
-	err := n.begin(ctx)
+	err := n.beginOnPrimary(ctx)
 	if err == nil {
 		err = r.Validate()
 	}

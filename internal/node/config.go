@@ -33,7 +33,8 @@ type Config struct {
 	Cluster    *ClusterConfig
 	Audit      *AuditConfig // nil = off
 	Backup     BackupConfig
-	Archive    archiver.Options      // off if Store is nil
+	Archive    archiver.Options // off if Store is nil
+	Standby    StandbyConfig
 	Logger     *slog.Logger          // nil = silent
 	Registerer prometheus.Registerer // may be nil
 	SlowOp     time.Duration         // 0 = off

@@ -28,6 +28,9 @@ func (n *Node) count(ctx context.Context, r base.Range, ro base.ReadOptions) (in
 		return 0, err
 	}
 	count, err := n.countVisible(ctx, r, ro)
+	if err == nil {
+		err = n.confirmRead(ctx, n.host.AllShards)
+	}
 	if err == nil && guard != nil {
 		err = guard.MayScan(r) // permissions may have ended during a long count
 	}

@@ -32,8 +32,10 @@ func (n *Node) startEviction(ctx context.Context) error {
 		if len(n.cfg.Eviction) > 0 {
 			n.workers.Go(func() { n.offerEviction(ctx) })
 		}
-	case len(rules) == 0:
+	case len(rules) == 0 && n.alwaysPrimary():
 		return nil
+	case len(rules) == 0: // it may get those of a primary
+		e.Init(cfg)
 	default:
 		e.Init(cfg)
 		if err := n.manage(ctx, setEvictionCall(rules), -1, n.begin, func() error { e.SetRules(rules); return nil }); err != nil {
@@ -51,7 +53,7 @@ const firstOfferPause, maxOfferPause = 100 * time.Millisecond, 5 * time.Second
 func (n *Node) offerEviction(ctx context.Context) {
 	c, rules := n.member.cluster, n.cfg.Eviction
 	for attempt := 0; !c.EvictionSet(); attempt++ {
-		if c.LeadsCatalog() && c.EvictionAgreed(ctx) {
+		if c.LeadsCatalog() && n.site.Role() == base.SitePrimary && c.EvictionAgreed(ctx) {
 			// A failure is in the events, and the next attempt follows.
 			_ = n.manage(ctx, setEvictionCall(rules), -1, n.begin, func() error { return c.SetEviction(ctx, rules, true) })
 		}
@@ -90,7 +92,7 @@ func (n *Node) SetEviction(ctx context.Context, rules []base.EvictionRule) error
 	if err := base.CheckEviction(rules); err != nil {
 		return n.Refuse(ctx, "seteviction", err)
 	}
-	return n.manage(ctx, setEvictionCall(rules), -1, n.begin, func() error {
+	return n.manage(ctx, setEvictionCall(rules), -1, n.beginOnPrimary, func() error {
 		for _, r := range rules {
 			if n.who != nil { // a rule deletes keys
 				if err := n.who.mayAll(access.MayWrite, base.PrimaryPrefix(r.Prefix)); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/outside"
+	"github.com/distributedcache/cache/internal/standby"
 	"github.com/distributedcache/cache/metrics"
 	"github.com/distributedcache/cache/replication"
 	"github.com/distributedcache/cache/security/audit"
@@ -50,6 +51,8 @@ type core struct {
 	audit     *audit.Log // nil: off
 	backups   backups.State
 	archiver  atomic.Pointer[archiver.Archiver] // nil without an archive, and until the node has opened
+	site      *standby.Site
+	hadData   bool // the directory existed before Open; known only with an archive
 	// recipient is how other nodes have the master key of this one open their backups; nil until it is made.
 	recipient atomic.Pointer[backupKey]
 	// certificateExpired is set by lookCertificate while other nodes refuse new connections of this node.
@@ -97,6 +100,9 @@ func open(ctx context.Context, cfg Config) (*Node, error) {
 	if err := alive(ctx); err != nil { // replaying a log cannot be interrupted
 		return nil, errors.Join(err, n.Close())
 	}
+	if err := n.openSite(); err != nil {
+		return nil, errors.Join(err, n.Close())
+	}
 	if err := n.openAudit(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
@@ -125,7 +131,8 @@ func open(ctx context.Context, cfg Config) (*Node, error) {
 		n.outside.Go(func() { n.prepareRecipient(watching) })
 		n.outside.Go(func() { n.keepPeerKeys(watching) })
 	}
-	n.startArchive(watching)
+	archived := n.startArchive(watching)
+	n.startSite(ctx, watching, archived)
 	return n, nil
 }
 
@@ -135,6 +142,9 @@ func (n *Node) openData(ctx context.Context) error {
 		return err
 	}
 	if err := n.checkBackupPlace(ctx); err != nil {
+		return err
+	}
+	if err := n.bootstrapStandby(ctx); err != nil {
 		return err
 	}
 	engine := n.cfg.engine()
@@ -322,6 +332,9 @@ func (n *Node) Ready(ctx context.Context) error {
 	if err == nil {
 		err = untilServed(ctx, n.life.Tripped(), func() error {
 			if err := n.host.Barrier(ctx); err != nil {
+				return err
+			}
+			if err := n.site.Confirm(ctx); err != nil {
 				return err
 			}
 			// After a start, sessions are refused until the catalog was reached.

@@ -30,7 +30,7 @@ func (n *Node) Get(ctx context.Context, key base.Key, ro base.ReadOptions) (base
 }
 
 func (n *Node) get(ctx context.Context, key base.Key, ro base.ReadOptions) (base.Item, error) {
-	if err := n.begin(ctx); err != nil {
+	if err := n.beginRead(ctx); err != nil {
 		return base.Item{Key: key}, n.fail("get", key, -1, err)
 	}
 	if err := n.mayRead(key); err != nil {
@@ -41,6 +41,9 @@ func (n *Node) get(ctx context.Context, key base.Key, ro base.ReadOptions) (base
 	}
 	id := n.shardOf(key)
 	item, err := n.host.Get(ctx, id, key, ro)
+	if refusal := n.confirmRead(ctx, n.host.Shards[id].List[:]); refusal != nil {
+		item, err = base.Item{Key: key}, refusal
+	}
 	n.metrics.TouchKey(key, metrics.Read, len(item.Value))
 	n.host.Evictor.Read(key)
 	if err == nil && !item.Exists() {
@@ -60,7 +63,7 @@ func (n *Node) MultiGet(ctx context.Context, keys []base.Key, ro base.ReadOption
 			items, err = nil, answer
 		}
 	}()
-	if err := n.begin(ctx); err != nil {
+	if err := n.beginRead(ctx); err != nil {
 		return nil, n.fail("multiget", base.Key{}, -1, err)
 	}
 	if err := n.mayRead(keys...); err != nil {
@@ -69,7 +72,10 @@ func (n *Node) MultiGet(ctx context.Context, keys []base.Key, ro base.ReadOption
 	if err := n.cfg.Limits.CheckKeys(keys); err != nil {
 		return nil, n.fail("multiget", base.Key{}, -1, err)
 	}
-	if items, err = n.host.MultiGet(ctx, keys, ro); err != nil {
+	if items, err = n.host.MultiGet(ctx, keys, ro); err == nil {
+		err = n.confirmRead(ctx, n.host.AllShards)
+	}
+	if err != nil {
 		return nil, base.WithEnd(ctx, n.fail("multiget", base.Key{}, -1, err))
 	}
 	for i := range items {
@@ -107,6 +113,9 @@ func (n *Node) scan(ctx context.Context, op metrics.Op, r base.Range, ro base.Re
 		}
 		n.host.Evictor.Scanned(r)
 		for item, err := range n.scanVisible(ctx, r, ro) {
+			if err == nil && c.keys == 0 {
+				err = n.confirmRead(ctx, n.host.AllShards)
+			}
 			if err == nil && guard != nil {
 				err = guard.stillMayScan() // rights may end under a long scan
 			}
@@ -133,7 +142,7 @@ func (n *Node) writeDownScan(c *call, r base.Range, err error) error {
 }
 
 func (n *Node) beginScan(ctx context.Context, op string, r base.Range, guard *longCall) error {
-	err := n.begin(ctx)
+	err := n.beginRead(ctx)
 	if err == nil {
 		err = r.Validate()
 	}
@@ -176,7 +185,7 @@ func opOf(kind base.WriteKind) metrics.Op {
 }
 
 func (n *Node) write(ctx context.Context, op string, w *base.Write, id base.RequestID) (sum int64, version base.Version, err error) {
-	if err := n.begin(ctx); err != nil {
+	if err := n.beginOnPrimary(ctx); err != nil {
 		return 0, 0, n.failWrite(op, w.Key, -1, id, err)
 	}
 	if n.who != nil {
@@ -205,7 +214,7 @@ func (n *Node) MultiWrite(ctx context.Context, ws []base.Write, to base.TxOption
 		}
 		err = n.done(&c, err)
 	}()
-	if err := n.begin(ctx); err != nil {
+	if err := n.beginOnPrimary(ctx); err != nil {
 		return nil, n.failWrite("multiput", base.Key{}, -1, to.RequestID, err)
 	}
 	if to.Independent {
@@ -301,7 +310,12 @@ func (n *Node) transact(ctx context.Context, op metrics.Op, need access.Access, 
 			err = answer
 		}
 	}()
-	if err = n.begin(ctx); err == nil {
+	if op == metrics.OpView {
+		err = n.beginRead(ctx)
+	} else {
+		err = n.beginOnPrimary(ctx)
+	}
+	if err == nil {
 		err = n.mayEnter(need)
 	}
 	if err != nil {
@@ -318,6 +332,9 @@ func (n *Node) transact(ctx context.Context, op metrics.Op, need access.Access, 
 		err = n.host.View(ctx, n.cfg.Limits, to.MaxAttempts, run)
 	}
 	counted, c.keys = nil, last.keys
+	if _, own := err.(*ownError); own || err == nil && version == 0 && to.RequestID.IsZero() { // no shard has seen a command
+		err = cmp.Or(n.confirmRead(ctx, n.host.AllShards), err)
+	}
 	if own, ok := err.(*ownError); ok {
 		counted = fmt.Errorf("%w: %w", metrics.ErrAborted, own.error)
 		return 0, own.error
@@ -401,7 +418,7 @@ func (n *Node) Outcome(ctx context.Context, id base.RequestID) (outcome base.Out
 			outcome, version, e.Outcome = base.OutcomeUnknown, 0, base.OutcomeUnknown // of the write that was asked about
 		}
 	}()
-	err = n.begin(ctx)
+	err = n.beginOnPrimary(ctx)
 	if err == nil {
 		err = n.mayEnter(access.MayWrite)
 	}

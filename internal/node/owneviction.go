@@ -11,8 +11,8 @@ import (
 
 // ownEviction holds the eviction rules of a standalone node: those of its options, or else those that a restore has left.
 type ownEviction struct {
-	restored bool       // the rules are in cluster.EvictionFile
-	changing sync.Mutex // held while that file and rules are replaced
+	restored atomic.Bool // the rules are in cluster.EvictionFile
+	changing sync.Mutex  // held while that file and rules are replaced
 	rules    atomic.Pointer[[]base.EvictionRule]
 }
 
@@ -30,7 +30,7 @@ func (n *Node) loadOwnEviction() error {
 		err = fmt.Errorf("cannot read the restored eviction rules; set Options.Eviction (--evict), or remove cluster/%[1]s and "+
 			"cluster/%[1]s.copy from the data directory: %[2]w", cluster.EvictionFile, err)
 	default:
-		n.eviction.restored = len(rules) > 0
+		n.eviction.restored.Store(len(rules) > 0)
 	}
 	n.eviction.rules.Store(&rules)
 	return err
@@ -38,7 +38,7 @@ func (n *Node) loadOwnEviction() error {
 
 // setOwnEviction replaces the restored rules of a standalone node.
 func (n *Node) setOwnEviction(rules []base.EvictionRule) error {
-	if !n.eviction.restored {
+	if !n.eviction.restored.Load() {
 		return fmt.Errorf("%w: a standalone node takes its eviction rules from Options.Eviction (--evict); restart it to change them", base.ErrInvalid)
 	}
 	n.eviction.changing.Lock()

@@ -43,6 +43,7 @@ func (n *Node) parts() metrics.Parts {
 		n.watched.Store(true)
 	}
 	p.Watched, p.Eviction, p.Archive = n.watched.Load(), n.host.Evictor.Status(), n.measureArchive()
+	p.Site = n.site.Status()
 	if n.member == nil {
 		return p
 	}

@@ -95,28 +95,16 @@ func RestoreArchive(ctx context.Context, store base.ObjectStore, target archiver
 func buildFromArchive(ctx context.Context, r *archiver.Restore, policy *restoredPolicy, cfg Config) error {
 	engine, m := cfg.engine(), &r.Manifest
 	engine.Durability = storage.Relaxed // closing the store syncs it; a Volatile one would wait forever on a full disk
-	fill := func(s *storage.Store) error {
-		if err := r.Import(ctx, s); err != nil {
-			return err
-		}
-		if err := policy.take(s); err != nil { // also ends prepared transactions: the log has those that committed later
-			return err
-		}
-		if err := replication.RollForward(ctx, s, policy.follow(r.Changes(ctx)), r.Result.Version); err != nil || !r.Finalized() {
-			return err
-		}
-		return s.MarkFinalized()
-	}
 	if cfg.Shards == 0 || cfg.Shards == m.Shards {
 		return storage.Build(engine, m.Node, m.Shards, func(s *storage.Store) error {
-			if err := fill(s); err != nil {
+			if err := fillFromArchive(ctx, r, policy, s); err != nil {
 				return err
 			}
 			return policy.save(s)
 		})
 	}
 	return storage.Convert(engine, m.Node, m.Shards, func(from, into *storage.Store) error {
-		if err := fill(from); err != nil {
+		if err := fillFromArchive(ctx, r, policy, from); err != nil {
 			return err
 		}
 		warning, err := reshard(ctx, from, into)
@@ -126,6 +114,20 @@ func buildFromArchive(ctx context.Context, r *archiver.Restore, policy *restored
 		r.Result.Warning = cmp.Or(r.Result.Warning, warning)
 		return policy.save(into)
 	})
+}
+
+// fillFromArchive brings an empty store with the shard count of the archive to the target.
+func fillFromArchive(ctx context.Context, r *archiver.Restore, policy *restoredPolicy, s *storage.Store) error {
+	if err := r.Import(ctx, s); err != nil {
+		return err
+	}
+	if err := policy.take(s); err != nil { // also ends prepared transactions: the log has those that committed later
+		return err
+	}
+	if err := replication.RollForward(ctx, s, policy.follow(r.Changes(ctx)), r.Result.Version); err != nil || !r.Finalized() {
+		return err
+	}
+	return s.MarkFinalized()
 }
 
 // VerifyArchive reads all objects of a lineage, or of all lineages if it is empty.

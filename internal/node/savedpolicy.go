@@ -112,7 +112,7 @@ func (n *Node) recordPolicy(ctx context.Context, known savedPolicy) (savedPolicy
 // policyChanged records a change of roles or eviction rules before its call returns, so that all later restore points have it.
 // If that fails, followPolicy makes up for it.
 func (n *Node) policyChanged(ctx context.Context) {
-	if n.cfg.Archive.Store == nil || !n.Finalized() {
+	if n.cfg.Archive.Store == nil || !n.Finalized() || n.site.Role() != base.SitePrimary {
 		return
 	}
 	if _, err := n.recordPolicy(ctx, savedPolicy{}); err != nil {

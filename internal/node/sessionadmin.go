@@ -123,6 +123,9 @@ func (n *Node) secure(ctx context.Context, c call, fn func(*access.Policy) ([]ba
 		if refusal := n.under(p).mayManage(c.name); refusal != nil {
 			return nil, refusal
 		}
+		if err == nil {
+			err = n.site.AdmitPolicy(ctx, p, writes)
+		}
 		changesRoles = slices.ContainsFunc(writes, func(w base.Write) bool { return w.Key.Primary == access.RolePrimary })
 		return writes, err
 	}

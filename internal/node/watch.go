@@ -77,6 +77,7 @@ func (n *Node) look() {
 	}
 	n.lookAhead()
 	n.lookUpgrade()
+	n.lookSite()
 	n.lookCallbacks()
 	if n.lookFenced() {
 		return

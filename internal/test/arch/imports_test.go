@@ -18,7 +18,7 @@ var layers = [][]string{
 	{"shard", "security", "security/audit", "metrics", "internal/access", "internal/backups", "internal/diagnosis", "internal/eviction"},
 	{"storage", "internal/alerting"},
 	{"replication", "internal/archiver"},
-	{"cluster"},
+	{"cluster", "internal/standby"},
 	{"internal/node"},
 	{".", "storage/s3"},
 	{"examples"},

@@ -1,0 +1,186 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"time"
+
+	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/standby"
+	"github.com/distributedcache/cache/replication"
+)
+
+const (
+	alertStandby    = "standby_behind"
+	alertSuperseded = "site_superseded"
+	// maxDemotionLag is the lag of the archive, beyond two intervals, at which a demotion would stop writes for too long.
+	maxDemotionLag = 30 * time.Second
+)
+
+// StandbyConfig configures the standby role.
+type StandbyConfig = standby.Options
+
+// openSite loads the role of the site. It runs before other nodes can ask this one anything.
+func (n *Node) openSite() (err error) {
+	n.site, err = standby.Open(standby.Config{
+		Options:  n.cfg.Standby,
+		Host:     n.host,
+		Archive:  n.cfg.Archive,
+		Archiver: n.archiver.Load,
+		Keys:     n.cfg.Storage.Keys,
+		Policies: sitePolicies{n},
+		Logger:   n.cfg.Logger,
+		Leads:    n.hasArchiveDuty,
+		OnRole: func(role base.SiteRole) {
+			n.cfg.Logger.Info("the role of this site has changed", "role", string(role))
+			n.happened(eventNode, "", "the role of this site is now %s", role)
+		},
+	})
+	return err
+}
+
+// startSite checks the role within opening, and follows it until running ends. archived is the result of startArchive.
+func (n *Node) startSite(opening, running context.Context, archived string) {
+	if n.alwaysPrimary() {
+		return
+	}
+	if n.member == nil || !n.hadData && len(n.cfg.Cluster.Peers) > 0 && n.host.LocalSite() == nil {
+		_ = n.site.Confirm(opening) // Run repeats it
+	}
+	if n.member != nil {
+		archived = "" // no crash changes the lineage of a cluster
+	}
+	if n.hadData {
+		n.site.CheckAtStart(opening, archiver.ParseLineage(archived))
+	}
+	n.outside.Go(func() { n.site.Run(running) })
+}
+
+// alwaysPrimary reports whether the role cannot change while the node runs.
+func (n *Node) alwaysPrimary() bool {
+	return n.member == nil && n.cfg.Archive.Store == nil && n.host.LocalSite().Sequence == 0
+}
+
+// beginRead is begin for a read of data.
+func (n *Node) beginRead(ctx context.Context) error {
+	if err := n.begin(ctx); err != nil {
+		return err
+	}
+	return n.site.AdmitRead(ctx)
+}
+
+// confirmRead ends a read of some shards. Only a member of a cluster with an archive can have missed a demotion.
+func (n *Node) confirmRead(ctx context.Context, shards []base.ShardID) error {
+	if n.member == nil || n.cfg.Archive.Store == nil {
+		return nil
+	}
+	return n.site.ConfirmRead(ctx, shards)
+}
+
+// beginOnPrimary is begin for a call that only the primary serves.
+func (n *Node) beginOnPrimary(ctx context.Context) error {
+	if err := n.begin(ctx); err != nil {
+		return err
+	}
+	return n.site.Admit(ctx)
+}
+
+// watchOnPrimary is watchVisible, but ends with base.ErrStandby when the site is demoted.
+func (n *Node) watchOnPrimary(ctx context.Context, r replication.WatchRequest) iter.Seq2[base.Event, error] {
+	return func(yield func(base.Event, error) bool) {
+		if err := n.site.Admit(ctx); err != nil {
+			yield(base.Event{}, err)
+			return
+		}
+		term := n.site.Term()
+		watching, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(term, cancel)()
+		for e, err := range n.watchVisible(watching, r) {
+			if err != nil && term.Err() != nil && ctx.Err() == nil {
+				err = base.ErrStandby
+			}
+			if !yield(e, err) {
+				return
+			}
+		}
+	}
+}
+
+// SiteRole returns the role as this node knows it. It does not wait.
+func (n *Node) SiteRole() base.SiteRole { return n.site.Role() }
+
+// StandbyStatus returns the role of the site, and the progress of a standby.
+func (n *Node) StandbyStatus(ctx context.Context) (base.StandbyStatus, error) {
+	return look(ctx, n, "standbystatus", func() (base.StandbyStatus, error) {
+		err := n.site.Refresh(ctx)
+		status := n.site.Status()
+		if err != nil && status.Role != base.SitePrimary {
+			status.Error = "this status may be out of date: " + err.Error()
+		}
+		return status, nil
+	})
+}
+
+// Demote makes a primary a standby.
+func (n *Node) Demote(ctx context.Context) (base.StandbyStatus, error) {
+	return n.changeRole(ctx, call{name: "demote"}, func(ctx context.Context) error { return n.site.Demote(ctx, n.checkArchiveWorks) })
+}
+
+// Promote makes a standby the primary. If to is not 0, replay stops there.
+func (n *Node) Promote(ctx context.Context, force bool, to base.Version) (base.StandbyStatus, error) {
+	c := call{name: "promote"}
+	if force {
+		c.about = "by force"
+	}
+	if force && to != 0 {
+		c.about = fmt.Sprintf("by force, to version %d", to)
+	}
+	return n.changeRole(ctx, c, func(ctx context.Context) error { return n.site.Promote(ctx, force, to) })
+}
+
+func (n *Node) changeRole(ctx context.Context, c call, change func(context.Context) error) (base.StandbyStatus, error) {
+	err := n.manage(ctx, c, -1, n.begin, func() error {
+		lasting, release := n.life.Until(ctx)
+		defer release()
+		n.awaitFormat(lasting)
+		err := change(lasting)
+		if err != nil && n.life.Down() {
+			return &base.Error{Outcome: base.OutcomeUnknown, Err: n.life.refusal()}
+		}
+		return err
+	})
+	if err != nil {
+		return base.StandbyStatus{}, err
+	}
+	return n.site.Status(), nil
+}
+
+// checkArchiveWorks returns an error if this node cannot write to the archive, or if that is far behind.
+func (n *Node) checkArchiveWorks(ctx context.Context) error {
+	if err := n.archiver.Load().CanWrite(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second/2) // a node may be down
+	defer cancel()
+	if lag := n.archiveStatus(ctx, archiveRequest{}).Lag; lag > maxDemotionLag+2*n.cfg.Archive.Interval {
+		return fmt.Errorf("%w: it is %v behind; wait until it has caught up", base.ErrUnavailable, lag.Round(time.Second))
+	}
+	return nil
+}
+
+// lookSite raises or clears the alerts about the role.
+func (n *Node) lookSite() {
+	behind := n.site.Alert()
+	n.alert(alertStandby, behind, behind != "")
+	if status := n.site.Status(); status.Role == base.SiteSuperseded {
+		n.metrics.Raise(alertSuperseded, "another site was promoted by force, and lacks this site's writes after "+archiver.Point(status.Version))
+	} else {
+		n.metrics.Clear(alertSuperseded)
+	}
+}
+
+// Fork implements archiver.Source.
+func (s archiveSource) Fork() base.Version { return s.n.site.Fork() }

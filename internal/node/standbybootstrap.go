@@ -1,0 +1,70 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/internal/standby"
+	"github.com/distributedcache/cache/storage"
+)
+
+// bootstrapStandby restores the primary's archive into the directory of a new standby. It does nothing for a node that has data
+// or seeds.
+func (n *Node) bootstrapStandby(ctx context.Context) error {
+	cfg := n.cfg
+	if !cfg.Standby.Bootstrap || cfg.Cluster != nil && len(cfg.Cluster.Peers) > 0 || hasIdentity(cfg) {
+		return nil
+	}
+	limit := base.PendingVersion
+	if cfg.Standby.Delay > 0 {
+		limit = base.VersionAt(cfg.Clock().Add(-cfg.Standby.Delay))
+	}
+	source := cfg.Standby.SourceOr(cfg.Archive.Store)
+	r, err := archiver.PlanStandby(ctx, source, cfg.Standby.Lineage, limit, cfg.Storage.Keys)
+	if err != nil {
+		return fmt.Errorf("cannot create the standby: %w", err)
+	}
+	if cfg.Shards != 0 && cfg.Shards != r.Manifest.Shards {
+		return fmt.Errorf("%w: a standby needs the primary's shard count, %d, not %d", base.ErrInvalid, r.Manifest.Shards, cfg.Shards)
+	}
+	cfg.Logger.Info("creating a standby from the archive", "lineage", r.Result.Lineage, "to", r.Result.Time)
+	engine := cfg.engine()
+	engine.Durability = storage.Relaxed // as in buildFromArchive
+	err = storage.Build(engine, "", r.Manifest.Shards, func(s *storage.Store) error {
+		policy := restoredPolicy{withRoles: true}
+		if err := fillFromArchive(ctx, r, &policy, s); err != nil {
+			return err
+		}
+		_, newest, err := archiver.NewTail(source, archiver.ParseLineage(r.Result.Lineage), cfg.Storage.Keys).Policy(ctx, "")
+		if newest != nil {
+			policy.savedPolicy, err = decodeSavedPolicy(newest)
+		}
+		if err == nil {
+			err = policy.save(s)
+		}
+		if err != nil {
+			return err
+		}
+		return standby.Prepare(s, r.Result)
+	})
+	if err != nil {
+		return fmt.Errorf("cannot create the standby: %w", err)
+	}
+	noteOrigin(ctx, cfg, "restored from archive lineage %s as a standby", r.Result.Lineage)
+	return nil
+}
+
+// hasIdentity is false for a new data directory. Claiming that to find out would leave files in it.
+func hasIdentity(cfg Config) bool {
+	disk := cfg.Storage.FS
+	if disk == nil {
+		disk = diskio.OS()
+	}
+	names, _ := disk.List(cfg.Dir) // the restore reports a directory that cannot be read
+	return slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, "IDENTITY") })
+}

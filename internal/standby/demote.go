@@ -1,0 +1,133 @@
+package standby
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// failureTime is how long Demote and Promote wait while a step keeps failing. It outlasts a failover.
+const failureTime = 20 * time.Second
+
+func errSuperseded() error {
+	return fmt.Errorf("%w: another site was promoted in place of this one; rebuild it as a standby, with empty data directories", base.ErrInvalid)
+}
+
+// Demote makes a primary a standby, and returns once its archive has all its writes and the end marker. checkArchive is called
+// before anything changes.
+func (s *Site) Demote(ctx context.Context, checkArchive func(context.Context) error) error {
+	if !s.inUse() {
+		return base.NotFinalized("a switchover")
+	}
+	v, err := s.await(ctx, func(v *view) bool { return v.Phase != opening && v.Phase != resuming })
+	if err == nil && v.Phase == primary {
+		err = s.checkDemotion(ctx, checkArchive)
+	}
+	if err != nil {
+		return err
+	}
+	err = s.update(ctx, func(st *state) error {
+		switch st.Phase {
+		case primary:
+			st.enter(demoting)
+		case promoting:
+			st.withdraw("the site was demoted meanwhile")
+		case superseded:
+			return errSuperseded()
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if v = s.known.Load(); v.Phase == demoting {
+		_, _ = s.cfg.Host.FenceShards(ctx, v.record) // wakes the leader, which repeats it
+	}
+	v, err = s.await(ctx, func(v *view) bool { return v.Phase != demoting && !v.ending() })
+	if err != nil {
+		return unfinished("demotion", err)
+	}
+	if v.Phase != following {
+		return fmt.Errorf("%w: the site was promoted meanwhile", base.ErrConflict)
+	}
+	return nil
+}
+
+// checkDemotion refuses a demotion that would stop the writes and then be unable to finish.
+func (s *Site) checkDemotion(ctx context.Context, checkArchive func(context.Context) error) error {
+	if s.cfg.Archive.Store == nil {
+		return fmt.Errorf("%w: a demotion hands over through the archive; set --archive or Options.Archive", base.ErrInvalid)
+	}
+	_, err := within(ctx, s, failureTime, func(ctx context.Context) (none struct{}, _ error) {
+		if err := checkArchive(ctx); err != nil {
+			return none, err
+		}
+		return none, s.yieldToSuccessor(ctx)
+	})
+	if err != nil {
+		return fmt.Errorf("a demotion needs a working archive: %w", err)
+	}
+	return nil
+}
+
+// await returns the first state that is done, or the error of a step that keeps failing.
+func (s *Site) await(ctx context.Context, done func(*view) bool) (*view, error) {
+	for working := time.Now(); ; {
+		changed := s.changed.Changed()
+		v, err := s.read(ctx)
+		switch {
+		case err != nil:
+		case done(v):
+			return v, nil
+		case v.Error != "":
+			err = fmt.Errorf("%w: %s", base.ErrUnavailable, v.Error)
+		default:
+			working = time.Now()
+		}
+		if err != nil && (!base.Retryable(err) || time.Since(working) > failureTime) {
+			return nil, err
+		}
+		if !pause(ctx, tick/4, changed) {
+			return nil, base.GivenUp(ctx)
+		}
+	}
+}
+
+// unfinished is the error of a change of role that has begun.
+func unfinished(what string, cause error) error {
+	return &base.Error{Outcome: base.OutcomeUnknown, Err: fmt.Errorf("the %s continues in the background; repeat the call to wait for it: %w", what, cause)}
+}
+
+// finishDemotion is the step of the phase demoting. The log reaches the fence only after all prepared transactions have ended.
+func (s *Site) finishDemotion(ctx context.Context, v *view) (time.Duration, error) {
+	a := s.cfg.Archiver()
+	if a == nil {
+		return 0, fmt.Errorf("%w: the cluster leader has no archive; give all nodes the same options", base.ErrInvalid)
+	}
+	end, err := s.cfg.Host.FenceShards(ctx, v.record)
+	if err != nil {
+		return 0, err
+	}
+	if err := a.Flush(ctx, end); err != nil {
+		return 0, err
+	}
+	if _, err := s.uploadPolicy(ctx, nil); err != nil {
+		return 0, err
+	}
+	next := v.state
+	if next.Lineage, err = s.cfg.Host.Lineage(); err != nil {
+		return 0, err
+	}
+	next.enter(following)
+	next.Position = end
+	next.Changed = end
+	next.Own = true
+	next.Ended = true
+	next.Backlog = ""
+	next.send(archiver.Marker{Kind: archiver.MarkEnd, Lineage: next.Lineage, Version: end})
+	_, err = s.replace(ctx, v, next)
+	return 0, err
+}

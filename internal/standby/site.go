@@ -1,0 +1,275 @@
+package standby
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/internal/outside"
+	"github.com/distributedcache/cache/replication"
+)
+
+const (
+	// tick is how often a node looks for a change of role, and the delay before a step is repeated.
+	tick = 200 * time.Millisecond
+	// readTimeout bounds a read of the state for which the last known one can stand in.
+	readTimeout = time.Second
+	// storeTimeout is how long a startup or a forced promotion waits for a store before it does without.
+	storeTimeout = 4 * time.Second
+)
+
+// Options configures the standby role. See cache.StandbyOptions.
+type Options struct {
+	Bootstrap bool
+	Source    base.ObjectStore
+	Lineage   string
+	Reads     bool
+	Delay     time.Duration
+}
+
+// SourceOr returns the source, which defaults to the site's own archive.
+func (o *Options) SourceOr(archive base.ObjectStore) base.ObjectStore {
+	if o.Source != nil {
+		return o.Source
+	}
+	return archive
+}
+
+// Config is what a Site works with.
+type Config struct {
+	Options
+	Host     *replication.Host
+	Archive  archiver.Options
+	Archiver func() *archiver.Archiver // returns nil without an archive
+	Keys     cryptfs.Provider          // may be nil
+	Policies Policies
+	Logger   *slog.Logger
+	// Leads reports whether this node does the work of the site. It is the node that archives on a primary.
+	Leads func() bool
+	// OnRole is called when this node learns of another role.
+	OnRole func(base.SiteRole)
+}
+
+// view is a state with the record that holds it. It is immutable.
+type view struct {
+	state
+	record    *replication.Site
+	confirmed bool // a quorum had it while this node was running
+}
+
+// Site is the role of a cluster or standalone node, as one node sees and changes it. It is safe for concurrent use.
+type Site struct {
+	cfg     Config
+	calls   outside.Group // of stores, which may hang
+	changed base.Notifier
+	known   atomic.Pointer[view]
+	serving atomic.Bool // the role is primary
+	former  uint32      // see CheckAtStart
+
+	mu      sync.Mutex      // protects the fields below, and changes of known and serving
+	rival   archiver.Marker // seen at startup, and not yet in the state
+	role    base.SiteRole
+	term    context.Context // ends when the site stops being the primary of its lineage
+	endTerm context.CancelFunc
+}
+
+// Open returns a Site with the role that the data directory shows.
+func Open(cfg Config) (*Site, error) {
+	record := cfg.Host.StoredSite()
+	st, err := decodeState(record.State)
+	if err != nil {
+		return nil, err
+	}
+	if record.Fenced && len(record.State) == 0 { // this node lacks shard 0
+		st.Phase = following
+	}
+	s := &Site{cfg: cfg, role: st.role()}
+	s.term, s.endTerm = context.WithCancel(context.Background())
+	s.known.Store(&view{state: st, record: record})
+	s.publish(s.known.Load())
+	return s, nil
+}
+
+// publish makes a view the known one, unless it is older.
+func (s *Site) publish(v *view) {
+	s.mu.Lock()
+	old, before := s.known.Load(), s.role
+	if old.confirmed && (!v.confirmed || v.record.Sequence < old.record.Sequence) {
+		v = old
+	}
+	if v.confirmed && (v.Phase != primary || !s.rival.After(v.Claim)) {
+		s.rival = archiver.Marker{}
+	}
+	role := v.role()
+	if role == base.SitePrimary && s.rival.Next != 0 {
+		role = base.SiteSuperseded
+	}
+	if role != base.SitePrimary || old.confirmed && v.Lineage != old.Lineage {
+		s.endTerm()
+	}
+	if role == base.SitePrimary && s.term.Err() != nil {
+		s.term, s.endTerm = context.WithCancel(context.Background())
+	}
+	s.role = role
+	s.known.Store(v)
+	s.serving.Store(role == base.SitePrimary)
+	s.mu.Unlock()
+	if v.job() != old.job() || len(v.Unsent) != len(old.Unsent) {
+		s.changed.Notify()
+	}
+	if role != before {
+		s.cfg.OnRole(role)
+	}
+}
+
+// adopt publishes the result of a read or a write of the state.
+func (s *Site) adopt(record *replication.Site, err error) (*view, error) {
+	if err != nil {
+		return nil, err
+	}
+	st, err := decodeState(record.State)
+	if err != nil {
+		return nil, err
+	}
+	v := &view{state: st, record: record, confirmed: true}
+	s.publish(v)
+	return v, nil
+}
+
+// inUse is false while the site can only be a primary, and other nodes may not understand a request for its state.
+func (s *Site) inUse() bool { return s.cfg.Host.Finalized() || s.known.Load().record.Sequence != 0 }
+
+// read returns the current state.
+func (s *Site) read(ctx context.Context) (*view, error) {
+	if !s.inUse() {
+		return s.known.Load(), nil
+	}
+	return s.adopt(s.cfg.Host.ReadSite(ctx))
+}
+
+// Refresh updates what this node knows about the role. It waits at most readTimeout.
+func (s *Site) Refresh(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	_, err := s.read(ctx)
+	return err
+}
+
+// Confirm is Refresh for a node that has not read the state since it started.
+func (s *Site) Confirm(ctx context.Context) error {
+	if s.known.Load().confirmed {
+		return nil
+	}
+	return s.Refresh(ctx)
+}
+
+// replace stores the successor of a view. It returns base.ErrConflict if that view is no longer current.
+func (s *Site) replace(ctx context.Context, from *view, next state) (*view, error) {
+	return s.adopt(s.cfg.Host.UpdateSite(ctx, from.record, next.encode()))
+}
+
+// update applies a change to the current state. It may call change several times.
+func (s *Site) update(ctx context.Context, change func(*state) error) error {
+	for {
+		v, err := s.read(ctx)
+		if err != nil {
+			return err
+		}
+		next := v.state
+		if err := change(&next); err != nil || bytes.Equal(next.encode(), v.encode()) {
+			return err
+		}
+		if _, err := s.replace(ctx, v, next); !errors.Is(err, base.ErrConflict) {
+			return err
+		}
+	}
+}
+
+// Role returns the role as this node knows it. It does not wait.
+func (s *Site) Role() base.SiteRole {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.role
+}
+
+// Term returns a context that ends when the site stops being the primary of its current lineage.
+func (s *Site) Term() context.Context {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.term
+}
+
+// Admit returns base.ErrStandby unless the site is the primary.
+func (s *Site) Admit(ctx context.Context) error {
+	if s.serving.Load() {
+		return nil
+	}
+	_ = s.Refresh(ctx) // a promotion may just have returned on another node
+	switch s.Role() {
+	case base.SitePrimary:
+		return nil
+	case base.SiteSuperseded:
+		return fmt.Errorf("%w: another site was promoted in its place; use that site", base.ErrStandby)
+	}
+	return fmt.Errorf("%w: it is a standby; use the primary, or promote this site", base.ErrStandby)
+}
+
+// AdmitRead is Admit for a call that Options.Reads allows.
+func (s *Site) AdmitRead(ctx context.Context) error {
+	if s.cfg.Reads {
+		return nil
+	}
+	return s.Admit(ctx)
+}
+
+// ConfirmRead repeats AdmitRead after a read of some shards. The read may have brought their replicas past a demotion that this
+// node had missed.
+func (s *Site) ConfirmRead(ctx context.Context, shards []base.ShardID) error {
+	if s.cfg.Reads || !s.cfg.Host.FencedHere(shards) {
+		return nil
+	}
+	if s.Refresh(ctx) != nil {
+		return base.ErrStandby
+	}
+	return s.Admit(ctx)
+}
+
+// Archives reports whether the site uploads its changes. A superseded one does, so that they can be reconciled.
+func (s *Site) Archives() bool {
+	v := s.known.Load()
+	if !v.confirmed {
+		local := s.cfg.Host.LocalSite()
+		return v.record.Sequence == 0 && (local == nil || local.Sequence == 0)
+	}
+	return !v.replays() && v.Phase != opening
+}
+
+// Fork returns the version after which a promotion has started the current lineage, or 0.
+func (s *Site) Fork() base.Version {
+	claim := s.known.Load().Claim
+	if claim.Next == 0 {
+		return 0
+	}
+	if lineage, err := s.cfg.Host.Lineage(); err != nil || lineage != claim.Next {
+		return 0
+	}
+	return claim.Version
+}
+
+// now returns the time of day as a version.
+func (s *Site) now() base.Version { return base.VersionAt(s.cfg.Host.Wall()) }
+
+// pause waits, at most until wake is closed, and reports whether ctx is still live.
+func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
+	diskio.Pause(d, ctx.Done(), wake)
+	return ctx.Err() == nil
+}

@@ -1,0 +1,126 @@
+package standby
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication"
+	"github.com/distributedcache/cache/storage"
+)
+
+const stateFormat = 1
+
+// phase is a role, or a step between two roles.
+type phase string
+
+const (
+	primary    phase = "primary"
+	demoting   phase = "demoting" // fences the shards, and uploads the last changes
+	resuming   phase = "resuming" // abandons a demotion that has not ended the lineage
+	following  phase = "following"
+	promoting  phase = "promoting" // replays up to the target, and claims the succession
+	opening    phase = "opening"   // lifts the fences; there is no way back
+	superseded phase = "superseded"
+)
+
+// maxUnsent bounds the markers that wait for their stores. The oldest are for stores that are gone for good.
+const maxUnsent = 16
+
+// state is what a site stores about its role, as JSON. Its slices are never modified.
+type state struct {
+	Format int   `json:"format"`
+	Phase  phase `json:"phase"`
+	// Lineage and Position say what a standby has. From opening on, they are the new lineage and its fork version.
+	Lineage  uint32       `json:"lineage,omitempty"`
+	Position base.Version `json:"position,omitempty"`
+	// Changed is a version that no applied change exceeds. It is above Position only within an oversized transaction.
+	Changed base.Version `json:"changed,omitempty"`
+	Own     bool         `json:"own,omitempty"`   // this site wrote Lineage, so it is in its own archive
+	Ended   bool         `json:"ended,omitempty"` // Lineage ends at or before Position
+
+	// Claim is the MarkSuccessor of the current or last promotion.
+	Claim   archiver.Marker   `json:"claim,omitzero"`
+	Forced  bool              `json:"forced,omitempty"`
+	Offline bool              `json:"offline,omitempty"` // the promotion does without the store
+	Refusal string            `json:"refusal,omitempty"` // why the promotion was given up
+	Unsent  []archiver.Marker `json:"unsent,omitempty"`
+	Lost    base.Version      `json:"lost,omitempty"` // superseded: the new primary lacks the writes after this version
+
+	Local []string `json:"local,omitempty"` // the roles and tokens that were created on the standby
+
+	// The rest is for the status, which every node can therefore report.
+	Applied     base.Version `json:"applied,omitempty"` // the time of the last replay
+	Backlog     string       `json:"backlog,omitempty"` // the bottleneck, if the archive had more at that time
+	Error       string       `json:"error,omitempty"`
+	PolicyError string       `json:"policy_error,omitempty"`
+}
+
+func (st state) encode() []byte {
+	st.Format = stateFormat
+	buf, _ := json.Marshal(st) // numbers and strings can always be encoded
+	return buf
+}
+
+// decodeState is the inverse of encode. A site without a state is a primary.
+func decodeState(buf []byte) (st state, _ error) {
+	if len(buf) == 0 {
+		return state{Format: stateFormat, Phase: primary}, nil
+	}
+	err := json.Unmarshal(buf, &st)
+	known := slices.Contains([]phase{primary, demoting, resuming, following, promoting, opening, superseded}, st.Phase)
+	if err != nil || st.Format != stateFormat || !known {
+		return state{}, fmt.Errorf("%w: the stored role of this site is corrupt or has an unknown format", base.ErrCorrupt)
+	}
+	return st, nil
+}
+
+func (st *state) role() base.SiteRole {
+	switch st.Phase {
+	case primary:
+		return base.SitePrimary
+	case superseded:
+		return base.SiteSuperseded
+	}
+	return base.SiteStandby
+}
+
+func (st *state) replays() bool { return st.Phase == following || st.Phase == promoting }
+
+// enter starts a phase without the errors of the previous one.
+func (st *state) enter(next phase) {
+	st.Phase = next
+	st.Error = ""
+	st.PolicyError = ""
+}
+
+// send queues a marker.
+func (st *state) send(m archiver.Marker) {
+	st.Unsent = append(slices.Clone(st.Unsent[max(0, len(st.Unsent)+1-maxUnsent):]), m)
+}
+
+func (st *state) sending(kind archiver.MarkerKind) bool {
+	return slices.ContainsFunc(st.Unsent, func(m archiver.Marker) bool { return m.Kind == kind })
+}
+
+// ending reports whether the marker of a demotion has yet to be written.
+func (st *state) ending() bool {
+	return slices.ContainsFunc(st.Unsent, func(m archiver.Marker) bool { return m.Kind == archiver.MarkEnd && m.Lineage == st.Lineage })
+}
+
+// withdraw gives up a promotion.
+func (st *state) withdraw(why string) {
+	m := st.Claim
+	m.Kind = archiver.MarkWithdrawn
+	st.send(m)
+	st.enter(following)
+	st.Refusal = why
+}
+
+// Prepare makes a standby of a store that was restored from an archive, and is not running.
+func Prepare(store *storage.Store, from archiver.Restored) error {
+	st := state{Phase: following, Lineage: archiver.ParseLineage(from.Lineage), Position: from.Version, Changed: from.Version}
+	return replication.MakeStandby(store, from.Version, st.encode())
+}

@@ -1,0 +1,95 @@
+package standby
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// The values of StandbyStatus.Bottleneck.
+const (
+	slowUpload   = "upload"
+	slowDownload = "download"
+	slowApply    = "apply"
+)
+
+const (
+	// slowLag and alertLag are the lags, beyond the delay, from which the status names a bottleneck and the alert fires.
+	slowLag  = 10 * time.Second
+	alertLag = 30 * time.Second
+	// idleSilence is how long the archive of an idle primary stays unchanged: a minute, and the time to notice that.
+	idleSilence = 80 * time.Second
+)
+
+// Status returns the status as this node knows it. It does not wait.
+func (s *Site) Status() base.StandbyStatus {
+	v := s.known.Load()
+	status := base.StandbyStatus{Role: s.Role(), Version: v.Position, Error: cmp.Or(v.Error, v.PolicyError)}
+	if v.Lineage != 0 {
+		status.Lineage = archiver.LineageName(v.Lineage)
+	}
+	switch {
+	case status.Role == base.SiteSuperseded:
+		status.Version = cmp.Or(v.Lost, s.rivalAtStart().Version)
+	case v.Phase == demoting || v.Phase == following && v.ending():
+		status.Transition = "demoting"
+	case v.Phase == promoting || v.Phase == opening || v.Phase == resuming:
+		status.Transition = "promoting"
+	case v.Phase == primary && v.sending(archiver.MarkSuccessor):
+		status.Warning = "the old primary's archive is unreachable, so it may hold later changes, and the old primary may still accept writes; " +
+			"stop it or its clients"
+	case v.Phase == primary && v.Lineage != 0 && s.cfg.Archive.Store == nil:
+		status.Warning = "this site has no archive, so no standby can follow it"
+	}
+	if status.Version != 0 {
+		status.Time = status.Version.Time()
+	}
+	if v.replays() && v.Position != 0 {
+		status.Delay = s.cfg.Delay
+		status.Ended = v.Ended
+		status.Lag = v.lag(s.cfg.Host.Wall(), s.cfg.Archive.Interval)
+	}
+	if status.Lag > status.Delay+slowLag && status.Error == "" {
+		status.Bottleneck = cmp.Or(v.Backlog, slowUpload)
+	}
+	return status
+}
+
+// lag is the age of the position, unless the primary seems to be idle. It seems so if the last changes arrived promptly, and the
+// silence since then is no longer than that between its empty segments.
+func (st *state) lag(now time.Time, interval time.Duration) time.Duration {
+	age := max(now.Sub(st.Position.Time()), 0)
+	arrival := max(st.Applied.Time().Sub(st.Position.Time()), 0)
+	switch {
+	case st.Error != "":
+		return age
+	case st.Ended:
+		return 0
+	case st.Backlog != "" || age > idleSilence+interval:
+		return age
+	case st.Applied != 0 && age-arrival <= arrival+2*interval:
+		return arrival
+	}
+	return 0
+}
+
+// Alert returns why the standby needs attention, or "".
+func (s *Site) Alert() string {
+	switch status := s.Status(); {
+	case status.Role != base.SiteStandby:
+		return ""
+	case status.Error != "":
+		return "the standby is not progressing: " + status.Error
+	case status.Lag > status.Delay+alertLag+2*s.cfg.Archive.Interval:
+		causes := map[string]string{
+			slowUpload:   "the primary is down, or its uploads cannot keep up",
+			slowDownload: "downloads from the archive cannot keep up",
+			slowApply:    "its own writes cannot keep up",
+		}
+		return fmt.Sprintf("the standby is %v behind: %s", status.Lag.Round(time.Second), causes[status.Bottleneck])
+	}
+	return ""
+}

@@ -1,0 +1,124 @@
+package cache
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// StandbyOptions configures a standby: a cluster or standalone node at another site
+// that replays the primary's archive, and can take over from it. Give all nodes of
+// both sites a Source and an [Options.Archive], because a switchover reverses their
+// roles. Encrypted sites need the same master key.
+//
+// The role is stored with the data. Only [Admin.Demote] and [Admin.Promote] change
+// it; failover is never automatic.
+type StandbyOptions struct {
+	// Bootstrap creates a standby if Dir is empty and Cluster.Peers is too: Open
+	// restores the archive in Source, up to Delay. Other nodes then join as usual.
+	// It has no effect on a directory that has data.
+	Bootstrap bool
+	// Source is the archive of the other site. The default is Archive.Store. A
+	// promotion writes a small marker to it.
+	Source ObjectStore
+	// Lineage selects the history for Bootstrap, if Source has unrelated ones.
+	Lineage string
+	// Reads allows gets, scans, counts and View on this node while the site is not
+	// the primary. They see the primary's state at an earlier version.
+	Reads bool
+	// Delay keeps the data this far behind, so that a promotion can stop before a
+	// mistake. It is at most Archive.Retention. Roles, tokens and eviction rules
+	// are not delayed.
+	Delay time.Duration
+}
+
+// SiteRole says whether a cluster or standalone node accepts writes.
+type SiteRole = base.SiteRole
+
+// The roles of a site.
+const (
+	// SitePrimary serves all calls.
+	SitePrimary = base.SitePrimary
+	// SiteStandby replays the primary's archive, and returns [ErrStandby] for data calls.
+	SiteStandby = base.SiteStandby
+	// SiteSuperseded is a former primary whose standby was promoted by force. It returns
+	// [ErrStandby] for data calls, and can only be rebuilt with empty data directories.
+	SiteSuperseded = base.SiteSuperseded
+)
+
+// SiteRole returns the role of this node's site. It does not block and needs no
+// permission. A node learns of a change within a second, unless it is cut off.
+func (c *Cache) SiteRole() SiteRole { return c.node.SiteRole() }
+
+// StandbyStatus describes the role of a site, and how far a standby is behind. It has
+// JSON tags.
+type StandbyStatus = base.StandbyStatus
+
+// StandbyStatus returns the role and progress of this site. It works on any node and
+// in any role. Without a quorum, it returns what the node last knew after a second.
+func (a *Admin) StandbyStatus(ctx context.Context) (StandbyStatus, error) {
+	return a.node.StandbyStatus(ctx)
+}
+
+// Demote makes the primary a standby. It stops writes, and returns once all of them are
+// in the archive. Then [Admin.Promote] on either site loses nothing, and the other site
+// follows. It requires [MayOperate], and is safe to repeat.
+//
+// It changes nothing and returns [ErrInvalid] without an archive, or [ErrUnavailable] if
+// that fails or is far behind. If the error reports an unknown outcome, the demotion
+// continues in the background.
+func (a *Admin) Demote(ctx context.Context) (StandbyStatus, error) { return a.node.Demote(ctx) }
+
+// PromoteOptions configures [Admin.Promote]. Set at most one of ToTime and ToVersion.
+type PromoteOptions struct {
+	// Force promotes although the primary was not demoted. Writes that are not in the
+	// archive are lost, as are those not yet replayed if the archive is unreachable.
+	// The old primary accepts writes until it sees the promotion in its archive, so
+	// stop its clients first.
+	Force bool
+	// ToTime and ToVersion discard the transactions after a point. They require Force.
+	ToTime    time.Time
+	ToVersion Version
+}
+
+// Promote makes a standby the primary. It replays the rest of the archive, whatever the
+// delay, and returns the point reached once the site accepts writes. New versions exceed
+// all replayed ones, the retention of request IDs restarts, and earlier watch cursors get
+// [ErrTooOld]. It requires [MayOperate], and is safe to repeat.
+//
+// It returns [ErrInvalid] if the primary was not demoted and Force is not set, if another
+// site was promoted first, or if replay cannot reach the target. If the error reports an
+// unknown outcome, the promotion continues in the background.
+func (a *Admin) Promote(ctx context.Context, opts PromoteOptions) (StandbyStatus, error) {
+	if !opts.ToTime.IsZero() {
+		if opts.ToVersion != 0 {
+			return StandbyStatus{}, a.node.Refuse(ctx, "promote", invalidf("ToTime and ToVersion are both set; specify one target"))
+		}
+		opts.ToVersion = max(base.VersionAt(opts.ToTime), 1) // 0 would select the latest point
+	}
+	return a.node.Promote(ctx, opts.Force, opts.ToVersion)
+}
+
+func (f *faults) standby(o *Options) {
+	s := &o.Standby
+	if retention := cmp.Or(o.Archive.Retention, DefaultArchiveRetention); s.Delay < 0 || s.Delay > max(retention, 0) {
+		f.add("Standby.Delay", s.Delay, "the value must be from 0 to Archive.Retention, which is "+retention.String())
+	}
+	if s.Lineage != "" && archiver.ParseLineage(s.Lineage) == 0 {
+		f.add("Standby.Lineage", s.Lineage, "a lineage has eight hexadecimal digits")
+	}
+	switch {
+	case !s.Bootstrap:
+	case s.Source == nil && o.Archive.Store == nil:
+		f.add("Standby.Bootstrap", true, "a standby needs the primary's archive as Standby.Source or Archive.Store")
+	case o.Cluster.Expect != 0:
+		f.add("Standby.Bootstrap", true, "Cluster.Expect would create an empty cluster; start one node without peers, and let the others join it")
+	case o.Dir == "":
+		f.add("Standby.Bootstrap", true, "a standby needs a data directory")
+	case o.HoldFormat:
+		f.add("Standby.Bootstrap", true, "a standby needs the newest format, which HoldFormat vetoes")
+	}
+}
