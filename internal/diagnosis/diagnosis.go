@@ -18,6 +18,7 @@ type View struct {
 	Reports []base.NodeReport // of all members; with Error those that did not answer
 	// Expired has since when the certificates are expired that nodes have shown last.
 	Expired map[string]time.Time
+	Standby base.StandbyStatus
 }
 
 // The names of problems that are no alerts.
@@ -71,6 +72,7 @@ func Of(v View) base.Diagnosis {
 	d.alerts()
 	d.disks()
 	d.laggards()
+	d.standby()
 	d.hot()
 	d.zones()
 	d.rest()
@@ -246,7 +248,7 @@ func (d *doctor) alerts() {
 				node = subject
 			case replicaBehind:
 				node = subject
-			case underReplicated, noMajority, copiesSlow, archiveBehind, archiveConflict, archiveDamaged, archiveGap, archivePruning:
+			case underReplicated, noMajority, copiesSlow, archiveBehind, archiveConflict, archiveDamaged, archiveGap, archivePruning, standbyBehind, siteSuperseded:
 				node = ""
 			}
 			key := a.Name + " " + node

@@ -161,6 +161,7 @@ func (n *Node) Diagnose(ctx context.Context) (base.Diagnosis, error) {
 		if n.member != nil {
 			v.Expired = n.member.peers.expired(n.cfg.Clock())
 		}
+		v.Standby = n.site.Status()
 		return diagnosis.Of(v), nil
 	})
 }

@@ -1,0 +1,36 @@
+package diagnosis
+
+import (
+	"slices"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+const (
+	standbyBehind  = "standby_behind"
+	siteSuperseded = "site_superseded"
+)
+
+// standby says what holds up a standby, in place of the alert that it is behind.
+func (d *doctor) standby() {
+	s := &d.Standby
+	if s.Role != base.SiteStandby || s.Error == "" && s.Bottleneck == "" {
+		return
+	}
+	d.problems = slices.DeleteFunc(d.problems, func(p base.Problem) bool { return p.Name == standbyBehind })
+	lag := s.Lag.Round(time.Second)
+	switch {
+	case s.Error != "":
+		d.add("", standbyBehind, Advice(standbyBehind), "the standby is %v behind and is not progressing: %s", lag, s.Error)
+	case s.Bottleneck == "upload":
+		d.add("", linkSlow, "run cachectl archive status on the primary, and check the bandwidth between the sites. If the primary is lost, see docs/sites.md",
+			"the standby is %v behind: the link from the primary to its archive is not keeping up with the writes, or the primary is down", lag)
+	case s.Bottleneck == "download":
+		d.add("", linkSlow, "check the object store and the bandwidth to it. Keep the primary's archive at the standby's site",
+			"the standby is %v behind: the link from the archive to this site is not keeping up with the writes", lag)
+	default:
+		d.add("", standbyBehind, "wait if the standby is catching up after an outage. Otherwise give it disks and CPUs like those of the primary",
+			"the standby is %v behind, and spends most of its time applying the changes", lag)
+	}
+}
