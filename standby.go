@@ -7,6 +7,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/node"
 )
 
 // StandbyOptions configures a standby: a cluster or standalone node at another site
@@ -34,6 +35,10 @@ type StandbyOptions struct {
 	// are not delayed.
 	Delay time.Duration
 }
+
+// PrimaryOnly returns a context whose reads fail with [ErrStandby] unless the site is
+// the primary, even with StandbyOptions.Reads. Use it for reads that must be current.
+func PrimaryOnly(ctx context.Context) context.Context { return node.PrimaryOnly(ctx) }
 
 // SiteRole says whether a cluster or standalone node accepts writes.
 type SiteRole = base.SiteRole

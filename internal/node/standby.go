@@ -22,6 +22,9 @@ const (
 // StandbyConfig configures the standby role.
 type StandbyConfig = standby.Options
 
+// PrimaryOnly returns a context for which StandbyConfig.Reads does not count.
+func PrimaryOnly(ctx context.Context) context.Context { return standby.PrimaryOnly(ctx) }
+
 // openSite loads the role of the site. It runs before other nodes can ask this one anything.
 func (n *Node) openSite() (err error) {
 	n.site, err = standby.Open(standby.Config{

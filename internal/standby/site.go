@@ -225,7 +225,7 @@ func (s *Site) Admit(ctx context.Context) error {
 
 // AdmitRead is Admit for a call that Options.Reads allows.
 func (s *Site) AdmitRead(ctx context.Context) error {
-	if s.cfg.Reads {
+	if s.allowsReads(ctx) {
 		return nil
 	}
 	return s.Admit(ctx)
@@ -234,7 +234,7 @@ func (s *Site) AdmitRead(ctx context.Context) error {
 // ConfirmRead repeats AdmitRead after a read of some shards. The read may have brought their replicas past a demotion that this
 // node had missed.
 func (s *Site) ConfirmRead(ctx context.Context, shards []base.ShardID) error {
-	if s.cfg.Reads || !s.cfg.Host.FencedHere(shards) {
+	if s.allowsReads(ctx) || !s.cfg.Host.FencedHere(shards) {
 		return nil
 	}
 	if s.Refresh(ctx) != nil {
