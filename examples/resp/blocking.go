@@ -141,14 +141,14 @@ func (c *conn) block(k call, sources []string, deadline time.Time) proto.Value {
 	if served {
 		return reply
 	}
-	c.quit = !connected || c.s.closing.Load()
+	c.quit = !connected || c.stopping()
 	return proto.NullArray()
 }
 
 // readWhileBlocked buffers input until the read deadline or an interrupt, so that a closed connection is
 // noticed at once. It reports whether the connection is still usable.
 func (c *conn) readWhileBlocked() bool {
-	for !c.s.closing.Load() && c.in.Buffered() < c.in.Limit && c.account() {
+	for !c.stopping() && c.in.Buffered() < c.in.Limit && c.account() {
 		if err := c.in.Fill(c.nc); err != nil {
 			return errors.Is(err, os.ErrDeadlineExceeded)
 		}

@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"runtime/debug"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache"
@@ -49,6 +50,8 @@ type conn struct {
 	port    port
 	id      int64
 	refusal string // if set, the only reply that the client gets
+
+	dismissed atomic.Bool // set by any goroutine, see dismissClients
 
 	in          proto.Reader
 	reserved    int // bytes of in that count against maxHeldBytes
@@ -119,7 +122,7 @@ func (c *conn) logPanic(cause any) {
 
 // process executes all complete commands in the buffer and sends the replies.
 func (c *conn) process() {
-	for !c.quit && !c.s.closing.Load() {
+	for !c.quit && !c.stopping() {
 		if len(c.pending) == 0 {
 			c.in.Recycle()
 		}
@@ -152,11 +155,11 @@ func (c *conn) read() bool {
 	} else if c.hasDeadline {
 		c.hasDeadline = c.nc.SetReadDeadline(time.Time{}) != nil
 	}
-	if c.s.closing.Load() { // checked after setting the deadline, which could undo interrupt
+	if c.stopping() { // checked after setting the deadline, which could undo interrupt
 		return false
 	}
 	err := c.in.Fill(c.nc)
-	if errors.Is(err, os.ErrDeadlineExceeded) && !c.s.closing.Load() {
+	if errors.Is(err, os.ErrDeadlineExceeded) && !c.stopping() {
 		c.fail(fmt.Sprintf("ERR timeout: no complete command or no AUTH within %v", stallTimeout))
 	}
 	return err == nil

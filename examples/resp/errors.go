@@ -87,6 +87,8 @@ func (s *Server) errorReply(err error) proto.Value {
 		return proto.Errorf("TRYAGAIN %v", err)
 	case errors.Is(err, cache.ErrAuditUnavailable): // the cause names files
 		return proto.Error("CLUSTERDOWN the audit log cannot be written; see the server's log")
+	case errors.Is(err, cache.ErrStandby):
+		return proto.Error(errReadOnly)
 	case unavailable(err):
 		return proto.Errorf("CLUSTERDOWN %v", err)
 	case errors.Is(err, cache.ErrNoSpace):

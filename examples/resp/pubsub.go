@@ -169,6 +169,10 @@ func (s *Server) runFeed(f *feed) {
 				h.dropFeed(f)
 				close(f.ready)
 				return
+			case errors.Is(err, cache.ErrStandby):
+				h.forgetFeed(f)
+				s.dismissClients() // also if the demotion is too brief for monitor to see
+				return
 			case errors.Is(err, cache.ErrTooOld):
 				cursor = "" // delivery is at most once
 				continue
@@ -198,6 +202,13 @@ func (h *hub) pin() (unpin func()) {
 	}
 	add(1)
 	return func() { add(-1) }
+}
+
+// forgetFeed makes the next subscription start a new watch.
+func (h *hub) forgetFeed(f *feed) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.feeds, f.source)
 }
 
 // dropFeed forgets the watch if it has failed or has no subscribers, and reports whether it did.

@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"os"
@@ -52,18 +53,20 @@ func endpointOf(m cache.Member, p port) *endpoint {
 // topology is what this server tells Sentinel clients.
 type topology struct {
 	serving   bool        // this node is
+	primary   bool        // this site is
 	master    *endpoint   // nil if there is none
 	sentinels []*endpoint // of the other servers
 }
 
-// topology picks the serving member that started first as the master. All servers agree on that
-// without talking to each other, and it changes only when a server fails or stops. Correctness
-// does not depend on it, because every server can serve every key.
+// topology picks the master: of the serving members in the most preferred leader zone, the one that
+// started first. All servers agree on that without talking to each other. Correctness does not
+// depend on it, because every server can serve every key. A standby has no master.
 func (s *Server) topology() (t topology) {
-	var oldest time.Time
+	var best cache.Member
 	for _, m := range s.cache.Members() {
-		if e := endpointOf(m, dataPort); e != nil && (t.master == nil || m.Started.Before(oldest)) {
-			t.master, oldest = e, m.Started
+		better := cmp.Or(cmp.Compare(m.ZoneRank, best.ZoneRank), m.Started.Compare(best.Started)) < 0
+		if e := endpointOf(m, dataPort); e != nil && (t.master == nil || better) {
+			t.master, best = e, m
 		}
 		if m.Self {
 			t.serving = m.Serving
@@ -71,21 +74,34 @@ func (s *Server) topology() (t topology) {
 			t.sentinels = append(t.sentinels, e)
 		}
 	}
-	if !t.serving {
+	t.primary = s.isPrimary()
+	if !t.serving || !t.primary {
 		t.master = nil
 	}
 	return t
 }
 
-// monitor announces new masters, and disconnects all clients when the node loses its majority.
+// monitor announces new masters, and disconnects all clients when the node loses its majority or its site is demoted.
 func (s *Server) monitor() {
 	var last *endpoint
+	var primaryAt time.Time
+	wasPrimary := false
 	for ; s.ctx.Err() == nil; s.sleep(monitorInterval) {
 		t := s.topology()
 		if wasIsolated := s.isolated.Swap(!t.serving); !t.serving && !wasIsolated {
 			s.log.Warn("this node cannot serve or has no majority; closing all Redis connections")
 			for _, c := range s.allConns() {
 				c.disconnect()
+			}
+		}
+		if t.primary || wasPrimary {
+			primaryAt = time.Now()
+		}
+		wasPrimary = t.primary
+		if !t.primary {
+			last = &endpoint{node: "another site", host: "0.0.0.0", port: "0"} // so that a promotion is announced
+			if time.Since(primaryAt) < demotionTime {
+				s.dismissClients()
 			}
 		}
 		if t.master == nil || last != nil && *last == *t.master {

@@ -104,7 +104,7 @@ func (c *conn) hello(args arguments) proto.Value {
 	}
 	c.setProtocol(version == 3)
 	fields := append(proto.Strings("server", "redis", "version", redisVersion, "proto"), proto.Int(version), proto.String("id"), proto.Int(c.id))
-	return proto.Map(append(append(fields, proto.Strings("mode", c.port.mode(), "role", "master", "modules")...), proto.Array())...)
+	return proto.Map(append(append(fields, proto.Strings("mode", c.port.mode(), "role", c.s.roleName("replica"), "modules")...), proto.Array())...)
 }
 
 func (c *conn) setName(name []byte) proto.Value {
@@ -197,6 +197,9 @@ func (c *conn) wait(args arguments) proto.Value {
 func (c *conn) role(arguments) proto.Value {
 	if c.port == sentinelPort {
 		return proto.Array(proto.String("sentinel"), proto.Array(proto.String(c.s.opts.SentinelName)))
+	}
+	if !c.s.isPrimary() { // the address of the primary is not known
+		return proto.Array(proto.String("slave"), proto.String("?"), proto.Int(0), proto.String("connected"), proto.Int(0))
 	}
 	return proto.Array(proto.String("master"), proto.Int(0), proto.Array())
 }

@@ -18,7 +18,7 @@ func (s *Server) sharingError(what string, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, cache.ErrNoSpace), errors.Is(err, cache.ErrTooLarge):
+	case errors.Is(err, cache.ErrNoSpace), errors.Is(err, cache.ErrTooLarge), errors.Is(err, cache.ErrStandby):
 		s.log.Debug("Redis state is known only to this server", "kind", what, "error", err)
 		return nil
 	case errors.Is(err, cache.ErrIndeterminate): // the client's data is unchanged in any case

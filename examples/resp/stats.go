@@ -161,7 +161,7 @@ func (c *conn) infoSections(keyspace []string) [][]string {
 		{"Stats", line("total_connections_received", s.stats.accepted.Load()), line("total_commands_processed", total),
 			line("rejected_connections", s.stats.rejected.Load()), line("evicted_keys", evicted),
 			line("keyspace_hits", s.stats.hits.Load()), line("keyspace_misses", s.stats.misses.Load()), line("total_error_replies", totalErrors)},
-		{"Replication", "role:master", "connected_slaves:0"},
+		{"Replication", line("role", s.roleName("slave")), "connected_slaves:0"},
 		commands,
 		errorCodes,
 		{"Cluster", "cluster_enabled:0"},

@@ -72,7 +72,7 @@ func (s *Server) runSweeper() {
 func (s *Server) sweeps() bool {
 	t := s.topology()
 	other := func(m cache.Member) bool { return !m.Self && t.master != nil && m.ID == t.master.node }
-	return t.serving && !slices.ContainsFunc(s.cache.Members(), other)
+	return t.serving && t.primary && !slices.ContainsFunc(s.cache.Members(), other)
 }
 
 // sweep walks the registry once. It continues after a record that fails, and returns the first error.

@@ -59,6 +59,16 @@ func (c *cluster) command(line ...string) *exec.Cmd {
 
 // runThroughFailure stops the master with a signal while the clients write to it.
 func runThroughFailure(t *testing.T, c *cluster, signal os.Signal, clients [][]string) {
+	runThrough(t, c, clients, func() {
+		c.nodes[0].stop(signal)
+		if state := c.nodes[0].ProcessState; signal == syscall.SIGTERM && !state.Success() {
+			t.Errorf("graceful stop: %v", state)
+		}
+	})
+}
+
+// runThrough checks that the clients keep writing after each event, and lose nothing.
+func runThrough(t *testing.T, c *cluster, clients [][]string, events ...func()) {
 	var running []*process
 	var inputs []io.Closer
 	for _, line := range clients {
@@ -82,11 +92,10 @@ func runThroughFailure(t *testing.T, c *cluster, signal os.Signal, clients [][]s
 		}
 	}
 	awaitWrites()
-	c.nodes[0].stop(signal)
-	if state := c.nodes[0].ProcessState; signal == syscall.SIGTERM && !state.Success() {
-		t.Errorf("graceful stop: %v", state)
+	for _, event := range events {
+		event()
+		awaitWrites()
 	}
-	awaitWrites()
 	for i, p := range running {
 		must(t, inputs[i].Close())
 		select {
@@ -125,6 +134,7 @@ func TestClientsSurviveAFailedServer(t *testing.T) {
 		}
 		return append(slices.Clone(clients), append([]string{filepath.Join(cpp, "failover")}, redis...))
 	}
+	t.Run("switchover", func(t *testing.T) { runThroughSwitchovers(t, server, clients) })
 	t.Run("killed", func(t *testing.T) {
 		c := startCluster(t, server, 3, false)
 		runThroughFailure(t, c, syscall.SIGKILL, withCPP(c))

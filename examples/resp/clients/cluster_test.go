@@ -110,6 +110,7 @@ func (p *process) stop(signal os.Signal) {
 type node struct {
 	*process
 	redis, sentinel string
+	api             string
 }
 
 // cluster is some server processes on loopback.
@@ -142,7 +143,7 @@ func startCluster(t testing.TB, server string, size int, withTLS bool, flags ...
 			fmt.Sprint("--port=", ports[3*i]), fmt.Sprint("--redis-port=", ports[3*i+1]), fmt.Sprint("--redis-sentinel-port=", ports[3*i+2]),
 		})...)
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOGC=") // as deployed, whatever the build uses
-		c.nodes = append(c.nodes, &node{startProcess(t, cmd), address(3*i + 1), address(3*i + 2)})
+		c.nodes = append(c.nodes, &node{startProcess(t, cmd), address(3*i + 1), address(3*i + 2), address(3 * i)})
 	}
 	testkit.Eventually(t, timeout, "a ready cluster", func() bool {
 		if slices.Contains(flags, "--auth") {
@@ -150,6 +151,9 @@ func startCluster(t testing.TB, server string, size int, withTLS bool, flags ...
 			c.token = strings.TrimSpace(string(secret))
 		}
 		return !slices.ContainsFunc(c.nodes, func(n *node) bool {
+			if slices.Contains(flags, "--standby") {
+				return strings.Fields(c.ask(n.redis, "SET ready 1"))[0] != "-READONLY"
+			}
 			return c.ask(n.redis, "SET ready 1") != "+OK" || c.masterBy(n) == nil || c.masterBy(n) != c.masterBy(c.nodes[0])
 		})
 	})
