@@ -34,13 +34,16 @@ type Options struct {
 	// a write that no server can serve then fails with [ErrIndeterminate]. The client detects proxies that add a Server or Via
 	// header. Set this for those that do not, such as HAProxy.
 	Proxied bool
+	// StandbyReads accepts reads from a standby, which may be out of date. A call that all servers refuse with [ErrStandby]
+	// then fails at once. By default, every call goes to the primary site, and waits for a promotion if there is none.
+	StandbyReads bool
 	// WrapTransport, if set, is called once to wrap the client's transport, for example for tracing. The wrapper sees every
 	// attempt of a call, including its token and the values of its context. It must send each request through next, at most
 	// once, with the request's context or one derived from it.
 	WrapTransport func(next http.RoundTripper) http.RoundTripper
 }
 
-// Client sends requests to the servers of one cluster. It is safe for concurrent use.
+// Client sends requests to the servers of one cluster, or of a primary and its standby. It is safe for concurrent use.
 type Client struct {
 	servers []string // scheme://host:port, and the path of a proxy
 	options Options

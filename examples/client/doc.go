@@ -30,6 +30,11 @@
 //
 // On Linux, a connection that died silently, for example because a firewall dropped its state, is replaced within 5 to 10 seconds.
 //
+// # Two sites
+//
+// With a standby, list the servers of both sites. Calls go to the primary, and wait during a switchover. A write that is retried
+// at the other site is still applied once. After a promotion, a watch ends with [ErrTooOld] unless it has [Snapshot].
+//
 // # Retries of writes
 //
 // Every write carries a request ID, so it is applied at most once however often the client sends it. Batches with [Independent] are

@@ -79,6 +79,8 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 	var since time.Time             // when the first try began that a server may have applied
 	patience := minAnswerTimeout
 	var tried []int // the servers that have failed in this round
+	allStandby := c.options.StandbyReads
+	var telling error // the latest failure, unless that is only a standby's refusal
 	for tries := 1; ; tries++ {
 		began := time.Now()
 		if !maybe {
@@ -102,7 +104,8 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 		if transient || others {
 			c.places.moveOn(server)
 		}
-		if !transient && !others || maybe && q.once() {
+		allStandby = allStandby && errors.Is(err, ErrStandby)
+		if !transient && !others || allStandby && tries == len(c.servers) || maybe && q.once() {
 			return nil, q.givenUp(err, e, maybe)
 		}
 		if time.Since(began) >= patience { // the call may take longer than an equal share of the time on every server
@@ -114,8 +117,12 @@ func (c *Client) send(ctx context.Context, q *request) (*answer, error) {
 			pause = max(rest/2+rand.N(rest/2), e.RetryAfter)
 			rest = min(2*rest, maxRest)
 		}
+		if telling == nil || !errors.Is(err, ErrStandby) {
+			telling = err
+		}
 		if maybe && q.write && time.Since(since)+pause > resendTime || !wait(ctx, pause) {
-			return nil, q.givenUp(err, e, maybe)
+			e, _ = errors.AsType[*Error](telling)
+			return nil, q.givenUp(telling, e, maybe)
 		}
 	}
 }
@@ -264,6 +271,9 @@ func (c *Client) exchange(ctx context.Context, server, token string, q *request)
 	}
 	for name, value := range q.header {
 		r.Header.Set(name, value)
+	}
+	if !c.options.StandbyReads {
+		r.Header.Set(httperr.RequireHeader, string(base.SitePrimary))
 	}
 	if token != "" {
 		r.Header.Set("Authorization", "Bearer "+token)

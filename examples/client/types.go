@@ -91,6 +91,7 @@ var (
 	ErrRemoved          = base.ErrRemoved
 	ErrDecode           = base.ErrDecode
 	ErrBounds           = base.ErrBounds
+	ErrStandby          = base.ErrStandby
 	ErrTooOld           = base.ErrTooOld
 )
 

@@ -119,7 +119,7 @@ func (c *config) fillDefaults(from map[string]string) {
 	c.given.restoreTo = from["restore-to"] != ""
 	c.archive.s3.PathStyleGiven = from["s3-path-style"] != ""
 	cc := &c.cluster
-	if c.file != "" && strings.HasPrefix(from["seeds"], c.file+":") && from["expect"] == "" {
+	if c.file != "" && strings.HasPrefix(from["seeds"], c.file+":") && from["expect"] == "" && !c.standby.bootstrap {
 		cc.expect = 1 + c.otherSeeds() // the files of the servers of a cluster name one another
 	}
 	if c.auth && c.apiCert == "" && c.apiKey == "" && !c.loopback() {

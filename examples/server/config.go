@@ -85,6 +85,7 @@ type config struct {
 	redis          redisConfig
 	tuning         tuningConfig
 	archive        archiveConfig
+	standby        standbyConfig
 	maxBatchOps    int // 0 = default, see batchOps
 	maxValueMB     int // 0 = default, see valueBytes
 	// given has the flags that were set, which no default may replace.
@@ -224,7 +225,7 @@ func (s *sources) set(name, value, from string) error {
 func (s *sources) checkKept(name, value, at string) error {
 	guards := slices.Contains([]string{
 		"key-file", "audit-dir", "audit-key-secret", "api-tls-cert", "api-tls-key", "metrics-address", "seeds", "admin-token-file", "alert-webhook",
-		"archive", "s3-endpoint", "key-command",
+		"archive", "s3-endpoint", "standby-source", "standby-s3-endpoint", "key-command",
 	}, name)
 	if !guards || value == "" || s.from[name] != envName(name) || s.flags.Lookup(name).Value.String() != "" {
 		return nil
@@ -295,6 +296,7 @@ func (c *config) validate(where func(message string) string) error {
 	c.tuning.validate(fault)
 	c.validateRedis(fault)
 	c.validateArchive(fault)
+	c.validateStandby(fault)
 	if len(errs) == 0 { // or the library would tell the same faults again
 		c.validateOptions(fault)
 	}

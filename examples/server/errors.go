@@ -122,7 +122,7 @@ func failed(err error, number *int64, results ...cache.Result) error {
 // outcome belongs to it.
 func describe(err error, write bool) (errorJSON, int) {
 	k := classify(err)
-	out := errorJSON{Code: k.code, Message: err.Error()}
+	out := errorJSON{Code: k.code, Message: err.Error(), Standby: errors.Is(err, cache.ErrStandby)}
 	if _, whole := errors.AsType[adminError](err); k.status == http.StatusInternalServerError && !whole {
 		out.Message = k.sentinel.Error()
 	}

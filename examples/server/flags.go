@@ -35,6 +35,7 @@ func flagGroups() []flagGroup {
 		{"Storage", storageFlags},
 		{"Backup and recovery", backupFlags},
 		{"Continuous backup", archiveFlags},
+		{"Standby", standbyFlags},
 		{"Logging", logFlags},
 		{"Monitoring", monitoringFlags},
 		{"Alerts", alertFlags},

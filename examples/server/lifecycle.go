@@ -89,6 +89,7 @@ func serveAs(ctx context.Context, cfg config, book *logbook.Logs, started func(p
 		return err
 	}
 	defer archiveurl.Close(s.archiveStore)
+	defer archiveurl.Close(s.standbyStore)
 	if err := s.openIdentities(); err != nil {
 		return err
 	}
@@ -131,7 +132,7 @@ func serveAs(ctx context.Context, cfg config, book *logbook.Logs, started func(p
 }
 
 // prepare sets up what the settings describe, for a server whose API listens at addr. After it succeeds, the caller
-// must close archiveStore.
+// must close archiveStore and standbyStore.
 func (s *server) prepare(ctx context.Context, addr net.Addr) (err error) {
 	if s.proxies, err = proxies.Parse(s.trustedProxies); err != nil {
 		return err
@@ -148,6 +149,9 @@ func (s *server) prepare(ctx context.Context, addr net.Addr) (err error) {
 		if s.clusterAddr, err = s.clusterAddress(ctx, addr); err != nil {
 			return err
 		}
+	}
+	if s.standbyStore, err = s.openStandbySource(); err != nil {
+		return err
 	}
 	s.archiveStore, err = s.archive.open()
 	return err

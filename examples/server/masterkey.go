@@ -21,7 +21,7 @@ func (c *config) createKey(log *slog.Logger, read ...string) error {
 		return nil
 	}
 	files := flagvalue.List(c.keyFile)
-	if len(files) == 0 || c.restore != "" && len(files) == 1 { // the key of the backup
+	if len(files) == 0 || (c.restore != "" || c.standby.bootstrap) && len(files) == 1 { // the key of the backup or archive
 		return nil
 	}
 	file := files[0]

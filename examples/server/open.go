@@ -44,6 +44,7 @@ func (s *server) open(ctx context.Context, cfg config) (*cache.Cache, error) {
 		}
 	}
 	opts.Archive = cfg.archive.options(s.archiveStore)
+	opts.Standby = cfg.standby.options(s.standbyStore)
 	var find *seeds.Finder
 	if s.clusterAddr != "" {
 		find = seeds.New(flagvalue.List(cfg.cluster.seeds), cfg.cluster.expect > 0, cfg.dataDir, cfg.seedAsker(), s.log)
@@ -74,6 +75,7 @@ func (s *server) open(ctx context.Context, cfg config) (*cache.Cache, error) {
 		s.places = &places{node: stats.Node, shards: stats.Shards, nodes: store.Nodes}
 	}
 	s.store, s.admin, s.as, s.observe, s.done, s.cause = store, store.Admin(), store.AsFrom, store.AsObserver, store.Done(), store.Err
+	s.role = store.SiteRole
 	s.asIdentity = store.AsIdentity
 	s.opened.Store(true)
 	return store, nil

@@ -27,13 +27,13 @@ func generatedSchemas() map[string]any {
 	return map[string]any{
 		"Address": seeds.Address{}, "Alert": nodeAlert{}, "BackupInfo": cache.BackupInfo{}, "BuildInfo": cache.BuildInfo{},
 		"ArchiveLineage": cache.ArchiveLineage{}, "ArchiveStatus": cache.ArchiveStatus{},
-		"ClusterEvent": cache.ClusterEvent{}, "ClusterSettings": cache.ClusterSettings{}, "Comparison": comparisonJSON{},
+		"ClusterEvent": cache.ClusterEvent{}, "ClusterSettings": settingsJSON{}, "Comparison": comparisonJSON{},
 		"Diagnosis": cache.Diagnosis{}, "DrainPlan": cache.DrainPlan{}, "EvictionRule": cache.EvictionRule{}, "EvictionStatus": cache.EvictionStatus{},
 		"Health": cache.Health{}, "HotKey": nodeHotKey{},
 		"NodeInfo": cache.NodeInfo{}, "NodeReport": reportJSON{}, "Plan": cache.Plan{}, "Progress": cache.Progress{},
 		"Repairs": cache.Repairs{}, "Sample": history.Sample{}, "ShardInfo": cache.ShardInfo{}, "SlowOp": nodeSlowOp{},
 		"ClusterSample": history.ClusterSample{}, "Stats": cache.Stats{}, "StopCheck": cache.StopCheck{}, "Work": workJSON{},
-		"UpgradeStatus": cache.UpgradeStatus{},
+		"UpgradeStatus": cache.UpgradeStatus{}, "StandbyStatus": cache.StandbyStatus{},
 	}
 }
 

@@ -94,7 +94,7 @@ x-shared: # anchors for the rest of this file; not served
   - &ready
     "200": {description: Ready. The body lists any remaining problems., content: *health}
     "503":
-      description: Starting, stopping or unable to read.
+      description: Starting, stopping, unable to read, or not at the primary site.
       content: {application/json: {schema: {anyOf: [{$ref: "#/components/schemas/Health"}, {$ref: "#/components/schemas/ErrorResponse"}]}}}
     default: *error
   - &settings
@@ -358,6 +358,7 @@ paths:
     get: &healthz {tags: [Monitoring], operationId: live, summary: Liveness probe, description: Fails only if the process must be restarted. Also on the metrics port., security: [], responses: *okOrError}
     options: {<<: *healthz, operationId: liveByOptions}
   /readyz:
+    parameters: [{name: standby, in: query, description: Ignore the role of the site., schema: {type: string, enum: [ok]}}]
     get: &readyz {tags: [Monitoring], operationId: ready, summary: Readiness probe, description: Also on the metrics port., security: [], responses: *ready}
     options: {<<: *readyz, operationId: readyByOptions}
   /metrics:
@@ -639,8 +640,39 @@ paths:
         required: true
         content:
           application/json:
-            schema: {type: object, properties: {replication_factor: *int64, dead_node_grace_ns: *int64, shards: {type: integer, description: Cannot be changed.}}}
+            schema:
+              type: object
+              properties:
+                replication_factor: *int64
+                dead_node_grace_ns: *int64
+                shards: {type: integer, description: Cannot be changed.}
+                leader_zones: {type: array, items: *string, description: "Most preferred first. An empty list removes the preference."}
       responses: *settings
+  /api/cluster/standby:
+    get:
+      tags: [Cluster]
+      operationId: getStandbyStatus
+      summary: Show the role of this site, and the lag of a standby
+      responses: &standby
+        "200": {description: The status., content: {application/json: {schema: {$ref: "#/components/schemas/StandbyStatus"}}}}
+        default: *error
+    post:
+      tags: [Cluster]
+      operationId: changeSiteRole
+      summary: Demote the primary, or promote a standby
+      description: Responds once the role has changed. Safe to repeat, and continues if the client disconnects.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [action]
+              properties:
+                action: {type: string, enum: [demote, promote]}
+                force: {type: boolean, description: Promote without a demotion. Writes that have not reached the archive are lost.}
+                to: {type: string, description: "With force, stop at this version or RFC 3339 time."}
+      responses: *standby
   /api/cluster/upgrade:
     get:
       tags: [Cluster]
@@ -923,6 +955,7 @@ components:
         outcome: {$ref: "#/components/schemas/Outcome"}
         retry_after_ms: {<<: *int64, description: 0 if the server has no advice.}
         request_id: *string
+        standby: {type: boolean, description: "With unavailable, true if this site is not the primary."}
         have: {<<: *version, description: "With version_mismatch, the current version."}
         number: {<<: *int64, description: "With out_of_bounds, the current value."}
     Role:

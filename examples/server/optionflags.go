@@ -27,6 +27,12 @@ func optionFlags() map[string]string {
 		"Cluster.SnapshotBytesPerSec": "snapshot-mb-per-sec",
 		"Cluster.ReadLeases":          "read-leases",
 
+		"Standby.Bootstrap": "standby",
+		"Standby.Source":    "standby-source",
+		"Standby.Lineage":   "standby-lineage",
+		"Standby.Reads":     "standby-reads",
+		"Standby.Delay":     "standby-delay",
+
 		"Security.TLS.CertFile":      "tls-cert",
 		"Security.TLS.KeyFile":       "tls-key",
 		"Security.TLS.CAFile":        "tls-ca",

@@ -33,6 +33,7 @@ func (c *config) staticOptions() cache.Options {
 	if c.recover == "" { // a recovery has neither an audit nor a cluster
 		opts.Security.Audit = c.audit.WithoutSecret()
 		opts.Archive = c.archive.options(struct{ cache.ObjectStore }{}) // a stand-in, which Validate never calls
+		opts.Standby = c.standby.options(struct{ cache.ObjectStore }{})
 		if c.clustered() {
 			// The port and the peers are found at the start; any stand in for them.
 			c.setCluster(&opts, net.JoinHostPort(c.listenAddress, "10000"), []string{"peer:10000"})

@@ -314,7 +314,7 @@ func (s *server) healthz(w http.ResponseWriter, _ *http.Request) error {
 }
 
 // readyz answers with cache.Health: 200 if this node should get requests, 503 if not:
-// while it starts or stops, and while it can read nothing. Whatever else is wrong is in
+// while it starts or stops, on a standby, and while it can read nothing. Whatever else is wrong is in
 // the body only. Most of it, such as a shard that is silent, is as wrong on all other
 // nodes, and a load balancer that took them all out would make a total failure of it.
 func (s *server) readyz(w http.ResponseWriter, r *http.Request) error {
@@ -330,6 +330,12 @@ func (s *server) readyz(w http.ResponseWriter, r *http.Request) error {
 	status := http.StatusOK
 	if !health.Reads || s.draining.Load() {
 		status = http.StatusServiceUnavailable
+	}
+	if problem := s.roleProblem(r); problem != "" {
+		status = http.StatusServiceUnavailable
+		health.OK = false
+		health.Writes = false
+		health.Problems = append(health.Problems, problem)
 	}
 	if s.draining.Load() {
 		health.OK = false

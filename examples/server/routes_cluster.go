@@ -91,11 +91,6 @@ func (q *query) forced() []cache.AdminOption {
 	return nil
 }
 
-// changeSettings answers POST /api/cluster/settings, whose body has the settings to change, with all of them.
-func (s *server) changeSettings(ctx context.Context, r *http.Request, to *cache.ClusterSettings) (any, error) {
-	return s.adminOf(r).ChangeSettings(ctx, *to)
-}
-
 // setEviction answers POST /api/cluster/eviction, whose body has all rules, with the rules in force.
 func (s *server) setEviction(ctx context.Context, r *http.Request, in *struct {
 	Rules []cache.EvictionRule `json:"rules"`

@@ -67,6 +67,11 @@ type admin interface {
 	ArchiveStatus(ctx context.Context) (cache.ArchiveStatus, error)
 	Settings(ctx context.Context) (cache.ClusterSettings, error)
 	ChangeSettings(ctx context.Context, to cache.ClusterSettings) (cache.ClusterSettings, error)
+	LeaderZones(ctx context.Context) ([]string, error)
+	SetLeaderZones(ctx context.Context, zones []string) error
+	StandbyStatus(ctx context.Context) (cache.StandbyStatus, error)
+	Demote(ctx context.Context) (cache.StandbyStatus, error)
+	Promote(ctx context.Context, opts cache.PromoteOptions) (cache.StandbyStatus, error)
 	UpgradeStatus(ctx context.Context) (cache.UpgradeStatus, error)
 	FinalizeUpgrade(ctx context.Context) error
 	Eviction(ctx context.Context) ([]cache.EvictionStatus, error)
@@ -108,6 +113,7 @@ type server struct {
 	cause   func() error                                                         // ... and why
 	token   *admintoken.Keeper                                                   // nil without authentication
 	places  *places                                                              // nil without a cluster
+	role    func() cache.SiteRole
 	opened  atomic.Bool
 
 	identities *identity.Verifier                                                   // nil without --identities
@@ -133,6 +139,7 @@ type server struct {
 	maintenance atomic.Bool     // another compaction or backup is in progress
 
 	archiveStore   cache.ObjectStore // nil without --archive
+	standbyStore   cache.ObjectStore // nil if the other site has no archive of its own
 	listingArchive sync.Mutex        // held while a request lists the store
 }
 
@@ -227,6 +234,12 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request, rt route) error {
 	if !rt.early && !s.opened.Load() {
 		return refusedf(cache.ErrUnavailable, "the server is still starting")
 	}
+	if !rt.early {
+		var err error
+		if r, err = s.checkRole(r); err != nil {
+			return err
+		}
+	}
 	if s.auth && !rt.early {
 		var err error
 		if r, err = s.authenticate(w, r); err != nil {
@@ -304,7 +317,8 @@ func (s *server) routes() map[string]route {
 		"/api/cluster/rebalance":           post(s.answer(rebalance)),
 		"/api/cluster/regroup":             post(changeBy(s.regroup)),
 		"/api/cluster/eviction":            {http.MethodGet: listOf(s, "rules", admin.Eviction), http.MethodPost: changeBy(s.setEviction)},
-		"/api/cluster/settings":            {http.MethodGet: answerOf(s, admin.Settings), http.MethodPost: changeBy(s.changeSettings)},
+		"/api/cluster/settings":            {http.MethodGet: answerOf(s, readSettings), http.MethodPost: changeBy(s.changeSettings)},
+		"/api/cluster/standby":             {http.MethodGet: answerOf(s, admin.StandbyStatus), http.MethodPost: s.changeRole},
 		"/api/cluster/upgrade":             {http.MethodGet: answerOf(s, admin.UpgradeStatus), http.MethodPost: s.answer(finalizeUpgrade)},
 		seeds.Route:                        {http.MethodGet: s.address, http.MethodPost: s.invite},
 		"/api/cluster/nodes/{id}":          {http.MethodDelete: s.answer(removeNode, "force")},

@@ -15,6 +15,9 @@ import (
 // StatusClientClosed is the status for a request that the client abandoned. The number comes from nginx.
 const StatusClientClosed = 499
 
+// RequireHeader with the value "primary" makes a standby refuse a request, even a read that it could serve.
+const RequireHeader = "X-Cache-Require"
+
 // Kind is one row of the table of error codes.
 type Kind struct {
 	Code       string
@@ -110,6 +113,8 @@ type Detail struct {
 	Secondary    *string `json:"secondary,omitempty"`
 	Have         *uint64 `json:"have,omitempty"`   // version_mismatch: the current version, 0 if the key is absent
 	Number       *int64  `json:"number,omitempty"` // out_of_bounds: the current value
+	// Standby marks ErrStandby. Its code is "unavailable", because older clients do not retry after a code that they do not know.
+	Standby bool `json:"standby,omitempty"`
 }
 
 // Current returns Number, or 0 if the response has none.

@@ -70,6 +70,7 @@ func Settings() map[string]map[string]Setting {
 		},
 		"backup":  backup(),
 		"archive": archive(),
+		"standby": standby(),
 		"s3":      s3(),
 		"logging": logging(),
 		"alerts":  alerts(),
@@ -132,6 +133,18 @@ func archive() map[string]Setting {
 		"interval_ms":      {"archive-interval", milliseconds},
 		"base_every_hours": {"archive-base-every", hours},
 		"retention_hours":  {"archive-retention", hours},
+	}
+}
+
+func standby() map[string]Setting {
+	return map[string]Setting{
+		"bootstrap":     {"standby", boolean},
+		"source":        {"standby-source", text},
+		"s3_endpoint":   {"standby-s3-endpoint", text},
+		"s3_region":     {"standby-s3-region", text},
+		"lineage":       {"standby-lineage", text},
+		"reads":         {"standby-reads", boolean},
+		"delay_seconds": {"standby-delay", seconds},
 	}
 }
 

@@ -4,6 +4,7 @@ import { change, get, send } from './api.js';
 import { chartParts } from './charts.js';
 import { button, el, guarded, report, table } from './dom.js';
 import { bytes, span, took } from './format.js';
+import { leaderZoneParts, roleBanner } from './sites.js';
 
 // loadNodes returns the nodes with their reports. A node is down if it has failed or does not respond,
 // which shows before the cluster has marked it as failed.
@@ -43,7 +44,16 @@ function nodeTable(nodes) {
   return table('Nodes', ['Node', 'State', 'Zone', 'Version', 'Replicas', 'Leaders', 'Uptime', 'Disk used', 'Disk free', 'Put p99', 'Get p99', 'Lag', 'Clock offset'], rows);
 }
 
+function healthBanner(ok, problems, site) {
+  const healthy = ok && problems.length === 0;
+  if (site && site.role !== 'primary') return roleBanner(site, healthy);
+  if (healthy) return el('p', { class: 'banner good' }, 'Healthy: all reads and writes are available.');
+  return ok ? el('p', { class: 'banner warn' }, 'Needs attention: reads and writes are still available.')
+    : el('p', { class: 'banner bad' }, 'Unavailable: some reads or writes are failing.');
+}
+
 async function healthParts() {
+  const role = get('/api/cluster/standby').catch(() => undefined); // the diagnosis must show even without it
   let health;
   try {
     health = await get('/api/health');
@@ -52,12 +62,10 @@ async function healthParts() {
     return el('p', { class: 'banner bad' }, e.message); // without a quorum, the server cannot check the token
   }
   const { ok, problems } = health;
-  if (ok && problems.length === 0) return el('p', { class: 'banner good' }, 'Healthy: all reads and writes are available.');
-  return [
-    ok ? el('p', { class: 'banner warn' }, 'Needs attention: reads and writes are still available.')
-      : el('p', { class: 'banner bad' }, 'Unavailable: some reads or writes are failing.'),
-    el('ul', { class: 'problems' }, problems.map((p) => el('li', {}, el('strong', {}, p.message), p.do ? el('div', {}, 'Action: ' + p.do) : null))),
-  ];
+  const banner = healthBanner(ok, problems, await role);
+  if (problems.length === 0) return banner;
+  return [banner,
+    el('ul', { class: 'problems' }, problems.map((p) => el('li', {}, el('strong', {}, p.message), p.do ? el('div', {}, 'Action: ' + p.do) : null)))];
 }
 
 // nodeSelect returns a list of the nodes, which fills in when they have loaded.
@@ -94,7 +102,7 @@ async function evictionParts() {
 }
 
 export const overview = () => [
-  el('h1', {}, 'Overview'), healthParts, async () => nodeTable(await loadNodes()), evictionParts, ...chartParts(report), ...maintenanceParts()];
+  el('h1', {}, 'Overview'), healthParts, async () => nodeTable(await loadNodes()), leaderZoneParts, evictionParts, ...chartParts(report), ...maintenanceParts()];
 
 function replicaCell(shard, node) {
   if (!shard.replicas.includes(node.id)) return el('td', { 'data-role': 'none' }, '-');

@@ -1,0 +1,82 @@
+package main
+
+import (
+	"net/http"
+
+	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/internal/httperr"
+)
+
+// roleChangeJSON is the body of POST /api/cluster/standby.
+type roleChangeJSON struct {
+	Action string  `json:"action"`
+	Force  bool    `json:"force"`
+	To     *string `json:"to"`
+}
+
+// promoteOptions checks the request, and returns the options of a promotion.
+func (in *roleChangeJSON) promoteOptions() (opts cache.PromoteOptions, err error) {
+	opts.Force = in.Force
+	switch {
+	case in.Action != "demote" && in.Action != "promote":
+		return opts, invalidf(`"action" is %.40q; expected "demote" or "promote"`, in.Action)
+	case in.Action == "demote" && (in.Force || in.To != nil):
+		return opts, invalidf(`"force" and "to" apply only to "promote"`)
+	case in.To != nil:
+		opts.ToTime, opts.ToVersion, err = cache.ParseRestoreTarget(*in.To)
+	}
+	return opts, err
+}
+
+// changeRole answers POST /api/cluster/standby once the role has changed. It has no time limit, since a delayed standby
+// may have hours of changes to apply.
+func (s *server) changeRole(w http.ResponseWriter, r *http.Request) error {
+	var in roleChangeJSON
+	if err := readJSON(w, r, &in); err != nil {
+		return err
+	}
+	opts, err := in.promoteOptions()
+	if err != nil {
+		return err
+	}
+	unlimited(w)
+	var status cache.StandbyStatus
+	if in.Action == "demote" {
+		status, err = s.adminOf(r).Demote(r.Context())
+	} else {
+		status, err = s.adminOf(r).Promote(r.Context(), opts)
+	}
+	if err == nil {
+		writeJSON(w, http.StatusOK, status)
+	}
+	return err
+}
+
+// checkRole refuses a request that requires the primary at any other site. It comes before authentication, because a
+// standby may not know a new token yet. The role is no secret, since /readyz shows it.
+func (s *server) checkRole(r *http.Request) (*http.Request, error) {
+	switch required := r.Header.Get(httperr.RequireHeader); {
+	case required == "":
+		return r, nil
+	case required != string(cache.SitePrimary):
+		return r, invalidf("%s is %.40q; expected primary", httperr.RequireHeader, required)
+	}
+	if role := s.role(); role != cache.SitePrimary {
+		return r, refusedf(cache.ErrStandby, "its role is %s", role)
+	}
+	if s.standby.reads { // this node may not have heard of a demotion yet
+		r = r.WithContext(cache.PrimaryOnly(r.Context()))
+	}
+	return r, nil
+}
+
+// roleProblem returns why a load balancer should send nothing to this site; "" if it may. With ?standby=ok the role does not count.
+func (s *server) roleProblem(r *http.Request) string {
+	if !s.opened.Load() || r.URL.Query().Get("standby") == "ok" {
+		return ""
+	}
+	if role := s.role(); role != cache.SitePrimary {
+		return "this site is not the primary: its role is " + string(role)
+	}
+	return ""
+}
