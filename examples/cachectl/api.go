@@ -227,7 +227,7 @@ func (c *call) withHealth(ctx context.Context, refused error) error {
 		return refused
 	}
 	var health cache.Health
-	got, err := c.do(ctx, http.MethodGet, "/readyz", nil, http.StatusServiceUnavailable)
+	got, err := c.do(ctx, http.MethodGet, "/readyz?standby=ok", nil, http.StatusServiceUnavailable)
 	if err != nil || decode(got, &health) != nil || len(health.Problems) == 0 {
 		return refused // which says more than a second error
 	}

@@ -26,21 +26,6 @@ func (c *call) change(ctx context.Context, method, path string, in any, what str
 	return c.say(got, "%s: done\n", what)
 }
 
-// settings prints what all nodes share, and changes it before if flags say so.
-func settings(ctx context.Context, c *call, _ []string) error {
-	method, in := http.MethodGet, any(nil)
-	if c.settings != (cache.ClusterSettings{}) {
-		method, in = http.MethodPost, c.settings
-	}
-	now, _, err := ask[cache.ClusterSettings](ctx, c, method, settingsPath, in)
-	if err != nil {
-		return wrongArgument(err, "")
-	}
-	return c.say(now, "replication factor  %d\ndead node grace     %v\nshards              %d\n", now.ReplicationFactor, now.DeadNodeGrace, now.Shards)
-}
-
-const settingsPath = "/api/cluster/settings"
-
 // wrongNode makes a wrong argument of a node that is not there: exit code 1 would say that it cannot be stopped now, and a
 // script would ask for it forever.
 func wrongNode(err error) error {

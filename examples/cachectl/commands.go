@@ -215,15 +215,7 @@ func clusterCommands() []command {
 		name: "remove", args: "NODE", minArgs: 1, maxArgs: 1, run: remove, flags: forceFlag,
 		short:   "Permanently remove a drained or dead node",
 		example: "remove node4",
-	}, {
-		name: "settings", run: settings, suggestFor: []string{"config"},
-		short:   "Show or change cluster settings",
-		example: "settings\nsettings --replication-factor 5",
-		flags: func(fs *pflag.FlagSet, f *flags) {
-			fs.IntVar(&f.settings.ReplicationFactor, "replication-factor", 0, "set the `number` of replicas per shard")
-			durationFlag(fs, &f.settings.DeadNodeGrace, "dead-node-grace", 0, "set how long a node may be unreachable before its replicas are replaced")
-		},
-	}, {
+	}, settingsCommand(), {
 		name: "eviction", run: eviction, suggestFor: []string{"evict", "maxmemory"},
 		short:   "Show or replace the eviction rules",
 		example: "eviction\neviction --set page:=2GiB --set thumb:=500MB",
@@ -244,7 +236,7 @@ func clusterCommands() []command {
 		short:   "Check that all replicas hold the same data",
 		details: "Exits with 1 if any replica differs or was skipped.",
 		example: "compare",
-	}, regroupCommand(), initCommand(), upgradeCommand()}
+	}, regroupCommand(), initCommand(), standbyCommand(), upgradeCommand()}
 }
 
 func backupCommands() []command {

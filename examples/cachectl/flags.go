@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
 	"github.com/distributedcache/cache/examples/internal/archiveurl"
 	"github.com/distributedcache/cache/examples/internal/evictflag"
@@ -16,7 +15,6 @@ import (
 
 // flags holds the values of the flags that belong to individual commands.
 type flags struct {
-	settings   cache.ClusterSettings // the changes to make
 	rules      evictflag.Rules
 	clearRules bool
 	keyCommand keycommand.Command

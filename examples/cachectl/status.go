@@ -20,8 +20,9 @@ import (
 type view struct {
 	lists
 	Health   cache.Diagnosis
-	Settings cache.ClusterSettings // zero from versions without this route
-	Archive  cache.ArchiveStatus   // likewise
+	Settings clusterSettings     // zero from versions without this route
+	Archive  cache.ArchiveStatus // likewise
+	Standby  cache.StandbyStatus // likewise
 	At       time.Time
 }
 
@@ -37,6 +38,7 @@ func loadView(ctx context.Context, c *call, hot int) (*view, error) {
 	}
 	asking.Go(func() error { _ = c.get(ctx, settingsPath, &v.Settings); return nil })
 	asking.Go(func() error { _ = c.get(ctx, archivePath, &v.Archive); return nil })
+	asking.Go(func() error { _ = c.get(ctx, standbyPath, &v.Standby); return nil })
 	err := asking.Wait()
 	v.At = time.Now()
 	return v, err
@@ -56,7 +58,7 @@ func status(ctx context.Context, c *call, _ []string) error {
 	if c.json {
 		return yesOrNo(first.healthy(), c.printJSON(map[string]any{
 			"health": first.Health, "nodes": first.Nodes, "shards": first.Shards, "reports": first.Reports, "settings": first.Settings,
-			"archive": first.Archive,
+			"archive": first.Archive, "standby": first.Standby,
 		}))
 	}
 	select {
@@ -99,6 +101,7 @@ func (v *view) print(w io.Writer, before *view) error {
 			durationText(r.Stats.Storage.SyncP99), v.behind(r), fmt.Sprintf("%+.1f ms", float64(n.ClockOffset)/1e6))
 	}
 	err := t.end()
+	v.printSites(w)
 	if n := len(v.Health.Problems); n > 0 {
 		_, _ = fmt.Fprintf(w, "\n%s, most severe: %s\nrun cachectl doctor for details and advice\n", plural(n, "problem"), v.Health.Problems[0].Message)
 	}
@@ -152,8 +155,12 @@ func (v *view) summary() string {
 	if factor := v.Settings.ReplicationFactor; factor > 0 {
 		shards += " with replication factor " + strconv.Itoa(factor)
 	}
-	return fmt.Sprintf("%d of %s, %s, %s   reads %s   writes %s   last backup %s",
-		up, plural(len(v.Nodes), "node"), shards, state, work[reads && leaderless == 0], work[writes && leaderless == 0], strings.Replace(backup, "- ago", "just now", 1))
+	serves := fmt.Sprintf("reads %s   writes %s", work[reads && leaderless == 0], work[writes && leaderless == 0])
+	if v.refusesWrites() {
+		serves = strings.ToUpper(string(v.Standby.Role))
+	}
+	return fmt.Sprintf("%d of %s, %s, %s   %s   last backup %s",
+		up, plural(len(v.Nodes), "node"), shards, state, serves, strings.Replace(backup, "- ago", "just now", 1))
 }
 
 // report returns the report of a node, nil if there is none.

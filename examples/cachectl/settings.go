@@ -1,0 +1,58 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/flagvalue"
+)
+
+const settingsPath = "/api/cluster/settings"
+
+// clusterSettings is the JSON of the settings. In a request, nil LeaderZones stay as they are.
+type clusterSettings struct {
+	cache.ClusterSettings
+	LeaderZones []string `json:"leader_zones,omitzero"`
+}
+
+func settingsCommand() command {
+	var change clusterSettings
+	var zones string
+	return command{
+		name: "settings", suggestFor: []string{"config"},
+		short:   "Show or change cluster settings",
+		example: "settings\nsettings --replication-factor 5\nsettings --leader-zones a,b",
+		flags: func(fs *pflag.FlagSet, _ *flags) {
+			fs.IntVar(&change.ReplicationFactor, "replication-factor", 0, "set the `number` of replicas per shard")
+			durationFlag(fs, &change.DeadNodeGrace, "dead-node-grace", 0, "set how long a node may be unreachable before its replicas are replaced")
+			nonEmptyFlag(fs, &zones, "leader-zones", "set the comma-separated `zones` that should lead, most preferred first, or none")
+		},
+		run: func(ctx context.Context, c *call, _ []string) error {
+			if zones == "none" {
+				change.LeaderZones = []string{}
+			} else if zones != "" {
+				change.LeaderZones = flagvalue.List(zones)
+			}
+			return settings(ctx, c, change)
+		},
+	}
+}
+
+// settings makes a change, unless it is empty, and prints what all nodes share.
+func settings(ctx context.Context, c *call, change clusterSettings) error {
+	method, in := http.MethodGet, any(nil)
+	if change.ClusterSettings != (cache.ClusterSettings{}) || change.LeaderZones != nil {
+		method, in = http.MethodPost, change
+	}
+	now, _, err := ask[clusterSettings](ctx, c, method, settingsPath, in)
+	if err != nil {
+		return wrongArgument(err, "")
+	}
+	return c.say(now, "replication factor  %d\ndead node grace     %v\nshards              %d\nleader zones        %s\n",
+		now.ReplicationFactor, now.DeadNodeGrace, now.Shards, cmp.Or(strings.Join(now.LeaderZones, ","), "none"))
+}
