@@ -53,6 +53,8 @@ const (
 	growTimeout = 2 * time.Minute
 	// openChunk is how many accounts are opened in one transaction.
 	openChunk = 500
+	// leasedAuditInterval replaces auditInterval with --read-leases, since only frequent reads get a lease.
+	leasedAuditInterval = 5 * time.Millisecond
 	// auditInterval is between two sums, showInterval between two lines.
 	auditInterval = 250 * time.Millisecond
 	showInterval  = time.Second
@@ -160,6 +162,9 @@ func (b *bank) close() error {
 // work runs the workers, the auditor and the faults for as long as the flags say.
 func (b *bank) work(ctx, last context.Context) error {
 	callers, move, disturb, between, limit := workers, b.transfer, b.injectFaults, auditInterval, b.cfg.duration
+	if b.cfg.readLeases {
+		between = leasedAuditInterval
+	}
 	if b.cfg.merchant { // an audit pauses the payments to the merchant, so audits are less frequent
 		callers, move, disturb, between, limit = payers, b.payment, b.growAndFail, showInterval, limit+growTimeout+settleTimeout
 	}

@@ -4,7 +4,7 @@
 //	go run ./examples/bank
 //
 // starts three nodes in this process, with temporary data directories. With --processes, each node is a separate process and is
-// killed with SIGKILL.
+// killed with SIGKILL. With --read-leases, the audits read under leases.
 //
 //	go run ./examples/bank --merchant
 //
@@ -39,6 +39,7 @@ type config struct {
 	processes, merchant     bool
 	report                  bool
 	archive                 string
+	readLeases              bool
 }
 
 // hasMerchant reports whether customers pay a merchant instead of one another.
@@ -87,6 +88,7 @@ func parse(args []string, stderr io.Writer) (cfg config, err error) {
 	fs.BoolVar(&cfg.merchant, "merchant", false, "send all payments to one hot account, grow the cluster, kill a node, and report the rate of each phase")
 	fs.BoolVar(&cfg.report, "report", false, "make guarded payments during a report that takes --for, without faults; --nodes defaults to 6")
 	fs.StringVar(&cfg.archive, "archive", "", "with --report, keep the continuous backup in this `directory`")
+	fs.BoolVar(&cfg.readLeases, "read-leases", false, "turn on read leases, and audit often enough for the nodes to hold them")
 	if err := fs.Parse(args); err != nil {
 		return cfg, err
 	}

@@ -24,6 +24,11 @@ func TestBankInOneProcess(t *testing.T) { testBank(t) }
 
 func TestBankOfProcesses(t *testing.T) { testBank(t, "--processes") }
 
+func TestBankWithReadLeases(t *testing.T) {
+	testkit.CITier(t)
+	testBank(t, "--processes", "--read-leases")
+}
+
 func testBank(t *testing.T, args ...string) {
 	t.Helper()
 	t.Parallel()

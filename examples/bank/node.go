@@ -119,7 +119,7 @@ func (b *bank) newMember(addr string, peers []string, expect int) *member {
 		ID: id, Dir: filepath.Join(b.dir, id), Shards: b.cfg.shards, ArchiveDir: b.archiveDir(),
 		// They are small, as several nodes share one machine.
 		Storage: cache.StorageOptions{MemTableBytes: 8 << 20, BlockCacheBytes: 8 << 20, ReadCacheBytes: 8 << 20},
-		Cluster: cache.ClusterOptions{Addr: addr, Peers: peers, Expect: expect, Insecure: true},
+		Cluster: cache.ClusterOptions{Addr: addr, Peers: peers, Expect: expect, Insecure: true, ReadLeases: b.cfg.readLeases},
 	}}
 	b.members = append(b.members, m)
 	return m
