@@ -126,6 +126,15 @@ func leaseReads() part {
 	}
 }
 
+// perShard emits one value for each local shard.
+func perShard(read func(s *ShardPart) float64) func(*Parts, func(float64, ...string)) {
+	return func(p *Parts, emit func(float64, ...string)) {
+		for i := range p.Shards {
+			emit(read(&p.Shards[i]), strconv.Itoa(p.Shards[i].Shard))
+		}
+	}
+}
+
 // partList lists what is exposed of Parts.
 func partList() []part {
 	const gauge, counter = prometheus.GaugeValue, prometheus.CounterValue
@@ -133,13 +142,6 @@ func partList() []part {
 	type timings = func(t base.Timings, labels ...string)
 	one := func(read func(p *Parts) float64) func(*Parts, func(float64, ...string)) {
 		return func(p *Parts, emit func(float64, ...string)) { emit(read(p)) }
-	}
-	perShard := func(read func(s *ShardPart) float64) func(*Parts, func(float64, ...string)) {
-		return func(p *Parts, emit func(float64, ...string)) {
-			for i := range p.Shards {
-				emit(read(&p.Shards[i]), strconv.Itoa(p.Shards[i].Shard))
-			}
-		}
 	}
 	shard, peer := []string{"shard"}, []string{"peer"}
 	return []part{
