@@ -134,10 +134,14 @@ func (n *Node) in(p access.Principal, token *access.Token) *Node {
 
 // Via returns the node in the hands of the same principal, who comes from elsewhere.
 func (n *Node) Via(source string) *Node {
-	p := n.who.principal
-	p.Source = source
-	who := &session{principal: p, token: n.who.token, credential: n.who.credential, rules: n.who.rules, clock: n.who.clock, use: n.who.use, observes: n.who.observes}
+	who := n.who.clone()
+	who.principal.Source = source
 	return &Node{core: n.core, who: who}
+}
+
+// clone returns a session of the same caller, without the cached grant.
+func (s *session) clone() *session {
+	return &session{principal: s.principal, token: s.token, credential: s.credential, rules: s.rules, clock: s.clock, use: s.use, observes: s.observes}
 }
 
 // Principal returns who uses the node; the zero Principal is the process.

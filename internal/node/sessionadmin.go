@@ -143,7 +143,9 @@ func (n *Node) under(p *access.Policy) *Node {
 	if n.who == nil {
 		return n
 	}
-	return &Node{core: n.core, who: &session{principal: n.who.principal, token: n.who.token, rules: fixedPolicy(p), clock: n.who.clock}}
+	who := n.who.clone()
+	who.rules = fixedPolicy(p)
+	return &Node{core: n.core, who: who}
 }
 
 // Roles returns all roles, ordered by name.
