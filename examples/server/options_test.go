@@ -48,10 +48,11 @@ func optionValues(opts cache.Options) map[string]any {
 
 // changesOption reports whether some value of a flag reaches an option.
 func changesOption(flag, option string) bool {
-	return slices.ContainsFunc([]string{"2", "2h", "true", "zstd", "a=1GiB"}, func(value string) bool {
+	return slices.ContainsFunc([]string{"2", "2h", "true", "zstd", "a=1GiB", "file:///source"}, func(value string) bool {
 		var c config
 		fs := flags(&c)
 		c.cluster.port = "7000"
+		c.archive.url = "file:///archive"
 		before := optionValues(c.staticOptions())[option]
 		return fs.Set(flag, value) == nil && !reflect.DeepEqual(before, optionValues(c.staticOptions())[option])
 	})
