@@ -119,6 +119,10 @@ func TestQueries(t *testing.T) {
 		}
 		return true
 	})
+	wantNoRuleToHold(t, p)
+}
+
+func wantNoRuleToHold(t *testing.T, p server) {
 	for _, r := range rules() {
 		holds := func() bool { return p.ask(t, r.Expr) > 0 }
 		switch {
