@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -77,7 +78,8 @@ func runThrough(t *testing.T, c *cluster, clients [][]string, events ...func()) 
 		must(t, err)
 		running, inputs = append(running, startProcess(t, cmd)), append(inputs, input)
 	}
-	acks := func(p *process) int { return strings.Count(p.output(), "ack\n") }
+	ackLine := regexp.MustCompile(`(?m)^ack$`)
+	acks := func(p *process) int { return len(ackLine.FindAllString(p.output(), -1)) }
 	awaitWrites := func() {
 		for _, p := range running {
 			want := acks(p) + 20

@@ -91,13 +91,18 @@ func startRedis(b *testing.B) *cluster {
 }
 
 // BenchmarkThroughput compares the servers with redis-server. ONLY=GET selects the rows whose name contains GET.
-func BenchmarkThroughput(b *testing.B) {
+func BenchmarkThroughput(b *testing.B) { compareThroughput(b, func(*cluster) {}, workloads()) }
+
+func compareThroughput(b *testing.B, prepare func(*cluster), rows []workload) {
 	_, err := exec.LookPath(root + "/bin/redis-server")
 	need(b, err)
 	server := buildServer(b)
 	redis, systems := startRedis(b), []*cluster{startCluster(b, server, 1, false), startCluster(b, server, 3, false)}
 	fmt.Printf("\n%-20s %16s %23s %23s\n", "per second, CPU µs", "redis-server", "one node", "three nodes")
-	for i, w := range workloads() {
+	for _, c := range append(systems, redis) {
+		prepare(c)
+	}
+	for i, w := range rows {
 		if i > 0 && !strings.Contains(w.name, os.Getenv("ONLY")) {
 			continue
 		}

@@ -1,0 +1,55 @@
+//go:build linux
+
+package clients
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/distributedcache/cache/internal/test/testkit"
+)
+
+func needFramework(t *testing.T, probe ...string) {
+	if _, err := output(probe[0], probe[1:]...); err != nil {
+		need(t, fmt.Errorf("this is one of the tools for the argument \"frameworks\": %w", err))
+	}
+}
+
+func TestCeleryAndLimitersSurviveAKilledServer(t *testing.T) {
+	testkit.LongTier(t)
+	needFramework(t, "/usr/bin/python3", "-c", "import celery, limits")
+	c := startCluster(t, buildServer(t), 3, false, "--auth")
+	runThroughFailure(t, c, syscall.SIGKILL, [][]string{{"/usr/bin/python3", "-B", "testdata/frameworks/celery_client.py"}})
+}
+
+func TestFrameworks(t *testing.T) {
+	testkit.LongTier(t)
+	modules, err := filepath.Abs(root + "/bin/redis-clients/node_modules")
+	must(t, err)
+	t.Setenv("NODE_PATH", modules)
+	needFramework(t, "ruby", "-e", "gem 'sidekiq', '~> 6'")
+	needFramework(t, "php", "-r", "require 'Symfony/Component/Lock/autoload.php';")
+	needFramework(t, "node", "-e", "require.resolve('bee-queue')")
+	c := startCluster(t, buildServer(t), 3, false, "--auth")
+	for _, line := range [][]string{
+		{"sidekiq", "--concurrency", "3", "--require", "./testdata/frameworks/sidekiq_client.rb"},
+		{"php", "-d", "display_errors=stderr", "testdata/frameworks/symfony.php"},
+		{"node", "testdata/frameworks/queues.js"},
+	} {
+		t.Run(line[0], func(t *testing.T) {
+			p := startProcess(t, c.command(line...))
+			select {
+			case <-p.ended:
+			case <-time.After(timeout):
+				t.Fatal("it did not end")
+			}
+			if !p.ProcessState.Success() || !strings.Contains(p.output(), "verified\n") {
+				t.Errorf("its checks failed: %v", p.ProcessState)
+			}
+		})
+	}
+}
