@@ -1,8 +1,10 @@
 package main
 
+import "maps"
+
 // optionFlags returns the flag for each field of cache.Options. TestEveryOptionHasAFlag lists the fields without one.
 func optionFlags() map[string]string {
-	return map[string]string{
+	all := map[string]string{
 		"Dir":        "data-dir",
 		"NodeID":     "node-id",
 		"Shards":     "shards",
@@ -52,6 +54,21 @@ func optionFlags() map[string]string {
 		"History.Retention":    "history-retention",
 		"History.MaxBytes":     "history-mb",
 
+		"Backup.Dir":        "backup-root",
+		"Backup.Every":      "backup-every",
+		"Backup.Keep":       "backup-keep",
+		"Backup.Roles":      "backup-roles",
+		"Archive.Store":     "archive",
+		"Archive.Interval":  "archive-interval",
+		"Archive.BaseEvery": "archive-base-every",
+		"Archive.Retention": "archive-retention",
+	}
+	maps.Copy(all, observeOptionFlags())
+	return all
+}
+
+func observeOptionFlags() map[string]string {
+	return map[string]string{
 		"Observe.SlowOp":                "slow-op",
 		"Observe.OnAlert":               "alert-webhook",
 		"Observe.Alerts.For":            "alert-after",
@@ -63,14 +80,5 @@ func optionFlags() map[string]string {
 		"Observe.Alerts.HotKeyShare":    "alert-hot-key",
 		"Observe.Alerts.UnusualLatency": "alert-unusual-latency",
 		"Observe.Alerts.UnusualRate":    "alert-unusual-rate",
-
-		"Backup.Dir":        "backup-root",
-		"Backup.Every":      "backup-every",
-		"Backup.Keep":       "backup-keep",
-		"Backup.Roles":      "backup-roles",
-		"Archive.Store":     "archive",
-		"Archive.Interval":  "archive-interval",
-		"Archive.BaseEvery": "archive-base-every",
-		"Archive.Retention": "archive-retention",
 	}
 }

@@ -283,7 +283,7 @@ func (s *server) checkOrigin(r *http.Request) error {
 func (s *server) routes() map[string]route {
 	get := func(h handlerFunc) map[string]handlerFunc { return map[string]handlerFunc{http.MethodGet: h} }
 	post := func(h handlerFunc) map[string]handlerFunc { return map[string]handlerFunc{http.MethodPost: h} }
-	routes := map[string]route{}
+	routes := s.earlyRoutes()
 	for pattern, methods := range map[string]map[string]handlerFunc{
 		keyPattern: {
 			http.MethodGet: s.ofKey(s.getKey), http.MethodPut: s.ofKey(s.putKey),
@@ -320,7 +320,6 @@ func (s *server) routes() map[string]route {
 		"/api/cluster/settings":            {http.MethodGet: answerOf(s, readSettings), http.MethodPost: changeBy(s.changeSettings)},
 		"/api/cluster/standby":             {http.MethodGet: answerOf(s, admin.StandbyStatus), http.MethodPost: s.changeRole},
 		"/api/cluster/upgrade":             {http.MethodGet: answerOf(s, admin.UpgradeStatus), http.MethodPost: s.answer(finalizeUpgrade)},
-		seeds.Route:                        {http.MethodGet: s.address, http.MethodPost: s.invite},
 		"/api/cluster/nodes/{id}":          {http.MethodDelete: s.answer(removeNode, "force")},
 		"/api/cluster/nodes/{id}/can-stop": get(s.canStop),
 		"/api/cluster/nodes/{id}/drain":    post(s.drain),
@@ -343,13 +342,23 @@ func (s *server) routes() map[string]route {
 		tokenPattern:                       {http.MethodDelete: changeOf(s, "id", admin.RevokeToken)},
 		ownTokenPattern:                    post(s.answer(s.renewToken, "ttl")),
 		whoamiPattern:                      get(s.answer(s.whoami)),
-		consolePattern:                     get(func(w http.ResponseWriter, r *http.Request) error { console.Serve(w, r); return nil }),
-		openAPIPattern:                     get(serveOpenAPI()),
-		"/healthz":                         probe(s.healthz),
-		"/readyz":                          probe(s.readyz),
 	} {
-		early := slices.Contains([]string{seeds.Route, consolePattern, openAPIPattern, "/healthz", "/readyz"}, pattern)
-		routes[pattern] = route{pattern: pattern, methods: methods, early: early}
+		routes[pattern] = route{pattern: pattern, methods: methods}
+	}
+	return routes
+}
+
+// earlyRoutes returns the routes that answer before the cache is open, and without a token.
+func (s *server) earlyRoutes() map[string]route {
+	routes := map[string]route{}
+	for pattern, methods := range map[string]map[string]handlerFunc{
+		seeds.Route:    {http.MethodGet: s.address, http.MethodPost: s.invite},
+		consolePattern: {http.MethodGet: func(w http.ResponseWriter, r *http.Request) error { console.Serve(w, r); return nil }},
+		openAPIPattern: {http.MethodGet: serveOpenAPI()},
+		"/healthz":     probe(s.healthz),
+		"/readyz":      probe(s.readyz),
+	} {
+		routes[pattern] = route{pattern: pattern, methods: methods, early: true}
 	}
 	return routes
 }
