@@ -63,12 +63,18 @@ func parseConfig(text []byte) (config, error) {
 	return c, c.validate()
 }
 
-// explainYAML rewords an error of the decoder, which names Go types but not tabs.
+// explainYAML rewords an error of the decoder, which names Go types but not invisible characters.
 func explainYAML(text []byte, err error) error {
 	invalid, ok := errors.AsType[*yaml.TypeError](err)
 	if !ok {
-		if at := regexp.MustCompile(`(?m)^ *\t\s*\S`).FindIndex(text); at != nil {
-			return fmt.Errorf("line %d is indented with a tab; YAML allows only spaces", 1+bytes.Count(text[:at[0]], []byte("\n")))
+		for _, cause := range [][2]string{
+			{`(?m)^ *\t[ \t]*\S`, "is indented with a tab; YAML allows only spaces"},
+			{`\x{a0}`, "contains a no-break space; replace it with a normal one"},
+			{"(?m)^```", "is a Markdown fence; remove it"},
+		} {
+			if at := regexp.MustCompile(cause[0]).FindIndex(text); at != nil {
+				return fmt.Errorf("line %d %s", 1+bytes.Count(text[:at[0]], []byte("\n")), cause[1])
+			}
 		}
 		return err
 	}
@@ -91,7 +97,7 @@ func (c *config) validate() error {
 	check := func(section, name string, err error) {
 		switch {
 		case !validName.MatchString(name):
-			err = errors.New("name must have 1 to 32 letters, digits, dots, dashes or underscores")
+			err = errors.New("name must have 1 to 32 ASCII letters, digits, dots, dashes or underscores")
 		case names[name]:
 			err = errors.New("the name is used twice")
 		}

@@ -295,6 +295,8 @@ func TestInvalidFiles(t *testing.T) {
 		{"audience: cache", "audience:", "audience is required"},
 		{"audience: cache", "audience: cache\n    algorithms: [HS256]", "is not allowed"},
 		{"    audience", "\taudience", "line 4 is indented with a tab"},
+		{"name: sso", "name:\u00a0sso", "line 2 contains a no-break space"},
+		{"oidc:", "```yaml\noidc:", "line 1 is a Markdown fence"},
 		{"https:", "http:", "must use https"},
 		{"[teller]", "teller", "line 6: expected a list"},
 		{"sub: payments", "sub: [a, b]", "line 6: expected a single value"},
