@@ -75,7 +75,7 @@ func (h *Host) HandleRequest(ctx context.Context, request []byte) ([]byte, error
 	case transport.TxnOutcome:
 		return h.handleTxnOutcome(ctx, q)
 	case transport.Site:
-		return h.handleSite(ctx)
+		return h.handleSite(ctx, q.Shard)
 	case transport.Turn:
 		return h.raft.turnQueue.Handle(ctx, q.ID, q.Bytes)
 	case transport.FindRequest:

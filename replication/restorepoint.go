@@ -38,8 +38,7 @@ func (h *Host) RestorePoint(ctx context.Context) (base.Version, error) {
 	}
 }
 
-// tickGroups commits an empty command in each group, and returns their versions.
-func (h *Host) tickGroups(ctx context.Context) ([]base.Version, error) {
+func (h *Host) shardOfEachGroup() []base.ShardID {
 	shards := []base.ShardID{0} // a standalone node has one clock
 	if h.raft != nil {
 		seen := map[base.GroupID]bool{h.GroupOf(0): true}
@@ -50,6 +49,12 @@ func (h *Host) tickGroups(ctx context.Context) ([]base.Version, error) {
 			}
 		}
 	}
+	return shards
+}
+
+// tickGroups commits an empty command in each group, and returns their versions.
+func (h *Host) tickGroups(ctx context.Context) ([]base.Version, error) {
+	shards := h.shardOfEachGroup()
 	versions := make([]base.Version, len(shards))
 	all, ctx := errgroup.WithContext(ctx)
 	all.SetLimit(h.parallel(len(shards)))

@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -38,11 +39,35 @@ func MakeStandby(store *storage.Store, position base.Version, state []byte) erro
 }
 
 // ReadSite returns the current state of the site. The read is linearizable.
-func (h *Host) ReadSite(ctx context.Context) (*Site, error) {
-	site, err := h.readLocalSite(ctx)
+func (h *Host) ReadSite(ctx context.Context) (*Site, error) { return h.readSite(ctx, siteShard) }
+
+// ReadAnySite returns the current record of whichever group responds first. Afterward, Lineage is current too.
+func (h *Host) ReadAnySite(ctx context.Context) (*Site, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var first atomic.Pointer[Site]
+	var all errgroup.Group
+	for _, shard := range h.shardOfEachGroup() {
+		all.Go(func() error {
+			site, err := h.readSite(ctx, shard)
+			if err == nil {
+				first.Store(site)
+				cancel()
+			}
+			return err
+		})
+	}
+	if err := all.Wait(); first.Load() == nil {
+		return nil, err
+	}
+	return first.Load(), nil
+}
+
+func (h *Host) readSite(ctx context.Context, shard base.ShardID) (*Site, error) {
+	site, err := h.readLocalSite(ctx, shard)
 	if site == nil && err == nil {
 		var buf []byte
-		if buf, err = h.Remote.Ask(ctx, &transport.Request{Kind: transport.Site, Shard: siteShard}); err == nil {
+		if buf, err = h.Remote.Ask(ctx, &transport.Request{Kind: transport.Site, Shard: shard}); err == nil {
 			site, err = kvfsm.DecodeSite(buf)
 		}
 	}
@@ -53,9 +78,9 @@ func (h *Host) ReadSite(ctx context.Context) (*Site, error) {
 	return site, nil
 }
 
-// readLocalSite returns nil if this node has no current replica of siteShard.
-func (h *Host) readLocalSite(ctx context.Context) (*Site, error) {
-	s := h.Shard(siteShard)
+// readLocalSite returns nil if this node has no current replica of the shard.
+func (h *Host) readLocalSite(ctx context.Context, shard base.ShardID) (*Site, error) {
+	s := h.Shard(shard)
 	for replica := s.Readable(); replica != nil; replica = s.Readable() {
 		var site *Site
 		err := h.log.WaitCurrent(ctx, s.List[:])
@@ -63,7 +88,7 @@ func (h *Host) readLocalSite(ctx context.Context) (*Site, error) {
 			site, err = kvfsm.LoadSite(s.Space)
 		}
 		if err == nil && site.Sequence != 0 {
-			err = h.log.WaitDurable(ctx, siteShard, replica.Machine.Clock())
+			err = h.log.WaitDurable(ctx, shard, replica.Machine.Clock())
 		}
 		if s.Replica() == replica {
 			return site, err
@@ -72,22 +97,23 @@ func (h *Host) readLocalSite(ctx context.Context) (*Site, error) {
 	return nil, nil
 }
 
-func (h *Host) handleSite(ctx context.Context) ([]byte, error) {
-	site, err := h.readLocalSite(ctx)
+func (h *Host) handleSite(ctx context.Context, shard base.ShardID) ([]byte, error) {
+	site, err := h.readLocalSite(ctx, shard)
 	if err != nil {
 		return nil, err
 	}
 	if site == nil {
-		return nil, &NotLeaderError{Group: h.GroupOf(siteShard)}
+		return nil, &NotLeaderError{Group: h.GroupOf(shard)}
 	}
 	return site.Append(nil), nil
 }
 
-// noteSite keeps the newest record of siteShard that this node has read.
+// noteSite keeps the newest record that this node has read.
 func (h *Host) noteSite(site *Site) {
 	for {
 		old := h.site.Load()
-		if old != nil && old.Sequence > site.Sequence || h.site.CompareAndSwap(old, site) {
+		newer := old != nil && (old.Sequence > site.Sequence || old.Sequence == site.Sequence && site.Fenced)
+		if newer || h.site.CompareAndSwap(old, site) {
 			return
 		}
 	}

@@ -80,6 +80,7 @@ const (
 	taskPrune   = "delete old objects"
 	taskCheck   = "check the archive"
 	taskSummary = "upload a summary"
+	taskPolicy  = "upload the roles and tokens"
 )
 
 // Archiver uploads the changes and base backups of a cache while its node is the archiving node.
@@ -287,7 +288,7 @@ func (a *Archiver) Counts() (uploaded, errors, gaps int64) {
 func (a *Archiver) Status() (status base.ArchiveStatus, alert string) {
 	a.mu.Lock()
 	s, baseErr, pruneErr := a.session, a.failing[taskBase], a.failing[taskPrune]
-	err := cmp.Or(a.failing[taskLog], baseErr, a.failing[taskKeys], a.failing[taskCheck])
+	err := cmp.Or(a.failing[taskLog], baseErr, a.failing[taskKeys], a.failing[taskCheck], a.failing[taskPolicy])
 	checkErr, progressed := a.failing[taskCheck], a.progressed
 	a.mu.Unlock()
 	status.Enabled = true

@@ -84,7 +84,9 @@ func (a *Archiver) PutPolicy(ctx context.Context, at base.Version, policy []byte
 			return err
 		}
 	}
-	return a.put(ctx, policyName(s.prefix, at), header{}, policy)
+	err = a.put(ctx, policyName(s.prefix, at), header{}, policy)
+	a.report(ctx, taskPolicy, err)
+	return err
 }
 
 // PlanStandby plans the restore of a new standby: to the latest point that is not after limit, or else to the earliest one.

@@ -161,6 +161,9 @@ func (s *session) warnOfNeighbors(ctx context.Context) {
 		}
 		head, _ := s.objects.lastSegment(ctx, bucketName(id, now), bucketName(id, now-bucketVersions))
 		if age := now.Time().Sub(head.To.Time()); head.Name != "" && age < liveTime {
+			if markers, _ := ReadMarkers(ctx, s.opts.Store, ParseLineage(id)); len(markers.Claims) > 0 {
+				continue // a promotion has ended it
+			}
 			s.logger.Warn("another live lineage uses this archive, so a restore must specify one; give a drill or a test its own archive",
 				"lineage", s.prefix, "other_lineage", id, "last_written", head.To.Time())
 		}

@@ -28,14 +28,15 @@ func PrimaryOnly(ctx context.Context) context.Context { return standby.PrimaryOn
 // openSite loads the role of the site. It runs before other nodes can ask this one anything.
 func (n *Node) openSite() (err error) {
 	n.site, err = standby.Open(standby.Config{
-		Options:  n.cfg.Standby,
-		Host:     n.host,
-		Archive:  n.cfg.Archive,
-		Archiver: n.archiver.Load,
-		Keys:     n.cfg.Storage.Keys,
-		Policies: sitePolicies{n},
-		Logger:   n.cfg.Logger,
-		Leads:    n.hasArchiveDuty,
+		Options:     n.cfg.Standby,
+		Host:        n.host,
+		Archive:     n.cfg.Archive,
+		Archiver:    n.archiver.Load,
+		Keys:        n.cfg.Storage.Keys,
+		Policies:    sitePolicies{n},
+		CallTimeout: n.cfg.Limits.CallTimeout,
+		Logger:      n.cfg.Logger,
+		Leads:       n.hasArchiveDuty,
 		OnRole: func(role base.SiteRole) {
 			n.cfg.Logger.Info("the role of this site has changed", "role", string(role))
 			n.happened(eventNode, "", "the role of this site is now %s", role)
@@ -55,7 +56,7 @@ func (n *Node) startSite(opening, running context.Context, archived string) {
 	if n.member != nil {
 		archived = "" // no crash changes the lineage of a cluster
 	}
-	if n.hadData {
+	if n.hadData || n.member != nil && len(n.cfg.Cluster.Peers) > 0 && n.cfg.Cluster.Expect == 0 {
 		n.site.CheckAtStart(opening, archiver.ParseLineage(archived))
 	}
 	n.outside.Go(func() { n.site.Run(running) })
@@ -87,7 +88,7 @@ func (n *Node) beginOnPrimary(ctx context.Context) error {
 	if err := n.begin(ctx); err != nil {
 		return err
 	}
-	return n.site.Admit(ctx)
+	return n.site.AdmitWrite(ctx)
 }
 
 // watchOnPrimary is watchVisible, but ends with base.ErrStandby when the site is demoted.

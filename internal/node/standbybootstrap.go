@@ -32,6 +32,11 @@ func (n *Node) bootstrapStandby(ctx context.Context) error {
 	if cfg.Shards != 0 && cfg.Shards != r.Manifest.Shards {
 		return fmt.Errorf("%w: a standby needs the primary's shard count, %d, not %d", base.ErrInvalid, r.Manifest.Shards, cfg.Shards)
 	}
+	if cfg.Cluster != nil {
+		if _, err := newPeers(cfg.Cluster, n.credentials, &cfg.NodeID); err != nil { // the certificate may name the node
+			return err
+		}
+	}
 	cfg.Logger.Info("creating a standby from the archive", "lineage", r.Result.Lineage, "to", r.Result.Time)
 	engine := cfg.engine()
 	engine.Durability = storage.Relaxed // as in buildFromArchive

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/distributedcache/cache/internal/archiver"
@@ -21,6 +22,8 @@ const (
 	successorGrace = 30 * time.Second
 	// commitInterval bounds how long downloaded changes wait for more, on a slow link.
 	commitInterval = time.Second
+	// slowRound is the time for one listing's segments from which the standby counts as the bottleneck.
+	slowRound = 2500 * time.Millisecond
 	// noLimit is later than every version.
 	noLimit = base.PendingVersion
 )
@@ -93,6 +96,12 @@ func (f *follower) advance(ctx context.Context, v *view, limit base.Version) (mo
 		return false, nil
 	case broken != nil:
 		return false, broken
+	case len(segments) == 0 && v.Backlog != "":
+		next := v.state
+		next.Backlog = ""
+		next.Applied = 0
+		_, err = f.replace(ctx, v, next)
+		return false, err
 	case len(segments) == 0:
 		return false, f.checkComplete(ctx, v, end)
 	}
@@ -160,7 +169,10 @@ func (b *batcher) replay(ctx context.Context, segments []archiver.Segment) error
 	b.complete = b.view.Position
 	b.began = time.Now()
 	b.committed = b.began
+	arrived := b.noteSlowStart(ctx)
+	defer arrived()
 	for data, err := range b.tail.Download(ctx, segments) {
+		arrived()
 		if err == nil {
 			err = b.tail.Changes(ctx, segments[0], data, func(c *storage.Change) error { return b.add(ctx, c) })
 		}
@@ -184,6 +196,26 @@ func (b *batcher) replay(ctx context.Context, segments []archiver.Segment) error
 	return b.commit(ctx)
 }
 
+// noteSlowStart stores the backlog if the first download is slow. Until the first commit, the silence would otherwise be taken
+// for the primary's. The batcher must not be used before arrived has returned.
+func (b *batcher) noteSlowStart(ctx context.Context) (arrived func()) {
+	done := make(chan struct{})
+	timer := time.AfterFunc(slowRound, func() {
+		defer close(done)
+		next := b.view.state
+		next.Backlog = slowDownload
+		if v, err := b.replace(ctx, b.view, next); err == nil { // otherwise the commit reports what is wrong
+			b.view = v
+			b.batch = b.cfg.Host.NewReplay(v.record)
+		}
+	})
+	return sync.OnceFunc(func() {
+		if !timer.Stop() {
+			<-done
+		}
+	})
+}
+
 func (b *batcher) add(ctx context.Context, c *storage.Change) error {
 	if c.Version <= b.complete || c.Version > b.to { // segments may overlap
 		return nil
@@ -205,7 +237,7 @@ func (b *batcher) commit(ctx context.Context) error {
 	next.Applied = b.now()
 	next.Error = ""
 	switch {
-	case b.complete == b.to && !b.more && time.Since(b.began) < slowLag/4:
+	case b.complete == b.to && !b.more && time.Since(b.began) < slowRound:
 		next.Backlog = ""
 	case 2*b.applying > time.Since(b.began):
 		next.Backlog = slowApply

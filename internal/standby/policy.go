@@ -58,7 +58,10 @@ func (s *Site) publishPolicy(ctx context.Context) {
 		encoded, err := s.uploadPolicy(ctx, uploaded) // the archiver reports a store that fails
 		if err == nil {
 			known, uploaded = current, encoded
-		} else if errors.Is(err, archiver.ErrNotArchiving) {
+			continue
+		}
+		known, uploaded = nil, nil // the upload may have succeeded
+		if errors.Is(err, archiver.ErrNotArchiving) {
 			wait = tick
 		}
 	}

@@ -35,6 +35,7 @@ func (s *Site) Run(ctx context.Context) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	defer outside.Await(&s.calls)
+	workers.Go(func() { s.finishCheck(ctx) })
 	var running job
 	stop := func() {}
 	for ctx.Err() == nil {

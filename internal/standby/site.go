@@ -47,12 +47,13 @@ func (o *Options) SourceOr(archive base.ObjectStore) base.ObjectStore {
 // Config is what a Site works with.
 type Config struct {
 	Options
-	Host     *replication.Host
-	Archive  archiver.Options
-	Archiver func() *archiver.Archiver // returns nil without an archive
-	Keys     cryptfs.Provider          // may be nil
-	Policies Policies
-	Logger   *slog.Logger
+	Host        *replication.Host
+	Archive     archiver.Options
+	Archiver    func() *archiver.Archiver // returns nil without an archive
+	Keys        cryptfs.Provider          // may be nil
+	Policies    Policies
+	CallTimeout base.CallTimeout
+	Logger      *slog.Logger
 	// Leads reports whether this node does the work of the site. It is the node that archives on a primary.
 	Leads func() bool
 	// OnRole is called when this node learns of another role.
@@ -73,11 +74,17 @@ type Site struct {
 	changed base.Notifier
 	known   atomic.Pointer[view]
 	serving atomic.Bool // the role is primary
-	former  uint32      // see CheckAtStart
+
+	// The following belong to the check for a successor at startup.
+	former   uint32
+	examined uint32      // the lineage that was checked
+	checking atomic.Bool // writes wait for checked
+	checked  chan struct{}
 
 	mu      sync.Mutex      // protects the fields below, and changes of known and serving
 	rival   archiver.Marker // seen at startup, and not yet in the state
 	role    base.SiteRole
+	failing time.Time       // when the state was last seen without an error
 	term    context.Context // ends when the site stops being the primary of its lineage
 	endTerm context.CancelFunc
 }
@@ -92,7 +99,7 @@ func Open(cfg Config) (*Site, error) {
 	if record.Fenced && len(record.State) == 0 { // this node lacks shard 0
 		st.Phase = following
 	}
-	s := &Site{cfg: cfg, role: st.role()}
+	s := &Site{cfg: cfg, role: st.role(), checked: make(chan struct{})}
 	s.term, s.endTerm = context.WithCancel(context.Background())
 	s.known.Store(&view{state: st, record: record})
 	s.publish(s.known.Load())
@@ -101,12 +108,14 @@ func Open(cfg Config) (*Site, error) {
 
 // publish makes a view the known one, unless it is older.
 func (s *Site) publish(v *view) {
+	rival := s.rivalAtStart()
+	outdated := rival.Next != 0 && !s.isCurrent(rival)
 	s.mu.Lock()
 	old, before := s.known.Load(), s.role
 	if old.confirmed && (!v.confirmed || v.record.Sequence < old.record.Sequence) {
 		v = old
 	}
-	if v.confirmed && (v.Phase != primary || !s.rival.After(v.Claim)) {
+	if v.confirmed && (v.Phase != primary || outdated && rival == s.rival) {
 		s.rival = archiver.Marker{}
 	}
 	role := v.role()
@@ -118,6 +127,9 @@ func (s *Site) publish(v *view) {
 	}
 	if role == base.SitePrimary && s.term.Err() != nil {
 		s.term, s.endTerm = context.WithCancel(context.Background())
+	}
+	if old.Error == "" && old.PolicyError == "" {
+		s.failing = time.Now()
 	}
 	s.role = role
 	s.known.Store(v)
@@ -164,8 +176,11 @@ func (s *Site) Refresh(ctx context.Context) error {
 	return err
 }
 
-// Confirm is Refresh for a node that has not read the state since it started.
+// Confirm is Refresh for a node that has not read the state since it started. It also waits for the check at startup.
 func (s *Site) Confirm(ctx context.Context) error {
+	if err := s.awaitCheck(ctx); err != nil {
+		return err
+	}
 	if s.known.Load().confirmed {
 		return nil
 	}
@@ -221,6 +236,19 @@ func (s *Site) Admit(ctx context.Context) error {
 		return fmt.Errorf("%w: another site was promoted in its place; use that site", base.ErrStandby)
 	}
 	return fmt.Errorf("%w: it is a standby; use the primary, or promote this site", base.ErrStandby)
+}
+
+// AdmitWrite is Admit, but also waits for the check at startup.
+func (s *Site) AdmitWrite(ctx context.Context) error {
+	if s.checking.Load() {
+		if err := s.Admit(ctx); err != nil {
+			return err
+		}
+		if err := s.awaitCheck(ctx); err != nil {
+			return err
+		}
+	}
+	return s.Admit(ctx)
 }
 
 // AdmitRead is Admit for a call that Options.Reads allows.

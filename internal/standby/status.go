@@ -20,6 +20,8 @@ const (
 	// slowLag and alertLag are the lags, beyond the delay, from which the status names a bottleneck and the alert fires.
 	slowLag  = 10 * time.Second
 	alertLag = 30 * time.Second
+	// errorGrace is how long an error may last without the alert. It outlasts a failover.
+	errorGrace = 15 * time.Second
 	// idleSilence is how long the archive of an idle primary stays unchanged: a minute, and the time to notice that.
 	idleSilence = 80 * time.Second
 )
@@ -76,14 +78,24 @@ func (st *state) lag(now time.Time, interval time.Duration) time.Duration {
 	return 0
 }
 
+func (s *Site) failingFor() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Since(s.failing)
+}
+
 // Alert returns why the standby needs attention, or "".
 func (s *Site) Alert() string {
-	switch status := s.Status(); {
+	status := s.Status()
+	behind := status.Lag > status.Delay+alertLag+2*s.cfg.Archive.Interval
+	switch {
 	case status.Role != base.SiteStandby:
+		return ""
+	case status.Error != "" && s.failingFor() < errorGrace && status.Lag < status.Delay+idleSilence:
 		return ""
 	case status.Error != "":
 		return "the standby is not progressing: " + status.Error
-	case status.Lag > status.Delay+alertLag+2*s.cfg.Archive.Interval:
+	case behind:
 		causes := map[string]string{
 			slowUpload:   "the primary is down, or its uploads cannot keep up",
 			slowDownload: "downloads from the archive cannot keep up",

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/base"
 )
 
 // successorInterval is how often a primary looks for a successor.
@@ -17,9 +19,61 @@ const successorInterval = 5 * time.Second
 // most storeTimeout. former is the lineage that the node last archived, or 0; a crash with relaxed durability ends it.
 func (s *Site) CheckAtStart(ctx context.Context, former uint32) {
 	s.former = former
-	if s.cfg.Archive.Store == nil || !s.serving.Load() || !s.cfg.Host.Store.Finalized() {
+	if s.cfg.Archive.Store == nil || !s.cfg.Host.Store.Finalized() {
 		return
 	}
+	if s.serving.Load() {
+		s.checkLineage(ctx)
+	}
+	s.checking.Store(s.inCluster())
+}
+
+func (s *Site) inCluster() bool { return s.cfg.Host.Store.Identity().ClusterID != "" }
+
+// finishCheck completes CheckAtStart in a cluster. The directory may show an earlier lineage, because the node was down or has
+// yet to apply its Raft log. Any group knows the current one, and no write can succeed before one responds.
+func (s *Site) finishCheck(ctx context.Context) {
+	for s.checking.Load() && ctx.Err() == nil {
+		bounded, cancel := context.WithTimeout(ctx, storeTimeout)
+		record, err := s.cfg.Host.ReadAnySite(bounded)
+		cancel()
+		if err != nil {
+			pause(ctx, tick, nil)
+			continue
+		}
+		if !record.Fenced {
+			s.checkLineage(ctx)
+		}
+		s.checking.Store(ctx.Err() != nil)
+	}
+	close(s.checked)
+}
+
+// awaitCheck returns once finishCheck has.
+func (s *Site) awaitCheck(ctx context.Context) error {
+	if !s.checking.Load() {
+		return nil
+	}
+	ctx, cancel := s.cfg.CallTimeout.Bound(ctx)
+	defer cancel()
+	select {
+	case <-s.checked:
+	case <-ctx.Done():
+		return fmt.Errorf("this node has not reached a quorum since it started: %w", base.GivenUp(ctx))
+	}
+	if s.checking.Load() {
+		return base.ErrClosed
+	}
+	return nil
+}
+
+// checkLineage looks for a successor of the current lineage, unless it has done so already.
+func (s *Site) checkLineage(ctx context.Context) {
+	lineage, err := s.cfg.Host.Lineage()
+	if err != nil || lineage == s.examined {
+		return
+	}
+	s.examined = lineage
 	rival, err := within(ctx, s, storeTimeout, s.findSuccessor)
 	if err != nil {
 		s.cfg.Logger.Warn("cannot check the archive for a promoted standby; starting as the primary", "error", err)
@@ -31,14 +85,22 @@ func (s *Site) CheckAtStart(ctx context.Context, former uint32) {
 	s.publish(s.known.Load())
 }
 
+// isCurrent reports whether a marker is in the current lineage. A standalone node never has an outdated one.
+func (s *Site) isCurrent(m archiver.Marker) bool {
+	if !s.inCluster() {
+		return true
+	}
+	current, err := s.cfg.Host.Lineage()
+	return err != nil || current == m.Lineage
+}
+
 func (s *Site) rivalAtStart() archiver.Marker {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.rival
 }
 
-// findSuccessor returns the claim that supersedes this primary, or the zero Marker. It dates that after the primary's own
-// promotion, whatever the clock of the other site has said.
+// findSuccessor returns the claim that supersedes this primary, or the zero Marker.
 func (s *Site) findSuccessor(ctx context.Context) (none archiver.Marker, _ error) {
 	own := s.known.Load().Claim
 	current, err := s.cfg.Host.Lineage()
@@ -53,7 +115,6 @@ func (s *Site) findSuccessor(ctx context.Context) (none archiver.Marker, _ error
 		// A node that was down during a demotion learns of it from its peers.
 		demoted := markers.End != 0 && (lineage != current || !s.known.Load().confirmed)
 		if rival, found := markers.Winner(); found && !demoted && rival.Next != own.Next {
-			rival.At = max(rival.At, own.At+1)
 			return rival, nil
 		}
 	}
