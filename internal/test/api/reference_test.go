@@ -186,14 +186,18 @@ func TestReferenceListsAllErrors(t *testing.T) {
 	}
 	wantRows(t, "errors.md", referenceRows(t, "errors.md", "Field"), fields)
 
-	byMessage := map[string]error{}
+	byMessage := map[string]error{cache.ErrStandby.Error(): cache.ErrStandby} // which has no code
 	for code := range base.NumCodes {
 		byMessage[code.Err().Error()] = code.Err()
 	}
 	source := repoText(t, "internal/base/errors.go")
 	for name, row := range rows {
 		message, applied, retryable := row[0], row[1], row[2]
-		if !strings.Contains(source, name+" = errors.New("+strconv.Quote(message)+")") {
+		declaration := "errors.New(" + strconv.Quote(message) + ")"
+		if detail, wraps := strings.CutPrefix(message, "unavailable: "); wraps {
+			declaration = "fmt.Errorf(" + strconv.Quote("%w: "+detail) + ", ErrUnavailable)"
+		}
+		if !strings.Contains(source, name+" = "+declaration) {
 			t.Errorf("%s does not have the message %q", name, message)
 			continue
 		}

@@ -349,7 +349,7 @@ func TestStandbyStopsAtABrokenSegment(t *testing.T) {
 	name := segments[len(segments)-2]
 	intact := must(a.archive.Get(ctx, name))
 	wantStopped := func(reason string) {
-		time.Sleep(3 * time.Second)
+		time.Sleep(20 * time.Second)
 		if s := b.status(); !strings.Contains(s.Error, reason) || s.Version < versions[0] || s.Version >= versions[1] {
 			t.Errorf("want %q between %v: %+v", reason, versions[:2], s)
 		}

@@ -77,7 +77,7 @@ type site struct {
 	violations sync.Map // the formats of those that were reported
 }
 
-// TestEverythingOn runs all features together through restarts, the loss of all disks under load, and a restore.
+// TestEverythingOn runs all features together through restarts, two switchovers, the loss of all disks under load, and a restore.
 func TestEverythingOn(t *testing.T) {
 	testkit.CITier(t)
 	if testkit.Simulate(t, TestEverythingOn) {
@@ -85,6 +85,7 @@ func TestEverythingOn(t *testing.T) {
 	}
 	s := newSite(t)
 	s.underLoad(s.restart, s.blackout)
+	s.drill()
 	s.loseAndRestore()
 	s.underLoad(s.restart)
 	s.checkAll()
@@ -105,6 +106,7 @@ func TestEverythingOnUnderFaults(t *testing.T) {
 	for round := range *siteRestores + 1 {
 		if round > 0 {
 			s.loseAndRestore()
+			s.drill()
 		}
 		s.underLoad(slices.Repeat([]func(){s.next}, 4)...)
 		s.checkAll()
@@ -135,6 +137,7 @@ func (s *site) tune(cfg *node.Config) {
 	cfg.Requests.Retention = 24 * time.Hour
 	cfg.History = node.HistoryConfig{Retention: time.Hour, MaxBytes: 1 << 30}
 	cfg.Archive = archiver.Options{Store: s.store, Interval: time.Second, BaseEvery: 3 * time.Minute, Retention: time.Hour}
+	cfg.Standby.Reads = true
 	if cfg.Cluster.Expect == 1 { // a restored node starts without seeds
 		cfg.Cluster.Expect = 0
 		cfg.Cluster.Peers = nil
