@@ -110,7 +110,7 @@ func DirStore(dir string) (ObjectStore, error) {
 type ArchiveInterval = base.ArchiveInterval
 
 // ArchiveLineage describes one history in an archive. A cache starts a new lineage
-// when it is created, restored or recovered, and after a crash with [Relaxed]
+// when it is created, restored, recovered or promoted, and after a crash with [Relaxed]
 // durability. It never changes or prunes another lineage.
 //
 //	type ArchiveLineage struct {
