@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/lni/dragonboat/v4"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -115,5 +116,40 @@ func TestFullLeaderRecoversAtOnce(t *testing.T) {
 	time.Sleep(100 * time.Millisecond)
 	if _, err := h.Write(testkit.Context(t), &base.Write{Key: key}, base.RequestID{}); err != nil {
 		t.Error(err)
+	}
+}
+
+// Both followers need three election timeouts for one sync. The write takes no longer than that, and there is no election.
+func TestSlowSyncsOfFollowersKeepTheLeader(t *testing.T) {
+	if testkit.Simulate(t, TestSlowSyncsOfFollowersKeepTheLeader) {
+		return
+	}
+	const slowSync = 3 * electionTicks * raftTick
+	c, key := newCluster(t, 3), base.K("p", "s")
+	slow := make([]atomic.Bool, 3)
+	for i, n := range c.nodes {
+		n.fs = testkit.Faulty(n.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileSyncData && slow[i].Swap(false) {
+				time.Sleep(slowSync)
+			}
+			return nil
+		}))
+	}
+	c.startAll()
+	shard := c.hostOf(0).ShardOf(key)
+	leader := c.leader(shard)
+	g := leader.host.raft.groupOf(shard)
+	term := g.Term()
+	for i, n := range c.nodes {
+		slow[i].Store(n != leader)
+	}
+	began := time.Now()
+	_, err := leader.host.Write(testkit.Context(t), &base.Write{Key: key}, base.RequestID{})
+	if took := time.Since(began); err != nil || took < slowSync || took > slowSync+raftTick {
+		t.Errorf("the write took %v: %v", took, err)
+	}
+	time.Sleep(2 * time.Second)
+	if now, leads := g.LeaderTerm(); !leads || now != term {
+		t.Errorf("the leader of term %d was replaced", term)
 	}
 }

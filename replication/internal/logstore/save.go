@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/lni/dragonboat/v4/raftio"
@@ -17,11 +18,24 @@ import (
 // all updates. When it returns, entries, terms, votes and snapshot records are
 // durable. An update of only the commit index is usually not
 // written: a replica learns that index again after a restart.
-func (s *Store) SaveRaftState(updates []raftpb.Update, _ uint64) error {
+func (s *Store) SaveRaftState(updates []raftpb.Update, worker uint64) error {
 	if len(updates) == 0 {
 		return nil
 	}
+	began := &s.saving[worker%StepWorkers]
+	began.Store(time.Now().UnixNano())
+	defer began.Store(0)
 	return s.do("save raft state", func() error { return s.save(updates) })
+}
+
+// SavingFor returns how long the oldest running SaveRaftState has taken, or 0.
+func (s *Store) SavingFor() (longest time.Duration) {
+	for i := range s.saving {
+		if began := s.saving[i].Load(); began != 0 {
+			longest = max(longest, time.Since(time.Unix(0, began)))
+		}
+	}
+	return longest
 }
 
 // SaveSnapshots implements raftio.ILogDB. It saves the records of snapshots that replicas of

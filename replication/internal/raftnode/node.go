@@ -82,6 +82,7 @@ type Node struct {
 	fence     *diskio.Fence
 	registry  *transport.Registry
 	transport *transport.Transport
+	outbox    outbox
 	nodeNames nodeNames
 	pacer     *diskio.Pacer // of snapshots
 	// See PrioritizeSnapshots. copyingAt is when replicas were being copied last, in Unix nanoseconds.
@@ -243,7 +244,7 @@ func (n *Node) open() (err error) {
 		Network: n.cfg.Network, Logger: n.cfg.Logger, Fenced: n.fence.Down,
 		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, DurableIndex: n.logs.DurableIndex, LastIndex: n.logs.LastIndex, OnDamaged: n.onDamaged,
 		CheckSpace: n.cfg.Store.Writable, HasSpaceFor: n.cfg.Store.HasSpaceFor, Pacer: n.pacer,
-		Keeps: n.keeps, WithholdsAck: n.withholdsAck, OnConnect: n.resumeSending, OnDisconnect: n.replaceLeaders, OnCopyCut: n.emptyCutCopies,
+		Keeps: n.keeps, WithholdsAck: n.withholdsAck, OnHeartbeat: n.keepLeader, OnConnect: n.resumeSending, OnDisconnect: n.replaceLeaders, OnCopyCut: n.emptyCutCopies,
 		Contradicts: n.logs.Contradicts, OnFork: n.onFork, Leases: n.cfg.Leases, ReceiveFrom: receiveFrom, OnTransfer: n.Instruments.noteTransfer,
 	})
 	n.removeFlags()
@@ -294,6 +295,7 @@ func (n *Node) attachInternals() error {
 	}
 	n.internals.sending = n.internals.field("transport", "mu")
 	n.internals.listenToConnections(connectionEvents{n})
+	n.outbox.set(n.internals.field("transport").Addr().Interface().(messageSender))
 	close(n.opened)
 	return nil
 }
@@ -371,6 +373,7 @@ func (n *Node) Watch() {
 
 // Close stops raft.
 func (n *Node) Close() {
+	n.outbox.set(nil)
 	n.transport.StopDelayingCommits()
 	n.cancel()
 	// Compactions take the lock of a replica, which a write holds while it waits for space.

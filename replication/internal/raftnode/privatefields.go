@@ -28,6 +28,7 @@ func privateFields() []privateField {
 	return append(stopperFields(), []privateField{
 		{"mu.shards", is[sync.Map]},
 		{"engine.cp.ready", hasKind(reflect.Chan)},
+		{"transport", implements[messageSender]},
 		{"transport.mu.Mutex", is[sync.Mutex]},
 		{"transport.mu.breakers.[]", implements[interface{ Reset() }]},
 		{"transport.sysEvents", reflect.TypeFor[connectionEvents]().AssignableTo},

@@ -82,6 +82,9 @@ type Config struct {
 	// nil: all are sent.
 	WithholdsAck func(group, replica uint64) bool
 
+	// OnHeartbeat is called for each heartbeat that is passed to Raft. It must not block. nil: not called.
+	OnHeartbeat func(*raftpb.Message)
+
 	// OnDisconnect is called when a connection ends over which leaders have sent, with these: their
 	// replicas by group. elect has a replica of this node start an election. ctx ends when the host
 	// closes; OnDisconnect must return then. nil: not called.
