@@ -2,17 +2,18 @@ package access
 
 import "github.com/distributedcache/cache/internal/base"
 
-// Derived keys describe other keys: the leases of loaders, and the cursors and messages of Redis servers. A rule that merely
-// spans them, such as ["A", "b"), gives no access to them. A scan of that range is allowed, and skips them.
+// Derived keys describe other keys: the leases of loaders, and the cursors, messages and collection list of Redis servers.
+// A rule that merely spans them, such as ["A", "b"), gives no access to them. A scan of that range is allowed, and skips them.
 
 // redisMessages is the primary through which Redis servers pass the messages of all channels.
 const redisMessages = "\x00publish"
 
 // derivedRanges returns where derived keys are stored, in order.
-func derivedRanges() [3]base.Range {
+func derivedRanges() [4]base.Range {
 	return [...]base.Range{
 		{Start: base.K(redisMessages, ""), End: base.K(redisMessages+"\x00", "")},
 		{Start: base.K(base.LoaderPrefix, ""), End: base.K("_loader0", "")}, // '0' follows '/'
+		{Start: base.K(redisCollections, ""), End: base.K(redisCollections+"\x00", "")},
 		{Start: base.K(redisCursors, ""), End: base.K(redisCursors+"\x00", "")},
 	}
 }
@@ -61,8 +62,9 @@ func derivedRules(rules []Rule) (derived []Rule) {
 	}
 	derived = append(derived, Rule{Range: base.Range{Start: start}, Allow: allRights})
 	messages := base.Primary(redisMessages)
+	collections := base.PrimaryPrefix(redisCollections) // an import needs it
 	for _, r := range rules {
-		if r.Range == base.All() || messages.Covers(r.Range) {
+		if r.Range == base.All() || messages.Covers(r.Range) || collections.Covers(r.Range) {
 			derived = append(derived, Rule{Range: r.Range, Allow: r.Allow})
 		}
 		derived = append(derived, Rule{Range: base.LeaseRange(r.Range), Allow: r.Allow}, Rule{Range: messages, Deny: r.Deny &^ overAll})
