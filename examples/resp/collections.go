@@ -59,7 +59,7 @@ func (t *txn) load(key string, kind collection.Kind) *opened {
 	switch {
 	case isHeader(header):
 		o.Collection = t.decode(header)
-	case header.Exists() || t.hasFields(key):
+	case header.Exists() || t.hasFields(key, kind):
 		t.wrongType = true
 	default:
 		o.Collection = t.newCollection(kind)
@@ -110,8 +110,16 @@ func (t *txn) needSnapshot() {
 	}
 }
 
-// hasFields reports whether key is a hash. It avoids the range of pages, where a queue leaves many tombstones.
-func (t *txn) hasFields(key string) bool {
+// hasFields reports whether a key without a header is a hash. For a list it takes two scans, to avoid
+// the many tombstones that a queue leaves in the range of pages.
+func (t *txn) hasFields(key string, kind collection.Kind) bool {
+	if kind != collection.List {
+		found := t.first(key).Exists()
+		if found {
+			t.needSnapshot() // it may be a header that was written just now
+		}
+		return found
+	}
 	t.needSnapshot()
 	if !t.usable(cache.K(key, "")) {
 		return false

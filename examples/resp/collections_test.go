@@ -2,6 +2,7 @@ package resp
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -206,6 +207,15 @@ func TestCollectionsWithNarrowTokens(t *testing.T) {
 	app.run("DEL app:l app:s app:z => 3\nKEYS app:* => []")
 	s.logIn(t, "fields", cache.Rule{Range: cache.Primary("h").Prefix("public"), Allow: use}).run("HGET h public => nil\nHDEL h public => 0")
 
+	for prefix, want := range map[string]error{"_": cache.ErrPermission, collection.Registry: nil} {
+		must(t, s.cache.Admin().PutRole(t.Context(), cache.Role{Name: "r", Rules: []cache.Rule{{Range: cache.PrimaryPrefix(prefix), Allow: use}}}))
+		session, err := s.cache.AsPrincipal(t.Context(), cache.Principal{Name: "p", Roles: []string{"r"}})
+		must(t, err)
+		if _, err := session.Get(t.Context(), cache.K(collection.Registry, DatabasePrefix(2)+"app:l")); !errors.Is(err, want) {
+			t.Errorf("reading the registry with a rule for %s: %v", prefix, err)
+		}
+	}
+
 	app.startBlocking("BLPOP app:q 0")
 	awaitSweeps() // the token expires
 	s.wantStored(t, "", 0)
@@ -268,4 +278,40 @@ func TestCollectionsSurviveARestore(t *testing.T) {
 	time.Sleep(2 * sweepInterval)
 	restored.wantStored(t, "dead", 0)
 	restored.dial().wantFilled("live", 500)
+}
+
+func TestCollectionsSurviveASwitchover(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestCollectionsSurviveASwitchover) {
+		return
+	}
+	archive, err := cache.DirStore(t.TempDir())
+	must(t, err)
+	open := func(standby bool) *testServer {
+		return serve(t, cachetest.Open(t, cache.Options{
+			Dir: t.TempDir(), Shards: 2, Archive: cache.ArchiveOptions{Store: archive}, Standby: cache.StandbyOptions{Bootstrap: standby, Reads: true},
+		}), Options{})
+	}
+	primary := open(false)
+	primary.dial().fill("base", 500)
+	time.Sleep(10 * time.Second)
+	standby := open(true)
+	for _, prefix := range []string{"there", "back"} {
+		c := primary.dial()
+		c.fill(prefix, 600)
+		c.fill("dead", 500)
+		c.run(fmt.Sprintf("LTRIM %sl 0 299 => +OK\nZREMRANGEBYRANK %[1]sz 300 -1 => 300\nDEL deadl deads deadz => 3", prefix))
+		c.call(append([]string{"SREM", prefix + "s"}, numbered(600, "m%04d")[300:]...)...)
+		_, err = primary.cache.Admin().Demote(t.Context())
+		must(t, err)
+		_, err = standby.cache.Admin().Promote(t.Context(), cache.PromoteOptions{})
+		must(t, err)
+		primary, standby = standby, primary
+		time.Sleep(sweepInterval + 10*time.Second)
+		for _, site := range []*testServer{primary, standby} {
+			site.wantStored(t, "dead", 0)
+			site.dial().wantFilled("base", 500)
+			site.dial().wantFilled(prefix, 300)
+		}
+	}
 }
