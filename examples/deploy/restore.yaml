@@ -1,63 +1,96 @@
-# Restores @SOURCE@, an archive URL or a backup directory, into a new volume for cache-0, and bootstraps a
-# cluster on it. See README.md.
+# Generated from the chart by make manifests. See README.md for the secrets and procedures.
+# Restores @SOURCE@ into a new volume for cache-0.
+---
+# Source: cache-server/templates/bootstrap.yaml
 apiVersion: v1
 kind: PersistentVolumeClaim
-metadata: {name: data-cache-0, labels: {app: cache}}
+metadata:
+  name: data-cache-0
+  labels: {app: cache}
+  annotations: {helm.sh/resource-policy: keep} # the StatefulSet takes it over
 spec:
   accessModes: [ReadWriteOnce]
   resources: {requests: {storage: 20Gi}}
 ---
+# Source: cache-server/templates/bootstrap.yaml
 apiVersion: v1
 kind: Pod
-metadata: {name: cache-first}
+metadata:
+  name: cache-first
+  annotations:
+    prometheus.io/port: "9090"
+    prometheus.io/scrape: "true"
 spec:
   restartPolicy: Never
-  enableServiceLinks: false
-  securityContext:
-    {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}
   containers:
     - name: server
-      image: cache-server
-      command: ["/server"]
+      image: cache_server
+      command: [/cache_server]
+      # The credentials of the archive, and optionally its URL.
+      envFrom: [{secretRef: {name: cache-archive, optional: true}}]
+      env:
+        - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+        - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+        # Empty unless Kubernetes copies this label from the node to the pod.
+        - {name: CACHE_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
+        - {name: GOMEMLIMIT, value: "1600MiB"}
+        - {name: SSL_CERT_DIR, value: /s3-ca} # in addition to the public CAs of the image
+        - {name: CACHECTL_SERVER, value: "https://localhost:8080"}
+        - {name: CACHECTL_CA, value: /certs/ca.pem}
+        - {name: CACHECTL_TOKEN_FILE, value: /data/cache/admin.token}
+      resources:
+        limits:
+          memory: 2Gi
+        requests:
+          cpu: "1"
+          memory: 2Gi
+      securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+      volumeMounts:
+        - {name: data, mountPath: /data}
+        - {name: certs, mountPath: /certs, readOnly: true}
+        - {name: key, mountPath: /key, readOnly: true}
+        - {name: s3-ca, mountPath: /s3-ca, readOnly: true}
       args:
-        - --restore=@SOURCE@
-        # For an archive, uncomment to choose the moment, or one of several lineages.
-        # - --restore-to=2027-01-01T12:00:00Z
-        # - --restore-lineage=ID
+        - "--restore=@SOURCE@"
         - --restore-roles
         - --node-id=cache-0
+        # Listen on all addresses so that kubectl port-forward works. The advertised name must be in the certificate.
         - --listen-address=0.0.0.0
         - --advertise=cache-0.cache-peers
         - --cluster-port=9080
         - --data-dir=/data/cache
-        - --key-file=/key/master.key
-        - --backup-root=/backups
+        - --backup-root=/data/backups
         - --log-dir=
+        - --log-format=json
         - --auth
         - --tls-ca=/certs/ca.pem
         - --tls-cert=/certs/cache-0.pem
         - --tls-key=/certs/cache-0.key
         - --api-tls-cert=/certs/cache-0.pem
         - --api-tls-key=/certs/cache-0.key
-      envFrom: [{secretRef: {name: cache-archive, optional: true}}]
-      env:
-        - {name: GOMEMLIMIT, value: 1600MiB}
-        - {name: SSL_CERT_DIR, value: /s3-ca}
-        - {name: CACHECTL_SERVER, value: "https://localhost:8080"}
-        - {name: CACHECTL_CA, value: /certs/ca.pem}
-        - {name: CACHECTL_TOKEN_FILE, value: /data/cache/admin.token}
-      readinessProbe: {httpGet: {path: /readyz, port: 9090}, periodSeconds: 2, timeoutSeconds: 2}
-      resources: {requests: {cpu: "1", memory: 2Gi}, limits: {memory: 2Gi}}
-      securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
-      volumeMounts:
-        - {name: data, mountPath: /data}
-        - {name: backups, mountPath: /backups}
-        - {name: certs, mountPath: /certs, readOnly: true}
-        - {name: key, mountPath: /key, readOnly: true}
-        - {name: s3-ca, mountPath: /s3-ca, readOnly: true}
+        - --key-file=/key/master.key
+        - --request-id-retention=24h
+        - --request-ids-per-shard=1000000
+        - --audit-dir=/data/audit
+        - --audit-retain=365d
+      # Probe the metrics port, which clients cannot saturate. A pod that is waiting for its peers counts as alive.
+      livenessProbe: {httpGet: {path: /healthz, port: 9090, scheme: HTTP}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+      # Any cluster may be demoted to a standby. Its pods must stay ready, or rollouts and node drains would stall.
+      readinessProbe: {httpGet: {path: "/readyz?standby=ok", port: 9090, scheme: HTTP}, periodSeconds: 5, timeoutSeconds: 2}
+  terminationGracePeriodSeconds: 60
+  # A Service named cache would set CACHE_* variables, which the server reads as settings.
+  enableServiceLinks: false
+  automountServiceAccountToken: false
+  securityContext:
+    fsGroup: 65532
+    fsGroupChangePolicy: OnRootMismatch
+    runAsGroup: 65532
+    runAsNonRoot: true
+    runAsUser: 65532
+    seccompProfile:
+      type: RuntimeDefault
   volumes:
-    - {name: data, persistentVolumeClaim: {claimName: data-cache-0}}
-    - {name: backups, persistentVolumeClaim: {claimName: cache-backups}}
     - {name: certs, secret: {secretName: cache-certs, defaultMode: 0440}}
     - {name: key, secret: {secretName: cache-key, defaultMode: 0440}}
     - {name: s3-ca, secret: {secretName: cache-s3-ca, optional: true}}
+    - {name: data, persistentVolumeClaim: {claimName: data-cache-0}}

@@ -35,13 +35,18 @@ type object struct {
 		pod                 `yaml:",inline"`
 		ServiceName         string `yaml:"serviceName"`
 		PodManagementPolicy string `yaml:"podManagementPolicy"`
+		Replicas            int
+		Claims              []object `yaml:"volumeClaimTemplates"`
+		DNSNames            []string `yaml:"dnsNames"`
 		Template            struct{ Spec pod }
 	}
 }
 
 type pod struct {
-	SecurityContext map[string]any `yaml:"securityContext"`
-	InitContainers  []container    `yaml:"initContainers"`
+	name            string
+	NodeSelector    map[string]string `yaml:"nodeSelector"`
+	SecurityContext map[string]any    `yaml:"securityContext"`
+	InitContainers  []container       `yaml:"initContainers"`
 	Containers      []container
 	Volumes         []volume
 }
@@ -57,6 +62,9 @@ type volume struct {
 }
 
 type container struct {
+	ReadinessProbe struct {
+		HTTPGet struct{ Path string } `yaml:"httpGet"`
+	} `yaml:"readinessProbe"`
 	Args    []string
 	Env     []struct{ Name, Value string }
 	EnvFrom []struct {
@@ -69,29 +77,46 @@ type container struct {
 	} `yaml:"volumeMounts"`
 }
 
-// manifest returns the objects of a file of examples/deploy by kind and name, as "Service/cache", after replacing pairs of texts.
+// manifest returns the objects of a file of examples/deploy, after replacing pairs of texts.
 func manifest(t *testing.T, name string, oldNew ...string) map[string]object {
 	t.Helper()
+	return parseObjects(t, strings.NewReplacer(oldNew...).Replace(deployed(t, name)))
+}
+
+// parseObjects returns objects by kind and name, as "Service/cache".
+func parseObjects(t *testing.T, text string) map[string]object {
+	t.Helper()
 	objects := map[string]object{}
-	for dec := yaml.NewDecoder(strings.NewReader(strings.NewReplacer(oldNew...).Replace(deployed(t, name)))); ; {
+	for dec := yaml.NewDecoder(strings.NewReader(text)); ; {
 		var o object
 		if err := dec.Decode(&o); errors.Is(err, io.EOF) {
 			return objects
 		} else if err != nil {
-			t.Fatal(name, err)
+			t.Fatal(err)
 		}
 		objects[o.Kind+"/"+o.Metadata.Name] = o
 	}
 }
 
-// member returns the pod of the StatefulSet with an ordinal, and the claim that Kubernetes makes for it.
-func member(t *testing.T, ordinal int) pod {
+// statefulPods returns the pods of the StatefulSets in a manifest, sorted by name, with the claims that Kubernetes creates for them.
+func statefulPods(t *testing.T, text string) (pods []pod) {
 	t.Helper()
-	name := fmt.Sprint("cache-", ordinal)
-	p, data := manifest(t, "kubernetes.yaml", "$(POD_NAME)", name)["StatefulSet/cache"].Spec.Template.Spec, volume{Name: "data"}
-	data.Claim.Name = "data-" + name
-	p.Volumes = append(p.Volumes, data)
-	return p
+	for id, set := range parseObjects(t, text) {
+		for ordinal := range set.Spec.Replicas {
+			name := fmt.Sprint(set.Metadata.Name, "-", ordinal)
+			expanded := strings.NewReplacer("$(POD_NAME)", name, "$(POD_NAMESPACE)", "bank").Replace(text)
+			p := parseObjects(t, expanded)[id].Spec.Template.Spec
+			p.name = name
+			for _, template := range set.Spec.Claims {
+				v := volume{Name: template.Metadata.Name}
+				v.Claim.Name = v.Name + "-" + name
+				p.Volumes = append(p.Volumes, v)
+			}
+			pods = append(pods, p)
+		}
+	}
+	slices.SortFunc(pods, func(a, b pod) int { return cmp.Compare(a.name, b.name) })
+	return pods
 }
 
 func restoring(t *testing.T, source string) pod {
@@ -108,11 +133,12 @@ func TestKubernetesManifests(t *testing.T) {
 	if _, found := objects["Service/"+set.ServiceName]; !found || set.PodManagementPolicy != "Parallel" {
 		t.Fatalf("%+v", objects)
 	}
-	usual := takes(t, "kubernetes.yaml", member(t, 0).Containers[0].Args)
+	member := statefulPods(t, deployed(t, "kubernetes.yaml"))[0]
+	usual := takes(t, "kubernetes.yaml", member.Containers[0].Args)
 	if seeds := flagvalue.List(usual.cluster.seeds); usual.cluster.expect != len(seeds) || !strings.HasPrefix(seeds[0], usual.advertise+":") || usual.listenAddress != "0.0.0.0" {
 		t.Errorf("%d servers are expected, the seeds are %v and this one is at %s", usual.cluster.expect, seeds, usual.advertise)
 	}
-	for name, p := range map[string]pod{"kubernetes.yaml": member(t, 0), "restore.yaml": restoring(t, "/backups/monday"), "recover.yaml": recovering(t)} {
+	for name, p := range map[string]pod{"kubernetes.yaml": member, "restore.yaml": restoring(t, "/backups/monday"), "recover.yaml": recovering(t)} {
 		for _, c := range slices.Concat(p.InitContainers, p.Containers) {
 			// The standard "restricted" of Kubernetes refuses pods without these.
 			for want, have := range map[string]any{
@@ -128,6 +154,12 @@ func TestKubernetesManifests(t *testing.T) {
 		if cfg.advertise != usual.advertise || cfg.cluster.port != usual.cluster.port {
 			t.Errorf("%s: the first node is at %s:%s", name, cfg.advertise, cfg.cluster.port)
 		}
+		if cfg.audit.Dir == "" || !slices.Contains(p.Containers[0].Args, "--request-id-retention=24h") {
+			t.Errorf("%s: no audit log, or request IDs are not kept for 24 hours", name)
+		}
+		if strings.Contains(deployed(t, name), "ReadWriteMany") {
+			t.Errorf("%s needs a kind of volume that many clusters lack", name)
+		}
 		for variable, want := range map[string]string{"CACHECTL_TOKEN_FILE": cfg.dataDir + "/admin.token", "CACHECTL_SERVER": "https://localhost:" + cfg.port.String()} {
 			if !slices.Contains(p.Containers[0].Env, struct{ Name, Value string }{variable, want}) {
 				t.Errorf("%s: cachectl in a pod needs %s=%s", name, variable, want)
@@ -137,20 +169,14 @@ func TestKubernetesManifests(t *testing.T) {
 }
 
 // TestKubernetesWorstDays takes the steps of examples/deploy/README.md with the arguments and volumes of the manifests: the cluster is
-// restored from its archive, loses its majority, and is restored from a full backup.
+// restored from its archive and loses its quorum. TestChartWithTwoSites restores a full backup, which needs a shared volume.
 func TestKubernetesWorstDays(t *testing.T) {
 	testkit.CITier(t)
 	t.Parallel()
-	k := newKubelet(t)
-	k.scale(3)
-	k.do(http.MethodPut, "/api/kv/account/ann", "100")
-	k.do(http.MethodPost, "/api/storage/backup", `{"path": "monday", "roles": true}`)
+	k := newKubelet(t, deployed(t, "kubernetes.yaml"))
+	k.start()
 	k.do(http.MethodPut, "/api/kv/account/ann", "70")
-	written := time.Now()
-	k.await(0, "/api/storage/archive", "the archive to have the last write", func(body string) bool {
-		var status cache.ArchiveStatus
-		return json.Unmarshal([]byte(body), &status) == nil && !status.LastBase.IsZero() && status.Time.After(written)
-	})
+	k.awaitArchived()
 
 	for _, day := range []struct {
 		first   pod
@@ -159,35 +185,61 @@ func TestKubernetesWorstDays(t *testing.T) {
 	}{
 		{restoring(t, k.archive()), []string{"data-cache-0", "data-cache-1", "data-cache-2"}, "70"},
 		{recovering(t), []string{"data-cache-0", "data-cache-1"}, "70"},
-		{restoring(t, "/backups/monday"), []string{"data-cache-0", "data-cache-1", "data-cache-2"}, "100"},
 	} {
-		k.scale(0)
+		k.stop()
 		k.deleteClaims(day.lost...)
-		k.run(0, day.first)
-		k.await(0, "/readyz", "the first pod to be ready", always)
-		k.scale(0)
-		k.deleteClaims("data-cache-2")
-		k.scale(3)
-		for i := range 3 {
-			k.await(i, "/api/kv/account/ann", "the balance "+day.balance, func(body string) bool { return body == day.balance })
-		}
+		k.bootstrap(day.first, "data-cache-2")
+		k.awaitBalance(day.balance)
 	}
+}
+
+// bootstrap runs a pod in place of the first one, deletes leftover claims, and then starts the regular pods.
+func (k *kubelet) bootstrap(first pod, leftover ...string) {
+	k.t.Helper()
+	k.run(0, first)
+	k.awaitReady(0, first)
+	k.stop()
+	k.deleteClaims(leftover...)
+	k.start()
+}
+
+func (k *kubelet) awaitReady(i int, p pod) {
+	k.t.Helper()
+	k.await(i, p.Containers[0].ReadinessProbe.HTTPGet.Path, "the pod to be ready", always)
+}
+
+func (k *kubelet) awaitBalance(balance string) {
+	k.t.Helper()
+	for i := range k.pods {
+		k.await(i, "/api/kv/account/ann", "the balance "+balance, func(body string) bool { return body == balance })
+	}
+}
+
+// awaitArchived waits until the archive has all earlier writes.
+func (k *kubelet) awaitArchived() {
+	k.t.Helper()
+	written := time.Now()
+	k.await(0, "/api/storage/archive", "the archive to have the last write", func(body string) bool {
+		var status cache.ArchiveStatus
+		return json.Unmarshal([]byte(body), &status) == nil && !status.LastBase.IsZero() && status.Time.After(written)
+	})
 }
 
 // kubelet runs pods as processes on the loopback address. A claim or a secret is a directory with its name.
 type kubelet struct {
 	*servers // its ports are those of three APIs, and then those for the cluster
 	api      http.RoundTripper
+	pods     []pod // three
 	running  []*servertest.Process
 }
 
-func newKubelet(t *testing.T) *kubelet {
+func newKubelet(t *testing.T, manifest string) *kubelet {
 	t.Helper()
-	k := &kubelet{servers: newServers(t, 6)}
+	k := &kubelet{servers: newServers(t, 6), pods: statefulPods(t, manifest)}
 	certs, key := filepath.Join(k.dir, "cache-certs"), filepath.Join(k.dir, "cache-key")
 	ca, err := security.NewDevCA(certs, "default")
 	for i := 0; i < 3 && err == nil; i++ {
-		_, err = ca.Issue(fmt.Sprint("cache-", i), "127.0.0.1")
+		_, err = ca.Issue(k.pods[i].name, "127.0.0.1")
 	}
 	root, readErr := os.ReadFile(filepath.Join(certs, "ca.pem"))
 	if err := errors.Join(err, readErr, os.Mkdir(key, 0o700), cache.NewKeyFile(filepath.Join(key, "master.key"))); err != nil {
@@ -196,20 +248,20 @@ func newKubelet(t *testing.T) *kubelet {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(root)
 	k.api, k.client.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}, k
-	t.Cleanup(func() { k.scale(0) })
+	t.Cleanup(k.stop)
 	return k
 }
 
-// RoundTrip sends a request with TLS, and with the token of the administrator if cache-0 has written it.
+// RoundTrip sends a request with TLS, and with the token of the administrator if the first pod has written it.
 func (k *kubelet) RoundTrip(r *http.Request) (*http.Response, error) {
-	token, _ := os.ReadFile(filepath.Join(k.dir, "data-cache-0", "cache", "admin.token"))
+	token, _ := os.ReadFile(filepath.Join(k.dir, "data-"+k.pods[0].name, "cache", "admin.token"))
 	r = r.Clone(r.Context())
 	r.URL.Scheme = "https"
 	r.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(token)))
 	return k.api.RoundTrip(r)
 }
 
-// do sends a request to cache-0 until it succeeds.
+// do sends a request to the first pod until it succeeds.
 func (k *kubelet) do(method, path, body string) {
 	k.t.Helper()
 	testkit.Eventually(k.t, testTimeout, method+" "+path, func() bool {
@@ -219,8 +271,8 @@ func (k *kubelet) do(method, path, body string) {
 	})
 }
 
-// scale ends all pods, and runs n pods of the StatefulSet until each has all shards.
-func (k *kubelet) scale(n int) {
+// stop ends all pods.
+func (k *kubelet) stop() {
 	k.t.Helper()
 	for _, p := range k.running {
 		_ = p.Signal(syscall.SIGTERM) // it may have exited
@@ -229,11 +281,17 @@ func (k *kubelet) scale(n int) {
 		k.wait(p)
 	}
 	k.running = nil
-	for i := range n {
-		k.run(i, member(k.t, i))
+}
+
+// start runs the regular pods, and waits until each is ready and has all shards.
+func (k *kubelet) start() {
+	k.t.Helper()
+	for i, p := range k.pods {
+		k.run(i, p)
 	}
-	if n > 0 {
-		k.replicated(0, n)
+	k.replicated(0, len(k.pods))
+	for i, p := range k.pods {
+		k.awaitReady(i, p)
 	}
 }
 
@@ -289,7 +347,7 @@ func (k *kubelet) arguments(p pod, c container) (args []string) {
 		oldNew = append(oldNew, "="+m.MountPath, "="+filepath.Join(k.dir, cmp.Or(v.Claim.Name, v.Secret.Name)))
 	}
 	for i := range 3 {
-		oldNew = append(oldNew, fmt.Sprintf("cache-%d.cache-peers:8080", i), strings.TrimPrefix(k.url(i), "http://"))
+		oldNew = append(oldNew, k.pods[i].name+".cache-peers:8080", strings.TrimPrefix(k.url(i), "http://"))
 	}
 	for _, arg := range c.Args {
 		local := strings.NewReplacer(oldNew...).Replace(arg)
