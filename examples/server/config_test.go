@@ -146,6 +146,9 @@ func TestBadConfigExitsWithTwo(t *testing.T) {
 			t.Errorf("%v %v: exit code %d, %s", c.args, c.env, code, stderr.String())
 		}
 	}
+}
+
+func TestVersionAndHelp(t *testing.T) {
 	var stderr bytes.Buffer
 	if code := run([]string{"--version"}, environment("CACHE_PORT", "x"), &stderr); code != exitStopped || stderr.Len() > 0 {
 		t.Errorf("version: exit code %d, %s", code, stderr.String())
