@@ -92,6 +92,8 @@ func archiveRow() row {
 		lines("Archive uploads", "Bps", "{{node}}", of(`rate(cache_archive_uploaded_bytes_total{JOB}[RATE])`)),
 		lines("Archive errors and gaps", "short", "errors", of(`sum(increase(cache_archive_errors_total{JOB}[RATE]))`),
 			"gaps", of(`sum(increase(cache_archive_gaps_total{JOB}[RATE]))`)),
+		lines("Standby lag", "s", "lag", of(`max(cache_standby_lag_seconds{JOB})`)).
+			says("How far a standby is behind its primary, including its delay. It is 0 on a primary."),
 	}}
 }
 

@@ -122,6 +122,18 @@ groups:
         annotations:
           summary: 'The continuous backup is failing or behind'
           description: 'Run cachectl archive status. Fix the store or its credentials before the history runs out.'
+      - alert: StandbyBehind
+        expr: 'max by (job) (cache_alert_active{alert="standby_behind"}) == 1'
+        labels: {severity: page, cache_alert: standby_behind}
+        annotations:
+          summary: 'The standby has stopped or is behind'
+          description: 'Run cachectl standby status on it, and cachectl archive status on the primary.'
+      - alert: SiteSuperseded
+        expr: 'max by (job) (cache_alert_active{alert="site_superseded"}) == 1'
+        labels: {severity: page, cache_alert: site_superseded}
+        annotations:
+          summary: 'Another site was promoted in place of this one'
+          description: 'Move the clients to the new primary, reconcile the last writes, and rebuild this site as a standby.'
       - alert: ArchiveConflict
         expr: 'max by (job) (cache_alert_active{alert="archive_conflict"}) == 1'
         labels: {severity: page, cache_alert: archive_conflict}
