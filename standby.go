@@ -41,6 +41,8 @@ type StandbyOptions struct {
 func PrimaryOnly(ctx context.Context) context.Context { return node.PrimaryOnly(ctx) }
 
 // SiteRole says whether a cluster or standalone node accepts writes.
+//
+//	type SiteRole string
 type SiteRole = base.SiteRole
 
 // The roles of a site.
@@ -60,6 +62,34 @@ func (c *Cache) SiteRole() SiteRole { return c.node.SiteRole() }
 
 // StandbyStatus describes the role of a site, and how far a standby is behind. It has
 // JSON tags.
+//
+//	type StandbyStatus struct {
+//		Role SiteRole
+//		// Transition is "demoting" or "promoting" while the role changes. Role is
+//		// SiteStandby during both.
+//		Transition string
+//		// Lineage is the history that a standby follows, or that a promotion started.
+//		Lineage string
+//		// Version and Time are the point up to which a standby has all transactions. On
+//		// a primary they are the point of its promotion, if any. On a superseded site
+//		// they are the point after which the new primary lacks its writes.
+//		Version Version
+//		Time    time.Time
+//		// Lag is how far a standby is behind, including Delay. It is 0 if the standby
+//		// has everything and the primary is idle or demoted.
+//		Lag   time.Duration
+//		Delay time.Duration // StandbyOptions.Delay
+//		// Bottleneck is set if Lag exceeds Delay by ten seconds. It is "upload" if
+//		// changes reach the archive late or not at all, "download" if reading the
+//		// archive takes most of the time, and "apply" if the standby's writes do.
+//		Bottleneck string
+//		// Ended reports that the primary was demoted and the standby has all its writes.
+//		Ended bool
+//		// Error says why replay or a change of role is not progressing.
+//		Error string
+//		// Warning says what a forced promotion has left undone.
+//		Warning string
+//	}
 type StandbyStatus = base.StandbyStatus
 
 // StandbyStatus returns the role and progress of this site. It works on any node and

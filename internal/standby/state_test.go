@@ -1,0 +1,49 @@
+package standby
+
+import (
+	"bytes"
+	"errors"
+	"reflect"
+	"testing"
+
+	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testkit"
+)
+
+func TestMain(m *testing.M) { testkit.VerifyNoLeaks(m) }
+
+func sampleState() state {
+	claim := archiver.Marker{Kind: archiver.MarkSuccessor, Lineage: 1, Version: 2, Next: 3, At: 4}
+	return state{
+		Format: stateFormat, Phase: promoting, Lineage: 1, Position: 5, Changed: 6, Own: true, Ended: true,
+		Claim: claim, Forced: true, Offline: true, Refusal: "r", Unsent: []archiver.Marker{claim}, Lost: 7,
+		Local: []string{"role/a"}, Applied: 8, Backlog: slowApply, Error: "e", PolicyError: "p",
+	}
+}
+
+func TestGoldenState(t *testing.T) {
+	want := sampleState()
+	testkit.Golden(t, "state_v1", want.encode())
+	if got, err := decodeState(want.encode()); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+	for _, text := range []string{`{"format":2,"phase":"primary"}`, `{"format":1,"phase":"other"}`, `{`} {
+		if _, err := decodeState([]byte(text)); !errors.Is(err, base.ErrCorrupt) {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
+func FuzzDecodeState(f *testing.F) {
+	f.Add(sampleState().encode())
+	f.Fuzz(func(t *testing.T, buf []byte) {
+		st, err := decodeState(buf)
+		if err != nil {
+			return
+		}
+		if again, err := decodeState(st.encode()); err != nil || !bytes.Equal(again.encode(), st.encode()) {
+			t.Errorf("%+v became %+v, %v", st, again, err)
+		}
+	})
+}
