@@ -1,6 +1,5 @@
 # The HTTP API of the server, which serves this file as JSON at /api/openapi.json.
-# The schemas of the library's status types (Stats, NodeInfo, ...) are generated: see openapi.go.
-# The tests validate real requests and responses against the result.
+# The tests validate real requests and responses against it. Use no merge keys: some client generators ignore them.
 openapi: 3.0.3
 info:
   title: DistributedCache HTTP API
@@ -34,19 +33,13 @@ x-shared: # anchors for the rest of this file; not served
   - &binary {type: string, format: binary}
   - &version {type: integer, format: int64, minimum: 0, description: "Commit time in microseconds since the Unix epoch, or 0 for a missing key."}
   - &warning {type: string, description: Says how a joined key with several unescaped colons was split.}
-  - &keyFields
-    key: {type: string, description: "The joined form primary:secondary, percent-encoded."}
-    primary: {type: string, description: Unescaped. Omitted if a part of the key is not valid UTF-8.}
-    secondary: {type: string, description: Unescaped. Omitted if a part of the key is not valid UTF-8.}
-  - &itemFields
-    <<: *keyFields
-    value: {type: string, description: Omitted for a missing key and with keys_only.}
-    encoding: {type: string, enum: [base64], description: Present if the value is base64. A value that is not valid UTF-8 always is.}
-    version: *version
-    expires_at: {type: string, format: date-time}
+  - &keyField {type: string, description: "The joined form primary:secondary, percent-encoded."}
+  - &primaryField {type: string, description: Unescaped. Omitted if a part of the key is not valid UTF-8.}
+  - &secondaryField {type: string, description: Unescaped. Omitted if a part of the key is not valid UTF-8.}
+  - &valueField {type: string, description: Omitted for a missing key and with keys_only.}
+  - &encodingField {type: string, enum: [base64], description: Present if the value is base64. A value that is not valid UTF-8 always is.}
+  - &expiresAtField {type: string, format: date-time}
   - &unreachable {type: array, items: {type: string}, description: "With cluster=true, the nodes that did not respond."}
-  - &flag {in: query, allowEmptyValue: true, schema: {type: boolean}}
-  - &text {in: query, allowEmptyValue: true, schema: {type: string}}
   - &etag {description: "The version, in quotes.", schema: {type: string}}
   - &place {description: "In a cluster, for a key, a range within one primary or the first key of a batch: the shard, the responding node and the replicas (leader first): shard=7/30; node=n4; nodes=n2 n1 n3", schema: {type: string}}
   - &primary {name: primary, in: path, required: true, description: "1 to 1,024 bytes, percent-encoded.", schema: {type: string}}
@@ -54,32 +47,32 @@ x-shared: # anchors for the rest of this file; not served
   - &backupName {name: name, in: path, required: true, description: Path below the backup root. May contain slashes., schema: {type: string}}
   - &encoding {name: encoding, in: query, description: Values are base64 in both directions., schema: {type: string, enum: [base64]}}
   - &consistency {name: consistency, in: query, description: A stale read uses the local replica., schema: {type: string, enum: [linearizable, stale], default: linearizable}}
-  - &staleness {name: max_staleness, in: query, description: Requires consistency=stale., schema: {type: string, default: 5s}}
+  - &staleness {name: max_staleness, in: query, description: "Bounds a stale read. Requires consistency, and has no effect if that is linearizable.", schema: {type: string, default: 5s}}
   - &limit {name: limit, in: query, description: Maximum number of entries. A page also ends at 1 MiB., schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
-  - &cursor {<<: *text, name: cursor, description: The next_cursor of the previous response.}
-  - &reverse {<<: *flag, name: reverse, description: Scan in descending order.}
-  - &keysOnly {<<: *flag, name: keys_only, description: Omit values.}
-  - &prefix {<<: *text, name: prefix, description: Selects secondaries with this prefix. Excludes from and to.}
-  - &from {<<: *text, name: from, description: "First secondary, inclusive."}
-  - &to {<<: *text, name: to, description: "Last secondary, exclusive."}
-  - &start {<<: *text, name: start, description: "First key, inclusive, in the joined form primary:secondary."}
-  - &end {<<: *text, name: end, description: "Last key, exclusive, in the joined form primary:secondary."}
-  - &fromPrimary {<<: *text, name: from_primary, description: "First primary, inclusive."}
-  - &toPrimary {<<: *text, name: to_primary, description: "Last primary, exclusive."}
+  - &cursor {name: cursor, in: query, allowEmptyValue: true, schema: *string, description: The next_cursor of the previous response.}
+  - &reverse {name: reverse, in: query, allowEmptyValue: true, schema: *boolean, description: Scan in descending order.}
+  - &keysOnly {name: keys_only, in: query, allowEmptyValue: true, schema: *boolean, description: Omit values.}
+  - &prefix {name: prefix, in: query, allowEmptyValue: true, schema: *string, description: Selects secondaries with this prefix. Excludes from and to.}
+  - &from {name: from, in: query, allowEmptyValue: true, schema: *string, description: "First secondary, inclusive."}
+  - &to {name: to, in: query, allowEmptyValue: true, schema: *string, description: "Last secondary, exclusive."}
+  - &start {name: start, in: query, allowEmptyValue: true, schema: *string, description: "First key, inclusive, in the joined form primary:secondary."}
+  - &end {name: end, in: query, allowEmptyValue: true, schema: *string, description: "Last key, exclusive, in the joined form primary:secondary."}
+  - &fromPrimary {name: from_primary, in: query, allowEmptyValue: true, schema: *string, description: "First primary, inclusive."}
+  - &toPrimary {name: to_primary, in: query, allowEmptyValue: true, schema: *string, description: "Last primary, exclusive."}
   - &ttl {name: ttl, in: query, description: "Time to live, such as 500ms, 30s, 24h or 7d.", schema: {type: string}}
   - &expiresAt {name: expires_at, in: query, description: "Expiry time with a zone, such as 2030-12-31T23:59:59Z. Excludes ttl.", schema: {type: string}}
-  - &keepTTL {<<: *flag, name: keep_ttl, description: Keep the current expiry time.}
+  - &keepTTL {name: keep_ttl, in: query, allowEmptyValue: true, schema: *boolean, description: Keep the current expiry time.}
   - &add {name: add, in: query, description: The amount to add. A missing key counts as 0., schema: *int64}
   - &min {name: min, in: query, description: Lower bound of the sum., schema: *int64}
   - &max {name: max, in: query, description: Upper bound of the sum., schema: *int64}
-  - &touch {<<: *flag, name: touch, description: "Set ttl or expires_at, or remove the expiry if neither is given. Excludes add."}
+  - &touch {name: touch, in: query, allowEmptyValue: true, schema: *boolean, description: "Set ttl or expires_at, or remove the expiry if neither is given. Excludes add."}
   - &all {name: all, in: query, allowEmptyValue: true, description: Delete all keys of the primary., schema: {type: boolean}}
-  - &dryRun {<<: *flag, name: dry_run, description: Report what would happen and change nothing.}
-  - &count {<<: *flag, name: count, description: Count the keys before deleting them. Needs read permission.}
-  - &force {<<: *flag, name: force, description: Proceed even if fewer replicas remain than the replication factor requires.}
-  - &n {name: "n", in: query, description: Maximum number of entries., schema: {type: integer, minimum: 1, maximum: 1000, default: 20}}
+  - &dryRun {name: dry_run, in: query, allowEmptyValue: true, schema: *boolean, description: Report what would happen and change nothing.}
+  - &count {name: count, in: query, allowEmptyValue: true, schema: *boolean, description: Count the keys before deleting them. Needs read permission.}
+  - &force {name: force, in: query, allowEmptyValue: true, schema: *boolean, description: Proceed even if fewer replicas remain than the replication factor requires.}
+  - &n {name: "n", in: query, description: "Maximum number of entries, 20 unless n or limit is given.", schema: {type: integer, minimum: 1, maximum: 1000}}
   - &nAlias {name: limit, in: query, description: Alias of n., schema: {type: integer, minimum: 1, maximum: 1000}}
-  - &cluster {<<: *flag, name: cluster, description: Report on all nodes instead of this one.}
+  - &cluster {name: cluster, in: query, allowEmptyValue: true, schema: *boolean, description: Report on all nodes instead of this one.}
   - &idempotencyKey {name: Idempotency-Key, in: header, description: "Applies the write at most once, however often it is sent. Up to 255 bytes.", schema: {type: string}}
   - &ifMatch {name: If-Match, in: header, description: "The expected version (0: the key must not exist), or * (the key must exist).", schema: {type: string}}
   - &ifAbsent {name: If-None-Match, in: header, description: The key must not exist., schema: {type: string, enum: ["*"]}}
@@ -170,7 +163,7 @@ paths:
       consists of dots or contains slashes, which clients and proxies may rewrite in a path.
     parameters:
       - {name: primary, in: query, required: true, schema: {type: string}}
-      - {<<: *text, name: secondary, description: "If omitted, the request applies to a range of the primary."}
+      - {name: secondary, in: query, allowEmptyValue: true, schema: *string, description: "If omitted, the request applies to a range of the primary."}
     get:
       tags: [Keys]
       operationId: getByQuery
@@ -215,7 +208,7 @@ paths:
       summary: Scan across primaries
       description: Select keys with prefix, or from_primary and to_primary, or start and end. The result is not a snapshot.
       parameters:
-        [{<<: *text, name: prefix, description: Selects primaries with this prefix.}, *fromPrimary, *toPrimary, *start, *end,
+        [{name: prefix, in: query, allowEmptyValue: true, schema: *string, description: Selects primaries with this prefix.}, *fromPrimary, *toPrimary, *start, *end,
          *limit, *cursor, *reverse, *keysOnly, *encoding, *consistency, *staleness]
       responses: {"200": *page, default: *error}
   /api/export:
@@ -225,8 +218,8 @@ paths:
       summary: Stream a consistent snapshot
       description: Select keys as for a count. The export is complete only if its last line has ok.
       parameters:
-        [{<<: *text, name: primary, description: Selects the keys of this primary.},
-         {<<: *text, name: prefix, description: "Selects primaries with this prefix or, with primary, secondaries."},
+        [{name: primary, in: query, allowEmptyValue: true, schema: *string, description: Selects the keys of this primary.},
+         {name: prefix, in: query, allowEmptyValue: true, schema: *string, description: "Selects primaries with this prefix or, with primary, secondaries."},
          *fromPrimary, *toPrimary, *start, *end, *encoding]
       responses:
         "200":
@@ -244,8 +237,8 @@ paths:
       summary: Count keys
       description: Select keys as for a scan, or with primary and an optional prefix. Expired keys are not counted.
       parameters:
-        [{<<: *text, name: primary, description: Selects the keys of this primary.},
-         {<<: *text, name: prefix, description: "Selects primaries with this prefix or, with primary, secondaries."},
+        [{name: primary, in: query, allowEmptyValue: true, schema: *string, description: Selects the keys of this primary.},
+         {name: prefix, in: query, allowEmptyValue: true, schema: *string, description: "Selects primaries with this prefix or, with primary, secondaries."},
          *fromPrimary, *toPrimary, *start, *end, *consistency, *staleness,
          {name: limit, in: query, description: Stop counting at this number., schema: {type: integer, format: int64, minimum: 1}}]
       responses:
@@ -261,7 +254,7 @@ paths:
       summary: List primaries
       description: Lists, in order, the primaries that have a key in the range. Select the range as for a scan.
       parameters:
-        [{<<: *text, name: prefix, description: Selects primaries with this prefix.}, *fromPrimary, *toPrimary, *start, *end,
+        [{name: prefix, in: query, allowEmptyValue: true, schema: *string, description: Selects primaries with this prefix.}, *fromPrimary, *toPrimary, *start, *end,
          *limit, *cursor, *reverse, *consistency, *staleness]
       responses:
         "200": {description: One page., content: {application/json: {schema: {$ref: "#/components/schemas/PrimaryPage"}}}}
@@ -274,7 +267,7 @@ paths:
       description: Repeat the request with next_cursor, on any server, to receive every change exactly once.
       parameters:
         - {name: primary, in: query, description: Watch one primary., schema: {type: string}}
-        - {<<: *text, name: prefix, description: "Prefix of the primary, or of the secondary if primary is given."}
+        - {name: prefix, in: query, allowEmptyValue: true, schema: *string, description: "Prefix of the primary, or of the secondary if primary is given."}
         - *fromPrimary
         - *toPrimary
         - *start
@@ -283,7 +276,7 @@ paths:
         - *cursor
         - *keysOnly
         - *encoding
-        - {<<: *flag, name: snapshot, description: "Start with all existing items, and restart that way if the cursor is too old."}
+        - {name: snapshot, in: query, allowEmptyValue: true, schema: *boolean, description: "Start with all existing items, and restart that way if the cursor is too old."}
         - {name: wait, in: query, description: "How long to wait for a change, from 0s to 60s.", schema: {type: string, default: 20s}}
       responses:
         "200": {description: Zero or more changes., content: {application/json: {schema: {$ref: "#/components/schemas/Changes"}}}}
@@ -355,12 +348,12 @@ paths:
         default: *error
 
   /healthz:
-    get: &healthz {tags: [Monitoring], operationId: live, summary: Liveness probe, description: Fails only if the process must be restarted. Also on the metrics port., security: [], responses: *okOrError}
-    options: {<<: *healthz, operationId: liveByOptions}
+    get: {tags: [Monitoring], operationId: live, summary: Liveness probe, description: Fails only if the process must be restarted. Also on the metrics port., security: [], responses: *okOrError}
+    options: {tags: [Monitoring], operationId: liveByOptions, summary: Liveness probe, description: Fails only if the process must be restarted. Also on the metrics port., security: [], responses: *okOrError}
   /readyz:
     parameters: [{name: standby, in: query, description: Ignore the role of the site., schema: {type: string, enum: [ok]}}]
-    get: &readyz {tags: [Monitoring], operationId: ready, summary: Readiness probe, description: Also on the metrics port., security: [], responses: *ready}
-    options: {<<: *readyz, operationId: readyByOptions}
+    get: {tags: [Monitoring], operationId: ready, summary: Readiness probe, description: Also on the metrics port., security: [], responses: *ready}
+    options: {tags: [Monitoring], operationId: readyByOptions, summary: Readiness probe, description: Also on the metrics port., security: [], responses: *ready}
   /metrics:
     servers: [{url: "http://{host}:{port}", description: The metrics port, variables: {host: {default: 127.0.0.1}, port: {default: "9090"}}}]
     get:
@@ -492,7 +485,7 @@ paths:
       summary: Download a support bundle
       description: Contains state, metrics, goroutines, settings and recent log lines, but no values. Without authentication, only local clients may ask.
       parameters:
-        - {<<: *flag, name: keys, description: Include key names.}
+        - {name: keys, in: query, allowEmptyValue: true, schema: *boolean, description: Include key names.}
         - {name: since, in: query, description: "Maximum age of log lines, such as 1h.", schema: {type: string}}
       responses: {"200": {description: A zip file., content: {application/zip: {schema: *binary}}}, default: *error}
 
@@ -524,7 +517,7 @@ paths:
       operationId: drainNode
       summary: Move all replicas off a node
       description: The drain continues if the client disconnects.
-      parameters: [*nodeID, *force, *dryRun, {<<: *flag, name: leaders_only, description: "Move only leadership, until undrain or the node's restart. Excludes the other parameters."}]
+      parameters: [*nodeID, *force, *dryRun, {name: leaders_only, in: query, allowEmptyValue: true, schema: *boolean, description: "Move only leadership, until undrain or the node's restart. Excludes the other parameters."}]
       responses:
         "200":
           description: A stream of progress lines whose last line has ok or error. A dry run returns the plan, and leaders_only returns ok.
@@ -835,7 +828,7 @@ paths:
           content: {application/json: {schema: {type: object, required: [name, roles], properties: {name: *string, roles: {type: array, items: *string}}}}}
         default: *error
   /api/auth/token:
-    post: {tags: [Access], operationId: renewToken, summary: Extend the lifetime of the request's token, description: Needs the renew permission., parameters: [{<<: *ttl, allowEmptyValue: true}], responses: *token}
+    post: {tags: [Access], operationId: renewToken, summary: Extend the lifetime of the request's token, description: Needs the renew permission., parameters: [{name: ttl, in: query, allowEmptyValue: true, description: "The new lifetime, such as 24h or 7d.", schema: *string}], responses: *token}
 
 components:
   securitySchemes:
@@ -855,7 +848,17 @@ components:
       oneOf:
         - {type: object, properties: {primary: *string, secondary: {type: string, default: ""}}}
         - {type: string}
-    Item: {type: object, required: [key, version], properties: *itemFields}
+    Item:
+      type: object
+      required: [key, version]
+      properties:
+        key: *keyField
+        primary: *primaryField
+        secondary: *secondaryField
+        value: *valueField
+        encoding: *encodingField
+        version: *version
+        expires_at: *expiresAtField
     Page:
       type: object
       required: [items, next_cursor]
@@ -877,7 +880,7 @@ components:
               primary: {type: string, description: Unescaped. Omitted if it is not valid UTF-8.}
         next_cursor: {type: string, description: Empty on the last page.}
         warning: *warning
-    Written: {type: object, required: [version], properties: {version: *version, sum: {<<: *int64, description: The new value after an add.}}}
+    Written: {type: object, required: [version], properties: {version: *version, sum: {type: integer, format: int64, description: The new value after an add.}}}
     RangeDeletion:
       type: object
       required: [ok, range]
@@ -885,7 +888,7 @@ components:
         ok: *boolean
         range: {type: string, description: "The range as [start, end), for display."}
         dry_run: *boolean
-        count: {<<: *int64, description: "With dry_run or count, the number of keys found just before the deletion."}
+        count: {type: integer, format: int64, description: "With dry_run or count, the number of keys found just before the deletion."}
         count_truncated: {type: boolean, description: Counting stopped after half of the request timeout. The range has at least count keys.}
     Changes:
       type: object
@@ -893,13 +896,19 @@ components:
       properties:
         events: {type: array, items: {$ref: "#/components/schemas/Change"}}
         next_cursor: *string
-        current: {<<: *version, description: "All changes up to this version have been reported. If absent, ask again immediately."}
+        current: {type: integer, format: int64, minimum: 0, description: "All changes up to this version have been reported. If absent, ask again immediately."}
         warning: *warning
     Change:
       type: object
       required: [kind, key, version, cursor]
       properties:
-        <<: *itemFields
+        key: *keyField
+        primary: *primaryField
+        secondary: *secondaryField
+        value: *valueField
+        encoding: *encodingField
+        version: *version
+        expires_at: *expiresAtField
         kind: {type: string, enum: [put, delete, expire, delete_range, reset], description: "After reset, discard what was reported. All items follow as puts."}
         end: {type: string, description: Exclusive end of a deleted range. Absent if the range has no end.}
         end_primary: *string
@@ -917,9 +926,9 @@ components:
         ttl: {type: string, description: "For put, add and touch."}
         expires_at: {type: string, description: Instead of ttl.}
         keep_ttl: {type: boolean, description: For put.}
-        delta: {<<: *int64, description: Required for add.}
-        min: {<<: *int64, description: Lower bound of the sum.}
-        max: {<<: *int64, description: Upper bound of the sum.}
+        delta: {type: integer, format: int64, description: Required for add.}
+        min: {type: integer, format: int64, description: Lower bound of the sum.}
+        max: {type: integer, format: int64, description: Upper bound of the sum.}
         if_version: *version
         if_absent: *boolean
         if_present: *boolean
@@ -932,9 +941,11 @@ components:
       type: object
       required: [key, version]
       properties:
-        <<: *keyFields
+        key: *keyField
+        primary: *primaryField
+        secondary: *secondaryField
         version: *version
-        sum: {<<: *int64, description: The new value after an add.}
+        sum: {type: integer, format: int64, description: The new value after an add.}
         error: {$ref: "#/components/schemas/Error"}
         culprit: {type: boolean, description: This operation caused the atomic batch to be rejected.}
     Outcome: {type: string, enum: [applied, not_applied, unknown]}
@@ -949,15 +960,17 @@ components:
       type: object
       required: [code, message, retry_after_ms, request_id]
       properties:
-        <<: *keyFields
+        key: *keyField
+        primary: *primaryField
+        secondary: *secondaryField
         code: {type: string, description: "A stable identifier such as not_found, version_mismatch or unavailable. The server's README lists all codes."}
         message: {type: string, description: For people. The wording may change.}
         outcome: {$ref: "#/components/schemas/Outcome"}
-        retry_after_ms: {<<: *int64, description: 0 if the server has no advice.}
+        retry_after_ms: {type: integer, format: int64, description: 0 if the server has no advice.}
         request_id: *string
         standby: {type: boolean, description: "With unavailable, true if this site is not the primary."}
-        have: {<<: *version, description: "With version_mismatch, the current version."}
-        number: {<<: *int64, description: "With out_of_bounds, the current value."}
+        have: {type: integer, format: int64, minimum: 0, description: "With version_mismatch, the current version."}
+        number: {type: integer, format: int64, description: "With out_of_bounds, the current value."}
     Role:
       type: object
       properties:
@@ -981,6 +994,596 @@ components:
         token: {type: string, description: The secret. Returned only when the token is created.}
         id: *string
         subject: *string
-        roles: {<<: *strings, nullable: true}
+        roles: {type: array, items: *string, nullable: true}
         created: {type: string, format: date-time}
         expires: {type: string, format: date-time}
+
+    # The rest is generated from Go types: go test ./examples/server -run TestOpenAPIFileIsComplete -update
+    Address:
+      properties:
+        address: {type: string}
+        node_id: {type: string}
+        run: {type: string}
+        serving: {type: boolean}
+      required: [node_id, address, run, serving]
+      type: object
+    Alert:
+      properties:
+        active: {type: boolean}
+        message: {type: string}
+        name: {type: string}
+        node: {type: string}
+        rule: {type: string}
+        since: {format: date-time, type: string}
+      required: [name, rule, since, message, active]
+      type: object
+    ArchiveLineage:
+      properties:
+        bases: {format: int64, type: integer}
+        bytes: {format: int64, type: integer}
+        conflict: {type: boolean}
+        encrypted: {type: boolean}
+        gaps:
+          items:
+            properties:
+              from: {format: int64, type: integer}
+              from_time: {format: date-time, type: string}
+              to: {format: int64, type: integer}
+              to_time: {format: date-time, type: string}
+            required: [from, to, from_time, to_time]
+            type: object
+          nullable: true
+          type: array
+        host: {type: string}
+        id: {type: string}
+        intervals:
+          items:
+            properties:
+              from: {format: int64, type: integer}
+              from_time: {format: date-time, type: string}
+              to: {format: int64, type: integer}
+              to_time: {format: date-time, type: string}
+            required: [from, to, from_time, to_time]
+            type: object
+          nullable: true
+          type: array
+        keys: {format: int64, type: integer}
+        keys_time: {format: date-time, type: string}
+        missing:
+          items:
+            properties:
+              from: {format: int64, type: integer}
+              from_time: {format: date-time, type: string}
+              to: {format: int64, type: integer}
+              to_time: {format: date-time, type: string}
+            required: [from, to, from_time, to_time]
+            type: object
+          nullable: true
+          type: array
+        newest: {format: int64, type: integer}
+        nodes:
+          items: {type: string}
+          nullable: true
+          type: array
+        origin: {type: string}
+        segments: {format: int64, type: integer}
+        unchecked:
+          nullable: true
+          properties:
+            from: {format: int64, type: integer}
+            from_time: {format: date-time, type: string}
+            to: {format: int64, type: integer}
+            to_time: {format: date-time, type: string}
+          required: [from, to, from_time, to_time]
+          type: object
+      required: [id, intervals, gaps, missing, newest, bases, segments, bytes, encrypted, keys]
+      type: object
+    ArchiveStatus:
+      properties:
+        conflict: {type: boolean}
+        damage: {type: string}
+        enabled: {type: boolean}
+        lag_ns: {format: int64, type: integer}
+        last_base: {format: date-time, type: string}
+        last_error: {type: string}
+        last_gap:
+          nullable: true
+          properties:
+            from: {format: int64, type: integer}
+            from_time: {format: date-time, type: string}
+            to: {format: int64, type: integer}
+            to_time: {format: date-time, type: string}
+          required: [from, to, from_time, to_time]
+          type: object
+        lineage: {type: string}
+        node: {type: string}
+        prune_error: {type: string}
+        time: {format: date-time, type: string}
+        version: {format: int64, type: integer}
+      required: [enabled, version, lag_ns]
+      type: object
+    BackupInfo:
+      properties:
+        bytes: {format: int64, type: integer}
+        cluster: {type: string}
+        created: {format: date-time, type: string}
+        name: {type: string}
+        node: {type: string}
+        verified: {format: date-time, nullable: true, type: string}
+      required: [name, created, bytes, verified, node, cluster]
+      type: object
+    BuildInfo:
+      properties:
+        data_format: {format: int64, type: integer}
+        go: {type: string}
+        revision: {type: string}
+        version: {type: string}
+      required: [version, go, data_format]
+      type: object
+    ClusterEvent:
+      properties:
+        at: {format: date-time, type: string}
+        by: {type: string}
+        kind: {type: string}
+        message: {type: string}
+        node: {type: string}
+        restore_to: {format: int64, type: integer}
+      required: [at, node, kind, message]
+      type: object
+    ClusterSample:
+      properties:
+        at: {format: date-time, type: string}
+        nodes:
+          items:
+            properties:
+              disk_bytes: {format: int64, type: integer}
+              errors: {type: number}
+              in_flight: {format: int64, type: integer}
+              keys_read: {type: number}
+              keys_written: {type: number}
+              node: {type: string}
+              sync_p99_ns: {format: int64, type: integer}
+            required: [node, keys_read, keys_written, errors, in_flight, sync_p99_ns, disk_bytes]
+            type: object
+          nullable: true
+          type: array
+      required: [at, nodes]
+      type: object
+    ClusterSettings:
+      properties:
+        dead_node_grace_ns: {format: int64, type: integer}
+        leader_zones:
+          items: {type: string}
+          nullable: true
+          type: array
+        replication_factor: {format: int64, type: integer}
+        shards: {format: int64, type: integer}
+      required: [replication_factor, dead_node_grace_ns, shards, leader_zones]
+      type: object
+    Comparison:
+      properties:
+        bytes: {format: int64, type: integer}
+        differences:
+          items:
+            properties:
+              key: {type: string}
+              nodes:
+                items: {type: string}
+                nullable: true
+                type: array
+              outvoted: {type: boolean}
+              primary: {nullable: true, type: string}
+              secondary: {nullable: true, type: string}
+              shard: {format: int64, type: integer}
+            required: [shard, key, outvoted, nodes]
+            type: object
+          nullable: true
+          type: array
+        items: {format: int64, type: integer}
+        ok: {type: boolean}
+        skipped:
+          items:
+            properties:
+              node: {type: string}
+              reason: {type: string}
+              shard: {format: int64, type: integer}
+            required: [shard, node, reason]
+            type: object
+          nullable: true
+          type: array
+      required: [ok, items, bytes, skipped, differences]
+      type: object
+    Diagnosis:
+      properties:
+        ok: {type: boolean}
+        problems:
+          items:
+            properties:
+              do: {type: string}
+              message: {type: string}
+              name: {type: string}
+              node: {type: string}
+            required: [node, name, message, do]
+            type: object
+          nullable: true
+          type: array
+      required: [ok, problems]
+      type: object
+    DrainPlan:
+      properties:
+        bytes: {format: int64, type: integer}
+        copies: {format: int64, type: integer}
+        moves:
+          items:
+            properties:
+              from: {type: string}
+              shard: {format: int64, type: integer}
+              to: {type: string}
+            required: [shard, from, to]
+            type: object
+          nullable: true
+          type: array
+        node: {type: string}
+        wanted: {format: int64, type: integer}
+      required: [node, moves, bytes, copies, wanted]
+      type: object
+    EvictionRule:
+      properties:
+        all: {type: boolean}
+        max_bytes: {format: int64, type: integer}
+        prefix: {type: string}
+      required: [prefix, max_bytes]
+      type: object
+    EvictionStatus:
+      properties:
+        all: {type: boolean}
+        bytes: {format: int64, type: integer}
+        evicted: {format: int64, type: integer}
+        max_bytes: {format: int64, type: integer}
+        prefix: {type: string}
+      required: [prefix, max_bytes, bytes, evicted]
+      type: object
+    Health:
+      properties:
+        ok: {type: boolean}
+        problems:
+          items: {type: string}
+          nullable: true
+          type: array
+        reads: {type: boolean}
+        writes: {type: boolean}
+      required: [ok, reads, writes, problems]
+      type: object
+    HotKey:
+      properties:
+        bytes: {format: int64, type: integer}
+        count: {format: int64, type: integer}
+        error: {format: int64, type: integer}
+        key: {type: string}
+        node: {type: string}
+        primary: {nullable: true, type: string}
+        reads: {format: int64, type: integer}
+        secondary: {nullable: true, type: string}
+        writes: {format: int64, type: integer}
+      required: [key, count, error]
+      type: object
+    NodeInfo:
+      properties:
+        addr: {type: string}
+        clock_offset_ns: {format: int64, type: integer}
+        id: {type: string}
+        leaders: {format: int64, type: integer}
+        self: {type: boolean}
+        shards: {format: int64, type: integer}
+        state: {type: string}
+        used_disk_bytes: {format: int64, type: integer}
+        version: {type: string}
+        zone: {type: string}
+      required: [id, state, self, shards, leaders, used_disk_bytes, version, clock_offset_ns]
+      type: object
+    NodeReport:
+      properties:
+        addr: {type: string}
+        alerts:
+          items:
+            properties:
+              active: {type: boolean}
+              message: {type: string}
+              name: {type: string}
+              rule: {type: string}
+              since: {format: date-time, type: string}
+            required: [name, rule, since, message, active]
+            type: object
+          nullable: true
+          type: array
+        applied:
+          additionalProperties: {format: int64, type: integer}
+          nullable: true
+          type: object
+        build: {$ref: '#/components/schemas/BuildInfo'}
+        certificate_ends: {format: date-time, nullable: true, type: string}
+        error: {type: string}
+        events:
+          items: {$ref: '#/components/schemas/ClusterEvent'}
+          nullable: true
+          type: array
+        health: {$ref: '#/components/schemas/Health'}
+        hot_total: {format: int64, type: integer}
+        hotkeys:
+          items:
+            properties:
+              bytes: {format: int64, type: integer}
+              count: {format: int64, type: integer}
+              error: {format: int64, type: integer}
+              key: {type: string}
+              primary: {nullable: true, type: string}
+              reads: {format: int64, type: integer}
+              secondary: {nullable: true, type: string}
+              writes: {format: int64, type: integer}
+            required: [key, count, error]
+            type: object
+          nullable: true
+          type: array
+        node: {type: string}
+        regroup_waits: {type: string}
+        regroup_waits_ns: {format: int64, type: integer}
+        repairs:
+          items:
+            properties:
+              at: {format: date-time, type: string}
+              error: {type: string}
+              node: {type: string}
+              step: {type: string}
+            required: [at, node, step]
+            type: object
+          nullable: true
+          type: array
+        slow:
+          items:
+            properties:
+              at: {format: date-time, type: string}
+              duration_ns: {format: int64, type: integer}
+              error: {type: string}
+              key: {type: string}
+              keys: {format: int64, type: integer}
+              op: {type: string}
+              primary: {nullable: true, type: string}
+              secondary: {nullable: true, type: string}
+              stages:
+                properties:
+                  apply_ns: {format: int64, type: integer}
+                  forward_ns: {format: int64, type: integer}
+                  queue_ns: {format: int64, type: integer}
+                  quorum_ns: {format: int64, type: integer}
+                  slowest: {type: string}
+                required: [queue_ns, forward_ns, quorum_ns, apply_ns]
+                type: object
+            required: [at, op, key, keys, duration_ns, stages]
+            type: object
+          nullable: true
+          type: array
+        slow_sync_ns: {format: int64, type: integer}
+        stats: {$ref: '#/components/schemas/Stats'}
+      required: [node, build, health, alerts, stats, hot_total]
+      type: object
+    Plan:
+      properties:
+        moves:
+          items:
+            properties:
+              from: {type: string}
+              shard: {format: int64, type: integer}
+              to: {type: string}
+            required: [shard, from, to]
+            type: object
+          nullable: true
+          type: array
+      required: [moves]
+      type: object
+    Progress:
+      properties:
+        done: {format: int64, type: integer}
+        done_bytes: {format: int64, type: integer}
+        stage: {type: string}
+        total: {format: int64, type: integer}
+        total_bytes: {format: int64, type: integer}
+        waits: {type: string}
+      required: [stage, done, total, done_bytes, total_bytes]
+      type: object
+    Repairs:
+      properties:
+        moves:
+          items:
+            properties:
+              from: {type: string}
+              shard: {format: int64, type: integer}
+              to: {type: string}
+            required: [shard, from, to]
+            type: object
+          nullable: true
+          type: array
+        steps:
+          items:
+            properties:
+              at: {format: date-time, type: string}
+              error: {type: string}
+              node: {type: string}
+              step: {type: string}
+            required: [at, node, step]
+            type: object
+          nullable: true
+          type: array
+        waits: {type: string}
+      required: [moves, steps]
+      type: object
+    Sample:
+      properties:
+        alerts: {format: int64, type: integer}
+        at: {format: date-time, type: string}
+        disk_bytes: {format: int64, type: integer}
+        disk_free_bytes: {format: int64, type: integer}
+        errors: {type: number}
+        goroutines: {format: int64, type: integer}
+        heap_bytes: {format: int64, type: integer}
+        in_flight: {format: int64, type: integer}
+        reads: {type: number}
+        sync_p99_ns: {format: int64, type: integer}
+        writes: {type: number}
+      required: [at, reads, writes, errors, in_flight, sync_p99_ns, disk_bytes, disk_free_bytes, heap_bytes, goroutines, alerts]
+      type: object
+    ShardInfo:
+      properties:
+        applied: {format: int64, type: integer}
+        clock: {format: int64, type: integer}
+        leader: {type: string}
+        missing: {format: int64, type: integer}
+        replicas:
+          items: {type: string}
+          nullable: true
+          type: array
+        requests: {format: int64, type: integer}
+        shard: {format: int64, type: integer}
+        state: {type: string}
+      required: [shard, leader, replicas, applied, clock, requests, state, missing]
+      type: object
+    SlowOp:
+      properties:
+        at: {format: date-time, type: string}
+        duration_ns: {format: int64, type: integer}
+        error: {type: string}
+        key: {type: string}
+        keys: {format: int64, type: integer}
+        node: {type: string}
+        op: {type: string}
+        primary: {nullable: true, type: string}
+        secondary: {nullable: true, type: string}
+        stages:
+          properties:
+            apply_ns: {format: int64, type: integer}
+            forward_ns: {format: int64, type: integer}
+            queue_ns: {format: int64, type: integer}
+            quorum_ns: {format: int64, type: integer}
+            slowest: {type: string}
+          required: [queue_ns, forward_ns, quorum_ns, apply_ns]
+          type: object
+      required: [at, op, key, keys, duration_ns, stages]
+      type: object
+    StandbyStatus:
+      properties:
+        bottleneck: {type: string}
+        delay_ns: {format: int64, type: integer}
+        ended: {type: boolean}
+        error: {type: string}
+        lag_ns: {format: int64, type: integer}
+        lineage: {type: string}
+        role: {type: string}
+        time: {format: date-time, type: string}
+        transition: {type: string}
+        version: {format: int64, type: integer}
+        warning: {type: string}
+      required: [role, version, lag_ns]
+      type: object
+    Stats:
+      properties:
+        backup:
+          properties:
+            bytes: {format: int64, type: integer}
+            duration_ns: {format: int64, type: integer}
+            last_unix: {format: int64, type: integer}
+          required: [last_unix, duration_ns, bytes]
+          type: object
+        in_flight: {format: int64, type: integer}
+        node: {type: string}
+        ops:
+          items:
+            properties:
+              count: {format: int64, type: integer}
+              errors: {format: int64, type: integer}
+              keys: {format: int64, type: integer}
+              max_ns: {format: int64, type: integer}
+              op: {type: string}
+              p50_ns: {format: int64, type: integer}
+              p99_ns: {format: int64, type: integer}
+            required: [op, count, errors, p50_ns, p99_ns, max_ns, keys]
+            type: object
+          nullable: true
+          type: array
+        refused: {format: int64, type: integer}
+        requests: {format: int64, type: integer}
+        shards: {format: int64, type: integer}
+        storage:
+          properties:
+            block_cache_bytes: {format: int64, type: integer}
+            block_cache_hits: {format: int64, type: integer}
+            block_cache_misses: {format: int64, type: integer}
+            compaction_bytes: {format: int64, type: integer}
+            compaction_debt_bytes: {format: int64, type: integer}
+            compaction_time_ns: {format: int64, type: integer}
+            compactions: {format: int64, type: integer}
+            disk_bytes: {format: int64, type: integer}
+            disk_free_bytes: {format: int64, type: integer}
+            disk_size_bytes: {format: int64, type: integer}
+            flushes: {format: int64, type: integer}
+            memtable_bytes: {format: int64, type: integer}
+            raft_log_bytes: {format: int64, type: integer}
+            read_amp: {format: int64, type: integer}
+            read_cache_bytes: {format: int64, type: integer}
+            read_cache_hits: {format: int64, type: integer}
+            read_cache_items: {format: int64, type: integer}
+            read_cache_misses: {format: int64, type: integer}
+            reserve_bytes: {format: int64, type: integer}
+            sync_p99_ns: {format: int64, type: integer}
+            wal_bytes: {format: int64, type: integer}
+            write_stalls: {format: int64, type: integer}
+          required: [disk_bytes, raft_log_bytes, disk_free_bytes, disk_size_bytes, reserve_bytes, memtable_bytes, block_cache_bytes, block_cache_hits, block_cache_misses, read_cache_bytes, read_cache_items, read_cache_hits, read_cache_misses, wal_bytes, flushes, compactions, compaction_time_ns, compaction_bytes, compaction_debt_bytes, read_amp, write_stalls, sync_p99_ns]
+          type: object
+        uptime_ns: {format: int64, type: integer}
+      required: [node, uptime_ns, shards, ops, storage, in_flight, refused, requests, backup]
+      type: object
+    StopCheck:
+      properties:
+        left: {format: int64, type: integer}
+        node: {type: string}
+        ok: {type: boolean}
+        reason: {type: string}
+        shards:
+          items: {format: int64, type: integer}
+          nullable: true
+          type: array
+        voters: {format: int64, type: integer}
+      required: [node, ok, shards, left, voters]
+      type: object
+    UpgradeStatus:
+      properties:
+        finalized: {type: boolean}
+        finalizing: {type: boolean}
+        format: {format: int64, type: integer}
+        nodes:
+          items:
+            properties:
+              error: {type: string}
+              format: {format: int64, type: integer}
+              hold_format: {type: boolean}
+              newest_format: {format: int64, type: integer}
+              node: {type: string}
+            required: [node, newest_format, format, hold_format]
+            type: object
+          nullable: true
+          type: array
+        rollback_to: {type: string}
+      required: [format, finalized, finalizing, rollback_to, nodes]
+      type: object
+    Work:
+      properties:
+        key_file: {type: string}
+        node: {type: string}
+        old_key_files:
+          items: {type: string}
+          nullable: true
+          type: array
+        path: {type: string}
+        progress: {$ref: '#/components/schemas/Progress'}
+        took_ms: {format: int64, type: integer}
+        verified: {type: boolean}
+      required: [progress, took_ms]
+      type: object

@@ -170,9 +170,11 @@ func (q *query) consistency() []cache.ReadOption {
 	switch c := q.get("consistency"); {
 	case c == "stale":
 		return []cache.ReadOption{cache.Stale(q.duration("max_staleness", 5*time.Second))}
+	case c == "linearizable":
+		q.duration("max_staleness", 0) // generated clients send its default, and such a read meets any bound
 	case q.has("max_staleness"):
 		q.fail(invalidf("max_staleness requires consistency=stale"))
-	case q.has("consistency") && c != "linearizable":
+	case q.has("consistency"):
 		q.fail(invalidf("consistency=%q: expected linearizable or stale", c))
 	}
 	return nil
@@ -298,6 +300,9 @@ func keyInQuery(r *http.Request) *http.Request {
 	path := kvPrefix + url.PathEscape(query.Get("primary"))
 	if query.Has("secondary") {
 		path += "/" + url.PathEscape(query.Get("secondary"))
+		if r.Method == http.MethodGet && query.Get("limit") == strconv.Itoa(defaultPageItems) {
+			query.Del("limit") // generated clients send the default, because this route also scans
+		}
 	}
 	query.Del("primary")
 	query.Del("secondary")
