@@ -234,7 +234,7 @@ func (s *sources) checkKept(name, value, at string) error {
 }
 
 // flagName finds the flags that a message names.
-var flagName = regexp.MustCompile(`--([a-z-]+)`)
+var flagName = regexp.MustCompile(`--([a-z0-9-]+)`)
 
 // where returns the line or the variable that has set the first such flag of a message, "" if the command line names them all.
 func (s *sources) where(message string) string {
