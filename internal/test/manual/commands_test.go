@@ -276,9 +276,9 @@ func (r *runner) block(b block) error {
 	}
 	script = strings.Join(lines, "\n")
 	fmt.Printf("%s:%d:\n\t%s\n", b.file, b.line, strings.ReplaceAll(script, "\n", "\n\t"))
-	if strings.Contains(script, "curl ") {
-		if _, err := exec.LookPath("curl"); err != nil {
-			fmt.Printf("%s:%d: NOT RUN: there is no curl on this machine\n", b.file, b.line)
+	for _, tool := range []string{"curl", "redis-cli"} {
+		if _, err := exec.LookPath(tool); err != nil && strings.Contains(script, tool+" ") {
+			fmt.Printf("%s:%d: NOT RUN: there is no %s on this machine\n", b.file, b.line, tool)
 			return nil
 		}
 	}
