@@ -116,16 +116,19 @@ func (s *Server) sweepRecords(records []cache.Item) (busy bool, _ error) {
 func (s *Server) sweepRecord(record cache.Item) (deleted bool, _ error) {
 	primary, inUse := record.Key.Secondary, false
 	for from := pagesOf(primary).Start; ; {
-		pages, dead, err := s.sweepGeneration(from)
+		g, err := s.findGeneration(from)
+		if err == nil && g.dead {
+			err = s.deletePages(g)
+		}
 		if err != nil {
 			return deleted, err
 		}
-		if pages == (cache.Range{}) {
+		if g.pages == (cache.Range{}) {
 			break
 		}
 		inUse = true
-		deleted = deleted || dead
-		from = pages.End
+		deleted = deleted || g.dead
+		from = g.pages.End
 	}
 	if inUse || time.Since(record.Version.Time()) < sweepInterval+s.opts.RequestTimeout {
 		return deleted, nil
@@ -133,33 +136,46 @@ func (s *Server) sweepRecord(record cache.Item) (deleted bool, _ error) {
 	return s.dropRecord(record)
 }
 
-// sweepGeneration finds the first generation with a page at or after from, and deletes it if it is dead.
+// storedGeneration is what the sweeper has read about a generation.
+type storedGeneration struct {
+	pages  cache.Range // zero if there is no generation
+	dead   bool
+	checks []cache.Op // must hold for the first deletion
+}
+
+// findGeneration returns the first generation with a page at or after from.
 //
 // The order of the reads makes a transaction unnecessary. A page never precedes both the lease and the
 // header, and the header replaces the lease atomically. So if a page is seen, then no lease and then no
 // header, the generation has ended. The first two are one read, because the lease sorts first.
-func (s *Server) sweepGeneration(from cache.Key) (pages cache.Range, dead bool, _ error) {
+//
+// Expiry is the exception: an EXPIRE in flight, or from a node with a slower clock, can extend a header that
+// a read saw as expired. Only a write that checks its absence makes that final.
+func (s *Server) findGeneration(from cache.Key) (stored storedGeneration, _ error) {
 	ctx, cancel := s.timeout()
 	defer cancel()
 	t := txn{r: direct{ctx, s.cache}}
 	first := t.peek(from, cache.KeysOnly()).Key.Secondary
 	g, found := collection.GenerationOf(first)
 	if !found {
-		return pages, false, t.err
+		return stored, t.err
 	}
-	pages = cache.Primary(from.Primary).Prefix(g.Prefix())
+	stored.pages = cache.Primary(from.Primary).Prefix(g.Prefix())
 	if first == g.Lease() {
-		return pages, false, nil
+		return stored, nil
 	}
-	if c := t.peekCollection(from.Primary); t.err != nil || c != nil && c.Generation() == g {
-		return pages, false, t.err
+	c, occupied := t.peekCollection(from.Primary)
+	stored.dead = c == nil || c.Generation() != g
+	if !occupied {
+		stored.checks = []cache.Op{cache.CheckOp(cache.K(from.Primary, ""), 0)}
 	}
-	return pages, true, s.deletePages(pages)
+	return stored, t.err
 }
 
 // deletePages avoids DeleteRange. Each of those is an event with a restore point, and they would
 // displace the events that an operator needs.
-func (s *Server) deletePages(r cache.Range) error {
+func (s *Server) deletePages(g storedGeneration) error {
+	r, checks := g.pages, g.checks
 	for limit := sweepBatch; ; {
 		ctx, cancel := s.timeout()
 		t, rest := txn{r: direct{ctx, s.cache}}, r
@@ -169,29 +185,34 @@ func (s *Server) deletePages(r cache.Range) error {
 			rest = r.After(page.Key, false)
 		}
 		if t.err == nil && len(ops) > 0 {
-			_, t.err = s.cache.MultiPut(ctx, ops)
+			_, t.err = s.cache.MultiPut(ctx, slices.Concat(checks, ops))
 		}
 		cancel()
 		switch {
+		case errors.Is(t.err, cache.ErrVersionMismatch): // the next walk looks again
+			return nil
 		case errors.Is(t.err, cache.ErrTooLarge) && len(ops) > 1:
 			limit = len(ops) / 2
 		case t.err != nil || len(ops) < limit:
 			return t.err
 		default:
 			r = rest
+			checks = nil
 		}
 	}
 }
 
-// peekCollection returns the collection at a primary without its pages, or nil.
-func (t *txn) peekCollection(primary string) *collection.Collection {
+// peekCollection returns the collection at a primary without its pages, or nil. occupied reports whether
+// the primary has a header or a string.
+func (t *txn) peekCollection(primary string) (_ *collection.Collection, occupied bool) {
 	header := t.peek(cache.K(primary, ""))
-	if header.Key.Secondary != "" || !isHeader(header) {
-		return nil
+	occupied = header.Exists() && header.Key.Secondary == ""
+	if !occupied || !isHeader(header) {
+		return nil, occupied
 	}
 	c, err := collection.Open(header.Value, collection.Options{})
 	t.fail(err)
-	return c
+	return c, true
 }
 
 // dropRecord removes the record of a primary that had no pages. A collection that has had some gets new ones
@@ -200,7 +221,7 @@ func (s *Server) dropRecord(record cache.Item) (dropped bool, _ error) {
 	ctx, cancel := s.timeout()
 	defer cancel()
 	t, primary := txn{r: direct{ctx, s.cache}}, record.Key.Secondary
-	if c := t.peekCollection(primary); c != nil && c.Paged() {
+	if c, _ := t.peekCollection(primary); c != nil && c.Paged() {
 		return false, nil
 	}
 	// Such a collection may have grown and been removed meanwhile.
