@@ -58,12 +58,18 @@ func (t topic) notifications() (watched cache.Range, ok bool) {
 	return watched, ok
 }
 
-// source returns the range whose feed serves a topic.
+// source returns the range whose feed serves a topic. All topics also receive published messages.
 func (t topic) source() cache.Range {
 	if watched, ok := t.notifications(); ok {
 		return watched
 	}
 	return cache.Primary(publishPrimary)
+}
+
+// supported is false for a topic that names only notifications which are never sent.
+func (t topic) supported() bool {
+	_, notifies := t.notifications()
+	return notifies || !strings.HasPrefix(t.name, keyEventPrefix) && !strings.HasPrefix(t.name, keySpacePrefix)
 }
 
 // checkTopic returns an error reply if the client cannot subscribe to t.
@@ -76,8 +82,6 @@ func (c *conn) checkTopic(ctx context.Context, t topic) (refusal proto.Value) {
 	case c.port == sentinelPort:
 	case notifies: // permissions apply to each key, but the token must still be valid
 		err = c.store.View(ctx, func(*cache.Tx) error { return nil })
-	case strings.HasPrefix(t.name, keyEventPrefix), strings.HasPrefix(t.name, keySpacePrefix):
-		return proto.Error(errNotification)
 	default:
 		err = check(ctx, c.session, cache.MayRead, t.keys())
 	}
@@ -134,6 +138,9 @@ func (f *roleFilter) refresh(s *Server) {
 }
 
 func (f *roleFilter) exclude(p cache.Principal, key cache.Key) bool {
+	if len(p.Roles) == 0 { // the credential is no longer valid, and the check must say so
+		return false
+	}
 	var allowed, denied cache.Access
 	for _, role := range p.Roles {
 		rules, known := f.rules[role]

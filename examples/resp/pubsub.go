@@ -103,17 +103,24 @@ func (h *hub) deliver(ctx context.Context, m message, version cache.Version) {
 	})
 }
 
+// serves reports whether the feed of a watched range delivers to the topics with a source.
+func serves(watched, source cache.Range) bool {
+	return watched == source || watched == cache.Primary(publishPrimary)
+}
+
 // send queues a message for the subscribers of a source that admit accepts. An error disconnects the subscriber.
 func (h *hub) send(source cache.Range, m message, admit func(subscriber) (bool, error)) {
 	send := func(t topic, header ...string) {
-		if h.sources[t] != source {
+		if !serves(source, h.sources[t]) {
 			return
 		}
 		push := proto.Push(append(proto.Strings(header...), proto.Bulk(m.payload))...)
 		for o, sub := range h.table(t)[t.name] {
-			if ok, err := admit(sub); err != nil {
+			switch ok, err := admit(sub); {
+			case errors.Is(err, cache.ErrPermission) && h.sources[t] != source: // notifications need no permission for their channel
+			case err != nil:
 				o.end(o.c.s.errorReply(err))
-			} else if ok {
+			case ok:
 				o.push(push)
 			}
 		}
@@ -217,7 +224,7 @@ func (h *hub) dropFeed(f *feed) bool {
 	defer h.mu.Unlock()
 	used := h.pins > 0
 	for _, source := range h.sources {
-		used = used || source == f.source
+		used = used || serves(f.source, source)
 	}
 	if f.err != nil || !used {
 		delete(h.feeds, f.source)

@@ -48,7 +48,13 @@ func subscribe(pattern bool) func(*conn, arguments) proto.Value {
 			topics = append(topics, t)
 		}
 		if c.port == dataPort {
+			if !slices.ContainsFunc(topics, topic.supported) { // otherwise the client would lose its other channels
+				return proto.Error(errNotification)
+			}
 			defer c.s.channels.pin()()
+			if err := c.s.awaitFeed(ctx, cache.Primary(publishPrimary)); err != nil {
+				return c.s.errorReply(err)
+			}
 			for _, t := range topics {
 				if err := c.s.awaitFeed(ctx, t.source()); err != nil {
 					return c.s.errorReply(err)
