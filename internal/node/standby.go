@@ -37,11 +37,21 @@ func (n *Node) openSite() (err error) {
 		CallTimeout: n.cfg.Limits.CallTimeout,
 		Logger:      n.cfg.Logger,
 		Leads:       n.hasArchiveDuty,
+		ReachLeader: n.reachCatalog,
 		OnRole: func(role base.SiteRole) {
 			n.cfg.Logger.Info("the role of this site has changed", "role", string(role))
 			n.happened(eventNode, "", "the role of this site is now %s", role)
 		},
 	})
+	return err
+}
+
+// reachCatalog returns an error if the catalog has no quorum.
+func (n *Node) reachCatalog(ctx context.Context) error {
+	if n.member == nil {
+		return nil
+	}
+	_, err := n.member.cluster.ConfirmEviction(ctx)
 	return err
 }
 

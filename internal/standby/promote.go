@@ -52,12 +52,7 @@ func (s *Site) beginPromotion(ctx context.Context, force bool, to base.Version) 
 	case !v.replays() && to != 0 && to != v.Position:
 		return fmt.Errorf("%w: only a standby can be promoted to a target", base.ErrInvalid)
 	case v.Phase == demoting:
-		next := v.state
-		next.enter(resuming)
-		if _, err = s.replace(ctx, v, next); errors.Is(err, base.ErrConflict) {
-			return errMoved
-		}
-		return err
+		return s.abandonDemotion(ctx, v)
 	case !v.replays() || v.Phase == promoting && !force:
 		return nil
 	}
@@ -83,6 +78,27 @@ func (s *Site) beginPromotion(ctx context.Context, force bool, to base.Version) 
 		st.Forced = force
 		st.Offline = offline
 		st.Refusal = ""
+		return nil
+	})
+}
+
+// abandonDemotion resumes the lineage, unless the standby was promoted by force meanwhile. Like a startup, it proceeds if the
+// store does not respond.
+func (s *Site) abandonDemotion(ctx context.Context, v *view) error {
+	var rival archiver.Marker
+	if s.cfg.Archive.Store != nil {
+		rival, _ = within(ctx, s, storeTimeout, s.findSuccessor)
+	}
+	return s.update(ctx, func(st *state) error {
+		switch {
+		case st.job() != v.job():
+			return errMoved
+		case rival.Next != 0:
+			st.enter(superseded)
+			st.Lost = rival.Version
+		default:
+			st.enter(resuming)
+		}
 		return nil
 	})
 }
@@ -130,15 +146,28 @@ func (s *Site) plan(ctx context.Context, v *view, force bool, to base.Version) (
 // that does not respond at all.
 func (s *Site) reachable(ctx context.Context, v *view, force bool, upTo base.Version) (link, error) {
 	l := s.newLineages()
-	first, err := within(ctx, s, storeTimeout, func(ctx context.Context) (link, error) { return l.read(ctx, &v.state, v.Lineage) })
+	first, err := s.findLink(ctx, storeTimeout, func(ctx context.Context) (link, error) { return l.read(ctx, &v.state, v.Lineage) })
 	if err != nil || len(first.Claims) == 0 {
 		return first, err
 	}
-	last, err := within(ctx, s, failureTime, func(ctx context.Context) (link, error) { return l.last(ctx, &v.state, upTo) })
+	last, err := s.findLink(ctx, failureTime, func(ctx context.Context) (link, error) { return l.last(ctx, &v.state, upTo) })
 	if err != nil && force && ctx.Err() == nil {
 		return first, nil
 	}
 	return last, err
+}
+
+// findLink is within, but repeats a call that fails. A forced promotion discards for good what it cannot read.
+func (s *Site) findLink(ctx context.Context, timeout time.Duration, find func(context.Context) (link, error)) (link, error) {
+	const attempts = 6
+	return within(ctx, s, timeout, func(ctx context.Context) (link, error) {
+		for attempt := 1; ; attempt++ {
+			found, err := find(ctx)
+			if err == nil || attempt == attempts || !pause(ctx, pollInterval, nil) {
+				return found, err
+			}
+		}
+	})
 }
 
 func describeRival(m archiver.Marker) string {

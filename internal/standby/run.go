@@ -36,6 +36,9 @@ func (s *Site) Run(ctx context.Context) {
 	defer workers.Wait()
 	defer outside.Await(&s.calls)
 	workers.Go(func() { s.finishCheck(ctx) })
+	if s.inCluster() && s.cfg.Archive.Store != nil {
+		workers.Go(func() { s.watchWithoutQuorum(ctx) })
+	}
 	var running job
 	stop := func() {}
 	for ctx.Err() == nil {

@@ -56,6 +56,8 @@ type Config struct {
 	Logger      *slog.Logger
 	// Leads reports whether this node does the work of the site. It is the node that archives on a primary.
 	Leads func() bool
+	// ReachLeader returns an error if the cluster has no leader that could do that work.
+	ReachLeader func(context.Context) error
 	// OnRole is called when this node learns of another role.
 	OnRole func(base.SiteRole)
 }
@@ -82,7 +84,7 @@ type Site struct {
 	checked  chan struct{}
 
 	mu      sync.Mutex      // protects the fields below, and changes of known and serving
-	rival   archiver.Marker // seen at startup, and not yet in the state
+	rival   archiver.Marker // seen by this node, and not yet in the state
 	role    base.SiteRole
 	failing time.Time       // when the state was last seen without an error
 	term    context.Context // ends when the site stops being the primary of its lineage
@@ -108,7 +110,7 @@ func Open(cfg Config) (*Site, error) {
 
 // publish makes a view the known one, unless it is older.
 func (s *Site) publish(v *view) {
-	rival := s.rivalAtStart()
+	rival := s.knownRival()
 	outdated := rival.Next != 0 && !s.isCurrent(rival)
 	s.mu.Lock()
 	old, before := s.known.Load(), s.role

@@ -35,7 +35,7 @@ func (s *Site) Status() base.StandbyStatus {
 	}
 	switch {
 	case status.Role == base.SiteSuperseded:
-		status.Version = cmp.Or(v.Lost, s.rivalAtStart().Version)
+		status.Version = cmp.Or(v.Lost, s.knownRival().Version)
 	case v.Phase == demoting || v.Phase == following && v.ending():
 		status.Transition = "demoting"
 	case v.Phase == promoting || v.Phase == opening || v.Phase == resuming:

@@ -79,6 +79,38 @@ func (s *Site) checkLineage(ctx context.Context) {
 		s.cfg.Logger.Warn("cannot check the archive for a promoted standby; starting as the primary", "error", err)
 		return
 	}
+	s.noteRival(rival)
+}
+
+// watchWithoutQuorum runs on every member. A primary that has lost the catalog or shard 0 cannot store that it is superseded, but
+// its other groups still accept writes. Each node then has to find the successor itself.
+func (s *Site) watchWithoutQuorum(ctx context.Context) {
+	for pause(ctx, successorInterval, nil) {
+		if !s.serving.Load() || !s.cfg.Host.Finalized() || s.canStoreRole(ctx) {
+			continue
+		}
+		markers, err := within(ctx, s, storeTimeout, func(ctx context.Context) (none archiver.Markers, _ error) {
+			lineage, err := s.cfg.Host.Lineage()
+			if err != nil {
+				return none, err
+			}
+			return archiver.ReadMarkers(ctx, s.cfg.Archive.Store, lineage)
+		})
+		if rival, found := markers.Winner(); err == nil && found && markers.End == 0 { // a demotion has fenced all shards
+			s.noteRival(rival)
+		}
+	}
+}
+
+// canStoreRole reports whether the catalog and shard 0 respond.
+func (s *Site) canStoreRole(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	return s.cfg.ReachLeader(ctx) == nil && s.Refresh(ctx) == nil
+}
+
+// noteRival makes this node refuse data calls, unless the marker is zero or belongs to an earlier lineage.
+func (s *Site) noteRival(rival archiver.Marker) {
 	s.mu.Lock()
 	s.rival = rival
 	s.mu.Unlock()
@@ -94,7 +126,7 @@ func (s *Site) isCurrent(m archiver.Marker) bool {
 	return err != nil || current == m.Lineage
 }
 
-func (s *Site) rivalAtStart() archiver.Marker {
+func (s *Site) knownRival() archiver.Marker {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.rival
@@ -124,8 +156,8 @@ func (s *Site) findSuccessor(ctx context.Context) (none archiver.Marker, _ error
 // yieldToSuccessor makes the site superseded if the archive shows a successor.
 func (s *Site) yieldToSuccessor(ctx context.Context) (err error) {
 	before := s.known.Load().job()
-	rival := s.rivalAtStart()
-	if rival.Next == 0 {
+	rival := s.knownRival()
+	if rival.Next == 0 || !s.isCurrent(rival) {
 		rival, err = s.findSuccessor(ctx)
 	}
 	if err != nil || rival.Next == 0 {
