@@ -48,6 +48,7 @@ type target struct {
 type query struct {
 	message transport.ReadIndexQuery
 	shard   *shardCheck
+	agreed  bool // protected by check.mu
 }
 
 // shardCheck is the check of one shard.
@@ -149,7 +150,8 @@ func (c *check) addLeader(g *Group, r *GroupReplica, term uint64, request *lease
 	s.outstanding = len(others)
 	c.open++
 	for i, v := range others {
-		to, q := target{node: v.Node}, query{transport.ReadIndexQuery{Group: g.ID, Replica: v.Replica, Term: term, Lease: request.pending()}, s}
+		message := transport.ReadIndexQuery{Group: g.ID, Replica: v.Replica, Term: term, Lease: request.pending()}
+		to, q := target{node: v.Node}, query{message: message, shard: s}
 		if i < s.needed {
 			c.add(to, q)
 			continue
@@ -175,7 +177,7 @@ func (c *check) addFollower(g *Group, r *GroupReplica, leader, term uint64, requ
 	}
 	c.open++
 	message := transport.ReadIndexQuery{Group: g.ID, Replica: r.ID, Term: voted, Follower: true, Lease: request.pending()}
-	c.add(to, query{message, &shardCheck{needed: 1, outstanding: 1, request: request, done: done}})
+	c.add(to, query{message: message, shard: &shardCheck{needed: 1, outstanding: 1, request: request, done: done}})
 	return true
 }
 
@@ -195,10 +197,19 @@ func (c *check) run(ctx context.Context, timeout time.Duration) {
 	if len(c.rest) == 0 {
 		return
 	}
-	for to := range c.queries {
-		c.node.peer(to.node).lateAt.Store(time.Now().UnixNano())
-	}
+	c.markLate()
 	c.ask(ctx, timeout, c.rest)
+}
+
+// markLate records which of the nodes that were asked first have not agreed yet.
+func (c *check) markLate() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for to, queries := range c.queries {
+		if slices.ContainsFunc(queries, func(q query) bool { return !q.agreed }) {
+			c.node.peer(to.node).lateAt.Store(time.Now().UnixNano())
+		}
+	}
 }
 
 // ask sends queries to nodes.
@@ -241,16 +252,18 @@ func (c *check) handleReplies(queries []query, replies []transport.ReadIndexRepl
 		if i < len(replies) {
 			reply = replies[i]
 		}
-		if s := q.shard; c.countReply(s, reply) {
+		if s := q.shard; c.countReply(&queries[i], reply) {
 			s.done(s.needed == 0, max(s.index, reply.Index))
 		}
 	}
 }
 
 // countReply reports whether the shard has its result by this reply.
-func (c *check) countReply(s *shardCheck, reply transport.ReadIndexReply) bool {
+func (c *check) countReply(q *query, reply transport.ReadIndexReply) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	q.agreed = reply.OK
+	s := q.shard
 	if s.finished {
 		return false
 	}
