@@ -332,7 +332,7 @@ func (tx *Tx) Write(w base.Write) error {
 		if err != nil {
 			return err
 		}
-		tx.noteCondition(&w)
+		tx.noteCondition(&w, it.Version)
 		if !w.Cond.Holds(it.Version) {
 			return inflight.NotApplied(inflight.Mismatch(&w, it.Version))
 		}

@@ -23,10 +23,16 @@ func (tx *Tx) readGuess(g *inflight.Guess) (base.Item, error) {
 	return it, tx.recordRead(g.Key, it)
 }
 
-// noteCondition records if a write compares the version of a guess, which is not known yet, with a real one.
-func (tx *Tx) noteCondition(w *base.Write) {
+// noteCondition records if a write compares the version of a guess, which is not known yet, with a real one, or if its
+// error would have to report that version.
+func (tx *Tx) noteCondition(w *base.Write, have base.Version) {
+	if tx.guessed[w.Key] == nil {
+		return
+	}
 	want := w.Cond.Version
-	if w.Cond.Kind == base.CondVersion && want != 0 && want != base.PendingVersion && tx.guessed[w.Key] != nil {
+	compares := w.Cond.Kind == base.CondVersion && want != 0 && want != base.PendingVersion
+	reports := have == base.PendingVersion && !w.Cond.Holds(have)
+	if compares || reports {
 		tx.needsVersions = true
 	}
 }

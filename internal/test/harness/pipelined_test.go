@@ -226,6 +226,13 @@ func pairsOfResults() map[string]func(*pair) {
 			p.wantError(p.run(p.refused(p.put("5")), nil), nil)
 			p.want("2", "1", "1")
 		},
+		"version in an error": func(p *pair) {
+			err := p.run(p.put("5"), onFive(p.put("9", cache.IfAbsent())))
+			it := p.want("5", "1", "5?", "5")
+			if mismatch, ok := errors.AsType[*cache.VersionError](err); !ok || mismatch.Have != it.Version {
+				p.Errorf("the key has version %d, but the error is: %v", it.Version, err)
+			}
+		},
 		"version of a guess": func(p *pair) {
 			version := p.want("1").Version
 			swap := func(tx *cache.Tx, _ cache.Item) error { return tx.Put(p.key, nil, cache.IfVersion(version)) }
@@ -285,7 +292,7 @@ func pairWithWriteSkew(p *pair) {
 	}
 	p.wantError(p.run(first, func(tx *cache.Tx, _ cache.Item) error { return tx.Delete(other, cache.IfAbsent()) }), cache.ErrVersionMismatch)
 	p.wantError(p.firstErr, nil)
-	p.want("1", "1", "1")
+	p.want("1", "1", "1", "1") // the last run finds the version for the error
 }
 
 // The second call may write a key that the first is committing, but not read it.
