@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/distributedcache/cache/internal/access"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/leasefault"
 	"github.com/distributedcache/cache/internal/node"
@@ -93,6 +94,29 @@ func TestWhichReadsUseLeases(t *testing.T) {
 	for reads := 0; l.took(l.get(l.Client(0), key)) == 0; reads++ {
 		if reads > 2000*runtime.GOMAXPROCS(0) {
 			t.Fatalf("%d reads without a pause", reads)
+		}
+	}
+}
+
+// Both take time in any case, so the test counts the reads that leases serve.
+func TestPermissionChangesAndBackupsUseNoLease(t *testing.T) {
+	if testkit.Simulate(t, TestPermissionChangesAndBackupsUseNoLease) {
+		return
+	}
+	l := newLeaseLab(t, ClusterConfig{Nodes: 3, Shards: 1}, leasefault.Faults{})
+	for _, i := range []int{l.leader(), l.follower()} {
+		l.keepReading()()
+		before := l.hits(0, 1, 2)
+		l.must(l.node(i).Backup(l.ctx, t.TempDir(), true, nil))
+		if l.took(l.get(l.Client(i), Keys(1)[0])) != 0 {
+			t.Fatalf("the lease of node %d did not outlast the backup", i)
+		}
+		for range 3 { // often enough for the catalog to request a lease, if it could
+			l.must(l.node(i).PutRole(l.ctx, access.Role{Name: "clerk"}))
+			l.must(l.node(i).DeleteRole(l.ctx, "clerk"))
+		}
+		if hits := l.hits(0, 1, 2) - before; hits != 1 {
+			t.Errorf("node %d: leases served %d reads, want only the get", i, hits)
 		}
 	}
 }
