@@ -153,3 +153,42 @@ func TestSlowSyncsOfFollowersKeepTheLeader(t *testing.T) {
 		t.Errorf("the leader of term %d was replaced", term)
 	}
 }
+
+// Entries that are slow because the nodes are busy must not get smaller.
+func TestBatchesOverlapOnlyOverDistance(t *testing.T) {
+	if testkit.Simulate(t, TestBatchesOverlapOnlyOverDistance) {
+		return
+	}
+	const writers, rounds = 16, 20
+	c, key := newCluster(t, 1), base.K("p", "s")
+	var delay applyDelay
+	c.nodes[0].applying = &delay
+	c.startAll()
+	h := c.hostOf(0)
+	delay.set(20 * time.Millisecond)
+	defer delay.set(0)
+	entries := func(roundTrip time.Duration) uint64 {
+		h.SetFarthestPeer(roundTrip)
+		group := h.raft.groupOf(h.ShardOf(key)).Replica.Load().Group
+		before := group.Index()
+		var all sync.WaitGroup
+		for i := range writers {
+			all.Go(func() {
+				for range rounds {
+					time.Sleep(time.Duration(i+1) * time.Millisecond)
+					if _, err := h.Write(t.Context(), &base.Write{Key: key}, base.RequestID{}); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		all.Wait()
+		return group.Index() - before
+	}
+	near := entries(time.Millisecond)
+	far := entries(20 * time.Millisecond)
+	t.Logf("%d entries with near peers, %d with distant ones", near, far)
+	if near > 2*rounds+5 || far <= near {
+		t.Error("want two entries per round with near peers, and more with distant ones")
+	}
+}

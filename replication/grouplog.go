@@ -161,10 +161,16 @@ func (g *groupLog) mayStart(inFlight int) bool {
 // lateAfter returns how long after the newest batch another one may start. With a distant quorum, the batches in flight are
 // spread over the round trip, so that a write does not wait for one round trip before its own. REQUIRES: g.mu is held.
 func (g *groupLog) lateAfter() time.Duration {
-	if g.mu.took > distantBatch {
+	if g.mu.took > distantBatch && g.log.distantPeer.Load() {
 		return min(g.mu.took/maxInFlightBatches, lateBatch)
 	}
 	return lateBatch
+}
+
+// SetFarthestPeer sets the network round trip to the most distant node. If all are near, slow batches are waiting for a CPU or a
+// disk, and overlapping them would only add to that load.
+func (h *Host) SetFarthestPeer(roundTrip time.Duration) {
+	h.raft.distantPeer.Store(2*roundTrip > distantBatch) // a forwarded batch takes two round trips
 }
 
 // close refuses later writes.

@@ -39,7 +39,8 @@ type raftLog struct {
 	recordGC      *inflight.RecordGC
 	nextRaise     atomic.Int64 // Unix nanoseconds, see shards.WantHotFormat
 
-	drained atomic.Bool
+	drained     atomic.Bool
+	distantPeer atomic.Bool // see Host.SetFarthestPeer
 }
 
 // stamp returns the version by the clock of this node.

@@ -15,6 +15,7 @@ type Offset struct {
 	Uncertainty time.Duration // either way; half of the round trip
 	At          time.Time     // when it was measured, by our clock
 	RoundTrip   time.Duration // of the latest ping, also if an earlier one was more precise
+	Fastest     time.Duration // of all pings, which shows the distance rather than the load
 }
 
 const (
@@ -76,8 +77,10 @@ func (c *clocks) add(id string, roundTrip time.Duration, payload []byte) {
 	found := measure(remote, c.now(), roundTrip)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	found.Fastest = roundTrip
 	if older, ok := c.offsets[id]; ok {
 		found = better(older, found)
+		found.Fastest = min(older.Fastest, roundTrip)
 	}
 	c.offsets[id] = found
 	maps.DeleteFunc(c.offsets, func(_ string, o Offset) bool { return found.At.Sub(o.At) > offsetMaxAge })

@@ -103,4 +103,9 @@ func TestClocks(t *testing.T) {
 	if all := c.all(); len(all) != 1 || all["b"].At != now {
 		t.Errorf("%v", all)
 	}
+	now = now.Add(time.Minute)
+	c.add("b", 50*time.Millisecond, appendClock(nil, now))
+	if fastest := c.all()["b"].Fastest; fastest != time.Millisecond {
+		t.Errorf("a slow ping changed the distance to %v", fastest)
+	}
 }
