@@ -36,7 +36,7 @@ func newSites(t testing.TB, archive string, flags ...string) (a, b *site) {
 	create := func(name, other string) *site {
 		s := &site{t: t, name: name, dir: t.TempDir()}
 		s.flags = append(slices.Clone(flags), "--archive", archive+"/"+name, "--standby-source", archive+"/"+other,
-			"--standby-reads", "--auth", "--zone", name, "--log-dir=", "--monitoring=false")
+			"--standby-reads", "--auth", "--zone", name, "--log-dir=", "--slow-op=0", "--monitoring=false")
 		for _, port := range testkit.Ports(t, 3) {
 			s.addrs = append(s.addrs, fmt.Sprint("127.0.0.1:", port))
 		}
