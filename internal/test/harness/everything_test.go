@@ -50,6 +50,7 @@ func everything(s *site) []*featureLoad {
 		{name: "payments", clients: 6, pause: 2 * time.Second, feature: &paymentFeature{site: s}},
 		{name: "pipelined updates", clients: 1, pause: 6 * time.Second, feature: &pipelinedFeature{site: s}},
 		{name: "reports", clients: 2, pause: 5 * time.Second, feature: reportFeature{s}},
+		{name: "leader zones", clients: 1, pause: 10 * time.Second, feature: leaderZoneFeature{s}},
 		{name: "locks", clients: 3, pause: 3 * time.Second, feature: &lockFeature{site: s}},
 		{name: "read leases", clients: 1, pause: time.Second, feature: readLeaseFeature{s}},
 		{name: "loader", clients: 2, pause: time.Second, feature: &loaderFeature{site: s}},
@@ -134,6 +135,7 @@ func (s *site) tune(cfg *node.Config) {
 	cfg.Labels = map[string]string{cache.EvictWholeLabel: "true"}
 	cfg.Limits.MaxBatchOps = siteBatchOps
 	cfg.Cluster.Raft.ReadLeases = true
+	cfg.Cluster.Zone = zoneOf(cfg.NodeID)
 	cfg.Requests.Retention = 24 * time.Hour
 	cfg.History = node.HistoryConfig{Retention: time.Hour, MaxBytes: 1 << 30}
 	cfg.Archive = archiver.Options{Store: s.store, Interval: time.Second, BaseEvery: 3 * time.Minute, Retention: time.Hour}
