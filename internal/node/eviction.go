@@ -100,7 +100,7 @@ func (n *Node) SetEviction(ctx context.Context, rules []base.EvictionRule) error
 				}
 			}
 		}
-		err := n.replaceEviction(ctx, rules)
+		err := n.site.ChangePolicy(ctx, func() error { return n.replaceEviction(ctx, rules) })
 		if err == nil {
 			n.policyChanged(ctx)
 		}

@@ -130,7 +130,7 @@ func (n *Node) secure(ctx context.Context, c call, fn func(*access.Policy) ([]ba
 		return writes, err
 	}
 	return n.manage(ctx, c, -1, n.begin, func() error {
-		err := n.rules.ChangePolicy(ctx, guarded)
+		err := n.site.ChangePolicy(ctx, func() error { return n.rules.ChangePolicy(ctx, guarded) })
 		if err == nil && changesRoles {
 			n.policyChanged(ctx)
 		}

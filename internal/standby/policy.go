@@ -161,3 +161,22 @@ func (s *Site) AdmitPolicy(ctx context.Context, have *access.Policy, writes []ba
 		return nil
 	})
 }
+
+// ChangePolicy runs a change of roles, tokens or eviction rules. No fence stops those, so one that overlaps a demotion may miss the
+// last upload and be undone. It is then reported as indeterminate.
+func (s *Site) ChangePolicy(ctx context.Context, change func() error) error {
+	if s.cfg.Archive.Store == nil || s.Role() != base.SitePrimary {
+		return change()
+	}
+	if err := change(); err != nil {
+		return err
+	}
+	_ = s.Refresh(ctx) // a token must remain revocable while shard 0 has no quorum, which also stops a demotion
+	if s.Role() == base.SitePrimary {
+		return nil
+	}
+	return &base.Error{
+		Outcome: base.OutcomeUnknown,
+		Err:     fmt.Errorf("%w: the site stopped being the primary during this change; repeat it on the new primary", base.ErrIndeterminate),
+	}
+}
