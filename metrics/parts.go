@@ -160,8 +160,6 @@ func partList() []part {
 			value: perShard(func(s *ShardPart) float64 { return float64(s.Applied) })},
 		{name: "raft_leader_changes_total", help: "Shard leader changes seen by this node.", kind: counter,
 			value: one(func(p *Parts) float64 { return float64(p.LeaderChanges) })},
-		{name: "raft_leader_transfers_total", help: "Shard leader changes in which the old leader handed over.", kind: counter,
-			value: one(func(p *Parts) float64 { return float64(p.LeaderTransfers) })},
 		{name: "raft_queue_entries", help: "Writes queued for the shard logs.", kind: gauge,
 			value: one(func(p *Parts) float64 { return float64(p.QueueEntries) })},
 		{name: "raft_queue_bytes", help: "Size of the writes queued for the shard logs.", kind: gauge,
@@ -250,10 +248,21 @@ func archiveList() []part {
 	}
 }
 
-// siteList lists the metrics of the site's role.
+// siteList lists the metrics of the site's role. They are absent on a primary without an archive, which can have no standby.
 func siteList() []part {
-	role := func(p *Parts, emit func(float64, ...string)) { emit(1, string(p.Site.Role)) }
-	lag := func(p *Parts, emit func(float64, ...string)) { emit(p.Site.Lag.Seconds()) }
+	hasSites := func(p *Parts) bool {
+		return p.Archive != nil || p.Site.Role == base.SiteStandby || p.Site.Role == base.SiteSuperseded
+	}
+	role := func(p *Parts, emit func(float64, ...string)) {
+		if hasSites(p) {
+			emit(1, string(p.Site.Role))
+		}
+	}
+	lag := func(p *Parts, emit func(float64, ...string)) {
+		if hasSites(p) {
+			emit(p.Site.Lag.Seconds())
+		}
+	}
 	return []part{
 		{name: "site_role", help: "1 for the role of this site: primary, standby or superseded.", kind: prometheus.GaugeValue, labels: []string{"role"}, value: role},
 		{name: "standby_lag_seconds", help: "How far a standby is behind its primary, including its delay. It is 0 on other sites.", kind: prometheus.GaugeValue, value: lag},

@@ -120,10 +120,15 @@ tests:
       - {series: 'cache_operations_total{job="cache", node="a", op="put", outcome="unavailable"}', values: '0x30 0+100x60'}
       - {series: 'cache_shards{job="cache", node="a"}', values: '30x90'}
       - {series: 'cache_raft_leader_changes_total{job="cache", node="a"}', values: '0+10x90'}
-      - {series: 'cache_raft_leader_transfers_total{job="cache", node="a"}', values: '0+9x90'}
+      - {series: 'cache_alert_active{job="cache", node="a", alert="leaders_move", subject=""}', values: '0x80 1x10'}
     alert_rule_test:
       - {eval_time: 5m, alertname: Errors}
       - {eval_time: 12m, alertname: LeadersMove}
+      - eval_time: 15m
+        alertname: LeadersMove
+        exp_alerts:
+          - exp_labels: {job: cache, severity: ticket, cache_alert: leaders_move}
+            exp_annotations: {summary: 'Shard leaders keep changing', description: 'Check for network problems and overloaded disks or CPUs.'}
       - eval_time: 15m
         alertname: Errors
         exp_alerts:

@@ -102,10 +102,10 @@ groups:
           description: 'Run cachectl slow to see where the time is spent.'
       # Planned transfers, as in a rolling restart or a drill, do not count.
       - alert: LeadersMove
-        expr: 'max by (job) (increase(cache_raft_leader_changes_total[10m]) - increase(cache_raft_leader_transfers_total[10m])) > 20 + 2 * max by (job) (cache_shards)'
+        expr: 'max by (job) (cache_alert_active{alert="leaders_move"}) == 1'
         labels: {severity: ticket, cache_alert: leaders_move}
         annotations:
-          summary: 'Shard leaders changed {{ $value | humanize }} times in 10 minutes'
+          summary: 'Shard leaders keep changing'
           description: 'Check for network problems and overloaded disks or CPUs.'
       - alert: ClockOffset
         expr: 'abs(cache_clock_offset_seconds) > 0.25'
