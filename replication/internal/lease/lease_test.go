@@ -89,7 +89,7 @@ func TestPromiseDelaysLaterTerms(t *testing.T) {
 		f.expect(!f.Promise(firstTerm) && !f.Promise(firstTerm+1), "no promise while messages wait")
 		time.Sleep(Duration - 1)
 		f.want(1)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		f.want(slices.Repeat([]uint64{2}, maxDelayed)...)
 		f.expect(f.Promise(firstTerm+1), "a promise to the new leader")
 
@@ -110,7 +110,7 @@ func TestCommitsWaitForHolders(t *testing.T) {
 		time.Sleep(Duration - 1)
 		f.expect(!f.Grant(firstTerm, 2), "no renewal for a follower that delays writes")
 		f.want()
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		f.want(13)
 
 		f.ack(2, 13)
