@@ -47,6 +47,7 @@ func requests() map[string]*Request {
 		"pinned_txns":    {Kind: SnapshotTxns, Shards: []base.ShardID{0, 300}, ID: id},
 		"pinned_get":     {Kind: SnapshotGet, Keys: []base.Key{base.K("user/1", "name")}, ID: id, Read: base.ReadOptions{Now: 17}},
 		"pinned_page":    {Kind: SnapshotPage, Shards: []base.ShardID{1}, Range: base.All(), ID: id, Read: base.ReadOptions{Limit: 10, Now: 17}},
+		"site":           {Kind: Site, Shard: 5},
 		"unsure":         {Kind: WriteOutcome, ID: id},
 		"confirm":        {Kind: ReadIndex, Bytes: AppendReadIndexQueries(nil, sampleQueries())},
 		"changes":        {Kind: Changes, Shard: 8, Bytes: []byte("query")},
