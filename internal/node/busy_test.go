@@ -95,7 +95,7 @@ func TestAlertOfTheLimit(t *testing.T) {
 	}{
 		{"what writes replace is read slowly", "apply_busy", "; use larger batches", "slow_disk", alone,
 			&slowDisk{ext: ".sst", kinds: []errorfs.OpKind{errorfs.OpFileReadAt}}, 20 * time.Millisecond, 10},
-		{"the same in a cluster", "apply_busy", "Admin().Regroup with 4", "slow_disk", member,
+		{"the same in a cluster", "apply_busy", "cachectl regroup 4", "slow_disk", member,
 			&slowDisk{ext: ".sst", kinds: []errorfs.OpKind{errorfs.OpFileReadAt}}, 20 * time.Millisecond, 10},
 		{"flushes lag behind", "slow_disk", "compactions are falling behind", "apply_busy", alone,
 			&slowDisk{ext: ".sst", kinds: []errorfs.OpKind{errorfs.OpFileWrite}}, 200 * time.Millisecond, 10_000},
