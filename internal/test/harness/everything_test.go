@@ -2,6 +2,7 @@ package harness
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -154,7 +155,13 @@ func (s *site) startFeatures(from *archiver.Restored) {
 	s.c.settled = s.settled
 	s.c.through = s.call
 	s.must(s.c.Ready(s.ctx))
-	s.eventually("several Raft groups", func() error { return s.c.node(0).Regroup(s.ctx, siteShards/2) })
+	s.eventually("several Raft groups", func() error {
+		err := s.c.node(0).Regroup(s.ctx, siteShards/2)
+		if errors.Is(err, cache.ErrInvalid) { // a standby that has run for a while has already spread its shards further
+			return s.c.node(0).Regroup(s.ctx, siteShards)
+		}
+		return err
+	})
 	s.settled()
 	if !s.api(0).UpgradeFinalized() {
 		s.violation("the cluster is not finalized, although the first one was new")
