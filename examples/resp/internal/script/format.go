@@ -130,10 +130,7 @@ func (d directive) pad(prefix, body string, zerosAllowed bool) string {
 }
 
 func (d directive) unsigned(f float64) string {
-	n := uint64(toInteger(f))
-	if f >= 1<<63 {
-		n = uint64(toInteger(f-(1<<63))) ^ 1<<63
-	}
+	n := toUnsigned(f)
 	digits := d.extend(fmt.Sprintf("%"+strings.Replace(d.verb, "u", "d", 1), n))
 	prefix := ""
 	switch {

@@ -43,6 +43,14 @@ func toInteger(n float64) int64 {
 	return math.MinInt64
 }
 
+// toUnsigned truncates n. Out of range, it returns what Redis gets on x86.
+func toUnsigned(n float64) uint64 {
+	if n >= 1<<63 {
+		return uint64(toInteger(n-(1<<63))) ^ 1<<63
+	}
+	return uint64(toInteger(n))
+}
+
 // formatNumber converts like Lua 5.1, with C's format %.14g.
 func formatNumber(n float64) string {
 	switch {

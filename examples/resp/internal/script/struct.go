@@ -107,15 +107,13 @@ func (f structField) padding(offset int) int {
 
 func (f structField) encodeNumber(n float64) string {
 	var raw uint64
-	switch {
-	case f.letter == 'd':
+	switch f.letter {
+	case 'd':
 		raw = math.Float64bits(n)
-	case f.letter == 'f':
+	case 'f':
 		raw = uint64(math.Float32bits(float32(n)))
-	case n >= 1<<63:
-		raw = uint64(toInteger(n-(1<<63))) ^ 1<<63
 	default:
-		raw = uint64(toInteger(n))
+		raw = toUnsigned(n)
 	}
 	encoded := make([]byte, f.size)
 	for i := range encoded {
@@ -223,7 +221,7 @@ func (m *machine) popSize(base int) int {
 	if !ok {
 		m.failCaller("format 'c0' needs a previous size")
 	}
-	return int(toInteger(size))
+	return int(toUnsigned(size))
 }
 
 func structSize(m *machine, args arguments) {
