@@ -67,7 +67,7 @@ func TestConsoleSignInAndOut(t *testing.T) {
 			see(await until(() => $('[role=alert]')?.textContent));
 		}
 		await signIn('`+token+`');
-		await until(() => $('main table'));
+		await until(() => $('main table') && $('.banner'));
 		see(texts('.banner'));
 		await press('Sign out');
 		see(texts('main h1, main table') + ', stored tokens: ' + sessionStorage.length);`,
