@@ -69,6 +69,8 @@ type ClusterConfig struct {
 	Network replication.Network
 	// ShardBytes returns how much data a shard has, in tests; nil = as much as there are.
 	ShardBytes func() int64
+	// HideCalls keeps leadership from moving to this node because of its callers, in tests.
+	HideCalls bool
 }
 
 // HistoryConfig says how much of the changes is kept for watches.

@@ -159,7 +159,7 @@ func (n *Node) alert(name, message string, active bool) {
 
 // calls returns how many calls the callers of this node have made.
 func (n *Node) calls() uint64 {
-	if n.metrics == nil {
+	if n.metrics == nil || n.cfg.Cluster.HideCalls {
 		return 0
 	}
 	return n.metrics.Calls()

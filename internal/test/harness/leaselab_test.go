@@ -40,6 +40,7 @@ func newLeaseLab(t *testing.T, cfg ClusterConfig, faults leasefault.Faults) *lea
 		l.registries.Store(cfg.NodeID, registry)
 		_, disabled := l.disabled.Load(cfg.NodeID)
 		cfg.Registerer = registry
+		cfg.Cluster.HideCalls = true // a transfer that the test has not asked for would suspend the leases
 		cfg.Cluster.Raft.ReadLeases = !disabled
 		cfg.Cluster.Raft.LeaseFaults = &faults
 		if tune != nil {

@@ -46,6 +46,8 @@ func (l *leaseLab) wantHolders(want ...int) {
 	for _, i := range l.running() {
 		if took := l.took(l.get(l.Client(i), Keys(1)[0])); (took == 0) != slices.Contains(want, i) {
 			l.t.Errorf("a read on node %d took %v, but the nodes with leases should be %v", i, took, want)
+			shards, err := l.node(i).Shards(l.ctx)
+			l.t.Logf("at %v: finalized %t, %d reads under a lease, shards %+v, error %v", time.Now(), l.node(i).Finalized(), l.hits(i), shards, err)
 		}
 	}
 }
