@@ -110,8 +110,7 @@ func (t *txn) needSnapshot() {
 	}
 }
 
-// hasFields reports whether a key without a header is a hash. For a list it takes two scans, to avoid
-// the many tombstones that a queue leaves in the range of pages.
+// hasFields reports whether a key without a header is a hash.
 func (t *txn) hasFields(key string, kind collection.Kind) bool {
 	if kind != collection.List {
 		found := t.first(key).Exists()
@@ -124,11 +123,8 @@ func (t *txn) hasFields(key string, kind collection.Kind) bool {
 	if !t.usable(cache.K(key, "")) {
 		return false
 	}
-	fields := cache.Primary(key).Between("\x00", "")
-	for _, r := range []cache.Range{beforePages(fields), afterPages(fields)} {
-		for range t.scan(r, cache.KeysOnly(), cache.Limit(1)) {
-			return true
-		}
+	for range t.fieldsAroundPages(key, cache.KeysOnly(), cache.Limit(1)) {
+		return true
 	}
 	return false
 }

@@ -82,6 +82,32 @@ func TestLeftoverPagesAreHiddenAndSwept(t *testing.T) {
 	s.wantStored(t, "", 0)
 }
 
+// An import merges items, so it can leave a collection and a hash under one key.
+func TestKeyCommandsCoverFieldsNextToACollection(t *testing.T) {
+	if testkit.Simulate(t, TestKeyCommandsCoverFieldsNextToACollection) {
+		return
+	}
+	s := startPaged(t, Options{})
+	c := s.dial()
+	c.fill("", 100)
+	for _, key := range []string{"l", "s", "z"} {
+		_, err := s.cache.MultiPut(t.Context(), []cache.Op{
+			cache.PutOp(cache.K(key, "a"), nil),
+			cache.PutOp(cache.K(key, "\xff\xff"), nil),
+		})
+		must(t, err)
+	}
+	c.run(`
+		DEL l => 1
+		PEXPIRE s 100 => 1
+		RENAME z moved => +OK`)
+	time.Sleep(time.Second)
+	c.run(`
+		EXISTS l s z => 0
+		ZCARD moved => 100
+		HKEYS moved => ["a" "\xff\xff"]`)
+}
+
 func TestSweeperRespectsALease(t *testing.T) {
 	if testkit.Simulate(t, TestSweeperRespectsALease) {
 		return

@@ -78,13 +78,17 @@ func keyType(t *txn, args arguments) proto.Value { return proto.Status(t.typeOf(
 // lifetime summarizes the items of a key.
 type lifetime struct {
 	items     int
-	permanent bool      // at least one item does not expire
-	latest    time.Time // zero if no item expires
+	keys      []cache.Key // of the first maxTouches items
+	permanent bool        // at least one item does not expire
+	latest    time.Time   // zero if no item expires
 }
 
 func (t *txn) lifetime(key string) (l lifetime) {
 	for item := range t.items(key, cache.KeysOnly()) {
 		l.items++
+		if l.items <= maxTouches {
+			l.keys = append(l.keys, item.Key)
+		}
 		l.permanent = l.permanent || item.ExpiresAt.IsZero()
 		if item.ExpiresAt.After(l.latest) {
 			l.latest = item.ExpiresAt
@@ -138,7 +142,7 @@ func expire(unit string) func(*txn, arguments) proto.Value {
 		case l.items == 0 || conditions.forbid(l, expires):
 			return proto.Int(0)
 		case expires.After(time.Now()):
-			t.setExpiry(key, l.items, expires)
+			t.setExpiry(key, l, expires)
 		default:
 			t.removeAll(key)
 		}
@@ -150,7 +154,7 @@ func persist(t *txn, args arguments) proto.Value {
 	key := string(args[1])
 	l := t.lifetime(key)
 	if !l.latest.IsZero() {
-		t.setExpiry(key, l.items, time.Time{})
+		t.setExpiry(key, l, time.Time{})
 	}
 	return proto.Bool(!l.latest.IsZero())
 }
@@ -187,7 +191,7 @@ func rename(overwrite bool) func(*txn, arguments) proto.Value {
 			for item := range t.items(from) {
 				if item.Key.Secondary == "" && isHeader(item) {
 					t.moveCollection(item, to)
-					break
+					continue
 				}
 				t.put(cache.K(to, item.Key.Secondary), item.Value, item.ExpiresAt)
 				t.remove(item.Key)

@@ -37,6 +37,21 @@ func (t *txn) scanItems(r cache.Range, rest func(cache.Range) cache.Range, opts 
 	}
 }
 
+// fieldsAroundPages yields the fields of a key. It takes two scans, to avoid the many tombstones that a
+// queue leaves in the range of pages.
+func (t *txn) fieldsAroundPages(key string, opts ...cache.ReadOption) iter.Seq[cache.Item] {
+	return func(yield func(cache.Item) bool) {
+		fields := cache.Primary(key).Between("\x00", "")
+		for _, r := range []cache.Range{beforePages(fields), afterPages(fields)} {
+			for item := range t.scan(r, opts...) {
+				if !yield(item) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // peek returns the first item of a primary at or after from. It reads slightly beyond the primary, so
 // that eviction does not count it as a use, and therefore needs the cache's own permissions.
 func (t *txn) peek(from cache.Key, opts ...cache.ReadOption) cache.Item {

@@ -238,11 +238,16 @@ func (t *txn) scan(r cache.Range, opts ...cache.ReadOption) iter.Seq[cache.Item]
 	}
 }
 
-// items yields the string and the fields of key, or only the header of a collection.
+// items yields the string or the header of key, and its fields. A collection has fields only if an import
+// or another API has written them.
 func (t *txn) items(key string, opts ...cache.ReadOption) iter.Seq[cache.Item] {
 	if header := t.lookup(cache.K(key, "")); isHeader(header) {
 		t.found++
-		return func(yield func(cache.Item) bool) { yield(header) }
+		return func(yield func(cache.Item) bool) {
+			if yield(header) {
+				t.fieldsAroundPages(key, opts...)(yield)
+			}
+		}
 	}
 	return t.itemsFrom(key, "", opts...)
 }
@@ -319,16 +324,16 @@ func (t *txn) removeAll(key string) (existed bool) {
 }
 
 // setExpiry gives all items of key one expiry, or none if expires is zero.
-func (t *txn) setExpiry(key string, count int, expires time.Time) {
-	if t.touches+count > maxTouches {
+func (t *txn) setExpiry(key string, l lifetime, expires time.Time) {
+	if t.touches+l.items > maxTouches {
 		for item := range t.items(key) {
 			t.write(item.Key, item.Value, expires)
 		}
 		return
 	}
-	t.touches += count
-	for item := range t.items(key, cache.KeysOnly()) {
-		t.fail(t.tx.Touch(item.Key, cache.ExpiresAt(expires)))
+	t.touches += l.items
+	for _, item := range l.keys {
+		t.fail(t.tx.Touch(item, cache.ExpiresAt(expires)))
 	}
 }
 
