@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/client"
@@ -67,11 +69,15 @@ func (s *evictingStore) MultiPut(ctx context.Context, ops []client.Op, opts ...c
 	return s.Cache.MultiPut(ctx, ops, opts...)
 }
 
-func TestImportWritesNoHeaderWithoutItsPages(t *testing.T) {
-	var rows []Row
+func exportedList() (rows []Row) {
 	for _, item := range storedList(1, 20) {
 		rows = append(rows, Row{Key: item.Key, Value: item.Value})
 	}
+	return rows
+}
+
+func TestImportWritesNoHeaderWithoutItsPages(t *testing.T) {
+	rows := exportedList()
 	store := &evictingStore{Cache: cachetest.Open(t, cache.Options{})}
 	for want, input := range map[string][]Row{"evicted": rows, "is missing": rows[:len(rows)-1]} {
 		_, err := Import(t.Context(), store, JoinCollections(sequence(input), func() error { return nil }))
@@ -79,4 +85,23 @@ func TestImportWritesNoHeaderWithoutItsPages(t *testing.T) {
 			t.Errorf("header stored: %v, error %v, want %q", header.Exists(), err, want)
 		}
 	}
+}
+
+// slowStore accepts every batch, and needs more than leaseTime for two.
+type slowStore struct{ batches int }
+
+func (s *slowStore) MultiPut(context.Context, []client.Op, ...client.TxOption) ([]client.Result, error) {
+	s.batches++
+	time.Sleep(leaseTime/2 + time.Second)
+	return nil, nil
+}
+
+func TestImportWritesNoHeaderNearTheEndOfItsLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := new(slowStore)
+		_, err := Import(t.Context(), store, JoinCollections(sequence(exportedList()), func() error { return nil }))
+		if store.batches != 2 || !strings.Contains(fmt.Sprint(err), "took longer") {
+			t.Errorf("%d batches, error %v; want only the lease and the pages", store.batches, err)
+		}
+	})
 }

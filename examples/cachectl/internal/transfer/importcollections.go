@@ -16,6 +16,9 @@ import (
 // leaseTime is how long the pages of one collection may take to write. Servers then delete those of a failed import.
 const leaseTime = time.Hour
 
+// leaseMargin is how long the lease outlasts leaseTime, so that it cannot expire while the header is being committed.
+const leaseMargin = 10 * time.Minute
+
 // pageSet is the rest of a Redis list, set or sorted set whose header is a row.
 type pageSet struct {
 	generation collection.Generation
@@ -100,13 +103,16 @@ func (w *writer) writePaged(ctx context.Context, row Row) error {
 		if err := w.writePages(ctx, row.paged, lease); err != nil {
 			return row.reject(err)
 		}
+		if time.Since(now) > leaseTime {
+			return row.reject(fmt.Errorf("the import of the key took longer than %v; run it again", leaseTime))
+		}
 		_, err := w.store.MultiPut(ctx, append(header, client.DeleteOp(lease, client.IfPresent())))
 		if errors.Is(err, client.ErrVersionMismatch) && w.ifAbsent {
 			existing = true // unless the lease is what failed
 			_, err = w.store.MultiPut(ctx, []client.Op{client.DeleteOp(lease, client.IfPresent())})
 		}
 		if errors.Is(err, client.ErrVersionMismatch) {
-			err = fmt.Errorf("the key was evicted or flushed during its import, or took longer than %v", leaseTime)
+			err = errors.New("the key was evicted or flushed during its import")
 		}
 		if err != nil {
 			return row.reject(err)
@@ -118,7 +124,7 @@ func (w *writer) writePaged(ctx context.Context, row Row) error {
 
 func (w *writer) writePages(ctx context.Context, set *pageSet, lease client.Key) error {
 	record := client.PutOp(client.K(collection.Registry, lease.Primary), nil)
-	_, err := w.store.MultiPut(ctx, []client.Op{record, client.PutOp(lease, nil, client.TTL(leaseTime))})
+	_, err := w.store.MultiPut(ctx, []client.Op{record, client.PutOp(lease, nil, client.TTL(leaseTime+leaseMargin))})
 	if errors.Is(err, client.ErrPermission) {
 		return fmt.Errorf("a large list, set or sorted set needs write permission on its key and on %s: %w", collection.Registry, err)
 	}
