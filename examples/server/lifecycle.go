@@ -117,7 +117,11 @@ func serveAs(ctx context.Context, cfg config, book *logbook.Logs, started func(p
 		}
 		looking.Go(func() { applyDefaultZones(keeping, store.Admin(), flagvalue.List(cfg.cluster.leaderZones), log) })
 		looking.Go(func() { s.sample(keeping) })
-		return s.startRedis(store)
+		if err := s.startRedis(store); err != nil {
+			return err
+		}
+		s.opened.Store(true) // last, so that /readyz also covers the Redis port
+		return nil
 	}
 	err = s.run(ctx, p, cfg.maxConnections, open, func() {
 		logAddresses(log, cfg, p, s.clusterAddr)
