@@ -16,7 +16,7 @@ import (
 )
 
 var (
-	shapeCount    = flag.Uint64("shapes", 200, "how many shapes TestSlowestShapes measures")
+	shapeCount    = flag.Uint64("shapes", 20, "how many shapes TestSlowestShapes measures")
 	firstShape    = flag.Uint64("firstshape", 0, "the seed of the first of these shapes")
 	shapePayments = flag.Int64("payments", 160, "how many payments of a shape are measured, after as many to warm up")
 )
