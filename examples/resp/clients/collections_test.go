@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 )
 
 const slidingWindowScript = `local time = redis.call('time')
@@ -71,6 +72,11 @@ func BenchmarkCollectionSizes(b *testing.B) {
 			"ZINCRBY z 7 m:__rand_int__", "ZSCORE z m:__rand_int__", "ZRANK z m:__rand_int__", "EXPIRE z 3600")
 		c.benchmark(size/500, "-c", "1", "LPOP", "l", "500")
 		report("pops", "LPOP l", "DEL l", "LPUSH l v", "EXPIRE l 3600", "RPOP l")
+		for _, key := range []string{"s", "z"} { // a key can be deleted only once, so this is elapsed time
+			began := time.Now()
+			reply := c.ask(c.nodes[0].redis, "DEL "+key)
+			fmt.Printf("\n%d elements: DEL %s returned %s in %v", size, key, reply, time.Since(began))
+		}
 	}
 	fmt.Println()
 }

@@ -63,7 +63,7 @@ func (c *cluster) usage() (cpuSeconds float64, residentBytes int) {
 }
 
 // measure returns commands per second and the servers' CPU time per command in microseconds. A short
-// first run warms up and sizes the second one to about two seconds.
+// first run warms up and sizes the second one to about two seconds. With -short, only the first one runs.
 func (c *cluster) measure(w workload) (rate, cpu float64) {
 	_, port, _ := net.SplitHostPort(c.nodes[0].redis)
 	for requests := 6400; ; requests = max(int(2*rate), 6400) {
@@ -74,7 +74,7 @@ func (c *cluster) measure(w workload) (rate, cpu float64) {
 		after, _ := c.usage()
 		rows, err := csv.NewReader(strings.NewReader(string(out))).ReadAll()
 		must(c.t, err)
-		warm := rate > 0
+		warm := rate > 0 || testing.Short()
 		rate, err = strconv.ParseFloat(rows[len(rows)-1][1], 64)
 		if must(c.t, err); warm {
 			return rate, (after - before) * 1e6 / float64(requests)
