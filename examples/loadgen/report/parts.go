@@ -92,10 +92,10 @@ func (s *session) hotKey() part {
 }
 
 func (s *session) embedded() part {
-	keys := s.keysFlag(100_000)
+	keys := s.keysFlag(500_000)
 	get := load{"Get, 2 callers", keys + "--mix get --clients 2"}
 	scan := load{"Scan of 100 primaries, 2 callers", keys + "--mix scan --clients 2"}
-	put := load{"Put of 4 KiB, 64 callers", keys + "--mix put --value-bytes 4096"}
+	put := load{"Put of 4 KiB, 64 callers", s.keysFlag(150_000) + "--mix put --value-bytes 4096"}
 	return part{
 		name:     "embedded",
 		unit:     perSecond,
@@ -115,7 +115,7 @@ func (s *session) failover() part {
 	p := part{
 		name:     "failover",
 		unit:     "Longest write pause in ms",
-		duration: time.Second,
+		duration: s.duration,
 		columns:  []column{{title: defaults}, {title: leases}},
 	}
 	for _, kill := range []load{{"Leader killed", "--kill leader"}, {"Follower killed", "--kill follower"}} {
