@@ -532,6 +532,7 @@ func (tx *Tx) run(fn func(*Tx) error) error {
 func (tx *Tx) txn(opts base.TxOptions) *logentry.Txn {
 	id := opts.RequestID
 	d := inflight.TxDraft{Txn: &logentry.Txn{Request: id, Until: tx.firstExpiry}}
+	d.Reserve(tx.writes, len(tx.h.Shards))
 	for _, w := range tx.writes {
 		d.Write(tx.h.ShardOf(w.Key), w)
 	}

@@ -14,6 +14,18 @@ type TxDraft struct {
 	wrote int
 }
 
+// Reserve makes room for the parts that writes can need, since parts are large to copy. Call it first.
+func (d *TxDraft) Reserve(writes []base.Write, shards int) {
+	parts := 0
+	for i := 0; i < len(writes) && parts < shards; i++ {
+		if i == 0 || writes[i].Key.Primary != writes[i-1].Key.Primary {
+			parts++
+		}
+	}
+	d.Txn.Parts = slices.Grow(d.Txn.Parts, parts)
+	d.index = make(map[base.ShardID]int, parts)
+}
+
 func (d *TxDraft) part(shard base.ShardID) *logentry.Part {
 	i, found := d.index[shard]
 	if !found {
