@@ -73,6 +73,8 @@ type conn struct {
 	multi   *multi // nil outside MULTI
 	watched watchSet
 	topics  map[topic]bool // subscriptions
+
+	deadline sharedDeadline // of the transaction that it executes alone
 }
 
 func newConn(s *Server, nc net.Conn, p port) *conn {
@@ -93,6 +95,7 @@ func (c *conn) logOut() {
 
 func (c *conn) serve() {
 	defer c.close()
+	defer c.deadline.release()
 	defer func() { // as in net/http, a bug in one command must not take down the node
 		if cause := recover(); cause != nil {
 			c.logPanic(cause)

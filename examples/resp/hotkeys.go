@@ -97,13 +97,13 @@ func (k *call) keyPositions() keySpec {
 func (c *conn) runOnHotKey(keys []string, calls []call) (grouped bool, err error) {
 	h := &c.s.hotKeys
 	w := &waiter{calls: calls, arrived: time.Now()}
-	if h.join(w, c.identity, keys) {
-		<-w.wake
-		if w.group == nil {
-			return true, w.err
-		}
-	} else {
-		w.group = []*waiter{w}
+	if !h.join(w, c.identity, keys) {
+		defer h.leave([]*waiter{w})
+		return false, c.commit(c.deadline.context(c.s), calls)
+	}
+	<-w.wake
+	if w.group == nil {
+		return true, w.err
 	}
 	err = cache.ErrIndeterminate // if commit panics
 	defer func() {

@@ -262,9 +262,7 @@ func (c *conn) commitSharing(calls []call, share bool) error {
 			}
 		}
 	}
-	ctx, cancel := c.s.timeout()
-	defer cancel()
-	return c.commit(ctx, calls)
+	return c.commit(c.deadline.context(c.s), calls)
 }
 
 func combinedFlags(calls []call) (all flags) {
