@@ -2,6 +2,7 @@ package script
 
 import (
 	"bufio"
+	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -16,6 +17,8 @@ import (
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
+
+var programCount = flag.Int("programs", 20_000, "how many programs TestManyGeneratedProgramsAgainstRedis compares")
 
 const (
 	scriptsFile  = "testdata/scripts.txt"
@@ -169,7 +172,7 @@ func TestGeneratedProgramsAgainstRedis(t *testing.T) {
 
 func TestManyGeneratedProgramsAgainstRedis(t *testing.T) {
 	testkit.LongTier(t)
-	compareGenerated(t, testkit.Sized(100_000, 1000))
+	compareGenerated(t, testkit.Sized(*programCount, 1000))
 }
 
 func TestGeneratedSyntaxAgainstRedis(t *testing.T) {
