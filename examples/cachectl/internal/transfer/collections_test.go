@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/client"
 	"github.com/distributedcache/cache/examples/resp/collection"
 	"github.com/distributedcache/cache/internal/test/cachetest"
+	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
 // storedList returns the items of a list with n elements, in key order.
@@ -97,11 +97,12 @@ func (s *slowStore) MultiPut(context.Context, []client.Op, ...client.TxOption) (
 }
 
 func TestImportWritesNoHeaderNearTheEndOfItsLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := new(slowStore)
-		_, err := Import(t.Context(), store, JoinCollections(sequence(exportedList()), func() error { return nil }))
-		if store.batches != 2 || !strings.Contains(fmt.Sprint(err), "took longer") {
-			t.Errorf("%d batches, error %v; want only the lease and the pages", store.batches, err)
-		}
-	})
+	if testkit.Simulate(t, TestImportWritesNoHeaderNearTheEndOfItsLease) {
+		return
+	}
+	store := new(slowStore)
+	_, err := Import(t.Context(), store, JoinCollections(sequence(exportedList()), func() error { return nil }))
+	if store.batches != 2 || !strings.Contains(fmt.Sprint(err), "took longer") {
+		t.Errorf("%d batches, error %v; want only the lease and the pages", store.batches, err)
+	}
 }
