@@ -181,3 +181,29 @@ func TestSlowestShapes(t *testing.T) {
 	median := all[len(all)/2]
 	t.Logf("median: %.2f", median.crowd/median.alone)
 }
+
+// TestCrowdOnOneHotKey compares 32 callers that read and write one key with a single caller, in simulated time.
+func TestCrowdOnOneHotKey(t *testing.T) {
+	testkit.LongTier(t)
+	if testkit.Simulate(t, TestCrowdOnOneHotKey) {
+		return
+	}
+	b := newShapeBench(t)
+	update := ShapeStep{Kind: base.WritePut, Field: "balance", Read: true}
+	for _, c := range []struct {
+		name  string
+		least float64
+		shape Shape
+	}{
+		{"alone", 0, Shape{Hot: 1, Steps: []ShapeStep{update}, Update: true}},
+		{"with a request ID", 0, inUpdate(paying(1, update))},
+		{"with a cold account", 0, inUpdate(paying(1, update, adding(Cold)))},
+	} {
+		crowd := b.crowd(c.name, c.shape, 2**shapePayments)
+		ratio := crowd / b.alone(c.shape)
+		t.Logf("%s: %.0f per second, %.2f of one caller", c.name, crowd, ratio)
+		if ratio < c.least {
+			t.Errorf("%s: want at least %.2f", c.name, c.least)
+		}
+	}
+}
