@@ -10,7 +10,7 @@ import (
 	"github.com/distributedcache/cache/replication/internal/transport"
 )
 
-// turnShard is the shard whose leader keeps the cluster's inflight.TurnQueue.
+// turnShard is the shard whose leader keeps the cluster's inflight.Queue.
 const turnShard base.ShardID = 0
 
 // AskTurn implements inflight.TurnSender.
@@ -91,7 +91,7 @@ func (u *update) shouldYield(tx *Tx) bool {
 	if l == nil || len(tx.reads) == len(tx.presenceOnly) || l.txns.Turns.Calm() {
 		return false
 	}
-	return l.txns.Turns.Contended(tx.txnToCommit(base.TxOptions{}))
+	return l.txns.Turns.Contended(tx.txnToCommit(base.TxOptions{}), nil)
 }
 
 // shares reports whether transactions that use a key as this one does can run together.
@@ -102,6 +102,13 @@ func (tx *Tx) shares(key base.Key) bool {
 		return read && len(tx.ranges) == 0 // else it may stand for a scanned prefix, see keys
 	}
 	return tx.writes[i].Kind == base.WriteAdd && (!read || tx.presenceOnly[key])
+}
+
+// acceptTurn continues with the cluster's turn of the call before, unless the next run needs another. turn may be nil.
+func (u *update) acceptTurn(ctx context.Context, turn *inflight.Turn, last *Tx) {
+	if u.turn = turn; turn != nil && (u.pipelined || u.h.raft.txns.Turns.Contended(last.txnToCommit(u.opts), turn)) {
+		u.endTurn(ctx)
+	}
 }
 
 // awaitOtherNodes waits behind the conflicting transactions of all nodes. Updates within one group do not start such a queue: they take no
@@ -115,7 +122,7 @@ func (u *update) awaitOtherNodes(ctx context.Context, last *Tx, attempt int) (er
 	if len(txn.Parts) == 0 {
 		return nil
 	}
-	if attempt >= inflight.ConflictsBeforeTurn && (u.opts.Pipelined || l.commonGroup(txn) == nil) || l.txns.Turns.Contended(txn) {
+	if attempt >= inflight.ConflictsBeforeTurn && (u.opts.Pipelined || l.commonGroup(txn) == nil) || l.txns.Turns.Contended(txn, nil) {
 		u.turn, err = l.txns.Turns.Await(ctx, txn)
 	}
 	return err

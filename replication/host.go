@@ -49,7 +49,7 @@ type Host struct {
 	log         log
 	raft        *raftLog            // the same as log; nil without peers
 	admission   *inflight.Admission // to log
-	updateQueue *inflight.ConflictQueue
+	updateQueue *inflight.Queue
 	pipeline    *inflight.Pipeline
 	snapshots   *recovery.Participant // nil without peers
 	cuts        *recovery.Cuts        // nil without peers
@@ -105,7 +105,7 @@ const leastRequestAge = time.Minute
 
 // newHost returns a Host without replicas.
 func newHost(cfg Config, clock *base.SteadyClock) *Host {
-	h := &Host{cfg: cfg, clock: clock, updateQueue: inflight.NewConflictQueue(cfg.MaxInFlight)}
+	h := &Host{cfg: cfg, clock: clock, updateQueue: inflight.NewQueue(cfg.MaxInFlight, queueStall)}
 	h.admission = inflight.NewSmallAdmission(cfg.MaxInFlight, cmp.Or(cfg.MemoryBytes, math.MaxInt64), cfg.CallTimeout)
 	h.pipeline = inflight.NewPipeline(h.parallel(maxPipelineDepth), queueStall)
 	h.Store, h.Now = cfg.Store, clock.Now

@@ -199,6 +199,7 @@ func (l *raftLog) open(h *Host, engine *raftnode.Node) {
 	l.followUpSlots = make(chan struct{}, maxFollowUps)
 	l.recordGC = inflight.NewRecordGC(&l.followUps, l.forget)
 	l.txns = inflight.Coordinator{Shards: shards{l}, CallTimeout: l.reads.CallTimeout, Holding: &inflight.Holding{}, Hot: &inflight.HotKeys{}}
+	l.turnQueue = inflight.NewClusterQueue()
 	l.txns.Turns = inflight.NewTurns(shards{l}, l.reads.CallTimeout)
 }
 

@@ -32,10 +32,10 @@ type raftLog struct {
 	changing  sync.Mutex                 // held while a replica starts or is removed
 
 	txns          inflight.Coordinator
-	coordinating  inflight.Tasks     // transactions over several shards whose callers wait
-	followUps     inflight.Tasks     // transactions that are finished after their callers were answered
-	followUpSlots chan struct{}      // one element for each of followUps
-	turnQueue     inflight.TurnQueue // in use while this node leads turnShard
+	coordinating  inflight.Tasks  // transactions over several shards whose callers wait
+	followUps     inflight.Tasks  // transactions that are finished after their callers were answered
+	followUpSlots chan struct{}   // one element for each of followUps
+	turnQueue     *inflight.Queue // in use while this node leads turnShard
 	recordGC      *inflight.RecordGC
 	nextRaise     atomic.Int64 // Unix nanoseconds, see shards.WantHotFormat
 

@@ -20,8 +20,8 @@ const (
 	attemptsWithoutClaim = 8
 	// maxClaimedInVain is how long runs with a claim may fail before Update takes no more: they hold up writes.
 	maxClaimedInVain = inflight.LockTimeout
-	// queueStall is how long an Update stays in a queue that does not move. The Update at its head may be
-	// waiting for a shard that this one does not need.
+	// queueStall is how long one run of an Update may hold up others in the queue. It may be
+	// waiting for a shard that they do not need.
 	queueStall = time.Second
 )
 
@@ -53,8 +53,8 @@ func (h *Host) Update(ctx context.Context, limits base.Limits, opts base.TxOptio
 	u.pipelined = opts.Pipelined && opts.Asked == nil && attempts > 1 && h.mayPipeline()
 	defer func() {
 		u.claim.Release()
+		u.queued.Leave(u.turn)
 		u.turn.End(ctx)
-		u.queued.Leave()
 	}()
 	unconfirmed := true
 	for attempt := 1; ; attempt++ {
@@ -95,17 +95,17 @@ func (u *update) awaitNextRun(ctx context.Context, last *Tx, attempt int) (uncon
 		u.endTurn(ctx) // it belongs to a chain that has failed
 		u.guesses = nil
 	}
+	used := u.turn
 	if err := u.awaitTurn(ctx, last, attempt); err != nil {
 		return false, err
 	}
 	u.pipelined = u.pipelined && u.queued != nil && !u.nested
 	unconfirmed = u.follow(ctx, last)
-	hadTurn := u.turn != nil
 	if err := u.awaitOtherNodes(ctx, last, attempt); err != nil || u.pipelined {
 		return unconfirmed, err
 	}
 	// The last commit has mostly reached the local replicas before the turn arrives.
-	return !hadTurn && u.turn.Waited() && attempt < attemptsWithoutClaim, nil
+	return u.turn != used && u.turn.Waited() && attempt < attemptsWithoutClaim, nil
 }
 
 func (u *update) endTurn(ctx context.Context) {
@@ -114,7 +114,7 @@ func (u *update) endTurn(ctx context.Context) {
 }
 
 func (u *update) leaveQueue() {
-	u.queued.Leave()
+	u.queued.Leave(nil)
 	u.queued = nil
 }
 
@@ -122,14 +122,14 @@ func (u *update) leaveQueue() {
 func (u *update) awaitTurn(ctx context.Context, last *Tx, attempt int) error {
 	if keys := last.keys(); u.queued == nil || !u.queued.Covers(keys) {
 		u.endTurn(ctx) // those ahead in the new queue may be waiting for it
-		u.queued.Leave()
+		u.queued.Leave(nil)
 		if u.queued = u.h.updateQueue.Enqueue(keys); u.queued != nil {
 			u.queued.Reads = last.reads
 			u.queuedAt = time.Now()
 			outer, mayWait := u.call.Enclosing(u.queued)
 			u.nested = !mayWait
 			if mayWait {
-				u.queued.Wait(ctx, queueStall)
+				u.acceptTurn(ctx, u.queued.Wait(ctx), last)
 				return nil
 			}
 			if err := last.checkOuterReads(outer); err != nil {

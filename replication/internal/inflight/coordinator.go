@@ -120,7 +120,7 @@ func (c Coordinator) needsTurn(txn *logentry.Txn, met *Conflicts) bool {
 	if c.Turns == nil || !txn.Parts[0].Command.Concurrent || txn.Unclaim != nil || txn.HasTurn {
 		return false
 	}
-	return met.count >= ConflictsBeforeTurn || c.Turns.Contended(txn)
+	return met.count >= ConflictsBeforeTurn || c.Turns.Contended(txn, nil)
 }
 
 // outlivedItsItem reports whether writes to one shard, with an adopted anchor, were refused because an item expired between the prepare and

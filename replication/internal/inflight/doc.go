@@ -9,9 +9,9 @@
 //     The anchor judges its own condition once, when it is asked to decide, and that is the answer.
 //   - HotKeys picks another anchor for transactions that write hot keys, and the adds that share their locks.
 //     replication/TRANSACTIONS.md describes the whole protocol.
-//   - Turns has transactions that still conflict wait in a TurnQueue, which one node keeps for the cluster.
-//   - RecordGC deletes the commit records that anchors no longer need. ConflictQueue orders the Updates
-//     of one node that have met on a key, and Pipeline lets them build on each other before they commit.
+//   - Queue orders transactions that have met on a key. Each node has one for its Updates, and Pipeline lets
+//     those build on each other before they commit. Turns reaches another, which one node keeps for the cluster.
+//   - RecordGC deletes the commit records that anchors no longer need.
 //
 // Invariants:
 //

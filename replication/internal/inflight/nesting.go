@@ -52,7 +52,7 @@ type Call struct {
 }
 
 // Begin starts a Call.
-func (q *ConflictQueue) Begin() Call {
+func (q *Queue) Begin() Call {
 	c := Call{nesting: &q.nesting, nested: q.nesting.inFunction(), found: q.nesting.found.Load()}
 	if c.nested {
 		q.nesting.found.Add(1)
@@ -84,12 +84,12 @@ func (c Call) Enclosing(w *Waiter) (outer *Waiter, mayWait bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, other := range q.byGoroutine[w.goroutine] {
-		if other != w && slices.ContainsFunc(w.keys, other.has) {
+		if other != w && slices.ContainsFunc(w.uses, other.has) {
 			return other, false
 		}
 	}
-	for _, key := range w.keys {
-		if queue := q.queues[key]; queue != nil && queue.waiters[0].runsUnnamed.Load() {
+	for _, u := range w.uses {
+		if line := q.lines[u.key]; line != nil && line[0].waiter.runsUnnamed.Load() {
 			return nil, false
 		}
 	}
@@ -112,4 +112,14 @@ func (w *Waiter) identify() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.byGoroutine[w.goroutine] = append(q.byGoroutine[w.goroutine], w)
+}
+
+// forgetGoroutine undoes identify. REQUIRES: the queue's mu is held.
+func (w *Waiter) forgetGoroutine() {
+	byGoroutine := w.queue.byGoroutine
+	if rest := slices.DeleteFunc(byGoroutine[w.goroutine], func(other *Waiter) bool { return other == w }); len(rest) > 0 {
+		byGoroutine[w.goroutine] = rest
+	} else {
+		delete(byGoroutine, w.goroutine)
+	}
 }

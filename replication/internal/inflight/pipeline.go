@@ -111,7 +111,7 @@ type Run struct {
 	Guessed Guesses // those of Reads that did not come from the store
 	Writes  []Guess
 	Turn    *Turn  // may be nil
-	Pass    func() // lets the next call in the ConflictQueue run; may be called repeatedly
+	Pass    func() // lets the next call in the node's Queue run; may be called repeatedly
 }
 
 // Start publishes the writes of a run. The caller must end the link. It is nil if the run would conflict.

@@ -28,13 +28,13 @@ const (
 	// turnTimeout bounds one request to the queue. After a failure, the node does not use the queue for turnsPause.
 	turnTimeout = turnPoll + 300*time.Millisecond
 	turnsPause  = 5 * time.Second
-	// turnSharing is how long pipelined transactions may join a turn. It leaves most of turnLease for their commits.
+	// turnSharing is how long further Updates of a node may join its turn. It leaves most of turnLease for their commits.
 	turnSharing = 100 * time.Millisecond
 )
 
-// TurnSender is how Turns reaches the TurnQueue of the cluster.
+// TurnSender is how Turns reaches the Queue of the cluster.
 type TurnSender interface {
-	// AskTurn returns the response of TurnQueue.Handle.
+	// AskTurn returns the response of Queue.Handle.
 	AskTurn(ctx context.Context, id base.RequestID, request []byte) ([]byte, error)
 	// Background is Shards.Background.
 	Background(ctx context.Context, fn func(context.Context)) bool
@@ -58,10 +58,11 @@ func NewTurns(sender TurnSender, timeout base.CallTimeout) *Turns {
 	return &Turns{sender: sender, timeout: timeout, slots: make(chan struct{}, maxWaitingTurns), contended: map[uint64]time.Time{}}
 }
 
-// Turn is the turn of one transaction, and of those pipelined behind it. A nil *Turn is none.
+// Turn is the turn of one transaction, and of the Updates that queue behind it on its node. A nil *Turn is none.
 type Turn struct {
 	sender  TurnSender
 	id      base.RequestID
+	uses    []use
 	waited  bool
 	granted time.Time
 	sharers atomic.Int64  // negative once all have ended the turn
@@ -75,15 +76,15 @@ func (t *Turns) Calm() bool {
 	return time.Now().After(t.calmAt)
 }
 
-// Contended reports whether transactions have lately waited for a key of txn.
-func (t *Turns) Contended(txn *logentry.Txn) bool {
+// Contended reports whether transactions have lately waited for a key of txn, other than those that turn covers. turn may be nil.
+func (t *Turns) Contended(txn *logentry.Txn, turn *Turn) bool {
 	if t.Calm() {
 		return false
 	}
 	uses, now := usesOf(txn, nil), time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.ContainsFunc(uses, func(u use) bool { return now.Before(t.contended[u.key]) })
+	return slices.ContainsFunc(uses, func(u use) bool { return now.Before(t.contended[u.key]) && !turn.covers(u) })
 }
 
 // Await waits for the turn of a transaction that holds no locks. The caller must end the turn. It is nil if the transaction has to do
@@ -116,7 +117,7 @@ func (t *Turns) poll(ctx context.Context, uses []use) *Turn {
 	if t.paused() {
 		return nil
 	}
-	turn := &Turn{sender: t.sender, id: base.NewRequestID(), ended: make(chan struct{})}
+	turn := &Turn{sender: t.sender, id: base.NewRequestID(), uses: uses, ended: make(chan struct{})}
 	for {
 		response, err := turn.ask(ctx, turnMessage{waiting: true, uses: uses})
 		if err != nil && ctx.Err() == nil {
@@ -171,6 +172,15 @@ func (t *Turn) ask(ctx context.Context, request turnMessage) (turnMessage, error
 
 // Waited reports whether the turn came after that of a conflicting transaction.
 func (t *Turn) Waited() bool { return t != nil && t.waited }
+
+// covers reports whether the turn keeps out all transactions that conflict with a use.
+func (t *Turn) covers(u use) bool {
+	if t == nil {
+		return false
+	}
+	held, found := findUse(t.uses, u.key)
+	return found && (held.mode == useExclusive || held.mode == u.mode)
+}
 
 // admits reports whether a call that has waited on this node since queuedAt may share the turn. Later calls leave the
 // keys to other nodes first.

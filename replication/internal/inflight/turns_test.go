@@ -16,7 +16,7 @@ import (
 // nearQueue is a TurnSender without a network.
 type nearQueue struct {
 	script
-	queue  TurnQueue
+	queue  *Queue
 	silent bool
 }
 
@@ -29,7 +29,7 @@ func (n *nearQueue) AskTurn(ctx context.Context, id base.RequestID, request []by
 }
 
 func newNearTurns() (*Turns, *nearQueue) {
-	near := new(nearQueue)
+	near := &nearQueue{queue: NewClusterQueue()}
 	return NewTurns(near, base.CallTimeout(time.Minute)), near
 }
 
@@ -66,7 +66,7 @@ func TestTurnsFollowArrival(t *testing.T) {
 		}
 		all.Wait()
 		time.Sleep(contendedFor)
-		if left := len(near.queue.tickets) + len(near.queue.lines); left > 0 || !turns.Calm() {
+		if left := near.queue.Len() + len(near.queue.byID) + len(near.queue.lines); left > 0 || !turns.Calm() {
 			t.Errorf("%d entries are left, calm: %t", left, turns.Calm())
 		}
 	})

@@ -77,7 +77,7 @@ func mergeUses(all []use) []use {
 	return merged
 }
 
-// turnMessage is a request to a TurnQueue, or its response.
+// turnMessage is a request to the cluster's Queue, or its response.
 type turnMessage struct {
 	// waiting means "I want my turn" in a request, and "ask again" in a response. A request without it ends the turn.
 	waiting bool

@@ -30,7 +30,7 @@ func (g *Waiter) holds() bool {
 }
 
 func TestTurns(t *testing.T) {
-	l := NewConflictQueue(10)
+	l := NewQueue(10, time.Second)
 	first := l.Enqueue(keys("b", "a", "b"))
 	second := l.Enqueue(keys("b", "c"))
 	third := l.Enqueue(keys("c"))
@@ -44,23 +44,23 @@ func TestTurns(t *testing.T) {
 	if !l.Busy(keys("x", "d")) || l.Busy(keys("x")) {
 		t.Error("which keys are busy is not known")
 	}
-	second.Leave() // it gives up
+	second.Leave(nil) // it gives up
 	if !third.holds() {
 		t.Error("nobody is ahead")
 	}
 	fourth := l.Enqueue(keys("a", "c"))
-	third.Leave()
+	third.Leave(nil)
 	if fourth.holds() {
 		t.Error("one key is not all")
 	}
-	first.Leave()
+	first.Leave(nil)
 	if !fourth.holds() {
 		t.Error("both are free")
 	}
-	fourth.Leave()
-	other.Leave()
-	if len(l.queues) != 0 || l.waiters != 0 {
-		t.Errorf("%d queues, %d waiters are left", len(l.queues), l.waiters)
+	fourth.Leave(nil)
+	other.Leave(nil)
+	if len(l.lines) != 0 || l.Len() != 0 {
+		t.Errorf("%d queues, %d waiters are left", len(l.lines), l.Len())
 	}
 }
 
@@ -68,31 +68,30 @@ func TestGuardsAreBounded(t *testing.T) {
 	if testkit.Simulate(t, TestGuardsAreBounded) {
 		return
 	}
-	l := NewConflictQueue(2)
+	l := NewQueue(2, time.Second)
 	first, second := l.Enqueue(keys("a")), l.Enqueue(keys("a"))
 	if l.Enqueue(keys("b")) != nil {
 		t.Error("a third one of two")
 	}
-	second.Wait(context.Background(), time.Millisecond) // in vain
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	second.Wait(ctx, time.Hour)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
+	defer cancel()
+	second.Wait(ctx)
 	if second.holds() {
 		t.Error("two hold a key")
 	}
-	first.Leave()
-	second.Wait(context.Background(), time.Hour)
-	second.Leave()
+	first.Leave(nil)
+	second.Wait(context.Background())
+	second.Leave(nil)
 	if g := l.Enqueue(keys("b")); g == nil {
 		t.Error("not one of two")
 	} else {
-		g.Leave()
+		g.Leave(nil)
 	}
 }
 
 // Whoever has waited is alone on its keys, whatever the others do.
 func TestAloneOnTheKeys(t *testing.T) {
-	l := NewConflictQueue(1000)
+	l := NewQueue(1000, time.Hour)
 	rng := testkit.Rand(t)
 	var owners [8]atomic.Int32
 	var all sync.WaitGroup
@@ -107,7 +106,7 @@ func TestAloneOnTheKeys(t *testing.T) {
 				}
 				g := l.Enqueue(keys(names...))
 				if rng.IntN(10) > 0 {
-					g.Wait(context.Background(), time.Hour)
+					g.Wait(context.Background())
 					for _, i := range mine {
 						if n := owners[i].Add(1); n != 1 {
 							t.Errorf("%d owners", n)
@@ -117,22 +116,22 @@ func TestAloneOnTheKeys(t *testing.T) {
 						owners[i].Add(-1)
 					}
 				}
-				g.Leave()
+				g.Leave(nil)
 			}
 		})
 	}
 	all.Wait()
-	if len(l.queues) != 0 || l.waiters != 0 {
-		t.Errorf("%d queues, %d waiters are left", len(l.queues), l.waiters)
+	if len(l.lines) != 0 || l.Len() != 0 {
+		t.Errorf("%d queues, %d waiters are left", len(l.lines), l.Len())
 	}
 }
 
 // TestNobodyWaitsForHimself queues a goroutine behind itself.
 func TestNobodyWaitsForHimself(t *testing.T) {
-	q := NewConflictQueue(10)
+	q := NewQueue(10, time.Second)
 	expect := func(want *Waiter, wantWait bool, names ...string) {
 		call, w := q.Begin(), q.Enqueue(keys(names...))
-		defer w.Leave()
+		defer w.Leave(nil)
 		if outer, mayWait := call.Enclosing(w); outer != want || mayWait != wantWait {
 			t.Errorf("keys %v: outer %p, may wait %t; want %p, %t", names, outer, mayWait, want, wantWait)
 		}
@@ -143,7 +142,7 @@ func TestNobodyWaitsForHimself(t *testing.T) {
 		other.Wait()
 	}
 	call, outer := q.Begin(), q.Enqueue(keys("a", "b"))
-	defer outer.Leave()
+	defer outer.Leave(nil)
 	call.Run(outer, func() { elsewhere(func() { expect(nil, true, "a") }) })
 	call.Run(outer, func() {
 		if len(q.byGoroutine) != 0 {
@@ -171,13 +170,13 @@ func TestWaitersStayInMovingQueue(t *testing.T) {
 	if testkit.Simulate(t, TestWaitersStayInMovingQueue) {
 		return
 	}
-	q := NewConflictQueue(100)
+	q := NewQueue(100, time.Second)
 	var all sync.WaitGroup
 	for i := range 20 {
 		w := q.Enqueue(keys("hot", fmt.Sprint("own", i%3)))
 		all.Go(func() {
-			defer w.Leave()
-			if w.Wait(t.Context(), time.Second); !w.holds() {
+			defer w.Leave(nil)
+			if w.Wait(t.Context()); !w.holds() || !w.Covers(nil) {
 				t.Errorf("waiter %d ran out of turn", i)
 			}
 			time.Sleep(700 * time.Millisecond)
@@ -193,25 +192,25 @@ func TestStalledQueueIsDissolved(t *testing.T) {
 	if testkit.Simulate(t, TestStalledQueueIsDissolved) {
 		return
 	}
-	q, began := NewConflictQueue(100), time.Now()
+	q, began := NewQueue(100, time.Second), time.Now()
 	waiters := []*Waiter{q.Enqueue(keys("a"))} // never finishes
 	var all sync.WaitGroup
 	for range 20 {
 		w := q.Enqueue(keys("a"))
 		waiters = append(waiters, w)
-		all.Go(func() { w.Wait(t.Context(), time.Second) })
+		all.Go(func() { w.Wait(t.Context()) })
 	}
 	all.Wait()
 	if waited := time.Since(began); waited != time.Second {
 		t.Errorf("the last waiter was released after %v, want 1s", waited)
 	}
-	if queue := q.queues[base.K("a", "")]; waiters[0].Covers(keys("a")) || queue != nil && len(queue.waiters) > 1 {
+	if waiters[0].Covers(keys("a")) || q.Busy(keys("a")) {
 		t.Error("the stalled queue still exists")
 	}
 	for _, w := range waiters {
-		w.Leave()
+		w.Leave(nil)
 	}
-	if len(q.queues)+len(q.byGoroutine)+q.waiters != 0 {
-		t.Errorf("%d queues, %d goroutines and %d waiters are left", len(q.queues), len(q.byGoroutine), q.waiters)
+	if len(q.lines)+len(q.byGoroutine)+q.Len() != 0 {
+		t.Errorf("%d queues, %d goroutines and %d waiters are left", len(q.lines), len(q.byGoroutine), q.Len())
 	}
 }

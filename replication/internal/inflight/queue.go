@@ -1,0 +1,293 @@
+package inflight
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// Queue runs conflicting transactions in order of arrival, instead of having them all retry at once. Each node has one for its Updates,
+// and one node has another for the cluster, see Turns. A Queue only saves work, since the shards check and lock in any case. Its methods
+// may be called concurrently.
+//
+// A Waiter gets its turn when no earlier one uses any of its keys in a conflicting mode. It joins the lines of all its keys in one
+// step, so there is no deadlock. A turn that makes no progress for the stall time ends, and all that wait for it continue without one.
+type Queue struct {
+	limit   int
+	stall   time.Duration
+	nesting nesting
+
+	mu          sync.Mutex // protects the fields below, and the mutable fields of each Waiter; a leaf
+	waiters     map[*Waiter]struct{}
+	lines       map[uint64][]place          // by key, in order of arrival; none is empty
+	byID        map[base.RequestID]*Waiter  // those that came through Handle
+	byGoroutine map[goroutineName][]*Waiter // those that are identified; more than one if Updates are nested
+	nextStall   time.Time                   // no turn stalls before this time
+}
+
+// place is a Waiter in the line of one key.
+type place struct {
+	waiter *Waiter
+	mode   useMode
+	waits  bool
+}
+
+// Waiter is one transaction in a Queue.
+type Waiter struct {
+	queue     *Queue
+	uses      []use // sorted by key
+	contended []use // those for which it has had to wait
+	joined    time.Time
+	ready     chan struct{} // closed when progress is first set
+
+	blocked   int       // lines in which it still waits
+	progress  time.Time // when its wait ended, or its last run
+	removed   bool      // from its lines
+	receiving bool      // it is in Wait, which returns handed
+	handed    *Turn
+
+	// goroutine is the one that runs the transaction. It is zero until identify is called.
+	goroutine   goroutineName
+	runsUnnamed atomic.Bool // the function is running, and goroutine is zero
+	// Reads is for the caller: what the transaction has read.
+	Reads map[base.Key]base.Version
+}
+
+// NewQueue returns a queue for at most limit waiters.
+func NewQueue(limit int, stall time.Duration) *Queue {
+	return &Queue{
+		limit:       limit,
+		stall:       stall,
+		nesting:     nesting{marker: findMarker()},
+		waiters:     map[*Waiter]struct{}{},
+		lines:       map[uint64][]place{},
+		byID:        map[base.RequestID]*Waiter{},
+		byGoroutine: map[goroutineName][]*Waiter{},
+	}
+}
+
+// Enqueue adds a transaction that needs its keys exclusively. They may repeat. It returns nil if the queue is full. The caller must call Leave.
+func (q *Queue) Enqueue(keys []base.Key) *Waiter {
+	uses := make([]use, len(keys))
+	for i, key := range keys {
+		uses[i] = use{hashKey(key), useExclusive}
+	}
+	uses = mergeUses(uses)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.join(uses)
+}
+
+// join adds a transaction, unless the queue is full. REQUIRES: q.mu is held, and uses are merged.
+func (q *Queue) join(uses []use) *Waiter {
+	if len(q.waiters) >= q.limit {
+		return nil
+	}
+	w := &Waiter{queue: q, uses: uses, joined: time.Now(), ready: make(chan struct{})}
+	q.waiters[w] = struct{}{}
+	for _, u := range uses {
+		line := q.lines[u.key]
+		waits := len(line) > 0 && (line[len(line)-1].waits || u.mode.conflicts(line[0].mode))
+		if waits {
+			w.contended = append(w.contended, u)
+			w.blocked++
+		}
+		q.lines[u.key] = append(line, place{w, u.mode, waits})
+	}
+	if w.blocked == 0 {
+		w.wake(nil)
+	}
+	return w
+}
+
+// Busy reports whether any of the keys has a line.
+func (q *Queue) Busy(keys []base.Key) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return slices.ContainsFunc(keys, func(key base.Key) bool { return q.lines[hashKey(key)] != nil })
+}
+
+// Len returns how many waiters there are.
+func (q *Queue) Len() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.waiters)
+}
+
+// Wait returns when it is the waiter's turn, when a turn that it waits for has stalled, or when ctx ends. The length of a moving line does
+// not matter. Wait may return the cluster's turn from the predecessor, which the caller must end.
+func (w *Waiter) Wait(ctx context.Context) *Turn {
+	q := w.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	w.receiving = true
+	for q.endStalled(); w.progress.IsZero() && ctx.Err() == nil; q.endStalled() {
+		until := time.Until(q.nextStall)
+		q.mu.Unlock()
+		awaitClosed(ctx, w.ready, until)
+		q.mu.Lock()
+	}
+	w.receiving = false
+	return w.handed
+}
+
+// Progress renews the turn of a waiter that has finished a run and will try again.
+func (w *Waiter) Progress() {
+	w.queue.mu.Lock()
+	defer w.queue.mu.Unlock()
+	if !w.progress.IsZero() {
+		w.progress = time.Now()
+	}
+}
+
+// findUse returns the use of a key among merged ones.
+func findUse(uses []use, key uint64) (_ use, found bool) {
+	at, found := slices.BinarySearchFunc(uses, key, func(u use, key uint64) int { return cmp.Compare(u.key, key) })
+	if !found {
+		return use{}, false
+	}
+	return uses[at], true
+}
+
+func (w *Waiter) has(u use) bool {
+	_, found := findUse(w.uses, u.key)
+	return found
+}
+
+// Covers reports whether the waiter is in the lines of all of the keys.
+func (w *Waiter) Covers(keys []base.Key) bool {
+	w.queue.mu.Lock()
+	defer w.queue.mu.Unlock()
+	return !w.removed && !slices.ContainsFunc(keys, func(key base.Key) bool { return !w.has(use{key: hashKey(key)}) })
+}
+
+// Leave leaves the queue. It is called once, and does nothing for a nil Waiter. If the caller has the cluster's turn, it passes that
+// before it ends it, so that its successors can share the turn.
+func (w *Waiter) Leave(turn *Turn) {
+	if w == nil {
+		return
+	}
+	q := w.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	w.forgetGoroutine()
+	q.leave(w, turn)
+}
+
+// leave removes a waiter, and wakes those that waited only for it. REQUIRES: q.mu is held.
+func (q *Queue) leave(w *Waiter, turn *Turn) {
+	delete(q.waiters, w)
+	if w.removed {
+		return
+	}
+	w.removed = true
+	w.wake(nil)
+	for _, u := range w.uses {
+		line := q.lines[u.key]
+		if at := w.placeIn(line); at > 0 {
+			line = slices.Delete(line, at, at+1)
+		} else { // without copying a long line
+			line[0], line = place{}, line[1:]
+		}
+		q.setLine(u.key, line)
+		advance(line, turn)
+	}
+}
+
+func (w *Waiter) placeIn(line []place) int {
+	return slices.IndexFunc(line, func(p place) bool { return p.waiter == w })
+}
+
+func (q *Queue) setLine(key uint64, line []place) {
+	if q.lines[key] = line; len(line) == 0 {
+		delete(q.lines, key)
+	}
+}
+
+// advance ends the wait of the first place of a line, and of those behind it that can use the key with it.
+func advance(line []place, turn *Turn) {
+	for i := range line {
+		p := &line[i]
+		if i > 0 && p.mode.conflicts(line[0].mode) {
+			return
+		}
+		if !p.waits {
+			continue
+		}
+		p.waits = false
+		if p.waiter.blocked--; p.waiter.blocked == 0 {
+			p.waiter.wake(turn)
+		}
+	}
+}
+
+// wake ends the wait of w, and shares the cluster's turn with it if it can. REQUIRES: the queue's mu is held.
+func (w *Waiter) wake(turn *Turn) {
+	if !w.progress.IsZero() {
+		return
+	}
+	if turn != nil && w.receiving && turn.admits(w.joined) && turn.share() {
+		w.handed = turn
+	}
+	w.progress = time.Now()
+	close(w.ready)
+}
+
+// endStalled ends the turns that have stalled. REQUIRES: q.mu is held.
+func (q *Queue) endStalled() {
+	now := time.Now()
+	if now.Before(q.nextStall) {
+		return
+	}
+	q.nextStall = now.Add(q.stall)
+	for w := range q.waiters {
+		switch stalls := w.progress.Add(q.stall); {
+		case w.progress.IsZero(), w.removed:
+		case !stalls.After(now):
+			q.dissolve(w)
+		case stalls.Before(q.nextStall):
+			q.nextStall = stalls
+		}
+	}
+	for id, w := range q.byID { // their nodes may be dead, and never leave
+		if w.removed && now.Sub(w.progress) >= q.stall {
+			delete(q.byID, id)
+			delete(q.waiters, w)
+		}
+	}
+}
+
+// dissolve removes a waiter from its lines, with all that wait behind it, also through others. Many of those may have the same problem,
+// and the rest must not wait for each in turn. REQUIRES: q.mu is held.
+func (q *Queue) dissolve(w *Waiter) {
+	if w.removed {
+		return
+	}
+	w.removed = true
+	w.wake(nil)
+	var behind []*Waiter
+	for _, u := range w.uses {
+		line := q.lines[u.key]
+		at := w.placeIn(line)
+		if at < 0 { // it was behind another one
+			continue
+		}
+		kept := line[:at]
+		for _, p := range line[at+1:] {
+			if p.waits {
+				behind = append(behind, p.waiter)
+			} else {
+				kept = append(kept, p)
+			}
+		}
+		q.setLine(u.key, kept)
+	}
+	for _, next := range behind {
+		q.dissolve(next)
+	}
+}
