@@ -33,7 +33,7 @@ func (m *Machine) deleteRange(b *storage.Batch, cmd *logentry.Command, res *loge
 	}
 	if by, blocked := m.locks.blocksRange(cmd.Range); blocked {
 		res.Status, res.Owner = logentry.StatusLocked, by
-		m.waiters.refused(cmd, 1, wanted{m.shard, cmd.Range, toWrite}, m.locks.byTxn[by.Txn])
+		m.waits(cmd, 1, m.locks.byTxn[by.Txn])
 		return nil
 	}
 	m.waiters.passed(m.shard, cmd, 1)
