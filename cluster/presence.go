@@ -4,17 +4,20 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/errno"
+	"github.com/distributedcache/cache/internal/wire"
 )
 
-// Liveness probes for Cache.Members. They are a request of their own because older nodes reject
+// Liveness probes, for Cache.Members and for the alerts of watch.go. They are a request of their own because older nodes reject
 // gossip metadata with unknown fields, and because gossip needs several seconds to notice a crash.
-// The results are advisory: no placement or replication decision uses them.
 const (
 	// presenceInterval is the time between probes of one member. It grows by presencePerMember
 	// beyond 25 members, which bounds the probes at 100 per second and node.
@@ -28,12 +31,13 @@ const (
 	quorumTimeout = 3 * time.Second
 )
 
-// presence holds the results of the probes. They begin on demand, so a cluster in which
-// nobody calls Members sends none.
+// presence holds the results of the probes. Until somebody calls Members, only the watched members are probed, less often and
+// without their labels.
 type presence struct {
 	demand sync.Once
 	wanted chan struct{} // closed by want
 	probed chan struct{} // closed when every member has been probed once
+	news   chan struct{} // signals that a probeResult has changed
 
 	mu       sync.Mutex // a leaf lock; protects the fields below
 	peers    map[string]*peerPresence
@@ -45,15 +49,27 @@ type peerPresence struct {
 	answered      time.Time
 	failures      int
 	probing       bool
+	result        probeResult
 }
 
+// probeResult is how the last probe of a member ended.
+type probeResult uint8
+
+const (
+	notProbed probeResult = iota
+	probeAnswered
+	probeFailed
+	// probeRefused means that the port was closed while gossip listed the node as alive. A node that stops says so in gossip first.
+	probeRefused
+)
+
 func newPresence() *presence {
-	return &presence{wanted: make(chan struct{}), probed: make(chan struct{}), peers: map[string]*peerPresence{}}
+	return &presence{wanted: make(chan struct{}), probed: make(chan struct{}), news: make(chan struct{}, 1), peers: map[string]*peerPresence{}}
 }
 
 func (p *presence) want() { p.demand.Do(func() { close(p.wanted) }) }
 
-// Presence returns all members, ordered by id. The first call starts the probes and waits for one round.
+// Presence returns all members, ordered by id. The first call extends the probes to all of them, and waits for one round.
 func (c *Cluster) Presence() []base.Member {
 	p := c.presence
 	p.want()
@@ -112,28 +128,42 @@ func (c *Cluster) presencePause() time.Duration {
 	return max(presenceInterval, time.Duration(len(c.Members()))*presencePerMember)
 }
 
-// presenceLoop probes all other members, from the first demand until ctx ends.
+// presenceLoop probes the watched members and, from the first demand, all of them.
 func (c *Cluster) presenceLoop(ctx context.Context) {
-	select {
-	case <-c.presence.wanted:
-	case <-ctx.Done():
-		return
-	}
 	var probes sync.WaitGroup
-	c.probeMembers(ctx, &probes)
+	defer probes.Wait()
+	for !c.presence.isWanted() {
+		c.probeMembers(ctx, &probes, c.watchedMembers(), c.probeLiveness)
+		if c.wait(ctx, watchInterval, c.presence.wanted, nil) != nil {
+			return
+		}
+	}
+	probes.Wait()
+	c.probeMembers(ctx, &probes, c.Members(), c.probePresence)
 	probes.Wait()
 	c.noteQuorum()
 	close(c.presence.probed)
-	defer probes.Wait()
 	for c.sleep(ctx, c.presencePause()) == nil {
-		c.probeMembers(ctx, &probes)
+		c.probeMembers(ctx, &probes, c.Members(), c.probePresence)
 		c.noteQuorum() // a cluster of one has no probe that would do so
 	}
 }
 
-// probeMembers starts a probe for each member that has none in flight, and forgets former members.
-func (c *Cluster) probeMembers(ctx context.Context, probes *sync.WaitGroup) {
-	p, ids := c.presence, c.Members()
+func (p *presence) isWanted() bool {
+	select {
+	case <-p.wanted:
+		return true
+	default:
+		return false
+	}
+}
+
+// probeFunc asks a member for a sign of life. An error means that there was none.
+type probeFunc func(ctx context.Context, id string, peer *peerPresence) error
+
+// probeMembers starts a probe for each of some members that has none in flight, and forgets all others.
+func (c *Cluster) probeMembers(ctx context.Context, probes *sync.WaitGroup, ids []string, probe probeFunc) {
+	p, alive := c.presence, c.gossipView().Alive
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	maps.DeleteFunc(p.peers, func(id string, _ *peerPresence) bool { return !slices.Contains(ids, id) })
@@ -146,24 +176,69 @@ func (c *Cluster) probeMembers(ctx context.Context, probes *sync.WaitGroup) {
 		}
 		if peer := p.peers[id]; !peer.probing {
 			peer.probing = true
-			probes.Go(func() { c.probe(ctx, id, peer) })
+			probes.Go(func() { p.finish(peer, probe(ctx, id, peer), alive[id]) })
 		}
 	}
 }
 
-func (c *Cluster) probe(ctx context.Context, id string, peer *peerPresence) {
+// finish notes how a probe has ended. wasAlive is what gossip said before the probe.
+func (p *presence) finish(peer *peerPresence, err error, wasAlive bool) {
+	result := probeFailed
+	if err == nil {
+		result = probeAnswered
+	} else if wasAlive && errno.Is(err, syscall.ECONNREFUSED) {
+		result = probeRefused
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if peer.result != result {
+		select {
+		case p.news <- struct{}{}:
+		default:
+		}
+	}
+	peer.probing, peer.result = false, result
+}
+
+// resultOf returns how the last probe of a member ended.
+func (p *presence) resultOf(id string) probeResult {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if peer := p.peers[id]; peer != nil {
+		return peer.result
+	}
+	return notProbed
+}
+
+// probeLiveness uses a request that does not make the member probe all others in turn.
+func (c *Cluster) probeLiveness(ctx context.Context, id string, _ *peerPresence) error {
+	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
+	defer cancel()
+	_, err := c.call(ctx, id, methodCatalog, wire.AppendUint64(nil, math.MaxUint64))
+	if err == nil {
+		c.tellAhead(ctx, id)
+	}
+	return err
+}
+
+func (c *Cluster) probePresence(ctx context.Context, id string, peer *peerPresence) error {
 	ctx, cancel := context.WithTimeout(ctx, presenceTimeout)
 	defer cancel()
 	response, err := c.call(ctx, id, methodPresence, nil)
 	c.presence.mu.Lock()
 	peer.record(response, err, ctx.Err() != nil)
+	answered := peer.failures == 0
 	c.presence.mu.Unlock()
 	c.noteQuorum()
+	if !answered {
+		return err
+	}
+	c.tellAhead(ctx, id)
+	return nil
 }
 
-// record notes the result of a probe.
+// record notes the response to a presence probe.
 func (p *peerPresence) record(response []byte, err error, timedOut bool) {
-	p.probing = false
 	switch {
 	case err == nil:
 		if p.probeResponse, err = decodePresence(response); err != nil {

@@ -2,21 +2,18 @@ package cluster
 
 import (
 	"context"
-	"math"
 	"slices"
-	"sync"
-	"syscall"
 
 	"github.com/distributedcache/cache/cluster/internal/placement"
 	"github.com/distributedcache/cache/internal/alerting"
-	"github.com/distributedcache/cache/internal/errno"
-	"github.com/distributedcache/cache/internal/wire"
 )
 
 const (
 	// watched is the number of members that one node watches: those that follow it in the order of their names. So each member
 	// of a large cluster is watched by several, and all of a small one by all.
 	watched = 16
+	// watchInterval is the time between probes of a watched node, unless presenceInterval applies.
+	watchInterval = 2 * tick
 	// watchTimeout bounds the answer of a watched node.
 	watchTimeout = 2 * tick
 )
@@ -27,34 +24,26 @@ func (c *Cluster) watchLoop(ctx context.Context) {
 	var raised alerting.Raised
 	defer c.updateNodeAlerts(&raised)
 	for ctx.Err() == nil {
-		if c.watchMembers(ctx) {
+		if c.noteCrashes() {
 			c.wakeReconciliation()
 		}
 		c.updateNodeAlerts(&raised)
-		_ = c.sleep(ctx, 2*tick)
+		_ = c.wait(ctx, watchInterval, c.presence.news, nil)
 	}
 }
 
-// watchMembers asks the watched members for a sign of life, and reports whether one has crashed or come back.
-func (c *Cluster) watchMembers(ctx context.Context) (changed bool) {
-	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
-	defer cancel()
-	view, nodes := c.gossipView(), placement.Successors(placement.MemberIDs(c.catalog.State()), c.cfg.NodeID, watched)
-	errs := make([]error, len(nodes))
-	var asked sync.WaitGroup
-	for i, node := range nodes {
-		asked.Go(func() {
-			if _, errs[i] = c.call(ctx, node, methodCatalog, wire.AppendUint64(nil, math.MaxUint64)); errs[i] == nil {
-				c.tellAhead(ctx, node)
-			}
-		})
-	}
-	asked.Wait()
-	for i, node := range nodes {
-		// A node that stops says so in gossip, which forgets it at once; a restart is no crash.
-		missed := view.Alive[node] && errno.Is(errs[i], syscall.ECONNREFUSED) || view.Suspect[node] && errs[i] != nil
-		if errs[i] == nil || missed {
-			changed = c.reconciler.failures.Watch(node, missed) || changed
+func (c *Cluster) watchedMembers() []string {
+	return placement.Successors(c.Members(), c.cfg.NodeID, watched)
+}
+
+// noteCrashes reads the results of the probes, and reports whether a watched member has crashed or come back.
+func (c *Cluster) noteCrashes() (changed bool) {
+	suspect := c.gossipView().Suspect
+	for _, node := range c.watchedMembers() {
+		result := c.presence.resultOf(node)
+		crashed := result == probeRefused || result == probeFailed && suspect[node]
+		if crashed || result == probeAnswered {
+			changed = c.reconciler.failures.Watch(node, crashed) || changed
 		}
 	}
 	return changed
