@@ -27,7 +27,7 @@ build: ## compile everything
 test: ## the default tier
 	$(GO) test ./...
 
-test-long: ## the long tier: slow tests, upgrades, the full race run, fuzzing and benchmarks
+test-long: ## the long tier: slow tests, upgrades, the race detector, fuzzing and benchmarks
 	.ci/run long
 
 race: ## the tests under the race detector

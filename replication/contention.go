@@ -111,8 +111,7 @@ func (u *update) acceptTurn(ctx context.Context, turn *inflight.Turn, last *Tx) 
 	}
 }
 
-// awaitOtherNodes waits behind the conflicting transactions of all nodes. Updates within one group do not start such a queue: they take no
-// locks, so one of them always succeeds. Pipelined ones do, because each conflict wastes a whole chain.
+// awaitOtherNodes waits behind the conflicting transactions of all nodes.
 func (u *update) awaitOtherNodes(ctx context.Context, last *Tx, attempt int) (err error) {
 	l := u.h.raft
 	if l == nil || u.turn != nil || u.guesses != nil || u.nested || !l.finalized() {
@@ -122,7 +121,11 @@ func (u *update) awaitOtherNodes(ctx context.Context, last *Tx, attempt int) (er
 	if len(txn.Parts) == 0 {
 		return nil
 	}
-	if attempt >= inflight.ConflictsBeforeTurn && (u.opts.Pipelined || l.commonGroup(txn) == nil) || l.txns.Turns.Contended(txn, nil) {
+	// Within one group, an Update takes no locks, and one of its rivals always succeeds. If it writes several keys, waiting for all of them
+	// costs more than running again, unless each conflict wastes a whole pipeline.
+	gainsByTurns := l.commonGroup(txn) == nil || txn.Writes() == 1 || u.opts.Pipelined
+	keepsConflicting := gainsByTurns && attempt >= inflight.ConflictsBeforeTurn
+	if keepsConflicting || l.txns.Turns.Contended(txn, nil) {
 		u.turn, err = l.txns.Turns.Await(ctx, txn)
 	}
 	return err

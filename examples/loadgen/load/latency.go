@@ -63,7 +63,7 @@ func (d *drill) parseLatency(args []string, stderr io.Writer) error {
 	fs := flag.NewFlagSet("loadgen latency", flag.ContinueOnError)
 	fs.SetOutput(stderr)
 	names := slices.Sorted(maps.Keys(latencySteps()))
-	steps := fs.String("steps", "steady,backup,replace,highest", "comma-separated `steps` to run in order: "+strings.Join(names, ", "))
+	steps := fs.String("steps", "steady,highest,backup,replace", "comma-separated `steps` to run in order: "+strings.Join(names, ", "))
 	fs.StringVar(&d.dir, "dir", "", dirUsage)
 	d.bind(fs)
 	if err := d.config.parse(fs, args); err != nil {

@@ -183,6 +183,7 @@ func TestSlowestShapes(t *testing.T) {
 }
 
 // TestCrowdOnOneHotKey compares 32 callers that read and write one key with a single caller, in simulated time.
+// The rate of that caller varies by a fifth with the shards of its request IDs.
 func TestCrowdOnOneHotKey(t *testing.T) {
 	testkit.LongTier(t)
 	if testkit.Simulate(t, TestCrowdOnOneHotKey) {
@@ -192,18 +193,17 @@ func TestCrowdOnOneHotKey(t *testing.T) {
 	update := ShapeStep{Kind: base.WritePut, Field: "balance", Read: true}
 	for _, c := range []struct {
 		name  string
-		least float64
 		shape Shape
 	}{
-		{"alone", 0, Shape{Hot: 1, Steps: []ShapeStep{update}, Update: true}},
-		{"with a request ID", 0, inUpdate(paying(1, update))},
-		{"with a cold account", 0, inUpdate(paying(1, update, adding(Cold)))},
+		{"one key", Shape{Hot: 1, Steps: []ShapeStep{update}, Update: true}},
+		{"with a request ID", inUpdate(paying(1, update))},
+		{"with a cold account", inUpdate(paying(1, update, adding(Cold)))},
 	} {
 		crowd := b.crowd(c.name, c.shape, 2**shapePayments)
 		ratio := crowd / b.alone(c.shape)
 		t.Logf("%s: %.0f per second, %.2f of one caller", c.name, crowd, ratio)
-		if ratio < c.least {
-			t.Errorf("%s: want at least %.2f", c.name, c.least)
+		if ratio < 0.6 {
+			t.Errorf("%s: want at least 0.6", c.name)
 		}
 	}
 }
