@@ -124,7 +124,7 @@ func TestUpdatesTakeTurns(t *testing.T) {
 	if err := increment(1); err != nil {
 		t.Error("with one attempt: ", err)
 	}
-	ahead.Leave()
+	ahead.Leave(nil)
 	if err := <-done; err != nil {
 		t.Error("with two attempts: ", err)
 	}
