@@ -19,6 +19,12 @@ import (
 // Finalized implements replication.FinalFormat.
 func (c *Cluster) Finalized() bool { return c.UsesFormat(base.Format030) }
 
+// FinalizationBegun reports whether the directory of any member that responds is marked with base.Format030. A node that joins a
+// new cluster may start before its own is.
+func (c *Cluster) FinalizationBegun(ctx context.Context) bool {
+	return begunFormat(c.catalog.State(), c.describeMembers(ctx, c.Members())) >= base.Format030
+}
+
 // Finalize moves the cluster to the newest format. The error wraps base.ErrUnavailable and names the members that prevent it.
 func (c *Cluster) Finalize(ctx context.Context) error {
 	if err := c.raise(ctx, base.NewestFormat); err != nil {

@@ -102,7 +102,11 @@ func (n *Node) startSite(opening, running context.Context, archived string) {
 		_ = n.site.Refresh(opening) // Run repeats it
 	}
 	joins := n.member != nil && len(n.cfg.Cluster.Peers) > 0 && n.cfg.Cluster.Expect == 0
-	n.site.CheckAtStart(opening, archiver.ParseLineage(archived), !n.hadData && !joins)
+	finalized := n.store.Finalized()
+	if !finalized && n.member != nil && n.cfg.Standby.Paired() {
+		finalized = n.member.cluster.FinalizationBegun(opening)
+	}
+	n.site.CheckAtStart(opening, archiver.ParseLineage(archived), !n.hadData && !joins, finalized)
 	n.outside.Go(func() { n.site.Run(running) })
 	if n.member == nil || n.restoredSite != nil {
 		n.site.AwaitRole(opening)

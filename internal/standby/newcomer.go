@@ -79,7 +79,7 @@ func (s *Site) checkEmptySite(ctx context.Context) error {
 		}
 	}
 	if alone {
-		return s.Refresh(ctx) // another node may have decided otherwise
+		return nil
 	}
 	for _, err := range s.cfg.Host.Scan(ctx, base.All(), base.ReadOptions{KeysOnly: true, Limit: 1}) {
 		return err

@@ -16,13 +16,14 @@ import (
 const successorInterval = 5 * time.Second
 
 // CheckAtStart makes this node refuse data calls if the archive shows a successor. It must be called before Run. former is the
-// lineage that the node last archived, or 0. A site that is not one of a pair has no successor if it is new.
-func (s *Site) CheckAtStart(ctx context.Context, former uint32, isNew bool) {
+// lineage that the node last archived, or 0. A site that is not one of a pair has no successor if it is new, and
+// no site has one before it is finalized.
+func (s *Site) CheckAtStart(ctx context.Context, former uint32, isNew, finalized bool) {
 	if !s.inCluster() {
 		s.former = former // a crash with relaxed durability ends a lineage
 	}
 	canHaveSuccessor := s.cfg.Archive.Store != nil && !isNew
-	if !s.cfg.Host.Store.Finalized() || !canHaveSuccessor && !s.cfg.Paired() {
+	if !finalized || !canHaveSuccessor && !s.cfg.Paired() {
 		s.checking.Store(false)
 		return
 	}
@@ -48,6 +49,9 @@ func (s *Site) finishCheck(ctx context.Context) {
 				err = s.checkEmptySite(ctx)
 			}
 		}
+		if err == nil && s.mayBeEmpty.Load() {
+			err = s.learnDecision(ctx)
+		}
 		if err != nil {
 			backoff.Sleep(ctx, tick)
 			continue
@@ -58,6 +62,15 @@ func (s *Site) finishCheck(ctx context.Context) {
 		}
 	}
 	close(s.checked)
+}
+
+// learnDecision reads the state of a site that may be new. Another node may have made it a newcomer, whose shards are fenced only
+// afterward. Unlike Refresh, it does not wait for this node to hear that the cluster is finalized.
+func (s *Site) learnDecision(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	_, err := s.adopt(s.cfg.Host.ReadSite(ctx))
+	return err
 }
 
 // awaitCheck returns once finishCheck has.

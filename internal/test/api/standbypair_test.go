@@ -3,6 +3,7 @@ package api_test
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -66,6 +67,35 @@ func TestEmptySiteIsNoSecondPrimary(t *testing.T) {
 	a.opts.Standby.Bootstrap = true
 	a.wipe().restart().wantCopyOf(b)
 	b.wantRole(cache.SitePrimary)
+}
+
+// A node may join a new cluster before that has recorded its format.
+func TestNoNodeOfAnEmptyClusterAcceptsWrites(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestNoNodeOfAnEmptyClusterAcceptsWrites) {
+		return
+	}
+	a, _ := twoSites(t, nil)
+	network := cachetest.NewNetwork(t)
+	network.Memory.SetLatency(5 * time.Millisecond)
+	founders := []string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"}
+	var all sync.WaitGroup
+	for i := range 8 {
+		s := newSoloSite(t, a.source.ObjectStore, a.archive.ObjectStore, nil)
+		s.opts.Cluster = cache.ClusterOptions{Addr: fmt.Sprint("127.0.0.1:", 1+i), Peers: founders, Insecure: true}
+		if i < len(founders) {
+			s.opts.Cluster.Expect = len(founders)
+			s.source.hangs.Store(true) // so that they take a while to find out
+		}
+		all.Go(func() {
+			c := must(network.OpenWith(t.Context(), s.opts))
+			t.Cleanup(func() { check(c.Close()) })
+			if _, err := c.Put(t.Context(), cache.K(fmt.Sprint("stray", i), ""), nil); !errors.Is(err, cache.ErrStandby) {
+				t.Errorf("a put on node %d: %v", i, err)
+			}
+		})
+	}
+	all.Wait()
 }
 
 func TestFirstPrimaryWaitsForBothArchives(t *testing.T) {
