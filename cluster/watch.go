@@ -41,7 +41,8 @@ func (c *Cluster) noteCrashes() (changed bool) {
 	suspect := c.gossipView().Suspect
 	for _, node := range c.watchedMembers() {
 		result := c.presence.resultOf(node)
-		crashed := result == probeRefused || result == probeFailed && suspect[node]
+		silentSuspect := result == probeFailed && suspect[node]
+		crashed := result == probeRefused || silentSuspect
 		if crashed || result == probeAnswered {
 			changed = c.reconciler.failures.Watch(node, crashed) || changed
 		}

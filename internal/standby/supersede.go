@@ -23,7 +23,8 @@ func (s *Site) CheckAtStart(ctx context.Context, former uint32, isNew, finalized
 		s.former = former // a crash with relaxed durability ends a lineage
 	}
 	canHaveSuccessor := s.cfg.Archive.Store != nil && !isNew
-	if !finalized || !canHaveSuccessor && !s.cfg.Paired() {
+	canHaveRival := canHaveSuccessor || s.cfg.Paired()
+	if !finalized || !canHaveRival {
 		s.checking.Store(false)
 		return
 	}
