@@ -122,13 +122,23 @@ func TestRoundTripsWithoutAReplica(t *testing.T) {
 	far := slices.IndexFunc(nodes, func(c *cache.Cache) bool {
 		return !slices.Contains(c.Nodes(warehouse(1).key()), cachetest.InfoOf(t, c).ID)
 	})
-	db := load(t, Database{Store: nodes[far], Warehouses: 1, Items: 400, PlainIDs: true})
+	db := load(t, Database{Store: nodes[far], Warehouses: 1, Items: 400})
 	terminal := db.Terminal(0, testkit.Rand(t))
+	// Each bound is that of the longest path, which finds the customer by name. A plain ID may fall into another
+	// group than the warehouse, and then needs a two-phase commit.
 	for _, test := range []struct {
-		name string
-		call func(context.Context) error
-		most int
-	}{{"new order", terminal.NewOrder, 10}, {"payment", terminal.Payment, 7}, {"order status", terminal.OrderStatus, 6}} {
+		name     string
+		call     func(context.Context) error
+		plainIDs bool
+		most     int
+	}{
+		{"new order", terminal.NewOrder, false, 8},
+		{"payment", terminal.Payment, false, 7},
+		{"order status", terminal.OrderStatus, false, 6},
+		{"new order with a plain ID", terminal.NewOrder, true, 10},
+		{"payment with a plain ID", terminal.Payment, true, 9},
+	} {
+		db.PlainIDs = test.plainIDs
 		got := net.RoundTrips(func() {
 			if err := test.call(ctx); err != nil && !errors.Is(err, ErrUnknownItem) {
 				t.Error(err)
