@@ -129,11 +129,14 @@ func onlyGroup(groups []GroupPlacement) int {
 	return only
 }
 
+// fewCalls is the level of the highest rate that Node.Calls reports as 0: eight calls a second.
+const fewCalls = 3
+
 // nearCallers returns the candidate by which the only group should be led.
 func (l *leadership) nearCallers(nodes []Node, candidates []int, leader string) int {
 	calls := make(map[string]uint16, len(nodes))
 	for _, n := range nodes {
-		calls[n.ID] = n.Calls
+		calls[n.ID] = max(n.Calls, fewCalls)
 	}
 	best := slices.MaxFunc(candidates, func(a, b int) int { return cmp.Compare(calls[l.nodes[a]], calls[l.nodes[b]]) })
 	now, found := slices.BinarySearch(l.nodes, leader)
