@@ -117,7 +117,11 @@ func (m *Machine) waits(cmd *logentry.Command, size int, oldest *txnLocks) {
 	if cmd.Concurrent && !large {
 		this.lasts = briefPrecedence
 	}
+	smallTransaction := size == 0 && !large
 	for this.wanted = range wants(m.shard, cmd, size) {
+		if leftToWaitDie := smallTransaction && m.locks.hasPreparedWriter(this.keys.Start); leftToWaitDie {
+			continue
+		}
 		denied := oldest.isClaim()
 		if !this.between {
 			denied = m.locks.denies(this.wanted)

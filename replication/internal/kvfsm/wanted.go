@@ -131,3 +131,9 @@ func (l *lockTable) denies(w wanted) bool {
 	}
 	return false
 }
+
+// hasPreparedWriter reports whether a prepare holds the exclusive lock of a key.
+func (l *lockTable) hasPreparedWriter(key base.Key) bool {
+	writer := l.writers[key]
+	return writer != nil && !writer.isClaim()
+}
