@@ -66,7 +66,8 @@ func TestAsynqSuite(t *testing.T) {
 		"TestCurrentStats", "TestInspectorGetQueueInfo", // they need MEMORY USAGE
 		"TestSchedulerWhenRedisDown", // it uses no server
 	}
-	c := startCluster(t, buildServer(t), 1, false, "--redis-allow-flush")
+	// The suite flushes before each case, which takes time for each shard, and allows half a second for all cases of a test.
+	c := startCluster(t, buildServer(t), 1, false, "--redis-allow-flush", "--shards=3")
 	for _, pkg := range []string{"github.com/hibiken/asynq/internal/rdb", "github.com/hibiken/asynq"} {
 		run := func(selection string) (string, error) {
 			return output("go", "-C", "testdata/asynq", "test", "-count=1", "-v", "-vet=off", "-timeout=20m", selection, pkg, "-redis_addr", c.nodes[0].redis)
