@@ -178,7 +178,7 @@ type LostTransaction = node.LostTransaction
 //
 // An error is yielded once and ends the loop. [ErrIndeterminate] follows the last transaction
 // if the list may be incomplete, for example because the old primary has not uploaded its
-// last writes. Other errors are those of [RestoreArchive].
+// last writes, or because a log object is damaged. Other errors are those of [RestoreArchive].
 func LostTransactions(ctx context.Context, q LostQuery) iter.Seq2[LostTransaction, error] {
 	return func(yield func(LostTransaction, error) bool) {
 		if q.Archive == nil {

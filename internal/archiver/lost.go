@@ -3,6 +3,7 @@ package archiver
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -76,7 +77,7 @@ func (l *Surveyed) doubt(current *Surveyed) error {
 }
 
 // Changes calls visit with each change of the stretch, in version order, until that fails. hole describes changes that the log
-// lacks. With a master key, unencrypted objects are refused.
+// lacks, or has in a damaged object. With a master key, unencrypted objects are refused.
 func (k Stretch) Changes(ctx context.Context, keys cryptfs.Provider, visit func(*storage.Change) error) (hole, _ error) {
 	all, err := listSome(ctx, k.Store, lineageName(k.ID))
 	if err != nil {
@@ -89,13 +90,17 @@ func (k Stretch) Changes(ctx context.Context, keys cryptfs.Provider, visit func(
 	startsAnywhere := origin.Kind != MarkSuccessor && k.After <= origin.Version
 	at := max(k.After, origin.Version)
 	for changes, err := range reader.segments(ctx, segments) {
+		s := segments[0]
+		segments = segments[1:]
+		if errors.Is(err, base.ErrCorrupt) {
+			hole = cmp.Or(hole, err)
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}
-		s := segments[0]
-		segments = segments[1:]
 		if s.After > at && (s.After > k.Began || !startsAnywhere) {
-			hole = fmt.Errorf("lineage %s lacks its changes from %s to %s", lineageName(k.ID), point(at), point(s.After))
+			hole = cmp.Or(hole, fmt.Errorf("lineage %s lacks its changes from %s to %s", lineageName(k.ID), point(at), point(s.After)))
 		}
 		for i := countUpTo(changes, at); i < countUpTo(changes, k.To); i++ {
 			if err := visit(&changes[i]); err != nil {

@@ -33,9 +33,11 @@ func LostTransactions(ctx context.Context, pair *archiver.Pair, yield func(LostT
 			return err
 		}
 		l := lostList{pair: pair, applied: map[base.RequestID]bool{}, yield: yield}
-		if err := l.findRetries(ctx, lost, kept); err != nil {
+		hole, err := l.findRetries(ctx, lost, kept)
+		if err != nil {
 			return err
 		}
+		doubt = cmp.Or(doubt, hole)
 		for _, stretch := range lost {
 			hole, err := l.report(ctx, stretch)
 			if errors.Is(err, errLoopLeft) {
@@ -60,14 +62,14 @@ type lostList struct {
 	yield   func(LostTransaction) bool
 }
 
-// findRetries fills applied.
-func (l *lostList) findRetries(ctx context.Context, lost, kept []archiver.Stretch) error {
+// findRetries fills applied. hole describes a part of the kept logs that may have had a retry.
+func (l *lostList) findRetries(ctx context.Context, lost, kept []archiver.Stretch) (hole, _ error) {
 	for i, stretch := range append(lost[:len(lost):len(lost)], kept...) {
 		isLost := i < len(lost)
 		if !isLost && len(l.applied) == 0 {
 			break
 		}
-		_, err := stretch.Changes(ctx, l.pair.Keys, func(c *storage.Change) error {
+		skipped, err := stretch.Changes(ctx, l.pair.Keys, func(c *storage.Change) error {
 			_, id, err := replication.DecodeChange(c)
 			lostWithID := isLost && !id.IsZero()
 			if _, known := l.applied[id]; known || lostWithID {
@@ -79,10 +81,18 @@ func (l *lostList) findRetries(ctx context.Context, lost, kept []archiver.Stretc
 			return err
 		})
 		if err != nil {
-			return err
+			return nil, err
+		}
+		if !isLost && skipped != nil {
+			hole = fmt.Errorf("retries may not be shown as applied: %w", skipped)
 		}
 	}
-	return nil
+	for _, applied := range l.applied {
+		if !applied {
+			return hole, nil
+		}
+	}
+	return nil, nil
 }
 
 // report yields the transactions of a stretch. Those of different Raft groups can share a version, and then their changes.

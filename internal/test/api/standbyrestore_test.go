@@ -156,3 +156,62 @@ func TestLostTransactions(t *testing.T) {
 		wantSiteError(t, err, cache.ErrIndeterminate, "none of these archives")
 	}
 }
+
+// TestLostTransactionsAroundDamage damages the log of each site where it has the second of three lost payments.
+func TestLostTransactionsAroundDamage(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestLostTransactionsAroundDamage) {
+		return
+	}
+	ctx := t.Context()
+	a, b := twoSites(t, encrypted)
+	b.wantCopyOf(a)
+	pay := func(s *soloSite, id cache.RequestID) (segments []string) {
+		awaitArchived(t, s.Cache)
+		before := logSegments(s)
+		must(s.MultiPut(ctx, []cache.Op{cache.AddOp(cache.K("ann", ""), 5)}, cache.WithRequestID(id)))
+		awaitArchived(t, s.Cache)
+		return slices.DeleteFunc(logSegments(s), func(name string) bool { return slices.Contains(before, name) })
+	}
+	ids := []cache.RequestID{cache.NewRequestID(), cache.NewRequestID(), cache.NewRequestID()}
+	kept := a.put("kept", "1")
+	check(b.Close())
+	pay(a, ids[0])
+	original := pay(a, ids[1])
+	pay(a, ids[2])
+	b.opts.Standby.Delay = time.Hour
+	must(b.restart().Admin().Promote(ctx, cache.PromoteOptions{Force: true, ToVersion: kept}))
+	retry := pay(b, ids[1])
+	time.Sleep(15 * time.Second)                              // for the old primary to end its log
+	lostPayments := func() ([]cache.LostTransaction, error) { // awaitArchived writes too
+		list, err := lostTransactions(b)
+		return slices.DeleteFunc(list, func(lost cache.LostTransaction) bool { return lost.RequestID.IsZero() }), err
+	}
+	if list := must(lostPayments()); len(list) != len(ids) || !list[1].Applied {
+		t.Fatalf("without damage: %+v", list)
+	}
+
+	wantAfterDamage := func(s *soloSite, segments []string, want ...cache.RequestID) {
+		t.Helper()
+		for _, name := range segments {
+			check(s.archive.Put(ctx, name, []byte("damaged")))
+		}
+		list, err := lostPayments()
+		if !slices.EqualFunc(list, want, func(got cache.LostTransaction, id cache.RequestID) bool { return got.RequestID == id }) {
+			t.Errorf("got %+v, want the IDs %v", list, want)
+		}
+		wantSiteError(t, err, cache.ErrIndeterminate, "checksum mismatch")
+	}
+	wantAfterDamage(b, retry, ids...)
+	wantAfterDamage(a, original, ids[0], ids[2])
+}
+
+// logSegments returns the names of the log objects in a site's archive.
+func logSegments(s *soloSite) (names []string) {
+	for object, err := range s.archive.List(s.t.Context(), "") {
+		if check(err); strings.Contains(object.Name, "/log/") {
+			names = append(names, object.Name)
+		}
+	}
+	return names
+}
