@@ -106,12 +106,16 @@ func TestDeleteRangeLeavesOtherKeysInTheReadCache(t *testing.T) {
 			return hitsSoFar() - before
 		}
 		readProfiles()
+		cached := readProfiles() // with some hash seeds, a bucket of the cache has no room for all its keys
+		if cached < profiles*95/100 {
+			t.Fatalf("only %d of %d keys are cached before any deletion", cached, profiles)
+		}
 		for _, r := range []cache.Range{cache.Primary("inbox"), cache.PrimaryPrefix("nothing/")} {
 			if err := c.DeleteRange(t.Context(), r); err != nil {
 				t.Fatal(err)
 			}
-			if hits := readProfiles(); hits < profiles {
-				t.Errorf("after deleting %v, %d of %d other keys are cached", r, hits, profiles)
+			if hits := readProfiles(); hits < cached {
+				t.Errorf("after deleting %v, %d of %d other keys are still cached", r, hits, cached)
 			}
 		}
 	})
