@@ -84,39 +84,40 @@ func tableFileBytes(t *testing.T, dir string) (total int64) {
 
 func TestDeleteRangeLeavesOtherKeysInTheReadCache(t *testing.T) {
 	testkit.CITier(t)
-	standaloneAndCluster(t, func(t *testing.T, c *cache.Cache, _ string) {
-		const profiles = 1500
-		profile := func(i int) cache.Key { return cache.K(fmt.Sprint("profile/", i), "") }
-		applyInBatches(t, c, profiles, func(i int) cache.Op { return cache.PutOp(profile(i), nil) })
-		applyInBatches(t, c, 400, func(i int) cache.Op { return cache.PutOp(cache.K("inbox", fmt.Sprint(i)), nil) })
-		hitsSoFar := func() int64 {
-			stats, err := c.Admin().Stats(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			return stats.Storage.ReadCacheHits
-		}
-		readProfiles := func() int64 {
-			before := hitsSoFar()
-			for i := range profiles {
-				if _, err := c.Get(t.Context(), profile(i)); err != nil {
+	// In a small cache, some hash seeds give a bucket more keys than it has slots.
+	roomy := func(o *cache.Options) { o.Storage.ReadCacheBytes = 32 << 20 }
+	for name, nodes := range map[string]int{"standalone": 1, "cluster": 3} {
+		t.Run(name, testkit.Bubble(func(t *testing.T) {
+			c := cachetest.NewNetwork(t).Cluster(nodes, roomy)[0]
+			const profiles = 1500
+			profile := func(i int) cache.Key { return cache.K(fmt.Sprint("profile/", i), "") }
+			applyInBatches(t, c, profiles, func(i int) cache.Op { return cache.PutOp(profile(i), nil) })
+			applyInBatches(t, c, 400, func(i int) cache.Op { return cache.PutOp(cache.K("inbox", fmt.Sprint(i)), nil) })
+			hitsSoFar := func() int64 {
+				stats, err := c.Admin().Stats(t.Context())
+				if err != nil {
 					t.Fatal(err)
 				}
+				return stats.Storage.ReadCacheHits
 			}
-			return hitsSoFar() - before
-		}
-		readProfiles()
-		cached := readProfiles() // with some hash seeds, a bucket of the cache has no room for all its keys
-		if cached < profiles*95/100 {
-			t.Fatalf("only %d of %d keys are cached before any deletion", cached, profiles)
-		}
-		for _, r := range []cache.Range{cache.Primary("inbox"), cache.PrimaryPrefix("nothing/")} {
-			if err := c.DeleteRange(t.Context(), r); err != nil {
-				t.Fatal(err)
+			readProfiles := func() int64 {
+				before := hitsSoFar()
+				for i := range profiles {
+					if _, err := c.Get(t.Context(), profile(i)); err != nil {
+						t.Fatal(err)
+					}
+				}
+				return hitsSoFar() - before
 			}
-			if hits := readProfiles(); hits < cached {
-				t.Errorf("after deleting %v, %d of %d other keys are still cached", r, hits, cached)
+			readProfiles()
+			for _, r := range []cache.Range{cache.Primary("inbox"), cache.PrimaryPrefix("nothing/")} {
+				if err := c.DeleteRange(t.Context(), r); err != nil {
+					t.Fatal(err)
+				}
+				if hits := readProfiles(); hits < profiles {
+					t.Errorf("after deleting %v, %d of %d other keys are cached", r, hits, profiles)
+				}
 			}
-		}
-	})
+		}))
+	}
 }
