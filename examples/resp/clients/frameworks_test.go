@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -74,7 +75,11 @@ func TestAsynqSuite(t *testing.T) {
 		}
 		out, err := run("-skip=^(" + strings.Join(skipped, "|") + ")$")
 		passed := strings.Count(out, "\n--- PASS: ")
-		if late := lateTests(out); len(late) > 0 {
+		for range lateRepeats {
+			late := lateTests(out)
+			if len(late) == 0 {
+				break
+			}
 			t.Logf("repeating %v, which found a timestamp too late", late)
 			out, err = run("-run=^(" + strings.Join(late, "|") + ")$")
 			passed += strings.Count(out, "\n--- PASS: ")
@@ -85,8 +90,12 @@ func TestAsynqSuite(t *testing.T) {
 	}
 }
 
+// lateRepeats is how often a late test of asynq is repeated. It has to pass in the end.
+const lateRepeats = 3
+
 // lateTests returns the failed tests of asynq, provided that each reports only differences between timestamps. Those tests allow
-// half a second for several calls, which a busy machine can exceed.
+// half a second for several calls, which a busy machine can exceed, or expect that two readings of their own clock fall in the
+// same second.
 func lateTests(out string) (names []string) {
 	failure := regexp.MustCompile(`(?m)^--- FAIL: (\w+)`)
 	difference := regexp.MustCompile(`(?m)^ +[-+][ \x{a0}]\t.*`)
@@ -99,7 +108,8 @@ func lateTests(out string) (names []string) {
 		if name == nil {
 			continue
 		}
-		if len(lines) == 0 || slices.ContainsFunc(lines, func(line string) bool { return !timestamp.MatchString(line) }) {
+		others := slices.DeleteFunc(slices.Clone(lines), timestamp.MatchString)
+		if len(lines) == 0 || !areNextSeconds(others) {
 			return nil
 		}
 		names = append(names, name[1])
@@ -107,13 +117,38 @@ func lateTests(out string) (names []string) {
 	return names
 }
 
+// areNextSeconds reports whether the lines of a difference are all pairs of a wanted Unix time and the second after it.
+func areNextSeconds(lines []string) bool {
+	seconds := regexp.MustCompile(`^ +-.*: +(\d{10}),\n +\+.*: +(\d{10}),$`)
+	for pair := range slices.Chunk(lines, 2) {
+		match := seconds.FindStringSubmatch(strings.Join(pair, "\n"))
+		if match == nil {
+			return false
+		}
+		want, _ := strconv.ParseInt(match[1], 10, 64)
+		if match[2] != strconv.FormatInt(want+1, 10) {
+			return false
+		}
+	}
+	return true
+}
+
 func TestOnlyLateTestsAreRepeated(t *testing.T) {
 	const (
 		late  = "=== RUN   TestLate\n    - \tAt: s\"2027-01-02 15:54:58.3\",\n    + \tAt: s\"2027-01-02 15:54:58.9\",\n--- FAIL: TestLate (1s)\n"
 		wrong = "=== RUN   TestWrong\n    - \tSize: 1,\n    + \tSize: 2,\n--- FAIL: TestWrong (1s)\n"
+		next  = "=== RUN   TestNext\n    - \t\tScore:   1798950674,\n    + \t\tScore:   1798950675,\n--- FAIL: TestNext (1s)\n"
+		score = "=== RUN   TestScore\n    - \t\tScore:   1798950674,\n    + \t\tScore:   1798950673,\n--- FAIL: TestScore (1s)\n"
 		other = "=== RUN   TestOther\n    no reply\n--- FAIL: TestOther (1s)\n"
 	)
-	for out, want := range map[string]string{late + "FAIL\n": "TestLate", late: "", late + wrong + "FAIL\n": "", late + other + "FAIL\n": ""} {
+	for out, want := range map[string]string{
+		late + "FAIL\n":         "TestLate",
+		late + next + "FAIL\n":  "TestLate TestNext",
+		late:                    "",
+		late + wrong + "FAIL\n": "",
+		late + score + "FAIL\n": "",
+		late + other + "FAIL\n": "",
+	} {
 		if got := strings.Join(lateTests(out), " "); got != want {
 			t.Errorf("got %q, want %q for:\n%s", got, want, out)
 		}
