@@ -94,7 +94,7 @@ func pointInTimeRound(t *testing.T, duration time.Duration, restores int) {
 	bases := map[string]bool{}
 	for _, to := range pickTargets(rng, history, lineage, restores) {
 		got, result := restoreItems(t, c, dir, to)
-		if diff := testkit.DiffItems(got, history.at(to, false)); diff != "" && testkit.DiffItems(got, history.at(to, true)) != "" {
+		if diff := testkit.DiffItems(got, history.at(to)); diff != "" {
 			t.Fatalf("version %d, restored from %s: %s", to, result.Base, diff)
 		}
 		bases[result.Base] = true
@@ -142,19 +142,17 @@ type commit struct {
 	deltas  map[int]int // by account
 	puts    []base.Write
 	deletes base.Range // empty if it deletes nothing
-	// earliest is set if the client knows only that the version is between it and version.
-	earliest base.Version
 }
 
 // commits is a history in version order.
 type commits []commit
 
-// at returns the items that exist at a version. If early is set, a commit that may have happened by then has.
-func (h commits) at(v base.Version, early bool) []base.Item {
+// at returns the items that exist at a version.
+func (h commits) at(v base.Version) []base.Item {
 	items, balances := map[base.Key]base.Item{}, map[int]int{}
 	for _, c := range h {
-		if c.version > v && (!early || c.earliest == 0 || c.earliest > v) {
-			continue
+		if c.version > v {
+			break
 		}
 		for account, delta := range c.deltas {
 			balances[account] += delta
@@ -243,12 +241,17 @@ func keepNotes(ctx context.Context, b *Bank, rng *rand.Rand, done *atomic.Bool) 
 		primary, i := rng.IntN(6), rng.IntN(12)
 		marker := []base.Write{{Key: note(primary, 99), Value: []byte("x")}}
 		switch rng.IntN(8) {
-		case 0: // a range deletion does not return its version, so two puts on its shard enclose it
+		case 0: // two puts on its shard enclose a range deletion, which checks the version in its event
 			after := write(commit{puts: marker})
-			r := base.Range{Start: note(primary, i/2), End: note(primary, i+3)}
-			retry(func(ctx context.Context, n *node.Node, id base.RequestID) error { return n.DeleteRange(ctx, r, id) })
-			before := write(commit{puts: marker})
-			made = append(made, commit{version: before - 1, earliest: after + 1, deletes: r})
+			c := commit{deletes: base.Range{Start: note(primary, i/2), End: note(primary, i+3)}}
+			retry(func(ctx context.Context, n *node.Node, id base.RequestID) (err error) {
+				c.version, err = deleteRangeAfter(ctx, n, c.deletes, id, after)
+				return err
+			})
+			made = append(made, c)
+			if before := write(commit{puts: marker}); c.version >= before {
+				b.fault("the deletion of %v has version %d, and the next put %d", c.deletes, c.version, before)
+			}
 		case 1:
 			write(commit{puts: marker, deletes: base.OneKey(note(primary+1, i))}, base.Write{Kind: base.WriteDelete, Key: note(primary+1, i)})
 		default:
@@ -261,6 +264,26 @@ func keepNotes(ctx context.Context, b *Bank, rng *rand.Rand, done *atomic.Bool) 
 		}
 	}
 	return made
+}
+
+// deleteRangeAfter deletes a range and returns the version of the deletion, which only the event log has. Earlier deletions
+// of the range have versions up to after.
+func deleteRangeAfter(ctx context.Context, n *node.Node, r base.Range, id base.RequestID, after base.Version) (base.Version, error) {
+	if err := n.DeleteRange(ctx, r, id); err != nil {
+		return 0, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond) // only this node has to respond
+	defer cancel()
+	events, err := n.Events(ctx, 1000)
+	if err != nil {
+		return 0, err
+	}
+	for _, e := range events {
+		if e.RestoreTo >= after && strings.HasSuffix(e.Message, fmt.Sprint(": ", r)) {
+			return e.RestoreTo + 1, nil
+		}
+	}
+	return 0, fmt.Errorf("no event has a deletion of %v after version %d", r, after)
 }
 
 // awaitRestorable waits until a version or a later one can be restored.
