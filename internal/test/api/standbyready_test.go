@@ -120,7 +120,9 @@ func TestEachSiteReportsThatTheOtherIsMissing(t *testing.T) {
 func TestStandbyShowsOnlyWholeTransactions(t *testing.T) {
 	testkit.CITier(t)
 	t.Parallel()
-	ctx := t.Context()
+	const timeout = 10 * time.Minute // under the race detector, a write of 24 MB can exceed the default call timeout
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
 	a, b := twoSites(t, nil)
 	debit, credit := cache.K("a", ""), cache.K("z", "")
 	ops := []cache.Op{cache.AddOp(debit, -10), cache.AddOp(credit, 10)}
@@ -129,7 +131,7 @@ func TestStandbyShowsOnlyWholeTransactions(t *testing.T) {
 		ops = append(ops, cache.TouchOp(cache.K(fmt.Sprint("m", i), ""), cache.TTL(time.Hour)))
 	}
 	must(a.MultiPut(ctx, ops))
-	testkit.Eventually(t, time.Minute, "the credit", func() (whole bool) {
+	testkit.Eventually(t, timeout, "the credit", func() (whole bool) {
 		for began := time.Now(); !whole && time.Since(began) < time.Second; {
 			_, debitErr := b.Get(ctx, debit)
 			_, creditErr := b.Get(ctx, credit)
