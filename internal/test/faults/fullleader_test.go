@@ -25,6 +25,7 @@ func TestOneFullDiskFailsNoWriteElsewhere(t *testing.T) {
 				}
 			}
 			w.heal()
+			time.Sleep(15 * time.Second) // until gossip has spread that the disk has space again; otherwise two count as full
 		}
 	})
 }
