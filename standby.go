@@ -19,6 +19,7 @@ import (
 // The role is stored with the data. Only [Admin.Demote] and [Admin.Promote] change
 // it; failover is never automatic. With a Source, a new, restored or recovered site
 // looks in both archives first, and refuses data calls if the pair has another primary.
+// A restored or recovered site writes to Source only after [Admin.Promote].
 type StandbyOptions struct {
 	// Bootstrap creates a standby if Dir is empty and Cluster.Peers is too: Open
 	// restores the archive in Source, up to Delay. Other nodes then join as usual.
@@ -124,7 +125,8 @@ type PromoteOptions struct {
 	// accepts writes until it sees the promotion, for which Promote waits six seconds.
 	// A standby that knows of writes that it cannot replay also requires a target.
 	//
-	// Force also promotes a superseded site, unless another primary is running.
+	// Force also promotes a superseded site, unless another primary is running. On a
+	// restored primary, it publishes the takeover to the other site's archive.
 	Force bool
 	// Drill promotes like Force, but writes nothing to either archive, so the primary
 	// continues. The site serves only calls with [InDrill], and must be rebuilt afterward.

@@ -43,7 +43,7 @@ func TestNamesOfAPair(t *testing.T) {
 	ctx, store := t.Context(), DirStore(t.TempDir())
 	pair := &Pair{Own: store}
 	claim := Marker{Kind: MarkSuccessor, Lineage: 10, Version: 7, Next: 11, At: 9}
-	if err := errors.Join(pair.Publish(ctx, claim), pair.Prove(ctx, store, 10), Ping(ctx, store, 10, 5), PutHeartbeat(ctx, store, 10, 6)); err != nil {
+	if err := errors.Join(pair.Publish(ctx, claim), pair.Prove(ctx, store, 10), Ping(ctx, store, 10, 5), pair.PutHeartbeat(ctx, store, 10, 6)); err != nil {
 		t.Fatal(err)
 	}
 	var names []string
@@ -54,7 +54,7 @@ func TestNamesOfAPair(t *testing.T) {
 	if !slices.EqualFunc(names, want, strings.HasPrefix) {
 		t.Errorf("the names have changed to %q", names)
 	}
-	if at, err := LastHeartbeat(ctx, store, 10); at != 6 || err != nil {
+	if at, err := pair.LastHeartbeat(ctx, 10); at != 6 || err != nil {
 		t.Errorf("the last heartbeat is at %d, %v", at, err)
 	}
 	if copies, err := pair.ReadCopies(ctx, store, 10, false); !slices.Equal(copies.Claims, []Marker{claim}) || err != nil {

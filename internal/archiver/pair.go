@@ -17,6 +17,8 @@ type Pair struct {
 	Own    base.ObjectStore // may be nil
 	Source base.ObjectStore // may be nil, or the same as Own
 	Keys   cryptfs.Provider // nil without a master key
+	// Confined reports that the site must write and delete only in Own. It may be nil.
+	Confined func() bool
 
 	authentic sync.Map // has the names of the markers that were verified, as keys
 }
@@ -26,6 +28,28 @@ func (p *Pair) Stores() []base.ObjectStore {
 	return slices.DeleteFunc([]base.ObjectStore{p.Source, p.Own}, func(s base.ObjectStore) bool { return s == nil })
 }
 
+func (p *Pair) isConfined() bool { return p.Confined != nil && p.Confined() }
+
+// Destination returns where to write what is meant for a store. It is nil if the site is confined, and has no archive.
+func (p *Pair) Destination(store base.ObjectStore) base.ObjectStore {
+	if p.isConfined() {
+		return p.Own
+	}
+	return store
+}
+
+// writable returns the stores that the site may change, its own first.
+func (p *Pair) writable() []base.ObjectStore {
+	var stores []base.ObjectStore
+	if p.Own != nil {
+		stores = append(stores, p.Own)
+	}
+	if p.Source != nil && !p.isConfined() {
+		stores = append(stores, p.Source)
+	}
+	return stores
+}
+
 // PutMarker uploads a marker into its lineage. It may be repeated. If a master key is set and opens none of the lineages that
 // the marker names, it uploads a plain marker and returns an error.
 func (p *Pair) PutMarker(ctx context.Context, store base.ObjectStore, m Marker) error {
@@ -33,11 +57,18 @@ func (p *Pair) PutMarker(ctx context.Context, store base.ObjectStore, m Marker) 
 	return cmp.Or(objects{store}.put(ctx, m.name(), data), unsealed)
 }
 
-// Publish puts a copy of a claim into each store that lacks one. The copies outlast the deletion of a lineage, and the loss of
-// either store.
+// PutCopy uploads a copy of a claim. It is PutMarker otherwise.
+func (p *Pair) PutCopy(ctx context.Context, store base.ObjectStore, m Marker) error {
+	name := copiesDir + m.name()
+	data, unsealed := p.seal(ctx, store, name, m.Lineage, m.Next)
+	return cmp.Or(objects{store}.put(ctx, name, data), unsealed)
+}
+
+// Publish puts a copy of a claim into each writable store that lacks one. The copies outlast the deletion of a lineage, and the
+// loss of either store.
 func (p *Pair) Publish(ctx context.Context, m Marker) (failures error) {
 	name := copiesDir + m.name()
-	for _, store := range slices.Backward(p.Stores()) {
+	for _, store := range p.writable() {
 		found, err := objects{store}.first(ctx, name, "")
 		if err == nil && found == "" {
 			var data []byte
@@ -164,7 +195,7 @@ func (p *Pair) Prove(ctx context.Context, store base.ObjectStore, lineage uint32
 	if err == nil && name != "" {
 		_, _, err = newestKey(ctx, store, lineage, p.Keys)
 	}
-	for _, store := range p.Stores() {
+	for _, store := range p.writable() {
 		if err == nil {
 			err = objects{store}.put(ctx, copiesDir+"probe", []byte(magic))
 		}
@@ -177,13 +208,22 @@ func Ping(ctx context.Context, store base.ObjectStore, lineage uint32, at base.V
 	return objects{store}.put(ctx, fmt.Sprintf("%s%s%s%016d", lineageName(lineage), markersDir, pingPrefix, at), []byte(magic))
 }
 
-// PutHeartbeat tells the primary of a lineage that it has a standby.
-func PutHeartbeat(ctx context.Context, store base.ObjectStore, lineage uint32, at base.Version) error {
+// PutHeartbeat tells the primary of a lineage that it has a standby. store has the log.
+func (p *Pair) PutHeartbeat(ctx context.Context, store base.ObjectStore, lineage uint32, at base.Version) error {
+	if store = p.Destination(store); store == nil {
+		return nil
+	}
 	return objects{store}.put(ctx, noteName(lineageName(lineage), heartbeatsDir, at), []byte(magic))
 }
 
 // LastHeartbeat returns the time of the newest PutHeartbeat, or 0.
-func LastHeartbeat(ctx context.Context, store base.ObjectStore, lineage uint32) (base.Version, error) {
-	name, err := objects{store}.first(ctx, lineageName(lineage)+heartbeatsDir, "")
-	return noteVersion(name, heartbeatsDir), err
+func (p *Pair) LastHeartbeat(ctx context.Context, lineage uint32) (last base.Version, _ error) {
+	for _, store := range p.Stores() {
+		name, err := objects{store}.first(ctx, lineageName(lineage)+heartbeatsDir, "")
+		if err != nil {
+			return 0, err
+		}
+		last = max(last, noteVersion(name, heartbeatsDir))
+	}
+	return last, nil
 }

@@ -94,7 +94,8 @@ func (s *session) pruneEnded(ctx context.Context, cutoff base.Version) error {
 		}
 	}
 	for _, l := range survey.Family(s.id) {
-		if l.Store == nil || needed[l] {
+		mayDelete := l.Own || !s.pair.isConfined()
+		if l.Store == nil || needed[l] || !mayDelete {
 			continue
 		}
 		if err := s.pruneLineage(ctx, l, cutoff); err != nil {

@@ -65,7 +65,7 @@ func (n *Node) startArchive(ctx context.Context) (lineage string) {
 	if n.cfg.Archive.Store == nil {
 		return ""
 	}
-	a := archiver.New(n.cfg.Archive, archiveSource{n}, n.cfg.pair(), n.cfg.Logger)
+	a := archiver.New(n.cfg.Archive, archiveSource{n}, n.site.Pair(), n.cfg.Logger)
 	file := n.loadArchiveFile(a)
 	n.archiver.Store(a)
 	stopped := make(chan struct{})

@@ -70,7 +70,7 @@ func (n *Node) placeRestoredSite(origin standby.Origin) error {
 		return nil
 	}
 	n.restoredSite = origin
-	return origin.Install(n.store)
+	return origin.InstallConfined(n.store)
 }
 
 // hasIdentity is false for a new data directory. Claiming that to find out would leave files in it.

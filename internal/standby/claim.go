@@ -58,7 +58,7 @@ func (f *follower) claim(ctx context.Context, v *view) error {
 			}
 			*st = state{
 				Phase: opening, Lineage: st.Claim.Next, Position: forkOf(st.Claim), Own: true, Claim: st.Claim, Unsent: st.Unsent,
-				Takeover: st.Takeover, Drill: st.Drill, Sealed: st.Sealed, Delay: st.Delay, Requests: st.Requests,
+				Takeover: st.Takeover, Drill: st.Drill, Sealed: st.Sealed, Delay: st.Delay, Requests: st.Requests, Confined: st.Confined,
 			}
 		}
 		return nil
@@ -107,10 +107,10 @@ func (f *follower) announce(ctx context.Context, v *view) (link, error) {
 	if err != nil {
 		return link{}, err
 	}
-	if err := f.cfg.Pair.PutMarker(ctx, store, v.Claim); err != nil {
+	if err := f.putMarker(ctx, store, v.Claim); err != nil {
 		return link{}, err
 	}
-	return f.lineages.readIn(ctx, &v.state, store, v.Lineage)
+	return f.lineages.readIn(ctx, &v.state, f.cfg.Pair.Destination(store), v.Lineage)
 }
 
 // settle leaves one open lineage in the family of a claim that has been written. The latest promotion wins, and the others get a
@@ -146,7 +146,7 @@ func (s *Site) settle(ctx context.Context, own archiver.Marker) (winner archiver
 		}
 		kept := min(loser.Origin().Version, own.Version, winner.Version)
 		m := archiver.Marker{Kind: archiver.MarkReplaced, Lineage: loser.ID, Version: kept, Next: winner.Next, At: winner.At}
-		if err := run(ctx, s, failureTime, func(ctx context.Context) error { return s.cfg.Pair.PutMarker(ctx, store, m) }); err != nil {
+		if err := run(ctx, s, failureTime, func(ctx context.Context) error { return s.putFinalMarker(ctx, store, m) }); err != nil {
 			return winner, ended, err
 		}
 		ended++
@@ -167,7 +167,7 @@ func (s *Site) repeatReplacements(ctx context.Context, next *archiver.Surveyed, 
 			if err != nil {
 				return err
 			}
-			return s.cfg.Pair.PutMarker(ctx, store, m)
+			return s.putFinalMarker(ctx, store, m)
 		})
 		if err != nil {
 			return repeated, err
@@ -220,11 +220,14 @@ func (s *Site) sendMarkers(ctx context.Context) {
 }
 
 func (s *Site) sendMarker(ctx context.Context, v *view, m archiver.Marker) error {
+	if v.Confined != nil && s.cfg.Archive.Store == nil {
+		return errNoOwnArchive
+	}
 	ctx, cancel := context.WithTimeout(ctx, failureTime)
 	defer cancel()
 	store, err := s.newLineages().storeFor(ctx, &v.state, m.Lineage)
 	if err == nil {
-		err = s.cfg.Pair.PutMarker(ctx, store, m)
+		err = s.putFinalMarker(ctx, store, m)
 	}
 	if err == nil && (m.Kind == archiver.MarkSuccessor || m.Kind == archiver.MarkReplaced) {
 		_, _, err = s.settle(ctx, m)

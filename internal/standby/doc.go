@@ -7,6 +7,7 @@
 //   - Shards refuse writes themselves. What a node knows about the role only decides whether it serves reads, and fails early.
 //   - A site accepts writes only in a lineage that has claimed every other open one of its pair, unless it was promoted by force
 //     and cannot reach their stores.
+//   - A restored site writes and deletes only in its own archive, until a command makes it a member of the pair.
 //   - A marker is written only after the state that asks for it is durable.
 //
 // Site.mu is a leaf. DESIGN.md explains the protocol.

@@ -109,7 +109,7 @@ func (s *Site) lookAround(ctx context.Context, since base.Version) error {
 		}
 	}
 	s.note(strayLineage, stray)
-	last, err := archiver.LastHeartbeat(ctx, s.cfg.Archive.Store, lineage)
+	last, err := s.cfg.Pair.LastHeartbeat(ctx, lineage)
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (s *Site) lookAround(ctx context.Context, since base.Version) error {
 // tendStandby does what a standby does once in monitorInterval. newest is the last lineage that it can reach.
 func (f *follower) tendStandby(ctx context.Context, newest link) error {
 	f.lowerSettings(ctx)
-	_ = archiver.PutHeartbeat(ctx, newest.store, newest.lineage, f.now()) // the proof reports missing write access
+	_ = f.cfg.Pair.PutHeartbeat(ctx, newest.store, newest.lineage, f.now()) // the proof reports missing write access
 	return f.adoptRequestLimits(ctx, newest)
 }
 
@@ -207,7 +207,7 @@ func (s *Site) Prove(ctx context.Context, requested bool) {
 	} else if s.findings[failedProof] != "" {
 		interval = proofRetry
 	}
-	due := v.Phase == following && v.Newcomer == "" && time.Since(s.proved) >= interval
+	due := v.confirmed && v.Phase == following && v.Newcomer == "" && time.Since(s.proved) >= interval
 	if due {
 		s.proved = time.Now()
 	}

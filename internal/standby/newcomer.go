@@ -102,8 +102,10 @@ func (s *Site) placeNewcomer(ctx context.Context, v *view) (time.Duration, error
 	}
 	claim, holders, unread := s.planTakeover(ctx, v)
 	var other *archiver.Surveyed
+	logMissing := false
 	for _, l := range holders {
 		ours := l.Own && l.End == 0 || l.Store == nil && l.ID == v.Lineage
+		logMissing = logMissing || l.Store == nil
 		inUse := !ours || v.Newcomer == empty || v.Lineage == 0
 		if !inUse && unread == nil {
 			inUse, unread = s.isRunning(ctx, l)
@@ -119,6 +121,9 @@ func (s *Site) placeNewcomer(ctx context.Context, v *view) (time.Duration, error
 			"make both archives readable or, if there is no other primary, run cachectl standby promote --force: %w", unread)
 	case other == nil:
 		next.takeOver(claim)
+		if v.Newcomer != empty { // also if an earlier version has restored the site
+			next.Confined = &confinement{Claim: claim, LogMissing: logMissing}
+		}
 	case v.Newcomer == current:
 		s.cfg.Logger.Warn("the pair has another lineage in use, so this restored site is a standby", "lineage", archiver.LineageName(other.ID))
 		next.enter(following)
@@ -158,6 +163,7 @@ func (s *Site) forceTakeover(ctx context.Context, v *view) error {
 			return errMoved
 		}
 		st.takeOver(claim)
+		st.Confined = nil
 		return nil
 	})
 }

@@ -73,6 +73,8 @@ func (s *Site) beginPromotion(ctx context.Context, p Promotion) error {
 		return errRetired(&v.state)
 	case v.Phase == demoting:
 		return s.abandonDemotion(ctx, v)
+	case v.Phase == primary && p.Force && v.Confined != nil:
+		return s.joinPair(ctx)
 	case !v.replays() || v.Takeover || v.Phase == promoting && !p.Force:
 		return nil
 	}
@@ -80,6 +82,7 @@ func (s *Site) beginPromotion(ctx context.Context, p Promotion) error {
 	if err != nil {
 		return err
 	}
+	joins := !p.Drill && (p.Force || !s.hasOwnLog(ctx, v, claim.Lineage))
 	return s.update(ctx, func(st *state) error {
 		if st.job() != v.job() || st.Lineage != v.Lineage {
 			return errMoved
@@ -99,8 +102,25 @@ func (s *Site) beginPromotion(ctx context.Context, p Promotion) error {
 		st.Drill = p.Drill
 		st.Offline = offline
 		st.Refusal = ""
+		if joins {
+			st.Confined = nil
+		}
 		return nil
 	})
+}
+
+// hasOwnLog reports whether a confined site can succeed a lineage within its own archive, as when it undoes its demotion.
+func (s *Site) hasOwnLog(ctx context.Context, v *view, lineage uint32) bool {
+	if v.Confined == nil || s.cfg.Archive.Store == nil {
+		return false
+	}
+	if v.Own && v.Lineage == lineage {
+		return true
+	}
+	has, _ := within(ctx, s, storeTimeout, func(ctx context.Context) (bool, error) { // the other site's archive has been read
+		return archiver.HasLog(ctx, s.cfg.Archive.Store, lineage)
+	})
+	return has
 }
 
 // abandonDemotion resumes the lineage, unless the standby was promoted by force meanwhile. Like a startup, it proceeds if the

@@ -27,9 +27,10 @@ type job struct {
 	phase    phase
 	claim    archiver.Marker
 	newcomer bool
+	confined bool
 }
 
-func (st *state) job() job { return job{st.Phase, st.Claim, st.Newcomer != ""} }
+func (st *state) job() job { return job{st.Phase, st.Claim, st.Newcomer != "", st.Confined != nil} }
 
 // Run follows the state until ctx ends, and does the work of the site while this node leads. It does not wait for replaced
 // workers until then, because they may hang in the store of a site that is lost.

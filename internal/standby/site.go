@@ -117,6 +117,7 @@ func Open(cfg Config) (*Site, error) {
 		st.Phase = following
 	}
 	s := &Site{cfg: cfg, role: st.role(), checked: make(chan struct{})}
+	cfg.Pair.Confined = s.isConfined
 	s.term, s.endTerm = context.WithCancel(context.Background())
 	s.checking.Store(cfg.Paired()) // so that nothing is archived before CheckAtStart
 	s.known.Store(&view{state: st, record: record})
@@ -233,6 +234,9 @@ func (s *Site) update(ctx context.Context, change func(*state) error) error {
 		}
 	}
 }
+
+// Pair returns the archives of both sites.
+func (s *Site) Pair() *archiver.Pair { return s.cfg.Pair }
 
 // Role returns the role as this node knows it. It does not wait. A site that may be new is not the primary before its check.
 func (s *Site) Role() base.SiteRole {

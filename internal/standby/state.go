@@ -31,8 +31,8 @@ const (
 // maxUnsent bounds the markers that wait for their stores. The oldest are for stores that are gone for good.
 const maxUnsent = 16
 
-// state is what a site stores about its role, as JSON. Its slices are never modified. Version 0.3.0 drops the fields that it
-// does not know.
+// state is what a site stores about its role, as JSON. Its slices are never modified. Earlier versions drop the fields that
+// they do not know.
 type state struct {
 	Format int   `json:"format"`
 	Phase  phase `json:"phase"`
@@ -48,6 +48,7 @@ type state struct {
 	Sealed    bool         `json:"sealed,omitempty"`    // the other site authenticates its markers
 	Discarded bool         `json:"discarded,omitempty"` // the current primary lacks changes that this standby has
 	Newcomer  newcomer     `json:"newcomer,omitempty"`
+	Confined  *confinement `json:"confined,omitempty"`
 
 	// Delay and Requests apply to the nodes whose own options are lower. Requests are those of the primary.
 	Delay    time.Duration      `json:"delay_ns,omitempty"`
@@ -120,8 +121,13 @@ func (st *state) send(m archiver.Marker) {
 	st.Unsent = append(slices.Clone(st.Unsent[max(0, len(st.Unsent)+1-maxUnsent):]), m)
 }
 
+// awaitsStore reports whether a marker is queued.
+func (st *state) awaitsStore(m archiver.Marker) bool { return slices.Contains(st.Unsent, m) }
+
 // unfenced reports whether the claim of a forced promotion has yet to reach the old primary's archive.
-func (st *state) unfenced() bool { return st.Phase == primary && slices.Contains(st.Unsent, st.Claim) }
+func (st *state) unfenced() bool {
+	return st.Phase == primary && st.Confined == nil && st.awaitsStore(st.Claim)
+}
 
 // ending reports whether the marker of a demotion has yet to be written.
 func (st *state) ending() bool {
@@ -176,4 +182,14 @@ func (o Origin) Install(store *storage.Store) error {
 		return err
 	}
 	return replication.MakeStandby(store, st.Position, o)
+}
+
+// InstallConfined is Install for a site that was not created as a standby.
+func (o Origin) InstallConfined(store *storage.Store) error {
+	st, err := decodeState(o)
+	if err != nil {
+		return err
+	}
+	st.Confined = &confinement{}
+	return Origin(st.encode()).Install(store)
 }

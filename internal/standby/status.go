@@ -45,6 +45,8 @@ func (s *Site) Status() base.StandbyStatus {
 	case v.unfenced():
 		status.Warning = "the old primary's archive is unreachable, so it may hold later changes, and the old primary may still accept writes; " +
 			"stop it or its clients"
+	case v.Phase == primary && v.Confined.warning() != "":
+		status.Warning = v.Confined.warning()
 	case v.Phase == primary && v.Lineage != 0 && s.cfg.Archive.Store == nil:
 		status.Warning = "this site has no archive, so no standby can follow it"
 	}
@@ -111,6 +113,8 @@ func (s *Site) Alerts() Alerts {
 		alerts.Unready = "this site is in a drill, so it no longer follows the primary"
 	case v.unfenced():
 		alerts.Conflict = "this site was promoted by force, but " + status.Warning
+	case v.Phase == primary && v.Confined.warning() != "":
+		alerts.Conflict = status.Warning
 	case v.Phase == following:
 		alerts.Unready = found[failedProof]
 	}

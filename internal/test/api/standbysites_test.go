@@ -26,6 +26,7 @@ type wanStore struct {
 
 	readOnly atomic.Bool
 	listings atomic.Int64
+	changes  atomic.Int64 // puts and deletes
 }
 
 func (s *wanStore) pass(ctx context.Context, bytes int) error {
@@ -53,7 +54,13 @@ func (s *wanStore) Put(ctx context.Context, name string, data []byte) error {
 	if s.readOnly.Load() {
 		return fs.ErrPermission
 	}
+	s.changes.Add(1)
 	return s.ObjectStore.Put(ctx, name, data)
+}
+
+func (s *wanStore) Delete(ctx context.Context, name string) error {
+	s.changes.Add(1)
+	return s.ObjectStore.Delete(ctx, name)
 }
 
 func (s *wanStore) Get(ctx context.Context, name string) ([]byte, error) {
