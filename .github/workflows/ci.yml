@@ -23,7 +23,7 @@ jobs:
     timeout-minutes: ${{ inputs.long && 180 || 90 }}
     container:
       image: golang:1.26-bookworm # .ci/run installs Debian 12 packages
-      options: --init --shm-size=2g
+      options: --init --shm-size=2g --privileged # some tests create network namespaces
     env:
       GOTOOLCHAIN: auto # the race detector needs a later Go
     steps:
