@@ -1,12 +1,9 @@
 package cache
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
 	"reflect"
 	"slices"
@@ -26,39 +23,6 @@ import (
 type Codec[T any] interface {
 	Encode(value T) ([]byte, error)
 	Decode(data []byte) (T, error)
-}
-
-// JSON returns a codec that uses encoding/json. It ignores fields that T lacks, so
-// an update erases them. See [StrictJSON].
-func JSON[T any]() Codec[T] { return jsonCodec[T]{} }
-
-type jsonCodec[T any] struct{}
-
-func (jsonCodec[T]) Encode(value T) ([]byte, error) { return json.Marshal(value) }
-
-func (jsonCodec[T]) Decode(data []byte) (value T, err error) {
-	err = json.Unmarshal(data, &value)
-	return value, err
-}
-
-// StrictJSON is like [JSON], but a value with a field that T lacks fails with
-// [ErrDecode]. During a rolling deploy, this keeps an old binary from erasing a field
-// that a new one has stored. A type with its own UnmarshalJSON method must do that
-// check itself.
-func StrictJSON[T any]() Codec[T] { return strictJSONCodec[T]{} }
-
-type strictJSONCodec[T any] struct{ jsonCodec[T] }
-
-func (strictJSONCodec[T]) Decode(data []byte) (value T, err error) {
-	decoder := json.NewDecoder(bytes.NewReader(data))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&value); err != nil {
-		return value, err
-	}
-	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-		return value, errors.New("json: unexpected data after the value")
-	}
-	return value, nil
 }
 
 // Entry is an [Item] with a decoded value. For a missing key, Version is 0 and

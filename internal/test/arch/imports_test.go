@@ -11,9 +11,9 @@ import (
 // Packages that do not exist yet are in it because their place is decided.
 var layers = [][]string{
 	{"internal/poison"},
-	{"internal/backoff", "internal/cmdline", "internal/errno", "internal/leasefault", "internal/outside", "internal/timetext", "internal/wire"},
+	{"internal/backoff", "internal/cmdline", "internal/errno", "internal/jsonnumber", "internal/leasefault", "internal/outside", "internal/timetext", "internal/wire"},
 	{"internal/base"},
-	{"internal/callopt"},
+	{"internal/callopt", "internal/keytext"},
 	{"internal/diskio", "internal/keyenc", "internal/mux"},
 	{"internal/cryptfs"},
 	{"shard", "security", "security/audit", "metrics", "internal/access", "internal/backups", "internal/diagnosis", "internal/eviction"},
@@ -69,9 +69,10 @@ var sharedTypes = map[string][]string{
 	"examples/memory":           {"internal/base"}, // for the limit of a MultiGet
 	"examples/internal/dist":    {"internal/base"},
 
-	// The programs read and print times as ParseRestoreTarget reads them.
-	"examples/cachectl":                   {"internal/timetext"},
-	"examples/cachectl/internal/transfer": {"internal/timetext"},
+	// The programs read and print times as ParseRestoreTarget reads them, and keys as the diagnosis prints them.
+	"examples/cachectl":                   {"internal/keytext", "internal/timetext"},
+	"examples/cachectl/internal/transfer": {"internal/keytext", "internal/timetext"},
+	"examples/internal/evictflag":         {"internal/keytext"},
 	"examples/server":                     {"internal/timetext"},
 
 	// The programs wait and split command lines as the library does.

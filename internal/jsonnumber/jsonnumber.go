@@ -1,0 +1,161 @@
+// Package jsonnumber keeps encoding/json from rounding the numbers that it decodes into interface values.
+//
+// Decode with json.Decoder.UseNumber, and call Narrow. The result is that of a plain decode, except that a number stays a
+// json.Number if encoding its float64 would give another number.
+package jsonnumber
+
+import (
+	"encoding"
+	"encoding/json"
+	"reflect"
+	"strconv"
+	"strings"
+)
+
+// HasInterface reports whether decoding into a value of type t may store a number in an interface value.
+func HasInterface(t reflect.Type) bool { return hasInterface(t, map[reflect.Type]bool{}) }
+
+func hasInterface(t reflect.Type, seen map[reflect.Type]bool) bool {
+	if seen[t] {
+		return false
+	}
+	seen[t] = true
+	switch t.Kind() {
+	case reflect.Interface:
+		return t.NumMethod() == 0
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		return hasInterface(t.Elem(), seen)
+	case reflect.Struct:
+		for field := range t.Fields() {
+			if isDecoded(field) && hasInterface(field.Type, seen) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// isDecoded reports whether encoding/json may store into a field, or into fields that it promotes.
+func isDecoded(field reflect.StructField) bool {
+	return (field.IsExported() || field.Anonymous) && field.Tag.Get("json") != "-"
+}
+
+// Narrow replaces each json.Number in an interface value with a float64, unless that would change it. decoded is the pointer
+// that was passed to the decoder. Values that decode themselves are left alone.
+func Narrow(decoded any) { narrow(reflect.ValueOf(decoded)) }
+
+func narrow(v reflect.Value) {
+	if !mayHoldInterface(v.Kind()) || decodesItself(v.Type()) {
+		return
+	}
+	switch v.Kind() {
+	case reflect.Interface:
+		if !v.IsNil() && v.CanSet() {
+			v.Set(reflect.ValueOf(narrowed(v.Interface())))
+		}
+	case reflect.Pointer:
+		narrow(v.Elem())
+	case reflect.Struct:
+		narrowFields(v)
+	case reflect.Slice, reflect.Array:
+		if !mayHoldInterface(v.Type().Elem().Kind()) {
+			return
+		}
+		for i := range v.Len() {
+			narrow(v.Index(i))
+		}
+	case reflect.Map:
+		narrowMap(v)
+	}
+}
+
+func mayHoldInterface(kind reflect.Kind) bool {
+	switch kind {
+	case reflect.Interface, reflect.Pointer, reflect.Struct, reflect.Slice, reflect.Array, reflect.Map:
+		return true
+	}
+	return false
+}
+
+// decodesItself reports whether encoding/json calls a method to decode a value of type t.
+func decodesItself(t reflect.Type) bool {
+	if t.Name() != "" {
+		t = reflect.PointerTo(t)
+	}
+	hasMethod := t.Implements(reflect.TypeFor[json.Unmarshaler]()) || t.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
+	return t.Kind() == reflect.Pointer && hasMethod
+}
+
+func narrowFields(v reflect.Value) {
+	for field, value := range v.Fields() {
+		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		promotes := field.Anonymous && name == "" && reflect.Indirect(value).Kind() == reflect.Struct
+		switch {
+		case !isDecoded(field):
+		case promotes: // the decoder sets its fields directly, whatever methods it has
+			narrowFields(reflect.Indirect(value))
+		default:
+			narrow(value)
+		}
+	}
+}
+
+func narrowMap(v reflect.Value) {
+	if !v.CanSet() || !mayHoldInterface(v.Type().Elem().Kind()) {
+		return
+	}
+	element := reflect.New(v.Type().Elem()).Elem() // the elements of a map cannot be changed in place
+	for entries := v.MapRange(); entries.Next(); {
+		element.SetIterValue(entries)
+		narrow(element)
+		v.SetMapIndex(entries.Key(), element)
+	}
+}
+
+// narrowed is narrow for what the decoder stores in an interface value.
+func narrowed(value any) any {
+	switch value := value.(type) {
+	case json.Number:
+		if f, err := value.Float64(); err == nil && encodesAs(f, string(value)) {
+			return f
+		}
+	case []any:
+		for i, element := range value {
+			value[i] = narrowed(element)
+		}
+	case map[string]any:
+		for name, element := range value {
+			value[name] = narrowed(element)
+		}
+	}
+	return value
+}
+
+const (
+	// exactDigits is how many decimal digits always survive a float64.
+	exactDigits = 15
+	// longestInteger is the most digits that encoding/json writes for a float64 without an exponent.
+	longestInteger = 21
+)
+
+// encodesAs reports whether f, which was parsed from text, is encoded as the same number. Its spelling may differ, as that of
+// 10.50 does, but an integer must not gain an exponent, which a decoder of integers would reject.
+func encodesAs(f float64, text string) bool {
+	if len(text) <= exactDigits && !strings.ContainsAny(text, "eE") {
+		return true
+	}
+	isInteger := !strings.ContainsAny(text, ".eE")
+	if isInteger && len(strings.TrimPrefix(text, "-")) > longestInteger {
+		return false
+	}
+	// f is the nearest float64, so the same digits cannot stand for another power of ten.
+	return significantDigits(text) == significantDigits(strconv.FormatFloat(f, 'e', -1, 64))
+}
+
+// significantDigits returns the digits of a number without its exponent, and without leading and trailing zeros.
+func significantDigits(number string) string {
+	if exponent := strings.IndexAny(number, "eE"); exponent >= 0 {
+		number = number[:exponent]
+	}
+	return strings.Trim(strings.Replace(number, ".", "", 1), "-0")
+}
