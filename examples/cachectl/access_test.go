@@ -155,7 +155,7 @@ func TestRulesThatLookAlike(t *testing.T) {
 	defer server.Close()
 	cachectl(t, "role", "teller", "--primary", "vip-*", "--deny", "write", "--server", server.URL).want(t, exitOK, "done")
 	cachectl(t, "role", "teller", "--prefix", "vip-", "--deny", "write", "--add", "--server", server.URL).want(t, exitOK, "done")
-	if got := rulesText(s.roles["teller"].Rules...); got != `"vip-*" deny write; vip-* deny write` {
+	if got := rulesText(s.roles["teller"].Rules...); got != `'vip-*' deny write; vip-* deny write` {
 		t.Error(got)
 	}
 }

@@ -27,9 +27,10 @@ func readCommands() []command {
 	)
 	return []command{{
 		name: "get", args: "PRIMARY [SECONDARY]", minArgs: 1, maxArgs: 2, run: get.get, flags: get.define,
-		short:   "Print the value of a key",
-		details: "The primary and the secondary are separate arguments. Exits with 1 if the key does not exist.",
-		example: "get user:1001 profile\nget user:1001 profile --verbose",
+		short: "Print the value of a key",
+		details: "The primary and the secondary are separate arguments. Exits with 1 if the key does not exist.\n" +
+			"In any command, %tuple:order,17 stands for Tuple(\"order\", 17), and %bytes:a%00b for percent-encoded bytes.",
+		example: "get user:1001 profile\nget user:1001 %tuple:order,17 --verbose",
 	}, {
 		name: "mget", args: "PRIMARY SECONDARY [PRIMARY SECONDARY]...", minArgs: 2, maxArgs: -1, run: mget.mget, flags: mget.define,
 		short:   "Print the values of several keys",

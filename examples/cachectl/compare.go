@@ -32,7 +32,7 @@ func comparisonText(found cache.Comparison) string {
 	for _, d := range found.Differences {
 		item, verdict := "key hidden", "no majority among"
 		if !d.Key.IsZero() {
-			item = fmt.Sprintf("%q %q", d.Key.Primary, d.Key.Secondary)
+			item = keyText(d.Key)
 		}
 		if d.Outvoted {
 			verdict = "differs from the majority on"

@@ -62,7 +62,7 @@ type lsFlags struct {
 
 func (o *lsFlags) define(fs *pflag.FlagSet) {
 	staleFlag(fs, &o.stale)
-	nonEmptyFlag(fs, &o.prefix, "prefix", "only primaries with this `prefix`; the same as PREFIX")
+	keyFlag(fs, &o.prefix, "prefix", "only primaries with this `prefix`; the same as PREFIX")
 	limitFlag(fs, &o.limit, 1000, "maximum `number` of primaries; 0 lists all")
 	fs.BoolVar(&o.reverse, "reverse", false, "list in descending order")
 }
@@ -97,7 +97,7 @@ func (o *lsFlags) run(ctx context.Context, c *call, args []string) error {
 			}
 			if key := cache.K(primary, ""); c.json {
 				entries = append(entries, entry{key, keyParts{Primary: partsOf(key).Primary}})
-			} else if c.printf("%s\n", shellWord(primary)); c.out.err != nil {
+			} else if c.printf("%s\n", keyWord(primary)); c.out.err != nil {
 				return c.out.err
 			}
 		}

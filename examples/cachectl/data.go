@@ -229,7 +229,7 @@ type delFlags struct {
 func (o *delFlags) define(fs *pflag.FlagSet) {
 	o.defineCondition(fs)
 	fs.BoolVar(&o.whole, "range", false, "atomically delete all keys of PRIMARY")
-	nonEmptyFlag(fs, &o.prefix, "prefix", "with --range, delete only secondaries with this `prefix`")
+	keyFlag(fs, &o.prefix, "prefix", "with --range, delete only secondaries with this `prefix`")
 	fs.BoolVar(&o.dryRun, "dry-run", false, "with --range, count the keys without deleting them")
 }
 
@@ -286,7 +286,7 @@ func (c *call) printItems(items []cache.Item, withVersion bool) error {
 			if !item.ExpiresAt.IsZero() {
 				expires = timetext.Format(item.ExpiresAt)
 			}
-			cells := []any{shellWord(item.Key.Primary), shellWord(item.Key.Secondary), value, item.Version, expires}
+			cells := []any{keyWord(item.Key.Primary), keyWord(item.Key.Secondary), value, item.Version, expires}
 			row(cells[:len(columns)]...)
 		}
 	})
@@ -426,7 +426,7 @@ func (o *bigFlags) run(ctx context.Context, c *call, _ []string) error {
 		largest()
 		return c.table(append([]size{}, all...), []string{"SIZE", "PRIMARY", "SECONDARY"}, func(row func(...any)) {
 			for _, s := range all {
-				row(bytesText(int64(s.Bytes)), shellWord(s.Key.Primary), shellWord(s.Key.Secondary))
+				row(bytesText(int64(s.Bytes)), keyWord(s.Key.Primary), keyWord(s.Key.Secondary))
 			}
 		})
 	})

@@ -36,7 +36,7 @@ func (o *delFlags) deleteRange(ctx context.Context, c *call, cl *client.Client, 
 	if err != nil {
 		return err
 	}
-	verb, keys, scope := "would delete", "all keys", "primary "+shellWord(primary)
+	verb, keys, scope := "would delete", "all keys", "primary "+keyWord(primary)
 	if !o.dryRun {
 		verb, c.applied = "deleted", true
 		surviveBrokenPipe()
@@ -48,7 +48,7 @@ func (o *delFlags) deleteRange(ctx context.Context, c *call, cl *client.Client, 
 		keys = "at least " + keys
 	}
 	if o.prefix != "" {
-		scope += " with prefix " + shellWord(o.prefix)
+		scope += " with prefix " + keyWord(o.prefix)
 	}
 	return c.say(struct {
 		OK     bool `json:"ok"`

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"net/http"
+	"slices"
+	"unicode/utf8"
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/internal/evictflag"
@@ -27,6 +29,8 @@ func (o *evictionFlags) run(ctx context.Context, c *call, _ []string) error {
 	switch {
 	case o.clearRules && len(o.rules) > 0:
 		return usagef("--set and --clear cannot be combined")
+	case slices.ContainsFunc(o.rules, func(r cache.EvictionRule) bool { return !utf8.ValidString(r.Prefix) }): // JSON would change it
+		return usagef("a prefix in --set is not valid UTF-8, which the HTTP API cannot carry")
 	case o.clearRules || len(o.rules) > 0:
 		method, in = http.MethodPost, map[string]any{"rules": append([]cache.EvictionRule{}, o.rules...)}
 	}
@@ -41,7 +45,11 @@ func (o *evictionFlags) run(ctx context.Context, c *call, _ []string) error {
 	}
 	return c.table(now, []string{"PREFIX", "SIZE", "BOUND"}, func(row func(...any)) {
 		for _, r := range now.Rules {
-			row(evictflag.Prefix(r.EvictionRule), bytesText(r.Bytes), bytesText(r.MaxBytes))
+			prefix := evictflag.Prefix(r.EvictionRule)
+			if !r.All {
+				prefix = shellWord(prefix)
+			}
+			row(prefix, bytesText(r.Bytes), bytesText(r.MaxBytes))
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/internal/keytext"
 )
 
 // typedValue adapts a value of package flagvalue to pflag.
@@ -33,6 +34,15 @@ func durationFlag(fs *pflag.FlagSet, to *time.Duration, name string, defaultValu
 // nonEmptyFlag defines a flag that must not be empty: with an unset shell variable, a role would cover all keys or a write
 // would lose its condition. It must not be repeated either, because the first value, such as a denial, would be lost.
 func nonEmptyFlag(fs *pflag.FlagSet, to *string, name, usage string) {
+	parsedFlag(fs, to, name, usage, func(value string) (string, error) { return value, nil })
+}
+
+// keyFlag is nonEmptyFlag for a part of a key, or a prefix of one.
+func keyFlag(fs *pflag.FlagSet, to *string, name, usage string) {
+	parsedFlag(fs, to, name, usage, keytext.Parse)
+}
+
+func parsedFlag(fs *pflag.FlagSet, to *string, name, usage string, parse func(string) (string, error)) {
 	given := false
 	value := flagvalue.Of(to, func(value string) (string, error) {
 		if given {
@@ -42,7 +52,7 @@ func nonEmptyFlag(fs *pflag.FlagSet, to *string, name, usage string) {
 		if value == "" {
 			return *to, errors.New("it is empty (unset shell variable?); omit the flag if you do not need it")
 		}
-		return value, nil
+		return parse(value)
 	})
 	fs.Var(typedValue{value, "text"}, name, usage)
 }
@@ -64,7 +74,7 @@ func staleFlag(fs *pflag.FlagSet, to *bool) {
 }
 
 func prefixFlag(fs *pflag.FlagSet, to *string) {
-	nonEmptyFlag(fs, to, "prefix", "only secondaries with this `prefix`; without PRIMARY, only primaries with it")
+	keyFlag(fs, to, "prefix", "only secondaries with this `prefix`; without PRIMARY, only primaries with it")
 }
 
 func forceFlag(fs *pflag.FlagSet, to *bool) {

@@ -45,7 +45,7 @@ func historyCommand() command {
 			own.s3.define(fs)
 			nonEmptyFlag(fs, &own.from, "from", "start at this `point`, an RFC 3339 time with a zone or a version (default: the earliest)")
 			nonEmptyFlag(fs, &own.to, "to", "end at this `point` (default: the latest)")
-			nonEmptyFlag(fs, &own.prefix, "prefix", "only secondaries with this `prefix`")
+			keyFlag(fs, &own.prefix, "prefix", "only secondaries with this `prefix`")
 			nonEmptyFlag(fs, &own.lineage, "lineage", "`ID` of the lineage, if the archive has several")
 			own.keys.define(fs, "comma-separated key `files` of an encrypted archive")
 			fs.BoolVar(&own.unencrypted, "unencrypted", false, "with --key-file, also accept unencrypted archive objects")

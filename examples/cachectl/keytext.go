@@ -4,45 +4,46 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/internal/keytext"
 )
 
-// shellWord returns one part of a key as it is typed in a shell, so that a key in a table can be pasted into a command.
-// It adds quotes only where a shell needs them. The result has no control characters.
-func shellWord(s string) string {
-	special := func(r rune) bool {
-		return !unicode.IsLetter(r) && !unicode.IsNumber(r) && !strings.ContainsRune("%+,-./:=@_", r)
-	}
-	unprintable := func(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }
-	switch {
-	case s != "" && !strings.ContainsFunc(s, special):
-		return s
-	case !strings.ContainsFunc(s, unprintable):
-		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-	}
-	var b strings.Builder
-	for _, c := range []byte(s) {
-		if c < ' ' || c > '~' || c == '\'' || c == '\\' {
-			fmt.Fprintf(&b, `\x%02x`, c)
-		} else {
-			b.WriteByte(c)
+// shellWord returns text, such as a path, as it is typed in a shell. For a part of a key, use keyWord.
+func shellWord(text string) string { return keytext.Quote(text) }
+
+// keyWord returns one part of a key as an argument, so that it can be pasted into a command.
+func keyWord(part string) string { return keytext.Word(part) }
+
+// parseKeyArguments returns args with the parts of keys parsed. usage names the arguments, as in "PRIMARY [SECONDARY]", and
+// further arguments repeat its pattern.
+func parseKeyArguments(usage string, args []string) ([]string, error) {
+	names := strings.Fields(strings.NewReplacer("[", "", "]", "", "...", "").Replace(usage))
+	parsed := slices.Clone(args)
+	for i, arg := range args {
+		name := names[i%len(names)]
+		if name != "PRIMARY" && name != "SECONDARY" && name != "PREFIX" {
+			continue
 		}
+		part, err := keytext.Parse(arg)
+		if err != nil {
+			return nil, usagef("%s %s: %v", name, arg, err)
+		}
+		parsed[i] = part
 	}
-	return "$'" + b.String() + "'"
+	return parsed, nil
 }
 
 // keyText returns a key as the two arguments that select it.
-func keyText(k cache.Key) string { return shellWord(k.Primary) + " " + shellWord(k.Secondary) }
+func keyText(k cache.Key) string { return keyWord(k.Primary) + " " + keyWord(k.Secondary) }
 
 // keyCells returns the PRIMARY and SECONDARY columns of a table.
 func keyCells(k cache.Key) (primary, secondary string) {
 	if k.IsZero() {
 		return "-", "-"
 	}
-	return shellWord(k.Primary), shellWord(k.Secondary)
+	return keyWord(k.Primary), keyWord(k.Secondary)
 }
 
 // keyParts adds the unescaped parts of a key to JSON. They are omitted if JSON cannot represent them.
@@ -88,10 +89,6 @@ func (c *call) hintAtParts(args []string) {
 	}
 	_, _ = fmt.Fprintln(c.errors, "The primary and the secondary are two unescaped arguments. Did you mean:")
 	for _, k := range keys {
-		endOfFlags := ""
-		if strings.HasPrefix(k.Primary, "-") || strings.HasPrefix(k.Secondary, "-") {
-			endOfFlags = "-- "
-		}
-		_, _ = fmt.Fprintf(c.errors, "  cachectl %s %s%s\n", c.command.name, endOfFlags, keyText(k))
+		_, _ = fmt.Fprintf(c.errors, "  cachectl %s %s\n", c.command.name, keyText(k))
 	}
 }

@@ -3,11 +3,8 @@ package main
 import (
 	"fmt"
 	"net/http"
-	"os/exec"
 	"strings"
 	"testing"
-
-	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
 func TestTablesShowKeysUnescaped(t *testing.T) {
@@ -37,30 +34,12 @@ func TestHintsForMissingKeys(t *testing.T) {
 		"user%3A1001:profile":  "  cachectl get user:1001 profile\ncachectl: ",
 		"user%3A1001 profile":  "  cachectl get user:1001 profile\ncachectl: ",
 		"user:1001:profile":    "  cachectl get user:1001 profile\n  cachectl get user 1001:profile\ncachectl: ",
-		"a:-b%20c":             "  cachectl get -- a '-b c'\ncachectl: ",
+		"a:-b%20c":             "  cachectl get a %bytes:-b%20c\ncachectl: ",
 		"user:1001 discount5%": "cachectl: cache: get user:1001 discount5%: not found\n",
 	} {
 		got := cachectl(t, append([]string{"--server", server, "get"}, strings.Fields(typed)...)...).want(t, exitNo, want)
 		if strings.Contains(got.errors, "Did you mean") != strings.Contains(want, "  cachectl") {
 			t.Errorf("%s: %s", typed, got.errors)
 		}
-	}
-}
-
-// A shell turns every printed part of a key back into the original bytes.
-func TestShellWordRoundTrip(t *testing.T) {
-	testkit.CITier(t)
-	parts := []string{"", "user:1001", "a b", "it's", "$HOME", "~", "*", "#1", "50%", "Zürich", "a\tb\n", `\x41`, "\x1b[2J'\\", "\xff0", "\u202e"}
-	script := `printf '%s\0'`
-	for _, part := range parts {
-		word := shellWord(part)
-		if visible([]byte(word)) != word || strings.ContainsAny(word, "\t\n") {
-			t.Errorf("%q is printed with control characters: %q", part, word)
-		}
-		script += " " + word
-	}
-	out, err := exec.CommandContext(t.Context(), "bash", "-c", script).Output()
-	if want := strings.Join(parts, "\x00") + "\x00"; err != nil || string(out) != want {
-		t.Errorf("got %q, %v; want %q", out, err, want)
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"os"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -40,12 +39,12 @@ func keysOf(r *roles.Rule) string {
 		to = keyText(r.End.Key)
 	}
 	switch {
-	case r.Primary != nil && (*r.Primary == "all" || strings.HasSuffix(*r.Primary, "*")):
-		return strconv.Quote(*r.Primary) // else it would read like many
+	case r.Primary != nil && *r.Primary == "all":
+		return `"all"` // else it would read like many
 	case r.Primary != nil:
-		return *r.Primary
+		return keyWord(*r.Primary)
 	case r.PrimaryPrefix != nil:
-		return *r.PrimaryPrefix + "*"
+		return keyWord(*r.PrimaryPrefix) + "*"
 	case from+to != "":
 		return "from " + orDash(from) + " up to " + orDash(to)
 	}
@@ -74,8 +73,8 @@ type roleFlags struct {
 }
 
 func (o *roleFlags) define(fs *pflag.FlagSet) {
-	nonEmptyFlag(fs, &o.primary, "primary", "cover only keys with this `primary`")
-	nonEmptyFlag(fs, &o.prefix, "prefix", "cover only primaries with this `prefix`")
+	keyFlag(fs, &o.primary, "primary", "cover only keys with this `primary`")
+	keyFlag(fs, &o.prefix, "prefix", "cover only primaries with this `prefix`")
 	nonEmptyFlag(fs, &o.allow, "allow", "comma-separated `permissions` to grant")
 	nonEmptyFlag(fs, &o.deny, "deny", "comma-separated `permissions` to deny, even if another role grants them")
 	fs.BoolVar(&o.add, "add", false, "keep the role's existing rules")

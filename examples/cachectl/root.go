@@ -154,6 +154,10 @@ func (c *call) newCommand(spec *command) *cobra.Command {
 			if err := c.checkFlags(cmd.Flags()); err != nil {
 				return err
 			}
+			args, err := parseKeyArguments(spec.args, args)
+			if err != nil {
+				return err
+			}
 			return spec.run(cmd.Context(), c, args)
 		},
 	}

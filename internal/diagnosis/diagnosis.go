@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/keytext"
 )
 
 // View is what is known of a cluster.
@@ -330,8 +331,8 @@ func (d *doctor) hot() {
 	for key, count := range counts {
 		rate, share := float64(count)/countsPerRate, float64(count)/float64(max(total, 1))
 		if rate >= hotRate && share >= hotShare {
-			d.add("", hotKey, Advice(hotKey), "the key with primary %q and secondary %q receives %.0f%% of all operations (about %.0f per second), all served by one node",
-				key.Primary, key.Secondary, 100*share, rate)
+			d.add("", hotKey, Advice(hotKey), "the key with primary %s and secondary %s receives %.0f%% of all operations (about %.0f per second), all served by one node",
+				keytext.Word(key.Primary), keytext.Word(key.Secondary), 100*share, rate)
 		}
 	}
 }

@@ -108,7 +108,7 @@ func TestCauses(t *testing.T) {
 			[]string{"slow_disk node3 is above 150ms, node1 2ms, node2 2ms"}},
 		{"one slow fsync, or a higher limit", func(v *View) { v.Reports[2].Stats.Storage.SyncP99 = 400 * time.Millisecond }, true, nil},
 		{"a hot key", func(v *View) { v.Reports[0].HotKeys[0].Count, v.Reports[0].HotTotal = 1_500_000, 2_000_000 }, true,
-			[]string{`hot_key  the key with primary "a" and secondary "b" receives 38%`}},
+			[]string{`hot_key  the key with primary a and secondary b receives 38%`}},
 		{"a node that does not serve", func(v *View) { v.Reports[1].Health = base.Health{Problems: []string{"strange"}} }, false,
 			[]string{"not_serving node2 node2: strange"}},
 		{"shards that wait for their groups", func(v *View) {

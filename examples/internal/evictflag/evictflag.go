@@ -10,6 +10,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/internal/keytext"
 )
 
 // All is the prefix of a rule for all keys.
@@ -47,7 +48,11 @@ func Prefix(rule cache.EvictionRule) string {
 	if rule.All {
 		return All
 	}
-	return rule.Prefix
+	text := keytext.Format(rule.Prefix)
+	if strings.Contains(text, ",") || strings.HasSuffix(text, All) { // which mean something in a list of rules
+		return keytext.FormatBytes(rule.Prefix)
+	}
+	return text
 }
 
 func parse(text string) (rule cache.EvictionRule, err error) {
@@ -63,7 +68,9 @@ func parse(text string) (rule cache.EvictionRule, err error) {
 	case strings.HasSuffix(prefix, All) || strings.HasSuffix(prefix, " "):
 		return rule, fmt.Errorf("%q would be matched literally; use the prefix %q", prefix, strings.TrimRight(prefix, "* "))
 	default:
-		rule.Prefix = prefix
+		if rule.Prefix, err = keytext.Parse(prefix); err != nil {
+			return rule, fmt.Errorf("the prefix %s: %w", prefix, err)
+		}
 	}
 	rule.MaxBytes, err = parseSize(text[at+1:])
 	return rule, err

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/distributedcache/cache/examples/client"
+	"github.com/distributedcache/cache/internal/keytext"
 )
 
 // maxHeaderLine is the last line on which the header may start.
@@ -206,7 +207,8 @@ var signedNumber = regexp.MustCompile(`^[+-](\d+|\d*[.,]\d+|\d{1,3}(,\d{2,3})+(\
 func appendCSV(b []byte, item client.Item, delimiter byte) ([]byte, error) {
 	for _, cell := range [][]byte{[]byte(item.Key.Primary), []byte(item.Key.Secondary), item.Value} {
 		if !utf8.Valid(cell) {
-			return nil, fmt.Errorf("key %v or its value is binary, which CSV cannot represent; use --format jsonl", item.Key)
+			return nil, fmt.Errorf("key %s %s or its value is binary, which CSV cannot represent; use --format jsonl",
+				keytext.Word(item.Key.Primary), keytext.Word(item.Key.Secondary))
 		}
 		guard := needsGuard(cell) && !signedNumber.Match(cell)
 		quote := guard || bytes.ContainsAny(cell, "\",;\t|\r\n") || len(bytes.TrimSpace(cell)) < len(cell)
