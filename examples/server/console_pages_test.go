@@ -7,6 +7,7 @@ import (
 	"html"
 	"io"
 	"net/http"
+	"net/http/httputil"
 	"regexp"
 	"strings"
 	"testing"
@@ -32,7 +33,12 @@ addEventListener('securitypolicyviolation', (e) => see('policy violation: ' + e.
 // drive opens a page of the console, runs a script in it, and checks the lines that the script passed to see.
 func drive(t *testing.T, a *api, route, script string, want ...string) {
 	t.Helper()
-	forwarder := a.forwarder()
+	driveThrough(t, a.forwarder(), route, script, want...)
+}
+
+// driveThrough is drive for the servers behind a proxy.
+func driveThrough(t *testing.T, forwarder *httputil.ReverseProxy, route, script string, want ...string) {
+	t.Helper()
 	forwarder.ModifyResponse = func(resp *http.Response) error {
 		if resp.Request.URL.Path != "/ui/" {
 			return nil
@@ -72,7 +78,8 @@ func TestConsoleSignInAndOut(t *testing.T) {
 		see(texts('.banner'));
 		await press('Sign out');
 		see(texts('main h1, main table') + ', stored tokens: ' + sessionStorage.length);`,
-		"Sign in; no error; no sign-out", "The token is invalid, expired or revoked.", "The token is invalid, expired or revoked.",
+		"Sign in; no error; no sign-out", "This is not a token: a token has only ASCII characters and no spaces.",
+		"The server rejected the token: the token is not valid",
 		"Healthy: all reads and writes are available.", "Sign in, stored tokens: 0")
 }
 
@@ -145,8 +152,8 @@ func TestConsoleShowsADeadNode(t *testing.T) {
 		see(texts('.map thead th'));
 		for (const row of all('.map tbody tr')) see([...row.children].map((c) => c.textContent).join(' '));`,
 		"n1; active; <i>n2; active; n3; down", "<i>n2=0 n1=2,000 n3=no data",
-		"1 of 3 shards are unavailable.", "Zone <b>; Zone a; Shard; <i>n2 active; n1 active; n3 down; State",
-		"0 replica leader - healthy", "1 leader replica down 1 replica missing", "2 replica replica down no leader")
+		"1 of 3 shards are unavailable.", "Zone <b>; Zone a; Shards; <i>n2 active; n1 active; n3 down; State",
+		"2 replica replica down no leader", "1 leader replica down 1 replica missing", "0 replica leader - healthy")
 }
 
 // fixedArchive reports the same archive status on every call.

@@ -165,6 +165,7 @@ location.hash = '#/overview';
 for (const action of ['Drain', 'Cancel drain']) {
   await until(() => document.querySelector('form option') && ![...document.querySelectorAll('p.faint')].some((p) => p.textContent === 'Loading...')); // loaded
   await press(action);
+  await until(() => document.querySelector('dialog[open]'));
   await press('Confirm');
   await note(ended);
 }`

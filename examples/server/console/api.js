@@ -1,6 +1,6 @@
 // Requests to the HTTP API.
 
-import { say } from './dom.js';
+import { el, say } from './dom.js';
 
 const TOKEN = 'cache-token';
 const ROOT = new URL('..', import.meta.url).href.slice(0, -1); // a proxy may serve the API under a path prefix
@@ -58,11 +58,12 @@ function curl(method, path, { headers = {}, body } = {}) {
   return [...words, quote(ROOT + path)].join(' ');
 }
 
-// change shows the command, and sends the request if it is confirmed. It returns the answer, or
-// nothing if it was not.
-export async function change(title, method, path, options = {}) {
+// change shows the command, and sends the request if it is confirmed. It returns the answer, or nothing if it was not.
+// options has the request's headers and body, the consequences to show as sentences, and a replacement for send.
+export async function change(title, method, path, { consequences = [], sender = send, ...options } = {}) {
   const dialog = document.getElementById('confirm');
   dialog.querySelector('h2').textContent = title;
+  document.getElementById('consequences').replaceChildren(...consequences.map((text) => el('p', {}, text)));
   dialog.querySelector('pre').textContent = curl(method, path, options);
   const sure = await new Promise((resolve) => {
     const end = (yes) => { dialog.close(); resolve(yes); };
@@ -72,7 +73,7 @@ export async function change(title, method, path, options = {}) {
   });
   if (!sure) return undefined;
   say(title + '...');
-  const answer = await send(method, path, options);
+  const answer = await sender(method, path, options);
   const text = await answer.text();
   const lines = text.trim().split('\n').map((line) => { try { return JSON.parse(line); } catch { return undefined; } });
   const failed = lines.map((line) => line?.error).find(Boolean);

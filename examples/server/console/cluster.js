@@ -76,6 +76,19 @@ function nodeSelect() {
   return select;
 }
 
+const plural = (n, noun) => `${n.toLocaleString('en')} ${noun}${n === 1 ? '' : 's'}`;
+
+// drainConsequences explains a drain with the server's dry run, which may be missing.
+function drainConsequences(node, plan) {
+  const lasting = `${node} keeps running and forwards requests. It deletes each replica once that has moved, and gets no new ones until `
+    + 'you cancel the drain. The drain continues if you close this page. A restart needs no drain.';
+  if (!plan) return [`All replicas move from ${node} to other nodes. The server could not estimate how much data that is.`, lasting];
+  if (plan.copies < plan.wanted) {
+    return [`Some shards would be left with ${plural(plan.copies, 'replica')} instead of ${plan.wanted}, so the cluster will refuse this drain. Add a node first.`, lasting];
+  }
+  return [`${plural(plan.moves?.length ?? 0, 'replica')} with about ${bytes(plan.bytes)} will move from ${node} to other nodes. Reads and writes continue.`, lasting];
+}
+
 function maintenanceParts() {
   const select = nodeSelect();
   const path = () => `/api/cluster/nodes/${encodeURIComponent(select.value)}`;
@@ -86,10 +99,15 @@ function maintenanceParts() {
     result.textContent = check.ok ? `${node} is safe to stop: every shard keeps its quorum.`
       : `${node} is not safe to stop: ${check.reason || `${check.shards.length} shards would lose their quorum`}.`;
   };
+  const drain = async () => {
+    const [node, at] = [select.value, path() + '/drain'];
+    const plan = await send('POST', at + '?dry_run=true').then((answer) => answer.json()).catch(() => undefined); // the drain reports its own error
+    await change(`Drain ${node}`, 'POST', at, { consequences: drainConsequences(node, plan?.node ? plan : undefined) });
+  };
   return [el('h2', {}, 'Node maintenance'),
     el('form', { onsubmit: (e) => e.preventDefault() }, el('label', {}, 'Node', select),
       button('Check if safe to stop', checkStop),
-      may.operate ? [button('Drain', () => change(`Drain ${select.value}`, 'POST', path() + '/drain')),
+      may.operate ? [button('Drain', drain),
         button('Cancel drain', () => change(`Cancel the drain of ${select.value}`, 'POST', path() + '/undrain'))] : null),
     result];
 }
@@ -127,18 +145,43 @@ function shardSummary(states) {
   return el('p', { class: 'banner good' }, 'All shards are healthy.');
 }
 
-// shardMap has a row for each shard and a column for each node, grouped by zone.
+// shardNumbers returns ascending numbers as ranges, such as "0-3, 7". A long list is folded.
+function shardNumbers(numbers) {
+  const ranges = [];
+  for (const n of numbers) {
+    if (ranges.at(-1)?.last === n - 1) ranges.at(-1).last = n;
+    else ranges.push({ first: n, last: n });
+  }
+  const text = ranges.map(({ first, last }) => (first === last ? first : `${first}-${last}`)).join(', ');
+  return ranges.length <= 5 ? text : el('details', {}, el('summary', {}, plural(numbers.length, 'shard')), text);
+}
+
+// shardRows returns one row for all shards that have the same replicas, leader and state, with the unhealthy ones first.
+function shardRows(all, nodes) {
+  const rows = new Map();
+  for (const shard of all) {
+    const cells = [...nodes.map((n) => replicaCell(shard, n)), shardState(shard, nodes)];
+    const look = cells.map((cell) => cell.textContent).join();
+    if (!rows.has(look)) rows.set(look, { cells, numbers: [] });
+    rows.get(look).numbers.push(shard.shard);
+  }
+  const severity = (row) => ['bad', 'warn', 'good'].indexOf(row.cells.at(-1).className);
+  return [...rows.values()].sort((a, b) => severity(a) - severity(b))
+    .map(({ cells, numbers }) => el('tr', {}, el('th', { scope: 'row' }, shardNumbers(numbers)), cells));
+}
+
+// shardMap has a column for each node, grouped by zone.
 async function shardMap() {
   const [{ shards: all }, members] = await Promise.all([get('/api/cluster/shards'), loadNodes()]);
   const inZone = (zone) => members.filter((n) => (n.zone ?? '') === zone);
   const zones = [...new Set(members.map((n) => n.zone ?? ''))].sort();
   const nodes = zones.flatMap(inZone);
   const zoneRow = el('tr', {}, el('td'), zones.map((zone) => el('th', { scope: 'colgroup', colspan: inZone(zone).length }, zone ? `Zone ${zone}` : 'No zone')), el('td'));
-  const nodeRow = el('tr', {}, el('th', { scope: 'col' }, 'Shard'),
+  const nodeRow = el('tr', {}, el('th', { scope: 'col' }, 'Shards'),
     nodes.map((n) => el('th', { scope: 'col' }, n.id, el('br'), el('small', {}, nodeState(n)))), el('th', { scope: 'col', class: 'state' }, 'State'));
-  const rows = all.map((s) => el('tr', {}, el('th', { scope: 'row' }, String(s.shard)), nodes.map((n) => replicaCell(s, n)), shardState(s, nodes)));
-  return [shardSummary(rows.map((row) => row.lastChild.className)),
-    el('div', { class: 'scroll', tabindex: 0, role: 'region', 'aria-label': 'Shards by node' },
+  const rows = shardRows(all, nodes);
+  return [shardSummary(all.map((shard) => shardState(shard, nodes).className)),
+    el('div', { class: 'scroll tall', tabindex: 0, role: 'region', 'aria-label': 'Shards by node' },
       el('table', { class: 'map' }, el('thead', {}, zones.some(Boolean) ? zoneRow : null, nodeRow), el('tbody', {}, rows)))];
 }
 

@@ -2,17 +2,18 @@
 // A page is a function that returns its parts. Parts that are functions are called again every few seconds.
 
 import { change, get, identify, may, token } from './api.js';
+import { backupList } from './backups.js';
 import { overview, shards } from './cluster.js';
-import { button, el, guarded, keyParts, report, say, status, table } from './dom.js';
-import { bytes, date, span, took } from './format.js';
+import { el, guarded, report, say, status, table } from './dom.js';
+import { date, span, took } from './format.js';
 import { keys } from './keys.js';
+import { keyParts } from './keytext.js';
 
 const main = document.getElementById('main');
 const nav = document.querySelector('nav');
 const signOut = document.getElementById('sign-out');
 const user = document.getElementById('user');
 const site = document.getElementById('site');
-const INVALID_TOKEN = 'The token is invalid, expired or revoked.';
 
 // sumByKey adds up what the nodes have counted for each key, and returns the hottest key first.
 function sumByKey(counts) {
@@ -61,19 +62,9 @@ async function archiveParts() {
   ];
 }
 
-async function backupParts() {
-  const { root, backups: all } = await get('/api/storage/backups');
-  const verify = async (name) => {
-    if (await change(`Verify ${name}`, 'POST', `/api/storage/backups/${name.split('/').map(encodeURIComponent).join('/')}/verify`)) await refresh();
-  };
-  const rows = all.map((b) => [b.name, date(b.created), { number: bytes(b.bytes) }, b.verified ? date(b.verified) : 'no',
-    may.backup ? button('Verify', () => verify(b.name), { 'aria-label': `Verify ${b.name}` }) : '']);
-  return [el('p', { class: 'faint' }, `Stored in ${root} on this server.`), table('Backups', ['Name', 'Created', 'Size', 'Verified', ''], rows, { empty: 'No backups.' })];
-}
-
 function backups() {
   const name = el('input', { required: true, autocomplete: 'off', size: 30, value: 'manual/' + new Date().toISOString().slice(0, 16).replace(/[T:]/g, '-') });
-  return [el('h1', {}, 'Backups'), may.monitor && archiveParts, el('h2', {}, 'Full backups'), backupParts,
+  return [el('h1', {}, 'Backups'), may.monitor && archiveParts, el('h2', {}, 'Full backups'), backupList(refresh),
     may.backup && el('form', { onsubmit: guarded(async () => { if (await change('Create backup', 'POST', '/api/storage/backup', { body: JSON.stringify({ path: name.value }) })) await refresh(); }) },
       el('label', {}, 'Name', name), el('button', { class: 'primary' }, 'Create backup'))];
 }
@@ -158,8 +149,8 @@ async function show() {
   refresh();
 }
 
-// showSignIn replaces the page, so that no data stays on the screen, and forgets the token.
-function showSignIn(rejected) {
+// showSignIn replaces the page, so that no data stays on the screen, and forgets the token. problemText says why.
+function showSignIn(problemText = '') {
   if (document.getElementById('token') && !token.get()) return;
   turn++;
   live = [];
@@ -170,13 +161,13 @@ function showSignIn(rejected) {
   document.getElementById('confirm').close();
   nav.hidden = true;
   document.title = 'Sign in - Cache';
-  const problem = el('p', { class: 'bad', role: 'alert' }, rejected ? INVALID_TOKEN : '');
+  const problem = el('p', { class: 'bad', role: 'alert' }, problemText);
   const input = el('input', { id: 'token', type: 'password', autocomplete: 'off', required: true, size: 40 });
   const submit = (event) => {
     event.preventDefault();
     const value = input.value.trim();
     if (!/^[!-~]+$/.test(value)) { // fetch would throw on such a header
-      problem.textContent = INVALID_TOKEN;
+      problem.textContent = 'This is not a token: a token has only ASCII characters and no spaces.';
       return;
     }
     problem.textContent = '';
@@ -192,8 +183,11 @@ function showSignIn(rejected) {
   input.focus();
 }
 
-addEventListener('unauthenticated', () => showSignIn(token.get() !== null));
-signOut.addEventListener('click', () => showSignIn(false));
+// Only the server knows why it rejects a token: a valid one may lack a binding to a role.
+const rejection = (message) => `The server rejected the token: ${message.replace(/^.*?unauthenticated: /, '')}`;
+
+addEventListener('unauthenticated', (event) => showSignIn(token.get() === null ? '' : rejection(event.detail)));
+signOut.addEventListener('click', () => showSignIn());
 addEventListener('hashchange', () => {
   if (location.hash === '#main') return; // the link that skips the header
   show();

@@ -50,16 +50,6 @@ export function guarded(fn) {
 
 // report shows an error. A missing or invalid token leads to the sign-in page instead.
 export function report(e) {
-  if (e.status === 401) dispatchEvent(new Event('unauthenticated'));
+  if (e.status === 401) dispatchEvent(new CustomEvent('unauthenticated', { detail: e.message }));
   else say(e.message);
 }
-
-// splitKey splits the escaped form "primary:secondary" into its still escaped parts.
-export function splitKey(text) {
-  const at = text.indexOf(':');
-  return at < 0 ? [text, ''] : [text.slice(0, at), text.slice(at + 1)];
-}
-
-// keyParts returns the primary and secondary of a response item. The server omits them if the key is not
-// valid UTF-8, and only then are they shown escaped.
-export const keyParts = (item) => (item.primary === undefined ? splitKey(item.key ?? '') : [item.primary, item.secondary ?? '']);

@@ -1,16 +1,13 @@
 // The Keys page: look up, search, list, count, watch and edit keys.
 
 import { change, get, send } from './api.js';
-import { button, el, guarded, keyParts, report, splitKey, table } from './dom.js';
+import { button, el, guarded, report, table } from './dom.js';
 import { bytes, date } from './format.js';
+import { keyParts, parameter } from './keytext.js';
 
-// keyAt returns the address of a key, or without secondary of a primary, whose parts are escaped. They are parameters:
-// browsers and curl take a part of only dots in a path for a step up or none, which is another key.
-const keyAt = (primary, secondary) => `/api/kv?primary=${primary}${secondary === undefined ? '' : '&secondary=' + secondary}`;
-
-// Keys come as text with escapes, "primary:secondary". In an address more has to be escaped; what is
-// stays as it is, since it may be no Unicode.
-const escaped = (text) => text.split(/(%[0-9A-Fa-f]{2})/).map((part, i) => (i % 2 ? part : encodeURIComponent(part))).join('');
+// keyAt returns the address of a key, or without secondary of a primary. The parts are parameters: browsers and curl
+// take a part of only dots in a path for a step up or none, which is another key.
+const keyAt = (primary, secondary) => `/api/kv?primary=${parameter(primary)}${secondary === undefined ? '' : '&secondary=' + parameter(secondary)}`;
 
 const keyName = (primary, secondary) => (secondary === '' ? primary : `${primary} / ${secondary}`);
 
@@ -19,42 +16,40 @@ export function keys() {
   const primary = el('input', { value: parameters.get('primary') ?? '', autocomplete: 'off', spellcheck: 'false', size: 30 });
   const secondary = el('input', { value: parameters.get('secondary') ?? '', autocomplete: 'off', spellcheck: 'false', size: 30 });
   const out = el('div');
-  const path = () => keyAt(encodeURIComponent(primary.value), encodeURIComponent(secondary.value));
-  const read = (at, name) => showValue(out, at, name);
+  const read = async (...parts) => showValue(out, keyAt(...parts), keyName(...parts));
   // lookUp shows the key. Without a secondary, it lists the keys of the primary, unless that has no others.
   const lookUp = async () => {
     if (primary.value === '' && secondary.value === '') return list();
-    const others = secondary.value === '' && await get(keyAt(encodeURIComponent(primary.value)) + '&keys_only=true&limit=2')
-      .then((page) => page.items.some((item) => splitKey(item.key)[1] !== ''), () => false); // a role may read only the one key
-    return others ? list() : read(path(), keyName(primary.value, secondary.value));
+    const others = secondary.value === '' && await get(keyAt(primary.value) + '&keys_only=true&limit=2')
+      .then((page) => page.items.some((item) => keyParts(item)[1] !== ''), () => false); // a role may read only the one key
+    return others ? list() : read(primary.value, secondary.value);
   };
-  const list = async (cursor = '', of = encodeURIComponent(primary.value)) => {
+  const list = async (cursor = '', of = primary.value) => {
     const where = of === '' ? '/api/scan?' : keyAt(of) + '&';
     const page = await get(`${where}keys_only=true&limit=50${cursor && '&cursor=' + encodeURIComponent(cursor)}`);
     const rows = page.items.map((item) => {
-      const at = keyAt(...splitKey(item.key).map(escaped));
-      const name = keyName(...keyParts(item));
-      return [...keyParts(item), date(item.version / 1000), item.expires_at ? date(item.expires_at) : 'never',
-        button('Open', () => read(at, name), { 'aria-label': `Open ${name}` })];
+      const parts = keyParts(item);
+      return [...parts, date(item.version / 1000), item.expires_at ? date(item.expires_at) : 'never',
+        button('Open', () => read(...parts), { 'aria-label': `Open ${keyName(...parts)}` })];
     });
     out.replaceChildren(table('Keys', ['Primary', 'Secondary', 'Modified', 'Expires', ''], rows, { empty: 'No keys found.' }), page.next_cursor ? button('Next page', () => list(page.next_cursor, of)) : '');
   };
   const search = async (prefix, cursor = '') => {
-    const page = await get(`/api/primaries?prefix=${encodeURIComponent(prefix)}&limit=50&cursor=${encodeURIComponent(cursor)}`);
+    const page = await get(`/api/primaries?prefix=${parameter(prefix)}&limit=50&cursor=${encodeURIComponent(cursor)}`);
     const rows = page.primaries.map((found) => {
       const [name] = keyParts(found);
-      const open = () => { primary.value = found.primary ?? ''; return list('', escaped(splitKey(found.key)[0])); };
+      const open = () => { primary.value = name; return list(); };
       return [name, button('List keys', open, { 'aria-label': `List keys of ${name}` })];
     });
     out.replaceChildren(table('Primaries', ['Primary', ''], rows, { empty: 'No primaries found.' }), page.next_cursor ? button('Next page', () => search(prefix, page.next_cursor)) : '');
   };
   const count = async () => {
     const name = primary.value;
-    const n = (await get(name === '' ? '/api/count' : '/api/count?primary=' + encodeURIComponent(name))).count;
+    const n = (await get(name === '' ? '/api/count' : '/api/count?primary=' + parameter(name))).count;
     out.replaceChildren(el('p', { class: 'text' }, `${n.toLocaleString('en-US')} ${n === 1 ? 'key' : 'keys'} in ${name === '' ? 'total' : name}`));
   };
   const follow = async () => { // until something else is shown
-    const where = primary.value === '' ? '' : 'primary=' + encodeURIComponent(primary.value);
+    const where = primary.value === '' ? '' : 'primary=' + parameter(primary.value);
     const here = el('div', {}, el('p', { class: 'faint' }, 'Waiting for changes...'));
     out.replaceChildren(here);
     let cursor = '', wait = '0s', rows = [];
@@ -65,14 +60,15 @@ export function keys() {
       [cursor, wait] = [page.next_cursor, '20s'];
     }
   };
-  if (parameters.has('primary')) read(path(), keyName(primary.value, secondary.value)).catch(report); // a link to a key
+  if (parameters.has('primary')) read(primary.value, secondary.value).catch(report); // a link to a key
   return [el('h1', {}, 'Keys'),
     el('form', { onsubmit: guarded(lookUp) },
       el('label', {}, 'Primary', primary), el('label', {}, 'Secondary', secondary),
       el('button', { class: 'primary' }, 'Get'), button('List keys', () => list()),
       button('Search by prefix', () => search(primary.value)), button('Count', count),
       button('Watch', () => { follow().catch(report); })),
-    el('p', { class: 'faint' }, 'Search by prefix finds the primaries that start with your input. Leave the primary empty to list, count or watch all keys.'),
+    el('p', { class: 'faint' }, 'Search by prefix finds the primaries that start with your input. Leave the primary empty to list, count or watch all keys. '
+      + 'Write a tuple as %tuple:order,17.'),
     out];
 }
 
