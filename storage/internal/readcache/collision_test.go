@@ -17,8 +17,8 @@ func TestKeysWithTheSameHash(t *testing.T) {
 	touched := []Touch{{Key: key, Shard: 1, Len: 1}}
 	c.Begin(touched)
 	c.End(touched, []byte("a"), true)
-	if got := c.ring(other.hash).get(other, true).Value; string(got) != "b" {
-		t.Errorf("a write has changed the value of the other key to %q", got)
+	if got, _ := c.ring(other.hash).get(other, true); string(got.Value) != "b" {
+		t.Errorf("a write has changed the value of the other key to %q", got.Value)
 	}
 	found, ticket := c.Get(1, key, true)
 	if found.Found {

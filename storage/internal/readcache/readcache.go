@@ -3,6 +3,7 @@ package readcache
 
 import (
 	"hash/maphash"
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -20,12 +21,10 @@ import (
 // pending. A reader that missed may insert what it read from the engine only
 // if no write touched the stripe since before it read.
 type Cache struct {
-	rings   [ringCount]ring
-	seed    maphash.Seed
-	stripes []stripe
-	// doorkeeper remembers a fingerprint of recent misses: once the cache has been full, only
-	// the second miss of a key inserts it, so that reads of cold keys cost little.
-	doorkeeper []atomic.Uint32
+	rings      [ringCount]ring
+	seed       maphash.Seed
+	stripes    []stripe
+	doorkeeper doorkeeper   // decides once the cache has been full
 	unused     atomic.Int64 // bytes that were never taken or were freed by a removal; a first miss inserts while there are any
 	maxBytes   int          // of one record that is worth caching
 }
@@ -44,12 +43,6 @@ const (
 	// stripeCount makes it rare that two keys of one batch share a stripe; a
 	// stripe takes one cache line.
 	stripeCount = 4096
-	// The doorkeeper remembers about as many misses as the cache has room for
-	// records of doorkeeperBytes: a key that misses more rarely than that
-	// would not stay in the cache anyway.
-	doorkeeperBytes    = 512
-	minDoorkeeperSlots = 1 << 10
-	maxDoorkeeperSlots = 1 << 18
 	// maxEntryShare: a record larger than the cache divided by this would
 	// push out too many others.
 	maxEntryShare = 64
@@ -72,12 +65,12 @@ func New(maxBytes int64) *Cache {
 	c := &Cache{
 		seed:       maphash.MakeSeed(),
 		stripes:    make([]stripe, stripeCount),
-		doorkeeper: make([]atomic.Uint32, min(max(maxBytes/doorkeeperBytes, minDoorkeeperSlots), maxDoorkeeperSlots)),
-		maxBytes:   int(maxBytes / maxEntryShare),
+		doorkeeper: newDoorkeeper(maxBytes),
+		maxBytes:   int(min(maxBytes/maxEntryShare, math.MaxInt32)),
 	}
 	for i := range c.rings {
 		c.rings[i].init(maxBytes / ringCount)
-		c.unused.Add(int64(c.rings[i].capacity))
+		c.unused.Add(int64(c.rings[i].minCapacity()))
 	}
 	return c
 }
@@ -123,15 +116,13 @@ func (c *Cache) Get(shard base.ShardID, key base.Key, withValue bool) (Entry, Ti
 		st.misses.Add(1)
 		return Entry{}, Ticket{}
 	}
-	if e := c.ring(hash).get(address{hash, shard, key}, withValue); e.Found {
+	e, neighbors := c.ring(hash).get(address{hash, shard, key}, withValue)
+	if e.Found {
 		st.hits.Add(1)
 		return e, Ticket{}
 	}
 	st.misses.Add(1)
-	fingerprint := uint32(hash>>32) | 1
-	slot := &c.doorkeeper[hash/stripeCount%uint64(len(c.doorkeeper))]
-	if c.unused.Load() <= 0 && slot.Load() != fingerprint {
-		slot.Store(fingerprint)
+	if c.unused.Load() <= 0 && !c.doorkeeper.admits(hash, neighbors) {
 		return Entry{}, Ticket{}
 	}
 	return Entry{}, Ticket{hash: hash, seq: seq, ok: true}
@@ -282,7 +273,7 @@ func (c *Cache) EndAll() {
 	}
 }
 
-// Stats adds what the cache holds and how often it had an answer.
+// Stats adds the number of entries, the memory that is allocated for them, and how often the cache had an answer.
 func (c *Cache) Stats(to *base.StorageStats) {
 	if c == nil {
 		return

@@ -1,7 +1,7 @@
 package readcache
 
 import (
-	"encoding/binary"
+	"math"
 	"sync"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -9,288 +9,292 @@ import (
 )
 
 const (
-	// A slot of the index has the top bits of a hash, and a position below them. An empty slot is 0.
-	positionBits = 48
-	positionMask = 1<<positionBits - 1
-	// bucketSlots fill one cache line.
-	bucketSlots = 8
 	// bytesPerSlot is the smallest average size of records that can fill a ring.
 	bytesPerSlot = 160
-	// minRingBytes is what a ring starts with.
+	// minRingBytes is what a ring starts with, and maxRingBytes what an offset in a slot can address.
 	minRingBytes = 4 << 10
-	// A record that is read in the oldest part of a full ring, one in renewShare, is appended again.
-	renewShare = 4
+	maxRingBytes = min(1<<39, math.MaxInt/maxSlack)
+	// A ring is resized to growth times its live records, and shrinks once it is maxSlack times as large as they are.
+	// Likewise its index has between one and maxSlack buckets for each record, unless it has reached its limit.
+	growth   = 2
+	maxSlack = 4
 )
 
-// ring keeps records in one byte slice, which has no pointers for the garbage collector to scan. A new record overwrites the oldest
-// ones. The memory is allocated as it is needed. A ring is safe for concurrent use.
+// ring keeps records in one byte slice, which has no pointers for the garbage collector to scan. It is safe for concurrent use.
+//
+// New records are appended at head. When they reach the end of the slice, a sweep begins at its start, and makes room ahead of
+// them: it drops dead records, and moves live ones down to head. Once the ring has reached its capacity and is more than half
+// live, the sweep also evicts the records that have not been read lately. This is the CLOCK algorithm.
 type ring struct {
-	capacity uint64 // of data, once that is fully grown
-	buckets  uint64
+	limit      int // of data and slots together
+	maxBuckets int
 
 	mu    sync.RWMutex // protects what follows
-	slots []uint64
+	slots index
 	data  []byte
-	// The records lie between the positions tail and head, which count all bytes ever appended. No record wraps around.
-	tail, head   uint64
-	items, bytes int64    // of live records
-	_            [24]byte // to two full cache lines
+	// The records are data[tail:end], which the sweep has yet to visit, and then data[:head].
+	head  int
+	tail  int
+	end   int
+	items int // live records
+	bytes int // their size
 }
 
-// ringRecord is the bytes of a ring from the start of a record:
-//
-//	version u64 | expiry u64 | value length u32 | primary length, secondary length, shard u16 | live u8 | primary | secondary | value
-//
-// The end of the data is filled with a dead record, if there is room for its header.
-type ringRecord []byte
-
-const headerBytes = 27
-
-func (r ringRecord) head() records.Head {
-	return records.Head{Version: base.Version(binary.LittleEndian.Uint64(r)), ExpiresAt: binary.LittleEndian.Uint64(r[8:])}
+func (r *ring) init(limit int64) {
+	r.limit = int(min(max(limit, bucketBytes), maxRingBytes))
+	r.maxBuckets = max(r.limit/bytesPerSlot/bucketSlots, 1)
 }
 
-func (r ringRecord) setHead(h records.Head) {
-	binary.LittleEndian.PutUint64(r, uint64(h.Version))
-	binary.LittleEndian.PutUint64(r[8:], h.ExpiresAt)
-}
-
-func (r ringRecord) setLengths(primary, secondary, value int) {
-	binary.LittleEndian.PutUint32(r[16:], uint32(value))
-	binary.LittleEndian.PutUint16(r[20:], uint16(primary))
-	binary.LittleEndian.PutUint16(r[22:], uint16(secondary))
-}
-
-func (r ringRecord) shard() base.ShardID { return base.ShardID(binary.LittleEndian.Uint16(r[24:])) }
-
-func (r ringRecord) live() bool { return len(r) >= headerBytes && r[26] == 1 }
-
-func (r ringRecord) parts() (primary, secondary, value []byte) {
-	primary = r[headerBytes:][:binary.LittleEndian.Uint16(r[20:])]
-	secondary = r[headerBytes+len(primary):][:binary.LittleEndian.Uint16(r[22:])]
-	return primary, secondary, r[headerBytes+len(primary)+len(secondary):][:binary.LittleEndian.Uint32(r[16:])]
-}
-
-func (r ringRecord) size() uint64 {
-	if len(r) < headerBytes {
-		return uint64(len(r))
+// capacity returns the limit of data while the index has a number of buckets. It changes in steps, since a change moves all records.
+func (r *ring) capacity(buckets int) int {
+	if fewBuckets := max(r.maxBuckets/16, 1); buckets <= fewBuckets {
+		return r.limit - fewBuckets*bucketBytes
 	}
-	primary, secondary, value := r.parts()
-	return uint64(headerBytes + len(primary) + len(secondary) + len(value))
+	return r.minCapacity()
 }
 
-// address identifies a record.
-type address struct {
-	hash  uint64
-	shard base.ShardID
-	key   base.Key
-}
+func (r *ring) minCapacity() int { return r.limit - r.maxBuckets*bucketBytes }
 
-// init divides the memory of a ring between its index and its data.
-func (r *ring) init(bytes int64) {
-	r.buckets = uint64(max(bytes/bytesPerSlot/bucketSlots, 1))
-	r.capacity = uint64(max(bytes-int64(r.buckets)*bucketSlots*8, headerBytes))
-}
-
-func (r *ring) at(position uint64) ringRecord { return r.data[position%r.capacity:] }
-
-func (r *ring) bucket(hash uint64) []uint64 {
-	const bits = 32 // just below those that are in the slots
-	at := uint64(uint32(hash>>(positionBits-bits))) * r.buckets >> bits
-	return r.slots[at*bucketSlots:][:bucketSlots]
-}
-
-// position returns the position of a slot, and false if the slot is empty or its record has been overwritten.
-func (r *ring) position(slot uint64) (_ uint64, ok bool) {
-	behind := (r.head - slot + 1) & positionMask // slots store the position plus one
-	return r.head - behind, slot != 0 && behind != 0 && behind <= r.head-r.tail
-}
+func (r *ring) at(offset int) ringRecord { return r.data[offset:] }
 
 // find returns a live record and its slot, or nil. REQUIRES: r.mu is held.
-func (r *ring) find(a address) (_ ringRecord, slot *uint64) {
+func (r *ring) find(a address) (ringRecord, *slot) {
 	if r.items == 0 {
 		return nil, nil
 	}
-	bucket := r.bucket(a.hash)
-	for i, s := range bucket {
-		if s>>positionBits != a.hash>>positionBits {
+	bucket := r.slots.bucket(a.hash)
+	for i := range bucket {
+		s := &bucket[i]
+		if s.Load()>>tagShift != a.hash>>tagShift || s.empty() {
 			continue
 		}
-		position, ok := r.position(s)
-		if !ok {
-			continue
-		}
-		rec := r.at(position)
+		rec := r.at(s.offset())
 		primary, secondary, _ := rec.parts()
-		if rec.live() && rec.shard() == a.shard && string(primary) == a.key.Primary && string(secondary) == a.key.Secondary {
-			return rec, &bucket[i]
+		if rec.shard() == a.shard && string(primary) == a.key.Primary && string(secondary) == a.key.Secondary {
+			return rec, s
 		}
 	}
 	return nil, nil
 }
 
-// get returns a record, with a copy of its value if that is wanted.
-func (r *ring) get(a address, withValue bool) (e Entry) {
+// get returns a record, with a copy of its value if that is wanted. It also returns how many records the ring has.
+func (r *ring) get(a address, withValue bool) (e Entry, items int) {
 	r.mu.RLock()
-	rec, slot := r.find(a)
+	defer r.mu.RUnlock()
+	rec, s := r.find(a)
 	if rec == nil {
-		r.mu.RUnlock()
-		return e
+		return e, r.items
 	}
+	s.countRead()
 	_, _, value := rec.parts()
 	e = Entry{Found: true, Head: rec.head(), ValueBytes: len(value)}
 	if withValue {
 		e.Value = records.Clone(value)
 	}
-	position, _ := r.position(*slot)
-	old := r.head-position > r.capacity-r.capacity/renewShare
-	r.mu.RUnlock()
-	if old && withValue {
-		r.renew(a, e)
-	}
-	return e
-}
-
-// renew appends a record again that was just read, unless it has changed since.
-func (r *ring) renew(a address, e Entry) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	rec, slot := r.find(a)
-	if rec == nil {
-		return
-	}
-	if _, _, value := rec.parts(); rec.head() == e.Head && string(value) == string(e.Value) {
-		r.drop(rec, slot)
-		r.add(a, e.Head, e.Value)
-	}
+	return e, r.items
 }
 
 // set replaces a record. With insert, it also adds one.
 func (r *ring) set(a address, head records.Head, value []byte, insert bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	rec, slot := r.find(a)
-	if rec != nil {
-		if _, _, old := rec.parts(); len(old) == len(value) {
-			rec.setHead(head)
-			copy(old, value)
-			return
+	rec, s := r.find(a)
+	if rec == nil {
+		if insert {
+			r.add(a, head, value, 0)
 		}
-		r.drop(rec, slot)
+		return
 	}
-	if rec != nil || insert {
-		r.add(a, head, value)
+	if _, _, old := rec.parts(); len(old) == len(value) {
+		rec.setHead(head)
+		copy(old, value)
+		return
 	}
+	reads := s.reads()
+	r.drop(s)
+	r.add(a, head, value, reads)
+	r.shrink()
 }
 
 // remove returns the number of bytes that the record took.
 func (r *ring) remove(a address) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	rec, slot := r.find(a)
+	rec, s := r.find(a)
 	if rec == nil {
 		return 0
 	}
-	r.drop(rec, slot)
-	return int64(rec.size())
+	size := rec.size()
+	r.drop(s)
+	r.shrink()
+	return int64(size)
 }
 
-// removeIf visits all records, and returns the number of bytes that the removed ones took.
+// removeIf visits all live records, and returns the number of bytes that the removed ones took.
 func (r *ring) removeIf(stale func(base.ShardID, base.Key) bool) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	before := r.bytes
-	for position := r.tail; position < r.head; position += r.at(position).size() {
-		if rec := r.at(position); rec.live() {
-			if primary, secondary, _ := rec.parts(); stale(rec.shard(), base.K(string(primary), string(secondary))) {
-				r.kill(rec)
+	r.eachLive(func(rec ringRecord, offset int) {
+		primary, secondary, _ := rec.parts()
+		if stale(rec.shard(), base.K(string(primary), string(secondary))) {
+			r.drop(r.slots.slotOf(rec.hash(), offset))
+		}
+	})
+	r.shrink()
+	return int64(before - r.bytes)
+}
+
+// eachLive visits the live records, oldest first. REQUIRES: r.mu is held for writing, as for the methods up to reindex.
+func (r *ring) eachLive(visit func(rec ringRecord, offset int)) {
+	for _, span := range [][2]int{{r.tail, r.end}, {0, r.head}} {
+		for offset := span[0]; offset < span[1]; offset += r.at(offset).size() {
+			if rec := r.at(offset); rec.live() {
+				visit(rec, offset)
 			}
 		}
 	}
-	return before - r.bytes
 }
 
-// kill marks a record as dead. REQUIRES: r.mu is held for writing, as for the methods below.
-func (r *ring) kill(rec ringRecord) {
-	if rec.live() {
-		rec[26] = 0
-		r.items--
-		r.bytes -= int64(rec.size())
-	}
-}
-
-func (r *ring) drop(rec ringRecord, slot *uint64) {
-	r.kill(rec)
-	*slot = 0
+// drop frees a slot, and marks its record as dead.
+func (r *ring) drop(s *slot) {
+	rec := r.at(s.offset())
+	rec[liveOffset] = 0
+	r.items--
+	r.bytes -= rec.size()
+	s.Store(0)
 }
 
 // add appends a record that the ring does not have, unless it would take more than half of it.
-func (r *ring) add(a address, head records.Head, value []byte) {
-	size := uint64(headerBytes + a.key.Bytes() + len(value))
-	if size > r.capacity/2 {
+func (r *ring) add(a address, head records.Head, value []byte, reads int) {
+	size := headerBytes + a.key.Bytes() + len(value)
+	if size > r.minCapacity()/2 {
 		return
 	}
-	if left := r.capacity - r.head%r.capacity; left < size {
-		if padding := r.extend(left); left >= headerBytes {
-			clear(padding[:headerBytes])
-			padding.setLengths(0, 0, int(left-headerBytes))
-		}
-	}
-	rec := r.extend(size)
-	rec.setHead(head)
-	rec.setLengths(len(a.key.Primary), len(a.key.Secondary), len(value))
-	binary.LittleEndian.PutUint16(rec[24:], uint16(a.shard))
-	rec[26] = 1
-	primary, secondary, room := rec.parts()
-	copy(primary, a.key.Primary)
-	copy(secondary, a.key.Secondary)
-	copy(room, value)
-	r.items++
-	r.bytes += int64(size)
-	*r.freeSlot(a.hash) = a.hash&^positionMask | (r.head-size+1)&positionMask
-}
-
-// extend advances the head, and returns the bytes that it has passed. It evicts the records that were there.
-func (r *ring) extend(size uint64) ringRecord {
-	if end := r.head + size; uint64(len(r.data)) < min(end, r.capacity) {
-		grown := make([]byte, min(max(2*end, minRingBytes), r.capacity))
-		copy(grown, r.data)
-		r.data = grown
-	}
-	for r.head+size-r.tail > r.capacity {
-		oldest := r.at(r.tail)
-		r.kill(oldest)
-		r.tail += oldest.size()
-	}
+	s := r.freeSlot(a.hash)
+	r.makeRoom(size)
+	s.set(a.hash, reads, r.head)
+	r.at(r.head).fill(a, head, value)
 	r.head += size
-	return r.at(r.head - size)
+	r.items++
+	r.bytes += size
 }
 
-// freeSlot returns an unused slot for a hash. If there is none, it evicts the oldest record of the bucket.
-func (r *ring) freeSlot(hash uint64) *uint64 {
+// makeRoom frees size bytes at head.
+func (r *ring) makeRoom(size int) {
+	capacity := r.capacity(r.slots.buckets())
+	for {
+		crowded := growth*(r.bytes+size) > len(r.data)
+		sweeping := r.tail < r.end
+		switch {
+		case len(r.data) > capacity: // the index has grown
+			r.evictTo(capacity)
+			r.resize(capacity)
+		case sweeping && r.tail-r.head >= size, !sweeping && len(r.data)-r.head >= size:
+			return
+		case sweeping:
+			r.sweepOne(crowded && len(r.data) == capacity)
+		case crowded && len(r.data) < capacity:
+			r.resize(max(r.bytes+size, len(r.data)*3/4)) // a half more at least, so that growing stays rare
+		default:
+			r.tail, r.end, r.head = 0, r.head, 0
+		}
+	}
+}
+
+// sweepOne passes the oldest record.
+func (r *ring) sweepOne(evict bool) {
+	offset, rec := r.tail, r.at(r.tail)
+	size := rec.size()
+	r.tail += size
+	if !rec.live() {
+		return
+	}
+	s := r.slots.slotOf(rec.hash(), offset)
+	reads := s.reads()
+	if evict {
+		reads--
+	}
+	if reads < 0 {
+		r.drop(s)
+		return
+	}
+	s.set(rec.hash(), reads, r.head)
+	r.head += copy(r.data[r.head:], rec[:size])
+}
+
+// evictTo drops the oldest records until the others have at most so many bytes.
+func (r *ring) evictTo(bytes int) {
+	r.eachLive(func(rec ringRecord, offset int) {
+		if r.bytes > bytes {
+			r.drop(r.slots.slotOf(rec.hash(), offset))
+		}
+	})
+}
+
+// shrink gives back what the live records no longer need.
+func (r *ring) shrink() {
+	if len(r.data) > max(maxSlack*r.bytes, minRingBytes) {
+		r.resize(r.bytes)
+	}
+	if r.slots.buckets() > max(maxSlack*r.items, 1) {
+		r.reindex(r.items)
+	}
+}
+
+// resize moves the live records to a new slice that suits so many bytes.
+func (r *ring) resize(bytes int) {
+	data, head := make([]byte, min(max(growth*bytes, minRingBytes), r.capacity(r.slots.buckets()))), 0
+	moved := make([]*slot, 0, r.items) // the offsets change afterward, since slotOf could confuse new ones with old ones
+	r.eachLive(func(rec ringRecord, offset int) {
+		moved = append(moved, r.slots.slotOf(rec.hash(), offset))
+		head += copy(data[head:], rec[:rec.size()])
+	})
+	r.data, r.head, r.tail, r.end = data, 0, 0, 0
+	for _, s := range moved {
+		rec := r.at(r.head)
+		s.set(rec.hash(), s.reads(), r.head)
+		r.head += rec.size()
+	}
+}
+
+// freeSlot returns an empty slot for a hash. If its bucket is full, the index grows or a record is evicted.
+func (r *ring) freeSlot(hash uint64) *slot {
 	if r.slots == nil {
-		r.slots = make([]uint64, r.buckets*bucketSlots)
+		r.reindex(1)
 	}
-	bucket := r.bucket(hash)
-	oldest, oldestAt := 0, r.head
-	for i, s := range bucket {
-		position, ok := r.position(s)
-		if !ok {
-			return &bucket[i]
-		}
-		if position < oldestAt {
-			oldest, oldestAt = i, position
-		}
+	s := r.slots.coldest(hash)
+	for !s.empty() && r.slots.buckets() < min(r.items, r.maxBuckets) {
+		r.reindex(growth * r.slots.buckets())
+		s = r.slots.coldest(hash)
 	}
-	r.kill(r.at(oldestAt))
-	return &bucket[oldest]
+	if !s.empty() {
+		r.drop(s)
+	}
+	return s
 }
 
-// usage returns the number of live records and their bytes.
+// reindex moves the slots to a new index.
+func (r *ring) reindex(buckets int) {
+	old := r.slots
+	r.slots = make(index, min(max(buckets, 1), r.maxBuckets)*bucketSlots)
+	for i := range old {
+		if old[i].empty() {
+			continue
+		}
+		s := r.slots.coldest(r.at(old[i].offset()).hash())
+		if !s.empty() {
+			r.drop(s)
+		}
+		s.Store(old[i].Load())
+	}
+}
+
+// usage returns the number of live records, and the bytes that are allocated.
 func (r *ring) usage() (items, bytes int64) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return r.items, r.bytes
+	return int64(r.items), int64(len(r.data) + r.slots.buckets()*bucketBytes)
 }
 
 // release gives the memory back.
@@ -298,5 +302,5 @@ func (r *ring) release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.slots, r.data = nil, nil
-	r.tail, r.head, r.items, r.bytes = 0, 0, 0, 0
+	r.head, r.tail, r.end, r.items, r.bytes = 0, 0, 0, 0, 0
 }

@@ -37,25 +37,25 @@ func TestRingAgainstAModel(t *testing.T) {
 				value := bytes.Repeat([]byte{byte(step)}, rng.IntN(largest)/8*8)
 				model[a] = Entry{Head: records.Head{Version: base.Version(step + 1), ExpiresAt: rng.Uint64()}, Value: value}
 				r.set(a, model[a].Head, value, choice < 80)
-				if !r.get(a, false).Found && choice < 80 && len(value)+100 < int(r.capacity)/2 {
+				if got, _ := r.get(a, false); !got.Found && choice < 80 && len(value)+100 < r.minCapacity()/2 {
 					t.Fatalf("step %d: %v is missing right after it was inserted", step, a)
 				}
 			default:
-				got := r.get(a, true)
+				got, _ := r.get(a, true)
 				if latest := got.Head == model[a].Head && bytes.Equal(got.Value, model[a].Value); got.Found && !latest {
 					t.Fatalf("step %d: %v has %+v, want %+v", step, a, got, model[a])
 				}
 			}
 		}
-		var items, size int64
+		var items, size int
 		for _, a := range addresses {
-			if e := r.get(a, false); e.Found {
+			if e, _ := r.get(a, false); e.Found {
 				items++
-				size += int64(headerBytes + a.key.Bytes() + e.ValueBytes)
+				size += headerBytes + a.key.Bytes() + e.ValueBytes
 			}
 		}
-		if gotItems, gotSize := r.usage(); gotItems != items || gotSize != size || uint64(len(r.data)) > r.capacity {
-			t.Fatalf("counted %d items of %d bytes, found %d of %d", gotItems, gotSize, items, size)
+		if r.items != items || r.bytes != size || len(r.data) > r.capacity(r.slots.buckets()) {
+			t.Fatalf("counted %d items of %d bytes, found %d of %d", r.items, r.bytes, items, size)
 		}
 	}
 }
