@@ -42,6 +42,7 @@ const (
 
 	methodEnter030 uint8 = 22 // methodJoin of a node that knows base.Format030
 	methodEnter040 uint8 = 23 // methodJoin of a node that knows base.Format040
+	methodEnter050 uint8 = 24 // methodJoin of a node that knows base.Format050
 
 	streamShard uint8 = 1 // from Host to Host; the answer comes in pieces
 	streamRelay uint8 = 2 // a relayed request of streamShard; the pieces are those of the node that it is for
@@ -73,7 +74,7 @@ func (h handler) Serve(ctx context.Context, method uint8, request []byte) ([]byt
 	switch method {
 	case methodShard:
 		return host.HandleRequest(ctx, request)
-	case methodJoin, methodEnter, methodEnterHot, methodEnter030, methodEnter040:
+	case methodJoin, methodEnter, methodEnterHot, methodEnter030, methodEnter040, methodEnter050:
 		return c.handleJoin(ctx, request, formatOfJoin(method))
 	case methodWake:
 		c.wakeRefresh()

@@ -144,6 +144,10 @@ func TestReleasedFlags(t *testing.T) {
 		"settings leader-zones=", "standby force to=", "upgrade", "archive full key-command=",
 		"history from= key-command= key-file= lineage= prefix= s3-ca= s3-endpoint= s3-path-style s3-region= to= unencrypted",
 		"rekey key-command=", "restore key-command=", "check key-command=", "whoami",
+		// Since 0.4.0.
+		"add drill", "count drill", "del drill", "export drill", "get drill", "import drill", "ls drill", "mget drill", "mput drill",
+		"put drill", "scan drill", "touch drill", "watch drill", "restore standby-source=",
+		"standby drill key-command= key-file= max-lag=1s s3-ca= s3-endpoint= s3-path-style s3-region= standby-s3-endpoint= target= target-token-file=",
 	} {
 		for _, dashes := range []string{"-", "--"} {
 			words := strings.Fields(line)

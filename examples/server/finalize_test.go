@@ -53,7 +53,7 @@ type upgradeDrill struct {
 	*servers
 	current  string // the server of this release
 	cachectl string
-	from020  bool // the earlier release is 0.2.0, not the previous one
+	release  string // of the earlier server
 	archive  string
 	running  [4]*servertest.Process
 	payer    *client.Client
@@ -70,7 +70,7 @@ func startUpgradeDrill(t *testing.T) *upgradeDrill {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.from020 = strings.Contains(string(version), " 0.2.0")
+	d.release = regexp.MustCompile(`\d+\.\d+\.\d+`).FindString(string(version))
 	d.args = append(d.args, "--cluster-port=0", "--redis-port=0", "--archive", d.archive)
 	for i := range d.running {
 		d.running[i] = d.launch(i, "--expect=4")
@@ -160,7 +160,7 @@ func (d *upgradeDrill) replace(i int, binary string, args ...string) {
 	d.running[i] = d.launch(i, args...)
 	d.await(i, "/readyz", "a restarted server to be ready", always)
 	d.awaitPayments(50)
-	if !d.from020 {
+	if d.release != "0.2.0" {
 		d.useFinalizedFeatures(i)
 	}
 }
@@ -235,7 +235,7 @@ func (d *upgradeDrill) loseDisksAndRestore() {
 	}
 	for i := range d.running {
 		dir := filepath.Join(d.dir, fmt.Sprint(i))
-		d.earlierRefuses("the data directory has format 31", "--data-dir", filepath.Join(dir, "data"))
+		d.earlierRefuses("the data directory has format 63", "--data-dir", filepath.Join(dir, "data"))
 		if err := os.RemoveAll(dir); err != nil {
 			d.t.Fatal(err)
 		}
@@ -282,7 +282,7 @@ func (d *upgradeDrill) retryAll() {
 	}
 }
 
-// Servers of 0.2.0 or 0.3.0 are upgraded, rolled back, upgraded and finalized under hot payments. They then lose all
+// Servers of 0.2.0 or later are upgraded, rolled back, upgraded and finalized under hot payments. They then lose all
 // disks and are restored from the archive. Every payment is retried, and none is paid twice. It needs real processes, because
 // two releases take part.
 func TestRollbackFinalizeAndRestore(t *testing.T) {
@@ -299,7 +299,7 @@ func TestRollbackFinalizeAndRestore(t *testing.T) {
 	d.wantCtl(false, "node4 runs an older release", "upgrade", "finalize")
 	d.replace(3, d.current)
 	time.Sleep(11 * time.Second) // an automatic raise is attempted every 10 seconds
-	d.wantCtl(true, "you can roll back to "+map[bool]string{true: "0.2.0", false: "0.3.0"}[d.from020], "upgrade", "status")
+	d.wantCtl(true, "you can roll back to "+d.release, "upgrade", "status")
 	d.awaitArchive(time.Time{})
 	d.earlierAccepts("--restore", d.archive)
 	d.earlierAccepts("--restore", d.backup("before"))
@@ -307,10 +307,10 @@ func TestRollbackFinalizeAndRestore(t *testing.T) {
 	for i := range d.running {
 		d.replace(i, *earlier)
 	}
-	if d.from020 {
+	if d.release == "0.2.0" {
 		d.wantCtl(false, "older release", "upgrade", "status")
 	} else {
-		d.wantCtl(true, "format 5, finalized", "upgrade", "status")
+		d.wantCtl(true, map[string]string{"0.3.0": "format 5", "0.4.0": "format 6"}[d.release]+", finalized", "upgrade", "status")
 	}
 	d.awaitArchive(time.Time{})
 
@@ -320,12 +320,12 @@ func TestRollbackFinalizeAndRestore(t *testing.T) {
 	d.wantCtl(false, "node3 holds the format", "upgrade", "finalize")
 	d.replace(2, d.current)
 	early, finalized := len(d.payments()), time.Now()
-	d.wantCtl(true, "format 6, finalized", "upgrade", "finalize")
+	d.wantCtl(true, "format 7, finalized", "upgrade", "finalize")
 	d.wantCtl(true, "", "version")
-	d.earlierRefuses("data format 31", "--restore", d.backup("after"))
-	d.earlierRefuses("the cluster uses format 6", "--node-id=node5", "--cluster-port=0", "--insecure",
+	d.earlierRefuses("data format 63", "--restore", d.backup("after"))
+	d.earlierRefuses("the cluster uses format 7", "--node-id=node5", "--cluster-port=0", "--insecure",
 		"--seeds", strings.TrimPrefix(d.url(0), "http://"))
-	if !d.from020 { // its archive has request IDs already, so no new base follows
+	if d.release != "0.2.0" { // its archive has request IDs already, so no new base follows
 		finalized = time.Time{}
 	}
 	d.awaitArchive(finalized)
@@ -336,7 +336,7 @@ func TestRollbackFinalizeAndRestore(t *testing.T) {
 	d.awaitArchive(finalized)
 
 	d.loseDisksAndRestore()
-	d.wantCtl(true, "format 6, finalized", "upgrade", "status")
+	d.wantCtl(true, "format 7, finalized", "upgrade", "status")
 	d.checkBalances("after the restore")
 	d.retryAll()
 	d.checkBalances("after the retries")

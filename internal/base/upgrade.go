@@ -8,15 +8,16 @@ const (
 	Format020 = 4 // the newest format that a cluster switches to by itself
 	Format030 = 5
 	Format040 = 6
+	Format050 = 7
 
 	// NewestFormat is the format of a new cluster, and the one that finalization switches to.
-	NewestFormat = Format040
+	NewestFormat = Format050
 	// PreviousFormat is the newest format that the previous release reads.
 	PreviousFormat = NewestFormat - 1
 )
 
 // PreviousRelease is the release that an upgrade can be rolled back to until it is finalized.
-const PreviousRelease = "0.3.0"
+const PreviousRelease = "0.4.0"
 
 // UpgradeStatus reports whether an upgrade has been finalized or can still be rolled back.
 type UpgradeStatus struct {

@@ -17,15 +17,17 @@ func TestReleasedFlagsOfExamples(t *testing.T) {
 		"bank":        `accounts archive for merchant nodes processes read-leases report shards`,
 		"quickstart":  `dir`,
 		"readthrough": `for`,
-		"loadgen": `accounts aged all-call arrivals beside clients cpuprofile dir dist for json keys leader mix nodes rate
-			read-leases relaxed repeat rf shards timeout topology value-bytes warmup workload`,
-		"loadgen scale": `accounts aged arrivals clients cpu dir dist for json keys mix nodes only rate read-leases repeat rf
-			shards timeout together value-bytes warmup workload`,
-		"loadgen size": `accounts aged arrivals clients dir dist for json keys mix nodes rate read-leases repeat rf shards
-			steps timeout value-bytes warmup workload`,
-		"loadgen workloads": `accounts arrivals clients dir for include json keys nodes only rate read-leases repeat rf shards
-			timeout value-bytes warmup`,
-		"loadgen failover": `dir for json kill read-leases repeat`,
+		"loadgen": `accounts aged all-call arrivals beside clients cpuprofile dir dist for json key-bytes keys leader mix nodes
+			plain-ids rate read-leases relaxed repeat rf shards timeout tls topology value-bytes warehouses warmup workload`,
+		"loadgen scale": `accounts aged arrivals clients cpu dir dist for json key-bytes keys mix nodes only plain-ids rate
+			read-leases repeat rf shards timeout tls together value-bytes warehouses warmup workload`,
+		"loadgen size": `accounts aged arrivals clients dir dist for json key-bytes keys mix nodes plain-ids rate read-leases
+			repeat rf shards steps timeout tls value-bytes warehouses warmup workload`,
+		"loadgen workloads": `accounts arrivals clients dir for include json key-bytes keys nodes only plain-ids rate read-leases
+			repeat rf shards timeout tls value-bytes warehouses warmup`,
+		"loadgen failover": `dir for json kill read-leases repeat tls`,
+		"loadgen latency": `accounts aged arrivals clients dir dist for json key-bytes keys mix plain-ids rate read-leases repeat
+			rf shards steps timeout tls value-bytes warehouses warmup workload`,
 	} {
 		words := strings.Fields(command + " -h")
 		help, err := exec.Command(servertest.Binary(t, words[0]), words[1:]...).CombinedOutput()

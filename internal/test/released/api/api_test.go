@@ -17,6 +17,8 @@ import (
 	"github.com/distributedcache/cache/examples/client"
 	"github.com/distributedcache/cache/examples/flagvalue"
 	"github.com/distributedcache/cache/examples/loadgen/load"
+	"github.com/distributedcache/cache/examples/loadgen/tpcc"
+	"github.com/distributedcache/cache/examples/memory"
 	"github.com/distributedcache/cache/examples/proxied"
 	"github.com/distributedcache/cache/examples/resp"
 	"github.com/distributedcache/cache/examples/resp/collection"
@@ -52,6 +54,7 @@ import (
 	"io/fs"
 	"iter"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/url"
@@ -2843,4 +2846,127 @@ var (
 	_                                                                                     = s3.Config{SSE: *new(string)}
 	_                                                                                     = s3.Config{KMSKeyID: *new(string)}
 	_ func(*s3.Store, context.Context, string, string) iter.Seq2[cache.ObjectInfo, error] = (*s3.Store).ListAfter
+
+	// New in 4a7488ec.
+
+	_                                           = cache.ArchiveLineage{End: *new(cache.Version)}
+	_                                           = cache.ArchiveLineage{Successor: *new(string)}
+	_                                           = cache.ArchiveLineage{Fork: *new(cache.Version)}
+	_                                           = cache.ArchiveLineage{Predecessor: *new(string)}
+	_ func(*cache.Cache, context.Context) error = (*cache.Cache).Leave
+	_ func(*cache.Cache, string, string) error  = (*cache.Cache).SetAlert
+	_ func(*cache.Cache, int) bool              = (*cache.Cache).UsesFormat
+	_ func(ctx context.Context) context.Context = cache.InDrill
+	_ *cache.LostQuery
+	_ = cache.LostQuery{Archive: *new(cache.ObjectStore)}
+	_ = cache.LostQuery{Other: *new(cache.ObjectStore)}
+	_ = cache.LostQuery{Keys: *new(cache.KeyProvider)}
+	_ map[cache.LostQuery]bool
+	_ *cache.LostTransaction
+	_                                                                                      = cache.LostTransaction{Lineage: *new(string)}
+	_                                                                                      = cache.LostTransaction{Version: *new(cache.Version)}
+	_                                                                                      = cache.LostTransaction{RequestID: *new(cache.RequestID)}
+	_                                                                                      = cache.LostTransaction{Applied: *new(bool)}
+	_                                                                                      = cache.LostTransaction{Changes: *new([]cache.Event)}
+	_ func(ctx context.Context, q cache.LostQuery) iter.Seq2[cache.LostTransaction, error] = cache.LostTransactions
+	_ func(s string) ([]any, error)                                                        = cache.ParseTuple
+	_                                                                                      = cache.PromoteOptions{Drill: *new(bool)}
+	_ func(*cache.RequestID, string) cache.RequestID                                       = (*cache.RequestID).For
+	_ func(*cache.Session, cache.Access, cache.Range) bool                                 = (*cache.Session).Allows
+	_ cache.SiteRole                                                                       = cache.SiteDrill
+	_                                                                                      = cache.Stats{Reruns: *new(int64)}
+	_ func() cache.Codec[string]                                                           = cache.StrictJSON[string]
+	_ func(parts ...any) string                                                            = cache.Tuple
+	_ func(*cache.Tx, *cache.Session) error                                                = (*cache.Tx).As
+	_                                                                                      = cache.UpgradeStatus{Pending: *new(bool)}
+	_ func(*cluster.Cluster, context.Context) bool                                         = (*cluster.Cluster).FinalizationBegun
+	_ func(*cluster.Cluster, context.Context) error                                        = (*cluster.Cluster).Leave
+	_ func(*cluster.Cluster, int) bool                                                     = (*cluster.Cluster).UsesFormat
+	_                                                                                      = cluster.Config{HeldFormat: *new(int)}
+	_                                                                                      = cluster.Instruments{ZoneDependent: *new(int)}
+	_                                                                                      = childprocess.Node{DevCA: *new(string)}
+	_                                                                                      = client.Options{Drill: *new(bool)}
+	_ func(*cache.RequestID, string) cache.RequestID                                       = (*client.RequestID).For
+	_ *tpcc.Database
+	_ = tpcc.Database{Store: *new(cache.Store)}
+	_ = tpcc.Database{Warehouses: *new(int)}
+	_ = tpcc.Database{Items: *new(int)}
+	_ = tpcc.Database{PlainIDs: *new(bool)}
+	_ map[tpcc.Database]bool
+	_ func(*tpcc.Database, context.Context) (tpcc.Totals, error) = (*tpcc.Database).Check
+	_ func(*tpcc.Database, *cache.Tx) (tpcc.Totals, error)       = (*tpcc.Database).CheckIn
+	_ func(*tpcc.Database, int) []cache.Op                       = (*tpcc.Database).Rows
+	_ func(*tpcc.Database, int, *rand.Rand) *tpcc.Terminal       = (*tpcc.Database).Terminal
+	_ error                                                      = tpcc.ErrInconsistent
+	_ error                                                      = tpcc.ErrUnknownItem
+	_ *tpcc.Terminal
+	_ map[tpcc.Terminal]bool
+	_ func(*tpcc.Terminal, context.Context) error        = (*tpcc.Terminal).Delivery
+	_ func(*tpcc.Terminal, context.Context) error        = (*tpcc.Terminal).NewOrder
+	_ func(*tpcc.Terminal, context.Context) error        = (*tpcc.Terminal).OrderStatus
+	_ func(*tpcc.Terminal, context.Context) error        = (*tpcc.Terminal).Payment
+	_ func(*tpcc.Terminal, context.Context) (int, error) = (*tpcc.Terminal).StockLevel
+	_ *tpcc.Totals
+	_ = tpcc.Totals{Orders: *new(int)}
+	_ = tpcc.Totals{Payments: *new(int)}
+	_ map[tpcc.Totals]bool
+	_ *memory.Budget
+	_ map[memory.Budget]bool
+	_ func(*memory.Budget) bool                                                                               = (*memory.Budget).Busy
+	_ func(*memory.Budget) memory.Claim                                                                       = (*memory.Budget).NewClaim
+	_ func(*memory.Budget) int                                                                                = (*memory.Budget).Used
+	_ func(keys []cache.Key, multiGet func([]cache.Key) ([]cache.Item, error)) iter.Seq2[[]cache.Item, error] = memory.Chunks
+	_ *memory.Claim
+	_ map[memory.Claim]bool
+	_ func(*memory.Claim, int) error                                                    = (*memory.Claim).Add
+	_ func(*memory.Claim, context.Context, time.Duration, int) error                    = (*memory.Claim).Await
+	_ func(*memory.Claim)                                                               = (*memory.Claim).Release
+	_ func(*memory.Claim, context.Context, time.Duration, func() error) error           = (*memory.Claim).Retry
+	_ func(*memory.Claim)                                                               = (*memory.Claim).Rewind
+	_ func(*memory.Claim, int) error                                                    = (*memory.Claim).Set
+	_ func(*memory.Claim, int)                                                          = (*memory.Claim).Shrink
+	_ func(*memory.Claim) int                                                           = (*memory.Claim).Used
+	_                                                                                   = memory.DefaultBytes
+	_ error                                                                             = memory.ErrFull
+	_ error                                                                             = memory.ErrTimeout
+	_                                                                                   = memory.FreeBytes
+	_ func(ctx context.Context) context.Context                                         = memory.LimitChunks
+	_ func(bytes int) *memory.Budget                                                    = memory.NewBudget
+	_                                                                                   = resp.Options{Memory: *new(*memory.Budget)}
+	_ func(*collection.Collection) int                                                  = (*collection.Collection).Edits
+	_ func(*collection.Collection) int                                                  = (*collection.Collection).Held
+	_                                                                                   = collection.Options{Account: *new(func(bytes int))}
+	_ func(getenv func(string) string, root fs.FS)                                      = heapfloor.Start
+	_                                                                                   = metrics.Parts{ZoneDependent: *new(int)}
+	_                                                                                   = metrics.Parts{RegroupWaits: *new(time.Duration)}
+	_ func(c *storage.Change) (items *storage.Change, applied cache.RequestID, _ error) = replication.DecodeChange
+	_ *replication.FormerSite
+	_                                                                                  = replication.FormerSite{State: *new([]byte)}
+	_                                                                                  = replication.FormerSite{Lineage: *new(uint32)}
+	_                                                                                  = replication.FormerSite{Version: *new(cache.Version)}
+	_                                                                                  = replication.FormerSite{Exact: *new(bool)}
+	_                                                                                  = (*replication.Host).CountWithout
+	_                                                                                  = (*replication.Host).KeepRequests
+	_                                                                                  = (*replication.Host).RequestLimits
+	_ func(*replication.Host) int64                                                    = (*replication.Host).Reruns
+	_ func(*replication.Host) int                                                      = (*replication.Host).SnapshotsInUse
+	_ func(*replication.Host, context.Context, cache.Key, cache.Version) (bool, error) = (*replication.Host).StayedAbsent
+	_ func(*replication.Host, int) bool                                                = (*replication.Host).UsesFormat
+	_                                                                                  = (*replication.Host).ViewRun
+	_ func(store *storage.Store, cluster string) (replication.FormerSite, error)       = replication.LeaveSite
+	_ *replication.NumberedFormat
+	_ func(replication.NumberedFormat, int) bool                                    = replication.NumberedFormat.UsesFormat
+	_ replication.NumberedFormat                                                    = interface{ UsesFormat(int) bool }(nil)
+	_                                                                               = replication.RecoverConfig{Former: *new(*replication.FormerSite)}
+	_ func(*replication.Replay, *replication.Site)                                  = (*replication.Replay).Continue
+	_ func(*replication.Tx, *replication.Host) (replication.Guard, error)           = (*replication.Tx).GuardOn
+	_ func(ctx context.Context, keys cache.KeyProvider, dir string) (string, error) = storage.BackupCluster
+	_                                                                               = storage.Config{HeldFormat: *new(int)}
+	_                                                                               = storage.DefaultFormat
+	_ func(*storage.Identity) int                                                   = (*storage.Identity).ClusterFormat
+	_ func(*storage.Offline)                                                        = (*storage.Offline).Protect
+	_ func(*storage.Record, cache.Key) cache.Item                                   = (*storage.Record).Item
+	_ func(*storage.Snapshot)                                                       = (*storage.Snapshot).Protect
+	_ func(*storage.Store) int                                                      = (*storage.Store).ClusterFormat
+	_ func(*storage.Store, int) error                                               = (*storage.Store).MarkFormat
 )
