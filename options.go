@@ -248,6 +248,10 @@ type ClusterOptions struct {
 	// the same Name, Shards, ReplicationFactor and Expect can reach each other, and
 	// all the Peers they list have responded. Additional nodes join afterward.
 	Expect int
+	// ExpectInferred says that a program derived Expect, here or on a peer, and nobody
+	// chose it. A node whose Peers all have another Expect then waits for their cluster
+	// and joins it. Otherwise Open returns [ErrInvalid].
+	ExpectInferred bool
 	// ReplicationFactor is the number of replicas of each shard. The default is 3.
 	// Given enough nodes, the effective number is odd: 4 acts as 3, and so does 2,
 	// because two replicas tolerate no failure. It is used only at bootstrap;

@@ -366,6 +366,7 @@ func (o *Options) resolveCluster() *node.ClusterConfig {
 		DeadNodeGrace: cmp.Or(grace, DefaultDeadNodeGrace),
 		Asked:         ClusterSettings{ReplicationFactor: c.ReplicationFactor, DeadNodeGrace: grace},
 	}
+	cfg.ExpectInferred = c.ExpectInferred
 	cfg.Raft.MaxClockOffset = cmp.Or(c.MaxClockOffset, DefaultMaxClockOffset)
 	cfg.Raft.ReadLeases = c.ReadLeases
 	if c.SnapshotBytesPerSec > 0 {

@@ -33,6 +33,8 @@ type Config struct {
 	Name    string // of the cluster
 	Peers   []string
 	Expect  int // found the cluster with so many new nodes; 0 = alone, or join
+	// ExpectInferred means that nobody chose Expect, here or at a peer: see bootstrap.Defaults.
+	ExpectInferred bool
 	// Shards and Replication are those of a cluster that this node founds. A node that joins uses
 	// those of the cluster; Shards, if it is not 0, has to agree with them.
 	Shards      int

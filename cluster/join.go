@@ -29,6 +29,7 @@ func (c *Cluster) listen() (err error) {
 	c.bootstrap, err = bootstrap.New(bootstrap.Config{
 		Self:           bootstrap.Peer{Node: c.cfg.NodeID, Directory: c.membership.Directory, Addr: c.cfg.Address, Zone: c.cfg.Zone},
 		Settings:       c.bootstrapSettings(),
+		Defaults:       bootstrap.Defaults{Expect: c.cfg.ExpectInferred, Shards: c.cfg.Shards == 0, Replication: c.cfg.Asked.ReplicationFactor == 0},
 		OldestProtocol: OldestProtocol, NewestProtocol: Protocol,
 		Peers: c.cfg.Peers, Each: c.cfg.Each, Saved: saved, Logger: c.cfg.Logger,
 		Save: func(data []byte) error { return c.cfg.Files.Save(foundingFile, data) },
@@ -145,7 +146,8 @@ func (c *Cluster) join(ctx context.Context, m *bootstrap.Membership) error {
 	q := joinRequest{Cluster: m.Cluster, Node: c.self()}
 	var last error
 	sent := false // a request that a member may have applied
-	for told := time.Now(); ; {
+	began := time.Now()
+	for told := began; ; {
 		var reasons []error
 		for _, addr := range slices.Concat(m.Addresses, c.cfg.Peers) { // members may have moved since
 			attempt, cancel := context.WithTimeout(ctx, attemptTimeout) // it may have no majority, and another one has
@@ -163,7 +165,7 @@ func (c *Cluster) join(ctx context.Context, m *bootstrap.Membership) error {
 			last = errors.Join(reasons...)
 		}
 		if time.Since(told) >= joinReminder {
-			c.cfg.Logger.Warn("no member has accepted this node yet", "error", last)
+			c.cfg.Logger.Log(ctx, bootstrap.WaitLevel(time.Since(began)), "no member has accepted this node yet", "error", last)
 			told = time.Now()
 		}
 		if c.poll(ctx) == nil {

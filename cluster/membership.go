@@ -38,6 +38,8 @@ type membership struct {
 	Founders []founder `json:"founders,omitempty"`
 	// Founded is when that was, by the clock of this node.
 	Founded int64 `json:"founded_us,omitempty"`
+	// ListedBy is the cluster that has stopped this node for good: see handleListed.
+	ListedBy string `json:"listed_by,omitempty"`
 }
 
 // founder is a node that founds a cluster.

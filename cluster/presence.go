@@ -176,7 +176,11 @@ func (c *Cluster) probeMembers(ctx context.Context, probes *sync.WaitGroup, ids 
 		}
 		if peer := p.peers[id]; !peer.probing {
 			peer.probing = true
-			probes.Go(func() { p.finish(peer, probe(ctx, id, peer), alive[id]) })
+			probes.Go(func() {
+				err := probe(ctx, id, peer)
+				p.finish(peer, err, alive[id])
+				c.checkOtherCluster(ctx, id, err)
+			})
 		}
 	}
 }

@@ -44,6 +44,8 @@ const (
 	methodEnter040 uint8 = 23 // methodJoin of a node that knows base.Format040
 	methodEnter050 uint8 = 24 // methodJoin of a node that knows base.Format050
 
+	methodListed uint8 = 25 // a joinRequest, sent to a node of another cluster; see handleListed
+
 	streamShard uint8 = 1 // from Host to Host; the answer comes in pieces
 	streamRelay uint8 = 2 // a relayed request of streamShard; the pieces are those of the node that it is for
 	streamEcho  uint8 = 3 // the only piece is the request
@@ -101,6 +103,8 @@ func (h handler) Serve(ctx context.Context, method uint8, request []byte) ([]byt
 		return nil, host.Evictor.Receive(request)
 	case methodEvictionOptions:
 		return catalog.EncodeEviction(c.cfg.Eviction), nil
+	case methodListed:
+		return c.handleListed(request)
 	case methodAhead:
 		return nil, handleAhead(host, request)
 	}

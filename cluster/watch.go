@@ -28,6 +28,7 @@ func (c *Cluster) watchLoop(ctx context.Context) {
 			c.wakeReconciliation()
 		}
 		c.updateNodeAlerts(&raised)
+		c.warnWithoutPeers()
 		_ = c.wait(ctx, watchInterval, c.presence.news, nil)
 	}
 }

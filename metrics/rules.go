@@ -36,6 +36,7 @@ func Rules() map[string]string {
 		"node_silent":         "NodeDown",
 		"not_a_member":        "NotAMember",
 		"options_ignored":     "OptionsIgnored",
+		"other_cluster":       "OtherCluster",
 		"reads_slow":          "ReadsSlow",
 		"replica_behind":      "ReplicaBehind",
 		"replica_damaged":     "ReplicaDamaged",
@@ -66,6 +67,7 @@ func Rules() map[string]string {
 		"crl_missing":             "CRLMissing",
 		"crl_outdated":            "CRLOutdated",
 		"redis_refusals":          "RedisRefusals",
+		"seed_outside":            "SeedOutside",
 		"identities_invalid":      "IdentitiesInvalid",
 		"issuer_unreachable":      "IssuerUnreachable",
 	}

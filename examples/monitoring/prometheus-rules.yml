@@ -335,6 +335,18 @@ groups:
         annotations:
           summary: '{{ $labels.node }} is no longer a cluster member'
           description: 'Check its log for the reason. To rejoin, start it with an empty data directory.'
+      - alert: OtherCluster
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="other_cluster"}) == 1'
+        labels: {severity: page, cache_alert: other_cluster}
+        annotations:
+          summary: 'A node of another cluster responds at the address of {{ $labels.subject }}'
+          description: 'Its clients see other data. Stop it, move its data directory away, and start it with the other members as seeds.'
+      - alert: SeedOutside
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="seed_outside"}) == 1'
+        labels: {severity: page, cache_alert: seed_outside}
+        annotations:
+          summary: 'The seed {{ $labels.subject }} of {{ $labels.node }} is a standalone server or belongs to another cluster'
+          description: 'Its clients see other data. If it has lost its disk, move its data directory away and start it with seeds. Otherwise correct the seeds.'
       - alert: LinkDown
         expr: 'max by (job, node, subject) (cache_alert_active{alert="link_down"}) == 1'
         labels: {severity: ticket, cache_alert: link_down}

@@ -14,16 +14,17 @@ import (
 
 // optionsWithoutFlag says why the server does not offer an option.
 var optionsWithoutFlag = map[string]string{
-	"Labels":                "only Go code reads labels; the server sets those of the Redis port itself",
-	"OnFatal":               "the server exits with 1 when its node is fenced",
-	"Storage.Durability":    "the API promises that an acknowledged write is on disk",
-	"Storage.SyncInterval":  "it applies only to relaxed durability",
-	"Cluster.DeadNodeGrace": "it is a cluster setting: cachectl settings --dead-node-grace",
-	"Security.TLS.Provider": "a callback; the certificate files are reloaded instead",
-	"Limits.MaxBatchBytes":  "the limit of an HTTP body is sized for it; --redis-port raises it to the maximum",
-	"Limits.CallTimeout":    "it applies to calls without a deadline, and requests have --request-timeout",
-	"Observe.Logger":        "an object, which the --log flags configure",
-	"Observe.Registerer":    "an object, which the metrics port serves",
+	"Labels":                 "only Go code reads labels; the server sets those of the Redis port itself",
+	"OnFatal":                "the server exits with 1 when its node is fenced",
+	"Storage.Durability":     "the API promises that an acknowledged write is on disk",
+	"Storage.SyncInterval":   "it applies only to relaxed durability",
+	"Cluster.DeadNodeGrace":  "it is a cluster setting: cachectl settings --dead-node-grace",
+	"Cluster.ExpectInferred": "the server sets it if --expect follows from the seeds in a configuration file",
+	"Security.TLS.Provider":  "a callback; the certificate files are reloaded instead",
+	"Limits.MaxBatchBytes":   "the limit of an HTTP body is sized for it; --redis-port raises it to the maximum",
+	"Limits.CallTimeout":     "it applies to calls without a deadline, and requests have --request-timeout",
+	"Observe.Logger":         "an object, which the --log flags configure",
+	"Observe.Registerer":     "an object, which the metrics port serves",
 }
 
 // optionsSetAtStart need a file or the network, so staticOptions lacks them.

@@ -13,6 +13,8 @@ func all() []advice {
 		{noMajority, "restart the unreachable nodes. If they are permanently lost, see docs/disaster-recovery.md"},
 		{siteConflict, "stop the other site or its clients, unless it is lost. Make the old primary's archive reachable, even if empty. Give a drill or a test its own archive, and delete a forged marker. See docs/sites.md"},
 		{siteSuperseded, "send clients to the other site, and promote that if it is a standby. List the lost writes with cachectl standby lost, then " + rebuildStandby + ". If the other site cannot be the primary, run cachectl standby promote --force"},
+		{"other_cluster", "stop that node and its clients. Move its data directory away, and start it with the other members as --seeds. If it was restored to replace this cluster, stop this cluster instead"},
+		{"seed_outside", "stop that server and its clients. If it has lost its disk, move its data directory away and start it with --seeds. If it is not meant to be a member, remove it from the seeds"},
 		{"not_a_member", "to add the node to the cluster again, start it with an empty data directory"},
 		{"replicas_differ", "preserve all data directories and restart any nodes that are down. List the affected keys with cachectl compare and rewrite them from your own records"},
 		{"replica_outvoted", "list the affected keys with cachectl compare and check them against your own records. Then test the machine's memory, preserve its data directory, and start the node with an empty one"},

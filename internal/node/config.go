@@ -55,6 +55,8 @@ type ClusterConfig struct {
 	Zone        string
 	TLS         security.TLS // empty only with Insecure
 	Insecure    bool
+	// ExpectInferred means that nobody chose Expect.
+	ExpectInferred bool
 	// RequireNodeID lets in only nodes whose certificate names them.
 	RequireNodeID bool
 

@@ -91,6 +91,7 @@ func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Iden
 		return err
 	}
 	cfg.Eviction = n.cfg.Eviction
+	cfg.ExpectInferred = cc.ExpectInferred
 	cfg.HoldFormat, cfg.HeldFormat = n.cfg.Storage.HoldFormat, n.cfg.Storage.HeldFormat
 	cfg.CertifiedSince, cfg.Started, cfg.Labels = m.peers.certifiedSince, n.startTime(), n.currentLabels
 	if cfg.Network == nil {

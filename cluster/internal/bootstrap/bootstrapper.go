@@ -29,6 +29,7 @@ const (
 type Config struct {
 	Self     Peer
 	Settings Settings // Expect 0 = found nothing, join what there is
+	Defaults Defaults
 	// OldestProtocol and NewestProtocol are what this version speaks with other
 	// nodes; ranges that do not meet are refused.
 	OldestProtocol, NewestProtocol uint32
@@ -95,10 +96,9 @@ func New(cfg Config) (*Bootstrapper, error) {
 		return nil, err
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	return &Bootstrapper{
-		cfg:  cfg,
-		core: newCore(cfg.Self, cfg.Settings, cfg.OldestProtocol, cfg.NewestProtocol, slices.Clone(cfg.Peers), d),
-	}, nil
+	core := newCore(cfg.Self, cfg.Settings, cfg.OldestProtocol, cfg.NewestProtocol, slices.Clone(cfg.Peers), d)
+	core.defaults = cfg.Defaults
+	return &Bootstrapper{cfg: cfg, core: core}, nil
 }
 
 // restore returns what the node had promised.
@@ -182,6 +182,7 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 	tick, warn := time.NewTimer(0), time.NewTimer(firstWarning)
 	defer tick.Stop()
 	defer warn.Stop()
+	began, stuck := time.Now(), false
 	var patience <-chan time.Time // for the other peers, once one is a member of a cluster
 	for impatient := false; ; {
 		result, err := b.advance()
@@ -211,7 +212,7 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 			b.setPeers(list)
 		case <-warn.C:
 			warn.Reset(warningInterval)
-			b.cfg.Logger.Warn("waiting for other nodes to bootstrap the cluster before the cache can open", "waiting", b.waiting())
+			stuck = b.logWaiting(ctx, time.Since(began), stuck)
 		}
 	}
 }

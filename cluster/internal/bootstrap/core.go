@@ -26,6 +26,7 @@ func (m *Membership) fault() string {
 type core struct {
 	self           Peer
 	settings       Settings
+	defaults       Defaults
 	oldest, newest uint32
 	peers          []string
 
@@ -309,17 +310,20 @@ func (m *message) rejects(p *proposal) bool {
 }
 
 // problem returns why the sender cannot be in one cluster with this node, or "".
-func (c *core) problem(m *message) string {
+func (c *core) problem(m *message) string { return c.problemWith(&c.settings, m) }
+
+// problemWith is problem for other settings of this node.
+func (c *core) problemWith(settings *Settings, m *message) string {
 	switch in := m.ofCluster(); {
 	case m.oldest > c.newest || m.newest < c.oldest:
 		return fmt.Sprintf("it supports protocols %d to %d, this node %d to %d", m.oldest, m.newest, c.oldest, c.newest)
 	case m.self.Node == c.self.Node:
 		return fmt.Sprintf("it has the same id %q as this node but another data directory; node ids must be unique", c.self.Node)
 	case in == nil:
-		return c.settings.differs(&m.settings)
+		return settings.differs(&m.settings)
 	case in.Name != c.settings.Name:
 		return fmt.Sprintf("it belongs to cluster %q, this node to %q", in.Name, c.settings.Name)
-	case in.Shards != c.settings.Shards && c.settings.Shards > 0:
+	case in.Shards != c.settings.Shards && c.settings.Shards > 0 && !c.defaults.Shards:
 		return fmt.Sprintf("its cluster has %d shards, this node %d", in.Shards, c.settings.Shards)
 	}
 	return ""
@@ -380,19 +384,22 @@ func (c *core) foundCluster() (found *Membership, err error) {
 }
 
 // allContradict returns an error if each listed peer has answered and none of
-// them could be in one cluster with this node.
+// them could be in one cluster with this node, whatever its defaults were.
 func (c *core) allContradict() error {
 	first := ""
 	for _, addr := range c.peers {
 		x := c.contacts[addr]
-		switch {
-		case c.ownAddrs[addr]:
+		if c.ownAddrs[addr] {
 			continue
-		case x == nil || !x.ok || x.problem == "":
-			return nil
-		case first == "":
-			first = addr + ": " + x.problem
 		}
+		if x == nil || !x.ok {
+			return nil
+		}
+		problem := c.problemWith(c.defaults.chosen(c.settings, x.last.settings), x.last)
+		if problem == "" {
+			return nil
+		}
+		first = cmp.Or(first, addr+": "+problem)
 	}
 	if first == "" {
 		return nil

@@ -59,6 +59,9 @@
 // the accepted proposals, that with the lowest ballot is accepted or rejected by every acceptor
 // that has accepted none or another one; so it is decided or withdrawn, and there are finitely many.
 //
+// A node fails if all its peers contradict its settings, unless those are Defaults. Then it waits for the others to found a
+// cluster, and logs an error if they all respond and do not.
+//
 // If a data directory is lost between an acceptance and the decision, the others wait for ever.
 // They have no data yet: their directories can be emptied too.
 //

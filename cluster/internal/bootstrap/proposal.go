@@ -73,6 +73,28 @@ func (t *Settings) fault() string {
 	return wire.FaultOfText("cluster name", t.Name, 0, maxNameBytes)
 }
 
+// Defaults marks the settings that nobody chose. A node never fails because a peer contradicts one of them: it waits until the
+// others have a cluster, and joins that. It does not adopt their values, so it bootstraps only with nodes that agree.
+type Defaults struct {
+	Expect      bool
+	Shards      bool
+	Replication bool
+}
+
+// chosen returns t, with the values of other in place of the defaults.
+func (d Defaults) chosen(t, other Settings) *Settings {
+	if d.Expect {
+		t.Expect = other.Expect
+	}
+	if d.Shards {
+		t.Shards = other.Shards
+	}
+	if d.Replication {
+		t.Replication = other.Replication
+	}
+	return &t
+}
+
 // differs returns how the settings of two fresh nodes contradict, or "".
 func (t *Settings) differs(o *Settings) string {
 	switch {

@@ -99,7 +99,7 @@ func (s *clientChannel) handleSettings(f frame) error {
 	case f.kind == frameChannel && s.maxMessage > 0:
 		s.token = f.id
 	case f.kind == frameFailure: // see Refuse
-		return fmt.Errorf("%w: %v", base.ErrUnavailable, remoteFailure(f.body)) //nolint:errorlint // it is no answer to a call
+		return refusalError(remoteFailure(f.body))
 	default:
 		return errSettings
 	}

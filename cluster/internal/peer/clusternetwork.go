@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -30,6 +31,18 @@ type ClusterNetwork struct {
 
 // errOtherCluster is what a refused node is told.
 var errOtherCluster = fmt.Errorf("%w: %s", base.ErrInvalid, base.OfAnotherCluster)
+
+// ErrOtherCluster is the cause of a CallError if the node at the address belongs to another cluster.
+var ErrOtherCluster = errors.New(base.OfAnotherCluster)
+
+// refusalError returns the cause of a CallError for the reason that a node has sent with Refuse. That is no answer to a call,
+// so the cause does not match the sentinel of the reason.
+func refusalError(reason error) error {
+	if errors.Is(reason, base.ErrInvalid) { // as only errOtherCluster is
+		return fmt.Errorf("%w: %w", base.ErrUnavailable, ErrOtherCluster)
+	}
+	return fmt.Errorf("%w: %v", base.ErrUnavailable, reason)
+}
 
 // errNoCluster is what members are told by a node that is about to join, such as one with a new disk.
 var errNoCluster = fmt.Errorf("%w: the node at this address has not joined a cluster yet", base.ErrUnavailable)

@@ -1,0 +1,152 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/distributedcache/cache/cluster/internal/peer"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/mux"
+	"github.com/distributedcache/cache/internal/wire"
+)
+
+// A member without peers that loses its disk bootstraps a second cluster, because it cannot know of the first. This file has
+// the three defenses: the member is warned in advance, the others raise an alert, and they tell it to stop.
+
+// alertOtherCluster is raised, with a member's id, while a node of another cluster responds at that member's address.
+const alertOtherCluster = "other_cluster:"
+
+// newClusterAge is how long after its bootstrap a cluster of one node can be stopped. Machines return from a power failure
+// within that time. An older cluster is in use, and must survive somebody starting the machines of a retired one.
+const newClusterAge = time.Hour
+
+// warnWithoutPeers logs, once per start, that this member would not find its cluster again with an empty disk.
+func (c *Cluster) warnWithoutPeers() {
+	if len(c.cfg.Peers) > 0 || len(c.Members()) < 2 {
+		return
+	}
+	c.sightings.warned.Do(func() {
+		c.cfg.Logger.Warn("this node has no Peers (--seeds), so it would start a second cluster if it lost its disk; list the other members at its next start",
+			"members", c.Members())
+	})
+}
+
+// sightings records the members at whose addresses another cluster responds.
+type sightings struct {
+	warned sync.Once // see warnWithoutPeers
+
+	mu       sync.Mutex // a leaf lock; protects the field below
+	byMember map[string]sighting
+}
+
+type sighting struct {
+	seen time.Time // by the latest probe
+	told time.Time // when this node last tried to stop it
+}
+
+// note records the result of a probe, and reports whether it is time to tell the node again.
+func (s *sightings) note(member string, found bool) (tell bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !found {
+		delete(s.byMember, member)
+		return false
+	}
+	if s.byMember == nil {
+		s.byMember = map[string]sighting{}
+	}
+	latest := s.byMember[member]
+	latest.seen = time.Now()
+	if tell = time.Since(latest.told) >= attemptTimeout; tell {
+		latest.told = latest.seen
+	}
+	s.byMember[member] = latest
+	return tell
+}
+
+// has reports whether a recent probe of a member has found another cluster.
+func (s *sightings) has(member string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Since(s.byMember[member].seen) < stableTime
+}
+
+// checkOtherCluster acts on how a probe of a member has ended.
+func (c *Cluster) checkOtherCluster(ctx context.Context, member string, probeErr error) {
+	if errors.Is(probeErr, mux.ErrOtherNode) { // whose cluster shows only to a request for any node
+		probeErr = c.probeAddress(ctx, member)
+	}
+	if c.sightings.note(member, errors.Is(probeErr, peer.ErrOtherCluster)) {
+		if err := c.tellListed(ctx, member); err != nil {
+			c.cfg.Logger.Debug("cannot tell a node of another cluster that it is a member of this one", "member", member, "error", err)
+		}
+	}
+}
+
+// probeAddress sends a request to whichever node is at a member's address.
+func (c *Cluster) probeAddress(ctx context.Context, member string) error {
+	target, err := c.router.address(member)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
+	defer cancel()
+	_, addr := mux.SplitTarget(target)
+	_, err = c.pool.Call(ctx, addr, methodCatalog, wire.AppendUint64(nil, math.MaxUint64))
+	return err
+}
+
+// tellListed tells the node at a member's address that this cluster lists it, if a quorum confirms that now.
+func (c *Cluster) tellListed(ctx context.Context, member string) error {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	state, err := c.readCatalog(ctx)
+	if err != nil {
+		return err
+	}
+	listed, found := state.Node(member)
+	if !found || !listed.Member() {
+		return nil
+	}
+	// A node of another cluster accepts only connections that name no cluster.
+	config := c.peerConfig()
+	config.Network = &peer.ClusterNetwork{Network: c.cfg.Network, Logger: c.cfg.Logger}
+	pool := peer.NewPool(config)
+	defer pool.Close()
+	request := joinRequest{Cluster: c.membership.Cluster, Node: founder{ID: listed.ID, Directory: listed.Directory, Addr: listed.Addr}}
+	_, err = pool.Call(ctx, mux.Target(listed.ID, listed.Addr), methodListed, request.Append(nil))
+	return err
+}
+
+// handleListed stops this node for good if it has just bootstrapped a cluster from nothing, alone, although another cluster
+// lists it. A node that was restored, recovered or standalone before has data that an operator chose, and continues.
+func (c *Cluster) handleListed(request []byte) ([]byte, error) {
+	listing, err := decodeJoin(request)
+	if err != nil {
+		return nil, err
+	}
+	fromNothing := c.founder && c.cfg.Lineage == ""
+	isNew := fromNothing && c.cfg.Clock().Sub(time.UnixMicro(c.membership.Founded)) < newClusterAge
+	alone := len(c.membership.Founders) == 1 && len(c.Members()) <= 1
+	listedElsewhere := listing.Node.ID == c.cfg.NodeID && listing.Cluster != c.membership.Cluster
+	if !isNew || !alone || !listedElsewhere || c.host.Load().Err() != nil {
+		return nil, nil
+	}
+	c.membershipMu.Lock()
+	c.membership.ListedBy = listing.Cluster // or a supervisor would restart the node, and it would no longer be new
+	err = c.saveLocked()
+	c.membershipMu.Unlock()
+	c.fence(errListed(c.cfg.NodeID, listing.Cluster))
+	return nil, err
+}
+
+// errListed is why a node that handleListed has stopped does not serve or start.
+func errListed(node, cluster string) error {
+	return fmt.Errorf("%w: node %q is still a member of cluster %s, but has started a second cluster on an empty data directory. "+
+		"If its volume is not mounted, mount it. Otherwise move this directory away, and start the node with the other members as Peers (--seeds). "+
+		"To read what was written here, use cache.Recover (--recover)", base.ErrInUse, node, cluster)
+}
