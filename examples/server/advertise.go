@@ -4,72 +4,103 @@ import (
 	"context"
 	"crypto/x509"
 	"net"
-	"os"
 	"slices"
 	"strings"
-	"time"
 
+	"github.com/distributedcache/cache/examples/flagvalue"
 	"github.com/distributedcache/cache/security"
 )
 
-// lookupTimeout bounds all name lookups of findCertifiedName.
-const lookupTimeout = 5 * time.Second
-
-// findCertifiedName returns the name to advertise for a node that listens on all addresses with a certificate that lists no
-// network address: other nodes would reject any IP address. It returns "" for every other node.
+// findCertifiedName returns the name to advertise for a node whose certificate does not list its IP address: other nodes
+// would reject that address. It returns "" for every other node.
 func (c *config) findCertifiedName(ctx context.Context) string {
-	files := c.cluster.tls
-	if c.advertise != "" || files.cert == "" || !net.ParseIP(c.listenAddress).IsUnspecified() {
+	files, listening := c.cluster.tls, net.ParseIP(c.listenAddress)
+	if c.advertise != "" || files.cert == "" || listening == nil || listening.IsLoopback() {
 		return ""
 	}
 	loaded, err := security.LoadTLS(files.cert, files.key, files.ca)
 	if err != nil { // Open reports it
 		return ""
 	}
-	m := thisMachine{nodeID: c.nodeID, lookup: net.DefaultResolver.LookupIP}
-	m.hostname, _ = os.Hostname()
-	addrs, _ := net.InterfaceAddrs()
-	for _, a := range addrs {
-		if n, ok := a.(*net.IPNet); ok {
-			m.addresses = append(m.addresses, n.IP)
-		}
-	}
+	cert, m := loaded.Certificates[0].Leaf, c.machine()
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	return m.nameIn(ctx, loaded.Certificates[0].Leaf)
+	if listening.IsUnspecified() {
+		return m.nameIn(ctx, cert, c.seedHosts()...)
+	}
+	if cert.VerifyHostname(c.listenAddress) == nil {
+		return ""
+	}
+	m.addresses = []net.IP{listening}
+	return m.firstOwnName(ctx, cert, c.seedHosts())
 }
 
-// thisMachine is what a node knows about its own names and addresses.
-type thisMachine struct {
-	nodeID    string
-	hostname  string
-	addresses []net.IP
-	lookup    func(ctx context.Context, network, host string) ([]net.IP, error)
+// seedHosts returns the hosts of the seeds, in their order.
+func (c *config) seedHosts() (hosts []string) {
+	for _, seed := range flagvalue.List(c.cluster.seeds) {
+		if host, _, err := net.SplitHostPort(seed); err == nil {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
 }
 
-// nameIn returns a name of the certificate that resolves only to this machine. The name of a service also resolves to others.
-func (m *thisMachine) nameIn(ctx context.Context, cert *x509.Certificate) string {
+// nameIn returns a name of the certificate that resolves only to this machine. It prefers the names that the other servers
+// evidently use: its own among the seeds, and then one in the domain of a seed. A short name may exist only in this machine's
+// hosts file.
+func (m *thisMachine) nameIn(ctx context.Context, cert *x509.Certificate, seedHosts ...string) string {
 	if slices.ContainsFunc(cert.IPAddresses, net.IP.IsGlobalUnicast) {
 		return ""
 	}
-	for _, name := range append([]string{m.nodeID, m.hostname}, cert.DNSNames...) {
-		if cert.VerifyHostname(name) != nil || name == "localhost" || strings.Contains(name, "*") {
-			continue
-		}
-		// Debian maps the machine's own name to a loopback address.
-		ownName := name == m.nodeID || strings.HasPrefix(name+".", m.hostname+".")
-		elsewhere := func(ip net.IP) bool {
-			if ip.IsLoopback() {
-				return !ownName
-			}
-			return !slices.ContainsFunc(m.addresses, ip.Equal)
-		}
-		if ips, err := m.lookup(ctx, "ip", name); err == nil && !slices.ContainsFunc(ips, elsewhere) {
+	// A seed may be the name of a service that leads only here so far, so a name has to begin with the node's or the machine's.
+	likeSeeds := slices.DeleteFunc(slices.Concat(seedHosts, cert.DNSNames), func(name string) bool {
+		usedBySeeds := slices.ContainsFunc(seedHosts, func(host string) bool { return host == name || sameDomain(name, host) })
+		return !usedBySeeds || !m.isCalled(name)
+	})
+	if name := m.firstOwnName(ctx, cert, slices.Concat(likeSeeds, []string{m.nodeID, m.hostname}, cert.DNSNames)); name != "" {
+		return name
+	}
+	if onNetwork := slices.ContainsFunc(m.addresses, net.IP.IsGlobalUnicast); !onNetwork {
+		return ""
+	}
+	// Its DNS record may come later, or lead to a NAT.
+	for _, name := range append(likeSeeds, m.nodeID) {
+		if cert.VerifyHostname(name) == nil && isNameOf(name, m.nodeID) {
 			return name
 		}
 	}
-	if onNetwork := slices.ContainsFunc(m.addresses, net.IP.IsGlobalUnicast); onNetwork && cert.VerifyHostname(m.nodeID) == nil {
-		return m.nodeID // its DNS record may come later, or lead to a NAT
+	return ""
+}
+
+// firstOwnName returns the first name that the certificate covers and that resolves only to this machine. The name of a
+// service also resolves to others.
+func (m *thisMachine) firstOwnName(ctx context.Context, cert *x509.Certificate, names []string) string {
+	for _, name := range names {
+		isHostName := name != "localhost" && !strings.Contains(name, "*") && net.ParseIP(name) == nil
+		if !isHostName || cert.VerifyHostname(name) != nil {
+			continue
+		}
+		// Debian maps the machine's own name to a loopback address.
+		if at := m.locate(ctx, name); at == onInterface || (at == onLoopback && m.isCalled(name)) {
+			return name
+		}
 	}
 	return ""
+}
+
+// isCalled reports whether name is the node's ID or the machine's host name, with or without a domain.
+func (m *thisMachine) isCalled(name string) bool {
+	return isNameOf(name, m.nodeID) || isNameOf(name, m.hostname)
+}
+
+// isNameOf reports whether name is host, with or without a domain.
+func isNameOf(name, host string) bool {
+	return host != "" && strings.HasPrefix(strings.ToLower(name)+".", strings.ToLower(host)+".")
+}
+
+// sameDomain reports whether two names have a domain, and the same one.
+func sameDomain(a, b string) bool {
+	_, first, _ := strings.Cut(a, ".")
+	_, second, _ := strings.Cut(b, ".")
+	return first != "" && strings.EqualFold(first, second)
 }

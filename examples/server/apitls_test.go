@@ -73,7 +73,7 @@ func TestServeWithTLSAndTokens(t *testing.T) {
 	if err := res.Body.Close(); err != nil || res.StatusCode != 200 {
 		t.Errorf("with the token: %d, %v", res.StatusCode, err)
 	}
-	if a, err := cfg.seedAsker()(t.Context(), at.rest.Addr().String()); err != nil || a.Address == "" {
+	if a, err := cfg.seedClient().Ask(t.Context(), at.rest.Addr().String()); err != nil || a.Address == "" {
 		t.Errorf("as a seed: %+v, %v", a, err)
 	}
 }

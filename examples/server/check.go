@@ -23,6 +23,9 @@ func printCheck(from *sources, stderr io.Writer) int {
 		return exitUsage
 	}
 	c.certifiedName = c.findCertifiedName(context.Background())
+	if c.cluster.expectInferred {
+		c.cluster.expect = 1 + c.otherSeeds() // which may include the certified name
+	}
 	if stored := readDirIdentity(c.dataDir); stored.Shards > 0 {
 		for name, value := range map[string]string{"node-id": stored.NodeID, "shards": strconv.Itoa(stored.Shards)} {
 			if from.from[name] == "" {
@@ -107,6 +110,7 @@ func (c *config) prerequisites() []prerequisite {
 	})
 	return []prerequisite{
 		{"a cluster", c.clustered(), []string{"cluster-name", "max-clock-offset", "read-leases", "require-node-id", "snapshot-mb-per-sec"}},
+		{"--api-tls-cert", c.apiCert != "", []string{"api-tls-aead-only", "api-tls-min-version"}},
 		{"--redis-port", c.redis.port != "", []string{"redis-"}},
 		{"--redis-sentinel-port", c.redis.sentinelPort != "", []string{"redis-advertise", "redis-sentinel-name"}},
 		{"--backup-every", c.backupEvery != 0, []string{"backup-keep", "backup-roles"}},

@@ -29,6 +29,8 @@ type clusterConfig struct {
 	insecure    bool
 	readLeases  bool // alone, it does not make the server a cluster node
 	tls         tlsFiles
+	// expectInferred means that expect follows from the seeds of the configuration file.
+	expectInferred bool
 }
 
 // tlsFiles are the files of a node's certificate.
@@ -89,7 +91,7 @@ func (c *config) clusterAddress(ctx context.Context, rest net.Addr) (string, err
 	if at > 65535 {
 		return "", fmt.Errorf("the default --cluster-port would be %d, which is out of range; set it explicitly", at)
 	}
-	l, err := listenAt(ctx, c.listenAddress, port(at), false) // others have to be told before the cache listens there
+	l, err := c.listenAt(ctx, c.listenAddress, port(at), false) // others have to be told before the cache listens there
 	if err != nil {
 		return "", fmt.Errorf("listen for the cluster: %w", err)
 	}
@@ -106,9 +108,13 @@ func (c *config) advertised(listening string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// seedAsker returns what asks other servers for their cluster addresses. The certificate of this server may be that of all.
-func (c *config) seedAsker() seeds.Asker {
-	return seeds.NewAsker(c.scheme(), c.cluster.tls.ca, c.apiCert)
+// seedClient returns what asks other servers for their cluster addresses. The certificate of this server may be that of all.
+func (c *config) seedClient() *seeds.Client {
+	client := seeds.NewClient(c.scheme(), c.cluster.tls.ca, c.apiCert)
+	if c.sockets != nil {
+		client.Transport.DialContext = c.sockets.DialContext
+	}
+	return client
 }
 
 // fillDefaults fills in what follows from the rest, so that a trial on one machine needs no more than the
@@ -122,6 +128,7 @@ func (c *config) fillDefaults(from map[string]string) {
 	cc := &c.cluster
 	if c.file != "" && strings.HasPrefix(from["seeds"], c.file+":") && from["expect"] == "" && !c.standby.bootstrap {
 		cc.expect = 1 + c.otherSeeds() // the files of the servers of a cluster name one another
+		cc.expectInferred = true
 	}
 	if c.auth && c.apiCert == "" && c.apiKey == "" && !c.loopback() {
 		if files := c.certificates(); files != (tlsFiles{}) {
@@ -136,10 +143,13 @@ func (c *config) fillDefaults(from map[string]string) {
 	}
 }
 
-// otherSeeds returns how many of the seeds are other servers.
-func (c *config) otherSeeds() int {
+// otherSeeds returns how many of the seeds are other servers. knownOwn are seeds that were found to be this server.
+func (c *config) otherSeeds(knownOwn ...string) int {
 	others := map[string]bool{}
 	for _, seed := range flagvalue.List(c.cluster.seeds) {
+		if slices.Contains(knownOwn, seed) {
+			continue
+		}
 		host, port, _ := net.SplitHostPort(seed) // parseSeeds has checked it
 		own := c.isOwnHost(seedHost(host)) || strings.EqualFold(host, "localhost") && seedHost(c.listenAddress) == "::1"
 		if host = seedHost(host); port != c.port.String() || !own {
@@ -170,7 +180,7 @@ func (c *config) isOwnHost(host string) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc([]string{c.nodeID, c.listenAddress, c.advertise}, func(own string) bool { return seedHost(own) == host })
+	return slices.ContainsFunc([]string{c.nodeID, c.listenAddress, c.advertise, c.certifiedName}, func(own string) bool { return seedHost(own) == host })
 }
 
 // certDir is where certificates are looked for that are not named: beside the configuration, or where
@@ -199,22 +209,4 @@ func (c *config) certificates() tlsFiles {
 		}
 	}
 	return files
-}
-
-// certsCommand returns the command that creates certificates for this server and its seeds, all from one CA.
-func (c *config) certsCommand() string {
-	nodes := []string{c.certName()}
-	for _, seed := range flagvalue.List(c.cluster.seeds) {
-		if host, _, err := net.SplitHostPort(seed); err == nil && !slices.Contains(nodes, host) {
-			nodes = append(nodes, host)
-		}
-	}
-	return fmt.Sprintf("cachectl certs --dir %s %s", c.certDir(), strings.Join(nodes, " "))
-}
-
-// noCertificates says how to get what is missing.
-func (c *config) noCertificates() string {
-	return fmt.Sprintf("cluster nodes need TLS certificates, and none were found for %q in %s. To create them:\n  %s\n"+
-		"Then copy ca.pem and each server's two files to the same directory on its machine. To use your own, set --tls-cert, --tls-key and --tls-ca. "+
-		"Loopback addresses need no certificates", c.certName(), c.certDir(), c.certsCommand())
 }

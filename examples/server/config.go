@@ -50,6 +50,7 @@ type config struct {
 	identitiesFile  string
 	apiCert         string
 	apiKey          string
+	tlsPolicy       tlsPolicy
 	audit           auditflags.Config
 	trustedProxies  string // addresses or networks, separated by commas
 	keyFile         string // the current one, then older ones, separated by commas
@@ -93,6 +94,10 @@ type config struct {
 	given struct{ auth, metricsPort, logDir, backupRoot, restoreTo bool }
 	// origins is what --check prints, for bundles.
 	origins string
+	// invocation is nil in tests.
+	invocation *invocation
+	// sockets is nil except in tests.
+	sockets sockets
 }
 
 // addEviction reads one more --evict, and returns all rules so far.

@@ -102,15 +102,22 @@ func TestCertifiedName(t *testing.T) {
 	own, other, loopback := net.ParseIP("10.0.0.1"), net.ParseIP("10.0.0.2"), net.ParseIP("127.0.1.1")
 	dns := map[string][]net.IP{
 		"node1": {own}, "node2": {other}, "service": {own, other}, "localhost": {loopback}, "alias": {loopback}, "debian.bank": {loopback}, "a.bank": {own},
+		"short": {loopback}, "short.bank": {own}, "node2.bank": {other},
 	}
-	for _, c := range []struct{ nodeID, certified, want string }{
-		{"node1", "localhost a.bank node1", "node1"},
-		{"", "localhost alias service node2 node1", "node1"},
-		{"", "debian.bank", "debian.bank"},
-		{"a.bank", "*.bank", "a.bank"},
-		{"later", "localhost later", "later"},
-		{"node1", "localhost service", ""},
-		{"node1", "node1 10.0.0.1", ""},
+	for _, c := range []struct{ nodeID, certified, seeds, want string }{
+		{"short", "short localhost short.bank", "node2.bank short.bank", "short.bank"},
+		{"short", "short localhost short.bank", "node2.bank", "short.bank"},
+		{"short", "short localhost short.bank", "node2", "short"},
+		{"short", "*.bank short", "node2.bank short.bank", "short.bank"},
+		{"node1", "node1 a.bank", "a.bank", "node1"},
+		{"later", "later later.bank", "node2.bank", "later.bank"},
+		{"node1", "localhost a.bank node1", "", "node1"},
+		{"", "localhost alias service node2 node1", "", "node1"},
+		{"", "debian.bank", "", "debian.bank"},
+		{"a.bank", "*.bank", "", "a.bank"},
+		{"later", "localhost later", "", "later"},
+		{"node1", "localhost service", "", ""},
+		{"node1", "node1 10.0.0.1", "", ""},
 	} {
 		m := thisMachine{nodeID: c.nodeID, hostname: "debian", addresses: []net.IP{own}}
 		m.lookup = func(_ context.Context, _, host string) ([]net.IP, error) {
@@ -127,7 +134,7 @@ func TestCertifiedName(t *testing.T) {
 				cert.DNSNames = append(cert.DNSNames, name)
 			}
 		}
-		if got := m.nameIn(t.Context(), &cert); got != c.want {
+		if got := m.nameIn(t.Context(), &cert, strings.Fields(c.seeds)...); got != c.want {
 			t.Errorf("%+v: got %q", c, got)
 		}
 	}

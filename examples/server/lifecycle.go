@@ -44,22 +44,22 @@ func serve(ctx context.Context, cfg config, book *logbook.Logs, started func(por
 	if _, err := os.Stat(filepath.Join(cfg.dataDir, seeds.File)); err == nil && !cfg.clustered() {
 		cfg.cluster.insecure = cfg.loopback() // it was in one when it was stopped
 	}
-	var once sync.Once
+	// The ports come before the directory: a taken port is found out without
+	// having touched any data.
+	p, err := listen(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	defer p.close()
+	startedOnce := sync.OnceFunc(func() { started(p) })
 	for {
-		var at ports
-		err := serveAs(ctx, cfg, book, func(p ports) {
-			at = p
-			once.Do(func() { started(p) })
-		})
+		err := serveAs(ctx, cfg, book, p, startedOnce)
+		p.keep(false)
 		if !errors.Is(err, errInvited) {
 			return err
 		}
 		book.Logger().Info("another server asked to join; reopening as the first node of a cluster")
 		cfg.cluster.insecure, cfg.restore, cfg.restoreRoles = true, "", false
-		cfg.port = port(at.rest.Addr().(*net.TCPAddr).Port)
-		if at.metrics != nil {
-			cfg.metricsPort = port(at.metrics.Addr().(*net.TCPAddr).Port)
-		}
 	}
 }
 
@@ -70,21 +70,12 @@ func (c *config) indispensable() []string {
 }
 
 // serveAs serves until something has to change.
-func serveAs(ctx context.Context, cfg config, book *logbook.Logs, started func(ports)) (err error) {
+func serveAs(ctx context.Context, cfg config, book *logbook.Logs, p ports, started func()) (err error) {
 	log := book.Logger()
 	backups, err := cfg.openBackups(log)
 	if err != nil {
 		return err
 	}
-
-	// The ports come before the directory: a taken port is found out without
-	// having touched any data.
-	p, err := listen(ctx, cfg)
-	if err != nil {
-		return err
-	}
-	defer p.close()
-
 	s := &server{
 		config: cfg, backups: backups, instruments: instruments.New(), log: log, book: book, history: history.New(cfg.retention),
 		runID: rand.Text(), heavy: make(chan struct{}, maxHeavyRequests), waits: make(chan struct{}, (cfg.maxConnections+1)/2),
@@ -122,6 +113,7 @@ func serveAs(ctx context.Context, cfg config, book *logbook.Logs, started func(p
 		}
 		looking.Go(func() { applyDefaultZones(keeping, store.Admin(), flagvalue.List(cfg.cluster.leaderZones), log) })
 		looking.Go(func() { s.sample(keeping) })
+		looking.Go(func() { s.watchSeeds(keeping) })
 		if err := s.startRedis(store); err != nil {
 			return err
 		}
@@ -130,7 +122,8 @@ func serveAs(ctx context.Context, cfg config, book *logbook.Logs, started func(p
 	}
 	err = s.run(ctx, p, cfg.maxConnections, open, func() {
 		logAddresses(log, cfg, p, s.clusterAddr)
-		started(p)
+		s.logHowToAdmit()
+		started()
 	})
 	stopKeeping()
 	looking.Wait()
@@ -153,6 +146,7 @@ func (s *server) prepare(ctx context.Context, addr net.Addr) (err error) {
 		if s.tls, err = apitls.New(s.apiCert, s.apiKey, s.log); err != nil {
 			return err
 		}
+		s.tlsPolicy.apply(s.tls)
 	}
 	if s.clustered() {
 		if s.clusterAddr, err = s.clusterAddress(ctx, addr); err != nil {
@@ -197,7 +191,7 @@ func (s *server) run(ctx context.Context, p ports, maxConnections int, open func
 	scrape := newHTTPServer(s.monitoring(handler, p.rest.Addr().(*net.TCPAddr).Port), s.requestTimeout, s.log)
 	rest := s.limited(p.rest, maxConnections, api)
 	if s.tls != nil {
-		rest = tls.NewListener(rest, s.clientTLS())
+		rest = tls.NewListener(explainPlainHTTP(rest, s.tlsAdvice(s.auth)), s.clientTLS())
 	}
 	serving, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -221,6 +215,7 @@ func (s *server) run(ctx context.Context, p ports, maxConnections int, open func
 			err = fmt.Errorf("the node can no longer serve requests: %w", s.cause())
 		case <-s.invited:
 			err = errInvited
+			p.keep(true)
 		case <-serving.Done():
 		}
 	}

@@ -22,18 +22,36 @@ type ports struct{ rest, metrics net.Listener }
 
 // listen opens both ports. If the default metrics port is taken, another one is used.
 func listen(ctx context.Context, cfg config) (ports, error) {
-	rest, err := listenAt(ctx, cfg.listenAddress, cfg.port, true)
+	rest, err := cfg.listenAt(ctx, cfg.listenAddress, cfg.port, true)
 	if err != nil {
 		return ports{}, fmt.Errorf("listen for the API: %w", err)
 	}
 	if !cfg.monitoring {
-		return ports{rest: rest}, nil
+		return ports{rest: &keptListener{deadlineListener: rest}}, nil
 	}
-	metrics, err := listenAt(ctx, cmp.Or(cfg.metricsAddress, cfg.listenAddress), cfg.metricsPort, cfg.given.metricsPort)
+	metrics, err := cfg.listenAt(ctx, cmp.Or(cfg.metricsAddress, cfg.listenAddress), cfg.metricsPort, cfg.given.metricsPort)
 	if err != nil {
 		return ports{}, errors.Join(fmt.Errorf("listen for metrics: %w", err), rest.Close())
 	}
-	return ports{rest, metrics}, nil
+	return ports{&keptListener{deadlineListener: rest}, &keptListener{deadlineListener: metrics}}, nil
+}
+
+// sockets replaces TCP for the HTTP ports and the requests to seeds, so that tests can run servers in simulated time.
+type sockets interface {
+	Listen(host string, at port) (deadlineListener, error)
+	DialContext(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// listenAt is the function of that name, on the sockets of this server.
+func (c *config) listenAt(ctx context.Context, host string, at port, given bool) (deadlineListener, error) {
+	if c.sockets != nil {
+		return c.sockets.Listen(host, at)
+	}
+	l, err := listenAt(ctx, host, at, given)
+	if err != nil {
+		return nil, err
+	}
+	return l.(*net.TCPListener), nil
 }
 
 // takenOnWindows is WSAEADDRINUSE.
@@ -73,7 +91,7 @@ func (s *server) metricsListener(l net.Listener) net.Listener {
 	if !s.metricsTLS {
 		return l
 	}
-	return tls.NewListener(l, s.tls)
+	return tls.NewListener(explainPlainHTTP(l, s.tlsAdvice(false)), s.tls)
 }
 
 // logAddresses says where the server can be reached.

@@ -87,7 +87,7 @@ func run(args []string, lookupEnv func(string) (string, bool), stderr io.Writer)
 	case cfg.check:
 		return printCheck(&from, stderr)
 	}
-	cfg.origins = from.String()
+	cfg.origins, cfg.invocation = from.String(), newInvocation(os.Args[0], &from)
 	book, err := cfg.openLogs(stderr)
 	if err != nil {
 		_ = book.Close() // the error is that of its files

@@ -47,12 +47,9 @@ func (s *server) open(ctx context.Context, cfg config) (*cache.Cache, error) {
 	}
 	var find *seeds.Finder
 	if s.clusterAddr != "" {
-		find = seeds.New(flagvalue.List(cfg.cluster.seeds), cfg.cluster.expect > 0, cfg.dataDir, cfg.seedAsker(), s.log)
-		peers, err := find.Find(ctx, s.runID)
-		if err != nil {
+		if find, err = s.findPeers(ctx, &opts); err != nil {
 			return nil, err
 		}
-		cfg.setCluster(&opts, s.clusterAddr, peers)
 	}
 	store, err := cache.OpenContext(ctx, opts)
 	if err != nil {

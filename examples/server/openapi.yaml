@@ -1016,6 +1016,8 @@ components:
     Address:
       properties:
         address: {type: string}
+        cluster_id: {type: string}
+        expect_inferred: {type: boolean}
         node_id: {type: string}
         run: {type: string}
         serving: {type: boolean}

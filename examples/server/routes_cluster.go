@@ -34,7 +34,11 @@ func (s *server) address(w http.ResponseWriter, r *http.Request) error {
 			address = netip.AddrPortFrom(local.AddrPort().Addr().Unmap(), at.Port()).String()
 		}
 	}
-	writeJSON(w, http.StatusOK, seeds.Address{NodeID: s.nodeID, Address: address, Run: s.runID, Serving: s.opened.Load()})
+	answer := seeds.Address{NodeID: s.nodeID, Address: address, Run: s.runID, Serving: s.opened.Load(), ExpectInferred: s.cluster.expectInferred}
+	if answer.Serving {
+		answer.ClusterID = s.stored.ClusterID
+	}
+	writeJSON(w, http.StatusOK, answer)
 	return nil
 }
 
@@ -51,6 +55,7 @@ func (s *server) invite(w http.ResponseWriter, r *http.Request) error {
 	case !s.opened.Load():
 		return refusedf(cache.ErrUnavailable, "the server is still starting")
 	case !s.loopback(), s.auth:
+		s.logRefusedInvitation(r.RemoteAddr)
 		return httpErrorf(http.StatusConflict, "no_cluster",
 			"this is a standalone server; to let others join, restart it with --cluster-port (and certificates, unless it listens on a loopback address)")
 	default:

@@ -143,6 +143,8 @@ type server struct {
 	stopping    context.Context // ends when no more requests may wait for changes
 	maintenance atomic.Bool     // another compaction or backup is in progress
 
+	refusalLogged atomic.Int64 // see logRefusedInvitation; in Unix nanoseconds
+
 	archiveStore   cache.ObjectStore // nil without --archive
 	standbyStore   cache.ObjectStore // nil if the other site has no archive of its own
 	listingArchive sync.Mutex        // held while a request lists the store

@@ -20,7 +20,7 @@ import (
 // sampleValues are tried in turn for each setting. All are valid YAML.
 var sampleValues = []string{
 	"true", "false", "2", "48", "7000", "2h", "0.5", "127.0.0.2", "/srv/sample", "node2:8080", "https://localhost/sample", "file:///srv/sample",
-	"warn", "json", "slack", "a=1GiB", "AES256", "zone=a", "2027-01-01T00:00:00Z", "abcd1234",
+	"warn", "json", "slack", "a=1GiB", "AES256", "zone=a", "2027-01-01T00:00:00Z", "abcd1234", "1.3",
 }
 
 // surroundings are other settings that some settings need. The first is none.
@@ -39,6 +39,7 @@ var surroundings = [][]string{
 var serverSettings = map[string]string{
 	"listen-address": "", "port": "", "cluster-port": "", "max-connections": "", "request-memory-mb": "", "drain-delay": "", "default-leader-zones": "--zone",
 	"admin-token-file": "--auth", "token-expiry": "", "api-tls-key": "", "trusted-proxies": "", "audit-key-secret": "--audit-dir",
+	"api-tls-min-version": "--api-tls-cert", "api-tls-aead-only": "--api-tls-cert",
 	"seeds": "", "restore": "", "restore-roles": "--restore", "restore-to": "--restore", "restore-lineage": "--restore",
 	"restore-unencrypted": "--restore", "accept-lost": "--recover", "backup-keep": "--backup-every", "backup-roles": "--backup-every",
 	"log-dir": "", "log-format": "", "log-level": "", "log-files": "--log-dir", "log-max-mb": "--log-dir",

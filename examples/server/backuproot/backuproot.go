@@ -186,5 +186,11 @@ func ofDisk(err error) bool {
 }
 
 func (b *Root) outside(path string) error {
-	return invalidf("path %q is outside the backup root %s; use a relative name, or change --backup-root (backup.root)", path, b.path)
+	advice := "change --backup-root (backup.root)"
+	dir := filepath.Dir(path)
+	below, _ := filepath.Rel(b.path, dir) // then a symbolic link leads out
+	if filepath.IsAbs(dir) && !filepath.IsLocal(below) && dir != filepath.Dir(dir) {
+		advice = "restart the server with --backup-root " + dir + " (backup.root)"
+	}
+	return invalidf("path %q is outside the backup root %s; use a relative name, or %s", path, b.path, advice)
 }

@@ -39,6 +39,8 @@ func Settings() map[string]map[string]Setting {
 			"drain_delay_ms":     {"drain-delay", milliseconds},
 			"tls_cert":           {"api-tls-cert", path},
 			"tls_key":            {"api-tls-key", path},
+			"tls_min_version":    {"api-tls-min-version", text},
+			"tls_aead_only":      {"api-tls-aead-only", boolean},
 		},
 		"cluster":  cluster(),
 		"security": security(),

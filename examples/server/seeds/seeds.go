@@ -4,16 +4,12 @@ package seeds
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"maps"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -33,6 +29,9 @@ type Address struct {
 	Address string `json:"address"` // where other nodes reach this one
 	Run     string `json:"run"`     // random at each start, so that a server recognizes itself
 	Serving bool   `json:"serving"` // it is in a cluster, which others can join
+
+	ClusterID      string `json:"cluster_id,omitempty"`      // while it is serving
+	ExpectInferred bool   `json:"expect_inferred,omitempty"` // its --expect follows from its seeds
 }
 
 const (
@@ -45,6 +44,10 @@ const (
 	// seedGrace is how long a seed may be silent without a word in the log, seedReminder the time between two words.
 	seedGrace    = time.Second
 	seedReminder = 10 * time.Second
+	// adviceDelay is how long a seed may fail before Finder.Advise is called. After longWait, the wait is logged as an
+	// error, and Advise is called again.
+	adviceDelay = 3 * time.Second
+	longWait    = time.Minute
 	// maxAddressAnswer is more than any answer has.
 	maxAddressAnswer = 4 << 10
 )
@@ -52,12 +55,17 @@ const (
 // Finder finds the cluster addresses of seeds, which are named by the addresses
 // of their APIs. Seeds may be this server, and need not be up yet.
 type Finder struct {
+	// Advise, if set, is called from time to time for a seed that keeps failing, concurrently for different seeds.
+	Advise func(ctx context.Context, seed string, err error)
+
 	seeds []string
 	all   bool // every seed is needed, or one
 	file  string
 	log   *slog.Logger
 	found map[string]string // by seed, what Find has found; "" = this server
 	ask   Asker
+	// answers has the latest response of each seed to Find.
+	answers map[string]Address
 	// shared reports whether a seed is the name of several servers, as that of a service is.
 	shared func(ctx context.Context, seed string) bool
 }
@@ -87,6 +95,7 @@ func (f *Finder) Find(ctx context.Context, own string) (peers []string, err erro
 	}
 	f.log.Info("contacting seeds", "seeds", f.seeds, "all_needed", f.all)
 	known, member := f.load()
+	f.answers = map[string]Address{}
 	ctx, cancel := context.WithCancel(ctx)
 	answers := make(chan found)
 	var asking sync.WaitGroup
@@ -100,13 +109,14 @@ func (f *Finder) Find(ctx context.Context, own string) (peers []string, err erro
 	defer timeout.Stop()
 	for !joinable && len(fresh) < len(f.seeds) && !(member && hasOther(fresh) && (late || !f.all)) && !(late && len(known) > 0) {
 		select {
-		case f := <-answers:
-			a := f.answer
+		case got := <-answers:
+			a := got.answer
+			f.answers[got.seed] = a
 			if a.Run == own {
 				a.Address = "" // one cannot join oneself
 			}
 			joinable = a.Serving && a.Address != "" // other nodes may be missing
-			fresh[f.seed] = a.Address
+			fresh[got.seed] = a.Address
 		case <-timeout.C:
 			late = true
 		case <-ctx.Done():
@@ -121,6 +131,9 @@ func (f *Finder) Find(ctx context.Context, own string) (peers []string, err erro
 	}
 	return f.peers(), nil
 }
+
+// Answer returns how a seed has responded to the last Find, or the zero Address if it has not.
+func (f *Finder) Answer(seed string) Address { return f.answers[seed] }
 
 // hasOther reports whether another server is among the addresses.
 func hasOther(found map[string]string) bool {
@@ -203,7 +216,8 @@ func leadsElsewhere(ctx context.Context, address string) bool {
 
 // askUntilAnswered asks a seed until it answers or ctx ends, which gives an empty answer. own is the run of this server.
 func (f *Finder) askUntilAnswered(ctx context.Context, seed, own string) Address {
-	remind := time.Now().Add(seedGrace)
+	began := time.Now()
+	remind, advise := began.Add(seedGrace), began.Add(adviceDelay)
 	for {
 		asking, cancel := context.WithTimeout(ctx, seedTimeout)
 		a, err := f.ask(asking, seed)
@@ -218,8 +232,16 @@ func (f *Finder) askUntilAnswered(ctx context.Context, seed, own string) Address
 			return Address{}
 		}
 		if now := time.Now(); !now.Before(remind) {
-			f.log.Warn("waiting for a seed", "seed", seed, "error", err)
+			level := slog.LevelWarn
+			if now.Sub(began) >= longWait {
+				level = slog.LevelError
+			}
+			f.log.Log(ctx, level, "waiting for a seed", "seed", seed, "error", err)
 			remind = now.Add(seedReminder)
+		}
+		if now := time.Now(); f.Advise != nil && !now.Before(advise) {
+			f.Advise(ctx, seed, err)
+			advise = now.Add(longWait)
 		}
 		select {
 		case <-time.After(seedPause):
@@ -229,83 +251,26 @@ func (f *Finder) askUntilAnswered(ctx context.Context, seed, own string) Address
 	}
 }
 
-// NewAsker returns an Asker for servers whose APIs have a scheme, http or https: all servers of a cluster have TLS on
-// their API or none has. Their certificates are verified by the CAs of the system and by those in the files roots.
-func NewAsker(scheme string, roots ...string) Asker {
-	transport := &http.Transport{DisableKeepAlives: true}
-	if scheme == "https" {
-		pool, err := x509.SystemCertPool()
-		if err != nil {
-			pool = x509.NewCertPool()
-		}
-		for _, file := range roots {
-			if pem, err := os.ReadFile(file); err == nil { // the server reports a file that cannot be read
-				pool.AppendCertsFromPEM(pem)
-			}
-		}
-		transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: pool}
-	}
-	client := &http.Client{Transport: transport}
-	return func(ctx context.Context, seed string) (Address, error) {
-		a, err := askSeed(ctx, client, http.MethodGet, scheme+"://"+seed)
-		if errors.Is(err, errAlone) {
-			if _, err = askSeed(ctx, client, http.MethodPost, scheme+"://"+seed); err == nil {
-				err = errAlone // for a moment
-			}
-		}
-		return a, err
-	}
-}
-
-// errAlone says that a seed is no server of a cluster yet.
-var errAlone = errors.New("the seed is not in a cluster yet")
-
-// askSeed asks a seed where it is, or, with POST, to be the first node of a cluster.
-func askSeed(ctx context.Context, client *http.Client, method, api string) (a Address, err error) {
-	req, err := http.NewRequestWithContext(ctx, method, api+Route, nil)
-	if err != nil {
-		return a, err
-	}
-	res, err := client.Do(req)
-	if err != nil {
-		return a, err
-	}
-	defer func() { _ = res.Body.Close() }()
-	body, err := io.ReadAll(io.LimitReader(res.Body, maxAddressAnswer))
-	if err != nil {
-		return a, err
-	}
-	if !json.Valid(body) {
-		return a, fmt.Errorf("unexpected response %s; is this the API address of a cache server?", res.Status)
-	}
-	switch {
-	case res.StatusCode == http.StatusNotFound && method == http.MethodGet:
-		return a, errAlone
-	case res.StatusCode != http.StatusOK:
-		return a, fmt.Errorf("the seed responded with %s: %s", res.Status, body)
-	case method == http.MethodPost:
-		return a, nil
-	}
-	err = json.Unmarshal(body, &a)
-	if _, _, noAddress := net.SplitHostPort(a.Address); err == nil && noAddress != nil {
-		err = fmt.Errorf("the seed reported the invalid cluster address %q", a.Address)
-	}
-	return a, err
-}
-
 // load returns the addresses that were found at an earlier start. They are a
 // hint: without them, or if they are wrong, seeds are waited for. member says that the server has been in a cluster.
 func (f *Finder) load() (known map[string]string, member bool) {
 	text, err := os.ReadFile(f.file)
-	if member = err == nil; member {
+	if err == nil {
 		err = json.Unmarshal(text, &known)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		f.log.Warn("cannot read the saved seed addresses", "file", f.file, "error", err)
 	}
-	// A member that takes itself for a new server waits for all seeds, so also a damaged file counts, and the node's own record.
-	_, noCatalog := os.Stat(filepath.Join(filepath.Dir(f.file), catalogFile))
-	return known, member || noCatalog == nil
+	return known, WasMember(filepath.Dir(f.file))
+}
+
+// WasMember reports whether the server of a data directory has been in a cluster. A member that takes itself for a new server
+// waits for all seeds, so a damaged file counts too, as does the node's own record.
+func WasMember(dir string) bool {
+	return slices.ContainsFunc([]string{File, catalogFile}, func(name string) bool {
+		_, err := os.Stat(filepath.Join(dir, name))
+		return err == nil
+	})
 }
 
 // Save keeps the addresses for the next start, once the server is in the cluster.

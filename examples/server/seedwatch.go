@@ -1,0 +1,76 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/examples/server/seeds"
+)
+
+// alertSeedOutside is raised, with a seed's address, while that seed serves other data than this server.
+const alertSeedOutside = "seed_outside:"
+
+// seedWatchInterval is the time between requests to a seed that is in doubt, and bounds each.
+const seedWatchInterval = 5 * time.Second
+
+// seedWatch is what a server knows about one of its seeds.
+type seedWatch struct {
+	seed      string
+	confirmed bool // at the last request, it responded as a member of this cluster
+}
+
+// watchSeeds keeps asking the seeds that are in doubt, until ctx ends: those that have not yet responded as members, and all
+// while a member is down. A first node that has lost its disk comes back as a standalone server, which has no cluster port on
+// which the library could find it.
+func (s *server) watchSeeds(ctx context.Context) {
+	var watches []seedWatch
+	for _, seed := range flagvalue.List(s.cluster.seeds) {
+		watches = append(watches, seedWatch{seed: seed})
+	}
+	client := s.seedClient()
+	for len(watches) > 0 {
+		select {
+		case <-time.After(seedWatchInterval):
+		case <-ctx.Done():
+			return
+		}
+		anyDown := s.anyMemberDown(ctx)
+		var asking sync.WaitGroup
+		for i := range watches {
+			if anyDown || !watches[i].confirmed {
+				asking.Go(func() { s.checkSeed(ctx, client, &watches[i]) })
+			}
+		}
+		asking.Wait()
+	}
+}
+
+func (s *server) anyMemberDown(ctx context.Context) bool {
+	alerts, _ := s.admin.Alerts(ctx) // fails only while the node is closing
+	return slices.ContainsFunc(alerts, func(a cache.Alert) bool { return strings.HasPrefix(a.Name, "node_silent:") })
+}
+
+func (s *server) checkSeed(ctx context.Context, client *seeds.Client, w *seedWatch) {
+	request, cancel := context.WithTimeout(ctx, seedWatchInterval)
+	defer cancel()
+	answer, err := client.Ask(request, w.seed)
+	if ctx.Err() != nil {
+		return
+	}
+	problem := ""
+	switch {
+	case errors.Is(err, seeds.ErrStandalone):
+		problem = fmt.Sprintf("the seed %s responds as a standalone server, so its clients see other data", w.seed)
+	case answer.ClusterID != "" && answer.ClusterID != s.stored.ClusterID: // releases up to 0.4.0 do not say
+		problem = fmt.Sprintf("the seed %s responds as a node of another cluster, so its clients see other data", w.seed)
+	}
+	w.confirmed = err == nil && answer.Serving && problem == ""
+	_ = s.setAlert(fmt.Sprintf("%s%.128s", alertSeedOutside, w.seed), problem) // a host name is ASCII
+}
