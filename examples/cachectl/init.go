@@ -151,6 +151,7 @@ server:
   data_directory: $node/data
   tls_cert: certs/$node.pem
   tls_key: certs/$node.key
+  tls_aead_only: true
 cluster:
   node_id: $node
   port: $cluster

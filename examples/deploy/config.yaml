@@ -4,6 +4,7 @@ server:
   listen_address: 0.0.0.0
   tls_cert: "certs/@NODE@.pem"
   tls_key: "certs/@NODE@.key"
+  tls_aead_only: true
 cluster:
   node_id: "@NODE@"
   advertise: "@NODE@"

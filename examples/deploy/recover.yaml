@@ -34,6 +34,9 @@ spec:
         # Empty unless Kubernetes copies this label from the node to the pod.
         - {name: CACHE_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
         - {name: GOMEMLIMIT, value: "1638MiB"}
+        # Variables and not flags, so that the image can be rolled back to a release without them.
+        - {name: CACHE_API_TLS_MIN_VERSION, value: "1.2"}
+        - {name: CACHE_API_TLS_AEAD_ONLY, value: "true"}
         - {name: SSL_CERT_DIR, value: /s3-ca} # in addition to the public CAs of the image
         - {name: CACHECTL_SERVER, value: "https://localhost:8080"}
         - {name: CACHECTL_CA, value: /certs/ca.pem}
@@ -86,6 +89,9 @@ spec:
         # Empty unless Kubernetes copies this label from the node to the pod.
         - {name: CACHE_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
         - {name: GOMEMLIMIT, value: "1638MiB"}
+        # Variables and not flags, so that the image can be rolled back to a release without them.
+        - {name: CACHE_API_TLS_MIN_VERSION, value: "1.2"}
+        - {name: CACHE_API_TLS_AEAD_ONLY, value: "true"}
         - {name: SSL_CERT_DIR, value: /s3-ca} # in addition to the public CAs of the image
         - {name: CACHECTL_SERVER, value: "https://localhost:8080"}
         - {name: CACHECTL_CA, value: /certs/ca.pem}

@@ -43,6 +43,10 @@ tls:
   secret: ""
   # Also serves the metrics port over TLS.
   metrics: false
+  # The lowest version on the API, metrics and Redis ports: "1.2" or "1.3".
+  minVersion: "1.2"
+  # Refuses the CBC cipher suites of TLS 1.2, which only very old clients need.
+  aeadOnly: true
 
 certManager:
   enabled: false

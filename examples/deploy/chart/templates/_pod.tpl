@@ -81,6 +81,9 @@ env:
   {{- with include "cache.goMemoryLimit" . }}
   - {name: GOMEMLIMIT, value: {{ quote . }}}
   {{- end }}
+  # Variables and not flags, so that the image can be rolled back to a release without them.
+  - {name: CACHE_API_TLS_MIN_VERSION, value: {{ .Values.tls.minVersion | default "1.2" | quote }}}
+  - {name: CACHE_API_TLS_AEAD_ONLY, value: {{ dig "aeadOnly" true .Values.tls | quote }}}
   - {name: SSL_CERT_DIR, value: /s3-ca} # in addition to the public CAs of the image
   - {name: CACHECTL_SERVER, value: "https://localhost:8080"}
   - {name: CACHECTL_CA, value: /certs/ca.pem}
