@@ -67,10 +67,10 @@ func main() {}
 // declaration matches a block that declares functions but is not a program.
 var declaration = regexp.MustCompile(`\A(//.*\n)*func `)
 
-// manualPages returns the paths of the README and of all pages under docs.
+// manualPages returns the paths of the pages under docs, except Getting started.
 func manualPages(t *testing.T, root string) []string {
 	t.Helper()
-	pages := []string{filepath.Join(root, "README.md")}
+	var pages []string
 	for _, pattern := range []string{"docs/*.md", "docs/*/*.md"} {
 		found, err := filepath.Glob(filepath.Join(root, pattern))
 		if err != nil {
@@ -78,11 +78,11 @@ func manualPages(t *testing.T, root string) []string {
 		}
 		pages = append(pages, found...)
 	}
-	return pages
+	return slices.DeleteFunc(pages, func(page string) bool { return filepath.Base(page) == "getting-started.md" })
 }
 
-// TestReadme compiles every Go block of the manual. It also runs the complete programs: the nth program of a page
-// must print its nth text block. TestTranslation covers the Chinese README.
+// TestReadme compiles every Go block of the manual, except on the pages whose blocks internal/test/manual runs.
+// TestTranslation covers the Chinese README.
 func TestReadme(t *testing.T) {
 	testkit.CITier(t)
 	t.Parallel()
@@ -91,26 +91,13 @@ func TestReadme(t *testing.T) {
 		t.Fatal(err)
 	}
 	var snippets strings.Builder
-	var withProgram []string
 	for p, page := range manualPages(t, root) {
-		printed := codeBlocks(t, page, "text")
 		for b, code := range codeBlocks(t, page, "go") {
-			switch {
-			case declaration.MatchString(code):
+			if declaration.MatchString(code) {
 				fmt.Fprintf(&snippets, "\n// %s\n\n%s", page, code)
-			case !strings.HasPrefix(code, "package main\n"):
+			} else {
 				fmt.Fprintf(&snippets, "\n// %s\nfunc snippet%d_%d(ctx context.Context, c *cache.Cache) error {\nif ctx != nil {\n%s}\nreturn nil\n}\n", page, p, b, code)
-			default:
-				if out := runProgram(t, root, code); len(printed) == 0 || out != printed[0] {
-					t.Fatalf("Go block %d of %s prints %q, which is not the output on the page", b, page, out)
-				}
-				printed, withProgram = printed[1:], append(withProgram, filepath.Base(page))
 			}
-		}
-	}
-	for _, page := range []string{"README.md", "getting-started.md"} {
-		if !slices.Contains(withProgram, page) {
-			t.Errorf("%s has no complete program", page)
 		}
 	}
 	goTool(t, root, snippetHeader+snippets.String(), "vet")
@@ -140,8 +127,15 @@ func TestTranslation(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Each page links to the other one, and to its own headings.
-	translate := strings.NewReplacer("(README.zh-CN.md)", "(README.md)", "(#documentation)", "(#文档)")
+	translate := strings.NewReplacer("(README.zh-CN.md)", "(README.md)", "(#documentation)", "(#文档)", "(#examples)", "(#示例)")
 	want, got := sectionFacts(translate.Replace(string(english))), sectionFacts(string(chinese))
+	// Before the license, the Chinese page also has a section of the installation page.
+	installation, err := os.ReadFile("../../docs/installation.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, differences, _ := strings.Cut(string(installation), "\n## Differences from the requirements\n")
+	want = slices.Insert(want, len(want)-1, sectionFacts(differences)[0])
 	if len(want) != len(got) {
 		t.Fatalf("%d sections, and %d in Chinese", len(want), len(got))
 	}
@@ -197,18 +191,4 @@ func goTool(t *testing.T, root, code string, args ...string) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s\n%s", err, out, code)
 	}
-}
-
-// runProgram returns what a program prints in an empty directory.
-func runProgram(t *testing.T, root, code string) string {
-	t.Helper()
-	binary := filepath.Join(t.TempDir(), "program")
-	goTool(t, root, code, "build", "-o", binary)
-	cmd := exec.CommandContext(t.Context(), binary)
-	cmd.Dir = t.TempDir()
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return string(out)
 }

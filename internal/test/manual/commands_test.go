@@ -9,6 +9,7 @@
 //	<!-- ci: skip: why -->             the block is not run
 //	<!-- ci: background http://... --> the block runs in the background, and the next
 //	                                   one starts when the URL returns 200
+//	<!-- ci: module -->                the block belongs to the reader's own module; see programs_test.go
 //	<!-- ci: drill: name -->           the named failure is injected first, and the block
 //	                                   must recover from it; see drills_test.go
 //
@@ -43,6 +44,8 @@ const (
 	readyTimeout = 3 * time.Minute // it may compile first
 	stopTimeout  = time.Minute
 )
+
+const moduleMarker = "<!-- ci: module -->"
 
 var done = flag.String("done", "", "a command line that was run already and is left out")
 
@@ -206,6 +209,8 @@ func parse(name, text string) (blocks []block, err error) {
 			inside, ours = true, trimmed == "```sh"
 			b = next
 			b.file, b.line = name, i+1
+		case trimmed == moduleMarker:
+			next.skip = "TestGoPrograms runs it"
 		case strings.HasPrefix(trimmed, "<!-- ci:"):
 			m := marker.FindStringSubmatch(trimmed)
 			if m == nil {
