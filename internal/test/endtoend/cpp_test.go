@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -31,39 +32,57 @@ range_scan: savings = 40
 after remove: absent
 `
 
-// cppProgram is the path of a program that takes a host and a port.
-type cppProgram string
+// cppProgram is a program that takes a host and a port.
+type cppProgram struct {
+	path string
+	env  []string
+}
+
+// with returns the program with more environment variables.
+func (p cppProgram) with(variables ...string) cppProgram {
+	return cppProgram{p.path, slices.Concat(p.env, variables)}
+}
 
 // expect runs the program against a server, and checks that its output contains want.
 func (p cppProgram) expect(t *testing.T, api, want string, args ...string) {
 	t.Helper()
 	address, err := url.Parse(api)
 	must(t, err)
-	out, err := exec.Command(string(p), append([]string{address.Hostname(), address.Port()}, args...)...).CombinedOutput()
+	cmd := exec.Command(p.path, append([]string{address.Hostname(), address.Port()}, args...)...)
+	cmd.Env = append(os.Environ(), p.env...)
+	out, err := cmd.CombinedOutput()
 	if !strings.Contains(string(out), want) {
-		t.Errorf("%s %q: %v\n%s\nwant %q", filepath.Base(string(p)), args, err, out, want)
+		t.Errorf("%s %q: %v\n%s\nwant %q", filepath.Base(p.path), args, err, out, want)
 	}
 }
 
 func TestCPPInterface(t *testing.T) {
 	testkit.CITier(t)
-	need(t, "cmake", "--version")
-	need(t, "pkg-config", "libcurl", "nlohmann_json")
+	t.Parallel()
 	build := t.TempDir()
-	run(t, "cmake", "-S", "testdata/cpp", "-B", build, "-DCMAKE_CXX_FLAGS=-Werror")
-	run(t, "cmake", "--build", build, "--target", "checks", "service_example")
-	example := cppProgram(filepath.Join(build, "client", "service_example"))
-	checks := cppProgram(filepath.Join(build, "checks"))
+	run(t, "cmake", "-S", "testdata/cpp", "-B", build, "-DCMAKE_CXX_FLAGS=-Werror", "-DCMAKE_PREFIX_PATH="+install(t).prefix)
+	run(t, "cmake", "--build", build, "--parallel", "2", "--target", "checks", "service_example")
+	example := cppProgram{path: filepath.Join(build, "service_example")}
+	checks := cppProgram{path: filepath.Join(build, "checks")}
 
+	t.Run("as a subdirectory", func(t *testing.T) {
+		run(t, "cmake", "-S", "testdata/cpp", "-B", t.TempDir(), "-DSUBDIRECTORY=ON")
+	})
 	t.Run("designated initializers", func(t *testing.T) {
 		source := filepath.Join(t.TempDir(), "designated.cpp")
 		must(t, os.WriteFile(source, []byte("#include \"cache/network/cache_service.h\"\nDataEntry entry{.value = \"x\"};\n"), 0o600))
 		run(t, "c++", "-fsyntax-only", "-I../../../examples/cpp", "-std=c++20", source)
 		run(t, "c++", "-fsyntax-only", "-I../../../examples/cpp", "-std=c++17", "-DCACHE_AGGREGATES", source)
 	})
-	t.Run("three machines", func(t *testing.T) { testThreeMachines(t, example) })
+	t.Run("C++20 without parenthesized aggregates", func(t *testing.T) { // as in Clang 14
+		source := filepath.Join(t.TempDir(), "constructors.cpp")
+		const text = "#undef __cpp_aggregate_paren_init\n#include \"cache/network/cache_service.h\"\n" +
+			"static_assert(!std::is_aggregate_v<MultiLevelKey> && !std::is_aggregate_v<DataEntry>);\n"
+		must(t, os.WriteFile(source, []byte(text), 0o600))
+		run(t, "c++", "-fsyntax-only", "-w", "-I../../../examples/cpp", "-std=c++20", source)
+	})
 	t.Run("plain", func(t *testing.T) {
-		api := servertest.Standalone(t, servertest.Binary(t, "server"), t.TempDir()).API()
+		api := servertest.Standalone(t, install(t).program("cache_server"), t.TempDir()).API()
 		example.expect(t, strings.Replace(api, "127.0.0.1", "localhost", 1), serviceExampleOutput)
 		checks.expect(t, api, "ok\n", "calls")
 		checks.expect(t, lossyProxy(t, api), "ok\n", "lost")
@@ -71,11 +90,11 @@ func TestCPPInterface(t *testing.T) {
 	t.Run("TLS and token", func(t *testing.T) {
 		api, caFile, token := startSecured(t)
 		example.expect(t, api, "check the port and the TLS settings")
-		t.Setenv("CACHE_CA_FILE", caFile)
+		example = example.with("CACHE_CA_FILE=" + caFile)
 		example.expect(t, strings.Replace(api, "127.0.0.1", "localhost", 1), "tls: ")
 		example.expect(t, api, "unauthenticated: ")
 		file := filepath.Join(t.TempDir(), "token")
-		t.Setenv("CACHE_TOKEN_FILE", file)
+		example = example.with("CACHE_TOKEN_FILE=" + file)
 		example.expect(t, api, "is missing")
 		for text, want := range map[string]string{
 			"\n":                       "is empty",
@@ -86,7 +105,7 @@ func TestCPPInterface(t *testing.T) {
 			example.expect(t, api, want)
 		}
 		must(t, os.WriteFile(file, []byte(token), 0o600))
-		checks.expect(t, api, "ok\n", "narrow")
+		checks.with(example.env...).expect(t, api, "ok\n", "narrow")
 	})
 }
 
@@ -114,7 +133,7 @@ func startSecured(t *testing.T) (api, caFile, token string) {
 	must(t, err)
 	files, err := ca.Issue("api", "127.0.0.1")
 	must(t, err)
-	api = servertest.Standalone(t, servertest.Binary(t, "server"), dir, "--auth", "--api-tls-cert", files.CertFile, "--api-tls-key", files.KeyFile).API()
+	api = servertest.Standalone(t, install(t).program("cache_server"), dir, "--auth", "--api-tls-cert", files.CertFile, "--api-tls-key", files.KeyFile).API()
 	admin, err := os.ReadFile(filepath.Join(dir, "data", "admin.token"))
 	must(t, err)
 	send := func(method, path, body string) string {

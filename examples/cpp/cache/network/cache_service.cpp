@@ -17,6 +17,7 @@ using nlohmann::json;
 using std::chrono::milliseconds;
 
 constexpr std::size_t kMaxPageEntries = 1000;  // the server's limit
+constexpr std::size_t kMaxQuotedBytes = 1000;  // of an unexpected response; enough for the advice of a TLS port
 constexpr milliseconds kFirstBackoff{20};
 constexpr milliseconds kMaxBackoff{1000};
 
@@ -65,7 +66,7 @@ Attempt interpret(const Exchange& exchange, const Reader& read) {
     attempt.success = false;
     attempt.error_code = "bad_response";
     attempt.error_message = "unexpected response; check the port and the TLS settings: HTTP " +
-                            std::to_string(exchange.status) + ": " + exchange.body.substr(0, 200);
+                            std::to_string(exchange.status) + ": " + exchange.body.substr(0, kMaxQuotedBytes);
   }
   attempt.retryable = (exchange.status >= 502 && exchange.status <= 504) || attempt.error_code == "conflict";
   return attempt;
@@ -75,6 +76,10 @@ Attempt interpret(const Exchange& exchange, const Reader& read) {
 // only while no attempt can have been applied.
 WriteResponse call(Connection* connection, const Request& request, bool idempotent, const Reader& read) {
   if (!connection) return with_status<WriteResponse>({false, "not_connected", "call connect first, and check its result"});
+  if (!connection->failure().empty()) {
+    connection->report_failure();  // a program that ignores the result of connect would otherwise fail in silence
+    return with_status<WriteResponse>({false, "not_connected", "connect failed: " + connection->failure()});
+  }
   const ConnectOptions& options = connection->options();
   const auto started = std::chrono::steady_clock::now();
   auto remaining = [&] {
@@ -136,6 +141,17 @@ DataEntry read_entry(const json& item) {
   return {base64_decode(item.value("value", "")), item.at("version").get<std::uint64_t>()};
 }
 
+ConnectResponse check_server(Connection& connection, const std::string& host, int port) {
+  if (host.empty() || host.find_first_of("/@?# ") != std::string::npos || port < 1 || port > 65535) {
+    return {{false, "invalid", "expected a host name or IP address, not a URL, and a port from 1 to 65535"}};
+  }
+  Attempt attempt = interpret(connection.send({"/api/version"}, connection.options().attempt_timeout),
+                              [](const json& body) { body.at("version"); });
+  // A token that may only use keys is valid too.
+  if (!attempt.success && attempt.error_code != "permission_denied") return with_status<ConnectResponse>(attempt);
+  return {{true, "", ""}};
+}
+
 std::string environment(const char* name) {
   const char* value = std::getenv(name);
   return value ? value : "";
@@ -157,17 +173,10 @@ ConnectResponse CacheClient::connect(const std::string& host, int port) {
 }
 
 ConnectResponse CacheClient::connect(const std::string& host, int port, const ConnectOptions& options) {
-  connection_.reset();
-  if (host.empty() || host.find_first_of("/@?# ") != std::string::npos || port < 1 || port > 65535) {
-    return {{false, "invalid", "expected a host name or IP address, not a URL, and a port from 1 to 65535"}};
-  }
-  auto connection = std::make_unique<Connection>(host, port, options);
-  Attempt attempt = interpret(connection->send({"/api/version"}, options.attempt_timeout),
-                              [](const json& body) { body.at("version"); });
-  // A token that may only use keys is valid too.
-  if (!attempt.success && attempt.error_code != "permission_denied") return with_status<ConnectResponse>(attempt);
-  connection_ = std::move(connection);
-  return {{true, "", ""}};
+  connection_ = std::make_unique<Connection>(host, port, options);
+  ConnectResponse response = check_server(*connection_, host, port);
+  if (!response) connection_->set_failure(response.error_code + ": " + response.error_message);
+  return response;
 }
 
 WriteResponse CacheClient::put(const MultiLevelKey& key, const DataEntry& data, const WriteOptions& options) {

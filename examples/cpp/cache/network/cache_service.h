@@ -17,8 +17,8 @@ class Connection;
 }
 
 // C++17 needs constructors for MultiLevelKey key("a", "b"). From C++20 on, an aggregate accepts that too, and also designated
-// initializers. To use those as an extension of C++17, define CACHE_AGGREGATES.
-#if defined(__cpp_designated_initializers) && !defined(CACHE_AGGREGATES)
+// initializers. Clang does so from version 16. To use designated initializers elsewhere, define CACHE_AGGREGATES.
+#if defined(__cpp_aggregate_paren_init) && !defined(CACHE_AGGREGATES)
 #define CACHE_AGGREGATES
 #endif
 
@@ -128,6 +128,7 @@ class CacheClient {
 
   // Connects to the server's main port, and checks its certificate and the token. It makes one attempt.
   // Without options, it uses the variables CACHE_CA_FILE, CACHE_TOKEN and CACHE_TOKEN_FILE, if they are set.
+  // If it fails, later calls fail with not_connected, and the first of them writes the reason to std::cerr.
   ConnectResponse connect(const std::string& host, int port);
   ConnectResponse connect(const std::string& host, int port, const ConnectOptions& options);
 

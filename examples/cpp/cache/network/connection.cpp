@@ -115,6 +115,10 @@ Connection::Connection(const std::string& host, int port, ConnectOptions options
   curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, append_body);
 }
 
+void Connection::report_failure() {
+  std::call_once(reported_, [this] { std::cerr << "CacheClient is used although connect failed: " << failure_ << std::endl; });
+}
+
 Exchange Connection::send(const Request& request, std::chrono::milliseconds timeout) {
   Exchange exchange;
   Headers headers(nullptr, curl_slist_free_all);

@@ -31,8 +31,17 @@ class Connection {
 
   const ConnectOptions& options() const { return options_; }
 
+  // Why connect failed; empty if it succeeded. Set it before threads share the connection.
+  const std::string& failure() const { return failure_; }
+  void set_failure(std::string message) { failure_ = std::move(message); }
+
+  // Writes the failure to std::cerr, the first time only.
+  void report_failure();
+
  private:
   ConnectOptions options_;
+  std::string failure_;
+  std::once_flag reported_;
   std::string base_url_;
 
   std::mutex mutex_;  // protects the fields below
