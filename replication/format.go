@@ -92,8 +92,11 @@ func (s shards) WantHotFormat() {
 // raiseFormat returns once this node, or its cluster, may store what the release 2142add cannot read. A node without peers
 // stores no commands, only the results of requests, and histories.
 func (h *Host) raiseFormat(ctx context.Context, txn *logentry.Txn) error {
+	step := txn.Parts[0].Command.Step.Kind
+	startsHistory := step == logentry.StepKeep || step == logentry.StepKeepKeys
+	storesSums := !txn.Request.IsZero() && txn.Adds()
 	switch {
-	case h.raft == nil && (!txn.Request.IsZero() && txn.Adds() || txn.Parts[0].Command.Step.Kind == logentry.StepKeep):
+	case h.raft == nil && (storesSums || startsHistory):
 		return h.Store.RaiseFormat()
 	case h.raft == nil || shards{h.raft}.FormatRaised():
 		return nil

@@ -67,7 +67,7 @@ func (h *Host) HistoryBytes() (bytes int64) {
 // newChanges returns the watches of a host with a log.
 func (h *Host) newChanges(l log) *changes.Service {
 	cfg := changes.Config{
-		Reader: &h.Reader, Log: l, Keep: h.keepChanges, Advance: h.advanceClock, Lineage: h.lineage,
+		Reader: &h.Reader, Log: l, Keep: h.keepChanges, KeepKeys: h.keepKeys, Advance: h.advanceClock, Lineage: h.lineage,
 		Retention: h.cfg.History.Retention, CallTimeout: h.cfg.CallTimeout,
 		GroupOf: func(base.ShardID) base.GroupID { return 0 },
 	}

@@ -58,6 +58,9 @@ type Tx struct {
 	required []base.Write // see Require
 	deleted  []base.Range // by DeleteRange
 	keysRead int          // see Keys
+
+	unwritten []rangeRead           // see checkMark
+	transient map[base.ShardID]bool // see noteTransient
 }
 
 // txSource is what a transaction reads from: see reads.View.
@@ -377,6 +380,9 @@ func (tx *Tx) Write(w base.Write) error {
 		if w, err = tx.settleOnto(tx.writes[i], w); err != nil {
 			return err
 		}
+		if w.Kind == base.WriteDelete && tx.writes[i].Stores() {
+			tx.noteTransient(w.Key)
+		}
 	}
 	w.Value = slices.Clone(w.Value)
 	_, err = tx.buffer(w)
@@ -417,6 +423,9 @@ func (tx *Tx) dropWrites() { tx.writes, tx.written, tx.order = nil, nil, nil }
 
 // RangeScan yields the items of a range as the transaction sees them.
 func (tx *Tx) RangeScan(r base.Range, ro base.ReadOptions) iter.Seq2[base.Item, error] {
+	if ro.Mark != nil {
+		return tx.scanMark(ro.Mark)
+	}
 	return func(yield func(base.Item, error) bool) {
 		rest, err := ro.Narrow(r)
 		if err == nil {
@@ -579,6 +588,13 @@ func (tx *Tx) txn(opts base.TxOptions) *logentry.Txn {
 	}
 	for _, r := range tx.ranges {
 		d.Scan(r.shard, r.read)
+	}
+	for _, r := range tx.unwritten {
+		d.Scan(r.shard, r.read)
+	}
+	for i := range d.Txn.Parts {
+		part := &d.Txn.Parts[i]
+		part.Command.Transient = tx.transient[part.Shard] && len(part.Command.Writes) > 0
 	}
 	if !id.IsZero() {
 		d.Remember(tx.h.requestShard(id), tx.h.rememberAs(opts))

@@ -39,7 +39,7 @@ func (tx *Tx) noteCondition(w *base.Write, have base.Version) {
 
 // fitsPipeline reports whether the run can be pipelined. Scans are checked by versions, and do not show guesses.
 func (tx *Tx) fitsPipeline() bool {
-	return !tx.needsVersions && len(tx.ranges)+len(tx.scanning) == 0 && max(len(tx.reads), len(tx.writes)) <= maxPipelinedKeys
+	return !tx.needsVersions && len(tx.ranges)+len(tx.scanning)+len(tx.unwritten) == 0 && max(len(tx.reads), len(tx.writes)) <= maxPipelinedKeys
 }
 
 // onlyAdds reports whether the run adds to a key without knowing its value.

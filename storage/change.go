@@ -13,12 +13,18 @@ import (
 
 // Change is an entry of the history of a shard: what a command has done to a key, or to a range of keys.
 type Change struct {
-	Kind    base.EventKind // EventPut to EventDeleteRange
+	Kind    base.EventKind // EventPut to EventDeleteRange, or ChangePutKey
 	Version base.Version   // of the command
 	Key     base.Key
 	End     base.Key // of an EventDeleteRange: the first key that is left
 	Record  Record   // of an EventPut
 }
+
+// ChangePutKey is the kind of an entry that has only the key of a put. Only ChangeRequest.PutKeys returns it. It needs cluster format 7.
+const ChangePutKey base.EventKind = 0x80
+
+// IsPut reports whether the change is a put, with or without its record.
+func (c *Change) IsPut() bool { return c.Kind == base.EventPut || c.Kind == ChangePutKey }
 
 // Position returns where the change stands in the history.
 func (c *Change) Position() base.Position { return base.Position{Version: c.Version, Key: c.Key} }
@@ -65,6 +71,8 @@ type ChangeRequest struct {
 	Range base.Range
 	// KeysOnly leaves values out.
 	KeysOnly bool
+	// PutKeys returns nothing but the keys and versions of puts, as EventPut. That includes the entries of kind ChangePutKey.
+	PutKeys  bool
 	MaxItems int // 0 = no limit
 	MaxBytes int // end with the change that reaches it; 0 = no limit
 	// MaxSkipped ends the page with the version in which so many changes outside of Range were passed over; 0 = no limit.
@@ -97,10 +105,13 @@ func (s *Store) Changes(list []Change, req ChangeRequest) (_ []Change, reached b
 				return s.ioError("changes", err)
 			}
 			c := Change{Version: version, Key: key}
-			if err := c.decode(value, req.KeysOnly || !req.Range.Contains(key)); err != nil {
+			if err := c.decode(value, req.KeysOnly || req.PutKeys || !req.Range.Contains(key)); err != nil {
 				return err
 			}
-			if !c.Touches(req.Range) {
+			if req.PutKeys && c.IsPut() {
+				c.Kind = base.EventPut
+			}
+			if !req.wants(&c) {
 				skipped++
 				continue
 			}
@@ -118,6 +129,13 @@ func (s *Store) Changes(list []Change, req ChangeRequest) (_ []Change, reached b
 		err = nil
 	}
 	return list, reached, err
+}
+
+func (req *ChangeRequest) wants(c *Change) bool {
+	if req.PutKeys {
+		return c.IsPut() && req.Range.Contains(c.Key)
+	}
+	return c.Kind != ChangePutKey && c.Touches(req.Range)
 }
 
 // decode reads the value of an entry.
@@ -138,7 +156,7 @@ func (c *Change) decode(value []byte, keyOnly bool) (err error) {
 		return nil
 	case base.EventDeleteRange:
 		c.End, err = keyenc.DecodeBound(value[1:])
-	case base.EventDelete, base.EventExpire:
+	case base.EventDelete, base.EventExpire, ChangePutKey:
 		if len(value) > 1 {
 			err = errors.New("too long")
 		}

@@ -13,6 +13,7 @@ import (
 func sampleChanges() map[string]*Change {
 	key := base.K("a\x00", "b")
 	return map[string]*Change{
+		"put_key":      {Kind: ChangePutKey, Version: 7, Key: base.K("a", "b")},
 		"put":          {Kind: base.EventPut, Version: 7, Key: key, Record: Record{Version: 7, ExpiresAt: 9, Value: []byte("v")}},
 		"delete":       {Kind: base.EventDelete, Version: 7, Key: key},
 		"expire":       {Kind: base.EventExpire, Version: 7, Key: key},

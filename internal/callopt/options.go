@@ -45,6 +45,7 @@ type (
 	fromOption         string
 	afterOption        base.Key
 	snapshotOption     struct{}
+	markOption         struct{ mark *base.WriteMark }
 )
 
 func (ifVersionOption) writeOption()   {}
@@ -70,6 +71,7 @@ func (reverseOption) readOption()      {}
 func (fromOption) readOption()         {}
 func (afterOption) readOption()        {}
 func (snapshotOption) readOption()     {}
+func (markOption) readOption()         {}
 
 // IfVersion implements cache.IfVersion.
 func IfVersion(v base.Version) WriteOption { return ifVersionOption(v) }
@@ -139,3 +141,6 @@ func After(key base.Key) ReadOption { return afterOption(key) }
 
 // Snapshot implements cache.Snapshot.
 func Snapshot() ReadOption { return snapshotOption{} }
+
+// Mark sets or checks a mark, see base.ReadOptions.Mark. It has no public counterpart.
+func Mark(mark *base.WriteMark) ReadOption { return markOption{mark} }

@@ -41,6 +41,8 @@ func ResolveRead(opts []ReadOption) (ro base.ReadOptions, err error) {
 			ro.After = base.Key(o)
 		case snapshotOption:
 			ro.Snapshot = true
+		case markOption:
+			ro.Mark = o.mark
 		default:
 			return ro, UnknownOption()
 		}

@@ -40,6 +40,12 @@ func (n *Node) get(ctx context.Context, key base.Key, ro base.ReadOptions) (base
 		return base.Item{Key: key}, n.fail("get", key, -1, err)
 	}
 	id := n.shardOf(key)
+	if ro.Mark != nil {
+		if err := n.host.Mark(ctx, ro.Mark); err != nil {
+			return base.Item{Key: key}, base.WithEnd(ctx, n.fail("get", key, int(id), err))
+		}
+		ro.Mark = nil
+	}
 	item, err := n.host.Get(ctx, id, key, ro)
 	if refusal := n.confirmRead(ctx, n.host.Shards[id].List[:]); refusal != nil {
 		item, err = base.Item{Key: key}, refusal

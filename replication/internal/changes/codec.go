@@ -24,8 +24,12 @@ const (
 	askChanges
 	// askItems asks for the items in rng behind after.Key, as of to.
 	askItems
+	// askMark has the puts in rng be recorded, and returns the version of a base.WriteMark. It needs cluster format 7, as does askPuts.
+	askMark
+	// askPuts asks for the keys that were put in rng behind after, and how far its history is complete.
+	askPuts
 
-	lastQuery = askItems
+	lastQuery = askPuts
 )
 
 // query is a request about shards that belong to one raft group, or did so a moment ago.
@@ -37,13 +41,14 @@ type query struct {
 	to       base.Version  // 0 = as far as is known
 	wait     time.Duration // for a change, at most
 	keysOnly bool
+	current  bool // askPuts needs a read barrier; it is not encoded, because the query of another node always does
 }
 
 // answer is what the replicas of one node know.
 type answer struct {
 	clock   base.Version  // no change or item is newer
 	reached base.Position // everything up to here is in changes; with askItems, up to its key; with askBegin, since when all is kept
-	more    bool          // with askItems, there are more; with askProgress and askKeys, more may have changed
+	more    bool          // with askItems and askPuts, there are more; with askProgress and askKeys, more may have changed
 	changes []storage.Change
 }
 

@@ -48,6 +48,16 @@ func TestGolden(t *testing.T) {
 	}
 }
 
+func TestMarkQueriesGolden(t *testing.T) {
+	for name, kind := range map[string]queryKind{"query_mark": askMark, "query_puts": askPuts} {
+		want := &query{kind: kind, shards: []base.ShardID{3}, rng: base.Primary("due"), after: base.Position{Version: 7}}
+		testkit.Golden(t, name, want.append(nil))
+		if got, err := decodeQuery(want.append(nil)); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: %+v, %v", name, got, err)
+		}
+	}
+}
+
 // FuzzWatchMessages: any bytes are refused, or come out again as they were.
 func FuzzWatchMessages(f *testing.F) {
 	f.Add(sampleQuery().append(nil))

@@ -62,6 +62,7 @@ func (s *Service) Handle(ctx context.Context, request []byte) ([]byte, error) {
 	if len(others) > 0 {
 		return nil, errNotHere(others[0])
 	}
+	q.current = true
 	a, err := s.serve(ctx, q, local)
 	if err != nil {
 		return nil, err
@@ -94,6 +95,10 @@ func (s *Service) serve(ctx context.Context, q *query, local reads.Local) (a *an
 			// If a crash took back the write for which an item was left out, no change would report that item.
 			err = s.cfg.Reader.Log.WaitDurable(ctx, q.shards[0], a.clock)
 		}
+	case askMark:
+		a, err = s.mark(ctx, q, machines[0])
+	case askPuts:
+		a, err = s.puts(ctx, q, machines[0])
 	default:
 		a, err = s.changes(ctx, q, local, machines)
 	}

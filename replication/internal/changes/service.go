@@ -36,6 +36,8 @@ type Config struct {
 	GroupOf func(base.ShardID) base.GroupID
 	// Keep has a shard note the changes in a range until a time, see logentry.StepKeep.
 	Keep func(ctx context.Context, shard base.ShardID, r base.Range, until base.Version) error
+	// KeepKeys is Keep for logentry.StepKeepKeys.
+	KeepKeys func(ctx context.Context, shard base.ShardID, r base.Range, until base.Version) error
 	// Advance moves the clock of a shard up to the present.
 	Advance func(ctx context.Context, shard base.ShardID) error
 	// Lineage names the history of all shards. It changes with a restore.

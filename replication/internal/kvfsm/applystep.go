@@ -36,6 +36,8 @@ func (m *Machine) applyStep(b *storage.Batch, cmd *logentry.Command, res *logent
 		m.dropRecords(b, cmd)
 	case logentry.StepKeep:
 		m.keep(b, cmd, res)
+	case logentry.StepKeepKeys:
+		m.keepKeys(b, cmd, res)
 	case logentry.StepDeleteRange, logentry.StepClear:
 		return m.deleteRange(b, cmd, res)
 	case logentry.StepPolicy:
@@ -242,6 +244,8 @@ func (m *Machine) resolve(b *storage.Batch, t *txnLocks, commit *logentry.Comman
 			if head.Version != 0 {
 				m.remove(b, w.Key, head.Version, m.Clock())
 				m.note(b, storage.Change{Kind: base.EventDelete, Version: at, Key: w.Key})
+			} else if t.cmd.Transient {
+				m.notePutKey(b, w.Key, at)
 			}
 		case base.WriteAdd: // any other add became a put when it was prepared
 			if err := m.commitShared(b, w, commit); err != nil {

@@ -44,7 +44,7 @@ func (m *Machine) deleteRange(b *storage.Batch, cmd *logentry.Command, res *loge
 	if cmd.ClearsPrimaries() {
 		return m.clearPrimaries(b, cmd, res)
 	}
-	watched := slices.ContainsFunc(m.history.list(), func(w WatchedRange) bool { return w.Range.Overlaps(cmd.Range) })
+	watched := slices.ContainsFunc(m.history.list(), func(w WatchedRange) bool { return !w.KeysOnly && w.Range.Overlaps(cmd.Range) })
 	if _, single := cmd.Range.SinglePrimary(); watched && !single && cmd.Request.IsZero() { // with an id the shard has all of the range
 		res.Status = logentry.StatusConflict
 		return nil

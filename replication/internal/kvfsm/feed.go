@@ -88,12 +88,12 @@ func DecodeFeedRecord(c *storage.Change, shards int) (f FeedRecord, err error) {
 	return f, nil
 }
 
-func (w WatchedRange) isFeed() bool { return w.Range == base.Feed() }
+func (w WatchedRange) isFeed() bool { return w.Range == base.Feed() && !w.KeysOnly }
 
 // serves reports whether the history of w has all that a watch of r needs. The feed lacks the keys of range deletions, and
 // other ranges lack its records.
 func (w WatchedRange) serves(r base.Range) bool {
-	return w.isFeed() == (r == base.Feed()) && w.Range.Covers(r)
+	return !w.KeysOnly && w.isFeed() == (r == base.Feed()) && w.Range.Covers(r)
 }
 
 // feeds reports whether the shard records the feed.

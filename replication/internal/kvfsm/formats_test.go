@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -63,6 +64,18 @@ func TestRecordsGolden(t *testing.T) {
 	}
 }
 
+func keysOnlySample() []WatchedRange {
+	return []WatchedRange{{Range: base.Primary("a"), Since: 5, Until: 9}, {Range: base.Primary("b"), Since: 6, Until: 8, KeysOnly: true}}
+}
+
+func TestKeysOnlyGolden(t *testing.T) {
+	buf := appendWatched(nil, keysOnlySample())
+	testkit.Golden(t, "watched_v2", buf)
+	if got, err := decodeWatched(buf); err != nil || !slices.Equal(got, keysOnlySample()) {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+}
+
 // FuzzRecords reads any bytes as each record of a group or a shard but its state.
 func FuzzRecords(f *testing.F) {
 	codecs, slotKey := recordCodecs(), location{}.slotKey(1, 3)[1:]
@@ -70,6 +83,7 @@ func FuzzRecords(f *testing.F) {
 		f.Add(slotKey, c.sample)
 	}
 	f.Add(slotKey, head{index: 3}.append(wire.AppendUint64(wire.AppendUint64([]byte{slotVersion}, 3), 1)))
+	f.Add(slotKey, appendWatched(nil, keysOnlySample()))
 	f.Add(sequenceKey(1), make([]byte, 8+len(base.RequestID{})))
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		taken := func(err error) bool {

@@ -17,16 +17,18 @@ type history struct {
 	watched atomic.Pointer[[]WatchedRange] // nil if there are none; a list is never changed
 	newest  atomic.Uint64                  // version of the newest change, or a later one
 	dropped atomic.Uint64                  // see Machine.Dropped
+	puts    atomic.Pointer[putFilter]      // nil until a range has KeysOnly
 }
 
 // WatchedRange is a range whose changes are noted. All with versions above Since are there.
 type WatchedRange struct {
 	Range        base.Range
 	Since, Until base.Version // by the clock of the shard
+	KeysOnly     bool         // see puts.go
 }
 
 // maxWatchedRanges bounds what each write is compared with. One more, for the whole shard, takes the place of others,
-// and another is the feed.
+// and another is the feed. There can be as many again with KeysOnly.
 // Behind narrowRanges a range is widened, see widened.
 const (
 	maxWatchedRanges = 64
@@ -35,13 +37,38 @@ const (
 
 func watchedKey() []byte { return []byte("watched") }
 
-const watchedVersion = 1
+// A list has the version keysOnlyVersion if any of its ranges has KeysOnly.
+const (
+	watchedVersion  = 1
+	keysOnlyVersion = 2
+)
+
+func versionOfWatched(list []WatchedRange) byte {
+	if slices.ContainsFunc(list, WatchedRange.hasKeysOnly) {
+		return keysOnlyVersion
+	}
+	return watchedVersion
+}
+
+func (w WatchedRange) hasKeysOnly() bool { return w.KeysOnly }
 
 func (h *history) list() []WatchedRange {
 	if list := h.watched.Load(); list != nil {
 		return *list
 	}
 	return nil
+}
+
+// split returns copies of the ranges of watches, and of those with KeysOnly.
+func (h *history) split() (full, keyed []WatchedRange) {
+	for _, w := range h.list() {
+		if w.KeysOnly {
+			keyed = append(keyed, w)
+		} else {
+			full = append(full, w)
+		}
+	}
+	return full, keyed
 }
 
 // set replaces the list in memory. Readers see it before the batch that has it, see Machine.KeptSince.
@@ -58,34 +85,54 @@ func (h *history) load(from source, clock base.Version) error {
 	// The newest version is not known; too high only makes a watch look. The sweeper has to see the list first.
 	defer h.newest.Store(uint64(clock))
 	h.dropped.Store(uint64(clock))
+	var list []WatchedRange
 	buf, found, err := from.Value(storage.KindMeta, watchedKey())
-	if err != nil || !found {
-		h.set(nil)
-		return err
+	if err == nil && found {
+		list, err = decodeWatched(buf)
 	}
-	list, err := decodeWatched(buf)
+	if h.puts.Load() != nil || versionOfWatched(list) == keysOnlyVersion {
+		h.puts.Store(&putFilter{floor: clock})
+	}
 	h.set(list)
 	return err
 }
 
-// appendWatched appends version u8 | count, ranges: start key, end key, since u64, until u64.
+// appendWatched appends version u8 | count, ranges: start key, end key, since u64, until u64, [keys only u8, in version 2].
 func appendWatched(buf []byte, list []WatchedRange) []byte {
-	return wire.AppendList(append(buf, watchedVersion), list, func(buf []byte, w WatchedRange) []byte {
-		return logentry.AppendVersion(logentry.AppendVersion(logentry.AppendKey(logentry.AppendKey(buf, w.Range.Start), w.Range.End), w.Since), w.Until)
+	version := versionOfWatched(list)
+	return wire.AppendList(append(buf, version), list, func(buf []byte, w WatchedRange) []byte {
+		buf = logentry.AppendKey(logentry.AppendKey(buf, w.Range.Start), w.Range.End)
+		buf = logentry.AppendVersion(logentry.AppendVersion(buf, w.Since), w.Until)
+		switch {
+		case w.KeysOnly:
+			return append(buf, 1)
+		case version == keysOnlyVersion:
+			return append(buf, 0)
+		}
+		return buf
 	})
 }
 
 func decodeWatched(buf []byte) ([]WatchedRange, error) {
 	r := wire.NewReader(buf)
-	if v := r.Byte(); r.Err() == nil && v != watchedVersion {
-		r.Fail("version %d, expected %d", v, watchedVersion)
-	}
-	list := wire.ReadList(r, maxWatchedRanges+2, 20, func(r *wire.Reader) WatchedRange {
-		return WatchedRange{
+	version := r.Byte()
+	list := wire.ReadList(r, 2*(maxWatchedRanges+2), 20, func(r *wire.Reader) WatchedRange {
+		w := WatchedRange{
 			Range: base.Range{Start: logentry.DecodeKey(r), End: logentry.DecodeKey(r)},
 			Since: base.Version(r.Uint64()), Until: base.Version(r.Uint64()),
 		}
+		if version == keysOnlyVersion {
+			flag := r.Byte()
+			if flag > 1 {
+				r.Fail("flag %d", flag)
+			}
+			w.KeysOnly = flag == 1
+		}
+		return w
 	})
+	if expected := versionOfWatched(list); r.Err() == nil && version != expected {
+		r.Fail("version %d, expected %d", version, expected)
+	}
 	if err := r.Close(); err != nil {
 		return nil, fmt.Errorf("%w: watched ranges: %w", base.ErrCorrupt, err)
 	}
@@ -94,15 +141,16 @@ func decodeWatched(buf []byte) ([]WatchedRange, error) {
 
 // note writes a change into the history if its key is in a watched range.
 func (m *Machine) note(b *storage.Batch, c storage.Change) {
-	list := m.history.list()
-	if !slices.ContainsFunc(list, func(w WatchedRange) bool { return w.Range.Contains(c.Key) }) {
-		return
+	if slices.ContainsFunc(m.history.list(), func(w WatchedRange) bool { return !w.KeysOnly && w.Range.Contains(c.Key) }) {
+		m.history.add(b, m.shard, &c)
+	} else if c.Kind == base.EventPut {
+		m.notePutKey(b, c.Key, c.Version)
 	}
-	m.history.add(b, m.shard, &c)
 }
 
 func (h *history) add(b *storage.Batch, shard base.ShardID, c *storage.Change) {
 	b.PutChange(shard, c)
+	h.puts.Load().add(c)
 	h.newest.Store(max(h.newest.Load(), uint64(c.Version)))
 }
 
@@ -110,7 +158,7 @@ func (h *history) add(b *storage.Batch, shard base.ShardID, c *storage.Change) {
 // history: else a lasting watch of one key would keep all changes noted that a single look at everything has asked for.
 func (m *Machine) keep(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) {
 	res.Version = m.tick(cmd.Stamp)
-	list := slices.Clone(m.history.list())
+	list, keyed := m.history.split()
 	next := WatchedRange{Range: cmd.Range, Since: res.Version, Until: cmd.Step.At}
 	cover := narrowestCover(list, next.Range)
 	if len(list) >= narrowRanges && !next.isFeed() {
@@ -124,7 +172,7 @@ func (m *Machine) keep(b *storage.Batch, cmd *logentry.Command, res *logentry.Re
 		}
 		list = append(list, next)
 	}
-	m.saveWatched(b, list)
+	m.saveWatched(b, append(list, keyed...))
 }
 
 // narrowestCover returns an entry that covers r, and covers no other such entry; nil if there is none.

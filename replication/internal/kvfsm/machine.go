@@ -231,6 +231,8 @@ func (m *Machine) write(b *storage.Batch, cmd *logentry.Command, version base.Ve
 			if res.Versions[i] != 0 {
 				m.remove(b, w.Key, res.Versions[i], version)
 				m.note(b, storage.Change{Kind: base.EventDelete, Version: version, Key: w.Key})
+			} else if cmd.Transient {
+				m.notePutKey(b, w.Key, version)
 			}
 		case base.WriteCheck:
 		}
@@ -358,6 +360,12 @@ func (m *Machine) AllUnchanged(ctx context.Context, reads []logentry.RangeRead, 
 	defer scanner.Close()
 	var items []base.Item
 	for _, read := range reads {
+		if read.ChecksHistory() {
+			if put, err := m.PutSince(read.Range, read.Since); err != nil || put {
+				return false, err
+			}
+			continue
+		}
 		var digest logentry.RangeDigest
 		req := storage.PageRequest{
 			Shard: m.shard, Range: read.Range, KeysOnly: true,

@@ -34,7 +34,7 @@ type removals struct {
 func (m *Machine) listRemovals(r base.Range, version base.Version) (_ []storage.Change, resume base.Key, _ error) {
 	var watched []base.Range
 	for _, w := range m.history.list() {
-		if !w.isFeed() && w.Range.Overlaps(r) {
+		if !w.isFeed() && !w.KeysOnly && w.Range.Overlaps(r) {
 			watched = append(watched, base.Intersection(w.Range, r))
 		}
 	}

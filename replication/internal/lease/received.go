@@ -103,5 +103,6 @@ func hasOtherEffects(c *logentry.Command) bool {
 	c.Ranges = nil
 	c.Writes = nil
 	c.Concurrent = false
+	c.Transient = false
 	return !reflect.ValueOf(c).Elem().IsZero()
 }

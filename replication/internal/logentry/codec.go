@@ -20,6 +20,9 @@ const (
 	// concurrentVersion is that of a Concurrent command. Its flags tell whether it also is Hot, has a Claim or is a Probe. Nodes use it
 	// once the upgrade from 0.2.0 is finalized.
 	concurrentVersion = 5
+	// markVersion is that of a command that serves a base.WriteMark. Its flags also tell whether it is Concurrent. Nodes use it from
+	// cluster format 7 on.
+	markVersion = 6
 )
 
 // Limits of a decoded command. They are wider than what a node accepts from
@@ -113,11 +116,11 @@ const (
 // Append appends the binary form of c:
 //
 //	version u8 | sections u8 | stamp u64
-//	[flags u8, in version 5]
+//	[flags u8, since version 5]
 //	[claim 16 bytes, in version 3 or with its flag]
 //	[request 16 bytes | digest u64]
 //	[count, reads: key, version u64, [content 32 bytes, see ReadsContent]]
-//	[count, ranges: start key, end key, digest u64]
+//	[count, ranges: start key, end key, digest u64, [since u64, in version 6]]
 //	[count, expired: key, at u64, version u64 | requestsTo uvarint | historyTo u64, since version 2]
 //	[step, see appendStep]
 //	[count, positions uvarint]
@@ -142,9 +145,7 @@ func (c *Command) Append(buf []byte) []byte {
 		buf = wire.AppendList(buf, c.Reads, c.appendRead)
 	}
 	if len(c.Ranges) > 0 {
-		buf = wire.AppendList(buf, c.Ranges, func(buf []byte, r RangeRead) []byte {
-			return wire.AppendUint64(AppendKey(AppendKey(buf, r.Range.Start), r.Range.End), r.Digest)
-		})
+		buf = appendRanges(buf, c.Ranges, version)
 	}
 	if !c.Sweep.Empty() {
 		buf = appendSweep(buf, &c.Sweep)
@@ -223,8 +224,8 @@ func DecodeCommand(buf []byte) (*Command, error) {
 
 func (c *Command) decode(r *wire.Reader, writes *slab[base.Write]) error {
 	version := r.Byte()
-	if r.Err() == nil && (version < commandVersion || version > concurrentVersion) {
-		return fmt.Errorf("%w: command of version %d, supported up to %d", base.ErrCorrupt, version, concurrentVersion)
+	if r.Err() == nil && (version < commandVersion || version > markVersion) {
+		return fmt.Errorf("%w: command of version %d, supported up to %d", base.ErrCorrupt, version, markVersion)
 	}
 	sections := r.Byte()
 	if sections&^knownSections != 0 {
@@ -240,9 +241,7 @@ func (c *Command) decode(r *wire.Reader, writes *slab[base.Write]) error {
 		c.Reads = wire.ReadList(r, maxReads, 10, c.decodeRead)
 	}
 	if sections&hasRanges != 0 {
-		c.Ranges = wire.ReadList(r, maxRanges, 12, func(r *wire.Reader) RangeRead {
-			return RangeRead{Range: base.Range{Start: DecodeKey(r), End: DecodeKey(r)}, Digest: r.Uint64()}
-		})
+		c.Ranges = readRanges(r, version)
 	}
 	if sections&hasSweep != 0 {
 		c.Sweep = decodeSweep(r)
@@ -349,6 +348,9 @@ func (c *Command) IsNew() bool { return c.version() != commandVersion }
 
 // version returns the version of the binary form: the least that has bytes for all of the command.
 func (c *Command) version() byte {
+	if c.usesMarks() {
+		return markVersion
+	}
 	if c.Concurrent {
 		return concurrentVersion
 	}

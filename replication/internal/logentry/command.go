@@ -38,7 +38,7 @@ type Command struct {
 	Positions []int
 	// DropRecords has the transactions whose records StepDropRecords deletes.
 	DropRecords []base.RequestID
-	// Range is what StepKeep, StepDeleteRange and StepClear are about.
+	// Range is what StepKeep, StepKeepKeys, StepDeleteRange and StepClear are about.
 	Range base.Range
 	// Policy is what StepPolicy records. Replicas do not interpret it.
 	Policy []byte
@@ -54,6 +54,9 @@ type Command struct {
 	Concurrent bool
 	// Probe has a Concurrent prepare check its part without locking it, for a transaction that another shard has refused.
 	Probe bool
+	// Transient says that the transaction has put a key before it deleted it. Its deletes then count as puts for a base.WriteMark,
+	// where they find nothing to remove.
+	Transient bool
 	// Site is nil unless the command replays changes on a standby, or changes the role of the site.
 	Site *Site
 	// After is the least clock that the command meets. It is in no log: a recovery sets it for the clock that the cluster had.
@@ -70,10 +73,11 @@ type Read struct {
 }
 
 // RangeRead says that a transaction saw, in its part of Range that lies on the
-// shard, items of the given digest.
+// shard, items of the given digest. With Since, it says instead that the history had no put in Range after that version.
 type RangeRead struct {
 	Range  base.Range
 	Digest uint64
+	Since  base.Version
 }
 
 // Sweep lists expired entries to remove, and the last of the remembered

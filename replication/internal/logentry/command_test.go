@@ -24,7 +24,7 @@ func samples() map[string]*Command {
 		"everything": {
 			Stamp: 1700000000000001, Request: id, Digest: 0x1122334455667788,
 			Reads:  []Read{{Key: base.K("a", ""), Version: 7}, {Key: base.K("b", "x"), Version: 0}},
-			Ranges: []RangeRead{{base.Primary("acct"), 99}, {base.All(), 0}},
+			Ranges: []RangeRead{{Range: base.Primary("acct"), Digest: 99}, {Range: base.All()}},
 			Sweep: Sweep{
 				Expired:    []Expired{{Key: base.K("old", "\x00"), At: 5, Version: 3}},
 				RequestsTo: 300,
@@ -184,7 +184,7 @@ func TestDecodeHostileCounts(t *testing.T) {
 			t.Errorf("%x: %v", tail, err)
 		}
 	}
-	if _, err := DecodeCommand([]byte{6}); err == nil || !strings.Contains(err.Error(), "version 6") {
+	if _, err := DecodeCommand([]byte{7}); err == nil || !strings.Contains(err.Error(), "version 7") {
 		t.Errorf("another version: %v", err)
 	}
 }

@@ -23,23 +23,24 @@ func IsPlainAdd(w *base.Write) bool {
 	return w.Kind == base.WriteAdd && w.Cond.Kind == base.CondNone && w.TTL == 0 && w.ExpiresAt == 0
 }
 
-// The flags of a command of version 5.
+// The flags of a command of version 5 or 6.
 const (
 	flagHot = 1 << iota
 	flagClaim
 	flagProbe
-	_
+	flagConcurrent // in version 6
 	flagSite
+	flagTransient
 )
 
-func (c *Command) flags() byte {
-	return bitsOf(c.Hot, !c.Claim.IsZero(), c.Probe, false, c.Site != nil)
+func (c *Command) flags(version byte) byte {
+	return bitsOf(c.Hot, !c.Claim.IsZero(), c.Probe, c.Concurrent && version == markVersion, c.Site != nil, c.Transient)
 }
 
 // appendVariant appends the flags and the claim, if the version has them.
 func (c *Command) appendVariant(buf []byte, version byte) []byte {
-	if version == concurrentVersion {
-		buf = append(buf, c.flags())
+	if version >= concurrentVersion {
+		buf = append(buf, c.flags(version))
 	}
 	if version != hotVersion && !c.Claim.IsZero() {
 		buf = append(buf, c.Claim[:]...)
@@ -50,10 +51,11 @@ func (c *Command) appendVariant(buf []byte, version byte) []byte {
 // readVariant is the inverse of appendVariant.
 func (c *Command) readVariant(r *wire.Reader, version byte) {
 	flags := bitsOf(version == hotVersion, version == claimVersion)
-	c.Concurrent = version == concurrentVersion
-	if c.Concurrent {
+	if version >= concurrentVersion {
 		flags = r.Byte()
 	}
+	c.Concurrent = version == concurrentVersion || flags&flagConcurrent != 0
+	c.Transient = flags&flagTransient != 0
 	c.Hot = flags&flagHot != 0
 	c.Probe = flags&flagProbe != 0
 	if flags&flagSite != 0 {
@@ -62,7 +64,7 @@ func (c *Command) readVariant(r *wire.Reader, version byte) {
 	if flags&flagClaim != 0 {
 		r.Fixed(c.Claim[:])
 	}
-	if r.Err() == nil && c.flags() != flags {
+	if r.Err() == nil && c.flags(version) != flags {
 		r.Fail("flags %#x of a command", flags)
 	}
 }

@@ -68,6 +68,9 @@ func FuzzDecodeHot(f *testing.F) {
 	for _, cmd := range hotSamples() {
 		f.Add(cmd.Append(nil))
 	}
+	for _, cmd := range markSamples() {
+		f.Add(cmd.Append(nil))
+	}
 	for _, cmd := range concurrentSamples() {
 		f.Add(cmd.Append(nil))
 	}

@@ -61,8 +61,10 @@ const (
 	StepClear
 	// StepPolicy adds Command.Policy to the feed of the archiver. It needs the same format.
 	StepPolicy
+	// StepKeepKeys is StepKeep for only the keys of puts, see base.WriteMark. It needs a command of version 6.
+	StepKeepKeys
 
-	lastStep = StepPolicy
+	lastStep = StepKeepKeys
 )
 
 // Regroups reports whether a step changes which shards a raft group has. Such a command is alone in
@@ -70,7 +72,7 @@ const (
 func (k StepKind) Regroups() bool { return k >= StepSeal && k <= StepTake }
 
 // hasRange reports whether a command with the step has a Range.
-func (k StepKind) hasRange() bool { return k == StepKeep || k.DeletesRange() }
+func (k StepKind) hasRange() bool { return k == StepKeep || k == StepKeepKeys || k.DeletesRange() }
 
 // DeletesRange reports whether a command with the step deletes keys of its Range.
 func (k StepKind) DeletesRange() bool { return k == StepDeleteRange || k == StepClear }

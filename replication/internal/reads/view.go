@@ -291,6 +291,12 @@ func (v *View) ReadsHold(ctx context.Context, shard base.ShardID, cmd *logentry.
 		}
 	}
 	for _, read := range cmd.Ranges {
+		if read.ChecksHistory() {
+			if unwritten, err := v.unwritten(shard, read); err != nil || !unwritten {
+				return false, err
+			}
+			continue
+		}
 		var digest logentry.RangeDigest
 		for it, err := range v.Scan(ctx, v.r.Shard(shard).List[:], read.Range, base.ReadOptions{KeysOnly: true}) {
 			if err != nil {
@@ -303,4 +309,18 @@ func (v *View) ReadsHold(ctx context.Context, shard base.ShardID, cmd *logentry.
 		}
 	}
 	return true, nil
+}
+
+// unwritten reports whether a local shard has had no put in the range of a read since its version. The transactions that write there
+// must have been resolved.
+func (v *View) unwritten(shard base.ShardID, read logentry.RangeRead) (bool, error) {
+	committed := func(t kvfsm.PreparedTxn) bool {
+		return v.outcomes[txnKey{shard, t.Txn}].At != 0 && t.WritesIn(read.Range)
+	}
+	replica := v.r.Shard(shard).Replica()
+	if replica == nil || slices.ContainsFunc(v.locked[shard], committed) {
+		return false, nil
+	}
+	put, err := replica.Machine.PutSince(read.Range, read.Since)
+	return !put, err
 }

@@ -134,8 +134,8 @@ func (w *watch) touches(txn *logentry.Txn) bool {
 		}
 		for j := range part.Command.Writes {
 			one := &part.Command.Writes[j]
-			writes := one.Stores() || one.Kind == base.WriteDelete && found[j] != 0
-			if writes && w.has(part.Shard, one.Key) {
+			deletes := one.Kind == base.WriteDelete && (found[j] != 0 || part.Command.Transient)
+			if (one.Stores() || deletes) && w.has(part.Shard, one.Key) {
 				return true
 			}
 		}

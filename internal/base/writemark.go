@@ -1,0 +1,26 @@
+package base
+
+import "errors"
+
+// ErrWritten reports that a primary was written after its WriteMark. It does not cross the network.
+var ErrWritten = errors.New("the primary was written after its mark")
+
+// WriteMark is a point in the history of one primary. It tells whether an item was put after that point, even if the item is gone
+// again, which the versions of the remaining items cannot. The Redis server implements WATCH with it.
+type WriteMark struct {
+	Primary string
+	Ignored Range // a part of the primary whose puts do not count; it must not be empty
+	// Since is the version after which puts count. It stays 0 if the shard cannot record them.
+	Since Version
+	// Written is set once a put after Since has been found.
+	Written bool
+}
+
+// Ranges returns the keys whose puts count.
+func (m *WriteMark) Ranges() [2]Range {
+	all := Primary(m.Primary)
+	return [2]Range{{Start: all.Start, End: m.Ignored.Start}, {Start: m.Ignored.End, End: all.End}}
+}
+
+// Covers reports whether the puts of a key count.
+func (m *WriteMark) Covers(key Key) bool { return key.Primary == m.Primary && !m.Ignored.Contains(key) }

@@ -1,0 +1,117 @@
+package kvfsm
+
+import (
+	"math"
+	"slices"
+	"sync/atomic"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication/internal/logentry"
+	"github.com/distributedcache/cache/storage"
+)
+
+// A watched range with KeysOnly has the history record which keys were put, without their values. That is enough for a
+// base.WriteMark. Such ranges and those of watches never serve one another.
+
+// putFilter saves most reads of the history. It differs between replicas, but never denies a put that the history has. It is a
+// Bloom filter of primaries with versions in place of bits.
+type putFilter struct {
+	floor  base.Version // the filter knows the puts after this version
+	newest [1 << putFilterBits]atomic.Uint64
+}
+
+const putFilterBits = 12
+
+func (f *putFilter) entries(primary string) [2]*atomic.Uint64 {
+	hash := xxhash.Sum64String(primary) // its lowest bits may be the same for the whole shard
+	return [2]*atomic.Uint64{&f.newest[hash>>(64-putFilterBits)], &f.newest[hash<<putFilterBits>>(64-putFilterBits)]}
+}
+
+func (f *putFilter) add(c *storage.Change) {
+	if f == nil || !c.IsPut() {
+		return
+	}
+	for _, newest := range f.entries(c.Key.Primary) {
+		newest.Store(max(newest.Load(), uint64(c.Version)))
+	}
+}
+
+// recordsKey reports whether a range with KeysOnly has the key.
+func (h *history) recordsKey(key base.Key) bool {
+	return h.puts.Load() != nil && slices.ContainsFunc(h.list(), func(w WatchedRange) bool { return w.KeysOnly && w.Range.Contains(key) })
+}
+
+// notePutKey records a put that no watch is to see.
+func (m *Machine) notePutKey(b *storage.Batch, key base.Key, version base.Version) {
+	if m.history.recordsKey(key) {
+		m.history.add(b, m.shard, &storage.Change{Kind: storage.ChangePutKey, Version: version, Key: key})
+	}
+}
+
+// keepKeys is keep for a range with KeysOnly.
+func (m *Machine) keepKeys(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) {
+	res.Version = m.tick(cmd.Stamp)
+	if m.history.puts.Load() == nil {
+		m.history.puts.Store(&putFilter{floor: res.Version})
+	}
+	full, keyed := m.history.split()
+	next := WatchedRange{Range: cmd.Range, Since: res.Version, Until: cmd.Step.At, KeysOnly: true}
+	if len(keyed) >= narrowRanges {
+		next.Range = widened(keyed, next.Range)
+	}
+	keyed = slices.DeleteFunc(keyed, func(w WatchedRange) bool {
+		replaced := next.Range.Covers(w.Range)
+		if replaced {
+			next.Until = max(next.Until, w.Until)
+		}
+		if w.Range == next.Range {
+			next.Since = w.Since
+		}
+		return replaced
+	})
+	m.saveWatched(b, append(append(full, keyed...), next))
+}
+
+// KeysKeptUntil returns until when the shard records the puts in r, if it has begun to at or before a version. Otherwise it returns 0.
+func (m *Machine) KeysKeptUntil(r base.Range, begun base.Version) (until base.Version) {
+	for _, w := range m.history.list() {
+		if w.KeysOnly && w.Since <= begun && w.Until > until && w.Range.Covers(r) {
+			until = w.Until
+		}
+	}
+	return until
+}
+
+// MayHavePuts is false if the history has no put of a primary after a version.
+func (m *Machine) MayHavePuts(primary string, since base.Version) bool {
+	if f := m.history.puts.Load(); f != nil && f.floor <= since {
+		newest := f.entries(primary)
+		return base.Version(min(newest[0].Load(), newest[1].Load())) > since
+	}
+	return m.Changed() > since
+}
+
+// PutSince reports whether the history has a put after a version in r, which lies within one primary. It reads storage, not a
+// batch. Any goroutine may call it.
+func (m *Machine) PutSince(r base.Range, since base.Version) (bool, error) {
+	if !m.MayHavePuts(r.Start.Primary, since) {
+		return false, nil
+	}
+	found, _, err := m.store.Changes(nil, storage.ChangeRequest{
+		Shard: m.shard, After: base.Position{Version: since}, To: math.MaxInt64, Range: r, PutKeys: true, MaxItems: 1,
+	})
+	return len(found) > 0, err
+}
+
+// ResolvedIn is Resolved for the keys of a range.
+func (m *Machine) ResolvedIn(r base.Range) base.Version {
+	clock := m.ShownClock() // before the locks, as in Resolved
+	for _, t := range m.WriteLocks() {
+		if t.WritesIn(r) {
+			clock = min(clock, t.locks.cmd.Step.At-1)
+		}
+	}
+	return clock
+}
