@@ -17,7 +17,6 @@ func (t *txn) actFor(c *conn) {
 	}
 	for key, o := range t.collections {
 		if o.noteWriter(t.actor) {
-			o.shared = true
 			t.remove(cache.K(key, "")) // it stands for the change, until closeCollection replaces it
 		}
 	}

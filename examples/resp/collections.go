@@ -26,7 +26,6 @@ type opened struct {
 	reader *conn // the latest
 	writer *conn // the latest; nil if there is none
 	noted  revision
-	shared bool // another caller has followed a writer
 }
 
 // revision changes whenever an open collection does.
@@ -173,7 +172,11 @@ func (t *txn) closeCollection(key string) {
 		t.paged = append(t.paged, key)
 	}
 	t.writeChanges(key, o)
-	if stored := o.header.Exists() || o.shared; o.Len() == 0 && stored {
+	cameAndWent := o.Len() == 0 && o.writer != nil && !o.header.Exists()
+	if cameAndWent {
+		t.write(o.header.Key, nil, time.Time{}) // only WATCH sees this
+	}
+	if stored := o.header.Exists() || cameAndWent; o.Len() == 0 && stored {
 		t.remove(o.header.Key)
 	}
 	t.holdPages(-o.Held())

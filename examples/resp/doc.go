@@ -33,6 +33,9 @@
 // transaction intact, as in Redis. An error in txn.err, such as a limit or a missing permission,
 // aborts the whole transaction.
 //
+// WATCH keeps a fingerprint and a write mark of each key (watch.go). The marks are the only part of the library that this
+// package uses and that is not public. Messages are a second write after the commit (publishorder.go).
+//
 // # Collections
 //
 // Package collection defines how lists, sets and sorted sets are stored. A transaction keeps those that

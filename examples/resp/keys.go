@@ -14,7 +14,7 @@ const maxTTL = 100 * 365 * 24 * time.Hour
 
 // parseExpiry converts an amount in the unit "ex", "px", "exat" or "pxat", which must be at least
 // least, to a time. The result is never the zero Time.
-func parseExpiry(command []byte, unit string, amount []byte, least int64) (time.Time, proto.Value) {
+func parseExpiry(command []byte, unit string, amount []byte, least int64, clock func() time.Time) (time.Time, proto.Value) {
 	ms, ok := proto.ParseInt(amount)
 	if !ok {
 		return time.Time{}, proto.Error(errNotInteger)
@@ -24,7 +24,7 @@ func parseExpiry(command []byte, unit string, amount []byte, least int64) (time.
 		ok = ok && ms <= math.MaxInt64/1000 && ms >= math.MinInt64/1000
 		ms *= 1000
 	}
-	now := time.Now().UnixMilli()
+	now := clock().UnixMilli()
 	if len(unit) == len("ex") {
 		ok = ok && ms <= math.MaxInt64-now
 		ms += now
@@ -132,7 +132,7 @@ func expire(unit string) func(*txn, arguments) proto.Value {
 		if refusal.IsError() {
 			return refusal
 		}
-		expires, refusal := parseExpiry(args[0], unit, args[2], math.MinInt64)
+		expires, refusal := parseExpiry(args[0], unit, args[2], math.MinInt64, t.clock)
 		if refusal.IsError() {
 			return refusal
 		}
@@ -141,7 +141,7 @@ func expire(unit string) func(*txn, arguments) proto.Value {
 		switch {
 		case l.items == 0 || conditions.forbid(l, expires):
 			return proto.Int(0)
-		case expires.After(time.Now()):
+		case expires.After(t.clock()):
 			t.setExpiry(key, l, expires)
 		default:
 			t.removeAll(key)
@@ -170,7 +170,7 @@ func ttl(unit time.Duration, absolute bool) func(*txn, arguments) proto.Value {
 		}
 		ms, per := l.latest.UnixMilli(), unit.Milliseconds()
 		if !absolute {
-			ms = max(ms-time.Now().UnixMilli(), 0)
+			ms = max(ms-t.clock().UnixMilli(), 0)
 		}
 		return proto.Int((ms + per/2) / per)
 	}

@@ -2,14 +2,10 @@ package resp
 
 import (
 	"bytes"
-	"crypto/sha256"
-	"encoding/binary"
 	"strings"
 
-	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/memory"
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
-	"github.com/distributedcache/cache/internal/poison"
 )
 
 // multi is a transaction from MULTI until its EXEC has been answered.
@@ -23,30 +19,6 @@ type multi struct {
 
 	lastSelect arguments // nil if no SELECT is queued
 	endDB      database  // after the queued commands have run
-}
-
-// watchSet holds the fingerprints of watched keys.
-type watchSet struct {
-	keys       map[string]fingerprint
-	memory     memory.Claim
-	incomplete bool // a WATCH failed, so EXEC must not assume that its keys are unchanged
-}
-
-// fingerprint is a digest of the secondaries and versions of a primary.
-type fingerprint [sha256.Size]byte
-
-func (t *txn) fingerprint(key string) (f fingerprint) {
-	t.closeCollection(key)
-	h := sha256.New()
-	var record []byte
-	for item := range t.items(key, cache.KeysOnly()) {
-		record = binary.BigEndian.AppendUint64(poison.Reset(record), uint64(item.Version))
-		record = binary.BigEndian.AppendUint32(record, uint32(len(item.Key.Secondary)))
-		record = append(record, item.Key.Secondary...)
-		h.Write(record)
-	}
-	h.Sum(f[:0])
-	return f
 }
 
 func (c *conn) beginMulti(arguments) proto.Value {
@@ -117,13 +89,8 @@ func (c *conn) exec(args arguments) (none proto.Value) {
 
 // run executes the queued data commands, unless a watched key has changed.
 func (m *multi) run(t *txn) proto.Value {
-	if m.watched.incomplete {
+	if m.watched.changed(t) {
 		return proto.NullArray()
-	}
-	for key, before := range m.watched.keys {
-		if t.fingerprint(key) != before {
-			return proto.NullArray()
-		}
 	}
 	results := make([]proto.Value, len(m.queued))
 	for i, k := range m.queued {
@@ -176,43 +143,5 @@ func (c *conn) discard(arguments) proto.Value {
 		return proto.Error("ERR DISCARD without MULTI")
 	}
 	c.endMulti()
-	return proto.OK()
-}
-
-func (c *conn) unwatch(arguments) proto.Value {
-	c.endMulti()
-	return proto.OK()
-}
-
-func (c *conn) watch(args arguments) (reply proto.Value) {
-	if c.multi != nil {
-		return proto.Error("ERR WATCH inside MULTI is not allowed")
-	}
-	ctx, cancel := c.s.timeout()
-	defer cancel()
-	t, w := txn{r: direct{ctx, c.store}}, &c.watched
-	defer func() { w.incomplete = w.incomplete || reply.IsError() }()
-	if refusal := c.s.checkDatabase(c.db); refusal != "" {
-		return proto.Error(refusal)
-	}
-	args, err := c.db.resolve(args, keySpec{1, -1, 1})
-	if err != nil {
-		return c.s.errorReply(err)
-	}
-	if w.keys == nil {
-		w.keys = map[string]fingerprint{}
-	}
-	for _, arg := range args[1:] {
-		key := string(arg)
-		if _, watched := w.keys[key]; watched {
-			continue
-		}
-		if refusal := c.hold(&w.memory, len(key)+entryOverhead); refusal.IsError() {
-			return refusal
-		}
-		if w.keys[key] = t.fingerprint(key); t.err != nil {
-			return c.s.errorReply(t.err)
-		}
-	}
 	return proto.OK()
 }

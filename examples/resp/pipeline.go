@@ -325,26 +325,27 @@ func (c *conn) commit(ctx context.Context, lists ...[]call) error {
 		needs |= combinedFlags(calls)
 	}
 	grouped := len(lists) > 1 || len(lists[0]) > 1
-	t := new(txn)
+	t, order := new(txn), publisher{order: &c.s.order}
+	defer order.end()
 	run := func(r reader, tx *cache.Tx) error {
 		*t = txn{s: c.s, ctx: ctx, actor: c, session: c.session, r: r, tx: tx, budget: maxReplyBytes, pageMemory: &c.work}
 		t.begin(lists)
 		if err := t.runAll(lists, grouped); err != nil {
 			return err
 		}
+		if err := order.secure(t); err != nil {
+			return err
+		}
 		return t.storeStaged(c.store)
 	}
-	var err error
-	switch {
-	case needs&writes != 0:
-		_, err = c.store.Update(ctx, func(tx *cache.Tx) error { return run(tx, tx) })
-	case needs&readsMany != 0 || needs&reads != 0 && grouped:
-		err = errNeedsSnapshot
-	default:
-		err = run(direct{ctx, c.store}, nil)
+	if needs&reads != 0 && grouped {
+		needs |= readsMany
 	}
-	if errors.Is(err, errNeedsSnapshot) {
-		err = c.store.View(ctx, func(tx *cache.Tx) error { return run(tx, nil) })
+	var err error
+	for again := true; again; again = errors.Is(err, errOutOfOrder) {
+		if err = order.begin(ctx); err == nil {
+			err = c.runAs(ctx, needs, run)
+		}
 	}
 	lists[0][0].oversized = ""
 	if t.overflowed && !grouped && errors.Is(err, cache.ErrTooLarge) {
@@ -363,6 +364,20 @@ func (c *conn) commit(ctx context.Context, lists ...[]call) error {
 	c.s.stats.countLookups(t.hits, t.misses)
 	t.sendMessages()
 	return nil
+}
+
+// runAs calls run in the cheapest kind of transaction that commands with some flags can use.
+func (c *conn) runAs(ctx context.Context, needs flags, run func(reader, *cache.Tx) error) error {
+	if needs&writes != 0 {
+		_, err := c.store.Update(ctx, func(tx *cache.Tx) error { return run(tx, tx) })
+		return err
+	}
+	if needs&readsMany == 0 {
+		if err := run(direct{ctx, c.store}, nil); !errors.Is(err, errNeedsSnapshot) {
+			return err
+		}
+	}
+	return c.store.View(ctx, func(tx *cache.Tx) error { return run(tx, nil) })
 }
 
 // dropReplies frees the replies of a transaction that has failed, since its connections may now wait for memory.
@@ -401,7 +416,8 @@ func (t *txn) runAll(lists [][]call, grouped bool) error {
 	for _, calls := range lists {
 		for i := range calls {
 			k := &calls[i]
-			t.call, t.db = k, k.db
+			t.call, t.db, t.now = k, k.db, time.Time{}
+			keys, published := len(t.publisherKeys), len(t.published)
 			t.actFor(k.from)
 			k.filled = nil
 			switch {
@@ -415,6 +431,9 @@ func (t *txn) runAll(lists [][]call, grouped bool) error {
 			}
 			if t.err != nil {
 				return t.err
+			}
+			if len(t.published) == published {
+				t.publisherKeys = t.publisherKeys[:keys]
 			}
 		}
 	}

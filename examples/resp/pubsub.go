@@ -83,6 +83,8 @@ type feed struct {
 	ready  chan struct{} // closed when the watch has begun or failed to
 	err    error
 
+	progress feedProgress
+
 	examined cache.Item                    // of the latest removal, so that a transaction's other ones are skipped
 	reported *boundedMap[string, struct{}] // hashes that have ended, until they are written again
 }
@@ -166,6 +168,7 @@ func (s *Server) awaitFeed(ctx context.Context, source cache.Range) error {
 	f := h.feeds[source]
 	if f == nil {
 		f = &feed{source: source, ready: make(chan struct{})}
+		f.progress.round = make(chan struct{}, 1)
 		f.reported = newBoundedMap[string, struct{}](maxReportedBytes, reportedLifetime)
 		h.feeds[source] = f
 		s.workers.Go(func() { s.runFeed(f) })
@@ -213,6 +216,7 @@ func (s *Server) runFeed(f *feed) {
 				continue
 			case event.Kind == cache.EventCurrent && !begun:
 				begun = true
+				f.progress.advance(event)
 				close(f.ready)
 			case notifies:
 				s.notify(f, event)
@@ -220,6 +224,7 @@ func (s *Server) runFeed(f *feed) {
 				s.receive(event.Item)
 			}
 			cursor = event.Cursor()
+			f.progress.advance(event)
 		}
 		backoff.Sleep(s.ctx, monitorInterval)
 	}

@@ -91,6 +91,7 @@ type Server struct {
 	scripts  *boundedMap[string, *script.Program]
 	cursors  *boundedMap[uint64, cursor]
 	hotKeys  hotKeys
+	order    publishOrder
 	channels *hub // of the data port
 	switches *hub // of the Sentinel port
 
@@ -149,6 +150,7 @@ func New(c *cache.Cache, opts Options) (*Server, error) {
 	s.firstSlot = rand.Uint32()
 	s.recorded = newBoundedMap[string, time.Time](maxRecordedBytes, recordReuse)
 	s.blocked.keys = map[string]*awaitedKey{}
+	s.order.queues = map[keyHash][]*orderTicket{}
 	s.lua.Logger = s.log
 	s.commands, s.sentinel = commandTables()
 	s.channels, s.switches = newHub(), newHub()

@@ -140,12 +140,14 @@ func (c *conn) client(args arguments) proto.Value {
 }
 
 func (c *conn) quitCommand(arguments) (none proto.Value) {
+	c.awaitMessages()
 	c.emit(proto.OK())
 	c.quit = true
 	return none
 }
 
 func (c *conn) reset(arguments) proto.Value {
+	c.awaitMessages()
 	c.unsubscribeAll()
 	c.endMulti()
 	c.logOut()

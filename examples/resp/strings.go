@@ -77,7 +77,7 @@ type setOptions struct {
 }
 
 // parseSetOptions parses args[from:], which may use the listed options besides an expiry time.
-func parseSetOptions(args arguments, from int, allowed ...string) (o setOptions, refusal proto.Value) {
+func parseSetOptions(args arguments, from int, clock func() time.Time, allowed ...string) (o setOptions, refusal proto.Value) {
 	var amount []byte
 	for i := from; i < len(args); i++ {
 		word, slot := keyword(args[i]), &o.expiry
@@ -99,17 +99,17 @@ func parseSetOptions(args arguments, from int, allowed ...string) (o setOptions,
 		*slot = word
 	}
 	if amount != nil {
-		o.expires, refusal = parseExpiry(args[0], o.expiry, amount, 1)
+		o.expires, refusal = parseExpiry(args[0], o.expiry, amount, 1, clock)
 	}
 	return o, refusal
 }
 
-func parseSet(args arguments) (setOptions, proto.Value) {
-	return parseSetOptions(args, 3, "nx", "xx", "get", "keepttl")
+func parseSet(args arguments, clock func() time.Time) (setOptions, proto.Value) {
+	return parseSetOptions(args, 3, clock, "nx", "xx", "get", "keepttl")
 }
 
 func set(t *txn, args arguments) proto.Value {
-	o, refusal := parseSet(args)
+	o, refusal := parseSet(args, t.clock)
 	if refusal.IsError() {
 		return refusal
 	}
@@ -137,7 +137,7 @@ func set(t *txn, args arguments) proto.Value {
 
 func setEx(unit string) func(*txn, arguments) proto.Value {
 	return func(t *txn, args arguments) proto.Value {
-		expires, refusal := parseExpiry(args[0], unit, args[2], 1)
+		expires, refusal := parseExpiry(args[0], unit, args[2], 1, t.clock)
 		if refusal.IsError() {
 			return refusal
 		}
@@ -161,7 +161,7 @@ func getDel(t *txn, args arguments) proto.Value {
 }
 
 func getEx(t *txn, args arguments) proto.Value {
-	o, refusal := parseSetOptions(args, 2, "persist")
+	o, refusal := parseSetOptions(args, 2, t.clock, "persist")
 	if refusal.Text == errSyntax {
 		return refusal
 	}
@@ -308,13 +308,13 @@ func (c *conn) runBlind(k *call) (handled bool, err error) {
 	}
 	switch k.cmd.name {
 	case "set":
-		o, refusal := parseSet(k.args)
+		o, refusal := parseSet(k.args, time.Now)
 		if refusal.IsError() || o.condition != "" || o.get || o.expiry == "keepttl" {
 			return false, nil
 		}
 		return true, c.blindPut(k, k.args[2], o.expires)
 	case "setex":
-		expires, refusal := parseExpiry(k.args[0], "ex", k.args[2], 1)
+		expires, refusal := parseExpiry(k.args[0], "ex", k.args[2], 1, time.Now)
 		if refusal.IsError() {
 			return false, nil
 		}

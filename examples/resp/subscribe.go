@@ -85,6 +85,7 @@ func unsubscribe(pattern bool) func(*conn, arguments) proto.Value {
 		if len(topics) == 0 {
 			c.emit(proto.Push(proto.String(keyword(args[0])), proto.Null(), proto.Int(len(c.topics))))
 		}
+		c.awaitMessages()
 		for _, t := range topics {
 			c.setSubscription(t, false, keyword(args[0]))
 		}

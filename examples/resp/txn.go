@@ -68,6 +68,7 @@ type txn struct {
 
 	call *call // being executed
 	db   database
+	now  time.Time // see clock
 	// wrongType stops the running command like err, and becomes its reply. The transaction continues.
 	wrongType bool
 	lacking   bool // see lack
@@ -89,6 +90,7 @@ type txn struct {
 	err        error
 	budget     int // bytes that may still be read
 	touches    int
+	hasWrites  bool
 	published  []message // sent after the commit
 	publishers []*call   // of each message
 	cursors    []cursor  // shared after the commit
@@ -96,6 +98,16 @@ type txn struct {
 	lookups    int
 	hits       int // keys that read-only commands found
 	misses     int
+
+	publisherKeys []keyHash // of the calls that have published, and of the running one
+}
+
+// clock returns the time of the running call. As in Redis, it stands still during a command, an EXEC or a script.
+func (t *txn) clock() time.Time {
+	if t.now.IsZero() {
+		t.now = time.Now()
+	}
+	return t.now
 }
 
 // execute runs a data command in the current database.
@@ -112,6 +124,7 @@ func (t *txn) execute(cmd *command, args arguments) proto.Value {
 		t.hold(writeMemory(args))
 	}
 	t.closeKeys(cmd, args)
+	t.noteKeys(cmd, args)
 	before := t.found
 	reply := cmd.run(t, args)
 	if cmd.is(onHash) && t.found == before && (!cmd.is(writes) || cmd.name == "hdel") && !reply.IsError() { // see also inheritedExpiry
@@ -356,6 +369,7 @@ func (t *txn) write(key cache.Key, value []byte, expires time.Time) {
 
 // wrote takes the result of a write.
 func (t *txn) wrote(err error) {
+	t.hasWrites = true
 	if err != nil && errors.Is(err, cache.ErrTooLarge) {
 		t.overflowed = true
 		err = fmt.Errorf("%w; write less in one command, script or transaction", err)

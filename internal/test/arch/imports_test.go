@@ -81,8 +81,8 @@ var sharedTypes = map[string][]string{
 	"examples/internal/identity":   {"internal/backoff"},
 	"examples/internal/keycommand": {"internal/cmdline"},
 
-	// Tests overwrite the buffers that the ports reuse.
-	"examples/resp":                {"internal/backoff", "internal/poison"},
+	// Tests overwrite the buffers that the ports reuse. WATCH needs write marks, which are not public.
+	"examples/resp":                {"internal/backoff", "internal/base", "internal/callopt", "internal/poison"},
 	"examples/resp/internal/proto": {"internal/poison"},
 }
 
