@@ -46,7 +46,18 @@ var (
 		"ZADD @z N V", "ZADD @z N V", "ZADD @z N V", "ZPOPMIN @z", "ZRANGE @z 0 -1", "ZREMRANGEBYRANK @z 0 1",
 	}
 	blockingTemplates = []string{"BRPOP @high @low 0.05", "BRPOP @high @low 0.05", "BLMOVE @high @low RIGHT LEFT 0.05", "BZPOPMIN @z 0.05"}
-	readOnlyCommands  = []string{"GET", "MGET", "HGET", "HGETALL", "LRANGE", "LLEN", "SMEMBERS", "SCARD", "ZRANGE"}
+	readOnlyCommands  = []string{"GET", "MGET", "HGET", "HGETALL", "LRANGE", "LLEN", "SMEMBERS", "SCARD", "ZRANGE", "WATCH"}
+
+	// Each of these pairs makes a key, a field or a member come and go.
+	transientTemplates = [][]string{
+		{"SETNX @lock V", "DEL @lock"},
+		{"HSET @h f9 V", "HDEL @h f9"},
+		{"ZADD @due N V", "ZPOPMIN @due"},
+		{"LPUSH @jobs V", "RPOP @jobs"},
+	}
+	watchTemplates = []string{"WATCH @lock", "WATCH @h", "WATCH @due", "WATCH @jobs", "WATCH @lock @due", "WATCH @s1", "WATCH @high", "WATCH @set @n"}
+	// Each of these pairs takes the next number of a channel, which gives the order of the commits, and publishes a message.
+	publishTemplates = [][]string{{"INCR @room1", "PUBLISH @room1 V"}, {"INCR @room2", "PUBLISH @room2 V"}}
 
 	// valueSizes are inline, make a few elements fill a page, and need their own page.
 	valueSizes = []int{8, 8, 60, 1500, 5000}
@@ -85,6 +96,10 @@ func (g generator) step(family int) step {
 	case n > 2:
 		return step{commands: [][]string{g.command(family, plainTemplates)}}
 	}
+	return g.transaction(family)
+}
+
+func (g generator) transaction(family int) step {
 	s := step{atomic: pick(g.rand, []string{"multi", "eval"})}
 	for range 2 + g.rand.IntN(3) {
 		s.commands = append(s.commands, g.command(family, plainTemplates))
@@ -92,13 +107,60 @@ func (g generator) step(family int) step {
 	return s
 }
 
-// readAll returns a transaction that reads every key of a family.
-func (g generator) readAll(family int) step {
-	s := step{atomic: "multi"}
-	for _, template := range []string{"MGET @s1 @s2", "GET @n", "HGETALL @h", "LRANGE @high 0 -1", "LRANGE @low 0 -1", "SMEMBERS @set", "ZRANGE @z 0 -1"} {
+// together returns a transaction with a command for each template.
+func (g generator) together(family int, templates []string) step {
+	s := step{atomic: pick(g.rand, []string{"multi", "eval"})}
+	for _, template := range templates {
 		s.commands = append(s.commands, g.command(family, []string{template}))
 	}
 	return s
+}
+
+// pipelines returns what a client sends next. It reads the replies of each pipeline before it sends another.
+func (g generator) pipelines(family int) [][]step {
+	switch g.rand.IntN(12) {
+	case 0, 1:
+		return g.watching(family)
+	case 2, 3:
+		return g.transient(family)
+	case 4, 5:
+		return [][]step{{g.step(family), g.together(family, pick(g.rand, publishTemplates))}}
+	}
+	steps := make([]step, max(g.rand.IntN(2*maxPipeline)+1-maxPipeline, 1))
+	for i := range steps {
+		steps[i] = g.step(family)
+	}
+	return [][]step{steps}
+}
+
+// watching returns a WATCH, another step, and a transaction that may write or only read.
+func (g generator) watching(family int) [][]step {
+	watch := step{commands: [][]string{g.command(family, watchTemplates)}, watch: g.nextValue()}
+	between := step{commands: [][]string{g.command(family, plainTemplates)}}
+	guarded := g.transaction(family)
+	if g.rand.IntN(3) == 0 {
+		guarded = g.together(family, []string{"GET @lock", "ZRANGE @due 0 -1"})
+	}
+	guarded.atomic, guarded.watch = "multi", watch.watch
+	if g.rand.IntN(2) == 0 {
+		return [][]step{{watch}, {between, guarded}}
+	}
+	return [][]step{{watch}, {between}, {guarded, g.step(family)}}
+}
+
+// transient returns two writes that cancel out: in one transaction, in one pipeline, or one after the other.
+func (g generator) transient(family int) [][]step {
+	both := g.together(family, pick(g.rand, transientTemplates))
+	add, remove := step{commands: both.commands[:1]}, step{commands: both.commands[1:]}
+	return pick(g.rand, [][][]step{{{both}}, {{add, remove}}, {{add}, {remove}}, {{add}, {remove}}})
+}
+
+// readAll returns a transaction that reads every key of a family.
+func (g generator) readAll(family int) step {
+	return g.together(family, []string{
+		"MGET @s1 @s2", "GET @n", "HGETALL @h", "LRANGE @high 0 -1", "LRANGE @low 0 -1", "SMEMBERS @set", "ZRANGE @z 0 -1",
+		"GET @lock", "ZRANGE @due 0 -1", "LRANGE @jobs 0 -1", "MGET @room1 @room2",
+	})
 }
 
 func (s step) writes() bool {

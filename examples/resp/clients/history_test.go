@@ -73,6 +73,8 @@ type history struct {
 
 	mu         sync.Mutex
 	operations map[int][]porcupine.Operation
+	published  map[string]publication // by the ID of the message
+	heard      [][]string             // IDs of messages, by connection of a subscriber
 	violations []string
 	unknowns   int
 }
@@ -146,7 +148,7 @@ func (c *historyClient) disconnect() {
 	}
 }
 
-// work connects if necessary, and sends one pipeline.
+// work connects if necessary, and sends a few pipelines.
 func (c *historyClient) work() (err error) {
 	if c.number >= exposedClients {
 		c.shelter.RLock()
@@ -161,12 +163,14 @@ func (c *historyClient) work() (err error) {
 			return err
 		}
 	}
-	steps := make([]step, max(c.rand.IntN(2*maxPipeline)+1-maxPipeline, 1))
-	family := int(c.steps[c.team].Add(int64(len(steps)))/familySteps)*teams + c.team
-	for i := range steps {
-		steps[i] = c.step(family)
+	family := int(c.steps[c.team].Load()/familySteps)*teams + c.team
+	for _, steps := range c.pipelines(family) {
+		c.steps[c.team].Add(int64(len(steps)))
+		if err := c.exchange(family, steps); err != nil {
+			return err
+		}
 	}
-	return c.exchange(family, steps)
+	return nil
 }
 
 // exchange sends steps as a pipeline and records their replies.
@@ -194,6 +198,9 @@ func (c *historyClient) exchange(family int, steps []step) (broken error) {
 			reply, err = c.conn.Receive()
 		}
 		c.record(family, s, began, reply, err)
+		if s.commands[0][0] == "WATCH" && err != nil {
+			return err // the EXEC would abort
+		}
 	}
 	return c.conn.Err()
 }
@@ -211,6 +218,7 @@ func (c *historyClient) record(family int, s step, began int64, reply any, err e
 	op := porcupine.Operation{ClientId: c.number, Call: began, Return: math.MaxInt64, Output: unknown}
 	switch {
 	case err == nil:
+		c.notePublication(s, reply)
 		c.applied[family]++
 		s.client, s.sequence = c.number, c.applied[family]
 		op.Output, op.Return = c.describe(reply), c.clock.Add(1)
@@ -234,7 +242,7 @@ func (h *history) progress() (families int, violated bool) {
 
 // recordHistory runs the clients. With kills, it kills and restarts a server once for every ten families.
 func recordHistory(t *testing.T, c *cluster, kills bool) *history {
-	h := &history{cluster: c, faults: kills, operations: map[int][]porcupine.Operation{}}
+	h := &history{cluster: c, faults: kills, operations: map[int][]porcupine.Operation{}, published: map[string]publication{}}
 	conn, err := c.dial(0, 0)
 	must(t, err)
 	_, err = conn.Do("SET", "large", valueOf(largeValue))
@@ -249,7 +257,9 @@ func recordHistory(t *testing.T, c *cluster, kills bool) *history {
 			clients[i].server = i
 		}
 	}
+	unsubscribe := h.subscribe(t)
 	h.runClients(t, clients, seed)
+	unsubscribe()
 	for family := range maps.Clone(h.operations) { // so that the last writes are checked too
 		reader := clients[family%teams*maxClients]
 		reader.conn, err = c.dial(family, 0)
@@ -296,7 +306,7 @@ func (h *history) restart(n *node) {
 // check returns what is wrong with the history.
 func (h *history) check(t *testing.T) (violations []string) {
 	total, undecided := 0, 0
-	violations = slices.Clone(h.violations)
+	violations = slices.Concat(h.violations, h.checkMessages())
 	for family, operations := range h.operations {
 		total += len(operations)
 		switch porcupine.CheckOperationsTimeout(redisModel(), operations, 10*time.Second) {
@@ -317,7 +327,7 @@ func describeOperations(operations []porcupine.Operation) string {
 	var lines strings.Builder
 	for _, op := range operations {
 		s := op.Input.(step)
-		fmt.Fprintf(&lines, "%d-%d client %d: %s %v => %.300s\n", op.Call, op.Return, op.ClientId, s.atomic, s.commands, op.Output)
+		fmt.Fprintf(&lines, "%d-%d client %d: %s %v, watch %d => %.300s\n", op.Call, op.Return, op.ClientId, s.atomic, s.commands, s.watch, op.Output)
 	}
 	return lines.String()
 }
@@ -337,50 +347,74 @@ func TestConcurrentHistoriesAreLinearizable(t *testing.T) {
 				}
 				c := startCluster(t, server, size, false, flags...)
 				if violations := recordHistory(t, c, hard).check(t); len(violations) > 0 {
-					t.Errorf("%d violations, the first: %s", len(violations), violations[0])
+					t.Errorf("%d violations, the first: %s\nthe last: %.200s", len(violations), violations[0], violations[len(violations)-1])
 				}
 			})
 		}
 	}
 }
 
-// A collection that keeps the slices of its caller lets a pop reply from the buffer of another connection.
-func TestHistoryCheckerFindsASharedBuffer(t *testing.T) {
-	testkit.LongTier(t)
-	original, err := filepath.Abs("../collection/pager.go")
+// buildFaultyServer builds the server with a text in one of its files replaced.
+func buildFaultyServer(t *testing.T, file, right, wrong string) string {
+	original, err := filepath.Abs(file)
 	must(t, err)
 	source, err := os.ReadFile(original)
 	must(t, err)
-	const copying = "e.Value = bytes.Clone(e.Value)"
-	if !strings.Contains(string(source), copying) {
-		t.Fatalf("%s no longer has %q", original, copying)
+	if !strings.Contains(string(source), right) {
+		t.Fatalf("%s no longer has %q", original, right)
 	}
 	dir := t.TempDir()
-	faulty, overlay, server := filepath.Join(dir, "pager.go"), filepath.Join(dir, "overlay.json"), filepath.Join(dir, "server")
-	must(t, os.WriteFile(faulty, []byte(strings.Replace(string(source), copying, "", 1)), 0o600))
+	faulty, overlay, server := filepath.Join(dir, "faulty.go"), filepath.Join(dir, "overlay.json"), filepath.Join(dir, "server")
+	must(t, os.WriteFile(faulty, []byte(strings.Replace(string(source), right, wrong, 1)), 0o600))
 	must(t, os.WriteFile(overlay, fmt.Appendf(nil, `{"Replace": {%q: %q}}`, original, faulty), 0o600))
 	_, err = output("go", slices.Concat([]string{"build", "-C", root}, testkit.BuildFlags(), []string{"-overlay", overlay, "-o", server, "./examples/server"})...)
 	must(t, err)
+	return server
+}
+
+// wantViolation fails unless the history of a server has a violation with some text.
+func wantViolation(t *testing.T, server, text string) {
 	violations := recordHistory(t, startCluster(t, server, 1, false), false).check(t)
-	if len(violations) == 0 {
-		t.Fatal("the checker found nothing")
+	at := slices.IndexFunc(violations, func(v string) bool { return strings.Contains(v, text) })
+	if at < 0 {
+		t.Fatalf("none of %d violations says %q", len(violations), text)
 	}
-	t.Logf("found: %.200s", violations[0])
+	t.Logf("found: %.200s", violations[at])
+}
+
+// A collection that keeps the slices of its caller lets a pop reply from the buffer of another connection.
+func TestHistoryCheckerFindsASharedBuffer(t *testing.T) {
+	testkit.LongTier(t)
+	wantViolation(t, buildFaultyServer(t, "../collection/pager.go", "e.Value = bytes.Clone(e.Value)", ""), "")
+}
+
+// Without the history, WATCH misses what has come and gone.
+func TestHistoryCheckerFindsAMissedWrite(t *testing.T) {
+	testkit.LongTier(t)
+	wantViolation(t, buildFaultyServer(t, "../watch.go", "t.writtenSince(w.mark)", "w.mark == nil"), "is not linearizable")
+}
+
+func TestHistoryCheckerFindsMessagesOutOfOrder(t *testing.T) {
+	testkit.LongTier(t)
+	wantViolation(t, buildFaultyServer(t, "../publishorder.go", "len(t.published) == 0", "len(t.published) >= 0"), "arrived after")
 }
 
 func TestModelRejectsWrongHistories(t *testing.T) {
 	// A line is "call return client commands => reply". Commands are separated by commas.
 	for history, want := range map[string]bool{
-		"1 2 0 LPUSH q a => 1; 3 6 1 RPOP q => a; 4 5 2 RPOP q => nil":                  true,
-		"1 2 0 LPUSH q a => 1; 3 6 1 RPOP q => a; 4 5 2 RPOP q => a":                    false, // delivered twice
-		"1 2 0 LPUSH q a => 1; 3 4 1 RPOP q => nil":                                     false, // lost
-		"1 99 0 LPUSH q a => ?; 3 4 1 RPOP q => nil; 5 6 1 RPOP q => a":                 true,
-		"1 2 0 SET s a => OK; 1 3 0 SET s b => OK; 4 5 1 GET s => a":                    false, // a pipeline out of order
-		"1 4 0 LPUSH high a,LPUSH low b => [1 1]; 2 3 1 BRPOP high low 0 => [low b]":    false, // against the priority
-		"1 2 0 SADD s a,SADD s b => [1 1]; 3 99 1 SPOP s => ?; 4 5 2 SMEMBERS s => [a]": true,
+		"1 2 0 LPUSH q a => 1; 3 6 1 RPOP q => a; 4 5 2 RPOP q => nil":                       true,
+		"1 2 0 LPUSH q a => 1; 3 6 1 RPOP q => a; 4 5 2 RPOP q => a":                         false, // delivered twice
+		"1 2 0 LPUSH q a => 1; 3 4 1 RPOP q => nil":                                          false, // lost
+		"1 99 0 LPUSH q a => ?; 3 4 1 RPOP q => nil; 5 6 1 RPOP q => a":                      true,
+		"1 2 0 SET s a => OK; 1 3 0 SET s b => OK; 4 5 1 GET s => a":                         false, // a pipeline out of order
+		"1 4 0 LPUSH high a,LPUSH low b => [1 1]; 2 3 1 BRPOP high low 0 => [low b]":         false, // against the priority
+		"1 2 0 WATCH k => OK; 3 4 1 SET k a,DEL k => [OK 1]; 5 6 0 GET k,GET k => nil":       true,
+		"1 2 0 WATCH k => OK; 3 4 1 SET k a,DEL k => [OK 1]; 5 6 0 GET k,GET k => [nil nil]": false, // a missed write
+		"1 2 0 WATCH k => OK; 3 4 1 SET other a => OK; 5 6 0 GET k,GET k => nil":             false, // an abort without a reason
+		"1 2 0 SADD s a,SADD s b => [1 1]; 3 99 1 SPOP s => ?; 4 5 2 SMEMBERS s => [a]":      true,
 	} {
 		var operations []porcupine.Operation
-		applied := map[int]int{}
+		applied, watches := map[int]int{}, map[int]int64{}
 		for line := range strings.SplitSeq(history, "; ") {
 			var op porcupine.Operation
 			_, err := fmt.Sscan(line, &op.Call, &op.Return, &op.ClientId)
@@ -391,6 +425,10 @@ func TestModelRejectsWrongHistories(t *testing.T) {
 			for command := range strings.SplitSeq(commands, ",") {
 				s.commands = append(s.commands, strings.Fields(command))
 			}
+			if s.commands[0][0] == "WATCH" {
+				watches[op.ClientId] = op.Call
+			}
+			s.watch = watches[op.ClientId]
 			if len(s.commands) > 1 {
 				s.atomic = "multi"
 			}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/anishathalye/porcupine"
+	"github.com/cespare/xxhash/v2"
 )
 
 // The model is Redis for one family of keys, in which each key keeps its type. Values are their IDs, and replies are
@@ -19,6 +20,8 @@ import (
 type step struct {
 	commands [][]string
 	atomic   string // "multi" or "eval", and empty for a single command
+	// watch is the number of the WATCH that this step is, or that guards its transaction; 0 if there is none.
+	watch    int64
 	client   int
 	sequence int // among the steps of the client that have a reply, which apply in this order
 }
@@ -30,9 +33,10 @@ const unknown = "?"
 // other types. It is never modified once a step has returned it.
 type keyspace map[string][]string
 
-// modelState is a keyspace with the latest step of each client.
+// modelState is a keyspace with the latest step of each client. Like a keyspace, watches is never modified.
 type modelState struct {
 	keys    keyspace
+	watches map[int64][]string // the keys of each WATCH, until one of them is written
 	applied [maxClients]int
 }
 
@@ -41,14 +45,30 @@ const maxClients = 8
 
 func redisModel() porcupine.Model {
 	model := porcupine.NondeterministicModel{
-		Init: func() []any { return []any{modelState{keys: keyspace{}}} },
+		Init: func() []any { return []any{modelState{keys: keyspace{}, watches: map[int64][]string{}}} },
 		Step: func(state, input, output any) []any { return state.(modelState).step(input.(step), output.(string)) },
+		Hash: func(state any) uint64 { return state.(modelState).hash() },
 		Equal: func(a, b any) bool {
 			x, y := a.(modelState), b.(modelState)
-			return x.applied == y.applied && maps.EqualFunc(x.keys, y.keys, slices.Equal)
+			return x.applied == y.applied && maps.EqualFunc(x.keys, y.keys, slices.Equal) && maps.EqualFunc(x.watches, y.watches, slices.Equal)
 		},
 	}
 	return model.ToModel()
+}
+
+// hash does not depend on the order of maps.
+func (s modelState) hash() (sum uint64) {
+	for key, words := range s.keys {
+		h := xxhash.Sum64String(key)
+		for _, word := range words {
+			h = 31*h + xxhash.Sum64String(word)
+		}
+		sum += h
+	}
+	for id := range s.watches {
+		sum += uint64(id * id)
+	}
+	return sum
 }
 
 // step returns the states in which Redis can be after it has given this reply.
@@ -59,21 +79,48 @@ func (s modelState) step(in step, reply string) (next []any) {
 		}
 		s.applied[in.client] = in.sequence
 	}
+	if in.watch != 0 {
+		_, intact := s.watches[in.watch]
+		s.watches = maps.Clone(s.watches)
+		delete(s.watches, in.watch)
+		switch {
+		case in.commands[0][0] == "WATCH":
+			s.watches[in.watch] = in.commands[0][1:]
+			return []any{s}
+		case !intact && (reply == "nil" || reply == unknown):
+			return []any{s}
+		case !intact:
+			return nil
+		}
+	}
 	for _, o := range s.keys.outcomes(in.commands) {
 		expected := strings.Join(o.replies, " ")
 		if in.atomic != "" {
 			expected = list(o.replies)
 		}
 		if reply == unknown || reply == expected {
-			next = append(next, modelState{o.keys, s.applied})
+			next = append(next, modelState{o.keys, s.watchesAfter(o.written), s.applied})
 		}
 	}
 	return next
 }
 
+// watchesAfter returns the watches that writes to some keys leave intact.
+func (s modelState) watchesAfter(written []string) map[int64][]string {
+	watches := s.watches
+	for id, keys := range s.watches {
+		if slices.ContainsFunc(keys, func(key string) bool { return slices.Contains(written, key) }) {
+			watches = maps.Clone(watches)
+			delete(watches, id)
+		}
+	}
+	return watches
+}
+
 type outcome struct {
 	keys    keyspace
 	replies []string
+	written []string // keys that a command has changed, even if a later one has changed them back
 }
 
 // outcomes returns what commands can do. SPOP is the only one with a choice.
@@ -86,10 +133,14 @@ func (k keyspace) outcomes(commands [][]string) (all []outcome) {
 		choices = max(len(k[command[1]]), 1)
 	}
 	for choice := range choices {
-		after := maps.Clone(k)
+		after := k
+		if !slices.Contains(readOnlyCommands, command[0]) {
+			after = maps.Clone(k)
+		}
 		reply := after.apply(command, choice)
+		written := slices.DeleteFunc(slices.Clone(command[1:]), func(word string) bool { return slices.Equal(k[word], after[word]) })
 		for _, rest := range after.outcomes(commands[1:]) {
-			all = append(all, outcome{rest.keys, append([]string{reply}, rest.replies...)})
+			all = append(all, outcome{rest.keys, append([]string{reply}, rest.replies...), slices.Concat(written, rest.written)})
 		}
 	}
 	return all
@@ -139,6 +190,8 @@ func (k keyspace) addSorted(key, word string) {
 func (k keyspace) apply(command []string, choice int) string {
 	name, key, args := command[0], command[1], command[2:]
 	switch name {
+	case "PUBLISH":
+		return anyReceivers
 	case "DEL":
 		return count(min(k.remove(key, func(string) bool { return true }), 1))
 	case "GET", "SET", "SETNX", "GETSET", "GETDEL", "INCR", "MGET", "MSET":
