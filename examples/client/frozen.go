@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/http/httptrace"
 	"slices"
 	"sync"
 	"time"
@@ -69,6 +70,7 @@ func (c *Client) isFrozen(ctx context.Context, server int) bool {
 func (c *Client) checkHealth(ctx context.Context) (silent []bool) {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
+	ctx = httptrace.WithClientTrace(ctx, new(httptrace.ClientTrace)) // see contextRequired
 	silent, responded := make([]bool, len(c.servers)), make([]bool, len(c.servers))
 	var checks sync.WaitGroup
 	for i, server := range c.servers {

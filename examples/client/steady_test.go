@@ -22,7 +22,7 @@ type playedServers func(*http.Request) (*http.Response, error)
 
 func (p playedServers) RoundTrip(r *http.Request) (*http.Response, error) {
 	trace := httptrace.ContextClientTrace(r.Context())
-	if trace == nil { // a health check
+	if trace.GotConn == nil { // a health check
 		return p(r)
 	}
 	trace.GotConn(httptrace.GotConnInfo{})
@@ -48,7 +48,18 @@ func played(t *testing.T, n int, o Options, p playedServers) *Client {
 		t.Fatal(err)
 	}
 	c.http.Transport = p
+	if o.WrapTransport != nil {
+		c.http.Transport = o.WrapTransport(contextRequired{p})
+	}
 	return c
+}
+
+// bothWays runs a test in simulated time, without and with a wrapped transport.
+func bothWays(t *testing.T, test func(*testing.T, Options)) {
+	passOn := func(next http.RoundTripper) http.RoundTripper { return next }
+	for name, o := range map[string]Options{"plain": {}, "wrapped": {WrapTransport: passOn}} {
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, o) }) })
+	}
 }
 
 func playedAnswer(status int, body string) *http.Response {
@@ -133,9 +144,9 @@ func TestTokenFromPanics(t *testing.T) {
 
 // A server that was restarted gets the calls about its data again.
 func TestPlacesAfterARestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bothWays(t, func(t *testing.T, o Options) {
 		down, asked := "", map[string]int{}
-		c := played(t, 3, Options{}, func(r *http.Request) (*http.Response, error) {
+		c := played(t, 3, o, func(r *http.Request) (*http.Response, error) {
 			if r.URL.Port() == down {
 				return nil, io.ErrUnexpectedEOF
 			}
@@ -182,8 +193,8 @@ func TestSlowAnswerAmongManyServers(t *testing.T) {
 
 // Servers that are stopped, and still accept requests, leave time for a sound one. Later they cost a read a second now and then, and a write nothing.
 func TestStoppedServers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := played(t, 5, Options{}, func(r *http.Request) (*http.Response, error) {
+	bothWays(t, func(t *testing.T, o Options) {
+		c := played(t, 5, o, func(r *http.Request) (*http.Response, error) {
 			if r.URL.Port() <= "2" {
 				<-r.Context().Done()
 				return nil, context.Cause(r.Context())
@@ -227,8 +238,8 @@ func TestFrozenServersCostUnderThreeSeconds(t *testing.T) {
 		servers    int
 		lastFrozen string
 	}{"one of three": {3, "1"}, "a site": {6, "3"}} {
-		synctest.Test(t, func(t *testing.T) {
-			c := played(t, test.servers, Options{}, freezing(func(port string) bool { return port <= test.lastFrozen }, func(*http.Request) (*http.Response, error) {
+		bothWays(t, func(t *testing.T, o Options) {
+			c := played(t, test.servers, o, freezing(func(port string) bool { return port <= test.lastFrozen }, func(*http.Request) (*http.Response, error) {
 				return playedAnswer(200, `{"version":2}`), nil
 			}))
 			began := time.Now()
@@ -240,10 +251,10 @@ func TestFrozenServersCostUnderThreeSeconds(t *testing.T) {
 }
 
 func TestRemoteLockSurvivesAFrozenServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bothWays(t, func(t *testing.T, o Options) {
 		freezes := time.Now().Add(time.Second)
 		frozen := func(port string) bool { return port == "1" && time.Now().After(freezes) }
-		c := played(t, 3, Options{}, freezing(frozen, func(r *http.Request) (*http.Response, error) {
+		c := played(t, 3, o, freezing(frozen, func(r *http.Request) (*http.Response, error) {
 			return playedAnswer(200, `{"items":[],"results":[{"version":2},{"version":2}]}`), nil
 		}))
 		lock, err := cache.TryLock(t.Context(), cache.Remote(c), "leader", cache.LockOptions{})
@@ -262,9 +273,9 @@ func TestRemoteLockSurvivesAFrozenServer(t *testing.T) {
 }
 
 func TestSlowCallStaysOnAHealthyServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bothWays(t, func(t *testing.T, o Options) {
 		var attempts atomic.Int32
-		c := played(t, 3, Options{}, func(r *http.Request) (*http.Response, error) {
+		c := played(t, 3, o, func(r *http.Request) (*http.Response, error) {
 			if r.URL.Path != "/healthz" {
 				attempts.Add(1)
 				time.Sleep(8 * time.Second)
