@@ -9,10 +9,12 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// maxAlerts bounds the active alerts. Their names are constants of the code,
-// some with the number of a shard in them; more than this many at once tell an
-// operator nothing more.
-const maxAlerts = 256
+const (
+	// maxAlerts bounds the active alerts of the application. More than this many at once tell an operator nothing more.
+	maxAlerts = 256
+	// maxBuiltInAlerts bounds those that have a rule, separately. It exceeds a few for each node and group of the largest cluster.
+	maxBuiltInAlerts = 4096
+)
 
 // alerts holds the active alerts and reports every change to one listener.
 type alerts struct {
@@ -25,13 +27,19 @@ type alerts struct {
 	active     map[string]base.Alert
 	pending    []base.Alert // changes not delivered yet, in order
 	delivering bool         // a goroutine delivers them
+	dropping   bool         // an alert was dropped since one last resolved
 }
 
 func (a *alerts) raise(name, message string) {
 	a.mu.Lock()
 	alert, known := a.active[name]
-	if !known && len(a.active) >= maxAlerts {
+	if !known && !a.hasRoomLocked(name) {
+		first := !a.dropping
+		a.dropping = true
 		a.mu.Unlock()
+		if first {
+			a.logger.Warn("too many alerts are active; new ones are dropped until some resolve", "alert", name, "message", message)
+		}
 		return
 	}
 	alert.Message = message
@@ -43,10 +51,28 @@ func (a *alerts) raise(name, message string) {
 	a.deliverLocked()
 }
 
+// hasRoomLocked reports whether another alert of a name fits within the limit of its kind.
+func (a *alerts) hasRoomLocked(name string) bool {
+	if len(a.active) < maxAlerts {
+		return true
+	}
+	builtIn := 0
+	for _, alert := range a.active {
+		if alert.Rule != "" {
+			builtIn++
+		}
+	}
+	if ruleOf(name) != "" {
+		return builtIn < maxBuiltInAlerts
+	}
+	return len(a.active)-builtIn < maxAlerts
+}
+
 func (a *alerts) clear(name string) {
 	a.mu.Lock()
 	if alert, known := a.active[name]; known {
 		delete(a.active, name)
+		a.dropping = false
 		alert.Active = false
 		a.pending = append(a.pending, alert)
 	}

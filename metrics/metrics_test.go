@@ -276,6 +276,9 @@ func TestAlerts(t *testing.T) {
 	if n := len(s.Alerts()); n != 256 {
 		t.Errorf("%d alerts active, want the bound of 256", n)
 	}
+	if s.Raise("node_silent:n2", "down"); len(s.Alerts()) != 257 {
+		t.Error("the alerts of the application leave no room for a built-in one")
+	}
 }
 
 func TestAlertsToldInOrder(t *testing.T) {
