@@ -92,7 +92,7 @@ type GroupPlacement struct {
 	// Large says that the group has to be divided before its data are copied. All its replicas take part in that, so a dead
 	// voter is dropped before it is replaced.
 	Large bool
-	// Keep is how many voters that may come back a group has to have left if one is dropped while a
+	// Keep is how many healthy voters a group has to have left if one is dropped while a
 	// voter is on a draining node. 0 lets it go with as few as the target has.
 	Keep int
 	// Leader is the node that leads; "" if none is known. What raft says of

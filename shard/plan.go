@@ -238,7 +238,7 @@ func (c *groupPlan) dropDead() (Step, bool) {
 // dropSurplus drops a voter that is not wanted, once there are more than
 // wanted: when all wanted ones vote, or the number is even, in which case one
 // less survives as many failures. While a voter is on a draining node, none goes if the group
-// would have fewer than it has to keep.
+// would have fewer than it has to keep. A healthy voter then also waits until the silent ones are back or replaced.
 func (c *groupPlan) dropSurplus() (Step, bool) {
 	if c.voters <= len(c.want) || c.missing > 0 && c.voters%2 != 0 {
 		return Step{}, false
@@ -252,7 +252,11 @@ func (c *groupPlan) dropSurplus() (Step, bool) {
 		if c.voters < 2 || left < majority(c.voters-1) {
 			continue
 		}
-		if drains && c.voters-len(c.dead)-1 < c.g.Keep {
+		kept := c.voters - len(c.dead) - 1
+		if c.states.healthy(r) {
+			kept = left
+		}
+		if drains && kept < c.g.Keep {
 			continue
 		}
 		if r.Node == c.g.Leader {

@@ -14,11 +14,15 @@ import (
 func DrainWaits(o *Observation, p *Plan, node string) string {
 	led, moves, tooFew := true, false, false
 	heirs := slices.Clone(p.Unfit) // and those of the groups that the node leads, and for which no other leader is found
+	behind := map[string]bool{}
 	for i, g := range p.Groups {
 		if g.Leader == node && (p.Leaders[i] == "" || p.Leaders[i] == node) {
 			heirs = append(heirs, p.Target[i]...)
 		}
 		holds := slices.ContainsFunc(g.Replicas, func(r shard.Replica) bool { return r.Node == node })
+		for _, r := range g.Replicas {
+			behind[r.Node] = behind[r.Node] || holds && r.Behind
+		}
 		led = led && (g.Leader != "" || g.ID != base.CatalogGroup)
 		tooFew = tooFew || holds && len(p.Target[i]) < g.Keep
 		// The copies of all groups share their limits.
@@ -35,9 +39,11 @@ func DrainWaits(o *Observation, p *Plan, node string) string {
 		case o.View.Withdrawn[id]:
 			causes = append(causes, fmt.Sprintf("the disk of node %s is not responding, repair it", id))
 		case !o.Answered(id):
-			causes = append(causes, fmt.Sprintf("node %s is not responding, restart it", id))
+			causes = append(causes, fmt.Sprintf("node %s is not responding, start it or wait until it is replaced", id))
 		case id != node && o.View.Full[id]:
 			causes = append(causes, fmt.Sprintf("the disk of node %s is full, free up space", id))
+		case id != node && behind[id]:
+			causes = append(causes, fmt.Sprintf("node %s does not follow its leaders, see cachectl doctor", id))
 		case slices.Contains(heirs, id) && o.View.RefusesToLead[id]:
 			causes = append(causes, fmt.Sprintf("node %s refuses to lead, undrain it or check its alerts", id))
 		}
