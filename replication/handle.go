@@ -42,7 +42,7 @@ func (h *Host) HandleRequest(ctx context.Context, request []byte) ([]byte, error
 		if h.retiring.Load() {
 			return nil, fmt.Errorf("%w: this node is shutting down", base.ErrUnavailable)
 		}
-		return transport.AppendStatus(nil, h.NodeStatus(ctx)), nil
+		return transport.AppendStatus(nil, h.reportedStatus(ctx)), nil
 	case transport.Get:
 		return h.handleGet(ctx, q)
 	case transport.ViewRead:
@@ -197,7 +197,7 @@ func (g *groupLog) proposeForwarded(ctx context.Context, entry []byte) ([]byte, 
 // transfers leadership within about a second, unless no other voter can lead.
 const fullLeaderGrace = 3 * time.Second
 
-// firstRefusal is when a leader first had no space for a forwarded entry in a term.
+// firstRefusal is when a leader first had no space for a forwarded entry in a term, since its disk last had room.
 type firstRefusal struct {
 	term uint64
 	at   time.Time

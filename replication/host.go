@@ -166,13 +166,28 @@ func (h *Host) InFlight() (waiting, refused int64) { return h.admission.InFlight
 // Reruns returns how often the function of a View or Update was run again.
 func (h *Host) Reruns() int64 { return h.reruns.Load() }
 
-// UnavailableShards returns how many shards do not answer before ctx ends and have no leader.
-// Without peers there are none.
+// UnavailableShards returns how many shards do not answer before ctx ends and have no leader, or all
+// while the node is cut off. Without peers there are none.
 func (h *Host) UnavailableShards(ctx context.Context) int {
 	if h.raft == nil {
 		return 0
 	}
 	return h.raft.reads.Unavailable(ctx)
+}
+
+// ProbeShards keeps CutOffFor current on a node that has no readers. It must be called about once a second, and does not wait.
+func (h *Host) ProbeShards() {
+	if h.raft != nil {
+		h.raft.reads.Probe()
+	}
+}
+
+// CutOffFor returns for how long no shard has confirmed a probe of this node, or 0 if that is less than ten seconds.
+func (h *Host) CutOffFor() time.Duration {
+	if h.raft == nil {
+		return 0
+	}
+	return h.raft.reads.CutOffFor()
 }
 
 // ClockAhead returns how far versions and expiry times are ahead of the time, because the clock of

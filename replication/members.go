@@ -95,6 +95,21 @@ func (h *Host) NodeStatus(ctx context.Context) []ReplicaStatus {
 	return slices.DeleteFunc(found, func(s ReplicaStatus) bool { return s.Replica == 0 })
 }
 
+// reportedStatus is NodeStatus for other nodes. The replicas of a node that is cut off follow no leader: they may get its
+// heartbeats, but no quorum can rely on them.
+func (h *Host) reportedStatus(ctx context.Context) []ReplicaStatus {
+	all := h.NodeStatus(ctx)
+	if h.CutOffFor() == 0 {
+		return all
+	}
+	for i := range all {
+		if s := &all[i]; s.Leader != s.Replica {
+			s.Leader, s.LeaderNode = 0, ""
+		}
+	}
+	return all
+}
+
 // LedStatus is NodeStatus for the replicas that take themselves for leaders. No majority confirms that, so the call
 // also works while they apply nothing. Of the members it has the voters only.
 func (h *Host) LedStatus() (led []ReplicaStatus) {
@@ -220,8 +235,12 @@ func (h *Host) SetFullNodes(ctx context.Context, full map[string]bool) {
 			quorumFull[s.Group] = s.Leader == s.Replica && 2*withSpace <= len(s.Voters) && len(s.Voters) > 0
 		}
 	}
+	hasRoom := h.Writable() == nil
 	for _, g := range h.raft.allGroups() {
 		g.quorumFull.Store(quorumFull[g.ID])
+		if hasRoom {
+			g.firstRefusal.Store(nil)
+		}
 	}
 }
 

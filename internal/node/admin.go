@@ -176,7 +176,9 @@ func (n *Node) askShards(caller context.Context, h *base.Health) {
 	if silent, all := n.host.UnavailableShards(ctx), n.host.NumShards(); silent > 0 {
 		h.OK = false
 		why := "have no leader reachable from this node; they serve only stale reads"
-		if caller.Err() != nil {
+		if cutOff := n.host.CutOffFor(); cutOff > 0 {
+			why = fmt.Sprintf("have not responded to this node for %v; they serve only stale reads", cutOff.Round(time.Second))
+		} else if caller.Err() != nil {
 			why = "did not respond before the caller's deadline"
 		}
 		h.Problems = append(h.Problems, fmt.Sprintf("%d of %d shards %s", silent, all, why))

@@ -23,6 +23,8 @@ type Group struct {
 
 	node  *Node
 	lease groupLease
+	// confirmedRemotely is a time of contact.now, or 0. See servesRemotely.
+	confirmedRemotely atomic.Int64
 
 	mu           sync.Mutex // protects what follows
 	next         *round     // readers join it until it starts

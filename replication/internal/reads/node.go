@@ -45,11 +45,13 @@ type Node struct {
 
 	peers     sync.Map    // node name -> *peerState
 	congested atomic.Bool // the node that has answered last is, see transport.RoundTrips
+	contact   contact
 }
 
 // NewNode returns a Node without groups.
 func NewNode(cfg Config) *Node {
 	n := &Node{Config: cfg}
+	n.contact.epoch = time.Now()
 	n.background, n.cancel = context.WithCancel(context.Background())
 	return n
 }
@@ -137,13 +139,20 @@ func (n *Node) WaitRecent(ctx context.Context, shards []base.ShardID, within tim
 }
 
 // Unavailable counts the shards that do not answer before ctx ends and have no leader that this
-// node knows of: one with a leader may only be slow.
+// node knows of: one with a leader may only be slow. All count while the node is cut off, since
+// it hears from a leader also if it cannot send it anything.
 func (n *Node) Unavailable(ctx context.Context) (unavailable int) {
 	groups := n.groupsOf(n.Reader.AllShards)
 	failed := map[*Group]bool{}
+	n.contact.beginProbe()
 	for i, r := range n.joinRounds(groups) {
 		_ = r.wait(ctx) // the end of ctx says nothing about the group
-		failed[groups[i]] = !r.succeeded() && (groups[i].Replica.Load() == nil || groups[i].Leader() == 0)
+		g := groups[i]
+		leaderless := g.Replica.Load() == nil || g.Leader() == 0
+		failed[g] = !r.succeeded() && leaderless && !g.servesRemotely()
+	}
+	if n.CutOffFor() > 0 {
+		return len(n.Reader.AllShards)
 	}
 	for _, id := range n.Reader.AllShards {
 		if failed[n.Reader.Shard(id).Group()] {

@@ -87,6 +87,9 @@ func (g *Group) endRound(r *round, by *GroupReplica, err error) {
 		g.holdLease(r, by)
 		g.node.Reader.Leases.refill()
 	}
+	if err == nil {
+		g.noteRound(by)
+	}
 	g.node.Engine.Instruments.Barrier.Since(r.joined)
 	r.err = err
 	close(r.done)
