@@ -4,25 +4,25 @@ import (
 	"crypto/x509"
 	"fmt"
 	"time"
+
+	"github.com/distributedcache/cache/internal/renewal"
 )
 
-const (
-	// certificateAlarm is how long before its end a certificate is told of, or in the last
-	// quarter of its life if that is shorter. Another CA has to be made known to all nodes first, which takes longer.
-	certificateAlarm = 14 * 24 * time.Hour
-	issuerAlarm      = 30 * 24 * time.Hour
-)
+// issuerAlarm is how long before its end a CA certificate is told of, or in the last quarter of its life if that is shorter. Another
+// CA has to be made known to all nodes first, which takes longer than a renewal.
+const issuerAlarm = 30 * 24 * time.Hour
 
 // ExpiryMessage returns the alert text for the first certificate of a chain to expire; "" if there is time.
 func ExpiryMessage(chain []*x509.Certificate, now time.Time) string {
 	var first *x509.Certificate
 	what, do := "", ""
 	for i, c := range chain {
-		alarm := issuerAlarm
+		soon := c.NotAfter.Sub(now) < min(issuerAlarm, c.NotAfter.Sub(c.NotBefore)/4)
 		if i == 0 {
-			alarm = certificateAlarm
+			soon = renewal.ExpiresSoon(c, now)
 		}
-		if c.NotAfter.Sub(now) >= min(alarm, c.NotAfter.Sub(c.NotBefore)/4) || first != nil && !c.NotAfter.Before(first.NotAfter) {
+		earliest := first == nil || c.NotAfter.Before(first.NotAfter)
+		if !soon || !earliest {
 			continue
 		}
 		if first, what, do = c, "the certificate of this node", "renew it"; i > 0 {

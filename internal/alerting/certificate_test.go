@@ -18,8 +18,9 @@ func TestAlertOfACertificate(t *testing.T) {
 		{365 * day, 15 * day, ""},
 		{365 * day, 13 * day, "in 312h0m0s"},
 		{365 * day, -time.Second, "expired at 2025-12-31T23:59:59Z"},
-		{day, 7 * time.Hour, ""},
-		{day, 5 * time.Hour, "expires at 2026-01-01T05:00:00Z"},
+		{day, day / 20, ""}, // the latest renewal of Vault Agent
+		{day, 30 * time.Minute, "expires at 2026-01-01T00:30:00Z"},
+		{90 * day, 3 * day, "in 72h0m0s"},
 	} {
 		own := &x509.Certificate{NotBefore: now.Add(c.left - c.life), NotAfter: now.Add(c.left)}
 		if got := ExpiryMessage([]*x509.Certificate{own}, now); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {

@@ -40,9 +40,11 @@ func (n *Node) lookCertificate(failed error) error {
 // openCredentials gets the certificate of a node of a cluster.
 func (n *Node) openCredentials(ctx context.Context) (err error) {
 	if cc := n.cfg.Cluster; cc != nil {
-		n.credentials, err = newCredentialSource(ctx, credentialConfig{
-			TLS: cc.TLS, Cluster: cc.Name, Address: cmp.Or(cc.Advertise, cc.Addr), RequireNodeID: cc.RequireNodeID,
-		})
+		n.credentials, err = newCredentialSource(ctx, cc.credentialConfig())
 	}
 	return err
+}
+
+func (c *ClusterConfig) credentialConfig() credentialConfig {
+	return credentialConfig{TLS: c.TLS, Cluster: c.Name, Address: cmp.Or(c.Advertise, c.Addr), RequireNodeID: c.RequireNodeID}
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -12,11 +13,9 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/outside"
+	"github.com/distributedcache/cache/internal/renewal"
 	"github.com/distributedcache/cache/security"
 )
-
-// silenceAlarm is the time without an answer from which Unused reports it.
-const silenceAlarm = 10 * time.Second
 
 // credentialConfig says where credentials come from, and what other nodes expect of them.
 type credentialConfig struct {
@@ -30,9 +29,8 @@ type credentialConfig struct {
 // in use while the files hold a renewal that peers would refuse, or while their disk or the provider hangs.
 // No method waits long. A nil credentialSource is that of a node without TLS.
 type credentialSource struct {
-	renewal renewal // idle with a provider
-	current *outside.Latest[*tls.Config]
-	check   *outside.Latest[struct{}] // of the files
+	source  *renewal.Source
+	demands peerDemands               // unused with a provider
 	end     atomic.Pointer[time.Time] // see End
 }
 
@@ -41,7 +39,7 @@ func newCredentialSource(ctx context.Context, cfg credentialConfig) (*credential
 	if cfg.TLS.Provider == nil && cfg.TLS.CertFile == "" {
 		return nil, nil
 	}
-	s := &credentialSource{renewal: renewal{files: cfg.TLS, requireNodeID: cfg.RequireNodeID}}
+	s := &credentialSource{demands: peerDemands{requireNodeID: cfg.RequireNodeID}}
 	s.SetAddress(cfg.Address)
 	select {
 	case err := <-outside.Start(func() error { return s.load(cfg) }):
@@ -57,25 +55,30 @@ func newCredentialSource(ctx context.Context, cfg credentialConfig) (*credential
 	}
 }
 
-func (s *credentialSource) load(cfg credentialConfig) error {
-	current, err := cfg.TLS.Credentials()
-	if err == nil && cfg.TLS.Provider == nil {
-		current, err = s.renewal.current, s.renewal.begin(current, cfg.Cluster)
-	}
-	if err != nil {
+func (s *credentialSource) load(cfg credentialConfig) (err error) {
+	if cfg.TLS.Provider != nil {
+		provide, err := cfg.TLS.Credentials()
+		if err == nil {
+			s.source, err = renewal.FromProvider(provide)
+		}
 		return err
 	}
-	first, err := current()
-	s.current = outside.NewLatest(first, current)
-	s.check = outside.NewLatest(struct{}{}, func() (struct{}, error) { return struct{}{}, s.renewal.checkFiles() })
-	return err
+	load := func() (*tls.Config, error) {
+		return security.LoadTLS(cfg.TLS.CertFile, cfg.TLS.KeyFile, cfg.TLS.CAFile)
+	}
+	if s.source, err = renewal.FromFiles(renewal.Files{Load: load, Refuse: s.demands.refusal}); err != nil {
+		return err
+	}
+	named, _, _, _ := security.NodeOf(s.source.Last().Certificates[0].Leaf) // the node refuses a malformed name
+	s.demands.domain = cmp.Or(named, cfg.Cluster)
+	return nil
 }
 
 // SetAddress notes the address that other nodes dial.
 func (s *credentialSource) SetAddress(address string) {
 	if s != nil {
 		host, _, _ := net.SplitHostPort(address) // no certificate names ""
-		s.renewal.host.Store(&host)
+		s.demands.host.Store(&host)
 	}
 }
 
@@ -84,7 +87,7 @@ func (s *credentialSource) Current() (*tls.Config, error) {
 	if s == nil {
 		return nil, nil
 	}
-	return s.current.Get()
+	return s.source.Current()
 }
 
 // Unused returns why the node cannot take up a renewed certificate; nil if it can.
@@ -92,11 +95,7 @@ func (s *credentialSource) Unused() error {
 	if s == nil {
 		return nil
 	}
-	_, err := s.check.Get()
-	if silence := max(s.check.Silence(), s.current.Silence()); silence >= silenceAlarm {
-		return fmt.Errorf("the certificate provider, or the disk with the certificate files, has not responded for %v", silence.Round(time.Second))
-	}
-	return err
+	return s.source.Unused()
 }
 
 // Certificate returns the certificate of the node; nil if it has none that can be read here, as when a function chooses it.
@@ -130,4 +129,4 @@ func (s *credentialSource) End(now time.Time) (end *time.Time) {
 }
 
 // Busy implements outside.Caller.
-func (s *credentialSource) Busy() bool { return s != nil && (s.current.Busy() || s.check.Busy()) }
+func (s *credentialSource) Busy() bool { return s != nil && s.source.Busy() }

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -91,16 +90,15 @@ func TestRenewalForAnotherNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	with := func(uris ...*url.URL) *tls.Config {
-		cfg := testkit.Signed(t, ca.Dir(), time.Now(), uris...)
-		cfg.Certificates[0].Leaf, err = x509.ParseCertificate(cfg.Certificates[0].Certificate[0])
+	with := func(uris ...*url.URL) *x509.Certificate {
+		leaf, err := x509.ParseCertificate(testkit.Signed(t, ca.Dir(), time.Now(), uris...).Certificates[0].Certificate[0])
 		if err != nil {
 			t.Fatal(err)
 		}
-		return cfg
+		return leaf
 	}
-	of := func(node string) *tls.Config { return with(security.NodeURI("bank", node)) }
-	r := renewal{domain: "bank"}
+	of := func(node string) *x509.Certificate { return with(security.NodeURI("bank", node)) }
+	r := peerDemands{domain: "bank"}
 	if own, other := r.refusal(with(), of("n")), r.refusal(with(), with(security.NodeURI("bank.example", "n"))); own != nil || other == nil {
 		t.Errorf("the first name, of its cluster: %v; of one that the others do not accept: %v", own, other)
 	}

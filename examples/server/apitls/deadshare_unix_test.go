@@ -5,6 +5,7 @@ package apitls
 import (
 	"log/slog"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -20,12 +21,14 @@ func TestFilesOnADeadShare(t *testing.T) {
 		t.Fatal(err)
 	}
 	files, err := ca.Issue("node1", "127.0.0.1")
-	c := &certificate{certFile: files.CertFile, keyFile: files.KeyFile, log: slog.New(slog.DiscardHandler)}
-	if err != nil || c.read(time.Now().Add(-2*certificateAge)) != nil {
-		t.Fatal("no certificate", err)
-	}
+	must(t, err)
+	c, err := Open(files.CertFile, files.KeyFile, slog.New(slog.DiscardHandler))
+	must(t, err)
 	testkit.DeadShare(t, files.CertFile)
-	if cert, err := c.get(nil); cert == nil || err != nil {
-		t.Error(cert, err)
-	}
+	testkit.Eventually(t, time.Minute, "the report of the disk", func() bool {
+		if cert, err := c.TLS().GetCertificate(nil); cert == nil || err != nil {
+			t.Error(cert, err)
+		}
+		return strings.Contains(c.Unused(), "has not responded")
+	})
 }

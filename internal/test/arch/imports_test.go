@@ -17,6 +17,7 @@ var layers = [][]string{
 	{"internal/diskio", "internal/keyenc", "internal/mux"},
 	{"internal/cryptfs"},
 	{"shard", "security", "security/audit", "metrics", "internal/access", "internal/backups", "internal/diagnosis", "internal/eviction"},
+	{"internal/renewal"},
 	{"storage", "internal/alerting"},
 	{"replication", "internal/archiver"},
 	{"cluster", "internal/standby"},
@@ -74,6 +75,9 @@ var sharedTypes = map[string][]string{
 	"examples/cachectl/internal/transfer": {"internal/keytext", "internal/timetext"},
 	"examples/internal/evictflag":         {"internal/keytext"},
 	"examples/server":                     {"internal/timetext"},
+
+	// The API's certificate is renewed like that of a node.
+	"examples/server/apitls": {"internal/renewal"},
 
 	// The programs wait and split command lines as the library does.
 	"examples/loadgen/load":        {"internal/backoff"},
