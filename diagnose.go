@@ -47,6 +47,8 @@ type (
 	//	type Diagnosis struct {
 	//		OK       bool // all nodes serve reads and writes
 	//		Problems []Problem
+	//		// Reached lists the nodes whose reports the diagnosis rests on.
+	//		Reached []string
 	//	}
 	Diagnosis = base.Diagnosis
 	// Problem is a condition that requires operator action, with the recommended
@@ -70,6 +72,9 @@ type (
 	//		Shards []int
 	//		Left   int
 	//		Voters int
+	//		// CannotRestart is set if the only objection is that the node would not start
+	//		// again. It may still be stopped to replace its disk or to retire it.
+	//		CannotRestart bool
 	//	}
 	StopCheck = base.StopCheck
 	// DrainPlan describes the moves that draining a node would cause.
@@ -90,6 +95,9 @@ type (
 	//		// Waits explains what is blocking a pending regrouping of shards. It is empty
 	//		// if nothing is.
 	//		Waits string
+	//		// Unknown is why the pending moves could not be determined, as without a
+	//		// quorum. Moves is empty then.
+	//		Unknown string
 	//	}
 	Repairs = base.Repairs
 	// ClusterEvent is an entry in the cluster's event log.
@@ -164,7 +172,10 @@ func (a *Admin) Reports(ctx context.Context, n int) ([]NodeReport, error) {
 }
 
 // Diagnose queries all nodes and reports unreachable nodes, shards without a
-// quorum, and active alerts, each with its cause and a recommended fix.
+// quorum, and active alerts, each with its cause and a recommended fix. Nodes that
+// cannot serve come first. Each node tests new connections to its peers, which takes
+// up to 1.5 seconds if some fail. A node that reaches only a minority says that it
+// cannot tell whether the others are down.
 func (a *Admin) Diagnose(ctx context.Context) (Diagnosis, error) { return a.node.Diagnose(ctx) }
 
 // CanStop reports whether every shard would keep its quorum if the node were
@@ -174,9 +185,14 @@ func (a *Admin) Diagnose(ctx context.Context) (Diagnosis, error) { return a.node
 //
 // Nodes that cannot replicate, for example because of a full disk or an expired
 // certificate, do not count toward a quorum and are named in StopCheck.Reason.
+// The remaining nodes must also be able to open new connections to each other.
 // Other replicas get 2 seconds to catch up to their leader's position at the time
 // of the call. The result is negative while any shard has no leader. With a
 // replication factor of 1, only a drained node can be stopped.
+//
+// A serving node with replicas must also pass [Preflight] and
+// [ObserveOptions].CheckRestart. Otherwise StopCheck.CannotRestart is set, which you
+// can ignore if the node is not to start with its data again.
 func (a *Admin) CanStop(ctx context.Context, nodeID string) (StopCheck, error) {
 	return a.node.CanStop(ctx, nodeID)
 }

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"context"
 	"crypto/tls"
 	"log/slog"
 	"time"
@@ -401,6 +402,11 @@ type ObserveOptions struct {
 	// Alerts sets the thresholds for alerts on latency, errors, slow disks and
 	// similar conditions.
 	Alerts AlertOptions
+	// CheckRestart, if not nil, returns an error if your program would not start
+	// again, for example because one of its own files is gone. [Admin.CanStop] calls
+	// it on the node that is to stop, besides [Preflight]. It should take less than
+	// a second, and must not call the cache.
+	CheckRestart func(context.Context) error
 }
 
 // AlertOptions sets alert thresholds. A zero field selects the default. A negative

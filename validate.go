@@ -349,6 +349,8 @@ func (o *Options) resolve() node.Config {
 		OnAlert:    o.Observe.OnAlert,
 		Alerts:     o.Observe.Alerts,
 		OnFatal:    o.OnFatal,
+
+		CheckRestart: o.Observe.CheckRestart,
 	}
 }
 

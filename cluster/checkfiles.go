@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/distributedcache/cache/cluster/internal/bootstrap"
 	"github.com/distributedcache/cache/cluster/internal/catalog"
@@ -32,4 +33,33 @@ func CheckFiles(files Files, member bool) (problems []string, err error) {
 	_, failed = LoadEviction(files)
 	note(EvictionFile, failed)
 	return problems, err
+}
+
+// checkMemberOf returns an error if a node would found or join a cluster that its data do not belong to.
+func (c *Config) checkMemberOf(m *membership) error {
+	if m.ListedBy != "" {
+		return errListed(m.Node, m.ListedBy)
+	}
+	if c.MemberOf != "" && m.Cluster == "" {
+		return fmt.Errorf("%w: the data directory belongs to cluster %s, but its file %s is missing; restore the whole directory, or start the node with an empty one",
+			base.ErrCorrupt, c.MemberOf, membershipFile)
+	}
+	return nil
+}
+
+// CheckMembership makes the checks of Open on the files of a member. It uses MemberOf, Name and Files of the config.
+func CheckMembership(cfg Config) error {
+	m, err := readMembership(cfg.Files, "")
+	if err == nil {
+		err = cfg.checkMemberOf(m)
+	}
+	if err != nil {
+		return err
+	}
+	cfg.Logger = slog.New(slog.DiscardHandler)
+	c := &Cluster{cfg: cfg, membership: m, catalog: catalog.NewCache()}
+	if err := c.loadCatalog(); err != nil {
+		return err
+	}
+	return c.checkConfig(c.catalog.State())
 }

@@ -69,6 +69,8 @@ type Config struct {
 	Report func(ctx context.Context, question []byte) ([]byte, error)
 	// Expired reports whether the certificate of this node has expired; nil if it has none.
 	Expired func() bool
+	// OutOfDescriptors reports whether the process cannot open files. It may be nil.
+	OutOfDescriptors func() bool
 	// CertifiedSince returns when the certificate became valid that a node has shown last, if it has shown one with its name. It may be nil.
 	CertifiedSince func(node string) (since time.Time, shown bool)
 	// Calls returns how many calls the callers of this node have made; nil if that is not known.

@@ -4,16 +4,13 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/errno"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/mux"
 )
 
 // Liveness probes, for Cache.Members and for the alerts of watch.go. They are a request of their own because older nodes reject
@@ -29,6 +26,9 @@ const (
 	presenceFailures = 2
 	// quorumTimeout is how long a node counts as serving without reaching a majority.
 	quorumTimeout = 3 * time.Second
+	// A probe from a member shows that it runs: for heardBriefly, in which its next one is due, and for heardTimeout if ours
+	// were failing by then.
+	heardBriefly, heardTimeout = watchInterval * 3 / 2, 5 * time.Second
 )
 
 // presence holds the results of the probes. Until somebody calls Members, only the watched members are probed, less often and
@@ -41,7 +41,8 @@ type presence struct {
 
 	mu       sync.Mutex // a leaf lock; protects the fields below
 	peers    map[string]*peerPresence
-	quorumAt time.Time // when this node last reached a majority
+	heard    map[string]time.Time // when the last probe from each member arrived
+	quorumAt time.Time            // when this node last reached a majority
 }
 
 type peerPresence struct {
@@ -50,6 +51,9 @@ type peerPresence struct {
 	failures      int
 	probing       bool
 	result        probeResult
+	cause         base.LinkCause // of the last probe
+	failingSince  time.Time      // when the probes began to fail
+	lostPackets   time.Time      // when one last failed by base.LinkLargePackets
 }
 
 // probeResult is how the last probe of a member ended.
@@ -64,7 +68,10 @@ const (
 )
 
 func newPresence() *presence {
-	return &presence{wanted: make(chan struct{}), probed: make(chan struct{}), news: make(chan struct{}, 1), peers: map[string]*peerPresence{}}
+	return &presence{
+		wanted: make(chan struct{}), probed: make(chan struct{}), news: make(chan struct{}, 1), peers: map[string]*peerPresence{},
+		heard: map[string]time.Time{},
+	}
 }
 
 func (p *presence) want() { p.demand.Do(func() { close(p.wanted) }) }
@@ -187,10 +194,10 @@ func (c *Cluster) probeMembers(ctx context.Context, probes *sync.WaitGroup, ids 
 
 // finish notes how a probe has ended. wasAlive is what gossip said before the probe.
 func (p *presence) finish(peer *peerPresence, err error, wasAlive bool) {
-	result := probeFailed
+	result, cause := probeFailed, mux.CauseOf(err)
 	if err == nil {
 		result = probeAnswered
-	} else if wasAlive && errno.Is(err, syscall.ECONNREFUSED) {
+	} else if wasAlive && cause == base.LinkRefused {
 		result = probeRefused
 	}
 	p.mu.Lock()
@@ -201,7 +208,67 @@ func (p *presence) finish(peer *peerPresence, err error, wasAlive bool) {
 		default:
 		}
 	}
-	peer.probing, peer.result = false, result
+	if peer.cause == "" {
+		peer.failingSince = time.Now()
+	}
+	if cause == base.LinkLargePackets {
+		peer.lostPackets = time.Now()
+	}
+	peer.probing, peer.result, peer.cause = false, result, cause
+}
+
+// probeRequest is the payload of a probe: a version and the ID of its sender. Older releases ignore it.
+func (c *Cluster) probeRequest() []byte { return append([]byte{probeRequestVersion}, c.cfg.NodeID...) }
+
+const probeRequestVersion = 1
+
+// noteProbe records the sender of a probe, if it names a member.
+func (c *Cluster) noteProbe(request []byte) {
+	if len(request) < 2 || request[0] != probeRequestVersion {
+		return
+	}
+	n, found := c.catalog.State().Node(string(request[1:]))
+	if !found {
+		return
+	}
+	p := c.presence
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.heard[n.ID] = time.Now()
+}
+
+// heardFrom returns when the last probe from a member arrived; zero if none has.
+func (p *presence) heardFrom(id string) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.heard[id]
+}
+
+// signsOf reports whether probes in either direction show that a member runs, and whether its port refused the last one.
+func (p *presence) signsOf(id string) (runs, refused bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	heard, peer := p.heard[id], p.peers[id]
+	if peer == nil {
+		return time.Since(heard) < heardBriefly, false
+	}
+	limit := heardBriefly
+	if heard.After(peer.failingSince) {
+		limit = heardTimeout
+	}
+	return peer.result == probeAnswered || time.Since(heard) < limit, peer.cause == base.LinkRefused
+}
+
+// losingPackets returns the members whose probes have lately failed because large packets were lost.
+func (p *presence) losingPackets() (ids []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for id, peer := range p.peers {
+		if time.Since(peer.lostPackets) < stableTime { // other probes time out before the handshake does
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 // resultOf returns how the last probe of a member ended.
@@ -218,7 +285,7 @@ func (p *presence) resultOf(id string) probeResult {
 func (c *Cluster) probeLiveness(ctx context.Context, id string, _ *peerPresence) error {
 	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
 	defer cancel()
-	_, err := c.call(ctx, id, methodCatalog, wire.AppendUint64(nil, math.MaxUint64))
+	_, err := c.call(ctx, id, methodIdentify, c.probeRequest())
 	if err == nil {
 		c.tellAhead(ctx, id)
 	}
@@ -228,7 +295,7 @@ func (c *Cluster) probeLiveness(ctx context.Context, id string, _ *peerPresence)
 func (c *Cluster) probePresence(ctx context.Context, id string, peer *peerPresence) error {
 	ctx, cancel := context.WithTimeout(ctx, presenceTimeout)
 	defer cancel()
-	response, err := c.call(ctx, id, methodPresence, nil)
+	response, err := c.call(ctx, id, methodPresence, c.probeRequest())
 	c.presence.mu.Lock()
 	peer.record(response, err, ctx.Err() != nil)
 	answered := peer.failures == 0

@@ -18,7 +18,7 @@ const (
 	methodBootstrap uint8 = 2 // from bootstrap.Bootstrapper to Bootstrapper
 	methodJoin      uint8 = 3 // a joinRequest; the answer is a catalog.State
 	methodCatalog   uint8 = 4 // an epoch; the answer is a newer catalog.State, or nothing
-	methodIdentify  uint8 = 5 // see encodeIdentity
+	methodIdentify  uint8 = 5 // nothing or a probeRequest; for the answer see encodeIdentity
 	methodWake      uint8 = 6 // no payload; the node reads the catalog, and reconciles if it leads that; the answer is RegroupWaits
 	methodPush      uint8 = 7 // a newer catalog.State; the node uses its roles and tokens when it answers
 	methodDisk      uint8 = 8 // see nodeUsage
@@ -33,7 +33,7 @@ const (
 	methodAhead  uint8 = 16 // see tellAhead
 
 	methodSlowness uint8 = 17 // no payload; see slowness.Monitor.Answer
-	methodPresence uint8 = 18 // no payload; the response is a probeResponse
+	methodPresence uint8 = 18 // nothing or a probeRequest; the response is a probeResponse
 
 	methodEnterHot uint8 = 19 // methodJoin of a node that knows catalog.HotFormat
 
@@ -63,6 +63,7 @@ func (h handler) Serve(ctx context.Context, method uint8, request []byte) ([]byt
 	case methodCatalog:
 		return c.handleCatalog(request)
 	case methodIdentify:
+		c.noteProbe(request)
 		return encodeIdentity(*c.directory.Load(), c.boot), nil
 	case methodRelay:
 		return c.handleRelay(ctx, request)
@@ -98,6 +99,7 @@ func (h handler) Serve(ctx context.Context, method uint8, request []byte) ([]byt
 	case methodSlowness:
 		return c.slowness.Answer(), nil
 	case methodPresence:
+		c.noteProbe(request)
 		return c.handlePresence()
 	case methodEviction:
 		return nil, host.Evictor.Receive(request)

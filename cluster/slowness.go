@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 
 	"github.com/distributedcache/cache/cluster/internal/slowness"
 )
@@ -11,7 +12,14 @@ func (c *Cluster) slownessLoop(ctx context.Context) {
 	c.slowness.Run(ctx, slowness.Config{
 		Self: c.cfg.NodeID, Pool: c.pool, Address: c.router.address, Method: methodSlowness, Echo: streamEcho,
 		Syncs: c.host.Load().LogSyncs, SlowReads: c.host.Load().Store.Watchdog().SlowReads,
-		Peers: func() ([]string, bool) { return c.gossipView().Peers(c.catalog.State(), c.cfg.NodeID) },
-		Alert: c.cfg.Alert,
+		Peers: c.slownessPeers, Alert: c.cfg.Alert,
 	})
+}
+
+// slownessPeers returns the members that are up. Gossip misses those that run but lose large packets, since it needs handshakes.
+func (c *Cluster) slownessPeers() (up []string, mayYield bool) {
+	up, mayYield = c.gossipView().Peers(c.catalog.State(), c.cfg.NodeID)
+	up = append(up, c.presence.losingPackets()...)
+	slices.Sort(up)
+	return slices.Compact(up), mayYield
 }

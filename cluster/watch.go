@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/distributedcache/cache/cluster/internal/placement"
-	"github.com/distributedcache/cache/internal/alerting"
 )
 
 const (
@@ -19,11 +18,11 @@ const (
 )
 
 // watchLoop finds nodes that have crashed, and raises their alerts. Gossip alone takes up to ten seconds to be sure, and
-// reconciliation waits for a majority.
+// reconciliation waits for a majority. It also has an idle node find out whether it could serve.
 func (c *Cluster) watchLoop(ctx context.Context) {
-	var raised alerting.Raised
-	defer c.updateNodeAlerts(&raised)
+	var raised silenceAlerts
 	for ctx.Err() == nil {
+		c.host.Load().ProbeShards()
 		if c.noteCrashes() {
 			c.wakeReconciliation()
 		}
@@ -51,16 +50,17 @@ func (c *Cluster) noteCrashes() (changed bool) {
 	return changed
 }
 
-// Down returns the members that do not answer, ordered by name, and the number of all members.
+// Down returns the members that are down, ordered by name, and the number of all members. It leaves out those whose silence may
+// be the fault of this node.
 func (c *Cluster) Down() (down []string, members int) {
-	all := placement.MemberIDs(c.catalog.State())
-	for _, node := range all {
-		if c.isDown(node) {
+	verdicts, _ := c.judgeMembers()
+	for node, verdict := range verdicts {
+		if verdict == memberDown || verdict == memberWithdrawn {
 			down = append(down, node)
 		}
 	}
 	slices.Sort(down)
-	return down, len(all)
+	return down, len(c.Members())
 }
 
 // isDown reports whether a node has crashed, or has been away for longer than a restart takes.

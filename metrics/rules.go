@@ -33,10 +33,12 @@ func Rules() map[string]string {
 		"master_key":          "MasterKey",
 		"no_leader":           "ShardWithoutLeader",
 		"no_majority":         "NoMajority",
+		"node_isolated":       "NodeIsolated",
 		"node_silent":         "NodeDown",
 		"not_a_member":        "NotAMember",
 		"options_ignored":     "OptionsIgnored",
 		"other_cluster":       "OtherCluster",
+		"out_of_descriptors":  "OutOfDescriptors",
 		"reads_slow":          "ReadsSlow",
 		"replica_behind":      "ReplicaBehind",
 		"replica_damaged":     "ReplicaDamaged",
@@ -63,7 +65,9 @@ func Rules() map[string]string {
 
 		// The server raises these.
 		"api_certificate_expires": "APICertificateExpires",
+		"api_certificate_unused":  "APICertificateUnused",
 		"client_ca_shared":        "ClientCAShared",
+		"connections_refused":     "ConnectionsRefused",
 		"crl_missing":             "CRLMissing",
 		"crl_outdated":            "CRLOutdated",
 		"redis_refusals":          "RedisRefusals",

@@ -53,8 +53,7 @@ func identify(fsys vfs.FS, cfg Config) (id Identity, fresh bool, err error) {
 	case id.ClusterID == cfg.ClusterID || id.ClusterID == "":
 		return id, false, nil
 	case cfg.ClusterID == "":
-		return Identity{}, false, fmt.Errorf("%w: the data directory belongs to a node of cluster %s; open it with the cluster options",
-			base.ErrInvalid, id.ClusterID)
+		return Identity{}, false, errNeedsCluster(id)
 	default:
 		return Identity{}, false, fmt.Errorf("%w: the data directory belongs to cluster %s, not %s", base.ErrInvalid, id.ClusterID, cfg.ClusterID)
 	}

@@ -17,12 +17,12 @@ tests:
         alertname: NodeDown
         exp_alerts:
           - exp_labels: {job: cache, instance: b, severity: page, cache_alert: node_silent}
-            exp_annotations: {summary: 'b is down', description: 'Restart the node. If it is permanently lost, remove it with cachectl remove.'}
+            exp_annotations: {summary: 'b is down', description: 'Run cachectl doctor. Start the node if it is not running. If it is permanently lost, remove it with cachectl remove.'}
       - eval_time: 3m
         alertname: ShardWithoutLeader
         exp_alerts:
           - exp_labels: {job: cache, severity: page, cache_alert: no_leader}
-            exp_annotations: {summary: 'Some shards have no leader and serve only stale reads', description: 'Restart the nodes that are down.'}
+            exp_annotations: {summary: 'Some shards have no leader and serve only stale reads', description: 'Run cachectl doctor, and start the nodes that are down.'}
   # In Kubernetes, the series of a deleted pod disappears. The other nodes report its name.
   - interval: 10s
     input_series:
@@ -37,7 +37,7 @@ tests:
         alertname: NodeDown
         exp_alerts:
           - exp_labels: {job: kubernetes-pods, subject: cache-2, severity: page, cache_alert: node_silent}
-            exp_annotations: {summary: 'cache-2 is down', description: 'Restart the node. If it is permanently lost, remove it with cachectl remove.'}
+            exp_annotations: {summary: 'cache-2 is down', description: 'Run cachectl doctor. Start the node if it is not running. If it is permanently lost, remove it with cachectl remove.'}
   # Hourly backups fail on the first day.
   - interval: 10s
     input_series:
@@ -99,7 +99,7 @@ tests:
         alertname: ShardWithoutLeader
         exp_alerts:
           - exp_labels: {job: kubernetes-pods, severity: page, cache_alert: no_leader}
-            exp_annotations: {summary: 'Some shards have no leader and serve only stale reads', description: 'Restart the nodes that are down.'}
+            exp_annotations: {summary: 'Some shards have no leader and serve only stale reads', description: 'Run cachectl doctor, and start the nodes that are down.'}
   # A replica that is scraped later than the others does not lag. One that has stopped does.
   - interval: 10s
     input_series:

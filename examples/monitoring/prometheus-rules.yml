@@ -11,7 +11,7 @@ groups:
         labels: {severity: page, cache_alert: node_silent}
         annotations:
           summary: '{{ or $labels.subject $labels.instance `A node` }} is down'
-          description: 'Restart the node. If it is permanently lost, remove it with cachectl remove.'
+          description: 'Run cachectl doctor. Start the node if it is not running. If it is permanently lost, remove it with cachectl remove.'
       # A shard whose replicas are all down has no series, so the rule also counts shards. If all pods are gone, no series
       # remain. That case pages for one day, even if the cluster was deleted on purpose.
       - alert: ShardWithoutLeader
@@ -20,7 +20,7 @@ groups:
         labels: {severity: page, cache_alert: no_leader}
         annotations:
           summary: 'Some shards have no leader and serve only stale reads'
-          description: 'Restart the nodes that are down.'
+          description: 'Run cachectl doctor, and start the nodes that are down.'
       - alert: Errors
         expr: 'sum by (job) (rate(cache_operations_total{outcome=~"unavailable|indeterminate|overloaded|no_space|corrupt|other"}[5m])) / sum by (job) (rate(cache_operations_total[5m])) > 0.01'
         for: 5m
@@ -48,7 +48,7 @@ groups:
         labels: {severity: ticket, cache_alert: under_replicated}
         annotations:
           summary: '{{ $value }} shards are under-replicated'
-          description: 'Restart the missing nodes or add a node.'
+          description: 'Start the missing nodes or add a node.'
       - alert: ZoneHoldsQuorum
         expr: 'max by (job) (cache_zone_dependent_shards) > 0'
         for: 1h
@@ -238,6 +238,13 @@ groups:
         annotations:
           summary: 'The API certificate of {{ $labels.node }} expires soon or has expired'
           description: 'Renew the certificate and replace its files. The server reloads them within a minute, without a restart.'
+      - alert: APICertificateUnused
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="api_certificate_unused"}) == 1'
+        for: 10m
+        labels: {severity: ticket, cache_alert: api_certificate_unused}
+        annotations:
+          summary: '{{ $labels.node }} cannot load a new API certificate'
+          description: 'Install a matching certificate and key for this server. Until then, do not restart it.'
       - alert: IdentitiesInvalid
         expr: 'max by (job, node, subject) (cache_alert_active{alert="identities_invalid"}) == 1'
         for: 5m
@@ -328,7 +335,7 @@ groups:
         labels: {severity: page, cache_alert: no_majority}
         annotations:
           summary: '{{ $labels.node }} cannot reach a quorum of the nodes that manage the cluster'
-          description: 'Restart the nodes that are down.'
+          description: 'Run cachectl doctor, and start the nodes that are down.'
       - alert: NotAMember
         expr: 'max by (job, node, subject) (cache_alert_active{alert="not_a_member"}) == 1'
         labels: {severity: ticket, cache_alert: not_a_member}
@@ -347,6 +354,26 @@ groups:
         annotations:
           summary: 'The seed {{ $labels.subject }} of {{ $labels.node }} is a standalone server or belongs to another cluster'
           description: 'Its clients see other data. If it has lost its disk, move its data directory away and start it with seeds. Otherwise correct the seeds.'
+      - alert: NodeIsolated
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="node_isolated"}) == 1'
+        for: 30s
+        labels: {severity: page, cache_alert: node_isolated}
+        annotations:
+          summary: '{{ $labels.node }} cannot reach most other nodes'
+          description: 'Run cachectl doctor on the other nodes. If they are running, do not restart them: check DNS, routes and firewall rules.'
+      - alert: OutOfDescriptors
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="out_of_descriptors"}) == 1'
+        for: 30s
+        labels: {severity: page, cache_alert: out_of_descriptors}
+        annotations:
+          summary: '{{ $labels.node }} is out of file descriptors'
+          description: 'Find what holds them, or raise the limit. The node recovers automatically.'
+      - alert: ConnectionsRefused
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="connections_refused"}) == 1'
+        labels: {severity: ticket, cache_alert: connections_refused}
+        annotations:
+          summary: '{{ $labels.node }} refuses client connections to save file descriptors'
+          description: 'Find the client that holds too many connections, or raise the descriptor limit.'
       - alert: LinkDown
         expr: 'max by (job, node, subject) (cache_alert_active{alert="link_down"}) == 1'
         labels: {severity: ticket, cache_alert: link_down}
@@ -388,7 +415,7 @@ groups:
         labels: {severity: page, cache_alert: replicas_differ}
         annotations:
           summary: 'A replica on {{ $labels.node }} differs from another, and neither has a majority'
-          description: 'Keep all data directories and restart the nodes that are down. Run cachectl compare to list the keys.'
+          description: 'Keep all data directories and start the nodes that are down. Run cachectl compare to list the keys.'
       - alert: ReplicaUnchecked
         expr: 'max by (job, node, subject) (cache_alert_active{alert="replica_unchecked"}) == 1'
         labels: {severity: ticket, cache_alert: replica_unchecked}
@@ -400,7 +427,7 @@ groups:
         labels: {severity: page, cache_alert: replica_damaged}
         annotations:
           summary: 'The replica of group {{ $labels.subject }} on {{ $labels.node }} is corrupt and cannot be replaced'
-          description: 'Restart the other nodes that have replicas of its shards.'
+          description: 'Start the other nodes that have replicas of its shards, if they are down.'
       - alert: AuditFailed
         expr: 'max by (job, node, subject) (cache_alert_active{alert="audit_failed"}) == 1'
         labels: {severity: page, cache_alert: audit_failed}

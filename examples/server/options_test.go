@@ -25,6 +25,7 @@ var optionsWithoutFlag = map[string]string{
 	"Limits.CallTimeout":     "it applies to calls without a deadline, and requests have --request-timeout",
 	"Observe.Logger":         "an object, which the --log flags configure",
 	"Observe.Registerer":     "an object, which the metrics port serves",
+	"Observe.CheckRestart":   "a callback, with which the server checks its own files",
 }
 
 // optionsSetAtStart need a file or the network, so staticOptions lacks them.

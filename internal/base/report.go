@@ -65,6 +65,8 @@ type Problem struct {
 type Diagnosis struct {
 	OK       bool      `json:"ok"` // all nodes serve reads and writes
 	Problems []Problem `json:"problems"`
+	// Reached lists the nodes whose reports the diagnosis rests on.
+	Reached []string `json:"reached,omitempty"`
 }
 
 // StopCheck says whether a node can be stopped without an outage.
@@ -77,6 +79,19 @@ type StopCheck struct {
 	Shards []int `json:"shards"`
 	Left   int   `json:"left"`
 	Voters int   `json:"voters"`
+	// CannotRestart is set if the only objection is that the node would not start
+	// again. It may still be stopped to replace its disk or to retire it.
+	CannotRestart bool `json:"cannot_restart,omitempty"`
+}
+
+// Obstacle is something that would keep a node from starting.
+type Obstacle struct {
+	Option string // the field of Options that it concerns, such as "Security.TLS"; may be empty
+	Err    error
+	// Certain is set if every start with these options would fail. It is not set if
+	// this machine does not have the node's data, this user may not read a file, or
+	// a service does not respond.
+	Certain bool
 }
 
 // DrainPlan says what would happen if a node were drained.
@@ -103,6 +118,9 @@ type Repairs struct {
 	// Waits explains what is blocking a pending regrouping of shards. It is empty
 	// if nothing is.
 	Waits string `json:"waits,omitempty"`
+	// Unknown is why the pending moves could not be determined, as without a
+	// quorum. Moves is empty then.
+	Unknown string `json:"unknown,omitempty"`
 }
 
 // BackupInfo describes a backup without reading it.

@@ -99,6 +99,14 @@ func (k keyFile) within(dir string) bool {
 	return err == nil && filepath.IsLocal(rel)
 }
 
+// writableHere is the only exposure that depends on who opens the file.
+const writableHere = "it is readable by its group and writable by this process"
+
+// ofThisUser marks an error that another user may not get. It matches fs.ErrPermission.
+type ofThisUser struct{ error }
+
+func (e ofThisUser) Unwrap() []error { return []error{e.error, fs.ErrPermission} }
+
 // exposure returns who besides the owner of a key file may read or change it; "" if nobody may. A group may read a file
 // of root that this process cannot change: so Kubernetes mounts secrets, for a group that only the service is in.
 func exposure(mode fs.FileMode, ofRoot bool, writable func() bool) string {
@@ -112,7 +120,7 @@ func exposure(mode fs.FileMode, ofRoot bool, writable func() bool) string {
 	case !ofRoot:
 		return "it is readable by other users in its group"
 	case writable():
-		return "it is readable by its group and writable by this process"
+		return writableHere
 	}
 	return ""
 }
@@ -135,7 +143,11 @@ func readKeyFile(path string) (seal cipher.AEAD, text bool, err error) {
 		return nil, false, diskio.Typed("key file", err)
 	}
 	if who := exposed(path, info); who != "" {
-		return invalid("%s (mode %04o); use mode 0600, or 0440 with root as the owner", who, info.Mode().Perm())
+		_, _, err := invalid("%s (mode %04o); use mode 0600, or 0440 with root as the owner", who, info.Mode().Perm())
+		if who == writableHere {
+			err = ofThisUser{err}
+		}
+		return nil, false, err
 	}
 	key, err := io.ReadAll(io.LimitReader(f, KeyBytes+1))
 	if err != nil {

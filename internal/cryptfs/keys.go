@@ -200,20 +200,26 @@ func Create(fsys vfs.FS, dir string, p Provider, plain bool) (*Keys, error) {
 	return k, nil
 }
 
-// add makes a new key the current one, and has p wrap the others too. The error wraps ErrInvalid if the
-// master key is a file in the directory: a copy of that would have both.
-func (k *Keys) add(ctx context.Context, p Provider) error {
+// NewKeyFor is NewKey for a directory, with a test that p can unwrap the key. The error wraps ErrInvalid if the master key is a file
+// in the directory: a copy of that would have both.
+func NewKeyFor(ctx context.Context, p Provider, dir string) (key, wrapped []byte, err error) {
 	asked := p
 	if b, ok := p.(bound); ok {
 		asked = b.Provider
 	}
-	if file, ok := asked.(keyFile); ok && file.current != "" && file.within(k.dir) {
-		return fmt.Errorf("%w: key file %s is inside the directory it encrypts; move it outside, so that copies of the directory do not include it", base.ErrInvalid, file.current)
+	if file, ok := asked.(keyFile); ok && file.current != "" && file.within(dir) {
+		return nil, nil, fmt.Errorf("%w: key file %s is inside the directory it encrypts; move it outside, so that copies of the directory do not include it", base.ErrInvalid, file.current)
 	}
-	key, wrapped, err := NewKey(ctx, p)
+	key, wrapped, err = NewKey(ctx, p)
 	if err == nil && wrapped != nil {
 		err = CheckWrapped(ctx, p, key, wrapped)
 	}
+	return key, wrapped, err
+}
+
+// add makes a new key the current one, and has p wrap the others too.
+func (k *Keys) add(ctx context.Context, p Provider) error {
+	key, wrapped, err := NewKeyFor(ctx, p, k.dir)
 	if err != nil {
 		return err
 	}

@@ -14,9 +14,11 @@ import (
 
 // View is what is known of a cluster.
 type View struct {
-	Nodes   []base.NodeInfo
-	Shards  []base.ShardInfo
-	Reports []base.NodeReport // of all members; with Error those that did not answer
+	Self     string // the node that has asked the others
+	Nodes    []base.NodeInfo
+	Shards   []base.ShardInfo
+	Reports  []base.NodeReport   // of all members; with Error those that did not answer
+	Evidence map[string]Evidence // by node
 	// Expired has since when the certificates are expired that nodes have shown last.
 	Expired map[string]time.Time
 	Standby base.StandbyStatus
@@ -24,18 +26,20 @@ type View struct {
 
 // The names of problems that are no alerts.
 const (
-	noLeader        = "no_leader"
-	nodeSilent      = "node_silent"
-	underReplicated = "under_replicated"
-	copiesSlow      = "copies_slow"
-	noMajority      = "no_majority"
-	slowDisk        = "slow_disk"
-	diskHangs       = "disk_hangs"
-	diskSpace       = "disk_space"
-	hotKey          = "hot_key"
-	notServing      = "not_serving"
-	regroupWaits    = "regroup_waits"
-	zoneQuorum      = "zone_quorum"
+	noLeader         = "no_leader"
+	nodeSilent       = "node_silent"
+	underReplicated  = "under_replicated"
+	copiesSlow       = "copies_slow"
+	noMajority       = "no_majority"
+	slowDisk         = "slow_disk"
+	diskHangs        = "disk_hangs"
+	diskSpace        = "disk_space"
+	outOfDescriptors = "out_of_descriptors"
+	linkMTU          = "link_mtu"
+	hotKey           = "hot_key"
+	notServing       = "not_serving"
+	regroupWaits     = "regroup_waits"
+	zoneQuorum       = "zone_quorum"
 )
 
 // The alerts about the archive. They concern the cluster, whichever node raises them.
@@ -61,15 +65,16 @@ const (
 
 // Of returns the diagnosis.
 func Of(v View) base.Diagnosis {
-	d := &doctor{View: v, unreachable: map[string]string{}, lags: v.findLags()}
+	d := &doctor{View: v, unreachable: map[string]string{}, lags: v.findLags(), standings: v.standings()}
+	d.faults = v.linkFaults(d.standings)
 	for _, r := range v.Reports {
 		if r.Error != "" {
 			d.unreachable[r.Node] = r.Error
 		}
 	}
+	d.links()
 	d.nodes()
 	d.shards()
-	d.links()
 	d.alerts()
 	d.disks()
 	d.laggards()
@@ -79,13 +84,28 @@ func Of(v View) base.Diagnosis {
 	d.rest()
 	d.dropSymptomsOfDisks()
 	slices.SortStableFunc(d.problems, func(a, b base.Problem) int {
-		return cmp.Or(cmp.Compare(rank(a.Name), rank(b.Name)), cmp.Compare(a.Node, b.Node))
+		return cmp.Or(cmp.Compare(d.urgency(a), d.urgency(b)), cmp.Compare(rank(a.Name), rank(b.Name)), cmp.Compare(a.Node, b.Node))
 	})
 	ok := len(d.leaderless) == 0
+	var reached []string
 	for _, r := range v.Reports {
-		ok = ok && (r.Error != "" || r.Health.OK)
+		if r.Error == "" {
+			ok, reached = ok && r.Health.OK, append(reached, r.Node)
+		}
 	}
-	return base.Diagnosis{OK: ok, Problems: append([]base.Problem{}, d.problems...)}
+	return base.Diagnosis{OK: ok, Problems: append([]base.Problem{}, d.problems...), Reached: reached}
+}
+
+// urgency orders the problems of an outage first, then those of nodes that run and may be serving their own callers, then the others.
+func (d *doctor) urgency(p base.Problem) int {
+	stopsCluster := p.Node == "" && rank(p.Name) <= rank(siteSuperseded)
+	switch {
+	case d.standings[p.Node] == running && len(d.leaderless) == 0:
+		return 1
+	case stopsCluster, p.Node != "" && !d.serves(p.Node):
+		return 0
+	}
+	return 2
 }
 
 // doctor collects problems.
@@ -94,6 +114,8 @@ type doctor struct {
 	unreachable map[string]string // nodes that do not answer, and why
 	leaderless  []base.ShardInfo  // shards without a leader
 	lags        map[string]lag    // by node
+	standings   map[string]standing
+	faults      []linkFault
 	problems    []base.Problem
 }
 
@@ -106,34 +128,11 @@ func (d *doctor) has(node, name string) bool {
 	return slices.ContainsFunc(d.problems, func(p base.Problem) bool { return p.Node == node && p.Name == name })
 }
 
-// dropSymptomsOfDisks removes the problems whose advice is wrong for a node whose disk hangs or is full.
+// dropSymptomsOfDisks removes the problems whose advice is wrong for a node whose disk hangs, is full or waits for a descriptor.
 func (d *doctor) dropSymptomsOfDisks() {
 	d.problems = slices.DeleteFunc(slices.Clone(d.problems), func(p base.Problem) bool {
-		return (p.Name == nodeSilent || p.Name == slowDisk) && d.has(p.Node, diskHangs) || p.Name == slowDisk && d.has(p.Node, diskSpace)
+		return p.Name == slowDisk && (d.has(p.Node, diskHangs) || d.has(p.Node, diskSpace) || d.has(p.Node, outOfDescriptors))
 	})
-}
-
-// nodes finds those that do not answer.
-func (d *doctor) nodes() {
-	missing := d.missing()
-	if slices.ContainsFunc(d.Shards, func(s base.ShardInfo) bool { return s.Leader == "" }) {
-		missing = 0 // which is said of the shards
-	}
-	for _, r := range d.Reports {
-		if r.Error == "" {
-			continue
-		}
-		after := ""
-		if missing > 0 {
-			after = fmt.Sprintf("; %d shards are under-replicated until it returns", missing)
-		}
-		why, do := d.explainUnreachable(r.Node, r.Error)
-		if end, expired := d.Expired[r.Node]; expired {
-			why += fmt.Sprintf(", and its certificate expired at %s, which prevents it from starting", end.UTC().Format(time.RFC3339))
-			do = "renew the certificate of " + r.Node + ", replace its files, and start the node if it is not running"
-		}
-		d.add(r.Node, nodeSilent, do, "%s at %s is unreachable: %s%s", r.Node, r.Addr, why, after)
-	}
 }
 
 // missing returns how many shards have fewer copies than they should.
@@ -144,73 +143,6 @@ func (d *doctor) missing() (shards int) {
 		}
 	}
 	return shards
-}
-
-// explainUnreachable explains the error that a request to a node got.
-func (d *doctor) explainUnreachable(node, err string) (why, do string) {
-	err = strings.ReplaceAll(err, "\n", "; ") // errors.Join puts line ends between errors
-	lower := strings.ToLower(err)
-	switch {
-	case strings.Contains(err, base.OfAnotherCluster):
-		return "it is using the data directory of another cluster",
-			"stop " + node + " and start it with its own data directory, or with an empty one to receive its replicas again"
-	case strings.Contains(err, base.OfAnotherNode):
-		return err[strings.Index(err, base.OfAnotherNode):],
-			"if " + node + " is running, correct its advertised address or DNS record. Otherwise restart it with its data directory. " + d.ifLost(node)
-	case strings.Contains(lower, "certificate"):
-		return "certificate verification failed (" + err + ")", "renew the certificates of all nodes. They are reloaded within a minute"
-	case strings.Contains(lower, "refused") || strings.Contains(lower, "reset"):
-		return "its process is not running", "check its log for the cause, then restart " + node + " with its data directory. " + d.ifLost(node)
-	default:
-		return "its process or the network has failed (" + err + ")",
-			"check the host of " + node + " and its network. " + d.ifLost(node)
-	}
-}
-
-// shards finds those without a leader: they have lost their majority, or are about to choose another one.
-func (d *doctor) shards() {
-	var numbers, nodes, away []string
-	lost := false // the majority of one of them
-	for _, s := range d.Shards {
-		if s.Leader != "" {
-			continue
-		}
-		d.leaderless = append(d.leaderless, s)
-		numbers = append(numbers, fmt.Sprint(s.Shard))
-		silent := 0
-		for _, n := range s.Replicas {
-			if d.unreachable[n] != "" {
-				silent++
-			}
-			if !slices.Contains(nodes, n) {
-				nodes = append(nodes, n)
-				if d.unreachable[n] != "" {
-					away = append(away, n)
-				}
-			}
-		}
-		lost = lost || silent > 0 && 2*silent >= len(s.Replicas)
-	}
-	if len(d.leaderless) == 0 {
-		return
-	}
-	slices.Sort(nodes)
-	slices.Sort(away)
-	do := "wait a few seconds and check again"
-	which := " (" + some(numbers) + ")"
-	if len(numbers) == len(d.Shards) {
-		which = ""
-	}
-	if lost {
-		do = "restart " + strings.Join(away, " or ") + " to restore quorum. If they are permanently lost, " + d.afterQuorumLoss()
-	}
-	if lost {
-		d.add("", noLeader, do, "%s; %d of %d shards have lost quorum and serve only stale reads%s",
-			Down(away, len(d.Reports)), len(d.leaderless), len(d.Shards), which)
-		return
-	}
-	d.add("", noLeader, do, "%d of %d shards have no leader and serve only stale reads%s: a majority of their nodes (%s) is reachable and is electing one",
-		len(d.leaderless), len(d.Shards), which, strings.Join(nodes, ", "))
 }
 
 // Down says which of all nodes are down.
@@ -245,8 +177,8 @@ func (d *doctor) alerts() {
 			kind, subject, _ := strings.Cut(a.Name, ":")
 			node := r.Node
 			switch kind {
-			case nodeSilent:
-				node = subject
+			case nodeSilent: // the attempts to connect decide that, not the view of one node
+				continue
 			case replicaBehind:
 				node = subject
 			case underReplicated, noMajority, copiesSlow, archiveBehind, archiveConflict, archiveDamaged, archiveGap, archivePruning, standbyBehind, siteSuperseded,
@@ -258,21 +190,21 @@ func (d *doctor) alerts() {
 				continue
 			}
 			seen[key] = true
-			d.add(node, kind, d.adviceFor(node, kind), "%s", named(node, a.Message))
+			d.add(node, kind, Advice(kind), "%s", named(node, a.Message))
 		}
 	}
 }
 
-// follows reports whether an alert says what another problem has said: copies are missing since a node is away or lags or the
-// copying takes long, and the catalog has no majority like other shards. Shards without a leader and hot keys are looked for
+// follows reports whether an alert says what another problem has said: copies are missing since a node is away, cut off or lags, or the
+// copying takes long, and the catalog has no majority like other shards. Shards without a leader, hot keys and links are looked for
 // in all nodes together.
 func (d *doctor) follows(kind string) bool {
 	switch kind {
 	case underReplicated:
-		return len(d.unreachable) > 0 || len(d.lags) > 0 || d.copiesSlow()
+		return len(d.unreachable) > 0 || len(d.lags) > 0 || len(d.faults) > 0 || d.copiesSlow()
 	case noMajority:
-		return len(d.leaderless) > 0
-	case noLeader, hotKey, linkDown:
+		return len(d.leaderless) > 0 || len(d.faults) > 0
+	case noLeader, hotKey, linkDown, nodeIsolated:
 		return true
 	}
 	return false

@@ -13,7 +13,7 @@ import (
 // healthy returns what three nodes with two shards say of themselves.
 func healthy() View {
 	all := []string{"node1", "node2", "node3"}
-	v := View{}
+	v := View{Self: "node1", Evidence: map[string]Evidence{}}
 	for _, n := range all {
 		r := base.NodeReport{Node: n, Addr: n + ":9080", Health: base.Health{OK: true, Reads: true, Writes: true}}
 		r.Stats.Storage.SyncP99 = 2 * time.Millisecond
@@ -26,11 +26,17 @@ func healthy() View {
 	return v
 }
 
-// kill has nodes not answer.
-func kill(v *View, why string, nodes ...int) {
+// kill has nodes not answer, and the connections to them fail.
+func kill(v *View, cause base.LinkCause, nodes ...int) {
 	for _, i := range nodes {
-		v.Reports[i] = base.NodeReport{Node: v.Reports[i].Node, Addr: v.Reports[i].Addr, Error: why}
+		v.Reports[i] = base.NodeReport{Node: v.Reports[i].Node, Addr: v.Reports[i].Addr, Error: "no response"}
 	}
+	dial(v, func(_, to string) base.Link {
+		if v.report(to).Error == "" {
+			return base.Link{}
+		}
+		return base.Link{Cause: cause}
+	})
 	for i := range v.Shards {
 		v.Shards[i].Missing = len(nodes)
 		if len(nodes) > 1 {
@@ -39,7 +45,7 @@ func kill(v *View, why string, nodes ...int) {
 	}
 	for i := range v.Reports {
 		if r := &v.Reports[i]; r.Error == "" {
-			r.Health.OK = len(nodes) < 2
+			r.Health.OK, r.Health.Reads = len(nodes) < 2, len(nodes) < 2
 			r.Alerts = append(r.Alerts, base.Alert{Name: "under_replicated", Message: "copies are missing"})
 			if len(nodes) > 1 {
 				r.Alerts = append(r.Alerts, base.Alert{Name: "no_majority", Message: "no majority"})
@@ -48,6 +54,20 @@ func kill(v *View, why string, nodes ...int) {
 				r.Alerts = append(r.Alerts, base.Alert{Name: "node_silent:" + v.Reports[n].Node, Message: "does not answer"})
 			}
 		}
+	}
+}
+
+// dial has each node that answers try to connect to all others.
+func dial(v *View, result func(from, to string) base.Link) {
+	for _, from := range v.Reports {
+		var links []base.Link
+		for _, to := range v.Reports {
+			if link := result(from.Node, to.Node); from.Node != to.Node && from.Error == "" {
+				link.To = to.Node
+				links = append(links, link)
+			}
+		}
+		v.Evidence[from.Node] = Evidence{Links: links}
 	}
 }
 
@@ -64,23 +84,31 @@ func TestErrorOfANodeIsOneLine(t *testing.T) {
 	}
 }
 
-// Each cause is named, once, with its node, and with what helps.
-func TestCauses(t *testing.T) {
-	for _, c := range []struct {
-		name   string
-		change func(*View)
-		ok     bool
-		want   []string // name, node, and a part of the message
-	}{
+// causeCase is a change to a healthy view, and its diagnosis.
+type causeCase struct {
+	name   string
+	change func(*View)
+	ok     bool
+	want   []string // name, node, and a part of the message
+}
+
+func causeCases() []causeCase {
+	return []causeCase{
 		{"nothing", func(*View) {}, true, nil},
 		{"a node killed", func(v *View) {
-			kill(v, "dial tcp 127.0.0.1:9082: connect: connection refused", 2)
+			kill(v, base.LinkRefused, 2)
 			v.Reports[0].Alerts = v.Reports[0].Alerts[:1]
 		}, true,
-			[]string{"node_silent node3 its process is not running; 2 shards"}},
-		{"no majority", func(v *View) { kill(v, "i/o timeout", 1, 2) }, false,
+			[]string{"node_silent node3 its process is not running or a firewall rejects them; 2 shards"}},
+		{"no majority", func(v *View) { kill(v, base.LinkRefused, 1, 2) }, false,
 			[]string{"no_leader  2 of 3 nodes are down: node2, node3; 2 of 2 shards have lost quorum", "node_silent node2 node2:9080", "node_silent node3 node3:9080"}},
-		{"a leader killed a moment ago", func(v *View) { kill(v, "connection refused", 0); v.Shards[0].Leader = "" }, false,
+		{"two nodes are silent", func(v *View) { kill(v, base.LinkSilent, 1, 2) }, false,
+			[]string{"node_isolated node1 cannot tell whether they are down or it is cut off", "no_leader  no leader that node1 can reach"}},
+		{"a dead node beside a full disk", func(v *View) { kill(v, base.LinkSilent, 2); alert(0, "disk_space", "full")(v) }, true,
+			[]string{"node_silent node3 unreachable", "disk_space node1 full"}},
+		{"an election that does not end", func(v *View) { v.Shards[0].Leader = ""; alert(0, "no_leader", "none")(v) }, false,
+			[]string{"no_leader  cannot tell why"}},
+		{"a leader killed a moment ago", func(v *View) { kill(v, base.LinkRefused, 0); v.Shards[0].Leader = "" }, false,
 			[]string{"no_leader  1 of 2 shards have no leader", "node_silent node1 its process"}},
 		{"a cluster that grows", func(v *View) { v.Shards[1].Missing = 1 }, true, []string{"under_replicated  1 of 2 shards are under-replicated"}},
 		{"a full disk", alert(0, "disk_space", "writes are refused until there is room again"), true, []string{"disk_space node1 node1: writes are refused"}},
@@ -88,22 +116,22 @@ func TestCauses(t *testing.T) {
 			v.Reports[0].Node = "a"
 			alert(0, "disk_space", "writes are refused until there is room again")(v)
 		}, true, []string{"disk_space a a: writes are refused"}},
-		{"a node of another cluster", func(v *View) { kill(v, "peer: "+base.OfAnotherCluster, 2) }, true,
+		{"a node of another cluster", func(v *View) { kill(v, "", 2); v.Reports[2].Error = "peer: " + base.OfAnotherCluster }, true,
 			[]string{"node_silent node3 it is using the data directory of another cluster"}},
 		{"writes that wait for a full disk", func(v *View) { alert(1, "disk_space", "")(v); alert(1, "slow_disk", "")(v) }, true, []string{"disk_space node2 "}},
 		{"a clock", alert(1, "clock_offset", "the clock of this node is 2s away"), true, []string{"clock_offset node2 node2: the clock"}},
 		{"a certificate", alert(1, "certificate_expires", "the certificate of this node expired"), true, []string{"certificate_expires node2 node2: the certificate"}},
 		{"a certificate, seen by others", func(v *View) {
-			kill(v, "tls: expired certificate", 1)
+			kill(v, base.LinkUntrusted, 1)
 			v.Reports[0].Alerts, v.Reports[2].Alerts = nil, nil
 		}, true,
-			[]string{"node_silent node2 certificate verification failed"}},
+			[]string{"node_isolated node2 certificate verification failed"}},
 		{"a node that cannot start for its certificate", func(v *View) {
-			kill(v, "connect: connection refused", 1)
+			kill(v, base.LinkRefused, 1)
 			v.Reports[0].Alerts, v.Reports[2].Alerts = nil, nil
 			v.Expired = map[string]time.Time{"node2": time.Unix(0, 0), "node3": time.Unix(0, 0)} // node3 answers, as connections last
 		}, true,
-			[]string{"node_silent node2 is not running, and its certificate expired at 1970-01-01T00:00:00Z"}},
+			[]string{"node_silent node2 rejects them, and its certificate expired at 1970-01-01T00:00:00Z"}},
 		{"a slow disk", func(v *View) { v.Reports[2].SlowSync = 150 * time.Millisecond }, true,
 			[]string{"slow_disk node3 is above 150ms, node1 2ms, node2 2ms"}},
 		{"one slow fsync, or a higher limit", func(v *View) { v.Reports[2].Stats.Storage.SyncP99 = 400 * time.Millisecond }, true, nil},
@@ -122,7 +150,12 @@ func TestCauses(t *testing.T) {
 			alert(1, "unheard_of", "something new")(v)
 			alert(2, "storage_failed", "the disk has failed")(v)
 		}, true, []string{"storage_failed node3 ", "slow_disk node1 ", "unheard_of node2 "}},
-	} {
+	}
+}
+
+// Each cause is named, once, with its node, and with what helps.
+func TestCauses(t *testing.T) {
+	for _, c := range causeCases() {
 		v := healthy()
 		c.change(&v)
 		d := Of(v)
@@ -180,7 +213,8 @@ func TestUnfit(t *testing.T) {
 	} {
 		v := healthy()
 		c.change(&v)
-		got := Unfit(v.Reports, c.expired, now)
+		v.Expired = c.expired
+		got := v.Unfit("node1", now)
 		all := ""
 		for _, node := range slices.Sorted(maps.Keys(got)) {
 			all += node + " " + got[node]
@@ -200,8 +234,7 @@ func TestCutOff(t *testing.T) {
 	alert(1, "link_down:node3", "cut")(&v)
 	alert(2, "link_down:node2", "cut")(&v)
 	for without, want := range map[string]map[string]string{"node1": {"node2": "cannot reach node3"}, "node2": {}, "node3": {}} {
-		got := map[string]string{}
-		if AddCutOff(got, v.Reports, without); !maps.Equal(got, want) {
+		if got := v.Unfit(without, time.Time{}); !maps.Equal(got, want) {
 			t.Errorf("without %s: %v", without, got)
 		}
 	}

@@ -1,22 +1,152 @@
 package diagnosis
 
-import "strings"
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
 
-// linkDown is the alert by which a node names another one that it does not reach, though others do.
-const linkDown = "link_down"
+	"github.com/distributedcache/cache/internal/base"
+)
 
-// links finds links between two nodes that are cut. Both ends say so, and it is one problem.
+const (
+	// linkDown is the alert by which a node names another one that it does not reach, though others do. As a problem it stands for
+	// all failed connections between nodes that serve.
+	linkDown = "link_down"
+	// nodeIsolated is a node that cannot serve because of its connections, or cannot tell who is at fault.
+	nodeIsolated = "node_isolated"
+)
+
+// mostTelling returns the failed attempt whose cause says the most about the fault.
+func mostTelling(edges []edge) edge {
+	causes := []base.LinkCause{
+		base.LinkFailed, base.LinkSilent, base.LinkStalled, base.LinkRefused, base.LinkLargePackets, base.LinkRejected, base.LinkUntrusted,
+		base.LinkOtherHost, base.LinkOtherNode, base.LinkNoName, base.LinkNoDescriptors,
+	}
+	return slices.MaxFunc(edges, func(a, b edge) int { return cmp.Compare(slices.Index(causes, a.Cause), slices.Index(causes, b.Cause)) })
+}
+
+// explainLink says what a failed attempt has shown, and what to check. from and to name the nodes at the ends.
+func explainLink(link base.Link, from, to string) (why, do string) {
+	switch link.Cause {
+	case base.LinkNoDescriptors:
+		return from + " is out of file descriptors", Advice(outOfDescriptors)
+	case base.LinkNoName:
+		return "the name does not resolve (" + link.Error + ")", "check the DNS resolver of " + from + " and the DNS records of " + to
+	case base.LinkOtherNode:
+		return link.Error[max(0, strings.Index(link.Error, base.OfAnotherNode)):], "correct the DNS record or the advertised address of " + to
+	case base.LinkOtherHost:
+		return "the certificate at that address is for another host (" + link.Error + ")",
+			"check the DNS record of " + to + ". If it is right, issue a certificate that lists the name"
+	case base.LinkUntrusted:
+		return "certificate verification failed (" + link.Error + ")", "install a valid certificate on " + to + ", or add its CA to the CA file of " + from
+	case base.LinkRejected:
+		return "the certificate of " + from + " is rejected", "install a valid certificate on " + from + ", or add its CA to the CA file of " + to
+	case base.LinkLargePackets:
+		return "TCP connects, but large packets are lost", Advice(linkMTU)
+	case base.LinkStalled:
+		return "TCP connects, but the handshake stalls", "check whether the process on " + to + " is frozen or out of file descriptors, and the MTU of the network"
+	case base.LinkRefused:
+		return "connections are refused", "check the firewall rules between " + from + " and " + to + ", and the advertised addresses"
+	}
+	return "connections fail (" + link.Error + ")", "check the routes, firewalls and switches between " + from + " and " + to
+}
+
+// links reports the failed connections between nodes that run.
 func (d *doctor) links() {
-	type link struct{ a, b string }
-	seen := map[link]bool{}
-	for _, r := range d.Reports {
-		for _, a := range r.Alerts {
-			other, cut := strings.CutPrefix(a.Name, linkDown+":")
-			if !cut || seen[link{other, r.Node}] {
-				continue
-			}
-			seen[link{r.Node, other}] = true
-			d.add("", linkDown, Advice(linkDown), "%s", a.Message)
+	blamed := map[string][]linkFault{}
+	for _, f := range d.faults {
+		blamed[f.node] = append(blamed[f.node], f)
+	}
+	for i := range d.Reports {
+		if faults := blamed[d.Reports[i].Node]; faults != nil {
+			d.blockedNode(&d.Reports[i], faults)
 		}
 	}
+	for _, f := range blamed[""] {
+		d.brokenLink(f)
+	}
+	d.linkAlerts()
+}
+
+// blockedNode reports a node with which no connection can be opened, in one direction or both.
+func (d *doctor) blockedNode(r *base.NodeReport, faults []linkFault) {
+	var edges []edge
+	for _, f := range faults {
+		edges = append(edges, f.edges...)
+	}
+	const others = "the other nodes"
+	e := mostTelling(edges)
+	what := "accepts no new connections from " + others
+	why, do := explainLink(e.Link, others, r.Node)
+	if e.from == r.Node {
+		what = "cannot open connections to " + others
+		why, do = explainLink(e.Link, r.Node, others)
+	}
+	name, effect := d.linkEffect(r.Node)
+	d.add(r.Node, name, do, "%s at %s is running, but %s: %s%s", r.Node, r.Addr, what, why, effect)
+}
+
+// brokenLink reports a link between two nodes. It is a problem of the one that cannot serve, if any.
+func (d *doctor) brokenLink(f linkFault) {
+	e := mostTelling(f.edges)
+	why, do := explainLink(e.Link, e.from, e.To)
+	node, name, effect := "", linkDown, ""
+	for _, end := range []string{e.To, e.from} {
+		if !d.serves(end) {
+			node = end
+			name, effect = d.linkEffect(end)
+		}
+	}
+	if len(f.edges) > 1 {
+		d.add(node, name, do, "no connection can be opened between %s and %s: %s%s", e.from, e.To, why, effect)
+		return
+	}
+	d.add(node, name, do, "%s cannot open connections to %s: %s%s", e.from, e.To, why, effect)
+}
+
+// linkEffect returns the name of a problem with the connections of a node, and what it means for callers.
+func (d *doctor) linkEffect(node string) (name, effect string) {
+	switch {
+	case d.serves(node):
+		return linkDown, "; an election or a restart would need such connections"
+	case d.standings[node] == responded:
+		return nodeIsolated, fmt.Sprintf("; %s cannot serve requests", node)
+	}
+	return nodeIsolated, ""
+}
+
+// linkAlerts takes over the alerts about links that the attempts have not explained, such as those of older releases. Both ends of
+// a link raise one, and it is one problem.
+func (d *doctor) linkAlerts() {
+	type pair struct{ a, b string }
+	seen := map[pair]bool{}
+	for _, f := range d.faults {
+		for _, e := range f.edges {
+			seen[pair{e.from, e.To}], seen[pair{e.To, e.from}] = true, true
+		}
+	}
+	for _, r := range d.Reports {
+		for _, a := range r.Alerts {
+			kind, other, _ := strings.Cut(a.Name, ":")
+			// A node that responds is not down, whatever an older release says that cannot reach it.
+			misjudged := kind == nodeSilent && d.standings[other] == responded && d.Evidence[r.Node].Links == nil && !d.raises(other, diskHangs)
+			switch {
+			case seen[pair{r.Node, other}]:
+				continue
+			case kind == linkDown:
+				d.add("", linkDown, Advice(linkDown), "%s", a.Message)
+			case misjudged:
+				d.add("", linkDown, Advice(linkDown), "%s gets no response from %s, which is running", r.Node, other)
+			default:
+				continue
+			}
+			seen[pair{r.Node, other}], seen[pair{other, r.Node}] = true, true
+		}
+	}
+}
+
+// raises reports whether a node has an alert.
+func (v *View) raises(node, alert string) bool {
+	return slices.ContainsFunc(v.report(node).Alerts, func(a base.Alert) bool { return a.Name == alert })
 }

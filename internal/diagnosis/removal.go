@@ -33,11 +33,3 @@ func (d *doctor) ifLost(node string) string {
 	}
 	return lead + "run cachectl remove " + node
 }
-
-// adviceFor is Advice for an alert about a node.
-func (d *doctor) adviceFor(node, name string) string {
-	if name == nodeSilent {
-		return "restart " + node + ". " + d.ifLost(node)
-	}
-	return Advice(name)
-}

@@ -24,7 +24,7 @@ func TestRemovalIsAdvisedOnlyIfItWouldWork(t *testing.T) {
 			v.Reports = append(v.Reports, base.NodeReport{Node: "node4"})
 			v.Nodes = []base.NodeInfo{{ID: "node4", State: c.spare}}
 		}
-		kill(&v, "connection refused", c.down...)
+		kill(&v, base.LinkRefused, c.down...)
 		problems := Of(v).Problems
 		if !slices.ContainsFunc(problems, func(p base.Problem) bool { return p.Node == "node3" && strings.HasSuffix(p.Do, c.want) }) {
 			t.Errorf("%+v: %+v", c, problems)

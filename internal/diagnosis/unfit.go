@@ -11,13 +11,19 @@ import (
 // stuckSync is the duration of a sync from which on a disk holds up every majority that needs it.
 const stuckSync = time.Second
 
-// Unfit returns the nodes that no majority can rely on, each with the reason: nodes that do not answer, and nodes that answer but
-// cannot replicate. Expired has the nodes whose certificates have expired as far as this node has seen, for reports that do not say.
-func Unfit(reports []base.NodeReport, expired map[string]time.Time, now time.Time) map[string]string {
+// Unfit returns the nodes that no majority can rely on once the node without has stopped, each with the reason: nodes that do not
+// answer, nodes that answer but cannot replicate, and one end of each link on which no new connection can be opened.
+func (v *View) Unfit(without string, now time.Time) map[string]string {
 	unfit := map[string]string{}
-	for i := range reports {
-		if why := unfitness(&reports[i], expired, now); why != "" {
-			unfit[reports[i].Node] = why
+	for i := range v.Reports {
+		if why := unfitness(&v.Reports[i], v.Expired, now); why != "" {
+			unfit[v.Reports[i].Node] = why
+		}
+	}
+	v.addBrokenLinks(unfit, without)
+	for node, evidence := range v.Evidence {
+		if evidence.CutOffFor > 0 && unfit[node] == "" {
+			unfit[node] = "is cut off from its shards"
 		}
 	}
 	return unfit
@@ -37,6 +43,8 @@ func unfitness(r *base.NodeReport, expired map[string]time.Time, now time.Time) 
 			return "has a hung disk"
 		case diskSpace:
 			return "is out of disk space"
+		case outOfDescriptors:
+			return "is out of file descriptors"
 		case "slow_node:mtu":
 			return "is losing large packets"
 		case "not_a_member":
@@ -56,19 +64,40 @@ func unfitness(r *base.NodeReport, expired map[string]time.Time, now time.Time) 
 	return ""
 }
 
-// AddCutOff adds to unfit one end of each cut link between two other nodes than the one that stops. Both ends work while a third
-// node leads, but together they are no majority.
-func AddCutOff(unfit map[string]string, reports []base.NodeReport, without string) {
-	for i := range reports {
-		node := reports[i].Node
-		for _, a := range reports[i].Alerts {
-			kind, other, _ := strings.Cut(a.Name, ":")
-			cut := kind == linkDown || kind == "link_mtu"
-			if cut && node != without && other != without && unfit[node] == "" && unfit[other] == "" {
-				unfit[node] = "cannot reach " + other
+// addBrokenLinks adds to unfit one end of each broken link between two other nodes than the one that stops. Both ends work while a
+// third node leads, or while their old connections last, but they cannot elect a leader together.
+func (v *View) addBrokenLinks(unfit map[string]string, without string) {
+	exclude := func(node, other, why string) {
+		if node != without && other != without && unfit[node] == "" && unfit[other] == "" {
+			unfit[node] = why
+		}
+	}
+	for _, f := range v.linkFaults(v.standings()) {
+		for _, e := range f.edges {
+			why, _ := explainLink(e.Link, e.from, e.To)
+			if f.node == e.To {
+				exclude(e.To, e.from, "accepts no new connections: "+why)
+			} else {
+				exclude(e.from, e.To, "cannot open connections to "+e.To+": "+why)
 			}
 		}
 	}
+	for i := range v.Reports {
+		for _, a := range v.Reports[i].Alerts {
+			if kind, other, _ := strings.Cut(a.Name, ":"); kind == linkDown || kind == linkMTU {
+				exclude(v.Reports[i].Node, other, "cannot reach "+other)
+			}
+		}
+	}
+}
+
+// CannotRestart returns why a node would not start again; "" if it would, or if nothing is lost by stopping it: it does not serve,
+// or has no replicas. Older releases do not tell.
+func (v *View) CannotRestart(node string) string {
+	if !v.serves(node) || len(v.report(node).Applied) == 0 {
+		return ""
+	}
+	return v.Evidence[node].CannotRestart
 }
 
 // NoneServes returns why no node but one could serve callers; "" if some node could.

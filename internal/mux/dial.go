@@ -56,17 +56,23 @@ func (m *Mux) dial(ctx context.Context, node, addr string, kind byte) (net.Conn,
 	if err != nil {
 		return nil, err
 	}
-	// Whatever follows ends with ctx.
-	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
+	// Whatever follows ends with ctx, but only after the socket has told why it stalled.
+	handshake, end := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer end(nil)
+	stop := context.AfterFunc(ctx, func() {
+		end(errors.Join(m.stallOf(ctx, raw), context.Cause(ctx)))
+		_ = raw.SetDeadline(time.Unix(1, 0))
+	})
 	conn := raw
 	if m.serverTLS != nil {
-		conn, err = m.dialTLS(ctx, raw, addr)
+		conn, err = m.dialTLS(handshake, raw, addr)
 	}
 	if err == nil {
 		err = m.sendHello(conn, node, kind)
 	}
 	if !stop() {
-		err = errors.Join(context.Cause(ctx), err)
+		<-handshake.Done()
+		err = context.Cause(handshake)
 	}
 	if errors.Is(err, io.EOF) {
 		err = fmt.Errorf("the peer closed the connection without responding (too many connections?): %w", err)

@@ -41,6 +41,10 @@ var (
 	ErrOtherNode = errors.New(base.OfAnotherNode)
 	// ErrBusy: there were too many connections.
 	ErrBusy = errors.New("too many connections")
+	// ErrStalled: TCP has connected, but the handshake did not end in time. The peer's process may be frozen.
+	ErrStalled = errors.New("the handshake stalled after TCP had connected")
+	// ErrLargePackets is ErrStalled with evidence that the network is at fault. TLS handshakes fill whole packets.
+	ErrLargePackets = fmt.Errorf("%w, because large packets are lost", ErrStalled)
 )
 
 // ErrKindServed is returned by Serve for a kind that is being served.

@@ -3,7 +3,6 @@ package mux
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -74,7 +73,7 @@ func (n *names) of(ctx context.Context, name string) ([]string, error) {
 	case <-timeout:
 		return known, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("looking up %s: %w", name, context.Cause(ctx))
+		return nil, &net.DNSError{Name: name, Err: context.Cause(ctx).Error(), UnwrapErr: context.Cause(ctx), IsTimeout: true}
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -1,6 +1,8 @@
 package mux
 
 import (
+	"context"
+	"errors"
 	"maps"
 	"net"
 	"slices"
@@ -23,4 +25,35 @@ func (m *Mux) closeStalled(reached net.Addr) {
 			c.raw.Close()
 		}
 	}
+}
+
+// stallOf explains a handshake whose context has ended; nil if the caller has canceled it. The kernel of a frozen process
+// acknowledges all packets, and the process dials nobody. So the network is at fault if our packets are repeated in vain, or if
+// the same host has connected to us and its first packet does not arrive.
+func (m *Mux) stallOf(ctx context.Context, raw net.Conn) error {
+	if !errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
+		return nil
+	}
+	if losesPackets(raw) || m.awaitsHelloFrom(raw.RemoteAddr()) {
+		return ErrLargePackets
+	}
+	return ErrStalled
+}
+
+// slowHello is longer than a peer takes from connecting to sending its first packet.
+const slowHello = 250 * time.Millisecond
+
+// awaitsHelloFrom reports whether the host of an address has opened a connection on which nothing arrives.
+func (m *Mux) awaitsHelloFrom(addr net.Addr) bool {
+	host := addr.(*net.TCPAddr).IP
+	var late []net.Conn
+	m.mu.Lock()
+	for e := m.mu.handshakes.Front(); e != nil; e = e.Next() {
+		in := e.Value.(*incoming)
+		if in.raw.RemoteAddr().(*net.TCPAddr).IP.Equal(host) && time.Since(in.since) >= slowHello {
+			late = append(late, in.raw)
+		}
+	}
+	m.mu.Unlock()
+	return slices.ContainsFunc(late, receivedNothing)
 }

@@ -45,16 +45,36 @@ func listenOnBothFamilies(lc net.ListenConfig, address string) (net.Listener, er
 	return lc.Listen(context.Background(), "tcp6", net.JoinHostPort("::", port))
 }
 
-// stalledFor returns the age of the last acknowledgement on a connection whose retransmission timer has run out; 0 for any other.
-func stalledFor(conn net.Conn) (age time.Duration) {
+// tcpInfo returns the state of a connection, or nil if it is closed.
+func tcpInfo(conn net.Conn) (info *unix.TCPInfo) {
 	raw, err := conn.(*net.TCPConn).SyscallConn()
 	if err != nil {
-		return 0
+		return nil
 	}
 	_ = raw.Control(func(fd uintptr) { // fails if the connection is closed
-		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil && info.Retransmits > 0 {
-			age = time.Duration(info.Last_ack_recv) * time.Millisecond
+		if read, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+			info = read
 		}
 	})
-	return age
+	return info
+}
+
+// stalledFor returns the age of the last acknowledgement on a connection whose retransmission timer has run out; 0 for any other.
+func stalledFor(conn net.Conn) time.Duration {
+	if info := tcpInfo(conn); info != nil && info.Retransmits > 0 {
+		return time.Duration(info.Last_ack_recv) * time.Millisecond
+	}
+	return 0
+}
+
+// losesPackets reports whether a connection is repeating a packet, or has got a later packet without an earlier one.
+func losesPackets(conn net.Conn) bool {
+	info := tcpInfo(conn)
+	return info != nil && (info.Retransmits > 0 || info.Rcv_ooopack > 0)
+}
+
+// receivedNothing reports whether the first byte of an open connection has yet to arrive.
+func receivedNothing(conn net.Conn) bool {
+	info := tcpInfo(conn)
+	return info != nil && info.Bytes_received == 0
 }

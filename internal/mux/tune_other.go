@@ -19,3 +19,9 @@ func listenOnBothFamilies(net.ListenConfig, string) (net.Listener, error) {
 
 // stalledFor returns 0 where the system does not tell of retransmissions.
 func stalledFor(net.Conn) time.Duration { return 0 }
+
+// losesPackets returns false where the system does not tell of retransmissions.
+func losesPackets(net.Conn) bool { return false }
+
+// receivedNothing returns false where the system does not count the bytes of a connection.
+func receivedNothing(net.Conn) bool { return false }

@@ -42,10 +42,8 @@ func (n *Node) checkArchive(ctx context.Context, dir *storage.Directory) error {
 	defer cancel()
 	checked := make(chan error, 1)
 	n.outside.Go(func() {
-		var err error
-		if path := n.archiveDir(); path != "" && n.cfg.Dir != "" && Inside(backups.Resolved(path), backups.Resolved(n.cfg.Dir)) {
-			err = fmt.Errorf("%w: the archive %s is inside the data directory %s and would be lost with it; choose a directory outside it", base.ErrInvalid, path, n.cfg.Dir)
-		} else if !hasData {
+		err := n.cfg.checkArchiveOutside()
+		if err == nil && !hasData {
 			if err = archiver.Probe(ctx, store); !errors.Is(err, base.ErrInvalid) {
 				err = nil
 			}
@@ -58,6 +56,15 @@ func (n *Node) checkArchive(ctx context.Context, dir *storage.Directory) error {
 	case <-ctx.Done():
 		return nil
 	}
+}
+
+// checkArchiveOutside returns an error if the archive is inside the data directory.
+func (cfg Config) checkArchiveOutside() error {
+	share, isDir := cfg.Archive.Store.(*archiver.Share)
+	if isDir && cfg.Dir != "" && Inside(backups.Resolved(string(share.DirStore)), backups.Resolved(cfg.Dir)) {
+		return fmt.Errorf("%w: the archive %s is inside the data directory %s and would be lost with it; choose a directory outside it", base.ErrInvalid, share.DirStore, cfg.Dir)
+	}
+	return nil
 }
 
 // startArchive starts the archiver, if there is an archive. It returns the lineage that was archived before this start.

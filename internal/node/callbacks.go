@@ -55,7 +55,7 @@ func (n *Node) lookCallbacks() {
 // itself, is left behind, and is not called again.
 func (n *Node) leaveCallbacks() {
 	c := &n.callbacks
-	if !outside.Await(&c.log, &c.alerts, &c.fatal, n.credentials) {
+	if !outside.Await(&c.log, &c.alerts, &c.fatal, n.credentials, &n.restartChecks.calls) {
 		n.cfg.Logger.Warn("a callback or certificate provider is blocked or called Close; closing the node without waiting for it")
 	}
 	c.logDropped(n.cfg.Logger)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
@@ -41,7 +42,9 @@ type Config struct {
 	OnAlert    func(base.Alert)      // may be nil
 	Alerts     base.AlertOptions
 	OnFatal    func(error) // may be nil
-	Clock      base.Clock  // nil = time.Now
+	// CheckRestart returns why the program would not start again; may be nil.
+	CheckRestart func(context.Context) error
+	Clock        base.Clock // nil = time.Now
 }
 
 // ClusterConfig says which cluster a node belongs to and how it is reached.

@@ -90,7 +90,7 @@ func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Iden
 	if m.peers, err = newPeers(cc, n.credentials, &cfg.NodeID); err != nil {
 		return err
 	}
-	cfg.Eviction = n.cfg.Eviction
+	cfg.Eviction, cfg.OutOfDescriptors = n.cfg.Eviction, n.outOfDescriptors.Load
 	cfg.ExpectInferred = cc.ExpectInferred
 	cfg.HoldFormat, cfg.HeldFormat = n.cfg.Storage.HoldFormat, n.cfg.Storage.HeldFormat
 	cfg.CertifiedSince, cfg.Started, cfg.Labels = m.peers.certifiedSince, n.startTime(), n.currentLabels
@@ -147,13 +147,13 @@ func (n *Node) openReplicas(dir *storage.Directory, m *member, alone bool) (err 
 // raftDir is where raft keeps its log and files, in the data directory.
 const raftDir = "raft"
 
-// alert raises or clears an alert of the cluster.
+// alert raises or clears an alert. A node that has stopped or failed can check nothing, so it clears none.
 func (n *Node) alert(name, message string, active bool) {
 	switch {
 	case n.metrics == nil: // before the store is open nobody listens
 	case active:
 		n.metrics.Raise(name, message)
-	default:
+	case !n.life.Down():
 		n.metrics.Clear(name)
 	}
 }

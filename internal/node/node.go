@@ -58,6 +58,8 @@ type core struct {
 	recipient atomic.Pointer[backupKey]
 	// certificateExpired is set by lookCertificate while other nodes refuse new connections of this node.
 	certificateExpired atomic.Bool
+	outOfDescriptors   atomic.Bool // see lookDescriptors
+	restartChecks      restartChecks
 	credentials        *credentialSource // nil without TLS
 	callbacks          callbacks
 	watched            atomic.Bool // see metrics.Parts

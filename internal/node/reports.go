@@ -32,6 +32,10 @@ type question struct {
 	Scheduled bool `json:"scheduled,omitempty"`
 	// Prove makes the node of a standby check that it could take over; older versions ignore it.
 	Prove bool `json:"prove,omitempty"`
+	// Dial makes the node open new connections to its peers; older versions ignore it.
+	Dial bool `json:"dial,omitempty"`
+	// Preflight is a node that is to check whether it would start again; older versions ignore it.
+	Preflight string `json:"preflight,omitempty"`
 	// Archive asks for an archiveAnswer; older versions respond with a report.
 	Archive        bool           `json:"archive,omitempty"`
 	ArchiveRequest archiveRequest `json:"archive_request,omitzero"`
@@ -39,50 +43,66 @@ type question struct {
 
 // Reports has every node of the cluster report on itself.
 func (n *Node) Reports(ctx context.Context, hot, slow int) ([]base.NodeReport, error) {
-	return look(ctx, n, "reports", func() ([]base.NodeReport, error) { return n.reports(ctx, question{Hot: hot, Slow: slow}), nil })
+	return look(ctx, n, "reports", func() ([]base.NodeReport, error) {
+		reports, _ := n.reports(ctx, question{Hot: hot, Slow: slow})
+		return reports, nil
+	})
 }
 
-func (n *Node) reports(ctx context.Context, q question) []base.NodeReport {
+// reports is collect with only those keys that the caller may see.
+func (n *Node) reports(ctx context.Context, q question) ([]base.NodeReport, map[string]diagnosis.Evidence) {
 	asked := q
 	if n.who != nil { // what it may not read is left out here, so that there has to be more
-		asked = question{Hot: math.MaxInt, Slow: math.MaxInt, Prove: q.Prove}
+		asked.Hot, asked.Slow = math.MaxInt, math.MaxInt
 	}
-	reports := n.askAll(ctx, asked)
+	reports, evidence := n.collect(ctx, asked)
 	for i := range reports {
 		r := &reports[i]
 		r.HotKeys = readable(n, q.Hot, firstOf(r.HotKeys), func(h base.HotKey) base.Key { return h.Key })
 		r.SlowOps = readable(n, q.Slow, firstOf(r.SlowOps), func(o base.SlowOp) base.Key { return o.Key })
 	}
-	return reports
+	return reports, evidence
 }
 
 func firstOf[T any](list []T) func(int) []T {
 	return func(k int) []T { return list[:min(k, len(list))] }
 }
 
+// answer is the response to a question.
+type answer struct {
+	base.NodeReport
+	Evidence diagnosis.Evidence `json:"evidence,omitzero"`
+}
+
 // askAll asks all nodes, or this one if it has no peers.
 func (n *Node) askAll(ctx context.Context, q question) []base.NodeReport {
+	reports, _ := n.collect(ctx, q)
+	return reports
+}
+
+// collect is askAll that also returns the evidence of each node.
+func (n *Node) collect(ctx context.Context, q question) (reports []base.NodeReport, evidence map[string]diagnosis.Evidence) {
 	if n.member == nil {
-		return []base.NodeReport{n.report(ctx, q)}
+		return []base.NodeReport{n.report(ctx, q)}, nil
 	}
 	text, err := json.Marshal(q)
 	if err != nil {
-		return nil // numbers and a string can always be encoded
+		return nil, nil // numbers and strings can always be encoded
 	}
-	var reports []base.NodeReport
+	evidence = map[string]diagnosis.Evidence{}
 	for _, a := range n.member.cluster.AskAll(ctx, text) {
-		var r base.NodeReport
+		var got answer
 		err := a.Err
 		if err == nil {
-			err = json.Unmarshal(a.Body, &r)
+			err = json.Unmarshal(a.Body, &got)
 		}
-		r.Node, r.Addr = a.Node, a.Addr
 		if err != nil {
-			r = base.NodeReport{Node: a.Node, Addr: a.Addr, Error: err.Error()}
+			got = answer{NodeReport: base.NodeReport{Error: err.Error()}}
 		}
-		reports = append(reports, r)
+		got.Node, got.Addr = a.Node, a.Addr
+		reports, evidence[a.Node] = append(reports, got.NodeReport), got.Evidence
 	}
-	return reports
+	return reports, evidence
 }
 
 // answerReport answers the question of another node.
@@ -102,7 +122,18 @@ func (n *Node) answerReport(ctx context.Context, text []byte) ([]byte, error) {
 		return []byte("{}"), nil
 	}
 	core := &Node{core: n.core} // the one who asked knows what its caller may see
-	return json.Marshal(core.report(ctx, q))
+	var a answer
+	var tests sync.WaitGroup
+	if q.Dial {
+		tests.Go(func() { a.Evidence.Links = n.member.cluster.DialPeers() })
+	}
+	if q.Preflight == n.id {
+		tests.Go(func() { a.Evidence.CannotRestart = n.whyNoRestart() })
+	}
+	a.NodeReport = core.report(ctx, q)
+	a.Evidence.CutOffFor = n.host.CutOffFor()
+	tests.Wait()
+	return json.Marshal(a)
 }
 
 // report is what this node says of itself.
@@ -152,13 +183,13 @@ const diagnosedKeys = 10
 func (n *Node) Diagnose(ctx context.Context) (base.Diagnosis, error) {
 	return look(ctx, n, "diagnose", func() (base.Diagnosis, error) {
 		var (
-			v           diagnosis.View
+			v           = diagnosis.View{Self: n.id}
 			lists       sync.WaitGroup
 			nodes, rest error
 		)
 		lists.Go(func() { v.Nodes, nodes = n.nodes(ctx) })
 		lists.Go(func() { v.Shards, rest = n.shards(ctx) })
-		v.Reports = n.reports(ctx, question{Hot: diagnosedKeys, Prove: true})
+		v.Reports, v.Evidence = n.reports(ctx, question{Hot: diagnosedKeys, Prove: true, Dial: true})
 		lists.Wait()
 		if err := errors.Join(nodes, rest); err != nil && (len(v.Reports) == 0 || ctx.Err() != nil) {
 			return base.Diagnosis{}, cmp.Or(nodes, rest)
@@ -171,19 +202,6 @@ func (n *Node) Diagnose(ctx context.Context) (base.Diagnosis, error) {
 	})
 }
 
-// CanStop reports whether a node can be stopped without an outage.
-func (n *Node) CanStop(ctx context.Context, node string) (base.StopCheck, error) {
-	return look(ctx, n, "canstop", func() (base.StopCheck, error) {
-		switch {
-		case n.member != nil:
-			return n.canStop(ctx, node)
-		case node != n.id:
-			return base.StopCheck{}, fmt.Errorf("%w: there is no node %q", base.ErrNotFound, node)
-		}
-		return base.StopCheck{Node: node, Shards: []int{}, Reason: "it is the only node, so stopping it causes an outage"}, nil
-	})
-}
-
 // Settings returns the options that all nodes share.
 func (n *Node) Settings(ctx context.Context) (base.ClusterSettings, error) {
 	return look(ctx, n, "settings", func() (base.ClusterSettings, error) {
@@ -192,22 +210,6 @@ func (n *Node) Settings(ctx context.Context) (base.ClusterSettings, error) {
 		}
 		return n.member.cluster.Settings(ctx)
 	})
-}
-
-// canStop asks the nodes what is wrong with them, and then whether the others would do.
-func (n *Node) canStop(ctx context.Context, node string) (base.StopCheck, error) {
-	now := n.cfg.Clock()
-	reports := n.askAll(ctx, question{})
-	unfit := diagnosis.Unfit(reports, n.member.peers.expired(now), now)
-	diagnosis.AddCutOff(unfit, reports, node)
-	check, err := n.member.cluster.CanStop(ctx, node, unfit)
-	if err != nil || !check.OK {
-		return check, err
-	}
-	if why := diagnosis.NoneServes(reports, node, unfit); why != "" {
-		check.OK, check.Reason = false, "no other node would serve: "+why
-	}
-	return check, nil
 }
 
 // PlanDrain returns what a drain of a node would move.
@@ -227,9 +229,11 @@ func (n *Node) Repairs(ctx context.Context) (base.Repairs, error) {
 		if n.member == nil {
 			return out, nil
 		}
-		if plan, err := n.member.cluster.Moves(ctx); err == nil { // without a majority nothing moves
-			out.Moves = append(out.Moves, plan.Moves...)
+		plan, err := n.member.cluster.Moves(ctx)
+		if err != nil {
+			out.Unknown = "this node cannot reach a quorum of the catalog, without which no replica moves: " + err.Error()
 		}
+		out.Moves = append(out.Moves, plan.Moves...)
 		for _, r := range n.askAll(ctx, question{}) {
 			out.Steps = append(out.Steps, r.Repairs...)
 			out.Waits = cmp.Or(out.Waits, r.RegroupWaits)

@@ -50,11 +50,18 @@ func (n *Node) checkBackupPlace(ctx context.Context) error {
 	return nil
 }
 
+func checkBackupsOutside(data, dir string) error {
+	if data != "" && Inside(backups.Resolved(dir), backups.Resolved(data)) {
+		return fmt.Errorf("%w: Backup.Dir %s is inside the data directory %s and would be lost with it; choose a directory outside it", base.ErrInvalid, dir, data)
+	}
+	return nil
+}
+
 // backupPlace returns why no backups can be made in a directory. A disk that had some, or that fails for now, is no
 // reason not to serve.
 func backupPlace(data, dir string) error {
-	if data != "" && Inside(backups.Resolved(dir), backups.Resolved(data)) {
-		return fmt.Errorf("%w: Backup.Dir %s is inside the data directory %s and would be lost with it; choose a directory outside it", base.ErrInvalid, dir, data)
+	if err := checkBackupsOutside(data, dir); err != nil {
+		return err
 	}
 	err := backups.CheckPlace(dir)
 	if !errors.Is(err, base.ErrInvalid) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/access"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/metrics"
 )
 
 // policies has the roles and tokens that count for this node.
@@ -124,7 +125,11 @@ func (n *Node) policy(ctx context.Context) (*access.Policy, error) {
 	if err := n.begin(ctx); err != nil {
 		return nil, err
 	}
-	return n.rules.AwaitPolicy(ctx)
+	policy, err := n.rules.AwaitPolicy(ctx)
+	if errors.Is(err, base.ErrUnavailable) && ctx.Err() != context.Canceled {
+		n.metrics.Observe(metrics.OpGet, 0, err) // a failed read of the roles: the call that was to follow is never counted
+	}
+	return policy, err
 }
 
 // in returns the node in the hands of a principal.

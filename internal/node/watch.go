@@ -49,6 +49,7 @@ func (n *Node) watch(ctx context.Context) {
 	defer saver.Wait()
 	saver.Go(func() { n.keepEvents(ctx) })
 	var unused error
+	var exhausted time.Time
 	for looks := 0; ; looks++ {
 		if looks%minutely == 0 {
 			unused = n.lookCertificate(unused)
@@ -62,6 +63,7 @@ func (n *Node) watch(ctx context.Context) {
 		if looks == refireLooks {
 			n.resolveEarlierAlerts()
 		}
+		exhausted = n.lookDescriptors(exhausted)
 		n.look()
 		limits.Look(time.Now(), n.sample(looks, seen))
 		select {
@@ -100,6 +102,7 @@ func (n *Node) look() {
 	switch {
 	case err == nil:
 		n.metrics.Clear(alertDisk)
+	case lacksDescriptors(err): // see lookDescriptors
 	case n.store.Err() == nil && base.Retryable(err):
 		n.metrics.Raise(alertDisk, "writes are rejected until disk space is available: "+err.Error())
 	}

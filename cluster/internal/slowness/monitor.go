@@ -12,6 +12,7 @@ import (
 	"github.com/distributedcache/cache/cluster/internal/peer"
 	"github.com/distributedcache/cache/internal/alerting"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/mux"
 )
 
 const (
@@ -124,13 +125,15 @@ func (c *Config) probe(ctx context.Context, node string) probe {
 	}
 	answer, err := c.Pool.Call(ctx, addr, c.Method, nil)
 	if err != nil {
+		p.lost = errors.Is(err, mux.ErrLargePackets) // a handshake is a long message too
 		return p
 	}
 	p.score, p.answered = decodeScore(answer)
 	if p.took = time.Since(began); p.took < lateAnswer {
 		err := c.Pool.Stream(ctx, addr, c.Echo, make([]byte, longBytes), func([]byte) error { return nil })
 		silent, _ := errors.AsType[*peer.CallError](err)
-		p.echoed, p.lost = err == nil, silent != nil && silent.Sent && time.Since(began) >= probeTimeout/2
+		sent := silent != nil && (silent.Sent || errors.Is(err, mux.ErrStalled)) // the peer has just answered, so it is not frozen
+		p.echoed, p.lost = err == nil, sent && time.Since(began) >= probeTimeout/2
 	}
 	return p
 }

@@ -1,0 +1,136 @@
+package cluster
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/distributedcache/cache/cluster/internal/peer"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/mux"
+)
+
+const (
+	// testDialTimeout allows for one lost packet, and leaves time for the response within rpcTimeout.
+	testDialTimeout = 1500 * time.Millisecond
+	// testDialInterval is the least time between two rounds of test dials, each of which costs a TLS handshake per peer.
+	testDialInterval = 2 * time.Second
+	// maxLinkErrorBytes bounds an error that may quote a certificate.
+	maxLinkErrorBytes = 300
+)
+
+// dialRound is one round of test dials. links and ended are set before done is closed.
+type dialRound struct {
+	done  chan struct{}
+	links []base.Link
+	ended time.Time
+}
+
+// reusable reports whether the round is running, or has just ended.
+func (r *dialRound) reusable() bool {
+	select {
+	case <-r.done:
+		return time.Since(r.ended) < testDialInterval
+	default:
+		return true
+	}
+}
+
+// testDials shares rounds between callers.
+type testDials struct {
+	mu   sync.Mutex // a leaf lock; protects last
+	last *dialRound
+}
+
+// DialPeers opens a new connection to each member that this node watches or shares a group with, and returns the results.
+// Open connections show nothing about the ones that an election or a restart needs. The call takes up to testDialTimeout.
+func (c *Cluster) DialPeers() []base.Link {
+	d := &c.testDials
+	d.mu.Lock()
+	round, fresh := d.last, d.last == nil || !d.last.reusable()
+	if fresh {
+		round = &dialRound{done: make(chan struct{})}
+		d.last = round
+	}
+	d.mu.Unlock()
+	if fresh {
+		round.links = c.dialEach(c.dialedMembers())
+		round.ended = time.Now()
+		close(round.done)
+	}
+	<-round.done
+	return slices.Clone(round.links)
+}
+
+// dialedMembers returns the members of DialPeers, sorted.
+func (c *Cluster) dialedMembers() []string {
+	nodes := c.watchedMembers()
+	for _, r := range c.catalog.State().ReplicasOf(c.cfg.NodeID) {
+		nodes = append(nodes, c.replicaNodes(r.Group)...)
+	}
+	slices.Sort(nodes)
+	return slices.DeleteFunc(slices.Compact(nodes), func(id string) bool { return id == c.cfg.NodeID })
+}
+
+func (c *Cluster) dialEach(nodes []string) []base.Link {
+	ctx, cancel := context.WithTimeout(context.Background(), testDialTimeout)
+	defer cancel()
+	links := make([]base.Link, len(nodes))
+	var dials sync.WaitGroup
+	for i, node := range nodes {
+		dials.Go(func() { links[i] = c.testDial(ctx, node) })
+	}
+	dials.Wait()
+	return links
+}
+
+func (c *Cluster) testDial(ctx context.Context, node string) base.Link {
+	began := time.Now()
+	target, err := c.router.address(node)
+	if err == nil {
+		var conn net.Conn
+		if conn, err = c.cfg.Network.Dial(ctx, target, peer.Kind); err == nil {
+			_ = conn.Close() // nothing was sent
+			return base.Link{To: node}
+		}
+	}
+	err = c.nameOtherNode(node, err)
+	text := strings.TrimPrefix(strings.ReplaceAll(err.Error(), "\n", "; "), base.ErrUnavailable.Error()+": ")
+	text = strings.ToValidUTF8(text[:min(len(text), maxLinkErrorBytes)], "")
+	return base.Link{To: node, Cause: mux.CauseOf(err), Error: text, Heard: c.awaitProbeFrom(ctx, node, began)}
+}
+
+// nameOtherNode explains a certificate that is not for the host of a node, if it is for that of another member. The handshake
+// fails before that member can introduce itself.
+func (c *Cluster) nameOtherNode(node string, err error) error {
+	wrong, ok := errors.AsType[x509.HostnameError](err)
+	if !ok || wrong.Certificate == nil {
+		return err
+	}
+	for _, n := range c.catalog.State().Members() {
+		host, _, _ := net.SplitHostPort(n.Addr) // no certificate lists ""
+		if n.ID != node && wrong.Certificate.VerifyHostname(host) == nil {
+			return fmt.Errorf("%w: %s leads to a machine with the certificate of %q", mux.ErrOtherNode, wrong.Host, n.ID)
+		}
+	}
+	return err
+}
+
+// awaitProbeFrom reports whether a probe from a node arrives after a time. It waits for one only if the node has sent some lately.
+func (c *Cluster) awaitProbeFrom(ctx context.Context, node string, after time.Time) bool {
+	for {
+		heard := c.presence.heardFrom(node)
+		if heard.After(after) {
+			return true
+		}
+		if time.Since(heard) >= heardTimeout || c.sleep(ctx, tick/10) != nil {
+			return c.presence.heardFrom(node).After(after)
+		}
+	}
+}

@@ -1,0 +1,127 @@
+package diagnosis
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// nodes reports those that do not respond, unless their failed connections explain that.
+func (d *doctor) nodes() {
+	after := ""
+	if missing := d.missing(); missing > 0 && !slices.ContainsFunc(d.Shards, func(s base.ShardInfo) bool { return s.Leader == "" }) {
+		after = fmt.Sprintf("; %d shards are under-replicated until it returns", missing)
+	}
+	var silent []string
+	for _, r := range d.Reports {
+		end, expired := d.Expired[r.Node]
+		switch standing := d.standings[r.Node]; {
+		case standing == responded:
+		case standing == running && len(d.failedTo(r.Node)) > 0:
+		case expired:
+			why, _ := d.explainUnreachable(r.Node, r.Error)
+			d.add(r.Node, nodeSilent, "renew the certificate of "+r.Node+", replace its files, and start the node if it is not running",
+				"%s at %s is unreachable: %s, and its certificate expired at %s, which prevents it from starting%s", r.Node, r.Addr, why, end.UTC().Format(time.RFC3339), after)
+		case standing == unknown:
+			silent = append(silent, r.Node)
+		default:
+			why, do := d.explainUnreachable(r.Node, r.Error)
+			d.add(r.Node, nodeSilent, do, "%s at %s is unreachable: %s%s", r.Node, r.Addr, why, after)
+		}
+	}
+	if len(silent) > 0 {
+		d.cannotTell(silent)
+	}
+}
+
+// failedTo returns the failed attempts to connect to a node.
+func (d *doctor) failedTo(node string) []edge {
+	return slices.DeleteFunc(edgesTo(d.edges(), node), func(e edge) bool { return e.Cause == "" })
+}
+
+// explainUnreachable explains why a node has not responded to a request, which ended with err.
+func (d *doctor) explainUnreachable(node, err string) (why, do string) {
+	err = strings.ReplaceAll(err, "\n", "; ") // errors.Join puts line ends between errors
+	failed, ifDown := d.failedTo(node), "If "+node+" is not running, check its log and start it with its data directory. "+d.ifLost(node)
+	switch {
+	case strings.Contains(err, base.OfAnotherCluster):
+		return "it is using the data directory of another cluster",
+			"stop " + node + " and start it with its own data directory, or with an empty one to receive its replicas again"
+	case d.standings[node] == running:
+		return "it accepts connections, but did not respond (" + err + ")", "check again in a few seconds, then check the log, the CPU and the disk of " + node
+	case len(failed) == 0:
+		return "its process or the network has failed (" + err + ")", "check the host of " + node + " and its network. " + ifDown
+	}
+	switch e := mostTelling(failed); e.Cause {
+	case base.LinkRefused:
+		return "connections are refused, so its process is not running or a firewall rejects them",
+			"check its log for the cause, then start " + node + " with its data directory. If it is running, check the firewall rules. " + d.ifLost(node)
+	case base.LinkSilent, base.LinkFailed:
+		return "its process or the network has failed (" + e.Error + ")", "check the host of " + node + ", its network and the firewall rules. " + ifDown
+	default:
+		why, do = explainLink(e.Link, e.from, node)
+		return why, do + ". " + ifDown
+	}
+}
+
+// cannotTell reports nodes that are silent to a minority.
+func (d *doctor) cannotTell(silent []string) {
+	var failed []edge
+	for _, node := range silent {
+		failed = append(failed, d.failedTo(node)...)
+	}
+	why, do := "they do not respond", Advice(linkDown)
+	if len(failed) > 0 {
+		why, do = explainLink(mostTelling(failed).Link, d.Self, "the other nodes")
+	}
+	d.add(d.Self, nodeIsolated, "run cachectl doctor on the other nodes. If they are running, "+do+". If they are not, start them. If they are permanently lost, see docs/disaster-recovery.md",
+		"%s cannot reach %d of %d nodes (%s), and cannot tell whether they are down or it is cut off: %s", d.Self, len(silent), len(d.Reports), some(silent), why)
+}
+
+// shards reports those without a leader: they have lost their majority, their nodes cannot connect, or they are about to elect one.
+func (d *doctor) shards() {
+	var numbers, nodes []string
+	lost := false // the majority of one of them
+	for _, s := range d.Shards {
+		if s.Leader != "" {
+			continue
+		}
+		d.leaderless = append(d.leaderless, s)
+		numbers, nodes = append(numbers, fmt.Sprint(s.Shard)), append(nodes, s.Replicas...)
+		stopped := len(d.only(down, s.Replicas))
+		lost = lost || stopped > 0 && 2*stopped >= len(s.Replicas)
+	}
+	if len(d.leaderless) == 0 {
+		return
+	}
+	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
+	count, which := fmt.Sprintf("%d of %d shards", len(d.leaderless), len(d.Shards)), " ("+some(numbers)+")"
+	if len(numbers) == len(d.Shards) {
+		which = ""
+	}
+	away := d.only(down, nodes)
+	cutOff := slices.ContainsFunc(d.problems, func(p base.Problem) bool { return p.Name == nodeIsolated || p.Name == linkDown })
+	overdue := slices.ContainsFunc(nodes, func(node string) bool { return d.raises(node, noLeader) })
+	switch {
+	case lost:
+		d.add("", noLeader, "start "+strings.Join(away, " or ")+" to restore quorum, or repair the network if they are running. If they are permanently lost, "+d.afterQuorumLoss(),
+			"%s; %s have lost quorum and serve only stale reads%s", Down(away, len(d.Reports)), count, which)
+	case cutOff:
+		d.add("", noLeader, "fix the cause of the failed connections, and leave the running nodes as they are",
+			"%s have no leader that %s can reach%s, while connections between nodes fail; their replicas are on %s", count, d.Self, which, some(nodes))
+	case overdue:
+		d.add("", noLeader, "read the logs of these nodes, and check their disks and CPUs",
+			"%s have had no leader for 10 seconds and serve only stale reads%s; cannot tell why, since a majority of their nodes (%s) is reachable", count, which, some(nodes))
+	default:
+		d.add("", noLeader, "wait a few seconds for an election, and check again",
+			"%s have no leader and serve only stale reads%s; a majority of their nodes (%s) is reachable", count, which, some(nodes))
+	}
+}
+
+// only returns those of some nodes that have a standing.
+func (d *doctor) only(wanted standing, nodes []string) []string {
+	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return d.standings[node] != wanted })
+}

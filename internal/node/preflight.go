@@ -1,0 +1,146 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"syscall"
+
+	"github.com/distributedcache/cache/cluster"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/internal/errno"
+	"github.com/distributedcache/cache/internal/outside"
+	"github.com/distributedcache/cache/storage"
+)
+
+// Preflight returns what would keep a node from opening. It makes the checks of Open that need no lock and no peer, and
+// changes nothing. ctx bounds the wait for disks and providers.
+func Preflight(ctx context.Context, cfg Config) []base.Obstacle {
+	return preflight(ctx, cfg.withDefaults(), new(outside.Group))
+}
+
+// preflightRun is the state of one preflight.
+type preflightRun struct {
+	ctx       context.Context
+	calls     *outside.Group
+	hasData   bool
+	obstacles []base.Obstacle
+}
+
+func preflight(ctx context.Context, cfg Config, calls *outside.Group) []base.Obstacle {
+	p := &preflightRun{ctx: ctx, calls: calls}
+	var dir *storage.Inspection
+	err := p.try(func() (err error) {
+		dir, err = storage.Inspect(cfg.engine())
+		return err
+	})
+	if errors.Is(err, errNoResponse) {
+		p.note("Dir", err)
+		return p.obstacles
+	}
+	p.hasData = dir.Found
+	p.note("Dir", err)
+	if cfg.Cluster == nil {
+		p.note("Cluster.Addr", dir.CheckAlone())
+	} else {
+		p.checkCertificate(cfg.Cluster, cmp.Or(dir.Identity.NodeID, cfg.NodeID))
+	}
+	p.checkPlaces(cfg)
+	var files storage.Files
+	err = p.try(func() (err error) {
+		files, err = dir.Unlock(ctx)
+		return err
+	})
+	p.note("Security.Encryption.Keys", err)
+	if err == nil && cfg.Cluster != nil && dir.Identity.ClusterID != "" {
+		member := cluster.Config{MemberOf: dir.Identity.ClusterID, Name: cfg.Cluster.Name, Files: files}
+		p.note("Cluster.Name", p.try(func() error { return cluster.CheckMembership(member) }))
+	}
+	return p.obstacles
+}
+
+var errNoResponse = fmt.Errorf("%w: the disk or the provider did not respond in time", base.ErrUnavailable)
+
+// try runs a check that may hang. After errNoResponse it may still be running, so its results must not be read.
+func (p *preflightRun) try(check func() error) error {
+	ended := make(chan struct{})
+	err := p.calls.Do(p.ctx, func() error {
+		defer close(ended)
+		return check()
+	})
+	select {
+	case <-ended:
+		if err == nil || p.ctx.Err() == nil {
+			return err
+		}
+	default:
+	}
+	return errNoResponse
+}
+
+// note records an error. It is certain unless a start by another user, at another time or on the node's own machine may not meet it.
+func (p *preflightRun) note(option string, err error) {
+	if err == nil {
+		return
+	}
+	lasting := errors.Is(err, base.ErrInvalid) || errors.Is(err, base.ErrCorrupt)
+	ofThisProcess := errors.Is(err, fs.ErrPermission) || diskio.IsExhausted(err)
+	p.obstacles = append(p.obstacles, base.Obstacle{Option: option, Err: err, Certain: p.hasData && lasting && !ofThisProcess})
+}
+
+func (p *preflightRun) checkCertificate(cc *ClusterConfig, id string) {
+	if isPipe(cc.TLS.CertFile) || isPipe(cc.TLS.KeyFile) || isPipe(cc.TLS.CAFile) {
+		return
+	}
+	err := p.try(func() error {
+		source, err := newCredentialSource(p.ctx, cc.credentialConfig())
+		if err == nil {
+			_, err = newPeers(cc, source, &id)
+		}
+		return err
+	})
+	if err != nil && cc.TLS.Provider != nil { // its service may be back by the start
+		err = base.OfKind(base.ErrUnavailable, err)
+	}
+	p.note("Security.TLS", err)
+}
+
+// isPipe reports whether a path may deliver its contents only once, which are then for the start.
+func isPipe(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode()&fs.ModeNamedPipe != 0
+}
+
+// checkPlaces checks the directories that the node writes besides its own. A node starts although their disks hang.
+func (p *preflightRun) checkPlaces(cfg Config) {
+	check := func(option string, check func() error) {
+		limited, cancel := context.WithTimeout(p.ctx, placeTimeout/6)
+		defer cancel()
+		if err := p.calls.Do(limited, check); errors.Is(err, base.ErrInvalid) {
+			p.note(option, err)
+		}
+	}
+	if cfg.Backup.Every > 0 {
+		check("Backup.Dir", func() error {
+			return cmp.Or(checkBackupsOutside(cfg.Dir, cfg.Backup.Dir), checkDirectory(cfg.Backup.Dir))
+		})
+	}
+	if cfg.Audit != nil {
+		check("Security.Audit.Dir", func() error { return checkDirectory(cfg.Audit.Dir) })
+	}
+	if cfg.Archive.Store != nil {
+		check("Archive.Store", cfg.checkArchiveOutside)
+	}
+}
+
+// checkDirectory returns an error if a file is in the way of a directory.
+func checkDirectory(path string) error {
+	if info, err := os.Stat(path); errno.Is(err, syscall.ENOTDIR) || err == nil && !info.IsDir() {
+		return fmt.Errorf("%w: %s is not a directory", base.ErrInvalid, path)
+	}
+	return nil
+}
