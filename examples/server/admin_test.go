@@ -15,10 +15,12 @@ import (
 type otherAdmin struct {
 	admin
 	health  cache.Health
+	alerts  []cache.Alert
 	compact iter.Seq2[cache.Progress, error]
 }
 
 func (o *otherAdmin) Health(context.Context) (cache.Health, error)             { return o.health, nil }
+func (o *otherAdmin) Alerts(context.Context) ([]cache.Alert, error)            { return o.alerts, nil }
 func (o *otherAdmin) Compact(context.Context) iter.Seq2[cache.Progress, error] { return o.compact }
 
 func TestMonitoringRoutes(t *testing.T) {
@@ -54,6 +56,10 @@ func TestProbes(t *testing.T) {
 	a := newAPI(t, func(s *server) { s.admin, s.done = probe, done })
 	a.want(200, a.do("GET", "/healthz", ""))
 	a.want(200, a.do("GET", "/readyz", ""))
+
+	probe.alerts = []cache.Alert{{Name: "out_of_descriptors"}}
+	a.want(503, a.do("GET", "/readyz", ""))
+	probe.alerts = nil
 
 	probe.health = cache.Health{Reads: true, Problems: []string{"disk full"}}
 	got := decode[cache.Health](t, a.want(200, a.do("GET", "/readyz", "")))

@@ -19,17 +19,26 @@ func (c *config) alertSender(node string, log *slog.Logger) (*webhook.Sender, er
 	if c.alertWebhook == "" {
 		return nil, nil
 	}
-	to := webhook.Receiver{URL: c.alertWebhook, Format: c.alertFormat, Cluster: c.alertCluster}
-	if c.alertSecret != "" {
-		secret, err := os.ReadFile(c.alertSecret)
-		if err != nil {
-			return nil, fmt.Errorf("--alert-secret-file: %w", err)
-		}
-		if to.Secret = bytes.TrimSpace(secret); len(to.Secret) == 0 {
-			return nil, fmt.Errorf("--alert-secret-file: %s is empty", c.alertSecret)
-		}
+	secret, err := c.readAlertSecret()
+	if err != nil {
+		return nil, err
 	}
-	return webhook.NewSender(to, node, log), nil
+	return webhook.NewSender(webhook.Receiver{URL: c.alertWebhook, Format: c.alertFormat, Cluster: c.alertCluster, Secret: secret}, node, log), nil
+}
+
+// readAlertSecret returns the secret of the receiver, or nil if there is none.
+func (c *config) readAlertSecret() ([]byte, error) {
+	if c.alertWebhook == "" || c.alertSecret == "" {
+		return nil, nil
+	}
+	secret, err := os.ReadFile(c.alertSecret)
+	if err != nil {
+		return nil, fmt.Errorf("--alert-secret-file: %w", err)
+	}
+	if secret = bytes.TrimSpace(secret); len(secret) == 0 {
+		return nil, fmt.Errorf("--alert-secret-file: %s is empty", c.alertSecret)
+	}
+	return secret, nil
 }
 
 // shareAlerts connects the sender of a cluster member to those of the other members.
@@ -47,6 +56,10 @@ func (s *server) updateAlerts() {
 			alerts["api_certificate_expires"] = apitls.Problem(cert, time.Now())
 		}
 	}
+	if s.certificate != nil {
+		alerts["api_certificate_unused"] = s.certificate.Unused()
+	}
+	alerts["connections_refused"] = s.refusals.alert()
 	for name, message := range alerts {
 		_ = s.setAlert(name, message) // the names are valid
 	}

@@ -18,11 +18,9 @@ import (
 // printCheck does the work of --check for valid settings, and returns the exit code.
 func printCheck(from *sources, stderr io.Writer) int {
 	c := from.config
-	if err := c.checkDataDir(); err != nil {
-		_, _ = fmt.Fprintf(stderr, "cache_server: %v\n", err)
+	if !c.passesCheck(stderr) {
 		return exitUsage
 	}
-	c.certifiedName = c.findCertifiedName(context.Background())
 	if c.cluster.expectInferred {
 		c.cluster.expect = 1 + c.otherSeeds() // which may include the certified name
 	}
@@ -34,6 +32,30 @@ func printCheck(from *sources, stderr io.Writer) int {
 		}
 	}
 	return printResult(from.String())
+}
+
+// passesCheck runs the preflight and prints its findings. It reports false if a start would certainly fail.
+func (c *config) passesCheck(stderr io.Writer) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), checkTimeout)
+	defer cancel()
+	started := *c // --check prints what was set, not what the start makes of it
+	if err := started.adoptStoredState(ctx); err != nil {
+		_, _ = fmt.Fprintf(stderr, "cache_server: %v\n", err)
+		return false
+	}
+	c.certifiedName = started.certifiedName
+	found := started.preflight(ctx)
+	for _, err := range found.certain {
+		_, _ = fmt.Fprintf(stderr, "cache_server: %s\n", archiveurl.Redact(err.Error()))
+	}
+	warnings := append(found.notes, c.memoryWarnings()...)
+	for _, err := range found.doubtful {
+		warnings = append(warnings, archiveurl.Redact(err.Error()))
+	}
+	for _, warning := range warnings {
+		_, _ = fmt.Fprintf(stderr, "cache_server: warning: %s\n", warning)
+	}
+	return len(found.certain) == 0
 }
 
 // String returns a line for each setting, with its effective value and its origin.

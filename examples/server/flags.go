@@ -56,7 +56,7 @@ func flags(cfg *config) *flag.FlagSet {
 
 func generalFlags(c *config, fs *flag.FlagSet) {
 	fs.Var(flagvalue.Path(&c.file, ""), "config", "YAML configuration `file`")
-	fs.BoolVar(&c.check, "check", false, "validate the settings, print each with its effective value and origin, and exit")
+	fs.BoolVar(&c.check, "check", false, "validate the settings and the files that they name, print each with its effective value and origin, and exit")
 	fs.Var(flagvalue.Of(&c.defaults, c.addDefault), "default", "`setting` such as data-dir=/data/cache that applies only if no flag, variable or file sets it; repeatable; for units and images")
 	fs.Var(flagvalue.Path(&c.dataDir, "./data"), "data-dir", "data `directory`, created if it does not exist")
 	fs.StringVar(&c.nodeID, "node-id", "", "`name` of this node, stored in the data directory (default: generated)")

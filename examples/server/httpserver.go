@@ -27,8 +27,8 @@ const (
 	maxHeaderBytes = 64 << 10
 	// drainTimeout bounds how long a stop waits for requests under way.
 	drainTimeout = 10 * time.Second
-	// metricsConnections is plenty for scrapers.
-	metricsConnections = 32
+	// metricsConnections is plenty for scrapers. Idle ones are closed to make room.
+	metricsConnections = 64
 )
 
 // limited bounds the connections of the API. While others wait, connections that are idle are closed, and the rest after
@@ -36,7 +36,7 @@ const (
 func (s *server) limited(l net.Listener, most int, api *http.Server) net.Listener {
 	var taken atomic.Bool
 	var order sync.Mutex
-	return limit.Listener(l, most, func(full bool) {
+	return limit.Listener(s.reserving(l, cacheDescriptors, httpRefusal), most, func(full bool) {
 		if full {
 			s.log.Warn("connection limit reached and clients are waiting; closing idle connections", "max_connections", most)
 		}

@@ -37,12 +37,11 @@ func serve(ctx context.Context, cfg config, book *logbook.Logs, started func(por
 		}
 		return nil
 	}
-	if err := cfg.checkDataDir(); err != nil {
+	if err := cfg.adoptStoredState(ctx); err != nil {
 		return err
 	}
-	cfg.certifiedName = cfg.findCertifiedName(ctx)
-	if _, err := os.Stat(filepath.Join(cfg.dataDir, seeds.File)); err == nil && !cfg.clustered() {
-		cfg.cluster.insecure = cfg.loopback() // it was in one when it was stopped
+	for _, warning := range cfg.memoryWarnings() {
+		book.Logger().Warn(warning)
 	}
 	// The ports come before the directory: a taken port is found out without
 	// having touched any data.
@@ -51,16 +50,35 @@ func serve(ctx context.Context, cfg config, book *logbook.Logs, started func(por
 		return err
 	}
 	defer p.close()
-	startedOnce := sync.OnceFunc(func() { started(p) })
+	served := false
+	startedOnce := sync.OnceFunc(func() {
+		served = true
+		started(p)
+	})
 	for {
 		err := serveAs(ctx, cfg, book, p, startedOnce)
 		p.keep(false)
+		if err != nil && !served && ctx.Err() == nil {
+			cfg.logObstacles(ctx, book.Logger())
+		}
 		if !errors.Is(err, errInvited) {
 			return err
 		}
 		book.Logger().Info("another server asked to join; reopening as the first node of a cluster")
 		cfg.cluster.insecure, cfg.restore, cfg.restoreRoles = true, "", false
 	}
+}
+
+// adoptStoredState completes the settings with what the data directory and the certificate say.
+func (c *config) adoptStoredState(ctx context.Context) error {
+	if err := c.checkDataDir(); err != nil {
+		return err
+	}
+	c.certifiedName = c.findCertifiedName(ctx)
+	if _, err := os.Stat(filepath.Join(c.dataDir, seeds.File)); err == nil && !c.clustered() {
+		c.cluster.insecure = c.loopback() // it was in one when it was stopped
+	}
+	return nil
 }
 
 // indispensable returns the paths without which the server cannot start. Those that are not set are empty.
@@ -143,9 +161,10 @@ func (s *server) prepare(ctx context.Context, addr net.Addr) (err error) {
 		return err
 	}
 	if s.apiCert != "" {
-		if s.tls, err = apitls.New(s.apiCert, s.apiKey, s.log); err != nil {
+		if s.certificate, err = apitls.Open(s.apiCert, s.apiKey, s.log, s.nodeID, s.advertise, s.certifiedName); err != nil {
 			return err
 		}
+		s.tls = s.certificate.TLS()
 		s.tlsPolicy.apply(s.tls)
 	}
 	if s.clustered() {
@@ -205,7 +224,7 @@ func (s *server) run(ctx context.Context, p ports, maxConnections int, open func
 	}
 	serveOn(api, rest)
 	if p.metrics != nil {
-		serveOn(scrape, s.metricsListener(p.metrics))
+		serveOn(scrape, s.metricsListener(p.metrics, scrape))
 	}
 
 	if err = open(serving); err == nil {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -86,8 +87,8 @@ func (p ports) close() {
 }
 
 // metricsListener limits the connections of the metrics port, and adds TLS if that was asked for.
-func (s *server) metricsListener(l net.Listener) net.Listener {
-	l = limit.Listener(l, metricsConnections, func(bool) {})
+func (s *server) metricsListener(l net.Listener, scrape *http.Server) net.Listener {
+	l = limit.Evicting(l, metricsConnections, scrape)
 	if !s.metricsTLS {
 		return l
 	}

@@ -34,6 +34,7 @@ func (s *server) open(ctx context.Context, cfg config) (*cache.Cache, error) {
 	if s.alerting != nil {
 		opts.Observe.OnAlert = s.alerting.Alert
 	}
+	opts.Observe.CheckRestart = cfg.checkRestart
 	opts.Archive = cfg.archive.options(s.archiveStore)
 	opts.Standby = cfg.standby.options(s.standbyStore)
 	if cfg.restore != "" {

@@ -506,10 +506,10 @@ paths:
       tags: [Cluster]
       operationId: canStop
       summary: Check whether every shard keeps its quorum without a node
-      parameters: [*nodeID]
+      parameters: [*nodeID, {name: permanently, in: query, allowEmptyValue: true, schema: *boolean, description: Do not require that the node could start again.}]
       responses:
         "200": {description: The node can be stopped., content: &stopCheck {application/json: {schema: {$ref: "#/components/schemas/StopCheck"}}}}
-        "409": {description: The listed shards would lose their quorum., content: *stopCheck}
+        "409": {description: "The listed shards would lose their quorum, or the node would not start again.", content: *stopCheck}
         default: *error
   /api/cluster/nodes/{id}/drain:
     post:
@@ -1227,6 +1227,10 @@ components:
             type: object
           nullable: true
           type: array
+        reached:
+          items: {type: string}
+          nullable: true
+          type: array
       required: [ok, problems]
       type: object
     DrainPlan:
@@ -1433,6 +1437,7 @@ components:
             type: object
           nullable: true
           type: array
+        unknown: {type: string}
         waits: {type: string}
       required: [moves, steps]
       type: object
@@ -1563,6 +1568,7 @@ components:
       type: object
     StopCheck:
       properties:
+        cannot_restart: {type: boolean}
         left: {format: int64, type: integer}
         node: {type: string}
         ok: {type: boolean}
@@ -1597,7 +1603,9 @@ components:
       type: object
     Work:
       properties:
+        key_changed: {type: boolean}
         key_file: {type: string}
+        key_fingerprint: {type: string}
         node: {type: string}
         old_key_files:
           items: {type: string}

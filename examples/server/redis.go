@@ -159,7 +159,7 @@ func (s *server) startRedis(c *cache.Cache) (err error) {
 	r.accepting.Wait()
 	for i, tcp := range r.listeners {
 		_ = tcp.SetDeadline(time.Time{})
-		var l net.Listener = tcp
+		l := s.reserving(tcp, apiDescriptors, redisRefusal)
 		if s.tls != nil {
 			l = tls.NewListener(l, s.clientTLS())
 		}

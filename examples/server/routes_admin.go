@@ -170,6 +170,11 @@ type workJSON struct {
 	// After a rotation the directory needs KeyFile, the first of --key-file, and none of OldKeyFiles, the others.
 	KeyFile     string   `json:"key_file,omitempty"`
 	OldKeyFiles []string `json:"old_key_files,omitempty"`
+	// KeyFingerprint names the master key that the directory needs after a rotation. KeyChanged says that it needed another before.
+	KeyFingerprint string `json:"key_fingerprint,omitempty"`
+	KeyChanged     bool   `json:"key_changed,omitempty"`
+
+	complete func(*workJSON) error // fills in what depends on the result of the work; may be nil
 }
 
 // workOf answers when long work is done. known has the fields of the answer that do not depend on the work.
@@ -280,6 +285,11 @@ func (s *server) maintain(w http.ResponseWriter, begin func() (known workJSON, w
 		}
 		out.Progress = progress
 	}
+	if out.complete != nil {
+		if err := out.complete(&out); err != nil {
+			return err
+		}
+	}
 	out.Node, out.TookMS = s.node(), time.Since(start).Milliseconds()
 	writeJSON(w, http.StatusOK, out)
 	return nil
@@ -314,7 +324,7 @@ func (s *server) healthz(w http.ResponseWriter, _ *http.Request) error {
 }
 
 // readyz answers with cache.Health: 200 if this node should get requests, 503 if not:
-// while it starts or stops, on a standby, and while it can read nothing. Whatever else is wrong is in
+// while it starts or stops, on a standby, and while it can read nothing or accept no connection. Whatever else is wrong is in
 // the body only. Most of it, such as a shard that is silent, is as wrong on all other
 // nodes, and a load balancer that took them all out would make a total failure of it.
 func (s *server) readyz(w http.ResponseWriter, r *http.Request) error {
@@ -328,7 +338,7 @@ func (s *server) readyz(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	status := http.StatusOK
-	if !health.Reads || s.draining.Load() {
+	if !health.Reads || s.draining.Load() || s.outOfDescriptors(ctx) {
 		status = http.StatusServiceUnavailable
 	}
 	if problem := s.roleProblem(r); problem != "" {

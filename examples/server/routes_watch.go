@@ -114,10 +114,12 @@ func (s *server) samples(a admin, ctx context.Context, n int) ([]history.Sample,
 	return s.history.Last(n), err
 }
 
-// canStop answers GET /api/cluster/nodes/{id}/can-stop with cache.StopCheck: 200 if the node can be
+// canStop answers GET /api/cluster/nodes/{id}/can-stop?permanently= with cache.StopCheck: 200 if the node can be
 // stopped, and 409 if not.
 func (s *server) canStop(w http.ResponseWriter, r *http.Request) error {
-	if err := parseQuery(r).orBody(w, r); err != nil {
+	query := parseQuery(r, "permanently")
+	permanently := query.flag("permanently")
+	if err := query.orBody(w, r); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), clusterTimeout)
@@ -125,6 +127,9 @@ func (s *server) canStop(w http.ResponseWriter, r *http.Request) error {
 	check, err := s.adminOf(r).CanStop(ctx, r.PathValue("id"))
 	if err != nil {
 		return err
+	}
+	if permanently && check.CannotRestart {
+		check.OK, check.Reason = true, ""
 	}
 	status := http.StatusOK
 	if !check.OK {

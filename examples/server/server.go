@@ -21,6 +21,7 @@ import (
 	"github.com/distributedcache/cache/examples/internal/identity"
 	"github.com/distributedcache/cache/examples/memory"
 	"github.com/distributedcache/cache/examples/server/admintoken"
+	"github.com/distributedcache/cache/examples/server/apitls"
 	"github.com/distributedcache/cache/examples/server/backuproot"
 	"github.com/distributedcache/cache/examples/server/console"
 	"github.com/distributedcache/cache/examples/server/history"
@@ -117,8 +118,10 @@ type server struct {
 	role    func() cache.SiteRole
 	opened  atomic.Bool
 
-	setAlert func(name, message string) error // of the cache
-	stored   dirIdentity
+	setAlert    func(name, message string) error // of the cache
+	stored      dirIdentity
+	certificate *apitls.Certificate // of the API; nil without TLS
+	refusals    refusals
 
 	identities *identity.Verifier                                                   // nil without --identities
 	asIdentity func(ctx context.Context, id cache.Identity) (*cache.Session, error) // set together with as

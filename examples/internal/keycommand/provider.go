@@ -10,6 +10,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -45,6 +46,36 @@ func (c Command) Fingerprints(ctx context.Context) (names []string, _ error) {
 		names = append(names, key.fingerprint())
 	}
 	return names, err
+}
+
+// Compare returns the fingerprint of the master key that has wrapped the data key after, and whether another one had wrapped before.
+// The candidates are the keys of the command or, without one, the key in the file.
+func Compare(ctx context.Context, command Command, file string, before, after []byte) (fingerprint string, changed bool, _ error) {
+	masters, err := candidates(ctx, command, file)
+	if err != nil {
+		return "", false, err
+	}
+	opens := func(master masterKey, wrapped []byte) bool {
+		return unseal([]masterKey{master}, bytes.TrimPrefix(wrapped, []byte{wrapFormat})) != nil
+	}
+	for _, master := range masters {
+		if opens(master, after) {
+			return master.fingerprint(), !opens(master, before), nil
+		}
+	}
+	return "", false, errors.New("the master key was replaced during the rotation")
+}
+
+func candidates(ctx context.Context, command Command, file string) ([]masterKey, error) {
+	if command != "" {
+		return command.keys(ctx)
+	}
+	key, err := os.ReadFile(file)
+	defer clear(key)
+	if err != nil || len(key) != keyBytes {
+		return nil, err
+	}
+	return []masterKey{masterKey(key)}, nil
 }
 
 type masterKey [keyBytes]byte

@@ -56,30 +56,46 @@ func (a *Config) WithoutSecret() cache.AuditOptions {
 // with another one nobody could find the same key in old and new records.
 func (a *Config) Options(log *slog.Logger) (cache.AuditOptions, error) {
 	out := a.WithoutSecret()
-	if a.KeySecret == "" {
-		return out, nil
+	secret, missing, err := a.readSecret()
+	if missing {
+		if err := cache.NewKeyFile(a.KeySecret); err != nil { // 32 random bytes that only the user of the server can read
+			return out, fmt.Errorf("--audit-key-secret: %w", err)
+		}
+		log.Info("created a secret for hashing keys in the audit log; copy it to the other servers", "file", a.KeySecret)
+		secret, _, err = a.readSecret()
 	}
-	secret, err := os.ReadFile(a.KeySecret)
+	out.KeyHash = secret
+	return out, err
+}
+
+// Check returns the error that Options would find in the files. It creates nothing.
+func (a *Config) Check() error {
+	_, _, err := a.readSecret()
+	return err
+}
+
+// readSecret returns the secret, if one is configured. missing says that it has yet to be created, and may be.
+func (a *Config) readSecret() (secret []byte, missing bool, err error) {
+	if a.KeySecret == "" {
+		return nil, false, nil
+	}
+	secret, err = os.ReadFile(a.KeySecret)
 	if errors.Is(err, fs.ErrNotExist) {
 		files, unlisted := os.ReadDir(a.Dir)
 		if unlisted != nil && !errors.Is(unlisted, fs.ErrNotExist) {
-			return out, fmt.Errorf("--audit-key-secret: %s is missing, and audit records may already exist: %w", a.KeySecret, unlisted)
+			return nil, false, fmt.Errorf("--audit-key-secret: %s is missing, and audit records may already exist: %w", a.KeySecret, unlisted)
 		}
 		if slices.ContainsFunc(files, func(f fs.DirEntry) bool { return strings.HasPrefix(f.Name(), "audit-") }) {
-			return out, fmt.Errorf("--audit-key-secret: %s is missing, but %s already has records; restore the file or, if there never was one, create it: openssl rand -out %s 32",
+			return nil, false, fmt.Errorf("--audit-key-secret: %s is missing, but %s already has records; restore the file or, if there never was one, create it: openssl rand -out %s 32",
 				a.KeySecret, a.Dir, a.KeySecret)
 		}
-		if err = cache.NewKeyFile(a.KeySecret); err == nil { // 32 random bytes that only the user of the server can read
-			log.Info("created a secret for hashing keys in the audit log; copy it to the other servers", "file", a.KeySecret)
-			secret, err = os.ReadFile(a.KeySecret)
-		}
+		return nil, true, nil
 	}
 	if err == nil && len(secret) < minAuditSecret {
 		err = fmt.Errorf("%s has %d bytes; expected at least %d random bytes", a.KeySecret, len(secret), minAuditSecret)
 	}
 	if err != nil {
-		return out, fmt.Errorf("--audit-key-secret: %w", err)
+		return nil, false, fmt.Errorf("--audit-key-secret: %w", err)
 	}
-	out.KeyHash = secret
-	return out, nil
+	return secret, false, nil
 }

@@ -23,11 +23,14 @@ const (
 // Bytes returns how much garbage may build up beyond the usual amount. It is 0 if the operator has tuned the garbage collector, or
 // if the machine or container is small. root is the root of the file system.
 func Bytes(getenv func(string) string, root fs.FS) int {
-	if tuned(getenv) || min(machineMemory(root), cgroupLimit(root)) < minMemory {
+	if tuned(getenv) || MemoryLimit(root) < minMemory {
 		return 0
 	}
 	return floorBytes
 }
+
+// MemoryLimit returns how many bytes the machine and its control groups allow the process, or the largest value if that is unknown.
+func MemoryLimit(root fs.FS) uint64 { return min(machineMemory(root), cgroupLimit(root)) }
 
 func tuned(getenv func(string) string) bool {
 	return getenv("GOGC") != "" || getenv("GOMEMLIMIT") != ""

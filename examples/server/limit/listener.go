@@ -4,6 +4,7 @@ package limit
 import (
 	"net"
 	"sync"
+	"time"
 )
 
 // Listener returns a listener that lets at most n accepted connections be
@@ -20,6 +21,8 @@ type limitedListener struct {
 	free   chan struct{} // one element per open connection
 	closed chan struct{}
 	end    func() // closes closed
+	// makeRoom may close a connection. It is called repeatedly while one waits; nil leaves that to full.
+	makeRoom func()
 
 	mu   sync.Mutex // protects told, and is held while full is called
 	told bool
@@ -45,9 +48,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 	case l.free <- struct{}{}:
 	default:
 		l.tell(true)
-		select {
-		case l.free <- struct{}{}:
-		case <-l.closed:
+		if !l.awaitPlace() {
 			_ = conn.Close()
 			return nil, net.ErrClosed
 		}
@@ -56,6 +57,27 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		<-l.free
 		l.tell(false)
 	})}, nil
+}
+
+// roomInterval is the pause between two calls of makeRoom.
+const roomInterval = 10 * time.Millisecond
+
+// awaitPlace takes the next free place. It reports false if the listener is closed first.
+func (l *limitedListener) awaitPlace() bool {
+	for {
+		var again <-chan time.Time
+		if l.makeRoom != nil {
+			l.makeRoom()
+			again = time.After(roomInterval)
+		}
+		select {
+		case l.free <- struct{}{}:
+			return true
+		case <-l.closed:
+			return false
+		case <-again:
+		}
+	}
 }
 
 // Close also wakes an Accept that waits for a free place.
