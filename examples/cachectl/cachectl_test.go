@@ -507,7 +507,13 @@ func TestRotateKeys(t *testing.T) {
 	cachectl(t, "rotate-keys", "--server", n1+","+node("n2", "k2027", `"k2026"`)).want(t, exitNo, "unchanged and still needed by n2")
 	cachectl(t, "rotate-keys", "--server", n1).want(t, exitNo, "still needed by n2")
 	cachectl(t, "rotate-keys", "--server", n1+","+stopped.URL).want(t, exitNo, "still needed by n2")
-	cachectl(t, "rotate-keys", "--server", n1+","+node("n2", "k2028", "")).want(t, exitNo, "unchanged and still needed by n2")
+	cachectl(t, "rotate-keys", "--server", n1+","+node("n2", "k2028", "")).want(t, exitNo, "cannot tell whether the master key of n2 has changed")
+	inPlace := func(self, fingerprint, changed string) string { // the file has kept its name
+		return node(self, `master.key", "key_changed": `+changed+`, "key_fingerprint": "`+fingerprint, "")
+	}
+	cachectl(t, "rotate-keys", "--server", inPlace("n1", "new", "true")+","+inPlace("n2", "new", "false")).want(t, exitOK, "can be retired")
+	cachectl(t, "rotate-keys", "--server", inPlace("n1", "new", "true")+","+inPlace("n2", "old", "false")).want(t, exitNo, "which other nodes already need: new")
+	cachectl(t, "rotate-keys", "--server", inPlace("n1", "old", "false")+","+inPlace("n2", "old", "false")).want(t, exitNo, "unchanged and still needed by n1, n2")
 	got := cachectl(t, "rotate-keys", "--json", "--server", n1)
 	if got.code != exitNo || !strings.Contains(got.out, `"old_key_may_go": false`) {
 		t.Errorf("%+v", got)

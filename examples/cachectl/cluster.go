@@ -45,14 +45,28 @@ func wrongArgument(err error, advice string) error {
 	return err
 }
 
-func canStop(ctx context.Context, c *call, args []string) error {
-	check, got, err := ask[cache.StopCheck](ctx, c, http.MethodGet, nodePath(args[0], "/can-stop"), nil, http.StatusConflict)
+// canStopFlags are the flags of can-stop.
+type canStopFlags struct{ permanently bool }
+
+func (o *canStopFlags) define(fs *pflag.FlagSet) {
+	fs.BoolVar(&o.permanently, "permanently", false, "do not require that the node could start again, as before replacing its disk")
+}
+
+func (o *canStopFlags) run(ctx context.Context, c *call, args []string) error {
+	path := nodePath(args[0], "/can-stop")
+	check, got, err := ask[cache.StopCheck](ctx, c, http.MethodGet, path, nil, http.StatusConflict)
+	if err == nil && check.CannotRestart && o.permanently { // only now, since older servers reject the parameter
+		check, got, err = ask[cache.StopCheck](ctx, c, http.MethodGet, path+"?permanently=true", nil, http.StatusConflict)
+	}
 	if err != nil {
 		return wrongNode(err)
 	}
 	text := "yes"
 	if !check.OK {
 		text = "no: " + check.Reason
+	}
+	if !check.OK && check.CannotRestart {
+		text += "\nif it is not to start with this data again, add --permanently"
 	}
 	return yesOrNo(check.OK, c.say(got, "%s\n", text))
 }
@@ -191,9 +205,12 @@ func repairs(ctx context.Context, c *call, _ []string) error {
 	if c.json {
 		return c.printJSON(r)
 	}
-	if len(r.Moves) == 0 {
+	switch {
+	case r.Unknown != "":
+		c.printf("cannot tell which replicas have to move: %s\n", r.Unknown)
+	case len(r.Moves) == 0:
 		c.printf("no pending replica moves\n")
-	} else {
+	default:
 		_ = c.printMoves(r.Moves) // an error counts at the end
 	}
 	if r.Waits != "" {

@@ -22,7 +22,7 @@ import (
 // doctor prints the problems, their causes and remedies. Each server that was named is also asked separately:
 // one that the others cannot reach may know why.
 func doctor(ctx context.Context, c *call, _ []string) error {
-	diagnosis := cache.Diagnosis{OK: true}
+	var views []cache.Diagnosis
 	unreachable := map[string]cache.Problem{} // by the address that was named
 	var refused error
 	for _, server := range flagvalue.List(c.server) {
@@ -37,14 +37,9 @@ func doctor(ctx context.Context, c *call, _ []string) error {
 			}
 			continue
 		}
-		diagnosis.OK = diagnosis.OK && d.OK
-		known := diagnosis.Problems // of other servers; one server may name several cut links
-		for _, p := range d.Problems {
-			if !slices.ContainsFunc(known, func(q cache.Problem) bool { return q.Name == p.Name && q.Node == p.Node }) {
-				diagnosis.Problems = append(diagnosis.Problems, p)
-			}
-		}
+		views = append(views, d)
 	}
+	diagnosis := combine(views)
 	if len(unreachable) == len(flagvalue.List(c.server)) {
 		return refused
 	}
@@ -54,6 +49,27 @@ func doctor(ctx context.Context, c *call, _ []string) error {
 		}
 	}
 	return yesOrNo(len(diagnosis.Problems) == 0, c.printDiagnosis(&diagnosis))
+}
+
+// combine merges the diagnoses of several servers, beginning with the one that reached the most nodes. A server that reached fewer
+// may be cut off, so it is believed only about those.
+func combine(views []cache.Diagnosis) cache.Diagnosis {
+	slices.SortStableFunc(views, func(a, b cache.Diagnosis) int { return cmp.Compare(len(b.Reached), len(a.Reached)) })
+	all := cache.Diagnosis{OK: true}
+	for _, d := range views {
+		all.OK = all.OK && d.OK
+		all.Reached = append(all.Reached, d.Reached...)
+		narrow := len(d.Reached) > 0 && len(d.Reached) < len(views[0].Reached) // older servers do not say
+		known := all.Problems                                                  // of other servers; one server may name several cut links
+		for _, p := range d.Problems {
+			hearsay := narrow && !slices.Contains(d.Reached, p.Node)
+			if !hearsay && !slices.ContainsFunc(known, func(q cache.Problem) bool { return q.Name == p.Name && q.Node == p.Node }) {
+				all.Problems = append(all.Problems, p)
+			}
+		}
+	}
+	all.Reached = slices.Compact(slices.Sorted(slices.Values(all.Reached)))
+	return all
 }
 
 // saidOf reports whether a problem is that the node of a server is silent. The message has the address for the other nodes: the same

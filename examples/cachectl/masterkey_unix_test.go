@@ -65,4 +65,11 @@ func TestKeyCommand(t *testing.T) {
 	ctl("get", "a", "b").want(t, exitOK, "70")
 	server.Stop(os.Interrupt)
 	cachectl(t, "check", in("monday")).want(t, exitFailed, "provide its master key")
+
+	start("data", command, "--archive", archive)
+	store(strings.Repeat("f3", 32)) // in place of the key, which the running server no longer needs
+	ctl("rotate-keys").want(t, exitOK, "the old key can be retired")
+	ctl("rotate-keys").want(t, exitNo, "unchanged")
+	server.Stop(os.Interrupt)
+	cachectl(t, "check", in("data"), command).want(t, exitOK, "1 record")
 }

@@ -22,6 +22,9 @@ type rotated struct {
 	TookMS      int64          `json:"took_ms"`
 	KeyFile     string         `json:"key_file"`      // that it needs from now on
 	OldKeyFiles []string       `json:"old_key_files"` // that its server was started with, too
+	// KeyFingerprint names the key in KeyFile, and KeyChanged says that the node needed another one before. Older servers send neither.
+	KeyFingerprint string `json:"key_fingerprint,omitempty"`
+	KeyChanged     bool   `json:"key_changed,omitempty"`
 }
 
 // rotateKeys has each server that was named encrypt its files with a new key, one after the other. It says whether
@@ -62,26 +65,43 @@ func rotateKeys(ctx context.Context, c *call, _ []string) error {
 	return yesOrNo(mayGo, nil)
 }
 
-// verdictOnOldKey says whether the old master key may go. A server that was started with a single key has kept that key, and so
-// has one whose newest key is an old one of another. The verdict names the files: all servers may still run as for the rotation before.
+// verdictOnOldKey says whether the old master key may go. The verdict names the keys: all servers may still run as for the rotation before.
 func verdictOnOldKey(done []rotated, missing []string, failed bool) (verdict string, mayGo bool) {
-	var unchanged, old, needed []string
+	var old, needed, fresh, unchanged, unknown []string
 	for _, one := range done {
 		old, needed = append(old, one.OldKeyFiles...), append(needed, one.KeyFile)
+		if one.KeyChanged {
+			fresh = append(fresh, one.KeyFingerprint)
+		}
 	}
 	for _, one := range done {
-		if len(one.OldKeyFiles) == 0 || slices.Contains(old, one.KeyFile) {
+		switch {
+		case slices.Contains(old, one.KeyFile): // it is the old key of another server
+			unchanged = append(unchanged, one.Node)
+		case len(one.OldKeyFiles) > 0 || slices.Contains(fresh, one.KeyFingerprint): // it has the new key, by this run or an earlier one
+		case one.KeyFingerprint == "" && one.KeyFile != "":
+			unknown = append(unknown, one.Node)
+		default:
 			unchanged = append(unchanged, one.Node)
 		}
 	}
+	if len(old) == 0 {
+		old = []string{"the one that was replaced"}
+	}
+	keepNew := ""
+	if len(fresh) > 0 {
+		keepNew = ". Keep the new key too, which other nodes already need: " + eachOnce(fresh)
+	}
 	switch {
 	case len(missing) > 0:
-		return "the old key is still needed by " + strings.Join(missing, ", ") + ". List all servers in --server and run this command again", false
+		return "the old key is still needed by " + strings.Join(missing, ", ") + ". List all servers in --server and run this command again" + keepNew, false
 	case failed:
-		return "the old key is still needed: run this command again when all servers are reachable", false
+		return "the old key is still needed: run this command again when all servers are reachable" + keepNew, false
 	case len(unchanged) > 0:
 		return "the master key is unchanged and still needed by " + strings.Join(unchanged, ", ") +
-			". To replace it, restart the server with --key-file NEW,OLD and run this command again. A --key-command must print the new key, then the old one", false
+			". To replace it, restart the server with --key-file NEW,OLD and run this command again. A --key-command must print the new key, then the old one" + keepNew, false
+	case len(unknown) > 0:
+		return "cannot tell whether the master key of " + strings.Join(unknown, ", ") + " has changed, because that release does not report it. Keep all keys. Current key: " + eachOnce(needed), false
 	}
 	return "the old key can be retired: " + eachOnce(old) + ". Keep a copy as long as older backups exist. Current key: " + eachOnce(needed), true
 }
@@ -117,6 +137,9 @@ func (c *call) rotateOne(ctx context.Context, members map[string]bool) (*rotated
 		return nil, nil
 	}
 	one, _, err := work[rotated](ctx, c, "re-encrypting "+self, http.MethodPost, "/api/storage/rotatekeys", nil)
+	if err != nil && !errors.Is(err, cache.ErrPermission) && !errors.Is(err, cache.ErrInvalid) {
+		_, _ = fmt.Fprintf(c.errors, "%s may already need the new master key; keep both keys until this command succeeds\n", self)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -141,6 +141,8 @@ func (v *view) summary() string {
 	state := "all healthy"
 	if leaderless > 0 || missing > 0 {
 		state = fmt.Sprintf("%d without a leader, %d under-replicated", leaderless, missing)
+	} else if !reads {
+		state = "not served by every node"
 	}
 	work := map[bool]string{true: "ok", false: "DEGRADED"}
 	if a := v.Archive; !a.LastBase.IsZero() && !a.Conflict {
