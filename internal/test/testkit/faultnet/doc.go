@@ -15,6 +15,7 @@
 // its deadline allows, until the other side reads.
 //
 // Route and SetBandwidth add the delays and the silence of a network between machines, SetLimp those of one bad machine.
+// SetDialFault affects new connections only.
 //
 // One mutex, Net.mu, guards everything.
 package faultnet

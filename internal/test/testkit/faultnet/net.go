@@ -59,23 +59,24 @@ type Net struct {
 
 	mu struct {
 		sync.Mutex
-		closed    bool
-		nodes     map[string]*Endpoint
-		faults    Faults
-		latency   time.Duration
-		bandwidth int                    // see SetBandwidth
-		busyUntil map[pair]time.Time     // of machines that send, or receive: the other address is empty
-		limps     map[string]Limp        // by address
-		distances map[pair]time.Duration // one way; see SetRoundTrip
-		special   map[pair]Faults
-		rands     map[pair]*rand.Rand
-		blocked   map[pair]bool
-		groups    map[string]int // of Partition; nil is none
-		refuse    map[string]bool
-		routed    bool               // see Route
-		dark      map[string]bool    // addresses of machines without power
-		conns     map[*conn]struct{} // the side of each that dialed
-		stats     Stats
+		closed     bool
+		nodes      map[string]*Endpoint
+		faults     Faults
+		latency    time.Duration
+		bandwidth  int                    // see SetBandwidth
+		busyUntil  map[pair]time.Time     // of machines that send, or receive: the other address is empty
+		limps      map[string]Limp        // by address
+		distances  map[pair]time.Duration // one way; see SetRoundTrip
+		special    map[pair]Faults
+		rands      map[pair]*rand.Rand
+		blocked    map[pair]bool
+		groups     map[string]int // of Partition; nil is none
+		refuse     map[string]bool
+		dialFaults map[pair]DialFault
+		routed     bool               // see Route
+		dark       map[string]bool    // addresses of machines without power
+		conns      map[*conn]struct{} // the side of each that dialed
+		stats      Stats
 	}
 }
 
@@ -90,6 +91,7 @@ func New(seed uint64) *Net {
 	n.mu.distances = map[pair]time.Duration{}
 	n.mu.limps = map[string]Limp{}
 	n.mu.blocked = map[pair]bool{}
+	n.mu.dialFaults = map[pair]DialFault{}
 	n.mu.refuse, n.mu.dark = map[string]bool{}, map[string]bool{}
 	n.mu.conns = map[*conn]struct{}{}
 	n.mu.stats.FramesOfKind = map[byte]uint64{}
@@ -191,12 +193,13 @@ func (n *Net) RefuseDials(addr string) {
 	n.changeBlocks(func() { n.mu.refuse[addr] = true })
 }
 
-// Heal ends all partitions and refusals. Faults stay as they were set.
+// Heal ends all partitions, refusals and dial faults. Faults stay as they were set.
 func (n *Net) Heal() {
 	n.changeBlocks(func() {
 		n.mu.groups = nil
 		clear(n.mu.blocked)
 		clear(n.mu.refuse)
+		clear(n.mu.dialFaults)
 	})
 }
 
@@ -275,6 +278,10 @@ func (n *Net) randLocked(p pair) *rand.Rand {
 
 // dial connects two nodes.
 func (n *Net) dial(ctx context.Context, from *Endpoint, to string, kind byte) (net.Conn, error) {
+	to, err := n.applyDialFault(ctx, from, to)
+	if err != nil {
+		return nil, err
+	}
 	if err := cmp.Or(n.reach(ctx, from, to), ctx.Err()); err != nil {
 		return nil, err
 	}
