@@ -55,6 +55,12 @@ type ArchiveOptions struct {
 	// Retention is how far back a restore can go, at least 1 minute. The default
 	// is 7 days. The newest base backup is never deleted.
 	Retention time.Duration
+	// MaxLag bounds what a failover can lose, from 2 seconds to 1 hour; 0, the default, is
+	// no bound. Writes fail with [ErrStandby] while the archive is further behind, or cannot be
+	// listed, and a forced promotion waits that long. Use at least 30 seconds. It applies once
+	// the upgrade is finalized, all nodes have the same value, and the archive has it.
+	// [StandbyStatus] reports that, and [Admin.SuspendMaxLag] lifts it in an outage.
+	MaxLag time.Duration
 }
 
 // ObjectStore holds the objects of an archive. Use [DirStore], package storage/s3, or

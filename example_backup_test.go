@@ -254,6 +254,50 @@ func ExampleAdmin_Promote() {
 	// Output: standby primary 100 <nil>
 }
 
+// With a bound on loss, writes stop while the archive is lost. An operator can suspend the bound.
+func ExampleAdmin_SuspendMaxLag() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "bound")
+	if err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(dir)
+	store, err := cache.DirStore(filepath.Join(dir, "archive"))
+	if err != nil {
+		panic(err)
+	}
+	c, err := cache.Open(cache.Options{Dir: filepath.Join(dir, "data"), Archive: cache.ArchiveOptions{Store: store, MaxLag: 30 * time.Second}})
+	if err != nil {
+		panic(err)
+	}
+	defer c.Close()
+
+	status, err := c.Admin().SuspendMaxLag(ctx) // from now on, nobody may force the standby
+	fmt.Println(status.MaxLagSuspended, c.AcceptsWrites(), err)
+	status, err = c.Admin().ResumeMaxLag(ctx)
+	fmt.Println(status.MaxLagSuspended, err)
+	// Output:
+	// true true <nil>
+	// false <nil>
+}
+
+// Before a switchover, the primary checks that it could follow its standby.
+func ExampleAdmin_Standbys() {
+	primary, _, _, closeAll := openExampleSites()
+	defer closeAll()
+	for ; ; time.Sleep(100 * time.Millisecond) { // until the first heartbeat
+		standbys, err := primary.Admin().Standbys(context.Background())
+		if err != nil {
+			panic(err)
+		}
+		if len(standbys) > 0 {
+			fmt.Println(standbys[0].CanBeFollowed)
+			break
+		}
+	}
+	// Output: true
+}
+
 // openExampleSites opens a primary, and a standby that stays an hour behind. They share one archive.
 func openExampleSites() (primary, standby *cache.Cache, store cache.ObjectStore, closeAll func()) {
 	must := func(_ any, err error) {

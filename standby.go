@@ -70,6 +70,10 @@ const (
 // permission. A node learns of a change within a second, unless it is cut off.
 func (c *Cache) SiteRole() SiteRole { return c.node.SiteRole() }
 
+// AcceptsWrites reports whether the site is the primary and, with ArchiveOptions.MaxLag,
+// whether this node is within that bound. It does not block and needs no permission.
+func (c *Cache) AcceptsWrites() bool { return c.node.AcceptsWrites() }
+
 // StandbyStatus describes the role of a site, and how far a standby is behind. It has
 // JSON tags.
 //
@@ -109,6 +113,31 @@ func (a *Admin) StandbyStatus(ctx context.Context) (StandbyStatus, error) {
 	return a.node.StandbyStatus(ctx)
 }
 
+// KnownStandby is a standby as its heartbeats show it to the primary. It has JSON tags.
+//
+//	type KnownStandby struct {
+//	}
+type KnownStandby = base.KnownStandby
+
+// Standbys returns the standbys that have reported to this primary in the last three
+// minutes. It reads both archives, and returns [ErrUnavailable] if one does not respond,
+// or [ErrStandby] if the site is not the primary. It requires [MayMonitor].
+func (a *Admin) Standbys(ctx context.Context) ([]KnownStandby, error) { return a.node.Standbys(ctx) }
+
+// SuspendMaxLag lets a primary accept writes beyond ArchiveOptions.MaxLag, for example while
+// its archive is lost. Nobody may force the standby until [Admin.ResumeMaxLag], because this
+// site would keep acknowledging writes. It needs no quorum, and lasts until the role changes
+// or all nodes have stopped. It requires [MayOperate], and returns [ErrInvalid] without a bound.
+func (a *Admin) SuspendMaxLag(ctx context.Context) (StandbyStatus, error) {
+	return a.node.SuspendMaxLag(ctx, true)
+}
+
+// ResumeMaxLag ends [Admin.SuspendMaxLag]. It returns [ErrIndeterminate] if a node does not
+// respond, because that may still accept writes beyond the bound.
+func (a *Admin) ResumeMaxLag(ctx context.Context) (StandbyStatus, error) {
+	return a.node.SuspendMaxLag(ctx, false)
+}
+
 // Demote makes the primary a standby. It stops writes, and returns once all of them are
 // in the archive. Then [Admin.Promote] on either site loses nothing, and the other site
 // follows. It requires [MayOperate], and is safe to repeat.
@@ -123,6 +152,8 @@ type PromoteOptions struct {
 	// Force promotes although the primary was not demoted. Writes that are not in the
 	// archive are lost; [LostTransactions] lists them once they are. The old primary
 	// accepts writes until it sees the promotion, for which Promote waits six seconds.
+	// If it has ArchiveOptions.MaxLag, Promote waits for that bound instead, after which the
+	// old primary acknowledges nothing unless the bound is suspended there.
 	// A standby that knows of writes that it cannot replay also requires a target.
 	//
 	// Force also promotes a superseded site, unless another primary is running. On a
@@ -210,5 +241,14 @@ func (f *faults) standby(o *Options) {
 		f.add("Standby.Bootstrap", true, "Cluster.Expect would create an empty cluster; start one node without peers, and let the others join it")
 	case o.Dir == "":
 		f.add("Standby.Bootstrap", true, "a standby needs a data directory")
+	}
+}
+
+// standbyConfig returns the options of the site.
+func (o *Options) standbyConfig() node.StandbyConfig {
+	s := &o.Standby
+	return node.StandbyConfig{
+		Bootstrap: s.Bootstrap, Source: s.Source, Lineage: s.Lineage, Reads: s.Reads, Delay: s.Delay,
+		MaxLag: o.Archive.MaxLag.Truncate(time.Millisecond), // as the archive has it
 	}
 }

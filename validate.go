@@ -149,6 +149,10 @@ func (f *faults) archive(a *ArchiveOptions, h *HistoryOptions) {
 	f.durationWithin("Archive.Interval", a.Interval, minArchiveInterval, max(cmp.Or(h.Retention, DefaultHistoryRetention), minHistoryRetention)/8)
 	f.durationWithin("Archive.BaseEvery", a.BaseEvery, minBackupEvery, maxBackupEvery)
 	f.durationWithin("Archive.Retention", a.Retention, minBackupEvery, maxArchiveRetention)
+	f.durationWithin("Archive.MaxLag", a.MaxLag, base.MinArchiveLag, base.MaxArchiveLag)
+	if a.MaxLag != 0 && a.Store == nil {
+		f.add("Archive.MaxLag", a.MaxLag, "it requires Archive.Store")
+	}
 	if a.Store != nil && h.MaxBytes < 0 {
 		f.add("History.MaxBytes", h.MaxBytes, "Archive.Store requires the history")
 	}
@@ -339,7 +343,7 @@ func (o *Options) resolve() node.Config {
 			Store: o.Archive.Store, Interval: cmp.Or(o.Archive.Interval, DefaultArchiveInterval),
 			BaseEvery: cmp.Or(o.Archive.BaseEvery, DefaultArchiveBaseEvery), Retention: cmp.Or(o.Archive.Retention, DefaultArchiveRetention),
 		},
-		Standby:    node.StandbyConfig(o.Standby),
+		Standby:    o.standbyConfig(),
 		Eviction:   node.SortedEviction(o.Eviction),
 		Audit:      o.Security.Audit.resolve(),
 		Backup:     node.BackupConfig{Dir: absolute(o.Backup.Dir), Every: o.Backup.Every, Keep: cmp.Or(o.Backup.Keep, DefaultBackupsKept), Roles: o.Backup.Roles},

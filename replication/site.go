@@ -42,6 +42,18 @@ func MakeStandby(store *storage.Store, position base.Version, state []byte) erro
 	return kvfsm.Save(b)
 }
 
+// StoreSite is MakeStandby for the state of a primary, so it fences nothing.
+func StoreSite(store *storage.Store, state []byte) error {
+	if site, err := kvfsm.LoadSite(store.Space(siteShard)); err != nil || site.Sequence != 0 {
+		return err
+	}
+	b := store.NewBatch()
+	defer b.Release()
+	site := Site{Sequence: 1, State: state}
+	site.Save(b, siteShard)
+	return kvfsm.Save(b)
+}
+
 // ReadSite returns the current state of the site. The read is linearizable.
 func (h *Host) ReadSite(ctx context.Context) (*Site, error) { return h.readSite(ctx, siteShard) }
 

@@ -153,6 +153,24 @@ groups:
         annotations:
           summary: 'Another site may accept writes too'
           description: 'Run cachectl doctor on both sites. Stop the old primary or its clients until the alert clears.'
+      - alert: SiteLostWrites
+        expr: 'max by (job) (cache_alert_active{alert="site_lost_writes"}) == 1'
+        labels: {severity: page, cache_alert: site_lost_writes}
+        annotations:
+          summary: 'A restored site has discarded acknowledged writes'
+          description: 'List them with cachectl standby lost, and retry them.'
+      - alert: ArchiveLagBound
+        expr: 'max by (job) (cache_alert_active{alert="archive_lag_bound"}) == 1'
+        labels: {severity: page, cache_alert: archive_lag_bound}
+        annotations:
+          summary: 'The bound on loss stops the writes, or soon will'
+          description: 'Run cachectl archive status. Repair the archive, promote the standby, or suspend the bound.'
+      - alert: ArchiveLagUnbounded
+        expr: 'max by (job) (cache_alert_active{alert="archive_lag_unbounded"}) == 1'
+        labels: {severity: ticket, cache_alert: archive_lag_unbounded}
+        annotations:
+          summary: 'The bound on loss is not in force'
+          description: 'Do not force the standby. Run cachectl doctor on the primary.'
       - alert: StandbySilent
         expr: 'max by (job) (cache_alert_active{alert="standby_silent"}) == 1'
         labels: {severity: ticket, cache_alert: standby_silent}

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/storage"
@@ -131,6 +133,8 @@ func (a *Archiver) Run(ctx context.Context) {
 func (a *Archiver) lead(ctx context.Context) {
 	s := &session{Archiver: a, writer: newWriter(), checkNow: make(chan chan struct{}), progress: progress{synced: time.Now()}}
 	s.hurry = make(chan struct{}, 1)
+	s.reconciling = semaphore.NewWeighted(1)
+	s.held.Store(&holds{})
 	a.setSession(s)
 	defer a.setSession(nil)
 	term, cancel := context.WithCancel(ctx)
@@ -314,6 +318,7 @@ func (a *Archiver) Status() (status base.ArchiveStatus, alert string) {
 	status.Node, status.Lineage, status.LastGap = a.source.Identity().NodeID, p.lineage, p.gap
 	status.Version, status.Time = p.at, p.at.Time()
 	status.Conflict = p.inConflict()
+	status.Unretried = s.held.Load().unretried
 	if !p.hasBase() || time.Since(p.damagedAt) < damageTime {
 		status.Damage = p.damage
 	}

@@ -8,7 +8,9 @@
 //   - A segment has all changes in its range of versions, so it never splits a transaction.
 //   - A segment either continues one that is in the store, or is empty and marks the start of the log.
 //   - A manifest is written after its parts, and after the log has reached the newest version of its base. It is deleted first.
-//   - No name is written with two different contents, and nothing outside the node's own lineage is written or deleted.
+//   - No name is written with two different contents, and the log and the bases change only the node's own lineage.
+//   - Pruning never deletes what would stop an old primary, nor discarded transactions that nobody has applied again.
 //
-// All mutexes are leaves. The semaphore keyring.loading is held during calls of the store and the key provider.
+// All mutexes are leaves. The semaphores session.reconciling and, inside it, keyring.loading are held during
+// calls of the store and the key provider.
 package archiver

@@ -14,11 +14,15 @@ const firstShardCleared = "\x03\x00"
 // countChanges counts the changes of keys, and a range deletion once for all shards. Other records of the feed do not count.
 func countChanges(list []storage.Change) (n int64) {
 	for i := range list {
-		if c := &list[i]; !base.IsFeedRecord(c.Kind, c.Key) || c.Key.Secondary == firstShardCleared {
+		if countsAsChange(&list[i]) {
 			n++
 		}
 	}
 	return n
+}
+
+func countsAsChange(c *storage.Change) bool {
+	return !base.IsFeedRecord(c.Kind, c.Key) || c.Key.Secondary == firstShardCleared
 }
 
 // archivedRange returns the feed, or the range that has only the changes of keys.

@@ -75,7 +75,7 @@ func (in *inspection) add(o base.ObjectInfo) {
 	} else if m, ok := parseMarker(o.Name); ok {
 		in.markers = append(in.markers, m)
 	} else if in.lineage.add(o) {
-		in.found = true
+		in.found = in.found || in.lineage.hasData
 	}
 }
 

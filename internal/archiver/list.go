@@ -17,7 +17,8 @@ type Lineage struct {
 	Keyrings []string  // oldest first
 	Bytes    int64
 
-	store base.ObjectStore
+	store   base.ObjectStore
+	hasData bool // a pruned lineage has only its keyrings and markers
 }
 
 // List returns the lineages in a store, or only the one with the given ID. It reads no objects, and ignores unknown names.
@@ -41,7 +42,7 @@ func List(ctx context.Context, store base.ObjectStore, id string) (all []*Lineag
 	for _, l := range all {
 		sortSegments(l.Segments)
 	}
-	return all, nil
+	return slices.DeleteFunc(all, func(l *Lineage) bool { return !l.hasData }), nil
 }
 
 func sortSegments(list []Segment) {
@@ -60,6 +61,7 @@ func (l *Lineage) add(o base.ObjectInfo) bool {
 		return false
 	}
 	l.Bytes += o.Bytes
+	l.hasData = l.hasData || !isFence(o.Name)
 	return true
 }
 

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/poison"
@@ -33,6 +35,10 @@ type session struct {
 	checkSoon atomic.Bool
 	hurry     chan struct{} // ends the pause between two rounds
 
+	reconciling *semaphore.Weighted // protects losses
+	losses      map[uint32]*loss    // by lineage
+	held        atomic.Pointer[holds]
+
 	// The goroutine of the log owns the following fields.
 	last       base.Version // see header
 	buf        []byte       // the contents of the next segment
@@ -54,6 +60,9 @@ type progress struct {
 	wanted  base.Version // a base needs the log to reach this version
 	idle    bool         // the log waits for a change, until wake is called
 	wake    context.CancelFunc
+
+	catchUps uint64 // counts the calls of CatchUp
+	caughtUp uint64 // its value at the start of the last round that has uploaded everything
 
 	changed   base.Version // of the newest change that this session has uploaded
 	advanced  bool         // this session has uploaded a segment, or found nothing to upload
@@ -258,6 +267,7 @@ func (s *session) round(ctx context.Context, wait bool) (uploaded bool, _ error)
 	defer wake()
 	defer s.update(func(p *progress) { p.idle = false })
 	previous, idle := p.at, false
+	caughtUp := func() { s.update(func(now *progress) { now.caughtUp = p.catchUps }) }
 	for e, err := range s.watch(watching, s.cursor(p.at)) {
 		switch v := e.Item.Version; {
 		case err != nil && ctx.Err() == nil && watching.Err() != nil: // woken by reach
@@ -280,9 +290,15 @@ func (s *session) round(ctx context.Context, wait bool) (uploaded bool, _ error)
 				uploaded = true
 			}
 		case len(s.buf) > 0 || uploaded || !wait || v > p.at && (due || s.state().wanted > p.at):
-			return true, s.upload(ctx, v, previous, s.roundBegan)
+			err := s.upload(ctx, v, previous, s.roundBegan)
+			if err == nil {
+				caughtUp()
+			}
+			return true, err
 		default:
-			if idle = true; s.markIdle(ctx, wake).wanted != p.wanted { // reach was called too early to wake this round
+			idle = true
+			caughtUp()
+			if now := s.markIdle(ctx, wake); now.wanted != p.wanted || now.catchUps != p.catchUps { // too early to wake this round
 				return false, nil
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
@@ -29,39 +30,69 @@ func (p *Pair) Divide(ctx context.Context) (lost, kept []Stretch, doubt, _ error
 		return nil, nil, nil, errNoArchive()
 	}
 	earliestLoss := base.PendingVersion
+	var withLogs []string // the current lineage of each family that has a log
 	for _, current := range s.Open(0) {
-		history := s.History(current.ID)
-		if history[0] != current {
+		if s.History(current.ID)[0] != current {
 			continue
 		}
-		keptUpTo := map[*Surveyed]base.Version{}
-		upTo := base.PendingVersion
-		for _, l := range history {
-			keptUpTo[l] = upTo
-			upTo = min(upTo, l.Origin().Version)
+		discarded, continued, unsure := s.divide(current)
+		lost, kept, doubt = append(lost, discarded...), append(kept, continued...), cmp.Or(doubt, unsure)
+		for _, stretch := range discarded {
+			earliestLoss = min(earliestLoss, stretch.After)
 		}
-		for _, l := range s.Family(current.ID) {
-			after := keptUpTo[l]
-			kept = append(kept, Stretch{Surveyed: l, To: after})
-			keptWhole := l.End != 0 && l.End <= after
-			if l == current || keptWhole {
-				continue
-			}
-			if l.Store != nil {
-				lost = append(lost, Stretch{Surveyed: l, After: after, To: base.PendingVersion})
-				earliestLoss = min(earliestLoss, after)
-			}
-			doubt = cmp.Or(doubt, l.doubt(current))
+		if slices.ContainsFunc(continued, func(k Stretch) bool { return k.Store != nil }) {
+			withLogs = append(withLogs, lineageName(current.ID))
 		}
-		if len(history) > 1 && current.Store == nil {
-			doubt = fmt.Errorf("the current lineage, %s, is in none of these archives, so retries are not shown as applied", lineageName(current.ID))
-		}
+	}
+	switch {
+	case len(withLogs) == 0:
+		doubt = cmp.Or(doubt, errors.New("these archives have no log"))
+	case len(withLogs) > 1:
+		doubt = fmt.Errorf("cannot tell what was discarded between the lineages %s, because no takeover connects them, as after a restore "+
+			"without --standby-source; compare them with cachectl history, and delete those that you no longer need", strings.Join(withLogs, ", "))
 	}
 	for i := range kept {
 		kept[i].After = earliestLoss
 	}
 	slices.SortFunc(lost, func(a, b Stretch) int { return cmp.Compare(a.Origin().At, b.Origin().At) })
 	return lost, slices.DeleteFunc(kept, func(k Stretch) bool { return k.Store == nil || k.To <= k.After }), doubt, nil
+}
+
+// divide splits each lineage of a family at the version up to which the current one has its data. kept has all of them, also those
+// without a log. It returns nothing for a lineage that has been claimed.
+func (s *Survey) divide(current *Surveyed) (lost, kept []Stretch, doubt error) {
+	history := s.History(current.ID)
+	if history[0] != current {
+		return nil, nil, nil
+	}
+	keptUpTo := keptVersions(history)
+	for _, l := range s.Family(current.ID) {
+		after := keptUpTo[l]
+		kept = append(kept, Stretch{Surveyed: l, To: after})
+		keptWhole := l.End != 0 && l.End <= after
+		if l == current || keptWhole {
+			continue
+		}
+		if l.Store != nil {
+			lost = append(lost, Stretch{Surveyed: l, After: after, To: base.PendingVersion})
+		}
+		doubt = cmp.Or(doubt, l.doubt(current))
+	}
+	if len(history) > 1 && current.Store == nil {
+		doubt = fmt.Errorf("the current lineage, %s, is in none of these archives, so retries are not shown as applied", lineageName(current.ID))
+	}
+	return lost, kept, doubt
+}
+
+// keptVersions returns up to which version the first lineage of a history has the data of each.
+func keptVersions(history []*Surveyed) map[*Surveyed]base.Version {
+	keptUpTo := map[*Surveyed]base.Version{}
+	upTo := base.PendingVersion
+	for _, l := range history {
+		keptUpTo[l] = upTo
+		upTo = min(upTo, l.Origin().Version)
+	}
+	return keptUpTo
 }
 
 // doubt returns why the log of an ended lineage may lack writes. Missing lineages from before the last takeover count as pruned.

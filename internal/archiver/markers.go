@@ -90,8 +90,9 @@ type Markers struct {
 	End base.Version // 0 unless there is a MarkEnd
 	// Claims has the newest MarkSuccessor or MarkReplaced of each promotion that was not withdrawn.
 	Claims []Marker
-	Forged string // the name of a marker that was set aside, if any
-	Ping   string // the name of the newest request to the primary, if any
+	Forged string   // the name of a marker that was set aside, if any
+	Ping   string   // the name of the newest request to the primary, if any
+	Bound  LagBound // the newest
 }
 
 // Winner returns the latest claim, and whether there is one.
@@ -104,29 +105,39 @@ func (m Markers) Winner() (winner Marker, found bool) {
 	return winner, len(m.Claims) > 0
 }
 
-// listMarkers returns the markers in dir, which is empty or copiesDir, whose names have a prefix. It also returns the newest ping.
-func listMarkers(ctx context.Context, store base.ObjectStore, dir, prefix string) (list []Marker, ping string, _ error) {
+// siteObjects are the objects of a listing of markersDir, in the order of their names.
+type siteObjects struct {
+	markers []Marker
+	bounds  []LagBound
+	ping    string // the newest
+}
+
+// listMarkers lists the names with a prefix in dir, which is empty or copiesDir.
+func listMarkers(ctx context.Context, store base.ObjectStore, dir, prefix string) (listed siteObjects, _ error) {
+	tooMany := func() bool { return len(listed.markers)+len(listed.bounds) > maxMarkers }
 	err := objects{store}.each(ctx, dir+prefix, func(o base.ObjectInfo) bool {
 		if m, ok := parseMarker(o.Name[len(dir):]); ok {
-			list = append(list, m)
+			listed.markers = append(listed.markers, m)
+		} else if b, ok := parseBound(o.Name); ok {
+			listed.bounds = append(listed.bounds, b)
 		} else if strings.HasPrefix(o.Name, prefix+pingPrefix) {
-			ping = o.Name
+			listed.ping = o.Name
 		}
-		return len(list) <= maxMarkers
+		return !tooMany()
 	})
-	if len(list) > maxMarkers {
+	if tooMany() {
 		err = fmt.Errorf("%w: the archive has more than %d markers in %s", base.ErrCorrupt, maxMarkers, dir+prefix)
 	}
-	return list, ping, err
+	return listed, err
 }
 
 // listCopies is the first request to a store that may be lost. Its timeout also holds if the store ignores its context.
 func listCopies(ctx context.Context, store base.ObjectStore, timeout time.Duration) ([]Marker, error) {
 	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	var list []Marker
+	var listed siteObjects
 	returned, err := outside.Outlast(bounded, time.Second, outside.Start(func() (err error) {
-		list, _, err = listMarkers(bounded, store, copiesDir, "")
+		listed, err = listMarkers(bounded, store, copiesDir, "")
 		return err
 	}))
 	timedOut := err != nil && bounded.Err() != nil
@@ -136,7 +147,7 @@ func listCopies(ctx context.Context, store base.ObjectStore, timeout time.Durati
 	case !returned || timedOut:
 		return nil, NoResponse(timeout)
 	}
-	return list, err
+	return listed.markers, err
 }
 
 // collectMarkers interprets the markers of one lineage, which may repeat.
@@ -148,7 +159,8 @@ func collectMarkers(list []Marker) (all Markers, _ error) {
 		case MarkEnd:
 			all.End = m.Version
 		case MarkSuccessor, MarkReplaced:
-			if m.At >= claims[m.Next].At {
+			known := claims[m.Next] // a promotion that has waited for a bound repeats its claim with a later version
+			if cmp.Or(cmp.Compare(m.At, known.At), cmp.Compare(m.Version, known.Version)) >= 0 {
 				claims[m.Next] = m
 			}
 		case MarkWithdrawn:

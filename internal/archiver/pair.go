@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/storage"
 )
 
 // Pair is the archives that a site knows: its own, and that of the other site. It is safe for concurrent use.
@@ -19,8 +21,11 @@ type Pair struct {
 	Keys   cryptfs.Provider // nil without a master key
 	// Confined reports that the site must write and delete only in Own. It may be nil.
 	Confined func() bool
+	// RequestOf returns the request ID that a change of the feed records, or the zero ID. Only an Archiver needs it.
+	RequestOf func(*storage.Change) base.RequestID
 
-	authentic sync.Map // has the names of the markers that were verified, as keys
+	authentic sync.Map                  // has the names of the markers that were verified, as keys
+	heartbeat atomic.Pointer[Heartbeat] // the last in Own
 }
 
 // Stores returns the stores that are set, the source first.
@@ -126,29 +131,48 @@ func (p *Pair) ReadCopies(ctx context.Context, store base.ObjectStore, lineage u
 }
 
 func (p *Pair) readMarkers(ctx context.Context, store base.ObjectStore, dir string, lineage uint32, authenticate bool) (Markers, error) {
-	list, ping, err := listMarkers(ctx, store, dir, lineageName(lineage)+markersDir)
+	listed, err := listMarkers(ctx, store, dir, lineageName(lineage)+markersDir)
 	if err != nil {
 		return Markers{}, err
 	}
-	var accepted []Marker
 	var forged string
-	for _, m := range list {
-		ok := true
-		if p.Keys != nil {
-			if ok, err = p.verify(ctx, store, dir+m.name(), m, authenticate); err != nil {
-				return Markers{}, err
-			}
+	accept := func(name string, m Marker) (ok bool) {
+		if err != nil || p.Keys == nil {
+			return err == nil
 		}
-		if ok {
-			accepted = append(accepted, m)
-		} else {
-			forged = dir + m.name()
+		if ok, err = p.verify(ctx, store, name, m, authenticate); !ok {
+			forged = name
 		}
+		return ok
+	}
+	accepted := slices.DeleteFunc(listed.markers, func(m Marker) bool { return !accept(dir+m.name(), m) })
+	slices.Reverse(listed.bounds)
+	newest := slices.IndexFunc(listed.bounds, func(b LagBound) bool { return accept(b.name(lineage), Marker{Lineage: lineage}) })
+	if err != nil {
+		return Markers{}, err
 	}
 	all, err := collectMarkers(accepted)
 	all.Forged = forged
-	all.Ping = ping
+	all.Ping = listed.ping
+	if newest >= 0 {
+		all.Bound = listed.bounds[newest]
+	}
 	return all, err
+}
+
+// IsAuthentic reports whether either store has a claim, or its copy, from a holder of the master key. Without one, all claims are.
+func (p *Pair) IsAuthentic(ctx context.Context, m Marker) (bool, error) {
+	if p.Keys == nil {
+		return true, nil
+	}
+	for _, store := range p.Stores() {
+		for _, dir := range []string{"", copiesDir} {
+			if ok, err := p.verify(ctx, store, dir+m.name(), m, true); ok || err != nil {
+				return ok, err
+			}
+		}
+	}
+	return false, nil
 }
 
 // verify reports whether a marker is intact and, with authenticate, encrypted with a data key of a lineage that it names.
@@ -206,24 +230,4 @@ func (p *Pair) Prove(ctx context.Context, store base.ObjectStore, lineage uint32
 // Ping asks the primary of a lineage to extend its log.
 func Ping(ctx context.Context, store base.ObjectStore, lineage uint32, at base.Version) error {
 	return objects{store}.put(ctx, fmt.Sprintf("%s%s%s%016d", lineageName(lineage), markersDir, pingPrefix, at), []byte(magic))
-}
-
-// PutHeartbeat tells the primary of a lineage that it has a standby. store has the log.
-func (p *Pair) PutHeartbeat(ctx context.Context, store base.ObjectStore, lineage uint32, at base.Version) error {
-	if store = p.Destination(store); store == nil {
-		return nil
-	}
-	return objects{store}.put(ctx, noteName(lineageName(lineage), heartbeatsDir, at), []byte(magic))
-}
-
-// LastHeartbeat returns the time of the newest PutHeartbeat, or 0.
-func (p *Pair) LastHeartbeat(ctx context.Context, lineage uint32) (last base.Version, _ error) {
-	for _, store := range p.Stores() {
-		name, err := objects{store}.first(ctx, lineageName(lineage)+heartbeatsDir, "")
-		if err != nil {
-			return 0, err
-		}
-		last = max(last, noteVersion(name, heartbeatsDir))
-	}
-	return last, nil
 }

@@ -53,30 +53,40 @@ func (s *session) prune(ctx context.Context) error {
 	if s.source.Fork() != 0 { // standbys need the log from the fork, which precedes the first base
 		oldest = min(oldest, cutoff)
 	}
-	err = s.objects.deleteWhere(ctx, s.prefix+logDir, func(o base.ObjectInfo) (remove, more bool) {
-		segment, ok := parseSegment(o)
-		return ok && segment.To < oldest, !ok || segment.To < oldest
-	})
-	if err != nil {
+	var survey *Survey
+	reconciled := false
+	if s.pair.Source != nil || s.source.Fork() != 0 {
+		survey = s.pair.Survey(ctx, responseTimeout)
+		reconciled = s.Reconcile(ctx, survey) // the checks report a store that fails
+	}
+	if err := s.pruneLog(ctx, oldest); err != nil {
 		return err
 	}
 	if err := s.pruneKeyrings(ctx, min(oldest, cutoff)); err != nil {
 		return err
 	}
-	if err := s.pruneNotes(ctx, cutoff); err != nil {
+	if err := s.pruneNotes(ctx, cutoff); err != nil || !reconciled {
 		return err
 	}
-	return s.pruneEnded(ctx, cutoff)
+	return s.pruneEnded(ctx, survey, cutoff)
 }
 
-// pruneEnded deletes the lineages of the pair that ended before a version, unless a later point needs their bases.
-func (s *session) pruneEnded(ctx context.Context, cutoff base.Version) error {
-	if s.pair.Source == nil && s.source.Fork() == 0 {
-		return nil
-	}
-	survey := s.pair.Survey(ctx, responseTimeout)
+// pruneLog deletes the segments that end before a version, except those that show the retries of lost transactions.
+func (s *session) pruneLog(ctx context.Context, before base.Version) error {
+	held := s.held.Load()
+	before = earliest(before, held.searched[s.id])
+	return s.objects.deleteWhere(ctx, s.prefix+logDir, func(o base.ObjectInfo) (remove, more bool) {
+		segment, ok := parseSegment(o)
+		return ok && segment.To < before && !held.segments[o.Name], !ok || segment.To < before
+	})
+}
+
+// pruneEnded deletes the lineages of the pair that ended before a version, unless a later point or the list of lost transactions
+// needs them.
+func (s *session) pruneEnded(ctx context.Context, survey *Survey, cutoff base.Version) error {
+	held := s.held.Load()
 	history := survey.History(s.id)
-	if survey.Err != nil || history[0].ID != s.id { // the checks report a store that fails
+	if history[0].ID != s.id {
 		return nil
 	}
 	needed := map[*Surveyed]bool{}
@@ -95,7 +105,7 @@ func (s *session) pruneEnded(ctx context.Context, cutoff base.Version) error {
 	}
 	for _, l := range survey.Family(s.id) {
 		mayDelete := l.Own || !s.pair.isConfined()
-		if l.Store == nil || needed[l] || !mayDelete {
+		if l.Store == nil || needed[l] || !mayDelete || held.keeps(l.ID) {
 			continue
 		}
 		if err := s.pruneLineage(ctx, l, cutoff); err != nil {
@@ -105,9 +115,12 @@ func (s *session) pruneEnded(ctx context.Context, cutoff base.Version) error {
 	return nil
 }
 
-// pruneLineage deletes a lineage if it was claimed and last written before a version. The copy of the claim remains.
+// pruneLineage deletes a lineage if it was claimed and last written before a version. Its fences remain.
 func (s *session) pruneLineage(ctx context.Context, l *Surveyed, cutoff base.Version) error {
 	markers, err := s.pair.ReadMarkers(ctx, l.Store, l.ID, true)
+	if err == nil && len(markers.Claims) == 0 { // after a rotation of the master key, only a copy can be authenticated
+		markers, err = s.pair.ReadCopies(ctx, s.opts.Store, l.ID, true)
+	}
 	if claim, claimed := markers.Winner(); err != nil || !claimed || claim.At > cutoff {
 		return err
 	}
@@ -115,7 +128,7 @@ func (s *session) pruneLineage(ctx context.Context, l *Surveyed, cutoff base.Ver
 		return err
 	}
 	for _, dir := range []string{basesDir, partsDir, logDir, "/"} { // the next attempt finds the lineage by its log
-		err := objects{l.Store}.deleteWhere(ctx, lineageName(l.ID)+dir, func(base.ObjectInfo) (remove, more bool) { return true, true })
+		err := objects{l.Store}.deleteWhere(ctx, lineageName(l.ID)+dir, func(o base.ObjectInfo) (remove, more bool) { return !isFence(o.Name), true })
 		if err != nil {
 			return err
 		}

@@ -56,7 +56,7 @@ type Target struct {
 
 // NewRestore plans the restore of a target.
 func NewRestore(ctx context.Context, store base.ObjectStore, target Target, keys cryptfs.Provider) (*Restore, error) {
-	plans, warning, err := findPlans(ctx, store, target)
+	plans, warning, err := findPlans(ctx, store, target, keys)
 	if err != nil {
 		return nil, err
 	}
@@ -81,8 +81,8 @@ func NewRestore(ctx context.Context, store base.ObjectStore, target Target, keys
 	}
 	r.Result = Restored{Lineage: last.lineage.ID, Version: last.to, Time: last.to.Time(), Base: p.base.Name, BaseTime: p.base.Newest.Time(), Warning: warning}
 	if !r.Manifest.Feed && p.to > p.base.Newest {
-		r.Result.Warning = "request IDs and roles are those of the base backup, which predates \"cachectl upgrade finalize\"; " +
-			"a retry of a later write would be applied again"
+		r.Result.Warning = JoinWarnings(warning, "request IDs and roles are those of the base backup, which predates \"cachectl upgrade finalize\"; "+
+			"a retry of a later write would be applied again")
 	}
 	return r, nil
 }

@@ -43,6 +43,11 @@ func (a *Archiver) CanWrite(ctx context.Context) error {
 // rush is want, and also ends the pause before the next round.
 func (s *session) rush(to base.Version) {
 	s.want(to)
+	s.endPause()
+}
+
+// endPause starts the next round now, if the log is between two.
+func (s *session) endPause() {
 	select {
 	case s.hurry <- struct{}{}:
 	default:

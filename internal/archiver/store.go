@@ -37,6 +37,7 @@ func call(ctx context.Context, what string, timeout time.Duration, read bool, f 
 		cancel()
 		switch {
 		case err == nil:
+			noteResponse(ctx)
 			return nil
 		case ctx.Err() != nil:
 			return fmt.Errorf("cannot %s: %w", what, base.GivenUp(ctx))
@@ -84,6 +85,7 @@ func (o objects) eachAfter(ctx context.Context, prefix, after string, visit func
 			if err != nil {
 				return err
 			}
+			noteResponse(ctx)
 			if info.Name < previous {
 				return fmt.Errorf("%w: the store lists %q after %q; it must list in lexical order", base.ErrInvalid, info.Name, previous)
 			}

@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,11 +9,13 @@ import (
 	"strings"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/storage"
 )
 
 // findPlans plans a restore that follows claims. The first plan has the base, and each later one the log of a successor.
-// The warning names a successor that no store has.
-func findPlans(ctx context.Context, store base.ObjectStore, target Target) (_ []*plan, warning string, _ error) {
+// The warning names a successor that no store has, and transactions of the selected lineage that a takeover has discarded.
+func findPlans(ctx context.Context, store base.ObjectStore, target Target, keys cryptfs.Provider) (_ []*plan, warning string, _ error) {
 	var s *Survey
 	var start *Surveyed
 	if target.Follow && !strings.Contains(target.Lineage, "@") {
@@ -35,7 +38,39 @@ func findPlans(ctx context.Context, store base.ObjectStore, target Target) (_ []
 	if errors.Is(err, base.ErrCorrupt) { // as in findPlan
 		plans, err = s.plan(ctx, chosen, target.To, len(s.lineages))
 	}
+	if err == nil && chosen != start {
+		leftOut := Stretch{Surveyed: start, After: keptVersions(s.ancestry(chosen))[start], To: cmp.Or(target.To, base.PendingVersion)}
+		warning = JoinWarnings(warning, leftOut.describeLeftOut(ctx, keys))
+	}
 	return plans, warning, err
+}
+
+// JoinWarnings returns those of two warnings that are not empty.
+func JoinWarnings(first, second string) string {
+	if first == "" || second == "" {
+		return first + second
+	}
+	return first + ". Also, " + second
+}
+
+// describeLeftOut says how many transactions a stretch has, and how to restore them. It returns "" if there are none.
+func (k Stretch) describeLeftOut(ctx context.Context, keys cryptfs.Provider) string {
+	count, last := 0, k.After
+	skipped, err := k.walk(ctx, &Pair{Keys: keys}, new(k.After), func(_ Segment, transaction []storage.Change) {
+		if changesItems(transaction) {
+			count++
+			last = transaction[0].Version
+		}
+	})
+	name := lineageName(k.ID)
+	switch err = cmp.Or(err, skipped); {
+	case err != nil:
+		return fmt.Sprintf("a takeover may have discarded transactions of lineage %s, which cannot be read: %v", name, err)
+	case count == 0:
+		return ""
+	}
+	return fmt.Sprintf("this restore leaves out the transactions of lineage %s that a takeover has discarded, %d in all; "+
+		"to restore that lineage with them, use --restore-lineage %s --restore-to %d", name, count, name, last)
 }
 
 // startOfRestore returns the named lineage, or else the current one of the only family in the store. It returns nil if there is
@@ -86,6 +121,16 @@ func (s *Survey) plan(ctx context.Context, from *Surveyed, to base.Version, hops
 	l, origin := all[0], from.Origin()
 	own, ownErr := l.plan(to)
 	hasBase := slices.ContainsFunc(l.Bases, func(b Base) bool { return to == 0 || b.Newest <= to })
+	precedesRestore := origin.Kind == MarkReplaced && to != 0 && to < origin.At
+	if !hasBase && precedesRestore && hops > 0 {
+		earlier, err := s.writerAt(ctx, from, to)
+		if err != nil {
+			return nil, err
+		}
+		if earlier != nil {
+			return s.plan(ctx, earlier, to, hops-1)
+		}
+	}
 	switch {
 	case hasBase || origin.Kind != MarkSuccessor || hops == 0:
 		return []*plan{own}, ownErr
@@ -104,4 +149,28 @@ func (s *Survey) plan(ctx context.Context, from *Surveyed, to base.Version, hops
 		return nil, ownErr
 	}
 	return plans, err
+}
+
+// writerAt returns the lineage of a family that was the primary's at a version, before a restored one took over. That is the
+// last to have taken over by then, among those whose logs reach the version. It returns nil if there is none.
+func (s *Survey) writerAt(ctx context.Context, restored *Surveyed, at base.Version) (writer *Surveyed, _ error) {
+	for _, l := range s.Family(restored.ID)[1:] {
+		origin := l.Origin()
+		began := origin.At
+		if origin.Kind == MarkSuccessor {
+			began = origin.Version
+		}
+		superseded := writer != nil && writer.Origin().After(origin)
+		if began >= at || superseded {
+			continue
+		}
+		reaches, err := l.WrittenAfter(ctx, at-1)
+		if err != nil {
+			return nil, err
+		}
+		if reaches {
+			writer = l
+		}
+	}
+	return writer, nil
 }

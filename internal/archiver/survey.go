@@ -86,9 +86,9 @@ func (s *Survey) addStore(ctx context.Context, store base.ObjectStore, own bool,
 		if segment, ok := parseSegment(base.ObjectInfo{Name: first}); ok && s.Lineage(id).Store == nil {
 			s.lineages[id] = &Surveyed{ID: id, Store: store, Own: own, Began: segment.After}
 		}
-		var found []Marker
-		found, _, err = listMarkers(ctx, store, "", ids[i]+markersDir)
-		markers = append(markers, found...)
+		var listed siteObjects
+		listed, err = listMarkers(ctx, store, "", ids[i]+markersDir)
+		markers = append(markers, listed.markers...)
 	}
 	return markers, err
 }
@@ -144,7 +144,12 @@ func (s *Survey) Family(id uint32) []*Surveyed {
 func (s *Survey) History(id uint32) []*Surveyed {
 	family := s.Family(id)
 	open := slices.DeleteFunc(s.Open(0), func(l *Surveyed) bool { return !slices.Contains(family, l) })
-	history := append(open, family[0])[:1] // forged claims could leave none open
+	return s.ancestry(append(open, family[0])[0]) // forged claims could leave none open
+}
+
+// ancestry returns a lineage, followed by those that its data came from.
+func (s *Survey) ancestry(l *Surveyed) []*Surveyed {
+	history := []*Surveyed{l}
 	for {
 		origin := history[len(history)-1].Origin()
 		if origin.Lineage == 0 || slices.Contains(history, s.Lineage(origin.Lineage)) {

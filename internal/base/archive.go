@@ -59,4 +59,7 @@ type ArchiveStatus struct {
 	// Conflict is set if a copy of this cache has written to the same lineage since
 	// the newest base backup.
 	Conflict bool `json:"conflict,omitempty"`
+	// Unretried describes the transactions that a failover or a restore has discarded, and
+	// that have not been applied again. Pruning keeps their lineages until they are.
+	Unretried string `json:"unretried,omitempty"`
 }

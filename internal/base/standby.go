@@ -13,6 +13,12 @@ const (
 	SiteDrill      SiteRole = "drill"
 )
 
+// The range of a bound on loss.
+const (
+	MinArchiveLag = 2 * time.Second
+	MaxArchiveLag = time.Hour
+)
+
 // RequestLimits says how long, and how many, request IDs each shard keeps.
 type RequestLimits struct {
 	Retention time.Duration `json:"retention_ns"`
@@ -52,4 +58,33 @@ type StandbyStatus struct {
 	Error string `json:"error,omitempty"`
 	// Warning says what a forced promotion has left undone.
 	Warning string `json:"warning,omitempty"`
+	// Fence says what a forced promotion has observed about the old primary's writes.
+	Fence string `json:"fence,omitempty"`
+	// Site identifies a standby among the [KnownStandby] entries of its primary.
+	Site string `json:"site,omitempty"`
+	// MaxLag is the bound on loss that a primary has published, or 0. It is void while
+	// MaxLagSuspended is set. LagExceeded reports that it stops the writes on this node.
+	MaxLag          time.Duration `json:"max_lag_ns,omitempty"`
+	MaxLagSuspended bool          `json:"max_lag_suspended,omitempty"`
+	LagExceeded     bool          `json:"lag_exceeded,omitempty"`
 }
+
+// KnownStandby is a standby as its heartbeats show it to the primary.
+type KnownStandby struct {
+	// Site is its StandbyStatus.Site, and Node the node that replays. Both are empty for
+	// the standbys of version 0.4.0, which share one entry.
+	Site string `json:"site"`
+	Node string `json:"node"`
+	// NewestFormat is the newest format that its release supports.
+	NewestFormat int       `json:"newest_format"`
+	Seen         time.Time `json:"seen"`
+	// CanBeFollowed reports that the primary reads the standby's own archive, so that it
+	// could follow it after a switchover. It is false for version 0.4.0, which does not tell.
+	CanBeFollowed bool `json:"can_be_followed"`
+}
+
+// IncompleteList is the error of a list of lost transactions that may lack some.
+type IncompleteList struct{ Cause error }
+
+func (e *IncompleteList) Error() string { return "the list may be incomplete: " + e.Cause.Error() }
+func (e *IncompleteList) Unwrap() error { return e.Cause }

@@ -37,6 +37,8 @@ type UpgradeStatus struct {
 	RollbackTo string `json:"rollback_to"`
 	// Nodes lists all members, sorted by ID.
 	Nodes []NodeFormat `json:"nodes"`
+	// Warning names a standby that may be unable to follow this site after finalization.
+	Warning string `json:"warning,omitempty"`
 }
 
 // NodeFormat describes the formats of one node.

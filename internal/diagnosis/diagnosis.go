@@ -182,7 +182,7 @@ func (d *doctor) alerts() {
 			case replicaBehind:
 				node = subject
 			case underReplicated, noMajority, copiesSlow, archiveBehind, archiveConflict, archiveDamaged, archiveGap, archivePruning, standbyBehind, siteSuperseded,
-				siteConflict, standbySilent:
+				siteConflict, standbySilent, siteLostWrites, lagNearBound, lagUnbounded:
 				node = ""
 			}
 			key := a.Name + " " + node

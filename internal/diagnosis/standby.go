@@ -13,6 +13,9 @@ const (
 	siteConflict   = "site_conflict"
 	standbySilent  = "standby_silent"
 	standbyUnready = "standby_unready"
+	siteLostWrites = "site_lost_writes"
+	lagNearBound   = "archive_lag_bound"
+	lagUnbounded   = "archive_lag_unbounded"
 )
 
 const (

@@ -24,13 +24,14 @@ const (
 
 // archiveRequest accompanies a question with Archive. Version 0.2.0 ignores it.
 type archiveRequest struct {
-	Check     bool      `json:"check,omitempty"`     // check the store first
-	Seek      bool      `json:"seek,omitempty"`      // find out whether this node could take over
-	Appoint   string    `json:"appoint,omitempty"`   // the node that archives
-	BaseAfter time.Time `json:"base_after,omitzero"` // take a base after this time, from archiveAnswer.Now
+	Check      bool               `json:"check,omitempty"`     // check the store first
+	Seek       bool               `json:"seek,omitempty"`      // find out whether this node could take over
+	Appoint    string             `json:"appoint,omitempty"`   // the node that archives
+	BaseAfter  time.Time          `json:"base_after,omitzero"` // take a base after this time, from archiveAnswer.Now
+	Suspension standby.Suspension `json:"suspension,omitzero"` // of the bound on loss
 }
 
-// archiveAnswer is the response to a question with Archive. It has only Settings without an archive. Version 0.2.0 sends only Status.
+// archiveAnswer is the response to a question with Archive. It has only Settings and Lease without an archive. Version 0.2.0 sends only Status.
 type archiveAnswer struct {
 	Status   *base.ArchiveStatus `json:"archive_status,omitempty"`
 	Position archiver.Position   `json:"archive_position,omitzero"`
@@ -40,12 +41,14 @@ type archiveAnswer struct {
 	Able     bool                `json:"archive_able,omitempty"`
 	BaseDone bool                `json:"archive_base_done,omitempty"`
 	Settings *standby.Settings   `json:"site_settings,omitempty"` // version 0.3.0 sends none
+	Lease    standby.LeaseReport `json:"site_lease,omitzero"`
 }
 
 func (n *Node) answerArchive(ctx context.Context, r archiveRequest) archiveAnswer {
+	n.site.NoteSuspension(r.Suspension)
 	a := n.archiver.Load()
 	if a == nil {
-		return archiveAnswer{Settings: new(n.settings())}
+		return archiveAnswer{Settings: new(n.settings()), Lease: n.site.LeaseReport()}
 	}
 	if r.Appoint != "" {
 		n.member.archiveDuty.appoint(r.Appoint)
@@ -60,6 +63,7 @@ func (n *Node) answerArchive(ctx context.Context, r archiveRequest) archiveAnswe
 	return archiveAnswer{
 		Status: n.ownArchiveStatus(), Position: a.Position(), Now: time.Now(), Origin: n.origin(),
 		Stalled: a.Stalled(), Able: n.member != nil && n.member.archiveDuty.able.Load(), BaseDone: done, Settings: new(n.settings()),
+		Lease: n.site.LeaseReport(),
 	}
 }
 

@@ -75,7 +75,7 @@ func (c *longCall) mayGoOn(current bool) error {
 func (n *Node) DeleteRange(ctx context.Context, r base.Range, id base.RequestID) error {
 	const op = "deleterange"
 	c := call{op: metrics.OpDelete, start: n.metrics.Start(), request: id}
-	err := n.beginOnPrimary(ctx)
+	err := n.beginData(ctx)
 	if err == nil {
 		err = r.Validate()
 	}
@@ -85,6 +85,7 @@ func (n *Node) DeleteRange(ctx context.Context, r base.Range, id base.RequestID)
 	var restoreTo base.Version
 	if err == nil {
 		restoreTo, err = n.deleteRange(ctx, r, id)
+		err = n.confirmData(ctx, err)
 	}
 	if err != nil {
 		err = n.holdBack(ctx, n.failWrite(op, base.Key{}, -1, id, err))

@@ -49,7 +49,7 @@ func LostTransactions(ctx context.Context, pair *archiver.Pair, yield func(LostT
 			doubt = cmp.Or(hole, doubt)
 		}
 		if doubt != nil {
-			return fmt.Errorf("%w: the list may be incomplete: %w", base.ErrIndeterminate, doubt)
+			return fmt.Errorf("%w: %w", base.ErrIndeterminate, &base.IncompleteList{Cause: doubt})
 		}
 		return nil
 	})

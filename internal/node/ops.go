@@ -194,7 +194,7 @@ func opOf(kind base.WriteKind) metrics.Op {
 }
 
 func (n *Node) write(ctx context.Context, op string, w *base.Write, id base.RequestID) (sum int64, version base.Version, err error) {
-	if err := n.beginOnPrimary(ctx); err != nil {
+	if err := n.beginData(ctx); err != nil {
 		return 0, 0, n.failWrite(op, w.Key, -1, id, err)
 	}
 	if n.who != nil {
@@ -206,7 +206,8 @@ func (n *Node) write(ctx context.Context, op string, w *base.Write, id base.Requ
 		return 0, 0, n.failWrite(op, w.Key, -1, id, err)
 	}
 	n.metrics.TouchKey(w.Key, metrics.Written, len(w.Value))
-	if sum, version, err = n.host.Add(ctx, w, id); err != nil {
+	sum, version, err = n.host.Add(ctx, w, id)
+	if err = n.confirmData(ctx, err); err != nil {
 		return sum, 0, n.holdBack(ctx, n.failWrite(op, w.Key, int(n.shardOf(w.Key)), id, err))
 	}
 	return sum, version, nil
@@ -223,7 +224,7 @@ func (n *Node) MultiWrite(ctx context.Context, ws []base.Write, to base.TxOption
 		}
 		err = n.done(&c, err)
 	}()
-	if err := n.beginOnPrimary(ctx); err != nil {
+	if err := n.beginData(ctx); err != nil {
 		return nil, n.failWrite("multiput", base.Key{}, -1, to.RequestID, err)
 	}
 	if to.Independent {
@@ -246,6 +247,9 @@ func (n *Node) MultiWrite(ctx context.Context, ws []base.Write, to base.TxOption
 		n.failEach(ctx, results)
 		return results, n.holdBack(ctx, n.failWrite("multiput", base.Key{}, -1, to.RequestID, err))
 	}
+	if err := n.site.ConfirmData(ctx); err != nil {
+		return nil, n.failWrite("multiput", base.Key{}, -1, to.RequestID, err)
+	}
 	return results, nil
 }
 
@@ -260,6 +264,7 @@ func (n *Node) writeEach(ctx context.Context, ws []base.Write, to base.TxOptions
 		return nil, n.failWrite("multiput", base.Key{}, -1, to.RequestID, err)
 	}
 	results := n.host.IndependentWrites(ctx, ws)
+	n.confirmEach(ctx, results)
 	n.failEach(ctx, results)
 	for i := range results {
 		n.metrics.TouchKey(ws[i].Key, metrics.Written, len(ws[i].Value))
@@ -322,7 +327,7 @@ func (n *Node) transact(ctx context.Context, op metrics.Op, need access.Access, 
 	if op == metrics.OpView {
 		err = n.beginRead(ctx)
 	} else {
-		err = n.beginOnPrimary(ctx)
+		err = n.beginData(ctx)
 	}
 	if err == nil {
 		err = n.mayEnter(need)
@@ -335,7 +340,9 @@ func (n *Node) transact(ctx context.Context, op metrics.Op, need access.Access, 
 	var last txRun
 	switch run := n.callersOwn(c.trail, &last, fn); {
 	case op != metrics.OpView:
-		version, err = n.update(ctx, &c, to, run)
+		if version, err = n.update(ctx, &c, to, run); version != 0 {
+			err = n.confirmData(ctx, err)
+		}
 	case to.Pinned:
 		err = n.host.PinnedView(ctx, n.cfg.Limits, run)
 	default:
@@ -428,7 +435,7 @@ func (n *Node) Outcome(ctx context.Context, id base.RequestID) (outcome base.Out
 			outcome, version, e.Outcome = base.OutcomeUnknown, 0, base.OutcomeUnknown // of the write that was asked about
 		}
 	}()
-	err = n.beginOnPrimary(ctx)
+	err = n.beginData(ctx)
 	if err == nil {
 		err = n.mayEnter(access.MayWrite)
 	}
@@ -437,6 +444,7 @@ func (n *Node) Outcome(ctx context.Context, id base.RequestID) (outcome base.Out
 	}
 	if err == nil {
 		outcome, version, err = n.host.Outcome(ctx, id)
+		err = n.confirmData(ctx, err)
 	}
 	if err != nil {
 		e := base.WithEnd(ctx, n.fail("outcome", base.Key{}, -1, err))

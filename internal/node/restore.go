@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -117,7 +116,7 @@ func buildFromArchive(ctx context.Context, r *archiver.Restore, policy *restored
 		if err != nil {
 			return err
 		}
-		r.Result.Warning = cmp.Or(r.Result.Warning, warning)
+		r.Result.Warning = archiver.JoinWarnings(r.Result.Warning, warning)
 		return policy.save(into)
 	})
 }

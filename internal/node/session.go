@@ -115,7 +115,7 @@ func (n *Node) AsObserver(ctx context.Context, p access.Principal) (*Node, error
 func observes(op string) bool {
 	switch op {
 	case "nodes", "shards", "stats", "health", "hotkeys", "slowops", "alerts", "reports", "diagnose", "canstop", "plandrain", "repairs", "events", "settings", "eviction", "archivestatus",
-		"upgradestatus", "standbystatus":
+		"upgradestatus", "standbystatus", "standbys":
 		return true
 	}
 	return false
@@ -386,7 +386,7 @@ func rightFor(op string) access.Access {
 	case "backup", "verifybackup", "archivebase":
 		return access.MayOperate | access.MayBackup
 	case "flush", "compact", "compare", "removebackup", "rekeybackup", "changesettings", "seteviction", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove", "transferleader",
-		"finalizeupgrade", "demote", "promote":
+		"finalizeupgrade", "demote", "promote", "suspendmaxlag", "resumemaxlag":
 		return access.MayOperate
 	case "putrole", "deleterole", "createtoken", "revoketoken", "rotatekeys":
 		return access.MaySecure

@@ -10,6 +10,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/standby"
 	"github.com/distributedcache/cache/replication"
+	"github.com/distributedcache/cache/storage"
 )
 
 const (
@@ -18,6 +19,7 @@ const (
 	alertSiteConflict   = "site_conflict"
 	alertStandbySilent  = "standby_silent"
 	alertStandbyUnready = "standby_unready"
+	alertLostWrites     = "site_lost_writes"
 	// maxDemotionLag is the lag of the archive, beyond two intervals, at which a demotion would stop writes for too long.
 	maxDemotionLag = 30 * time.Second
 	// proofWait is well below the timeout of a report.
@@ -38,23 +40,30 @@ type Promotion = standby.Promotion
 
 // pair returns the archives of both sites.
 func (cfg *Config) pair() *archiver.Pair {
-	return &archiver.Pair{Own: cfg.Archive.Store, Source: cfg.Standby.Source, Keys: cfg.Storage.Keys}
+	return &archiver.Pair{Own: cfg.Archive.Store, Source: cfg.Standby.Source, Keys: cfg.Storage.Keys, RequestOf: requestOf}
+}
+
+// requestOf implements archiver.Pair.RequestOf.
+func requestOf(c *storage.Change) base.RequestID {
+	_, id, _ := replication.DecodeChange(c) // the list of lost transactions reports a record that is corrupt
+	return id
 }
 
 // openSite loads the role of the site. It runs before other nodes can ask this one anything.
 func (n *Node) openSite() (err error) {
 	n.site, err = standby.Open(standby.Config{
-		Options:     n.cfg.Standby,
-		Host:        n.host,
-		Archive:     n.cfg.Archive,
-		Archiver:    n.archiver.Load,
-		Pair:        n.cfg.pair(),
-		Members:     n.memberSettings,
-		Policies:    sitePolicies{n},
-		CallTimeout: n.cfg.Limits.CallTimeout,
-		Logger:      n.cfg.Logger,
-		Leads:       n.hasArchiveDuty,
-		ReachLeader: n.reachCatalog,
+		Options:        n.cfg.Standby,
+		Host:           n.host,
+		Archive:        n.cfg.Archive,
+		Archiver:       n.archiver.Load,
+		Pair:           n.cfg.pair(),
+		Members:        n.memberSettings,
+		Policies:       sitePolicies{n},
+		CallTimeout:    n.cfg.Limits.CallTimeout,
+		Logger:         n.cfg.Logger,
+		Leads:          n.hasArchiveDuty,
+		ReachLeader:    n.reachCatalog,
+		ExchangeLeases: n.exchangeLeases,
 		OnRole: func(role base.SiteRole) {
 			n.cfg.Logger.Info("the role of this site has changed", "role", string(role))
 			n.happened(eventNode, "", "the role of this site is now %s", role)
@@ -68,6 +77,8 @@ func (n *Node) settings() standby.Settings {
 	return standby.Settings{
 		Delay:    n.cfg.Standby.Delay,
 		Requests: base.RequestLimits{Retention: n.cfg.Requests.Retention, PerShard: n.cfg.Requests.MaxPerShard},
+		MaxLag:   n.cfg.Standby.MaxLag,
+		Bounded:  n.site.EnforcesBound(),
 	}
 }
 
@@ -106,7 +117,11 @@ func (n *Node) startSite(opening, running context.Context, archived string) {
 	if !finalized && n.member != nil && n.cfg.Standby.Paired() {
 		finalized = n.member.cluster.FinalizationBegun(opening)
 	}
-	n.site.CheckAtStart(opening, archiver.ParseLineage(archived), !n.hadData && !joins, finalized)
+	wasEmpty := n.cfg.Archive.Store != nil && !n.hadData
+	n.site.CheckAtStart(opening, standby.Start{
+		Archived: archiver.ParseLineage(archived), New: !n.hadData && !joins, Finalized: finalized,
+		Joined: wasEmpty && n.member != nil && !n.member.cluster.Founder(),
+	})
 	n.outside.Go(func() { n.site.Run(running) })
 	if n.member == nil || n.restoredSite != nil {
 		n.site.AwaitRole(opening)
@@ -176,6 +191,11 @@ func (n *Node) StandbyStatus(ctx context.Context) (base.StandbyStatus, error) {
 	})
 }
 
+// Standbys returns the standbys that have recently reported to this primary.
+func (n *Node) Standbys(ctx context.Context) ([]base.KnownStandby, error) {
+	return look(ctx, n, "standbys", func() ([]base.KnownStandby, error) { return n.site.Standbys(ctx) })
+}
+
 // Demote makes a primary a standby.
 func (n *Node) Demote(ctx context.Context) (base.StandbyStatus, error) {
 	return n.changeRole(ctx, call{name: "demote"}, func(ctx context.Context) error { return n.site.Demote(ctx, n.checkArchiveWorks) })
@@ -234,13 +254,16 @@ func (n *Node) lookSite() {
 	n.alert(alertSiteConflict, alerts.Conflict, alerts.Conflict != "")
 	n.alert(alertStandbySilent, alerts.Silent, alerts.Silent != "")
 	n.alert(alertStandbyUnready, alerts.Unready, alerts.Unready != "")
+	n.alert(alertLostWrites, alerts.LostWrites, alerts.LostWrites != "")
+	n.alert(alertMaxLagNear, alerts.LagNear, alerts.LagNear != "")
+	n.alert(alertMaxLagVoid, alerts.LagVoid, alerts.LagVoid != "")
 }
 
-// proveStandby repeats the proof of this node, so that a diagnosis is current. It does not wait for a store that hangs.
+// proveStandby repeats the checks of the pair, so that a diagnosis is current. It does not wait for a store that hangs.
 func (n *Node) proveStandby(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, proofWait)
 	defer cancel()
-	n.site.Prove(ctx, true)
+	n.site.CheckNow(ctx)
 	n.lookSite()
 }
 

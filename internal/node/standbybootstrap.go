@@ -62,15 +62,16 @@ func (n *Node) bootstrapStandby(ctx context.Context) error {
 	return nil
 }
 
-// placeRestoredSite gives a restored or recovered directory its first state, if it starts as a site of a pair. Any start drops
-// that state from the events file.
+// placeRestoredSite moves the origin of a restored or recovered directory from the events file into the state of the site.
 func (n *Node) placeRestoredSite(origin standby.Origin) error {
 	id := n.store.Identity()
-	if origin == nil || !n.cfg.Standby.Paired() || id.ClusterID != "" || !id.Finalized() {
+	if origin == nil || id.ClusterID != "" || !id.Finalized() {
 		return nil
 	}
-	n.restoredSite = origin
-	return origin.InstallConfined(n.store)
+	if n.cfg.Standby.Paired() {
+		n.restoredSite = origin
+	}
+	return origin.InstallRestored(n.store, n.cfg.Standby.Paired())
 }
 
 // hasIdentity is false for a new data directory. Claiming that to find out would leave files in it.

@@ -24,16 +24,27 @@ func (n *Node) UsesFormat(format int) bool { return n.host.UsesFormat(format) }
 // UpgradeStatus returns the format in use, and those of all nodes.
 func (n *Node) UpgradeStatus(ctx context.Context) (base.UpgradeStatus, error) {
 	return look(ctx, n, "upgradestatus", func() (base.UpgradeStatus, error) {
+		var status base.UpgradeStatus
 		if n.member == nil {
-			return cluster.StandaloneUpgradeStatus(n.host, n.cfg.Storage.HoldFormat), nil
+			status = cluster.StandaloneUpgradeStatus(n.host, n.cfg.Storage.HoldFormat)
+		} else {
+			status = n.member.cluster.UpgradeStatus(ctx)
 		}
-		return n.member.cluster.UpgradeStatus(ctx), nil
+		if status.Pending {
+			status.Warning = n.site.FinalizationWarning(ctx)
+		}
+		return status, nil
 	})
 }
 
 // FinalizeUpgrade switches to the newest format, after which the previous release cannot run here.
 func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 	return n.manage(ctx, call{name: "finalizeupgrade"}, -1, n.begin, func() error {
+		if !n.UsesFormat(base.NewestFormat) {
+			if warning := n.site.FinalizationWarning(ctx); warning != "" {
+				n.cfg.Logger.Warn(warning)
+			}
+		}
 		if n.member == nil {
 			return n.store.MarkFormat(base.NewestFormat)
 		}

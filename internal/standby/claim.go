@@ -36,57 +36,97 @@ func (f *follower) promote(ctx context.Context, v *view) (time.Duration, error) 
 	return tick / 4, err
 }
 
+// contest is the result of writing a claim.
+type contest struct {
+	rival archiver.Marker // the claim that the promotion must yield to, or the zero Marker
+	fence string          // see StandbyStatus.Fence
+	end   base.Version    // of the old log after the wait for its bound, or 0
+}
+
 // claim writes the claim, and proceeds unless it then finds a rival's. Of two sites, at least one sees the other.
 func (f *follower) claim(ctx context.Context, v *view) error {
-	var rival archiver.Marker
+	var result contest
 	var err error
 	if !v.Offline && !v.Drill {
-		rival, err = f.contest(ctx, v)
+		result, err = f.contest(ctx, v)
 	}
-	mustRetry := err != nil && !v.Forced
+	mustRetry := err != nil && (!v.Forced || errors.Is(err, errUnreadEnd))
 	if mustRetry || ctx.Err() != nil {
 		return err
 	}
 	return f.update(ctx, func(st *state) error {
 		switch {
 		case st.job() != v.job():
-		case rival.Next != 0:
-			st.withdraw(describeRival(rival))
+		case result.rival.Next != 0:
+			st.withdraw(describeRival(result.rival))
+		case result.end > st.Claim.Version:
+			st.Claim.Version = result.end
+			st.Fence = result.fence
 		default:
-			if (st.Offline || err != nil) && !st.Drill && st.Claim.Lineage != 0 {
+			unwritten := (st.Offline || err != nil) && !st.Drill && st.Claim.Lineage != 0
+			if unwritten {
 				st.send(st.Claim)
 			}
 			*st = state{
 				Phase: opening, Lineage: st.Claim.Next, Position: forkOf(st.Claim), Own: true, Claim: st.Claim, Unsent: st.Unsent,
 				Takeover: st.Takeover, Drill: st.Drill, Sealed: st.Sealed, Delay: st.Delay, Requests: st.Requests, Confined: st.Confined,
+				Fence: cmp.Or(st.Fence, result.fence),
 			}
 		}
 		return nil
 	})
 }
 
-// contest writes the claim, and returns the one that the promotion must yield to, or the zero Marker.
-func (f *follower) contest(ctx context.Context, v *view) (none archiver.Marker, _ error) {
+// errUnreadEnd keeps a promotion that has waited for a bound from discarding what was uploaded meanwhile.
+var errUnreadEnd = errors.New("cannot read the end of the old primary's log")
+
+// contest writes the claim. A forced promotion then ends its rivals, and waits for the old primaries.
+func (f *follower) contest(ctx context.Context, v *view) (contest, error) {
 	timeout := failureTime
 	if v.Forced {
 		timeout = storeTimeout
 	}
 	at, err := within(ctx, f.Site, timeout, func(ctx context.Context) (link, error) { return f.newFollower().announce(ctx, v) })
 	if rival, _ := at.Winner(); err != nil || !v.Forced {
-		return rival, err
+		return contest{rival: rival}, err
 	}
 	began := time.Now()
-	winner, ended, err := f.settle(ctx, v.Claim)
+	winner, others, err := f.settle(ctx, v.Claim, briefTimeout)
 	for err != nil && time.Since(began) < briefTimeout && backoff.Sleep(ctx, pollInterval) { // a new rival may have no keyring yet
-		winner, ended, err = f.settle(ctx, v.Claim)
+		winner, others, err = f.settle(ctx, v.Claim, briefTimeout)
 	}
 	if winner.Next != v.Claim.Next {
-		return winner, nil
+		return contest{rival: winner}, nil
 	}
-	if mayRun := at.End == 0 || ended > 0; mayRun && !v.Takeover {
+	if v.Fence != "" { // it has waited before it moved its claim
+		return contest{}, err
+	}
+	result, failure := f.awaitOldPrimaries(ctx, v, at, others)
+	return result, cmp.Or(failure, err)
+}
+
+// awaitOldPrimaries waits for their bounds or, without one, gives them time to see the claim.
+func (f *follower) awaitOldPrimaries(ctx context.Context, v *view, at link, others []ended) (result contest, _ error) {
+	longest, allEnded, unread := f.awaitLeases(ctx, v, at, others)
+	if longest == 0 && !allEnded && !v.Takeover {
 		backoff.Sleep(ctx, fenceTime)
 	}
-	return none, err
+	if unread == nil {
+		result.fence = describeFence(longest, allEnded)
+	}
+	if at.Bound.Wait == 0 || v.Takeover || v.Targeted || v.Ended {
+		return result, unread
+	}
+	latest, err := within(ctx, f.Site, failureTime, func(ctx context.Context) (link, error) {
+		return f.newLineages().readIn(ctx, &v.state, at.store, v.Lineage)
+	})
+	if err == nil {
+		result.end, err = f.endOf(ctx, v, latest)
+	}
+	if err != nil {
+		return result, fmt.Errorf("%w: %w", errUnreadEnd, err)
+	}
+	return result, unread
 }
 
 // announce takes over the last roles, tokens and request limits, writes the claim, and lists the others.
@@ -114,15 +154,15 @@ func (f *follower) announce(ctx context.Context, v *view) (link, error) {
 }
 
 // settle leaves one open lineage in the family of a claim that has been written. The latest promotion wins, and the others get a
-// MarkReplaced. It returns the winning claim, and how many lineages it has ended.
-func (s *Site) settle(ctx context.Context, own archiver.Marker) (winner archiver.Marker, ended int, _ error) {
-	survey, unread := s.survey(ctx, briefTimeout)
+// MarkReplaced. It returns the winning claim, and the lineages that it has ended.
+func (s *Site) settle(ctx context.Context, own archiver.Marker, timeout time.Duration) (winner archiver.Marker, losers []ended, _ error) {
+	survey, unread := s.survey(ctx, timeout)
 	if !slices.Contains(survey.Lineage(own.Lineage).Claims, own) {
-		return own, 0, unread
+		return own, nil, unread
 	}
 	open, err := s.rivals(ctx, survey, own)
 	if err != nil {
-		return own, 0, err
+		return own, nil, err
 	}
 	if l := survey.Lineage(own.Next); len(l.Claims) == 0 {
 		open = append(open, l)
@@ -138,7 +178,7 @@ func (s *Site) settle(ctx context.Context, own archiver.Marker) (winner archiver
 		switch {
 		case store != nil:
 		case unread != nil:
-			return winner, ended, unread
+			return winner, losers, unread
 		case loser.ID == own.Next:
 			store = cmp.Or(s.cfg.Archive.Store, s.cfg.Source)
 		default:
@@ -147,32 +187,32 @@ func (s *Site) settle(ctx context.Context, own archiver.Marker) (winner archiver
 		kept := min(loser.Origin().Version, own.Version, winner.Version)
 		m := archiver.Marker{Kind: archiver.MarkReplaced, Lineage: loser.ID, Version: kept, Next: winner.Next, At: winner.At}
 		if err := run(ctx, s, failureTime, func(ctx context.Context) error { return s.putFinalMarker(ctx, store, m) }); err != nil {
-			return winner, ended, err
+			return winner, losers, err
 		}
-		ended++
+		losers = append(losers, ended{loser.ID, store})
 	}
 	repeated, err := s.repeatReplacements(ctx, survey.Lineage(own.Next), own)
-	return winner, ended + repeated, err
+	return winner, append(losers, repeated...), err
 }
 
-// repeatReplacements writes the markers again with which an earlier call of settle has ended rivals, and returns their number. One that
+// repeatReplacements writes the markers again with which an earlier call of settle has ended rivals, and returns those. One that
 // was written before either lineage had a keyring closes its lineage in a survey, but does not stop its primary.
-func (s *Site) repeatReplacements(ctx context.Context, next *archiver.Surveyed, own archiver.Marker) (repeated int, _ error) {
+func (s *Site) repeatReplacements(ctx context.Context, next *archiver.Surveyed, own archiver.Marker) (repeated []ended, _ error) {
 	for _, m := range next.From {
-		if m == own {
+		if m.Lineage == own.Lineage {
 			continue
 		}
-		err := run(ctx, s, failureTime, func(ctx context.Context) error {
+		store, err := within(ctx, s, failureTime, func(ctx context.Context) (base.ObjectStore, error) {
 			store, err := s.newLineages().storeFor(ctx, &state{}, m.Lineage)
 			if err != nil {
-				return err
+				return nil, err
 			}
-			return s.putFinalMarker(ctx, store, m)
+			return store, s.putFinalMarker(ctx, store, m)
 		})
 		if err != nil {
 			return repeated, err
 		}
-		repeated++
+		repeated = append(repeated, ended{m.Lineage, store})
 	}
 	return repeated, nil
 }
@@ -223,14 +263,17 @@ func (s *Site) sendMarker(ctx context.Context, v *view, m archiver.Marker) error
 	if v.Confined != nil && s.cfg.Archive.Store == nil {
 		return errNoOwnArchive
 	}
-	ctx, cancel := context.WithTimeout(ctx, failureTime)
+	ctx, cancel := archiver.UntilSilent(ctx, failureTime)
 	defer cancel()
 	store, err := s.newLineages().storeFor(ctx, &v.state, m.Lineage)
 	if err == nil {
 		err = s.putFinalMarker(ctx, store, m)
 	}
+	if err == nil && m.Kind == archiver.MarkReplaced { // the site may have been restored into a new archive
+		err = s.cfg.Pair.ShareKeyring(ctx, m.Next)
+	}
 	if err == nil && (m.Kind == archiver.MarkSuccessor || m.Kind == archiver.MarkReplaced) {
-		_, _, err = s.settle(ctx, m)
+		_, _, err = s.settle(ctx, m, slowTimeout)
 	}
 	if err != nil {
 		return err

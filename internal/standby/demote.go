@@ -78,7 +78,7 @@ func (s *Site) checkDemotion(ctx context.Context, checkArchive func(context.Cont
 		if err := checkArchive(ctx); err != nil {
 			return err
 		}
-		return s.yieldToSuccessor(ctx)
+		return s.yieldToSuccessor(ctx, s.readAllClaims)
 	})
 	if err != nil {
 		return fmt.Errorf("a demotion needs a working archive: %w", err)
@@ -135,14 +135,35 @@ func (s *Site) finishDemotion(ctx context.Context, v *view) (time.Duration, erro
 // endLineage is the step of the phase superseded. The end marker shows that the list of lost transactions is complete.
 func (s *Site) endLineage(ctx context.Context, v *view) (time.Duration, error) {
 	if v.Newcomer != "" || v.Ended || s.cfg.Archiver() == nil {
-		_, err := s.cfg.Host.FenceShards(ctx, v.record)
-		return time.Hour, err
+		if _, err := s.cfg.Host.FenceShards(ctx, v.record); err != nil || !v.Ended || v.Newcomer != "" {
+			return time.Hour, err
+		}
+		return s.followClaim(ctx, v)
 	}
 	next, err := s.endLog(ctx, v)
 	if err == nil {
 		_, err = s.replace(ctx, v, next)
 	}
 	return 0, err
+}
+
+// followClaim keeps the status of a superseded site true. The claim moves if its promotion waits for a bound, and it may be that
+// of a restore test. It looks less often as the claim ages.
+func (s *Site) followClaim(ctx context.Context, v *view) (time.Duration, error) {
+	survey, unread := s.survey(ctx, slowTimeout)
+	claim, found := survey.Lineage(v.Lineage).Winner()
+	if unread != nil || !found {
+		return monitorInterval, nil
+	}
+	s.note(strayClaim, s.describeStrayClaims(survey, v.Lineage, "run cachectl standby promote --force here, which keeps all data, and then delete"))
+	wait := min(max(s.since(claim.At)/4, successorInterval), time.Hour)
+	if claim.Version == v.Lost {
+		return wait, nil
+	}
+	next := v.state
+	next.Lost = claim.Version
+	_, err := s.replace(ctx, v, next)
+	return wait, err
 }
 
 // endLog fences all shards, uploads their last changes, and returns a state that sends the end marker. The log reaches the fence
@@ -164,6 +185,9 @@ func (s *Site) endLog(ctx context.Context, v *view) (next state, _ error) {
 	next.Own = true
 	next.Ended = true
 	next.Backlog = ""
+	next.Bound = bound{}
+	next.Origin = nil
+	next.Fence = ""
 	next.send(archiver.Marker{Kind: archiver.MarkEnd, Lineage: next.Lineage, Version: end})
 	return next, nil
 }

@@ -103,6 +103,9 @@ func (f *follower) advance(ctx context.Context, v *view, limit base.Version) (mo
 		return true, err
 	}
 	store, err := f.lineages.storeOf(ctx, &v.state, v.Lineage)
+	if errors.Is(err, errNoLog) {
+		return f.crossWithoutLog(ctx, v, err)
+	}
 	if err != nil {
 		return false, err
 	}
@@ -159,6 +162,24 @@ func (f *follower) checkComplete(ctx context.Context, v *view, reached base.Vers
 		base.ErrCorrupt, archiver.LineageName(v.Lineage), archiver.Point(v.Position))
 }
 
+// crossWithoutLog is for a standby whose source has been changed to the archive of a new primary. The copy of the claim shows
+// whether the standby needs more of the old log.
+func (f *follower) crossWithoutLog(ctx context.Context, v *view, noLog error) (crossed bool, _ error) {
+	copies, err := f.lineages.readCopies(ctx, &v.state, v.Lineage)
+	claim, claimed := copies.Winner()
+	switch {
+	case err != nil || !claimed || v.hasClaimed(claim.Next):
+		return false, cmp.Or(err, noLog)
+	case claim.Kind == archiver.MarkSuccessor && v.Position < claim.Version:
+		return false, fmt.Errorf("%w: this standby lacks the end of lineage %s; set the archive that has it as the source until the standby "+
+			"has caught up, or rebuild the standby with empty data directories", base.ErrUnavailable, archiver.LineageName(v.Lineage))
+	}
+	if v.Ended {
+		copies.End = v.Position
+	}
+	return f.cross(ctx, v, link{Markers: copies, lineage: v.Lineage}, claim)
+}
+
 // cross continues with the successor, if the standby has exactly the data from which that started. A claim can be withdrawn
 // until its log exists.
 func (f *follower) cross(ctx context.Context, v *view, at link, claim archiver.Marker) (crossed bool, _ error) {
@@ -172,10 +193,20 @@ func (f *follower) cross(ctx context.Context, v *view, at link, claim archiver.M
 		return false, errRebuild(claim.Next)
 	}
 	if _, err := f.lineages.storeOf(ctx, &v.state, claim.Next); err != nil {
-		if errors.Is(err, errNoLog) && f.since(claim.At) < successorGrace {
+		switch {
+		case !errors.Is(err, errNoLog):
+			return false, err
+		case f.since(claim.At) < successorGrace+at.Bound.Wait:
 			return false, nil
 		}
-		return false, err
+		return false, fmt.Errorf("%w: another site has taken over with lineage %s, which has no log in this site's archives; "+
+			"check that it has an archive, and set that as --standby-source or Standby.Source on all nodes here", base.ErrUnavailable, archiver.LineageName(claim.Next))
+	}
+	if at.store != nil { // a promotion that waits for a bound moves its claim before it starts its log
+		latest, err := f.lineages.readIn(ctx, &v.state, at.store, v.Lineage)
+		if winner, _ := latest.Winner(); err != nil || winner != claim {
+			return true, err
+		}
 	}
 	next := v.state
 	next.Lineage = claim.Next

@@ -61,6 +61,16 @@ func (l *lineages) storeFor(ctx context.Context, st *state, lineage uint32) (bas
 	return store, err
 }
 
+// readCopies returns the claims on a lineage that the copies in either store show.
+func (l *lineages) readCopies(ctx context.Context, st *state, lineage uint32) (markers archiver.Markers, err error) {
+	for _, store := range l.cfg.Pair.Stores() {
+		if markers, err = l.cfg.Pair.ReadCopies(ctx, store, lineage, st.Sealed); err != nil || len(markers.Claims) > 0 {
+			break
+		}
+	}
+	return markers, err
+}
+
 // link is a lineage with its store and markers.
 type link struct {
 	archiver.Markers
@@ -145,9 +155,21 @@ func (s *Site) rivals(ctx context.Context, survey *archiver.Survey, claim archiv
 	return slices.DeleteFunc(rivals, func(l *archiver.Surveyed) bool { return l.Store == nil && s.known.Load().hasClaimed(l.ID) }), err
 }
 
-// within calls a store, and abandons the call after a time, or when ctx ends.
+// provenRivals is rivals, without those that only a forged claim shows.
+func (s *Site) provenRivals(ctx context.Context, v *view, survey *archiver.Survey, claim archiver.Marker) []*archiver.Surveyed {
+	rivals, _ := s.rivals(ctx, survey, claim) // the promotion settles with those that it has missed
+	return slices.DeleteFunc(rivals, func(l *archiver.Surveyed) bool {
+		if l.Store != nil || !v.Sealed {
+			return false
+		}
+		authentic, err := within(ctx, s, storeTimeout, func(ctx context.Context) (bool, error) { return s.cfg.Pair.IsAuthentic(ctx, l.Origin()) })
+		return err == nil && !authentic
+	})
+}
+
+// within calls a store. It abandons the call once the store has been silent for a time, or when ctx ends.
 func within[T any](ctx context.Context, s *Site, timeout time.Duration, call func(context.Context) (T, error)) (none T, _ error) {
-	bounded, cancel := context.WithTimeout(ctx, timeout)
+	bounded, cancel := archiver.UntilSilent(ctx, timeout)
 	defer cancel()
 	result := make(chan T, 1)
 	err := s.calls.Do(bounded, func() error {

@@ -3,8 +3,10 @@ package standby
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/distributedcache/cache/internal/archiver"
@@ -22,21 +24,31 @@ const (
 	proofInterval    = 10 * time.Minute
 	proofRetry       = 10 * time.Second
 	minProofInterval = 2 * time.Second
+	// maxRenewalAge replaces a longer retention as the age at which a lifecycle rule might expire a fence.
+	maxRenewalAge = 24 * time.Hour
 )
 
 // Settings are the options of one node that a site stores with its data.
 type Settings struct {
 	Delay    time.Duration      `json:"delay_ns"`
 	Requests base.RequestLimits `json:"requests"`
+	MaxLag   time.Duration      `json:"max_lag_ns,omitempty"`
+	Bounded  bool               `json:"bounded,omitempty"` // the node knows that the site has a bound, and enforces it
 }
+
+// EnforcesBound returns Settings.Bounded.
+func (s *Site) EnforcesBound() bool { return s.known.Load().Bound.MaxLag > 0 }
 
 // finding is a problem that only this node knows of.
 type finding int
 
 const (
 	strayLineage finding = iota
+	strayClaim
 	forgedMarker
+	forgedCopy
 	silentStandby
+	unfitStandby
 	failedProof
 	numFindings
 )
@@ -49,20 +61,26 @@ func (s *Site) note(f finding, message string) {
 }
 
 // noteForged sets or clears the finding about a marker that was set aside.
-func (s *Site) noteForged(markers archiver.Markers) {
+func (s *Site) noteForged(f finding, markers archiver.Markers) {
 	var message string
 	if markers.Forged != "" {
 		message = fmt.Sprintf("the marker %s in the archive is ignored, because it was not written with the master key", markers.Forged)
 	}
-	s.note(forgedMarker, message)
+	s.note(f, message)
 }
 
 // watchPair runs on the primary of a pair. It keeps its claim in both stores, and looks for other primaries and for its standby.
 func (s *Site) watchPair(ctx context.Context) {
-	defer s.note(strayLineage, "")
-	defer s.note(silentStandby, "")
 	began := s.now()
-	var looked time.Time
+	s.lastHeartbeat.Store(0)
+	s.watching.Store(uint64(began))
+	defer func() {
+		s.watching.CompareAndSwap(uint64(began), 0)
+		for _, f := range []finding{strayLineage, strayClaim, silentStandby, unfitStandby} {
+			s.note(f, "")
+		}
+	}()
+	var looked, renewed time.Time
 	for wait, failures := time.Duration(0), 0; backoff.Sleep(ctx, wait); {
 		if s.checking.Load() {
 			wait = tick
@@ -75,11 +93,22 @@ func (s *Site) watchPair(ctx context.Context) {
 			wait = backoff.Delay(tick, successorInterval, failures)
 			failures++
 		}
-		if time.Since(looked) >= monitorInterval {
-			looked = time.Now()
-			_ = run(ctx, s, failureTime, func(ctx context.Context) error { return s.lookAround(ctx, began) }) // the findings stay
-			s.lowerSettings(ctx)
+		if time.Since(looked) < monitorInterval {
+			continue
 		}
+		looked = time.Now()
+		renews := time.Since(renewed) >= min(s.cfg.Archive.Retention, maxRenewalAge)/2
+		err := run(ctx, s, failureTime, func(ctx context.Context) error { return s.lookAround(ctx, began, renews) }) // the findings stay
+		if errors.Is(err, archiver.ErrNotArchiving) && s.since(began) < monitorInterval {
+			looked, wait = time.Time{}, retryDelay
+		}
+		if err == nil && renews {
+			renewed = looked
+		}
+		if s.cfg.Paired() {
+			s.checkStandbys(ctx, began)
+		}
+		s.lowerSettings(ctx)
 	}
 }
 
@@ -96,35 +125,62 @@ func (s *Site) publishClaim(ctx context.Context, timeout time.Duration) error {
 	return run(ctx, s, timeout, func(ctx context.Context) error { return s.cfg.Pair.Publish(ctx, claim) })
 }
 
-// lookAround updates the findings of a node that has been the primary's leader since a time.
-func (s *Site) lookAround(ctx context.Context, since base.Version) error {
+// lookAround surveys the stores for a node that has been the primary's leader since a version. It updates the findings and the
+// count of lost transactions, and may renew the fences.
+func (s *Site) lookAround(ctx context.Context, since base.Version, renewFences bool) (failures error) {
 	lineage, err := s.cfg.Host.Lineage()
-	if err != nil || !s.cfg.Paired() {
+	if err != nil {
 		return err
 	}
-	var stray, silent string
-	for _, l := range s.cfg.Pair.Survey(ctx, storeTimeout).Open(lineage) {
-		if live, _ := l.WrittenAfter(ctx, max(since, s.ago(2*monitorInterval))); live {
+	survey := s.cfg.Pair.Survey(ctx, slowTimeout)
+	if len(survey.Lineage(lineage).Claims) > 0 { // its lineage may have been deleted, and the claim with it
+		failures = s.lookInCopies(ctx, s.cfg.Archive.Store)
+	}
+	var stray string
+	for _, l := range survey.Open(lineage) {
+		if live, _ := l.WrittenAfter(ctx, max(since, s.ago(2*monitorInterval))); live && s.cfg.Paired() {
 			stray = fmt.Sprintf("another cache writes lineage %s to an archive of this pair, so it may be a second primary", archiver.LineageName(l.ID))
 		}
 	}
 	s.note(strayLineage, stray)
-	last, err := s.cfg.Pair.LastHeartbeat(ctx, lineage)
-	if err != nil {
-		return err
+	if survey.Err == nil {
+		s.note(strayClaim, s.describeStrayClaims(survey, lineage, "delete"))
 	}
-	expected := last != 0 || s.cfg.Host.UsesFormat(base.Format040) // a standby of version 0.3.0 sends none
-	if last = cmp.Or(last, since); expected && s.since(last) > silentTime {
-		silent = "no standby has followed this primary since " + last.Time().Format(time.RFC3339)
+	if renewFences {
+		failures = cmp.Or(failures, s.cfg.Pair.RenewFences(ctx, survey, lineage))
 	}
-	s.note(silentStandby, silent)
-	return ctx.Err()
+	if survey.Err == nil && !s.cfg.Archiver().Reconcile(ctx, survey) {
+		return archiver.ErrNotArchiving
+	}
+	return cmp.Or(failures, survey.Err)
+}
+
+// describeStrayClaims returns the finding about the claims of restored sites that neither archive knows, with their remedy.
+func (s *Site) describeStrayClaims(survey *archiver.Survey, lineage uint32, remedy string) string {
+	var objects []string
+	for _, claim := range survey.StrayClaims(lineage, s.ago(successorGrace)) {
+		original, duplicate := claim.Names()
+		objects = append(objects, original, duplicate)
+	}
+	if len(objects) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("a restored site that archives elsewhere has claimed this pair. If that was a restore test with version 0.4.0, "+
+		"stop it, %s these objects in the archive of --standby-source: %s", remedy, strings.Join(objects, ", "))
+}
+
+// CheckNow repeats the checks of this node that a diagnosis needs to be current.
+func (s *Site) CheckNow(ctx context.Context) {
+	s.prove(ctx, true)
+	if since := s.watching.Load(); since != 0 && s.cfg.Paired() {
+		s.checkStandbys(ctx, base.Version(since))
+	}
 }
 
 // tendStandby does what a standby does once in monitorInterval. newest is the last lineage that it can reach.
 func (f *follower) tendStandby(ctx context.Context, newest link) error {
 	f.lowerSettings(ctx)
-	_ = f.cfg.Pair.PutHeartbeat(ctx, newest.store, newest.lineage, f.now()) // the proof reports missing write access
+	f.sendHeartbeat(ctx, newest)
 	return f.adoptRequestLimits(ctx, newest)
 }
 
@@ -192,13 +248,13 @@ func (s *Site) stayReady(ctx context.Context) {
 				return nil
 			})
 		}
-		s.Prove(ctx, false)
+		s.prove(ctx, false)
 	}
 }
 
-// Prove checks that this node of a standby can decrypt the primary's archive, and write to both stores. It does nothing if
+// prove checks that this node of a standby can decrypt the primary's archive, and write to both stores. It does nothing if
 // the last check is recent. A request accepts only a very recent one.
-func (s *Site) Prove(ctx context.Context, requested bool) {
+func (s *Site) prove(ctx context.Context, requested bool) {
 	v := s.known.Load()
 	s.mu.Lock()
 	interval := proofInterval

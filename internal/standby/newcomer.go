@@ -12,11 +12,10 @@ import (
 	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/replication"
 )
 
-// pingTime is how long a running primary may take to respond to a ping.
-const pingTime = successorInterval + 3*time.Second
+// pingTime is how long a running primary may take to respond to a ping, which takes two requests.
+const pingTime = successorInterval + 2*storeTimeout + 2*time.Second
 
 // newcomer says what a site has that has never had a role in its pair. Such a site looks in both stores before it gets one.
 type newcomer string
@@ -27,75 +26,10 @@ const (
 	current  newcomer = "current"  // everything that the log of Lineage had, so replay can continue from it
 )
 
-// Origin is the first state of a restored or recovered directory, if that starts as a site of a pair.
-type Origin []byte
-
-// ArchiveOrigin returns the Origin of a restore from an archive. Only the latest point with the same shards can become a standby.
-func ArchiveOrigin(from *archiver.Restore, canFollow bool) Origin {
-	st := restoredState(from)
-	st.Newcomer = restored
-	if canFollow {
-		st.Newcomer = current
-	}
-	return st.encode()
-}
-
-// CopyOrigin returns the Origin of a backup or a recovery. Only the copy of a primary may become the primary by itself.
-func CopyOrigin(from replication.FormerSite) Origin {
-	was, err := decodeState(from.State)
-	st := state{Phase: following, Lineage: from.Lineage, Position: from.Version, Newcomer: restored, Delay: was.Delay, Requests: was.Requests}
-	switch {
-	case err == nil && was.Phase == primary:
-	case err == nil && was.replays() && from.Exact && !was.Takeover:
-		st = was
-		st.enter(following)
-		st.Drill = false
-	default:
-		if was.replays() {
-			st.Lineage, st.Position = was.Lineage, was.Position
-		}
-		st.Phase = superseded
-		st.Refusal = "its data is a copy of a site that was not the primary, and replay cannot continue from it"
-	}
-	return st.encode()
-}
-
-// checkEmptySite makes a newcomer of a primary that has neither a log nor keys, unless both stores show no other lineage. Of two
-// sites that start at once, at least one sees the other's claim.
-func (s *Site) checkEmptySite(ctx context.Context) error {
-	lineage, err := s.cfg.Host.Lineage()
-	if err != nil {
-		return err
-	}
-	alone := true
-	for round := 0; round < 2 && alone; round++ {
-		survey, err := s.survey(ctx, storeTimeout)
-		if survey.Lineage(lineage).Store != nil {
-			return nil
-		}
-		alone = err == nil && len(survey.Open(lineage)) == 0
-		if alone && round == 0 {
-			_ = s.publishClaim(ctx, storeTimeout) // the primary repeats it
-		}
-	}
-	if alone {
-		return nil
-	}
-	for _, err := range s.cfg.Host.Scan(ctx, base.All(), base.ReadOptions{KeysOnly: true, Limit: 1}) {
-		return err
-	}
-	return s.update(ctx, func(st *state) error {
-		if st.Phase == primary && st.Claim.Next == 0 {
-			*st = state{Phase: following, Lineage: lineage, Newcomer: empty}
-		}
-		return nil
-	})
-}
-
 // placeNewcomer is the step of a newcomer. It becomes the primary only in place of its own site's last primary, once that has
 // stopped. Otherwise it follows if it can, and refuses to serve if not.
 func (s *Site) placeNewcomer(ctx context.Context, v *view) (time.Duration, error) {
-	if v.Newcomer == empty { // a lineage starts only on fenced shards
+	if v.Newcomer != current { // a lineage starts only on fenced shards
 		if _, err := s.cfg.Host.FenceShards(ctx, v.record); err != nil {
 			return 0, err
 		}
@@ -175,7 +109,11 @@ func (s *Site) planTakeover(ctx context.Context, v *view) (claim archiver.Marker
 	if v.Newcomer != "" {
 		claim.Kind = archiver.MarkReplaced
 	}
-	survey, unread := s.survey(ctx, storeTimeout)
+	timeout := storeTimeout
+	if v.Error != "" { // the first attempt has reported the store
+		timeout = slowTimeout
+	}
+	survey, unread := s.survey(ctx, timeout)
 	if v.Newcomer == empty || v.Lineage == 0 {
 		return claim, survey.Open(v.Lineage), unread
 	}
@@ -206,7 +144,7 @@ func (s *Site) isRunning(ctx context.Context, l *archiver.Surveyed) (bool, error
 		return l.Store == nil && s.since(l.Origin().At) < successorGrace, nil
 	}
 	silence := idleSilence + s.cfg.Archive.Interval
-	return within(ctx, s, silence+failureTime, func(ctx context.Context) (running bool, _ error) {
+	return within(ctx, s, failureTime, func(ctx context.Context) (running bool, _ error) {
 		head, err := archiver.NewTail(l.Store, l.ID, nil).End(ctx, s.ago(silence))
 		wait := silence - s.since(head)
 		if err == nil && wait > 0 && s.cfg.Host.UsesFormat(base.Format040) {

@@ -90,7 +90,7 @@ func (s *Site) followPolicy(ctx context.Context) {
 		f.pace()
 		newest, err := f.lineages.last(ctx, &v.state, noLimit)
 		if err == nil {
-			s.noteForged(newest.Markers)
+			s.noteForged(forgedMarker, newest.Markers)
 			applied, err = f.syncPolicy(ctx, v, newest, applied)
 		}
 		due := time.Since(tended) >= monitorInterval || newest.lineage != tendedLineage

@@ -75,7 +75,7 @@ func (s *Site) beginPromotion(ctx context.Context, p Promotion) error {
 		return s.abandonDemotion(ctx, v)
 	case v.Phase == primary && p.Force && v.Confined != nil:
 		return s.joinPair(ctx)
-	case !v.replays() || v.Takeover || v.Phase == promoting && !p.Force:
+	case !v.replays() || v.Takeover || v.Phase == promoting && !v.needsNewPlan(p):
 		return nil
 	}
 	claim, offline, err := s.plan(ctx, v, p)
@@ -101,12 +101,22 @@ func (s *Site) beginPromotion(ctx context.Context, p Promotion) error {
 		st.Forced = p.Force
 		st.Drill = p.Drill
 		st.Offline = offline
+		st.Targeted = p.To != 0
+		st.Fence = ""
 		st.Refusal = ""
 		if joins {
 			st.Confined = nil
 		}
 		return nil
 	})
+}
+
+// needsNewPlan reports whether a request replaces a promotion that is under way. One that repeats it only waits, so that the wait
+// for a bound does not start again.
+func (st *state) needsNewPlan(p Promotion) bool {
+	repeats := st.Forced && st.Drill == p.Drill && st.Targeted == (p.To != 0) && (p.To == 0 || p.To == st.Claim.Version)
+	waits := st.Error == "" && st.Lineage == st.Claim.Lineage && st.Position >= st.Claim.Version
+	return p.Force && !(repeats && waits)
 }
 
 // hasOwnLog reports whether a confined site can succeed a lineage within its own archive, as when it undoes its demotion.
@@ -128,7 +138,7 @@ func (s *Site) hasOwnLog(ctx context.Context, v *view, lineage uint32) bool {
 func (s *Site) abandonDemotion(ctx context.Context, v *view) error {
 	var rival archiver.Marker
 	if s.cfg.Archive.Store != nil {
-		rival, _ = s.findSuccessor(ctx, true)
+		rival, _ = s.findSuccessor(ctx, s.readAllClaims)
 	}
 	return s.update(ctx, func(st *state) error {
 		switch {
@@ -185,7 +195,7 @@ func (s *Site) plan(ctx context.Context, v *view, p Promotion) (claim archiver.M
 		return claim, false, err
 	}
 	survey, _ := s.survey(ctx, briefTimeout) // the site's own archive may be lost with the other site
-	if rivals, _ := s.rivals(ctx, survey, claim); len(rivals) > 0 {
+	if rivals := s.provenRivals(ctx, v, survey, claim); len(rivals) > 0 {
 		rival.Next = rivals[0].ID
 	}
 	if rival.Next != 0 {

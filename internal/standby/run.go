@@ -42,6 +42,9 @@ func (s *Site) Run(ctx context.Context) {
 	if s.inCluster() && s.cfg.Archive.Store != nil {
 		workers.Go(func() { s.watchWithoutQuorum(ctx) })
 	}
+	if s.inCluster() {
+		workers.Go(func() { s.followLease(ctx) })
+	}
 	if len(s.cfg.Pair.Stores()) > 0 {
 		workers.Go(func() { s.stayReady(ctx) })
 	}
@@ -53,7 +56,7 @@ func (s *Site) Run(ctx context.Context) {
 			_ = s.Refresh(ctx) // the next round repeats it
 		}
 		var wanted job
-		if v := s.known.Load(); v.confirmed && s.cfg.Leads() && s.cfg.Host.Finalized() {
+		if v := s.known.Load(); v.confirmed && s.works(v) && s.cfg.Host.Finalized() {
 			wanted = v.job()
 		}
 		if wanted != running {
@@ -69,11 +72,22 @@ func (s *Site) Run(ctx context.Context) {
 	}
 }
 
+// works reports whether this node does the job of a state. Only nodes that know the pair can place a newcomer, and the leader may
+// not have been restarted with it yet.
+func (s *Site) works(v *view) bool {
+	if v.Phase == following && v.Newcomer != "" {
+		return s.cfg.Paired()
+	}
+	return s.cfg.Leads()
+}
+
 // outdated reports whether the state may have changed. A primary needs no messages for that, because fences reach every shard.
 func (s *Site) outdated() bool {
 	v, local := s.known.Load(), s.cfg.Host.LocalSite()
 	switch {
 	case !v.confirmed || !s.serving.Load() || len(v.Unsent) > 0:
+		return true
+	case v.Bound.inForce() != s.cfg.MaxLag && s.cfg.Host.UsesFormat(base.Format050):
 		return true
 	case local == nil:
 		return s.cfg.Archive.Store != nil

@@ -25,6 +25,8 @@ const (
 	storeTimeout = 4 * time.Second
 	// briefTimeout replaces storeTimeout for a store that adds only to what the other has shown.
 	briefTimeout = 2 * time.Second
+	// slowTimeout replaces both where nothing can be done without the store. All three count from its last response.
+	slowTimeout = 15 * time.Second
 )
 
 // Options configures the standby role. See cache.StandbyOptions.
@@ -34,6 +36,7 @@ type Options struct {
 	Lineage   string
 	Reads     bool
 	Delay     time.Duration
+	MaxLag    time.Duration // see cache.ArchiveOptions
 }
 
 // SourceOr returns the source, which defaults to the site's own archive.
@@ -63,6 +66,8 @@ type Config struct {
 	ReachLeader func(context.Context) error
 	// Members returns the settings of the nodes, and whether none is missing.
 	Members func(context.Context) (_ []Settings, complete bool)
+	// ExchangeLeases passes a suspension to the other members, and returns their reports and the IDs of those without one.
+	ExchangeLeases func(context.Context, Suspension) (_ []LeaseReport, silent []string)
 	// OnRole is called when this node learns of another role.
 	OnRole func(base.SiteRole)
 }
@@ -83,27 +88,43 @@ type Site struct {
 	serving   atomic.Bool               // the role is primary
 	refreshed atomic.Pointer[time.Time] // when the last Refresh began; nil if it failed
 
-	ping atomic.Pointer[string] // the last that the primary has seen
+	// The following belong to the leader of a primary.
+	ping          atomic.Pointer[string] // the last that it has seen
+	listedBound   atomic.Pointer[archiver.LagBound]
+	watching      atomic.Uint64 // the version since which it watches the pair, or 0
+	lastHeartbeat atomic.Uint64 // a version, or 0
+
+	// The following enforce the bound on loss. The first three change under mu.
+	bounded      atomic.Bool // writes need a lease
+	suspended    atomic.Bool
+	lease        atomic.Pointer[writeLease]
+	leased       base.Notifier // one of those has changed
+	leaseWanted  base.Notifier
+	boundDiffers atomic.Pointer[time.Time] // since when the option of this node is not in force
 
 	// The following pace the polls of a standby.
 	active atomic.Pointer[time.Time] // when the primary last changed something
 	news   base.Notifier             // the policy may have changed
 
 	// The following belong to the check for a successor at startup.
-	former     uint32
-	mayBeEmpty atomic.Bool // until checked; reads wait too
-	examined   uint32      // the lineage that was checked
-	checking   atomic.Bool // writes wait for checked
-	checked    chan struct{}
+	former   uint32
+	joined   bool        // this start has joined a cluster that others have bootstrapped
+	unplaced atomic.Bool // until checked; reads wait too
+	examined uint32      // the lineage that was checked
+	checking atomic.Bool // writes wait for checked
+	checked  chan struct{}
 
-	mu       sync.Mutex      // protects the fields below, and changes of known and serving
-	rival    archiver.Marker // seen by this node, and not yet in the state
-	role     base.SiteRole
-	failing  time.Time       // when the state was last seen without an error
-	term     context.Context // ends when the site stops being the primary of its lineage
-	endTerm  context.CancelFunc
-	findings [numFindings]string
-	proved   time.Time
+	mu          sync.Mutex      // protects the fields below, and changes of known and serving
+	rival       archiver.Marker // seen by this node, and not yet in the state
+	role        base.SiteRole
+	failing     time.Time       // when the state was last seen without an error
+	term        context.Context // ends when the site stops being the primary of its lineage
+	endTerm     context.CancelFunc
+	findings    [numFindings]string
+	proved      time.Time
+	leaseNeeded time.Time // since when this node, in its current role, knows that it needs a lease
+	roleBegan   time.Time // when this node confirmed its current role
+	suspension  Suspension
 }
 
 // Open returns a Site with the role that the data directory shows.
@@ -152,6 +173,7 @@ func (s *Site) publish(v *view) {
 		s.failing = time.Now()
 	}
 	s.role = role
+	s.followBound(old, v, before)
 	s.known.Store(v)
 	s.serving.Store(role == base.SitePrimary)
 	s.cfg.Host.KeepRequests(v.Requests)
@@ -242,7 +264,7 @@ func (s *Site) Pair() *archiver.Pair { return s.cfg.Pair }
 func (s *Site) Role() base.SiteRole {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.role == base.SitePrimary && s.mayBeEmpty.Load() {
+	if s.role == base.SitePrimary && s.unplaced.Load() {
 		return base.SiteStandby
 	}
 	return s.role

@@ -50,6 +50,12 @@ type state struct {
 	Newcomer  newcomer     `json:"newcomer,omitempty"`
 	Confined  *confinement `json:"confined,omitempty"`
 
+	// Established means that the first primary has passed its check, or has archived. Origin is the state that a restored primary
+	// gets if it starts as a site of a pair before that.
+	Established bool   `json:"established,omitempty"`
+	Origin      *state `json:"origin,omitempty"`
+	Bound       bound  `json:"bound,omitzero"`
+
 	// Delay and Requests apply to the nodes whose own options are lower. Requests are those of the primary.
 	Delay    time.Duration      `json:"delay_ns,omitempty"`
 	Requests base.RequestLimits `json:"requests,omitzero"`
@@ -60,7 +66,9 @@ type state struct {
 	Offline  bool              `json:"offline,omitempty"`  // the promotion does without the store
 	Takeover bool              `json:"takeover,omitempty"` // the promotion replays nothing: the site is a newcomer, or was superseded
 	Drill    bool              `json:"drill,omitempty"`
-	Refusal  string            `json:"refusal,omitempty"` // why the promotion was given up, or a newcomer was refused
+	Targeted bool              `json:"targeted,omitempty"` // the operator has chosen the version of the claim
+	Fence    string            `json:"fence,omitempty"`    // see StandbyStatus; set once the promotion has waited for the old primary
+	Refusal  string            `json:"refusal,omitempty"`  // why the promotion was given up, or a newcomer was refused
 	Unsent   []archiver.Marker `json:"unsent,omitempty"`
 	Lost     base.Version      `json:"lost,omitempty"` // superseded: the new primary lacks the writes after this version
 
@@ -142,6 +150,7 @@ func (st *state) takeOver(claim archiver.Marker) {
 	st.Takeover = true
 	st.Offline = claim.Lineage == 0
 	st.Ended = true
+	st.Fence = ""
 	st.Refusal = ""
 }
 
@@ -157,6 +166,7 @@ func (st *state) withdraw(why string) {
 	}
 	st.Takeover = false
 	st.Drill = false
+	st.Fence = ""
 	st.Refusal = why
 }
 
@@ -182,14 +192,4 @@ func (o Origin) Install(store *storage.Store) error {
 		return err
 	}
 	return replication.MakeStandby(store, st.Position, o)
-}
-
-// InstallConfined is Install for a site that was not created as a standby.
-func (o Origin) InstallConfined(store *storage.Store) error {
-	st, err := decodeState(o)
-	if err != nil {
-		return err
-	}
-	st.Confined = &confinement{}
-	return Origin(st.encode()).Install(store)
 }

@@ -47,6 +47,20 @@ func TestGoldenStateOfAPair(t *testing.T) {
 	}
 }
 
+// TestGoldenStateWithABound has the fields that version 0.4.0 ignores.
+func TestGoldenStateWithABound(t *testing.T) {
+	want := state{
+		Format: stateFormat, Phase: primary, Established: true, Targeted: true, Fence: "waited",
+		Bound:    bound{MaxLag: 1, Longest: 2, Published: true},
+		Confined: &confinement{LogMissing: true},
+		Origin:   &state{Format: stateFormat, Phase: following, Lineage: 3, Position: 4, Newcomer: restored},
+	}
+	testkit.Golden(t, "state_v1_bound", want.encode())
+	if got, err := decodeState(want.encode()); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
 func FuzzDecodeState(f *testing.F) {
 	f.Add(sampleState().encode())
 	f.Fuzz(func(t *testing.T, buf []byte) {

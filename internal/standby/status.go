@@ -50,6 +50,14 @@ func (s *Site) Status() base.StandbyStatus {
 	case v.Phase == primary && v.Lineage != 0 && s.cfg.Archive.Store == nil:
 		status.Warning = "this site has no archive, so no standby can follow it"
 	}
+	if status.Role == base.SitePrimary {
+		status.Fence = v.Fence
+		status.MaxLag = v.Bound.inForce()
+		status.MaxLagSuspended = s.suspended.Load()
+		status.LagExceeded = !s.holdsLease() && s.graceLeft() <= 0
+	} else if id := s.siteID(); v.replays() && id != 0 {
+		status.Site = archiver.LineageName(id)
+	}
 	if status.Version != 0 {
 		status.Time = status.Version.Time()
 	}
@@ -94,7 +102,10 @@ type Alerts struct {
 	Superseded string
 	Conflict   string // another site may accept writes too
 	Silent     string // on a primary: it has no standby
-	Unready    string // on a standby: this node could not take over
+	Unready    string // on a standby: this node could not take over. On a primary: no standby is fit for a switchover
+	LostWrites string // a takeover without a command has discarded transactions
+	LagNear    string // the bound on loss stops the writes, or soon will
+	LagVoid    string // the bound on loss does not hold
 }
 
 // Alerts returns what this node knows. It does not wait.
@@ -103,12 +114,21 @@ func (s *Site) Alerts() Alerts {
 	s.mu.Lock()
 	found := s.findings
 	s.mu.Unlock()
-	alerts := Alerts{Behind: s.behind(status), Conflict: cmp.Or(found[strayLineage], found[forgedMarker]), Silent: found[silentStandby]}
+	alerts := Alerts{Behind: s.behind(status), Silent: found[silentStandby], LostWrites: s.lostWrites(v)}
+	alerts.LagNear, alerts.LagVoid = s.boundAlerts(v)
+	alerts.Conflict = cmp.Or(found[strayLineage], found[forgedMarker], found[forgedCopy])
+	if status.Role == base.SitePrimary {
+		alerts.Conflict = cmp.Or(found[strayClaim], alerts.Conflict)
+		alerts.Unready = found[unfitStandby]
+	}
 	switch {
 	case status.Role == base.SiteSuperseded && v.Newcomer != "":
 		alerts.Superseded = "this site refuses data calls, because " + v.Refusal
 	case status.Role == base.SiteSuperseded:
 		alerts.Superseded = "another site has taken over, and lacks this site's writes after " + archiver.Point(status.Version)
+		if found[strayClaim] != "" {
+			alerts.Superseded += "; " + found[strayClaim]
+		}
 	case status.Role == base.SiteDrill:
 		alerts.Unready = "this site is in a drill, so it no longer follows the primary"
 	case v.unfenced():
@@ -119,6 +139,15 @@ func (s *Site) Alerts() Alerts {
 		alerts.Unready = found[failedProof]
 	}
 	return alerts
+}
+
+// lostWrites returns the alert of a site that has taken over by itself. After a promotion, the operator has accepted the loss.
+func (s *Site) lostWrites(v *view) string {
+	a := s.cfg.Archiver()
+	if a == nil || v.Phase != primary || v.Confined == nil {
+		return ""
+	}
+	return a.Unretried()
 }
 
 // behind returns why replay needs attention, or "".

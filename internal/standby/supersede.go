@@ -7,32 +7,48 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// successorInterval is how often a primary looks for a successor.
-const successorInterval = 5 * time.Second
+const (
+	// successorInterval is how often a primary looks for a successor.
+	successorInterval = 5 * time.Second
+	// lookTimeout is how long such a look waits for each response. The next ones start meanwhile, up to maxLooks in each store.
+	lookTimeout = time.Minute
+	maxLooks    = int(lookTimeout / successorInterval)
+)
 
-// CheckAtStart makes this node refuse data calls if the archive shows a successor. It must be called before Run. former is the
-// lineage that the node last archived, or 0. A site that is not one of a pair has no successor if it is new, and
-// no site has one before it is finalized.
-func (s *Site) CheckAtStart(ctx context.Context, former uint32, isNew, finalized bool) {
+// Start is what a node knows about its data directory when it starts.
+type Start struct {
+	Archived  uint32 // the lineage that it last archived, or 0
+	New       bool   // it has begun a new lineage, which no site can have claimed
+	Joined    bool   // it was empty, and has joined a cluster that others have bootstrapped
+	Finalized bool   // without that, no site has a successor
+}
+
+// CheckAtStart makes this node refuse data calls if the archive shows a successor. It must be called before Run.
+func (s *Site) CheckAtStart(ctx context.Context, start Start) {
 	if !s.inCluster() {
-		s.former = former // a crash with relaxed durability ends a lineage
+		s.former = start.Archived // a crash with relaxed durability ends a lineage
 	}
-	canHaveSuccessor := s.cfg.Archive.Store != nil && !isNew
+	s.joined = start.Joined
+	canHaveSuccessor := s.cfg.Archive.Store != nil && !start.New
 	canHaveRival := canHaveSuccessor || s.cfg.Paired()
-	if !finalized || !canHaveRival {
+	if !start.Finalized || !canHaveRival {
 		s.checking.Store(false)
 		return
 	}
 	if s.serving.Load() && canHaveSuccessor {
 		s.checkLineage(ctx)
 	}
-	s.mayBeEmpty.Store(s.cfg.Paired() && former == 0 && s.serving.Load() && s.known.Load().Claim.Next == 0)
-	s.checking.Store(s.inCluster() || s.mayBeEmpty.Load())
+	v := s.known.Load()
+	neverArchived := start.Archived == 0 || v.Origin != nil
+	s.unplaced.Store(s.cfg.Paired() && neverArchived && s.serving.Load() && v.unplaced())
+	s.checking.Store(s.inCluster() || s.unplaced.Load())
 }
 
 func (s *Site) inCluster() bool { return s.cfg.Host.Store.Identity().ClusterID != "" }
@@ -46,32 +62,23 @@ func (s *Site) finishCheck(ctx context.Context) {
 		cancel()
 		if err == nil && !record.Fenced {
 			s.checkLineage(ctx)
-			if s.mayBeEmpty.Load() {
-				err = s.checkEmptySite(ctx)
+			if s.unplaced.Load() {
+				err = s.place(ctx)
 			}
 		}
-		if err == nil && s.mayBeEmpty.Load() {
-			err = s.learnDecision(ctx)
+		if err == nil && s.unplaced.Load() { // another node may have made the site a newcomer, whose shards are fenced only afterward
+			_, err = s.readEarly(ctx)
 		}
 		if err != nil {
 			backoff.Sleep(ctx, tick)
 			continue
 		}
 		if ctx.Err() == nil {
-			s.mayBeEmpty.Store(false)
+			s.unplaced.Store(false)
 			s.checking.Store(false)
 		}
 	}
 	close(s.checked)
-}
-
-// learnDecision reads the state of a site that may be new. Another node may have made it a newcomer, whose shards are fenced only
-// afterward. Unlike Refresh, it does not wait for this node to hear that the cluster is finalized.
-func (s *Site) learnDecision(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
-	defer cancel()
-	_, err := s.adopt(s.cfg.Host.ReadSite(ctx))
-	return err
 }
 
 // awaitCheck returns once finishCheck has.
@@ -99,7 +106,7 @@ func (s *Site) checkLineage(ctx context.Context) {
 		return
 	}
 	s.examined = lineage
-	rival, err := s.findSuccessor(ctx, true)
+	rival, err := s.findSuccessor(ctx, s.readAllClaims)
 	if err != nil {
 		s.cfg.Logger.Warn("cannot check the archive for a promoted standby; starting as the primary", "error", err)
 		return
@@ -118,7 +125,7 @@ func (s *Site) watchWithoutQuorum(ctx context.Context) {
 		if err != nil {
 			continue
 		}
-		markers, err := s.readClaims(ctx, lineage, s.cfg.Paired())
+		markers, err := s.readAllClaims(ctx, lineage)
 		if rival, found := markers.Winner(); err == nil && found && markers.End == 0 { // a demotion has fenced all shards
 			s.noteRival(rival)
 		}
@@ -155,42 +162,59 @@ func (s *Site) knownRival() archiver.Marker {
 	return s.rival
 }
 
-// readClaims returns the markers of a lineage that this site has written. Copies show a claim although the lineage was deleted, or
-// its archive cannot be read.
-func (s *Site) readClaims(ctx context.Context, lineage uint32, withCopies bool) (archiver.Markers, error) {
-	authenticate := s.cfg.Host.Store.ClusterFormat() >= base.Format040
-	markers, err := within(ctx, s, storeTimeout, func(ctx context.Context) (archiver.Markers, error) {
-		return s.cfg.Pair.ReadMarkers(ctx, s.cfg.Archive.Store, lineage, authenticate)
+// claimReader returns the markers of a lineage that this site has written.
+type claimReader func(ctx context.Context, lineage uint32) (archiver.Markers, error)
+
+// authenticates reports whether the site ignores markers that were written without its master key.
+func (s *Site) authenticates() bool { return s.cfg.Host.Store.ClusterFormat() >= base.Format040 }
+
+// readOwnMarkers lists the markers in the lineage itself. It also responds to a ping.
+func (s *Site) readOwnMarkers(ctx context.Context, lineage uint32, timeout time.Duration) (archiver.Markers, error) {
+	markers, err := within(ctx, s, timeout, func(ctx context.Context) (archiver.Markers, error) {
+		return s.cfg.Pair.ReadMarkers(ctx, s.cfg.Archive.Store, lineage, s.authenticates())
 	})
-	if len(markers.Claims) > 0 || !withCopies {
-		return markers, err
+	if present, _ := s.cfg.Host.Lineage(); err == nil && lineage == present {
+		s.noteForged(forgedMarker, markers)
+		s.answerPing(markers.Ping)
 	}
-	copies, _ := within(ctx, s, briefTimeout, func(ctx context.Context) (archiver.Markers, error) { // the other site may be lost
-		return s.cfg.Pair.ReadCopies(ctx, s.cfg.SourceOr(s.cfg.Archive.Store), lineage, authenticate)
+	return markers, err
+}
+
+// readCopies lists the copies in a store. They show a claim although the lineage was deleted, or its archive cannot be read.
+func (s *Site) readCopies(ctx context.Context, store base.ObjectStore, lineage uint32, timeout time.Duration) (archiver.Markers, error) {
+	return within(ctx, s, timeout, func(ctx context.Context) (archiver.Markers, error) {
+		return s.cfg.Pair.ReadCopies(ctx, store, lineage, s.authenticates())
 	})
-	markers.Claims = copies.Claims
-	markers.Forged = cmp.Or(markers.Forged, copies.Forged)
+}
+
+// readAllClaims is the claimReader of a caller that is waiting. It looks everywhere, but gives up early on a silent store.
+func (s *Site) readAllClaims(ctx context.Context, lineage uint32) (archiver.Markers, error) {
+	markers, err := s.readOwnMarkers(ctx, lineage, storeTimeout)
+	stores := s.cfg.Pair.Stores()
+	if err != nil {
+		stores = stores[:len(stores)-1]
+	}
+	for i := 0; i < len(stores) && len(markers.Claims) == 0; i++ {
+		copies, _ := s.readCopies(ctx, stores[i], lineage, briefTimeout) // the other site may be lost
+		markers.Claims = copies.Claims
+	}
 	if len(markers.Claims) > 0 {
 		return markers, nil
 	}
 	return markers, err
 }
 
-// findSuccessor returns the claim that supersedes this primary, or the zero Marker. It also responds to a ping.
-func (s *Site) findSuccessor(ctx context.Context, withCopies bool) (none archiver.Marker, _ error) {
+// findSuccessor returns the claim that supersedes this primary, or the zero Marker.
+func (s *Site) findSuccessor(ctx context.Context, read claimReader) (none archiver.Marker, _ error) {
 	own := s.known.Load().Claim
 	present, err := s.cfg.Host.Lineage()
 	if err != nil {
 		return none, err
 	}
 	for _, lineage := range slices.Compact([]uint32{present, cmp.Or(s.former, present)}) {
-		markers, err := s.readClaims(ctx, lineage, withCopies)
+		markers, err := read(ctx, lineage)
 		if err != nil {
 			return none, err
-		}
-		if lineage == present {
-			s.noteForged(markers)
-			s.answerPing(markers.Ping)
 		}
 		// A node that was down during a demotion learns of it from its peers.
 		demoted := markers.End != 0 && (lineage != present || !s.known.Load().confirmed && s.inCluster())
@@ -211,11 +235,11 @@ func (s *Site) answerPing(ping string) {
 }
 
 // yieldToSuccessor makes the site superseded if the archive shows a successor.
-func (s *Site) yieldToSuccessor(ctx context.Context) (err error) {
+func (s *Site) yieldToSuccessor(ctx context.Context, read claimReader) (err error) {
 	before := s.known.Load().job()
 	rival := s.knownRival()
 	if rival.Next == 0 || !s.isCurrent(rival) {
-		rival, err = s.findSuccessor(ctx, s.cfg.Paired())
+		rival, err = s.findSuccessor(ctx, read)
 	}
 	if err != nil || rival.Next == 0 {
 		return err
@@ -230,14 +254,63 @@ func (s *Site) yieldToSuccessor(ctx context.Context) (err error) {
 }
 
 // watchForSuccessor runs on a primary. It also finds a demotion whose caller has failed before it could fence the shards.
+// A look does not wait for earlier ones, so neither a slow link nor a store that hangs delays the fence.
 func (s *Site) watchForSuccessor(ctx context.Context) {
 	defer s.note(forgedMarker, "")
+	defer s.note(forgedCopy, "")
+	var inLineage, inCopies, adjusting errgroup.Group
+	adjusting.SetLimit(1)
+	inLineage.SetLimit(maxLooks)
+	inCopies.SetLimit(maxLooks)
+	defer func() { _, _, _ = inLineage.Wait(), inCopies.Wait(), adjusting.Wait() }() // each round repeats what has failed
+	keeper := boundKeeper{Site: s}
+	var copiesRead time.Time
 	for ctx.Err() == nil {
 		began := time.Now()
-		bounded, cancel := context.WithTimeout(ctx, failureTime)
-		_ = s.yieldToSuccessor(bounded) // the archiver reports a store that fails
-		cancel()
+		inLineage.TryGo(func() error { return s.lookInLineage(ctx) })
+		if s.cfg.Paired() && time.Since(copiesRead) >= successorInterval {
+			copiesRead = began
+			inCopies.TryGo(func() error { return s.lookInCopies(ctx, s.cfg.SourceOr(s.cfg.Archive.Store)) })
+		}
 		_ = s.Refresh(ctx)
-		backoff.Sleep(ctx, max(successorInterval-time.Since(began), tick))
+		s.establishOnceArchived(ctx)
+		adjusting.TryGo(func() error { return keeper.adjust(ctx) })
+		interval := renewalInterval(s.knownMaxLag())
+		if s.wantsFirstLease() {
+			interval = min(interval, pollInterval)
+		}
+		backoff.Sleep(ctx, max(interval-time.Since(began), tick))
 	}
+}
+
+// lookInLineage looks for a claim in the site's own archive. If there is none, it renews the lease.
+func (s *Site) lookInLineage(ctx context.Context) error {
+	lineage, err := s.cfg.Host.Lineage()
+	for again := true; again && err == nil; {
+		began := time.Now()
+		var listed *archiver.Markers
+		err = s.yieldToSuccessor(ctx, func(ctx context.Context, of uint32) (archiver.Markers, error) {
+			markers, err := s.readOwnMarkers(ctx, of, lookTimeout)
+			if of == lineage {
+				listed = &markers
+			}
+			return markers, err
+		})
+		if err != nil || listed == nil || len(listed.Claims) > 0 {
+			return err
+		}
+		again, err = within(ctx, s, lookTimeout, func(ctx context.Context) (bool, error) { return s.renewLease(ctx, lineage, began, listed.Bound) })
+	}
+	return err
+}
+
+// lookInCopies looks for the copy of a claim in a store.
+func (s *Site) lookInCopies(ctx context.Context, store base.ObjectStore) error {
+	return s.yieldToSuccessor(ctx, func(ctx context.Context, lineage uint32) (archiver.Markers, error) {
+		copies, err := s.readCopies(ctx, store, lineage, lookTimeout)
+		if err == nil {
+			s.noteForged(forgedCopy, copies)
+		}
+		return copies, err
+	})
 }

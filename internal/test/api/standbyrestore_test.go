@@ -92,7 +92,12 @@ func TestEndedLineagesArePruned(t *testing.T) {
 	must(b.Admin().ArchiveBase(ctx))
 	time.Sleep(time.Second)
 	for o := range a.archive.List(ctx, first) {
-		t.Errorf("%s is left", o.Name)
+		if !strings.Contains(o.Name, "/site/") && !strings.Contains(o.Name, "/keys/") { // those stop its old disks
+			t.Errorf("%s is left", o.Name)
+		}
+	}
+	if list := must(cache.InspectArchive(ctx, a.archive)); len(list) > 0 {
+		t.Errorf("the archive still lists %+v", list)
 	}
 	b.switchTo(a)
 	a.restart().wantRole(cache.SitePrimary)

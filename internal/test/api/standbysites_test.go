@@ -26,6 +26,7 @@ type wanStore struct {
 
 	readOnly atomic.Bool
 	listings atomic.Int64
+	gets     atomic.Int64
 	changes  atomic.Int64 // puts and deletes
 }
 
@@ -64,6 +65,7 @@ func (s *wanStore) Delete(ctx context.Context, name string) error {
 }
 
 func (s *wanStore) Get(ctx context.Context, name string) ([]byte, error) {
+	s.gets.Add(1)
 	data, err := s.ObjectStore.Get(ctx, name)
 	return data, cmp.Or(s.pass(ctx, len(data)), err)
 }

@@ -383,7 +383,7 @@ func TestReleasedFormats(t *testing.T) {
 		have[format(t, filepath.Join(unpack(t, filepath.Join(release, "cluster-closed.tar.gz")), "0"))] = release
 	}
 	want := map[int]bool{1: true, 2: true, 3: true, 4: true, 7: true, 8: true, 15: true, 16: true, 31: true, 32: true} // up to 0.4.0
-	for _, release := range have {                                                                 // some have a key
+	for _, release := range have {                                                                                     // some have a key
 		dir := t.TempDir()
 		c := open(t, release, dir)
 		fill(t, c)

@@ -1,6 +1,7 @@
 package sites
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -75,4 +76,41 @@ func TestOperatorOnSixNodes(t *testing.T) {
 		return
 	}
 	newWorld(t, plainSeed, [2]int{6, 6}).mustRun("switch b", "restart b", "force a", "wipe b", "restore a", "rebuild b", "drill b")
+}
+
+func TestBoundIsSuspendedWithoutAQuorum(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestBoundIsSuspendedWithoutAQuorum) {
+		return
+	}
+	w := newWorldWith(t, 1, traits{maxLag: usualMaxLag}, [2]int{3, 1}, 0)
+	a := w.sites[0]
+	time.Sleep(usualMaxLag)
+	a.archive.down.Store(true)
+	time.Sleep(usualMaxLag)
+	if w.accepts(a) {
+		t.Fatalf("a node accepts payments beyond the bound: %+v", a.status())
+	}
+	must(t, w.loseQuorum(a))
+	_, err := a.admin().SuspendMaxLag(t.Context())
+	must(t, err)
+	if _, err := a.admin().ResumeMaxLag(t.Context()); !errors.Is(err, cache.ErrIndeterminate) {
+		t.Errorf("resuming without two of the nodes: %v", err)
+	}
+	_, err = a.admin().SuspendMaxLag(t.Context())
+	must(t, err)
+
+	a.quorumLost = false
+	must(t, a.start(false))
+	time.Sleep(15 * time.Second)
+	for i, c := range a.caches() {
+		if _, err := c.Put(t.Context(), cache.K("job", ""), nil); err != nil {
+			t.Errorf("node %d has not learned of the suspension: %v", i, err)
+		}
+	}
+	_, err = a.admin().ResumeMaxLag(t.Context())
+	must(t, err)
+	if w.accepts(a) {
+		t.Error("a node accepts payments after the bound was resumed")
+	}
 }

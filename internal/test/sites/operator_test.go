@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,7 +17,8 @@ import (
 )
 
 // These tests draw the actions of an operator at random, and apply them to a pair of sites under payments. operatorsteps_test.go
-// has the actions, operatorchecks_test.go the rules that must hold after each, and operatoradvice_test.go the way back to health.
+// and operatorspare_test.go have the actions, operatorchecks_test.go and operatorbound_test.go the rules that must hold after
+// each, and operatoradvice_test.go the way back to health.
 
 var (
 	operatorRuns  = flag.Int("operatorruns", 0, "runs of TestOperator and TestOperatorWithClusters; 0 is the default of each")
@@ -32,18 +34,42 @@ const (
 	blindRestart       // a wiped site does not look at the other site's archive
 	silentTarget       // a forced promotion accepts any loss
 	drillByForce       // a drill is a forced promotion
+	testByForce        // a restore test promotes itself by force
+	silentDoubt        // the list of lost transactions never says that it may be incomplete
+	noWait             // a forced promotion does not see the bound, and so does not wait for it
 )
+
+// traits are the settings that stay the same during a run.
+type traits struct {
+	encrypted bool
+	prunes    bool // the retention is short
+	lifecycle bool // and a rule expires old objects
+	keyless   bool // the first steps find no keys
+	maxLag    time.Duration
+}
+
+// traitsOf draws the traits of a random run.
+func traitsOf(seed uint64) traits {
+	rng := rand.New(rand.NewPCG(seed, 1))
+	tr := traits{encrypted: seed%2 == 1, prunes: rng.IntN(3) == 0, keyless: rng.IntN(4) == 0}
+	tr.lifecycle = tr.prunes && rng.IntN(2) == 0
+	if rng.IntN(3) == 0 {
+		tr.maxLag = usualMaxLag
+	}
+	return tr
+}
 
 // world is a pair of sites, their archives, and an application that pays.
 type world struct {
-	t         *testing.T
-	rng       *rand.Rand
-	network   *cachetest.Network
-	ports     int
-	encrypted bool
-	fault     fault
-	sites     [2]*simSite
-	ledger    ledger
+	t       *testing.T
+	rng     *rand.Rand
+	network *cachetest.Network
+	ports   int
+	traits
+	fault    fault
+	scripted bool
+	sites    [2]*simSite
+	ledger   ledger
 
 	// The next four last until the pair is healthy again.
 	forced          bool     // a site may have taken over without a demotion
@@ -51,16 +77,23 @@ type world struct {
 	replacedLineage bool     // a restore or a recovery may have discarded archived payments
 	emptied         *simSite // its archive was deleted
 
-	deleted   time.Time // when objects were last deleted
+	deleted   time.Time   // when objects were last deleted
+	erased    bool        // and some payments have been missing ever since
+	resting   atomic.Bool // the payer pauses
+	refusals  int
 	history   []string
 	violation string // the first one
 }
 
-// newWorld starts a pair. Each site has a delay as a standby: the given one, or a random one.
+// newWorld starts a pair that is encrypted if the seed is odd. Each site has a delay as a standby: the given one, or a random one.
 func newWorld(t *testing.T, seed uint64, sizes [2]int, delay ...time.Duration) *world {
-	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 0)), network: cachetest.NewNetwork(t)}
+	return newWorldWith(t, seed, traits{encrypted: seed%2 == 1}, sizes, delay...)
+}
+
+func newWorldWith(t *testing.T, seed uint64, tr traits, sizes [2]int, delay ...time.Duration) *world {
+	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 0)), network: cachetest.NewNetwork(t), traits: tr}
 	w.ledger.byID = map[cache.RequestID]*entry{}
-	w.encrypted = seed%2 == 1
+	w.ledger.keyless.Store(tr.keyless)
 	stores := [2]*memoryStore{newMemoryStore(), newMemoryStore()}
 	for i, name := range []string{"a", "b"} {
 		s := &simSite{world: w, name: name, size: sizes[i], usuallyStandby: i == 1, running: make([]*cache.Cache, sizes[i])}
@@ -91,6 +124,14 @@ func (w *world) other(s *simSite) *simSite {
 	return w.sites[0]
 }
 
+// draw returns a random choice among n. A script takes the first.
+func (w *world) draw(n int) int {
+	if w.scripted {
+		return 0
+	}
+	return w.rng.IntN(n)
+}
+
 func (w *world) note(format string, args ...any) {
 	w.history = append(w.history, time.Now().Format("15:04:05 ")+fmt.Sprintf(format, args...))
 }
@@ -116,6 +157,9 @@ func (w *world) payInBackground() (stop func()) {
 				return
 			case <-time.After(time.Second / 2):
 			}
+			if w.resting.Load() {
+				continue
+			}
 			id := cache.NewRequestID()
 			if !w.ledger.pay(w.t.Context(), w.sites[turn%2], id) {
 				w.ledger.pay(w.t.Context(), w.sites[1-turn%2], id)
@@ -130,6 +174,7 @@ func (w *world) payInBackground() (stop func()) {
 
 // run takes some steps, or those with the given names at the given sites, and then follows the doctor's advice.
 func (w *world) run(script ...string) {
+	w.scripted = script != nil
 	defer w.payInBackground()()
 	time.Sleep(3 * time.Second)
 	for i := 0; w.violation == ""; i++ {
@@ -137,13 +182,17 @@ func (w *world) run(script ...string) {
 		if !more {
 			break
 		}
+		if i == *operatorSteps/2 {
+			w.ledger.keyless.Store(false)
+		}
 		w.note("%s at %s (%s; the other is %s)", action.name, s.name, s.role(), w.other(s).role())
 		if err := action.do(w, s); err != nil {
+			w.refusals++
 			w.note("  refused: %.400v", err)
 		}
 		w.checkOnePrimary()
 		w.checkPayments()
-		time.Sleep([]time.Duration{0, time.Second, 5 * time.Second, 20 * time.Second}[w.rng.IntN(4)])
+		time.Sleep([]time.Duration{5 * time.Second, 0, time.Second, 20 * time.Second}[w.draw(4)])
 	}
 	if w.violation == "" {
 		w.followAdvice()
@@ -151,7 +200,7 @@ func (w *world) run(script ...string) {
 }
 
 func (w *world) report() string {
-	return fmt.Sprintf("%s\nencrypted: %v, sizes: %d and %d, delays: %v and %v\n%s", w.violation, w.encrypted,
+	return fmt.Sprintf("%s\n%+v, sizes: %d and %d, delays: %v and %v\n%s", w.violation, w.traits,
 		w.sites[0].size, w.sites[1].size, w.sites[0].usualDelay, w.sites[1].usualDelay, strings.Join(w.history, "\n"))
 }
 
@@ -159,7 +208,7 @@ func (w *world) report() string {
 func operate(t *testing.T, seeds []uint64, sizes ...[2]int) {
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), testkit.Bubble(func(t *testing.T) {
-			w := newWorld(t, seed, sizes[seed/2%uint64(len(sizes))])
+			w := newWorldWith(t, seed, traitsOf(seed), sizes[seed/2%uint64(len(sizes))])
 			w.run()
 			if w.violation != "" {
 				t.Errorf("%s\nrepeat it with -operatorseed %d -operatorruns 1", w.report(), seed)
@@ -228,31 +277,5 @@ func TestRestoreAndPromotionAtOnce(t *testing.T) {
 				t.Error(w.report())
 			}
 		}))
-	}
-}
-
-// TestOperatorFaultsAreFound runs each script twice. It must pass, and fail once a protection is removed.
-func TestOperatorFaultsAreFound(t *testing.T) {
-	testkit.CITier(t)
-	for _, c := range []struct {
-		rule   string
-		fault  fault
-		delay  time.Duration // of the standby
-		script []string
-	}{
-		{twoPrimaries, blindRestart, 0, []string{"crash a", "force b", "wipe a"}},
-		{discardedPayments, silentTarget, 2 * time.Minute, []string{"crash a", "force during an outage b"}},
-		{drillNoticed, drillByForce, 0, []string{"drill b"}},
-	} {
-		for _, fault := range []fault{noFault, c.fault} {
-			t.Run(fmt.Sprint(c.rule, "/", fault), testkit.Bubble(func(t *testing.T) {
-				w := newWorld(t, 1, [2]int{1, 1}, c.delay)
-				w.fault = fault
-				w.run(c.script...)
-				if rule, _, _ := strings.Cut(w.violation, ":"); fault == noFault && rule != "" || fault != noFault && rule != c.rule {
-					t.Errorf("got %s", w.report())
-				}
-			}))
-		}
 	}
 }

@@ -14,6 +14,7 @@ const adviceRounds = 30
 
 // followAdvice repairs the links, and then does what the doctor says until there is one primary and one healthy standby.
 func (w *world) followAdvice() {
+	w.ledger.keyless.Store(false)
 	w.repairLinks()
 	w.awaitFence()
 	for range adviceRounds {
@@ -43,6 +44,9 @@ func (w *world) standbyFollows() bool {
 	if primary == nil || w.other(primary).role() != cache.SiteStandby {
 		return false
 	}
+	if w.ledger.keyless.Load() {
+		return w.other(primary).status().Error == ""
+	}
 	standby, id := w.other(primary), cache.NewRequestID()
 	if !w.ledger.pay(w.t.Context(), primary, id) {
 		return false
@@ -63,15 +67,10 @@ func (w *world) treat(s *simSite) (ill bool) {
 		}
 		return true
 	}
-	ctx, cancel := context.WithTimeout(w.t.Context(), 30*time.Second)
-	defer cancel()
-	diagnosis, err := s.admin().Diagnose(ctx)
+	problems, err := s.problems()
 	if err != nil {
 		return true
 	}
-	problems := slices.DeleteFunc(diagnosis.Problems, func(p cache.Problem) bool {
-		return slices.Contains([]string{"archive_gap", "errors", "leaders_move", "unusual_rate", "unusual_latency", "writes_slow"}, p.Name) // they only linger
-	})
 	for _, p := range problems {
 		w.note("doctor at %s: %s: %.300s", s.name, p.Name, p.Message)
 		if action := w.interpret(s, p.Do); action != nil {
@@ -80,6 +79,24 @@ func (w *world) treat(s *simSite) (ill bool) {
 		}
 	}
 	return len(problems) > 0
+}
+
+// problems returns what the doctor finds, except what only lingers.
+func (s *simSite) problems() ([]cache.Problem, error) {
+	ctx, cancel := context.WithTimeout(s.world.t.Context(), 30*time.Second)
+	defer cancel()
+	diagnosis, err := s.admin().Diagnose(ctx)
+	return slices.DeleteFunc(diagnosis.Problems, func(p cache.Problem) bool {
+		return slices.Contains([]string{"archive_gap", "errors", "leaders_move", "unusual_rate", "unusual_latency", "writes_slow"}, p.Name)
+	}), err
+}
+
+// hasProblems reports whether the doctor finds something at either site. Both must be up.
+func (w *world) hasProblems() bool {
+	return slices.ContainsFunc(w.sites[:], func(s *simSite) bool {
+		problems, err := s.problems()
+		return err != nil || len(problems) > 0
+	})
 }
 
 // interpret returns the action that an advice asks for, or nil. The operator knows which machines are lost, and can look at the
@@ -94,6 +111,13 @@ func (w *world) interpret(s *simSite, advice string) func() error {
 		return func() error { return w.recoverSite(s) }
 	case says("empty data directories") && (otherIsPrimary || s.quorumLost):
 		return s.rebuild
+	case says("If you accept their loss"):
+		return func() error {
+			w.checkPayments()
+			return s.promote(cache.PromoteOptions{Force: true})
+		}
+	case says("this site replaces") && s.role() == cache.SitePrimary && !otherIsPrimary:
+		return func() error { return s.promote(cache.PromoteOptions{Force: true}) }
 	case says("standby promote") && (otherIsWorse || !other.isUp() && other.cannotStart):
 		return func() error { return w.promoteAsAdvised(s) }
 	case says("cachectl archive base"):

@@ -16,11 +16,16 @@ const (
 	unlistedPayment   = "payment neither present nor listed"
 	wrongTotals       = "wrong totals"
 	badAdvice         = "advice leads nowhere"
+	productionStopped = "production stopped"
+	falseSuccess      = "false success"
+	boundBroken       = "bound on loss broken"
 )
 
 const (
 	// fenceTime is how long an old primary may take to stop once it can see the archive.
 	fenceTime = 10 * time.Second
+	// slowFenceTime replaces it on a slow link.
+	slowFenceTime = time.Minute
 	// alertTime is how long a primary that is cut off from its archive may take to alert.
 	alertTime = 40 * time.Second
 	// repairTime is how long a primary may take to replace a deleted keyring, without which no marker can be authenticated.
@@ -40,6 +45,9 @@ func (w *world) checkOnePrimary() {
 	if w.split && !w.linkIsDown() {
 		w.awaitFence()
 	}
+	if w.forced && w.linkIsSlow() && w.bothAccept() {
+		time.Sleep(slowFenceTime)
+	}
 	if !w.bothAccept() {
 		w.split = w.split || w.forced && w.linkIsDown()
 		return
@@ -50,7 +58,7 @@ func (w *world) checkOnePrimary() {
 		return
 	}
 	w.split = true
-	for began := time.Now(); alertsOnConflicts && w.bothAccept(); time.Sleep(time.Second) {
+	for began := time.Now(); w.bothAccept(); time.Sleep(time.Second) {
 		alerts := slices.Concat(w.sites[0].alerts(), w.sites[1].alerts())
 		if slices.Contains(alerts, "site_conflict") || slices.Contains(alerts, "archive_behind") {
 			return
@@ -66,6 +74,9 @@ func (w *world) checkOnePrimary() {
 func (w *world) awaitFence() {
 	if !w.linkIsDown() {
 		time.Sleep(fenceTime)
+		if w.linkIsSlow() {
+			time.Sleep(slowFenceTime)
+		}
 		w.split = false
 	}
 }
@@ -87,13 +98,14 @@ func (w *world) primary() *simSite {
 func (w *world) checkPayments() {
 	payments := w.ledger.snapshot()
 	primary := w.primary()
-	if primary == nil || w.linkIsDown() || w.violation != "" {
+	if primary == nil || w.linkIsImpaired() || w.violation != "" {
 		return
 	}
 	paid, ok := w.readReceipts(primary)
 	if !ok {
 		return
 	}
+	w.checkNothingLost(slices.DeleteFunc(slices.Clone(payments), func(e entry) bool { return paid[e.id] }))
 	var retries []cache.RequestID
 	for _, e := range payments {
 		uploaded := e.version <= cache.Version(e.site.archive.uploaded.Load())
@@ -128,7 +140,7 @@ func (w *world) readReceipts(s *simSite) (paid map[cache.RequestID]bool, ok bool
 }
 
 func (w *world) checkListed(missing []entry, retried bool) {
-	if len(missing) == 0 || !listsLostTransactions {
+	if len(missing) == 0 {
 		return
 	}
 	applied, err := w.lostTransactions()
@@ -138,4 +150,34 @@ func (w *world) checkListed(missing []entry, retried bool) {
 				e.site.name, e.version, listed, got, retried, err)
 		}
 	}
+}
+
+// checkNothingLost fails if payments are missing, and cachectl standby lost would succeed.
+func (w *world) checkNothingLost(missing []entry) {
+	w.erased = w.erased && len(missing) > 0
+	if len(missing) == 0 || w.erased {
+		return
+	}
+	applied, err := w.lostTransactions()
+	if err != nil && w.fault != silentDoubt {
+		return
+	}
+	for _, e := range missing {
+		if got, listed := applied[e.id]; got || !listed {
+			w.violate(falseSuccess, "the list of lost transactions is complete, but lacks version %d of site %s", e.version, e.site.name)
+		}
+	}
+}
+
+// lostTransactions returns whether each listed request ID has been applied again.
+func (w *world) lostTransactions() (applied map[cache.RequestID]bool, _ error) {
+	s := w.sites[0]
+	applied = map[cache.RequestID]bool{}
+	for t, err := range cache.LostTransactions(w.t.Context(), cache.LostQuery{Archive: s.archive, Other: s.source, Keys: s.options(0).Security.Encryption.Keys}) {
+		if err != nil {
+			return applied, err
+		}
+		applied[t.RequestID] = t.Applied
+	}
+	return applied, nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache"
@@ -21,6 +22,8 @@ type entry struct {
 
 // ledger is what the application knows about its payments.
 type ledger struct {
+	keyless atomic.Bool // the application only empties a queue, so the sites hold no keys
+
 	mu      sync.Mutex // protects the fields below
 	entries []*entry
 	byID    map[cache.RequestID]*entry
@@ -32,6 +35,9 @@ func paymentOps(id cache.RequestID) []cache.Op {
 
 // pay makes or retries a payment at any node of a site, and reports whether it was acknowledged.
 func (l *ledger) pay(ctx context.Context, s *simSite, id cache.RequestID) bool {
+	if l.keyless.Load() {
+		return s.acceptsWrite(ctx)
+	}
 	for _, c := range s.caches() {
 		bounded, cancel := context.WithTimeout(ctx, time.Second)
 		results, err := c.MultiPut(bounded, paymentOps(id), cache.WithRequestID(id))
@@ -64,6 +70,15 @@ func (l *ledger) forgive(s *simSite, after cache.Version) {
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
 		e.forgiven = e.forgiven || e.site == s && e.version > after
+	}
+}
+
+// forgiveAllBut marks the payments that are not in a set.
+func (l *ledger) forgiveAllBut(paid map[cache.RequestID]bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, e := range l.entries {
+		e.forgiven = e.forgiven || !paid[e.id]
 	}
 }
 

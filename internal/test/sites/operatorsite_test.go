@@ -16,6 +16,19 @@ import (
 // usualRetention outlasts every run, so each retry must be recognized.
 const usualRetention = 24 * time.Hour
 
+// The archives of some runs are pruned within minutes. The lifecycle rule has the margin that the manual asks for.
+const (
+	shortRetention = 3 * time.Minute
+	shortBaseEvery = 2 * time.Minute
+	lifecycleAge   = 2*shortRetention + 2*shortBaseEvery
+)
+
+// oldDisks are the machines of a primary that was replaced.
+type oldDisks struct {
+	nodes []*simNode
+	at    time.Time
+}
+
 // simNode is a machine with its flags.
 type simNode struct {
 	addr      string // empty for a standalone node
@@ -33,7 +46,10 @@ type simSite struct {
 	archive, source *storeLink
 	usuallyStandby  bool          // its usual flags include --standby
 	usualDelay      time.Duration // of its usual flags
-	unpaired        bool          // it has lost --standby-source, see fault
+	unpaired        bool          // it has no --standby-source
+	unarchived      bool          // it has no --archive
+	wasPrimary      bool          // when it last stopped
+	retired         []oldDisks
 	nodes           []*simNode
 	cannotStart     bool // the last attempt to follow the advice has failed
 	quorumLost      bool // all machines but the first are gone
@@ -65,7 +81,13 @@ func (s *simSite) options(i int) cache.Options {
 	opts := cache.Options{Dir: n.dir, Shards: 4, NodeID: fmt.Sprint(s.name, i)}
 	opts.Storage = cache.StorageOptions{MemTableBytes: 2 << 20, BlockCacheBytes: 1 << 20, ReadCacheBytes: 1 << 20}
 	opts.Requests.Retention = n.retention
-	opts.Archive.Store = s.archive
+	if !s.unarchived {
+		opts.Archive.Store = s.archive
+		setMaxLag(&opts, s.world.maxLag)
+	}
+	if s.world.prunes {
+		opts.Archive.Retention, opts.Archive.BaseEvery = shortRetention, shortBaseEvery
+	}
 	if !s.unpaired {
 		opts.Standby = cache.StandbyOptions{Source: s.source, Reads: true, Delay: n.delay}
 	}
@@ -135,7 +157,36 @@ func (s *simSite) stopNode(i int) {
 	}
 }
 
+// inspect starts the first machine alone and without archives, as someone does to look at restored data.
+func (s *simSite) inspect() error {
+	opts := s.options(0)
+	opts.Archive, opts.Standby = cache.ArchiveOptions{}, cache.StandbyOptions{}
+	c, err := cache.Open(opts)
+	if err != nil {
+		return err
+	}
+	return c.Close()
+}
+
+// acceptsWrite makes a write that leaves no key.
+func (s *simSite) acceptsWrite(ctx context.Context) bool {
+	return slices.ContainsFunc(s.caches(), func(c *cache.Cache) bool {
+		bounded, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_, err := c.MultiPut(bounded, []cache.Op{cache.DeleteOp(cache.K("job", ""))})
+		return err == nil
+	})
+}
+
+func (s *simSite) eachLink(change func(*storeLink)) {
+	change(s.archive)
+	change(s.source)
+}
+
 func (s *simSite) stop() {
+	if s.isUp() {
+		s.wasPrimary = s.role() == cache.SitePrimary
+	}
 	var stops sync.WaitGroup
 	for i := range s.running {
 		stops.Go(func() { s.stopNode(i) })
@@ -153,6 +204,10 @@ func (s *simSite) crash() {
 // replaceMachines crashes the site, and gives it empty disks and its usual flags.
 func (s *simSite) replaceMachines() {
 	s.crash()
+	if s.wasPrimary && !s.quorumLost {
+		s.retired = append(s.retired, oldDisks{s.nodes, time.Now()})
+	}
+	s.wasPrimary = false
 	s.quorumLost = false
 	s.nodes = nil
 	for range s.size {
@@ -219,6 +274,10 @@ func (s *simSite) call(do func(context.Context, *cache.Admin) (cache.StandbyStat
 
 func (s *simSite) demote() error {
 	return s.call(func(ctx context.Context, a *cache.Admin) (cache.StandbyStatus, error) { return a.Demote(ctx) })
+}
+
+func (w *world) promoteForDrill(s *simSite) error {
+	return s.promote(cache.PromoteOptions{Force: true, Drill: w.fault != drillByForce})
 }
 
 func (s *simSite) promote(opts cache.PromoteOptions) error {

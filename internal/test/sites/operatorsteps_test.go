@@ -19,18 +19,26 @@ type step struct {
 
 func steps() []step {
 	return []step{
-		{"demote", 2, func(_ *world, s *simSite) error { return s.demote() }},
-		{"promote", 2, func(_ *world, s *simSite) error { return s.promote(cache.PromoteOptions{}) }},
+		{"demote", 2, (*world).demote},
+		{"promote", 2, func(w *world, s *simSite) error { return w.promote(s, cache.PromoteOptions{}) }},
 		{"switch", 3, (*world).switchTo},
 		{"force", 4, (*world).force},
 		{"force during an outage", 2, (*world).forceDuringOutage},
+		{"force during a partition", 3, (*world).forceDuringPartition},
 		{"force to its position", 1, (*world).forceToPosition},
 		{"drill", 2, (*world).drill},
 		{"crash", 3, func(_ *world, s *simSite) error { s.crash(); return nil }},
 		{"restart", 4, func(_ *world, s *simSite) error { s.crash(); return s.start(s.usuallyStandby) }},
 		{"wipe", 3, (*world).wipeAndRestart},
 		{"rebuild", 2, func(_ *world, s *simSite) error { return s.rebuild() }},
-		{"restore", 3, (*world).restore},
+		{"restore", 2, func(w *world, s *simSite) error { return w.restore(s, false) }},
+		{"restore and inspect", 2, func(w *world, s *simSite) error { return w.restore(s, true) }},
+		{"test a restore", 5, (*world).testRestore},
+		{"test a drill", 1, (*world).testDrill},
+		{"start old disks", 3, (*world).startOldDisks},
+		{"join a node", 2, (*world).joinNode},
+		{"let time pass", 3, (*world).letTimePass},
+		{"slow the links", 2, (*world).slowLinks},
 		{"lose the quorum", 1, (*world).loseQuorum},
 		{"recover", 2, (*world).recoverSite},
 		{"lose the link to its archive", 1, func(_ *world, s *simSite) error { s.archive.down.Store(true); return nil }},
@@ -61,20 +69,91 @@ func (w *world) nextStep(i int, script []string) (_ *simSite, _ step, more bool)
 
 func (w *world) repairLinks() {
 	for _, s := range w.sites {
-		s.archive.down.Store(false)
-		s.source.down.Store(false)
+		s.eachLink((*storeLink).repair)
 	}
 }
 
-func (w *world) linkIsDown() bool {
-	return slices.ContainsFunc(w.sites[:], func(s *simSite) bool { return s.archive.down.Load() || s.source.down.Load() })
+func (w *world) anyLink(is func(*storeLink) bool) bool {
+	return slices.ContainsFunc(w.sites[:], func(s *simSite) bool { return is(s.archive) || is(s.source) })
 }
 
+func (w *world) linkIsDown() bool { return w.anyLink((*storeLink).isBroken) }
+
+func (w *world) linkIsSlow() bool {
+	return w.anyLink(func(l *storeLink) bool { return l.delay.Load() > 0 })
+}
+
+func (w *world) linkIsImpaired() bool { return w.linkIsDown() || w.linkIsSlow() }
+
+func (w *world) slowLinks(s *simSite) error {
+	delay := []time.Duration{1200 * time.Millisecond, 300 * time.Millisecond, 3 * time.Second}[w.draw(3)]
+	s.eachLink(func(l *storeLink) { l.delay.Store(int64(delay)) })
+	return nil
+}
+
+// letTimePass waits until pruning and the lifecycle rule have removed what there is now.
+func (w *world) letTimePass(*simSite) error {
+	primary := w.primary()
+	if !w.prunes || primary == nil || w.linkIsImpaired() || w.split {
+		return errors.New("nothing is pruned")
+	}
+	if paid, ok := w.readReceipts(primary); ok && w.lifecycle { // the rule expires the logs that list the others
+		w.ledger.forgiveAllBut(paid)
+	}
+	w.resting.Store(true)
+	defer w.resting.Store(false)
+	for began := time.Now(); time.Since(began) < lifecycleAge+shortBaseEvery; time.Sleep(time.Minute) {
+		w.accepts(primary)
+		for _, s := range w.sites {
+			if w.lifecycle && time.Since(began) > shortBaseEvery { // after an outage, the primary has had time to catch up
+				s.archive.store.expire(lifecycleAge)
+			}
+		}
+	}
+	w.erased = true
+	w.ledger.forgive(w.other(primary), 0)
+	return nil
+}
+
+// demote checks that a demotion which succeeds has stopped the writes.
+func (w *world) demote(s *simSite) error {
+	err := s.demote()
+	if err == nil && w.accepts(s) {
+		w.violate(falseSuccess, "site %s accepts payments after its demotion", s.name)
+	}
+	return err
+}
+
+// promote checks that a promotion which succeeds has left a primary.
+func (w *world) promote(s *simSite, opts cache.PromoteOptions) error {
+	was := s.role()
+	err := s.promote(opts)
+	if err == nil && was != cache.SitePrimary && !w.accepts(s) {
+		w.violate(falseSuccess, "site %s refuses payments after its promotion", s.name)
+	}
+	return err
+}
+
+// switchTo checks that a switchover which succeeds has lost no payment.
 func (w *world) switchTo(s *simSite) error {
-	if err := w.other(s).demote(); err != nil {
+	old := w.other(s)
+	var before map[cache.RequestID]bool
+	if old.role() == cache.SitePrimary && s.role() == cache.SiteStandby {
+		before, _ = w.readReceipts(old)
+	}
+	if err := w.demote(old); err != nil {
 		return err
 	}
-	return s.promote(cache.PromoteOptions{})
+	if err := w.promote(s, cache.PromoteOptions{}); err != nil {
+		return err
+	}
+	after, ok := w.readReceipts(s)
+	for id := range before {
+		if ok && !after[id] {
+			w.violate(falseSuccess, "the switchover to site %s has lost the payment %v", s.name, id)
+		}
+	}
+	return nil
 }
 
 // force promotes without a target. A delayed standby must then have every payment that it could have replayed.
@@ -82,9 +161,14 @@ func (w *world) force(s *simSite) error {
 	before, old := s.status(), w.other(s)
 	archived, payments := cache.Version(old.archive.uploaded.Load()), w.ledger.snapshot()
 	w.forced = true
-	err := s.promote(cache.PromoteOptions{Force: true})
+	bound, began := w.boundAt(old), time.Now()
+	s.source.blind.Store(w.fault == noWait)
+	err := w.promote(s, cache.PromoteOptions{Force: true})
 	if err != nil && w.fault == silentTarget {
 		err = w.forceToPosition(s)
+	}
+	if err == nil && bound > 0 && before.Role == cache.SiteStandby {
+		w.checkBound(old, s, bound, began)
 	}
 	if err != nil || before.Role != cache.SiteStandby || before.Delay == 0 || before.Ended || before.Error != "" {
 		return err
@@ -119,22 +203,22 @@ func (w *world) forceDuringOutage(s *simSite) error {
 
 func (w *world) forceToPosition(s *simSite) error {
 	w.forced = true
-	return s.promote(cache.PromoteOptions{Force: true, ToVersion: s.status().Version})
+	return w.promote(s, cache.PromoteOptions{Force: true, ToVersion: s.status().Version})
 }
 
 // drill cuts the standby off, pays there, ends the drill and repairs the link. Production must not notice.
 func (w *world) drill(s *simSite) error {
 	production := w.other(s)
-	if s.role() != cache.SiteStandby || w.linkIsDown() || !w.accepts(production) {
+	if s.role() != cache.SiteStandby || w.linkIsImpaired() || !w.accepts(production) {
 		return errors.New("the pair is not ready for a drill")
 	}
 	s.source.down.Store(true)
 	err := w.promoteForDrill(s)
 	if err == nil {
-		if w.fault == noFault && ignoresDrills && w.accepts(s) {
+		if w.fault == noFault && w.accepts(s) {
 			w.violate(drillNoticed, "site %s accepts the payments of production during a drill", s.name)
 		}
-		ctx, cancel := context.WithTimeout(inDrill(w.t.Context()), 5*time.Second)
+		ctx, cancel := context.WithTimeout(cache.InDrill(w.t.Context()), 5*time.Second)
 		_, _, _ = s.caches()[0].Add(ctx, cache.K("merchant", ""), 1_000_000) // the totals show it if it ever reaches production
 		cancel()
 		_ = s.demote()
@@ -154,8 +238,8 @@ func (w *world) wipeAndRestart(s *simSite) error {
 }
 
 // restore replaces the site with the latest point of either archive, and starts it with its usual flags.
-func (w *world) restore(s *simSite) error {
-	from := []*storeLink{s.archive, s.archive, s.source}[w.rng.IntN(3)]
+func (w *world) restore(s *simSite, inspectFirst bool) error {
+	from := []*storeLink{s.archive, s.archive, s.source}[w.draw(3)]
 	lineages, err := cache.InspectArchive(w.t.Context(), from)
 	if err != nil || len(lineages) == 0 {
 		return errors.Join(errors.New("there is nothing to restore"), err)
@@ -169,6 +253,11 @@ func (w *world) restore(s *simSite) error {
 		return err
 	}
 	w.note("  restored %s as %s at %d", lineage, got.Lineage, got.Version)
+	if inspectFirst {
+		if err := s.inspect(); err != nil {
+			return err
+		}
+	}
 	return s.start(s.usuallyStandby)
 }
 
@@ -211,6 +300,7 @@ func (w *world) deleteFromArchive(s *simSite, prefix string) error {
 	w.note("  deleting %q", prefix)
 	s.archive.store.deleteAll(prefix)
 	w.deleted = time.Now()
+	w.erased = true
 	if lineage := s.archive.lineage.Load(); lineage != nil && strings.HasPrefix(*lineage+"/", prefix) {
 		s.archive.damaged.Store(true)
 	}

@@ -1,15 +1,18 @@
 package sites
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
 	"iter"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/distributedcache/cache"
 )
@@ -19,19 +22,38 @@ type memoryStore struct {
 	mu      sync.Mutex // protects the fields below
 	names   []string   // sorted
 	objects map[string][]byte
+	written map[string]time.Time
 }
 
-func newMemoryStore() *memoryStore { return &memoryStore{objects: map[string][]byte{}} }
+func newMemoryStore() *memoryStore {
+	return &memoryStore{objects: map[string][]byte{}, written: map[string]time.Time{}}
+}
+
+func (m *memoryStore) clone() *memoryStore {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return &memoryStore{names: slices.Clone(m.names), objects: maps.Clone(m.objects), written: maps.Clone(m.written)}
+}
 
 // deleteAll deletes the objects whose names have a prefix.
 func (m *memoryStore) deleteAll(prefix string) {
+	m.deleteWhere(func(name string) bool { return strings.HasPrefix(name, prefix) })
+}
+
+// expire is a lifecycle rule.
+func (m *memoryStore) expire(age time.Duration) {
+	m.deleteWhere(func(name string) bool { return time.Since(m.written[name]) > age })
+}
+
+func (m *memoryStore) deleteWhere(chosen func(name string) bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.names = slices.DeleteFunc(m.names, func(name string) bool {
-		if !strings.HasPrefix(name, prefix) {
+		if !chosen(name) {
 			return false
 		}
 		delete(m.objects, name)
+		delete(m.written, name)
 		return true
 	})
 }
@@ -40,22 +62,66 @@ func (m *memoryStore) deleteAll(prefix string) {
 type storeLink struct {
 	store    *memoryStore
 	down     atomic.Bool
+	readOnly atomic.Bool
+	unlisted atomic.Bool  // listings fail
+	delay    atomic.Int64 // before each request takes effect
+	pause    atomic.Int64 // after it has
+	blind    atomic.Bool  // listings omit the bound on loss, see fault
+
 	uploaded atomic.Uint64          // the end of the newest log segment that has passed
 	lineage  atomic.Pointer[string] // of that segment
 	damaged  atomic.Bool            // that lineage was deleted, and has no new base yet
 }
 
-func (l *storeLink) check(ctx context.Context) error {
-	if l.down.Load() {
-		return errors.New("no route to the store")
+func (l *storeLink) repair() {
+	l.down.Store(false)
+	l.readOnly.Store(false)
+	l.unlisted.Store(false)
+	l.delay.Store(0)
+	l.pause.Store(0)
+}
+
+// isBroken reports whether some requests fail or time out.
+func (l *storeLink) isBroken() bool {
+	return l.down.Load() || l.readOnly.Load() || l.unlisted.Load() || l.pause.Load() > 0
+}
+
+// wait sleeps for a duration, or until the link is repaired.
+func wait(ctx context.Context, d *atomic.Int64) error {
+	for began := time.Now(); ctx.Err() == nil; {
+		left := time.Duration(d.Load()) - time.Since(began)
+		if left <= 0 {
+			break
+		}
+		select {
+		case <-time.After(min(left, time.Second)):
+		case <-ctx.Done():
+		}
 	}
 	return ctx.Err()
+}
+
+var errNoRoute = errors.New("no route to the store")
+
+func (l *storeLink) check(ctx context.Context) error {
+	if l.down.Load() {
+		return errNoRoute
+	}
+	return wait(ctx, &l.delay)
 }
 
 func (l *storeLink) Put(ctx context.Context, name string, data []byte) error {
 	if err := l.check(ctx); err != nil {
 		return err
 	}
+	if l.readOnly.Load() {
+		return errNoRoute
+	}
+	l.put(name, data)
+	return wait(ctx, &l.pause)
+}
+
+func (l *storeLink) put(name string, data []byte) {
 	m := l.store
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -63,6 +129,7 @@ func (l *storeLink) Put(ctx context.Context, name string, data []byte) error {
 		m.names = slices.Insert(m.names, at, name)
 	}
 	m.objects[name] = slices.Clone(data)
+	m.written[name] = time.Now()
 	if strings.Contains(name, "/log/") {
 		end, _ := strconv.ParseUint(name[strings.LastIndex(name, "/")+1:][:16], 10, 64)
 		l.uploaded.Store(max(l.uploaded.Load(), end))
@@ -71,7 +138,6 @@ func (l *storeLink) Put(ctx context.Context, name string, data []byte) error {
 	if strings.Contains(name, "/bases/") {
 		l.damaged.Store(false)
 	}
-	return nil
 }
 
 func (l *storeLink) Get(ctx context.Context, name string) ([]byte, error) {
@@ -101,11 +167,19 @@ func (l *storeLink) List(ctx context.Context, prefix string) iter.Seq2[cache.Obj
 
 func (l *storeLink) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[cache.ObjectInfo, error] {
 	return func(yield func(cache.ObjectInfo, error) bool) {
-		if err := l.check(ctx); err != nil {
+		err := l.check(ctx)
+		found := l.store.list(prefix, after)
+		if err == nil && l.unlisted.Load() {
+			err = errNoRoute
+		}
+		if err = cmp.Or(err, wait(ctx, &l.pause)); err != nil {
 			yield(cache.ObjectInfo{}, err)
 			return
 		}
-		for _, info := range l.store.list(prefix, after) {
+		for _, info := range found {
+			if l.blind.Load() && strings.Contains(info.Name, "/site/maxlag-") {
+				continue
+			}
 			if !yield(info, nil) {
 				return
 			}

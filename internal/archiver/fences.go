@@ -1,0 +1,94 @@
+package archiver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// isFence reports whether an object of a lineage is needed to stop its primary, however late that returns: a marker, or a keyring
+// that authenticates markers.
+func isFence(name string) bool {
+	_, isMarker := parseMarker(name)
+	return isMarker || within(name, keysDir) != ""
+}
+
+// RenewFences writes the markers, the copies of claims, and the keyrings of the ended lineages of a family again, so that no
+// lifecycle rule expires them. It copies their bytes, so it needs none of the master keys that they were written with.
+func (p *Pair) RenewFences(ctx context.Context, s *Survey, current uint32) (failures error) {
+	prefixes := []string{copiesDir, lineageName(current) + markersDir}
+	for _, l := range s.Family(current)[1:] {
+		prefixes = append(prefixes, lineageName(l.ID)+markersDir, lineageName(l.ID)+keysDir)
+	}
+	for i, store := range p.writable() {
+		if i > 0 { // it may have the result of ShareKeyring
+			prefixes = append(prefixes, lineageName(current)+keysDir)
+		}
+		var err error
+		for n := 0; n < len(prefixes) && err == nil; n++ {
+			err = objects{store}.renew(ctx, prefixes[n])
+		}
+		failures = cmp.Or(failures, err)
+	}
+	return failures
+}
+
+// renew writes the fences and bounds under a prefix again.
+func (o objects) renew(ctx context.Context, prefix string) error {
+	var names []string
+	err := o.each(ctx, prefix, func(info base.ObjectInfo) bool {
+		if _, isBound := parseBound(info.Name); isBound || isFence(strings.TrimPrefix(info.Name, copiesDir)) {
+			names = append(names, info.Name)
+		}
+		return len(names) < maxMarkers
+	})
+	for i := 0; i < len(names) && err == nil; i++ {
+		var data []byte
+		if data, err = o.get(ctx, names[i]); err == nil {
+			err = o.put(ctx, names[i], data)
+		} else if errors.Is(err, fs.ErrNotExist) {
+			err = nil
+		}
+	}
+	return err
+}
+
+// ShareKeyring copies the newest keyring of the site's lineage into the other archive. A primary that does not know this site's
+// archive can then authenticate its claim.
+func (p *Pair) ShareKeyring(ctx context.Context, lineage uint32) error {
+	if p.Keys == nil || len(p.writable()) < 2 {
+		return nil
+	}
+	names, err := objects{p.Own}.keyrings(ctx, lineageName(lineage))
+	if err != nil || len(names) == 0 {
+		return err
+	}
+	newest := names[len(names)-1]
+	data, err := objects{p.Own}.get(ctx, newest)
+	if err != nil {
+		return err
+	}
+	return objects{p.Source}.put(ctx, newest, data)
+}
+
+// StrayClaims returns the claims on a family by restored sites whose logs are in neither archive. A restore test with version 0.4.0
+// leaves such a claim. Those after a version are omitted, because their logs may be about to start.
+func (s *Survey) StrayClaims(id uint32, before base.Version) (claims []Marker) {
+	for _, l := range s.Family(id) {
+		origin := l.Origin()
+		invisible := l.ID != id && l.Store == nil && len(l.Claims) == 0
+		if invisible && origin.Kind == MarkReplaced && origin.At < before {
+			claims = append(claims, origin)
+		}
+	}
+	slices.SortFunc(claims, func(a, b Marker) int { return cmp.Compare(a.At, b.At) })
+	return claims
+}
+
+// Names returns the names of a claim and of its copy.
+func (m Marker) Names() (original, duplicate string) { return m.name(), copiesDir + m.name() }

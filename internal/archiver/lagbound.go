@@ -1,0 +1,75 @@
+package archiver
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/distributedcache/cache/internal/backoff"
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// boundPrefix begins the names in markersDir that publish a LagBound. Earlier versions ignore them.
+const boundPrefix = "maxlag-"
+
+// LagBound says how long the primary of a lineage may still acknowledge writes once a claim has been written. Its name is
+//
+//	<lineage>/site/maxlag-<sequence>-<milliseconds>
+//
+// so that the listing of the markers has it. The one with the highest sequence counts. It needs base.Format050.
+type LagBound struct {
+	Sequence uint64
+	Wait     time.Duration // 0 if there is no bound
+}
+
+func (b LagBound) name(lineage uint32) string {
+	return fmt.Sprintf("%s%s%s%016d-%d", lineageName(lineage), markersDir, boundPrefix, b.Sequence, b.Wait.Milliseconds())
+}
+
+// parseBound reports false for any other name.
+func parseBound(name string) (b LagBound, ok bool) {
+	lineage, _ := lineageOf(name)
+	sequence, wait, _ := strings.Cut(strings.TrimPrefix(within(name, markersDir), boundPrefix), "-")
+	b.Sequence, _ = strconv.ParseUint(sequence, 10, 53) // the comparison below rejects what is not a number
+	millis, _ := strconv.ParseUint(wait, 10, 32)
+	b.Wait = time.Duration(millis) * time.Millisecond
+	return b, b.name(ParseLineage(lineage)) == name && b.Wait <= base.MaxArchiveLag
+}
+
+// PutBound publishes the bound of the site's own lineage. It is authenticated like a marker.
+func (p *Pair) PutBound(ctx context.Context, lineage uint32, b LagBound) error {
+	data, err := p.seal(ctx, p.Own, b.name(lineage), lineage)
+	if err != nil {
+		return err
+	}
+	return objects{p.Own}.put(ctx, b.name(lineage), data)
+}
+
+// CatchUp returns once the log has all changes that were committed before the call. It uploads nothing if there are none.
+func (a *Archiver) CatchUp(ctx context.Context) error {
+	s, err := a.running()
+	if err != nil {
+		return err
+	}
+	var request uint64
+	s.update(func(p *progress) {
+		p.catchUps++
+		request = p.catchUps
+		if p.idle {
+			p.wake()
+		}
+	})
+	s.endPause()
+	for n := 0; s.state().caughtUp < request; n++ {
+		if !backoff.Sleep(ctx, min(time.Millisecond<<min(n, 8), pollInterval)) {
+			return cmp.Or(a.failure(taskLog), base.GivenUp(ctx))
+		}
+		if a.current() != s {
+			return ErrNotArchiving
+		}
+	}
+	return nil
+}

@@ -1,0 +1,233 @@
+package standby
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/distributedcache/cache/internal/backoff"
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// leaseGrace is how long writes wait for the first lease of a node, instead of failing. It outlasts an election.
+const leaseGrace = 10 * time.Second
+
+// writeLease lets a node of a primary with a bound acknowledge writes. When it began, the lineage had no claim, and all
+// earlier commits have been uploaded since. It is immutable.
+type writeLease struct {
+	began  time.Time
+	length time.Duration
+}
+
+// remaining is not positive once the lease has expired.
+func (l *writeLease) remaining(now time.Time) time.Duration {
+	if l == nil {
+		return 0
+	}
+	// The monotonic clock stops while the machine is suspended, and the wall clock can be set back.
+	return l.length - max(now.Sub(l.began), time.Duration(now.UnixNano()-l.began.UnixNano()))
+}
+
+// Suspension is the last command that has suspended or resumed the bound of a lineage. The nodes pass it on, because it must work
+// without a quorum. They do not store it.
+type Suspension struct {
+	Lineage uint32       `json:"lineage"`
+	At      base.Version `json:"at"` // the latest command wins
+	On      bool         `json:"on"`
+}
+
+// LeaseReport is what one node tells another about the bound.
+type LeaseReport struct {
+	Remaining  time.Duration `json:"remaining_ns,omitempty"`
+	Suspension Suspension    `json:"suspension,omitzero"`
+}
+
+// grant extends the lease of this node.
+func (s *Site) grant(l *writeLease) {
+	now := time.Now()
+	s.mu.Lock()
+	if l.remaining(now) > s.lease.Load().remaining(now) {
+		s.lease.Store(l)
+	}
+	s.mu.Unlock()
+	s.leased.Notify()
+}
+
+// LeaseReport returns the lease of this node, and the suspension that it knows. It does not wait.
+func (s *Site) LeaseReport() LeaseReport {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return LeaseReport{Remaining: max(s.lease.Load().remaining(time.Now()), 0), Suspension: s.suspension}
+}
+
+// NoteSuspension records a command, unless this node knows a later one or it is for another lineage.
+func (s *Site) NoteSuspension(command Suspension) {
+	if command.At == 0 {
+		return
+	}
+	if lineage, err := s.cfg.Host.Lineage(); err != nil || lineage != command.Lineage {
+		return
+	}
+	s.mu.Lock()
+	if command.At > s.suspension.At {
+		s.suspension = command
+		s.suspended.Store(command.On)
+	}
+	s.mu.Unlock()
+	s.leased.Notify()
+}
+
+// exchangeLeases tells the members the suspension, and takes over their leases. It counts those from before it asks. It returns
+// the members that did not respond within a timeout.
+func (s *Site) exchangeLeases(ctx context.Context, timeout time.Duration) (silent []string) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	asked := time.Now()
+	reports, silent := s.cfg.ExchangeLeases(ctx, s.LeaseReport().Suspension)
+	for _, r := range reports {
+		s.NoteSuspension(r.Suspension)
+		if r.Remaining > 0 {
+			s.grant(&writeLease{began: asked, length: r.Remaining})
+		}
+	}
+	return silent
+}
+
+// followLease runs on every member. Only the archiving node renews the lease, but any node may pass it on.
+func (s *Site) followLease(ctx context.Context) {
+	for ctx.Err() == nil {
+		changed, wait := s.leaseWanted.Changed(), time.Hour
+		if s.bounded.Load() && s.serving.Load() {
+			wait = renewalInterval(s.knownMaxLag()) / 2
+			began := time.Now()
+			s.exchangeLeases(ctx, min(wait/2, readTimeout))
+			if !s.holdsLease() {
+				wait = min(wait, 2*tick)
+			}
+			wait = max(wait-time.Since(began), tick/4)
+		}
+		backoff.SleepOrWake(ctx, wait, changed)
+	}
+}
+
+// knownMaxLag returns the stored bound or, until that is known, this node's own.
+func (s *Site) knownMaxLag() time.Duration {
+	if stored := s.known.Load().Bound.MaxLag; stored > 0 {
+		return stored
+	}
+	return s.cfg.MaxLag
+}
+
+// Suspend suspends or resumes the bound on all nodes that respond. The others learn of it when they return.
+func (s *Site) Suspend(ctx context.Context, on bool) error {
+	if s.Role() != base.SitePrimary {
+		return fmt.Errorf("%w: only a primary has a bound on loss", base.ErrStandby)
+	}
+	lineage, err := s.cfg.Host.Lineage()
+	if err != nil {
+		return err
+	}
+	if s.knownMaxLag() == 0 {
+		return fmt.Errorf("%w: this site has no bound on loss; it is set with --archive-max-lag or Archive.MaxLag", base.ErrInvalid)
+	}
+	s.exchangeLeases(ctx, readTimeout) // so that this command is the latest, whatever the clocks say
+	s.NoteSuspension(Suspension{Lineage: lineage, At: max(s.now(), s.LeaseReport().Suspension.At+1), On: on})
+	if silent := s.exchangeLeases(ctx, briefTimeout); len(silent) > 0 && !on {
+		return &base.Error{Outcome: base.OutcomeUnknown, Err: fmt.Errorf("%w: the bound may still be suspended on the nodes %v, which did not respond; "+
+			"repeat the call once they are reachable or removed", base.ErrIndeterminate, silent)}
+	}
+	return nil
+}
+
+// holdsLease reports whether the bound lets this node acknowledge a write now.
+func (s *Site) holdsLease() bool {
+	return !s.bounded.Load() || s.lease.Load().remaining(time.Now()) > 0 || s.suspended.Load()
+}
+
+// awaitLease is holdsLease, but waits for the first lease.
+func (s *Site) awaitLease(ctx context.Context) bool {
+	if s.holdsLease() {
+		return true
+	}
+	ctx, cancel := s.cfg.CallTimeout.Bound(ctx)
+	defer cancel()
+	for {
+		changed := s.leased.Changed()
+		if s.holdsLease() {
+			return true
+		}
+		grace := s.graceLeft()
+		if grace <= 0 || !backoff.SleepOrWake(ctx, min(grace, tick), changed) {
+			return false
+		}
+	}
+}
+
+// graceLeft returns how much longer this node may be without its first lease.
+func (s *Site) graceLeft() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l := s.lease.Load(); l != nil && l.began.After(s.leaseNeeded) {
+		return 0
+	}
+	return leaseGrace - time.Since(s.leaseNeeded)
+}
+
+// wantsFirstLease reports whether the leader should hurry, because writes wait for a lease or the bound is about to take effect.
+func (s *Site) wantsFirstLease() bool {
+	b := s.known.Load().Bound
+	turningOn := s.cfg.MaxLag > 0 && !b.Published && s.cfg.Host.UsesFormat(base.Format050)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	recent := time.Since(s.roleBegan) < leaseGrace || time.Since(s.leaseNeeded) < leaseGrace
+	return recent && (turningOn || !s.holdsLease())
+}
+
+// AcceptsWrites reports whether the site is the primary, and within its bound. It does not wait.
+func (s *Site) AcceptsWrites() bool { return s.Role() == base.SitePrimary && s.holdsLease() }
+
+// lagAdvice ends the errors and the alert of a lease that has expired.
+const lagAdvice = "use the other site if it has been promoted. Otherwise repair the archive or the quorum, " +
+	"or run cachectl archive max-lag suspend if nobody will force the standby"
+
+// AdmitData is AdmitWrite for a write of data, which the bound can stop too.
+func (s *Site) AdmitData(ctx context.Context) error {
+	if err := s.AdmitWrite(ctx); err != nil {
+		return err
+	}
+	if !s.awaitLease(ctx) {
+		return fmt.Errorf("%w: it could not confirm its archive within %v (--archive-max-lag); %s", base.ErrStandby, s.knownMaxLag(), lagAdvice)
+	}
+	return nil
+}
+
+// ConfirmData must precede the acknowledgment of a write. Without a lease, the other site may have taken over without that write.
+func (s *Site) ConfirmData(ctx context.Context) error {
+	if s.awaitLease(ctx) {
+		return nil
+	}
+	return &base.Error{Outcome: base.OutcomeUnknown, Err: fmt.Errorf("%w: this site has applied the write, but a failover may discard it, "+
+		"because the archive was not confirmed within %v (--archive-max-lag); retry with the same request ID", base.ErrIndeterminate, s.knownMaxLag())}
+}
+
+// followBound derives what the bound means for this node from a new view. REQUIRES: mu is held.
+func (s *Site) followBound(old, v *view, roleBefore base.SiteRole) {
+	mayBeStored := !v.confirmed && s.cfg.MaxLag > 0 && s.inCluster() && s.cfg.Host.Store.ClusterFormat() >= base.Format050
+	bounded := v.Bound.MaxLag > 0 || mayBeStored
+	if old.confirmed && v.Lineage != old.Lineage {
+		s.lease.Store(nil)
+		s.suspension = Suspension{}
+		s.suspended.Store(false)
+	}
+	if s.role != roleBefore || v.confirmed != old.confirmed {
+		s.roleBegan = time.Now()
+	}
+	begins := !s.bounded.Load() || s.role != roleBefore || v.confirmed != old.confirmed
+	if bounded && begins {
+		s.leaseNeeded = time.Now()
+	}
+	s.bounded.Store(bounded)
+	if bounded && begins {
+		s.leaseWanted.Notify()
+	}
+}

@@ -1,0 +1,72 @@
+package sites
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/distributedcache/cache/internal/test/testkit"
+)
+
+// TestOperatorScripts has the shortest runs that break a rule on 0.4.0.
+func TestOperatorScripts(t *testing.T) {
+	testkit.CITier(t)
+	replaced := []string{"crash a", "force b", "rebuild a", "switch a", "let time pass a", "start old disks a"}
+	for _, c := range []struct {
+		name   string
+		traits traits
+		size   int // of the first site
+		script []string
+	}{
+		{"restore test", traits{}, 1, []string{"test a restore a"}},
+		{"encrypted restore test", traits{encrypted: true}, 1, []string{"test a restore a"}},
+		{"slow link", traits{encrypted: true}, 1, []string{"slow the links a", "force b"}},
+		{"pruning", traits{encrypted: true, prunes: true}, 1, replaced},
+		{"lifecycle rule", traits{prunes: true, lifecycle: true}, 1, replaced},
+		{"inspected restore", traits{}, 1, []string{"crash a", "force b", "restore and inspect a"}},
+		{"joining node", traits{keyless: true}, 3, []string{"lose the link to its archive a", "join a node a"}},
+	} {
+		t.Run(c.name, testkit.Bubble(func(t *testing.T) {
+			w := newWorldWith(t, 1, c.traits, [2]int{c.size, 1}, 0)
+			w.run(c.script...)
+			if w.violation != "" || w.refusals > 0 {
+				t.Error(w.report())
+			}
+		}))
+	}
+}
+
+// TestOperatorFaultsAreFound runs each script twice. It must pass, and fail once a protection is removed.
+func TestOperatorFaultsAreFound(t *testing.T) {
+	testkit.CITier(t)
+	for _, c := range []struct {
+		rule   string
+		fault  fault
+		delay  time.Duration // of the standby
+		maxLag time.Duration
+		script []string
+	}{
+		{twoPrimaries, blindRestart, 0, 0, []string{"crash a", "force b", "wipe a"}},
+		{discardedPayments, silentTarget, 2 * time.Minute, 0, []string{"crash a", "force during an outage b"}},
+		{drillNoticed, drillByForce, 0, 0, []string{"drill b"}},
+		{productionStopped, testByForce, 0, 0, []string{"test a restore a"}},
+		{falseSuccess, silentDoubt, 0, 0, []string{"lose the link to its archive a", "force b", "wipe a", "repair the links a"}},
+		{boundBroken, noWait, 0, usualMaxLag, []string{"force during a partition b"}},
+	} {
+		for _, fault := range []fault{noFault, c.fault} {
+			t.Run(fmt.Sprint(c.rule, "/", fault), testkit.Bubble(func(t *testing.T) {
+				w := newWorldWith(t, 1, traits{encrypted: true, maxLag: c.maxLag}, [2]int{1, 1}, c.delay)
+				w.fault = fault
+				w.run(c.script...)
+				want := c.rule
+				if fault == noFault {
+					want = ""
+				}
+				if rule, _, _ := strings.Cut(w.violation, ":"); rule != want {
+					t.Errorf("got %s", w.report())
+				}
+			}))
+		}
+	}
+}
