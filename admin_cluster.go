@@ -273,6 +273,8 @@ func (c *Cache) SetLabel(name, value string) error { return c.node.SetLabel(name
 //		RollbackTo string
 //		// Nodes lists all members, sorted by ID.
 //		Nodes []NodeFormat
+//		// Warning names a standby that may be unable to follow this site after finalization.
+//		Warning string
 //	}
 type UpgradeStatus = base.UpgradeStatus
 

@@ -214,6 +214,9 @@ func InspectArchiveWith(ctx context.Context, store ObjectStore, opts ArchiveInsp
 //		// Conflict is set if a copy of this cache has written to the same lineage since
 //		// the newest base backup.
 //		Conflict bool
+//		// Unretried describes the transactions that a failover or a restore has discarded, and
+//		// that have not been applied again. Pruning keeps their lineages until they are.
+//		Unretried string
 //	}
 type ArchiveStatus = base.ArchiveStatus
 

@@ -104,6 +104,15 @@ func (c *Cache) AcceptsWrites() bool { return c.node.AcceptsWrites() }
 //		Error string
 //		// Warning says what a forced promotion has left undone.
 //		Warning string
+//		// Fence says what a forced promotion has observed about the old primary's writes.
+//		Fence string
+//		// Site identifies a standby among the [KnownStandby] entries of its primary.
+//		Site string
+//		// MaxLag is the bound on loss that a primary has published, or 0. It is void while
+//		// MaxLagSuspended is set. LagExceeded reports that it stops the writes on this node.
+//		MaxLag          time.Duration
+//		MaxLagSuspended bool
+//		LagExceeded     bool
 //	}
 type StandbyStatus = base.StandbyStatus
 
@@ -116,6 +125,16 @@ func (a *Admin) StandbyStatus(ctx context.Context) (StandbyStatus, error) {
 // KnownStandby is a standby as its heartbeats show it to the primary. It has JSON tags.
 //
 //	type KnownStandby struct {
+//		// Site is its StandbyStatus.Site, and Node the node that replays. Both are empty for
+//		// the standbys of version 0.4.0, which share one entry.
+//		Site string
+//		Node string
+//		// NewestFormat is the newest format that its release supports.
+//		NewestFormat int
+//		Seen         time.Time
+//		// CanBeFollowed reports that the primary reads the standby's own archive, so that it
+//		// could follow it after a switchover. It is false for version 0.4.0, which does not tell.
+//		CanBeFollowed bool
 //	}
 type KnownStandby = base.KnownStandby
 

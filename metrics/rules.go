@@ -1,17 +1,15 @@
 package metrics
 
-import "strings"
+import (
+	"maps"
+	"strings"
+)
 
 // Rules returns the Prometheus rule that stands for the same condition as an alert, by the name of
 // the alert. What follows a colon in a name is not part of it: that says what the alert is about.
 func Rules() map[string]string {
-	return map[string]string{
+	rules := map[string]string{
 		"apply_busy":          "ApplyBusy",
-		"archive_behind":      "ArchiveBehind",
-		"archive_conflict":    "ArchiveConflict",
-		"archive_damaged":     "ArchiveDamaged",
-		"archive_gap":         "ArchiveGap",
-		"archive_pruning":     "ArchivePruning",
 		"audit_failed":        "AuditFailed",
 		"backup_keys":         "BackupKeys",
 		"backup_old":          "BackupOld",
@@ -45,13 +43,8 @@ func Rules() map[string]string {
 		"replica_outvoted":    "ReplicaOutvoted",
 		"replica_unchecked":   "ReplicaUnchecked",
 		"replicas_differ":     "ReplicasDiffer",
-		"site_conflict":       "SiteConflict",
-		"site_superseded":     "SiteSuperseded",
 		"slow_disk":           "FsyncSlow",
 		"slow_node":           "NodeSlow",
-		"standby_behind":      "StandbyBehind",
-		"standby_silent":      "StandbySilent",
-		"standby_unready":     "StandbyUnready",
 		"storage_failed":      "StorageFailed",
 		"request_ids_dropped": "RequestIDsDropped",
 		"token_ends":          "TokenEnds",
@@ -71,12 +64,30 @@ func Rules() map[string]string {
 		"crl_missing":             "CRLMissing",
 		"crl_outdated":            "CRLOutdated",
 		"redis_refusals":          "RedisRefusals",
-		"site_lost_writes":        "SiteLostWrites",
-		"archive_lag_bound":       "ArchiveLagBound",
-		"archive_lag_unbounded":   "ArchiveLagUnbounded",
 		"seed_outside":            "SeedOutside",
 		"identities_invalid":      "IdentitiesInvalid",
 		"issuer_unreachable":      "IssuerUnreachable",
+	}
+	maps.Copy(rules, archiveRules())
+	return rules
+}
+
+// archiveRules is the part of Rules about archives and standbys.
+func archiveRules() map[string]string {
+	return map[string]string{
+		"archive_behind":        "ArchiveBehind",
+		"archive_conflict":      "ArchiveConflict",
+		"archive_damaged":       "ArchiveDamaged",
+		"archive_gap":           "ArchiveGap",
+		"archive_lag_bound":     "ArchiveLagBound",
+		"archive_lag_unbounded": "ArchiveLagUnbounded",
+		"archive_pruning":       "ArchivePruning",
+		"site_conflict":         "SiteConflict",
+		"site_lost_writes":      "SiteLostWrites",
+		"site_superseded":       "SiteSuperseded",
+		"standby_behind":        "StandbyBehind",
+		"standby_silent":        "StandbySilent",
+		"standby_unready":       "StandbyUnready",
 	}
 }
 

@@ -21,12 +21,13 @@ const archivePath = "/api/storage/archive"
 func archiveCommand() command {
 	var own archiveFlags
 	return command{
-		name: "archive", args: "status [URL] | verify URL | base", minArgs: 1, maxArgs: 2, long: true, run: own.run, flags: own.define,
+		name: "archive", args: "status [URL] | verify URL | base | max-lag suspend|resume", minArgs: 1, maxArgs: 2, long: true, run: own.run, flags: own.define,
 		short: "Show or verify a continuous backup, or take a base backup",
 		details: "status lists the intervals of time that can be restored. Without URL it asks a server, and also shows the lag.\n" +
 			"It exits with 1 if archiving is off or failing, if nothing can be restored, or if objects are missing.\n" +
 			"verify reads every object, and exits with 1 if one is missing or corrupt.\n" +
-			"base makes the servers upload a base backup now, and waits for it.\n\n" +
+			"base makes the servers upload a base backup now, and waits for it.\n" +
+			"max-lag suspend allows writes beyond --archive-max-lag. Nobody may force the standby until max-lag resume.\n\n" +
 			"URL is s3://bucket/prefix or file:///path. With a URL, the command runs locally and needs no server.\n" +
 			"S3 credentials come from the AWS_* variables, ~/.aws/credentials or an IAM role.",
 		example: "archive status\narchive status s3://bank/prod\narchive verify s3://bank/prod --key-file master.key",
@@ -79,6 +80,8 @@ func (o *archiveFlags) run(ctx context.Context, c *call, args []string) error {
 		return usagef("--key-command applies only to archive verify")
 	case args[0] == "base" && len(args) == 1:
 		return c.archiveBase(ctx)
+	case args[0] == "max-lag":
+		return c.changeMaxLag(ctx, args[1:])
 	case args[0] == "status" && len(args) == 1:
 		return o.serverArchiveStatus(ctx, c)
 	case args[0] != "status" && args[0] != "verify" || len(args) == 1:
@@ -116,6 +119,18 @@ func (c *call) archiveBase(ctx context.Context) error {
 		return err
 	}
 	return c.say(status, "Lineage %s has a new base backup from %s.\n", status.Lineage, timeText(status.LastBase))
+}
+
+// changeMaxLag suspends or resumes the bound on loss.
+func (c *call) changeMaxLag(ctx context.Context, args []string) error {
+	if len(args) != 1 || args[0] != "suspend" && args[0] != "resume" {
+		return usagef("usage: cachectl archive max-lag suspend, or cachectl archive max-lag resume")
+	}
+	status, _, err := work[cache.StandbyStatus](ctx, c, "telling all nodes", http.MethodPost, archivePath+"/max-lag", map[string]string{"action": args[0]})
+	if err != nil {
+		return err
+	}
+	return c.printStandby(status)
 }
 
 func (o *archiveFlags) serverArchiveStatus(ctx context.Context, c *call) error {
@@ -163,6 +178,9 @@ func (c *call) printArchiveStatus(status cache.ArchiveStatus) {
 	}
 	if status.Conflict {
 		c.printf("Conflict:        a second writer has archived to this lineage; stop it, then run cachectl archive base\n")
+	}
+	if status.Unretried != "" {
+		c.printf("Not pruned:      %s; list them with cachectl standby lost\n", status.Unretried)
 	}
 	if status.PruneError != "" {
 		c.printf("Pruning error:   %s\n", status.PruneError)

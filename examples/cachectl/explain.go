@@ -135,10 +135,12 @@ func withOutcome(f failure, err error) *failure {
 	return &f
 }
 
-// describe returns an error of any kind as a failure, with a word for programs.
+// describe returns an error of any kind as a failure, with a word for programs. It keeps the text that wraps a failure.
 func describe(err error) *failure {
-	if f, ok := errors.AsType[*failure](err); ok {
-		return f
+	if inner, ok := errors.AsType[*failure](err); ok {
+		f := *inner
+		f.Message = err.Error()
+		return &f
 	}
 	if _, ok := errors.AsType[*usageError](err); ok {
 		return &failure{Code: "usage", Message: err.Error()}

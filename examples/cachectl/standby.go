@@ -13,7 +13,10 @@ import (
 	"github.com/distributedcache/cache/internal/timetext"
 )
 
-const standbyPath = "/api/cluster/standby"
+const (
+	standbyPath  = "/api/cluster/standby"
+	standbysPath = "/api/cluster/standbys"
+)
 
 // roleChange is the request to demote or promote a site.
 type roleChange struct {
@@ -54,8 +57,9 @@ func standbyCommand() command {
 		suggestFor: []string{"promote", "demote", "failover", "switchover"},
 		short:      "Show or change the role of a site",
 		details: "List the servers of only one site in --server. Changes are safe to repeat, and continue if cachectl exits.\n\n" +
-			"status exits with 1 if the site is superseded, has an error, or is 10 seconds further behind than its delay.\n" +
+			"status exits with 1 if the site is superseded, has an error, is beyond its bound, or lags its delay by 10 seconds.\n" +
 			"switchover checks the standby in --target, demotes the primary and promotes the standby. No write is lost.\n" +
+			"promote --force waits for the old primary's --archive-max-lag. That stops its writes, unless it is suspended there.\n" +
 			"promote --drill makes a standby accept test writes, without telling the primary. Rebuild the standby afterward.\n" +
 			"lost lists the transactions that a failover has discarded. It runs locally on the archives of both sites, and\n" +
 			"exits with 1 unless the list is complete and the new primary has applied every request ID in it.",
@@ -95,7 +99,8 @@ func (s *standbyFlags) run(ctx context.Context, c *call, args []string) error {
 		if err != nil {
 			return err
 		}
-		return yesOrNo(status.Role != cache.SiteSuperseded && status.Error == "" && status.Bottleneck == "", c.printStandby(status))
+		healthy := status.Role != cache.SiteSuperseded && status.Error == "" && status.Bottleneck == "" && !status.LagExceeded
+		return yesOrNo(healthy, c.printStandby(status))
 	case s.to != "" && !s.force && !s.drill:
 		return usagef("--to discards later writes, so it requires --force")
 	}
@@ -136,10 +141,25 @@ func (c *call) printStandby(s cache.StandbyStatus) error {
 		point := map[cache.SiteRole]string{cache.SiteStandby: "Applied:", cache.SiteSuperseded: "Forked at:"}
 		c.printf("%-12s %s (version %d)\n", cmp.Or(point[s.Role], "Promoted at:"), timetext.Format(s.Time), s.Version)
 	}
+	line("Max lag", maxLagText(s))
+	line("Fence", s.Fence)
 	line("Bottleneck", s.Bottleneck)
 	line("Error", s.Error)
 	line("Warning", s.Warning)
 	return nil
+}
+
+// maxLagText describes the bound on loss, or is empty if there is none.
+func maxLagText(s cache.StandbyStatus) string {
+	switch {
+	case s.MaxLagSuspended:
+		return "suspended, so nobody may force the standby"
+	case s.LagExceeded:
+		return "exceeded, so this node refuses writes"
+	case s.MaxLag > 0:
+		return s.MaxLag.String()
+	}
+	return ""
 }
 
 // roleText describes the role of a site and its lag in a few words.

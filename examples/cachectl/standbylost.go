@@ -53,9 +53,8 @@ func (s *standbyFlags) lost(ctx context.Context, c *call, urls []string) error {
 	var all, applied int
 	for t, err := range cache.LostTransactions(ctx, cache.LostQuery{Archive: stores[0], Other: stores[1], Keys: s.keys.provider()}) {
 		if errors.Is(err, cache.ErrIndeterminate) {
-			printErr := end(all, applied)
-			_, doubt, _ := strings.Cut(err.Error(), cache.ErrIndeterminate.Error()+": ")
-			c.printError(failed("incomplete", nil, "%s", doubt))
+			printErr := end(all, applied, false)
+			c.printError(failed("incomplete", nil, "%v", errors.Unwrap(err)))
 			return yesOrNo(false, printErr)
 		}
 		if err == nil {
@@ -69,15 +68,15 @@ func (s *standbyFlags) lost(ctx context.Context, c *call, urls []string) error {
 			applied++
 		}
 	}
-	return yesOrNo(applied == all, end(all, applied))
+	return yesOrNo(applied == all, end(all, applied, true))
 }
 
 // lostPrinter returns the functions that print a transaction, and the totals.
-func (c *call) lostPrinter() (show func(*cache.LostTransaction) error, end func(all, applied int) error) {
+func (c *call) lostPrinter() (show func(*cache.LostTransaction) error, end func(all, applied int, complete bool) error) {
 	if c.json {
 		enc := json.NewEncoder(c.out)
 		enc.SetEscapeHTML(false)
-		return func(t *cache.LostTransaction) error { return enc.Encode(toLostJSON(t)) }, func(int, int) error { return nil }
+		return func(t *cache.LostTransaction) error { return enc.Encode(toLostJSON(t)) }, func(int, int, bool) error { return nil }
 	}
 	table, rows := newTable(c.out, "TIME", "VERSION", "REQUEST ID", "APPLIED", "KEYS"), 0
 	show = func(t *cache.LostTransaction) error {
@@ -88,11 +87,15 @@ func (c *call) lostPrinter() (show func(*cache.LostTransaction) error, end func(
 		}
 		return nil
 	}
-	return show, func(all, applied int) error {
+	return show, func(all, applied int, complete bool) error {
 		if rows > 0 {
 			_ = table.end() // c.out remembers the error
 		}
-		c.printf("%s lost, %d applied again\n", plural(all, "transaction"), applied)
+		if complete {
+			c.printf("%s lost, %d applied again\n", plural(all, "transaction"), applied)
+		} else {
+			c.printf("cannot tell whether this is all: %s found, %d applied again\n", plural(all, "transaction"), applied)
+		}
 		return c.out.err
 	}
 }

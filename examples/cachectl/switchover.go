@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -36,9 +37,17 @@ func (s *standbyFlags) switchover(ctx context.Context, c *call) error {
 	}
 	status, err := target.changeRole(ctx, roleChange{Action: "promote"})
 	if err != nil {
-		return fmt.Errorf("no site accepts writes; repeat this command, or run cachectl standby promote on the old primary: %w", err)
+		return explainOutage(err)
 	}
 	return c.printStandby(status)
+}
+
+// explainOutage puts the state of the pair, and the command that ends it, before the error of a switchover's promotion.
+func explainOutage(err error) error {
+	if f := describe(err); f.Outcome == "unknown" || f.Code == "indeterminate" {
+		return fmt.Errorf("the old primary is demoted, and no site accepts writes unless the target was promoted; repeat this command\n%w", err)
+	}
+	return fmt.Errorf("no site accepts writes; repeat this command, or run cachectl standby promote on the old primary\n%w", err)
 }
 
 // checkTarget returns an error unless the target is a healthy and current standby of the primary, which the caller may promote.
@@ -75,7 +84,39 @@ func (s *standbyFlags) checkTarget(ctx context.Context, primary, target *call) e
 		}
 	}
 	_, _, err := ask[cache.StandbyStatus](ctx, target, http.MethodPost, standbyPath, roleChange{Action: "demote"}) // checks only the permission
-	return err
+	if err != nil {
+		return err
+	}
+	return checkWayBack(ctx, primary, target, status.Site)
+}
+
+// checkWayBack returns an error unless the primary could follow the target after the switchover. That takes a heartbeat of the
+// target's site in an archive that the primary reads. Servers of version 0.4.0 report neither sites nor heartbeats.
+func checkWayBack(ctx context.Context, primary, target *call, site string) error {
+	const anyway = "To switch without a way back, run standby demote and standby promote"
+	var archive cache.ArchiveStatus
+	if err := target.get(ctx, archivePath, &archive); err != nil {
+		return err
+	}
+	if !archive.Enabled {
+		return fmt.Errorf("it has no --archive, so the old primary could not follow it. %s", anyway)
+	}
+	if site == "" {
+		return nil
+	}
+	canBeFollowed := func(s cache.KnownStandby) bool { return s.Site == site && s.CanBeFollowed }
+	for began := time.Now(); time.Since(began) < crossingTime; time.Sleep(crossingTime / 20) {
+		var known struct{ Standbys []cache.KnownStandby }
+		err := primary.get(ctx, standbysPath, &known)
+		if err != nil && describe(err).Code != "no_route" {
+			return fmt.Errorf("cannot tell whether the old primary could follow it: %w", err)
+		}
+		if err != nil || slices.ContainsFunc(known.Standbys, canBeFollowed) {
+			return nil
+		}
+	}
+	return fmt.Errorf("the old primary does not see its archive, and so could not follow it; "+
+		"check that the target's --archive is the primary's --standby-source. %s", anyway)
 }
 
 // blocksSwitchover reports whether a problem could keep a standby from taking over.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -9,6 +10,8 @@ import (
 
 	"github.com/distributedcache/cache"
 )
+
+const upgradePath = "/api/cluster/upgrade"
 
 func upgradeCommand() command {
 	return command{
@@ -26,15 +29,23 @@ func upgrade(ctx context.Context, c *call, args []string) error {
 	if !ok {
 		return usagef("usage: cachectl upgrade status, or cachectl upgrade finalize")
 	}
-	status, _, err := ask[cache.UpgradeStatus](ctx, c, method, "/api/cluster/upgrade", nil)
+	var before cache.UpgradeStatus
+	if method == http.MethodPost {
+		before, _, _ = ask[cache.UpgradeStatus](ctx, c, http.MethodGet, upgradePath, nil) // only for its warning
+	}
+	status, _, err := ask[cache.UpgradeStatus](ctx, c, method, upgradePath, nil)
 	if err != nil && describe(err).Code == "no_route" {
 		return failed("no_route", err, "%s runs an older release; upgrade it, or pass an upgraded server in --server", c.servers[0])
 	}
 	if err != nil {
 		return err
 	}
+	status.Warning = cmp.Or(status.Warning, before.Warning)
 	if !c.json {
 		c.printf("format %d, %s\n\n", status.Format, upgradeState(status))
+	}
+	if !c.json && status.Warning != "" {
+		c.printf("Warning: %s.\n\n", status.Warning)
 	}
 	return c.table(status, []string{"NODE", "NEWEST FORMAT", "STATE"}, func(row func(...any)) {
 		for _, n := range status.Nodes {

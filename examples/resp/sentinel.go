@@ -63,7 +63,8 @@ type topology struct {
 
 // topology picks the master: of the serving members in the most preferred leader zone, the one that
 // started first. All servers agree on that without talking to each other. Correctness does not
-// depend on it, because every server can serve every key. A standby has no master.
+// depend on it, because every server can serve every key. A standby has no master, and neither has a primary beyond
+// its bound on loss.
 func (s *Server) topology() (t topology) {
 	var best cache.Member
 	t.peers = map[string]time.Time{}
@@ -82,7 +83,7 @@ func (s *Server) topology() (t topology) {
 		}
 	}
 	t.primary = s.isPrimary()
-	if !t.serving || !t.primary {
+	if !t.serving || !t.primary || !s.cache.AcceptsWrites() {
 		t.master = nil
 	}
 	return t

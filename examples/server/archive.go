@@ -17,6 +17,7 @@ import (
 type archiveConfig struct {
 	url                            string
 	interval, baseEvery, retention time.Duration // 0 is the library's default
+	maxLag                         time.Duration // 0 is no bound
 	s3                             archiveurl.S3
 	restoreTo, restoreLineage      string
 	restoreUnencrypted             bool
@@ -30,6 +31,7 @@ func archiveFlags(c *config, fs *flag.FlagSet) {
 	fs.Var(flagvalue.Duration(&a.interval, 0), "archive-interval", "`interval` between uploads of recent changes (default: 1s)")
 	fs.Var(flagvalue.Duration(&a.baseEvery, 0), "archive-base-every", "`interval` between base backups in the archive (default: 24h)")
 	fs.Var(flagvalue.Duration(&a.retention, 0), "archive-retention", "`duration` for which any point in time stays restorable (default: 7d)")
+	fs.Var(flagvalue.Duration(&a.maxLag, 0), "archive-max-lag", "`duration` that bounds a failover's loss: writes stop while the archive is further behind; use at least 30s")
 	fs.StringVar(&a.s3.Endpoint, "s3-endpoint", "", archiveurl.EndpointUsage)
 	fs.StringVar(&a.s3.Region, "s3-region", "", archiveurl.RegionUsage)
 	fs.BoolVar(&a.s3.PathStyle, "s3-path-style", false, archiveurl.PathStyleUsage)
@@ -73,6 +75,7 @@ func (c *config) validateArchive(fault func(bad bool, format string, args ...any
 	}
 	fault(fromArchive && c.given.restoreTo && a.restoreTo == "", "--restore-to is empty (unset shell variable?); omit it to restore the latest point")
 	fault(!fromArchive && a.restoreTo+a.restoreLineage != "", "--restore-to and --restore-lineage require --restore with an archive URL")
+	fault(a.url == "" && a.maxLag != 0, "--archive-max-lag requires --archive")
 	fault(a.url != "" && c.historyMB == 0, "--archive needs the history of changes, which --history-mb=0 disables")
 }
 
@@ -81,7 +84,7 @@ func (a *archiveConfig) options(store cache.ObjectStore) cache.ArchiveOptions {
 	if a.url == "" {
 		return cache.ArchiveOptions{}
 	}
-	return cache.ArchiveOptions{Store: store, Interval: a.interval, BaseEvery: a.baseEvery, Retention: a.retention}
+	return cache.ArchiveOptions{Store: store, Interval: a.interval, BaseEvery: a.baseEvery, Retention: a.retention, MaxLag: a.maxLag}
 }
 
 // open returns the store of --archive, or nil.
@@ -126,6 +129,9 @@ func (s *server) restoreData(ctx context.Context, cfg config, opts cache.Options
 	got, err := cache.RestoreArchive(ctx, store, opts, target)
 	if err == nil {
 		s.log.Info("restored", "backup", cfg.restore, "lineage", got.Lineage, "version", got.Version, "restored_to", got.Time.UTC().Format(time.RFC3339Nano))
+	}
+	if got.Warning != "" {
+		s.log.Warn(got.Warning)
 	}
 	return err
 }

@@ -42,6 +42,7 @@ func TestInvalidArchiveSettings(t *testing.T) {
 		"--backup-root=s3://id:hunter2@bank":                         "is a URL",
 		"--archive=file:///a --history-mb=0":                         "--history-mb=0",
 		"--archive=file:///a --archive-interval=1h":                  "--archive-interval",
+		"--archive-max-lag=30s":                                      "requires --archive",
 		"--archive=file:///a --archive-retention=-1s":                "--archive-retention",
 		"--restore=file:///a --restore-to=2027-01-31T09:30:00":       "zone",
 		"--restore=file:///a --restore-to=":                          "--restore-to is empty",

@@ -75,6 +75,7 @@ func (s *server) open(ctx context.Context, cfg config) (*cache.Cache, error) {
 	}
 	s.store, s.admin, s.as, s.observe, s.done, s.cause = store, store.Admin(), store.AsFrom, store.AsObserver, store.Done(), store.Err
 	s.role = store.SiteRole
+	s.writable = store.AcceptsWrites
 	s.setAlert = store.SetAlert
 	s.asIdentity = store.AsIdentity
 	return store, nil

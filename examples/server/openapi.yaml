@@ -351,7 +351,7 @@ paths:
     get: {tags: [Monitoring], operationId: live, summary: Liveness probe, description: Fails only if the process must be restarted. Also on the metrics port., security: [], responses: *okOrError}
     options: {tags: [Monitoring], operationId: liveByOptions, summary: Liveness probe, description: Fails only if the process must be restarted. Also on the metrics port., security: [], responses: *okOrError}
   /readyz:
-    parameters: [{name: standby, in: query, description: Ignore the role of the site., schema: {type: string, enum: [ok]}}]
+    parameters: [{name: standby, in: query, description: Ignore the role of the site and its bound on loss., schema: {type: string, enum: [ok]}}]
     get: {tags: [Monitoring], operationId: ready, summary: Readiness probe, description: Also on the metrics port., security: [], responses: *ready}
     options: {tags: [Monitoring], operationId: readyByOptions, summary: Readiness probe, description: Also on the metrics port., security: [], responses: *ready}
   /metrics:
@@ -667,6 +667,22 @@ paths:
                 drill: {type: boolean, description: "Promote without telling the primary. The site then serves only requests with the header X-Cache-Require: drill."}
                 to: {type: string, description: "With force or drill, stop at this version or RFC 3339 time."}
       responses: *standby
+  /api/cluster/standbys:
+    get:
+      tags: [Cluster]
+      operationId: listStandbys
+      summary: List the standbys that have recently reported to this primary
+      responses:
+        "200":
+          description: The standbys.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [standbys]
+                properties:
+                  standbys: {type: array, items: {$ref: "#/components/schemas/KnownStandby"}}
+        default: *error
   /api/cluster/upgrade:
     get:
       tags: [Cluster]
@@ -759,6 +775,22 @@ paths:
           description: The base backup is complete.
           content: {application/json: {schema: {$ref: "#/components/schemas/ArchiveStatus"}}}
         default: *error
+  /api/storage/archive/max-lag:
+    post:
+      tags: [Storage]
+      operationId: changeMaxLag
+      summary: Suspend or resume the bound on loss
+      description: Needs no quorum. Nobody may force the standby while the bound is suspended.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [action]
+              properties:
+                action: {type: string, enum: [suspend, resume]}
+      responses: *standby
   /api/storage/archive/lineages:
     get:
       tags: [Storage]
@@ -1119,6 +1151,7 @@ components:
         node: {type: string}
         prune_error: {type: string}
         time: {format: date-time, type: string}
+        unretried: {type: string}
         version: {format: int64, type: integer}
       required: [enabled, version, lag_ns]
       type: object
@@ -1290,6 +1323,15 @@ components:
         secondary: {nullable: true, type: string}
         writes: {format: int64, type: integer}
       required: [key, count, error]
+      type: object
+    KnownStandby:
+      properties:
+        can_be_followed: {type: boolean}
+        newest_format: {format: int64, type: integer}
+        node: {type: string}
+        seen: {format: date-time, type: string}
+        site: {type: string}
+      required: [site, node, newest_format, seen, can_be_followed]
       type: object
     NodeInfo:
       properties:
@@ -1499,9 +1541,14 @@ components:
         delay_ns: {format: int64, type: integer}
         ended: {type: boolean}
         error: {type: string}
+        fence: {type: string}
+        lag_exceeded: {type: boolean}
         lag_ns: {format: int64, type: integer}
         lineage: {type: string}
+        max_lag_ns: {format: int64, type: integer}
+        max_lag_suspended: {type: boolean}
         role: {type: string}
+        site: {type: string}
         time: {format: date-time, type: string}
         transition: {type: string}
         version: {format: int64, type: integer}
@@ -1599,6 +1646,7 @@ components:
           type: array
         pending: {type: boolean}
         rollback_to: {type: string}
+        warning: {type: string}
       required: [format, finalized, pending, finalizing, rollback_to, nodes]
       type: object
     Work:

@@ -132,7 +132,7 @@ func generatedSchemas() map[string]any {
 		"NodeInfo": cache.NodeInfo{}, "NodeReport": reportJSON{}, "Plan": cache.Plan{}, "Progress": cache.Progress{},
 		"Repairs": cache.Repairs{}, "Sample": history.Sample{}, "ShardInfo": cache.ShardInfo{}, "SlowOp": nodeSlowOp{},
 		"ClusterSample": history.ClusterSample{}, "Stats": cache.Stats{}, "StopCheck": cache.StopCheck{}, "Work": workJSON{},
-		"UpgradeStatus": cache.UpgradeStatus{}, "StandbyStatus": cache.StandbyStatus{},
+		"UpgradeStatus": cache.UpgradeStatus{}, "StandbyStatus": cache.StandbyStatus{}, "KnownStandby": cache.KnownStandby{},
 	}
 }
 

@@ -62,6 +62,7 @@ func optionFlags() map[string]string {
 		"Archive.Interval":  "archive-interval",
 		"Archive.BaseEvery": "archive-base-every",
 		"Archive.Retention": "archive-retention",
+		"Archive.MaxLag":    "archive-max-lag",
 	}
 	maps.Copy(all, observeOptionFlags())
 	return all

@@ -53,6 +53,23 @@ func (s *server) changeRole(w http.ResponseWriter, r *http.Request) error {
 	return err
 }
 
+// changeMaxLag answers POST /api/storage/archive/max-lag.
+func (s *server) changeMaxLag(w http.ResponseWriter, r *http.Request) error {
+	var in struct {
+		Action string `json:"action"`
+	}
+	if err := readJSON(w, r, &in); err != nil {
+		return err
+	}
+	switch in.Action {
+	case "suspend":
+		return answerOf(s, admin.SuspendMaxLag)(w, r)
+	case "resume":
+		return answerOf(s, admin.ResumeMaxLag)(w, r)
+	}
+	return invalidf(`"action" is %.40q; expected "suspend" or "resume"`, in.Action)
+}
+
 // checkRole refuses a request that requires the primary, or a drill, at any other site. It comes before authentication, because a
 // standby may not know a new token yet. The role is no secret, since /readyz shows it.
 func (s *server) checkRole(r *http.Request) (*http.Request, error) {
@@ -75,13 +92,17 @@ func (s *server) checkRole(r *http.Request) (*http.Request, error) {
 	return r, nil
 }
 
-// roleProblem returns why a load balancer should send nothing to this site; "" if it may. With ?standby=ok the role does not count.
+// roleProblem returns why a load balancer should send nothing to this site; "" if it may. With ?standby=ok neither the role nor
+// the bound on loss counts.
 func (s *server) roleProblem(r *http.Request) string {
 	if !s.opened.Load() || r.URL.Query().Get("standby") == "ok" {
 		return ""
 	}
 	if role := s.role(); role != cache.SitePrimary {
 		return "this site is not the primary: its role is " + string(role)
+	}
+	if !s.writable() {
+		return "this node refuses writes, because it could not confirm the archive within --archive-max-lag"
 	}
 	return ""
 }

@@ -72,6 +72,9 @@ type admin interface {
 	LeaderZones(ctx context.Context) ([]string, error)
 	SetLeaderZones(ctx context.Context, zones []string) error
 	StandbyStatus(ctx context.Context) (cache.StandbyStatus, error)
+	Standbys(ctx context.Context) ([]cache.KnownStandby, error)
+	SuspendMaxLag(ctx context.Context) (cache.StandbyStatus, error)
+	ResumeMaxLag(ctx context.Context) (cache.StandbyStatus, error)
 	Demote(ctx context.Context) (cache.StandbyStatus, error)
 	Promote(ctx context.Context, opts cache.PromoteOptions) (cache.StandbyStatus, error)
 	UpgradeStatus(ctx context.Context) (cache.UpgradeStatus, error)
@@ -107,16 +110,17 @@ type server struct {
 	config
 
 	// The cache; written before opened becomes true, and not read before.
-	store   store
-	admin   admin
-	as      func(ctx context.Context, token, source string) (*cache.Session, error)
-	observe func(ctx context.Context, p cache.Principal) (*cache.Session, error) // for whom roles do not count
-	done    <-chan struct{}                                                      // closed when the cache can no longer serve ...
-	cause   func() error                                                         // ... and why
-	token   *admintoken.Keeper                                                   // nil without authentication
-	places  *places                                                              // nil without a cluster
-	role    func() cache.SiteRole
-	opened  atomic.Bool
+	store    store
+	admin    admin
+	as       func(ctx context.Context, token, source string) (*cache.Session, error)
+	observe  func(ctx context.Context, p cache.Principal) (*cache.Session, error) // for whom roles do not count
+	done     <-chan struct{}                                                      // closed when the cache can no longer serve ...
+	cause    func() error                                                         // ... and why
+	token    *admintoken.Keeper                                                   // nil without authentication
+	places   *places                                                              // nil without a cluster
+	role     func() cache.SiteRole
+	writable func() bool // whether the role and the bound on loss allow writes
+	opened   atomic.Bool
 
 	setAlert    func(name, message string) error // of the cache
 	stored      dirIdentity
@@ -331,6 +335,7 @@ func (s *server) routes() map[string]route {
 		"/api/cluster/eviction":            {http.MethodGet: listOf(s, "rules", admin.Eviction), http.MethodPost: changeBy(s.setEviction)},
 		"/api/cluster/settings":            {http.MethodGet: answerOf(s, readSettings), http.MethodPost: changeBy(s.changeSettings)},
 		"/api/cluster/standby":             {http.MethodGet: answerOf(s, admin.StandbyStatus), http.MethodPost: s.changeRole},
+		"/api/cluster/standbys":            get(listOf(s, "standbys", admin.Standbys)),
 		"/api/cluster/upgrade":             {http.MethodGet: answerOf(s, admin.UpgradeStatus), http.MethodPost: s.answer(finalizeUpgrade)},
 		"/api/cluster/nodes/{id}":          {http.MethodDelete: s.answer(removeNode, "force")},
 		"/api/cluster/nodes/{id}/can-stop": get(s.canStop),
@@ -348,6 +353,7 @@ func (s *server) routes() map[string]route {
 		"/api/storage/archive":             get(answerOf(s, admin.ArchiveStatus)),
 		"/api/storage/archive/base":        post(s.archiveBase),
 		"/api/storage/archive/lineages":    get(s.listLineages),
+		"/api/storage/archive/max-lag":     post(s.changeMaxLag),
 		"/api/auth/roles":                  get(s.answer(listRoles)),
 		rolePattern:                        {http.MethodPut: changeBy(s.putRole), http.MethodPost: changeBy(s.putRole), http.MethodDelete: changeOf(s, "name", admin.DeleteRole)},
 		"/api/auth/tokens":                 {http.MethodGet: s.answer(listTokens), http.MethodPost: changeBy(s.createToken)},

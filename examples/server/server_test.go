@@ -62,7 +62,7 @@ func newAPI(t *testing.T, change func(*server)) *api {
 		t.Fatal(err)
 	}
 	s := &server{
-		store: store, admin: store.Admin(), done: store.Done(), cause: store.Err, role: store.SiteRole, backups: backups, setAlert: store.SetAlert,
+		store: store, admin: store.Admin(), done: store.Done(), cause: store.Err, role: store.SiteRole, writable: store.AcceptsWrites, backups: backups, setAlert: store.SetAlert,
 		instruments: instruments.New(), log: slog.New(slog.DiscardHandler),
 		book: logbook.From(slog.New(slog.DiscardHandler)), history: history.New(time.Hour), invited: make(chan struct{}, 1), waits: make(chan struct{}, 100),
 		config: config{requestTimeout: time.Minute, listenAddress: "127.0.0.1"}, heavy: make(chan struct{}, maxHeavyRequests),

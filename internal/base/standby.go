@@ -82,9 +82,3 @@ type KnownStandby struct {
 	// could follow it after a switchover. It is false for version 0.4.0, which does not tell.
 	CanBeFollowed bool `json:"can_be_followed"`
 }
-
-// IncompleteList is the error of a list of lost transactions that may lack some.
-type IncompleteList struct{ Cause error }
-
-func (e *IncompleteList) Error() string { return "the list may be incomplete: " + e.Cause.Error() }
-func (e *IncompleteList) Unwrap() error { return e.Cause }

@@ -49,11 +49,20 @@ func LostTransactions(ctx context.Context, pair *archiver.Pair, yield func(LostT
 			doubt = cmp.Or(hole, doubt)
 		}
 		if doubt != nil {
-			return fmt.Errorf("%w: %w", base.ErrIndeterminate, &base.IncompleteList{Cause: doubt})
+			return incompleteList{doubt}
 		}
 		return nil
 	})
 }
+
+// incompleteList is the error of a list that may lack transactions. It matches base.ErrIndeterminate.
+type incompleteList struct{ cause error }
+
+// Error implements error.
+func (e incompleteList) Error() string { return "the list may be incomplete: " + e.cause.Error() }
+
+// Unwrap returns the kind of the error, and its cause.
+func (e incompleteList) Unwrap() []error { return []error{base.ErrIndeterminate, e.cause} }
 
 // lostList reads the discarded logs twice, so that it holds only their request IDs.
 type lostList struct {

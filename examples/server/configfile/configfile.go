@@ -136,6 +136,7 @@ func archive() map[string]Setting {
 		"interval_ms":      {"archive-interval", milliseconds},
 		"base_every_hours": {"archive-base-every", hours},
 		"retention_hours":  {"archive-retention", hours},
+		"max_lag_seconds":  {"archive-max-lag", seconds},
 	}
 }
 

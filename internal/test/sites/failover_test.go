@@ -6,6 +6,7 @@ import (
 	"flag"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -141,9 +142,9 @@ func TestStandbyStillNeedsTheOldKey(t *testing.T) {
 	b.refuses("needs the old key for replay", "rotate-keys")
 }
 
-// upgrade restarts the servers one by one with this version.
-func (s *site) upgrade() {
-	s.binary = ""
+// restartWith restarts the servers one by one with another binary. An empty path is this version.
+func (s *site) restartWith(binary string) {
+	s.binary = binary
 	for i, server := range s.servers {
 		server.Stop(os.Interrupt)
 		s.startServer(i)
@@ -153,6 +154,7 @@ func (s *site) upgrade() {
 }
 
 // TestUpgradeOfAPair upgrades the standby first, and changes roles in both directions while the sites run different versions.
+// It also rolls each role back before it finalizes.
 func TestUpgradeOfAPair(t *testing.T) {
 	if *earlier == "" {
 		t.Skip("specify -earlier, or run .ci/run upgrade")
@@ -164,10 +166,13 @@ func TestUpgradeOfAPair(t *testing.T) {
 	b.await("payments", "tokens")
 	p := &payments{t: t, client: connect(t, client.Options{Token: token}, a, b)}
 	p.during(payers, interval, func() {
-		b.upgrade()
-		b.refuses("finalize", "standby", "promote", "--drill")
+		b.restartWith("")
 		a.switchTo(b)
 		p.awaitMore()
+		b.await("runs an older release", "upgrade", "status")
+		b.restartWith(*earlier) // the rollback of a primary that this version has promoted
+		p.awaitMore()
+		b.restartWith("")
 		b.switchTo(a)
 	})
 	p.verify("after switchovers between the versions")
@@ -186,7 +191,12 @@ func TestUpgradeOfAPair(t *testing.T) {
 	}
 
 	p.during(payers, interval, func() {
-		a.upgrade()
+		a.restartWith("")
+		a.restartWith(*earlier)
+		b.restartWith(*earlier)
+		p.awaitMore()
+		b.restartWith("")
+		a.restartWith("")
 		b.run("upgrade", "finalize")
 		a.run("upgrade", "finalize")
 		p.awaitMore()
@@ -195,4 +205,29 @@ func TestUpgradeOfAPair(t *testing.T) {
 	p.verify("after the upgrade")
 	a.standby("promote", "--force")
 	wantOnlyPrimary(a, b)
+}
+
+// TestSwitchoverSaysWhatItKnows tries a target without a way back, and one that refuses its promotion.
+func TestSwitchoverSaysWhatItKnows(t *testing.T) {
+	testkit.CITier(t)
+	a, b := newSites(t, directoryURL(t))
+	a.addrs, b.addrs = a.addrs[:1], b.addrs[:1]
+	a.launch()
+	a.await("restorable", "archive", "status")
+	for archive, refusal := range map[string]string{directoryURL(t): "is the primary's --standby-source", "": "it has no --archive"} {
+		b.launch("--standby", "--archive="+archive)
+		b.await("standby", "standby", "status")
+		a.refuses(refusal, "standby", "switchover", "--target", b.addrs[0])
+		a.run("put", "key", "", "value")
+		b.kill()
+	}
+	b.launch()
+	a.run("role", "viewer", "--allow", "monitor")
+	viewer := filepath.Join(t.TempDir(), "viewer.token")
+	must(t, os.WriteFile(viewer, []byte(a.run("token", "viewer", "--roles", "viewer")), 0o600))
+	b.await("viewer", "tokens")
+	a.standby("demote")
+	a.refuses("cachectl: no site accepts writes; repeat this command", "standby", "switchover", "--target", b.addrs[0], "--target-token-file", viewer)
+	a.switchTo(b)
+	wantOnlyPrimary(b, a)
 }

@@ -31,7 +31,9 @@ type payments struct {
 }
 
 // pay repeats a payment until its outcome is known.
-func (p *payments) pay(id cache.RequestID) (cache.Version, error) {
+func (p *payments) pay(id cache.RequestID) (cache.Version, error) { return p.payWithin(id, timeout) }
+
+func (p *payments) payWithin(id cache.RequestID, timeout time.Duration) (cache.Version, error) {
 	ctx, cancel := context.WithTimeout(p.t.Context(), timeout)
 	defer cancel()
 	ops := []cache.Op{
