@@ -85,7 +85,8 @@ func followSteps(t *testing.T, root string, steps []step) {
 	shell := exec.Command("bash", "-euo", "pipefail")
 	shell.Dir = t.TempDir()
 	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // to end its background jobs too
-	shell.Env = append(os.Environ(), "CHECKOUT="+root, "GOWORK=")
+	// The vet step of go test would analyze the library and all its dependencies again.
+	shell.Env = append(os.Environ(), "CHECKOUT="+root, "GOWORK=", "GOFLAGS="+os.Getenv("GOFLAGS")+" -vet=off")
 	input, err := shell.StdinPipe()
 	if err == nil {
 		err = shell.Start()
