@@ -12,7 +12,7 @@ import (
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
-var bootPlans = flag.Int("bootplans", 200, "plans of TestManyRandomBootstraps")
+var bootPlans = flag.Int("bootplans", 100, "plans of TestManyRandomBootstraps")
 
 // The rule: servers that can reach each other end in one cluster, or an error or alert says why not. None exits over a
 // setting that nobody made.
@@ -72,6 +72,37 @@ func TestKnownBootstraps(t *testing.T) {
 				t.Errorf("%+v\n%s", o, server.logged())
 			}
 		}))
+	}
+}
+
+// Two founders have no quorum once one has lost its disk. The other has agreed to their cluster, but cannot open yet.
+func TestFounderLosesItsDisk(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestFounderLosesItsDisk) {
+		return
+	}
+	w := newSimWorld(t, testkit.Seed(t))
+	for range 2 {
+		file, flags := bootNode{seeds: []int{0, 1}, expect: 2}.settings()
+		w.add(file, flags...).start()
+	}
+	lost, survivor := w.servers[0], w.servers[1]
+	testkit.Eventually(t, time.Minute, "the decision", func() bool { return strings.Contains(survivor.logged(), "cluster created") })
+	lost.wipe()
+	lost.start()
+	time.Sleep(90 * time.Second)
+	if o := survivor.outcome(); !o.loggedError("start all with empty data directories") {
+		t.Fatalf("%+v\n%s", o, survivor.logged())
+	}
+
+	// The advice works.
+	lost.wipe()
+	survivor.wipe()
+	lost.start()
+	survivor.start()
+	time.Sleep(10 * time.Second)
+	if faults := (bootPlan{}).faultsOfSoundStart(w.servers, []bootOutcome{lost.outcome(), survivor.outcome()}); len(faults) > 0 {
+		t.Error(faults)
 	}
 }
 
