@@ -357,7 +357,11 @@ func (h *Host) handleGet(ctx context.Context, q *transport.Request) ([]byte, err
 		return nil, &NotLeaderError{Group: h.raft.groupIDOf(others[0])}
 	}
 	page := transport.Page{Watermarks: watermarks, Items: make([]base.Item, len(q.Keys))}
-	if err := h.MultiGetLocal(ctx, local.Shards, q.Keys, nil, page.Items, q.Read, maxAnswerBytes); err != nil {
+	room := maxAnswerBytes
+	if q.Read.Limit > 0 {
+		room = min(room, q.Read.Limit)
+	}
+	if err := h.MultiGetLocal(ctx, local.Shards, q.Keys, nil, page.Items, q.Read, room); err != nil {
 		return nil, err
 	}
 	if !h.Unchanged(local) {

@@ -262,6 +262,9 @@ func (tx *Tx) MultiGet(keys []base.Key) ([]base.Item, error) {
 	if err := tx.source.MultiGetOthers(tx.ctx, keys, others, items); err != nil {
 		return nil, err
 	}
+	if err := base.CheckMultiGetLimit(items, base.MultiGetLimit(tx.ctx, len(keys))); err != nil {
+		return nil, err
+	}
 	for _, i := range others {
 		if err := tx.recordRead(keys[i], items[i]); err != nil {
 			return nil, err

@@ -12,8 +12,8 @@ type multiGetLimitKey struct{}
 // ErrMultiGetLimit is the error of a MultiGet whose values exceed the limit in its context.
 var ErrMultiGetLimit = fmt.Errorf("%w: the values do not fit in one response", ErrTooLarge)
 
-// WithMultiGetLimit makes each MultiGet of several keys fail once it has read more than a number of bytes from this node's
-// replicas. A server uses it to read the values of many clients in bounded memory, without knowing their sizes in advance.
+// WithMultiGetLimit makes each MultiGet of several keys fail once it has read more than a number of bytes, whichever nodes
+// have them. A server uses it to read the values of many clients in bounded memory, without knowing their sizes in advance.
 func WithMultiGetLimit(ctx context.Context, bytes int) context.Context {
 	return context.WithValue(ctx, multiGetLimitKey{}, bytes)
 }
@@ -24,4 +24,15 @@ func MultiGetLimit(ctx context.Context, keys int) int {
 		return bytes
 	}
 	return math.MaxInt
+}
+
+// CheckMultiGetLimit returns ErrMultiGetLimit if the values of items exceed a result of MultiGetLimit.
+func CheckMultiGetLimit(items []Item, limit int) error {
+	for i := range items {
+		limit -= len(items[i].Value)
+	}
+	if limit < 0 {
+		return ErrMultiGetLimit
+	}
+	return nil
 }

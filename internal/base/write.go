@@ -105,7 +105,7 @@ type Result struct {
 type ReadOptions struct {
 	Stale    bool          // read this node's replica ...
 	MaxStale time.Duration // ... if it is at most this far behind
-	Limit    int           // of a scan; 0 = none
+	Limit    int           // items of a scan, or bytes of the values that a node reads for another; 0 = none
 	KeysOnly bool
 	Reverse  bool
 	After    Key    // scans start right after (Reverse: before) this key, if not zero

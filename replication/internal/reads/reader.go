@@ -299,6 +299,9 @@ func (r *Reader) MultiGet(ctx context.Context, keys []base.Key, ro base.ReadOpti
 			both.Go(func() error { return r.MultiGetLocal(ctx, local.Shards, keys, here, items, ro, room) })
 		}
 		if err := both.Wait(); r.Unchanged(local) {
+			if err == nil {
+				err = base.CheckMultiGetLimit(items, room)
+			}
 			return items, r.staleError(err, shards, ro)
 		}
 	}

@@ -188,15 +188,20 @@ func (rv *remoteView) fetched(key base.Key) (_ base.Item, found bool) {
 
 // multiGet reads the keys at the given positions into the same positions of items. It overwrites at.
 func (rv *remoteView) multiGet(ctx context.Context, keys []base.Key, at []int, items []base.Item) error {
+	room := base.MultiGetLimit(ctx, len(keys))
 	for {
 		var missing []base.Key
 		at = slices.DeleteFunc(at, func(i int) (found bool) {
 			items[i], found = rv.fetched(keys[i])
+			room -= len(items[i].Value)
 			if !found && len(missing) < maxRequestKeys {
 				missing = append(missing, keys[i])
 			}
 			return found
 		})
+		if room < 0 {
+			return base.ErrMultiGetLimit
+		}
 		if len(missing) == 0 {
 			return nil
 		}

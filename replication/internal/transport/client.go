@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -292,8 +294,11 @@ func (c Client) multiGet(ctx context.Context, keys []base.Key, at []int, items [
 	for node, at := range byNode {
 		all.Go(func() error {
 			began := time.Now()
-			if node != "" && c.getFromNode(ctx, node, keys, at, items, ro, watermarks) == nil {
-				return nil
+			if node != "" {
+				err := c.getFromNode(ctx, node, keys, at, items, ro, watermarks)
+				if err == nil || errors.Is(err, base.ErrMultiGetLimit) {
+					return err
+				}
 			}
 			if node != "" && ctx.Err() == nil {
 				c.gets.queue(node).rest(time.Since(began))
@@ -317,7 +322,14 @@ func (c Client) getFromNode(ctx context.Context, node string, keys []base.Key, a
 	for n, i := range at {
 		wanted[n] = keys[i]
 	}
+	limit := base.MultiGetLimit(ctx, len(keys))
+	if limit < math.MaxInt {
+		ro.Limit = limit // nodes before 0.5.0 ignore it
+	}
 	page, err := c.getPage(ctx, nodeTimeout, node, wanted, ro)
+	if ro.Limit > 0 && errors.Is(err, base.ErrTooLarge) {
+		return base.ErrMultiGetLimit
+	}
 	if err != nil {
 		return err
 	}
@@ -352,17 +364,23 @@ const maxParallelReads = 32
 func (c Client) getEach(ctx context.Context, keys []base.Key, at []int, items []base.Item, ro base.ReadOptions, shardOf func(base.Key) base.ShardID, watermarks *Watermarks) error {
 	all, ctx := errgroup.WithContext(ctx) // the first failure ends all, or each key would wait as long
 	all.SetLimit(maxParallelReads)
+	limit := base.MultiGetLimit(ctx, len(keys))
+	var received atomic.Int64
 	for _, i := range at {
 		all.Go(func() error {
 			if ctx.Err() != nil {
 				return base.GivenUp(ctx)
 			}
 			it, watermark, err := c.Get(ctx, shardOf(keys[i]), keys[i], ro)
-			if err == nil {
-				watermarks.Note(DeleteWatermark{Shard: shardOf(keys[i]), Version: watermark})
-				items[i] = it
+			if err != nil {
+				return err
 			}
-			return err
+			if received.Add(int64(len(it.Value))) > int64(limit) {
+				return base.ErrMultiGetLimit
+			}
+			watermarks.Note(DeleteWatermark{Shard: shardOf(keys[i]), Version: watermark})
+			items[i] = it
+			return nil
 		})
 	}
 	return all.Wait()
