@@ -1,14 +1,6 @@
-// Package memory bounds what the requests of a server hold together: their bodies, their replies and the work between.
-//
-// Each request has a [Claim] on a shared [Budget], and adds to it before or as it allocates. Large claims may fill only three
-// quarters of the budget, so small requests are served whatever the large ones do. A request that does not know its size in
-// advance runs under [Claim.Retry]. It gives everything back before it waits, so such requests cannot deadlock.
-//
-// Budget.mu is a leaf.
 package memory
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -22,7 +14,7 @@ const (
 	DefaultBytes = 512 << 20
 	// FreeBytes is the size up to which a claim is not counted. The limit on connections bounds the sum of those.
 	FreeBytes = 4 << 10
-	// smallBytes is the largest claim that may use the last quarter of the budget.
+	// smallBytes is the largest account that may use the last quarter of the budget.
 	smallBytes = 256 << 10
 )
 
@@ -39,14 +31,59 @@ var (
 type Budget struct {
 	size int
 
-	mu    sync.Mutex // protects the fields below
-	used  int
-	large int           // the part of used that large claims hold
-	freed chan struct{} // closed when memory is released; nil unless a request waits
+	mu      sync.Mutex // protects the fields below, and all holdings
+	used    int
+	large   int // the part of used in large holdings
+	partial int // the part of used in claims that may have to grow before their request can run
+
+	overdrawn *holding // may exceed the limits; nil while they hold
+	finisher  *holding // may exceed the limit of partial input; nil if nobody needs to
+
+	*parties
+	tickets uint64
+	blocked uint64    // the ticket of the first waiter that lacks memory; 0 if none does
+	tight   bool      // a waiter lacks memory that small holdings have
+	moved   time.Time // when the queue last made progress, or was about to
+	checked time.Time // when stalled accounts were last looked for
+
+	closed int64 // accounts
+}
+
+// parties is who uses a budget. It is behind a pointer so that Budget stays comparable.
+type parties struct {
+	queue    []*waiter         // by ticket
+	accounts map[*Account]bool // those that can be closed and have held memory
+}
+
+// holding is the sum of the claims of an account, or one claim that has no account.
+type holding struct {
+	counted int
+	partial int
+	// ticket is the place in the order of arrival. A holding keeps it while it is large or pinned, and otherwise has 0.
+	ticket  uint64
+	pins    int
+	waiters int
 }
 
 // NewBudget returns a budget of a number of bytes.
-func NewBudget(bytes int) *Budget { return &Budget{size: bytes} }
+func NewBudget(bytes int) *Budget {
+	return &Budget{size: bytes, parties: &parties{accounts: map[*Account]bool{}}}
+}
+
+// Stats is the state of a budget.
+type Stats struct {
+	Size    int   // in bytes
+	Used    int   // bytes that claims hold; one request may take it above Size
+	Waiting int   // requests that wait for memory
+	Closed  int64 // accounts that were closed because they stalled while others waited
+}
+
+// Stats returns the current state.
+func (b *Budget) Stats() Stats {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return Stats{Size: b.size, Used: b.used, Waiting: len(b.queue), Closed: b.closed}
+}
 
 // Used returns the bytes that claims hold.
 func (b *Budget) Used() int {
@@ -58,148 +95,136 @@ func (b *Budget) Used() int {
 // Busy reports whether idle connections should give up their buffers.
 func (b *Budget) Busy() bool { return b.Used() > b.size/4 }
 
-func (b *Budget) largeLimit() int { return b.size / 4 * 3 }
+// MaxClaim returns the size of the largest claim.
+func (b *Budget) MaxClaim() int { return b.size / 4 * 3 }
 
-// counted returns how much of the budget a claim of this size takes, and how much of the part for large ones.
-func counted(bytes int) (all, large int) {
-	switch {
-	case bytes <= FreeBytes:
-		return 0, 0
-	case bytes <= smallBytes:
-		return bytes, 0
+// partialLimit returns how much partial input there may be besides that of the finisher, if a holding of some size is to grow.
+func (b *Budget) partialLimit(holdingBytes int) int {
+	if holdingBytes <= smallBytes {
+		return b.MaxClaim()/2 + b.size/8
 	}
-	return bytes, bytes
+	return b.MaxClaim() / 2
 }
 
-// resize changes a claim. If that does not fit, it returns a channel that is closed once it might.
-func (b *Budget) resize(from, to int) (retry <-chan struct{}) {
-	if max(from, to) <= FreeBytes || from == to {
-		return nil
+func largePart(holdingBytes int) int {
+	if holdingBytes <= smallBytes {
+		return 0
 	}
-	oldAll, oldLarge := counted(from)
-	newAll, newLarge := counted(to)
+	return holdingBytes
+}
+
+// change is a new size of a claim.
+type change struct {
+	claim   *Claim
+	bytes   int
+	partial bool
+}
+
+// growth returns by how much a change increases the counted and the partial bytes.
+func (ch change) growth() (counted, partial int) {
+	before, after := ch.claim.counted(ch.claim.held), ch.claim.counted(ch.bytes)
+	if ch.claim.partial {
+		partial -= before
+	}
+	if ch.partial {
+		partial += after
+	}
+	return after - before, partial
+}
+
+// shortage is why a change cannot be made now.
+type shortage int
+
+const (
+	none      shortage = iota
+	ofPartial          // too much input is incomplete
+	ofAll
+	ofLarge
+	ofTurn // there is room, but an earlier request waits
+)
+
+// shortage judges a change. REQUIRES: b.mu is held, as for all unexported methods of Budget that do not say otherwise.
+func (b *Budget) shortage(ch change) shortage {
+	h := ch.claim.holding
+	more, morePartial := ch.growth()
+	total, othersPartial := h.counted+more, b.partial
+	if b.finisher != nil {
+		othersPartial -= b.finisher.partial
+	}
+	overdraws := h == b.overdrawn && ch.claim.retrying && ch.bytes <= b.MaxClaim()
+	switch {
+	case morePartial > 0 && h != b.finisher && othersPartial+morePartial > b.partialLimit(total):
+		return ofPartial
+	case more <= 0 || overdraws:
+		return none
+	case total > smallBytes && b.large-largePart(h.counted)+total > b.MaxClaim():
+		return ofLarge
+	case b.used-max(b.large-b.MaxClaim(), 0)+more > b.size: // an overdraft takes nothing from small requests
+		return ofAll
+	case total > smallBytes && h != b.finisher && b.behind(h):
+		return ofTurn
+	}
+	return none
+}
+
+// behind reports whether an earlier request lacks memory.
+func (b *Budget) behind(h *holding) bool {
+	return b.blocked != 0 && (h.ticket == 0 || h.ticket > b.blocked)
+}
+
+// apply makes a change, whatever the limits say.
+func (b *Budget) apply(ch change) {
+	c, h := ch.claim, ch.claim.holding
+	more, morePartial := ch.growth()
+	b.used += more
+	b.large += largePart(h.counted+more) - largePart(h.counted)
+	b.partial += morePartial
+	h.counted += more
+	h.partial += morePartial
+	c.held, c.partial = ch.bytes, ch.partial
+	b.updateTicket(h)
+	if c.account != nil {
+		c.account.counted.Store(int64(h.counted))
+		b.register(c.account)
+	}
+}
+
+func (b *Budget) updateTicket(h *holding) {
+	switch {
+	case h.counted <= smallBytes && h.pins == 0:
+		h.ticket = 0
+	case h.ticket == 0:
+		b.tickets++
+		h.ticket = b.tickets
+	}
+}
+
+// try makes a change unless it has to wait. It takes b.mu.
+func (b *Budget) try(ch change) bool {
+	c := ch.claim
+	if c.counted(max(c.held, ch.bytes)) == 0 || c.held == ch.bytes && c.partial == ch.partial {
+		c.held, c.partial = ch.bytes, ch.partial
+		return true
+	}
+	if c.holding == nil {
+		c.holding = new(holding)
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	used, large := b.used-oldAll+newAll, b.large-oldLarge+newLarge
-	if used > b.size || large > b.largeLimit() {
-		if b.freed == nil {
-			b.freed = make(chan struct{})
-		}
-		return b.freed
-	}
-	b.used, b.large = used, large
-	if to < from && b.freed != nil {
-		close(b.freed)
-		b.freed = nil
-	}
-	return nil
-}
-
-// Claim is the memory of one request. It is not safe for concurrent use. Call Release when the request ends.
-type Claim struct {
-	budget *Budget
-	held   int // reserved in the budget; at least used
-	used   int
-	floor  int // what was used when Retry began
-	wanted int // by the last Add that failed
-}
-
-// NewClaim returns an empty claim.
-func (b *Budget) NewClaim() Claim { return Claim{budget: b} }
-
-// Used returns the bytes that have been added.
-func (c *Claim) Used() int { return c.used }
-
-func (c *Claim) hold(bytes int) bool {
-	if c.budget.resize(c.held, bytes) != nil {
+	if b.shortage(ch) != none {
 		return false
 	}
-	c.held = bytes
+	h := c.holding
+	more, morePartial := ch.growth()
+	freesLarge := more < 0 && h.counted > smallBytes
+	freesNeeded := more < 0 && b.tight
+	mayHelp := freesLarge || freesNeeded || morePartial < 0 || h == b.overdrawn
+	b.apply(ch)
+	if freesLarge && len(b.queue) > 0 {
+		b.moved = time.Now()
+	}
+	if mayHelp {
+		b.dispatch()
+	}
 	return true
 }
-
-// Add accounts for more bytes, or returns [ErrFull] and changes nothing. Bytes that a negative number gives back stay
-// reserved for this claim.
-func (c *Claim) Add(bytes int) error {
-	total := c.used + bytes
-	// The slack saves most visits to the budget.
-	if total > c.held && !c.hold(total+total/8) && !c.hold(total) {
-		c.wanted = total
-		return ErrFull
-	}
-	c.used = total
-	return nil
-}
-
-// Set changes the claim to a size, or returns [ErrFull] and changes nothing. A smaller size never fails.
-func (c *Claim) Set(bytes int) error {
-	if !c.hold(bytes) {
-		return ErrFull
-	}
-	c.used = bytes
-	return nil
-}
-
-// Shrink gives bytes back to the budget.
-func (c *Claim) Shrink(bytes int) { _ = c.Set(c.used - bytes) } // a smaller size never fails
-
-// Release gives everything back. The claim can then be used again.
-func (c *Claim) Release() { c.Shrink(c.used) }
-
-// Await is Set that waits for the memory. Its error is [ErrTimeout], or wraps [cache.ErrTooLarge].
-func (c *Claim) Await(ctx context.Context, timeout time.Duration, bytes int) error {
-	if c.Set(bytes) == nil {
-		return nil
-	}
-	if bytes > c.budget.largeLimit() {
-		return errNeverFits
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	for {
-		retry := c.budget.resize(c.held, bytes)
-		if retry == nil {
-			c.held, c.used = bytes, bytes
-			return nil
-		}
-		select {
-		case <-retry:
-		case <-ctx.Done():
-			return ErrTimeout
-		}
-	}
-}
-
-// Retry calls attempt, which adds to the claim as it goes. While that ends with [ErrFull], Retry releases what it has added,
-// waits for several times as much and calls it again. Retry waits at most for timeout in all.
-func (c *Claim) Retry(ctx context.Context, timeout time.Duration, attempt func() error) error {
-	const growth = 4
-	c.floor = c.used
-	defer func() {
-		c.floor = 0
-		c.Shrink(0)
-	}()
-	var deadline time.Time
-	for {
-		c.wanted = 0
-		err := attempt()
-		if c.wanted == 0 || !errors.Is(err, ErrFull) { // ErrFull can be about another claim
-			return err
-		}
-		if deadline.IsZero() {
-			deadline = time.Now().Add(timeout)
-		}
-		c.Shrink(c.used - c.floor)
-		wanted := max(c.wanted, min(c.floor+growth*(c.wanted-c.floor), c.budget.largeLimit()/2))
-		if time.Now().After(deadline) {
-			return ErrTimeout
-		}
-		if err := c.Await(ctx, time.Until(deadline), wanted); err != nil {
-			return err
-		}
-		c.Rewind()
-	}
-}
-
-// Rewind forgets what the current attempt has added, for a transaction that runs again. The bytes stay reserved.
-func (c *Claim) Rewind() { c.used = c.floor }
