@@ -37,6 +37,8 @@ type blockedClients struct {
 	mu       sync.Mutex // protects the fields below, and clients and round of each key
 	keys     map[string]*awaitedKey
 	arrivals int64
+	starving int           // pops that wait for memory
+	starved  chan struct{} // closed while there are any
 }
 
 type awaitedKey struct {
@@ -52,7 +54,8 @@ type blockedClient struct {
 	sources []string // sorted
 	arrival int64
 	memory  memory.Claim
-	done    atomic.Bool // served, timed out or disconnected
+	done    atomic.Bool        // served, timed out or disconnected
+	served  context.CancelFunc // ends a wait of the connection for memory
 	// turn holds a token while someone pops for the client, and protects call.reply. All keys take
 	// turns in arrival order, so they cannot deadlock.
 	turn chan struct{}
@@ -66,47 +69,41 @@ func (key *awaitedKey) signal() {
 	}
 }
 
-// addBlocked queues a client at its sources, unless the server lacks the memory.
-func (s *Server) addBlocked(b *blockedClient) bool {
+// addBlocked queues a client at its sources. It may wait for memory.
+func (s *Server) addBlocked(b *blockedClient) error {
+	own := len(b.sources)*entryOverhead + inputBytes([]call{b.call})
+	if err := b.memory.Await(s.ctx, s.opts.RequestTimeout, own+s.blocked.newKeys(b.sources)*awaitedKeyBytes); err != nil {
+		return err
+	}
 	s.blocked.mu.Lock()
 	defer s.blocked.mu.Unlock()
-	if b.memory.Set(len(b.sources)*entryOverhead) != nil || !s.awaitKeys(b.sources) {
-		b.memory.Release()
-		return false
-	}
 	s.blocked.clients.Add(1)
 	s.blocked.arrivals++
 	b.arrival = s.blocked.arrivals
 	for _, primary := range b.sources {
 		key := s.blocked.keys[primary]
+		if key == nil {
+			key = &awaitedKey{primary: primary, memory: b.memory.Split(awaitedKeyBytes), wake: make(chan struct{}, 1), round: make(chan struct{})}
+			s.blocked.keys[primary] = key
+			s.workers.Go(func() { s.runAwaited(key) })
+		}
 		key.clients = append(key.clients, b)
 		key.signal() // an element may have arrived since the client looked
 	}
-	return true
+	b.memory.Shrink(max(b.memory.Used()-own, 0))
+	return nil
 }
 
-// awaitKeys starts to serve those primaries that are not served yet: all of them, or none if the server
-// lacks the memory. REQUIRES: s.blocked.mu is held.
-func (s *Server) awaitKeys(primaries []string) bool {
-	var added []*awaitedKey
+// newKeys returns how many of the primaries are not awaited yet.
+func (bc *blockedClients) newKeys(primaries []string) (n int) {
+	bc.mu.Lock()
+	defer bc.mu.Unlock()
 	for _, primary := range primaries {
-		if s.blocked.keys[primary] != nil {
-			continue
+		if bc.keys[primary] == nil {
+			n++
 		}
-		key := &awaitedKey{primary: primary, memory: s.opts.Memory.NewClaim(), wake: make(chan struct{}, 1), round: make(chan struct{})}
-		if key.memory.Set(awaitedKeyBytes) != nil {
-			for _, key := range added {
-				key.memory.Release()
-			}
-			return false
-		}
-		added = append(added, key)
 	}
-	for _, key := range added {
-		s.blocked.keys[key.primary] = key
-		s.workers.Go(func() { s.runAwaited(key) })
-	}
-	return true
+	return n
 }
 
 func (s *Server) removeBlocked(b *blockedClient) {
@@ -136,7 +133,22 @@ func (bc *blockedClients) wake(primaries []string) (rounds []chan struct{}) {
 	return rounds
 }
 
-// serveBlocked waits until the clients that are blocked on the primaries have taken what is there.
+// starve counts the pops that wait for memory, and returns a channel that is closed while any does.
+func (bc *blockedClients) starve(change int) <-chan struct{} {
+	bc.mu.Lock()
+	defer bc.mu.Unlock()
+	before := bc.starving
+	bc.starving += change
+	if before == 0 && bc.starving > 0 {
+		close(bc.starved)
+	} else if before > 0 && bc.starving == 0 {
+		bc.starved = make(chan struct{})
+	}
+	return bc.starved
+}
+
+// serveBlocked waits until the clients that are blocked on the primaries have taken what is there. It does not wait for a pop
+// that lacks memory, because the caller may hold that.
 func (s *Server) serveBlocked(primaries []string) {
 	rounds := s.blocked.wake(primaries)
 	if len(rounds) == 0 {
@@ -144,9 +156,11 @@ func (s *Server) serveBlocked(primaries []string) {
 	}
 	ctx, cancel := s.timeout()
 	defer cancel()
+	starved := s.blocked.starve(0)
 	for _, round := range rounds {
 		select {
 		case <-round:
+		case <-starved:
 		case <-ctx.Done():
 		}
 	}
@@ -310,6 +324,11 @@ func (s *Server) popFor(group []*blockedClient, primary string) (popped int) {
 		calls[i] = b.call
 	}
 	err := group[0].c.commitRecovering(calls)
+	for i, b := range group {
+		if err != nil || calls[i].foundNothing() {
+			b.c.work.Release()
+		}
+	}
 	if err != nil && len(group) > 1 && !mayBeApplied(err) && !unavailable(err) {
 		for i := range group {
 			popped += s.popFor(group[i:i+1], primary)
@@ -327,6 +346,7 @@ func (s *Server) popFor(group []*blockedClient, primary string) (popped int) {
 		}
 		if !b.call.foundNothing() {
 			b.done.Store(true)
+			b.served()
 			b.c.interrupt()
 		}
 	}
@@ -342,5 +362,25 @@ func (c *conn) commitRecovering(calls []call) (err error) {
 			err = cache.ErrIndeterminate
 		}
 	}()
-	return c.commitSharing(calls, true)
+	starving := 0
+	setStarving := func(n int) {
+		if n != starving {
+			c.s.blocked.starve(n - starving)
+			starving = n
+		}
+	}
+	defer setStarving(0)
+	return c.withMemory(func() error {
+		setStarving(0)
+		err := c.attemptSharing(calls, true)
+		if errors.Is(err, memory.ErrFull) {
+			for i := range calls {
+				if calls[i].from != c {
+					calls[i].from.work.Release()
+				}
+			}
+			setStarving(1)
+		}
+		return err
+	})
 }

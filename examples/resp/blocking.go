@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"context"
 	"errors"
 	"math"
 	"os"
@@ -113,26 +114,32 @@ func (c *conn) runBlocking(cmd *command, args arguments) {
 		if timeout, _ := parseTimeout(args); timeout > 0 {
 			deadline = began.Add(timeout)
 		}
+		k.args = cloneArguments(args)
 		k.reply = c.block(*k, sources, deadline)
 	}
 	c.finish(k, err)
 	c.work.Release()
 }
 
-// block waits until the command has been served or has timed out. Otherwise it sets c.quit.
+// block waits until the command has been served or has timed out. Otherwise it sets c.quit. It invalidates the arguments
+// of all commands, so k must have its own.
 func (c *conn) block(k call, sources []string, deadline time.Time) proto.Value {
 	c.work.Release()
 	c.flush()
 	if c.quit {
 		return proto.NullArray()
 	}
-	b := &blockedClient{c: c, call: k, sources: sources, memory: c.newClaim(), turn: make(chan struct{}, 1)}
+	c.in.Trim()
+	c.input.Shrink(max(c.input.Used()-c.in.Size(), 0))
+	waiting, stop := untilDeadline(c.s.ctx, deadline)
+	defer stop()
+	b := &blockedClient{c: c, call: k, sources: sources, memory: c.s.opts.Memory.NewClaim(), served: stop, turn: make(chan struct{}, 1)}
 	_ = c.nc.SetReadDeadline(deadline) // first, since it would undo an interrupt
-	if !c.s.addBlocked(b) {
+	if c.s.addBlocked(b) != nil {
 		_ = c.nc.SetReadDeadline(time.Time{})
 		return proto.Error("OOM clients are waiting for too many keys on this server")
 	}
-	connected := c.readWhileBlocked()
+	connected := c.readWhileBlocked(waiting)
 	b.done.Store(true)
 	b.turn <- struct{}{} // a pop may be in progress
 	reply, served := b.call.reply, !b.call.foundNothing()
@@ -146,11 +153,22 @@ func (c *conn) block(k call, sources []string, deadline time.Time) proto.Value {
 	return proto.NullArray()
 }
 
+// untilDeadline returns a context that ends at the deadline, unless that is zero.
+func untilDeadline(ctx context.Context, deadline time.Time) (context.Context, context.CancelFunc) {
+	if deadline.IsZero() {
+		return context.WithCancel(ctx)
+	}
+	return context.WithDeadline(ctx, deadline)
+}
+
 // readWhileBlocked buffers input until the read deadline or an interrupt, so that a closed connection is
 // noticed at once. It reports whether the connection is still usable.
-func (c *conn) readWhileBlocked() bool {
-	for !c.stopping() && c.in.Buffered() < c.in.Limit && c.account() == nil {
-		if err := c.in.Fill(c.nc); err != nil {
+func (c *conn) readWhileBlocked(waiting context.Context) bool {
+	for !c.stopping() && c.in.Buffered() < c.in.Limit {
+		if c.reserveInput(waiting) != nil {
+			return waiting.Err() != nil
+		}
+		if err := c.fill(c.holdsInput()); err != nil {
 			return errors.Is(err, os.ErrDeadlineExceeded)
 		}
 	}

@@ -58,16 +58,14 @@ type conn struct {
 	out         *[]byte // replies not sent yet; nil if there are none
 	stall       *time.Timer
 	stallEnded  chan struct{}
-	outbox      *outbox // carries all output from the first subscription on
-	partial     bool    // only a part of the latest reply has been sent
-	broken      bool    // a write has failed
-	quit        bool    // close after sending out
+	endStall    atomic.Pointer[context.CancelFunc] // set by readAhead, or by send if the write ends first
+	outbox      *outbox                            // carries all output from the first subscription on
+	confirmed   int                                // bytes that went into the outbox without a wait, see setSubscription
+	partial     bool                               // only a part of the latest reply has been sent
+	broken      bool                               // a write has failed
+	quit        bool                               // close after sending out
 
-	buffers memory.Claim // in, and out while a write is stalled
-	// work is the memory of the commands in progress and of their replies. Whoever executes
-	// the commands for this connection uses it meanwhile.
-	work          memory.Claim
-	subscriptions memory.Claim
+	connMemory
 
 	db       database
 	resp3    bool
@@ -87,17 +85,9 @@ type conn struct {
 
 func newConn(s *Server, nc net.Conn, p port) *conn {
 	c := &conn{s: s, nc: nc, port: p, id: s.stats.accepted.Add(1)}
-	c.buffers, c.work, c.subscriptions = c.newClaim(), c.newClaim(), c.newClaim()
-	c.watched.memory = c.newClaim()
+	c.openAccount()
 	c.logOut()
 	return c
-}
-
-func (c *conn) newClaim() memory.Claim { return c.s.opts.Memory.NewClaim() }
-
-// withMemory calls attempt, and waits and repeats it if the memory for its work is not available.
-func (c *conn) withMemory(attempt func() error) error {
-	return c.work.Retry(c.s.ctx, c.s.opts.RequestTimeout, attempt)
 }
 
 // logOut returns to the state before AUTH.
@@ -167,35 +157,35 @@ func (c *conn) process() {
 
 // read waits for more input. It reports false if the connection is to be closed.
 func (c *conn) read() bool {
-	if c.buffers.Used() > memory.FreeBytes && c.s.opts.Memory.Busy() {
+	if c.input.Used() > memory.FreeBytes && c.s.opts.Memory.Busy() {
 		c.in.Shed()
 	}
-	if err := c.account(); err != nil {
+	if err := c.reserveInput(c.s.ctx); err != nil {
 		c.fail(c.s.errorReply(err).Text)
 		return false
 	}
-	if waiting := c.in.Buffered() > 0 || c.store == nil; waiting {
+	owesInput := c.in.Buffered() > 0 || c.store == nil
+	switch {
+	case owesInput:
 		c.hasDeadline = c.nc.SetReadDeadline(time.Now().Add(stallTimeout)) == nil
-	} else if c.hasDeadline {
+	case c.input.Used() > memory.FreeBytes:
+		c.hasDeadline = c.nc.SetReadDeadline(time.Now().Add(bufferLinger)) == nil
+	case c.hasDeadline:
 		c.hasDeadline = c.nc.SetReadDeadline(time.Time{}) != nil
 	}
 	if c.stopping() { // checked after setting the deadline, which could undo interrupt
 		return false
 	}
-	err := c.in.Fill(c.nc)
-	if errors.Is(err, os.ErrDeadlineExceeded) && !c.stopping() {
+	err := c.fill(c.holdsInput())
+	if !errors.Is(err, os.ErrDeadlineExceeded) || c.stopping() {
+		return err == nil
+	}
+	if owesInput {
 		c.fail(fmt.Sprintf("ERR timeout: no complete command or no AUTH within %v", stallTimeout))
+		return false
 	}
-	return err == nil
-}
-
-// account reserves the memory of the buffers for the next read, and waits for it if necessary.
-func (c *conn) account() error {
-	size := c.in.Size()
-	if c.out != nil {
-		size += cap(*c.out)
-	}
-	return c.buffers.Await(c.s.ctx, c.s.opts.RequestTimeout, size)
+	c.in.Shed()
+	return true
 }
 
 // fail sends a last error after the outstanding replies.
@@ -214,14 +204,18 @@ func (c *conn) emit(v proto.Value) {
 		c.s.stats.countError(v.Text)
 		c.quit = v.Text == errSessionEnded
 	}
+	c.openOutput()
+	*c.out = v.AppendInParts(*c.out, c.resp3, c.sendPart)
+	if len(*c.out) >= proto.PartBytes || c.partial {
+		c.flush()
+	}
+}
+
+func (c *conn) openOutput() {
 	if c.out == nil {
 		if c.out, _ = c.s.buffers.Get().(*[]byte); c.out == nil {
 			c.out = new([]byte)
 		}
-	}
-	*c.out = v.AppendInParts(*c.out, c.resp3, c.sendPart)
-	if len(*c.out) >= proto.PartBytes || c.partial {
-		c.flush()
 	}
 }
 
@@ -263,8 +257,12 @@ func (c *conn) send() {
 		err = c.write(*c.out)
 	}
 	if !c.stall.Stop() {
+		if cancel := c.endStall.Swap(new(context.CancelFunc)); cancel != nil {
+			(*cancel)()
+		}
 		c.interrupt()
 		<-c.stallEnded
+		c.endStall.Store(nil)
 		c.hasDeadline = true // so that read clears it
 		_ = c.nc.SetReadDeadline(time.Time{})
 		if c.outbox == nil {
@@ -275,38 +273,31 @@ func (c *conn) send() {
 	c.quit = c.quit || c.broken
 }
 
-// write sends b. A large b goes in parts, so that the timeout applies to progress.
-func (c *conn) write(b []byte) error {
-	const part = 1 << 20
-	if len(b) <= part {
-		_, err := c.nc.Write(b)
-		return err
-	}
-	defer func() { _ = c.nc.SetWriteDeadline(time.Time{}) }()
-	for ; len(b) > 0; b = b[min(len(b), part):] {
-		_ = c.nc.SetWriteDeadline(time.Now().Add(stallTimeout))
-		if _, err := c.nc.Write(b[:min(len(b), part)]); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // readAhead buffers input while flush is blocked, and runs on the timer's goroutine. Many clients
 // send a whole pipeline before they read a reply, so both sides would wait forever otherwise.
 // Commands are not executed meanwhile, which keeps the replies from piling up.
 func (c *conn) readAhead() {
 	defer func() { c.stallEnded <- struct{}{} }()
-	for {
+	defer c.unsent.Release()
+	ctx, cancel := context.WithCancel(c.s.ctx)
+	defer cancel()
+	if !c.endStall.CompareAndSwap(nil, &cancel) {
+		return // the write has ended
+	}
+	_ = c.nc.SetWriteDeadline(time.Now().Add(stallTimeout))
+	err := c.unsent.Await(ctx, c.s.opts.RequestTimeout, cap(*c.out))
+	for err == nil && c.in.Buffered() < c.in.Limit {
+		if c.in.Allocates() {
+			err = c.reserveInput(ctx)
+		}
+		if err == nil && c.fill(true) != nil {
+			return
+		}
 		_ = c.nc.SetWriteDeadline(time.Now().Add(stallTimeout))
-		if c.in.Buffered() >= c.in.Limit || c.account() != nil {
-			c.s.log.Warn("closing a Redis connection that sends commands but reads no replies", "client", c.nc.RemoteAddr(), "bytes", c.in.Buffered())
-			c.disconnect()
-			return
-		}
-		if c.in.Fill(c.nc) != nil {
-			return
-		}
+	}
+	if ctx.Err() == nil {
+		c.s.log.Warn("closing a Redis connection that sends commands but reads no replies", "client", c.nc.RemoteAddr(), "bytes", c.in.Buffered())
+		c.disconnect()
 	}
 }
 
@@ -327,17 +318,17 @@ func (c *conn) disconnect() {
 func (c *conn) close() {
 	c.unsubscribeAll()
 	c.endMulti()
+	c.in = proto.Reader{}
+	c.input.Release()
 	if half, ok := c.nc.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
 		_ = c.nc.SetReadDeadline(time.Now().Add(lingerTime))
 		_, _ = io.Copy(io.Discard, c.nc)
 	}
 	c.disconnect()
 	if c.outbox != nil {
-		c.outbox.pumps.Wait()
-		c.outbox.memory.Release()
+		c.hub().closeOutbox(c.outbox)
 	}
-	c.buffers.Release()
-	c.work.Release()
+	c.closeAccount()
 }
 
 // isHTTP reports whether a command is really part of an HTTP request, which a web page can make a browser send.

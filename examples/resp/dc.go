@@ -291,6 +291,9 @@ func (c *conn) refusalReply(index int, r cache.Result) proto.Value {
 }
 
 func (c *conn) dcBatch(args arguments) proto.Value {
+	if err := c.withMemory(func() error { return c.work.Add(writeMemory(args)) }); err != nil {
+		return c.s.errorReply(err)
+	}
 	p := parser{db: c.db, rest: args[1:]}
 	var opts []cache.TxOption
 	if p.take("id") {

@@ -48,10 +48,11 @@
 //
 // Arguments point into the connection's input buffer until their reply is encoded. Whatever can reach
 // another connection, such as the element of a collection, is copied. Everything that a client can
-// make large counts against Options.Memory, and a command that lacks memory waits and runs again.
+// make large counts against Options.Memory, and a command that lacks memory waits and runs again. The claims of a
+// connection share one account (connmemory.go). A message is stored once for all its subscribers (delivery.go).
 //
 // # Locks
 //
-// hub.mu may be held while outbox.mu is taken, and scriptFlushes.mu while the script cache is
-// cleared. The turns of blocked clients are held during their transaction. All other locks are leaves.
+// hub.mu may be held while outbox.mu is taken, both while the memory budget is used without waiting, and
+// scriptFlushes.mu while the script cache is cleared. The turns of blocked clients are held during their transaction. All other locks are leaves.
 package resp

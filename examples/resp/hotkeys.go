@@ -14,6 +14,10 @@ import (
 // for which it holds its mutex.
 const maxGroupingKeys = 256
 
+// maxGroupInput bounds the arguments of the connections that share a transaction. A larger group would be refused, and its
+// members would then run separately and conflict.
+const maxGroupInput = 4 << 20
+
 // hotKeys lets transactions with a common key commit together. Separately they would
 // conflict, and the key would take one transaction per disk sync.
 //
@@ -37,6 +41,7 @@ type keyState struct {
 
 type waiter struct {
 	calls   []call
+	bytes   int // of their arguments
 	keys    []*keyState
 	arrived time.Time
 	wake    chan struct{}
@@ -96,7 +101,7 @@ func (k *call) keyPositions() keySpec {
 // true, err may be the fault of another connection's call.
 func (c *conn) runOnHotKey(keys []string, calls []call) (grouped bool, err error) {
 	h := &c.s.hotKeys
-	w := &waiter{calls: calls, arrived: time.Now()}
+	w := &waiter{calls: calls, bytes: inputBytes(calls), arrived: time.Now()}
 	if !h.join(w, c.identity, keys) {
 		defer h.leave([]*waiter{w})
 		return false, c.commitOwn(calls)
@@ -184,12 +189,14 @@ func (key *keyState) promote() {
 		key.holder = nil
 		return
 	}
-	n := 1
-	for calls := len(queue[0].calls); n < len(queue) && calls+len(queue[n].calls) <= maxGroup; n++ {
-		if queue[0].calls[0].large() || queue[n].calls[0].large() {
+	n, calls, bytes := 1, len(queue[0].calls), queue[0].bytes
+	for ; n < len(queue); n++ {
+		calls += len(queue[n].calls)
+		bytes += queue[n].bytes
+		alone := queue[0].calls[0].large() || queue[n].calls[0].large()
+		if alone || calls > maxGroup || bytes > maxGroupInput {
 			break
 		}
-		calls += len(queue[n].calls)
 	}
 	key.holder = queue[0]
 	key.holder.group = slices.Clip(queue[:n])

@@ -98,7 +98,10 @@ func (s *Server) memoryInfo(eviction evictionSummary) []string {
 		section = append(section, line(figure.name, figure.bytes), fmt.Sprintf("%s_human:%.2fM", figure.name, float64(figure.bytes)/(1<<20)))
 	}
 	section = append(section, fmt.Sprintf("used_memory_peak_perc:%.2f%%", 100*float64(used)/float64(peak)))
-	return append(section, line("maxmemory_policy", eviction.policy()))
+	requests := s.opts.Memory.Stats()
+	return append(section, line("maxmemory_policy", eviction.policy()),
+		line("request_memory_limit", requests.Size), line("request_memory_used", requests.Used),
+		line("request_memory_waiting", requests.Waiting), line("request_memory_closed", requests.Closed))
 }
 
 func (st *stats) commandInfo() (section []string, total int64) {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
-	"github.com/distributedcache/cache/examples/memory"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -15,16 +14,14 @@ func TestLargeRequestsWaitForMemory(t *testing.T) {
 	if testkit.Simulate(t, TestLargeRequestsWaitForMemory) {
 		return
 	}
-	s := start(t, Options{Memory: memory.NewBudget(4 << 20)})
-	s.opts.RequestTimeout = 5 * time.Second
+	s := startTight(t)
 	c, value := s.dial(), strings.Repeat("v", 500_000)
 	for _, command := range [][]string{{"SET", "k"}, {"HSET", "h", "f"}, {"RPUSH", "l"}} {
 		c.call(append(command, value)...)
 	}
-	var slow []*client
-	for range 6 {
-		slow = append(slow, s.dial().startBlocking("GET k"))
-	}
+	time.Sleep(time.Millisecond)       // for the reply to be done with
+	holder := s.opts.Memory.NewClaim() // a stalled client would be closed
+	must(t, holder.Set(s.opts.Memory.MaxClaim()))
 	for _, command := range []string{
 		"GET k", "MGET k k", "HGETALL h", "RPOP l", "BLPOP l 0", "DC.GET h f", "DC.MGET h f", `DC.SCAN h "" i ""`, `EVAL "return #('x'):rep(500000)" 0`,
 	} {
@@ -34,9 +31,7 @@ func TestLargeRequestsWaitForMemory(t *testing.T) {
 	c.pipeline("SET small 1 => +OK\nGET small => \"1\"\nMULTI => +OK\nLLEN l => +QUEUED\nEXEC => [1]")
 
 	c.startBlocking("RPOP l")
-	for _, reader := range slow {
-		reader.expect(`"vvv..."`)
-	}
+	holder.Release()
 	c.check("the job that waited", c.read(), fmt.Sprintf("%q", value))
 	c.run("MGET k k k k k k k k => -ERR ...more memory than the server allows...")
 }

@@ -25,22 +25,8 @@ func (c *conn) beginMulti(arguments) proto.Value {
 	if c.multi != nil {
 		return proto.Error("ERR MULTI calls can not be nested")
 	}
-	c.multi = &multi{flags: readsMany, memory: c.newClaim()}
+	c.multi = &multi{flags: readsMany, memory: c.account.NewClaim()}
 	return proto.OK()
-}
-
-// hold reserves more memory for a transaction that is being assembled.
-func (c *conn) hold(claim *memory.Claim, more int) (refusal proto.Value) {
-	if claim.Used()+more > maxRequestBytes {
-		return proto.Errorf("ERR transaction exceeds the limit of %d MiB", maxRequestBytes>>20)
-	}
-	if claim.Add(more) == nil {
-		return refusal
-	}
-	if err := claim.Await(c.s.ctx, c.s.opts.RequestTimeout, claim.Used()+more); err != nil {
-		return c.s.errorReply(err)
-	}
-	return refusal
 }
 
 func (c *conn) queue(cmd *command, args arguments) proto.Value {
@@ -55,17 +41,26 @@ func (c *conn) queue(cmd *command, args arguments) proto.Value {
 	if refusal := c.hold(&m.memory, size); refusal.IsError() {
 		m.failed = true
 		m.starved = strings.HasPrefix(refusal.Text, "OOM")
+		if m.starved { // others wait for this memory
+			m.queued = nil
+			m.memory.Release()
+		}
 		return refusal
 	}
-	copied := make(arguments, len(args))
-	for i, arg := range args {
-		copied[i] = bytes.Clone(arg)
-	}
+	copied := cloneArguments(args)
 	if cmd.name == "select" {
 		m.lastSelect = copied
 	}
 	m.queued, m.flags = append(m.queued, call{cmd: cmd, args: copied, db: c.db}), m.flags|cmd.flags
 	return proto.Status("QUEUED")
+}
+
+func cloneArguments(args arguments) arguments {
+	copied := make(arguments, len(args))
+	for i, arg := range args {
+		copied[i] = bytes.Clone(arg)
+	}
+	return copied
 }
 
 // exec adds the transaction to the pipeline.
@@ -78,7 +73,7 @@ func (c *conn) exec(args arguments) (none proto.Value) {
 		c.endMulti()
 		c.answer(proto.Error("EXECABORT Transaction discarded because of previous errors."))
 	default:
-		c.multi, m.watched, c.watched = nil, c.watched, watchSet{memory: c.newClaim()}
+		c.multi, m.watched, c.watched = nil, c.watched, watchSet{memory: c.account.NewClaim()}
 		c.enqueue(call{cmd: c.s.commands["exec"], args: args, multi: m})
 		if m.lastSelect != nil { // the result decides the database of the next command
 			c.drain()
@@ -135,7 +130,7 @@ func (c *conn) endMulti() {
 		c.multi.release()
 	}
 	c.watched.memory.Release()
-	c.multi, c.watched = nil, watchSet{memory: c.newClaim()}
+	c.multi, c.watched = nil, watchSet{memory: c.account.NewClaim()}
 }
 
 func (c *conn) discard(arguments) proto.Value {

@@ -116,7 +116,7 @@ func (s *Server) notify(f *feed, event cache.Event) {
 	if s.opts.Auth {
 		f.roles.refresh(s)
 	}
-	s.channels.send(f.source, m, func(sub subscriber) (bool, error) {
+	s.channels.send(s.ctx, f.source, m, func(sub subscriber) (bool, error) {
 		if sub.session != nil && f.roles.exclude(sub.session.Principal(), cache.K(event.Item.Key.Primary, "")) {
 			return false, nil
 		}

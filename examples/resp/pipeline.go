@@ -289,16 +289,28 @@ func (c *conn) transact(calls []call, share bool) error {
 
 // commitSharing executes calls atomically. With share they may join the calls of other connections.
 func (c *conn) commitSharing(calls []call, share bool) error {
-	return c.withMemory(func() error {
-		if share && combinedFlags(calls)&writes != 0 {
-			if keys := groupingKeys(calls); len(keys) > 0 {
-				if grouped, err := c.runOnHotKey(keys, calls); !grouped || err == nil || mayBeApplied(err) || unavailable(err) {
-					return err
-				}
+	return c.withMemory(func() error { return c.attemptSharing(calls, share) })
+}
+
+// attemptSharing is one attempt of commitSharing.
+func (c *conn) attemptSharing(calls []call, share bool) error {
+	if combinedFlags(calls)&writes == 0 {
+		return c.commitOwn(calls)
+	}
+	// Most of what a large write needs is known. If that is not available, it must not begin, and fail the others of its group.
+	if err := c.work.Add(writeCopies * inputBytes(calls)); err != nil {
+		return err
+	}
+	c.work.Rewind()
+	if share {
+		if keys := groupingKeys(calls); len(keys) > 0 {
+			grouped, err := c.runOnHotKey(keys, calls)
+			if !grouped || err == nil || mayBeApplied(err) || unavailable(err) {
+				return err
 			}
 		}
-		return c.commitOwn(calls)
-	})
+	}
+	return c.commitOwn(calls)
 }
 
 // commitOwn executes calls that share their transaction with no other connection's.
@@ -444,15 +456,35 @@ func (t *txn) runAll(lists [][]call, grouped bool) error {
 	return t.s.recordPaged(t.ctx, t.paged)
 }
 
-// runInParts executes a DEL, UNLINK, EXISTS or MGET that is too large for one transaction.
+// runInParts executes a DEL, UNLINK, EXISTS or MGET that is too large for one transaction. It holds no replies while it waits for
+// memory: a DEL has none, and a read starts again.
 func (c *conn) runInParts(k *call) error {
+	c.work.Release()
+	if k.cmd.is(writes) {
+		return c.eachPart(k, func(part []call) error {
+			c.work.Release()
+			return c.transact(part, false)
+		})
+	}
+	return c.withMemory(func() error {
+		return c.eachPart(k, func(part []call) error {
+			err := c.commitOwn(part)
+			if err == nil {
+				c.work.Keep()
+			}
+			return err
+		})
+	})
+}
+
+// eachPart calls commit with parts of a call that are small enough, and joins their replies.
+func (c *conn) eachPart(k *call, commit func(part []call) error) error {
 	var total proto.Value
 	keys, size, bytes := k.args[1:], min(len(k.args)/2, cache.HardMaxBatchOps/4), 0
 	for len(keys) > 0 {
 		size = max(min(size, len(keys)), 1)
 		part := []call{{cmd: k.cmd, db: k.db, from: c, args: append(arguments{k.args[0]}, keys[:size]...)}}
-		c.work.Shrink(max(c.work.Used()-bytes, 0)) // only the replies so far remain
-		err := c.transact(part, false)
+		err := commit(part)
 		if errors.Is(err, cache.ErrTooLarge) && size > 1 {
 			size /= 2
 			continue

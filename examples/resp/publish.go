@@ -2,6 +2,7 @@ package resp
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -136,6 +137,9 @@ func (s *Server) receive(item cache.Item) {
 		s.log.Warn("dropping Redis messages in an unknown format", "version", item.Version)
 	}
 	for _, m := range messages {
+		if len(messages) > 1 {
+			m.payload = slices.Clone(m.payload) // or one message in a backlog would keep the whole bundle
+		}
 		s.channels.deliver(s.ctx, m, item.Version)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
-	"github.com/distributedcache/cache/examples/resp/internal/proto"
 	"github.com/distributedcache/cache/internal/backoff"
 )
 
@@ -64,9 +63,12 @@ type subscriber struct {
 
 // hub holds the subscriptions of one port.
 type hub struct {
+	opts      *Options
 	published atomic.Uint64 // the newest version that this server has published
+	stored    atomic.Int64  // bytes of the messages in outboxes
 
 	mu       sync.Mutex // protects the fields below
+	outboxes map[*outbox]bool
 	channels map[string]map[*outbox]subscriber
 	patterns map[string]map[*outbox]subscriber
 	sources  map[topic]cache.Range // the result of source for each of those
@@ -89,8 +91,10 @@ type feed struct {
 	reported *boundedMap[string, struct{}] // hashes that have ended, until they are written again
 }
 
-func newHub() *hub {
+func newHub(opts *Options) *hub {
 	return &hub{
+		opts:     opts,
+		outboxes: map[*outbox]bool{},
 		channels: map[string]map[*outbox]subscriber{},
 		patterns: map[string]map[*outbox]subscriber{},
 		sources:  map[topic]cache.Range{},
@@ -117,48 +121,6 @@ func (h *hub) receivers(channel string) int {
 		}
 	}
 	return n
-}
-
-// deliver queues a message for its subscribers. It never waits for one.
-func (h *hub) deliver(ctx context.Context, m message, version cache.Version) {
-	h.send(cache.Primary(publishPrimary), m, func(sub subscriber) (bool, error) {
-		if version <= sub.since {
-			return false, nil
-		}
-		return true, check(ctx, sub.session, cache.MayRead, cache.Primary(m.channel))
-	})
-}
-
-// serves reports whether the feed of a watched range delivers to the topics with a source.
-func serves(watched, source cache.Range) bool {
-	return watched == source || watched == cache.Primary(publishPrimary)
-}
-
-// send queues a message for the subscribers of a source that admit accepts. An error disconnects the subscriber.
-func (h *hub) send(source cache.Range, m message, admit func(subscriber) (bool, error)) {
-	send := func(t topic, header ...string) {
-		if !serves(source, h.sources[t]) {
-			return
-		}
-		push := proto.Push(append(proto.Strings(header...), proto.Bulk(m.payload))...)
-		for o, sub := range h.table(t)[t.name] {
-			switch ok, err := admit(sub); {
-			case errors.Is(err, cache.ErrPermission) && h.sources[t] != source: // notifications need no permission for their channel
-			case err != nil:
-				o.end(o.c.s.errorReply(err))
-			case ok:
-				o.push(push)
-			}
-		}
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	send(topic{name: m.channel}, "message", m.channel)
-	for pattern := range h.patterns {
-		if glob(pattern).matches(m.channel) {
-			send(topic{pattern, true}, "pmessage", pattern, m.channel)
-		}
-	}
 }
 
 // awaitFeed starts the watch if necessary and waits until it has begun. The caller must hold a pin.

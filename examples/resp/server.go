@@ -150,10 +150,11 @@ func New(c *cache.Cache, opts Options) (*Server, error) {
 	s.firstSlot = rand.Uint32()
 	s.recorded = newBoundedMap[string, time.Time](maxRecordedBytes, recordReuse)
 	s.blocked.keys = map[string]*awaitedKey{}
+	s.blocked.starved = make(chan struct{})
 	s.order.queues = map[keyHash][]*orderTicket{}
 	s.lua.Logger = s.log
 	s.commands, s.sentinel = commandTables()
-	s.channels, s.switches = newHub(), newHub()
+	s.channels, s.switches = newHub(&s.opts), newHub(&s.opts)
 	s.subscribers.counts = newBoundedMap[string, topicCounts](maxCountBytes, countReuse)
 	s.stats.init(s)
 	if opts.Registerer != nil {

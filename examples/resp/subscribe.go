@@ -2,12 +2,8 @@ package resp
 
 import (
 	"maps"
-	"net"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/memory"
@@ -15,8 +11,6 @@ import (
 )
 
 const (
-	// maxBacklog of undelivered messages disconnects a subscriber. It is Redis' default.
-	maxBacklog = 32 << 20
 	// maxTopics bounds the subscriptions of a connection. The Sentinel port needs no token and has
 	// one channel, so it allows only a few.
 	maxTopics         = 100_000
@@ -61,7 +55,7 @@ func subscribe(pattern bool) func(*conn, arguments) proto.Value {
 			}
 		}
 		for _, t := range topics {
-			if !c.topics[t] && c.subscriptions.Add(t.size()) != nil {
+			if !c.topics[t] && c.subscriptions.Await(c.s.ctx, c.s.opts.RequestTimeout, c.subscriptions.Used()+t.size()) != nil {
 				return proto.Error("OOM too many subscriptions on this server")
 			}
 			c.setSubscription(t, true, keyword(args[0]))
@@ -102,14 +96,18 @@ func (c *conn) unsubscribeAll() {
 // setSubscription adds or removes a subscription and, unless kind is empty, confirms it. Both
 // happen under the hub's lock, so no message precedes a subscribe or follows an unsubscribe.
 func (c *conn) setSubscription(t topic, on bool, kind string) {
-	if c.flush(); c.outbox == nil {
-		c.outbox, c.topics = &outbox{c: c, memory: c.newClaim()}, map[topic]bool{}
-		c.outbox.drained.L = &c.outbox.mu
-		c.outbox.resp3.Store(c.resp3)
+	if kind != "" && c.confirmed > memory.FreeBytes { // the flush waits until the client has read them
+		c.confirmed = 0
+		c.openOutput()
 	}
+	c.flush()
 	h := c.hub()
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if c.outbox == nil {
+		c.outbox, c.topics = newOutbox(c), map[topic]bool{}
+		h.outboxes[c.outbox] = true
+	}
 	switch table := h.table(t); {
 	case on && !c.topics[t]:
 		if table[t.name] == nil {
@@ -127,109 +125,16 @@ func (c *conn) setSubscription(t topic, on bool, kind string) {
 	}
 	h.noteChange(t)
 	if kind != "" {
-		c.outbox.push(proto.Push(proto.String(kind), proto.String(t.name), proto.Int(len(c.topics))))
+		confirmation := c.outbox.encode(proto.Push(proto.String(kind), proto.String(t.name), proto.Int(len(c.topics))))
+		c.confirmed += len(confirmation.head)
+		c.outbox.push(confirmation)
 	}
 }
 
-// outbox orders the output of a connection that other goroutines also write to. A goroutine
-// sends it, and exists only while there is something to send.
-type outbox struct {
-	c     *conn
-	resp3 atomic.Bool
-	pumps sync.WaitGroup
-
-	mu      sync.Mutex // protects the fields below
-	drained sync.Cond  // signaled after each write
-	queue   []byte
-	partial bool         // queue ends within a reply
-	delayed []byte       // messages that follow that reply
-	backlog int          // bytes of messages in queue and delayed
-	memory  memory.Claim // the backlog, and the messages that are being written
-	queued  int64        // bytes ever queued
-	sent    int64
-	pumping bool
-	ending  bool // disconnect once queue is sent
-	broken  bool
-}
-
-// push queues a message. It disconnects a subscriber that has fallen too far behind.
-func (o *outbox) push(v proto.Value) {
-	encoded := v.Append(nil, o.resp3.Load())
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	switch {
-	case o.broken || o.ending:
-	case o.backlog+len(encoded) > maxBacklog || o.memory.Add(len(encoded)) != nil:
-		o.broken = true
-		o.c.s.log.Warn("closing a Redis subscriber that does not keep up", "client", o.c.nc.RemoteAddr(), "bytes", o.backlog)
-		o.c.disconnect()
-	default:
-		o.backlog += len(encoded)
-		o.addMessage(encoded)
-	}
-}
-
-func (o *outbox) addMessage(encoded []byte) {
-	if o.partial {
-		o.delayed = append(o.delayed, encoded...)
-	} else {
-		o.add(encoded)
-	}
-}
-
-// end sends a last reply and disconnects.
-func (o *outbox) end(v proto.Value) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if !o.ending {
-		o.ending = true
-		o.addMessage(v.Append(nil, o.resp3.Load()))
-	}
-}
-
-// send queues replies and waits until they have been written. partial says that the last one continues.
-func (o *outbox) send(replies []byte, partial bool) error {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.add(replies)
-	if o.partial = partial; !partial {
-		o.add(o.delayed)
-		o.delayed = nil
-	}
-	for end := o.queued; o.sent < end; {
-		o.drained.Wait()
-	}
-	if o.broken {
-		return net.ErrClosed
-	}
-	return nil
-}
-
-func (o *outbox) add(b []byte) {
-	if o.queue, o.queued = append(o.queue, b...), o.queued+int64(len(b)); !o.pumping {
-		o.pumping = true
-		o.pumps.Go(o.pump)
-	}
-}
-
-func (o *outbox) pump() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for len(o.queue) > 0 {
-		batch, written := o.queue, max(o.backlog-len(o.delayed), 0)
-		o.queue = nil
-		o.backlog -= written
-		o.mu.Unlock()
-		_ = o.c.nc.SetWriteDeadline(time.Now().Add(stallTimeout))
-		err := o.c.write(batch)
-		o.mu.Lock()
-		o.memory.Shrink(written)
-		o.sent += int64(len(batch))
-		if ended := o.ending && len(o.queue) == 0 && !o.partial; err != nil || ended {
-			o.broken = true
-			o.c.disconnect()
-		}
-		o.drained.Broadcast()
-	}
-	o.pumping = false
+// closeOutbox ends an outbox that has no subscriptions.
+func (h *hub) closeOutbox(o *outbox) {
+	o.close()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.outboxes, o)
 }

@@ -181,10 +181,13 @@ func (t *txn) hold(bytes int) {
 	}
 }
 
-// writeMemory estimates the copies that a command makes of its arguments: in a collection or the transaction, and in the log.
+// writeCopies is how often a command copies its arguments: in a collection or the transaction, and in the log.
+const writeCopies = 2
+
+// writeMemory estimates those copies.
 func writeMemory(args arguments) (bytes int) {
 	for _, arg := range args {
-		bytes += 2*len(arg) + itemOverhead
+		bytes += writeCopies*len(arg) + itemOverhead
 	}
 	return bytes
 }

@@ -2,13 +2,10 @@ package proto
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/hex"
 	"fmt"
-	"io"
+	"slices"
 	"strings"
-
-	"github.com/distributedcache/cache/internal/poison"
 )
 
 const (
@@ -19,10 +16,6 @@ const (
 	maxInline = 64 << 10
 	// maxHeader bounds a line that holds a length.
 	maxHeader = 32
-	// minBuffer is all that a connection with small commands needs.
-	minBuffer = 1 << 10
-	// RetainedBuffer is the largest buffer that is kept between commands.
-	RetainedBuffer = 64 << 10
 )
 
 // ProtocolError reports malformed input. The stream cannot be parsed any further.
@@ -31,93 +24,28 @@ type ProtocolError string
 // Error returns the text that Redis uses.
 func (e ProtocolError) Error() string { return "Protocol error: " + string(e) }
 
-// Reader splits a stream into commands. Its buffer grows with the bytes that arrive, never with
-// the lengths that they claim. The zero Reader is ready once Limit is set.
+// Reader splits a stream into commands. Its buffer grows only when it is full, and then follows a
+// declared length by a few megabytes at most. The zero Reader is ready once Limit is set.
 type Reader struct {
 	// Limit is the largest command in bytes. It may change between commands.
 	Limit int
 
-	buf   []byte // buf[start:] has not been returned yet
-	start int
-	freed int  // buf[:freed] holds commands that are no longer valid
-	full  bool // the last read filled the buffer
+	buf     []byte // buf[start:] has not been returned yet
+	start   int
+	freed   int  // buf[:freed] holds commands that are no longer valid
+	full    bool // the last read filled the buffer
+	retired int  // bytes of earlier buffers that hold valid commands
 
 	// The state of an incomplete array, so that no byte is parsed twice. Offsets count from start.
 	parsed  int
 	missing int // arguments
+	need    int // the end of the argument that is arriving; 0 if its length is not known
 	spans   []span
 
 	args [][]byte // backs the results of Next
 }
 
 type span struct{ from, to uint32 }
-
-// Buffered returns the number of bytes that have been read but not returned.
-func (r *Reader) Buffered() int { return len(r.buf) - r.start }
-
-// Size returns the memory that the reader has once the next Fill has begun.
-func (r *Reader) Size() int {
-	return cmp.Or(r.nextBuffer(), cap(r.buf)) + max(cap(r.args), cap(r.spans))*argBytes
-}
-
-// Shed gives up the memory that is kept between commands, if there is no input.
-func (r *Reader) Shed() {
-	if len(r.buf) == 0 {
-		*r = Reader{Limit: r.Limit}
-	}
-}
-
-// Recycle invalidates the commands returned so far.
-func (r *Reader) Recycle() {
-	poison.Reset(r.buf[r.freed:r.start])
-	r.freed = r.start
-	clear(r.args)
-	r.args = r.args[:0]
-}
-
-// Release is Recycle that also reclaims their space in the buffer. It moves the remaining input.
-func (r *Reader) Release() {
-	r.Recycle()
-	rest := r.buf[r.start:]
-	switch {
-	case cap(r.buf) > RetainedBuffer && len(rest) < RetainedBuffer/2:
-		r.buf = append(make([]byte, 0, max(2*len(rest), minBuffer)), rest...)
-	case r.start > 0:
-		r.buf = r.buf[:copy(r.buf, rest)]
-	}
-	r.start, r.freed = 0, 0
-	const retainedArgs = 1024
-	if cap(r.args) > retainedArgs {
-		r.args = nil
-	}
-	if cap(r.spans) > retainedArgs && r.missing == 0 {
-		r.spans = nil
-	}
-}
-
-// nextBuffer returns the size of the buffer that Fill is about to allocate, or 0.
-func (r *Reader) nextBuffer() int {
-	busy := r.full && cap(r.buf) < RetainedBuffer
-	if len(r.buf) < cap(r.buf) && !busy {
-		return 0
-	}
-	doubled := min(2*r.Buffered(), max(r.Limit, r.Buffered())+RetainedBuffer)
-	return max(doubled, min(2*cap(r.buf), RetainedBuffer), minBuffer)
-}
-
-// Fill reads once from src. Commands returned earlier stay valid.
-func (r *Reader) Fill(src io.Reader) error {
-	if size := r.nextBuffer(); size > 0 {
-		r.buf = append(make([]byte, 0, size), r.buf[r.start:]...)
-		r.start, r.freed = 0, 0
-	}
-	n, err := src.Read(r.buf[len(r.buf):cap(r.buf)])
-	r.buf = r.buf[:len(r.buf)+n]
-	if r.full = len(r.buf) == cap(r.buf); n > 0 {
-		return nil // a lasting error is returned by the next read
-	}
-	return err
-}
 
 // Next returns the next command, or nil if more input is needed. The result is valid until Recycle.
 // Errors are of type ProtocolError.
@@ -173,12 +101,15 @@ func (r *Reader) array(in []byte) (int, error) {
 		case to+2 > r.Limit:
 			return 0, r.tooLarge()
 		case to+2 > len(in):
+			r.need = to + 2
 			return 0, nil
 		case in[to] != '\r' || in[to+1] != '\n':
 			return 0, ProtocolError("bulk string is longer than its declared length")
 		}
 		r.spans, r.parsed = append(r.spans, span{uint32(from), uint32(to)}), to+2
+		r.need = 0
 	}
+	r.args = slices.Grow(r.args, len(r.spans))
 	for _, s := range r.spans {
 		r.args = append(r.args, in[s.from:s.to:s.to])
 	}

@@ -168,6 +168,19 @@ func (v *Value) AppendInParts(buf []byte, resp3 bool, send func([]byte) []byte) 
 	return buf
 }
 
+// AppendMessageHead appends a push of some strings and a payload, up to where the bytes of the payload begin.
+func AppendMessageHead(buf []byte, resp3 bool, header []string, payloadBytes int) []byte {
+	marker := byte('*')
+	if resp3 {
+		marker = '>'
+	}
+	buf = appendHeader(buf, marker, int64(len(header)+1))
+	for _, word := range header {
+		buf = append(append(appendHeader(buf, '$', int64(len(word))), word...), "\r\n"...)
+	}
+	return appendHeader(buf, '$', int64(payloadBytes))
+}
+
 func appendBulk[T string | []byte](buf []byte, bulk T, send func([]byte) []byte) []byte {
 	for len(buf)+len(bulk) > PartBytes && send != nil {
 		fits := max(PartBytes-len(buf), 0)
