@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/memory"
 	"github.com/distributedcache/cache/examples/resp"
 	"github.com/distributedcache/cache/examples/server/instruments"
 	"github.com/distributedcache/cache/internal/base"
@@ -42,6 +43,7 @@ func exported(t *testing.T) map[string]string {
 	defer c.Close()
 	in := instruments.New()
 	in.Observe("/healthz", "GET", 200, time.Millisecond)
+	in.ObserveBudget(memory.NewBudget(memory.DefaultBytes))
 	in.Registry.MustRegister(libraryCollector())
 	redis, err := resp.New(c, resp.Options{Registerer: in.Registry})
 	if err != nil {

@@ -57,11 +57,15 @@ func newHTTPServer(h http.Handler, requestTimeout time.Duration, log *slog.Logge
 		Handler:           h,
 		ReadHeaderTimeout: readHeaderTimeout,
 		ReadTimeout:       readTimeout,
-		WriteTimeout:      readTimeout + max(requestTimeout, clusterTimeout) + sendTimeout,
+		WriteTimeout:      writeTimeout(requestTimeout),
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(quietProbes{log.Handler()}, slog.LevelWarn),
 	}
+}
+
+func writeTimeout(requestTimeout time.Duration) time.Duration {
+	return readTimeout + max(requestTimeout, clusterTimeout) + sendTimeout
 }
 
 // drain stops the servers: no new connections, requests under way may finish

@@ -69,22 +69,28 @@ func readReserving(w http.ResponseWriter, r *http.Request, limit int64) ([]byte,
 	if r.Pattern == keyPattern {
 		copies = 1
 	}
+	x := w.(*meteredWriter)
 	sizes := []int64{r.ContentLength}
 	if r.ContentLength < 0 { // only a body that turns out to be large counts as the largest
 		sizes = []int64{min(usualBytes, limit), limit}
 	}
 	var body bytes.Buffer
-	for _, size := range sizes {
-		more := size - int64(body.Len())
-		if err := reserve(w, r, copies*int(more)); err != nil {
+	for i, size := range sizes {
+		mayGrow := i+1 < len(sizes)
+		if err := x.reserveBody(r, copies*int(size), mayGrow); err != nil {
 			return nil, err
 		}
+		more := size - int64(body.Len())
 		body.Grow(int(max(r.ContentLength, 0)) + bytes.MinRead)
-		if n, err := body.ReadFrom(io.LimitReader(r.Body, more)); err != nil || n < more {
-			return body.Bytes(), err
+		n, err := body.ReadFrom(io.LimitReader(meteredBody{r.Body, x.account}, more))
+		if err != nil {
+			return nil, err
+		}
+		if n < more {
+			break
 		}
 	}
-	return body.Bytes(), nil
+	return body.Bytes(), x.reserveBody(r, copies*body.Len(), false) // no more than it has
 }
 
 // maxDiscarded is how many bytes of a refused body are read: eight times the largest batch. A client that sends

@@ -99,6 +99,7 @@ func serveAs(ctx context.Context, cfg config, book *logbook.Logs, p ports, start
 		runID: rand.Text(), heavy: make(chan struct{}, maxHeavyRequests), waits: make(chan struct{}, (cfg.maxConnections+1)/2),
 		invited: make(chan struct{}, 1), memory: memory.NewBudget(cmp.Or(cfg.requestMemoryMB<<20, memory.DefaultBytes)),
 	}
+	s.instruments.ObserveBudget(s.memory)
 	if err := s.prepare(ctx, p.rest.Addr()); err != nil {
 		return err
 	}

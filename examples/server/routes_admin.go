@@ -87,7 +87,8 @@ func readJSON(w http.ResponseWriter, r *http.Request, in any) error {
 	if err != nil {
 		return err
 	}
-	return strictjson.Decode(body, in)
+	const maxListEntries = 1024 // far more than any route accepts
+	return strictjson.DecodeLimited(body, in, maxListEntries)
 }
 
 // The next functions make routes of methods of the cache.

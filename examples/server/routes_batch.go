@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/memory"
@@ -29,9 +28,9 @@ type itemsJSON struct {
 func (s *server) multiGet(w http.ResponseWriter, r *http.Request) error {
 	q := parseQuery(r, "encoding", "consistency", "max_staleness")
 	encoded, opts := q.base64(), q.consistency()
-	return s.batch(w, r, q, func(ctx context.Context, body []byte) (any, error) {
+	return s.batch(w, r, q, func(ctx context.Context, claim *memory.Claim, body []byte) (any, error) {
 		var in multiGetJSON
-		if err := strictjson.Decode(body, &in); err != nil {
+		if err := strictjson.DecodeLimited(body, &in, s.batchOps()); err != nil {
 			return nil, err
 		}
 		keys, err := in.check(s.batchOps())
@@ -39,29 +38,26 @@ func (s *server) multiGet(w http.ResponseWriter, r *http.Request) error {
 			return nil, err
 		}
 		s.places.note(w, keys[0])
-		var items []itemJSON
-		err = readWithin(ctx, w, func(claim *memory.Claim) (err error) {
-			items, err = readItems(ctx, s.storeOf(r), claim, keys, opts, encoded)
-			return err
-		})
+		items, err := readItems(ctx, s.storeOf(r), claim, keys, opts, encoded)
 		return itemsJSON{items, strictjson.Warning(in.Keys...)}, err
 	})
 }
 
 // batch answers with what do returns for the body of a heavy request, if its parameters have no fault. The body must arrive
 // within the request timeout, if that is sooner than readTimeout: with the default of 5 s the largest batch, 8 MiB, needs 1.6 MiB/s.
-func (s *server) batch(w http.ResponseWriter, r *http.Request, q *query, do func(context.Context, []byte) (any, error)) error {
+func (s *server) batch(w http.ResponseWriter, r *http.Request, q *query, do func(context.Context, *memory.Claim, []byte) (any, error)) error {
 	if q.err != nil {
 		return q.err
 	}
-	if s.requestTimeout < readTimeout {
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(s.requestTimeout)) // without a connection there is none
+	if x := w.(*meteredWriter); s.requestTimeout < x.bodyTimeout {
+		x.bodyTimeout = s.requestTimeout
+		x.restartBodyTimeout()
 	}
 	body, err := readBody(w, r, maxJSONBytes)
 	if err != nil {
 		return err
 	}
-	return s.heavily(w, r, func(ctx context.Context) (any, error) { return do(ctx, body) })
+	return s.heavily(w, r, func(ctx context.Context, claim *memory.Claim) (any, error) { return do(ctx, claim, body) })
 }
 
 // check returns the keys if all of them may be asked for.
@@ -162,7 +158,7 @@ func (s *server) multiPut(w http.ResponseWriter, r *http.Request) error {
 	encoded := q.base64()
 	id, err := requestID(r)
 	q.fail(err)
-	return s.batch(w, r, q, func(ctx context.Context, body []byte) (any, error) {
+	return s.batch(w, r, q, func(ctx context.Context, _ *memory.Claim, body []byte) (any, error) {
 		ops, in, err := decodeBatch(body, encoded, s.batchOps())
 		if err != nil {
 			return nil, err
@@ -191,7 +187,7 @@ func (s *server) multiPut(w http.ResponseWriter, r *http.Request) error {
 // values that name none.
 func decodeBatch(body []byte, encoded bool, limit int) (ops []cache.Op, in multiPutJSON, err error) {
 	if !in.readCompact(body, limit) {
-		if err := strictjson.Decode(body, &in); err != nil {
+		if err := strictjson.DecodeLimited(body, &in, limit); err != nil {
 			return nil, in, err
 		}
 	}

@@ -1,11 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/flagvalue"
+	"github.com/distributedcache/cache/examples/memory"
 	"github.com/distributedcache/cache/examples/server/watchpage"
 )
 
@@ -58,36 +60,55 @@ func (s *server) changes(w http.ResponseWriter, r *http.Request) error {
 			return refusedf(cache.ErrOverloaded, "too many waiting watch requests (limit %d, half of --max-connections)", cap(s.waits))
 		}
 	}
+	var out changesJSON
+	err := readWithin(w, r, func(claim *memory.Claim) (err error) {
+		out, err = s.readChanges(r, read, claim, encoded)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	out.Warning = q.warning()
+	s.writeHeavy(w, out)
+	return nil
+}
+
+// readChanges reads a page, which ends early if memory is short. If not even the first event fits, it sets the cursor of
+// read to where the next attempt finds that event.
+func (s *server) readChanges(r *http.Request, read *watchpage.Request, claim *memory.Claim, encoded bool) (changesJSON, error) {
 	leave := func() {}
 	defer func() { leave() }()
-	read.Enter = func() error { // requests that wait take no place
+	attempt, events := *read, []eventJSON{}
+	attempt.Enter = func() error { // requests that wait take no place
 		_, free, err := s.enterHeavy(r)
 		if err == nil {
 			leave = free
 		}
 		return err
 	}
-	page, err := watchpage.Read(r.Context(), s.storeOf(r), read)
+	attempt.Keep = func(e cache.Event) error {
+		event := newEventJSON(e, encoded, read.KeysOnly)
+		err := claim.Add(event.memory())
+		if err == nil {
+			events = append(events, event)
+		}
+		return err
+	}
+	page, err := watchpage.Read(r.Context(), s.storeOf(r), &attempt)
 	if err != nil {
-		return err
+		read.Cursor = cmp.Or(page.Next, read.Cursor)
+		return changesJSON{}, err
 	}
-	out := changesJSON{Events: make([]eventJSON, len(page.Events)), NextCursor: page.Next, Current: page.Current, Warning: q.warning()}
-	needed := 0
-	for i, e := range page.Events {
-		out.Events[i] = eventJSON{
-			Kind: e.Kind.String(), itemJSON: newItemJSON(e.Item, encoded, read.KeysOnly || e.Kind != cache.EventPut), More: e.More, Cursor: e.Cursor(),
-		}
-		if !e.End.IsZero() {
-			end := partsOf(e.End)
-			out.Events[i].End, out.Events[i].EndPrimary, out.Events[i].EndSecondary = e.End.String(), end.Primary, end.Secondary
-		}
-		needed += out.Events[i].memory()
+	return changesJSON{Events: events, NextCursor: page.Next, Current: page.Current}, nil
+}
+
+func newEventJSON(e cache.Event, encoded, keysOnly bool) eventJSON {
+	out := eventJSON{Kind: e.Kind.String(), itemJSON: newItemJSON(e.Item, encoded, keysOnly || e.Kind != cache.EventPut), More: e.More, Cursor: e.Cursor()}
+	if !e.End.IsZero() {
+		end := partsOf(e.End)
+		out.End, out.EndPrimary, out.EndSecondary = e.End.String(), end.Primary, end.Secondary
 	}
-	if err := reserve(w, r, needed); err != nil {
-		return err
-	}
-	s.writeHeavy(w, out)
-	return nil
+	return out
 }
 
 // wait returns how long a request waits for changes.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/memory"
 )
 
 // countJSON is the response of /api/count.
@@ -40,7 +41,7 @@ func (s *server) count(w http.ResponseWriter, r *http.Request) error {
 		return q.err
 	}
 	s.places.noteRange(w, rng)
-	return s.heavily(w, r, func(ctx context.Context) (any, error) {
+	return s.heavily(w, r, func(ctx context.Context, _ *memory.Claim) (any, error) {
 		n, err := s.storeOf(r).Count(ctx, rng, opts...)
 		return countJSON{n, q.warning()}, err
 	})
@@ -57,7 +58,7 @@ func (s *server) primaries(w http.ResponseWriter, r *http.Request) error {
 	if q.err != nil {
 		return q.err
 	}
-	return s.heavily(w, r, func(ctx context.Context) (any, error) {
+	return s.heavily(w, r, func(ctx context.Context, claim *memory.Claim) (any, error) {
 		out, last := primariesJSON{Primaries: []primaryJSON{}, Warning: q.warning()}, cache.Key{}
 		for primary, err := range s.storeOf(r).Primaries(ctx, rng, opts...) {
 			if err != nil {
@@ -69,6 +70,9 @@ func (s *server) primaries(w http.ResponseWriter, r *http.Request) error {
 			}
 			last = cache.K(primary, "")
 			out.Primaries = append(out.Primaries, primaryJSON{last.String(), partsOf(last).Primary})
+			if err := claim.Add(itemOverhead + 2*jsonCopies*len(primary)); err != nil { // it is sent in two forms
+				return nil, err
+			}
 		}
 		return out, nil
 	})

@@ -38,10 +38,10 @@ func (s *server) getKey(w http.ResponseWriter, r *http.Request, key cache.Key) e
 	if q.err != nil {
 		return q.err
 	}
-	ctx, cancel := s.bound(r)
-	defer cancel()
 	var item cache.Item
-	err := readWithin(ctx, w, func(claim *memory.Claim) error {
+	err := readWithin(w, r, func(claim *memory.Claim) error {
+		ctx, cancel := s.bound(r)
+		defer cancel()
 		found, err := s.storeOf(r).Get(ctx, key, opts...)
 		bytes := len(found.Value)
 		if encoded {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/examples/memory"
 )
 
 const defaultPageItems = 100
@@ -110,9 +111,8 @@ func (s *server) page(w http.ResponseWriter, r *http.Request, q *query, rng cach
 		return q.err
 	}
 	s.places.noteRange(w, rng)
-	return s.heavily(w, r, func(ctx context.Context) (any, error) {
+	return s.heavily(w, r, func(ctx context.Context, claim *memory.Claim) (any, error) {
 		out, last, bytes := pageJSON{Items: []itemJSON{}, Warning: q.warning()}, cache.Item{}, 0
-		needed := 0
 		for item, err := range s.storeOf(r).RangeScan(ctx, rng, opts...) {
 			if err != nil {
 				return nil, err
@@ -124,9 +124,11 @@ func (s *server) page(w http.ResponseWriter, r *http.Request, q *query, rng cach
 			}
 			out.Items = append(out.Items, newItemJSON(item, encoded, keysOnly))
 			last = item
-			needed += out.Items[len(out.Items)-1].memory()
+			if err := claim.Add(out.Items[len(out.Items)-1].memory()); err != nil {
+				return nil, err
+			}
 		}
-		return out, reserve(w, r, needed)
+		return out, nil
 	})
 }
 

@@ -45,7 +45,7 @@ const (
 	// maxMultiGetBytes bounds the values of one multiget answer.
 	maxMultiGetBytes = 8 << 20
 	// maxHeavyRequests is how many batches and scans run at once; further ones
-	// wait. It bounds the pages that have been read but do not count against the budget yet.
+	// wait. It bounds the items that have been read but do not count against the budget yet.
 	maxHeavyRequests = 64
 )
 
@@ -172,8 +172,8 @@ func (s *server) handler() http.Handler {
 	routes := s.routes()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		start := time.Now()
-		sw := &meteredWriter{StatusWriter: instruments.StatusWriter{ResponseWriter: w}, s: s, memory: s.memory.NewClaim()}
-		defer sw.memory.Release()
+		sw := s.meter(w)
+		defer sw.close()
 		r = keyInQuery(r)
 		r.RemoteAddr = s.proxies.Client(r)
 		rt := findRoute(routes, r)
@@ -470,6 +470,7 @@ func (s *server) timeoutOf(r *http.Request) time.Duration {
 func (c *config) reportTimeout() time.Duration { return max(c.requestTimeout, defaultRequestTimeout) }
 
 // enterHeavy waits for a place among the heavy requests. ctx is that of bound, until leave.
+// Memory comes first: a request may hold memory while it waits here, but waits for neither memory nor its client while it has a place.
 func (s *server) enterHeavy(r *http.Request) (ctx context.Context, leave func(), err error) {
 	ctx, cancel := s.bound(r)
 	select {
@@ -481,22 +482,30 @@ func (s *server) enterHeavy(r *http.Request) (ctx context.Context, leave func(),
 	}
 }
 
-// heavily answers with what do returns, when there is a place among the heavy requests.
-func (s *server) heavily(w http.ResponseWriter, r *http.Request, do func(ctx context.Context) (any, error)) error {
-	ctx, leave, err := s.enterHeavy(r)
-	if err != nil {
+// heavily answers with what do returns, when there is a place among the heavy requests. do adds what it keeps to the claim, and
+// runs again if it fails with memory.ErrFull.
+func (s *server) heavily(w http.ResponseWriter, r *http.Request, do func(context.Context, *memory.Claim) (any, error)) error {
+	var response any
+	err := readWithin(w, r, func(claim *memory.Claim) error {
+		ctx, leave, err := s.enterHeavy(r)
+		if err != nil {
+			return err
+		}
+		defer leave()
+		out, err := do(ctx, claim)
+		if err == nil {
+			response = out
+		}
 		return err
-	}
-	defer leave()
-	out, err := do(ctx)
+	})
 	if err == nil {
-		s.writeHeavy(w, out)
+		s.writeHeavy(w, response)
 	}
 	return err
 }
 
-// writeHeavy sends the answer of a request that occupies one of the few heavy places.
-// It keeps the place and its memory, so a client that reads slowly is cut off after the request timeout.
+// writeHeavy sends the answer of a heavy request. It keeps its memory, so a client that reads slowly is cut off after the
+// request timeout.
 func (s *server) writeHeavy(w http.ResponseWriter, v any) {
 	// Without a connection, as in tests, there are no deadlines and no slow client.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(s.requestTimeout))

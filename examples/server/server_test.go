@@ -224,7 +224,7 @@ func (d *deadlines) SetReadDeadline(at time.Time) error  { d.read = at; return n
 func (d *deadlines) SetWriteDeadline(at time.Time) error { d.write = at; return nil }
 
 // The read timeout ends with the request, or it would end the work. A client that reads
-// slowly must not keep a heavy place.
+// slowly must not keep the memory of a heavy request.
 func TestDeadlinesOfRequests(t *testing.T) {
 	a := newAPI(t, nil)
 	for _, c := range []struct {

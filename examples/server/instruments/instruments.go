@@ -10,6 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/distributedcache/cache/examples/memory"
 )
 
 // Instruments count requests. The registry is this server's own and also holds
@@ -37,6 +39,22 @@ func New() *Instruments {
 	in.Registry.MustRegister(in.requests, in.duration,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return in
+}
+
+// ObserveBudget exports the state of the memory that requests share. Call it once.
+func (in *Instruments) ObserveBudget(budget *memory.Budget) {
+	gauge := func(name, help string, value func(memory.Stats) int) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(value(budget.Stats())) })
+	}
+	in.Registry.MustRegister(
+		gauge("cache_request_memory_limit_bytes", "The value of --request-memory-mb.", func(s memory.Stats) int { return s.Size }),
+		gauge("cache_request_memory_used_bytes", "Memory that HTTP and Redis requests hold.", func(s memory.Stats) int { return s.Used }),
+		gauge("cache_request_memory_waiting", "Requests that wait for memory.", func(s memory.Stats) int { return s.Waiting }),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "cache_request_memory_closed_total",
+			Help: "Stalled connections that were closed because other requests needed their memory.",
+		}, func() float64 { return float64(budget.Stats().Closed) }),
+	)
 }
 
 // Handler serves GET /metrics and nothing else.

@@ -18,13 +18,8 @@ func plain(data []byte) bool {
 	for i := 0; i < len(data); i++ {
 		switch data[i] {
 		case '"':
-			start := i + 1
-			for i++; data[i] != '"'; i++ {
-				if data[i] == '\\' {
-					i++
-				}
-			}
-			last = data[start:i]
+			end := endOfString(data, i)
+			last, i = data[i+1:end], end
 		case ':':
 			seen := names[depth-1]
 			if len(seen) == maxFields || slices.ContainsFunc(last, func(c byte) bool { return (c < 'a' || c > 'z') && c != '_' }) ||

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"reflect"
 	"slices"
 	"strconv"
@@ -33,7 +34,10 @@ func invalidf(format string, args ...any) error {
 // sender thought must not be applied: unknown, misspelt and duplicate names,
 // nulls, trailing data, excess depth and text that is not Unicode are refused.
 // An error matches cache.ErrInvalid and has the line, the column and a path such as ops[17].value.
-func Decode(data []byte, dst any) error {
+func Decode(data []byte, dst any) error { return DecodeLimited(data, dst, math.MaxInt) }
+
+// DecodeLimited is Decode that refuses a list of more than maxEntries with cache.ErrTooLarge, before it allocates anything for it.
+func DecodeLimited(data []byte, dst any, maxEntries int) error {
 	data = bytes.TrimPrefix(data, []byte("\xef\xbb\xbf")) // some editors and shells begin files with it
 	if len(data) > 1 && (data[0] == 0 || data[1] == 0 || data[0] >= 0xfe && data[1] >= 0xfe) {
 		return invalidf("the JSON is encoded as UTF-16; use UTF-8")
@@ -43,6 +47,9 @@ func Decode(data []byte, dst any) error {
 	}
 	if f := check(data); f != nil {
 		return f.in(data)
+	}
+	if name, entries := longList(data, maxEntries); entries > 0 {
+		return fmt.Errorf("%w: %.100s has %d entries; the limit is %d", cache.ErrTooLarge, name, entries, maxEntries)
 	}
 	err := newReader(data).Decode(dst)
 	if err == nil {

@@ -2,6 +2,7 @@ package strictjson
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -40,5 +41,18 @@ func TestErrorsHaveAPosition(t *testing.T) {
 	}
 	if err := Decode([]byte("{\"ops\": [\n{"), new(batch)); err == nil || !strings.Contains(err.Error(), "unexpected end of JSON (line 2") {
 		t.Errorf("truncated input: %v", err)
+	}
+}
+
+func TestLongList(t *testing.T) {
+	for body, want := range map[string]string{
+		`{"a":[1,2],"b":[1,2],"c":"[,,,]\",,"}`:     " 0",
+		`{"a":[{"x":1,"y":2,"z":3},{}],"b":[]}`:     " 0",
+		`{"a":[1,2],"b":[{"x":1},{"x":2},{"x":3}]}`: "b 3",
+		`{"a":[{"inner":["","","",""]}]}`:           "inner 4",
+	} {
+		if name, entries := longList([]byte(body), 2); fmt.Sprintf("%s %d", name, entries) != want {
+			t.Errorf("%s: %q has %d entries, want %q", body, name, entries, want)
+		}
 	}
 }

@@ -34,6 +34,9 @@ type Request struct {
 	Stop context.Context
 	// Enter is called before the first event is kept, as the page takes memory from then on.
 	Enter func() error
+	// Keep, unless nil, is called for each event that the page is about to take. An error ends the page before the event. If that
+	// is the first one, Read returns the error, and a page with only the cursor from which to read again.
+	Keep func(cache.Event) error
 }
 
 // Page is a part of what a watch reports.
@@ -86,6 +89,7 @@ type pager struct {
 	timer    *time.Timer // ends the watch
 	bytes    int
 	caughtUp bool // all changes up to the latest event were reported
+	refused  bool // by Keep
 }
 
 // add takes in an event, and reports whether the page is complete.
@@ -110,6 +114,12 @@ func (p *pager) add(e cache.Event) (full bool, _ error) {
 	if p.bytes += e.Item.Key.Bytes() + len(e.Item.Value); p.bytes > p.MaxBytes && len(p.Events) > 0 {
 		return true, nil // the next page begins with the event
 	}
+	if p.Keep != nil {
+		if err := p.Keep(e); err != nil {
+			p.refused = true
+			return false, err
+		}
+	}
 	if e.Kind == cache.EventReset {
 		p.caughtUp = false
 	}
@@ -126,6 +136,8 @@ func (p *pager) result(ctx context.Context, last cache.Event, err error) (Page, 
 	switch {
 	case err == nil, len(p.Events) > 0, over && p.Current != 0:
 		return p.Page, nil
+	case p.refused:
+		return Page{Next: p.Next}, err
 	case over && p.Cursor != "" && last.Cursor() != "" && last.Cursor() != p.Cursor: // it has passed over changes of other keys
 		return Page{Next: last.Cursor()}, nil
 	case over:
