@@ -143,10 +143,10 @@ func startCluster(t testing.TB, server string, size int, withTLS bool, flags ...
 		flags = append(flags, "--expect=3", "--seeds", address(0)+","+address(3)+","+address(6))
 	}
 	for i := range size {
-		cmd := exec.Command(server, slices.Concat(flags, []string{
+		cmd := exec.Command(server, slices.Concat([]string{
 			"--log-dir=", "--monitoring=false", "--request-timeout=1m", fmt.Sprint("--data-dir=data", i),
 			fmt.Sprint("--port=", ports[3*i]), fmt.Sprint("--redis-port=", ports[3*i+1]), fmt.Sprint("--redis-sentinel-port=", ports[3*i+2]),
-		})...)
+		}, flags)...)
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOGC=") // as deployed, whatever the build uses
 		c.nodes = append(c.nodes, &node{startProcess(t, cmd), address(3*i + 1), address(3*i + 2), address(3 * i)})
 	}

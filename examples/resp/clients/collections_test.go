@@ -86,7 +86,7 @@ func BenchmarkCollectionSizes(b *testing.B) {
 // BenchmarkAuditedQueue prints the CPU time of a push or pop with the audit log, from one machine and from forty.
 func BenchmarkAuditedQueue(b *testing.B) {
 	const connections, rounds = 40, 250
-	c := startCluster(b, cmp.Or(*historyServer, buildServer(b)), 1, false, "--auth", "--audit-dir", b.TempDir())
+	c := startCluster(b, cmp.Or(*checkedServer, buildServer(b)), 1, false, "--auth", "--audit-dir", b.TempDir())
 	for _, machines := range []int{1, connections, 1, connections} {
 		before, _ := c.usage()
 		var clients sync.WaitGroup

@@ -31,7 +31,7 @@ import (
 var (
 	historyFamilies = flag.Int("families", 30, "families of keys in each concurrent Redis history")
 	historySize     = flag.Int("servers", 3, "servers in the cluster of concurrent Redis histories")
-	historyServer   = flag.String("server", "", "check the histories of this server program instead of a new build")
+	checkedServer   = flag.String("server", "", "run the checkers against this server program instead of a new build")
 )
 
 const (
@@ -334,10 +334,7 @@ func describeOperations(operations []porcupine.Operation) string {
 
 func TestConcurrentHistoriesAreLinearizable(t *testing.T) {
 	testkit.CITier(t)
-	server := *historyServer
-	if server == "" {
-		server = buildServer(t)
-	}
+	server := serverUnderTest(t)
 	for _, size := range []int{1, *historySize} {
 		for _, hard := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%d servers, audit log and kills %t", size, hard), func(t *testing.T) {
@@ -352,6 +349,13 @@ func TestConcurrentHistoriesAreLinearizable(t *testing.T) {
 			})
 		}
 	}
+}
+
+func serverUnderTest(t *testing.T) string {
+	if *checkedServer != "" {
+		return *checkedServer
+	}
+	return buildServer(t)
 }
 
 // buildFaultyServer builds the server with a text in one of its files replaced.
