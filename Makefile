@@ -31,7 +31,7 @@ test-long: ## the long tier: slow tests, upgrades, the race detector, fuzzing an
 	.ci/run long
 
 race: ## the tests under the race detector
-	.ci/run race race_all
+	.ci/run race race_all race_ports
 
 lint: ## gofmt, go vet, go mod tidy and staticcheck
 	.ci/run tools format vet lint
