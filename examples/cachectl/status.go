@@ -143,6 +143,8 @@ func (v *view) summary() string {
 		state = fmt.Sprintf("%d without a leader, %d under-replicated", leaderless, missing)
 	} else if !reads {
 		state = "not served by every node"
+	} else if !v.Health.OK {
+		state = "some nodes impaired"
 	}
 	work := map[bool]string{true: "ok", false: "DEGRADED"}
 	if a := v.Archive; !a.LastBase.IsZero() && !a.Conflict {

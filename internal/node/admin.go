@@ -140,7 +140,7 @@ func (n *Node) health(ctx context.Context) base.Health {
 	if n.audit != nil && n.cfg.Audit.Strict && n.audit.Err() != nil { // the alert says why
 		h.Reads, h.Writes = false, false
 	}
-	h.OK = h.Reads && h.Writes
+	h.OK = h.Reads && h.Writes && !n.outOfDescriptors.Load() // the alert says why
 	if n.member != nil && h.Reads {
 		n.askShards(ctx, &h)
 	}

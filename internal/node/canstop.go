@@ -48,6 +48,10 @@ const (
 	restartCheckWait = 1500 * time.Millisecond
 	// restartCheckTimeout bounds the preflight itself, like a call of a key provider.
 	restartCheckTimeout = 30 * time.Second
+	// restartCheckLifetime is how long a result is reused, which limits the calls of a key provider.
+	restartCheckLifetime = time.Second
+	// missedCheckLifetime replaces it for a result that came too late for its caller, so that one who polls gets it.
+	missedCheckLifetime = 10 * time.Second
 )
 
 // restartChecks runs the preflights of an open node, one at a time.
@@ -65,7 +69,7 @@ type restartCheck struct {
 	expires  time.Time
 }
 
-// current reports whether the check is running, or recent. The result of a slow one lasts longer, so that a caller who polls gets it.
+// current reports whether the check is running, or recent.
 func (c *restartCheck) current() bool {
 	select {
 	case <-c.done:
@@ -113,5 +117,9 @@ func (n *Node) runRestartCheck(check *restartCheck) {
 	if len(reasons) > 0 {
 		check.obstacle = n.id + " would not start again: " + strings.ReplaceAll(strings.Join(reasons, "; "), "\n", "; ")
 	}
-	check.expires = time.Now().Add(max(time.Second, 10*time.Since(began)))
+	lifetime := restartCheckLifetime
+	if time.Since(began) >= restartCheckWait {
+		lifetime = missedCheckLifetime
+	}
+	check.expires = time.Now().Add(lifetime)
 }
