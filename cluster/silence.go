@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/distributedcache/cache/internal/alerting"
@@ -33,6 +34,30 @@ const (
 	memberUnknown
 )
 
+// reach remembers when this node was cut off. Its connections come back one by one, and the last ones say nothing about their members.
+type reach struct {
+	mu           sync.Mutex // a leaf lock; protects the fields below
+	lastMinority time.Time
+	majorityFrom time.Time // zero while this node is not connected to a majority
+}
+
+// note takes in the present state. It reports whether this node has lately reached only a minority, and whether it has been connected
+// to a majority for long enough to judge the others.
+func (r *reach) note(minority, majority bool) (wasCutOff, inMajority bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := time.Now()
+	if minority {
+		r.lastMinority = now
+	}
+	if !majority {
+		r.majorityFrom = time.Time{}
+	} else if r.majorityFrom.IsZero() {
+		r.majorityFrom = now
+	}
+	return now.Sub(r.lastMinority) < heardTimeout, majority && now.Sub(r.majorityFrom) >= stableTime
+}
+
 // judgeMembers returns a verdict on each other member, and whether this node reaches fewer than half of those that it watches.
 func (c *Cluster) judgeMembers() (verdicts map[string]silenceVerdict, minority bool) {
 	view, watched := c.lastGossip.Load(), c.watchedMembers()
@@ -47,7 +72,7 @@ func (c *Cluster) judgeMembers() (verdicts map[string]silenceVerdict, minority b
 		}
 	}
 	minority = 2*reached < len(watched)+1
-	inMajority := 2*connected > len(watched)+1
+	wasCutOff, inMajority := c.reach.note(minority, 2*connected > len(watched)+1)
 	verdicts = map[string]silenceVerdict{}
 	for _, id := range c.Members() {
 		runs, refused := c.presence.signsOf(id)
@@ -61,7 +86,7 @@ func (c *Cluster) judgeMembers() (verdicts map[string]silenceVerdict, minority b
 			verdicts[id] = memberHalfConnected
 		case runs:
 			verdicts[id] = memberUnreached
-		case minority && !refused:
+		case wasCutOff && !refused:
 			verdicts[id] = memberUnknown
 		default:
 			verdicts[id] = memberDown
