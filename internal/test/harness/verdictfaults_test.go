@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/mux"
@@ -99,9 +100,13 @@ func (v *verdicts) loseLargePackets(at, _ int) {
 type losableKey struct {
 	testkit.Keys
 	gone atomic.Bool
+	slow atomic.Bool
 }
 
 func (k *losableKey) Unwrap(ctx context.Context, wrapped []byte) ([]byte, error) {
+	if k.slow.Load() {
+		time.Sleep(500 * time.Millisecond)
+	}
 	if k.gone.Load() {
 		return nil, fmt.Errorf("%w: the master key does not exist", base.ErrInvalid)
 	}

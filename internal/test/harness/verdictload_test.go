@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -127,4 +128,23 @@ func (v *verdicts) writableShards(attempts int) map[int]bool {
 		time.Sleep(time.Second)
 	}
 	return writable
+}
+
+// offer starts large writes at a rate, on all nodes in turn and without waiting for their results. It returns how many succeeded per second.
+func (v *verdicts) offer(perSecond int, duration time.Duration) int {
+	var (
+		writers sync.WaitGroup
+		done    atomic.Int64
+	)
+	end := time.Now().Add(duration)
+	for i := 0; time.Now().Before(end); i++ {
+		writers.Go(func() {
+			if v.write(v.up(i%v.cfg.Nodes), i/v.cfg.Nodes%v.cfg.Shards, len(v.noise)) == nil && time.Now().Before(end) {
+				done.Add(1)
+			}
+		})
+		time.Sleep(time.Second / time.Duration(perSecond))
+	}
+	writers.Wait()
+	return int(done.Load()) / int(duration.Seconds())
 }

@@ -162,6 +162,38 @@ func (v *verdicts) checkAlerts() {
 	}
 }
 
+// checkRecovery repairs the network link by link, as it returns in practice. The node that was cut off must become ready, and
+// must not have blamed the others at any time.
+func (v *verdicts) checkRecovery() {
+	at := v.injected[0].at
+	v.Net.SetDialFault(v.Address(at), v.Address((at+1)%v.cfg.Nodes), unaffected)
+	time.Sleep(3 * time.Second)
+	v.Net.Heal()
+	time.Sleep(recoveryTime)
+	if health, err := v.adviser(v.up(at)).Health(v.t.Context()); err != nil || !health.Reads {
+		v.violate(ruleReady, "%v after the repair, the health of node-%d is %+v, %v", recoveryTime, at, health, err)
+	}
+	time.Sleep(failingTime)
+	for _, complaint := range v.takeComplaints() {
+		if blamed := silentAlert.FindStringSubmatch(complaint); blamed != nil && !v.faulty[v.indexOf(blamed[1])] {
+			v.violate(ruleBlame, "%s", complaint)
+		}
+	}
+}
+
+// recoveryTime is how soon a node must be ready after a repair.
+const recoveryTime = 5 * time.Second
+
+var silentAlert = regexp.MustCompile(`raised node_silent:(node-\d+)`)
+
+func (v *verdicts) takeComplaints() []string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	complaints := v.complaints
+	v.complaints = nil
+	return complaints
+}
+
 // checkQuiet is for a cluster that has had no fault.
 func (v *verdicts) checkQuiet() {
 	v.eachRunning(func(at int) {
@@ -172,11 +204,7 @@ func (v *verdicts) checkQuiet() {
 			v.violate(ruleQuiet, "node-%d: %v %s", at, err, listProblems(d))
 		}
 	})
-	v.mu.Lock()
-	complaints := v.complaints
-	v.complaints = nil
-	v.mu.Unlock()
-	for _, complaint := range complaints {
+	for _, complaint := range v.takeComplaints() {
 		v.violate(ruleQuiet, "%s", complaint)
 	}
 }

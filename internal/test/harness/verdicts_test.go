@@ -211,10 +211,12 @@ func verdictScenarios() map[string]func(*verdicts) {
 		"restart without DNS": func(v *verdicts) {
 			v.suffer(faultNamed("no name service", v.leaderFirst()[1], nodeRestarted))
 			v.followAdvice()
+			v.checkRecovery()
 		},
 		"rejecting egress rule": func(v *verdicts) {
 			v.suffer(faultNamed("dials out rejected", v.leaderFirst()[1], connectionsCut))
 			v.followAdvice()
+			v.checkRecovery()
 		},
 		"followers accept no new connections": func(v *verdicts) {
 			nodes := v.leaderFirst()
@@ -222,7 +224,12 @@ func verdictScenarios() map[string]func(*verdicts) {
 			v.restartIfApproved(nodes[0])
 		},
 		"master key gone": func(v *verdicts) {
+			v.masterKeys[1].slow.Store(true)
+			if check, err := v.up(0).CanStop(v.t.Context(), "node-1"); err != nil || !check.OK {
+				v.t.Errorf("while the key is there: %+v, %v", check, err)
+			}
 			v.inject(faultNamed("master key gone", 1, connectionsKept))
+			time.Sleep(2 * time.Second) // the approval must not be reused
 			v.restartIfApproved(1)
 		},
 		"drain beside a dead node": func(v *verdicts) {
@@ -327,6 +334,36 @@ func TestVerdictsWithoutFaults(t *testing.T) {
 			v.mustHold()
 		}))
 	}
+}
+
+// TestOverloadedNodesStayReady offers at least twice the writes that the network can carry. A load balancer that removed a node
+// now would only push its load onto the others.
+func TestOverloadedNodesStayReady(t *testing.T) {
+	testkit.LongTier(t)
+	if testkit.Simulate(t, TestOverloadedNodesStayReady) {
+		return
+	}
+	v := newVerdicts(t, testkit.Rand(t), 3)
+	const bandwidth = 1 << 20
+	v.Net.SetBandwidth(bandwidth)
+	capacity := bandwidth / (2 * len(v.noise)) // the leader sends each value to two followers
+	var probes sync.WaitGroup
+	for _, at := range v.running() {
+		probes.Go(func() {
+			for end := time.Now().Add(faultTime); time.Now().Before(end); time.Sleep(time.Second) {
+				if health, err := v.up(at).Health(t.Context()); err != nil || !health.Reads {
+					v.violate(ruleReady, "the health of node-%d is %+v, %v", at, health, err)
+				}
+			}
+		})
+	}
+	carried := v.offer(2*capacity, faultTime)
+	probes.Wait()
+	t.Logf("%d of %d writes per second succeeded", carried, 2*capacity)
+	if carried > capacity {
+		t.Errorf("%d writes per second succeeded, so the load was not twice the capacity", carried)
+	}
+	v.mustHold()
 }
 
 // liar is an adviser with the mistakes that the rules forbid.
