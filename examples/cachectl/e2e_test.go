@@ -189,7 +189,7 @@ func (s *servers) failures(ctl func(...string) result) {
 	s.end(2, syscall.SIGKILL)
 	// Right after its end the others have only seen connections close.
 	got := s.eventually(exitNo, "its process is not running", "doctor")
-	if !strings.Contains(got.out, "node3 at ") || !strings.Contains(got.out, "restart node3") {
+	if !strings.Contains(got.out, "node3 at ") || !strings.Contains(got.out, "then start node3") {
 		s.t.Errorf("a node that was killed: %s", got.out)
 	}
 	s.eventually(exitNo, "no: 3 shards would have 1 of 3 replicas", "can-stop", "node2")
@@ -234,7 +234,7 @@ func (s *servers) lists(ctl func(...string) result) {
 	for _, c := range []struct{ command, want string }{
 		{"status", "3 of 3 nodes, 3 shards"}, {"nodes", "node3"}, {"shards", "REPLICAS"}, {"repairs", "no pending replica moves"}, {"hot", "user:1001  profile"},
 		{"slow", "DURATION"}, {"alerts", "ALERT"}, {"version", "node2"}, {"rebalance", ""}, {"settings --replication-factor 3", "replication factor  3"}, {"flush", "done"},
-		{"upgrade status", "format 6, finalized"}, {"upgrade finalize", "format 6, finalized"},
+		{"upgrade status", "format 7, finalized"}, {"upgrade finalize", "format 6, finalized"},
 		{"eviction --set page:=2GiB --set thumb:=1MB", "thumb:"}, {"eviction", "page:"}, {"eviction --clear", "no eviction rules"}, {"top --rounds 2 --every 100ms", "Hot keys:\nPRIMARY"},
 	} {
 		args := strings.Fields(c.command)

@@ -125,7 +125,7 @@ func brokenSettings() [][]string {
 		{"tls-cert=@missing"}, {"tls-key=@certs/b.key"}, {"tls-ca=@other/ca.pem"}, {"tls-ca=@empty"},
 		{"require-node-id=true", "tls-cert=@certs/b.pem", "tls-key=@certs/b.key"},
 		{"key-file"}, {"key-file=@mater.key"}, {"key-file=@other.key"}, {"key-file=@text"}, {"key-command=cat @vault", "key-file"},
-		{"shards=1024"}, {"node-id=b"}, {"cluster-name=bank"}, {"cluster-port", "tls-cert", "tls-key", "tls-ca"},
+		{"shards=1024"}, {"node-id=b"}, {"cluster-name=bank"}, {"cluster-port", "tls-cert", "tls-key", "tls-ca", "listen-address=0.0.0.0"},
 		{"data-dir=@data", "restore=@backups"}, {"restore=@missing"},
 		{"identities=@missing"}, {"identities=@text"},
 		{"audit-dir=@text", "audit-key-secret"}, {"audit-dir=@data/audit"}, {"audit-key-secret=@missing"}, {"audit-key-secret=@text"},
@@ -144,6 +144,7 @@ func harmlessSettings() [][]string {
 		{"node-id", "shards"}, {"key-file=@missing.key,@master.key"}, {"key-file=@master.key,@missing.key"},
 		{"admin-token-file=@missing/token"}, {"backup-root=@new/backups", "backup-every=1h"}, {"archive=file://@new/archive"},
 		{"tls-cert=@certs/b.pem", "tls-key=@certs/b.key"},
+		{"cluster-port", "tls-cert", "tls-key", "tls-ca"}, // on a loopback address, a former member stays one
 	}
 }
 

@@ -16,7 +16,12 @@ func TestProbesAreAnsweredAmongIdleConnections(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, _ := startServe(t, cfg)
+	p, stop := startServe(t, cfg)
+	defer func() {
+		if err := stop(); err != nil {
+			t.Error(err)
+		}
+	}()
 	for i := range 4 * metricsConnections {
 		conn, err := net.Dial("tcp", p.metrics.Addr().String())
 		if err != nil {

@@ -72,7 +72,7 @@ func TestRoutesOfTheWholeCluster(t *testing.T) {
 		"/api/cluster/reports":                     `"error":"it does not answer"`,
 		"/api/cluster/nodes/node2/can-stop":        `"ok":true`,
 		"/api/version":                             `"data_format":`,
-		"/api/health":                              `{"ok":true,"problems":[]}`,
+		"/api/health":                              `{"ok":true,"problems":[],"reached":["node-`,
 		"/api/cluster/repairs":                     `{"moves":[],"steps":[]}`,
 		"/api/monitoring/history":                  `{"samples":[]}`,
 	} {
