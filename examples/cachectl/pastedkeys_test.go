@@ -19,7 +19,9 @@ import (
 // throughShell returns the arguments that a program receives when a user pastes text into a shell.
 func throughShell(t *testing.T, shell, text string) []string {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), shell, "-c", `env printf '%s\0' `+text).Output()
+	cmd := exec.CommandContext(t.Context(), shell)
+	cmd.Stdin = strings.NewReader(`env printf '%s\0' ` + text) // Linux limits an argument of -c to 128 KiB
+	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("%s: %v", shell, err)
 	}
