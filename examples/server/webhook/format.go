@@ -94,7 +94,8 @@ func severity(condition string) string {
 	switch condition {
 	case "node_silent", "no_leader", "no_majority", "errors", "disk_space", "disk_hangs", "master_key", "storage_failed",
 		"data_damaged", "replica_outvoted", "replicas_differ", "replica_damaged", "audit_failed", "archive_behind", "archive_conflict", "archive_damaged",
-		"standby_behind", "site_superseded", "site_conflict", "other_cluster", "seed_outside", "site_lost_writes", "archive_lag_bound":
+		"standby_behind", "site_superseded", "site_conflict", "other_cluster", "seed_outside", "site_lost_writes", "archive_lag_bound",
+		"node_isolated", "out_of_descriptors":
 		return "page"
 	}
 	return "ticket"
