@@ -305,22 +305,48 @@ func (h *history) restart(n *node) {
 
 // check returns what is wrong with the history.
 func (h *history) check(t *testing.T) (violations []string) {
-	total, undecided := 0, 0
+	total, undecided, began := 0, 0, testkit.CPUTime()
 	violations = slices.Concat(h.violations, h.checkMessages())
 	for family, operations := range h.operations {
 		total += len(operations)
-		switch porcupine.CheckOperationsTimeout(redisModel(), operations, 10*time.Second) {
+		switch checkFamily(operations) {
 		case porcupine.Illegal:
 			violations = append(violations, fmt.Sprintf("family %d is not linearizable:\n%s", family, describeOperations(operations)))
 		case porcupine.Unknown: // many steps with an unknown outcome can make the search too long
 			undecided++
 		}
 	}
+	t.Logf("the check took %v of CPU time", testkit.CPUTime()-began)
 	t.Logf("%d operations in %d families; %d outcomes were unknown, and %d families too hard to check", total, len(h.operations), h.unknowns, undecided)
 	if undecided > len(h.operations)/10 {
 		violations = append(violations, "too few families were checked")
 	}
 	return violations
+}
+
+// checkFamily gives up after an amount of CPU time, so that its result does not depend on the load of the machine.
+func checkFamily(operations []porcupine.Operation) porcupine.CheckResult {
+	const maxCPU, stepsPerCheck = 15 * time.Second, 1024
+	model, began := redisModel(), testkit.CPUTime()
+	step, steps, exhausted := model.Step, 0, false
+	model.StepContext = nil
+	model.Step = func(state, input, output any) (bool, any) {
+		steps++
+		if steps%stepsPerCheck == 0 {
+			exhausted = testkit.CPUTime()-began > maxCPU
+		}
+		if exhausted {
+			return false, state
+		}
+		return step(state, input, output)
+	}
+	switch {
+	case porcupine.CheckOperations(model, operations):
+		return porcupine.Ok
+	case exhausted:
+		return porcupine.Unknown
+	}
+	return porcupine.Illegal
 }
 
 func describeOperations(operations []porcupine.Operation) string {

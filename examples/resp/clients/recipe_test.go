@@ -35,19 +35,54 @@ type recipeRun struct {
 	retries   atomic.Int64
 }
 
-// overloaded reports whether the cache has refused a write that its disks would not finish in time. If so, it pauses.
-func (r *recipeRun) overloaded(err error) bool {
-	if err == nil || !strings.HasPrefix(err.Error(), "TRYAGAIN") {
-		return false
+// errRetry says that a command has not been applied, because the disks or processors do not keep up.
+var errRetry = errors.New("not applied")
+
+// settle follows the manual's advice on errors. It returns nil if the command was applied, errRetry if it may be sent again, and any
+// other error, such as OOM, as it is.
+func (r *recipeRun) settle(err error) error {
+	if err == nil {
+		return nil
+	}
+	words := strings.Fields(err.Error())
+	switch words[0] {
+	case "TRYAGAIN", "CLUSTERDOWN":
+	case "INDETERMINATE":
+		if r.applied(words[1]) {
+			return nil
+		}
+	default:
+		return err
 	}
 	r.retries.Add(1)
-	time.Sleep(500 * time.Millisecond)
-	return true
+	time.Sleep(retryDelay(err))
+	return errRetry
 }
 
+// retryDelay returns the pause that an error asks for, and at least half a second.
+func retryDelay(err error) time.Duration {
+	_, asked, _ := strings.Cut(err.Error(), "(retry after ")
+	delay, _ := time.ParseDuration(strings.TrimSuffix(asked, ")")) // 0 if there is none
+	return max(delay, 500*time.Millisecond)
+}
+
+// applied waits for the outcome of a write.
+func (r *recipeRun) applied(id string) bool {
+	for r.ctx.Err() == nil {
+		outcome, _, _ := strings.Cut(r.ask(r.nodes[0].redis, "DC.OUTCOME "+id), " ")
+		if outcome == "applied" || outcome == "not_applied" {
+			return outcome == "applied"
+		}
+		time.Sleep(500 * time.Millisecond)
+	}
+	return false
+}
+
+// do sends a command until it is applied. The reply of a write may be lost.
 func (r *recipeRun) do(conn redis.Conn, name string, args ...any) (any, error) {
 	for {
-		if reply, err := conn.Do(name, args...); !r.overloaded(err) {
+		reply, err := conn.Do(name, args...)
+		if err = r.settle(err); !errors.Is(err, errRetry) {
 			return reply, err
 		}
 	}
@@ -72,7 +107,7 @@ func (r *recipeRun) schedule(conn redis.Conn) error {
 	const batch = 4
 	for job := 0; job < recipeJobs; {
 		time.Sleep(time.Millisecond)
-		length, err := redis.Int(conn.Do("ZCARD", "due"))
+		length, err := redis.Int(r.do(conn, "ZCARD", "due"))
 		if err == nil && length < batch {
 			_, err = r.do(conn, "ZADD", "due", job, job, job+1, job+1, job+2, job+2, job+3, job+3)
 			job += batch
@@ -87,8 +122,10 @@ func (r *recipeRun) schedule(conn redis.Conn) error {
 // pop is the ZPOP of Redis' manual. It trusts EXEC, and ignores the reply of ZREM.
 func (r *recipeRun) pop(conn redis.Conn) error {
 	for r.delivered.Load() < recipeJobs {
-		send(conn, "WATCH", "due")
-		first, err := redis.Strings(conn.Do("ZRANGE", "due", 0, 0))
+		if _, err := r.do(conn, "WATCH", "due"); err != nil {
+			return err
+		}
+		first, err := redis.Strings(r.do(conn, "ZRANGE", "due", 0, 0))
 		if err != nil {
 			return err
 		}
@@ -99,7 +136,7 @@ func (r *recipeRun) pop(conn redis.Conn) error {
 		send(conn, "MULTI")
 		send(conn, "ZREM", "due", first[0])
 		_, err = redis.Values(conn.Do("EXEC"))
-		if errors.Is(err, redis.ErrNil) || r.overloaded(err) {
+		if err = r.settle(err); errors.Is(err, redis.ErrNil) || errors.Is(err, errRetry) {
 			continue
 		} else if err != nil {
 			return err
@@ -118,8 +155,8 @@ func (r *recipeRun) call(conn redis.Conn, i int, payload []byte, pushed chan<- s
 	queue, answer := fmt.Sprint("call", i), fmt.Sprint("answer", i)
 	_ = conn.Send("LPUSH", queue, payload) // Flush reports a failure
 	send(conn, "BRPOP", answer, "0")
-	err := errors.Join(conn.Flush(), receive(conn, "1"))
-	if r.overloaded(err) { // conn is blocked by now
+	err := r.settle(errors.Join(conn.Flush(), receive(conn, "1")))
+	if errors.Is(err, errRetry) { // conn is blocked by now
 		var second redis.Conn
 		if second, err = r.dial(i, 0); err == nil {
 			_, err = r.do(second, "LPUSH", queue, payload)
@@ -131,7 +168,7 @@ func (r *recipeRun) call(conn redis.Conn, i int, payload []byte, pushed chan<- s
 		return err
 	}
 	for {
-		if err := receive(conn, fmt.Sprint(answer, " ", jobBytes)); !r.overloaded(err) {
+		if err := r.settle(receive(conn, fmt.Sprint(answer, " ", jobBytes))); !errors.Is(err, errRetry) {
 			return err
 		}
 		send(conn, "BRPOP", answer, "0")
@@ -157,7 +194,7 @@ func (r *recipeRun) compete() {
 			<-pushed
 		}
 		for i := range callers {
-			job, err := redis.Bytes(r.do(conn, "RPOP", fmt.Sprint("call", i)))
+			job, err := redis.Bytes(r.do(conn, "LINDEX", fmt.Sprint("call", i), 0))
 			if err == nil {
 				_, err = r.do(conn, "LPUSH", fmt.Sprint("answer", i), len(job))
 			}
@@ -183,7 +220,7 @@ func TestWatchRecipeUnderMemoryPressure(t *testing.T) {
 			if err := r.clients.Wait(); err != nil {
 				t.Errorf("after %d jobs: %v", r.delivered.Load(), err)
 			}
-			t.Logf("%d writes were retried after TRYAGAIN", r.retries.Load())
+			t.Logf("%d commands were sent again", r.retries.Load())
 			for _, n := range r.nodes {
 				peak := n.peakMB(t)
 				t.Logf("peak of %d MB", peak)
