@@ -448,3 +448,19 @@ func TestWriteThatExpiresOnItsWay(t *testing.T) {
 		t.Errorf("%d entries before the write, %d after it", before, after)
 	}
 }
+
+// The claim of a transaction with write marks has version 6. Its writes are only locked, so they have no results to settle.
+func TestClaimsWithWriteMarks(t *testing.T) {
+	for name, mark := range map[string]func(*logentry.Command){
+		"transient": func(c *logentry.Command) { c.Transient = true },
+		"unwritten": func(c *logentry.Command) { c.Ranges = []logentry.RangeRead{{Range: base.Primary("k"), Since: 1}} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBench(t)
+			claim := stepNow(logentry.StepLockReads, 1, put("k", ""))
+			mark(claim)
+			b.do(logentry.StatusApplied, claim)
+			b.do(logentry.StatusLocked, stepNow(logentry.StepPrepare, 2, put("k", "v")))
+		})
+	}
+}

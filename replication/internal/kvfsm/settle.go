@@ -68,7 +68,8 @@ func (m *Machine) settle(b *storage.Batch, w *base.Write, at base.Version) (base
 // settleAll settles the writes of a command that is about to be prepared, and notes in the result when the first item
 // expires that a write has found. A command of version 1 gets no such note: its coordinator may be unable to read it.
 func (m *Machine) settleAll(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {
-	if !cmd.IsNew() || cmd.Site != nil {
+	onlyLocks := cmd.Step.Kind == logentry.StepLockReads // its writes were not checked, and have no results
+	if !cmd.IsNew() || cmd.Site != nil || onlyLocks {
 		return nil
 	}
 	settled := false
