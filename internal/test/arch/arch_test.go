@@ -15,6 +15,7 @@ var update = flag.Bool("update", false, "lower the entries of the size ratchet t
 var rules = map[string]func([]*file) []string{
 	"table":         checkTable,
 	"imports":       checkImports,
+	"importable":    checkImportable,
 	"owners":        checkOwners,
 	"globals":       checkGlobals,
 	"banned":        checkBanned,
