@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"os"
 	"strings"
 	"time"
@@ -32,17 +33,22 @@ func must[T any](result T, err error) T {
 }
 
 func Example() {
-	dir := must(os.MkdirTemp("", "cache-example"))
+	dir, err := os.MkdirTemp("", "cache-example")
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer os.RemoveAll(dir)
 	c, err := cache.Open(cache.Options{Dir: dir})
 	if err != nil {
-		panic(err)
+		log.Fatal(err)
 	}
 	defer c.Close()
 	ctx, key := context.Background(), cache.K("account/4711", "balance")
 
 	version, err := c.Put(ctx, key, []byte("100"))
-	check(err)
+	if err != nil {
+		log.Fatal(err)
+	}
 	_, err = c.Put(ctx, key, []byte("90"), cache.IfVersion(version))
 	fmt.Println("first change:", err)
 	_, err = c.Put(ctx, key, []byte("80"), cache.IfVersion(version))
@@ -57,19 +63,36 @@ func Example() {
 }
 
 func ExampleOpen() {
-	dir := must(os.MkdirTemp("", "cache-example"))
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "cache-example")
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer os.RemoveAll(dir)
 
-	c := must(cache.Open(cache.Options{Dir: dir}))
-	must(c.Put(context.Background(), cache.K("p", "s"), []byte("kept")))
-	check(c.Close())
+	c, err := cache.Open(cache.Options{Dir: dir})
+	if err != nil {
+		log.Fatal(err)
+	}
+	if _, err := c.Put(ctx, cache.K("p", "s"), []byte("kept")); err != nil {
+		log.Fatal(err)
+	}
+	if err := c.Close(); err != nil {
+		log.Fatal(err)
+	}
 
-	c = must(cache.Open(cache.Options{Dir: dir}))
+	c, err = cache.Open(cache.Options{Dir: dir})
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
-	item := must(c.Get(context.Background(), cache.K("p", "s")))
+	item, err := c.Get(ctx, cache.K("p", "s"))
+	if err != nil {
+		log.Fatal(err)
+	}
 	fmt.Println(string(item.Value))
 
-	_, err := cache.Open(cache.Options{Dir: dir})
+	_, err = cache.Open(cache.Options{Dir: dir})
 	fmt.Println("a second time:", errors.Is(err, cache.ErrInUse))
 	// Output:
 	// kept
@@ -128,9 +151,15 @@ func ExampleCache_Err() {
 }
 
 func ExampleCache_Get() {
-	c, ctx := inMemory(), context.Background()
+	c, err := cache.Open(cache.Options{}) // in memory
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
-	must(c.Put(ctx, cache.K("user/ann", "name"), []byte("Ann")))
+	ctx := context.Background()
+	if _, err := c.Put(ctx, cache.K("user/ann", "name"), []byte("Ann")); err != nil {
+		log.Fatal(err)
+	}
 
 	item, err := c.Get(ctx, cache.K("user/ann", "name"))
 	fmt.Println(string(item.Value), err)
@@ -144,11 +173,20 @@ func ExampleCache_Get() {
 }
 
 func ExampleCache_MultiGet() {
-	c, ctx := inMemory(), context.Background()
+	c, err := cache.Open(cache.Options{}) // in memory
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
-	must(c.Put(ctx, cache.K("user/ann", "name"), []byte("Ann")))
+	ctx := context.Background()
+	if _, err := c.Put(ctx, cache.K("user/ann", "name"), []byte("Ann")); err != nil {
+		log.Fatal(err)
+	}
 
-	items := must(c.MultiGet(ctx, []cache.Key{cache.K("user/bob", "name"), cache.K("user/ann", "name")}))
+	items, err := c.MultiGet(ctx, []cache.Key{cache.K("user/bob", "name"), cache.K("user/ann", "name")})
+	if err != nil {
+		log.Fatal(err)
+	}
 	for _, item := range items {
 		fmt.Printf("%s %q %v\n", item.Key, item.Value, item.Exists())
 	}
@@ -158,14 +196,25 @@ func ExampleCache_MultiGet() {
 }
 
 func ExampleCache_Put() {
-	c, ctx, key := inMemory(), context.Background(), cache.K("user/ann", "name")
+	c, err := cache.Open(cache.Options{}) // in memory
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
+	ctx := context.Background()
+	key := cache.K("user/ann", "name")
 
-	v1 := must(c.Put(ctx, key, []byte("Ann")))
-	v2 := must(c.Put(ctx, key, []byte("Anne"), cache.IfVersion(v1)))
+	v1, err := c.Put(ctx, key, []byte("Ann"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	v2, err := c.Put(ctx, key, []byte("Anne"), cache.IfVersion(v1))
+	if err != nil {
+		log.Fatal(err)
+	}
 	fmt.Println(v2 > v1)
 
-	_, err := c.Put(ctx, key, []byte("Anna"), cache.IfVersion(v1))
+	_, err = c.Put(ctx, key, []byte("Anna"), cache.IfVersion(v1))
 	var mismatch *cache.VersionError
 	fmt.Println(errors.As(err, &mismatch) && mismatch.Want == v1 && mismatch.Have == v2)
 	// Output:
@@ -174,12 +223,28 @@ func ExampleCache_Put() {
 }
 
 func ExampleCache_Delete() {
-	c, ctx, key := inMemory(), context.Background(), cache.K("user/ann", "name")
+	c, err := cache.Open(cache.Options{}) // in memory
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
-	put := must(c.Put(ctx, key, []byte("Ann")))
+	ctx := context.Background()
+	key := cache.K("user/ann", "name")
+	put, err := c.Put(ctx, key, []byte("Ann"))
+	if err != nil {
+		log.Fatal(err)
+	}
 
-	fmt.Println(must(c.Delete(ctx, key)) == put) // returns the deleted version
-	fmt.Println(must(c.Delete(ctx, key)))        // 0: the key no longer exists
+	deleted, err := c.Delete(ctx, key) // returns the deleted version
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(deleted == put)
+	deleted, err = c.Delete(ctx, key) // 0: the key no longer exists
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(deleted)
 	// Output:
 	// true
 	// 0
@@ -355,11 +420,24 @@ func list(c *cache.Cache, r cache.Range, opts ...cache.ReadOption) {
 }
 
 func ExampleCache_RangeScan() {
-	c, ctx := ledger(), context.Background()
+	c, err := cache.Open(cache.Options{}) // in memory
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
+	ctx := context.Background()
+	for _, key := range []cache.Key{
+		cache.K("account/ann", "name"), cache.K("account/ann", "tx/01"), cache.K("account/ann", "tx/02"),
+		cache.K("account/ann", "tx/03"), cache.K("account/bob", "name"), cache.K("bank", "name"),
+	} {
+		if _, err := c.Put(ctx, key, []byte("x")); err != nil {
+			log.Fatal(err)
+		}
+	}
+
 	for item, err := range c.RangeScan(ctx, cache.Primary("account/ann").Prefix("tx/")) {
 		if err != nil {
-			panic(err) // an error ends the scan
+			log.Fatal(err) // an error ends the scan
 		}
 		fmt.Printf("%s = %s\n", item.Key, item.Value)
 	}
@@ -577,20 +655,32 @@ func ExampleTx_DeleteRange() {
 }
 
 func ExampleCache_Watch() {
-	c, ctx := inMemory(), context.Background()
+	c, err := cache.Open(cache.Options{}) // in memory
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
+	ctx := context.Background()
 	ann, bob := cache.K("account/ann", "balance"), cache.K("account/bob", "balance")
-	must(c.Put(ctx, ann, []byte("100")))
+	if _, err := c.Put(ctx, ann, []byte("100")); err != nil {
+		log.Fatal(err)
+	}
+
 	begun := false
 	for e, err := range c.Watch(ctx, cache.PrimaryPrefix("account/"), cache.Limit(3)) {
-		check(err)
 		switch {
+		case err != nil:
+			log.Fatal(err)
 		case e.Kind != cache.EventCurrent:
 			fmt.Printf("%v %v %s, more: %t\n", e.Kind, e.Item.Key, e.Item.Value, e.More)
 		case !begun: // the watch has started: no later change is missed
 			begun = true
-			must(c.MultiPut(ctx, []cache.Op{cache.AddOp(ann, -70), cache.AddOp(bob, 70)}))
-			must(c.Delete(ctx, ann))
+			if _, err := c.MultiPut(ctx, []cache.Op{cache.AddOp(ann, -70), cache.AddOp(bob, 70)}); err != nil {
+				log.Fatal(err)
+			}
+			if _, err := c.Delete(ctx, ann); err != nil {
+				log.Fatal(err)
+			}
 		}
 	}
 	// Output:

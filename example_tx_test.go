@@ -15,22 +15,32 @@ import (
 )
 
 func ExampleCache_MultiPut() {
-	c, ctx := inMemory(), context.Background()
+	c, err := cache.Open(cache.Options{}) // in memory
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
+	ctx := context.Background()
 	ann, bob := cache.K("account/ann", "balance"), cache.K("account/bob", "balance")
-	va := must(c.Put(ctx, ann, []byte("100")))
-	vb := must(c.Put(ctx, bob, []byte("0")))
+	opened, err := c.MultiPut(ctx, []cache.Op{cache.PutOp(ann, []byte("100")), cache.PutOp(bob, []byte("0"))})
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	// Transfer 30 from Ann to Bob. The batch is atomic, even across shards.
 	transfer := []cache.Op{
-		cache.PutOp(ann, []byte("70"), cache.IfVersion(va)),
-		cache.PutOp(bob, []byte("30"), cache.IfVersion(vb)),
+		cache.PutOp(ann, []byte("70"), cache.IfVersion(opened[0].Version)),
+		cache.PutOp(bob, []byte("30"), cache.IfVersion(opened[1].Version)),
 	}
-	_, err := c.MultiPut(ctx, transfer)
+	_, err = c.MultiPut(ctx, transfer)
 	fmt.Println("transferred:", err == nil)
 	_, err = c.MultiPut(ctx, transfer)
 	fmt.Println("again:", errors.Is(err, cache.ErrVersionMismatch))
-	for _, item := range must(c.MultiGet(ctx, []cache.Key{ann, bob})) {
+	items, err := c.MultiGet(ctx, []cache.Key{ann, bob})
+	if err != nil {
+		log.Fatal(err)
+	}
+	for _, item := range items {
 		fmt.Printf("%s = %s\n", item.Key, item.Value)
 	}
 	// Output:
@@ -96,9 +106,22 @@ func ExampleIndependent() {
 }
 
 func ExampleCache_View() {
-	c, ctx := ledger(), context.Background()
+	c, err := cache.Open(cache.Options{}) // in memory
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
-	err := c.View(ctx, func(tx *cache.Tx) error {
+	ctx := context.Background()
+	for _, key := range []cache.Key{
+		cache.K("account/ann", "name"), cache.K("account/ann", "tx/01"), cache.K("account/ann", "tx/02"),
+		cache.K("account/ann", "tx/03"), cache.K("account/bob", "name"), cache.K("bank", "name"),
+	} {
+		if _, err := c.Put(ctx, key, []byte("x")); err != nil {
+			log.Fatal(err)
+		}
+	}
+
+	err = c.View(ctx, func(tx *cache.Tx) error {
 		n := 0 // the function may be retried, so start from zero each time
 		for _, err := range tx.RangeScan(cache.All()) {
 			if err != nil {
@@ -116,8 +139,14 @@ func ExampleCache_View() {
 }
 
 func ExampleCache_Update() {
-	c, ctx, key := inMemory(), context.Background(), cache.K("counters", "visits")
+	c, err := cache.Open(cache.Options{}) // in memory
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
+	ctx := context.Background()
+	key := cache.K("counters", "visits")
+
 	for range 3 {
 		_, err := c.Update(ctx, func(tx *cache.Tx) error {
 			item, err := tx.Get(key)
@@ -127,9 +156,15 @@ func ExampleCache_Update() {
 			n, _ := strconv.Atoi(string(item.Value))
 			return tx.Put(key, strconv.AppendInt(nil, int64(n+1), 10))
 		})
-		check(err)
+		if err != nil {
+			log.Fatal(err)
+		}
 	}
-	fmt.Println(string(must(c.Get(ctx, key)).Value))
+	item, err := c.Get(ctx, key)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(string(item.Value))
 	// Output: 3
 }
 
@@ -177,8 +212,13 @@ func ExampleMaxAttempts() {
 
 // This rate limiter allows three calls per minute. The counter expires a minute after the first call.
 func ExampleCache_Add() {
-	c, ctx := inMemory(), context.Background()
+	c, err := cache.Open(cache.Options{}) // in memory
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
+	ctx := context.Background()
+
 	calls := cache.K("customer/ann", "calls")
 	for range 4 {
 		n, _, err := c.Add(ctx, calls, 1, cache.Max(3), cache.TTL(time.Minute))
