@@ -14,6 +14,9 @@ import (
 // Accept a Store instead of a *Cache to let callers substitute a wrapper, for
 // example one that counts calls or injects failures in tests.
 //
+// [Cache.Add], [Cache.Touch], [Cache.Count], [Cache.DeleteRange] and [Cache.Watch] are
+// not part of it, so a wrapper sees them only if it adds these methods.
+//
 // See [Cache] for the documentation of each method.
 type Store interface {
 	Get(ctx context.Context, key Key, opts ...ReadOption) (Item, error)

@@ -7,10 +7,9 @@ import (
 	"github.com/distributedcache/cache/internal/callopt"
 )
 
-// The option interfaces are sealed: only this package makes options, and
-// each fits only the calls where it means something. A TTL on a Get does not
-// compile. Where several options of one kind are given the last one wins,
-// unless they contradict each other, which gives ErrInvalid and does nothing.
+// The option interfaces are sealed: only this package makes options. An option of
+// another family does not compile, such as TTL on a Get. One of the same family that
+// does not apply to the call, such as Reverse on a Get, returns ErrInvalid.
 
 // ReadOption configures a read, scan or watch. See [Linearizable], [Stale],
 // [Limit], [KeysOnly], [Reverse], [From], [After] and [Snapshot].

@@ -209,6 +209,9 @@ func OneKey(key Key) Range { return base.OneKey(key) }
 //	// For returns an ID that is stored on the shard of a primary, so that an Update of that primary commits in one log entry.
 //	// Like Derive, it always gives the same result and keeps the zero ID. Every retry must pass the same primary. The result
 //	// keeps 64 random bits, and Derive undoes its effect, so call For last.
+//	//
+//	// Two requests for the same primary collide if those bits are equal while both IDs are retained. The second then gets the result of the
+//	// first, and is not applied. With a million retained IDs of one primary, the chance is 1 in 18 trillion for each request.
 //	func (id RequestID) For(primary string) RequestID
 //
 //	// IsZero reports whether id is the zero id, which names no request.

@@ -3,8 +3,8 @@
 // Applications should use package cache instead.
 //
 // Membership and placement are stored in the catalog, an extra shard with its own
-// Raft group that is replicated to every node. Each node starts and removes its
-// replicas to match the catalog. Gossip reports which nodes are alive, but makes no
+// Raft group of one, three or five replicas. Each node caches the catalog, and starts
+// and removes its replicas to match it. Gossip reports which nodes are alive, but makes no
 // decisions. The catalog leader runs the reconciler, which observes the cluster,
 // plans with package shard, and executes the next steps.
 //

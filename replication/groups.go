@@ -151,17 +151,17 @@ func (l *raftLog) commonGroup(txn *logentry.Txn) *groupLog {
 }
 
 var (
-	// errMoved says that a group no longer has the shards of a transaction, which was not applied.
+	// errRegrouped says that a group no longer has the shards of a transaction, which was not applied.
 	errRegrouped = errors.New("the shard moved to another raft group")
 	// errScattered says that the shards of a transaction are in several groups by now.
 	errScattered = errors.New("the shards are in several raft groups")
 )
 
-// maxMovedPause is how long a transaction waits for the new group of its shard before it asks the old
+// maxRegroupingPause is how long a transaction waits for the new group of its shard before it asks the old
 // one again, which may have got the shard back.
 const maxRegroupingPause = 10 * time.Millisecond
 
-// awaitMove returns once the shards of a transaction may be served again.
+// awaitRegrouping returns once the shards of a transaction may be served again.
 func (l *raftLog) awaitRegrouping(ctx context.Context, changed <-chan struct{}) error {
 	select {
 	case <-changed:

@@ -17,7 +17,7 @@ const (
 
 // latency returns the table of open-loop runs. Failed calls count against the share within 100 ms, so their runs are kept.
 func (s *session) latency() part {
-	const steady, highest = "Specified rate", "Highest rate"
+	const steady, highest = "Steady load", "Highest rate"
 	rows := map[string]string{"steady": steady, "highest": highest, "backup": "During backups", "replace": "While a node is replaced"}
 	duration := latencyRunFactor * s.duration
 	data := s.keysFlag(latencyKeys) + "--key-bytes 256 --value-bytes 4096 "
