@@ -23,9 +23,12 @@ const (
 	ifPrimaryIsLost = "If the primary is lost, run cachectl standby promote --force"
 )
 
+// holdsACopy reports whether the site is not the primary, and so can be rebuilt from that.
+func (d *doctor) holdsACopy() bool { return d.Standby.Role != "" && d.Standby.Role != base.SitePrimary }
+
 // afterQuorumLoss returns the advice for nodes that are permanently lost.
 func (d *doctor) afterQuorumLoss() string {
-	if role := d.Standby.Role; role != "" && role != base.SitePrimary {
+	if d.holdsACopy() {
 		return rebuildStandby + " (see docs/sites.md)"
 	}
 	return "recover from the remaining data directories with --recover (see docs/disaster-recovery.md)"

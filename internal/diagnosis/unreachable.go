@@ -77,7 +77,11 @@ func (d *doctor) cannotTell(silent []string) {
 	if len(failed) > 0 {
 		why, do = explainLink(mostTelling(failed).Link, d.Self, "the other nodes")
 	}
-	d.add(d.Self, nodeIsolated, "run cachectl doctor on the other nodes. If they are running, "+do+". If they are not, start them. If they are permanently lost, see docs/disaster-recovery.md",
+	ifLost := "see docs/disaster-recovery.md"
+	if d.holdsACopy() {
+		ifLost = d.afterQuorumLoss()
+	}
+	d.add(d.Self, nodeIsolated, "run cachectl doctor on the other nodes. If they are running, "+do+". If they are not, start them. If they are permanently lost, "+ifLost,
 		"%s cannot reach %d of %d nodes (%s), and cannot tell whether they are down or it is cut off: %s", d.Self, len(silent), len(d.Reports), some(silent), why)
 }
 

@@ -107,7 +107,7 @@ func (w *world) interpret(s *simSite, advice string) func() error {
 	otherIsPrimary := other.role() == cache.SitePrimary && !other.quorumLost
 	otherIsWorse := other.isUp() && other.role() != cache.SitePrimary && (s.role() == cache.SiteStandby || other.role() != cache.SiteStandby)
 	switch {
-	case s.quorumLost && says("--recover"):
+	case s.quorumLost && says("docs/disaster-recovery.md"):
 		return func() error { return w.recoverSite(s) }
 	case says("empty data directories") && (otherIsPrimary || s.quorumLost):
 		return s.rebuild
