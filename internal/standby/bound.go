@@ -174,9 +174,9 @@ func describeFence(longest time.Duration, allEnded bool) string {
 	case allEnded:
 		return "the old primary has stopped, and uploaded all its writes"
 	case longest > 0:
-		return fmt.Sprintf("the promotion has waited for the old primary's bound of %v, so that acknowledges no more writes, unless the bound was suspended there", longest)
+		return fmt.Sprintf("the old primary's bound of %v has passed, so it acknowledges no more writes, unless the bound was suspended there", longest)
 	}
-	return "the old primary has no bound on loss, so it accepts writes until it sees this promotion in its archive"
+	return "no bound on loss was found for the old primary, so it may accept writes until it sees this promotion"
 }
 
 // boundAlerts returns why the bound is about to stop the writes, and why it does not hold. Either may be empty.

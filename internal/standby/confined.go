@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -15,10 +16,33 @@ type confinement struct {
 	Claim archiver.Marker `json:"claim,omitzero"`
 	// LogMissing means that the claimed lineage had no log in the site's own archive, so its primary will not see the claim.
 	LogMissing bool `json:"log_missing,omitempty"`
+	// Inherited is the claim of an earlier confined site of the family, which that has never published.
+	Inherited archiver.Marker `json:"inherited,omitzero"`
 }
 
 // errNoOwnArchive is the error of a marker that a confined site has no place for.
 var errNoOwnArchive = fmt.Errorf("%w: this restored site has no archive of its own", base.ErrUnavailable)
+
+// confine returns the confinement of a site that takes over. An earlier restore into the same archive may have left a claim on a
+// lineage whose log is elsewhere. That closes the lineage in a survey, but its primary has not seen it.
+func (s *Site) confine(ctx context.Context, survey *archiver.Survey, claim archiver.Marker, logMissing bool) *confinement {
+	c := &confinement{Claim: claim, LogMissing: logMissing}
+	if claim.Lineage == 0 || s.cfg.Source == nil {
+		return c
+	}
+	for _, l := range survey.Family(claim.Lineage) {
+		earlier, claimed := l.Winner()
+		mayBeRunning := claimed && earlier.Kind == archiver.MarkReplaced && l.Store == nil && l.End == 0
+		if !mayBeRunning {
+			continue
+		}
+		published, _ := s.readCopies(ctx, s.cfg.Source, l.ID, storeTimeout) // a store that does not respond proves nothing
+		if len(published.Claims) == 0 {
+			c.LogMissing, c.Inherited = true, earlier
+		}
+	}
+	return c
+}
 
 // isConfined implements archiver.Pair.Confined.
 func (s *Site) isConfined() bool { return s.known.Load().Confined != nil }
@@ -30,7 +54,7 @@ func (c *confinement) warning() string {
 	}
 	return fmt.Sprintf("this site was restored from lineage %s, which is not in its own archive, so that lineage's primary may still accept writes. "+
 		"A restore test needs no action. If this site replaces that primary, run cachectl standby promote --force",
-		archiver.LineageName(c.Claim.Lineage))
+		archiver.LineageName(cmp.Or(c.Inherited.Lineage, c.Claim.Lineage)))
 }
 
 // joinPair ends the confinement of a primary, and returns once its claim is in the other archive too.
@@ -41,10 +65,12 @@ func (s *Site) joinPair(ctx context.Context) error {
 			return errMoved
 		}
 		claim = st.Confined.Claim
-		st.Confined = nil
-		if claim.Next != 0 && !st.awaitsStore(claim) {
-			st.send(claim)
+		for _, m := range []archiver.Marker{claim, st.Confined.Inherited} { // the last is sent first
+			if m.Next != 0 && !st.awaitsStore(m) {
+				st.send(m)
+			}
 		}
+		st.Confined = nil
 		return nil
 	})
 	if err != nil {

@@ -34,7 +34,7 @@ func (s *Site) placeNewcomer(ctx context.Context, v *view) (time.Duration, error
 			return 0, err
 		}
 	}
-	claim, holders, unread := s.planTakeover(ctx, v)
+	claim, holders, survey, unread := s.planTakeover(ctx, v)
 	var other *archiver.Surveyed
 	logMissing := false
 	for _, l := range holders {
@@ -56,7 +56,7 @@ func (s *Site) placeNewcomer(ctx context.Context, v *view) (time.Duration, error
 	case other == nil:
 		next.takeOver(claim)
 		if v.Newcomer != empty { // also if an earlier version has restored the site
-			next.Confined = &confinement{Claim: claim, LogMissing: logMissing}
+			next.Confined = s.confine(ctx, survey, claim, logMissing)
 		}
 	case v.Newcomer == current:
 		s.cfg.Logger.Warn("the pair has another lineage in use, so this restored site is a standby", "lineage", archiver.LineageName(other.ID))
@@ -78,7 +78,7 @@ func (s *Site) forceTakeover(ctx context.Context, v *view) error {
 	if v.Newcomer == "" && !v.Ended {
 		return fmt.Errorf("%w: this site has yet to upload its last writes; check its archive, and try again", base.ErrUnavailable)
 	}
-	claim, holders, err := s.planTakeover(ctx, v)
+	claim, holders, _, err := s.planTakeover(ctx, v)
 	if err != nil && v.Phase == superseded {
 		return fmt.Errorf("cannot tell whether the other site is still the primary; make both archives readable: %w", err)
 	}
@@ -104,7 +104,7 @@ func (s *Site) forceTakeover(ctx context.Context, v *view) error {
 
 // planTakeover returns a claim that continues the site's own data, and the open lineages that it would end. They may be
 // incomplete after an error. Any promotion that begins later wins over the claim.
-func (s *Site) planTakeover(ctx context.Context, v *view) (claim archiver.Marker, holders []*archiver.Surveyed, _ error) {
+func (s *Site) planTakeover(ctx context.Context, v *view) (claim archiver.Marker, holders []*archiver.Surveyed, _ *archiver.Survey, _ error) {
 	claim = s.newClaim(v)
 	if v.Newcomer != "" {
 		claim.Kind = archiver.MarkReplaced
@@ -115,7 +115,7 @@ func (s *Site) planTakeover(ctx context.Context, v *view) (claim archiver.Marker
 	}
 	survey, unread := s.survey(ctx, timeout)
 	if v.Newcomer == empty || v.Lineage == 0 {
-		return claim, survey.Open(v.Lineage), unread
+		return claim, survey.Open(v.Lineage), survey, unread
 	}
 	for _, l := range survey.Family(v.Lineage) {
 		claim.At = max(claim.At, l.Origin().At+1)
@@ -127,7 +127,7 @@ func (s *Site) planTakeover(ctx context.Context, v *view) (claim archiver.Marker
 	if unread != nil {
 		holders = slices.DeleteFunc(holders, func(l *archiver.Surveyed) bool { return l.Store == nil })
 	}
-	return claim, holders, cmp.Or(unread, err)
+	return claim, holders, survey, cmp.Or(unread, err)
 }
 
 // newClaim returns a claim on the position of the site.

@@ -96,3 +96,27 @@ func TestForcePublishesTheClaimOfARestoredSite(t *testing.T) {
 	restored.wantRole(cache.SitePrimary)
 	restored.wantAlerts()
 }
+
+func TestSecondRestoreIntoAnArchiveAlertsToo(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestSecondRestoreIntoAnArchiveAlertsToo) {
+		return
+	}
+	for _, tune := range []func(*cache.Options){nil, encrypted} {
+		a, b := twoSites(t, tune)
+		own := must(cache.DirStore(t.TempDir()))
+		first := a.restoreTest(own, b.archive.ObjectStore)
+		awaitArchived(t, first.Cache)
+		check(first.Close())
+		again := a.restoreTest(own, b.archive.ObjectStore)
+		time.Sleep(7 * time.Second)
+		again.wantAlerts("site_conflict")
+		again.wantSourceUntouched()
+		a.wantRole(cache.SitePrimary)
+		again.force()
+		time.Sleep(7 * time.Second)
+		a.wantRole(cache.SiteSuperseded)
+		again.wantRole(cache.SitePrimary)
+		again.wantAlerts()
+	}
+}
