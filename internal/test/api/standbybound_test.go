@@ -2,10 +2,12 @@ package api_test
 
 import (
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/internal/test/cachetest"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -147,4 +149,36 @@ func TestBoundAddsFewRequests(t *testing.T) {
 	if with > without*5/4 {
 		t.Fail()
 	}
+}
+
+// BenchmarkMaxLag makes puts on two standalone nodes with archives, one of which has a bound. Run it with -benchtime 20x. It reports
+// the throughput and the CPU time with the bound, relative to those without.
+func BenchmarkMaxLag(b *testing.B) {
+	var sides []*cache.Cache
+	for _, maxLag := range []time.Duration{0, testMaxLag} {
+		c := cachetest.Open(b, cache.Options{Dir: b.TempDir(), Archive: cache.ArchiveOptions{Store: must(cache.DirStore(b.TempDir())), MaxLag: maxLag}})
+		testkit.Eventually(b, time.Minute, "the bound", func() bool { return must(c.Admin().StandbyStatus(b.Context())).MaxLag == maxLag })
+		sides = append(sides, c)
+	}
+	var took, cpu [2]time.Duration
+	value := make([]byte, 256)
+	for round := 0; b.Loop(); round++ {
+		for _, side := range []int{round % 2, 1 - round%2} {
+			began, before := time.Now(), testkit.CPUTime()
+			var writers sync.WaitGroup
+			for writer := range 64 {
+				writers.Go(func() {
+					for i := range 400 {
+						must(sides[side].Put(b.Context(), numberedPage(writer*400+i), value))
+					}
+				})
+			}
+			writers.Wait()
+			took[side] += time.Since(began)
+			awaitUpload(b, sides[side])
+			cpu[side] += testkit.CPUTime() - before
+		}
+	}
+	b.ReportMetric(took[0].Seconds()/took[1].Seconds(), "throughput")
+	b.ReportMetric(cpu[1].Seconds()/cpu[0].Seconds(), "cpu")
 }

@@ -126,10 +126,37 @@ func (p *payments) wantWithinBound(fork, opened cache.Version) {
 	if len(lost) == 0 {
 		p.t.Fatal("the old site has lost no payment")
 	}
-	slices.SortFunc(lost, func(a, b payment) int { return cmp.Compare(a.version, b.version) })
+	slices.SortFunc(lost, byVersion)
 	first, last := lost[0].version.Time(), lost[len(lost)-1].version.Time()
 	p.t.Logf("the lost payments span %v, and end %v before the new site's first write", last.Sub(first), opened.Time().Sub(last))
 	if last.Sub(first) > usualMaxLag || last.After(opened.Time()) {
 		p.t.Fail()
 	}
 }
+
+// BenchmarkSwitchover reports the longest time without a commit during a switchover between two clusters with a
+// bound. Run it with -benchtime 6x.
+func BenchmarkSwitchover(b *testing.B) {
+	from, to := newSites(b, directoryURL(b), "--archive-max-lag", usualMaxLag.String())
+	token := startSites(from, to)
+	to.await("payments", "tokens")
+	p := &payments{t: b, client: connect(b, client.Options{Token: token}, from, to)}
+	var pauses []time.Duration
+	for b.Loop() {
+		from.await("Max lag:", "standby", "status")
+		p.paid = nil
+		p.during(8, 10*time.Millisecond, func() { from.switchTo(to) })
+		slices.SortFunc(p.paid, byVersion)
+		var longest time.Duration
+		for i, paid := range p.paid[1:] {
+			longest = max(longest, paid.version.Time().Sub(p.paid[i].version.Time()))
+		}
+		pauses = append(pauses, longest)
+		from, to = to, from
+	}
+	slices.Sort(pauses)
+	b.ReportMetric(pauses[len(pauses)/2].Seconds(), "median-pause-s")
+	b.ReportMetric(pauses[len(pauses)-1].Seconds(), "max-pause-s")
+}
+
+func byVersion(a, b payment) int { return cmp.Compare(a.version, b.version) }
