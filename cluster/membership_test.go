@@ -44,6 +44,16 @@ func TestMembershipGolden(t *testing.T) {
 	}
 }
 
+// TestMembershipOfAStoppedNode has the field that version 0.4.0 ignores.
+func TestMembershipOfAStoppedNode(t *testing.T) {
+	want := someMembership()
+	want.ListedBy = strings.Repeat("0d", 16)
+	testkit.Golden(t, "membership_v1_listed", want.Encode())
+	if got, err := decodeMembership(want.Encode()); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+}
+
 func TestMembershipIsChecked(t *testing.T) {
 	sound := someMembership().Encode()
 	for i := range sound {
