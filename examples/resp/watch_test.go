@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/distributedcache/cache"
@@ -145,13 +146,14 @@ func (s interrupted) Update(ctx context.Context, fn func(*cache.Tx) error, opts 
 	}, opts...)
 }
 
-// dialWith returns a client whose connection uses a wrapped store.
+// dialWith returns a client whose connection uses a wrapped store. It needs simulated time.
 func (s *testServer) dialWith(wrap func(store) store) *client {
 	c := s.dial()
 	id := c.do("CLIENT ID")
+	synctest.Wait() // until the connection is idle
 	for _, conn := range s.allConns() {
 		if fmt.Sprint(conn.id) == id {
-			conn.store = wrap(conn.store) // the connection is idle
+			conn.store = wrap(conn.store)
 		}
 	}
 	return c
