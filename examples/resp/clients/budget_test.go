@@ -149,10 +149,11 @@ func wantBudgetViolation(t *testing.T, server string, who crowd) {
 	t.Log("found:", violation)
 }
 
-// Without an overdraft, complete requests wait for each other's input.
+// Without an order and an overdraft, new input takes all memory that is freed, and complete requests wait for each other.
 func TestBudgetCheckerFindsADeadlock(t *testing.T) {
 	testkit.LongTier(t)
-	wantBudgetViolation(t, buildFaultyServer(t, "../../memory/queue.go", "if b.overdrawn == nil {", "if false {"), crowd{uploaders: 100})
+	server := buildFaultyServer(t, "../../memory/queue.go", "b.blocked = h.ticket", "", "if b.overdrawn == nil {", "if false {")
+	wantBudgetViolation(t, server, crowd{uploaders: 100})
 }
 
 func TestBudgetCheckerFindsHeldBuffers(t *testing.T) {

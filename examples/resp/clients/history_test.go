@@ -384,18 +384,22 @@ func serverUnderTest(t *testing.T) string {
 	return buildServer(t)
 }
 
-// buildFaultyServer builds the server with a text in one of its files replaced.
-func buildFaultyServer(t *testing.T, file, right, wrong string) string {
+// buildFaultyServer builds the server with texts in one of its files replaced. They come in pairs.
+func buildFaultyServer(t *testing.T, file string, rightAndWrong ...string) string {
 	original, err := filepath.Abs(file)
 	must(t, err)
 	source, err := os.ReadFile(original)
 	must(t, err)
-	if !strings.Contains(string(source), right) {
-		t.Fatalf("%s no longer has %q", original, right)
+	changed := string(source)
+	for pair := range slices.Chunk(rightAndWrong, 2) {
+		if !strings.Contains(changed, pair[0]) {
+			t.Fatalf("%s no longer has %q", original, pair[0])
+		}
+		changed = strings.Replace(changed, pair[0], pair[1], 1)
 	}
 	dir := t.TempDir()
 	faulty, overlay, server := filepath.Join(dir, "faulty.go"), filepath.Join(dir, "overlay.json"), filepath.Join(dir, "server")
-	must(t, os.WriteFile(faulty, []byte(strings.Replace(string(source), right, wrong, 1)), 0o600))
+	must(t, os.WriteFile(faulty, []byte(changed), 0o600))
 	must(t, os.WriteFile(overlay, fmt.Appendf(nil, `{"Replace": {%q: %q}}`, original, faulty), 0o600))
 	_, err = output("go", slices.Concat([]string{"build", "-C", root}, testkit.BuildFlags(), []string{"-overlay", overlay, "-o", server, "./examples/server"})...)
 	must(t, err)
