@@ -307,7 +307,7 @@ func TestAlertsReachTheirReceiver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ca.Lifetime = 10 * time.Minute
+	ca.Lifetime = 2 * time.Minute // the last 4 % of a life that began an hour ago
 	files, err := ca.Issue("n", "127.0.0.1")
 	if err != nil {
 		t.Fatal(err)

@@ -102,7 +102,7 @@ func rootNames(t *testing.T, pattern string) (names []string) {
 func quantity(text string) (float64, bool) {
 	number, unit, _ := strings.Cut(strings.ReplaceAll(text, ",", ""), " ")
 	scale, known := map[string]time.Duration{
-		"": 1, "MiB": 1 << 20, "GiB": 1 << 30,
+		"": 1, "byte": 1, "MiB": 1 << 20, "GiB": 1 << 30,
 		"ms": time.Millisecond, "s": time.Second, "min": time.Minute, "h": time.Hour, "days": 24 * time.Hour,
 	}[unit]
 	n, err := strconv.ParseFloat(number, 64)
@@ -168,6 +168,9 @@ func TestReferenceRanges(t *testing.T) {
 			opts := cache.Options{
 				Cluster: cache.ClusterOptions{Addr: "127.0.0.1:0", Peers: []string{"127.0.0.1:7000"}, Insecure: true},
 				Backup:  cache.BackupOptions{Dir: "backups"},
+			}
+			if name == "Archive.MaxLag" {
+				opts.Archive.Store = must(cache.DirStore(t.TempDir()))
 			}
 			leafFields(reflect.ValueOf(&opts).Elem(), "")[name].SetInt(value)
 			if err := opts.Validate(); (err == nil) != valid {
