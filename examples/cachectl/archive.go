@@ -123,7 +123,8 @@ func (c *call) archiveBase(ctx context.Context) error {
 
 // changeMaxLag suspends or resumes the bound on loss.
 func (c *call) changeMaxLag(ctx context.Context, args []string) error {
-	if len(args) != 1 || args[0] != "suspend" && args[0] != "resume" {
+	hasAction := len(args) == 1 && (args[0] == "suspend" || args[0] == "resume")
+	if !hasAction {
 		return usagef("usage: cachectl archive max-lag suspend, or cachectl archive max-lag resume")
 	}
 	status, _, err := work[cache.StandbyStatus](ctx, c, "telling all nodes", http.MethodPost, archivePath+"/max-lag", map[string]string{"action": args[0]})

@@ -202,7 +202,9 @@ func (b *Budget) updateTicket(h *holding) {
 // try makes a change unless it has to wait. It takes b.mu.
 func (b *Budget) try(ch change) bool {
 	c := ch.claim
-	if c.counted(max(c.held, ch.bytes)) == 0 || c.held == ch.bytes && c.partial == ch.partial {
+	uncounted := c.counted(max(c.held, ch.bytes)) == 0
+	unchanged := c.held == ch.bytes && c.partial == ch.partial
+	if uncounted || unchanged {
 		c.held, c.partial = ch.bytes, ch.partial
 		return true
 	}

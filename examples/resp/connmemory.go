@@ -16,8 +16,8 @@ type connMemory struct {
 	account *memory.Account
 	input   memory.Claim // of in
 	unsent  memory.Claim // of out, while a write is stalled
-	// work is the memory of the commands in progress and of their replies. Whoever executes
-	// the commands for this connection uses it meanwhile.
+	// work is the memory of the commands in progress and of their replies. The goroutine that executes
+	// the commands of this connection owns it meanwhile.
 	work memory.Claim
 	// subscriptions is outside the account, because a subscriber is not late if it sends nothing.
 	subscriptions memory.Claim

@@ -130,7 +130,8 @@ func checkDirectory(path string) error {
 	blocked := make(chan bool, 1)
 	go func() {
 		info, err := os.Stat(path)
-		blocked <- errors.Is(err, syscall.ENOTDIR) || err == nil && !info.IsDir()
+		isFile := err == nil && !info.IsDir()
+		blocked <- isFile || errors.Is(err, syscall.ENOTDIR)
 	}()
 	select {
 	case isBlocked := <-blocked:

@@ -77,7 +77,8 @@ func (s *session) pruneLog(ctx context.Context, before base.Version) error {
 	before = earliest(before, held.searched[s.id])
 	return s.objects.deleteWhere(ctx, s.prefix+logDir, func(o base.ObjectInfo) (remove, more bool) {
 		segment, ok := parseSegment(o)
-		return ok && segment.To < before && !held.segments[o.Name], !ok || segment.To < before
+		expired := ok && segment.To < before
+		return expired && !held.segments[o.Name], expired || !ok
 	})
 }
 

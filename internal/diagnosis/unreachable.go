@@ -96,7 +96,8 @@ func (d *doctor) shards() {
 		d.leaderless = append(d.leaderless, s)
 		numbers, nodes = append(numbers, fmt.Sprint(s.Shard)), append(nodes, s.Replicas...)
 		stopped := len(d.only(down, s.Replicas))
-		lost = lost || stopped > 0 && 2*stopped >= len(s.Replicas)
+		lacksMajority := stopped > 0 && 2*stopped >= len(s.Replicas)
+		lost = lost || lacksMajority
 	}
 	if len(d.leaderless) == 0 {
 		return

@@ -139,7 +139,9 @@ func (p *preflightRun) checkPlaces(cfg Config) {
 
 // checkDirectory returns an error if a file is in the way of a directory.
 func checkDirectory(path string) error {
-	if info, err := os.Stat(path); errno.Is(err, syscall.ENOTDIR) || err == nil && !info.IsDir() {
+	info, err := os.Stat(path)
+	isFile := err == nil && !info.IsDir()
+	if isFile || errno.Is(err, syscall.ENOTDIR) {
 		return fmt.Errorf("%w: %s is not a directory", base.ErrInvalid, path)
 	}
 	return nil

@@ -75,7 +75,9 @@ func (s *Site) beginPromotion(ctx context.Context, p Promotion) error {
 		return s.abandonDemotion(ctx, v)
 	case v.Phase == primary && p.Force && v.Confined != nil:
 		return s.joinPair(ctx)
-	case !v.replays() || v.Takeover || v.Phase == promoting && !v.needsNewPlan(p):
+	case !v.replays() || v.Takeover:
+		return nil
+	case v.Phase == promoting && !v.needsNewPlan(p):
 		return nil
 	}
 	claim, offline, err := s.plan(ctx, v, p)

@@ -21,7 +21,9 @@ func DrainWaits(o *Observation, p *Plan, node string) string {
 		}
 		holds := slices.ContainsFunc(g.Replicas, func(r shard.Replica) bool { return r.Node == node })
 		for _, r := range g.Replicas {
-			behind[r.Node] = behind[r.Node] || holds && r.Behind
+			if holds && r.Behind {
+				behind[r.Node] = true
+			}
 		}
 		led = led && (g.Leader != "" || g.ID != base.CatalogGroup)
 		tooFew = tooFew || holds && len(p.Target[i]) < g.Keep

@@ -5,7 +5,7 @@ import "net"
 // Reserving returns a listener whose connections leave the process some file descriptors: as many as reserve returns for its limit.
 // Any further connection is passed to refuse, which must not block, and then closed.
 //
-// The system always assigns the lowest free descriptor, so the number of a new connection shows how many are in use, whoever holds them.
+// The system always assigns the lowest free descriptor, so the number of a new connection shows how many the whole process has open.
 func Reserving(l net.Listener, reserve func(limit int) int, refuse func(net.Conn)) net.Listener {
 	return &reservingListener{Listener: l, reserve: reserve, refuse: refuse}
 }
