@@ -198,12 +198,12 @@ func takeTurns(x logIndex, next *base.Version, n int) (turns []base.Version) {
 }
 
 // checkKeyring replaces a lost keyring. The new one has all keys, so no base is needed.
-func (c *checker) checkKeyring(ctx context.Context) error {
-	current, _ := c.ring.currentKey()
+func (s *session) checkKeyring(ctx context.Context) error {
+	current, _ := s.ring.currentKey()
 	if current == 0 {
 		return nil
 	}
-	names, err := c.objects.keyrings(ctx, c.prefix)
+	names, err := s.objects.keyrings(ctx, s.prefix)
 	if err != nil {
 		return err
 	}
@@ -212,8 +212,8 @@ func (c *checker) checkKeyring(ctx context.Context) error {
 			return nil
 		}
 	}
-	c.noteDamage("the current keyring is missing")
-	return c.shareKeys(ctx)
+	s.noteDamage("the current keyring is missing")
+	return s.shareKeys(ctx)
 }
 
 // checkChain gives up the newest base if it no longer leads to the end of the log. keepBases then takes another.

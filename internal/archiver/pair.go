@@ -91,6 +91,9 @@ func (p *Pair) Publish(ctx context.Context, m Marker) (failures error) {
 func (p *Pair) seal(ctx context.Context, likely base.ObjectStore, name string, lineages ...uint32) (data []byte, err error) {
 	h := header{clusterFormat: base.Format030}
 	var key []byte
+	if len(lineages) > 1 && lineages[1] == 0 { // an end marker names no successor
+		lineages = lineages[:1]
+	}
 	for i := 0; p.Keys != nil && key == nil && i < len(lineages); i++ {
 		for _, store := range append([]base.ObjectStore{likely}, p.Stores()...) {
 			if h.key, key, err = newestKey(ctx, store, lineages[i], p.Keys); err == nil {

@@ -74,6 +74,15 @@ func (a *Archiver) Flush(ctx context.Context, to base.Version) error {
 	}
 }
 
+// CheckKeyring replaces the current keyring if the store has lost it. A site calls it before it stops archiving for good.
+func (a *Archiver) CheckKeyring(ctx context.Context) error {
+	s, err := a.running()
+	if err != nil {
+		return err
+	}
+	return s.checkKeyring(ctx)
+}
+
 // PutPolicy uploads the roles, tokens and eviction rules as of a version. An empty policy is uploaded only to replace another.
 func (a *Archiver) PutPolicy(ctx context.Context, at base.Version, policy []byte, empty bool) error {
 	s, err := a.running()

@@ -176,6 +176,9 @@ func (s *Site) endLog(ctx context.Context, v *view) (next state, _ error) {
 	if err := s.cfg.Archiver().Flush(ctx, end); err != nil {
 		return next, err
 	}
+	if err := s.cfg.Archiver().CheckKeyring(ctx); err != nil { // the end marker and the last changes are unreadable without it
+		return next, err
+	}
 	next = v.state
 	if next.Lineage, err = s.cfg.Host.Lineage(); err != nil {
 		return next, err

@@ -279,3 +279,20 @@ func TestRestoreAndPromotionAtOnce(t *testing.T) {
 		}))
 	}
 }
+
+// TestSwitchoverAfterTheKeyringIsDeleted demotes a primary before its next check of the archive. The standby needs the keyring
+// for the last segments and for the end marker, and a demoted site can no longer replace it.
+func TestSwitchoverAfterTheKeyringIsDeleted(t *testing.T) {
+	testkit.CITier(t)
+	testkit.Bubble(func(t *testing.T) {
+		w := newWorld(t, 1, [2]int{1, 1}, 0)
+		a, b := w.sites[0], w.sites[1]
+		time.Sleep(time.Minute)
+		must(t, w.deleteFromArchive(a, *a.archive.lineage.Load()+"/keys/"))
+		must(t, a.demote())
+		must(t, b.promote(cache.PromoteOptions{}))
+		if !w.accepts(b) {
+			t.Error("the promoted site refuses payments")
+		}
+	})(t)
+}
