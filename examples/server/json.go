@@ -109,9 +109,26 @@ func (s *server) refuse(w http.ResponseWriter, r *http.Request, err error) {
 	// Reading first would ask a waiting client for its body. But it may be sending already: after our
 	// "100 Continue", or because it stopped waiting. So respond first, then drain until it closes.
 	s.writeError(w, r, err)
-	if http.NewResponseController(w).Flush() == nil {
-		_, _ = io.CopyN(io.Discard, r.Body, maxDiscarded)
+	if http.NewResponseController(w).Flush() != nil {
+		return
 	}
+	if _, err := io.CopyN(io.Discard, r.Body, maxDiscarded); errors.Is(err, http.ErrBodyReadAfterClose) {
+		drainConnection(w)
+	}
+}
+
+// drainTime bounds how long a refused client may go on sending after net/http has closed its body.
+const drainTime = 5 * time.Second
+
+// drainConnection discards input until the client closes. From Go 1.27 on, a response without "100 Continue" closes the body.
+func drainConnection(w http.ResponseWriter) {
+	conn, input, err := http.NewResponseController(w).Hijack()
+	if err != nil { // HTTP/2 resets only the stream
+		return
+	}
+	defer conn.Close()
+	_ = conn.SetReadDeadline(time.Now().Add(drainTime))
+	_, _ = io.CopyN(io.Discard, input, maxDiscarded)
 }
 
 // arrived lifts the read timeout of the connection once a request has been read: when

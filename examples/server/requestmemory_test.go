@@ -87,6 +87,9 @@ func TestWatchKeepsItsPlaceWhileItWaitsForMemory(t *testing.T) {
 	testkit.Eventually(t, time.Minute, "the watch to wait for memory", func() bool {
 		_, err := a.store.Put(t.Context(), cache.K("large", "s"), []byte(value))
 		time.Sleep(20 * time.Millisecond)
+		if len(answer) > 0 {
+			t.Fatalf("the watch has ended without waiting: %.200s", <-answer)
+		}
 		return err == nil && budget.Stats().Waiting == 1
 	})
 	holder.Release()

@@ -134,10 +134,10 @@ func (p *pager) add(e cache.Event) (full bool, _ error) {
 func (p *pager) result(ctx context.Context, last cache.Event, err error) (Page, error) {
 	over := errors.Is(context.Cause(ctx), errOver)
 	switch {
+	case p.refused && len(p.Events) == 0: // also if the time to gather events has passed meanwhile
+		return Page{Next: p.Next}, err
 	case err == nil, len(p.Events) > 0, over && p.Current != 0:
 		return p.Page, nil
-	case p.refused:
-		return Page{Next: p.Next}, err
 	case over && p.Cursor != "" && last.Cursor() != "" && last.Cursor() != p.Cursor: // it has passed over changes of other keys
 		return Page{Next: last.Cursor()}, nil
 	case over:
