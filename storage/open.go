@@ -79,7 +79,9 @@ func newStore(cfg Config, ballast *diskio.Ballast) *Store {
 		guard.ReadTimeout = readTimeout
 	}
 	s.fs = diskio.NewGuardFS(cfg.FS, guard)
-	s.fs.Backoff = &diskio.CompactionBackoff{Full: func() bool { return s.full.Load() != nil }}
+	diskFull := func() bool { return s.full.Load() != nil }
+	s.fs.Backoff = &diskio.CompactionBackoff{Full: diskFull}
+	s.fs.Pace = diskio.NewStorePace(s.written.Load, diskFull)
 	s.events = &diskio.EngineLog{Name: "storage engine", Logger: cfg.Logger, Fence: s.fence, Syncs: s.fs.Syncs(), OnChange: s.wakeMaintenance}
 	s.open.handles = make(map[handle]struct{})
 	s.batches.New = func() any { return newBatch(s) }

@@ -68,6 +68,16 @@ func (p *pace) Adapt(now time.Time, db *pebble.DB, l0 *pebble.LevelMetrics, held
 	return false
 }
 
+// compactionSlack returns the share of their rests that compactions may take. It falls from 1, when a compaction of L0 becomes due,
+// to 0 before writes would be slowed down. Small flushes count for less than a sublevel.
+func compactionSlack(l0 *pebble.LevelMetrics, memTableBytes int64) float64 {
+	if l0.Sublevels >= holdSublevels {
+		return 0
+	}
+	depth := min(float64(l0.Sublevels), 1+float64(l0.AggregateSize())/float64(memTableBytes))
+	return (l0SlowFrom - depth) / (l0SlowFrom - compactSublevels)
+}
+
 // End has writes go on that wait.
 func (p *pace) End() {
 	if over := p.stall.Swap(nil); over != nil {

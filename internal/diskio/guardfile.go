@@ -3,6 +3,7 @@ package diskio
 import (
 	"bufio"
 	"fmt"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -25,6 +26,9 @@ type guardFile struct {
 	size     int64
 	// buffer has the latest writes to a table; nil if all are in the file.
 	buffer *bufio.Writer
+	// job is nil unless the writer of a table may rest. pieceBegan is when its last rest ended.
+	job        *tableJob
+	pieceBegan time.Time
 	// abandoned is why a table could not be written or synced. The file is closed then, since the engine leaves it open, and a
 	// removed file that is open keeps its space.
 	abandoned error

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -33,6 +34,8 @@ type GuardFS struct {
 	Seal *Seal
 	// Backoff is set before the engine is opened, or nil.
 	Backoff *CompactionBackoff
+	// Pace is set before the engine is opened, or nil.
+	Pace *TablePace
 	// Hold postpones compactions that are not worth their cost yet.
 	Hold CompactionHold
 	// Unreadable hears of the errors with which data files are read.
@@ -106,6 +109,8 @@ func (g *GuardFS) wrap(f vfs.File, name string, category vfs.DiskWriteCategory) 
 		table:      isTable(name),
 		compaction: isCompaction(category),
 		backoff:    g.backoffOf(category),
+		job:        g.Pace.beginTable(category),
+		pieceBegan: time.Now(),
 		manifest:   g.Seal.beginManifest(name),
 		log:        g.Seal.beginLog(name),
 		unsynced:   g.NewUnsynced(),

@@ -18,4 +18,6 @@ func (h *CompactionHold) Lift() (restore func()) {
 	return func() { h.lifted.Add(-1) }
 }
 
-func (h *CompactionHold) holds() bool { return h != nil && h.on.Load() && h.lifted.Load() == 0 }
+func (h *CompactionHold) isLifted() bool { return h.lifted.Load() > 0 }
+
+func (h *CompactionHold) holds() bool { return h != nil && h.on.Load() && !h.isLifted() }

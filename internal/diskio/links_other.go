@@ -4,5 +4,5 @@ package diskio
 
 import "io/fs"
 
-// hasHardLinks reports whether a file is known to have several names.
-func hasHardLinks(fs.FileInfo) bool { return false }
+// HasHardLinks reports whether a file is known to have several names.
+func HasHardLinks(fs.FileInfo) bool { return false }

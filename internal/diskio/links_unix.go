@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// hasHardLinks reports whether a file is known to have several names.
-func hasHardLinks(info fs.FileInfo) bool {
+// HasHardLinks reports whether a file is known to have several names.
+func HasHardLinks(info fs.FileInfo) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	return ok && stat.Nlink > 1
 }

@@ -107,7 +107,7 @@ func openSeal(fsys vfs.FS, c EngineConfig) (*Seal, error) {
 // unshareSeal replaces a seal that has hard links, as after cp -al. The seal is the only file that a later start changes in
 // place, and the other directory would not open with these changes.
 func unshareSeal(fsys vfs.FS, path string) error {
-	if info, err := fsys.Stat(path); err != nil || !hasHardLinks(info) {
+	if info, err := fsys.Stat(path); err != nil || !HasHardLinks(info) {
 		return nil
 	}
 	records, err := ReadFile(fsys, path, 2*sealRingBytes)

@@ -11,7 +11,11 @@ type unbuffered struct{ f *guardFile }
 
 // Write implements io.Writer.
 func (u unbuffered) Write(p []byte) (int, error) {
-	return u.f.write(p, func(done int) (int, error) { return u.f.File.Write(p[done:]) })
+	n, err := u.f.write(p, func(done int) (int, error) { return u.f.File.Write(p[done:]) })
+	if err == nil {
+		u.f.rest(n)
+	}
+	return n, err
 }
 
 // collect appends to a table by way of its buffer. The engine reads a table only after it has synced and closed it.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/poison"
 	"github.com/distributedcache/cache/internal/wire"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
@@ -339,7 +340,7 @@ func (p *Participant) Export(ctx context.Context, id base.RequestID, shard base.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(p.background, cancel)()
-	w := &pieceWriter{send: send}
+	w := &pieceWriter{send: send, pacer: diskio.NewPacer(1), done: ctx.Done()}
 	info, err := part.snap.Export(ctx, shard, w)
 	if err == nil {
 		err = w.flush()
@@ -404,6 +405,8 @@ type pieceWriter struct {
 	buf   []byte
 	began time.Time // when buf was empty
 	send  func([]byte) error
+	pacer *diskio.Pacer
+	done  <-chan struct{} // ends a rest
 }
 
 // Write implements io.Writer.
@@ -428,6 +431,6 @@ func (w *pieceWriter) flush() error {
 	}
 	err := w.send(w.buf)
 	w.buf = poison.Reset(w.buf)
-	time.Sleep(min(time.Since(w.began), maxSendPause))
+	w.pacer.Rest(min(time.Since(w.began), maxSendPause), w.done)
 	return err
 }

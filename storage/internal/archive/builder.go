@@ -22,7 +22,7 @@ const manifestTemp = ManifestName + ".tmp"
 
 // syncEveryBytes is how much of a file may wait in the page cache: more would
 // delay the fsyncs of the log of the store that is being backed up.
-const syncEveryBytes = 16 << 20
+const syncEveryBytes = 1 << 20
 
 // Output is a file of the backup while it is written.
 type Output interface {
