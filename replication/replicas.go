@@ -120,6 +120,9 @@ func (h *Host) ShardBytes() int64 {
 	return bytes / max(copies, 1)
 }
 
+// FailingTransfers returns the receivers of the snapshots from this node that are slow, have started over, or were outrun by writers.
+func (h *Host) FailingTransfers() []LocalReplica { return h.raft.engine.FailingTransfers() }
+
 // DiskBytes returns what the data of this node take of its disk, with the raft log and shard images
 // that are being sent or received.
 func (h *Host) DiskBytes() int64 {

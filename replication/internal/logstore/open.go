@@ -61,6 +61,12 @@ type Config struct {
 	// Relieve frees some space that the node holds, and reports whether there was any. The log has
 	// votes, without which a full disk could not even be read. nil frees none.
 	Relieve func() bool
+	// DiskFull reports whether the disk is below its reserve, so that flushes and compactions must not rest. It must not block,
+	// and may be nil.
+	DiskFull func() bool
+	// ReadLimit returns how many bytes a read from an entry onward should return, if its caller accepts a part. The read
+	// rounds that up to whole entries. It must not block, and may be nil.
+	ReadLimit func(shard, replica, first uint64) uint64
 	// MemTableBytes is the size of a memtable, brought to between minMemTableBytes and
 	// maxMemTableBytes; 0 means the largest.
 	MemTableBytes int64
@@ -136,6 +142,8 @@ func newStore(cfg Config) *Store {
 	s.fs = diskio.NewGuardFS(cfg.FS, diskio.GuardConfig{
 		Fence: s.fence, WaitForSpace: true, SpaceInterval: spaceInterval, Relieve: func(bool) bool { return cfg.Relieve() },
 	})
+	written := func() int64 { return int64(s.appended.Load()) }
+	s.fs.Pace = diskio.NewLogPace(written, func() bool { return cfg.DiskFull != nil && cfg.DiskFull() })
 	s.replicas.byID = make(map[raftio.NodeInfo]*replicaState)
 	s.reclaimer.dirty = make(map[raftio.NodeInfo]uint64)
 	s.reclaimer.next = make(chan struct{})

@@ -93,7 +93,7 @@ type compactionPlan struct {
 // others write.
 func planCompaction(s logSizes, small int64) compactionPlan {
 	share := max(s.free/4+s.disk/4, 0) // free may be MaxInt64
-	keep, copied := min(max(s.data/4, small/4), maxRestBytes/2, share/4), min(max(s.data, 4*small), share)
+	keep, copied := min(max(s.data/4, small/4), maxRestBytes/2, share/4), min(copyLogBytes(s.data, small), share)
 	grow, limit := 2*small, max(small, min(s.data/2, maxRestBytes)) // of entries, of files
 	if s.copying {
 		keep, limit = copied, limit+copied
@@ -122,6 +122,9 @@ func planCompaction(s logSizes, small int64) compactionPlan {
 		diskLow:    share < limit,
 	}
 }
+
+// copyLogBytes returns how much the logs keep for a replica that gets a snapshot, if the disk has room.
+func copyLogBytes(data, small int64) int64 { return max(data, 4*small) }
 
 // compactor is the state of compactLogs.
 type compactor struct {

@@ -55,6 +55,11 @@ type hostFS struct {
 	guard *diskio.Guard
 	flush func() error // makes durable what the state machines have applied; may be nil
 
+	// See freeing.go. hold is holdOnDisk, except in tests. closing ends the goroutines of freeing, and may be nil.
+	hold    func(fsys vfs.FS, path string) (_ heldFile, size int64)
+	closing <-chan struct{}
+	freeing sync.WaitGroup
+
 	mu      sync.Mutex        // protects what follows
 	renamed map[string]string // new name -> old name of files that could not be renamed any more
 	noRoom  map[string]bool   // the unfinished directories of snapshots that were given up
@@ -81,7 +86,7 @@ func newHostFS(inner vfs.FS, root string, fence *diskio.Fence) *hostFS {
 		Fence: fence, WaitForSpace: true, SpaceInterval: spaceInterval, WriteTimeout: exhaustedTimeout, ReadTimeout: exhaustedTimeout,
 	})
 	guard.Retry(true)
-	return &hostFS{inner: inner, root: slashed(inner, root), guard: guard, renamed: map[string]string{}, noRoom: map[string]bool{}}
+	return &hostFS{inner: inner, root: slashed(inner, root), guard: guard, hold: holdOnDisk, renamed: map[string]string{}, noRoom: map[string]bool{}}
 }
 
 // failed reports whether the disk, or anything else of the node, has failed.
@@ -299,20 +304,28 @@ func (f *hostFS) isEmptied(path string) bool {
 }
 
 // Rename implements vfs.FS of dragonboat.
-func (f *hostFS) Rename(oldname, newname string) error {
+func (f *hostFS) Rename(oldname, newname string) (err error) {
 	from, to := f.path(oldname), f.path(newname)
+	rename := func() (done bool) {
+		done, err = f.change("rename", to, func() error { return f.inner.Rename(from, to) })
+		if !done && err == nil {
+			f.mu.Lock()
+			f.renamed[to] = from
+			f.mu.Unlock()
+		}
+		return done
+	}
+	if !strings.HasSuffix(from, ".shrunk") || f.isEmptied(to) {
+		rename()
+		return err
+	}
 	// dragonboat empties the file of a copy also if it has not installed it, as the replica had applied all of it. The log is gone by then.
-	if f.flush != nil && strings.HasSuffix(from, ".shrunk") && !f.isEmptied(to) {
+	if f.flush != nil {
 		if err := f.flush(); err != nil {
 			f.guard.Fence.Trip(err) // so the file stays
 		}
 	}
-	done, err := f.change("rename", to, func() error { return f.inner.Rename(from, to) })
-	if !done && err == nil {
-		f.mu.Lock()
-		f.renamed[to] = from
-		f.mu.Unlock()
-	}
+	f.replaceSnapshot(to, rename)
 	return err
 }
 

@@ -226,5 +226,20 @@ func (n *Node) paceCopies() {
 	}
 }
 
+// FailingTransfers returns the receivers of the snapshots from this node that are slow or have started over, or that writers have
+// outrun. The log would not keep the entries after such a snapshot, so the receiver would need another one.
+func (n *Node) FailingTransfers() (receivers []ReplicaID) {
+	data, _ := n.cfg.Store.Sizes()
+	for _, t := range n.transport.Transfers() {
+		group := GroupOf(t.Group)
+		grown := n.logs.BytesAfter(t.Group, n.shardInfo(group).ReplicaID, t.Index)
+		outrun := int64(grown) > copyLogBytes(data, n.cfg.LogBytes)
+		if t.Struggles || outrun {
+			receivers = append(receivers, ReplicaID{Group: group, Replica: t.Replica})
+		}
+	}
+	return receivers
+}
+
 // LogWaits returns what a write to the raft log waits for; nil if none waits.
 func (n *Node) LogWaits() error { return n.logs.Waiting() }

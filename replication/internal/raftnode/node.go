@@ -86,6 +86,7 @@ type Node struct {
 	outbox    outbox
 	nodeNames nodeNames
 	pacer     *diskio.Pacer // of snapshots
+	writes    writeTimes
 	// See PrioritizeSnapshots. copyingAt is when replicas were being copied last, in Unix nanoseconds.
 	underReplicated atomic.Bool
 	copyingAt       atomic.Int64
@@ -233,6 +234,7 @@ func (n *Node) open() (err error) {
 	n.logs, err = logstore.Open(logstore.Config{
 		Dir: LogDir(n.cfg.FS, n.cfg.Dir), FS: n.cfg.FS, Logger: n.cfg.Logger, Fence: n.fence, Node: n.cfg.Node,
 		MemTableBytes: max(n.cfg.LogBytes/4, 1), Durable: n.durable, Relieve: n.cfg.Store.Relieve, Findings: n.cfg.Store.Findings(),
+		DiskFull: func() bool { return n.cfg.Store.Writable() != nil }, ReadLimit: n.readLimit,
 	})
 	if err != nil {
 		return err
@@ -252,6 +254,7 @@ func (n *Node) open() (err error) {
 	n.removeUnfinishedSnapshots()
 	n.files = newHostFS(n.cfg.FS, n.filesDir(), n.fence)
 	n.files.flush = n.cfg.Store.Sync
+	n.files.closing = n.ctx.Done()
 	hc := config.NodeHostConfig{
 		NodeHostDir:    n.filesDir(),
 		NodeHostID:     hostID(n.cfg.Node),
@@ -387,6 +390,7 @@ func (n *Node) Close() {
 	n.files.guard.Retry(false)
 	n.raft.Close()
 	n.calls.Wait()
+	n.files.freeing.Wait()
 	_ = n.logs.Close() // a second call if raft was started
 	n.logRoute.Detach()
 }

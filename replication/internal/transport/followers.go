@@ -25,6 +25,8 @@ type follower struct {
 	// has is the last entry that it has acknowledged, or that of the copy that is being sent to it.
 	has atomic.Uint64
 
+	snapshots outgoing
+
 	allowsDelay atomic.Bool                   // its last acknowledgement allowed the delay of commit notices
 	promptUntil atomic.Int64                  // since followers.began: no notice is delayed before
 	delayedBy   atomic.Pointer[commitDelayer] // the connection that may hold a notice for it
@@ -77,6 +79,7 @@ func (f *followers) note(m *raftpb.Message) {
 func (f *followers) noteCopy(c *raftpb.Chunk) {
 	if r := f.get(c.ShardID, c.ReplicaID); r != nil {
 		r.has.Store(c.Index)
+		r.snapshots.note(c, time.Now())
 		r.heard.Store(int64(time.Since(f.began)))
 	}
 }
@@ -106,4 +109,18 @@ func (t *Transport) NeededAfter(group uint64) (index uint64, lacking bool) {
 		}
 	})
 	return index, lacking
+}
+
+// responds reports whether a follower was heard from lately.
+func (f *followers) responds(r *follower) bool {
+	return time.Since(f.began)-time.Duration(r.heard.Load()) <= followerTimeout
+}
+
+// Acknowledged returns the last entry that a replica has acknowledged to a leader of this node, and whether it was heard from lately.
+func (t *Transport) Acknowledged(group, id uint64) (last uint64, responds bool) {
+	r := t.followers.find(group, id)
+	if r == nil {
+		return 0, false
+	}
+	return r.has.Load(), t.followers.responds(r)
 }

@@ -1,0 +1,90 @@
+package raftnode
+
+import (
+	"os"
+	"runtime"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/distributedcache/cache/internal/diskio"
+)
+
+// A file system that discards freed blocks would keep the disk busy for seconds if a large snapshot were freed at once. So an
+// installed snapshot is held open while it loses its name, and is then truncated in steps. Tables are never freed like this,
+// because backups link to them and readers have them open.
+const (
+	freeStepBytes = 2 << 20
+	// The rest after a step is freeRest times as long as the step took, counting at most maxFreeStepTime.
+	freeRest        = 3
+	maxFreeStepTime = 10 * time.Millisecond
+)
+
+// heldFile is an open file that keeps its blocks after it has lost its name.
+type heldFile interface {
+	Truncate(size int64) error
+	Close() error
+}
+
+// holdOnDisk opens a file that is worth freeing in steps. It returns nil for any other, and for one that has a second name.
+func holdOnDisk(fsys vfs.FS, path string) (_ heldFile, size int64) {
+	if !diskio.OnDisk(fsys) || runtime.GOOS == "windows" { // which does not replace an open file
+		return nil, 0
+	}
+	file, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return nil, 0
+	}
+	info, err := file.Stat()
+	if err != nil || info.Size() <= freeStepBytes || diskio.HasHardLinks(info) {
+		_ = file.Close() // nothing was written
+		return nil, 0
+	}
+	return file, info.Size()
+}
+
+// replaceSnapshot calls rename, which replaces the snapshot at a path and reports whether it did, and frees the old file.
+func (f *hostFS) replaceSnapshot(path string, rename func() bool) {
+	old, size := f.hold(f.inner, path)
+	renamed := rename()
+	if old == nil {
+		return
+	}
+	// Until the new name is durable, a power loss can bring the old file back, and it must be whole then.
+	if !renamed || !f.syncDir(f.inner.PathDir(path)) {
+		_ = old.Close() // nothing was written
+		return
+	}
+	f.freeing.Go(func() { freeInSteps(old, size, f.closing) })
+}
+
+// syncDir reports whether the names in a directory were made durable.
+func (f *hostFS) syncDir(dir string) bool {
+	opened, err := f.OpenDir(dir)
+	if err != nil {
+		return false
+	}
+	_, isReal := opened.(*hostFile)
+	syncErr := opened.Sync()
+	closeErr := opened.Close()
+	return isReal && syncErr == nil && closeErr == nil && !f.failed()
+}
+
+// freeInSteps truncates a file step by step, and closes it. After an error, or once closing is closed, the rest is freed at once.
+func freeInSteps(file heldFile, size int64, closing <-chan struct{}) {
+	defer file.Close()
+	pacer := diskio.NewPacer(freeRest)
+	for size > 0 {
+		select {
+		case <-closing:
+			return
+		default:
+		}
+		began := time.Now()
+		size = max(size-freeStepBytes, 0)
+		if file.Truncate(size) != nil {
+			return
+		}
+		pacer.Rest(min(time.Since(began), maxFreeStepTime), closing)
+	}
+}

@@ -1,0 +1,78 @@
+package transport
+
+import (
+	"sync"
+	"time"
+
+	"github.com/lni/dragonboat/v4/raftpb"
+)
+
+const (
+	// A snapshot transfer is slow if it has averaged less than slowBytesPerSecond after slowAfter.
+	slowBytesPerSecond = 8 << 20
+	slowAfter          = 20 * time.Second
+	// youngTransfer is the age up to which a transfer is reported as slow or repeated. Giving up an older one would waste too much.
+	youngTransfer = 2 * time.Minute
+)
+
+// outgoing records the snapshots that a leader has sent to one replica. It is safe for concurrent use.
+type outgoing struct {
+	mu       sync.Mutex // protects the fields below
+	attempts int
+	began    time.Time // of the last attempt
+	bytes    int64     // of the last attempt
+	index    uint64    // of its snapshot
+	finished bool      // its last chunk was sent
+}
+
+// note records that a chunk is being sent.
+func (o *outgoing) note(c *raftpb.Chunk, now time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if c.ChunkId == 0 {
+		o.attempts++
+		o.began, o.bytes, o.index = now, 0, c.Index
+	}
+	o.bytes += int64(len(c.Data))
+	o.finished = c.IsLastChunk()
+}
+
+// state reports whether a transfer is unfinished, and whether it is also slow or not the first.
+func (o *outgoing) state(now time.Time) (unfinished, struggles bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.attempts == 0 || o.finished {
+		return false, false
+	}
+	age := now.Sub(o.began)
+	slow := age >= slowAfter && float64(o.bytes) < slowBytesPerSecond*age.Seconds()
+	troubled := slow || o.attempts > 1
+	return true, troubled && age < youngTransfer
+}
+
+func (o *outgoing) lastIndex() uint64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.index
+}
+
+// Transfer is an unfinished snapshot that this node sends.
+type Transfer struct {
+	Group     uint64
+	Replica   uint64 // the receiver
+	Index     uint64 // of the last entry that it includes
+	Struggles bool   // it is slow or has started over, and little would be lost by giving it up
+}
+
+// Transfers returns the unfinished snapshots for replicas that respond.
+func (t *Transport) Transfers() (all []Transfer) {
+	now := time.Now()
+	t.followers.all.Range(func(key, value any) bool {
+		to, r := key.(replica), value.(*follower)
+		if unfinished, struggles := r.snapshots.state(now); unfinished && t.followers.responds(r) {
+			all = append(all, Transfer{Group: to.shard, Replica: to.id, Index: r.snapshots.lastIndex(), Struggles: struggles})
+		}
+		return true
+	})
+	return all
+}
