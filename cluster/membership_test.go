@@ -14,6 +14,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/replication"
 )
 
 func someMembership() *membership {
@@ -118,6 +119,24 @@ func TestCallsGolden(t *testing.T) {
 	testkit.Golden(t, "join", q.Append(nil))
 	testkit.Golden(t, "identity", encodeIdentity(directory, 7))
 	testkit.Golden(t, "usage", nodeUsage{7, "v1.2.3"}.Append(nil))
+}
+
+func FuzzTransferReport(f *testing.F) {
+	report := transferReport{Free: -7, Failing: []replication.LocalReplica{{Group: base.FirstGroup, Replica: 4}}}
+	testkit.Golden(f, "transfers", report.Append(nil))
+	f.Add(report.Append(nil))
+	f.Fuzz(func(t *testing.T, buf []byte) {
+		report, err := decodeTransferReport(buf)
+		if err != nil {
+			if !errors.Is(err, wire.ErrMalformed) {
+				t.Errorf("%x: %v", buf, err)
+			}
+			return
+		}
+		if again := report.Append(nil); !bytes.Equal(again, buf) {
+			t.Errorf("%x is encoded again as %x", buf, again)
+		}
+	})
 }
 
 func FuzzUsage(f *testing.F) {

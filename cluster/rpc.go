@@ -46,6 +46,8 @@ const (
 
 	methodListed uint8 = 25 // a joinRequest, sent to a node of another cluster; see handleListed
 
+	methodTransfers uint8 = 26 // no payload; the response is a transferReport
+
 	streamShard uint8 = 1 // from Host to Host; the answer comes in pieces
 	streamRelay uint8 = 2 // a relayed request of streamShard; the pieces are those of the node that it is for
 	streamEcho  uint8 = 3 // the only piece is the request
@@ -107,6 +109,8 @@ func (h handler) Serve(ctx context.Context, method uint8, request []byte) ([]byt
 		return catalog.EncodeEviction(c.cfg.Eviction), nil
 	case methodListed:
 		return c.handleListed(request)
+	case methodTransfers:
+		return c.handleTransfers(host), nil
 	case methodAhead:
 		return nil, handleAhead(host, request)
 	}

@@ -24,6 +24,10 @@ type Observation struct {
 	View        View
 	// ShardBytes is about how much data a shard has; 0 if that is not known, or does not count.
 	ShardBytes int64
+	// Free has the disk space above the reserve of the nodes that may receive a large group whole; may be nil.
+	Free map[string]int64
+	// Abandoned are learners that count as lost, so that their groups can be split.
+	Abandoned []replication.LocalReplica
 	// Required has, by group, an index of the log that a replica must have applied to count as caught up; may be nil.
 	Required map[base.GroupID]uint64
 }

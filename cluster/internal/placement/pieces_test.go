@@ -44,6 +44,7 @@ func TestDivideFirst(t *testing.T) {
 		o := &Observation{State: state, Answers: map[string][]replication.ReplicaStatus{}, ShardBytes: test.bytes}
 		p := Plan{Groups: []shard.GroupPlacement{group(test.change)}, Nodes: []shard.Node{{ID: "n0"}, {ID: "n1"}, {ID: "n2"}, {ID: "n3", State: test.node}}}
 		p.Steps = []shard.Step{{Kind: shard.AllocateReplica, Group: base.FirstGroup, Node: "n2"}}
+		p.Target = [][]string{{"n0", "n1", "n2"}}
 		o.markLarge(&p)
 		o.divideFirst(&p)
 		if p.Pieces != test.pieces || (len(p.Steps) == 1) != test.copies {

@@ -35,8 +35,9 @@ func Next(o *Observation, failures *FailureDetector, grace time.Duration) Plan {
 		// The replicas of these groups must stay the same until the regrouping is decided.
 		p.Groups = slices.DeleteFunc(p.Groups, func(g shard.GroupPlacement) bool { return g.ID != base.CatalogGroup })
 	}
-	o.markLarge(&p)
+	o.markAbandoned(&p)
 	p.Target = shard.Target(p.Nodes, p.Groups)
+	o.markLarge(&p)
 	p.Leaders = shard.Leaders(o.LeaderCandidates(p.Nodes), o.markTrailing(p.Groups), p.Target)
 	p.Steps, p.Short = shard.Plan(p.Nodes, p.Groups, p.Target, p.Leaders)
 	p.Steps = slices.DeleteFunc(p.Steps, func(s shard.Step) bool { return o.dropsIrreplaceable(&p, s) })
