@@ -27,6 +27,10 @@ const (
 // backgroundPause is the time between two jobs of a kind.
 const backgroundPause = 2 * time.Second
 
+// keptJobs is how many directories of finished jobs stay until the measurement has ended. Deleting a backup stalls the disk that
+// the nodes share, which no deployment would do.
+const keptJobs = 3
+
 // runBackground repeats the jobs of c during the window, with the first node, which is in this process. It returns what they have
 // done.
 func runBackground(ctx context.Context, c *config, dir string, first *peer, during window) (lines []string) {
@@ -45,9 +49,20 @@ func runBackground(ctx context.Context, c *config, dir string, first *peer, duri
 		}
 		all.Go(func() {
 			backoff.Sleep(ctx, time.Until(during.from))
+			var kept []string
+			defer func() {
+				for _, own := range kept {
+					_ = os.RemoveAll(own)
+				}
+			}()
 			for n := 1; ctx.Err() == nil; n++ {
-				if err := do(ctx, first, filepath.Join(dir, fmt.Sprintf("%s-%d", name, n)), log); err != nil && ctx.Err() == nil {
+				own := filepath.Join(dir, fmt.Sprintf("%s-%d", name, n))
+				if err := do(ctx, first, own, log); err != nil && ctx.Err() == nil {
 					log("%s failed: %v", name, err)
+				}
+				if kept = append(kept, own); len(kept) > keptJobs {
+					_ = os.RemoveAll(kept[0])
+					kept = kept[1:]
 				}
 				backoff.Sleep(ctx, backgroundPause)
 			}
@@ -57,12 +72,11 @@ func runBackground(ctx context.Context, c *config, dir string, first *peer, duri
 	return lines
 }
 
-// job does something once, with the first node and a directory that it removes, and logs it.
+// job does something once, with the first node and a directory of its own, and logs it.
 type job func(ctx context.Context, first *peer, dir string, log func(format string, args ...any)) error
 
 // backUp makes a backup.
 func backUp(ctx context.Context, first *peer, dir string, log func(string, ...any)) error {
-	defer os.RemoveAll(dir)
 	began := time.Now()
 	var done cache.Progress
 	for p, err := range first.Cache.Admin().Backup(ctx, dir) {

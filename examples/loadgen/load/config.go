@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache"
@@ -57,7 +58,9 @@ type workload struct {
 
 	Seed uint64 // of the random numbers
 
-	budget *slowBudget // only for a generator in this process
+	// These are only for a generator in this process.
+	budget *slowBudget
+	end    *atomic.Pointer[time.Time] // once it is set, no call of an open loop is due after it; may be nil
 }
 
 // The values of --topology, --dist and --arrivals.

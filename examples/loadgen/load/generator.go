@@ -5,6 +5,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache/internal/backoff"
@@ -42,6 +43,7 @@ func (g *generator) run(ctx context.Context, measured window) *tally {
 	var starts *schedule
 	if g.rate > 0 {
 		starts = &schedule{to: measured.to, gap: float64(time.Second) / g.rate, next: began, poisson: g.work.Arrivals == arrivalsPoisson}
+		starts.end = g.work.end
 	}
 	backoff.Sleep(ctx, time.Until(began))
 	var clients sync.WaitGroup
@@ -117,8 +119,9 @@ const lateStart = 2 * time.Millisecond
 // is what Gil Tene named coordinated omission.
 type schedule struct {
 	to      time.Time
-	gap     float64 // nanoseconds
-	poisson bool    // the gaps are exponential: calls of many users who do not know one another
+	end     *atomic.Pointer[time.Time] // see workload.end
+	gap     float64                    // nanoseconds
+	poisson bool                       // the gaps are exponential: calls of many users who do not know one another
 
 	mu   sync.Mutex // protects the fields below
 	next time.Time
@@ -137,6 +140,9 @@ func (s *schedule) take() (time.Time, bool) {
 	gap += s.rest
 	whole := math.Round(gap)
 	s.next, s.rest = at.Add(time.Duration(whole)), gap-whole
+	if s.end != nil && s.end.Load() != nil {
+		return at, at.Before(*s.end.Load())
+	}
 	return at, at.Before(s.to)
 }
 

@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/distributedcache/cache/internal/backoff"
 )
@@ -118,18 +120,33 @@ func (d *drill) measureDuringBackups(ctx context.Context) (repeat, error) {
 	return one, err
 }
 
-// measureDuringReplacement kills a node when the measurement begins, and returns once another has taken its place.
+// maxReplacement bounds the measurement of a replacement.
+const maxReplacement = 24 * time.Hour
+
+// measureDuringReplacement kills a node when the measurement begins. It measures until another has taken its place, and at least
+// for the usual duration. The dead node's files are deleted only afterward, because a failed machine shares no disk with the others.
 func (d *drill) measureDuringReplacement(ctx context.Context) (repeat, error) {
-	var replacing errgroup.Group
-	var took time.Duration
-	replacing.Go(func() error {
-		backoff.Sleep(ctx, d.work.WarmUp)
-		began := time.Now()
-		defer func() { took = time.Since(began) }()
-		return d.replace(ctx)
-	})
-	one, err := d.measure(ctx, &d.work)
-	err = errors.Join(err, replacing.Wait())
+	w := d.work
+	w.end = new(atomic.Pointer[time.Time])
+	generator := newGenerator(newTarget(d.running()[0].Cache, &w), &task{OutOf: 1})
+	runtime.GC()
+	from := time.Now().Add(w.WarmUp)
+	var sum *tally
+	var calling sync.WaitGroup
+	calling.Go(func() { sum = generator.run(ctx, window{from, from.Add(maxReplacement)}) })
+
+	backoff.Sleep(ctx, time.Until(from))
+	dir, err := d.removeOldest(ctx)
+	if err == nil {
+		err = d.grow(ctx)
+	}
+	took := time.Since(from)
+	backoff.Sleep(ctx, w.Duration-took)
+	w.end.Store(new(time.Now()))
+	calling.Wait()
+
+	w.Duration = w.end.Load().Sub(from)
+	one := summarize(sum, &w, cost{})
 	one.Background = []string{fmt.Sprintf("the replacement took %.0f s", took.Seconds())}
-	return one, err
+	return one, errors.Join(err, ctx.Err(), os.RemoveAll(dir))
 }

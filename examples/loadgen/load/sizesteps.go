@@ -82,16 +82,22 @@ func (d *drill) away(ctx context.Context) error {
 
 // replace kills a node for good, and has an empty one join.
 func (d *drill) replace(ctx context.Context) error {
-	p := d.takeOldest()
-	p.Kill()
-	err := d.admin().RemoveWith(ctx, p.ID, cache.Force())
-	for began := time.Now(); err != nil && time.Since(began) < settleTimeout && backoff.Sleep(ctx, settlePause); { // until it is known to be down
-		err = d.admin().RemoveWith(ctx, p.ID, cache.Force())
-	}
-	if err := errors.Join(err, os.RemoveAll(p.Dir)); err != nil {
+	dir, err := d.removeOldest(ctx)
+	if err := errors.Join(err, os.RemoveAll(dir)); err != nil {
 		return err
 	}
 	return d.grow(ctx)
+}
+
+// removeOldest kills a node and removes it from the cluster. It returns the node's directory.
+func (d *drill) removeOldest(ctx context.Context) (dir string, err error) {
+	p := d.takeOldest()
+	p.Kill()
+	err = d.admin().RemoveWith(ctx, p.ID, cache.Force())
+	for began := time.Now(); err != nil && time.Since(began) < settleTimeout && backoff.Sleep(ctx, settlePause); { // until it is known to be down
+		err = d.admin().RemoveWith(ctx, p.ID, cache.Force())
+	}
+	return p.Dir, err
 }
 
 func (d *drill) grow(ctx context.Context) error {

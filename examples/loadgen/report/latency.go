@@ -13,6 +13,7 @@ const (
 	// latencyKeys of 256 bytes with values of 4 KiB make 2 GB.
 	latencyKeys = 460_000
 	inTime      = "Within 100 ms, %"
+	failed      = "Failed calls"
 )
 
 // latency returns the table of open-loop runs. Failed calls count against the share within 100 ms, so their runs are kept.
@@ -33,14 +34,13 @@ func (s *session) latency() part {
 		})
 	}}
 	return part{
-		name:      "latency",
-		unit:      "Load",
-		duration:  duration,
-		maxRounds: 2, // each takes a quarter of an hour
-		fillTime:  15 * time.Minute,
-		rows:      []string{steady, steady + ", etcd", highest, highest + ", etcd", rows["backup"], rows["replace"]},
-		columns:   []column{{title: perSecond}, {title: "p50, ms"}, {title: "p99, ms"}, {title: "p99.9, ms"}, {title: inTime, format: percent}},
-		jobs:      []job{cache, etcd},
+		name:     "latency",
+		unit:     "Load",
+		duration: duration,
+		fillTime: 15 * time.Minute,
+		rows:     []string{steady, steady + ", etcd", highest, highest + ", etcd", rows["backup"], rows["replace"]},
+		columns:  []column{{title: perSecond}, {title: "p50, ms"}, {title: "p99, ms"}, {title: "p99.9, ms"}, {title: inTime, format: percent}, failedCalls(failed)},
+		jobs:     []job{cache, etcd},
 	}
 }
 
@@ -51,6 +51,7 @@ func recordLatency(row string, r run, record recorder) {
 	record(cell{row, "p99, ms"}, all.Latency.P99)
 	record(cell{row, "p99.9, ms"}, all.Latency.P999)
 	record(cell{row, inTime}, 100*all.Latency.InTime)
+	record(cell{row, failed}, float64(all.Failed))
 }
 
 // percent rounds down, so that a missed goal never looks kept.

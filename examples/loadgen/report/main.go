@@ -7,7 +7,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -78,7 +77,7 @@ func (s *session) run(ctx context.Context, parts []part, names []string) error {
 func (s *session) measure(ctx context.Context, p part) (failures error) {
 	var rounds []round
 	var table string
-	for n := range min(s.rounds, cmp.Or(p.maxRounds, s.rounds)) {
+	for n := range s.rounds {
 		results := round{}
 		for i := range p.jobs {
 			j := p.jobs[(n+i)%len(p.jobs)]

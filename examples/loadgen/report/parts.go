@@ -9,14 +9,13 @@ import (
 
 // part is a table of the page, and the jobs that measure one round of it.
 type part struct {
-	name      string
-	unit      string
-	duration  time.Duration // of one run
-	maxRounds int           // 0 is no limit
-	fillTime  time.Duration // what a job may need to load much data
-	rows      []string
-	columns   []column
-	jobs      []job
+	name     string
+	unit     string
+	duration time.Duration // of one run
+	fillTime time.Duration // what a job may need to load much data
+	rows     []string
+	columns  []column
+	jobs     []job
 }
 
 // job starts a system in an empty directory, measures some cells and stops the system.
@@ -140,19 +139,23 @@ func (s *session) embedded() part {
 	}
 }
 
+// failover returns the table of write pauses. A write that is under way when its leader dies may fail, so such runs are kept.
 func (s *session) failover() part {
+	failedWith := func(settings string) string { return settings + ", failed writes" }
 	p := part{
 		name:     "failover",
 		unit:     "Longest write pause in ms",
 		duration: s.duration,
-		columns:  []column{{title: defaults}, {title: leases}},
+		columns:  []column{{title: defaults}, failedCalls(failedWith(defaults)), {title: leases}, failedCalls(failedWith(leases))},
 	}
 	for _, kill := range []load{{"Leader killed", "--kill leader"}, {"Follower killed", "--kill follower"}} {
 		p.rows = append(p.rows, kill.row)
-		for _, c := range p.columns {
-			flags := fmt.Sprintf("failover --tls %s --for %v --read-leases=%t", kill.flags, p.duration, c.title == leases)
-			p.jobs = append(p.jobs, s.loadgen(flags, func(r run, record recorder) {
-				record(cell{kill.row, c.title}, r.Repeats[0].WritePause)
+		for _, settings := range []string{defaults, leases} {
+			flags := fmt.Sprintf("failover --tls %s --for %v --read-leases=%t", kill.flags, p.duration, settings == leases)
+			p.jobs = append(p.jobs, s.loadgenRuns(flags, func(r run, record recorder) error {
+				record(cell{kill.row, settings}, r.Repeats[0].WritePause)
+				record(cell{kill.row, failedWith(settings)}, float64(r.Repeats[0].All.Failed))
+				return nil
 			}))
 		}
 	}

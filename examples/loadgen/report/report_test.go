@@ -44,7 +44,6 @@ func TestPageIsUpdated(t *testing.T) {
 	}
 	for _, p := range s.parts() {
 		order = ""
-		p.maxRounds = 0
 		p.rows = []string{"row"}
 		p.columns = []column{{title: "a"}, {title: "b"}, ratio("a", "b")}
 		p.jobs = []job{fake("a", 100, 900, 200), fake("b", 50, 0, 20)}

@@ -31,6 +31,11 @@ func ratio(of, over string) column {
 	return column{title: of + " / " + over, of: of, over: over, factor: 1}
 }
 
+// failedCalls returns a column that counts calls exactly.
+func failedCalls(title string) column {
+	return column{title: title, format: func(x float64) string { return strconv.FormatFloat(x, 'f', -1, 64) }}
+}
+
 // values returns the column's figures for a row, from the rounds that have them.
 func (c column) values(rounds []round, row string) (values []float64) {
 	for _, r := range rounds {
