@@ -4,16 +4,18 @@ GO          ?= go
 BENCH_FOR   ?= 1s
 BENCH_REPEATS ?= 5
 BENCH_ONLY  ?=
-FUZZ_BUDGET ?= 240
 FUZZ_MOST   ?= 15
-FUZZ_ONLY   ?= .
+FUZZ_ONLY   ?=
 PERF_PARTS  ?=
 SOAK_HOURS  ?= 8
-SOAK_SEED   ?=
+SOAK_SEED   ?= 0
+SOAK_ONLY   ?=
 RELEASE_FOR ?=
 RAFTBENCH_FOR ?= 3s
 RAFTBENCH_ONLY ?=
 MEASURE_BYTES ?= 1073741824
+
+SOAK = $(GO) run ./internal/test/soak -seed $(SOAK_SEED)
 
 .DEFAULT_GOAL := help
 .PHONY: help build test test-long race lint fuzz bench campaign raftbench performance soak manifests ci dist release cover clean
@@ -27,23 +29,24 @@ build: ## compile everything
 test: ## the default tier
 	$(GO) test ./...
 
-test-long: ## the long tier: slow tests, upgrades, the race detector, fuzzing and benchmarks
-	.ci/run long
+test-long: ## the rows that have not passed on this code; SOAK_ONLY=regexp
+	.ci/run tools soak_tools
+	$(SOAK) -only '$(SOAK_ONLY)' pending
 
-race: ## the tests under the race detector
-	.ci/run race race_all race_ports
+race: ## the rows with the race detector
+	$(SOAK) -only '^race/' all
 
 lint: ## gofmt, go vet, go mod tidy and staticcheck
-	.ci/run tools format vet lint
+	.ci/run format vet lint
 
-fuzz: ## every fuzz target; FUZZ_BUDGET=seconds in all, FUZZ_MOST=seconds for one, FUZZ_ONLY=regexp
-	.ci/fuzz $(FUZZ_BUDGET) $(FUZZ_MOST) '$(FUZZ_ONLY)'
+fuzz: ## every fuzz target; FUZZ_MOST=seconds for one, FUZZ_ONLY=regexp for packages
+	$(SOAK) -only '^fuzz/.*($(FUZZ_ONLY))' -fuzztime $(FUZZ_MOST)s all
 
 bench: ## the table of benchmarks against the bare engine; BENCH_FOR=1s BENCH_REPEATS=5 BENCH_ONLY=regexp
 	.ci/bench $(BENCH_FOR) $(BENCH_REPEATS) '$(BENCH_ONLY)'
 
-campaign: ## clusters under faults, in one process and in three
-	.ci/run campaign
+campaign: ## each fault campaign once
+	$(SOAK) -only '^campaign/' all
 
 raftbench: ## three processes with replicated shards; RAFTBENCH_FOR=3s RAFTBENCH_ONLY=regexp MEASURE_BYTES=n
 	$(GO) test ./replication -run '^TestRaftBench$$' -v -timeout 30m -raftbench -raftbenchfor $(RAFTBENCH_FOR) -raftbenchonly '$(RAFTBENCH_ONLY)'
@@ -52,12 +55,13 @@ raftbench: ## three processes with replicated shards; RAFTBENCH_FOR=3s RAFTBENCH
 performance: ## rewrites the tables of docs/performance.md; PERF_PARTS='cluster failover scale hotkey tpcc embedded redis'
 	.ci/performance $(PERF_PARTS)
 
-soak: ## clusters under faults for SOAK_HOURS=8, with seeds from SOAK_SEED=n on; totals at the end
-	.ci/soak $(SOAK_HOURS) $(SOAK_SEED)
+soak: ## the rows that passed longest ago, for SOAK_HOURS=8; SOAK_ONLY=regexp SOAK_SEED=n
+	.ci/run tools soak_tools
+	$(SOAK) -only '$(SOAK_ONLY)' -hours $(SOAK_HOURS) oldest
 
 manifests: ## regenerate the plain Kubernetes manifests from the Helm chart
 	.ci/deploy-tools helm
-	TEST_TIER=long $(GO) test ./examples/server -run TestChartGeneratesTheManifests -update
+	TEST_ROW=1 $(GO) test ./examples/server -run TestChartGeneratesTheManifests -update
 
 ci: ## the default tier, the CI tier and the linters: what every change has to pass
 	.ci/run
@@ -67,7 +71,8 @@ dist: ## archives, deb and rpm packages, OCI images and the Helm chart, into dis
 	rm -rf dist
 	PATH="$(CURDIR)/bin:$$PATH" $(GO) run ./examples/internal/dist dist $(RELEASE_FOR)
 
-release: test-long ## runs the long tier, checks this commit, and runs make dist in a clean clone of it
+release: ## runs the rows that have not passed on this code, checks this commit, and runs make dist in a clean clone of it
+	$(MAKE) test-long SOAK_ONLY=
 	.ci/release $(RELEASE_FOR)
 
 cover: ## test coverage by package and function, into coverage.out
@@ -75,4 +80,4 @@ cover: ## test coverage by package and function, into coverage.out
 	$(GO) tool cover -func coverage.out | tail -1
 
 clean: ## remove what the targets leave behind
-	rm -rf bin dist coverage.out soak-*
+	rm -rf bin dist coverage.out .soak

@@ -195,7 +195,7 @@ func (r *reading) deposeOne(disks []stuck, idle, blind bool) {
 
 // A leader that was replaced without its knowledge returns nothing old.
 func TestDeposedLeadersShowNothingOld(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestDeposedLeadersShowNothingOld) {
 		return
 	}

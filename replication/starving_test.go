@@ -353,7 +353,7 @@ func TestLedgersOfOnePrimaryDoNotTakeTurns(t *testing.T) {
 
 // A batch that waits for a View on one shard holds up no payments on another shard of the group: it would gain nothing.
 func TestPaymentsPassABatchThatWaitsForAView(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestPaymentsPassABatchThatWaitsForAView) {
 		return
 	}

@@ -3,12 +3,11 @@ package storage
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -23,15 +22,12 @@ import (
 	"github.com/distributedcache/cache/storage/internal/records"
 )
 
-// rotFaults is how many faults the campaign injects at least; the
-// environment variable STORAGE_ROT_FAULTS sets another number.
-func rotFaults(t *testing.T) int {
-	if s := os.Getenv("STORAGE_ROT_FAULTS"); s != "" {
-		n, err := strconv.Atoi(s)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return n
+var rotFaultsFlag = flag.Int("rotfaults", 0, "how many faults TestBitRot injects at least; 0 is a number for CI")
+
+// rotFaults is how many faults the campaign injects at least.
+func rotFaults() int {
+	if *rotFaultsFlag > 0 {
+		return *rotFaultsFlag
 	}
 	if testing.Short() || testkit.Race {
 		return 100
@@ -210,7 +206,7 @@ func TestBitRot(t *testing.T) {
 	}
 	count := map[string]int{}
 	faults := 0
-	for faults < rotFaults(t) {
+	for faults < rotFaults() {
 		for _, d := range dirs {
 			for _, path := range d.files {
 				kind := []string{"flip", "flip", "flip", "zero", "garbage", "cut"}[r.IntN(6)]

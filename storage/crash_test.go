@@ -3,10 +3,9 @@ package storage
 import (
 	"context"
 	"encoding/binary"
+	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -21,18 +20,7 @@ import (
 // of the disk are held in memory until it ends.
 const crashPoints = 100
 
-// crashRounds is how many histories each durability goes through; the
-// environment variable STORAGE_CRASH_ROUNDS sets another number.
-func crashRounds(t *testing.T) int {
-	if s := os.Getenv("STORAGE_CRASH_ROUNDS"); s != "" {
-		n, err := strconv.Atoi(s)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return n
-	}
-	return 1
-}
+var crashRounds = flag.Int("crashrounds", 1, "how many histories each durability goes through")
 
 // crashLog is a history of batches. Batch n can be derived from the seed and
 // n alone, so the state after any number of batches can be computed.
@@ -161,7 +149,7 @@ func TestPowerLoss(t *testing.T) {
 		t.Run(durability.String(), func(t *testing.T) {
 			r := testkit.Rand(t)
 			losses, batches, lost := 0, 0, 0
-			for range crashRounds(t) {
+			for range *crashRounds {
 				log := crashLog{seed: r.Uint64()}
 				points := crashRun(t, log, durability)
 				model := &crashModel{log: log}

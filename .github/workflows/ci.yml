@@ -5,10 +5,6 @@ on:
     branches: [main]
   pull_request:
   workflow_dispatch:
-    inputs:
-      long:
-        description: Run the long tier instead
-        type: boolean
 
 permissions:
   contents: read
@@ -20,7 +16,7 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ inputs.long && 180 || 90 }}
+    timeout-minutes: 90
     container:
       image: golang:1.26-bookworm # .ci/run installs Debian 12 packages
       options: --init --shm-size=2g --privileged # some tests create network namespaces
@@ -29,10 +25,9 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the upgrade tests build earlier releases
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run ${{ inputs.long && 'long' || '' }}
+      - run: .ci/run

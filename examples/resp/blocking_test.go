@@ -87,7 +87,7 @@ func TestBlockedClientSeesOtherWriters(t *testing.T) {
 
 // Half of the nodes have no replica of a given key, so they read each page at another moment.
 func TestQueuesOnSixNodes(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestQueuesOnSixNodes) {
 		return
 	}

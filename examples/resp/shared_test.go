@@ -185,7 +185,7 @@ func TestSubscribersOfAllServersCount(t *testing.T) {
 }
 
 func TestSubscriberCountsAreRenewed(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestSubscriberCountsAreRenewed) {
 		return
 	}

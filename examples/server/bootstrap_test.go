@@ -22,7 +22,7 @@ func TestRandomBootstraps(t *testing.T) {
 }
 
 func TestManyRandomBootstraps(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	runRandomBootstraps(t, *bootPlans)
 }
 

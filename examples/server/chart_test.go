@@ -51,7 +51,7 @@ func commandFails(t *testing.T, cmd *exec.Cmd, want string) {
 }
 
 func TestChartGeneratesTheManifests(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	const bootstrap = "--show-only=templates/bootstrap.yaml"
 	recovery := renderChart(t, bootstrap, "--set=bootstrap.renderClaim=true,bootstrap.recover=cache-2")
 	for name, text := range map[string]string{
@@ -74,7 +74,7 @@ func TestChartGeneratesTheManifests(t *testing.T) {
 }
 
 func TestChartValues(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	commandSucceeds(t, offlineHelm(t, "lint", "--strict", chartDir))
 	commandSucceeds(t, offlineHelm(t, "lint", "--strict", chartDir, allValues))
 	text := renderChart(t, allValues)
@@ -122,7 +122,7 @@ func TestChartValues(t *testing.T) {
 }
 
 func TestChartDerivesTheGoMemoryLimit(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	for value, want := range map[string]string{
 		"enabled=true": "1638MiB", "resources.limits.memory=512Mi": "409MiB", "resources.limits.memory=1.5Gi": "1228MiB", "resources.limits.memory=4G": "3051MiB",
 		"resources.limits.memory=1073741824": "819MiB", "resources.limits=null": "", "goMemoryLimit=1600Mi": "1600MiB", "goMemoryLimit=1GiB": "1GiB",
@@ -163,7 +163,7 @@ metadata: {name: default, namespace: %[1]s}
 `
 
 func TestChartWithTheAPIServer(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	api := kubetest.Start(t)
 	apply := func(text string, args ...string) {
 		t.Helper()
@@ -208,7 +208,7 @@ func TestChartWithTheAPIServer(t *testing.T) {
 // TestChartWithTwoSites runs the chart's pods as processes: a primary in three zones, which is later restored from a
 // full backup, and its standby.
 func TestChartWithTwoSites(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	bootstrapPod := func(args ...string) pod { return parseObjects(t, renderChart(t, args...))["Pod/cache-first"].Spec.pod }
 	const values = "--set=leaderZones={b,a},backups.claim=backups"
 	primary := newKubelet(t, renderChart(t, threeZones, values))

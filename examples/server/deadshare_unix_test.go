@@ -16,7 +16,7 @@ import (
 
 // A server starts and serves while the share for its backups hangs, and uses the share once that is back.
 func TestBackupsOnADeadShare(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	cfg, client := testConfig(t), &http.Client{Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
@@ -41,7 +41,7 @@ func TestBackupsOnADeadShare(t *testing.T) {
 
 // A server starts and stops while the file of the administrator's token hangs, and writes the token once the share is back.
 func TestTokenOnADeadShare(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	cfg := testConfig(t)
 	cfg.auth, cfg.adminTokenFile = true, filepath.Join(t.TempDir(), "admin.token")
@@ -60,7 +60,7 @@ func TestTokenOnADeadShare(t *testing.T) {
 }
 
 func TestLogsOnADeadShare(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	var stderr bytes.Buffer
 	cfg := testConfig(t)

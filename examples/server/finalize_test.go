@@ -287,7 +287,7 @@ func (d *upgradeDrill) retryAll() {
 // two releases take part.
 func TestRollbackFinalizeAndRestore(t *testing.T) {
 	if *earlier == "" {
-		t.Skip("long tier: make test-long builds the released servers and passes -earlier")
+		t.Skip("needs -earlier: the upgrade rows of make soak build the released servers")
 	}
 	d := startUpgradeDrill(t)
 	stop := d.pay()

@@ -295,7 +295,7 @@ func TestCredentialsExpireOnOpenConnections(t *testing.T) {
 }
 
 func TestKubernetesServiceAccounts(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	k := kubetest.Start(t)
 	tokenFile := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(tokenFile, []byte(k.Token("cache", k.URL)), 0o600); err != nil {

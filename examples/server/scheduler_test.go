@@ -111,7 +111,7 @@ func (n *namespace) claims(names ...string) string {
 }
 
 func TestChartWithTheScheduler(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	api := kubetest.Start(t)
 	api.StartScheduler()
 	for name, test := range map[string]func(n *namespace){

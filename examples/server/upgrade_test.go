@@ -171,7 +171,7 @@ func (r *rows) follow() (end func()) {
 // are six, and takes three out again, all under load.
 func TestUpgrade(t *testing.T) {
 	if *earlier == "" {
-		t.Skip("long tier: make test-long builds the released servers and passes -earlier")
+		t.Skip("needs -earlier: the upgrade rows of make soak build the released servers")
 	}
 	rng := testkit.Rand(t)
 	founders := 3 + rng.IntN(3)
@@ -232,7 +232,7 @@ func TestUpgrade(t *testing.T) {
 // Afterwards the earlier version does not take the directory any more.
 func TestAddWaitsForTheUpgrade(t *testing.T) {
 	if *earlier == "" {
-		t.Skip("long tier: make test-long builds the released servers and passes -earlier")
+		t.Skip("needs -earlier: the upgrade rows of make soak build the released servers")
 	}
 	r, running := foundEarlier(t, 3)
 	s := r.servers

@@ -26,7 +26,7 @@ const timeout = 10 * time.Minute
 
 // TestDist builds the artifacts for this machine and uses them as the manual describes. The processes are real.
 func TestDist(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Setenv("PATH", filepath.Dir(kubetest.Program(t, "nfpm"))+":"+os.Getenv("PATH"))
 	t.Chdir("../../..")
 	build := func(t *testing.T) string {

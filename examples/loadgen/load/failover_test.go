@@ -35,7 +35,7 @@ func TestWritePause(t *testing.T) {
 
 // The nodes are processes, so time is real.
 func TestFailover(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	var out strings.Builder
 	file := t.TempDir() + "/result.json"
 	if code := run([]string{"failover", "--kill", "follower", "--dir", t.TempDir(), "--json", file}, &out, &out); code != exitFine {

@@ -151,7 +151,7 @@ func TestRepeats(t *testing.T) {
 
 // Backups are made, a node comes and goes, and a watch follows all, while it measures.
 func TestBeside(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	// A busy machine may not come to it, and the rate of an idle one would overload it however long it ran.
 	for _, run := range []struct{ length, rate string }{{"12s", "200"}, {"60s", "15"}, {"3m", "6"}} {

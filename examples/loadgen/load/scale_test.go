@@ -15,7 +15,7 @@ import (
 // Where control groups can be made it measures, else it says that it cannot.
 // Either way it leaves nothing behind.
 func TestScale(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "scale.json")
 	dir, err := os.MkdirTemp(memoryDir, "scale-")

@@ -11,7 +11,7 @@ import (
 
 // TestSize takes real time: the nodes are processes. The harness has the same changes with checkers.
 func TestSize(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	dir, steps := t.TempDir(), "away,replace,grow,shrink,roll,crash,backup,restore"
 	var stdout, stderr bytes.Buffer

@@ -293,7 +293,7 @@ func TestThreeOfSixNodesLeave(t *testing.T) {
 }
 
 func TestNodesJoinAndLeaveUnderLoad(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestNodesJoinAndLeaveUnderLoad) {
 		return
 	}

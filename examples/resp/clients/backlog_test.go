@@ -32,7 +32,7 @@ end
 return due`
 
 func TestBacklogsAreMovedAndRemoved(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	c := startCluster(t, buildServer(t), 1, false)
 	conn, err := c.dial(0, 0)
 	must(t, err)
@@ -167,7 +167,7 @@ func (r *jobRun) work(conn redis.Conn, blocking bool, batch int) bool {
 }
 
 func TestEveryJobArrivesOnce(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	for _, size := range []int{1, 3} {
 		t.Run(fmt.Sprint(size, " servers"), func(t *testing.T) {
 			r := &jobRun{cluster: startCluster(t, buildServer(t), size, false), arrivals: make([]atomic.Int32, *queuedJobs)}

@@ -132,7 +132,7 @@ func keepLoggingIn(c balancedClient) (stop func() int) {
 
 // The sessions and the cache use the same key names. The test needs real processes and sockets.
 func TestCacheIsFlushedDuringARollingRestart(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	const cached, page = 200_000, 1000
 	c := startCluster(t, buildServer(t), 3, false, "--redis-allow-flush", "--archive=file://"+t.TempDir(), "--evict=_redisdb/1/=64MiB")
 	backends, _ := c.addresses()

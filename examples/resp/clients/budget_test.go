@@ -129,7 +129,7 @@ func checkBudget(t *testing.T, server string, who crowd) error {
 }
 
 func TestBudgetServesEveryone(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	server := serverUnderTest(t)
 	for name, who := range map[string]crowd{
 		"uploads":  {uploaders: 100},
@@ -151,12 +151,12 @@ func wantBudgetViolation(t *testing.T, server string, who crowd) {
 
 // Without an order and an overdraft, new input takes all memory that is freed, and complete requests wait for each other.
 func TestBudgetCheckerFindsADeadlock(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	server := buildFaultyServer(t, "../../memory/queue.go", "b.blocked = h.ticket", "", "if b.overdrawn == nil {", "if false {")
 	wantBudgetViolation(t, server, crowd{uploaders: 100})
 }
 
 func TestBudgetCheckerFindsHeldBuffers(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	wantBudgetViolation(t, buildFaultyServer(t, "../blocking.go", "c.in.Trim()", ""), crowd{callers: 60})
 }

@@ -23,7 +23,7 @@ func runFlushingClient(t *testing.T, client ...string) {
 }
 
 func TestPHPRedis(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if _, err := output("php", "--ri", "redis"); err != nil {
 		need(t, fmt.Errorf("phpredis is one of the tools for the argument \"long\": %w", err))
 	}
@@ -32,7 +32,7 @@ func TestPHPRedis(t *testing.T) {
 
 // Debian has no Redis client for Java, so this test is skipped on machines that cannot reach a Maven repository.
 func TestJedis(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	classPath := root + "/bin/redis-clients/java/*:" + os.Getenv("CLASSPATH")
 	if _, err := output("javap", "-cp", classPath, "redis.clients.jedis.JedisSentinelPool"); err != nil {
 		t.Skipf("%v; run .ci/redis-tools long, or add Jedis to CLASSPATH", err)

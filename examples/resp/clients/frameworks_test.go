@@ -23,14 +23,14 @@ func needFramework(t *testing.T, probe ...string) {
 }
 
 func TestCeleryAndLimitersSurviveAKilledServer(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	needFramework(t, "/usr/bin/python3", "-c", "import celery, limits")
 	c := startCluster(t, buildServer(t), 3, false, "--auth")
 	runThroughFailure(t, c, syscall.SIGKILL, [][]string{{"/usr/bin/python3", "-B", "testdata/frameworks/celery_client.py"}})
 }
 
 func TestFrameworks(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	modules, err := filepath.Abs(root + "/bin/redis-clients/node_modules")
 	must(t, err)
 	t.Setenv("NODE_PATH", modules)
@@ -59,7 +59,7 @@ func TestFrameworks(t *testing.T) {
 
 // The tests of asynq come from its module, at the version in testdata/asynq.
 func TestAsynqSuite(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Setenv("GOWORK", "off")
 	_, err := output("go", "-C", "testdata/asynq", "mod", "download")
 	need(t, err)

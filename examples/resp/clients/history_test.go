@@ -418,18 +418,18 @@ func wantViolation(t *testing.T, server, text string) {
 
 // A collection that keeps the slices of its caller lets a pop reply from the buffer of another connection.
 func TestHistoryCheckerFindsASharedBuffer(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	wantViolation(t, buildFaultyServer(t, "../collection/pager.go", "e.Value = bytes.Clone(e.Value)", ""), "")
 }
 
 // Without the history, WATCH misses what has come and gone.
 func TestHistoryCheckerFindsAMissedWrite(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	wantViolation(t, buildFaultyServer(t, "../watch.go", "t.writtenSince(w.mark)", "w.mark == nil"), "is not linearizable")
 }
 
 func TestHistoryCheckerFindsMessagesOutOfOrder(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	wantViolation(t, buildFaultyServer(t, "../publishorder.go", "len(t.published) == 0", "len(t.published) >= 0"), "arrived after")
 }
 

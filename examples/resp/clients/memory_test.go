@@ -59,7 +59,7 @@ func encode(words ...string) string {
 
 // Each of these workloads is within the limits of one request, and needs over 2 GB without a limit on their sum.
 func TestMemoryStaysBounded(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	large := strings.Repeat("v", 4_000_000)
 	keys := strings.Fields("k0 k1 k2 k3 k4 k5 k6 k7 k8 k9 k10 k11 k12 k13 k14")
 	same := func(request string) func(int) string { return func(int) string { return request } }

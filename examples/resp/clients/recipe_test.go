@@ -207,7 +207,7 @@ func (r *recipeRun) compete() {
 }
 
 func TestWatchRecipeUnderMemoryPressure(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	for _, size := range []int{1, 3} {
 		t.Run(fmt.Sprint(size, " servers"), func(t *testing.T) {
 			r := &recipeRun{cluster: startCluster(t, serverUnderTest(t), size, false, "--request-timeout=5s")} // the default

@@ -15,7 +15,7 @@ import (
 
 // The client whose handshake finds the files hanging is served too.
 func TestFilesOnADeadShare(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	ca, err := security.NewDevCA(filepath.Join(t.TempDir(), "certs"), "default")
 	if err != nil {
 		t.Fatal(err)

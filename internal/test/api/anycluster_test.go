@@ -51,7 +51,7 @@ func TestSameProgramOnSixNodes(t *testing.T) {
 }
 
 func TestSameProgramWithReadLeases(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if !testkit.Simulate(t, TestSameProgramWithReadLeases) {
 		runProgram(t, 6, func(o *cache.Options) { o.Cluster.ReadLeases = true })
 	}

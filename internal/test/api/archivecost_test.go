@@ -12,7 +12,7 @@ import (
 
 // TestHistoryDecodesNoSegmentsAhead measures the heap of the process, so it runs alone and in real time.
 func TestHistoryDecodesNoSegmentsAhead(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	ctx, key := t.Context(), cache.K("wanted", "")
 	o := restoreOptions(t, nil)
 	o.Archive.Store = must(cache.DirStore(t.TempDir()))

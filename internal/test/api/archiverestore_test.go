@@ -551,7 +551,7 @@ func TestRestoreArchiveAfterKeyRotation(t *testing.T) {
 }
 
 func TestRestoreArchiveOfManySmallObjects(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestRestoreArchiveOfManySmallObjects) {
 		return
 	}

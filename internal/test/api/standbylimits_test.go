@@ -16,7 +16,7 @@ import (
 // TestStandbyMemoryIsBounded replays 300 MB that compress well, and many tiny changes. It measures the heap of the process, so
 // it runs alone and in real time.
 func TestStandbyMemoryIsBounded(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	ctx := t.Context()
 	a, b := twoSites(t, nil)
 	check(b.Close())

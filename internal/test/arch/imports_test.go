@@ -96,7 +96,7 @@ var testOnly = []string{
 	"internal/test/arch", "internal/test/cachetest", "internal/childprocess", "internal/test/faults", "internal/test/harness", "internal/test/metamorphic", "internal/test/systems", "internal/test/sites", "internal/test/testkit", "internal/test/testkit/bubblerace", "internal/test/testkit/faultnet",
 	"replication/internal/logtest",
 	"cluster/internal/catalogtest",
-	"internal/test/identitytest", "internal/test/machinetest", "internal/test/servertest", "internal/test/s3test", "internal/test/kubetest",
+	"internal/test/identitytest", "internal/test/machinetest", "internal/test/servertest", "internal/test/s3test", "internal/test/kubetest", "internal/test/soak",
 }
 
 // borrowers lists the other packages that import one of testOnly.

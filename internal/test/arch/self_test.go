@@ -55,7 +55,7 @@ func TestRulesFindFaults(t *testing.T) {
 		{"buffers", "shard/a.go", `package shard; type T struct{ buf []byte }; func (t *T) f() { t.buf = t.buf[:0] }`, "poison.Reset(t.buf)"},
 		{"buffers", "shard/a.go", `package shard; import "sync"; type T struct{ spare sync.Pool }`, "of a pool"},
 		{"tiers", "shard/a_test.go", "package shard\nfunc helper(t *testing.T) {\ntestkit.CITier(t)\n}", "first line"},
-		{"tiers", "shard/a_test.go", "package shard\nfunc TestX(t *testing.T) {\nt.Parallel()\ntestkit.LongTier(t)\n}", "first line"},
+		{"tiers", "shard/a_test.go", "package shard\nfunc TestX(t *testing.T) {\nt.Parallel()\ntestkit.RowOnly(t)\n}", "first line"},
 		{"docs", "shard/a.go", `package shard; func F() {}`, "F has no doc"},
 		{"docs", "shard/a.go", `package shard; type T struct{}`, "T has no doc"},
 		{"docs", "shard/a.go", `package shard; const C = 1`, "C has no doc"},

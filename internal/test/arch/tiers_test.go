@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// checkTiers reports calls of testkit.CITier and testkit.LongTier that are not on the first line of a
-// top-level test. The script .ci/tier would not find such a test, so no tier would run it.
+// checkTiers reports calls of testkit.CITier and testkit.RowOnly that are not on the first line of a
+// top-level test. Elsewhere they could skip a part of a test that no row runs.
 func checkTiers(files []*file) (faults []string) {
 	for _, f := range files {
 		for _, decl := range f.syntax.Decls {
 			fn, isFunc := decl.(*ast.FuncDecl)
 			ast.Inspect(decl, func(n ast.Node) bool {
 				sel, ok := n.(*ast.SelectorExpr)
-				if !ok || sel.Sel.Name != "CITier" && sel.Sel.Name != "LongTier" {
+				if !ok || sel.Sel.Name != "CITier" && sel.Sel.Name != "RowOnly" {
 					return true
 				}
 				line := f.pos(sel.Pos()).Line

@@ -136,7 +136,7 @@ const failureWindow = 20 * time.Second
 
 // TestLoadBalancerLeavesOutABrokenServer has one of three servers restart without DNS, lose its egress, and run out of descriptors.
 func TestLoadBalancerLeavesOutABrokenServer(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	s, all := newSite(t), []string{"node1", "node2", "node3"}
 	victim := s.machines[2]
 	b := startBalancer(t, s.client, balancerConfig{Servers: all, CAFile: filepath.Join(s.certs, "ca.pem"), Token: s.token})
@@ -191,7 +191,7 @@ func TestLoadBalancerLeavesOutABrokenServer(t *testing.T) {
 
 // TestLostLargePacketsAreNamed gives the port of one server a smaller MTU. TLS handshakes then stall too.
 func TestLostLargePacketsAreNamed(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	s := newSite(t)
 	for _, m := range s.machines {
@@ -217,7 +217,7 @@ func TestLostLargePacketsAreNamed(t *testing.T) {
 
 // TestStaleRecordsAreNamed has the name of each of two servers lead to the other one, which has a good certificate for its own name.
 func TestStaleRecordsAreNamed(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	s := newSite(t)
 	for _, m := range s.machines {
@@ -240,7 +240,7 @@ func TestStaleRecordsAreNamed(t *testing.T) {
 
 // TestCanStopKnowsTheFilesOfTheServer takes the key of the API away, which only the next start would miss.
 func TestCanStopKnowsTheFilesOfTheServer(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	s := newSite(t)
 	approves := func(args ...string) func() bool {

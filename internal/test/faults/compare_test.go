@@ -17,7 +17,7 @@ import (
 
 // A leader with a wrong value is found, serves no reads from then on, and is sound again with an empty directory.
 func TestOutvotedReplica(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	inLedger(t, func(o *operator, key base.Key, holders []*machine) {
 		if found := o.compare(); !found.OK || found.Items != int64(len(o.values)) {
 			o.t.Fatalf("wrong comparison of %d items: %+v", len(o.values), found)
@@ -234,7 +234,7 @@ func TestComparisonHidesKeys(t *testing.T) {
 
 // A cluster finds a difference by itself, and its end.
 func TestDailyComparison(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	inLedger(t, func(o *operator, key base.Key, holders []*machine) {
 		o.falsify(holders[0], key, "wrong")
 		turn := time.Now().Truncate(24 * time.Hour).Add(80 * time.Minute) // of the first shard

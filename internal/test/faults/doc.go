@@ -59,5 +59,5 @@
 // Simulated time allows one kind of hang only, see testkit.HangKind; a few tests have the others in real time. This command
 // has mishaps and accidents of all kinds:
 //
-//	SOAK_ONLY=hangs SOAK_SCALE=20 .ci/soak 0.2
+//	make soak SOAK_ONLY=campaign/hangs SOAK_HOURS=0.2
 package faults

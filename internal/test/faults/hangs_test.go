@@ -19,7 +19,7 @@ import (
 
 // TestHangOfALeader lets the disk of the only leader hang. Time is real: see testkit.HangKind.
 func TestHangOfALeader(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	seed := testkit.Seed(t)
 	for _, kind := range []testkit.HangKind{testkit.HangReads, testkit.HangFlushes, testkit.HangAll} {
@@ -47,7 +47,7 @@ func TestHangOfALeader(t *testing.T) {
 
 // Reads that return, but late, stop the writes of a leader as well. Time is real here too.
 func TestHangOfEachRead(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	w := newWorld(t, new(injector), testkit.Seed(t))
 	defer w.close()

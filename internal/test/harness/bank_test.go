@@ -92,7 +92,7 @@ func bankRound(t *testing.T) {
 // TestBankIsFollowedToSixNodesAndBack: while nodes join, lose power, leave and die, watches that go on with the cursor of the one
 // before have the right total after each transaction.
 func TestBankIsFollowedToSixNodesAndBack(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestBankIsFollowedToSixNodesAndBack) {
 		return
 	}

@@ -96,7 +96,7 @@ func TestEverythingOn(t *testing.T) {
 
 // TestEverythingOnUnderFaults adds partitions, clock jumps, key rotation and lost disks, and restores a restored cluster.
 func TestEverythingOnUnderFaults(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestEverythingOnUnderFaults) {
 		return
 	}

@@ -24,7 +24,7 @@ func foundedBy(round int) int { return []int{3, 5, 4, 3, 5, 7, 3, 2}[round%8] }
 // Whatever the order, and also if one loses power meanwhile, there is one cluster,
 // which has all of them.
 func TestFoundedAtOnce(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	atOnce, rounds := 4, *foundings // they wait most of the time
 	if testkit.Race {

@@ -30,7 +30,7 @@ const maxHeapGrowth = 136 << 20
 // before and after, can be explained.
 // Time is real, as the processes are.
 func TestFrozenFollower(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes")

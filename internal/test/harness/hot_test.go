@@ -63,7 +63,7 @@ func underFaults(t *testing.T, c *Cluster, rng *rand.Rand, follow followers, run
 }
 
 func TestBankWithOneHotAccount(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if !testkit.Simulate(t, TestBankWithOneHotAccount) {
 		hotBankRound(t, 1)
 	}
@@ -105,7 +105,7 @@ func hotBankRound(t *testing.T, hot int) {
 }
 
 func TestListsWithOneHotCounter(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if !testkit.Simulate(t, TestListsWithOneHotCounter) {
 		hotListRound(t, 1)
 	}

@@ -73,7 +73,7 @@ func TestHotAccountsKeepTheirRate(t *testing.T) {
 
 // With long round trips a node makes few payments per second, even to a hot account.
 func TestHotAccountsOnASlowNetwork(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestHotAccountsOnASlowNetwork) {
 		return
 	}

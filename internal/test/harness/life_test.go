@@ -59,7 +59,7 @@ type life struct {
 // happen; after it the history can be explained, no money is lost, the replicas agree, the audit is whole,
 // the last backup has what it must, and nothing raises an alert. Between two events all calls succeed, and soon.
 func TestLife(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestLife) {
 		return
 	}

@@ -28,7 +28,7 @@ type narrowLoad struct {
 
 // TestNarrowNetwork asks more of a network than it carries. No call may fail, no leader may change, and no value may be sent again.
 func TestNarrowNetwork(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	for _, load := range []narrowLoad{
 		{name: "many-writes", nodes: 3, callers: 16, keys: 1, valueBytes: 20 << 10, mostSends: 3.5},

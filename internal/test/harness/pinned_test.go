@@ -149,7 +149,7 @@ func TestPinnedViewsSumExactly(t *testing.T) {
 }
 
 func TestPaymentsDuringReport(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestPaymentsDuringReport) {
 		return
 	}

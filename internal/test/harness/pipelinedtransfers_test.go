@@ -59,7 +59,7 @@ func moveOne(keys []cache.Key) txFunc {
 
 // Chains over several hot keys break often. The option must not make such a load much slower.
 func TestPipelinedTransfers(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestPipelinedTransfers) {
 		return
 	}

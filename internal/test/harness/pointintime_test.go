@@ -28,7 +28,7 @@ import (
 // faults hit the nodes and the object store. It compares each restore with a history built from what the clients were told,
 // which does not depend on watches.
 func TestBankIsRestoredToRandomVersions(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if !testkit.Simulate(t, TestBankIsRestoredToRandomVersions) {
 		pointInTimeRound(t, 150*time.Second, 50)
 	}

@@ -47,7 +47,7 @@ func (r *smallDisks) disk(i int) *Disk {
 // the regrouping, the shards get their groups in the end; the history can be explained, no money is lost,
 // and the replicas agree.
 func TestRegroupFaults(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestRegroupFaults) {
 		return
 	}

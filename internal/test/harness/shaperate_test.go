@@ -110,7 +110,7 @@ func (b *shapeBench) alone(s Shape) float64 {
 
 // With exclusive locks, these ratios are 0.1 or less.
 func TestCommonShapesKeepTheirRate(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestCommonShapesKeepTheirRate) {
 		return
 	}
@@ -142,7 +142,7 @@ func TestCommonShapesKeepTheirRate(t *testing.T) {
 
 // TestConnectedAccountsAgreeOnAnAnchor runs sets of ten hot accounts across the moment when adoptions end, in simulated time.
 func TestConnectedAccountsAgreeOnAnAnchor(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestConnectedAccountsAgreeOnAnAnchor) {
 		return
 	}
@@ -160,7 +160,7 @@ func TestConnectedAccountsAgreeOnAnAnchor(t *testing.T) {
 
 // TestSlowestShapes is a benchmark. It prints the generated shapes in which 32 callers gain least over one.
 func TestSlowestShapes(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestSlowestShapes) {
 		return
 	}
@@ -185,7 +185,7 @@ func TestSlowestShapes(t *testing.T) {
 // TestCrowdOnOneHotKey compares 32 callers that read and write one key with a single caller, in simulated time.
 // The rate of that caller varies by a fifth with the shards of its request IDs.
 func TestCrowdOnOneHotKey(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestCrowdOnOneHotKey) {
 		return
 	}

@@ -18,7 +18,7 @@ func TestGeneratedShapesAreStrictlySerializable(t *testing.T) {
 
 // The hot accounts have every kind of shared lock in every payment, while their counters expire and their balances run out.
 func TestGuardedPaymentsAreStrictlySerializable(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestGuardedPaymentsAreStrictlySerializable) {
 		return
 	}

@@ -25,7 +25,7 @@ type badNetwork struct {
 // TestSlowNode gives a leader a bad network. The node has to say so and to give way, so that the callers of the other nodes do not
 // suffer, and to serve again once it is repaired.
 func TestSlowNode(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	for _, bad := range []badNetwork{
 		{"delay", faultnet.Limp{Delay: 200 * time.Millisecond}, 100, "network"},
@@ -115,7 +115,7 @@ func TestSlowNodeIsReplaced(t *testing.T) {
 
 // TestSlowNodeIsNoneWhereAllAre gives all nodes the same bad network.
 func TestSlowNodeIsNoneWhereAllAre(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	for want, limp := range map[string]faultnet.Limp{"": {Delay: 45 * time.Millisecond}, "link_mtu": {MaxSendBytes: 9000}} {
 		t.Run(want, testkit.Bubble(func(t *testing.T) {
@@ -161,7 +161,7 @@ func TestSlowNodeLeadsWhenItIsNeeded(t *testing.T) {
 
 // TestSlowNodeByItsDisk has real time, for the reason of TestStalledDisk.
 func TestSlowNodeByItsDisk(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	testkit.NotShort(t)
 	d := newDiskCluster(t, ClusterConfig{Nodes: 3, Shards: 4, Seed: testkit.Rand(t).Uint64()})

@@ -72,7 +72,7 @@ func TestFullDiskAtTheFirstStart(t *testing.T) {
 // TestFullDiskWhileSmallFilesChange has no space for the small files that a node writes while it runs. The node goes on
 // and starts again with what was acknowledged.
 func TestFullDiskWhileSmallFilesChange(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestFullDiskWhileSmallFilesChange) {
 		return
 	}

@@ -33,7 +33,7 @@ type steadyCall func(context.Context, *rand.Rand, *node.Node) error
 // TestEveryCallGetsThrough makes each kind of call while callers on all nodes make one kind without a pause, on the same
 // keys. The cluster has no faults, so no call may fail. Three nodes have one raft group, five have several.
 func TestEveryCallGetsThrough(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	for _, nodes := range []int{3, 5} {
 		t.Run(strconv.Itoa(nodes), testkit.Bubble(func(t *testing.T) {

@@ -337,7 +337,7 @@ func TestSwitchovers(t *testing.T) {
 }
 
 func TestTwentySwitchovers(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestTwentySwitchovers) {
 		return
 	}
@@ -360,7 +360,7 @@ func TestFailoverRightAfterAFailback(t *testing.T) {
 
 // TestStandbyLag measures the age of the standby's position at about 2,000 payments per second, and then a switchover.
 func TestStandbyLag(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestStandbyLag) {
 		return
 	}

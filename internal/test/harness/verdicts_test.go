@@ -265,7 +265,7 @@ func TestVerdictsInKnownIncidents(t *testing.T) {
 
 // TestVerdictsUnderEachFault injects every fault alone, at a leader and with broken connections, where it does the most harm.
 func TestVerdictsUnderEachFault(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	for _, fault := range verdictFaults() {
 		t.Run(fault.name, testkit.Bubble(func(t *testing.T) {
@@ -281,7 +281,7 @@ func TestVerdictsUnderEachFault(t *testing.T) {
 
 // TestVerdictsUnderRandomFaults draws one or two faults for three or six nodes, and then something for the operator to do.
 func TestVerdictsUnderRandomFaults(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	seed := testkit.Seed(t)
 	for round := range *verdictRounds {
@@ -318,7 +318,7 @@ func drawFaults(rng *rand.Rand, nodes int) (faults []injection) {
 
 // TestVerdictsWithoutFaults covers the bootstrap, idleness, load and a node that joins.
 func TestVerdictsWithoutFaults(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	for _, nodes := range []int{3, 6} {
 		t.Run(fmt.Sprint(nodes), testkit.Bubble(func(t *testing.T) {
@@ -339,7 +339,7 @@ func TestVerdictsWithoutFaults(t *testing.T) {
 // TestOverloadedNodesStayReady offers at least twice the writes that the network can carry. A load balancer that removed a node
 // now would only push its load onto the others.
 func TestOverloadedNodesStayReady(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestOverloadedNodesStayReady) {
 		return
 	}

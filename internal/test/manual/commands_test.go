@@ -145,7 +145,7 @@ func load(name string) (text string, blocks []block, err error) {
 
 // copyTree copies the sources, without what .gitignore and git keep.
 func copyTree(dst, src string) error {
-	skip := []string{".git", "bin", "data", "dist"}
+	skip := []string{".git", ".soak", "bin", "data", "dist"}
 	return filepath.WalkDir(src, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err

@@ -18,7 +18,7 @@ import (
 // TestBoundWithS3 runs a restore test beside production. It then cuts production off from its store, and forces the standby while
 // the old primary keeps running and keeps its clients.
 func TestBoundWithS3(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	const payers, interval, archive = 24, 200 * time.Millisecond, "s3://" + s3test.Bucket
 	s3test.Setenv(t)
 	server, key := s3test.Start(t), keyFlag(t)

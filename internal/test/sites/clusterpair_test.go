@@ -71,7 +71,7 @@ func TestStandbyWhoseNodesDiffer(t *testing.T) {
 }
 
 func TestOperatorOnSixNodes(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	if testkit.Simulate(t, TestOperatorOnSixNodes) {
 		return
 	}

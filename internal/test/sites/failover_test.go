@@ -45,7 +45,7 @@ func wantOnlyPrimary(primary *site, others ...*site) {
 // TestRunbooksWithS3 follows docs/sites.md on two encrypted clusters: a drill, a failover that loses payments, their
 // reconciliation, and the return of the old site with empty disks.
 func TestRunbooksWithS3(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	const payers, interval, archive = 24, 200 * time.Millisecond, "s3://" + s3test.Bucket
 	s3test.Setenv(t)
 	server, key := s3test.Start(t), keyFlag(t)
@@ -157,7 +157,7 @@ func (s *site) restartWith(binary string) {
 // It also rolls each role back before it finalizes.
 func TestUpgradeOfAPair(t *testing.T) {
 	if *earlier == "" {
-		t.Skip("specify -earlier, or run .ci/run upgrade")
+		t.Skip("needs -earlier: the upgrade rows of make soak build the released servers")
 	}
 	const payers, interval = 8, 100 * time.Millisecond
 	a, b := newSites(t, directoryURL(t), keyFlag(t))

@@ -235,12 +235,12 @@ func TestOperatorWithKnownSeeds(t *testing.T) {
 }
 
 func TestOperator(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	operate(t, newSeeds(t, testkit.Sized(16, 2)), [2]int{1, 1})
 }
 
 func TestOperatorWithClusters(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	operate(t, newSeeds(t, testkit.Sized(6, 1)), [2]int{3, 1}, [2]int{1, 3}, [2]int{3, 3})
 }
 

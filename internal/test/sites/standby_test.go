@@ -24,17 +24,17 @@ func TestSwitchoverWithDirectory(t *testing.T) {
 }
 
 func TestSwitchoverWithDirectoryEncrypted(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	switchAndFailOver(t, directoryURL(t), keyFlag(t))
 }
 
 func TestSwitchoverWithS3(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	switchAndFailOver(t, "s3://"+s3test.Bucket, s3Flag(t))
 }
 
 func TestSwitchoverWithS3Encrypted(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	switchAndFailOver(t, "s3://"+s3test.Bucket, s3Flag(t), keyFlag(t))
 }
 

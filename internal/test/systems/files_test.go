@@ -109,7 +109,7 @@ func scan(dir string) error {
 
 // On Windows a file that another program has open can be neither renamed nor removed.
 func TestBesideAVirusScanner(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	t.Parallel()
 	for name, addr := range map[string]string{"alone": "", "cluster": "127.0.0.1:0"} {
 		t.Run(name, func(t *testing.T) {

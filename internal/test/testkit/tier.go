@@ -2,38 +2,33 @@ package testkit
 
 import (
 	"os"
-	"slices"
 	"testing"
 )
 
-// TierVariable names the environment variable that selects the slowest tier to run:
-// "default" (also when unset), "ci" or "long". Each tier includes the faster ones.
-const TierVariable = "TEST_TIER"
+const (
+	// TierVariable names the environment variable that selects the tier: "default" (also when unset), or "ci", which includes it.
+	TierVariable = "TEST_TIER"
+	// RowVariable names the environment variable that internal/test/soak sets for its rows. With it, no tier skips a test.
+	RowVariable = "TEST_ROW"
+)
 
-// CITier skips the test unless the CI tier or the long tier is selected. It must be the
-// first statement of a top-level test, where .ci/tier finds it.
+// CITier skips the test in the default tier. It must be the first statement of a top-level test.
 func CITier(t testing.TB) {
 	t.Helper()
-	if !tierSelected(t, "ci") {
+	switch tier := os.Getenv(TierVariable); {
+	case tier == "ci", os.Getenv(RowVariable) != "":
+	case tier == "", tier == "default":
 		t.Skip("CI tier: run .ci/run, or set " + TierVariable + "=ci")
+	default:
+		t.Fatalf("%s=%q: want default or ci; slower tests need %s=1", TierVariable, tier, RowVariable)
 	}
 }
 
-// LongTier skips the test unless the long tier is selected. It must be the first
-// statement of a top-level test, where .ci/tier finds it.
-func LongTier(t testing.TB) {
+// RowOnly skips the test in both tiers. It must be the first statement of a top-level test, and a row of internal/test/soak must
+// select the test.
+func RowOnly(t testing.TB) {
 	t.Helper()
-	if !tierSelected(t, "long") {
-		t.Skip("long tier: run make test-long, or set " + TierVariable + "=long")
+	if os.Getenv(RowVariable) == "" {
+		t.Skip("too slow for CI: run make soak, or set " + RowVariable + "=1")
 	}
-}
-
-func tierSelected(t testing.TB, tier string) bool {
-	t.Helper()
-	tiers := []string{"", "default", "ci", "long"}
-	selected := slices.Index(tiers, os.Getenv(TierVariable))
-	if selected < 0 {
-		t.Fatalf("%s=%q: want default, ci or long", TierVariable, os.Getenv(TierVariable))
-	}
-	return selected >= slices.Index(tiers, tier)
 }

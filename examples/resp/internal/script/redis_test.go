@@ -171,7 +171,7 @@ func TestGeneratedProgramsAgainstRedis(t *testing.T) {
 }
 
 func TestManyGeneratedProgramsAgainstRedis(t *testing.T) {
-	testkit.LongTier(t)
+	testkit.RowOnly(t)
 	compareGenerated(t, testkit.Sized(*programCount, 1000))
 }
 

@@ -1,0 +1,145 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+const (
+	// raceToolchain replaces Go 1.26 for the race detector. internal/test/testkit/bubblerace gives the reason.
+	raceToolchain = "go1.27.3"
+	// raceReports is the prefix of the files in which servers report data races.
+	raceReports = "races"
+)
+
+// program is a test program that is ready to run.
+type program struct {
+	path    string
+	args    []string
+	env     []string
+	hasSeed bool // it has the flag -seed
+}
+
+// build builds the test program of a row, and what else that needs.
+func (e *executor) build(ctx context.Context, r row) (p program, err error) {
+	if err := os.MkdirAll(e.statePath(), 0o755); err != nil || r.kind == ciStage {
+		return p, err
+	}
+	p = program{path: e.statePath("row.test"), env: []string{"TEST_ROW=" + r.name}}
+	var flags, env []string
+	switch r.kind {
+	case underRace:
+		flags = []string{"-race"}
+		p.args = []string{"-test.short"}
+		p.env = []string{"TEST_TIER=ci", "GOGC=100"} // the detector multiplies memory
+		env, err = e.raceSettings(ctx)
+	case withHangs:
+		p.args = []string{"-anyhang", "-test.parallel", "1"} // the changed runtime supports one test at a time
+		flags, err = e.hangOverlay(ctx)
+	case racingServer:
+		err = e.buildRacingServer(ctx, &p)
+	case fuzzing:
+		flags, err = e.fuzzSettings(ctx, r, &p)
+	}
+	if err == nil && r.release != "" {
+		err = e.buildRelease(ctx, r.release, &p)
+	}
+	if err != nil {
+		return p, err
+	}
+	dependencies, err := e.output(ctx, nil, "go", "list", "-test", "-deps", "./"+r.pkg)
+	if err != nil {
+		return p, err
+	}
+	p.hasSeed = strings.Contains(dependencies, "/internal/test/testkit\n")
+	_, err = e.output(ctx, env, "go", append(append([]string{"test", "-c", "-vet=off", "-o", p.path}, flags...), "./"+r.pkg)...)
+	return p, err
+}
+
+// raceSettings returns the variables of a build with the race detector.
+func (e *executor) raceSettings(ctx context.Context) ([]string, error) {
+	version, err := e.output(ctx, nil, "go", "env", "GOVERSION")
+	if strings.HasPrefix(version, "go1.26") {
+		return []string{"CGO_ENABLED=1", "GOROOT=", "GOTOOLCHAIN=" + raceToolchain}, err
+	}
+	return []string{"CGO_ENABLED=1"}, err
+}
+
+func (e *executor) buildRacingServer(ctx context.Context, p *program) error {
+	env, err := e.raceSettings(ctx)
+	if err != nil {
+		return err
+	}
+	server := e.statePath("racing-server")
+	p.args = append(p.args, "-server", server)
+	p.env = append(p.env, "GORACE=log_path="+e.statePath(raceReports))
+	_, err = e.output(ctx, env, "go", "build", "-race", "-o", server, "./examples/server")
+	return err
+}
+
+// buildRelease builds the server and cachectl of an earlier release, unless they are there.
+func (e *executor) buildRelease(ctx context.Context, commit string, p *program) error {
+	dir := e.statePath("releases", commit)
+	p.args = append(p.args, "-earlier", filepath.Join(dir, "server"))
+	if _, err := os.Stat(dir); err == nil {
+		return nil
+	}
+	source, err := os.MkdirTemp("", "release-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(source)
+	archive, unfinished := filepath.Join(source, "source.tar"), dir+".tmp"
+	for _, step := range [][]string{
+		{"git", "archive", "--output", archive, commit},
+		{"tar", "-x", "-f", archive, "-C", source},
+		{"go", "build", "-C", source, "-o", unfinished + string(filepath.Separator), "./examples/server", "./examples/cachectl"},
+	} {
+		if _, err := e.output(ctx, nil, step[0], step[1:]...); err != nil {
+			return err
+		}
+	}
+	return os.Rename(unfinished, dir)
+}
+
+// fuzzSettings returns the build flags that instrument only the fuzzed package. "go test -fuzz" would instrument every
+// dependency, and count their background work as new coverage.
+func (e *executor) fuzzSettings(ctx context.Context, r row, p *program) ([]string, error) {
+	importPath, err := e.output(ctx, nil, "go", "list", "./"+r.pkg)
+	if err != nil {
+		return nil, err
+	}
+	cache, err := e.output(ctx, nil, "go", "env", "GOCACHE")
+	p.args = []string{"-test.fuzzcachedir", filepath.Join(cache, "fuzz", importPath)}
+	return []string{"-gcflags=" + importPath + "=-d=libfuzzer", "-ldflags=-s -w"}, err
+}
+
+// hangOverlay returns the build flags for a runtime in which goroutines that wait for a mutex do not stop simulated time.
+// A disk operation that hangs keeps its mutexes.
+func (e *executor) hangOverlay(ctx context.Context) ([]string, error) {
+	goRoot, err := e.output(ctx, nil, "go", "env", "GOROOT")
+	if err != nil {
+		return nil, err
+	}
+	original := filepath.Join(goRoot, "src", "runtime", "runtime2.go")
+	source, err := os.ReadFile(original)
+	if err != nil {
+		return nil, err
+	}
+	const table = "var isIdleInSynctest = [len(waitReasonStrings)]bool{"
+	const mutexes = " waitReasonSyncMutexLock: true, waitReasonSyncRWMutexLock: true, waitReasonSyncRWMutexRLock: true,"
+	if !bytes.Contains(source, []byte(table)) {
+		return nil, fmt.Errorf("%s lacks %q; adapt hangOverlay to this version of Go", original, table)
+	}
+	changed, overlay := e.statePath("runtime2.go.txt"), e.statePath("overlay.json")
+	description, err := json.Marshal(map[string]map[string]string{"Replace": {original: changed}})
+	return []string{"-overlay", overlay}, errors.Join(err,
+		os.WriteFile(changed, bytes.Replace(source, []byte(table), []byte(table+mutexes), 1), 0o644),
+		os.WriteFile(overlay, description, 0o644))
+}

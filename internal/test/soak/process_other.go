@@ -1,0 +1,8 @@
+//go:build !unix
+
+package main
+
+import "os/exec"
+
+// endWithChildren does nothing on systems without process groups.
+func endWithChildren(*exec.Cmd) {}

@@ -1,0 +1,95 @@
+package main
+
+import "slices"
+
+// raceRows runs each package that starts goroutines under the race detector, and some whose types are shared between goroutines.
+func raceRows() []row {
+	// Random histories of one goroutine and tests of data volume would take hours, and show no further races.
+	skip := tests("PowerLoss", "BitRot", "CheckFindsFlips", "RottenLog.*", "TornLog.*", "DiskFullAnywhere", "EveryInterleaving", "ModelFindsFaults",
+		"EvictionHitRatio.*", "EvictionTakesAPrimaryOfAnySizeWhole", "StandbyReplaysAnOversizedTransaction", "StandbyShowsOnlyWholeTransactions",
+		"ArchiveCutsLargeUploads", "ArchiveHistoryDownloadsOneShardOfTheBase")
+	race := func(pkg string, env ...string) row {
+		return row{name: "race/" + pkg, kind: underRace, pkg: pkg, skip: skip, env: env}
+	}
+	rows := slices.Concat(
+		race("cluster").split(2),
+		race("examples/cachectl").split(2),
+		race("internal/node").split(2),
+		race(api).split(8),
+		race(sites).split(2),
+		race("replication").split(3),
+		race("storage").split(2),
+	)
+	rows = append(rows,
+		// Their CI tier tests other processes, which the last two rows do.
+		race("examples/resp", "TEST_TIER=default"),
+		race(server, "TEST_TIER=default"),
+		row{
+			name: "race/" + harness, kind: underRace, pkg: harness,
+			pattern: tests("TransactionsAreStrictlySerializable", "Churn", "SoloIsLinearizable", "QuorumGetsAreLinearizable"),
+		},
+		row{name: "race/redis-histories", kind: racingServer, pkg: clients, pattern: tests("ConcurrentHistoriesAreLinearizable") + "/^1_"},
+		row{name: "race/redis-budget", kind: racingServer, pkg: clients, pattern: tests("BudgetServesEveryone") + "/^everyone$"},
+	)
+	for _, pkg := range smallRacePackages() {
+		rows = append(rows, race(pkg))
+	}
+	return rows
+}
+
+// smallRacePackages lists the packages that need only one row under the race detector.
+func smallRacePackages() []string {
+	return []string{
+		".",
+		"cluster/internal/bootstrap",
+		"cluster/internal/gossip",
+		"cluster/internal/peer",
+		"cluster/internal/placement",
+		"cluster/internal/slowness",
+		"examples/bank",
+		"examples/cachectl/internal/transfer",
+		"examples/client",
+		"examples/internal/identity",
+		"examples/loadgen/load",
+		"examples/loadgen/report",
+		"examples/memory",
+		"examples/readthrough",
+		"examples/server/logbook",
+		"examples/server/mount",
+		"examples/server/seeds",
+		"examples/server/watchpage",
+		"internal/access",
+		"internal/archiver",
+		"internal/childprocess",
+		"internal/cmdline",
+		"internal/cryptfs",
+		"internal/diskio",
+		"internal/errno",
+		"internal/eviction",
+		"internal/keytext",
+		"internal/mux",
+		"internal/outside",
+		"internal/standby",
+		"internal/test/released/session",
+		"internal/test/systems",
+		"internal/test/testkit",
+		"internal/test/testkit/bubblerace",
+		"internal/test/testkit/faultnet",
+		"internal/timetext",
+		"metrics",
+		"replication/internal/changes",
+		"replication/internal/consistency",
+		"replication/internal/inflight",
+		"replication/internal/kvfsm",
+		"replication/internal/lease",
+		"replication/internal/logstore",
+		"replication/internal/raftnode",
+		"replication/internal/raftnode/checkers",
+		"replication/internal/reads",
+		"replication/internal/recovery",
+		"replication/internal/sololog",
+		"replication/internal/transport",
+		"security/audit",
+		"storage/s3",
+	}
+}

@@ -1,0 +1,128 @@
+package main
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Packages with many rows.
+const (
+	api     = "internal/test/api"
+	clients = "examples/resp/clients"
+	faults  = "internal/test/faults"
+	harness = "internal/test/harness"
+	server  = "examples/server"
+	sites   = "internal/test/sites"
+)
+
+// allRows returns the table.
+func allRows() []row {
+	rows := slices.Concat(campaignRows(), upgradeRows(), slowRows(), slowHarnessRows(), raceRows(), fuzzRows(), checkRows())
+	for i := range rows {
+		rows[i].limit = cmp.Or(rows[i].limit, maxLimit)
+	}
+	return rows
+}
+
+// upgradeRows upgrades clusters node by node from each release. The three latest are also rolled back to, and run the
+// scripted session. A pair of sites is upgraded from the latest.
+func upgradeRows() (rows []row) {
+	releases := []struct{ name, commit string }{
+		{"2142add", "2142add"},
+		{"0.1.0", "7ec2b156"},
+		{"0.2.0", "057db2ad"},
+		{"0.3.0", "518fec5f"},
+		{"0.4.0", "4a7488ec"},
+	}
+	for i, release := range releases {
+		add := func(name, pkg, test string) {
+			rows = append(rows, row{name: "upgrade/" + release.name + "/" + name, pkg: pkg, pattern: tests(test), release: release.commit})
+		}
+		add("rolling", server, "Upgrade")
+		if i == 0 { // only it predates the format that counters need
+			add("counters", server, "AddWaitsForTheUpgrade")
+		}
+		if i >= len(releases)-3 {
+			add("rollback", server, "RollbackFinalizeAndRestore")
+			add("session", "internal/test/released/session", "SessionWithARelease")
+		}
+		if i == len(releases)-1 {
+			add("sites", sites, "UpgradeOfAPair")
+		}
+	}
+	return rows
+}
+
+// slowRows has the tests that call testkit.RowOnly, and are neither in a campaign nor in the harness.
+func slowRows() []row {
+	return []row{
+		{name: "slow/dist", pkg: "examples/internal/dist", pattern: tests("Dist")},
+		{name: "slow/loadgen", pkg: "examples/loadgen/load", pattern: tests("Scale", "Failover", "Beside", "Size")},
+		{name: "slow/tpcc", pkg: "examples/loadgen/tpcc", pattern: tests("NodesJoinAndLeaveUnderLoad")},
+		{name: "slow/redis-six-nodes", pkg: "examples/resp", pattern: tests("SubscriberCountsAreRenewed", "QueuesOnSixNodes")},
+		{name: "slow/redis-memory", pkg: clients, pattern: tests("MemoryStaysBounded")},
+		{name: "slow/redis-recipe", pkg: clients, pattern: tests("WatchRecipeUnderMemoryPressure")},
+		{name: "slow/redis-libraries", pkg: clients, pattern: tests("PHPRedis", "Jedis", "Frameworks", "CeleryAndLimitersSurviveAKilledServer")},
+		{name: "slow/redis-asynq", pkg: clients, pattern: tests("AsynqSuite")},
+		{name: "slow/redis-backlogs", pkg: clients, pattern: tests("BacklogsAreMovedAndRemoved", "CacheIsFlushedDuringARollingRestart")},
+		{name: "slow/redis-jobs", pkg: clients, pattern: tests("EveryJobArrivesOnce")},
+		{name: "slow/redis-history-checker", pkg: clients, pattern: "^TestHistoryCheckerFinds"},
+		{name: "slow/redis-budget", pkg: clients, pattern: tests("BudgetServesEveryone")},
+		{name: "slow/redis-budget-checker", pkg: clients, pattern: "^TestBudgetCheckerFinds"},
+		{name: "slow/bootstraps", pkg: server, pattern: tests("ManyRandomBootstraps")},
+		{name: "slow/kubernetes", pkg: server, pattern: "^Test(Chart|KubernetesServiceAccounts)"},
+		{name: "slow/dead-share", pkg: server, pattern: "OnADeadShare$"},
+		{name: "slow/dead-share-tls", pkg: "examples/server/apitls", pattern: "OnADeadShare$"},
+		{name: "slow/api", pkg: api, pattern: tests("SameProgramWithReadLeases", "StandbyMemoryIsBounded", "RestoreArchiveOfManySmallObjects", "HistoryDecodesNoSegmentsAhead")},
+		{name: "slow/load-balancer", pkg: "internal/test/endtoend", pattern: tests("LoadBalancerLeavesOutABrokenServer")},
+		{name: "slow/diagnosis", pkg: "internal/test/endtoend", pattern: tests("LostLargePacketsAreNamed", "StaleRecordsAreNamed", "CanStopKnowsTheFilesOfTheServer")},
+		{name: "slow/hangs", pkg: faults, pattern: tests("HangOfALeader", "HangOfEachRead")},
+		{name: "slow/runbooks", pkg: sites, pattern: tests("RunbooksWithS3", "BoundWithS3")},
+		{name: "slow/switchovers", pkg: sites, pattern: tests("SwitchoverWithDirectoryEncrypted", "SwitchoverWithS3", "SwitchoverWithS3Encrypted")},
+		{name: "slow/sites-six-nodes", pkg: sites, pattern: tests("OperatorOnSixNodes")},
+		{name: "slow/virus-scanner", pkg: "internal/test/systems", pattern: tests("BesideAVirusScanner")},
+		{name: "slow/replication", pkg: "replication", pattern: tests("DeposedLeadersShowNothingOld", "PaymentsPassABatchThatWaitsForAView")},
+	}
+}
+
+// slowHarnessRows is slowRows for the harness.
+func slowHarnessRows() []row {
+	slow := func(name string, names ...string) row {
+		return row{name: "slow/" + name, pkg: harness, pattern: tests(names...)}
+	}
+	return []row{
+		slow("hot-keys", "HotAccountsOnASlowNetwork", "CrowdOnOneHotKey", "BankWithOneHotAccount", "ListsWithOneHotCounter"),
+		slow("payments", "PipelinedTransfers", "PaymentsDuringReport", "GuardedPaymentsAreStrictlySerializable"),
+		slow("shapes", "CommonShapesKeepTheirRate", "ConnectedAccountsAgreeOnAnAnchor"),
+		slow("standby", "TwentySwitchovers", "StandbyLag"),
+		slow("followed-bank", "BankIsFollowedToSixNodesAndBack", "BankIsRestoredToRandomVersions"),
+		slow("founding", "FoundedAtOnce"),
+		slow("disks", "FrozenFollower", "FullDiskWhileSmallFilesChange"),
+		slow("verdicts-each-fault", "VerdictsUnderEachFault"),
+		slow("verdicts-without-faults", "VerdictsWithoutFaults", "OverloadedNodesStayReady"),
+	}
+}
+
+// checkRows has the checks that are not Go tests, and runs each benchmark briefly to see that it works.
+func checkRows() []row {
+	stage := func(name, stage string, env ...string) row {
+		return row{name: "check/" + name, kind: ciStage, pkg: ".ci", pattern: stage, env: env}
+	}
+	return []row{
+		stage("workflows", "workflows"),
+		stage("linux-arm64", "systems", "ONLY_SYSTEM=linux/arm64"),
+		stage("darwin-arm64", "systems", "ONLY_SYSTEM=darwin/arm64"),
+		stage("windows-amd64", "systems", "ONLY_SYSTEM=windows/amd64"),
+		stage("peers", "peers"),
+		stage("newest-dependencies", "newest"),
+		stage("newest-prometheus", "prometheus"),
+		stage("benchmarks", "bench"),
+		{name: "check/raft-benchmark", pkg: "replication", pattern: tests("RaftBench"), flags: "-raftbench -raftbenchfor 1s -raftbenchonly /30/"},
+		// Encrypted/Get/files is left out, because it loads for 20 s first.
+		{
+			name: "check/benchmark-table", pkg: api, pattern: tests("BenchTable"),
+			flags: "-benchtable -benchfor 20ms -benchrepeats 1 -benchonly Put|^Get/|Get/(un)?cached|Scan|Open|Rotate|Verify|Revoke|Memory",
+		},
+		{name: "check/cluster-measurements", pkg: harness, pattern: "^TestMeasure", flags: "-measure -measurebytes 67108864 -measureholds 16777216"},
+	}
+}
