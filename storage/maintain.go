@@ -150,12 +150,10 @@ func (s *Store) watchL0() {
 	s.idleTables.Store(idleMemTables(&m))
 	now, l0 := time.Now(), m.Levels[0]
 	s.fs.Hold.Set(s.hold.update(now, m.Levels[:], s.cfg.MemTableBytes, s.full.Load() == nil))
-	s.fs.Pace.SetSlack(compactionSlack(&l0, s.cfg.MemTableBytes))
-	held := s.hold.extra
-	if s.fs.Pace.CompactionRestedWithin(paceWindow) { // the rests have deepened L0, and lowered the measured speed
-		held = max(held, compactSublevels)
-	}
-	if s.pace.Adapt(now, s.db, &l0, held, s.cfg.MemTableBytes) {
+	slack := compactionSlack(&l0, s.cfg.MemTableBytes)
+	s.fs.Pace.SetSlack(slack)
+	rested := s.pace.restedSublevels(l0.Sublevels, slack, s.fs.Pace.CompactionRestedWithin(paceWindow))
+	if s.pace.Adapt(now, s.db, &l0, max(s.hold.extra, rested), s.cfg.MemTableBytes) {
 		s.cfg.Logger.Info("writes are waiting for compactions", "sublevels", l0.Sublevels)
 	}
 }

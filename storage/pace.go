@@ -45,6 +45,7 @@ type pace struct {
 
 	// The goroutine that calls Adapt has the rest.
 	depth     depth
+	rested    int32         // see restedSublevels
 	at        time.Time     // of the last measurement; zero: compactions had little to do
 	compacted int64         // bytes that had left L0
 	speed     float64       // at which they do, in bytes a second
@@ -76,6 +77,21 @@ func compactionSlack(l0 *pebble.LevelMetrics, memTableBytes int64) float64 {
 	}
 	depth := min(float64(l0.Sublevels), 1+float64(l0.AggregateSize())/float64(memTableBytes))
 	return (l0SlowFrom - depth) / (l0SlowFrom - compactSublevels)
+}
+
+// restedSublevels returns how many sublevels L0 has gained while compactions rested. They are no sign of overload, and the speed
+// that is measured meanwhile is too low. restedLately says that a compaction has rested within paceWindow.
+func (p *pace) restedSublevels(sublevels int32, slack float64, restedLately bool) int32 {
+	gained := max(sublevels-compactSublevels, compactSublevels)
+	switch {
+	case !restedLately:
+		p.rested = 0
+	case slack > 0:
+		p.rested = gained
+	default:
+		p.rested = min(max(p.rested, compactSublevels), gained)
+	}
+	return p.rested
 }
 
 // End has writes go on that wait.
