@@ -68,6 +68,16 @@ func (s *sightings) note(member string, found bool) (tell bool) {
 	return tell
 }
 
+// retell makes the next probe of a member tell it again.
+func (s *sightings) retell(member string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if latest, found := s.byMember[member]; found {
+		latest.told = time.Time{}
+		s.byMember[member] = latest
+	}
+}
+
 // has reports whether a recent probe of a member has found another cluster.
 func (s *sightings) has(member string) bool {
 	s.mu.Lock()
@@ -119,6 +129,9 @@ func (c *Cluster) tellListed(ctx context.Context, member string) error {
 	defer pool.Close()
 	request := joinRequest{Cluster: c.membership.Cluster, Node: founder{ID: listed.ID, Directory: listed.Directory, Addr: listed.Addr}}
 	_, err = pool.Call(ctx, mux.Target(listed.ID, listed.Addr), methodListed, request.Append(nil))
+	if errors.Is(err, base.ErrUnavailable) { // it is still starting, and is about to accept writes
+		c.sightings.retell(member)
+	}
 	return err
 }
 

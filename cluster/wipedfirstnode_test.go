@@ -48,9 +48,28 @@ func TestWipedFirstNodeIsStopped(t *testing.T) {
 	first.cfg.Peers = []string{other.cfg.Address}
 	first.start()
 	h.balanced(2, 3, 3)
-	if first.get().ID() != cluster || h.nodes[2].alerts.raised(alertOtherCluster+"node-0") {
-		t.Error("the node has not rejoined, or the alert stays")
+	if first.get().ID() != cluster {
+		t.Error("the node has not rejoined")
 	}
+	testkit.Eventually(t, 3*watchInterval, "the next probe to clear the alert", func() bool { return !h.nodes[2].alerts.raised(alertOtherCluster + "node-0") })
+}
+
+// TestWipedFirstNodeIsToldAgain has the first message arrive while the node still starts.
+func TestWipedFirstNodeIsToldAgain(t *testing.T) {
+	if testkit.Simulate(t, TestWipedFirstNodeIsToldAgain) {
+		return
+	}
+	h := wipedFirstNode(t)
+	first := h.nodes[0]
+	h.net.Isolate(first.cfg.Address)
+	first.start()
+	first.get().serving.Store(false)
+	h.net.Heal()
+	for _, other := range h.nodes[1:] {
+		testkit.Eventually(t, time.Minute, "the alert", func() bool { return other.alerts.raised(alertOtherCluster + "node-0") })
+	}
+	first.get().serving.Store(true)
+	testkit.Eventually(t, 2*watchInterval+tick, "the node to stop", func() bool { return first.fenced() != nil })
 }
 
 // In these cases the others alert, but the new node continues.
