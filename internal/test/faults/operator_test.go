@@ -71,7 +71,7 @@ func TestOperator(t *testing.T) {
 // found starts a cluster of three to five nodes.
 func (o *operator) found() {
 	o.shards, o.victim.clustered = 8, true
-	zones, shardBytes := uint64(1+2*o.rng.IntN(2)), o.rng.Int64N(2)<<30 // large shards are divided before they are copied
+	zones, shardBytes := uint64(1+2*o.rng.IntN(2)), []int64{0, 512 << 20, 5 << 30}[o.rng.IntN(3)] // large groups move whole, or are divided
 	latency := []time.Duration{200 * time.Microsecond, 10 * time.Millisecond, 50 * time.Millisecond}[o.rng.IntN(3)]
 	byName := o.rng.IntN(2) == 0
 	o.note("%d zones, shards of %d bytes, latency %v, advertised by name: %v", zones, shardBytes, latency, byName)

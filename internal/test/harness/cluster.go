@@ -52,8 +52,8 @@ type ClusterConfig struct {
 	Grace time.Duration
 	// Encrypted has the disks encrypted; a seed that is odd does so too.
 	Encrypted bool
-	// Large has the cluster act as if each shard had a gigabyte of data: groups are divided before they are copied. A seed
-	// that can be divided by three does so too.
+	// Large has the cluster act as if each shard had 5 GiB of data: groups are divided before they are copied. One seed
+	// in six does so too, and another has 3 GiB in all, which are divided only if a whole transfer fails.
 	Large bool
 	// Tune may change the configuration of a node before it opens.
 	Tune func(*node.Config)
@@ -182,8 +182,11 @@ func (c *Cluster) membership(i int, l *instance) *node.ClusterConfig {
 		DeadNodeGrace: c.cfg.Grace,
 		Raft:          replication.RaftConfig{MaxClockOffset: 500 * time.Millisecond, SnapshotEntries: 2000, KeepEntries: 200}, // so that light loads, too, make lagging nodes need snapshots
 	}
-	if c.cfg.Large || c.cfg.Seed%3 == 0 {
-		cc.ShardBytes = func() int64 { return 1 << 30 }
+	switch {
+	case c.cfg.Large || c.cfg.Seed%6 == 0:
+		cc.ShardBytes = func() int64 { return 5 << 30 }
+	case c.cfg.Seed%6 == 3:
+		cc.ShardBytes = func() int64 { return 3 << 30 / int64(max(c.cfg.Shards, 1)) }
 	}
 	if c.members[i].later {
 		for _, j := range c.running() {
