@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"os"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -138,6 +140,9 @@ func BenchmarkOpenEmpty(b *testing.B) {
 // BenchmarkMemory1M stores a million items, reads some of them, and reports
 // the memory of the process beyond the caches it was told to have. Run it by
 // itself: memory that another benchmark left behind counts as well.
+//
+// Without cgo the caches are in the Go heap, so the garbage that GOGC allows is a multiple of their size. MB-RSS includes that
+// garbage and the holes that it leaves, and MB-over-caches does not.
 func BenchmarkMemory1M(b *testing.B) {
 	const items = 1_000_000
 	for b.Loop() {
@@ -152,12 +157,24 @@ func BenchmarkMemory1M(b *testing.B) {
 		// The engine holds two memtables: the active one, and one that is
 		// flushed or kept for reuse.
 		configured := 2*cache.DefaultMemTableBytes + cache.DefaultBlockCacheBytes + cache.DefaultReadCacheBytes
-		b.ReportMetric(float64(rssBytes(b)-int64(configured))/(1<<20), "MB-over-caches")
 		b.ReportMetric(float64(rssBytes(b))/(1<<20), "MB-RSS")
+		b.ReportMetric(float64(liveBytes(b)-int64(configured))/(1<<20), "MB-over-caches")
 		if err := c.Close(); err != nil {
 			b.Fatal(err)
 		}
 	}
+}
+
+// liveBytes returns the memory of this process without garbage. With cgo the engine's part is outside the Go heap.
+func liveBytes(tb testing.TB) int64 {
+	runtime.GC() // pools keep their contents for one collection
+	debug.FreeOSMemory()
+	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "CGO_ENABLED", Value: "1"}) {
+		return rssBytes(tb)
+	}
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
 }
 
 // rssBytes returns the resident memory of this process.
