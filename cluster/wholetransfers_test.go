@@ -82,7 +82,7 @@ func TestWholeTransfers(t *testing.T) {
 	}
 }
 
-// TestReplacementUnderClosedLoopWrites has late writes, which limit the learner. If they outrun the whole transfer, the group is split.
+// TestReplacementUnderClosedLoopWrites requires a bounded Raft log. If the writes outrun the whole transfer, the group is split.
 func TestReplacementUnderClosedLoopWrites(t *testing.T) {
 	testkit.CITier(t)
 	for _, c := range []struct {

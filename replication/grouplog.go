@@ -325,13 +325,10 @@ func (g *groupLog) encode(b *proposalBatch) {
 // goroutine has taken the batch out of flight: then that one has replaced this proposer.
 func (g *groupLog) finish(b *proposalBatch, results []byte, err error) bool {
 	g.mu.Lock()
-	replaced, took := b.finished, time.Since(b.started)
+	replaced := b.finished
 	b.finished = true
-	g.mu.took = (3*g.mu.took + took) / 4
+	g.mu.took = (3*g.mu.took + time.Since(b.started)) / 4
 	g.mu.Unlock()
-	if err == nil {
-		g.log.engine.NoteWrite(took)
-	}
 	if replaced {
 		return false
 	}

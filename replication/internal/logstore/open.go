@@ -64,9 +64,6 @@ type Config struct {
 	// DiskFull reports whether the disk is below its reserve, so that flushes and compactions must not rest. It must not block,
 	// and may be nil.
 	DiskFull func() bool
-	// ReadLimit returns how many bytes a read from an entry onward should return, if its caller accepts a part. The read
-	// rounds that up to whole entries. It must not block, and may be nil.
-	ReadLimit func(shard, replica, first uint64) uint64
 	// MemTableBytes is the size of a memtable, brought to between minMemTableBytes and
 	// maxMemTableBytes; 0 means the largest.
 	MemTableBytes int64

@@ -268,15 +268,6 @@ func (s *Store) IterateEntries(
 		return append(entries, raftpb.Entry{Index: low, Term: term}), size, nil
 	}
 	next := low
-	takesPart := maxSize != math.MaxUint64 && maxSize > maxReadBytes
-	limit := uint64(math.MaxUint64)
-	if takesPart && high > low+1 && s.cfg.ReadLimit != nil {
-		limit = s.cfg.ReadLimit(shard, replica, low)
-	}
-	if limit == 0 {
-		s.leave("read entries", nil)
-		return entries, maxSize + 1, nil
-	}
 	add := func(key, value []byte) (bool, error) {
 		if index, err := entryIndex(key); err != nil || index != next {
 			return false, err
@@ -290,10 +281,8 @@ func (s *Store) IterateEntries(
 		next++
 		s.entriesRead.Add(1)
 		s.bytesRead.Add(uint64(len(value)))
-		reachedLimit := size >= limit // without this entry, which the caller drops
 		size += uint64(entries[n].SizeUpperLimit())
-		enough := reachedLimit || size > maxReadBytes
-		if takesPart && enough && next < high {
+		if maxSize != math.MaxUint64 && maxSize > maxReadBytes && size > maxReadBytes && next < high {
 			size = maxSize + 1
 		}
 		return size <= maxSize, nil

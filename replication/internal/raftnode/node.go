@@ -86,7 +86,6 @@ type Node struct {
 	outbox    outbox
 	nodeNames nodeNames
 	pacer     *diskio.Pacer // of snapshots
-	writes    writeTimes
 	// See PrioritizeSnapshots. copyingAt is when replicas were being copied last, in Unix nanoseconds.
 	underReplicated atomic.Bool
 	copyingAt       atomic.Int64
@@ -234,7 +233,7 @@ func (n *Node) open() (err error) {
 	n.logs, err = logstore.Open(logstore.Config{
 		Dir: LogDir(n.cfg.FS, n.cfg.Dir), FS: n.cfg.FS, Logger: n.cfg.Logger, Fence: n.fence, Node: n.cfg.Node,
 		MemTableBytes: max(n.cfg.LogBytes/4, 1), Durable: n.durable, Relieve: n.cfg.Store.Relieve, Findings: n.cfg.Store.Findings(),
-		DiskFull: func() bool { return n.cfg.Store.Writable() != nil }, ReadLimit: n.readLimit,
+		DiskFull: func() bool { return n.cfg.Store.Writable() != nil },
 	})
 	if err != nil {
 		return err

@@ -79,7 +79,6 @@ type StateMachine struct {
 	regrouped bool         // since the last commit
 	lost      bool         // OnNoData was called: nothing is applied any more
 	acks      ackGate
-	learners  learnerBudget
 }
 
 // NewStateMachine returns the state machine of a group.

@@ -115,12 +115,3 @@ func (t *Transport) NeededAfter(group uint64) (index uint64, lacking bool) {
 func (f *followers) responds(r *follower) bool {
 	return time.Since(f.began)-time.Duration(r.heard.Load()) <= followerTimeout
 }
-
-// Acknowledged returns the last entry that a replica has acknowledged to a leader of this node, and whether it was heard from lately.
-func (t *Transport) Acknowledged(group, id uint64) (last uint64, responds bool) {
-	r := t.followers.find(group, id)
-	if r == nil {
-		return 0, false
-	}
-	return r.has.Load(), t.followers.responds(r)
-}
