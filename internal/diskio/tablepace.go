@@ -17,6 +17,9 @@ const (
 	maxPieceTime = 10 * time.Millisecond
 	// writeLead is how many times as fast as the incoming writes a flush must be to rest. It then ends long before the next is due.
 	writeLead = 3
+	// storeLead is the same for the compactions of a store, which rewrite each byte several times. With heavy writes they never
+	// rest, because L0 would grow meanwhile.
+	storeLead = 8
 	// activeTime is how long after the last write jobs still rest.
 	activeTime = 250 * time.Millisecond
 )
@@ -35,32 +38,36 @@ type TablePace struct {
 // tableJob is the state of the flushes, or of the compactions, of an engine.
 type tableJob struct {
 	pacer *Pacer
-	// slack holds a float64 from 0 to 1 that scales the rests. If followsWrites is set, they depend on credit instead.
-	slack         atomic.Uint64
-	followsWrites bool
+	lead  int64         // how many times as fast as the writes the job must be to rest
+	slack atomic.Uint64 // holds a float64 from 0 to 1 that scales the rests
 
 	mu       sync.Mutex // protects the fields below
-	credit   int64      // bytes by which the job is ahead of writeLead times the writes
+	credit   int64      // bytes by which the job is ahead of lead times the writes
 	written  int64      // by the engine's users, at the last piece
 	activeAt time.Time  // when written last changed
 	pieceAt  time.Time  // when the last piece was written
 	restedAt time.Time
 }
 
-// NewStorePace returns the TablePace of a store, whose compactions rest as far as SetSlack allows. written returns how many bytes
+// NewStorePace returns the TablePace of a store, whose compactions rest at most as far as SetSlack allows. written returns how many bytes
 // the engine's users have written. Neither function may block.
 func NewStorePace(written func() int64, diskFull func() bool) *TablePace {
 	p := &TablePace{written: written, diskFull: diskFull}
-	p.flushes.pacer, p.flushes.followsWrites = NewPacer(flushRest), true
-	p.compactions.pacer = NewPacer(compactionRest)
+	p.flushes.configure(flushRest, writeLead)
+	p.compactions.configure(compactionRest, storeLead)
 	return p
 }
 
 // NewLogPace is NewStorePace for a log. Its compactions rewrite each byte about once, so they rest like flushes.
 func NewLogPace(written func() int64, diskFull func() bool) *TablePace {
 	p := NewStorePace(written, diskFull)
-	p.compactions.pacer, p.compactions.followsWrites = NewPacer(flushRest), true
+	p.compactions.configure(flushRest, writeLead)
 	return p
+}
+
+func (j *tableJob) configure(rest int, lead int64) {
+	j.pacer, j.lead = NewPacer(rest), lead
+	j.slack.Store(math.Float64bits(1))
 }
 
 // SetSlack scales the rests of a store's compactions, from 0 for none to 1. Other values count as the nearer of these.
@@ -104,18 +111,15 @@ func (p *TablePace) restAfter(j *tableJob, n int, took time.Duration) time.Durat
 	defer j.mu.Unlock()
 	if written > j.written {
 		j.activeAt = now
-		j.credit -= writeLead * (written - j.written)
+		j.credit -= j.lead * (written - j.written)
 		j.written = written
 	}
 	j.credit += int64(n)
 	j.pieceAt = now
 
 	share := math.Float64frombits(j.slack.Load())
-	if j.followsWrites && j.credit >= 0 {
-		share = 1
-	}
 	idle := now.Sub(j.activeAt) > activeTime
-	if share == 0 || idle || p.diskFull() {
+	if share == 0 || j.credit < 0 || idle || p.diskFull() {
 		return 0
 	}
 	j.restedAt = now

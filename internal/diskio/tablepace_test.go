@@ -24,7 +24,6 @@ func newPacedEngine(newPace func(func() int64, func() bool) *TablePace) *pacedEn
 		return int64(e.writeRate * tableBufferBytes * float64(time.Since(e.began)) / float64(e.pieceTime))
 	}
 	e.Pace = newPace(written, func() bool { return e.full })
-	e.Pace.SetSlack(1)
 	return e
 }
 
@@ -67,11 +66,13 @@ func TestTablePace(t *testing.T) {
 		{"without writes", NewStorePace, flushCategory, func(e *pacedEngine) { e.writeRate = 0 }, 1},
 		{"on a full disk", NewStorePace, flushCategory, func(e *pacedEngine) { e.full = true }, 1},
 		{"on a slow disk", NewStorePace, flushCategory, func(e *pacedEngine) { e.pieceTime = 60 * time.Millisecond }, 2},
-		{"a compaction", NewStorePace, compactionCategory, func(e *pacedEngine) { e.writeRate = 0.5 }, 4},
+		{"a compaction", NewStorePace, compactionCategory, func(*pacedEngine) {}, 4},
+		{"a compaction stays eight times as fast as writes", NewStorePace, compactionCategory, func(e *pacedEngine) { e.writeRate = 1.0 / 16 }, 2},
+		{"a compaction under heavy writes", NewStorePace, compactionCategory, func(e *pacedEngine) { e.writeRate = 0.2 }, 1},
 		{"with a deeper L0", NewStorePace, compactionCategory, func(e *pacedEngine) { e.Pace.SetSlack(0.5) }, 2.5},
 		{"with a deep L0", NewStorePace, compactionCategory, func(e *pacedEngine) { e.Pace.SetSlack(-1) }, 1},
 		{"a manual compaction", NewStorePace, compactionCategory, func(e *pacedEngine) { e.Hold.Lift() }, 1},
-		{"a log compaction", NewLogPace, compactionCategory, func(e *pacedEngine) { e.Pace.SetSlack(0) }, 7},
+		{"a log compaction", NewLogPace, compactionCategory, func(*pacedEngine) {}, 7},
 		{"an imported table", NewStorePace, "import", func(*pacedEngine) {}, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
