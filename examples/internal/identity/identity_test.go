@@ -68,6 +68,7 @@ func simulate(t *testing.T, test func(f *fixture)) {
 		f.write("ca.crl", f.ca.Revoke())
 		f.restart(Options{File: f.write("identities.yaml", sample), TLS: true})
 		defer func() { f.Close() }()
+		synctest.Wait() // a token that arrives during the first fetch waits fetchPause for the next one
 		test(f)
 	})
 }
