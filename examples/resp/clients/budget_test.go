@@ -4,10 +4,8 @@ package clients
 
 import (
 	"context"
-	"debug/buildinfo"
 	"fmt"
 	"regexp"
-	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,8 +25,8 @@ const (
 	// overdraft, and what is allocated during a collection.
 	heapOverheadMB = 160
 	budgetTimeout  = 10 * time.Second
-	// racingTimeout replaces budgetTimeout for a server with the race detector, whose writes can take longer than that.
-	racingTimeout = 30 * time.Second
+	// maxIdle is twice the time that the server gives a stalled client.
+	maxIdle = 2 * budgetTimeout / 3
 	// idleCPU is the share of a processor below which the server does nothing for its clients.
 	idleCPU = 0.05
 )
@@ -43,8 +41,6 @@ type budgetRun struct {
 	*cluster
 	ctx  context.Context
 	fail context.CancelCauseFunc
-
-	requestTimeout time.Duration
 
 	mu       sync.Mutex // protects the fields below
 	waiting  int        // requests of well-behaved clients
@@ -82,7 +78,6 @@ func (r *budgetRun) progress() (events, waiting int) {
 
 // watchForIdling returns when the run ends.
 func (r *budgetRun) watchForIdling() {
-	maxIdle := 2 * r.requestTimeout / 3 // twice the time that the server gives a stalled client
 	seen, since, cpuSince := -1, time.Now(), 0.0
 	for r.ctx.Err() == nil {
 		time.Sleep(200 * time.Millisecond)
@@ -106,22 +101,11 @@ func (r *budgetRun) liveHeapMB() (most int) {
 	return most
 }
 
-// requestTimeoutFor returns the request timeout for a server program.
-func requestTimeoutFor(t *testing.T, server string) time.Duration {
-	info, err := buildinfo.ReadFile(server)
-	must(t, err)
-	if slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		return racingTimeout
-	}
-	return budgetTimeout
-}
-
 // checkBudget returns the first violation, or nil.
 func checkBudget(t *testing.T, server string, who crowd) error {
 	t.Setenv("GODEBUG", "gctrace=1")
-	r := &budgetRun{requestTimeout: requestTimeoutFor(t, server)}
-	r.cluster = startCluster(t, server, 1, false, "--shards=6", "--memtable-mb=8", "--block-cache-mb=8", "--read-cache-mb=8",
-		fmt.Sprint("--request-memory-mb=", budgetMB), fmt.Sprint("--request-timeout=", r.requestTimeout))
+	r := &budgetRun{cluster: startCluster(t, server, 1, false, "--shards=6", "--memtable-mb=8", "--block-cache-mb=8", "--read-cache-mb=8",
+		fmt.Sprint("--request-memory-mb=", budgetMB), fmt.Sprint("--request-timeout=", budgetTimeout))}
 	r.ctx, r.fail = context.WithCancelCause(t.Context())
 	wellBehaved, stalled := r.generate(who, testkit.Rand(t))
 	var background, clients sync.WaitGroup

@@ -4,13 +4,11 @@ package clients
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -191,65 +189,29 @@ func (c *crowdClient) mix() {
 		default:
 			c.want(conn, "1", "HSET", key, "s", large)
 			c.wantHTTP("GET", "/api/kv/"+key, "", large)
-			c.wantSnapshot(key, large)
+			c.wantHTTP("GET", "/api/watch?snapshot=true&wait=0s&primary="+key, "", large)
 		}
 	}
-}
-
-// fetch returns the body of a response, and an error unless its status is 200.
-func (c *crowdClient) fetch(method, path, body string) (string, error) {
-	request, err := http.NewRequestWithContext(c.ctx, method, "http://"+c.nodes[0].api+path, strings.NewReader(body))
-	if err != nil {
-		return "", err
-	}
-	request.Close = true
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return "", err
-	}
-	defer response.Body.Close()
-	got, err := io.ReadAll(response.Body)
-	if err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %.200s", response.Status, got)
-	}
-	return string(got), err
 }
 
 // wantHTTP requires a successful response that contains some text.
 func (c *crowdClient) wantHTTP(method, path, body, text string) {
 	c.request(method+" "+path, func() error {
-		got, err := c.fetch(method, path, body)
-		if err == nil && !strings.Contains(got, text) {
-			err = fmt.Errorf("unexpected response %.200s", got)
+		request, err := http.NewRequestWithContext(c.ctx, method, "http://"+c.nodes[0].api+path, strings.NewReader(body))
+		if err != nil {
+			return err
+		}
+		request.Close = true
+		response, err := http.DefaultClient.Do(request)
+		if err != nil {
+			return err
+		}
+		defer response.Body.Close()
+		got, err := io.ReadAll(response.Body)
+		if err == nil && (response.StatusCode != http.StatusOK || !strings.Contains(string(got), text)) {
+			err = fmt.Errorf("%s: %.200s", response.Status, got)
 		}
 		return err
-	})
-}
-
-// wantSnapshot requires that the snapshot of a primary contains some text. The server limits the time of a watch's page, so on a busy
-// machine a page can end early, or report no progress. The client then continues from its cursor, as the API requires.
-func (c *crowdClient) wantSnapshot(primary, text string) {
-	c.request("the snapshot of "+primary, func() error {
-		var page struct {
-			NextCursor string `json:"next_cursor"`
-			Current    json.RawMessage
-		}
-		for deadline := time.Now().Add(timeout); time.Now().Before(deadline); {
-			got, err := c.fetch("GET", "/api/watch?snapshot=true&wait=0s&primary="+primary+"&cursor="+url.QueryEscape(page.NextCursor), "")
-			if strings.Contains(got, "the watch has made no progress yet") {
-				continue
-			}
-			if err != nil || strings.Contains(got, text) {
-				return err
-			}
-			if err := json.Unmarshal([]byte(got), &page); err != nil {
-				return err
-			}
-			if page.Current != nil {
-				return fmt.Errorf("it ended without the value: %.200s", got)
-			}
-		}
-		return fmt.Errorf("it has not ended after %v", timeout)
 	})
 }
 
