@@ -62,7 +62,8 @@ func traitsOf(seed uint64) traits {
 // world is a pair of sites, their archives, and an application that pays.
 type world struct {
 	t       *testing.T
-	rng     *rand.Rand
+	rng     *rand.Rand // draws the steps
+	samples *rand.Rand // draws payments, whose number depends on scheduling and must not change the steps
 	network *cachetest.Network
 	ports   int
 	traits
@@ -79,6 +80,7 @@ type world struct {
 
 	deleted   time.Time   // when objects were last deleted
 	erased    bool        // and some payments have been missing ever since
+	retained  time.Time   // older logs have passed their retention
 	resting   atomic.Bool // the payer pauses
 	refusals  int
 	history   []string
@@ -91,7 +93,9 @@ func newWorld(t *testing.T, seed uint64, sizes [2]int, delay ...time.Duration) *
 }
 
 func newWorldWith(t *testing.T, seed uint64, tr traits, sizes [2]int, delay ...time.Duration) *world {
-	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 0)), network: cachetest.NewNetwork(t), traits: tr}
+	w := &world{t: t, network: cachetest.NewNetwork(t), traits: tr}
+	w.rng = rand.New(rand.NewPCG(seed, 0))
+	w.samples = rand.New(rand.NewPCG(seed, 2))
 	w.ledger.byID = map[cache.RequestID]*entry{}
 	w.ledger.keyless.Store(tr.keyless)
 	stores := [2]*memoryStore{newMemoryStore(), newMemoryStore()}

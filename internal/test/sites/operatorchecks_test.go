@@ -110,7 +110,7 @@ func (w *world) checkPayments() {
 	for _, e := range payments {
 		uploaded := e.version <= cache.Version(e.site.archive.uploaded.Load())
 		switch {
-		case paid[e.id] && w.rng.IntN(len(payments)) >= 10:
+		case paid[e.id] && w.samples.IntN(len(payments)) >= 10:
 		case paid[e.id] || e.forgiven || uploaded:
 			retries = append(retries, e.id)
 		}
@@ -139,13 +139,19 @@ func (w *world) readReceipts(s *simSite) (paid map[cache.RequestID]bool, ok bool
 	return paid, err == nil
 }
 
+// checkListed requires each missing payment in the list. If its log has passed the retention, the list may instead say that it is
+// incomplete.
 func (w *world) checkListed(missing []entry, retried bool) {
 	if len(missing) == 0 {
 		return
 	}
 	applied, err := w.lostTransactions()
 	for _, e := range missing {
-		if got, listed := applied[e.id]; !listed || got != retried {
+		got, listed := applied[e.id]
+		if !listed && e.version.Time().Before(w.retained) && errors.Is(err, cache.ErrIndeterminate) {
+			continue
+		}
+		if !listed || got != retried {
 			w.violate(unlistedPayment, "site %s acknowledged version %d; listed: %v, as applied: %v, retried: %v, error: %v",
 				e.site.name, e.version, listed, got, retried, err)
 		}

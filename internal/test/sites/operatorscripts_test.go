@@ -9,7 +9,7 @@ import (
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
-// TestOperatorScripts has the shortest runs that break a rule on 0.4.0.
+// TestOperatorScripts has the shortest runs that break a rule on 0.4.0, and one that loses payments whose log is pruned.
 func TestOperatorScripts(t *testing.T) {
 	testkit.CITier(t)
 	replaced := []string{"crash a", "force b", "rebuild a", "switch a", "let time pass a", "start old disks a"}
@@ -24,6 +24,7 @@ func TestOperatorScripts(t *testing.T) {
 		{"slow link", traits{encrypted: true}, 1, []string{"slow the links a", "force b"}},
 		{"pruning", traits{encrypted: true, prunes: true}, 1, replaced},
 		{"lifecycle rule", traits{prunes: true, lifecycle: true}, 1, replaced},
+		{"standby behind the retention", traits{prunes: true}, 1, []string{"crash b", "let time pass a", "let time pass a", "rebuild a"}},
 		{"inspected restore", traits{}, 1, []string{"crash a", "force b", "restore and inspect a"}},
 		{"joining node", traits{keyless: true}, 3, []string{"lose the link to its archive a", "join a node a"}},
 	} {

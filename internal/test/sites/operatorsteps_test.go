@@ -111,6 +111,7 @@ func (w *world) letTimePass(*simSite) error {
 		}
 	}
 	w.erased = true
+	w.retained = time.Now().Add(-shortRetention)
 	w.ledger.forgive(w.other(primary), 0)
 	return nil
 }
