@@ -107,9 +107,7 @@ func crashWhileWriting(t *testing.T, rng *rand.Rand, crashes int) (promised uint
 // reclaimUntil runs rounds for a store that does not live until its reclaimer begins one.
 func reclaimUntil(t *testing.T, s *Store, stop *atomic.Bool) {
 	for ; !stop.Load(); time.Sleep(time.Millisecond) {
-		dirty, done := s.reclaimer.begin()
-		s.reclaimer.putBack(s.round(t.Context(), dirty))
-		close(done)
+		s.runRound(t.Context())
 	}
 }
 

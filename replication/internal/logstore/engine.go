@@ -63,6 +63,7 @@ func engineOptions(memTableBytes int64, cache *pebble.Cache) *pebble.Options {
 	for i := range opts.TargetFileSizes { // every file costs syncs, which delay those of new entries
 		opts.TargetFileSizes[i] = max(memTableBytes, minFileBytes<<i)
 	}
+	opts.Experimental.DisableIngestAsFlushable = func() bool { return true } // keeps excises out of the write-ahead log
 	opts.Experimental.SpanPolicyFunc = func(start []byte) (policy pebble.SpanPolicy, end []byte, err error) {
 		return pebble.SpanPolicy{}, fileBound(start), nil
 	}

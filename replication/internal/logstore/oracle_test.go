@@ -168,7 +168,7 @@ func TestRandomOperationsMatchTheOracle(t *testing.T) {
 		case 3:
 			_, err := s.CompactEntriesTo(shard, 1, o.removed)
 			must(t, err)
-			time.Sleep(reclaimInterval) // the round runs beside the next steps
+			time.Sleep(ReclaimInterval) // the round runs beside the next steps
 		case 4:
 			if rng.IntN(20) == 0 {
 				must(t, s.Close())

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/lni/dragonboat/v4/raftio"
 
 	"github.com/distributedcache/cache/internal/backoff"
@@ -18,8 +19,8 @@ const deadShare = 3
 
 // These bound the reclaimer's share of the disk.
 const (
-	// reclaimInterval is the least time between two rounds.
-	reclaimInterval = 5 * time.Second
+	// ReclaimInterval is the least time between two rounds.
+	ReclaimInterval = 5 * time.Second
 	// pauseFactor is how long the reclaimer rests after a compaction, as a multiple of its duration.
 	pauseFactor = 3
 )
@@ -87,12 +88,17 @@ func (s *Store) CompactEntriesTo(shard, replica, index uint64) (done <-chan stru
 
 // reclaim runs rounds until the store closes.
 func (s *Store) reclaim(ctx context.Context) {
-	for s.reclaimer.wait(ctx) && backoff.Sleep(ctx, reclaimInterval) {
-		dirty, done := s.reclaimer.begin()
-		s.reclaimer.putBack(s.round(ctx, dirty))
-		close(done)
+	for s.reclaimer.wait(ctx) && backoff.Sleep(ctx, ReclaimInterval) {
+		s.runRound(ctx)
 	}
 	_, done := s.reclaimer.begin()
+	close(done)
+}
+
+// runRound runs a round, and tells those who wait for it.
+func (s *Store) runRound(ctx context.Context) {
+	dirty, done := s.reclaimer.begin()
+	s.reclaimer.putBack(s.round(ctx, dirty))
 	close(done)
 }
 
@@ -115,7 +121,7 @@ func (s *Store) round(ctx context.Context, dirty map[raftio.NodeInfo]uint64) map
 			continue
 		}
 		began := time.Now()
-		s.compactRange(ctx, id, index)
+		s.compactRange(ctx, id, index, bytes[id])
 		backoff.Sleep(ctx, time.Since(began)*pauseFactor)
 	}
 	return nil
@@ -130,7 +136,8 @@ func (s *Store) entryBytes(id raftio.NodeInfo, index uint64) uint64 {
 	return n
 }
 
-func (s *Store) compactRange(ctx context.Context, id raftio.NodeInfo, index uint64) {
+// compactRange frees the space of the entries up to index, which take so many bytes.
+func (s *Store) compactRange(ctx context.Context, id raftio.NodeInfo, index, bytes uint64) {
 	var err error
 	defer func() {
 		if err != nil && ctx.Err() == nil {
@@ -138,5 +145,28 @@ func (s *Store) compactRange(ctx context.Context, id raftio.NodeInfo, index uint
 		}
 	}()
 	defer diskio.RecoverPanic(s.cfg.Logger, "compact", &err)
-	err = s.db.Compact(ctx, entryKey(id, 0), afterEntry(id, index), false)
+	if bytes >= s.cfg.deadBytes {
+		err = s.dropFiles(ctx, id)
+	}
+	if err == nil {
+		err = s.db.Compact(ctx, entryKey(id, 0), afterEntry(id, index), false)
+	}
+}
+
+// dropFiles drops the files that hold only truncated entries of a replica. A compaction would read them all at full speed, since it
+// rests only when it writes. The deletion of the last truncated entry stays, so that a compaction rewrites the file that is partly dead.
+func (s *Store) dropFiles(ctx context.Context, id raftio.NodeInfo) error {
+	if err := s.db.Flush(); err != nil { // otherwise the excise flushes, and writes wait for it
+		return err
+	}
+	// An excise deletes whatever is in its range, so the log must not begin anew meanwhile.
+	s.snapshots.Lock()
+	defer s.snapshots.Unlock()
+	n, _ := s.loadedReplica(id.ShardID, id.ReplicaID)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.truncated == 0 {
+		return nil
+	}
+	return s.db.Excise(ctx, pebble.KeyRange{Start: entryKey(id, 0), End: entryKey(id, n.truncated)})
 }

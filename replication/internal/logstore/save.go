@@ -255,6 +255,7 @@ func (n *replicaState) installSnapshot(b *pebble.Batch, u *raftpb.Update) error 
 func (n *replicaState) removeAll(b *pebble.Batch, id raftio.NodeInfo, first uint64) error {
 	empty := n.first > n.last
 	n.first, n.last, n.lastTerm, n.size = first, first-1, 0, sizeIndex{}
+	n.truncated = 0
 	if empty {
 		return nil
 	}
@@ -358,7 +359,8 @@ func (s *Store) removeEntries(id raftio.NodeInfo, index uint64) error {
 	}); err != nil {
 		return err
 	}
-	n.first = min(index, n.last) + 1
+	n.truncated = min(index, n.last)
+	n.first = n.truncated + 1
 	n.size.removeTo(n.first - 1)
 	s.reclaimer.add(id, index)
 	return nil

@@ -454,7 +454,7 @@ func TestCompactionIsOwned(t *testing.T) {
 			must(t, err)
 			waiting = append(waiting, done)
 			if i == 19-run%5 {
-				time.Sleep(reclaimInterval) // a round begins, up to four saves before the close
+				time.Sleep(ReclaimInterval) // a round begins, up to four saves before the close
 			}
 		}
 		var closing sync.WaitGroup

@@ -38,8 +38,8 @@ const (
 	smallGroupBytes = 512 << 20
 	// compactPauseFactor is the pause between compactions, as a multiple of how long the last one took.
 	compactPauseFactor = 3
-	// dropTime is how long the engine may take to drop whole files after a truncation.
-	dropTime = 5 * time.Second
+	// dropTime is how long the log store may take to drop whole files after a truncation. That is much cheaper than a rewrite.
+	dropTime = 2 * logstore.ReclaimInterval
 	// maxReplayBytes bounds the entries after the snapshots of all logs, which are applied again after
 	// a crash. For an idle node it is a quarter. A snapshot flushes the store, so a busy node allows two
 	// memtables instead, up to busyReplayFactor times as much, and most flushes are of full memtables.
