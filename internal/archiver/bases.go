@@ -30,11 +30,11 @@ const (
 
 // keepBases uploads bases when they are due, and prunes the lineage.
 func (s *session) keepBases(ctx context.Context) {
-	pruned := time.Now()
+	nextPrune, pruneFailures := time.Now().Add(pruneInterval), 0
 	var tried, retry time.Time
 	for failures := 0; ctx.Err() == nil; backoff.Sleep(ctx, pollInterval) {
 		p := s.state()
-		prune := time.Since(pruned) >= pruneInterval
+		prune := !time.Now().Before(nextPrune)
 		due := !p.hasBase() || p.baseRequested() || s.source.Now().Time().Sub(p.base.Newest.Time()) >= s.opts.BaseEvery
 		if p.since != 0 && due && (time.Now().After(retry) || p.requested.After(tried)) {
 			tried = time.Now()
@@ -45,9 +45,13 @@ func (s *session) keepBases(ctx context.Context) {
 				failures++
 			}
 		}
-		if prune {
-			s.report(ctx, taskPrune, s.prune(ctx))
-			pruned = time.Now()
+		switch {
+		case !prune:
+		case s.report(ctx, taskPrune, s.prune(ctx)):
+			nextPrune, pruneFailures = time.Now().Add(pruneInterval), 0
+		default: // only a success clears the alert
+			nextPrune = time.Now().Add(backoff.Delay(time.Second, pruneInterval, pruneFailures))
+			pruneFailures++
 		}
 	}
 }

@@ -320,6 +320,26 @@ func TestArchiveOptionsAreChecked(t *testing.T) {
 	}
 }
 
+func TestArchivePruningAlertClearsAfterAShortOutage(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestArchivePruningAlertClearsAfterAShortOutage) {
+		return
+	}
+	o, store := archiveOptions(t, nil)
+	o.Archive.Retention = time.Minute
+	c := cachetest.Open(t, o)
+	store.fail("delete", fs.ErrPermission)
+	for range 2 { // the second base makes the first one obsolete
+		writeFor(t, c, 3*time.Minute, 30*time.Second)
+		must(c.Admin().ArchiveBase(t.Context()))
+	}
+	time.Sleep(10 * time.Second)
+	wantArchiveAlerts(t, c, "archive_pruning")
+	store.inject(nil)
+	time.Sleep(10 * time.Minute)
+	wantArchiveAlerts(t, c)
+}
+
 func TestArchivePruningKeepsTheRetentionAndOtherLineages(t *testing.T) {
 	testkit.CITier(t)
 	if testkit.Simulate(t, TestArchivePruningKeepsTheRetentionAndOtherLineages) {
