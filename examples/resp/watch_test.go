@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -209,6 +211,43 @@ func TestPagesDoNotAbort(t *testing.T) {
 		t.Fatalf("%d pages are left", stored)
 	}
 	c.pipeline("MULTI => +OK\nRPUSH l a => +QUEUED\nEXEC => [1]")
+}
+
+// TestWatchWhileShardsMove grows a cluster from three nodes to six, which regroups its shards and moves their replicas.
+func TestWatchWhileShardsMove(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestWatchWhileShardsMove) {
+		return
+	}
+	network := cachetest.NewNetwork(t)
+	var peers []string
+	var nodes []*cache.Cache
+	var moved atomic.Bool
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer moved.Store(true)
+	for node := range 6 {
+		s := serve(t, network.Open(t.TempDir(), peers...), Options{})
+		peers, nodes = append(peers, cachetest.AddrOf(t, s.cache)), append(nodes, s.cache)
+		c := s.dial()
+		clients.Go(func() {
+			for round := 0; !moved.Load() && !t.Failed(); round++ {
+				key := fmt.Sprint("k", node, ".", round)
+				c.run("WATCH " + key + " => +OK\nMULTI => +OK\nINCR " + key + " => +QUEUED\nEXEC => [1]")
+				time.Sleep(20 * time.Millisecond)
+			}
+		})
+	}
+	testkit.Eventually(t, testTimeout, "replicas on every node", func() bool {
+		time.Sleep(time.Second)
+		holders := map[string]bool{}
+		for i := range 200 {
+			for _, id := range nodes[0].Nodes(cache.K(fmt.Sprint(i), "")) {
+				holders[id] = true
+			}
+		}
+		return len(holders) == len(nodes)
+	})
 }
 
 // Without the history, EXEC compares the items that exist. It must not abort forever.

@@ -6,17 +6,22 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
+	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/storage"
 )
 
+// maxMarkDelay bounds the delay between two attempts at a query of a mark.
+const maxMarkDelay = 100 * time.Millisecond
+
 // Mark has the puts of a primary be recorded. It returns a version that every later put exceeds, and no put that was acknowledged
 // before the call. That is 0 if the shard cannot record them.
 func (s *Service) Mark(ctx context.Context, primary string) (base.Version, error) {
 	r := base.Primary(primary)
-	a, err := s.ask(ctx, &query{kind: askMark, shards: s.cfg.Reader.ShardsIn(r), rng: r})
+	a, err := s.askPatiently(ctx, &query{kind: askMark, shards: s.cfg.Reader.ShardsIn(r), rng: r})
 	if err != nil {
 		return 0, err
 	}
@@ -30,7 +35,7 @@ func (s *Service) Follow(ctx context.Context, mark *base.WriteMark, current bool
 	q := &query{kind: askPuts, shards: s.cfg.Reader.ShardsIn(r), rng: r, after: base.Position{Version: mark.Since}, current: current}
 	resolved := base.Version(math.MaxInt64)
 	for {
-		a, err := s.ask(ctx, q)
+		a, err := s.askPatiently(ctx, q)
 		if err != nil {
 			return err
 		}
@@ -44,6 +49,19 @@ func (s *Service) Follow(ctx context.Context, mark *base.WriteMark, current bool
 			return nil
 		}
 		q.after = a.reached
+	}
+}
+
+// askPatiently repeats a query while its shard moves, changes its group or elects a leader, for at most the CallTimeout.
+func (s *Service) askPatiently(ctx context.Context, q *query) (*answer, error) {
+	ctx, cancel := s.cfg.CallTimeout.Bound(ctx)
+	defer cancel()
+	for failures := 0; ; failures++ {
+		a, err := s.ask(ctx, q)
+		if !errors.Is(err, base.ErrUnavailable) || !backoff.Sleep(ctx, backoff.Delay(time.Millisecond, maxMarkDelay, failures)) {
+			return a, err
+		}
+		q.current = true // the next replica may be behind the one that the caller has read
 	}
 }
 
