@@ -213,7 +213,7 @@ func TestPagesDoNotAbort(t *testing.T) {
 	c.pipeline("MULTI => +OK\nRPUSH l a => +QUEUED\nEXEC => [1]")
 }
 
-// TestWatchWhileShardsMove grows a cluster from three nodes to six, which regroups its shards and moves their replicas.
+// TestWatchWhileShardsMove grows a cluster from one node to six, which regroups its shards and moves their replicas.
 func TestWatchWhileShardsMove(t *testing.T) {
 	testkit.CITier(t)
 	if testkit.Simulate(t, TestWatchWhileShardsMove) {

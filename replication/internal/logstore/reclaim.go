@@ -159,7 +159,7 @@ func (s *Store) dropFiles(ctx context.Context, id raftio.NodeInfo) error {
 	if err := s.db.Flush(); err != nil { // otherwise the excise flushes, and writes wait for it
 		return err
 	}
-	// An excise deletes whatever is in its range, so the log must not begin anew meanwhile.
+	// An excise deletes whatever is in its range, so these locks keep the log from being reset until it ends.
 	s.snapshots.Lock()
 	defer s.snapshots.Unlock()
 	n, _ := s.loadedReplica(id.ShardID, id.ReplicaID)

@@ -58,7 +58,7 @@ func TestTruncatedFilesAreDroppedUnread(t *testing.T) {
 	expectEntries(t, s, list[longLogCut:])
 }
 
-func TestRoundKeepsALogThatBeganAnew(t *testing.T) {
+func TestRoundKeepsEntriesWrittenAfterAReset(t *testing.T) {
 	for name, empty := range map[string]func(*Store) error{
 		"overwritten": func(*Store) error { return nil },
 		"removed":     func(s *Store) error { return s.RemoveNodeData(1, 1) },

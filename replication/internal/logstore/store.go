@@ -74,7 +74,8 @@ type replicaState struct {
 	first, last uint64
 	lastTerm    uint64    // of the last entry; 0 if there is none
 	size        sizeIndex // of the entries
-	// truncated is the last entry that RemoveEntriesTo has removed since the log began anew or was loaded; 0 if there is none.
+	// truncated is the last entry that RemoveEntriesTo has removed since the log was reset or loaded; 0 if there is none.
+	// Unlike first, it never advances before the deletion is written.
 	truncated uint64
 	// durable is the last entry that is durable.
 	durable uint64
