@@ -10,6 +10,7 @@ PERF_PARTS  ?=
 SOAK_HOURS  ?= 8
 SOAK_SEED   ?= 0
 SOAK_ONLY   ?=
+SOAK_SINCE  ?=
 RELEASE_FOR ?=
 RAFTBENCH_FOR ?= 3s
 RAFTBENCH_ONLY ?=
@@ -29,9 +30,9 @@ build: ## compile everything
 test: ## the default tier
 	$(GO) test ./...
 
-test-long: ## the rows that have not passed on this code; SOAK_ONLY=regexp
+test-long: ## the rows that have not passed on this code; SOAK_ONLY=regexp SOAK_SINCE=commit
 	.ci/run tools soak_tools
-	$(SOAK) -only '$(SOAK_ONLY)' pending
+	$(SOAK) -only '$(SOAK_ONLY)' -since '$(SOAK_SINCE)' pending
 
 race: ## the rows with the race detector
 	$(SOAK) -only '^race/' all

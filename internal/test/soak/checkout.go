@@ -62,16 +62,22 @@ func (c checkout) output(ctx context.Context, env []string, name string, args ..
 	return strings.TrimSpace(string(stdout)), nil
 }
 
+// files returns the file names that a command of Git prints.
+func (c checkout) files(ctx context.Context, command string, args ...string) ([]string, error) {
+	listed, err := c.output(ctx, nil, "git", append([]string{command, "-z"}, args...)...)
+	return strings.FieldsFunc(listed, func(r rune) bool { return r == 0 }), err
+}
+
 func (c checkout) revision(ctx context.Context) (revision, error) {
 	commit, err := c.output(ctx, nil, "git", "rev-parse", "--short", "HEAD")
 	if err != nil {
 		return revision{}, err
 	}
-	listed, err := c.output(ctx, nil, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+	names, err := c.files(ctx, "ls-files", "--cached", "--others", "--exclude-standard")
 	if err != nil {
 		return revision{}, err
 	}
-	code, err := hashCode(os.DirFS(c.root), strings.Split(strings.TrimSuffix(listed, "\x00"), "\x00"))
+	code, err := hashCode(os.DirFS(c.root), names)
 	return revision{commit: commit, code: code}, err
 }
 

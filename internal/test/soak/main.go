@@ -37,6 +37,7 @@ func runCommand(ctx context.Context) error {
 	hours := flag.Float64("hours", 8, "`hours` after which oldest starts no further row")
 	seed := flag.Uint64("seed", 0, "`seed` of the first row, which the next ones increment (default: random)")
 	fuzzTime := flag.Duration("fuzztime", 10*time.Second, "`duration` for which each fuzz target runs")
+	since := flag.String("since", "", "pending keeps the passes on this `commit` and later ones, unless the package of the row has changed")
 	flag.Parse()
 
 	rows, err := selectRows(allRows(), *only)
@@ -53,6 +54,11 @@ func runCommand(ctx context.Context) error {
 	}
 	executor := &executor{checkout: tree, fuzzTime: *fuzzTime}
 	s := &scheduler{rows: rows, results: results, seed: *seed, out: os.Stdout, revision: tree.revision, execute: executor.run}
+	if *since != "" {
+		if s.fixes, err = tree.loadLateFixes(ctx, *since); err != nil {
+			return err
+		}
+	}
 	switch {
 	case flag.NArg() != 1:
 	case flag.Arg(0) == "oldest":

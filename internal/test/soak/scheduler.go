@@ -21,6 +21,7 @@ type outcome struct {
 type scheduler struct {
 	rows     []row
 	results  *results
+	fixes    lateFixes
 	seed     uint64 // of the next row; 0 draws one
 	out      io.Writer
 	revision func(context.Context) (revision, error)
@@ -54,6 +55,11 @@ func (s *scheduler) runPending(ctx context.Context) error {
 	all := len(s.rows)
 	s.rows = slices.DeleteFunc(slices.Clone(s.rows), func(r row) bool { return s.results.Passes[r.name].Code == current.code })
 	fmt.Fprintf(s.out, "%d of %d rows have not passed on this code\n", len(s.rows), all)
+	if s.fixes != nil {
+		pending := len(s.rows)
+		s.rows = slices.DeleteFunc(s.rows, func(r row) bool { return s.fixes.keeps(r, s.results.Passes[r.name]) })
+		fmt.Fprintf(s.out, "%d of them are not repeated, because their packages have not changed since they passed\n", pending-len(s.rows))
+	}
 	if err := s.runAll(ctx); err != nil {
 		return err
 	}

@@ -23,6 +23,7 @@ type fakeSoak struct {
 	code        string
 	failing     string // names of the rows that fail
 	interruptAt string
+	fixes       lateFixes
 }
 
 func newFakeSoak(t *testing.T) *fakeSoak {
@@ -39,7 +40,8 @@ func (f *fakeSoak) expect(command func(*scheduler, context.Context) error, wantR
 	ctx, interrupt := context.WithCancel(f.t.Context())
 	defer interrupt()
 	started := ""
-	s := &scheduler{rows: []row{{name: "a"}, {name: "b"}, {name: "c"}}, results: results, seed: 7, out: io.Discard}
+	rows := []row{{name: "a", pkg: "a"}, {name: "b", pkg: "b"}, {name: "c", pkg: "c"}}
+	s := &scheduler{rows: rows, fixes: f.fixes, results: results, seed: 7, out: io.Discard}
 	s.revision = func(context.Context) (revision, error) { return revision{commit: "abc", code: f.code}, nil }
 	s.execute = func(_ context.Context, r row, _ uint64) (outcome, error) {
 		started += r.name
@@ -97,6 +99,12 @@ func TestReleaseRunsWhatHasNotPassed(t *testing.T) {
 	f.expect(pending, "c", false)
 	f.failing, f.code = "", "second"
 	f.expect(pending, "abc", true)
+
+	f.code, f.fixes = "third", lateFixes{"abcdef": {"b/fix.go"}}
+	f.expect(pending, "b", true)
+	f.expect(pending, "", true)
+	f.fixes = nil
+	f.expect(pending, "ac", true)
 }
 
 func TestOnlyCodeChangesTheHash(t *testing.T) {
