@@ -32,7 +32,7 @@ type Request struct {
 	Grace time.Duration
 	// Stop ends a page that waits when it ends; nil is never.
 	Stop context.Context
-	// Enter is called before the first event is kept, as the page takes memory from then on.
+	// Enter is called before the first event is kept, as the page takes memory from then on. Its error is like one of Keep.
 	Enter func() error
 	// Keep, unless nil, is called for each event that the page is about to take. An error ends the page before the event. If that
 	// is the first one, Read returns the error, and a page with only the cursor from which to read again.
@@ -89,7 +89,7 @@ type pager struct {
 	timer    *time.Timer // ends the watch
 	bytes    int
 	caughtUp bool // all changes up to the latest event were reported
-	refused  bool // by Keep
+	refused  bool // by Enter or Keep
 }
 
 // add takes in an event, and reports whether the page is complete.
@@ -102,6 +102,7 @@ func (p *pager) add(e cache.Event) (full bool, _ error) {
 	}
 	if len(p.Events) == 0 {
 		if err := p.Enter(); err != nil {
+			p.refused = true
 			return false, err
 		}
 		p.first = time.Now()

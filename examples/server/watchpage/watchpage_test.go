@@ -147,3 +147,23 @@ func TestPageEndsEarly(t *testing.T) {
 		t.Errorf("there is no place: %s, %v", show(page), err)
 	}
 }
+
+// A page that waits for memory beyond its own time must report the refusal, and must not pass over the event.
+func TestLateRefusalKeepsTheEvent(t *testing.T) {
+	if testkit.Simulate(t, TestLateRefusalKeepsTheEvent) {
+		return
+	}
+	refuseLate := func() error {
+		time.Sleep(time.Minute)
+		return cache.ErrOverloaded
+	}
+	for name, r := range map[string]Request{
+		"Enter": {Enter: refuseLate},
+		"Keep":  {Enter: func() error { return nil }, Keep: func(cache.Event) error { return refuseLate() }},
+	} {
+		r.Cursor, r.MaxEvents, r.MaxBytes, r.Grace = "c1", 10, 1000, 5*time.Second
+		if page, err := Read(t.Context(), script("put 3"), &r); !errors.Is(err, cache.ErrOverloaded) || page.Next != "c1" {
+			t.Errorf("%s refuses: %s, %v", name, show(page), err)
+		}
+	}
+}
