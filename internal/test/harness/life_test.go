@@ -79,7 +79,7 @@ func TestLife(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.issue(l.c.node(0))
-	for n := 1; time.Since(l.began) < *lifeTime && !t.Failed(); n++ {
+	for n := 1; l.continues(); n++ {
 		l.chapter(n)
 	}
 	if *uptime && !t.Failed() {
@@ -98,9 +98,20 @@ func TestLife(t *testing.T) {
 	}
 }
 
+// continues reports whether another chapter follows. Chapters differ in length, so the time alone may give too few to compare.
+func (l *life) continues() bool {
+	tooFewChapters := *uptime && len(l.usage) < comparedChapters
+	unfinished := tooFewChapters || time.Since(l.began) < *lifeTime
+	return unfinished && !l.t.Failed()
+}
+
 // chapter lets the cluster live for a while and looks at everything then.
 func (l *life) chapter(number int) {
-	ends := time.Now().Add(min(*chapter, *lifeTime-time.Since(l.began)))
+	length := *chapter
+	if !*uptime {
+		length = min(length, *lifeTime-time.Since(l.began))
+	}
+	ends := time.Now().Add(length)
 	rec := NewRecorder(4_000_000)
 	w := Workload{
 		Clients: 12, Keys: Keys(60), Timeout: lifeCall, Think: lifeThink, Rand: testkit.Fork(l.rng),

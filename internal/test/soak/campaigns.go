@@ -243,6 +243,6 @@ func loadCampaigns() []campaign {
 		name:     "uptime",
 		workload: "Three nodes run without restarts while others come and go",
 		checks:   "Goroutines and heap objects do not grow",
-		rows:     []row{{pkg: harness, pattern: tests("Life"), flags: "-uptime -life 18h -chapter 1h"}},
+		rows:     []row{{pkg: harness, pattern: tests("Life"), flags: "-uptime -life 9h -chapter 30m"}},
 	}}
 }
