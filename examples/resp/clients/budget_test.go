@@ -135,6 +135,8 @@ func TestBudgetServesEveryone(t *testing.T) {
 		"uploads":  {uploaders: 100},
 		"callers":  {callers: 60},
 		"everyone": {uploaders: 30, callers: 30, mixed: 200, subscribers: 20, stalled: 36},
+		// For a server with the race detector, which cannot serve the larger crowd within its request timeout.
+		"few": {uploaders: 10, callers: 10, mixed: 50, subscribers: 10, stalled: 36},
 	} {
 		t.Run(name, func(t *testing.T) { must(t, checkBudget(t, server, who)) })
 	}

@@ -29,7 +29,7 @@ func raceRows() []row {
 			pattern: tests("TransactionsAreStrictlySerializable", "Churn", "SoloIsLinearizable", "QuorumGetsAreLinearizable"),
 		},
 		row{name: "race/redis-histories", kind: racingServer, pkg: clients, pattern: tests("ConcurrentHistoriesAreLinearizable") + "/^1_"},
-		row{name: "race/redis-budget", kind: racingServer, pkg: clients, pattern: tests("BudgetServesEveryone") + "/^everyone$"},
+		row{name: "race/redis-budget", kind: racingServer, pkg: clients, pattern: tests("BudgetServesEveryone") + "/^few$"},
 	)
 	for _, pkg := range smallRacePackages() {
 		rows = append(rows, race(pkg))
