@@ -38,11 +38,11 @@ func (p *playedCluster) holders(primary string) []int {
 }
 
 func (p *playedCluster) serve(r *http.Request) (resp *http.Response, err error) {
-	port, _ := strconv.Atoi(r.URL.Port())
-	node, holders := port-1, p.holders(p.primary)
 	if r.URL.Path == "/healthz" { // concurrent, and no call; without any response, the client's timeouts apply
 		return nil, errors.New("not played")
 	}
+	port, _ := strconv.Atoi(r.URL.Port())
+	node, holders := port-1, p.holders(p.primary)
 	if p.balanced {
 		node = len(p.arrivals) % p.nodes
 	}
