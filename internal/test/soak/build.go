@@ -39,6 +39,11 @@ func (e *executor) build(ctx context.Context, r row) (p program, err error) {
 		p.args = []string{"-test.short"}
 		p.env = []string{"TEST_TIER=ci", "GOGC=100"} // the detector multiplies memory
 		env, err = e.raceSettings(ctx)
+	case emulated:
+		p.path += ".exe" // for Wine
+		p.args = []string{"-test.short"}
+		p.env = []string{"TEST_TIER=ci"}
+		env = []string{"GOOS=" + r.platform.os, "GOARCH=" + r.platform.arch}
 	case withHangs:
 		p.args = []string{"-anyhang", "-test.parallel", "1"} // the changed runtime supports one test at a time
 		flags, err = e.hangOverlay(ctx)

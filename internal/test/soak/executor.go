@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -25,6 +26,11 @@ type executor struct {
 
 // run runs a row. If it fails, the error names the file with its output.
 func (e *executor) run(ctx context.Context, r row, seed uint64) (outcome, error) {
+	if r.kind == emulated {
+		if _, err := exec.LookPath(r.platform.emulator); err != nil {
+			return outcome{skipped: []string{"all tests, as " + r.platform.emulator + " is not installed"}}, nil
+		}
+	}
 	p, err := e.build(ctx, r)
 	if err != nil {
 		return outcome{}, err
@@ -75,8 +81,11 @@ func (e *executor) test(ctx context.Context, r row, p program, seed uint64, log 
 	if p.hasSeed {
 		args = append(args, "-seed", strconv.FormatUint(seed, 10))
 	}
-	args = slices.Concat(args, p.args, strings.Fields(r.flags))
-	err := e.runLimited(ctx, r.limit+killDelay, filepath.Join(e.root, r.pkg), slices.Concat(p.env, r.env), log, p.path, args...)
+	command := slices.Concat([]string{p.path}, args, p.args, strings.Fields(r.flags))
+	if r.kind == emulated {
+		command = slices.Insert(command, 0, r.platform.emulator)
+	}
+	err := e.runLimited(ctx, r.limit+killDelay, filepath.Join(e.root, r.pkg), slices.Concat(p.env, r.env), log, command[0], command[1:]...)
 	if err == nil && !strings.Contains(log.String(), "=== RUN") {
 		err = errors.New("the pattern selects no test")
 	}
@@ -127,9 +136,9 @@ func onlyOutOfTime(output string) bool {
 	return deadline.MatchString(output) && !failure.MatchString(output)
 }
 
-// skippedIn returns what the output of a row reports as skipped. Under the race detector, tests are skipped on purpose.
+// skippedIn returns what the output of a row reports as skipped. With -short, tests are skipped on purpose.
 func skippedIn(r row, output string) (skipped []string) {
-	if r.kind == underRace {
+	if r.kind == underRace || r.kind == emulated {
 		return nil
 	}
 	for _, match := range regexp.MustCompile(`(?m)^ *--- SKIP: (\S+)|^LEFT OUT: (.*)`).FindAllStringSubmatch(output, -1) {

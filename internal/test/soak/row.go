@@ -22,6 +22,7 @@ const (
 	withHangs         // with a runtime in which simulated time passes while goroutines wait for a mutex
 	racingServer      // against a server that has the race detector
 	fuzzing           // each fuzz target in turn
+	emulated          // for another platform, with -short, and without the tests that only rows run
 	ciStage           // a stage of .ci/run, named by the pattern
 )
 
@@ -35,8 +36,9 @@ type row struct {
 	flags   string // of the test program
 	limit   time.Duration
 
-	env     []string // additional variables
-	release string   // commit of an earlier release, whose server is passed with -earlier
+	env      []string // additional variables
+	release  string   // commit of an earlier release, whose server is passed with -earlier
+	platform platform // of an emulated row
 	// The row has every parts-th of the tests that the pattern selects, from the index part on. 0 parts is all of them.
 	part, parts int
 }

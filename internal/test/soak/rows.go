@@ -17,7 +17,7 @@ const (
 
 // allRows returns the table.
 func allRows() []row {
-	rows := slices.Concat(campaignRows(), upgradeRows(), slowRows(), slowHarnessRows(), raceRows(), fuzzRows(), checkRows())
+	rows := slices.Concat(campaignRows(), upgradeRows(), slowRows(), slowHarnessRows(), raceRows(), fuzzRows(), emulatedRows(), checkRows())
 	for i := range rows {
 		rows[i].limit = cmp.Or(rows[i].limit, maxLimit)
 	}
