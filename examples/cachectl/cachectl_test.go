@@ -122,8 +122,7 @@ func TestSlipsOfScripts(t *testing.T) {
 
 // An error of the connection says what is wrong and what helps.
 func TestServersThatCannotBeAsked(t *testing.T) {
-	gone := httptest.NewServer(http.NotFoundHandler())
-	gone.Close()
+	gone := refusingURL(t)
 	secure := httptest.NewTLSServer(http.NotFoundHandler())
 	defer secure.Close()
 	secure.Config.ErrorLog = nil
@@ -148,7 +147,7 @@ func TestServersThatCannotBeAsked(t *testing.T) {
 		server, want string
 		args         []string
 	}{
-		{gone.URL, "is the server running?", nil},
+		{gone, "is the server running?", nil},
 		{strings.Replace(secure.URL, "https://", "http://", 1), "requires TLS: use https://", nil},
 		{secure.URL, "pass the CA certificate with --ca", nil},
 		{secure.URL, "is this the address of the API?", []string{"--ca", ca}},
@@ -312,11 +311,10 @@ func TestServerWithoutMajority(t *testing.T) {
 		}
 	}))
 	defer cutOff.Close()
-	gone := httptest.NewServer(http.NotFoundHandler())
-	gone.Close()
+	gone := refusingURL(t)
 	t.Chdir(t.TempDir()) // where bundle would write its file
 	for _, command := range []string{"doctor", "status", "bundle", "nodes", "get a b", "scan a", "put a b c"} {
-		for _, servers := range []string{cutOff.URL, gone.URL + "," + cutOff.URL, cutOff.URL + "," + gone.URL} {
+		for _, servers := range []string{cutOff.URL, gone + "," + cutOff.URL, cutOff.URL + "," + gone} {
 			inTime(t, append(strings.Fields(command), "--server", servers), "2 of 3 nodes are down: node2, node3\nrun cachectl doctor for advice")
 		}
 	}

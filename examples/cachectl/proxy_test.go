@@ -48,9 +48,8 @@ func TestPagesOfAProxy(t *testing.T) {
 // An error names the proxy of the environment, and does not blame the server for a proxy that cannot be reached.
 func TestProxyOfTheEnvironment(t *testing.T) {
 	refuses := listening(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) })
-	gone := httptest.NewServer(http.NotFoundHandler())
-	gone.Close()
-	for _, address := range []string{refuses, gone.URL} {
+	gone := refusingURL(t)
+	for _, address := range []string{refuses, gone} {
 		proxy := &url.URL{Scheme: "http", Host: strings.TrimPrefix(address, "http://")}
 		c := &call{}
 		c.timeout = time.Minute
