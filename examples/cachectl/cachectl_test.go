@@ -53,6 +53,9 @@ func with(t *testing.T, stdin string, args ...string) result {
 	return result{code, out.String(), errors.String()}
 }
 
+// refusingURL returns an address on which nothing listens until the test ends.
+func refusingURL(t *testing.T) string { return fmt.Sprint("http://127.0.0.1:", testkit.Ports(t, 1)[0]) }
+
 func (r result) want(t *testing.T, code int, text string) result {
 	t.Helper()
 	if r.code != code || !strings.Contains(r.out+r.errors, text) {
