@@ -65,7 +65,7 @@ func (s *Survey) divide(current *Surveyed) (lost, kept []Stretch, doubt error) {
 	if history[0] != current {
 		return nil, nil, nil
 	}
-	keptUpTo := keptVersions(history)
+	keptUpTo, keptBefore := keptVersions(history), s.keptBefore(current)
 	for _, l := range s.Family(current.ID) {
 		after := keptUpTo[l]
 		kept = append(kept, Stretch{Surveyed: l, To: after})
@@ -76,7 +76,7 @@ func (s *Survey) divide(current *Surveyed) (lost, kept []Stretch, doubt error) {
 		if l.Store != nil {
 			lost = append(lost, Stretch{Surveyed: l, After: after, To: base.PendingVersion})
 		}
-		doubt = cmp.Or(doubt, l.doubt(current))
+		doubt = cmp.Or(doubt, l.doubt(keptBefore[l] > after))
 	}
 	if len(history) > 1 && current.Store == nil {
 		doubt = fmt.Errorf("the current lineage, %s, is in none of these archives, so retries are not shown as applied", lineageName(current.ID))
@@ -95,11 +95,26 @@ func keptVersions(history []*Surveyed) map[*Surveyed]base.Version {
 	return keptUpTo
 }
 
-// doubt returns why the log of an ended lineage may lack writes. Missing lineages from before the last takeover count as pruned.
-func (l *Surveyed) doubt(current *Surveyed) error {
-	claim, _ := l.Winner()
+// keptBefore returns up to which version the lineages that the current one has ended had the data of each.
+func (s *Survey) keptBefore(current *Surveyed) map[*Surveyed]base.Version {
+	kept := map[*Surveyed]base.Version{}
+	for _, claim := range current.From {
+		ended := s.Lineage(claim.Lineage)
+		if winner, _ := ended.Winner(); winner.Next != current.ID {
+			continue
+		}
+		for l, upTo := range keptVersions(s.ancestry(ended)) {
+			kept[l] = max(kept[l], upTo)
+		}
+	}
+	return kept
+}
+
+// doubt returns why the log of an ended lineage may lack writes. A missing lineage counts as pruned, unless the last takeover has
+// discarded some of it.
+func (l *Surveyed) doubt(newlyDiscarded bool) error {
 	switch {
-	case l.Store == nil && claim.Next == current.ID:
+	case l.Store == nil && newlyDiscarded:
 		return fmt.Errorf("lineage %s is in none of these archives", lineageName(l.ID))
 	case l.Store != nil && l.End == 0:
 		return fmt.Errorf("the site of lineage %s has not uploaded its last writes; start it with its data directories, if they still exist", lineageName(l.ID))
@@ -116,9 +131,10 @@ func (k Stretch) Changes(ctx context.Context, keys cryptfs.Provider, visit func(
 	}
 	reader := NewReader(k.Store, all[0], keys)
 	reader.encryptedOnly = keys != nil
+	hasStart := len(all[0].Segments) > 0 && all[0].Segments[0].Starts() // pruning deletes that first
 	segments := slices.DeleteFunc(all[0].Segments, func(s Segment) bool { return s.To <= k.After || s.After >= k.To })
 	origin := k.Origin()
-	startsAnywhere := origin.Kind != MarkSuccessor && k.After <= origin.Version
+	startsAnywhere := hasStart && origin.Kind != MarkSuccessor && k.After <= origin.Version
 	at := max(k.After, origin.Version)
 	for changes, err := range reader.segments(ctx, segments) {
 		s := segments[0]

@@ -50,12 +50,10 @@ func (s *session) prune(ctx context.Context) error {
 		return err
 	}
 	oldest := kept[0].From
-	if s.source.Fork() != 0 { // standbys need the log from the fork, which precedes the first base
-		oldest = min(oldest, cutoff)
-	}
 	var survey *Survey
 	reconciled := false
 	if s.pair.Source != nil || s.source.Fork() != 0 {
+		oldest = min(oldest, cutoff) // standbys and the list of lost transactions need the log before the first base
 		survey = s.pair.Survey(ctx, responseTimeout)
 		reconciled = s.Reconcile(ctx, survey) // the checks report a store that fails
 	}

@@ -158,8 +158,9 @@ func (w *summarizer) outdated() bool {
 	had, _ := old.Log.size()
 	has, _ := next.Log.before(old.LogTo).size()
 	added, _ := next.Log.since(old.LogTo).size()
+	maxAge := min(summaryInterval, w.opts.BaseEvery) // a lifecycle rule that keeps a base keeps a summary, which standbys need
 	switch {
-	case time.Since(w.writtenAt) >= summaryInterval, has != had, added >= summarySegments:
+	case time.Since(w.writtenAt) >= maxAge, has != had, added >= summarySegments:
 		return true
 	case max(next.Keys-old.Keys, old.Keys-next.Keys) > old.Keys/10:
 		return true

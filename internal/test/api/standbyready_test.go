@@ -69,6 +69,41 @@ func TestPromotedStandbyKeepsRequestIDsAsLongAsThePrimary(t *testing.T) {
 	wantForgotten(t, b.Cache, calls)
 }
 
+// TestStandbyLearnsTheRetentionUnderALifecycleRule expires the summaries that are older than two bases.
+func TestStandbyLearnsTheRetentionUnderALifecycleRule(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestStandbyLearnsTheRetentionUnderALifecycleRule) {
+		return
+	}
+	ctx := t.Context()
+	a := newSoloSite(t, must(cache.DirStore(t.TempDir())), must(cache.DirStore(t.TempDir())), func(o *cache.Options) {
+		o.Requests.Retention = 30 * time.Minute
+		o.Archive.BaseEvery = 2 * time.Minute
+	}).restart()
+	calls := makeRetriedCalls(ctx, a.Cache, 0, 10)
+	time.Sleep(time.Minute)
+	var expired []string
+	for object, err := range a.archive.List(ctx, "") {
+		check(err)
+		if strings.Contains(object.Name, "/about/") {
+			expired = append(expired, object.Name)
+		}
+	}
+	if len(expired) == 0 {
+		t.Fatal("the archive has no summary")
+	}
+	time.Sleep(4 * time.Minute)
+	check(a.Close())
+	for _, name := range expired {
+		check(a.archive.Delete(ctx, name))
+	}
+
+	b := a.newStandby(func(o *cache.Options) { o.Requests.Retention = time.Minute }).restart()
+	b.force()
+	time.Sleep(4 * time.Minute)
+	wantRetriesIgnored(t, b.Cache, calls)
+}
+
 func (s *soloSite) wantProblem(name, text string) {
 	s.t.Helper()
 	problems := must(s.Admin().Diagnose(s.t.Context())).Problems

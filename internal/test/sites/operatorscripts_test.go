@@ -66,6 +66,27 @@ func TestOperatorScriptsWithSettings(t *testing.T) {
 	}
 }
 
+// TestOperatorScriptsWithMissingLogs has runs in which an empty site takes over, and discards a log that was deleted or pruned.
+func TestOperatorScriptsWithMissingLogs(t *testing.T) {
+	testkit.CITier(t)
+	for _, c := range []struct {
+		name   string
+		traits traits
+		script []string
+	}{
+		{"deleted ancestor", traits{}, []string{"switch b", "delete a lineage a", "wipe a", "force during a partition a"}},
+		{"pruned start of the log", traits{prunes: true}, []string{"let time pass a", "demote a", "wipe a", "force a"}},
+	} {
+		t.Run(c.name, testkit.Bubble(func(t *testing.T) {
+			w := newWorldWith(t, 1, c.traits, [2]int{1, 1}, 0)
+			w.run(c.script...)
+			if w.violation != "" || w.refusals > 0 {
+				t.Error(w.report())
+			}
+		}))
+	}
+}
+
 // TestOperatorFaultsAreFound runs each script twice. It must pass, and fail once a protection is removed.
 func TestOperatorFaultsAreFound(t *testing.T) {
 	testkit.CITier(t)
