@@ -115,6 +115,9 @@ func (f *follower) advance(ctx context.Context, v *view, limit base.Version) (mo
 		f.ahead = archiver.Segment{}
 		return false, err
 	}
+	if v.Ended && at.End == 0 { // the marker was deleted
+		at.End = v.Position
+	}
 	end := cmp.Or(at.End, noLimit)
 	claim, claimed := at.Winner()
 	if claimed && (v.Phase != promoting || v.Claim.Lineage != v.Lineage) {

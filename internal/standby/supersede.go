@@ -320,7 +320,7 @@ func (s *Site) Unlisted() time.Duration {
 func (s *Site) lookInCopies(ctx context.Context, store base.ObjectStore) error {
 	return s.yieldToSuccessor(ctx, func(ctx context.Context, lineage uint32) (archiver.Markers, error) {
 		copies, err := s.readCopies(ctx, store, lineage, lookTimeout)
-		if err == nil {
+		if present, _ := s.cfg.Host.Lineage(); err == nil && lineage == present { // the keys of a former one may be gone
 			s.noteForged(forgedCopy, copies)
 		}
 		return copies, err

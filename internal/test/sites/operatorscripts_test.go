@@ -66,7 +66,7 @@ func TestOperatorScriptsWithSettings(t *testing.T) {
 	}
 }
 
-// TestOperatorScriptsWithMissingLogs has runs in which an empty site takes over, and discards a log that was deleted or pruned.
+// TestOperatorScriptsWithMissingLogs has runs in which a site takes over after a log was deleted or pruned.
 func TestOperatorScriptsWithMissingLogs(t *testing.T) {
 	testkit.CITier(t)
 	for _, c := range []struct {
@@ -76,6 +76,9 @@ func TestOperatorScriptsWithMissingLogs(t *testing.T) {
 	}{
 		{"deleted ancestor", traits{}, []string{"switch b", "delete a lineage a", "wipe a", "force during a partition a"}},
 		{"pruned start of the log", traits{prunes: true}, []string{"let time pass a", "demote a", "wipe a", "force a"}},
+		{"deleted end marker", traits{}, []string{"demote a", "crash a", "rebuild b", "delete a lineage a", "force b"}},
+		{"deleted keys of an old claim", traits{encrypted: true},
+			[]string{"switch b", "delete a lineage a", "crash b", "delete a lineage b", "restart a", "force a"}},
 	} {
 		t.Run(c.name, testkit.Bubble(func(t *testing.T) {
 			w := newWorldWith(t, 1, c.traits, [2]int{1, 1}, 0)
