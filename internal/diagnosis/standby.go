@@ -34,7 +34,8 @@ func (d *doctor) afterQuorumLoss() string {
 func (d *doctor) standby() {
 	s := &d.Standby
 	if i := slices.IndexFunc(d.problems, func(p base.Problem) bool { return p.Name == standbyBehind }); i >= 0 && s.Ended && s.Error == "" {
-		d.problems[i].Do = "run cachectl standby promote on the site that should be the primary"
+		d.problems[i].Do = "run cachectl standby promote on the site that should be the primary. If the other site is the primary already, " +
+			"start this site with --standby and empty data directories"
 	}
 	if s.Role != base.SiteStandby || s.Error == "" && s.Bottleneck == "" {
 		return

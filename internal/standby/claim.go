@@ -94,7 +94,20 @@ func (f *follower) contest(ctx context.Context, v *view) (contest, error) {
 		return contest{}, err
 	}
 	result, failure := f.awaitOldPrimaries(ctx, v, at, others)
+	if rival, found := f.findLaterClaim(ctx, v, at.store); found {
+		return contest{rival: rival}, nil
+	}
 	return result, cmp.Or(failure, err)
+}
+
+// findLaterClaim looks for a promotion that has begun during the wait. Until one of the two new lineages has a keyring, that
+// could not stop this site.
+func (f *follower) findLaterClaim(ctx context.Context, v *view, store base.ObjectStore) (rival archiver.Marker, found bool) {
+	latest, _ := within(ctx, f.Site, briefTimeout, func(ctx context.Context) (link, error) { // a forced promotion does without the store
+		return f.newLineages().readIn(ctx, &v.state, store, v.Lineage)
+	})
+	rival, found = latest.Winner()
+	return rival, found && rival.After(v.Claim)
 }
 
 // awaitOldPrimaries waits for their bounds or, without one, gives them time to see the claim.

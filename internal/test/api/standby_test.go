@@ -211,6 +211,29 @@ func TestStandbyRivalsLeaveOnePrimary(t *testing.T) {
 	b.wantRole(cache.SitePrimary)
 }
 
+// TestForcedPromotionYieldsAfterItsWait forces a second standby while the first gives the old primary time to stop.
+func TestForcedPromotionYieldsAfterItsWait(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestForcedPromotionYieldsAfterItsWait) {
+		return
+	}
+	a, b := twoSites(t, encrypted)
+	later := a.newStandby(encrypted).restart()
+	check(a.Close())
+	var earlier sync.WaitGroup
+	earlier.Go(func() {
+		if _, err := b.promote(cache.PromoteOptions{Force: true}); err == nil {
+			t.Error("the earlier promotion has succeeded too")
+		}
+	})
+	time.Sleep(4 * time.Second)
+	must(later.promote(cache.PromoteOptions{Force: true, ToVersion: must(later.Admin().StandbyStatus(t.Context())).Version}))
+	earlier.Wait()
+	time.Sleep(10 * time.Second)
+	later.wantRole(cache.SitePrimary)
+	b.wantRole(cache.SiteStandby)
+}
+
 func TestStandbyDelayStopsBeforeAMistake(t *testing.T) {
 	if testkit.Simulate(t, TestStandbyDelayStopsBeforeAMistake) {
 		return

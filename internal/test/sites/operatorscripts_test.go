@@ -76,7 +76,7 @@ func TestOperatorScriptsWithMissingLogs(t *testing.T) {
 	}{
 		{"deleted ancestor", traits{}, []string{"switch b", "delete a lineage a", "wipe a", "force during a partition a"}},
 		{"pruned start of the log", traits{prunes: true}, []string{"let time pass a", "demote a", "wipe a", "force a"}},
-		{"deleted end marker", traits{}, []string{"demote a", "crash a", "rebuild b", "delete a lineage a", "force b"}},
+		{"deleted claim", traits{}, []string{"crash b", "restore a", "demote a", "delete the archive a", "crash a", "restart b", "force b"}},
 		{"deleted keys of an old claim", traits{encrypted: true},
 			[]string{"switch b", "delete a lineage a", "crash b", "delete a lineage b", "restart a", "force a"}},
 	} {
@@ -87,6 +87,20 @@ func TestOperatorScriptsWithMissingLogs(t *testing.T) {
 				t.Error(w.report())
 			}
 		}))
+	}
+}
+
+// TestDemotedSiteFollowsWithoutItsEndMarker has a successor that forks after the last change of the demoted site.
+func TestDemotedSiteFollowsWithoutItsEndMarker(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestDemotedSiteFollowsWithoutItsEndMarker) {
+		return
+	}
+	w := newWorldWith(t, 1, traits{}, [2]int{1, 1}, 0)
+	w.run("demote a", "crash a", "rebuild b", "delete a lineage a", "force b")
+	neededAdvice := strings.Contains(w.report(), "fix:")
+	if w.violation != "" || w.refusals > 0 || neededAdvice {
+		t.Error(w.report())
 	}
 }
 

@@ -126,7 +126,6 @@ func (w *world) letTimePass(*simSite) error {
 		}
 	}
 	w.erased = true
-	w.retained = time.Now().Add(-shortRetention)
 	w.ledger.forgive(w.other(primary), 0)
 	return nil
 }
@@ -175,6 +174,7 @@ func (w *world) switchTo(s *simSite) error {
 // force promotes without a target. A delayed standby must then have every payment that it could have replayed.
 func (w *world) force(s *simSite) error {
 	before, old := s.status(), w.other(s)
+	alreadyDiscarded := old.role() == cache.SiteSuperseded // by an earlier promotion, so no standby can replay its payments
 	archived, payments := cache.Version(old.archive.uploaded.Load()), w.ledger.snapshot()
 	w.forced = true
 	bound, began := w.boundAt(old), time.Now()
@@ -192,7 +192,7 @@ func (w *world) force(s *simSite) error {
 	paid, err := receipts(w.t.Context(), s)
 	for _, e := range payments {
 		due := e.site == old && e.version > before.Version && e.version <= archived
-		if err == nil && due && !e.forgiven && !paid[e.id] && !w.replacedLineage {
+		if err == nil && due && !e.forgiven && !paid[e.id] && !w.replacedLineage && !alreadyDiscarded {
 			w.violate(discardedPayments, "site %s was promoted without the archived payment at version %d", s.name, e.version)
 		}
 	}
