@@ -38,6 +38,22 @@ func (p *Pair) RenewFences(ctx context.Context, s *Survey, current uint32) (fail
 	return failures
 }
 
+// PublishReplacements calls Publish for the authentic claims with which a lineage has ended its rivals. Each is first written only
+// to the rival's store.
+func (p *Pair) PublishReplacements(ctx context.Context, current *Surveyed) (failures error) {
+	for _, claim := range current.From {
+		if claim == current.Origin() {
+			continue
+		}
+		authentic, err := p.IsAuthentic(ctx, claim)
+		if authentic {
+			err = p.Publish(ctx, claim)
+		}
+		failures = cmp.Or(failures, err)
+	}
+	return failures
+}
+
 // renew writes the fences and bounds under a prefix again.
 func (o objects) renew(ctx context.Context, prefix string) error {
 	var names []string

@@ -41,7 +41,7 @@ func parseBound(name string) (b LagBound, ok bool) {
 
 // PutBound publishes the bound of the site's own lineage. It is authenticated like a marker.
 func (p *Pair) PutBound(ctx context.Context, lineage uint32, b LagBound) error {
-	data, err := p.seal(ctx, p.Own, b.name(lineage), lineage)
+	data, _, err := p.seal(ctx, p.Own, b.name(lineage), lineage)
 	if err != nil {
 		return err
 	}

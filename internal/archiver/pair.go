@@ -58,14 +58,20 @@ func (p *Pair) writable() []base.ObjectStore {
 // PutMarker uploads a marker into its lineage. It may be repeated. If a master key is set and opens none of the lineages that
 // the marker names, it uploads a plain marker and returns an error.
 func (p *Pair) PutMarker(ctx context.Context, store base.ObjectStore, m Marker) error {
-	data, unsealed := p.seal(ctx, store, m.name(), m.Lineage, m.Next)
-	return cmp.Or(objects{store}.put(ctx, m.name(), data), unsealed)
+	data, keyOf, unsealed := p.seal(ctx, store, m.name(), m.Lineage, m.Next)
+	if err := cmp.Or(objects{store}.put(ctx, m.name(), data), unsealed); err != nil {
+		return err
+	}
+	if keyOf != 0 && keyOf == m.Next { // the claimed lineage has no keyring, and its primary may not reach this site's archive
+		return p.ShareKeyring(ctx, m.Next)
+	}
+	return nil
 }
 
 // PutCopy uploads a copy of a claim. It is PutMarker otherwise.
 func (p *Pair) PutCopy(ctx context.Context, store base.ObjectStore, m Marker) error {
 	name := copiesDir + m.name()
-	data, unsealed := p.seal(ctx, store, name, m.Lineage, m.Next)
+	data, _, unsealed := p.seal(ctx, store, name, m.Lineage, m.Next)
 	return cmp.Or(objects{store}.put(ctx, name, data), unsealed)
 }
 
@@ -77,7 +83,7 @@ func (p *Pair) Publish(ctx context.Context, m Marker) (failures error) {
 		found, err := objects{store}.first(ctx, name, "")
 		if err == nil && found == "" {
 			var data []byte
-			if data, err = p.seal(ctx, p.Own, name, m.Next); err == nil || m.Lineage == 0 { // a first lineage stops nobody
+			if data, _, err = p.seal(ctx, p.Own, name, m.Next); err == nil || m.Lineage == 0 { // a first lineage stops nobody
 				err = objects{store}.put(ctx, name, data)
 			}
 		}
@@ -86,9 +92,9 @@ func (p *Pair) Publish(ctx context.Context, m Marker) (failures error) {
 	return failures
 }
 
-// seal returns the contents of a marker, encrypted with a data key of the first lineage that has one. That binds its name.
+// seal returns the contents of a marker, encrypted with a data key of keyOf, the first lineage that has one. That binds its name.
 // After an error, they are not encrypted. It tries the likely store first, because the other may hang.
-func (p *Pair) seal(ctx context.Context, likely base.ObjectStore, name string, lineages ...uint32) (data []byte, err error) {
+func (p *Pair) seal(ctx context.Context, likely base.ObjectStore, name string, lineages ...uint32) (data []byte, keyOf uint32, err error) {
 	h := header{clusterFormat: base.Format030}
 	var key []byte
 	if len(lineages) > 1 && lineages[1] == 0 { // an end marker names no successor
@@ -97,12 +103,13 @@ func (p *Pair) seal(ctx context.Context, likely base.ObjectStore, name string, l
 	for i := 0; p.Keys != nil && key == nil && i < len(lineages); i++ {
 		for _, store := range append([]base.ObjectStore{likely}, p.Stores()...) {
 			if h.key, key, err = newestKey(ctx, store, lineages[i], p.Keys); err == nil {
+				keyOf = lineages[i]
 				break
 			}
 		}
 	}
 	data, encodeErr := encodeObject(newEncoder(), name, h, key, nil)
-	return data, cmp.Or(err, encodeErr)
+	return data, keyOf, cmp.Or(err, encodeErr)
 }
 
 // newestKey returns the current data key of a lineage.

@@ -272,8 +272,13 @@ func (s *Site) sendMarker(ctx context.Context, v *view, m archiver.Marker) error
 	if err == nil && m.Kind == archiver.MarkReplaced { // the site may have been restored into a new archive
 		err = s.cfg.Pair.ShareKeyring(ctx, m.Next)
 	}
+	var losers []ended
 	if err == nil && (m.Kind == archiver.MarkSuccessor || m.Kind == archiver.MarkReplaced) {
-		_, _, err = s.settle(ctx, m, slowTimeout)
+		_, losers, err = s.settle(ctx, m, slowTimeout)
+	}
+	if err == nil && len(losers) > 0 {
+		survey, _ := s.survey(ctx, briefTimeout)
+		_ = s.cfg.Pair.PublishReplacements(ctx, survey.Lineage(m.Next)) // lookAround repeats it
 	}
 	if err != nil {
 		return err

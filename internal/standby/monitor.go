@@ -148,6 +148,7 @@ func (s *Site) lookAround(ctx context.Context, since base.Version, renewFences b
 	if survey.Err == nil {
 		s.note(strayClaim, s.describeStrayClaims(survey, lineage, "delete"))
 	}
+	failures = cmp.Or(failures, s.cfg.Pair.PublishReplacements(ctx, survey.Lineage(lineage)))
 	if renewFences {
 		failures = cmp.Or(failures, s.cfg.Pair.RenewFences(ctx, survey, lineage))
 	}

@@ -46,6 +46,7 @@ func (w *world) standbyFollows() bool {
 		return false
 	}
 	if w.ledger.keyless.Load() {
+		time.Sleep(idleLookTime)
 		return w.other(primary).status().Error == ""
 	}
 	standby, id := w.other(primary), cache.NewRequestID()

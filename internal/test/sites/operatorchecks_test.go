@@ -32,6 +32,10 @@ const (
 	slowFenceTime = time.Minute
 	// alertTime is how long a primary that is cut off from its archive may take to alert.
 	alertTime = 40 * time.Second
+	// idleUploadTime is added to that if the writes change nothing, because only the next upload can fail.
+	idleUploadTime = time.Minute
+	// idleLookTime is how long the standby of such a primary may take to notice a claim.
+	idleLookTime = 35 * time.Second
 	// repairTime is how long a primary may take to replace a deleted keyring, without which no marker can be authenticated.
 	repairTime = 25 * time.Second
 )
@@ -62,12 +66,16 @@ func (w *world) checkOnePrimary() {
 		return
 	}
 	w.split = true
+	limit := alertTime
+	if w.ledger.keyless.Load() {
+		limit += idleUploadTime
+	}
 	for began := time.Now(); w.bothAccept(); time.Sleep(time.Second) {
 		alerts := slices.Concat(w.sites[0].alerts(), w.sites[1].alerts())
 		if slices.Contains(alerts, "site_conflict") || slices.Contains(alerts, "archive_behind") {
 			return
 		}
-		if time.Since(began) > alertTime {
+		if time.Since(began) > limit {
 			w.violate(twoPrimaries, "both sites accept payments, and neither alerts")
 			return
 		}

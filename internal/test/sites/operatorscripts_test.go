@@ -77,6 +77,7 @@ func TestOperatorScriptsWithMissingLogs(t *testing.T) {
 		{"deleted ancestor", traits{}, []string{"switch b", "delete a lineage a", "wipe a", "force during a partition a"}},
 		{"pruned start of the log", traits{prunes: true}, []string{"let time pass a", "demote a", "wipe a", "force a"}},
 		{"deleted claim", traits{}, []string{"crash b", "restore a", "demote a", "delete the archive a", "crash a", "restart b", "force b"}},
+		{"deleted keys of the primary", traits{encrypted: true}, []string{"lose the link to its source a", "delete the archive a", "force b"}},
 		{"deleted keys of an old claim", traits{encrypted: true},
 			[]string{"switch b", "delete a lineage a", "crash b", "delete a lineage b", "restart a", "force a"}},
 	} {
@@ -135,5 +136,18 @@ func TestOperatorFaultsAreFound(t *testing.T) {
 				}
 			}))
 		}
+	}
+}
+
+// TestRivalStaysFencedWithoutItsArchive deletes the archive that has the claim on a restored site, which then tries to take over.
+func TestRivalStaysFencedWithoutItsArchive(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestRivalStaysFencedWithoutItsArchive) {
+		return
+	}
+	w := newWorldWith(t, 1, traits{}, [2]int{1, 1}, 0)
+	w.run("restore a", "force to its position b", "delete the archive a", "force a")
+	if w.violation != "" || !strings.Contains(w.report(), "is running") {
+		t.Error(w.report())
 	}
 }

@@ -330,7 +330,8 @@ func (w *world) changeFlags(s *simSite) error {
 	if !s.isUp() || s.quorumLost {
 		return errors.New("the site is down")
 	}
-	if s.role() == cache.SiteStandby && w.rng.IntN(2) == 0 {
+	mayTakeOver := w.replacedLineage // a restored site has the role of a standby until then, and keeps its own options afterward
+	if s.role() == cache.SiteStandby && w.rng.IntN(2) == 0 && !mayTakeOver {
 		s.nodes[i].retention = time.Minute
 	} else {
 		s.nodes[i].delay = 2*time.Minute - s.nodes[i].delay
