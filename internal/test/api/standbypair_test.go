@@ -151,6 +151,24 @@ func TestOldPrimaryStopsAlthoughItsLineageWasDeleted(t *testing.T) {
 	}
 }
 
+func TestOldPrimaryStopsWithoutItsKeysAndItsSource(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestOldPrimaryStopsWithoutItsKeysAndItsSource) {
+		return
+	}
+	a, b := twoSites(t, encrypted)
+	b.wantCopyOf(a)
+	lineage := a.lineage()
+	a.source.down.Store(true)
+	a.archive.down.Store(true)
+	deleteObjects(t, a.archive.ObjectStore, lineage)
+	b.force()
+	time.Sleep(10 * time.Second)
+	a.archive.down.Store(false)
+	time.Sleep(10 * time.Second)
+	a.wantRole(cache.SiteSuperseded)
+}
+
 func TestRestoredPrimaryReplacesOnlyAStoppedOne(t *testing.T) {
 	testkit.CITier(t)
 	if testkit.Simulate(t, TestRestoredPrimaryReplacesOnlyAStoppedOne) {

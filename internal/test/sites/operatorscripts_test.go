@@ -77,7 +77,6 @@ func TestOperatorScriptsWithMissingLogs(t *testing.T) {
 		{"deleted ancestor", traits{}, []string{"switch b", "delete a lineage a", "wipe a", "force during a partition a"}},
 		{"pruned start of the log", traits{prunes: true}, []string{"let time pass a", "demote a", "wipe a", "force a"}},
 		{"deleted claim", traits{}, []string{"crash b", "restore a", "demote a", "delete the archive a", "crash a", "restart b", "force b"}},
-		{"deleted keys of the primary", traits{encrypted: true}, []string{"lose the link to its source a", "delete the archive a", "force b"}},
 		{"deleted keys of an old claim", traits{encrypted: true},
 			[]string{"switch b", "delete a lineage a", "crash b", "delete a lineage b", "restart a", "force a"}},
 	} {
