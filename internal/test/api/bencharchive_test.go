@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path"
 	"runtime"
+	runtimemetrics "runtime/metrics"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,11 +36,12 @@ type measuredStore struct {
 	heap     uint64
 }
 
+// liveHeapBytes returns what a collection has found alive. HeapAlloc would add the garbage that other goroutines have made since.
 func liveHeapBytes() uint64 {
-	var m runtime.MemStats
+	sample := []runtimemetrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	runtime.GC()
-	runtime.ReadMemStats(&m)
-	return m.HeapAlloc
+	runtimemetrics.Read(sample)
+	return sample[0].Value.Uint64()
 }
 
 func (s *measuredStore) Put(ctx context.Context, name string, data []byte) error {

@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"runtime"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -36,12 +35,7 @@ func fillPeople(t *testing.T, c *cache.Cache) {
 	}
 }
 
-func liveHeap() int64 {
-	var stats runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&stats)
-	return int64(stats.HeapAlloc)
-}
+func liveHeap() int64 { return int64(liveHeapBytes()) }
 
 // jobMeter logs the CPU time for each fifth of the rows, and requires that the heap does not grow with them.
 func jobMeter(t *testing.T, job string, maxGrowth int64) cache.IndexOption {

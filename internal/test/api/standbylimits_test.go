@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -35,12 +34,7 @@ func TestStandbyMemoryIsBounded(t *testing.T) {
 		time.Sleep(time.Second)
 	}
 	check(a.Close())
-	heap := func() int {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return int(m.HeapAlloc >> 20)
-	}
+	heap := func() int { return int(liveHeapBytes() >> 20) }
 	before, peak := heap(), 0
 	for status := b.restart().status(); status.Version < last; status = b.status() {
 		if status.Error != "" {
