@@ -84,6 +84,7 @@ type world struct {
 
 	deleted   time.Time   // when objects were last deleted
 	erased    bool        // and some payments have been missing ever since
+	retained  time.Time   // older logs have passed their retention
 	resting   atomic.Bool // the payer pauses
 	refusals  int
 	history   []string

@@ -46,7 +46,6 @@ func (w *world) standbyFollows() bool {
 		return false
 	}
 	if w.ledger.keyless.Load() {
-		time.Sleep(idleLookTime)
 		return w.other(primary).status().Error == ""
 	}
 	standby, id := w.other(primary), cache.NewRequestID()

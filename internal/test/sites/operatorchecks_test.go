@@ -32,10 +32,6 @@ const (
 	slowFenceTime = time.Minute
 	// alertTime is how long a primary that is cut off from its archive may take to alert.
 	alertTime = 40 * time.Second
-	// idleUploadTime is added to that if the writes change nothing, because only the next upload can fail.
-	idleUploadTime = time.Minute
-	// idleLookTime is how long the standby of such a primary may take to notice a claim.
-	idleLookTime = 35 * time.Second
 	// repairTime is how long a primary may take to replace a deleted keyring, without which no marker can be authenticated.
 	repairTime = 25 * time.Second
 )
@@ -66,16 +62,12 @@ func (w *world) checkOnePrimary() {
 		return
 	}
 	w.split = true
-	limit := alertTime
-	if w.ledger.keyless.Load() {
-		limit += idleUploadTime
-	}
 	for began := time.Now(); w.bothAccept(); time.Sleep(time.Second) {
 		alerts := slices.Concat(w.sites[0].alerts(), w.sites[1].alerts())
 		if slices.Contains(alerts, "site_conflict") || slices.Contains(alerts, "archive_behind") {
 			return
 		}
-		if time.Since(began) > limit {
+		if time.Since(began) > alertTime {
 			w.violate(twoPrimaries, "both sites accept payments, and neither alerts")
 			return
 		}
@@ -160,8 +152,7 @@ func (w *world) checkListed(missing []entry, retried bool) {
 	applied, err := w.lostTransactions()
 	for _, e := range missing {
 		got, listed := applied[e.id]
-		mayBePruned := w.prunes && time.Since(e.version.Time()) > 2*shortRetention // pruning doubles a short retention
-		if !listed && mayBePruned && errors.Is(err, cache.ErrIndeterminate) {
+		if !listed && e.version.Time().Before(w.retained) && errors.Is(err, cache.ErrIndeterminate) {
 			continue
 		}
 		if !listed || got != retried {

@@ -126,6 +126,7 @@ func (w *world) letTimePass(*simSite) error {
 		}
 	}
 	w.erased = true
+	w.retained = time.Now().Add(-shortRetention)
 	w.ledger.forgive(w.other(primary), 0)
 	return nil
 }
@@ -174,7 +175,6 @@ func (w *world) switchTo(s *simSite) error {
 // force promotes without a target. A delayed standby must then have every payment that it could have replayed.
 func (w *world) force(s *simSite) error {
 	before, old := s.status(), w.other(s)
-	alreadyDiscarded := old.role() == cache.SiteSuperseded // by an earlier promotion, so no standby can replay its payments
 	archived, payments := cache.Version(old.archive.uploaded.Load()), w.ledger.snapshot()
 	w.forced = true
 	bound, began := w.boundAt(old), time.Now()
@@ -192,7 +192,7 @@ func (w *world) force(s *simSite) error {
 	paid, err := receipts(w.t.Context(), s)
 	for _, e := range payments {
 		due := e.site == old && e.version > before.Version && e.version <= archived
-		if err == nil && due && !e.forgiven && !paid[e.id] && !w.replacedLineage && !alreadyDiscarded {
+		if err == nil && due && !e.forgiven && !paid[e.id] && !w.replacedLineage {
 			w.violate(discardedPayments, "site %s was promoted without the archived payment at version %d", s.name, e.version)
 		}
 	}
@@ -330,8 +330,7 @@ func (w *world) changeFlags(s *simSite) error {
 	if !s.isUp() || s.quorumLost {
 		return errors.New("the site is down")
 	}
-	mayTakeOver := w.replacedLineage // a restored site has the role of a standby until then, and keeps its own options afterward
-	if s.role() == cache.SiteStandby && w.rng.IntN(2) == 0 && !mayTakeOver {
+	if s.role() == cache.SiteStandby && w.rng.IntN(2) == 0 {
 		s.nodes[i].retention = time.Minute
 	} else {
 		s.nodes[i].delay = 2*time.Minute - s.nodes[i].delay
