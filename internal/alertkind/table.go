@@ -88,7 +88,7 @@ func threats() []Kind {
 		{Name: "standby_behind", Rule: "StandbyBehind", Pages: true,
 			Advice: "run cachectl standby status here and cachectl archive status on the primary. Fix the store, the key or the link. If replay cannot continue, " + RebuildStandby + ". " + IfPrimaryIsLost},
 		{Name: "standby_unready", Rule: "StandbyUnready",
-			Advice: "give every node the primary's master key, and credentials that can write to both archives. Each site's --standby-source must be the other's --archive. Upgrade an older standby. After a drill, " + RebuildStandby},
+			Advice: "give every node the primary's master key, and credentials that can write to both archives. Each site's --standby-source must be the other's --archive. Upgrade an older standby. After a drill, or if replay cannot continue, " + RebuildStandby},
 		{Name: "standby_silent", Rule: "StandbySilent",
 			Advice: "start the standby, or run cachectl doctor there. If the pair has no standby any more, remove --standby-source"},
 		{Name: "link_mtu", Rule: "LinkMTU",

@@ -152,6 +152,9 @@ func (f *follower) announce(ctx context.Context, v *view) (link, error) {
 	if err != nil {
 		return link{}, err
 	}
+	if v.Takeover {
+		_ = f.adoptRequestLimits(ctx, link{lineage: v.Lineage, store: store}) // it is forced, so it does without them
+	}
 	if err := f.putMarker(ctx, store, v.Claim); err != nil {
 		return link{}, err
 	}

@@ -255,8 +255,8 @@ func (s *Site) stayReady(ctx context.Context) {
 	}
 }
 
-// prove checks that this node of a standby can decrypt the primary's archive, and write to both stores. It does nothing if
-// the last check is recent. A request accepts only a very recent one.
+// prove checks that this node of a standby can follow and decrypt the primary's archive, and write to both stores. It does nothing
+// if the last check is recent. A request accepts only a very recent one.
 func (s *Site) prove(ctx context.Context, requested bool) {
 	v := s.known.Load()
 	s.mu.Lock()
@@ -278,6 +278,9 @@ func (s *Site) prove(ctx context.Context, requested bool) {
 		newest, err := s.newLineages().last(ctx, &v.state, noLimit)
 		if err != nil {
 			return err
+		}
+		if claim, claimed := newest.Winner(); claimed && claim.Kind == archiver.MarkReplaced {
+			return errRebuild(claim.Next) // the replay of an idle primary lists the markers only every idleMarkerInterval
 		}
 		return s.cfg.Pair.Prove(ctx, newest.store, newest.lineage)
 	})
