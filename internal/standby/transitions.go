@@ -68,8 +68,11 @@ func (st *state) copied(lineage uint32, version base.Version, exact bool) state 
 		next.enter(following)
 		next.Drill = false
 	default:
-		if st.replays() {
+		switch { // the lineage of the shards may be in no archive, and a claim on it would stop no primary
+		case st.replays() || st.Newcomer != "":
 			next.Lineage, next.Position = st.Lineage, st.Position
+		case st.Drill:
+			next.Lineage, next.Position = st.Claim.Lineage, st.Claim.Version
 		}
 		next.Phase = superseded
 		next.Refusal = noReplay

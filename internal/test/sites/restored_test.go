@@ -69,3 +69,20 @@ func TestDoctorFindsAReplacedLineageAtOnce(t *testing.T) {
 	}
 	t.Errorf("the doctor finds %+v", problems)
 }
+
+// TestRecoveredSiteKnowsItsPair recovers sites whose own lineage is in no archive, and forces them beside the running primary.
+func TestRecoveredSiteKnowsItsPair(t *testing.T) {
+	testkit.CITier(t)
+	for name, script := range map[string][]string{
+		"refused newcomer": {"switch b", "wipe a", "recover a", "force a"},
+		"drill":            {"switch b", "drill a", "recover a", "force a"},
+	} {
+		t.Run(name, testkit.Bubble(func(t *testing.T) {
+			w := newWorldWith(t, 1, traits{}, [2]int{3, 1}, 0)
+			w.run(script...)
+			if w.violation != "" || !strings.Contains(w.report(), "is running") {
+				t.Error(w.report())
+			}
+		}))
+	}
+}
