@@ -147,7 +147,7 @@ func startCluster(t testing.TB, server string, size int, withTLS bool, flags ...
 			"--log-dir=", "--monitoring=false", "--request-timeout=1m", fmt.Sprint("--data-dir=data", i),
 			fmt.Sprint("--port=", ports[3*i]), fmt.Sprint("--redis-port=", ports[3*i+1]), fmt.Sprint("--redis-sentinel-port=", ports[3*i+2]),
 		}, flags)...)
-		cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOGC=") // as deployed, whatever the build uses
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOGC=", "GOMEMLIMIT=") // as deployed, whatever the build uses
 		c.nodes = append(c.nodes, &node{startProcess(t, cmd), address(3*i + 1), address(3*i + 2), address(3 * i)})
 	}
 	testkit.Eventually(t, timeout, "a ready cluster", func() bool {

@@ -55,6 +55,7 @@ type plan struct {
 func (p plan) run(t *testing.T, through api, families []family) (findings []finding) {
 	previous, candidate := build(t, p.previous, through.program), build(t, p.candidate, through.program)
 	t.Setenv("GOGC", "") // as deployed, whatever the build uses
+	t.Setenv("GOMEMLIMIT", "")
 	selected, g := regexp.MustCompile(p.shapes), newGenerator(testkit.Rand(t))
 	for _, f := range families {
 		shapes := slices.DeleteFunc(slices.Clone(f.shapes), func(s shape) bool { return !selected.MatchString(through.nameOf(f, s)) })
