@@ -134,7 +134,8 @@ func OpenRaft(cfg Config, rc RaftConfig) (*Host, error) {
 	h, l := newHost(cfg, base.NewSteadyClock(cfg.Clock)), &raftLog{cfg: rc}
 	h.Catalog, h.Remote = reads.NewShard(cfg.Store, base.CatalogShard), transport.NewClient(rc.Router, l.groupIDOf, cfg.CallTimeout)
 	h.Near, h.unknownOutcomes.Node = reads.NewNearCache(), rc.Node
-	h.Own, h.KeptViews = reads.NewOwnWrites(), reads.NewKeptViews(&h.Reader, rc.Node)
+	h.Own = reads.NewOwnWrites()
+	h.KeptViews = reads.NewKeptViews(&h.Reader, rc.Node, func() bool { return h.UsesFormat(base.Format060) })
 	h.RemoteViews = reads.NewRemoteViews(&h.Reader, func() bool { return h.UsesFormat(base.Format040) })
 	h.snapshots = recovery.NewParticipant(cfg.Store, replicas{h})
 	if err := h.openChecker(l); err != nil {

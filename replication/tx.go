@@ -45,8 +45,8 @@ type Tx struct {
 	unrecorded   error        // why a read is not among reads; the function may overlook it
 	overflowed   bool         // a View has read more than is recorded, so it cannot be validated
 	firstExpiry  base.Version // when the first item expires that was read; 0 if none does
-	newestRead   base.Version
-	inconsistent bool // a key of another node was read twice and had changed between
+	newestRead   base.Version // of the items, and after validateReads also of the remote views
+	inconsistent bool         // a key of another node was read twice and had changed between
 
 	guesses       inflight.Guesses // what pipelined predecessors are committing; it hides what source has
 	guessed       inflight.Guesses // those that were read
@@ -170,11 +170,13 @@ func (h *Host) newTx(ctx context.Context, limits base.Limits, readOnly, unconfir
 	return tx, nil
 }
 
-// follow tells a run of the one before, if there is one. It will probably read the same.
+// follow tells a run of the one before, if there is one. It will probably read the same, and finds expired what had expired by the
+// clocks of those shards.
 func (tx *Tx) follow(last *Tx) {
 	if last == nil || len(tx.view.Others) == 0 {
 		return
 	}
+	tx.view.SetNow(max(tx.view.Now(), uint64(last.newestRead)))
 	likely := &reads.ReadSet{Keys: last.reads}
 	for _, r := range last.ranges {
 		likely.Ranges = append(likely.Ranges, r.read.Range)

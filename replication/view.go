@@ -157,6 +157,7 @@ func (tx *Tx) validateReads() (bool, error) {
 	several := v.Watermarks.Any() || v.ReadLocked
 	// An item that was read here may have expired before another node was read, which then showed
 	// what was written, or removed, after that.
+	tx.newestRead = max(tx.newestRead, v.NewestRemote())
 	now := tx.newestRead
 	if !tx.readsLocked() || time.Now().After(tx.locked.until) || tx.locked.locks.Released() {
 		now = max(now, base.VersionAt(tx.h.Now()), tx.h.log.NewestVersion())

@@ -31,10 +31,11 @@ var errRegrouped = fmt.Errorf("%w: the shards have been regrouped", base.ErrConf
 
 // KeptViews has the views that this node keeps for the scans and transactions of other nodes. It is safe for concurrent use.
 type KeptViews struct {
-	r     *Reader
-	node  string
-	seed  maphash.Seed
-	large [largePrimarySlots]atomic.Uint64 // hashes of primaries
+	r           *Reader
+	node        string
+	sendsNewest func() bool
+	seed        maphash.Seed
+	large       [largePrimarySlots]atomic.Uint64 // hashes of primaries
 
 	mu    sync.Mutex // protects views, and the fields of each that say so
 	views map[base.RequestID]*keptView
@@ -50,9 +51,9 @@ type keptView struct {
 	renewed time.Time
 }
 
-// NewKeptViews returns the KeptViews of a node.
-func NewKeptViews(r *Reader, node string) *KeptViews {
-	return &KeptViews{r: r, node: node, seed: maphash.MakeSeed(), views: map[base.RequestID]*keptView{}}
+// NewKeptViews returns the KeptViews of a node. sendsNewest reports whether all nodes can decode transport.ViewReply.Newest.
+func NewKeptViews(r *Reader, node string, sendsNewest func() bool) *KeptViews {
+	return &KeptViews{r: r, node: node, sendsNewest: sendsNewest, seed: maphash.MakeSeed(), views: map[base.RequestID]*keptView{}}
 }
 
 // Handle serves transport.ViewOpen and transport.ViewRead.
@@ -95,6 +96,9 @@ func (k *KeptViews) open(ctx context.Context, q *transport.Request, query *trans
 	}
 	for _, id := range v.shards {
 		reply.Page.Watermarks = append(reply.Page.Watermarks, transport.DeleteWatermark{Shard: id, Version: v.Watermark(id)})
+	}
+	if k.sendsNewest() {
+		reply.Newest = v.newestVersion
 	}
 	reply.ID, reply.Node = base.NewRequestID(), k.node // a repeated request gets a view of its own
 	return k.keep(reply.ID, v)

@@ -24,7 +24,8 @@ type remoteView struct {
 	shards []base.ShardID
 	id     base.RequestID // zero until the view is open, and if the node has not kept it
 	node   string
-	locked bool // see View.ReadLocked
+	locked bool         // see View.ReadLocked
+	newest base.Version // see View.NewestRemote
 
 	// What was fetched for a transaction, so that it need not ask again:
 	items map[base.Key]base.Item
@@ -86,7 +87,7 @@ func (rv *remoteView) open(ctx context.Context, keys []base.Key, spans []transpo
 	if err != nil {
 		return nil, err
 	}
-	rv.id, rv.node = reply.ID, reply.Node
+	rv.id, rv.node, rv.newest = reply.ID, reply.Node, reply.Newest
 	if !rv.id.IsZero() {
 		v.r.RemoteViews.add(rv.id, rv.node)
 	}

@@ -96,6 +96,17 @@ func (v *View) ReadOneSnapshot() bool {
 	return v.deferred != nil && v.deferred.ReadOnly && v.remote != nil && v.remote.single()
 }
 
+// NewestRemote returns the latest clock that a remote view had at its snapshot, or 0. Its node may have removed, or acted on,
+// what had expired by then.
+func (v *View) NewestRemote() (newest base.Version) {
+	if v.remote != nil {
+		for _, rv := range v.remote.views {
+			newest = max(newest, rv.newest)
+		}
+	}
+	return newest
+}
+
 // ExpectReads tells the view what the run is likely to read, so that it can fetch that with one request to each remote view.
 func (v *View) ExpectReads(likely *ReadSet) {
 	if v.remote != nil {

@@ -20,6 +20,8 @@ const (
 	// MaxRemoteViews bounds the views that a node keeps for others, and each list of them in a ViewQuery. It is the default
 	// number of writes that may wait on a node.
 	MaxRemoteViews = 65536
+	// newestReplyVersion is the version of a ViewReply with Newest.
+	newestReplyVersion = 2
 )
 
 // ViewPurpose decides how current a new remote view must be. The numbers are part of the format.
@@ -67,6 +69,8 @@ type ViewReply struct {
 	Node string
 	// Locked reports that a transaction had a lock on something that was read of the view.
 	Locked bool
+	// Newest is the clock of the view's node at its snapshot. It is 0 except in the response to ViewOpen from base.Format060 on.
+	Newest base.Version
 	// Page has the items of the first keys, at least one. In the response to ViewOpen it also has the watermarks.
 	Page  Page
 	Spans []Span
@@ -112,7 +116,12 @@ func DecodeViewQuery(buf []byte) (*ViewQuery, error) {
 // Append appends version u8 | id 16 bytes | node string | locked u8 | page bytes | count, spans:
 //
 //	span: more u8 | page bytes
+//
+// Version 2 is version u8 | newest u64, followed by a reply of version 1.
 func (a *ViewReply) Append(buf []byte) []byte {
+	if a.Newest != 0 {
+		buf = wire.AppendUint64(append(buf, newestReplyVersion), uint64(a.Newest))
+	}
 	buf = wire.AppendString(appendID(append(buf, answerVersion), a.ID), a.Node)
 	buf = wire.AppendBytes(appendBool(buf, a.Locked), a.Page.Append(nil))
 	return wire.AppendList(buf, a.Spans, func(buf []byte, s Span) []byte {
@@ -122,11 +131,18 @@ func (a *ViewReply) Append(buf []byte) []byte {
 
 // DecodeViewReply is the inverse of Append. Nothing aliases buf.
 func DecodeViewReply(buf []byte) (*ViewReply, error) {
+	var newest base.Version
+	if head := wire.NewReader(buf); head.Byte() == newestReplyVersion {
+		if newest = base.Version(head.Uint64()); newest == 0 {
+			return nil, fmt.Errorf("%w: view reply from another node: version %d without a clock", base.ErrUnavailable, newestReplyVersion)
+		}
+		buf = head.Rest()
+	}
 	r, err := openAnswer(buf)
 	if err != nil {
 		return nil, err
 	}
-	a := &ViewReply{ID: readID(r), Node: r.String(maxNodeBytes), Locked: readBool(r), Page: readPage(r)}
+	a := &ViewReply{ID: readID(r), Node: r.String(maxNodeBytes), Locked: readBool(r), Newest: newest, Page: readPage(r)}
 	a.Spans = wire.ReadList(r, MaxSpans, 5, func(r *wire.Reader) Span {
 		more, page := readBool(r), readPage(r)
 		if len(page.Watermarks) > 0 {

@@ -105,6 +105,12 @@ func sampleViewReply() *ViewReply {
 	}
 }
 
+func sampleViewReplyWithNewest() *ViewReply {
+	reply := sampleViewReply()
+	reply.Newest = 1700000000000000
+	return reply
+}
+
 func sampleStatus() []ReplicaStatus {
 	return []ReplicaStatus{
 		{Group: 0, Replica: 1, Leader: 1, LeaderNode: "node-a", Term: 3, Applied: 500, Clock: 1700000000000000, ConfigChange: 41,
@@ -124,6 +130,7 @@ func TestRequestBytes(t *testing.T) {
 	}
 	testkit.Golden(t, "page_v1", samplePage().Append(nil))
 	testkit.Golden(t, "view_reply_v1", sampleViewReply().Append(nil))
+	testkit.Golden(t, "view_reply_v2", sampleViewReplyWithNewest().Append(nil))
 	testkit.Golden(t, "page_v1_empty", (&Page{}).Append(nil))
 	testkit.Golden(t, "verdict_v1_yes", Answer{OK: true, Version: 1700000000000000}.Append(nil))
 	testkit.Golden(t, "verdict_v1_no", Answer{}.Append(nil))
@@ -280,12 +287,13 @@ func TestRoundTrip(t *testing.T) {
 		q, p, s := randomRequest(rng), randomPage(rng), randomStatus(rng)
 		claims, confirmed := randomQueries(rng), randomReplies(rng)
 		end := &StreamSummary{Entries: rng.Uint64(), Bytes: rng.Uint64(), Digest: [32]byte(testkit.Bytes(rng, 32))}
+		reply := []*ViewReply{sampleViewReply(), sampleViewReplyWithNewest()}[rng.IntN(2)]
 		for name, c := range map[string]struct {
 			value any
 			buf   []byte
 		}{
 			"request": {q, q.Append(nil)}, "page": {p, p.Append(nil)}, "verdict": {v, v.Append(nil)}, "status": {s, AppendStatus(nil, s)},
-			"view query": {sampleViewQuery(), sampleViewQuery().Append(nil)}, "view reply": {sampleViewReply(), sampleViewReply().Append(nil)},
+			"view query": {sampleViewQuery(), sampleViewQuery().Append(nil)}, "view reply": {reply, reply.Append(nil)},
 			"export": {end, end.AppendEnd(nil)}, "claims": {claims, AppendReadIndexQueries(nil, claims)}, "confirmed": {confirmed, AppendReadIndexReplies(nil, confirmed)},
 		} {
 			decode := decoders()[name]
@@ -392,7 +400,9 @@ func FuzzDecodePage(f *testing.F) { fuzz(f, "page", samplePage().Append(nil), (&
 
 func FuzzDecodeViewQuery(f *testing.F) { fuzz(f, "view query", sampleViewQuery().Append(nil)) }
 
-func FuzzDecodeViewReply(f *testing.F) { fuzz(f, "view reply", sampleViewReply().Append(nil)) }
+func FuzzDecodeViewReply(f *testing.F) {
+	fuzz(f, "view reply", sampleViewReply().Append(nil), sampleViewReplyWithNewest().Append(nil))
+}
 
 func FuzzDecodeAnswer(f *testing.F) {
 	fuzz(f, "verdict", Answer{OK: true, Version: 9}.Append(nil), Answer{}.Append(nil))
