@@ -127,7 +127,8 @@ func (s *Server) ready() bool {
 func (s *Server) StartScheduler() {
 	s.t.Helper()
 	common := []string{"--kubeconfig=" + filepath.Join(s.dir, "kubeconfig"), "--secure-port=0", "--leader-elect=false"}
-	spawn(s.t, s.Command("kube-scheduler", common...))
+	// If the scheduler misses that a pod's claims were bound, it tries that pod again only after this time, by default five minutes.
+	spawn(s.t, s.Command("kube-scheduler", append(common, "--pod-max-in-unschedulable-pods-duration=5s")...))
 	spawn(s.t, s.Command("kube-controller-manager", append(common, "--pvclaimbinder-sync-period=1s", "--flex-volume-plugin-dir="+s.dir,
 		"--controllers=statefulset,persistentvolume-binder,pvc-protection,deployment,replicaset,disruption,endpointslice")...))
 }
