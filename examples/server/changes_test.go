@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -98,12 +99,18 @@ func TestWatchesWait(t *testing.T) {
 	client := &http.Client{Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
 	api, metrics := "http://"+at.rest.Addr().String(), "http://"+at.metrics.Addr().String()+"/metrics"
-	waiting := func(n int) {
+	metric := func(name string) int {
 		t.Helper()
-		testkit.Eventually(t, time.Minute, fmt.Sprint(n, " requests to wait"), func() bool {
-			_, text := fetch(t, client, "GET", metrics, "")
-			return regexp.MustCompile(fmt.Sprintf(`(?m)^cache_watches\{.*\} %d$`, n)).MatchString(text)
-		})
+		_, text := fetch(t, client, "GET", metrics, "")
+		match := regexp.MustCompile(`(?m)^` + name + `\{.*\} (\d+)$`).FindStringSubmatch(text)
+		if match == nil { // it appears with the first watch
+			return 0
+		}
+		n, err := strconv.Atoi(match[1])
+		if err != nil {
+			t.Fatal(err)
+		}
+		return n
 	}
 	answers := make(chan string, clients)
 	defer func() {
@@ -115,22 +122,27 @@ func TestWatchesWait(t *testing.T) {
 		status, body := exchange(ctx, client, "GET", api+"/api/watch?wait=1m", "")
 		answers <- fmt.Sprint(status, " ", body)
 	}
+	// A watch is counted before it has a position. Its first event, which says that it is current, shows that it has one.
+	startWatches := func(ctx context.Context) {
+		t.Helper()
+		events := metric("cache_watch_events_total")
+		for range clients {
+			go watch(ctx)
+		}
+		testkit.Eventually(t, time.Minute, "all requests to wait", func() bool {
+			return metric("cache_watches") == clients && metric("cache_watch_events_total") >= events+clients
+		})
+	}
 	ctx, leave := context.WithCancel(t.Context())
 	defer leave()
-	for range clients {
-		go watch(ctx)
-	}
-	waiting(clients)
+	startWatches(ctx)
 	leave()
 	for range clients {
 		<-answers
 	}
-	waiting(0)
+	testkit.Eventually(t, time.Minute, "the requests to end", func() bool { return metric("cache_watches") == 0 })
 
-	for range clients {
-		go watch(t.Context())
-	}
-	waiting(clients)
+	startWatches(t.Context())
 	if status, body := fetch(t, client, "GET", api+"/api/scan", ""); status != 200 {
 		t.Errorf("a scan beside them: %d %s", status, body)
 	}
@@ -142,10 +154,7 @@ func TestWatchesWait(t *testing.T) {
 			t.Errorf("after the change: %s", got)
 		}
 	}
-	for range clients {
-		go watch(t.Context())
-	}
-	waiting(clients)
+	startWatches(t.Context())
 	began := time.Now()
 	if err := stop(); err != nil {
 		t.Error(err)
