@@ -89,6 +89,21 @@ func TestWatchRouteRefuses(t *testing.T) {
 	}
 }
 
+// readCount returns the value of a metric with one series, or 0 if it has not appeared yet.
+func readCount(t *testing.T, client *http.Client, url, name string) int {
+	t.Helper()
+	_, text := fetch(t, client, "GET", url, "")
+	match := regexp.MustCompile(`(?m)^` + name + `\{.*\} (\d+)$`).FindStringSubmatch(text)
+	if match == nil {
+		return 0
+	}
+	n, err := strconv.Atoi(match[1])
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
 // TestWatchesWait: requests that wait take no place from others, hear of a change, and end with their clients and with the
 // server.
 func TestWatchesWait(t *testing.T) {
@@ -99,19 +114,7 @@ func TestWatchesWait(t *testing.T) {
 	client := &http.Client{Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
 	api, metrics := "http://"+at.rest.Addr().String(), "http://"+at.metrics.Addr().String()+"/metrics"
-	metric := func(name string) int {
-		t.Helper()
-		_, text := fetch(t, client, "GET", metrics, "")
-		match := regexp.MustCompile(`(?m)^` + name + `\{.*\} (\d+)$`).FindStringSubmatch(text)
-		if match == nil { // it appears with the first watch
-			return 0
-		}
-		n, err := strconv.Atoi(match[1])
-		if err != nil {
-			t.Fatal(err)
-		}
-		return n
-	}
+	metric := func(name string) int { return readCount(t, client, metrics, name) }
 	answers := make(chan string, clients)
 	defer func() {
 		for t.Failed() && len(answers) > 0 {
