@@ -87,9 +87,7 @@ func Of(v View) base.Diagnosis {
 	d.zones()
 	d.rest()
 	d.dropSymptomsOfDisks()
-	slices.SortStableFunc(d.problems, func(a, b base.Problem) int {
-		return cmp.Or(cmp.Compare(d.urgency(a), d.urgency(b)), cmp.Compare(alertkind.Rank(a.Name), alertkind.Rank(b.Name)), cmp.Compare(a.Node, b.Node))
-	})
+	d.sort()
 	ok := len(d.leaderless) == 0
 	var reached []string
 	for _, r := range v.Reports {
@@ -98,6 +96,27 @@ func Of(v View) base.Diagnosis {
 		}
 	}
 	return base.Diagnosis{OK: ok, Problems: append([]base.Problem{}, d.problems...), Reached: reached}
+}
+
+// sort puts the worst problem first. Among equal ones, a node that has said that it cannot serve precedes one that has not responded.
+func (d *doctor) sort() {
+	isolation := slices.ContainsFunc(d.problems, func(p base.Problem) bool { return p.Name == nodeIsolated })
+	// An isolated node may still serve some calls, and one that is down serves none. Only a majority can tell which it is.
+	downFirst := isolation && 2*d.responses() > len(d.Reports)
+	urgency := func(p base.Problem) int {
+		if downFirst && d.standings[p.Node] == down {
+			return -1
+		}
+		return d.urgency(p)
+	}
+	slices.SortStableFunc(d.problems, func(a, b base.Problem) int {
+		return cmp.Or(
+			cmp.Compare(urgency(a), urgency(b)),
+			cmp.Compare(alertkind.Rank(a.Name), alertkind.Rank(b.Name)),
+			cmp.Compare(d.standings[a.Node], d.standings[b.Node]),
+			cmp.Compare(a.Node, b.Node),
+		)
+	})
 }
 
 // urgency orders the problems of an outage first, then those of nodes that run and may be serving their own callers, then the others.

@@ -57,14 +57,19 @@ func edgesTo(edges []edge, node string) []edge {
 	return slices.DeleteFunc(slices.Clone(edges), func(e edge) bool { return e.To != node })
 }
 
-// standings returns the standing of each member.
-func (v *View) standings() map[string]standing {
-	edges, responses := v.edges(), 0
+// responses returns how many members have responded.
+func (v *View) responses() (n int) {
 	for i := range v.Reports {
 		if v.Reports[i].Error == "" {
-			responses++
+			n++
 		}
 	}
+	return n
+}
+
+// standings returns the standing of each member.
+func (v *View) standings() map[string]standing {
+	edges, responses := v.edges(), v.responses()
 	all := map[string]standing{}
 	for i := range v.Reports {
 		r := &v.Reports[i]
@@ -101,7 +106,8 @@ type linkFault struct {
 // linkFaults explains the failed attempts between nodes that run.
 func (v *View) linkFaults(standings map[string]standing) []linkFault {
 	edges := slices.DeleteFunc(v.edges(), func(e edge) bool { return standings[e.To] == down || standings[e.To] == unknown })
-	faults := v.nodeFaults(edges)
+	faults, edges := v.unreachedNodes(edges)
+	faults = append(faults, v.nodeFaults(edges)...)
 	for _, e := range edges {
 		if e.Cause == "" || slices.ContainsFunc(faults, func(f linkFault) bool { return slices.Contains(f.edges, e) }) {
 			continue
@@ -116,6 +122,34 @@ func (v *View) linkFaults(standings map[string]standing) []linkFault {
 	return faults
 }
 
+// unreachedNodes returns the nodes that have not responded and that several others cannot connect to. It also returns the remaining
+// attempts, since a failure to reach such a node says nothing about the node that tried.
+func (v *View) unreachedNodes(edges []edge) (faults []linkFault, rest []edge) {
+	rest = slices.Clone(edges)
+	for i := range v.Reports {
+		r := &v.Reports[i]
+		if attempts := edgesTo(edges, r.Node); r.Error != "" && len(attempts) >= 2 && allFail(attempts) {
+			faults = append(faults, linkFault{node: r.Node, edges: attempts})
+			rest = slices.DeleteFunc(rest, func(e edge) bool { return e.To == r.Node })
+		}
+	}
+	return faults, rest
+}
+
+// allFail reports whether none of the attempts has succeeded.
+func allFail(edges []edge) bool {
+	return !slices.ContainsFunc(edges, func(e edge) bool { return e.Cause == "" })
+}
+
+// shareACause reports whether at least two attempts have ended alike. Otherwise they suggest separate faults at their other ends.
+func shareACause(edges []edge) bool {
+	causes := map[base.LinkCause]bool{}
+	for _, e := range edges {
+		causes[e.Cause] = true
+	}
+	return len(causes) < len(edges)
+}
+
 // nodeFaults returns the nodes for which all attempts in one direction have failed. If two nodes of three accept no
 // connection, the third reaches nobody, too; such a fault is left out, because the others explain all of it.
 func (v *View) nodeFaults(edges []edge) (faults []linkFault) {
@@ -126,7 +160,9 @@ func (v *View) nodeFaults(edges []edge) (faults []linkFault) {
 			if outgoing {
 				own = slices.DeleteFunc(slices.Clone(edges), func(e edge) bool { return e.from != node })
 			}
-			if len(own) >= 2 && !slices.ContainsFunc(own, func(e edge) bool { return e.Cause == "" }) {
+			// Without a second report, two failed attempts may as well be the faults of the two other nodes.
+			ambiguous := len(own) == 2 && v.responses() == 1
+			if allFail(own) && shareACause(own) && !ambiguous {
 				faults = append(faults, linkFault{node: node, outgoing: outgoing, edges: own})
 			}
 		}

@@ -26,6 +26,20 @@ func mostTelling(edges []edge) edge {
 	return slices.MaxFunc(edges, func(a, b edge) int { return cmp.Compare(slices.Index(causes, a.Cause), slices.Index(causes, b.Cause)) })
 }
 
+// mostTellingAbout is mostTelling for the failed attempts of one node. It prefers those that no fault of another node explains.
+func (d *doctor) mostTellingAbout(node string, edges []edge) edge {
+	own := slices.DeleteFunc(slices.Clone(edges), func(e edge) bool {
+		return slices.ContainsFunc(d.faults, func(f linkFault) bool {
+			explains := f.outgoing && f.node == e.from || !f.outgoing && f.node == e.To
+			return explains && f.node != node
+		})
+	})
+	if len(own) == 0 {
+		return mostTelling(edges)
+	}
+	return mostTelling(own)
+}
+
 // explainLink says what a failed attempt has shown, and what to check. from and to name the nodes at the ends.
 func explainLink(link base.Link, from, to string) (why, do string) {
 	switch link.Cause {
@@ -77,7 +91,7 @@ func (d *doctor) blockedNode(r *base.NodeReport, faults []linkFault) {
 		edges = append(edges, f.edges...)
 	}
 	const others = "the other nodes"
-	e := mostTelling(edges)
+	e := d.mostTellingAbout(r.Node, edges)
 	what := "accepts no new connections from " + others
 	why, do := explainLink(e.Link, others, r.Node)
 	if e.from == r.Node {

@@ -85,3 +85,60 @@ func TestOnlyAServingNodeWithReplicasMustBeAbleToRestart(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 }
+
+// With two faults at once, each node gets its own cause, and the node that is most certainly out of service comes first.
+func TestTwoFaults(t *testing.T) {
+	for _, c := range []struct {
+		name       string
+		nodes      int
+		silent     []int // the indexes of the nodes that do not respond
+		notServing int
+		result     func(from, to string) base.Link
+		want       []string // a part of each message
+	}{
+		{"two links fail for different reasons", 3, []int{1}, 0, func(from, to string) base.Link {
+			if from == "node3" && to == "node2" {
+				return base.Link{}
+			}
+			return map[string]base.Link{"node2": {Cause: base.LinkUntrusted}, "node3": {Cause: base.LinkSilent}}[to]
+		}, []string{"to node2: certificate verification failed", "to node3: connections fail", "no leader"}},
+		{"no other node responds", 3, []int{1, 2}, 0, func(_, _ string) base.Link {
+			return base.Link{Cause: base.LinkRefused, Heard: true}
+		}, []string{"to node2: connections are refused", "to node3: connections are refused", "no leader"}},
+		{"two nodes have bad certificates", 3, []int{1}, 2, func(from, _ string) base.Link {
+			return map[string]base.Link{"node1": {Cause: base.LinkUntrusted}, "node3": {Cause: base.LinkRejected}}[from]
+		}, []string{"between node1 and node3", "node2 at node2:9080 is running, but accepts no", "no leader"}},
+		{"this node is cut off, and one port is closed", 5, []int{1, 2, 3, 4}, 0, func(_, to string) base.Link {
+			if to == "node5" {
+				return base.Link{Cause: base.LinkRefused}
+			}
+			return base.Link{Cause: base.LinkSilent}
+		}, []string{"node1 cannot reach 3 of 5 nodes", "no leader", "node5 at node5:9080 is unreachable"}},
+		{"a stopped node beside one that loses large packets", 5, []int{4}, 1, func(from, to string) base.Link {
+			if from == "node2" || to == "node2" {
+				return base.Link{Cause: base.LinkLargePackets}
+			}
+			return map[string]base.Link{"node5": {Cause: base.LinkRefused}}[to]
+		}, []string{"node5 at node5:9080 is unreachable: connections are refused", "node2 at node2:9080 is running", "no leader"}},
+		{"a node without DNS beside one that accepts nothing", 5, []int{1}, 4, func(from, to string) base.Link {
+			if from == "node5" {
+				return base.Link{Cause: base.LinkNoName}
+			}
+			return map[string]base.Link{"node2": {Cause: base.LinkSilent, Heard: true}}[to]
+		}, []string{"node5 cannot serve requests", "accepts no new connections from the other nodes: connections fail", "no leader"}},
+	} {
+		v := healthy()
+		for _, node := range []string{"node4", "node5"}[:c.nodes-len(v.Reports)] {
+			v.Reports = append(v.Reports, base.NodeReport{Node: node, Addr: node + ":9080", Health: v.Reports[0].Health})
+		}
+		for _, i := range c.silent {
+			v.Reports[i].Error = "no response"
+		}
+		v.Reports[c.notServing].Health, v.Shards[0].Leader = base.Health{}, ""
+		dial(&v, c.result)
+		matches := func(p base.Problem, want string) bool { return strings.Contains(p.Message, want) }
+		if d := Of(v); !slices.EqualFunc(d.Problems, c.want, matches) {
+			t.Errorf("%s: %+v", c.name, d.Problems)
+		}
+	}
+}

@@ -55,7 +55,7 @@ func (d *doctor) explainUnreachable(node, err string) (why, do string) {
 	case len(failed) == 0:
 		return "its process or the network has failed (" + err + ")", "check the host of " + node + " and its network. " + ifDown
 	}
-	switch e := mostTelling(failed); e.Cause {
+	switch e := d.mostTellingAbout(node, failed); e.Cause {
 	case base.LinkRefused:
 		return "connections are refused, so its process is not running or a firewall rejects them",
 			"check its log for the cause, then start " + node + " with its data directory. If it is running, check the firewall rules. " + d.ifLost(node)
