@@ -30,7 +30,7 @@ func programs(t *testing.T) (clients [][]string, cpp string) {
 	t.Setenv("NODE_PATH", modules)
 	t.Setenv("GOWORK", "off")
 	for _, probe := range [][]string{
-		{"node", "-e", "require.resolve('connect-redis')"},
+		{"node", "-e", "require.resolve('express-session')"},
 		{"/usr/bin/python3", "-c", "import django_redis, limits"},
 		{"pkg-config", "hiredis"},
 		{"cmake", "--version"},

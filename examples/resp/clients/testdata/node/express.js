@@ -1,4 +1,4 @@
-// Exercises express-session with connect-redis on ioredis, rate-limiter-flexible and node-redis.
+// Exercises express-session with connect-redis on node-redis, and rate-limiter-flexible on ioredis.
 // clients_test.go describes the protocol of this program.
 'use strict';
 const assert = require('node:assert/strict');
@@ -7,10 +7,11 @@ const { once } = require('node:events');
 const { setTimeout: sleep } = require('node:timers/promises');
 const express = require('express');
 const session = require('express-session');
-const { RedisStore } = require('connect-redis');
+// connect-redis exports itself only to import, which ignores NODE_PATH.
+const { RedisStore } = require(`${process.env.NODE_PATH}/connect-redis/dist/connect-redis.js`);
 const Redis = require('ioredis');
 const { RateLimiterRedis } = require('rate-limiter-flexible');
-const { createClient } = require('redis');
+const { createClient, createSentinel } = require('redis');
 
 const password = process.env.TOKEN || undefined;
 const tls = process.env.CA_FILE ? { ca: fs.readFileSync(process.env.CA_FILE) } : undefined;
@@ -50,7 +51,13 @@ async function main() {
   });
   client.on('error', () => {}); // it reconnects by itself
   await checkFeatures(client);
-  const store = new RedisStore({ client, prefix: 'node:session:' });
+  const socket = { tls: Boolean(tls), ...tls, connectTimeout: 60000 };
+  const sentinel = createSentinel({
+    name: 'mymaster', sentinelRootNodes: addresses(process.env.SENTINELS),
+    nodeClientOptions: { socket, password }, sentinelClientOptions: { socket },
+  });
+  sentinel.on('error', () => {});
+  const store = new RedisStore({ client: await sentinel.connect(), prefix: 'node:session:' });
   const url = await serve(store);
 
   let stop = false;
@@ -61,12 +68,14 @@ async function main() {
     await response.text();
     if (response.ok) {
       cookies.set(`user${i}`, response.headers.get('set-cookie').split(';')[0]);
+      await client.set(`node:user${i}`, i); // ioredis repeats it after a failover
       console.log('ack');
     }
     await sleep(10);
   }
   for (const [user, cookie] of cookies) {
     assert.equal(await (await fetch(`${url}/user`, { headers: { cookie } })).text(), user);
+    assert.equal(`user${await client.get(`node:${user}`)}`, user);
   }
   assert.ok((await store.length()) >= cookies.size); // by SCAN
   console.log('verified', cookies.size);
