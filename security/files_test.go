@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	_ "github.com/distributedcache/cache/internal/test/testkit/bubblerace" // for tests with -race
 	"github.com/distributedcache/cache/security"
 )
 

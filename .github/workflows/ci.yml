@@ -18,10 +18,8 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
-      image: golang:1.26-bookworm # .ci/run installs Debian 12 packages
+      image: golang:1.27-bookworm # .ci/run installs Debian 12 packages
       options: --init --shm-size=2g --privileged # some tests create network namespaces
-    env:
-      GOTOOLCHAIN: auto # the race detector needs a later Go
     steps:
       - uses: actions/checkout@v5
         with:
@@ -29,5 +27,8 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run

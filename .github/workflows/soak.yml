@@ -16,10 +16,8 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 350
     container:
-      image: golang:1.26-bookworm # .ci/run installs Debian 12 packages
+      image: golang:1.27-bookworm # .ci/run installs Debian 12 packages
       options: --init --shm-size=2g --privileged # some tests create network namespaces
-    env:
-      GOTOOLCHAIN: auto # the race detector needs a later Go
     steps:
       - uses: actions/checkout@v5
         with:
@@ -28,6 +26,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # make soak installs the other programs that the rows need.
       - run: apt-get update -qq && apt-get install -qq --no-install-recommends qemu-user e2fsprogs xfsprogs btrfs-progs
@@ -55,10 +56,9 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 150
     container:
-      image: golang:1.26-trixie # Go's programs need Wine 10, and Debian 12 has Wine 8
+      image: golang:1.27-trixie # Go's programs need Wine 10, and Debian 12 has Wine 8
       options: --init --shm-size=2g
     env:
-      GOTOOLCHAIN: auto
       WINEDEBUG: -all
       WINEPREFIX: /tmp/wine # Wine refuses a home directory that belongs to another user
     steps:

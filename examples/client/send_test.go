@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
-	_ "github.com/distributedcache/cache/internal/test/testkit/bubblerace" // for tests with -race
 )
 
 // answersLost is a network that delivers each request, and loses the answer. It notes when it has delivered the last one.

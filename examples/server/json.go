@@ -120,7 +120,7 @@ func (s *server) refuse(w http.ResponseWriter, r *http.Request, err error) {
 // drainTime bounds how long a refused client may go on sending after net/http has closed its body.
 const drainTime = 5 * time.Second
 
-// drainConnection discards input until the client closes. From Go 1.27 on, a response without "100 Continue" closes the body.
+// drainConnection discards input until the client closes. A response without "100 Continue" closes the body.
 func drainConnection(w http.ResponseWriter) {
 	conn, input, err := http.NewResponseController(w).Hijack()
 	if err != nil { // HTTP/2 resets only the stream

@@ -13,7 +13,6 @@ import (
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/client"
 	"github.com/distributedcache/cache/examples/sessions"
-	_ "github.com/distributedcache/cache/internal/test/testkit/bubblerace" // for tests with -race
 )
 
 var (

@@ -6,8 +6,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	_ "github.com/distributedcache/cache/internal/test/testkit/bubblerace" // for tests with -race
 )
 
 func TestDelay(t *testing.T) {

@@ -4,8 +4,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	_ "github.com/distributedcache/cache/internal/test/testkit/bubblerace" // for tests with -race
 )
 
 func TestBusyTime(t *testing.T) {

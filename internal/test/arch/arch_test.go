@@ -21,7 +21,6 @@ var rules = map[string]func([]*file) []string{
 	"banned":        checkBanned,
 	"statemachines": checkStateMachines,
 	"errnos":        checkErrnos,
-	"bubbles":       checkBubbles,
 	"buffers":       checkBuffers,
 	"tiers":         checkTiers,
 	"docs":          checkDocs,

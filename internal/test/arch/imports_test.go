@@ -96,7 +96,7 @@ var sharedTypes = map[string][]string{
 // testOnly lists packages that serve tests. They may import anything, and only
 // tests, they themselves and their borrowers may import them.
 var testOnly = []string{
-	"internal/test/arch", "internal/test/cachetest", "internal/childprocess", "internal/test/faults", "internal/test/harness", "internal/test/metamorphic", "internal/test/pods", "internal/test/systems", "internal/test/sites", "internal/test/testkit", "internal/test/testkit/bubblerace", "internal/test/testkit/faultnet",
+	"internal/test/arch", "internal/test/cachetest", "internal/childprocess", "internal/test/faults", "internal/test/harness", "internal/test/metamorphic", "internal/test/pods", "internal/test/systems", "internal/test/sites", "internal/test/testkit", "internal/test/testkit/faultnet",
 	"replication/internal/logtest",
 	"cluster/internal/catalogtest",
 	"internal/test/identitytest", "internal/test/machinetest", "internal/test/servertest", "internal/test/s3test", "internal/test/kubetest", "internal/test/podtest", "internal/test/soak",

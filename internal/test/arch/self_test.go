@@ -51,7 +51,6 @@ func TestRulesFindFaults(t *testing.T) {
 		{"banned", "shard/a.go", `package shard; import "runtime"; func f() { runtime.GOMAXPROCS(4) }`, "GOMAXPROCS"},
 		{"errnos", "storage/a.go", `package storage; import ("errors"; "syscall"); func f(err error) bool { return errors.Is(err, syscall.ENOSPC) }`, "errno.Is"},
 		{"statemachines", "replication/internal/kvfsm/a.go", `package kvfsm; import _ "github.com/lni/dragonboat/v4"`, "state machine"},
-		{"bubbles", "shard/a_test.go", `package shard; import _ "testing/synctest"`, "bubblerace"},
 		{"buffers", "shard/a.go", `package shard; type T struct{ buf []byte }; func (t *T) f() { t.buf = t.buf[:0] }`, "poison.Reset(t.buf)"},
 		{"buffers", "shard/a.go", `package shard; import "sync"; type T struct{ spare sync.Pool }`, "of a pool"},
 		{"tiers", "shard/a_test.go", "package shard\nfunc helper(t *testing.T) {\ntestkit.CITier(t)\n}", "first line"},

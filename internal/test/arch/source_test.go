@@ -213,27 +213,6 @@ func checkStateMachines(files []*file) (faults []string) {
 	return faults
 }
 
-// bubbleGuard serves tests only, and works by being imported.
-const bubbleGuard = "internal/test/testkit/bubblerace"
-
-// checkBubbles reports packages that have tests in simulated time and do not link bubblerace.
-func checkBubbles(files []*file) (faults []string) {
-	guarded := map[string]bool{bubbleGuard: true}
-	for _, f := range files {
-		for _, path := range f.imports() {
-			if pkg, ours := inModule(path); ours && (pkg == bubbleGuard || pkg == "internal/test/testkit") {
-				guarded[f.pkg] = true
-			}
-		}
-	}
-	for _, f := range files {
-		if !guarded[f.pkg] && slices.Contains(f.imports(), "testing/synctest") {
-			faults = append(faults, f.path+": testing/synctest may crash the race detector; import "+bubbleGuard)
-		}
-	}
-	return faults
-}
-
 // checkDocs reports exported symbols and packages without a doc comment.
 func checkDocs(files []*file) (faults []string) {
 	documented := map[string]bool{}

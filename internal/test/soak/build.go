@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// raceToolchain replaces Go 1.26 for the race detector. internal/test/testkit/bubblerace gives the reason.
-	raceToolchain = "go1.27.3"
+	// raceNeedsC is the variable of a build with the race detector.
+	raceNeedsC = "CGO_ENABLED=1"
 	// raceReports is the prefix of the files in which servers report data races.
 	raceReports = "races"
 )
@@ -38,7 +38,7 @@ func (e *executor) build(ctx context.Context, r row) (p program, err error) {
 		flags = []string{"-race"}
 		p.args = []string{"-test.short"}
 		p.env = []string{"TEST_TIER=ci", "GOGC=100"} // the detector multiplies memory
-		env, err = e.raceSettings(ctx)
+		env = []string{raceNeedsC}
 	case emulated:
 		p.path += ".exe" // for Wine
 		p.args = []string{"-test.short"}
@@ -67,24 +67,11 @@ func (e *executor) build(ctx context.Context, r row) (p program, err error) {
 	return p, err
 }
 
-// raceSettings returns the variables of a build with the race detector.
-func (e *executor) raceSettings(ctx context.Context) ([]string, error) {
-	version, err := e.output(ctx, nil, "go", "env", "GOVERSION")
-	if strings.HasPrefix(version, "go1.26") {
-		return []string{"CGO_ENABLED=1", "GOROOT=", "GOTOOLCHAIN=" + raceToolchain}, err
-	}
-	return []string{"CGO_ENABLED=1"}, err
-}
-
 func (e *executor) buildRacingServer(ctx context.Context, p *program) error {
-	env, err := e.raceSettings(ctx)
-	if err != nil {
-		return err
-	}
 	server := e.statePath("racing-server")
 	p.args = append(p.args, "-server", server)
 	p.env = append(p.env, "GORACE=log_path="+e.statePath(raceReports))
-	_, err = e.output(ctx, env, "go", "build", "-race", "-o", server, "./examples/server")
+	_, err := e.output(ctx, []string{raceNeedsC}, "go", "build", "-race", "-o", server, "./examples/server")
 	return err
 }
 

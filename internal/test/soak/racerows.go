@@ -76,7 +76,6 @@ func smallRacePackages() []string {
 		"internal/test/released/session",
 		"internal/test/systems",
 		"internal/test/testkit",
-		"internal/test/testkit/bubblerace",
 		"internal/test/testkit/faultnet",
 		"internal/timetext",
 		"metrics",

@@ -14,8 +14,6 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
-
-	_ "github.com/distributedcache/cache/internal/test/testkit/bubblerace" // for tests with -race
 )
 
 // seedFlag repeats a random test: go test ./pkg -run TestX -seed=N with the
