@@ -99,7 +99,22 @@ func (d *doctor) blockedNode(r *base.NodeReport, faults []linkFault) {
 		why, do = explainLink(e.Link, r.Node, others)
 	}
 	name, effect := d.linkEffect(r.Node)
+	if hidden := d.hiddenBy(r.Node, edges); len(hidden) > 0 {
+		effect += "; cannot tell the state of " + some(hidden)
+		do += ". Run cachectl doctor on another node too"
+	}
 	d.add(r.Node, name, do, "%s at %s is running, but %s: %s%s", r.Node, r.Addr, what, why, effect)
+}
+
+// hiddenBy returns the running nodes that could not respond because of the failed attempts of the node that has asked them.
+func (d *doctor) hiddenBy(node string, edges []edge) (hidden []string) {
+	for _, e := range edges {
+		ownAttempt := node == d.Self && e.from == node
+		if ownAttempt && d.standings[e.To] == running {
+			hidden = append(hidden, e.To)
+		}
+	}
+	return hidden
 }
 
 // brokenLink reports a link between two nodes. It is a problem of the one that cannot serve, if any.

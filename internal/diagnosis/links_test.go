@@ -108,6 +108,9 @@ func TestTwoFaults(t *testing.T) {
 		{"two nodes have bad certificates", 3, []int{1}, 2, func(from, _ string) base.Link {
 			return map[string]base.Link{"node1": {Cause: base.LinkUntrusted}, "node3": {Cause: base.LinkRejected}}[from]
 		}, []string{"between node1 and node3", "node2 at node2:9080 is running, but accepts no", "no leader"}},
+		{"this node has no DNS, and no connection to one node", 3, []int{1}, 0, func(from, _ string) base.Link {
+			return map[string]base.Link{"node1": {Cause: base.LinkNoName}}[from]
+		}, []string{"cannot tell the state of node2", "no leader"}},
 		{"this node is cut off, and one port is closed", 5, []int{1, 2, 3, 4}, 0, func(_, to string) base.Link {
 			if to == "node5" {
 				return base.Link{Cause: base.LinkRefused}
