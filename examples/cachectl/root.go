@@ -99,6 +99,7 @@ func (c *call) newRoot() *cobra.Command {
 	}
 	root.SetOut(helpOutput{c.out})
 	root.SetErr(c.errors)
+	hideSwitchValues(root)
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usagef("%v", err) })
 	c.globalFlags(root.PersistentFlags())
 	for _, g := range groups() {
@@ -111,6 +112,23 @@ func (c *call) newRoot() *cobra.Command {
 		root.SetHelpCommandGroupID(g.title) // the last group
 	}
 	return root
+}
+
+// hideSwitchValues removes the "[=true|false]" that pflag adds to each boolean flag in the help. Spaces keep the columns aligned.
+func hideSwitchValues(root *cobra.Command) {
+	const values = "[=true|false]"
+	printUsage := root.UsageFunc()
+	root.SetUsageFunc(func(cmd *cobra.Command) error {
+		out := cmd.OutOrStderr()
+		defer cmd.SetOut(out)
+		var usage strings.Builder
+		cmd.SetOut(&usage)
+		if err := printUsage(cmd); err != nil {
+			return err
+		}
+		_, err := io.WriteString(out, strings.ReplaceAll(usage.String(), values, strings.Repeat(" ", len(values))))
+		return err
+	})
 }
 
 // helpOutput hides write errors from cobra, which would print them itself. run reports them once, at the end.
