@@ -118,7 +118,7 @@ func invalidUTF8(data []byte) int {
 
 func (r reader) next() (json.Token, *fault) {
 	token, err := r.Token()
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+	if err != nil && isTruncated(r.data) {
 		return nil, faultf(len(r.data), "unexpected end of JSON")
 	}
 	if err != nil {
@@ -130,6 +130,12 @@ func (r reader) next() (json.Token, *fault) {
 		return nil, faultf(at, "%v", err)
 	}
 	return token, nil
+}
+
+// isTruncated reports whether data ends within its first value. The error of Token does not tell that after a call of More.
+func isTruncated(data []byte) bool {
+	err := newReader(data).Decode(new(json.RawMessage))
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 // checkValue checks the next value, which is nested in depth others.
