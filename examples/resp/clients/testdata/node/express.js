@@ -66,9 +66,9 @@ async function main() {
   for (let i = 0; !stop; i++) {
     const response = await fetch(`${url}/login/user${i}`, { method: 'POST' });
     await response.text();
-    if (response.ok) {
+    const stored = await client.set(`node:user${i}`, i).then(() => true, () => false); // a demoted site refuses it
+    if (response.ok && stored) {
       cookies.set(`user${i}`, response.headers.get('set-cookie').split(';')[0]);
-      await client.set(`node:user${i}`, i); // ioredis repeats it after a failover
       console.log('ack');
     }
     await sleep(10);
