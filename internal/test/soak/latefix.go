@@ -64,7 +64,7 @@ func (r row) touchedBy(file string, imported packageSet) bool {
 		return true
 	case dir == r.pkg, strings.HasPrefix(file, r.pkg+"/"), strings.HasPrefix(file, path.Join(r.pkg, "testdata")+"/"):
 		return true
-	case strings.HasSuffix(file, "_test.go"), strings.Contains(file, "/testdata/"): // of another package, and part of no program
+	case strings.HasSuffix(file, "_test.go"):
 		return false
 	case r.buildsPrograms(imported) && !strings.HasPrefix(file, "internal/test/"):
 		return true

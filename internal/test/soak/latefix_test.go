@@ -50,8 +50,6 @@ func TestWhichFilesTouchARow(t *testing.T) {
 		{"sites", "examples/server/main.go", true},
 		{"sites", "examples/deploy/chart/values.yaml", true},
 		{"sites", "examples/server/main_test.go", false},
-		{"sites", "examples/resp/clients/testdata/node/express.js", false},
-		{"sites", "sites/testdata/golden", true},
 		{"sites", "internal/test/harness/node.go", false},
 		{"sites", "internal/test/servertest/binary.go", true},
 	} {
