@@ -420,14 +420,9 @@ func buildFaultyServer(t *testing.T, file string, rightAndWrong ...string) strin
 	return server
 }
 
-// wantViolation fails unless the history of a server has a violation with some text. Some faults need a race between clients, which a
-// busy machine makes rare. So a history without any violation is followed by another, up to about as many families as the campaign has.
+// wantViolation fails unless the history of a server has a violation with some text.
 func wantViolation(t *testing.T, server, text string) {
-	const maxHistories = 3
-	var violations []string
-	for i := 0; i < maxHistories && len(violations) == 0; i++ {
-		violations = recordHistory(t, startCluster(t, server, 1, false), false).check(t)
-	}
+	violations := recordHistory(t, startCluster(t, server, 1, false), false).check(t)
 	at := slices.IndexFunc(violations, func(v string) bool { return strings.Contains(v, text) })
 	if at < 0 {
 		t.Fatalf("none of %d violations says %q", len(violations), text)
