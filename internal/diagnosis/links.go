@@ -30,8 +30,9 @@ func mostTelling(edges []edge) edge {
 func (d *doctor) mostTellingAbout(node string, edges []edge) edge {
 	own := slices.DeleteFunc(slices.Clone(edges), func(e edge) bool {
 		return slices.ContainsFunc(d.faults, func(f linkFault) bool {
-			explains := f.outgoing && f.node == e.from || !f.outgoing && f.node == e.To
-			return explains && f.node != node
+			ofSender := f.outgoing && f.node == e.from
+			ofReceiver := !f.outgoing && f.node == e.To
+			return (ofSender || ofReceiver) && f.node != node
 		})
 	})
 	if len(own) == 0 {
