@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -118,7 +119,7 @@ func (n *Node) watchArchive(ctx context.Context, a *archiver.Archiver) {
 			alert = "no node is archiving; the cluster leader does that, so it needs a quorum and the same --archive (Options.Archive) as this node"
 		}
 		if alert == "" {
-			alert = n.archiveBacklog(status.Version).Message(status)
+			alert = cmp.Or(n.archiveBacklog(status.Version).Message(status), n.site.Unchecked())
 		}
 		n.alert(alertArchive, alert, alert != "")
 		n.alert(alertArchivePruning, "the archive keeps growing because old objects cannot be deleted: "+status.PruneError, status.PruneError != "")

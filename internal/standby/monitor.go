@@ -75,6 +75,7 @@ func (s *Site) noteForged(f finding, markers archiver.Markers) {
 func (s *Site) watchPair(ctx context.Context) {
 	began := s.now()
 	s.lastHeartbeat.Store(0)
+	s.unclaimedAt.Store(new(time.Now()))
 	s.watching.Store(uint64(began))
 	defer func() {
 		s.watching.CompareAndSwap(uint64(began), 0)
@@ -95,6 +96,7 @@ func (s *Site) watchPair(ctx context.Context) {
 			wait = backoff.Delay(tick, successorInterval, failures)
 			failures++
 		}
+		_ = s.yieldIfOvertaken(ctx) // the next round repeats it
 		if time.Since(looked) < monitorInterval {
 			continue
 		}

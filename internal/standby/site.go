@@ -95,6 +95,7 @@ type Site struct {
 	ping          atomic.Pointer[string] // the last that it has seen
 	listedBound   atomic.Pointer[archiver.LagBound]
 	listedAt      atomic.Pointer[time.Time] // the end of the last listing of its markers, or when it began to lead
+	unclaimedAt   atomic.Pointer[time.Time] // likewise, but the start of that listing
 	watching      atomic.Uint64             // the version since which it watches the pair, or 0
 	lastHeartbeat atomic.Uint64             // a version, or 0
 
@@ -106,6 +107,7 @@ type Site struct {
 
 	// The following belong to the check for a successor at startup.
 	former   uint32
+	archived uint32      // see Start
 	joined   bool        // this start has joined a cluster that others have bootstrapped
 	unplaced atomic.Bool // until checked; reads wait too
 	examined uint32      // the lineage that was checked

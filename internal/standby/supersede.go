@@ -12,6 +12,7 @@ import (
 	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/timetext"
 )
 
 const (
@@ -36,6 +37,7 @@ func (s *Site) CheckAtStart(ctx context.Context, start Start) {
 	if !s.inCluster() {
 		s.former = start.Archived // a crash with relaxed durability ends a lineage
 	}
+	s.archived = start.Archived
 	s.joined = start.Joined
 	canHaveSuccessor := s.cfg.Archive.Store != nil && !start.New
 	canHaveRival := canHaveSuccessor || s.cfg.Paired()
@@ -108,6 +110,10 @@ func (s *Site) checkLineage(ctx context.Context) {
 	}
 	s.examined = lineage
 	rival, err := s.findSuccessor(ctx, s.readAllClaims)
+	mayBeUnseen := rival.Next == 0 && lineage != s.archived
+	if err == nil && mayBeUnseen {
+		rival, err = s.endIfOvertaken(ctx, briefTimeout)
+	}
 	if err != nil {
 		s.cfg.Logger.Warn("cannot check the archive for a promoted standby; starting as the primary", "error", err)
 		return
@@ -301,6 +307,7 @@ func (s *Site) lookInLineage(ctx context.Context) error {
 			return err
 		}
 		s.listedAt.Store(new(time.Now()))
+		s.unclaimedAt.Store(&next.began)
 		next.listed = listed.Bound
 		again, err = within(ctx, s, lookTimeout, next.renewLease)
 	}
@@ -314,6 +321,16 @@ func (s *Site) Unlisted() time.Duration {
 		return 0
 	}
 	return time.Since(*at)
+}
+
+// Unchecked returns the alert of the archiving node of a pair that would have missed a claim for longer than alertLag, or "".
+func (s *Site) Unchecked() string {
+	at := s.unclaimedAt.Load()
+	watches := s.cfg.Paired() && s.serving.Load() && s.watching.Load() != 0
+	if !watches || at == nil || time.Since(*at) <= alertLag {
+		return ""
+	}
+	return fmt.Sprintf("the archive is too slow or cannot be listed, so this primary would miss a promotion of its standby after %s", timetext.Format(*at))
 }
 
 // lookInCopies looks for the copy of a claim in a store.
