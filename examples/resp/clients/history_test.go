@@ -442,9 +442,13 @@ func TestHistoryCheckerFindsAMissedWrite(t *testing.T) {
 	wantViolation(t, buildFaultyServer(t, "../watch.go", "t.writtenSince(marks)", "marks == nil"), "is not linearizable")
 }
 
+// A publisher that does not hold its keys can be overtaken between its commit and its messages. Every other one pauses there, so
+// that this does not depend on the scheduler.
 func TestHistoryCheckerFindsMessagesOutOfOrder(t *testing.T) {
 	testkit.RowOnly(t)
-	wantViolation(t, buildFaultyServer(t, "../publishorder.go", "len(t.published) == 0", "len(t.published) >= 0"), "arrived after")
+	const send = "t.sendMessages()"
+	const pause = "if len(t.published) > 0 && c.s.order.sent.Add(1)%2 == 0 { time.Sleep(200 * time.Millisecond) }\n"
+	wantViolation(t, buildFaultyServer(t, "../pipeline.go", "order.secure(t)", "error(nil)", send, pause+send), "arrived after")
 }
 
 // A stream that is taken for absent once it is empty forgets its last ID.
