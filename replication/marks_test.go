@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
 // markedPrimaries sets marks of the primaries that a format gives for the numbers below n.
@@ -73,5 +75,30 @@ func TestEachMarkKeepsItsVersionInAPass(t *testing.T) {
 	putAll(t, h, "job%d/late", "", 1)
 	if err := check(); !errors.Is(err, base.ErrWritten) {
 		t.Errorf("after a put: %v", err)
+	}
+}
+
+// Each run finds another mark written, and so is repeated. In a cluster, a slow one would continue on a cut, and later ones with locks.
+func TestStandaloneViewRunsAgainForItsMarks(t *testing.T) {
+	for _, took := range []time.Duration{0, slowRun} {
+		t.Run(took.String(), testkit.Bubble(func(t *testing.T) {
+			const marked = attemptsWithoutLocks + 1
+			h := newSolo(t)
+			marks := markedPrimaries(t, h, "job%d", marked)
+			putAll(t, h, "job%d", "", marked)
+			runs := 0
+			err := h.View(t.Context(), base.Limits{}, 0, func(tx *Tx) error {
+				time.Sleep(took)
+				mark := marks[min(runs, marked-1)]
+				runs++
+				if _, err := tx.Get(base.K(mark.Primary, "")); err != nil {
+					return err
+				}
+				return tx.checkMarks(base.WriteMarks{mark})
+			})
+			if !errors.Is(err, base.ErrWritten) || runs != marked+1 {
+				t.Errorf("after %d runs: %v", runs, err)
+			}
+		}))
 	}
 }

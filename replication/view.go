@@ -67,6 +67,9 @@ func (h *Host) View(ctx context.Context, limits base.Limits, attempts int, fn fu
 		h.reruns.Add(1)
 		locked.release(ctx)
 		since, locked = changed.newestRead, nil
+		if h.log.ConsistentSnapshots() { // only a write mark repeats a run there, and neither cuts nor read locks exist
+			continue
+		}
 		if shouldPin(attempt, changed) {
 			ran, err := h.viewCut(ctx, limits, fn)
 			if ran || ctx.Err() != nil || changed.overflowed {
