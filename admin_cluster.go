@@ -316,9 +316,9 @@ func (a *Admin) FinalizeUpgrade(ctx context.Context) error { return a.node.Final
 
 // UsesFormat reports whether [UpgradeStatus].Format is at least format. Use it to check
 // for a feature that waits for finalization: those of 0.3.0 need format 5, those of 0.4.0
-// format 6, those of 0.5.0 format 7, and those of 0.6.0 format 8. It does not block and
-// needs no permission. A node that is cut off from its cluster may still report false after
-// finalization.
+// format 6, those of 0.5.0 format 7, those of 0.6.0 format 8, and those of 0.7.0 format 9.
+// It does not block and needs no permission. A node that is cut off from its cluster may
+// still report false after finalization.
 func (c *Cache) UsesFormat(format int) bool { return c.node.UsesFormat(format) }
 
 // UpgradeFinalized is UsesFormat(5): it reports whether the features of 0.3.0 are

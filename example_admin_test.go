@@ -535,7 +535,7 @@ func ExampleAdmin_UpgradeStatus() {
 
 	status, err := c.Admin().UpgradeStatus(context.Background())
 	fmt.Println(status.Pending, status.RollbackTo, err)
-	// Output: true 0.5.0 <nil>
+	// Output: true 0.6.0 <nil>
 }
 
 func ExampleCache_UsesFormat() {
@@ -545,7 +545,7 @@ func ExampleCache_UsesFormat() {
 	}
 	defer c.Close()
 
-	fmt.Println(c.UsesFormat(7), c.UsesFormat(8))
+	fmt.Println(c.UsesFormat(8), c.UsesFormat(9))
 	// Output: true false
 }
 
@@ -558,7 +558,7 @@ func ExampleAdmin_FinalizeUpgrade() {
 
 	// Call this once all nodes are upgraded and you no longer need to roll back.
 	err = c.Admin().FinalizeUpgrade(context.Background())
-	fmt.Println(c.UsesFormat(8), err)
+	fmt.Println(c.UsesFormat(9), err)
 	// Output: true <nil>
 }
 

@@ -43,6 +43,7 @@ func formats() []format {
 		{number: base.Format040, known: 6, store: 7, join: methodEnter040, release: "0.4.0", explicit: true, refusal: finalization},
 		{number: base.Format050, known: 8, store: 9, join: methodEnter050, release: "0.5.0", explicit: true, refusal: finalization},
 		{number: base.Format060, known: 10, store: 11, join: methodEnter060, release: "0.6.0", explicit: true, refusal: finalization},
+		{number: base.Format070, known: 12, store: 13, join: methodEnter070, release: "0.7.0", explicit: true, refusal: finalization},
 	}
 }
 

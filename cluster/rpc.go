@@ -52,6 +52,8 @@ const (
 
 	methodGossip uint8 = 28 // a probeRequest of a node without replicas; the response is gossip.Gossip.Describe
 
+	methodEnter070 uint8 = 29 // methodJoin of a node that knows base.Format070
+
 	streamShard uint8 = 1 // from Host to Host; the answer comes in pieces
 	streamRelay uint8 = 2 // a relayed request of streamShard; the pieces are those of the node that it is for
 	streamEcho  uint8 = 3 // the only piece is the request
@@ -83,7 +85,7 @@ func (h handler) Serve(ctx context.Context, method uint8, request []byte) ([]byt
 	switch method {
 	case methodShard:
 		return host.HandleRequest(ctx, request)
-	case methodJoin, methodEnter, methodEnterHot, methodEnter030, methodEnter040, methodEnter050, methodEnter060:
+	case methodJoin, methodEnter, methodEnterHot, methodEnter030, methodEnter040, methodEnter050, methodEnter060, methodEnter070:
 		return c.handleJoin(ctx, request, formatOfJoin(method))
 	case methodWake:
 		c.wakeRefresh()

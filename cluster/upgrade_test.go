@@ -126,7 +126,7 @@ func TestFinalizationsCompleteOneAfterAnother(t *testing.T) {
 	for _, step := range []struct {
 		format   uint32
 		rollback string
-	}{{base.Format030, "0.3.0"}, {base.Format040, "0.4.0"}, {base.Format050, "0.5.0"}, {base.Format060, ""}} {
+	}{{base.Format030, "0.3.0"}, {base.Format040, "0.4.0"}, {base.Format050, "0.5.0"}, {base.Format060, "0.6.0"}, {base.Format070, ""}} {
 		if _, err := c.edit(h.ctx, func(s *catalog.State) ([]base.Write, error) { return s.DecideFormat(step.format, c.Members()) }); err != nil {
 			t.Fatal(err)
 		}

@@ -307,7 +307,7 @@ func TestForgedManifestIsRefused(t *testing.T) {
 		{"entries", func(m *archive.Manifest) { m.Files[1].Entries++ }, base.ErrCorrupt, "shard-0001.stream"},
 		{"digest", func(m *archive.Manifest) { m.Files[1].Digest = m.Files[2].Digest }, base.ErrCorrupt, "shard-0001.stream"},
 		{"sha256", func(m *archive.Manifest) { m.Files[1].SHA256 = m.Files[2].SHA256 }, base.ErrCorrupt, "shard-0001.stream"},
-		{"newer data", func(m *archive.Manifest) { m.DataFormat++ }, base.ErrInvalid, "data format 128"},
+		{"newer data", func(m *archive.Manifest) { m.DataFormat++ }, base.ErrInvalid, "data format 256"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := forge(t, c.edit)

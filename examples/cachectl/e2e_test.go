@@ -234,7 +234,7 @@ func (s *servers) lists(ctl func(...string) result) {
 	for _, c := range []struct{ command, want string }{
 		{"status", "3 of 3 nodes, 3 shards"}, {"nodes", "node3"}, {"shards", "REPLICAS"}, {"repairs", "no pending replica moves"}, {"hot", "user:1001  profile"},
 		{"slow", "DURATION"}, {"alerts", "ALERT"}, {"version", "node2"}, {"rebalance", ""}, {"settings --replication-factor 3", "replication factor  3"}, {"flush", "done"},
-		{"upgrade status", "format 8, finalized"}, {"upgrade finalize", "format 8, finalized"},
+		{"upgrade status", "format 9, finalized"}, {"upgrade finalize", "format 9, finalized"},
 		{"eviction --set page:=2GiB --set thumb:=1MB", "thumb:"}, {"eviction", "page:"}, {"eviction --clear", "no eviction rules"}, {"top --rounds 2 --every 100ms", "Hot keys:\nPRIMARY"},
 	} {
 		args := strings.Fields(c.command)

@@ -78,14 +78,13 @@ func TestHeldWatchesSurviveWidening(t *testing.T) {
 	testHeldWatches(t, []*testServer{serve(t, cachetest.Open(t, cache.Options{Shards: 2}), Options{})}, 300)
 }
 
-// Before finalization, a node asks another about one key at a time.
+// Before format 8, a node asks another about one key at a time.
 func TestHeldWatchesSurviveWideningInACluster(t *testing.T) {
 	testkit.RowOnly(t)
-	for _, c := range []struct{ nodes, format int }{{3, base.NewestFormat}, {6, base.NewestFormat}, {6, base.PreviousFormat}} {
+	for _, c := range []struct{ nodes, format int }{{3, base.NewestFormat}, {6, base.NewestFormat}, {6, base.Format050}} {
 		t.Run(fmt.Sprintf("%d nodes, format %d", c.nodes, c.format), testkit.Bubble(func(t *testing.T) {
 			var servers []*testServer
-			hold := func(o *cache.Options) { o.HoldFormat = c.format != base.NewestFormat }
-			for _, node := range cachetest.NewNetwork(t).Cluster(c.nodes, hold) {
+			for _, node := range cachetest.NewNetwork(t).ClusterWithFormat(c.format, c.nodes) {
 				if !node.UsesFormat(c.format) || node.UsesFormat(c.format+1) {
 					t.Fatal("the cluster has another format")
 				}

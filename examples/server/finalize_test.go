@@ -235,7 +235,7 @@ func (d *upgradeDrill) loseDisksAndRestore() {
 	}
 	for i := range d.running {
 		dir := filepath.Join(d.dir, fmt.Sprint(i))
-		d.earlierRefuses("the data directory has format 127", "--data-dir", filepath.Join(dir, "data"))
+		d.earlierRefuses("the data directory has format 255", "--data-dir", filepath.Join(dir, "data"))
 		if err := os.RemoveAll(dir); err != nil {
 			d.t.Fatal(err)
 		}
@@ -310,7 +310,7 @@ func TestRollbackFinalizeAndRestore(t *testing.T) {
 	if d.release == "0.2.0" {
 		d.wantCtl(false, "older release", "upgrade", "status")
 	} else {
-		d.wantCtl(true, map[string]string{"0.3.0": "format 5", "0.4.0": "format 6", "0.5.0": "format 7"}[d.release]+", finalized", "upgrade", "status")
+		d.wantCtl(true, map[string]string{"0.3.0": "format 5", "0.4.0": "format 6", "0.5.0": "format 7", "0.6.0": "format 8"}[d.release]+", finalized", "upgrade", "status")
 	}
 	d.awaitArchive(time.Time{})
 
@@ -320,10 +320,10 @@ func TestRollbackFinalizeAndRestore(t *testing.T) {
 	d.wantCtl(false, "node3 holds the format", "upgrade", "finalize")
 	d.replace(2, d.current)
 	early, finalized := len(d.payments()), time.Now()
-	d.wantCtl(true, "format 8, finalized", "upgrade", "finalize")
+	d.wantCtl(true, "format 9, finalized", "upgrade", "finalize")
 	d.wantCtl(true, "", "version")
-	d.earlierRefuses("data format 127", "--restore", d.backup("after"))
-	d.earlierRefuses("the cluster uses format 8", "--node-id=node5", "--cluster-port=0", "--insecure",
+	d.earlierRefuses("data format 255", "--restore", d.backup("after"))
+	d.earlierRefuses("the cluster uses format 9", "--node-id=node5", "--cluster-port=0", "--insecure",
 		"--seeds", strings.TrimPrefix(d.url(0), "http://"))
 	if d.release != "0.2.0" { // its archive has request IDs already, so no new base follows
 		finalized = time.Time{}
@@ -336,7 +336,7 @@ func TestRollbackFinalizeAndRestore(t *testing.T) {
 	d.awaitArchive(finalized)
 
 	d.loseDisksAndRestore()
-	d.wantCtl(true, "format 8, finalized", "upgrade", "status")
+	d.wantCtl(true, "format 9, finalized", "upgrade", "status")
 	d.checkBalances("after the restore")
 	d.retryAll()
 	d.checkBalances("after the retries")

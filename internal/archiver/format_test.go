@@ -83,6 +83,7 @@ func TestGoldenContents(t *testing.T) {
 	testkit.Golden(t, "header-v3", header{clusterFormat: base.Format040, key: 1, since: 2, last: 3}.append(nil))
 	testkit.Golden(t, "header-v4", header{clusterFormat: base.Format050, key: 1, since: 2, last: 3}.append(nil))
 	testkit.Golden(t, "header-v5", header{clusterFormat: base.Format060, key: 1, since: 2, last: 3}.append(nil))
+	testkit.Golden(t, "header-v6", header{clusterFormat: base.Format070, key: 1, since: 2, last: 3}.append(nil))
 	testkit.Golden(t, "changes-v1", encodeChanges(100, sampleChanges))
 	manifest, err := json.Marshal(sampleManifest)
 	if err != nil {

@@ -10,15 +10,16 @@ const (
 	Format040 = 6
 	Format050 = 7
 	Format060 = 8
+	Format070 = 9
 
 	// NewestFormat is the format of a new cluster, and the one that finalization switches to.
-	NewestFormat = Format060
+	NewestFormat = Format070
 	// PreviousFormat is the newest format that the previous release reads.
 	PreviousFormat = NewestFormat - 1
 )
 
 // PreviousRelease is the release that an upgrade can be rolled back to until it is finalized.
-const PreviousRelease = "0.5.0"
+const PreviousRelease = "0.6.0"
 
 // UpgradeStatus reports whether an upgrade has been finalized or can still be rolled back.
 type UpgradeStatus struct {

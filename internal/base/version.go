@@ -13,7 +13,7 @@ const ModulePath = "github.com/distributedcache/cache"
 
 // ModuleVersion is the version of this module, and between two releases that of the next one with -dev. What a program knows of
 // its modules is not enough: a clone without git and a module at a local path have no version there.
-const ModuleVersion = "0.6.0"
+const ModuleVersion = "0.7.0-dev"
 
 // BuildInfo says which program runs.
 type BuildInfo struct {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/test/cachetest"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
@@ -178,7 +179,7 @@ func TestNoReplicasIsRefusedBeforeFinalization(t *testing.T) {
 		return
 	}
 	net, ctx := cachetest.NewNetwork(t), t.Context()
-	member := net.Cluster(2, func(o *cache.Options) { o.HoldFormat = true })[0]
+	member := net.ClusterWithFormat(base.Format050, 2)[0]
 	opts := cache.Options{Cluster: cache.ClusterOptions{Addr: "127.0.0.1:0", Insecure: true, NoReplicas: true, Peers: []string{cachetest.AddrOf(t, member)}}}
 	_, err := net.OpenWith(ctx, opts)
 	if wantError(t, "Open", err, cache.ErrInvalid); !strings.Contains(err.Error(), "upgrade finalize") || len(must(member.Admin().Nodes(ctx))) != 2 {

@@ -63,8 +63,8 @@ func (u *upgradeTest) open(opts cache.Options) *cache.Cache {
 // want checks the status through each node, and the format of every directory that is open.
 func (u *upgradeTest) want(format int, nodes ...*cache.Cache) {
 	u.Helper()
-	dataFormat := map[int]int{4: 7, 5: 15, 6: 31, 7: 63, 8: 127}[format]
-	rollback := map[int]string{4: "0.2.0", 5: "0.3.0", 6: "0.4.0", 7: "0.5.0"}[format]
+	dataFormat := map[int]int{4: 7, 5: 15, 6: 31, 7: 63, 8: 127, 9: 255}[format]
+	rollback := map[int]string{4: "0.2.0", 5: "0.3.0", 6: "0.4.0", 7: "0.5.0", 8: "0.6.0"}[format]
 	finalized := format >= 5
 	for _, c := range nodes {
 		local := c.UpgradeFinalized()
@@ -73,7 +73,7 @@ func (u *upgradeTest) want(format int, nodes ...*cache.Cache) {
 		if local != finalized || s.Finalized != finalized || s.Finalizing || s.Format != format || s.RollbackTo != rollback {
 			u.Fatalf("UpgradeFinalized is %t and the status %+v, want format %d", local, s, format)
 		}
-		if s.Pending != (format < 8) || !c.UsesFormat(format) || c.UsesFormat(format+1) {
+		if s.Pending != (format < 9) || !c.UsesFormat(format) || c.UsesFormat(format+1) {
 			u.Fatalf("Pending or UsesFormat does not match format %d: %+v", format, s)
 		}
 		reports, err := c.Admin().Reports(u.Context(), 1)
@@ -112,7 +112,7 @@ func eachFormat(t *testing.T, formats []int, test func(u *upgradeTest, format in
 	}
 }
 
-func TestFinalizeStandalone(t *testing.T) { eachFormat(t, []int{4, 5, 6, 7}, finalizeStandalone) }
+func TestFinalizeStandalone(t *testing.T) { eachFormat(t, []int{4, 5, 6, 7, 8}, finalizeStandalone) }
 
 func finalizeStandalone(u *upgradeTest, format int) {
 	t := u.T
@@ -132,20 +132,20 @@ func finalizeStandalone(u *upgradeTest, format int) {
 	u.want(format, c)
 	for range 2 {
 		u.must(c.Admin().FinalizeUpgrade(t.Context()))
-		u.want(8, c)
+		u.want(9, c)
 	}
 	events, err := c.Admin().Events(t.Context(), 1)
 	if err != nil || events[0].Message != "finalizeupgrade" {
 		t.Errorf("events: %v, %v", events, err)
 	}
 	u.must(c.Close())
-	u.want(8, u.open(u.standalone(1, true)), u.open(u.standalone(2, false)))
-	u.want(7, u.open(u.standalone(3, true)))
+	u.want(9, u.open(u.standalone(1, true)), u.open(u.standalone(2, false)))
+	u.want(8, u.open(u.standalone(3, true)))
 }
 
 func TestFinalizeCluster(t *testing.T) {
 	testkit.CITier(t)
-	eachFormat(t, []int{4, 5, 6, 7}, finalizeCluster)
+	eachFormat(t, []int{4, 5, 6, 7, 8}, finalizeCluster)
 }
 
 func finalizeCluster(u *upgradeTest, format int) {
@@ -167,15 +167,15 @@ func finalizeCluster(u *upgradeTest, format int) {
 	u.want(format, a, b, c)
 
 	u.must(b.Admin().FinalizeUpgrade(t.Context()))
-	u.want(8, a, b, c)
-	u.want(8, u.open(u.member(4, true)))
+	u.want(9, a, b, c)
+	u.want(9, u.open(u.member(4, true)))
 	u.must(c.Close())
 	u.must(a.Admin().FinalizeUpgrade(t.Context()))
 }
 
 // A new cluster starts finalized, unless any one of the nodes that bootstrap it holds the format.
 func TestFormatOfANewCluster(t *testing.T) {
-	for hold, format := range map[bool]int{false: 8, true: 7} {
+	for hold, format := range map[bool]int{false: 9, true: 8} {
 		t.Run(fmt.Sprint("hold=", hold), testkit.Bubble(func(t *testing.T) {
 			u := newUpgradeTest(t)
 			nodes := make([]*cache.Cache, 3)
@@ -201,7 +201,7 @@ func TestFormatOfANewCluster(t *testing.T) {
 
 // A restored or recovered directory has the format of its source.
 func TestFormatSurvivesRestoreAndRecovery(t *testing.T) {
-	eachFormat(t, []int{4, 5, 6, 7, 8}, func(u *upgradeTest, format int) {
+	eachFormat(t, []int{4, 5, 6, 7, 8, 9}, func(u *upgradeTest, format int) {
 		ctx, source := u.Context(), u.member(1, false)
 		source.Archive.Store = newBucket()
 		c := u.open(source)
@@ -230,7 +230,7 @@ func TestFormatSurvivesRestoreAndRecovery(t *testing.T) {
 					opts.Shards = 3
 				}
 				err := restore(opts)
-				if format < 8 || !hold {
+				if format < 9 || !hold {
 					u.must(err)
 					u.want(format, u.open(opts))
 				} else if !errors.Is(err, cache.ErrInvalid) || !strings.Contains(err.Error(), "HoldFormat") {
@@ -253,6 +253,6 @@ func TestStandbyHoldsTheFormat(t *testing.T) {
 	a.put("after", "finalization")
 	b.wantCopyOf(a)
 	u := upgradeTest{T: t}
-	u.want(8, a.Cache)
-	u.want(7, b.Cache)
+	u.want(9, a.Cache)
+	u.want(8, b.Cache)
 }

@@ -60,11 +60,13 @@ func TestTransientPodsSurviveTheIncidents(t *testing.T) {
 	}
 }
 
-// Before the upgrade is finalized, the catalog does not record that a node is transient. Leave and Ready still protect a rollout.
+// Before format 8, the catalog does not record that a node is transient. Leave and Ready still protect a rollout.
 func TestTransientPodsBeforeFinalization(t *testing.T) {
 	testkit.CITier(t)
 	testkit.Bubble(func(t *testing.T) {
-		w := newWorld(t, onTransientPods, func(cfg *node.Config) { cfg.Storage.HoldFormat = true })
+		w := newWorld(t, onTransientPods, func(cfg *node.Config) {
+			cfg.Storage.HoldFormat, cfg.Storage.HeldFormat = true, base.Format050
+		})
 		w.rollOut()
 		w.patchMachines()
 		w.awaitNormal()

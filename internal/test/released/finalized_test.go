@@ -17,7 +17,7 @@ const (
 // clusterFormat returns the cluster format of a data directory, or unfinalizedFormat for all older ones.
 func clusterFormat(t *testing.T, dir string) int {
 	t.Helper()
-	return max(map[int]int{15: 5, 16: 5, 31: 6, 32: 6, 63: 7, 64: 7, 127: 8, 128: 8}[format(t, dir)], unfinalizedFormat)
+	return max(map[int]int{15: 5, 16: 5, 31: 6, 32: 6, 63: 7, 64: 7, 127: 8, 128: 8, 255: 9, 256: 9}[format(t, dir)], unfinalizedFormat)
 }
 
 // lateRequest and lateRole are written after the base of an archive, so only its log has them.
