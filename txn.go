@@ -68,6 +68,14 @@ type Tx struct {
 	tx *node.Tx
 }
 
+// newTx wraps one run of a transaction. internals may be nil.
+func newTx(tx *node.Tx, internals *base.TxInternals) *Tx {
+	if internals != nil {
+		*internals = tx
+	}
+	return &Tx{tx}
+}
+
 // View runs fn in a read-only transaction. The call of fn that counts reads one
 // consistent snapshot of all shards, taken no earlier than the call of View. Writes
 // return [ErrInvalid]. An error from fn is returned unchanged.
@@ -84,7 +92,7 @@ func (c *Cache) View(ctx context.Context, fn func(tx *Tx) error, opts ...TxOptio
 	if err != nil {
 		return refused("view", Key{}, err)
 	}
-	return c.node.View(ctx, func(tx *node.Tx) error { return fn(&Tx{tx}) }, to)
+	return c.node.View(ctx, func(tx *node.Tx) error { return fn(newTx(tx, to.Internals)) }, to)
 }
 
 // Update runs fn in a strictly serializable read-write transaction. It returns the
@@ -117,7 +125,7 @@ func (c *Cache) Update(ctx context.Context, fn func(tx *Tx) error, opts ...TxOpt
 		return 0, refused("update", Key{}, err)
 	}
 	return c.node.Update(ctx, func(tx *node.Tx) error {
-		if err := fn(&Tx{tx}); err != nil {
+		if err := fn(newTx(tx, to.Internals)); err != nil {
 			return err
 		}
 		return node.TxError(ctx, "update", Key{}, c.node.RecheckCallers(tx))

@@ -34,7 +34,9 @@ type Tx struct {
 	writes  []base.Write
 	written map[base.Key]int // index in writes
 	order   []int32          // see sortedWrites
+	touched writtenPrimaries
 	drained drainedScan
+	bulk    bulkAllowance
 	bytes   int              // of writes
 	result  *logentry.Result // of the commit, unless that was a repetition
 
@@ -336,9 +338,9 @@ func (tx *Tx) recordRead(key base.Key, it base.Item) error {
 		tx.overflowed = true
 		return nil
 	}
-	if len(tx.reads) >= maxTxReads {
-		tx.unrecorded = fmt.Errorf("%w: the transaction has more than %d reads", base.ErrTooLarge, maxTxReads)
-		return tx.unrecorded
+	if err := tx.checkRoom("reads", len(tx.reads), maxTxReads); err != nil {
+		tx.unrecorded = err
+		return err
 	}
 	tx.reads[key] = it.Version
 	return nil
@@ -402,7 +404,7 @@ func (tx *Tx) buffer(w base.Write) (int, error) {
 	if again {
 		writes, bytes = writes-1, bytes-tx.writes[i].Bytes()
 	}
-	if err := tx.limits.CheckBatch(writes, bytes); err != nil {
+	if err := tx.admit(&w, writes, bytes); err != nil {
 		return 0, err
 	}
 	if w.Kind == base.WriteTouch && !(again && tx.writes[i].Kind == base.WriteTouch) {
@@ -439,8 +441,8 @@ func (tx *Tx) RangeScan(r base.Range, ro base.ReadOptions) iter.Seq2[base.Item, 
 		if err == nil && tx.guard != nil {
 			err = tx.guard.MayScan(r)
 		}
-		if err == nil && len(tx.ranges) >= maxTxRanges && !tx.readOnly {
-			err = fmt.Errorf("%w: the transaction has more than %d shard scans", base.ErrTooLarge, maxTxRanges)
+		if err == nil && !tx.readOnly {
+			err = tx.checkRoom("shard scans", len(tx.ranges), maxTxRanges)
 		}
 		if err != nil {
 			yield(base.Item{}, err)

@@ -44,9 +44,42 @@ func (tx *Tx) within(order []int32, r base.Range) (from, to int) {
 	return from, to
 }
 
+// cheapToSort is the number of writes up to which keeping them sorted costs less than writtenPrimaries.
+const cheapToSort = 1024
+
+// writtenPrimaries has the primaries of the first writes of a transaction. It spares sortedWrites, which moves all later writes for
+// each new one, when a large transaction scans one primary after another and then writes to it.
+type writtenPrimaries struct {
+	set    map[string]struct{}
+	writes int
+}
+
+// mayHaveWritten is false only if the transaction has no write in r.
+func (tx *Tx) mayHaveWritten(r base.Range) bool {
+	if len(tx.writes) <= cheapToSort {
+		return true
+	}
+	primary, single := r.SinglePrimary()
+	if !single {
+		return true
+	}
+	p := &tx.touched
+	if p.set == nil {
+		p.set = map[string]struct{}{}
+	}
+	for ; p.writes < len(tx.writes); p.writes++ {
+		p.set[tx.writes[p.writes].Key.Primary] = struct{}{}
+	}
+	_, found := p.set[primary]
+	return found
+}
+
 // ownItems returns what the transaction has written in a range, in scan order; deletions have version 0.
 // It stops once it has enough items for the limit of the scan.
 func (tx *Tx) ownItems(r base.Range, ro base.ReadOptions) ([]base.Item, error) {
+	if !tx.mayHaveWritten(r) {
+		return nil, nil
+	}
 	order := tx.sortedWrites()
 	from, to := tx.within(order, r)
 	inOrder := slices.All[[]int32]
@@ -111,20 +144,32 @@ func (d *drainedScan) wrote(w *base.Write) {
 func (tx *Tx) keys() []base.Key {
 	keys := slices.AppendSeq(make([]base.Key, 0, len(tx.reads)+len(tx.writes)), maps.Keys(tx.reads))
 	keys = slices.DeleteFunc(keys, base.TableKeys.Has)
-	outside := slices.Clone(tx.sortedWrites()) // of all ranges so far
+	order := tx.sortedWrites()
+	coveredTo := make([]int32, len(order)) // for a write in a range, where the writes of that range end
 	for _, r := range tx.ranges {
-		from, to := tx.within(outside, r.read.Range)
-		for _, i := range outside[from:to] {
-			key, prefix := tx.writes[i].Key, r.start
-			if prefix.Primary != key.Primary || !strings.HasPrefix(key.Secondary, prefix.Secondary) { // a start that may move with the time
-				prefix = base.K(key.Primary, "")
+		from, to := tx.within(order, r.read.Range)
+		for at := from; at < to; {
+			next := int(coveredTo[at])
+			if next == 0 {
+				keys = append(keys, scannedPrefix(r.start, tx.writes[order[at]].Key))
+				next = at + 1
 			}
-			keys = append(keys, prefix)
+			coveredTo[at] = int32(max(next, to))
+			at = next
 		}
-		outside = slices.Delete(outside, from, to)
 	}
-	for _, i := range outside {
-		keys = append(keys, tx.writes[i].Key)
+	for at, i := range order {
+		if coveredTo[at] == 0 {
+			keys = append(keys, tx.writes[i].Key)
+		}
 	}
 	return keys
+}
+
+// scannedPrefix returns what stands for a key that was written into a range with this start.
+func scannedPrefix(start, key base.Key) base.Key {
+	if start.Primary != key.Primary || !strings.HasPrefix(key.Secondary, start.Secondary) { // a start that may move with the time
+		return base.K(key.Primary, "")
+	}
+	return start
 }

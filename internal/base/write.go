@@ -158,6 +158,8 @@ type TxOptions struct {
 	Pinned bool
 	// Pipelined lets an Update read what the one before it is still committing.
 	Pipelined bool
+	// Internals, if not nil, is set before each run of the function.
+	Internals *TxInternals
 }
 
 // Repeats says whether a transaction had been decided before the call, whose function then does

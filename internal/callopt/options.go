@@ -37,6 +37,7 @@ type (
 	repeatedOption    struct{ is *bool }
 	subjectOption     base.Key
 	askedOption       struct{ write *base.Write }
+	internalsOption   struct{ to *base.TxInternals }
 
 	linearizableOption struct{}
 	staleOption        time.Duration
@@ -66,6 +67,7 @@ func (attemptsOption) txOption()       {}
 func (repeatedOption) txOption()       {}
 func (subjectOption) txOption()        {}
 func (askedOption) txOption()          {}
+func (internalsOption) txOption()      {}
 func (linearizableOption) readOption() {}
 func (staleOption) readOption()        {}
 func (limitOption) readOption()        {}
@@ -154,3 +156,6 @@ func Mark(mark *base.WriteMark) ReadOption { return markOption{mark} }
 
 // CheckMarks checks marks, see base.ReadOptions.Marks. It has no public counterpart.
 func CheckMarks(marks *base.WriteMarks) ReadOption { return marksOption{marks} }
+
+// Internals sets *to before each run of a transaction's function. It has no public counterpart.
+func Internals(to *base.TxInternals) TxOption { return internalsOption{to} }

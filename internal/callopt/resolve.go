@@ -166,6 +166,8 @@ func ResolveTx(opts []TxOption) (to base.TxOptions, err error) {
 			to.Repeated = o.is
 		case subjectOption:
 			to.Subject = base.Key(o)
+		case internalsOption:
+			to.Internals = o.to
 		case askedOption:
 			to.Asked = []base.Write{*o.write}
 		case requestIDOption:

@@ -22,6 +22,10 @@ const (
 	maxLockTimeout = 25 * time.Second
 )
 
+// lockTimePerWrite is the time that a transaction gets for each of its writes, if that is longer than LockTimeout in all. That takes more
+// than base.HardMaxBatchOps writes, which only a bulk transaction has.
+const lockTimePerWrite = LockTimeout / base.HardMaxBatchOps
+
 // ReadLockTimeout is the LockTimeout of LockReads. The earlier deadline makes a View older than transactions that begin at the
 // same time: the View has run in vain before.
 const ReadLockTimeout = LockTimeout / 2
@@ -138,7 +142,7 @@ func outlivedItsItem(txn *logentry.Txn) bool {
 
 // lockTimeout returns for how long an attempt may keep its locks.
 func (c Coordinator) lockTimeout(txn *logentry.Txn, kind logentry.StepKind) time.Duration {
-	timeout := LockTimeout
+	timeout := min(max(LockTimeout, time.Duration(txn.Writes())*lockTimePerWrite), maxLockTimeout)
 	for i := 0; c.CommitTime != nil && i < len(txn.Parts); i++ {
 		timeout = max(timeout, min(lockCommits*c.CommitTime(txn.Parts[i].Shard), maxLockTimeout))
 	}

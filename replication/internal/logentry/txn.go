@@ -154,6 +154,9 @@ func (t *Txn) Check() error {
 	if total > MaxCommandBytes {
 		return fmt.Errorf("%w: a transaction of %d bytes, at most %d fit", base.ErrTooLarge, total, MaxCommandBytes)
 	}
+	if writes := t.Writes(); writes > base.HardMaxBatchOps {
+		return fmt.Errorf("%w: a transaction of %d writes, at most %d fit", base.ErrTooLarge, writes, base.HardMaxBatchOps)
+	}
 	return nil
 }
 

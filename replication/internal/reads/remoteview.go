@@ -28,9 +28,11 @@ type remoteView struct {
 	newest base.Version // see View.NewestRemote
 
 	// What was fetched for a transaction, so that it need not ask again:
-	items map[base.Key]base.Item
-	spans []fetchedSpan
-	bytes int
+	items     map[base.Key]base.Item
+	spans     []fetchedSpan
+	bytes     int // of items and spans
+	primaries primaryCache
+	neighbors neighbors
 }
 
 // fetchedSpan is a range with all its items, in ascending order.
@@ -99,12 +101,21 @@ func (rv *remoteView) open(ctx context.Context, keys []base.Key, spans []transpo
 
 // fetch makes one request, and returns the results of spans. For a transaction, it also reads what that is likely to need
 // next, and keeps it together with the items of keys.
-func (rv *remoteView) fetch(ctx context.Context, keys []base.Key, spans []transport.SpanQuery, limit int) (_ []transport.Span, err error) {
+func (rv *remoteView) fetch(ctx context.Context, keys []base.Key, spans []transport.SpanQuery, limit int) ([]transport.Span, error) {
 	wanted := len(spans)
 	if rv.purpose != transport.ForScan {
 		keys, spans = rv.readAhead(keys, spans)
 	}
-	var reply *transport.ViewReply
+	reply, err := rv.send(ctx, keys, spans, limit)
+	if err != nil {
+		return nil, err
+	}
+	rv.remember(reply.Page.Items, spans[wanted:], reply.Spans[wanted:])
+	return reply.Spans[:wanted], nil
+}
+
+// send makes one request, which opens the view if it is the first.
+func (rv *remoteView) send(ctx context.Context, keys []base.Key, spans []transport.SpanQuery, limit int) (reply *transport.ViewReply, err error) {
 	if rv.id.IsZero() {
 		reply, err = rv.open(ctx, keys, spans, limit)
 	} else {
@@ -114,8 +125,7 @@ func (rv *remoteView) fetch(ctx context.Context, keys []base.Key, spans []transp
 		return nil, err
 	}
 	rv.locked = rv.locked || reply.Locked
-	rv.remember(reply.Page.Items, spans[wanted:], reply.Spans[wanted:])
-	return reply.Spans[:wanted], nil
+	return reply, nil
 }
 
 // readAhead extends a request by the rest of its first primary. The first request of a rerun gets the reads of the run before.
@@ -127,7 +137,12 @@ func (rv *remoteView) readAhead(keys []base.Key, spans []transport.SpanQuery) ([
 		primary, single = spans[0].Range.SinglePrimary()
 	}
 	if single {
-		spans = append(spans, transport.SpanQuery{Range: base.Primary(primary), Items: smallPrimaryItems, IfSmall: true})
+		spans = append(spans, wholePrimary(primary))
+	}
+	if len(keys) == 1 {
+		if following, wanted := rv.neighbors.query(keys[0]); wanted {
+			spans = append(spans, following)
+		}
 	}
 	if rv.likely == nil || !rv.id.IsZero() {
 		return keys, spans
@@ -166,20 +181,22 @@ func (rv *remoteView) remember(items []base.Item, queries []transport.SpanQuery,
 			covered = covered.Through(span.Items[len(span.Items)-1].Key, false)
 		}
 		rv.spans = append(rv.spans, fetchedSpan{covered, span.Items})
-		for _, it := range span.Items {
-			rv.bytes += it.Key.Bytes() + len(it.Value)
-		}
+		bytes := itemBytes(span.Items)
+		rv.bytes += bytes
+		rv.neighbors.wasted += bytes
 	}
 }
 
 // fetched returns the item of a key if that needs no request.
 func (rv *remoteView) fetched(key base.Key) (_ base.Item, found bool) {
 	it, found := rv.items[key]
-	for i := 0; !found && i < len(rv.spans); i++ {
-		if rv.spans[i].Contains(key) {
+	spans := rv.spansWith(key.Primary)
+	for i := 0; !found && i < len(spans); i++ {
+		if spans[i].Contains(key) {
 			it, found = base.Item{Key: key}, true
-			if items := rv.spans[i].within(base.OneKey(key)); len(items) > 0 {
+			if items := spans[i].within(base.OneKey(key)); len(items) > 0 {
 				it = items[0]
+				rv.neighbors.wasted -= neighborReward * itemBytes(items)
 			}
 		}
 	}
@@ -292,7 +309,11 @@ func (p *pager) takeSpan(span transport.Span) {
 // takeFetched takes the next page from what was read ahead, and reports whether it could.
 func (p *pager) takeFetched() bool {
 	q := &p.query
-	for _, span := range p.view.spans {
+	spans := p.view.spans
+	if primary, single := q.Range.SinglePrimary(); single {
+		spans = p.view.spansWith(primary)
+	}
+	for _, span := range spans {
 		part := base.Intersection(span.Range, q.Range)
 		rest, adjoins := base.Range{Start: part.End, End: q.Range.End}, part.Start == q.Range.Start
 		if q.Reverse {
