@@ -380,11 +380,14 @@ type LimitOptions struct {
 	// deadline. It ranges from 1 ms to 24 hours; the default is 30 seconds. A
 	// context deadline overrides it, except in Watch.
 	CallTimeout time.Duration
+	// Inferred says that a program derived the limits for values and batches, and nobody
+	// chose them. A node without replicas then keeps each one for which the cluster
+	// has the default. Otherwise the cluster's [Requirements] cap them.
+	Inferred bool
 }
 
-// RequestOptions configures the retention of request IDs (see [WithRequestID]). Use
-// the same values on all nodes. A shard's leader expires IDs for all replicas, so
-// only the lowest values in the cluster are guaranteed.
+// RequestOptions configures the retention of request IDs (see [WithRequestID]). A
+// cluster uses the highest values of its nodes: see [Requirements].
 type RequestOptions struct {
 	// Retention is how long an ID is retained, from 1 second to 7 days. The default
 	// is 10 minutes.

@@ -34,7 +34,7 @@ const (
 	minCallTimeout     = time.Millisecond // below it nothing could be written
 	maxCallTimeout     = 24 * time.Hour
 	minRequestRetain   = time.Second // below it a retry comes too late
-	maxRequestRetain   = 7 * 24 * time.Hour
+	maxRequestRetain   = base.MaxRequestRetention
 	maxRequestPerShard = 10_000_000 // about a gigabyte on disk for each shard
 
 	minHistoryRetention = time.Minute // below it a reader that restarts comes too late
@@ -394,6 +394,11 @@ func (o *Options) resolveCluster() *node.ClusterConfig {
 		Asked:         ClusterSettings{ReplicationFactor: c.ReplicationFactor, DeadNodeGrace: grace},
 	}
 	cfg.ExpectInferred = c.ExpectInferred
+	cfg.Chosen = Requirements{
+		RequestRetention: o.Requests.Retention, RequestsPerShard: o.Requests.MaxPerShard,
+		MaxValueBytes: o.Limits.MaxValueBytes, MaxBatchOps: o.Limits.MaxBatchOps, MaxBatchBytes: o.Limits.MaxBatchBytes,
+	}
+	cfg.LimitsInferred = o.Limits.Inferred
 	cfg.Transient, cfg.NoReplicas = c.Transient || c.NoReplicas, c.NoReplicas
 	cfg.Raft.MaxClockOffset = cmp.Or(c.MaxClockOffset, DefaultMaxClockOffset)
 	cfg.Raft.ReadLeases = c.ReadLeases

@@ -63,3 +63,13 @@ func CheckMembership(cfg Config) error {
 	}
 	return c.checkConfig(c.catalog.State())
 }
+
+// CheckProtections returns an error if a member lacks a protection that the catalog in its directory requires. It uses Protections and
+// Files of the config.
+func CheckProtections(cfg Config, node string) error {
+	state, err := loadFile(cfg.Files, catalogFile, catalog.Decode)
+	if err != nil || state == nil {
+		return nil // CheckMembership reports a file that prevents the start
+	}
+	return state.CheckProtections(node, cfg.kind(), cfg.declared())
+}

@@ -65,6 +65,8 @@ type Config struct {
 	// Asked are the options that the user of this node has set: other settings of the cluster raise an alert. Shards
 	// is not used.
 	Asked base.ClusterSettings
+	// Protections are compared with the requirements of the cluster.
+	Protections Protections
 	// Eviction has the eviction rules that this node was opened with, ordered by prefix.
 	Eviction []base.EvictionRule
 	// Alert raises or clears an alert by its name.

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication"
@@ -34,7 +33,7 @@ func TestRaise(t *testing.T) {
 		testkit.Eventually(t, waitTimeout, "the answers of all members", func() bool { return n.get().Raise(h.ctx) == nil })
 	}
 	old := founder{ID: "old", Directory: strings.Repeat("a", 32), Addr: "old:1"}
-	if _, err := h.nodes[0].get().addMember(h.ctx, old, catalog.Durable, formatOfJoin(methodJoin)); !errors.Is(err, base.ErrInvalid) {
+	if _, err := h.nodes[0].get().addMember(h.ctx, &joinRequest{Node: old}, formatOfJoin(methodJoin)); !errors.Is(err, base.ErrInvalid) {
 		t.Errorf("a node of an older version: %v", err)
 	}
 	h.grow(1, shards)
@@ -67,7 +66,7 @@ func TestRaiseHot(t *testing.T) {
 	testkit.Eventually(t, waitTimeout, "the answers of all members", func() bool { return first.RaiseHot(h.ctx) == nil })
 	old := first.self()
 	old.ID, old.Directory, old.Addr = "old", strings.Repeat("a", 32), "old:1"
-	if _, err := first.addMember(h.ctx, old, catalog.Durable, formatOfJoin(methodEnter)); !errors.Is(err, base.ErrInvalid) {
+	if _, err := first.addMember(h.ctx, &joinRequest{Node: old}, formatOfJoin(methodEnter)); !errors.Is(err, base.ErrInvalid) {
 		t.Errorf("a node of an older version: %v", err)
 	}
 	h.grow(1, shards)

@@ -180,14 +180,22 @@ func (c *Cluster) join(ctx context.Context, m *bootstrap.Membership) error {
 
 // askToJoin sends the request to join to the member at an address, in the newest form that it knows.
 func (c *Cluster) askToJoin(ctx context.Context, addr, cluster string) ([]byte, error) {
-	q, method := joinRequest{Cluster: cluster, Node: c.self()}, c.joinMethod(ctx, addr)
-	switch {
-	case formatOfJoin(method) >= base.Format060:
-		q.Kind = c.cfg.kind()
-	case c.cfg.NoReplicas:
-		return nil, errNoReplicasNotFinalized()
+	q, method := c.joinRequest(cluster), c.joinMethod(ctx, addr)
+	if formatOfJoin(method) < base.Format070 {
+		q.Protections = catalog.Protections{}
+	}
+	if formatOfJoin(method) < base.Format060 {
+		if c.cfg.NoReplicas {
+			return nil, errNoReplicasNotFinalized()
+		}
+		q.Kind = catalog.Durable
 	}
 	return c.pool.Call(ctx, addr, method, q.Append(nil))
+}
+
+// joinRequest returns this node's request to join a cluster, in the newest form.
+func (c *Cluster) joinRequest(cluster string) *joinRequest {
+	return &joinRequest{Cluster: cluster, Node: c.self(), Kind: c.cfg.kind(), Protections: c.cfg.declared()}
 }
 
 // mayHaveJoined returns the error of a join that the cluster may know of; nil if there is none.
@@ -266,7 +274,7 @@ func (c *Cluster) register(ctx context.Context) error {
 			return err
 		}
 	}
-	if _, err := c.addMember(ctx, c.self(), c.cfg.kind(), base.NewestFormat); err != nil || c.cfg.NoReplicas {
+	if _, err := c.addMember(ctx, c.joinRequest(c.ID()), base.NewestFormat); err != nil || c.cfg.NoReplicas {
 		return err
 	}
 	if err := c.cancelLeave(ctx); err != nil {

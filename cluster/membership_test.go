@@ -99,6 +99,9 @@ func FuzzMembership(f *testing.F) {
 func FuzzJoinRequest(f *testing.F) {
 	q := joinRequest{Cluster: "c", Node: someMembership().Founders[0]}
 	f.Add(q.Append(nil))
+	q.Protections = catalog.Declare(base.Requirements{StrictAudit: true, RequestRetention: time.Hour, MaxBatchOps: 1000}, true)
+	testkit.Golden(f, "join_declared", q.Append(nil))
+	f.Add(q.Append(nil))
 	f.Fuzz(func(t *testing.T, buf []byte) {
 		q, err := decodeJoin(buf)
 		if err != nil {

@@ -14,12 +14,18 @@ type joinRequest struct {
 	Cluster string // its id
 	Node    founder
 	Kind    catalog.NodeKind // sent only with methodEnter060 or a later one
+	// Protections are sent only with methodEnter070 or a later one.
+	Protections catalog.Protections
 }
 
-// Append appends cluster, id, directory, address, zone, and the kind unless it is catalog.Durable.
+// Append appends cluster, id, directory, address, zone, the kind unless it is catalog.Durable and nothing follows, and the
+// protections if they are declared.
 func (q *joinRequest) Append(buf []byte) []byte {
 	for _, s := range []string{q.Cluster, q.Node.ID, q.Node.Directory, q.Node.Addr, q.Node.Zone} {
 		buf = wire.AppendString(buf, s)
+	}
+	if q.Protections.Declared() {
+		return q.Protections.Append(append(buf, byte(q.Kind)))
 	}
 	if q.Kind != catalog.Durable {
 		buf = append(buf, byte(q.Kind))
@@ -34,7 +40,12 @@ func decodeJoin(buf []byte) (q joinRequest, err error) {
 		*s = r.String(maxNameBytes)
 	}
 	if r.Len() > 0 {
-		if q.Kind = catalog.NodeKind(r.Byte()); q.Kind == catalog.Durable || q.Kind > catalog.NoReplicas {
+		q.Kind = catalog.NodeKind(r.Byte())
+		if r.Len() > 0 {
+			q.Protections = catalog.ReadProtections(r)
+		}
+		needless := q.Kind == catalog.Durable && !q.Protections.Declared() // each request has one form
+		if needless || q.Kind > catalog.NoReplicas {
 			r.Fail("node kind %d", q.Kind)
 		}
 	}

@@ -54,6 +54,7 @@ func (c *Cluster) followLoop(ctx context.Context) {
 			c.fence(err)
 			return
 		}
+		c.followRequirements(state)
 		err := c.saveCatalog(state)
 		c.saveTried.Store(uint64(state.Epoch()))
 		c.saveEnded.Notify()

@@ -180,7 +180,7 @@ func (c *Cluster) handleJoin(ctx context.Context, request []byte, format uint32)
 	if q.Cluster != c.membership.Cluster { // unavailable, not invalid: the node asks others then
 		return nil, fmt.Errorf("%w: this is cluster %s, not %s", base.ErrUnavailable, c.membership.Cluster, q.Cluster)
 	}
-	state, err := c.addMember(ctx, q.Node, q.Kind, format)
+	state, err := c.addMember(ctx, &q, format)
 	if err != nil {
 		return nil, err
 	}
@@ -188,7 +188,8 @@ func (c *Cluster) handleJoin(ctx context.Context, request []byte, format uint32)
 }
 
 // addMember makes a node a member, or updates the record of one.
-func (c *Cluster) addMember(ctx context.Context, n founder, kind catalog.NodeKind, format uint32) (*catalog.State, error) {
+func (c *Cluster) addMember(ctx context.Context, q *joinRequest, format uint32) (*catalog.State, error) {
+	n := q.Node
 	return c.editor.Edit(ctx, func(s *catalog.State) ([]base.Write, error) {
 		if s.Founded() && !c.isOurs(s) {
 			return nil, fmt.Errorf("%w: cluster %s has replaced %s", base.ErrInvalid, s.Settings().ClusterID, c.membership.Cluster)
@@ -199,7 +200,7 @@ func (c *Cluster) addMember(ctx context.Context, n founder, kind catalog.NodeKin
 				return nil, err
 			}
 		}
-		if kind == catalog.NoReplicas {
+		if q.Kind == catalog.NoReplicas {
 			if err := c.checkMayJoinWithoutReplicas(ctx, s); err != nil {
 				return nil, err
 			}
@@ -224,8 +225,13 @@ func (c *Cluster) addMember(ctx context.Context, n founder, kind catalog.NodeKin
 			return nil, fmt.Errorf("%w: the cluster uses format %d, which the version on node %s does not support; upgrade that node",
 				base.ErrInvalid, s.DecidedFormat(), n.ID)
 		}
+		if listed := old.Participates() && !replaces; !listed {
+			if err := c.checkExpectedRequirements(s, q); err != nil {
+				return nil, err
+			}
+		}
 		return s.Join(catalog.Joining{
-			ID: n.ID, Directory: n.Directory, Addr: n.Addr, Zone: n.Zone, Kind: kind, PreviousAlive: alive,
+			ID: n.ID, Directory: n.Directory, Addr: n.Addr, Zone: n.Zone, Kind: q.Kind, Protections: q.Protections, PreviousAlive: alive,
 		}, c.cfg.Clock())
 	})
 }

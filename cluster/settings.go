@@ -59,15 +59,20 @@ func (c *Cluster) ChangeSettings(ctx context.Context, to base.ClusterSettings) (
 	return c.settingsOf(state), nil
 }
 
-// checkOptions raises or clears the alert that this node was opened with other options than the cluster has.
+// checkOptions raises or clears the alerts that this node was opened with other options than the cluster has.
 func (c *Cluster) checkOptions() {
 	a, state := &c.reconciler.alerts, c.catalog.State()
 	if !state.Founded() {
 		return
 	}
-	if message := cmp.Or(catalog.Ignored(c.cfg.Asked, c.settingsOf(state)), c.ignoredEviction(state)); message != "" {
+	if message := cmp.Or(catalog.Ignored(c.cfg.Asked, c.settingsOf(state)), c.ignoredEviction(state), c.ignoredProtections(state)); message != "" {
 		a.Set(c.cfg.Alert, alertOptions, message)
 	} else {
 		a.Unset(c.cfg.Alert, alertOptions)
+	}
+	if message := c.missingAudit(state); message != "" {
+		a.Set(c.cfg.Alert, alertAuditMissing, message)
+	} else {
+		a.Unset(c.cfg.Alert, alertAuditMissing)
 	}
 }

@@ -152,13 +152,13 @@ func (c *Cluster) isListed(s *catalog.State) bool {
 	return n.Participates() && n.Directory == *c.directory.Load()
 }
 
-// mustRegister reports whether the catalog has forgotten this node, or has another kind for it than it could have.
+// mustRegister reports whether the catalog has forgotten this node, or has another kind or other protections for it than it could have.
 func (c *Cluster) mustRegister(s *catalog.State) bool {
 	if c.removingSelf.Load() > 0 || c.checkCurrent(s) != nil {
 		return false
 	}
 	n, _ := s.Node(c.cfg.NodeID)
-	return !c.isListed(s) || n.Kind != s.KindFor(c.cfg.kind())
+	return !c.isListed(s) || n.Kind != s.KindFor(c.cfg.kind()) || n.Protections != s.ProtectionsFor(c.cfg.declared())
 }
 
 // beginLeave marks this transient node as draining. Unlike Drain it does not ask whether another node can take the replicas, since

@@ -57,7 +57,7 @@ func TestInterruptedFinalizationCompletes(t *testing.T) {
 			t.Errorf("Finalize: %v, want an unknown outcome", err)
 		}
 		old := founder{ID: "old", Directory: strings.Repeat("a", 32), Addr: "old:1"}
-		if _, err := survivor.addMember(h.ctx, old, catalog.Durable, formatOfJoin(methodEnter030)); !errors.Is(err, base.ErrInvalid) {
+		if _, err := survivor.addMember(h.ctx, &joinRequest{Node: old}, formatOfJoin(methodEnter030)); !errors.Is(err, base.ErrInvalid) {
 			t.Errorf("a node of the previous release joins: %v", err)
 		}
 		dead.cfg.HoldFormat = true // too late

@@ -66,6 +66,7 @@ type Host struct {
 	room            historyRoom
 	requestDrop     atomic.Pointer[RequestDrop]
 	leastRequests   atomic.Pointer[base.RequestLimits] // see KeepRequests
+	clusterRequests atomic.Pointer[base.RequestLimits] // see RequireRequests
 	stopSweeper     context.CancelFunc
 	workers         sync.WaitGroup
 	handlers        inflight.Tasks // calls of HandleRequest and HandleStream

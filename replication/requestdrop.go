@@ -20,11 +20,16 @@ func (h *Host) LastRequestDrop() *RequestDrop { return h.requestDrop.Load() }
 // KeepRequests makes the shards keep request IDs at least so long, whatever the configuration says.
 func (h *Host) KeepRequests(least base.RequestLimits) { h.leastRequests.Store(&least) }
 
+// RequireRequests is KeepRequests for the requirements of the cluster. The larger limits of the two apply.
+func (h *Host) RequireRequests(least base.RequestLimits) { h.clusterRequests.Store(&least) }
+
 // RequestLimits returns the limits in force.
 func (h *Host) RequestLimits() base.RequestLimits {
 	limits := base.RequestLimits{Retention: h.cfg.RequestRetention, PerShard: h.cfg.MaxRequests}
-	if least := h.leastRequests.Load(); least != nil {
-		return limits.AtLeast(*least)
+	for _, least := range [...]*base.RequestLimits{h.leastRequests.Load(), h.clusterRequests.Load()} {
+		if least != nil {
+			limits = limits.AtLeast(*least)
+		}
 	}
 	return limits
 }

@@ -452,6 +452,12 @@ groups:
         annotations:
           summary: '{{ $labels.node }} cannot write its audit log'
           description: 'Make the audit directory writable.'
+      - alert: AuditMissing
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="audit_missing"}) == 1'
+        labels: {severity: ticket, cache_alert: audit_missing}
+        annotations:
+          summary: '{{ $labels.node }} lacks the audit log that the other nodes keep'
+          description: 'Restart the node with the audit options of the nodes that hold the data.'
       - alert: HotKey
         expr: 'max by (job, node, subject) (cache_alert_active{alert="hot_key"}) == 1'
         labels: {severity: ticket, cache_alert: hot_key}

@@ -112,10 +112,7 @@ func cacheOptions(cfg config, in *instruments.Instruments, log *slog.Logger) cac
 		Eviction: cfg.evictionRules(),
 		Labels:   cfg.redis.labels(),
 		Requests: cfg.tuning.requests,
-		Limits: cache.LimitOptions{
-			MaxValueBytes: cfg.valueBytes(), MaxBatchOps: cfg.batchOps(), MaxBatchBytes: cfg.batchBytes(),
-			MaxInFlight: cfg.tuning.maxInFlight,
-		},
+		Limits:   cfg.limits(),
 		Storage: cache.StorageOptions{
 			MemTableBytes: int64(cfg.memtableMB) << 20, BlockCacheBytes: int64(cfg.blockCacheMB) << 20,
 			ReadCacheBytes:   cmp.Or(int64(cfg.readCacheMB)<<20, -1), // below 0 is none

@@ -641,6 +641,36 @@ paths:
                 shards: {type: integer, description: Cannot be changed.}
                 leader_zones: {type: array, items: *string, description: "Most preferred first. An empty list removes the preference."}
       responses: *settings
+  /api/cluster/requirements:
+    get:
+      tags: [Cluster]
+      operationId: getRequirements
+      summary: Show what the cluster enforces on every node
+      responses: &requirements
+        "200": {description: The requirements., content: {application/json: {schema: {$ref: "#/components/schemas/Requirements"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      tags: [Cluster]
+      operationId: changeRequirements
+      summary: Change what the cluster enforces on every node
+      description: Omitted fields keep their values. Changing the audit log or encryption also needs the permission secure.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                strict_audit: {type: boolean}
+                audit_writes: {type: boolean}
+                audit_reads: {type: boolean}
+                encryption: {type: boolean}
+                request_retention_ns: *int64
+                requests_per_shard: {type: integer, description: 2147483647 means no limit.}
+                max_value_bytes: *int64
+                max_batch_ops: *int64
+                max_batch_bytes: *int64
+      responses: *requirements
   /api/cluster/standby:
     get:
       tags: [Cluster]
@@ -1502,6 +1532,19 @@ components:
         unknown: {type: string}
         waits: {type: string}
       required: [moves, steps]
+      type: object
+    Requirements:
+      properties:
+        audit_reads: {type: boolean}
+        audit_writes: {type: boolean}
+        encryption: {type: boolean}
+        max_batch_bytes: {format: int64, type: integer}
+        max_batch_ops: {format: int64, type: integer}
+        max_value_bytes: {format: int64, type: integer}
+        request_retention_ns: {format: int64, type: integer}
+        requests_per_shard: {format: int64, type: integer}
+        strict_audit: {type: boolean}
+      required: [strict_audit, audit_writes, audit_reads, encryption, request_retention_ns, requests_per_shard, max_value_bytes, max_batch_ops, max_batch_bytes]
       type: object
     Sample:
       properties:

@@ -133,7 +133,7 @@ func generatedSchemas() map[string]any {
 		"Repairs": cache.Repairs{}, "Sample": history.Sample{}, "ShardInfo": cache.ShardInfo{}, "SlowOp": nodeSlowOp{},
 		"ClusterSample": history.ClusterSample{}, "Stats": cache.Stats{}, "StopCheck": cache.StopCheck{}, "Work": workJSON{},
 		"UpgradeStatus": cache.UpgradeStatus{}, "StandbyStatus": cache.StandbyStatus{}, "KnownStandby": cache.KnownStandby{},
-		"TableInfo": cache.TableInfo{},
+		"TableInfo": cache.TableInfo{}, "Requirements": cache.Requirements{},
 	}
 }
 

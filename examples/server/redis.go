@@ -71,8 +71,16 @@ func (c *config) batchOps() int {
 	return cmp.Or(c.maxBatchOps, c.defaultLimit(maxBatchOps, cache.HardMaxBatchOps))
 }
 
-// batchBytes returns the size limit of a batch.
-func (c *config) batchBytes() int { return c.defaultLimit(maxBatchBytes, cache.HardMaxBatchBytes) }
+// limits returns the options for the limits. Those that nobody has set stay zero, so that a gateway takes them from its cluster.
+func (c *config) limits() cache.LimitOptions {
+	return cache.LimitOptions{
+		MaxValueBytes: cmp.Or(c.maxValueMB<<20, c.defaultLimit(0, cache.HardMaxValueBytes)),
+		MaxBatchOps:   cmp.Or(c.maxBatchOps, c.defaultLimit(0, cache.HardMaxBatchOps)),
+		MaxBatchBytes: c.defaultLimit(0, cache.HardMaxBatchBytes),
+		MaxInFlight:   c.tuning.maxInFlight,
+		Inferred:      c.redis.port != "",
+	}
+}
 
 // valueBytes returns the size limit of a value.
 func (c *config) valueBytes() int {

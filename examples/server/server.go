@@ -32,12 +32,11 @@ import (
 	"github.com/distributedcache/cache/examples/server/webhook"
 )
 
-// Limits of one request. The first three are also given to the cache, unless flags override them.
+// Limits of one request. The first two are the defaults of the cache, which flags can override.
 const (
 	maxValueBytes = 1 << 20
 	maxBatchOps   = 1000
-	maxBatchBytes = 4 << 20
-	// maxJSONBytes has room for maxBatchBytes in base64 and the names around.
+	// maxJSONBytes has room for a batch of the default size in base64 and the names around.
 	maxJSONBytes = 8 << 20
 	// maxPageItems and maxPageBytes bound one page of a scan.
 	maxPageItems = 1000
@@ -69,6 +68,8 @@ type admin interface {
 	ArchiveStatus(ctx context.Context) (cache.ArchiveStatus, error)
 	Settings(ctx context.Context) (cache.ClusterSettings, error)
 	ChangeSettings(ctx context.Context, to cache.ClusterSettings) (cache.ClusterSettings, error)
+	Requirements(ctx context.Context) (cache.Requirements, error)
+	SetRequirements(ctx context.Context, to cache.Requirements) error
 	LeaderZones(ctx context.Context) ([]string, error)
 	SetLeaderZones(ctx context.Context, zones []string) error
 	StandbyStatus(ctx context.Context) (cache.StandbyStatus, error)
@@ -337,6 +338,7 @@ func (s *server) routes() map[string]route {
 		"/api/cluster/regroup":             post(changeBy(s.regroup)),
 		"/api/cluster/eviction":            {http.MethodGet: listOf(s, "rules", admin.Eviction), http.MethodPost: changeBy(s.setEviction)},
 		"/api/cluster/settings":            {http.MethodGet: answerOf(s, readSettings), http.MethodPost: changeBy(s.changeSettings)},
+		"/api/cluster/requirements":        {http.MethodGet: answerOf(s, admin.Requirements), http.MethodPost: changeBy(s.changeRequirements)},
 		"/api/cluster/standby":             {http.MethodGet: answerOf(s, admin.StandbyStatus), http.MethodPost: s.changeRole},
 		"/api/cluster/standbys":            get(listOf(s, "standbys", admin.Standbys)),
 		"/api/cluster/upgrade":             {http.MethodGet: answerOf(s, admin.UpgradeStatus), http.MethodPost: s.answer(finalizeUpgrade)},
@@ -358,16 +360,25 @@ func (s *server) routes() map[string]route {
 		"/api/storage/archive/base":        post(s.archiveBase),
 		"/api/storage/archive/lineages":    get(s.listLineages),
 		"/api/storage/archive/max-lag":     post(s.changeMaxLag),
-		"/api/auth/roles":                  get(s.answer(listRoles)),
-		rolePattern:                        {http.MethodPut: changeBy(s.putRole), http.MethodPost: changeBy(s.putRole), http.MethodDelete: changeOf(s, "name", admin.DeleteRole)},
-		"/api/auth/tokens":                 {http.MethodGet: s.answer(listTokens), http.MethodPost: changeBy(s.createToken)},
-		tokenPattern:                       {http.MethodDelete: changeOf(s, "id", admin.RevokeToken)},
-		ownTokenPattern:                    post(s.answer(s.renewToken, "ttl")),
-		whoamiPattern:                      get(s.answer(s.whoami, "details")),
 	} {
 		routes[pattern] = route{pattern: pattern, methods: methods}
 	}
+	for pattern, methods := range s.authRoutes() {
+		routes[pattern] = route{pattern: pattern, methods: methods}
+	}
 	return routes
+}
+
+// authRoutes returns the handlers for roles and tokens, by pattern and method.
+func (s *server) authRoutes() map[string]map[string]handlerFunc {
+	return map[string]map[string]handlerFunc{
+		"/api/auth/roles":  {http.MethodGet: s.answer(listRoles)},
+		rolePattern:        {http.MethodPut: changeBy(s.putRole), http.MethodPost: changeBy(s.putRole), http.MethodDelete: changeOf(s, "name", admin.DeleteRole)},
+		"/api/auth/tokens": {http.MethodGet: s.answer(listTokens), http.MethodPost: changeBy(s.createToken)},
+		tokenPattern:       {http.MethodDelete: changeOf(s, "id", admin.RevokeToken)},
+		ownTokenPattern:    {http.MethodPost: s.answer(s.renewToken, "ttl")},
+		whoamiPattern:      {http.MethodGet: s.answer(s.whoami, "details")},
+	}
 }
 
 // earlyRoutes returns the routes that answer before the cache is open, and without a token.

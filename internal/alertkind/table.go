@@ -164,6 +164,8 @@ func chores() []Kind {
 			Advice: "change the cluster settings with cachectl settings, or correct the node's options"},
 		{Name: "audit_failed", Rule: "AuditFailed", Pages: true,
 			Advice: "make the audit log directory writable again"},
+		{Name: "audit_missing", Rule: "AuditMissing",
+			Advice: "restart the node with the audit options of the nodes that hold the data. To end a requirement, run cachectl settings --require-audit off"},
 		{Name: "upgrade_pending", Rule: "UpgradePending", Shared: true,
 			Advice: "check the nodes with cachectl upgrade status, then run cachectl upgrade finalize, which cannot be undone"},
 		{Name: "versions_ahead", Rule: "VersionsAhead",

@@ -304,6 +304,12 @@ func NewKey(ctx context.Context, p Provider) (key, wrapped []byte, err error) {
 	return key, wrapped, err
 }
 
+// Encrypts reports whether p wants encryption. A provider that fails is taken to want it.
+func Encrypts(ctx context.Context, p Provider) bool {
+	_, wrapped, err := NewKey(ctx, p)
+	return wrapped != nil || err != nil
+}
+
 // Wrap has a provider wrap a data key. It returns nil if that wants no encryption.
 func Wrap(ctx context.Context, p Provider, key []byte) ([]byte, error) {
 	wrapped, err := call(ctx, p, Provider.Wrap, bytes.Clone(key))

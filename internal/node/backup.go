@@ -73,6 +73,11 @@ func (n *Node) backup(ctx context.Context, dir string, roles bool, progress func
 	if name := filepath.Base(backups.Resolved(dir)); backups.Scheduled(name) && n.mayManage("removebackup") != nil {
 		return fmt.Errorf("%w: names like %s are reserved for scheduled backups; choose another", base.ErrInvalid, name)
 	}
+	if n.member != nil && !cryptfs.Encrypts(ctx, n.cfg.Storage.Keys) {
+		if err := n.backupKeys.AllowPlaintext(ctx); err != nil {
+			return fmt.Errorf("the backup would not be encrypted: %w", err)
+		}
+	}
 	keys, lacking, awaited := n.backupKeys.ForNewBackup(ctx)
 	from, done, err := n.lendSnapshot(ctx)
 	if err != nil {

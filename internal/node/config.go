@@ -73,6 +73,9 @@ type ClusterConfig struct {
 
 	DeadNodeGrace time.Duration
 	Asked         base.ClusterSettings // the options that were set, see cluster.Config
+	// Chosen and LimitsInferred are as in cluster.Protections.
+	Chosen         base.Requirements
+	LimitsInferred bool
 
 	// Raft has the resolved limits of replication, such as MaxClockOffset and SnapshotBytesPerSecond.
 	// The node fills in the directory, the network and the callbacks.

@@ -99,6 +99,7 @@ func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Iden
 	cfg.ExpectInferred, cfg.Transient, cfg.NoReplicas = cc.ExpectInferred, cc.Transient, cc.NoReplicas
 	cfg.HoldFormat, cfg.HeldFormat = n.cfg.Storage.HoldFormat, n.cfg.Storage.HeldFormat
 	cfg.CertifiedSince, cfg.Started, cfg.Labels = m.peers.CertifiedSince, n.startTime(), n.currentLabels
+	cfg.Protections = n.cfg.protections(ctx)
 	if cfg.Network == nil {
 		port := mux.Config{Listen: cc.Addr, VerifyPeer: m.peers.Verify, ServerName: cc.ServerName, Insecure: cc.Insecure, Logger: n.cfg.Logger}
 		if n.credentials != nil {
@@ -113,10 +114,14 @@ func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Iden
 		}
 		n.credentials.SetAddress(cfg.Address)
 	}
-	if m.cluster, err = cluster.Open(ctx, cfg); err == nil {
-		m.peers.Joined(m.cluster, n.cfg.Logger)
+	if m.cluster, err = cluster.Open(ctx, cfg); err != nil {
+		return err
 	}
-	return err
+	m.peers.Joined(m.cluster, n.cfg.Logger)
+	if cc.NoReplicas {
+		n.cfg.Limits = m.cluster.TakeLimits(n.cfg.Limits)
+	}
+	return nil
 }
 
 // openReplicas opens the shards of a node of a cluster, of which it has no replicas
@@ -190,5 +195,6 @@ func (n *Node) startMember(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, foundersTimeout)
 	defer cancel()
 	c.FinishRaise(ctx)
+	c.DeclareAsFounder(ctx)
 	return nil
 }

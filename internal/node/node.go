@@ -408,6 +408,11 @@ func (n *Node) auditable(ctx context.Context) error {
 			return err
 		}
 	}
+	if n.member != nil {
+		if err := n.member.cluster.CheckAudit(); err != nil {
+			return err
+		}
+	}
 	return alive(ctx)
 }
 

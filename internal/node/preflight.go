@@ -61,6 +61,11 @@ func preflight(ctx context.Context, cfg Config, calls *outside.Group) []base.Obs
 	if err == nil && cfg.Cluster != nil && dir.Identity.ClusterID != "" {
 		member := cluster.Config{MemberOf: dir.Identity.ClusterID, Name: cfg.Cluster.Name, Files: files}
 		p.note("Cluster.Name", p.try(func() error { return cluster.CheckMembership(member) }))
+		p.note("Security", p.try(func() error {
+			weaker := member
+			weaker.Protections = cfg.protections(ctx)
+			return cluster.CheckProtections(weaker, dir.Identity.NodeID)
+		}))
 	}
 	return p.obstacles
 }

@@ -14,11 +14,12 @@ const (
 // lookRequests raises an alert if the count limit cuts a configured retention short. The default retention is only a
 // best effort, and a few thousand writes per second exceed it.
 func (n *Node) lookRequests() {
-	drop := n.host.LastRequestDrop()
-	if !n.cfg.Requests.Configured || drop == nil || time.Since(drop.At) > requestAlertTime {
+	drop, limits := n.host.LastRequestDrop(), n.requestOptions()
+	configured := n.cfg.Requests.Configured || limits.Retention > n.cfg.Requests.Retention // here or on another node
+	if !configured || drop == nil || time.Since(drop.At) > requestAlertTime {
 		n.metrics.Clear(alertRequests)
 		return
 	}
 	n.metrics.Raise(alertRequests, fmt.Sprintf("shard %d reached its limit of %d request IDs and dropped some after %v instead of %v, "+
-		"so a later retry is applied again", drop.Shard, n.cfg.Requests.MaxPerShard, drop.Age.Round(time.Second), n.cfg.Requests.Retention))
+		"so a later retry is applied again", drop.Shard, limits.PerShard, drop.Age.Round(time.Second), limits.Retention))
 }

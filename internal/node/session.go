@@ -398,9 +398,9 @@ func rightFor(op string) access.Access {
 	case "backup", "verifybackup", "archivebase":
 		return access.MayOperate | access.MayBackup
 	case "flush", "compact", "compare", "removebackup", "rekeybackup", "changesettings", "seteviction", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove", "transferleader",
-		"finalizeupgrade", "demote", "promote", "suspendmaxlag", "resumemaxlag":
+		"finalizeupgrade", "demote", "promote", "suspendmaxlag", "resumemaxlag", opSetRequirements:
 		return access.MayOperate
-	case "putrole", "deleterole", "createtoken", "revoketoken", "rotatekeys":
+	case "putrole", "deleterole", "createtoken", "revoketoken", "rotatekeys", opSetProtection:
 		return access.MaySecure
 	case "roles", "tokens", "keys", "auditverify":
 		return access.MaySecure | access.MayAudit

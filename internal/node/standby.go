@@ -82,7 +82,7 @@ func (n *Node) openSite() (err error) {
 func (n *Node) settings() standby.Settings {
 	return standby.Settings{
 		Delay:     n.cfg.Standby.Delay,
-		Requests:  base.RequestLimits{Retention: n.cfg.Requests.Retention, PerShard: n.cfg.Requests.MaxPerShard},
+		Requests:  n.requestOptions(),
 		MaxLag:    n.cfg.Standby.MaxLag,
 		Bounded:   n.site.StoredMaxLag() > 0,
 		HasStores: n.cfg.Archive.Store != nil || n.cfg.Standby.Paired(),

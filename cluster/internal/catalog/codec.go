@@ -17,6 +17,8 @@ const (
 	rejoinedRecordVersion = 2
 	// kindRecordVersion is that of a node that is not Durable, which only a cluster of base.Format060 has.
 	kindRecordVersion = 3
+	// declaredRecordVersion is that of a node with Protections, which only a cluster of base.Format070 has.
+	declaredRecordVersion = 4
 )
 
 func encodeSettings(s *Settings) []byte {
@@ -41,6 +43,8 @@ func decodeSettings(buf []byte) (Settings, error) {
 func encodeNode(n *NodeRecord) []byte {
 	buf := []byte{recordVersion}
 	switch {
+	case n.Protections.declared:
+		buf = n.Protections.Append(wire.AppendUvarint([]byte{declaredRecordVersion, byte(n.Kind)}, microseconds(n.WasRemoved)))
 	case n.Kind != Durable:
 		buf = wire.AppendUvarint([]byte{kindRecordVersion, byte(n.Kind)}, microseconds(n.WasRemoved))
 	case !n.WasRemoved.IsZero():
@@ -57,10 +61,13 @@ func encodeNode(n *NodeRecord) []byte {
 }
 
 func decodeNode(buf []byte) (NodeRecord, error) {
-	return decode("node record", buf, kindRecordVersion, (*NodeRecord).fault, func(r *wire.Reader) NodeRecord {
+	return decode("node record", buf, declaredRecordVersion, (*NodeRecord).fault, func(r *wire.Reader) NodeRecord {
 		var wasRemoved time.Time
 		var kind NodeKind
+		var protections Protections
 		switch buf[0] {
+		case declaredRecordVersion:
+			kind, wasRemoved, protections = NodeKind(r.Byte()), readTime(r), ReadProtections(r)
 		case kindRecordVersion:
 			if kind, wasRemoved = NodeKind(r.Byte()), readTime(r); kind == Durable {
 				r.Fail("a durable node in format %d", kindRecordVersion)
@@ -71,7 +78,7 @@ func decodeNode(buf []byte) (NodeRecord, error) {
 			}
 		}
 		return NodeRecord{
-			Kind: kind, WasRemoved: wasRemoved, ID: r.String(MaxIDBytes), Directory: r.String(directoryDigits),
+			Kind: kind, WasRemoved: wasRemoved, Protections: protections, ID: r.String(MaxIDBytes), Directory: r.String(directoryDigits),
 			Addr: r.String(MaxAddrBytes), Zone: r.String(MaxZoneBytes), State: NodeState(r.Byte()),
 			Joined: readTime(r), Changed: readTime(r), Past: wire.ReadList(r, MaxPast, 1+directoryDigits, readDirectory),
 		}

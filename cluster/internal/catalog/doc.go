@@ -15,6 +15,7 @@
 //	("shard", "%05d")       GroupRecord, by the number of the group, the catalog's included
 //	("move", "")            Move
 //	("options", "")         Options
+//	("requirements", "")    what the cluster enforces on every node
 //	("boot", <directory>)   the newest boot number of a member's directory
 //	("forgotten", "")       written whenever transient nodes are forgotten
 //	("placement", "")       the epoch of the last change that concerned more than nodes without replicas

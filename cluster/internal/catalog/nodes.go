@@ -16,6 +16,8 @@ type Joining struct {
 	Addr      string
 	Zone      string
 	Kind      NodeKind // that it asks for, see KindFor
+	// Protections are those that it declares, see ProtectionsFor.
+	Protections Protections
 	// PreviousAlive says that the directory which the cluster knows for this id is
 	// in use by a running process.
 	PreviousAlive bool
@@ -33,6 +35,7 @@ type Joining struct {
 //   - the directory belongs to another node,
 //   - the directory is one that this node was removed with or had before,
 //   - a node without replicas asks for the id of a member,
+//   - a node that is not listed with its directory lacks a required protection,
 //   - there are MaxNodes participants, or MaxReplicaless of its kind,
 //
 // and base.ErrUnavailable if there is no cluster yet.
@@ -41,7 +44,7 @@ func (s *State) Join(j Joining, now time.Time) ([]base.Write, error) {
 		return nil, err
 	}
 	next := NodeRecord{ID: j.ID, Directory: j.Directory, Addr: j.Addr, Zone: j.Zone, State: Active, Joined: roundTime(now), Changed: roundTime(now)}
-	next.Kind = s.KindFor(j.Kind)
+	next.Kind, next.Protections = s.KindFor(j.Kind), s.ProtectionsFor(j.Protections)
 	if f := next.fault(); f != "" {
 		return nil, invalid("%s", f)
 	}
@@ -56,17 +59,20 @@ func (s *State) Join(j Joining, now time.Time) ([]base.Write, error) {
 	case replicaless && have.Member():
 		return nil, invalid("node %q may hold replicas, so its id cannot be used with NoReplicas; remove that node first, or use another id", j.ID)
 	case have.Participates() && have.Directory == j.Directory:
-		if have.Addr == j.Addr && have.Zone == j.Zone && have.Kind == next.Kind {
+		if have.Addr == j.Addr && have.Zone == j.Zone && have.Kind == next.Kind && have.Protections == next.Protections {
 			return nil, nil
 		}
-		have.Addr, have.Zone, have.Kind = j.Addr, j.Zone, next.Kind
-		return s.change().node(have).done(), nil
+		have.Addr, have.Zone, have.Kind, have.Protections = j.Addr, j.Zone, next.Kind, next.Protections
+		return s.change().register(have).done(), nil
 	case have.Participates():
 		next.Joined = have.Joined // but not State: there is nothing left to drain
 	case len(s.Participants()) >= MaxNodes:
 		return nil, invalid("the cluster has reached the limit of %d nodes", MaxNodes)
 	case replicaless && len(s.Replicaless()) >= MaxReplicaless:
 		return nil, invalid("the cluster has reached the limit of %d nodes without replicas; use the client for further processes", MaxReplicaless)
+	}
+	if err := s.CheckProtections(j.ID, j.Kind, j.Protections); err != nil {
+		return nil, err
 	}
 	if known {
 		past := append(slices.Clone(have.Past), have.Directory)
@@ -76,9 +82,9 @@ func (s *State) Join(j Joining, now time.Time) ([]base.Write, error) {
 		next.WasRemoved = have.LastRemoval()
 	}
 	if replicaless {
-		return s.change().node(next).keepPlacement().done(), nil
+		return s.change().register(next).keepPlacement().done(), nil
 	}
-	return s.change().node(next).done(), nil
+	return s.change().register(next).done(), nil
 }
 
 // checkDirectoryFree checks that the directory may be that of the node.

@@ -81,6 +81,8 @@ type NodeRecord struct {
 	Past       []string  // directories it had before, the oldest first
 	WasRemoved time.Time // the last removal before it joined again; zero if there was none
 	Kind       NodeKind
+
+	Protections Protections
 }
 
 // LastRemoval returns when the node was last removed; zero if never.

@@ -47,6 +47,8 @@ func TestGolden(t *testing.T) {
 	testkit.Golden(t, "node_v1", encodeNode(&n))
 	testkit.Golden(t, "node_v2", encodeNode(rejoinedNode()))
 	testkit.Golden(t, "node_v3", encodeNode(transientNode()))
+	testkit.Golden(t, "node_v4", encodeNode(declaredNode()))
+	testkit.Golden(t, "requirements_v1", encodeRequirements(sampleRequirements()))
 	testkit.Golden(t, "placement_v1", encodePlacementEpoch(1_795_000_000_000_000))
 	testkit.Golden(t, "shard_v1", encodeGroup(&r))
 	testkit.Golden(t, "group_v2", encodeGroup(sampleGroup()))
@@ -79,6 +81,8 @@ func decoders() map[string]func([]byte) ([]byte, error) {
 		"shard":     func(b []byte) ([]byte, error) { v, err := decodeGroup(b); return encodeGroup(&v), err },
 		"move":      func(b []byte) ([]byte, error) { v, err := decodeRegrouping(b); return encodeRegrouping(&v), err },
 		"boot":      func(b []byte) ([]byte, error) { v, err := decodeBoot(b); return encodeBoot(v), err },
+		"declared":  func(b []byte) ([]byte, error) { v, err := decodeNode(b); return encodeNode(&v), err },
+		"required":  func(b []byte) ([]byte, error) { v, err := decodeRequirements(b); return encodeRequirements(&v), err },
 		"options":   func(b []byte) ([]byte, error) { v, err := decodeOptions(b); return encodeOptions(&v), err },
 	}
 }
@@ -89,6 +93,7 @@ func samples() map[string][]byte {
 		"settings": encodeSettings(&s), "node": encodeNode(&n), "shard": encodeGroup(&r), "group": encodeGroup(sampleGroup()), "move": encodeRegrouping(sampleRegrouping()), "boot": encodeBoot(1 << 50),
 		"options": encodeOptions(&Options{DeadNodeGrace: time.Hour}), "rejoined": encodeNode(rejoinedNode()),
 		"transient": encodeNode(transientNode()), "placement": encodePlacementEpoch(1 << 50),
+		"declared": encodeNode(declaredNode()), "required": encodeRequirements(sampleRequirements()),
 	}
 }
 
@@ -108,7 +113,7 @@ func TestRecordsRoundTripAndRefuse(t *testing.T) {
 			t.Fatalf("%s with a byte too many: %v", what, err)
 		}
 		newer := bytes.Clone(sample)
-		newer[0] = kindRecordVersion + 1
+		newer[0] = declaredRecordVersion + 1
 		if _, err := decode(newer); !errors.Is(err, base.ErrInvalid) || !strings.Contains(err.Error(), "newer version") {
 			t.Fatalf("newer %s: %v", what, err)
 		}

@@ -27,6 +27,7 @@ type State struct {
 
 	leaderZones    []string
 	placementEpoch base.Version // see PlacementEpoch
+	requirements   requirementsRecord
 }
 
 // Placed is a replica together with its group.
@@ -97,6 +98,9 @@ func (s *State) take(item *base.Item) (err error) {
 	case optionsPrimary:
 		s.options, err = decodeOptions(item.Value)
 		return checkKey(err, item.Key, optionsKey())
+	case requirementsPrimary:
+		s.requirements, err = decodeRequirements(item.Value)
+		return checkKey(err, item.Key, requirementsKey())
 	case evictionPrimary:
 		s.eviction, err = decodeEviction(item.Value)
 		return checkKey(err, item.Key, evictionKey())

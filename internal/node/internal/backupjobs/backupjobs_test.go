@@ -55,6 +55,8 @@ type fakeCluster struct {
 
 func (*fakeCluster) Members() []string                             { return []string{"a", "b"} }
 func (c *fakeCluster) LeadsCatalog() bool                          { return c.leads }
+func (c *fakeCluster) KnownRequirements() base.Requirements        { return base.Requirements{} }
+func (c *fakeCluster) NobodyEncrypts() bool                        { return false }
 func (c *fakeCluster) AskForKeys(context.Context) []cluster.Answer { return c.answers }
 func (c *fakeCluster) LastBackups(context.Context, bool) []int64   { return []int64{c.last.Unix()} }
 func (*fakeCluster) Verify(context.Context, string) error          { return nil }

@@ -35,6 +35,9 @@ type Env struct {
 type Cluster interface {
 	Members() []string
 	LeadsCatalog() bool
+	KnownRequirements() base.Requirements
+	// NobodyEncrypts reports whether all members have recorded that they store their data in plain text.
+	NobodyEncrypts() bool
 	// AskForKeys returns the result of [Keys.Answer] on every member, including this node.
 	AskForKeys(ctx context.Context) []cluster.Answer
 }

@@ -154,10 +154,15 @@ func decodeBackupKey(a cluster.Answer) (key *backupKey, problem string) {
 	return answer.Key, ""
 }
 
-// AllowPlaintext returns ErrInvalid if another node encrypts its data, and ErrUnavailable if too few nodes respond.
+// AllowPlaintext returns ErrInvalid if the cluster requires encryption or another node encrypts its data, and ErrUnavailable if too
+// few nodes respond to tell.
 func (k *Keys) AllowPlaintext(ctx context.Context) error {
 	if k.Cluster == nil {
 		return nil
+	}
+	if k.Cluster.KnownRequirements().Encryption {
+		return fmt.Errorf("%w: the cluster requires encryption, but this node has no master key; use another node, "+
+			"or restart this one with --key-file or Encryption.Keys", base.ErrInvalid)
 	}
 	answers, silent := k.Cluster.AskForKeys(ctx), 0
 	for _, a := range answers {
@@ -171,7 +176,7 @@ func (k *Keys) AllowPlaintext(ctx context.Context) error {
 			return fmt.Errorf("%w: node %s encrypts its data, but this node has no master key; restart it with --key-file or Encryption.Keys", base.ErrInvalid, a.Node)
 		}
 	}
-	if 2*silent >= len(answers) {
+	if 2*silent >= len(answers) && !k.Cluster.NobodyEncrypts() {
 		return fmt.Errorf("%w: too few nodes respond to tell whether the cluster is encrypted", base.ErrUnavailable)
 	}
 	return nil
