@@ -41,6 +41,7 @@ func TestReleasedCollectionsAreImported(t *testing.T) {
 	t.Parallel()
 	server := servertest.Standalone(t, servertest.Binary(t, "server"), t.TempDir(), "--redis-port=0")
 	cachectl(t, "--server", server.API(), "import", "testdata/collections-0.3.0.jsonl").want(t, exitOK, "imported 9 rows")
+	cachectl(t, "--server", server.API(), "import", "testdata/streams-0.6.0.jsonl").want(t, exitOK, "imported 2 rows")
 	redis := servertest.DialRedis(t, server.Redis())
 	for _, step := range [][2]string{
 		{"LRANGE list 0 -1", `["a" "b" "a"]`},
@@ -51,6 +52,9 @@ func TestReleasedCollectionsAreImported(t *testing.T) {
 		{"GET string", `"3"`},
 		{"LLEN large", "120"},
 		{"LINDEX large 66", fmt.Sprintf(`"element-%040d"`, 67)},
+		{"SELECT 4", "+OK"},
+		{"XRANGE stream - +", `[["1-1" ["a" "1" "b" "2"]] ["1-2" ["a" "3"]]]`},
+		{"XADD empty 9-* a 1", `"9-10"`},
 	} {
 		if got := redis.Do(strings.Fields(step[0])...); got != step[1] {
 			t.Errorf("%s: got %s, want %s", step[0], got, step[1])

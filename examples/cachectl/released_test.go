@@ -150,6 +150,8 @@ func TestReleasedFlags(t *testing.T) {
 		"standby drill key-command= key-file= max-lag=1s s3-ca= s3-endpoint= s3-path-style s3-region= standby-s3-endpoint= target= target-token-file=",
 		// Since 0.5.0.
 		"can-stop permanently",
+		// Since 0.6.0.
+		"certs shared", "tables",
 	} {
 		for _, dashes := range []string{"-", "--"} {
 			words := strings.Fields(line)

@@ -14,12 +14,12 @@ const releasedCommands = `
 	dc.mget dc.outcome dc.put dc.scan decr decrby del discard echo eval eval_ro evalsha evalsha_ro exec exists expire
 	expireat expiretime flushall flushdb get getdel getex getrange getset hdel hello hexists hget hgetall hincrby
 	hincrbyfloat hkeys hlen hmget hmset hscan hset hsetnx hstrlen hvals incr incrby incrbyfloat info keys lindex linsert
-	llen lmove lpop lpos lpush lpushx lrange lrem lset ltrim mget mset msetnx multi persist pexpire pexpireat pexpiretime
-	ping psetex psubscribe pttl publish pubsub punsubscribe quit rename renamenx reset role rpop rpoplpush rpush rpushx
-	sadd scan scard script sdiff sdiffstore select set setex setnx sinter sinterstore sismember smembers smismember smove
-	spop srandmember srem sscan strlen subscribe sunion sunionstore time ttl type unlink unsubscribe unwatch wait watch
-	zadd zcard zcount zincrby zmscore zpopmax zpopmin zrange zrangebyscore zrank zrem zremrangebyrank zremrangebyscore
-	zrevrange zrevrangebyscore zrevrank zscan zscore`
+	llen lmove lpop lpos lpush lpushx lrange lrem lset ltrim memory mget mset msetnx multi persist pexpire pexpireat
+	pexpiretime ping psetex psubscribe pttl publish pubsub punsubscribe quit rename renamenx reset role rpop rpoplpush
+	rpush rpushx sadd scan scard script sdiff sdiffstore select set setex setnx sinter sinterstore sismember smembers
+	smismember smove spop srandmember srem sscan strlen subscribe sunion sunionstore time ttl type unlink unsubscribe
+	unwatch wait watch xadd xdel xlen xrange xread xrevrange xtrim zadd zcard zcount zincrby zmscore zpopmax zpopmin
+	zrange zrangebyscore zrank zrem zremrangebyrank zremrangebyscore zrevrange zrevrangebyscore zrevrank zscan zscore`
 
 func TestReleasedCommands(t *testing.T) {
 	s := start(t, Options{})

@@ -66,6 +66,12 @@ func redisCollectionShapes() (shapes []shape) {
 	return append(shapes,
 		shape{name: "shared queue", call: steps(anyAnswer+"LPUSH @jobs $c.$n", "RPOP @jobs"), unordered: true},
 		shape{name: "blocking pop", call: steps("other BRPOP @$c 20\nLPUSH @$c #16")},
+		shape{name: "capped stream", call: steps("XADD @$c MAXLEN 300 $n-1 field #64"), check: steps("XRANGE @0 - +")},
+		shape{
+			name:  "read of a stream of 300",
+			setup: steps(repeated(300, "XADD @$c $i-1 field #16", "\n")),
+			call:  steps("XREAD COUNT 100 STREAMS @$c 100-1"),
+		},
 	)
 }
 

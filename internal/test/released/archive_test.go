@@ -25,6 +25,7 @@ const continuousDir = "testdata/continuous"
 // archivedFormats has the cluster format of each archive in continuousDir.
 var archivedFormats = map[string]int{
 	"format-1": 4, "057db2ad": 4, "format-2": 5, "518fec5f": 5, "format-3": 6, "4a7488ec": 6, "format-4": 7, "f1b3188b": 7, "format-5": 8,
+	"23d6bb0d": 8, "format-6": 9,
 }
 
 // earlierFile holds the restore target whose items are in earlier.json.
@@ -59,6 +60,7 @@ func writeContinuousBackup(t *testing.T, to string) {
 	}
 	c := open(t, to, o.Dir)
 	fill(t, c)
+	fillTablesAndStreams(t, c)
 	must(c.Put(ctx, cache.K("only", "in the base"), []byte("x")))
 	must(nil, c.Close())
 
@@ -85,6 +87,7 @@ func writeContinuousBackup(t *testing.T, to string) {
 		}
 	}
 	fill(t, c)
+	fillTable(t, c)
 	earlier, err := c.Put(ctx, cache.K("step", ""), []byte("1"))
 	must(nil, err)
 	save(t, to, "earlier", read(t, c))

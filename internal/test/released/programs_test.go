@@ -17,6 +17,8 @@ func TestReleasedFlagsOfExamples(t *testing.T) {
 		"bank":        `accounts archive for merchant nodes processes read-leases report shards`,
 		"quickstart":  `dir`,
 		"readthrough": `for`,
+		"payments": `api cluster dir drain-delay expect leave-timeout no-replicas node-id peers probes tls-ca tls-cert tls-key
+			tls-server-name transient zone`,
 		"loadgen": `accounts aged all-call arrivals beside clients cpuprofile dir dist for json key-bytes keys leader mix nodes
 			plain-ids rate read-leases relaxed repeat rf shards timeout tls topology value-bytes warehouses warmup workload`,
 		"loadgen scale": `accounts aged arrivals clients cpu dir dist for json key-bytes keys mix nodes only plain-ids rate

@@ -84,3 +84,42 @@ func checkRedis(t *testing.T, c *cache.Cache, database string) {
 		want(all[0], "LMOVE", "large-list", "new-list", "LEFT", "RIGHT")
 	})
 }
+
+// trimmedEntries is the number of entries that fillStreams removes from the start of the large stream.
+const trimmedEntries = 10
+
+// fillStreams writes a small stream, one with pages, and an empty one that remembers its last ID.
+func fillStreams(t *testing.T, c *cache.Cache) {
+	t.Helper()
+	withRedis(t, c, func(want func(string, ...string)) {
+		want(`"1-1"`, "XADD", "stream", "1-1", "a", "1", "b", "2")
+		want(`"1-2"`, "XADD", "stream", "1-*", "a", "3")
+		want(`"9-9"`, "XADD", "empty-stream", "9-9", "a", "1")
+		want("1", "XDEL", "empty-stream", "9-9")
+		// One transaction keeps the logs in the golden data small.
+		const addEach = `for i, value in ipairs(ARGV) do redis.call("xadd", KEYS[1], i .. "-0", "field", value) end return #ARGV`
+		large := []string{"EVAL", addEach, "1", "large-stream"}
+		for i := range largeElements {
+			large = append(large, element(i))
+		}
+		want(strconv.Itoa(largeElements), large...)
+		want(strconv.Itoa(trimmedEntries), "XTRIM", "large-stream", "MAXLEN", strconv.Itoa(largeElements-trimmedEntries))
+	})
+}
+
+// checkStreams reads what fillStreams wrote, and adds and removes an entry.
+func checkStreams(t *testing.T, c *cache.Cache) {
+	t.Helper()
+	var large []string
+	for i := trimmedEntries; i < largeElements; i++ {
+		large = append(large, fmt.Sprintf(`["%d-0" ["field" %q]]`, i+1, element(i)))
+	}
+	withRedis(t, c, func(want func(string, ...string)) {
+		want(`[["1-1" ["a" "1" "b" "2"]] ["1-2" ["a" "3"]]]`, "XRANGE", "stream", "-", "+")
+		want("["+strings.Join(large, " ")+"]", "XRANGE", "large-stream", "-", "+")
+		want("0", "XLEN", "empty-stream")
+		want("-ERR The ID specified in XADD is equal or smaller than the target stream top item", "XADD", "empty-stream", "9-9", "a", "1")
+		const addAndRemove = `return redis.call("xdel", KEYS[1], redis.call("xadd", KEYS[1], "*", "a", "1"))`
+		want("1", "EVAL", addAndRemove, "1", "large-stream")
+	})
+}

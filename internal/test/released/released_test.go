@@ -221,6 +221,7 @@ func writeArchives(t *testing.T, to string) {
 	o.Eviction = savedRules
 	solo := cachetest.Open(t, o)
 	fill(t, solo)
+	fillTablesAndStreams(t, solo)
 	save(t, to, "solo", read(t, solo))
 	pack(t, filepath.Join(dir, "solo"), filepath.Join(to, "solo-crashed.tar.gz"))
 	for _, err := range solo.Admin().Backup(testkit.Context(t), filepath.Join(dir, "backup")) {
@@ -237,6 +238,7 @@ func writeArchives(t *testing.T, to string) {
 	three := filepath.Join(dir, "cluster")
 	nodes := openCluster(t, to, three)
 	fill(t, nodes[1])
+	fillTablesAndStreams(t, nodes[1])
 	fillLog(t, nodes[1])
 	save(t, to, "cluster", read(t, nodes[0]))
 	pack(t, three, filepath.Join(to, "cluster-crashed.tar.gz"))
@@ -357,6 +359,7 @@ func compare(t *testing.T, release, name string, c *cache.Cache) {
 	if version, err := c.Put(ctx, cache.K("new", "key"), []byte("v")); err != nil || version <= newest {
 		t.Errorf("a put gives version %d after %d: %v", version, newest, err)
 	}
+	checkTablesAndStreams(t, c)
 }
 
 // format returns the format of the data directory of a node by itself.
@@ -382,8 +385,8 @@ func TestReleasedFormats(t *testing.T) {
 		have[format(t, unpack(t, filepath.Join(release, "solo-closed.tar.gz")))] = release
 		have[format(t, filepath.Join(unpack(t, filepath.Join(release, "cluster-closed.tar.gz")), "0"))] = release
 	}
-	// The formats up to 0.5.0.
-	want := map[int]bool{1: true, 2: true, 3: true, 4: true, 7: true, 8: true, 15: true, 16: true, 31: true, 32: true, 63: true, 64: true}
+	// The formats up to 0.6.0.
+	want := map[int]bool{1: true, 2: true, 3: true, 4: true, 7: true, 8: true, 15: true, 16: true, 31: true, 32: true, 63: true, 64: true, 127: true, 128: true}
 	for _, release := range have { // some have a key
 		dir := t.TempDir()
 		c := open(t, release, dir)
@@ -413,6 +416,7 @@ func TestReleasedDirectoriesOpen(t *testing.T) {
 				c := open(t, release, dir)
 				compare(t, release, "solo", c)
 				checkFinalization(t, c, stored)
+				checkTablesAndStreams(t, c)
 			})
 		}
 	}

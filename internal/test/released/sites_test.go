@@ -104,6 +104,7 @@ func writeTwoSites(t *testing.T, to string) {
 	must(nil, a.Close())
 
 	fillRedis(t, b, "15")
+	fillTablesAndStreams(t, b)
 	fillLog(t, b)
 	last, err := b.Put(ctx, cache.K("step", ""), nil)
 	must(nil, err)
@@ -140,6 +141,7 @@ func TestReleasedSitesSwitchOver(t *testing.T) {
 		checkLog(t, a)
 		awaitCopy(t, a, b)
 		checkFinalization(t, a, stored)
+		checkTablesAndStreams(t, a)
 		awaitCopy(t, a, b)
 		checkFinalization(t, b, stored)
 		awaitCopy(t, a, b)

@@ -3069,4 +3069,102 @@ var (
 	_                                                                   = storage.Inspection{Found: *new(bool)}
 	_ func(*storage.Inspection) error                                   = (*storage.Inspection).CheckAlone
 	_ func(*storage.Inspection, context.Context) (storage.Files, error) = (*storage.Inspection).Unlock
+
+	// New in 23d6bb0d.
+
+	_ func(*cache.Admin, context.Context) ([]cache.TableInfo, error) = (*cache.Admin).Tables
+	_                                                                = cache.AlertOptions{CertificateExpiry: *new(time.Duration)}
+	_ func(*cache.Cache, cache.Key) int                              = (*cache.Cache).GroupOf
+	_ func() cache.IndexOption                                       = cache.CheckOnly
+	_                                                                = cache.ClusterOptions{Transient: *new(bool)}
+	_                                                                = cache.ClusterOptions{NoReplicas: *new(bool)}
+	_ *cache.DuplicateError
+	_ = cache.DuplicateError{Table: *new(string)}
+	_ = cache.DuplicateError{Index: *new(string)}
+	_ = cache.DuplicateError{Key: *new(cache.Key)}
+	_ = cache.DuplicateError{Other: *new(cache.Key)}
+	_ map[cache.DuplicateError]bool
+	_ func(*cache.DuplicateError) string = (*cache.DuplicateError).Error
+	_ func(*cache.DuplicateError) error  = (*cache.DuplicateError).Unwrap
+	_ error                              = cache.ErrDuplicate
+	_ error                              = cache.ErrIndexNotReady
+	_ error                              = cache.ErrSchemaMismatch
+	_ *cache.Index[string]
+	_ cache.IndexState = cache.IndexBuilding
+	_ cache.IndexState = cache.IndexDropping
+	_ *cache.IndexInfo
+	_ = cache.IndexInfo{Name: *new(string)}
+	_ = cache.IndexInfo{Unique: *new(bool)}
+	_ = cache.IndexInfo{State: *new(cache.IndexState)}
+	_ = cache.IndexInfo{BuiltRows: *new(int64)}
+	_ map[cache.IndexInfo]bool
+	_ *cache.IndexOption
+	_ *cache.IndexProgress
+	_ = cache.IndexProgress{Rows: *new(int64)}
+	_ = cache.IndexProgress{Entries: *new(int64)}
+	_ = cache.IndexProgress{Added: *new(int64)}
+	_ = cache.IndexProgress{Removed: *new(int64)}
+	_ map[cache.IndexProgress]bool
+	_ cache.IndexState = cache.IndexReady
+	_ *cache.IndexState
+	_ *cache.IndexedTable[string]
+	_ map[cache.IndexedTable[string]]bool
+	_ func(*cache.IndexedTable[string], context.Context, ...cache.IndexOption) error                                                                         = (*cache.IndexedTable[string]).Build
+	_ func(*cache.IndexedTable[string], context.Context, cache.Key, ...cache.WriteOption) (cache.Version, error)                                             = (*cache.IndexedTable[string]).Delete
+	_ func(*cache.IndexedTable[string], context.Context, string) error                                                                                       = (*cache.IndexedTable[string]).Drop
+	_ func(*cache.IndexedTable[string], context.Context) error                                                                                               = (*cache.IndexedTable[string]).DropAll
+	_ func(*cache.IndexedTable[string], context.Context, cache.OrderedIndex[string], cache.Range, ...cache.ReadOption) iter.Seq2[cache.Match[string], error] = (*cache.IndexedTable[string]).Find
+	_ func(*cache.IndexedTable[string], context.Context, cache.Key, ...cache.ReadOption) (cache.Entry[string], error)                                        = (*cache.IndexedTable[string]).Get
+	_ func(*cache.IndexedTable[string], *cache.Tx) *cache.IndexedTable[string]                                                                               = (*cache.IndexedTable[string]).In
+	_ func(*cache.IndexedTable[string], context.Context, cache.UniqueIndex[string], string, ...cache.ReadOption) (cache.Entry[string], error)                = (*cache.IndexedTable[string]).Lookup
+	_ func(*cache.IndexedTable[string], context.Context, []cache.Key, ...cache.ReadOption) ([]cache.Entry[string], error)                                    = (*cache.IndexedTable[string]).MultiGet
+	_ func(*cache.IndexedTable[string], context.Context, cache.Key, string, ...cache.WriteOption) (cache.Version, error)                                     = (*cache.IndexedTable[string]).Put
+	_ func(*cache.IndexedTable[string], context.Context, cache.Range, ...cache.ReadOption) iter.Seq2[cache.Entry[string], error]                             = (*cache.IndexedTable[string]).RangeScan
+	_ func(*cache.IndexedTable[string], context.Context, ...cache.IndexOption) (cache.RepairReport, error)                                                   = (*cache.IndexedTable[string]).Repair
+	_ func(*cache.IndexedTable[string], context.Context, cache.Key, func(e *cache.Entry[string]) error, ...cache.TxOption) (cache.Version, error)            = (*cache.IndexedTable[string]).Update
+	_ func(*cache.IndexedTable[string], context.Context, cache.Range, ...cache.ReadOption) iter.Seq2[cache.EntryEvent[string], error]                        = (*cache.IndexedTable[string]).Watch
+	_ *cache.Match[string]
+	_ = cache.Match[string]{Entry: *new(cache.Entry[string])}
+	_ = cache.Match[string]{IndexKey: *new(cache.Key)}
+	_ map[cache.Match[string]]bool
+	_ func(*cache.Match[string]) string                                                     = (*cache.Match[string]).Cursor
+	_ func(*cache.Match[string]) bool                                                       = (*cache.Match[string]).Exists
+	_                                                                                       = cache.Member{NoReplicas: *new(bool)}
+	_ func(s cache.Store, schema cache.Schema[string]) (*cache.IndexedTable[string], error) = cache.NewIndexedTable[string]
+	_                                                                                       = cache.NodeInfo{Transient: *new(bool)}
+	_                                                                                       = cache.NodeInfo{NoReplicas: *new(bool)}
+	_                                                                                       = cache.NodeReport{NoReplicas: *new(bool)}
+	_ func(fn func(cache.IndexProgress)) cache.IndexOption                                  = cache.OnIndexProgress
+	_ *cache.OrderedIndex[string]
+	_                                       = cache.OrderedIndex[string]{Name: *new(string)}
+	_                                       = cache.OrderedIndex[string]{Keys: *new(func(string) []cache.Key)}
+	_ func(share float64) cache.IndexOption = cache.Pace
+	_ *cache.RepairReport
+	_                          = cache.RepairReport{IndexProgress: *new(cache.IndexProgress)}
+	_                          = cache.RepairReport{Unindexed: *new(int64)}
+	_                          = cache.RepairReport{Problems: *new([]error)}
+	_ func() cache.IndexOption = cache.Resume
+	_ *cache.Schema[string]
+	_ = cache.Schema[string]{Name: *new(string)}
+	_ = cache.Schema[string]{PrimaryPrefix: *new(string)}
+	_ = cache.Schema[string]{SecondaryPrefix: *new(string)}
+	_ = cache.Schema[string]{Codec: *new(cache.Codec[string])}
+	_ = cache.Schema[string]{Indexes: *new([]cache.Index[string])}
+	_ = cache.Stats{ClusterID: *new(string)}
+	_ = cache.StopCheck{RestartUnknown: *new(bool)}
+	_ = cache.StorageStats{ScanCacheBytes: *new(int64)}
+	_ = cache.StorageStats{ScanCacheHits: *new(int64)}
+	_ = cache.StorageStats{ScanCacheMisses: *new(int64)}
+	_ = cache.TLSOptions{ServerName: *new(string)}
+	_ *cache.TableInfo
+	_ = cache.TableInfo{Name: *new(string)}
+	_ = cache.TableInfo{PrimaryPrefix: *new(string)}
+	_ = cache.TableInfo{SecondaryPrefix: *new(string)}
+	_ = cache.TableInfo{Indexes: *new([]cache.IndexInfo)}
+	_ = cache.TableInfo{Error: *new(string)}
+	_ = cache.TablePrefix
+	_ *cache.UniqueIndex[string]
+	_                                                                      = cache.UniqueIndex[string]{Name: *new(string)}
+	_                                                                      = cache.UniqueIndex[string]{Values: *new(func(string) []string)}
+	_ func(*security.DevCA, string, ...string) (security.CertFiles, error) = (*security.DevCA).IssueShared
 )
