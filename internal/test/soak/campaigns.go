@@ -228,6 +228,7 @@ func managementCampaigns() []campaign {
 		rows: []row{
 			{name: "fixed", kind: withHangs, pkg: harness, pattern: tests("SlowDisks", "SlowDisksKeepTheirLeaders", "UnsteadyDisks")},
 			{name: "random", kind: withHangs, pkg: harness, pattern: tests("SlowDisksAtRandom"), flags: "-slowrounds 40"},
+			{name: "sudden", kind: withHangs, pkg: harness, pattern: tests("SuddenSlowDisks", "FailedLeaderIsNotTakenForSlow"), flags: "-suddenepisodes 25"},
 			{name: "servers", pkg: "internal/test/endtoend", pattern: tests("PaymentsOnSlowDisks")},
 		},
 	}, {

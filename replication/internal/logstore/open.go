@@ -74,8 +74,11 @@ type Config struct {
 	// store. nil is for state machines that sync themselves.
 	Durable func(shard, replica uint64) error
 	// AfterSave is called at the end of each SaveRaftState, also of one without updates, and with no lock of the store held.
-	// It must not block, and may be nil.
+	// It may call Probe, but must not block otherwise. It may be nil.
 	AfterSave func(Save)
+	// OnStall is called once for each SaveRaftState or Probe that is still running after 100 ms, on a goroutine of its own.
+	// It must not block, and may be nil.
+	OnStall func()
 
 	// deadBytes is how much must have died at least to be worth a round of the reclaimer; tests have smaller logs.
 	deadBytes uint64
@@ -98,6 +101,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.AfterSave == nil {
 		c.AfterSave = func(Save) {}
+	}
+	if c.OnStall == nil {
+		c.OnStall = func() {}
 	}
 	c.MemTableBytes = max(min(cmp.Or(c.MemTableBytes, maxMemTableBytes), maxMemTableBytes), minMemTableBytes)
 	c.MemTableBytes = diskio.Stagger(c.MemTableBytes, c.Node)
@@ -149,7 +155,11 @@ func newStore(cfg Config) *Store {
 		Fence: s.fence, WaitForSpace: true, SpaceInterval: spaceInterval, Relieve: func(bool) bool { return cfg.Relieve() },
 	})
 	written := func() int64 { return int64(s.appended.Load()) }
-	s.fs.Pace = diskio.NewLogPace(written, func() bool { return cfg.DiskFull != nil && cfg.DiskFull() })
+	s.fs.Pace = diskio.NewLogPace(written, s.isDiskFull)
+	for i := range s.stalls {
+		s.stalls[i] = time.AfterFunc(slowSync, cfg.OnStall)
+		s.stalls[i].Stop()
+	}
 	s.replicas.byID = make(map[raftio.NodeInfo]*replicaState)
 	s.reclaimer.dirty = make(map[raftio.NodeInfo]uint64)
 	s.reclaimer.next = make(chan struct{})
@@ -157,6 +167,8 @@ func newStore(cfg Config) *Store {
 	s.cache = pebble.NewCache(blockCacheBytes + memTablesInCache*cfg.MemTableBytes)
 	return s
 }
+
+func (s *Store) isDiskFull() bool { return s.cfg.DiskFull != nil && s.cfg.DiskFull() }
 
 // openEngine opens the engine. Without a format file there must be none yet, since that is written last.
 func (s *Store) openEngine() error {

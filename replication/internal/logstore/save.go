@@ -19,28 +19,52 @@ import (
 // durable. An update of only the commit index is usually not
 // written: a replica learns that index again after a restart.
 func (s *Store) SaveRaftState(updates []raftpb.Update, worker uint64) error {
-	began := time.Now()
 	if len(updates) == 0 {
-		s.cfg.AfterSave(Save{Ended: began})
+		s.cfg.AfterSave(Save{Worker: worker, Ended: time.Now()})
 		return nil
 	}
+	save, err := s.timeSave(worker, func() (synced bool, err error) {
+		if len(updates[0].EntriesToSave) > 0 {
+			s.yielder.Yield() // the goroutines that send these entries are ready on this processor, and would wait for the sync
+		}
+		return s.save(updates)
+	})
+	save.Updates = updates
+	s.cfg.AfterSave(save)
+	return err
+}
+
+// Probe measures the disk with a save that syncs but changes nothing. It blocks as SaveRaftState does, and only that worker may
+// call it. It does nothing on a full disk, where a write may wait for space although the node could still serve reads.
+func (s *Store) Probe(worker uint64) Save {
+	save, _ := s.timeSave(worker, func() (synced bool, err error) { // the only error is that of a closed store
+		if s.isDiskFull() {
+			return false, nil
+		}
+		return true, s.write(true, func(b *pebble.Batch) error { return b.LogData(nil, nil) })
+	})
+	return save
+}
+
+// timeSave runs a save of a step worker, and measures it.
+func (s *Store) timeSave(worker uint64, write func() (synced bool, err error)) (Save, error) {
+	save, began := Save{Worker: worker}, time.Now()
 	running := &s.saving[worker%StepWorkers]
 	running.Store(began.UnixNano())
 	defer running.Store(0)
-	if len(updates[0].EntriesToSave) > 0 {
-		s.yielder.Yield() // the goroutines that send these entries are ready on this processor, and would wait for the sync
-	}
-	synced := false
+	stall := s.stalls[worker%StepWorkers]
+	stall.Reset(slowSync)
+	defer stall.Stop()
 	err := s.do("save raft state", func() (err error) {
-		synced, err = s.save(updates)
+		save.Synced, err = write()
 		return err
 	})
-	ended := time.Now()
-	if synced {
-		s.lastSave.Store(int64(ended.Sub(began)))
+	save.Ended = time.Now()
+	save.Took = save.Ended.Sub(began)
+	if save.Synced {
+		s.lastSave.Store(int64(save.Took))
 	}
-	s.cfg.AfterSave(Save{Updates: updates, Ended: ended, Took: ended.Sub(began), Synced: synced})
-	return err
+	return save, err
 }
 
 // While one worker waits for a sync, the other one queues the next. So each save takes two syncs, unless both workers share one.
@@ -59,15 +83,19 @@ func (s *Store) syncGap() time.Duration {
 	return 0
 }
 
-// Save describes a call of SaveRaftState that is about to return.
+// Save describes a call of SaveRaftState or Probe.
 type Save struct {
+	Worker  uint64          // the step worker that made the call
 	Updates []raftpb.Update // lent for the call
 	Ended   time.Time
 	Took    time.Duration
 	Synced  bool
 }
 
-// SavingFor returns how long the oldest running SaveRaftState has taken, or 0.
+// Began returns when the call began.
+func (s Save) Began() time.Time { return s.Ended.Add(-s.Took) }
+
+// SavingFor returns how long the oldest running SaveRaftState or Probe has taken, or 0.
 func (s *Store) SavingFor() (longest time.Duration) {
 	for i := range s.saving {
 		if began := s.saving[i].Load(); began != 0 {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/lni/dragonboat/v4/raftio"
@@ -33,6 +34,7 @@ type Store struct {
 
 	yielder  base.Yielder              // before a sync
 	saving   [StepWorkers]atomic.Int64 // when the running SaveRaftState of each worker began, in Unix nanoseconds, or 0
+	stalls   [StepWorkers]*time.Timer  // call Config.OnStall
 	lastSave atomic.Int64              // the duration of the last SaveRaftState with a sync
 
 	released    chan struct{} // closed by release

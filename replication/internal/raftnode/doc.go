@@ -6,7 +6,7 @@
 //   - Node, replicas.go, members.go: lifecycle, replicas, membership changes.
 //   - StateMachine: the on-disk state machine of a replica, over the store that all shards
 //     share. It must not call Node, since dragonboat would deadlock.
-//   - timeouts.go, timers.go: election timeouts that follow slow disks.
+//   - timeouts.go, timers.go: election timeouts that follow slow disks, and the probe of the disk.
 //   - compaction.go: snapshots and truncation of the raft logs, by size.
 //   - hostFS: the vfs of dragonboat for what it keeps beside the log: flag files, snapshots.
 //   - logRoute: the log messages and panics of dragonboat, routed to the node they are about.

@@ -3,7 +3,10 @@ package raftnode
 import (
 	"sync"
 
+	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/raftpb"
+
+	"github.com/distributedcache/cache/replication/internal/transport"
 )
 
 // messageSender is dragonboat's transport. Send queues a message and does not block.
@@ -35,5 +38,26 @@ func (n *Node) keepLeader(heartbeat *raftpb.Message) {
 	}
 	if _, term := n.Leader(GroupOf(heartbeat.ShardID)); term == heartbeat.Term { // a voter may not know yet who has won
 		n.outbox.sender.Send(raftpb.Message{Type: raftpb.HeartbeatResp, ShardID: heartbeat.ShardID, From: heartbeat.To, To: heartbeat.From, Term: term})
+	}
+}
+
+// announceStall implements logstore.Config.OnStall. It tells the voters of the groups that this node leads why their heartbeats are late.
+// The notice restarts no election timer: a follower only checks whether its own disk is slow too.
+func (n *Node) announceStall() {
+	n.outbox.mu.Lock()
+	defer n.outbox.mu.Unlock()
+	if n.outbox.sender == nil {
+		return
+	}
+	for id, members := range n.memberships.Range { // KnownVoters would wait while a replica starts
+		r := id.(ReplicaID)
+		if leader, _ := n.Leader(r.Group); leader != r.Replica {
+			continue
+		}
+		for voter := range members.(*dragonboat.Membership).Nodes {
+			if voter != r.Replica {
+				n.outbox.sender.Send(transport.StallNotice(RaftID(r.Group), r.Replica, voter))
+			}
+		}
 	}
 }

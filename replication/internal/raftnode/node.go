@@ -116,6 +116,7 @@ func Open(cfg Config) (*Node, error) {
 	}
 	n := &Node{cfg: cfg, fence: diskio.NewFence(), stop: make(chan struct{}), opened: make(chan struct{}), pacer: diskio.NewPacer(snapshotRest)}
 	n.timers.node = n
+	n.timers.timeouts.configured = time.Duration(cfg.ElectionTicks) * cfg.Tick
 	n.logRoute = attachLogger(cfg.Logger, n.handlePanic)
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	if err := n.open(); err != nil {
@@ -240,6 +241,7 @@ func (n *Node) open() (err error) {
 		Dir: LogDir(n.cfg.FS, n.cfg.Dir), FS: n.cfg.FS, Logger: n.cfg.Logger, Fence: n.fence, Node: n.cfg.Node,
 		MemTableBytes: max(n.cfg.LogBytes/4, 1), Durable: n.durable, Relieve: n.cfg.Store.Relieve, Findings: n.cfg.Store.Findings(),
 		DiskFull: func() bool { return n.cfg.Store.Writable() != nil }, AfterSave: n.timers.afterSave,
+		OnStall: n.announceStall,
 	})
 	if err != nil {
 		return err
@@ -254,6 +256,7 @@ func (n *Node) open() (err error) {
 		CheckSpace: n.cfg.Store.Writable, HasSpaceFor: n.cfg.Store.HasSpaceFor, Pacer: n.pacer,
 		Keeps: n.keeps, WithholdsAck: n.withholdsAck, OnHeartbeat: n.keepLeader, OnConnect: n.resumeSending, OnDisconnect: n.replaceLeaders, OnCopyCut: n.emptyCutCopies,
 		Contradicts: n.logs.Contradicts, OnFork: n.onFork, Leases: n.cfg.Leases, ReceiveFrom: receiveFrom, OnTransfer: n.Instruments.noteTransfer,
+		OnStallNotice: n.timers.observeStall,
 	})
 	n.removeFlags()
 	n.removeUnfinishedSnapshots()

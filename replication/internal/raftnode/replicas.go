@@ -217,6 +217,7 @@ func (n *Node) removeReplica(ctx context.Context, r ReplicaID) (err error) {
 	}
 	n.stateMachines.Delete(r)
 	n.memberships.Delete(r)
+	n.timers.forget(r)
 	// dragonboat forgets the members only if the replica was removed from its group, not if the group has ended.
 	n.registry.RemoveShard(RaftID(r.Group))
 	n.transport.Forget(RaftID(r.Group))

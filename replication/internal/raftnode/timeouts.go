@@ -5,6 +5,7 @@ import "time"
 // dragonboat sends no heartbeat and no vote while it saves its log, and its election timeout is fixed. On slow disks, a leader would be
 // deposed during a save, and each candidate would give up before the votes are durable. So a replica's timeout follows the saves of
 // its own node, and a candidate waits longer after each failed election. Replicas with fast disks replace a slow leader as soon as ever.
+// A follower that has saved nothing lately does not know its disk's speed, so it probes the disk when its leader has stalled.
 // Raft's safety does not depend on timeouts.
 const (
 	// slowSave is the duration from which a save is slow. Three such saves fit into an election timeout.
@@ -20,15 +21,31 @@ const (
 	// rememberedSaves is for how many of its own durations a slow save counts after it has ended. That makes timeoutSaves from its
 	// start, and a single stall does not delay a later failover.
 	rememberedSaves = timeoutSaves - 1
+	// overdueSaves is after how many fifths of its timeout a follower probes the disk. It looks once per tick, so with the configured
+	// timeout it probes at the third tick, and has one to spare.
+	overdueSaves = 2
 )
 
 // timeouts decides the election timeouts of a node's replicas. It has no clock and no lock.
 type timeouts struct {
+	configured time.Duration // the shortest timeout
 	// save is the longest of the latest saves, or 0 if these were fast. saved is when the last slow one ended.
 	save  time.Duration
 	saved time.Time
+	// synced is when the last save with a sync ended.
+	synced time.Time
+	// followers has the replicas that know a leader on another node.
+	followers map[ReplicaID]follower
 	// campaigns has the replicas that have asked for votes since they last knew a leader.
 	campaigns map[ReplicaID]campaign
+}
+
+// follower is the latest contact of a replica with its leader.
+type follower struct {
+	worker  uint64    // the step worker of the replica
+	heard   time.Time // when Raft last restarted the replica's election timer
+	probed  bool      // the disk was probed since then
+	stalled time.Time // when the leader last sent a stall notice
 }
 
 // campaign is the latest election in which a replica has asked for votes.
@@ -39,6 +56,9 @@ type campaign struct {
 
 // observeSave takes in a save that has just ended. One without a sync says nothing about the disk, unless it was slow.
 func (t *timeouts) observeSave(now time.Time, took time.Duration, synced bool) {
+	if synced {
+		t.synced = now
+	}
 	switch {
 	case took > hungSave:
 		t.save = 0
@@ -50,6 +70,60 @@ func (t *timeouts) observeSave(now time.Time, took time.Duration, synced bool) {
 	case synced:
 		t.save = 0
 	}
+}
+
+// observeProbe takes in a probe that has just ended. It counts as a save that began when the leader was last heard, so the
+// probe does not extend the wait for a leader that has failed.
+func (t *timeouts) observeProbe(now time.Time, took time.Duration, synced bool, heard time.Time) {
+	before := t.saved
+	t.observeSave(now, took, synced)
+	if took >= slowSave {
+		t.saved = later(before, heard.Add(took))
+	}
+}
+
+// observeContact takes in that a replica has heard from its leader, which is on another node.
+func (t *timeouts) observeContact(now time.Time, r ReplicaID, worker uint64) {
+	if t.followers == nil {
+		t.followers = map[ReplicaID]follower{}
+	}
+	t.followers[r] = follower{worker: worker, heard: now, stalled: t.followers[r].stalled}
+}
+
+// observeStall takes in that a replica's leader is running, but waiting for its disk.
+func (t *timeouts) observeStall(now time.Time, r ReplicaID) {
+	if f, found := t.followers[r]; found {
+		f.stalled = now
+		t.followers[r] = f
+	}
+}
+
+// forgetLeader takes in that a replica follows no other node.
+func (t *timeouts) forgetLeader(r ReplicaID) { delete(t.followers, r) }
+
+// claimProbe reports whether a step worker must probe the disk, and when it last heard from the stalled leaders. Each stall
+// causes at most one probe, and none while other saves measure the disk. A leader that is silent without a notice causes none.
+func (t *timeouts) claimProbe(now time.Time, worker uint64) (heard time.Time, due bool) {
+	fifth := max(t.configured/timeoutSaves, t.slowSave(now))
+	if now.Sub(t.synced) < fifth {
+		return heard, false
+	}
+	for r, f := range t.followers {
+		overdue := now.Sub(f.heard) > overdueSaves*fifth
+		stalled := f.stalled.After(f.heard.Add(-fifth)) // Raft may see the last heartbeat after the notice has arrived
+		if f.worker == worker && overdue && stalled && !f.probed {
+			f.probed = true
+			t.followers[r] = f
+			heard = later(heard, f.heard)
+		}
+	}
+	return heard, !heard.IsZero()
+}
+
+// silence returns for how long a replica has not heard from its leader. found is false unless it follows another node.
+func (t *timeouts) silence(now time.Time, r ReplicaID) (_ time.Duration, found bool) {
+	f, found := t.followers[r]
+	return max(now.Sub(f.heard), 0), found
 }
 
 // slowSave returns how long a save takes at present, or 0 if that is not slow.
@@ -96,3 +170,10 @@ func (t *timeouts) of(now time.Time, r ReplicaID) time.Duration {
 
 // isCalm reports whether all replicas have the configured timeout, until something else is observed.
 func (t *timeouts) isCalm(now time.Time) bool { return t.slowSave(now) == 0 && len(t.campaigns) == 0 }
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}

@@ -71,3 +71,48 @@ func TestFailedElectionsBackOff(t *testing.T) {
 	}
 	campaignAfter(time.Second, 0)
 }
+
+func TestFollowerProbesForAStalledLeader(t *testing.T) {
+	const worker = 1
+	r, heard := ReplicaID{Group: 1, Replica: 2}, time.Unix(1e9, 0)
+	stall := func(all *timeouts) { all.observeStall(heard.Add(100*ms), r) }
+	for _, test := range []struct {
+		name   string
+		events func(*timeouts)
+		after  time.Duration
+		want   bool
+	}{
+		{"stalled leader", stall, 201 * ms, true},
+		{"not yet overdue", stall, 200 * ms, false},
+		{"silent leader", func(*timeouts) {}, 400 * ms, false},
+		{"an earlier stall", func(all *timeouts) { all.observeStall(heard.Add(-time.Second), r) }, 400 * ms, false},
+		{"the notice overtakes a heartbeat", func(all *timeouts) { stall(all); all.observeContact(heard.Add(110*ms), r, worker) }, 400 * ms, true},
+		{"another worker's replica", func(all *timeouts) { stall(all); all.observeContact(heard, r, worker+1) }, 300 * ms, false},
+		{"the disk was just fast", func(all *timeouts) { stall(all); all.observeSave(heard.Add(250*ms), ms, true) }, 300 * ms, false},
+		{"known to be slow", func(all *timeouts) { stall(all); all.observeSave(heard, time.Second, true) }, 2 * time.Second, false},
+		{"slower than known", func(all *timeouts) { stall(all); all.observeSave(heard, time.Second, true) }, 2100 * ms, true},
+		{"election has begun", func(all *timeouts) { stall(all); all.forgetLeader(r) }, 300 * ms, false},
+	} {
+		all, now := timeouts{configured: 500 * ms}, heard.Add(test.after)
+		all.observeContact(heard, r, worker)
+		test.events(&all)
+		if _, due := all.claimProbe(now, worker); due != test.want {
+			t.Errorf("%s: probe %t, want %t", test.name, due, test.want)
+		}
+		if _, again := all.claimProbe(now, worker); again {
+			t.Errorf("%s: a second probe", test.name)
+		}
+	}
+}
+
+func TestProbeCountsFromTheLastHeartbeat(t *testing.T) {
+	var all timeouts
+	heard := time.Unix(1e9, 0)
+	all.observeProbe(heard.Add(1300*ms), time.Second, true, heard)
+	if got := all.of(heard.Add(5*time.Second), ReplicaID{}); got != 5*time.Second {
+		t.Errorf("timeout %v, want five syncs", got)
+	}
+	if !all.isCalm(heard.Add(5*time.Second + 1)) {
+		t.Error("the probe has extended the wait beyond five syncs")
+	}
+}

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -21,43 +22,85 @@ type electionTimers struct {
 	stretched bool
 }
 
-// afterSave implements logstore.Config.AfterSave.
+// afterSave implements logstore.Config.AfterSave. A probe blocks the step worker, which holds the timers of its replicas until the
+// disk's speed is known.
 func (e *electionTimers) afterSave(save logstore.Save) {
+	if heard, due := e.observeSave(save); due {
+		e.observeProbe(e.node.logs.Probe(save.Worker), heard)
+	}
+}
+
+// observeSave sets the timeouts after a save, and returns the result of timeouts.claimProbe.
+func (e *electionTimers) observeSave(save logstore.Save) (heard time.Time, due bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.timeouts.observeSave(save.Ended, save.Took, save.Synced)
 	for i := range save.Updates {
-		e.observeRole(save.Ended, &save.Updates[i])
+		e.observeRole(save, &save.Updates[i])
 	}
-	if e.stretched || !e.timeouts.isCalm(save.Ended) {
-		e.timeouts.forgetCampaigns(save.Ended)
-		e.stretched = e.setTimeouts(save.Ended)
-	}
+	e.setTimeouts(save)
+	return e.timeouts.claimProbe(save.Ended, save.Worker)
 }
 
-// observeRole looks for the start or the end of an election in an update. REQUIRES: e.mu is held.
-func (e *electionTimers) observeRole(now time.Time, u *raftpb.Update) {
-	r := ReplicaID{Group: GroupOf(u.ShardID), Replica: u.ReplicaID}
+func (e *electionTimers) observeProbe(probe logstore.Save, heard time.Time) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.timeouts.observeProbe(probe.Ended, probe.Took, probe.Synced, heard)
+	e.setTimeouts(probe)
+}
+
+// observeRole looks in an update for a leader's message, and for the start or the end of an election. Raft reports the leader
+// again whenever it hears from it. REQUIRES: e.mu is held.
+func (e *electionTimers) observeRole(save logstore.Save, u *raftpb.Update) {
+	if u.LeaderUpdate.Term == 0 {
+		return
+	}
+	r, leader := ReplicaID{Group: GroupOf(u.ShardID), Replica: u.ReplicaID}, u.LeaderUpdate.LeaderID
+	if leader == 0 || leader == r.Replica {
+		e.timeouts.forgetLeader(r)
+	} else {
+		e.timeouts.observeContact(save.Began(), r, save.Worker)
+	}
 	switch {
-	case u.LeaderUpdate.Term == 0:
-	case u.LeaderUpdate.LeaderID != 0:
+	case leader != 0:
 		e.timeouts.observeLeader(r)
 	case slices.ContainsFunc(u.Messages, func(m raftpb.Message) bool { return m.Type == raftpb.RequestVote }):
-		e.timeouts.observeCampaign(now, r)
+		e.timeouts.observeCampaign(save.Ended, r)
 	}
 }
 
-// setTimeouts reports whether any replica may be left with a longer timeout than the configured one. REQUIRES: e.mu is held.
-func (e *electionTimers) setTimeouts(now time.Time) (stretched bool) {
-	n := e.node
-	configured := time.Duration(n.cfg.ElectionTicks) * n.cfg.Tick
+// observeStall implements transport.Config.OnStallNotice.
+func (e *electionTimers) observeStall(group, replica uint64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.timeouts.observeStall(time.Now(), ReplicaID{Group: GroupOf(group), Replica: replica})
+}
+
+// forget drops a replica that has stopped.
+func (e *electionTimers) forget(r ReplicaID) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.timeouts.forgetLeader(r)
+}
+
+// setTimeouts gives each replica the timeout that it needs after a save. REQUIRES: e.mu is held.
+func (e *electionTimers) setTimeouts(save logstore.Save) {
+	n, now, configured := e.node, save.Ended, e.timeouts.configured
+	if !e.stretched && e.timeouts.isCalm(now) {
+		return
+	}
+	e.timeouts.forgetCampaigns(now)
+	e.stretched = false
 	for id := range n.stateMachines.Range {
 		r := id.(ReplicaID)
 		factor := max(1, (e.timeouts.of(now, r)+configured-1)/configured) // whole multiples change less often
-		done := n.internals.setElectionTicks(RaftID(r.Group), uint64(factor)*uint64(n.cfg.ElectionTicks))
-		stretched = stretched || factor > 1 || !done
+		silentTicks := uint64(math.MaxUint64)
+		if silence, follows := e.timeouts.silence(save.Began(), r); follows { // Raft has yet to see the ticks of the save
+			silentTicks = uint64(silence / n.cfg.Tick)
+		}
+		done := n.internals.setElectionTicks(RaftID(r.Group), uint64(factor)*uint64(n.cfg.ElectionTicks), silentTicks)
+		e.stretched = e.stretched || factor > 1 || !done
 	}
-	return stretched
 }
 
 // slowSave returns how long a save of this node takes at present, or 0 if that is not slow.
@@ -81,8 +124,9 @@ func (n *Node) SlowSave() time.Duration { return n.timers.slowSave() }
 func (n *Node) SavingFor() time.Duration { return n.logs.SavingFor() }
 
 // setElectionTicks changes the election timeout of a replica. For a leader, that is the time in which it has to hear from a quorum.
-// The timer keeps its progress in proportion. The call does nothing while Raft works on the group, and then returns false.
-func (e hostInternals) setElectionTicks(shard, ticks uint64) (done bool) {
+// The timer keeps its progress in proportion, but does not advance beyond silentTicks, the real time since the leader was heard.
+// The call does nothing while Raft works on the group, and then returns false.
+func (e hostInternals) setElectionTicks(shard, ticks, silentTicks uint64) (done bool) {
 	node, found := e.replica(shard)
 	if !found {
 		return true
@@ -98,7 +142,7 @@ func (e hostInternals) setElectionTicks(shard, ticks uint64) (done bool) {
 	elapsed := fieldPtr[uint64](raft, "electionTick")
 	// Rounding down keeps a leader's timer below its timeout, which dragonboat asserts.
 	*randomized = *randomized * ticks / *timeout
-	*elapsed = *elapsed * ticks / *timeout
+	*elapsed = min(*elapsed*ticks / *timeout, max(*elapsed, silentTicks))
 	*timeout = ticks
 	return true
 }

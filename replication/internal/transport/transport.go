@@ -84,6 +84,8 @@ type Config struct {
 
 	// OnHeartbeat is called for each heartbeat that is passed to Raft. It must not block. nil: not called.
 	OnHeartbeat func(*raftpb.Message)
+	// OnStallNotice is called for each StallNotice that arrives. It must not block. nil: not called.
+	OnStallNotice func(group, replica uint64)
 
 	// OnDisconnect is called when a connection ends over which leaders have sent, with these: their
 	// replicas by group. elect has a replica of this node start an election. ctx ends when the host
