@@ -22,7 +22,7 @@ import (
 func CheckRaftLog(ctx context.Context, of *storage.Offline, dir string, checkMark func(uint64) error) (err error) {
 	fsys := of.FS()
 	dir = fsys.PathJoin(of.Path(), dir)
-	cfg := logstore.Config{Dir: raftnode.LogDir(fsys, dir), FS: fsys}
+	cfg := logstore.Config{Dir: raftnode.LogDir(fsys, dir), FS: fsys, ClusterFormat: of.Identity().ClusterFormat()}
 	if _, err := fsys.Stat(cfg.Dir); errors.Is(err, fs.ErrNotExist) {
 		if of.Identity().ClusterID != "" {
 			return fmt.Errorf("%w: the directory belongs to a cluster, but %s is missing", base.ErrCorrupt, cfg.Dir)

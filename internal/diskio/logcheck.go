@@ -55,8 +55,8 @@ const (
 // error wraps ErrCorrupt and names the log.
 func CheckLogs(fsys vfs.FS, root, dir string) error { return checkLogs(fsys, root, dir, false) }
 
-// checkLogs is CheckLogs with the value of EngineConfig.Excises.
-func checkLogs(fsys vfs.FS, root, dir string, excises bool) error {
+// checkLogs is CheckLogs with the value of EngineConfig.ExciseGaps.
+func checkLogs(fsys vfs.FS, root, dir string, exciseGaps bool) error {
 	start, err := findReplayStart(fsys, dir)
 	if err == nil {
 		err = checkChunks(fsys, dir, start.oldestLog)
@@ -67,7 +67,7 @@ func checkLogs(fsys vfs.FS, root, dir string, excises bool) error {
 	if err := checkSealedLogs(fsys, root, dir, start.oldestLog); err != nil {
 		return err
 	}
-	return checkUnsealedLogs(fsys, root, dir, start, excises)
+	return checkUnsealedLogs(fsys, root, dir, start, exciseGaps)
 }
 
 // checkChunks looks in each log from the oldest on for the proof that it is damaged.

@@ -47,9 +47,9 @@ func checkMarkers(fsys vfs.FS, root, dir string, inUse sealRecord) error {
 const firstWrite = 10
 
 // checkUnsealedLogs returns an error if the writes in a log that the seal does not know do not follow on the writes before them. A
-// power loss leaves unsealed logs too, but without a gap, unless the engine excises. An excise takes one sequence number, which
-// is in no log, and in the manifest only when the excise has ended.
-func checkUnsealedLogs(fsys vfs.FS, root, dir string, start replayStart, excises bool) error {
+// power loss leaves unsealed logs too, but without a gap, unless the store has written during an excise. An excise takes one sequence
+// number, which is in no log, and in the manifest only when the excise has ended.
+func checkUnsealedLogs(fsys vfs.FS, root, dir string, start replayStart, exciseGaps bool) error {
 	manifests, sealed, err := readSeal(fsys, root)
 	if err != nil || len(manifests) == 0 { // an operator removes the seal to give up lost writes
 		return Typed("read "+SealFile, err)
@@ -64,7 +64,7 @@ func checkUnsealedLogs(fsys vfs.FS, root, dir string, start replayStart, excises
 	}
 	hasOldestLog := len(logs) > 0 && uint64(logs[0].Num) == start.oldestLog // otherwise a gap is that log
 	allowedGap := uint64(0)
-	if excises && hasOldestLog {
+	if exciseGaps && hasOldestLog {
 		allowedGap = 1
 	}
 	for next := uint64(firstWrite); slices.ContainsFunc(logs, unsealed); logs = logs[1:] {

@@ -21,10 +21,10 @@ type EngineConfig struct {
 	// anew where its files were lost.
 	Fresh    bool
 	ReadOnly bool // nothing is written
-	// Excises says that the store calls Excise while the engine has a log, one call at a time.
-	Excises bool
-	Options *pebble.Options
-	Log     *EngineLog
+	// ExciseGaps says that the store may have written to the engine's log during a call of Excise, one call at a time.
+	ExciseGaps bool
+	Options    *pebble.Options
+	Log        *EngineLog
 }
 
 // OpenEngine opens the engine of a store. Before that it looks for corruption that the engine would
@@ -73,7 +73,7 @@ func (g *GuardFS) prepare(c EngineConfig, dir string) error {
 	if err := CheckSeal(g, c.Root, dir); err != nil {
 		return err
 	}
-	return checkLogs(g, c.Root, dir, c.Excises)
+	return checkLogs(g, c.Root, dir, c.ExciseGaps)
 }
 
 // IsUnreadable reports whether the operating system has refused or failed to read a file. That may pass, and says neither

@@ -48,7 +48,7 @@
 //
 // # Lock order
 //
-// Store.open (shared), Store.snapshots, Store.loading, Store.replicas, replicaState.mu, then the locks
+// Store.open (shared), Store.snapshots, Store.loading, Store.replicas, replicaState.mu, Store.sequencing, then the locks
 // of the engine, which replicaState.mu is held over when entries are removed. reclaimer.mu is a leaf.
 // Listeners of the engine run with its locks held and call only Fence.Trip and the logger.
 package logstore

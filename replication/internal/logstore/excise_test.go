@@ -7,9 +7,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/lni/dragonboat/v4/raftpb"
@@ -83,8 +85,8 @@ func (g *exciseGate) open() (held bool) {
 }
 
 // crashDuringExcise returns what a power loss leaves while an excise is not yet in the manifest, and another group is appending an
-// entry. prepare runs between the flush and the excise.
-func crashDuringExcise(t *testing.T, prepare func(*Store)) (disk *vfs.MemFS, kept []raftpb.Entry) {
+// entry. prepare runs between the flush and the excise. With asOldRelease, the entry does not wait for the excise.
+func crashDuringExcise(t *testing.T, prepare func(*Store), asOldRelease bool) (disk *vfs.MemFS, kept []raftpb.Entry) {
 	live := vfs.NewCrashableMem()
 	gate := exciseGate{anyWriter: true}
 	s := mustOpen(t, memConfig(errorfs.Wrap(freshLogs{live}, &gate)))
@@ -106,11 +108,13 @@ func crashDuringExcise(t *testing.T, prepare func(*Store)) (disk *vfs.MemFS, kep
 	<-caught
 	synced := syncs(s)
 	round.Go(func() { // returns only after the excise
-		if err := s.SaveRaftState([]raftpb.Update{update(2, raftpb.State{Term: 1}, raftEntries(1, 1, 1))}, 1); err != nil {
+		if err := appendFirstEntry(s, asOldRelease); err != nil {
 			t.Error(err)
 		}
 	})
-	testkit.Eventually(t, time.Minute, "the sync of the entry", func() bool { return syncs(s) > synced })
+	testkit.Eventually(t, time.Minute, "the sync of the entry, or its wait", func() bool {
+		return syncs(s) > synced || s.SavingFor() > 50*time.Millisecond
+	})
 	disk = live.CrashClone(vfs.CrashCloneCfg{})
 	gate.open()
 	round.Wait()
@@ -118,26 +122,45 @@ func crashDuringExcise(t *testing.T, prepare func(*Store)) (disk *vfs.MemFS, kep
 	return disk, list[longLogCut+10:]
 }
 
-// An excise takes a sequence number and writes nothing to the engine's log, so the next write seems to follow on a lost one.
+// appendFirstEntry appends an entry to the empty log of group 2.
+func appendFirstEntry(s *Store, asOldRelease bool) error {
+	u := update(2, raftpb.State{Term: 1}, raftEntries(1, 1, 1))
+	if !asOldRelease {
+		return s.SaveRaftState([]raftpb.Update{u}, 1)
+	}
+	b := s.db.NewBatch()
+	return errors.Join(putEntry(b, idOf(&u), &u.EntriesToSave[0]), b.Commit(pebble.Sync), b.Close())
+}
+
+// An excise takes a sequence number and writes nothing to the engine's log, so a write during it would seem to follow on a lost one.
+// Releases up to 0.6.0 made such writes.
 func TestPowerLossDuringAnExcise(t *testing.T) {
 	for name, prepare := range map[string]func(*Store){
 		"in the log of the flush": func(*Store) {},
 		"in a log of its own":     func(s *Store) { must(t, s.RemoveEntriesTo(1, 1, longLogCut+10)) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			disk, kept := crashDuringExcise(t, prepare)
-			s := mustOpen(t, memConfig(disk))
+			disk, kept := crashDuringExcise(t, prepare, false)
+			expectEntries(t, mustOpen(t, memConfig(disk)), kept)
+		})
+		t.Run(name+" of an old release", func(t *testing.T) {
+			disk, kept := crashDuringExcise(t, prepare, true)
+			cfg := memConfig(disk)
+			cfg.ClusterFormat = base.Format060
+			s := mustOpen(t, cfg)
 			expectEntries(t, s, kept)
 			if rs, err := s.ReadRaftState(2, 1, 0); err != nil || rs.EntryCount != 1 {
 				t.Errorf("the other group has %d entries, want 1: %v", rs.EntryCount, err)
 			}
+			finalized := disk.CrashClone(vfs.CrashCloneCfg{})
+			expectEntries(t, mustOpen(t, memConfig(finalized)), kept) // opening has closed the gap
 		})
 	}
 }
 
 // A copy of the files is put back over those of a later time, whose first log the engine had deleted by then.
 func TestLaterLogsAreRefused(t *testing.T) {
-	for _, lost := range []uint64{2, 3, 50} {
+	for _, lost := range []uint64{1, 2, 3, 50} {
 		disk := vfs.NewCrashableMem()
 		s := mustOpen(t, memConfig(freshLogs{disk}))
 		save(t, s, update(1, raftpb.State{Term: 1}, raftEntries(1, 1, 5)))
@@ -165,4 +188,22 @@ func copyNewestLog(t *testing.T, from, to vfs.FS, dir string) {
 	logs := slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, logSuffix) })
 	path := from.PathJoin(dir, slices.Max(logs))
 	must(t, vfs.CopyAcrossFS(from, path, to, path))
+}
+
+// A probe takes no sequence number, so it leaves no gap.
+func TestProbeSyncsAndChangesNothing(t *testing.T) {
+	disk, full := vfs.NewCrashableMem(), new(atomic.Bool)
+	cfg := memConfig(freshLogs{disk})
+	cfg.DiskFull = full.Load
+	s, entries := mustOpen(t, cfg), raftEntries(1, 1, 5)
+	before := syncs(s)
+	if probe := s.Probe(1); !probe.Synced || syncs(s) == before {
+		t.Errorf("the probe has not synced: %+v", probe)
+	}
+	save(t, s, update(1, raftpb.State{Term: 1}, entries))
+	full.Store(true)
+	if probe := s.Probe(1); probe.Synced {
+		t.Error("the probe has written to a full disk")
+	}
+	expectEntries(t, mustOpen(t, memConfig(disk.CrashClone(vfs.CrashCloneCfg{}))), entries)
 }

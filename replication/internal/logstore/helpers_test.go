@@ -21,7 +21,7 @@ import (
 // memConfig is on a file system in memory. Commit indexes are written at once: the
 // oracle numbers its steps by them.
 func memConfig(fs vfs.FS) Config {
-	return Config{Dir: "/node/log", FS: fs, MemTableBytes: 256 << 10, deadBytes: 64 << 10, commitLag: 1}
+	return Config{Dir: "/node/log", FS: fs, MemTableBytes: 256 << 10, deadBytes: 64 << 10, commitLag: 1, ClusterFormat: base.NewestFormat}
 }
 
 // eagerConfig has small memtables, and reclaims whatever is dead in each round. So small logs are excised too.

@@ -79,6 +79,8 @@ type Config struct {
 	// OnStall is called once for each SaveRaftState or Probe that is still running after 100 ms, on a goroutine of its own.
 	// It must not block, and may be nil.
 	OnStall func()
+	// ClusterFormat is the format with which the node's directory is marked. See mayHaveExciseGaps.
+	ClusterFormat int
 
 	// deadBytes is how much must have died at least to be worth a round of the reclaimer; tests have smaller logs.
 	deadBytes uint64
@@ -193,10 +195,14 @@ func (s *Store) engineConfig(fresh, readOnly bool) diskio.EngineConfig {
 	opts := engineOptions(s.cfg.MemTableBytes, s.cache)
 	opts.WALMinSyncInterval = s.syncGap
 	return diskio.EngineConfig{
-		Root: s.cfg.Dir, Dir: engineDir, Fresh: fresh, ReadOnly: readOnly, Excises: true, Options: opts,
+		Root: s.cfg.Dir, Dir: engineDir, Fresh: fresh, ReadOnly: readOnly, ExciseGaps: s.mayHaveExciseGaps(), Options: opts,
 		Log: &diskio.EngineLog{Name: "raft log engine", Logger: s.cfg.Logger, Fence: s.fence, Syncs: s.fs.Syncs()},
 	}
 }
+
+// mayHaveExciseGaps reports whether a release up to 0.6.0 may have been the last to write the log. Those releases write during an
+// excise. A directory gets base.Format070 only from a later release that has opened the log, which empties the write-ahead logs.
+func (s *Store) mayHaveExciseGaps() bool { return s.cfg.ClusterFormat < base.Format070 }
 
 // finishCreation writes the format file. Before that it makes the engine begin its second log: the
 // first one has an older format, in which corruption looks like a torn end; see diskio.CheckLogs.

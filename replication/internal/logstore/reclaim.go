@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"context"
+	"errors"
 	"math"
 	"sync"
 	"time"
@@ -177,7 +178,18 @@ func (s *Store) dropFiles(ctx context.Context, id raftio.NodeInfo) (err error) {
 	if lastDead == 0 {
 		return nil
 	}
-	return s.db.Excise(ctx, pebble.KeyRange{Start: entryKey(id, 0), End: entryKey(id, lastDead)})
+	return s.excise(ctx, pebble.KeyRange{Start: entryKey(id, 0), End: entryKey(id, lastDead)})
+}
+
+// excise removes a range from the files. That takes a sequence number which is in no write-ahead log, so writes wait until the
+// manifest has the number. Otherwise a power loss would leave a gap that looks like a lost write.
+func (s *Store) excise(ctx context.Context, span pebble.KeyRange) error {
+	s.sequencing.Lock()
+	defer s.sequencing.Unlock()
+	if err := s.db.Excise(ctx, span); err != nil {
+		return errors.Join(err, s.db.Flush()) // a flush records the number too
+	}
+	return nil
 }
 
 // lastDead returns the index up to which the deletion of all entries is written; 0 if there is none. The caller holds n.mu.

@@ -211,15 +211,25 @@ func (s *Store) commit(b *pebble.Batch, durable bool) error {
 		return nil
 	}
 	s.appended.Add(uint64(b.Len()))
-	sync := pebble.NoSync
-	if durable {
-		sync = pebble.Sync
+	err := s.apply(b, durable)
+	if err == nil && durable {
+		err = b.SyncWait()
 	}
-	if err := s.db.Apply(b, sync); err != nil {
+	if err != nil {
 		return err
 	}
 	s.huge.Wrote(b)
 	return nil
+}
+
+// apply gives a batch its sequence numbers. It does not wait for the sync, so an excise need not wait for that either.
+func (s *Store) apply(b *pebble.Batch, durable bool) error {
+	s.sequencing.RLock()
+	defer s.sequencing.RUnlock()
+	if durable {
+		return s.db.ApplyNoSyncWait(b, pebble.Sync)
+	}
+	return s.db.Apply(b, pebble.NoSync)
 }
 
 // putUpdate adds an update to a batch and reports whether that must be durable.

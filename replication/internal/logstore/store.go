@@ -60,6 +60,9 @@ type Store struct {
 	// loading is held while the state of a replica is read from the engine. No replica is written before that.
 	loading sync.Mutex
 
+	// sequencing is held shared while a batch enters the write-ahead log, and exclusively during an excise.
+	sequencing sync.RWMutex
+
 	replicas struct {
 		sync.RWMutex
 		byID map[raftio.NodeInfo]*replicaState

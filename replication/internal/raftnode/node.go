@@ -241,7 +241,7 @@ func (n *Node) open() (err error) {
 		Dir: LogDir(n.cfg.FS, n.cfg.Dir), FS: n.cfg.FS, Logger: n.cfg.Logger, Fence: n.fence, Node: n.cfg.Node,
 		MemTableBytes: max(n.cfg.LogBytes/4, 1), Durable: n.durable, Relieve: n.cfg.Store.Relieve, Findings: n.cfg.Store.Findings(),
 		DiskFull: func() bool { return n.cfg.Store.Writable() != nil }, AfterSave: n.timers.afterSave,
-		OnStall: n.announceStall,
+		OnStall: n.announceStall, ClusterFormat: n.cfg.Store.ClusterFormat(),
 	})
 	if err != nil {
 		return err

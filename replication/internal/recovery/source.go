@@ -64,7 +64,9 @@ func openSource(cfg storage.Config, dir, raftDir string) (*source, error) {
 			base.ErrInvalid, dir), store.Close())
 	}
 	fsys := store.FS()
-	src.log, err = logstore.OpenOffline(logstore.Config{Dir: raftnode.LogDir(fsys, fsys.PathJoin(store.Path(), raftDir)), FS: fsys, Logger: cfg.Logger})
+	src.log, err = logstore.OpenOffline(logstore.Config{
+		Dir: raftnode.LogDir(fsys, fsys.PathJoin(store.Path(), raftDir)), FS: fsys, Logger: cfg.Logger, ClusterFormat: store.Identity().ClusterFormat(),
+	})
 	if passes(err) {
 		return nil, errors.Join(diskio.Typed("raft log of "+dir, err), store.Close())
 	}
