@@ -93,6 +93,7 @@ func (c *Cluster) checkOtherCluster(ctx context.Context, member string, probeErr
 	if c.sightings.note(member, errors.Is(probeErr, peer.ErrOtherCluster)) {
 		if err := c.tellListed(ctx, member); err != nil {
 			c.cfg.Logger.Debug("cannot tell a node of another cluster that it is a member of this one", "member", member, "error", err)
+			c.sightings.retell(member) // it may be about to accept writes
 		}
 	}
 }
@@ -129,9 +130,6 @@ func (c *Cluster) tellListed(ctx context.Context, member string) error {
 	defer pool.Close()
 	request := joinRequest{Cluster: c.membership.Cluster, Node: founder{ID: listed.ID, Directory: listed.Directory, Addr: listed.Addr}}
 	_, err = pool.Call(ctx, mux.Target(listed.ID, listed.Addr), methodListed, request.Append(nil))
-	if errors.Is(err, base.ErrUnavailable) { // it is still starting, and is about to accept writes
-		c.sightings.retell(member)
-	}
 	return err
 }
 

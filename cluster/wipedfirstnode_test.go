@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/distributedcache/cache/cluster/internal/peer"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
@@ -25,12 +27,38 @@ func wipedFirstNode(t *testing.T) *harness {
 
 func (n *testNode) fenced() error { return n.get().host.Load().Err() }
 
+// logStateIfFailed logs what each node knows about its cluster, and about another one.
+func (h *harness) logStateIfFailed() {
+	if !h.t.Failed() {
+		return
+	}
+	h.t.Logf("the time is %v", time.Now())
+	for _, n := range h.all() {
+		if !n.up() {
+			h.t.Logf("%s is down", n.cfg.NodeID)
+			continue
+		}
+		c := n.get()
+		h.t.Logf("%s: cluster %s, members %v, serving %t, fenced: %v", n.cfg.NodeID, c.ID(), c.Members(), c.serving.Load(), n.fenced())
+		h.t.Logf("  replicas: %+v", c.host.Load().NodeStatus(h.ctx))
+		c.sightings.mu.Lock()
+		for member, s := range c.sightings.byMember {
+			h.t.Logf("  has seen another cluster at %s at %v, and told it at %v", member, s.seen, s.told)
+		}
+		c.sightings.mu.Unlock()
+		n.alerts.mu.Lock()
+		h.t.Logf("  alerts: %v", n.alerts.active)
+		n.alerts.mu.Unlock()
+	}
+}
+
 func TestWipedFirstNodeIsStopped(t *testing.T) {
 	if testkit.Simulate(t, TestWipedFirstNodeIsStopped) {
 		return
 	}
 	h := wipedFirstNode(t)
 	first, other, cluster := h.nodes[0], h.nodes[1], h.nodes[1].get().ID()
+	defer h.logStateIfFailed()
 	time.Sleep(time.Minute)
 	if err := first.open(); err == nil { // it may be stopped while it starts
 		testkit.Eventually(t, 5*time.Second, "the node to stop", func() bool { return first.fenced() != nil })
@@ -70,6 +98,22 @@ func TestWipedFirstNodeIsToldAgain(t *testing.T) {
 	}
 	first.get().serving.Store(true)
 	testkit.Eventually(t, 2*watchInterval+tick, "the node to stop", func() bool { return first.fenced() != nil })
+}
+
+// TestFailedAttemptToTellIsRepeated has the attempt fail before it sends anything, while it reads the catalog.
+func TestFailedAttemptToTellIsRepeated(t *testing.T) {
+	if testkit.Simulate(t, TestFailedAttemptToTellIsRepeated) {
+		return
+	}
+	h := newHarness(t)
+	h.grow(1, 2)
+	c := h.nodes[0].get()
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	c.checkOtherCluster(ended, "wiped", peer.ErrOtherCluster)
+	if !c.sightings.note("wiped", true) {
+		t.Error("the next probe does not tell the node")
+	}
 }
 
 // In these cases the others alert, but the new node continues.
