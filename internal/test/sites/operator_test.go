@@ -84,7 +84,6 @@ type world struct {
 
 	deleted   time.Time   // when objects were last deleted
 	erased    bool        // and some payments have been missing ever since
-	retained  time.Time   // older logs have passed their retention
 	resting   atomic.Bool // the payer pauses
 	refusals  int
 	history   []string
@@ -247,7 +246,7 @@ func newSeeds(t *testing.T, runs int) []uint64 {
 // TestOperatorWithKnownSeeds repeats the same runs for every change. Add each seed that finds a fault.
 func TestOperatorWithKnownSeeds(t *testing.T) {
 	testkit.CITier(t)
-	seeds := []uint64{3019831833205351907, 3295040315574287163, 1522141502345385101, 16055157498148116957, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10}
+	seeds := []uint64{3019831833205351907, 3295040315574287163, 1522141502345385101, 16055157498148116957, 16676477667744104635, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10}
 	operate(t, seeds[:testkit.Sized(len(seeds), 2)], [2]int{1, 1})
 }
 

@@ -152,7 +152,8 @@ func (w *world) checkListed(missing []entry, retried bool) {
 	applied, err := w.lostTransactions()
 	for _, e := range missing {
 		got, listed := applied[e.id]
-		if !listed && e.version.Time().Before(w.retained) && errors.Is(err, cache.ErrIndeterminate) {
+		mayBePruned := w.prunes && time.Since(e.version.Time()) > shortRetention
+		if !listed && mayBePruned && errors.Is(err, cache.ErrIndeterminate) {
 			continue
 		}
 		if !listed || got != retried {

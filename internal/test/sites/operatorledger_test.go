@@ -14,10 +14,11 @@ import (
 
 // entry is an acknowledged payment.
 type entry struct {
-	id       cache.RequestID
-	site     *simSite
-	version  cache.Version
-	forgiven bool // the operator has destroyed every copy that a list could be made from
+	id        cache.RequestID
+	site      *simSite
+	version   cache.Version
+	forgiven  bool // the operator has destroyed every copy that a list could be made from
+	discarded bool // by a forced promotion of the other site, so no standby replays it
 }
 
 // ledger is what the application knows about its payments.
@@ -60,7 +61,7 @@ func (l *ledger) record(id cache.RequestID, s *simSite, version cache.Version) {
 		l.byID[id] = e
 	}
 	if e.version != version {
-		*e = entry{id: id, site: s, version: version, forgiven: s.archive.damaged.Load()}
+		*e = entry{id: id, site: s, version: version, forgiven: s.archive.damaged.Load(), discarded: s.overtaken.Load()}
 	}
 }
 
@@ -70,6 +71,18 @@ func (l *ledger) forgive(s *simSite, after cache.Version) {
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
 		e.forgiven = e.forgiven || e.site == s && e.version > after
+	}
+}
+
+// discard marks the payments that a site has acknowledged after a version, and those that it still acknowledges.
+func (l *ledger) discard(s *simSite, after cache.Version) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s.overtaken.Store(true)
+	for _, e := range l.entries {
+		if e.site == s && e.version > after {
+			e.discarded = true
+		}
 	}
 }
 

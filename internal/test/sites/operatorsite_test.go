@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache"
@@ -54,6 +55,8 @@ type simSite struct {
 	unpaired        bool          // it has no --standby-source
 	unarchived      bool          // it has no --archive
 	wasPrimary      bool          // when it last stopped
+	wasSplit        bool          // it last stopped as one of two primaries, so it may write its claim only when it starts
+	overtaken       atomic.Bool   // the other site was promoted by force since this one became the primary
 	retired         []oldDisks
 	nodes           []*simNode
 	cannotStart     bool // the last attempt to follow the advice has failed
@@ -132,6 +135,10 @@ func (s *simSite) startNode(i int, asStandby bool) error {
 
 // start starts the machines that are down. After an error, all are down.
 func (s *simSite) start(asStandby bool) error {
+	if s.wasSplit {
+		s.world.split = true
+		s.wasSplit = false
+	}
 	errs := make([]error, s.size)
 	entries, _ := os.ReadDir(s.nodes[s.size-1].dir)
 	joining := len(entries) == 0
@@ -197,6 +204,7 @@ func (s *simSite) eachLink(change func(*storeLink)) {
 func (s *simSite) stop() {
 	if s.isUp() {
 		s.wasPrimary = s.role() == cache.SitePrimary
+		s.wasSplit = s.wasPrimary && s.world.split
 	}
 	var stops sync.WaitGroup
 	for i := range s.running {
@@ -219,6 +227,8 @@ func (s *simSite) replaceMachines() {
 		s.retired = append(s.retired, oldDisks{s.nodes, time.Now()})
 	}
 	s.wasPrimary = false
+	s.wasSplit = false
+	s.overtaken.Store(false)
 	s.quorumLost = false
 	s.nodes = nil
 	for range s.size {
@@ -293,5 +303,15 @@ func (w *world) promoteForDrill(s *simSite) error {
 }
 
 func (s *simSite) promote(opts cache.PromoteOptions) error {
-	return s.call(func(ctx context.Context, a *cache.Admin) (cache.StandbyStatus, error) { return a.Promote(ctx, opts) })
+	return s.call(func(ctx context.Context, a *cache.Admin) (cache.StandbyStatus, error) {
+		status, err := a.Promote(ctx, opts)
+		if err != nil || opts.Drill {
+			return status, err
+		}
+		s.overtaken.Store(false)
+		if opts.Force {
+			s.world.ledger.discard(s.world.other(s), status.Version)
+		}
+		return status, nil
+	})
 }

@@ -126,7 +126,6 @@ func (w *world) letTimePass(*simSite) error {
 		}
 	}
 	w.erased = true
-	w.retained = time.Now().Add(-shortRetention)
 	w.ledger.forgive(w.other(primary), 0)
 	return nil
 }
@@ -172,7 +171,7 @@ func (w *world) switchTo(s *simSite) error {
 	return nil
 }
 
-// force promotes without a target. A delayed standby must then have every payment that it could have replayed.
+// force promotes without a target. A delayed standby must then have every archived payment that no earlier failover has discarded.
 func (w *world) force(s *simSite) error {
 	before, old := s.status(), w.other(s)
 	archived, payments := cache.Version(old.archive.uploaded.Load()), w.ledger.snapshot()
@@ -192,7 +191,8 @@ func (w *world) force(s *simSite) error {
 	paid, err := receipts(w.t.Context(), s)
 	for _, e := range payments {
 		due := e.site == old && e.version > before.Version && e.version <= archived
-		if err == nil && due && !e.forgiven && !paid[e.id] && !w.replacedLineage {
+		excused := e.forgiven || e.discarded || w.replacedLineage
+		if err == nil && due && !excused && !paid[e.id] {
 			w.violate(discardedPayments, "site %s was promoted without the archived payment at version %d", s.name, e.version)
 		}
 	}
