@@ -23,6 +23,7 @@ const (
 func liveHeap() int64 {
 	var m runtime.MemStats
 	runtime.GC()
+	runtime.GC() // pooled objects survive one collection
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)
 }
