@@ -54,12 +54,14 @@ func (c Config) GoString() string { return c.String() }
 // Validate reports what [New] would reject, without reading CAFile. The error wraps cache.ErrInvalid. It does not repeat
 // a rejected value, which may contain a secret.
 func (c Config) Validate() error {
-	_, err := c.endpoint()
+	endpoint, err := c.endpoint()
 	sse := c.encryption()
 	switch prefix := "/" + strings.Trim(c.Prefix, "/") + "/"; {
 	case err != nil:
 	case s3utils.CheckValidBucketName(c.Bucket) != nil || strings.Contains(c.Bucket, ":"):
 		err = errors.New("the S3 bucket name must have 3 to 63 letters, digits, dots or hyphens")
+	case isDirectoryBucket(c.Bucket, endpoint):
+		err = errors.New("a directory bucket (S3 Express One Zone) does not list objects in order; use a general purpose bucket")
 	case prefix != "//" && (strings.Contains(prefix, "//") || strings.Contains(prefix, "/./") || strings.Contains(prefix, "/../")):
 		err = errors.New(`the S3 prefix must not have an empty, "." or ".." segment`)
 	case (c.AccessKeyID == "") != (c.SecretAccessKey == "") || c.SessionToken != "" && c.AccessKeyID == "":
@@ -74,6 +76,11 @@ func (c Config) Validate() error {
 		return nil
 	}
 	return fmt.Errorf("%w: %w", base.ErrInvalid, err)
+}
+
+// isDirectoryBucket recognizes the suffixes that Amazon reserves for directory buckets and their access points.
+func isDirectoryBucket(bucket string, endpoint *url.URL) bool {
+	return strings.HasSuffix(bucket, "--x-s3") || strings.HasSuffix(bucket, "--xa-s3") || s3utils.IsAmazonExpressZonalEndpoint(*endpoint)
 }
 
 func (c Config) encryption() encryption {

@@ -67,7 +67,7 @@ func (c *credentialChain) lookUp(cc *credentials.CredContext) (credentials.Provi
 		}
 	}
 
-	if p := readProfile(profileName()); p.assumesRole() || p.runsProcess() {
+	if p := readProfile(profileName()); p.assumesRole() || p.runsProcess() || p.hasStaticKeys() {
 		return c.fromProfile(cc, p, 0)
 	}
 	file := &credentials.FileAWSCredentials{}

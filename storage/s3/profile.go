@@ -18,8 +18,8 @@ import (
 // maxRoleChain bounds a chain of source_profile settings, and so ends a cycle.
 const maxRoleChain = 8
 
-// profile is a section of the AWS files. The SDK handles static keys and SSO. It ignores role_arn, and runs a
-// credential_process without a deadline or quoting, so this package handles those two.
+// profile is a section of the AWS files. The SDK handles SSO. It cuts keys at # and ;, ignores role_arn, and runs a
+// credential_process without a deadline or quoting, so this package handles those.
 type profile struct {
 	name     string
 	settings map[string]string
@@ -41,16 +41,26 @@ func (p profile) merge(variable, fileName, section string) {
 	if home, err := os.UserHomeDir(); path == "" && err == nil {
 		path = filepath.Join(home, ".aws", fileName)
 	}
-	file, err := ini.LoadSources(ini.LoadOptions{SpaceBeforeInlineComment: true}, path)
+	file, err := ini.LoadSources(ini.LoadOptions{SpaceBeforeInlineComment: true, IgnoreContinuation: true}, path)
 	if err == nil {
 		maps.Copy(p.settings, file.Section(section).KeysHash())
 	}
 }
 
-// hasKeys reports whether the profile has credentials that the SDK handles.
+// hasKeys reports whether the profile has static keys or uses SSO.
 func (p profile) hasKeys() bool {
 	return p.settings["aws_access_key_id"] != "" || p.settings["sso_role_name"] != ""
 }
+
+func (p profile) hasStaticKeys() bool {
+	return p.settings["aws_access_key_id"] != "" && p.settings["aws_secret_access_key"] != ""
+}
+
+// fileKeys are the static keys of a profile. They always count as expired, so that a change of the files takes effect at once.
+type fileKeys struct{ credentials.Static }
+
+// IsExpired implements credentials.Provider.
+func (*fileKeys) IsExpired() bool { return true }
 
 // assumesRole reports whether the profile specifies a role. Tools that save a role's temporary keys leave role_arn next to them.
 func (p profile) assumesRole() bool {
@@ -63,8 +73,16 @@ func (p profile) runsProcess() bool { return p.settings["credential_process"] !=
 
 // own returns the provider of the profile's credentials, without its role.
 func (p profile) own() credentials.Provider {
-	if p.runsProcess() {
+	switch {
+	case p.runsProcess():
 		return &processProvider{command: p.settings["credential_process"]}
+	case p.hasStaticKeys():
+		return &fileKeys{credentials.Static{Value: credentials.Value{
+			AccessKeyID:     p.settings["aws_access_key_id"],
+			SecretAccessKey: p.settings["aws_secret_access_key"],
+			SessionToken:    p.settings["aws_session_token"],
+			SignerType:      credentials.SignatureV4,
+		}}}
 	}
 	return &credentials.FileAWSCredentials{Profile: p.name}
 }
