@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
-	"strings"
 
 	"github.com/distributedcache/cache/internal/base"
 )
@@ -58,7 +57,7 @@ func (p *Pair) PublishReplacements(ctx context.Context, current *Surveyed) (fail
 func (o objects) renew(ctx context.Context, prefix string) error {
 	var names []string
 	err := o.each(ctx, prefix, func(info base.ObjectInfo) bool {
-		if _, isBound := parseBound(info.Name); isBound || isFence(strings.TrimPrefix(info.Name, copiesDir)) {
+		if isRenewed(info.Name) {
 			names = append(names, info.Name)
 		}
 		return len(names) < maxMarkers
@@ -66,7 +65,7 @@ func (o objects) renew(ctx context.Context, prefix string) error {
 	for i := 0; i < len(names) && err == nil; i++ {
 		var data []byte
 		if data, err = o.get(ctx, names[i]); err == nil {
-			err = o.put(ctx, names[i], data)
+			err = o.rewrite(ctx, names[i], data)
 		} else if errors.Is(err, fs.ErrNotExist) {
 			err = nil
 		}

@@ -59,7 +59,7 @@ func (o objects) put(ctx context.Context, name string, data []byte) error {
 	return call(ctx, "upload archive object "+name, timeout, false, func(ctx context.Context) error { return o.store.Put(ctx, name, data) })
 }
 
-func (o objects) get(ctx context.Context, name string) (data []byte, err error) {
+func (o objects) getExactly(ctx context.Context, name string) (data []byte, err error) {
 	err = call(ctx, "read archive object "+name, readTimeout, true, func(ctx context.Context) (err error) {
 		data, err = o.store.Get(ctx, name)
 		return err
@@ -67,7 +67,7 @@ func (o objects) get(ctx context.Context, name string) (data []byte, err error) 
 	return data, err
 }
 
-func (o objects) delete(ctx context.Context, name string) error {
+func (o objects) deleteExactly(ctx context.Context, name string) error {
 	return call(ctx, "delete archive object "+name, writeTimeout, false, func(ctx context.Context) error { return o.store.Delete(ctx, name) })
 }
 
@@ -89,7 +89,9 @@ func (o objects) eachAfter(ctx context.Context, prefix, after string, visit func
 			if info.Name < previous {
 				return fmt.Errorf("%w: the store lists %q after %q; it must list in lexical order", base.ErrInvalid, info.Name, previous)
 			}
-			if previous = info.Name; info.Name <= visited {
+			previous = info.Name
+			info.Name, _ = parseRenewal(info.Name)
+			if info.Name <= visited {
 				continue
 			}
 			if visited = info.Name; !visit(info) {

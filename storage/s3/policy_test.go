@@ -69,8 +69,13 @@ func testCreateOnlyPolicy(t *testing.T, server s3test.Server) {
 	put("c", "retried", nil, "retried")
 	put("a", "other", base.ErrConflict, "first")
 	put("d", "fourth", nil, "fourth")
+	if put("a", "first", nil, "first"); !store.CreatesOnly() {
+		t.Error("the store does not report that it could not write the object again")
+	}
 	lifted.Store(true)
-	put("a", "replaced", nil, "replaced")
+	if put("a", "replaced", nil, "replaced"); store.CreatesOnly() {
+		t.Error("the store reports a policy that was lifted")
+	}
 }
 
 func TestUploadHeaders(t *testing.T) {

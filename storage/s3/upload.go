@@ -28,9 +28,11 @@ func (s *Store) Put(ctx context.Context, name string, data []byte) error {
 		if err := s.upload(ctx, name, data, true); !denied(err) && !exists(err) {
 			return s.explain(ctx, "put", name, err)
 		}
-		s.createOnly.Store(false) // the policy may have changed
 	}
 	refusal := s.upload(ctx, name, data, false)
+	if refusal == nil {
+		s.createOnly.Store(false) // the policy may have changed
+	}
 	if !denied(refusal) {
 		return s.explain(ctx, "put", name, refusal)
 	}
@@ -39,10 +41,15 @@ func (s *Store) Put(ctx context.Context, name string, data []byte) error {
 		s.createOnly.Store(true)
 		return nil
 	case exists(err):
+		s.createOnly.Store(true)
 		return s.confirm(ctx, name, data)
 	}
 	return s.explain(ctx, "put", name, refusal)
 }
+
+// CreatesOnly reports whether the latest [Store.Put] has found that the bucket's policy demands If-None-Match. A Put of an
+// existing object with the same data then succeeds without changing the object's age.
+func (s *Store) CreatesOnly() bool { return s.createOnly.Load() }
 
 func (s *Store) upload(ctx context.Context, name string, data []byte, ifAbsent bool) error {
 	opts := minio.PutObjectOptions{
