@@ -5,7 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
 const pages, pageBytes = 600, 16 << 10
@@ -78,6 +81,35 @@ func TestOverwrittenValuesFreeTheirSpace(t *testing.T) {
 		putPages(t, s, 2)
 		wantSpaceAndRest(t, s, pages)
 	})
+}
+
+// A store that is larger than baseBytes has a level between L0 and the last one. New values rest there, above the old ones.
+func TestOverwrittenValuesBelowL0FreeTheirSpace(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestOverwrittenValuesBelowL0FreeTheirSpace) {
+		return
+	}
+	cfg := memConfig(vfs.NewMem())
+	cfg.MemTableBytes, cfg.Durability = 16<<20, Volatile
+	s := openGrown(t, cfg)
+	const live = minBaseBytes * 5 / 4 / pageBytes
+	noise, value := rand.NewChaCha8([32]byte{}), make([]byte, pageBytes)
+	putEvery := func(step int, version base.Version) {
+		for i := 0; i < live; i += step {
+			_, _ = noise.Read(value)
+			page := i / step * 37 % (live / step) * step // each flush spans all keys
+			mustWrite(t, s, func(b *Batch) { b.Put(0, job(page), Record{Version: version, Value: value}) })
+		}
+		if err := s.Flush(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	putEvery(1, 1)
+	if err := s.compactSpan(t.Context(), spanOf(0)); err != nil {
+		t.Fatal(err)
+	}
+	putEvery(1, 2)
+	wantSpaceAndRest(t, s, live)
 }
 
 func TestSpaceReturnsAfterARestartAndAfterASnapshot(t *testing.T) {

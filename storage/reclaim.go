@@ -189,5 +189,9 @@ func (s *Store) garbage() int64 {
 	}
 	defer s.leave()
 	m := s.metrics.Read()
-	return m.Levels[0].AggregateSize() + int64(m.Table.Garbage.PointDeletionsBytesEstimate+m.Table.Garbage.RangeDeletionsBytesEstimate)
+	estimate := int64(m.Table.Garbage.PointDeletionsBytesEstimate + m.Table.Garbage.RangeDeletionsBytesEstimate)
+	for level := range len(m.Levels) - 1 {
+		estimate += m.Levels[level].AggregateSize()
+	}
+	return estimate
 }
