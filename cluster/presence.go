@@ -55,6 +55,7 @@ type peerPresence struct {
 	cause         base.LinkCause // of the last probe
 	failingSince  time.Time      // when the probes began to fail
 	lostPackets   time.Time      // when one last failed by base.LinkLargePackets
+	absent        time.Time      // when the member last showed no sign of life, or was starting
 }
 
 // probeResult is how the last probe of a member ended.
@@ -195,7 +196,7 @@ func (c *Cluster) probeMembers(ctx context.Context, probes *sync.WaitGroup, ids 
 			peer.probing = true
 			probes.Go(func() {
 				err := probe(ctx, id, peer)
-				p.finish(peer, err, alive[id])
+				p.finish(id, peer, err, alive[id])
 				c.checkOtherCluster(ctx, id, err)
 			})
 		}
@@ -203,7 +204,7 @@ func (c *Cluster) probeMembers(ctx context.Context, probes *sync.WaitGroup, ids 
 }
 
 // finish notes how a probe has ended. wasAlive is what gossip said before the probe.
-func (p *presence) finish(peer *peerPresence, err error, wasAlive bool) {
+func (p *presence) finish(id string, peer *peerPresence, err error, wasAlive bool) {
 	result, cause := probeFailed, mux.CauseOf(err)
 	if err == nil {
 		result = probeAnswered
@@ -225,6 +226,9 @@ func (p *presence) finish(peer *peerPresence, err error, wasAlive bool) {
 		peer.lostPackets = time.Now()
 	}
 	peer.probing, peer.result, peer.cause = false, result, cause
+	if !p.runs(id, peer) {
+		peer.absent = time.Now()
+	}
 }
 
 // probeRequest is the payload of a probe: a version and the ID of its sender. Older releases ignore it.
@@ -258,15 +262,28 @@ func (p *presence) heardFrom(id string) time.Time {
 func (p *presence) signsOf(id string) (runs, refused bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	heard, peer := p.heard[id], p.peers[id]
+	peer := p.peers[id]
 	if peer == nil {
-		return time.Since(heard) < heardBriefly, false
+		return time.Since(p.heard[id]) < heardBriefly, false
 	}
-	limit := heardBriefly
+	return p.runs(id, peer), peer.cause == base.LinkRefused
+}
+
+// runs is the first result of signsOf. The caller holds p.mu.
+func (p *presence) runs(id string, peer *peerPresence) bool {
+	heard, limit := p.heard[id], heardBriefly
 	if heard.After(peer.failingSince) {
 		limit = heardTimeout
 	}
-	return peer.result == probeAnswered || time.Since(heard) < limit, peer.cause == base.LinkRefused
+	return peer.result == probeAnswered || time.Since(heard) < limit
+}
+
+// isReturning reports whether a member was absent so recently that gossip may not know of its return yet.
+func (p *presence) isReturning(id string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	peer := p.peers[id]
+	return peer != nil && time.Since(peer.absent) < stableTime
 }
 
 // losingPackets returns the members whose probes have lately failed because large packets were lost.
@@ -292,14 +309,26 @@ func (p *presence) resultOf(id string) probeResult {
 }
 
 // probeLiveness uses a request that does not make the member probe all others in turn.
-func (c *Cluster) probeLiveness(ctx context.Context, id string, _ *peerPresence) error {
+func (c *Cluster) probeLiveness(ctx context.Context, id string, peer *peerPresence) error {
 	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
 	defer cancel()
 	_, err := c.call(ctx, id, methodIdentify, c.probeRequest())
-	if err == nil {
-		c.tellAhead(ctx, id)
+	if err != nil {
+		return err
 	}
-	return err
+	c.tellAhead(ctx, id)
+	if c.isDown(id) && c.isStarting(ctx, id) {
+		c.presence.mu.Lock()
+		peer.absent = time.Now()
+		c.presence.mu.Unlock()
+	}
+	return nil
+}
+
+// isStarting reports whether a member that responds to methodIdentify still refuses other requests.
+func (c *Cluster) isStarting(ctx context.Context, id string) bool {
+	_, err := c.call(ctx, id, methodEvictionOptions, nil)
+	return errors.Is(err, base.ErrUnavailable)
 }
 
 func (c *Cluster) probePresence(ctx context.Context, id string, peer *peerPresence) error {

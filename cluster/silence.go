@@ -26,6 +26,8 @@ const (
 	memberUp silenceVerdict = iota
 	memberDown
 	memberWithdrawn
+	// memberReturning: it was down, and runs again but does not serve yet.
+	memberReturning
 	// memberHalfConnected: it runs, but only connections in one direction work, although this node is part of a majority.
 	memberHalfConnected
 	// memberUnreached: it runs, and the fault may be that of this node.
@@ -84,6 +86,9 @@ func (c *Cluster) judgeMembers() (verdicts map[string]silenceVerdict, minority b
 			verdicts[id] = memberWithdrawn
 		case runs && inMajority && c.reconciler.failures.DownFor(id, stableTime):
 			verdicts[id] = memberHalfConnected
+			if c.presence.isReturning(id) {
+				verdicts[id] = memberReturning
+			}
 		case runs:
 			verdicts[id] = memberUnreached
 		case wasCutOff && !refused:
@@ -117,7 +122,7 @@ func (c *Cluster) updateNodeAlerts(a *silenceAlerts) {
 		name := alertNodeDown + n.ID
 		switch verdicts[n.ID] {
 		case memberUp:
-		case memberDown:
+		case memberDown, memberReturning:
 			due[name] = fmt.Sprintf("node %s at %s is not responding", n.ID, n.Addr)
 		case memberWithdrawn:
 			due[name] = fmt.Sprintf("node %s at %s is considered down because its disk is not responding", n.ID, n.Addr)
