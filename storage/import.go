@@ -188,7 +188,7 @@ func (s *Store) newTableBuilder(ctx context.Context) (*tableBuilder, error) {
 	fs.Retry(waits)
 	b := &tableBuilder{s: s, fs: fs, done: context.AfterFunc(ctx, fs.Release), opts: opts.MakeWriterOptions(importLevel, s.db.TableFormat())}
 	b.dir = b.fs.PathJoin(s.cfg.Dir, importPrefix+base.NewRequestID().String())
-	if err := cmp.Or(fs.MkdirAll(b.dir, 0o755), fs.Fence.Err()); err != nil {
+	if err := cmp.Or(fs.MkdirAll(b.dir, 0o700), fs.Fence.Err()); err != nil {
 		b.cleanUp()
 		return nil, err
 	}

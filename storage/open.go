@@ -98,11 +98,15 @@ func (s *Store) openEngine(fresh bool) (err error) {
 	opts := engineOptions(s.cfg, s.cache)
 	opts.MemTableSize = uint64(s.MemTableBytes())
 	s.db, err = s.fs.OpenEngine(diskio.EngineConfig{Root: s.cfg.Dir, Dir: engineDir, Fresh: fresh, Options: opts, Log: s.events})
-	if err == nil {
-		s.metrics.Watch(s.db)
-		s.huge.Watch(s.db, s.MemTableBytes())
+	if err != nil {
+		return err
 	}
-	return err
+	s.metrics.Watch(s.db)
+	s.huge.Watch(s.db, s.MemTableBytes())
+	if err := diskio.KeepPrivate(s.cfg.FS, s.cfg.Dir, s.cfg.FS.PathJoin(s.cfg.Dir, engineDir)); err != nil {
+		s.cfg.Logger.Warn("other users may be able to read the data; restrict the directory with chmod 700", "directory", s.cfg.Dir, "error", err)
+	}
+	return nil
 }
 
 // renewLog makes a new engine begin its second log. The first one has an older format, in which
