@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/callopt"
 	"github.com/distributedcache/cache/internal/indexes"
 )
@@ -172,7 +173,16 @@ func jobStore(s Store, op string) indexes.Store {
 			_, err := s.Update(ctx, named(fn))
 			return err
 		},
-		Scan: func(ctx context.Context, r Range) iter.Seq2[Item, error] { return s.RangeScan(ctx, r) },
+		Scan: func(ctx context.Context, r Range, ro base.ReadOptions) iter.Seq2[Item, error] {
+			opts := []ReadOption{Limit(ro.Limit)}
+			if ro.Reverse {
+				opts = append(opts, Reverse())
+			}
+			if ro.KeysOnly {
+				opts = append(opts, KeysOnly())
+			}
+			return s.RangeScan(ctx, r, opts...)
+		},
 	}
 }
 

@@ -55,9 +55,11 @@ func (t *IndexedTable[T]) Lookup(ctx context.Context, index UniqueIndex[T], valu
 // A row is yielded once for each of its keys in r. Find accepts [Limit], [Reverse], [KeysOnly],
 // and [From] with the cursor of a [Match].
 //
-// Find reads pages of up to 256 rows or about 4 MiB, each from one snapshot. A row whose key
-// changes between two pages may appear twice or not at all. To read all pages from one snapshot,
-// use [IndexedTable.In].
+// Find reads pages of up to 256 rows or about 4 MiB, each from one snapshot. The loop may change
+// the rows that it gets: Find does not yield a row again at its new key. For that it keeps about
+// 30 bytes for each row until the loop ends. A row that is inserted during the loop, or whose key
+// changes before the loop reaches it, may be left out. To read all pages from one snapshot, use
+// [IndexedTable.In].
 //
 // A row that cannot be decoded yields [ErrDecode] with its key and cursor, and the loop may
 // continue. Any other error ends it. See [IndexedTable.Lookup] for those of the index.
@@ -92,8 +94,7 @@ func resolveFind(index string, r Range, opts []ReadOption) (query indexes.Query,
 	return query, ro, err
 }
 
-// matches runs a query in the table's transaction, or else page by page. A View may run its function again, so a page is
-// yielded only after its View has returned.
+// matches runs a query in the table's transaction, or else page by page.
 func (t *IndexedTable[T]) matches(ctx context.Context, query indexes.Query) iter.Seq2[indexes.Match[T], error] {
 	return func(yield func(indexes.Match[T], error) bool) {
 		if s, inTx := t.rows.store.(txStore); inTx {
@@ -104,20 +105,9 @@ func (t *IndexedTable[T]) matches(ctx context.Context, query indexes.Query) iter
 			}
 			return
 		}
-		for page := (indexes.Page[T]{More: true, Next: query}); page.More; {
-			next := page.Next
-			err := t.rows.store.View(ctx, func(tx *Tx) (err error) {
-				page, err = t.indexes.Page(tx.tx, next)
-				return indexError(tx, "find", Key{}, err)
-			})
-			if err != nil {
-				yield(indexes.Match[T]{}, renamed("find", Key{}, err))
+		for m, err := range t.indexes.FindInPages(ctx, jobStore(t.rows.store, "find"), query) {
+			if !yield(m, renamed("find", Key{}, err)) {
 				return
-			}
-			for _, m := range page.Matches {
-				if !yield(m, nil) {
-					return
-				}
 			}
 		}
 	}

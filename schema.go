@@ -31,7 +31,8 @@ type Schema[T any] struct {
 //
 // Its function must depend only on the row, must not modify it, and must be safe for
 // concurrent use. It gets the row as the codec decodes it. If the function changes, give the
-// index a new name.
+// index a new name. A stored row on which it panics counts as one that cannot be decoded, and a
+// write of such a value returns [ErrInvalid].
 type Index[T any] interface {
 	declaration() indexes.Index[T]
 }

@@ -1,7 +1,6 @@
 package indexes
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,8 +19,6 @@ const (
 
 	// maxStepKeys bounds the keys of one transaction, during whose commit other writes wait.
 	maxStepKeys = 256
-	// maxListingKeys bounds the keys between two checkpoints. Each listing seeks in every shard.
-	maxListingKeys = 4096
 
 	// maxFailures is how often a step fails in a row before the job gives up. Each failure can take a call's timeout.
 	maxFailures     = 8
@@ -48,6 +45,7 @@ type job[T any] struct {
 	keys        int // of the next step
 	listingKeys int
 
+	began    base.Version // keys with later versions were written during the job
 	after    base.Key     // the last key that was listed and handled
 	horizon  base.Version // the latest time by which the job has judged rows to be expired
 	progress Progress
@@ -70,7 +68,8 @@ func (j *job[T]) start(tx *Tx, targets []indexID, resume bool) (after base.Key, 
 	j.keys = j.maxKeys
 	j.listingKeys = min(maxListingKeys, 2*tx.Limits().MaxBatchOps)
 	j.progress = Progress{}
-	j.horizon = tx.Now()
+	j.began = tx.Now()
+	j.horizon = j.began
 	if !resume {
 		return base.Key{}, nil
 	}
@@ -132,81 +131,6 @@ func retry(ctx context.Context, call func() error) error {
 			return err
 		}
 		backoff.Sleep(ctx, backoff.EqualJitter(backoff.Delay(firstRetryDelay, maxRetryDelay, failures-1)))
-	}
-}
-
-// listing is the next keys of a walk. They are read outside the transactions, so that inserts cause no conflicts. Writers index
-// the rows that it misses, because the indexes were listed before it began.
-type listing struct {
-	keys     []base.Key
-	sizes    []int    // of their values
-	last     base.Key // including those that were not wanted
-	complete bool
-}
-
-func (j *job[T]) list(ctx context.Context, r base.Range, wanted func(base.Key) bool) (l listing, _ error) {
-	seen := 0
-	for item, err := range j.store.Scan(ctx, r) {
-		if err != nil {
-			return l, err
-		}
-		if wanted(item.Key) {
-			l.keys = append(l.keys, item.Key)
-			l.sizes = append(l.sizes, len(item.Value))
-		}
-		l.last = item.Key
-		seen++
-		if seen == j.listingKeys {
-			return l, nil
-		}
-	}
-	l.complete = true
-	return l, nil
-}
-
-// head returns up to n keys from the start, whose values fit a page.
-func (l *listing) head(n int) []base.Key {
-	bytes := 0
-	for i, size := range l.sizes {
-		if i == n || bytes >= pageBytes {
-			return l.keys[:i]
-		}
-		bytes += size
-	}
-	return l.keys
-}
-
-func (l *listing) drop(n int) {
-	l.keys = l.keys[n:]
-	l.sizes = l.sizes[n:]
-}
-
-// walk runs steps for the wanted keys of a range, and saves a checkpoint after each listing.
-func (j *job[T]) walk(ctx context.Context, r base.Range, wanted func(base.Key) bool, do step[T]) error {
-	for {
-		var l listing
-		began := time.Now()
-		err := retry(ctx, func() (err error) {
-			l, err = j.list(ctx, r, wanted)
-			return err
-		})
-		for err == nil && len(l.keys) > 0 {
-			j.pause(ctx, began)
-			began = time.Now()
-			err = j.advance(ctx, &l, do)
-		}
-		if err != nil {
-			return err
-		}
-		j.after = cmp.Or(l.last, j.after)
-		if l.complete {
-			return nil
-		}
-		if err := j.save(ctx); err != nil {
-			return err
-		}
-		j.pause(ctx, began)
-		r = r.After(l.last, false)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 // A row is its key without the prefixes, as Tuple(primary) | secondary. The hash is the first half of SHA-256(salt | text).
 const (
 	kindCheckpoint = 'c'
-	kindEntry      = 'e'
+	kindEntry      = base.TableEntryKind
 	kindRecord     = 'r'
 
 	idBytes   = 8

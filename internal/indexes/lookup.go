@@ -11,7 +11,7 @@ import (
 type Row[T any] struct {
 	Item  base.Item
 	Value T
-	Err   error // why the value does not decode
+	Err   error // why the value does not decode, or why the index function failed on it
 }
 
 // readyIndex returns an index that lookups may use. It returns nil for a table that has neither a record nor rows.
@@ -67,8 +67,11 @@ func (t *Table[T]) Lookup(tx *Tx, name, value string) (Row[T], error) {
 	if row.Item, err = tx.Get(key); err != nil {
 		return Row[T]{}, err
 	}
-	row.Value, row.Err = t.Decode(row.Item.Value)
-	if row.Err != nil || slices.Contains(index.Values(row.Value), value) || t.Faults.TrustEntries {
+	var values []string
+	if row.Value, row.Err = t.Decode(row.Item.Value); row.Err == nil {
+		values, _, row.Err = index.apply(row.Value)
+	}
+	if row.Err != nil || slices.Contains(values, value) || t.Faults.TrustEntries {
 		return row, nil
 	}
 	return Row[T]{}, base.ErrNotFound

@@ -16,7 +16,7 @@ type Tx = replication.Tx
 type Store struct {
 	View        func(ctx context.Context, fn func(*Tx) error) error
 	Update      func(ctx context.Context, fn func(*Tx) error) error
-	Scan        func(ctx context.Context, r base.Range) iter.Seq2[base.Item, error]
+	Scan        func(ctx context.Context, r base.Range, ro base.ReadOptions) iter.Seq2[base.Item, error]
 	DeleteRange func(ctx context.Context, r base.Range) error
 }
 
@@ -37,4 +37,15 @@ func expiryOf(item base.Item) base.Version {
 		return 0
 	}
 	return base.VersionAt(item.ExpiresAt)
+}
+
+// lastKey returns the key at which a scan of r would end, or the zero key if r is empty.
+func (s Store) lastKey(ctx context.Context, r base.Range, ro base.ReadOptions) (base.Key, error) {
+	ro.Reverse = !ro.Reverse
+	ro.KeysOnly = true
+	ro.Limit = 1
+	for item, err := range s.Scan(ctx, r, ro) {
+		return item.Key, err
+	}
+	return base.Key{}, nil
 }

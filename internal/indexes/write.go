@@ -1,6 +1,7 @@
 package indexes
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -127,7 +128,7 @@ func (t *Table[T]) changedEntries(b *binding[T], w *base.Write, row base.Item) (
 	}
 	if w.Kind == base.WritePut {
 		if after, err = t.entriesOf(b.live, w.Key, w.Value); err != nil {
-			return nil, nil, base.OfKind(base.ErrInvalid, fmt.Errorf("the codec cannot decode what it has encoded: %v", err))
+			return nil, nil, errNotIndexable(err)
 		}
 	}
 	if len(before) == 0 {
@@ -145,6 +146,14 @@ func (t *Table[T]) changedEntries(b *binding[T], w *base.Write, row base.Item) (
 		}
 	}
 	return added, removed, nil
+}
+
+// errNotIndexable returns the error for a new value on which the codec or an index function has failed.
+func errNotIndexable(cause error) error {
+	if panicked, ok := errors.AsType[*panicError](cause); ok {
+		return base.OfKind(base.ErrInvalid, panicked)
+	}
+	return base.OfKind(base.ErrInvalid, fmt.Errorf("the codec cannot decode what it has encoded: %v", cause))
 }
 
 func appendUniqueKeys[T any](keys []base.Key, all entries[T]) []base.Key {

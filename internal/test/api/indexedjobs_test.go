@@ -261,3 +261,69 @@ func TestIndexesAreInBackups(t *testing.T) {
 	check(cache.Restore(ctx, backup, opts))
 	must(peopleIn(cachetest.Open(t, opts), byEmail).Lookup(ctx, byEmail, somePerson(2).Email))
 }
+
+// Writers append two rows for each key that a job handles: at the end of the table, or in the middle.
+func TestJobsEndBesideAscendingInserts(t *testing.T) {
+	const rows, last = 60, 1_000_000
+	repair := func(people *cache.IndexedTable[person], ctx context.Context, opts ...cache.IndexOption) error {
+		return second(people.Repair(ctx, opts...))
+	}
+	for place, first := range map[string]int{"at the end": last + 1, "in the middle": rows} {
+		for name, job := range map[string]func(*cache.IndexedTable[person], context.Context, ...cache.IndexOption) error{
+			"Build": (*cache.IndexedTable[person]).Build, "Repair": repair,
+		} {
+			c := openWithPeople(t, rows)
+			must(cache.NewTable(c, cache.JSON[person]()).Put(t.Context(), personKey(last), somePerson(last)))
+			people, inserted := peopleIn(c, byAge), 0
+			if name == "Repair" {
+				check(people.Build(t.Context(), cache.Pace(1)))
+			}
+			ctx, giveUp := context.WithCancel(t.Context())
+			err := job(people, ctx, cache.Pace(1), cache.OnIndexProgress(func(p cache.IndexProgress) {
+				for ; inserted < 2*int(p.Rows+p.Entries); inserted++ {
+					must(people.Put(t.Context(), personKey(first+inserted), somePerson(first+inserted)))
+				}
+				if inserted > 100*rows {
+					giveUp()
+				}
+			}))
+			giveUp()
+			if err != nil {
+				t.Fatalf("%s has not ended after %d inserts %s: %v", name, inserted, place, err)
+			}
+			if found := len(agesOf(people.Find(t.Context(), byAge, cache.Primary("Oslo")))); found != rows+1+inserted {
+				t.Errorf("after %s and inserts %s, the index has %d of %d rows", name, place, found, rows+1+inserted)
+			}
+		}
+	}
+}
+
+func TestIndexFunctionThatPanics(t *testing.T) {
+	const secret = "p3@example.com"
+	ctx, c := t.Context(), openWithPeople(t, 5)
+	fragile := cache.UniqueIndex[person]{Name: "fragile", Values: func(p person) []string {
+		if p.Email == secret {
+			panic(p.Email)
+		}
+		return []string{p.Email[:2]}
+	}}
+	people := peopleIn(c, fragile)
+	err := people.Build(ctx)
+	wantIndexError(t, err, cache.ErrDecode, "person/00000003", `"fragile" panicked at`, "indexedjobs_test.go")
+	if strings.Contains(err.Error(), secret) {
+		t.Errorf("%q shows a field of the row", err)
+	}
+	if report, _ := people.Repair(ctx); report.Unindexed != 1 {
+		t.Errorf("the repair reports %+v", report)
+	}
+	must(people.Delete(ctx, personKey(3)))
+	check(people.Build(ctx))
+	wantIndexError(t, second(people.Put(ctx, personKey(1), person{})), cache.ErrInvalid, "slice bounds out of range")
+
+	// Another program stores a row on which the function of this one panics.
+	robust := cache.UniqueIndex[person]{Name: "fragile", Values: func(p person) []string { return []string{p.Email[:2]} }}
+	must(peopleIn(c, robust).Put(ctx, personKey(3), somePerson(3)))
+	wantIndexError(t, second(people.Lookup(ctx, fragile, "p3")), cache.ErrDecode, "person/00000003")
+	wantIndexError(t, second(people.Put(ctx, personKey(8), person{Email: "p3"})), cache.ErrDecode, "person/00000003")
+	must(people.Put(ctx, personKey(3), person{Email: "p3"}))
+}
