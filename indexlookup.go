@@ -50,6 +50,20 @@ func (t *IndexedTable[T]) Lookup(ctx context.Context, index UniqueIndex[T], valu
 	return entryOfRow("lookup", &row, ro.KeysOnly)
 }
 
+// Ready returns nil if lookups can use the named indexes, or all declared indexes if there are no
+// names. It returns [ErrIndexNotReady] for one that has not been built, [ErrSchemaMismatch] if
+// an index function differs from the one that built its index, and [ErrInvalid] for a name that
+// the schema lacks. In a cache without the table, it returns nil.
+//
+// Use it in a readiness probe. Leave a new index out until it is built, because its build has to
+// wait for the end of the rollout.
+func (t *IndexedTable[T]) Ready(ctx context.Context, indexes ...string) error {
+	err := t.rows.store.View(ctx, func(tx *Tx) error {
+		return indexError(tx, "ready", Key{}, t.indexes.Ready(tx.tx, indexes))
+	})
+	return renamed("ready", Key{}, err)
+}
+
 // Find returns an iterator over the rows whose keys in an ordered index lie in r, in the order
 // of those keys. r must lie within one primary: use [Primary], with Prefix or Between if needed.
 // A row is yielded once for each of its keys in r. Find accepts [Limit], [Reverse], [KeysOnly],
@@ -60,6 +74,9 @@ func (t *IndexedTable[T]) Lookup(ctx context.Context, index UniqueIndex[T], valu
 // 30 bytes for each row until the loop ends. A row that is inserted during the loop, or whose key
 // changes before the loop reaches it, may be left out. To read all pages from one snapshot, use
 // [IndexedTable.In].
+//
+// Inside a transaction, Find sees the transaction's writes from before the loop and none that the
+// loop makes, as [Tx.RangeScan] does.
 //
 // A row that cannot be decoded yields [ErrDecode] with its key and cursor, and the loop may
 // continue. Any other error ends it. See [IndexedTable.Lookup] for those of the index.

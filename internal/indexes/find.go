@@ -21,7 +21,7 @@ type Query struct {
 	limit   int // 0 for none
 
 	// These are set from the second page on.
-	last    base.Key    // the entry at which the search ends
+	last    base.Key   // the entry at which the search ends
 	yielded *rowFilter // hides the rows of earlier pages
 }
 
@@ -100,11 +100,20 @@ func (q *Query) entryRange(primary string) (base.Range, error) {
 	return r.After(base.K(primary, q.after.secondary), q.reverse), nil
 }
 
-// Find yields the matches of a query in one transaction.
+// Find yields the matches of a query in one transaction. Like a scan, it sees the transaction's writes from before the loop, and
+// none that the loop makes.
 func (t *Table[T]) Find(tx *Tx, q Query) iter.Seq2[Match[T], error] {
 	return func(yield func(Match[T], error) bool) {
+		writes := tx.MarkWrites()
+		defer writes.Release()
 		s := search[T]{table: t, tx: tx, query: q}
-		err := s.run(func(m Match[T], current bool) bool { return !current || yield(m, nil) })
+		writes.Rewind()
+		err := s.run(func(m Match[T], current bool) bool {
+			writes.Resume()
+			defer writes.Rewind()
+			return !current || yield(m, nil)
+		})
+		writes.Resume()
 		if err != nil {
 			yield(Match[T]{}, err)
 		}

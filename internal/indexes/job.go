@@ -41,8 +41,9 @@ type job[T any] struct {
 	opts        Options
 	name        string
 	targets     []indexID
-	maxKeys     int // of a step
-	keys        int // of the next step
+	guarded     bool // the table had its guard when the job began, so the job verifies its targets
+	maxKeys     int  // of a step
+	keys        int  // of the next step
 	listingKeys int
 
 	began    base.Version // keys with later versions were written during the job
@@ -62,8 +63,9 @@ type stepResult struct {
 }
 
 // start sets the indexes that the job works on. It returns the position that the job resumes after, which may be zero.
-func (j *job[T]) start(tx *Tx, targets []indexID, resume bool) (after base.Key, _ error) {
+func (j *job[T]) start(tx *Tx, r *record, targets []indexID, resume bool) (after base.Key, _ error) {
 	j.targets = targets
+	j.guarded = r.guarded()
 	j.maxKeys = min(maxStepKeys, tx.Limits().MaxBatchOps)
 	j.keys = j.maxKeys
 	j.listingKeys = min(maxListingKeys, 2*tx.Limits().MaxBatchOps)
@@ -84,9 +86,10 @@ func (j *job[T]) start(tx *Tx, targets []indexID, resume bool) (after base.Key, 
 	return saved.after, nil
 }
 
-// open reads the record in a transaction of the job, and fails if one of the job's indexes was dropped.
+// open reads the record in a transaction of the job, and fails if one of the job's indexes was dropped or suspended.
 func (j *job[T]) open(tx *Tx) (*binding[T], error) {
 	j.horizon = max(j.horizon, tx.Now())
+	tx.IgnoreUse()
 	b, err := j.readRecord(tx)
 	if err != nil {
 		return nil, err
@@ -95,13 +98,13 @@ func (j *job[T]) open(tx *Tx) (*binding[T], error) {
 		return nil, b.mismatch
 	}
 	if b == nil || len(j.targetsIn(b)) < len(j.targets) {
-		return nil, fmt.Errorf("%w: an index of table %q was dropped during the %s", base.ErrIndexNotReady, j.Name, j.name)
+		return nil, fmt.Errorf("%w: an index of table %q was suspended or dropped during the %s", base.ErrIndexNotReady, j.Name, j.name)
 	}
 	return b, nil
 }
 
 func (j *job[T]) targetsIn(b *binding[T]) []liveIndex[T] {
-	return slices.DeleteFunc(slices.Clone(b.live), func(index liveIndex[T]) bool { return !slices.Contains(j.targets, index.id) })
+	return slices.DeleteFunc(slices.Clone(b.live), func(index liveIndex[T]) bool { return !slices.Contains(j.targets, index.listed.id) })
 }
 
 // transact runs a transaction of the job, until it succeeds or fails for good.
@@ -134,8 +137,8 @@ func retry(ctx context.Context, call func() error) error {
 	}
 }
 
-// advance runs one step on the start of a listing. Steps shrink when they conflict with writers, and grow while they do not.
-func (j *job[T]) advance(ctx context.Context, l *listing, do step[T]) error {
+// advance runs one step on the start of a backlog. Steps shrink when they conflict with writers, and grow while they do not.
+func (j *job[T]) advance(ctx context.Context, todo *backlog, do step[T]) error {
 	var result stepResult
 	runs := 0
 	err := j.transact(ctx, func(tx *Tx, b *binding[T]) (err error) {
@@ -143,14 +146,14 @@ func (j *job[T]) advance(ctx context.Context, l *listing, do step[T]) error {
 			j.keys = max(j.keys/2, 1)
 		}
 		runs++
-		result, err = do(tx, b, l.head(j.keys))
+		result, err = do(tx, b, todo.head(j.keys))
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	j.keys = min(result.keys+result.keys/2+1, j.maxKeys)
-	l.drop(result.keys)
+	todo.drop(result.keys)
 	j.progress.add(result.progress)
 	j.problems.merge(result.problems)
 	if j.opts.OnProgress != nil {
@@ -162,9 +165,13 @@ func (j *job[T]) advance(ctx context.Context, l *listing, do step[T]) error {
 // pause waits in proportion to the work since began.
 func (j *job[T]) pause(ctx context.Context, began time.Time) {
 	if j.opts.Pace < 1 {
-		idle := float64(time.Since(began)) * (1 - j.opts.Pace) / j.opts.Pace
-		backoff.Sleep(ctx, time.Duration(min(idle, float64(maxPause))))
+		pauseAtPace(ctx, time.Since(began), j.opts.Pace)
 	}
+}
+
+func pauseAtPace(ctx context.Context, worked time.Duration, pace float64) {
+	idle := float64(worked) * (1 - pace) / pace
+	backoff.Sleep(ctx, time.Duration(min(idle, float64(maxPause))))
 }
 
 // save stores a checkpoint. None lies beyond a problem, so that a resumed job reports that again.
@@ -172,8 +179,12 @@ func (j *job[T]) save(ctx context.Context) error {
 	if j.opts.CheckOnly || j.problems.Count > 0 {
 		return nil
 	}
-	return j.transact(ctx, func(tx *Tx, _ *binding[T]) error {
+	return j.transact(ctx, func(tx *Tx, b *binding[T]) error {
 		saved := checkpoint{indexes: j.targets, after: j.after, horizon: j.horizon, progress: j.progress}
+		if b.guarded() && !j.guarded { // the rows before the position may have changed until the guard was set
+			saved.after = base.Key{}
+			saved.progress = Progress{}
+		}
 		return tx.WriteAll([]base.Write{{Kind: base.WritePut, Key: j.checkpointKey(j.name), Value: saved.encode()}})
 	})
 }

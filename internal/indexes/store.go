@@ -39,6 +39,20 @@ func expiryOf(item base.Item) base.Version {
 	return base.VersionAt(item.ExpiresAt)
 }
 
+// HostStore returns the store for the work that the cache does by itself, with the permissions of the process.
+func HostStore(h *replication.Host) Store {
+	limits := base.DefaultLimits()
+	return Store{
+		View: func(ctx context.Context, fn func(*Tx) error) error { return h.View(ctx, limits, 0, fn) },
+		Update: func(ctx context.Context, fn func(*Tx) error) error {
+			_, err := h.Update(ctx, limits, base.TxOptions{}, fn)
+			return err
+		},
+		Scan:        h.Scan,
+		DeleteRange: func(ctx context.Context, r base.Range) error { return h.DeleteRange(ctx, r, base.RequestID{}) },
+	}
+}
+
 // lastKey returns the key at which a scan of r would end, or the zero key if r is empty.
 func (s Store) lastKey(ctx context.Context, r base.Range, ro base.ReadOptions) (base.Key, error) {
 	ro.Reverse = !ro.Reverse

@@ -3,6 +3,7 @@ package indexes
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -31,7 +32,7 @@ func (r *route) stretch() base.Range {
 }
 
 // advance moves past a listing of the stretch, and reports whether anything is left.
-func (r *route) advance(l *listing) (more bool) {
+func (r *route) advance(l listing) (more bool) {
 	switch {
 	case !l.complete:
 		r.rest = r.rest.After(l.last, false)
@@ -44,87 +45,42 @@ func (r *route) advance(l *listing) (more bool) {
 	return !r.rest.Empty()
 }
 
-// listing is the next keys of a walk. They are read outside the transactions, so that inserts cause no conflicts.
+// listing says how far a lister has read.
 type listing struct {
-	keys     []base.Key
-	sizes    []int    // of their values
-	last     base.Key // including those that were not wanted
-	complete bool     // it has reached the end of the stretch
+	last     base.Key
+	complete bool // it has reached the end of the stretch
 }
 
-// head returns up to n keys from the start, whose values fit a page.
-func (l *listing) head(n int) []base.Key {
-	bytes := 0
-	for i, size := range l.sizes {
-		if i == n || bytes >= pageBytes {
-			return l.keys[:i]
-		}
-		bytes += size
-	}
-	return l.keys
+// lister reads the keys of a walk, some thousands at a time. It reads outside any transaction, so that inserts cause no conflicts.
+type lister struct {
+	store           Store
+	began           base.Version // keys with later versions were written during the walk
+	keys            int          // of one listing
+	secondaryPrefix string       // see base.ReadOptions
 }
 
-func (l *listing) drop(n int) {
-	l.keys = l.keys[n:]
-	l.sizes = l.sizes[n:]
+// route returns the route for the keys that a range has now. It is empty if there are none.
+func (ls *lister) route(ctx context.Context, r base.Range) (route, error) {
+	last, err := ls.store.lastKey(ctx, r, base.ReadOptions{SecondaryPrefix: ls.secondaryPrefix})
+	return route{rest: r.Through(last, false)}, err
 }
 
-// walk runs steps for the wanted keys of a range, and saves a checkpoint after each listing.
-func (j *job[T]) walk(ctx context.Context, r base.Range, wanted func(base.Key) bool, do step[T]) error {
-	var last base.Key
-	err := retry(ctx, func() (err error) {
-		last, err = j.store.lastKey(ctx, r, base.ReadOptions{})
-		return err
-	})
-	if err != nil || last.IsZero() {
-		return err
-	}
-	remaining := route{rest: r.Through(last, false)}
-	for {
-		var l listing
-		began := time.Now()
-		err := retry(ctx, func() (err error) {
-			l, err = j.list(ctx, &remaining, wanted)
-			return err
-		})
-		for err == nil && len(l.keys) > 0 {
-			j.pause(ctx, began)
-			began = time.Now()
-			err = j.advance(ctx, &l, do)
-		}
-		if err != nil {
-			return err
-		}
-		j.after = cmp.Or(l.last, j.after)
-		if !remaining.advance(&l) {
-			return nil
-		}
-		if err := j.save(ctx); err != nil {
-			return err
-		}
-		j.pause(ctx, began)
-	}
-}
-
-// list returns the next listing of a route. If that ends at a key which was written during the job, writers may be appending
-// there, so it also looks for the next gap.
-func (j *job[T]) list(ctx context.Context, r *route, wanted func(base.Key) bool) (l listing, _ error) {
+// list visits the next items of a route. If they end at a key that was written during the walk, writers may be appending there,
+// so it also looks for the next gap.
+func (ls *lister) list(ctx context.Context, r *route, visit func(base.Item)) (l listing, _ error) {
 	seen := 0
-	for item, err := range j.store.Scan(ctx, r.stretch(), base.ReadOptions{}) {
+	for item, err := range ls.store.Scan(ctx, r.stretch(), base.ReadOptions{SecondaryPrefix: ls.secondaryPrefix}) {
 		if err != nil {
 			return l, err
 		}
-		if wanted(item.Key) {
-			l.keys = append(l.keys, item.Key)
-			l.sizes = append(l.sizes, len(item.Value))
-		}
+		visit(item)
 		l.last = item.Key
 		seen++
-		if seen < j.listingKeys {
+		if seen < ls.keys {
 			continue
 		}
-		if item.Version > j.began && !r.hasGap() {
-			r.gap, err = j.findGap(ctx, r.rest, l.last)
+		if item.Version > ls.began && !r.hasGap() {
+			r.gap, err = ls.findGap(ctx, r.rest, l.last)
 		}
 		return l, err
 	}
@@ -134,17 +90,84 @@ func (j *job[T]) list(ctx context.Context, r *route, wanted func(base.Key) bool)
 
 // findGap skips the recently written keys after a position, and returns the empty range that follows them. Versions only choose
 // where to look: the range is empty whatever the clocks say.
-func (j *job[T]) findGap(ctx context.Context, rest base.Range, after base.Key) (base.Range, error) {
+func (ls *lister) findGap(ctx context.Context, rest base.Range, after base.Key) (base.Range, error) {
 	gap := rest.After(after, false)
-	for item, err := range j.store.Scan(ctx, gap, base.ReadOptions{KeysOnly: true}) {
+	for item, err := range ls.store.Scan(ctx, gap, base.ReadOptions{KeysOnly: true, SecondaryPrefix: ls.secondaryPrefix}) {
 		if err != nil {
 			return base.Range{}, err
 		}
-		if item.Version <= j.began {
+		if item.Version <= ls.began {
 			gap.End = item.Key
 			break
 		}
 		gap = gap.After(item.Key, false)
 	}
 	return gap, nil
+}
+
+// backlog is the keys of a listing that a job has yet to handle.
+type backlog struct {
+	keys  []base.Key
+	sizes []int // of their values
+}
+
+// head returns up to n keys from the start, whose values fit a page.
+func (b *backlog) head(n int) []base.Key {
+	bytes := 0
+	for i, size := range b.sizes {
+		if i == n || bytes >= pageBytes {
+			return b.keys[:i]
+		}
+		bytes += size
+	}
+	return b.keys
+}
+
+func (b *backlog) drop(n int) {
+	b.keys = b.keys[n:]
+	b.sizes = b.sizes[n:]
+}
+
+// walk runs steps for the keys of a range that have a secondary prefix, and saves a checkpoint after each listing.
+func (j *job[T]) walk(ctx context.Context, r base.Range, secondaryPrefix string, do step[T]) error {
+	ls := lister{store: j.store, began: j.began, keys: j.listingKeys, secondaryPrefix: secondaryPrefix}
+	var remaining route
+	err := retry(ctx, func() (err error) {
+		remaining, err = ls.route(ctx, r)
+		return err
+	})
+	if err != nil || remaining.rest.Empty() {
+		return err
+	}
+	for {
+		var l listing
+		var todo backlog
+		began := time.Now()
+		err := retry(ctx, func() (err error) {
+			todo = backlog{}
+			l, err = ls.list(ctx, &remaining, func(item base.Item) {
+				if strings.HasPrefix(item.Key.Secondary, secondaryPrefix) {
+					todo.keys = append(todo.keys, item.Key)
+					todo.sizes = append(todo.sizes, len(item.Value))
+				}
+			})
+			return err
+		})
+		for err == nil && len(todo.keys) > 0 {
+			j.pause(ctx, began)
+			began = time.Now()
+			err = j.advance(ctx, &todo, do)
+		}
+		if err != nil {
+			return err
+		}
+		j.after = cmp.Or(l.last, j.after)
+		if !remaining.advance(l) {
+			return nil
+		}
+		if err := j.save(ctx); err != nil {
+			return err
+		}
+		j.pause(ctx, began)
+	}
 }

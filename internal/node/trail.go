@@ -143,6 +143,17 @@ func redactAll(keys []base.Key) []base.Key {
 	return redacted
 }
 
+// MayOperate implements replication.Guard.
+func (t *trail) MayOperate() error {
+	if t.inner == nil {
+		return nil
+	}
+	if err := t.inner.MayOperate(); err != nil {
+		return t.refused(err, audit.Record{})
+	}
+	return nil
+}
+
 func (t *trail) refused(err error, r audit.Record) error {
 	if r.Outcome = "failed"; refusal(err) {
 		r.Outcome, t.told = "denied", true

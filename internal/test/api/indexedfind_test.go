@@ -1,11 +1,17 @@
 package api_test
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/internal/test/cachetest"
+	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
 // A loop that writes between the pages of its Find ends, and gets each row once.
@@ -78,5 +84,106 @@ func TestFindInTheEmptyGroup(t *testing.T) {
 	wantAges(t, people.Find(ctx, byAge, group.Prefix(cache.Tuple(2))), 2)
 	for _, r := range []cache.Range{group.Prefix("a"), group.Between("", "a")} {
 		wantError(t, "a scan of "+r.String(), drain(c.RangeScan(ctx, r)), cache.ErrInvalid)
+	}
+}
+
+// In a transaction, Find shows the rows as they were when its loop began, as RangeScan does.
+func TestFindInATransactionIgnoresTheWritesOfItsLoop(t *testing.T) {
+	const rows = 200
+	ctx, c := t.Context(), cachetest.Open(t, cache.Options{Shards: 2})
+	people := peopleIn(c, byAge)
+	putPeople(c, people, 0, rows)
+	errDone := errors.New("done")
+	for _, limit := range []int{0, rows - 10} {
+		_, err := c.Update(ctx, func(tx *cache.Tx) error {
+			people := people.In(tx)
+			for n := range 20 { // their entries stay, so a Find with a limit needs a second scan
+				check(tx.Delete(personKey(n)))
+			}
+			must(people.Put(ctx, personKey(150), person{City: "Oslo", Age: 150, Email: "before the loop"}))
+			next := 20
+			for m, err := range people.Find(ctx, byAge, cache.Primary("Oslo"), cache.Limit(limit)) {
+				check(err)
+				if m.Key != personKey(next) || m.Value.Email == "in the loop" || (m.Value.Email == "before the loop") != (next == 150) {
+					t.Fatalf("limit %d: got %v with %q, want %v", limit, m.Key, m.Value.Email, personKey(next))
+				}
+				for n := next + 1; n < rows && next == 20; n++ {
+					must(people.Put(ctx, personKey(n), person{City: "Oslo", Age: n + n%2*rows, Email: "in the loop"}))
+				}
+				if got := must(people.Get(ctx, personKey(rows-1))); got.Value.Email != "in the loop" {
+					t.Fatalf("the loop does not see its own write: %+v", got)
+				}
+				next++
+			}
+			if next != rows {
+				t.Errorf("limit %d: the loop has ended before row %d", limit, next)
+			}
+			return errDone
+		})
+		if !errors.Is(err, errDone) {
+			t.Fatal(err)
+		}
+	}
+}
+
+// A scan of a table with a secondary prefix skips the other keys of each primary, also on a node without replicas.
+func TestScanOfATableSkipsOtherKeys(t *testing.T) {
+	if testkit.Simulate(t, TestScanOfATableSkipsOtherKeys) {
+		return
+	}
+	ctx, network := t.Context(), cachetest.NewNetwork(t)
+	member := network.Open(t.TempDir())
+	schema := peopleSchema()
+	schema.SecondaryPrefix = "m\xff"
+	var want []cache.Key
+	for n := range 12 {
+		var ops []cache.Op
+		for i := range n * n * 3 {
+			ops = append(ops, cache.PutOp(cache.K(personKey(n).Primary, fmt.Sprint([]string{"a", "m", "n"}[i%3], i)), nil))
+		}
+		for i := range n % 3 {
+			want = append(want, cache.K(personKey(n).Primary, fmt.Sprint(schema.SecondaryPrefix, i)))
+			ops = append(ops, cache.PutOp(want[len(want)-1], []byte("{}")))
+		}
+		must(member.MultiPut(ctx, append(ops, cache.PutOp(personKey(n), nil))))
+	}
+	for _, c := range []*cache.Cache{member, network.WithoutReplicas(member, cache.Options{})} {
+		counter := &itemCounter{Store: c}
+		people := must(cache.NewIndexedTable(counter, schema))
+		for _, reverse := range []bool{false, true} {
+			var opts []cache.ReadOption
+			if reverse {
+				opts = append(opts, cache.Reverse())
+			}
+			var got []cache.Key
+			counter.items = 0
+			for row, err := range people.RangeScan(ctx, cache.All(), opts...) {
+				check(err)
+				got = append(got, row.Key)
+			}
+			if reverse {
+				slices.Reverse(got)
+			}
+			if !slices.Equal(got, want) || counter.items != len(want) {
+				t.Errorf("reverse %t: the scan has read %d items, and yielded %v", reverse, counter.items, got)
+			}
+		}
+	}
+}
+
+// itemCounter counts the items that scans read.
+type itemCounter struct {
+	cache.Store
+	items int
+}
+
+func (s *itemCounter) RangeScan(ctx context.Context, r cache.Range, opts ...cache.ReadOption) iter.Seq2[cache.Item, error] {
+	return func(yield func(cache.Item, error) bool) {
+		for item, err := range s.Store.RangeScan(ctx, r, opts...) {
+			s.items++
+			if !yield(item, err) {
+				return
+			}
+		}
 	}
 }
