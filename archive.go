@@ -42,7 +42,7 @@ const MaxObjectBytes = base.MaxObjectBytes // 256 << 20
 // the whole current lineage, also after [Admin.RotateKeys]. A node without a master
 // key does not archive if other nodes have one, or if the archive is encrypted.
 type ArchiveOptions struct {
-	// Store holds the archive; nil disables it. Several caches can share a store.
+	// Store holds the archive; nil disables it. Give each cache its own store or prefix.
 	// If it rejects the credentials, Open returns [ErrInvalid] for a new data
 	// directory. A node that already has data starts and raises the alert.
 	Store ObjectStore
@@ -63,6 +63,11 @@ type ArchiveOptions struct {
 	// [StandbyStatus] reports that, and [Admin.SuspendMaxLag] lifts it in an outage.
 	// Removed from all nodes, it counts as suspended until the archive no longer shows it.
 	MaxLag time.Duration
+	// StartBeside lists the lineages in Store that a new, empty cache may start beside. With
+	// any other, Open returns [ErrInvalid] instead of hiding that data, and names the lineage.
+	// Nodes that have data or join a cluster are exempt, and so are the sites of a pair. While
+	// Store is unreachable, a transient node waits, and any other starts and raises an alert.
+	StartBeside []string
 }
 
 // ObjectStore holds the objects of an archive. Use [DirStore], package storage/s3, or

@@ -41,7 +41,8 @@ type AuditOptions struct {
 	KeyHash []byte
 	// Retain is how long completed files are kept; 0 keeps them forever. A file is
 	// completed after one day or at 256 MiB. At most two files are deleted per hour
-	// and per new file, which limits the damage if the clock jumps forward.
+	// and per new file, which limits the damage if the clock jumps forward. As many
+	// files of former nodes in Dir are deleted, once they have written nothing for Retain.
 	Retain time.Duration
 }
 

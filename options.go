@@ -217,7 +217,8 @@ type StorageOptions struct {
 	// reserve.
 	//
 	// The default is 5% of the disk, up to 1 GiB. On a small disk it is raised to
-	// three times MemTableBytes, up to a quarter of the disk.
+	// three times MemTableBytes, up to a quarter of the disk. With Cluster.Transient,
+	// another 15% of the disk is added, below which Kubernetes would evict the pod.
 	DiskReserveBytes int64
 }
 
@@ -293,6 +294,9 @@ type ClusterOptions struct {
 	// NoReplicas makes the node serve all calls and store nothing. It implies Transient.
 	// The node needs Peers that hold the data, and no Dir. It never bootstraps a cluster,
 	// so it ignores Expect. It leaves the cluster when it is closed.
+	//
+	// If the cluster is restored or recreated, the node stops with [ErrRemoved], and joins
+	// the new cluster when it is opened again. See [Cache.Done].
 	//
 	// Until the upgrade from 0.5.0 is finalized, Open fails without joining.
 	NoReplicas bool

@@ -150,6 +150,11 @@ func (f *faults) archive(a *ArchiveOptions, h *HistoryOptions) {
 	f.durationWithin("Archive.BaseEvery", a.BaseEvery, minBackupEvery, maxBackupEvery)
 	f.durationWithin("Archive.Retention", a.Retention, minBackupEvery, maxArchiveRetention)
 	f.durationWithin("Archive.MaxLag", a.MaxLag, base.MinArchiveLag, base.MaxArchiveLag)
+	for _, lineage := range a.StartBeside {
+		if id := archiver.ParseLineage(lineage); id == 0 || archiver.LineageName(id) != lineage {
+			f.add("Archive.StartBeside", lineage, "each value must be the ID of a lineage, as cachectl archive status shows it")
+		}
+	}
 	if a.MaxLag != 0 && a.Store == nil {
 		f.add("Archive.MaxLag", a.MaxLag, "it requires Archive.Store")
 	}
@@ -364,16 +369,17 @@ func (o *Options) resolve() node.Config {
 			Store: o.Archive.Store, Interval: cmp.Or(o.Archive.Interval, DefaultArchiveInterval),
 			BaseEvery: cmp.Or(o.Archive.BaseEvery, DefaultArchiveBaseEvery), Retention: cmp.Or(o.Archive.Retention, DefaultArchiveRetention),
 		},
-		Standby:    o.standbyConfig(),
-		Eviction:   node.SortedEviction(o.Eviction),
-		Audit:      o.Security.Audit.resolve(),
-		Backup:     node.BackupConfig{Dir: absolute(o.Backup.Dir), Every: o.Backup.Every, Keep: cmp.Or(o.Backup.Keep, DefaultBackupsKept), Roles: o.Backup.Roles},
-		Logger:     cmp.Or(o.Observe.Logger, slog.New(slog.DiscardHandler)),
-		Registerer: o.Observe.Registerer,
-		SlowOp:     o.Observe.SlowOp,
-		OnAlert:    o.Observe.OnAlert,
-		Alerts:     o.Observe.Alerts,
-		OnFatal:    o.OnFatal,
+		StartBeside: slices.Clone(o.Archive.StartBeside),
+		Standby:     o.standbyConfig(),
+		Eviction:    node.SortedEviction(o.Eviction),
+		Audit:       o.Security.Audit.resolve(),
+		Backup:      node.BackupConfig{Dir: absolute(o.Backup.Dir), Every: o.Backup.Every, Keep: cmp.Or(o.Backup.Keep, DefaultBackupsKept), Roles: o.Backup.Roles},
+		Logger:      cmp.Or(o.Observe.Logger, slog.New(slog.DiscardHandler)),
+		Registerer:  o.Observe.Registerer,
+		SlowOp:      o.Observe.SlowOp,
+		OnAlert:     o.Observe.OnAlert,
+		Alerts:      o.Observe.Alerts,
+		OnFatal:     o.OnFatal,
 
 		CheckRestart: o.Observe.CheckRestart,
 	}

@@ -39,6 +39,8 @@ type Config struct {
 	NoReplicas bool
 	// ExpectInferred means that nobody chose Expect, here or at a peer: see bootstrap.Defaults.
 	ExpectInferred bool
+	// MayBootstrap is bootstrap.Config.MayAccept. It may be nil.
+	MayBootstrap func(context.Context) error
 	// Shards and Replication are those of a cluster that this node founds. A node that joins uses
 	// those of the cluster; Shards, if it is not 0, has to agree with them.
 	Shards      int

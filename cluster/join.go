@@ -31,7 +31,7 @@ func (c *Cluster) listen() (err error) {
 		Settings:       c.bootstrapSettings(),
 		Defaults:       bootstrap.Defaults{Expect: c.cfg.ExpectInferred, Shards: c.cfg.Shards == 0, Replication: c.cfg.Asked.ReplicationFactor == 0},
 		OldestProtocol: OldestProtocol, NewestProtocol: Protocol, Outside: c.cfg.NoReplicas,
-		Peers: c.cfg.Peers, Each: c.cfg.Each, Saved: saved, Logger: c.cfg.Logger,
+		Peers: c.cfg.Peers, Each: c.cfg.Each, Saved: saved, MayAccept: c.cfg.MayBootstrap, Logger: c.cfg.Logger,
 		Save: func(data []byte) error { return c.cfg.Files.Save(foundingFile, data) },
 		Call: func(ctx context.Context, addr string, request []byte) ([]byte, error) {
 			return c.pool.Call(ctx, addr, methodBootstrap, request)

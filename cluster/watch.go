@@ -28,6 +28,7 @@ func (c *Cluster) watchLoop(ctx context.Context) {
 		}
 		c.updateNodeAlerts(&raised)
 		c.warnWithoutPeers()
+		c.stopIfReplaced()
 		_ = c.wait(ctx, watchInterval, c.presence.news, nil)
 	}
 }

@@ -209,18 +209,17 @@ func (h *Host) finishClears(ctx context.Context, from *Site) error {
 
 // FenceShards makes all shards refuse the writes of applications. No committed write has a version above the result.
 func (h *Host) FenceShards(ctx context.Context, from *Site) (base.Version, error) {
-	return h.tellShards(ctx, logentry.Site{Op: logentry.SiteFence, Sequence: from.Sequence}, nil)
+	return h.tellShards(ctx, logentry.Site{Op: logentry.SiteFence, Sequence: from.Sequence})
 }
 
 // ResumeShards undoes FenceShards.
 func (h *Host) ResumeShards(ctx context.Context, from *Site) error {
-	_, err := h.tellShards(ctx, logentry.Site{Op: logentry.SiteResume, Sequence: from.Sequence}, nil)
+	_, err := h.tellShards(ctx, logentry.Site{Op: logentry.SiteResume, Sequence: from.Sequence})
 	return err
 }
 
-// OpenShards makes the shards of a standby accept writes, in a new lineage that starts after the version fork. A replay
-// does not carry table guards, so from base.Format070 on the shards get those of the replayed tables in the same command.
-func (h *Host) OpenShards(ctx context.Context, from *Site, lineage uint32, fork base.Version, archived bool, guards []base.TableGuard) error {
+// OpenShards makes the shards of a standby accept writes, in a new lineage that starts after the version fork.
+func (h *Host) OpenShards(ctx context.Context, from *Site, lineage uint32, fork base.Version, archived bool) error {
 	open := logentry.Site{Op: logentry.SiteOpen, Sequence: from.Sequence, Version: fork}
 	if archived {
 		h.clock.Reach(fork)
@@ -231,24 +230,18 @@ func (h *Host) OpenShards(ctx context.Context, from *Site, lineage uint32, fork 
 	} else if err := h.soloLineage.Set(lineage); err != nil {
 		return err
 	}
-	var section *logentry.Guards
-	if h.UsesFormat(base.Format070) {
-		section = &logentry.Guards{Replace: true, Changes: guards}
-	}
-	_, err := h.tellShards(ctx, open, section)
+	_, err := h.tellShards(ctx, open)
 	return err
 }
 
-// tellShards commits a command on every shard, and returns the highest of their versions. guards may be nil.
-func (h *Host) tellShards(ctx context.Context, change logentry.Site, guards *logentry.Guards) (base.Version, error) {
+// tellShards commits a command on every shard, and returns the highest of their versions.
+func (h *Host) tellShards(ctx context.Context, change logentry.Site) (base.Version, error) {
 	versions := make([]base.Version, len(h.Shards))
 	var all errgroup.Group
 	all.SetLimit(h.parallel(maxParallelSiteCommands))
 	for i, shard := range h.AllShards {
 		all.Go(func() (err error) {
-			part := sitePart(shard, change)
-			part.Command.Guards = guards
-			versions[i], err = h.proposeSite(ctx, part)
+			versions[i], err = h.proposeSite(ctx, sitePart(shard, change))
 			return err
 		})
 	}

@@ -125,6 +125,8 @@ type Config struct {
 	// DiskReserveBytes is how much of the disk stays free: below it Writable
 	// reports ErrNoSpace. 0 is what reserveBytes says; < 0 turns the reserve off.
 	DiskReserveBytes int64
+	// Transient adds the share of the disk at which a kubelet evicts pods to the default reserve.
+	Transient bool
 	// HoldFormat gives a new directory the format of the previous release. A standalone
 	// store then also refuses to raise its format; a cluster decides that for its members.
 	HoldFormat bool

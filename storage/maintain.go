@@ -18,6 +18,8 @@ import (
 // diskUsage is the result of the last check of the disk, in bytes.
 type diskUsage struct {
 	free, size, reserve int64
+	// evictionShare is left out of free and reserve, so that neither deletions nor compactions plan with it.
+	evictionShare int64
 }
 
 const (
@@ -100,7 +102,8 @@ func (s *Store) watchDisk() {
 	switch {
 	case err == nil:
 		view.free, view.size = int64(min(usage.AvailBytes, 1<<62)), int64(min(usage.TotalBytes, 1<<62))
-		view.reserve = reserveBytes(s.cfg, usage)
+		view.reserve, view.evictionShare = reserveBytes(s.cfg, usage), evictionShare(s.cfg, usage)
+		view.free -= view.evictionShare
 		if s.full.Load() == nil {
 			s.fillBallast(view)
 		}
@@ -122,6 +125,9 @@ func (s *Store) watchDisk() {
 		s.refuseWrites(diskio.Typed(fmt.Sprintf("writes are paused although %d MiB are free; check inodes (df -i) and quotas", view.free>>20), waiting))
 	case waiting != nil:
 		s.refuseWrites(diskio.Typed("writes are paused", waiting))
+	case view.free < need && view.evictionShare > 0:
+		s.refuseWrites(fmt.Errorf("%w: %d MiB free, %d MiB reserved, including %d%% of the disk so that Kubernetes does not evict this transient node; "+
+			"Storage.DiskReserveBytes overrides that", base.ErrNoSpace, (view.free+view.evictionShare)>>20, (view.reserve+view.evictionShare)>>20, evictionPercent))
 	case view.free < need:
 		s.refuseWrites(fmt.Errorf("%w: %d MiB free, %d MiB reserved", base.ErrNoSpace, view.free>>20, view.reserve>>20))
 	case s.full.Swap(nil) != nil:
@@ -133,6 +139,17 @@ func (s *Store) refuseWrites(err error) {
 	if s.full.Swap(&err) == nil {
 		s.cfg.Logger.Warn("writes are rejected", "error", err)
 	}
+}
+
+// evictionPercent is the higher of a kubelet's default thresholds for free space. Below it, pods are evicted and their emptyDir is deleted.
+const evictionPercent = 15
+
+// evictionShare returns the space that a transient node keeps free in addition to its default reserve.
+func evictionShare(cfg Config, usage vfs.DiskUsage) int64 {
+	if !cfg.Transient || cfg.DiskReserveBytes != 0 {
+		return 0
+	}
+	return int64(usage.TotalBytes / 100 * evictionPercent)
 }
 
 func reserveBytes(cfg Config, usage vfs.DiskUsage) int64 {

@@ -344,7 +344,7 @@ func (s *Store) Stats() base.StorageStats {
 		WriteStalls:      s.events.Stalls() + s.pace.Stalls(),
 	}
 	if disk := s.disk.Load(); disk != nil {
-		stats.DiskFreeBytes, stats.DiskSizeBytes, stats.ReserveBytes = disk.free, disk.size, disk.reserve
+		stats.DiskFreeBytes, stats.DiskSizeBytes, stats.ReserveBytes = disk.free+disk.evictionShare, disk.size, disk.reserve+disk.evictionShare
 	}
 	s.reads.Stats(&stats)
 	s.scans.Stats(&stats)

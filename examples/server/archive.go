@@ -18,6 +18,7 @@ type archiveConfig struct {
 	url                            string
 	interval, baseEvery, retention time.Duration // 0 is the library's default
 	maxLag                         time.Duration // 0 is no bound
+	startBeside                    string        // lineages, separated by commas
 	s3                             archiveurl.S3
 	restoreTo, restoreLineage      string
 	restoreUnencrypted             bool
@@ -32,6 +33,7 @@ func archiveFlags(c *config, fs *flag.FlagSet) {
 	fs.Var(flagvalue.Duration(&a.baseEvery, 0), "archive-base-every", "`interval` between base backups in the archive (default: 24h)")
 	fs.Var(flagvalue.Duration(&a.retention, 0), "archive-retention", "`duration` for which any point in time stays restorable (default: 7d)")
 	fs.Var(flagvalue.Duration(&a.maxLag, 0), "archive-max-lag", "`duration` that bounds a failover's loss: writes stop while the archive is further behind; 60s is recommended")
+	fs.StringVar(&a.startBeside, "archive-start-beside", "", "comma-separated `lineages` in the archive that a new, empty cache may start beside")
 	fs.StringVar(&a.s3.Endpoint, "s3-endpoint", "", archiveurl.EndpointUsage)
 	fs.StringVar(&a.s3.Region, "s3-region", "", archiveurl.RegionUsage)
 	fs.BoolVar(&a.s3.PathStyle, "s3-path-style", false, archiveurl.PathStyleUsage)
@@ -84,7 +86,9 @@ func (a *archiveConfig) options(store cache.ObjectStore) cache.ArchiveOptions {
 	if a.url == "" {
 		return cache.ArchiveOptions{}
 	}
-	return cache.ArchiveOptions{Store: store, Interval: a.interval, BaseEvery: a.baseEvery, Retention: a.retention, MaxLag: a.maxLag}
+	return cache.ArchiveOptions{
+		Store: store, Interval: a.interval, BaseEvery: a.baseEvery, Retention: a.retention, MaxLag: a.maxLag, StartBeside: flagvalue.List(a.startBeside),
+	}
 }
 
 // open returns the store of --archive, or nil.

@@ -42,7 +42,7 @@ func identityOf(stats *cache.Stats) dirIdentity {
 }
 
 // errStranded ends a run of a gateway, which then asks its seeds again.
-var errStranded = errors.New("the cluster has moved to addresses that this gateway does not know")
+var errStranded = errors.New("the cluster was restored, or has moved to addresses that this gateway does not know")
 
 // gateway notices that its node has lost the cluster. The node's Peers are the addresses that the seeds had at its start, and nobody
 // looks for a node without replicas. So it is stranded if all others restart at new addresses. A nil gateway is a server with replicas.
@@ -67,6 +67,16 @@ func (g *gateway) noteMember(ctx context.Context, address string) {
 	if err != nil || slices.ContainsFunc(known, func(n cache.NodeInfo) bool { return n.Addr == address }) {
 		return
 	}
+	g.strand()
+}
+
+// isAlone reports whether neither this node nor any member of its cluster is serving.
+func (g *gateway) isAlone() bool {
+	return g.isCutOff() && !slices.ContainsFunc(g.cache.Members(), func(m cache.Member) bool { return m.Serving && !m.NoReplicas })
+}
+
+// strand makes the gateway start over.
+func (g *gateway) strand() {
 	select {
 	case g.stranded <- struct{}{}:
 	default: // another seed has shown it already

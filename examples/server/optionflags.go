@@ -56,15 +56,16 @@ func optionFlags() map[string]string {
 		"History.Retention":    "history-retention",
 		"History.MaxBytes":     "history-mb",
 
-		"Backup.Dir":        "backup-root",
-		"Backup.Every":      "backup-every",
-		"Backup.Keep":       "backup-keep",
-		"Backup.Roles":      "backup-roles",
-		"Archive.Store":     "archive",
-		"Archive.Interval":  "archive-interval",
-		"Archive.BaseEvery": "archive-base-every",
-		"Archive.Retention": "archive-retention",
-		"Archive.MaxLag":    "archive-max-lag",
+		"Backup.Dir":          "backup-root",
+		"Backup.Every":        "backup-every",
+		"Backup.Keep":         "backup-keep",
+		"Backup.Roles":        "backup-roles",
+		"Archive.Store":       "archive",
+		"Archive.Interval":    "archive-interval",
+		"Archive.BaseEvery":   "archive-base-every",
+		"Archive.Retention":   "archive-retention",
+		"Archive.MaxLag":      "archive-max-lag",
+		"Archive.StartBeside": "archive-start-beside",
 	}
 	maps.Copy(all, observeOptionFlags())
 	return all

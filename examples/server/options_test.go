@@ -23,6 +23,7 @@ var optionsWithoutFlag = map[string]string{
 	"Cluster.Transient":      "a server keeps its replicas on a volume; one without a volume has --no-replicas",
 	"Security.TLS.Provider":  "a callback; the certificate files are reloaded instead",
 	"Limits.MaxBatchBytes":   "the limit of an HTTP body is sized for it; --redis-port raises it to the maximum",
+	"Limits.Inferred":        "the server sets it with --redis-port, which raises the limits",
 	"Limits.CallTimeout":     "it applies to calls without a deadline, and requests have --request-timeout",
 	"Observe.Logger":         "an object, which the --log flags configure",
 	"Observe.Registerer":     "an object, which the metrics port serves",

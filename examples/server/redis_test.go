@@ -26,12 +26,12 @@ func TestRedisFlags(t *testing.T) {
 		}
 	}
 	for line, want := range map[string][3]int{
-		"--redis-port=":     {1000, 1 << 20, 4 << 20},
+		"--redis-port=":     {0, 0, 0}, // the defaults of the library, or on a gateway those of the cluster
 		"--redis-port=6379": {100_000, 4 << 20, 16 << 20},
 		"--redis-port=6379 --max-batch-ops=50 --max-value-mb=1": {50, 1 << 20, 16 << 20},
 	} {
 		cfg, err := parse(line)
-		if limits := cacheOptions(cfg, new(instruments.Instruments), nil).Limits; err != nil || [3]int{limits.MaxBatchOps, limits.MaxValueBytes, limits.MaxBatchBytes} != want {
+		if limits := cacheOptions(cfg, new(instruments.Instruments), nil).Limits; err != nil || [3]int{limits.MaxBatchOps, limits.MaxValueBytes, limits.MaxBatchBytes} != want || limits.Inferred != (want[0] != 0) {
 			t.Errorf("%s: %+v, %v", line, limits, err)
 		}
 	}

@@ -20,10 +20,14 @@ const alertSeedOutside = "seed_outside:"
 // seedWatchInterval is the time between requests to a seed that is in doubt, and bounds each.
 const seedWatchInterval = 5 * time.Second
 
+// replacedChecks is how many requests in a row must find another cluster, and no member, before a gateway joins that cluster.
+const replacedChecks = 3
+
 // seedWatch is what a server knows about one of its seeds.
 type seedWatch struct {
 	seed      string
 	confirmed bool // at the last request, it responded as a member of this cluster
+	replaced  int  // requests in a row at which another cluster had taken the place of a gateway's own
 }
 
 // watchSeeds keeps asking the seeds that are in doubt, until ctx ends: those that have not yet responded as members, and all
@@ -65,13 +69,24 @@ func (s *server) checkSeed(ctx context.Context, client *seeds.Client, w *seedWat
 		return
 	}
 	problem := ""
+	ofOtherCluster := answer.ClusterID != "" && answer.ClusterID != s.stored.ClusterID // releases up to 0.4.0 do not say
+	replaced := ofOtherCluster && s.gateway.isAlone()
+	if replaced {
+		w.replaced++
+	} else {
+		w.replaced = 0
+	}
+	if w.replaced >= replacedChecks {
+		s.gateway.strand()
+	}
 	switch {
+	case replaced: // that is how a restore looks, so the seed is not at fault
 	case errors.Is(err, seeds.ErrStandalone):
 		problem = fmt.Sprintf("the seed %s responds as a standalone server, so its clients see other data", w.seed)
-	case answer.ClusterID != "" && answer.ClusterID != s.stored.ClusterID: // releases up to 0.4.0 do not say
+	case ofOtherCluster:
 		problem = fmt.Sprintf("the seed %s responds as a node of another cluster, so its clients see other data", w.seed)
 	}
-	w.confirmed = err == nil && answer.Serving && problem == ""
+	w.confirmed = err == nil && answer.Serving && problem == "" && !replaced
 	if w.confirmed {
 		s.gateway.noteMember(ctx, answer.Address)
 	}

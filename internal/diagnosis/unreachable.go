@@ -49,7 +49,8 @@ func (d *doctor) explainUnreachable(node, err string) (why, do string) {
 	switch {
 	case strings.Contains(err, base.OfAnotherCluster):
 		return "it is using the data directory of another cluster",
-			"stop " + node + " and start it with its own data directory, or with an empty one to receive its replicas again"
+			"if " + node + " was restored to replace this cluster, keep its data, and stop this cluster and restart its peers without replicas. Otherwise " +
+				"stop " + node + " and start it with its own data directory, or with an empty one to receive its replicas again"
 	case d.standings[node] == running:
 		return "it accepts connections, but did not respond (" + err + ")", "check again in a few seconds, then check the log, the CPU and the disk of " + node
 	case len(failed) == 0:

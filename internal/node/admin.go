@@ -190,9 +190,13 @@ func (n *Node) askShards(caller context.Context, h *base.Health) {
 	defer cancel()
 	if silent, all := n.host.UnavailableShards(ctx), n.host.NumShards(); silent > 0 {
 		h.OK = false
-		why := "have no leader reachable from this node; they serve only stale reads"
+		effect := "they serve only stale reads"
+		if n.cfg.noReplicas() {
+			effect = "this node has no replicas to serve them from"
+		}
+		why := "have no leader reachable from this node; " + effect
 		if cutOff := n.host.CutOffFor(); cutOff > 0 {
-			why = fmt.Sprintf("have not responded to this node for %v; they serve only stale reads", cutOff.Round(time.Second))
+			why = fmt.Sprintf("have not responded to this node for %v; %s", cutOff.Round(time.Second), effect)
 		} else if caller.Err() != nil {
 			why = "did not respond before the caller's deadline"
 		}

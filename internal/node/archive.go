@@ -33,12 +33,23 @@ const (
 // checkArchive returns an error if the archive is misconfigured. A node that has data starts even if its credentials are
 // rejected, because they may just have expired. It raises the alert instead.
 func (n *Node) checkArchive(ctx context.Context, dir *storage.Directory) error {
-	store := n.cfg.Archive.Store
-	if store == nil {
+	if n.cfg.Archive.Store == nil {
 		return nil
 	}
-	_, hasData, _ := dir.Identity() // opening the store reports the error
+	_, hasData, err := dir.Identity()
 	n.hadData = hasData
+	if err != nil { // opening the store reports it
+		return n.probeArchive(ctx)
+	}
+	if err := n.probeArchive(ctx); err != nil {
+		return err
+	}
+	return n.checkEmptyStart(ctx)
+}
+
+// probeArchive checks the place of the archive and, for a new directory, the credentials. It gives up on a store that hangs.
+func (n *Node) probeArchive(ctx context.Context) error {
+	store, hasData := n.cfg.Archive.Store, n.hadData
 	ctx, cancel := context.WithTimeout(ctx, placeTimeout)
 	defer cancel()
 	checked := make(chan error, 1)
@@ -89,6 +100,9 @@ func (n *Node) startArchive(ctx context.Context) (lineage string) {
 	}
 	n.workers.Go(func() { n.watchArchive(ctx, a) })
 	n.workers.Go(func() { n.followPolicy(ctx) })
+	if startedEmpty := n.member == nil || n.member.cluster.Founder(); startedEmpty && n.cfg.emptyStart.unchecked {
+		n.workers.Go(func() { n.finishEmptyStartCheck(ctx) })
+	}
 	return file.Lineage()
 }
 

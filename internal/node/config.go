@@ -33,22 +33,25 @@ type Config struct {
 	Eviction     []base.EvictionRule // see SortedEviction
 	// Cluster makes the node one of a cluster, whose raft log takes the place of the
 	// log of the storage engine; nil is a node by itself. Dir must be set.
-	Cluster    *ClusterConfig
-	Audit      *AuditConfig // nil = off
-	Backup     BackupConfig
-	Archive    archiver.Options // off if Store is nil
-	Standby    StandbyConfig
-	Logger     *slog.Logger          // nil = silent
-	Registerer prometheus.Registerer // may be nil
-	SlowOp     time.Duration         // 0 = off
-	OnAlert    func(base.Alert)      // may be nil
-	Alerts     base.AlertOptions
-	OnFatal    func(error) // may be nil
+	Cluster *ClusterConfig
+	Audit   *AuditConfig // nil = off
+	Backup  BackupConfig
+	Archive archiver.Options // off if Store is nil
+	// StartBeside has the lineages in the archive that do not prevent an empty start.
+	StartBeside []string
+	Standby     StandbyConfig
+	Logger      *slog.Logger          // nil = silent
+	Registerer  prometheus.Registerer // may be nil
+	SlowOp      time.Duration         // 0 = off
+	OnAlert     func(base.Alert)      // may be nil
+	Alerts      base.AlertOptions
+	OnFatal     func(error) // may be nil
 	// CheckRestart returns why the program would not start again; may be nil.
 	CheckRestart func(context.Context) error
 	Clock        base.Clock // nil = time.Now
 
-	unusedDir string // the Dir that a node without replicas was given
+	unusedDir  string // the Dir that a node without replicas was given
+	emptyStart emptyStart
 }
 
 // ClusterConfig says which cluster a node belongs to and how it is reached.
@@ -121,6 +124,7 @@ func (cfg Config) engine() storage.Config {
 	}
 	if cfg.Cluster != nil && cfg.Cluster.Transient {
 		engine.NodeID = "" // that of the directory counts
+		engine.Transient = true
 	}
 	if cfg.noReplicas() {
 		engine.MemTableBytes, engine.BlockCacheBytes, engine.ReadCacheBytes = emptyStoreBytes, emptyStoreBytes, -1

@@ -99,7 +99,7 @@ func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Iden
 	cfg.ExpectInferred, cfg.Transient, cfg.NoReplicas = cc.ExpectInferred, cc.Transient, cc.NoReplicas
 	cfg.HoldFormat, cfg.HeldFormat = n.cfg.Storage.HoldFormat, n.cfg.Storage.HeldFormat
 	cfg.CertifiedSince, cfg.Started, cfg.Labels = m.peers.CertifiedSince, n.startTime(), n.currentLabels
-	cfg.Protections = n.cfg.protections(ctx)
+	cfg.Protections, cfg.MayBootstrap = n.cfg.protections(ctx), n.mayStartEmpty
 	if cfg.Network == nil {
 		port := mux.Config{Listen: cc.Addr, VerifyPeer: m.peers.Verify, ServerName: cc.ServerName, Insecure: cc.Insecure, Logger: n.cfg.Logger}
 		if n.credentials != nil {

@@ -30,6 +30,14 @@ func memberConfig(t *testing.T, net *faultnet.Net, disk storage.FS, addr string,
 	return cfg
 }
 
+// requireNothing lets nodes with any options join the cluster of a node.
+func requireNothing(t *testing.T, n *Node) {
+	t.Helper()
+	if err := n.SetRequirements(t.Context(), base.Requirements{}); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func newNet(t *testing.T) *faultnet.Net {
 	net := faultnet.New(testkit.Seed(t))
 	t.Cleanup(net.Close)

@@ -204,6 +204,7 @@ func TestLackingKeysAfterARestart(t *testing.T) {
 		cfg, plain := config(1, "a:1"), config(2, "b:1", "a:1")
 		cfg.Backup, plain.Storage.Keys = BackupConfig{Dir: t.TempDir(), Every: time.Hour, Keep: 2}, nil
 		maker := openTest(t, cfg)
+		requireNothing(t, maker)
 		openTest(t, plain)
 		time.Sleep(backupjobs.CheckInterval + 10*time.Second)
 		if !maker.alerted(backupjobs.AlertKeys) || maker.Close() != nil {

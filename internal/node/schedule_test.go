@@ -354,6 +354,7 @@ func TestAlertOfBackupKeys(t *testing.T) {
 			return n
 		}
 		first := open(testkit.NewCrashFS(), testkit.Keys(1), "a:1")
+		requireNothing(t, first)
 		second := open(disk, nil, "b:1", "a:1")
 		dir := filepath.Join(t.TempDir(), "backup")
 		if err := first.Backup(ctx, dir, false, nil); err != nil {
@@ -365,7 +366,7 @@ func TestAlertOfBackupKeys(t *testing.T) {
 		if alerts := first.metrics.Alerts(); !slices.ContainsFunc(alerts, told) {
 			t.Errorf("one node has no master key: %+v", alerts)
 		}
-		if err := second.Backup(ctx, dir+"-clear", false, nil); err != nil || !second.alerted(backupjobs.AlertKeys) {
+		if err := second.Backup(ctx, dir+"-clear", false, nil); !errors.Is(err, base.ErrInvalid) || !strings.Contains(err.Error(), "encrypts its data") {
 			t.Errorf("a backup in the clear of an encrypted cluster: %v, %+v", err, second.metrics.Alerts())
 		}
 		if err := second.Close(); err != nil {

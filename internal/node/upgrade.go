@@ -45,18 +45,11 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 				n.cfg.Logger.Warn(warning)
 			}
 		}
-		if err := n.finalize(ctx); err != nil {
-			return err
+		if n.member == nil {
+			return n.store.MarkFormat(base.NewestFormat)
 		}
-		return n.guardTables(ctx)
+		return n.member.cluster.Finalize(ctx)
 	})
-}
-
-func (n *Node) finalize(ctx context.Context) error {
-	if n.member == nil {
-		return n.store.MarkFormat(base.NewestFormat)
-	}
-	return n.member.cluster.Finalize(ctx)
 }
 
 // lookUpgrade raises or clears alertUpgrade.

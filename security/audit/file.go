@@ -35,6 +35,9 @@ func fileName(node string, seq uint64) string {
 	return fmt.Sprintf("%s%s-%0*d%s", filePrefix, url.PathEscape(node), seqDigits, seq, fileSuffix)
 }
 
+// lockPath returns the file whose lock a node holds while it runs.
+func lockPath(dir, node string) string { return filepath.Join(dir, "."+url.PathEscape(node)+".lock") }
+
 // parseName is the inverse of fileName.
 func parseName(name string) (node string, seq uint64, ok bool) {
 	rest, ok1 := strings.CutPrefix(name, filePrefix)
@@ -62,6 +65,8 @@ type file struct {
 	unsure    bool // the last fsync has failed, so a write does not count without one
 	fsync     func(*os.File) error
 	amiss     string // how the run before has ended, for the record of the start; "" if in order
+	// retireOthers applies the retention to the files of former nodes.
+	retireOthers func(now time.Time)
 }
 
 // open locks the files of the node and finds the end of the chain. It may be called again after an error.
@@ -71,7 +76,7 @@ func (f *file) open() (err error) {
 	}
 	if f.lock == nil {
 		// Only ErrInUse counts: a full disk has no room for the lock, and not every file system has locks.
-		lock, err := diskio.Lock(diskio.OS(), filepath.Join(f.dir, "."+url.PathEscape(f.node)+".lock"))
+		lock, err := diskio.Lock(diskio.OS(), lockPath(f.dir, f.node))
 		if errors.Is(err, base.ErrInUse) {
 			return fmt.Errorf("%w: another cache is writing the audit log of node %q in %s; give each cache its own directory", base.ErrInUse, f.node, f.dir)
 		}
@@ -350,8 +355,10 @@ func (f *file) flush() error {
 // retiredAtOnce bounds the files that one look removes: a clock may be years ahead until it is set.
 const retiredAtOnce = 2
 
-// old returns the last record in the files that were closed before retain; 0 if there are none.
+// old returns the last record in the files that were closed before retain; 0 if there are none. The files of former nodes
+// are handled at the same times, but by retireOthers.
 func (f *file) old(now time.Time, retain time.Duration) (last uint64) {
+	f.retireOthers(now)
 	names, err := f.names()
 	if retain <= 0 || err != nil {
 		return 0

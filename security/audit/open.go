@@ -27,7 +27,7 @@ func Open(cfg Config) (*Log, error) {
 	cfg.fileBytes = cmp.Or(cfg.fileBytes, maxFileBytes)
 	cfg.timeout = cmp.Or(cfg.timeout, appendTimeout)
 	l := &Log{cfg: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{}), over: make(chan struct{}), next: newBatch()}
-	l.file = file{dir: cfg.Dir, node: cfg.Node, fsync: (*os.File).Sync}
+	l.file = file{dir: cfg.Dir, node: cfg.Node, fsync: (*os.File).Sync, retireOthers: l.retireFormer}
 	if cfg.fsync != nil {
 		l.file.fsync = cfg.fsync
 	}

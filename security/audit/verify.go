@@ -70,6 +70,7 @@ type verifier struct {
 	more    int // problems that are not listed
 	unnoted int // notes that are not listed
 	anchors map[string][]anchor
+	retired map[string]uint64 // by former node: the last record that another node has removed for its age
 }
 
 // Verify reads the audit files of all nodes in dirs and checks that no record was
@@ -83,7 +84,7 @@ func Verify(ctx context.Context, dirs ...string) (Report, error) {
 	if len(nodes) == 0 {
 		return Report{}, fmt.Errorf("%w: there are no audit files in %q", base.ErrInvalid, dirs)
 	}
-	v := &verifier{ctx: ctx, dirs: dirs, anchors: map[string][]anchor{}}
+	v := &verifier{ctx: ctx, dirs: dirs, anchors: map[string][]anchor{}, retired: map[string]uint64{}}
 	for node, parts := range nodes {
 		parts, err := v.withoutCopies(parts)
 		if err == nil {
@@ -142,6 +143,8 @@ func (v *verifier) absent(nodes map[string][]part, empty []string) {
 	for _, node := range slices.Sorted(maps.Keys(v.anchors)) {
 		switch {
 		case nodes[node] != nil:
+		case v.retired[node] > 0:
+			v.note("node %s: its records were deleted by the retention policy", node)
 		case len(empty) > 0:
 			v.problem("node %s: other nodes recorded its hashes, but no files of it were found in %q", node, empty)
 		default:
@@ -262,14 +265,21 @@ func compareFiles(a, b string) (longer string, same bool, err error) {
 	}
 }
 
-// collect remembers what the files of a node say about the heads of others.
+// collect remembers what the files of a node say about the heads of others, and about their deleted files.
 func (v *verifier) collect(parts []part) error {
-	mark := []byte(`"do":"` + doAnchor + `"`)
+	anchorMark, retiredMark := []byte(`"do":"`+doAnchor+`"`), []byte(`"do":"`+doRetired+`"`)
 	for _, p := range parts {
 		err := v.lines(p.path, func(_ int, text []byte, _ bool) {
 			var l line
-			if bytes.Contains(text, mark) && json.Unmarshal(text, &l) == nil && l.Do == doAnchor && l.About != l.Node {
+			marked := bytes.Contains(text, anchorMark) || bytes.Contains(text, retiredMark)
+			if !marked || json.Unmarshal(text, &l) != nil || l.About == l.Node {
+				return
+			}
+			switch l.Do {
+			case doAnchor:
 				v.anchors[l.About] = append(v.anchors[l.About], anchor{l.Head, l.Hash, p.path})
+			case doRetired:
+				v.retired[l.About] = max(v.retired[l.About], l.Head)
 			}
 		})
 		if err != nil && !p.gone(err) { // chain checks that the file was removed for its age
@@ -332,7 +342,7 @@ func (v *verifier) chain(node string, parts []part) (confirmed time.Time, err er
 			} else if l.Seq == 1 && string(claimed) != hex.EncodeToString(make([]byte, sha256.Size)) {
 				v.problem("%s:%d: record 1 has a predecessor", p.path, n)
 			}
-			if l.Do == doRetired {
+			if l.Do == doRetired && l.About == "" {
 				retired = l.Head
 			} else if l.Do == doLost || l.Do == doStart {
 				v.noteLine(&l)
@@ -354,7 +364,7 @@ func (v *verifier) chain(node string, parts []part) (confirmed time.Time, err er
 			return confirmed, err
 		}
 	}
-	v.checkBeginning(node, oldest, retired)
+	v.checkBeginning(node, oldest, max(retired, v.retired[node]))
 	if len(anchors) > 0 {
 		a := anchors[len(anchors)-1]
 		v.problem("node %s: its records end with %d, but %s has the hash of record %d", node, last, a.by, a.seq)

@@ -3,6 +3,7 @@ package bootstrap
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -47,6 +48,9 @@ type Config struct {
 	// Save makes the bytes durable in place of the last ones. If it fails, Run
 	// does.
 	Save func(data []byte) error
+	// MayAccept is called before the node agrees to found a cluster. After base.ErrUnavailable, Run keeps looking for a cluster to
+	// join, and asks again. Any other error ends Run. It may be nil.
+	MayAccept func(context.Context) error
 	// Call has the node at the address answer: its Bootstrapper.Answer. It is used by
 	// many goroutines at once.
 	Call func(ctx context.Context, addr string, request []byte) ([]byte, error)
@@ -167,7 +171,7 @@ func (b *Bootstrapper) Answer(request []byte) ([]byte, error) {
 //   - base.ErrInvalid if a listed peer is in a cluster with another name or shard
 //     count or with protocols that this node does not speak, if all listed peers
 //     are so, or if the peers are members of two clusters,
-//   - that of Save.
+//   - that of Save or MayAccept.
 func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 	b.mu.Lock()
 	b.core.fatal = nil // what was wrong at the last run may be right by now
@@ -188,7 +192,7 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 	began, stuck := time.Now(), false
 	var patience <-chan time.Time // for the other peers, once one is a member of a cluster
 	for impatient := false; ; {
-		result, err := b.advance()
+		result, err := b.advance(ctx)
 		if err != nil || result.Founded != nil || result.Join != nil && (impatient || b.heardPeers()) {
 			return result, err
 		}
@@ -296,7 +300,7 @@ func (b *Bootstrapper) setPeers(list []string) {
 }
 
 // advance makes the promises that are due, each on the disk first, and returns the result, zero if there is none yet.
-func (b *Bootstrapper) advance() (Result, error) {
+func (b *Bootstrapper) advance(ctx context.Context) (Result, error) {
 	for {
 		b.mu.Lock()
 		next, changed := b.core.step()
@@ -304,8 +308,16 @@ func (b *Bootstrapper) advance() (Result, error) {
 			defer b.mu.Unlock()
 			return b.core.result()
 		}
+		accepts := next.accepted != nil && b.core.durable.accepted == nil
 		b.mu.Unlock()
 		// Meanwhile the core may handle requests: that changes no promise.
+		if accepts && b.cfg.MayAccept != nil {
+			if err := b.cfg.MayAccept(ctx); errors.Is(err, base.ErrUnavailable) {
+				return Result{}, nil
+			} else if err != nil {
+				return Result{}, err
+			}
+		}
 		if err := b.cfg.Save(encodeDurable(b.cfg.Self.key(), next)); err != nil {
 			return Result{}, fmt.Errorf("saving bootstrap state: %w", err)
 		}

@@ -87,6 +87,11 @@ func (s *State) Join(j Joining, now time.Time) ([]base.Write, error) {
 	return s.change().register(next).done(), nil
 }
 
+// DescribeReplacedPeer returns the message for a node without replicas whose id another process has taken.
+func DescribeReplacedPeer(node string) string {
+	return fmt.Sprintf("another process has since joined as node %q; give each process its own id, and restart this one", node)
+}
+
 // checkDirectoryFree checks that the directory may be that of the node.
 func (s *State) checkDirectoryFree(j Joining) error {
 	for i := range s.nodes {
@@ -95,6 +100,10 @@ func (s *State) checkDirectoryFree(j Joining) error {
 		case n.ID != j.ID && n.Participates() && n.Directory == j.Directory:
 			return invalid("the data directory of node %q belongs to node %q; a copied directory cannot become another node, so start with an empty one", j.ID, n.ID)
 		case n.ID != j.ID:
+		case j.Kind == NoReplicas && slices.Contains(n.Past, j.Directory):
+			return invalid("%s", DescribeReplacedPeer(j.ID))
+		case j.Kind == NoReplicas && n.Participates() && n.Directory != j.Directory && j.PreviousAlive:
+			return invalid("node %q is running at %s; give this node another id", j.ID, n.Addr)
 		case slices.Contains(n.Past, j.Directory):
 			return invalid("node %q has since joined with another data directory; start it with that directory or an empty one", j.ID)
 		case n.State == Removed && n.Directory == j.Directory:

@@ -42,9 +42,13 @@ func (o *Observation) isLarge(shards int) bool {
 	return shards > 1 && o.ShardBytes*int64(shards) > 2*o.pieceBytes()
 }
 
-// MayMerge reports whether groups may be merged so long after the last regrouping, which has divided them for copies or not.
-func (p *Plan) MayMerge(after time.Duration, forCopies bool) bool {
-	return after >= MergeRest || forCopies && after >= mergeRestOfPieces && !p.Short && len(p.Steps) == 0 && KeepUp(p.Groups)
+// MayMerge reports whether groups may be merged so long after the last regrouping. soon says that its reason was a passing one,
+// such as a snapshot transfer or a rollout.
+func (p *Plan) MayMerge(after time.Duration, soon bool) bool {
+	if after >= MergeRest {
+		return true
+	}
+	return soon && after >= mergeRestOfPieces && !p.Short && len(p.Steps) == 0 && KeepUp(p.Groups)
 }
 
 // maxPieces is far below the number of groups that a node can run.

@@ -86,6 +86,8 @@ archive:
   # Such as s3://bank/prod.
   url: ""
   endpoint: ""
+  # Lineages in the archive that a new, empty cluster may start beside. With any other, its pods refuse to start.
+  startBeside: []
   # Environment variables with the credentials. The default is cache-archive, if that exists.
   secret: ""
   # Private CAs to trust in addition to the public ones. The default is cache-s3-ca, if that exists.

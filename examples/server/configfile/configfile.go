@@ -139,6 +139,7 @@ func archive() map[string]Setting {
 		"base_every_hours": {"archive-base-every", hours},
 		"retention_hours":  {"archive-retention", hours},
 		"max_lag_seconds":  {"archive-max-lag", seconds},
+		"start_beside":     {"archive-start-beside", texts},
 	}
 }
 

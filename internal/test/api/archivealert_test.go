@@ -47,7 +47,7 @@ func TestArchiveListsTheNewestLineageLast(t *testing.T) {
 	store := newBucket()
 	for range 5 { // IDs are random
 		o := restoreOptions(t, nil)
-		o.Shards, o.Archive.Store = 1, store
+		o.Shards, o.Archive.Store, o.Archive.StartBeside = 1, store, want
 		c := cachetest.Open(t, o)
 		awaitArchived(t, c)
 		want = append(want, archiveStatus(t, c).Lineage)

@@ -72,7 +72,8 @@ func callAny(t *testing.T, name string, method reflect.Value, args ...any) error
 	t.Helper()
 	key := cache.K("p", "s")
 	values := append(args, t.Context(), key, []cache.Key{key}, cache.All(), []cache.Op{cache.PutOp(key, nil)}, []byte("v"), "n", []string{"r"}, 1, int64(1), time.Hour,
-		cache.NewRequestID(), cache.Role{Name: "r"}, cache.ClusterSettings{}, []cache.EvictionRule{}, func(*cache.Tx) error { return nil }, cache.MayRead, cache.BackupParts{}, cache.PromoteOptions{})
+		cache.NewRequestID(), cache.Role{Name: "r"}, cache.ClusterSettings{}, []cache.EvictionRule{}, func(*cache.Tx) error { return nil }, cache.MayRead, cache.BackupParts{}, cache.PromoteOptions{},
+		cache.Requirements{})
 	var in []reflect.Value
 	for i := range method.Type().NumIn() {
 		if method.Type().IsVariadic() && i == method.Type().NumIn()-1 {

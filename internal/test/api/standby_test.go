@@ -422,7 +422,10 @@ func TestStandbyRefusesBadBootstraps(t *testing.T) {
 	wantRefusal("Standby.Delay", func(o *cache.Options) { o.Standby.Delay = -1 })
 	wantRefusal("Standby.Delay", func(o *cache.Options) { o.Standby.Delay = 8 * 24 * time.Hour })
 	wantRefusal("empty cluster", func(o *cache.Options) { o.Cluster.Expect = 3 })
-	unrelated := newSoloSite(t, a.archive.ObjectStore, nil, func(o *cache.Options) { o.Standby = cache.StandbyOptions{} })
+	unrelated := newSoloSite(t, a.archive.ObjectStore, nil, func(o *cache.Options) {
+		o.Standby = cache.StandbyOptions{}
+		o.Archive.StartBeside = []string{must(a.Admin().ArchiveStatus(t.Context())).Lineage}
+	})
 	awaitArchived(t, unrelated.restart().Cache)
 	wantRefusal("unrelated lineages", nil)
 	b := a.newStandby(func(o *cache.Options) {

@@ -88,8 +88,7 @@ type plan struct {
 // eligible reports whether a transaction may use a plan.
 func eligible(txn *logentry.Txn) bool {
 	first := &txn.Parts[0].Command
-	changesShards := first.Site != nil || first.Guards != nil
-	return txn.Unclaim == nil && !changesShards && (first.Concurrent || txn.Adds()) && txn.Writes() <= logentry.MaxHotWrites
+	return txn.Unclaim == nil && first.Site == nil && (first.Concurrent || txn.Adds()) && txn.Writes() <= logentry.MaxHotWrites
 }
 
 // heats reports whether a write of a part counts toward making its key hot.

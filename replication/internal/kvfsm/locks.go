@@ -137,7 +137,7 @@ type lockTable struct {
 	byTxn    map[base.RequestID]*txnLocks
 	writers  map[base.Key]*txnLocks
 	readers  map[base.Key][]*txnLocks
-	ranges   []*txnLocks              // those that lock ranges
+	ranges   []*txnLocks              // those that have read ranges
 	sharers  map[base.Key][]*txnLocks // those of one key have the same anchor
 	requests map[base.RequestID]*txnLocks
 
@@ -209,7 +209,7 @@ func (l *lockTable) add(cmd *logentry.Command) {
 	for key := range readLocks(cmd) {
 		l.readers[key] = append(l.readers[key], t)
 	}
-	if cmd.LocksRanges() {
+	if len(cmd.Ranges) > 0 {
 		l.ranges = append(l.ranges, t)
 	}
 	l.staged = append(l.staged, lockChange{t, true})
@@ -320,7 +320,6 @@ func (l *lockTable) blocks(cmd *logentry.Command) (by logentry.Owner, blocked bo
 		}
 	}
 	found(l.siteLock(cmd))
-	found(l.guardLock(cmd))
 	foundAll := func(list []*txnLocks) {
 		for _, t := range list {
 			found(t)
@@ -350,14 +349,14 @@ func (l *lockTable) blocks(cmd *logentry.Command) (by logentry.Owner, blocked bo
 		}
 		foundAll(l.sharers[key])
 	}
-	for r := range cmd.LockedRanges() {
+	for i := range cmd.Ranges {
 		for key, sharers := range l.sharers {
-			if r.Contains(key) {
+			if cmd.Ranges[i].Range.Contains(key) {
 				foundAll(sharers)
 			}
 		}
 		for key, t := range l.writers {
-			if r.Contains(key) && (locks || !t.isClaim()) {
+			if cmd.Ranges[i].Range.Contains(key) && (locks || !t.isClaim()) {
 				found(t)
 			}
 		}
@@ -375,10 +374,10 @@ func (l *lockTable) reads(key base.Key) bool {
 	return len(l.readers[key]) > 0 || slices.ContainsFunc(l.ranges, func(t *txnLocks) bool { return t.readRange(key) })
 }
 
-// readRange reports whether the key is in a range that the transaction has locked.
+// readRange reports whether the key is in a range that the transaction has read.
 func (t *txnLocks) readRange(key base.Key) bool {
-	for r := range t.cmd.LockedRanges() {
-		if r.Contains(key) {
+	for i := range t.cmd.Ranges {
+		if t.cmd.Ranges[i].Range.Contains(key) {
 			return true
 		}
 	}

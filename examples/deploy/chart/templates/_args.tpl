@@ -52,6 +52,7 @@
   "metrics-tls" $values.tls.metrics
   "key-command" $values.masterKey.command
   "archive" $values.archive.url
+  "archive-start-beside" (join "," $values.archive.startBeside)
   "s3-endpoint" $values.archive.endpoint
   "standby-source" $values.standby.source
   "standby-s3-endpoint" $values.standby.endpoint
