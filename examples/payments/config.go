@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -17,6 +18,10 @@ type config struct {
 	drainDelay   time.Duration
 	leaveTimeout time.Duration
 	cache        cache.Options
+
+	archiveURL     string
+	restoreNode    string
+	restoreLineage string
 }
 
 // parseFlags reads the command line, and explains any error on stderr.
@@ -29,6 +34,7 @@ func parseFlags(args []string, stderr io.Writer) (config, error) {
 	fs.DurationVar(&cfg.drainDelay, "drain-delay", 0, "how long to keep serving after SIGTERM")
 	fs.DurationVar(&cfg.leaveTimeout, "leave-timeout", time.Minute, "how long a transient node may take to hand over its replicas")
 	fs.StringVar(&cfg.cache.Dir, "dir", "payments-data", "data `directory`; with --no-replicas it must hold no data")
+	fs.Int64Var(&cfg.cache.Storage.DiskReserveBytes, "disk-reserve", 0, "free `bytes` below which writes stop (default: up to 1 GiB, and 15% more of the disk with --transient)")
 	fs.StringVar(&cfg.cache.NodeID, "node-id", "", "`name` of this node, such as that of the pod (default: generated)")
 
 	cluster := &cfg.cache.Cluster
@@ -48,10 +54,15 @@ func parseFlags(args []string, stderr io.Writer) (config, error) {
 	fs.StringVar(&tls.CAFile, "tls-ca", "", "PEM `file` with its CA")
 	fs.StringVar(&tls.ServerName, "tls-server-name", "", "host `name` in the certificate that all nodes share")
 
+	cfg.defineProtectionFlags(fs)
+
 	if err := fs.Parse(args); err != nil {
 		return config{}, err
 	}
 	err := cfg.cache.Validate()
+	if cfg.restoreNode != "" && cfg.archiveURL == "" {
+		err = errors.New("--restore requires --archive")
+	}
 	if fs.NArg() > 0 {
 		err = fmt.Errorf("unexpected argument %q; write a flag and its value as --name=value", fs.Arg(0))
 	}
@@ -59,4 +70,27 @@ func parseFlags(args []string, stderr io.Writer) (config, error) {
 		_, _ = fmt.Fprintln(stderr, err)
 	}
 	return cfg, err
+}
+
+// defineProtectionFlags adds the flags for encryption, the audit log and the archive.
+func (cfg *config) defineProtectionFlags(fs *flag.FlagSet) {
+	security := &cfg.cache.Security
+	fs.Func("key-file", "`file` with the master key for encryption at rest", func(path string) error {
+		if path == "" {
+			return errors.New("it is empty (unset variable?)")
+		}
+		security.Encryption.Keys = cache.KeyFile(path)
+		return nil
+	})
+	fs.Func("audit-dir", "`directory` of a strict audit log, on a volume that outlasts the pod", func(dir string) error {
+		security.Audit = cache.AuditOptions{Dir: dir, Strict: true}
+		return nil
+	})
+	fs.StringVar(&cfg.archiveURL, "archive", "", "`URL` for continuous backup, s3://bucket/prefix or file:///path")
+	fs.Func("archive-start-beside", "`lineages` in the archive that a new, empty cache may start beside, separated by commas", func(list string) error {
+		cfg.cache.Archive.StartBeside = strings.Split(list, ",")
+		return nil
+	})
+	fs.StringVar(&cfg.restoreNode, "restore", "", "`name` of the node that restores the archive if its --dir does not exist, and bootstraps a new cluster")
+	fs.StringVar(&cfg.restoreLineage, "restore-lineage", "", "`ID` of the lineage to restore, if the archive has several")
 }

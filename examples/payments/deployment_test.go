@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -60,8 +61,21 @@ func TestPaymentsOnTransientPods(t *testing.T) {
 // testOperations does to a layout what Kubernetes does, without an operator's command. dataWorkload holds the replicas.
 func testOperations(t *testing.T, layout, dataWorkload string, withoutReplicas int) {
 	text, binary := manifest(t, layout), servertest.Binary(t, "payments")
+	if layout == onTransientPods { // so that the test passes on a disk that is fuller than a kubelet allows
+		text = withArguments(text, "--transient", "--disk-reserve=1073741824")
+	}
 	k := podtest.Start(t, text, binary, secrets(t))
 	l := startLoad(t, func() []string { return k.Endpoints("payments", "api") })
+	if layout == onVolumes {
+		k.MayDelete = func(pod string) bool {
+			for _, address := range k.Endpoints("payments", "probes") {
+				if status, _, _ := get("/can-stop/"+pod).send(l.client, address); status != 0 {
+					return status == http.StatusOK
+				}
+			}
+			return false
+		}
+	}
 	l.during("rollout", func() { k.RollOut(text, binary) })
 	l.during("evictions", k.DrainMachines)
 	k.AwaitTermination()

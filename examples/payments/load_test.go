@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -33,17 +34,20 @@ type load struct {
 	client    *http.Client
 	stop      context.CancelFunc
 	running   sync.WaitGroup
+	losses    atomic.Int64 // of the storage
 
-	mu       sync.Mutex         // protects the fields below
-	payments map[string]payment // by key
-	failures int                // attempts of payments that were retried
-	slowest  time.Duration      // of the payments, with their retries
+	mu       sync.Mutex           // protects the fields below
+	payments map[string]payment   // by key
+	paidAt   map[string]time.Time // when each was first acknowledged
+	lastPaid time.Time
+	failures int           // attempts of payments that were retried
+	slowest  time.Duration // of the payments, with their retries
 }
 
 // startLoad opens the accounts and starts the callers.
 func startLoad(t *testing.T, endpoints func() []string) *load {
 	ctx, stop := context.WithCancel(t.Context())
-	l := &load{t: t, endpoints: endpoints, stop: stop, payments: map[string]payment{}}
+	l := &load{t: t, endpoints: endpoints, stop: stop, payments: map[string]payment{}, paidAt: map[string]time.Time{}}
 	l.client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: callers}, Timeout: 2 * requestTimeout}
 	t.Cleanup(func() {
 		l.running.Wait()
@@ -111,15 +115,17 @@ func (l *load) pay(rng *rand.Rand) {
 	key := cache.NewRequestID().String()
 	o.Reference = "order " + key
 	var first, again payment
+	losses := l.losses.Load()
 	if !l.do(post(key, o), &first) {
 		return
 	}
-	if rng.IntN(10) == 0 && l.do(post(key, o), &again) && again != first {
+	paid := time.Now()
+	if rng.IntN(10) == 0 && l.do(post(key, o), &again) && again != first && l.losses.Load() == losses {
 		l.t.Errorf("payment %s was %+v, and its retry %+v", key, first, again)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.payments[key] = first
+	l.payments[key], l.paidAt[key], l.lastPaid = first, paid, paid
 }
 
 func (l *load) checkTotals() {

@@ -57,7 +57,7 @@ func run(ctx context.Context, cfg config, log *slog.Logger) error {
 
 	opts := cfg.cache
 	opts.Observe = cache.ObserveOptions{Logger: log, Registerer: registry}
-	c, err := cache.OpenContext(ctx, opts)
+	c, err := openCache(ctx, cfg, opts, log)
 	if err != nil && ctx.Err() != nil {
 		return nil // told to stop before it had started
 	} else if err != nil {

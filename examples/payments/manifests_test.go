@@ -21,15 +21,19 @@ func TestManifestsOnTheControlPlane(t *testing.T) {
 	testkit.RowOnly(t)
 	api := kubetest.Start(t)
 	api.StartScheduler()
-	install := func(t *testing.T, layout string) *controlPlane {
+	install := func(t *testing.T, text string) *controlPlane {
 		c := &controlPlane{Namespace: kubetest.NewNamespace(t, api, 3), t: t}
 		const beforePool = "      automountServiceAccountToken:"
-		pinned := strings.ReplaceAll(manifest(t, layout), beforePool, "      nodeSelector: {pool: "+c.Name+"}\n"+beforePool)
+		pinned := strings.ReplaceAll(text, beforePool, "      nodeSelector: {pool: "+c.Name+"}\n"+beforePool)
 		c.Apply(pinned, "--validate=strict", "--warnings-as-errors")
 		return c
 	}
-	t.Run("volumes", func(t *testing.T) { checkVolumes(install(t, onVolumes)) })
-	t.Run("transient", func(t *testing.T) { checkTransientPods(install(t, onTransientPods)) })
+	t.Run("volumes", func(t *testing.T) { checkVolumes(install(t, manifest(t, onVolumes))) })
+	t.Run("rollout", func(t *testing.T) { checkRolloutOfData(install(t, manifest(t, onVolumes)), 0) })
+	t.Run("rolling", func(t *testing.T) { // shows that the check can fail
+		checkRolloutOfData(install(t, strings.Replace(manifest(t, onVolumes), "{type: OnDelete}", "{type: RollingUpdate}", 1)), 1)
+	})
+	t.Run("transient", func(t *testing.T) { checkTransientPods(install(t, manifest(t, onTransientPods))) })
 }
 
 func checkVolumes(c *controlPlane) {
@@ -45,6 +49,20 @@ func checkVolumes(c *controlPlane) {
 	c.awaitPods("payments", "4 placed on 3 machines, 0 pending, 0 terminating")
 	c.start("payments", "True")
 	c.awaitPods("payments", "4 placed on 3 machines, 0 pending, 1 terminating")
+}
+
+// checkRolloutOfData changes the image while the first pod with data is not ready, and counts the pods that Kubernetes then deletes.
+func checkRolloutOfData(c *controlPlane, deleted int) {
+	c.awaitPods("payments-data", "3 placed on 3 machines, 0 pending, 0 terminating")
+	c.start("payments-data", "True")
+	c.Kubectl("patch", "pod", "payments-data-0", "--subresource=status", "--type=merge", "--patch", `{"status": {"conditions": [{"type": "Ready", "status": "False"}]}}`)
+	awaitStatus := func(template, want string) {
+		c.Await("statefulsets", template, want, func(words []string) string { return strings.Join(words, " ") })
+	}
+	awaitStatus("{.status.readyReplicas}", "2")
+	c.Kubectl("set", "image", "statefulset/payments-data", "payments=payments:2")
+	awaitStatus("{.status.observedGeneration}", "2") // the controller writes that after it has acted
+	c.awaitPods("payments-data", fmt.Sprintf("%d placed on %[1]d machines, 0 pending, %d terminating", 3-deleted, deleted))
 }
 
 func checkTransientPods(c *controlPlane) {

@@ -23,6 +23,7 @@ func (p *probes) handler(registry *prometheus.Registry) http.Handler {
 	// Liveness does not depend on other nodes: restarting all pods would not bring back a quorum. A fenced cache ends the process.
 	mux.HandleFunc("GET /healthz", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("GET /readyz", p.whileServing(ready))
+	mux.HandleFunc("GET /can-stop/{node}", p.whileServing(canStop))
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	for name, job := range map[string]indexJob{"build": buildIndexes, "repair": repairIndexes} {
 		mux.HandleFunc("POST /tables/{table}/"+name, p.whileServing(func(s *store, w http.ResponseWriter, r *http.Request) { s.runIndexJob(w, r, job) }))
@@ -48,5 +49,15 @@ func ready(s *store, w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	if err := s.cache.Ready(ctx); err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	}
+}
+
+// canStop succeeds if a node can be stopped without an outage. Operators ask it before they delete a pod with a volume.
+func canStop(s *store, w http.ResponseWriter, r *http.Request) {
+	check, err := s.cache.Admin().CanStop(r.Context(), r.PathValue("node"))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	} else if !check.OK {
+		http.Error(w, check.Reason, http.StatusConflict)
 	}
 }

@@ -78,7 +78,8 @@ spec:
           readinessProbe: {httpGet: {path: /readyz, port: probes}, periodSeconds: 2, timeoutSeconds: 3}
           # A restarted container keeps its disk and gets no successor, so it need not wait for one.
           livenessProbe: {httpGet: {path: /healthz, port: probes}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6, terminationGracePeriodSeconds: 15}
-          resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 2Gi}}
+          # Request more ephemeral storage than the data takes. Under disk pressure, a kubelet first evicts pods that exceed their request.
+          resources: {requests: {cpu: 500m, memory: 2Gi, ephemeral-storage: 20Gi}, limits: {memory: 2Gi}}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: certs, mountPath: /certs, readOnly: true}

@@ -26,6 +26,9 @@ spec:
   serviceName: payments-peers
   # The pods bootstrap the cluster together, so an ordered start would never finish.
   podManagementPolicy: Parallel
+  # With Parallel, a rolling update deletes a pod even while another is down, and ignores the disruption budget.
+  # So replace the pods yourself, and ask /can-stop before each, as README.md shows.
+  updateStrategy: {type: OnDelete}
   minReadySeconds: 10
   selector: {matchLabels: {app: payments-data}}
   template:

@@ -30,7 +30,7 @@ const machineManifest = `---
 apiVersion: v1
 kind: Node
 metadata: {name: %[1]s, labels: {kubernetes.io/hostname: %[1]s, pool: %[2]s}}
-status: {allocatable: {cpu: "64", memory: 256Gi, pods: "100"}, conditions: [{type: Ready, status: "True"}]}
+status: {allocatable: {cpu: "64", memory: 256Gi, ephemeral-storage: 1Ti, pods: "100"}, conditions: [{type: Ready, status: "True"}]}
 `
 
 const volumeManifest = `---

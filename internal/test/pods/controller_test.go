@@ -65,9 +65,13 @@ func (w *workload) reconcile() {
 	}
 }
 
+func (w *workload) newPod(name string) *pod {
+	return &pod{owner: w, name: name, revision: w.revision, gone: make(chan struct{}), disk: testkit.NewCrashFS()}
+}
+
 // create adds a pod. REQUIRES: w.mu is held.
 func (w *workload) create() {
-	p := &pod{owner: w, name: fmt.Sprintf("%s-%d", w.name, w.created), revision: w.revision, gone: make(chan struct{}), disk: testkit.NewCrashFS()}
+	p := w.newPod(fmt.Sprintf("%s-%d", w.name, w.created))
 	w.created++
 	w.pods = append(w.pods, p)
 	scheduling := w.world.upTo(3 * time.Second)

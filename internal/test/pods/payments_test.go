@@ -31,12 +31,18 @@ type payments struct {
 	ending  atomic.Bool
 	abort   context.CancelFunc
 	clients sync.WaitGroup
+	began   time.Time
+	paused  atomic.Bool
+	paying  atomic.Int64 // clients that are not waiting for the pause to end
 
 	mu       sync.Mutex // protects the fields below
 	balances [accounts]int64
 	paid     [clients]int64
 	lastPaid time.Time // or when no pod was ready
 	longest  time.Duration
+	writes   []base.RequestID // that were acknowledged
+	// first repeats the first payment of client 0; nil until that is acknowledged.
+	first func(context.Context, *node.Node) error
 }
 
 func accountKey(i int) base.Key { return base.K(fmt.Sprint("account-", i), "balance") }
@@ -46,7 +52,7 @@ func counterKey(client int) base.Key { return base.K(fmt.Sprint("client-", clien
 
 func startPayments(w *world) *payments {
 	ctx, abort := context.WithCancel(context.Background())
-	p := &payments{world: w, abort: abort, lastPaid: time.Now()}
+	p := &payments{world: w, abort: abort, began: time.Now(), lastPaid: time.Now()}
 	for client := range clients {
 		p.clients.Go(func() { p.run(ctx, client) })
 	}
@@ -57,21 +63,98 @@ func startPayments(w *world) *payments {
 
 // run is one client.
 func (p *payments) run(ctx context.Context, client int) {
-	for n := int64(1); !p.ending.Load() && backoff.Sleep(ctx, p.world.upTo(thinkTime)); n++ {
+	p.paying.Add(1)
+	defer p.paying.Add(-1)
+	for n := int64(1); !p.ending.Load() && backoff.Sleep(ctx, p.world.upTo(thinkTime)) && p.awaitTurn(ctx); n++ {
 		from, amount := p.world.intN(accounts), 1+int64(p.world.intN(100))
 		to := (from + 1 + p.world.intN(accounts-1)) % accounts
 		id := base.RequestID{1 + byte(client)}
 		binary.BigEndian.PutUint32(id[1:], uint32(n))
 		changes := map[base.Key]int64{accountKey(from): -amount, accountKey(to): amount, counterKey(client): 1}
-		if !p.retry(ctx, func(ctx context.Context, c *node.Node) error { return pay(ctx, c, id, changes) }) {
+		payment := func(ctx context.Context, c *node.Node) error { return pay(ctx, c, id, changes) }
+		if !p.retry(ctx, payment) {
 			return
 		}
+		p.noteWrite(id)
 		p.mu.Lock()
+		if client == 0 && p.first == nil {
+			p.first = payment
+		}
 		p.balances[from] -= amount
 		p.balances[to] += amount
-		p.paid[client], p.longest, p.lastPaid = n, max(p.longest, time.Since(p.lastPaid)), time.Now()
+		p.paid[client]++
+		paid := p.paid[client]
+		p.longest, p.lastPaid = max(p.longest, time.Since(p.lastPaid)), time.Now()
 		p.mu.Unlock()
-		p.readBack(client, n)
+		p.readBack(client, paid)
+	}
+}
+
+// awaitTurn waits until the payments are not paused. It returns false if ctx ends first.
+func (p *payments) awaitTurn(ctx context.Context) bool {
+	p.paying.Add(-1)
+	defer p.paying.Add(1)
+	for p.paused.Load() {
+		if !backoff.Sleep(ctx, thinkTime) {
+			return false
+		}
+	}
+	return true
+}
+
+// whilePaused runs fn while no payment is in flight.
+func (p *payments) whilePaused(fn func()) {
+	p.world.await("the first payment", func() bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.first != nil
+	})
+	p.paused.Store(true)
+	defer p.paused.Store(false)
+	p.world.await("the payments in flight", func() bool { return p.paying.Load() == 0 })
+	fn()
+}
+
+// noteWrite records that a write was acknowledged.
+func (p *payments) noteWrite(id base.RequestID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.writes = append(p.writes, id)
+}
+
+// count returns the number of writes that were acknowledged.
+func (p *payments) count() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.writes)
+}
+
+// forget expects an empty cache from now on. REQUIRES: the payments are paused.
+func (p *payments) forget() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.balances, p.paid, p.first = [accounts]int64{}, [clients]int64{}, nil
+}
+
+// repeatFirst sends the first payment again, which must change nothing. REQUIRES: the payments are paused.
+func (p *payments) repeatFirst() {
+	if p.world.broken() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	p.mu.Lock()
+	first, want := p.first, p.paid[0]
+	p.mu.Unlock()
+	var got int64
+	count := func(ctx context.Context, c *node.Node) (err error) {
+		got, err = numberOf(c.Get(ctx, counterKey(0), base.ReadOptions{}))
+		return err
+	}
+	if !p.retry(ctx, first) || !p.retry(ctx, count) {
+		p.world.violate(writesStop, "the retry of the first payment does not complete")
+	} else if got != want {
+		p.world.violate(appliedTwice, "after a retry of its first payment, client 0 has %d instead of %d", got, want)
 	}
 }
 
@@ -140,7 +223,8 @@ func (p *payments) readBack(client int, want int64) {
 // watchOutages records when payments stop. Pods without replicas may all be gone, which is no outage of the cache.
 func (p *payments) watchOutages(ctx context.Context) {
 	for backoff.Sleep(ctx, time.Second) && !p.ending.Load() {
-		excused := p.world.data != nil && count(p.world.app.live(), func(p *pod) bool { return p.cache() != nil }) == 0
+		allGone := p.world.data != nil && count(p.world.app.live(), func(p *pod) bool { return p.cache() != nil }) == 0
+		excused := allGone || p.paused.Load()
 		p.mu.Lock()
 		outage := time.Since(p.lastPaid)
 		if excused || outage > longestOutage {

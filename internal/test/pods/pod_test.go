@@ -36,6 +36,8 @@ type pod struct {
 	container  atomic.Pointer[container]
 	readySince atomic.Pointer[time.Time] // nil while the readiness probe fails
 	deleted    atomic.Bool               // the controller no longer counts it
+	restores   atomic.Bool               // the next container restores the archive
+	delay      atomic.Int64              // a time.Duration before the next container
 
 	mu   sync.Mutex // protects disk
 	disk testkit.CrashFS
@@ -76,10 +78,12 @@ func (p *pod) run(scheduling time.Duration) {
 		p.container.Store(nil)
 		_ = c.endpoint.Close()
 		if err != nil {
-			p.owner.world.violate(crashLoop, "%s: %v", p.name, err)
+			if !p.owner.world.exitsExpected.Load() {
+				p.owner.world.violate(crashLoop, "%s: %v", p.name, err)
+			}
 			time.Sleep(crashLoopDelay)
 		}
-		time.Sleep(time.Second)
+		time.Sleep(time.Second + time.Duration(p.delay.Swap(0)))
 	}
 }
 
@@ -90,6 +94,11 @@ func (p *pod) main(c *container, starts int) error {
 	p.mu.Lock()
 	cfg := p.owner.config(p, c, starts)
 	p.mu.Unlock()
+	if p.restores.Swap(false) {
+		if err := p.restore(opening, &cfg); err != nil {
+			return err
+		}
+	}
 	n, err := node.Open(opening, cfg)
 	if err != nil && c.ctx.Err() == nil {
 		return err
@@ -98,7 +107,7 @@ func (p *pod) main(c *container, starts int) error {
 	}
 	defer n.Close() // after SIGKILL nobody sees what that does
 	c.cache.Store(n)
-	for n.Err() == nil && c.ctx.Err() == nil {
+	for (n.Err() == nil || p.owner.world.ignoresDone.Load()) && c.ctx.Err() == nil {
 		p.probe(c, n)
 		backoff.Sleep(c.ctx, probePeriod)
 	}

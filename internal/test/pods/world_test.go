@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -32,6 +33,14 @@ const (
 	failedLeave violation = "Leave fails"
 	crashLoop   violation = "a container exits by itself"
 	stuck       violation = "the cluster does not return to normal"
+
+	plainData     violation = "data is stored in plain text"
+	plainBackup   violation = "a backup is in plain text"
+	unaudited     violation = "a write is not audited"
+	appliedTwice  violation = "a retry is applied twice"
+	peersStayDown violation = "peers do not return after their storage"
+	emptyStart    violation = "an empty cache serves beside its archive"
+	evicted       violation = "a kubelet evicts the replicas"
 )
 
 // layout says where the replicas are.
@@ -64,6 +73,10 @@ type world struct {
 	background sync.WaitGroup
 	// tune may change the configuration of each node.
 	tune func(*node.Config)
+	bank *bank // nil without encryption, audit logs and an archive
+	// exitsExpected is set while the storage is replaced, and ignoresDone makes the application keep running with a stopped cache.
+	exitsExpected atomic.Bool
+	ignoresDone   atomic.Bool
 
 	mu         sync.Mutex // protects the fields below
 	rng        *rand.Rand
@@ -72,7 +85,19 @@ type world struct {
 
 // newWorld installs the application with three pods, and starts the payments. The test must call finish.
 func newWorld(t *testing.T, l layout, tune func(*node.Config)) *world {
-	w := &world{t: t, rng: testkit.Rand(t), violations: map[violation][]string{}, tune: tune}
+	return install(&world{t: t, tune: tune}, l)
+}
+
+// newBankWorld is newWorld with encryption, a strict audit log and an archive.
+func newBankWorld(t *testing.T, l layout, tune func(*node.Config)) *world {
+	w := &world{t: t, tune: tune}
+	w.bank = newBank(w)
+	return install(w, l)
+}
+
+func install(w *world, l layout) *world {
+	t := w.t
+	w.rng, w.violations = testkit.Rand(t), map[violation][]string{}
 	w.net = faultnet.New(w.rng.Uint64())
 	w.net.SetLatency(200 * time.Microsecond)
 	w.app = &workload{world: w, name: "app", replicas: 3, leaves: l != onVolumes}
@@ -120,7 +145,11 @@ func (w *workload) config(p *pod, c *container, starts int) node.Config {
 	if os.Getenv(logVariable) != "" {
 		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("pod", p.name)
 	}
-	if w.tune(p, starts, &cfg); w.world.tune != nil {
+	w.tune(p, starts, &cfg)
+	if w.world.bank != nil {
+		w.world.bank.protect(fmt.Sprintf("%s.%d", p.name, w.world.intN(1<<40)), &cfg)
+	}
+	if w.world.tune != nil {
 		w.world.tune(&cfg)
 	}
 	return cfg
@@ -250,6 +279,12 @@ func (w *world) abnormality() string {
 func (w *world) finish() map[violation][]string {
 	w.awaitNormal()
 	w.payments.finish()
+	if w.bank != nil && !w.broken() {
+		w.checkAudited(w.payments.writes)
+		for _, p := range w.holders().live() {
+			w.checkEncrypted(p.name, p.disk)
+		}
+	}
 	return w.found()
 }
 

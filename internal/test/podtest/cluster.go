@@ -28,6 +28,9 @@ const (
 
 // Cluster is a Kubernetes cluster. Only the test's goroutine may call its methods, except for Endpoints.
 type Cluster struct {
+	// MayDelete is how the operator asks whether a pod can be stopped. RollOut needs it for a StatefulSet with the strategy OnDelete.
+	MayDelete func(pod string) bool
+
 	t       *testing.T
 	ctx     context.Context // ends with the test
 	dir     string

@@ -8,7 +8,8 @@
 // root or user namespaces. A volume is a directory. Only the first container of a pod runs.
 //
 // A typical test calls [Start], then operations such as [Cluster.RollOut], and meanwhile sends requests to [Cluster.Endpoints].
-// The test fails if a container exits without being told to, exits with an error, or outlasts its grace period.
+// The test fails if a container exits without being told to, exits with an error, or outlasts its grace period, unless
+// [Cluster.RestartOnExit] allows that.
 //
 // Cluster.mu protects all state of the cluster, its workloads and its pods. It is not held while waiting.
 package podtest

@@ -22,7 +22,8 @@ type object struct {
 				MaxUnavailable int `yaml:"maxUnavailable"`
 			} `yaml:"rollingUpdate"`
 		}
-		Template struct{ Spec podSpec }
+		UpdateStrategy struct{ Type string } `yaml:"updateStrategy"`
+		Template       struct{ Spec podSpec }
 
 		Selector                 selector
 		PublishNotReadyAddresses bool `yaml:"publishNotReadyAddresses"`

@@ -1,8 +1,11 @@
 package podtest
 
 import (
+	"os"
 	"slices"
 	"time"
+
+	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
 // operationTimeout is many times what an operation takes on a loaded machine.
@@ -26,7 +29,73 @@ func (c *Cluster) RollOut(manifest, binary string) {
 			}
 		}
 	})
+	c.replaceOnDelete()
 	c.awaitComplete("the rollout")
+}
+
+// replaceOnDelete is the operator who deletes the old pods of StatefulSets with the strategy OnDelete, each once MayDelete allows it.
+func (c *Cluster) replaceOnDelete() {
+	c.t.Helper()
+	var old []*pod
+	c.locked(func() {
+		for _, w := range c.workloads {
+			if w.onDelete {
+				old = append(old, w.selectPods((*pod).isOld)...)
+			}
+		}
+	})
+	for _, p := range old {
+		testkit.Eventually(c.t, operationTimeout, "the permission to delete "+p.name, func() bool {
+			time.Sleep(time.Second)
+			return c.MayDelete(p.name)
+		})
+		p.delete()
+		c.await("the deletion of "+p.name, func() bool { return p.gone })
+	}
+}
+
+// Recreate kills all pods of a StatefulSet, deletes their volumes, and applies it again from a manifest. It returns once one of the new
+// pods is ready. All other workloads are left alone.
+func (c *Cluster) Recreate(statefulSet, manifest, binary string) {
+	c.t.Helper()
+	var w *workload
+	var lost []*pod
+	c.locked(func() {
+		w = c.workload(statefulSet)
+		w.replicas, lost = 0, slices.Clone(w.pods)
+		for _, p := range lost {
+			p.kill()
+		}
+	})
+	c.await("the pods to end", func() bool { return len(w.pods) == 0 })
+	for _, p := range lost {
+		if err := os.RemoveAll(p.dir()); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+	for _, o := range c.parse(manifest) {
+		if o.Kind == "StatefulSet" && o.Metadata.Name == statefulSet {
+			c.locked(func() { c.applyWorkload(o, binary) })
+		}
+	}
+	c.await("a new pod", func() bool { return len(w.selectPods((*pod).isReady)) > 0 })
+}
+
+// RestartOnExit lets the containers of a workload exit with an error from now on. The kubelet then restarts them.
+func (c *Cluster) RestartOnExit(workload string) {
+	c.locked(func() { c.workload(workload).restartsOnExit = true })
+}
+
+// Restarts returns how many containers of a workload have been restarted.
+func (c *Cluster) Restarts(workload string) (restarts int) {
+	c.locked(func() { restarts = c.workload(workload).restarts })
+	return restarts
+}
+
+// AwaitAvailable waits until all workloads have their pods.
+func (c *Cluster) AwaitAvailable() {
+	c.t.Helper()
+	c.awaitComplete("all pods")
 }
 
 // applyWorkload creates or changes a workload. REQUIRES: c.mu is held.
@@ -37,6 +106,7 @@ func (c *Cluster) applyWorkload(o object, binary string) {
 		c.workloads = append(c.workloads, w)
 	}
 	w.replicas = o.Spec.Replicas
+	w.onDelete = o.Spec.UpdateStrategy.Type == "OnDelete"
 	w.maxSurge = o.Spec.Strategy.RollingUpdate.MaxSurge
 	w.maxUnavailable = o.Spec.Strategy.RollingUpdate.MaxUnavailable
 	w.minReady = seconds(o.Spec.MinReadySeconds)

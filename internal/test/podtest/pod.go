@@ -21,6 +21,8 @@ import (
 const (
 	// startDelay stands for scheduling and pulling the image. So an evicted pod has to wait for its successor.
 	startDelay = 5 * time.Second
+	// restartDelay is the first backoff of a kubelet.
+	restartDelay = 10 * time.Second
 	// failureThreshold is the default of Kubernetes for readiness probes.
 	failureThreshold = 3
 )
@@ -106,15 +108,34 @@ func (p *pod) run() error {
 		return err
 	}
 	defer log.Close()
-	cmd := p.owner.cluster.names.command(p.life, p.template.binary, p.arguments()...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = p.dir(), log, log
-	if err = cmd.Start(); err == nil {
-		err = p.supervise(cmd)
+	for {
+		cmd := p.owner.cluster.names.command(p.life, p.template.binary, p.arguments()...)
+		cmd.Dir, cmd.Stdout, cmd.Stderr = p.dir(), log, log
+		if err = cmd.Start(); err == nil {
+			err = p.supervise(cmd)
+		}
+		if p.life.Err() != nil {
+			return nil
+		}
+		if err == nil || !p.restarts() {
+			return err
+		}
+		if !backoff.Sleep(p.deletion, restartDelay) {
+			return nil
+		}
 	}
-	if p.life.Err() != nil {
-		return nil
-	}
-	return err
+}
+
+// restarts notes that the container has exited with an error, and reports whether the kubelet starts another. It locks Cluster.mu.
+func (p *pod) restarts() (again bool) {
+	p.owner.cluster.locked(func() {
+		p.readySince = time.Time{}
+		again = p.owner.restartsOnExit && !p.isDeleted()
+		if again {
+			p.owner.restarts++
+		}
+	})
+	return again
 }
 
 // supervise probes a container until the pod is deleted, and then stops it.

@@ -17,6 +17,9 @@ type workload struct {
 	cluster        *Cluster
 	name           string
 	stateful       bool
+	onDelete       bool // the controller replaces no pod by itself
+	restartsOnExit bool
+	restarts       int
 	replicas       int
 	maxSurge       int
 	maxUnavailable int
@@ -57,7 +60,8 @@ func (w *workload) reconcileDeployment() {
 	}
 }
 
-// reconcileStatefulSet creates a pod once its predecessor is gone, and updates one at a time. It does not scale down.
+// reconcileStatefulSet creates a pod once its predecessor is gone. A rolling update goes from the last pod to the first, and waits
+// only for the pods that it has replaced. It does not scale down.
 func (w *workload) reconcileStatefulSet() {
 	for ordinal := range w.replicas {
 		name := fmt.Sprintf("%s-%d", w.name, ordinal)
@@ -65,8 +69,14 @@ func (w *workload) reconcileStatefulSet() {
 			w.create(name)
 		}
 	}
-	if old := w.selectPods((*pod).isOld); len(old) > 0 && len(w.selectPods((*pod).isAvailable)) == w.replicas {
-		old[len(old)-1].delete()
+	for ordinal := w.replicas - 1; ordinal >= 0 && !w.onDelete; ordinal-- {
+		p := w.selectPods(func(p *pod) bool { return p.name == fmt.Sprintf("%s-%d", w.name, ordinal) })[0]
+		if p.isOld() {
+			p.delete()
+		}
+		if !p.isAvailable() {
+			return
+		}
 	}
 }
 
