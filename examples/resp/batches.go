@@ -2,6 +2,7 @@ package resp
 
 import (
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/distributedcache/cache"
@@ -36,7 +37,7 @@ func (c *conn) runBatched(calls []call) (handled bool, err error) {
 	if len(calls) > 1 {
 		err = c.putPipeline(calls)
 	} else {
-		err = c.putShared(&waiter{calls: calls, bytes: bytes}, lane)
+		err = c.putShared(calls, bytes, lane)
 	}
 	if errors.Is(err, errNotBatched) {
 		c.work.Release()
@@ -55,8 +56,18 @@ func (c *conn) putPipeline(calls []call) error {
 	return c.commitBatch(b)
 }
 
-// putShared commits one SET together with those that wait in the same lane.
-func (c *conn) putShared(w *waiter, l lane) error {
+// putCounts has the number of single SETs in progress, by the hash of their key. After a collision, a SET only misses its batch.
+type putCounts [4096]atomic.Int32
+
+// putShared commits one SET together with those that wait in the same lane. It goes alone while another SET of its key is in progress,
+// because a batch has one value for each key, and watches must see both.
+func (c *conn) putShared(calls []call, bytes int, l lane) error {
+	inProgress := &c.s.putting[hashOf(calls[0].put.key.Primary)%keyHash(len(c.s.putting))]
+	defer inProgress.Add(-1)
+	if inProgress.Add(1) > 1 {
+		return c.putAlone(calls[0].put)
+	}
+	w := &waiter{calls: calls, bytes: bytes}
 	if c.s.hotKeys.join(w, l, []keyHash{0}) {
 		<-w.wake
 	} else {
@@ -100,8 +111,7 @@ func (c *conn) mayBatch(p blindPut) bool {
 func (c *conn) leadBatch(leader *waiter) {
 	h := &c.s.hotKeys
 	overdue := time.AfterFunc(maxBatchWait, func() { h.yield(leader) })
-	b := c.s.newBatch()
-	members := b.gather(leader.group)
+	members := leader.group
 	err := cache.ErrIndeterminate // if the commit panics
 	defer func() {
 		overdue.Stop()
@@ -110,13 +120,17 @@ func (c *conn) leadBatch(leader *waiter) {
 		for _, other := range members[1:] {
 			other.end(err)
 		}
-		c.s.recycleBatch(b)
 	}()
 	if len(members) == 1 {
 		err = c.putAlone(leader.calls[0].put)
-	} else {
-		err = c.commitBatch(b)
+		return
 	}
+	b := c.s.newBatch()
+	defer c.s.recycleBatch(b)
+	for _, member := range members {
+		b.add(member.calls[0].put)
+	}
+	err = c.commitBatch(b)
 }
 
 // commitBatch returns errNotBatched for a refusal that may concern only some of the operations.
@@ -131,9 +145,8 @@ func (c *conn) commitBatch(b *batch) error {
 
 // batch collects the operations of one commit.
 type batch struct {
-	ops     []cache.Op
-	places  map[string]int // in ops, by primary
-	members []*waiter
+	ops    []cache.Op
+	places map[string]int // in ops, by primary
 }
 
 func (s *Server) newBatch() *batch {
@@ -146,24 +159,8 @@ func (s *Server) newBatch() *batch {
 func (s *Server) recycleBatch(b *batch) {
 	clear(b.ops)
 	clear(b.places)
-	clear(b.members)
-	b.ops, b.members = b.ops[:0], b.members[:0]
+	b.ops = b.ops[:0]
 	s.batches.Put(b)
-}
-
-// gather adds the SETs of a group, and returns the members that take part. It sends away those that write the key of an earlier
-// member, because a batch has one value for each key, and watches must see both.
-func (b *batch) gather(group []*waiter) []*waiter {
-	for _, w := range group {
-		put := w.calls[0].put
-		if _, taken := b.places[put.key.Primary]; taken {
-			w.end(errNotBatched)
-			continue
-		}
-		b.members = append(b.members, w)
-		b.add(put)
-	}
-	return b.members
 }
 
 // add appends a put. Within one pipeline the last value of a key counts, as it does in a transaction.

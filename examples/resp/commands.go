@@ -77,7 +77,7 @@ func (c *command) keysIn(args arguments) keySpec {
 // commandTables returns the commands of the data port and of the Sentinel port.
 func commandTables() (data, sentinel map[string]*command) {
 	data, sentinel = map[string]*command{}, map[string]*command{}
-	for _, c := range slices.Concat(stringCommands(), hashCommands(), collectionCommands(), keyCommands(), otherCommands(), sharedCommands()) {
+	for _, c := range slices.Concat(stringCommands(), bitmapCommands(), hashCommands(), collectionCommands(), keyCommands(), otherCommands(), sharedCommands()) {
 		c.stats = new(commandStats)
 		data[c.name] = &c
 	}

@@ -104,7 +104,8 @@ func TestBatchLimits(t *testing.T) {
 		fmt.Fprintf(&lines, "SET k%d v => +OK\nHSET hash f%d v => 1\n", i, i)
 	}
 	c.pipeline(lines.String())
-	c.run("EXPIRE hash 100 => -ERR ...10...\nTTL hash => -1\nMULTI => +OK\nDEL hash => +QUEUED\nEXEC => -ERR ...10...\nHLEN hash => 35")
+	c.run("EXPIRE hash 100 => -ERR ...10...\nTTL hash => -1")
+	c.run("MULTI => +OK\nDEL hash " + strings.Join(numbered(10, "k%d"), " ") + " => +QUEUED\nEXEC => -ERR ...10...\nHLEN hash => 35")
 	c.check("large DEL", c.call(append([]string{"DEL", "hash"}, numbered(40, "k%d")...)...), "36")
 	c.run("DBSIZE => 0")
 }

@@ -113,6 +113,7 @@ func TestInfoForExporters(t *testing.T) {
 		SELECT 3 => +OK
 		SET k v => +OK
 		INFO stats => "...keyspace_hits:4\r\nkeyspace_misses:3\r\ntotal_error_replies:2\r\n"
+		INFO memory => "...mem_fragmentation_ratio:...total_system_memory:...total_system_memory_human:..."
 		INFO all => "...cmdstat_incr:calls=1,usec=...,usec_per_call=...,rejected_calls=1,failed_calls=1\r\n...errorstat_ERR:count=2..."
 		INFO => "...# Keyspace\r\ndb0:keys=2,expires=1,avg_ttl=...\r\ndb3:keys=1,expires=0,avg_ttl=0\r\n"`)
 }

@@ -35,8 +35,8 @@
 // transaction intact, as in Redis. An error in txn.err, such as a limit or a missing permission,
 // aborts the whole transaction.
 //
-// WATCH keeps a fingerprint and a write mark of each key (watch.go). The marks are the only part of the library that this
-// package uses and that is not public. Messages are a second write after the commit, so transactions that publish hold
+// WATCH keeps a fingerprint and a write mark of each key (watch.go). The marks and base.TxInternals are all that this
+// package uses beyond the public API. Messages are a second write after the commit, so transactions that publish hold
 // their keys until then (publishorder.go). Those that have read the same of a key share it (keyuses.go). The others are
 // grouped by the key that they would wait for, so that they share a commit instead of taking turns.
 //
@@ -47,6 +47,7 @@
 // their keys. Removing one deletes only its header. The master later deletes the pages (sweeper.go), which
 // are hidden until then (leftovers.go). A blocked client holds no transaction (blocked.go).
 // A change that exceeds a transaction is staged (staging.go), or else a removal goes in parts (removals.go).
+// A script or an EXEC with thousands of keys starts again with higher limits (bulk.go), and prefetch.go saves its round trips.
 // A blocked XREAD waits like a pop, but takes nothing away, so no writer waits for it (streamread.go).
 //
 // # Memory

@@ -91,6 +91,7 @@ type scriptRun struct {
 	readOnly bool
 	wrote    bool // it has called a command that writes or publishes
 	reserved int  // bytes
+	forecast forecast
 }
 
 func (r *scriptRun) reserve(bytes int) error {
@@ -102,7 +103,8 @@ func (r *scriptRun) reserve(bytes int) error {
 func (t *txn) runScript(p *script.Program, keys, args arguments, readOnly bool) proto.Value {
 	callerDB, run := t.db, &scriptRun{txn: t, readOnly: readOnly}
 	t.scripted = true
-	reply, err := t.s.lua.Run(p, keys, args, script.Host{Call: run.call, Reserve: run.reserve, Unsupported: run.unsupported})
+	host := script.Host{Call: run.call, Reserve: run.reserve, Unsupported: run.unsupported, Bulk: t.call != nil && t.call.bulk}
+	reply, err := t.s.lua.Run(p, keys, args, host)
 	t.scripted = false
 	t.db = callerDB // a SELECT ends with its script
 	t.hold(-run.reserved)
@@ -137,7 +139,7 @@ func (r *scriptRun) call(args arguments) (proto.Value, error) {
 	case r.readOnly && cmd.changes():
 		reply = proto.Error("ERR Write commands are not allowed from read-only scripts.")
 	default:
-		reply = r.execute(cmd, args)
+		reply = r.executeForeseeing(cmd, args)
 		if cmd.changes() && !reply.IsError() {
 			r.wrote = true
 		}
@@ -146,6 +148,21 @@ func (r *scriptRun) call(args arguments) (proto.Value, error) {
 		r.unsupported(fmt.Sprintf("'%.64s': %s", args[0], strings.TrimPrefix(reply.Text, "ERR ")))
 	}
 	return reply, r.err
+}
+
+// executeForeseeing is execute that uses and feeds the forecast.
+func (r *scriptRun) executeForeseeing(cmd *command, args arguments) proto.Value {
+	if at := cmd.keysIn(args); at.first > 0 && !r.forecast.empty() {
+		r.prefetch(r.forecast.expected(r.db, args, at))
+	}
+	reply := r.execute(cmd, args)
+	if cmd.is(onCollections) {
+		r.forecast.observe(&reply)
+	}
+	if isPop := cmd.name == "lpop" || cmd.name == "rpop"; isPop && len(reply.Bytes) > 0 {
+		r.forecast.observePop(reply, r.collections[r.db.primary(args[1])], cmd.name == "rpop")
+	}
+	return reply
 }
 
 // unsupported discards the writes of a script that has met something that Redis may have and this server lacks. Half of

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"net"
 	"os"
 	"runtime"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
+	"github.com/distributedcache/cache/examples/server/heapfloor"
 )
 
 // info implements INFO.
@@ -85,16 +87,26 @@ func (c *conn) processInfo() []string {
 	}
 }
 
+// systemMemory returns the memory of the machine or container, or 0 if it is unknown.
+func systemMemory() int64 {
+	if bytes := heapfloor.MemoryLimit(os.DirFS("/")); bytes <= math.MaxInt64 {
+		return int64(bytes)
+	}
+	return 0
+}
+
 func (s *Server) memoryInfo(eviction evictionSummary) []string {
-	memory := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	memory := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"},
+		{Name: "/memory/classes/heap/free:bytes"}, {Name: "/memory/classes/heap/unused:bytes"}}
 	metrics.Read(memory)
 	peak := int64(memory[0].Value.Uint64()) // the runtime never unmaps its heap
 	used := peak - int64(memory[1].Value.Uint64())
-	section := []string{"Memory"}
+	allocated := used - int64(memory[2].Value.Uint64()+memory[3].Value.Uint64())
+	section := []string{"Memory", fmt.Sprintf("mem_fragmentation_ratio:%.2f", float64(used)/float64(allocated))}
 	for _, figure := range []struct {
 		name  string
 		bytes int64
-	}{{"used_memory", used}, {"used_memory_peak", peak}, {"maxmemory", eviction.maxBytes}} {
+	}{{"used_memory", used}, {"used_memory_peak", peak}, {"total_system_memory", s.systemMemory}, {"maxmemory", eviction.maxBytes}} {
 		section = append(section, line(figure.name, figure.bytes), fmt.Sprintf("%s_human:%.2fM", figure.name, float64(figure.bytes)/(1<<20)))
 	}
 	section = append(section, fmt.Sprintf("used_memory_peak_perc:%.2f%%", 100*float64(used)/float64(peak)))

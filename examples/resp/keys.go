@@ -37,8 +37,8 @@ func parseExpiry(command []byte, unit string, amount []byte, least int64, clock 
 
 func del(t *txn, args arguments) proto.Value {
 	n := 0
-	for _, key := range args[1:] {
-		if t.removeAll(string(key)) {
+	for key := range t.readTogether(args[1:]) {
+		if t.removeAll(key) {
 			n++
 		}
 	}
@@ -47,8 +47,8 @@ func del(t *txn, args arguments) proto.Value {
 
 func exists(t *txn, args arguments) proto.Value {
 	n := 0
-	for _, key := range args[1:] {
-		if t.first(string(key)).Exists() {
+	for key := range t.readTogether(args[1:]) {
+		if t.first(key).Exists() {
 			n++
 		}
 	}

@@ -92,6 +92,9 @@ func (m *multi) run(t *txn) proto.Value {
 	}
 	results := make([]proto.Value, len(m.queued))
 	for i, k := range m.queued {
+		if i%maxPrefetched == 0 {
+			t.prefetchQueued(m.queued[i:min(i+maxPrefetched, len(m.queued))])
+		}
 		if k.cmd.run != nil && t.err == nil {
 			results[i] = t.execute(k.cmd, k.args)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/distributedcache/cache/examples/memory"
 	"github.com/distributedcache/cache/examples/resp/collection"
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
+	"github.com/distributedcache/cache/internal/callopt"
 )
 
 const (
@@ -45,10 +46,11 @@ type call struct {
 	oversized string                // the collection that has made the latest run exceed the limit of writes
 	staged    map[string]*stagedKey // by primary
 	part      *removalPart
+	bulk      bool // see errNeedsBulk
 }
 
 // large reports whether a call gets more time, and shares its transaction with no other.
-func (k *call) large() bool { return k.staged != nil || k.part != nil }
+func (k *call) large() bool { return k.staged != nil || k.part != nil || k.bulk }
 
 func (k *call) flags() flags {
 	switch {
@@ -238,9 +240,7 @@ func (c *conn) finish(k *call, err error) {
 		k.reply = c.s.errorReply(err)
 	}
 	if k.cmd != nil && err != nil && overLimit(err) {
-		if strings.HasPrefix(k.cmd.name, "eval") {
-			k.reply.Text += scriptRemedy
-		}
+		k.reply.Text += k.remedy(err)
 		c.noteOverLimit(k)
 	}
 	if k.multi != nil {
@@ -324,6 +324,11 @@ func (c *conn) runAlone(calls []call, share bool) error {
 		}
 	}
 	err := c.transact(calls, share)
+	if errors.Is(err, errNeedsBulk) {
+		k.bulk = true
+		c.work.Release()
+		err = c.transact(calls, true)
+	}
 	if k.oversized != "" {
 		err = c.runStaged(calls, err)
 	}
@@ -350,6 +355,9 @@ func (c *conn) transact(calls []call, share bool) error {
 
 // commitSharing executes calls atomically. With share they may join the calls of other connections.
 func (c *conn) commitSharing(calls []call, share bool) error {
+	if calls[0].bulk && combinedFlags(calls)&writes != 0 {
+		defer c.s.bulkCalls.begin(lane{identity: c.identity}, groupingKeys(calls))()
+	}
 	return c.withMemory(func() error { return c.attemptSharing(calls, share) })
 }
 
@@ -357,12 +365,15 @@ func (c *conn) commitSharing(calls []call, share bool) error {
 func (c *conn) attemptSharing(calls []call, share bool) error {
 	var keys []keyHash
 	if combinedFlags(calls)&writes != 0 {
+		keys = groupingKeys(calls)
+		if !calls[0].bulk {
+			c.s.bulkCalls.await(lane{identity: c.identity}, keys)
+		}
 		// Most of what a large write needs is known. If that is not available, it must not begin, and fail the others of its group.
 		if err := c.work.Add(writeCopies * inputBytes(calls)); err != nil {
 			return err
 		}
 		c.work.Rewind()
-		keys = groupingKeys(calls)
 	}
 	if share {
 		grouped, err := c.runGrouped(keys, calls)
@@ -378,7 +389,11 @@ func (c *conn) commitOwn(calls []call) error {
 	if !calls[0].large() {
 		return c.commit(c.deadline.context(c.s), calls)
 	}
-	ctx, cancel := context.WithTimeout(c.s.ctx, c.s.largeTimeout())
+	timeout := c.s.largeTimeout()
+	if calls[0].bulk && calls[0].staged == nil { // the leases of staged pages are shorter
+		timeout = max(timeout, bulkTime)
+	}
+	ctx, cancel := context.WithTimeout(c.s.ctx, timeout)
 	defer cancel()
 	return c.commit(ctx, calls)
 }
@@ -400,7 +415,7 @@ func (c *conn) commit(ctx context.Context, lists ...[]call) error {
 	t, order := new(txn), publisher{order: &c.s.order}
 	defer order.end()
 	run := func(r reader, tx *cache.Tx) error {
-		*t = txn{s: c.s, ctx: ctx, actor: c, session: c.session, r: r, tx: tx, budget: maxReplyBytes, pageMemory: &c.work}
+		*t = txn{s: c.s, ctx: ctx, actor: c, session: c.session, r: r, tx: tx, internals: t.internals, budget: maxReplyBytes, pageMemory: &c.work}
 		t.begin(lists)
 		if err := t.runAll(lists, grouped); err != nil {
 			return err
@@ -416,7 +431,7 @@ func (c *conn) commit(ctx context.Context, lists ...[]call) error {
 	var err error
 	for again := true; again; again = errors.Is(err, errOutOfOrder) {
 		if err = order.begin(ctx); err == nil {
-			err = c.runAs(ctx, needs, run)
+			err = c.runAs(ctx, needs, t, run)
 		}
 		if errors.Is(err, errOutOfOrder) {
 			err = cmp.Or(regroup(lists, &order), err)
@@ -441,18 +456,19 @@ func (c *conn) commit(ctx context.Context, lists ...[]call) error {
 	return nil
 }
 
-// runAs calls run in the cheapest kind of transaction that commands with some flags can use.
-func (c *conn) runAs(ctx context.Context, needs flags, run func(reader, *cache.Tx) error) error {
+// runAs calls run in the cheapest kind of transaction that commands with some flags can use. It sets t.internals first.
+func (c *conn) runAs(ctx context.Context, needs flags, t *txn, run func(reader, *cache.Tx) error) error {
 	if needs&writes != 0 {
-		_, err := c.store.Update(ctx, func(tx *cache.Tx) error { return run(tx, tx) })
+		_, err := c.store.Update(ctx, func(tx *cache.Tx) error { return run(tx, tx) }, callopt.Internals(&t.internals))
 		return err
 	}
 	if needs&readsMany == 0 {
+		t.internals = nil
 		if err := run(direct{ctx, c.store}, nil); !errors.Is(err, errNeedsSnapshot) {
 			return err
 		}
 	}
-	return c.store.View(ctx, func(tx *cache.Tx) error { return run(tx, nil) })
+	return c.store.View(ctx, func(tx *cache.Tx) error { return run(tx, nil) }, callopt.Internals(&t.internals))
 }
 
 // dropReplies frees the replies of a transaction that has failed, since its connections may now wait for memory.
@@ -475,6 +491,9 @@ func (t *txn) begin(lists [][]call) {
 	}
 	first := &lists[0][0]
 	t.staged, t.part = first.staged, first.part
+	if first.bulk {
+		t.internals.AllowBulk()
+	}
 	for _, s := range t.staged {
 		clear(s.pages)
 	}
@@ -486,12 +505,12 @@ func (t *txn) begin(lists [][]call) {
 func (t *txn) runAll(lists [][]call, grouped bool) error {
 	var began time.Time
 	if grouped {
-		began, t.budget = time.Now(), maxGroupBytes
+		began, t.budget, t.grouped = time.Now(), maxGroupBytes, true
 	}
 	for _, calls := range lists {
 		for i := range calls {
 			k := &calls[i]
-			t.call, t.db, t.now = k, k.db, time.Time{}
+			t.call, t.db, t.now, t.steps = k, k.db, time.Time{}, 0
 			keys, published := len(t.publisherKeys), len(t.published)
 			t.actFor(k.from)
 			k.filled, k.appended = nil, nil

@@ -17,8 +17,6 @@ const (
 	refusalAlert   = "redis_refusals"
 	refusalWindow  = 5 * time.Minute
 	refusalsToFire = 5
-
-	scriptRemedy = "; process fewer items in each run, for example with Laravel's migration_batch_size"
 )
 
 // refusals counts the commands that exceeded a limit.
@@ -40,6 +38,15 @@ func overLimit(err error) bool {
 		}
 	}
 	return false
+}
+
+// remedy returns advice for a script that has exceeded a limit on its size as a whole. Other errors have their own.
+func (k *call) remedy(err error) string {
+	isScript := k.compound() && k.multi == nil
+	if !isScript || !k.bulk || errors.Is(err, memory.ErrTimeout) {
+		return ""
+	}
+	return "; process fewer items in each run of the script, for example with the batch size or limit of your job queue"
 }
 
 func (c *conn) noteOverLimit(k *call) {

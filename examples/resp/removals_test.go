@@ -157,7 +157,7 @@ func TestRepeatedRefusalsRaiseAnAlert(t *testing.T) {
 	}
 	for range refusalsToFire {
 		wantAlert(time.Minute, false)
-		c.run(`EVAL "for i = 1, 50 do redis.call('set', i, i) end" 0 => -ERR ...at most 40...write less...migration_batch_size`)
+		c.run(`EVAL "for i = 1, 50 do redis.call('set', i, i) end" 0 => -ERR ...at most 40...write less...fewer items in each run...`)
 	}
 	wantAlert(time.Second, true)
 	wantAlert(refusalWindow, false)

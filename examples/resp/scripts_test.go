@@ -19,7 +19,6 @@ func TestScriptThatUsesSomethingMissingAppliesNothing(t *testing.T) {
 		`redis.pcall('xack', 'taken', 'workers', job)`:     "'xack'...no consumer groups",
 		`pcall(redis.call, 'BF.ADD', 'taken', job)`:        "'BF.ADD'",
 		`redis.call('info')`:                               "'info'",
-		`redis.call('zrange', 'z', '-', '+', 'bylex')`:     "BYLEX",
 		`redis.call('zadd', 'taken', gcinfo(), job)`:       "'gcinfo'",
 		`pcall(function() return loadstring(job) end)`:     "'loadstring'",
 		`redis.setresp(3)`:                                 "'setresp'",

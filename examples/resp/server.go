@@ -76,6 +76,8 @@ type Server struct {
 	started  time.Time
 	runID    string
 
+	systemMemory int64
+
 	finalized     func() bool // reports whether no node can return to version 0.2.0
 	firstSlot     uint32      // see cursorSlots
 	cursorCount   atomic.Uint32
@@ -87,13 +89,15 @@ type Server struct {
 	recorded     *boundedMap[string, time.Time] // see recordReuse
 	blocked      blockedClients
 
-	lua      script.Engine
-	scripts  *boundedMap[string, *script.Program]
-	cursors  *boundedMap[uint64, cursor]
-	hotKeys  hotKeys
-	order    publishOrder
-	channels *hub // of the data port
-	switches *hub // of the Sentinel port
+	lua       script.Engine
+	scripts   *boundedMap[string, *script.Program]
+	cursors   *boundedMap[uint64, cursor]
+	hotKeys   hotKeys
+	bulkCalls bulkCalls
+	putting   putCounts
+	order     publishOrder
+	channels  *hub // of the data port
+	switches  *hub // of the Sentinel port
 
 	subscribers  peerSubscribers
 	silentTopics logLimit // see warnOfSilentTopics
@@ -140,7 +144,8 @@ func New(c *cache.Cache, opts Options) (*Server, error) {
 	opts.SentinelName = cmp.Or(opts.SentinelName, DefaultSentinelName)
 	opts.Memory = cmp.Or(opts.Memory, memory.NewBudget(memory.DefaultBytes))
 	s := &Server{
-		cache: c, opts: opts, log: cmp.Or(opts.Logger, slog.New(slog.DiscardHandler)), started: time.Now(),
+		systemMemory: systemMemory(),
+		cache:        c, opts: opts, log: cmp.Or(opts.Logger, slog.New(slog.DiscardHandler)), started: time.Now(),
 		runID:     script.Digest([]byte(cache.NewRequestID().String())),
 		scripts:   newBoundedMap[string, *script.Program](maxScriptCacheBytes, 0),
 		cursors:   newBoundedMap[uint64, cursor](maxCursorBytes, cursorLifetime),

@@ -8,27 +8,29 @@ import (
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
 )
 
-const errByLex = "ERR ZRANGE with BYLEX is not supported"
-
 func sortedSetCommands() []command {
 	key := keySpec{1, 1, 1}
 	return []command{
 		{name: "zcard", arity: 2, flags: reads, keys: key, run: cardinality(collection.SortedSet)},
 		{name: "zscore", arity: 3, flags: reads, keys: key, run: zscore},
 		{name: "zmscore", arity: -3, flags: reads, keys: key, run: zmscore},
-		{name: "zcount", arity: 4, flags: reads, keys: key, run: zcount},
+		{name: "zcount", arity: 4, flags: reads, keys: key, run: zcount(rangeQuery{byScore: true})},
+		{name: "zlexcount", arity: 4, flags: reads, keys: key, run: zcount(rangeQuery{byLex: true})},
 		{name: "zrank", arity: -3, flags: readsMany, keys: key, run: zrank(front)},
 		{name: "zrevrank", arity: -3, flags: readsMany, keys: key, run: zrank(back)},
 		{name: "zrange", arity: -4, flags: readsMany, keys: key, run: zrange(rangeQuery{})},
 		{name: "zrevrange", arity: -4, flags: readsMany, keys: key, run: zrange(rangeQuery{reverse: true})},
 		{name: "zrangebyscore", arity: -4, flags: readsMany, keys: key, run: zrange(rangeQuery{byScore: true})},
 		{name: "zrevrangebyscore", arity: -4, flags: readsMany, keys: key, run: zrange(rangeQuery{byScore: true, reverse: true})},
+		{name: "zrangebylex", arity: -4, flags: readsMany, keys: key, run: zrange(rangeQuery{byLex: true})},
+		{name: "zrevrangebylex", arity: -4, flags: readsMany, keys: key, run: zrange(rangeQuery{byLex: true, reverse: true})},
 		{name: "zscan", arity: -3, flags: readsMany, keys: key, run: scanMembers(collection.SortedSet)},
 		{name: "zadd", arity: -4, flags: writes, keys: key, run: zadd(addOptions{})},
 		{name: "zincrby", arity: 4, flags: writes, keys: key, run: zadd(addOptions{incr: true})},
 		{name: "zrem", arity: -3, flags: writes, keys: key, run: removeMembers(collection.SortedSet)},
 		{name: "zremrangebyrank", arity: 4, flags: writes | trims, keys: key, run: zremRange(rangeQuery{})},
 		{name: "zremrangebyscore", arity: 4, flags: writes | trims, keys: key, run: zremRange(rangeQuery{byScore: true})},
+		{name: "zremrangebylex", arity: 4, flags: writes | trims, keys: key, run: zremRange(rangeQuery{byLex: true})},
 		{name: "zpopmin", arity: -2, flags: writes, keys: key, run: zpop(front)},
 		{name: "zpopmax", arity: -2, flags: writes, keys: key, run: zpop(back)},
 	}
@@ -161,11 +163,14 @@ func zadd(defaults addOptions) func(*txn, arguments) proto.Value {
 // rangeQuery is the form of a command on a range of a sorted set.
 type rangeQuery struct {
 	byScore    bool
+	byLex      bool
 	reverse    bool
 	withScores bool
 	offset     int64
 	limit      int64 // negative for none
 }
+
+func (q *rangeQuery) byRank() bool { return !q.byScore && !q.byLex }
 
 // selection is the ranks [from, to) of a sorted set.
 type selection struct {
@@ -176,7 +181,7 @@ type selection struct {
 
 // selectRange resolves the key and the two bounds that follow the name of a command.
 func (t *txn) selectRange(q rangeQuery, args arguments) (s selection, refusal proto.Value) {
-	if !q.byScore {
+	if q.byRank() {
 		selected, ok := parseIndexes(args[2], args[3])
 		if !ok {
 			return s, proto.Error(errNotInteger)
@@ -188,13 +193,17 @@ func (t *txn) selectRange(q rangeQuery, args arguments) (s selection, refusal pr
 		}
 		return s, refusal
 	}
-	low, lowOK := parseScoreBound(args[2])
-	high, highOK := parseScoreBound(args[3])
+	lowArg, highArg := args[2], args[3]
+	if q.reverse {
+		lowArg, highArg = highArg, lowArg
+	}
+	if q.byLex {
+		return t.selectMembers(args[1], lowArg, highArg)
+	}
+	low, lowOK := parseScoreBound(lowArg)
+	high, highOK := parseScoreBound(highArg)
 	if !lowOK || !highOK {
 		return s, proto.Error("ERR min or max is not a float")
-	}
-	if q.reverse {
-		low, high = high, low
 	}
 	s.set = t.open(args[1], collection.SortedSet)
 	s.from = s.set.CountBelow(low.score, low.exclusive)
@@ -203,7 +212,7 @@ func (t *txn) selectRange(q rangeQuery, args arguments) (s selection, refusal pr
 }
 
 func (q *rangeQuery) parseOptions(args arguments) (refusal proto.Value) {
-	general := !q.byScore && !q.reverse // ZRANGE itself
+	general := q.byRank() && !q.reverse // ZRANGE itself
 	q.limit = -1
 	for ; len(args) > 0; args = args[1:] {
 		switch word := keyword(args[0]); {
@@ -218,16 +227,19 @@ func (q *rangeQuery) parseOptions(args arguments) (refusal proto.Value) {
 			args = args[2:]
 		case word == "rev" && general && !q.reverse:
 			q.reverse = true
-		case word == "byscore" && general && !q.byScore:
+		case word == "byscore" && general && q.byRank():
 			q.byScore = true
-		case word == "bylex" && general:
-			return proto.Error(errByLex)
+		case word == "bylex" && general && q.byRank():
+			q.byLex = true
 		default:
 			return proto.Error(errSyntax)
 		}
 	}
-	if q.limit != -1 && !q.byScore {
+	if q.limit != -1 && q.byRank() {
 		return proto.Error("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
+	}
+	if q.withScores && q.byLex {
+		return proto.Error("ERR syntax error, WITHSCORES not supported in combination with BYLEX")
 	}
 	return refusal
 }
@@ -251,16 +263,14 @@ func (q *rangeQuery) applyLimit(from, to int) (int, int) {
 func zrange(form rangeQuery) func(*txn, arguments) proto.Value {
 	return func(t *txn, args arguments) proto.Value {
 		q := form
-		if refusal := q.parseOptions(args[4:]); refusal.Text == errByLex {
-			return t.lack(errByLex)
-		} else if refusal.IsError() {
+		if refusal := q.parseOptions(args[4:]); refusal.IsError() {
 			return refusal
 		}
 		s, refusal := t.selectRange(q, args)
 		if refusal.IsError() {
 			return refusal
 		}
-		if q.byScore {
+		if !q.byRank() {
 			s.from, s.to = q.applyLimit(s.from, s.to)
 		}
 		list := t.elements(s.set, s.from, s.to, q.reverse, q.withScores)
@@ -271,12 +281,14 @@ func zrange(form rangeQuery) func(*txn, arguments) proto.Value {
 	}
 }
 
-func zcount(t *txn, args arguments) proto.Value {
-	s, refusal := t.selectRange(rangeQuery{byScore: true}, args)
-	if refusal.IsError() {
-		return refusal
+func zcount(q rangeQuery) func(*txn, arguments) proto.Value {
+	return func(t *txn, args arguments) proto.Value {
+		s, refusal := t.selectRange(q, args)
+		if refusal.IsError() {
+			return refusal
+		}
+		return proto.Int(s.to - s.from)
 	}
-	return proto.Int(s.to - s.from)
 }
 
 func zremRange(q rangeQuery) func(*txn, arguments) proto.Value {
@@ -287,7 +299,7 @@ func zremRange(q rangeQuery) func(*txn, arguments) proto.Value {
 		}
 		length := s.set.Len()
 		removed := t.removeRange(s.set, s.from, s.to)
-		if selected, ok := parseIndexes(args[2], args[3]); ok && !q.byScore {
+		if selected, ok := parseIndexes(args[2], args[3]); ok && q.byRank() {
 			start := max(selected.start, -int64(length))
 			t.continueWith(afterRemoval(start, 0, removed), afterRemoval(selected.stop, removed, 0))
 		}

@@ -96,8 +96,9 @@ func xread(t *txn, args arguments) proto.Value {
 	var found []proto.Value
 	for i, stream := range streams {
 		from := stream.CountThrough(positions[i])
-		if count := min(stream.Len()-from, cmp.Or(q.count, math.MaxInt)); count > 0 {
-			found = append(found, proto.Array(t.keyReply(keys[i]), t.entries(stream, from, from+count, false)))
+		count := min(stream.Len()-from, cmp.Or(q.count, math.MaxInt))
+		if entries := t.unreadEntries(stream, from, from+count, found == nil); len(entries.Items) > 0 {
+			found = append(found, proto.Array(t.keyReply(keys[i]), entries))
 		}
 	}
 	if found == nil {
@@ -105,6 +106,26 @@ func xread(t *txn, args arguments) proto.Value {
 		return proto.NullArray()
 	}
 	return proto.PairMap(found...)
+}
+
+// unreadEntries returns as many of the ranks in [from, to) as fit the reply, and at least one if they start it. The reader continues
+// from the last. If other commands need the budget too, it returns all or fails.
+func (t *txn) unreadEntries(stream *opened, from, to int, startsReply bool) proto.Value {
+	if t.grouped || t.call.compound() {
+		return t.entries(stream, from, to, false)
+	}
+	var list []proto.Value
+	for e := range stream.Entries(from, to, false) {
+		required := startsReply && list == nil
+		if t.err != nil {
+			break
+		}
+		if replyBytesOf(e) > t.budget && !required {
+			break
+		}
+		list = append(list, t.entry(e))
+	}
+	return proto.Array(list...)
 }
 
 // pinPositions replaces the IDs of an XREAD that has found nothing with those that it used. Otherwise each attempt would

@@ -1,7 +1,6 @@
 package resp
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -212,19 +211,35 @@ func xrange(reverse bool) func(*txn, arguments) proto.Value {
 func (t *txn) entries(stream *opened, from, to int, reverse bool) proto.Value {
 	var list []proto.Value
 	for e := range stream.Entries(from, to, reverse) {
-		id := e.ID.String()
-		t.charge(len(id) + 2*itemOverhead) // with its two arrays
-		fields := make([]proto.Value, len(e.Fields))
-		for i, field := range e.Fields {
-			fields[i] = t.element(field)
-		}
-		if errors.Is(t.err, errReplyTooLarge) {
-			t.err = fmt.Errorf("%w, or with COUNT for a stream", errReplyTooLarge)
+		if replyBytesOf(e) > t.budget {
+			t.fail(fmt.Errorf("%w, or with COUNT for a stream", errReplyTooLarge))
 		}
 		if t.err != nil {
 			break
 		}
-		list = append(list, proto.Array(proto.String(id), proto.Array(fields...)))
+		list = append(list, t.entry(e))
 	}
 	return proto.Array(list...)
+}
+
+// replyBytesOf returns what an entry takes of a reply.
+func replyBytesOf(e collection.Entry) int {
+	const maxIDText = 41
+	bytes := maxIDText + 3*itemOverhead // with its two arrays
+	for _, field := range e.Fields {
+		bytes += len(field) + itemOverhead
+	}
+	return bytes
+}
+
+// entry returns an entry as part of a reply. The caller has checked the budget.
+func (t *txn) entry(e collection.Entry) proto.Value {
+	bytes := replyBytesOf(e)
+	t.budget -= bytes
+	t.hold(bytes)
+	fields := make([]proto.Value, len(e.Fields))
+	for i, field := range e.Fields {
+		fields[i] = proto.Bulk(field)
+	}
+	return proto.Array(proto.String(e.ID.String()), proto.Array(fields...))
 }

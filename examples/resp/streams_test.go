@@ -278,7 +278,31 @@ func TestStreamLimits(t *testing.T) {
 	}
 	c.run(`
 		XRANGE x - + => -ERR ...64 MiB...COUNT for a stream
-		XREAD BLOCK 0 STREAMS x 0 => -ERR ...64 MiB...COUNT for a stream
 		XADD "" * f v => -ERR ...at least 1 byte
-		XLEN x => 101`)
+		XLEN x => 101
+		MULTI => +OK
+		XREAD STREAMS x 0 => +QUEUED
+		EXEC => -ERR ...64 MiB...COUNT for a stream`)
+
+	// A reader that is too far behind for one reply catches up in two. Its pipeline changes nothing.
+	c.run("XADD y 1 f v => ...")
+	c.write("XREAD STREAMS x y 1 0\r\nPING\r\n")
+	reply := c.read()
+	c.expect("+PONG")
+	fitting := strings.Count(reply, field)
+	if last := fmt.Sprintf(`"2-%d"`, fitting-1); fitting != maxReplyBytes/len(field) || !strings.Contains(reply, last) {
+		t.Errorf("the first reply has %d entries", fitting)
+	}
+	if rest := strings.Count(c.do(fmt.Sprint("XREAD BLOCK 0 STREAMS x 2-", fitting-1)), field); fitting+rest != 100 {
+		t.Errorf("the second reply has %d entries", rest)
+	}
+}
+
+func TestApproximateTrimIsBoundedByEntries(t *testing.T) {
+	testkit.CITier(t)
+	c := start(t, Options{}).dial()
+	for range 110 {
+		c.run(`EVAL "for i = 1, 100 do redis.call('xadd', 'x', '*', 'f', string.rep('x', 1500)) end" 0 => nil`)
+	}
+	c.run("XTRIM x MAXLEN ~ 100 => 10000\nXTRIM x MAXLEN ~ 100 => 900")
 }

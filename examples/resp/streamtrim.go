@@ -1,14 +1,12 @@
 package resp
 
 import (
-	"math"
-
 	"github.com/distributedcache/cache/examples/resp/collection"
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
 )
 
-// maxTrimmedLeaves bounds a trim with ~ and without LIMIT. That is 10,000 small entries, as in Redis.
-const maxTrimmedLeaves = 100
+// defaultTrimLimit bounds the entries of a trim with ~ and without LIMIT, as in Redis.
+const defaultTrimLimit = 10_000
 
 // trimming is the options by which XADD and XTRIM remove the oldest entries.
 type trimming struct {
@@ -112,11 +110,11 @@ func (q trimming) excess(stream *opened) int {
 	case !q.approximate:
 		return n
 	case !q.hasLimit:
-		return stream.WholeLeaves(n, maxTrimmedLeaves)
+		n = min(n, defaultTrimLimit)
 	case q.limit > 0:
 		n = min(n, q.limit)
 	}
-	return stream.WholeLeaves(n, math.MaxInt)
+	return stream.WholeLeaves(n)
 }
 
 // trimStream returns how many entries it has removed. If that is only a part, the next ones end at the same entry, whatever

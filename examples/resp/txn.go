@@ -11,6 +11,7 @@ import (
 	"github.com/distributedcache/cache/examples/memory"
 	"github.com/distributedcache/cache/examples/resp/collection"
 	"github.com/distributedcache/cache/examples/resp/internal/proto"
+	"github.com/distributedcache/cache/internal/base"
 )
 
 const (
@@ -66,6 +67,8 @@ type txn struct {
 	r       reader
 	tx      *cache.Tx // nil if the commands only read
 
+	internals base.TxInternals // nil outside a transaction
+
 	call *call // being executed
 	db   database
 	now  time.Time // see clock
@@ -73,6 +76,7 @@ type txn struct {
 	wrongType bool
 	lacking   bool // see lack
 	scripted  bool // a script is running
+	grouped   bool // several calls share the transaction
 
 	collections map[string]*opened // by primary
 	pageBytes   int                // in memory
@@ -97,6 +101,7 @@ type txn struct {
 	cursors    []cursor  // shared after the commit
 	found      int       // items read
 	lookups    int
+	steps      int // of the running call, see maxOrdinarySteps
 	hits       int // keys that read-only commands found
 	misses     int
 
@@ -125,6 +130,7 @@ func (t *txn) execute(cmd *command, args arguments) proto.Value {
 	if cmd.is(writes) {
 		t.hold(writeMemory(args))
 	}
+	t.step(1 + at.last - at.first)
 	t.closeKeys(cmd, args, at)
 	before := t.found
 	reply := cmd.run(t, args)
@@ -255,6 +261,7 @@ func (t *txn) lookup(key cache.Key) cache.Item {
 	}
 	item, err := t.r.Get(key)
 	t.lookups++
+	t.step(1)
 	if err != nil {
 		if !errors.Is(err, cache.ErrNotFound) {
 			t.fail(t.blameSize(err))
@@ -321,6 +328,25 @@ func (t *txn) items(key string, opts ...cache.ReadOption) iter.Seq[cache.Item] {
 	return t.itemsFrom(key, "", opts...)
 }
 
+// itemKeys yields the keys of items. It reads a hash or an absent key with one scan.
+func (t *txn) itemKeys(key string) iter.Seq[cache.Key] {
+	return func(yield func(cache.Key) bool) {
+		isCollection := false
+		for item := range t.itemsFrom(key, "", cache.KeysOnly()) {
+			isCollection = item.Key.Secondary == "" && isHeader(t.lookup(item.Key))
+			if !yield(item.Key) {
+				return
+			}
+			if isCollection {
+				break
+			}
+		}
+		if isCollection {
+			t.fieldsAroundPages(key, cache.KeysOnly())(func(field cache.Item) bool { return yield(field.Key) })
+		}
+	}
+}
+
 // fields yields the fields of key.
 func (t *txn) fields(key string, opts ...cache.ReadOption) iter.Seq[cache.Item] {
 	return t.itemsFrom(key, "\x00", opts...)
@@ -366,15 +392,27 @@ func (t *txn) write(key cache.Key, value []byte, expires time.Time) {
 	case !storable(key):
 		t.fail(key.Validate())
 	case expires.IsZero():
-		t.wrote(t.tx.Put(key, value))
+		t.stored(value, t.tx.Put(key, value))
 	default:
-		t.wrote(t.tx.Put(key, value, cache.ExpiresAt(expires)))
+		t.stored(value, t.tx.Put(key, value, cache.ExpiresAt(expires)))
 	}
+}
+
+// stored takes the result of a put. A value that is too large by itself is no matter of the transaction's size.
+func (t *txn) stored(value []byte, err error) {
+	if err != nil && len(value) > t.internals.Limits().MaxValueBytes {
+		t.fail(err)
+		return
+	}
+	t.wrote(err)
 }
 
 // wrote takes the result of a write.
 func (t *txn) wrote(err error) {
 	t.hasWrites = true
+	if err != nil && errors.Is(err, cache.ErrTooLarge) && t.mayBecomeBulk() {
+		err = errNeedsBulk
+	}
 	if err != nil && errors.Is(err, cache.ErrTooLarge) {
 		t.overflowed = true
 		err = fmt.Errorf("%w; write less in one command, script or transaction", err)
@@ -386,14 +424,15 @@ func (t *txn) wrote(err error) {
 func (t *txn) remove(key cache.Key) {
 	if !t.stopped() {
 		t.wrote(t.tx.Delete(key))
+		t.step(1)
 	}
 }
 
 // removeAll deletes the string and the fields of key, and reports whether there were any.
 func (t *txn) removeAll(key string) (existed bool) {
 	removed := 0
-	for item := range t.items(key, cache.KeysOnly()) {
-		t.remove(item.Key)
+	for item := range t.itemKeys(key) {
+		t.remove(item)
 		removed++
 		if removed > maxFieldDeletes && t.call.cmd.is(splits) {
 			t.fail(cache.ErrTooLarge) // runInParts deletes the range instead

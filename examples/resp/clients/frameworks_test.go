@@ -31,7 +31,7 @@ func TestCeleryAndLimitersSurviveAKilledServer(t *testing.T) {
 func TestFrameworks(t *testing.T) {
 	testkit.RowOnly(t)
 	needNodeModule(t, "bee-queue")
-	needFramework(t, "ruby", "-e", "gem 'sidekiq', '~> 6'")
+	needFramework(t, "ruby", "-e", "gem 'sidekiq'")
 	needFramework(t, "php", "-r", "require 'Symfony/Component/Lock/autoload.php';")
 	c := startCluster(t, buildServer(t), 3, false, "--auth")
 	for _, line := range [][]string{

@@ -237,6 +237,16 @@ func (c *Collection) CountBelow(score float64, orEqual bool) int {
 	return rank
 }
 
+// CountBelowMember returns how many members of a sorted set are less than member, or equal to it with orEqual. As in Redis, the
+// result is meaningful only if all have the same score.
+func (c *Collection) CountBelowMember(member []byte, orEqual bool) int {
+	rank, _, found := c.elements.search(Element{Value: member, Score: c.At(0).Score})
+	if found && orEqual {
+		rank++
+	}
+	return rank
+}
+
 // Add puts a member into a set or a sorted set, or changes its score. It reports whether the member is new.
 // A stream takes the elements that Range yields of another, in that order.
 func (c *Collection) Add(e Element) (added bool) {

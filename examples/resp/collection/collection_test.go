@@ -243,7 +243,7 @@ func exercise(t *testing.T, read Reader) error {
 		add(c, fmt.Sprint(i), i)
 		c.At(c.Len() / 2)
 		if c.kind == Stream {
-			c.RemoveRange(0, c.WholeLeaves(i, 1))
+			c.RemoveRange(0, c.WholeLeaves(i))
 			c.Delete(ID{uint64(i), 7})
 			_ = slices.Collect(c.Entries(0, 2, true))
 		}

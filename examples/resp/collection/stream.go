@@ -148,11 +148,11 @@ func (c *Collection) Entries(from, to int, reverse bool) iter.Seq[Entry] {
 	}
 }
 
-// WholeLeaves returns how many elements the first leaves hold, up to the given numbers of elements and of leaves.
+// WholeLeaves returns how many elements the first leaves hold, up to maxElements.
 // Removing those rewrites no leaf.
-func (c *Collection) WholeLeaves(maxElements, maxLeaves int) (elements int) {
+func (c *Collection) WholeLeaves(maxElements int) (elements int) {
 	maxElements = min(maxElements, c.length)
-	for ; maxLeaves > 0 && elements < maxElements; maxLeaves-- {
+	for elements < maxElements {
 		size := c.elements.leafSize(elements)
 		if size == 0 || elements+size > maxElements {
 			break

@@ -32,7 +32,7 @@ func TestStreamAgainstModel(t *testing.T) {
 				}
 				c.Append(e)
 			case r.IntN(20) == 0:
-				n := c.WholeLeaves(r.IntN(300), 1+r.IntN(50))
+				n := c.WholeLeaves(r.IntN(300))
 				c.RemoveRange(0, n)
 				entries = entries[n:]
 			case c.Delete(id) != found:
@@ -82,7 +82,7 @@ func TestTrimmingWholeLeavesRewritesNone(t *testing.T) {
 		c.Append(Entry{ID: ID{1, i}})
 	}
 	c = primary{}.commit(t, c)
-	if got := []int{c.WholeLeaves(99, 9), c.WholeLeaves(399, 9), c.WholeLeaves(399, 2), c.WholeLeaves(math.MaxInt, math.MaxInt)}; !slices.Equal(got, []int{0, 300, 200, 1000}) {
+	if got := []int{c.WholeLeaves(99), c.WholeLeaves(399), c.WholeLeaves(200), c.WholeLeaves(math.MaxInt)}; !slices.Equal(got, []int{0, 300, 200, 1000}) {
 		t.Errorf("whole leaves have %v entries", got)
 	}
 	c.RemoveRange(0, 300)

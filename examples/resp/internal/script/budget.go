@@ -10,6 +10,9 @@ const (
 	maxTime  = time.Second
 	maxSteps = 20_000_000
 	maxBytes = 64 << 20
+	// These are for Host.Bulk. Removing a job of BullMQ allocates about 2 KiB.
+	maxBulkTime  = 10 * time.Second
+	maxBulkBytes = 256 << 20
 	// grantBytes is the least that a run reserves at a time.
 	grantBytes = 2 << 10
 	// maxStackBytes bounds the value stack and the goroutine's stack together. It allows several
@@ -43,9 +46,13 @@ func (m *machine) step(n int) {
 
 // checkTime ends the run after the timer has fired, unless the run has spent a part of that time waiting.
 func (m *machine) checkTime() {
-	left := maxTime + m.waited - time.Since(m.began)
+	limit := maxTime
+	if m.host.Bulk {
+		limit = maxBulkTime
+	}
+	left := limit + m.waited - time.Since(m.began)
 	if left <= 0 {
-		m.abort(fmt.Errorf("%w: it exceeded the time limit of %v", ErrLimit, maxTime))
+		m.abort(fmt.Errorf("%w: it exceeded the time limit of %v", ErrLimit, limit))
 	}
 	m.expired.Store(false)
 	m.timer.Reset(left)
@@ -57,10 +64,14 @@ func (m *machine) charge(n int) {
 	if m.bytes <= m.allowed {
 		return
 	}
-	if m.bytes > maxBytes {
-		m.abort(fmt.Errorf("%w: it exceeded the memory limit of %d MiB", ErrLimit, maxBytes>>20))
+	limit := int64(maxBytes)
+	if m.host.Bulk {
+		limit = maxBulkBytes
 	}
-	more := min(m.bytes+m.bytes/8+grantBytes, maxBytes) - m.allowed
+	if m.bytes > limit {
+		m.abort(fmt.Errorf("%w: it exceeded the memory limit of %d MiB", ErrLimit, limit>>20))
+	}
+	more := min(m.bytes+m.bytes/8+grantBytes, limit) - m.allowed
 	m.allowed += more
 	if m.host.Reserve == nil {
 		return

@@ -85,6 +85,8 @@ type Host struct {
 	Reserve func(bytes int) error
 	// Unsupported, if not nil, is told the error of a script that has failed where Redis would have continued.
 	Unsupported func(reason string)
+	// Bulk raises the limits of time and memory, for a script that is known to use thousands of keys.
+	Bulk bool
 }
 
 // Engine runs programs. It is safe for concurrent use.

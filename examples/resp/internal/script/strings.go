@@ -58,8 +58,8 @@ func stringSub(m *machine, args arguments) {
 func stringRep(m *machine, args arguments) {
 	s := args.text(1)
 	// A huge count exceeds the budget. A negative one wraps around, as in Redis.
-	n := min(max(toInteger(args.number(2)), int64(args.integer(2)), 0), maxBytes+1)
-	m.charge(int(min(int64(len(s))*n, maxBytes+1)))
+	n := min(max(toInteger(args.number(2)), int64(args.integer(2)), 0), maxBulkBytes+1)
+	m.charge(int(min(int64(len(s))*n, maxBulkBytes+1)))
 	m.push(strings.Repeat(s, int(n)))
 }
 

@@ -1,7 +1,7 @@
 // Exercises the features of BullMQ.
 'use strict';
 const assert = require('node:assert/strict');
-const { FlowProducer, Queue, QueueEvents, Worker } = require('bullmq');
+const { FlowProducer, Queue, QueueEvents, Relay, Worker } = require('bullmq');
 const { connection, until, verify } = require('./connection');
 
 // open returns a queue with a worker and its events. Any error of theirs ends the program.
@@ -106,4 +106,18 @@ async function limitsAndCleanup() {
   assert.deepEqual(await redis.keys('bull:cleanup:[0-9e]*'), []);
 }
 
-verify(events, delaysAndPriorities, retries, flows, schedulers, limitsAndCleanup);
+async function relay() {
+  const [sender, receiver] = [new Relay({ connection }), new Relay({ connection })];
+  const received = [];
+  for (const node of [sender, receiver]) node.on('error', assert.ifError);
+  await receiver.subscribe('orders.*', ({ topic, data }) => { received.push([topic, data]); });
+  await sender.publish('other.paid', 1);
+  await sender.publish('orders.paid', 2);
+  await until(() => received.length > 0);
+  assert.deepEqual(received, [['orders.paid', 2]]);
+  assert.equal((await sender.getSubscriptions()).length, 1);
+  assert.equal((await sender.getCounts()).nodes, 2);
+  await Promise.all([sender.close(), receiver.close()]);
+}
+
+verify(events, delaysAndPriorities, retries, flows, schedulers, limitsAndCleanup, relay);

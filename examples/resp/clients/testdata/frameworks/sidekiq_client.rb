@@ -2,7 +2,8 @@
 require "sidekiq/api"
 require "timeout"
 
-Redis.silence_deprecations = true
+Redis.silence_deprecations = true if defined?(Redis)
+PROBLEMS = []
 FINISHED = Queue.new
 
 # Reports its name, after failing once if that is "flaky".
@@ -34,11 +35,22 @@ def check
   Sidekiq::ScheduledSet.new.find_job(ids[30]).kill
   stats = Sidekiq::Stats.new
   expect("statistics", [stats.enqueued, stats.scheduled_size, stats.retry_size, stats.dead_size], [0, 49, 0, 1])
+  check_metrics if Sidekiq::VERSION.to_i >= 7
+  expect("exceptions", PROBLEMS - ["first attempt"], [])
+end
+
+# The heartbeat stores the metrics, and the dashboard shows them.
+def check_metrics
+  require "sidekiq/metrics/query"
+  metrics = -> { Sidekiq::Metrics::Query.new.for_job("ReportJob").job_results["ReportJob"] }
+  sleep 0.5 until metrics.call.totals["p"] == 53
+  expect("jobs in the histogram", metrics.call.hist.values.flatten.sum, 52)
 end
 
 Sidekiq.configure_server do |config|
   config.redis = { url: "redis://#{ENV['SERVERS'].split(',').first}/2", password: ENV["TOKEN"], network_timeout: 60 }
-  config.options[:poll_interval_average] = 1
+  (config.respond_to?(:options) ? config.options : config)[:poll_interval_average] = 1
+  config.error_handlers << ->(error, _context, _config = nil) { PROBLEMS << error.message }
   config.on(:startup) do
     Thread.new do
       Timeout.timeout(150) { check }
