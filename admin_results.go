@@ -38,6 +38,8 @@ type (
 	//		// Missing is how many healthy replicas the shard is short of the replication
 	//		// factor. It is 0 on a standalone node.
 	//		Missing int
+	//		// Group is the Raft group, whose shards have one leader. It is 0 on a standalone node.
+	//		Group int
 	//	}
 	ShardInfo = base.ShardInfo
 	// Stats holds a node's current sizes and its counters since it was opened.

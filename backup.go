@@ -53,6 +53,8 @@ type BackupParts struct {
 //		Verified *time.Time // last successful Admin.VerifyBackup; nil if none
 //		Node     string     // the node that took the backup
 //		Cluster  string     // empty for a standalone node
+//		// Corrupt is when Admin.VerifyBackup found damage. It is nil if it has not, or has succeeded since.
+//		Corrupt *time.Time
 //	}
 type BackupInfo = base.BackupInfo
 

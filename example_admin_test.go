@@ -468,6 +468,19 @@ func ExampleSession_Allows() {
 	// offer to drain: false
 }
 
+func ExampleSession_AllowsSomewhere() {
+	ctx, c := context.Background(), inMemory()
+	defer c.Close()
+	check(c.Admin().PutRole(ctx, cache.Role{Name: "clerk", Rules: []cache.Rule{{Range: cache.Primary("rates"), Allow: cache.MayRead}}}))
+	s := must(c.AsPrincipal(ctx, cache.Principal{Name: "ann", Roles: []string{"clerk"}}))
+
+	fmt.Println("offer a search:", s.AllowsSomewhere(cache.MayRead))
+	fmt.Println("offer an editor:", s.AllowsSomewhere(cache.MayWrite))
+	// Output:
+	// offer a search: true
+	// offer an editor: false
+}
+
 func ExampleEvictionRule() {
 	ctx := context.Background()
 	c := must(cache.Open(cache.Options{Eviction: []cache.EvictionRule{{Prefix: "page:", MaxBytes: 100_000}}}))

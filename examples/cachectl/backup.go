@@ -107,6 +107,9 @@ func backups(ctx context.Context, c *call, _ []string) error {
 			if b.Verified != nil {
 				checked = timetext.Format(*b.Verified)
 			}
+			if b.Corrupt != nil {
+				checked = "CORRUPT"
+			}
 			row(timetext.Format(b.Created), bytesText(b.Bytes), checked, b.Name)
 		}
 		_, _ = fmt.Fprintf(c.errors, "backup root: %s%s\n", all.Root, onNode(all.Node))

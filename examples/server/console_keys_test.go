@@ -54,11 +54,11 @@ func TestConsoleKeysCanBePasted(t *testing.T) {
 			if (raw(read) !== raw(bytes)) see(text + ' is read as ' + read);
 		}
 
-		await press('List keys');
+		await press('Search');
 		await until(() => $('tbody'));
 		for (const row of all('tbody tr')) {
 			const before = $('main pre');
-			all('main input').forEach((input, i) => { input.value = row.children[i].textContent; });
+			all('main > form input').forEach((input, i) => { input.value = row.children[i].textContent; });
 			$('main form').requestSubmit();
 			await until(() => $('main pre') && $('main pre') !== before && !$('[aria-disabled]'));
 			see(texts('main h2, main pre'));

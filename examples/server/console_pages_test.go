@@ -92,14 +92,14 @@ func TestConsoleEditKeepsTheTTL(t *testing.T) {
 	}
 	before, errBefore := a.store.Get(t.Context(), key)
 	drive(t, a, "keys", `
-		await press('List keys');
+		await press('Search');
 		await until(() => $('tbody'));
 		see(texts('tbody tr > :nth-child(-n+2)'));
 		await press('Open');
 		(await until(() => $('textarea'))).value = 'new';
 		await press('Save');
 		await press('Confirm');
-		await until(() => $('main pre').textContent === 'new');
+		await until(() => $('main pre')?.textContent === 'new');
 		see(texts('#status'));`,
 		"user:1001; 50% of a:b", "Save user:1001 / 50% of a:b: done.")
 	after, err := a.store.Get(t.Context(), key)
@@ -203,6 +203,21 @@ func TestClusterHistory(t *testing.T) {
 	a.want(400, a.do("GET", "/api/cluster/history?since=yesterday", ""))
 }
 
+// asClusterNode gives the node in the list of nodes an address.
+type asClusterNode struct{ http.RoundTripper }
+
+func (a asClusterNode) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := a.RoundTripper.RoundTrip(r)
+	if err != nil || r.URL.Path != "/api/cluster/nodes" {
+		return resp, err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	resp.Header.Del("Content-Length")
+	resp.Body = io.NopCloser(strings.NewReader(strings.Replace(string(body), `"id":`, `"addr":"n1:7000","id":`, 1)))
+	return resp, err
+}
+
 func TestConsoleOffersWhatARoleMayDo(t *testing.T) {
 	testkit.CITier(t)
 	a, adminToken, _ := newGuardedAPI(t)
@@ -220,7 +235,10 @@ func TestConsoleOffersWhatARoleMayDo(t *testing.T) {
 		}
 		tokens = append(tokens, secret)
 	}
-	drive(t, a, "overview", `
+	// A standalone server offers no drain to anyone.
+	cluster := a.forwarder()
+	cluster.Transport = asClusterNode{cluster.Transport}
+	driveThrough(t, cluster, "overview", `
 		for (const token of '`+strings.Join(tokens, " ")+`'.split(' ')) {
 			if (!$('#sign-out').hidden) await press('Sign out');
 			(await until(() => $('#token'))).value = token;
@@ -229,13 +247,13 @@ func TestConsoleOffersWhatARoleMayDo(t *testing.T) {
 			const drain = all('button').some((b) => b.textContent === 'Drain');
 			see([texts('#site'), texts('#user').replace(/@\S*/, ''), texts('h1'), all('nav li:not([hidden])').length + ' pages', 'drain ' + drain, texts('#status') || 'no error'].join(', '));
 		}
-		await press('List keys');
+		await press('Search');
 		see(await until(() => texts('#status')));
 		$('main input').value = 'account-1';
 		$('main form').requestSubmit();
-		see(await until(() => texts('tbody td:nth-child(2), main h2 + p')) + texts('#status'));`,
-		"production / n1, admin (admin), Overview, 6 pages, drain true, no error",
-		"production / n1, ann (viewer), Overview, 6 pages, drain false, no error",
+		see(await until(() => texts('tbody td:nth-child(2)')) + texts('#status'));`,
+		"production / n1, admin (admin), Overview, 7 pages, drain true, no error",
+		"production / n1, ann (viewer), Overview, 7 pages, drain false, no error",
 		"production / n1, ann (teller), Keys, 1 pages, drain false, no error",
-		"Your roles do not allow reading all of these keys. Enter a primary or a prefix that they cover.", "teller; viewer")
+		`Your token may not read all keys. Enter a key that its roles cover, or ask for a role with the permission "read" on it.`, "teller; viewer")
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -32,23 +31,8 @@ func TestConsole(t *testing.T) {
 // page returns what a browser makes of a page of the console.
 func page(t *testing.T, address string) string {
 	t.Helper()
-	browser := ""
-	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
-		if path, err := exec.LookPath(name); err == nil {
-			browser = path
-			break
-		}
-	}
-	if browser == "" {
-		t.Skip("chromium is not installed: the console is not looked at")
-	}
-	args := []string{
-		"--headless", "--disable-gpu", "--disable-dev-shm-usage", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
-		"--disable-sync", "--virtual-time-budget=8000", "--dump-dom", address,
-	}
-	if os.Geteuid() == 0 {
-		args = append([]string{"--no-sandbox"}, args...) // which root cannot have
-	}
+	line := browserCommand(t)
+	browser, args := line[0], append(line[1:], "--virtual-time-budget=8000", "--dump-dom", address)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	for crashes := 0; ; crashes++ {
@@ -173,7 +157,7 @@ for (const action of ['Drain', 'Cancel drain']) {
 // The proxy has the console below a path, makes tags weak, has error pages of its own, and ends a stream early.
 func TestConsoleBehindAProxy(t *testing.T) {
 	testkit.CITier(t)
-	a := newAPI(t, nil)
+	a := newAPI(t, func(s *server) { s.admin = zonedCluster{s.admin} })
 	version := a.put(cache.K("a", "b"), "value")
 	forwarder := a.forwarder()
 	forwarder.ModifyResponse = func(resp *http.Response) error {
@@ -204,7 +188,7 @@ func TestConsoleBehindAProxy(t *testing.T) {
 		}
 	})))
 	want := fmt.Sprintf("version %d,|A proxy returned status 404.|The connection was closed, but the operation may still be running.|"+
-		"A proxy returned status 504. The request may or may not have been applied.", version)
+		"A proxy returned status 504. The request may or may not have been applied. Check before you repeat it.", version)
 	if dom := page(t, proxy+"/cache/ui#/keys?primary=a&secondary=b"); !strings.Contains(dom, want) {
 		t.Errorf("no %s in\n%s", want, dom)
 	}

@@ -105,13 +105,13 @@ func TestConsoleSearchesByPrefix(t *testing.T) {
 	}
 	drive(t, a, "keys", `
 		(await until(() => $('main input'))).value = 'user:';
-		await press('Search by prefix');
+		await press('Search');
 		await until(() => $('tbody'));
 		see(texts('tbody tr > :first-child'));
 		$('tbody button').click();
 		await until(() => texts('tbody button').includes('Open'));
 		see(texts('tbody tr > :nth-child(2)'));
 		await press('Count');
-		see(await until(() => $('main p.text')?.textContent));`,
+		see(await until(() => $('#result p.text')?.textContent));`,
 		"user:<b>&; user:ann", "a; b", "2 keys in user:<b>&")
 }

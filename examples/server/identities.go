@@ -101,8 +101,10 @@ func (s *server) whoami(_ context.Context, q asked) (any, error) {
 		return out, query.err
 	}
 	may := func(need cache.Access) bool { return !s.auth || sessionOf(q.Request).Allows(need, cache.All()) }
+	somewhere := func(need cache.Access) bool { return !s.auth || sessionOf(q.Request).AllowsSomewhere(need) }
 	out["may"] = map[string]bool{
 		"operate": may(cache.MayOperate), "monitor": may(cache.MayOperate | cache.MayMonitor), "backup": may(cache.MayOperate | cache.MayBackup),
+		"read": somewhere(cache.MayRead), "write": somewhere(cache.MayWrite), "read_all": may(cache.MayRead),
 	}
 	out["node"] = cmp.Or(s.stored.NodeID, s.node())
 	out["cluster_id"] = s.stored.ClusterID

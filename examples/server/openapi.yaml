@@ -903,7 +903,7 @@ paths:
       operationId: whoami
       summary: Show the principal and roles of the request's token or certificate
       parameters:
-        - {name: details, in: query, allowEmptyValue: true, description: "Also return the node, the cluster and the administrative permissions.", schema: *boolean}
+        - {name: details, in: query, allowEmptyValue: true, description: "Also return the node, the cluster and the permissions.", schema: *boolean}
       responses:
         "200":
           description: The principal. Without --auth, its name is process.
@@ -918,7 +918,10 @@ paths:
                   node: *string
                   cluster: {type: string, description: "--alert-cluster or --cluster-name, if set."}
                   cluster_id: {type: string, description: Empty on a standalone node.}
-                  may: {type: object, properties: {operate: *boolean, monitor: *boolean, backup: *boolean}}
+                  may:
+                    type: object
+                    description: read and write are true if any key is allowed, and read_all if all may be read.
+                    properties: {operate: *boolean, monitor: *boolean, backup: *boolean, read: *boolean, write: *boolean, read_all: *boolean}
         default: *error
   /api/auth/token:
     post: {tags: [Access], operationId: renewToken, summary: Extend the lifetime of the request's token, description: Needs the renew permission., parameters: [{name: ttl, in: query, allowEmptyValue: true, description: "The new lifetime, such as 24h or 7d.", schema: *string}], responses: *token}
@@ -1206,6 +1209,7 @@ components:
       properties:
         bytes: {format: int64, type: integer}
         cluster: {type: string}
+        corrupt: {format: date-time, nullable: true, type: string}
         created: {format: date-time, type: string}
         name: {type: string}
         node: {type: string}
@@ -1565,6 +1569,7 @@ components:
       properties:
         applied: {format: int64, type: integer}
         clock: {format: int64, type: integer}
+        group: {format: int64, type: integer}
         leader: {type: string}
         missing: {format: int64, type: integer}
         replicas:

@@ -27,6 +27,8 @@ const (
 	// that was made, since another one may take its name. It lies beside the backup, which has no file that it does not
 	// know.
 	verified = ".verified"
+	// corrupt is like verified, for a backup that was found to be damaged.
+	corrupt = ".corrupt"
 	// failed is added to the name of a backup that the schedule which has made it could not verify.
 	failed = ".failed"
 	// misdated is added to the name of a backup that was seen with a date in the future. When that date has come, its data
@@ -161,10 +163,10 @@ func readHead(dir string) (h head, err error) {
 	return h, nil
 }
 
-// readMark returns when the backup in dir that was made at a time was found to be sound; nil if it was not.
-func readMark(dir string, created time.Time) *time.Time {
+// readMark returns when the backup in dir that was made at a time got the mark verified or corrupt; nil if it has not.
+func readMark(dir, name string, created time.Time) *time.Time {
 	var mark [2]time.Time // see Verified
-	text, err := os.ReadFile(dir + verified)
+	text, err := os.ReadFile(dir + name)
 	if err != nil || json.Unmarshal(text, &mark) != nil || !mark[1].Equal(created) {
 		return nil
 	}
@@ -189,8 +191,9 @@ func describe(root, name string) (info base.BackupInfo, err error) {
 	}
 	if err == nil && !h.Created.IsZero() {
 		info.Created, info.Node, info.Cluster = h.Created.UTC().Truncate(time.Second), h.Node, h.Cluster
-		info.Verified = readMark(dir, h.Created)
+		info.Verified = readMark(dir, verified, h.Created)
 	}
+	info.Corrupt = readMark(dir, corrupt, h.Created)
 	for _, f := range files {
 		if stat, err := f.Info(); err == nil {
 			info.Bytes += stat.Size()
@@ -250,21 +253,26 @@ func Failed(dir string) error { return writeMark(dir, failed, nil) }
 
 // Verified notes that the backup in dir was found to be sound, or, if not, that it was not.
 func Verified(dir string, sound bool) error {
-	if err := removeMark(dir, verified); err != nil || !sound {
-		return err
-	}
-	if err := removeMark(dir, failed); err != nil {
+	if err := removeMark(dir, verified); err != nil {
 		return err
 	}
 	h, err := readHead(dir)
+	if !sound {
+		return writeVerdict(dir, corrupt, h.Created) // which is zero if the manifest is damaged, here and in describe
+	}
+	if err := errors.Join(err, removeMark(dir, failed), removeMark(dir, corrupt)); err != nil {
+		return err
+	}
+	return writeVerdict(dir, verified, h.Created)
+}
+
+// writeVerdict writes the mark verified or corrupt for the backup in dir that was made at a time.
+func writeVerdict(dir, mark string, created time.Time) error {
+	text, err := json.Marshal([]time.Time{time.Now().UTC().Truncate(time.Second), created})
 	if err != nil {
 		return err
 	}
-	text, err := json.Marshal([]time.Time{time.Now().UTC().Truncate(time.Second), h.Created})
-	if err != nil {
-		return err
-	}
-	return writeMark(dir, verified, text)
+	return writeMark(dir, mark, text)
 }
 
 // MarkLacking notes the nodes whose master keys do not open the backup in dir, each with the reason.
@@ -316,7 +324,7 @@ func Remove(dir string) error {
 	if err != nil {
 		return fmt.Errorf("%w: removing the backup %s: %w", base.ErrUnavailable, dir, err)
 	}
-	if err := errors.Join(removeMark(dir, verified), removeMark(dir, failed), removeMark(dir, misdated), removeMark(dir, lacking), removeFiles(dir)); err != nil {
+	if err := errors.Join(removeMark(dir, verified), removeMark(dir, corrupt), removeMark(dir, failed), removeMark(dir, misdated), removeMark(dir, lacking), removeFiles(dir)); err != nil {
 		return &base.Error{Outcome: base.OutcomeApplied, Shard: -1,
 			Err: fmt.Errorf("%w: backup %s was removed, but some of its files remain; delete them manually: %w", base.ErrUnavailable, dir, err)}
 	}

@@ -52,6 +52,14 @@ func TestList(t *testing.T) {
 	if list, _ := List(root); list[1].Verified == nil || time.Since(*list[1].Verified) > time.Minute {
 		t.Errorf("after it was verified: %+v", list)
 	}
+	for _, sound := range []bool{false, true, false} {
+		if err := Verified(dir, sound); err != nil {
+			t.Fatal(err)
+		}
+		if list, _ := List(root); (list[1].Verified != nil) != sound || (list[1].Corrupt == nil) != sound {
+			t.Errorf("after a verification that found it sound (%t): %+v", sound, list[1])
+		}
+	}
 	if err := Remove(dir); err != nil {
 		t.Fatal(err)
 	}

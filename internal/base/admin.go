@@ -36,6 +36,8 @@ type ShardInfo struct {
 	// Missing is how many healthy replicas the shard is short of the replication
 	// factor. It is 0 on a standalone node.
 	Missing int `json:"missing"`
+	// Group is the Raft group, whose shards have one leader. It is 0 on a standalone node.
+	Group int `json:"group,omitempty"`
 }
 
 // Stats are the counters of this node since it was opened, and its sizes now.

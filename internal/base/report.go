@@ -136,6 +136,8 @@ type BackupInfo struct {
 	Verified *time.Time `json:"verified"` // last successful Admin.VerifyBackup; nil if none
 	Node     string     `json:"node"`     // the node that took the backup
 	Cluster  string     `json:"cluster"`  // empty for a standalone node
+	// Corrupt is when Admin.VerifyBackup found damage. It is nil if it has not, or has succeeded since.
+	Corrupt *time.Time `json:"corrupt,omitempty"`
 }
 
 // BackupStats is about the last backup that this node has made, or found in its directory for

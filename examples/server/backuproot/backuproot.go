@@ -133,6 +133,11 @@ func (b *Root) Resolve(path string) (name, dir string, err error) {
 	if name, err = b.local(path); err != nil {
 		return "", "", err
 	}
+	for part := range strings.SplitSeq(filepath.ToSlash(name), "/") {
+		if part != strings.TrimSpace(part) {
+			return "", "", invalidf("path %q: a name must not start or end with a space", path)
+		}
+	}
 	root, err := b.open()
 	if err != nil {
 		return "", "", failed(err)

@@ -1,9 +1,10 @@
-// Requests to the HTTP API.
-
-import { el, say } from './dom.js';
+// Requests to the HTTP API. Each has a timeout, and reads end when the user leaves their page.
 
 const TOKEN = 'cache-token';
-const ROOT = new URL('..', import.meta.url).href.slice(0, -1); // a proxy may serve the API under a path prefix
+const TIMEOUT = 30000; // ms; longer than a server waits for its peers
+const WRITE_ATTEMPTS = 3;
+
+export const ROOT = new URL('..', import.meta.url).href.slice(0, -1); // a proxy may serve the API under a path prefix
 
 // The token is kept until the user signs out or closes the tab.
 export const token = {
@@ -12,29 +13,72 @@ export const token = {
   clear: () => sessionStorage.removeItem(TOKEN),
 };
 
-class Refusal extends Error {
-  constructor(status, code, message) { super(message); Object.assign(this, { status, code }); }
+// Refusal is a failed request. Its status is 0 without a response. unknown says that a change may have been applied.
+export class Refusal extends Error {
+  constructor(message, { status = 0, code, unknown = false }) {
+    super(message);
+    Object.assign(this, { status, code, unknown });
+  }
 }
 
-export async function send(method, path, { headers = {}, body } = {}) {
+let page = new AbortController();
+
+// abortReads ends the reads of the current page. They fail with the code "canceled". Changes continue.
+export function abortReads() {
+  page.abort();
+  page = new AbortController();
+}
+
+// send returns the headers of a response and its whole body, as bytes and as text. A timeout of 0 waits for long work.
+// accept is an error status whose body is a result.
+export async function send(method, path, { headers = {}, body, timeout = TIMEOUT, accept } = {}) {
+  const isRead = method === 'GET';
+  const leaving = page.signal;
+  const late = new AbortController();
+  const timer = timeout && setTimeout(() => late.abort(), timeout);
+  const signal = isRead ? AbortSignal.any([leaving, late.signal]) : late.signal;
   if (token.get()) headers = { ...headers, Authorization: 'Bearer ' + token.get() };
-  let answer;
+  let response, bytes;
   try {
-    answer = await fetch(ROOT + path, { method, headers, body, cache: 'no-store', redirect: 'error' });
-  } catch {
-    throw new Refusal(0, 'away', 'Cannot reach the server.');
+    response = await fetch(ROOT + path, { method, headers, body, signal, cache: 'no-store', redirect: 'error' });
+    bytes = new Uint8Array(await response.arrayBuffer());
+  } catch { /* it is reported below */ }
+  clearTimeout(timer);
+  if (isRead && leaving.aborted) throw new Refusal('The page was left.', { code: 'canceled' });
+  if (!bytes) {
+    const message = late.signal.aborted ? `The server did not respond within ${timeout / 1000} s.` : 'The connection to the server failed.';
+    throw new Refusal(message, { code: 'away', unknown: !isRead });
   }
-  if (answer.ok || (answer.status === 409 && path.endsWith('/can-stop'))) return answer;
-  let error = {};
-  try { error = (await answer.json()).error ?? {}; } catch { /* not from the cache */ }
-  if (error.code === 'permission_denied' && /^\/api\/(scan|count|watch|primaries)\b/.test(path)) {
-    error.message = 'Your roles do not allow reading all of these keys. Enter a primary or a prefix that they cover.';
-  }
-  const doubt = method !== 'GET' && answer.status >= 500 ? ' The request may or may not have been applied.' : '';
-  throw new Refusal(answer.status, error.code, error.message ?? `A proxy returned status ${answer.status}.${doubt}`);
+  const result = { headers: response.headers, bytes, text: () => new TextDecoder().decode(bytes) };
+  if (response.ok || response.status === accept) return result;
+  throw refusalOf(response.status, result.text(), isRead);
 }
 
-export const get = async (path) => (await send('GET', path)).json();
+function refusalOf(status, text, isRead) {
+  let error;
+  try { ({ error } = JSON.parse(text)); } catch { /* not from the cache */ }
+  if (!error?.message) return new Refusal(`A proxy returned status ${status}.`, { status, unknown: !isRead && status >= 500 });
+  return new Refusal(error.message, { status, code: error.code, unknown: error.outcome === 'unknown' });
+}
+
+export const get = async (path, options) => JSON.parse((await send('GET', path, options)).text());
+
+// sendOnce is send for a write of a key. It repeats a write whose outcome is unknown, and the server applies that at most once.
+export async function sendOnce(method, path, options) {
+  const id = crypto.getRandomValues(new Uint8Array(16)).join('.'); // randomUUID needs HTTPS
+  const request = { ...options, headers: { ...options.headers, 'Idempotency-Key': 'console-' + id } };
+  let doubt;
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await send(method, path, request);
+    } catch (e) {
+      if (e.unknown) doubt = e;
+      if (!doubt || e.code === 'version_mismatch') throw e; // the server remembers a failed condition, as it does a success
+      if (attempt === WRITE_ATTEMPTS) throw doubt;
+    }
+    await new Promise((resolve) => setTimeout(resolve, 1000));
+  }
+}
 
 // may has the permissions of the user. It is null until they are known.
 export let may = null;
@@ -42,44 +86,7 @@ export let may = null;
 // identify returns who the user is and where, and sets may. Without a quorum the server cannot tell, but still shows its
 // state to its administrator. So any error but a rejected token leaves all pages on offer.
 export async function identify() {
-  const me = await get('/api/auth/whoami?details=true').catch((e) => { if (e.status === 401) throw e; });
-  may = me?.may ?? { monitor: true, operate: true, backup: true };
+  const me = await get('/api/auth/whoami?details=true').catch((e) => { if (e.status === 401 || e.code === 'canceled') throw e; });
+  may = { monitor: true, operate: true, backup: true, read: true, read_all: true, write: true, ...me?.may };
   return me;
-}
-
-const quote = (text) => `'${text.replaceAll("'", `'\\''`)}'`;
-
-// curl returns the command that does the same as a request.
-function curl(method, path, { headers = {}, body } = {}) {
-  const words = ['curl', '-X', method];
-  if (token.get()) words.push('-H', '"Authorization: Bearer $TOKEN"');
-  for (const [name, value] of Object.entries(headers)) words.push('-H', quote(`${name}: ${value}`));
-  if (body !== undefined) words.push('--data-raw', quote(body)); // which takes an @ as it is
-  return [...words, quote(ROOT + path)].join(' ');
-}
-
-// change shows the command, and sends the request if it is confirmed. It returns the answer, or nothing if it was not.
-// options has the request's headers and body, the consequences to show as sentences, and a replacement for send.
-export async function change(title, method, path, { consequences = [], sender = send, ...options } = {}) {
-  const dialog = document.getElementById('confirm');
-  dialog.querySelector('h2').textContent = title;
-  document.getElementById('consequences').replaceChildren(...consequences.map((text) => el('p', {}, text)));
-  dialog.querySelector('pre').textContent = curl(method, path, options);
-  const sure = await new Promise((resolve) => {
-    const end = (yes) => { dialog.close(); resolve(yes); };
-    for (const b of dialog.querySelectorAll('button')) b.onclick = () => end(b.value === 'yes');
-    dialog.oncancel = () => resolve(false); // the key Escape
-    dialog.showModal();
-  });
-  if (!sure) return undefined;
-  say(title + '...');
-  const answer = await sender(method, path, options);
-  const text = await answer.text();
-  const lines = text.trim().split('\n').map((line) => { try { return JSON.parse(line); } catch { return undefined; } });
-  const failed = lines.map((line) => line?.error).find(Boolean);
-  if (failed) throw new Refusal(200, failed.code, failed.message); // at the end of long work
-  const reports = answer.headers.get('Content-Type')?.startsWith('application/x-ndjson'); // a proxy may end them as if they were complete
-  if (reports && !lines.at(-1)?.ok) throw new Refusal(200, 'interrupted', 'The connection was closed, but the operation may still be running.');
-  say(title + ': done.');
-  return answer;
 }

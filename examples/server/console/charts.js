@@ -3,6 +3,7 @@
 import { get } from './api.js';
 import { el } from './dom.js';
 import { bytes, date, round, took } from './format.js';
+import { refresh } from './live.js';
 
 const HEIGHT = 150;
 const COLORS = ['#2f7ed8', '#e8830c', '#1b9e77', '#c04fb5', '#d64545', '#8c6d31', '#17a5bd', '#7f7f7f'];
@@ -74,12 +75,12 @@ function createChart(chart) {
 let charts = []; // uPlot listens to the window, so the charts of an earlier visit must be destroyed
 
 // chartParts returns the page parts for the charts: the range selector, and a function that refreshes them.
-export function chartParts(onError) {
+export function chartParts() {
   for (const chart of charts) chart.destroy();
   const mine = charts = CHARTS.map(createChart);
   const note = el('p', { class: 'faint' });
   const all = el('div', {}, note, el('div', { class: 'charts' }));
-  const refresh = async () => {
+  const load = async () => {
     const requested = range;
     const { samples } = await get(`/api/cluster/history?since=${requested}`);
     if (mine !== charts || requested !== range) return all;
@@ -90,7 +91,7 @@ export function chartParts(onError) {
     for (const chart of mine) chart.update(samples, nodes);
     return all;
   };
-  const select = el('select', { 'aria-label': 'Time range', onchange: () => { range = select.value; refresh().catch(onError); } },
+  const select = el('select', { 'aria-label': 'Time range', onchange: () => { range = select.value; refresh(); } },
     Object.entries(RANGES).map(([value, label]) => el('option', { value, selected: value === range }, label)));
-  return [el('div', { class: 'heading' }, el('h2', {}, 'Load'), select), refresh];
+  return [el('div', { class: 'heading' }, el('h2', {}, 'Load'), select), load];
 }

@@ -1,9 +1,10 @@
 // The Overview and Shards pages.
 
-import { change, get, may, send } from './api.js';
+import { get, may } from './api.js';
 import { chartParts } from './charts.js';
-import { button, el, guarded, report, table } from './dom.js';
-import { bytes, span, took } from './format.js';
+import { el, table } from './dom.js';
+import { bytes, plural, ranges, span, took } from './format.js';
+import { holdsData, maintenanceParts, placementPart } from './maintenance.js';
 import { leaderZoneParts, roleBanner } from './sites.js';
 
 // loadNodes returns the nodes with their reports. A node is down if it has failed or does not respond,
@@ -17,12 +18,13 @@ async function loadNodes() {
   });
 }
 
-const holdsData = (node) => !node.no_replicas;
+const isDrained = (node) => node.state === 'draining' && node.shards === 0 && holdsData(node);
 
 const nodeName = (node) => el('span', {}, node.id, node.self ? el('small', { class: 'faint' }, ' (this server)') : null,
   node.transient && holdsData(node) ? el('small', { class: 'faint' }, ' (transient)') : null);
 
 function nodeState(node) {
+  if (isDrained(node)) return el('span', { class: 'warn' }, node.down ? 'drained, down' : 'drained');
   if (node.down) return el('span', { class: 'bad' }, 'down');
   return el('span', { class: { active: 'good', failed: 'bad' }[node.state] ?? 'warn' }, node.state);
 }
@@ -57,16 +59,20 @@ function peerParts(peers) {
   return rows.length ? [el('h2', {}, title), table(title, ['Node', 'State', 'Zone', 'Version', 'Uptime', 'Put p99', 'Get p99'], rows)] : [];
 }
 
+// removalStep tells how to remove a drained node.
+const removalStep = (node) => el('p', {}, `${node.id} is drained. To remove it, ${node.down ? '' : 'stop it and '}run `,
+  el('code', {}, `cachectl remove ${node.id}`), '. To use it again, cancel the drain.');
+
 async function nodeParts() {
   const nodes = await loadNodes();
-  return [nodeTable(nodes.filter(holdsData)), ...peerParts(nodes.filter((n) => !holdsData(n)))];
+  return [nodeTable(nodes.filter(holdsData)), ...nodes.filter(isDrained).map(removalStep), ...peerParts(nodes.filter((n) => !holdsData(n)))];
 }
 
 function healthBanner(ok, problems, site) {
   const healthy = ok && problems.length === 0;
   if (site && site.role !== 'primary') return roleBanner(site, healthy);
-  if (healthy) return el('p', { class: 'banner good' }, 'Healthy: all reads and writes are available.');
-  return ok ? el('p', { class: 'banner warn' }, 'Needs attention: reads and writes are still available.')
+  if (healthy) return el('p', { class: 'banner verdict good' }, 'Healthy: all reads and writes are available.');
+  return ok ? el('p', { class: 'banner verdict warn' }, 'Needs attention: reads and writes are still available.')
     : el('p', { class: 'banner bad' }, 'Unavailable: some reads or writes are failing.');
 }
 
@@ -86,50 +92,6 @@ async function healthParts() {
     el('ul', { class: 'problems' }, problems.map((p) => el('li', {}, el('strong', {}, p.message), p.do ? el('div', {}, 'Action: ' + p.do) : null)))];
 }
 
-// nodeSelect returns a list of the nodes that hold data, which fills in when they have loaded.
-function nodeSelect() {
-  const select = el('select', { required: true });
-  get('/api/cluster/nodes').then(({ nodes }) => select.append(...nodes.filter(holdsData).map((n) => el('option', { value: n.id }, n.id))))
-    .catch(() => {}); // the page's own request for the nodes reports the error
-  return select;
-}
-
-const plural = (n, noun) => `${n.toLocaleString('en')} ${noun}${n === 1 ? '' : 's'}`;
-
-// drainConsequences explains a drain with the server's dry run, which may be missing.
-function drainConsequences(node, plan) {
-  const lasting = `${node} keeps running and forwards requests. It deletes each replica once that has moved, and gets no new ones until `
-    + 'you cancel the drain. The drain continues if you close this page. A restart needs no drain.';
-  if (!plan) return [`All replicas move from ${node} to other nodes. The server could not estimate how much data that is.`, lasting];
-  if (plan.copies < plan.wanted) {
-    return [`Some shards would be left with ${plural(plan.copies, 'replica')} instead of ${plan.wanted}, so the cluster will refuse this drain. Add a node first.`, lasting];
-  }
-  return [`${plural(plan.moves?.length ?? 0, 'replica')} with about ${bytes(plan.bytes)} will move from ${node} to other nodes. Reads and writes continue.`, lasting];
-}
-
-function maintenanceParts() {
-  const select = nodeSelect();
-  const path = () => `/api/cluster/nodes/${encodeURIComponent(select.value)}`;
-  const result = el('p', { role: 'status' });
-  const checkStop = async () => {
-    const node = select.value;
-    const check = await (await send('GET', path() + '/can-stop')).json();
-    result.textContent = check.ok ? `${node} is safe to stop: every shard keeps its quorum.`
-      : `${node} is not safe to stop: ${check.reason || `${check.shards.length} shards would lose their quorum`}.`;
-  };
-  const drain = async () => {
-    const [node, at] = [select.value, path() + '/drain'];
-    const plan = await send('POST', at + '?dry_run=true').then((answer) => answer.json()).catch(() => undefined); // the drain reports its own error
-    await change(`Drain ${node}`, 'POST', at, { consequences: drainConsequences(node, plan?.node ? plan : undefined) });
-  };
-  return [el('h2', {}, 'Node maintenance'),
-    el('form', { onsubmit: (e) => e.preventDefault() }, el('label', {}, 'Node', select),
-      button('Check if safe to stop', checkStop),
-      may.operate ? [button('Drain', drain),
-        button('Cancel drain', () => change(`Cancel the drain of ${select.value}`, 'POST', path() + '/undrain'))] : null),
-    result];
-}
-
 // evictionParts shows nothing if there are no rules.
 async function evictionParts() {
   const { rules } = await get('/api/cluster/eviction');
@@ -138,7 +100,7 @@ async function evictionParts() {
 }
 
 export const overview = () => [
-  el('h1', {}, 'Overview'), healthParts, nodeParts, leaderZoneParts, evictionParts, ...chartParts(report), ...maintenanceParts()];
+  el('h1', {}, 'Overview'), healthParts, nodeParts, leaderZoneParts, evictionParts, ...chartParts(), ...maintenanceParts()];
 
 function replicaCell(shard, node) {
   if (!shard.replicas.includes(node.id)) return el('td', { 'data-role': 'none' }, '-');
@@ -159,19 +121,14 @@ function shardState(shard, nodes) {
 function shardSummary(states) {
   const share = (state) => `${states.filter((s) => s === state).length} of ${states.length} shards`;
   if (states.includes('bad')) return el('p', { class: 'banner bad' }, `${share('bad')} are unavailable.`);
-  if (states.includes('warn')) return el('p', { class: 'banner warn' }, `${share('warn')} are under-replicated or moving. All shards are available.`);
-  return el('p', { class: 'banner good' }, 'All shards are healthy.');
+  if (states.includes('warn')) return el('p', { class: 'banner verdict warn' }, `${share('warn')} are under-replicated or moving. All shards are available.`);
+  return el('p', { class: 'banner verdict good' }, 'All shards are healthy.');
 }
 
 // shardNumbers returns ascending numbers as ranges, such as "0-3, 7". A long list is folded.
 function shardNumbers(numbers) {
-  const ranges = [];
-  for (const n of numbers) {
-    if (ranges.at(-1)?.last === n - 1) ranges.at(-1).last = n;
-    else ranges.push({ first: n, last: n });
-  }
-  const text = ranges.map(({ first, last }) => (first === last ? first : `${first}-${last}`)).join(', ');
-  return ranges.length <= 5 ? text : el('details', {}, el('summary', {}, plural(numbers.length, 'shard')), text);
+  const parts = ranges(numbers);
+  return parts.length <= 5 ? parts.join(', ') : el('details', {}, el('summary', {}, plural(numbers.length, 'shard')), parts.join(', '));
 }
 
 // shardRows returns one row for all shards that have the same replicas, leader and state, with the unhealthy ones first.
@@ -203,13 +160,4 @@ async function shardMap() {
       el('table', { class: 'map' }, el('thead', {}, zones.some(Boolean) ? zoneRow : null, nodeRow), el('tbody', {}, rows)))];
 }
 
-export function shards() {
-  if (!may.operate) return [el('h1', {}, 'Shards'), shardMap];
-  const shard = el('input', { type: 'number', min: 0, value: 0, required: true });
-  const node = nodeSelect();
-  const transfer = () => change(`Transfer the leadership of shard ${shard.value} to ${node.value}`, 'POST', `/api/cluster/shards/${shard.value}/leader`,
-    { body: JSON.stringify({ node: node.value }) });
-  return [el('h1', {}, 'Shards'), shardMap, el('h2', {}, 'Placement'),
-    el('form', { onsubmit: guarded(transfer) }, el('label', {}, 'Shard', shard), el('label', {}, 'New leader', node), el('button', {}, 'Transfer leadership'),
-      button('Rebalance now', () => change('Rebalance the shards', 'POST', '/api/cluster/rebalance')))];
-}
+export const shards = () => [el('h1', {}, 'Shards'), shardMap, may.operate && placementPart()];

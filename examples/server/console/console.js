@@ -1,13 +1,16 @@
-// The entry point of the console: navigation, sign-in, periodic refresh and the smaller pages.
+// The entry point of the console: navigation, sign-in and the smaller pages.
 // A page is a function that returns its parts. Parts that are functions are called again every few seconds.
 
-import { change, get, identify, may, token } from './api.js';
-import { backupList } from './backups.js';
+import { get, identify, may, token } from './api.js';
+import { backupForm, backupList } from './backups.js';
 import { overview, shards } from './cluster.js';
-import { el, guarded, report, say, status, table } from './dom.js';
+import { el, table } from './dom.js';
 import { date, span, took } from './format.js';
 import { keys } from './keys.js';
 import { keyParts } from './keytext.js';
+import { mount, unmountAll } from './live.js';
+import { clearMessage, report } from './messages.js';
+import { tables } from './tables.js';
 
 const main = document.getElementById('main');
 const nav = document.querySelector('nav');
@@ -27,16 +30,23 @@ function sumByKey(counts) {
   return [...sums.values()].sort((a, b) => b.count - a.count);
 }
 
+function hiddenNames() {
+  const which = may.read ? 'Hot keys and slow operations are hidden if your token may not read their keys.'
+    : 'The names of hot keys and slow operations are hidden, because your token may not read keys.';
+  return `${which} Ask for a role with the permission "read" to see them.`;
+}
+
 async function activityParts() {
   const [hot, slow] = await Promise.all([get('/api/monitoring/hotkeys?cluster=true&n=1000'), get('/api/monitoring/slow?cluster=true&n=50')]);
   const hotRows = sumByKey(hot.hotkeys).slice(0, 20).map((h) => [...keyParts(h), h.nodes.sort().join(', '), { number: h.count.toLocaleString('en') }]);
   const slowRows = slow.slow.map((s) => [date(s.at), s.node, s.op, ...keyParts(s), { number: s.keys }, { number: took(s.duration_ns) }, stages(s.stages), s.error ?? '']);
   return [
     unreachable([...hot.unreachable, ...slow.unreachable]),
+    !may.read_all && el('p', { class: 'warn' }, hiddenNames()),
     el('h2', {}, 'Hot keys'),
-    table('Hot keys', ['Primary', 'Secondary', 'Nodes', 'Recent operations (estimate)'], hotRows, { empty: 'No hot keys.' }),
+    table('Hot keys', ['Primary', 'Secondary', 'Nodes', 'Recent operations (estimate)'], hotRows, { empty: may.read_all ? 'No hot keys.' : 'None that you may see.' }),
     el('h2', {}, 'Slow operations'),
-    table('Slow operations', ['Time', 'Node', 'Operation', 'Primary', 'Secondary', 'Keys', 'Duration', 'Stages', 'Error'], slowRows, { empty: 'No slow operations.' }),
+    table('Slow operations', ['Time', 'Node', 'Operation', 'Primary', 'Secondary', 'Keys', 'Duration', 'Stages', 'Error'], slowRows, { empty: may.read_all ? 'No slow operations.' : 'None that you may see.' }),
   ];
 }
 
@@ -62,12 +72,7 @@ async function archiveParts() {
   ];
 }
 
-function backups() {
-  const name = el('input', { required: true, autocomplete: 'off', size: 30, value: 'manual/' + new Date().toISOString().slice(0, 16).replace(/[T:]/g, '-') });
-  return [el('h1', {}, 'Backups'), may.monitor && archiveParts, el('h2', {}, 'Full backups'), backupList(refresh),
-    may.backup && el('form', { onsubmit: guarded(async () => { if (await change('Create backup', 'POST', '/api/storage/backup', { body: JSON.stringify({ path: name.value }) })) await refresh(); }) },
-      el('label', {}, 'Name', name), el('button', { class: 'primary' }, 'Create backup'))];
-}
+const backups = () => [el('h1', {}, 'Backups'), may.monitor && archiveParts, el('h2', {}, 'Full backups'), backupList(), may.backup && backupForm()];
 
 async function alertParts() {
   const response = await get('/api/monitoring/alerts?cluster=true');
@@ -82,33 +87,9 @@ async function eventParts() {
 
 const alerts = () => [el('h1', {}, 'Alerts'), alertParts, el('h2', {}, 'Recent events'), eventParts];
 
-const pages = { overview, shards, keys, hot: activity, backups, alerts };
+const pages = { overview, shards, keys, tables, hot: activity, backups, alerts };
 const mayOpen = (page) => page === 'keys' || may.monitor || (page === 'backups' && may.backup);
 let me; // the response of whoami; undefined while the server cannot give it
-let live = []; // [where, what] of the parts that are asked again
-let trouble = ''; // why the latest refresh failed, as long as that is on the page
-let turn = 0; // counts pages, so that the answer for one does not get into the next
-const longestPause = 30000; // ms for which a part stays as it is while somebody reads it
-
-async function refresh(quietly = false) {
-  const mine = turn;
-  const results = await Promise.allSettled(live.map(async ([where, what]) => {
-    const parts = [await what()].flat().filter((p) => p != null);
-    const selected = !getSelection().isCollapsed && where.contains(getSelection().anchorNode);
-    const focused = where.contains(document.activeElement);
-    if (mine !== turn || (quietly && (selected || focused) && Date.now() - where.shownAt < longestPause)) return;
-    where.shownAt = Date.now();
-    if (parts.length !== 1 || parts[0] !== where.firstChild) where.replaceChildren(...parts); // charts update in place
-    if (quietly && focused) where.querySelector('.scroll')?.focus({ preventScroll: true });
-  }));
-  if (mine !== turn) return;
-  results.forEach((r, i) => live[i][0].classList.toggle('stale', r.status === 'rejected')); // old data must not look current
-  for (const [where] of live) if (!where.shownAt) where.replaceChildren(el('p', { class: 'faint' }, 'Not available.'));
-  const failed = results.find((r) => r.status === 'rejected');
-  if (failed) report(failed.reason);
-  else if (!quietly || (trouble && status.textContent === trouble)) say('');
-  trouble = failed ? status.textContent : '';
-}
 
 // clusterName returns the name of the cluster, or else the start of its ID.
 const clusterName = () => me?.cluster || (me?.cluster_id ? `cluster ${me.cluster_id.slice(0, 8)}` : '');
@@ -121,15 +102,15 @@ function showHeader() {
 }
 
 async function show() {
-  const mine = ++turn;
-  live = [];
+  unmountAll();
+  clearMessage();
+  if (!me) main.replaceChildren(el('p', { class: 'faint' }, 'Connecting to the server...'));
   try {
     me ??= await identify();
   } catch (e) {
-    if (mine === turn) report(e);
+    report(e);
     return;
   }
-  if (mine !== turn) return;
   showHeader();
   nav.hidden = false;
   const name = location.hash.replace(/^#\//, '').split('?')[0];
@@ -139,25 +120,18 @@ async function show() {
     if (a.hash === '#/' + page) a.setAttribute('aria-current', 'page');
     else a.removeAttribute('aria-current');
   }
-  main.replaceChildren(...pages[page]().filter(Boolean).map((part) => {
-    if (typeof part !== 'function') return part;
-    const where = el('div', {}, el('p', { class: 'faint' }, 'Loading...'));
-    live.push([where, part]);
-    return where;
-  }));
+  main.replaceChildren(...pages[page]().filter(Boolean).map((part) => (typeof part === 'function' ? mount(part) : part)));
   document.title = [main.querySelector('h1').textContent, clusterName(), 'Cache'].filter(Boolean).join(' - ');
-  refresh();
 }
 
 // showSignIn replaces the page, so that no data stays on the screen, and forgets the token. problemText says why.
 function showSignIn(problemText = '') {
   if (document.getElementById('token') && !token.get()) return;
-  turn++;
-  live = [];
+  unmountAll();
   token.clear();
   me = undefined;
   showHeader();
-  say('');
+  clearMessage();
   document.getElementById('confirm').close();
   nav.hidden = true;
   document.title = 'Sign in - Cache';
@@ -193,5 +167,4 @@ addEventListener('hashchange', () => {
   show();
   main.focus();
 });
-setInterval(() => { if (!document.hidden && !document.querySelector('dialog[open]')) refresh(true); }, 5000);
 show();

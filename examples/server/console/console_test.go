@@ -36,7 +36,7 @@ func TestFiles(t *testing.T) {
 
 // A key in a path is another key to a browser, and to curl, if a part of it has only dots.
 func TestKeysAreParameters(t *testing.T) {
-	_, _, _, script := get(t, "/ui/keys.js")
+	_, _, _, script := get(t, "/ui/keytext.js")
 	if strings.Contains(script, "/api/kv/") || !strings.Contains(script, "/api/kv?primary=") {
 		t.Error("the console names keys in a path")
 	}

@@ -26,3 +26,15 @@ export function date(t) {
   if (offset === 0) return local + 'Z';
   return local + (offset < 0 ? '-' : '+') + new Date(Math.abs(offset)).toISOString().slice(11, 16);
 }
+
+export const plural = (n, noun) => `${n.toLocaleString('en')} ${noun}${n === 1 ? '' : 's'}`;
+
+// ranges returns ascending numbers as texts such as "0-3" and "7".
+export function ranges(numbers) {
+  const runs = [];
+  for (const n of numbers) {
+    if (runs.at(-1)?.last === n - 1) runs.at(-1).last = n;
+    else runs.push({ first: n, last: n });
+  }
+  return runs.map(({ first, last }) => (first === last ? `${first}` : `${first}-${last}`));
+}

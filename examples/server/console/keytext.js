@@ -93,3 +93,9 @@ export function keyParts({ key = '' }) {
 
 // parameter returns a part, as it is shown or typed, for a query string. It throws if a marked form is malformed.
 export const parameter = (text) => parse(text).replace(/[^\w.:/-]/g, percent);
+
+// keyAt returns the address of a key, or without secondary of a primary. The parts are parameters: browsers and curl
+// take a part of only dots in a path for a step up or none, which is another key.
+export const keyAt = (primary, secondary) => `/api/kv?primary=${parameter(primary)}${secondary === undefined ? '' : '&secondary=' + parameter(secondary)}`;
+
+export const keyName = (primary, secondary) => (secondary === '' ? primary : `${primary} / ${secondary}`);

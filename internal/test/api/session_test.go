@@ -36,7 +36,7 @@ func mustPut(t testing.TB, s cache.Store, key cache.Key) {
 }
 
 // harmless are the methods that do nothing by themselves, so that they have nothing to refuse.
-var harmless = []string{"Session.Admin", "Session.Allows", "Session.Principal", "Session.Via", "Tx.Context"}
+var harmless = []string{"Session.Admin", "Session.Allows", "Session.AllowsSomewhere", "Session.Principal", "Session.Via", "Tx.Context"}
 
 // refusals calls every exported method of v and returns those that did not refuse with
 // ErrPermission, or did not leave one line about that in the audit.
