@@ -86,12 +86,13 @@ var (
 	// index. Nothing was applied. Use [errors.As] with [*DuplicateError] for details. It also
 	// matches [ErrInvalid].
 	ErrDuplicate = base.ErrDuplicate
-	// ErrIndexNotReady means an index has not been built, is being built, or was dropped.
+	// ErrIndexNotReady means an index has not been built, is being built, is suspended, or was dropped.
 	// See [IndexedTable.Build]. It also matches [ErrUnavailable].
 	ErrIndexNotReady = base.ErrIndexNotReady
 	// ErrSchemaMismatch means a [Schema] does not fit the stored table: it lacks one of the
-	// indexes, has another name, or overlaps another table. Nothing was applied. It also matches
-	// [ErrInvalid].
+	// indexes, has another function for one, has another name, or overlaps another table. A write
+	// to a row that does not go through its [IndexedTable] also returns it. Nothing was applied.
+	// It also matches [ErrInvalid].
 	ErrSchemaMismatch = base.ErrSchemaMismatch
 )
 

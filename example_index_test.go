@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/distributedcache/cache"
@@ -110,20 +111,71 @@ func ExampleIndexedTable_Build() {
 	// payment/2:
 }
 
+func ExampleIndexedTable_Touch() {
+	c, ctx := inMemory(), context.Background()
+	defer c.Close()
+	payments, key := openPayments(c, byRef), cache.K("payment/1", "")
+	putPayments(ctx, payments)
+	_, err := c.Touch(ctx, key, cache.TTL(time.Hour))
+	fmt.Println("refused:", errors.Is(err, cache.ErrSchemaMismatch))
+	must(payments.Touch(ctx, key, cache.TTL(time.Hour)))
+	fmt.Println("expires:", !must(payments.Lookup(ctx, byRef, "R1")).ExpiresAt.IsZero())
+	// Output:
+	// refused: true
+	// expires: true
+}
+
+func ExampleIndexedTable_Ready() {
+	c, ctx := inMemory(), context.Background()
+	defer c.Close()
+	putPayments(ctx, openPayments(c, byRef))
+	payments := openPayments(c, byRef, byDue)
+	fmt.Println(payments.Ready(ctx, "ref"))
+	fmt.Println("needs a build:", errors.Is(payments.Ready(ctx), cache.ErrIndexNotReady))
+	// Output:
+	// <nil>
+	// needs a build: true
+}
+
 func ExampleIndexedTable_Repair() {
 	c, ctx := inMemory(), context.Background()
 	defer c.Close()
-	payments := openPayments(c, byRef)
-	putPayments(ctx, payments)
-	must(c.Put(ctx, cache.K("payment/1", ""), []byte(`{"Ref": "imported"}`))) // which bypasses the table
+	putPayments(ctx, openPayments(c, byRef))
+	changed := cache.UniqueIndex[Payment]{Name: "ref", Values: func(p Payment) []string { return []string{strings.ToLower(p.Ref)} }}
+	payments := openPayments(c, changed)
 	for _, option := range []cache.IndexOption{cache.CheckOnly(), cache.Resume(), cache.CheckOnly()} {
 		report := must(payments.Repair(ctx, option))
 		fmt.Println("missing:", report.Added, "stale:", report.Removed)
 	}
 	// Output:
-	// missing: 1 stale: 1
-	// missing: 1 stale: 1
+	// missing: 3 stale: 3
+	// missing: 3 stale: 3
 	// missing: 0 stale: 0
+}
+
+func ExampleAdmin_SuspendIndexes() {
+	c, ctx := inMemory(), context.Background()
+	defer c.Close()
+	payments := openPayments(c, byRef)
+	putPayments(ctx, payments)
+	check(c.Admin().SuspendIndexes(ctx, "payments"))
+	must(c.Put(ctx, cache.K("payment/4", ""), []byte(`{"Ref": "imported"}`)))
+	check(payments.Build(ctx))
+	fmt.Println(must(payments.Lookup(ctx, byRef, "imported")).Key)
+	// Output: payment/4:
+}
+
+func ExampleAdmin_DropIndex() {
+	c, ctx := inMemory(), context.Background()
+	defer c.Close()
+	putPayments(ctx, openPayments(c, byRef, byDue))
+	check(c.Admin().DropIndex(ctx, "payments", "due"))
+	fmt.Println(len(must(c.Admin().Tables(ctx))[0].Indexes), "index")
+	check(c.Admin().DropTable(ctx, "payments"))
+	fmt.Println(len(must(c.Admin().Tables(ctx))), "tables")
+	// Output:
+	// 1 index
+	// 0 tables
 }
 
 func ExampleIndexedTable_Drop() {

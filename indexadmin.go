@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/callopt"
 	"github.com/distributedcache/cache/internal/indexes"
 )
@@ -38,8 +39,8 @@ func CheckOnly() IndexOption {
 }
 
 // Resume makes Repair continue where an interrupted call has stopped, if there was one. It does
-// not check the earlier rows again, so use it only if nothing has bypassed the table since that
-// call began. Build always resumes.
+// not check the earlier rows again, so use it only with the same index functions. Build always
+// resumes.
 func Resume() IndexOption {
 	return indexOption(func(o *indexes.Options) { o.Resume = true })
 }
@@ -63,8 +64,9 @@ type RepairReport struct {
 	Problems []error
 }
 
-// Build creates the declared indexes that are not ready, while the table stays in use. It
-// returns at once if there are none.
+// Build creates the declared indexes that are not ready, and checks those that are unverified,
+// while the table stays in use. It returns at once if there are none. After an import or a
+// recovery, it ends the suspension of the indexes.
 //
 // Call it as a deployment step, once every program that writes the table declares the indexes.
 // From its start, the writes of other programs fail with [ErrSchemaMismatch], so do not call it
@@ -86,8 +88,8 @@ func (t *IndexedTable[T]) Build(ctx context.Context, opts ...IndexOption) error 
 }
 
 // Repair compares the rows with the indexes in both directions, while the table stays in use. It
-// adds the entries for rows that were written without the table. It also removes the entries of
-// rows that were evicted or deleted without it, which take space and time but change no result.
+// adds the entries that rows lack, and removes those that no row produces. That adopts an index
+// function which has changed under its old name. Stop the programs with the old function first.
 //
 // Repair continues past rows that it cannot index, and lists them in the report. It then returns
 // the error of the first, such as [ErrDuplicate]. Change or delete them, and call it again. After
@@ -110,15 +112,16 @@ func (t *IndexedTable[T]) Repair(ctx context.Context, opts ...IndexOption) (Repa
 // declare it keep writing, and their lookups return [ErrIndexNotReady]. Drop an index before you
 // deploy a program without it.
 //
-// After an error, call Drop again. It returns [ErrNotFound] if the table has no such index, and
-// [ErrInvalid] if the store lacks the DeleteRange method of [Cache].
+// A [Session] needs [MayOperate]. After an error, call Drop again. It returns [ErrNotFound] if the
+// table has no such index, and [ErrInvalid] if the store lacks the DeleteRange method of [Cache].
 func (t *IndexedTable[T]) Drop(ctx context.Context, index string) error {
 	return t.drop(ctx, "drop", func(s indexes.Store) error { return t.indexes.Drop(ctx, s, index) })
 }
 
 // DropAll removes all indexes and the table's record, and keeps the rows. The prefixes are then
-// free for a table with another name. Stop the table's writers first, because a write creates the
-// record again. After an error, call DropAll again.
+// free for any write, and for a table with another name. Stop the table's writers first, because a
+// write creates the record again or fails. A [Session] needs [MayOperate]. After an error, call
+// DropAll again.
 func (t *IndexedTable[T]) DropAll(ctx context.Context) error {
 	return t.drop(ctx, "dropall", func(s indexes.Store) error { return t.indexes.DropAll(ctx, s) })
 }
@@ -172,46 +175,18 @@ func jobStore(s Store, op string) indexes.Store {
 			_, err := s.Update(ctx, named(fn))
 			return err
 		},
-		Scan: func(ctx context.Context, r Range) iter.Seq2[Item, error] { return s.RangeScan(ctx, r) },
+		Scan: func(ctx context.Context, r Range, ro base.ReadOptions) iter.Seq2[Item, error] {
+			opts := []ReadOption{Limit(ro.Limit)}
+			if ro.Reverse {
+				opts = append(opts, Reverse())
+			}
+			if ro.KeysOnly {
+				opts = append(opts, KeysOnly())
+			}
+			if ro.SecondaryPrefix != "" {
+				opts = append(opts, callopt.SecondaryPrefix(ro.SecondaryPrefix))
+			}
+			return s.RangeScan(ctx, r, opts...)
+		},
 	}
 }
-
-// TableInfo describes an [IndexedTable], as its record stores it.
-//
-//	type TableInfo struct {
-//		Name            string
-//		PrimaryPrefix   string
-//		SecondaryPrefix string
-//		Indexes         []IndexInfo
-//		Error           string // why the table's record cannot be read; then only the prefixes are set
-//	}
-type TableInfo = indexes.TableInfo
-
-// IndexInfo describes an index of a table.
-//
-//	type IndexInfo struct {
-//		Name      string
-//		Unique    bool
-//		State     IndexState
-//		BuiltRows int64 // while it is building: the rows up to the last checkpoint
-//	}
-type IndexInfo = indexes.IndexInfo
-
-// IndexState is [IndexBuilding], [IndexReady] or [IndexDropping].
-//
-//	type IndexState string
-type IndexState = indexes.IndexState
-
-// The states of an index.
-const (
-	// IndexBuilding means that writers maintain the index, but its build has not finished.
-	IndexBuilding = indexes.IndexBuilding
-	// IndexReady means that lookups can use the index.
-	IndexReady = indexes.IndexReady
-	// IndexDropping means that the index was dropped, but its entries may remain.
-	IndexDropping = indexes.IndexDropping
-)
-
-// Tables lists the indexed tables with their indexes, in the order of their prefixes. A table
-// appears with its first write or build. It requires [MayMonitor].
-func (a *Admin) Tables(ctx context.Context) ([]TableInfo, error) { return a.node.Tables(ctx) }

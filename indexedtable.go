@@ -3,6 +3,7 @@ package cache
 import (
 	"context"
 	"iter"
+	"slices"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/callopt"
@@ -17,12 +18,13 @@ import (
 // declare it in every program that writes the table, and then call [IndexedTable.Build]. Until
 // then it is neither maintained nor enforced.
 //
-// Rows are ordinary keys. They may expire, be evicted, or be deleted by any call. After they
-// were written in any other way, such as by [Cache.Put], [Cache.Touch] or an import, call
-// [IndexedTable.Repair].
+// While the table has an index, every other write that stores a row fails with
+// [ErrSchemaMismatch], such as [Cache.Put], [Cache.Touch] or an import. Rows may still expire, be
+// evicted, or be deleted by any call. For a bulk import, see [Admin.SuspendIndexes].
 //
 // A [Session] needs its permissions on all keys with the table's primary prefix, and [MayRead]
-// for writes too. Writes return [ErrUnavailable] until an upgrade from 0.5.0 is finalized.
+// for writes too. Writes return [ErrUnavailable] until an upgrade from 0.5.0 is finalized, and
+// other writes are refused only once the upgrade from 0.6.0 is.
 type IndexedTable[T any] struct {
 	rows    *Table[T]
 	indexes *indexes.Table[T]
@@ -74,6 +76,9 @@ func (t *IndexedTable[T]) MultiGet(ctx context.Context, keys []Key, opts ...Read
 // lists the whole table. See [Table.RangeScan].
 func (t *IndexedTable[T]) RangeScan(ctx context.Context, r Range, opts ...ReadOption) iter.Seq2[Entry[T], error] {
 	r, foreign := t.indexes.Narrow(r)
+	if foreign != nil {
+		opts = append(slices.Clip(opts), callopt.SecondaryPrefix(t.indexes.SecondaryPrefix))
+	}
 	return t.rows.scan(ctx, r, foreign, opts)
 }
 
@@ -90,8 +95,9 @@ func (t *IndexedTable[T]) Watch(ctx context.Context, r Range, opts ...ReadOption
 // options of [Cache.Put]. A [TTL] counts from the call instead of from the commit.
 //
 // Put returns [ErrDuplicate] if another row has one of the values in a unique index, and
-// [ErrSchemaMismatch] if the table has an index that this program does not declare. Each index
-// entry that it changes counts toward [LimitOptions].MaxBatchOps.
+// [ErrSchemaMismatch] if the table has an index that this program does not declare. After an
+// import, it returns [ErrIndexNotReady] for a new unique value until [IndexedTable.Build] has
+// finished. Each index entry that it changes counts toward [LimitOptions].MaxBatchOps.
 //
 // Put is a transaction, so it can fail with [ErrConflict], and a request ID is retained only if
 // the write is applied.
@@ -104,6 +110,14 @@ func (t *IndexedTable[T]) Put(ctx context.Context, key Key, value T, opts ...Wri
 	return version, err
 }
 
+// Touch changes the expiry of the row at key and of its index entries, and returns the new
+// version. It accepts the options of [Cache.Touch], and returns [ErrNotFound] if there is no row.
+// See [IndexedTable.Put] for the other errors.
+func (t *IndexedTable[T]) Touch(ctx context.Context, key Key, opts ...WriteOption) (Version, error) {
+	version, _, err := t.write(ctx, "touch", base.Write{Kind: base.WriteTouch, Key: key}, opts)
+	return version, err
+}
+
 // Delete removes the row at key with its index entries, and returns the version it had. It
 // accepts the options of [Cache.Delete]. A retry with a request ID returns the version of the
 // deletion instead, or 0 if there was no row.
@@ -112,7 +126,7 @@ func (t *IndexedTable[T]) Delete(ctx context.Context, key Key, opts ...WriteOpti
 	return old, err
 }
 
-// write runs a put or a delete as a transaction. It returns the version of the commit, and the one that the row had. After a
+// write runs a put, a touch or a delete as a transaction. It returns the version of the commit, and the one that the row had. After a
 // retry, the second is unknown and equals the first.
 func (t *IndexedTable[T]) write(ctx context.Context, op string, w base.Write, opts []WriteOption) (version, old Version, _ error) {
 	id, err := resolveWrite(&w, opts)

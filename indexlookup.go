@@ -50,14 +50,33 @@ func (t *IndexedTable[T]) Lookup(ctx context.Context, index UniqueIndex[T], valu
 	return entryOfRow("lookup", &row, ro.KeysOnly)
 }
 
+// Ready returns nil if lookups can use the named indexes, or all declared indexes if there are no
+// names. It returns [ErrIndexNotReady] for one that has not been built, [ErrSchemaMismatch] if
+// an index function differs from the one that built its index, and [ErrInvalid] for a name that
+// the schema lacks. In a cache without the table, it returns nil.
+//
+// Use it in a readiness probe. Leave a new index out until it is built, because its build has to
+// wait for the end of the rollout.
+func (t *IndexedTable[T]) Ready(ctx context.Context, indexes ...string) error {
+	err := t.rows.store.View(ctx, func(tx *Tx) error {
+		return indexError(tx, "ready", Key{}, t.indexes.Ready(tx.tx, indexes))
+	})
+	return renamed("ready", Key{}, err)
+}
+
 // Find returns an iterator over the rows whose keys in an ordered index lie in r, in the order
 // of those keys. r must lie within one primary: use [Primary], with Prefix or Between if needed.
 // A row is yielded once for each of its keys in r. Find accepts [Limit], [Reverse], [KeysOnly],
 // and [From] with the cursor of a [Match].
 //
-// Find reads pages of up to 256 rows or about 4 MiB, each from one snapshot. A row whose key
-// changes between two pages may appear twice or not at all. To read all pages from one snapshot,
-// use [IndexedTable.In].
+// Find reads pages of up to 256 rows or about 4 MiB, each from one snapshot. The loop may change
+// the rows that it gets: Find does not yield a row again at its new key. For that it keeps about
+// 30 bytes for each row until the loop ends. A row that is inserted during the loop, or whose key
+// changes before the loop reaches it, may be left out. To read all pages from one snapshot, use
+// [IndexedTable.In].
+//
+// Inside a transaction, Find sees the transaction's writes from before the loop and none that the
+// loop makes, as [Tx.RangeScan] does.
 //
 // A row that cannot be decoded yields [ErrDecode] with its key and cursor, and the loop may
 // continue. Any other error ends it. See [IndexedTable.Lookup] for those of the index.
@@ -92,8 +111,7 @@ func resolveFind(index string, r Range, opts []ReadOption) (query indexes.Query,
 	return query, ro, err
 }
 
-// matches runs a query in the table's transaction, or else page by page. A View may run its function again, so a page is
-// yielded only after its View has returned.
+// matches runs a query in the table's transaction, or else page by page.
 func (t *IndexedTable[T]) matches(ctx context.Context, query indexes.Query) iter.Seq2[indexes.Match[T], error] {
 	return func(yield func(indexes.Match[T], error) bool) {
 		if s, inTx := t.rows.store.(txStore); inTx {
@@ -104,20 +122,9 @@ func (t *IndexedTable[T]) matches(ctx context.Context, query indexes.Query) iter
 			}
 			return
 		}
-		for page := (indexes.Page[T]{More: true, Next: query}); page.More; {
-			next := page.Next
-			err := t.rows.store.View(ctx, func(tx *Tx) (err error) {
-				page, err = t.indexes.Page(tx.tx, next)
-				return indexError(tx, "find", Key{}, err)
-			})
-			if err != nil {
-				yield(indexes.Match[T]{}, renamed("find", Key{}, err))
+		for m, err := range t.indexes.FindInPages(ctx, jobStore(t.rows.store, "find"), query) {
+			if !yield(m, renamed("find", Key{}, err)) {
 				return
-			}
-			for _, m := range page.Matches {
-				if !yield(m, nil) {
-					return
-				}
 			}
 		}
 	}

@@ -169,7 +169,7 @@ type Item = base.Item
 //	// just one.
 //	func (r Range) SinglePrimary() (string, bool)
 //
-//	// String returns the range as "[start, end)".
+//	// String returns the range as "[start, end)". It omits the secondaries of index entries, which contain fields of values.
 //	func (r Range) String() string
 //
 //	// Through returns the part of r up to and including key, in the direction of

@@ -382,7 +382,7 @@ func (l *Loader) loadAndStore(ctx context.Context, key Key, token Version, f *fl
 		f.validFor = beforeLoad
 	}
 	switch {
-	case errors.Is(err, ErrPermission), errors.Is(err, ErrUnauthenticated):
+	case errors.Is(err, ErrPermission), errors.Is(err, ErrUnauthenticated), errors.Is(err, ErrSchemaMismatch):
 		return nil, err
 	case errors.Is(err, ErrVersionMismatch): // a Put or an Invalidate has won, or the lease has expired
 		f.validFor = beforeLoad

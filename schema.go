@@ -25,13 +25,20 @@ type Schema[T any] struct {
 	Codec Codec[T]
 	// Indexes lists up to 32 indexes with different names.
 	Indexes []Index[T]
+	// BuildLater is for the rollout that replaces a plain [Table] with an [IndexedTable]. The
+	// first write then creates the table without indexes, so that both programs can write until
+	// [IndexedTable.Build] is called. Remove it afterward.
+	BuildLater bool
 }
 
 // Index is a [UniqueIndex] or an [OrderedIndex].
 //
 // Its function must depend only on the row, must not modify it, and must be safe for
-// concurrent use. It gets the row as the codec decodes it. If the function changes, give the
-// index a new name.
+// concurrent use. It gets the row as the codec decodes it. A stored row on which it panics counts
+// as one that cannot be decoded, and a write of such a value returns [ErrInvalid].
+//
+// If the function changes, give the index a new name. Each node compares the function with 256
+// rows before its first use, and returns [ErrSchemaMismatch] if one of them lacks its entry.
 type Index[T any] interface {
 	declaration() indexes.Index[T]
 }
@@ -73,6 +80,8 @@ func (s *Schema[T]) resolve() indexes.Schema[T] {
 		Name:    s.Name,
 		Rows:    indexes.Rows{PrimaryPrefix: s.PrimaryPrefix, SecondaryPrefix: s.SecondaryPrefix},
 		Indexes: make([]indexes.Index[T], len(s.Indexes)),
+
+		BuildLater: s.BuildLater,
 	}
 	if s.Codec != nil {
 		resolved.Decode = NewTable(nil, s.Codec).decode

@@ -176,7 +176,7 @@ func (s *Set) Calls() (n uint64) {
 
 // TouchKey notes that an operation has read or written a value of so many bytes under key. Only a
 // sample of the calls does more than draw a random number.
-func (s *Set) TouchKey(key base.Key, use Use, bytes int) { s.hot.touch(key, use, bytes) }
+func (s *Set) TouchKey(key base.Key, use Use, bytes int) { s.hot.touch(base.Redact(key), use, bytes) }
 
 // Hot returns up to k of the keys that were touched most in the last minutes,
 // the hottest first. Counts are estimates in which each half minute weighs

@@ -42,6 +42,7 @@ func (l *slowLog) record(ctx context.Context, op base.SlowOp) {
 	if op.At.IsZero() {
 		op.At = l.clock()
 	}
+	op.Key = base.Redact(op.Key)
 	op.Key = base.Key{Primary: strings.Clone(op.Key.Primary), Secondary: strings.Clone(op.Key.Secondary)}
 	op.Err = cut(op.Err, slowErrBytes)
 	suppressed, ok := l.keep(op)

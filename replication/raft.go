@@ -136,7 +136,7 @@ func OpenRaft(cfg Config, rc RaftConfig) (*Host, error) {
 	h.Near, h.unknownOutcomes.Node = reads.NewNearCache(), rc.Node
 	h.Own = reads.NewOwnWrites()
 	h.KeptViews = reads.NewKeptViews(&h.Reader, rc.Node, func() bool { return h.UsesFormat(base.Format060) })
-	h.RemoteViews = reads.NewRemoteViews(&h.Reader, func() bool { return h.UsesFormat(base.Format040) })
+	h.RemoteViews = reads.NewRemoteViews(&h.Reader, h.UsesFormat)
 	h.snapshots = recovery.NewParticipant(cfg.Store, replicas{h})
 	if err := h.openChecker(l); err != nil {
 		return nil, err

@@ -31,6 +31,12 @@ func (b *RangeBatch) Run(tx *Tx) error {
 			return err
 		}
 	}
+	changesTables := slices.ContainsFunc(b.Ranges, base.TableKeys.NamedBy) || slices.ContainsFunc(b.Writes, func(w base.Write) bool { return w.ChangesTableKey() })
+	if changesTables {
+		if err := tx.MayOperate(); err != nil {
+			return err
+		}
+	}
 	for _, r := range b.Ranges {
 		if err := tx.DeleteRange(r, base.HardMaxBatchOps); err != nil {
 			return err
@@ -84,7 +90,10 @@ func (b *RangeBatch) decided(err error) []base.Result {
 	if b.tx == nil || b.tx.result == nil {
 		return nil
 	}
-	if status := b.tx.result.Status; status != logentry.StatusMismatch && (status != logentry.StatusApplied || err != nil) {
+	status := b.tx.result.Status
+	hasCulprit := status == logentry.StatusMismatch || status == logentry.StatusGuarded
+	applied := status == logentry.StatusApplied && err == nil
+	if !hasCulprit && !applied {
 		return nil
 	}
 	return inflight.Results(b.tx.result, b.tx.writes, err)

@@ -209,17 +209,18 @@ func (h *Host) finishClears(ctx context.Context, from *Site) error {
 
 // FenceShards makes all shards refuse the writes of applications. No committed write has a version above the result.
 func (h *Host) FenceShards(ctx context.Context, from *Site) (base.Version, error) {
-	return h.tellShards(ctx, logentry.Site{Op: logentry.SiteFence, Sequence: from.Sequence})
+	return h.tellShards(ctx, logentry.Site{Op: logentry.SiteFence, Sequence: from.Sequence}, nil)
 }
 
 // ResumeShards undoes FenceShards.
 func (h *Host) ResumeShards(ctx context.Context, from *Site) error {
-	_, err := h.tellShards(ctx, logentry.Site{Op: logentry.SiteResume, Sequence: from.Sequence})
+	_, err := h.tellShards(ctx, logentry.Site{Op: logentry.SiteResume, Sequence: from.Sequence}, nil)
 	return err
 }
 
-// OpenShards makes the shards of a standby accept writes, in a new lineage that starts after the version fork.
-func (h *Host) OpenShards(ctx context.Context, from *Site, lineage uint32, fork base.Version, archived bool) error {
+// OpenShards makes the shards of a standby accept writes, in a new lineage that starts after the version fork. A replay
+// does not carry table guards, so from base.Format070 on the shards get those of the replayed tables in the same command.
+func (h *Host) OpenShards(ctx context.Context, from *Site, lineage uint32, fork base.Version, archived bool, guards []base.TableGuard) error {
 	open := logentry.Site{Op: logentry.SiteOpen, Sequence: from.Sequence, Version: fork}
 	if archived {
 		h.clock.Reach(fork)
@@ -230,18 +231,24 @@ func (h *Host) OpenShards(ctx context.Context, from *Site, lineage uint32, fork 
 	} else if err := h.soloLineage.Set(lineage); err != nil {
 		return err
 	}
-	_, err := h.tellShards(ctx, open)
+	var section *logentry.Guards
+	if h.UsesFormat(base.Format070) {
+		section = &logentry.Guards{Replace: true, Changes: guards}
+	}
+	_, err := h.tellShards(ctx, open, section)
 	return err
 }
 
-// tellShards commits a command on every shard, and returns the highest of their versions.
-func (h *Host) tellShards(ctx context.Context, change logentry.Site) (base.Version, error) {
+// tellShards commits a command on every shard, and returns the highest of their versions. guards may be nil.
+func (h *Host) tellShards(ctx context.Context, change logentry.Site, guards *logentry.Guards) (base.Version, error) {
 	versions := make([]base.Version, len(h.Shards))
 	var all errgroup.Group
 	all.SetLimit(h.parallel(maxParallelSiteCommands))
 	for i, shard := range h.AllShards {
 		all.Go(func() (err error) {
-			versions[i], err = h.proposeSite(ctx, sitePart(shard, change))
+			part := sitePart(shard, change)
+			part.Command.Guards = guards
+			versions[i], err = h.proposeSite(ctx, part)
 			return err
 		})
 	}

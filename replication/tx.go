@@ -19,6 +19,9 @@ import (
 // Tx is a transaction while its function runs: it reads one view of all shards, sees its own writes,
 // and records what it has read, so that the commit can check it. It is used by one goroutine.
 type Tx struct {
+	// Attachment belongs to the layers above, which pass state of the node to the function in it.
+	Attachment any
+
 	ctx    context.Context // of the call of View or Update
 	h      *Host
 	view   *reads.View // nil in a view of a cut
@@ -30,6 +33,7 @@ type Tx struct {
 	consistent bool // so is what the view shows
 	track      bool // record what is read: to validate it, or for the conditions of the commit
 	done       bool
+	ignoresUse bool // see IgnoreUse
 
 	writes  []base.Write
 	written map[base.Key]int // index in writes
@@ -39,6 +43,10 @@ type Tx struct {
 	bulk    bulkAllowance
 	bytes   int              // of writes
 	result  *logentry.Result // of the commit, unless that was a repetition
+
+	writesMarks  []*WritesMark
+	rewound      *WritesMark // nil unless reads ignore the writes after it
+	guardChanges []base.TableGuard
 
 	reads        map[base.Key]base.Version
 	presenceOnly map[base.Key]bool // those of reads whose version does not matter, see lookupFor
@@ -79,6 +87,7 @@ type Guard interface {
 	MayRead(key base.Key) error
 	MayScan(r base.Range) error
 	MayWrite(key base.Key) error
+	MayOperate() error
 }
 
 // Guard sets who allows or refuses what the transaction does from now on.
@@ -230,7 +239,9 @@ func (tx *Tx) mayRead(keys ...base.Key) error {
 				return err
 			}
 		}
-		tx.h.Evictor.Read(key)
+		if !tx.ignoresUse {
+			tx.h.Evictor.Read(key)
+		}
 	}
 	return nil
 }
@@ -245,7 +256,7 @@ func (tx *Tx) MultiGet(keys []base.Key) ([]base.Item, error) {
 	var others []int // positions of keys that other nodes have
 	room := base.MultiGetLimit(tx.ctx, len(keys))
 	for i, key := range keys {
-		if _, own := tx.written[key]; !own && tx.guesses[key] == nil && !tx.source.IsLocal(tx.h.ShardOf(key)) {
+		if _, own := tx.ownWrite(key); !own && tx.guesses[key] == nil && !tx.source.IsLocal(tx.h.ShardOf(key)) {
 			if err := errors.Join(tx.usable(), key.Validate()); err != nil {
 				return nil, err
 			}
@@ -281,7 +292,7 @@ func (tx *Tx) lookup(key base.Key) (base.Item, error) {
 	if err := errors.Join(tx.usable(), key.Validate()); err != nil {
 		return base.Item{Key: key}, err
 	}
-	if i, own := tx.written[key]; own {
+	if i, own := tx.ownWrite(key); own {
 		return tx.pendingItem(i)
 	}
 	return tx.stored(key)
@@ -301,7 +312,7 @@ func (tx *Tx) stored(key base.Key) (base.Item, error) {
 
 // pendingItem returns what the transaction's own write will leave.
 func (tx *Tx) pendingItem(i int) (base.Item, error) {
-	w := tx.writes[i]
+	w := tx.visibleWrite(i)
 	if !w.Settled() {
 		var err error
 		if w, err = tx.settle(w); err != nil {
@@ -384,9 +395,12 @@ func (tx *Tx) Write(w base.Write) error {
 	}
 	var err error
 	if i, again := tx.written[w.Key]; again {
+		bypassed := tx.writes[i].Stores() && !tx.writes[i].Indexed // the table would have taken that value for indexed
+		indexed := w.Indexed && !bypassed
 		if w, err = tx.settleOnto(tx.writes[i], w); err != nil {
 			return err
 		}
+		w.Indexed = indexed
 		if w.Kind == base.WriteDelete && tx.writes[i].Stores() {
 			tx.noteTransient(w.Key)
 		}
@@ -415,6 +429,7 @@ func (tx *Tx) buffer(w base.Write) (int, error) {
 	tx.bytes = bytes
 	tx.drained.wrote(&w)
 	if again {
+		tx.keepForMarks(i)
 		tx.writes[i] = w
 		return i, nil
 	}
@@ -426,7 +441,7 @@ func (tx *Tx) buffer(w base.Write) (int, error) {
 }
 
 // dropWrites leaves only the reads of a run that will not commit.
-func (tx *Tx) dropWrites() { tx.writes, tx.written, tx.order = nil, nil, nil }
+func (tx *Tx) dropWrites() { tx.writes, tx.written, tx.order, tx.guardChanges = nil, nil, nil, nil }
 
 // RangeScan yields the items of a range as the transaction sees them.
 func (tx *Tx) RangeScan(r base.Range, ro base.ReadOptions) iter.Seq2[base.Item, error] {
@@ -449,8 +464,10 @@ func (tx *Tx) RangeScan(r base.Range, ro base.ReadOptions) iter.Seq2[base.Item, 
 			return
 		}
 		tx.h.Evictor.Scanned(r)
-		asked, first := rest, len(tx.writes) > 0
-		rest = tx.drained.skip(rest, ro.Reverse)
+		asked, first := rest, len(tx.writes) > 0 && tx.rewound == nil
+		if first {
+			rest = tx.drained.skip(rest, ro.Reverse)
+		}
 		own, err := tx.ownItems(rest, ro)
 		if err != nil {
 			yield(base.Item{}, err)
@@ -602,6 +619,9 @@ func (tx *Tx) txn(opts base.TxOptions) *logentry.Txn {
 	for i := range d.Txn.Parts {
 		part := &d.Txn.Parts[i]
 		part.Command.Transient = tx.transient[part.Shard] && len(part.Command.Writes) > 0
+	}
+	if len(tx.guardChanges) > 0 {
+		d.ChangeGuards(tx.h.AllShards, tx.guardChanges)
 	}
 	if !id.IsZero() {
 		d.Remember(tx.h.requestShard(id), tx.h.rememberAs(opts))

@@ -24,6 +24,9 @@ func (tx *Tx) hiddenIn(r base.Range) func(base.Key) bool {
 
 // scanStored reads and records the stored items in rest, which is what remains of a scan of r.
 func (tx *Tx) scanStored(r, rest base.Range, ro base.ReadOptions) iter.Seq2[base.Item, error] {
+	if tx.track { // the commit checks all keys of the range
+		ro.SecondaryPrefix = ""
+	}
 	scan := func(part base.Range) iter.Seq2[base.Item, error] {
 		return tx.recordScan(tx.source.Scan(tx.ctx, tx.h.ShardsIn(part), part, ro), part, ro.Reverse)
 	}

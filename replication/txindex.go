@@ -89,7 +89,7 @@ func (tx *Tx) ownItems(r base.Range, ro base.ReadOptions) ([]base.Item, error) {
 	var own []base.Item
 	left := ro.Limit
 	for _, i := range inOrder(order[from:to]) {
-		if tx.writes[i].Kind == base.WriteCheck {
+		if tx.writes[i].Kind == base.WriteCheck || !tx.isVisible(int(i)) {
 			continue
 		}
 		it, err := tx.pendingItem(int(i))

@@ -144,6 +144,7 @@ func (u *update) awaitTurn(ctx context.Context, last *Tx, attempt int) error {
 
 // claim claims the keys and ranges of a run for the next one. It returns nil if it cannot.
 func (h *Host) claim(ctx context.Context, last *Tx) *inflight.Claim {
+	last.guardChanges = nil // a claim changes nothing
 	txn := last.txn(base.TxOptions{})
 	if len(txn.Parts) == 0 {
 		return nil

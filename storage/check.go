@@ -238,8 +238,8 @@ func (e *entryChecker) checkExpiry(phys, value []byte) {
 	switch {
 	case err != nil: // the expiry index is checked later
 	case !found:
-		e.problem("shard %s: record %s expires, but is not in the expiry index", e.name(), key)
+		e.problem("shard %s: record %s expires, but is not in the expiry index", e.name(), base.Redact(key))
 	case version != head.Version:
-		e.problem("shard %s: record %s has version %d, but %d in the expiry index", e.name(), key, head.Version, version)
+		e.problem("shard %s: record %s has version %d, but %d in the expiry index", e.name(), base.Redact(key), head.Version, version)
 	}
 }

@@ -39,7 +39,7 @@ type iterator struct {
 	reverse      bool
 	ahead        gapList // the gaps that the iterator has not passed yet
 
-	bound []byte // backs lower or upper after NextPrimary
+	bound []byte // backs lower or upper after NextPrimary or SkipTo
 
 	// State of the current move.
 	ctx      context.Context
@@ -105,6 +105,39 @@ func (it *iterator) Next(ctx context.Context) (ok bool, err error) {
 // NextPrimary moves past the remaining records of the current primary, in the direction of the scan.
 func (it *iterator) NextPrimary(ctx context.Context) (ok bool, err error) {
 	it.bound = appendPrimaryBound(poison.Reset(it.bound), it.Key(), it.reverse)
+	return it.seekBound(ctx)
+}
+
+// SkipTo stays at the current record if its secondary has a prefix, and otherwise moves to the next such record. It steps over a
+// few other records, and seeks past more.
+func (it *iterator) SkipTo(ctx context.Context, prefix string) (ok bool, err error) {
+	for steps := 1; ; steps++ {
+		key := it.Key()
+		primaryEnd := keyenc.PrefixLen + keyenc.EncodedPrimaryLen(key[keyenc.PrefixLen:])
+		start := string(key[primaryEnd:min(len(key), primaryEnd+len(prefix))])
+		corrupt := primaryEnd == keyenc.PrefixLen // which is reported when the key is decoded
+		switch passed := (start > prefix) != it.reverse; {
+		case start == prefix || corrupt:
+			return true, nil
+		case steps < stepsPerSkip:
+			ok, err = it.Next(ctx)
+		case passed:
+			ok, err = it.NextPrimary(ctx)
+		case it.reverse: // the record is after the prefix, so that has an end
+			it.bound = append(append(poison.Reset(it.bound), key[:primaryEnd]...), base.PrimaryPrefix(prefix).End.Primary...)
+			ok, err = it.seekBound(ctx)
+		default:
+			it.bound = append(append(poison.Reset(it.bound), key[:primaryEnd]...), prefix...)
+			ok, err = it.seekBound(ctx)
+		}
+		if !ok {
+			return false, err
+		}
+	}
+}
+
+// seekBound continues the scan at bound.
+func (it *iterator) seekBound(ctx context.Context) (ok bool, err error) {
 	lower, upper := it.bound, it.upper
 	if it.reverse {
 		lower, upper = it.lower, it.bound

@@ -38,7 +38,7 @@ type MergedScan struct {
 // what is read ahead, and MaxItems is given with each page.
 func (sn *Snapshot) ScanShards(shards []base.ShardID, req PageRequest) *MergedScan {
 	ms := &MergedScan{sn: sn, shards: shards, req: req, m: sn.s.merges.Get().(*merge)}
-	ms.cached = sn.s.scans != nil && !req.Reverse && !req.Distinct
+	ms.cached = sn.s.scans != nil && !req.Reverse && !req.Distinct && req.SecondaryPrefix == ""
 	ms.m.begin(len(shards), req.Reverse)
 	return ms
 }
@@ -219,8 +219,8 @@ func (ms *MergedScan) readRun(ctx context.Context, sc *Scanner, i, rank int) err
 	if err := sc.seek(lower, upper); err != nil {
 		return err
 	}
-	ok, err := sc.it.First(ctx, lower, upper, m.reverse)
-	for live := false; ok && err == nil; ok, err = sc.next(ctx, live && ms.req.Distinct) {
+	ok, err := sc.first(ctx, lower, upper, &ms.req)
+	for live := false; ok && err == nil; ok, err = sc.next(ctx, live, &ms.req) {
 		head, value, err := sc.record()
 		if err != nil {
 			return err

@@ -119,13 +119,13 @@ func (sc *Scanner) seek(lower, upper []byte) error {
 
 // fill reads one page into the builder and reports whether there is more.
 func (sc *Scanner) fill(ctx context.Context, req PageRequest) (more bool, err error) {
-	ok, err := sc.it.First(ctx, sc.page.Lower, sc.page.Upper, req.Reverse)
+	ok, err := sc.first(ctx, sc.page.Lower, sc.page.Upper, &req)
 	for ok && err == nil {
 		var live bool
 		if live, more, err = sc.addItem(req); more || err != nil {
 			return more, err
 		}
-		ok, err = sc.next(ctx, live && req.Distinct)
+		ok, err = sc.next(ctx, live, &req)
 	}
 	if err != nil {
 		return false, err
@@ -136,12 +136,26 @@ func (sc *Scanner) fill(ctx context.Context, req PageRequest) (more bool, err er
 	return false, nil
 }
 
-// next moves to the next record, or to the next primary.
-func (sc *Scanner) next(ctx context.Context, primary bool) (ok bool, err error) {
-	if primary {
-		return sc.it.NextPrimary(ctx)
+// first moves to the first record within the bounds that a request wants.
+func (sc *Scanner) first(ctx context.Context, lower, upper []byte, req *PageRequest) (ok bool, err error) {
+	ok, err = sc.it.First(ctx, lower, upper, req.Reverse)
+	if ok && req.SecondaryPrefix != "" {
+		return sc.it.SkipTo(ctx, req.SecondaryPrefix)
 	}
-	return sc.it.Next(ctx)
+	return ok, err
+}
+
+// next moves to the next record that a request wants. live tells whether the current one has not expired.
+func (sc *Scanner) next(ctx context.Context, live bool, req *PageRequest) (ok bool, err error) {
+	if live && req.Distinct {
+		ok, err = sc.it.NextPrimary(ctx)
+	} else {
+		ok, err = sc.it.Next(ctx)
+	}
+	if ok && req.SecondaryPrefix != "" {
+		return sc.it.SkipTo(ctx, req.SecondaryPrefix)
+	}
+	return ok, err
 }
 
 // addItem adds the iterator's item to the page, unless it has expired or the

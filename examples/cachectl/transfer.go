@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -38,6 +39,7 @@ type transferFlags struct {
 	toDatabase                            int
 	ifAbsent, dryRun                      bool
 	prefix                                string
+	suspended                             []string
 }
 
 func transferCommands() []command {
@@ -71,6 +73,7 @@ func transferCommands() []command {
 func (t *transferFlags) importFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&t.dryRun, "dry-run", false, "check the input without contacting a cache server")
 	fs.BoolVar(&t.ifAbsent, "if-absent", false, "keep existing keys instead of overwriting them")
+	fs.StringArrayVar(&t.suspended, "suspend-indexes", nil, "suspend the indexes of this `table` first, so that its rows can be imported; repeatable")
 	nonEmptyFlag(fs, &t.format, "format", "input `format`: jsonl or csv (default: detected)")
 	nonEmptyFlag(fs, &t.delimiter, "delimiter", "CSV delimiter `character`: , ; | or tab (default: detected)")
 	nonEmptyFlag(fs, &t.encoding, "encoding", "`name` of the encoding, such as gb18030 (default: UTF-8 or UTF-16)")
@@ -161,9 +164,11 @@ type importRun struct {
 	Skipped int  `json:"skipped"` // Redis keys that cannot be copied
 	DryRun  bool `json:"dry_run"`
 
-	ifAbsent bool
-	call     *call
-	bar      *progressBar
+	ifAbsent  bool
+	toSuspend []string // tables
+	suspended []string
+	call      *call
+	bar       *progressBar
 }
 
 func (t *transferFlags) runImport(ctx context.Context, c *call, args []string) error {
@@ -182,7 +187,10 @@ func (t *transferFlags) runImport(ctx context.Context, c *call, args []string) e
 			return usagef("--%s does not apply to an import from %s", name, source)
 		}
 	}
-	r := &importRun{DryRun: t.dryRun, ifAbsent: t.ifAbsent, call: c, bar: newProgressBar(c.errors, true)}
+	if slices.Contains(t.suspended, "") {
+		return usagef("--suspend-indexes is empty (unset shell variable?)")
+	}
+	r := &importRun{DryRun: t.dryRun, ifAbsent: t.ifAbsent, toSuspend: t.suspended, call: c, bar: newProgressBar(c.errors, true)}
 	if fromRedis {
 		return r.fromRedis(ctx, t)
 	}
@@ -319,11 +327,14 @@ func (r *importRun) run(ctx context.Context, rows iter.Seq2[transfer.Row, error]
 		r.Counts, err = load(ctx, nil, rows)
 	} else {
 		err = c.withClient(ctx, func(ctx context.Context, cl *client.Client) (err error) {
-			r.Counts, err = load(ctx, cl, rows)
+			r.Counts, err = load(ctx, cl, r.afterSuspension(ctx, rows))
 			return err
 		})
 	}
 	r.bar.clear()
+	for _, table := range r.suspended {
+		r.warn(fmt.Sprintf("the indexes of table %q are suspended, and its lookups fail until its program calls Build", table))
+	}
 	if err != nil {
 		return r.failure(err)
 	}
@@ -335,6 +346,24 @@ func (r *importRun) run(ctx context.Context, rows iter.Seq2[transfer.Row, error]
 		r.warn("the input has too many unsorted keys to count every duplicate")
 	}
 	return c.say(r, "%s\n", r.summary())
+}
+
+// afterSuspension suspends the indexes before it yields the first row. Input that is empty or cannot be read suspends nothing.
+func (r *importRun) afterSuspension(ctx context.Context, rows iter.Seq2[transfer.Row, error]) iter.Seq2[transfer.Row, error] {
+	return func(yield func(transfer.Row, error) bool) {
+		for row, err := range rows {
+			for err == nil && len(r.suspended) < len(r.toSuspend) {
+				table := r.toSuspend[len(r.suspended)]
+				_, _, err = work[any](ctx, r.call, "suspending the indexes", http.MethodPost, tablesPath+"/suspend", map[string]string{"table": table})
+				if err == nil {
+					r.suspended = append(r.suspended, table)
+				}
+			}
+			if !yield(row, err) {
+				return
+			}
+		}
+	}
 }
 
 // summary describes a complete import, and accounts for every row that added no key.
@@ -374,6 +403,9 @@ func (r *importRun) failure(err error) error {
 		if f.Line = input.Line; f.Code == "failed" {
 			f.Code = "invalid"
 		}
+	}
+	if errors.Is(err, cache.ErrSchemaMismatch) {
+		f.Message += "\nto import rows of an indexed table, pass --suspend-indexes TABLE, and call Build afterward"
 	}
 	if r.DryRun {
 		f.Rows = new(0)

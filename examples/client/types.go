@@ -85,6 +85,7 @@ var (
 	ErrTooLarge         = base.ErrTooLarge
 	ErrCorrupt          = base.ErrCorrupt
 	ErrInvalid          = base.ErrInvalid
+	ErrSchemaMismatch   = base.ErrSchemaMismatch
 	ErrClosed           = base.ErrClosed
 	ErrAuditUnavailable = base.ErrAuditUnavailable
 	ErrInUse            = base.ErrInUse

@@ -482,6 +482,12 @@ groups:
         annotations:
           summary: 'The upgrade of {{ $labels.node }} has not been finalized for 14 days'
           description: 'Run cachectl upgrade finalize once you no longer need to roll back.'
+      - alert: IndexUnfinished
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="index_unfinished"}) == 1'
+        labels: {severity: ticket, cache_alert: index_unfinished}
+        annotations:
+          summary: 'An index has been waiting for its build for over an hour'
+          description: 'Run cachectl tables to find the index, then call Build on its table.'
       - alert: VersionsAhead
         expr: 'max by (job, node, subject) (cache_alert_active{alert="versions_ahead"}) == 1'
         labels: {severity: ticket, cache_alert: versions_ahead}

@@ -47,3 +47,26 @@ func TestRedisCannotReachIndexes(t *testing.T) {
 		t.Errorf("a flush leaves %d keys of the table, want its record and an entry: %v", n, err)
 	}
 }
+
+// The server commits the commands of a pipeline together, but only the one that stores a row may fail.
+func TestRedisCannotStoreRows(t *testing.T) {
+	s := start(t, Options{})
+	byText := cache.UniqueIndex[[]byte]{Name: "text", Values: func(b []byte) []string { return []string{string(b)} }}
+	table, err := cache.NewIndexedTable(s.cache, cache.Schema[[]byte]{
+		Name: "rows", PrimaryPrefix: "row/", Codec: cache.Raw(), Indexes: []cache.Index[[]byte]{byText},
+	})
+	must(t, err)
+	_, err = table.Put(t.Context(), cache.K("row/1", ""), []byte("1"))
+	must(t, err)
+	c := s.dial()
+	c.pipeline(`
+		SET before 1 => +OK
+		SET row/1 2 => -ERR...table "rows"...
+		INCR before => 2
+		INCR row/1 => -ERR...table "rows"...
+		EXPIRE row/1 60 => -ERR...table "rows"...
+		RENAME before row/2 => -ERR...table "rows"...
+		MSET after 1 row/2 2 => -ERR...table "rows"...
+		MGET before after row/1 => ["2" nil "1"]
+		DEL row/1 => 1`)
+}

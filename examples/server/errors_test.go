@@ -72,6 +72,7 @@ func TestEverySentinelHasItsStatus(t *testing.T) {
 		{cache.ErrTooLarge, 413, "too_large"},
 		{cache.ErrCorrupt, 500, "corrupt"},
 		{cache.ErrInvalid, 400, "invalid"},
+		{cache.ErrSchemaMismatch, 400, "schema_mismatch"},
 		{cache.ErrClosed, 503, "closed"},
 		{cache.ErrAuditUnavailable, 503, "audit_unavailable"},
 		{cache.ErrInUse, 500, "in_use"},

@@ -71,7 +71,8 @@ func TestNarrowRights(t *testing.T) {
 		"GET /api/monitoring/slow", "GET /api/cluster/nodes", "GET /api/cluster/shards", "GET /api/cluster/reports", "GET /api/cluster/repairs", "GET /api/cluster/history",
 		"GET /api/cluster/upgrade", "GET /api/cluster/standby", "GET /api/cluster/standbys", "GET /api/storage/tables", "GET /api/storage/archive", "GET /api/storage/archive/lineages"}
 	listed, made, run := "GET /api/storage/backups", `POST /api/storage/backup {"path":"b"}`, []string{"GET /api/debug/bundle", "POST /api/storage/flush", "POST /api/cluster/upgrade", "DELETE /api/storage/backups/b",
-		`POST /api/storage/archive/max-lag {"action":"suspend"}`}
+		`POST /api/storage/archive/max-lag {"action":"suspend"}`, `POST /api/storage/tables/suspend {"table":"t"}`,
+		`POST /api/storage/tables/drop {"table":"t"}`, `POST /api/storage/tables/drop-index {"table":"t","index":"i"}`}
 	for right, allowed := range map[string][]string{"monitor": append(look, listed), "backup": {listed, made, "POST /api/storage/backups/b/verify"}} {
 		token := tokenWith(t, a, admin, right)
 		for _, request := range append(append(append([]string{}, look...), listed, made, "POST /api/storage/backups/b/verify", "GET /api/kv/p/s", "GET /api/auth/tokens"), run...) {

@@ -75,6 +75,9 @@ type admin interface {
 	StandbyStatus(ctx context.Context) (cache.StandbyStatus, error)
 	Standbys(ctx context.Context) ([]cache.KnownStandby, error)
 	Tables(ctx context.Context) ([]cache.TableInfo, error)
+	SuspendIndexes(ctx context.Context, table string) error
+	DropIndex(ctx context.Context, table, index string) error
+	DropTable(ctx context.Context, table string) error
 	SuspendMaxLag(ctx context.Context) (cache.StandbyStatus, error)
 	ResumeMaxLag(ctx context.Context) (cache.StandbyStatus, error)
 	Demote(ctx context.Context) (cache.StandbyStatus, error)
@@ -347,7 +350,6 @@ func (s *server) routes() map[string]route {
 		"/api/cluster/nodes/{id}/drain":    post(s.drain),
 		"/api/cluster/nodes/{id}/undrain":  post(changeOf(s, "id", admin.Undrain)),
 		"/api/cluster/shards/{n}/leader":   post(changeBy(s.moveLeader)),
-		"/api/storage/tables":              get(listOf(s, "tables", listTables)),
 		"/api/storage/flush":               post(s.flush),
 		"/api/storage/compact":             post(workOf(s, workJSON{}, admin.Compact)),
 		"/api/storage/rotatekeys":          post(s.rotateKeys),
@@ -363,7 +365,9 @@ func (s *server) routes() map[string]route {
 	} {
 		routes[pattern] = route{pattern: pattern, methods: methods}
 	}
-	for pattern, methods := range s.authRoutes() {
+	further := s.authRoutes()
+	maps.Copy(further, s.tableRoutes())
+	for pattern, methods := range further {
 		routes[pattern] = route{pattern: pattern, methods: methods}
 	}
 	return routes

@@ -168,6 +168,8 @@ func chores() []Kind {
 			Advice: "restart the node with the audit options of the nodes that hold the data. To end a requirement, run cachectl settings --require-audit off"},
 		{Name: "upgrade_pending", Rule: "UpgradePending", Shared: true,
 			Advice: "check the nodes with cachectl upgrade status, then run cachectl upgrade finalize, which cannot be undone"},
+		{Name: "index_unfinished", Rule: "IndexUnfinished", Shared: true,
+			Advice: "call Build on the table, or deploy the program without the index. cachectl tables shows the state of each index"},
 		{Name: "versions_ahead", Rule: "VersionsAhead",
 			Advice: "no action is needed, as the condition clears automatically. Check that the clocks are synchronized"},
 		{Name: "hot_key", Rule: "HotKey",

@@ -78,6 +78,7 @@ const maxShown = 256
 // brief returns String for the text of an error, where "..." stands for the end
 // of a long part.
 func (k Key) brief() string {
+	k = Redact(k)
 	cut := func(part string) string {
 		if len(part) <= maxShown {
 			return part

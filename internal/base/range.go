@@ -51,7 +51,7 @@ func (r Range) Prefix(secondary string) Range {
 // narrowed so give ErrInvalid.
 func (r Range) Between(from, to string) Range {
 	p, single := r.SinglePrimary()
-	if !single {
+	if !single && !InEmptyPrimary(r) {
 		return Range{Start: Key{Secondary: notOnePrimary}}
 	}
 	if start := (Key{p, from}); start.Compare(r.Start) > 0 {
@@ -82,6 +82,13 @@ func (r Range) SinglePrimary() (string, bool) {
 	return p, inside
 }
 
+// InEmptyPrimary reports whether r is Primary(""), perhaps narrowed. No stored key has that primary, but a key in an ordered
+// index can.
+func InEmptyPrimary(r Range) bool {
+	narrowedEnd := r.End.Primary == "" && r.End.Secondary != ""
+	return r.Start.Primary == "" && (narrowedEnd || r.End == Primary("").End)
+}
+
 // Validate returns an error that wraps ErrInvalid if r cannot be scanned. An
 // empty range is valid: it has no items.
 func (r Range) Validate() error {
@@ -103,8 +110,9 @@ func (r Range) Validate() error {
 	return nil
 }
 
-// String returns the range as "[start, end)".
+// String returns the range as "[start, end)". It omits the secondaries of index entries, which contain fields of values.
 func (r Range) String() string {
+	r = RedactRange(r)
 	end := "end"
 	if !r.End.IsZero() {
 		end = r.End.String()

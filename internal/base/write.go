@@ -69,7 +69,9 @@ type Write struct {
 	Kind WriteKind
 	// KeepTTL has a put keep the expiry of the key. TTL and ExpiresAt count if the key is absent. A
 	// WriteAdd always does so.
-	KeepTTL   bool
+	KeepTTL bool
+	// Indexed marks a write that an indexed table makes together with its entries, so that a TableGuard lets it pass.
+	Indexed   bool
 	Cond      Cond
 	Key       Key
 	Value     []byte        // WritePut only
@@ -112,6 +114,8 @@ type ReadOptions struct {
 	Cursor   string // the same, encoded; wins over After
 	Snapshot bool   // a watch begins with the items that exist
 	Distinct bool   // a scan yields only the first item of each primary, and resumes after a whole primary
+	// SecondaryPrefix is a hint that the caller of a scan discards the items whose secondary lacks it. The scan may skip them.
+	SecondaryPrefix string
 	// Now is the time by which a part of something larger is to judge what has expired,
 	// in microseconds since the epoch; 0 = the present.
 	Now uint64

@@ -49,6 +49,7 @@ type (
 	snapshotOption     struct{}
 	markOption         struct{ mark *base.WriteMark }
 	marksOption        struct{ marks *base.WriteMarks }
+	secondaryOption    string
 )
 
 func (ifVersionOption) writeOption()   {}
@@ -78,6 +79,7 @@ func (afterOption) readOption()        {}
 func (snapshotOption) readOption()     {}
 func (markOption) readOption()         {}
 func (marksOption) readOption()        {}
+func (secondaryOption) readOption()    {}
 
 // IfVersion implements cache.IfVersion.
 func IfVersion(v base.Version) WriteOption { return ifVersionOption(v) }
@@ -159,3 +161,6 @@ func CheckMarks(marks *base.WriteMarks) ReadOption { return marksOption{marks} }
 
 // Internals sets *to before each run of a transaction's function. It has no public counterpart.
 func Internals(to *base.TxInternals) TxOption { return internalsOption{to} }
+
+// SecondaryPrefix lets a scan skip keys, see base.ReadOptions.SecondaryPrefix. It has no public counterpart.
+func SecondaryPrefix(prefix string) ReadOption { return secondaryOption(prefix) }

@@ -43,6 +43,8 @@ func ResolveRead(opts []ReadOption) (ro base.ReadOptions, err error) {
 			ro.Snapshot = true
 		case markOption:
 			ro.Mark = o.mark
+		case secondaryOption:
+			ro.SecondaryPrefix = string(o)
 		case marksOption:
 			ro.Marks = o.marks
 		default:

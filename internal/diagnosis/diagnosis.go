@@ -23,6 +23,8 @@ type View struct {
 	// Expired has since when the certificates are expired that nodes have shown last.
 	Expired map[string]time.Time
 	Standby base.StandbyStatus
+	// UnfinishedIndexes describes the indexes that wait for an operator, if there are any.
+	UnfinishedIndexes string
 }
 
 // The names of problems that are no alerts.
@@ -41,6 +43,7 @@ const (
 	notServing       = "not_serving"
 	regroupWaits     = "regroup_waits"
 	zoneQuorum       = "zone_quorum"
+	indexUnfinished  = "index_unfinished"
 )
 
 // The alerts about the archive. They concern the cluster, whichever node raises them.
@@ -79,6 +82,7 @@ func Of(v View) base.Diagnosis {
 	d.links()
 	d.nodes()
 	d.shards()
+	d.indexes()
 	d.alerts()
 	d.disks()
 	d.laggards()
@@ -208,7 +212,7 @@ func (d *doctor) alerts() {
 			case replicaBehind:
 				node = subject
 			case underReplicated, noMajority, copiesSlow, archiveBehind, archiveConflict, archiveDamaged, archiveGap, archivePruning, standbyBehind, siteSuperseded,
-				siteConflict, standbySilent, siteLostWrites, lagNearBound, lagUnbounded:
+				siteConflict, standbySilent, siteLostWrites, lagNearBound, lagUnbounded, indexUnfinished:
 				node = ""
 			}
 			key := a.Name + " " + node
@@ -218,6 +222,13 @@ func (d *doctor) alerts() {
 			seen[key] = true
 			d.add(node, kind, Advice(kind), "%s", named(node, a.Message))
 		}
+	}
+}
+
+// indexes names the unfinished indexes at once, while their alert waits for an hour.
+func (d *doctor) indexes() {
+	if d.UnfinishedIndexes != "" {
+		d.add("", indexUnfinished, Advice(indexUnfinished), "%s", d.UnfinishedIndexes)
 	}
 }
 

@@ -57,8 +57,8 @@ func (j *job[T]) indexRows(tx *Tx, b *binding[T], keys []base.Key) (result stepR
 	return result, nil
 }
 
-// plan reads the first rows of a list, and the current state of their entries. A build does not read ordered entries, since
-// few of them exist yet.
+// plan reads the first rows of a list, and the current state of their entries. A build does not read the entries of an ordered
+// index that is building, since few of them exist yet.
 func (j *job[T]) plan(tx *Tx, indexes []liveIndex[T], keys []base.Key) (rows []plannedRow[T], stored map[base.Key]base.Item, _ error) {
 	items, err := tx.MultiGet(keys)
 	if err != nil {
@@ -73,7 +73,7 @@ func (j *job[T]) plan(tx *Tx, indexes []liveIndex[T], keys []base.Key) (rows []p
 		}
 		rows = append(rows, row)
 		for _, e := range row.entries {
-			worthReading := e.index.Unique || j.name == repairJob
+			worthReading := e.index.Unique || j.name == repairJob || e.index.listed.state == ready
 			if worthReading && e.fits() {
 				reads = append(reads, e.key)
 			}

@@ -1,8 +1,10 @@
 package indexes
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -14,21 +16,22 @@ import (
 // maxClockLead bounds how long a finished build waits for the other clocks. Nodes raise an alert at a far smaller offset.
 const maxClockLead = time.Minute
 
-// Build lists the declared indexes that the record lacks, indexes the existing rows, and marks the indexes ready.
+// Build lists the declared indexes that the record lacks or has suspended, indexes the existing rows, and marks the indexes ready.
+// It also verifies those that are older than the table's guard.
 func (t *Table[T]) Build(ctx context.Context, store Store, opts Options) error {
 	j := &job[T]{Table: t, store: store, opts: opts, name: buildJob}
 	var after base.Key
 	err := store.Update(ctx, func(tx *Tx) error {
 		r, err := t.listDeclared(tx)
 		if err == nil {
-			after, err = j.start(tx, r.ids(building), true)
+			after, err = j.start(tx, r, r.incomplete(), true)
 		}
 		return err
 	})
 	if err != nil || len(j.targets) == 0 {
 		return err
 	}
-	if err := j.walk(ctx, t.Range().After(after, false), t.Has, j.indexRows); err != nil {
+	if err := j.walk(ctx, t.Range().After(after, false), t.SecondaryPrefix, j.indexRows); err != nil {
 		return err
 	}
 	return j.finishBuild(ctx)
@@ -71,13 +74,35 @@ func (j *job[T]) markReady(tx *Tx, b *binding[T], horizon base.Version) (wait ti
 	case ahead > 0:
 		return ahead, nil
 	}
-	r := b.clone()
+	r := j.verified(tx, b)
 	for i := range r.indexes {
-		if slices.Contains(j.targets, r.indexes[i].id) {
-			r.indexes[i].state = ready
+		if index := &r.indexes[i]; slices.Contains(j.targets, index.id) {
+			index.state = ready
+			index.rebuilt = false
 		}
 	}
-	return 0, tx.WriteAll([]base.Write{j.putRecord(r), deletion(saved.Key)})
+	return 0, j.storeRecord(tx, b.record, r, deletion(saved.Key))
+}
+
+// verified returns a copy of the record for the end of a job that has found all entries of its targets in place.
+func (j *job[T]) verified(tx *Tx, b *binding[T]) *record {
+	r := b.edited(canGuard(tx))
+	for i := range r.indexes {
+		if j.guarded && slices.Contains(j.targets, r.indexes[i].id) {
+			r.indexes[i].unverified = false
+		}
+	}
+	return r
+}
+
+// incomplete returns the IDs of the indexes that a build has to walk.
+func (r *record) incomplete() (ids []indexID) {
+	for _, index := range r.indexes {
+		if index.state == building || index.unverified {
+			ids = append(ids, index.id)
+		}
+	}
+	return ids
 }
 
 // listDeclared makes writers maintain all declared indexes, and returns the new record.
@@ -86,28 +111,60 @@ func (t *Table[T]) listDeclared(tx *Tx) (*record, error) {
 	if err != nil {
 		return nil, err
 	}
-	created := b == nil
-	if created {
-		first, err := t.firstRecord(tx)
-		if err != nil {
-			return nil, err
-		}
-		b = t.bind(first, nil)
+	if b == nil {
+		return t.listFirst(tx)
 	}
 	if b.mismatch != nil { // otherwise no program might declare all listed indexes, and none could write
 		return nil, b.mismatch
 	}
-	r := b.clone()
-	for i := range t.Indexes {
-		if index := &t.Indexes[i]; b.find(index) == nil {
-			r.list(index.Name, index.Unique, building)
+	r := b.edited(canGuard(tx))
+	for i := range r.indexes {
+		if index := &r.indexes[i]; index.state == suspended {
+			index.state = building
+			index.rebuilt = true
 		}
 	}
-	switch {
-	case len(r.indexes) > maxListed:
-		return nil, fmt.Errorf("%w: table %q has too many indexes that were dropped only in part; call Drop for them again", base.ErrTooLarge, t.Name)
-	case len(r.indexes) == len(b.indexes) && !created:
+	var notes []base.Write
+	for _, index := range b.unlisted {
+		r.list(listedIndex{name: index.Name, unique: index.Unique, state: building})
+		if r.layout == guardedLayout && len(notes) < maxNotesPerTx(tx) {
+			notes = append(notes, deletion(t.declarationKey(index.Name)))
+		}
+	}
+	if len(r.indexes) > maxListed {
+		return nil, errTooManyListed(t.Name)
+	}
+	if bytes.Equal(r.encode(), b.encoded) {
 		return r, nil
 	}
-	return r, tx.WriteAll([]base.Write{t.putRecord(r)})
+	return r, t.storeRecord(tx, b.record, r, notes...)
+}
+
+// maxNotesPerTx leaves room for the record and the checkpoints. Further notes expire by themselves.
+func maxNotesPerTx(tx *Tx) int { return tx.Limits().MaxBatchOps - 3 }
+
+// listFirst is listDeclared for a table without a record. Unless the schema says that its rows come from a plain table, their
+// unique values were enforced where they were exported, and stay so during the build.
+func (t *Table[T]) listFirst(tx *Tx) (*record, error) {
+	r, err := t.firstRecord(tx)
+	if err != nil {
+		return nil, err
+	}
+	empty, err := t.isEmpty(tx)
+	if err != nil && !errors.Is(err, errManyForeignKeys) {
+		return nil, err
+	}
+	for _, declared := range t.Indexes {
+		index := listedIndex{name: declared.Name, unique: declared.Unique, state: ready}
+		if !empty {
+			index.state = building
+			index.rebuilt = r.layout == guardedLayout && !t.BuildLater
+		}
+		r.list(index)
+	}
+	return r, t.storeRecord(tx, nil, r)
+}
+
+func errTooManyListed(table string) error {
+	return fmt.Errorf("%w: table %q has too many indexes that were dropped only in part; call Drop for them again", base.ErrTooLarge, table)
 }

@@ -11,95 +11,146 @@ import (
 
 // Drop makes writers stop maintaining an index, and deletes its entries. It also finishes earlier drops that were interrupted.
 func (t *Table[T]) Drop(ctx context.Context, store Store, name string) error {
-	return t.drop(ctx, store, func(tx *Tx) (*record, error) {
-		b, err := t.readRecord(tx)
+	return t.Rows.dropIndex(ctx, store, t.Name, name)
+}
+
+// DropAll drops all indexes, and then deletes the table's record. A record that was overwritten goes too.
+func (t *Table[T]) DropAll(ctx context.Context, store Store) error {
+	return t.Rows.dropAll(ctx, store, t.Name)
+}
+
+// readToChange reads the record of a table for a caller who may operate the cache. It returns nil if there is none.
+func (r Rows) readToChange(tx *Tx, table string) (*record, error) {
+	if err := tx.MayOperate(); err != nil {
+		return nil, err
+	}
+	item, err := get(tx, r.recordKey())
+	if err != nil || !item.Exists() {
+		return nil, err
+	}
+	stored, err := decodeRecord(item.Value)
+	if err != nil {
+		return nil, err
+	}
+	return stored, r.checkName(stored, table)
+}
+
+func (r Rows) checkName(stored *record, table string) error {
+	if stored.name == table {
+		return nil
+	}
+	return fmt.Errorf("%w: the keys with %v belong to table %q, not %q; use that name, or other prefixes", base.ErrSchemaMismatch, r, stored.name, table)
+}
+
+func (r Rows) dropIndex(ctx context.Context, store Store, table, name string) error {
+	return r.retire(ctx, store, func(tx *Tx) (before, after *record, _ error) {
+		stored, err := r.readToChange(tx, table)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		named := func(index listedIndex) bool { return index.name == name }
-		if b == nil || !slices.ContainsFunc(b.indexes, named) {
-			return nil, fmt.Errorf("%w: table %q has no index %.80q", base.ErrNotFound, t.Name, name)
+		if stored == nil || !slices.ContainsFunc(stored.indexes, named) {
+			return nil, nil, fmt.Errorf("%w: table %q has no index %.80q", base.ErrNotFound, table, name)
 		}
-		return withDropped(b.record, named), nil
+		return stored, withDropped(tx, stored, named), nil
 	})
 }
 
-// DropAll drops all indexes, and then deletes the table's record. A record that it cannot read goes too.
-func (t *Table[T]) DropAll(ctx context.Context, store Store) error {
-	err := t.drop(ctx, store, func(tx *Tx) (*record, error) {
-		item, err := get(tx, t.record)
-		if err != nil || !item.Exists() {
-			return nil, err
+func (r Rows) dropAll(ctx context.Context, store Store, table string) error {
+	err := r.retire(ctx, store, func(tx *Tx) (before, after *record, _ error) {
+		stored, err := r.readToChange(tx, table)
+		if err != nil && !errors.Is(err, errMalformed) {
+			return nil, nil, err
 		}
-		if _, err := decodeRecord(item.Value); errors.Is(err, errMalformed) {
-			return newRecord(t.Name), nil // Repair removes the entries of unknown indexes
+		if stored == nil { // Repair removes the entries of unknown indexes
+			return nil, nil, r.deleteRecord(tx)
 		}
-		b, err := t.bindStored(item)
-		if err != nil {
-			return nil, err
-		}
-		return withDropped(b.record, func(listedIndex) bool { return true }), nil
+		return stored, withDropped(tx, stored, func(listedIndex) bool { return true }), nil
 	})
 	if err != nil {
 		return err
 	}
-	return t.change(ctx, store, func(r *record) base.Write {
-		if len(r.indexes) > 0 { // a build has begun since
-			return t.putRecord(r)
+	return r.edit(ctx, store, func(tx *Tx, stored *record) error {
+		if len(stored.indexes) > 0 { // a build has begun since
+			return nil
 		}
-		return deletion(t.record)
+		return tx.WriteAll([]base.Write{deletion(r.recordKey())})
 	})
 }
 
-func withDropped(r *record, selected func(listedIndex) bool) *record {
-	r = r.clone()
-	for i := range r.indexes {
-		if selected(r.indexes[i]) {
-			r.indexes[i].state = dropping
+// deleteRecord deletes a record that is missing or overwritten, and lifts the guard that it may have had.
+func (r Rows) deleteRecord(tx *Tx) error {
+	err := tx.WriteAll([]base.Write{deletion(r.recordKey()), deletion(r.checkpointKey(buildJob)), deletion(r.checkpointKey(repairJob))})
+	if err == nil && canGuard(tx) {
+		tx.ChangeGuard(r.guard(nil))
+	}
+	return err
+}
+
+// suspend lifts the guard of a table, and deletes the entries of its indexes, which stay listed.
+func (r Rows) suspend(ctx context.Context, store Store, table string) error {
+	return r.retire(ctx, store, func(tx *Tx) (before, after *record, _ error) {
+		if !canGuard(tx) {
+			return nil, nil, base.NotFinalized("suspending indexes")
+		}
+		stored, err := r.readToChange(tx, table)
+		if err != nil || stored == nil {
+			return nil, nil, err
+		}
+		after = stored.edited(true)
+		after.suspend()
+		if len(after.indexes) > maxListed {
+			return nil, nil, errTooManyListed(table)
+		}
+		return stored, after, nil
+	})
+}
+
+func withDropped(tx *Tx, r *record, selected func(listedIndex) bool) *record {
+	r = r.edited(canGuard(tx))
+	for i, index := range r.indexes {
+		if selected(index) {
+			r.indexes[i] = listedIndex{name: index.name, id: index.id, unique: index.unique, state: dropping}
 		}
 	}
 	return r
 }
 
-// drop stores the record that mark returns, unless that is nil, and removes the indexes that are dropping in it.
-func (t *Table[T]) drop(ctx context.Context, store Store, mark func(*Tx) (*record, error)) error {
+// retire stores the record that mark returns, unless that is nil, and then removes the indexes that are dropping in it.
+func (r Rows) retire(ctx context.Context, store Store, mark func(*Tx) (before, after *record, _ error)) error {
 	var dropped []indexID
 	err := store.Update(ctx, func(tx *Tx) error {
 		dropped = nil
-		r, err := mark(tx)
-		if err != nil || r == nil {
+		before, after, err := mark(tx)
+		if err != nil || after == nil {
 			return err
 		}
-		dropped = r.ids(dropping)
-		writes := []base.Write{t.putRecord(r), deletion(t.checkpointKey(repairJob))}
-		if len(r.ids(building)) == 0 {
-			writes = append(writes, deletion(t.checkpointKey(buildJob)))
+		dropped = after.ids(dropping)
+		writes := []base.Write{deletion(r.checkpointKey(repairJob))}
+		if len(after.incomplete()) == 0 {
+			writes = append(writes, deletion(r.checkpointKey(buildJob)))
 		}
-		return tx.WriteAll(writes)
+		return r.storeRecord(tx, before, after, writes...)
 	})
 	if err != nil {
 		return err
 	}
+	return r.removeDropped(ctx, store, dropped)
+}
+
+// removeDropped deletes the entries of indexes that are dropping, and then unlists these.
+func (r Rows) removeDropped(ctx context.Context, store Store, dropped []indexID) error {
+	if len(dropped) == 0 {
+		return nil
+	}
 	for _, id := range dropped {
-		if err := retry(ctx, func() error { return store.DeleteRange(ctx, base.PrimaryPrefix(t.entryPrefix(id))) }); err != nil {
+		if err := retry(ctx, func() error { return store.DeleteRange(ctx, base.PrimaryPrefix(r.entryPrefix(id))) }); err != nil {
 			return err
 		}
 	}
-	return t.change(ctx, store, func(r *record) base.Write {
-		r.indexes = slices.DeleteFunc(r.indexes, func(index listedIndex) bool { return slices.Contains(dropped, index.id) })
-		return t.putRecord(r)
-	})
-}
-
-// change makes the write that fn returns for a copy of the record, if there is a record.
-func (t *Table[T]) change(ctx context.Context, store Store, fn func(*record) base.Write) error {
-	return retry(ctx, func() error {
-		return store.Update(ctx, func(tx *Tx) error {
-			b, err := t.readRecord(tx)
-			if err != nil || b == nil {
-				return err
-			}
-			return tx.WriteAll([]base.Write{fn(b.clone())})
-		})
+	return r.edit(ctx, store, func(tx *Tx, stored *record) error {
+		next := stored.edited(canGuard(tx))
+		next.indexes = slices.DeleteFunc(next.indexes, func(index listedIndex) bool { return slices.Contains(dropped, index.id) })
+		return r.storeRecord(tx, stored, next)
 	})
 }

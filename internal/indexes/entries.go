@@ -57,13 +57,14 @@ func (t *Table[T]) entriesOf(indexes []liveIndex[T], row base.Key, data []byte) 
 	encodedRow := t.encodeRow(row)
 	for i := range indexes {
 		index := &indexes[i]
-		if index.Unique {
-			for _, v := range index.Values(value) {
-				all = append(all, entry[T]{key: base.K(index.primaryFor(v), ""), index: index, value: v})
-			}
-			continue
+		values, keys, err := index.apply(value)
+		if err != nil {
+			return nil, err
 		}
-		for _, key := range index.Keys(value) {
+		for _, v := range values {
+			all = append(all, entry[T]{key: base.K(index.primaryFor(v), ""), index: index, value: v})
+		}
+		for _, key := range keys {
 			all = append(all, entry[T]{key: base.K(index.primaryFor(key.Primary), base.Tuple(key.Secondary)+encodedRow), index: index})
 		}
 	}
@@ -109,11 +110,15 @@ func (t *Table[T]) checkClaim(tx *Tx, e *entry[T], stored base.Item, row base.Ke
 	if err != nil || !item.Exists() {
 		return err
 	}
+	var values []string
 	value, err := t.Decode(item.Value)
+	if err == nil {
+		values, _, err = e.index.apply(value)
+	}
 	if err != nil {
 		return fmt.Errorf("row %v may have the same value in index %q; rewrite or delete it: %w", other, e.index.Name, err)
 	}
-	if slices.Contains(e.index.Values(value), e.value) {
+	if slices.Contains(values, e.value) {
 		return duplicate
 	}
 	return nil

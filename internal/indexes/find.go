@@ -9,16 +9,8 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-const (
-	// PageRows bounds the matches that one View holds. In a cluster with several groups, a larger one is more likely to run again.
-	PageRows = 256
-	// pageBytes ends a page of large rows early.
-	pageBytes = 4 << 20
-	// pageEntries ends a page that meets little but stale entries, so that its reads can still be validated.
-	pageEntries = 16_384
-	// fetchRows is how many rows are read at once. Their sizes are not known before.
-	fetchRows = 64
-)
+// fetchRows is how many rows are read at once. Their sizes are not known before.
+const fetchRows = 64
 
 // Query is a search in an ordered index.
 type Query struct {
@@ -27,6 +19,10 @@ type Query struct {
 	reverse bool
 	after   Position
 	limit   int // 0 for none
+
+	// These are set from the second page on.
+	last    base.Key   // the entry at which the search ends
+	yielded *rowFilter // hides the rows of earlier pages
 }
 
 // Position is an entry of an ordered index. The zero value is before all entries.
@@ -64,12 +60,13 @@ type Match[T any] struct {
 	Row[T]
 	IndexKey base.Key
 	Position Position
+
+	rowKeys []base.Key // all keys of the row in the index
 }
 
 // NewQuery returns the query for a range of index keys. The error wraps base.ErrInvalid.
 func NewQuery(index string, r base.Range, ro base.ReadOptions) (q Query, err error) {
-	_, single := r.SinglePrimary()
-	if !single && r != base.Primary("") {
+	if _, single := r.SinglePrimary(); !single && !base.InEmptyPrimary(r) {
 		return q, fmt.Errorf("%w: Find needs a range within one primary of the index; use Primary, with Prefix or Between if needed", base.ErrInvalid)
 	}
 	if !ro.After.IsZero() {
@@ -97,50 +94,30 @@ func (q *Query) entryRange(primary string) (base.Range, error) {
 	if !strings.HasSuffix(primary, q.after.group) {
 		return r, fmt.Errorf("%w: cursor belongs to another index or primary, or the index was rebuilt; start again without it", base.ErrInvalid)
 	}
+	if !q.last.IsZero() {
+		r = r.Through(q.last, q.reverse)
+	}
 	return r.After(base.K(primary, q.after.secondary), q.reverse), nil
 }
 
-// Find yields the matches of a query in one transaction.
+// Find yields the matches of a query in one transaction. Like a scan, it sees the transaction's writes from before the loop, and
+// none that the loop makes.
 func (t *Table[T]) Find(tx *Tx, q Query) iter.Seq2[Match[T], error] {
 	return func(yield func(Match[T], error) bool) {
+		writes := tx.MarkWrites()
+		defer writes.Release()
 		s := search[T]{table: t, tx: tx, query: q}
-		err := s.run(func(m Match[T], current bool) bool { return !current || yield(m, nil) })
+		writes.Rewind()
+		err := s.run(func(m Match[T], current bool) bool {
+			writes.Resume()
+			defer writes.Rewind()
+			return !current || yield(m, nil)
+		})
+		writes.Resume()
 		if err != nil {
 			yield(Match[T]{}, err)
 		}
 	}
-}
-
-// Page is the first matches of a query.
-type Page[T any] struct {
-	Matches []Match[T]
-	More    bool  // there may be further matches
-	Next    Query // finds them
-}
-
-// Page is Find with bounds on its memory and its reads.
-func (t *Table[T]) Page(tx *Tx, q Query) (Page[T], error) {
-	s := search[T]{table: t, tx: tx, query: q}
-	if q.limit == 0 || q.limit > PageRows {
-		s.query.limit = PageRows
-	}
-	page := Page[T]{Matches: make([]Match[T], 0, min(s.query.limit, fetchRows)), Next: q}
-	bytes, seen := 0, 0
-	err := s.run(func(m Match[T], current bool) bool {
-		seen++
-		page.Next.after = m.Position
-		if current {
-			page.Matches = append(page.Matches, m)
-			bytes += len(m.Item.Value)
-		}
-		page.More = len(page.Matches) == PageRows || bytes >= pageBytes || seen == pageEntries
-		return !page.More
-	})
-	if q.limit > 0 {
-		page.Next.limit -= len(page.Matches)
-		page.More = page.More && page.Next.limit > 0
-	}
-	return page, err
 }
 
 // search is one run of a query.
@@ -240,6 +217,9 @@ func (s *search[T]) verify(m *Match[T]) bool {
 	if !m.Item.Exists() {
 		return false
 	}
-	m.Value, m.Err = s.table.Decode(m.Item.Value)
-	return m.Err != nil || slices.Contains(s.index.Keys(m.Value), m.IndexKey) || s.table.Faults.TrustEntries
+	if m.Value, m.Err = s.table.Decode(m.Item.Value); m.Err == nil {
+		_, m.rowKeys, m.Err = s.index.apply(m.Value)
+	}
+	produced := m.Err != nil || slices.Contains(m.rowKeys, m.IndexKey) || s.table.Faults.TrustEntries
+	return produced && !s.query.yielded.hides(m.Item.Key, m.IndexKey)
 }

@@ -1,7 +1,6 @@
 package indexes
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,8 +19,6 @@ const (
 
 	// maxStepKeys bounds the keys of one transaction, during whose commit other writes wait.
 	maxStepKeys = 256
-	// maxListingKeys bounds the keys between two checkpoints. Each listing seeks in every shard.
-	maxListingKeys = 4096
 
 	// maxFailures is how often a step fails in a row before the job gives up. Each failure can take a call's timeout.
 	maxFailures     = 8
@@ -44,10 +41,12 @@ type job[T any] struct {
 	opts        Options
 	name        string
 	targets     []indexID
-	maxKeys     int // of a step
-	keys        int // of the next step
+	guarded     bool // the table had its guard when the job began, so the job verifies its targets
+	maxKeys     int  // of a step
+	keys        int  // of the next step
 	listingKeys int
 
+	began    base.Version // keys with later versions were written during the job
 	after    base.Key     // the last key that was listed and handled
 	horizon  base.Version // the latest time by which the job has judged rows to be expired
 	progress Progress
@@ -64,13 +63,15 @@ type stepResult struct {
 }
 
 // start sets the indexes that the job works on. It returns the position that the job resumes after, which may be zero.
-func (j *job[T]) start(tx *Tx, targets []indexID, resume bool) (after base.Key, _ error) {
+func (j *job[T]) start(tx *Tx, r *record, targets []indexID, resume bool) (after base.Key, _ error) {
 	j.targets = targets
+	j.guarded = r.guarded()
 	j.maxKeys = min(maxStepKeys, tx.Limits().MaxBatchOps)
 	j.keys = j.maxKeys
 	j.listingKeys = min(maxListingKeys, 2*tx.Limits().MaxBatchOps)
 	j.progress = Progress{}
-	j.horizon = tx.Now()
+	j.began = tx.Now()
+	j.horizon = j.began
 	if !resume {
 		return base.Key{}, nil
 	}
@@ -85,9 +86,10 @@ func (j *job[T]) start(tx *Tx, targets []indexID, resume bool) (after base.Key, 
 	return saved.after, nil
 }
 
-// open reads the record in a transaction of the job, and fails if one of the job's indexes was dropped.
+// open reads the record in a transaction of the job, and fails if one of the job's indexes was dropped or suspended.
 func (j *job[T]) open(tx *Tx) (*binding[T], error) {
 	j.horizon = max(j.horizon, tx.Now())
+	tx.IgnoreUse()
 	b, err := j.readRecord(tx)
 	if err != nil {
 		return nil, err
@@ -96,13 +98,13 @@ func (j *job[T]) open(tx *Tx) (*binding[T], error) {
 		return nil, b.mismatch
 	}
 	if b == nil || len(j.targetsIn(b)) < len(j.targets) {
-		return nil, fmt.Errorf("%w: an index of table %q was dropped during the %s", base.ErrIndexNotReady, j.Name, j.name)
+		return nil, fmt.Errorf("%w: an index of table %q was suspended or dropped during the %s", base.ErrIndexNotReady, j.Name, j.name)
 	}
 	return b, nil
 }
 
 func (j *job[T]) targetsIn(b *binding[T]) []liveIndex[T] {
-	return slices.DeleteFunc(slices.Clone(b.live), func(index liveIndex[T]) bool { return !slices.Contains(j.targets, index.id) })
+	return slices.DeleteFunc(slices.Clone(b.live), func(index liveIndex[T]) bool { return !slices.Contains(j.targets, index.listed.id) })
 }
 
 // transact runs a transaction of the job, until it succeeds or fails for good.
@@ -135,83 +137,8 @@ func retry(ctx context.Context, call func() error) error {
 	}
 }
 
-// listing is the next keys of a walk. They are read outside the transactions, so that inserts cause no conflicts. Writers index
-// the rows that it misses, because the indexes were listed before it began.
-type listing struct {
-	keys     []base.Key
-	sizes    []int    // of their values
-	last     base.Key // including those that were not wanted
-	complete bool
-}
-
-func (j *job[T]) list(ctx context.Context, r base.Range, wanted func(base.Key) bool) (l listing, _ error) {
-	seen := 0
-	for item, err := range j.store.Scan(ctx, r) {
-		if err != nil {
-			return l, err
-		}
-		if wanted(item.Key) {
-			l.keys = append(l.keys, item.Key)
-			l.sizes = append(l.sizes, len(item.Value))
-		}
-		l.last = item.Key
-		seen++
-		if seen == j.listingKeys {
-			return l, nil
-		}
-	}
-	l.complete = true
-	return l, nil
-}
-
-// head returns up to n keys from the start, whose values fit a page.
-func (l *listing) head(n int) []base.Key {
-	bytes := 0
-	for i, size := range l.sizes {
-		if i == n || bytes >= pageBytes {
-			return l.keys[:i]
-		}
-		bytes += size
-	}
-	return l.keys
-}
-
-func (l *listing) drop(n int) {
-	l.keys = l.keys[n:]
-	l.sizes = l.sizes[n:]
-}
-
-// walk runs steps for the wanted keys of a range, and saves a checkpoint after each listing.
-func (j *job[T]) walk(ctx context.Context, r base.Range, wanted func(base.Key) bool, do step[T]) error {
-	for {
-		var l listing
-		began := time.Now()
-		err := retry(ctx, func() (err error) {
-			l, err = j.list(ctx, r, wanted)
-			return err
-		})
-		for err == nil && len(l.keys) > 0 {
-			j.pause(ctx, began)
-			began = time.Now()
-			err = j.advance(ctx, &l, do)
-		}
-		if err != nil {
-			return err
-		}
-		j.after = cmp.Or(l.last, j.after)
-		if l.complete {
-			return nil
-		}
-		if err := j.save(ctx); err != nil {
-			return err
-		}
-		j.pause(ctx, began)
-		r = r.After(l.last, false)
-	}
-}
-
-// advance runs one step on the start of a listing. Steps shrink when they conflict with writers, and grow while they do not.
-func (j *job[T]) advance(ctx context.Context, l *listing, do step[T]) error {
+// advance runs one step on the start of a backlog. Steps shrink when they conflict with writers, and grow while they do not.
+func (j *job[T]) advance(ctx context.Context, todo *backlog, do step[T]) error {
 	var result stepResult
 	runs := 0
 	err := j.transact(ctx, func(tx *Tx, b *binding[T]) (err error) {
@@ -219,14 +146,14 @@ func (j *job[T]) advance(ctx context.Context, l *listing, do step[T]) error {
 			j.keys = max(j.keys/2, 1)
 		}
 		runs++
-		result, err = do(tx, b, l.head(j.keys))
+		result, err = do(tx, b, todo.head(j.keys))
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	j.keys = min(result.keys+result.keys/2+1, j.maxKeys)
-	l.drop(result.keys)
+	todo.drop(result.keys)
 	j.progress.add(result.progress)
 	j.problems.merge(result.problems)
 	if j.opts.OnProgress != nil {
@@ -238,9 +165,13 @@ func (j *job[T]) advance(ctx context.Context, l *listing, do step[T]) error {
 // pause waits in proportion to the work since began.
 func (j *job[T]) pause(ctx context.Context, began time.Time) {
 	if j.opts.Pace < 1 {
-		idle := float64(time.Since(began)) * (1 - j.opts.Pace) / j.opts.Pace
-		backoff.Sleep(ctx, time.Duration(min(idle, float64(maxPause))))
+		pauseAtPace(ctx, time.Since(began), j.opts.Pace)
 	}
+}
+
+func pauseAtPace(ctx context.Context, worked time.Duration, pace float64) {
+	idle := float64(worked) * (1 - pace) / pace
+	backoff.Sleep(ctx, time.Duration(min(idle, float64(maxPause))))
 }
 
 // save stores a checkpoint. None lies beyond a problem, so that a resumed job reports that again.
@@ -248,8 +179,12 @@ func (j *job[T]) save(ctx context.Context) error {
 	if j.opts.CheckOnly || j.problems.Count > 0 {
 		return nil
 	}
-	return j.transact(ctx, func(tx *Tx, _ *binding[T]) error {
+	return j.transact(ctx, func(tx *Tx, b *binding[T]) error {
 		saved := checkpoint{indexes: j.targets, after: j.after, horizon: j.horizon, progress: j.progress}
+		if b.guarded() && !j.guarded { // the rows before the position may have changed until the guard was set
+			saved.after = base.Key{}
+			saved.progress = Progress{}
+		}
 		return tx.WriteAll([]base.Write{{Kind: base.WritePut, Key: j.checkpointKey(j.name), Value: saved.encode()}})
 	})
 }

@@ -7,18 +7,19 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// The keys of a table, in layout version 1. A head is base.TablePrefix, the byte of a kind, and the Tuple of both prefixes.
+// The keys of a table, in layout versions 1 and 2. A head is base.TablePrefix, the byte of a kind, and the Tuple of both prefixes.
 //
 //	               primary                        secondary                     value
 //	record         head                           empty                         see record
 //	checkpoint     head                           "build" or "repair"           see checkpoint
+//	declaration    head of the checkpoints        "declared/" | index name      see declaration
 //	unique entry   head | ID | hash(value)        empty                         row
 //	ordered entry  head | ID | hash(key.Primary)  Tuple(key.Secondary) | row    empty
 //
 // A row is its key without the prefixes, as Tuple(primary) | secondary. The hash is the first half of SHA-256(salt | text).
 const (
 	kindCheckpoint = 'c'
-	kindEntry      = 'e'
+	kindEntry      = base.TableEntryKind
 	kindRecord     = 'r'
 
 	idBytes   = 8
@@ -40,7 +41,13 @@ func (r Rows) checkpointKey(job string) base.Key { return base.K(r.head(kindChec
 // entryPrefix starts the primaries of the entries of an index.
 func (r Rows) entryPrefix(id indexID) string { return r.head(kindEntry) + string(id[:]) }
 
-const recordPrefix = base.TablePrefix + string(kindRecord)
+// entries returns the range of the entries of all indexes.
+func (r Rows) entries() base.Range { return base.PrimaryPrefix(r.head(kindEntry)) }
+
+const (
+	recordPrefix     = base.TablePrefix + string(kindRecord)
+	checkpointPrefix = base.TablePrefix + string(kindCheckpoint)
+)
 
 // rowsOfRecord is the inverse of Rows.recordKey.
 func rowsOfRecord(key base.Key) (_ Rows, ok bool) {

@@ -13,11 +13,20 @@ import (
 )
 
 func sampleRecord() *record {
-	return &record{name: "payments", salt: [saltBytes]byte{1, 2, 3, 15: 16}, indexes: []listedIndex{
+	return &record{layout: unguardedLayout, name: "payments", salt: [saltBytes]byte{1, 2, 3, 15: 16}, indexes: []listedIndex{
 		{name: "ref", id: indexID{'u', 7: 1}, unique: true, state: ready},
 		{name: "due", id: indexID{'o', 7: 0xff}, state: building},
 		{name: "old", id: indexID{'d'}, state: dropping},
 	}}
+}
+
+// sampleGuardedRecord has the states and the flags that need guardedLayout.
+func sampleGuardedRecord() *record {
+	r := sampleRecord().edited(true)
+	r.indexes = append(r.indexes,
+		listedIndex{name: "iban", id: indexID{'s'}, unique: true, state: suspended},
+		listedIndex{name: "card", id: indexID{'r'}, unique: true, state: building, rebuilt: true})
+	return r
 }
 
 func sampleCheckpoint() checkpoint {
@@ -44,6 +53,8 @@ func sampleTable(t testing.TB) *Table[string] {
 func TestGoldenLayout(t *testing.T) {
 	table, saved := sampleTable(t), sampleCheckpoint()
 	testkit.Golden(t, "record_v1", sampleRecord().encode())
+	testkit.Golden(t, "record_v2", sampleGuardedRecord().encode())
+	testkit.Golden(t, "declaration_v1", declaration{unique: true, since: 1_800_000_000_000_000}.encode())
 	testkit.Golden(t, "checkpoint_v1", saved.encode())
 
 	row := base.K("payment/17\x00", "row/\x01a")
@@ -66,8 +77,12 @@ func TestGoldenLayout(t *testing.T) {
 }
 
 func TestUnknownVersionsAreRejected(t *testing.T) {
-	encoded := sampleRecord().encode()
-	encoded[0]++
+	encoded := sampleGuardedRecord().encode()
+	encoded[0] = unguardedLayout
+	if _, err := decodeRecord(encoded); !errors.Is(err, errMalformed) {
+		t.Errorf("a record of the first layout with the states of the second: %v", err)
+	}
+	encoded[0] = guardedLayout + 1
 	if _, err := decodeRecord(encoded); !errors.Is(err, base.ErrSchemaMismatch) || !strings.Contains(err.Error(), "upgrade") {
 		t.Errorf("a newer record: %v", err)
 	}
@@ -81,6 +96,7 @@ func TestUnknownVersionsAreRejected(t *testing.T) {
 
 func FuzzRecord(f *testing.F) {
 	f.Add(sampleRecord().encode())
+	f.Add(sampleGuardedRecord().encode())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		r, err := decodeRecord(data)
 		if err != nil {
@@ -106,6 +122,34 @@ func FuzzCheckpoint(f *testing.F) {
 			t.Errorf("%+v becomes %+v", c, again)
 		}
 	})
+}
+
+func FuzzDeclaration(f *testing.F) {
+	f.Add(declaration{unique: true, since: 1}.encode())
+	f.Fuzz(func(t *testing.T, data []byte) {
+		d, ok := decodeDeclaration(data)
+		if again, _ := decodeDeclaration(d.encode()); ok && again != d {
+			t.Errorf("%+v becomes %+v", d, again)
+		}
+	})
+}
+
+// Package base decodes the row of an ordered entry by itself, to show it in place of the entry.
+func TestEntriesAreRedactedToTheirRows(t *testing.T) {
+	table, row := sampleTable(t), base.K("payment/17\x00", "row/\x01a")
+	all, err := table.entriesOf(table.bind(sampleRecord(), nil).live, row, []byte("secret"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range all {
+		want := row
+		if e.index.Unique {
+			want = e.key
+		}
+		if got := base.Redact(e.key); got != want {
+			t.Errorf("%q is shown as %q", e.key, got)
+		}
+	}
 }
 
 // Whatever an entry holds, it names a row of its own table, and each row has one encoding.

@@ -11,7 +11,7 @@ import (
 type Row[T any] struct {
 	Item  base.Item
 	Value T
-	Err   error // why the value does not decode
+	Err   error // why the value does not decode, or why the index function failed on it
 }
 
 // readyIndex returns an index that lookups may use. It returns nil for a table that has neither a record nor rows.
@@ -20,7 +20,11 @@ func (t *Table[T]) readyIndex(tx *Tx, name string, unique bool) (*liveIndex[T], 
 	if declared == nil {
 		return nil, fmt.Errorf("%w: table %q declares no %s index %.80q; add it to Schema.Indexes", base.ErrInvalid, t.Name, kindName(unique), name)
 	}
-	b, err := t.readRecord(tx)
+	item, err := get(tx, t.record)
+	if err != nil {
+		return nil, err
+	}
+	b, err := t.bindStored(item)
 	if err != nil {
 		return nil, err
 	}
@@ -30,19 +34,39 @@ func (t *Table[T]) readyIndex(tx *Tx, name string, unique bool) (*liveIndex[T], 
 		}
 		return nil, t.notBuilt(name)
 	}
-	switch index := b.find(declared); {
+	index, listed := b.findLive(declared), b.find(name)
+	switch {
+	case listed != nil && listed.state == suspended:
+		return nil, fmt.Errorf("%w: index %q of table %q is suspended; call Build once the import has ended", base.ErrIndexNotReady, name, t.Name)
 	case index == nil:
 		return nil, t.notBuilt(name)
-	case index.state == building:
+	case listed.state == building:
 		return nil, fmt.Errorf("%w: the build of index %q of table %q has not finished; wait for it, or call Build to resume it",
 			base.ErrIndexNotReady, name, t.Name)
-	default:
-		return index, nil
 	}
+	return index, t.checkFunctions(tx, b, item.Version)
+}
+
+// Ready returns nil if lookups can use the named indexes, or all declared ones if there are no names.
+func (t *Table[T]) Ready(tx *Tx, names []string) error {
+	for _, name := range names {
+		if t.declared(name, true) == nil && t.declared(name, false) == nil {
+			return fmt.Errorf("%w: table %q declares no index %.80q; add it to Schema.Indexes", base.ErrInvalid, t.Name, name)
+		}
+	}
+	for _, index := range t.Indexes {
+		if len(names) > 0 && !slices.Contains(names, index.Name) {
+			continue
+		}
+		if _, err := t.readyIndex(tx, index.Name, index.Unique); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (t *Table[T]) notBuilt(name string) error {
-	return fmt.Errorf("%w: index %q of table %q has not been built, or was dropped; call Build once every writer declares it",
+	return fmt.Errorf("%w: index %q of table %q has not been built, or was dropped or suspended; call Build once every writer declares it",
 		base.ErrIndexNotReady, name, t.Name)
 }
 
@@ -67,8 +91,11 @@ func (t *Table[T]) Lookup(tx *Tx, name, value string) (Row[T], error) {
 	if row.Item, err = tx.Get(key); err != nil {
 		return Row[T]{}, err
 	}
-	row.Value, row.Err = t.Decode(row.Item.Value)
-	if row.Err != nil || slices.Contains(index.Values(row.Value), value) || t.Faults.TrustEntries {
+	var values []string
+	if row.Value, row.Err = t.Decode(row.Item.Value); row.Err == nil {
+		values, _, row.Err = index.apply(row.Value)
+	}
+	if row.Err != nil || slices.Contains(values, value) || t.Faults.TrustEntries {
 		return row, nil
 	}
 	return Row[T]{}, base.ErrNotFound

@@ -9,11 +9,13 @@ import (
 	"github.com/distributedcache/cache/internal/wire"
 )
 
+// The layouts of a record, which are its first byte. They also cover the table's entries.
 const (
-	// layoutVersion is the first byte of a record. It also covers the table's entries.
-	layoutVersion = 1
-	// maxLayoutVersion tells the records of later releases from text that was written over a record.
-	maxLayoutVersion = 31
+	unguardedLayout = 1
+	// guardedLayout needs base.Format070. The shards guard the rows of such a table while it has an index that writers maintain.
+	guardedLayout = 2
+	// maxLayout tells the records of later releases from text that was written over a record.
+	maxLayout = 31
 )
 
 // maxListed bounds the indexes of a record, including those whose entries are still being deleted.
@@ -28,10 +30,22 @@ const (
 	building state = 1 // writers maintain it, but older rows may lack entries
 	ready    state = 2
 	dropping state = 3 // nobody uses it, and its name is free
+	// suspended needs guardedLayout. The index has no entries, and rows may be written without the table until its next build.
+	suspended state = 4
+)
+
+// The flags of a listed index. The last two need guardedLayout.
+const (
+	flagUnique = 1 << iota
+	flagUnverified
+	flagRebuilt
+
+	allFlags = 1<<iota - 1
 )
 
 // record is what all programs must agree on. Its key holds the prefixes.
 type record struct {
+	layout  byte
 	name    string
 	salt    [saltBytes]byte
 	indexes []listedIndex
@@ -42,19 +56,83 @@ type listedIndex struct {
 	id     indexID
 	unique bool
 	state  state
+	// unverified is set for an index that is older than the table's guard, until a job has walked all rows.
+	unverified bool
+	// rebuilt is set during the build of an index whose rows were unique before, such as those of an import.
+	rebuilt bool
 }
 
-func newRecord(name string) *record {
-	r := &record{name: name}
+// maintained reports whether writers keep the entries of the index up to date.
+func (index *listedIndex) maintained() bool { return index.state == building || index.state == ready }
+
+// refusesNewValues reports whether the index is unique, but cannot tell yet whether a value is taken. Writers must not add one.
+func (index *listedIndex) refusesNewValues() bool {
+	return index.unique && (index.state == suspended || index.rebuilt)
+}
+
+// newRecord returns a record without indexes. canGuard tells whether the cluster uses base.Format070.
+func newRecord(name string, canGuard bool) *record {
+	r := &record{layout: unguardedLayout, name: name}
 	rand.Read(r.salt[:]) // it never fails
-	return r
+	return r.edited(canGuard)
 }
 
 // list adds an index with a new ID.
-func (r *record) list(name string, unique bool, s state) {
-	index := listedIndex{name: name, unique: unique, state: s}
+func (r *record) list(index listedIndex) {
 	rand.Read(index.id[:])
 	r.indexes = append(r.indexes, index)
+}
+
+// find returns the index with a name, unless it is dropping, or nil.
+func (r *record) find(name string) *listedIndex {
+	for i := range r.indexes {
+		if index := &r.indexes[i]; index.name == name && index.state != dropping {
+			return index
+		}
+	}
+	return nil
+}
+
+// guarded reports whether the shards refuse writes that bypass the table.
+func (r *record) guarded() bool {
+	return r.layout == guardedLayout && r.hasMaintainedIndex()
+}
+
+func (r *record) hasMaintainedIndex() bool {
+	return slices.ContainsFunc(r.indexes, func(index listedIndex) bool { return index.maintained() })
+}
+
+// edited returns a copy to change. If canGuard, the copy has guardedLayout, and the indexes that had no guard are unverified.
+func (r *record) edited(canGuard bool) *record {
+	next := &record{layout: r.layout, name: r.name, salt: r.salt, indexes: slices.Clone(r.indexes)}
+	if canGuard && r.layout == unguardedLayout {
+		next.layout = guardedLayout
+		for i := range next.indexes {
+			next.indexes[i].unverified = next.indexes[i].maintained()
+		}
+	}
+	return next
+}
+
+// suspend lists each maintained index as suspended under a new ID, and its old ID as dropping.
+func (r *record) suspend() {
+	for i, index := range slices.Clone(r.indexes) {
+		if index.maintained() {
+			r.indexes[i] = listedIndex{name: index.name, id: index.id, unique: index.unique, state: dropping}
+			r.list(listedIndex{name: index.name, unique: index.unique, state: suspended})
+		}
+	}
+}
+
+// unguard gives the record unguardedLayout, for a cache that has the data of a finalized one but cannot guard tables yet.
+func (r *record) unguard() {
+	r.layout = unguardedLayout
+	for i, index := range r.indexes {
+		r.indexes[i] = listedIndex{name: index.name, id: index.id, unique: index.unique, state: index.state}
+		if index.state == suspended {
+			r.indexes[i].state = building
+		}
+	}
 }
 
 // ids returns the IDs of the indexes that have one of the states.
@@ -67,46 +145,59 @@ func (r *record) ids(states ...state) (ids []indexID) {
 	return ids
 }
 
-func (r *record) clone() *record {
-	return &record{name: r.name, salt: r.salt, indexes: slices.Clone(r.indexes)}
-}
-
 func (r *record) encode() []byte {
-	buf := wire.AppendString([]byte{layoutVersion}, r.name)
+	buf := wire.AppendString([]byte{r.layout}, r.name)
 	buf = append(buf, r.salt[:]...)
 	return wire.AppendList(buf, r.indexes, func(buf []byte, index listedIndex) []byte {
-		var unique byte
-		if index.unique {
-			unique = 1
-		}
 		buf = wire.AppendString(buf, index.name)
 		buf = append(buf, index.id[:]...)
-		return append(buf, unique, byte(index.state))
+		return append(buf, index.flags(), byte(index.state))
 	})
+}
+
+func (index *listedIndex) flags() (flags byte) {
+	if index.unique {
+		flags |= flagUnique
+	}
+	if index.unverified {
+		flags |= flagUnverified
+	}
+	if index.rebuilt {
+		flags |= flagRebuilt
+	}
+	return flags
 }
 
 func decodeRecord(data []byte) (*record, error) {
 	in := wire.NewReader(data)
-	version := in.Byte()
-	if version > layoutVersion && version <= maxLayoutVersion {
-		return nil, fmt.Errorf("%w: the table has layout %d, and this release reads only layout %d; upgrade the program",
-			base.ErrSchemaMismatch, version, layoutVersion)
+	layout := in.Byte()
+	if layout > guardedLayout && layout <= maxLayout {
+		return nil, fmt.Errorf("%w: the table has layout %d, and this release reads only layouts up to %d; upgrade the program",
+			base.ErrSchemaMismatch, layout, guardedLayout)
 	}
-	r := &record{name: in.String(MaxNameBytes)}
+	r := &record{layout: layout, name: in.String(MaxNameBytes)}
 	in.Fixed(r.salt[:])
-	r.indexes = wire.ReadList(in, maxListed, idBytes, readListedIndex)
-	if in.Close() != nil || version != layoutVersion {
+	r.indexes = wire.ReadList(in, maxListed, idBytes, r.readListedIndex)
+	known := layout == unguardedLayout || layout == guardedLayout
+	if in.Close() != nil || !known {
 		return nil, errMalformed
 	}
 	return r, nil
 }
 
-func readListedIndex(in *wire.Reader) listedIndex {
+func (r *record) readListedIndex(in *wire.Reader) listedIndex {
+	maxFlags, lastState := uint64(allFlags), suspended
+	if r.layout == unguardedLayout {
+		maxFlags, lastState = flagUnique, dropping
+	}
 	index := listedIndex{name: in.String(MaxNameBytes)}
 	in.Fixed(index.id[:])
-	index.unique = in.Number(1) == 1
+	flags := in.Number(maxFlags)
+	index.unique = flags&flagUnique != 0
+	index.unverified = flags&flagUnverified != 0
+	index.rebuilt = flags&flagRebuilt != 0
 	index.state = state(in.Byte())
-	if index.state < building || index.state > dropping {
+	if index.state < building || index.state > lastState {
 		in.Fail("unknown state %d", index.state)
 	}
 	return index

@@ -39,31 +39,44 @@ func (t *Table[T]) Repair(ctx context.Context, store Store, opts Options) (Progr
 func (j *job[T]) repair(ctx context.Context) error {
 	var after base.Key
 	err := j.store.View(ctx, func(tx *Tx) error {
-		targets, err := j.repairable(tx)
-		if err == nil {
-			after, err = j.start(tx, targets, j.opts.Resume)
+		j.targets = nil
+		r, err := j.repairable(tx)
+		if r != nil {
+			after, err = j.start(tx, r, r.ids(building, ready), j.opts.Resume)
 		}
 		return err
 	})
 	if err != nil || len(j.targets) == 0 {
 		return err
 	}
-	entries := base.PrimaryPrefix(j.head(kindEntry))
+	entries := j.entries()
 	if entries.Contains(after) {
 		entries = entries.After(after, false)
-	} else if err := j.walk(ctx, j.Range().After(after, false), j.Has, j.indexRows); err != nil {
+	} else if err := j.walk(ctx, j.Range().After(after, false), j.SecondaryPrefix, j.indexRows); err != nil {
 		return err
 	}
-	if err := j.walk(ctx, entries, func(base.Key) bool { return true }, j.removeStale); err != nil || j.opts.CheckOnly {
+	if err := j.walk(ctx, entries, "", j.removeStale); err != nil || j.opts.CheckOnly {
 		return err
 	}
-	return j.transact(ctx, func(tx *Tx, _ *binding[T]) error {
-		return tx.WriteAll([]base.Write{deletion(j.checkpointKey(repairJob))})
-	})
+	return j.transact(ctx, j.finishRepair)
 }
 
-// repairable returns the indexes that writers maintain. Rows without any, as after an import into a new cache, need a build.
-func (t *Table[T]) repairable(tx *Tx) ([]indexID, error) {
+// finishRepair stores the record of a guarded table even if nothing in it changes. All programs then check their functions again,
+// since the repair may have adopted those of its own program.
+func (j *job[T]) finishRepair(tx *Tx, b *binding[T]) error {
+	done := deletion(j.checkpointKey(repairJob))
+	switch {
+	case !b.guarded():
+		return tx.WriteAll([]base.Write{done})
+	case j.problems.Count > 0:
+		return j.storeRecord(tx, b.record, b.record, done)
+	}
+	return j.storeRecord(tx, b.record, j.verified(tx, b), done)
+}
+
+// repairable returns the record if writers maintain any index, and nil if there is nothing to repair. Rows without such an index,
+// as after an import, need a build.
+func (t *Table[T]) repairable(tx *Tx) (*record, error) {
 	b, err := t.readRecord(tx)
 	switch {
 	case err != nil:
@@ -71,7 +84,7 @@ func (t *Table[T]) repairable(tx *Tx) ([]indexID, error) {
 	case b != nil && b.mismatch != nil:
 		return nil, b.mismatch
 	case b != nil && len(b.live) > 0:
-		return b.ids(building, ready), nil
+		return b.record, nil
 	case len(t.Indexes) == 0:
 		return nil, nil
 	case b == nil:

@@ -8,18 +8,13 @@ import (
 )
 
 // Rows selects the keys of a table's rows, and identifies the table.
-type Rows struct {
-	PrimaryPrefix   string
-	SecondaryPrefix string
-}
+type Rows base.TableRows
 
 // Has reports whether a key is that of a row.
-func (r Rows) Has(key base.Key) bool {
-	return strings.HasPrefix(key.Primary, r.PrimaryPrefix) && strings.HasPrefix(key.Secondary, r.SecondaryPrefix)
-}
+func (r Rows) Has(key base.Key) bool { return base.TableRows(r).Has(key) }
 
 // Range returns the smallest range that contains all rows. With a secondary prefix, it can contain other keys too.
-func (r Rows) Range() base.Range { return base.PrimaryPrefix(r.PrimaryPrefix) }
+func (r Rows) Range() base.Range { return base.TableRows(r).Range() }
 
 // String describes the prefixes for a message.
 func (r Rows) String() string {

@@ -13,8 +13,8 @@ import (
 // Limits of a schema. Every write reads the record with the names, and every entry repeats the prefixes.
 const (
 	MaxIndexes     = 32
-	MaxNameBytes   = 64
-	MaxPrefixBytes = 200
+	MaxNameBytes   = base.MaxTableNameBytes
+	MaxPrefixBytes = base.MaxTablePrefixBytes
 )
 
 // Schema describes a table whose rows have type T.
@@ -23,6 +23,8 @@ type Schema[T any] struct {
 	Rows
 	Decode  func(data []byte) (T, error) // its error wraps base.ErrDecode
 	Indexes []Index[T]
+	// BuildLater makes the first write create a record without indexes, even if the table is empty.
+	BuildLater bool
 }
 
 // Index describes an index. A unique one has Values, and an ordered one has Keys.
@@ -83,6 +85,10 @@ func (s *Schema[T]) declared(name string, unique bool) *Index[T] {
 		}
 	}
 	return nil
+}
+
+func (s *Schema[T]) hasUniqueIndex() bool {
+	return slices.ContainsFunc(s.Indexes, func(index Index[T]) bool { return index.Unique })
 }
 
 func kindName(unique bool) string {

@@ -16,7 +16,7 @@ type Tx = replication.Tx
 type Store struct {
 	View        func(ctx context.Context, fn func(*Tx) error) error
 	Update      func(ctx context.Context, fn func(*Tx) error) error
-	Scan        func(ctx context.Context, r base.Range) iter.Seq2[base.Item, error]
+	Scan        func(ctx context.Context, r base.Range, ro base.ReadOptions) iter.Seq2[base.Item, error]
 	DeleteRange func(ctx context.Context, r base.Range) error
 }
 
@@ -37,4 +37,29 @@ func expiryOf(item base.Item) base.Version {
 		return 0
 	}
 	return base.VersionAt(item.ExpiresAt)
+}
+
+// HostStore returns the store for the work that the cache does by itself, with the permissions of the process.
+func HostStore(h *replication.Host) Store {
+	limits := base.DefaultLimits()
+	return Store{
+		View: func(ctx context.Context, fn func(*Tx) error) error { return h.View(ctx, limits, 0, fn) },
+		Update: func(ctx context.Context, fn func(*Tx) error) error {
+			_, err := h.Update(ctx, limits, base.TxOptions{}, fn)
+			return err
+		},
+		Scan:        h.Scan,
+		DeleteRange: func(ctx context.Context, r base.Range) error { return h.DeleteRange(ctx, r, base.RequestID{}) },
+	}
+}
+
+// lastKey returns the key at which a scan of r would end, or the zero key if r is empty.
+func (s Store) lastKey(ctx context.Context, r base.Range, ro base.ReadOptions) (base.Key, error) {
+	ro.Reverse = !ro.Reverse
+	ro.KeysOnly = true
+	ro.Limit = 1
+	for item, err := range s.Scan(ctx, r, ro) {
+		return item.Key, err
+	}
+	return base.Key{}, nil
 }

@@ -2,6 +2,7 @@ package indexes
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,6 +14,8 @@ import (
 // maxForeignKeys bounds the search for a row in a table without a record. It matters only with a secondary prefix, where the
 // search runs through the keys of other types, inside a transaction that their writers conflict with.
 const maxForeignKeys = 10_000
+
+var errManyForeignKeys = errors.New("shares its primary prefix with too many other keys to tell whether it is new")
 
 // Table maintains the indexes of one table. It is safe for concurrent use.
 type Table[T any] struct {
@@ -32,6 +35,8 @@ type Faults struct {
 	WriteEntries func([]base.Write)
 	// CacheRecord removes rule 3: a write uses the record that the program has last seen.
 	CacheRecord bool
+	// SkipGuard removes rule 4: the shards are never told to guard the table.
+	SkipGuard bool
 }
 
 // New returns the table of a schema, or an error that wraps base.ErrInvalid and lists all its problems.
@@ -42,33 +47,50 @@ func New[T any](s Schema[T]) (*Table[T], error) {
 	return &Table[T]{Schema: s, record: s.recordKey()}, nil
 }
 
-// binding is a record together with the program's functions for its indexes. It never changes.
+// binding is a record together with the program's functions for its indexes. Only checked changes.
 type binding[T any] struct {
 	*record
 	encoded  []byte
 	live     []liveIndex[T] // those that are building or ready, and that the program declares
+	closed   []liveIndex[T] // the unique ones that refuse new values
+	unlisted []*Index[T]    // those that the program declares, and the record lacks
 	mismatch error          // not nil if the program lacks one
+	// checked is the newest version of the record for which the program's functions have passed their check.
+	checked atomic.Uint64
 }
 
-// liveIndex is an index that writers maintain.
+// liveIndex is a listed index with its function.
 type liveIndex[T any] struct {
 	*Index[T]
-	id     indexID
-	state  state
+	listed *listedIndex
 	salt   *[saltBytes]byte
 	prefix string // of its entries
 }
 
 func (t *Table[T]) bind(r *record, encoded []byte) *binding[T] {
 	b := &binding[T]{record: r, encoded: encoded}
-	for _, listed := range r.indexes {
-		switch declared := t.declared(listed.name, listed.unique); {
-		case listed.state == dropping:
-		case declared == nil:
+	for i := range r.indexes {
+		listed := &r.indexes[i]
+		if listed.state == dropping {
+			continue
+		}
+		declared := t.declared(listed.name, listed.unique)
+		if declared == nil {
 			b.mismatch = fmt.Errorf("%w: table %q has the %s index %q, which this program does not declare; deploy a version that does, or Drop the index",
 				base.ErrSchemaMismatch, t.Name, kindName(listed.unique), listed.name)
-		default:
-			b.live = append(b.live, liveIndex[T]{Index: declared, id: listed.id, state: listed.state, salt: &r.salt, prefix: t.entryPrefix(listed.id)})
+			continue
+		}
+		index := liveIndex[T]{Index: declared, listed: listed, salt: &r.salt, prefix: t.entryPrefix(listed.id)}
+		if listed.maintained() {
+			b.live = append(b.live, index)
+		}
+		if listed.refusesNewValues() {
+			b.closed = append(b.closed, index)
+		}
+	}
+	for i := range t.Indexes {
+		if declared := &t.Indexes[i]; r.find(declared.Name) == nil {
+			b.unlisted = append(b.unlisted, declared)
 		}
 	}
 	return b
@@ -86,9 +108,8 @@ func (t *Table[T]) bindStored(item base.Item) (*binding[T], error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.name != t.Name {
-		return nil, fmt.Errorf("%w: the keys with %v belong to table %q, not %q; use that name, or other prefixes",
-			base.ErrSchemaMismatch, t.Rows, r.name, t.Name)
+	if err := t.checkName(r, t.Name); err != nil {
+		return nil, err
 	}
 	b := t.bind(r, item.Value)
 	t.last.Store(b)
@@ -104,12 +125,16 @@ func (t *Table[T]) readRecord(tx *Tx) (*binding[T], error) {
 	return t.bindStored(item)
 }
 
-func (t *Table[T]) putRecord(r *record) base.Write {
-	return base.Write{Kind: base.WritePut, Key: t.record, Value: r.encode()}
+// storeRecord is Rows.storeRecord under the table's Faults.
+func (t *Table[T]) storeRecord(tx *Tx, before, after *record, others ...base.Write) error {
+	if t.Faults.SkipGuard {
+		return tx.WriteAll(append(others, t.putRecord(after)))
+	}
+	return t.Rows.storeRecord(tx, before, after, others...)
 }
 
-// find returns the live index that has a declaration, or nil.
-func (b *binding[T]) find(declared *Index[T]) *liveIndex[T] {
+// findLive returns the live index that has a declaration, or nil.
+func (b *binding[T]) findLive(declared *Index[T]) *liveIndex[T] {
 	at := slices.IndexFunc(b.live, func(index liveIndex[T]) bool { return index.Index == declared })
 	if at < 0 {
 		return nil
@@ -122,19 +147,24 @@ func (t *Table[T]) firstRecord(tx *Tx) (*record, error) {
 	if !tx.UsesFormat(base.Format060) { // older nodes would evict, delete and reveal the entries
 		return nil, base.NotFinalized("an indexed table")
 	}
-	return newRecord(t.Name), tx.Unguarded(func() error { return t.checkOverlap(tx) })
+	return newRecord(t.Name, canGuard(tx)), tx.Unguarded(func() error { return t.checkOverlap(tx) })
 }
 
 // checkOverlap refuses a table that shares rows with another one, whose indexes its writes would bypass.
 func (t *Table[T]) checkOverlap(tx *Tx) error {
-	for item, err := range tx.RangeScan(base.PrimaryPrefix(recordPrefix), base.ReadOptions{KeysOnly: true}) {
+	tables := 0
+	for stored, err := range storedTables(tx) {
 		if err != nil {
 			return err
 		}
-		if other, ok := rowsOfRecord(item.Key); ok && other.overlaps(t.Rows) {
-			return fmt.Errorf("%w: table %q with %v overlaps the table with %v; choose other prefixes, or call DropAll on that table",
-				base.ErrSchemaMismatch, t.Name, t.Rows, other)
+		if stored.overlaps(t.Rows) {
+			return fmt.Errorf("%w: table %q with %v overlaps %s; choose other prefixes, or remove that table with DropAll or \"cachectl tables drop\"",
+				base.ErrSchemaMismatch, t.Name, t.Rows, stored.describe())
 		}
+		tables++
+	}
+	if tables >= base.MaxTables {
+		return fmt.Errorf("%w: the cache has %d indexed tables, which is the limit; call DropAll on those that are unused", base.ErrTooLarge, tables)
 	}
 	return nil
 }
@@ -153,8 +183,7 @@ func (t *Table[T]) isEmpty(tx *Tx) (bool, error) {
 		foreign++
 	}
 	if foreign == maxForeignKeys {
-		return false, fmt.Errorf("%w: table %q shares its primary prefix with too many other keys to tell whether it is new; call Build once",
-			base.ErrIndexNotReady, t.Name)
+		return false, fmt.Errorf("%w: table %q %w; call Build once", base.ErrIndexNotReady, t.Name, errManyForeignKeys)
 	}
 	return true, nil
 }

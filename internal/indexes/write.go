@@ -1,6 +1,7 @@
 package indexes
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -14,34 +15,35 @@ func (t *Table[T]) CheckKey(key base.Key) error {
 	return fmt.Errorf("%w: the key is outside table %q, whose rows have %v", base.ErrInvalid, t.Name, t.Rows)
 }
 
-// Write adds the put or delete of a row to a transaction, with the changes of its entries. After an error it has added nothing.
-// It returns the version that the row had. The key must have passed CheckKey.
+// Write adds the put, touch or delete of a row to a transaction, with the changes of its entries. After an error it has added
+// nothing. It returns the version that the row had. The key must have passed CheckKey.
 func (t *Table[T]) Write(tx *Tx, w base.Write) (old base.Version, _ error) {
-	b, row, err := t.readForWrite(tx, w.Key)
+	b, row, err := t.readForWrite(tx, &w)
 	if err != nil {
 		return 0, err
 	}
-	if !w.Cond.Holds(row.Version) {
+	touchesNothing := w.Kind == base.WriteTouch && !row.Exists()
+	if !w.Cond.Holds(row.Version) || touchesNothing {
 		return 0, tx.WriteAll([]base.Write{w}) // which describes the failure
 	}
 	if w.Kind == base.WriteDelete && !row.Exists() {
 		return 0, nil
 	}
-	if w.KeepTTL && row.Exists() {
-		w.TTL = 0
-		w.ExpiresAt = expiryOf(row)
+	if w.Kind == base.WriteDelete && b == nil {
+		return row.Version, tx.WriteAll([]base.Write{w})
 	}
-	w.KeepTTL = false
-	if w.TTL > 0 {
-		tx.FixExpiry(&w)
-	}
-	writes := append(make([]base.Write, 0, 1+2*len(t.Indexes)), w)
-	if b == nil {
+	settle(tx, &w, row)
+	created := b == nil
+	if created {
 		if b, err = t.create(tx); err != nil {
 			return 0, err
 		}
-		writes = append(writes, t.putRecord(b.record))
 	}
+	if err := t.checkClosedIndexes(b, &w, row); err != nil {
+		return 0, err
+	}
+	w.Indexed = b.guarded()
+	writes := append(make([]base.Write, 0, 2+2*len(t.Indexes)), w)
 	if writes, err = t.appendEntryWrites(tx, writes, b, row); err != nil {
 		return 0, err
 	}
@@ -49,16 +51,41 @@ func (t *Table[T]) Write(tx *Tx, w base.Write) (old base.Version, _ error) {
 		t.Faults.WriteEntries(writes[1:])
 		writes = writes[:1]
 	}
-	return row.Version, tx.WriteAll(writes)
+	if created {
+		err = t.storeRecord(tx, nil, b.record, writes...)
+	} else {
+		err = tx.WriteAll(writes)
+	}
+	if err == nil && len(b.unlisted) > 0 {
+		t.noteUnlisted(tx, b)
+	}
+	return row.Version, err
 }
 
-// readForWrite reads the record and a row. The binding is nil if there is no record.
-func (t *Table[T]) readForWrite(tx *Tx, key base.Key) (*binding[T], base.Item, error) {
+// settle turns a touch into a put of the stored value, and gives a put the expiry time that its entries will have too.
+func settle(tx *Tx, w *base.Write, row base.Item) {
+	if w.Kind == base.WriteTouch {
+		w.Kind = base.WritePut
+		w.Value = row.Value
+	}
+	if w.KeepTTL && row.Exists() {
+		w.TTL = 0
+		w.ExpiresAt = expiryOf(row)
+	}
+	w.KeepTTL = false
+	if w.TTL > 0 {
+		tx.FixExpiry(w)
+	}
+}
+
+// readForWrite reads the record and the row of a write, and returns an error if the program must not make it. The binding is nil
+// if there is no record.
+func (t *Table[T]) readForWrite(tx *Tx, w *base.Write) (*binding[T], base.Item, error) {
 	if b := t.last.Load(); b != nil && t.Faults.CacheRecord {
-		row, err := get(tx, key)
+		row, err := get(tx, w.Key)
 		return b, row, err
 	}
-	items, err := tx.MultiGet([]base.Key{t.record, key})
+	items, err := tx.MultiGet([]base.Key{t.record, w.Key})
 	if err != nil {
 		return nil, base.Item{}, err
 	}
@@ -66,25 +93,56 @@ func (t *Table[T]) readForWrite(tx *Tx, key base.Key) (*binding[T], base.Item, e
 	if b != nil {
 		err = b.mismatch
 	}
+	if err == nil && b != nil && w.Stores() {
+		err = t.checkFunctions(tx, b, items[0].Version)
+	}
 	return b, items[1], err
 }
 
-// create returns the record for the first write: with all indexes ready if the table has no rows, and otherwise with none.
+// create returns the record for the first write. An empty table gets all indexes, ready. Existing rows need a build, and the
+// record gets none. If those rows have unique values, as after an import, nothing may be written before that build.
 func (t *Table[T]) create(tx *Tx) (*binding[T], error) {
 	r, err := t.firstRecord(tx)
-	empty := false
-	if err == nil && len(t.Indexes) > 0 {
-		empty, err = t.isEmpty(tx)
-	}
 	if err != nil {
 		return nil, err
 	}
-	if empty {
+	if t.BuildLater || len(t.Indexes) == 0 {
+		return t.bind(r, nil), nil
+	}
+	switch empty, err := t.isEmpty(tx); {
+	case err != nil:
+		return nil, err
+	case empty:
 		for _, index := range t.Indexes {
-			r.list(index.Name, index.Unique, ready)
+			r.list(listedIndex{name: index.Name, unique: index.Unique, state: ready})
 		}
+	case t.hasUniqueIndex():
+		return nil, fmt.Errorf("%w: table %q has rows but no indexes, so its unique values cannot be checked; call Build, or set "+
+			"Schema.BuildLater while a plain Table still writes the rows", base.ErrIndexNotReady, t.Name)
 	}
 	return t.bind(r, nil), nil
+}
+
+// checkClosedIndexes refuses a put that gives its row a new value in a unique index that cannot check it.
+func (t *Table[T]) checkClosedIndexes(b *binding[T], w *base.Write, row base.Item) error {
+	if len(b.closed) == 0 || w.Kind != base.WritePut {
+		return nil
+	}
+	after, err := t.entriesOf(b.closed, w.Key, w.Value)
+	if err != nil {
+		return errNotIndexable(err)
+	}
+	var before entries[T]
+	if row.Exists() {
+		before, _ = t.entriesOf(b.closed, w.Key, row.Value) // a row that does not decode has no values
+	}
+	for _, e := range after {
+		if !before.has(e.key) {
+			return fmt.Errorf("%w: the unique index %q of table %q cannot check new values until it is built; call Build, or wait for it",
+				base.ErrIndexNotReady, e.index.Name, t.Name)
+		}
+	}
+	return nil
 }
 
 // appendEntryWrites appends the changes of entries for writes[0], which replaces row.
@@ -127,7 +185,7 @@ func (t *Table[T]) changedEntries(b *binding[T], w *base.Write, row base.Item) (
 	}
 	if w.Kind == base.WritePut {
 		if after, err = t.entriesOf(b.live, w.Key, w.Value); err != nil {
-			return nil, nil, base.OfKind(base.ErrInvalid, fmt.Errorf("the codec cannot decode what it has encoded: %v", err))
+			return nil, nil, errNotIndexable(err)
 		}
 	}
 	if len(before) == 0 {
@@ -145,6 +203,14 @@ func (t *Table[T]) changedEntries(b *binding[T], w *base.Write, row base.Item) (
 		}
 	}
 	return added, removed, nil
+}
+
+// errNotIndexable returns the error for a new value on which the codec or an index function has failed.
+func errNotIndexable(cause error) error {
+	if panicked, ok := errors.AsType[*panicError](cause); ok {
+		return base.OfKind(base.ErrInvalid, panicked)
+	}
+	return base.OfKind(base.ErrInvalid, fmt.Errorf("the codec cannot decode what it has encoded: %v", cause))
 }
 
 func appendUniqueKeys[T any](keys []base.Key, all entries[T]) []base.Key {

@@ -183,7 +183,7 @@ func (c *call) administers() bool {
 	switch c.title() {
 	case "backup", "removebackup", "rekeybackup", "rotatekeys", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove", "leave",
 		"transferleader", "putrole", "deleterole", "createtoken", "renewtoken", "revoketoken", "changesettings", "seteviction", "compare",
-		"finalizeupgrade", "demote", "promote", "archivebase", "suspendmaxlag", "resumemaxlag", opSetRequirements:
+		"finalizeupgrade", "demote", "promote", "archivebase", "suspendmaxlag", "resumemaxlag", opSuspendIndexes, opDropIndex, opDropTable, opSetRequirements:
 		return true
 	}
 	return false

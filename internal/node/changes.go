@@ -82,6 +82,9 @@ func (n *Node) DeleteRange(ctx context.Context, r base.Range, id base.RequestID)
 	if err == nil && n.who != nil {
 		err = n.who.mayAll(access.MayWrite, r)
 	}
+	if err == nil && base.TableKeys.NamedBy(r) {
+		err = n.who.MayOperate()
+	}
 	var restoreTo base.Version
 	if err == nil {
 		restoreTo, err = n.deleteRange(ctx, r, id)

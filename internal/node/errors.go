@@ -22,6 +22,7 @@ func (n *Node) fail(op string, key base.Key, shard int, cause error) *base.Error
 	if e.Key.IsZero() {
 		e.Key = key
 	}
+	e.Key = base.Redact(e.Key)
 	e.Shard, e.Err = shard, base.OneKind(e.Err)
 	if e.Outcome == base.OutcomeNotApplied && errors.Is(e.Err, base.ErrIndeterminate) {
 		e.Outcome = base.OutcomeUnknown

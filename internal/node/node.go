@@ -13,6 +13,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/internal/indexes"
 	"github.com/distributedcache/cache/internal/node/internal/backupjobs"
 	"github.com/distributedcache/cache/internal/node/internal/credentials"
 	"github.com/distributedcache/cache/internal/node/internal/journal"
@@ -66,6 +67,7 @@ type core struct {
 	callbacks        callbacks
 	watched          atomic.Bool // see metrics.Parts
 	journal          *journal.Journal
+	tables           tableWork
 	applying         applyTime
 	diskWaits        atomic.Int64 // a time.Duration, as the watcher has last seen it
 
@@ -101,6 +103,7 @@ func open(ctx context.Context, cfg Config) (*Node, error) {
 		n.leaveCallbacks()
 		return nil, err
 	}
+	n.tables.keeper = indexes.NewKeeper(n.host)
 	n.openBackupJobs()
 	if err := alive(ctx); err != nil { // replaying a log cannot be interrupted
 		return nil, errors.Join(err, n.Close())

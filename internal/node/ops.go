@@ -198,7 +198,7 @@ func (n *Node) write(ctx context.Context, op string, w *base.Write, id base.Requ
 		return 0, 0, n.failWrite(op, w.Key, -1, id, err)
 	}
 	if n.who != nil {
-		if err := n.who.may(needOf(w.Kind), w.Key); err != nil {
+		if err := n.mayApply([]base.Write{*w}); err != nil {
 			return 0, 0, n.failWrite(op, w.Key, -1, id, err)
 		}
 	}
@@ -409,6 +409,7 @@ func (n *Node) callersOwn(t *trail, last *txRun, fn func(*Tx) error) func(*Tx) e
 			guard = t.follow(guard)
 		}
 		tx.Guard(guard)
+		tx.Attachment = n.tables.keeper
 		if err := fn(tx); err != nil {
 			return &ownError{err}
 		}

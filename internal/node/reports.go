@@ -195,6 +195,7 @@ func (n *Node) Diagnose(ctx context.Context) (base.Diagnosis, error) {
 		)
 		lists.Go(func() { v.Nodes, nodes = n.nodes(ctx) })
 		lists.Go(func() { v.Shards, rest = n.shards(ctx) })
+		lists.Go(func() { v.UnfinishedIndexes = n.unfinishedIndexes(ctx) })
 		v.Reports, v.Evidence = n.reports(ctx, question{Hot: diagnosedKeys, Prove: true, Dial: true, everyone: true})
 		lists.Wait()
 		if err := errors.Join(nodes, rest); err != nil && (len(v.Reports) == 0 || ctx.Err() != nil) {

@@ -12,6 +12,7 @@ import (
 	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/internal/indexes"
 	"github.com/distributedcache/cache/internal/standby"
 	"github.com/distributedcache/cache/replication"
 	"github.com/distributedcache/cache/storage"
@@ -35,7 +36,7 @@ func Restore(ctx context.Context, backup string, roles bool, cfg Config) error {
 				return err
 			}
 			restored.former.Exact = false
-		} else if err := storage.RestoreBackup(ctx, backup, cfg.engine(), restored.takeAndSave, nil); err != nil {
+		} else if err := storage.RestoreBackup(ctx, backup, cfg.engine(), func(s *storage.Store) error { return restored.takeAndFinish(ctx, s) }, nil); err != nil {
 			return err
 		}
 		noteOrigin(ctx, cfg, standby.CopyOrigin(restored.former), "restored from the backup %s", backup)
@@ -56,7 +57,7 @@ func restoreResharded(ctx context.Context, backup string, cfg Config, policy *re
 		if warning != "" {
 			cfg.Logger.Warn(warning)
 		}
-		return policy.save(into)
+		return policy.finish(ctx, into)
 	})
 }
 
@@ -68,6 +69,9 @@ func reshard(ctx context.Context, from, into *storage.Store) (warning string, _ 
 	}
 	if dropped > 0 {
 		warning = fmt.Sprintf("changing the shard count dropped the oldest %d request IDs; a retry of those writes would be applied again", dropped)
+	}
+	if err := into.MarkFormat(from.ClusterFormat()); err != nil {
+		return "", err
 	}
 	return warning, replication.Reshard(ctx, from, into)
 }
@@ -105,7 +109,7 @@ func buildFromArchive(ctx context.Context, r *archiver.Restore, policy *restored
 			if err := fillFromArchive(ctx, r, policy, s); err != nil {
 				return err
 			}
-			return policy.save(s)
+			return policy.finish(ctx, s)
 		})
 	}
 	return storage.Convert(engine, m.Node, m.Shards, func(from, into *storage.Store) error {
@@ -117,7 +121,7 @@ func buildFromArchive(ctx context.Context, r *archiver.Restore, policy *restored
 			return err
 		}
 		r.Result.Warning = archiver.JoinWarnings(r.Result.Warning, warning)
-		return policy.save(into)
+		return policy.finish(ctx, into)
 	})
 }
 
@@ -153,7 +157,7 @@ func Recover(ctx context.Context, from []string, acceptLost []int, cfg Config) (
 		var former replication.FormerSite
 		report, err = replication.Recover(ctx, replication.RecoverConfig{
 			Store: engine, From: from, RaftDir: raftDir, AcceptLost: acceptLost, CheckAge: cluster.CheckAge[storage.Files], Finish: recoverPolicy,
-			Former: &former,
+			Reconcile: recoverTables, Former: &former,
 		})
 		if err == nil {
 			former.Exact = former.Exact || report.Complete
@@ -162,6 +166,15 @@ func Recover(ctx context.Context, from []string, acceptLost []int, cfg Config) (
 		return err
 	})
 	return report, err
+}
+
+// recoverTables derives the guards of a recovered store, and suspends its indexes if transactions may be torn.
+func recoverTables(ctx context.Context, store *storage.Store, torn bool) (note string, _ error) {
+	suspended, err := indexes.AfterRestore(ctx, store, torn)
+	if len(suspended) > 0 {
+		note = fmt.Sprintf("rows may lack their index entries, so the indexes of %d tables, such as %q, were suspended: call Build on each", len(suspended), suspended[0])
+	}
+	return note, err
 }
 
 // recoverPolicy takes the roles and tokens of a cluster along into the directory of a node by itself.

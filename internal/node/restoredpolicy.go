@@ -1,11 +1,13 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"iter"
 
 	"github.com/distributedcache/cache/cluster"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/indexes"
 	"github.com/distributedcache/cache/replication"
 	"github.com/distributedcache/cache/storage"
 )
@@ -90,10 +92,18 @@ func (r *restoredPolicy) save(store *storage.Store) error {
 	return store.Files().Save(cluster.PolicyFile, r.roles)
 }
 
-// takeAndSave is for a store that has the shards of the backup.
-func (r *restoredPolicy) takeAndSave(store *storage.Store) error {
-	if err := r.take(store); err != nil {
+// finish completes a store that has all its data: it derives the guards of its tables, and saves the policy.
+func (r *restoredPolicy) finish(ctx context.Context, store *storage.Store) error {
+	if _, err := indexes.AfterRestore(ctx, store, false); err != nil {
 		return err
 	}
 	return r.save(store)
+}
+
+// takeAndFinish is for a store that has the shards of the backup.
+func (r *restoredPolicy) takeAndFinish(ctx context.Context, store *storage.Store) error {
+	if err := r.take(store); err != nil {
+		return err
+	}
+	return r.finish(ctx, store)
 }

@@ -297,6 +297,9 @@ func (n *Node) mayApply(ws []base.Write) error {
 		if err := n.who.may(needOf(ws[i].Kind), ws[i].Key); err != nil {
 			return err
 		}
+		if err := n.mayWriteDirectly(&ws[i]); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -398,7 +401,7 @@ func rightFor(op string) access.Access {
 	case "backup", "verifybackup", "archivebase":
 		return access.MayOperate | access.MayBackup
 	case "flush", "compact", "compare", "removebackup", "rekeybackup", "changesettings", "seteviction", "regroup", "rebalance", "drain", "drainleaders", "undrain", "remove", "transferleader",
-		"finalizeupgrade", "demote", "promote", "suspendmaxlag", "resumemaxlag", opSetRequirements:
+		"finalizeupgrade", "demote", "promote", "suspendmaxlag", "resumemaxlag", opSuspendIndexes, opDropIndex, opDropTable, opSetRequirements:
 		return access.MayOperate
 	case "putrole", "deleterole", "createtoken", "revoketoken", "rotatekeys", opSetProtection:
 		return access.MaySecure

@@ -58,6 +58,7 @@ func (t *trail) addGuest(n *Node) *trail {
 // finish writes down the last reads, and the part of each guest in a call that has ended with err. It leaves the owner's part in t.wrote.
 func (t *trail) finish(c *call, err error) error {
 	failed := cmp.Or(t.failed, t.flush())
+	t.wrote = redactAll(t.wrote)
 	if len(t.guests) == 0 {
 		return failed
 	}
@@ -122,7 +123,34 @@ func (t *trail) MayWrite(key base.Key) error {
 			return t.refused(err, audit.Record{Key: t.node.audit.Key(key)})
 		}
 	}
-	t.wrote = append(t.wrote, key)
+	t.wrote = append(t.wrote, base.Redact(key))
+	return nil
+}
+
+// redactAll replaces the entries of ordered indexes with their rows, and lists each row once. It reuses the memory of keys.
+func redactAll(keys []base.Key) []base.Key {
+	if !slices.ContainsFunc(keys, base.HoldsIndexedData) {
+		return keys
+	}
+	listed := make(map[base.Key]bool, len(keys))
+	redacted := keys[:0]
+	for _, key := range keys {
+		if key = base.Redact(key); !listed[key] {
+			listed[key] = true
+			redacted = append(redacted, key)
+		}
+	}
+	return redacted
+}
+
+// MayOperate implements replication.Guard.
+func (t *trail) MayOperate() error {
+	if t.inner == nil {
+		return nil
+	}
+	if err := t.inner.MayOperate(); err != nil {
+		return t.refused(err, audit.Record{})
+	}
 	return nil
 }
 

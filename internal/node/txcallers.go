@@ -129,6 +129,14 @@ func (c *txCaller) MayScan(r base.Range) error {
 	return cmp.Or(c.own.MayScan(r), c.owner.MayScan(r))
 }
 
+// MayOperate implements replication.Guard.
+func (c *txCaller) MayOperate() error {
+	if c.owner == nil {
+		return c.own.MayOperate()
+	}
+	return cmp.Or(c.own.MayOperate(), c.owner.MayOperate())
+}
+
 // MayWrite implements replication.Guard.
 func (c *txCaller) MayWrite(key base.Key) error {
 	err := c.own.MayWrite(key)

@@ -45,11 +45,18 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 				n.cfg.Logger.Warn(warning)
 			}
 		}
-		if n.member == nil {
-			return n.store.MarkFormat(base.NewestFormat)
+		if err := n.finalize(ctx); err != nil {
+			return err
 		}
-		return n.member.cluster.Finalize(ctx)
+		return n.guardTables(ctx)
 	})
+}
+
+func (n *Node) finalize(ctx context.Context) error {
+	if n.member == nil {
+		return n.store.MarkFormat(base.NewestFormat)
+	}
+	return n.member.cluster.Finalize(ctx)
 }
 
 // lookUpgrade raises or clears alertUpgrade.

@@ -11,6 +11,7 @@ import (
 	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/indexes"
 )
 
 // fenceTime is how long a forced promotion waits after its claim, so that a primary that can see it stops first.
@@ -230,7 +231,7 @@ func (s *Site) liftFences(ctx context.Context, v *view) (_ time.Duration, err er
 	if v.Phase == resuming {
 		err = s.cfg.Host.ResumeShards(ctx, v.record)
 	} else {
-		err = s.cfg.Host.OpenShards(ctx, v.record, v.Lineage, v.Position, s.cfg.Archive.Store != nil && !v.Drill)
+		err = s.openShards(ctx, v)
 	}
 	if err != nil {
 		return 0, err
@@ -290,4 +291,18 @@ func (s *Site) sendMarker(ctx context.Context, v *view, m archiver.Marker) error
 		st.Unsent = slices.DeleteFunc(slices.Clone(st.Unsent), func(other archiver.Marker) bool { return other == m })
 		return nil
 	})
+}
+
+// openShards opens the shards of a promoted standby, with the guards of the tables that it has replayed.
+func (s *Site) openShards(ctx context.Context, v *view) error {
+	store := indexes.HostStore(s.cfg.Host)
+	guards, err := indexes.Guards(ctx, store)
+	if err != nil {
+		return err
+	}
+	archived := s.cfg.Archive.Store != nil && !v.Drill
+	if err := s.cfg.Host.OpenShards(ctx, v.record, v.Lineage, v.Position, archived, guards); err != nil {
+		return err
+	}
+	return indexes.AfterPromotion(ctx, store)
 }

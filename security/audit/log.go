@@ -114,6 +114,7 @@ type Log struct {
 
 // Key formats a key for use in a record.
 func (l *Log) Key(key base.Key) string {
+	key = base.Redact(key)
 	if len(l.cfg.KeyHash) > 0 {
 		return HashKey(l.cfg.KeyHash, key)
 	}
@@ -125,6 +126,7 @@ func (l *Log) Key(key base.Key) string {
 
 // Range formats a key range for use in a record.
 func (l *Log) Range(r base.Range) string {
+	r = base.RedactRange(r)
 	end := "end"
 	if !r.End.IsZero() {
 		end = l.Key(r.End)

@@ -47,6 +47,7 @@ func Kinds() []Kind {
 		{"too_large", http.StatusRequestEntityTooLarge, 0, base.ErrTooLarge, nil},
 		{"decode", http.StatusInternalServerError, 0, base.ErrDecode, nil},
 		{"corrupt", http.StatusInternalServerError, 0, base.ErrCorrupt, nil},
+		{"schema_mismatch", http.StatusBadRequest, 0, base.ErrSchemaMismatch, nil},
 		{"invalid", http.StatusBadRequest, 0, base.ErrInvalid, nil},
 		{"closed", http.StatusServiceUnavailable, 0, base.ErrClosed, base.ErrUnavailable}, // another server may be running
 		{"audit_unavailable", http.StatusServiceUnavailable, 0, base.ErrAuditUnavailable, nil},

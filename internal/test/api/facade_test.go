@@ -110,6 +110,11 @@ func tableCalls(c *cache.Cache) []call {
 	return []call{
 		{"Tables", func(ctx context.Context) error { return second(a.Tables(ctx)) }},
 		{"IndexedTable.Put", func(ctx context.Context) error { return second(people.Put(ctx, personKey(1), person{})) }},
+		{"SuspendIndexes", func(ctx context.Context) error { return a.SuspendIndexes(ctx, "people") }},
+		{"DropIndex", func(ctx context.Context) error { return a.DropIndex(ctx, "people", "age") }},
+		{"DropTable", func(ctx context.Context) error { return a.DropTable(ctx, "people") }},
+		{"IndexedTable.Touch", func(ctx context.Context) error { return second(people.Touch(ctx, personKey(1))) }},
+		{"IndexedTable.Ready", func(ctx context.Context) error { return people.Ready(ctx) }},
 		{"IndexedTable.Lookup", func(ctx context.Context) error { return second(people.Lookup(ctx, byEmail, "")) }},
 		{"IndexedTable.Find", func(ctx context.Context) error { return drain(people.Find(ctx, byAge, cache.Primary("x"))) }},
 		{"IndexedTable.Build", func(ctx context.Context) error { return people.Build(ctx) }},

@@ -263,12 +263,24 @@ func TestIndexesUseTheStoredValue(t *testing.T) {
 	must(people.Lookup(ctx, byEmail, "j\ufffdrg"))
 }
 
+// newerPerson has a field that the codec of person refuses.
+type newerPerson struct {
+	person
+	Newer int
+}
+
 func TestRowsThatDoNotDecode(t *testing.T) {
 	ctx, c := t.Context(), cachetest.Open(t, cache.Options{})
 	people := peopleIn(c, byEmail, byAge)
 	putPeople(c, people, 0, 4)
+	newerRows := must(cache.NewIndexedTable(c, cache.Schema[newerPerson]{
+		Name: "people", PrimaryPrefix: "person/", Codec: cache.JSON[newerPerson](), Indexes: []cache.Index[newerPerson]{
+			cache.UniqueIndex[newerPerson]{Name: "email", Values: func(p newerPerson) []string { return byEmail.Values(p.person) }},
+			cache.OrderedIndex[newerPerson]{Name: "age", Keys: func(p newerPerson) []cache.Key { return byAge.Keys(p.person) }},
+		},
+	}))
 	for _, n := range []int{1, 2} {
-		must(c.Put(ctx, personKey(n), []byte(`{"Newer": 1}`)))
+		must(newerRows.Put(ctx, personKey(n), newerPerson{person: somePerson(n), Newer: 1}))
 	}
 	var found []string
 	for m, err := range people.Find(ctx, byAge, cache.Primary("Oslo")) {
@@ -325,6 +337,9 @@ func (s *viewCounter) View(ctx context.Context, fn func(*cache.Tx) error, opts .
 
 func TestFindReadsBoundedPages(t *testing.T) {
 	testkit.CITier(t)
+	if testkit.Simulate(t, TestFindReadsBoundedPages) { // so that the cache does not remove the stale entries meanwhile
+		return
+	}
 	const stale, rows = 20_000, 20_600
 	ctx, c := t.Context(), cachetest.Open(t, cache.Options{})
 	counter := &viewCounter{Store: c}
@@ -420,7 +435,7 @@ func TestTablesCannotShareRows(t *testing.T) {
 	check(put("other", "t/", "b/"))
 	wantIndexError(t, put("renamed", "t/1/", "a/"), cache.ErrSchemaMismatch, `belong to table "tenant"`)
 	for _, prefixes := range [][2]string{{"t/", "a/"}, {"t/1/x", "a/"}, {"t/1/", "a"}, {"t/1/", "a/b"}} {
-		wantIndexError(t, put("tenant", prefixes[0], prefixes[1]), cache.ErrSchemaMismatch, "overlaps")
+		wantIndexError(t, put("tenant", prefixes[0], prefixes[1]), cache.ErrSchemaMismatch, `overlaps table "tenant"`, "cachectl tables drop")
 	}
 }
 
@@ -472,17 +487,33 @@ func TestIndexesHaveThePermissionsOfAllTheirRows(t *testing.T) {
 	} {
 		people := peopleIn(owner, byEmail, byAge)
 		must(people.Put(ctx, personKey(n), somePerson(n)))
-		check(errors.Join(people.Drop(ctx, "age"), people.Build(ctx), second(people.Repair(ctx))))
+		for _, err := range []error{people.Drop(ctx, "age"), people.DropAll(ctx), owner.Admin().SuspendIndexes(ctx, "people")} {
+			wantError(t, "a change of the indexes by a writer", err, cache.ErrPermission)
+		}
+		operator := as(cache.Rule{Range: rows, Allow: readWrite}, cache.Rule{Allow: cache.MayOperate})
+		check(errors.Join(peopleIn(operator).Drop(ctx, "age"), people.Build(ctx), second(people.Repair(ctx))))
 		wantIndexError(t, drain(owner.RangeScan(ctx, stored)), cache.ErrPermission)
 	}
 	reader := peopleIn(as(cache.Rule{Range: rows, Allow: cache.MayRead}), byEmail, byAge)
 	wantAges(t, reader.Find(ctx, byAge, cache.Primary("Oslo")), 0, 1)
 	must(reader.Repair(ctx, cache.CheckOnly()))
-	wantIndexError(t, reader.Drop(ctx, "age"), cache.ErrPermission, "MayWrite", `"person/"`)
+	wantIndexError(t, reader.Drop(ctx, "age"), cache.ErrPermission, "MayOperate")
+	readingOperator := peopleIn(as(cache.Rule{Range: rows, Allow: cache.MayRead}, cache.Rule{Allow: cache.MayOperate}))
+	wantIndexError(t, readingOperator.Drop(ctx, "age"), cache.ErrPermission, "MayWrite", `"person/"`)
 
 	var keys []cache.Key
 	for item := range c.RangeScan(ctx, stored) {
 		keys = append(keys, item.Key)
+	}
+	writer := as(cache.Rule{Allow: readWrite})
+	for _, key := range keys {
+		for _, err := range []error{
+			second(writer.Delete(ctx, key)), writer.DeleteRange(ctx, cache.Primary(key.Primary)),
+			second(writer.MultiPut(ctx, []cache.Op{cache.PutOp(key, nil)})),
+			second(writer.MultiPut(ctx, []cache.Op{cache.DeleteRangeOp(cache.Primary(key.Primary))})),
+		} {
+			wantError(t, "a writer's change of "+key.String(), err, cache.ErrPermission)
+		}
 	}
 	for _, s := range []*cache.Session{
 		as(cache.Rule{Allow: readWrite}, cache.Rule{Range: vip, Deny: readWrite}),

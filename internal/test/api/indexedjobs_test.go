@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/test/cachetest"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
@@ -22,6 +23,11 @@ func openWithPeople(t *testing.T, rows int) *cache.Cache {
 		must(cache.NewTable(c, cache.JSON[person]()).Put(t.Context(), personKey(n), somePerson(n)))
 	}
 	return c
+}
+
+// openUnguarded returns a cache whose upgrade from 0.6.0 is not finalized, so that writes can bypass its tables.
+func openUnguarded(t *testing.T, limits cache.LimitOptions) *cache.Cache {
+	return cachetest.Open(t, cachetest.WithFormat(t, base.Format060, cache.Options{Dir: t.TempDir(), NodeID: "n", Shards: 4, Limits: limits}))
 }
 
 // stopAt returns a context that ends once a job has passed a number of rows and entries, and the option that ends it.
@@ -48,7 +54,15 @@ func wantIndexes(t *testing.T, c *cache.Cache, want string) {
 	t.Helper()
 	var got []string
 	for _, table := range must(c.Admin().Tables(t.Context())) {
-		got = append(got, fmt.Sprint(table.Name, table.Indexes, table.Error))
+		indexes := []string{}
+		for _, index := range table.Indexes {
+			state := string(index.State)
+			if index.Unverified {
+				state += " unverified"
+			}
+			indexes = append(indexes, fmt.Sprintf("{%s %t %s %d}", index.Name, index.Unique, state, index.BuiltRows))
+		}
+		got = append(got, fmt.Sprint(table.Name, indexes, table.Error))
 	}
 	if strings.Join(got, " ") != want {
 		t.Errorf("the tables are %q, want %q", got, want)
@@ -60,10 +74,11 @@ func TestIndexIsAddedAndDropped(t *testing.T) {
 	older, newer := peopleIn(c), peopleIn(c, byEmail, byAge)
 	lookup := func() error { return second(newer.Lookup(ctx, byEmail, somePerson(99).Email)) }
 	wantIndexError(t, lookup(), cache.ErrIndexNotReady, "call Build")
-	must(newer.Put(ctx, personKey(100), somePerson(100)))
-	must(older.Put(ctx, personKey(101), somePerson(101)))
-	wantIndexError(t, second(newer.Repair(ctx)), cache.ErrIndexNotReady, "call Build")
+	must(older.Put(ctx, personKey(100), somePerson(100)))
 	wantIndexes(t, c, "people[]")
+	must(newer.Put(ctx, personKey(101), somePerson(101)))
+	wantIndexError(t, second(newer.Repair(ctx)), cache.ErrIndexNotReady, "call Build")
+	wantIndexes(t, c, "people[{age false declared 0} {email true declared 0}]")
 
 	interrupted, stop := stopAt(t, 50)
 	if err := newer.Build(interrupted, stop); !errors.Is(err, context.Canceled) {
@@ -143,9 +158,9 @@ func TestDropResumes(t *testing.T) {
 }
 
 func TestRepairFixesWhatBypassedTheTable(t *testing.T) {
-	ctx, c := t.Context(), openWithPeople(t, 30)
+	ctx, c := t.Context(), openUnguarded(t, cache.LimitOptions{})
 	people, plain := peopleIn(c, byEmail, byAge), cache.NewTable(c, cache.JSON[person]())
-	check(people.Build(ctx))
+	putPeople(c, people, 0, 30)
 	must(plain.Put(ctx, personKey(1), somePerson(100)))
 	must(c.Touch(ctx, personKey(2), cache.TTL(time.Hour)))
 	must(c.Delete(ctx, personKey(3)))
@@ -213,7 +228,7 @@ func TestRowsWithManyEntries(t *testing.T) {
 	if report := must(people.Repair(ctx)); report.Removed != 7 {
 		t.Errorf("%+v", report)
 	}
-	check(people.Drop(ctx, "other"))
+	check(errors.Join(people.Drop(ctx, "other"), c.Admin().SuspendIndexes(ctx, "people")))
 	must(cache.NewTable(c, cache.JSON[person]()).Put(ctx, personKey(2), person{Tags: strings.Split("abcdefghijk", "")}))
 	wantIndexError(t, people.Build(ctx), cache.ErrTooLarge, "person/00000002")
 }
@@ -260,4 +275,70 @@ func TestIndexesAreInBackups(t *testing.T) {
 	opts := cache.Options{Dir: t.TempDir() + "/restored"}
 	check(cache.Restore(ctx, backup, opts))
 	must(peopleIn(cachetest.Open(t, opts), byEmail).Lookup(ctx, byEmail, somePerson(2).Email))
+}
+
+// Writers append two rows for each key that a job handles: at the end of the table, or in the middle.
+func TestJobsEndBesideAscendingInserts(t *testing.T) {
+	const rows, last = 60, 1_000_000
+	repair := func(people *cache.IndexedTable[person], ctx context.Context, opts ...cache.IndexOption) error {
+		return second(people.Repair(ctx, opts...))
+	}
+	for place, first := range map[string]int{"at the end": last + 1, "in the middle": rows} {
+		for name, job := range map[string]func(*cache.IndexedTable[person], context.Context, ...cache.IndexOption) error{
+			"Build": (*cache.IndexedTable[person]).Build, "Repair": repair,
+		} {
+			c := openWithPeople(t, rows)
+			must(cache.NewTable(c, cache.JSON[person]()).Put(t.Context(), personKey(last), somePerson(last)))
+			people, inserted := peopleIn(c, byAge), 0
+			if name == "Repair" {
+				check(people.Build(t.Context(), cache.Pace(1)))
+			}
+			ctx, giveUp := context.WithCancel(t.Context())
+			err := job(people, ctx, cache.Pace(1), cache.OnIndexProgress(func(p cache.IndexProgress) {
+				for ; inserted < 2*int(p.Rows+p.Entries); inserted++ {
+					must(people.Put(t.Context(), personKey(first+inserted), somePerson(first+inserted)))
+				}
+				if inserted > 100*rows {
+					giveUp()
+				}
+			}))
+			giveUp()
+			if err != nil {
+				t.Fatalf("%s has not ended after %d inserts %s: %v", name, inserted, place, err)
+			}
+			if found := len(agesOf(people.Find(t.Context(), byAge, cache.Primary("Oslo")))); found != rows+1+inserted {
+				t.Errorf("after %s and inserts %s, the index has %d of %d rows", name, place, found, rows+1+inserted)
+			}
+		}
+	}
+}
+
+func TestIndexFunctionThatPanics(t *testing.T) {
+	const secret = "p3@example.com"
+	ctx, c := t.Context(), openWithPeople(t, 5)
+	fragile := cache.UniqueIndex[person]{Name: "fragile", Values: func(p person) []string {
+		if p.Email == secret {
+			panic(p.Email)
+		}
+		return []string{p.Email[:2]}
+	}}
+	people := peopleIn(c, fragile)
+	err := people.Build(ctx)
+	wantIndexError(t, err, cache.ErrDecode, "person/00000003", `"fragile" panicked at`, "indexedjobs_test.go")
+	if strings.Contains(err.Error(), secret) {
+		t.Errorf("%q shows a field of the row", err)
+	}
+	if report, _ := people.Repair(ctx); report.Unindexed != 1 {
+		t.Errorf("the repair reports %+v", report)
+	}
+	must(people.Delete(ctx, personKey(3)))
+	check(people.Build(ctx))
+	wantIndexError(t, second(people.Put(ctx, personKey(1), person{})), cache.ErrInvalid, "slice bounds out of range")
+
+	// Another program stores a row on which the function of this one panics.
+	robust := cache.UniqueIndex[person]{Name: "fragile", Values: func(p person) []string { return []string{p.Email[:2]} }}
+	must(peopleIn(c, robust).Put(ctx, personKey(3), somePerson(3)))
+	wantIndexError(t, second(people.Lookup(ctx, fragile, "p3")), cache.ErrDecode, "person/00000003")
+	wantIndexError(t, second(people.Put(ctx, personKey(8), person{Email: "p3"})), cache.ErrDecode, "person/00000003")
+	must(people.Put(ctx, personKey(3), person{Email: "p3"}))
 }

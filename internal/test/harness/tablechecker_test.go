@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -239,7 +240,7 @@ func (k *tableChecker) comparePages(ctx context.Context, rng *rand.Rand, p *tick
 		}
 		return nil
 	})
-	rebuilt := q.index.Name == "tag" && errors.Is(err, cache.ErrInvalid)
+	rebuilt := errors.Is(err, cache.ErrInvalid) && strings.Contains(err.Error(), "rebuilt")
 	if rebuilt || errors.Is(err, cache.ErrIndexNotReady) {
 		return nil
 	}
@@ -298,7 +299,7 @@ func (k *tableChecker) compareLookups(ctx context.Context, rng *rand.Rand, p *ti
 // checkIdle builds all indexes of a table that nobody uses, and requires that a repair leaves exactly the model's entries.
 func (k *tableChecker) checkIdle(ctx context.Context, rng *rand.Rand, c *cache.Cache) error {
 	p := k.programsOn(c)
-	for _, index := range []string{"email", "tag"} {
+	for _, index := range []string{"ref", "due", "email", "tag"} {
 		if err := k.finishDrop(ctx, p, index); err != nil {
 			return err
 		}
@@ -328,7 +329,7 @@ func (k *tableChecker) checkIdle(ctx context.Context, rng *rand.Rand, c *cache.C
 	return err
 }
 
-// finishDrop completes the drop of an index, if that was interrupted.
+// finishDrop completes the drop or the suspension of an index, if that was interrupted.
 func (k *tableChecker) finishDrop(ctx context.Context, p *ticketPrograms, name string) error {
 	tables, err := p.cache.Admin().Tables(ctx)
 	for _, table := range tables {

@@ -15,7 +15,9 @@ func (k *tableChecker) write(ctx context.Context, rng *rand.Rand, c *cache.Cache
 	switch n := rng.IntN(100); {
 	case n < 6:
 		return k.bypass(ctx, rng, c)
-	case n < 25:
+	case n < 16:
+		return k.writeRaw(ctx, rng, p)
+	case n < 33:
 		return k.writePredicted(ctx, rng, p)
 	}
 	table, serial := oneOf(rng, p.old, p.new, p.new), k.serials.Add(1)
@@ -27,7 +29,9 @@ func (k *tableChecker) write(ctx context.Context, rng *rand.Rand, c *cache.Cache
 		k.violation("the new program was refused: %v", err)
 	case errors.Is(err, cache.ErrSchemaMismatch):
 		k.saw("old program refused")
-	case errors.Is(err, cache.ErrDuplicate), errors.Is(err, cache.ErrVersionMismatch):
+	case errors.Is(err, cache.ErrIndexNotReady):
+		k.saw("new value refused")
+	case errors.Is(err, cache.ErrDuplicate), errors.Is(err, cache.ErrVersionMismatch), errors.Is(err, cache.ErrNotFound):
 	default:
 		return err
 	}
@@ -42,13 +46,15 @@ func someExpiry(rng *rand.Rand) []cache.WriteOption {
 	return oneOf(rng, nil, nil, nil, []cache.WriteOption{ttl}, []cache.WriteOption{cache.KeepTTL()}, []cache.WriteOption{cache.KeepTTL(), ttl})
 }
 
-// changeRow puts, updates or deletes a row.
+// changeRow puts, updates, touches or deletes a row.
 func changeRow(ctx context.Context, rng *rand.Rand, table *cache.IndexedTable[ticket], serial int64) (err error) {
 	key := someTicketKey(rng)
 	switch n := rng.IntN(10); {
 	case n == 0:
 		_, err = table.Delete(ctx, key)
-	case n < 5:
+	case n == 1:
+		_, err = table.Touch(ctx, key, oneOf(rng, nil, []cache.WriteOption{cache.TTL(upTo(rng, 10*time.Second))})...)
+	case n < 6:
 		row := ticket{Serial: serial}
 		changeTicket(rng, &row)
 		extra := oneOf(rng, nil, nil, []cache.WriteOption{cache.IfAbsent()}, []cache.WriteOption{cache.WithRequestID(cache.NewRequestID())})
@@ -106,13 +112,14 @@ func (k *tableChecker) putPredicted(f *findings, rng *rand.Rand, tx *cache.Tx, t
 	if err != nil {
 		return err
 	}
-	mustRefuse, mayRefuse := false, false
+	mustRefuse, mayRefuse, allReady := false, false, true
 	for _, index := range uniqueTicketIndexes() {
 		_, err := table.Lookup(tx.Context(), index, "")
 		ready := errors.Is(err, cache.ErrNotFound)
 		if !ready && !errors.Is(err, cache.ErrIndexNotReady) {
 			return err
 		}
+		allReady = allReady && ready
 		if rows.collides(index, key, row) {
 			mayRefuse = true
 			mustRefuse = mustRefuse || ready
@@ -125,6 +132,10 @@ func (k *tableChecker) putPredicted(f *findings, rng *rand.Rand, tx *cache.Tx, t
 	case duplicate:
 		k.note(f, "duplicate refused")
 		k.refused.Store(row.Serial, true)
+	case errors.Is(err, cache.ErrIndexNotReady) && allReady:
+		k.suspect(f, "a put is refused although all unique indexes are ready: %v", err)
+	case errors.Is(err, cache.ErrIndexNotReady):
+		k.refused.Store(row.Serial, true)
 	case err != nil:
 		return err
 	case mustRefuse:
@@ -133,10 +144,10 @@ func (k *tableChecker) putPredicted(f *findings, rng *rand.Rand, tx *cache.Tx, t
 	return nil
 }
 
-// deploy is one action of the only client that builds, repairs and drops indexes. It often gives up early.
+// deploy is one action of the only client that builds, repairs, suspends and drops indexes. It often gives up early.
 func (k *tableChecker) deploy(ctx context.Context, rng *rand.Rand, c *cache.Cache) error {
 	p := k.programsOn(c)
-	switch rng.IntN(4) {
+	switch rng.IntN(6) {
 	case 0:
 		return k.drop(ctx, p, oneOf(rng, "email", "tag"))
 	case 1:
@@ -144,8 +155,10 @@ func (k *tableChecker) deploy(ctx context.Context, rng *rand.Rand, c *cache.Cach
 			return err
 		}
 		return k.drop(ctx, p, "tag")
-	case 2:
+	case 2, 3:
 		return k.buildAndRepair(ctx, p)
+	case 4:
+		return k.importRows(ctx, rng, p)
 	}
 	short, cancel := context.WithCancel(ctx)
 	defer cancel()

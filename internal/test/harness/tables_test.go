@@ -182,7 +182,7 @@ func (r *tableRun) awaitSituations() {
 	missing := func() []string {
 		return r.unseen("found by ref", "found by email", "found by due", "found by tag", "several pages", "index not ready",
 			"duplicate refused", "old program wrote", "old program refused", "build interrupted", "build stopped at a duplicate",
-			"index dropped", "stale entries removed", "rows evicted")
+			"index dropped", "stale entries removed", "rows evicted", "raw write refused", "rows imported", "new value refused")
 	}
 	for deadline := time.Now().Add(10 * time.Minute); len(missing()) > 0; time.Sleep(time.Second) {
 		if time.Now().After(deadline) {
@@ -226,7 +226,8 @@ func checkTables(t *testing.T, faults int, topologies ...tableTopology) {
 	}
 }
 
-// TestIndexedTables compares lookups with the model of a table, beside writes, expiry, eviction, range deletions, builds and drops.
+// TestIndexedTables compares lookups with the model of a table, beside writes through the table and past it, expiry, eviction,
+// range deletions, imports, builds and drops.
 func TestIndexedTables(t *testing.T) {
 	testkit.CITier(t)
 	checkTables(t, 2, tableTopologies()[:2]...)
@@ -294,7 +295,7 @@ func (r *tableRun) awaitBuild(standby *Cluster) {
 	}
 }
 
-// TestBrokenIndexRulesAreFound removes each of the three rules of package indexes. The violation must come from a comparison
+// TestBrokenIndexRulesAreFound removes each of the four rules of package indexes. The violation must come from a comparison
 // with the model.
 func TestBrokenIndexRulesAreFound(t *testing.T) {
 	testkit.CITier(t)
@@ -302,12 +303,13 @@ func TestBrokenIndexRulesAreFound(t *testing.T) {
 		"entries are trusted":       func(*cache.Cache) indexes.Faults { return indexes.Faults{TrustEntries: true} },
 		"entries are written apart": entriesWrittenApart,
 		"the record is cached":      func(*cache.Cache) indexes.Faults { return indexes.Faults{CacheRecord: true} },
+		"rows are not guarded":      func(*cache.Cache) indexes.Faults { return indexes.Faults{SkipGuard: true} },
 	} {
 		t.Run(name, testkit.Bubble(func(t *testing.T) {
 			r := newTableRun(t)
 			var found atomic.Pointer[string]
 			r.violation = func(format string, args ...any) {
-				if !strings.HasPrefix(format, "a repair") {
+				if !strings.HasPrefix(format, "a repair") && !strings.HasPrefix(format, "the new program") {
 					found.CompareAndSwap(nil, new(fmt.Sprintf(format, args...)))
 				}
 			}

@@ -18,7 +18,7 @@ type section struct {
 
 func campaignSections() []section {
 	return []section{
-		{"Consistency", consistencyCampaigns()},
+		{"Consistency", append(consistencyCampaigns(), workloadCampaigns()...)},
 		{"Storage", storageCampaigns()},
 		{"Cluster management", append(managementCampaigns(), loadCampaigns()...)},
 	}
@@ -74,14 +74,20 @@ func consistencyCampaigns() []campaign {
 		rows:     []row{{pkg: "internal/test/metamorphic", pattern: "^Test", flags: "-steps 50000"}},
 	}, {
 		name:     "indexes",
-		workload: "Old and new programs write an indexed table during builds, drops, expiry, eviction, range deletions, crashes and promotions of a standby",
+		workload: "Old and new programs and raw writes meet an indexed table during builds, drops, suspensions, expiry, eviction, range deletions, crashes, promotions, restores and recoveries",
 		checks:   "Lookups match a model of the table, and no unique value has two rows",
 		rows: []row{
 			{name: "faults", pkg: harness, pattern: tests("IndexedTablesUnderFaults"), skip: tests("IndexedTablesUnderFaults") + "/without", flags: "-tablefaults 150"},
 			{name: "faults-without-replicas", pkg: harness, pattern: tests("IndexedTablesUnderFaults") + "/without", flags: "-tablefaults 150"},
 			{name: "promotions", pkg: harness, pattern: tests("IndexedTablesAcrossPromotions")},
+			{name: "restores", pkg: harness, pattern: tests("IndexedTablesAcrossRestores")},
+			{name: "interfaces", pkg: server, pattern: tests("TablesAreGuardedThroughEveryInterface"), flags: "-tablerows 100000"},
 		},
-	}, {
+	}}
+}
+
+func workloadCampaigns() []campaign {
+	return []campaign{{
 		name:     "redis",
 		workload: "24 connections send all six types, blocking pops and reads, transactions, `WATCH`, scripts, messages and pipelines, with the audit log and `kill -9`. Others hold a `WATCH` of up to 3,000 keys",
 		checks:   "Linearizability against a model of Redis, intact values, and the order of messages",

@@ -230,7 +230,7 @@ func txnBytes(txn *logentry.Txn) int64 {
 			n += cmd.Reads[j].Key.Bytes()
 		}
 		n += perWrite*(len(cmd.Reads)+len(cmd.Ranges)+len(cmd.Sweep.Expired)) + 8*len(cmd.Step.Outcome.Versions) + 16*len(cmd.DropRecords)
-		n += len(cmd.Policy) + cmd.Site.Bytes()
+		n += len(cmd.Policy) + cmd.Site.Bytes() + cmd.Guards.Bytes()
 	}
 	return int64(n)
 }

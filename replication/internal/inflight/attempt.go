@@ -148,7 +148,9 @@ func (a *attempt) ask(ctx context.Context) error {
 // also judge a condition by a value that an acknowledged transaction has replaced.
 func (a *attempt) checkAnchor(ctx context.Context) error {
 	anchor := &a.txn.Parts[a.txn.Anchor]
-	reads := len(anchor.Command.Reads)+len(anchor.Command.Ranges) > 0
+	// After the refusal of a guard nothing is recorded, so only this check finds the result of an earlier attempt at the request.
+	findsRequest := a.txn.PartWith(logentry.StatusGuarded) != nil && !a.txn.Request.IsZero()
+	reads := len(anchor.Command.Reads)+len(anchor.Command.Ranges) > 0 || findsRequest
 	if !reads && a.plan == nil && !slices.ContainsFunc(anchor.Command.Writes, mayFail) {
 		return nil
 	}
@@ -208,6 +210,10 @@ func (a *attempt) known(applied bool) (res logentry.Result) {
 func (a *attempt) conclude(ctx context.Context) error {
 	res := &a.txn.Result
 	res.Reset()
+	if a.txn.RefuseByGuard() {
+		a.abort(ctx)
+		return nil
+	}
 	for i := range a.txn.Parts {
 		switch status := a.txn.Parts[i].Result.Status; status {
 		case logentry.StatusLocked, logentry.StatusExpired: // then another participant has reported a conflict

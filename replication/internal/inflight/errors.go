@@ -43,6 +43,10 @@ func Refusal(res *logentry.Result, at func(int) *base.Write) error {
 		}
 		i := res.Failed[0]
 		return NotApplied(res.Refusal(at(i), i))
+	case logentry.StatusGuarded:
+		refusal := NotApplied(base.GuardedError(res.Table))
+		refusal.Key = at(res.Failed[0]).Key
+		return refusal
 	case logentry.StatusReused:
 		return NotApplied(base.ErrRequestReused)
 	default:

@@ -88,7 +88,8 @@ type plan struct {
 // eligible reports whether a transaction may use a plan.
 func eligible(txn *logentry.Txn) bool {
 	first := &txn.Parts[0].Command
-	return txn.Unclaim == nil && first.Site == nil && (first.Concurrent || txn.Adds()) && txn.Writes() <= logentry.MaxHotWrites
+	changesShards := first.Site != nil || first.Guards != nil
+	return txn.Unclaim == nil && !changesShards && (first.Concurrent || txn.Adds()) && txn.Writes() <= logentry.MaxHotWrites
 }
 
 // heats reports whether a write of a part counts toward making its key hot.

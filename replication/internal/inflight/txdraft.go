@@ -59,6 +59,14 @@ func (d *TxDraft) Scan(shard base.ShardID, r logentry.RangeRead) {
 	p.Command.Ranges = append(p.Command.Ranges, r)
 }
 
+// ChangeGuards adds a change of table guards to each of the shards.
+func (d *TxDraft) ChangeGuards(shards []base.ShardID, changes []base.TableGuard) {
+	section := &logentry.Guards{Changes: changes}
+	for _, shard := range shards {
+		d.part(shard).Command.Guards = section
+	}
+}
+
 // Remember has a shard store the result of the request, even if the transaction writes nothing there. For asked see
 // base.TxOptions.
 func (d *TxDraft) Remember(shard base.ShardID, asked []base.Write) {

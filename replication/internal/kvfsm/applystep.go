@@ -228,6 +228,7 @@ func (m *Machine) resolve(b *storage.Batch, t *txnLocks, commit *logentry.Comman
 		m.watermark.lag(at, m.tick(0))
 	}
 	res.Version = at
+	m.applyGuards(b, t.cmd)
 	if err := m.applySite(b, t.cmd); err != nil {
 		return err
 	}
@@ -243,6 +244,7 @@ func (m *Machine) resolve(b *storage.Batch, t *txnLocks, commit *logentry.Comman
 			}
 			if head.Version != 0 {
 				m.remove(b, w.Key, head.Version, m.Clock())
+				m.noteDeletion(w)
 				m.note(b, storage.Change{Kind: base.EventDelete, Version: at, Key: w.Key})
 			} else if t.cmd.Transient {
 				m.notePutKey(b, w.Key, at)

@@ -87,6 +87,7 @@ func (m *Machine) removeRange(b *storage.Batch, cmd *logentry.Command, r base.Ra
 		res.Versions = append(res.Versions, res.Version)
 	}
 	b.DeleteRange(m.shard, r)
+	m.noteRangeDeletion(r)
 	m.removed.Store(uint64(res.Version))
 	if primary, single := r.SinglePrimary(); single {
 		m.watermark.remove(base.K(primary, ""), res.Version)
@@ -108,7 +109,11 @@ func (l *lockTable) blocksRange(r base.Range) (by logentry.Owner, blocked bool) 
 
 // touches reports whether the transaction reads or writes keys of a range.
 func (t *txnLocks) touches(r base.Range) bool {
+	for locked := range t.cmd.LockedRanges() {
+		if r.Overlaps(locked) {
+			return true
+		}
+	}
 	return slices.ContainsFunc(t.cmd.Writes, func(w base.Write) bool { return r.Contains(w.Key) }) ||
-		slices.ContainsFunc(t.cmd.Reads, func(read logentry.Read) bool { return r.Contains(read.Key) }) ||
-		slices.ContainsFunc(t.cmd.Ranges, func(read logentry.RangeRead) bool { return r.Overlaps(read.Range) })
+		slices.ContainsFunc(t.cmd.Reads, func(read logentry.Read) bool { return r.Contains(read.Key) })
 }

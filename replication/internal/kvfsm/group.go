@@ -357,6 +357,10 @@ func ApplyParts(b *storage.Batch, machine func(base.ShardID) *Machine, txn *loge
 		}
 		res.Status = max(res.Status, part.Result.Status)
 	}
+	if res.Status == logentry.StatusGuarded {
+		txn.RefuseByGuard()
+		return nil
+	}
 	if res.Status == logentry.StatusApplied {
 		res.Version = version
 		for i := range txn.Parts {
@@ -371,7 +375,7 @@ func ApplyParts(b *storage.Batch, machine func(base.ShardID) *Machine, txn *loge
 		}
 	}
 	txn.Merge()
-	if !txn.Request.IsZero() && res.Status != logentry.StatusConflict {
+	if !txn.Request.IsZero() && decidesRequest(res.Status) {
 		return anchor.Remember(b, txn.Request, txn.Digest, version, res)
 	}
 	return nil

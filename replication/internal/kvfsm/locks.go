@@ -137,7 +137,7 @@ type lockTable struct {
 	byTxn    map[base.RequestID]*txnLocks
 	writers  map[base.Key]*txnLocks
 	readers  map[base.Key][]*txnLocks
-	ranges   []*txnLocks              // those that have read ranges
+	ranges   []*txnLocks              // those that lock ranges
 	sharers  map[base.Key][]*txnLocks // those of one key have the same anchor
 	requests map[base.RequestID]*txnLocks
 
@@ -209,7 +209,7 @@ func (l *lockTable) add(cmd *logentry.Command) {
 	for key := range readLocks(cmd) {
 		l.readers[key] = append(l.readers[key], t)
 	}
-	if len(cmd.Ranges) > 0 {
+	if cmd.LocksRanges() {
 		l.ranges = append(l.ranges, t)
 	}
 	l.staged = append(l.staged, lockChange{t, true})
@@ -320,6 +320,7 @@ func (l *lockTable) blocks(cmd *logentry.Command) (by logentry.Owner, blocked bo
 		}
 	}
 	found(l.siteLock(cmd))
+	found(l.guardLock(cmd))
 	foundAll := func(list []*txnLocks) {
 		for _, t := range list {
 			found(t)
@@ -349,14 +350,14 @@ func (l *lockTable) blocks(cmd *logentry.Command) (by logentry.Owner, blocked bo
 		}
 		foundAll(l.sharers[key])
 	}
-	for i := range cmd.Ranges {
+	for r := range cmd.LockedRanges() {
 		for key, sharers := range l.sharers {
-			if cmd.Ranges[i].Range.Contains(key) {
+			if r.Contains(key) {
 				foundAll(sharers)
 			}
 		}
 		for key, t := range l.writers {
-			if cmd.Ranges[i].Range.Contains(key) && (locks || !t.isClaim()) {
+			if r.Contains(key) && (locks || !t.isClaim()) {
 				found(t)
 			}
 		}
@@ -374,10 +375,10 @@ func (l *lockTable) reads(key base.Key) bool {
 	return len(l.readers[key]) > 0 || slices.ContainsFunc(l.ranges, func(t *txnLocks) bool { return t.readRange(key) })
 }
 
-// readRange reports whether the key is in a range that the transaction has read.
+// readRange reports whether the key is in a range that the transaction has locked.
 func (t *txnLocks) readRange(key base.Key) bool {
-	for i := range t.cmd.Ranges {
-		if t.cmd.Ranges[i].Range.Contains(key) {
+	for r := range t.cmd.LockedRanges() {
+		if r.Contains(key) {
 			return true
 		}
 	}

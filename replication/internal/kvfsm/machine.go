@@ -21,6 +21,9 @@ type Machine struct {
 	history  history
 	site     atomic.Pointer[Site]
 
+	guards      atomic.Pointer[guardSet]
+	removedRows removedRows
+
 	removed   atomic.Uint64 // clock after the newest removal of a key
 	watermark watermark
 }
@@ -41,6 +44,9 @@ func (m *Machine) load() error {
 		return err
 	}
 	m.site.Store(site)
+	if err := m.LoadGuards(); err != nil {
+		return err
+	}
 	if err := m.history.load(space, m.Clock()); err != nil {
 		return err
 	}
@@ -101,10 +107,16 @@ func (m *Machine) Apply(b *storage.Batch, cmd *logentry.Command, res *logentry.R
 			return err
 		}
 	}
-	if !cmd.Request.IsZero() && res.Status != logentry.StatusConflict {
+	if !cmd.Request.IsZero() && decidesRequest(res.Status) {
 		return m.Remember(b, cmd.Request, cmd.Digest, version, res)
 	}
 	return nil
+}
+
+// decidesRequest reports whether a status of Check is remembered for a request ID. The others say nothing about the request, whose
+// retry may succeed.
+func decidesRequest(status logentry.Status) bool {
+	return status == logentry.StatusApplied || status == logentry.StatusMismatch
 }
 
 // Check decides whether the command may be applied and sets res.Status. It
@@ -113,6 +125,9 @@ func (m *Machine) Check(b *storage.Batch, cmd *logentry.Command, res *logentry.R
 	m.applied.Add(1)
 	if changed, err := m.checkReads(b, cmd, res); err != nil || changed {
 		return err
+	}
+	if m.refusedByGuard(cmd, res) {
+		return nil
 	}
 	return m.checkConditions(b, cmd, res)
 }
@@ -209,6 +224,7 @@ func (m *Machine) Write(b *storage.Batch, cmd *logentry.Command, version base.Ve
 // write is Write for a version that is the clock already.
 func (m *Machine) write(b *storage.Batch, cmd *logentry.Command, version base.Version, res *logentry.Result) error {
 	res.Version = version
+	m.applyGuards(b, cmd)
 	if err := m.applySite(b, cmd); err != nil {
 		return err
 	}
@@ -230,6 +246,7 @@ func (m *Machine) write(b *storage.Batch, cmd *logentry.Command, version base.Ve
 		case base.WriteDelete:
 			if res.Versions[i] != 0 {
 				m.remove(b, w.Key, res.Versions[i], version)
+				m.noteDeletion(w)
 				m.note(b, storage.Change{Kind: base.EventDelete, Version: version, Key: w.Key})
 			} else if cmd.Transient {
 				m.notePutKey(b, w.Key, version)
@@ -291,6 +308,7 @@ func (m *Machine) sweep(b *storage.Batch, cmd *logentry.Command, version base.Ve
 		}
 		if e.At == 0 && head.Version == e.Version { // an eviction
 			e.At = head.ExpiresAt
+			m.noteEviction(e.Key)
 		}
 		if head.ExpiresAt == e.At && head.Version != e.Version {
 			continue // a write has kept the expiry, so the entry is that of its record now; the next sweep finds it

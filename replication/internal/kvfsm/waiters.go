@@ -107,7 +107,7 @@ func (w waiter) hinderedBy(cmd *logentry.Command) bool {
 // waits notes the locked keys that a command waits for. oldest is the oldest transaction in its way, on whatever shard. If that is
 // overdue and cannot be ended, the command would hold others up in vain.
 func (m *Machine) waits(cmd *logentry.Command, size int, oldest *txnLocks) {
-	large := cmd.Step.Kind == logentry.StepLockReads || len(cmd.Ranges) > 0 || max(size, len(cmd.Writes)) >= manyWrites
+	large := cmd.Step.Kind == logentry.StepLockReads || cmd.LocksRanges() || max(size, len(cmd.Writes)) >= manyWrites
 	holdsUpOtherKeys := large || size > 1
 	stuck := holdsUpOtherKeys && oldest.stuckAt(cmd.Stamp)
 	if stuck || cmd.Stamp > oldest.Deadline {

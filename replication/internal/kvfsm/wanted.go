@@ -54,10 +54,12 @@ func wants(shard base.ShardID, cmd *logentry.Command, size int) iter.Seq[wanted]
 				return
 			}
 		}
-		waitsForRanges := locksReads || cmd.Step.Deadline == 0
-		for i := 0; waitsForRanges && i < len(cmd.Ranges); i++ {
-			if !yield(want(cmd.Ranges[i].Range, toRead)) {
-				return
+		waitsForRanges := locksReads || cmd.Step.Deadline == 0 || cmd.Guards != nil
+		if waitsForRanges {
+			for r := range cmd.LockedRanges() {
+				if !yield(want(r, toRead)) {
+					return
+				}
 			}
 		}
 		if cmd.Step.Kind.DeletesRange() {

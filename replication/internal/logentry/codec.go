@@ -23,6 +23,8 @@ const (
 	// markVersion is that of a command that serves a base.WriteMark. Its flags also tell whether it is Concurrent. Nodes use it from
 	// cluster format 7 on.
 	markVersion = 6
+	// guardVersion is version 6 for a command with Guards, or with a write that is Indexed. Nodes use it from cluster format 9 on.
+	guardVersion = 7
 )
 
 // Limits of a decoded command. They are wider than what a node accepts from
@@ -62,7 +64,7 @@ func (c *Command) check() (bytes int, err error) {
 	}
 	const perItem = 40 // at most, beside keys and values
 	bytes = perItem * (len(c.Reads) + 2*len(c.Ranges) + len(c.Writes) + len(c.Sweep.Expired) + len(c.DropRecords))
-	bytes += 8*len(c.Step.Outcome.Versions) + len(c.Policy) + c.Site.Bytes()
+	bytes += 8*len(c.Step.Outcome.Versions) + len(c.Policy) + c.Site.Bytes() + c.Guards.Bytes()
 	long := func(k base.Key) bool {
 		bytes += k.Bytes()
 		return len(k.Primary) > maxBound || len(k.Secondary) > maxBound
@@ -120,7 +122,7 @@ const (
 //	[claim 16 bytes, in version 3 or with its flag]
 //	[request 16 bytes | digest u64]
 //	[count, reads: key, version u64, [content 32 bytes, see ReadsContent]]
-//	[count, ranges: start key, end key, digest u64, [since u64, in version 6]]
+//	[count, ranges: start key, end key, digest u64, [since u64, since version 6]]
 //	[count, expired: key, at u64, version u64 | requestsTo uvarint | historyTo u64, since version 2]
 //	[step, see appendStep]
 //	[count, positions uvarint]
@@ -130,6 +132,7 @@ const (
 //	count, writes
 //	[shared adds, in version 4 or with their flag, see appendShared]
 //	[site, with its flag, see appendSite]
+//	[guards, with their flag, see appendGuards]
 //
 // A key is two length-prefixed strings; counts and lengths are uvarints.
 func (c *Command) Append(buf []byte) []byte {
@@ -178,7 +181,7 @@ func (c *Command) Append(buf []byte) []byte {
 	if c.Hot {
 		buf = appendShared(buf, c.Shared)
 	}
-	return c.appendSite(buf)
+	return c.appendGuards(c.appendSite(buf))
 }
 
 // sections returns the bits of the sections that c has.
@@ -224,8 +227,8 @@ func DecodeCommand(buf []byte) (*Command, error) {
 
 func (c *Command) decode(r *wire.Reader, writes *slab[base.Write]) error {
 	version := r.Byte()
-	if r.Err() == nil && (version < commandVersion || version > markVersion) {
-		return fmt.Errorf("%w: command of version %d, supported up to %d", base.ErrCorrupt, version, markVersion)
+	if r.Err() == nil && (version < commandVersion || version > guardVersion) {
+		return fmt.Errorf("%w: command of version %d, supported up to %d", base.ErrCorrupt, version, guardVersion)
 	}
 	sections := r.Byte()
 	if sections&^knownSections != 0 {
@@ -299,6 +302,7 @@ func (c *Command) finishDecoding(r *wire.Reader, version, sections byte) error {
 		c.checkHot(r)
 	}
 	c.readSite(r)
+	c.readGuards(r)
 	if n := len(c.Positions); n != c.positions() {
 		r.Fail("%d positions of %d writes", n, len(c.Writes))
 	}
@@ -348,6 +352,9 @@ func (c *Command) IsNew() bool { return c.version() != commandVersion }
 
 // version returns the version of the binary form: the least that has bytes for all of the command.
 func (c *Command) version() byte {
+	if c.usesGuards() {
+		return guardVersion
+	}
 	if c.usesMarks() {
 		return markVersion
 	}

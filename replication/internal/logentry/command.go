@@ -59,6 +59,8 @@ type Command struct {
 	Transient bool
 	// Site is nil unless the command replays changes on a standby, or changes the role of the site.
 	Site *Site
+	// Guards is nil unless the command changes the table guards of its shard.
+	Guards *Guards
 	// After is the least clock that the command meets. It is in no log: a recovery sets it for the clock that the cluster had.
 	After base.Version
 	// KeepRecords has StepDropRecords do everything but delete the records. It is in no log: a recovery needs them later.

@@ -184,7 +184,7 @@ func TestDecodeHostileCounts(t *testing.T) {
 			t.Errorf("%x: %v", tail, err)
 		}
 	}
-	if _, err := DecodeCommand([]byte{7}); err == nil || !strings.Contains(err.Error(), "version 7") {
+	if _, err := DecodeCommand([]byte{8}); err == nil || !strings.Contains(err.Error(), "version 8") {
 		t.Errorf("another version: %v", err)
 	}
 }

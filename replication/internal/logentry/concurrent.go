@@ -23,18 +23,19 @@ func IsPlainAdd(w *base.Write) bool {
 	return w.Kind == base.WriteAdd && w.Cond.Kind == base.CondNone && w.TTL == 0 && w.ExpiresAt == 0
 }
 
-// The flags of a command of version 5 or 6.
+// The flags of a command from version 5 on.
 const (
 	flagHot = 1 << iota
 	flagClaim
 	flagProbe
-	flagConcurrent // in version 6
+	flagConcurrent // from version 6 on
 	flagSite
 	flagTransient
+	flagGuards
 )
 
 func (c *Command) flags(version byte) byte {
-	return bitsOf(c.Hot, !c.Claim.IsZero(), c.Probe, c.Concurrent && version == markVersion, c.Site != nil, c.Transient)
+	return bitsOf(c.Hot, !c.Claim.IsZero(), c.Probe, c.Concurrent && version >= markVersion, c.Site != nil, c.Transient, c.Guards != nil)
 }
 
 // appendVariant appends the flags and the claim, if the version has them.
@@ -60,6 +61,9 @@ func (c *Command) readVariant(r *wire.Reader, version byte) {
 	c.Probe = flags&flagProbe != 0
 	if flags&flagSite != 0 {
 		c.Site = new(Site)
+	}
+	if flags&flagGuards != 0 {
+		c.Guards = new(Guards)
 	}
 	if flags&flagClaim != 0 {
 		r.Fixed(c.Claim[:])

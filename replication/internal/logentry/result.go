@@ -22,8 +22,9 @@ const (
 	StatusPending                 // the transaction may still be applied
 	StatusRegrouped               // the group no longer has the shard; nothing was applied
 	StatusFenced                  // the site is not the primary; nothing was applied
+	StatusGuarded                 // a write would bypass the indexes of Table; nothing was applied, and it is never remembered
 
-	lastStatus = StatusFenced
+	lastStatus = StatusGuarded
 )
 
 // Result is what became of a command. A replayed result is that of the first
@@ -37,7 +38,7 @@ type Result struct {
 	// removed version of a delete, the version that a check found. With
 	// StatusMismatch it has what each conditional write found.
 	Versions []base.Version
-	// Failed lists, with StatusMismatch, the writes whose condition failed.
+	// Failed lists, with StatusMismatch, the writes whose condition failed. With StatusGuarded it has one write that was refused.
 	Failed []int
 	// Owner is, with StatusLocked, a transaction that holds a key of the part with the number Part.
 	Owner Owner
@@ -49,6 +50,8 @@ type Result struct {
 	Until base.Version
 	// Resume is, if not zero, the start of the range that an applied StepClear has left for another command.
 	Resume base.Key
+	// Table is, with StatusGuarded, the name of the table.
+	Table string
 }
 
 // NoExpiry, as Step.Outcome.Until of a prepare or a decision, makes it a command of version 2: the result of the prepare has Until, and
@@ -60,10 +63,21 @@ func (r *Result) Reset() {
 	*r = Result{Versions: r.Versions[:0], Failed: r.Failed[:0], Sums: r.Sums[:0]}
 }
 
+// RefuseByGuard makes the result say that the guard of a table has refused write i of so many.
+func (r *Result) RefuseByGuard(table string, i, writes int) {
+	r.Reset()
+	r.Status = StatusGuarded
+	r.Table = table
+	r.Versions = append(r.Versions, make([]base.Version, writes)...)
+	r.Failed = append(r.Failed, i)
+}
+
 // Refusal returns why write i, which is w, was refused.
 func (r *Result) Refusal(w *base.Write, i int) error {
 	have := r.Versions[i]
 	switch {
+	case r.Status == StatusGuarded:
+		return base.GuardedError(r.Table)
 	case !w.Cond.Holds(have):
 		return &base.VersionError{Key: w.Key, Want: w.Cond.Want(), Have: have}
 	case w.Kind == base.WriteTouch:
@@ -120,7 +134,7 @@ func AppendResultsHead(buf []byte, n int) []byte {
 }
 
 // AppendResult appends status u8 | version u64 | versions | failed, and with
-// StatusLocked the owner and the number of the part, if it is not 0. Resume follows if it is set. Sums come last;
+// StatusLocked the owner and the number of the part, if it is not 0. StatusGuarded has the table. Resume follows if it is set. Sums come last;
 // the head then has to say so, see MarkSums.
 func AppendResult(buf []byte, res *Result) []byte {
 	status := byte(res.Status)
@@ -139,6 +153,9 @@ func AppendResult(buf []byte, res *Result) []byte {
 	buf = appendOutcome(append(buf, status), res)
 	if res.Status == StatusLocked {
 		buf = appendOwner(buf, res.Owner)
+	}
+	if res.Status == StatusGuarded {
+		buf = wire.AppendString(buf, res.Table)
 	}
 	if res.Part > 0 {
 		buf = wire.AppendUvarint(buf, uint64(res.Part))
@@ -177,6 +194,10 @@ func DecodeResults(buf []byte, into []*Result) error {
 		res.Owner = Owner{}
 		if res.Status == StatusLocked {
 			res.Owner = readOwner(r)
+		}
+		res.Table = ""
+		if res.Status == StatusGuarded {
+			res.Table = r.String(base.MaxTableNameBytes)
 		}
 		res.Part = 0
 		if partLocked {

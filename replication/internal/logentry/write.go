@@ -17,6 +17,7 @@ func Digest(writes []base.Write) uint64 {
 	h := xxhash.New()
 	for i := range writes {
 		buf = appendWrite(buf[:0], &writes[i])
+		buf[0] &^= writeIsIndexed // it depends on the state of the table, which may differ for a retry
 		_, _ = h.Write(buf)
 	}
 	return h.Sum64()
@@ -67,7 +68,13 @@ const (
 	knownWriteFlags = 1<<iota - 1
 )
 
-// appendWrite appends kind<<4|cond u8, the key, the version of the condition
+// writeIsIndexed is the bit for base.Write.Indexed in the first byte of a write, and condMask has those of its condition.
+const (
+	writeIsIndexed = 0x08
+	condMask       = 0x07
+)
+
+// appendWrite appends kind<<4|indexed<<3|cond u8, the key, the version of the condition
 // if it has one, and for a put its TTL in microseconds and the value. For others than those of version 1 see
 // appendDetails.
 func appendWrite(buf []byte, w *base.Write) []byte {
@@ -76,8 +83,11 @@ func appendWrite(buf []byte, w *base.Write) []byte {
 	if !plain && w.Kind == base.WritePut {
 		kind = putWithExpiry
 	}
-	buf = append(buf, kind<<4|byte(w.Cond.Kind))
-	buf = AppendKey(buf, w.Key)
+	head := kind<<4 | byte(w.Cond.Kind)
+	if w.Indexed {
+		head |= writeIsIndexed
+	}
+	buf = AppendKey(append(buf, head), w.Key)
 	if w.Cond.Kind == base.CondVersion {
 		buf = wire.AppendUint64(buf, uint64(w.Cond.Version))
 	}
@@ -136,7 +146,8 @@ func decodeWrite(r *wire.Reader) (w base.Write) {
 // decodeWriteHead reads a write up to what its kind has besides, and returns the kind.
 func decodeWriteHead(r *wire.Reader, w *base.Write) (kind byte) {
 	head := r.Byte()
-	w.Cond.Kind = base.CondKind(head & 15)
+	w.Cond.Kind = base.CondKind(head & condMask)
+	w.Indexed = head&writeIsIndexed != 0
 	if w.Cond.Kind > base.CondPresent {
 		r.Fail("unknown condition %#x", head)
 	}

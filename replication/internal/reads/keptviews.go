@@ -271,7 +271,8 @@ func (k *KeptViews) readSpan(ctx context.Context, v *keptView, q transport.SpanQ
 	if q.IfSmall {
 		maxBytes = smallPrimaryBytes
 	}
-	for it, err := range v.Scan(ctx, shards, q.Range, base.ReadOptions{Limit: q.Items, Reverse: q.Reverse, KeysOnly: q.KeysOnly, Distinct: q.Distinct}) {
+	ro := base.ReadOptions{Limit: q.Items, Reverse: q.Reverse, KeysOnly: q.KeysOnly, Distinct: q.Distinct, SecondaryPrefix: q.SecondaryPrefix}
+	for it, err := range v.Scan(ctx, shards, q.Range, ro) {
 		if err != nil {
 			return span, 0, err
 		}

@@ -247,6 +247,9 @@ type prefetched struct {
 func newPager(rv *remoteView, r base.Range, ro base.ReadOptions) *pager {
 	p := &pager{view: rv, limit: ro.Limit}
 	p.query = transport.SpanQuery{Range: r, Items: firstPageItems, Reverse: ro.Reverse, KeysOnly: ro.KeysOnly, Distinct: ro.Distinct}
+	if rv.owner.r.RemoteViews.usesFormat(base.Format070) {
+		p.query.SecondaryPrefix = ro.SecondaryPrefix
+	}
 	if ro.Limit > 0 {
 		p.query.Items = min(ro.Limit, transport.MaxSpanItems)
 	}

@@ -27,17 +27,17 @@ var errViewLost = fmt.Errorf("%w: the snapshot that was being read is no longer 
 
 // RemoteViews tracks the views that other nodes keep for this one. It is safe for concurrent use.
 type RemoteViews struct {
-	r       *Reader
-	enabled func() bool
+	r          *Reader
+	usesFormat func(format int) bool
 
 	mu    sync.Mutex                  // protects the fields below
 	open  map[base.RequestID]string   // the node of each view
 	ended map[string][]base.RequestID // by the node that has yet to be told
 }
 
-// NewRemoteViews returns the RemoteViews of a node. enabled reports whether all nodes can keep views.
-func NewRemoteViews(r *Reader, enabled func() bool) *RemoteViews {
-	return &RemoteViews{r: r, enabled: enabled, open: map[base.RequestID]string{}, ended: map[string][]base.RequestID{}}
+// NewRemoteViews returns the RemoteViews of a node. usesFormat reports whether all nodes support a cluster format.
+func NewRemoteViews(r *Reader, usesFormat func(format int) bool) *RemoteViews {
+	return &RemoteViews{r: r, usesFormat: usesFormat, open: map[base.RequestID]string{}, ended: map[string][]base.RequestID{}}
 }
 
 func (s *RemoteViews) add(id base.RequestID, node string) {
@@ -106,7 +106,7 @@ type ReadSet struct {
 
 // useRemoteViews has v read its Others from remote views, if all nodes support them.
 func (v *View) useRemoteViews(purpose transport.ViewPurpose) {
-	if len(v.Others) > 0 && v.remote == nil && v.r.RemoteViews.enabled() {
+	if len(v.Others) > 0 && v.remote == nil && v.r.RemoteViews.usesFormat(base.Format040) {
 		v.remote = &remoteShards{owner: v, purpose: purpose}
 	}
 }

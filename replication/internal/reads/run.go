@@ -21,7 +21,7 @@ type Run struct {
 // that is first read, which saves the barrier for a run that reads no local shard.
 func (r *Reader) ViewRun(ctx context.Context, run Run) (*View, error) {
 	isRemote := func(s *Shard) bool { return s.Readable() == nil }
-	if r.RemoteViews == nil || !slices.ContainsFunc(r.Shards, isRemote) || !r.RemoteViews.enabled() {
+	if r.RemoteViews == nil || !slices.ContainsFunc(r.Shards, isRemote) || !r.RemoteViews.usesFormat(base.Format040) {
 		v, err := r.viewLocal(ctx, run)
 		if err == nil {
 			v.useRemoteViews(run.purpose())

@@ -262,7 +262,7 @@ type localScan struct {
 
 func (v *View) scanLocal(shards []base.ShardID, r base.Range, ro base.ReadOptions) *localScan {
 	s := &localScan{items: firstPageItems, maxItems: maxPageItems, pages: v.snap.ScanShards(shards, storage.PageRequest{
-		Range: r, Reverse: ro.Reverse, KeysOnly: ro.KeysOnly, Distinct: ro.Distinct, Now: v.now,
+		Range: r, Reverse: ro.Reverse, KeysOnly: ro.KeysOnly, Distinct: ro.Distinct, SecondaryPrefix: ro.SecondaryPrefix, Now: v.now,
 		MaxBytes: min(max(scanBudgetBytes/len(shards), minPageBytes), maxPageBytes),
 	})}
 	if len(shards) > 1 {

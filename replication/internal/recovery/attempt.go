@@ -50,7 +50,32 @@ func (r *recovery) fill(ctx context.Context, store *storage.Store) error {
 		former.Exact = !r.several
 		*r.cfg.Former = former
 	}
+	if err := r.reconcile(ctx, store); err != nil {
+		return err
+	}
 	return r.finish(store)
+}
+
+// reconcile calls Config.Reconcile.
+func (r *recovery) reconcile(ctx context.Context, store *storage.Store) error {
+	if r.cfg.Reconcile == nil {
+		return nil
+	}
+	note, err := r.cfg.Reconcile(ctx, store, r.mayBeTorn())
+	if note != "" {
+		r.report.Notes = append(r.report.Notes, note)
+	}
+	return err
+}
+
+// mayBeTorn reports whether the data may have only parts of some transactions. The shards of one group are always from one
+// moment. With several groups, an incomplete shard can lack parts that the report does not list, see noteUnlisted.
+func (r *recovery) mayBeTorn() bool {
+	damaged := len(r.report.Torn) > 0 || len(r.doubts.shards) > 0 || r.reopened
+	return damaged || slices.ContainsFunc(r.report.Shards, func(s base.RecoveredShard) bool {
+		incomplete := 2*s.Replicas <= s.Voters || s.Missing > 0
+		return s.Source == "" || (r.several && incomplete)
+	})
 }
 
 // avoidContradictions puts the shards into the new store. If the sources contradict one another, one is left out: the one with the

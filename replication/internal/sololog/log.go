@@ -315,6 +315,7 @@ func (l *Log) applyGroup(queue []*inflight.Pending) (*batch, []*inflight.Pending
 			if discard(p); g.writes.Count() != before { // half of it is in the batch, which must go
 				g.err = p.Err
 				discard(g.members...)
+				l.reloadGuards()
 			}
 		}
 	}
@@ -338,6 +339,15 @@ func (l *Log) applyGroup(queue []*inflight.Pending) (*batch, []*inflight.Pending
 	g.apply = g.applied.Sub(began)
 	l.applying.Observe(g.apply)
 	return g, queue
+}
+
+// reloadGuards undoes the changes of table guards in a batch that is discarded.
+func (l *Log) reloadGuards() {
+	for _, m := range l.cfg.Machines {
+		if err := m.LoadGuards(); err != nil {
+			l.cfg.Logger.Error("failed to read the table guards of a shard; restart the node", "shard", m.Shard(), "error", err)
+		}
+	}
 }
 
 // discard notes that transactions were not applied, for watches and for callers that ask for the outcome later.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/wire"
@@ -22,6 +23,8 @@ const (
 	MaxRemoteViews = 65536
 	// newestReplyVersion is the version of a ViewReply with Newest.
 	newestReplyVersion = 2
+	// prefixQueryVersion is the version of a ViewQuery in which a span has a SecondaryPrefix. It needs base.Format070.
+	prefixQueryVersion = 2
 )
 
 // ViewPurpose decides how current a new remote view must be. The numbers are part of the format.
@@ -54,6 +57,8 @@ type SpanQuery struct {
 	Reverse, KeysOnly, Distinct bool
 	// IfSmall asks for a whole primary, but only if that is cheap to read.
 	IfSmall bool
+	// SecondaryPrefix is that of base.ReadOptions.
+	SecondaryPrefix string
 }
 
 // Span is the result of a SpanQuery, in its order. A query that was skipped has More and no items.
@@ -78,17 +83,28 @@ type ViewReply struct {
 
 // Append appends version u8 | purpose u8 | written u64 | count, spans | count, ended | count, renewed:
 //
-//	span: start, end keys | items uvarint | reverse, keys only, distinct, if small u8
+//	span: start, end keys | items uvarint | reverse, keys only, distinct, if small u8 | in version 2 secondary prefix
 func (q *ViewQuery) Append(buf []byte) []byte {
-	buf = wire.AppendUint64(append(buf, requestVersion, byte(q.Purpose)), uint64(q.Written))
+	version := q.version()
+	buf = wire.AppendUint64(append(buf, version, byte(q.Purpose)), uint64(q.Written))
 	buf = wire.AppendList(buf, q.Spans, func(buf []byte, s SpanQuery) []byte {
 		buf = wire.AppendUvarint(appendKey(appendKey(buf, s.Range.Start), s.Range.End), uint64(s.Items))
 		for _, flag := range [...]bool{s.Reverse, s.KeysOnly, s.Distinct, s.IfSmall} {
 			buf = appendBool(buf, flag)
 		}
+		if version == prefixQueryVersion {
+			buf = wire.AppendString(buf, s.SecondaryPrefix)
+		}
 		return buf
 	})
 	return wire.AppendList(wire.AppendList(buf, q.Ended, appendID), q.Renewed, appendID)
+}
+
+func (q *ViewQuery) version() byte {
+	if slices.ContainsFunc(q.Spans, func(s SpanQuery) bool { return s.SecondaryPrefix != "" }) {
+		return prefixQueryVersion
+	}
+	return requestVersion
 }
 
 // DecodeViewQuery is the inverse of Append. The error wraps base.ErrInvalid.
@@ -96,15 +112,19 @@ func DecodeViewQuery(buf []byte) (*ViewQuery, error) {
 	r := wire.NewReader(buf)
 	version := r.Byte()
 	q := &ViewQuery{Purpose: ViewPurpose(r.Byte()), Written: base.Version(r.Uint64())}
-	if version != requestVersion || q.Purpose > ForUpdate {
-		r.Fail("version %d, purpose %d", version, q.Purpose)
-	}
 	q.Spans = wire.ReadList(r, MaxSpans, 9, func(r *wire.Reader) SpanQuery {
-		return SpanQuery{
+		s := SpanQuery{
 			Range: base.Range{Start: readKey(r), End: readKey(r)}, Items: int(r.Number(MaxSpanItems)),
 			Reverse: readBool(r), KeysOnly: readBool(r), Distinct: readBool(r), IfSmall: readBool(r),
 		}
+		if version == prefixQueryVersion {
+			s.SecondaryPrefix = r.String(base.MaxSecondaryBytes)
+		}
+		return s
 	})
+	if version != q.version() || q.Purpose > ForUpdate {
+		r.Fail("version %d, purpose %d", version, q.Purpose)
+	}
 	q.Ended = wire.ReadList(r, MaxRemoteViews, len(base.RequestID{}), readID)
 	q.Renewed = wire.ReadList(r, MaxRemoteViews, len(base.RequestID{}), readID)
 	if err := r.Close(); err != nil {

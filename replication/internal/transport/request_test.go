@@ -55,6 +55,7 @@ func requests() map[string]*Request {
 		"quorum_get":  {Kind: QuorumGet, Bytes: AppendQuorumQueries(nil, sampleQuorumQueries())},
 		"find_leader": {Kind: FindLeader, Group: 300},
 		"view_read":   {Kind: ViewRead, ID: id, Bytes: new(ViewQuery).Append(nil)},
+		"view_prefix": {Kind: ViewRead, ID: id, Bytes: sampleViewQueryWithPrefix().Append(nil)},
 		"unsure":      {Kind: WriteOutcome, ID: id},
 		"confirm":     {Kind: ReadIndex, Bytes: AppendReadIndexQueries(nil, sampleQueries())},
 		"changes":     {Kind: Changes, Shard: 8, Bytes: []byte("query")},
@@ -86,6 +87,12 @@ func samplePage() *Page {
 			{Key: base.K("absent", "")},
 		},
 	}
+}
+
+func sampleViewQueryWithPrefix() *ViewQuery {
+	q := sampleViewQuery()
+	q.Spans[0].SecondaryPrefix = "row/"
+	return q
 }
 
 func sampleViewQuery() *ViewQuery {
@@ -287,13 +294,14 @@ func TestRoundTrip(t *testing.T) {
 		q, p, s := randomRequest(rng), randomPage(rng), randomStatus(rng)
 		claims, confirmed := randomQueries(rng), randomReplies(rng)
 		end := &StreamSummary{Entries: rng.Uint64(), Bytes: rng.Uint64(), Digest: [32]byte(testkit.Bytes(rng, 32))}
+		query := []*ViewQuery{sampleViewQuery(), sampleViewQueryWithPrefix()}[rng.IntN(2)]
 		reply := []*ViewReply{sampleViewReply(), sampleViewReplyWithNewest()}[rng.IntN(2)]
 		for name, c := range map[string]struct {
 			value any
 			buf   []byte
 		}{
 			"request": {q, q.Append(nil)}, "page": {p, p.Append(nil)}, "verdict": {v, v.Append(nil)}, "status": {s, AppendStatus(nil, s)},
-			"view query": {sampleViewQuery(), sampleViewQuery().Append(nil)}, "view reply": {reply, reply.Append(nil)},
+			"view query": {query, query.Append(nil)}, "view reply": {reply, reply.Append(nil)},
 			"export": {end, end.AppendEnd(nil)}, "claims": {claims, AppendReadIndexQueries(nil, claims)}, "confirmed": {confirmed, AppendReadIndexReplies(nil, confirmed)},
 		} {
 			decode := decoders()[name]
@@ -398,7 +406,10 @@ func FuzzDecodeRequest(f *testing.F) {
 
 func FuzzDecodePage(f *testing.F) { fuzz(f, "page", samplePage().Append(nil), (&Page{}).Append(nil)) }
 
-func FuzzDecodeViewQuery(f *testing.F) { fuzz(f, "view query", sampleViewQuery().Append(nil)) }
+func FuzzDecodeViewQuery(f *testing.F) {
+	f.Add(sampleViewQueryWithPrefix().Append(nil))
+	fuzz(f, "view query", sampleViewQuery().Append(nil))
+}
 
 func FuzzDecodeViewReply(f *testing.F) {
 	fuzz(f, "view reply", sampleViewReply().Append(nil), sampleViewReplyWithNewest().Append(nil))

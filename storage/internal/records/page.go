@@ -63,6 +63,8 @@ type Request struct {
 	MaxBytes int      // end the page with the item that reaches it; 0 = no limit
 	Now      uint64   // microseconds; items with ExpiresAt at or before it are skipped; 0 = none are
 	Distinct bool     // only the first item of each primary; the others are skipped with a seek
+	// SecondaryPrefix, unless it is empty, leaves out the items whose secondary lacks it. They are skipped with seeks.
+	SecondaryPrefix string
 }
 
 // SetBounds computes the physical bounds of a page and reports whether

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/distributedcache/cache/examples/client"
@@ -113,10 +114,15 @@ func (w *writer) write(ctx context.Context, rows []Row) error {
 	now := time.Now()
 	existing, err := w.send(ctx, w.putOps(rows, now))
 	e, _ := errors.AsType[*client.Error](err)
+	refused, isRefused := errors.AsType[refusedRow](err)
 	switch {
 	case err == nil, e != nil && e.Outcome == client.OutcomeApplied:
 		w.count(rows, now, existing)
 		return err
+	case isRefused:
+		at := slices.IndexFunc(rows, func(row Row) bool { return row.Key == refused.key })
+		w.count(rows[:at], now, existing)
+		return rows[at].reject(refused.error)
 	case errors.Is(err, client.ErrIndeterminate):
 		return fmt.Errorf("a batch of %d rows may or may not have been written: %w", len(rows), err)
 	case !errors.Is(err, client.ErrTooLarge) && !errors.Is(err, client.ErrPermission) && !errors.Is(err, client.ErrInvalid):
@@ -151,6 +157,12 @@ func (w *writer) putOps(rows []Row, now time.Time) []client.Op {
 	return ops
 }
 
+// refusedRow is the first row that the server has rejected in a batch that is not atomic. The rows before it were written.
+type refusedRow struct {
+	error
+	key client.Key
+}
+
 // send applies a batch, and returns the keys that were not written because they exist.
 func (w *writer) send(ctx context.Context, ops []client.Op) (existing map[client.Key]bool, err error) {
 	if w.store == nil || len(ops) == 0 {
@@ -163,9 +175,13 @@ func (w *writer) send(ctx context.Context, ops []client.Op) (existing map[client
 	results, err := w.store.MultiPut(ctx, ops, client.Independent())
 	existing = make(map[client.Key]bool)
 	for _, result := range results {
-		if errors.Is(result.Err, client.ErrVersionMismatch) {
+		switch {
+		case errors.Is(result.Err, client.ErrVersionMismatch):
 			existing[result.Key] = true
-		} else if result.Err != nil && err == nil { // other rows of the batch may have been written
+		case result.Err == nil || err != nil:
+		case errors.Is(result.Err, client.ErrInvalid):
+			return existing, refusedRow{result.Err, result.Key}
+		default: // other rows of the batch may have been written
 			return nil, fmt.Errorf("%w: %w", client.ErrIndeterminate, result.Err)
 		}
 	}

@@ -1882,11 +1882,6 @@ var (
 	_ func(replication.Guard, cache.Key) error   = replication.Guard.MayRead
 	_ func(replication.Guard, cache.Range) error = replication.Guard.MayScan
 	_ func(replication.Guard, cache.Key) error   = replication.Guard.MayWrite
-	_ replication.Guard                          = interface {
-		MayRead(cache.Key) error
-		MayScan(cache.Range) error
-		MayWrite(cache.Key) error
-	}(nil)
 	_ *replication.History
 	_ = replication.History{Retention: *new(time.Duration)}
 	_ = replication.History{MaxBytes: *new(int64)}
@@ -2778,12 +2773,6 @@ var (
 	_ func(replication.FilteringGuard, cache.Key) error                  = replication.FilteringGuard.MayRead
 	_ func(replication.FilteringGuard, cache.Range) error                = replication.FilteringGuard.MayScan
 	_ func(replication.FilteringGuard, cache.Key) error                  = replication.FilteringGuard.MayWrite
-	_ replication.FilteringGuard                                         = interface {
-		HiddenIn(cache.Range) func(cache.Key) bool
-		MayRead(cache.Key) error
-		MayScan(cache.Range) error
-		MayWrite(cache.Key) error
-	}(nil)
 	_ *replication.FinalFormat
 	_ func(replication.FinalFormat) bool                                                             = replication.FinalFormat.Finalized
 	_ replication.FinalFormat                                                                        = interface{ Finalized() bool }(nil)
@@ -2795,7 +2784,6 @@ var (
 	_ func(*replication.Host) *replication.RequestDrop                                               = (*replication.Host).LastRequestDrop
 	_ func(*replication.Host) *replication.Site                                                      = (*replication.Host).LocalSite
 	_ func(*replication.Host, *replication.Site) *replication.Replay                                 = (*replication.Host).NewReplay
-	_ func(*replication.Host, context.Context, *replication.Site, uint32, cache.Version, bool) error = (*replication.Host).OpenShards
 	_                                                                                                = (*replication.Host).PinnedView
 	_ func(*replication.Host, context.Context) (*replication.Site, error)                            = (*replication.Host).ReadAnySite
 	_ func(*replication.Host, context.Context) (*replication.Site, error)                            = (*replication.Host).ReadSite

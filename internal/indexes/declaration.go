@@ -1,0 +1,101 @@
+package indexes
+
+import (
+	"context"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/wire"
+)
+
+const (
+	declarationVersion = 1
+	// declarationPrefix starts the secondary of a declaration, and is followed by the name of its index.
+	declarationPrefix = "declared/"
+	// A node renews a declaration every declarationInterval while its program writes, and it expires after declarationTTL.
+	declarationInterval = 10 * time.Minute
+	declarationTTL      = time.Hour
+	// declarationTimeout bounds how long a write waits for its declaration to be stored. After a failure, the next write that
+	// comes declarationRetry later tries again.
+	declarationTimeout = time.Second
+	declarationRetry   = time.Minute
+)
+
+// declaration notes that a program declares an index which the record lacks, so that operators can see it. It needs base.Format070.
+type declaration struct {
+	unique bool
+	since  base.Version
+}
+
+func (r Rows) declarationKey(index string) base.Key {
+	return r.checkpointKey(declarationPrefix + index)
+}
+
+func (d declaration) encode() []byte {
+	var flags byte
+	if d.unique {
+		flags = flagUnique
+	}
+	return wire.AppendUvarint([]byte{declarationVersion, flags}, uint64(d.since))
+}
+
+func decodeDeclaration(data []byte) (d declaration, ok bool) {
+	in := wire.NewReader(data)
+	version := in.Byte()
+	d.unique = in.Number(flagUnique) == flagUnique
+	d.since = base.Version(in.Number(uint64(base.PendingVersion)))
+	return d, in.Close() == nil && version == declarationVersion
+}
+
+// noteUnlisted stores the declarations of the program's unlisted indexes, if they are due. It uses a transaction of its own, so
+// that they neither count toward the limits of the application's nor depend on its commit.
+func (t *Table[T]) noteUnlisted(tx *Tx, b *binding[T]) {
+	k := keeperOf(tx)
+	if k == nil || !canGuard(tx) {
+		return
+	}
+	state := k.table(t.Rows)
+	for _, index := range b.unlisted {
+		if state.claimNote(index.Name) && k.declare(tx.Context(), t.declarationKey(index.Name), index.Unique) == nil {
+			state.postponeNote(index.Name, declarationInterval)
+		}
+	}
+}
+
+// claimNote reports whether the declaration of an index is due, and then keeps other callers from storing it too.
+func (s *tableState) claimNote(index string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	if now.Before(s.nextNote[index]) {
+		return false
+	}
+	if len(s.nextNote) >= maxListed {
+		clear(s.nextNote)
+	}
+	s.nextNote[index] = now.Add(declarationRetry)
+	return true
+}
+
+func (s *tableState) postponeNote(index string, by time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.nextNote[index] = time.Now().Add(by)
+}
+
+// declare stores a declaration, and keeps the time of the first one.
+func (k *Keeper) declare(ctx context.Context, key base.Key, unique bool) error {
+	ctx, cancel := context.WithTimeout(ctx, declarationTimeout)
+	defer cancel()
+	return k.store.Update(ctx, func(tx *Tx) error {
+		item, err := get(tx, key)
+		if err != nil {
+			return err
+		}
+		next := declaration{unique: unique, since: tx.Now()}
+		if earlier, ok := decodeDeclaration(item.Value); ok {
+			next.since = earlier.since
+		}
+		return tx.Write(base.Write{Kind: base.WritePut, Key: key, Value: next.encode(), TTL: declarationTTL})
+	})
+}

@@ -1,0 +1,98 @@
+package indexes
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication"
+)
+
+// Keeper is what a node knows about tables, and does for them by itself. Programs may create a Table for each request, so the
+// state that outlasts a call is here. Its methods may be called concurrently.
+type Keeper struct {
+	host  *replication.Host
+	store Store
+	// Cleaner removes the entries of rows that are gone.
+	Cleaner Cleaner
+
+	mu     sync.Mutex // protects tables
+	tables map[Rows]*tableState
+}
+
+// tableState is what a Keeper knows about one table.
+type tableState struct {
+	// gate holds an element while the table's functions are checked. It is a channel, so that a waiting call can give up.
+	gate chan struct{}
+
+	mu       sync.Mutex   // protects the fields below
+	version  base.Version // of the record, for which the verdicts hold
+	verdicts map[functionID]error
+	nextNote map[string]time.Time // by the name of an unlisted index
+}
+
+// NewKeeper returns the keeper of a node. It starts nothing.
+func NewKeeper(h *replication.Host) *Keeper {
+	k := &Keeper{host: h, store: HostStore(h)}
+	k.Cleaner.init(h, k.store)
+	return k
+}
+
+// keeperOf returns the keeper of the node that runs an application's transaction, or nil for any other transaction.
+func keeperOf(tx *Tx) *Keeper {
+	k, _ := tx.Attachment.(*Keeper)
+	return k
+}
+
+// Store returns the calls of the node, with the permissions of the process.
+func (k *Keeper) Store() Store { return k.store }
+
+func (k *Keeper) table(rows Rows) *tableState {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	state := k.tables[rows]
+	if state != nil {
+		return state
+	}
+	if k.tables == nil || len(k.tables) >= base.MaxTables { // dropped tables leave their state behind
+		k.tables = map[Rows]*tableState{}
+	}
+	state = &tableState{gate: make(chan struct{}, 1), nextNote: map[string]time.Time{}}
+	k.tables[rows] = state
+	return state
+}
+
+// abandonedAfter is how long an index can be dropping before Survey takes the drop for interrupted.
+const abandonedAfter = 5 * time.Minute
+
+// Survey finishes what an interrupted call has left: it guards tables after a finalization, and deletes the entries of dropped
+// indexes. It returns the tables as they were before. One node of a cluster calls it from time to time.
+func (k *Keeper) Survey(ctx context.Context) (infos []TableInfo, _ error) {
+	tables, err := k.store.tables(ctx)
+	if err != nil || len(tables) == 0 {
+		return nil, err
+	}
+	if infos, err = k.List(ctx); err != nil || !k.host.UsesFormat(base.Format070) {
+		return infos, err
+	}
+	for _, table := range tables {
+		abandoned := table.record != nil && k.host.Now().Sub(table.version.Time()) >= abandonedAfter
+		if !abandoned {
+			continue
+		}
+		if err := table.removeDropped(ctx, k.store, table.record.ids(dropping)); err != nil {
+			return infos, err
+		}
+	}
+	return infos, GuardTables(ctx, k.store)
+}
+
+// List returns all tables, in the order of their prefixes.
+func (k *Keeper) List(ctx context.Context) (tables []TableInfo, _ error) {
+	err := k.store.View(ctx, func(tx *Tx) (err error) {
+		tables, err = list(tx)
+		return err
+	})
+	return tables, err
+}

@@ -1,0 +1,151 @@
+package indexes
+
+import (
+	"context"
+	"hash/maphash"
+	"iter"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+const (
+	// pageRows bounds the matches that one View holds. In a cluster with several groups, a larger one is more likely to run again.
+	pageRows = 256
+	// pageBytes ends a page of large rows early.
+	pageBytes = 4 << 20
+	// pageEntries ends a page that meets little but stale entries, so that its reads can still be validated.
+	pageEntries = 16_384
+)
+
+// FindInPages yields the matches of a query, and reads each page in a View of its own. A View may run its function again, so a
+// page is yielded only after its View has returned.
+//
+// The caller may write between two pages. So the search ends at the last entry that existed before the first page was yielded,
+// and skips the rows that have moved ahead since it yielded them.
+func (t *Table[T]) FindInPages(ctx context.Context, store Store, q Query) iter.Seq2[Match[T], error] {
+	return func(yield func(Match[T], error) bool) {
+		for p := (page[T]{more: true, next: q}); p.more; {
+			query := p.next
+			err := store.View(ctx, func(tx *Tx) (err error) {
+				p, err = t.readPage(tx, query)
+				return err
+			})
+			if err == nil && p.more {
+				err = p.prepareNext(ctx, store)
+			}
+			if err != nil {
+				yield(Match[T]{}, err)
+				return
+			}
+			for _, m := range p.matches {
+				if !yield(m, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// page is the first matches of a query.
+type page[T any] struct {
+	matches []Match[T]
+	more    bool   // there may be further matches
+	next    Query  // finds them
+	primary string // of the entries; set if more
+}
+
+// readPage is Find with bounds on its memory and its reads.
+func (t *Table[T]) readPage(tx *Tx, q Query) (page[T], error) {
+	s := search[T]{table: t, tx: tx, query: q}
+	if q.limit == 0 || q.limit > pageRows {
+		s.query.limit = pageRows
+	}
+	p := page[T]{matches: make([]Match[T], 0, min(s.query.limit, fetchRows)), next: q}
+	bytes, seen := 0, 0
+	err := s.run(func(m Match[T], current bool) bool {
+		seen++
+		p.next.after = m.Position
+		if current {
+			p.matches = append(p.matches, m)
+			bytes += len(m.Item.Value)
+		}
+		p.more = len(p.matches) == pageRows || bytes >= pageBytes || seen == pageEntries
+		return !p.more
+	})
+	if q.limit > 0 {
+		p.next.limit -= len(p.matches)
+		p.more = p.more && p.next.limit > 0
+	}
+	if p.more {
+		p.primary = s.index.primaryFor(q.keys.Start.Primary)
+	}
+	return p, err
+}
+
+// prepareNext makes the next query hide the rows of this page. After the first page, it also fixes the end of the search.
+func (p *page[T]) prepareNext(ctx context.Context, store Store) error {
+	q := &p.next
+	if q.yielded == nil {
+		rest, err := q.entryRange(p.primary)
+		if err == nil {
+			q.last, err = store.lastKey(ctx, rest, base.ReadOptions{Reverse: q.reverse})
+		}
+		if err != nil {
+			return err
+		}
+		p.more = !q.last.IsZero()
+		q.yielded = newRowFilter()
+	}
+	for i := range p.matches {
+		if m := &p.matches[i]; m.Err == nil {
+			q.yielded.add(m.Item.Key, m.rowKeys)
+		}
+	}
+	return nil
+}
+
+// rowFilter remembers the rows that a search has yielded, with the keys that they had in the index. It stores 128-bit hashes,
+// one half as the key of a map and one as its value. If two first halves collide, it forgets the earlier row.
+type rowFilter struct {
+	seeds  [2]maphash.Seed
+	hashes map[uint64]uint64
+}
+
+// filteredKey is a row with one of its keys in the index, or just the row.
+type filteredKey struct {
+	row      base.Key
+	indexKey base.Key
+	wholeRow bool
+}
+
+func newRowFilter() *rowFilter {
+	return &rowFilter{seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}, hashes: map[uint64]uint64{}}
+}
+
+// add records a row, unless it has been yielded before.
+func (f *rowFilter) add(row base.Key, indexKeys []base.Key) {
+	if f.has(filteredKey{row: row, wholeRow: true}) {
+		return
+	}
+	f.insert(filteredKey{row: row, wholeRow: true})
+	if len(indexKeys) == 1 { // the search has passed it
+		return
+	}
+	for _, key := range indexKeys {
+		f.insert(filteredKey{row: row, indexKey: key})
+	}
+}
+
+// hides reports whether a row has been yielded, and did not have the key then. f may be nil.
+func (f *rowFilter) hides(row, indexKey base.Key) bool {
+	return f != nil && f.has(filteredKey{row: row, wholeRow: true}) && !f.has(filteredKey{row: row, indexKey: indexKey})
+}
+
+func (f *rowFilter) insert(key filteredKey) {
+	f.hashes[maphash.Comparable(f.seeds[0], key)] = maphash.Comparable(f.seeds[1], key)
+}
+
+func (f *rowFilter) has(key filteredKey) bool {
+	second, found := f.hashes[maphash.Comparable(f.seeds[0], key)]
+	return found && second == maphash.Comparable(f.seeds[1], key)
+}
