@@ -188,10 +188,14 @@ func managementCampaigns() []campaign {
 		checks:   "Linearizability, full replication, backup contents",
 		rows:     []row{{pkg: harness, pattern: "^TestChurn", flags: "-churn 8"}},
 	}, {
-		name:     "pods",
-		workload: "A controller rolls out, evicts, scales, restarts, pauses and loses the pods of an embedding application, in both layouts",
-		checks:   "Payments go on and are exact, and members and alerts return to normal without an operator",
-		rows:     []row{{pkg: "internal/test/pods", pattern: tests("PodsWithoutReplicasComeAndGo", "TransientPodsKeepTheData"), flags: "-test.count 12"}},
+		name: "pods",
+		workload: "A controller rolls out, evicts, scales, restarts, pauses and loses the pods of an embedding application, in both layouts. " +
+			"It also starts weaker peers, restores and recreates the storage, fills disks and rolls out a StatefulSet",
+		checks: "Payments go on and are exact, and members and alerts return to normal without an operator. Nothing is stored in plain text, and every write is audited",
+		rows: []row{
+			{pkg: "internal/test/pods", pattern: tests("PodsWithoutReplicasComeAndGo", "TransientPodsKeepTheData"), flags: "-test.count 12"},
+			{name: "protections", pkg: "internal/test/pods", pattern: tests("NoPodWeakensTheCluster"), flags: "-test.count 4"},
+		},
 	}, {
 		name:     "peer-churn",
 		workload: "5,000 nodes without replicas come and go, with watches, backups, an archive and restarts of the members",

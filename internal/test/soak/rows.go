@@ -117,7 +117,6 @@ func slowRows() []row {
 		{name: "slow/bootstraps", pkg: server, pattern: tests("ManyRandomBootstraps")},
 		{name: "slow/gateway", pkg: server, pattern: tests("GatewayFindsAClusterThatHasMoved")},
 		{name: "slow/kubernetes", pkg: server, pattern: "^Test(Chart|KubernetesServiceAccounts)"},
-		{name: "slow/pods-protections", pkg: "internal/test/pods", pattern: tests("NoPodWeakensTheCluster"), flags: "-test.count 4"},
 		{name: "slow/gateway-after-restore", pkg: "examples/server", pattern: tests("GatewayJoinsAReplacedCluster")},
 		{name: "slow/pods-checker", pkg: "internal/test/pods", pattern: tests("CheckerFindsAWeakenedCluster")},
 		{name: "slow/payments-on-volumes", pkg: "examples/payments", pattern: tests("PaymentsOnVolumes")},
