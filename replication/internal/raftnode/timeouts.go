@@ -73,8 +73,13 @@ func (t *timeouts) observeSave(now time.Time, took time.Duration, synced bool) {
 }
 
 // observeProbe takes in a probe that has just ended. It counts as a save that began when the leader was last heard, so the
-// probe does not extend the wait for a leader that has failed.
+// probe does not extend the wait for a leader that has failed. Neither does a probe that only confirms the known speed.
 func (t *timeouts) observeProbe(now time.Time, took time.Duration, synced bool, heard time.Time) {
+	known := t.slowSave(now.Add(-took))
+	confirmsKnown := took >= slowSave && took <= known*5/2 // it may have waited for the other worker's probe
+	if confirmsKnown {
+		return
+	}
 	before := t.saved
 	t.observeSave(now, took, synced)
 	if took >= slowSave {

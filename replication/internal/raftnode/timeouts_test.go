@@ -116,3 +116,16 @@ func TestProbeCountsFromTheLastHeartbeat(t *testing.T) {
 		t.Error("the probe has extended the wait beyond five syncs")
 	}
 }
+
+func TestProbeOfADiskThatIsKnownToBeSlow(t *testing.T) {
+	for took, want := range map[time.Duration]time.Duration{2 * time.Second: 5 * time.Second, 3 * time.Second: 15 * time.Second} {
+		var all timeouts
+		heard := time.Unix(1e9, 0)
+		all.observeSave(heard.Add(time.Second), time.Second, true)
+		now := heard.Add(2*time.Second + took)
+		all.observeProbe(now, took, true, heard)
+		if got := all.of(now, ReplicaID{}); got != want {
+			t.Errorf("after a probe of %v: timeout %v, want %v", took, got, want)
+		}
+	}
+}
