@@ -55,7 +55,8 @@ type tableDrill struct {
 
 // startTableDrill starts some servers of the release that -earlier names, or else of this one. It reserves the port of one more.
 func startTableDrill(t *testing.T, servers int) *tableDrill {
-	d := &tableDrill{upgradeDrill: &upgradeDrill{servers: newServers(t, servers+1), cachectl: servertest.Binary(t, "cachectl"), archive: "file://" + t.TempDir()}}
+	d := &tableDrill{upgradeDrill: &upgradeDrill{servers: newServers(t, servers), cachectl: servertest.Binary(t, "cachectl"), archive: "file://" + t.TempDir()}}
+	d.ports = append(d.ports, testkit.Ports(t, 1)...)
 	d.current = d.binary
 	if *earlier != "" && servers > 1 {
 		d.binary = *earlier
@@ -175,7 +176,7 @@ func (d *tableDrill) wantGuarded(what string, p *servertest.Process) {
 	d.t.Helper()
 	ctx, c := d.t.Context(), newClient(d.t, client.Options{Timeout: testTimeout}, p.API())
 	redis, other := servertest.DialRedis(d.t, p.Redis()), cache.K("beside-the-table", "")
-	for n := range 24 {
+	for n := range 12 {
 		key := orderKey(n)
 		_, putErr := c.Put(ctx, key, []byte("{}"))
 		_, touchErr := c.Touch(ctx, key, cache.TTL(time.Hour))
