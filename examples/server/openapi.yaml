@@ -760,6 +760,30 @@ paths:
                 properties:
                   tables: {type: array, items: {$ref: "#/components/schemas/TableInfo"}}
         default: *error
+  /api/storage/tables/suspend:
+    post:
+      tags: [Storage]
+      operationId: suspendIndexes
+      summary: Suspend the indexes of a table, so that any write can store its rows
+      description: Lookups fail until the table's program calls Build.
+      requestBody: &table {required: true, content: {application/json: {schema: {type: object, required: [table], properties: {table: {type: string}}}}}}
+      responses: *okOrError
+  /api/storage/tables/drop:
+    post:
+      tags: [Storage]
+      operationId: dropTable
+      summary: Remove all indexes and the record of a table, and keep its rows
+      requestBody: *table
+      responses: *okOrError
+  /api/storage/tables/drop-index:
+    post:
+      tags: [Storage]
+      operationId: dropIndex
+      summary: Remove an index
+      requestBody:
+        required: true
+        content: {application/json: {schema: {type: object, required: [table, index], properties: {table: {type: string}, index: {type: string}}}}}
+      responses: *okOrError
   /api/storage/flush:
     post: {tags: [Storage], operationId: flush, summary: Write the memtables to disk, responses: *okOrError}
   /api/storage/compact:
@@ -1708,9 +1732,11 @@ components:
             properties:
               built_rows: {format: int64, type: integer}
               name: {type: string}
+              since: {format: date-time, type: string}
               state: {type: string}
               unique: {type: boolean}
-            required: [name, unique, state, built_rows]
+              unverified: {type: boolean}
+            required: [name, unique, state, built_rows, unverified, since]
             type: object
           nullable: true
           type: array

@@ -57,6 +57,9 @@ func upgradeRows() (rows []row) {
 			add("rollback", server, "RollbackFinalizeAndRestore")
 			add("session", "internal/test/released/session", "SessionWithARelease")
 		}
+		if release.name == "0.6.0" { // only it has tables without guards
+			add("tables", server, "TablesAreGuardedThroughEveryInterface")
+		}
 		if i >= len(releases)-2 {
 			add("sites", sites, "UpgradeOfAPair")
 		}
