@@ -82,7 +82,11 @@ func TestScriptRemovesABacklog(t *testing.T) {
 func startDistantGateway(t *testing.T) (_ *cachetest.Network, gateway, data *testServer) {
 	network := cachetest.NewNetwork(t)
 	limits := cache.LimitOptions{MaxBatchOps: cache.HardMaxBatchOps}
-	member := network.Open(t.TempDir())
+	alone := cache.ClusterOptions{Addr: "127.0.0.1:0", Insecure: true}
+	member, err := network.OpenWith(testkit.Context(t), cache.Options{Dir: t.TempDir(), Shards: 12, Limits: limits, Cluster: alone})
+	must(t, err)
+	t.Cleanup(func() { must(t, member.Close()) })
+	must(t, member.Ready(testkit.Context(t)))
 	return network, serve(t, network.WithoutReplicas(member, cache.Options{Limits: limits}), Options{}), serve(t, member, Options{})
 }
 
@@ -134,6 +138,29 @@ func TestGatewayReadsKeysTogether(t *testing.T) {
 	near.keepJobs(0, 1000)
 	near.call(append([]string{"RPUSH", "waiting"}, numbered(1000, "%d")...)...)
 	remove(popJobs, "waiting")
+}
+
+// More deletes than a log entry holds take two phases.
+func TestBulkCallExceedsALogEntry(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestBulkCallExceedsALogEntry) {
+		return
+	}
+	_, gateway, data := startDistantGateway(t)
+	const hashes, fields = 102, 1000
+	for i := range hashes {
+		ops := make([]cache.Op, fields)
+		for f := range ops {
+			ops[f] = cache.PutOp(cache.K(fmt.Sprint("h", i), strconv.Itoa(f)), nil)
+		}
+		_, err := data.cache.MultiPut(t.Context(), ops)
+		must(t, err)
+	}
+	c := gateway.dial()
+	c.run("MULTI => +OK")
+	c.call(append([]string{"DEL"}, numbered(hashes, "h%d")...)...)
+	c.run(fmt.Sprint("EXEC => [", hashes, "]"))
+	data.dial().run("DBSIZE => 0")
 }
 
 // A bulk call outlasts the request timeout. The other writers of its keys neither time out nor keep it from finishing.
