@@ -47,6 +47,9 @@ func TestArchiveIsNotContinuedWithoutAMasterKey(t *testing.T) {
 			o.Cluster.Peers = []string{cachetest.AddrOf(t, nodes[0])}
 		}
 		nodes = append(nodes, openOn(t, net, o))
+		if i == 0 { // or the others could not join
+			check(nodes[0].Admin().SetRequirements(t.Context(), cache.Requirements{}))
+		}
 	}
 	time.Sleep(30 * time.Second)
 	awaitArchived(t, nodes[0])

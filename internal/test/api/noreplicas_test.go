@@ -342,6 +342,7 @@ func TestNewPodGetsTheAddressOfACrashedOne(t *testing.T) {
 			open := func(name string, noReplicas bool) *cache.Cache {
 				opts := cache.Options{NodeID: name, Dir: t.TempDir()}
 				opts.Cluster = cache.ClusterOptions{Addr: addr, Insecure: true, Peers: []string{cachetest.AddrOf(t, member)}, Transient: true, NoReplicas: noReplicas}
+				opts.Storage.DiskReserveBytes = -1 // the disk of this machine may be fuller than a transient node allows
 				return must(net.OpenWith(ctx, opts))
 			}
 			crashed := open("first", kinds[0])
