@@ -65,7 +65,8 @@ var (
 	ErrInUse = base.ErrInUse
 	// ErrRemoved means this node was removed from its cluster, or has since
 	// rejoined with another data directory. Nothing was applied. Restart the node
-	// with an empty directory.
+	// with an empty directory. A node without replicas also returns it once its
+	// cluster has been restored or recreated, and then only needs a restart.
 	ErrRemoved = base.ErrRemoved
 	// ErrDecode means a [Table] could not decode a value with its [Codec], or
 	// [Cache.Add] found a value that is not an integer. The stored bytes are intact
