@@ -17,6 +17,11 @@ std::string text(const redisReply* reply) { return std::string(reply->str, reply
 
 std::string error_code(const std::string& message) { return message.substr(0, message.find(' ')); }
 
+bool is_loopback(const std::string& host) {
+  const bool ipv4 = host.compare(0, 4, "127.") == 0 && host.find_first_not_of("0123456789.") == std::string::npos;
+  return ipv4 || host == "localhost" || host == "::1";
+}
+
 // Checks the shape of a reply, in case the address belongs to some other service.
 const redisReply* expect(const redisReply* reply, int type, std::size_t elements = 0) {
   if (reply->type != type || reply->elements < elements) throw Error("unexpected reply from the server");
@@ -166,6 +171,10 @@ CacheClient::Reply CacheClient::send(const Command& command, std::string& failur
 
 bool CacheClient::connect(std::string& failure) {
   const Address& address = addresses_[current_];
+  if (!options_.token.empty() && !is_loopback(address.host)) {
+    failure = "INSECURE refusing to send the token to " + address.host + " unencrypted; use a local TLS proxy";
+    return false;
+  }
   const timeval timeout = to_timeval(options_.attempt_timeout);
   connection_.reset(redisConnectWithTimeout(address.host.c_str(), address.port, timeout));
   if (!connection_ || connection_->err || redisSetTimeout(connection_.get(), timeout) != REDIS_OK) {

@@ -136,6 +136,14 @@ func TestClientsSurviveAFailedServer(t *testing.T) {
 		}
 		return append(slices.Clone(clients), append([]string{filepath.Join(cpp, "failover")}, redis...))
 	}
+	t.Run("token without TLS", func(t *testing.T) {
+		// This name is not a loopback address, but a connection to it stays on this machine.
+		example := exec.Command(filepath.Join(cpp, "example"), fmt.Sprint("0.0.0.0:", testkit.Ports(t, 1)[0]))
+		example.Env = append(os.Environ(), "TOKEN=secret")
+		if out, err := example.CombinedOutput(); err == nil || !strings.Contains(string(out), "refusing to send the token") {
+			t.Errorf("the C++ example: %v\n%s", err, out)
+		}
+	})
 	t.Run("switchover", func(t *testing.T) { runThroughSwitchovers(t, server, clients) })
 	t.Run("killed", func(t *testing.T) {
 		c := startCluster(t, server, 3, false)

@@ -87,6 +87,20 @@ func TestCPPInterface(t *testing.T) {
 		checks.expect(t, api, "ok\n", "calls")
 		checks.expect(t, lossyProxy(t, api), "ok\n", "lost")
 	})
+	t.Run("token without TLS", func(t *testing.T) {
+		var sent atomic.Bool
+		server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { sent.Store(true) }))
+		defer server.Close()
+		withToken := example.with("CACHE_TOKEN=secret", "no_proxy=*")
+		// This name is not a loopback address, but a connection to it stays on this machine.
+		withToken.expect(t, strings.Replace(server.URL, "127.0.0.1", "0.0.0.0", 1), "refusing to send the token")
+		if sent.Load() {
+			t.Error("the token was sent")
+		}
+		if withToken.expect(t, server.URL, ""); !sent.Load() {
+			t.Error("nothing was sent to a loopback address")
+		}
+	})
 	t.Run("TLS and token", func(t *testing.T) {
 		api, caFile, token := startSecured(t)
 		example.expect(t, api, "check the port and the TLS settings")

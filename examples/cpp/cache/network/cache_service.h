@@ -110,7 +110,7 @@ struct ConnectOptions {
   std::string ca_file{};     // PEM; the default is the system's certificate authorities
   std::string cert_file{};   // PEM client certificate
   std::string key_file{};    // its private key
-  std::string token{};       // for servers with --auth
+  std::string token{};       // for servers with --auth; it needs TLS, except on a loopback address
   std::string token_file{};  // instead of token; it is read for each call, so it can be rotated
   std::chrono::milliseconds attempt_timeout{10000};
   // How long a call keeps retrying. Keep it below the server's retention of request IDs.

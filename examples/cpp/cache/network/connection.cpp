@@ -63,13 +63,20 @@ const std::string& header_value(const std::string& name, const std::string& valu
   return value;
 }
 
-Headers headers_for(const Request& request, const ConnectOptions& options) {
+// The name has brackets if it is an IPv6 address.
+bool is_loopback(const std::string& name) {
+  bool ipv4 = name.compare(0, 4, "127.") == 0 && name.find_first_not_of("0123456789.") == std::string::npos;
+  return ipv4 || name == "localhost" || name == "[::1]";
+}
+
+Headers headers_for(const Request& request, const ConnectOptions& options, bool exposed) {
   Headers headers(curl_slist_append(nullptr, "Expect:"), curl_slist_free_all);
   auto add = [&](const std::string& line) {
     if (!headers || !curl_slist_append(headers.get(), line.c_str())) throw std::bad_alloc();
   };
   add("Content-Type: application/json");
   std::string token = options.token_file.empty() ? trim(options.token) : read_token(options.token_file);
+  if (!token.empty() && exposed) throw std::invalid_argument("refusing to send the token unencrypted; set tls, or ca_file for a private CA");
   if (!token.empty()) add("Authorization: Bearer " + header_value("token", token));
   if (!request.request_id.empty()) add("Idempotency-Key: " + header_value("request ID", request.request_id));
   return headers;
@@ -100,7 +107,8 @@ Connection::Connection(const std::string& host, int port, ConnectOptions options
   bool bare_ipv6 = host.find(':') != std::string::npos && host.front() != '[';
   std::string name = bare_ipv6 ? "[" + host + "]" : host;
   base_url_ = (tls ? "https://" : "http://") + name + ":" + std::to_string(port);
-  if (name == "localhost" || name == "127.0.0.1" || name == "[::1]") curl_easy_setopt(curl, CURLOPT_PROXY, "");
+  exposed_ = !tls && !is_loopback(name);
+  if (is_loopback(name)) curl_easy_setopt(curl, CURLOPT_PROXY, "");
   if (!options_.ca_file.empty()) {
     curl_easy_setopt(curl, CURLOPT_CAINFO, options_.ca_file.c_str());
     curl_easy_setopt(curl, CURLOPT_CAPATH, static_cast<const char*>(nullptr));  // trust no other authority
@@ -123,7 +131,7 @@ Exchange Connection::send(const Request& request, std::chrono::milliseconds time
   Exchange exchange;
   Headers headers(nullptr, curl_slist_free_all);
   try {
-    headers = headers_for(request, options_);
+    headers = headers_for(request, options_, exposed_);
   } catch (const std::invalid_argument& error) {
     exchange.error_code = "invalid";
     exchange.error_message = error.what();

@@ -43,6 +43,7 @@ class Connection {
   std::string failure_;
   std::once_flag reported_;
   std::string base_url_;
+  bool exposed_ = false;  // requests cross the network without TLS
 
   std::mutex mutex_;  // protects the fields below
   char error_[CURL_ERROR_SIZE] = {};
