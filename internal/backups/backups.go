@@ -324,7 +324,10 @@ func Remove(dir string) error {
 	if err != nil {
 		return fmt.Errorf("%w: removing the backup %s: %w", base.ErrUnavailable, dir, err)
 	}
-	if err := errors.Join(removeMark(dir, verified), removeMark(dir, corrupt), removeMark(dir, failed), removeMark(dir, misdated), removeMark(dir, lacking), removeFiles(dir)); err != nil {
+	for _, mark := range []string{verified, corrupt, failed, misdated, lacking, owner} {
+		err = errors.Join(err, removeMark(dir, mark))
+	}
+	if err := errors.Join(err, removeFiles(dir)); err != nil {
 		return &base.Error{Outcome: base.OutcomeApplied, Shard: -1,
 			Err: fmt.Errorf("%w: backup %s was removed, but some of its files remain; delete them manually: %w", base.ErrUnavailable, dir, err)}
 	}

@@ -20,8 +20,9 @@ type State struct {
 	makes   bool      // the node led the catalog when it looked last
 	// newest is the directory of the newest backup that is known here, and lacking the nodes whose master keys do not
 	// open it, with the reason.
-	newest  string
-	lacking map[string]string
+	newest     string
+	newestTime time.Time
+	lacking    map[string]string
 	// unverified is the last backup by hand of a node with a schedule, and unverifiedDir its directory.
 	unverified    base.BackupStats
 	unverifiedDir string
@@ -55,11 +56,27 @@ func (s *State) IsNewest(dir string) bool {
 }
 
 // SetNewest notes the newest backup, and the nodes whose master keys do not open it.
-func (s *State) SetNewest(dir string, lacking map[string]string) {
+func (s *State) SetNewest(dir string, now time.Time, lacking map[string]string) {
 	dir = Resolved(dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.newest, s.lacking = dir, maps.Clone(lacking)
+	s.newest, s.newestTime, s.lacking = dir, now, maps.Clone(lacking)
+}
+
+// NewestTime returns when SetNewest was last called.
+func (s *State) NewestTime() time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.newestTime
+}
+
+// Supersede notes that another node has made a newer backup than that in dir, which is resolved. Its lacking keys no longer matter.
+func (s *State) Supersede(dir string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.newest == dir {
+		s.lacking = nil
+	}
 }
 
 // KeyAdded notes that the master key of a node now opens the backup in dir, which is resolved.

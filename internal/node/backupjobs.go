@@ -16,6 +16,10 @@ type BackupConfig = backupjobs.Config
 func (n *Node) openBackupJobs() {
 	env := backupjobs.Env{
 		Identity: n.store.Identity, Opened: n.opened, Clock: n.cfg.Clock, Logger: n.cfg.Logger, Alert: n.alert, Down: n.life.Down, State: &n.backups,
+		DirectoryID: n.journal.DirectoryID,
+	}
+	if n.cfg.Dir == "" { // each start would leave the backups of the last one behind
+		env.DirectoryID = func() string { return "" }
 	}
 	if n.member != nil {
 		env.Cluster = backupCluster{n.member.cluster}

@@ -12,21 +12,23 @@ import (
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/node/internal/backupjobs"
 	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/internal/test/testkit/faultnet"
 	"github.com/distributedcache/cache/storage"
 )
 
 // keyedCluster has one node for each key provider.
 type keyedCluster struct {
 	t       *testing.T
+	network *faultnet.Net
 	configs []Config
 	nodes   []*Node
 }
 
 func openKeyedCluster(t *testing.T, keys ...cryptfs.Provider) *keyedCluster {
-	c, network := &keyedCluster{t: t}, newNet(t)
+	c := &keyedCluster{t: t, network: newNet(t)}
 	addrs := []string{"a:1", "b:1", "c:1"}
 	for i, key := range keys {
-		cfg := memberConfig(t, network, testkit.NewCrashFS(), addrs[i], addrs[:i]...)
+		cfg := memberConfig(t, c.network, testkit.NewCrashFS(), addrs[i], addrs[:i]...)
 		cfg.Storage.Keys = key
 		cfg.Cluster.DeadNodeGrace = time.Hour
 		c.configs = append(c.configs, cfg)

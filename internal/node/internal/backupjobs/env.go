@@ -22,13 +22,15 @@ const (
 // Env is what both jobs need from their node.
 type Env struct {
 	Identity func() storage.Identity
-	Opened   time.Time // when the node started
-	Clock    base.Clock
-	Logger   *slog.Logger
-	Alert    func(name, message string, active bool)
-	Down     func() bool // reports whether the node was closed or has failed
-	State    *backups.State
-	Cluster  Cluster // nil on a standalone node
+	// DirectoryID tells data directories with the same node ID apart. It returns "" if the data is in memory.
+	DirectoryID func() string
+	Opened      time.Time // when the node started
+	Clock       base.Clock
+	Logger      *slog.Logger
+	Alert       func(name, message string, active bool)
+	Down        func() bool // reports whether the node was closed or has failed
+	State       *backups.State
+	Cluster     Cluster // nil on a standalone node
 }
 
 // Cluster is the node's view of its cluster.

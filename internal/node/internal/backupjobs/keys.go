@@ -42,6 +42,8 @@ const (
 // report, which has no backup_key.
 type keyAnswer struct {
 	Key *backupKey `json:"backup_key"`
+	// Made is when the node last completed a backup since its start. Versions up to 0.6.0 do not send it.
+	Made time.Time `json:"made,omitzero"`
 }
 
 // backupKey is what others need so that the master key of this node opens their backups.
@@ -58,6 +60,7 @@ type Keys struct {
 	journal *journal.Journal
 	// recipient is how other nodes have the master key of this one open their backups; nil until it is made.
 	recipient atomic.Pointer[backupKey]
+	made      atomic.Pointer[time.Time] // see keyAnswer
 }
 
 // NewKeys returns the keys of a node, whose journal remembers those of the other nodes.
@@ -95,7 +98,11 @@ func (k *Keys) Answer() ([]byte, error) {
 	if key == nil {
 		key = &backupKey{Wait: k.master != nil}
 	}
-	return json.Marshal(keyAnswer{key})
+	answer := keyAnswer{Key: key}
+	if made := k.made.Load(); made != nil {
+		answer.Made = *made
+	}
+	return json.Marshal(answer)
 }
 
 // Current returns the master keys that are to open a backup: that of this node and those of all others. lacking has
@@ -204,6 +211,12 @@ func (k *Keys) Rekey(ctx context.Context, dir string) error {
 
 // NoteBackup records a completed backup, with the results of ForNewBackup.
 func (k *Keys) NoteBackup(dir string, lacking map[string]string, awaited []string) {
+	k.made.Store(new(k.Clock()))
+	if k.Cluster == nil {
+		if err := backups.MarkOwner(dir, k.DirectoryID()); err != nil {
+			k.Logger.Warn("failed to record which node the backup is from", "backup", dir, "error", err)
+		}
+	}
 	k.markLacking(dir, lacking)
 	k.noteLacking(dir, lacking)
 	k.awaitKeys(dir, awaited)
@@ -218,7 +231,7 @@ func (k *Keys) markLacking(dir string, lacking map[string]string) {
 
 // noteLacking notes whose master keys do not open the newest backup.
 func (k *Keys) noteLacking(dir string, lacking map[string]string) {
-	k.State.SetNewest(dir, lacking)
+	k.State.SetNewest(dir, k.Clock(), lacking)
 	k.UpdateAlert()
 }
 

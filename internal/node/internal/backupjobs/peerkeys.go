@@ -3,6 +3,7 @@ package backupjobs
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
@@ -108,6 +109,7 @@ func (k *Keys) KeepPeerKeys(ctx context.Context, isMember bool) {
 			continue
 		}
 		asked = time.Now()
+		k.forgetOlderBackup(ctx)
 		keys, lacking := k.Current(ctx)
 		k.rememberKeys(keys.Others, lacking)
 		var failure error
@@ -159,6 +161,26 @@ func (k *Keys) keysAdded(dir string, added map[string]*cryptfs.Recipient) {
 	}
 	k.markLacking(dir, lacking)
 	k.UpdateAlert()
+}
+
+// forgetOlderBackup ends the alert about a backup once another node has made a newer one. That node alerts if keys are still lacking.
+func (k *Keys) forgetOlderBackup(ctx context.Context) {
+	dir, lacking := k.State.LackingKeys()
+	if len(lacking) == 0 {
+		return
+	}
+	noted := k.State.NewestTime()
+	for _, a := range k.Cluster.AskForKeys(ctx) {
+		var answer keyAnswer
+		if a.Node == k.id || a.Err != nil || json.Unmarshal(a.Body, &answer) != nil {
+			continue
+		}
+		if answer.Made.After(noted) && answer.Made.Before(k.Clock().Add(backups.ClockTolerance)) {
+			k.State.Supersede(dir)
+			k.UpdateAlert()
+			return
+		}
+	}
 }
 
 // recheckOwnKey ends the alert about a backup in a shared directory once another node has added the key of this one.

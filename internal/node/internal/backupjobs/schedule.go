@@ -229,7 +229,10 @@ func (s *Schedule) Own() []base.BackupInfo {
 		}
 	}
 	id := s.Identity()
-	return backups.Own(list, id.ClusterID, id.NodeID)
+	return slices.DeleteFunc(backups.Own(list, id.ClusterID, id.NodeID), func(b base.BackupInfo) bool {
+		ofStandalone := b.Cluster == "" && b.Node != ""
+		return ofStandalone && !backups.Claim(s.Dir, b, s.DirectoryID())
+	})
 }
 
 // remove removes backups of the schedule.

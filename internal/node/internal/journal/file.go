@@ -2,6 +2,7 @@ package journal
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"time"
@@ -47,6 +48,8 @@ type contents struct {
 	Unfinalized time.Time `json:"unfinalized,omitzero"`
 	// PeerKeys is also dropped by a rollback, during which it would become stale.
 	PeerKeys PeerKeys `json:"peer_keys,omitzero"`
+	// DirectoryID is random. A restored directory has another one, and so does this one after a rollback.
+	DirectoryID string `json:"directory_id,omitempty"`
 	// Site is set by a restore or a recovery, for the first start.
 	Site standby.Origin `json:"site,omitempty"`
 	// Firing has the alerts whose end has not been reported.
@@ -94,11 +97,19 @@ func (j *Journal) Load() (standby.Origin, error) {
 		j.cfg.Logger.Warn("cannot load events from before this start", "error", err)
 	}
 	j.list, j.unfinalized, j.peerKeys, j.firing = saved.Events, saved.Unfinalized, saved.PeerKeys, saved.Firing
+	j.directoryID = saved.DirectoryID
+	if j.directoryID == "" {
+		j.directoryID = rand.Text()
+		j.unsaved = true
+	}
 	if saved.Damaged != "" {
 		j.suspect.Store(&saved.Damaged)
 	}
 	return saved.Site, nil
 }
+
+// DirectoryID returns a random ID of the data directory.
+func (j *Journal) DirectoryID() string { return j.directoryID }
 
 // Keep saves the events from time to time, and looks again at the damaged file that they name, until ctx ends.
 func (j *Journal) Keep(ctx context.Context) {
@@ -138,7 +149,7 @@ func (j *Journal) Save() {
 		damaged = *suspect
 	}
 	j.mu.Lock()
-	saved := contents{Events: j.list, Damaged: damaged, Unfinalized: j.unfinalized, PeerKeys: j.peerKeys, Firing: j.firing}
+	saved := contents{Events: j.list, Damaged: damaged, Unfinalized: j.unfinalized, PeerKeys: j.peerKeys, Firing: j.firing, DirectoryID: j.directoryID}
 	unsaved, file := j.unsaved, saved.encode()
 	j.unsaved = false
 	j.mu.Unlock()

@@ -1,5 +1,5 @@
 // Package journal keeps the recent events of a node, and the few facts that share their file: the alerts that are firing,
-// the start of an upgrade, a damaged data file, and the public backup keys of other nodes. A node can run without the file.
+// the start of an upgrade, a damaged data file, an ID of the directory, and the public backup keys of other nodes. A node can run without the file.
 package journal
 
 import (
@@ -49,8 +49,9 @@ type Config struct {
 
 // Journal is the record of one node. Its methods may be called concurrently.
 type Journal struct {
-	cfg     Config
-	suspect atomic.Pointer[string] // a data file that was damaged before this start, until it has been read again
+	cfg         Config
+	directoryID string                 // see contents; set by Load
+	suspect     atomic.Pointer[string] // a data file that was damaged before this start, until it has been read again
 
 	mu          sync.Mutex // protects the fields below
 	list        []base.ClusterEvent
