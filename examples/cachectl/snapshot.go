@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"iter"
 	"net/http"
@@ -33,6 +34,21 @@ func (c *call) snapshotItems(ctx context.Context, r cache.Range) iter.Seq2[cache
 	}
 }
 
+// withPagingAdvice adds to the error of a snapshot how to export without one.
+func withPagingAdvice(items iter.Seq2[cache.Item, error]) iter.Seq2[cache.Item, error] {
+	return func(yield func(cache.Item, error) bool) {
+		for item, err := range items {
+			if err != nil && !errors.Is(err, context.Canceled) {
+				cause := describe(err)
+				err = failed(cause.Code, nil, "%s\nto export page by page instead of from one snapshot, pass --consistent=false", cause.Message)
+			}
+			if !yield(item, err) {
+				return
+			}
+		}
+	}
+}
+
 // readSnapshot passes the items to yield. The timeout applies to each line, and excludes the time that yield takes.
 func (c *call) readSnapshot(ctx context.Context, r cache.Range, yield func(cache.Item, error) bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -42,7 +58,7 @@ func (c *call) readSnapshot(ctx context.Context, r cache.Range, yield func(cache
 	resp, err := c.open(ctx, http.MethodGet, snapshotPath(r), nil)
 	if err != nil {
 		if describe(err).Code == "no_route" {
-			return failed("no_route", err, "--consistent requires a server newer than 0.2.0")
+			return failed("no_route", err, "a snapshot requires a server newer than 0.2.0")
 		}
 		return err
 	}

@@ -17,6 +17,7 @@ func TestConsistentExportFailsUnlessComplete(t *testing.T) {
 		{200, page, "ended early"},
 		{200, page + `{"items":[`, "incomplete: 1 row written"},
 		{200, page + `{"error":{"code":"unavailable","message":"a node stopped"}}`, "a node stopped"},
+		{429, `{"error":{"code":"overloaded","message":"too many concurrent exports"}}`, "too many"},
 		{404, `{"error":{"code":"no_route","message":"no such route"}}`, "newer than 0.2.0"},
 	} {
 		mux := http.NewServeMux()
@@ -28,6 +29,6 @@ func TestConsistentExportFailsUnlessComplete(t *testing.T) {
 		})
 		server := httptest.NewServer(mux)
 		t.Cleanup(server.Close)
-		cachectl(t, "--server", server.URL, "export", "--consistent").want(t, exitFailed, c.want)
+		cachectl(t, "--server", server.URL, "export").want(t, exitFailed, c.want).want(t, exitFailed, "--consistent=false")
 	}
 }

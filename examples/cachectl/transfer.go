@@ -48,13 +48,13 @@ func transferCommands() []command {
 		name: "export", args: "[PRIMARY]", maxArgs: 1, run: exporting.export, suggestFor: []string{"dump"},
 		short: "Write keys to standard output as JSON Lines or CSV",
 		details: "JSON Lines preserves any bytes. CSV holds only text, and a cell that looks like a formula gets a leading\n" +
-			"apostrophe, which import removes. An export is a snapshot only with --consistent.",
+			"apostrophe, which import removes. An export is a snapshot, unless you pass --consistent=false.",
 		example: "export > all.jsonl\nexport --prefix user: --format csv --bom > users.csv",
 		flags: func(fs *pflag.FlagSet) {
 			prefixFlag(fs, &exporting.prefix)
 			nonEmptyFlag(fs, &exporting.format, "format", "output `format`: jsonl (default) or csv")
 			nonEmptyFlag(fs, &exporting.delimiter, "delimiter", "CSV delimiter `character`: , (default) ; | or tab")
-			fs.BoolVar(&exporting.consistent, "consistent", false, "export all keys as of one moment, without blocking writes")
+			fs.BoolVar(&exporting.consistent, "consistent", true, "export all keys as of one moment, without blocking writes; if false, read page by page")
 			fs.BoolVar(&exporting.bom, "bom", false, "start CSV with a byte order mark, which Excel needs to recognize UTF-8")
 		},
 	}, {
@@ -133,7 +133,7 @@ func (t *transferFlags) export(ctx context.Context, c *call, args []string) erro
 			Snapshot: func(primary string) transfer.Items { return c.snapshotItems(ctx, client.Primary(primary)) },
 		})
 		if t.consistent {
-			items = transfer.WholeCollections(c.snapshotItems(ctx, scanRange(args, t.prefix)), nil)
+			items = transfer.WholeCollections(withPagingAdvice(c.snapshotItems(ctx, scanRange(args, t.prefix))), nil)
 		}
 		rows, err = transfer.Export(c.out, counted(items, bar), options)
 		return err

@@ -81,9 +81,9 @@ func TestExportAndImport(t *testing.T) {
 		}
 	}
 	source("", "export", "b", "--prefix", "20").want(t, exitOK, "exported 100 rows")
-	source("", "export", "b", "--prefix", "20", "--consistent").want(t, exitOK, "exported 100 rows")
-	if got := source("", "export", "--consistent").want(t, exitOK, "exported 2102 rows"); got.out != all {
-		t.Errorf("the consistent export differs from the import: %.300s", got.out)
+	source("", "export", "b", "--prefix", "20", "--consistent=false").want(t, exitOK, "exported 100 rows")
+	if got := source("", "export", "--consistent=false").want(t, exitOK, "exported 2102 rows"); got.out != all {
+		t.Errorf("the paged export differs from the import: %.300s", got.out)
 	}
 
 	file := filepath.Join(t.TempDir(), "all.csv")

@@ -74,7 +74,7 @@ func TestCollectionsAreImportedAndExported(t *testing.T) {
 	onSource("SUNIONSTORE", "removed", "set")
 	onSource("DEL", "removed")
 	export := source("", "export").want(t, exitOK, "exported").out
-	if strings.Contains(export, "removed") || source("", "export", "--consistent").out != export {
+	if strings.Contains(export, "removed") || source("", "export", "--consistent=false").out != export {
 		t.Error("the export has leftover pages, or differs from a snapshot")
 	}
 	target(export, "import", "-").want(t, exitOK, fmt.Sprintf("imported %d rows\n", strings.Count(export, "\n")))

@@ -11,6 +11,9 @@ import (
 // maxExports is how many exports run at once. Each keeps a snapshot and a few pages.
 const maxExports = 8
 
+// exportStallTimeout is how long the client may leave a line unread, as it does while its output waits for a pager or an import.
+const exportStallTimeout = 10 * time.Minute
+
 // exportLine is one line of an export. The last has OK or Error.
 type exportLine struct {
 	Items []itemJSON `json:"items,omitempty"`
@@ -22,7 +25,7 @@ type exportLine struct {
 func (s *server) export(w http.ResponseWriter, r *http.Request) error {
 	q := parseQuery(r, "primary", "prefix", "start", "end", "from_primary", "to_primary", "encoding")
 	rng := q.keys()
-	out := &exportWriter{w: w, timeout: s.requestTimeout, encoded: q.base64()}
+	out := &exportWriter{w: w, timeout: max(s.requestTimeout, exportStallTimeout), encoded: q.base64()}
 	if q.err != nil {
 		return q.err
 	}
