@@ -80,6 +80,9 @@ func checkBackup(ctx context.Context, dir string) error {
 // returns [ErrCorrupt] and leaves opts.Dir unchanged. Restored items keep their
 // versions, and later writes get higher ones.
 //
+// If opts has a master key, Restore returns [ErrInvalid] for an unencrypted backup.
+// See [BackupParts].Unencrypted.
+//
 // If opts.Shards is 0, the backup's shard count is used. Restoring with a different
 // count temporarily needs space for a second copy of the data in opts.Dir, and may
 // drop all but the newest 3,000,000 / opts.Shards request IDs.
@@ -109,7 +112,9 @@ func RestoreWith(ctx context.Context, backupDir string, opts Options, parts Back
 	if err != nil {
 		return refused("restore", Key{}, err)
 	}
-	return node.Restore(ctx, backupDir, parts.Roles, opts.resolve())
+	cfg := opts.resolve()
+	cfg.Storage.RestoreUnencrypted = parts.Unencrypted
+	return node.Restore(ctx, backupDir, parts.Roles, cfg)
 }
 
 func errNoBackupDir() error { return invalidf("no backup directory specified") }

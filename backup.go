@@ -28,9 +28,7 @@ type BackupOptions struct {
 	Every time.Duration
 	// Keep is the number of scheduled backups to retain. The default is 7. Backups
 	// with other names, and those of other caches, are never deleted.
-	//
-	// A standalone node treats old backups with its NodeID as its own, so give a
-	// restored copy a different NodeID or Dir.
+	// A restored copy counts as another cache.
 	Keep int
 	// Roles includes roles in the backups. See [RestoreWith].
 	Roles bool
@@ -42,6 +40,10 @@ type BackupParts struct {
 	// Roles selects the roles created by [Admin.PutRole]. Tokens are never backed
 	// up, because a restore would revive revoked ones.
 	Roles bool
+	// Unencrypted lets [RestoreWith] accept an unencrypted backup although Options has a
+	// master key, for example to encrypt old data. Only encryption shows that a holder
+	// of the key created a backup. It has no effect on [Admin.BackupWith].
+	Unencrypted bool
 }
 
 // BackupInfo describes a backup found by [ListBackups].

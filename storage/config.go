@@ -137,6 +137,8 @@ type Config struct {
 	// Keys wraps the data keys of an encrypted directory. A directory that is not
 	// encrypted becomes so when it is opened with it; nil leaves it as it is.
 	Keys cryptfs.Provider
+	// RestoreUnencrypted lets a restore accept an unencrypted backup although Keys is set.
+	RestoreUnencrypted bool
 	// OnFence is called at most once, when the store was fenced, on a
 	// goroutine of the store. It must not call Close.
 	OnFence func(error)

@@ -83,7 +83,13 @@ func openToRestore(ctx context.Context, dir string, cfg Config) (*archive.Archiv
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	return openBackup(ctx, dir, cfg.Keys)
+	a, err := openBackup(ctx, dir, cfg.Keys)
+	if err == nil && cfg.Keys != nil && !a.Encrypted() && !cfg.RestoreUnencrypted {
+		_ = a.Close()
+		return nil, fmt.Errorf("%w: the backup %s is not encrypted, so anyone who can write there could have created it. If you trust it, "+
+			"restore with --restore-unencrypted or BackupParts.Unencrypted", base.ErrInvalid, dir)
+	}
+	return a, err
 }
 
 // Build makes a new data directory, cfg.Dir, which must be missing or empty, of a node by

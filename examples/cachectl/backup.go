@@ -139,16 +139,16 @@ func (o *rekeyFlags) run(ctx context.Context, c *call, args []string) error {
 
 // restoreFlags are the flags of restore.
 type restoreFlags struct {
-	into      string
-	shards    int
-	withRoles bool
-	keys      keyFlags
+	into        string
+	shards      int
+	withRoles   bool
+	unencrypted bool
+	keys        keyFlags
 
 	// The rest apply to an archive.
 	s3              s3Flags
 	target, lineage string
 	otherArchive    string // of a pair
-	unencrypted     bool
 }
 
 func (o *restoreFlags) define(fs *pflag.FlagSet) {
@@ -160,7 +160,7 @@ func (o *restoreFlags) define(fs *pflag.FlagSet) {
 	nonEmptyFlag(fs, &o.target, "restore-to", "restore an archive to this `target`, an RFC 3339 time with a zone or a version (default: the latest point)")
 	nonEmptyFlag(fs, &o.lineage, "restore-lineage", "`ID` of the lineage to restore, if the archive has several")
 	nonEmptyFlag(fs, &o.otherArchive, "standby-source", "`URL` of the other site's archive, for the lineages before or after a switchover")
-	fs.BoolVar(&o.unencrypted, "restore-unencrypted", false, "with --key-file, also accept unencrypted archive objects")
+	fs.BoolVar(&o.unencrypted, "restore-unencrypted", false, "with --key-file, also accept an unencrypted backup or archive")
 	for _, alias := range []string{"to", "lineage"} {
 		fs.VarPF(fs.Lookup("restore-"+alias).Value, alias, "", "").Hidden = true
 	}
@@ -188,7 +188,7 @@ func (o *restoreFlags) run(ctx context.Context, c *call, args []string) error {
 	default:
 		opts.Observe.Logger = slog.New(slog.NewTextHandler(c.errors, &slog.HandlerOptions{Level: slog.LevelWarn}))
 		done := c.working("restore")
-		err := cache.RestoreWith(ctx, args[0], opts, cache.BackupParts{Roles: o.withRoles})
+		err := cache.RestoreWith(ctx, args[0], opts, cache.BackupParts{Roles: o.withRoles, Unencrypted: o.unencrypted})
 		done()
 		if err != nil {
 			return err

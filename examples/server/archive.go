@@ -47,7 +47,7 @@ func restoreFlags(c *config, fs *flag.FlagSet) {
 	fs.BoolVar(&c.restoreRoles, "restore-roles", false, "with --restore, also restore the roles")
 	fs.StringVar(&c.archive.restoreTo, "restore-to", "", "`target` of a restore from an archive: an RFC 3339 time with a zone, or a version (default: the latest point)")
 	fs.StringVar(&c.archive.restoreLineage, "restore-lineage", "", "`ID` of the lineage to restore, if the archive has several")
-	fs.BoolVar(&c.archive.restoreUnencrypted, "restore-unencrypted", false, "with --key-file, also accept unencrypted archive objects")
+	fs.BoolVar(&c.archive.restoreUnencrypted, "restore-unencrypted", false, "with --key-file, also accept an unencrypted backup or archive")
 }
 
 func parseRestoreSource(s string) (string, error) {
@@ -115,7 +115,7 @@ func (c *config) restorePath() string {
 func (s *server) restoreData(ctx context.Context, cfg config, opts cache.Options) error {
 	s.log.Info("restoring", "backup", cfg.restore, "data_dir", cfg.dataDir)
 	if !archiveurl.Is(cfg.restore) {
-		err := cache.RestoreWith(ctx, cfg.restore, opts, cache.BackupParts{Roles: cfg.restoreRoles})
+		err := cache.RestoreWith(ctx, cfg.restore, opts, cache.BackupParts{Roles: cfg.restoreRoles, Unencrypted: cfg.archive.restoreUnencrypted})
 		if err == nil {
 			s.log.Info("restored", "backup", cfg.restore)
 		}

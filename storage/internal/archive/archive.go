@@ -105,6 +105,9 @@ func (a *Archive) noManifest() error {
 // Manifest returns the manifest. Its Files must not be changed.
 func (a *Archive) Manifest() Manifest { return a.manifest }
 
+// Encrypted reports whether the backup is encrypted, and so authenticated.
+func (a *Archive) Encrypted() bool { return a.key != nil }
+
 // Close releases the directory.
 func (a *Archive) Close() error { return a.root.Close() }
 
