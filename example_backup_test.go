@@ -61,7 +61,8 @@ func ExampleOptions_backup() {
 	dir := must(os.MkdirTemp("", "cache-example"))
 	defer os.RemoveAll(dir)
 	c := must(cache.Open(cache.Options{
-		Backup: cache.BackupOptions{Dir: dir, Every: 24 * time.Hour, Keep: 14}, // the first backup runs after a minute
+		Dir:    filepath.Join(dir, "data"),
+		Backup: cache.BackupOptions{Dir: filepath.Join(dir, "backups"), Every: 24 * time.Hour, Keep: 14}, // the first backup runs after a minute
 	}))
 	defer c.Close()
 	fmt.Println(c.Err())

@@ -62,6 +62,10 @@ type Options struct {
 	// have it open at a time. If Dir is empty, data is kept in memory and lost on
 	// Close, which is useful for tests.
 	Dir string
+	// InMemory confirms that Dir is empty on purpose. An empty Dir requires it together
+	// with scheduled backups, an archive, a standby source, encryption, or a cluster
+	// address that is not loopback. A node with Cluster.NoReplicas never needs it.
+	InMemory bool
 	// NodeID identifies this node: up to 128 printable ASCII characters, without
 	// spaces. It is stored in Dir and cannot change afterward. If empty, the stored
 	// ID is used, or a random one for a new directory.
@@ -241,6 +245,10 @@ type ClusterOptions struct {
 	// Peers lists the addresses of any cluster members. It may include this node
 	// and nodes that are currently unreachable. A DNS name that resolves to several
 	// IP addresses counts as one peer per address.
+	//
+	// Without Peers, a node with an empty directory bootstraps a cluster. Unless its
+	// address is loopback, Open first waits for 10 seconds, and returns [ErrInUse]
+	// if an existing cluster has this node or its address as a member.
 	Peers []string
 	// Name is the cluster name. Nodes with a different name are rejected. The
 	// default is "default".

@@ -104,6 +104,7 @@ func TestValidateServerName(t *testing.T) {
 
 func TestValidateReportsAllFaultsAtOnce(t *testing.T) {
 	opts := Options{
+		Dir:      "data",
 		Shards:   -1,
 		Storage:  StorageOptions{Durability: 9, BlockCacheBytes: -1},
 		Cluster:  ClusterOptions{Addr: ":1", Expect: -3, ReplicationFactor: 9},

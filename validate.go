@@ -81,6 +81,7 @@ func (o *Options) Validate() error {
 	if err := base.CheckEviction(o.Eviction); err != nil {
 		f = append(f, err)
 	}
+	f.inMemory(o)
 	f.localPaths(o)
 	f.storage(&o.Storage)
 	f.cluster(o)
@@ -129,6 +130,40 @@ func (f *faults) durationWithin(field string, value, low, high time.Duration) {
 	if value != 0 && (value < low || value > high) {
 		f.add(field, value, fmt.Sprintf("the value must be from %v to %v, or 0 for the default", low, high))
 	}
+}
+
+// inMemory refuses an empty Dir, such as that of an unset variable, if other options show that the data is meant to last.
+func (f *faults) inMemory(o *Options) {
+	if o.InMemory && o.Dir != "" {
+		f.add("InMemory", true, "Dir is also set; use only one of them")
+	}
+	if o.Dir != "" || o.InMemory || o.Cluster.NoReplicas {
+		return
+	}
+	var despite string
+	switch {
+	case o.Backup.Every > 0:
+		despite = "Backup.Every is set"
+	case o.Archive.Store != nil:
+		despite = "Archive.Store is set"
+	case o.Standby.Source != nil:
+		despite = "Standby.Source is set"
+	case o.Security.Encryption.Keys != nil:
+		despite = "Security.Encryption.Keys is set"
+	case o.Cluster.reachesOtherMachines():
+		despite = "the cluster address is not loopback"
+	default:
+		return
+	}
+	f.add("Dir", "", "the data would be lost on Close, although "+despite+"; set Dir, or set InMemory if you intend that")
+}
+
+// reachesOtherMachines reports whether the node listens on, or advertises, an address that is not loopback. Insecure allows no other.
+func (c *ClusterOptions) reachesOtherMachines() bool {
+	return !c.Insecure && slices.ContainsFunc([]string{c.Addr, c.Advertise}, func(addr string) bool {
+		host, _, err := net.SplitHostPort(addr)
+		return err == nil && host != "localhost" && !net.ParseIP(host).IsLoopback()
+	})
 }
 
 // localPaths refuses URLs in the options that name files and directories.
@@ -400,6 +435,7 @@ func (o *Options) resolveCluster() *node.ClusterConfig {
 		Asked:         ClusterSettings{ReplicationFactor: c.ReplicationFactor, DeadNodeGrace: grace},
 	}
 	cfg.ExpectInferred = c.ExpectInferred
+	cfg.AwaitListing = c.reachesOtherMachines()
 	cfg.Chosen = Requirements{
 		RequestRetention: o.Requests.Retention, RequestsPerShard: o.Requests.MaxPerShard,
 		MaxValueBytes: o.Limits.MaxValueBytes, MaxBatchOps: o.Limits.MaxBatchOps, MaxBatchBytes: o.Limits.MaxBatchBytes,

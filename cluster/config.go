@@ -39,6 +39,8 @@ type Config struct {
 	NoReplicas bool
 	// ExpectInferred means that nobody chose Expect, here or at a peer: see bootstrap.Defaults.
 	ExpectInferred bool
+	// AwaitListing makes a new node without Peers wait before it bootstraps a cluster: see firststart.go.
+	AwaitListing bool
 	// MayBootstrap is bootstrap.Config.MayAccept. It may be nil.
 	MayBootstrap func(context.Context) error
 	// Shards and Replication are those of a cluster that this node founds. A node that joins uses

@@ -83,6 +83,9 @@ func (c *Cluster) findCluster(ctx context.Context) error {
 		}
 		c.newMember = true
 		c.foundWith(c.cfg.Lineage+newID()[len(c.cfg.Lineage):], c.cfg.Shards, []founder{c.self()})
+		if err := c.awaitListing(ctx); err != nil { // the new ID makes the probes of the members find another cluster
+			return err
+		}
 	default:
 		c.newMember = true
 		res, err := c.bootstrap.Run(ctx)

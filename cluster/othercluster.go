@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/cluster/internal/peer"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/mux"
@@ -15,7 +16,7 @@ import (
 )
 
 // A member without peers that loses its disk bootstraps a second cluster, because it cannot know of the first. This file has
-// the three defenses: the member is warned in advance, the others raise an alert, and they tell it to stop.
+// three defenses: the member is warned in advance, the others raise an alert, and they tell it to stop. See also firststart.go.
 
 // alertOtherCluster is raised, with a member's id, while a node of another cluster responds at that member's address.
 const alertOtherCluster = "other_cluster:"
@@ -111,14 +112,20 @@ func (c *Cluster) probeAddress(ctx context.Context, member string) error {
 	return err
 }
 
-// tellListed tells the node at a member's address that this cluster lists it, if a quorum confirms that now.
+// tellListed tells the node at a member's address that this cluster lists it: at once, and again if a quorum confirms that now.
 func (c *Cluster) tellListed(ctx context.Context, member string) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
+	_ = c.sendListing(ctx, c.catalog.State(), member, methodListedLocally) // releases up to 0.6.0 reject it
 	state, err := c.readCatalog(ctx)
 	if err != nil {
 		return err
 	}
+	return c.sendListing(ctx, state, member, methodListed)
+}
+
+// sendListing sends a member's entry to whichever node is at its address.
+func (c *Cluster) sendListing(ctx context.Context, state *catalog.State, member string, method uint8) error {
 	listed, found := state.Node(member)
 	if !found || !listed.Member() {
 		return nil
@@ -129,7 +136,7 @@ func (c *Cluster) tellListed(ctx context.Context, member string) error {
 	pool := peer.NewPool(config)
 	defer pool.Close()
 	request := joinRequest{Cluster: c.membership.Cluster, Node: founder{ID: listed.ID, Directory: listed.Directory, Addr: listed.Addr}}
-	_, err = pool.Call(ctx, mux.Target(listed.ID, listed.Addr), methodListed, request.Append(nil))
+	_, err := pool.Call(ctx, listed.Addr, method, request.Append(nil))
 	return err
 }
 

@@ -54,6 +54,8 @@ const (
 
 	methodEnter070 uint8 = 29 // methodJoin of a node that knows base.Format070
 
+	methodListedLocally uint8 = 30 // methodListed that no quorum has confirmed; see noteListing
+
 	streamShard uint8 = 1 // from Host to Host; the answer comes in pieces
 	streamRelay uint8 = 2 // a relayed request of streamShard; the pieces are those of the node that it is for
 	streamEcho  uint8 = 3 // the only piece is the request
@@ -66,7 +68,14 @@ type handler struct{ c *Cluster }
 func (h handler) Serve(ctx context.Context, method uint8, request []byte) ([]byte, error) {
 	c := h.c
 	switch method {
+	case methodListed, methodListedLocally:
+		if c.firstStart.waiting.Load() {
+			return nil, c.noteListing(request)
+		}
 	case methodBootstrap:
+		if c.firstStart.waiting.Load() { // or new nodes could bootstrap a cluster with this one as their witness
+			return nil, errStarting
+		}
 		return c.bootstrap.Answer(request)
 	case methodCatalog:
 		return c.handleCatalog(request)
@@ -115,6 +124,8 @@ func (h handler) Serve(ctx context.Context, method uint8, request []byte) ([]byt
 		return catalog.EncodeEviction(c.cfg.Eviction), nil
 	case methodListed:
 		return c.handleListed(request)
+	case methodListedLocally:
+		return nil, nil
 	case methodTransfers:
 		return c.handleTransfers(host), nil
 	case methodGossip:

@@ -15,6 +15,7 @@ import (
 // optionsWithoutFlag says why the server does not offer an option.
 var optionsWithoutFlag = map[string]string{
 	"Labels":                 "only Go code reads labels; the server sets those of the Redis port itself",
+	"InMemory":               "a server always has a data directory",
 	"OnFatal":                "the server exits with 1 when its node is fenced",
 	"Storage.Durability":     "the API promises that an acknowledged write is on disk",
 	"Storage.SyncInterval":   "it applies only to relaxed durability",

@@ -67,6 +67,8 @@ type ClusterConfig struct {
 	Insecure    bool
 	// ExpectInferred means that nobody chose Expect.
 	ExpectInferred bool
+	// AwaitListing is as in cluster.Config.
+	AwaitListing bool
 	// Transient and NoReplicas are as in cluster.Config. With NoReplicas, Config.Dir is only checked to hold no data.
 	Transient, NoReplicas bool
 	// RequireNodeID lets in only nodes whose certificate names them.

@@ -97,6 +97,7 @@ func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Iden
 	}
 	cfg.Eviction, cfg.OutOfDescriptors = n.cfg.Eviction, n.outOfDescriptors.Load
 	cfg.ExpectInferred, cfg.Transient, cfg.NoReplicas = cc.ExpectInferred, cc.Transient, cc.NoReplicas
+	cfg.AwaitListing = cc.AwaitListing
 	cfg.HoldFormat, cfg.HeldFormat = n.cfg.Storage.HoldFormat, n.cfg.Storage.HeldFormat
 	cfg.CertifiedSince, cfg.Started, cfg.Labels = m.peers.CertifiedSince, n.startTime(), n.currentLabels
 	cfg.Protections, cfg.MayBootstrap = n.cfg.protections(ctx), n.mayStartEmpty

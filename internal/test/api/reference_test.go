@@ -166,6 +166,7 @@ func TestReferenceRanges(t *testing.T) {
 		}
 		for value, valid := range map[int64]bool{int64(low) - 1: low == 1, int64(low): true, int64(high): true, int64(high) + 1: false} {
 			opts := cache.Options{
+				Dir:     "data",
 				Cluster: cache.ClusterOptions{Addr: "127.0.0.1:0", Peers: []string{"127.0.0.1:7000"}, Insecure: true},
 				Backup:  cache.BackupOptions{Dir: "backups"},
 			}

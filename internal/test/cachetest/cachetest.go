@@ -19,6 +19,7 @@ import (
 // Open returns a cache in memory that is closed with the test.
 func Open(t testing.TB, opts cache.Options) *cache.Cache {
 	t.Helper()
+	opts.InMemory = opts.Dir == ""
 	if test, ok := t.(*testing.T); ok && wantsPeer(opts) {
 		return openBehindPeer(test, opts)
 	}
