@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication"
 )
@@ -97,12 +99,14 @@ func (p *pass) removeOrphans(ctx context.Context, entries []base.Item) (kept int
 			orphans = append(orphans, decoded[i])
 		}
 	}
-	for step := range slices.Chunk(orphans, maxStepKeys) {
-		if err := p.store.Update(ctx, func(tx *Tx) error { return deleteOrphans(tx, step) }); err != nil {
-			return 0, err
-		}
+	var steps errgroup.Group
+	if !p.urgent { // an urgent pass has to keep up with many concurrent writers
+		steps.SetLimit(1)
 	}
-	return len(entries) - len(orphans), nil
+	for step := range slices.Chunk(orphans, maxStepKeys) {
+		steps.Go(func() error { return p.store.Update(ctx, func(tx *Tx) error { return deleteOrphans(tx, step) }) })
+	}
+	return len(entries) - len(orphans), steps.Wait()
 }
 
 // orphan is an entry whose row was absent.

@@ -5,8 +5,10 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sort"
 	"strings"
 	"sync"
+	"unique"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/wire"
@@ -48,6 +50,10 @@ type guardSet struct {
 	// outer has, for each guard, the index of the nearest earlier one whose primary prefix begins its own, or -1. Tables can
 	// share a primary prefix, or nest, if their secondary prefixes differ.
 	outer []int
+	// prefixes are the primary prefixes of the guards. They point into text, which all shards with the same guards share, so
+	// that the search of each write finds them in the processor's cache.
+	prefixes []string
+	text     unique.Handle[string]
 }
 
 func compareGuards(a, b base.TableGuard) int {
@@ -67,7 +73,20 @@ func newGuardSet(guards []base.TableGuard) *guardSet {
 		}
 		s.outer[i] = outer
 	}
+	s.sharePrefixes()
 	return s
+}
+
+func (s *guardSet) sharePrefixes() {
+	s.prefixes = make([]string, len(s.guards))
+	for i := range s.guards {
+		s.prefixes[i] = s.guards[i].PrimaryPrefix
+	}
+	s.text = unique.Make(strings.Join(s.prefixes, ""))
+	rest := s.text.Value()
+	for i, prefix := range s.prefixes {
+		s.prefixes[i], rest = rest[:len(prefix)], rest[len(prefix):]
+	}
 }
 
 func loadGuards(space storage.Space) (*guardSet, error) {
@@ -98,13 +117,10 @@ func (s *guardSet) list() []base.TableGuard {
 
 // lastUpTo returns the index of the last guard whose primary prefix is not after a primary, or -1.
 func (s *guardSet) lastUpTo(primary string) int {
-	after, _ := slices.BinarySearchFunc(s.list(), primary, func(g base.TableGuard, primary string) int {
-		if g.PrimaryPrefix <= primary {
-			return -1
-		}
-		return 1
-	})
-	return after - 1
+	if s == nil {
+		return -1
+	}
+	return sort.Search(len(s.prefixes), func(i int) bool { return s.prefixes[i] > primary }) - 1
 }
 
 // find returns the guard of a key, or nil.
@@ -113,7 +129,7 @@ func (s *guardSet) find(key base.Key) *base.TableGuard {
 		return nil
 	}
 	for i := s.lastUpTo(key.Primary); i >= 0; i = s.outer[i] {
-		if s.guards[i].Has(key) {
+		if strings.HasPrefix(key.Primary, s.prefixes[i]) && s.guards[i].Has(key) {
 			return &s.guards[i]
 		}
 	}
