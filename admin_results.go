@@ -56,6 +56,8 @@ type (
 	//		Refused  int64
 	//		Requests int64 // request IDs retained
 	//		Backup   BackupStats
+	//		// RequestBytes estimates the space that the retained request IDs take.
+	//		RequestBytes int64
 	//		// Reruns counts how often the function of a View or Update was run again.
 	//		Reruns int64
 	//		// ClusterID identifies the node's cluster. It is empty on a standalone node.

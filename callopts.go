@@ -124,6 +124,12 @@ func Independent() TxOption { return callopt.Independent() }
 // [Cache.MultiPut] ignores it unless the batch contains a [DeleteRangeOp].
 func MaxAttempts(n int) TxOption { return callopt.MaxAttempts(n) }
 
+// Fingerprint describes the input of an [Cache.Update] with a request ID, such as the
+// encoded order. A later call with that ID and another fingerprint, or with none,
+// returns [ErrRequestReused] instead of counting as a retry. If the first call had no
+// fingerprint, any later one counts as its retry. Other calls ignore this option.
+func Fingerprint(input []byte) TxOption { return callopt.Fingerprint(input) }
+
 // Pinned makes [Cache.View] call its function exactly once, on a snapshot that
 // contains every write acknowledged before the call. The view takes no locks, and
 // items do not expire in it. Use it for reports and exports.

@@ -406,6 +406,21 @@ func rename(ctx context.Context, names *cache.Table[string], from, to cache.Key)
 	return err
 }
 
+func ExampleFingerprint() {
+	c, ctx := inMemory(), context.Background()
+	defer c.Close()
+	id := cache.NewRequestID()
+	for _, amount := range []int64{30, 30, 40} {
+		pay := func(tx *cache.Tx) error { return tx.Add(cache.K("shop", "balance"), amount) }
+		_, err := c.Update(ctx, pay, cache.WithRequestID(id), cache.Fingerprint(fmt.Append(nil, amount)))
+		fmt.Println(amount, "reused:", errors.Is(err, cache.ErrRequestReused))
+	}
+	// Output:
+	// 30 reused: false
+	// 30 reused: false
+	// 40 reused: true
+}
+
 func ExampleTable_In() {
 	c, ctx := inMemory(), context.Background()
 	defer c.Close()

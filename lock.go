@@ -329,7 +329,7 @@ func (s lockState) scan(ctx context.Context, from, to string, opts ...ReadOption
 // take acquires a lock that was seen free with the given holder key, and removes a queue entry unless that is zero.
 // It returns ErrVersionMismatch if another process was faster.
 func (s lockState) take(ctx context.Context, holder Item, entry Key) (*Lock, error) {
-	id := NewRequestID()
+	id := base.GenerateRequestID()
 	l := &Lock{lockState: s, lease: s.key(lockLease + id.String()), releaseID: id, stopped: make(chan struct{})}
 	ops := []Op{
 		PutOp(s.key(lockHolder), []byte(id.String()), IfVersion(holder.Version), TTL(s.ttl+lockHolderMargin)),

@@ -38,8 +38,9 @@ const (
 	DefaultDeadNodeGrace  = 5 * time.Minute
 	DefaultMaxClockOffset = 500 * time.Millisecond
 
-	DefaultRequestRetention   = 10 * time.Minute
-	DefaultRequestMaxPerShard = 100_000
+	DefaultRequestRetention = 24 * time.Hour
+	// DefaultRequestMaxPerShard limits only the IDs that clients and locks generate. See [RequestOptions].
+	DefaultRequestMaxPerShard = base.GeneratedRequestsPerShard // 100_000
 
 	DefaultHistoryRetention = time.Hour
 	DefaultHistoryMaxBytes  = 1 << 30
@@ -400,17 +401,27 @@ type LimitOptions struct {
 
 // RequestOptions configures the retention of request IDs (see [WithRequestID]). A
 // cluster uses the highest values of its nodes: see [Requirements].
+//
+// The IDs that clients and locks generate for their own retries are retained for at
+// most 10 minutes, and at most 100,000 per shard. Until an upgrade from 0.6.0 is
+// finalized, those are the defaults for all IDs.
 type RequestOptions struct {
 	// Retention is how long an ID is retained, from 1 second to 7 days. The default
-	// is 10 minutes.
+	// is 24 hours.
 	Retention time.Duration
 	// MaxPerShard is the number of IDs each shard retains; the oldest are dropped
-	// first. The default is 100,000 and the maximum is 10,000,000.
+	// first. The maximum is 10,000,000. By default the number is not limited, and
+	// writes with a new ID return [ErrNoSpace] while IDs take half of the disk, or
+	// 256 MiB without a Dir.
 	//
 	// A cluster always retains an ID for at least a minute, because an abandoned
 	// write can remain in flight that long (or longer, if its machine is
 	// suspended).
 	MaxPerShard int
+	// DropOnReshard lets a restore into another number of shards leave out the oldest
+	// IDs from before the finalization of 0.7.0, if they are too many to copy. A retry
+	// of their writes is then applied again. Without it, such a restore fails.
+	DropOnReshard bool
 }
 
 // ObserveOptions configures logging, metrics and alerts.

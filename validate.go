@@ -397,8 +397,12 @@ func (o *Options) resolve() node.Config {
 		},
 		Requests: node.RequestConfig{
 			Retention:   cmp.Or(o.Requests.Retention, DefaultRequestRetention),
-			MaxPerShard: cmp.Or(o.Requests.MaxPerShard, DefaultRequestMaxPerShard),
-			Configured:  o.Requests.Retention != 0,
+			MaxPerShard: cmp.Or(o.Requests.MaxPerShard, NoRequestLimit),
+			BeforeFormat070: base.RequestLimits{
+				Retention: cmp.Or(o.Requests.Retention, base.GeneratedRequestRetention),
+				PerShard:  cmp.Or(o.Requests.MaxPerShard, base.GeneratedRequestsPerShard),
+			},
+			DropOnReshard: o.Requests.DropOnReshard,
 		},
 		Archive: archiver.Options{
 			Store: o.Archive.Store, Interval: cmp.Or(o.Archive.Interval, DefaultArchiveInterval),

@@ -40,6 +40,8 @@ func nodeFields() []field {
 			func(s *stats) float64 { return float64(s.Reruns) }},
 		{"requests_remembered", "Number of request IDs whose results are retained.", gauge,
 			func(s *stats) float64 { return float64(s.Requests) }},
+		{"requests_remembered_bytes", "Estimated space that the retained request IDs take.", gauge,
+			func(s *stats) float64 { return float64(s.RequestBytes) }},
 		{"backup_last_success_timestamp_seconds", "Unix time of this node's last backup, or 0 if there is none.", gauge,
 			func(s *stats) float64 { return float64(s.Backup.LastUnix) }},
 		{"backup_duration_seconds", "Duration of the last backup.", gauge,

@@ -9,6 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/replication/internal/inflight"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
@@ -159,6 +161,7 @@ func (h *Host) deleteOnShard(ctx context.Context, shard base.ShardID, r base.Ran
 	txn := &logentry.Txn{Request: id, Parts: []logentry.Part{{Shard: shard, Command: logentry.Command{Step: step, Range: r}}}}
 	if !id.IsZero() {
 		txn.Digest = kvfsm.DigestRange(r)
+		txn.Home = xxhash.Sum64String(r.Start.Primary)
 	}
 	if err := h.propose(ctx, txn); err != nil {
 		return nil, err

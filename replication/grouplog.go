@@ -328,9 +328,10 @@ func (g *groupLog) encode(b *proposalBatch) {
 	for _, p := range b.writes {
 		for i := range p.Txn.Parts {
 			part, at := &p.Txn.Parts[i], logentry.Place{Shard: p.Txn.Parts[i].Shard}
-			part.Command.Stamp, part.Command.Request, part.Command.Digest = stamp, base.RequestID{}, 0
+			part.Command.Stamp = stamp
+			part.Command.Request, part.Command.Digest, part.Command.Home = base.RequestID{}, 0, 0
 			if i == p.Txn.Anchor {
-				part.Command.Request, part.Command.Digest = p.Txn.Request, p.Txn.Digest
+				part.Command.Request, part.Command.Digest, part.Command.Home = p.Txn.Request, p.Txn.Digest, p.Txn.Home
 			}
 			if single {
 				b.entry, scratch = logentry.AppendEntryCommand(b.entry, scratch, &part.Command)

@@ -36,7 +36,9 @@ type Config struct {
 	// RequestRetention and MaxRequests say how long and how many requests each shard remembers.
 	RequestRetention time.Duration
 	MaxRequests      int
-	History          History
+	// RequestsBeforeFormat070 replaces both until the cluster uses that format, unless it is zero.
+	RequestsBeforeFormat070 base.RequestLimits
+	History                 History
 }
 
 // Host runs the shards of one node. Its methods may be called concurrently.
@@ -67,12 +69,15 @@ type Host struct {
 	requestDrop     atomic.Pointer[RequestDrop]
 	leastRequests   atomic.Pointer[base.RequestLimits] // see KeepRequests
 	clusterRequests atomic.Pointer[base.RequestLimits] // see RequireRequests
-	stopSweeper     context.CancelFunc
-	workers         sync.WaitGroup
-	handlers        inflight.Tasks // calls of HandleRequest and HandleStream
-	retiring        atomic.Bool
-	reruns          atomic.Int64 // of transaction functions
-	raftBytes       atomic.Int64 // as DiskBytes has last found them
+
+	requestsFull        atomic.Bool // see SetRequestsFull
+	clusterRequestsFull atomic.Bool // see SetClusterRequestsFull
+	stopSweeper         context.CancelFunc
+	workers             sync.WaitGroup
+	handlers            inflight.Tasks // calls of HandleRequest and HandleStream
+	retiring            atomic.Bool
+	reruns              atomic.Int64 // of transaction functions
+	raftBytes           atomic.Int64 // as DiskBytes has last found them
 }
 
 // OpenSolo opens every shard of a store for a node without peers.

@@ -78,8 +78,8 @@ func (r *Replay) addWrite(w base.Write) {
 func (r *Replay) addRecord(c *storage.Change) error {
 	f, err := kvfsm.DecodeFeedRecord(c, len(r.h.Shards))
 	switch f.Kind {
-	case kvfsm.FeedRequest, kvfsm.FeedForget:
-		record := logentry.SiteRecord{Request: f.Request, Result: f.Result, ForgetTo: f.ForgetTo}
+	case kvfsm.FeedRequest, kvfsm.FeedForget, kvfsm.FeedForgetGenerated:
+		record := f.SiteRecord(r.h.UsesFormat(base.Format070))
 		r.records[f.Shard] = append(r.records[f.Shard], record)
 		r.bytes += record.Bytes()
 	case kvfsm.FeedClear:

@@ -23,9 +23,17 @@ func (h *Host) KeepRequests(least base.RequestLimits) { h.leastRequests.Store(&l
 // RequireRequests is KeepRequests for the requirements of the cluster. The larger limits of the two apply.
 func (h *Host) RequireRequests(least base.RequestLimits) { h.clusterRequests.Store(&least) }
 
+// OwnRequestLimits returns the limits that follow from the configuration alone.
+func (h *Host) OwnRequestLimits() base.RequestLimits {
+	if early := h.cfg.RequestsBeforeFormat070; early.Retention != 0 && !h.UsesFormat(base.Format070) {
+		return early
+	}
+	return base.RequestLimits{Retention: h.cfg.RequestRetention, PerShard: h.cfg.MaxRequests}
+}
+
 // RequestLimits returns the limits in force.
 func (h *Host) RequestLimits() base.RequestLimits {
-	limits := base.RequestLimits{Retention: h.cfg.RequestRetention, PerShard: h.cfg.MaxRequests}
+	limits := h.OwnRequestLimits()
 	for _, least := range [...]*base.RequestLimits{h.leastRequests.Load(), h.clusterRequests.Load()} {
 		if least != nil {
 			limits = limits.AtLeast(*least)
@@ -37,7 +45,7 @@ func (h *Host) RequestLimits() base.RequestLimits {
 // noteRequestDrop checks a sweep that is about to remove the requests up to a sequence number. now is in microseconds.
 func (h *Host) noteRequestDrop(shard base.ShardID, m *kvfsm.Machine, to, now uint64) {
 	limits := h.RequestLimits()
-	if to == 0 || m.Requests() <= limits.PerShard {
+	if to == 0 || m.CallerRequests() <= limits.PerShard {
 		return
 	}
 	decided, err := m.RequestDecided(to)

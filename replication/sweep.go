@@ -190,7 +190,7 @@ func (h *Host) sweep(ctx context.Context, s *reads.Shard, r *reads.Replica, pace
 	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 	defer cancel()
 	txn := &logentry.Txn{Parts: []logentry.Part{{Shard: s.ID, Command: logentry.Command{Sweep: sweep}}}}
-	moreRequests := r.Machine.RequestsUpTo(sweep.RequestsTo) >= uint64(limit) // those that run out meanwhile wait for a page of their own
+	moreRequests := r.Machine.ForgottenBy(&sweep) >= uint64(limit) // those that run out meanwhile wait for a page of their own
 	if err := h.log.Propose(ctx, txn); err != nil {
 		return false, err
 	}
@@ -219,7 +219,7 @@ func (h *Host) isHeldBack(s *reads.Shard, r *reads.Replica, expired []storage.Ex
 func (h *Host) insist(ctx context.Context, s *reads.Shard, sweep logentry.Sweep) (done bool) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	sweep.RequestsTo = 0
+	sweep.RequestsTo, sweep.GeneratedTo = 0, 0
 	cmd := logentry.Command{Sweep: sweep, Writes: []base.Write{{Kind: base.WriteCheck, Key: sweep.Expired[0].Key}}}
 	return h.log.Propose(ctx, &logentry.Txn{Parts: []logentry.Part{{Shard: s.ID, Command: cmd}}}) == nil
 }

@@ -625,6 +625,7 @@ func (tx *Tx) txn(opts base.TxOptions) *logentry.Txn {
 	}
 	if !id.IsZero() {
 		d.Remember(tx.h.requestShard(id), tx.h.rememberAs(opts))
+		d.Txn.Home = homeOfUpdate(id)
 	}
 	return d.End()
 }
@@ -632,5 +633,7 @@ func (tx *Tx) txn(opts base.TxOptions) *logentry.Txn {
 // requestShard returns the shard that remembers an Update with a request id. It depends on the id
 // alone, since the keys that an Update writes may change from one attempt to the next.
 func (h *Host) requestShard(id base.RequestID) base.ShardID {
-	return base.ShardID(binary.BigEndian.Uint64(id[:8]) % uint64(len(h.Shards)))
+	return base.ShardID(homeOfUpdate(id) % uint64(len(h.Shards)))
 }
+
+func homeOfUpdate(id base.RequestID) uint64 { return binary.BigEndian.Uint64(id[:8]) }

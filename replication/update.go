@@ -329,7 +329,11 @@ func fingerprint(opts base.TxOptions) []base.Write {
 	if opts.Asked != nil {
 		return opts.Asked
 	}
-	return []base.Write{{Kind: base.WriteCheck, Key: opts.Subject}}
+	subject := base.Write{Kind: base.WriteCheck, Key: opts.Subject}
+	if opts.Fingerprint == nil {
+		return []base.Write{subject}
+	}
+	return []base.Write{subject, {Kind: base.WritePut, Value: opts.Fingerprint}}
 }
 
 // rememberAs returns the fingerprint under which an Update is stored. Releases up to 7ec2b156 give all functions the
@@ -348,8 +352,14 @@ func (h *Host) rememberAs(opts base.TxOptions) []base.Write {
 // stored with the empty fingerprint counts too, unless it cannot have been the update of one key.
 func sameRequest(opts base.TxOptions) func(*logentry.Remembered) bool {
 	digest, empty := logentry.Digest(fingerprint(opts)), logentry.Digest(nil)
+	undescribed := digest
+	if opts.Fingerprint != nil { // the first call may be from a program that passes none yet
+		opts.Fingerprint = nil
+		undescribed = logentry.Digest(fingerprint(opts))
+	}
 	return func(r *logentry.Remembered) bool {
-		return r.Digest == digest || r.Digest == empty && opts.Asked == nil && (opts.Subject.IsZero() || len(r.Result.Versions) == 1)
+		mayBeFunction := opts.Asked == nil && (opts.Subject.IsZero() || len(r.Result.Versions) == 1)
+		return r.Digest == digest || r.Digest == undescribed || (r.Digest == empty && mayBeFunction)
 	}
 }
 

@@ -36,6 +36,11 @@ func (h *Host) propose(ctx context.Context, txn *logentry.Txn) error {
 			return inflight.NotApplied(err)
 		}
 	}
+	if !txn.Request.IsZero() {
+		if err := h.admitRequest(ctx, txn); err != nil {
+			return err
+		}
+	}
 	if h.Evictor.Active() {
 		if err := h.throttle(ctx, txn); err != nil {
 			return inflight.NotApplied(err)

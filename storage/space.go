@@ -327,9 +327,15 @@ func (sp Space) Expired(from uint64, first base.Key, to uint64, limit int) ([]Ex
 
 // Last returns the last entry of a space, in the order of the keys, and
 // whether there is one.
-func (sp Space) Last(kind Kind) (kv KV, found bool, err error) {
+func (sp Space) Last(kind Kind) (kv KV, found bool, err error) { return sp.LastBefore(kind, nil) }
+
+// LastBefore is Last for the entries whose keys are less than end. With nil, it is Last.
+func (sp Space) LastBefore(kind Kind, end []byte) (kv KV, found bool, err error) {
 	lower := keyenc.AppendPrefix(nil, sp.shard, keyenc.Space(kind))
 	upper := keyenc.AppendPrefix(nil, sp.shard, keyenc.Space(kind)+1)
+	if end != nil {
+		upper = append(keyenc.AppendPrefix(nil, sp.shard, keyenc.Space(kind)), end...)
+	}
 	err = sp.s.iterate(sp.s.db, lower, upper, func(it *pebble.Iterator) error {
 		if found = it.Last(); found {
 			kv = KV{Key: records.Clone(it.Key()[keyenc.PrefixLen:]), Value: records.Clone(it.Value())}

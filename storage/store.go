@@ -320,6 +320,14 @@ func (s *Store) Sizes() (live, free int64) {
 	return live, math.MaxInt64
 }
 
+// DiskSize returns the size of the file system in bytes, or 0 if that is unknown.
+func (s *Store) DiskSize() int64 {
+	if disk := s.disk.Load(); disk != nil {
+		return disk.size
+	}
+	return 0
+}
+
 // Stats describes the engine.
 func (s *Store) Stats() base.StorageStats {
 	if s.enter() != nil {

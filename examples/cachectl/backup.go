@@ -139,11 +139,12 @@ func (o *rekeyFlags) run(ctx context.Context, c *call, args []string) error {
 
 // restoreFlags are the flags of restore.
 type restoreFlags struct {
-	into        string
-	shards      int
-	withRoles   bool
-	unencrypted bool
-	keys        keyFlags
+	dropRequests bool
+	into         string
+	shards       int
+	withRoles    bool
+	unencrypted  bool
+	keys         keyFlags
 
 	// The rest apply to an archive.
 	s3              s3Flags
@@ -161,6 +162,7 @@ func (o *restoreFlags) define(fs *pflag.FlagSet) {
 	nonEmptyFlag(fs, &o.lineage, "restore-lineage", "`ID` of the lineage to restore, if the archive has several")
 	nonEmptyFlag(fs, &o.otherArchive, "standby-source", "`URL` of the other site's archive, for the lineages before or after a switchover")
 	fs.BoolVar(&o.unencrypted, "restore-unencrypted", false, "with --key-file, also accept an unencrypted backup or archive")
+	fs.BoolVar(&o.dropRequests, "restore-drop-request-ids", false, "with --shards, drop request IDs from before 0.7.0 that are too many to copy")
 	for _, alias := range []string{"to", "lineage"} {
 		fs.VarPF(fs.Lookup("restore-"+alias).Value, alias, "", "").Hidden = true
 	}
@@ -173,6 +175,7 @@ func (o *restoreFlags) run(ctx context.Context, c *call, args []string) error {
 	}
 	opts := o.keys.directory(o.into)
 	opts.Shards = o.shards
+	opts.Requests.DropOnReshard = o.dropRequests
 	result, point := map[string]any{"directory": o.into}, ""
 	switch {
 	case archiveurl.Is(args[0]):

@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/distributedcache/cache/examples/internal/httperr"
+	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/callopt"
 )
 
@@ -60,7 +61,7 @@ func (c *Client) DeleteRange(ctx context.Context, r Range, opts ...WriteOption) 
 		return q.failed(OutcomeNotApplied, fmt.Errorf("%w: DeleteRange accepts only WithRequestID", ErrInvalid))
 	}
 	if q.id.IsZero() {
-		q.id = NewRequestID()
+		q.id = base.GenerateRequestID()
 	}
 	bounds := url.Values{"from": {from}, "to": {to}}
 	if maps.DeleteFunc(bounds, func(_ string, bound []string) bool { return bound[0] == "" }); len(bounds) == 0 {
@@ -129,7 +130,7 @@ func (c *Client) change(
 		return 0, 0, q.failed(OutcomeNotApplied, err)
 	}
 	if q.id.IsZero() {
-		q.id = NewRequestID()
+		q.id = base.GenerateRequestID()
 	}
 	if method == http.MethodPut {
 		q.body = w.Value
@@ -226,7 +227,7 @@ func (c *Client) MultiPut(ctx context.Context, ops []Op, opts ...TxOption) ([]Re
 	q.primary = sharedPrimary(q.writes, primaryOfWrite)
 	hasRange := slices.ContainsFunc(q.writes, func(w callopt.WriteRequest) bool { return w.Kind == "delete_range" })
 	if q.id = tx.RequestID; q.id.IsZero() && !tx.Independent {
-		q.id = NewRequestID()
+		q.id = base.GenerateRequestID()
 		q.answeredOnce = hasRange
 	}
 	out, err := receive[batchJSON](ctx, c, q)

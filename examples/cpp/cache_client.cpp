@@ -34,10 +34,11 @@ std::optional<Item> to_item(const redisReply* reply) {
   return Item{{text(field[0]), text(field[1])}, text(field[2]), static_cast<Version>(field[3]->integer), field[4]->integer};
 }
 
+// The last 12 digits mark the ID as generated, which shortens its retention.
 std::string new_request_id() {
   std::random_device random;
   char id[33];
-  std::snprintf(id, sizeof id, "%08x%08x%08x%08x", random(), random(), random(), random());
+  std::snprintf(id, sizeof id, "%08x%08x%04xd15ca70e9b42", random(), random(), random() & 0xffffU);
   return id;
 }
 

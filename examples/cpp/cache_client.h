@@ -71,7 +71,7 @@ struct Options {
   std::string token;  // for servers with --auth; it is sent only to loopback addresses, such as that of a TLS proxy
   // How long to wait for one server before trying the next.
   std::chrono::milliseconds attempt_timeout{2000};
-  // How long a call keeps trying. Keep it below the servers' request ID retention (10 minutes).
+  // How long a call keeps trying. Keep it below the servers' retention of generated request IDs (10 minutes).
   std::chrono::milliseconds call_timeout{30000};
 };
 

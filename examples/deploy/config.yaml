@@ -24,7 +24,6 @@ security:
 # A write that is retried with the same request ID within this time is applied once.
 requests:
   retention_hours: 24
-  max_per_shard: 1000000
 # Continuous backup is configured in archive.env, together with its credentials.
 backup:
   every_hours: 24

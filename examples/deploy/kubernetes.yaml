@@ -114,7 +114,6 @@ spec:
             - --api-tls-key=/certs/$(POD_NAME).key
             - --key-file=/key/master.key
             - --request-id-retention=24h
-            - --request-ids-per-shard=1000000
             - --audit-dir=/audit/log
             - --audit-retain=365d
           ports:

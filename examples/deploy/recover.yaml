@@ -74,7 +74,6 @@ spec:
         - --api-tls-key=/certs/@LOST@.key
         - --key-file=/key/master.key
         - --request-id-retention=24h
-        - --request-ids-per-shard=1000000
         - --audit-dir=/data/audit
         - --audit-retain=365d
   containers:
@@ -126,7 +125,6 @@ spec:
         - --api-tls-key=/certs/@LOST@.key
         - --key-file=/key/master.key
         - --request-id-retention=24h
-        - --request-ids-per-shard=1000000
         - --audit-dir=/data/audit
         - --audit-retain=365d
       # Probe the metrics port, which clients cannot saturate. A pod that is waiting for its peers counts as alive.

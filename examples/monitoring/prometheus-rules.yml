@@ -322,7 +322,13 @@ groups:
         labels: {severity: ticket, cache_alert: request_ids_dropped}
         annotations:
           summary: '{{ $labels.node }} drops request IDs before their retention ends'
-          description: 'A late retry is applied again. Raise --request-ids-per-shard on all nodes.'
+          description: 'A late retry is applied again. Remove or raise --request-ids-per-shard.'
+      - alert: RequestIDsFilling
+        expr: 'max by (job, node, subject) (cache_alert_active{alert="request_ids_filling"}) == 1'
+        labels: {severity: ticket, cache_alert: request_ids_filling}
+        annotations:
+          summary: 'Request IDs take a quarter of the disk of {{ $labels.node }}'
+          description: 'At half of it, writes with a new ID are rejected. Add disk space, or lower the retention.'
       - alert: WatchBehind
         expr: 'max by (job, node, subject) (cache_alert_active{alert="watch_behind"}) == 1'
         labels: {severity: ticket, cache_alert: watch_behind}

@@ -135,11 +135,11 @@ func (s *store) pay(ctx context.Context, id cache.RequestID, o order) (payment, 
 		}
 		_, err = s.payments.In(tx).Put(ctx, paymentKey(id), result)
 		return err
-	}, cache.WithRequestID(id), cache.Repeated(&repeated))
+	}, cache.WithRequestID(id), cache.Fingerprint([]byte(cache.Tuple(o.From, o.To, o.Amount, o.Reference))), cache.Repeated(&repeated))
 	if err == nil && repeated { // the function's result, if it ran at all, was discarded
 		result, err = s.payment(ctx, id)
 	}
-	if err == nil && result.order != o {
+	if otherOrder := err == nil && result.order != o; otherOrder || errors.Is(err, cache.ErrRequestReused) {
 		err = fmt.Errorf("payment %s: %w", id, errIDTaken)
 	}
 	return result, err

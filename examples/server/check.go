@@ -139,7 +139,7 @@ func (c *config) prerequisites() []prerequisite {
 		{"--backup-every", c.backupEvery != 0, []string{"backup-keep", "backup-roles"}},
 		{"--archive", c.archive.url != "", []string{"archive-"}},
 		{"an s3:// URL", usesS3, []string{"s3-"}},
-		{"--restore", c.restore != "", []string{"restore-unencrypted"}},
+		{"--restore", c.restore != "", []string{"restore-unencrypted", "restore-drop-request-ids"}},
 		{"--log-dir", c.logDir != "", []string{"log-files", "log-max-mb"}},
 		{"--monitoring", c.monitoring, []string{"metrics-"}},
 		{"--alert-webhook", c.alertWebhook != "", []string{"alert-format", "alert-secret-file"}},

@@ -177,7 +177,7 @@ func TestKeysAndFlagsBelongTogether(t *testing.T) {
 			hasKey[s.Flag] = true
 		}
 	}
-	once := []string{"config", "check", "default", "restore", "restore-roles", "restore-to", "restore-lineage", "restore-unencrypted", "recover", "accept-lost"}
+	once := []string{"config", "check", "default", "restore", "restore-roles", "restore-to", "restore-lineage", "restore-unencrypted", "restore-drop-request-ids", "recover", "accept-lost"}
 	fs.VisitAll(func(f *flag.Flag) {
 		if !hasKey[f.Name] && !slices.Contains(once, f.Name) {
 			t.Errorf("a file cannot set --%s", f.Name)

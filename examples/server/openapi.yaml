@@ -1674,6 +1674,7 @@ components:
           nullable: true
           type: array
         refused: {format: int64, type: integer}
+        request_bytes: {format: int64, type: integer}
         requests: {format: int64, type: integer}
         reruns: {format: int64, type: integer}
         shards: {format: int64, type: integer}
@@ -1707,7 +1708,7 @@ components:
           required: [disk_bytes, raft_log_bytes, disk_free_bytes, disk_size_bytes, reserve_bytes, memtable_bytes, block_cache_bytes, block_cache_hits, block_cache_misses, read_cache_bytes, read_cache_items, read_cache_hits, read_cache_misses, scan_cache_bytes, scan_cache_hits, scan_cache_misses, wal_bytes, flushes, compactions, compaction_time_ns, compaction_bytes, compaction_debt_bytes, read_amp, write_stalls, sync_p99_ns]
           type: object
         uptime_ns: {format: int64, type: integer}
-      required: [node, uptime_ns, shards, ops, storage, in_flight, refused, requests, backup, reruns]
+      required: [node, uptime_ns, shards, ops, storage, in_flight, refused, requests, backup, request_bytes, reruns]
       type: object
     StopCheck:
       properties:

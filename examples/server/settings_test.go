@@ -41,7 +41,7 @@ var serverSettings = map[string]string{
 	"admin-token-file": "--auth", "token-expiry": "", "api-tls-key": "", "trusted-proxies": "", "audit-key-secret": "--audit-dir",
 	"api-tls-min-version": "--api-tls-cert", "api-tls-aead-only": "--api-tls-cert",
 	"seeds": "", "restore": "", "restore-roles": "--restore", "restore-to": "--restore", "restore-lineage": "--restore",
-	"restore-unencrypted": "--restore", "accept-lost": "--recover", "backup-keep": "--backup-every", "backup-roles": "--backup-every",
+	"restore-unencrypted": "--restore", "restore-drop-request-ids": "--restore", "accept-lost": "--recover", "backup-keep": "--backup-every", "backup-roles": "--backup-every",
 	"log-dir": "", "log-format": "", "log-level": "", "log-files": "--log-dir", "log-max-mb": "--log-dir",
 	"monitoring": "", "metrics-port": "--monitoring", "metrics-address": "--monitoring", "metrics-tls": "--monitoring", "retention": "",
 	"alert-webhook": "", "alert-format": "--alert-webhook", "alert-cluster": "", "alert-secret-file": "--alert-webhook",

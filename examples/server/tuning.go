@@ -24,8 +24,9 @@ type tuningConfig struct {
 }
 
 func (t *tuningConfig) storageFlags(fs *flag.FlagSet) {
-	fs.Var(flagvalue.Duration(&t.requests.Retention, 0), "request-id-retention", "`duration` for which a retry with the same request ID or Idempotency-Key is applied only once; use the same value on all nodes (default: 10m)")
-	fs.IntVar(&t.requests.MaxPerShard, "request-ids-per-shard", 0, "maximum `number` of request IDs that a shard retains; use the same value on all nodes (default: 100000)")
+	fs.Var(flagvalue.Duration(&t.requests.Retention, 0), "request-id-retention", "`duration` for which a retry with the same request ID or Idempotency-Key is applied only once (default: 24h)")
+	fs.IntVar(&t.requests.MaxPerShard, "request-ids-per-shard", 0, "maximum `number` of request IDs that a shard retains (default: no limit)")
+	fs.BoolVar(&t.requests.DropOnReshard, "restore-drop-request-ids", false, "let a restore with other --shards drop request IDs from before 0.7.0 that are too many to copy")
 	fs.IntVar(&t.maxInFlight, "max-in-flight", 0, "maximum `number` of pending writes; further ones are rejected as overloaded (default: 65536)")
 	fs.IntVar(&t.diskReserveMB, "disk-reserve-mb", 0, "`size` in MiB of free disk space below which writes are rejected; -1 disables the reserve (default: 5% of the disk, up to 1024)")
 }

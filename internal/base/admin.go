@@ -53,6 +53,8 @@ type Stats struct {
 	Refused  int64       `json:"refused"`
 	Requests int64       `json:"requests"` // request IDs retained
 	Backup   BackupStats `json:"backup"`
+	// RequestBytes estimates the space that the retained request IDs take.
+	RequestBytes int64 `json:"request_bytes"`
 	// Reruns counts how often the function of a View or Update was run again.
 	Reruns int64 `json:"reruns"`
 	// ClusterID identifies the node's cluster. It is empty on a standalone node.

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -19,6 +20,31 @@ func NewRequestID() RequestID {
 	var id RequestID
 	_, _ = rand.Read(id[:]) // never fails: crypto/rand documents it
 	return id
+}
+
+// generatedMark ends the IDs of GenerateRequestID. The C++ clients have the same bytes.
+const generatedMark = "\xd1\x5c\xa7\x0e\x9b\x42"
+
+// GenerateRequestID returns an ID for a write whose caller has supplied none, and which only the library retries. Such IDs have a
+// short retention. One in 10^14 random IDs looks like them.
+func GenerateRequestID() RequestID {
+	id := NewRequestID()
+	copy(id[len(id)-len(generatedMark):], generatedMark)
+	return id
+}
+
+// IsGenerated reports whether id is a result of GenerateRequestID.
+func IsGenerated(id RequestID) bool { return string(id[len(id)-len(generatedMark):]) == generatedMark }
+
+// The limits for the IDs of GenerateRequestID. Before Format070 they are the defaults for all IDs.
+const (
+	GeneratedRequestRetention = 10 * time.Minute
+	GeneratedRequestsPerShard = 100_000
+)
+
+// ShortRequestLimits returns those limits.
+func ShortRequestLimits() RequestLimits {
+	return RequestLimits{Retention: GeneratedRequestRetention, PerShard: GeneratedRequestsPerShard}
 }
 
 // An id that a node has made begins with three bytes that tell which one, and ends with six by

@@ -156,6 +156,8 @@ type TxOptions struct {
 	// Subject is the only key that the function updates, or zero if that is not known. A call with
 	// the same RequestID and another Subject is refused.
 	Subject Key
+	// Fingerprint describes the input of the function, or is nil. A call with the same RequestID and another one is refused.
+	Fingerprint []byte
 	// OnlyWrites has the RequestID of a function remembered only if that writes. It is looked up in any case.
 	OnlyWrites bool
 	// Pinned has a View run its function once, on a snapshot that the nodes keep for it.

@@ -1,6 +1,7 @@
 package callopt
 
 import (
+	"crypto/sha256"
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
@@ -36,6 +37,7 @@ type (
 	attemptsOption    int
 	repeatedOption    struct{ is *bool }
 	subjectOption     base.Key
+	fingerprintOption []byte
 	askedOption       struct{ write *base.Write }
 	internalsOption   struct{ to *base.TxInternals }
 
@@ -67,6 +69,7 @@ func (independentOption) txOption()    {}
 func (attemptsOption) txOption()       {}
 func (repeatedOption) txOption()       {}
 func (subjectOption) txOption()        {}
+func (fingerprintOption) txOption()    {}
 func (askedOption) txOption()          {}
 func (internalsOption) txOption()      {}
 func (linearizableOption) readOption() {}
@@ -122,6 +125,12 @@ func MaxAttempts(n int) TxOption { return attemptsOption(n) }
 
 // Repeated implements cache.Repeated.
 func Repeated(is *bool) TxOption { return repeatedOption{is} }
+
+// Fingerprint implements cache.Fingerprint.
+func Fingerprint(input []byte) TxOption {
+	sum := sha256.Sum256(input)
+	return fingerprintOption(sum[:])
+}
 
 // Subject names the only key of an update, see base.TxOptions.Subject. It has no public counterpart.
 func Subject(key base.Key) TxOption { return subjectOption(key) }

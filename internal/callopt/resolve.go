@@ -166,6 +166,8 @@ func ResolveTx(opts []TxOption) (to base.TxOptions, err error) {
 				return to, invalidf("Repeated(nil): the pointer must not be nil")
 			}
 			to.Repeated = o.is
+		case fingerprintOption:
+			to.Fingerprint = o
 		case subjectOption:
 			to.Subject = base.Key(o)
 		case internalsOption:

@@ -119,6 +119,7 @@ func (n *Node) statsWith(p *metrics.Parts) base.Stats {
 	for i := range n.host.NumShards() {
 		stats.Requests += int64(n.host.Status(base.ShardID(i)).Requests)
 	}
+	stats.RequestBytes = n.host.RequestBytes(false)
 	return stats
 }
 

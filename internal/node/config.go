@@ -101,7 +101,9 @@ type HistoryConfig = replication.History
 type RequestConfig struct {
 	Retention   time.Duration
 	MaxPerShard int
-	Configured  bool // the user has set Retention
+	// BeforeFormat070 replaces both until the cluster uses that format, unless it is zero.
+	BeforeFormat070 base.RequestLimits
+	DropOnReshard   bool // see reshard
 }
 
 func (cfg Config) withDefaults() Config {

@@ -271,7 +271,7 @@ func (n *Node) hostConfig() replication.Config {
 		Store: n.store, Clock: n.cfg.Clock, Logger: n.cfg.Logger,
 		Synced:       durability == storage.Synced && n.cfg.Dir != "",
 		SyncInterval: interval, MaxInFlight: n.cfg.Limits.MaxInFlight, CallTimeout: n.cfg.Limits.CallTimeout,
-		RequestRetention: n.cfg.Requests.Retention, MaxRequests: n.cfg.Requests.MaxPerShard,
+		RequestRetention: n.cfg.Requests.Retention, MaxRequests: n.cfg.Requests.MaxPerShard, RequestsBeforeFormat070: n.cfg.Requests.BeforeFormat070,
 		History:     n.cfg.History,
 		MemoryBytes: n.cfg.Storage.MemTableBytes, // a node with small memtables has little memory
 	}

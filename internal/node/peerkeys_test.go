@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -33,6 +34,9 @@ func openKeyedCluster(t *testing.T, keys ...cryptfs.Provider) *keyedCluster {
 		cfg.Cluster.DeadNodeGrace = time.Hour
 		c.configs = append(c.configs, cfg)
 		c.nodes = append(c.nodes, openTest(t, cfg))
+		if i == 0 && slices.Contains(keys, nil) {
+			requireNothing(t, c.nodes[0])
+		}
 	}
 	time.Sleep(30 * time.Second) // until all nodes have replicas
 	return c

@@ -62,7 +62,7 @@ func (n *Node) SetRequirements(ctx context.Context, to base.Requirements) error 
 
 // requestOptions returns the limits for request IDs that this node follows by its options and the requirements of its cluster.
 func (n *Node) requestOptions() base.RequestLimits {
-	limits := base.RequestLimits{Retention: n.cfg.Requests.Retention, PerShard: n.cfg.Requests.MaxPerShard}
+	limits := n.host.OwnRequestLimits()
 	if n.member == nil {
 		return limits
 	}

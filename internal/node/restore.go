@@ -50,7 +50,7 @@ func restoreResharded(ctx context.Context, backup string, cfg Config, policy *re
 		if err := policy.take(from); err != nil {
 			return err
 		}
-		warning, err := reshard(ctx, from, into)
+		warning, err := reshard(ctx, from, into, cfg.Requests.DropOnReshard)
 		if err != nil {
 			return err
 		}
@@ -61,11 +61,15 @@ func restoreResharded(ctx context.Context, backup string, cfg Config, policy *re
 	})
 }
 
-// reshard copies a store into one with another shard count. The warning is empty unless request IDs were dropped.
-func reshard(ctx context.Context, from, into *storage.Store) (warning string, _ error) {
+// reshard copies a store into one with another shard count. The warning is empty unless request IDs were dropped, which needs mayDrop.
+func reshard(ctx context.Context, from, into *storage.Store, mayDrop bool) (warning string, _ error) {
 	dropped, err := replication.UncopiedRequests(from, into.Identity().Shards)
 	if err != nil {
 		return "", err
+	}
+	if dropped > 0 && !mayDrop {
+		return "", fmt.Errorf("%w: with %d shards, the oldest %d request IDs would be dropped, and a retry of those writes applied again; keep the "+
+			"%d shards, or set Requests.DropOnReshard (--restore-drop-request-ids)", base.ErrInvalid, into.Identity().Shards, dropped, from.Identity().Shards)
 	}
 	if dropped > 0 {
 		warning = fmt.Sprintf("changing the shard count dropped the oldest %d request IDs; a retry of those writes would be applied again", dropped)
@@ -116,7 +120,7 @@ func buildFromArchive(ctx context.Context, r *archiver.Restore, policy *restored
 		if err := fillFromArchive(ctx, r, policy, from); err != nil {
 			return err
 		}
-		warning, err := reshard(ctx, from, into)
+		warning, err := reshard(ctx, from, into, cfg.Requests.DropOnReshard)
 		if err != nil {
 			return err
 		}

@@ -68,6 +68,7 @@ func (n *Node) watch(ctx context.Context) {
 		}
 		exhausted = n.lookDescriptors(exhausted)
 		n.look()
+		n.lookRequestSpace(looks%minutely == 0)
 		n.lookTables(ctx, looks > 0 && looks%minutely == 0)
 		limits.Look(time.Now(), n.sample(looks, seen))
 		select {

@@ -11,6 +11,7 @@ type Meta struct {
 	CatalogEpoch uint64 // the newest that the node knows of
 	Draining     bool   // it refuses to lead shards
 	Full         bool   // its disk takes no writes
+	RequestsFull bool   // request IDs take all the space that it allows them; only from cluster format 9 on
 	Withdrawn    bool   // its disk hangs, and other nodes lead all shards
 	Calls        uint16 // how many calls its callers make, see CallMeter
 	// Lacking is how many shards lack working copies, as the node that leads the catalog has counted them; 0 from
@@ -48,7 +49,8 @@ const (
 	flagWithdrawn = 1 << 0 // the release 2142add accepts this bit, and neither sets nor reads it
 	flagDraining  = 1 << 1
 	flagFull      = 1 << 2
-	knownFlags    = flagWithdrawn | flagDraining | flagFull
+	flagRequests  = 1 << 3
+	knownFlags    = flagWithdrawn | flagDraining | flagFull | flagRequests
 )
 
 // clusterHash stands for a cluster id in an announcement.
@@ -65,6 +67,9 @@ func (a *announcement) append(buf []byte) []byte {
 	}
 	if a.Full {
 		flags |= flagFull
+	}
+	if a.RequestsFull {
+		flags |= flagRequests
 	}
 	buf = wire.AppendUint64(append(buf, metaVersion), a.cluster)
 	buf = wire.AppendUint32(buf, uint32(a.protocolMin)<<16|uint32(a.protocolMax))
@@ -90,6 +95,7 @@ func decodeAnnouncement(buf []byte) (a announcement, err error) {
 	a.CatalogEpoch = r.Uint64()
 	flags := r.Byte()
 	a.Draining, a.Full, a.Withdrawn = flags&flagDraining != 0, flags&flagFull != 0, flags&flagWithdrawn != 0
+	a.RequestsFull = flags&flagRequests != 0
 	counts := r.Uint32()
 	a.Calls = uint16(counts >> 16)
 	if counts&lackingMark != 0 {

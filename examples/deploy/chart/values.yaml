@@ -79,7 +79,7 @@ audit:
 # A write that is retried with the same request ID within the retention is applied once.
 requestIDs:
   retention: 24h
-  perShard: 1000000
+  perShard: 0 # no limit
 
 # Continuous backup. It is off unless url or the secret specifies an archive.
 archive:

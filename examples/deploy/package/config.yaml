@@ -13,6 +13,5 @@ security:
 # A write that is retried with the same request ID within this time is applied once.
 requests:
   retention_hours: 24
-  max_per_shard: 1000000
 backup:
   root: /var/lib/cache/backups

@@ -18,7 +18,8 @@ func TestAlertForDroppedRequestIDs(t *testing.T) {
 		{Retention: 24 * time.Hour, MaxPerShard: 5}: true,
 		{Retention: 24 * time.Hour, MaxPerShard: 8}: false,
 		{Retention: time.Second, MaxPerShard: 5}:    false,
-		{MaxPerShard: 5}:                            false,
+		{MaxPerShard: 5}:                            true,
+		{}:                                          false,
 	} {
 		c := cachetest.Open(t, cache.Options{Shards: 1, Requests: limits})
 		firing := func() bool {

@@ -12,7 +12,7 @@ import (
 
 // setRetention is how a user sets Requests.Retention.
 func setRetention(cfg *node.Config, retention time.Duration) {
-	cfg.Requests.Retention, cfg.Requests.Configured = retention, true
+	cfg.Requests.Retention = retention
 	cfg.Cluster.Chosen.RequestRetention = retention
 }
 

@@ -1,6 +1,9 @@
 package main
 
-import "path"
+import (
+	"path"
+	"slices"
+)
 
 // campaign is a workload under injected faults. docs/reliability.md lists the campaigns, and a test generates that list.
 type campaign struct {
@@ -20,7 +23,7 @@ func campaignSections() []section {
 	return []section{
 		{"Consistency", append(consistencyCampaigns(), workloadCampaigns()...)},
 		{"Storage", storageCampaigns()},
-		{"Cluster management", append(managementCampaigns(), loadCampaigns()...)},
+		{"Cluster management", slices.Concat(managementCampaigns(), slownessCampaigns(), loadCampaigns())},
 	}
 }
 
@@ -226,7 +229,11 @@ func managementCampaigns() []campaign {
 		workload: "Snapshot transfers are interrupted, and nodes are partitioned for minutes",
 		checks:   "The same, and writes never pause for more than 2 seconds",
 		rows:     []row{{pkg: harness, pattern: tests("CopyFaults"), flags: "-copyfaults 6 -away 3m"}},
-	}, {
+	}}
+}
+
+func slownessCampaigns() []campaign {
+	return []campaign{{
 		name:     "slow-node",
 		workload: "One node has latency, packet loss, a wrong MTU or a slow disk",
 		checks:   "Only that node is flagged, and it gives up its leaderships",

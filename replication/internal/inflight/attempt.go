@@ -284,7 +284,7 @@ func (a *attempt) refuse(ctx context.Context) error {
 // condition might hold by now.
 func (a *attempt) record(ctx context.Context, step logentry.Step) error {
 	one := &logentry.Txn{
-		Request: a.txn.Request, Digest: a.txn.Digest,
+		Request: a.txn.Request, Digest: a.txn.Digest, Home: a.txn.Home,
 		Parts: []logentry.Part{{Shard: a.txn.Parts[a.home].Shard, Command: logentry.Command{Step: step}}},
 	}
 	err := a.Decide(ctx, one)
@@ -352,7 +352,8 @@ func (a *attempt) propose(ctx context.Context, i int, step logentry.Step) error 
 		one.Order = a.order
 	}
 	if i == a.home && step.Kind != logentry.StepLockReads && !a.txn.Request.IsZero() {
-		one.Request, one.Digest = a.txn.Request, a.txn.Digest // a prepare too finds the result of a repeated request before any lock
+		// A prepare too finds the result of a repeated request before any lock.
+		one.Request, one.Digest, one.Home = a.txn.Request, a.txn.Digest, a.txn.Home
 		if step.Kind != logentry.StepPrepare {
 			one.Parts[0].Command.Positions = part.Positions
 		}

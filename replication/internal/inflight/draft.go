@@ -3,6 +3,8 @@ package inflight
 import (
 	"slices"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/poison"
 	"github.com/distributedcache/cache/replication/internal/logentry"
@@ -29,6 +31,7 @@ func (d *Draft) Begin(id base.RequestID) {
 	d.Txn.Request, d.Txn.Digest, d.Txn.Anchor, d.Txn.Borrowed = id, 0, 0, true
 	d.Txn.Result.Status, d.Txn.Result.Version = 0, 0 // see Txn.Outcome
 	d.Txn.Decision = nil
+	d.Txn.Home = 0
 	d.Txn.Begin()
 }
 
@@ -47,11 +50,23 @@ func (d *Draft) One(w *base.Write, id base.ShardID) {
 	d.sign(d.writes)
 }
 
-// sign sets the digest by which a repeated request is told from another one with the same id.
+// sign sets the digest by which a repeated request is told from another one with the same id, and the request's home.
 func (d *Draft) sign(writes []base.Write) {
 	if !d.Txn.Request.IsZero() {
 		d.Txn.Digest = logentry.Digest(writes)
+		d.Txn.Home = xxhash.Sum64String(leastKey(writes).Primary)
 	}
+}
+
+// leastKey returns the key whose shard remembers a request. A repetition may have the writes in another order.
+func leastKey(writes []base.Write) base.Key {
+	least := &writes[0].Key
+	for i := range writes {
+		if writes[i].Key.Compare(*least) < 0 {
+			least = &writes[i].Key
+		}
+	}
+	return *least
 }
 
 // Many fills the draft with the writes of a batch, sorted by shard and otherwise in their
@@ -78,8 +93,8 @@ func (d *Draft) Many(writes []base.Write, shards int, shardOf func(base.Key) bas
 	}
 	d.split(shards)
 	anchor := writes[0].Key
-	if !d.Txn.Request.IsZero() { // a repetition may have the writes in another order
-		anchor = slices.MinFunc(writes, func(a, b base.Write) int { return a.Key.Compare(b.Key) }).Key
+	if !d.Txn.Request.IsZero() {
+		anchor = leastKey(writes)
 	}
 	d.Txn.Anchor = d.partOf(shardOf(anchor))
 }

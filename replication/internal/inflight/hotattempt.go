@@ -36,7 +36,7 @@ func (c Coordinator) planFor(txn *logentry.Txn, kind logentry.StepKind, met *Con
 // arrange returns a copy of a transaction whose anchor is that of the plan, which may be nil. The copy has positions even if
 // it has only one part.
 func arrange(txn *logentry.Txn, p *plan) *logentry.Txn {
-	own := &logentry.Txn{Request: txn.Request, Digest: txn.Digest, Anchor: txn.Anchor, Until: txn.Until, Unclaim: txn.Unclaim}
+	own := &logentry.Txn{Request: txn.Request, Digest: txn.Digest, Home: txn.Home, Anchor: txn.Anchor, Until: txn.Until, Unclaim: txn.Unclaim}
 	own.Parts = append(make([]logentry.Part, 0, len(txn.Parts)+1), txn.Parts...)
 	if only := &own.Parts[0]; len(own.Parts) == 1 {
 		only.Positions = make([]int, len(only.Command.Writes))

@@ -155,9 +155,9 @@ func (m *Machine) decide(b *storage.Batch, cmd *logentry.Command, res *logentry.
 	case cmd.Request.IsZero():
 		return nil
 	case d.Verdict != nil:
-		return m.Remember(b, cmd.Request, cmd.Digest, version, &d.Verdict.Outcome)
+		return m.Remember(b, cmd.Request, cmd.Digest, cmd.Home, version, &d.Verdict.Outcome)
 	}
-	return m.Remember(b, cmd.Request, cmd.Digest, version, cmd.Outcome(res))
+	return m.Remember(b, cmd.Request, cmd.Digest, cmd.Home, version, cmd.Outcome(res))
 }
 
 // refuse ends a transaction of which a condition did not hold, and remembers that: any
@@ -173,7 +173,7 @@ func (m *Machine) refuse(b *storage.Batch, cmd *logentry.Command, res *logentry.
 	if cmd.Request.IsZero() {
 		return nil
 	}
-	return m.Remember(b, cmd.Request, cmd.Digest, m.tick(cmd.Stamp), cmd.Outcome(res))
+	return m.Remember(b, cmd.Request, cmd.Digest, cmd.Home, m.tick(cmd.Stamp), cmd.Outcome(res))
 }
 
 func (m *Machine) expire(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {

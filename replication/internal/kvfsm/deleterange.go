@@ -56,7 +56,7 @@ func (m *Machine) deleteRange(b *storage.Batch, cmd *logentry.Command, res *loge
 	if cmd.Request.IsZero() {
 		return nil
 	}
-	return m.Remember(b, cmd.Request, cmd.Digest, version, res)
+	return m.Remember(b, cmd.Request, cmd.Digest, cmd.Home, version, res)
 }
 
 // clearPrimaries deletes the shard's part of a range of several primaries. The feed gets one record. Other watches get events for

@@ -1,7 +1,6 @@
 package kvfsm
 
 import (
-	"math"
 	"slices"
 	"time"
 
@@ -20,11 +19,9 @@ type Retention struct {
 
 // ExpiredFinder finds what has run out on a shard. It is used by one goroutine.
 type ExpiredFinder struct {
-	aging    aging
+	requests [logentry.RequestClasses]requestFinder
 	expiry   expiryCursor
 	idle     idleShard
-	began    time.Time // of the first search; the retention of restored requests counts from here
-	restored uint64    // requestLog.restored at that time; a promotion changes it
 }
 
 // maxExpiredSearch is how many entries one search looks at, as long as none of them can be read.
@@ -34,9 +31,6 @@ const maxExpiredSearch = 1 << 14
 // up to which all writes were applied before the call.
 func (d *ExpiredFinder) Find(space storage.Space, m *Machine, now uint64, resolved base.Version, keep Retention) (sweep logentry.Sweep, expired []storage.Expired, err error) {
 	site := m.Site()
-	if restored := m.requests.restored.Load(); d.began.IsZero() || restored != d.restored || site.Fenced {
-		d.began, d.restored = time.Now(), restored
-	}
 	if site.Fenced {
 		now = uint64(site.Replayed)
 	}
@@ -47,16 +41,10 @@ func (d *ExpiredFinder) Find(space storage.Space, m *Machine, now uint64, resolv
 	for _, e := range expired {
 		sweep.Expired = append(sweep.Expired, logentry.Expired{Key: e.Key, At: e.At, Version: e.Version})
 	}
-	if m.Requests() == 0 || site.Fenced { // a standby forgets requests when its primary does
-		return sweep, expired, nil
-	}
-	last, err := d.aging.last(keep.Least, func() (uint64, error) { return lastSequence(space) })
-	if err == nil {
-		before := base.Version(max(int64(now)-keep.Retention.Microseconds(), 0))
-		if m.requests.hasRestored() && time.Since(d.began) < keep.Retention {
-			before = 0
+	for class, to := range [...]*uint64{logentry.CallerRequests: &sweep.RequestsTo, logentry.GeneratedRequests: &sweep.GeneratedTo} {
+		if *to, err = d.requests[class].find(space, &m.requests[class], site.Fenced, now, keep.of(logentry.RequestClass(class))); err != nil {
+			break
 		}
-		sweep.RequestsTo, err = m.Expiring(keep.Requests, before, last, keep.Limit)
 	}
 	return sweep, expired, err
 }
@@ -131,27 +119,4 @@ func (c *expiryCursor) awaitWrites(resolved base.Version, now uint64) {
 	if at := max(uint64(resolved), now-min(now, uint64(lateWrites.Microseconds()))); at < c.at {
 		c.moveTo(at)
 	}
-}
-
-// aging knows of some remembered requests that they are old, whatever the clocks say: one
-// that is ahead must not make a shard forget what may still be repeated.
-type aging struct {
-	old   uint64 // requests up to this one are as old as they have to be
-	next  uint64 // so far they will be soon
-	since time.Time
-}
-
-// last returns the last request that was there for so long.
-func (a *aging) last(least time.Duration, newest func() (uint64, error)) (uint64, error) {
-	if least <= 0 {
-		return math.MaxUint64, nil
-	}
-	if a.since.IsZero() || time.Since(a.since) >= least {
-		n, err := newest()
-		if err != nil {
-			return 0, err
-		}
-		a.old, a.next, a.since = a.next, n, time.Now()
-	}
-	return a.old, nil
 }

@@ -24,6 +24,8 @@ const (
 	FeedClear
 	// FeedPolicy holds the roles and eviction rules in Policy.
 	FeedPolicy
+	// FeedForgetGenerated is FeedForget for logentry.GeneratedRequests. It needs cluster format 9.
+	FeedForgetGenerated
 )
 
 // FeedRecord is a history entry that only the archiver sees. See base.Feed.
@@ -49,7 +51,7 @@ func (f *FeedRecord) Change(version base.Version) storage.Change {
 	case FeedRequest:
 		key = append(key, f.Request[:]...)
 		value = f.Result.Append(make([]byte, 0, rememberedBytes))
-	case FeedForget:
+	case FeedForget, FeedForgetGenerated:
 		value = logentry.AppendVersion(nil, f.ForgetTo)
 	case FeedClear:
 		value = logentry.AppendKey(logentry.AppendKey(nil, f.Range.Start), f.Range.End)
@@ -73,7 +75,7 @@ func DecodeFeedRecord(c *storage.Change, shards int) (f FeedRecord, err error) {
 	case FeedRequest:
 		key.Fixed(f.Request[:])
 		f.Result, err = logentry.DecodeRemembered(value.Rest())
-	case FeedForget:
+	case FeedForget, FeedForgetGenerated:
 		f.ForgetTo = base.Version(value.Uint64())
 	case FeedClear:
 		f.Range = base.Range{Start: logentry.DecodeKey(value), End: logentry.DecodeKey(value)}

@@ -16,10 +16,11 @@ import (
 func feedSamples() map[string]FeedRecord {
 	result := &logentry.Remembered{Sequence: 3, Digest: 4, At: 9, Result: logentry.Result{Version: 7, Versions: []base.Version{7}}}
 	return map[string]FeedRecord{
-		"request": {Kind: FeedRequest, Shard: 200, Request: base.RequestID{1, 2}, Result: result},
-		"forget":  {Kind: FeedForget, Shard: 1, ForgetTo: 5},
-		"clear":   {Kind: FeedClear, Shard: 2, Range: base.PrimaryPrefix("page/")},
-		"policy":  {Kind: FeedPolicy, Policy: []byte("roles")},
+		"request":          {Kind: FeedRequest, Shard: 200, Request: base.RequestID{1, 2}, Result: result},
+		"forget":           {Kind: FeedForget, Shard: 1, ForgetTo: 5},
+		"forget_generated": {Kind: FeedForgetGenerated, Shard: 1, ForgetTo: 5},
+		"clear":            {Kind: FeedClear, Shard: 2, Range: base.PrimaryPrefix("page/")},
+		"policy":           {Kind: FeedPolicy, Policy: []byte("roles")},
 	}
 }
 
@@ -34,7 +35,7 @@ func TestFeedRecordGolden(t *testing.T) {
 			t.Errorf("%s has the key %v", name, c.Key)
 		}
 	}
-	for _, record := range []FeedRecord{{Kind: FeedPolicy + 1}, {Kind: FeedForget, Shard: 256}} {
+	for _, record := range []FeedRecord{{Kind: FeedForgetGenerated + 1}, {Kind: FeedForget, Shard: 256}} {
 		c := record.Change(7)
 		if _, err := DecodeFeedRecord(&c, 256); !errors.Is(err, base.ErrCorrupt) {
 			t.Errorf("%+v: %v", record, err)

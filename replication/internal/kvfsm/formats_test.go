@@ -84,7 +84,8 @@ func FuzzRecords(f *testing.F) {
 	}
 	f.Add(slotKey, head{index: 3}.append(wire.AppendUint64(wire.AppendUint64([]byte{slotVersion}, 3), 1)))
 	f.Add(slotKey, appendWatched(nil, keysOnlySample()))
-	f.Add(sequenceKey(1), make([]byte, 8+len(base.RequestID{})))
+	keys := keysOfIndexes()[logentry.CallerRequests]
+	f.Add(keys.entry(1), make([]byte, 8+len(base.RequestID{})))
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		taken := func(err error) bool {
 			if err != nil && !errors.Is(err, base.ErrCorrupt) {
@@ -100,8 +101,8 @@ func FuzzRecords(f *testing.F) {
 		if h, err := (origins{}).loadSlot(key, value); taken(err) && !bytes.Contains(value, h.append(nil)) {
 			t.Errorf("slot %x has the head %+v", value, h)
 		}
-		r, err := decodeSequence(key, value)
-		if again := append(logentry.AppendVersion(nil, r.at), r.id[:]...); taken(err) && (!bytes.Equal(again, value) || !bytes.Equal(sequenceKey(r.sequence), key)) {
+		r, err := keys.decode(key, value)
+		if again := append(logentry.AppendVersion(nil, r.at), r.id[:]...); taken(err) && (!bytes.Equal(again, value) || !bytes.Equal(keys.entry(r.sequence), key)) {
 			t.Errorf("%x, %x became %+v", key, value, r)
 		}
 	})

@@ -376,7 +376,7 @@ func ApplyParts(b *storage.Batch, machine func(base.ShardID) *Machine, txn *loge
 	}
 	txn.Merge()
 	if !txn.Request.IsZero() && decidesRequest(res.Status) {
-		return anchor.Remember(b, txn.Request, txn.Digest, version, res)
+		return anchor.Remember(b, txn.Request, txn.Digest, txn.Home, version, res)
 	}
 	return nil
 }

@@ -1,9 +1,9 @@
 package kvfsm
 
 import (
-	"math"
 	"time"
 
+	"github.com/distributedcache/cache/replication/internal/logentry"
 	"github.com/distributedcache/cache/storage"
 )
 
@@ -42,17 +42,22 @@ func (d *ExpiredFinder) IdleUntil(space storage.Space, m *Machine, now, progress
 	}
 	if now >= d.idle.until {
 		ahead := min(lookAheadFactor*time.Since(d.idle.since), fullExpirySearch)
-		d.idle.until = min(d.nextExpiry(space, now+uint64(ahead.Microseconds())), nextRequestExpiry(m, keep))
+		d.idle.until = d.nextExpiry(space, now+uint64(ahead.Microseconds()))
+		for class := range logentry.RequestClasses {
+			d.idle.until = min(d.idle.until, m.requests[class].nextExpiry(space, keep.of(class)))
+		}
 	}
 	return d.idle.until
 }
 
 // awaitsAging reports whether Find would now count more of the remembered requests as old.
 func (d *ExpiredFinder) awaitsAging(m *Machine, least time.Duration) bool {
-	if least <= 0 || m.Requests() == 0 {
-		return false
+	for class := range d.requests {
+		if d.requests[class].awaitsAging(&m.requests[class], least) {
+			return true
+		}
 	}
-	return m.RequestsUpTo(d.aging.old) < uint64(m.Requests()) && time.Since(d.aging.since) >= least
+	return false
 }
 
 // nextExpiry returns the first time in the expiry index from the cursor on, but at most limit. It returns 0 after an error, which is
@@ -66,19 +71,4 @@ func (d *ExpiredFinder) nextExpiry(space storage.Space, limit uint64) uint64 {
 		return next[0].At
 	}
 	return limit
-}
-
-// nextRequestExpiry returns a time before which no remembered request may be forgotten. It returns 0 after an error, as nextExpiry does.
-func nextRequestExpiry(m *Machine, keep Retention) uint64 {
-	switch count := m.Requests(); {
-	case count == 0:
-		return math.MaxUint64
-	case count > keep.Requests:
-		return 0
-	}
-	decided, err := m.RequestDecided(m.requests.oldest.Load())
-	if err != nil {
-		return 0
-	}
-	return uint64(decided) + uint64(keep.Retention.Microseconds())
 }

@@ -16,10 +16,12 @@ type Machine struct {
 	*GroupMachine
 	shard    base.ShardID
 	requests requestLog
-	locks    lockTable
-	records  recordSet
-	history  history
-	site     atomic.Pointer[Site]
+	// requestBytes is the mean size that SampleRequests has found, or 0.
+	requestBytes atomic.Int64
+	locks        lockTable
+	records      recordSet
+	history      history
+	site         atomic.Pointer[Site]
 
 	guards      atomic.Pointer[guardSet]
 	removedRows removedRows
@@ -79,9 +81,6 @@ func (m *Machine) removeRecord(b *storage.Batch, key base.Key, has, at base.Vers
 	m.watermark.remove(key, has)
 }
 
-// Requests returns how many requests the shard remembers.
-func (m *Machine) Requests() int { return int(m.requests.count.Load()) }
-
 // Apply runs one command: checks it and, if it passes, writes it into b. The
 // outcome is in res. An error is a failure of storage, never of the command.
 func (m *Machine) Apply(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) error {
@@ -108,7 +107,7 @@ func (m *Machine) Apply(b *storage.Batch, cmd *logentry.Command, res *logentry.R
 		}
 	}
 	if !cmd.Request.IsZero() && decidesRequest(res.Status) {
-		return m.Remember(b, cmd.Request, cmd.Digest, version, res)
+		return m.Remember(b, cmd.Request, cmd.Digest, cmd.Home, version, res)
 	}
 	return nil
 }
@@ -315,7 +314,7 @@ func (m *Machine) sweep(b *storage.Batch, cmd *logentry.Command, version base.Ve
 		}
 		gone, live = append(gone, e), append(live, head.Version == e.Version && head.ExpiresAt == e.At)
 	}
-	forgotten, err := m.requests.upTo(b, m.shard, cmd.Sweep.RequestsTo)
+	forgotten, err := m.readForgotten(b, &cmd.Sweep)
 	if err != nil {
 		return err
 	}
@@ -328,12 +327,7 @@ func (m *Machine) sweep(b *storage.Batch, cmd *logentry.Command, version base.Ve
 			m.note(b, storage.Change{Kind: base.EventExpire, Version: version, Key: e.Key})
 		}
 	}
-	if to := cmd.Sweep.RequestsTo; to > 0 {
-		m.requests.forget(b, m.shard, to, forgotten)
-	}
-	if n := len(forgotten); n > 0 {
-		m.feed(b, version, FeedRecord{Kind: FeedForget, ForgetTo: forgotten[n-1].at})
-	}
+	m.forgetRequests(b, &forgotten, version)
 	if to := cmd.Sweep.HistoryTo; to > 0 {
 		m.trim(b, to, version)
 	}

@@ -1,23 +1,109 @@
 package kvfsm
 
 import (
+	"math"
+	"time"
+
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/replication/internal/logentry"
 	"github.com/distributedcache/cache/storage"
 )
 
-// RequestDecided returns when the request with a sequence number of Expiring was decided, or 0 if it is forgotten.
-func (m *Machine) RequestDecided(sequence uint64) (at base.Version, _ error) {
-	for kv, err := range m.store.Space(m.shard).Values(storage.KindRequest, sequenceKey(sequence), 1) {
+// RequestDecided returns when the request of a caller with a sequence number of Sweep.RequestsTo was decided, or 0 if it is forgotten.
+func (m *Machine) RequestDecided(sequence uint64) (base.Version, error) {
+	return m.requests[logentry.CallerRequests].decided(m.store.Space(m.shard), sequence)
+}
+
+// ForgottenBy returns how many requests of one class a sweep forgets at most.
+func (m *Machine) ForgottenBy(sweep *logentry.Sweep) uint64 {
+	return max(m.requests[logentry.CallerRequests].sizeUpTo(sweep.RequestsTo), m.requests[logentry.GeneratedRequests].sizeUpTo(sweep.GeneratedTo))
+}
+
+// of returns the limits for a class of requests.
+func (r Retention) of(class logentry.RequestClass) Retention {
+	if class == logentry.GeneratedRequests {
+		r.Requests = min(r.Requests, base.GeneratedRequestsPerShard)
+		r.Retention = min(r.Retention, base.GeneratedRequestRetention)
+	}
+	return r
+}
+
+// requestFinder finds the requests of one class that may be forgotten.
+type requestFinder struct {
+	aging    aging
+	began    time.Time // of the first search; the retention of restored requests counts from here
+	restored uint64    // requestIndex.restored at that time; a promotion changes it
+}
+
+// find returns the sequence number up to which requests may be forgotten; 0 if none may.
+func (f *requestFinder) find(space storage.Space, index *requestIndex, fenced bool, now uint64, keep Retention) (uint64, error) {
+	if restored := index.restored.Load(); f.began.IsZero() || restored != f.restored || fenced {
+		f.began, f.restored = time.Now(), restored
+	}
+	if index.size() == 0 || fenced { // a standby forgets requests when its primary does
+		return 0, nil
+	}
+	last, err := f.aging.last(keep.Least, func() (uint64, error) { return index.keys.last(space) })
+	if err != nil {
+		return 0, err
+	}
+	before := base.Version(max(int64(now)-keep.Retention.Microseconds(), 0))
+	if index.hasRestored() && time.Since(f.began) < keep.Retention {
+		// The first request after the restore shows since when the cache serves. Without it, each restart would start the wait again.
+		resumed, err := index.keys.firstFrom(space, f.restored)
 		if err != nil {
 			return 0, err
 		}
-		r, err := decodeSequence(kv.Key, kv.Value)
-		if err != nil {
-			return 0, err
-		}
-		if r.sequence == sequence {
-			at = r.at
+		if resumed.sequence == 0 || resumed.at >= before {
+			before = 0
 		}
 	}
-	return at, nil
+	return index.expiring(space, keep.Requests, before, last, keep.Limit)
+}
+
+// awaitsAging reports whether find would now count more of the remembered requests as old.
+func (f *requestFinder) awaitsAging(index *requestIndex, least time.Duration) bool {
+	if least <= 0 || index.size() == 0 {
+		return false
+	}
+	return index.sizeUpTo(f.aging.old) < uint64(index.size()) && time.Since(f.aging.since) >= least
+}
+
+// nextExpiry returns a time before which no request of the index may be forgotten. It returns 0 after an error, which is left
+// for find to report.
+func (l *requestIndex) nextExpiry(space storage.Space, keep Retention) uint64 {
+	switch count := l.size(); {
+	case count == 0:
+		return math.MaxUint64
+	case count > keep.Requests:
+		return 0
+	}
+	decided, err := l.decided(space, l.oldest.Load())
+	if err != nil {
+		return 0
+	}
+	return uint64(decided) + uint64(keep.Retention.Microseconds())
+}
+
+// aging knows of some remembered requests that they are old, whatever the clocks say: one
+// that is ahead must not make a shard forget what may still be repeated.
+type aging struct {
+	old   uint64 // requests up to this one are as old as they have to be
+	next  uint64 // so far they will be soon
+	since time.Time
+}
+
+// last returns the last request that was there for so long.
+func (a *aging) last(least time.Duration, newest func() (uint64, error)) (uint64, error) {
+	if least <= 0 {
+		return math.MaxUint64, nil
+	}
+	if a.since.IsZero() || time.Since(a.since) >= least {
+		n, err := newest()
+		if err != nil {
+			return 0, err
+		}
+		a.old, a.next, a.since = a.next, n, time.Now()
+	}
+	return a.old, nil
 }

@@ -2,8 +2,6 @@ package kvfsm
 
 import (
 	"cmp"
-	"fmt"
-	"sync/atomic"
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/wire"
@@ -11,151 +9,76 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// The request space of a shard has two entries for each remembered request:
+// The request space of a shard has two entries for each remembered request: one in the requestIndex of its class, and
 //
-//	'i' request id            -> Remembered
-//	's' sequence number u64   -> at u64 | request id
-//
-// Sequence numbers are dense and requests are forgotten from the oldest on, so
-// the first and the last entry tell how many there are. When all are forgotten, one
-// entry more has the number of the next, since all replicas must go on alike:
-//
-//	'n'                       -> next sequence number u64
-//
-// A restore may leave a few holes in the sequence. It also records where it has ended, see markRestored:
-//
-//	'r'                       -> next sequence number u64
+//	'i' request id -> Remembered
+const byID = 'i'
+
+// keysOfIndexes returns the first bytes of the other entries, by class. Those of generated requests need cluster format 9.
+func keysOfIndexes() [logentry.RequestClasses]indexKeys {
+	return [...]indexKeys{
+		logentry.CallerRequests:    {sequence: 's', nothing: 'n', restore: 'r'},
+		logentry.GeneratedRequests: {sequence: 't', nothing: 'N', restore: 'R'},
+	}
+}
+
 const (
-	byID       = 'i'
-	byNothing  = 'n'
-	byRestore  = 'r'
-	bySequence = 's'
+	// rememberedBytes is enough for the encoded result of a payment.
+	rememberedBytes = 128
+	// requestOverhead is what a request takes beside its encoded result: its keys and its entry in the index.
+	requestOverhead = 64
+	// usualRequestBytes is what a request with one write takes, until SampleRequests knows better.
+	usualRequestBytes = 120
+	requestSamples    = 16
 )
 
-// rememberedBytes is enough for the encoded result of a payment.
-const rememberedBytes = 128
-
-// requestLog knows the remembered requests by their sequence numbers.
-type requestLog struct {
-	first, next uint64 // the remembered ones are [first, next)
-	count       atomic.Int64
-	oldest      atomic.Uint64 // first, for readers on other goroutines
-	restored    atomic.Uint64 // requests before this one predate a restore
-}
+// requestLog has the indexes of a shard, by class.
+type requestLog [logentry.RequestClasses]requestIndex
 
 func idKey(id base.RequestID) []byte { return append([]byte{byID}, id[:]...) }
 
-func sequenceKey(seq uint64) []byte { return wire.AppendUint64([]byte{bySequence}, seq) }
-
 func (l *requestLog) open(space storage.Space) error {
-	if err := l.loadRestored(space); err != nil {
-		return err
-	}
-	for kv, err := range space.Values(storage.KindRequest, []byte{bySequence}, 1) {
-		if err != nil {
+	for class, keys := range keysOfIndexes() {
+		if l[class].keys != keys { // other goroutines may be reading the keys when a machine is opened again
+			l[class].keys = keys
+		}
+		if err := l[class].open(space); err != nil {
 			return err
 		}
-		oldest, err := decodeSequence(kv.Key, kv.Value)
-		if err != nil {
-			return err
-		}
-		newest, err := lastSequence(space)
-		if err == nil {
-			l.set(oldest.sequence, newest+1)
-		}
-		return err
 	}
-	return l.openEmpty(space)
-}
-
-func (l *requestLog) openEmpty(space storage.Space) error {
-	l.set(1, 1)
-	value, found, err := space.Value(storage.KindRequest, []byte{byNothing})
-	if err != nil || !found {
-		return err
-	}
-	r := wire.NewReader(value)
-	next := r.Uint64()
-	if err := r.Close(); err != nil {
-		return fmt.Errorf("%w: request index of a shard: %w", base.ErrCorrupt, err)
-	}
-	l.set(next, next)
 	return nil
 }
 
-func (l *requestLog) set(first, next uint64) {
-	l.first, l.next = first, next
-	l.count.Store(int64(next - first))
-	l.oldest.Store(first)
+// Requests returns how many requests the shard remembers.
+func (m *Machine) Requests() int {
+	return m.CallerRequests() + m.requests[logentry.GeneratedRequests].size()
 }
 
-// sequenceEntry is an entry of the index of remembered requests.
-type sequenceEntry struct {
-	sequence uint64
-	at       base.Version
-	id       base.RequestID
+// CallerRequests returns how many of them have the class logentry.CallerRequests.
+func (m *Machine) CallerRequests() int { return m.requests[logentry.CallerRequests].size() }
+
+// RequestBytes estimates the space of the remembered requests, before compression.
+func (m *Machine) RequestBytes() int64 {
+	ofCallers := int64(m.CallerRequests()) * cmp.Or(m.requestBytes.Load(), usualRequestBytes)
+	return ofCallers + int64(m.requests[logentry.GeneratedRequests].size())*usualRequestBytes
 }
 
-// lastSequence returns the number of the request that was remembered last. There must be one.
-func lastSequence(space storage.Space) (uint64, error) {
-	kv, found, err := space.Last(storage.KindRequest)
-	if err != nil {
-		return 0, err
-	}
-	if !found {
-		return 0, fmt.Errorf("%w: request index of a shard", base.ErrCorrupt)
-	}
-	r, err := decodeSequence(kv.Key, kv.Value)
-	return r.sequence, err
-}
-
-func decodeSequence(key, value []byte) (r sequenceEntry, _ error) {
-	k := wire.NewReader(key)
-	if k.Byte() != bySequence {
-		k.Fail("not a sequence entry")
-	}
-	r.sequence = k.Uint64()
-	v := wire.NewReader(value)
-	r.at = base.Version(v.Uint64())
-	v.Fixed(r.id[:])
-	if k.Close() != nil || v.Close() != nil {
-		return r, fmt.Errorf("%w: request index of a shard", base.ErrCorrupt)
-	}
-	return r, nil
-}
-
-// Expiring returns the requests that were decided before the given version or
-// are more than keep, oldest first and at most limit, as the sequence number
-// up to which they may be forgotten; 0 if there are none. None is that comes after the
-// number last. The search starts at the oldest request, not at the beginning of the index,
-// where the engine would step over every request that was forgotten since its last flush.
-func (m *Machine) Expiring(keep int, before base.Version, last uint64, limit int) (uint64, error) {
-	oldest := m.requests.oldest.Load()
-	if oldest > last {
-		return 0, nil
-	}
-	to := uint64(0)
-	excess := min(m.Requests()-keep, limit)
-	seen := 0
-	for kv, err := range m.store.Space(m.shard).Values(storage.KindRequest, sequenceKey(oldest), limit) {
-		if err != nil {
-			return 0, err
+// SampleRequests measures a few requests of callers, for RequestBytes. It skips those that it cannot read.
+func (m *Machine) SampleRequests() {
+	index, space := &m.requests[logentry.CallerRequests], m.store.Space(m.shard)
+	first, count := index.oldest.Load(), uint64(index.size())
+	samples := min(count, requestSamples)
+	var found, bytes int64
+	for i := range samples {
+		e, _ := index.keys.firstFrom(space, first+i*count/samples)
+		if value, exists, err := space.Value(storage.KindRequest, idKey(e.id)); exists && err == nil {
+			found++
+			bytes += int64(len(value) + requestOverhead)
 		}
-		r, err := decodeSequence(kv.Key, kv.Value)
-		if err != nil {
-			return 0, err
-		}
-		if seen++; r.sequence > last || seen > excess && r.at >= before {
-			break
-		}
-		to = r.sequence
 	}
-	return to, nil
-}
-
-// RequestsUpTo returns how many requests are remembered up to a sequence number of Expiring.
-func (m *Machine) RequestsUpTo(sequence uint64) uint64 {
-	return sequence + 1 - min(m.requests.oldest.Load(), sequence+1)
+	if found > 0 {
+		m.requestBytes.Store(bytes / found)
+	}
 }
 
 // Recall looks the request up among the remembered ones. If it is there, res
@@ -193,9 +116,9 @@ func (m *Machine) recall(b *storage.Batch, id base.RequestID, digest uint64, txn
 
 // Remember keeps the result of a request that was decided at the given
 // version, which becomes the clock of the shard.
-func (m *Machine) Remember(b *storage.Batch, id base.RequestID, digest uint64, at base.Version, res *logentry.Result) error {
+func (m *Machine) Remember(b *storage.Batch, id base.RequestID, digest, home uint64, at base.Version, res *logentry.Result) error {
 	m.clock.Store(uint64(max(m.Clock(), at)))
-	entry := logentry.Remembered{Digest: digest, At: at, Result: *res}
+	entry := logentry.Remembered{Digest: digest, At: at, Result: *res, Home: home}
 	m.requests.add(b, m.shard, id, &entry)
 	// The clock may be past the version of a prepared transaction. A restore must get its writes and its ID together.
 	if res.Status == logentry.StatusApplied {
@@ -207,43 +130,39 @@ func (m *Machine) Remember(b *storage.Batch, id base.RequestID, digest uint64, a
 
 // add stores a request under the next sequence number, which it sets in entry.
 func (l *requestLog) add(b *storage.Batch, shard base.ShardID, id base.RequestID, entry *logentry.Remembered) {
-	entry.Sequence = l.next
+	index := &l[entry.Class(id)]
+	entry.Sequence = index.next
 	b.Set(shard, storage.KindRequest, idKey(id), entry.Append(make([]byte, 0, rememberedBytes)))
-	index := append(wire.AppendUint64(nil, uint64(entry.At)), id[:]...)
-	b.Set(shard, storage.KindRequest, sequenceKey(l.next), index)
-	l.set(l.first, l.next+1)
+	b.Set(shard, storage.KindRequest, index.keys.entry(index.next), append(wire.AppendUint64(nil, uint64(entry.At)), id[:]...))
+	index.set(index.first, index.next+1)
 }
 
-// upTo returns the remembered requests up to the given sequence number.
-func (l *requestLog) upTo(b *storage.Batch, shard base.ShardID, to uint64) (entries []sequenceEntry, _ error) {
-	for seq := l.first; seq <= to && seq < l.next; seq++ {
-		value, found, err := b.Value(shard, storage.KindRequest, sequenceKey(seq))
-		if err != nil {
-			return nil, err
-		}
-		if found {
-			r, err := decodeSequence(sequenceKey(seq), value)
-			if err != nil {
-				return nil, err
-			}
-			entries = append(entries, r)
-		}
-	}
-	return entries, nil
+// forgottenRequests are the requests that a sweep removes, by class.
+type forgottenRequests [logentry.RequestClasses]struct {
+	to      uint64
+	entries []sequenceEntry
 }
 
-// forget removes the remembered requests up to the given sequence number, whose entries upTo has
-// returned.
-func (l *requestLog) forget(b *storage.Batch, shard base.ShardID, to uint64, entries []sequenceEntry) {
-	for _, e := range entries {
-		b.Unset(shard, storage.KindRequest, idKey(e.id))
+// readForgotten reads what forgetRequests needs, so that nothing can fail once the sweep has begun to write.
+func (m *Machine) readForgotten(b *storage.Batch, sweep *logentry.Sweep) (f forgottenRequests, err error) {
+	f[logentry.CallerRequests].to = sweep.RequestsTo
+	f[logentry.GeneratedRequests].to = sweep.GeneratedTo
+	for class := range f {
+		if f[class].entries, err = m.requests[class].upTo(b, m.shard, f[class].to); err != nil {
+			return f, err
+		}
 	}
-	for seq := l.first; seq <= to && seq < l.next; seq++ {
-		b.Unset(shard, storage.KindRequest, sequenceKey(seq))
-	}
-	l.set(min(max(l.first, to+1), l.next), l.next)
-	if l.first == l.next {
-		b.Set(shard, storage.KindRequest, []byte{byNothing}, wire.AppendUint64(nil, l.next))
+	return f, nil
+}
+
+func (m *Machine) forgetRequests(b *storage.Batch, f *forgottenRequests, version base.Version) {
+	for class, kind := range [...]FeedKind{logentry.CallerRequests: FeedForget, logentry.GeneratedRequests: FeedForgetGenerated} {
+		if f[class].to > 0 {
+			m.requests[class].forget(b, m.shard, f[class].to, f[class].entries)
+		}
+		if n := len(f[class].entries); n > 0 {
+			m.feed(b, version, FeedRecord{Kind: kind, ForgetTo: f[class].entries[n-1].at})
+		}
 	}
 }
 

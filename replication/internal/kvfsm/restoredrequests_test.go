@@ -23,7 +23,7 @@ func TestReshardingCountsTheRequestsThatItDrops(t *testing.T) {
 	if left, err := UncopiedRequests(b.store, shards); err != nil || left != excess {
 		t.Errorf("%d requests are left out, want %d: %v", left, excess, err)
 	}
-	if kept, err := newestRequests(b.store, 1, 2, limit); err != nil || len(kept) != limit || kept[0].Request != records[excess].Request {
+	if kept, _, err := newestHomeless(b.store, 1, 2, limit); err != nil || len(kept) != limit || kept[0].Request != records[excess].Request {
 		t.Errorf("%d requests are kept, want the newest %d: %v", len(kept), limit, err)
 	}
 }

@@ -120,7 +120,7 @@ func (m *Machine) commitRequest(b *storage.Batch, prepare, commit *logentry.Comm
 	if !commit.Hot { // only in a recovery that has lost the verdict: a retry must still not apply the request again
 		outcome = logentry.Result{Version: commit.Step.At, Versions: slices.Repeat([]base.Version{commit.Step.At}, len(prepare.Step.Outcome.Versions))}
 	}
-	return m.Remember(b, prepare.Request, prepare.Digest, m.Clock(), &outcome)
+	return m.Remember(b, prepare.Request, prepare.Digest, prepare.Home, m.Clock(), &outcome)
 }
 
 // RequestOwner returns the prepared transaction that has locked a request id, and the digest of its request. If there is none, the

@@ -106,7 +106,7 @@ func (s *Site) passesFence(cmd *logentry.Command) bool {
 		return true
 	case logentry.StepNone:
 		early := func(e logentry.Expired) bool { return e.At == 0 || e.At > uint64(s.Replayed) }
-		return len(cmd.Writes) == 0 && cmd.Request.IsZero() && cmd.Sweep.RequestsTo == 0 && !slices.ContainsFunc(cmd.Sweep.Expired, early)
+		return len(cmd.Writes) == 0 && cmd.Request.IsZero() && !cmd.Sweep.ForgetsRequests() && !slices.ContainsFunc(cmd.Sweep.Expired, early)
 	}
 	return false
 }
@@ -147,7 +147,7 @@ func (m *Machine) applySite(b *storage.Batch, cmd *logentry.Command) error {
 }
 
 // replay does all that a SiteReplay needs besides its writes.
-func (m *Machine) replay(b *storage.Batch, cmd *logentry.Command) (err error) {
+func (m *Machine) replay(b *storage.Batch, cmd *logentry.Command) error {
 	if len(m.history.list()) > 0 {
 		m.replaceWatched(b, nil)
 	}
@@ -155,24 +155,16 @@ func (m *Machine) replay(b *storage.Batch, cmd *logentry.Command) (err error) {
 	if slices.ContainsFunc(cmd.Writes, func(w base.Write) bool { return w.Kind == base.WriteDelete || w.ExpiresAt != 0 }) {
 		m.watermark.removeAny(m.Clock())
 	}
-	for _, r := range cmd.Site.Records {
-		if r.Result == nil {
-			err = m.requests.forgetUpTo(b, m.shard, r.ForgetTo)
-		} else {
-			err = m.requests.replace(b, m.shard, r.Request, *r.Result)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return m.requests.apply(b, m.shard, cmd.Site.Records)
 }
 
 // startLineage restarts the retention of request IDs, and the history. Nothing has changed since the fork, so the feed is
 // complete from there.
 func (m *Machine) startLineage(b *storage.Batch, open *logentry.Site) {
 	m.requests.markRestored(b, m.shard)
-	m.requests.restored.Store(m.requests.next)
+	for class := range m.requests {
+		m.requests[class].restored.Store(m.requests[class].next)
+	}
 	var watched []WatchedRange
 	if open.FeedUntil != 0 {
 		watched = append(watched, WatchedRange{Range: base.Feed(), Since: open.Version, Until: open.FeedUntil})

@@ -99,6 +99,7 @@ func hasOtherEffects(c *logentry.Command) bool {
 	c.Stamp = 0
 	c.Request = base.RequestID{}
 	c.Digest = 0
+	c.Home = 0
 	c.Reads = nil
 	c.Ranges = nil
 	c.Writes = nil

@@ -23,7 +23,8 @@ const (
 	// markVersion is that of a command that serves a base.WriteMark. Its flags also tell whether it is Concurrent. Nodes use it from
 	// cluster format 7 on.
 	markVersion = 6
-	// guardVersion is version 6 for a command with Guards, or with a write that is Indexed. Nodes use it from cluster format 9 on.
+	// guardVersion is version 6 for a command with Guards, a write that is Indexed, a Home or a Sweep.GeneratedTo. Nodes use
+	// it from cluster format 9 on.
 	guardVersion = 7
 )
 
@@ -133,6 +134,7 @@ const (
 //	[shared adds, in version 4 or with their flag, see appendShared]
 //	[site, with its flag, see appendSite]
 //	[guards, with their flag, see appendGuards]
+//	[home u64 | generatedTo uvarint, with their flag]
 //
 // A key is two length-prefixed strings; counts and lengths are uvarints.
 func (c *Command) Append(buf []byte) []byte {
@@ -181,7 +183,7 @@ func (c *Command) Append(buf []byte) []byte {
 	if c.Hot {
 		buf = appendShared(buf, c.Shared)
 	}
-	return c.appendGuards(c.appendSite(buf))
+	return c.appendRequestClass(c.appendGuards(c.appendSite(buf)))
 }
 
 // sections returns the bits of the sections that c has.
@@ -235,7 +237,7 @@ func (c *Command) decode(r *wire.Reader, writes *slab[base.Write]) error {
 		r.Fail("unknown sections %#x", sections)
 	}
 	c.Stamp = base.Version(r.Uint64())
-	c.readVariant(r, version)
+	flags := c.readVariant(r, version)
 	if sections&hasRequest != 0 {
 		r.Fixed(c.Request[:])
 		c.Digest = r.Uint64()
@@ -250,7 +252,6 @@ func (c *Command) decode(r *wire.Reader, writes *slab[base.Write]) error {
 		c.Sweep = decodeSweep(r)
 		if version >= settlingVersion {
 			c.Sweep.HistoryTo = base.Version(r.Uint64())
-			c.Sweep.SparesWriters = !c.Sweep.Empty()
 		}
 	}
 	if sections&hasStep != 0 {
@@ -275,7 +276,7 @@ func (c *Command) decode(r *wire.Reader, writes *slab[base.Write]) error {
 		c.Policy = r.Bytes(base.HardMaxValueBytes)
 	}
 	c.Writes = readWrites(r, version, writes)
-	return c.finishDecoding(r, version, sections)
+	return c.finishDecoding(r, version, sections, flags)
 }
 
 // readWrites reads the writes of a command into memory from a slab.
@@ -296,13 +297,23 @@ func readWrites(r *wire.Reader, version byte, from *slab[base.Write]) []base.Wri
 }
 
 // finishDecoding reads what follows the writes, closes r, and refuses a command that Append would not have written so.
-func (c *Command) finishDecoding(r *wire.Reader, version, sections byte) error {
+func (c *Command) finishDecoding(r *wire.Reader, version, sections, flags byte) error {
 	if c.Hot {
 		c.Shared = readShared(r)
 		c.checkHot(r)
 	}
 	c.readSite(r)
 	c.readGuards(r)
+	if flags&flagRequestClass != 0 {
+		c.Home, c.Sweep.GeneratedTo = r.Uint64(), r.Uvarint()
+	}
+	c.Sweep.SparesWriters = version >= settlingVersion && !c.Sweep.Empty()
+	if r.Err() == nil && version >= concurrentVersion && c.flags(version) != flags {
+		r.Fail("flags %#x of a command", flags)
+	}
+	if c.Home != 0 && c.Request.IsZero() {
+		r.Fail("a home without a request")
+	}
 	if n := len(c.Positions); n != c.positions() {
 		r.Fail("%d positions of %d writes", n, len(c.Writes))
 	}
@@ -352,7 +363,7 @@ func (c *Command) IsNew() bool { return c.version() != commandVersion }
 
 // version returns the version of the binary form: the least that has bytes for all of the command.
 func (c *Command) version() byte {
-	if c.usesGuards() {
+	if c.usesGuards() || c.usesRequestClass() {
 		return guardVersion
 	}
 	if c.usesMarks() {

@@ -22,6 +22,8 @@ type Command struct {
 	// request with the same id.
 	Request base.RequestID
 	Digest  uint64
+	// Home is the hash that has chosen the shard of Request. It is 0 before cluster format 9. See Remembered.Home.
+	Home uint64
 	// Reads and Ranges are what a transaction has seen; if any of it has
 	// changed, the command is refused with StatusConflict.
 	Reads  []Read
@@ -87,6 +89,8 @@ type RangeRead struct {
 type Sweep struct {
 	Expired    []Expired
 	RequestsTo uint64 // requests up to this sequence number are forgotten; 0 = none
+	// GeneratedTo is RequestsTo for the class GeneratedRequests.
+	GeneratedTo uint64
 	// SparesWriters leaves keys alone that a transaction is about to write, also if they have expired. Else the
 	// removal may get a greater version than the write.
 	SparesWriters bool
@@ -102,7 +106,10 @@ type Expired struct {
 }
 
 // Empty reports whether the sweep does nothing.
-func (s *Sweep) Empty() bool { return len(s.Expired) == 0 && s.RequestsTo == 0 && s.HistoryTo == 0 }
+func (s *Sweep) Empty() bool { return len(s.Expired) == 0 && !s.ForgetsRequests() && s.HistoryTo == 0 }
+
+// ForgetsRequests reports whether the sweep removes requests of any class.
+func (s *Sweep) ForgetsRequests() bool { return s.RequestsTo != 0 || s.GeneratedTo != 0 }
 
 // ReadsAbsence reports whether the command depends on keys not being there. That
 // has no version, and so may have come again: a key may have been there and been

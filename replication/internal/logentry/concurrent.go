@@ -32,10 +32,12 @@ const (
 	flagSite
 	flagTransient
 	flagGuards
+	flagRequestClass
 )
 
 func (c *Command) flags(version byte) byte {
-	return bitsOf(c.Hot, !c.Claim.IsZero(), c.Probe, c.Concurrent && version >= markVersion, c.Site != nil, c.Transient, c.Guards != nil)
+	return bitsOf(c.Hot, !c.Claim.IsZero(), c.Probe, c.Concurrent && version >= markVersion, c.Site != nil, c.Transient, c.Guards != nil,
+		c.usesRequestClass())
 }
 
 // appendVariant appends the flags and the claim, if the version has them.
@@ -49,9 +51,9 @@ func (c *Command) appendVariant(buf []byte, version byte) []byte {
 	return buf
 }
 
-// readVariant is the inverse of appendVariant.
-func (c *Command) readVariant(r *wire.Reader, version byte) {
-	flags := bitsOf(version == hotVersion, version == claimVersion)
+// readVariant is the inverse of appendVariant. It returns the flags, which finishDecoding checks.
+func (c *Command) readVariant(r *wire.Reader, version byte) (flags byte) {
+	flags = bitsOf(version == hotVersion, version == claimVersion)
 	if version >= concurrentVersion {
 		flags = r.Byte()
 	}
@@ -68,7 +70,5 @@ func (c *Command) readVariant(r *wire.Reader, version byte) {
 	if flags&flagClaim != 0 {
 		r.Fixed(c.Claim[:])
 	}
-	if r.Err() == nil && c.flags(version) != flags {
-		r.Fail("flags %#x of a command", flags)
-	}
+	return flags
 }

@@ -117,7 +117,8 @@ func (e *Entry) Txn(t *Txn, from, to int) {
 		part.Shard, part.Command, part.Positions = place.Shard, e.Commands[from+i], place.Positions
 		part.Result.Reset()
 		if place.Anchor {
-			t.Anchor, t.Request, t.Digest = i, part.Command.Request, part.Command.Digest
+			t.Anchor = i
+			t.Request, t.Digest, t.Home = part.Command.Request, part.Command.Digest, part.Command.Home
 		}
 	}
 }

@@ -51,16 +51,17 @@ type Clear struct {
 	Range base.Range
 }
 
-// SiteRecord has a shard remember Result for Request or, if Result is nil, forget the requests up to ForgetTo.
+// SiteRecord has a shard remember Result for Request or, if Result is nil, forget the requests of a Class up to ForgetTo.
 type SiteRecord struct {
 	Request  base.RequestID
 	Result   *Remembered
 	ForgetTo base.Version
+	Class    RequestClass
 }
 
 // Bytes returns an upper bound of the encoded size of the record.
 func (r *SiteRecord) Bytes() int {
-	const fixed = 80
+	const fixed = 88
 	if r.Result == nil {
 		return fixed
 	}
@@ -90,7 +91,7 @@ func (c *Command) Floor() base.Version {
 // appendSite appends the section, if the command has one:
 //
 //	op u8 | sequence uvarint | version u64 | lineage uvarint | feed until u64 | state | clears
-//	count, records: result, then the request ID, or a version u64 if the result is empty
+//	count, records: result, then the request ID, or a version u64 if the result is empty or, for GeneratedRequests, the byte 0
 //	for each write: original version u64
 func (c *Command) appendSite(buf []byte) []byte {
 	s := c.Site
@@ -103,7 +104,7 @@ func (c *Command) appendSite(buf []byte) []byte {
 	var scratch []byte
 	buf = wire.AppendList(AppendClears(buf, s.Clears), s.Records, func(buf []byte, r SiteRecord) []byte {
 		if r.Result == nil {
-			return AppendVersion(wire.AppendBytes(buf, nil), r.ForgetTo)
+			return AppendVersion(wire.AppendBytes(buf, make([]byte, r.Class)), r.ForgetTo)
 		}
 		scratch = r.Result.Append(scratch[:0])
 		return append(wire.AppendBytes(buf, scratch), r.Request[:]...)
@@ -135,7 +136,8 @@ func (c *Command) readSite(r *wire.Reader) {
 
 func readSiteRecord(r *wire.Reader) (record SiteRecord) {
 	result := r.Bytes(MaxCommandBytes)
-	if len(result) == 0 {
+	if len(result) == 0 || string(result) == "\x00" {
+		record.Class = RequestClass(len(result))
 		record.ForgetTo = base.Version(r.Uint64())
 		return record
 	}

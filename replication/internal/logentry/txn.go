@@ -13,9 +13,10 @@ import (
 // Txn is an atomic change of any shards, as it is handed to a log: one command
 // for each shard, and the result once it has been decided.
 type Txn struct {
-	// Request and Digest are remembered on the shard of Parts[Anchor].
+	// Request, Digest and Home are remembered on the shard of Parts[Anchor].
 	Request base.RequestID
 	Digest  uint64
+	Home    uint64
 	Anchor  int
 	Parts   []Part
 	// Until is when the first item that the transaction has read expires; 0 if none does. The

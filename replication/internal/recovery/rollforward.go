@@ -89,12 +89,12 @@ func (w *window) add(c *storage.Change) error {
 
 func (w *window) addRecord(c *storage.Change) error {
 	record, err := kvfsm.DecodeFeedRecord(c, len(w.shards))
-	switch record.Kind {
-	case kvfsm.FeedRequest, kvfsm.FeedForget:
+	switch {
+	case record.IsAboutRequests():
 		w.requests[record.Shard] = append(w.requests[record.Shard], record)
-	case kvfsm.FeedClear:
+	case record.Kind == kvfsm.FeedClear:
 		return w.deleteRange(record.Shard, record.Range)
-	case kvfsm.FeedPolicy: // not part of the store
+	case record.Kind == kvfsm.FeedPolicy: // not part of the store
 	}
 	return err
 }

@@ -391,7 +391,8 @@ func (l *Log) execute(b *storage.Batch, txn *logentry.Txn, now base.Version) err
 		return nil
 	case 1:
 		cmd := &txn.Parts[0].Command
-		cmd.Stamp, cmd.Request, cmd.Digest = stamp, txn.Request, txn.Digest
+		cmd.Stamp = stamp
+		cmd.Request, cmd.Digest, cmd.Home = txn.Request, txn.Digest, txn.Home
 		err = l.cfg.Machines[txn.Parts[0].Shard].Apply(b, cmd, &txn.Result)
 	default:
 		for i := range txn.Parts {

@@ -4,6 +4,7 @@
 #include <cstdlib>
 #include <functional>
 #include <nlohmann/json.hpp>
+#include <cstdio>
 #include <random>
 #include <thread>
 
@@ -97,11 +98,11 @@ WriteResponse call(Connection* connection, const Request& request, bool idempote
   }
 }
 
-// It keeps no state, so forked processes get different IDs.
+// It keeps no state, so forked processes get different IDs. The last 12 digits mark the ID as generated, which shortens its retention.
 std::string new_request_id() {
   std::random_device random;
-  std::string id = "cpp";
-  for (int i = 0; i < 4; i++) id += "-" + std::to_string(random());
+  char id[33];
+  std::snprintf(id, sizeof id, "%08x%08x%04xd15ca70e9b42", random(), random(), random() & 0xffffU);
   return id;
 }
 

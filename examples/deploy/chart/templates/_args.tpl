@@ -31,7 +31,9 @@
 - --key-file=/key/{{ join ",/key/" . }}
 {{- end }}
 - --request-id-retention={{ $values.requestIDs.retention }}
-- --request-ids-per-shard={{ int $values.requestIDs.perShard }}
+{{- with $values.requestIDs.perShard }}
+- --request-ids-per-shard={{ int . }}
+{{- end }}
 {{- with $values.audit }}
 {{- if .enabled }}
 - --audit-dir={{ if $.auditVolume }}/audit/log{{ else }}/data/audit{{ end }}
