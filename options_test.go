@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/node"
 	"github.com/distributedcache/cache/storage"
 )
 
@@ -159,7 +160,9 @@ func TestResolveFillsDefaults(t *testing.T) {
 	if want := (base.Limits{MaxValueBytes: 1 << 20, MaxBatchOps: 1000, MaxBatchBytes: 4 << 20, MaxInFlight: 65536, CallTimeout: base.CallTimeout(30 * time.Second)}); cfg.Limits != want {
 		t.Errorf("limits %+v, want %+v", cfg.Limits, want)
 	}
-	if cfg.SyncInterval != time.Second || cfg.Requests.Retention != 10*time.Minute || cfg.Requests.MaxPerShard != 100_000 {
+	early := base.RequestLimits{Retention: 10 * time.Minute, PerShard: 100_000}
+	requests := node.RequestConfig{Retention: 24 * time.Hour, MaxPerShard: NoRequestLimit, BeforeFormat070: early}
+	if cfg.SyncInterval != time.Second || cfg.Requests != requests {
 		t.Errorf("got %v, %+v", cfg.SyncInterval, cfg.Requests)
 	}
 	s := cfg.Storage

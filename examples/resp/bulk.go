@@ -25,7 +25,8 @@ var errNeedsBulk = errors.New("the commands need the limits of a bulk call")
 
 // compound reports whether a call consists of other commands.
 func (k *call) compound() bool {
-	return k.multi != nil || k.cmd != nil && strings.HasPrefix(k.cmd.name, "eval")
+	isScript := k.cmd != nil && strings.HasPrefix(k.cmd.name, "eval")
+	return k.multi != nil || isScript
 }
 
 // mayBecomeBulk reports whether the running call would get higher limits if it started again.

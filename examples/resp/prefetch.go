@@ -161,7 +161,8 @@ func (f *forecast) expected(db database, args arguments, at keySpec) iter.Seq[st
 func (f *forecast) following(primary string) (keyPattern, []string) {
 	pattern, position, found := f.match(primary)
 	last := f.announced[pattern]
-	if !found || last.from <= position && position < last.to {
+	withinLast := last.from <= position && position < last.to
+	if !found || withinLast {
 		return pattern, nil
 	}
 	size := firstForecast

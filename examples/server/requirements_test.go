@@ -33,7 +33,7 @@ func TestSettingsLowerARequirement(t *testing.T) {
 			t.Errorf("settings %v prints:\n%s", args, out)
 		}
 	}
-	settings(`strict audit log +writes.*retention +10m0s`)
+	settings(`strict audit log +writes.*retention +24h0m0s.*per shard +unlimited`)
 	settings(`lacks encryption at rest`, "--require-encryption=on")
 	settings(`expected off, admin, writes or all`, "--require-audit=no")
 	settings(`audit log +writes.*retention +48h0m0s.*per shard +unlimited`, "--request-id-retention=2d", "--request-ids-per-shard=unlimited")

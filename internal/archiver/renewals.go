@@ -74,7 +74,7 @@ func (o objects) renewals(ctx context.Context, fence string) (names []string, er
 	return names, err
 }
 
-// rewrite stores a fence again, so that its age starts anew.
+// rewrite stores a fence again, which resets its age.
 func (o objects) rewrite(ctx context.Context, fence string, data []byte) error {
 	if err := o.put(ctx, fence, data); err != nil {
 		return err

@@ -43,7 +43,7 @@ func (t *Table[T]) checkFunctions(tx *Tx, b *binding[T], version base.Version) e
 		return nil
 	}
 	k := keeperOf(tx)
-	if k == nil {
+	if k == nil || t.Faults.SkipFunctionCheck {
 		return nil
 	}
 	ctx, state, indexes := tx.Context(), k.table(t.Rows), b.verifiedIndexes()

@@ -29,6 +29,8 @@ type Table[T any] struct {
 
 // Faults lets tests remove one of the package's rules, to show that the checker detects it. The zero value removes none.
 type Faults struct {
+	// SkipFunctionCheck keeps the sample from finding the entries that other faults leave out, so that a model has to.
+	SkipFunctionCheck bool
 	// TrustEntries removes rule 1: an entry counts whatever its row holds.
 	TrustEntries bool
 	// WriteEntries removes rule 2: it gets the writes of entries, in place of the row's transaction.

@@ -130,7 +130,7 @@ func TestReferenceDefaults(t *testing.T) {
 			MaxValueBytes: cache.DefaultMaxValueBytes, MaxBatchOps: cache.DefaultMaxBatchOps, MaxBatchBytes: cache.DefaultMaxBatchBytes,
 			MaxInFlight: cache.DefaultMaxInFlight, CallTimeout: cache.DefaultCallTimeout,
 		},
-		Requests: cache.RequestOptions{Retention: cache.DefaultRequestRetention, MaxPerShard: cache.DefaultRequestMaxPerShard},
+		Requests: cache.RequestOptions{Retention: cache.DefaultRequestRetention},
 		History:  cache.HistoryOptions{Retention: cache.DefaultHistoryRetention, MaxBytes: cache.DefaultHistoryMaxBytes},
 		Observe:  cache.ObserveOptions{Alerts: cache.AlertOptions{}.WithDefaults()},
 		Backup:   cache.BackupOptions{Keep: cache.DefaultBackupsKept},

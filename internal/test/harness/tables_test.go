@@ -313,7 +313,11 @@ func TestBrokenIndexRulesAreFound(t *testing.T) {
 					found.CompareAndSwap(nil, new(fmt.Sprintf(format, args...)))
 				}
 			}
-			r.faults = faults
+			r.faults = func(c *cache.Cache) indexes.Faults {
+				broken := faults(c)
+				broken.SkipFunctionCheck = true
+				return broken
+			}
 			r.start(standaloneTables())
 			stop := r.startClients()
 			for deadline := time.Now().Add(10 * time.Minute); found.Load() == nil && time.Now().Before(deadline); {

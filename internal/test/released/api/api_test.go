@@ -930,7 +930,6 @@ var (
 	_ = cache.ArchiveOptions{Interval: *new(time.Duration)}
 	_ = cache.ArchiveOptions{BaseEvery: *new(time.Duration)}
 	_ = cache.ArchiveOptions{Retention: *new(time.Duration)}
-	_ map[cache.ArchiveOptions]bool
 	_ *cache.ArchiveReport
 	_ = cache.ArchiveReport{Lineages: *new(int)}
 	_ = cache.ArchiveReport{Bases: *new(int)}
