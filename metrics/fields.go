@@ -15,8 +15,12 @@ type field struct {
 	value      func(*base.Stats) float64
 }
 
-// shown reports whether the metric has a series. Those of the scan cache appear with its first use.
+// shown reports whether the metric has a series. Those of the scan cache appear with its first use, and the space of request IDs
+// while there are any.
 func (f field) shown(s *base.Stats) bool {
+	if f.name == "requests_remembered_bytes" {
+		return s.RequestBytes > 0
+	}
 	return s.Storage.ScanCacheHits+s.Storage.ScanCacheMisses > 0 || !strings.HasPrefix(f.name, "storage_scan_cache_")
 }
 

@@ -133,7 +133,7 @@ func someParts() metrics.Parts {
 }
 
 // TestSeries counts what a node with 30 shards shows when all has happened that can, but for watches, and again
-// what it shows when little has. The scan cache adds three series once it is used.
+// what it shows when little has. The scan cache adds three series once it is used, and request IDs add one.
 func TestSeries(t *testing.T) {
 	s := metrics.New(metrics.Config{Node: "n1"})
 	reg := prometheus.NewPedanticRegistry()
@@ -168,6 +168,10 @@ func TestSeries(t *testing.T) {
 	stats.Storage.ScanCacheMisses = 1
 	if added := count() - many; added != 3 {
 		t.Errorf("the scan cache adds %d series, want 3", added)
+	}
+	stats.RequestBytes = 1
+	if added := count() - many - 3; added != 1 {
+		t.Errorf("request IDs add %d series, want 1", added)
 	}
 }
 

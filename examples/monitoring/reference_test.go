@@ -24,7 +24,7 @@ func libraryCollector() prometheus.Collector {
 	set := metrics.New(metrics.Config{Node: "a"})
 	set.Raise("slow_disk", "")
 	return metrics.NewCollector(set, func() (base.Stats, metrics.Parts) {
-		return base.Stats{Storage: base.StorageStats{ScanCacheMisses: 1}}, metrics.Parts{
+		return base.Stats{RequestBytes: 1, Storage: base.StorageStats{ScanCacheMisses: 1}}, metrics.Parts{
 			Shards: []metrics.ShardPart{{}}, Peers: []metrics.PeerPart{{Node: "b"}}, CertEnd: time.Now(), Watched: true, ZoneDependent: 1, RegroupWaits: 1,
 			Stages: map[string]base.Timings{"queue": {}}, Syncs: map[string]base.Timings{"wal": {}},
 			Nodes: map[string]int{"active": 1}, Repairs: map[string]int64{"made": 0}, Eviction: []base.EvictionStatus{{}},

@@ -68,7 +68,7 @@ func smallRacePackages() []string {
 		"internal/cryptfs",
 		"internal/diskio",
 		"internal/errno",
-		"internal/eviction",
+		"internal/eviction", "internal/indexes",
 		"internal/keytext",
 		"internal/mux",
 		"internal/outside",
