@@ -58,6 +58,18 @@ func TestPaymentsOnTransientPods(t *testing.T) {
 	testOperations(t, onTransientPods, "payments", 0)
 }
 
+// askBeforeDeletions makes the rollout of a StatefulSet ask the service whether each pod can stop.
+func askBeforeDeletions(k *podtest.Cluster, l *load) {
+	k.MayDelete = func(pod string) bool {
+		for _, address := range k.Endpoints("payments", "probes") {
+			if status, _, _ := get("/can-stop/"+pod).send(l.client, address); status != 0 {
+				return status == http.StatusOK
+			}
+		}
+		return false
+	}
+}
+
 // testOperations does to a layout what Kubernetes does, without an operator's command. dataWorkload holds the replicas.
 func testOperations(t *testing.T, layout, dataWorkload string, withoutReplicas int) {
 	text, binary := manifest(t, layout), servertest.Binary(t, "payments")
@@ -66,16 +78,7 @@ func testOperations(t *testing.T, layout, dataWorkload string, withoutReplicas i
 	}
 	k := podtest.Start(t, text, binary, secrets(t))
 	l := startLoad(t, func() []string { return k.Endpoints("payments", "api") })
-	if layout == onVolumes {
-		k.MayDelete = func(pod string) bool {
-			for _, address := range k.Endpoints("payments", "probes") {
-				if status, _, _ := get("/can-stop/"+pod).send(l.client, address); status != 0 {
-					return status == http.StatusOK
-				}
-			}
-			return false
-		}
-	}
+	askBeforeDeletions(k, l)
 	l.during("rollout", func() { k.RollOut(text, binary) })
 	l.during("evictions", k.DrainMachines)
 	k.AwaitTermination()

@@ -34,6 +34,7 @@ func TestNewVersionBuildsIndexes(t *testing.T) {
 	importer := joinAsPeer(t, k, certs["payments-peers"])
 	importPayments(t, importer)
 	l := startLoad(t, func() []string { return k.Endpoints("payments", "api") })
+	askBeforeDeletions(k, l)
 	l.during("rollout", func() { k.RollOut(text, servertest.Binary(t, "payments")) })
 	k.AwaitTermination()
 
