@@ -19,7 +19,8 @@ import (
 var suddenEpisodes = flag.Int("suddenepisodes", 10, "episodes on each cluster of TestSuddenSlowDisks")
 
 // TestSuddenSlowDisks makes all disks of an idle cluster slow at the same moment, so that most nodes have not noticed it when a
-// leader begins its first slow sync. No group may hold an election.
+// leader begins its first slow sync. No group may hold an election while all are slow. When they recover, a leader that is
+// still in its last slow sync is the only slow node, so its followers may replace it.
 func TestSuddenSlowDisks(t *testing.T) {
 	testkit.RowOnly(t)
 	for _, nodes := range []int{3, 5, 6} {
@@ -54,11 +55,16 @@ func slowDownSuddenly(t *testing.T, c *Cluster, rng *rand.Rand) {
 	}
 	<-more.Done()
 	writers.group.Wait()
+	after := latestTerms(t, c)
+	if !maps.Equal(before, after) {
+		t.Errorf("%v: the terms of the groups were %v, and are now %v", s, before, after)
+	}
 	s.speedUp(c)
 	time.Sleep(20*time.Second + upTo(rng, time.Second)) // for the nodes to forget the slow syncs
 	s.checkRule(t, writers.calls, time.Time{})
-	if after := latestTerms(t, c); !maps.Equal(before, after) {
-		t.Errorf("%v: the terms of the groups were %v, and are now %v", s, before, after)
+	if !maps.Equal(after, latestTerms(t, c)) {
+		t.Logf("%v: a leader was replaced when the disks recovered", s)
+		time.Sleep(2 * time.Minute) // for the leaders to be spread again
 	}
 }
 
