@@ -36,7 +36,20 @@ async function timed(name, call) {
   return result;
 }
 
-const jobKeys = async (queue) => (await redis.keys(`bull:${queue.name}:*`)).filter((key) => /:(\d+|model)$/.test(key));
+// keysOf retries as a client should: a bulk call is acknowledged once it is decided, and reads wait until its groups have applied it.
+async function keysOf(queue) {
+  const began = Date.now();
+  for (;;) {
+    try {
+      return await redis.keys(`bull:${queue.name}:*`);
+    } catch (error) {
+      if (!error.message.startsWith('CLUSTERDOWN') || Date.now() - began > 60_000) throw error;
+      console.log(`KEYS is still unavailable after ${Date.now() - began} ms`);
+    }
+  }
+}
+
+const jobKeys = async (queue) => (await keysOf(queue)).filter((key) => /:(\d+|model)$/.test(key));
 
 function outcome(job) {
   if (job.data.fails) throw new Error('declined');
