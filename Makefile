@@ -17,7 +17,7 @@ RAFTBENCH_FOR ?= 3s
 RAFTBENCH_ONLY ?=
 MEASURE_BYTES ?= 1073741824
 
-SOAK = $(GO) run ./internal/test/soak -seed $(SOAK_SEED) -waive '$(SOAK_WAIVE)'
+SOAK = $(GO) run ./internal/tools/soak -seed $(SOAK_SEED) -waive '$(SOAK_WAIVE)'
 
 .DEFAULT_GOAL := help
 .PHONY: help build test test-long race lint fuzz bench campaign raftbench performance soak manifests ci dist release cover clean
@@ -63,7 +63,7 @@ soak: ## the rows that passed longest ago, for SOAK_HOURS=8; SOAK_ONLY=regexp SO
 
 manifests: ## regenerate the plain Kubernetes manifests from the Helm chart
 	.ci/deploy-tools helm
-	TEST_ROW=1 $(GO) test ./examples/server -run TestChartGeneratesTheManifests -update
+	TEST_ROW=1 $(GO) test ./internal/programs/server -run TestChartGeneratesTheManifests -update
 
 ci: ## the default tier, the CI tier and the linters: what every change has to pass
 	.ci/run
@@ -71,7 +71,7 @@ ci: ## the default tier, the CI tier and the linters: what every change has to p
 dist: ## archives, deb and rpm packages, OCI images and the Helm chart, into dist; RELEASE_FOR='linux/amd64 darwin/arm64'
 	.ci/deploy-tools nfpm
 	rm -rf dist
-	PATH="$(CURDIR)/bin:$$PATH" $(GO) run ./examples/internal/dist dist $(RELEASE_FOR)
+	PATH="$(CURDIR)/bin:$$PATH" $(GO) run ./internal/tools/dist dist $(RELEASE_FOR)
 
 release: ## runs the rows that have not passed on this code, checks this commit, and runs make dist in a clean clone of it, and prints how it differs from the previous release and which rows are waived; SOAK_WAIVE=names
 	$(MAKE) test-long SOAK_ONLY=

@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/distributedcache/cache/internal/archivequery"
 	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/archiver/archivequery"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/timetext"
 	"github.com/distributedcache/cache/internal/node"
-	"github.com/distributedcache/cache/internal/timetext"
 )
 
 // Default values of [ArchiveOptions].

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/callopt"
+	"github.com/distributedcache/cache/internal/base/callopt"
 )
 
 // The option interfaces are sealed: only this package makes options. An option of

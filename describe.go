@@ -1,6 +1,6 @@
 package cache
 
-import "github.com/distributedcache/cache/internal/callopt"
+import "github.com/distributedcache/cache/internal/base/callopt"
 
 // Options in a readable form: for clients, proxies and fakes that have the
 // methods of a [Store] without a cache in their process.

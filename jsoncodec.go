@@ -7,7 +7,7 @@ import (
 	"io"
 	"reflect"
 
-	"github.com/distributedcache/cache/internal/jsonnumber"
+	"github.com/distributedcache/cache/internal/base/jsonnumber"
 )
 
 // JSON returns a codec that uses encoding/json. It ignores fields that T lacks, so

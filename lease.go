@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
 	"github.com/distributedcache/cache/internal/node"
 )
 

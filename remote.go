@@ -8,9 +8,9 @@ import (
 	"iter"
 	"time"
 
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/callopt"
+	"github.com/distributedcache/cache/internal/base/backoff"
+	"github.com/distributedcache/cache/internal/base/callopt"
 )
 
 const (

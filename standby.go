@@ -6,8 +6,8 @@ import (
 	"iter"
 	"time"
 
-	"github.com/distributedcache/cache/internal/archivequery"
 	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/archiver/archivequery"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/callopt"
+	"github.com/distributedcache/cache/internal/base/callopt"
 )
 
 // EventKind is the type of an [Event].

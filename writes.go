@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/callopt"
+	"github.com/distributedcache/cache/internal/base/callopt"
 	"github.com/distributedcache/cache/internal/node"
 )
 

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/test/testkit"
-	"github.com/distributedcache/cache/internal/wire"
 )
 
 // heads is an audit whose head moves on whenever it is looked at.

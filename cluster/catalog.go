@@ -10,9 +10,9 @@ import (
 
 	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/mux"
-	"github.com/distributedcache/cache/internal/wire"
 )
 
 // loadCatalog reads the catalog that this node has seen last. A damaged file is passed over, since other nodes have the catalog.

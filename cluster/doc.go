@@ -2,6 +2,8 @@
 // and leaders, and carries the requests of package replication between nodes.
 // Applications should use package cache instead.
 //
+// This package is not a stable API. Applications use package cache.
+//
 // Membership and placement are stored in the catalog, an extra shard with its own
 // Raft group of one, three or five replicas. Each node caches the catalog, and starts
 // and removes its replicas to match it. Gossip reports which nodes are alive, but makes no

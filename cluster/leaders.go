@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/cluster/internal/peer"
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
 	"github.com/distributedcache/cache/replication"
 )
 

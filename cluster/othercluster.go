@@ -11,8 +11,8 @@ import (
 	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/cluster/internal/peer"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/mux"
-	"github.com/distributedcache/cache/internal/wire"
 )
 
 // A member without peers that loses its disk bootstraps a second cluster, because it cannot know of the first. This file has

@@ -8,8 +8,8 @@ import (
 	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/cluster/internal/peer"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/mux"
-	"github.com/distributedcache/cache/internal/wire"
 )
 
 // The methods of requests between nodes. Their numbers are part of the protocol.

@@ -8,7 +8,7 @@ import (
 	"github.com/distributedcache/cache/cluster/internal/peer"
 	"github.com/distributedcache/cache/cluster/internal/placement"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/replication"
 )
 

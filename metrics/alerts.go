@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/distributedcache/cache/internal/alertkind"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/alertkind"
 )
 
 const (

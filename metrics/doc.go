@@ -3,6 +3,8 @@
 // Registerer is configured, through Prometheus. Applications should use package
 // cache instead.
 //
+// This package is not a stable API. Applications use package cache.
+//
 // Each cache has its own [Set], created by [New]; there is no global state. A Set
 // starts no goroutines and does not need to be closed. Register returns a function
 // that unregisters it.

@@ -1,6 +1,6 @@
 package metrics
 
-import "github.com/distributedcache/cache/internal/alertkind"
+import "github.com/distributedcache/cache/internal/base/alertkind"
 
 // Rules returns the Prometheus rule that stands for the same condition as an alert, by the name of
 // the alert. What follows a colon in a name is not part of it: that says what the alert is about.

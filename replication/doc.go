@@ -2,6 +2,8 @@
 // applies them to the shard's state machine, and serves reads consistent with that
 // order. Applications should use package cache instead.
 //
+// This package is not a stable API. Applications use package cache.
+//
 // A [Host] serves every shard, whether or not the node has a replica of it. Package
 // internal/node checks limits and permissions before calling it, and package
 // cluster decides where replicas are placed.

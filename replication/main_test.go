@@ -3,7 +3,7 @@ package replication
 import (
 	"testing"
 
-	"github.com/distributedcache/cache/internal/childprocess"
+	"github.com/distributedcache/cache/internal/programs/common/childprocess"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/lni/dragonboat/v4/config"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/leasefault"
+	"github.com/distributedcache/cache/internal/base/leasefault"
 	"github.com/distributedcache/cache/internal/mux"
 	"github.com/distributedcache/cache/replication/internal/inflight"
 	"github.com/distributedcache/cache/replication/internal/lease"

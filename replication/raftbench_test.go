@@ -23,8 +23,8 @@ import (
 	"github.com/lni/dragonboat/v4/config"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/childprocess"
 	"github.com/distributedcache/cache/internal/mux"
+	"github.com/distributedcache/cache/internal/programs/common/childprocess"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication/internal/raftnode"
 	"github.com/distributedcache/cache/storage"

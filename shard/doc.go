@@ -3,6 +3,8 @@
 // deterministic: they use no clock, I/O or state. Applications should use package
 // cache instead.
 //
+// This package is not a stable API. Applications use package cache.
+//
 // A reconciler observes the nodes and Raft groups, and then calls:
 //
 //	target := shard.Target(nodes, groups)

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/keyenc"
-	"github.com/distributedcache/cache/internal/poison"
+	"github.com/distributedcache/cache/internal/base/poison"
+	"github.com/distributedcache/cache/storage/internal/keyenc"
 	"github.com/distributedcache/cache/storage/internal/records"
 	"github.com/distributedcache/cache/storage/internal/scancache"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/keyenc"
+	"github.com/distributedcache/cache/storage/internal/keyenc"
 	"github.com/distributedcache/cache/storage/internal/records"
 )
 

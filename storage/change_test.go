@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/keyenc"
 	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/storage/internal/keyenc"
 )
 
 func sampleChanges() map[string]*Change {

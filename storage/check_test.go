@@ -16,8 +16,8 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
-	"github.com/distributedcache/cache/internal/keyenc"
 	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/storage/internal/keyenc"
 )
 
 // closedDir makes a data directory with data in data files and, unless it is

@@ -5,8 +5,8 @@ import (
 	"crypto/sha256"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/keyenc"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
+	"github.com/distributedcache/cache/storage/internal/keyenc"
 )
 
 // Digest sums up consecutive records of a shard: keys, versions, expiry times and values. Equal records give equal digests.

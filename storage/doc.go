@@ -3,6 +3,8 @@
 // nothing about commands, peers or users, and callers specify the shard of each
 // key. Applications should use package cache instead.
 //
+// This package is not a stable API. Applications use package cache.
+//
 // # Usage
 //
 // [Open] creates or opens a [Store]. To write, fill a [Batch], call Apply to make

@@ -17,7 +17,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
-	"github.com/distributedcache/cache/internal/keyenc"
+	"github.com/distributedcache/cache/storage/internal/keyenc"
 	"github.com/distributedcache/cache/storage/internal/stream"
 )
 

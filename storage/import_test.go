@@ -21,8 +21,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/keyenc"
 	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/storage/internal/keyenc"
 	"github.com/distributedcache/cache/storage/internal/records"
 	"github.com/distributedcache/cache/storage/internal/stream"
 )

@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/outside"
-	"github.com/distributedcache/cache/internal/poison"
+	"github.com/distributedcache/cache/internal/base/outside"
+	"github.com/distributedcache/cache/internal/base/poison"
 )
 
 // Lend returns from as the source of a backup whose disk may hang. When ctx ends, a running export leaves from and release is called,

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/keyenc"
 	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/storage/internal/keyenc"
 )
 
 // fillShards fills shards 0 to 3 and returns what all of them hold. Each primary is on one of them; some

@@ -14,7 +14,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
-	"github.com/distributedcache/cache/internal/keyenc"
+	"github.com/distributedcache/cache/storage/internal/keyenc"
 	"github.com/distributedcache/cache/storage/internal/readcache"
 	"github.com/distributedcache/cache/storage/internal/scancache"
 )

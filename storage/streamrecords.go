@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/keyenc"
+	"github.com/distributedcache/cache/storage/internal/keyenc"
 	"github.com/distributedcache/cache/storage/internal/records"
 	"github.com/distributedcache/cache/storage/internal/stream"
 )

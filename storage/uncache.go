@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/keyenc"
+	"github.com/distributedcache/cache/storage/internal/keyenc"
 )
 
 const (

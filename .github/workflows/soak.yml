@@ -68,7 +68,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update -qq && apt-get install -qq --no-install-recommends wine wine64
       - run: mkdir "$WINEPREFIX" && wine wineboot --init
-      - run: go run ./internal/test/soak -only '^emulated/windows-amd64/' all
+      - run: go run ./internal/tools/soak -only '^emulated/windows-amd64/' all
       - if: failure()
         uses: actions/upload-artifact@v4
         with:

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/distributedcache/cache"
-	"github.com/distributedcache/cache/examples/accounts"
-	"github.com/distributedcache/cache/examples/childprocess"
+	"github.com/distributedcache/cache/internal/programs/common/accounts"
+	"github.com/distributedcache/cache/internal/programs/common/childnode"
 )
 
 // bank is a running demonstration.
@@ -116,7 +116,7 @@ func (b *bank) opening() int64 {
 
 // prepare starts the nodes and opens the accounts.
 func (b *bank) prepare(ctx context.Context) error {
-	addrs, err := childprocess.FreeAddrs(b.cfg.nodes)
+	addrs, err := childnode.FreeAddrs(b.cfg.nodes)
 	if err != nil {
 		return err
 	}
@@ -211,7 +211,7 @@ func (b *bank) injectFaults(ctx, last context.Context) error {
 	for n := 0; pause(ctx, between) || n < 2 && errors.Is(ctx.Err(), context.DeadlineExceeded); n++ {
 		var m *member
 		if n == 1 {
-			free, err := childprocess.FreeAddrs(1)
+			free, err := childnode.FreeAddrs(1)
 			if err != nil {
 				return err
 			}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
-	"github.com/distributedcache/cache/examples/accounts"
+	"github.com/distributedcache/cache/internal/programs/common/accounts"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 

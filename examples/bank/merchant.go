@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
-	"github.com/distributedcache/cache/examples/accounts"
-	"github.com/distributedcache/cache/examples/childprocess"
+	"github.com/distributedcache/cache/internal/programs/common/accounts"
+	"github.com/distributedcache/cache/internal/programs/common/childnode"
 )
 
 const (
@@ -170,7 +170,7 @@ func (b *bank) runPhases(ctx context.Context, steps []step) error {
 
 // grow adds nodes, and waits until the cluster has moved replicas to them.
 func (b *bank) grow(ctx, last context.Context) error {
-	addrs, err := childprocess.FreeAddrs(addedNodes)
+	addrs, err := childnode.FreeAddrs(addedNodes)
 	if err != nil {
 		return err
 	}

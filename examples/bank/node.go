@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
-	"github.com/distributedcache/cache/examples/accounts"
-	"github.com/distributedcache/cache/examples/childprocess"
+	"github.com/distributedcache/cache/internal/programs/common/accounts"
+	"github.com/distributedcache/cache/internal/programs/common/childnode"
 )
 
 // openingBalance is what each account has at first.
@@ -69,8 +69,8 @@ type answer struct {
 	Archive   cache.ArchiveStatus
 }
 
-func nodes() childprocess.Nodes[request, answer] {
-	return childprocess.Nodes[request, answer]{Answer: answerTo}
+func nodes() childnode.Nodes[request, answer] {
+	return childnode.Nodes[request, answer]{Answer: answerTo}
 }
 
 func answerTo(ctx context.Context, c *cache.Cache, q request) (a answer, err error) {
@@ -105,9 +105,9 @@ func answerTo(ctx context.Context, c *cache.Cache, q request) (a answer, err err
 
 // member is a node of the bank, up or down.
 type member struct {
-	childprocess.Node
-	peer  *childprocess.Peer[request, answer] // nil while it is down
-	leads int                                 // number of shards, as last heard
+	childnode.Node
+	peer  *childnode.Peer[request, answer] // nil while it is down
+	leads int                              // number of shards, as last heard
 }
 
 // newMember adds a node that is not started yet. It joins those that are there, or, if all are new, founds the cluster with them.
@@ -115,7 +115,7 @@ func (b *bank) newMember(addr string, peers []string, expect int) *member {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	id := fmt.Sprintf("node-%d", len(b.members)+1)
-	m := &member{Node: childprocess.Node{
+	m := &member{Node: childnode.Node{
 		ID: id, Dir: filepath.Join(b.dir, id), Shards: b.cfg.shards, ArchiveDir: b.archiveDir(),
 		// They are small, as several nodes share one machine.
 		Storage: cache.StorageOptions{MemTableBytes: 8 << 20, BlockCacheBytes: 8 << 20, ReadCacheBytes: 8 << 20},
@@ -128,14 +128,14 @@ func (b *bank) newMember(addr string, peers []string, expect int) *member {
 // launch starts a node, for the first time or again.
 func (b *bank) launch(ctx context.Context, m *member) error {
 	began := time.Now()
-	start := func() (*childprocess.Peer[request, answer], error) { return nodes().Open(ctx, m.Node) }
+	start := func() (*childnode.Peer[request, answer], error) { return nodes().Open(ctx, m.Node) }
 	if b.cfg.processes {
 		log, err := os.OpenFile(m.Dir+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 		if err != nil {
 			return err
 		}
 		defer log.Close() // the process has its own
-		start = func() (*childprocess.Peer[request, answer], error) { return nodes().Start(ctx, m.Node, log) }
+		start = func() (*childnode.Peer[request, answer], error) { return nodes().Start(ctx, m.Node, log) }
 	}
 	p, err := start()
 	if err != nil {
@@ -170,7 +170,7 @@ func (b *bank) ask(ctx context.Context, q request) (answer, error) {
 
 func (b *bank) askWithin(ctx context.Context, timeout time.Duration, q request) (answer, error) {
 	b.mu.Lock()
-	var up []*childprocess.Peer[request, answer]
+	var up []*childnode.Peer[request, answer]
 	for _, m := range b.members {
 		if m.peer != nil {
 			up = append(up, m.peer)

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/distributedcache/cache/examples/proxied"
+	"github.com/distributedcache/cache/internal/programs/common/proxied"
 )
 
 // DefaultTimeout is the time limit for a call whose context has no deadline.

@@ -1,7 +1,7 @@
 package client
 
 import (
-	"github.com/distributedcache/cache/examples/internal/compactjson"
+	"github.com/distributedcache/cache/internal/programs/common/compactjson"
 )
 
 // compactReader is a large response with a shortcut for the layout that servers usually send.

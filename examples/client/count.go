@@ -9,7 +9,7 @@ import (
 	"strconv"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/callopt"
+	"github.com/distributedcache/cache/internal/base/callopt"
 )
 
 // Count returns the number of keys in r, up to [Limit] if that is given. The servers count in one request, which has to finish

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/distributedcache/cache/examples/internal/httperr"
-	"github.com/distributedcache/cache/examples/proxied"
+	"github.com/distributedcache/cache/internal/programs/common/httperr"
+	"github.com/distributedcache/cache/internal/programs/common/proxied"
 )
 
 // remoteError is an error response of a server.

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/distributedcache/cache/internal/callopt"
+	"github.com/distributedcache/cache/internal/base/callopt"
 )
 
 // Get returns the item at key, or [ErrNotFound].

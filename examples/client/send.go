@@ -17,11 +17,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/distributedcache/cache/examples/internal/httperr"
-	"github.com/distributedcache/cache/examples/proxied"
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/callopt"
+	"github.com/distributedcache/cache/internal/base/backoff"
+	"github.com/distributedcache/cache/internal/base/callopt"
+	"github.com/distributedcache/cache/internal/programs/common/httperr"
+	"github.com/distributedcache/cache/internal/programs/common/proxied"
 )
 
 // request is one call of a server.

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/distributedcache/cache/internal/callopt"
+	"github.com/distributedcache/cache/internal/base/callopt"
 )
 
 const (

@@ -13,9 +13,9 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/distributedcache/cache/examples/internal/httperr"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/callopt"
+	"github.com/distributedcache/cache/internal/base/callopt"
+	"github.com/distributedcache/cache/internal/programs/common/httperr"
 )
 
 // Put stores value at key and returns the new version.

@@ -9,6 +9,6 @@
 // invalid flags.
 package main
 
-import "github.com/distributedcache/cache/examples/loadgen/load"
+import "github.com/distributedcache/cache/internal/programs/loadgen"
 
-func main() { load.Main() }
+func main() { loadgen.Main() }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/resp"
-	"github.com/distributedcache/cache/examples/server/instruments"
+	"github.com/distributedcache/cache/internal/programs/server/instruments"
 )
 
 func TestDashboardCoversHTTPRedisAndEviction(t *testing.T) {

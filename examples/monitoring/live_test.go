@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/distributedcache/cache"
-	"github.com/distributedcache/cache/examples/server/instruments"
+	"github.com/distributedcache/cache/internal/programs/server/instruments"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 

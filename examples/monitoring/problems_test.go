@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/distributedcache/cache/internal/alertkind"
+	"github.com/distributedcache/cache/internal/base/alertkind"
 	"github.com/distributedcache/cache/metrics"
 )
 
@@ -96,7 +96,7 @@ func lastName(expr ast.Expr) string {
 
 // Nobody runs cachectl doctor at night, so monitoring must show everything that it can report.
 func TestEveryProblemHasAnAlertOrMetric(t *testing.T) {
-	names := slices.Concat(problemNames(parseSources(t, "../../internal/diagnosis")), problemNames(parseSources(t, "..")))
+	names := slices.Concat(problemNames(parseSources(t, "../../internal/node/internal/diagnosis")), problemNames(parseSources(t, "..")))
 	for _, kind := range alertkind.All() {
 		names = append(names, kind.Name)
 	}
@@ -105,7 +105,7 @@ func TestEveryProblemHasAnAlertOrMetric(t *testing.T) {
 	for _, name := range names {
 		want := ruleOfProblem[name]
 		if metrics.Rules()[name] == "" && !slices.ContainsFunc(rules(), func(r rule) bool { return r.Name == want }) {
-			t.Errorf("doctor reports %s, which monitoring cannot see. Raise it as an alert and add it to internal/alertkind and prometheus-rules.yml, "+
+			t.Errorf("doctor reports %s, which monitoring cannot see. Raise it as an alert and add it to internal/base/alertkind and prometheus-rules.yml, "+
 				"or add a rule on a metric and list it in ruleOfProblem", name)
 		}
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/memory"
 	"github.com/distributedcache/cache/examples/resp"
-	"github.com/distributedcache/cache/examples/server/instruments"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/programs/server/instruments"
 	"github.com/distributedcache/cache/metrics"
 )
 

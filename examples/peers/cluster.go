@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/distributedcache/cache"
-	"github.com/distributedcache/cache/examples/loadgen/load"
-	"github.com/distributedcache/cache/internal/childprocess"
+	"github.com/distributedcache/cache/internal/programs/common/childprocess"
+	"github.com/distributedcache/cache/internal/programs/loadgen"
 	"github.com/distributedcache/cache/security"
 )
 
@@ -76,10 +76,10 @@ func serveNode(s spec) error {
 
 // measureWorkloads runs loadgen's named workloads on etcd.
 func measureWorkloads(ctx context.Context, s settings, out, progress io.Writer) error {
-	etcd := load.System{Name: etcdSystem, Nodes: nodes, With: func(use func(cache.Store, []int) error) error {
+	etcd := loadgen.System{Name: etcdSystem, Nodes: nodes, With: func(use func(cache.Store, []int) error) error {
 		return withCluster(ctx, s, etcdSystem, s.dirs[0], use)
 	}}
-	return load.MeasureWorkloads(ctx, etcd, out, progress, s.suite...)
+	return loadgen.MeasureWorkloads(ctx, etcd, out, progress, s.suite...)
 }
 
 // withCluster starts an empty cluster of three processes, of which this is the first, calls use, and removes the cluster.

@@ -135,7 +135,7 @@ func (n *etcdNode) add(ctx context.Context, adds []cache.WriteRequest) error {
 	return err
 }
 
-// UpdateKey implements load.KeyUpdater.
+// UpdateKey implements loadgen.KeyUpdater.
 func (n *etcdNode) UpdateKey(ctx context.Context, key cache.Key, change func(old []byte) ([]byte, error)) error {
 	_, err := concurrency.NewSTM(n.client, func(tx concurrency.STM) error {
 		next, err := change([]byte(tx.Get(etcdKey(key))))

@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/distributedcache/cache/internal/childprocess"
+	"github.com/distributedcache/cache/internal/programs/common/childprocess"
 )
 
 // The systems.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/distributedcache/cache/internal/childprocess"
+	"github.com/distributedcache/cache/internal/programs/common/childprocess"
 )
 
 // TestMain is a node if it is started as one.

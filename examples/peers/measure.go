@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/distributedcache/cache"
-	"github.com/distributedcache/cache/examples/loadgen/load"
+	"github.com/distributedcache/cache/internal/programs/loadgen"
 )
 
 // figures are the results of a workload.
@@ -36,7 +36,7 @@ func measureSystem(ctx context.Context, s settings, system string, at setup) (ma
 	common := []string{"--keys", strconv.Itoa(at.keys), "--value-bytes", strconv.Itoa(at.valueBytes),
 		"--warmup", s.warmUp.String(), "--for", s.window.String(), "--timeout", "10s"}
 	fill := func(store cache.Store) error {
-		return load.Preload(ctx, store, append(common, "--mix", strings.Join(ops, ","))...)
+		return loadgen.Preload(ctx, store, append(common, "--mix", strings.Join(ops, ","))...)
 	}
 	done := map[task]figures{}
 	run := func(store cache.Store, pids []int) error {
@@ -47,7 +47,7 @@ func measureSystem(ctx context.Context, s settings, system string, at setup) (ma
 			if batcher, ok := store.(interface{ expectWriters(int) }); ok {
 				batcher.expectWriters(t.clients)
 			}
-			text, err := load.MeasureLoaded(ctx, store, pids, append(common, "--mix", t.op, "--clients", strconv.Itoa(t.clients))...)
+			text, err := loadgen.MeasureLoaded(ctx, store, pids, append(common, "--mix", t.op, "--clients", strconv.Itoa(t.clients))...)
 			if err == nil {
 				done[t], err = parseReport(text)
 			}

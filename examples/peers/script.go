@@ -10,20 +10,20 @@ import (
 	"strings"
 
 	"github.com/distributedcache/cache"
-	"github.com/distributedcache/cache/examples/loadgen/load"
+	"github.com/distributedcache/cache/internal/programs/loadgen"
 )
 
 // runScript is the run command. Its first argument has the loadgen flags that fill the store. Each further one has those of a
 // load, whose result is printed as a line of JSON as soon as it is known.
 func runScript(ctx context.Context, s settings, out io.Writer) error {
 	timing := []string{"--warmup", s.warmUp.String(), "--for", s.window.String(), "--timeout", "1m"}
-	fill := func(store cache.Store) error { return load.Preload(ctx, store, strings.Fields(s.script[0])...) }
+	fill := func(store cache.Store) error { return loadgen.Preload(ctx, store, strings.Fields(s.script[0])...) }
 	return withSystem(ctx, s, s.systems[0], s.dirs[0], fill, func(store cache.Store, pids []int) error {
 		for _, flags := range s.script[1:] {
 			if batcher, ok := store.(interface{ expectWriters(int) }); ok {
 				batcher.expectWriters(clientsOf(flags))
 			}
-			result, err := load.MeasureLoaded(ctx, store, pids, slices.Concat(timing, strings.Fields(flags))...)
+			result, err := loadgen.MeasureLoaded(ctx, store, pids, slices.Concat(timing, strings.Fields(flags))...)
 			if err != nil {
 				return fmt.Errorf("%s: %w", flags, err)
 			}

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/poison"
+	"github.com/distributedcache/cache/internal/base/backoff"
+	"github.com/distributedcache/cache/internal/base/poison"
 	"github.com/distributedcache/cache/storage"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
 // boundPrefix begins the names in markersDir that publish a LagBound. Earlier versions ignore them.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/backoff"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/storage"
 )
 

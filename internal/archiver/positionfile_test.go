@@ -3,8 +3,8 @@ package archiver
 import (
 	"testing"
 
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/test/testkit"
-	"github.com/distributedcache/cache/internal/wire"
 )
 
 func TestGoldenArchiveFile(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // errorFormat is the version of what AppendError writes.

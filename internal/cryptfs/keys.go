@@ -15,9 +15,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/outside"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/diskio"
-	"github.com/distributedcache/cache/internal/outside"
-	"github.com/distributedcache/cache/internal/wire"
 )
 
 // KeysFile is the name of the file, in the data directory, with the wrapped data keys. It has a second copy, as all data

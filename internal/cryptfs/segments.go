@@ -8,7 +8,7 @@ import (
 	"io"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/poison"
+	"github.com/distributedcache/cache/internal/base/poison"
 )
 
 // Files that are written once, from beginning to end, are encrypted in segments: after the

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/outside"
+	"github.com/distributedcache/cache/internal/base/backoff"
+	"github.com/distributedcache/cache/internal/base/outside"
 )
 
 // probeInterval is between two calls with which Watch tries a provider, which may bill and log each; reprobeInterval follows a failure.

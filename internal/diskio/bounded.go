@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/outside"
+	"github.com/distributedcache/cache/internal/base/outside"
 )
 
 // openGrace is the time in which an opening undoes its work after the end of its context, unless it hangs.

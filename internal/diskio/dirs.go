@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/errno"
+	"github.com/distributedcache/cache/internal/base/errno"
 )
 
 // IsForeign reports whether a name is one that file systems, file managers and programs that copy leave in any directory: .snapshot,

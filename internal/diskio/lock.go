@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/errno"
+	"github.com/distributedcache/cache/internal/base/errno"
 )
 
 // LockFile is the name of the lock file in a locked directory.

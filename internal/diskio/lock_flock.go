@@ -7,7 +7,7 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/distributedcache/cache/internal/errno"
+	"github.com/distributedcache/cache/internal/base/errno"
 )
 
 // flock locks an open file or directory.

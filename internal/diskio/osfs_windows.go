@@ -12,7 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/distributedcache/cache/internal/errno"
+	"github.com/distributedcache/cache/internal/base/errno"
 )
 
 // busyTimeout bounds the wait for a file that another program has open. Virus scanners and indexers open each new file for a moment.

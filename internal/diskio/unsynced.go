@@ -4,7 +4,7 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/distributedcache/cache/internal/poison"
+	"github.com/distributedcache/cache/internal/base/poison"
 )
 
 // maxUnsyncedBytes bounds what an Unsynced keeps. Logs and manifests, which it is for, are synced

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
 // maxClockLead bounds how long a finished build waits for the other clocks. Nodes raise an alert at a far smaller offset.

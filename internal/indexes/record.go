@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // The layouts of a record, which are its first byte. They also cover the table's entries.

@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/errno"
+	"github.com/distributedcache/cache/internal/base/errno"
 )
 
 // CauseOf classifies an error of Dial. It returns "" for nil.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/errno"
+	"github.com/distributedcache/cache/internal/base/errno"
 )
 
 // Dial opens a connection of a kind to the node at addr, a host and a port or a Target, and

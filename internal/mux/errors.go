@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/errno"
+	"github.com/distributedcache/cache/internal/base/errno"
 )
 
 // What can be wrong between two nodes. Dial returns them, wrapped together with

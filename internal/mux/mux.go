@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/errno"
-	"github.com/distributedcache/cache/internal/outside"
+	"github.com/distributedcache/cache/internal/base/errno"
+	"github.com/distributedcache/cache/internal/base/outside"
 )
 
 // Network opens and accepts the connections between nodes. The kind says what a connection is

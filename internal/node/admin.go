@@ -12,7 +12,7 @@ import (
 	"github.com/distributedcache/cache/cluster"
 	"github.com/distributedcache/cache/internal/alerting"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/diagnosis"
+	"github.com/distributedcache/cache/internal/node/internal/diagnosis"
 	"github.com/distributedcache/cache/metrics"
 	"github.com/distributedcache/cache/replication"
 	"github.com/distributedcache/cache/storage"

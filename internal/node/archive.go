@@ -10,9 +10,9 @@ import (
 
 	"github.com/distributedcache/cache/internal/alerting"
 	"github.com/distributedcache/cache/internal/archiver"
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
 	"github.com/distributedcache/cache/metrics"
 	"github.com/distributedcache/cache/replication"
 	"github.com/distributedcache/cache/storage"

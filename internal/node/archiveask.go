@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/archiver"
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/standby"
+	"github.com/distributedcache/cache/internal/base/backoff"
+	"github.com/distributedcache/cache/internal/node/internal/standby"
 )
 
 const (

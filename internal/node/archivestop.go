@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/archiver"
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
 const (

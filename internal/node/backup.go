@@ -8,8 +8,8 @@ import (
 
 	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/outside"
 	"github.com/distributedcache/cache/internal/cryptfs"
-	"github.com/distributedcache/cache/internal/outside"
 	"github.com/distributedcache/cache/metrics"
 	"github.com/distributedcache/cache/storage"
 )

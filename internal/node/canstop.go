@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/diagnosis"
+	"github.com/distributedcache/cache/internal/node/internal/diagnosis"
 )
 
 // CanStop reports whether a node can be stopped without an outage.

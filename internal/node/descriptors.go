@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/distributedcache/cache/internal/errno"
+	"github.com/distributedcache/cache/internal/base/errno"
 )
 
 const alertDescriptors = "out_of_descriptors"

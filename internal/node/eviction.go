@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/access"
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
 	"github.com/distributedcache/cache/internal/eviction"
 )
 

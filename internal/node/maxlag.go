@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/standby"
+	"github.com/distributedcache/cache/internal/node/internal/standby"
 )
 
 const (

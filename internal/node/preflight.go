@@ -9,10 +9,10 @@ import (
 
 	"github.com/distributedcache/cache/cluster"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/outside"
+	"github.com/distributedcache/cache/internal/base/pathcheck"
 	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/node/internal/credentials"
-	"github.com/distributedcache/cache/internal/outside"
-	"github.com/distributedcache/cache/internal/pathcheck"
 	"github.com/distributedcache/cache/storage"
 )
 

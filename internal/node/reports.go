@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/diagnosis"
+	"github.com/distributedcache/cache/internal/node/internal/diagnosis"
 	"github.com/distributedcache/cache/metrics"
 	"github.com/distributedcache/cache/storage"
 )

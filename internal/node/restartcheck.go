@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/distributedcache/cache/internal/outside"
+	"github.com/distributedcache/cache/internal/base/outside"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/indexes"
-	"github.com/distributedcache/cache/internal/standby"
+	"github.com/distributedcache/cache/internal/node/internal/standby"
 	"github.com/distributedcache/cache/replication"
 	"github.com/distributedcache/cache/storage"
 )

@@ -8,9 +8,9 @@ import (
 
 	"github.com/distributedcache/cache/cluster"
 	"github.com/distributedcache/cache/internal/access"
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/backoff"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/storage"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node/internal/journal"
-	"github.com/distributedcache/cache/internal/standby"
+	"github.com/distributedcache/cache/internal/node/internal/standby"
 	"github.com/distributedcache/cache/replication"
 	"github.com/distributedcache/cache/storage"
 )

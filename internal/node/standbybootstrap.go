@@ -9,7 +9,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/node/internal/credentials"
-	"github.com/distributedcache/cache/internal/standby"
+	"github.com/distributedcache/cache/internal/node/internal/standby"
 	"github.com/distributedcache/cache/storage"
 )
 

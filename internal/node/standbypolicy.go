@@ -7,7 +7,7 @@ import (
 	"github.com/distributedcache/cache/cluster"
 	"github.com/distributedcache/cache/internal/access"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/standby"
+	"github.com/distributedcache/cache/internal/node/internal/standby"
 )
 
 // sitePolicies implements standby.Policies. The encoding is a savedPolicy whose roles include the tokens.

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/distributedcache/cache/internal/outside"
+	"github.com/distributedcache/cache/internal/base/outside"
 	"github.com/distributedcache/cache/security"
 )
 

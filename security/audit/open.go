@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/errno"
-	"github.com/distributedcache/cache/internal/outside"
+	"github.com/distributedcache/cache/internal/base/errno"
+	"github.com/distributedcache/cache/internal/base/outside"
 )
 
 // openTimeouts is how many timeouts of a batch Open waits for the directory.

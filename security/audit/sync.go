@@ -3,7 +3,7 @@ package audit
 import (
 	"context"
 
-	"github.com/distributedcache/cache/internal/backoff"
+	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
 // Sync waits until the records so far are durable, so that [Log.Head] covers them. That takes up to a second. It gives up when ctx

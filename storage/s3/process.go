@@ -11,7 +11,7 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/distributedcache/cache/internal/cmdline"
+	"github.com/distributedcache/cache/internal/base/cmdline"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // Membership describes the cluster that a node is a member of.

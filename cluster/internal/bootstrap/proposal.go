@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // The bounds. Messages carry two lists of acceptors at most, so they stay small.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
 // KV is the catalog shard.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // leaderZonesPrimary names the record of the zones that should lead. Releases up to 0.2.0 ignore it.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // Options are options of the cluster that Settings do not have. Versions that do not know the record use their own.

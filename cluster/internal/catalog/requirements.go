@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // requirementsPrimary names the record of the requirements, which only a cluster of base.Format070 has.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // NodeKind says what a node stores, and for how long. Only a cluster of base.Format060 records another kind than Durable.

@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // upgradePrimary names the record of the latest decision to finalize. Releases up to 0.2.0 ignore it.

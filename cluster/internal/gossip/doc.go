@@ -13,7 +13,7 @@
 //
 // # Connections
 //
-// A connection begins with a frame of internal/wire that says whether it carries packets or a stream.
+// A connection begins with a frame of internal/base/wire that says whether it carries packets or a stream.
 // Packets, which memberlist takes for UDP, are frames on one connection per peer and
 // direction; the receiver acknowledges them, so that a connection that loses them is
 // replaced. A stream is a connection of its own with memberlist's bytes.

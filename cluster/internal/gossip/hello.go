@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // The kinds of frames. The first on a connection is a hello, which says what

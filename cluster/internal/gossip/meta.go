@@ -3,7 +3,7 @@ package gossip
 import (
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // Meta is what a node publishes about itself. Others may see an old one.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/mux"
-	"github.com/distributedcache/cache/internal/wire"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/mux"
-	"github.com/distributedcache/cache/internal/wire"
 )
 
 // clientChannel is the client's end of a channel: a stream of calls, one for long

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/mux"
 	"github.com/distributedcache/cache/internal/test/testkit"
-	"github.com/distributedcache/cache/internal/wire"
 )
 
 // everyFrame is one message with a frame of each kind.

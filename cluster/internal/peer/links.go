@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // Links sends requests to other nodes by their names. Requests to a node that this one does not reach although others do go

@@ -3,7 +3,7 @@ package slowness
 import (
 	"math/bits"
 
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // history has a bit for each of the last 64 rounds, which is set if the round was late.

@@ -33,13 +33,13 @@ func checkBuffers(files []*file) (faults []string) {
 
 // poolsWithoutBytes gives the reason why a package's pool has nothing to overwrite.
 var poolsWithoutBytes = map[string]string{
-	"examples/resp/internal/script": "a machine drops all references after a run, and Lua strings are immutable",
+	"internal/programs/redis/script": "a machine drops all references after a run, and Lua strings are immutable",
 }
 
 // reusesBuffersInProduction selects the library and the two ports of the server.
 func reusesBuffersInProduction(f *file) bool {
-	inServer := under(f.pkg, "examples/resp") || under(f.pkg, "examples/server")
-	return !f.test && !slices.Contains(testOnly, f.pkg) && (inServer || !under(f.pkg, "examples"))
+	inServer := under(f.pkg, "internal/programs/redis") || under(f.pkg, "internal/programs/server")
+	return !f.test && !underAny(f.pkg, testOnly) && (inServer || !f.isProgram())
 }
 
 func byteFields(f *file) (names []string) {

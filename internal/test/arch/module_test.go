@@ -118,8 +118,8 @@ func moduleRoot(t *testing.T) string {
 // generated reports whether the file says that it was generated.
 func (f *file) generated() bool { return ast.IsGenerated(f.syntax) }
 
-// example reports whether the file belongs to a program of examples.
-func (f *file) example() bool { return under(f.pkg, "examples") }
+// isProgram reports whether the file belongs to a program, and not to the library.
+func (f *file) isProgram() bool { return underAny(f.pkg, programs) }
 
 // at returns "file:line" of a node.
 func (f *file) at(n ast.Node) string {

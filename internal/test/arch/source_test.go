@@ -15,7 +15,7 @@ var allowedVars = map[string]string{
 	"internal/test/testkit.anyHangFlag":                "a flag has to exist before the tests run",
 	"internal/test/testkit.updateFlag":                 "a flag has to exist before the tests run",
 	"internal/test/testkit.atExit":                     "cleanup after the last test belongs to the test process",
-	"internal/poison.enabled":                          "only tests set it, before any goroutine starts",
+	"internal/base/poison.enabled":                     "only tests set it, before any goroutine starts",
 	"internal/test/servertest.builds":                  "each program is built once per test process",
 	"replication/internal/raftnode.processLogs":        "the loggers of dragonboat belong to the process and can be set only once",
 	"replication/internal/raftnode.raftEntrySlice":     "a variable of dragonboat's that has no other way to be set",
@@ -146,7 +146,7 @@ var banned = map[string][]string{
 // checkBanned reports uses of what is banned, outside tests and examples.
 func checkBanned(files []*file) (faults []string) {
 	for _, f := range files {
-		if f.test || f.example() || slices.Contains(testOnly, f.pkg) {
+		if f.test || f.isProgram() || underAny(f.pkg, testOnly) {
 			continue
 		}
 		ast.Inspect(f.syntax, func(n ast.Node) bool {
@@ -183,7 +183,7 @@ func (f *file) bannedUse(n ast.Node) string {
 // checkErrnos reports errors of POSIX that the product passes to errors.Is: Windows has other numbers.
 func checkErrnos(files []*file) (faults []string) {
 	for _, f := range files {
-		if f.test || f.example() || slices.Contains(testOnly, f.pkg) {
+		if f.test || f.isProgram() || underAny(f.pkg, testOnly) {
 			continue
 		}
 		ast.Inspect(f.syntax, func(n ast.Node) bool {

@@ -98,7 +98,7 @@ func report(previous string, findings []finding) (lines, failures []string) {
 	return slices.Insert(lines, 0, summary), failures
 }
 
-// compareWithPrevious prints the report in the form that internal/test/soak keeps.
+// compareWithPrevious prints the report in the form that internal/tools/soak keeps.
 func compareWithPrevious(t *testing.T, through api, families []family) {
 	if *previousCommit == "" {
 		t.Skip("needs -previous: the compare rows of make soak name the release")

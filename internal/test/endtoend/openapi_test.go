@@ -19,7 +19,7 @@ func TestGeneratedClient(t *testing.T) {
 	need(t, tools+"tsc", "--version")
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, os.DirFS("testdata/typescript")))
-	run(t, tools+"openapi", "--input", root+"examples/server/openapi.yaml", "--output", filepath.Join(dir, "client"), "--useOptions", "--useUnionTypes")
+	run(t, tools+"openapi", "--input", root+"internal/programs/server/openapi.yaml", "--output", filepath.Join(dir, "client"), "--useOptions", "--useUnionTypes")
 	run(t, tools+"tsc", "--strict", "--skipLibCheck", "--target", "es2020", "--module", "commonjs", filepath.Join(dir, "main.ts"))
 	api := servertest.Standalone(t, servertest.Binary(t, "server"), t.TempDir()).API()
 	const want = `get: Ann Ann

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/childprocess"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/programs/common/childprocess"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication"
 	"github.com/distributedcache/cache/security"

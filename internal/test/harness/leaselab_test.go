@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/leasefault"
+	"github.com/distributedcache/cache/internal/base/leasefault"
 	"github.com/distributedcache/cache/internal/node"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )

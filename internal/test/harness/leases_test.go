@@ -11,7 +11,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/access"
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/leasefault"
+	"github.com/distributedcache/cache/internal/base/leasefault"
 	"github.com/distributedcache/cache/internal/node"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/internal/test/testkit/faultnet"

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/childprocess"
+	"github.com/distributedcache/cache/internal/programs/common/childprocess"
 	"github.com/distributedcache/cache/security"
 )
 

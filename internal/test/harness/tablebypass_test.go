@@ -30,7 +30,7 @@ func rawWriteInUpdate(write func(tx *cache.Tx, table *cache.IndexedTable[ticket]
 }
 
 // rawWrites returns the ways to bypass a table. Those of the HTTP API, the Redis port and cachectl come down to these calls, and
-// TestTablesAreGuardedThroughEveryInterface in examples/server makes them with real programs.
+// TestTablesAreGuardedThroughEveryInterface in internal/programs/server makes them with real programs.
 func rawWrites() []rawWrite {
 	return []rawWrite{
 		func(ctx context.Context, p *ticketPrograms, key cache.Key, row ticket) error {

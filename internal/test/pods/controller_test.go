@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/distributedcache/cache/internal/backoff"
+	"github.com/distributedcache/cache/internal/base/backoff"
 	"github.com/distributedcache/cache/internal/node"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )

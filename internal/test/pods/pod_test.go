@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/distributedcache/cache/internal/backoff"
+	"github.com/distributedcache/cache/internal/base/backoff"
 	"github.com/distributedcache/cache/internal/node"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/internal/test/testkit/faultnet"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/distributedcache/cache/internal/backoff"
+	"github.com/distributedcache/cache/internal/base/backoff"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/distributedcache/cache/internal/backoff"
+	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-var anyHangFlag = flag.Bool("anyhang", false, "let any operation of a disk hang in simulated time; needs the runtime that internal/test/soak builds for that")
+var anyHangFlag = flag.Bool("anyhang", false, "let any operation of a disk hang in simulated time; needs the runtime that internal/tools/soak builds for that")
 
 // HangKind says which operations in the data directory /data hang.
 type HangKind string

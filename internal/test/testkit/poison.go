@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/distributedcache/cache/internal/poison"
+	"github.com/distributedcache/cache/internal/base/poison"
 )
 
 // Every test binary that uses this package overwrites released buffers, unless it runs benchmarks. So do the child

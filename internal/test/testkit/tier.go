@@ -8,7 +8,7 @@ import (
 const (
 	// TierVariable names the environment variable that selects the tier: "default" (also when unset), or "ci", which includes it.
 	TierVariable = "TEST_TIER"
-	// RowVariable names the environment variable that internal/test/soak sets for its rows. With it, no tier skips a test.
+	// RowVariable names the environment variable that internal/tools/soak sets for its rows. With it, no tier skips a test.
 	RowVariable = "TEST_ROW"
 )
 
@@ -24,7 +24,7 @@ func CITier(t testing.TB) {
 	}
 }
 
-// RowOnly skips the test in both tiers. It must be the first statement of a top-level test, and a row of internal/test/soak must
+// RowOnly skips the test in both tiers. It must be the first statement of a top-level test, and a row of internal/tools/soak must
 // select the test.
 func RowOnly(t testing.TB) {
 	t.Helper()

@@ -7,8 +7,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/storage"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
 // minBackoff and maxBackoff bound the pause between attempts at a transaction.

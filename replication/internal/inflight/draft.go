@@ -6,7 +6,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/poison"
+	"github.com/distributedcache/cache/internal/base/poison"
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 

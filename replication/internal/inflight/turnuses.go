@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 

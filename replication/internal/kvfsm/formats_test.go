@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/test/testkit"
-	"github.com/distributedcache/cache/internal/wire"
 	"github.com/distributedcache/cache/replication/internal/logentry"
 	"github.com/distributedcache/cache/storage"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/lni/dragonboat/v4/raftpb"
 
-	"github.com/distributedcache/cache/internal/leasefault"
+	"github.com/distributedcache/cache/internal/base/leasefault"
 )
 
 // Keeper has the gates of a node's replicas. It is safe for concurrent use. A node without leases has a nil Keeper, which

@@ -2,7 +2,7 @@ package logentry
 
 import (
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // ChecksOnly reports whether a write of the command is a check that locks its key as a read does. In older commands, a check locks

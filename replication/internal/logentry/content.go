@@ -4,7 +4,7 @@ import (
 	"crypto/sha256"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // Content identifies the value and expiry of an item whose version is not known yet. The digest is cryptographic

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // Guards is the section of a command that changes the table guards of its shard. A prepare locks the rows of each guard as it

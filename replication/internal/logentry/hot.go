@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // MaxHotWrites bounds the writes of a transaction that uses commands of version 4. Each of its commits carries all results.

@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // SiteOp says what a Site command does to its shard. The numbers are part of the format.
@@ -27,7 +27,7 @@ const (
 const maxSiteStateBytes = 1 << 20
 
 // Site is the section of a command that replays changes on a standby, or changes the role of a site. Such a command is Concurrent.
-// See internal/standby/DESIGN.md.
+// See internal/node/internal/standby/DESIGN.md.
 type Site struct {
 	Op SiteOp
 	// Sequence numbers the states of the site. A shard refuses a command with a lower number than it has seen.

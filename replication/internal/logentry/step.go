@@ -4,7 +4,7 @@ import (
 	"bytes"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // StepKind says which part of a transaction over several shards a command is.

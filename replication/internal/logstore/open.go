@@ -18,8 +18,8 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/diskio"
-	"github.com/distributedcache/cache/internal/wire"
 )
 
 // formatVersion is the format of a directory. Directories of other formats are refused.

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/lni/dragonboat/v4/raftio"
 
-	"github.com/distributedcache/cache/internal/backoff"
+	"github.com/distributedcache/cache/internal/base/backoff"
 	"github.com/distributedcache/cache/internal/diskio"
 )
 

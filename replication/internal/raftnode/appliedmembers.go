@@ -8,8 +8,8 @@ import (
 	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/raftpb"
 
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
 // dragonboat protects the members of a replica with the mutex that it holds while it applies entries, which is long when the disk is slow or

@@ -9,8 +9,8 @@ import (
 
 	"github.com/lni/dragonboat/v4"
 
-	"github.com/distributedcache/cache/internal/backoff"
-	"github.com/distributedcache/cache/internal/errno"
+	"github.com/distributedcache/cache/internal/base/backoff"
+	"github.com/distributedcache/cache/internal/base/errno"
 	"github.com/distributedcache/cache/internal/mux"
 )
 

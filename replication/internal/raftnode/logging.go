@@ -13,7 +13,7 @@ import (
 	"github.com/lni/dragonboat/v4/logger"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/outside"
+	"github.com/distributedcache/cache/internal/base/outside"
 )
 
 // processLogs is global because the loggers of dragonboat are: there is one for each of its packages,

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/poison"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/diskio"
-	"github.com/distributedcache/cache/internal/poison"
-	"github.com/distributedcache/cache/internal/wire"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/transport"
 	"github.com/distributedcache/cache/storage"

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/poison"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/poison"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // answerVersion is the version of the binary form of all answers, their first byte.

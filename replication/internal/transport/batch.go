@@ -8,9 +8,9 @@ import (
 
 	"github.com/lni/dragonboat/v4/raftpb"
 
-	"github.com/distributedcache/cache/internal/backoff"
-	"github.com/distributedcache/cache/internal/poison"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/backoff"
+	"github.com/distributedcache/cache/internal/base/poison"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // The payload of a batch:

@@ -8,7 +8,7 @@ import (
 
 	"github.com/lni/dragonboat/v4/raftpb"
 
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // The payload of a chunk is its format and then the fields of raftpb.Chunk in

@@ -11,8 +11,8 @@ import (
 
 	"github.com/lni/dragonboat/v4/raftpb"
 
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/test/testkit"
-	"github.com/distributedcache/cache/internal/wire"
 )
 
 // frames encodes a batch and returns the payloads of its frames.

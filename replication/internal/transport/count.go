@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // Count returns how many keys other nodes have in a range on some shards. The nodes count in parallel, and each stops at

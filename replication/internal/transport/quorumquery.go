@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // QuorumQuery is what a QuorumGet request asks a node about one group. The node asks no other.

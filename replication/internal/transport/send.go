@@ -12,8 +12,8 @@ import (
 
 	"github.com/lni/dragonboat/v4/raftpb"
 
-	"github.com/distributedcache/cache/internal/poison"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/base/poison"
+	"github.com/distributedcache/cache/internal/base/wire"
 )
 
 // The kinds of frames.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/lni/dragonboat/v4/raftpb"
 
-	"github.com/distributedcache/cache/internal/backoff"
+	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
 // timeoutNowRepeater delivers TimeoutNow messages several times. With TimeoutNow a leader makes the

@@ -21,10 +21,10 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
 
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/mux"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/internal/test/testkit/faultnet"
-	"github.com/distributedcache/cache/internal/wire"
 	"github.com/distributedcache/cache/replication/internal/transport"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/keyenc"
-	"github.com/distributedcache/cache/internal/poison"
+	"github.com/distributedcache/cache/internal/base/poison"
+	"github.com/distributedcache/cache/storage/internal/keyenc"
 )
 
 // Page collects the items of one page of a scan with few allocations: values are

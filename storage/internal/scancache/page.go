@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/poison"
+	"github.com/distributedcache/cache/internal/base/poison"
 	"github.com/distributedcache/cache/storage/internal/records"
 )
 

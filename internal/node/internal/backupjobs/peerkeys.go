@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/distributedcache/cache/internal/backoff"
 	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/node/internal/journal"
 	"github.com/distributedcache/cache/storage"

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/outside"
+	"github.com/distributedcache/cache/internal/base/outside"
 	"github.com/distributedcache/cache/internal/renewal"
 	"github.com/distributedcache/cache/security"
 )

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/diskio"
-	"github.com/distributedcache/cache/internal/standby"
-	"github.com/distributedcache/cache/internal/wire"
+	"github.com/distributedcache/cache/internal/node/internal/standby"
 )
 
 const (

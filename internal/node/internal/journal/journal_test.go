@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/wire"
 	"github.com/distributedcache/cache/internal/cryptfs"
-	"github.com/distributedcache/cache/internal/wire"
 )
 
 func TestEventsAreBounded(t *testing.T) {

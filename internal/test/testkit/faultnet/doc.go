@@ -1,7 +1,7 @@
 // Package faultnet is a network inside the process for tests of several nodes.
 // A node dials and serves connections of kinds, as over a real network; between
 // any two nodes, and in one direction only if so wished, frames of
-// internal/wire are lost, delayed, sent twice and put out of order,
+// internal/base/wire are lost, delayed, sent twice and put out of order,
 // connections are cut and dials refused, at random from a seed.
 //
 // Which fault hits the n-th frame from one node to another depends on the seed

@@ -1,6 +1,0 @@
-//go:build !linux
-
-package load
-
-// bytesWritten returns 0: only Linux reports what was written to a block device.
-func bytesWritten(string) int64 { return 0 }

@@ -1,0 +1,27 @@
+// Package pathcheck has the tests of paths that the preflights of the library and the server share. They hang if the disk does.
+package pathcheck
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"syscall"
+
+	"github.com/distributedcache/cache/internal/base/errno"
+)
+
+// IsPipe reports whether a path may deliver its contents only once. A preflight must leave those to the start.
+func IsPipe(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode()&fs.ModeNamedPipe != 0
+}
+
+// Directory returns an error if a file is in the way of a directory, which need not exist.
+func Directory(path string) error {
+	info, err := os.Stat(path)
+	isFile := err == nil && !info.IsDir()
+	if isFile || errno.Is(err, syscall.ENOTDIR) {
+		return fmt.Errorf("%s is not a directory", path)
+	}
+	return nil
+}

@@ -1,6 +1,0 @@
-package diagnosis
-
-import "github.com/distributedcache/cache/internal/alertkind"
-
-// Advice says what helps against an alert; "" if its message has to do.
-func Advice(name string) string { return alertkind.Of(name).Advice }

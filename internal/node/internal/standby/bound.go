@@ -1,0 +1,164 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
+)
+
+// boundGrace is how long the option of a node may differ from the bound in force without an alert. It outlasts a failover.
+const boundGrace = 30 * time.Second
+
+// bound is the bound on loss of a primary, as its state has it. It needs base.Format050.
+type bound struct {
+	MaxLag    time.Duration `json:"max_lag_ns"` // the length of new leases
+	Longest   time.Duration `json:"longest_ns"` // no lease that is still valid is longer; the archive has this value
+	Published bool          `json:"published,omitempty"`
+}
+
+// withdrawing reports whether the site no longer enforces a bound that its archive may still show.
+func (b bound) withdrawing() bool { return b.MaxLag == 0 && b.Longest > 0 }
+
+// matches reports whether the bound is in force as a node's option says, so that it cannot change while that node runs.
+func (b bound) matches(option time.Duration) bool {
+	return b == bound{MaxLag: option, Longest: option, Published: option > 0}
+}
+
+// renewalInterval returns how often a primary looks for a successor, which renews its lease.
+func renewalInterval(maxLag time.Duration) time.Duration {
+	if maxLag == 0 {
+		return successorInterval
+	}
+	return min(successorInterval, maxLag/4)
+}
+
+// ended is a lineage that a claim has ended, with the store that has its log.
+type ended struct {
+	lineage uint32
+	store   base.ObjectStore
+}
+
+// awaitLeases follows a claim. It waits until the primary of each ended lineage has written its end, or has no lease any more. It
+// returns the longest bound that they have published, and whether all have ended.
+func (f *follower) awaitLeases(ctx context.Context, v *view, first link, others []ended) (longest time.Duration, allEnded bool, err error) {
+	read := func(ctx context.Context, e ended) (link, error) {
+		return within(ctx, f.Site, failureTime, func(ctx context.Context) (link, error) {
+			return f.newLineages().readIn(ctx, &v.state, e.store, e.lineage)
+		})
+	}
+	open := []link{first}
+	for _, e := range others {
+		at, failure := read(ctx, e)
+		open, err = append(open, at), cmp.Or(err, failure)
+	}
+	open = slices.DeleteFunc(open, func(at link) bool { return at.End != 0 })
+	for _, at := range open {
+		longest = max(longest, at.Bound.Wait)
+	}
+	wait := longest + longest/100 // its clock may run slower
+	waiting, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	if longest > 0 {
+		f.cfg.Logger.Info("waiting for the old primary's bound on loss", "bound", longest)
+		f.announceWait(waiting, v, fenceWait{Bound: longest, Until: base.VersionAt(f.cfg.Host.Wall().Add(wait))})
+	}
+	for len(open) > 0 && backoff.Sleep(waiting, pollInterval) {
+		open = slices.DeleteFunc(open, func(at link) bool {
+			if at.store == nil {
+				return false
+			}
+			now, _ := read(waiting, ended{at.lineage, at.store}) // otherwise the time runs out
+			return now.End != 0
+		})
+	}
+	return longest, len(open) == 0, err
+}
+
+// fenceWait is the wait of a forced promotion for the old primary's bound. Only the status uses it.
+type fenceWait struct {
+	Bound time.Duration `json:"bound_ns"`
+	Until base.Version  `json:"until"`
+}
+
+// announceWait stores a wait, so that every node can report it.
+func (f *follower) announceWait(ctx context.Context, v *view, wait fenceWait) {
+	_ = f.update(ctx, func(st *state) error { // the promotion does not depend on it
+		if st.job() == v.job() {
+			st.Wait = wait
+		}
+		return nil
+	})
+}
+
+// describe returns StandbyStatus.Fence during the wait, and "" afterward.
+func (w fenceWait) describe(now time.Time) string {
+	if w.Until == 0 || !now.Before(w.Until.Time()) {
+		return ""
+	}
+	left := max(w.Until.Time().Sub(now).Round(time.Second), time.Second)
+	return fmt.Sprintf("waiting up to %v more, because the old primary may acknowledge writes until its bound of %v has passed", left, w.Bound)
+}
+
+// describeFence returns StandbyStatus.Fence.
+func describeFence(longest time.Duration, allEnded bool) string {
+	switch {
+	case allEnded:
+		return "the old primary has stopped, and uploaded all its writes"
+	case longest > 0:
+		return fmt.Sprintf("the old primary's bound of %v has passed, so it acknowledges no more writes, unless the bound was suspended or removed there", longest)
+	}
+	return "no bound on loss was found for the old primary, so it may accept writes until it sees this promotion"
+}
+
+// boundAlerts returns why the bound is about to stop the writes, and why it does not hold. Either may be empty.
+func (s *Site) boundAlerts(v *view) (near, void string) {
+	if s.Role() != base.SitePrimary || s.cfg.NoReplicas { // the members raise these alerts
+		s.lease.differs.Store(nil)
+		return "", ""
+	}
+	remaining, maxLag := s.lease.remaining(), s.knownMaxLag()
+	switch {
+	case v.Bound.withdrawing():
+		return "", s.describeWithdrawal(v.Bound)
+	case s.lease.suspended.Load():
+		return "", "the bound on loss is suspended, so nobody may force the standby"
+	case !s.lease.bounded.Load() || s.lease.graceLeft() > 0:
+	case remaining <= 0:
+		near = "this node refuses writes, because " + s.whyStopped()
+	case remaining < maxLag/2:
+		near = fmt.Sprintf("this node could not confirm the archive for half of the bound of %v, at which it stops writes", maxLag)
+	}
+	inForce := v.Bound.MaxLag == s.cfg.MaxLag && (v.Bound.Published || s.cfg.MaxLag == 0)
+	if inForce {
+		s.lease.differs.Store(nil)
+		return near, ""
+	}
+	s.lease.differs.CompareAndSwap(nil, new(time.Now()))
+	if since := s.lease.differs.Load(); since != nil && time.Since(*since) > boundGrace {
+		void = fmt.Sprintf("this node has the bound on loss %v, but the site has %v; a change needs a finalized upgrade, "+
+			"a working archive, and all nodes running with the same --archive-max-lag", s.cfg.MaxLag, v.Bound.inForce())
+	}
+	return near, void
+}
+
+// describeWithdrawal says why a removed bound counts as suspended, and what ends that.
+func (s *Site) describeWithdrawal(b bound) string {
+	end := "the site has withdrawn it there, or all nodes have --archive-max-lag again"
+	if s.cfg.Archive.Store == nil {
+		end = "all nodes run with --archive again, or without both --archive and --standby-source"
+	}
+	return fmt.Sprintf("the bound on loss of %v was removed, but the archive may still show it, so nobody may force the standby until %s", b.Longest, end)
+}
+
+// inForce returns what a forced promotion waits for.
+func (b bound) inForce() time.Duration {
+	if !b.Published {
+		return 0
+	}
+	return b.Longest
+}

@@ -1,0 +1,308 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
+	"github.com/distributedcache/cache/internal/indexes"
+)
+
+// fenceTime is how long a forced promotion waits after its claim, so that a primary that can see it stops first.
+const fenceTime = successorInterval + time.Second
+
+// promote is the step of the phase promoting.
+func (f *follower) promote(ctx context.Context, v *view) (time.Duration, error) {
+	if v.Lineage == v.Claim.Lineage && (v.Ended || v.Position >= v.Claim.Version) {
+		return 0, f.claim(ctx, v)
+	}
+	more, err := f.advance(ctx, v, v.Claim.Version)
+	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrInvalid) {
+		return 0, f.update(ctx, func(st *state) error {
+			if st.job() == v.job() {
+				st.withdraw(fmt.Sprintf("%v; or %s", err, toDiscard(st.Position)))
+			}
+			return nil
+		})
+	}
+	if more {
+		return 0, err
+	}
+	return tick / 4, err
+}
+
+// contest is the result of writing a claim.
+type contest struct {
+	rival archiver.Marker // the claim that the promotion must yield to, or the zero Marker
+	fence string          // see StandbyStatus.Fence
+	end   base.Version    // of the old log after the wait for its bound, or 0
+}
+
+// claim writes the claim, and proceeds unless it then finds a rival's. Of two sites, at least one sees the other.
+func (f *follower) claim(ctx context.Context, v *view) error {
+	var result contest
+	var err error
+	if !v.Offline && !v.Drill {
+		result, err = f.contest(ctx, v)
+	}
+	mustRetry := err != nil && (!v.Forced || errors.Is(err, errUnreadEnd))
+	if mustRetry || ctx.Err() != nil {
+		return err
+	}
+	return f.update(ctx, func(st *state) error {
+		switch {
+		case st.job() != v.job():
+		case result.rival.Next != 0:
+			st.withdraw(describeRival(result.rival))
+		case result.end > st.Claim.Version:
+			st.Claim.Version = result.end
+			st.Fence = result.fence
+		default:
+			st.open(!st.Offline && err == nil, result.fence)
+		}
+		return nil
+	})
+}
+
+// errUnreadEnd keeps a promotion that has waited for a bound from discarding what was uploaded meanwhile.
+var errUnreadEnd = errors.New("cannot read the end of the old primary's log")
+
+// contest writes the claim. A forced promotion then ends its rivals, and waits for the old primaries.
+func (f *follower) contest(ctx context.Context, v *view) (contest, error) {
+	timeout := failureTime
+	if v.Forced {
+		timeout = storeTimeout
+	}
+	at, err := within(ctx, f.Site, timeout, func(ctx context.Context) (link, error) { return f.newFollower().announce(ctx, v) })
+	if rival, _ := at.Winner(); err != nil || !v.Forced {
+		return contest{rival: rival}, err
+	}
+	began := time.Now()
+	winner, others, err := f.settle(ctx, v.Claim, briefTimeout)
+	for err != nil && time.Since(began) < briefTimeout && backoff.Sleep(ctx, pollInterval) { // a new rival may have no keyring yet
+		winner, others, err = f.settle(ctx, v.Claim, briefTimeout)
+	}
+	if winner.Next != v.Claim.Next {
+		return contest{rival: winner}, nil
+	}
+	if v.Fence != "" { // it has waited before it moved its claim
+		return contest{}, err
+	}
+	result, failure := f.awaitOldPrimaries(ctx, v, at, others)
+	if rival, found := f.findLaterClaim(ctx, v, at.store); found {
+		return contest{rival: rival}, nil
+	}
+	return result, cmp.Or(failure, err)
+}
+
+// findLaterClaim looks for a promotion that has begun during the wait. Until one of the two new lineages has a keyring, that
+// could not stop this site.
+func (f *follower) findLaterClaim(ctx context.Context, v *view, store base.ObjectStore) (rival archiver.Marker, found bool) {
+	latest, _ := within(ctx, f.Site, briefTimeout, func(ctx context.Context) (link, error) { // a forced promotion does without the store
+		return f.newLineages().readIn(ctx, &v.state, store, v.Lineage)
+	})
+	rival, found = latest.Winner()
+	return rival, found && rival.After(v.Claim)
+}
+
+// awaitOldPrimaries waits for their bounds or, without one, gives them time to see the claim.
+func (f *follower) awaitOldPrimaries(ctx context.Context, v *view, at link, others []ended) (result contest, _ error) {
+	longest, allEnded, unread := f.awaitLeases(ctx, v, at, others)
+	if longest == 0 && !allEnded && !v.Takeover {
+		backoff.Sleep(ctx, fenceTime)
+	}
+	if unread == nil {
+		result.fence = describeFence(longest, allEnded)
+	}
+	if at.Bound.Wait == 0 || v.Takeover || v.Targeted || v.Ended {
+		return result, unread
+	}
+	latest, err := within(ctx, f.Site, failureTime, func(ctx context.Context) (link, error) {
+		return f.newLineages().readIn(ctx, &v.state, at.store, v.Lineage)
+	})
+	if err == nil {
+		result.end, err = f.endOf(ctx, v, latest)
+	}
+	if err != nil {
+		return result, fmt.Errorf("%w: %w", errUnreadEnd, err)
+	}
+	return result, unread
+}
+
+// announce takes over the last roles, tokens and request limits, writes the claim, and lists the others.
+func (f *follower) announce(ctx context.Context, v *view) (link, error) {
+	if !v.Takeover {
+		newest, err := f.lineages.last(ctx, &v.state, noLimit)
+		if err == nil {
+			_, err = f.syncPolicy(ctx, v, newest, "")
+		}
+		if err == nil {
+			err = f.adoptRequestLimits(ctx, newest)
+		}
+		if err != nil && !v.Forced {
+			return link{}, err
+		}
+	}
+	store, err := f.lineages.storeFor(ctx, &v.state, v.Lineage)
+	if err != nil {
+		return link{}, err
+	}
+	if v.Takeover {
+		_ = f.adoptRequestLimits(ctx, link{lineage: v.Lineage, store: store}) // it is forced, so it does without them
+	}
+	if err := f.putMarker(ctx, store, v.Claim); err != nil {
+		return link{}, err
+	}
+	return f.lineages.readIn(ctx, &v.state, f.cfg.Pair.Destination(store), v.Lineage)
+}
+
+// settle leaves one open lineage in the family of a claim that has been written. The latest promotion wins, and the others get a
+// MarkReplaced. It returns the winning claim, and the lineages that it has ended.
+func (s *Site) settle(ctx context.Context, own archiver.Marker, timeout time.Duration) (winner archiver.Marker, losers []ended, _ error) {
+	survey, unread := s.survey(ctx, timeout)
+	if !slices.Contains(survey.Lineage(own.Lineage).Claims, own) {
+		return own, nil, unread
+	}
+	open, err := s.rivals(ctx, survey, own)
+	if err != nil {
+		return own, nil, err
+	}
+	if l := survey.Lineage(own.Next); len(l.Claims) == 0 {
+		open = append(open, l)
+	}
+	winner = own
+	for _, l := range open {
+		if l.Origin().After(winner) {
+			winner = l.Origin()
+		}
+	}
+	for _, loser := range slices.DeleteFunc(open, func(l *archiver.Surveyed) bool { return l.ID == winner.Next }) {
+		store := loser.Store
+		switch {
+		case store != nil:
+		case unread != nil:
+			return winner, losers, unread
+		case loser.ID == own.Next:
+			store = cmp.Or(s.cfg.Archive.Store, s.cfg.Source)
+		default:
+			store = s.cfg.SourceOr(s.cfg.Archive.Store)
+		}
+		kept := min(loser.Origin().Version, own.Version, winner.Version)
+		m := archiver.Marker{Kind: archiver.MarkReplaced, Lineage: loser.ID, Version: kept, Next: winner.Next, At: winner.At}
+		if err := run(ctx, s, failureTime, func(ctx context.Context) error { return s.putFinalMarker(ctx, store, m) }); err != nil {
+			return winner, losers, err
+		}
+		losers = append(losers, ended{loser.ID, store})
+	}
+	repeated, err := s.repeatReplacements(ctx, survey.Lineage(own.Next), own)
+	return winner, append(losers, repeated...), err
+}
+
+// repeatReplacements writes the markers again with which an earlier call of settle has ended rivals, and returns those. One that
+// was written before either lineage had a keyring closes its lineage in a survey, but does not stop its primary.
+func (s *Site) repeatReplacements(ctx context.Context, next *archiver.Surveyed, own archiver.Marker) (repeated []ended, _ error) {
+	for _, m := range next.From {
+		if m.Lineage == own.Lineage {
+			continue
+		}
+		store, err := within(ctx, s, failureTime, func(ctx context.Context) (base.ObjectStore, error) {
+			store, err := s.newLineages().storeFor(ctx, &state{}, m.Lineage)
+			if err != nil {
+				return nil, err
+			}
+			return store, s.putFinalMarker(ctx, store, m)
+		})
+		if err != nil {
+			return repeated, err
+		}
+		repeated = append(repeated, ended{m.Lineage, store})
+	}
+	return repeated, nil
+}
+
+// liftFences is the step of the phases opening and resuming.
+func (s *Site) liftFences(ctx context.Context, v *view) (_ time.Duration, err error) {
+	if v.Phase == resuming {
+		err = s.cfg.Host.ResumeShards(ctx, v.record)
+	} else {
+		err = s.openShards(ctx, v)
+	}
+	if err != nil {
+		return 0, err
+	}
+	latest, err := s.read(ctx) // which has the new lineage
+	if err != nil || latest.record.Sequence != v.record.Sequence {
+		return 0, err
+	}
+	next := latest.state
+	next.serve()
+	_, err = s.replace(ctx, latest, next)
+	return 0, err
+}
+
+// sendMarkers writes the markers that wait in the state, the newest first.
+func (s *Site) sendMarkers(ctx context.Context) {
+	for ctx.Err() == nil {
+		changed := s.changed.Changed()
+		v := s.known.Load()
+		wait := time.Hour
+		for _, m := range slices.Backward(v.Unsent) {
+			wait = retryDelay
+			err := s.sendMarker(ctx, v, m)
+			if err != nil && m.Kind == archiver.MarkEnd && v.ending() {
+				s.report(ctx, following, err, func(st *state) *string { return &st.Error })
+			}
+		}
+		backoff.SleepOrWake(ctx, wait, changed)
+	}
+}
+
+func (s *Site) sendMarker(ctx context.Context, v *view, m archiver.Marker) error {
+	if v.Confined != nil && s.cfg.Archive.Store == nil {
+		return errNoOwnArchive
+	}
+	ctx, cancel := archiver.UntilSilent(ctx, failureTime)
+	defer cancel()
+	store, err := s.newLineages().storeFor(ctx, &v.state, m.Lineage)
+	if err == nil {
+		err = s.putFinalMarker(ctx, store, m)
+	}
+	if err == nil && m.Kind == archiver.MarkReplaced { // the site may have been restored into a new archive
+		err = s.cfg.Pair.ShareKeyring(ctx, m.Next)
+	}
+	var losers []ended
+	if err == nil && (m.Kind == archiver.MarkSuccessor || m.Kind == archiver.MarkReplaced) {
+		_, losers, err = s.settle(ctx, m, slowTimeout)
+	}
+	if err == nil && len(losers) > 0 {
+		survey, _ := s.survey(ctx, briefTimeout)
+		_ = s.cfg.Pair.PublishReplacements(ctx, survey.Lineage(m.Next)) // lookAround repeats it
+	}
+	if err != nil {
+		return err
+	}
+	return s.update(ctx, func(st *state) error {
+		st.Unsent = slices.DeleteFunc(slices.Clone(st.Unsent), func(other archiver.Marker) bool { return other == m })
+		return nil
+	})
+}
+
+// openShards opens the shards of a promoted standby, with the guards of the tables that it has replayed.
+func (s *Site) openShards(ctx context.Context, v *view) error {
+	store := indexes.HostStore(s.cfg.Host)
+	guards, err := indexes.Guards(ctx, store)
+	if err != nil {
+		return err
+	}
+	archived := s.cfg.Archive.Store != nil && !v.Drill
+	if err := s.cfg.Host.OpenShards(ctx, v.record, v.Lineage, v.Position, archived, guards); err != nil {
+		return err
+	}
+	return indexes.AfterPromotion(ctx, store)
+}

@@ -1,0 +1,171 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
+)
+
+// pingTime is how long a running primary may take to respond to a ping, which takes two requests.
+const pingTime = successorInterval + 2*storeTimeout + 2*time.Second
+
+// newcomer says what a site has that has never had a role in its pair. Such a site looks in both stores before it gets one.
+type newcomer string
+
+const (
+	empty    newcomer = "empty"
+	restored newcomer = "restored" // the data of some point of Lineage
+	current  newcomer = "current"  // everything that the log of Lineage had, so replay can continue from it
+)
+
+// placeNewcomer is the step of a newcomer. It becomes the primary only in place of its own site's last primary, once that has
+// stopped. Otherwise it follows if it can, and refuses to serve if not.
+func (s *Site) placeNewcomer(ctx context.Context, v *view) (time.Duration, error) {
+	if v.Newcomer != current { // a lineage starts only on fenced shards
+		if _, err := s.cfg.Host.FenceShards(ctx, v.record); err != nil {
+			return 0, err
+		}
+	}
+	claim, holders, survey, unread := s.planTakeover(ctx, v)
+	var other *archiver.Surveyed
+	logMissing := false
+	for _, l := range holders {
+		ours := l.Own && l.End == 0 || l.Store == nil && l.ID == v.Lineage
+		logMissing = logMissing || l.Store == nil
+		inUse := !ours || v.Newcomer == empty || v.Lineage == 0
+		if !inUse && unread == nil {
+			inUse, unread = s.isRunning(ctx, l)
+		}
+		if inUse && other == nil {
+			other = l
+		}
+	}
+	next := v.state
+	switch {
+	case other == nil && unread != nil:
+		return 0, fmt.Errorf("this site is new or restored, and cannot tell whether the other is the primary; "+
+			"make both archives readable or, if there is no other primary, run cachectl standby promote --force: %w", unread)
+	case other == nil:
+		next.takeOver(claim)
+		if v.Newcomer != empty { // also if an earlier version has restored the site
+			next.Confined = s.confine(ctx, survey, claim, logMissing)
+		}
+	case v.Newcomer == current:
+		s.cfg.Logger.Warn("the pair has another lineage in use, so this restored site is a standby", "lineage", archiver.LineageName(other.ID))
+		next.followPair()
+	default:
+		next.stayOutOfPair(other.ID)
+	}
+	_, err := s.replace(ctx, v, next)
+	return 0, err
+}
+
+// forceTakeover promotes a newcomer or a superseded site with the data that it has, unless another primary is running.
+func (s *Site) forceTakeover(ctx context.Context, v *view) error {
+	if v.Newcomer == "" && !v.Ended {
+		return fmt.Errorf("%w: this site has yet to upload its last writes; check its archive, and try again", base.ErrUnavailable)
+	}
+	claim, holders, _, err := s.planTakeover(ctx, v)
+	if err != nil && v.Phase == superseded {
+		return fmt.Errorf("cannot tell whether the other site is still the primary; make both archives readable: %w", err)
+	}
+	for _, l := range holders {
+		running, err := s.isRunning(ctx, l)
+		if err != nil {
+			return err
+		}
+		if running {
+			return fmt.Errorf("%w: the primary of lineage %s is running; demote or stop it first, or rebuild this site as a standby, "+
+				"with empty data directories", base.ErrInvalid, archiver.LineageName(l.ID))
+		}
+	}
+	return s.update(ctx, func(st *state) error {
+		if st.job() != v.job() {
+			return errMoved
+		}
+		st.takeOver(claim)
+		st.Confined = nil
+		return nil
+	})
+}
+
+// planTakeover returns a claim that continues the site's own data, and the open lineages that it would end. They may be
+// incomplete after an error. Any promotion that begins later wins over the claim.
+func (s *Site) planTakeover(ctx context.Context, v *view) (claim archiver.Marker, holders []*archiver.Surveyed, _ *archiver.Survey, _ error) {
+	claim = s.newClaim(v)
+	if v.Newcomer != "" {
+		claim.Kind = archiver.MarkReplaced
+	}
+	timeout := storeTimeout
+	if v.Error != "" { // the first attempt has reported the store
+		timeout = slowTimeout
+	}
+	survey, unread := s.survey(ctx, timeout)
+	if v.Newcomer == empty || v.Lineage == 0 {
+		return claim, survey.Open(v.Lineage), survey, unread
+	}
+	for _, l := range survey.Family(v.Lineage) {
+		claim.At = max(claim.At, l.Origin().At+1)
+	}
+	holders, err := s.rivals(ctx, survey, claim)
+	if origin := survey.Lineage(v.Lineage); len(origin.Claims) == 0 && v.Newcomer != "" {
+		holders = append(holders, origin)
+	}
+	if unread != nil {
+		holders = slices.DeleteFunc(holders, func(l *archiver.Surveyed) bool { return l.Store == nil })
+	}
+	return claim, holders, survey, cmp.Or(unread, err)
+}
+
+// newClaim returns a claim on the position of the site.
+func (s *Site) newClaim(v *view) archiver.Marker {
+	return archiver.Marker{
+		Kind: archiver.MarkSuccessor, Lineage: v.Lineage, Version: v.Position,
+		Next: 1 + rand.Uint32N(math.MaxUint32), At: max(s.now(), v.Claim.At+1),
+	}
+}
+
+// isRunning reports whether a primary still extends a log. One of version 0.3.0 ignores pings, and does so once a minute.
+func (s *Site) isRunning(ctx context.Context, l *archiver.Surveyed) (bool, error) {
+	if l.Store == nil || l.End != 0 {
+		return l.Store == nil && s.since(l.Origin().At) < successorGrace, nil
+	}
+	silence := idleSilence + s.cfg.Archive.Interval
+	return within(ctx, s, failureTime, func(ctx context.Context) (running bool, _ error) {
+		head, err := archiver.NewTail(l.Store, l.ID, nil).End(ctx, s.ago(silence))
+		wait := silence - s.since(head)
+		if err == nil && wait > 0 && s.cfg.Host.UsesFormat(base.Format040) {
+			err = archiver.Ping(ctx, l.Store, l.ID, s.now())
+			wait = min(wait, pingTime)
+		}
+		for began := time.Now(); err == nil && !running && time.Since(began) < wait; {
+			backoff.Sleep(ctx, pollInterval)
+			running, err = l.WrittenAfter(ctx, head)
+		}
+		return running, err
+	})
+}
+
+// AwaitRole returns once a site that has just started has its role, or cannot find one out for now.
+func (s *Site) AwaitRole(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, idleSilence+failureTime)
+	defer cancel()
+	select {
+	case <-s.checked:
+	case <-ctx.Done():
+	}
+	if s.known.Load().Newcomer == "" && !s.known.Load().Takeover {
+		return
+	}
+	_, _ = s.await(ctx, func(v *view) bool { // the status reports what is wrong
+		return v.Error != "" || v.Phase == superseded || v.Newcomer == "" && !v.Takeover
+	})
+}

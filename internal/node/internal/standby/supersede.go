@@ -1,0 +1,345 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/distributedcache/cache/internal/archiver"
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/backoff"
+	"github.com/distributedcache/cache/internal/base/timetext"
+)
+
+const (
+	// successorInterval is how often a primary looks for a successor.
+	successorInterval = 5 * time.Second
+	// lookTimeout is how long such a look waits for each response. The next ones start meanwhile, up to maxLooks in each store.
+	lookTimeout = time.Minute
+	maxLooks    = int(lookTimeout / successorInterval)
+)
+
+// Start is what a node knows about its data directory when it starts.
+type Start struct {
+	Archived  uint32 // the lineage that it last archived, or 0
+	New       bool   // it has begun a new lineage, which no site can have claimed
+	Joined    bool   // it was empty, and has joined a cluster that others have bootstrapped
+	Finalized bool   // without that, no site has a successor
+}
+
+// CheckAtStart makes this node refuse data calls if the archive shows a successor. It must be called before Run.
+func (s *Site) CheckAtStart(ctx context.Context, start Start) {
+	defer s.started.Store(true)
+	if !s.inCluster() {
+		s.former = start.Archived // a crash with relaxed durability ends a lineage
+	}
+	s.archived = start.Archived
+	s.joined = start.Joined
+	canHaveSuccessor := s.cfg.Archive.Store != nil && !start.New
+	canHaveRival := canHaveSuccessor || s.cfg.Paired()
+	if !start.Finalized || !canHaveRival {
+		s.checking.Store(false)
+		return
+	}
+	if s.serving.Load() && canHaveSuccessor {
+		s.checkLineage(ctx)
+	}
+	v := s.known.Load()
+	neverArchived := start.Archived == 0 || v.Origin != nil
+	s.unplaced.Store(s.cfg.Paired() && neverArchived && s.serving.Load() && v.unplaced())
+	s.checking.Store(s.inCluster() || s.unplaced.Load())
+}
+
+func (s *Site) inCluster() bool { return s.cfg.Host.Store.Identity().ClusterID != "" }
+
+// finishCheck completes CheckAtStart. In a cluster, the directory may show an earlier lineage, because the node was down or has
+// yet to apply its Raft log. Any group knows the current one, and no write can succeed before one responds.
+func (s *Site) finishCheck(ctx context.Context) {
+	for s.checking.Load() && ctx.Err() == nil {
+		bounded, cancel := context.WithTimeout(ctx, storeTimeout)
+		record, err := s.cfg.Host.ReadAnySite(bounded)
+		cancel()
+		if err == nil && !record.Fenced {
+			s.checkLineage(ctx)
+			if s.unplaced.Load() {
+				err = s.place(ctx)
+			}
+		}
+		if err == nil && s.unplaced.Load() { // another node may have made the site a newcomer, whose shards are fenced only afterward
+			_, err = s.readEarly(ctx)
+		}
+		if err != nil {
+			backoff.Sleep(ctx, tick)
+			continue
+		}
+		if ctx.Err() == nil {
+			s.unplaced.Store(false)
+			s.checking.Store(false)
+		}
+	}
+	close(s.checked)
+}
+
+// awaitCheck returns once finishCheck has.
+func (s *Site) awaitCheck(ctx context.Context) error {
+	if !s.checking.Load() {
+		return nil
+	}
+	ctx, cancel := s.cfg.CallTimeout.Bound(ctx)
+	defer cancel()
+	select {
+	case <-s.checked:
+	case <-ctx.Done():
+		return fmt.Errorf("this node has not reached a quorum since it started: %w", base.GivenUp(ctx))
+	}
+	if s.checking.Load() {
+		return base.ErrClosed
+	}
+	return nil
+}
+
+// checkLineage looks for a successor of the current lineage, unless it has done so already.
+func (s *Site) checkLineage(ctx context.Context) {
+	lineage, err := s.cfg.Host.Lineage()
+	if err != nil || lineage == s.examined || s.cfg.Archive.Store == nil {
+		return
+	}
+	s.examined = lineage
+	rival, err := s.findSuccessor(ctx, s.readAllClaims)
+	mayBeUnseen := rival.Next == 0 && lineage != s.archived
+	if err == nil && mayBeUnseen {
+		rival, err = s.endIfOvertaken(ctx, briefTimeout)
+	}
+	if err != nil {
+		s.cfg.Logger.Warn("cannot check the archive for a promoted standby; starting as the primary", "error", err)
+		return
+	}
+	s.noteRival(rival)
+}
+
+// watchWithoutQuorum runs on every member. A primary that has lost the catalog or shard 0 cannot store that it is superseded, but
+// its other groups still accept writes. Each node then has to find the successor itself.
+func (s *Site) watchWithoutQuorum(ctx context.Context) {
+	for backoff.Sleep(ctx, successorInterval) {
+		if !s.serving.Load() || !s.cfg.Host.Finalized() || s.canStoreRole(ctx) {
+			continue
+		}
+		lineage, err := s.cfg.Host.Lineage()
+		if err != nil {
+			continue
+		}
+		markers, err := s.readAllClaims(ctx, lineage)
+		if rival, found := markers.Winner(); err == nil && found && markers.End == 0 { // a demotion has fenced all shards
+			s.noteRival(rival)
+		}
+	}
+}
+
+// canStoreRole reports whether the catalog and shard 0 respond.
+func (s *Site) canStoreRole(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	return s.cfg.ReachLeader(ctx) == nil && s.Refresh(ctx) == nil
+}
+
+// noteRival makes this node refuse data calls, unless the marker is zero or belongs to an earlier lineage.
+func (s *Site) noteRival(rival archiver.Marker) {
+	s.mu.Lock()
+	s.rival = rival
+	s.mu.Unlock()
+	s.publish(s.known.Load())
+}
+
+// isCurrent reports whether a marker is in the current lineage. A standalone node never has an outdated one.
+func (s *Site) isCurrent(m archiver.Marker) bool {
+	if !s.inCluster() {
+		return true
+	}
+	lineage, err := s.cfg.Host.Lineage()
+	return err != nil || lineage == m.Lineage
+}
+
+func (s *Site) knownRival() archiver.Marker {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.rival
+}
+
+// claimReader returns the markers of a lineage that this site has written.
+type claimReader func(ctx context.Context, lineage uint32) (archiver.Markers, error)
+
+// authenticates reports whether the site ignores markers that were written without its master key.
+func (s *Site) authenticates() bool { return s.cfg.Host.Store.ClusterFormat() >= base.Format040 }
+
+// readOwnMarkers lists the markers in the lineage itself. It also responds to a ping.
+func (s *Site) readOwnMarkers(ctx context.Context, lineage uint32, timeout time.Duration) (archiver.Markers, error) {
+	markers, err := within(ctx, s, timeout, func(ctx context.Context) (archiver.Markers, error) {
+		return s.cfg.Pair.ReadMarkers(ctx, s.cfg.Archive.Store, lineage, s.authenticates())
+	})
+	if present, _ := s.cfg.Host.Lineage(); err == nil && lineage == present {
+		s.noteForged(forgedMarker, markers)
+		s.answerPing(markers.Ping)
+	}
+	return markers, err
+}
+
+// readCopies lists the copies in a store. They show a claim although the lineage was deleted, or its archive cannot be read.
+func (s *Site) readCopies(ctx context.Context, store base.ObjectStore, lineage uint32, timeout time.Duration) (archiver.Markers, error) {
+	return within(ctx, s, timeout, func(ctx context.Context) (archiver.Markers, error) {
+		return s.cfg.Pair.ReadCopies(ctx, store, lineage, s.authenticates())
+	})
+}
+
+// readAllClaims is the claimReader of a caller that is waiting. It looks everywhere, but gives up early on a silent store.
+func (s *Site) readAllClaims(ctx context.Context, lineage uint32) (archiver.Markers, error) {
+	markers, err := s.readOwnMarkers(ctx, lineage, storeTimeout)
+	stores := s.cfg.Pair.Stores()
+	if err != nil {
+		stores = stores[:len(stores)-1]
+	}
+	for i := 0; i < len(stores) && len(markers.Claims) == 0; i++ {
+		copies, _ := s.readCopies(ctx, stores[i], lineage, briefTimeout) // the other site may be lost
+		markers.Claims = copies.Claims
+	}
+	if len(markers.Claims) > 0 {
+		return markers, nil
+	}
+	return markers, err
+}
+
+// findSuccessor returns the claim that supersedes this primary, or the zero Marker.
+func (s *Site) findSuccessor(ctx context.Context, read claimReader) (none archiver.Marker, _ error) {
+	own := s.known.Load().Claim
+	present, err := s.cfg.Host.Lineage()
+	if err != nil {
+		return none, err
+	}
+	for _, lineage := range slices.Compact([]uint32{present, cmp.Or(s.former, present)}) {
+		markers, err := read(ctx, lineage)
+		if err != nil {
+			return none, err
+		}
+		// A node that was down during a demotion learns of it from its peers.
+		demoted := markers.End != 0 && (lineage != present || !s.known.Load().confirmed && s.inCluster())
+		rival, found := markers.Winner()
+		overtaken := lineage != present && !rival.After(own)
+		if found && !demoted && !overtaken && rival.Next != own.Next {
+			return rival, nil
+		}
+	}
+	return none, nil
+}
+
+// answerPing extends the log if a ping is new.
+func (s *Site) answerPing(ping string) {
+	if last := s.ping.Swap(&ping); ping != "" && (last == nil || *last != ping) {
+		s.cfg.Archiver().Extend()
+	}
+}
+
+// yieldToSuccessor makes the site superseded if the archive shows a successor.
+func (s *Site) yieldToSuccessor(ctx context.Context, read claimReader) (err error) {
+	before := s.known.Load().job()
+	rival := s.knownRival()
+	if rival.Next == 0 || !s.isCurrent(rival) {
+		rival, err = s.findSuccessor(ctx, read)
+	}
+	if err != nil || rival.Next == 0 {
+		return err
+	}
+	return s.update(ctx, func(st *state) error {
+		if st.Phase == primary && st.job() == before {
+			st.yieldTo(rival)
+		}
+		return nil
+	})
+}
+
+// watchForSuccessor runs on a primary. It also finds a demotion whose caller has failed before it could fence the shards.
+// A look does not wait for earlier ones, so neither a slow link nor a store that hangs delays the fence.
+func (s *Site) watchForSuccessor(ctx context.Context) {
+	defer s.note(forgedMarker, "")
+	defer s.note(forgedCopy, "")
+	var inLineage, inCopies, adjusting errgroup.Group
+	adjusting.SetLimit(1)
+	inLineage.SetLimit(maxLooks)
+	inCopies.SetLimit(maxLooks)
+	defer func() { _, _, _ = inLineage.Wait(), inCopies.Wait(), adjusting.Wait() }() // each round repeats what has failed
+	s.listedAt.Store(new(time.Now()))
+	keeper := boundKeeper{Site: s}
+	var copiesRead time.Time
+	for ctx.Err() == nil {
+		began := time.Now()
+		inLineage.TryGo(func() error { return s.lookInLineage(ctx) })
+		if s.cfg.Paired() && time.Since(copiesRead) >= successorInterval {
+			copiesRead = began
+			inCopies.TryGo(func() error { return s.lookInCopies(ctx, s.cfg.SourceOr(s.cfg.Archive.Store)) })
+		}
+		_ = s.Refresh(ctx)
+		s.establishOnceArchived(ctx)
+		adjusting.TryGo(func() error { return keeper.adjust(ctx) })
+		interval := renewalInterval(s.knownMaxLag())
+		if s.wantsFirstLease() {
+			interval = min(interval, pollInterval)
+		}
+		backoff.Sleep(ctx, max(interval-time.Since(began), tick))
+	}
+}
+
+// lookInLineage looks for a claim in the site's own archive. If there is none, it renews the lease.
+func (s *Site) lookInLineage(ctx context.Context) error {
+	lineage, err := s.cfg.Host.Lineage()
+	for again := true; again && err == nil; {
+		next := renewal{Site: s, lineage: lineage, began: time.Now(), before: s.known.Load()}
+		var listed *archiver.Markers
+		err = s.yieldToSuccessor(ctx, func(ctx context.Context, of uint32) (archiver.Markers, error) {
+			markers, err := s.readOwnMarkers(ctx, of, lookTimeout)
+			if of == lineage {
+				listed = &markers
+			}
+			return markers, err
+		})
+		if err != nil || listed == nil || len(listed.Claims) > 0 {
+			return err
+		}
+		s.listedAt.Store(new(time.Now()))
+		s.unclaimedAt.Store(&next.began)
+		next.listed = listed.Bound
+		again, err = within(ctx, s, lookTimeout, next.renewLease)
+	}
+	return err
+}
+
+// Unlisted returns for how long this node has failed to list its markers, if it is the archiving node of a primary with a bound.
+func (s *Site) Unlisted() time.Duration {
+	at := s.listedAt.Load()
+	if at == nil || !s.serving.Load() || s.StoredMaxLag() == 0 {
+		return 0
+	}
+	return time.Since(*at)
+}
+
+// Unchecked returns the alert of the archiving node of a pair that would have missed a claim for longer than alertLag, or "".
+func (s *Site) Unchecked() string {
+	at := s.unclaimedAt.Load()
+	watches := s.cfg.Paired() && s.serving.Load() && s.watching.Load() != 0
+	if !watches || at == nil || time.Since(*at) <= alertLag {
+		return ""
+	}
+	return fmt.Sprintf("the archive is too slow or cannot be listed, so this primary would miss a promotion of its standby after %s", timetext.Format(*at))
+}
+
+// lookInCopies looks for the copy of a claim in a store.
+func (s *Site) lookInCopies(ctx context.Context, store base.ObjectStore) error {
+	return s.yieldToSuccessor(ctx, func(ctx context.Context, lineage uint32) (archiver.Markers, error) {
+		copies, err := s.readCopies(ctx, store, lineage, lookTimeout)
+		if present, _ := s.cfg.Host.Lineage(); err == nil && lineage == present { // the keys of a former one may be gone
+			s.noteForged(forgedCopy, copies)
+		}
+		return copies, err
+	})
+}

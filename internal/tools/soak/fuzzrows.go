@@ -1,0 +1,55 @@
+package main
+
+// fuzzRows has a row for each package with fuzz targets. Their seeds, and all inputs that ever failed, run in the default tier.
+func fuzzRows() (rows []row) {
+	for _, pkg := range []string{
+		"cluster",
+		"cluster/internal/bootstrap",
+		"cluster/internal/catalog",
+		"cluster/internal/gossip",
+		"cluster/internal/peer",
+		"cluster/internal/slowness",
+		"internal/programs/cachectl/transfer",
+		"examples/client",
+		"internal/programs/common/httperr",
+		"internal/programs/server/identity",
+		"examples/resp",
+		"internal/programs/redis/collection",
+		"internal/programs/redis/proto",
+		"internal/programs/redis/script",
+		"examples/server",
+		"internal/programs/common/strictjson",
+		"internal/programs/server/webhook",
+		"internal/access",
+		"internal/archiver",
+		"internal/base",
+		"internal/cryptfs",
+		"internal/diskio",
+		"internal/eviction",
+		"internal/indexes",
+		"storage/internal/keyenc",
+		"internal/base/keytext",
+		"internal/mux",
+		"internal/node",
+		"internal/node/internal/journal",
+		"internal/node/internal/standby",
+		"internal/base/wire",
+		"replication/internal/changes",
+		"replication/internal/consistency",
+		"replication/internal/inflight",
+		"replication/internal/kvfsm",
+		"replication/internal/logentry",
+		"replication/internal/logstore",
+		"replication/internal/sololog",
+		"replication/internal/transport",
+		"security",
+		"security/audit",
+		"storage",
+		"storage/internal/archive",
+		"storage/internal/records",
+		"storage/internal/stream",
+	} {
+		rows = append(rows, row{name: "fuzz/" + pkg, kind: fuzzing, pkg: pkg, pattern: "^Fuzz"})
+	}
+	return rows
+}
