@@ -1,29 +1,23 @@
 # make help lists the targets.
 
-GO          ?= go
-BENCH_FOR   ?= 1s
-BENCH_REPEATS ?= 5
-BENCH_ONLY  ?=
-FUZZ_MOST   ?= 15
-FUZZ_ONLY   ?=
+GO       ?= go
+PKG      ?= ./...
+HOURS    ?= 8
+ONLY     ?= ^campaign/
+SEED     ?= 0
+FUZZ_FOR ?= 10s
 PERF_PARTS  ?=
-SOAK_HOURS  ?= 8
-SOAK_SEED   ?= 0
-SOAK_ONLY   ?=
-SOAK_SINCE  ?=
-SOAK_WAIVE  ?=
 RELEASE_FOR ?=
-RAFTBENCH_FOR ?= 3s
-RAFTBENCH_ONLY ?=
-MEASURE_BYTES ?= 1073741824
 
-SOAK = $(GO) run ./internal/tools/soak -seed $(SOAK_SEED) -waive '$(SOAK_WAIVE)'
+SOAK = $(GO) run ./internal/tools/soak -seed $(SEED)
+CAMPAIGNS = campaigns-consistency campaigns-durability campaigns-management
 
 .DEFAULT_GOAL := help
-.PHONY: help build test test-long race lint fuzz bench campaign raftbench performance soak manifests ci dist release cover clean
+.PHONY: help build test ci lint tools test-long race fuzz soak arm64 checks performance manifests cover clean
+.PHONY: release upgrade compare campaigns $(CAMPAIGNS) vulnerabilities dist release-dist
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-22s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## compile everything
 	$(GO) build ./...
@@ -31,52 +25,64 @@ build: ## compile everything
 test: ## the default tier
 	$(GO) test ./...
 
-test-long: ## the rows that have not passed on this code; SOAK_ONLY=regexp SOAK_SINCE=commit SOAK_WAIVE=names
-	.ci/run tools soak_tools
-	$(SOAK) -only '$(SOAK_ONLY)' -since '$(SOAK_SINCE)' pending
+ci: ## the default tier, the CI tier, the linters and the API check: what every change has to pass
+	.ci/run
 
-race: ## the rows with the race detector
-	$(SOAK) -only '^race/' all
-
-lint: ## gofmt, go vet, go mod tidy and staticcheck
+lint: ## gofmt, go fix, go vet, go mod tidy and staticcheck
 	.ci/run format vet lint
 
-fuzz: ## every fuzz target; FUZZ_MOST=seconds for one, FUZZ_ONLY=regexp for packages
-	$(SOAK) -only '^fuzz/.*($(FUZZ_ONLY))' -fuzztime $(FUZZ_MOST)s all
+tools: ## install the programs that the long tests need
+	.ci/run tools soak_tools
 
-bench: ## the table of benchmarks against the bare engine; BENCH_FOR=1s BENCH_REPEATS=5 BENCH_ONLY=regexp
-	.ci/bench $(BENCH_FOR) $(BENCH_REPEATS) '$(BENCH_ONLY)'
+test-long: tools ## all tests, with those that are too slow for CI; PKG=./storage
+	PATH="$$PATH:$(CURDIR)/bin" TEST_ROW=1 $(GO) test -p 1 -count=1 -timeout 3h $(PKG)
 
-campaign: ## each fault campaign once
-	$(SOAK) -only '^campaign/' all
+race: ## the tests under the race detector; PKG=./storage
+	.ci/race $(PKG)
+	[ '$(PKG)' != ./... ] || $(SOAK) -only '^race/' all
 
-raftbench: ## three processes with replicated shards; RAFTBENCH_FOR=3s RAFTBENCH_ONLY=regexp MEASURE_BYTES=n
-	$(GO) test ./replication -run '^TestRaftBench$$' -v -timeout 30m -raftbench -raftbenchfor $(RAFTBENCH_FOR) -raftbenchonly '$(RAFTBENCH_ONLY)'
-	$(GO) test ./internal/test/harness -run '^TestMeasureCluster$$' -v -timeout 30m -measure -measurebytes $(MEASURE_BYTES)
+fuzz: ## every fuzz target; PKG=./storage FUZZ_FOR=10s
+	.ci/fuzz $(FUZZ_FOR) $(PKG)
+
+soak: tools ## the campaigns with new seeds, in a loop; HOURS=8 ONLY=regexp SEED=n. HOURS=0 runs each once
+	$(SOAK) -only '$(ONLY)' -hours $(HOURS) all
+
+arm64: ## the tests of the API and of released data on arm64, with qemu-aarch64
+	$(SOAK) -only '^arm64/' all
+
+checks: ## the workflows, other systems, examples/peers, the newest dependencies, and each benchmark once
+	.ci/run workflows systems peers newest prometheus bench
 
 performance: ## rewrites the tables of docs/performance.md; PERF_PARTS='cluster failover scale hotkey tpcc embedded redis'
 	.ci/performance $(PERF_PARTS)
 
-soak: ## the rows that passed longest ago, for SOAK_HOURS=8; SOAK_ONLY=regexp SOAK_SEED=n
-	.ci/run tools soak_tools
-	$(SOAK) -only '$(SOAK_ONLY)' -hours $(SOAK_HOURS) oldest
-
 manifests: ## regenerate the plain Kubernetes manifests from the Helm chart
 	.ci/deploy-tools helm
 	TEST_ROW=1 $(GO) test ./internal/programs/server -run TestChartGeneratesTheManifests -update
-
-ci: ## the default tier, the CI tier and the linters: what every change has to pass
-	.ci/run
 
 dist: ## archives, deb and rpm packages, OCI images and the Helm chart, into dist; RELEASE_FOR='linux/amd64 darwin/arm64'
 	.ci/deploy-tools nfpm
 	rm -rf dist
 	PATH="$(CURDIR)/bin:$$PATH" $(GO) run ./internal/tools/dist dist $(RELEASE_FOR)
 
-release: ## runs the rows that have not passed on this code, checks this commit, and runs make dist in a clean clone of it, and prints how it differs from the previous release and which rows are waived; SOAK_WAIVE=names
-	$(MAKE) test-long SOAK_ONLY=
+release: ci upgrade compare campaigns vulnerabilities release-dist ## all checks for a release, and its files; each part is a target
+
+upgrade: tools ## rolling upgrades from the previous release, and rollbacks
+	$(SOAK) -only '^upgrade/' all
+
+compare: ## the same calls against this code and the previous release; read its report
+	$(SOAK) -only '^compare/' all
+
+campaigns: $(CAMPAIGNS) ## each campaign once, in three parts: campaigns-consistency, -durability and -management
+
+$(CAMPAIGNS): campaigns-%: tools
+	$(SOAK) -only '^$*$$' all
+
+vulnerabilities: ## govulncheck; VULN_DB=file:///path names a copy of its database
+	.ci/vulnerabilities
+
+release-dist: ## check the version, and run make dist in a clean clone of this commit
 	.ci/release $(RELEASE_FOR)
-	$(SOAK) report
 
 cover: ## test coverage by package and function, into coverage.out
 	$(GO) test -short -coverprofile coverage.out ./...

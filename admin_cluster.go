@@ -270,7 +270,7 @@ func (c *Cache) SetLabel(name, value string) error { return c.node.SetLabel(name
 //		// Finalizing reports that finalization has begun. It completes by itself once
 //		// all nodes are running this release.
 //		Finalizing bool
-//		// RollbackTo is the oldest release that the nodes can return to until finalization.
+//		// RollbackTo is the release that the nodes can return to until finalization.
 //		// It is empty once finalization has begun, and if quorum loss leaves that unknown.
 //		RollbackTo string
 //		// Nodes lists all members, sorted by ID.
@@ -288,7 +288,7 @@ type UpgradeStatus = base.UpgradeStatus
 //		// the node did not respond.
 //		NewestFormat int
 //		// Format is the format that the node's data directory is marked with, or 0 if
-//		// that is unknown. Releases up to 0.2.0 do not report it.
+//		// that is unknown.
 //		Format int
 //		// HoldFormat reports whether the node runs with Options.HoldFormat.
 //		HoldFormat bool

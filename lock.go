@@ -366,10 +366,6 @@ const (
 	lockProbe = 2 * time.Second
 	// A queue entry expires after lockEntryTTL, and its waiter rewrites it after lockEntryRenewal.
 	lockEntryTTL, lockEntryRenewal = 7 * time.Second, 4 * time.Second
-	// lockChallengeTTL is the time that a waiter of release 0.2.0 gets to show that it is alive.
-	lockChallengeTTL = 500 * time.Millisecond
-	// lockChallengeBatch is how many such waiters one write challenges.
-	lockChallengeBatch = 100
 )
 
 // lockWaiter is one call of AcquireLock.
@@ -408,8 +404,6 @@ func (w *lockWaiter) step(ctx context.Context) (*Lock, error) {
 	}
 	longest := min(lockProbe, time.Until(w.renewAt))
 	switch {
-	case isLongLived(seen.first):
-		return nil, w.challenge(ctx, seen.first)
 	case len(queue) > 1:
 		awaitChange(ctx, w.store, queue[1], longest)
 	case seen.lease.Exists():
@@ -464,47 +458,60 @@ func (s lockState) yieldToWaiters(ctx context.Context) (lockView, error) {
 		if err != nil || !seen.first.Exists() || !time.Now().Before(deadline) {
 			return seen, err
 		}
-		if !isLongLived(seen.first) {
-			awaitChange(ctx, s.store, seen.first, time.Until(deadline))
-		} else if err := s.challenge(ctx, seen.first); err != nil {
-			return seen, err
-		}
+		awaitChange(ctx, s.store, seen.first, time.Until(deadline))
 	}
 }
 
-// isLongLived reports whether a queue entry would outlast its waiter for long. Those of release 0.2.0 last an hour.
-func isLongLived(entry Item) bool {
-	return entry.Exists() && (entry.ExpiresAt.IsZero() || entry.ExpiresAt.Sub(entry.Version.Time()) > 2*lockEntryTTL)
+// lockRenewer makes the writes that keep a lock, without the values of the request that acquired it. Another implementation of
+// Store may need those, for credentials or a tenant. It gets them if its first renewal fails without them.
+type lockRenewer struct {
+	store   Store
+	request context.Context // only its values are used; nil once they are known to be unnecessary
+	needed  bool
 }
 
-// challenge shortens the TTL of all long-lived entries, unless the first waiter promptly takes the free lock. A live waiter
-// of release 0.2.0 rewrites an entry that is about to expire, or has expired. The others disappear even if this caller gives up.
-func (s lockState) challenge(ctx context.Context, first Item) error {
-	grace := leasePoll
-	if deadline, ok := ctx.Deadline(); ok {
-		grace = min(grace, time.Until(deadline)/2)
+func newLockRenewer(request context.Context, s Store) *lockRenewer {
+	if nodeOf(s) != nil {
+		return &lockRenewer{store: s}
 	}
-	awaitChange(ctx, s.store, first, grace)
-	seen, err := s.read(ctx)
-	if err != nil || seen.first.Key != first.Key || !isLongLived(seen.first) {
+	return &lockRenewer{store: s, request: context.WithoutCancel(request)}
+}
+
+func (r *lockRenewer) write(ctx context.Context, ops []Op) error {
+	switch {
+	case r.request == nil:
+		_, err := r.store.MultiPut(ctx, ops)
 		return err
+	case !r.needed && r.tryDetached(ctx, ops) == nil:
+		r.request = nil
+		return nil
 	}
-	for from := lockQueue; ; {
-		page, err := s.scan(ctx, from, "", Limit(lockChallengeBatch))
-		if err != nil || len(page) == 0 {
-			return err
+	_, err := r.store.MultiPut(withValues{ctx, r.request}, ops)
+	r.needed = r.needed || err == nil
+	return err
+}
+
+// tryDetached also survives a store that asserts the type of a missing value.
+func (r *lockRenewer) tryDetached(ctx context.Context, ops []Op) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("panic without the values of the context: %v", cause)
 		}
-		var ops []Op
-		for _, entry := range page {
-			if isLongLived(entry) {
-				ops = append(ops, PutOp(entry.Key, nil, IfVersion(entry.Version), TTL(lockChallengeTTL)))
-			}
-		}
-		if len(ops) > 0 {
-			if _, err := s.store.MultiPut(ctx, ops, Independent()); err != nil {
-				return err
-			}
-		}
-		from = page[len(page)-1].Key.Secondary + "\x00"
+	}()
+	_, err = r.store.MultiPut(ctx, ops)
+	return err
+}
+
+// withValues is a context that also has the values of another one.
+type withValues struct {
+	context.Context
+	values context.Context
+}
+
+// Value implements context.Context.
+func (c withValues) Value(key any) any {
+	if value := c.Context.Value(key); value != nil {
+		return value
 	}
+	return c.values.Value(key)
 }

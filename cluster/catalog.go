@@ -47,8 +47,13 @@ func (c *Cluster) wakeRefresh() {
 func (c *Cluster) refreshLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		if !c.membersAsked && !c.newMember { // the replicas were started without a check of the directory
-			var newest *catalog.State
-			if newest, c.membersAsked = c.askMembers(ctx); !c.catalogLost {
+			newest, answered, err := c.askMembers(ctx)
+			if err != nil {
+				c.fence(err)
+				return
+			}
+			c.membersAsked = answered
+			if !c.catalogLost {
 				c.catalog.Update(newest)
 			}
 		}
@@ -190,47 +195,58 @@ const (
 	maxAsked = 16
 )
 
+// memberAnswer is the response of one member to askMembers.
+type memberAnswer struct {
+	catalog *catalog.State // nil unless it is newer
+	format  base.NodeFormat
+}
+
 // askMembers asks members for a newer catalog than this node has, until a majority of the catalog's size
 // has answered, or the time is over. It returns the newest one, and whether any member answered.
-func (c *Cluster) askMembers(ctx context.Context) (newest *catalog.State, answered bool) {
+// The error names a member whose release is too old.
+func (c *Cluster) askMembers(ctx context.Context) (newest *catalog.State, answered bool, _ error) {
 	newest = c.catalog.State()
 	addrs := c.others(slices.Concat(c.catalogSources(), c.seeds()))
 	addrs = addrs[:min(len(addrs), maxAsked)]
 	alone := newest.Founded() && len(newest.Members()) < 2 // or the directory is a copy from that time, which peers can tell
 	if len(addrs) == 0 || alone && len(c.cfg.Peers) == 0 {
-		return newest, true
+		return newest, true, nil
 	}
 	need := min(len(newest.Catalog())/2+1, len(addrs))
 	var asked sync.WaitGroup
 	defer asked.Wait()
 	ctx, cancel := context.WithTimeout(ctx, firstAnswerTimeout)
 	defer cancel()
-	answers := make(chan *catalog.State, len(addrs))
+	answers := make(chan memberAnswer, len(addrs))
 	epoch := newest.Epoch()
 	for _, addr := range addrs {
 		asked.Go(func() {
 			if s, err := c.newerCatalog(ctx, addr, epoch); err == nil {
-				answers <- s
+				member, _ := describeNode(addr, c.formatCallByAddress(ctx)) // a member that has just failed passes
+				answers <- memberAnswer{catalog: s, format: member}
 			}
 		})
 	}
 	var timeout <-chan time.Time
 	for ; need > 0; need-- {
 		select {
-		case s := <-answers:
-			if s != nil && s.Epoch() > newest.Epoch() {
+		case answer := <-answers:
+			if err := checkReleases(answer.format); err != nil {
+				return newest, false, err
+			}
+			if s := answer.catalog; s != nil && s.Epoch() > newest.Epoch() {
 				newest = s
 			}
 			if !answered {
 				answered, timeout = true, time.After(secondAnswerTimeout)
 			}
 		case <-timeout:
-			return newest, true
+			return newest, true, nil
 		case <-ctx.Done():
-			return newest, answered || alone
+			return newest, answered || alone, nil
 		}
 	}
-	return newest, true
+	return newest, true, nil
 }
 
 // newerCatalog returns the catalog of a member, nil if it is not newer than epoch. It calls until there

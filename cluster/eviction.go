@@ -72,10 +72,10 @@ func (c *Cluster) EvictionAgreed(ctx context.Context) bool {
 }
 
 // SetEviction replaces the eviction rules. With onlyFirst it leaves rules alone that were ever set, and fails with
-// base.ErrConflict if they differ. Older versions apply an eviction differently, so rules need catalog.HotFormat.
+// base.ErrConflict if they differ. Older versions apply an eviction differently, so rules need base.Format020.
 func (c *Cluster) SetEviction(ctx context.Context, rules []base.EvictionRule, onlyFirst bool) error {
-	if len(rules) > 0 && !c.HotRaised() {
-		if err := c.RaiseHot(ctx); err != nil {
+	if len(rules) > 0 && !c.UsesFormat(base.Format020) {
+		if err := c.Raise(ctx, base.Format020); err != nil {
 			return fmt.Errorf("eviction requires all nodes to be upgraded: %w", err)
 		}
 	}

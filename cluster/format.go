@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -19,10 +18,7 @@ import (
 // format is one numbered format of the cluster. Each includes those before it.
 type format struct {
 	number   uint32 // catalog.Settings.Format
-	known    byte   // request of methodFormat: does the node support the format, and agree to it?
 	store    byte   // request of methodFormat: mark the directory, so that older releases refuse it
-	join     uint8  // the method with which a node joins if this is its newest format
-	release  string // the oldest release that reads it
 	explicit bool   // only an operator starts the raise, and the catalog records that decision first
 	refusal  string // begins the error of a raise that a member prevents
 }
@@ -32,53 +28,39 @@ func formats() []format {
 	const finalization = "finalization requires all nodes to agree"
 	return []format{
 		{
-			number: catalog.SettlingFormat, known: 0, store: 1, join: methodEnter, release: "0.1.0",
+			number: base.Format010, store: 1,
 			refusal: "Add, Touch, expiry times, range deletes and watches require all nodes to be upgraded",
 		},
 		{
-			number: catalog.HotFormat, known: 2, store: 3, join: methodEnterHot, release: "0.2.0",
+			number: base.Format020, store: 3,
 			refusal: "the format for hot keys and eviction requires all nodes to agree",
 		},
-		{number: base.Format030, known: 4, store: 5, join: methodEnter030, release: "0.3.0", explicit: true, refusal: finalization},
-		{number: base.Format040, known: 6, store: 7, join: methodEnter040, release: "0.4.0", explicit: true, refusal: finalization},
-		{number: base.Format050, known: 8, store: 9, join: methodEnter050, release: "0.5.0", explicit: true, refusal: finalization},
-		{number: base.Format060, known: 10, store: 11, join: methodEnter060, release: "0.6.0", explicit: true, refusal: finalization},
-		{number: base.Format070, known: 12, store: 13, join: methodEnter070, release: "0.7.0", explicit: true, refusal: finalization},
+		{number: base.Format030, store: 5, explicit: true, refusal: finalization},
+		{number: base.Format040, store: 7, explicit: true, refusal: finalization},
+		{number: base.Format050, store: 9, explicit: true, refusal: finalization},
+		{number: base.Format060, store: 11, explicit: true, refusal: finalization},
+		{number: base.Format070, store: 13, explicit: true, refusal: finalization},
 	}
 }
 
-// describeFormats is the request of methodFormat whose response is a base.NodeFormat as JSON. Releases up to 0.2.0 reject it.
-const describeFormats = 0xFF
+// The requests of methodFormat that mark nothing.
+const (
+	// describeFormats asks for a base.NodeFormat as JSON.
+	describeFormats = 0xFF
+	// confirmFormat060 asks whether the node reads base.Format060. A node of 0.6.0 sends it before it joins.
+	confirmFormat060 = 10
+)
 
 // formatNumbered returns a row of formats.
-func formatNumbered(number uint32) format { return formats()[number-catalog.SettlingFormat] }
+func formatNumbered(number uint32) format { return formats()[number-base.Format010] }
 
-// formatOfJoin returns the newest format that a node knows which joins with a method.
-func formatOfJoin(method uint8) uint32 {
-	for _, f := range formats() {
-		if f.join == method {
-			return f.number
-		}
-	}
-	return catalog.Format
-}
-
-// UsesFormat implements replication.NumberedFormat. It reports what this node has heard.
+// UsesFormat implements replication.Format. It reports what this node has heard.
 func (c *Cluster) UsesFormat(format int) bool {
 	return int(c.catalog.State().Settings().Format) >= format
 }
 
-// Raised implements replication.Format.
-func (c *Cluster) Raised() bool { return c.UsesFormat(catalog.SettlingFormat) }
-
 // Raise implements replication.Format.
-func (c *Cluster) Raise(ctx context.Context) error { return c.raise(ctx, catalog.SettlingFormat) }
-
-// HotRaised implements replication.HotFormat.
-func (c *Cluster) HotRaised() bool { return c.UsesFormat(catalog.HotFormat) }
-
-// RaiseHot implements replication.HotFormat.
-func (c *Cluster) RaiseHot(ctx context.Context) error { return c.raise(ctx, catalog.HotFormat) }
+func (c *Cluster) Raise(ctx context.Context, format int) error { return c.raise(ctx, uint32(format)) }
 
 // raise moves the cluster to a format. Any member can veto that in the first round, which stores nothing. Then each member marks
 // its directory, and the catalog records the format last.
@@ -163,23 +145,21 @@ func (c *Cluster) handleFormat(request []byte) ([]byte, error) {
 	if len(request) != 1 {
 		return nil, fmt.Errorf("%w: a format request has one byte", base.ErrInvalid)
 	}
-	if request[0] == describeFormats {
+	switch request[0] {
+	case describeFormats:
 		return json.Marshal(c.describeSelf())
+	case confirmFormat060:
+		return nil, nil
 	}
-	host := c.host.Load()
 	for _, f := range formats() {
-		switch request[0] {
-		case f.known: // the first round of releases up to 0.2.0
-			if c.cfg.HoldFormat && (host == nil || host.Store.ClusterFormat() < int(f.number)) {
-				return nil, fmt.Errorf("%w: the node runs with HoldFormat (--hold-format)", base.ErrUnavailable)
-			}
-			return nil, nil
-		case f.store:
-			if host == nil {
-				return nil, errStarting
-			}
-			return nil, host.Store.MarkFormat(int(f.number))
+		if request[0] != f.store {
+			continue
 		}
+		host := c.host.Load()
+		if host == nil {
+			return nil, errStarting
+		}
+		return nil, host.Store.MarkFormat(int(f.number))
 	}
 	return nil, fmt.Errorf("%w: format not supported by this node", base.ErrInvalid)
 }
@@ -189,13 +169,19 @@ func (c *Cluster) storeFormat() error {
 	return c.host.Load().Store.MarkFormat(int(c.catalog.State().Settings().Format))
 }
 
-// joinMethod returns the newest method for joining that the member at an address knows. The method tells the member which formats
-// this node knows.
-func (c *Cluster) joinMethod(ctx context.Context, addr string) uint8 {
-	for _, f := range slices.Backward(formats()) {
-		if _, err := c.pool.Call(ctx, addr, methodFormat, []byte{f.known}); !errors.Is(err, base.ErrInvalid) {
-			return f.join
+// errReleaseTooOld is the error for a node that runs a release before the previous one.
+func errReleaseTooOld(node string) error {
+	return fmt.Errorf("%w: %s runs a release before %s, and cannot share a cluster with %s; "+
+		"upgrade through each release in turn, or stop all nodes and start them with the new release",
+		base.ErrInvalid, node, base.PreviousRelease, base.ModuleVersion)
+}
+
+// checkReleases returns an error if one of the nodes runs a release before the previous one. Nodes that did not respond pass.
+func checkReleases(nodes ...base.NodeFormat) error {
+	for _, n := range nodes {
+		if responded := n.NewestFormat != 0; responded && n.NewestFormat < base.PreviousFormat {
+			return errReleaseTooOld("node " + n.Node)
 		}
 	}
-	return methodJoin
+	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/distributedcache/cache/cluster/internal/catalog"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication"
@@ -21,24 +22,24 @@ func TestRaise(t *testing.T) {
 	h.settled(shards, 3, 3)
 	last := h.nodes[2]
 	last.stop()
-	if err := h.nodes[0].get().Raise(h.ctx); !errors.Is(err, base.ErrUnavailable) || !strings.Contains(err.Error(), last.cfg.NodeID) {
+	if err := h.nodes[0].get().Raise(h.ctx, base.Format010); !errors.Is(err, base.ErrUnavailable) || !strings.Contains(err.Error(), last.cfg.NodeID) {
 		t.Errorf("without an answer of %s: %v", last.cfg.NodeID, err)
 	}
-	if h.nodes[0].get().Raised() {
+	if h.nodes[0].get().UsesFormat(base.Format010) {
 		t.Fatal("the format is raised, though a member may be too old")
 	}
 	last.start()
 	h.settled(shards, 3, 3)
 	for _, n := range h.nodes[:2] { // the second call finds the work done
-		testkit.Eventually(t, waitTimeout, "the answers of all members", func() bool { return n.get().Raise(h.ctx) == nil })
+		testkit.Eventually(t, waitTimeout, "the answers of all members", func() bool { return n.get().Raise(h.ctx, base.Format010) == nil })
 	}
 	old := founder{ID: "old", Directory: strings.Repeat("a", 32), Addr: "old:1"}
-	if _, err := h.nodes[0].get().addMember(h.ctx, &joinRequest{Node: old}, formatOfJoin(methodJoin)); !errors.Is(err, base.ErrInvalid) {
+	if _, err := h.nodes[0].get().addMember(h.ctx, &joinRequest{Node: old}, catalog.Format); !errors.Is(err, base.ErrInvalid) {
 		t.Errorf("a node of an older version: %v", err)
 	}
 	h.grow(1, shards)
 	for _, n := range h.all() {
-		testkit.Eventually(t, waitTimeout, "a node that knows the format", func() bool { return n.get().Raised() })
+		testkit.Eventually(t, waitTimeout, "a node that knows the format", func() bool { return n.get().UsesFormat(base.Format010) })
 		n.run(func(host *replication.Host) {
 			if format := host.Store.Identity().Format; format != 3 {
 				t.Errorf("%s: the directory has format %d, want 3", n.cfg.NodeID, format)
@@ -58,21 +59,21 @@ func TestRaiseHot(t *testing.T) {
 	h.settled(shards, 3, 3)
 	first, last := h.nodes[0].get(), h.nodes[2]
 	last.stop()
-	if err := first.RaiseHot(h.ctx); !errors.Is(err, base.ErrUnavailable) || first.HotRaised() || first.host.Load().Store.HotFormatRaised() {
+	if err := first.Raise(h.ctx, base.Format020); !errors.Is(err, base.ErrUnavailable) || first.UsesFormat(base.Format020) || first.host.Load().Store.ClusterFormat() >= base.Format020 {
 		t.Fatalf("a member may be too old, but the cluster or a directory has the format: %v", err)
 	}
 	last.start()
 	h.settled(shards, 3, 3)
-	testkit.Eventually(t, waitTimeout, "the answers of all members", func() bool { return first.RaiseHot(h.ctx) == nil })
+	testkit.Eventually(t, waitTimeout, "the answers of all members", func() bool { return first.Raise(h.ctx, base.Format020) == nil })
 	old := first.self()
 	old.ID, old.Directory, old.Addr = "old", strings.Repeat("a", 32), "old:1"
-	if _, err := first.addMember(h.ctx, &joinRequest{Node: old}, formatOfJoin(methodEnter)); !errors.Is(err, base.ErrInvalid) {
+	if _, err := first.addMember(h.ctx, &joinRequest{Node: old}, base.Format010); !errors.Is(err, base.ErrInvalid) {
 		t.Errorf("a node of an older version: %v", err)
 	}
 	h.grow(1, shards)
 	for _, n := range h.all() {
-		testkit.Eventually(t, waitTimeout, "a node that knows the format", func() bool { return n.get().HotRaised() && n.get().Raised() })
-		if store := n.get().host.Load().Store; !store.HotFormatRaised() || !store.FormatRaised() {
+		testkit.Eventually(t, waitTimeout, "a node that knows the format", func() bool { return n.get().UsesFormat(base.Format020) && n.get().UsesFormat(base.Format010) })
+		if store := n.get().host.Load().Store; store.ClusterFormat() < base.Format020 || !store.FormatRaised() {
 			t.Errorf("%s: an older release could still open the directory", n.cfg.NodeID)
 		}
 	}
@@ -84,7 +85,7 @@ func TestFormatRequests(t *testing.T) {
 			t.Errorf("%x: %v", bad, err)
 		}
 	}
-	if _, err := new(Cluster).handleFormat([]byte{formats()[0].known}); err != nil {
+	if _, err := new(Cluster).handleFormat([]byte{confirmFormat060}); err != nil {
 		t.Error(err)
 	}
 	if _, err := new(Cluster).handleFormat([]byte{formats()[0].store}); !errors.Is(err, base.ErrUnavailable) {

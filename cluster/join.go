@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -101,7 +102,10 @@ func (c *Cluster) findCluster(ctx context.Context) error {
 		}
 		c.foundWith(res.Founded.ID, res.Founded.Settings.Shards, founders)
 	}
-	c.firstFormat = c.chooseFirstFormat(ctx)
+	var err error
+	if c.firstFormat, err = c.chooseFirstFormat(ctx); err != nil {
+		return err
+	}
 	if err := c.save(); err != nil {
 		return err
 	}
@@ -183,15 +187,13 @@ func (c *Cluster) join(ctx context.Context, m *bootstrap.Membership) error {
 
 // askToJoin sends the request to join to the member at an address, in the newest form that it knows.
 func (c *Cluster) askToJoin(ctx context.Context, addr, cluster string) ([]byte, error) {
-	q, method := c.joinRequest(cluster), c.joinMethod(ctx, addr)
-	if formatOfJoin(method) < base.Format070 {
-		q.Protections = catalog.Protections{}
+	member, err := describeNode(addr, c.formatCallByAddress(ctx))
+	if err := cmp.Or(err, checkReleases(member)); err != nil {
+		return nil, err
 	}
-	if formatOfJoin(method) < base.Format060 {
-		if c.cfg.NoReplicas {
-			return nil, errNoReplicasNotFinalized()
-		}
-		q.Kind = catalog.Durable
+	q, method := c.joinRequest(cluster), methodEnter070
+	if member.NewestFormat < base.Format070 {
+		q.Protections, method = catalog.Protections{}, methodEnter060
 	}
 	return c.pool.Call(ctx, addr, method, q.Append(nil))
 }

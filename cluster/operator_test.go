@@ -121,7 +121,7 @@ func TestRequestsOutlastAConnection(t *testing.T) {
 		}
 	}
 	breakSoon()
-	if err := c.Raise(h.ctx); err != nil {
+	if err := c.Raise(h.ctx, base.Format010); err != nil {
 		t.Errorf("the format: %v", err)
 	}
 	breakSoon()

@@ -12,11 +12,11 @@ import (
 	"github.com/distributedcache/cache/internal/mux"
 )
 
-// The methods of requests between nodes. Their numbers are part of the protocol.
+// The methods of requests between nodes. Their numbers are part of the protocol. 15, 19 and 22 to 24 are retired.
 const (
 	methodShard     uint8 = 1 // from Host to Host
 	methodBootstrap uint8 = 2 // from bootstrap.Bootstrapper to Bootstrapper
-	methodJoin      uint8 = 3 // a joinRequest; the answer is a catalog.State
+	methodJoin      uint8 = 3 // the join of a release before the previous one, which is refused
 	methodCatalog   uint8 = 4 // an epoch; the answer is a newer catalog.State, or nothing
 	methodIdentify  uint8 = 5 // nothing or a probeRequest; for the answer see encodeIdentity
 	methodWake      uint8 = 6 // no payload; the node reads the catalog, and reconciles if it leads that; the answer is RegroupWaits
@@ -29,30 +29,23 @@ const (
 	methodEmpty  uint8 = 12 // see handleEmpty
 	methodRelay  uint8 = 13 // a relayedRequest; the answer is that of the node that it is for
 	methodFormat uint8 = 14 // see handleFormat
-	methodEnter  uint8 = 15 // methodJoin of a node that knows catalog.SettlingFormat
 	methodAhead  uint8 = 16 // see tellAhead
 
 	methodSlowness uint8 = 17 // no payload; see slowness.Monitor.Answer
 	methodPresence uint8 = 18 // nothing or a probeRequest; the response is a probeResponse
 
-	methodEnterHot uint8 = 19 // methodJoin of a node that knows catalog.HotFormat
-
-	methodEviction        uint8 = 20 // from eviction.Evictor to Evictor; sent only under catalog.HotFormat
+	methodEviction        uint8 = 20 // from eviction.Evictor to Evictor; sent only under base.Format020
 	methodEvictionOptions uint8 = 21 // no payload; the response is catalog.EncodeEviction of Config.Eviction
-
-	methodEnter030 uint8 = 22 // methodJoin of a node that knows base.Format030
-	methodEnter040 uint8 = 23 // methodJoin of a node that knows base.Format040
-	methodEnter050 uint8 = 24 // methodJoin of a node that knows base.Format050
 
 	methodListed uint8 = 25 // a joinRequest, sent to a node of another cluster; see handleListed
 
 	methodTransfers uint8 = 26 // no payload; the response is a transferReport
 
-	methodEnter060 uint8 = 27 // methodJoin of a node that knows base.Format060
+	methodEnter060 uint8 = 27 // a joinRequest of a node that knows base.Format060; the response is a catalog.State
 
 	methodGossip uint8 = 28 // a probeRequest of a node without replicas; the response is gossip.Gossip.Describe
 
-	methodEnter070 uint8 = 29 // methodJoin of a node that knows base.Format070
+	methodEnter070 uint8 = 29 // methodEnter060 of a node that knows base.Format070
 
 	methodListedLocally uint8 = 30 // methodListed that no quorum has confirmed; see noteListing
 
@@ -94,8 +87,8 @@ func (h handler) Serve(ctx context.Context, method uint8, request []byte) ([]byt
 	switch method {
 	case methodShard:
 		return host.HandleRequest(ctx, request)
-	case methodJoin, methodEnter, methodEnterHot, methodEnter030, methodEnter040, methodEnter050, methodEnter060, methodEnter070:
-		return c.handleJoin(ctx, request, formatOfJoin(method))
+	case methodJoin, methodEnter060, methodEnter070:
+		return c.handleJoin(ctx, method, request)
 	case methodWake:
 		c.wakeRefresh()
 		c.wakeReconciliation()
@@ -183,7 +176,11 @@ func (c *Cluster) handleCatalog(request []byte) ([]byte, error) {
 }
 
 // handleJoin makes a node a member. format is the newest one that it knows.
-func (c *Cluster) handleJoin(ctx context.Context, request []byte, format uint32) ([]byte, error) {
+func (c *Cluster) handleJoin(ctx context.Context, method uint8, request []byte) ([]byte, error) {
+	format, supported := map[uint8]uint32{methodEnter060: base.Format060, methodEnter070: base.Format070}[method]
+	if !supported {
+		return nil, errReleaseTooOld("the joining node")
+	}
 	q, err := decodeJoin(request)
 	if err != nil {
 		return nil, err

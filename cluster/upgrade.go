@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 
@@ -15,7 +14,7 @@ import (
 	"github.com/distributedcache/cache/replication"
 )
 
-// Finalized implements replication.FinalFormat.
+// Finalized reports whether the cluster uses base.Format030 or a newer format.
 func (c *Cluster) Finalized() bool { return c.UsesFormat(base.Format030) }
 
 // FinalizationBegun reports whether the directory of any member that responds is marked with base.Format030. A node that joins a
@@ -67,8 +66,8 @@ func upgradeStatus(format int, begun uint32, nodes []base.NodeFormat) base.Upgra
 	status := base.UpgradeStatus{Format: format, Finalized: format >= base.Format030, Pending: format < base.NewestFormat, Nodes: nodes}
 	if begun >= base.NewestFormat {
 		status.Finalizing = status.Pending
-	} else { // formats up to that of 0.2.0 are raised without finalization, so no older release is promised
-		status.RollbackTo = formatNumbered(max(begun, base.Format020)).release
+	} else {
+		status.RollbackTo = base.PreviousRelease
 	}
 	return status
 }
@@ -154,15 +153,17 @@ func describeNode(node string, call formatCall) (n base.NodeFormat, err error) {
 	if err == nil {
 		err = json.Unmarshal(response, &n)
 	}
-	if !errors.Is(err, base.ErrInvalid) {
-		return n, err
+	if errors.Is(err, base.ErrInvalid) { // releases up to 0.2.0 do not know the request
+		return base.NodeFormat{Node: node, NewestFormat: base.Format020}, nil
 	}
-	for _, f := range slices.Backward(formats()) { // an older release is asked for one format at a time
-		if _, err := call(node, f.known); !errors.Is(err, base.ErrInvalid) {
-			return base.NodeFormat{NewestFormat: int(f.number)}, err
-		}
+	return n, err
+}
+
+// formatCallByAddress returns a formatCall that takes the addresses of nodes, for use before this node is a member.
+func (c *Cluster) formatCallByAddress(ctx context.Context) formatCall {
+	return func(addr string, request byte) ([]byte, error) {
+		return c.pool.Call(ctx, addr, methodFormat, []byte{request})
 	}
-	return base.NodeFormat{NewestFormat: catalog.Format}, nil
 }
 
 // Founder reports whether this start of the node has founded the cluster.
@@ -170,9 +171,9 @@ func (c *Cluster) Founder() bool { return c.founder }
 
 // chooseFirstFormat returns the format of the cluster that this node is bootstrapping. It is the newest that all founders
 // accept, unless the cluster takes over the data of a standalone node, whose directory then decides.
-func (c *Cluster) chooseFirstFormat(ctx context.Context) uint32 {
+func (c *Cluster) chooseFirstFormat(ctx context.Context) (uint32, error) {
 	if c.cfg.Lineage != "" {
-		return base.Format020
+		return base.Format020, nil
 	}
 	var addrs []string
 	for _, f := range c.membership.Founders {
@@ -182,10 +183,8 @@ func (c *Cluster) chooseFirstFormat(ctx context.Context) uint32 {
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	others := describeAll(addrs, func(addr string, request byte) ([]byte, error) {
-		return c.pool.Call(ctx, addr, methodFormat, []byte{request})
-	})
-	return uint32(firstFormat(append(others, c.describeSelf()), c.cfg.HeldFormat))
+	others := describeAll(addrs, c.formatCallByAddress(ctx))
+	return uint32(firstFormat(append(others, c.describeSelf()), c.cfg.HeldFormat)), checkReleases(others...)
 }
 
 // firstFormat returns the newest format that all founders accept. One that holds the format accepts that of the release before

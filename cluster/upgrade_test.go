@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
@@ -57,7 +58,7 @@ func TestInterruptedFinalizationCompletes(t *testing.T) {
 			t.Errorf("Finalize: %v, want an unknown outcome", err)
 		}
 		old := founder{ID: "old", Directory: strings.Repeat("a", 32), Addr: "old:1"}
-		if _, err := survivor.addMember(h.ctx, &joinRequest{Node: old}, formatOfJoin(methodEnter030)); !errors.Is(err, base.ErrInvalid) {
+		if _, err := survivor.addMember(h.ctx, &joinRequest{Node: old}, base.Format030); !errors.Is(err, base.ErrInvalid) {
 			t.Errorf("a node of the previous release joins: %v", err)
 		}
 		dead.cfg.HoldFormat = true // too late
@@ -86,9 +87,7 @@ func TestHoldFormatVetoesEveryRaise(t *testing.T) {
 		if !errors.Is(err, base.ErrUnavailable) || !strings.Contains(err.Error(), "node-1 holds the format") {
 			t.Errorf("format %d: %v", f.number, err)
 		}
-		if _, err := h.nodes[1].get().handleFormat([]byte{f.known}); !errors.Is(err, base.ErrUnavailable) {
-			t.Errorf("format %d, asked by an older release: %v", f.number, err)
-		}
+
 	}
 	for _, n := range h.all() {
 		if n.store.FormatRaised() || n.get().catalog.State().DecidedFormat() != catalog.Format {
@@ -97,21 +96,27 @@ func TestHoldFormatVetoesEveryRaise(t *testing.T) {
 	}
 }
 
-// Each release rejects the format requests that were added after it.
-func TestDescribeOlderReleases(t *testing.T) {
-	for firstUnknown, want := range map[byte]int{0: 2, 2: 3, 4: 4} {
-		nodes := describeAll([]string{"old"}, func(_ string, request byte) ([]byte, error) {
-			if request >= firstUnknown {
+// A node of a release before the previous one is refused, also if it is too old to describe itself.
+func TestOlderReleasesAreRefused(t *testing.T) {
+	for _, newest := range []int{base.Format020, base.Format030, base.Format050, base.PreviousFormat} {
+		nodes := describeAll([]string{"old"}, func(string, byte) ([]byte, error) {
+			if newest == base.Format020 {
 				return nil, base.ErrInvalid
 			}
-			return nil, nil
+			return json.Marshal(base.NodeFormat{NewestFormat: newest})
 		})
-		if nodes[0] != (base.NodeFormat{Node: "old", NewestFormat: want}) {
-			t.Errorf("%+v, want newest format %d", nodes[0], want)
+		if nodes[0] != (base.NodeFormat{Node: "old", NewestFormat: newest}) {
+			t.Errorf("%+v, want newest format %d", nodes[0], newest)
 		}
 		if veto := vetoes(nodes, base.NewestFormat, true); !strings.Contains(veto, "node old runs an older release") {
-			t.Errorf("newest format %d: veto %q", want, veto)
+			t.Errorf("newest format %d: veto %q", newest, veto)
 		}
+		if err := checkReleases(nodes...); errors.Is(err, base.ErrInvalid) != (newest < base.PreviousFormat) {
+			t.Errorf("newest format %d: %v", newest, err)
+		}
+	}
+	if err := checkReleases(base.NodeFormat{Node: "down", Error: "no response"}); err != nil {
+		t.Errorf("a node that is down: %v", err)
 	}
 }
 
@@ -126,7 +131,7 @@ func TestFinalizationsCompleteOneAfterAnother(t *testing.T) {
 	for _, step := range []struct {
 		format   uint32
 		rollback string
-	}{{base.Format030, "0.3.0"}, {base.Format040, "0.4.0"}, {base.Format050, "0.5.0"}, {base.Format060, "0.6.0"}, {base.Format070, ""}} {
+	}{{base.Format030, "0.6.0"}, {base.Format040, "0.6.0"}, {base.Format050, "0.6.0"}, {base.Format060, "0.6.0"}, {base.Format070, ""}} {
 		if _, err := c.edit(h.ctx, func(s *catalog.State) ([]base.Write, error) { return s.DecideFormat(step.format, c.Members()) }); err != nil {
 			t.Fatal(err)
 		}
@@ -160,7 +165,7 @@ func TestFirstFormatSuitsEveryFounder(t *testing.T) {
 
 func TestFormatTableMatchesTheRelease(t *testing.T) {
 	all := formats()
-	if all[len(all)-1].number != base.NewestFormat || formatNumbered(base.PreviousFormat).release != base.PreviousRelease {
-		t.Errorf("formats %+v, but the newest is %d and the previous release %s", all, base.NewestFormat, base.PreviousRelease)
+	if all[len(all)-1].number != base.NewestFormat {
+		t.Errorf("formats %+v, but the newest is %d", all, base.NewestFormat)
 	}
 }

@@ -9,9 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/internal/test/testkit/faultnet"
 	"github.com/distributedcache/cache/replication"
@@ -19,17 +18,6 @@ import (
 
 // The one group of these tests has realBytes, and reports groupBytes.
 const largeGroupShards, groupBytes, realBytes = 4, 2 << 30, 12 << 20
-
-// smallDisk is a file system that reports a fixed amount of free space.
-type smallDisk struct {
-	vfs.FS
-	free uint64
-}
-
-// GetDiskUsage implements vfs.FS.
-func (d smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: d.free, TotalBytes: d.free}, nil
-}
 
 // TestWholeTransfers replaces a node of a cluster with one large group. The replacement must end in each case.
 func TestWholeTransfers(t *testing.T) {
@@ -44,11 +32,11 @@ func TestWholeTransfers(t *testing.T) {
 	}{
 		{"without a fault", (*testNode).start, false},
 		{"with just enough space", func(n *testNode) {
-			n.fs = smallDisk{n.fs, 2*groupBytes + 1<<20}
+			n.fs = testdisk.Sized{FS: n.fs, Total: 4 * groupBytes, Free: testdisk.Fixed(2*groupBytes + 1<<20)}
 			n.start()
 		}, false},
 		{"short of space", func(n *testNode) {
-			n.fs = smallDisk{n.fs, 2*groupBytes - 1<<20}
+			n.fs = testdisk.Sized{FS: n.fs, Total: 4 * groupBytes, Free: testdisk.Fixed(2*groupBytes - 1<<20)}
 			n.start()
 		}, true},
 		{"on a slow link", func(n *testNode) {
@@ -58,7 +46,7 @@ func TestWholeTransfers(t *testing.T) {
 		{"broken", func(n *testNode) {
 			limitLink(n, realBytes/10)
 			n.start()
-			testkit.Eventually(n.h.t, 2*time.Minute, "a part of the snapshot", func() bool { return testkit.TreeBytes(n.fs, "/raft/host") > realBytes/4 })
+			testkit.Eventually(n.h.t, 2*time.Minute, "a part of the snapshot", func() bool { return testdisk.TreeBytes(n.fs, "/raft/host") > realBytes/4 })
 			n.h.net.CutAll()
 		}, true},
 	} {
@@ -106,7 +94,7 @@ func TestReplacementUnderClosedLoopWrites(t *testing.T) {
 				h.all()[1].kill()
 				h.add(largeGroupShards).start()
 				testkit.Eventually(t, 10*time.Minute, "the replacement", func() bool {
-					if bytes := testkit.TreeBytes(h.all()[0].fs, "/raft/log"); bytes > 8*realBytes {
+					if bytes := testdisk.TreeBytes(h.all()[0].fs, "/raft/log"); bytes > 8*realBytes {
 						t.Fatalf("the Raft log has %d MiB", bytes>>20)
 					}
 					return h.hasReplacedNode1()

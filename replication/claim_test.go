@@ -276,8 +276,8 @@ func TestBatchBesideSteadyClaims(t *testing.T) {
 // formerFormat is the Format of a cluster with a member of 2142add.
 type formerFormat struct{}
 
-func (formerFormat) Raised() bool                { return false }
-func (formerFormat) Raise(context.Context) error { return base.ErrUnavailable }
+func (formerFormat) UsesFormat(int) bool              { return false }
+func (formerFormat) Raise(context.Context, int) error { return base.ErrUnavailable }
 
 // While older members may run, an Update gets no claim: they could not read its commit.
 func TestNoClaimDuringAnUpgrade(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -17,9 +18,9 @@ func TestColdConditionsDelayNobody(t *testing.T) {
 	}
 	ctx := testkit.Context(t)
 	c := newCluster(t, 3)
-	disk := &testkit.StalledReads{Dir: "/data"}
+	disk := &testdisk.StalledReads{Dir: "/data"}
 	for _, n := range c.nodes {
-		n.fs = testkit.Faulty(n.fs, disk)
+		n.fs = testdisk.Faulty(n.fs, disk)
 	}
 	c.startAll()
 	value := testkit.Bytes(testkit.Rand(t), 64<<10) // for each a block of its own

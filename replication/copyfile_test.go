@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -22,7 +23,7 @@ const copyBytes = 5 << 20
 func startCopy(t *testing.T, onDisk func(c *cluster, disk *vfs.MemFS, op errorfs.Op)) (*cluster, *vfs.MemFS) {
 	c, ctx, disk := newCluster(t, 3), testkit.Context(t), vfs.NewCrashableMem()
 	c.snapshots = 4
-	c.nodes[2].fs = testkit.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error { onDisk(c, disk, op); return nil }))
+	c.nodes[2].fs = testdisk.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error { onDisk(c, disk, op); return nil }))
 	c.startAll()
 	c.stop(2)
 	value := testkit.Bytes(testkit.Rand(t), copyBytes/20)
@@ -45,7 +46,7 @@ func isOfACopy(op errorfs.Op) bool {
 
 // bytesOfCopies returns the size of the copies that have not arrived as a whole.
 func bytesOfCopies(disk vfs.FS) (sum int64) {
-	for path, size := range testkit.Files(disk, "/raft") {
+	for path, size := range testdisk.Files(disk, "/raft") {
 		if strings.Contains(path, ".receiving") {
 			sum += size
 		}
@@ -156,7 +157,7 @@ func TestCopyDamagedBeforeItIsInstalled(t *testing.T) {
 
 // fileOfTheCopy returns the file of the newest snapshot of shard 0.
 func fileOfTheCopy(t *testing.T, disk vfs.FS) (newest string, size int64) {
-	for path, bytes := range testkit.Files(disk, "/raft") {
+	for path, bytes := range testdisk.Files(disk, "/raft") {
 		if strings.Contains(path, "snapshot-1-3") && strings.HasSuffix(path, ".gbsnap") && path > newest {
 			newest, size = path, bytes
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/lni/dragonboat/v4"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
@@ -128,7 +129,7 @@ func TestSlowSyncsOfFollowersKeepTheLeader(t *testing.T) {
 	c, key := newCluster(t, 3), base.K("p", "s")
 	slow := make([]atomic.Bool, 3)
 	for i, n := range c.nodes {
-		n.fs = testkit.Faulty(n.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		n.fs = testdisk.Faulty(n.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileSyncData && slow[i].Swap(false) {
 				time.Sleep(slowSync)
 			}

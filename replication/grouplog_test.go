@@ -10,9 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication/internal/inflight"
 	"github.com/distributedcache/cache/replication/internal/logentry"
@@ -119,12 +118,8 @@ func TestEntriesHaveFewTouches(t *testing.T) {
 
 // diskFS is a file system in memory with a free space that the test sets.
 type diskFS struct {
-	vfs.FS
+	testdisk.Sized
 	free atomic.Uint64
-}
-
-func (fs *diskFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: fs.free.Load(), TotalBytes: 1 << 40}, nil
 }
 
 // onDisks is onThree on disks with an end.
@@ -132,7 +127,8 @@ func onDisks(t *testing.T, nodes int) *cluster {
 	c := newCluster(t, nodes)
 	c.reserve = 1 << 30
 	for _, n := range c.nodes {
-		disk := &diskFS{FS: n.fs}
+		disk := new(diskFS)
+		disk.Sized = testdisk.Sized{FS: n.fs, Total: 1 << 40, Free: disk.free.Load}
 		disk.free.Store(1 << 35)
 		n.fs = disk
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication/internal/raftnode"
 )
@@ -30,7 +31,7 @@ func grow(t *testing.T, nodes, keys, times int, logBytes int64) grown {
 	g := grown{newCluster(t, nodes), rand.New(rand.NewPCG(1, 2))}
 	g.logBytes = logBytes
 	for _, n := range g.nodes {
-		n.fs = testkit.NewCrashFS()
+		n.fs = testdisk.NewCrashFS()
 	}
 	g.startAll()
 	for range times {
@@ -90,7 +91,7 @@ func (g grown) kill() {
 	}
 	left := make([]vfs.FS, len(g.nodes))
 	for i, n := range g.nodes {
-		left[i] = n.fs.(testkit.CrashFS).Crash(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: g.rng})
+		left[i] = n.fs.(testdisk.CrashFS).Crash(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: g.rng})
 	}
 	g.stopAll()
 	for i, n := range g.nodes {

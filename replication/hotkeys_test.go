@@ -178,11 +178,11 @@ type upgrading struct {
 	asked            atomic.Int64
 }
 
-func (*upgrading) Raised() bool                { return true }
-func (*upgrading) Raise(context.Context) error { return nil }
-func (u *upgrading) HotRaised() bool           { return u.raised.Load() }
+func (u *upgrading) UsesFormat(format int) bool {
+	return format == base.Format010 || (format == base.Format020 && u.raised.Load())
+}
 
-func (u *upgrading) RaiseHot(context.Context) error {
+func (u *upgrading) Raise(context.Context, int) error {
 	u.asked.Add(1)
 	if u.raised.Store(u.upgraded.Load()); !u.raised.Load() {
 		return base.ErrUnavailable

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -73,7 +74,7 @@ func TestStartIsRecordedLater(t *testing.T) {
 	}
 	c, ctx, disk := newCluster(t, 2), testkit.Context(t), vfs.NewMem()
 	var once atomic.Bool
-	c.nodes[1].fs = testkit.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	c.nodes[1].fs = testdisk.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpCreate && strings.Contains(op.Path, "started/shard-0-") && !once.Swap(true) {
 			return syscall.EMFILE
 		}
@@ -131,7 +132,7 @@ func TestStartAfterACopyWithoutRoom(t *testing.T) {
 	crashed := disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: testkit.Rand(t)})
 	c.stop(2)
 	var full atomic.Bool
-	c.nodes[2].fs = testkit.Faulty(crashed, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	c.nodes[2].fs = testdisk.Faulty(crashed, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if full.Load() && op.Kind == errorfs.OpFileWrite && strings.HasPrefix(op.Path, "/data") && strings.HasSuffix(op.Path, ".sst") {
 			return syscall.ENOSPC
 		}

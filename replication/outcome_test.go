@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication/internal/logentry"
 	"github.com/distributedcache/cache/replication/internal/transport"
@@ -327,7 +328,7 @@ func TestEveryUnknownOutcomeIsKnownLaterAlone(t *testing.T) {
 		}
 		return nil
 	})
-	b := &unsureBench{T: t, hosts: []*Host{newSoloOn(t, testkit.Faulty(vfs.NewMem(), disk))}}
+	b := &unsureBench{T: t, hosts: []*Host{newSoloOn(t, testdisk.Faulty(vfs.NewMem(), disk))}}
 	slow.Store(true)
 	defer slow.Store(false) // an engine that closes holds a lock while it syncs
 	b.run(testkit.Context(t), rng, nil)

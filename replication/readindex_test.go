@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication/internal/raftnode"
 	"github.com/distributedcache/cache/replication/internal/transport"
@@ -140,7 +141,7 @@ func depose(t *testing.T, times int, blind bool, prepare func(*cluster)) *readin
 	c := newCluster(t, 3)
 	disks := make([]stuck, len(c.nodes))
 	for i, n := range c.nodes {
-		n.fs = testkit.Faulty(n.fs, &disks[i])
+		n.fs = testdisk.Faulty(n.fs, &disks[i])
 	}
 	c.foundOnThree()
 	prepare(c)
@@ -296,7 +297,7 @@ func TestLearnersShowNothingThatCanBeLost(t *testing.T) {
 	}
 	c := newCluster(t, 2)
 	disk := &stuck{}
-	c.nodes[0].fs = testkit.Faulty(c.nodes[0].fs, disk)
+	c.nodes[0].fs = testdisk.Faulty(c.nodes[0].fs, disk)
 	c.found(func(base.ShardID) []int { return []int{0} })
 	ctx := short(t)
 	h, learner := c.hostOf(0), c.hostOf(1)

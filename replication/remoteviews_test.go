@@ -18,11 +18,8 @@ import (
 // format030 is the Format of a cluster whose upgrade from 0.3.0 is not finalized.
 type format030 struct{}
 
-func (format030) Raised() bool                   { return true }
-func (format030) Raise(context.Context) error    { return nil }
-func (format030) HotRaised() bool                { return true }
-func (format030) RaiseHot(context.Context) error { return nil }
-func (format030) Finalized() bool                { return true }
+func (format030) UsesFormat(format int) bool       { return format <= base.Format030 }
+func (format030) Raise(context.Context, int) error { return nil }
 
 // remoteBench is a cluster whose fourth node has no replicas.
 type remoteBench struct {

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication/internal/inflight"
 	"github.com/distributedcache/cache/replication/internal/logentry"
@@ -23,7 +24,7 @@ func TestDiskOfTheLeaderStandsStill(t *testing.T) {
 	stands := make([]chan chan struct{}, 3) // by node: has what the next operations wait for, if the disk stands
 	for i, n := range c.nodes {
 		stands[i] = make(chan chan struct{}, 1)
-		n.fs = testkit.Faulty(n.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		n.fs = testdisk.Faulty(n.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData {
 				select {
 				case goesOn := <-stands[i]:

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -21,7 +22,7 @@ func TestSlowestNode(t *testing.T) {
 	c, ctx, key := newCluster(t, 3), testkit.Context(t), base.K("p", "s")
 	var slow [3]atomic.Bool
 	for i, n := range c.nodes {
-		n.fs = testkit.Faulty(n.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		n.fs = testdisk.Faulty(n.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if slow[i].Load() && (op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData) {
 				time.Sleep(slowSync)
 			}

@@ -57,7 +57,7 @@ func TestSubjectWaitsForTheUpgrade(t *testing.T) {
 	format.raised.Store(false)
 	time.Sleep(raiseInterval)
 	must(update(base.NewRequestID(), a, nothing))
-	testkit.Eventually(t, time.Minute, "the new format", format.HotRaised)
+	testkit.Eventually(t, time.Minute, "the new format", format.raised.Load)
 	id := base.NewRequestID()
 	must(update(id, a, nothing))
 	if _, err := update(id, b, nothing); !errors.Is(err, base.ErrRequestReused) {

@@ -186,7 +186,7 @@ func (h *Host) sweep(ctx context.Context, s *reads.Shard, r *reads.Replica, pace
 		return false, err
 	}
 	h.noteRequestDrop(s.ID, r.Machine, sweep.RequestsTo, now)
-	sweep.SparesWriters = h.raft != nil && (sweep.HistoryTo != 0 || h.raft.cfg.Format == nil || h.raft.cfg.Format.Raised())
+	sweep.SparesWriters = h.raft != nil && (sweep.HistoryTo != 0 || h.raft.usesFormat(base.Format010))
 	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 	defer cancel()
 	txn := &logentry.Txn{Parts: []logentry.Part{{Shard: s.ID, Command: logentry.Command{Sweep: sweep}}}}

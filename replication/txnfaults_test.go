@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication/internal/inflight"
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
@@ -153,7 +154,7 @@ func newFaultBench(t *testing.T, sharing bool) *faultBench {
 	t.Cleanup(b.ghosts.Wait)
 	b.clock = testkit.NewClock(time.Time{})
 	for _, n := range b.nodes {
-		n.fs = testkit.NewCrashFS()
+		n.fs = testdisk.NewCrashFS()
 	}
 	b.found(onFirst)
 	for i := range b.nodes {
@@ -221,7 +222,7 @@ func (b *faultBench) crash(i int) {
 	b.cluster.mu.Unlock()
 	n.remote.unreachable.Store(true)
 	_ = n.endpoint.Close()
-	n.fs = n.fs.(testkit.CrashFS).Crash(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * b.rng.IntN(3), RNG: testkit.Fork(b.rng)})
+	n.fs = n.fs.(testdisk.CrashFS).Crash(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * b.rng.IntN(3), RNG: testkit.Fork(b.rng)})
 	b.ghosts.Go(func() {
 		host.Close()
 		_ = store.Close()

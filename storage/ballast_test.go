@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -21,7 +22,7 @@ import (
 func crashWithLogs(t *testing.T, cfg Config, before func(*Store)) (values []string) {
 	t.Helper()
 	crash, source := make(chan struct{}), rand.NewChaCha8([32]byte{})
-	cfg.FS = testkit.Faulty(cfg.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	cfg.FS = testdisk.Faulty(cfg.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind != errorfs.OpCreate || !strings.HasSuffix(op.Path, tableSuffix) {
 			return nil
 		}
@@ -60,7 +61,7 @@ func TestStartsWithoutSpaceLeaveNothing(t *testing.T) {
 	for room := int64(0); ; room++ {
 		var left, tables, others atomic.Int64
 		left.Store(room)
-		s, err := Open(memConfig(testkit.Faulty(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		s, err := Open(memConfig(testdisk.Faulty(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			switch {
 			case op.Kind != errorfs.OpCreate && op.Kind != errorfs.OpFileSyncData && op.Kind != errorfs.OpFileSync, !strings.Contains(op.Path, engineDir):
 			case left.Add(-1) < 0:

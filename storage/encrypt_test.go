@@ -18,6 +18,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -149,10 +150,10 @@ func TestEncryptionOfAnOlderDirectory(t *testing.T) {
 func TestFirstKeyAfterPowerLoss(t *testing.T) {
 	t.Parallel()
 	r := testkit.Rand(t)
-	disk := testkit.NewCrashFS()
+	disk := testdisk.NewCrashFS()
 	var left []*vfs.MemFS
 	var last atomic.Bool
-	cfg := memConfig(testkit.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	cfg := memConfig(testdisk.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if strings.HasSuffix(op.Path, ".log") && op.Kind == errorfs.OpFileSyncData && last.CompareAndSwap(true, false) {
 			for range 8 {
 				left = append(left, disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: r}))

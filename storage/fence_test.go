@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -111,7 +112,7 @@ func (f *diskFault) clone() *diskFault {
 
 func testDiskFailure(t *testing.T, fault *diskFault, durability Durability) {
 	mem := vfs.NewCrashableMem()
-	cfg := memConfig(testkit.Faulty(mem, fault))
+	cfg := memConfig(testdisk.Faulty(mem, fault))
 	cfg.Durability = durability
 	var told atomic.Int32
 	cfg.OnFence = func(err error) { told.Add(1) }
@@ -225,7 +226,7 @@ func (w *ackedWriters) check(t *testing.T, fs *vfs.MemFS, durability Durability)
 // TestFenceWhileIdle: a failure nobody waits for is noticed all the same.
 func TestFenceOnFlush(t *testing.T) {
 	fault := &diskFault{kinds: opMake, file: ".sst", nth: 1, err: syscall.EIO}
-	s := mustOpen(t, memConfig(testkit.Faulty(vfs.NewMem(), fault)))
+	s := mustOpen(t, memConfig(testdisk.Faulty(vfs.NewMem(), fault)))
 	mustPut(t, s, 0, base.K("a", ""), 1, "x")
 	fault.armed.Store(true)
 	wantErr(t, "Flush", s.Flush(t.Context()), base.ErrUnavailable)
@@ -236,7 +237,7 @@ func TestFenceOnFlush(t *testing.T) {
 // TestFailureOfClose: what fails while closing is an error of Close.
 func TestFailureOfClose(t *testing.T) {
 	fault := &diskFault{kinds: opSync, file: ".sst", nth: 1, err: syscall.EIO}
-	s := mustOpen(t, memConfig(testkit.Faulty(vfs.NewMem(), fault)))
+	s := mustOpen(t, memConfig(testdisk.Faulty(vfs.NewMem(), fault)))
 	mustPut(t, s, 0, base.K("a", ""), 1, "x")
 	fault.armed.Store(true)
 	wantErr(t, "Close", s.Close(), base.ErrUnavailable)
@@ -254,7 +255,7 @@ func TestFailureOfOpen(t *testing.T) {
 				nth:   nth, err: errno, lasts: true,
 			}
 			fault.armed.Store(true)
-			s, err := Open(memConfig(testkit.Faulty(mem, fault)))
+			s, err := Open(memConfig(testdisk.Faulty(mem, fault)))
 			if err == nil {
 				if err := s.Close(); err != nil { // it writes too
 					wantErr(t, "Close", err, want)

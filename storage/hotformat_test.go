@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/distributedcache/cache/internal/base"
 )
 
 // Releases up to 7ec2b156 refuse a directory with a format above 4.
@@ -14,10 +16,10 @@ func TestRaiseHotFormat(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := s.Identity().Format; got != want || s.HotFormatRaised() != (want == 7) {
+		if got := s.Identity().Format; got != want || (s.ClusterFormat() == base.Format020) != (want == 7) {
 			t.Errorf("start %d: format %d, want %d", i, got, want)
 		}
-		for _, step := range []func() error{s.RaiseFormat, s.RaiseHotFormat, s.RaiseFormat, s.Close} {
+		for _, step := range []func() error{s.RaiseFormat, func() error { return s.MarkFormat(base.Format020) }, s.RaiseFormat, s.Close} {
 			if err := step(); err != nil {
 				t.Fatal(err)
 			}

@@ -75,12 +75,6 @@ func (s *Store) SetCluster(id string) error {
 // take for damage: requests with sums, and commands of version 2. Older versions refuse it from then on.
 func (s *Store) RaiseFormat() error { return s.raise(formatSums) }
 
-// RaiseHotFormat is RaiseFormat, also for what the release 7ec2b156 would take for damage: commands of version 4, and their commit records.
-func (s *Store) RaiseHotFormat() error { return s.MarkFormat(base.Format020) }
-
-// MarkFinalized is RaiseHotFormat, also for what 0.2.0 cannot read.
-func (s *Store) MarkFinalized() error { return s.MarkFormat(base.Format030) }
-
 // MarkFormat returns once the identity on the disk has a cluster format or a newer one, so that releases which do not know it
 // refuse the directory. Inside Build it sets the format of the new directory.
 func (s *Store) MarkFormat(clusterFormat int) error {
@@ -93,7 +87,7 @@ func (s *Store) MarkFormat(clusterFormat int) error {
 // ClusterFormat returns the newest cluster format that the directory is marked with. In a cluster, other members may not be yet.
 func (s *Store) ClusterFormat() int { return clusterFormatOf(s.features()) }
 
-// Finalized reports whether the directory is marked by MarkFinalized. In a cluster, other members may not be yet.
+// Finalized reports whether the directory is marked with base.Format030 or a newer format. In a cluster, other members may not be yet.
 func (s *Store) Finalized() bool { return s.features()&formatFinal != 0 }
 
 // checkHold returns an error if Config.HoldFormat forbids a raise.
@@ -167,9 +161,6 @@ func (s *Store) writeIdentityNow(id Identity) error {
 
 // FormatRaised reports whether RaiseFormat has been called for the directory, now or before it was opened.
 func (s *Store) FormatRaised() bool { return s.features()&formatSums != 0 }
-
-// HotFormatRaised is FormatRaised for RaiseHotFormat.
-func (s *Store) HotFormatRaised() bool { return s.features()&formatHot != 0 }
 
 func newIdentity(cfg Config) Identity {
 	id := Identity{Format: FormatVersion, NodeID: cfg.NodeID, Shards: cfg.Shards, ClusterID: cfg.ClusterID}

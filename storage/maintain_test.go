@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -142,7 +143,7 @@ func TestDiskFull(t *testing.T) {
 		t.Run(fmt.Sprint(c.file, int(c.errno.(syscall.Errno))), testkit.Bubble(func(t *testing.T) {
 			mem := vfs.NewMem()
 			fault := &diskFault{kinds: append(append([]errorfs.OpKind{}, opWrite...), opMake...), file: c.file, nth: 1, lasts: true, err: c.errno}
-			cfg := memConfig(testkit.Faulty(mem, fault))
+			cfg := memConfig(testdisk.Faulty(mem, fault))
 			s := mustOpen(t, cfg)
 			mustPut(t, s, 0, base.K("a", ""), 1, "x")
 			fault.armed.Store(true)
@@ -186,7 +187,7 @@ func TestCloseWithFullDisk(t *testing.T) {
 	for _, file := range []string{".log", ".sst", "MANIFEST"} {
 		mem := vfs.NewMem()
 		fault := &diskFault{kinds: append(append([]errorfs.OpKind{}, opWrite...), opMake...), file: file, nth: 1, lasts: true, err: syscall.ENOSPC}
-		cfg := memConfig(testkit.Faulty(mem, fault))
+		cfg := memConfig(testdisk.Faulty(mem, fault))
 		s := mustOpen(t, cfg)
 		mustPut(t, s, 0, base.K("a", ""), 1, "x")
 		fault.armed.Store(true)
@@ -226,7 +227,7 @@ func TestDiskFullAnywhere(t *testing.T) {
 	for round := range 20 {
 		mem, budget := vfs.NewMem(), &budgetFS{}
 		budget.left.Store(1 << 40)
-		cfg := memConfig(testkit.Faulty(mem, budget))
+		cfg := memConfig(testdisk.Faulty(mem, budget))
 		s := mustOpen(t, cfg)
 		budget.left.Store(r.Int64N(200))
 		acked := make(chan int, 1)
@@ -272,24 +273,13 @@ func TestDiskFullAnywhere(t *testing.T) {
 	}
 }
 
-// sizedFS is a disk of so many bytes, which are free again once they are removed.
-type sizedFS struct {
-	vfs.FS
-	total int64
-}
-
-func (fs sizedFS) GetDiskUsage(dir string) (vfs.DiskUsage, error) {
-	used := testkit.TreeBytes(fs.FS, dir)
-	return vfs.DiskUsage{TotalBytes: uint64(fs.total), AvailBytes: uint64(max(fs.total-used, 0))}, nil
-}
-
 // TestFewDeletesMakeRoom deletes large values on a full disk: the deletes themselves are too
 // few to make the engine do anything.
 func TestFewDeletesMakeRoom(t *testing.T) {
 	if testkit.Simulate(t, TestFewDeletesMakeRoom) {
 		return
 	}
-	cfg := memConfig(sizedFS{vfs.NewMem(), 32 << 20})
+	cfg := memConfig(testdisk.Sized{FS: vfs.NewMem(), Total: 32 << 20})
 	cfg.DiskReserveBytes, cfg.MemTableBytes = 8<<20, 2<<20
 	cfg.Durability = Volatile
 	s := mustOpen(t, cfg)
@@ -312,7 +302,7 @@ func TestDeletesMakeRoomInALargeShard(t *testing.T) {
 	if testkit.Simulate(t, TestDeletesMakeRoomInALargeShard) {
 		return
 	}
-	cfg := memConfig(sizedFS{vfs.NewMem(), 220 << 20})
+	cfg := memConfig(testdisk.Sized{FS: vfs.NewMem(), Total: 220 << 20})
 	cfg.DiskReserveBytes, cfg.MemTableBytes, cfg.Durability = 144<<20, 2<<20, Volatile
 	s := mustOpen(t, cfg)
 	const values = 320 // 80 MiB
@@ -344,7 +334,7 @@ func TestDeletesMakeRoomAfterASnapshot(t *testing.T) {
 }
 
 func deleteBesideASnapshot(t *testing.T, older bool) {
-	cfg := memConfig(sizedFS{vfs.NewMem(), 400 << 20})
+	cfg := memConfig(testdisk.Sized{FS: vfs.NewMem(), Total: 400 << 20})
 	cfg.DiskReserveBytes, cfg.MemTableBytes, cfg.Durability = 144<<20, 2<<20, Volatile
 	s := mustOpen(t, cfg)
 	const values = 16400 // 256 MiB
@@ -412,7 +402,7 @@ func TestDiskFullOfFiles(t *testing.T) {
 		return
 	}
 	fault := &diskFault{kinds: opMake, file: ".sst", nth: 1, lasts: true, err: syscall.ENOSPC}
-	disk := &diskFS{FS: testkit.Faulty(vfs.NewMem(), fault)}
+	disk := &diskFS{FS: testdisk.Faulty(vfs.NewMem(), fault)}
 	disk.total.Store(4 << 30)
 	s := mustOpen(t, memConfig(disk))
 	mustPut(t, s, 0, base.K("a", ""), 1, "x")

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -18,7 +19,7 @@ func TestWritersKeepPaceWithCompactions(t *testing.T) {
 		return
 	}
 	rng := testkit.Rand(t)
-	cfg := memConfig(testkit.SlowTables{FS: vfs.NewMem(), BytesPerSec: 2 << 20})
+	cfg := memConfig(testdisk.SlowTables{FS: vfs.NewMem(), BytesPerSec: 2 << 20})
 	cfg.Durability = Volatile
 	s := mustOpen(t, cfg)
 	value, longest, began := make([]byte, 32<<10), time.Duration(0), time.Now()

@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -74,11 +75,11 @@ func TestPowerLossWhileRotating(t *testing.T) {
 	keys := bothKeys{1, 2}
 	losses := 0
 	for at, more := int64(1), true; more; at++ {
-		disk := testkit.NewCrashFS()
+		disk := testdisk.NewCrashFS()
 		var left *vfs.MemFS
 		var changes atomic.Int64
 		var rotating atomic.Bool
-		cfg := memConfig(testkit.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		cfg := memConfig(testdisk.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if rotating.Load() && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && changes.Add(1) == at {
 				left = disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * rng.IntN(3), RNG: rng})
 			}
@@ -149,7 +150,7 @@ func TestRotationOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	mem := vfs.NewMem()
 	var full atomic.Bool
-	cfg := memConfig(testkit.Faulty(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	cfg := memConfig(testdisk.Faulty(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if full.Load() && strings.HasSuffix(op.Path, ".rekeyed") && op.Kind == errorfs.OpFileWrite {
 			return syscall.ENOSPC
 		}
@@ -177,7 +178,7 @@ func TestRotationOnAFullDisk(t *testing.T) {
 func TestStartOnAFullDiskAfterARotation(t *testing.T) {
 	t.Parallel()
 	var full atomic.Bool
-	cfg := memConfig(testkit.Faulty(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+	cfg := memConfig(testdisk.Faulty(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if full.Load() && strings.HasSuffix(op.Path, ".rekeyed") && op.Kind == errorfs.OpFileWrite {
 			return syscall.ENOSPC
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -201,7 +202,7 @@ func TestOpenNotWritable(t *testing.T) {
 			if existing {
 				mustClose(t, mustOpen(t, memConfig(mem)))
 			}
-			cfg := memConfig(testkit.Faulty(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			cfg := memConfig(testdisk.Faulty(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 				if op.Kind == kind {
 					return denied(op, op.Path)
 				}

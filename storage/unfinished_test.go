@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -22,10 +23,10 @@ func TestPowerLossWhileCreating(t *testing.T) {
 func losePowerWhileCreating(t *testing.T, keys cryptfs.Provider) {
 	rng := testkit.Rand(t)
 	for at, more := int64(1), true; more; at++ {
-		disk := testkit.NewCrashFS()
+		disk := testdisk.NewCrashFS()
 		var left *vfs.MemFS
 		var changes atomic.Int64 // some are made in the background
-		watched := testkit.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		watched := testdisk.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && changes.Add(1) == at {
 				left = disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * rng.IntN(3), RNG: rng})
 			}

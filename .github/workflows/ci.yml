@@ -23,6 +23,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
+          fetch-depth: 0 # the API check reads the previous release
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
         with:
@@ -31,4 +32,4 @@ jobs:
         with:
           node-version: 26
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
+      - run: make ci

@@ -28,7 +28,7 @@ func program(t *testing.T, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
 	if err != nil {
-		t.Skipf("%s is not installed (Debian's package prometheus has it): the rules and queries are not tried", name)
+		testkit.Missing(t, "%s is not installed (Debian's package prometheus has it): the rules and queries are not tried", name)
 	}
 	return path
 }

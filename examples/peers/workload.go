@@ -43,18 +43,8 @@ func (s settings) workloads() []workload {
 		all = standaloneWorkloads
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(w workload) bool {
-		return !s.only.MatchString(w.id) && (s.standalone || !s.only.MatchString(formerNames[w.op]))
+		return !s.only.MatchString(w.id)
 	})
-}
-
-// formerNames holds, by operation, the names that -only matched in version 0.1.0.
-var formerNames = map[string]string{
-	"put":              "put",
-	"get":              "get, linearizable",
-	"multiput":         "atomic batch of 50, on all shards",
-	"multiput-primary": "atomic batch of 50, in one primary",
-	"scan":             "scan of 100, on all shards",
-	"scan-primary":     "scan of 100, in one primary",
 }
 
 // setup is where the data is, and what data. Each has its own table.

@@ -5,6 +5,7 @@ import "fmt"
 // Cluster formats, named after the oldest release that reads them. Each includes those before it, and a standalone node uses
 // the same numbers. The formats of data directories, backups and archives are derived from them.
 const (
+	Format010 = 3
 	Format020 = 4 // the newest format that a cluster switches to by itself
 	Format030 = 5
 	Format040 = 6
@@ -34,7 +35,7 @@ type UpgradeStatus struct {
 	// Finalizing reports that finalization has begun. It completes by itself once
 	// all nodes are running this release.
 	Finalizing bool `json:"finalizing"`
-	// RollbackTo is the oldest release that the nodes can return to until finalization.
+	// RollbackTo is the release that the nodes can return to until finalization.
 	// It is empty once finalization has begun, and if quorum loss leaves that unknown.
 	RollbackTo string `json:"rollback_to"`
 	// Nodes lists all members, sorted by ID.
@@ -50,7 +51,7 @@ type NodeFormat struct {
 	// the node did not respond.
 	NewestFormat int `json:"newest_format"`
 	// Format is the format that the node's data directory is marked with, or 0 if
-	// that is unknown. Releases up to 0.2.0 do not report it.
+	// that is unknown.
 	Format int `json:"format"`
 	// HoldFormat reports whether the node runs with Options.HoldFormat.
 	HoldFormat bool `json:"hold_format"`

@@ -20,6 +20,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -147,7 +148,7 @@ func TestNothingShows(t *testing.T) {
 func TestLogAfterPowerLoss(t *testing.T) {
 	t.Parallel()
 	r := testkit.Rand(t)
-	disk := testkit.NewCrashFS()
+	disk := testdisk.NewCrashFS()
 	keys, err := Create(disk, "", testkit.Keys(1), false)
 	if err != nil {
 		t.Fatal(err)
@@ -308,7 +309,7 @@ func TestEncryptionEndsMeanwhile(t *testing.T) {
 	t.Parallel()
 	mem := vfs.NewMem()
 	var keys *Keys
-	keys, err := Create(testkit.Faulty(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	keys, err := Create(testdisk.Faulty(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpReuseForWrite {
 			return keys.Rotate(t.Context(), KeyFile(""), func(int64) error { return nil }, nil)
 		}

@@ -8,15 +8,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 )
 
 // TestMakeDirAgain: a directory is durable once MakeDir has returned nil, also if an earlier call was
 // interrupted after it had made it.
 func TestMakeDirAgain(t *testing.T) {
 	t.Parallel()
-	disk := testkit.NewCrashFS()
-	broken := testkit.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	disk := testdisk.NewCrashFS()
+	broken := testdisk.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpOpenDir && op.Path == "/a" {
 			return syscall.EMFILE
 		}

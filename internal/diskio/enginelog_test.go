@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -67,7 +68,7 @@ func TestFencedEngineRests(t *testing.T) {
 		}
 	}
 	with(disk, true, func(db *pebble.DB, _ *Fence) error { return errors.Join(db.Set([]byte("k"), nil, nil), db.Flush()) })
-	with(testkit.Faulty(disk, unreadable), false, func(_ *pebble.DB, fence *Fence) error {
+	with(testdisk.Faulty(disk, unreadable), false, func(_ *pebble.DB, fence *Fence) error {
 		if time.Sleep(time.Second); !fence.Down() || reads.Load() > 2*maxBackgroundFailures {
 			return fmt.Errorf("%d reads, and the fence says %v", reads.Load(), fence.Err())
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -17,7 +18,7 @@ import (
 func TestMarkersOutliveNothing(t *testing.T) {
 	rng := testkit.Rand(t)
 	for round, changed := 0, true; changed; round++ {
-		disk := testkit.NewCrashFS()
+		disk := testdisk.NewCrashFS()
 		// The engine removes old files in the background, so the power may go at any moment of a Set.
 		var changes, synced, promised atomic.Int64
 		var left atomic.Pointer[vfs.MemFS]

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -25,7 +26,7 @@ func TestCloseWhileABackupIsWritten(t *testing.T) {
 	if testkit.Simulate(t, TestCloseWhileABackupIsWritten) {
 		return
 	}
-	for _, cfg := range []Config{testConfig(testkit.NewCrashFS(), storage.Synced), memberConfig(t, newNet(t), testkit.NewCrashFS(), "a:1")} {
+	for _, cfg := range []Config{testConfig(testdisk.NewCrashFS(), storage.Synced), memberConfig(t, newNet(t), testdisk.NewCrashFS(), "a:1")} {
 		n := openTest(t, cfg)
 		mustWrite(t, n, put(base.K("k", ""), "v"))
 		from, done, err := n.lendSnapshot(t.Context())
@@ -54,7 +55,7 @@ func TestHangingBackupEndsWithItsContext(t *testing.T) {
 	if testkit.Simulate(t, TestHangingBackupEndsWithItsContext) {
 		return
 	}
-	n, root := openTest(t, testConfig(testkit.NewCrashFS(), storage.Synced)), t.TempDir()
+	n, root := openTest(t, testConfig(testdisk.NewCrashFS(), storage.Synced)), t.TempDir()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	began := time.Now()

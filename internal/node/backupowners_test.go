@@ -8,6 +8,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/node/internal/backupjobs"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -20,7 +21,7 @@ func TestStandaloneNodesWithOneIDKeepEachOthersBackups(t *testing.T) {
 	root := t.TempDir()
 	configs := make([]Config, 2)
 	for i := range configs {
-		configs[i] = testConfig(testkit.NewCrashFS(), storage.Synced)
+		configs[i] = testConfig(testdisk.NewCrashFS(), storage.Synced)
 		configs[i].Backup, configs[i].NodeID = BackupConfig{Dir: root, Keep: 2}, "n1"
 	}
 	var made [2][]string
@@ -64,7 +65,7 @@ func TestNewBackupOnAnotherNodeEndsTheKeysAlert(t *testing.T) {
 	if err := c.nodes[0].schedule.BackUpNow(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	cfg := memberConfig(t, c.network, testkit.NewCrashFS(), "c:1", "a:1")
+	cfg := memberConfig(t, c.network, testdisk.NewCrashFS(), "c:1", "a:1")
 	cfg.Storage.Keys, cfg.Backup = testkit.Keys(3), c.configs[0].Backup
 	joined := openTest(t, cfg)
 	if time.Sleep(3 * time.Minute); !joined.alerted(backupjobs.AlertKeys) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/alerting"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/metrics"
 	"github.com/distributedcache/cache/storage"
@@ -68,7 +69,7 @@ func TestBusyNodeIsHealthy(t *testing.T) {
 	}
 	disk := &slowDisk{ext: ".log", kinds: []errorfs.OpKind{errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpFileSyncTo}}
 	disk.took.Store(int64(20 * time.Millisecond))
-	cfg := testConfig(testkit.Faulty(vfs.NewMem(), disk), storage.Synced)
+	cfg := testConfig(testdisk.Faulty(vfs.NewMem(), disk), storage.Synced)
 	cfg.Alerts.For = 10 * time.Second
 	n := openTest(t, cfg)
 	defer writers(t, n, 64, 1000, 10)()
@@ -101,7 +102,7 @@ func TestAlertOfTheLimit(t *testing.T) {
 			&slowDisk{ext: ".sst", kinds: []errorfs.OpKind{errorfs.OpFileWrite}}, 200 * time.Millisecond, 10_000},
 	} {
 		testkit.Part(t, c.name, func(t *testing.T) {
-			n := withOldData(t, c.config(testkit.Faulty(vfs.NewMem(), c.disk)))
+			n := withOldData(t, c.config(testdisk.Faulty(vfs.NewMem(), c.disk)))
 			c.disk.took.Store(int64(c.took))
 			stop := writers(t, n, 16, oldKeys, c.bytes)
 			testkit.Eventually(t, time.Hour, "the alert "+c.want, func() bool { return n.alerted(c.want) })

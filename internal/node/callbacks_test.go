@@ -15,6 +15,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/base/outside"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -22,7 +23,7 @@ import (
 // breakDisk opens a node, and has its disk fail.
 func breakDisk(t *testing.T, clustered bool, configure func(*Config, func() *Node)) *Node {
 	var broken atomic.Bool
-	disk := failingDisk(testkit.NewCrashFS(), &broken, errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpFileSyncTo)
+	disk := failingDisk(testdisk.NewCrashFS(), &broken, errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpFileSyncTo)
 	cfg := testConfig(disk, storage.Synced)
 	if clustered {
 		cfg = memberConfig(t, newNet(t), disk, "a:1")
@@ -88,7 +89,7 @@ func TestCloseBesideAHangingOnAlert(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var calls atomic.Int32
 		release := make(chan struct{})
-		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 		cfg.OnAlert = func(base.Alert) { calls.Add(1); <-release }
 		n := openTest(t, cfg)
 		n.workers.Go(func() { n.metrics.Raise(alertKey, "the end of this alert comes with Close") })
@@ -110,7 +111,7 @@ func TestCloseBesideAHangingOnAlert(t *testing.T) {
 func TestOnAlertHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		received := make(chan base.Alert)
-		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 		cfg.OnAlert = func(a base.Alert) { received <- a }
 		n := openTest(t, cfg)
 		n.metrics.Raise(alertKey, "the receiver hangs in this alert")
@@ -137,7 +138,7 @@ func TestLoggerHangs(t *testing.T) {
 			}
 			return a
 		}
-		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 		cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{ReplaceAttr: hang}))
 		n := openTest(t, cfg)
 		n.cfg.Logger.Info("the first", "hang", true)

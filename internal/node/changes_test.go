@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -35,7 +36,7 @@ func TestSnapshotWatchAcrossAPowerLoss(t *testing.T) {
 	key := func(i int) base.Key { return base.K("p", fmt.Sprintf("%04d", i)) }
 	disk, resumed := vfs.NewCrashableMem(), make(chan struct{})
 	var hangs atomic.Bool
-	n := openTest(t, watchedConfig(testkit.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	n := openTest(t, watchedConfig(testdisk.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if hangs.Load() && strings.HasSuffix(op.Path, ".log") {
 			<-resumed
 		}
@@ -80,7 +81,7 @@ func TestWatchOfFilesThatCannotBeRead(t *testing.T) {
 		return
 	}
 	var broken atomic.Bool
-	cfg := watchedConfig(testkit.Faulty(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+	cfg := watchedConfig(testdisk.Faulty(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if broken.Load() && strings.HasSuffix(op.Path, ".sst") && op.Kind == errorfs.OpFileReadAt {
 			return syscall.EIO
 		}

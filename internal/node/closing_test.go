@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -18,10 +19,10 @@ func TestCloseUnderTransactionsOnOtherNodes(t *testing.T) {
 		return
 	}
 	net, ctx := newNet(t), t.Context()
-	cfg := memberConfig(t, net, testkit.NewCrashFS(), "a:1")
+	cfg := memberConfig(t, net, testdisk.NewCrashFS(), "a:1")
 	cfg.Cluster.Replication = 1
 	openTest(t, cfg)
-	n := openTest(t, memberConfig(t, net, testkit.NewCrashFS(), "b:1", "a:1"))
+	n := openTest(t, memberConfig(t, net, testdisk.NewCrashFS(), "b:1", "a:1"))
 	time.Sleep(10 * time.Second) // the shards have their leaders
 	key := base.K("0", "")
 	for i := 1; slices.Contains(n.NodesOf(key), n.id); i++ {

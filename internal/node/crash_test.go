@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -84,7 +85,7 @@ func (r *crashRun) promised() map[int]int {
 }
 
 func crashWhileWriting(t *testing.T, rng *rand.Rand, crashes int, encrypted bool, total *ledger) {
-	fs := testkit.NewCrashFS()
+	fs := testdisk.NewCrashFS()
 	cfg := testConfig(fs, storage.Synced)
 	if encrypted {
 		cfg.Storage.Keys = testkit.Keys(1)

@@ -16,13 +16,14 @@ import (
 
 	"github.com/distributedcache/cache/cluster"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
 
 // failingDisk is a disk whose log files fail from a moment on.
 func failingDisk(inner storage.FS, broken *atomic.Bool, kinds ...errorfs.OpKind) storage.FS {
-	return testkit.Faulty(inner, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	return testdisk.Faulty(inner, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if !broken.Load() || !strings.HasSuffix(op.Path, ".log") {
 			return nil
 		}
@@ -289,7 +290,7 @@ func TestFirstWatchOnAFullDisk(t *testing.T) {
 // A lack of descriptors does not pass for damaged roles, which the operator would be told to remove.
 func TestStartWithoutDescriptorsForTheRoles(t *testing.T) {
 	disk := vfs.NewMem()
-	n, err := Open(testkit.Context(t), testConfig(testkit.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	n, err := Open(testkit.Context(t), testConfig(testdisk.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if strings.HasSuffix(op.Path, cluster.PolicyFile) {
 			return syscall.EMFILE
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -68,7 +69,7 @@ func TestWatchOutlivesTheFounding(t *testing.T) {
 		return
 	}
 	for _, durability := range []storage.Durability{storage.Synced, storage.Relaxed} {
-		net, disk := newNet(t), testkit.NewCrashFS()
+		net, disk := newNet(t), testdisk.NewCrashFS()
 		alone := openTest(t, testConfig(disk, durability))
 		r := &reader{t: t, wrote: map[base.Key]base.Version{}, seen: map[base.Key]base.Version{}}
 		r.read(alone, 0)
@@ -83,7 +84,7 @@ func TestWatchOutlivesTheFounding(t *testing.T) {
 		r.write(nodes[0])
 		r.read(nodes[0], 10)
 		for _, addr := range []string{"b:1", "c:1"} {
-			nodes = append(nodes, openTest(t, memberConfig(t, net, testkit.NewCrashFS(), addr, "a:1")))
+			nodes = append(nodes, openTest(t, memberConfig(t, net, testdisk.NewCrashFS(), addr, "a:1")))
 		}
 		for i := range 12 {
 			r.write(nodes[i%3])
@@ -101,12 +102,12 @@ func TestFoundingWaitsForThePolicy(t *testing.T) {
 	if testkit.Simulate(t, TestFoundingWaitsForThePolicy) {
 		return
 	}
-	ctx, disk := t.Context(), testkit.NewCrashFS()
+	ctx, disk := t.Context(), testdisk.NewCrashFS()
 	alone := openTest(t, testConfig(disk, storage.Synced))
 	if err := errors.Join(alone.PutRole(ctx, readers()), alone.Close()); err != nil {
 		t.Fatal(err)
 	}
-	cfg := memberConfig(t, newNet(t), testkit.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	cfg := memberConfig(t, newNet(t), testdisk.Faulty(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if strings.Contains(op.Path, "POLICY") && op.Kind == errorfs.OpOpen {
 			return syscall.EACCES
 		}

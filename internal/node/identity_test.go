@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/internal/test/testkit/faultnet"
 )
@@ -20,7 +21,7 @@ import (
 type trio struct {
 	t     *testing.T
 	net   *faultnet.Net
-	disks [3]testkit.CrashFS
+	disks [3]testdisk.CrashFS
 	nodes [3]*Node
 }
 
@@ -28,7 +29,7 @@ func newTrio(t *testing.T) *trio {
 	c := &trio{t: t, net: newNet(t)}
 	var group sync.WaitGroup
 	for i := range c.nodes {
-		c.disks[i] = testkit.NewCrashFS()
+		c.disks[i] = testdisk.NewCrashFS()
 		cfg := c.config(i, c.disks[i], "")
 		group.Go(func() {
 			var err error
@@ -50,7 +51,7 @@ func newTrio(t *testing.T) *trio {
 }
 
 // config is that of a node, with another disk or at another address.
-func (c *trio) config(i int, disk testkit.CrashFS, addr string) Config {
+func (c *trio) config(i int, disk testdisk.CrashFS, addr string) Config {
 	addrs := []string{"a:1", "b:1", "c:1"}
 	if addr == "" {
 		addr = addrs[i]
@@ -61,7 +62,7 @@ func (c *trio) config(i int, disk testkit.CrashFS, addr string) Config {
 }
 
 // copyDisk returns all that is on the disk of a node now, synced or not.
-func (c *trio) copyDisk(i int) testkit.CrashFS {
+func (c *trio) copyDisk(i int) testdisk.CrashFS {
 	return c.disks[i].Crash(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: testkit.Rand(c.t)})
 }
 
@@ -73,7 +74,7 @@ func (c *trio) close(i int) {
 }
 
 // open opens a closed node again with some disk.
-func (c *trio) open(i int, disk testkit.CrashFS) {
+func (c *trio) open(i int, disk testdisk.CrashFS) {
 	c.t.Helper()
 	n, err := Open(testkit.Context(c.t), c.config(i, disk, ""))
 	if err != nil {

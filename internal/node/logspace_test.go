@@ -10,20 +10,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
-
-// smallDisk is a disk in memory of so many bytes, which are free again once they are removed.
-type smallDisk struct {
-	vfs.FS
-	total int64
-}
-
-// GetDiskUsage implements vfs.FS.
-func (d smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	used := testkit.TreeBytes(d.FS, "/")
-	return vfs.DiskUsage{TotalBytes: uint64(d.total), UsedBytes: uint64(used), AvailBytes: uint64(max(d.total-used, 0))}, nil
-}
 
 const valueBytes = 64 << 10
 
@@ -62,7 +51,7 @@ func TestRaftLogIsBoundedByBytes(t *testing.T) {
 			}
 			for i, disk := range disks {
 				testkit.Eventually(t, 10*time.Minute, fmt.Sprintf("a small raft log on node %d", i), func() bool {
-					return testkit.TreeBytes(disk, "/db/"+raftDir) <= atRest
+					return testdisk.TreeBytes(disk, "/db/"+raftDir) <= atRest
 				})
 			}
 		}))
@@ -99,7 +88,7 @@ func TestIgnoredSnapshotIsRemoved(t *testing.T) {
 	own := regexp.MustCompile(`^(.*/snapshot-[0-9]+-[0-9]+/snapshot-)[0-9A-F]{16}/.*gbsnap$`)
 	var replica string
 	testkit.Eventually(t, time.Minute, "a snapshot", func() bool {
-		for path := range testkit.Files(disk, "/db/"+raftDir) {
+		for path := range testdisk.Files(disk, "/db/"+raftDir) {
 			if m := own.FindStringSubmatch(path); m != nil {
 				replica = m[1]
 			}
@@ -132,7 +121,7 @@ func TestDeletesMakeRoom(t *testing.T) {
 		return
 	}
 	testkit.NotShort(t)
-	disk := smallDisk{vfs.NewMem(), 32 << 20}
+	disk := testdisk.Sized{FS: vfs.NewMem(), Total: 32 << 20}
 	cfg := memberConfig(t, newNet(t), disk, "a:1")
 	cfg.Storage.DiskReserveBytes = 2 << 20
 	cfg.Cluster.Raft.LogBytes = 2 << 20

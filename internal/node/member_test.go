@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/internal/test/testkit/faultnet"
 	"github.com/distributedcache/cache/replication"
@@ -49,10 +50,10 @@ func TestMembersShareEverything(t *testing.T) {
 		return
 	}
 	net, ctx := newNet(t), testkit.Context(t)
-	first := openTest(t, memberConfig(t, net, testkit.NewCrashFS(), "a:1"))
+	first := openTest(t, memberConfig(t, net, testdisk.NewCrashFS(), "a:1"))
 	mustWrite(t, first, put(base.K("k", ""), "v"))
-	second := openTest(t, memberConfig(t, net, testkit.NewCrashFS(), "b:1", "a:1"))
-	third := openTest(t, memberConfig(t, net, testkit.NewCrashFS(), "c:1", "b:1"))
+	second := openTest(t, memberConfig(t, net, testdisk.NewCrashFS(), "b:1", "a:1"))
+	third := openTest(t, memberConfig(t, net, testdisk.NewCrashFS(), "c:1", "b:1"))
 	for i, n := range []*Node{first, second, third} {
 		it, err := n.Get(ctx, base.K("k", ""), base.ReadOptions{})
 		if err != nil || string(it.Value) != "v" {
@@ -73,9 +74,9 @@ func TestFoundedTogether(t *testing.T) {
 	net, ctx := newNet(t), testkit.Context(t)
 	rng := testkit.Rand(t)
 	addrs := []string{"a:1", "b:1", "c:1"}
-	disks := make([]testkit.CrashFS, len(addrs))
+	disks := make([]testdisk.CrashFS, len(addrs))
 	for i := range disks {
-		disks[i] = testkit.NewCrashFS()
+		disks[i] = testdisk.NewCrashFS()
 	}
 	openAll := func() []*Node {
 		nodes := make([]*Node, len(addrs))
@@ -131,12 +132,12 @@ func TestMisfitsAreRefused(t *testing.T) {
 		return
 	}
 	net := newNet(t)
-	disk := testkit.NewCrashFS()
+	disk := testdisk.NewCrashFS()
 	cfg := memberConfig(t, net, disk, "a:1")
 	cfg.NodeID = "first"
 	first := openTest(t, cfg)
 	mustWrite(t, first, put(base.K("k", ""), "v"))
-	alone := testkit.NewCrashFS()
+	alone := testdisk.NewCrashFS()
 	if n, err := Open(testkit.Context(t), testConfig(alone, storage.Synced)); err != nil {
 		t.Fatal(err)
 	} else if err := n.Close(); err != nil {
@@ -148,11 +149,11 @@ func TestMisfitsAreRefused(t *testing.T) {
 		spoil func(*Config)
 		want  error
 	}{
-		{"another cluster", testkit.NewCrashFS(), func(c *Config) { c.Cluster.Name = "other" }, base.ErrInvalid},
-		{"another shard count", testkit.NewCrashFS(), func(c *Config) { c.Shards = 7 }, base.ErrInvalid},
-		{"the id of a node that runs", testkit.NewCrashFS(), func(c *Config) { c.NodeID = "first" }, base.ErrInvalid},
+		{"another cluster", testdisk.NewCrashFS(), func(c *Config) { c.Cluster.Name = "other" }, base.ErrInvalid},
+		{"another shard count", testdisk.NewCrashFS(), func(c *Config) { c.Shards = 7 }, base.ErrInvalid},
+		{"the id of a node that runs", testdisk.NewCrashFS(), func(c *Config) { c.NodeID = "first" }, base.ErrInvalid},
 		{"standalone node's data", alone, func(*Config) {}, base.ErrInvalid},
-		{"nobody there", testkit.NewCrashFS(), func(c *Config) { c.Cluster.Peers = []string{"nowhere:1"} }, base.ErrUnavailable},
+		{"nobody there", testdisk.NewCrashFS(), func(c *Config) { c.Cluster.Peers = []string{"nowhere:1"} }, base.ErrUnavailable},
 	} {
 		testkit.Part(t, c.name, func(t *testing.T) {
 			cfg := memberConfig(t, net, c.disk, fmt.Sprintf("m%d:1", i), "a:1")
@@ -193,9 +194,9 @@ func TestAllMoveElsewhere(t *testing.T) {
 	}
 	net, ctx := newNet(t), testkit.Context(t)
 	const nodes = 7
-	disks := make([]testkit.CrashFS, nodes)
+	disks := make([]testdisk.CrashFS, nodes)
 	for i := range disks {
-		disks[i] = testkit.NewCrashFS()
+		disks[i] = testdisk.NewCrashFS()
 	}
 	open := func(where string) []*Node {
 		var addrs []string

@@ -12,6 +12,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/node/internal/backupjobs"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/internal/test/testkit/faultnet"
 	"github.com/distributedcache/cache/storage"
@@ -29,7 +30,7 @@ func openKeyedCluster(t *testing.T, keys ...cryptfs.Provider) *keyedCluster {
 	c := &keyedCluster{t: t, network: newNet(t)}
 	addrs := []string{"a:1", "b:1", "c:1"}
 	for i, key := range keys {
-		cfg := memberConfig(t, c.network, testkit.NewCrashFS(), addrs[i], addrs[:i]...)
+		cfg := memberConfig(t, c.network, testdisk.NewCrashFS(), addrs[i], addrs[:i]...)
 		cfg.Storage.Keys = key
 		cfg.Cluster.DeadNodeGrace = time.Hour
 		c.configs = append(c.configs, cfg)
@@ -144,7 +145,7 @@ func (k interruptedKeys) Wrap(ctx context.Context, key []byte) ([]byte, error) {
 
 func TestAddingKeysDoesNotUndoARekey(t *testing.T) {
 	ctx, dir, old := t.Context(), filepath.Join(t.TempDir(), "backup"), testkit.Keys(1)
-	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 	cfg.Storage.Keys = old
 	if err := openTest(t, cfg).Backup(ctx, dir, false, nil); err != nil {
 		t.Fatal(err)

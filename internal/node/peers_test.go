@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication"
 	"github.com/distributedcache/cache/security"
@@ -29,7 +30,7 @@ func signed(t *testing.T, ca *security.DevCA, since time.Time, uris ...*url.URL)
 
 // guarded is a node on loopback with certificates.
 func guarded(id string, creds func() (*tls.Config, error), peers ...string) Config {
-	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 	cfg.NodeID, cfg.Shards = id, 1
 	cfg.Cluster = &ClusterConfig{
 		Addr: "127.0.0.1:0", Peers: peers, Name: "bank", Replication: 3, TLS: security.TLS{Provider: creds}, DeadNodeGrace: time.Hour,
@@ -103,7 +104,7 @@ func TestCertificatesNameNodes(t *testing.T) {
 	if err := refused(t, guarded("two", signed(t, ca, before, security.NodeURI("bank", "two")), addr)); !errors.Is(err, base.ErrUnavailable) {
 		t.Errorf("a node that was removed: %v", err)
 	}
-	testkit.Eventually(t, time.Minute, "the format of this version", func() bool { return first.member.cluster.Raise(ctx) == nil })
+	testkit.Eventually(t, time.Minute, "the format of this version", func() bool { return first.member.cluster.Raise(ctx, base.Format010) == nil })
 	openTest(t, guarded("two", signed(t, ca, time.Now(), security.NodeURI("bank", "two")), addr))
 	testkit.Eventually(t, time.Minute, "the new node among the members", func() bool { return slices.Contains(first.member.cluster.Members(), "two") })
 	if err := first.member.cluster.Expelled("two", before); !errors.Is(err, base.ErrRemoved) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -53,7 +54,7 @@ func TestKeyProviderThatDoesNotReturn(t *testing.T) {
 }
 
 func testAbortingKeys(t *testing.T, keys *abortingKeys, text string) {
-	cfg, ctx := testConfig(testkit.NewCrashFS(), storage.Synced), context.Background()
+	cfg, ctx := testConfig(testdisk.NewCrashFS(), storage.Synced), context.Background()
 	cfg.Storage.Keys = keys
 	failsOnce := func(name string, call func() error) {
 		keys.failing.Store(true)
@@ -79,7 +80,7 @@ func testAbortingKeys(t *testing.T, keys *abortingKeys, text string) {
 func TestCloseDuringAHangingRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		keys := &hangingKeys{Provider: testkit.Keys(1), answers: make(chan struct{})}
-		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 		cfg.Storage.Keys = keys
 		n := openTest(t, cfg)
 		mustWrite(t, n, put(base.K("k", ""), "v"))
@@ -108,7 +109,7 @@ func TestCloseDuringAHangingRotation(t *testing.T) {
 func TestAlertOfAHangingKeyProvider(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		keys := &hangingKeys{Provider: testkit.Keys(1), answers: make(chan struct{})}
-		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 		cfg.Storage.Keys = keys
 		n := openTest(t, cfg)
 		keys.hang.Store(true)

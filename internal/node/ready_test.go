@@ -9,6 +9,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/access"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -58,7 +59,7 @@ func (p *latePolicy) Policy() (*access.Policy, error) {
 }
 
 func TestReadyWaitsUntilSessionsAreServed(t *testing.T) {
-	n := openTest(t, testConfig(testkit.NewCrashFS(), storage.Synced))
+	n := openTest(t, testConfig(testdisk.NewCrashFS(), storage.Synced))
 	late := &latePolicy{policies: n.rules, unknown: 3}
 	n.rules = late
 	if err := n.Ready(t.Context()); err != nil {
@@ -75,8 +76,8 @@ func TestReadyEndsWithClose(t *testing.T) {
 		return
 	}
 	net := newNet(t)
-	cfg := memberConfig(t, net, testkit.NewCrashFS(), "a:1")
-	first, second := openTest(t, cfg), openTest(t, memberConfig(t, net, testkit.NewCrashFS(), "b:1", "a:1"))
+	cfg := memberConfig(t, net, testdisk.NewCrashFS(), "a:1")
+	first, second := openTest(t, cfg), openTest(t, memberConfig(t, net, testdisk.NewCrashFS(), "b:1", "a:1"))
 	time.Sleep(5 * time.Second) // both get a vote
 	if err := errors.Join(first.Close(), second.Close()); err != nil {
 		t.Fatal(err)

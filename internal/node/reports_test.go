@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -16,7 +17,7 @@ func TestReports(t *testing.T) {
 	}
 	net := newNet(t)
 	open := func(id string, peers ...string) *Node {
-		cfg := memberConfig(t, net, testkit.NewCrashFS(), id, peers...)
+		cfg := memberConfig(t, net, testdisk.NewCrashFS(), id, peers...)
 		cfg.NodeID, cfg.Shards, cfg.Cluster.DeadNodeGrace = id, 1, time.Hour
 		return openTest(t, cfg)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node/internal/journal"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -23,7 +24,7 @@ func TestEventRestoresDeletedRange(t *testing.T) {
 	if testkit.Simulate(t, TestEventRestoresDeletedRange) {
 		return
 	}
-	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 	cfg.Archive = directoryArchive(t)
 	n := openTest(t, cfg)
 	time.Sleep(5 * time.Second) // for the first base
@@ -37,10 +38,10 @@ func TestEventRestoresDeletedRangeDespiteClockSkew(t *testing.T) {
 		return
 	}
 	network, archive := newNet(t), directoryArchive(t)
-	cfg := memberConfig(t, network, testkit.NewCrashFS(), "a:1")
+	cfg := memberConfig(t, network, testdisk.NewCrashFS(), "a:1")
 	cfg.Archive = archive
 	deleter := openTest(t, cfg)
-	cfg = memberConfig(t, network, testkit.NewCrashFS(), "b:1", "a:1")
+	cfg = memberConfig(t, network, testdisk.NewCrashFS(), "b:1", "a:1")
 	cfg.Archive = archive
 	cfg.Clock = func() time.Time { return time.Now().Add(400 * time.Millisecond) }
 	ahead := openTest(t, cfg)

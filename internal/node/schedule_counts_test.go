@@ -13,6 +13,7 @@ import (
 	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node/internal/backupjobs"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -46,7 +47,7 @@ func TestWhichBackupPostponesTheSchedule(t *testing.T) {
 		}},
 	} {
 		t.Run(name, testkit.Bubble(func(t *testing.T) {
-			cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+			cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 			cfg.Backup = BackupConfig{Dir: t.TempDir(), Every: time.Hour, Keep: 2, Roles: true}
 			n, ctx, dir := openTest(t, cfg), t.Context(), filepath.Join(cfg.Backup.Dir, "by hand")
 			time.Sleep(time.Second)
@@ -71,7 +72,7 @@ func TestLostBackupCountsOnNoNode(t *testing.T) {
 		t.Run(name, testkit.Bubble(func(t *testing.T) {
 			network, root := newNet(t), t.TempDir()
 			open := func(addr string, peers ...string) *Node {
-				cfg := memberConfig(t, network, testkit.NewCrashFS(), addr, peers...)
+				cfg := memberConfig(t, network, testdisk.NewCrashFS(), addr, peers...)
 				if !c.shared {
 					root = t.TempDir()
 				}
@@ -103,7 +104,7 @@ func TestLostBackupCountsOnNoNode(t *testing.T) {
 // A name that only begins as those of the schedule is a person's.
 func TestScheduleKeepsBackupsOfPeople(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 		cfg.Backup = BackupConfig{Dir: t.TempDir(), Every: time.Minute, Keep: 1}
 		n := openTest(t, cfg)
 		names := []string{"auto-loans", backups.NameAt(time.Now()) + "-legal-hold"}
@@ -122,7 +123,7 @@ func TestScheduleKeepsBackupsOfPeople(t *testing.T) {
 // Backups that have never succeeded raise the alert long before one is overdue.
 func TestAlertIfNoBackupEverSucceeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 		cfg.Backup = BackupConfig{Dir: filepath.Join(t.TempDir(), "backups"), Every: 24 * time.Hour, Keep: 2}
 		n := openTest(t, cfg)
 		if err := errors.Join(os.RemoveAll(cfg.Backup.Dir), os.WriteFile(cfg.Backup.Dir, nil, 0o600)); err != nil {
@@ -139,9 +140,9 @@ func TestAlertIfNoBackupEverSucceeds(t *testing.T) {
 func TestBackupOfAMemberWithoutASchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := newNet(t)
-		cfg := memberConfig(t, network, testkit.NewCrashFS(), "a:1")
+		cfg := memberConfig(t, network, testdisk.NewCrashFS(), "a:1")
 		cfg.Backup = BackupConfig{Dir: t.TempDir(), Every: 10 * time.Minute, Keep: 2, Roles: true}
-		leader, other := openTest(t, cfg), openTest(t, memberConfig(t, network, testkit.NewCrashFS(), "b:1", "a:1"))
+		leader, other := openTest(t, cfg), openTest(t, memberConfig(t, network, testdisk.NewCrashFS(), "b:1", "a:1"))
 		if err := other.Backup(t.Context(), filepath.Join(t.TempDir(), "by hand"), false, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -155,11 +156,11 @@ func TestBackupOfAMemberWithoutASchedule(t *testing.T) {
 func TestDrillPostponesNoBackup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		schedule := BackupConfig{Dir: t.TempDir(), Every: time.Minute, Keep: 2}
-		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 		cfg.NodeID, cfg.Backup = "n1", schedule
 		openTest(t, cfg)
 		time.Sleep(22 * time.Second)
-		cfg = memberConfig(t, newNet(t), testkit.NewCrashFS(), "a:1")
+		cfg = memberConfig(t, newNet(t), testdisk.NewCrashFS(), "a:1")
 		cfg.NodeID, cfg.Backup = "n1", schedule
 		member := openTest(t, cfg)
 		time.Sleep(3 * time.Minute)
@@ -173,7 +174,7 @@ func TestDrillPostponesNoBackup(t *testing.T) {
 // A backup whose verification met an outage of the key service is verified later, and then takes the place of an older one.
 func TestBackupAfterAnOutageOfKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		keys, cfg := &unwrapping{Provider: testkit.Keys(1)}, testConfig(testkit.NewCrashFS(), storage.Synced)
+		keys, cfg := &unwrapping{Provider: testkit.Keys(1)}, testConfig(testdisk.NewCrashFS(), storage.Synced)
 		cfg.Storage.Keys, cfg.Backup = keys, BackupConfig{Dir: t.TempDir(), Keep: 1}
 		n := openTest(t, cfg)
 		if err := n.schedule.BackUpNow(t.Context(), time.Now()); err != nil {
@@ -197,7 +198,7 @@ func TestLackingKeysAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := newNet(t)
 		config := func(key uint32, addr string, peers ...string) Config {
-			cfg := memberConfig(t, network, testkit.NewCrashFS(), addr, peers...)
+			cfg := memberConfig(t, network, testdisk.NewCrashFS(), addr, peers...)
 			cfg.Storage.Keys = testkit.Keys(key)
 			return cfg
 		}

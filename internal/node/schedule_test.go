@@ -17,6 +17,7 @@ import (
 	"github.com/distributedcache/cache/internal/base/outside"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/node/internal/backupjobs"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -27,7 +28,7 @@ func TestScheduledBackups(t *testing.T) {
 		return
 	}
 	dir := filepath.Join(t.TempDir(), "backups")
-	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 	const every = 20 * time.Minute // each second of it is computed
 	cfg.Backup = BackupConfig{Dir: dir, Every: every, Keep: 2}
 	var looks atomic.Int64 // at the clock: each takes a moment, as nothing else does in simulated time
@@ -49,7 +50,7 @@ func TestOverdueBackup(t *testing.T) {
 	if testkit.Simulate(t, TestOverdueBackup) {
 		return
 	}
-	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 	cfg.Backup = BackupConfig{Dir: "/dev/null/backups", Every: time.Second, Keep: 2}
 	if _, err := Open(testkit.Context(t), cfg); !errors.Is(err, base.ErrInvalid) {
 		t.Fatalf("a place where no backup can ever be made: %v", err)
@@ -81,7 +82,7 @@ func TestHangingBackup(t *testing.T) {
 		return
 	}
 	keys := &hangingKeys{Provider: testkit.Keys(1), answers: make(chan struct{})}
-	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 	cfg.Storage.Keys, cfg.Backup = keys, BackupConfig{Dir: t.TempDir(), Every: time.Second, Keep: 2}
 	n := openTest(t, cfg)
 	alerts := func(want int) func() bool {
@@ -130,7 +131,7 @@ func (u *unwrapping) Unwrap(ctx context.Context, wrapped []byte) ([]byte, error)
 func TestUnsoundBackupDoesNotCount(t *testing.T) {
 	t.Parallel()
 	keys := &unwrapping{Provider: testkit.Keys(1)}
-	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 	cfg.Storage.Keys, cfg.Backup = keys, BackupConfig{Dir: t.TempDir(), Keep: 2}
 	n := openTest(t, cfg)
 	byHand := base.BackupStats{}
@@ -162,7 +163,7 @@ func TestUnsoundBackupsDoNotPileUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	keys := &unwrapping{Provider: testkit.Keys(1)}
-	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 	cfg.Storage.Keys, cfg.Backup = keys, BackupConfig{Dir: dir, Keep: 2}
 	n := openTest(t, cfg)
 	keys.tell = func() error { return base.ErrUnavailable }
@@ -177,7 +178,7 @@ func TestUnsoundBackupsDoNotPileUp(t *testing.T) {
 	if _, err := os.Stat(left); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("what a crash has left is still there: %v", err)
 	}
-	cfg = testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg = testConfig(testdisk.NewCrashFS(), storage.Synced)
 	cfg.Backup = BackupConfig{Dir: dir, Every: time.Second, Keep: 2}
 	n = openTest(t, cfg)
 	testkit.Eventually(t, time.Minute, "a sound backup", func() bool {
@@ -189,7 +190,7 @@ func TestUnsoundBackupsDoNotPileUp(t *testing.T) {
 // The node has stopped between a backup and its verification. The next one needs no more room than any other.
 func TestBackupThatWasNotVerifiedToTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 		cfg.Backup = BackupConfig{Dir: t.TempDir(), Keep: 1}
 		n := openTest(t, cfg)
 		if err := n.schedule.BackUpNow(t.Context(), time.Now()); err != nil {
@@ -214,7 +215,7 @@ func TestBackupOfTheFuture(t *testing.T) {
 		return
 	}
 	dir := t.TempDir()
-	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 	cfg.Backup, cfg.NodeID = BackupConfig{Dir: dir, Keep: 2}, "n1"
 	if err := openTest(t, cfg).schedule.BackUpNow(testkit.Context(t), time.Now()); err != nil {
 		t.Fatal(err)
@@ -236,7 +237,7 @@ func TestBackupOfTheFuture(t *testing.T) {
 	if list, err = backups.List(dir); err != nil || list[0].Verified == nil || time.Until(list[0].Created) < 24*time.Hour {
 		t.Fatalf("%+v, %v", list, err)
 	}
-	cfg = testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg = testConfig(testdisk.NewCrashFS(), storage.Synced)
 	cfg.Backup, cfg.NodeID = BackupConfig{Dir: dir, Every: 24 * time.Hour, Keep: 1}, "n1"
 	time.Sleep(time.Second) // for another name
 	n := openTest(t, cfg)
@@ -255,7 +256,7 @@ func TestBackupOfTheFuture(t *testing.T) {
 // Encrypted backups are known too: the oldest are removed, and the last counts after a restart.
 func TestEncryptedBackupsAreKept(t *testing.T) {
 	t.Parallel()
-	dir, disk := t.TempDir(), testkit.NewCrashFS()
+	dir, disk := t.TempDir(), testdisk.NewCrashFS()
 	cfg := testConfig(disk, storage.Synced)
 	cfg.Storage.Keys, cfg.Backup = testkit.Keys(1), BackupConfig{Dir: dir, Keep: 2}
 	n := openTest(t, cfg)
@@ -278,7 +279,7 @@ func TestBackupsOfOthers(t *testing.T) {
 	t.Parallel()
 	dir, ctx := t.TempDir(), testkit.Context(t)
 	made := func(node string, at time.Time) *Node {
-		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 		cfg.Backup, cfg.NodeID = BackupConfig{Dir: dir, Keep: 1}, node
 		n := openTest(t, cfg)
 		if err := n.schedule.BackUpNow(ctx, at); err != nil {
@@ -303,7 +304,7 @@ func TestOverdueBackupAfterARestart(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	keys := &unwrapping{Provider: testkit.Keys(1)}
-	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 	cfg.Storage.Keys, cfg.Backup = keys, BackupConfig{Dir: t.TempDir(), Every: 24 * time.Hour, Keep: 2}
 	n := openTest(t, cfg)
 	n.backups.Set("elsewhere", base.BackupStats{LastUnix: now.Add(-30 * 24 * time.Hour).Unix()})
@@ -320,7 +321,7 @@ func TestOverdueBackupAfterARestart(t *testing.T) {
 func TestCloseDuringAHangingBackup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		keys := &hangingKeys{Provider: testkit.Keys(1), answers: make(chan struct{})}
-		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 		cfg.Storage.Keys, cfg.Backup = keys, BackupConfig{Dir: t.TempDir(), Every: time.Minute, Keep: 2}
 		n, err := Open(t.Context(), cfg)
 		if err != nil {
@@ -342,7 +343,7 @@ func TestCloseDuringAHangingBackup(t *testing.T) {
 // A backup that another node could not open raises an alert with its name, until it has the key of that node too.
 func TestAlertOfBackupKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network, disk, ctx := newNet(t), testkit.NewCrashFS(), t.Context()
+		network, disk, ctx := newNet(t), testdisk.NewCrashFS(), t.Context()
 		open := func(disk storage.FS, keys cryptfs.Provider, addr string, peers ...string) *Node {
 			t.Helper()
 			cfg := memberConfig(t, network, disk, addr, peers...)
@@ -353,7 +354,7 @@ func TestAlertOfBackupKeys(t *testing.T) {
 			}
 			return n
 		}
-		first := open(testkit.NewCrashFS(), testkit.Keys(1), "a:1")
+		first := open(testdisk.NewCrashFS(), testkit.Keys(1), "a:1")
 		requireNothing(t, first)
 		second := open(disk, nil, "b:1", "a:1")
 		dir := filepath.Join(t.TempDir(), "backup")
@@ -408,10 +409,10 @@ func TestBackupsFollowARotation(t *testing.T) {
 		network, ctx := newNet(t), t.Context()
 		var service rotating
 		service.current.Store(2)
-		cfg := memberConfig(t, network, testkit.NewCrashFS(), "a:1")
+		cfg := memberConfig(t, network, testdisk.NewCrashFS(), "a:1")
 		cfg.Storage.Keys = testkit.Keys(1)
 		first := openTest(t, cfg)
-		cfg = memberConfig(t, network, testkit.NewCrashFS(), "b:1", "a:1")
+		cfg = memberConfig(t, network, testdisk.NewCrashFS(), "b:1", "a:1")
 		cfg.Storage.Keys = &service
 		second := openTest(t, cfg)
 		synctest.Wait() // it has a key pair
@@ -432,7 +433,7 @@ func TestBackupsFollowARotation(t *testing.T) {
 // A backup by hand stands in for a scheduled one only once it is verified.
 func TestUnverifiedBackupDoesNotCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+		cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 		cfg.Backup = BackupConfig{Dir: t.TempDir(), Every: time.Hour, Keep: 2}
 		n, ctx, dir := openTest(t, cfg), t.Context(), filepath.Join(t.TempDir(), "by hand")
 		if err := n.Backup(ctx, dir, false, nil); err != nil {
@@ -461,7 +462,7 @@ func TestScheduleOfAnotherNode(t *testing.T) {
 			return n
 		}
 		config := func(addr string, peers ...string) Config {
-			return memberConfig(t, network, testkit.NewCrashFS(), addr, peers...)
+			return memberConfig(t, network, testdisk.NewCrashFS(), addr, peers...)
 		}
 		first, cfg := open(config("a:1")), config("b:1", "a:1")
 		cfg.Backup = BackupConfig{Dir: t.TempDir(), Every: time.Minute, Keep: 2}
@@ -492,7 +493,7 @@ func TestDateOfAMisdatedBackupComes(t *testing.T) {
 	if testkit.Simulate(t, TestDateOfAMisdatedBackupComes) {
 		return
 	}
-	clock, cfg := testkit.NewClock(time.Now()), testConfig(testkit.NewCrashFS(), storage.Synced)
+	clock, cfg := testkit.NewClock(time.Now()), testConfig(testdisk.NewCrashFS(), storage.Synced)
 	cfg.Backup, cfg.NodeID, cfg.Clock = BackupConfig{Dir: t.TempDir(), Keep: 2}, "n1", clock.Now
 	n, ctx := openTest(t, cfg), testkit.Context(t)
 	if err := n.schedule.BackUpNow(ctx, clock.Now()); err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/access"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -64,7 +65,7 @@ func TestClockThatIsAheadRemovesNoToken(t *testing.T) {
 // openAhead opens a node whose clock is ahead by a duration that the test sets.
 func openAhead(t *testing.T) (n *Node, ahead *atomic.Int64) {
 	ahead = new(atomic.Int64)
-	cfg := testConfig(testkit.NewCrashFS(), storage.Synced)
+	cfg := testConfig(testdisk.NewCrashFS(), storage.Synced)
 	cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 	return openTest(t, cfg), ahead
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -32,7 +33,7 @@ func TestDiagnosisOfSlowSyncs(t *testing.T) {
 	} {
 		testkit.Part(t, tc.name, func(t *testing.T) {
 			disk := &slowDisk{ext: ".log", kinds: []errorfs.OpKind{errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpFileSyncTo}}
-			cfg := testConfig(testkit.Faulty(vfs.NewMem(), disk), storage.Synced)
+			cfg := testConfig(testdisk.Faulty(vfs.NewMem(), disk), storage.Synced)
 			cfg.Alerts.SlowSyncs = tc.limit
 			n, ctx := openTest(t, cfg), testkit.Context(t)
 			time.Sleep(3 * time.Minute) // the syncs of the start leave the window

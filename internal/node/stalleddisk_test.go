@@ -14,6 +14,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node/internal/journal"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -25,7 +26,7 @@ func TestLoneWriterKeepsItsDeadline(t *testing.T) {
 	for _, durability := range []storage.Durability{storage.Synced, storage.Relaxed} {
 		var stalled atomic.Bool
 		resume := make(chan struct{})
-		n := openTest(t, testConfig(testkit.Faulty(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		n := openTest(t, testConfig(testdisk.Faulty(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if stalled.Load() && op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
 				<-resume
 			}
@@ -65,7 +66,7 @@ func TestWatcherOutlivesItsDisk(t *testing.T) {
 	var told atomic.Bool
 	var stalled atomic.Int32
 	resume := make(chan struct{})
-	cfg := testConfig(testkit.Faulty(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+	cfg := testConfig(testdisk.Faulty(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if (stalled.Load() > 0 || strings.Contains(op.Path, journal.FileName)) && op.Kind == errorfs.OpFileWrite {
 			stalled.Add(1)
 			<-resume
@@ -93,7 +94,7 @@ func TestCursorIsDurable(t *testing.T) {
 	var stalled atomic.Bool
 	resume, waits := make(chan struct{}), make(chan struct{})
 	meet := sync.OnceFunc(func() { close(waits) })
-	n := openTest(t, testConfig(testkit.Faulty(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+	n := openTest(t, testConfig(testdisk.Faulty(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if stalled.Load() && strings.HasSuffix(op.Path, ".log") && op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
 			meet()
 			<-resume

@@ -13,6 +13,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node/internal/journal"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -23,8 +24,8 @@ func TestAlertOfABadSector(t *testing.T) {
 	if testkit.Simulate(t, TestAlertOfABadSector) {
 		return
 	}
-	var sectors testkit.BadSectors
-	cfg, rnd := testConfig(testkit.Faulty(vfs.NewMem(), &sectors), storage.Synced), testkit.Rand(t)
+	var sectors testdisk.BadSectors
+	cfg, rnd := testConfig(testdisk.Faulty(vfs.NewMem(), &sectors), storage.Synced), testkit.Rand(t)
 	n := openTest(t, cfg)
 	for i := range 30 {
 		mustWrite(t, n, put(base.K("k", strconv.Itoa(i)), string(testkit.Bytes(rnd, 4<<10))))
@@ -61,7 +62,7 @@ func TestEventsOutlastALackOfDescriptors(t *testing.T) {
 		}
 		return nil
 	})
-	n, err := Open(t.Context(), testConfig(testkit.Faulty(vfs.NewMem(), lack), storage.Synced))
+	n, err := Open(t.Context(), testConfig(testdisk.Faulty(vfs.NewMem(), lack), storage.Synced))
 	if err == nil {
 		err = n.Close()
 	}

@@ -78,7 +78,7 @@ func (s *State) Join(j Joining, now time.Time) ([]base.Write, error) {
 		past := append(slices.Clone(have.Past), have.Directory)
 		next.Past = past[max(0, len(past)-MaxPast):]
 	}
-	if s.settings.Format >= SettlingFormat { // else some members could not read it
+	if s.settings.Format >= base.Format010 { // else some members could not read it
 		next.WasRemoved = have.LastRemoval()
 	}
 	if replicaless {

@@ -123,13 +123,6 @@ const (
 // Format is Settings.Format of a cluster that has, or had, groups of several shards; 1 is that of all others.
 const Format = 2
 
-// SettlingFormat is Settings.Format of a cluster whose nodes all know commands of version 2: adds, touches, and times at
-// which values expire.
-const SettlingFormat = 3
-
-// HotFormat is Settings.Format of a cluster whose nodes all know commands of version 4, which transactions with hot keys use.
-const HotFormat = 4
-
 // GroupRecord says which shards and which replicas a raft group has. Its slices must not be changed.
 type GroupRecord struct {
 	Group    base.GroupID

@@ -54,7 +54,7 @@ type balance struct {
 }
 
 func (s *servers) client() *client.Client {
-	c, err := client.Open(s.address, client.Options{Timeout: testTimeout})
+	c, err := client.Open(s.Addrs, client.Options{Timeout: testTimeout})
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -140,8 +140,8 @@ func (s *servers) balances() (state map[cache.Key]balance, total int64) {
 
 // launch starts server i with these flags, besides those that place it.
 func (s *servers) launch(i int, flags ...string) {
-	_, port, _ := strings.Cut(s.address[i], ":")
-	s.running[i] = servertest.Start(s.t, s.binary, s.dir, append([]string{"--port", port, "--metrics-port=0", "--log-dir=", "--request-timeout=1m",
+	_, port, _ := strings.Cut(s.Addrs[i], ":")
+	s.Running[i] = servertest.Start(s.t, s.Binary, s.Dir, append([]string{"--port", port, "--metrics-port=0", "--log-dir=", "--request-timeout=1m",
 		"--node-id", fmt.Sprint("node", i+1), "--data-dir", fmt.Sprint("data", i+1)}, flags...)...)
 }
 
@@ -156,7 +156,7 @@ func (s *servers) awaitArchive(what string, ok func(cache.ArchiveStatus, []cache
 	}()
 	testkit.Eventually(s.t, testTimeout, what, func() bool {
 		time.Sleep(100 * time.Millisecond) // each attempt lists the bucket
-		got = cachectl(s.t, "--server", s.all(), "archive", "status", "--json")
+		got = cachectl(s.t, "--server", s.Seeds(), "archive", "status", "--json")
 		var report struct {
 			cache.ArchiveStatus
 			Lineages []cache.ArchiveLineage
@@ -183,13 +183,13 @@ func (s *servers) awaitRestorable(point time.Time) cache.ArchiveStatus {
 
 // loseSite kills all servers and deletes their disks.
 func (s *servers) loseSite() {
-	for i := range s.running {
+	for i := range s.Running {
 		s.end(i, os.Kill)
-		if log := s.running[i].Log(); strings.Contains(log, s3test.AccessKeyID) || strings.Contains(log, s3test.SecretAccessKey) {
+		if log := s.Running[i].Log(); strings.Contains(log, s3test.AccessKeyID) || strings.Contains(log, s3test.SecretAccessKey) {
 			s.t.Errorf("the log has credentials:\n%s", log)
 		}
 	}
-	if err := os.RemoveAll(s.dir); err != nil {
+	if err := os.RemoveAll(s.Dir); err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -225,8 +225,8 @@ func TestSiteLossAfterAMistake(t *testing.T) {
 	key, endpoint := masterKey(t), "--s3-endpoint="+unreliable(t, s3test.Start(t)).Endpoint
 
 	old := startServers(t, 3)
-	for i := range old.running {
-		old.launch(i, "--key-file", key, "--archive", url, endpoint, "--shards=6", "--seeds", old.all(), "--expect=3")
+	for i := range old.Running {
+		old.launch(i, "--key-file", key, "--archive", url, endpoint, "--shards=6", "--seeds", old.Seeds(), "--expect=3")
 	}
 	old.eventually(exitOK, "", "status")
 	bank := old.openBank()
@@ -234,7 +234,7 @@ func TestSiteLossAfterAMistake(t *testing.T) {
 	lineage := old.awaitRestorable(time.Now()).Lineage
 	time.Sleep(2 * time.Second) // the target then lies in the log, after the base
 	target := time.Now().Add(-time.Second)
-	cachectl(t, "--server", old.all(), "del", "branch-2", "--range").want(t, exitOK, "")
+	cachectl(t, "--server", old.Seeds(), "del", "branch-2", "--range").want(t, exitOK, "")
 	old.awaitRestorable(time.Now())
 	stop()
 	if _, total := old.balances(); total == testAccounts*openingBalance {
@@ -247,11 +247,11 @@ func TestSiteLossAfterAMistake(t *testing.T) {
 	restored := startServers(t, 3)
 	restored.launch(0, "--key-file", key, "--archive", url, endpoint,
 		"--cluster-port=0", "--restore", url, "--restore-to", target.Format(time.RFC3339Nano), "--restore-roles")
-	restored.running[0].API()
+	restored.Running[0].API()
 	for i := 1; i < 3; i++ {
-		restored.launch(i, "--key-file", key, "--archive", url, endpoint, "--seeds", restored.address[0])
+		restored.launch(i, "--key-file", key, "--archive", url, endpoint, "--seeds", restored.Addrs[0])
 	}
-	for _, server := range restored.running {
+	for _, server := range restored.Running {
 		server.API()
 	}
 	restored.eventually(exitOK, "", "status")
@@ -298,10 +298,10 @@ func TestArchiveOnS3(t *testing.T) {
 func testRoundTrip(t *testing.T, service s3test.Server, url string, nodes int, keyFlags ...string) {
 	flags := append(keyFlags, "--s3-endpoint", unreliable(t, service).Endpoint)
 	old := startServers(t, nodes)
-	for i := range old.running {
+	for i := range old.Running {
 		own := []string{"--archive", url, "--archive-interval=200ms", "--shards=3"}
 		if nodes > 1 {
-			own = append(own, "--seeds", old.all(), fmt.Sprint("--expect=", nodes))
+			own = append(own, "--seeds", old.Seeds(), fmt.Sprint("--expect=", nodes))
 		}
 		old.launch(i, append(own, flags...)...)
 	}
@@ -316,10 +316,10 @@ func testRoundTrip(t *testing.T, service s3test.Server, url string, nodes int, k
 
 	restored := startServers(t, 1)
 	version := fmt.Sprint(target.UnixMicro())
-	cachectl(t, append([]string{"restore", url, "--restore-to", version, "--into", filepath.Join(restored.dir, "data1")}, flags...)...).want(t, exitOK, version)
-	restored.running[0] = servertest.Start(t, restored.binary, restored.dir,
-		append([]string{"--port", strings.TrimPrefix(restored.address[0], "127.0.0.1:"), "--metrics-port=0", "--data-dir=data1"}, flags...)...)
-	restored.running[0].API()
+	cachectl(t, append([]string{"restore", url, "--restore-to", version, "--into", filepath.Join(restored.Dir, "data1")}, flags...)...).want(t, exitOK, version)
+	restored.Running[0] = servertest.Start(t, restored.Binary, restored.Dir,
+		append([]string{"--port", strings.TrimPrefix(restored.Addrs[0], "127.0.0.1:"), "--metrics-port=0", "--data-dir=data1"}, flags...)...)
+	restored.Running[0].API()
 	if got, total := restored.balances(); !maps.Equal(got, bank.at(target)) || total != testAccounts*openingBalance {
 		t.Errorf("the total is %d; the restored balances are\n%v\nwant\n%v", total, got, bank.at(target))
 	}
@@ -328,7 +328,7 @@ func testRoundTrip(t *testing.T, service s3test.Server, url string, nodes int, k
 func testMistypedBucket(t *testing.T, service s3test.Server) {
 	s := startServers(t, 1)
 	s.launch(0, "--archive", "s3://bnak/prod", "--s3-endpoint", service.Endpoint, "--shards=1")
-	if code, log := s.running[0].Wait(), s.running[0].Log(); code != 1 || !strings.Contains(log, "check the name of the bucket") {
+	if code, log := s.Running[0].Wait(), s.Running[0].Log(); code != 1 || !strings.Contains(log, "check the name of the bucket") {
 		t.Errorf("a first start exited with %d:\n%s", code, log)
 	}
 }
@@ -339,7 +339,7 @@ func testWrongCredentials(t *testing.T, service s3test.Server) {
 	flags := []string{"--archive", "s3://bank/denied", "--s3-endpoint", service.Endpoint, "--shards=1"}
 	s := startServers(t, 1)
 	s.launch(0, flags...)
-	if code, log := s.running[0].Wait(), s.running[0].Log(); code != 1 || !strings.Contains(log, "SignatureDoesNotMatch") || strings.Contains(log, wrong) {
+	if code, log := s.Running[0].Wait(), s.Running[0].Log(); code != 1 || !strings.Contains(log, "SignatureDoesNotMatch") || strings.Contains(log, wrong) {
 		t.Errorf("a first start exited with %d:\n%s", code, log)
 	}
 	cachectl(t, "archive", "status", "s3://bank/denied", "--s3-endpoint", service.Endpoint).want(t, exitFailed, "SignatureDoesNotMatch")
@@ -360,7 +360,7 @@ func testWrongCredentials(t *testing.T, service s3test.Server) {
 
 // bundle returns the files of a support bundle.
 func (s *servers) bundle() map[string]string {
-	data := cachectl(s.t, "--server", s.all(), "bundle", "--output", "-").want(s.t, exitOK, "").out
+	data := cachectl(s.t, "--server", s.Seeds(), "bundle", "--output", "-").want(s.t, exitOK, "").out
 	archive, err := zip.NewReader(strings.NewReader(data), int64(len(data)))
 	if err != nil || len(archive.File) == 0 {
 		s.t.Fatalf("the bundle is empty: %v", err)
@@ -379,7 +379,7 @@ func (s *servers) bundle() map[string]string {
 // testPruning starts a server whose archive has four expired bases. The newest of them is still needed.
 func testPruning(t *testing.T, service s3test.Server, prefix string, onDelete s3test.Fault) {
 	url, s := "s3://bank/"+prefix, startServers(t, 1)
-	writeOldArchive(t, filepath.Join(s.dir, "data1"), s3test.Open(t, service.Config(prefix)))
+	writeOldArchive(t, filepath.Join(s.Dir, "data1"), s3test.Open(t, service.Config(prefix)))
 	var deletes atomic.Int64
 	proxy := service.Proxy(t, func(r *http.Request) s3test.Fault {
 		if r.Method != http.MethodDelete {
@@ -399,7 +399,7 @@ func testPruning(t *testing.T, service s3test.Server, prefix string, onDelete s3
 	s.eventually(exitOK, "", "put", "k", "", "new")
 	s.awaitRestorable(beforePut)
 	cachectl(t, "archive", "verify", url, "--s3-endpoint", service.Endpoint).want(t, exitOK, "intact")
-	status := cachectl(t, "--server", s.all(), "archive", "status").want(t, exitOK, "restorable")
+	status := cachectl(t, "--server", s.Seeds(), "archive", "status").want(t, exitOK, "restorable")
 	if denied := onDelete == s3test.Deny; strings.Contains(status.out, "Pruning error:") != denied || denied && deletes.Load() > 10 {
 		t.Errorf("after %d deletes:\n%s", deletes.Load(), status.out)
 	}

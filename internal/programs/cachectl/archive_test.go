@@ -61,7 +61,7 @@ func TestArchiveCommands(t *testing.T) {
 	}
 	into := filepath.Join(t.TempDir(), "data")
 	cachectl(t, "restore", url, "--into", into).want(t, exitFailed, "--key-file")
-	cachectl(t, "restore", url, "--into", into, "--key-file", key, "--to", "2001-01-01T00:00:00Z").want(t, exitFailed, "2001-01-01")
+	cachectl(t, "restore", url, "--into", into, "--key-file", key, "--restore-to", "2001-01-01T00:00:00Z").want(t, exitFailed, "2001-01-01")
 	cachectl(t, "archive", "verify", url, "--key-file", key).want(t, exitOK, "intact")
 
 	parts, err := filepath.Glob(filepath.Join(dir, "*", "parts", "*", "*"))

@@ -26,8 +26,8 @@ func testEmptiedBucket(t *testing.T, service s3test.Server) {
 	s.eventually(exitOK, "Lost objects:", "archive", "status")
 	s.eventually(exitNo, "the archive has lost objects", "doctor")
 	cachectl(t, "restore", url, endpoint, "--into", filepath.Join(t.TempDir(), "data")).want(t, exitOK, "Restored")
-	cachectl(t, "--server", s.all(), "archive", "base").want(t, exitOK, "new base backup")
-	cachectl(t, "--server", s.all(), "archive", "status", "--full").want(t, exitOK, "bases: 2")
+	cachectl(t, "--server", s.Seeds(), "archive", "base").want(t, exitOK, "new base backup")
+	cachectl(t, "--server", s.Seeds(), "archive", "status", "--full").want(t, exitOK, "bases: 2")
 }
 
 func testClone(t *testing.T, service s3test.Server) {
@@ -36,7 +36,7 @@ func testClone(t *testing.T, service s3test.Server) {
 	original.launch(0, "--archive", url, endpoint, "--shards=1")
 	original.eventually(exitOK, "restorable", "archive", "status")
 	original.end(0, os.Kill)
-	if err := os.CopyFS(filepath.Join(clone.dir, "data1"), os.DirFS(filepath.Join(original.dir, "data1"))); err != nil {
+	if err := os.CopyFS(filepath.Join(clone.Dir, "data1"), os.DirFS(filepath.Join(original.Dir, "data1"))); err != nil {
 		t.Fatal(err)
 	}
 	for _, s := range []*servers{original, clone} {
@@ -45,7 +45,7 @@ func testClone(t *testing.T, service s3test.Server) {
 	}
 	for _, s := range []*servers{clone, original} {
 		before := time.Now()
-		s.eventually(exitOK, "", "put", "k", "", s.dir)
+		s.eventually(exitOK, "", "put", "k", "", s.Dir)
 		s.awaitRestorable(before)
 	}
 	original.eventually(exitNo, "Conflict:", "archive", "status")

@@ -163,9 +163,6 @@ func (o *restoreFlags) define(fs *pflag.FlagSet) {
 	nonEmptyFlag(fs, &o.otherArchive, "standby-source", "`URL` of the other site's archive, for the lineages before or after a switchover")
 	fs.BoolVar(&o.unencrypted, "restore-unencrypted", false, "with --key-file, also accept an unencrypted backup or archive")
 	fs.BoolVar(&o.dropRequests, "restore-drop-request-ids", false, "with --shards, drop request IDs from before 0.7.0 that are too many to copy")
-	for _, alias := range []string{"to", "lineage"} {
-		fs.VarPF(fs.Lookup("restore-"+alias).Value, alias, "", "").Hidden = true
-	}
 }
 
 // run works on this machine, without a server.

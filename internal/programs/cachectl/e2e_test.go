@@ -4,7 +4,6 @@ import (
 	"archive/zip"
 	"encoding/json"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -23,50 +22,41 @@ const testTimeout = 2 * time.Minute
 
 // servers are processes of the reference server that make one cluster.
 type servers struct {
-	t       *testing.T
-	binary  string
-	dir     string
-	address []string
-	running []*servertest.Process
+	*servertest.Cluster
+	t *testing.T
 }
 
 func startServers(t *testing.T, n int) *servers {
 	t.Helper()
-	s := &servers{t: t, binary: servertest.Binary(t, "server"), dir: t.TempDir()}
-	for _, port := range testkit.Ports(t, n) {
-		s.address = append(s.address, fmt.Sprint("127.0.0.1:", port))
+	s := &servers{Cluster: servertest.NewCluster(t, n), t: t}
+	s.Binary = servertest.Binary(t, "server")
+	s.Flags = []string{"--metrics-port=0", "--shards=3", "--log-dir=", "--request-timeout=20s", "--backup-root", filepath.Join(s.Dir, "backups")}
+	if n > 1 {
+		s.Flags = append(s.Flags, "--expect", fmt.Sprint(n), "--seeds", s.Seeds())
 	}
-	s.running = make([]*servertest.Process, n)
 	return s
 }
 
 func (s *servers) start(i int) {
 	s.t.Helper()
-	_, port, _ := net.SplitHostPort(s.address[i])
-	args := []string{"--port", port, "--metrics-port=0", "--shards=3", "--node-id", fmt.Sprintf("node%d", i+1), "--log-dir=", "--request-timeout=20s",
-		"--data-dir", filepath.Join(s.dir, fmt.Sprint(i), "data"), "--backup-root", filepath.Join(s.dir, "backups")}
-	if len(s.address) > 1 {
-		args = append(args, "--expect", fmt.Sprint(len(s.address)), "--seeds", strings.Join(s.address, ","))
+	if s.Running[i] == nil {
+		s.Start(i)
+	} else {
+		s.Start(i, "--cluster-port=0") // it comes back at another address
 	}
-	if s.running[i] != nil {
-		args = append(args, "--cluster-port=0") // it comes back at another address
-	}
-	s.running[i] = servertest.Start(s.t, s.binary, s.dir, args...)
 }
 
 func (s *servers) end(i int, signal os.Signal) {
 	s.t.Helper()
-	s.running[i].Stop(signal)
+	s.Running[i].Stop(signal)
 }
-
-func (s *servers) all() string { return strings.Join(s.address, ",") }
 
 // eventually runs a command until it ends with a code and prints a text.
 func (s *servers) eventually(code int, text string, args ...string) result {
 	s.t.Helper()
 	var got result
 	testkit.Eventually(s.t, testTimeout, strings.Join(args, " ")+" to print "+text, func() bool {
-		got = cachectl(s.t, append([]string{"--server", s.all()}, args...)...)
+		got = cachectl(s.t, append([]string{"--server", s.Seeds()}, args...)...)
 		return got.code == code && strings.Contains(got.out+got.errors, text)
 	})
 	return got
@@ -83,7 +73,7 @@ func (s *servers) well() {
 		}
 	}()
 	testkit.Eventually(s.t, testTimeout, "doctor to find nothing", func() bool {
-		got = cachectl(s.t, "--server", s.all(), "doctor", "--json")
+		got = cachectl(s.t, "--server", s.Seeds(), "doctor", "--json")
 		var d cache.Diagnosis
 		if json.Unmarshal([]byte(got.out), &d) != nil {
 			return false
@@ -99,7 +89,7 @@ func TestCluster(t *testing.T) {
 	testkit.CITier(t)
 	t.Parallel()
 	s := startServers(t, 3)
-	for i := range s.running {
+	for i := range s.Running {
 		s.start(i)
 	}
 	s.well()
@@ -107,12 +97,12 @@ func TestCluster(t *testing.T) {
 	s.eventually(exitOK, "all replicas match", "compare")
 	ctl := func(args ...string) result {
 		t.Helper()
-		return cachectl(t, append([]string{"--server", s.all()}, args...)...)
+		return cachectl(t, append([]string{"--server", s.Seeds()}, args...)...)
 	}
 
 	version := strings.TrimSpace(ctl("put", "user:1001", "profile", "ann").want(t, exitOK, "").out)
 	ctl("get", "user:1001", "profile").want(t, exitOK, "ann")
-	with(t, "from a pipe", "--server", s.all(), "put", "user:1002", "profile").want(t, exitOK, "")
+	with(t, "from a pipe", "--server", s.Seeds(), "put", "user:1002", "profile").want(t, exitOK, "")
 	ctl("put", "user:1001", "profile", "eve", "--if-version", "7").want(t, exitFailed, "version")
 	ctl("put", "user:1001", "profile", "bob", "--if-version", version).want(t, exitOK, "")
 	ctl("get", "nobody", "x").want(t, exitNo, "not found")
@@ -159,8 +149,8 @@ func (s *servers) backups(ctl func(...string) result) {
 	ctl("backup", "nightly/one", "--verify").want(s.t, exitOK, ", verified")
 	ctl("backups").want(s.t, exitOK, "nightly/one")
 	ctl("verify", "nightly/two").want(s.t, exitNo, "no backup")
-	into := filepath.Join(s.dir, "restored")
-	ctl("restore", filepath.Join(s.dir, "backups", "nightly", "one"), "--into", into).want(s.t, exitOK, "is ready")
+	into := filepath.Join(s.Dir, "restored")
+	ctl("restore", filepath.Join(s.Dir, "backups", "nightly", "one"), "--into", into).want(s.t, exitOK, "is ready")
 	store, err := cache.Open(cache.Options{Dir: into})
 	if err != nil {
 		s.t.Fatal(err)
@@ -173,7 +163,7 @@ func (s *servers) backups(ctl func(...string) result) {
 		s.t.Error(err)
 	}
 
-	parts, err := filepath.Glob(filepath.Join(s.dir, "backups", "nightly", "one", "*shard*"))
+	parts, err := filepath.Glob(filepath.Join(s.Dir, "backups", "nightly", "one", "*shard*"))
 	if err != nil || len(parts) == 0 {
 		s.t.Fatal(parts, err)
 	}
@@ -196,7 +186,7 @@ func (s *servers) failures(ctl func(...string) result) {
 	s.eventually(exitOK, "yes", "can-stop", "node3")
 	ctl("status").want(s.t, exitNo, "2 of 3 nodes")
 
-	file := filepath.Join(s.dir, "bundle.zip")
+	file := filepath.Join(s.Dir, "bundle.zip")
 	ctl("bundle", "-o", file, "--since", "1h").want(s.t, exitOK, "2 servers; missing")
 	z, err := zip.OpenReader(file)
 	if err != nil {
@@ -222,7 +212,7 @@ func (s *servers) failures(ctl func(...string) result) {
 	s.start(1)
 	s.start(2)
 	s.well()
-	for i := range s.running {
+	for i := range s.Running {
 		s.end(i, syscall.SIGTERM)
 	}
 }

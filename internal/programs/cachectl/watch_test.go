@@ -65,7 +65,7 @@ func TestKeysOfOneServer(t *testing.T) {
 	s.eventually(exitOK, "", "scan")
 	ctl := func(args ...string) result {
 		t.Helper()
-		return cachectl(t, append([]string{"--server", s.all()}, args...)...)
+		return cachectl(t, append([]string{"--server", s.Seeds()}, args...)...)
 	}
 	ctl("add", "stock", "4711").want(t, exitOK, "1\n")
 	ctl("add", "stock", "4711", "-5", "--min", "-10").want(t, exitOK, "-4\n")
@@ -99,11 +99,11 @@ func TestKeysOfOneServer(t *testing.T) {
 	}
 
 	text := interrupted(t, "put session 42 ann", func() { ctl("del", "session", "42"); ctl("put", "other", "x", "y"); ctl("put", "session", "43", "bob") },
-		"put session 43 bob\n", "watch", "session", "--snapshot", "--server", s.all())
+		"put session 43 bob\n", "watch", "session", "--snapshot", "--server", s.Seeds())
 	if !strings.Contains(text, "delete session 42\n") || strings.Contains(text, "other") {
 		t.Errorf("it printed %s", text)
 	}
-	lines := interrupted(t, `"current"`, func() { ctl("mput", "session", "1", "x", "session", "2", "y") }, `"secondary":"2"`, "watch", "session", "--json", "--server", s.all())
+	lines := interrupted(t, `"current"`, func() { ctl("mput", "session", "1", "x", "session", "2", "y") }, `"secondary":"2"`, "watch", "session", "--json", "--server", s.Seeds())
 	var events []eventJSON
 	for line := range strings.Lines(lines) {
 		var e eventJSON
@@ -115,11 +115,11 @@ func TestKeysOfOneServer(t *testing.T) {
 	if len(events) < 3 || !events[1].More || events[1].Value != "x" {
 		t.Fatalf("it printed %s", lines)
 	}
-	rest := interrupted(t, "put session 2 y\n", func() {}, "", "watch", "session", "--cursor", events[1].Cursor, "--server", s.all())
+	rest := interrupted(t, "put session 2 y\n", func() {}, "", "watch", "session", "--cursor", events[1].Cursor, "--server", s.Seeds())
 	if strings.Contains(rest, "session 1") {
 		t.Errorf("behind the cursor of the first: %s", rest)
 	}
 	ctl("watch", "--cursor", "nonsense").want(t, exitFailed, "cursor")
 	s.end(0, syscall.SIGTERM)
-	cachectl(t, "watch", "--server", s.all()).want(t, exitFailed, "is the server running?")
+	cachectl(t, "watch", "--server", s.Seeds()).want(t, exitFailed, "is the server running?")
 }

@@ -38,7 +38,7 @@ func startRedis(t *testing.T) *client {
 	if err != nil && os.Getenv("CI") == "true" {
 		t.Fatalf("%v; run .ci/redis-tools", err)
 	} else if err != nil {
-		t.Skipf("%v; run .ci/redis-tools", err)
+		testkit.Missing(t, "%v; run .ci/redis-tools", err)
 	}
 	port := strconv.Itoa(testkit.Ports(t, 1)[0])
 	server := exec.Command(path, "--bind", "127.0.0.1", "--port", port, "--save", "", "--dir", t.TempDir())

@@ -211,11 +211,11 @@ func TestChartWithTwoSites(t *testing.T) {
 
 	follow := "--set=standby.reads=true,standby.source=" + primary.archive()
 	standby := newKubelet(t, renderChart(t, follow))
-	key, err := os.ReadFile(filepath.Join(primary.dir, "cache-key", "master.key"))
+	key, err := os.ReadFile(filepath.Join(primary.Dir, "cache-key", "master.key"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(standby.dir, "cache-key", "master.key"), key, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(standby.Dir, "cache-key", "master.key"), key, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	standby.bootstrap(bootstrapPod(follow, "--set=bootstrap.standby=true"))

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/distributedcache/cache/internal/base/outside"
-	"github.com/distributedcache/cache/internal/programs/server/limit"
 )
 
 // fill admits connections until one is refused, and returns the others. They have no sockets, so any limit can be tried.
@@ -121,7 +120,7 @@ func TestShedConnectionsAreClosed(t *testing.T) {
 
 // The server finds new data files by itself, and says that it has closed connections for them.
 func TestServerRecountsItsDataFiles(t *testing.T) {
-	descriptors := limit.Descriptors()
+	descriptors := descriptorLimit()
 	if descriptors < 4096 || descriptors > 1<<20 {
 		t.Skipf("a limit of %d descriptors has no room for a margin, or takes long to fill", descriptors)
 	}

@@ -214,7 +214,7 @@ func TestClientWatchesACluster(t *testing.T) {
 	servers := newServers(t, 3)
 	running, urls := make([]*servertest.Process, 3), make([]string, 3)
 	for i := range running {
-		running[i], urls[i] = servers.launch(i, "--expect=3"), servers.url(i)
+		running[i], urls[i] = servers.Start(i, "--expect=3"), servers.URL(i)
 	}
 	for i := range running {
 		servers.await(i, "/readyz", "a server to be ready", always)
@@ -232,7 +232,7 @@ func TestClientWatchesACluster(t *testing.T) {
 		s.write(ctx, writer, each)
 		running[i].Stop(syscall.SIGKILL)
 		s.write(ctx, writer, each)
-		running[i] = servers.launch(i, "--expect=3")
+		running[i] = servers.Start(i, "--expect=3")
 		servers.await(i, "/readyz", "the killed server to be ready again", always)
 	}
 	<-ended

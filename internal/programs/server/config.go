@@ -18,7 +18,6 @@ import (
 	"github.com/distributedcache/cache/internal/programs/common/flagvalue"
 	"github.com/distributedcache/cache/internal/programs/common/history"
 	"github.com/distributedcache/cache/internal/programs/common/keycommand"
-	"github.com/distributedcache/cache/internal/programs/server/auditflags"
 	"github.com/distributedcache/cache/internal/programs/server/webhook"
 )
 
@@ -51,7 +50,7 @@ type config struct {
 	apiCert         string
 	apiKey          string
 	tlsPolicy       tlsPolicy
-	audit           auditflags.Config
+	audit           auditFlags
 	trustedProxies  string // addresses or networks, separated by commas
 	keyFile         string // the current one, then older ones, separated by commas
 	keyCommand      keycommand.Command

@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
 // browserCommand returns the command line of a headless Chromium, or skips the test.
@@ -32,7 +34,7 @@ func browserCommand(t *testing.T) []string {
 		}
 		return line
 	}
-	t.Skip("chromium is not installed: the console is not looked at")
+	testkit.Missing(t, "chromium is not installed: the console is not looked at")
 	return nil
 }
 

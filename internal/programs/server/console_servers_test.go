@@ -19,10 +19,10 @@ import (
 // startThree starts three servers, and has a port for a fourth.
 func startThree(t *testing.T) (*servers, []*servertest.Process) {
 	s := newServers(t, 3)
-	s.ports = append(s.ports, testkit.Ports(t, 1)...)
+	s.Add()
 	var running []*servertest.Process
 	for i := range 3 {
-		running = append(running, s.launch(i, "--expect=3"))
+		running = append(running, s.Start(i, "--expect=3"))
 	}
 	for i := range running {
 		s.replicated(i, 3)
@@ -33,7 +33,7 @@ func startThree(t *testing.T) (*servers, []*servertest.Process) {
 func TestVisitSafeToStopIsCheckedAgain(t *testing.T) {
 	testkit.RowOnly(t)
 	s, running := startThree(t)
-	visit{site: proxyTo(t, s.url(0)), actions: map[string]func(){"kill": func() { running[1].Stop(syscall.SIGKILL) }}}.run(t, `
+	visit{site: proxyTo(t, s.URL(0)), actions: map[string]func(){"kill": func() { running[1].Stop(syscall.SIGKILL) }}}.run(t, `
 		(await until(() => $('form option[value=node3]'))).selected = true;
 		await press('Check if safe to stop');
 		see(await until(() => shown('main [role=status]').match(/node3 is safe.*/)));
@@ -46,7 +46,7 @@ func TestVisitSafeToStopIsCheckedAgain(t *testing.T) {
 func TestVisitDrainOfANewNode(t *testing.T) {
 	testkit.RowOnly(t)
 	s, _ := startThree(t)
-	visit{site: proxyTo(t, s.url(0)), actions: map[string]func(){"add": func() { s.launch(3) }}}.run(t, `
+	visit{site: proxyTo(t, s.URL(0)), actions: map[string]func(){"add": func() { s.Start(3) }}}.run(t, `
 		see(await until(() => texts('form option')));
 		await act('add');
 		(await until(() => $('form option[value=node4]'))).selected = true;
@@ -61,7 +61,7 @@ func TestVisitDrainOfANewNode(t *testing.T) {
 func TestVisitBehindALoadBalancerWithAPrefix(t *testing.T) {
 	testkit.RowOnly(t)
 	s, _ := startThree(t)
-	site := http.StripPrefix("/tools/cache", proxyTo(t, s.url(0), s.url(1), s.url(2)))
+	site := http.StripPrefix("/tools/cache", proxyTo(t, s.URL(0), s.URL(1), s.URL(2)))
 	visit{site: site, path: "/tools/cache/ui/"}.run(t, `
 		for (const page of all('nav a')) await open(page.hash.slice(2));
 		await open('keys?view=new&primary=a');
@@ -80,7 +80,7 @@ func TestVisitBehindALoadBalancerWithAPrefix(t *testing.T) {
 func TestVisitTransferNamesTheGroup(t *testing.T) {
 	testkit.RowOnly(t)
 	s, _ := startThree(t)
-	visit{site: proxyTo(t, s.url(0)), path: "/ui/#/shards"}.run(t, `
+	visit{site: proxyTo(t, s.URL(0)), path: "/ui/#/shards"}.run(t, `
 		(await until(() => $('form option[value=node2]'))).selected = true;
 		await press('Transfer leadership');
 		await until(() => $('dialog[open]'));

@@ -30,7 +30,7 @@ const certificateStore = "sql:.pki/nssdb"
 
 func newBrowserHome(t *testing.T) browserHome {
 	if _, err := exec.LookPath("certutil"); err != nil {
-		t.Skip("certutil is not installed; it is in Debian's libnss3-tools")
+		testkit.Missing(t, "certutil is not installed; it is in Debian's libnss3-tools")
 	}
 	h := browserHome{t, t.TempDir()}
 	h.check(os.MkdirAll(filepath.Join(h.dir, ".pki", "nssdb"), 0o700))

@@ -42,7 +42,7 @@ func archiveEnv(t *testing.T, url string) string {
 // spawnWith starts a server with additional environment variables, given as NAME=value.
 func (s *servers) spawnWith(env, args []string) *servertest.Process {
 	s.t.Helper()
-	return servertest.Start(s.t, "env", s.dir, slices.Concat(env, []string{s.binary}, args)...)
+	return servertest.Start(s.t, "env", s.Dir, slices.Concat(env, []string{s.Binary}, args)...)
 }
 
 func TestArchiveEnvFile(t *testing.T) {

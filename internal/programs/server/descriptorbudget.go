@@ -5,8 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-
-	"github.com/distributedcache/cache/internal/programs/server/limit"
 )
 
 // descriptorBudget divides the file descriptors of the process between the cache and the clients.
@@ -81,7 +79,7 @@ func (c *config) countDataFiles() (int, error) {
 // storedBudget returns the budget of this process before the cache is open.
 func (c *config) storedBudget() descriptorBudget {
 	dataFiles, _ := c.countDataFiles() // a new node has none, and Open reports other errors
-	return descriptorBudget{limit: limit.Descriptors(), dataFiles: dataFiles}
+	return descriptorBudget{limit: descriptorLimit(), dataFiles: dataFiles}
 }
 
 // descriptorNotes returns the connection limits that a budget cannot reach.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/internal/base/outside"
-	"github.com/distributedcache/cache/internal/programs/server/limit"
 )
 
 // refusalMemory is how long the alert about refused connections outlasts the last one.
@@ -47,7 +46,7 @@ func (s *server) reserving(l net.Listener, port clientPort, reply string) net.Li
 		}
 		return b.keptFree()
 	}
-	return &budgetListener{Listener: limit.Reserving(l, keptFree, refuse), clients: &s.clients, port: port, refuse: refuse}
+	return &budgetListener{Listener: reserveDescriptors(l, keptFree, refuse), clients: &s.clients, port: port, refuse: refuse}
 }
 
 // budgetListener refuses the connections that do not fit into the budget.
@@ -66,7 +65,7 @@ func (l *budgetListener) Accept() (net.Conn, error) {
 		if err != nil || !isSocket {
 			return conn, err
 		}
-		if admitted := l.clients.admit(socket, l.port, limit.Descriptors()); admitted != nil {
+		if admitted := l.clients.admit(socket, l.port, descriptorLimit()); admitted != nil {
 			return admitted, nil
 		}
 		l.refuse(conn)
@@ -87,7 +86,7 @@ func (s *server) recountDataFiles(dataFiles *outside.Latest[int]) {
 
 // reclaimDescriptors closes connections if the cache has come to need their descriptors.
 func (s *server) reclaimDescriptors(ctx context.Context, dataFiles *outside.Latest[int]) {
-	descriptors := limit.Descriptors()
+	descriptors := descriptorLimit()
 	if !s.clients.crowded(descriptors) {
 		return
 	}

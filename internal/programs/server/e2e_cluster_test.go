@@ -27,43 +27,24 @@ const testTimeout = 2 * time.Minute
 
 // servers are processes that are one cluster, at ports that stay theirs.
 type servers struct {
+	*servertest.Cluster
 	t      *testing.T
-	binary string
-	dir    string
-	ports  []int
 	client *http.Client
-	args   []string
 }
 
 func newServers(t *testing.T, n int) *servers {
 	t.Helper()
-	s := &servers{
-		t: t, binary: serverBinary(t), dir: t.TempDir(), ports: testkit.Ports(t, n),
-		client: &http.Client{Transport: &http.Transport{}, Timeout: time.Minute},
-	}
+	s := &servers{Cluster: servertest.NewCluster(t, n), t: t, client: &http.Client{Transport: &http.Transport{}, Timeout: time.Minute}}
 	t.Cleanup(s.client.CloseIdleConnections)
-	var all []string
-	for _, p := range s.ports {
-		all = append(all, "127.0.0.1:"+strconv.Itoa(p))
-	}
-	s.args = []string{"--log-dir=", "--metrics-port=0", "--insecure", "--shards=6", "--request-timeout=20s", "--seeds", strings.Join(all, ",")}
+	s.Binary = serverBinary(t)
+	s.Flags = []string{"--log-dir=", "--metrics-port=0", "--insecure", "--shards=6", "--request-timeout=20s", "--seeds", s.Seeds()}
 	return s
-}
-
-func (s *servers) url(i int) string { return "http://127.0.0.1:" + strconv.Itoa(s.ports[i]) }
-
-// launch starts a server without waiting for the others, which it may need.
-func (s *servers) launch(i int, args ...string) *servertest.Process {
-	s.t.Helper()
-	dir := filepath.Join(s.dir, strconv.Itoa(i))
-	return s.spawn(append([]string{"--port", strconv.Itoa(s.ports[i]), "--node-id", fmt.Sprintf("node%d", i+1),
-		"--data-dir", filepath.Join(dir, "data"), "--backup-root", filepath.Join(dir, "backups")}, append(s.args, args...)...))
 }
 
 // spawn starts a server with no other arguments than these.
 func (s *servers) spawn(args []string) *servertest.Process {
 	s.t.Helper()
-	return servertest.Start(s.t, s.binary, s.dir, args...)
+	return servertest.Start(s.t, s.Binary, s.Dir, args...)
 }
 
 // await waits until a route answers 200 and ok holds for the answer.
@@ -72,11 +53,11 @@ func (s *servers) await(i int, path, what string, ok func(body string) bool) {
 	last := "no answer"
 	defer func() {
 		if s.t.Failed() {
-			s.t.Logf("%s%s: %s", s.url(i), path, last)
+			s.t.Logf("%s%s: %s", s.URL(i), path, last)
 		}
 	}()
 	testkit.Eventually(s.t, testTimeout, what, func() bool {
-		res, err := s.client.Get(s.url(i) + path)
+		res, err := s.client.Get(s.URL(i) + path)
 		if err != nil {
 			last = err.Error()
 			return false
@@ -98,7 +79,7 @@ func always(string) bool { return true }
 func (s *servers) read(i int, path string) (status int, body string) {
 	s.t.Helper()
 	testkit.Eventually(s.t, testTimeout, path+" to be read", func() bool {
-		status, body = fetch(s.t, s.client, http.MethodGet, s.url(i)+path, "")
+		status, body = fetch(s.t, s.client, http.MethodGet, s.URL(i)+path, "")
 		return status != http.StatusServiceUnavailable
 	})
 	return status, body
@@ -129,7 +110,7 @@ func TestServersAreACluster(t *testing.T) {
 	s := newServers(t, 3)
 	running := make([]*servertest.Process, 3)
 	for i := range running {
-		running[i] = s.launch(i, "--expect=3")
+		running[i] = s.Start(i, "--expect=3")
 	}
 	for i := range running {
 		s.await(i, "/readyz", "a server to be ready", always)
@@ -151,7 +132,7 @@ func TestServersAreACluster(t *testing.T) {
 	more("writes to three servers")
 	running[2].Stop(syscall.SIGKILL)
 	more("writes to two servers of three")
-	running[2] = s.launch(2, "--expect=3", "--cluster-port=0") // at another address
+	running[2] = s.Start(2, "--expect=3", "--cluster-port=0") // at another address
 	s.await(2, "/readyz", "the killed server to be ready again", always)
 	more("writes to three servers again")
 	close(stop)
@@ -170,7 +151,7 @@ func TestServersAreACluster(t *testing.T) {
 	for i, p := range running {
 		if i == 2 {
 			testkit.Eventually(t, testTimeout, "the last of three, which has no majority, not to be ready", func() bool {
-				return request(t.Context(), s.client, http.MethodGet, s.url(i)+"/readyz", "") == http.StatusServiceUnavailable
+				return request(t.Context(), s.client, http.MethodGet, s.URL(i)+"/readyz", "") == http.StatusServiceUnavailable
 			})
 		}
 		if code := p.Stop(syscall.SIGTERM); code != exitStopped {
@@ -184,7 +165,7 @@ func TestMajorityStartsWithoutItsAddresses(t *testing.T) {
 	testkit.CITier(t)
 	t.Parallel()
 	s := newServers(t, 3)
-	running := []*servertest.Process{s.launch(0, "--expect=3"), s.launch(1, "--expect=3"), s.launch(2, "--expect=3")}
+	running := []*servertest.Process{s.Start(0, "--expect=3"), s.Start(1, "--expect=3"), s.Start(2, "--expect=3")}
 	for i := range running {
 		s.await(i, "/readyz", "a server to be ready", always)
 	}
@@ -192,10 +173,10 @@ func TestMajorityStartsWithoutItsAddresses(t *testing.T) {
 	for _, p := range running {
 		p.Stop(syscall.SIGKILL)
 	}
-	if err := errors.Join(os.Remove(filepath.Join(s.dir, "0", "data", seeds.File)), os.Truncate(filepath.Join(s.dir, "1", "data", seeds.File), 0)); err != nil {
+	if err := errors.Join(os.Remove(filepath.Join(s.Dir, "0", "data", seeds.File)), os.Truncate(filepath.Join(s.Dir, "1", "data", seeds.File), 0)); err != nil {
 		t.Fatal(err)
 	}
-	running = []*servertest.Process{s.launch(0, "--expect=3"), s.launch(1, "--expect=3")}
+	running = []*servertest.Process{s.Start(0, "--expect=3"), s.Start(1, "--expect=3")}
 	for i := range running {
 		s.await(i, "/readyz", "two servers of three to be ready", always)
 	}
@@ -208,7 +189,7 @@ func TestMajorityStartsWithoutItsAddresses(t *testing.T) {
 // returns the number of the last write that was.
 func (s *servers) write(w int, acks *atomic.Int64, stop <-chan struct{}) int64 {
 	for n := int64(1); ; n++ {
-		path := fmt.Sprintf("%s/api/kv/w%d-%d/s", s.url(w), w, n)
+		path := fmt.Sprintf("%s/api/kv/w%d-%d/s", s.URL(w), w, n)
 		for request(s.t.Context(), s.client, http.MethodPut, path, strconv.FormatInt(n, 10)) != http.StatusOK {
 			select {
 			case <-stop:
@@ -230,12 +211,12 @@ func (s *servers) write(w int, acks *atomic.Int64, stop <-chan struct{}) int64 {
 func TestServerGrows(t *testing.T) {
 	t.Parallel()
 	s := newServers(t, 2)
-	first := s.launch(0, "--seeds", "") // found a cluster, alone
+	first := s.Start(0, "--seeds", "") // found a cluster, alone
 	s.await(0, "/readyz", "the first server to be ready", always)
-	if status, body := fetch(t, s.client, "PUT", s.url(0)+"/api/kv/p/s", "v"); status != 200 {
+	if status, body := fetch(t, s.client, "PUT", s.URL(0)+"/api/kv/p/s", "v"); status != 200 {
 		t.Fatalf("put: %d %s", status, body)
 	}
-	second := s.launch(1)
+	second := s.Start(1)
 	s.await(1, "/readyz", "the second server to be ready", always)
 	s.await(1, "/api/kv/p/s", "the value on the second", func(body string) bool { return body == "v" })
 	s.await(0, "/api/cluster/nodes", "shards on two nodes", func(body string) bool {
@@ -243,23 +224,23 @@ func TestServerGrows(t *testing.T) {
 		err := json.Unmarshal([]byte(body), &got)
 		return err == nil && len(got.Nodes) == 2 && got.Nodes[0].Shards > 0 && got.Nodes[1].Shards > 0
 	})
-	if status, body := fetch(t, s.client, "POST", s.url(0)+"/api/cluster/rebalance", ""); status != 200 {
+	if status, body := fetch(t, s.client, "POST", s.URL(0)+"/api/cluster/rebalance", ""); status != 200 {
 		t.Errorf("rebalance: %d %s", status, body)
 	}
-	if status, body := fetch(t, s.client, "DELETE", s.url(0)+"/api/cluster/nodes/node2", ""); status < 400 {
+	if status, body := fetch(t, s.client, "DELETE", s.URL(0)+"/api/cluster/nodes/node2", ""); status < 400 {
 		t.Errorf("removed a node that was not drained: %d %s", status, body)
 	}
-	if status, body := fetch(t, s.client, "POST", s.url(0)+"/api/cluster/nodes/node2/drain", ""); status != 400 || !strings.Contains(body, "1 of the 3 replicas") {
+	if status, body := fetch(t, s.client, "POST", s.URL(0)+"/api/cluster/nodes/node2/drain", ""); status != 400 || !strings.Contains(body, "1 of the 3 replicas") {
 		t.Errorf("a drain that leaves one copy: %d %s", status, body)
 	}
-	status, body := fetch(t, s.client, "POST", s.url(0)+"/api/cluster/nodes/node2/drain?force=true", "")
+	status, body := fetch(t, s.client, "POST", s.URL(0)+"/api/cluster/nodes/node2/drain?force=true", "")
 	if status != 200 || !strings.HasSuffix(strings.TrimSpace(body), `{"ok":true}`) {
 		t.Errorf("drain: %d %s", status, body)
 	}
 	if code := second.Stop(syscall.SIGTERM); code != exitStopped {
 		t.Errorf("the second: exit code %d\n%s", code, second.Log())
 	}
-	if status, body := fetch(t, s.client, "DELETE", s.url(0)+"/api/cluster/nodes/node2", ""); status != 200 {
+	if status, body := fetch(t, s.client, "DELETE", s.URL(0)+"/api/cluster/nodes/node2", ""); status != 200 {
 		t.Errorf("remove: %d %s", status, body)
 	}
 	s.await(0, "/api/kv/p/s", "the value on the first", func(body string) bool { return body == "v" })

@@ -65,18 +65,18 @@ type upgradeDrill struct {
 
 func startUpgradeDrill(t *testing.T) *upgradeDrill {
 	d := &upgradeDrill{servers: newServers(t, 4), cachectl: servertest.Binary(t, "cachectl"), archive: "file://" + t.TempDir()}
-	d.current, d.binary = d.binary, *earlier
+	d.current, d.Binary = d.Binary, *earlier
 	version, err := exec.CommandContext(t.Context(), *earlier, "--version").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	d.release = regexp.MustCompile(`\d+\.\d+\.\d+`).FindString(string(version))
-	d.args = append(d.args, "--cluster-port=0", "--redis-port=0", "--archive", d.archive)
+	d.Flags = append(d.Flags, "--cluster-port=0", "--redis-port=0", "--archive", d.archive)
 	for i := range d.running {
-		d.running[i] = d.launch(i, "--expect=4")
+		d.running[i] = d.Start(i, "--expect=4")
 	}
 	d.replicated(0, 3)
-	d.payer = newClient(t, client.Options{}, d.url(0), d.url(1), d.url(2), d.url(3))
+	d.payer = newClient(t, client.Options{}, d.URL(0), d.URL(1), d.URL(2), d.URL(3))
 	return d
 }
 
@@ -125,7 +125,7 @@ func (d *upgradeDrill) awaitPayments(n int) {
 
 // ctl runs cachectl against the first server.
 func (d *upgradeDrill) ctl(args ...string) (output string, ok bool) {
-	out, err := exec.CommandContext(d.t.Context(), d.cachectl, append(args, "--server", d.url(0))...).CombinedOutput()
+	out, err := exec.CommandContext(d.t.Context(), d.cachectl, append(args, "--server", d.URL(0))...).CombinedOutput()
 	return string(out), err == nil
 }
 
@@ -156,13 +156,11 @@ func (d *upgradeDrill) replace(i int, binary string, args ...string) {
 	if code := d.running[i].Stop(syscall.SIGTERM); code != exitStopped {
 		d.t.Fatalf("server %d: exit code %d after SIGTERM\n%s", i, code, d.running[i].Log())
 	}
-	d.binary = binary
-	d.running[i] = d.launch(i, args...)
+	d.Binary = binary
+	d.running[i] = d.Start(i, args...)
 	d.await(i, "/readyz", "a restarted server to be ready", always)
 	d.awaitPayments(50)
-	if d.release != "0.2.0" {
-		d.useFinalizedFeatures(i)
-	}
+	d.useFinalizedFeatures(i)
 }
 
 // useFinalizedFeatures uses what waited for the finalization of 0.3.0 through a server, also with the cachectl of that release.
@@ -175,14 +173,14 @@ func (d *upgradeDrill) useFinalizedFeatures(i int) {
 	}
 	cachectl := filepath.Join(filepath.Dir(*earlier), "cachectl")
 	for _, args := range [][]string{{"import", "../cachectl/testdata/collections-0.3.0.jsonl"}, {"export", "--consistent"}} {
-		if out, err := exec.CommandContext(d.t.Context(), cachectl, append(args, "--server", d.url(i))...).CombinedOutput(); err != nil {
+		if out, err := exec.CommandContext(d.t.Context(), cachectl, append(args, "--server", d.URL(i))...).CombinedOutput(); err != nil {
 			d.t.Errorf("cachectl %s of the earlier release, through server %d: %v\n%s", args[0], i, err, out)
 		}
 	}
 }
 
-// awaitArchive waits until the archive has all payments so far, and a base that is newer than a time.
-func (d *upgradeDrill) awaitArchive(baseAfter time.Time) {
+// awaitArchive waits until the archive has all payments so far, and a base.
+func (d *upgradeDrill) awaitArchive() {
 	d.t.Helper()
 	var newest cache.Version
 	for _, p := range d.payments() {
@@ -190,7 +188,7 @@ func (d *upgradeDrill) awaitArchive(baseAfter time.Time) {
 	}
 	d.await(0, "/api/storage/archive", "the archive to catch up", func(body string) bool {
 		var s cache.ArchiveStatus
-		return json.Unmarshal([]byte(body), &s) == nil && s.Version >= newest && s.LastBase.After(baseAfter)
+		return json.Unmarshal([]byte(body), &s) == nil && s.Version >= newest && !s.LastBase.IsZero()
 	})
 }
 
@@ -220,7 +218,7 @@ func (d *upgradeDrill) earlierRefuses(reason string, args ...string) {
 func (d *upgradeDrill) backup(name string) (dir string) {
 	d.t.Helper()
 	d.wantCtl(true, "", "backup", name)
-	return filepath.Join(d.dir, "0", "backups", name)
+	return filepath.Join(d.Dir, "0", "backups", name)
 }
 
 // loseDisksAndRestore follows "Loss of all nodes" in docs/disaster-recovery.md.
@@ -234,17 +232,17 @@ func (d *upgradeDrill) loseDisksAndRestore() {
 		p.Stop(syscall.SIGKILL)
 	}
 	for i := range d.running {
-		dir := filepath.Join(d.dir, fmt.Sprint(i))
+		dir := filepath.Join(d.Dir, fmt.Sprint(i))
 		d.earlierRefuses("the data directory has format 255", "--data-dir", filepath.Join(dir, "data"))
 		if err := os.RemoveAll(dir); err != nil {
 			d.t.Fatal(err)
 		}
 	}
 	d.earlierRefuses("use a newer release", "--restore", d.archive)
-	d.running[0] = d.launch(0, "--seeds", "", "--restore", d.archive, "--restore-lineage", lineage[1], "--restore-roles")
+	d.running[0] = d.Start(0, "--seeds", "", "--restore", d.archive, "--restore-lineage", lineage[1], "--restore-roles")
 	d.untilCtl("get", "merchant", "balance")
 	for i := 1; i < len(d.running); i++ {
-		d.running[i] = d.launch(i)
+		d.running[i] = d.Start(i)
 		d.await(i, "/readyz", "an empty server to join", always)
 	}
 	d.untilCtl("status")
@@ -282,12 +280,12 @@ func (d *upgradeDrill) retryAll() {
 	}
 }
 
-// Servers of 0.2.0 or later are upgraded, rolled back, upgraded and finalized under hot payments. They then lose all
+// Servers of the previous release are upgraded, rolled back, upgraded and finalized under hot payments. They then lose all
 // disks and are restored from the archive. Every payment is retried, and none is paid twice. It needs real processes, because
 // two releases take part.
 func TestRollbackFinalizeAndRestore(t *testing.T) {
 	if *earlier == "" {
-		t.Skip("needs -earlier: the upgrade rows of make soak build the released servers")
+		t.Skip("needs -earlier: make upgrade builds the released servers")
 	}
 	d := startUpgradeDrill(t)
 	stop := d.pay()
@@ -300,40 +298,33 @@ func TestRollbackFinalizeAndRestore(t *testing.T) {
 	d.replace(3, d.current)
 	time.Sleep(11 * time.Second) // an automatic raise is attempted every 10 seconds
 	d.wantCtl(true, "you can roll back to "+d.release, "upgrade", "status")
-	d.awaitArchive(time.Time{})
+	d.awaitArchive()
 	d.earlierAccepts("--restore", d.archive)
 	d.earlierAccepts("--restore", d.backup("before"))
 
 	for i := range d.running {
 		d.replace(i, *earlier)
 	}
-	if d.release == "0.2.0" {
-		d.wantCtl(false, "older release", "upgrade", "status")
-	} else {
-		d.wantCtl(true, map[string]string{"0.3.0": "format 5", "0.4.0": "format 6", "0.5.0": "format 7", "0.6.0": "format 8"}[d.release]+", finalized", "upgrade", "status")
-	}
-	d.awaitArchive(time.Time{})
+	d.wantCtl(true, "format 8, finalized", "upgrade", "status")
+	d.awaitArchive()
 
 	for i := range d.running {
 		d.replace(i, d.current, fmt.Sprint("--hold-format=", i == 2))
 	}
 	d.wantCtl(false, "node3 holds the format", "upgrade", "finalize")
 	d.replace(2, d.current)
-	early, finalized := len(d.payments()), time.Now()
+	early := len(d.payments())
 	d.wantCtl(true, "format 9, finalized", "upgrade", "finalize")
 	d.wantCtl(true, "", "version")
 	d.earlierRefuses("data format 255", "--restore", d.backup("after"))
 	d.earlierRefuses("the cluster uses format 9", "--node-id=node5", "--cluster-port=0", "--insecure",
-		"--seeds", strings.TrimPrefix(d.url(0), "http://"))
-	if d.release != "0.2.0" { // its archive has request IDs already, so no new base follows
-		finalized = time.Time{}
-	}
-	d.awaitArchive(finalized)
+		"--seeds", strings.TrimPrefix(d.URL(0), "http://"))
+	d.awaitArchive()
 	d.awaitPayments(300) // these are restored from segments, not from the base
 	stop()
 	d.checkBalances("after finalization")
 	d.untilCtl("compare")
-	d.awaitArchive(finalized)
+	d.awaitArchive()
 
 	d.loseDisksAndRestore()
 	d.wantCtl(true, "format 9, finalized", "upgrade", "status")

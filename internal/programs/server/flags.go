@@ -14,7 +14,6 @@ import (
 	"github.com/distributedcache/cache/internal/programs/common/flagvalue"
 	"github.com/distributedcache/cache/internal/programs/common/keycommand"
 	"github.com/distributedcache/cache/internal/programs/server/logbook"
-	"github.com/distributedcache/cache/internal/programs/server/proxies"
 	"github.com/distributedcache/cache/internal/programs/server/webhook"
 )
 
@@ -99,7 +98,7 @@ func securityFlags(c *config, fs *flag.FlagSet) {
 	fs.Var(flagvalue.Path(&c.apiCert, ""), "api-tls-cert", "PEM `file` with the API certificate; without it the API is plain HTTP")
 	fs.Var(flagvalue.Path(&c.apiKey, ""), "api-tls-key", "PEM `file` with the private key of --api-tls-cert")
 	c.tlsPolicy.declare(fs)
-	fs.Var(flagvalue.Text(&c.trustedProxies, proxies.Parse), "trusted-proxies", "`addresses` or networks of proxies whose X-Forwarded-For header is trusted, such as 10.0.0.7,10.1.0.0/16")
+	fs.Var(flagvalue.Text(&c.trustedProxies, parseProxies), "trusted-proxies", "`addresses` or networks of proxies whose X-Forwarded-For header is trusted, such as 10.0.0.7,10.1.0.0/16")
 	fs.Var(flagvalue.Of(&c.keyCommand, keycommand.Parse), "key-command", "`command` that prints the master key in base64, followed by older keys; runs without a shell; --key-file then lists only older keys")
 	fs.Var(flagvalue.Paths(&c.keyFile), "key-file", "master key `file` for encryption at rest, followed by older keys after commas; created if it is missing and the data is not encrypted yet")
 }

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -78,7 +77,7 @@ func TestGatewayServesAndLeaves(t *testing.T) {
 	testkit.CITier(t)
 	t.Parallel()
 	s := newServers(t, 2)
-	ca, err := security.NewDevCA(filepath.Join(s.dir, "certs"), "default")
+	ca, err := security.NewDevCA(filepath.Join(s.Dir, "certs"), "default")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,18 +85,18 @@ func TestGatewayServesAndLeaves(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.args = []string{
-		"--log-dir=", "--metrics-port=0", "--request-timeout=20s", "--auth", "--seeds=127.0.0.1:" + strconv.Itoa(s.ports[0]),
+	s.Flags = []string{
+		"--log-dir=", "--metrics-port=0", "--request-timeout=20s", "--auth", "--seeds=127.0.0.1:" + s.Port(0),
 		"--tls-cert", shared.CertFile, "--tls-key", shared.KeyFile, "--tls-ca", shared.CAFile, "--tls-server-name=peers",
 	}
-	tokenFile := filepath.Join(s.dir, "0", "data", "admin.token")
+	tokenFile := filepath.Join(s.Dir, "0", "data", "admin.token")
 	s.client.Transport = withToken{tokenFile, &http.Transport{DisableKeepAlives: true}}
-	gateway := s.spawn(append([]string{"--no-replicas", "--port", strconv.Itoa(s.ports[1]), "--redis-port=0"}, s.args...))
-	s.launch(0, "--expect=1", "--shards=6")
+	gateway := s.spawn(append([]string{"--no-replicas", "--port", s.Port(1), "--redis-port=0"}, s.Flags...))
+	s.Start(0, "--expect=1", "--shards=6")
 	s.await(1, "/readyz", "the gateway to be ready", always)
 	s.await(1, "/api/auth/tokens", "only the token of the data node", func(body string) bool { return strings.Count(body, "admin@") == 1 })
 
-	if status, body := fetch(t, s.client, http.MethodPut, s.url(1)+"/api/kv/account/ann", "70"); status != http.StatusOK {
+	if status, body := fetch(t, s.client, http.MethodPut, s.URL(1)+"/api/kv/account/ann", "70"); status != http.StatusOK {
 		t.Fatalf("a write through the gateway: %d %s", status, body)
 	}
 	s.await(0, "/api/kv/account/ann", "the value on the data node", func(body string) bool { return body == "70" })
@@ -120,7 +119,7 @@ func TestGatewayServesAndLeaves(t *testing.T) {
 		t.Errorf("the gateway exited with %d, or has not left:\n%s", code, gateway.Log())
 	}
 	for _, name := range []string{"data", "admin.token", seeds.File, authMarker} {
-		if _, err := os.Stat(filepath.Join(s.dir, name)); !errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Stat(filepath.Join(s.Dir, name)); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("the gateway has created %s: %v", name, err)
 		}
 	}
@@ -130,15 +129,15 @@ func TestGatewayServesAndLeaves(t *testing.T) {
 func TestGatewayFindsAClusterThatHasMoved(t *testing.T) {
 	testkit.RowOnly(t)
 	s := newServers(t, 4)
-	s.args = []string{"--log-dir=", "--metrics-port=0", "--insecure", "--seeds=127.0.0.1:" + strconv.Itoa(s.ports[0])}
-	data := s.launch(0, "--expect=1", "--shards=6", "--cluster-port", strconv.Itoa(s.ports[2]))
-	s.launch(1, "--no-replicas", "--redis-port=0")
+	s.Flags = []string{"--log-dir=", "--metrics-port=0", "--insecure", "--seeds=127.0.0.1:" + s.Port(0)}
+	data := s.Start(0, "--expect=1", "--shards=6", "--cluster-port", s.Port(2))
+	s.Start(1, "--no-replicas", "--redis-port=0")
 	s.await(1, "/readyz", "the gateway to be ready", always)
-	if status, body := fetch(t, s.client, http.MethodPut, s.url(1)+"/api/kv/account/ann", "70"); status != http.StatusOK {
+	if status, body := fetch(t, s.client, http.MethodPut, s.URL(1)+"/api/kv/account/ann", "70"); status != http.StatusOK {
 		t.Fatalf("a write through the gateway: %d %s", status, body)
 	}
 	data.Stop(syscall.SIGTERM)
-	s.launch(0, "--expect=1", "--cluster-port", strconv.Itoa(s.ports[3]))
+	s.Start(0, "--expect=1", "--cluster-port", s.Port(3))
 	s.await(1, "/api/kv/account/ann", "the gateway to serve again", func(body string) bool { return body == "70" })
 }
 

@@ -9,8 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/distributedcache/cache/internal/programs/server/limit"
 )
 
 // Timeouts of the HTTP servers. They keep a slow or silent peer from holding
@@ -36,7 +34,7 @@ const (
 func (s *server) limited(l net.Listener, most int, api *http.Server) net.Listener {
 	var taken atomic.Bool
 	var order sync.Mutex
-	return limit.Listener(s.reserving(l, apiClients, httpRefusal), most, func(full bool) {
+	return limitListener(s.reserving(l, apiClients, httpRefusal), most, func(full bool) {
 		if full {
 			s.log.Warn("connection limit reached and clients are waiting; closing idle connections", "max_connections", most)
 		}

@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -237,7 +236,7 @@ type kubelet struct {
 func newKubelet(t *testing.T, manifest string) *kubelet {
 	t.Helper()
 	k := &kubelet{servers: newServers(t, 6), pods: statefulPods(t, manifest)}
-	certs, key := filepath.Join(k.dir, "cache-certs"), filepath.Join(k.dir, "cache-key")
+	certs, key := filepath.Join(k.Dir, "cache-certs"), filepath.Join(k.Dir, "cache-key")
 	ca, err := security.NewDevCA(certs, "default")
 	for i := 0; i < 3 && err == nil; i++ {
 		_, err = ca.Issue(k.pods[i].name, "127.0.0.1")
@@ -255,7 +254,7 @@ func newKubelet(t *testing.T, manifest string) *kubelet {
 
 // RoundTrip sends a request with TLS, and with the token of the administrator if the first pod has written it.
 func (k *kubelet) RoundTrip(r *http.Request) (*http.Response, error) {
-	token, _ := os.ReadFile(filepath.Join(k.dir, "data-"+k.pods[0].name, "cache", "admin.token"))
+	token, _ := os.ReadFile(filepath.Join(k.Dir, "data-"+k.pods[0].name, "cache", "admin.token"))
 	r = r.Clone(r.Context())
 	r.URL.Scheme = "https"
 	r.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(token)))
@@ -266,7 +265,7 @@ func (k *kubelet) RoundTrip(r *http.Request) (*http.Response, error) {
 func (k *kubelet) do(method, path, body string) {
 	k.t.Helper()
 	testkit.Eventually(k.t, testTimeout, method+" "+path, func() bool {
-		status, answer := fetch(k.t, k.client, method, k.url(0)+path, body)
+		status, answer := fetch(k.t, k.client, method, k.URL(0)+path, body)
 		k.t.Log(path, status, answer)
 		return status == http.StatusOK
 	})
@@ -306,7 +305,7 @@ func (k *kubelet) wait(p *servertest.Process) int {
 func (k *kubelet) deleteClaims(names ...string) {
 	k.t.Helper()
 	for _, name := range names {
-		if err := os.RemoveAll(filepath.Join(k.dir, name)); err != nil {
+		if err := os.RemoveAll(filepath.Join(k.Dir, name)); err != nil {
 			k.t.Fatal(err)
 		}
 	}
@@ -322,7 +321,7 @@ func (k *kubelet) run(ordinal int, p pod) {
 	}
 	local := []string{
 		"--listen-address=127.0.0.1", "--advertise=127.0.0.1", "--metrics-port=0", "--drain-delay=0s", "--shards=6", "--request-timeout=20s",
-		"--port", strconv.Itoa(k.ports[ordinal]), "--cluster-port", strconv.Itoa(k.ports[3+ordinal]),
+		"--port", k.Port(ordinal), "--cluster-port", k.Port(3 + ordinal),
 	}
 	args := slices.DeleteFunc(k.arguments(p, p.Containers[0]), func(arg string) bool {
 		name, _, _ := strings.Cut(arg, "=")
@@ -338,17 +337,17 @@ func (k *kubelet) run(ordinal int, p pod) {
 }
 
 // archive returns the URL of the directory that stands in for the bucket.
-func (k *kubelet) archive() string { return "file://" + filepath.Join(k.dir, "bucket") }
+func (k *kubelet) archive() string { return "file://" + filepath.Join(k.Dir, "bucket") }
 
 // arguments returns those of a container, with the directories of its volumes and the addresses of the other pods.
 func (k *kubelet) arguments(p pod, c container) (args []string) {
 	var oldNew []string
 	for _, m := range c.VolumeMounts {
 		v := p.Volumes[slices.IndexFunc(p.Volumes, func(v volume) bool { return v.Name == m.Name })]
-		oldNew = append(oldNew, "="+m.MountPath, "="+filepath.Join(k.dir, cmp.Or(v.Claim.Name, v.Secret.Name)))
+		oldNew = append(oldNew, "="+m.MountPath, "="+filepath.Join(k.Dir, cmp.Or(v.Claim.Name, v.Secret.Name)))
 	}
 	for i := range 3 {
-		oldNew = append(oldNew, k.pods[i].name+".cache-peers:8080", strings.TrimPrefix(k.url(i), "http://"))
+		oldNew = append(oldNew, k.pods[i].name+".cache-peers:8080", strings.TrimPrefix(k.URL(i), "http://"))
 	}
 	for _, arg := range c.Args {
 		local := strings.NewReplacer(oldNew...).Replace(arg)

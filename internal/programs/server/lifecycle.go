@@ -24,7 +24,6 @@ import (
 	"github.com/distributedcache/cache/internal/programs/server/instruments"
 	"github.com/distributedcache/cache/internal/programs/server/logbook"
 	"github.com/distributedcache/cache/internal/programs/server/mount"
-	"github.com/distributedcache/cache/internal/programs/server/proxies"
 	"github.com/distributedcache/cache/internal/programs/server/seeds"
 )
 
@@ -161,7 +160,7 @@ func serveAs(ctx context.Context, cfg config, book *logbook.Logs, p ports, start
 // prepare sets up what the settings describe, for a server whose API listens at addr. After it succeeds, the caller
 // must close archiveStore and standbyStore.
 func (s *server) prepare(ctx context.Context, addr net.Addr) (err error) {
-	if s.proxies, err = proxies.Parse(s.trustedProxies); err != nil {
+	if s.proxies, err = parseProxies(s.trustedProxies); err != nil {
 		return err
 	}
 	if s.alerting, err = s.alertSender(cmp.Or(s.nodeID, addr.String()), s.log); err != nil {

@@ -14,8 +14,6 @@ import (
 	"runtime"
 	"syscall"
 	"time"
-
-	"github.com/distributedcache/cache/internal/programs/server/limit"
 )
 
 // ports are what the server listens on; metrics is nil without monitoring.
@@ -88,7 +86,7 @@ func (p ports) close() {
 
 // metricsListener limits the connections of the metrics port, and adds TLS if that was asked for.
 func (s *server) metricsListener(l net.Listener, scrape *http.Server) net.Listener {
-	l = limit.Evicting(l, metricsConnections, scrape)
+	l = evictingListener(l, metricsConnections, scrape)
 	if !s.metricsTLS {
 		return l
 	}

@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,15 +19,15 @@ func TestSettingsLowerARequirement(t *testing.T) {
 	testkit.CITier(t)
 	t.Parallel()
 	s := newServers(t, 2)
-	s.args = []string{"--log-dir=", "--metrics-port=0", "--insecure", "--seeds=127.0.0.1:" + strconv.Itoa(s.ports[0])}
-	s.launch(0, "--expect=1", "--shards=6", "--audit-strict", "--audit-dir", filepath.Join(s.dir, "audit"))
+	s.Flags = []string{"--log-dir=", "--metrics-port=0", "--insecure", "--seeds=127.0.0.1:" + s.Port(0)}
+	s.Start(0, "--expect=1", "--shards=6", "--audit-strict", "--audit-dir", filepath.Join(s.Dir, "audit"))
 	s.await(0, "/api/cluster/requirements", "the requirement", func(body string) bool { return strings.Contains(body, `"audit_writes":true`) })
-	if refused := s.launch(1, "--no-replicas"); refused.Wait() == 0 || !strings.Contains(refused.Log(), "--audit-strict") {
+	if refused := s.Start(1, "--no-replicas"); refused.Wait() == 0 || !strings.Contains(refused.Log(), "--audit-strict") {
 		t.Errorf("the gateway has logged:\n%s", refused.Log())
 	}
 	settings := func(want string, args ...string) {
 		t.Helper()
-		out, _ := exec.Command(servertest.Binary(t, "cachectl"), append([]string{"settings", "--server", s.url(0)}, args...)...).CombinedOutput()
+		out, _ := exec.Command(servertest.Binary(t, "cachectl"), append([]string{"settings", "--server", s.URL(0)}, args...)...).CombinedOutput()
 		if !regexp.MustCompile("(?s)" + want).Match(out) {
 			t.Errorf("settings %v prints:\n%s", args, out)
 		}
@@ -39,7 +38,7 @@ func TestSettingsLowerARequirement(t *testing.T) {
 	settings(`audit log +writes.*retention +48h0m0s.*per shard +unlimited`, "--request-id-retention=2d", "--request-ids-per-shard=unlimited")
 	settings(`audit log +off.*retention +48h0m0s.*operations of a batch +1000\n`, "--require-audit=off")
 
-	gateway := s.launch(1, "--no-replicas", "--redis-port=0")
+	gateway := s.Start(1, "--no-replicas", "--redis-port=0")
 	s.await(1, "/readyz", "the gateway to be ready", always)
 	if got := servertest.DialRedis(t, gateway.Redis()).Do("SET", "large", strings.Repeat("v", 2*maxValueBytes)); got != "+OK" {
 		t.Errorf("the Redis port replied %.200s", got)
@@ -50,17 +49,17 @@ func TestSettingsLowerARequirement(t *testing.T) {
 func TestGatewayJoinsAReplacedCluster(t *testing.T) {
 	testkit.RowOnly(t)
 	s := newServers(t, 4)
-	s.args = []string{"--log-dir=", "--metrics-port=0", "--insecure", "--seeds=127.0.0.1:" + strconv.Itoa(s.ports[0])}
-	data := s.launch(0, "--expect=1", "--shards=6", "--cluster-port", strconv.Itoa(s.ports[2]))
-	gateway := s.launch(1, "--no-replicas")
+	s.Flags = []string{"--log-dir=", "--metrics-port=0", "--insecure", "--seeds=127.0.0.1:" + s.Port(0)}
+	data := s.Start(0, "--expect=1", "--shards=6", "--cluster-port", s.Port(2))
+	gateway := s.Start(1, "--no-replicas")
 	s.await(1, "/readyz", "the gateway to be ready", always)
 	data.Stop(syscall.SIGTERM)
-	if err := os.RemoveAll(filepath.Join(s.dir, "0")); err != nil {
+	if err := os.RemoveAll(filepath.Join(s.Dir, "0")); err != nil {
 		t.Fatal(err)
 	}
-	s.launch(0, "--expect=1", "--shards=6", "--cluster-port", strconv.Itoa(s.ports[3]))
+	s.Start(0, "--expect=1", "--shards=6", "--cluster-port", s.Port(3))
 	s.await(0, "/readyz", "the new cluster", always)
-	if status, body := fetch(t, s.client, http.MethodPut, s.url(0)+"/api/kv/account/ann", "70"); status != http.StatusOK {
+	if status, body := fetch(t, s.client, http.MethodPut, s.URL(0)+"/api/kv/account/ann", "70"); status != http.StatusOK {
 		t.Fatalf("a write: %d %s", status, body)
 	}
 	s.await(1, "/api/kv/account/ann", "the gateway to serve again", func(body string) bool { return body == "70" })

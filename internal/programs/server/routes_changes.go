@@ -8,7 +8,6 @@ import (
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/examples/memory"
 	"github.com/distributedcache/cache/internal/programs/common/flagvalue"
-	"github.com/distributedcache/cache/internal/programs/server/watchpage"
 )
 
 // The time for which a request waits for changes. Many proxies give up after 30 or 60 s without an answer.
@@ -42,7 +41,7 @@ const maxWatchGrace = 5 * time.Second
 // changes answers GET /api/watch: it waits for changes in a range, and returns those that there are.
 func (s *server) changes(w http.ResponseWriter, r *http.Request) error {
 	q := parseQuery(r, "start", "end", "prefix", "from_primary", "to_primary", "primary", "limit", "cursor", "snapshot", "keys_only", "encoding", "wait")
-	read := &watchpage.Request{
+	read := &pageRequest{
 		Range: q.keys(), Cursor: q.get("cursor"), Snapshot: q.flag("snapshot"), KeysOnly: q.flag("keys_only"),
 		MaxEvents: q.number("limit", defaultPageItems, maxPageItems), MaxBytes: maxPageBytes,
 		Wait: q.wait(), Grace: min(s.requestTimeout, maxWatchGrace), Stop: s.stopping,
@@ -75,7 +74,7 @@ func (s *server) changes(w http.ResponseWriter, r *http.Request) error {
 
 // readChanges reads a page, which ends early if memory is short. If not even the first event fits, it sets the cursor of
 // read to where the next attempt finds that event.
-func (s *server) readChanges(r *http.Request, read *watchpage.Request, claim *memory.Claim, encoded bool) (changesJSON, error) {
+func (s *server) readChanges(r *http.Request, read *pageRequest, claim *memory.Claim, encoded bool) (changesJSON, error) {
 	leave := func() {}
 	defer func() { leave() }()
 	attempt, events := *read, []eventJSON{}
@@ -94,7 +93,7 @@ func (s *server) readChanges(r *http.Request, read *watchpage.Request, claim *me
 		}
 		return err
 	}
-	page, err := watchpage.Read(r.Context(), s.storeOf(r), &attempt)
+	page, err := readChangesPage(r.Context(), s.storeOf(r), &attempt)
 	if err != nil {
 		read.Cursor = cmp.Or(page.Next, read.Cursor)
 		return changesJSON{}, err

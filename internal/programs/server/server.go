@@ -27,7 +27,6 @@ import (
 	"github.com/distributedcache/cache/internal/programs/server/identity"
 	"github.com/distributedcache/cache/internal/programs/server/instruments"
 	"github.com/distributedcache/cache/internal/programs/server/logbook"
-	"github.com/distributedcache/cache/internal/programs/server/proxies"
 	"github.com/distributedcache/cache/internal/programs/server/seeds"
 	"github.com/distributedcache/cache/internal/programs/server/webhook"
 )
@@ -137,7 +136,7 @@ type server struct {
 	identities *identity.Verifier                                                   // nil without --identities
 	asIdentity func(ctx context.Context, id cache.Identity) (*cache.Session, error) // set together with as
 
-	proxies     proxies.List  // which say from whom a request is
+	proxies     proxyList     // which say from whom a request is
 	tls         *tls.Config   // of the API; nil = plain HTTP
 	clusterAddr string        // that this one listens on for other nodes; "" without a cluster
 	invited     chan struct{} // buffered: another server wants to join this one, which is not in a cluster

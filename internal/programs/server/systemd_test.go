@@ -12,7 +12,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -116,26 +115,26 @@ type machine struct {
 func newMachines(t *testing.T) (all []*machine) {
 	t.Helper()
 	s := newServers(t, 6)
-	if err := os.Symlink(servertest.Binary(t, "cachectl"), filepath.Join(s.dir, "cachectl")); err != nil {
+	if err := os.Symlink(servertest.Binary(t, "cachectl"), filepath.Join(s.Dir, "cachectl")); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(s.dir, "cache_server"), []byte("#!/bin/sh\nexec '"+s.binary+"' \"$@\"\n"), 0o700); err != nil {
+	if err := os.WriteFile(filepath.Join(s.Dir, "cache_server"), []byte("#!/bin/sh\nexec '"+s.Binary+"' \"$@\"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	archive := "file://" + filepath.Join(s.dir, "bucket")
-	if err := os.WriteFile(filepath.Join(s.dir, "archive.env"), []byte(archiveEnv(t, archive)), 0o600); err != nil {
+	archive := "file://" + filepath.Join(s.Dir, "bucket")
+	if err := os.WriteFile(filepath.Join(s.Dir, "archive.env"), []byte(archiveEnv(t, archive)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	api := func(i int) string { return strings.TrimPrefix(s.url(i), "http://") }
+	api := func(i int) string { return strings.TrimPrefix(s.URL(i), "http://") }
 	for i := range 3 {
 		m := &machine{servers: s, name: fmt.Sprint("node", i+1), units: map[string]*servertest.Process{}}
-		m.root = filepath.Join(s.dir, m.name)
+		m.root = filepath.Join(s.Dir, m.name)
 		m.local = strings.NewReplacer(
 			"/etc/", m.root+"/etc/", "/var/lib/", m.root+"/var/lib/", "/usr/local/", m.root+"/usr/local/",
-			"node1:8080", api(0), "node2:8080", api(1), "node3:8080", api(2), "$(hostname):8080", api(i), "9080", strconv.Itoa(s.ports[3+i]),
+			"node1:8080", api(0), "node2:8080", api(1), "node3:8080", api(2), "$(hostname):8080", api(i), "9080", s.Port(3+i),
 			documentedArchive, archive, "node1 node2 node3", "node1=127.0.0.1 node2=127.0.0.1 node3=127.0.0.1", " --default drain-delay=3s", "",
-			"listen_address: 0.0.0.0", fmt.Sprint("listen_address: 127.0.0.1\n  request_timeout_ms: 20000\n  listen_port: ", s.ports[i]),
-			`advertise: "@NODE@"`, fmt.Sprint("shard_count: 6\n  port: ", s.ports[3+i]), "\nbackup:\n", "\nmonitoring: {metrics_port: 0}\nbackup:\n",
+			"listen_address: 0.0.0.0", fmt.Sprint("listen_address: 127.0.0.1\n  request_timeout_ms: 20000\n  listen_port: ", s.Port(i)),
+			`advertise: "@NODE@"`, fmt.Sprint("shard_count: 6\n  port: ", s.Port(3+i)), "\nbackup:\n", "\nmonitoring: {metrics_port: 0}\nbackup:\n",
 		)
 		m.shell("mkdir -p /etc/systemd/system /var/lib/cache")
 		all = append(all, m)
@@ -150,12 +149,12 @@ func (m *machine) shell(commands string) string {
 	defer cancel()
 	var stdout, stderr strings.Builder
 	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", standIns+m.local.Replace(commands))
-	cmd.Dir, cmd.Stdout, cmd.Stderr = m.dir, &stdout, &stderr
-	cmd.Env = append(os.Environ(), "NODE="+m.name, "PATH="+m.root+"/usr/local/bin:"+m.dir+":"+os.Getenv("PATH"))
+	cmd.Dir, cmd.Stdout, cmd.Stderr = m.Dir, &stdout, &stderr
+	cmd.Env = append(os.Environ(), "NODE="+m.name, "PATH="+m.root+"/usr/local/bin:"+m.Dir+":"+os.Getenv("PATH"))
 	answers, err := cmd.StdinPipe()
 	orders, theirs, pipeErr := os.Pipe()
 	for _, name := range []string{"config.yaml", "cache.service"} {
-		err = errors.Join(err, os.WriteFile(filepath.Join(m.dir, name), []byte(m.local.Replace(deployed(m.t, name))), 0o600))
+		err = errors.Join(err, os.WriteFile(filepath.Join(m.Dir, name), []byte(m.local.Replace(deployed(m.t, name))), 0o600))
 	}
 	if err := errors.Join(err, pipeErr); err != nil {
 		m.t.Fatal(err)

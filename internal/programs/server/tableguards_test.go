@@ -56,14 +56,14 @@ type tableDrill struct {
 // startTableDrill starts some servers of the release that -earlier names, or else of this one. It reserves the port of one more.
 func startTableDrill(t *testing.T, servers int) *tableDrill {
 	d := &tableDrill{upgradeDrill: &upgradeDrill{servers: newServers(t, servers), cachectl: servertest.Binary(t, "cachectl"), archive: "file://" + t.TempDir()}}
-	d.ports = append(d.ports, testkit.Ports(t, 1)...)
-	d.current = d.binary
+	d.Add()
+	d.current = d.Binary
 	if *earlier != "" && servers > 1 {
-		d.binary = *earlier
+		d.Binary = *earlier
 	}
-	d.args = append(d.args, "--cluster-port=0", "--redis-port=0", "--archive", d.archive)
+	d.Flags = append(d.Flags, "--cluster-port=0", "--redis-port=0", "--archive", d.archive)
 	for i := range servers {
-		d.running[i] = d.launch(i, fmt.Sprint("--expect=", servers))
+		d.running[i] = d.Start(i, fmt.Sprint("--expect=", servers))
 	}
 	d.replicated(0, servers)
 	var urls, peers []string
@@ -71,7 +71,7 @@ func startTableDrill(t *testing.T, servers int) *tableDrill {
 	var list struct{ Nodes []cache.NodeInfo }
 	d.check(json.Unmarshal([]byte(body), &list))
 	for i, node := range list.Nodes {
-		urls = append(urls, d.url(i))
+		urls = append(urls, d.URL(i))
 		peers = append(peers, node.Addr)
 	}
 	d.payer = newClient(t, client.Options{}, urls...)
@@ -249,7 +249,7 @@ func (d *tableDrill) exportAndImport() {
 	dir := d.t.TempDir()
 	target := d.startSite(dir)
 	script := `"$0" export --server "$1" >"$3" && "$0" import --server "$2" "$3"`
-	if out, err := exec.CommandContext(d.t.Context(), "sh", "-c", script, d.cachectl, d.url(0), target.API(), filepath.Join(dir, "all.jsonl")).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(d.t.Context(), "sh", "-c", script, d.cachectl, d.URL(0), target.API(), filepath.Join(dir, "all.jsonl")).CombinedOutput(); err != nil {
 		d.t.Fatalf("%v\n%s", err, out)
 	}
 	target.Stop(syscall.SIGTERM)
@@ -277,7 +277,7 @@ func TestTablesAreGuardedThroughEveryInterface(t *testing.T) {
 		d.upgradeAndFinalize()
 		passed("upgraded")
 	}
-	d.running[3] = d.launch(3, "--no-replicas")
+	d.running[3] = d.Start(3, "--no-replicas")
 	d.await(3, "/readyz", "the gateway to be ready", always)
 	for i, p := range d.running {
 		d.wantGuarded("server "+strconv.Itoa(i), p)
@@ -295,7 +295,7 @@ func TestTablesAreGuardedThroughEveryInterface(t *testing.T) {
 	d.exportAndImport()
 	passed("imported")
 
-	d.awaitArchive(time.Time{})
+	d.awaitArchive()
 	restored := d.startSite(t.TempDir(), "--restore", d.archive)
 	d.wantGuarded("after a restore", restored)
 	restored.Stop(syscall.SIGTERM)
@@ -316,7 +316,7 @@ func TestImportSuspendsIndexes(t *testing.T) {
 	d.fill(100)
 	ctl := func(succeeds bool, text string, args ...string) {
 		t.Helper()
-		d.ctlAt(d.url(0), succeeds, args, text)
+		d.ctlAt(d.URL(0), succeeds, args, text)
 	}
 	duplicate, missing := d.importFile(7), filepath.Join(t.TempDir(), "missing.csv")
 	ctl(false, "line 3", "import", "--if-absent", duplicate)

@@ -42,11 +42,11 @@ func TestShortestTimeouts(t *testing.T) {
 	testkit.CITier(t)
 	t.Parallel()
 	s := newServers(t, 3)
-	s.args = append(s.args, "--expect=3", "--auth", "--redis-port=0", "--archive=file://"+filepath.ToSlash(s.dir)+"/archive")
-	s.args = shortestDurations(t, append(s.args, "--audit-dir=audit"))
-	t.Log(s.args)
+	s.Flags = append(s.Flags, "--expect=3", "--auth", "--redis-port=0", "--archive=file://"+filepath.ToSlash(s.Dir)+"/archive")
+	s.Flags = shortestDurations(t, append(s.Flags, "--audit-dir=audit"))
+	t.Log(s.Flags)
 	for i, timeout := range [][]string{nil, {"--request-timeout=1ms"}, {"--request-timeout=100ms"}} {
-		s.launch(i, append(timeout, fmt.Sprint("--audit-dir=audit", i))...)
+		s.Start(i, append(timeout, fmt.Sprint("--audit-dir=audit", i))...)
 	}
 	for i := range 3 {
 		s.await(i, "/readyz", "a server to be ready", always)
@@ -55,8 +55,8 @@ func TestShortestTimeouts(t *testing.T) {
 		testkit.Eventually(t, testTimeout, "a healthy cluster", func() bool {
 			time.Sleep(300 * time.Millisecond) // each attempt is a process
 			var err error
-			token := filepath.Join(s.dir, fmt.Sprint(i), "data", "admin.token")
-			out, err = exec.Command(servertest.Binary(t, "cachectl"), "status", "--server", s.url(i), "--token-file", token).CombinedOutput()
+			token := filepath.Join(s.Dir, fmt.Sprint(i), "data", "admin.token")
+			out, err = exec.Command(servertest.Binary(t, "cachectl"), "status", "--server", s.URL(i), "--token-file", token).CombinedOutput()
 			return err == nil
 		})
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -20,7 +21,10 @@ import (
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
-var earlier = flag.String("earlier", "", "`path` of the server that TestUpgrade begins with, of this version or an earlier one")
+var (
+	earlier = flag.String("earlier", "", "`path` of the server that TestUpgrade begins with, of this version or the previous one")
+	oldest  = flag.String("oldest", "", "`path` of a server of a release before that of -earlier")
+)
 
 // rows are written and read by callers that use every server as long as it is up.
 type rows struct {
@@ -54,7 +58,7 @@ func (r *rows) want(rng *rand.Rand, method, path, body string) bool {
 	}
 	defer r.up[i].RUnlock()
 	began := time.Now()
-	status, text := exchange(r.t.Context(), r.client, method, r.url(i)+path, body)
+	status, text := exchange(r.t.Context(), r.client, method, r.URL(i)+path, body)
 	if took := int64(time.Since(began)); took > r.longest.Load() {
 		r.longest.Store(took) // roughly, which is enough for the log
 	}
@@ -88,24 +92,29 @@ func (r *rows) shards(what string, n int, ok func(groups int, leaders, members m
 }
 
 // foundEarlier starts a cluster of so many servers of the earlier version. More servers, up to six, and the next starts
-// of all are of this version.
+// of all are of this version. With -oldest, that release bootstraps the cluster, whose format then stays.
 func foundEarlier(t *testing.T, founders int) (*rows, []*servertest.Process) {
 	t.Helper()
 	s := newServers(t, 6)
 	var seeds []string
 	for i := range founders {
-		seeds = append(seeds, strings.TrimPrefix(s.url(i), "http://"))
+		seeds = append(seeds, strings.TrimPrefix(s.URL(i), "http://"))
 	}
-	now := s.binary
-	s.binary, s.args = *earlier, []string{"--metrics-port=0", "--cluster-port=0", "--insecure", "--seeds", strings.Join(seeds, ",")}
+	now := s.Binary
+	s.Binary, s.Flags = cmp.Or(*oldest, *earlier), []string{"--metrics-port=0", "--cluster-port=0", "--insecure", "--seeds", strings.Join(seeds, ",")}
 	running := make([]*servertest.Process, 6)
 	for i := range founders {
-		running[i] = s.launch(i, fmt.Sprint("--expect=", founders))
+		running[i] = s.Start(i, fmt.Sprint("--expect=", founders))
 	}
 	for i := range founders {
 		s.await(i, "/readyz", "a server to be ready", always)
 	}
-	s.binary, s.args = now, append(s.args, "--log-dir=")
+	if *oldest != "" {
+		s.await(0, "/api/cluster/nodes", "all members", func(body string) bool { return strings.Contains(body, fmt.Sprint("node", founders)) })
+		s.restartAll(founders, *earlier)
+		copy(running, s.Running)
+	}
+	s.Binary, s.Flags = now, append(s.Flags, "--log-dir=")
 
 	r := &rows{servers: s, up: make([]sync.RWMutex, 6), written: make([]int, 6)}
 	for i := founders; i < 6; i++ {
@@ -121,7 +130,7 @@ func (r *rows) check() {
 	for caller, written := range r.written {
 		total += written
 		for n := range written {
-			if status, body := fetch(r.t, r.client, http.MethodGet, r.url(n%3)+rowPath(caller, n), ""); status != http.StatusOK || body != fmt.Sprint(n) {
+			if status, body := fetch(r.t, r.client, http.MethodGet, r.URL(n%3)+rowPath(caller, n), ""); status != http.StatusOK || body != fmt.Sprint(n) {
 				r.t.Errorf("row %d of caller %d: %d %s", n, caller, status, body)
 			}
 		}
@@ -132,7 +141,7 @@ func (r *rows) check() {
 // compare has the first server compare the replicas, and wants a text in the answer.
 func (r *rows) compare(want string) {
 	r.t.Helper()
-	status, body := fetch(r.t, r.client, http.MethodPost, r.url(0)+"/api/cluster/compare", "")
+	status, body := fetch(r.t, r.client, http.MethodPost, r.URL(0)+"/api/cluster/compare", "")
 	if r.t.Logf("comparison: %.200s", body); status != http.StatusOK || !strings.Contains(body, want) {
 		r.t.Errorf("the comparison lacks %s: %d %s", want, status, body)
 	}
@@ -141,7 +150,7 @@ func (r *rows) compare(want string) {
 // follow watches all rows, which needs servers of this version. Once the callers have ended, end wants each row to have come once.
 func (r *rows) follow() (end func()) {
 	ctx, stop := context.WithCancel(r.t.Context())
-	far := newClient(r.t, client.Options{Timeout: testTimeout}, r.url(0), r.url(1), r.url(2))
+	far := newClient(r.t, client.Options{Timeout: testTimeout}, r.URL(0), r.URL(1), r.URL(2))
 	var seen atomic.Int64
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
@@ -171,7 +180,7 @@ func (r *rows) follow() (end func()) {
 // are six, and takes three out again, all under load.
 func TestUpgrade(t *testing.T) {
 	if *earlier == "" {
-		t.Skip("needs -earlier: the upgrade rows of make soak build the released servers")
+		t.Skip("needs -earlier: make upgrade builds the released servers")
 	}
 	rng := testkit.Rand(t)
 	founders := 3 + rng.IntN(3)
@@ -192,7 +201,7 @@ func TestUpgrade(t *testing.T) {
 	}
 	for i := range founders {
 		end(i)
-		running[i] = s.launch(i)
+		running[i] = s.Start(i)
 		s.await(i, "/readyz", "an upgraded server to be ready", always)
 		r.up[i].Unlock()
 		r.compare(`"differences":[]`)
@@ -202,13 +211,13 @@ func TestUpgrade(t *testing.T) {
 		return groups <= map[int]int{3: 1, 4: 6, 5: 10}[founders] && len(leaders) <= groups
 	})
 	for i := founders; i < 6; i++ {
-		running[i] = s.launch(i)
+		running[i] = s.Start(i)
 		s.await(i, "/readyz", "a new server to be ready", always)
 		r.up[i].Unlock()
 	}
 	r.shards("shards on six servers", 3, func(_ int, leaders, members map[string]int) bool { return len(members) == 6 && len(leaders) > 1 })
 	for i := 3; i < 6; i++ {
-		node := fmt.Sprintf("%s/api/cluster/nodes/node%d", s.url(0), i+1)
+		node := fmt.Sprintf("%s/api/cluster/nodes/node%d", s.URL(0), i+1)
 		if status, body := fetch(t, s.client, http.MethodPost, node+"/drain", ""); status != http.StatusOK || !strings.HasSuffix(strings.TrimSpace(body), `{"ok":true}`) {
 			t.Errorf("drain server %d: %d %s", i, status, body)
 		}
@@ -228,43 +237,58 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
-// TestAddWaitsForTheUpgrade: while a server of an earlier version is in the cluster, no server adds, and all else goes on.
-// Afterwards the earlier version does not take the directory any more.
-func TestAddWaitsForTheUpgrade(t *testing.T) {
-	if *earlier == "" {
-		t.Skip("needs -earlier: the upgrade rows of make soak build the released servers")
+// restartAll stops the first n servers, and then starts them with another binary.
+func (s *servers) restartAll(n int, binary string) {
+	s.t.Helper()
+	for i := range n {
+		s.Running[i].Stop(syscall.SIGTERM)
 	}
-	r, running := foundEarlier(t, 3)
-	s := r.servers
+	s.Binary = binary
+	for i := range n {
+		s.Start(i)
+	}
+	for i := range n {
+		s.await(i, "/readyz", "a restarted server to be ready", always)
+	}
+}
+
+// This release shares no cluster with one before the previous release, whichever of the two comes later. Once all nodes have stopped,
+// it opens their directories.
+func TestOlderReleaseIsRefused(t *testing.T) {
+	if *oldest == "" {
+		t.Skip("needs -oldest: make upgrade builds the released servers")
+	}
+	s := newServers(t, 4)
+	current := s.Binary
+	s.Flags = []string{"--log-dir=", "--metrics-port=0", "--cluster-port=0", "--insecure", "--shards=6", "--seeds", strings.Join(s.Addrs[:3], ",")}
+	refused := func(i int, binary string) {
+		t.Helper()
+		s.Binary = binary
+		p := s.Start(i)
+		if code := p.Wait(); code == exitStopped || !strings.Contains(p.Log(), "upgrade through each release in turn, or stop all nodes") {
+			t.Fatalf("server %d exits with %d:\n%s", i, code, p.Log())
+		}
+	}
+	s.Binary = *oldest
 	for i := range 3 {
-		if code := running[i].Stop(syscall.SIGTERM); code != exitStopped {
-			t.Fatalf("server %d: exit code %d after SIGTERM", i, code)
-		}
-		running[i] = s.launch(i)
-		s.await(i, "/readyz", "an upgraded server to be ready", always)
-		if i < 2 {
-			status, body := fetch(t, s.client, http.MethodPost, s.url(i)+"/api/kv/a/n?add=1", "")
-			if status != http.StatusServiceUnavailable || !strings.Contains(body, "require all nodes to be upgraded, and node node") {
-				t.Errorf("with %d servers of this version: %d %s", i+1, status, body)
-			}
-		}
-		if !r.want(testkit.Rand(t), http.MethodPut, rowPath(9, i), "v") {
-			t.Fatal("a put is refused")
-		}
+		s.Start(i, "--expect=3")
 	}
-	testkit.Eventually(t, time.Minute, "an add", func() bool {
-		status, _ := fetch(t, s.client, http.MethodPost, s.url(1)+"/api/kv/a/n?add=1", "")
-		return status == http.StatusOK
-	})
-	if status, body := fetch(t, s.client, http.MethodGet, s.url(2)+"/api/kv/a/n", ""); status != http.StatusOK || body != "1" {
-		t.Errorf("%d %s", status, body)
+	s.replicated(0, 3)
+	if status, body := fetch(t, s.client, http.MethodPut, s.URL(0)+rowPath(0, 0), "kept"); status != http.StatusOK {
+		t.Fatalf("put: %d %s", status, body)
 	}
-	for i := range 3 {
-		running[i].Stop(syscall.SIGTERM)
+
+	refused(3, current) // as a new member
+	s.Running[2].Stop(syscall.SIGTERM)
+	refused(2, current) // on the directory of a member
+	s.Binary = *oldest
+	s.Start(2)
+	s.await(2, "/readyz", "the older release to open the directory again", always)
+
+	s.restartAll(3, current)
+	if status, body := s.read(2, rowPath(0, 0)); status != http.StatusOK || body != "kept" {
+		t.Errorf("after the restart of all servers: %d %s", status, body)
 	}
-	s.binary = *earlier
-	old := s.launch(0)
-	if code := old.Wait(); code == exitStopped || !strings.Contains(old.Log(), "format 3") {
-		t.Errorf("the earlier version ends with %v: %s", code, old.Log())
-	}
+	s.Dir = t.TempDir()
+	refused(3, *oldest)
 }

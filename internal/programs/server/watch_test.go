@@ -248,20 +248,20 @@ func TestTrialOnOneMachine(t *testing.T) {
 	testkit.CITier(t)
 	t.Parallel()
 	s := newServers(t, 3)
-	s.args = []string{"--log-dir=" + filepath.Join(s.dir, "logs")}
-	first := s.launch(0, "--shards=6")
+	s.Flags = []string{"--log-dir=" + filepath.Join(s.Dir, "logs")}
+	first := s.Start(0, "--shards=6")
 	s.await(0, "/readyz", "the first server", always)
-	if status, body := fetch(t, s.client, "PUT", s.url(0)+"/api/kv/p/before", "v"); status != 200 {
+	if status, body := fetch(t, s.client, "PUT", s.URL(0)+"/api/kv/p/before", "v"); status != 200 {
 		t.Fatal(status, body)
 	}
-	seeds := "--seeds=" + strings.TrimPrefix(s.url(0), "http://")
-	others := []*servertest.Process{s.launch(1, seeds), s.launch(2, seeds+","+strings.TrimPrefix(s.url(1), "http://"))}
+	seeds := "--seeds=" + strings.TrimPrefix(s.URL(0), "http://")
+	others := []*servertest.Process{s.Start(1, seeds), s.Start(2, seeds+","+strings.TrimPrefix(s.URL(1), "http://"))}
 	s.replicated(0, 3)
 	s.await(2, "/api/kv/p/before", "what was written before there was a cluster", always)
 	if code := first.Stop(syscall.SIGTERM); code != exitStopped {
 		t.Errorf("the first: exit code %d\n%s", code, first.Log())
 	}
-	first = s.launch(0) // without a word about the cluster
+	first = s.Start(0) // without a word about the cluster
 	s.await(0, "/api/health", "all of them again", func(body string) bool {
 		var d cache.Diagnosis
 		return json.Unmarshal([]byte(body), &d) == nil && d.OK && !slices.ContainsFunc(d.Problems, func(p cache.Problem) bool {

@@ -42,29 +42,27 @@ type operation func(r *rand.Rand) error
 type workload struct {
 	name    string
 	workers int
-	items   int    // keys that one operation touches
-	aim     string // what the table says next to the ratio
+	items   int // keys that one operation touches
 	setup   func(tb testing.TB) (raw, ours operation)
 }
 
 func workloads() []workload {
 	var all []workload
 	for _, d := range []cache.Durability{cache.Synced, cache.Relaxed} {
-		aim := map[cache.Durability]string{cache.Synced: ">= 0.9", cache.Relaxed: ">= 0.6"}[d]
 		for _, writers := range []int{1, 16, 64, 256} {
 			all = append(all, workload{
-				fmt.Sprintf("Put/%v/%dwriters", d, writers), writers, 1, aim,
+				fmt.Sprintf("Put/%v/%dwriters", d, writers), writers, 1,
 				func(tb testing.TB) (raw, ours operation) { return putWorkload(tb, d) },
 			})
 		}
 	}
 	all = append(all,
-		workload{"MultiPut50", 16, batchOps, ">= 0.8", multiPutWorkload},
-		workload{"Get/cached", 1, 1, ">= 1, < 1 us", cachedGetWorkload},
-		workload{"Get/uncached", 1, 1, ">= 0.8", uncachedGetWorkload},
-		workload{"Scan100/primary", 1, scanItems, ">= 0.7", primaryScanWorkload},
-		workload{"Scan100/owned", 1, scanItems, "raw copies too", ownedScanWorkload},
-		workload{"Scan100/across", 1, scanItems, "< 500 us", acrossScanWorkload},
+		workload{"MultiPut50", 16, batchOps, multiPutWorkload},
+		workload{"Get/cached", 1, 1, cachedGetWorkload},
+		workload{"Get/uncached", 1, 1, uncachedGetWorkload},
+		workload{"Scan100/primary", 1, scanItems, primaryScanWorkload},
+		workload{"Scan100/owned", 1, scanItems, ownedScanWorkload},
+		workload{"Scan100/across", 1, scanItems, acrossScanWorkload},
 	)
 	return append(all, securedWorkloads()...)
 }

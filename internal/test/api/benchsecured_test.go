@@ -40,17 +40,17 @@ func securedWorkloads() []workload {
 		}
 	}
 	return []workload{
-		{"Encrypted/Put", 64, 1, ">= 0.85", put(encryptedOnly, 1)},
-		{"Encrypted/Put/3nodes", 64, 1, ">= 0.95", put(encryptedOnly, 3)},
-		{"Encrypted/Get/cached", 1, 1, ">= 0.97", func(tb testing.TB) (raw, ours operation) {
+		{"Encrypted/Put", 64, 1, put(encryptedOnly, 1)},
+		{"Encrypted/Put/3nodes", 64, 1, put(encryptedOnly, 3)},
+		{"Encrypted/Get/cached", 1, 1, func(tb testing.TB) (raw, ours operation) {
 			return protectedGets(tb, hotKeys, cache.StorageOptions{})
 		}},
-		{"Encrypted/Get/files", 1, 1, ">= 0.75", func(tb testing.TB) (raw, ours operation) {
+		{"Encrypted/Get/files", 1, 1, func(tb testing.TB) (raw, ours operation) {
 			return protectedGets(tb, benchKeys, cache.StorageOptions{ReadCacheBytes: -1, BlockCacheBytes: 1 << 20})
 		}},
-		{"Encrypted/Put/rotating", 64, 1, ">= 0.7", rotatedPut},
-		{"Secured/Put", 64, 1, ">= 0.7", put(everythingOn, 1)},
-		{"Secured/Put/3nodes", 64, 1, ">= 0.85", put(everythingOn, 3)},
+		{"Encrypted/Put/rotating", 64, 1, rotatedPut},
+		{"Secured/Put", 64, 1, put(everythingOn, 1)},
+		{"Secured/Put/3nodes", 64, 1, put(everythingOn, 3)},
 	}
 }
 

@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -236,4 +237,11 @@ func rawScan(db *pebble.DB, from []byte, owned bool) error {
 		return err
 	}
 	return wantItems(n)
+}
+
+func wantItems(n int) error {
+	if n != scanItems {
+		return fmt.Errorf("the scan found %d items, want %d", n, scanItems)
+	}
+	return nil
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/internal/base"
-	v020 "github.com/distributedcache/cache/internal/test/api/testdata/v020"
 	"github.com/distributedcache/cache/internal/test/cachetest"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
@@ -28,7 +27,7 @@ func TestLockLeavesNoKeys(t *testing.T) {
 	}
 	c := cachetest.Open(t, cache.Options{})
 	request, cancel := context.WithCancel(t.Context())
-	l := must(acquireCurrent(request, c))
+	l := must(acquireJob(request, c))
 	time.Sleep(time.Minute) // longer than any of its keys lasts without renewal
 	cancel()
 	check(l.Release(request))
@@ -36,7 +35,7 @@ func TestLockLeavesNoKeys(t *testing.T) {
 
 	for _, held := range []time.Duration{0, lockerTTL} {
 		store := &mortalStore{WatchStore: c}
-		must(acquireCurrent(t.Context(), store))
+		must(acquireJob(t.Context(), store))
 		time.Sleep(held)
 		store.dead.Store(true)
 		time.Sleep(lockerTTL + 31*time.Second)
@@ -181,8 +180,8 @@ func TestLeasesAreAuthorizedAsTheirKeys(t *testing.T) {
 	}
 }
 
-func TestLoaderSharesLeasesAcrossReleases(t *testing.T) {
-	if testkit.Simulate(t, TestLoaderSharesLeasesAcrossReleases) {
+func TestLoadersShareLeasesOfLongKeys(t *testing.T) {
+	if testkit.Simulate(t, TestLoadersShareLeasesOfLongKeys) {
 		return
 	}
 	c, ctx := cachetest.Open(t, cache.Options{}), t.Context()
@@ -196,15 +195,15 @@ func TestLoaderSharesLeasesAcrossReleases(t *testing.T) {
 	}
 	gets := []func(context.Context, cache.Key) ([]byte, error){
 		cache.NewLoader(c, source, cache.LoaderOptions{NegativeTTL: time.Hour}).Get,
-		v020.NewLoader(c, source, v020.LoaderOptions{NegativeTTL: time.Hour}).Get,
+		cache.NewLoader(c, source, cache.LoaderOptions{NegativeTTL: time.Hour}).Get,
 	}
 	for first := range gets {
 		for _, length := range []int{1, 1016, 1017, base.MaxPrimaryBytes} {
 			key := cache.K(strings.Repeat("x", length), fmt.Sprint(first))
 			var loading sync.WaitGroup
-			loading.Go(func() { wantError(t, "the loading release", second(gets[first](ctx, key)), cache.ErrNotFound) })
+			loading.Go(func() { wantError(t, "the loading caller", second(gets[first](ctx, key)), cache.ErrNotFound) })
 			time.Sleep(loadTime / 2)
-			wantError(t, "the waiting release", second(gets[1-first](ctx, key)), cache.ErrNotFound)
+			wantError(t, "the waiting caller", second(gets[1-first](ctx, key)), cache.ErrNotFound)
 			loading.Wait()
 		}
 	}

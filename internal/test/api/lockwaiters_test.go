@@ -10,40 +10,24 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
-	v020 "github.com/distributedcache/cache/internal/test/api/testdata/v020"
 	"github.com/distributedcache/cache/internal/test/cachetest"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
-// heldLock is a Lock of any release.
-type heldLock interface {
-	Token() cache.Version
-	Guard() cache.Op
-	Release(context.Context) error
-}
-
 // locker takes the lock "job".
-type locker func(context.Context, cache.WatchStore) (heldLock, error)
+type locker func(context.Context, cache.WatchStore) (*cache.Lock, error)
 
 const lockerTTL = time.Second
 
-func acquireCurrent(ctx context.Context, s cache.WatchStore) (heldLock, error) {
+func acquireJob(ctx context.Context, s cache.WatchStore) (*cache.Lock, error) {
 	return cache.AcquireLock(ctx, s, "job", cache.LockOptions{TTL: lockerTTL})
 }
 
-func tryCurrent(ctx context.Context, s cache.WatchStore) (heldLock, error) {
+func tryJob(ctx context.Context, s cache.WatchStore) (*cache.Lock, error) {
 	return cache.TryLock(ctx, s, "job", cache.LockOptions{TTL: lockerTTL})
 }
 
-func acquire020(ctx context.Context, s cache.WatchStore) (heldLock, error) {
-	return v020.AcquireLock(ctx, s, "job", v020.LockOptions{TTL: lockerTTL})
-}
-
-func try020(ctx context.Context, s cache.WatchStore) (heldLock, error) {
-	return v020.TryLock(ctx, s, "job", v020.LockOptions{TTL: lockerTTL})
-}
-
-func (take locker) within(ctx context.Context, timeout time.Duration, s cache.WatchStore) (heldLock, error) {
+func (take locker) within(ctx context.Context, timeout time.Duration, s cache.WatchStore) (*cache.Lock, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return take(ctx, s)
@@ -70,13 +54,13 @@ func (s *mortalStore) MultiPut(ctx context.Context, ops []cache.Op, opts ...cach
 }
 
 // killWaiters leaves the lock free, with n waiters that have just died in its queue.
-func killWaiters(t *testing.T, c *cache.Cache, n int, kinds []locker) {
-	holder := must(acquireCurrent(t.Context(), c))
+func killWaiters(t *testing.T, c *cache.Cache, n int) {
+	holder := must(acquireJob(t.Context(), c))
 	store := &mortalStore{WatchStore: c}
 	ctx, cancel := context.WithCancel(t.Context())
 	var waiters sync.WaitGroup
-	for i := range n {
-		waiters.Go(func() { wantError(t, "a killed waiter", second(kinds[i%len(kinds)](ctx, store)), context.Canceled) })
+	for range n {
+		waiters.Go(func() { wantError(t, "a killed waiter", second(acquireJob(ctx, store)), context.Canceled) })
 	}
 	time.Sleep(10 * time.Millisecond)
 	store.dead.Store(true)
@@ -90,45 +74,43 @@ func killWaiters(t *testing.T, c *cache.Cache, n int, kinds []locker) {
 
 func TestLockIsFreeSoonAfterItsWaitersDie(t *testing.T) {
 	testkit.CITier(t)
-	for release, kinds := range map[string][]locker{"current": {acquireCurrent}, "0.2.0": {acquire020}, "mixed": {acquireCurrent, acquire020}} {
-		for _, n := range []int{1, 250} {
-			t.Run(fmt.Sprint(release, "/", n), testkit.Bubble(func(t *testing.T) {
-				for name, take := range map[string]locker{"AcquireLock": acquireCurrent, "TryLock": tryCurrent} {
-					c, ctx := cachetest.Open(t, cache.Options{}), t.Context()
-					killWaiters(t, c, n, kinds)
-					time.Sleep(9 * time.Second)
-					check(must(take.within(ctx, time.Second, c)).Release(ctx)) // although nobody has watched the lock
+	for _, n := range []int{1, 250} {
+		t.Run(fmt.Sprint(n), testkit.Bubble(func(t *testing.T) {
+			for name, take := range map[string]locker{"AcquireLock": acquireJob, "TryLock": tryJob} {
+				c, ctx := cachetest.Open(t, cache.Options{}), t.Context()
+				killWaiters(t, c, n)
+				time.Sleep(9 * time.Second)
+				check(must(take.within(ctx, time.Second, c)).Release(ctx)) // although nobody has watched the lock
 
-					for _, timeout := range []time.Duration{80 * time.Millisecond, 5 * time.Second} {
-						killWaiters(t, c, n, kinds)
-						died := time.Now()
-						l, err := take.within(ctx, timeout, c)
-						for errors.Is(err, context.DeadlineExceeded) && time.Since(died) < 10*time.Second {
-							l, err = take.within(ctx, timeout, c)
-						}
-						t.Logf("%s with timeouts of %v: %v", name, timeout, time.Since(died))
-						if err != nil || time.Since(died) > 10*time.Second {
-							t.Fatalf("the lock was not free in time: %v", err)
-						}
-						check(l.Release(ctx))
+				for _, timeout := range []time.Duration{80 * time.Millisecond, 5 * time.Second} {
+					killWaiters(t, c, n)
+					died := time.Now()
+					l, err := take.within(ctx, timeout, c)
+					for errors.Is(err, context.DeadlineExceeded) && time.Since(died) < 10*time.Second {
+						l, err = take.within(ctx, timeout, c)
 					}
+					t.Logf("%s with timeouts of %v: %v", name, timeout, time.Since(died))
+					if err != nil || time.Since(died) > 10*time.Second {
+						t.Fatalf("the lock was not free in time: %v", err)
+					}
+					check(l.Release(ctx))
 				}
-			}))
-		}
+			}
+		}))
 	}
 }
 
-// Waiters of both releases keep their places for much longer than an entry lasts.
-func TestLockKeepsItsOrderAcrossReleases(t *testing.T) {
-	if testkit.Simulate(t, TestLockKeepsItsOrderAcrossReleases) {
+// Waiters keep their places for much longer than an entry lasts.
+func TestLockKeepsItsOrderForLong(t *testing.T) {
+	if testkit.Simulate(t, TestLockKeepsItsOrderForLong) {
 		return
 	}
 	c, ctx := cachetest.Open(t, cache.Options{}), t.Context()
 	var all sync.WaitGroup
 	var served atomic.Int64
-	for i, take := range []locker{acquire020, acquireCurrent, acquire020, acquire020, acquireCurrent, acquireCurrent, acquire020} {
+	for i := range 7 {
 		all.Go(func() {
-			l := must(take(ctx, c))
+			l := must(acquireJob(ctx, c))
 			if turn := served.Add(1) - 1; turn != int64(i) {
 				t.Errorf("waiter %d had turn %d", i, turn)
 			}
@@ -140,14 +122,14 @@ func TestLockKeepsItsOrderAcrossReleases(t *testing.T) {
 	all.Wait()
 }
 
-// Processes of both releases increment a counter under the lock, without a condition. Some crash while they hold it.
-func TestLockIsExclusiveAcrossReleases(t *testing.T) {
+// Processes increment a counter under the lock, without a condition. Some crash while they hold it.
+func TestLockIsExclusiveThroughCrashes(t *testing.T) {
 	testkit.CITier(t)
 	onOneAndThreeNodes(t, func(t *testing.T, nodes []*cache.Cache) {
 		const processes, rounds = 8, 6
 		ctx, counter, random := t.Context(), cache.K("counter", ""), testkit.Rand(t)
 		must(nodes[0].Put(ctx, counter, []byte{0}))
-		kinds := []locker{acquireCurrent, acquire020, tryCurrent, try020}
+		kinds := []locker{acquireJob, tryJob}
 		var all sync.WaitGroup
 		var token atomic.Uint64
 		for i := range processes {
@@ -156,7 +138,7 @@ func TestLockIsExclusiveAcrossReleases(t *testing.T) {
 				for _, step := range plan {
 					store := &mortalStore{WatchStore: c}
 					l, err := kinds[i%len(kinds)](ctx, store)
-					for errors.Is(err, cache.ErrLocked) || errors.Is(err, v020.ErrLocked) {
+					for errors.Is(err, cache.ErrLocked) {
 						time.Sleep(lockerTTL / 4)
 						l, err = kinds[i%len(kinds)](ctx, store)
 					}

@@ -64,7 +64,7 @@ func (u *upgradeTest) open(opts cache.Options) *cache.Cache {
 func (u *upgradeTest) want(format int, nodes ...*cache.Cache) {
 	u.Helper()
 	dataFormat := map[int]int{4: 7, 5: 15, 6: 31, 7: 63, 8: 127, 9: 255}[format]
-	rollback := map[int]string{4: "0.2.0", 5: "0.3.0", 6: "0.4.0", 7: "0.5.0", 8: "0.6.0"}[format]
+	rollback := map[int]string{4: "0.6.0", 5: "0.6.0", 6: "0.6.0", 7: "0.6.0", 8: "0.6.0"}[format]
 	finalized := format >= 5
 	for _, c := range nodes {
 		local := c.UpgradeFinalized()

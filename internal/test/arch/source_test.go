@@ -12,7 +12,7 @@ import (
 // them forbids. Each needs a reason.
 var allowedVars = map[string]string{
 	"internal/test/testkit.seedFlag":                   "a flag has to exist before the tests run",
-	"internal/test/testkit.anyHangFlag":                "a flag has to exist before the tests run",
+	"internal/test/testdisk.anyHangFlag":               "a flag has to exist before the tests run",
 	"internal/test/testkit.updateFlag":                 "a flag has to exist before the tests run",
 	"internal/test/testkit.atExit":                     "cleanup after the last test belongs to the test process",
 	"internal/base/poison.enabled":                     "only tests set it, before any goroutine starts",

@@ -101,7 +101,7 @@ func report(previous string, findings []finding) (lines, failures []string) {
 // compareWithPrevious prints the report in the form that internal/tools/soak keeps.
 func compareWithPrevious(t *testing.T, through api, families []family) {
 	if *previousCommit == "" {
-		t.Skip("needs -previous: the compare rows of make soak name the release")
+		t.Skip("needs -previous: make compare names the release")
 	}
 	findings := plan{*previousCommit, *candidateCommit, *nodeCount, *onlyShapes}.run(t, through, families)
 	lines, failures := report(*previousCommit, findings)

@@ -45,24 +45,23 @@ func loopbackAddresses(t *testing.T, n int) (addresses []string) {
 }
 
 func startServers(t *testing.T, binary string, f family, nodes int, connect func(*servers, int) client) *servers {
-	s, dir, addresses := &servers{t: t, connect: connect}, t.TempDir(), loopbackAddresses(t, nodes)
-	for i, address := range addresses {
-		_, port, _ := strings.Cut(address, ":")
-		command := []string{binary, "--log-dir=", "--metrics-port=0", "--redis-port=0", "--port=" + port, fmt.Sprint("--data-dir=n", i)}
-		if nodes > 1 {
-			command = append(command, "--insecure", fmt.Sprint("--expect=", nodes), "--seeds", strings.Join(addresses, ","))
-		}
-		if f.descriptors > 0 {
-			command = slices.Insert(command, 0, "sh", "-c", `ulimit -n "$0" && exec "$@"`, strconv.Itoa(f.descriptors))
-		}
-		s.processes = append(s.processes, servertest.Start(t, command[0], dir, slices.Concat(command[1:], f.flags)...))
+	s, cluster := &servers{t: t, connect: connect}, servertest.NewCluster(t, nodes, "--log-dir=", "--metrics-port=0", "--redis-port=0")
+	cluster.Binary = binary
+	if nodes > 1 {
+		cluster.Flags = append(cluster.Flags, "--insecure", fmt.Sprint("--expect=", nodes), "--seeds", cluster.Seeds())
+	}
+	if f.descriptors > 0 {
+		cluster.Wrapper = []string{"sh", "-c", `ulimit -n "$0" && exec "$@"`, strconv.Itoa(f.descriptors)}
+	}
+	for i := range nodes {
+		s.processes = append(s.processes, cluster.Start(i, f.flags...))
 	}
 	for _, p := range s.processes {
 		s.redis = append(s.redis, p.Redis())
 	}
 	for node := range nodes {
 		testkit.Eventually(t, timeout, "a server that accepts writes", func() bool {
-			s.token = adminToken(dir)
+			s.token = adminToken(cluster.Dir)
 			c := connectRedis(s, node)
 			defer c.close()
 			return c.exchange("SET ready 1")[0].Text == "+OK"
@@ -73,7 +72,7 @@ func startServers(t *testing.T, binary string, f family, nodes int, connect func
 
 // adminToken returns "" unless a server has written one.
 func adminToken(dir string) string {
-	files, _ := filepath.Glob(filepath.Join(dir, "*", "admin.token")) // the pattern is valid
+	files, _ := filepath.Glob(filepath.Join(dir, "*", "data", "admin.token")) // the pattern is valid
 	if len(files) == 0 {
 		return ""
 	}

@@ -56,7 +56,7 @@ func install(t *testing.T) installation {
 	need(t, "cmake", "--version")
 	installed, err := installOnce()
 	if err != nil && os.Getenv("CI") != "true" && strings.Contains(err.Error(), "Missing: ") {
-		t.Skip(err)
+		testkit.Missing(t, "%v", err)
 	}
 	must(t, err)
 	return installed

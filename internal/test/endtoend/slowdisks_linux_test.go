@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -74,13 +73,10 @@ func TestPaymentsOnSlowDisks(t *testing.T) {
 
 // startThreeServers returns a cluster whose servers are named after their index, and their URLs.
 func startThreeServers(t *testing.T) (servers []*servertest.Process, urls []string) {
-	for _, port := range testkit.Ports(t, 3) {
-		urls = append(urls, fmt.Sprint("http://127.0.0.1:", port))
-	}
-	seeds := strings.ReplaceAll(strings.Join(urls, ","), "http://", "")
-	for i, url := range urls {
-		servers = append(servers, servertest.Start(t, servertest.Binary(t, "server"), t.TempDir(), fmt.Sprint("--node-id=", i), "--port="+url[strings.LastIndex(url, ":")+1:],
-			"--metrics-port=0", "--cluster-port=0", "--insecure", "--expect=3", "--seeds="+seeds, "--log-dir="))
+	cluster := servertest.NewCluster(t, 3, "--metrics-port=0", "--cluster-port=0", "--insecure", "--expect=3", "--log-dir=")
+	for i := range cluster.Addrs {
+		servers = append(servers, cluster.Start(i, fmt.Sprint("--node-id=", i), "--seeds", cluster.Seeds()))
+		urls = append(urls, cluster.URL(i))
 	}
 	for _, s := range servers {
 		testkit.Eventually(t, patience, "a ready server", func() bool {

@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+
+	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
 // need runs a command that probes for a tool. If that fails, the test fails in CI and is skipped elsewhere.
@@ -15,7 +17,7 @@ func need(t *testing.T, name string, args ...string) {
 	if err != nil && os.Getenv("CI") == "true" {
 		t.Fatalf("%s %q: %v; run .ci/redis-tools", name, args, err)
 	} else if err != nil {
-		t.Skipf("%s %q: %v; run .ci/redis-tools", name, args, err)
+		testkit.Missing(t, "%s %q: %v; run .ci/redis-tools", name, args, err)
 	}
 }
 

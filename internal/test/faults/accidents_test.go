@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit/faultnet"
 )
 
@@ -63,7 +63,7 @@ func (o *operator) accident() {
 
 // hang lets a disk hang for a while. If CanStop can do without its node, the others have to serve.
 func (o *operator) hang(m *machine, lasts time.Duration) {
-	kind, spare := testkit.SomeHang(o.rng), m != o.victim && o.canStop(m)
+	kind, spare := testdisk.SomeHang(o.rng), m != o.victim && o.canStop(m)
 	o.note("the disk of %s hangs for %v: %s", m.name, lasts, kind)
 	m.hang.Begin(kind, o.rng)
 	if time.Sleep(lasts); spare {

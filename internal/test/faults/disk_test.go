@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 )
 
 // site is a place at which the product uses the file system.
@@ -202,25 +202,17 @@ func (t trackedFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...v
 	return t.track(name, f, err)
 }
 
-// reserveBytes is the reserve of a fillingFS.
+// reserveBytes is the reserve of a disk that may fill.
 const reserveBytes = 64 << 20
 
-// fillingFS is a disk that other programs may fill until half of the reserve is left.
-type fillingFS struct {
-	vfs.FS
-	full *atomic.Bool
-}
-
-// GetDiskUsage implements vfs.FS.
-func (f fillingFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	const total = 100 * reserveBytes
-	if f.full.Load() {
-		return vfs.DiskUsage{TotalBytes: total, AvailBytes: reserveBytes / 2, UsedBytes: total - reserveBytes/2}, nil
-	}
-	return vfs.DiskUsage{TotalBytes: total, AvailBytes: total}, nil
-}
-
-// mayFill gives a node a fillingFS.
+// mayFill gives a node a disk that other programs may fill until half of the reserve is left.
 func mayFill(m *machine, cfg *node.Config) {
-	cfg.Storage.FS, cfg.Storage.DiskReserveBytes = fillingFS{cfg.Storage.FS, &m.full}, reserveBytes
+	const total = 100 * reserveBytes
+	cfg.Storage.DiskReserveBytes = reserveBytes
+	cfg.Storage.FS = testdisk.Sized{FS: cfg.Storage.FS, Total: total, Free: func() uint64 {
+		if m.full.Load() {
+			return reserveBytes / 2
+		}
+		return total
+	}}
 }

@@ -56,8 +56,8 @@
 //
 // # A disk that hangs
 //
-// Simulated time allows one kind of hang only, see testkit.HangKind; a few tests have the others in real time. This command
+// Simulated time allows one kind of hang only, see testdisk.HangKind; a few tests have the others in real time. This command
 // has mishaps and accidents of all kinds:
 //
-//	make soak SOAK_ONLY=campaign/hangs SOAK_HOURS=0.2
+//	make soak ONLY=campaign/hangs HOURS=0.2
 package faults

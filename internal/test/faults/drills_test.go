@@ -13,7 +13,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
-	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 )
 
 // restoreDrill makes a backup, and restores it on another machine.
@@ -73,7 +73,7 @@ func (o *operator) mustHaveOneBatch() {
 }
 
 // used reports whether a machine has a data directory.
-func used(m *machine) bool { return testkit.TreeBytes(m.disk, m.dir) > 0 }
+func used(m *machine) bool { return testdisk.TreeBytes(m.disk, m.dir) > 0 }
 
 // recoverFrom is recoverDisks with a note in the history.
 func (o *operator) recoverFrom(machines []*machine) (*machine, base.RecoverReport, error) {

@@ -14,15 +14,16 @@ import (
 	"github.com/distributedcache/cache/internal/alerting"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
-// TestHangOfALeader lets the disk of the only leader hang. Time is real: see testkit.HangKind.
+// TestHangOfALeader lets the disk of the only leader hang. Time is real: see testdisk.HangKind.
 func TestHangOfALeader(t *testing.T) {
 	testkit.RowOnly(t)
 	t.Parallel()
 	seed := testkit.Seed(t)
-	for _, kind := range []testkit.HangKind{testkit.HangReads, testkit.HangFlushes, testkit.HangAll} {
+	for _, kind := range []testdisk.HangKind{testdisk.HangReads, testdisk.HangFlushes, testdisk.HangAll} {
 		t.Run(string(kind), func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t, new(injector), seed)
@@ -52,7 +53,7 @@ func TestHangOfEachRead(t *testing.T) {
 	w := newWorld(t, new(injector), testkit.Seed(t))
 	defer w.close()
 	slow := w.foundThree()
-	slow.hang.Begin(testkit.HangEachRead, w.rng)
+	slow.hang.Begin(testdisk.HangEachRead, w.rng)
 	update := func() { // of keys that are in files only
 		w.put("cold", 100)
 		w.do("flush", func(ctx context.Context, _ *node.Node) error { return slow.Flush(ctx) })
@@ -158,7 +159,7 @@ func (w *world) shortenGrace() {
 
 // beginHang lets the disk of a machine hang in simulated time, and waits for the withdrawal of its node.
 func (w *world) beginHang(m *machine) {
-	kind := testkit.SomeHang(w.rng)
+	kind := testdisk.SomeHang(w.rng)
 	w.t.Logf("the disk of %s hangs: %s", m.name, kind)
 	w.do("flush", func(ctx context.Context, _ *node.Node) error { return m.Flush(ctx) })
 	m.hang.Begin(kind, w.rng)
@@ -182,7 +183,7 @@ func TestHangOfNodesThatAreNeeded(t *testing.T) {
 				})
 				time.Sleep(patience)
 				for _, m := range w.all() {
-					m.hang.Begin(testkit.HangFreeSpace, w.rng)
+					m.hang.Begin(testdisk.HangFreeSpace, w.rng)
 					time.Sleep(time.Duration(w.rng.Int64N(int64(patience))))
 					w.mustServeOn(m)
 				}
@@ -203,7 +204,7 @@ func TestHangOfAMajorityCostsNoCopy(t *testing.T) {
 	onACluster(t, testkit.Seed(t), func(w *world) {
 		w.shortenGrace()
 		for _, m := range w.others[w.rng.IntN(2):] {
-			m.hang.Begin(testkit.HangFreeSpace, w.rng)
+			m.hang.Begin(testdisk.HangFreeSpace, w.rng)
 		}
 		time.Sleep(90 * time.Second)
 		w.mustServeOn(w.victim)
@@ -259,7 +260,7 @@ func TestHangAtClose(t *testing.T) {
 	w.start()
 	w.put("account", 3)
 	m := w.victim
-	m.hang.Begin(testkit.HangFreeSpace, w.rng)
+	m.hang.Begin(testdisk.HangFreeSpace, w.rng)
 	for _, want := range []bool{true, false} { // a busy disk takes no node from its callers
 		time.Sleep(40 * time.Second)
 		if health, _ := m.Health(t.Context()); health.OK != want || len(health.Problems) != 1 {
@@ -286,7 +287,7 @@ func TestHangAtOpen(t *testing.T) {
 	}
 	w := newWorld(t, new(injector), testkit.Seed(t))
 	defer w.close()
-	for _, kind := range []testkit.HangKind{testkit.HangAll, testkit.HangFreeSpace} {
+	for _, kind := range []testdisk.HangKind{testdisk.HangAll, testdisk.HangFreeSpace} {
 		w.put("account", 3)
 		w.crash(w.victim)
 		w.victim.hang.Begin(kind, w.rng)

@@ -18,6 +18,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -45,7 +46,7 @@ func (w *world) damage(m *machine, pattern string, how damage) map[string][]byte
 	w.t.Helper()
 	synctest.Wait()
 	before, matches := map[string][]byte{}, regexp.MustCompile(pattern).MatchString
-	for path := range testkit.Files(m.disk, m.dir) {
+	for path := range testdisk.Files(m.disk, m.dir) {
 		if matches(path) {
 			old, err := diskio.ReadFile(m.disk, path, 1<<30)
 			w.must(err)

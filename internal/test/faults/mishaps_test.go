@@ -18,6 +18,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -82,7 +83,7 @@ func keepOneCopy(ctx context.Context, _ *world, m *machine) error {
 }
 
 func hangOther(w *world) {
-	m, kind := w.anyOther(), testkit.SomeHang(w.rng)
+	m, kind := w.anyOther(), testdisk.SomeHang(w.rng)
 	w.t.Logf("the disk of %s hangs: %s", m.name, kind)
 	m.hang.Begin(kind, w.rng)
 	time.Sleep(patience) // until the node has withdrawn

@@ -18,6 +18,7 @@ import (
 	"github.com/distributedcache/cache/internal/alerting"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -38,14 +39,14 @@ type operator struct {
 	began   time.Time
 	mirror  mirror
 	names   nameServer
-	images  map[*machine]testkit.CrashFS
+	images  map[*machine]testdisk.CrashFS
 	written []func(context.Context, *node.Node) error // with request ids
 	removed []*machine
 }
 
 func newOperator(t *testing.T, seed uint64) *operator {
 	return &operator{
-		world: newWorld(t, new(injector), seed), began: time.Now(), mirror: mirror{values: map[base.Key]string{}}, images: map[*machine]testkit.CrashFS{},
+		world: newWorld(t, new(injector), seed), began: time.Now(), mirror: mirror{values: map[base.Key]string{}}, images: map[*machine]testdisk.CrashFS{},
 	}
 }
 

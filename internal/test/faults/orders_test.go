@@ -13,7 +13,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
-	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 )
 
 func (o *operator) join() {
@@ -78,7 +78,7 @@ func (o *operator) stopNode() {
 	default:
 		o.note("wipe %s", m.name)
 		o.crash(m)
-		m.disk = testkit.NewCrashFS()
+		m.disk = testdisk.NewCrashFS()
 	}
 }
 

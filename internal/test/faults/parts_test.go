@@ -13,6 +13,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -163,7 +164,7 @@ func eachPartial(t *testing.T, name string, test func(*partialCluster)) {
 func (c *partialCluster) files() map[string][]byte {
 	synctest.Wait()
 	files := map[string][]byte{}
-	for path, size := range testkit.Files(c.partial.disk, c.partial.dir) {
+	for path, size := range testdisk.Files(c.partial.disk, c.partial.dir) {
 		data, err := diskio.ReadFile(c.partial.disk, path, size)
 		c.must(err)
 		files[path] = data

@@ -13,6 +13,7 @@ import (
 	"github.com/distributedcache/cache/internal/access"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -80,7 +81,7 @@ func TestRevocationOutlastsARecovery(t *testing.T) {
 
 // slowCatalog has the victim take 100 ms longer to save the catalog.
 func slowCatalog(m *machine, cfg *node.Config) {
-	cfg.Storage.FS = testkit.Faulty(cfg.Storage.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	cfg.Storage.FS = testdisk.Faulty(cfg.Storage.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if m.name == victimName && op.Kind == errorfs.OpCreate && strings.Contains(op.Path, "CATALOG") {
 			time.Sleep(100 * time.Millisecond)
 		}

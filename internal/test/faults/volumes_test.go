@@ -14,6 +14,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -65,7 +66,7 @@ func onThreeNodes(t *testing.T, name string, shortLogs bool, test func(*restored
 
 func (c *restoredCluster) snapshotAndRestore(how restoreCase) {
 	synctest.Wait()
-	values, snapshots := maps.Clone(c.values), map[*machine]testkit.CrashFS{}
+	values, snapshots := maps.Clone(c.values), map[*machine]testdisk.CrashFS{}
 	for _, m := range c.early {
 		snapshots[m] = m.disk.Crash(vfs.CrashCloneCfg{})
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/internal/test/testkit/faultnet"
 	"github.com/distributedcache/cache/replication"
@@ -57,12 +58,12 @@ type machine struct {
 	*node.Node // nil while it is down
 	name, dir  string
 	ip         string // its place in the network; the name, but in TestOperator
-	disk       testkit.CrashFS
+	disk       testdisk.CrashFS
 	clustered  bool
 	peers      []string
 	endpoint   *faultnet.Endpoint
-	full       atomic.Bool // see fillingFS
-	hang       testkit.Hang
+	full       atomic.Bool // see mayFill
+	hang       testdisk.Hang
 	skew       atomic.Int64 // of the clock, in nanoseconds; only in TestOperator
 	dark       atomic.Bool  // the node has lost power, and is being closed
 
@@ -99,14 +100,14 @@ func newWorld(t *testing.T, in *injector, seed uint64) *world {
 }
 
 func newMachine(name string) *machine {
-	return &machine{name: name, ip: name, dir: "/data", disk: testkit.NewCrashFS()}
+	return &machine{name: name, ip: name, dir: "/data", disk: testdisk.NewCrashFS()}
 }
 
 func (w *world) all() []*machine { return append(slices.Clone(w.others), w.victim) }
 
 // config returns the configuration of a node by itself. The caches are so small that reads go to the disk.
 func (w *world) config(m *machine) node.Config {
-	disk := testkit.Faulty(trackedFS{m.disk, &w.files}, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	disk := testdisk.Faulty(trackedFS{m.disk, &w.files}, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if m.name != victimName || m.dark.Load() {
 			return nil
 		}
@@ -149,7 +150,7 @@ func (w *world) open(ctx context.Context, m *machine) (err error) {
 	if w.tune != nil {
 		w.tune(m, &cfg)
 	}
-	cfg.Storage.FS = testkit.Faulty(cfg.Storage.FS, &m.hang)
+	cfg.Storage.FS = testdisk.Faulty(cfg.Storage.FS, &m.hang)
 	if m.Node, err = node.Open(ctx, cfg); err != nil {
 		_ = m.endpoint.Close()
 	}
@@ -313,7 +314,7 @@ func (w *world) mustBeWhole() {
 	}
 	w.audit()
 	w.put("last", 1)
-	for path := range testkit.Files(w.victim.disk, w.victim.dir+"/raft-replicas/damaged") {
+	for path := range testdisk.Files(w.victim.disk, w.victim.dir+"/raft-replicas/damaged") {
 		w.t.Errorf("a sound replica counts as damaged: %s", path)
 	}
 }

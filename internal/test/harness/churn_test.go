@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -101,7 +102,7 @@ func (u *churner) add() {
 	m, p := u.c.members[i], &u.c.peers[i]
 	u.generation++
 	p.Node, p.Address = fmt.Sprintf("node-%d-%d", i, u.generation), fmt.Sprintf("address-%d-%d", i, u.generation)
-	m.disk, m.later = testkit.NewCrashFS(), true
+	m.disk, m.later = testdisk.NewCrashFS(), true
 	u.start(i)
 	u.in[i] = true
 }
@@ -189,7 +190,7 @@ func (u *churner) wipe() {
 	i, _ := u.some()
 	u.c.Crash(u.rng, 0, i)
 	m := u.c.members[i]
-	m.disk, m.later = testkit.NewCrashFS(), true
+	m.disk, m.later = testdisk.NewCrashFS(), true
 	u.start(i)
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/cryptfs"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/internal/test/testkit/faultnet"
 	"github.com/distributedcache/cache/replication"
@@ -61,10 +62,10 @@ type ClusterConfig struct {
 
 // member is a node over all its instances.
 type member struct {
-	disk       testkit.CrashFS
+	disk       testdisk.CrashFS
 	offset     atomic.Int64 // of its clock
 	syncTime   atomic.Int64 // see Cluster.SlowSyncs
-	hang       testkit.Hang
+	hang       testdisk.Hang
 	later      bool // it joins the others
 	noReplicas bool // it is a peer without replicas
 	instance   atomic.Pointer[instance]
@@ -109,7 +110,7 @@ func newCluster(t testing.TB, cfg ClusterConfig) *Cluster {
 	}
 	for i := range cfg.Nodes + cfg.Spare {
 		c.peers = append(c.peers, peer{Node: fmt.Sprint("node-", i), Address: fmt.Sprint("address-", i)})
-		c.members = append(c.members, &member{disk: testkit.NewCrashFS()})
+		c.members = append(c.members, &member{disk: testdisk.NewCrashFS()})
 	}
 	t.Cleanup(c.close)
 	return c
@@ -165,7 +166,7 @@ func (c *Cluster) open(ctx context.Context, i int) error {
 	if cfg.Audit != nil { // which is on a real disk, that keeps what a ghost writes
 		m.ghosts.Wait()
 	}
-	cfg.Storage.FS = beforeSyncs(testkit.Faulty(cfg.Storage.FS, &m.hang), func() {
+	cfg.Storage.FS = beforeSyncs(testdisk.Faulty(cfg.Storage.FS, &m.hang), func() {
 		if trap := m.trap.Load(); trap != nil && trap.syncs.Add(-1) == 0 {
 			trap.spring()
 		}
@@ -311,7 +312,7 @@ func (c *Cluster) RotateKeys(ctx context.Context) {
 // Jump sets the clock of a node ahead or back.
 func (c *Cluster) Jump(i int, offset time.Duration) { c.members[i].offset.Store(int64(offset)) }
 
-// SlowSyncs makes each sync of a node take so long, also after a restart. See testkit.DisksMayBlock.
+// SlowSyncs makes each sync of a node take so long, also after a restart. See testdisk.DisksMayBlock.
 func (c *Cluster) SlowSyncs(i int, took time.Duration) { c.members[i].syncTime.Store(int64(took)) }
 
 // Ready waits until every node that is up answers for every shard.

@@ -26,7 +26,6 @@ type Call struct {
 	Write   base.Write       `json:",omitzero"` // or the key to read
 	Read    base.ReadOptions `json:",omitzero"`
 	Range   base.Range       `json:",omitzero"` // of askWatch and askScan
-	Traffic Traffic          `json:",omitzero"` // of askBegin
 	Timeout time.Duration    // 0 = that of the caller
 }
 
@@ -36,8 +35,6 @@ const (
 	askCurrent  Kind = "current"  // an error unless all replicas of the node can be read: a node is ready by what others have, too
 	askDescribe Kind = "describe" // the nodes and the shards as this node sees them, and the number of moves that are left
 	askHeap     Kind = "heap"     // how much of the heap is in use, after a collection
-	askBegin    Kind = "begin"    // starts traffic
-	askEnd      Kind = "end"      // ends it
 	askWatch    Kind = "watch"    // the next events of a range
 	askScan     Kind = "scan"     // its items
 )
@@ -57,15 +54,13 @@ type Answer struct {
 	Shards    []base.ShardInfo
 	Moves     int // that are left
 	HeapBytes int64
-	Measured  Measured
 	Events    []CursorEvent
 	Items     []base.Item
 }
 
 // control answers for a node.
 type control struct {
-	n    *node.Node
-	load loads
+	n *node.Node
 }
 
 func (c *control) answer(ctx context.Context, call Call) (a Answer, err error) {
@@ -98,10 +93,6 @@ func (c *control) answer(ctx context.Context, call Call) (a Answer, err error) {
 		runtime.GC()
 		runtime.ReadMemStats(&stats)
 		a.HeapBytes = int64(stats.HeapAlloc)
-	case askBegin:
-		err = c.begin(&call.Traffic)
-	case askEnd:
-		a.Measured, err = c.end()
 	case askWatch:
 		a.Events, err = c.watch(ctx, call)
 	case askScan:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/shard"
 )
@@ -119,7 +120,7 @@ func (c *copying) awaitUsualSize() { time.Sleep(time.Until(c.rewritten.Add(bulkR
 func (c *copying) copyMost() {
 	c.Crash(c.rng, 0, c.victim)
 	c.empty(c.victim)
-	for began := time.Now(); testkit.TreeBytes(c.members[c.victim].disk, raftFiles+"host") < bulkBytes*8/9; time.Sleep(20 * time.Millisecond) {
+	for began := time.Now(); testdisk.TreeBytes(c.members[c.victim].disk, raftFiles+"host") < bulkBytes*8/9; time.Sleep(20 * time.Millisecond) {
 		if time.Since(began) > time.Minute {
 			c.t.Fatal("no copy arrives")
 		}

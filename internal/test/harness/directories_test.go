@@ -16,6 +16,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -213,12 +214,12 @@ func (d *directories) halt(i int) {
 }
 
 // clone returns a copy of a disk.
-func (d *directories) clone(disk testkit.CrashFS) testkit.CrashFS {
+func (d *directories) clone(disk testdisk.CrashFS) testdisk.CrashFS {
 	return disk.Crash(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: testkit.Fork(d.rng)})
 }
 
 // copyOf returns a copy of the disk of a node, which may run.
-func (d *directories) copyOf(i int) testkit.CrashFS {
+func (d *directories) copyOf(i int) testdisk.CrashFS {
 	return d.members[i].disk.Crash(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * d.rng.IntN(3), RNG: testkit.Fork(d.rng)})
 }
 
@@ -230,7 +231,7 @@ func (d *directories) putBack() {
 	victim, behind, other := order[0], order[1], order[2]
 	running, worst := d.rng.IntN(2) == 0, d.rng.IntN(2) == 0
 	d.t.Logf("older copy, taken while node %d ran: %v; others cut off: %v", victim, running, worst)
-	var older testkit.CrashFS
+	var older testdisk.CrashFS
 	if running {
 		older = d.copyOf(victim)
 	}
@@ -338,6 +339,6 @@ func (d *directories) removeOne() {
 
 // empty starts a node that is down with an empty disk.
 func (d *directories) empty(i int) {
-	d.members[i].disk, d.members[i].later = testkit.NewCrashFS(), true
+	d.members[i].disk, d.members[i].later = testdisk.NewCrashFS(), true
 	d.Start(i)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/diskio"
-	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 )
 
 // Disk is a file system that is slow, stands still, fails or is full when it is
@@ -44,13 +44,13 @@ type DiskFault struct {
 // NewDisk returns a disk that is well, with the files of inner.
 func NewDisk(inner vfs.FS) *Disk {
 	d := &Disk{}
-	d.FS = testkit.Faulty(budgetFS{inner, d}, errorfs.InjectorFunc(d.before))
+	d.FS = testdisk.Faulty(budgetFS{inner, d}, errorfs.InjectorFunc(d.before))
 	return d
 }
 
 // beforeSyncs returns a file system that calls fn before each sync of a file.
 func beforeSyncs(inner vfs.FS, fn func()) vfs.FS {
-	return testkit.Faulty(inner, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	return testdisk.Faulty(inner, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		switch op.Kind {
 		case errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpFileSyncTo:
 			fn()

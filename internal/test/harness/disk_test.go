@@ -18,6 +18,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -529,7 +530,7 @@ func TestErrorsRestOnWhatIsDurable(t *testing.T) {
 	if testkit.Simulate(t, TestErrorsRestOnWhatIsDurable) {
 		return
 	}
-	disk := NewDisk(testkit.NewCrashFS())
+	disk := NewDisk(testdisk.NewCrashFS())
 	ctx := testkit.Context(t)
 	n, err := node.Open(ctx, node.Config{Dir: "/data", Limits: base.DefaultLimits(), Storage: storage.Config{FS: disk, DiskReserveBytes: -1}})
 	if err != nil {
@@ -570,7 +571,7 @@ func TestRememberedRefusalIsDurable(t *testing.T) {
 	if testkit.Simulate(t, TestRememberedRefusalIsDurable) {
 		return
 	}
-	disk, ctx := NewDisk(testkit.NewCrashFS()), testkit.Context(t)
+	disk, ctx := NewDisk(testdisk.NewCrashFS()), testkit.Context(t)
 	n, err := node.Open(ctx, node.Config{
 		Dir: "/data", Limits: base.DefaultLimits(), Storage: storage.Config{FS: disk, DiskReserveBytes: -1},
 		Requests: node.RequestConfig{Retention: time.Hour, MaxPerShard: 100},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -40,7 +41,7 @@ func mustFind(ctx context.Context, t testing.TB, c Client, keys []base.Key) {
 
 // removeData removes the store of a stopped node and leaves what belongs to raft and to
 // the cluster.
-func removeData(t testing.TB, disk testkit.CrashFS) {
+func removeData(t testing.TB, disk testdisk.CrashFS) {
 	t.Helper()
 	for _, name := range []string{"/data/IDENTITY", "/data/IDENTITY.copy", "/data/SEAL", "/data/data"} {
 		if err := disk.RemoveAll(name); err != nil {
@@ -104,7 +105,7 @@ func TestAnEmptiedNodeVotes(t *testing.T) {
 	keys := acknowledged(ctx, t, c.Client(0), "by two", 20)
 	c.Crash(rng, 100, 0, 1)
 	c.Net.Heal()
-	c.members[1].disk = testkit.NewCrashFS()
+	c.members[1].disk = testdisk.NewCrashFS()
 	opening, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	if err := c.open(opening, 1); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -57,7 +58,7 @@ func TestEncryptedNodesFillOneAnother(t *testing.T) {
 		t.Errorf("with another master key: %v", err)
 	}
 	wrong = false
-	c.members[2].disk = testkit.NewCrashFS()
+	c.members[2].disk = testdisk.NewCrashFS()
 	c.Start(2)
 	eachAdvances(t, "writes while a node is filled", counters)
 	c.Crash(rng, 50, 2)
@@ -84,7 +85,7 @@ func TestEncryptedNodesFillOneAnother(t *testing.T) {
 }
 
 // filesWith returns the files below a directory that have a word in them.
-func filesWith(t *testing.T, disk testkit.CrashFS, dir, word string) (found []string) {
+func filesWith(t *testing.T, disk testdisk.CrashFS, dir, word string) (found []string) {
 	t.Helper()
 	names, err := disk.List(dir)
 	if err != nil {

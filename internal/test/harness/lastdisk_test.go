@@ -13,6 +13,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -31,7 +32,7 @@ func TestRecoverAroundRegroupings(t *testing.T) {
 	defer stop()
 	type remains struct {
 		node int
-		disk testkit.CrashFS
+		disk testdisk.CrashFS
 	}
 	earlier, groups := []remains{{0, d.copyOf(0)}}, 1
 	for range *recoveries {
@@ -74,7 +75,7 @@ func (d *directories) recoverFrom(i int) (*node.Node, base.RecoverReport) {
 }
 
 // recoverOn makes a node by itself out of directories on a disk, and opens it.
-func (d *directories) recoverOn(disk testkit.CrashFS, from ...string) (*node.Node, base.RecoverReport) {
+func (d *directories) recoverOn(disk testdisk.CrashFS, from ...string) (*node.Node, base.RecoverReport) {
 	d.t.Helper()
 	cfg := node.Config{
 		Dir: "/recovered", Limits: base.DefaultLimits(),

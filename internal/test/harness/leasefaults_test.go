@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -225,4 +226,18 @@ func TestLeasesOfPausedProcesses(t *testing.T) {
 	if err := errors.Join(err, CheckLinear(rec.History(), LinearConfig{})); err != nil {
 		t.Error(err)
 	}
+}
+
+// leader returns the node that leads the first shard.
+func (c *Processes) leader(ctx context.Context, t *testing.T) (leader int) {
+	t.Helper()
+	testkit.Eventually(t, time.Minute, "a leader", func() bool {
+		a, err := c.nodes[0].ask(ctx, Call{Do: askDescribe})
+		if err != nil || len(a.Shards) == 0 {
+			return false
+		}
+		leader = slices.IndexFunc(c.nodes, func(n *process) bool { return n.cfg.Node == a.Shards[0].Leader })
+		return leader >= 0
+	})
+	return leader
 }

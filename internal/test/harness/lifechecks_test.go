@@ -15,7 +15,7 @@ import (
 	"github.com/distributedcache/cache/internal/backups"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
-	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/storage"
 )
 
@@ -150,7 +150,7 @@ func (l *life) inspect(one int) {
 	}
 	var bytes int64
 	for i := range l.in {
-		bytes = max(bytes, testkit.TreeBytes(l.c.members[i].disk, "/data"))
+		bytes = max(bytes, testdisk.TreeBytes(l.c.members[i].disk, "/data"))
 	}
 	l.t.Logf("the largest directory has %d KiB", bytes>>10)
 }
@@ -237,7 +237,7 @@ func (l *life) restoreLast() {
 	if age := time.Since(last.Created); age > 2*backupEvery+longestTrouble() {
 		l.t.Errorf("the last backup is %v old: %+v", age, last)
 	}
-	cfg := node.Config{Dir: "/restored", Limits: base.DefaultLimits(), Storage: storage.Config{FS: testkit.NewCrashFS(), Keys: l.c.keys, DiskReserveBytes: -1}}
+	cfg := node.Config{Dir: "/restored", Limits: base.DefaultLimits(), Storage: storage.Config{FS: testdisk.NewCrashFS(), Keys: l.c.keys, DiskReserveBytes: -1}}
 	if err := node.Restore(l.ctx, filepath.Join(root, filepath.FromSlash(last.Name)), false, cfg); err != nil {
 		l.t.Error(err)
 		return

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 )
 
 // usage is what the process holds while no client calls, without what guests have left and data files take.
@@ -32,7 +32,7 @@ const (
 func (l *life) dataFiles() (all int) {
 	for i := range l.in {
 		files := 0
-		for path := range testkit.Files(l.c.members[i].disk, "/data") {
+		for path := range testdisk.Files(l.c.members[i].disk, "/data") {
 			if filepath.Ext(path) == ".sst" {
 				files++
 			}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/internal/test/testkit/faultnet"
 )
@@ -69,7 +70,7 @@ func (n *Nemesis) faults() []fault {
 		}},
 		{"disk hangs", func() func() {
 			hang := &c.members[some()].hang
-			hang.Begin(testkit.SomeHang(n.Rand), n.Rand)
+			hang.Begin(testdisk.SomeHang(n.Rand), n.Rand)
 			time.Sleep(min(n.Longest, 10*time.Second)) // after which the node withdraws
 			return hang.End
 		}},
@@ -99,7 +100,7 @@ func someSlowSync(rng *rand.Rand) time.Duration {
 
 // slowDiskFaults slow down the syncs of any nodes, and may then take a node away. They need the runtime of -anyhang.
 func (n *Nemesis) slowDiskFaults() []fault {
-	if !testkit.Simulated() || !testkit.DisksMayBlock() {
+	if !testkit.Simulated() || !testdisk.DisksMayBlock() {
 		return nil
 	}
 	c := n.Cluster

@@ -39,10 +39,10 @@ type fabric struct {
 func newFabric(t *testing.T, nodes int) *fabric {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("network namespaces need root")
+		testkit.Missing(t, "network namespaces need root")
 	}
 	if out, err := exec.Command("ip", "netns", "list").CombinedOutput(); err != nil {
-		t.Skipf("no network namespaces here: %v: %s", err, out)
+		testkit.Missing(t, "no network namespaces here: %v: %s", err, out)
 	}
 	sweepFabrics()
 	f := &fabric{t: t, nodes: nodes, down: map[int]func(){}}
@@ -53,7 +53,7 @@ func newFabric(t *testing.T, nodes int) *fabric {
 	})
 	for i := range nodes + 1 {
 		if out, err := exec.Command("ip", "netns", "add", f.name(i)).CombinedOutput(); err != nil {
-			t.Skipf("no network namespaces here: %v: %s", err, out)
+			testkit.Missing(t, "no network namespaces here: %v: %s", err, out)
 		}
 	}
 	bridge := f.name(nodes)

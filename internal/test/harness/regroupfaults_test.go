@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -68,7 +69,7 @@ func TestRegroupFaults(t *testing.T) {
 // strike begins to divide the shards into so many groups, has something fail, and waits for the end.
 func (r *smallDisks) strike(groups int) {
 	victim := r.rng.IntN(3)
-	var older testkit.CrashFS
+	var older testdisk.CrashFS
 	faults := []struct {
 		name string
 		do   func()

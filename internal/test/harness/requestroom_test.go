@@ -8,21 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/distributedcache/cache"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
-	"github.com/distributedcache/cache/storage"
 )
-
-// tinyDisk reports a small size, and takes all writes.
-type tinyDisk struct{ storage.FS }
-
-func (tinyDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{TotalBytes: 100_000, AvailBytes: 1 << 40}, nil
-}
 
 // Request IDs that fill half of the disks stop only writes with new IDs of callers, also on a peer without replicas.
 func TestRequestIDsCannotFillTheDisk(t *testing.T) {
@@ -33,7 +24,7 @@ func TestRequestIDsCannotFillTheDisk(t *testing.T) {
 	ctx, retention := t.Context(), 24*time.Hour
 	c := NewCluster(t, ClusterConfig{Nodes: 3, Spare: 1, Shards: 4, Seed: testkit.Rand(t).Uint64(), Tune: func(cfg *node.Config) {
 		cfg.Requests = node.RequestConfig{Retention: retention, MaxPerShard: base.NoRequestLimit}
-		cfg.Storage.FS, cfg.Storage.DiskReserveBytes = tinyDisk{cfg.Storage.FS}, 1
+		cfg.Storage.FS, cfg.Storage.DiskReserveBytes = testdisk.Sized{FS: cfg.Storage.FS, Total: 100_000, Free: testdisk.Fixed(1 << 40)}, 1
 	}})
 	c.members[peer].later, c.members[peer].noReplicas = true, true
 	c.Start(peer)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -72,8 +73,8 @@ func someSlowDisks(rng *rand.Rand) slowDisks {
 }
 
 func needsBlockingDisks(t *testing.T) {
-	if !testkit.DisksMayBlock() {
-		t.Skip("needs -anyhang: the rows of make soak build the runtime for it")
+	if !testdisk.DisksMayBlock() {
+		t.Skip("needs -anyhang: make soak builds the runtime for it")
 	}
 }
 

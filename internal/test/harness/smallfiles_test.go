@@ -12,6 +12,7 @@ import (
 	"github.com/distributedcache/cache/internal/access"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -106,7 +107,7 @@ func TestFullDiskWithRoles(t *testing.T) {
 	if testkit.Simulate(t, TestFullDiskWithRoles) {
 		return
 	}
-	ctx, disk := context.Background(), NewDisk(testkit.NewCrashFS())
+	ctx, disk := context.Background(), NewDisk(testdisk.NewCrashFS())
 	roles := 0
 	for _, fault := range append(smallFileFaults("POLICY"), smallFileFaults("", "POLICY.copy")...) {
 		n, err := node.Open(ctx, node.Config{Dir: "/data", Limits: base.DefaultLimits(), Storage: storage.Config{FS: disk, DiskReserveBytes: -1}})

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -30,7 +31,7 @@ func TestPowerLossDuringSnapshotInstall(t *testing.T) {
 			return
 		}
 		at, gate := stuck, off
-		cfg.Storage.FS = testkit.Faulty(cfg.Storage.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		cfg.Storage.FS = testdisk.Faulty(cfg.Storage.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpCreate && strings.Contains(path.Dir(op.Path), "import") {
 				select {
 				case at <- struct{}{}:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication"
 )
@@ -84,7 +85,7 @@ func latestTerms(t *testing.T, c *Cluster) map[base.GroupID]uint64 {
 func TestFailedLeaderIsNotTakenForSlow(t *testing.T) {
 	testkit.RowOnly(t)
 	const rounds = 9
-	hang := func(c *Cluster, rng *rand.Rand, leader int) { c.members[leader].hang.Begin(testkit.HangWrites, rng) }
+	hang := func(c *Cluster, rng *rand.Rand, leader int) { c.members[leader].hang.Begin(testdisk.HangWrites, rng) }
 	silence := func(c *Cluster, _ *rand.Rand, leader int) { c.Net.Isolate(c.Address(leader)) }
 	for _, test := range []struct {
 		name        string

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
-	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 )
 
 // raftLog is where a node keeps its raft log, and raftEngine the files of it.
@@ -58,7 +58,7 @@ func (d *directories) must(err error) {
 }
 
 // putLogBack replaces the raft log by that of an older copy of the disk.
-func (d *directories) putLogBack(disk, older testkit.CrashFS) {
+func (d *directories) putLogBack(disk, older testdisk.CrashFS) {
 	d.t.Helper()
 	d.must(disk.RemoveAll(raftLog))
 	if ok, err := vfs.Clone(older, disk, raftLog, raftLog, vfs.CloneSync); err != nil || !ok {
@@ -67,7 +67,7 @@ func (d *directories) putLogBack(disk, older testkit.CrashFS) {
 }
 
 // newestLog returns the write-ahead log of the raft log that was written last.
-func (d *directories) newestLog(disk testkit.CrashFS) string {
+func (d *directories) newestLog(disk testdisk.CrashFS) string {
 	d.t.Helper()
 	names, err := disk.List(raftEngine)
 	d.must(err)
@@ -79,7 +79,7 @@ func (d *directories) newestLog(disk testkit.CrashFS) string {
 }
 
 // shorten cuts a file at a random place.
-func (d *directories) shorten(disk testkit.CrashFS, name string) {
+func (d *directories) shorten(disk testdisk.CrashFS, name string) {
 	d.t.Helper()
 	f, err := disk.Open(name)
 	d.must(err)

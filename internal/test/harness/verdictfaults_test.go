@@ -10,6 +10,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/mux"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/internal/test/testkit/faultnet"
 )
@@ -55,7 +56,7 @@ func verdictFaults() []verdictFault {
 		{name: "no descriptors", inject: dials(noDescriptors, notAccepted), cause: "descriptors"},
 		{name: "bad certificate", inject: dials(turnedAway, untrusted), cause: "certificate"},
 		{name: "full disk", inject: func(v *verdicts, at, _ int) { v.disk(at).Limit(verdictReserve * 3 / 4) }},
-		{name: "hung disk", inject: func(v *verdicts, at, _ int) { v.members[at].hang.Begin(testkit.HangFreeSpace, v.rng) }},
+		{name: "hung disk", inject: func(v *verdicts, at, _ int) { v.members[at].hang.Begin(testdisk.HangFreeSpace, v.rng) }},
 		{name: "master key gone", inject: func(v *verdicts, at, _ int) { v.masterKeys[at].gone.Store(true) }},
 		{name: "stopped", inject: func(v *verdicts, at, _ int) { v.Stop(at) }},
 		{name: "power loss", inject: func(v *verdicts, at, _ int) { v.Crash(v.rng, 100, at) }},

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
 // Program returns the path of a program that .ci/deploy-tools installs. If it is missing, the test fails in CI and is
@@ -20,7 +22,7 @@ func Program(t *testing.T, name string) string {
 	if err != nil && os.Getenv("CI") == "true" {
 		t.Fatalf("%s is missing; run .ci/deploy-tools: %v", name, err)
 	} else if err != nil {
-		t.Skipf("%s is missing; run .ci/deploy-tools: %v", name, err)
+		testkit.Missing(t, "%s is missing; run .ci/deploy-tools: %v", name, err)
 	}
 	return program
 }

@@ -25,6 +25,7 @@ import (
 	"testing"
 
 	"github.com/distributedcache/cache/internal/test/servertest"
+	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
 // subnet begins the address of every machine. It is reserved for benchmarks (RFC 2544), so it names no real host.
@@ -53,7 +54,7 @@ func NewNetwork(t testing.TB) *Network {
 		t.Fatalf("cannot create network namespaces; install iproute2, and give a container --privileged: %v", err)
 	}
 	if err != nil {
-		t.Skipf("cannot create network namespaces: %v", err)
+		testkit.Missing(t, "cannot create network namespaces: %v", err)
 	}
 	return &Network{t: t, bridge: bridge}
 }

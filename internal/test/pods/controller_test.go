@@ -9,7 +9,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base/backoff"
 	"github.com/distributedcache/cache/internal/node"
-	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 )
 
 // controllerInterval is how fast the controller reacts.
@@ -66,7 +66,7 @@ func (w *workload) reconcile() {
 }
 
 func (w *workload) newPod(name string) *pod {
-	return &pod{owner: w, name: name, revision: w.revision, gone: make(chan struct{}), disk: testkit.NewCrashFS()}
+	return &pod{owner: w, name: name, revision: w.revision, gone: make(chan struct{}), disk: testdisk.NewCrashFS()}
 }
 
 // create adds a pod. REQUIRES: w.mu is held.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base/backoff"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/internal/test/testkit/faultnet"
 )
@@ -40,7 +41,7 @@ type pod struct {
 	delay      atomic.Int64              // a time.Duration before the next container
 
 	mu   sync.Mutex // protects disk
-	disk testkit.CrashFS
+	disk testdisk.CrashFS
 }
 
 // container is one process of the application.

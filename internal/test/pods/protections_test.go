@@ -7,6 +7,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/node"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -82,7 +83,7 @@ func fullDisks(t *testing.T, defective bool) *world {
 	var free atomic.Uint64
 	free.Store(diskBytes / 2)
 	w := newWorld(t, onTransientPods, func(cfg *node.Config) {
-		cfg.Storage.FS, cfg.Storage.DiskReserveBytes = machineDisk{cfg.Storage.FS, &free}, 0
+		cfg.Storage.FS, cfg.Storage.DiskReserveBytes = testdisk.Sized{FS: cfg.Storage.FS, Total: diskBytes, Free: free.Load}, 0
 		if defective {
 			cfg.Storage.DiskReserveBytes = 1 << 30
 		}

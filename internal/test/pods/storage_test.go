@@ -9,12 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node"
-	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 )
 
 const (
@@ -100,24 +98,12 @@ func (w *world) restoreStorage(idle bool) {
 // restore fills a new disk from the archive, and changes the options so that the node bootstraps a cluster.
 func (p *pod) restore(ctx context.Context, cfg *node.Config) error {
 	p.mu.Lock()
-	p.disk = testkit.NewCrashFS()
+	p.disk = testdisk.NewCrashFS()
 	cfg.Storage.FS = p.disk
 	p.mu.Unlock()
 	cfg.Cluster.Peers, cfg.Cluster.Expect = nil, 0
 	_, err := node.RestoreArchive(ctx, cfg.Archive.Store, archiver.Target{}, false, *cfg)
 	return err
-}
-
-// machineDisk is a volume on a disk whose free space the test controls.
-type machineDisk struct {
-	vfs.FS
-	free *atomic.Uint64
-}
-
-// GetDiskUsage implements vfs.FS.
-func (d machineDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	free := d.free.Load()
-	return vfs.DiskUsage{TotalBytes: diskBytes, AvailBytes: free, UsedBytes: diskBytes - free}, nil
 }
 
 // fillDisks lets the data grow for as long as the cache accepts payments, and then makes room again.

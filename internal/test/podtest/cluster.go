@@ -65,7 +65,7 @@ func Start(t *testing.T, manifest, binary string, secrets map[string]string) *Cl
 	if c.names, err = newNames(c.dir); err != nil && os.Getenv("CI") == "true" {
 		t.Fatal(err)
 	} else if err != nil {
-		t.Skip(err)
+		testkit.Missing(t, "%v", err)
 	}
 	for _, o := range c.parse(manifest) {
 		for _, container := range o.Spec.Template.Spec.Containers {

@@ -83,7 +83,7 @@ func find(t *testing.T) string {
 	if err != nil && os.Getenv("CI") == "true" {
 		t.Fatalf("the S3 server is missing; run .ci/s3-server: %v", err)
 	} else if err != nil {
-		t.Skipf("the S3 server is missing; run .ci/s3-server: %v", err)
+		testkit.Missing(t, "the S3 server is missing; run .ci/s3-server: %v", err)
 	}
 	return program
 }

@@ -25,7 +25,7 @@ func TestBoundWithS3(t *testing.T) {
 	direct := "--s3-endpoint=" + server.Endpoint
 	a, b := newSites(t, archive, key, "--archive-max-lag", usualMaxLag.String())
 	linkA, cutA := cutLink(t, server)
-	a.flags, b.flags = append(a.flags, linkA), append(b.flags, direct)
+	a.Flags, b.Flags = append(a.Flags, linkA), append(b.Flags, direct)
 	token := startSites(a, b)
 	b.await("payments", "tokens")
 	a.await("Max lag:     30s", "standby", "status")
@@ -33,7 +33,7 @@ func TestBoundWithS3(t *testing.T) {
 
 	p.during(payers, interval, func() {
 		spare, _ := newSites(t, archive, key, direct)
-		spare.addrs = spare.addrs[:1]
+		spare.Addrs = spare.Addrs[:1]
 		spare.launch("--restore", archive+"/a", "--archive", archive+"/test")
 		spare.await("", "add", "pay/merchant", "merchant", "1000000")
 		time.Sleep(10 * time.Second) // the primary would have seen a claim by then

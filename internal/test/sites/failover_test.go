@@ -52,7 +52,7 @@ func TestRunbooksWithS3(t *testing.T) {
 	a, b := newSites(t, archive, key)
 	linkA, cutA := cutLink(t, server)
 	linkB, cutB := cutLink(t, server)
-	a.flags, b.flags = append(a.flags, linkA), append(b.flags, linkB)
+	a.Flags, b.Flags = append(a.Flags, linkA), append(b.Flags, linkB)
 	token := startSites(a, b)
 	b.await("payments", "tokens")
 	p := &payments{t: t, client: connect(t, client.Options{Token: token}, b, a)}
@@ -134,7 +134,7 @@ func TestStandbyStillNeedsTheOldKey(t *testing.T) {
 	testkit.CITier(t)
 	oldKey := keyFlag(t)
 	a, b := newSites(t, directoryURL(t))
-	a.addrs, b.addrs = a.addrs[:1], b.addrs[:1]
+	a.Addrs, b.Addrs = a.Addrs[:1], b.Addrs[:1]
 	a.launch(oldKey)
 	a.await("restorable", "archive", "status")
 	b.launch(keyFlag(t)+","+strings.TrimPrefix(oldKey, "--key-file="), "--standby")
@@ -144,11 +144,11 @@ func TestStandbyStillNeedsTheOldKey(t *testing.T) {
 
 // restartWith restarts the servers one by one with another binary. An empty path is this version.
 func (s *site) restartWith(binary string) {
-	s.binary = binary
-	for i, server := range s.servers {
+	s.Binary = binary
+	for i, server := range s.Running {
 		server.Stop(os.Interrupt)
 		s.startServer(i)
-		s.servers[i].API()
+		s.Running[i].API()
 		s.await("", "status", "--json")
 	}
 }
@@ -157,11 +157,11 @@ func (s *site) restartWith(binary string) {
 // It also rolls each role back before it finalizes.
 func TestUpgradeOfAPair(t *testing.T) {
 	if *earlier == "" {
-		t.Skip("needs -earlier: the upgrade rows of make soak build the released servers")
+		t.Skip("needs -earlier: make upgrade builds the released servers")
 	}
 	const payers, interval = 8, 100 * time.Millisecond
 	a, b := newSites(t, directoryURL(t), keyFlag(t))
-	a.binary, b.binary = *earlier, *earlier
+	a.Binary, b.Binary = *earlier, *earlier
 	token := startSites(a, b)
 	b.await("payments", "tokens")
 	p := &payments{t: t, client: connect(t, client.Options{Token: token}, a, b)}
@@ -211,13 +211,13 @@ func TestUpgradeOfAPair(t *testing.T) {
 func TestSwitchoverSaysWhatItKnows(t *testing.T) {
 	testkit.CITier(t)
 	a, b := newSites(t, directoryURL(t))
-	a.addrs, b.addrs = a.addrs[:1], b.addrs[:1]
+	a.Addrs, b.Addrs = a.Addrs[:1], b.Addrs[:1]
 	a.launch()
 	a.await("restorable", "archive", "status")
 	for archive, refusal := range map[string]string{directoryURL(t): "is the primary's --standby-source", "": "it has no --archive"} {
 		b.launch("--standby", "--archive="+archive)
 		b.await("standby", "standby", "status")
-		a.refuses(refusal, "standby", "switchover", "--target", b.addrs[0])
+		a.refuses(refusal, "standby", "switchover", "--target", b.Addrs[0])
 		a.run("put", "key", "", "value")
 		b.kill()
 	}
@@ -227,7 +227,7 @@ func TestSwitchoverSaysWhatItKnows(t *testing.T) {
 	must(t, os.WriteFile(viewer, []byte(a.run("token", "viewer", "--roles", "viewer")), 0o600))
 	b.await("viewer", "tokens")
 	a.standby("demote")
-	a.refuses("cachectl: no site accepts writes; repeat this command", "standby", "switchover", "--target", b.addrs[0], "--target-token-file", viewer)
+	a.refuses("cachectl: no site accepts writes; repeat this command", "standby", "switchover", "--target", b.Addrs[0], "--target-token-file", viewer)
 	a.switchTo(b)
 	wantOnlyPrimary(b, a)
 }

@@ -51,12 +51,12 @@ func startBounded(a, b *site) *payments {
 // dropFlags removes flags, with their values, from the next start of each server.
 func (s *site) dropFlags(names ...string) {
 	for _, name := range names {
-		at := slices.Index(s.flags, name)
+		at := slices.Index(s.Flags, name)
 		end := at + 1
-		if end < len(s.flags) && !strings.HasPrefix(s.flags[end], "--") {
+		if end < len(s.Flags) && !strings.HasPrefix(s.Flags[end], "--") {
 			end++
 		}
-		s.flags = slices.Delete(slices.Clone(s.flags), at, end)
+		s.Flags = slices.Delete(slices.Clone(s.Flags), at, end)
 	}
 }
 
@@ -67,7 +67,7 @@ func (s *site) dropStores() {
 // restartEach restarts the servers one by one, each once can-stop allows it.
 func (s *site) restartEach() {
 	s.t.Helper()
-	for i := range s.addrs {
+	for i := range s.Addrs {
 		s.restartOne(i)
 	}
 }
@@ -75,9 +75,9 @@ func (s *site) restartEach() {
 func (s *site) restartOne(i int) {
 	s.t.Helper()
 	s.await("yes", "can-stop", fmt.Sprint(s.name, i))
-	s.servers[i].Stop(os.Interrupt)
+	s.Running[i].Stop(os.Interrupt)
 	s.startServer(i)
-	s.servers[i].API()
+	s.Running[i].API()
 }
 
 // awaitRefusal repeats a command until it fails and prints a text.
@@ -126,7 +126,7 @@ func TestBoundIsRemovedByTheManual(t *testing.T) {
 func TestArchiveIsGivenUpByTheManual(t *testing.T) {
 	testkit.RowOnly(t)
 	a, b, share := newBoundedSites(t, "10s")
-	a.addrs = append(a.addrs, fmt.Sprint("127.0.0.1:", testkit.Ports(t, 1)[0]))
+	a.Add()
 	p := startBounded(a, b)
 	share.unmount()
 	a.awaitRefusal("writes STOPPED", "status")
@@ -134,9 +134,9 @@ func TestArchiveIsGivenUpByTheManual(t *testing.T) {
 	if out, _ := a.try("put", "key", "", "value"); strings.Contains(out, "not the primary") || strings.Count(out, "cache: put") > 1 {
 		t.Errorf("a put: %s", out)
 	}
-	a.servers[3].Stop(os.Kill)
-	a.addrs = a.addrs[:3]
-	a.servers = a.servers[:3]
+	a.Running[3].Stop(os.Kill)
+	a.Addrs = a.Addrs[:3]
+	a.Running = a.Running[:3]
 
 	a.run("archive", "max-lag", "suspend")
 	b.wipe()
@@ -157,7 +157,7 @@ func TestRemovalInTheWrongOrder(t *testing.T) {
 	testkit.RowOnly(t)
 	a, b, share := newBoundedSites(t, "10s")
 	startBounded(a, b)
-	usual := a.flags
+	usual := a.Flags
 	share.unmount()
 	a.awaitRefusal("writes STOPPED", "status")
 	a.run("archive", "max-lag", "suspend")
@@ -174,7 +174,7 @@ func TestRemovalInTheWrongOrder(t *testing.T) {
 	a.await("without both --archive and --standby-source", "alerts")
 	a.awaitSuspended()
 
-	a.flags = usual
+	a.Flags = usual
 	a.restartEach()
 	a.awaitRefusal("writes STOPPED", "status")
 	out, err := b.command("standby", "promote", "--force").CombinedOutput()
@@ -188,13 +188,13 @@ func TestRemovalInTheWrongOrder(t *testing.T) {
 // TestRemovalWithTheLastRelease removes a bound during an outage, and runs the last release on the stored result.
 func TestRemovalWithTheLastRelease(t *testing.T) {
 	if *earlier == "" {
-		t.Skip("needs -earlier: the upgrade rows of make soak build the released servers")
+		t.Skip("needs -earlier: make upgrade builds the released servers")
 	}
 	a, b, share := newBoundedSites(t, "30s")
-	a.binary, b.binary = *earlier, *earlier
+	a.Binary, b.Binary = *earlier, *earlier
 	p := startBounded(a, b)
-	usual := a.flags
-	a.binary = ""
+	usual := a.Flags
+	a.Binary = ""
 	a.restartEach()
 	share.unmount()
 	a.run("archive", "max-lag", "suspend")
@@ -202,7 +202,7 @@ func TestRemovalWithTheLastRelease(t *testing.T) {
 		a.dropFlags("--archive-max-lag")
 		a.restartEach()
 		a.await("was removed", "alerts")
-		a.binary = *earlier
+		a.Binary = *earlier
 		a.restartEach()
 		if status := a.standby("status"); status.MaxLag != 0 {
 			t.Errorf("the last release reports a bound that it does not enforce: %+v", status)
@@ -210,9 +210,9 @@ func TestRemovalWithTheLastRelease(t *testing.T) {
 		share.mount()
 		a.awaitNoBound()
 
-		a.flags = usual
+		a.Flags = usual
 		for i, binary := range []string{"", *earlier, ""} {
-			a.binary = binary
+			a.Binary = binary
 			a.restartOne(i)
 		}
 		a.await("Max lag:     30s", "standby", "status")
@@ -224,7 +224,7 @@ func TestRemovalWithTheLastRelease(t *testing.T) {
 		a.dropStores()
 		a.restartEach()
 		a.awaitNoBound()
-		a.binary = *earlier
+		a.Binary = *earlier
 		a.restartEach()
 	})
 	p.verify("after the rollbacks")

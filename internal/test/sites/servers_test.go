@@ -1,7 +1,6 @@
 package sites
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -24,24 +23,17 @@ const timeout = 2 * time.Minute
 
 // site is a cluster of three server processes with authentication.
 type site struct {
-	t       testing.TB
-	name    string
-	dir     string
-	flags   []string
-	addrs   []string
-	servers []*servertest.Process
-	binary  string // of the server; empty for this version
+	*servertest.Cluster
+	t    testing.TB
+	name string
 }
 
 // newSites returns two sites that archive below a URL and follow each other. They are not started yet.
 func newSites(t testing.TB, archive string, flags ...string) (a, b *site) {
 	create := func(name, other string) *site {
-		s := &site{t: t, name: name, dir: t.TempDir()}
-		s.flags = append(slices.Clone(flags), "--archive", archive+"/"+name, "--standby-source", archive+"/"+other,
+		s := &site{t: t, name: name, Cluster: servertest.NewCluster(t, 3)}
+		s.Flags = append(slices.Clone(flags), "--archive", archive+"/"+name, "--standby-source", archive+"/"+other,
 			"--standby-reads", "--auth", "--zone", name, "--log-dir=", "--slow-op=0", "--monitoring=false")
-		for _, port := range testkit.Ports(t, 3) {
-			s.addrs = append(s.addrs, fmt.Sprint("127.0.0.1:", port))
-		}
 		return s
 	}
 	return create("a", "b"), create("b", "a")
@@ -56,40 +48,39 @@ func (s *site) start(flags ...string) {
 
 // startServer starts or restarts one server.
 func (s *site) startServer(i int, flags ...string) {
-	_, port, _ := strings.Cut(s.addrs[i], ":")
-	args := slices.Concat(s.flags, flags, []string{"--port", port, "--node-id", fmt.Sprint(s.name, i), "--data-dir", fmt.Sprint("data", i)})
+	args := append([]string{"--node-id", fmt.Sprint(s.name, i)}, flags...)
 	if i > 0 {
-		args = append(args, "--seeds", s.addrs[0])
+		args = append(args, "--seeds", s.Addrs[0])
 	}
-	s.servers[i] = servertest.Start(s.t, cmp.Or(s.binary, servertest.Binary(s.t, "server")), s.dir, args...)
+	s.Start(i, args...)
 }
 
 // wipe kills the servers, and empties their disks.
 func (s *site) wipe() {
 	s.kill()
-	s.dir = s.t.TempDir()
+	s.Dir = s.t.TempDir()
 }
 
 // launch starts all servers, and waits until they serve.
 func (s *site) launch(flags ...string) {
-	s.servers = make([]*servertest.Process, len(s.addrs))
-	for i := range s.addrs {
+	s.Running = make([]*servertest.Process, len(s.Addrs))
+	for i := range s.Addrs {
 		s.startServer(i, flags...)
 	}
-	for _, server := range s.servers {
+	for _, server := range s.Running {
 		server.API()
 	}
 }
 
 func (s *site) kill() {
-	for _, server := range s.servers {
+	for _, server := range s.Running {
 		server.Stop(os.Kill)
 	}
 }
 
 // command returns cachectl with the site's own administrator token.
 func (s *site) command(args ...string) *exec.Cmd {
-	global := []string{"--server", strings.Join(s.addrs, ","), "--token-file", filepath.Join(s.dir, "data0", "admin.token"), "--timeout", timeout.String()}
+	global := []string{"--server", strings.Join(s.Addrs, ","), "--token-file", filepath.Join(s.DataDir(0), "admin.token"), "--timeout", timeout.String()}
 	return exec.Command(servertest.Binary(s.t, "cachectl"), append(global, args...)...)
 }
 
@@ -105,7 +96,7 @@ func (s *site) try(args ...string) (string, error) {
 // switchTo switches over with the command of the manual.
 func (s *site) switchTo(other *site) {
 	s.t.Helper()
-	s.run("standby", "switchover", "--target", strings.Join(other.addrs, ","))
+	s.run("standby", "switchover", "--target", strings.Join(other.Addrs, ","))
 }
 
 func (s *site) run(args ...string) string {
@@ -150,7 +141,7 @@ func (s *site) standby(args ...string) (status cache.StandbyStatus) {
 func (s *site) awaitProbe(path string, status int) {
 	s.t.Helper()
 	web := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: timeout}
-	for _, addr := range s.addrs {
+	for _, addr := range s.Addrs {
 		testkit.Eventually(s.t, timeout, fmt.Sprint(status, " from ", path, " at site ", s.name), func() bool {
 			resp, err := web.Get("http://" + addr + path)
 			return err == nil && resp.Body.Close() == nil && resp.StatusCode == status
@@ -170,7 +161,7 @@ func startSites(a, b *site) (token string) {
 func connect(t testing.TB, opts client.Options, sites ...*site) *client.Client {
 	var addrs []string
 	for _, s := range sites {
-		addrs = append(addrs, s.addrs...)
+		addrs = append(addrs, s.Addrs...)
 	}
 	opts.Timeout = timeout
 	c, err := client.Open(addrs, opts)

@@ -103,9 +103,9 @@ func checkRefusedSwitchovers(a, b *site) {
 	viewer := filepath.Join(a.t.TempDir(), "viewer.token")
 	must(a.t, os.WriteFile(viewer, []byte(a.run("token", "viewer", "--roles", "viewer")), 0o600))
 	b.await("viewer", "tokens")
-	a.refuses("permission", "standby", "switchover", "--target", b.addrs[0], "--target-token-file", viewer)
-	a.refuses("its role is primary", "standby", "switchover", "--target", a.addrs[1])
-	a.refuses("applies only to standby promote", "standby", "switchover", "--target", b.addrs[0], "--force")
+	a.refuses("permission", "standby", "switchover", "--target", b.Addrs[0], "--target-token-file", viewer)
+	a.refuses("its role is primary", "standby", "switchover", "--target", a.Addrs[1])
+	a.refuses("applies only to standby promote", "standby", "switchover", "--target", b.Addrs[0], "--force")
 	a.awaitProbe("/readyz", http.StatusOK)
 }
 

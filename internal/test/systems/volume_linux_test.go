@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"unsafe"
+
+	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
 // volume is a file system of the test's own, in an image file.
@@ -22,7 +24,7 @@ type volume struct {
 // newVolume makes and mounts a file system of a kind, such as xfs.
 func newVolume(t *testing.T, kind string) *volume {
 	if _, err := exec.LookPath("mkfs." + kind); err != nil || os.Geteuid() != 0 {
-		t.Skipf("a volume needs root and mkfs.%s", kind)
+		testkit.Missing(t, "a volume needs root and mkfs.%s", kind)
 	}
 	v := &volume{t: t, image: below(t, "image"), dir: t.TempDir()}
 	must(t, errors.Join(os.WriteFile(v.image, nil, 0o600), os.Truncate(v.image, 2<<30)))

@@ -8,7 +8,7 @@ import (
 const (
 	// TierVariable names the environment variable that selects the tier: "default" (also when unset), or "ci", which includes it.
 	TierVariable = "TEST_TIER"
-	// RowVariable names the environment variable that internal/tools/soak sets for its rows. With it, no tier skips a test.
+	// RowVariable names the environment variable that make test-long and the soak set. With it, no tier skips a test.
 	RowVariable = "TEST_ROW"
 )
 
@@ -24,11 +24,20 @@ func CITier(t testing.TB) {
 	}
 }
 
-// RowOnly skips the test in both tiers. It must be the first statement of a top-level test, and a row of internal/tools/soak must
-// select the test.
+// RowOnly skips the test in both tiers, so that only make test-long and the soak run it. It must be the first statement of a
+// top-level test.
 func RowOnly(t testing.TB) {
 	t.Helper()
 	if os.Getenv(RowVariable) == "" {
-		t.Skip("too slow for CI: run make soak, or set " + RowVariable + "=1")
+		t.Skip("too slow for CI: run make test-long, or set " + RowVariable + "=1")
 	}
+}
+
+// Missing ends a test that lacks a program or a permission. It skips the test, but fails a long run, which must leave nothing out.
+func Missing(t testing.TB, format string, args ...any) {
+	t.Helper()
+	if os.Getenv(RowVariable) != "" {
+		t.Fatalf(format, args...)
+	}
+	t.Skipf(format, args...)
 }

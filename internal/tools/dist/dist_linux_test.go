@@ -43,7 +43,7 @@ func TestDist(t *testing.T) {
 		wantText(t, out, ".deb: OK", ".rpm: OK", ".oci.tar: OK", ".tar.gz: OK", ".tgz: OK")
 	})
 	t.Run("archive", func(t *testing.T) {
-		out := shell(t, t.TempDir(), `tar -xf "$DIST"/*.tar.gz --strip-components=1; ./server --version; ./cachectl --version; cat LICENSE MODULES.txt`)
+		out := shell(t, t.TempDir(), `tar -xf "$DIST"/*.tar.gz --strip-components=1; ./cache_server --version; ./cachectl --version; cat LICENSE MODULES.txt`)
 		wantText(t, out, "cache_server "+version, "cachectl "+version, "MIT License", "dragonboat")
 	})
 	t.Run("chart", func(t *testing.T) {
@@ -58,7 +58,7 @@ func TestDist(t *testing.T) {
 // testDeb unpacks the package outside the checkout. Installing it would change the machine.
 func testDeb(t *testing.T) {
 	if _, err := exec.LookPath("dpkg-deb"); err != nil {
-		t.Skip(err)
+		testkit.Missing(t, "%v", err)
 	}
 	root := t.TempDir()
 	out := shell(t, root, `dpkg-deb --raw-extract "$DIST"/*.deb .
@@ -79,7 +79,7 @@ func testDeb(t *testing.T) {
 	shell(t, dir, "ls demo/node{1,2,3}/data/KEYS; if grep -rl account-ann demo/node?/data; then exit 1; fi; grep -rq account-ann demo/node1/audit")
 
 	if _, err := exec.LookPath("cmake"); err != nil && os.Getenv("CI") != "true" {
-		t.Skipf("the C++ program needs the packages of .ci/redis-tools: %v", err)
+		testkit.Missing(t, "the C++ program needs the packages of .ci/redis-tools: %v", err)
 	}
 	t.Setenv("BUILD", t.TempDir())
 	t.Setenv("CACHE_CA_FILE", ca)

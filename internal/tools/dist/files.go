@@ -21,12 +21,10 @@ import (
 type file struct {
 	data  []byte
 	mode  int64
-	owner int    // user and group
-	link  string // target of a symbolic link
+	owner int // user and group
 }
 
-func regular(data []byte) file   { return file{data: data, mode: 0o644} }
-func symlink(target string) file { return file{link: target, mode: 0o777} }
+func regular(data []byte) file { return file{data: data, mode: 0o644} }
 
 // files are the contents of an archive by their names, with slashes. The name of a directory ends with one.
 type files map[string]file
@@ -86,10 +84,7 @@ func (all files) tar(at time.Time) ([]byte, error) {
 	w := tar.NewWriter(&buf)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		f := all[name]
-		h := tar.Header{Name: name, Mode: f.mode, Size: int64(len(f.data)), Uid: f.owner, Gid: f.owner, Linkname: f.link, ModTime: at}
-		if f.link != "" {
-			h.Typeflag = tar.TypeSymlink
-		}
+		h := tar.Header{Name: name, Mode: f.mode, Size: int64(len(f.data)), Uid: f.owner, Gid: f.owner, ModTime: at}
 		if err := w.WriteHeader(&h); err != nil {
 			return nil, err
 		}

@@ -88,7 +88,6 @@ func (r release) imageConfig(b *build, layerDigest string) object {
 // rootFilesystem returns the files of the image. Its user can write only to /data and /tmp.
 func rootFilesystem(b *build) files {
 	all := files{
-		"server":     symlink("cache_server"), // the manifests of 0.2.0 run this
 		"data/":      {mode: 0o755, owner: imageUser},
 		"tmp/":       {mode: 0o1777},
 		"etc/passwd": regular(fmt.Appendf(nil, "cache:x:%d:%[1]d::/data:/sbin/nologin\n", imageUser)),

@@ -58,9 +58,9 @@ func unpackImage(t *testing.T) *container {
 	if c.Config.User != "65532:65532" {
 		t.Fatalf("the user is %q", c.Config.User)
 	}
-	err := c.command("/server", "--version").Run()
+	err := c.command("/cache_server", "--version").Run()
 	if err != nil && os.Getuid() != 0 {
-		t.Skipf("running the image takes root or user namespaces: %v", err)
+		testkit.Missing(t, "running the image takes root or user namespaces: %v", err)
 	}
 	check(t, err)
 	return c

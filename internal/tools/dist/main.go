@@ -103,7 +103,6 @@ func (r release) writeArchive(b *build) error {
 	all.add(name, b.notices)
 	pack, extension := all.zip, ".zip"
 	if b.system != "windows" {
-		all[name+"/server"] = symlink("cache_server") // its name in the archives of 0.2.0
 		pack, extension = all.tarGzip, ".tar.gz"
 	}
 	data, err := pack(r.at)

@@ -11,12 +11,8 @@ import (
 	"strings"
 )
 
-const (
-	// raceNeedsC is the variable of a build with the race detector.
-	raceNeedsC = "CGO_ENABLED=1"
-	// raceReports is the prefix of the files in which servers report data races.
-	raceReports = "races"
-)
+// raceReports is the prefix of the files in which servers report data races.
+const raceReports = "races"
 
 // program is a test program that is ready to run.
 type program struct {
@@ -28,32 +24,21 @@ type program struct {
 
 // build builds the test program of a row, and what else that needs.
 func (e *executor) build(ctx context.Context, r row) (p program, err error) {
-	if err := os.MkdirAll(e.statePath(), 0o755); err != nil || r.kind == ciStage {
-		return p, err
-	}
-	p = program{path: e.statePath("row.test"), env: []string{"TEST_ROW=" + r.name}}
+	p = program{path: filepath.Join(e.scratch, "row.test"), env: []string{"TEST_ROW=" + r.name}}
 	var flags, env []string
 	switch r.kind {
-	case underRace:
-		flags = []string{"-race"}
-		p.args = []string{"-test.short"}
-		p.env = []string{"TEST_TIER=ci", "GOGC=100"} // the detector multiplies memory
-		env = []string{raceNeedsC}
 	case emulated:
-		p.path += ".exe" // for Wine
 		p.args = []string{"-test.short"}
 		p.env = []string{"TEST_TIER=ci"}
-		env = []string{"GOOS=" + r.platform.os, "GOARCH=" + r.platform.arch}
+		env = []string{"GOOS=linux", "GOARCH=arm64"}
 	case withHangs:
 		p.args = []string{"-anyhang", "-test.parallel", "1"} // the changed runtime supports one test at a time
 		flags, err = e.hangOverlay(ctx)
 	case racingServer:
 		err = e.buildRacingServer(ctx, &p)
-	case fuzzing:
-		flags, err = e.fuzzSettings(ctx, r, &p)
 	}
-	if err == nil && r.release != "" {
-		err = e.buildRelease(ctx, r.release, &p)
+	if err == nil {
+		err = errors.Join(e.buildRelease(ctx, r.earlier, "-earlier", &p), e.buildRelease(ctx, r.oldest, "-oldest", &p))
 	}
 	if err != nil {
 		return p, err
@@ -68,17 +53,20 @@ func (e *executor) build(ctx context.Context, r row) (p program, err error) {
 }
 
 func (e *executor) buildRacingServer(ctx context.Context, p *program) error {
-	server := e.statePath("racing-server")
+	server := filepath.Join(e.scratch, "racing-server")
 	p.args = append(p.args, "-server", server)
-	p.env = append(p.env, "GORACE=log_path="+e.statePath(raceReports))
-	_, err := e.output(ctx, []string{raceNeedsC}, "go", "build", "-race", "-o", server, "./examples/server")
+	p.env = append(p.env, "GORACE=log_path="+filepath.Join(e.scratch, raceReports))
+	_, err := e.output(ctx, []string{"CGO_ENABLED=1"}, "go", "build", "-race", "-o", server, "./examples/server")
 	return err
 }
 
-// buildRelease builds the server and cachectl of an earlier release, unless they are there.
-func (e *executor) buildRelease(ctx context.Context, commit string, p *program) error {
+// buildRelease builds the server and cachectl of an earlier release, unless they are there, and passes the server with a flag.
+func (e *executor) buildRelease(ctx context.Context, commit, flag string, p *program) error {
+	if commit == "" {
+		return nil
+	}
 	dir := e.statePath("releases", commit)
-	p.args = append(p.args, "-earlier", filepath.Join(dir, "server"))
+	p.args = append(p.args, flag, filepath.Join(dir, "server"))
 	if _, err := os.Stat(dir); err == nil {
 		return nil
 	}
@@ -100,18 +88,6 @@ func (e *executor) buildRelease(ctx context.Context, commit string, p *program) 
 	return os.Rename(unfinished, dir)
 }
 
-// fuzzSettings returns the build flags that instrument only the fuzzed package. "go test -fuzz" would instrument every
-// dependency, and count their background work as new coverage.
-func (e *executor) fuzzSettings(ctx context.Context, r row, p *program) ([]string, error) {
-	importPath, err := e.output(ctx, nil, "go", "list", "./"+r.pkg)
-	if err != nil {
-		return nil, err
-	}
-	cache, err := e.output(ctx, nil, "go", "env", "GOCACHE")
-	p.args = []string{"-test.fuzzcachedir", filepath.Join(cache, "fuzz", importPath)}
-	return []string{"-gcflags=" + importPath + "=-d=libfuzzer", "-ldflags=-s -w"}, err
-}
-
 // hangOverlay returns the build flags for a runtime in which goroutines that wait for a mutex do not stop simulated time.
 // A disk operation that hangs keeps its mutexes.
 func (e *executor) hangOverlay(ctx context.Context) ([]string, error) {
@@ -129,7 +105,7 @@ func (e *executor) hangOverlay(ctx context.Context) ([]string, error) {
 	if !bytes.Contains(source, []byte(table)) {
 		return nil, fmt.Errorf("%s lacks %q; adapt hangOverlay to this version of Go", original, table)
 	}
-	changed, overlay := e.statePath("runtime2.go.txt"), e.statePath("overlay.json")
+	changed, overlay := filepath.Join(e.scratch, "runtime2.go.txt"), filepath.Join(e.scratch, "overlay.json")
 	description, err := json.Marshal(map[string]map[string]string{"Replace": {original: changed}})
 	return []string{"-overlay", overlay}, errors.Join(err,
 		os.WriteFile(changed, bytes.Replace(source, []byte(table), []byte(table+mutexes), 1), 0o644),

@@ -15,15 +15,16 @@ type campaign struct {
 
 // section is a table of campaigns in the manual.
 type section struct {
+	part      string
 	title     string
 	campaigns []campaign
 }
 
 func campaignSections() []section {
 	return []section{
-		{"Consistency", append(consistencyCampaigns(), workloadCampaigns()...)},
-		{"Storage", storageCampaigns()},
-		{"Cluster management", slices.Concat(managementCampaigns(), slownessCampaigns(), loadCampaigns())},
+		{"consistency", "Consistency", append(consistencyCampaigns(), workloadCampaigns()...)},
+		{"durability", "Storage", storageCampaigns()},
+		{"management", "Cluster management", slices.Concat(managementCampaigns(), slownessCampaigns(), loadCampaigns())},
 	}
 }
 
@@ -32,6 +33,7 @@ func campaignRows() (rows []row) {
 		for _, c := range s.campaigns {
 			for _, r := range c.rows {
 				r.name = path.Join("campaign", c.name, r.name)
+				r.part = s.part
 				rows = append(rows, r)
 			}
 		}

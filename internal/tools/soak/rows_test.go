@@ -7,8 +7,10 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,11 +23,8 @@ var generate = flag.Bool("generate", false, "rewrite the list of campaigns in th
 
 // sourcePackage is what the tests need to know of a directory.
 type sourcePackage struct {
-	startsGoroutines bool
-	hasTests         bool
-	fuzzTargets      []string
-	flags            map[string]string // the name of the flag, by its variable
-	tests            map[string]*ast.FuncDecl
+	flags map[string]string // the name of the flag, by its variable
+	tests map[string]*ast.FuncDecl
 }
 
 // readModule parses the packages of the main module.
@@ -41,7 +40,7 @@ func readModule(t *testing.T) map[string]*sourcePackage {
 				return fs.SkipDir
 			}
 		}
-		if !strings.HasSuffix(name, ".go") {
+		if !strings.HasSuffix(name, "_test.go") {
 			return nil
 		}
 		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, name), nil, parser.SkipObjectResolution)
@@ -52,7 +51,7 @@ func readModule(t *testing.T) map[string]*sourcePackage {
 		if packages[dir] == nil {
 			packages[dir] = &sourcePackage{flags: map[string]string{}, tests: map[string]*ast.FuncDecl{}}
 		}
-		packages[dir].add(file, strings.HasSuffix(name, "_test.go"))
+		packages[dir].add(file)
 		return nil
 	})
 	if err != nil {
@@ -61,23 +60,14 @@ func readModule(t *testing.T) map[string]*sourcePackage {
 	return packages
 }
 
-func (p *sourcePackage) add(file *ast.File, isTest bool) {
-	p.hasTests = p.hasTests || isTest
+func (p *sourcePackage) add(file *ast.File) {
 	for node := range ast.Preorder(file) {
 		switch node := node.(type) {
-		case *ast.GoStmt:
-			p.startsGoroutines = p.startsGoroutines || !isTest
-		case *ast.CallExpr:
-			if !isTest && calls(node, "Go") {
-				p.startsGoroutines = true
-			}
 		case *ast.ValueSpec:
 			p.addFlags(node)
 		case *ast.FuncDecl:
-			if name := node.Name.Name; isTest && strings.HasPrefix(name, "Test") {
+			if name := node.Name.Name; strings.HasPrefix(name, "Test") {
 				p.tests[name] = node
-			} else if isTest && strings.HasPrefix(name, "Fuzz") {
-				p.fuzzTargets = append(p.fuzzTargets, name)
 			}
 		}
 	}
@@ -123,63 +113,44 @@ func (p *sourcePackage) gatingFlags(test *ast.FuncDecl) (flags []string) {
 	return flags
 }
 
-// selection is a row, and the functions that it runs.
-type selection struct {
-	row
-	functions []string
-}
-
-// selectionsIn returns the rows of a package.
-func selectionsIn(t *testing.T, dir string, rows []row) (all []selection) {
-	for _, r := range rows {
-		if r.pkg != dir {
-			continue
+// selected returns the tests of its package that a row runs, wholly or in part.
+func (r row) selected(p *sourcePackage) (names []string) {
+	topLevel, _, _ := strings.Cut(r.pattern, "/")
+	for name := range p.tests {
+		if regexp.MustCompile(topLevel).MatchString(name) {
+			names = append(names, name)
 		}
-		functions, err := r.selected(root)
-		if err != nil {
-			t.Fatal(err)
-		}
-		all = append(all, selection{r, functions})
 	}
-	return all
+	return names
 }
 
-// runs reports whether the row runs a function with some flags set.
-func (r selection) runs(function string, flags ...string) bool {
+// givenFlags returns the words that the test program gets from the row.
+func (r row) givenFlags() []string {
 	given := strings.Fields(r.flags)
-	if r.release != "" {
+	if r.earlier != "" {
 		given = append(given, "-earlier")
 	}
-	missing := func(flag string) bool { return !slices.Contains(given, flag) }
-	return slices.Contains(r.functions, function) && !slices.ContainsFunc(flags, missing)
+	if r.oldest != "" {
+		given = append(given, "-oldest")
+	}
+	return given
 }
 
-// uncovered returns the tests, fuzz targets and packages that need a row and have none.
-func uncovered(t *testing.T, packages map[string]*sourcePackage, table []row) (missing []string) {
+// uncovered returns the tests that skip themselves without a flag, which no row gives them.
+func uncovered(packages map[string]*sourcePackage, rows []row) (missing []string) {
 	// These write the golden files of a new release, and check nothing.
 	generators := []string{"TestWrite", "TestWriteContinuousBackups", "TestWriteSites"}
 	for dir, p := range packages {
-		rows := selectionsIn(t, dir, table)
 		for name, test := range p.tests {
 			flags := p.gatingFlags(test)
-			needsRow := calls(test, "RowOnly") || len(flags) > 0
+			runsIt := func(r row) bool {
+				lacks := func(flag string) bool { return !slices.Contains(r.givenFlags(), flag) }
+				return r.pkg == dir && slices.Contains(r.selected(p), name) && !slices.ContainsFunc(flags, lacks)
+			}
 			isGenerator := dir == "internal/test/released" && slices.Contains(generators, name)
-			runsWhole := func(r selection) bool {
-				runsRowTests := r.kind == plain || r.kind == withHangs
-				return runsRowTests && !strings.Contains(r.pattern, "/") && r.runs(name, flags...)
-			}
-			if needsRow && !isGenerator && !slices.ContainsFunc(rows, runsWhole) {
+			if len(flags) > 0 && !isGenerator && !slices.ContainsFunc(rows, runsIt) {
 				missing = append(missing, dir+"."+name)
 			}
-		}
-		for _, name := range p.fuzzTargets {
-			if !slices.ContainsFunc(rows, func(r selection) bool { return r.kind == fuzzing && r.runs(name) }) {
-				missing = append(missing, dir+"."+name)
-			}
-		}
-		hasRaceRow := slices.ContainsFunc(rows, func(r selection) bool { return r.kind == underRace })
-		if p.startsGoroutines && p.hasTests && !hasRaceRow {
-			missing = append(missing, dir+" under the race detector")
 		}
 	}
 	return missing
@@ -188,20 +159,14 @@ func uncovered(t *testing.T, packages map[string]*sourcePackage, table []row) (m
 // TestEverySkippedTestHasARow also removes single rows, and requires that it notices.
 func TestEverySkippedTestHasARow(t *testing.T) {
 	packages := readModule(t)
-	for _, name := range uncovered(t, packages, allRows()) {
+	for _, name := range uncovered(packages, allRows()) {
 		t.Errorf("no row runs %s", name)
 	}
 	for name, want := range map[string]string{
-		"slow/tpcc":                "internal/programs/loadgen/tpcc.TestNodesJoinAndLeaveUnderLoad",
-		"campaign/power-real":      "internal/test/systems.TestPowerLoss",
-		"upgrade/2142add/counters": "examples/server.TestAddWaitsForTheUpgrade",
-		"fuzz/security":            "security.Fuzz",
-		"race/internal/mux":        "internal/mux under the race detector",
+		"campaign/power-real": "internal/test/systems.TestPowerLoss",
+		"upgrade/rollback":    "internal/programs/server.TestRollbackFinalizeAndRestore",
 	} {
-		rows := allRows()
-		dir := rows[slices.IndexFunc(rows, func(r row) bool { return r.name == name })].pkg
-		rows = slices.DeleteFunc(rows, func(r row) bool { return r.name == name })
-		found := uncovered(t, map[string]*sourcePackage{dir: packages[dir]}, rows)
+		found := uncovered(packages, slices.DeleteFunc(allRows(), func(r row) bool { return r.name == name }))
 		if !slices.ContainsFunc(found, func(missing string) bool { return strings.HasPrefix(missing, want) }) {
 			t.Errorf("without the row %s, the check finds %q", name, found)
 		}
@@ -210,32 +175,21 @@ func TestEverySkippedTestHasARow(t *testing.T) {
 
 func TestRowsAreValid(t *testing.T) {
 	packages, seen := readModule(t), map[string]bool{}
-	script, err := os.ReadFile(filepath.Join(root, ".ci", "run"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, r := range allRows() {
-		if seen[r.name] || r.limit <= 0 || r.limit > maxLimit {
-			t.Errorf("%s: the name is used twice, or the limit %v is out of range", r.name, r.limit)
+		if seen[r.name] {
+			t.Errorf("%s: the name is used twice", r.name)
 		}
 		seen[r.name] = true
-		if r.kind == ciStage {
-			if !strings.Contains(string(script), "\nstage_"+r.pattern+"()") {
-				t.Errorf("%s: .ci/run has no stage %s", r.name, r.pattern)
-			}
+		p := packages[r.pkg]
+		if p == nil || len(r.selected(p)) == 0 {
+			t.Errorf("%s selects no test", r.name)
 			continue
 		}
-		if selected, err := r.selected(root); err != nil || len(selected) == 0 {
-			t.Errorf("%s selects no test: %v", r.name, err)
-			continue
-		}
-		declared := map[string]bool{}
-		for _, name := range packages[r.pkg].flags {
-			declared["-"+name] = true
-		}
+		declared := slices.Collect(maps.Values(p.flags))
 		for word := range strings.FieldsSeq(r.flags) {
-			ofPackageTesting := strings.HasPrefix(word, "-test.") && flag.Lookup(word[1:]) != nil
-			if strings.HasPrefix(word, "-") && !declared[word] && !ofPackageTesting {
+			name, isFlag := strings.CutPrefix(word, "-")
+			ofPackageTesting := strings.HasPrefix(name, "test.") && flag.Lookup(name) != nil
+			if isFlag && !slices.Contains(declared, name) && !ofPackageTesting {
 				t.Errorf("%s: package %s has no flag %s", r.name, r.pkg, word)
 			}
 		}

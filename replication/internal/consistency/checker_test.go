@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication/internal/transport"
 	"github.com/distributedcache/cache/storage"
@@ -146,7 +147,7 @@ func TestVerdictOutlastsAPowerLoss(t *testing.T) {
 		t.Cleanup(func() { _ = store.Close() })
 		return must(Open(Config{Store: store, Outvoted: new(atomic.Bool)}))
 	}
-	disk := testkit.NewCrashFS()
+	disk := testdisk.NewCrashFS()
 	c := open(disk)
 	for _, v := range []verdict{outvoted, same} {
 		must(0, c.record(verdicts{1: v}))

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
@@ -19,8 +20,8 @@ func TestPrefetchReadsInParallel(t *testing.T) {
 	if testkit.Simulate(t, TestPrefetchReadsInParallel) {
 		return
 	}
-	disk := &testkit.StalledReads{Dir: "/db"}
-	b := &bench{t: t, fs: testkit.Faulty(vfs.NewMem(), disk)}
+	disk := &testdisk.StalledReads{Dir: "/db"}
+	b := &bench{t: t, fs: testdisk.Faulty(vfs.NewMem(), disk)}
 	b.open()
 	defer func() { _ = b.store.Close() }()
 	var cmds []*logentry.Command

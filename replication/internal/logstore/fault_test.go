@@ -19,6 +19,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -100,7 +101,7 @@ func TestFailingDisk(t *testing.T) {
 func failWhileWriting(t *testing.T, rng *rand.Rand) {
 	disk := vfs.NewCrashableMem()
 	f, sentinel := &faults{ever: rng.IntN(2) == 0, err: syscall.EIO}, base.ErrUnavailable
-	s, err := Open(eagerConfig(testkit.Faulty(disk, f)))
+	s, err := Open(eagerConfig(testdisk.Faulty(disk, f)))
 	must(t, err)
 	f.at.Store(f.count.Load() + 1 + rng.Int64N(1<<(3+rng.IntN(8))))
 
@@ -179,7 +180,7 @@ func TestFullDisk(t *testing.T) {
 			if at%2 == 0 {
 				full.err = syscall.EDQUOT
 			}
-			s, err := Open(crashConfig(testkit.Faulty(disk, full)))
+			s, err := Open(crashConfig(testdisk.Faulty(disk, full)))
 			must(t, err)
 			full.at.Store(full.count.Load() + at)
 			for i := uint64(1); i <= 30; i += 3 {
@@ -236,7 +237,7 @@ func TestFailingOpen(t *testing.T) {
 		f.at.Store(at)
 		var sentinel error
 		f.err, sentinel = faultError(rng)
-		s, err := Open(eagerConfig(testkit.Faulty(disk, f)))
+		s, err := Open(eagerConfig(testdisk.Faulty(disk, f)))
 		if err == nil {
 			must(t, s.Close())
 			if f.count.Load() < at {
@@ -299,7 +300,7 @@ func TestFence(t *testing.T) {
 func TestReleaseWithoutFailure(t *testing.T) {
 	disk := vfs.NewMem()
 	f := &faults{err: syscall.EIO}
-	s, err := Open(eagerConfig(testkit.Faulty(disk, f)))
+	s, err := Open(eagerConfig(testdisk.Faulty(disk, f)))
 	must(t, err)
 	s.Release()
 	s.Release()
@@ -378,7 +379,7 @@ func TestShortage(t *testing.T) {
 	}
 	short := &shortage{}
 	disk := vfs.NewMem()
-	s := mustOpen(t, memConfig(testkit.Faulty(disk, short)))
+	s := mustOpen(t, memConfig(testdisk.Faulty(disk, short)))
 	save(t, s, update(1, raftpb.State{Term: 1}, raftEntries(1, 1, 5)))
 	short.armed.Store(true)
 	done := make(chan error, 1)

@@ -18,6 +18,7 @@ import (
 	"github.com/lni/dragonboat/v4/statemachine"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -89,7 +90,7 @@ func TestNodeHost(t *testing.T) {
 		must(t, s.Close())
 	}
 	f := &faults{err: syscall.EIO, ever: true}
-	s, err := Open(crashConfig(testkit.Faulty(disk, f)))
+	s, err := Open(crashConfig(testdisk.Faulty(disk, f)))
 	must(t, err)
 	host := startHost(t, dir, s)
 	proposeEach(t, host, 10, &counted)

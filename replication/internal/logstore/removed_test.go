@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/lni/dragonboat/v4/raftpb"
 
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -33,7 +34,7 @@ func TestRemovedReplicasLeaveFewFiles(t *testing.T) {
 		must(t, s.db.Flush())
 		time.Sleep(time.Hour)
 		files := 0
-		for path := range testkit.Files(fs, "/node/log") {
+		for path := range testdisk.Files(fs, "/node/log") {
 			if strings.HasSuffix(path, ".sst") {
 				files++
 			}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
@@ -390,7 +391,7 @@ func TestDiskUseIsBounded(t *testing.T) {
 		worst = max(worst, s.DiskBytes())
 		// The engine deletes obsolete files a moment after a compaction.
 		testkit.Eventually(t, time.Second, fmt.Sprintf("the directory to have at most 3 times the %d bytes of the live log", liveBytes), func() bool {
-			return testkit.TreeBytes(fs, "/node/log") <= 3*liveBytes
+			return testdisk.TreeBytes(fs, "/node/log") <= 3*liveBytes
 		})
 	}
 	t.Logf("live log %d bytes, disk use at most %d bytes, %.2f times", liveBytes, worst, float64(worst)/liveBytes)

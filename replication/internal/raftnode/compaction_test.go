@@ -10,7 +10,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/distributedcache/cache/internal/diskio"
-	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/replication/internal/logstore"
 )
 
@@ -48,7 +48,7 @@ func TestPlanLogs(t *testing.T) {
 // meanwhile.
 func TestRewriteHoldsNothingUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		logs, err := logstore.Open(logstore.Config{Dir: "/log", FS: testkit.SlowTables{FS: vfs.NewMem(), BytesPerSec: 1 << 10}})
+		logs, err := logstore.Open(logstore.Config{Dir: "/log", FS: testdisk.SlowTables{FS: vfs.NewMem(), BytesPerSec: 1 << 10}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication/internal/logentry"
 	"github.com/distributedcache/cache/storage"
@@ -33,8 +34,8 @@ func TestNobodyWaitsForWhatOthersRead(t *testing.T) {
 	} {
 		t.Run(name, testkit.Bubble(func(t *testing.T) {
 			ctx := testkit.Context(t)
-			disk := &testkit.StalledReads{Dir: "/db"}
-			f := &soloFixture{t: t, fs: testkit.Faulty(vfs.NewMem(), disk), durability: storage.Synced, clock: testkit.NewClock(time.Time{}).Now}
+			disk := &testdisk.StalledReads{Dir: "/db"}
+			f := &soloFixture{t: t, fs: testdisk.Faulty(vfs.NewMem(), disk), durability: storage.Synced, clock: testkit.NewClock(time.Time{}).Now}
 			f.open()
 			defer f.close()
 			for i := range 10 { // large, so that each is in a block of its own

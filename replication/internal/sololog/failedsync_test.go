@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication/internal/inflight"
 	"github.com/distributedcache/cache/replication/internal/logentry"
@@ -43,7 +44,7 @@ func TestFailedSyncWithADeleteAndAScanQueued(t *testing.T) {
 	}
 	ctx := testkit.Context(t)
 	disk := &failingSync{fail: make(chan struct{})}
-	f := &soloFixture{t: t, fs: testkit.Faulty(vfs.NewMem(), errorfs.InjectorFunc(disk.MaybeError)), durability: storage.Synced, clock: time.Now}
+	f := &soloFixture{t: t, fs: testdisk.Faulty(vfs.NewMem(), errorfs.InjectorFunc(disk.MaybeError)), durability: storage.Synced, clock: time.Now}
 	f.open()
 	if err := f.Propose(ctx, one("victim", base.Cond{})); err != nil {
 		t.Fatal(err)

@@ -8,17 +8,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/replication/internal/logentry"
 	"github.com/distributedcache/cache/storage"
 )
-
-// fullDisk has 3 GiB left.
-type fullDisk struct{ storage.FS }
-
-func (fullDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: 3 << 30, TotalBytes: 1 << 40}, nil
-}
 
 // TestErasingOnAFullDisk removes a key on one shard, with a request that another shard remembers. That one
 // may be read, but not written to.
@@ -26,7 +20,8 @@ func TestErasingOnAFullDisk(t *testing.T) {
 	if testkit.Simulate(t, TestErasingOnAFullDisk) {
 		return
 	}
-	f := &soloFixture{t: t, fs: fullDisk{vfs.NewMem()}, durability: storage.Synced, reserve: 4 << 30, clock: testkit.NewClock(time.Time{}).Now}
+	disk := testdisk.Sized{FS: vfs.NewMem(), Total: 1 << 40, Free: testdisk.Fixed(3 << 30)}
+	f := &soloFixture{t: t, fs: disk, durability: storage.Synced, reserve: 4 << 30, clock: testkit.NewClock(time.Time{}).Now}
 	f.open()
 	defer f.close()
 	testkit.Eventually(t, 10*time.Second, "a disk with room for deletes alone", func() bool {

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/test/testdisk"
 	"github.com/distributedcache/cache/internal/test/testkit"
 	"github.com/distributedcache/cache/storage"
 )
@@ -38,7 +39,7 @@ func TestGroupsGrowWithTheirCallers(t *testing.T) {
 		f := &soloFixture{t: t, fs: vfs.NewMem(), durability: storage.Synced, clock: testkit.NewClock(time.Time{}).Now}
 		f.open() // with syncs of its own
 		f.close()
-		f.fs = testkit.Faulty(f.fs, disk)
+		f.fs = testdisk.Faulty(f.fs, disk)
 		f.open()
 		before := f.log.applying.Read().Count
 		var all sync.WaitGroup

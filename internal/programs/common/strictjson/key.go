@@ -27,7 +27,7 @@ func (k *Key) UnmarshalJSON(data []byte) (err error) {
 		return k.SetJoined([]byte(joined))
 	}
 	type parts cache.Key // without UnmarshalText
-	if err := newReader(data).Decode((*parts)(&k.Key)); err != nil {
+	if err := unmarshal(data, (*parts)(&k.Key)); err != nil {
 		return invalidf(`expected {"primary": "...", "secondary": "..."} or "primary:secondary": %v`, err)
 	}
 	return nil

@@ -5,15 +5,12 @@ package strictjson
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
-	"io"
 	"math"
-	"reflect"
 	"slices"
-	"strconv"
-	"unicode/utf16"
-	"unicode/utf8"
 
 	"github.com/distributedcache/cache"
 )
@@ -45,186 +42,129 @@ func DecodeLimited(data []byte, dst any, maxEntries int) error {
 	if len(bytes.TrimSpace(data)) == 0 {
 		return invalidf("the input is empty; expected a JSON object")
 	}
-	if f := check(data); f != nil {
+	c := newChecker(data, maxEntries)
+	if f := c.check(); f != nil {
 		return f.in(data)
 	}
-	if name, entries := longList(data, maxEntries); entries > 0 {
-		return fmt.Errorf("%w: %.100s has %d entries; the limit is %d", cache.ErrTooLarge, name, entries, maxEntries)
+	if c.tooLong != nil {
+		return c.tooLong
 	}
-	err := newReader(data).Decode(dst)
-	if err == nil {
-		return nil
+	err := unmarshal(data, dst)
+	if wrong, ok := errors.AsType[*jsonv2.SemanticError](err); ok {
+		return semanticFault(wrong).in(data)
 	}
-	if f := newReader(data).locate(reflect.TypeOf(dst)); f != nil {
-		return f.in(data)
-	}
-	return invalidf("%v", err)
-}
-
-// reader is a decoder that can look ahead.
-type reader struct {
-	*json.Decoder
-	data []byte
-}
-
-func newReader(data []byte) reader {
-	dec := json.NewDecoder(bytes.NewReader(data))
-	dec.DisallowUnknownFields()
-	return reader{dec, data}
-}
-
-// ahead returns the offset of the next name or value.
-func (r reader) ahead() int {
-	return len(r.data) - len(bytes.TrimLeft(r.data[r.InputOffset():], " \t\r\n,:"))
-}
-
-// check finds what Decode promises to refuse, except unknown names and wrong types.
-func check(data []byte) *fault {
-	if at := max(invalidUTF8(data), loneSurrogate(data)); at >= 0 {
-		return faultf(at, "invalid Unicode; send binary values as base64")
-	}
-	if plain(data) {
-		return nil
-	}
-	return checkTokens(data)
-}
-
-// checkTokens finds faults in the structure and the names.
-func checkTokens(data []byte) *fault {
-	r := newReader(data)
-	r.UseNumber()
-	if f := r.checkValue(0); f != nil {
-		return f
-	}
-	if rest := bytes.TrimLeft(data[r.InputOffset():], " \t\r\n"); len(rest) > 0 {
-		return faultf(len(data)-len(rest), "unexpected data after the object")
+	if err != nil {
+		return invalidf("%v", err)
 	}
 	return nil
 }
 
-// invalidUTF8 returns the offset of the first byte that is not UTF-8, or -1.
-func invalidUTF8(data []byte) int {
-	if utf8.Valid(data) {
-		return -1
-	}
-	for at := 0; ; {
-		r, size := utf8.DecodeRune(data[at:])
-		if r == utf8.RuneError && size <= 1 {
-			return at
-		}
-		at += size
-	}
+// unmarshal decodes as encoding/json does, but refuses unknown fields, and its errors have a position.
+func unmarshal(data []byte, dst any) error {
+	return jsonv2.Unmarshal(data, dst, json.DefaultOptionsV1(), json.ReportErrorsWithLegacySemantics(false), jsonv2.RejectUnknownMembers(true))
 }
 
-func (r reader) next() (json.Token, *fault) {
-	token, err := r.Token()
-	if err != nil && isTruncated(r.data) {
-		return nil, faultf(len(r.data), "unexpected end of JSON")
-	}
-	if err != nil {
-		at := int(r.InputOffset())
-		// The offsets of a Decoder's syntax errors leave out what Token has read.
-		if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(r.data, new(struct{}))); ok {
-			at, err = int(syntax.Offset)-1, syntax
-		}
-		return nil, faultf(at, "%v", err)
-	}
-	return token, nil
+// checker finds what Decode refuses, except unknown names and wrong types. Its decoder refuses invalid syntax, invalid Unicode
+// and duplicate names.
+type checker struct {
+	*jsontext.Decoder
+	data       []byte
+	maxEntries int
+	tooLong    error // for the first list with more than maxEntries
 }
 
-// isTruncated reports whether data ends within its first value. The error of Token does not tell that after a call of More.
-func isTruncated(data []byte) bool {
-	err := newReader(data).Decode(new(json.RawMessage))
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+func newChecker(data []byte, maxEntries int) *checker {
+	return &checker{Decoder: jsontext.NewDecoder(bytes.NewBuffer(data)), data: data, maxEntries: maxEntries}
 }
 
-// checkValue checks the next value, which is nested in depth others.
-func (r reader) checkValue(depth int) *fault {
-	token, f := r.next()
-	open, nested := token.(json.Delim)
-	switch at := int(r.InputOffset()); {
-	case f != nil:
-		return f
-	case depth == 0 && open != '{':
+func (c *checker) check() *fault {
+	if kind := c.PeekKind(); kind != '{' && kind != 0 {
 		return faultf(0, "expected a JSON object")
-	case token == nil:
-		return faultf(at-len("null"), "null is not allowed; omit the field")
-	case !nested:
-		return nil
-	case depth == maxDepth:
-		return faultf(at-1, "nested more than %d levels deep", maxDepth)
 	}
-	var names []string
-	for i := 0; r.More(); i++ {
-		if open == '[' {
-			if f := r.checkValue(depth + 1); f != nil {
-				return f.atIndex(i)
-			}
-			continue
-		}
-		name, f := r.checkName(names)
-		if f != nil {
-			return f
-		}
-		names = append(names, name)
-		if f := r.checkValue(depth + 1); f != nil {
-			return f.atField(name)
-		}
+	if f := c.checkValue(nil); f != nil {
+		return f
 	}
-	_, f = r.next() // the end of the object or list
-	return f
+	if rest := bytes.TrimLeft(c.data[c.InputOffset():], " \t\r\n"); len(rest) > 0 {
+		return faultf(len(c.data)-len(rest), "unexpected data after the object")
+	}
+	return nil
 }
 
-// checkName reads the next name of an object. encoding/json matches names without regard to
-// case, so only lower case may pass for a duplicate to be recognized as one.
-func (r reader) checkName(before []string) (string, *fault) {
-	at := r.ahead()
-	token, f := r.next()
-	if f != nil {
-		return "", f
-	}
-	name := token.(string) // or there would be an error
-	for _, c := range []byte(name) {
-		if (c < 'a' || c > 'z') && c != '_' {
-			return "", faultf(at, "unknown field %.100q", name)
-		}
-	}
-	if slices.Contains(before, name) {
-		return "", faultf(at, "duplicate field %.100q", name)
-	}
-	if len(before) == maxFields {
-		return "", faultf(at, "more than %d fields in one object", maxFields)
-	}
-	return name, nil
+// ahead returns the offset of the next name or value.
+func (c *checker) ahead() int {
+	return len(c.data) - len(bytes.TrimLeft(c.data[c.InputOffset():], " \t\r\n,:"))
 }
 
-// loneSurrogate returns the offset of the first \u escape of half a character, or -1.
-// encoding/json would replace it silently. Escapes occur in strings only;
-// anything else about them is left to the decoder.
-func loneSurrogate(data []byte) int {
-	for size := len(data); ; {
-		at := bytes.IndexByte(data, '\\')
-		if at < 0 {
-			return -1
-		}
-		r, rest := unicodeEscape(data[at:])
-		if utf16.IsSurrogate(r) {
-			var second rune
-			if second, rest = unicodeEscape(rest); utf16.DecodeRune(r, second) == utf8.RuneError {
-				return size - len(data) + at
-			}
-		}
-		data = rest
+// checkValue checks the next value. field is the quoted name of the innermost field that contains it.
+func (c *checker) checkValue(field []byte) *fault {
+	token, err := c.ReadToken()
+	switch kind, end := token.Kind(), int(c.InputOffset()); {
+	case err != nil:
+		return c.syntaxFault(err)
+	case kind == 'n':
+		return faultf(end-len("null"), "null is not allowed; omit the field")
+	case c.StackDepth() > maxDepth:
+		return faultf(end-1, "nested more than %d levels deep", maxDepth)
+	case kind == '{':
+		return c.checkObject()
+	case kind == '[':
+		return c.checkList(field)
 	}
+	return nil
 }
 
-// unicodeEscape reads the escape of a UTF-16 unit at the start of data, and returns its value and the rest of data. The value
-// of any other escape is -1.
-func unicodeEscape(data []byte) (r rune, rest []byte) {
-	if len(data) >= 6 && data[0] == '\\' && data[1] == 'u' {
-		if v, err := strconv.ParseUint(string(data[2:6]), 16, 16); err == nil {
-			return rune(v), data[6:]
+func (c *checker) checkList(field []byte) *fault {
+	entries := 0
+	for ; c.PeekKind() != ']'; entries++ {
+		if f := c.checkValue(field); f != nil {
+			return f.atIndex(entries)
 		}
 	}
-	return -1, data[min(2, len(data)):]
+	if entries > c.maxEntries && c.tooLong == nil {
+		c.tooLong = fmt.Errorf("%w: %.100s has %d entries; the limit is %d", cache.ErrTooLarge, unquote(field), entries, c.maxEntries)
+	}
+	return c.readEnd()
+}
+
+func (c *checker) checkObject() *fault {
+	for fields := 0; c.PeekKind() != '}'; fields++ {
+		at := c.ahead()
+		if _, err := c.ReadToken(); err != nil {
+			return c.syntaxFault(err)
+		}
+		name := c.data[at:c.InputOffset()]
+		switch {
+		case !isLowerCase(unquote(name)):
+			return faultf(at, "unknown field %.100q", unquote(name))
+		case fields == maxFields:
+			return faultf(at, "more than %d fields in one object", maxFields)
+		}
+		if f := c.checkValue(name); f != nil {
+			return f.atField(string(unquote(name)))
+		}
+	}
+	return c.readEnd()
+}
+
+// readEnd reads the end of an object or a list.
+func (c *checker) readEnd() *fault {
+	if _, err := c.ReadToken(); err != nil {
+		return c.syntaxFault(err)
+	}
+	return nil
+}
+
+// unquote returns the text of a valid JSON string. The result may share its memory.
+func unquote(quoted []byte) []byte {
+	if bytes.IndexByte(quoted, '\\') < 0 {
+		return quoted[1 : len(quoted)-1]
+	}
+	text, _ := jsontext.AppendUnquote(nil, quoted) // the decoder has checked it
+	return text
+}
+
+// isLowerCase reports whether a name could be that of a field. Names match without regard to case, so a duplicate in another case
+// would go unnoticed.
+func isLowerCase(name []byte) bool {
+	return !slices.ContainsFunc(name, func(c byte) bool { return (c < 'a' || c > 'z') && c != '_' })
 }

@@ -46,13 +46,24 @@ func TestErrorsHaveAPosition(t *testing.T) {
 
 func TestLongList(t *testing.T) {
 	for body, want := range map[string]string{
-		`{"a":[1,2],"b":[1,2],"c":"[,,,]\",,"}`:     " 0",
-		`{"a":[{"x":1,"y":2,"z":3},{}],"b":[]}`:     " 0",
-		`{"a":[1,2],"b":[{"x":1},{"x":2},{"x":3}]}`: "b 3",
-		`{"a":[{"inner":["","","",""]}]}`:           "inner 4",
+		`{"a":[1,2],"b":[1,2],"c":"[,,,]\",,"}`:     "<nil>",
+		`{"a":[{"x":1,"y":2,"z":3},{}],"b":[]}`:     "<nil>",
+		`{"a":[1,2],"b":[{"x":1},{"x":2},{"x":3}]}`: "b has 3 entries",
+		`{"a":[{"inner":["","","",""]}]}`:           "inner has 4 entries",
 	} {
-		if name, entries := longList([]byte(body), 2); fmt.Sprintf("%s %d", name, entries) != want {
-			t.Errorf("%s: %q has %d entries, want %q", body, name, entries, want)
+		if err := DecodeLimited([]byte(body), new(any), 2); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v, want %q", body, err, want)
+		}
+	}
+}
+
+func BenchmarkDecode(b *testing.B) {
+	const op = `{"key":{"primary":"account-4711","secondary":"balance"},"value":"0123456789abcdef0123456789abcdef"}`
+	body := []byte(`{"ops":[` + strings.Repeat(op+",", 99) + op + `]}`)
+	b.SetBytes(int64(len(body)))
+	for b.Loop() {
+		if err := Decode(body, new(batch)); err != nil {
+			b.Fatal(err)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func need(t testing.TB, err error) {
 	if err != nil && os.Getenv("CI") == "true" {
 		t.Fatalf("%v; run .ci/redis-tools", err)
 	} else if err != nil {
-		t.Skipf("%v; run .ci/redis-tools", err)
+		testkit.Missing(t, "%v; run .ci/redis-tools", err)
 	}
 }
 

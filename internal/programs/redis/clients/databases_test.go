@@ -4,7 +4,6 @@ package clients
 
 import (
 	"fmt"
-	"os"
 	"syscall"
 	"testing"
 
@@ -28,14 +27,4 @@ func TestPHPRedis(t *testing.T) {
 		need(t, fmt.Errorf("phpredis is one of the tools for the argument \"long\": %w", err))
 	}
 	runFlushingClient(t, "php", "-d", "display_errors=stderr", "testdata/phpredis.php")
-}
-
-// Debian has no Redis client for Java, so this test is skipped on machines that cannot reach a Maven repository.
-func TestJedis(t *testing.T) {
-	testkit.RowOnly(t)
-	classPath := root + "/bin/redis-clients/java/*:" + os.Getenv("CLASSPATH")
-	if _, err := output("javap", "-cp", classPath, "redis.clients.jedis.JedisSentinelPool"); err != nil {
-		t.Skipf("%v; run .ci/redis-tools long, or add Jedis to CLASSPATH", err)
-	}
-	runFlushingClient(t, "java", "-XX:TieredStopAtLevel=1", "-cp", classPath, "testdata/java/JedisClient.java")
 }

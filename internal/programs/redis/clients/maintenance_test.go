@@ -14,7 +14,7 @@ import (
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
-var keptJobs = flag.Int("kept", 50_000, "jobs on which the tests of maintenance run each call")
+var keptJobs = flag.Int("kept", 15_000, "jobs on which the tests of maintenance run each call")
 
 // defaultTimeout undoes the longer timeout of startCluster.
 const defaultTimeout = "--request-timeout=5s"

@@ -44,7 +44,7 @@ func startReference(t *testing.T) *reference {
 	server.Env = []string{"LC_ALL=C"} // Redis compares strings by its locale
 	err := server.Start()
 	if err != nil && os.Getenv("CI") != "true" {
-		t.Skipf("%v; run .ci/redis-tools", err)
+		testkit.Missing(t, "%v; run .ci/redis-tools", err)
 	}
 	r := &reference{t: t}
 	r.check(err)

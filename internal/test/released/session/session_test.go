@@ -228,7 +228,7 @@ func TestSession(t *testing.T) {
 // A release gives the answers that the script records for it. During a rolling upgrade, an upgraded server gives the new ones.
 func TestSessionWithARelease(t *testing.T) {
 	if *earlier == "" {
-		t.Skip("needs -earlier: the upgrade rows of make soak build the released servers")
+		t.Skip("needs -earlier: make upgrade builds the released servers")
 	}
 	version, err := exec.CommandContext(t.Context(), *earlier, "--version").Output()
 	if err != nil {
