@@ -20,7 +20,7 @@ const (
 	DefaultSyncInterval = time.Second
 
 	DefaultMemTableBytes   = 64 << 20
-	DefaultBlockCacheBytes = 128 << 20
+	DefaultBlockCacheBytes = 128 << 20 // with up to 2 GiB of memory
 	DefaultReadCacheBytes  = 64 << 20
 
 	DefaultMaxValueBytes = 1 << 20
@@ -80,9 +80,10 @@ type Options struct {
 	// most 16 labels, with names of 1 to 64 bytes and values of up to 512 bytes of
 	// printable text.
 	Labels map[string]string
-	// Shards is the number of shards, from 1 to 1024. It is fixed when Dir is
-	// created. 0 means the directory's existing count, or 30 for a new one. The
-	// default suits clusters of up to 30 nodes. See docs/clustering.md.
+	// Shards is the number of shards, from 1 to 1024. It is fixed once it is
+	// chosen. 0 means the directory's existing count. A new cluster then gets 30,
+	// which suits up to 30 nodes. A new standalone node gets one, which is split
+	// when the node becomes a cluster or gets a count. See docs/clustering.md.
 	Shards int
 	// Storage configures the storage engine.
 	Storage StorageOptions
@@ -209,7 +210,7 @@ type StorageOptions struct {
 	// addition (at least 16 MiB, at most 128 MiB).
 	MemTableBytes int64
 	// BlockCacheBytes is the size of the cache for table file blocks. The default
-	// is 128 MiB.
+	// is a sixteenth of the memory of the machine or container, from 128 to 512 MiB.
 	BlockCacheBytes int64
 	// ReadCacheBytes is the size of the caches for frequently read values and for scans
 	// over many primaries, together. The default is 64 MiB. A negative value disables both.

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/archiver"
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/memorylimit"
 	"github.com/distributedcache/cache/internal/node"
 	"github.com/distributedcache/cache/security"
 	"github.com/distributedcache/cache/storage"
@@ -376,11 +378,12 @@ func (o *Options) resolve() node.Config {
 		Storage: storage.Config{ // whose constants have the same values
 			Durability:       storage.Durability(o.Storage.Durability),
 			MemTableBytes:    cmp.Or(o.Storage.MemTableBytes, DefaultMemTableBytes),
-			BlockCacheBytes:  cmp.Or(o.Storage.BlockCacheBytes, DefaultBlockCacheBytes),
+			BlockCacheBytes:  cmp.Or(o.Storage.BlockCacheBytes, memorylimit.BlockCacheBytes(memorylimit.Bytes(os.DirFS("/")))),
 			ReadCacheBytes:   cmp.Or(o.Storage.ReadCacheBytes, DefaultReadCacheBytes),
 			Compression:      storage.Compression(o.Storage.Compression),
 			DiskReserveBytes: o.Storage.DiskReserveBytes,
 			HoldFormat:       o.HoldFormat,
+			StartUnsplit:     true,
 			Keys:             o.Security.Encryption.Keys,
 		},
 		SyncInterval: cmp.Or(o.Storage.SyncInterval, DefaultSyncInterval),

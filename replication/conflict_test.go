@@ -105,7 +105,7 @@ func TestUpdatesTakeTurns(t *testing.T) {
 	c.startAll()
 	h, ctx := c.leader(0).host, testkit.Context(t)
 	key := keyOn(h, 0, 1)
-	ahead := h.updateQueue.Enqueue([]base.Key{key})
+	ahead := h.updateQueue.Enqueue(nil, []base.Key{key})
 	ran := make(chan int, 10)
 	increment := func(attempts int) error {
 		_, err := h.Update(ctx, base.DefaultLimits(), base.TxOptions{MaxAttempts: attempts}, func(tx *Tx) error {

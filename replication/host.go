@@ -52,6 +52,8 @@ type Host struct {
 	raft        *raftLog            // the same as log; nil without peers
 	admission   *inflight.Admission // to log
 	updateQueue *inflight.Queue
+	conflicts   conflictRate
+	shortcuts   shortcutCounters
 	pipeline    *inflight.Pipeline
 	snapshots   *recovery.Participant // nil without peers
 	cuts        *recovery.Cuts        // nil without peers

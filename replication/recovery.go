@@ -9,6 +9,7 @@ import (
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 	"github.com/distributedcache/cache/replication/internal/recovery"
 	"github.com/distributedcache/cache/replication/internal/sololog"
+	"github.com/distributedcache/cache/shard"
 	"github.com/distributedcache/cache/storage"
 )
 
@@ -20,6 +21,23 @@ func Adopt(store *storage.Store) error {
 		return err
 	}
 	return kvfsm.Adopt(store, head.Clock())
+}
+
+// Split turns the one shard of a standalone node into several, see storage.Store.Split. Versions, expiry times, request IDs and the cursors of
+// watches stay valid.
+func Split(ctx context.Context, store *storage.Store, shards int, progress func(bytes int64)) error {
+	splitter, err := kvfsm.NewSplitter(ctx, store, shards)
+	if err != nil {
+		return err
+	}
+	shardOf := func(primary string) base.ShardID { return shard.Of(primary, shards) }
+	return store.Split(ctx, storage.SplitPlan{Shards: shards, ShardOf: shardOf, Place: splitter.Place, Progress: progress})
+}
+
+// IsFenced reports whether a store that is not running holds the data of a standby, or of a demoted primary.
+func IsFenced(store *storage.Store) (bool, error) {
+	site, err := kvfsm.LoadSite(store.Space(siteShard))
+	return err == nil && site.Fenced, err
 }
 
 // Lineage returns how the id of a cluster has to begin that a store of a node without peers founds: then the cluster has

@@ -44,8 +44,8 @@ func (h *Host) RequestLimits() base.RequestLimits {
 
 // noteRequestDrop checks a sweep that is about to remove the requests up to a sequence number. now is in microseconds.
 func (h *Host) noteRequestDrop(shard base.ShardID, m *kvfsm.Machine, to, now uint64) {
-	limits := h.RequestLimits()
-	if to == 0 || m.CallerRequests() <= limits.PerShard {
+	limits := h.retention()
+	if to == 0 || m.CallerRequests() <= limits.Requests {
 		return
 	}
 	decided, err := m.RequestDecided(to)

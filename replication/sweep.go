@@ -110,8 +110,12 @@ func (h *Host) idleFor(s *reads.Shard, r *reads.Replica) time.Duration {
 
 // retention returns which requests the shards keep.
 func (h *Host) retention() kvfsm.Retention {
-	keep := h.RequestLimits()
-	return kvfsm.Retention{Requests: keep.PerShard, Retention: keep.Retention, Least: h.maxRequestAge}
+	keep, shares := h.RequestLimits(), 1
+	if id := h.Store.Identity(); id.Splittable { // its one shard has the limits of those that it stands for
+		shares = storage.DefaultShards
+	}
+	requests := int(min(int64(keep.PerShard)*int64(shares), base.NoRequestLimit))
+	return kvfsm.Retention{Requests: requests, Shares: shares, Retention: keep.Retention, Least: h.maxRequestAge}
 }
 
 // failureStreak tells a lasting failure of sweeps from one that passes.
@@ -140,6 +144,9 @@ func (h *Host) sweepAll(ctx context.Context, paces []sweepPace) (bool, error) {
 			continue
 		}
 		h.clock.Reach(r.Machine.Clock())
+		if more, _ := r.Machine.MaintainRequestFilter(); more { // after an error, lookups read the store and report it
+			left.Store(true)
+		}
 		if ctx.Err() != nil || !h.log.Leads(s.ID) {
 			continue
 		}

@@ -135,6 +135,7 @@ func fillBackup(ctx context.Context, from Source, id Identity, b *archive.Builde
 		Node:       id.NodeID,
 		Cluster:    id.ClusterID,
 		Shards:     id.Shards,
+		Splittable: id.Splittable,
 	})
 	if err == nil { // the manifest and encryption add to the streams
 		report.add(0, max(b.Bytes()-report.p.DoneBytes, 0))

@@ -111,9 +111,15 @@ type Config struct {
 	// one of a node by itself becomes one of the cluster by SetCluster only.
 	ClusterID string
 	// Shards is the shard count. 0 takes what the directory has, or
-	// DefaultShards for a new one. It never changes afterwards.
-	Shards     int
-	Durability Durability
+	// DefaultShards for a new one.
+	Shards int
+	// StartUnsplit gives a new standalone directory one shard and Identity.Splittable, unless Shards or HoldFormat is set.
+	StartUnsplit bool
+	// BuildSplittable has Build set Identity.Splittable, which the source of its one shard had.
+	BuildSplittable bool
+	// BeforeStart, unless it is nil, gets a store with Identity.Splittable before anything else uses it. It may call Split.
+	BeforeStart func(*Store) error
+	Durability  Durability
 	// MemTableBytes is the size at which a memtable is flushed.
 	MemTableBytes int64
 	// BlockCacheBytes is how much memory uncompressed blocks may take.

@@ -22,6 +22,9 @@ const (
 	// bytesPerWastedStep converts the work of scans into garbage, so that small deleted keys that slow scans down are compacted
 	// away too. One step takes longer than compacting this many bytes.
 	bytesPerWastedStep = 2
+	// Compacting bytesPerSkip takes as long as a scan needs to pass an old version of a key, and bytesPerSeek as long as a seek in
+	// one more level.
+	bytesPerSkip, bytesPerSeek = 128, 1 << 10
 )
 
 // collector is the state of garbage collection on a quiet store. The engine compacts in response to flushes, so without writes
@@ -35,6 +38,7 @@ type collector struct {
 	flushed time.Time // by flushWasted
 
 	next      []byte // where the running pass continues; nil if none runs
+	forScans  bool   // scans have paid for the running pass, so it does not wait for a quiet store
 	notBefore time.Time
 	older     olderSnapshots
 }
@@ -51,7 +55,11 @@ func (s *Store) collectGarbage(ctx context.Context, c *collector) error {
 			s.deadBytes.Store(0)
 		}
 	}
-	if c.next == nil || !c.quiet || began.Before(c.notBefore) || s.fs.Backoff.Holds() || !c.older.over(&s.open) {
+	if c.next == nil && s.scansHavePaid() {
+		c.next, c.older, c.forScans = spanOf(0).Start, olderSnapshots{}, true
+	}
+	mayRun := c.next != nil && (c.quiet || c.forScans)
+	if !mayRun || began.Before(c.notBefore) || s.fs.Backoff.Holds() || !c.older.over(&s.open) {
 		return nil
 	}
 	piece, last, err := s.nextPiece(c.next)
@@ -61,9 +69,22 @@ func (s *Store) collectGarbage(ctx context.Context, c *collector) error {
 	}
 	c.next, c.notBefore = piece.End, time.Now().Add(reclaimPauseFactor*time.Since(began))
 	if last || !fits || err != nil {
-		c.next, c.floor = nil, s.garbage()
+		c.next, c.floor, c.forScans = nil, s.garbage(), false
+		s.scanDebt.Store(0)
 	}
 	return err
+}
+
+// scansHavePaid reports whether scans have lost as much time to the upper levels as merging those into the last one takes. The upper
+// levels must also hold a garbageShare-th of the data, which bounds the extra writes, and the engine must not be behind with its own compactions.
+func (s *Store) scansHavePaid() bool {
+	m, total := s.metrics.Last(), s.tableBytes()
+	upper := total - m.Levels[len(m.Levels)-1].AggregateSize()
+	if upper < max(total/garbageShare, minGarbageBytes) || m.Levels[0].Sublevels > l0SlowFrom {
+		s.scanDebt.Store(0)
+		return false
+	}
+	return s.scanDebt.Load() >= total
 }
 
 // worthCollecting reports whether enough of the store is garbage. The engine's estimate survives a restart, but knows nothing of

@@ -133,3 +133,32 @@ func TestSpaceReturnsAfterARestartAndAfterASnapshot(t *testing.T) {
 		wantSpaceAndRest(t, s, 50)
 	})
 }
+
+// Scans that keep passing old versions start a pass, although writes never pause.
+func TestScansPayForACompaction(t *testing.T) {
+	if testkit.Simulate(t, TestScansPayForACompaction) {
+		return
+	}
+	cfg := memConfig(vfs.NewMem())
+	cfg.MemTableBytes = 32 << 20
+	s := mustOpen(t, cfg)
+	for version := range base.Version(2) {
+		putPages(t, s, version+1)
+	}
+	upperLevels := func() int64 {
+		m := s.metrics.Read()
+		total := m.Total()
+		return total.AggregateSize() - m.Levels[len(m.Levels)-1].AggregateSize()
+	}
+	time.Sleep(garbageInterval / 4)
+	if upperLevels() < pages*pageBytes {
+		t.Fatal("the engine has merged the versions by itself")
+	}
+	for scans := 0; upperLevels() > 0; scans++ {
+		if scans == 1000 {
+			t.Fatalf("%d scans have lost %d bytes of work, and started no pass", scans, s.scanDebt.Load())
+		}
+		scanCost(t, s, false, pages)
+		time.Sleep(garbageInterval / 2000)
+	}
+}

@@ -63,7 +63,7 @@ func identify(fsys vfs.FS, cfg Config) (id Identity, fresh bool, err error) {
 // a time without one must have been brought into the form that a cluster needs.
 func (s *Store) SetCluster(id string) error {
 	next := s.Identity()
-	next.ClusterID = id
+	next.ClusterID, next.Splittable = id, false
 	if err := cmp.Or(s.cfg.replaceIdentity(s.fs, next), s.fence.Err()); err != nil {
 		return diskio.Typed("write "+identityFile, err)
 	}
@@ -175,6 +175,10 @@ func newIdentity(cfg Config) Identity {
 		id.Format += featuresOf(cmp.Or(cfg.HeldFormat, base.PreviousFormat))
 	default:
 		id.Format += featuresOf(base.NewestFormat)
+	}
+	isNewStandalone := cfg.ClusterID == "" && !cfg.building && !cfg.HoldFormat
+	if id.Shards == 0 && cfg.StartUnsplit && isNewStandalone {
+		id.Shards, id.Splittable = 1, true
 	}
 	if id.Shards == 0 {
 		id.Shards = DefaultShards

@@ -54,6 +54,8 @@ type Identity struct {
 	NodeID    string `json:"node_id"`
 	ClusterID string `json:"cluster_id,omitempty"`
 	Shards    int    `json:"shards"`
+	// Splittable says that the directory has one shard because nobody chose a count. It needs cluster format 9. See Store.Split.
+	Splittable bool `json:"splittable,omitempty"`
 }
 
 // Has reports whether the directory has something of which its format tells.
@@ -101,13 +103,21 @@ func decodeIdentity(buf []byte) (Identity, error) {
 }
 
 // Fits returns an error that wraps ErrInvalid and names both values if the directory is
-// that of another node, or has another number of shards. "" and 0 fit any.
+// that of another node, or has another number of shards. "" and 0 fit any, and any count fits a directory that can be split.
 func (id Identity) Fits(node string, shards int) error {
-	if shards != 0 && shards != id.Shards {
-		return fmt.Errorf("%w: the data directory has %d shards, not %d; the shard count cannot be changed", base.ErrInvalid, id.Shards, shards)
+	if err := id.hasShards(shards); err != nil && !id.Splittable {
+		return err
 	}
 	if node != "" && node != id.NodeID {
 		return fmt.Errorf("%w: the data directory belongs to node %q, not %q: open it with that id, or use an empty directory", base.ErrInvalid, id.NodeID, node)
+	}
+	return nil
+}
+
+// hasShards returns an error if the directory has another number of shards. 0 fits any.
+func (id Identity) hasShards(shards int) error {
+	if shards != 0 && shards != id.Shards {
+		return fmt.Errorf("%w: the data directory has %d shards, not %d; the shard count cannot be changed", base.ErrInvalid, id.Shards, shards)
 	}
 	return nil
 }

@@ -67,7 +67,7 @@ func (s *Store) Import(ctx context.Context, shard base.ShardID, r io.Reader) (in
 	if err := s.checkHeader(sr.Header(), shard); err != nil {
 		return StreamInfo{}, err
 	}
-	b, err := s.newTableBuilder(ctx)
+	b, err := s.newTableBuilder(ctx, s.cfg.Durability == Volatile)
 	if err != nil {
 		return StreamInfo{}, targetError(err)
 	}
@@ -176,14 +176,14 @@ type tableBuilder struct {
 	deleteFrom []byte
 }
 
-func (s *Store) newTableBuilder(ctx context.Context) (*tableBuilder, error) {
+// newTableBuilder returns a builder. With waits, it waits for space on a full disk, see checkImportSpace.
+func (s *Store) newTableBuilder(ctx context.Context, waits bool) (*tableBuilder, error) {
 	if err := s.enter(); err != nil {
 		return nil, err
 	}
 	defer s.leave()
 	opts := engineOptions(s.cfg, s.cache)
 	opts.EnsureDefaults()
-	waits := s.cfg.Durability == Volatile // see checkImportSpace
 	fs := diskio.NewGuardFS(s.cfg.FS, diskio.GuardConfig{Fence: diskio.NewFence(), WaitForSpace: waits, SpaceInterval: diskPollInterval})
 	fs.Retry(waits)
 	b := &tableBuilder{s: s, fs: fs, done: context.AfterFunc(ctx, fs.Release), opts: opts.MakeWriterOptions(importLevel, s.db.TableFormat())}

@@ -172,6 +172,7 @@ func (s *Store) watchL0() (settled bool) {
 	}
 	m := s.metrics.Read()
 	s.idleTables.Store(idleMemTables(&m))
+	s.extraLevels.Store(int64(max(m.ReadAmp()-1, 0)))
 	now, l0 := time.Now(), m.Levels[0]
 	s.fs.Hold.Set(s.hold.update(now, m.Levels[:], s.cfg.MemTableBytes, s.full.Load() == nil))
 	slack := compactionSlack(&l0, s.cfg.MemTableBytes)

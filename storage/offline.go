@@ -38,7 +38,10 @@ func OpenOffline(cfg Config) (*Offline, error) {
 	s.fs.FS = diskio.ReadOnly(cfg.FS)
 	s.id, s.lock = id, lock
 	s.cache = newBlockCache(cfg)
-	if err = s.openReadOnly(); err != nil {
+	if err = s.openReadOnly(); err == nil {
+		_, err = s.noticeSplit()
+	}
+	if err != nil {
 		s.fs.Release()
 		return nil, errors.Join(err, s.closeEngine(), lock.Close())
 	}

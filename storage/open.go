@@ -35,11 +35,14 @@ func open(cfg Config, lock *diskio.DirLock, ballast *diskio.Ballast) (*Store, er
 		return nil, err
 	}
 	removeStaleImports(cfg)
-	s.id, s.expiries = id, make([]atomic.Int64, id.Shards)
+	s.id = id
 	s.cache = newBlockCache(cfg)
 	err = s.openEngine(fresh)
 	if err == nil && fresh {
 		err = errors.Join(s.renewLog(), s.writeIdentity())
+	}
+	if err == nil {
+		err = s.settleShards()
 	}
 	if err == nil {
 		mendIdentity(cfg, ballast)
@@ -52,6 +55,7 @@ func open(cfg Config, lock *diskio.DirLock, ballast *diskio.Ballast) (*Store, er
 		s.closeEngine()
 		return nil, err
 	}
+	s.expiries = make([]atomic.Int64, s.id.Shards)
 	s.fs.Retry(true)
 	s.start()
 	return s, nil

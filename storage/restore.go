@@ -34,6 +34,7 @@ func RestoreBackup(ctx context.Context, dir string, cfg Config, finish func(*Sto
 	if cfg.Shards != 0 && cfg.Shards != m.Shards {
 		return fmt.Errorf("%w: the backup has %d shards, not %d; the shard count cannot be changed", base.ErrInvalid, m.Shards, cfg.Shards)
 	}
+	cfg.BuildSplittable = m.Splittable && cfg.Shards == 0
 	return Build(cfg, m.Node, m.Shards, func(s *Store) error {
 		err := s.importBackup(ctx, a, progress)
 		if err == nil && finish != nil {
@@ -160,6 +161,7 @@ func newRestoreTarget(cfg Config, node string, shards int) (*restoreTarget, erro
 		return nil, diskio.Typed("restore", err)
 	}
 	t.id = newIdentity(t.cfg)
+	t.id.Splittable = cfg.BuildSplittable && shards == 1
 	return t, nil
 }
 

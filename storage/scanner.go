@@ -43,6 +43,9 @@ func (sc *Scanner) closeHandle() error {
 	sc.returnBuilder()
 	steps, wasted := sc.it.cost(int(sc.sn.s.idleTables.Load()))
 	sc.sn.s.steps.Add(int64(steps))
+	if levels := sc.sn.s.extraLevels.Load(); levels > 0 {
+		sc.sn.s.scanDebt.Add(sc.it.debt(levels))
+	}
 	if wasted > fewWastedSteps {
 		sc.sn.s.wasted.Add(int64(wasted))
 	}

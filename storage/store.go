@@ -58,6 +58,8 @@ type Store struct {
 	tombstones   atomic.Int64   // deleted ranges since rotated
 	wasted       atomic.Int64   // steps of scans since rotated that a flush would have saved
 	idleTables   atomic.Int64   // full memtables that the engine is not flushing, as of the last check
+	extraLevels  atomic.Int64   // levels and sublevels above the last one, as of the last check
+	scanDebt     atomic.Int64   // see iterator.debt; since the last pass of the collector
 	written      atomic.Int64   // bytes of all applied batches
 	deadBytes    atomic.Int64   // estimate of the garbage since the last pass of the collector
 	expiries     []atomic.Int64 // by shard, see ExpiriesWritten

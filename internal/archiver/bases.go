@@ -135,7 +135,7 @@ func (s *session) uploadBase(ctx context.Context) error {
 	}
 	began, id := time.Now(), s.source.Identity()
 	w := &partWriter{ctx: ctx, s: s, base: Base{From: s.state().at}} // before the snapshot, which therefore has all these changes
-	m := Manifest{DataFormat: storage.FormatVersion, Created: began.UTC(), Node: id.NodeID, Cluster: id.ClusterID, Shards: id.Shards}
+	m := Manifest{DataFormat: storage.FormatVersion, Created: began.UTC(), Node: id.NodeID, Cluster: id.ClusterID, Shards: id.Shards, Splittable: id.Splittable}
 	m.Feed = s.feed.Load()
 	if err := w.export(&m); err != nil {
 		return err

@@ -23,6 +23,8 @@ type Manifest struct {
 	Streams    []Stream  `json:"streams"`
 	// Feed says that the log after this base has request IDs, roles and eviction rules.
 	Feed bool `json:"feed,omitempty"`
+	// Splittable is storage.Identity.Splittable of the source.
+	Splittable bool `json:"splittable,omitempty"`
 }
 
 // Stream describes the stream of one shard, as storage.Snapshot.Export writes it.

@@ -123,6 +123,9 @@ func (cfg Config) withDefaults() Config {
 func (cfg Config) engine() storage.Config {
 	engine := cfg.Storage
 	engine.Dir, engine.NodeID, engine.Shards, engine.Logger = cfg.Dir, cfg.NodeID, cfg.Shards, cfg.Logger
+	if cfg.Cluster != nil || cfg.Archive.Store != nil || cfg.Standby.Paired() {
+		engine.StartUnsplit = false
+	}
 	if cfg.Cluster != nil {
 		engine.Durability = storage.Volatile
 	}

@@ -56,6 +56,7 @@ func (n *Node) openMember(ctx context.Context, dir *storage.Directory, engine st
 			return err
 		}
 		release = func() { _ = n.store.Close() }
+		id = n.store.Identity() // it may have been split
 		lineage, err = replication.Lineage(n.store)
 	}
 	if err == nil {

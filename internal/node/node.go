@@ -154,6 +154,7 @@ func (n *Node) openData(ctx context.Context) error {
 	}
 	engine := n.cfg.engine()
 	engine.Keys, engine.OnFence = cryptfs.Bind(ctx, engine.Keys), n.life.fence
+	engine.BeforeStart = func(store *storage.Store) error { return n.splitIfWanted(ctx, store) }
 	dir, err := claim(ctx, engine)
 	if err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/node/internal/diagnosis"
 	"github.com/distributedcache/cache/metrics"
+	"github.com/distributedcache/cache/replication"
 	"github.com/distributedcache/cache/storage"
 )
 
@@ -255,3 +256,6 @@ func (n *Node) Repairs(ctx context.Context) (base.Repairs, error) {
 const repairSteps = 100
 
 func errAlone() error { return fmt.Errorf("%w: this node has no peers", base.ErrInvalid) }
+
+// Shortcuts returns how often the transactions of this node took paths that only save work.
+func (n *Node) Shortcuts() replication.Shortcuts { return n.host.Shortcuts() }

@@ -109,6 +109,7 @@ func buildFromArchive(ctx context.Context, r *archiver.Restore, policy *restored
 	engine, m := cfg.engine(), &r.Manifest
 	engine.Durability = storage.Relaxed // closing the store syncs it; a Volatile one would wait forever on a full disk
 	if cfg.Shards == 0 || cfg.Shards == m.Shards {
+		engine.BuildSplittable = m.Splittable && cfg.Shards == 0
 		return storage.Build(engine, m.Node, m.Shards, func(s *storage.Store) error {
 			if err := fillFromArchive(ctx, r, policy, s); err != nil {
 				return err

@@ -39,6 +39,7 @@ func (n *Node) bootstrapStandby(ctx context.Context) error {
 	cfg.Logger.Info("creating a standby from the archive", "lineage", r.Result.Lineage, "to", r.Result.Time)
 	engine := cfg.engine()
 	engine.Durability = storage.Relaxed // as in buildFromArchive
+	engine.BuildSplittable = r.Manifest.Splittable
 	err = storage.Build(engine, "", r.Manifest.Shards, func(s *storage.Store) error {
 		policy := restoredPolicy{withRoles: true}
 		if err := fillFromArchive(ctx, r, &policy, s); err != nil {

@@ -5,7 +5,7 @@
 package poison
 
 // LinkerFlag is the value of -ldflags that builds a program in which buffers are overwritten.
-const LinkerFlag = "-X github.com/distributedcache/cache/internal/poison.enabled=true"
+const LinkerFlag = "-X github.com/distributedcache/cache/internal/base/poison.enabled=true"
 
 // pattern is not valid UTF-8, the version of any format, or a complete varint.
 const pattern = 0xFD
@@ -15,6 +15,9 @@ var enabled string
 
 // Enable turns overwriting on for the process. Call it before any goroutine starts.
 func Enable() { enabled = "true" }
+
+// Enabled reports whether overwriting is on. Other checks that only tests can afford use the same switch.
+func Enabled() bool { return enabled != "" }
 
 // Reset ends the use of the bytes in b, and returns the empty buffer for the next use.
 func Reset(b []byte) []byte {

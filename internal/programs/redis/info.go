@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
-	"github.com/distributedcache/cache/internal/programs/common/heapfloor"
+	"github.com/distributedcache/cache/internal/base/memorylimit"
 	"github.com/distributedcache/cache/internal/programs/redis/proto"
 )
 
@@ -89,7 +89,7 @@ func (c *conn) processInfo() []string {
 
 // systemMemory returns the memory of the machine or container, or 0 if it is unknown.
 func systemMemory() int64 {
-	if bytes := heapfloor.MemoryLimit(os.DirFS("/")); bytes <= math.MaxInt64 {
+	if bytes := memorylimit.Bytes(os.DirFS("/")); bytes <= math.MaxInt64 {
 		return int64(bytes)
 	}
 	return 0

@@ -196,7 +196,7 @@ func (c *config) validate(where func(message string) string) error {
 	bounds(fault, "log-max-mb", c.logMaxMB, 1, 10_000)
 	bounds(fault, "log-files", c.logFiles, 1, 1000)
 	bounds(fault, "memtable-mb", c.memtableMB, 1, 2048)
-	bounds(fault, "block-cache-mb", c.blockCacheMB, 1, 1<<20)
+	bounds(fault, "block-cache-mb", c.blockCacheMB, 0, 1<<20)
 	bounds(fault, "read-cache-mb", c.readCacheMB, 0, 1<<20)
 	bounds(fault, "max-value-mb", cmp.Or(c.maxValueMB, 1), 1, cache.HardMaxValueBytes>>20)
 	bounds(fault, "max-batch-ops", c.batchOps(), 1, cache.HardMaxBatchOps)

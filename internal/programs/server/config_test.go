@@ -29,7 +29,7 @@ func TestConfig(t *testing.T) {
 		redis:         redisConfig{sentinelName: "mymaster", scripts: true, maxConnections: 10_000},
 		listenAddress: "127.0.0.1", port: 8080, metricsPort: 9090, dataDir: "./data", backupRoot: "./backups",
 		logLevel: slog.LevelInfo, maxConnections: 1000, requestMemoryMB: 512, requestTimeout: 5 * time.Second,
-		tokenExpiry: 24 * time.Hour, monitoring: true, slowOp: 100 * time.Millisecond, memtableMB: 64, blockCacheMB: 128, readCacheMB: 64,
+		tokenExpiry: 24 * time.Hour, monitoring: true, slowOp: 100 * time.Millisecond, memtableMB: 64, readCacheMB: 64,
 		historyKept: time.Hour, historyMB: 1024,
 		logDir: "logs", logFormat: "text", logMaxMB: 100, logFiles: 5, retention: 24 * time.Hour, backupKeep: 7,
 	}

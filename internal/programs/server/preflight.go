@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,10 +13,10 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/internal/base/memorylimit"
 	"github.com/distributedcache/cache/internal/base/outside"
 	"github.com/distributedcache/cache/internal/base/pathcheck"
 	"github.com/distributedcache/cache/internal/programs/common/archiveurl"
-	"github.com/distributedcache/cache/internal/programs/common/heapfloor"
 	"github.com/distributedcache/cache/internal/programs/server/apitls"
 )
 
@@ -151,13 +152,14 @@ const baseMemoryMB, memtablesInUse = 128, 5
 // resourceWarnings returns the settings that cannot fit into the memory of this machine or container, or into the file descriptors
 // of this process.
 func (c *config) resourceWarnings() []string {
-	return append(c.memoryNotes(heapfloor.MemoryLimit(os.DirFS("/"))), c.descriptorNotes(c.storedBudget())...)
+	return append(c.memoryNotes(memorylimit.Bytes(os.DirFS("/"))), c.descriptorNotes(c.storedBudget())...)
 }
 
 // memoryNotes returns the settings that cannot fit into a memory limit, in bytes.
 func (c *config) memoryNotes(limit uint64) (notes []string) {
 	limitMB := int(min(limit>>20, 1<<30))
-	needed := baseMemoryMB + memtablesInUse*c.memtableMB + c.blockCacheMB + c.readCacheMB
+	blockCacheMB := cmp.Or(c.blockCacheMB, int(memorylimit.BlockCacheBytes(limit)>>20))
+	needed := baseMemoryMB + memtablesInUse*c.memtableMB + blockCacheMB + c.readCacheMB
 	if needed > limitMB && !c.cluster.noReplicas {
 		notes = append(notes, fmt.Sprintf("the server needs at least %d MiB under load, but its memory limit is %d MiB; "+
 			"lower --memtable-mb, --block-cache-mb and --read-cache-mb (see docs/sizing.md)", needed, limitMB))

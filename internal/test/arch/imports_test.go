@@ -10,7 +10,7 @@ import (
 // package may import those of lower layers, never its own or a higher one.
 var layers = [][]string{
 	{"internal/base/poison"},
-	{"internal/base/alertkind", "internal/base/backoff", "internal/base/cmdline", "internal/base/errno", "internal/base/jsonnumber", "internal/base/leasefault", "internal/base/outside", "internal/base/timetext", "internal/base/wire"},
+	{"internal/base/alertkind", "internal/base/backoff", "internal/base/cmdline", "internal/base/errno", "internal/base/jsonnumber", "internal/base/leasefault", "internal/base/memorylimit", "internal/base/outside", "internal/base/timetext", "internal/base/wire"},
 	{"internal/base"},
 	{"internal/base/callopt", "internal/base/keytext", "internal/base/pathcheck"},
 	{"internal/diskio", "internal/mux"},
@@ -67,7 +67,7 @@ var sharedTypes = map[string][]string{
 	"internal/tools":  {"internal/base"},
 
 	// The programs wait, split command lines, and read and print keys and times as the library does.
-	"internal/programs":                {"internal/base/backoff", "internal/base/cmdline", "internal/base/keytext", "internal/base/timetext"},
+	"internal/programs":                {"internal/base/backoff", "internal/base/cmdline", "internal/base/keytext", "internal/base/memorylimit", "internal/base/timetext"},
 	"internal/programs/common/httperr": {"internal/base"},
 
 	// The server labels alerts, lists a disk that may hang, checks its directories before the cache opens them, and renews its

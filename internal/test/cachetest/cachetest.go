@@ -23,6 +23,9 @@ func Open(t testing.TB, opts cache.Options) *cache.Cache {
 	if test, ok := t.(*testing.T); ok && wantsPeer(opts) {
 		return openBehindPeer(test, opts)
 	}
+	if opts.InMemory && opts.Shards == 0 { // the default of one shard would leave out the merging of scans and watches
+		opts.Shards = cache.DefaultShards
+	}
 	c, err := cache.Open(opts)
 	if err != nil {
 		t.Fatal(err)

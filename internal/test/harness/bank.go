@@ -251,12 +251,12 @@ type attempt func(ctx context.Context, n *node.Node, t *transfer) (base.Version,
 
 // byFunction makes a transfer as an Update that declines it itself.
 func (b *Bank) byFunction(ctx context.Context, n *node.Node, t *transfer) (base.Version, error) {
-	return n.Update(ctx, func(tx *node.Tx) error {
-		if t.outcome != base.OutcomeUnknown {
-			b.fault("transfer %v: its function ran after it was applied", t.id)
-		}
-		return t.move(tx, true)
-	}, base.TxOptions{RequestID: t.id})
+	var repeated bool
+	version, err := n.Update(ctx, func(tx *node.Tx) error { return t.move(tx, true) }, base.TxOptions{RequestID: t.id, Repeated: &repeated})
+	if wasApplied := t.outcome != base.OutcomeUnknown; wasApplied && err == nil && !repeated {
+		b.fault("transfer %v: its function had an effect after it was applied", t.id)
+	}
+	return version, err
 }
 
 // byCondition makes a transfer as a batch on the versions that were read before.

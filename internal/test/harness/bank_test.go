@@ -87,6 +87,9 @@ func bankRound(t *testing.T) {
 	if !b.shown() || nemesis.Total() < faults {
 		t.Errorf("too little happened: %v, %d faults", stats, nemesis.Total())
 	}
+	if s := c.Shortcuts(); s.FilteredIDs == 0 || s.UnconfirmedReruns == 0 {
+		t.Errorf("the transfers have missed a shortcut: %+v", s)
+	}
 }
 
 // TestBankIsFollowedToSixNodesAndBack: while nodes join, lose power, leave and die, watches that go on with the cursor of the one

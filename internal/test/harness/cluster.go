@@ -28,6 +28,8 @@ import (
 // Cluster is nodes in this process, on a faulty network, on disks that lose power
 // and under clocks that jump.
 type Cluster struct {
+	shortcuts shortcutTotals // of the nodes that have stopped
+
 	t       testing.TB
 	cfg     ClusterConfig
 	Net     *faultnet.Net
@@ -226,6 +228,7 @@ func (c *Cluster) Stop(i int) {
 	if l == nil {
 		return
 	}
+	c.shortcuts.add(l.Node)
 	if err := l.Close(); err != nil {
 		c.t.Errorf("node %d: close: %v", i, err)
 	}
@@ -254,6 +257,7 @@ func (c *Cluster) Crash(rng *rand.Rand, keep int, nodes ...int) {
 	darkness()
 	for _, i := range nodes {
 		if l := c.members[i].instance.Swap(nil); l != nil {
+			c.shortcuts.add(l.Node)
 			_ = l.endpoint.Close()
 			c.members[i].ghosts.Add(1)
 			c.closing.Go(func() {

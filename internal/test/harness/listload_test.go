@@ -65,6 +65,9 @@ func listRound(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if s := c.Shortcuts(); s.UnconfirmedReruns == 0 || s.HeldCommits == 0 {
+		t.Errorf("the transactions have missed a shortcut: %+v", s)
+	}
 	follow.check(ctx)
 	c.MustAgree(ctx)
 	stats := listStats(txns)

@@ -60,6 +60,9 @@ func (q *Queue) Begin() Call {
 	return c
 }
 
+// Nested reports whether the function of another Update has made the call.
+func (c Call) Nested() bool { return c.nested }
+
 // Run runs the function of the call. w is its place in the queue, or nil.
 func (c Call) Run(w *Waiter, fn func()) {
 	if w != nil && c.nesting.found.Load() != c.found {

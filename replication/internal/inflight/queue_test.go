@@ -31,14 +31,14 @@ func (g *Waiter) holds() bool {
 
 func TestTurns(t *testing.T) {
 	l := NewQueue(10, time.Second)
-	first := l.Enqueue(keys("b", "a", "b"))
-	second := l.Enqueue(keys("b", "c"))
-	third := l.Enqueue(keys("c"))
-	other := l.Enqueue(keys("d"))
+	first := l.Enqueue(nil, keys("b", "a", "b"))
+	second := l.Enqueue(nil, keys("b", "c"))
+	third := l.Enqueue(nil, keys("c"))
+	other := l.Enqueue(nil, keys("d"))
 	if !first.holds() || second.holds() || third.holds() || !other.holds() {
 		t.Error("not in the order in which they came")
 	}
-	if !first.Covers(keys("a", "b")) || first.Covers(keys("a", "c")) {
+	if !first.Covers(nil, keys("a", "b")) || first.Covers(nil, keys("a", "c")) {
 		t.Error("keys are mixed up")
 	}
 	if !l.Busy(keys("x", "d")) || l.Busy(keys("x")) {
@@ -48,7 +48,7 @@ func TestTurns(t *testing.T) {
 	if !third.holds() {
 		t.Error("nobody is ahead")
 	}
-	fourth := l.Enqueue(keys("a", "c"))
+	fourth := l.Enqueue(nil, keys("a", "c"))
 	third.Leave(nil)
 	if fourth.holds() {
 		t.Error("one key is not all")
@@ -69,8 +69,8 @@ func TestGuardsAreBounded(t *testing.T) {
 		return
 	}
 	l := NewQueue(2, time.Second)
-	first, second := l.Enqueue(keys("a")), l.Enqueue(keys("a"))
-	if l.Enqueue(keys("b")) != nil {
+	first, second := l.Enqueue(nil, keys("a")), l.Enqueue(nil, keys("a"))
+	if l.Enqueue(nil, keys("b")) != nil {
 		t.Error("a third one of two")
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
@@ -82,7 +82,7 @@ func TestGuardsAreBounded(t *testing.T) {
 	first.Leave(nil)
 	second.Wait(context.Background())
 	second.Leave(nil)
-	if g := l.Enqueue(keys("b")); g == nil {
+	if g := l.Enqueue(nil, keys("b")); g == nil {
 		t.Error("not one of two")
 	} else {
 		g.Leave(nil)
@@ -104,7 +104,7 @@ func TestAloneOnTheKeys(t *testing.T) {
 				for _, i := range mine {
 					names = append(names, fmt.Sprint(i))
 				}
-				g := l.Enqueue(keys(names...))
+				g := l.Enqueue(nil, keys(names...))
 				if rng.IntN(10) > 0 {
 					g.Wait(context.Background())
 					for _, i := range mine {
@@ -130,7 +130,7 @@ func TestAloneOnTheKeys(t *testing.T) {
 func TestNobodyWaitsForHimself(t *testing.T) {
 	q := NewQueue(10, time.Second)
 	expect := func(want *Waiter, wantWait bool, names ...string) {
-		call, w := q.Begin(), q.Enqueue(keys(names...))
+		call, w := q.Begin(), q.Enqueue(nil, keys(names...))
 		defer w.Leave(nil)
 		if outer, mayWait := call.Enclosing(w); outer != want || mayWait != wantWait {
 			t.Errorf("keys %v: outer %p, may wait %t; want %p, %t", names, outer, mayWait, want, wantWait)
@@ -141,7 +141,7 @@ func TestNobodyWaitsForHimself(t *testing.T) {
 		other.Go(fn)
 		other.Wait()
 	}
-	call, outer := q.Begin(), q.Enqueue(keys("a", "b"))
+	call, outer := q.Begin(), q.Enqueue(nil, keys("a", "b"))
 	defer outer.Leave(nil)
 	call.Run(outer, func() { elsewhere(func() { expect(nil, true, "a") }) })
 	call.Run(outer, func() {
@@ -173,10 +173,10 @@ func TestWaitersStayInMovingQueue(t *testing.T) {
 	q := NewQueue(100, time.Second)
 	var all sync.WaitGroup
 	for i := range 20 {
-		w := q.Enqueue(keys("hot", fmt.Sprint("own", i%3)))
+		w := q.Enqueue(nil, keys("hot", fmt.Sprint("own", i%3)))
 		all.Go(func() {
 			defer w.Leave(nil)
-			if w.Wait(t.Context()); !w.holds() || !w.Covers(nil) {
+			if w.Wait(t.Context()); !w.holds() || !w.Covers(nil, nil) {
 				t.Errorf("waiter %d ran out of turn", i)
 			}
 			time.Sleep(700 * time.Millisecond)
@@ -193,10 +193,10 @@ func TestStalledQueueIsDissolved(t *testing.T) {
 		return
 	}
 	q, began := NewQueue(100, time.Second), time.Now()
-	waiters := []*Waiter{q.Enqueue(keys("a"))} // never finishes
+	waiters := []*Waiter{q.Enqueue(nil, keys("a"))} // never finishes
 	var all sync.WaitGroup
 	for range 20 {
-		w := q.Enqueue(keys("a"))
+		w := q.Enqueue(nil, keys("a"))
 		waiters = append(waiters, w)
 		all.Go(func() { w.Wait(t.Context()) })
 	}
@@ -204,7 +204,7 @@ func TestStalledQueueIsDissolved(t *testing.T) {
 	if waited := time.Since(began); waited != time.Second {
 		t.Errorf("the last waiter was released after %v, want 1s", waited)
 	}
-	if waiters[0].Covers(keys("a")) || q.Busy(keys("a")) {
+	if waiters[0].Covers(nil, keys("a")) || q.Busy(keys("a")) {
 		t.Error("the stalled queue still exists")
 	}
 	for _, w := range waiters {

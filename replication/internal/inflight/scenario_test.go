@@ -101,7 +101,7 @@ func (s *scenario) join(t *testing.T, name string, args []datadriven.CmdArg) {
 		s.turns[name] = turn
 		switch {
 		case s.waiters[name] == nil: // it has given up
-		case !w.Covers(nil):
+		case !w.Covers(nil, nil):
 			s.events = append(s.events, fmt.Sprint(name, " continues without a turn"))
 		case turn != nil:
 			s.events = append(s.events, fmt.Sprint(name, " has its turn, and that of the cluster"))

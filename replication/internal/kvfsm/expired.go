@@ -11,6 +11,8 @@ import (
 
 // Retention says what a shard is not to remove yet.
 type Retention struct {
+	// Shares, if above 1, is for how many shards this one stands. It multiplies the limit for generated IDs.
+	Shares    int
 	Requests  int           // as many
 	Retention time.Duration // and those that are younger
 	Least     time.Duration // however many there are; by the clock of this process
@@ -42,7 +44,7 @@ func (d *ExpiredFinder) Find(space storage.Space, m *Machine, now uint64, resolv
 		sweep.Expired = append(sweep.Expired, logentry.Expired{Key: e.Key, At: e.At, Version: e.Version})
 	}
 	for class, to := range [...]*uint64{logentry.CallerRequests: &sweep.RequestsTo, logentry.GeneratedRequests: &sweep.GeneratedTo} {
-		if *to, err = d.requests[class].find(space, &m.requests[class], site.Fenced, now, keep.of(logentry.RequestClass(class))); err != nil {
+		if *to, err = d.requests[class].find(space, &m.requests.indexes[class], site.Fenced, now, keep.of(logentry.RequestClass(class))); err != nil {
 			break
 		}
 	}

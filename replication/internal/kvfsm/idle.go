@@ -44,7 +44,7 @@ func (d *ExpiredFinder) IdleUntil(space storage.Space, m *Machine, now, progress
 		ahead := min(lookAheadFactor*time.Since(d.idle.since), fullExpirySearch)
 		d.idle.until = d.nextExpiry(space, now+uint64(ahead.Microseconds()))
 		for class := range logentry.RequestClasses {
-			d.idle.until = min(d.idle.until, m.requests[class].nextExpiry(space, keep.of(class)))
+			d.idle.until = min(d.idle.until, m.requests.indexes[class].nextExpiry(space, keep.of(class)))
 		}
 	}
 	return d.idle.until
@@ -53,7 +53,7 @@ func (d *ExpiredFinder) IdleUntil(space storage.Space, m *Machine, now, progress
 // awaitsAging reports whether Find would now count more of the remembered requests as old.
 func (d *ExpiredFinder) awaitsAging(m *Machine, least time.Duration) bool {
 	for class := range d.requests {
-		if d.requests[class].awaitsAging(&m.requests[class], least) {
+		if d.requests[class].awaitsAging(&m.requests.indexes[class], least) {
 			return true
 		}
 	}

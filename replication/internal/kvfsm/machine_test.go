@@ -223,7 +223,7 @@ func TestRequestsAreForgottenFromTheOldest(t *testing.T) {
 		{10, 0, 99, 100, 0}, {7, 0, 99, 100, 3}, {10, 401, 99, 100, 4}, {7, 401, 99, 100, 4}, {0, 0, 99, 5, 5}, {0, 9999, 99, 100, 10},
 		{0, 9999, 6, 100, 6}, {0, 9999, 0, 100, 0},
 	} {
-		to, err := b.m.requests[logentry.CallerRequests].expiring(b.space(), c.keep, c.before, c.last, c.limit)
+		to, err := b.m.requests.indexes[logentry.CallerRequests].expiring(b.space(), c.keep, c.before, c.last, c.limit)
 		if err != nil || to != c.want {
 			t.Errorf("keep %d before %d limit %d: %d, %v, want %d", c.keep, c.before, c.limit, to, err, c.want)
 		}
@@ -264,7 +264,7 @@ func TestNumbersOfRequestsGoOn(t *testing.T) {
 	for i := range 2 {
 		both(func() *logentry.Command { return requestCmd(byte(i+10), base.Version(2000+i)) })
 	}
-	oldest, err := on.m.requests[logentry.CallerRequests].expiring(on.space(), 1, 0, 99, 100)
+	oldest, err := on.m.requests.indexes[logentry.CallerRequests].expiring(on.space(), 1, 0, 99, 100)
 	if err != nil || oldest == 0 {
 		t.Fatal(oldest, err)
 	}

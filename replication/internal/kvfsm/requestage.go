@@ -11,18 +11,18 @@ import (
 
 // RequestDecided returns when the request of a caller with a sequence number of Sweep.RequestsTo was decided, or 0 if it is forgotten.
 func (m *Machine) RequestDecided(sequence uint64) (base.Version, error) {
-	return m.requests[logentry.CallerRequests].decided(m.store.Space(m.shard), sequence)
+	return m.requests.indexes[logentry.CallerRequests].decided(m.store.Space(m.shard), sequence)
 }
 
 // ForgottenBy returns how many requests of one class a sweep forgets at most.
 func (m *Machine) ForgottenBy(sweep *logentry.Sweep) uint64 {
-	return max(m.requests[logentry.CallerRequests].sizeUpTo(sweep.RequestsTo), m.requests[logentry.GeneratedRequests].sizeUpTo(sweep.GeneratedTo))
+	return max(m.requests.indexes[logentry.CallerRequests].sizeUpTo(sweep.RequestsTo), m.requests.indexes[logentry.GeneratedRequests].sizeUpTo(sweep.GeneratedTo))
 }
 
 // of returns the limits for a class of requests.
 func (r Retention) of(class logentry.RequestClass) Retention {
 	if class == logentry.GeneratedRequests {
-		r.Requests = min(r.Requests, base.GeneratedRequestsPerShard)
+		r.Requests = min(r.Requests, base.GeneratedRequestsPerShard*max(r.Shares, 1))
 		r.Retention = min(r.Retention, base.GeneratedRequestRetention)
 	}
 	return r

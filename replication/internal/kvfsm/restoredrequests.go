@@ -15,8 +15,8 @@ const replayedPerBatch = 1000
 // markRestored restarts the retention of the remembered requests. A restore can take longer than that retention, and clients
 // can retry only afterwards.
 func (l *requestLog) markRestored(b *storage.Batch, shard base.ShardID) {
-	for class := range l {
-		if index := &l[class]; index.first < index.next {
+	for class := range l.indexes {
+		if index := &l.indexes[class]; index.first < index.next {
 			b.Set(shard, storage.KindRequest, []byte{index.keys.restore}, wire.AppendUint64(nil, index.next))
 		}
 	}
@@ -88,7 +88,7 @@ func (l *requestLog) replay(store *storage.Store, shard base.ShardID, records []
 func (l *requestLog) apply(b *storage.Batch, shard base.ShardID, records []logentry.SiteRecord) (err error) {
 	for i := 0; i < len(records) && err == nil; i++ {
 		if r := &records[i]; r.Result == nil {
-			err = l[r.Class].forgetUpTo(b, shard, r.ForgetTo)
+			err = l.indexes[r.Class].forgetUpTo(b, shard, r.ForgetTo)
 		} else {
 			err = l.replace(b, shard, r.Request, *r.Result)
 		}
@@ -107,7 +107,7 @@ func (l *requestLog) replace(b *storage.Batch, shard base.ShardID, id base.Reque
 		if err != nil || old.At >= entry.At { // the base has this use of the ID, or a later one
 			return err
 		}
-		b.Unset(shard, storage.KindRequest, l[old.Class(id)].keys.entry(old.Sequence))
+		b.Unset(shard, storage.KindRequest, l.indexes[old.Class(id)].keys.entry(old.Sequence))
 	}
 	l.add(b, shard, id, &entry)
 	return nil

@@ -162,8 +162,8 @@ func (m *Machine) replay(b *storage.Batch, cmd *logentry.Command) error {
 // complete from there.
 func (m *Machine) startLineage(b *storage.Batch, open *logentry.Site) {
 	m.requests.markRestored(b, m.shard)
-	for class := range m.requests {
-		m.requests[class].restored.Store(m.requests[class].next)
+	for class := range m.requests.indexes {
+		m.requests.indexes[class].restored.Store(m.requests.indexes[class].next)
 	}
 	var watched []WatchedRange
 	if open.FeedUntil != 0 {

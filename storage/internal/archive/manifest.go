@@ -35,7 +35,8 @@ type Manifest struct {
 	Node       string    `json:"node"`        // that made it
 	Cluster    string    `json:"cluster"`     // "" if it was in none
 	Shards     int       `json:"shards"`
-	Files      []File    `json:"files"` // by shard, the node's own last
+	Splittable bool      `json:"splittable,omitempty"` // as in the identity of the directory
+	Files      []File    `json:"files"`                // by shard, the node's own last
 }
 
 // File describes one file of a backup.

@@ -1,0 +1,176 @@
+package storage
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/poison"
+	"github.com/distributedcache/cache/internal/diskio"
+	"github.com/distributedcache/cache/storage/internal/keyenc"
+)
+
+// splitKey names the entry of NodeShard that says into how many shards the store was split, as two bytes. It is ingested together
+// with the shards, so it tells the truth if a crash keeps the identity from being rewritten.
+func splitKey() []byte { return []byte("split") }
+
+// splitReportBytes is how much a split reads between two reports of its progress.
+const splitReportBytes = 64 << 20
+
+// SplitPlan says where the entries of a store with one shard belong.
+type SplitPlan struct {
+	Shards int
+	// ShardOf places records, with their expiry times and history. History entries without a primary are dropped.
+	ShardOf func(primary string) base.ShardID
+	// Place gets every other entry, in order, and passes what each shard is to have of it to put. The keys of each shard must ascend.
+	Place func(kind Kind, key, value []byte, put func(shard base.ShardID, key, value []byte) error) error
+	// Progress gets the bytes that were read so far, before compression.
+	Progress func(bytes int64)
+}
+
+// Split turns a store with Identity.Splittable into one with several shards. Only Config.BeforeStart may call it. It reads the store once,
+// writes the files of all shards beside it, and swaps them in atomically. Until then, an error or a crash leaves the store as it was.
+// The error wraps base.ErrNoSpace if the disk has no room for a second copy.
+func (s *Store) Split(ctx context.Context, plan SplitPlan) error {
+	if err := s.flush(ctx); err != nil { // the engine would otherwise log the ingestion for later
+		return err
+	}
+	bytes, err := s.shardBytes(0)
+	if err := cmp.Or(err, CheckSpace(s.cfg, bytes)); err != nil {
+		return err
+	}
+	w := splitWriter{ctx: ctx, plan: plan}
+	defer w.cleanUp()
+	for range plan.Shards + 1 {
+		b, err := s.newTableBuilder(ctx, false)
+		if err != nil {
+			return diskio.Typed("split", err)
+		}
+		w.builders = append(w.builders, b)
+	}
+	if err := s.scan(s.db, spanOf(0).Start, spanOf(0).End, w.add); err != nil {
+		return err
+	}
+	paths, err := w.finish()
+	if err != nil {
+		return diskio.Typed("split", err)
+	}
+	err = s.replacing("split", 0, func() error {
+		all := pebble.KeyRange{Start: spanOf(0).Start, End: spanOf(base.ShardID(plan.Shards - 1)).End}
+		_, err := s.db.IngestAndExcise(ctx, paths, nil, nil, all)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return s.recordSplit()
+}
+
+// splitWriter writes the files of a split.
+type splitWriter struct {
+	ctx      context.Context
+	plan     SplitPlan
+	builders []*tableBuilder // by shard, and then one for NodeShard
+
+	key, primary   []byte // reused
+	read, reported int64
+}
+
+// add takes the next entry of shard 0.
+func (w *splitWriter) add(phys, value []byte) error {
+	if w.ctx.Err() != nil {
+		return base.GivenUp(w.ctx)
+	}
+	w.read += int64(len(phys) + len(value))
+	if w.read-w.reported >= splitReportBytes {
+		w.plan.Progress(w.read)
+		w.reported = w.read
+	}
+	_, space, body, err := keyenc.SplitPrefix(phys)
+	if err != nil {
+		return fmt.Errorf("%w: %w", base.ErrCorrupt, err)
+	}
+	encoded := body
+	switch space {
+	case keyenc.SpaceRecord:
+	case keyenc.SpaceExpiry, keyenc.SpaceChange:
+		encoded = body[min(8, len(body)):] // after the time
+	default:
+		return w.plan.Place(Kind(space), body, value, func(shard base.ShardID, key, value []byte) error { return w.put(shard, space, key, value) })
+	}
+	length := keyenc.EncodedPrimaryLen(encoded)
+	if length <= 0 {
+		return fmt.Errorf("%w: a key without a primary: %x", base.ErrCorrupt, phys)
+	}
+	w.primary = keyenc.AppendPrimary(poison.Reset(w.primary), encoded[:length])
+	if len(w.primary) == 0 {
+		return nil
+	}
+	return w.put(w.plan.ShardOf(string(w.primary)), space, body, value)
+}
+
+func (w *splitWriter) put(shard base.ShardID, space keyenc.Space, body, value []byte) error {
+	w.key = append(keyenc.AppendPrefix(poison.Reset(w.key), shard, space), body...)
+	return diskio.Typed("split", w.builders[min(int(shard), w.plan.Shards)].add(w.ctx, w.key, value))
+}
+
+// finish adds the mark of the split, and returns all files once they are durable.
+func (w *splitWriter) finish() (paths []string, _ error) {
+	if err := w.put(NodeShard, keyenc.SpaceMeta, splitKey(), binary.BigEndian.AppendUint16(nil, uint16(w.plan.Shards))); err != nil {
+		return nil, err
+	}
+	for _, b := range w.builders {
+		if err := b.closeTable(nil); err != nil {
+			return nil, err
+		}
+		paths = append(paths, b.paths...)
+	}
+	return paths, nil
+}
+
+func (w *splitWriter) cleanUp() {
+	for _, b := range w.builders {
+		b.cleanUp()
+	}
+}
+
+// noticeSplit corrects the identity in memory if the store has been split, and reports whether it has.
+func (s *Store) noticeSplit() (bool, error) {
+	if !s.id.Splittable {
+		return false, nil
+	}
+	mark, found, err := s.Space(NodeShard).Value(KindMeta, splitKey())
+	if err != nil || !found {
+		return false, err
+	}
+	if len(mark) != 2 {
+		return false, fmt.Errorf("%w: the mark of a split has %d bytes", base.ErrCorrupt, len(mark))
+	}
+	s.id.Shards, s.id.Splittable = int(binary.BigEndian.Uint16(mark)), false
+	return true, nil
+}
+
+// recordSplit rewrites the identity if the store has been split.
+func (s *Store) recordSplit() error {
+	if split, err := s.noticeSplit(); err != nil || !split {
+		return err
+	}
+	return s.writeIdentityNow(s.Identity())
+}
+
+// settleShards completes a split that a crash has interrupted, or lets the owner start one. It then checks the shard count.
+func (s *Store) settleShards() error {
+	if err := s.recordSplit(); err != nil {
+		return err
+	}
+	if s.id.Splittable && s.cfg.BeforeStart != nil {
+		if err := s.cfg.BeforeStart(s); err != nil {
+			return err
+		}
+	}
+	return s.id.hasShards(s.cfg.Shards)
+}
