@@ -12,7 +12,7 @@ import (
 // does not apply to the call, such as Reverse on a Get, returns ErrInvalid.
 
 // ReadOption configures a read, scan or watch. See [Linearizable], [Stale],
-// [Limit], [KeysOnly], [Reverse], [From], [After] and [Snapshot].
+// [Limit], [KeysOnly], [Reverse], [From], [After], [Snapshot] and [WithPrevious].
 //
 // If an option is given more than once, the last one wins. Conflicting options make
 // the call fail with [ErrInvalid]. The same rules apply to [WriteOption] and
@@ -220,6 +220,15 @@ func After(key Key) ReadOption { return callopt.After(key) }
 // [EventCurrent] on. When combined with [From], a snapshot is sent only if the
 // cursor is empty or too old.
 func Snapshot() ReadOption { return callopt.Snapshot() }
+
+// WithPrevious makes [Cache.Watch] set [Event].Previous to the item that a put has replaced, or
+// that a deletion, an expiry or an eviction has removed. It does not exist for a new key, an item
+// of a [Snapshot], or a key that [Cache.DeleteRange] has removed. If a put replaces an expired item
+// for which no [EventExpire] was sent, Previous is that item.
+//
+// Previous values are recorded only while a watch asks for them, so an older cursor gives
+// [ErrTooOld]. The watch fails with [ErrUnavailable] until an upgrade from 0.6.0 is finalized.
+func WithPrevious() ReadOption { return callopt.WithPrevious() }
 
 // The options are declared in callopt, which the HTTP client shares.
 

@@ -17,6 +17,7 @@ import "github.com/distributedcache/cache/internal/base/callopt"
 //		After    Key    // resume a scan after this key, if not zero
 //		Cursor   string // the cursor passed to From
 //		Snapshot bool   // start a watch with the existing items
+//		Previous bool   // report previous values in a watch
 //	}
 type ReadRequest = callopt.ReadRequest
 

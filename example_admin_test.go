@@ -38,7 +38,7 @@ func ExampleAdmin_Nodes() {
 	for _, n := range must(c.Admin().Nodes(context.Background())) {
 		fmt.Println(n.ID, n.State, n.Self, n.Shards)
 	}
-	// Output: teller-1 active true 30
+	// Output: teller-1 active true 1
 }
 
 func ExampleAdmin_Shards() {

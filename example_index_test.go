@@ -75,6 +75,48 @@ func ExampleIndexedTable_Find() {
 }
 
 // A lookup and a write in one transaction.
+func ExampleIndexedTable_FindAny() {
+	c, ctx := inMemory(), context.Background()
+	defer c.Close()
+	payments := openPayments(c, byDue)
+	putPayments(ctx, payments)
+	must(payments.Update(ctx, cache.K("payment/2", ""), func(e *cache.Entry[Payment]) error {
+		e.Value.Status = "failed"
+		return nil
+	}))
+	for match, err := range payments.FindAny(ctx, byDue, []cache.Range{cache.Primary("open"), cache.Primary("failed")}) {
+		check(err)
+		fmt.Println(match.Value.Ref, match.Value.Status)
+	}
+	fmt.Println(payments.Count(ctx, byDue, cache.Primary("open")))
+	// Output:
+	// R3 open
+	// R2 failed
+	// R1 open
+	// 2 <nil>
+}
+
+func ExampleIndexedTable_UpdateEach() {
+	c, ctx := inMemory(), context.Background()
+	defer c.Close()
+	payments := openPayments(c, byDue)
+	putPayments(ctx, payments)
+	fees := cache.K("bank", "fees")
+	for range 2 { // the second call finds the job finished
+		fmt.Println(payments.UpdateEach(ctx, "postpone/2030-01", byDue, cache.Primary("open"), func(tx *cache.Tx, e *cache.Entry[Payment]) error {
+			e.Value.Due = e.Value.Due.AddDate(0, 1, 0)
+			return tx.Add(fees, 5)
+		}))
+	}
+	fmt.Printf("%s\n", must(c.Get(ctx, fees)).Value)
+	fmt.Println(payments.DeleteEach(ctx, byDue, cache.Primary("open")))
+	// Output:
+	// 3 <nil>
+	// 3 <nil>
+	// 15
+	// 3 <nil>
+}
+
 func ExampleIndexedTable_In() {
 	c, ctx := inMemory(), context.Background()
 	defer c.Close()

@@ -1,13 +1,11 @@
 package cache_test
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -157,157 +155,86 @@ func Example_ledger() {
 	// --
 }
 
-// leaseOf returns the key that marks a job as taken.
-func leaseOf(job cache.Item) cache.Key {
-	return cache.K("mail", "lease/"+strings.TrimPrefix(job.Key.Secondary, "job/"))
+// A job waits in a queue until it is due.
+type job struct {
+	Text string
+	Due  time.Time
 }
 
-// freeJobs returns the keys of the oldest jobs that have no lease: two for each busy worker, plus extra.
-func freeJobs(ctx context.Context, c *cache.Cache, extra int) (free []cache.Key, _ error) {
-	leased := map[cache.Key]bool{}
-	for lease, err := range c.RangeScan(ctx, cache.Primary("mail").Prefix("lease/"), cache.KeysOnly()) {
-		if err != nil {
-			return nil, err
-		}
-		leased[lease.Key] = true
-	}
-	for job, err := range c.RangeScan(ctx, cache.Primary("mail").Prefix("job/"), cache.KeysOnly(), cache.Limit(3*len(leased)+extra)) {
-		if err != nil {
-			return nil, err
-		}
-		if !leased[leaseOf(job)] {
-			free = append(free, job.Key)
-		}
-	}
-	return free, nil
+var jobsByDue = cache.OrderedIndex[job]{Name: "due", Keys: func(j job) []cache.Key {
+	return []cache.Key{cache.K("jobs", cache.Tuple(j.Due))}
+}}
+
+func openQueue(s cache.Store, name string) *cache.IndexedTable[job] {
+	return must(cache.NewIndexedTable(s, cache.Schema[job]{
+		Name: name, PrimaryPrefix: name + "/", Codec: cache.StrictJSON[job](), Indexes: []cache.Index[job]{jobsByDue},
+	}))
 }
 
-// takeJob leases a job for one minute, or returns [cache.ErrNotFound] if none is free. A single worker takes the
-// jobs in order. Concurrent workers pick at random among the oldest, so that they rarely compete for the same job.
-func takeJob(ctx context.Context, c *cache.Cache, worker string) (cache.Item, cache.Version, error) {
-	for extra := 1; ; extra = min(16*extra, 1024) { // after a collision, choose among more jobs
-		free, err := freeJobs(ctx, c, extra)
-		if err != nil || len(free) == 0 {
-			return cache.Item{}, 0, cmp.Or(err, cache.ErrNotFound)
-		}
-		job, err := c.Get(ctx, free[rand.IntN(len(free))])
-		if errors.Is(err, cache.ErrNotFound) {
-			continue // another worker has just finished it
-		} else if err != nil {
-			return cache.Item{}, 0, err
-		}
-		results, err := c.MultiPut(ctx, []cache.Op{
-			cache.PutOp(leaseOf(job), []byte(worker), cache.IfAbsent(), cache.TTL(time.Minute)),
-			cache.CheckOp(job.Key, job.Version),
+// drain works on the due jobs until none is free. It leases each for a minute, after which any worker can take it again.
+func drain(ctx context.Context, queue *cache.IndexedTable[job], work func(cache.Entry[job]) error) error {
+	for {
+		now := time.Now()
+		due := cache.Primary("jobs").Between("", cache.Tuple(now))
+		jobs, err := queue.Claim(ctx, jobsByDue, due, 1, func(e *cache.Entry[job]) error {
+			e.Value.Due = now.Add(time.Minute)
+			return nil
 		})
-		if err == nil {
-			return job, results[0].Version, nil
-		}
-		if !errors.Is(err, cache.ErrVersionMismatch) {
-			return cache.Item{}, 0, err
-		}
-	}
-}
-
-// finishJob removes a job, unless its lease has expired or the job was overwritten in the meantime.
-func finishJob(ctx context.Context, c *cache.Cache, job cache.Item, lease cache.Version) error {
-	_, err := c.MultiPut(ctx, []cache.Op{
-		cache.DeleteOp(leaseOf(job), cache.IfVersion(lease)),
-		cache.DeleteOp(job.Key, cache.IfVersion(job.Version)),
-	})
-	if changed, ok := errors.AsType[*cache.VersionError](err); ok && changed.Key == job.Key {
-		_, _ = c.Delete(ctx, leaseOf(job), cache.IfVersion(lease)) // if this fails, the lease expires
-	}
-	return err
-}
-
-// A work queue. If a worker crashes, its lease expires and another worker takes the job. A watch wakes idle workers.
-func Example_queue() {
-	c, ctx := inMemory(), context.Background()
-	defer c.Close()
-	for e, err := range c.Watch(ctx, cache.Primary("mail"), cache.KeysOnly()) {
-		check(err)
-		if e.Kind == cache.EventCurrent {
-			must(c.Put(ctx, cache.K("mail", "job/1"), []byte("to ann")))
-			continue
-		}
-		job, lease, err := takeJob(ctx, c, "first")
-		fmt.Printf("%s, %v\n", job.Value, err)
-		_, _, err = takeJob(ctx, c, "second")
-		fmt.Println(err, finishJob(ctx, c, job, lease))
-		break
-	}
-	// Output:
-	// to ann, <nil>
-	// not found <nil>
-}
-
-// placeOrder atomically stores an order and the message that announces it.
-func placeOrder(ctx context.Context, c *cache.Cache, order, text string) error {
-	_, err := c.MultiPut(ctx, []cache.Op{
-		cache.PutOp(cache.K("order/"+order, ""), []byte(text), cache.IfAbsent()),
-		cache.PutOp(cache.K("outbox/"+order, "placed"), []byte(text)),
-	})
-	return err
-}
-
-// publish sends the messages in the outbox until an error occurs, and deletes each one after sending it. Delivery
-// is at least once: a duplicate has the same key and version. Messages are sent in commit order, except
-// that without a usable cursor (at first, or after a long pause) the backlog is sent in key order.
-func publish(ctx context.Context, c *cache.Cache, send func(message cache.Item) error) error {
-	place := cache.K("publisher", "cursor")
-	last, err := c.Get(ctx, place)
-	if err != nil && !errors.Is(err, cache.ErrNotFound) {
-		return err
-	}
-	for e, err := range c.Watch(ctx, cache.PrimaryPrefix("outbox/"), cache.Snapshot(), cache.From(string(last.Value))) {
-		if err != nil {
+		if err != nil || len(jobs) == 0 {
 			return err
 		}
-		done := []cache.Op{cache.PutOp(place, []byte(e.Cursor()))}
-		switch e.Kind {
-		case cache.EventPut:
-			if err := send(e.Item); err != nil {
-				return err
-			}
-			done = append(done, cache.DeleteOp(e.Item.Key, cache.IfVersion(e.Item.Version)))
-		case cache.EventCurrent: // keeps the cursor fresh while there are no messages
-		default:
-			continue
+		if err := work(jobs[0]); err != nil {
+			return err
 		}
-		// A mismatch means that the message was replaced, and its new version follows, or that another publisher sent it.
-		if _, err := c.MultiPut(ctx, done); err != nil && !errors.Is(err, cache.ErrVersionMismatch) {
+		// A mismatch means that the job was replaced, or that its lease has ended and another worker has it.
+		_, err = queue.Delete(ctx, jobs[0].Key, cache.IfVersion(jobs[0].Version))
+		if err != nil && !errors.Is(err, cache.ErrVersionMismatch) {
 			return err
 		}
 	}
+}
+
+func printJob(e cache.Entry[job]) error {
+	fmt.Printf("%s: %s\n", e.Key.Primary, e.Value.Text)
 	return nil
 }
 
-// A transactional outbox for another system, such as Kafka. Every stored order is announced, and no other.
+// A work queue. If a worker crashes, its lease ends and another worker takes the job.
+func Example_queue() {
+	c, ctx := inMemory(), context.Background()
+	defer c.Close()
+	mail := openQueue(c, "mail")
+	must(mail.Put(ctx, cache.K("mail/1", ""), job{Text: "to ann"}))
+	must(mail.Put(ctx, cache.K("mail/2", ""), job{Text: "to bob", Due: time.Now().Add(time.Hour)}))
+	check(drain(ctx, mail, printJob))
+	// Output:
+	// mail/1: to ann
+}
+
+// placeOrder atomically stores an order and the message that announces it.
+func placeOrder(ctx context.Context, c *cache.Cache, outbox *cache.IndexedTable[job], order, text string) error {
+	_, err := c.Update(ctx, func(tx *cache.Tx) error {
+		if err := tx.Put(cache.K("order/"+order, ""), []byte(text), cache.IfAbsent()); err != nil {
+			return err
+		}
+		_, err := outbox.In(tx).Put(ctx, cache.K("outbox/"+order, ""), job{Text: text, Due: time.Now()})
+		return err
+	})
+	return err
+}
+
+// A transactional outbox for another system, such as Kafka. Every stored order is announced at least once, and no other.
 func Example_outbox() {
 	c, ctx := inMemory(), context.Background()
 	defer c.Close()
-	errUnplugged := errors.New("unplugged")
-	check(placeOrder(ctx, c, "1", "tea"))
-	check(placeOrder(ctx, c, "2", "milk"))
-	for range 2 {
-		sent := 0
-		fmt.Println(publish(ctx, c, func(message cache.Item) error {
-			if sent++; sent == 2 {
-				return errUnplugged
-			}
-			fmt.Printf("%s: %s\n", message.Key, message.Value)
-			if string(message.Value) == "milk" {
-				return placeOrder(ctx, c, "3", "honey")
-			}
-			return nil
-		}))
-	}
+	outbox := openQueue(c, "outbox")
+	check(placeOrder(ctx, c, outbox, "1", "tea"))
+	fmt.Println(errors.Is(placeOrder(ctx, c, outbox, "1", "milk"), cache.ErrVersionMismatch))
+	time.Sleep(time.Millisecond)
+	check(drain(ctx, outbox, printJob))
 	// Output:
-	// outbox/1:placed: tea
-	// unplugged
-	// outbox/2:placed: milk
-	// unplugged
+	// true
+	// outbox/1: tea
 }
 
 func ExampleLock_GuardTx() {

@@ -10,25 +10,33 @@ import (
 	"github.com/distributedcache/cache/internal/indexes"
 )
 
-// IndexOption configures [IndexedTable.Build] or [IndexedTable.Repair]. See [OnIndexProgress],
-// [Pace], [CheckOnly] and [Resume].
+// IndexOption configures a call that runs many transactions: [IndexedTable.Build],
+// [IndexedTable.Repair], [IndexedTable.UpdateEach] or [IndexedTable.DeleteEach]. See
+// [OnIndexProgress], [Pace], [OnlyIndexes], [CheckOnly] and [Resume].
 type IndexOption interface{ applyToJob(*indexes.Options) }
 
 type indexOption func(*indexes.Options)
 
 func (o indexOption) applyToJob(opts *indexes.Options) { o(opts) }
 
-// OnIndexProgress makes Build or Repair call fn after each of its transactions, on the caller's
+// OnIndexProgress calls fn after each transaction, on the caller's
 // goroutine. That can be hundreds of times per second.
 func OnIndexProgress(fn func(IndexProgress)) IndexOption {
 	return indexOption(func(o *indexes.Options) { o.OnProgress = fn })
 }
 
-// Pace sets the share of the time in which Build or Repair works, above 0 and at most 1. It
+// Pace sets the share of the time in which the call works, above 0 and at most 1. It
 // pauses for the rest, so that other calls keep their speed. The default is 0.15. Pace(1) never
 // pauses, which suits a cache that is otherwise idle.
 func Pace(share float64) IndexOption {
 	return indexOption(func(o *indexes.Options) { o.Pace = share })
+}
+
+// OnlyIndexes limits Build or Repair to the named indexes. Use it when a duplicate in one new
+// index would hold up the others. Builds of different indexes can run at the same time.
+func OnlyIndexes(names ...string) IndexOption {
+	only := append([]string{}, names...) // never nil, which stands for all
+	return indexOption(func(o *indexes.Options) { o.Only = only })
 }
 
 // CheckOnly makes Repair report what it would change, without writing. It then needs only
@@ -45,13 +53,14 @@ func Resume() IndexOption {
 	return indexOption(func(o *indexes.Options) { o.Resume = true })
 }
 
-// IndexProgress counts the work of Build or Repair so far.
+// IndexProgress counts the work so far of a call that accepts [OnIndexProgress].
 //
 //	type IndexProgress struct {
-//		Rows    int64 // rows whose entries were checked
-//		Entries int64 // entries whose rows were checked; only a repair does that, after the rows
+//		Rows    int64 // rows that were checked
+//		Entries int64 // entries whose rows were looked up; a build has none
 //		Added   int64 // entries that were missing, or had the wrong expiry time
 //		Removed int64 // entries that no row produces
+//		Changed int64 // rows that UpdateEach has changed, or DeleteEach has deleted
 //	}
 type IndexProgress = indexes.Progress
 
@@ -144,8 +153,10 @@ func (t *IndexedTable[T]) resolveJob(ctx context.Context, opts []IndexOption) (i
 		return o, invalidf("the call runs many transactions, so it cannot be used inside one")
 	case !validPace:
 		return o, invalidf("Pace(%v): the share must be above 0 and at most 1", o.Pace)
+	case o.Only != nil && len(o.Only) == 0:
+		return o, invalidf("OnlyIndexes needs at least one name")
 	}
-	return o, nil
+	return o, t.indexes.CheckNames(o.Only)
 }
 
 // drop runs a call that deletes ranges of entries.
@@ -171,9 +182,11 @@ func jobStore(s Store, op string) indexes.Store {
 	}
 	return indexes.Store{
 		View: func(ctx context.Context, fn func(*indexes.Tx) error) error { return s.View(ctx, named(fn)) },
-		Update: func(ctx context.Context, fn func(*indexes.Tx) error) error {
-			_, err := s.Update(ctx, named(fn))
-			return err
+		PinnedView: func(ctx context.Context, fn func(*indexes.Tx) error) error {
+			return s.View(ctx, named(fn), Pinned())
+		},
+		Commit: func(ctx context.Context, fn func(*indexes.Tx) error) (Version, error) {
+			return s.Update(ctx, named(fn))
 		},
 		Scan: func(ctx context.Context, r Range, ro base.ReadOptions) iter.Seq2[Item, error] {
 			opts := []ReadOption{Limit(ro.Limit)}

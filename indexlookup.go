@@ -9,7 +9,7 @@ import (
 	"github.com/distributedcache/cache/internal/indexes"
 )
 
-// Match is a row that [IndexedTable.Find] has found.
+// Match is a row that [IndexedTable.Find] or [IndexedTable.FindAny] has found.
 type Match[T any] struct {
 	Entry[T]
 	IndexKey Key // the key in the index by which the row was found
@@ -17,8 +17,8 @@ type Match[T any] struct {
 	position indexes.Position
 }
 
-// Cursor returns a cursor that [From] uses to resume [IndexedTable.Find] after this match, in
-// either direction. It is valid for the same index and primary, until the index is dropped. It is
+// Cursor returns a cursor that [From] uses to resume the same call after this match, in either
+// direction. It is valid for the same index and primary, or list of ranges, until the index is dropped. It is
 // URL-safe but not encrypted, and reveals the row's key and IndexKey.Secondary.
 func (m Match[T]) Cursor() string { return m.position.Cursor() }
 
@@ -81,16 +81,59 @@ func (t *IndexedTable[T]) Ready(ctx context.Context, indexes ...string) error {
 // A row that cannot be decoded yields [ErrDecode] with its key and cursor, and the loop may
 // continue. Any other error ends it. See [IndexedTable.Lookup] for those of the index.
 func (t *IndexedTable[T]) Find(ctx context.Context, index OrderedIndex[T], r Range, opts ...ReadOption) iter.Seq2[Match[T], error] {
-	query, ro, invalid := resolveFind(index.Name, r, opts)
+	return t.find(ctx, "find", opts, func(ro base.ReadOptions) (indexes.Query, error) { return indexes.NewQuery(index.Name, r, ro) })
+}
+
+// FindAny is [IndexedTable.Find] for up to 64 ranges, such as the rows of several statuses. It
+// merges them by IndexKey.Secondary, then by the row's key, and then by their order in the list.
+// [Reverse] gives exactly the opposite order. One cursor resumes all ranges.
+//
+// FindAny yields [ErrInvalid] if two ranges overlap, and for the cursor of another list.
+func (t *IndexedTable[T]) FindAny(ctx context.Context, index OrderedIndex[T], ranges []Range, opts ...ReadOption) iter.Seq2[Match[T], error] {
+	return t.find(ctx, "findany", opts, func(ro base.ReadOptions) (indexes.Query, error) {
+		return indexes.NewMergedQuery(index.Name, ranges, ro)
+	})
+}
+
+// Count returns the number of matches that [IndexedTable.Find] would yield, in one snapshot. It
+// reads each row, so it takes time in proportion to the result. It returns [ErrDecode] if a row
+// cannot be decoded.
+func (t *IndexedTable[T]) Count(ctx context.Context, index OrderedIndex[T], r Range) (int64, error) {
+	query, err := indexes.NewQuery(index.Name, r, base.ReadOptions{})
+	if err != nil {
+		return 0, refused("count", Key{}, err)
+	}
+	var count int64
+	err = t.rows.store.View(ctx, func(tx *Tx) (err error) {
+		count, err = t.indexes.Count(tx.tx, query)
+		return indexError(tx, "count", Key{}, err)
+	})
+	if err != nil {
+		return 0, renamed("count", Key{}, err)
+	}
+	return count, nil
+}
+
+// find is Find or FindAny.
+func (t *IndexedTable[T]) find(ctx context.Context, op string, opts []ReadOption, newQuery func(base.ReadOptions) (indexes.Query, error)) iter.Seq2[Match[T], error] {
+	var query indexes.Query
+	ro, invalid := resolveScan(opts)
+	switch {
+	case invalid != nil:
+	case ro.Stale:
+		invalid = errStaleIndex()
+	default:
+		query, invalid = newQuery(ro)
+	}
 	return func(yield func(Match[T], error) bool) {
 		if invalid != nil {
-			yield(Match[T]{}, refused("find", Key{}, invalid))
+			yield(Match[T]{}, refused(op, Key{}, invalid))
 			return
 		}
-		for found, err := range t.matches(ctx, query) {
+		for found, err := range t.matches(ctx, op, query) {
 			m := Match[T]{IndexKey: found.IndexKey, position: found.Position}
 			if err == nil {
-				m.Entry, err = entryOfRow("find", &found.Row, ro.KeysOnly)
+				m.Entry, err = entryOfRow(op, &found.Row, ro.KeysOnly)
 			}
 			if !yield(m, err) {
 				return
@@ -99,31 +142,19 @@ func (t *IndexedTable[T]) Find(ctx context.Context, index OrderedIndex[T], r Ran
 	}
 }
 
-func resolveFind(index string, r Range, opts []ReadOption) (query indexes.Query, ro base.ReadOptions, err error) {
-	ro, err = resolveScan(opts)
-	switch {
-	case err != nil:
-	case ro.Stale:
-		err = errStaleIndex()
-	default:
-		query, err = indexes.NewQuery(index, r, ro)
-	}
-	return query, ro, err
-}
-
 // matches runs a query in the table's transaction, or else page by page.
-func (t *IndexedTable[T]) matches(ctx context.Context, query indexes.Query) iter.Seq2[indexes.Match[T], error] {
+func (t *IndexedTable[T]) matches(ctx context.Context, op string, query indexes.Query) iter.Seq2[indexes.Match[T], error] {
 	return func(yield func(indexes.Match[T], error) bool) {
 		if s, inTx := t.rows.store.(txStore); inTx {
 			for m, err := range t.indexes.Find(s.tx.tx, query) {
-				if !yield(m, indexError(s.tx, "find", Key{}, err)) {
+				if !yield(m, indexError(s.tx, op, Key{}, err)) {
 					return
 				}
 			}
 			return
 		}
-		for m, err := range t.indexes.FindInPages(ctx, jobStore(t.rows.store, "find"), query) {
-			if !yield(m, renamed("find", Key{}, err)) {
+		for m, err := range t.indexes.FindInPages(ctx, jobStore(t.rows.store, op), query) {
+			if !yield(m, renamed(op, Key{}, err)) {
 				return
 			}
 		}

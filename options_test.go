@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"math"
+	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache/internal/base"
+	"github.com/distributedcache/cache/internal/base/memorylimit"
 	"github.com/distributedcache/cache/internal/node"
 	"github.com/distributedcache/cache/storage"
 )
@@ -166,7 +168,7 @@ func TestResolveFillsDefaults(t *testing.T) {
 		t.Errorf("got %v, %+v", cfg.SyncInterval, cfg.Requests)
 	}
 	s := cfg.Storage
-	if s.MemTableBytes != 64<<20 || s.BlockCacheBytes != 128<<20 || s.ReadCacheBytes != 64<<20 {
+	if s.MemTableBytes != 64<<20 || s.BlockCacheBytes != memorylimit.BlockCacheBytes(memorylimit.Bytes(os.DirFS("/"))) || s.ReadCacheBytes != 64<<20 {
 		t.Errorf("storage %+v", s)
 	}
 	if s.Durability != storage.Synced || s.Compression != storage.CompressionFast || cfg.Logger == nil {

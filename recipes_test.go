@@ -24,15 +24,17 @@ func TestRecipesBesideSlowCallers(t *testing.T) {
 		return
 	}
 	c, ctx := cachetest.Open(t, cache.Options{}), t.Context()
-	must(c.Put(ctx, cache.K("mail", "job/1"), []byte("first")))
-	job, lease, err := takeJob(ctx, c, "worker")
-	check(err)
-	must(c.Put(ctx, job.Key, []byte("second")))
-	if err := finishJob(ctx, c, job, lease); !errors.Is(err, cache.ErrVersionMismatch) {
-		t.Errorf("a job that nobody has worked on is finished: %v", err)
-	}
-	if next, _, err := takeJob(ctx, c, "worker"); err != nil || string(next.Value) != "second" {
-		t.Errorf("the next job is %s, %v", next.Value, err)
+	mail := openQueue(c, "mail")
+	must(mail.Put(ctx, cache.K("mail/1", ""), job{Text: "first"}))
+	var done []string
+	check(drain(ctx, mail, func(e cache.Entry[job]) (err error) {
+		if done = append(done, e.Value.Text); len(done) == 1 {
+			_, err = mail.Put(ctx, e.Key, job{Text: "second"})
+		}
+		return err
+	}))
+	if !slices.Equal(done, []string{"first", "second"}) {
+		t.Errorf("the worker has got %q", done)
 	}
 
 	must(rate(ctx, c, "EUR", func() (string, error) {
@@ -85,6 +87,7 @@ func TestSettingsAreWhole(t *testing.T) {
 
 // A process that is cut off neither makes a payment that was declined meanwhile, nor leads beside another one.
 func TestRecipesOnACutNode(t *testing.T) {
+	testkit.CITier(t)
 	if testing.Short() {
 		t.Skip("starts a cluster for examples")
 	}
@@ -159,31 +162,27 @@ func TestRateAfterFailureAndCancellation(t *testing.T) {
 	}
 }
 
-// The publisher sends only unsent messages, also when its cursor has become too old.
+// A message that could not be sent comes back when its lease ends, and the others are sent once.
 func TestOutboxSendsEachMessageOnce(t *testing.T) {
 	if testkit.Simulate(t, TestOutboxSendsEachMessageOnce) {
 		return
 	}
-	c := cachetest.Open(t, cache.Options{History: cache.HistoryOptions{Retention: time.Minute}})
-	for _, round := range []struct {
-		orders, want []string
-		pause        time.Duration
-	}{
-		{[]string{"b", "a"}, []string{"a", "b"}, 0},
-		{[]string{"d", "c"}, []string{"d", "c"}, 0},
-		{[]string{"f", "e"}, []string{"e", "f"}, 5 * time.Minute},
-		{nil, nil, 5 * time.Minute},
-	} {
-		for _, order := range round.orders {
-			check(placeOrder(t.Context(), c, order, order))
-		}
-		time.Sleep(round.pause)
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	c, errUnplugged := cachetest.Open(t, cache.Options{}), errors.New("unplugged")
+	outbox := openQueue(c, "outbox")
+	for _, order := range []string{"b", "a", "c"} {
+		check(placeOrder(t.Context(), c, outbox, order, order))
+		time.Sleep(time.Second)
+	}
+	if err := drain(t.Context(), outbox, func(cache.Entry[job]) error { return errUnplugged }); !errors.Is(err, errUnplugged) {
+		t.Fatal(err)
+	}
+	for _, want := range [][]string{{"a", "c"}, {"b"}, nil} {
 		var sent []string
-		err := publish(ctx, c, func(message cache.Item) error { sent = append(sent, string(message.Value)); return nil })
-		if cancel(); !errors.Is(err, context.DeadlineExceeded) || !slices.Equal(sent, round.want) {
-			t.Errorf("after a pause of %v: sent %v, want %v; %v", round.pause, sent, round.want, err)
+		check(drain(t.Context(), outbox, func(message cache.Entry[job]) error { sent = append(sent, message.Value.Text); return nil }))
+		if !slices.Equal(sent, want) {
+			t.Errorf("sent %v, want %v", sent, want)
 		}
+		time.Sleep(2 * time.Minute)
 	}
 	for item := range c.RangeScan(t.Context(), cache.PrimaryPrefix("outbox/")) {
 		t.Errorf("%v is still in the outbox", item.Key)
@@ -197,33 +196,28 @@ func TestQueueScalesWithWorkers(t *testing.T) {
 	}
 	const jobs, workers, work = 640, 128, time.Second
 	c, ctx, began := cachetest.Open(t, cache.Options{}), t.Context(), time.Now()
-	var ops []cache.Op
+	mail := openQueue(c, "mail")
 	for i := range jobs {
-		ops = append(ops, cache.PutOp(cache.K("mail", fmt.Sprintf("job/%04d", i)), nil))
+		must(mail.Put(ctx, cache.K(fmt.Sprint("mail/", i), ""), job{}))
 	}
-	must(c.MultiPut(ctx, ops))
 	var finished atomic.Int64
 	var all sync.WaitGroup
 	for range workers {
 		all.Go(func() {
-			job, lease, err := takeJob(ctx, c, "worker")
-			for ; err == nil; job, lease, err = takeJob(ctx, c, "worker") {
+			check(drain(ctx, mail, func(cache.Entry[job]) error {
 				time.Sleep(work)
-				check(finishJob(ctx, c, job, lease))
 				finished.Add(1)
-			}
-			if !errors.Is(err, cache.ErrNotFound) {
-				t.Error(err)
-			}
+				return nil
+			}))
 		})
 	}
 	all.Wait()
 	if finished.Load() != jobs || time.Since(began) > (jobs/workers+1)*work {
 		t.Errorf("%d of %d jobs were finished in %v", finished.Load(), jobs, time.Since(began))
 	}
-	writes := int64(0)
+	writes := int64(-jobs) // without the puts
 	for _, op := range must(c.Admin().Stats(ctx)).Ops {
-		if op.Op == "multiput" {
+		if op.Op == "update" {
 			writes += op.Count
 		}
 	}

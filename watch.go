@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"time"
@@ -43,6 +44,8 @@ const (
 //		Item Item // Key and the Version of the change; all fields for EventPut
 //		End  Key  // exclusive end of an EventDeleteRange; zero means unbounded
 //		More bool // the next event belongs to the same transaction
+//		// Previous is the item that the change has replaced or removed, if the watch has WithPrevious.
+//		Previous Item
 //		// contains filtered or unexported fields
 //	}
 //
@@ -91,6 +94,7 @@ type HistoryOptions struct {
 //
 //   - [Snapshot] delivers the existing items first.
 //   - [From] resumes after a previously received event.
+//   - [WithPrevious] adds the item that each change has replaced.
 //   - [KeysOnly] omits values.
 //   - [Limit] stops after n changes.
 //
@@ -132,10 +136,11 @@ func failedWatch(cause error) iter.Seq2[Event, error] {
 	}
 }
 
-// EntryEvent is an [Event] with a decoded value. Value is set only for [EventPut].
+// EntryEvent is an [Event] with decoded values.
 type EntryEvent[T any] struct {
 	Event
-	Value T
+	Value         T // set only for [EventPut]
+	PreviousValue T // set only if Event.Previous exists
 }
 
 // Watch is like [Cache.Watch], but decodes values. If a value cannot be decoded, it
@@ -155,14 +160,26 @@ func (t *Table[T]) watch(ctx context.Context, r Range, skipped base.EventFilter,
 		}
 		for e, err := range watchWithout(ctx, w, r, skipped, opts) {
 			entry := EntryEvent[T]{Event: e}
-			if err == nil && e.Kind == EventPut {
-				var decoded Entry[T]
-				decoded, err = t.entry("watch", e.Item, opts)
-				entry.Value = decoded.Value
+			if err == nil {
+				err = t.decodeEvent(&entry, opts)
 			}
 			if !yield(entry, err) {
 				return
 			}
 		}
 	}
+}
+
+// decodeEvent sets each value of an event that can be decoded, and returns the first error.
+func (t *Table[T]) decodeEvent(e *EntryEvent[T], opts []ReadOption) error {
+	var current, previous Entry[T]
+	var currentErr, previousErr error
+	if e.Kind == EventPut {
+		current, currentErr = t.entry("watch", e.Item, opts)
+	}
+	if e.Previous.Exists() {
+		previous, previousErr = t.entry("watch", e.Previous, opts)
+	}
+	e.Value, e.PreviousValue = current.Value, previous.Value
+	return cmp.Or(currentErr, previousErr)
 }

@@ -92,6 +92,7 @@ func TestAuditHeadsAreExchanged(t *testing.T) {
 
 // A member that fails does not cost a turn: the next one records the head.
 func TestAuditHeadPassesOverAMember(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestAuditHeadPassesOverAMember) {
 		return
 	}

@@ -12,6 +12,7 @@ import (
 // Of two drains at once only one leaves enough copies. One that began stops short of the
 // last copies if another node dies, until it is forced.
 func TestDrainsAtOnce(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestDrainsAtOnce) {
 		return
 	}

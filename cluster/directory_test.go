@@ -42,6 +42,7 @@ func TestLaterStartEndsANode(t *testing.T) {
 
 // An older copy that the cluster cannot go on without is left as it is.
 func TestOlderCopyThatIsNeeded(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestOlderCopyThatIsNeeded) {
 		return
 	}
@@ -127,6 +128,7 @@ func olderCopyOfALoneFounder(t *testing.T, catalogDamaged bool) {
 
 // A node starts with an empty directory, as if its volume were not mounted, and has the only copy of some shards in the real one.
 func TestEmptyDirectoryInThePlaceOfANeededOne(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestEmptyDirectoryInThePlaceOfANeededOne) {
 		return
 	}

@@ -135,6 +135,7 @@ func TestExpiredNodeLeadsNothing(t *testing.T) {
 
 // A node with a copied configuration asks a member that does not reach the original. The original stays the member.
 func TestNamesakeBehindACutLink(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestNamesakeBehindACutLink) {
 		return
 	}
@@ -167,6 +168,7 @@ func TestNamesakeBehindACutLink(t *testing.T) {
 
 // Two zones do not reach one another. The only node that reaches both is the last by name.
 func TestCutBetweenZones(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestCutBetweenZones) {
 		return
 	}

@@ -97,6 +97,7 @@ func TestCanStopLooksAhead(t *testing.T) {
 
 // No order and no report fails because a connection breaks.
 func TestRequestsOutlastAConnection(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRequestsOutlastAConnection) {
 		return
 	}
@@ -132,6 +133,7 @@ func TestRequestsOutlastAConnection(t *testing.T) {
 
 // A number of groups may become impossible after its call has ended. It must not keep the cluster from choosing one.
 func TestImpossibleGroupsAreForgotten(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestImpossibleGroupsAreForgotten) {
 		return
 	}

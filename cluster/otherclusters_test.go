@@ -84,6 +84,7 @@ func (f *flakyFiles) Save(name string, data []byte) error {
 
 // A node that cannot save the catalog once goes on to follow it later.
 func TestCatalogThatIsNotSavedOnce(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestCatalogThatIsNotSavedOnce) {
 		return
 	}

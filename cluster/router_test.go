@@ -60,6 +60,7 @@ func TestReaders(t *testing.T) {
 
 // TestNodesOf: callers learn on which nodes the data of a shard are, the leader first, without those that are down.
 func TestNodesOf(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestNodesOf) {
 		return
 	}

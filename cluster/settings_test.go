@@ -33,6 +33,7 @@ func TestIgnoredOptions(t *testing.T) {
 
 // A cluster of three copies gets five, and three again; nodes that ask for another number hear that it does not count.
 func TestChangeSettings(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestChangeSettings) {
 		return
 	}

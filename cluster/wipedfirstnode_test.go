@@ -53,6 +53,7 @@ func (h *harness) logStateIfFailed() {
 }
 
 func TestWipedFirstNodeIsStopped(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestWipedFirstNodeIsStopped) {
 		return
 	}

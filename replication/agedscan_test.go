@@ -10,6 +10,7 @@ import (
 
 // On every replica, a scan past finished jobs and a busy counter costs about as much as its live keys.
 func TestScanOfAnAgedPrimaryOnReplicas(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestScanOfAnAgedPrimaryOnReplicas) {
 		return
 	}

@@ -245,6 +245,7 @@ func TestCrossedClaims(t *testing.T) {
 
 // Claims on one account after the other never pause. A batch of all accounts gets older than they are, and keeps the locks that it gets.
 func TestBatchBesideSteadyClaims(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestBatchBesideSteadyClaims) {
 		return
 	}

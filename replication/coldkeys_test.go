@@ -13,6 +13,7 @@ import (
 // TestColdConditionsDelayNobody stops all reads from the disks while the leader of a shard needs
 // one for a condition. Other writes of the shard go on.
 func TestColdConditionsDelayNobody(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestColdConditionsDelayNobody) {
 		return
 	}

@@ -66,6 +66,7 @@ func (g *idleGroup) within(trips int, what string, began time.Time) {
 }
 
 func TestMessagesPerWrite(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestMessagesPerWrite) {
 		return
 	}

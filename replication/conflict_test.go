@@ -53,6 +53,7 @@ func TestTheOlderWaits(t *testing.T) {
 // TestAllMeetOnTheSameKeys has transactions from all nodes write the same keys of all shards again
 // and again. All succeed.
 func TestAllMeetOnTheSameKeys(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestAllMeetOnTheSameKeys) {
 		return
 	}

@@ -14,6 +14,7 @@ import (
 
 // A follower has two barrier requests in flight to a leader that responds as fast as it can, and one to a congested leader.
 func TestBarriersUnderCongestion(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestBarriersUnderCongestion) {
 		return
 	}

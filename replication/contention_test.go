@@ -11,6 +11,7 @@ import (
 
 // Readers see the expiry of a sum whose commit has not arrived, and that commit does not bring the key back.
 func TestSharedAddExpiresBeforeItsCommit(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestSharedAddExpiresBeforeItsCommit) {
 		return
 	}
@@ -40,6 +41,7 @@ func TestSharedAddExpiresBeforeItsCommit(t *testing.T) {
 
 // An add with IfPresent makes an Update depend on the existence of the key. Only a read makes it depend on the number.
 func TestIfPresentInAnUpdate(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestIfPresentInAnUpdate) {
 		return
 	}

@@ -117,6 +117,7 @@ func has(q *transport.Request, kind logentry.StepKind) bool {
 // A transaction rests on a key that expires after its shard has prepared and before the decision.
 // Another one finds it expired meanwhile, and acts on that.
 func TestExpiryBeforeADecision(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestExpiryBeforeADecision) {
 		return
 	}
@@ -160,6 +161,7 @@ func TestExpiryBeforeADecision(t *testing.T) {
 // A batch has found an item that expires after its shard has prepared and before the decision. A reader sees
 // neither the item nor the writes of the batch meanwhile, so the batch must not find the item in the end.
 func TestExpiryOfWhatABatchHasFound(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestExpiryOfWhatABatchHasFound) {
 		return
 	}
@@ -194,6 +196,7 @@ func TestExpiryOfWhatABatchHasFound(t *testing.T) {
 
 // The clock of a participant is past the expiry of a lease on the anchor, and so would be the version of the batch.
 func TestLeaseOnTheAnchorOfALaterBatch(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestLeaseOnTheAnchorOfALaterBatch) {
 		return
 	}

@@ -50,6 +50,7 @@ func TestEndedLeaderIsReplacedAtOnce(t *testing.T) {
 // In a rolling restart the next leader ends right after a node has returned. The third node has just failed to reach the returned
 // node, and now needs its vote.
 func TestLeaderEndsAfterAReturn(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestLeaderEndsAfterAReturn) {
 		return
 	}

@@ -157,6 +157,7 @@ func TestSlowSyncsOfFollowersKeepTheLeader(t *testing.T) {
 
 // Entries that are slow because the nodes are busy must not get smaller.
 func TestBatchesOverlapOnlyOverDistance(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestBatchesOverlapOnlyOverDistance) {
 		return
 	}

@@ -59,8 +59,7 @@ func (s shards) WantHotFormat() {
 // raiseFormat returns once this node, or its cluster, uses the format that a transaction needs. A standalone node
 // stores no commands, only the results of requests, and histories.
 func (h *Host) raiseFormat(ctx context.Context, txn *logentry.Txn) error {
-	step := txn.Parts[0].Command.Step.Kind
-	startsHistory := step == logentry.StepKeep || step == logentry.StepKeepKeys
+	startsHistory := txn.Parts[0].Command.Step.Kind.KeepsHistory()
 	storesSums := !txn.Request.IsZero() && txn.Adds()
 	switch {
 	case h.raft == nil && (storesSums || startsHistory):

@@ -138,6 +138,7 @@ func onDisks(t *testing.T, nodes int) *cluster {
 // A leader whose disk is full refuses the writes of an entry that need space, and applies those
 // that release locks.
 func TestFullLeaderRefusesWhatSharesAnEntry(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestFullLeaderRefusesWhatSharesAnEntry) {
 		return
 	}
@@ -190,6 +191,7 @@ func TestFullLeaderRefusesWhatSharesAnEntry(t *testing.T) {
 
 // A new replica gets a snapshot instead of a long log.
 func TestLongLogsAreCut(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestLongLogsAreCut) {
 		return
 	}
@@ -236,6 +238,7 @@ func TestGivenUpWriteIsNotAppliedAfterALaterOne(t *testing.T) {
 // An abandoned write shares an entry with one that is still waited for. It may be applied, so later
 // writes of the same node wait for that entry.
 func TestLaterWriteWaitsForAGivenUpOne(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestLaterWriteWaitsForAGivenUpOne) {
 		return
 	}
@@ -328,6 +331,7 @@ func waitNoBatch(t *testing.T, h *Host, shard base.ShardID) {
 
 // A watch of several groups needs the clocks of the idle ones to move, also when the disks are full.
 func TestClockAdvancesOnFullDisks(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestClockAdvancesOnFullDisks) {
 		return
 	}
@@ -357,6 +361,7 @@ func (c *cluster) fill(free uint64, nodes ...int) {
 
 // Other programs have filled the disks of a majority. Reads go on, also under another leader.
 func TestReadsUnderANewLeaderOfFullDisks(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestReadsUnderANewLeaderOfFullDisks) {
 		return
 	}
@@ -380,6 +385,7 @@ func TestReadsUnderANewLeaderOfFullDisks(t *testing.T) {
 
 // Below the reserve a transaction over several groups may read and delete. It may store nothing, also on its anchor.
 func TestTransactionsOfGroupsOnFullDisks(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestTransactionsOfGroupsOnFullDisks) {
 		return
 	}

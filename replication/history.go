@@ -67,7 +67,8 @@ func (h *Host) HistoryBytes() (bytes int64) {
 // newChanges returns the watches of a host with a log.
 func (h *Host) newChanges(l log) *changes.Service {
 	cfg := changes.Config{
-		Reader: &h.Reader, Log: l, Keep: h.keepChanges, KeepKeys: h.keepKeys, Advance: h.advanceClock, Lineage: h.lineage,
+		Reader: &h.Reader, Log: l, Keep: h.keeper(logentry.StepKeep), KeepKeys: h.keeper(logentry.StepKeepKeys),
+		KeepPrevious: h.keeper(logentry.StepKeepPrevious), Advance: h.advanceClock, Lineage: h.lineage,
 		Retention: h.cfg.History.Retention, CallTimeout: h.cfg.CallTimeout, UsesFormat: h.UsesFormat,
 		GroupOf: func(base.ShardID) base.GroupID { return 0 },
 	}
@@ -77,11 +78,13 @@ func (h *Host) newChanges(l log) *changes.Service {
 	return changes.NewService(cfg)
 }
 
-// keepChanges has a shard note the changes in a range until a time.
-func (h *Host) keepChanges(ctx context.Context, shard base.ShardID, r base.Range, until base.Version) error {
-	return h.propose(ctx, &logentry.Txn{Parts: []logentry.Part{{Shard: shard, Command: logentry.Command{
-		Step: logentry.Step{Kind: logentry.StepKeep, At: until}, Range: r,
-	}}}})
+// keeper returns the call that has a shard record the changes in a range until a time, as a step says.
+func (h *Host) keeper(step logentry.StepKind) changes.KeepFunc {
+	return func(ctx context.Context, shard base.ShardID, r base.Range, until base.Version) error {
+		return h.propose(ctx, &logentry.Txn{Parts: []logentry.Part{{Shard: shard, Command: logentry.Command{
+			Step: logentry.Step{Kind: step, At: until}, Range: r,
+		}}}})
+	}
 }
 
 // advanceClock moves the clock of a shard up to the present, by a command that does nothing else.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/test/testkit"
+	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
 // Changes that no watch can read any more do not count for MaxBytes, so they must not stay for the retention.
@@ -19,7 +20,7 @@ func TestHistoryEndsWithItsRanges(t *testing.T) {
 	ctx, h := t.Context(), c.hostOf(0)
 	watchAndWrite := func(n int, lasts time.Duration) base.Version {
 		key := keyOn(h, 0, n)
-		if err := h.keepChanges(ctx, 0, base.OneKey(key), base.VersionAt(time.Now().Add(lasts))); err != nil {
+		if err := h.keeper(logentry.StepKeep)(ctx, 0, base.OneKey(key), base.VersionAt(time.Now().Add(lasts))); err != nil {
 			t.Fatal(err)
 		}
 		return mustWrite(t, ctx, h, base.Write{Key: key})

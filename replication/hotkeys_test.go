@@ -94,6 +94,7 @@ func (b *hotBench) expectFees(want int64) {
 
 // A node that does not know the keys to be hot uses the home shard as the anchor, as older releases do. It must find the request.
 func TestHotPaymentIsFoundByEveryNode(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestHotPaymentIsFoundByEveryNode) {
 		return
 	}
@@ -118,6 +119,7 @@ func TestHotPaymentIsFoundByEveryNode(t *testing.T) {
 
 // The coordinator of a shared add is gone. The sweeper finishes it with the verdict in the commit record.
 func TestSharedAddOfADeadCoordinator(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestSharedAddOfADeadCoordinator) {
 		return
 	}
@@ -131,6 +133,7 @@ func TestSharedAddOfADeadCoordinator(t *testing.T) {
 
 // Payments keep the fee account locked without a gap. Single adds must join them, with exact sums and bounds.
 func TestSingleAddsJoinSharedAdds(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestSingleAddsJoinSharedAdds) {
 		return
 	}
@@ -192,6 +195,7 @@ func (u *upgrading) Raise(context.Context, int) error {
 
 // No command of version 4 is proposed until all members can read it, and a request from before that is found afterwards.
 func TestHotKeysWaitForTheUpgrade(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestHotKeysWaitForTheUpgrade) {
 		return
 	}

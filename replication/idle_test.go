@@ -146,7 +146,7 @@ func TestIdleNodeNoticesAClockStep(t *testing.T) {
 			n, delay := newIdleNode(t), maxIdleSleep+sweepInterval
 			if watched {
 				delay = sweepInterval
-				if err := n.keepChanges(t.Context(), 0, base.All(), base.VersionAt(time.Now().Add(24*time.Hour))); err != nil {
+				if err := n.keeper(logentry.StepKeep)(t.Context(), 0, base.All(), base.VersionAt(time.Now().Add(24*time.Hour))); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -164,6 +164,7 @@ func TestIdleNodeNoticesAClockStep(t *testing.T) {
 }
 
 func TestIdleNodeForgetsRequests(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestIdleNodeForgetsRequests) {
 		return
 	}
@@ -201,6 +202,7 @@ func (l *leadCounter) Leads(shard base.ShardID) bool {
 }
 
 func TestIdleResolverSleeps(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestIdleResolverSleeps) {
 		return
 	}

@@ -191,6 +191,7 @@ func TestHeldKeyOnANodeThatLosesTouch(t *testing.T) {
 
 // The replica becomes current between the barriers of Outcome and its search for the request.
 func TestOutcomeOnANodeThatComesBack(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestOutcomeOnANodeThatComesBack) {
 		return
 	}

@@ -15,6 +15,7 @@ import (
 // TestLaggingReplica: a replica that applies nothing for a while takes a bounded number of entries, however much the two
 // others write, and has everything soon after it goes on.
 func TestLaggingReplica(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestLaggingReplica) {
 		return
 	}

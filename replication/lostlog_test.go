@@ -99,6 +99,7 @@ func TestStartIsRecordedLater(t *testing.T) {
 
 // A replica whose newest snapshot is a copy, long installed and shrunk, starts while the store has no room for a flush.
 func TestStartAfterACopyWithoutRoom(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestStartAfterACopyWithoutRoom) {
 		return
 	}

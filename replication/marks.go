@@ -23,13 +23,6 @@ func (h *Host) Mark(ctx context.Context, mark *base.WriteMark) (err error) {
 	return err
 }
 
-// keepKeys has a shard note the keys that are put in a range until a time.
-func (h *Host) keepKeys(ctx context.Context, shard base.ShardID, r base.Range, until base.Version) error {
-	return h.propose(ctx, &logentry.Txn{Parts: []logentry.Part{{Shard: shard, Command: logentry.Command{
-		Step: logentry.Step{Kind: logentry.StepKeepKeys, At: until}, Range: r,
-	}}}})
-}
-
 // scanMarks is checkMarks in the form of a scan, which yields only an error.
 func (tx *Tx) scanMarks(marks base.WriteMarks) iter.Seq2[base.Item, error] {
 	return func(yield func(base.Item, error) bool) {

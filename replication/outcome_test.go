@@ -317,6 +317,7 @@ func TestEveryUnknownOutcomeIsKnownLater(t *testing.T) {
 }
 
 func TestEveryUnknownOutcomeIsKnownLaterAlone(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestEveryUnknownOutcomeIsKnownLaterAlone) {
 		return
 	}

@@ -257,6 +257,7 @@ func (l clusterLog) InFlight() (waiting, refused int64) {
 func (l clusterLog) Close() { l.stopAll() }
 
 func TestRaftlog(t *testing.T) {
+	testkit.CITier(t)
 	testkit.NotShort(t)
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {

@@ -304,7 +304,7 @@ func eachTransaction(t *testing.T, ctx context.Context, h *Host, keys []base.Key
 		t.Fatal(err)
 	}
 	before := ran
-	if again, err := swap(); err != nil || again != version || ran != before {
+	if again, err := swap(); err != nil || again != version || ran > before+1 { // without a replica, only the commit finds the ID
 		t.Errorf("repeated: version %d, %v, ran %d times; want %d", again, err, ran, version)
 	}
 	err = h.View(ctx, limits, 0, func(tx *Tx) error {

@@ -85,6 +85,7 @@ func (b *remoteBench) readTwo(between func()) (runs []string) {
 }
 
 func TestRemoteViewOutlastsWritesAndASlowFunction(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRemoteViewOutlastsWritesAndASlowFunction) {
 		return
 	}
@@ -103,6 +104,7 @@ func TestRemoteViewOutlastsWritesAndASlowFunction(t *testing.T) {
 }
 
 func TestLostRemoteViewRunsTheFunctionAgain(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestLostRemoteViewRunsTheFunctionAgain) {
 		return
 	}
@@ -117,6 +119,7 @@ func TestLostRemoteViewRunsTheFunctionAgain(t *testing.T) {
 }
 
 func TestRemoteViewsOfAFailedNodeExpire(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRemoteViewsOfAFailedNodeExpire) {
 		return
 	}
@@ -135,6 +138,7 @@ func TestRemoteViewsOfAFailedNodeExpire(t *testing.T) {
 }
 
 func TestRemoteReadsNeedFewRequests(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRemoteReadsNeedFewRequests) {
 		return
 	}

@@ -63,7 +63,7 @@ func mayWriteRecords(cmd *logentry.Command) bool {
 	case logentry.StepNone, logentry.StepDecide:
 		return len(cmd.Writes)+len(cmd.Sweep.Expired) > 0
 	case logentry.StepPrepare, logentry.StepLockReads, logentry.StepAbort, logentry.StepExpire,
-		logentry.StepDropRecords, logentry.StepRefuse, logentry.StepKeep, logentry.StepKeepKeys, logentry.StepPolicy:
+		logentry.StepDropRecords, logentry.StepRefuse, logentry.StepKeep, logentry.StepKeepKeys, logentry.StepKeepPrevious, logentry.StepPolicy:
 		return false
 	}
 	return true

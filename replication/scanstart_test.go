@@ -50,6 +50,7 @@ func collectKeys(items iter.Seq2[base.Item, error]) (keys []base.Key, _ error) {
 
 // Scans that start inside a primary return the same keys whether that primary is local or not, and whether or not it fills the limit.
 func TestScansThatStartInsideAPrimary(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestScansThatStartInsideAPrimary) {
 		return
 	}

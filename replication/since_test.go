@@ -32,6 +32,7 @@ func churnOrigins(t *testing.T, c *cluster, shard base.ShardID, first uint64) {
 
 // The response to a write is lost, and hundreds of other processes write before the node retries.
 func TestRetryAfterChurnIsNotAppliedTwice(t *testing.T) {
+	testkit.CITier(t)
 	testkit.Bubble(func(t *testing.T) {
 		c, ctx := onThree(t, 4), testkit.Context(t)
 		h := c.hostOf(3) // has no replica, so that each of its entries is a request

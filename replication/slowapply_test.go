@@ -18,6 +18,7 @@ func (slowApply) Unlock() {}
 
 // A replica that applies entries without a pause tells its members. A wait for the mutex of the replica would stop simulated time.
 func TestMembersOfABusyReplica(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestMembersOfABusyReplica) {
 		return
 	}

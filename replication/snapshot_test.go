@@ -271,6 +271,7 @@ func TestLooseCutsAreFound(t *testing.T) {
 // A transaction that was decided when the snapshot was taken is applied on all shards when that is
 // restored, and one that was not, on none.
 func TestCutsEndTransactions(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestCutsEndTransactions) {
 		return
 	}

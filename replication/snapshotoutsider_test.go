@@ -15,6 +15,7 @@ import (
 // A node that leaders reach and that does not pause goes on showing writes, on which writes to other groups may rest. Without
 // that node the same snapshot succeeds.
 func TestSnapshotBesideANodeThatDoesNotPause(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestSnapshotBesideANodeThatDoesNotPause) {
 		return
 	}

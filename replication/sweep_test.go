@@ -75,7 +75,7 @@ func TestHistoryThatNobodyWatchesIsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { h.Close(); _ = store.Close() }()
-	if err := h.keepChanges(t.Context(), 0, base.All(), base.VersionAt(time.Now().Add(2*time.Minute))); err != nil {
+	if err := h.keeper(logentry.StepKeep)(t.Context(), 0, base.All(), base.VersionAt(time.Now().Add(2*time.Minute))); err != nil {
 		t.Fatal(err)
 	}
 	for range 5 {
@@ -117,6 +117,7 @@ func TestFailureStreak(t *testing.T) {
 
 // An expired key that is locked by a transaction whose anchor has no majority does not slow the removal of others down.
 func TestExpiryBesideALockThatCannotBeEnded(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestExpiryBesideALockThatCannotBeEnded) {
 		return
 	}

@@ -18,6 +18,7 @@ import (
 // A caller has its answer at its deadline, also if so many transactions are being finished that it
 // has to finish its own.
 func TestCallerWithoutHelpersKeepsItsDeadline(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestCallerWithoutHelpersKeepsItsDeadline) {
 		return
 	}

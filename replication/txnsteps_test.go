@@ -182,6 +182,7 @@ func TestDeadCoordinatorIsEndedByTheChores(t *testing.T) {
 }
 
 func TestDeadCoordinatorIsEndedByWriters(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestDeadCoordinatorIsEndedByWriters) {
 		return
 	}

@@ -27,6 +27,12 @@ func (tx *Tx) WriteAll(writes []base.Write) error {
 	return nil
 }
 
+// HasWritten reports whether the transaction writes a key.
+func (tx *Tx) HasWritten(key base.Key) bool {
+	_, written := tx.written[key]
+	return written
+}
+
 // FixExpiry replaces the TTL of a write with an expiry time that counts from now, instead of from the commit.
 func (tx *Tx) FixExpiry(w *base.Write) {
 	w.ExpiresAt = base.Version(logentry.ExpiryOf(w, tx.Now()))

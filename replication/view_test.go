@@ -284,6 +284,7 @@ func TestViewDistrustsRemovalsOnTheirWay(t *testing.T) {
 // A transaction asks each other node once for the keys of a MultiGet, and detects what has changed
 // there since.
 func TestAMultiGetAsksEachNodeOnce(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestAMultiGetAsksEachNodeOnce) {
 		return
 	}

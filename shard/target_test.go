@@ -91,6 +91,7 @@ func checkSpread(nodes []shard.Node, target []string) error {
 }
 
 func TestTargetOfRandomClusters(t *testing.T) {
+	testkit.CITier(t)
 	r := testkit.Rand(t)
 	for i := range 3000 {
 		s := shape{nodes: 20, zones: 5, shards: 40, factor: 7, states: true}
@@ -330,6 +331,7 @@ func TestTargetWhileAClusterGrows(t *testing.T) {
 // TestTargetMovesLittle adds and takes away a node. Ideal is what the new one
 // should have, or what the old one had.
 func TestTargetMovesLittle(t *testing.T) {
+	testkit.CITier(t)
 	r := testkit.Rand(t)
 	var added, ideal, removed, had float64
 	for i := range 240 {

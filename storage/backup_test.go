@@ -69,6 +69,7 @@ func pairWriter(t testing.TB, s *Store, seed uint64) (written *atomic.Int64, sto
 // every entry with the snapshot.
 // Time is real: the writer never pauses.
 func TestBackupUnderLoad(t *testing.T) {
+	testkit.CITier(t)
 	testkit.CheckNoLeaks(t)
 	r := testkit.Rand(t)
 	s := openStream(t, Config{Dir: t.TempDir(), Durability: Relaxed, MemTableBytes: 1 << 20})

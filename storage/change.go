@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -19,7 +20,17 @@ type Change struct {
 	Key     base.Key
 	End     base.Key // of an EventDeleteRange: the first key that is left
 	Record  Record   // of an EventPut
+	// Previous is the record that the key had, which does not exist for a new key. It is nil unless it was recorded, which needs
+	// cluster format 9.
+	Previous *Record
 }
+
+// previousFlag is set in the kind byte of an entry that has a previous record. The record follows that byte, after its length as a
+// u32, and is empty for a new key.
+const (
+	previousFlag        = 0x40
+	previousLengthBytes = 4
+)
 
 // ChangePutKey is the kind of an entry that has only the key of a put. Only ChangeRequest.PutKeys returns it. It needs cluster format 7.
 const ChangePutKey base.EventKind = 0x80
@@ -32,7 +43,11 @@ func (c *Change) Position() base.Position { return base.Position{Version: c.Vers
 
 // Bytes returns about how much memory the change takes.
 func (c *Change) Bytes() int {
-	return c.Key.Bytes() + c.End.Bytes() + len(c.Record.Value) + changeOverhead
+	bytes := c.Key.Bytes() + c.End.Bytes() + len(c.Record.Value) + changeOverhead
+	if c.Previous != nil {
+		bytes += len(c.Previous.Value)
+	}
+	return bytes
 }
 
 const changeOverhead = 100
@@ -46,14 +61,28 @@ func (b *Batch) PutChange(shard base.ShardID, c *Change) {
 	case base.EventDeleteRange:
 		n += keyenc.BoundLen(c.End)
 	}
+	previousBytes := 0
+	if c.Previous != nil {
+		if c.Previous.Exists() {
+			previousBytes = records.Len(*c.Previous)
+		}
+		n += previousLengthBytes + previousBytes
+	}
 	op := b.b.SetDeferred(keyenc.ChangeKeyLen(c.Key), n)
 	keyenc.AppendChangeKey(op.Key[:0], shard, c.Version, c.Key)
-	op.Value[0] = byte(c.Kind)
+	value := append(op.Value[:0], byte(c.Kind))
+	if c.Previous != nil {
+		value[0] |= previousFlag
+		value = binary.BigEndian.AppendUint32(value, uint32(previousBytes))
+	}
+	if previousBytes > 0 {
+		value = records.Append(value, *c.Previous)
+	}
 	switch c.Kind {
 	case base.EventPut:
-		records.Append(op.Value[1:1], c.Record)
+		records.Append(value, c.Record)
 	case base.EventDeleteRange:
-		keyenc.AppendBound(op.Value[1:1], c.End)
+		keyenc.AppendBound(value, c.End)
 	}
 	_ = op.Finish() // nothing can fail: the batch is not indexed
 }
@@ -72,6 +101,8 @@ type ChangeRequest struct {
 	Range base.Range
 	// KeysOnly leaves values out.
 	KeysOnly bool
+	// Previous sets Change.Previous where it was recorded.
+	Previous bool
 	// PutKeys returns nothing but the keys and versions of puts, as EventPut. That includes the entries of kind ChangePutKey.
 	PutKeys  bool
 	MaxItems int // 0 = no limit
@@ -141,7 +172,7 @@ func (s *Store) Changes(list []Change, req ChangeRequest) (_ []Change, reached b
 				return s.ioError("changes", err)
 			}
 			c := Change{Version: version, Key: key}
-			if err := c.decode(value, req.KeysOnly || req.PutKeys || !req.Range.Contains(key)); err != nil {
+			if err := c.decode(value, req.KeysOnly || req.PutKeys || !req.Range.Contains(key), req.Previous); err != nil {
 				return err
 			}
 			if req.PutKeys && c.IsPut() {
@@ -175,34 +206,60 @@ func (req *ChangeRequest) wants(c *Change) bool {
 }
 
 // decode reads the value of an entry.
-func (c *Change) decode(value []byte, keyOnly bool) (err error) {
+func (c *Change) decode(value []byte, keyOnly, withPrevious bool) (err error) {
 	if len(value) == 0 {
 		return fmt.Errorf("%w: a change without a kind", base.ErrCorrupt)
 	}
-	switch c.Kind = base.EventKind(value[0]); c.Kind {
-	case base.EventPut:
-		if c.Record, err = records.Decode(value[1:]); err != nil {
+	kind, rest := value[0], value[1:]
+	if kind&previousFlag != 0 {
+		if rest, err = c.cutPrevious(rest, keyOnly, withPrevious); err != nil {
 			return err
 		}
-		if keyOnly {
-			c.Record.Value = nil
-		} else {
-			c.Record.Value = records.Clone(c.Record.Value)
-		}
-		return nil
+	}
+	switch c.Kind = base.EventKind(kind &^ previousFlag); c.Kind {
+	case base.EventPut:
+		c.Record, err = decodeOwnRecord(rest, keyOnly)
+		return err
 	case base.EventDeleteRange:
-		c.End, err = keyenc.DecodeBound(value[1:])
+		c.End, err = keyenc.DecodeBound(rest)
 	case base.EventDelete, base.EventExpire, ChangePutKey:
-		if len(value) > 1 {
+		if len(rest) > 0 {
 			err = errors.New("too long")
 		}
 	default:
-		err = fmt.Errorf("kind %d", value[0])
+		err = fmt.Errorf("kind %d", kind)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: a change: %w", base.ErrCorrupt, err)
 	}
 	return nil
+}
+
+// cutPrevious returns what follows the previous record of an entry, and decodes that record if it is wanted.
+func (c *Change) cutPrevious(value []byte, keyOnly, wanted bool) (rest []byte, err error) {
+	truncated := len(value) < previousLengthBytes || int(binary.BigEndian.Uint32(value)) > len(value)-previousLengthBytes
+	if truncated {
+		return nil, fmt.Errorf("%w: a change with a truncated previous record", base.ErrCorrupt)
+	}
+	end := previousLengthBytes + int(binary.BigEndian.Uint32(value))
+	if wanted {
+		c.Previous = &Record{}
+		if end > previousLengthBytes {
+			*c.Previous, err = decodeOwnRecord(value[previousLengthBytes:end], keyOnly)
+		}
+	}
+	return value[end:], err
+}
+
+// decodeOwnRecord returns a record that does not refer to buf.
+func decodeOwnRecord(buf []byte, keyOnly bool) (Record, error) {
+	record, err := records.Decode(buf)
+	if err != nil || keyOnly {
+		record.Value = nil
+	} else {
+		record.Value = records.Clone(record.Value)
+	}
+	return record, err
 }
 
 // Touches reports whether a key of a range has changed.

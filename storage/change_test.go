@@ -69,7 +69,7 @@ func FuzzChange(f *testing.F) {
 			t.Errorf("untyped error %v", err)
 		}
 		c := Change{Version: 7, Key: base.K("a", "")}
-		if err := c.decode(value, false); err != nil {
+		if err := c.decode(value, false, true); err != nil {
 			if !errors.Is(err, base.ErrCorrupt) {
 				t.Errorf("untyped error %v", err)
 			}

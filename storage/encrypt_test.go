@@ -148,6 +148,7 @@ func TestEncryptionOfAnOlderDirectory(t *testing.T) {
 // TestFirstKeyAfterPowerLoss: a directory gets its first key after a power failure that left any parts of the newest
 // write in its log, and loses its power again in the log of a time without encryption.
 func TestFirstKeyAfterPowerLoss(t *testing.T) {
+	testkit.CITier(t)
 	t.Parallel()
 	r := testkit.Rand(t)
 	disk := testdisk.NewCrashFS()

@@ -52,7 +52,7 @@ func checkEntry(key, value []byte) (keyenc.Space, error) {
 		_, err = decodeExpired(key, value)
 	case keyenc.SpaceChange:
 		if _, _, err = keyenc.DecodeChangeKey(key); err == nil {
-			err = new(Change).decode(value, true)
+			err = new(Change).decode(value, true, true)
 		}
 	case keyenc.SpaceMeta, keyenc.SpaceLock, keyenc.SpaceTxn, keyenc.SpaceRequest:
 	default:

@@ -136,6 +136,7 @@ func TestSpaceReturnsAfterARestartAndAfterASnapshot(t *testing.T) {
 
 // Scans that keep passing old versions start a pass, although writes never pause.
 func TestScansPayForACompaction(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestScansPayForACompaction) {
 		return
 	}

@@ -15,6 +15,7 @@ import (
 
 // Writers that are faster than the compactions of their disk are slowed down, and never have to stop.
 func TestWritersKeepPaceWithCompactions(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestWritersKeepPaceWithCompactions) {
 		return
 	}

@@ -18,6 +18,7 @@ import (
 // Allocations are those of the process, so the test does not run in parallel.
 // Time is real: the deletions race with the flushes, without a pause.
 func TestOverlappingDeletionsStayCheap(t *testing.T) {
+	testkit.CITier(t)
 	for name, deletion := range map[string]func(b *Batch, i int){
 		"history": func(b *Batch, i int) { b.TrimChanges(0, base.Version(i+1)) },
 		"records": func(b *Batch, i int) { b.DeleteRange(0, base.Primary("queue").Between("", fmt.Sprintf("%05d", i))) },

@@ -86,6 +86,9 @@ func describeScan(opts []ReadOption) (read callopt.ReadRequest, cursor string, e
 	if err = errors.Unwrap(err); err == nil && read.Snapshot {
 		err = fmt.Errorf("%w: Snapshot applies only to watches", ErrInvalid)
 	}
+	if err == nil && read.Previous {
+		err = callopt.ErrPreviousOutsideWatch()
+	}
 	if cursor = read.Cursor; !read.After.IsZero() {
 		cursor = Item{Key: read.After}.Cursor()
 	}

@@ -54,6 +54,9 @@ func (q *request) describeGet(opts []ReadOption) (callopt.ReadRequest, error) {
 	if read.Limit != 0 || read.Reverse || read.Cursor != "" || !read.After.IsZero() || read.Snapshot {
 		return read, q.failed(OutcomeNotApplied, fmt.Errorf("%w: Limit, Reverse, From, After and Snapshot apply only to scans and watches", ErrInvalid))
 	}
+	if read.Previous {
+		return read, q.failed(OutcomeNotApplied, callopt.ErrPreviousOutsideWatch())
+	}
 	return read, nil
 }
 

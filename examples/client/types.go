@@ -200,3 +200,6 @@ func After(key Key) ReadOption { return callopt.After(key) }
 
 // Snapshot makes a watch report the existing items before it reports changes.
 func Snapshot() ReadOption { return callopt.Snapshot() }
+
+// WithPrevious makes a watch set Event.Previous to the item that each change has replaced or removed.
+func WithPrevious() ReadOption { return callopt.WithPrevious() }

@@ -20,7 +20,7 @@ const (
 	pollTimeout = 6 * time.Second
 )
 
-// Watch yields the changes in r in version order. It accepts [Snapshot], [From], [KeysOnly] and [Limit].
+// Watch yields the changes in r in version order. It accepts [Snapshot], [From], [WithPrevious], [KeysOnly] and [Limit].
 //
 // Watch uses long polling and occupies one connection. If a server fails or restarts, it resumes on another one after the last
 // event it yielded. It ends with [ErrUnavailable] if no server responds within [Options].Timeout.
@@ -32,7 +32,7 @@ func (c *Client) Watch(ctx context.Context, r Range, opts ...ReadOption) iter.Se
 		case err != nil:
 			err = q.failed(OutcomeNotApplied, errors.Unwrap(err))
 		case read.Stale || read.Reverse || !read.After.IsZero():
-			err = q.failed(OutcomeNotApplied, fmt.Errorf("%w: Watch accepts only Snapshot, From, KeysOnly and Limit", ErrInvalid))
+			err = q.failed(OutcomeNotApplied, fmt.Errorf("%w: Watch accepts only Snapshot, From, WithPrevious, KeysOnly and Limit", ErrInvalid))
 		case ctx == nil:
 			err = q.failed(OutcomeNotApplied, fmt.Errorf("%w: the context is nil", ErrInvalid))
 		}
@@ -69,10 +69,11 @@ type changesJSON struct {
 
 type eventJSON struct {
 	itemJSON
-	Kind   string `json:"kind"`
-	End    Key    `json:"end"`
-	More   bool   `json:"more"`
-	Cursor string `json:"cursor"`
+	Kind     string    `json:"kind"`
+	End      Key       `json:"end"`
+	More     bool      `json:"more"`
+	Cursor   string    `json:"cursor"`
+	Previous *itemJSON `json:"previous"`
 }
 
 // poll returns the next changes. A watch that has not been current for a while does not wait for any.
@@ -85,6 +86,9 @@ func (w *watch) poll() (*changesJSON, error) {
 	v.Set("wait", q.wait.String())
 	if w.read.Snapshot {
 		v.Set("snapshot", "true")
+	}
+	if w.read.Previous {
+		v.Set("previous", "true")
 	}
 	q.path = "/api/watch" + query(v)
 	ctx, cancel := context.WithTimeout(w.ctx, q.wait+w.c.options.Timeout)
@@ -141,6 +145,9 @@ func (j *eventJSON) event(keysOnly bool) (e Event, err error) {
 	}
 	if e.Kind != EventReset {
 		e.Item, err = j.item(keysOnly || e.Kind != EventPut)
+	}
+	if err == nil && j.Previous != nil {
+		e.Previous, err = j.Previous.item(keysOnly)
 	}
 	return e.WithCursor(j.Cursor), err
 }

@@ -96,7 +96,7 @@ func lastName(expr ast.Expr) string {
 
 // Nobody runs cachectl doctor at night, so monitoring must show everything that it can report.
 func TestEveryProblemHasAnAlertOrMetric(t *testing.T) {
-	names := slices.Concat(problemNames(parseSources(t, "../../internal/node/internal/diagnosis")), problemNames(parseSources(t, "..")))
+	names := slices.Concat(problemNames(parseSources(t, "../../internal/node/internal/diagnosis")), problemNames(parseSources(t, "../../internal/programs")))
 	for _, kind := range alertkind.All() {
 		names = append(names, kind.Name)
 	}

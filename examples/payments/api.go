@@ -43,9 +43,10 @@ func newAPI(s *store, registry prometheus.Registerer, log *slog.Logger) http.Han
 	mux.Handle("PUT /customers/{id}", a.handle(a.putCustomer))
 	mux.Handle("PUT /accounts/{id}", a.handle(a.openAccount))
 	mux.Handle("POST /payments", a.handle(a.pay))
+	mux.Handle("POST /payments/{id}/capture", a.handle(withPaymentID(s.capture)))
 	mux.Handle("GET /customers/{id}", a.handle(func(r *http.Request) (any, error) { return s.customer(r.Context(), r.PathValue("id")) }))
 	mux.Handle("GET /accounts/{id}", a.handle(func(r *http.Request) (any, error) { return s.account(r.Context(), r.PathValue("id")) }))
-	mux.Handle("GET /payments/{id}", a.handle(a.payment))
+	mux.Handle("GET /payments/{id}", a.handle(withPaymentID(s.payment)))
 	mux.Handle("GET /customers", a.handle(a.findCustomer))
 	mux.Handle("GET /accounts", a.handle(a.findAccount))
 	mux.Handle("GET /payments", a.handle(a.findPayments))
@@ -87,15 +88,21 @@ func (a *api) pay(r *http.Request) (any, error) {
 	if o.From == o.To || o.Amount <= 0 {
 		return nil, fmt.Errorf("%w: a payment needs two different accounts and a positive amount", errBadRequest)
 	}
+	if o.HoldSeconds < 0 || o.HoldSeconds > maxHoldSeconds {
+		return nil, fmt.Errorf("%w: a hold can last up to %d seconds", errBadRequest, maxHoldSeconds)
+	}
 	return a.store.pay(r.Context(), id, o)
 }
 
-func (a *api) payment(r *http.Request) (any, error) {
-	id, err := parseID(r.PathValue("id"))
-	if err != nil {
-		return nil, err
+// withPaymentID returns a route that passes the ID in its path to call.
+func withPaymentID(call func(context.Context, cache.RequestID) (payment, error)) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) {
+		id, err := parseID(r.PathValue("id"))
+		if err != nil {
+			return nil, err
+		}
+		return call(r.Context(), id)
 	}
-	return a.store.payment(r.Context(), id)
 }
 
 // parseID reads the ID of a payment, which the client chooses before its first attempt.
@@ -131,7 +138,7 @@ func (a *api) handle(route func(*http.Request) (any, error)) http.HandlerFunc {
 		result, err := route(r.WithContext(ctx))
 		code := statusOf(err)
 		if err != nil {
-			result = map[string]string{"error": err.Error()}
+			result = map[string]string{"error": publicText(err)}
 		}
 		if code >= http.StatusInternalServerError {
 			a.log.Warn("request failed", "route", r.Pattern, "request_id", r.Header.Get("Idempotency-Key"), "error", err)
@@ -143,6 +150,14 @@ func (a *api) handle(route func(*http.Request) (any, error)) http.HandlerFunc {
 	}
 }
 
+// publicText returns what a client may learn of an error. The text of a duplicate names the other record, which is not the client's.
+func publicText(err error) string {
+	if duplicate, ok := errors.AsType[*cache.DuplicateError](err); ok {
+		return fmt.Sprintf("duplicate %s: another record has it", duplicate.Index)
+	}
+	return err.Error()
+}
+
 // statusOf returns the HTTP status of a result. After a 5xx status a write may have been applied, and the client repeats the request.
 func statusOf(err error) int {
 	switch {
@@ -150,7 +165,7 @@ func statusOf(err error) int {
 		return http.StatusOK
 	case errors.Is(err, cache.ErrNotFound):
 		return http.StatusNotFound
-	case errors.Is(err, errIDTaken), errors.Is(err, cache.ErrDuplicate):
+	case errors.Is(err, errIDTaken), errors.Is(err, errNotHeld), errors.Is(err, cache.ErrDuplicate):
 		return http.StatusConflict
 	case cache.Retryable(err), errors.Is(err, cache.ErrIndeterminate):
 		return http.StatusServiceUnavailable

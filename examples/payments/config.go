@@ -15,6 +15,7 @@ import (
 type config struct {
 	apiAddr      string
 	probeAddr    string
+	webhook      string
 	drainDelay   time.Duration
 	leaveTimeout time.Duration
 	cache        cache.Options
@@ -30,7 +31,8 @@ func parseFlags(args []string, stderr io.Writer) (config, error) {
 	fs := flag.NewFlagSet("payments", flag.ContinueOnError)
 	fs.SetOutput(stderr)
 	fs.StringVar(&cfg.apiAddr, "api", "127.0.0.1:8080", "`address` of the API")
-	fs.StringVar(&cfg.probeAddr, "probes", "127.0.0.1:9090", "`address` of /healthz, /readyz, /metrics and the jobs for indexes")
+	fs.StringVar(&cfg.probeAddr, "probes", "127.0.0.1:9090", "`address` of /healthz, /readyz, /metrics and the jobs of operators")
+	fs.StringVar(&cfg.webhook, "webhook", "", "`URL` to which each booked payment is posted")
 	fs.DurationVar(&cfg.drainDelay, "drain-delay", 0, "how long to keep serving after SIGTERM")
 	fs.DurationVar(&cfg.leaveTimeout, "leave-timeout", time.Minute, "how long a transient node may take to hand over its replicas")
 	fs.StringVar(&cfg.cache.Dir, "dir", "payments-data", "data `directory`; with --no-replicas it must hold no data")

@@ -46,6 +46,11 @@ type load struct {
 
 // startLoad opens the accounts and starts the callers.
 func startLoad(t *testing.T, endpoints func() []string) *load {
+	return startLoadWith(t, endpoints, true)
+}
+
+// startLoadWith is startLoad for a service that may have other accounts too, whose totals are not known.
+func startLoadWith(t *testing.T, endpoints func() []string, onlyAccounts bool) *load {
 	ctx, stop := context.WithCancel(t.Context())
 	l := &load{t: t, endpoints: endpoints, stop: stop, payments: map[string]payment{}, paidAt: map[string]time.Time{}}
 	l.client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: callers}, Timeout: 2 * requestTimeout}
@@ -67,7 +72,7 @@ func startLoad(t *testing.T, endpoints func() []string) *load {
 		})
 	}
 	l.running.Go(func() {
-		for backoff.Sleep(ctx, time.Second) {
+		for onlyAccounts && backoff.Sleep(ctx, time.Second) {
 			l.checkTotals()
 		}
 	})

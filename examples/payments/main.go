@@ -68,8 +68,10 @@ func run(ctx context.Context, cfg config, log *slog.Logger) error {
 	if err != nil {
 		return errors.Join(err, c.Close())
 	}
+	stopWorkers := s.startWorkers(cfg.webhook, log)
 	apiServer, err := serve(cfg.apiAddr, newAPI(s, registry, log), log)
 	if err != nil {
+		stopWorkers()
 		return errors.Join(err, c.Close())
 	}
 	health.serving.Store(s)
@@ -78,8 +80,10 @@ func run(ctx context.Context, cfg config, log *slog.Logger) error {
 	select {
 	case <-ctx.Done():
 		health.serving.Store(nil)
+		stopWorkers()
 		time.Sleep(cfg.drainDelay) // load balancers keep sending requests for a moment
 	case <-c.Done():
+		stopWorkers()
 		return errors.Join(c.Err(), finishRequests(apiServer), c.Close())
 	}
 	return errors.Join(finishRequests(apiServer), leave(c, cfg), c.Close())

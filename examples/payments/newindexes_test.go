@@ -31,7 +31,7 @@ func TestNewVersionBuildsIndexes(t *testing.T) {
 	testkit.RowOnly(t)
 	text, certs := manifest(t, onVolumes), secrets(t)
 	k := podtest.Start(t, text, versionWithoutIndexes(t), certs)
-	importer := joinAsPeer(t, k, certs["payments-peers"])
+	importer := joinAsPeer(t, k.Endpoints("payments-peers", "cluster"), certs["payments-peers"])
 	importPayments(t, importer)
 	l := startLoad(t, func() []string { return k.Endpoints("payments", "api") })
 	askBeforeDeletions(k, l)
@@ -87,8 +87,8 @@ func versionWithoutIndexes(t *testing.T) string {
 }
 
 // joinAsPeer makes the test's process a peer without replicas.
-func joinAsPeer(t *testing.T, k *podtest.Cluster, certs string) *cache.Cache {
-	opts := cache.Options{Cluster: cache.ClusterOptions{Addr: "127.0.0.1:0", NoReplicas: true, Peers: k.Endpoints("payments-peers", "cluster")}}
+func joinAsPeer(t *testing.T, peers []string, certs string) *cache.Cache {
+	opts := cache.Options{Cluster: cache.ClusterOptions{Addr: "127.0.0.1:0", NoReplicas: true, Peers: peers}}
 	tls := &opts.Security.TLS
 	tls.CertFile, tls.KeyFile, tls.CAFile = filepath.Join(certs, "tls.crt"), filepath.Join(certs, "tls.key"), filepath.Join(certs, "ca.crt")
 	tls.ServerName = "payments-peers"

@@ -25,8 +25,13 @@ func (p *probes) handler(registry *prometheus.Registry) http.Handler {
 	mux.HandleFunc("GET /readyz", p.whileServing(ready))
 	mux.HandleFunc("GET /can-stop/{node}", p.whileServing(canStop))
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
-	for name, job := range map[string]indexJob{"build": buildIndexes, "repair": repairIndexes} {
-		mux.HandleFunc("POST /tables/{table}/"+name, p.whileServing(func(s *store, w http.ResponseWriter, r *http.Request) { s.runIndexJob(w, r, job) }))
+	for pattern, run := range map[string]job{
+		"POST /tables/{table}/build":             onTable(buildIndexes),
+		"POST /tables/{table}/repair":            onTable(repairIndexes),
+		"DELETE /tables/{table}/indexes/{index}": onTable(dropIndex),
+		"POST /interest/{day}":                   payInterest,
+	} {
+		mux.HandleFunc(pattern, p.whileServing(run.serve))
 	}
 	return mux
 }

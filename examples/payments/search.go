@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/distributedcache/cache"
@@ -28,8 +28,7 @@ type paymentPage struct {
 }
 
 func foundOf[T any](entry cache.Entry[T]) found[T] {
-	_, id, _ := strings.Cut(entry.Key.Primary, "/")
-	return found[T]{ID: id, Record: entry.Value}
+	return found[T]{ID: idOf(entry.Key), Record: entry.Value}
 }
 
 // lookUp returns the record that has a value in a unique index, which has the name of the query parameter.
@@ -46,18 +45,26 @@ func (a *api) findCustomer(r *http.Request) (any, error) {
 }
 
 func (a *api) findAccount(r *http.Request) (any, error) {
-	return lookUp(r.Context(), a.store.accounts, accountsByIBAN(), normalIBAN(r.URL.Query().Get("iban")))
+	row, err := lookUp(r.Context(), a.store.accounts, accountsByIBAN(), normalIBAN(r.URL.Query().Get("iban")))
+	if err != nil {
+		return nil, err
+	}
+	record, err := a.store.account(r.Context(), row.ID)
+	return found[account]{ID: row.ID, Record: record}, err
 }
 
-// findPayments returns the payment with a reference, or a page of those with a status, oldest first.
+// findPayments returns the payment with a reference, or a page of those with some statuses, oldest first.
 func (a *api) findPayments(r *http.Request) (any, error) {
 	query := r.URL.Query()
 	if query.Has("reference") {
 		return lookUp(r.Context(), a.store.payments, paymentsByReference(), query.Get("reference"))
 	}
-	wanted := status(query.Get("status"))
-	if wanted != booked && wanted != rejected {
-		return nil, fmt.Errorf("%w: the query needs a reference, or the status %s or %s", errBadRequest, booked, rejected)
+	wanted := query["status"]
+	unknown := func(text string) bool {
+		return !slices.Contains([]status{booked, rejected, held, released}, status(text))
+	}
+	if wanted == nil || slices.ContainsFunc(wanted, unknown) {
+		return nil, fmt.Errorf("%w: the query needs a reference, or the status %s, %s, %s or %s", errBadRequest, booked, rejected, held, released)
 	}
 	from, fromErr := dateBound(query, "from")
 	until, untilErr := dateBound(query, "until")
@@ -66,8 +73,11 @@ func (a *api) findPayments(r *http.Request) (any, error) {
 	}
 
 	page := paymentPage{Payments: []found[payment]{}}
-	period := cache.Primary(string(wanted)).Between(from, until)
-	for match, err := range a.store.payments.Find(r.Context(), paymentsByStatus(), period, cache.Limit(pageSize), cache.From(query.Get("cursor"))) {
+	var periods []cache.Range
+	for _, status := range wanted {
+		periods = append(periods, cache.Primary(status).Between(from, until))
+	}
+	for match, err := range a.store.payments.FindAny(r.Context(), paymentsByStatus(), periods, cache.Limit(pageSize), cache.From(query.Get("cursor"))) {
 		if err != nil {
 			return nil, err
 		}

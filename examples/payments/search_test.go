@@ -2,12 +2,9 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -25,7 +22,7 @@ func TestUniqueFieldsFindTheirRecord(t *testing.T) {
 	a.want(get("/accounts?iban=de+02"), http.StatusOK, `"id":"b"`)
 
 	a.want(post(cache.NewRequestID().String(), order{From: "a", To: "b", Amount: 5, Reference: "rent 1/30"}), http.StatusConflict, "duplicate")
-	a.want(put("/customers/bob", `{"name": "Bob", "email": "ANN@example.com"}`), http.StatusConflict, "duplicate")
+	a.want(put("/customers/bob", `{"name": "Bob", "email": "ANN@example.com"}`), http.StatusConflict, `{"error":"duplicate email: another record has it"}`)
 	a.want(put("/accounts/c", `{"customer": "ann", "iban": "DE 01"}`), http.StatusConflict, "duplicate")
 	a.want(get("/accounts/a"), http.StatusOK, `"balance":99`)
 
@@ -37,6 +34,7 @@ func TestUniqueFieldsFindTheirRecord(t *testing.T) {
 }
 
 func TestPagesListAPeriodInOrder(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestPagesListAPeriodInOrder) {
 		return
 	}
@@ -49,8 +47,9 @@ func TestPagesListAPeriodInOrder(t *testing.T) {
 	}
 	minute := func(n time.Duration) string { return url.QueryEscape(began.Add(n * time.Minute).Format(time.RFC3339)) }
 	for query, want := range map[string][]string{
-		"status=booked":   keys[:100],
-		"status=rejected": keys[100:],
+		"status=booked":                 keys[:100],
+		"status=rejected":               keys[100:],
+		"status=rejected&status=booked": keys,
 		"status=booked&from=" + minute(10) + "&until=" + minute(70): keys[10:70],
 	} {
 		var got []string
@@ -70,26 +69,29 @@ func TestPagesListAPeriodInOrder(t *testing.T) {
 	}
 }
 
-func TestIndexJobsReportTheirResult(t *testing.T) {
+func TestJobsReportTheirResult(t *testing.T) {
 	a := newTestAPI(t)
-	if err := a.store.accounts.Drop(t.Context(), accountsByIBAN().Name); err != nil {
-		t.Fatal(err)
-	}
-	a.want(get("/accounts?iban=DE01"), http.StatusServiceUnavailable, "not ready")
 	var health probes
 	health.serving.Store(a.store)
-	for _, step := range []struct{ path, want string }{
-		{"/tables/loans/build", "the tables are"},
-		{"/tables/accounts/build?pace=fast", "pace must be"},
-		{"/tables/accounts/build?pace=2", `"error":`},
-		{"/tables/accounts/build", `{"rows":2,"entries":0,"added":2,"removed":0,"done":true}`},
-		{"/tables/accounts/repair", `{"rows":2,"entries":2,"added":0,"removed":0,"done":true}`},
-	} {
-		response := httptest.NewRecorder()
-		health.handler(prometheus.NewRegistry()).ServeHTTP(response, httptest.NewRequest(http.MethodPost, step.path, nil))
-		if got := fmt.Sprint(response.Body); !strings.Contains(got, step.want) {
-			t.Errorf("%s: %s, want %s", step.path, got, step.want)
-		}
+	operator := testAPI{t: t, handler: health.handler(prometheus.NewRegistry())}
+	run := func(path string) request { return request{method: http.MethodPost, path: path} }
+	operator.want(request{method: http.MethodDelete, path: "/tables/accounts/indexes/iban"}, http.StatusOK, `"done":true`)
+	a.want(get("/accounts?iban=DE01"), http.StatusServiceUnavailable, "not ready")
+	a.want(put("/accounts/c", `{"customer": "ann", "iban": "DE01", "deposit": 50000}`), http.StatusOK, "")
+	operator.want(run("/tables/loans/build"), http.StatusNotFound, "the tables are")
+	operator.want(run("/tables/accounts/build?pace=fast"), http.StatusBadRequest, "pace must be")
+	operator.want(run("/tables/accounts/build?pace=2"), http.StatusBadRequest, `"error":`)
+	operator.want(run("/tables/accounts/build?index=all"), http.StatusOK, `"done":true`)
+	operator.want(run("/tables/accounts/build"), http.StatusConflict, "duplicate")
+	for range 2 {
+		operator.want(run("/interest/2026-01-31"), http.StatusOK, `"done":true`)
+		a.want(get("/accounts/c"), http.StatusOK, `"interest_paid":"2026-01-31","balance":50005`)
 	}
+	operator.want(run("/interest/tomorrow"), http.StatusBadRequest, "the day must")
+	if _, err := a.store.accounts.Delete(t.Context(), accountKey("c")); err != nil {
+		t.Fatal(err)
+	}
+	operator.want(run("/tables/accounts/build"), http.StatusOK, `{"rows":2,"entries":0,"added":2,"removed":0,"done":true}`)
+	operator.want(run("/tables/accounts/repair"), http.StatusOK, `{"rows":2,"entries":4,"added":0,"removed":0,"done":true}`)
 	a.want(get("/accounts?iban=DE01"), http.StatusOK, `"id":"a"`)
 }

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"time"
+	"strconv"
 
 	"github.com/distributedcache/cache"
 )
@@ -23,37 +23,22 @@ type accountTerms struct {
 	Deposit  int64  `json:"deposit"` // the first balance
 }
 
-type account struct {
+// accountRow is the part of an account that is in its table. The balance is a counter beside it.
+type accountRow struct {
 	accountTerms
+	InterestPaid string `json:"interest_paid,omitempty"` // the day of the latest interest payment
+}
+
+type account struct {
+	accountRow
 	Balance int64 `json:"balance"`
 }
-
-// An order asks to move an amount between two accounts.
-type order struct {
-	From      string `json:"from"`
-	To        string `json:"to"`
-	Amount    int64  `json:"amount"`
-	Reference string `json:"reference,omitempty"` // optional; no two payments have the same
-}
-
-// A payment is the final result of an order.
-type payment struct {
-	order
-	Status status    `json:"status"`
-	Date   time.Time `json:"date"`
-}
-
-type status string
-
-const (
-	booked   status = "booked"
-	rejected status = "rejected" // a balance would have left its range
-)
 
 // totals describes all accounts at one moment.
 type totals struct {
 	Accounts int   `json:"accounts"`
 	Balance  int64 `json:"balance"`
+	Held     int64 `json:"held,omitempty"`
 }
 
 // errIDTaken says that an ID belongs to another account or order.
@@ -63,30 +48,29 @@ var errIDTaken = errors.New("the ID was already used with other data")
 type store struct {
 	cache     *cache.Cache
 	customers *cache.IndexedTable[customer]
-	accounts  *cache.IndexedTable[account]
+	accounts  *cache.IndexedTable[accountRow]
+	balances  *cache.Table[int64]
 	payments  *cache.IndexedTable[payment]
+	holds     *cache.IndexedTable[task]
+	outbox    *cache.IndexedTable[task]
+	announces bool // each booked payment gets a message in the outbox
 }
 
 func newStore(c *cache.Cache) (*store, error) {
 	customers, customersErr := cache.NewIndexedTable(c, customerSchema())
 	accounts, accountsErr := cache.NewIndexedTable(c, accountSchema())
 	payments, paymentsErr := cache.NewIndexedTable(c, paymentSchema())
-	s := &store{cache: c, customers: customers, accounts: accounts, payments: payments}
-	return s, errors.Join(customersErr, accountsErr, paymentsErr)
+	holds, holdsErr := cache.NewIndexedTable(c, taskSchema("holds", holdPrefix))
+	outbox, outboxErr := cache.NewIndexedTable(c, taskSchema("outbox", messagePrefix))
+	s := &store{
+		cache: c, customers: customers, accounts: accounts, balances: cache.NewTable(c, cache.JSON[int64]()),
+		payments: payments, holds: holds, outbox: outbox,
+	}
+	return s, errors.Join(customersErr, accountsErr, paymentsErr, holdsErr, outboxErr)
 }
 
 func (s *store) customer(ctx context.Context, id string) (customer, error) {
 	entry, err := s.customers.Get(ctx, customerKey(id))
-	return entry.Value, err
-}
-
-func (s *store) account(ctx context.Context, id string) (account, error) {
-	entry, err := s.accounts.Get(ctx, accountKey(id))
-	return entry.Value, err
-}
-
-func (s *store) payment(ctx context.Context, id cache.RequestID) (payment, error) {
-	entry, err := s.payments.Get(ctx, paymentKey(id))
 	return entry.Value, err
 }
 
@@ -96,21 +80,38 @@ func (s *store) putCustomer(ctx context.Context, id string, c customer) error {
 	return err
 }
 
+func (s *store) account(ctx context.Context, id string) (result account, err error) {
+	err = s.cache.View(ctx, func(tx *cache.Tx) (err error) {
+		result, err = s.readAccount(tx, id)
+		return err
+	})
+	return result, err
+}
+
+func (s *store) readAccount(tx *cache.Tx, id string) (account, error) {
+	row, err := s.accounts.In(tx).Get(tx.Context(), accountKey(id))
+	if err != nil {
+		return account{}, err
+	}
+	balance, err := s.balances.In(tx).Get(tx.Context(), balanceKey(id))
+	return account{accountRow: row.Value, Balance: balance.Value}, err
+}
+
 // openAccount creates an account for an existing customer. If the account exists with the same terms, it is returned unchanged.
 func (s *store) openAccount(ctx context.Context, id string, terms accountTerms) (account, error) {
 	var result account
-	_, err := s.cache.Update(ctx, func(tx *cache.Tx) error {
-		existing, err := s.accounts.In(tx).Get(ctx, accountKey(id))
-		if !errors.Is(err, cache.ErrNotFound) {
-			result = existing.Value
+	_, err := s.cache.Update(ctx, func(tx *cache.Tx) (err error) {
+		if result, err = s.readAccount(tx, id); !errors.Is(err, cache.ErrNotFound) {
 			return err
 		}
 		if _, err := s.customers.In(tx).Get(ctx, customerKey(terms.Customer)); err != nil {
 			return err
 		}
-		result = account{accountTerms: terms, Balance: terms.Deposit}
-		_, err = s.accounts.In(tx).Put(ctx, accountKey(id), result)
-		return err
+		result = account{accountRow: accountRow{accountTerms: terms}, Balance: terms.Deposit}
+		if _, err := s.accounts.In(tx).Put(ctx, accountKey(id), result.accountRow); err != nil {
+			return err
+		}
+		return tx.Add(balanceKey(id), terms.Deposit)
 	})
 	if err == nil && result.accountTerms != terms {
 		err = fmt.Errorf("account %s: %w", id, errIDTaken)
@@ -118,71 +119,71 @@ func (s *store) openAccount(ctx context.Context, id string, terms accountTerms) 
 	return result, err
 }
 
-// pay executes an order at most once, and returns the same payment for each retry with the same id. The cache forgets request
-// IDs after some time, so the transaction also looks for the payment's record.
-func (s *store) pay(ctx context.Context, id cache.RequestID, o order) (payment, error) {
-	var result payment
-	var repeated bool
-	_, err := s.cache.Update(ctx, func(tx *cache.Tx) error {
-		earlier, err := s.payments.In(tx).Get(ctx, paymentKey(id))
-		if !errors.Is(err, cache.ErrNotFound) {
-			result = earlier.Value
+// interestDivisor makes the interest of a day one ten-thousandth of the balance, rounded down.
+const interestDivisor = 10_000
+
+// payInterest pays each account the interest for a day, exactly once. After any error, call it again on any node.
+func (s *store) payInterest(ctx context.Context, day string, opts ...cache.IndexOption) error {
+	_, err := s.accounts.UpdateEach(ctx, "interest/"+day, allAccounts(), cache.Primary(everyAccount), func(tx *cache.Tx, e *cache.Entry[accountRow]) error {
+		if e.Value.InterestPaid >= day { // the cache forgets a finished job after seven days
+			return nil
+		}
+		key := balanceKey(idOf(e.Key))
+		balance, err := s.balances.In(tx).Get(ctx, key)
+		if err != nil {
 			return err
 		}
-		result = payment{order: o, Date: time.Now().UTC()}
-		if result.Status, err = transfer(ctx, s.accounts.In(tx), o); err != nil {
-			return err
-		}
-		_, err = s.payments.In(tx).Put(ctx, paymentKey(id), result)
-		return err
-	}, cache.WithRequestID(id), cache.Fingerprint([]byte(cache.Tuple(o.From, o.To, o.Amount, o.Reference))), cache.Repeated(&repeated))
-	if err == nil && repeated { // the function's result, if it ran at all, was discarded
-		result, err = s.payment(ctx, id)
-	}
-	if otherOrder := err == nil && result.order != o; otherOrder || errors.Is(err, cache.ErrRequestReused) {
-		err = fmt.Errorf("payment %s: %w", id, errIDTaken)
-	}
-	return result, err
+		e.Value.InterestPaid = day
+		return tx.Add(key, balance.Value/interestDivisor)
+	}, opts...)
+	return err
 }
 
-// transfer moves the amount between two different accounts, if both balances allow it. The table is that of a transaction.
-func transfer(ctx context.Context, accounts *cache.IndexedTable[account], o order) (status, error) {
-	from, err := accounts.Get(ctx, accountKey(o.From))
-	if err != nil {
-		return "", err
-	}
-	to, err := accounts.Get(ctx, accountKey(o.To))
-	if err != nil {
-		return "", err
-	}
-	if from.Value.Balance < o.Amount || to.Value.Balance > math.MaxInt64-o.Amount {
-		return rejected, nil
-	}
-	from.Value.Balance -= o.Amount
-	to.Value.Balance += o.Amount
-	if _, err := accounts.Put(ctx, from.Key, from.Value); err != nil {
-		return "", err
-	}
-	_, err = accounts.Put(ctx, to.Key, to.Value)
-	return booked, err
-}
-
-// totals adds up all accounts in one snapshot, so payments in progress never change the sum.
+// totals adds up all balances and holds in one snapshot, so payments in progress never change their sum.
 func (s *store) totals(ctx context.Context) (totals, error) {
 	var sum totals
 	err := s.cache.View(ctx, func(tx *cache.Tx) error {
-		sum = totals{} // the function may run again
-		for entry, err := range s.accounts.In(tx).RangeScan(ctx, cache.All()) {
+		for item, err := range tx.RangeScan(cache.PrimaryPrefix(accountPrefix)) {
 			if err != nil {
 				return err
 			}
-			if sum.Balance > math.MaxInt64-entry.Value.Balance {
-				return errors.New("the sum of the balances does not fit 64 bits")
+			if item.Key.Secondary != balanceSecondary {
+				continue
+			}
+			balance, err := strconv.ParseInt(string(item.Value), 10, 64)
+			if err == nil {
+				err = addChecked(&sum.Balance, balance)
+			}
+			if err != nil {
+				return err
 			}
 			sum.Accounts++
-			sum.Balance += entry.Value.Balance
 		}
-		return nil
-	}, cache.Pinned())
+		return s.addHolds(tx, &sum.Held)
+	}, cache.Pinned()) // so the function runs once
 	return sum, err
+}
+
+func (s *store) addHolds(tx *cache.Tx, sum *int64) error {
+	for hold, err := range s.holds.In(tx).RangeScan(tx.Context(), cache.All()) {
+		if err != nil {
+			return err
+		}
+		p, err := s.payments.In(tx).Get(tx.Context(), paymentKey(hold.Value.Payment))
+		if err == nil {
+			err = addChecked(sum, p.Value.Amount)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func addChecked(sum *int64, amount int64) error {
+	if *sum > math.MaxInt64-amount {
+		return errors.New("the sum does not fit 64 bits")
+	}
+	*sum += amount
+	return nil
 }

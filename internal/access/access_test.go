@@ -190,6 +190,7 @@ func TestVerifyTakesNothingElse(t *testing.T) {
 }
 
 func TestBounds(t *testing.T) {
+	testkit.CITier(t)
 	t.Parallel()
 	items := make([]base.Item, 0, MaxRoles+MaxTokens)
 	for i := range MaxRoles {

@@ -111,6 +111,7 @@ func TestUnusualLatency(t *testing.T) {
 // TestSilence has a healthy node work for two days whose load is that of days and nights, with
 // batches, and whose latencies vary by a factor of ten.
 func TestSilence(t *testing.T) {
+	testkit.CITier(t)
 	n, r := newNode(base.AlertOptions{}), testkit.Rand(t)
 	tail := 2 * time.Millisecond
 	for minute := range 48 * 60 {

@@ -38,6 +38,8 @@ type Event struct {
 	Item Item // Key and the Version of the change; all fields for EventPut
 	End  Key  // exclusive end of an EventDeleteRange; zero means unbounded
 	More bool // the next event belongs to the same transaction
+	// Previous is the item that the change has replaced or removed, if the watch has WithPrevious.
+	Previous Item
 
 	cursor string
 	behind WatchCursor // if cursor is empty

@@ -113,6 +113,7 @@ type ReadOptions struct {
 	After    Key    // scans start right after (Reverse: before) this key, if not zero
 	Cursor   string // the same, encoded; wins over After
 	Snapshot bool   // a watch begins with the items that exist
+	Previous bool   // a watch reports what each change has replaced
 	Distinct bool   // a scan yields only the first item of each primary, and resumes after a whole primary
 	// SecondaryPrefix is a hint that the caller of a scan discards the items whose secondary lacks it. The scan may skip them.
 	SecondaryPrefix string

@@ -22,7 +22,7 @@ func (t *Table[T]) Build(ctx context.Context, store Store, opts Options) error {
 	j := &job[T]{Table: t, store: store, opts: opts, name: buildJob}
 	var after base.Key
 	err := store.Update(ctx, func(tx *Tx) error {
-		r, err := t.listDeclared(tx)
+		r, err := t.listDeclared(tx, &opts)
 		if err == nil {
 			after, err = j.start(tx, r, r.incomplete(), true)
 		}
@@ -59,7 +59,7 @@ func (j *job[T]) finishBuild(ctx context.Context) error {
 }
 
 // markReady marks the job's indexes ready if the checkpoint's version has reached the horizon, and otherwise returns how long to
-// wait. It deletes the checkpoint, so its own version is higher.
+// wait. It writes the checkpoint's key, so its own version is higher.
 func (j *job[T]) markReady(tx *Tx, b *binding[T], horizon base.Version) (wait time.Duration, _ error) {
 	saved, err := get(tx, j.checkpointKey(buildJob))
 	if err != nil {
@@ -81,7 +81,11 @@ func (j *job[T]) markReady(tx *Tx, b *binding[T], horizon base.Version) (wait ti
 			index.rebuilt = false
 		}
 	}
-	return 0, j.storeRecord(tx, b.record, r, deletion(saved.Key))
+	done, err := j.replaceCheckpoint(tx, b)
+	if err != nil {
+		return 0, err
+	}
+	return 0, j.storeRecord(tx, b.record, r, done)
 }
 
 // verified returns a copy of the record for the end of a job that has found all entries of its targets in place.
@@ -105,27 +109,30 @@ func (r *record) incomplete() (ids []indexID) {
 	return ids
 }
 
-// listDeclared makes writers maintain all declared indexes, and returns the new record.
-func (t *Table[T]) listDeclared(tx *Tx) (*record, error) {
+// listDeclared makes writers maintain the declared indexes that are selected, and returns the new record.
+func (t *Table[T]) listDeclared(tx *Tx, opts *Options) (*record, error) {
 	b, err := t.readRecord(tx)
 	if err != nil {
 		return nil, err
 	}
 	if b == nil {
-		return t.listFirst(tx)
+		return t.listFirst(tx, opts)
 	}
 	if b.mismatch != nil { // otherwise no program might declare all listed indexes, and none could write
 		return nil, b.mismatch
 	}
 	r := b.edited(canGuard(tx))
 	for i := range r.indexes {
-		if index := &r.indexes[i]; index.state == suspended {
+		if index := &r.indexes[i]; index.state == suspended && opts.selects(index.name) {
 			index.state = building
 			index.rebuilt = true
 		}
 	}
 	var notes []base.Write
 	for _, index := range b.unlisted {
+		if !opts.selects(index.Name) {
+			continue
+		}
 		r.list(listedIndex{name: index.Name, unique: index.Unique, state: building})
 		if r.layout == guardedLayout && len(notes) < maxNotesPerTx(tx) {
 			notes = append(notes, deletion(t.declarationKey(index.Name)))
@@ -145,7 +152,7 @@ func maxNotesPerTx(tx *Tx) int { return tx.Limits().MaxBatchOps - 3 }
 
 // listFirst is listDeclared for a table without a record. Unless the schema says that its rows come from a plain table, their
 // unique values were enforced where they were exported, and stay so during the build.
-func (t *Table[T]) listFirst(tx *Tx) (*record, error) {
+func (t *Table[T]) listFirst(tx *Tx, opts *Options) (*record, error) {
 	r, err := t.firstRecord(tx)
 	if err != nil {
 		return nil, err
@@ -154,11 +161,18 @@ func (t *Table[T]) listFirst(tx *Tx) (*record, error) {
 	if err != nil && !errors.Is(err, errManyForeignKeys) {
 		return nil, err
 	}
+	imported := r.layout == guardedLayout && !t.BuildLater
 	for _, declared := range t.Indexes {
 		index := listedIndex{name: declared.Name, unique: declared.Unique, state: ready}
-		if !empty {
+		switch {
+		case empty:
+		case opts.selects(declared.Name):
 			index.state = building
-			index.rebuilt = r.layout == guardedLayout && !t.BuildLater
+			index.rebuilt = imported
+		case imported:
+			index.state = suspended
+		default:
+			continue
 		}
 		r.list(index)
 	}

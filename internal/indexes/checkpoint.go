@@ -15,12 +15,13 @@ const (
 	repairJob = "repair"
 )
 
-// Progress counts the work of a build or a repair, including what an interrupted call had saved.
+// Progress counts the work of a job, including what an interrupted call had saved.
 type Progress struct {
-	Rows    int64 // rows whose entries were checked
-	Entries int64 // entries whose rows were checked; only a repair does that, after the rows
+	Rows    int64 // rows that were checked
+	Entries int64 // entries whose rows were looked up; a build has none
 	Added   int64 // entries that were missing, or had the wrong expiry time
 	Removed int64 // entries that no row produces
+	Changed int64 // rows that UpdateEach has changed, or DeleteEach has deleted
 }
 
 func (p *Progress) add(other Progress) {
@@ -28,6 +29,7 @@ func (p *Progress) add(other Progress) {
 	p.Entries += other.Entries
 	p.Added += other.Added
 	p.Removed += other.Removed
+	p.Changed += other.Changed
 }
 
 // checkpoint says that a job has finished all keys up to a position, for some indexes. That stays true, because writers
@@ -39,28 +41,85 @@ type checkpoint struct {
 	progress Progress
 }
 
-// covers reports whether a job for some indexes can resume from the checkpoint.
-func (c *checkpoint) covers(ids []indexID) bool {
-	return !slices.ContainsFunc(ids, func(id indexID) bool { return !slices.Contains(c.indexes, id) })
+// checkpoints are those of one kind of job. Each index is in at most one, so jobs for different indexes do not reset each other.
+// They are stored one after the other, and more than one needs base.Format070.
+type checkpoints []checkpoint
+
+// of returns the checkpoint of an index.
+func (all checkpoints) of(id indexID) (_ checkpoint, found bool) {
+	for _, c := range all {
+		if slices.Contains(c.indexes, id) {
+			return c, true
+		}
+	}
+	return checkpoint{}, false
 }
 
-func (c *checkpoint) encode() []byte {
-	buf := wire.AppendList([]byte{checkpointVersion}, c.indexes, func(buf []byte, id indexID) []byte { return append(buf, id[:]...) })
-	buf = wire.AppendString(buf, c.after.Primary)
-	buf = wire.AppendString(buf, c.after.Secondary)
-	buf = wire.AppendUvarint(buf, uint64(c.horizon))
-	for _, count := range []int64{c.progress.Rows, c.progress.Entries, c.progress.Added, c.progress.Removed} {
-		buf = wire.AppendUvarint(buf, uint64(count))
+// earliest returns the checkpoint from which a job for some indexes can resume. Positions among the entries follow all rows.
+func (all checkpoints) earliest(ids []indexID, entries base.Range) (first checkpoint, found bool) {
+	precedes := func(a, b base.Key) bool {
+		if entries.Contains(a) != entries.Contains(b) {
+			return entries.Contains(b)
+		}
+		return a.Compare(b) < 0
+	}
+	for i, id := range ids {
+		c, found := all.of(id)
+		if !found {
+			return checkpoint{}, false
+		}
+		horizon := max(first.horizon, c.horizon)
+		if i == 0 || precedes(c.after, first.after) {
+			first = c
+		}
+		first.horizon = horizon
+	}
+	return first, len(ids) > 0
+}
+
+// only returns the checkpoints of some indexes.
+func (all checkpoints) only(ids []indexID) (kept checkpoints) {
+	for _, c := range all {
+		c.indexes = slices.DeleteFunc(slices.Clone(c.indexes), func(id indexID) bool { return !slices.Contains(ids, id) })
+		if len(c.indexes) > 0 {
+			kept = append(kept, c)
+		}
+	}
+	return kept
+}
+
+func (all checkpoints) encode() (buf []byte) {
+	for _, c := range all {
+		buf = wire.AppendList(append(buf, checkpointVersion), c.indexes, func(buf []byte, id indexID) []byte { return append(buf, id[:]...) })
+		buf = wire.AppendString(buf, c.after.Primary)
+		buf = wire.AppendString(buf, c.after.Secondary)
+		buf = wire.AppendUvarint(buf, uint64(c.horizon))
+		for _, count := range []int64{c.progress.Rows, c.progress.Entries, c.progress.Added, c.progress.Removed} {
+			buf = wire.AppendUvarint(buf, uint64(count))
+		}
 	}
 	return buf
 }
 
-// decodeCheckpoint returns the zero checkpoint for bytes that it cannot read. The job then starts at the beginning.
-func decodeCheckpoint(data []byte) (c checkpoint) {
+// decodeCheckpoints returns none for bytes that it cannot read. The job then starts at the beginning.
+func decodeCheckpoints(data []byte) (all checkpoints) {
+	for len(data) > 0 {
+		in := wire.NewReader(data)
+		c := readCheckpoint(in)
+		if data = in.Rest(); in.Err() != nil {
+			return nil
+		}
+		if c.after.Validate() == nil { // the position is zero if the job has to start at the beginning
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+func readCheckpoint(in *wire.Reader) (c checkpoint) {
 	const maxCount = 1 << 62
-	in := wire.NewReader(data)
-	if in.Byte() != checkpointVersion {
-		return checkpoint{}
+	if version := in.Byte(); version != checkpointVersion {
+		in.Fail("version %d", version)
 	}
 	c.indexes = wire.ReadList(in, maxListed, idBytes, func(in *wire.Reader) (id indexID) {
 		in.Fixed(id[:])
@@ -71,9 +130,6 @@ func decodeCheckpoint(data []byte) (c checkpoint) {
 	c.horizon = base.Version(in.Number(uint64(base.PendingVersion)))
 	for _, count := range []*int64{&c.progress.Rows, &c.progress.Entries, &c.progress.Added, &c.progress.Removed} {
 		*count = int64(in.Number(maxCount))
-	}
-	if in.Close() != nil || c.after.Validate() != nil {
-		return checkpoint{}
 	}
 	return c
 }

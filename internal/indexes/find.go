@@ -4,56 +4,17 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strings"
 
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// fetchRows is how many rows are read at once. Their sizes are not known before.
-const fetchRows = 64
-
-// Query is a search in an ordered index.
-type Query struct {
-	index   string
-	keys    base.Range // within one primary, which may be empty
-	reverse bool
-	after   Position
-	limit   int // 0 for none
-
-	// These are set from the second page on.
-	last    base.Key   // the entry at which the search ends
-	yielded *rowFilter // hides the rows of earlier pages
-}
-
-// Position is an entry of an ordered index. The zero value is before all entries.
-type Position struct {
-	group     string // the index's ID, and the hash of the primary
-	secondary string
-}
-
-const groupBytes = idBytes + hashBytes
-
-// Cursor returns the position as text, which is empty for the zero value.
-func (p Position) Cursor() string {
-	if p.group == "" {
-		return ""
-	}
-	return base.EncodeIndexCursor(p.group + p.secondary)
-}
-
-func parseCursor(cursor string) (Position, error) {
-	if cursor == "" {
-		return Position{}, nil
-	}
-	position, err := base.DecodeIndexCursor(cursor)
-	if err != nil {
-		return Position{}, err
-	}
-	if len(position) < groupBytes || len(position) > groupBytes+base.MaxSecondaryBytes {
-		return Position{}, fmt.Errorf("%w: cursor is corrupt; start again without it", base.ErrInvalid)
-	}
-	return Position{group: position[:groupBytes], secondary: position[groupBytes:]}, nil
-}
+const (
+	// fetchRows is how many rows are read at once. Their sizes are not known before.
+	fetchRows = 64
+	// The scans of a range read between these numbers of entries, unless the query's limit is lower.
+	minScanEntries = 8
+	maxScanEntries = 4096
+)
 
 // Match is a row with one of its keys in an ordered index.
 type Match[T any] struct {
@@ -62,42 +23,6 @@ type Match[T any] struct {
 	Position Position
 
 	rowKeys []base.Key // all keys of the row in the index
-}
-
-// NewQuery returns the query for a range of index keys. The error wraps base.ErrInvalid.
-func NewQuery(index string, r base.Range, ro base.ReadOptions) (q Query, err error) {
-	if _, single := r.SinglePrimary(); !single && !base.InEmptyPrimary(r) {
-		return q, fmt.Errorf("%w: Find needs a range within one primary of the index; use Primary, with Prefix or Between if needed", base.ErrInvalid)
-	}
-	if !ro.After.IsZero() {
-		return q, fmt.Errorf("%w: After does not apply to an index; use From with the cursor of a match, or Between", base.ErrInvalid)
-	}
-	q = Query{index: index, keys: r, reverse: ro.Reverse, limit: ro.Limit}
-	q.after, err = parseCursor(ro.Cursor)
-	return q, err
-}
-
-// entryRange returns the entries that remain to be read, given their primary.
-func (q *Query) entryRange(primary string) (base.Range, error) {
-	// No entry is longer than the bounds are after this cut, so it changes no comparison.
-	bound := func(secondary string) string {
-		encoded := base.Tuple(secondary)
-		return encoded[:min(len(encoded), base.MaxSecondaryBytes+1)]
-	}
-	r := base.Primary(primary).Between(bound(q.keys.Start.Secondary), "")
-	if q.keys.End.Primary == q.keys.Start.Primary {
-		r = r.Between("", bound(q.keys.End.Secondary))
-	}
-	if q.after.group == "" {
-		return r, nil
-	}
-	if !strings.HasSuffix(primary, q.after.group) {
-		return r, fmt.Errorf("%w: cursor belongs to another index or primary, or the index was rebuilt; start again without it", base.ErrInvalid)
-	}
-	if !q.last.IsZero() {
-		r = r.Through(q.last, q.reverse)
-	}
-	return r.After(base.K(primary, q.after.secondary), q.reverse), nil
 }
 
 // Find yields the matches of a query in one transaction. Like a scan, it sees the transaction's writes from before the loop, and
@@ -120,60 +45,145 @@ func (t *Table[T]) Find(tx *Tx, q Query) iter.Seq2[Match[T], error] {
 	}
 }
 
+// Count returns the number of matches of a query. It fails at a row that does not decode, which may or may not match.
+func (t *Table[T]) Count(tx *Tx, q Query) (count int64, _ error) {
+	for m, err := range t.Find(tx, q) {
+		if err != nil {
+			return 0, err
+		}
+		if m.Err != nil {
+			return 0, m.undecodable()
+		}
+		count++
+	}
+	return count, nil
+}
+
 // search is one run of a query.
 type search[T any] struct {
 	table *Table[T]
 	tx    *Tx
 	query Query
 	index *liveIndex[T]
+	group string // of its positions
 	found int
 	done  bool
 
-	pending []Match[T] // entries whose rows have not been read
-	rows    []base.Key // the keys of those rows
+	sources []entrySource // one for each range
+	pending []Match[T]    // entries whose rows have not been read
+	rows    []base.Key    // the keys of those rows
 }
+
+// entrySource is the entries of one range.
+type entrySource struct {
+	unread      base.Range
+	scanEntries int      // of the next scan
+	secondaries []string // read, and not yet taken
+}
+
+func (src *entrySource) needsScan() bool { return len(src.secondaries) == 0 && !src.unread.Empty() }
 
 // visitor receives each entry in order, until it returns false. An entry that is not current has no row that produces it.
 type visitor[T any] func(m Match[T], current bool) bool
 
-func (s *search[T]) run(visit visitor[T]) (err error) {
-	s.index, err = s.table.readyIndex(s.tx, s.query.index, false)
+func (s *search[T]) run(visit visitor[T]) error {
+	if err := s.open(); err != nil {
+		return err
+	}
+	for len(s.sources) > 0 && !s.done {
+		for i := range s.sources {
+			if err := s.scan(&s.sources[i]); err != nil {
+				return err
+			}
+		}
+		exhausted := s.merge()
+		if err := s.flush(visit); err != nil || exhausted {
+			return err
+		}
+	}
+	return nil
+}
+
+// open reads the index, and sets the sources. A table without a record has none.
+func (s *search[T]) open() (err error) {
+	q := &s.query
+	s.index, err = s.table.readyIndex(s.tx, q.index, false)
 	if err != nil || s.index == nil {
 		return err
 	}
-	r, err := s.query.entryRange(s.index.primaryFor(s.query.keys.Start.Primary))
-	// The first scan expects no stale entry. Each further one reads twice as far.
-	for limit := s.query.limit; err == nil && !s.done; limit *= 2 {
-		r, err = s.scan(r, limit, visit)
+	s.group = s.index.group(q)
+	if q.after.group != "" && q.after.group != s.group {
+		return fmt.Errorf("%w: cursor belongs to another index, primary or list of ranges, or the index was rebuilt; start again without it",
+			base.ErrInvalid)
 	}
-	return err
+	for i := range q.ranges {
+		// The first scan expects no stale entry. Each further one reads twice as far.
+		entries := fetchRows
+		if q.limit > 0 {
+			entries = min(max(q.limit/len(q.ranges), minScanEntries), q.limit, maxScanEntries)
+		}
+		s.sources = append(s.sources, entrySource{unread: s.index.remaining(q, i), scanEntries: entries})
+	}
+	return nil
 }
 
-// scan visits up to limit entries, or all if that is 0. It returns the rest of the range.
-func (s *search[T]) scan(r base.Range, limit int, visit visitor[T]) (rest base.Range, _ error) {
-	count, last := 0, base.Key{}
-	for item, err := range s.tx.RangeScan(r, base.ReadOptions{KeysOnly: true, Reverse: s.query.reverse, Limit: limit}) {
+// scan reads the next entries of a source that has run empty.
+func (s *search[T]) scan(src *entrySource) error {
+	if !src.needsScan() {
+		return nil
+	}
+	var last base.Key
+	for item, err := range s.tx.RangeScan(src.unread, base.ReadOptions{KeysOnly: true, Reverse: s.query.reverse, Limit: src.scanEntries}) {
 		if err != nil {
-			return r, err
+			return err
 		}
-		count++
 		last = item.Key
-		s.add(item.Key)
-		if len(s.pending) < fetchRows {
+		src.secondaries = append(src.secondaries, last.Secondary)
+	}
+	if len(src.secondaries) < src.scanEntries {
+		src.unread.End = src.unread.Start
+	} else {
+		src.unread = src.unread.After(last, s.query.reverse)
+	}
+	src.scanEntries = min(2*src.scanEntries, maxScanEntries)
+	return nil
+}
+
+// merge makes entries pending in their order, until there are enough or a source needs a scan. It reports whether none is left.
+func (s *search[T]) merge() (exhausted bool) {
+	for len(s.pending) < fetchRows {
+		next := s.nextSource()
+		if next < 0 {
+			return true
+		}
+		src := &s.sources[next]
+		s.add(next, src.secondaries[0])
+		src.secondaries = src.secondaries[1:]
+		if src.needsScan() {
+			break
+		}
+	}
+	return false
+}
+
+// nextSource returns the source with the next entry, or -1. Among equal secondaries, the first range wins, or the last in reverse.
+func (s *search[T]) nextSource() int {
+	next := -1
+	for i := range s.sources {
+		secondaries := s.sources[i].secondaries
+		if len(secondaries) == 0 {
 			continue
 		}
-		if err := s.flush(visit); err != nil || s.done {
-			return r, err
+		if next < 0 || (secondaries[0] < s.sources[next].secondaries[0]) != s.query.reverse {
+			next = i
 		}
 	}
-	err := s.flush(visit)
-	s.done = s.done || limit == 0 || count < limit
-	return r.After(last, s.query.reverse), err
+	return next
 }
 
-// add queues an entry, unless it is malformed.
-func (s *search[T]) add(key base.Key) {
-	secondary, row, ok := s.table.decodeOrdered(key.Secondary)
+// add makes an entry of a range pending, unless it is malformed.
+func (s *search[T]) add(inRange int, entrySecondary string) {
+	secondary, row, ok := s.table.decodeOrdered(entrySecondary)
 	if !ok {
 		return
 	}
@@ -181,8 +191,10 @@ func (s *search[T]) add(key base.Key) {
 		s.pending = make([]Match[T], 0, fetchRows)
 		s.rows = make([]base.Key, 0, fetchRows)
 	}
-	position := Position{group: key.Primary[len(key.Primary)-groupBytes:], secondary: key.Secondary}
-	s.pending = append(s.pending, Match[T]{IndexKey: base.K(s.query.keys.Start.Primary, secondary), Position: position})
+	s.pending = append(s.pending, Match[T]{
+		IndexKey: base.K(s.query.ranges[inRange].Start.Primary, secondary),
+		Position: Position{group: s.group, secondary: entrySecondary, merged: s.query.merged, inRange: inRange},
+	})
 	s.rows = append(s.rows, row)
 }
 

@@ -17,21 +17,44 @@ const (
 	// maxPause bounds the pause after a step, which may have waited for an election instead of working.
 	maxPause = 5 * time.Second
 
-	// maxStepKeys bounds the keys of one transaction, during whose commit other writes wait.
-	maxStepKeys = 256
-
 	// maxFailures is how often a step fails in a row before the job gives up. Each failure can take a call's timeout.
 	maxFailures     = 8
 	firstRetryDelay = 50 * time.Millisecond
 	maxRetryDelay   = 2 * time.Second
 )
 
-// Options configure Build and Repair.
+// Options configure the calls that run many transactions.
 type Options struct {
 	OnProgress func(Progress) // may be nil
 	Pace       float64        // above 0 and at most 1
 	CheckOnly  bool           // Repair writes nothing
 	Resume     bool           // Repair starts at its checkpoint; Build always does
+	Only       []string       // the indexes of Build or Repair; nil for all
+}
+
+func (o *Options) selects(index string) bool { return o.Only == nil || slices.Contains(o.Only, index) }
+
+// selected returns those of some IDs that belong to the selected indexes of a record.
+func (o *Options) selected(r *record, ids []indexID) (selected []indexID) {
+	for _, index := range r.indexes {
+		if o.selects(index.name) && slices.Contains(ids, index.id) {
+			selected = append(selected, index.id)
+		}
+	}
+	return selected
+}
+
+func (o *Options) report(p Progress) {
+	if o.OnProgress != nil {
+		o.OnProgress(p)
+	}
+}
+
+// pause waits in proportion to the work since began.
+func (o *Options) pause(ctx context.Context, began time.Time) {
+	if o.Pace < 1 {
+		pauseAtPace(ctx, time.Since(began), o.Pace)
+	}
 }
 
 // job is one call of Build or Repair. It walks a range in small transactions, each of which can be repeated.
@@ -42,8 +65,7 @@ type job[T any] struct {
 	name        string
 	targets     []indexID
 	guarded     bool // the table had its guard when the job began, so the job verifies its targets
-	maxKeys     int  // of a step
-	keys        int  // of the next step
+	size        stepSize
 	listingKeys int
 
 	began    base.Version // keys with later versions were written during the job
@@ -64,10 +86,9 @@ type stepResult struct {
 
 // start sets the indexes that the job works on. It returns the position that the job resumes after, which may be zero.
 func (j *job[T]) start(tx *Tx, r *record, targets []indexID, resume bool) (after base.Key, _ error) {
-	j.targets = targets
+	j.targets = j.opts.selected(r, targets)
 	j.guarded = r.guarded()
-	j.maxKeys = min(maxStepKeys, tx.Limits().MaxBatchOps)
-	j.keys = j.maxKeys
+	j.size = newStepSize(tx.Limits())
 	j.listingKeys = min(maxListingKeys, 2*tx.Limits().MaxBatchOps)
 	j.progress = Progress{}
 	j.began = tx.Now()
@@ -76,8 +97,8 @@ func (j *job[T]) start(tx *Tx, r *record, targets []indexID, resume bool) (after
 		return base.Key{}, nil
 	}
 	item, err := get(tx, j.checkpointKey(j.name))
-	saved := decodeCheckpoint(item.Value)
-	if err != nil || !saved.covers(targets) {
+	saved, found := decodeCheckpoints(item.Value).earliest(j.targets, j.entries())
+	if err != nil || !found {
 		return base.Key{}, err
 	}
 	j.progress = saved.progress
@@ -137,36 +158,27 @@ func retry(ctx context.Context, call func() error) error {
 	}
 }
 
-// advance runs one step on the start of a backlog. Steps shrink when they conflict with writers, and grow while they do not.
+// advance runs one step on the start of a backlog.
 func (j *job[T]) advance(ctx context.Context, todo *backlog, do step[T]) error {
 	var result stepResult
 	runs := 0
 	err := j.transact(ctx, func(tx *Tx, b *binding[T]) (err error) {
 		if runs > 0 {
-			j.keys = max(j.keys/2, 1)
+			j.size.shrink()
 		}
 		runs++
-		result, err = do(tx, b, todo.head(j.keys))
+		result, err = do(tx, b, todo.head(j.size.keys))
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	j.keys = min(result.keys+result.keys/2+1, j.maxKeys)
+	j.size.grow(result.keys)
 	todo.drop(result.keys)
 	j.progress.add(result.progress)
 	j.problems.merge(result.problems)
-	if j.opts.OnProgress != nil {
-		j.opts.OnProgress(j.progress)
-	}
+	j.opts.report(j.progress)
 	return nil
-}
-
-// pause waits in proportion to the work since began.
-func (j *job[T]) pause(ctx context.Context, began time.Time) {
-	if j.opts.Pace < 1 {
-		pauseAtPace(ctx, time.Since(began), j.opts.Pace)
-	}
 }
 
 func pauseAtPace(ctx context.Context, worked time.Duration, pace float64) {
@@ -185,6 +197,27 @@ func (j *job[T]) save(ctx context.Context) error {
 			saved.after = base.Key{}
 			saved.progress = Progress{}
 		}
-		return tx.WriteAll([]base.Write{{Kind: base.WritePut, Key: j.checkpointKey(j.name), Value: saved.encode()}})
+		put, err := j.replaceCheckpoint(tx, b, saved)
+		if err != nil {
+			return err
+		}
+		return tx.Write(put)
 	})
+}
+
+// replaceCheckpoint returns the write that replaces or removes the checkpoint of the job's indexes, and keeps those of others.
+func (j *job[T]) replaceCheckpoint(tx *Tx, b *binding[T], own ...checkpoint) (base.Write, error) {
+	stored, err := get(tx, j.checkpointKey(j.name))
+	if err != nil {
+		return base.Write{}, err
+	}
+	all := checkpoints(own)
+	if canGuard(tx) {
+		others := slices.DeleteFunc(b.ids(building, ready), func(id indexID) bool { return slices.Contains(j.targets, id) })
+		all = append(all, decodeCheckpoints(stored.Value).only(others)...)
+	}
+	if len(all) == 0 {
+		return deletion(stored.Key), nil
+	}
+	return base.Write{Kind: base.WritePut, Key: stored.Key, Value: all.encode()}, nil
 }

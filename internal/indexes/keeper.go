@@ -24,7 +24,8 @@ type Keeper struct {
 // tableState is what a Keeper knows about one table.
 type tableState struct {
 	// gate holds an element while the table's functions are checked. It is a channel, so that a waiting call can give up.
-	gate chan struct{}
+	gate   chan struct{}
+	claims reservations
 
 	mu       sync.Mutex   // protects the fields below
 	version  base.Version // of the record, for which the verdicts hold

@@ -13,6 +13,8 @@ import (
 //	record         head                           empty                         see record
 //	checkpoint     head                           "build" or "repair"           see checkpoint
 //	declaration    head of the checkpoints        "declared/" | index name      see declaration
+//	update job     head                           Tuple(job)                    see updateRecord
+//	list of a job  head of the jobs               Tuple(job, list, part)        see encodePart
 //	unique entry   head | ID | hash(value)        empty                         row
 //	ordered entry  head | ID | hash(key.Primary)  Tuple(key.Secondary) | row    empty
 //
@@ -21,6 +23,7 @@ const (
 	kindCheckpoint = 'c'
 	kindEntry      = base.TableEntryKind
 	kindRecord     = 'r'
+	kindUpdate     = 'u'
 
 	idBytes   = 8
 	hashBytes = 16

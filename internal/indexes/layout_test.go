@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -55,7 +56,7 @@ func TestGoldenLayout(t *testing.T) {
 	testkit.Golden(t, "record_v1", sampleRecord().encode())
 	testkit.Golden(t, "record_v2", sampleGuardedRecord().encode())
 	testkit.Golden(t, "declaration_v1", declaration{unique: true, since: 1_800_000_000_000_000}.encode())
-	testkit.Golden(t, "checkpoint_v1", saved.encode())
+	testkit.Golden(t, "checkpoint_v1", checkpoints{saved}.encode())
 
 	row := base.K("payment/17\x00", "row/\x01a")
 	all, err := table.entriesOf(table.bind(sampleRecord(), nil).live, row, []byte("R\x0017"))
@@ -76,6 +77,37 @@ func TestGoldenLayout(t *testing.T) {
 	testkit.Golden(t, "cursor_v3", []byte(Position{group: strings.Repeat("g", groupBytes), secondary: all[0].key.Secondary}.Cursor()))
 }
 
+func sampleUpdateRecord() updateRecord {
+	list, q := listID{1, 2, 3}, Query{index: "due", ranges: []base.Range{base.Primary("open")}}
+	return updateRecord{list: list, query: hashQuery(list, &q), parts: 4, part: 2, offset: 7, progress: Progress{Entries: 1000, Rows: 519, Changed: 500}}
+}
+
+func TestGoldenJobs(t *testing.T) {
+	table, record, other := sampleTable(t), sampleUpdateRecord(), sampleCheckpoint()
+	other.indexes = []indexID{{9}}
+	testkit.Golden(t, "checkpoints_v1", checkpoints{sampleCheckpoint(), other}.encode())
+	testkit.Golden(t, "update_v1", record.encode())
+	testkit.Golden(t, "part_v1", encodePart([]string{table.encodeRow(base.K("payment/17", "row/a"))}))
+	testkit.Golden(t, "update_keys_v1", []byte(table.updateKey("job").String()+" "+table.partKey("job", record.list, 2).String()))
+}
+
+func FuzzUpdateRecord(f *testing.F) {
+	record := sampleUpdateRecord()
+	f.Add(record.encode())
+	f.Add(encodePart([]string{base.Tuple("17") + "a"}))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		if record, err := decodeUpdateRecord(data); err == nil {
+			if again, err := decodeUpdateRecord(record.encode()); err != nil || again != record {
+				t.Errorf("%+v becomes %+v: %v", record, again, err)
+			}
+		}
+		rows := Rows{PrimaryPrefix: "payment/"}
+		if keys, err := rows.decodePart(data); err == nil && slices.ContainsFunc(keys, func(key base.Key) bool { return !rows.Has(key) }) {
+			t.Errorf("a part has keys of other tables: %v", keys)
+		}
+	})
+}
+
 func TestUnknownVersionsAreRejected(t *testing.T) {
 	encoded := sampleGuardedRecord().encode()
 	encoded[0] = unguardedLayout
@@ -87,9 +119,9 @@ func TestUnknownVersionsAreRejected(t *testing.T) {
 		t.Errorf("a newer record: %v", err)
 	}
 	saved := sampleCheckpoint()
-	encoded = saved.encode()
+	encoded = checkpoints{saved}.encode()
 	encoded[0]++
-	if got := decodeCheckpoint(encoded); !got.after.IsZero() {
+	if got := decodeCheckpoints(encoded); got != nil {
 		t.Errorf("a newer checkpoint: %+v", got)
 	}
 }
@@ -115,10 +147,10 @@ func FuzzRecord(f *testing.F) {
 
 func FuzzCheckpoint(f *testing.F) {
 	saved := sampleCheckpoint()
-	f.Add(saved.encode())
+	f.Add(checkpoints{saved}.encode())
 	f.Fuzz(func(t *testing.T, data []byte) {
-		c := decodeCheckpoint(data)
-		if again := decodeCheckpoint(c.encode()); !bytes.Equal(again.encode(), c.encode()) {
+		c := decodeCheckpoints(data)
+		if again := decodeCheckpoints(c.encode()); !bytes.Equal(again.encode(), c.encode()) {
 			t.Errorf("%+v becomes %+v", c, again)
 		}
 	})
@@ -188,11 +220,12 @@ func FuzzCursor(f *testing.F) {
 	f.Add(strings.Repeat("g", groupBytes) + base.Tuple("R17", "17"))
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, cursor := range []string{text, base.EncodeIndexCursor(text)} {
-			p, err := parseCursor(cursor)
+			merged := len(text)%2 == 0
+			p, err := parseCursor(cursor, merged)
 			if err != nil && !errors.Is(err, base.ErrInvalid) {
 				t.Errorf("%q: %v", cursor, err)
 			}
-			if again, _ := parseCursor(p.Cursor()); again != p {
+			if again, _ := parseCursor(p.Cursor(), merged); again != p {
 				t.Errorf("%q becomes %q", p, again)
 			}
 		}

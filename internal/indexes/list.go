@@ -76,10 +76,10 @@ func (t *storedTable) info(notes []base.Item) TableInfo {
 	if at := slices.IndexFunc(notes, func(item base.Item) bool { return item.Key.Secondary == buildJob }); at >= 0 {
 		build = notes[at]
 	}
-	saved, incomplete := decodeCheckpoint(build.Value), t.record.incomplete()
+	builds, incomplete := decodeCheckpoints(build.Value), t.record.incomplete()
 	for _, listed := range t.record.indexes {
 		index := IndexInfo{Name: listed.name, Unique: listed.unique, State: listed.state.public(), Unverified: listed.unverified, Since: t.version.Time()}
-		if slices.Contains(incomplete, listed.id) && slices.Contains(saved.indexes, listed.id) {
+		if saved, found := builds.of(listed.id); found && slices.Contains(incomplete, listed.id) {
 			index.BuiltRows = saved.progress.Rows
 			index.Since = max(build.Version, t.version).Time()
 		}

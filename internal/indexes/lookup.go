@@ -16,43 +16,47 @@ type Row[T any] struct {
 
 // readyIndex returns an index that lookups may use. It returns nil for a table that has neither a record nor rows.
 func (t *Table[T]) readyIndex(tx *Tx, name string, unique bool) (*liveIndex[T], error) {
+	_, index, err := t.readyBinding(tx, name, unique)
+	return index, err
+}
+
+// readyBinding is readyIndex that also returns the record.
+func (t *Table[T]) readyBinding(tx *Tx, name string, unique bool) (*binding[T], *liveIndex[T], error) {
 	declared := t.declared(name, unique)
 	if declared == nil {
-		return nil, fmt.Errorf("%w: table %q declares no %s index %.80q; add it to Schema.Indexes", base.ErrInvalid, t.Name, kindName(unique), name)
+		return nil, nil, fmt.Errorf("%w: table %q declares no %s index %.80q; add it to Schema.Indexes", base.ErrInvalid, t.Name, kindName(unique), name)
 	}
 	item, err := get(tx, t.record)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	b, err := t.bindStored(item)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if b == nil {
 		if empty, err := t.isEmpty(tx); empty || err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		return nil, t.notBuilt(name)
+		return nil, nil, t.notBuilt(name)
 	}
 	index, listed := b.findLive(declared), b.find(name)
 	switch {
 	case listed != nil && listed.state == suspended:
-		return nil, fmt.Errorf("%w: index %q of table %q is suspended; call Build once the import has ended", base.ErrIndexNotReady, name, t.Name)
+		return nil, nil, fmt.Errorf("%w: index %q of table %q is suspended; call Build once the import has ended", base.ErrIndexNotReady, name, t.Name)
 	case index == nil:
-		return nil, t.notBuilt(name)
+		return nil, nil, t.notBuilt(name)
 	case listed.state == building:
-		return nil, fmt.Errorf("%w: the build of index %q of table %q has not finished; wait for it, or call Build to resume it",
+		return nil, nil, fmt.Errorf("%w: the build of index %q of table %q has not finished; wait for it, or call Build to resume it",
 			base.ErrIndexNotReady, name, t.Name)
 	}
-	return index, t.checkFunctions(tx, b, item.Version)
+	return b, index, t.checkFunctions(tx, b, item.Version)
 }
 
 // Ready returns nil if lookups can use the named indexes, or all declared ones if there are no names.
 func (t *Table[T]) Ready(tx *Tx, names []string) error {
-	for _, name := range names {
-		if t.declared(name, true) == nil && t.declared(name, false) == nil {
-			return fmt.Errorf("%w: table %q declares no index %.80q; add it to Schema.Indexes", base.ErrInvalid, t.Name, name)
-		}
+	if err := t.CheckNames(names); err != nil {
+		return err
 	}
 	for _, index := range t.Indexes {
 		if len(names) > 0 && !slices.Contains(names, index.Name) {
@@ -60,6 +64,16 @@ func (t *Table[T]) Ready(tx *Tx, names []string) error {
 		}
 		if _, err := t.readyIndex(tx, index.Name, index.Unique); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// CheckNames returns an error unless the schema declares all named indexes.
+func (t *Table[T]) CheckNames(names []string) error {
+	for _, name := range names {
+		if t.declared(name, true) == nil && t.declared(name, false) == nil {
+			return fmt.Errorf("%w: table %q declares no index %.80q; add it to Schema.Indexes", base.ErrInvalid, t.Name, name)
 		}
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"hash/maphash"
 	"iter"
+	"slices"
 
 	"github.com/distributedcache/cache/internal/base"
 )
@@ -49,9 +50,9 @@ func (t *Table[T]) FindInPages(ctx context.Context, store Store, q Query) iter.S
 // page is the first matches of a query.
 type page[T any] struct {
 	matches []Match[T]
-	more    bool   // there may be further matches
-	next    Query  // finds them
-	primary string // of the entries; set if more
+	more    bool          // there may be further matches
+	next    Query         // finds them
+	index   *liveIndex[T] // set if more
 }
 
 // readPage is Find with bounds on its memory and its reads.
@@ -76,9 +77,7 @@ func (t *Table[T]) readPage(tx *Tx, q Query) (page[T], error) {
 		p.next.limit -= len(p.matches)
 		p.more = p.more && p.next.limit > 0
 	}
-	if p.more {
-		p.primary = s.index.primaryFor(q.keys.Start.Primary)
-	}
+	p.index = s.index
 	return p, err
 }
 
@@ -86,14 +85,15 @@ func (t *Table[T]) readPage(tx *Tx, q Query) (page[T], error) {
 func (p *page[T]) prepareNext(ctx context.Context, store Store) error {
 	q := &p.next
 	if q.yielded == nil {
-		rest, err := q.entryRange(p.primary)
-		if err == nil {
-			q.last, err = store.lastKey(ctx, rest, base.ReadOptions{Reverse: q.reverse})
+		ends := make([]base.Key, len(q.ranges))
+		for i := range ends {
+			var err error
+			if ends[i], err = store.lastKey(ctx, p.index.remaining(q, i), base.ReadOptions{Reverse: q.reverse}); err != nil {
+				return err
+			}
 		}
-		if err != nil {
-			return err
-		}
-		p.more = !q.last.IsZero()
+		p.more = slices.ContainsFunc(ends, func(end base.Key) bool { return !end.IsZero() })
+		q.ends = ends
 		q.yielded = newRowFilter()
 	}
 	for i := range p.matches {

@@ -41,9 +41,15 @@ func (j *job[T]) repair(ctx context.Context) error {
 	err := j.store.View(ctx, func(tx *Tx) error {
 		j.targets = nil
 		r, err := j.repairable(tx)
-		if r != nil {
-			after, err = j.start(tx, r, r.ids(building, ready), j.opts.Resume)
+		if r == nil {
+			return err
 		}
+		for _, name := range j.opts.Only {
+			if index := r.find(name); index == nil || !index.maintained() {
+				return j.notBuilt(name)
+			}
+		}
+		after, err = j.start(tx, r, r.ids(building, ready), j.opts.Resume)
 		return err
 	})
 	if err != nil || len(j.targets) == 0 {
@@ -64,8 +70,10 @@ func (j *job[T]) repair(ctx context.Context) error {
 // finishRepair stores the record of a guarded table even if nothing in it changes. All programs then check their functions again,
 // since the repair may have adopted those of its own program.
 func (j *job[T]) finishRepair(tx *Tx, b *binding[T]) error {
-	done := deletion(j.checkpointKey(repairJob))
+	done, err := j.replaceCheckpoint(tx, b)
 	switch {
+	case err != nil:
+		return err
 	case !b.guarded():
 		return tx.WriteAll([]base.Write{done})
 	case j.problems.Count > 0:
@@ -101,7 +109,12 @@ func (j *job[T]) removeStale(tx *Tx, b *binding[T], keys []base.Key) (result ste
 	if err != nil {
 		return result, err
 	}
-	items = slices.DeleteFunc(items, func(item base.Item) bool { return !item.Exists() })
+	items = slices.DeleteFunc(items, func(item base.Item) bool {
+		leftOut := func(index liveIndex[T]) bool {
+			return !j.opts.selects(index.Name) && strings.HasPrefix(item.Key.Primary, index.prefix)
+		}
+		return !item.Exists() || slices.ContainsFunc(b.live, leftOut)
+	})
 	var deletions []base.Write
 	for chunk := range slices.Chunk(items, fetchRows) {
 		stale, err := j.staleAmong(tx, b, chunk)

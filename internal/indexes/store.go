@@ -12,12 +12,19 @@ import (
 // Tx is a transaction.
 type Tx = replication.Tx
 
-// Store holds the calls of a cache that builds, repairs and drops need. They pass through the application's wrapper or session.
+// Store holds the calls of a cache that take more than one transaction. They pass through the application's wrapper or session.
 type Store struct {
 	View        func(ctx context.Context, fn func(*Tx) error) error
-	Update      func(ctx context.Context, fn func(*Tx) error) error
+	PinnedView  func(ctx context.Context, fn func(*Tx) error) error
+	Commit      func(ctx context.Context, fn func(*Tx) error) (base.Version, error)
 	Scan        func(ctx context.Context, r base.Range, ro base.ReadOptions) iter.Seq2[base.Item, error]
 	DeleteRange func(ctx context.Context, r base.Range) error
+}
+
+// Update is Commit without the version.
+func (s Store) Update(ctx context.Context, fn func(*Tx) error) error {
+	_, err := s.Commit(ctx, fn)
+	return err
 }
 
 // get reads a key. A missing one has version 0.
@@ -44,9 +51,8 @@ func HostStore(h *replication.Host) Store {
 	limits := base.DefaultLimits()
 	return Store{
 		View: func(ctx context.Context, fn func(*Tx) error) error { return h.View(ctx, limits, 0, fn) },
-		Update: func(ctx context.Context, fn func(*Tx) error) error {
-			_, err := h.Update(ctx, limits, base.TxOptions{}, fn)
-			return err
+		Commit: func(ctx context.Context, fn func(*Tx) error) (base.Version, error) {
+			return h.Update(ctx, limits, base.TxOptions{}, fn)
 		},
 		Scan:        h.Scan,
 		DeleteRange: func(ctx context.Context, r base.Range) error { return h.DeleteRange(ctx, r, base.RequestID{}) },
@@ -55,6 +61,9 @@ func HostStore(h *replication.Host) Store {
 
 // lastKey returns the key at which a scan of r would end, or the zero key if r is empty.
 func (s Store) lastKey(ctx context.Context, r base.Range, ro base.ReadOptions) (base.Key, error) {
+	if r.Empty() {
+		return base.Key{}, nil
+	}
 	ro.Reverse = !ro.Reverse
 	ro.KeysOnly = true
 	ro.Limit = 1

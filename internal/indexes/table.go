@@ -39,6 +39,10 @@ type Faults struct {
 	CacheRecord bool
 	// SkipGuard removes rule 4: the shards are never told to guard the table.
 	SkipGuard bool
+	// SkipRecheck makes Claim, UpdateEach and DeleteEach change a listed row whatever it holds.
+	SkipRecheck bool
+	// RepeatRows makes each step of UpdateEach begin at the start of its part of the list.
+	RepeatRows bool
 }
 
 // New returns the table of a schema, or an error that wraps base.ErrInvalid and lists all its problems.

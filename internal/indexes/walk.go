@@ -154,7 +154,7 @@ func (j *job[T]) walk(ctx context.Context, r base.Range, secondaryPrefix string,
 			return err
 		})
 		for err == nil && len(todo.keys) > 0 {
-			j.pause(ctx, began)
+			j.opts.pause(ctx, began)
 			began = time.Now()
 			err = j.advance(ctx, &todo, do)
 		}
@@ -168,6 +168,6 @@ func (j *job[T]) walk(ctx context.Context, r base.Range, secondaryPrefix string,
 		if err := j.save(ctx); err != nil {
 			return err
 		}
-		j.pause(ctx, began)
+		j.opts.pause(ctx, began)
 	}
 }

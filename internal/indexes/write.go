@@ -32,20 +32,28 @@ func (t *Table[T]) Write(tx *Tx, w base.Write) (old base.Version, _ error) {
 	if w.Kind == base.WriteDelete && b == nil {
 		return row.Version, tx.WriteAll([]base.Write{w})
 	}
+	if err := t.replace(tx, b, w, row); err != nil {
+		return 0, err
+	}
+	return row.Version, nil
+}
+
+// replace is Write for a row that the transaction has read, and whose conditions hold. b is nil if the table has no record yet.
+func (t *Table[T]) replace(tx *Tx, b *binding[T], w base.Write, row base.Item) (err error) {
 	settle(tx, &w, row)
 	created := b == nil
 	if created {
 		if b, err = t.create(tx); err != nil {
-			return 0, err
+			return err
 		}
 	}
 	if err := t.checkClosedIndexes(b, &w, row); err != nil {
-		return 0, err
+		return err
 	}
 	w.Indexed = b.guarded()
 	writes := append(make([]base.Write, 0, 2+2*len(t.Indexes)), w)
 	if writes, err = t.appendEntryWrites(tx, writes, b, row); err != nil {
-		return 0, err
+		return err
 	}
 	if t.Faults.WriteEntries != nil {
 		t.Faults.WriteEntries(writes[1:])
@@ -59,7 +67,7 @@ func (t *Table[T]) Write(tx *Tx, w base.Write) (old base.Version, _ error) {
 	if err == nil && len(b.unlisted) > 0 {
 		t.noteUnlisted(tx, b)
 	}
-	return row.Version, err
+	return err
 }
 
 // settle turns a touch into a put of the stored value, and gives a put the expiry time that its entries will have too.

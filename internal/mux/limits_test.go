@@ -185,6 +185,7 @@ func TestTooManyConnections(t *testing.T) {
 
 // TestManyConnections: hundreds at the same moment, which Close ends.
 func TestManyConnections(t *testing.T) {
+	testkit.CITier(t)
 	both(t, func(t *testing.T, cfg mux.Config) {
 		const n = 200 // fewer than may greet
 		m, _ := open(t, cfg, mux.Limits{Greet: time.Minute, Dial: time.Minute})

@@ -64,6 +64,7 @@ func numbered(i int) base.Key { return base.K(fmt.Sprint("k", i/100), fmt.Sprint
 
 // Writers whose syncs follow one another keep the disk busy, and nothing is wrong with that.
 func TestBusyNodeIsHealthy(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestBusyNodeIsHealthy) {
 		return
 	}

@@ -40,7 +40,7 @@ func (n *Node) Watch(ctx context.Context, r base.Range, ro base.ReadOptions) ite
 			_ = n.done(ctx, &end, err) // the events have been seen
 		}()
 		for e, failed := range n.watchOnPrimary(ctx, replication.WatchRequest{
-			Range: r, Cursor: ro.Cursor, Snapshot: ro.Snapshot, KeysOnly: ro.KeysOnly, Limit: ro.Limit,
+			Range: r, Cursor: ro.Cursor, Snapshot: ro.Snapshot, Previous: ro.Previous, KeysOnly: ro.KeysOnly, Limit: ro.Limit,
 		}) {
 			if err = failed; err == nil && guard != nil {
 				err = guard.mayGoOn(e.Kind == base.EventCurrent)

@@ -117,6 +117,7 @@ func TestIgnoredSnapshotIsRemoved(t *testing.T) {
 // TestDeletesMakeRoom fills a small disk, of which nothing is left for anything but the log
 // after that, and deletes everything.
 func TestDeletesMakeRoom(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestDeletesMakeRoom) {
 		return
 	}

@@ -186,6 +186,7 @@ func TestMisfitsAreRefused(t *testing.T) {
 // Seven found a cluster, of which five have the catalog; then all come back at other
 // addresses at once, and know of one another only what their peer lists say.
 func TestAllMoveElsewhere(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestAllMoveElsewhere) {
 		return
 	}

@@ -114,6 +114,7 @@ func TestCertificatesNameNodes(t *testing.T) {
 
 // Only real connections have certificates, so the test takes real time.
 func TestRequireNodeID(t *testing.T) {
+	testkit.CITier(t)
 	t.Parallel()
 	ca, err := security.NewDevCA(filepath.Join(t.TempDir(), "certs"), "bank")
 	if err != nil {

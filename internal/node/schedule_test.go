@@ -451,6 +451,7 @@ func TestUnverifiedBackupDoesNotCount(t *testing.T) {
 // A schedule that another node than the one that makes the backups has is not kept, and the node says so. A backup that
 // any node has made counts.
 func TestScheduleOfAnotherNode(t *testing.T) {
+	testkit.CITier(t)
 	synctest.Test(t, func(t *testing.T) {
 		network := newNet(t)
 		open := func(cfg Config) *Node {

@@ -59,6 +59,7 @@ func sweepSteps(t *testing.T, n int) int64 {
 
 // Many writers of keys with a TTL do not outrun the sweeper.
 func TestSweeperKeepsUp(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestSweeperKeepsUp) {
 		return
 	}
@@ -125,6 +126,7 @@ func TestWatchesCostInProportion(t *testing.T) {
 
 // The cost is in proportion too for keys that all expire in the same microsecond, as with ExpiresAt(midnight).
 func TestSweepingOfOneExpiryCostsInProportion(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestSweepingOfOneExpiryCostsInProportion) {
 		return
 	}
@@ -154,6 +156,7 @@ func TestSweepingOfOneExpiryCostsInProportion(t *testing.T) {
 
 // While request ids run out one after the other, the sweeper removes them in pages, and rests between.
 func TestSweeperRestsBesideRequestIDs(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestSweeperRestsBesideRequestIDs) {
 		return
 	}

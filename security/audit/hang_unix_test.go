@@ -20,6 +20,7 @@ import (
 // a pipe takes until there is a reader.
 // Time is real: simulated time stands still while a goroutine waits in the kernel.
 func TestDiskHangs(t *testing.T) {
+	testkit.CITier(t)
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := config(dir, "n")

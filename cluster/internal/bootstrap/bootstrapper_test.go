@@ -128,6 +128,7 @@ func boot(ctx context.Context, n *network, cfg Config, r *rand.Rand, crashes int
 // TestFoundTogether starts 3 and 5 fresh nodes in 200 random orders each, with
 // lost calls and a crash at the durable steps of some of them.
 func TestFoundTogether(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestFoundTogether) {
 		return
 	}

@@ -21,6 +21,7 @@ const testTimeout = 10 * time.Second
 
 // TestCallSizes: bodies of every length class come and go whole.
 func TestCallSizes(t *testing.T) {
+	testkit.CITier(t)
 	t.Parallel()
 	n := newTCPNet(t)
 	startServer(t, inRealTime(n), funcs{})

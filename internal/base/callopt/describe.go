@@ -17,6 +17,7 @@ type ReadRequest struct {
 	After    base.Key // resume a scan after this key, if not zero
 	Cursor   string   // the cursor passed to From
 	Snapshot bool     // start a watch with the existing items
+	Previous bool     // report previous values in a watch
 }
 
 // DescribeRead returns what opts ask for, and cache.ErrInvalid if that contradicts
@@ -28,7 +29,7 @@ func DescribeRead(opts ...ReadOption) (ReadRequest, error) {
 	}
 	return ReadRequest{
 		Stale: ro.Stale, MaxStale: ro.MaxStale, Limit: ro.Limit, KeysOnly: ro.KeysOnly, Reverse: ro.Reverse,
-		After: ro.After, Cursor: ro.Cursor, Snapshot: ro.Snapshot,
+		After: ro.After, Cursor: ro.Cursor, Snapshot: ro.Snapshot, Previous: ro.Previous,
 	}, nil
 }
 

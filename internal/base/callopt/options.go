@@ -49,6 +49,7 @@ type (
 	fromOption         string
 	afterOption        base.Key
 	snapshotOption     struct{}
+	previousOption     struct{}
 	markOption         struct{ mark *base.WriteMark }
 	marksOption        struct{ marks *base.WriteMarks }
 	secondaryOption    string
@@ -80,6 +81,7 @@ func (reverseOption) readOption()      {}
 func (fromOption) readOption()         {}
 func (afterOption) readOption()        {}
 func (snapshotOption) readOption()     {}
+func (previousOption) readOption()     {}
 func (markOption) readOption()         {}
 func (marksOption) readOption()        {}
 func (secondaryOption) readOption()    {}
@@ -161,6 +163,9 @@ func After(key base.Key) ReadOption { return afterOption(key) }
 
 // Snapshot implements cache.Snapshot.
 func Snapshot() ReadOption { return snapshotOption{} }
+
+// WithPrevious implements cache.WithPrevious.
+func WithPrevious() ReadOption { return previousOption{} }
 
 // Mark sets a mark, see base.ReadOptions.Mark. It has no public counterpart.
 func Mark(mark *base.WriteMark) ReadOption { return markOption{mark} }

@@ -41,6 +41,8 @@ func ResolveRead(opts []ReadOption) (ro base.ReadOptions, err error) {
 			ro.After = base.Key(o)
 		case snapshotOption:
 			ro.Snapshot = true
+		case previousOption:
+			ro.Previous = true
 		case markOption:
 			ro.Mark = o.mark
 		case secondaryOption:
@@ -67,6 +69,9 @@ func ResolveGet(opts []ReadOption) (base.ReadOptions, error) {
 	if err == nil && (ro.Limit != 0 || ro.Reverse || ro.Cursor != "" || !ro.After.IsZero() || ro.Snapshot) {
 		err = invalidf("Limit, Reverse, From, After and Snapshot apply only to scans and watches")
 	}
+	if err == nil && ro.Previous {
+		err = ErrPreviousOutsideWatch()
+	}
 	return ro, err
 }
 
@@ -76,8 +81,14 @@ func ResolveScan(opts []ReadOption) (base.ReadOptions, error) {
 	if err == nil && ro.Snapshot {
 		err = invalidf("Snapshot applies only to watches")
 	}
+	if err == nil && ro.Previous {
+		err = ErrPreviousOutsideWatch()
+	}
 	return ro, err
 }
+
+// ErrPreviousOutsideWatch returns the error of a read or a scan that was given WithPrevious.
+func ErrPreviousOutsideWatch() error { return invalidf("WithPrevious applies only to watches") }
 
 // ResolveWrite fills in what opts ask for and returns the request id.
 func ResolveWrite(w *base.Write, opts []WriteOption) (id base.RequestID, err error) {
@@ -241,10 +252,10 @@ func ResolveWatch(opts []ReadOption) (base.ReadOptions, error) {
 	if err != nil {
 		return ro, err
 	}
-	allowed := base.ReadOptions{Snapshot: ro.Snapshot, Cursor: ro.Cursor, KeysOnly: ro.KeysOnly, Limit: ro.Limit}
+	allowed := base.ReadOptions{Snapshot: ro.Snapshot, Previous: ro.Previous, Cursor: ro.Cursor, KeysOnly: ro.KeysOnly, Limit: ro.Limit}
 	for _, o := range opts {
 		if _, linearizable := o.(linearizableOption); linearizable || ro != allowed {
-			return ro, invalidf("Watch accepts only Snapshot, From, KeysOnly and Limit")
+			return ro, invalidf("Watch accepts only Snapshot, From, WithPrevious, KeysOnly and Limit")
 		}
 	}
 	return ro, nil

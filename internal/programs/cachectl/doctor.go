@@ -48,7 +48,22 @@ func doctor(ctx context.Context, c *call, _ []string) error {
 			diagnosis.Problems = append(diagnosis.Problems, p)
 		}
 	}
-	return yesOrNo(len(diagnosis.Problems) == 0, c.printDiagnosis(&diagnosis))
+	err := c.printDiagnosis(&diagnosis)
+	if !c.json && len(diagnosis.Problems) == 0 {
+		c.noteSingleShard(ctx, len(diagnosis.Reached))
+	}
+	return yesOrNo(len(diagnosis.Problems) == 0, err)
+}
+
+// noteSingleShard says so if some nodes store nothing because the cluster has one shard, as after the growth of a paired node.
+func (c *call) noteSingleShard(ctx context.Context, nodes int) {
+	var all lists
+	if nodes < 2 || c.get(ctx, "/api/cluster/shards", &all) != nil { // the note is not worth a failure
+		return
+	}
+	if len(all.Shards) == 1 && nodes > len(all.Shards[0].Replicas) {
+		c.printf("note: the cluster has one shard, so only %d of its nodes store data; to use more, restore a backup with --shards\n", len(all.Shards[0].Replicas))
+	}
 }
 
 // combine merges the diagnoses of several servers, beginning with the one that reached the most nodes. A server that reached fewer

@@ -99,8 +99,8 @@ func TestKeysOfOneServer(t *testing.T) {
 	}
 
 	text := interrupted(t, "put session 42 ann", func() { ctl("del", "session", "42"); ctl("put", "other", "x", "y"); ctl("put", "session", "43", "bob") },
-		"put session 43 bob\n", "watch", "session", "--snapshot", "--server", s.Seeds())
-	if !strings.Contains(text, "delete session 42\n") || strings.Contains(text, "other") {
+		"put session 43 bob\n", "watch", "session", "--snapshot", "--previous", "--server", s.Seeds())
+	if !strings.Contains(text, "delete session 42 (was ann)\n") || strings.Contains(text, "other") {
 		t.Errorf("it printed %s", text)
 	}
 	lines := interrupted(t, `"current"`, func() { ctl("mput", "session", "1", "x", "session", "2", "y") }, `"secondary":"2"`, "watch", "session", "--json", "--server", s.Seeds())

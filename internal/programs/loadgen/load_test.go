@@ -61,6 +61,7 @@ func loadgenAtLeast(t *testing.T, calls int64, first time.Duration, args ...stri
 }
 
 func TestSolo(t *testing.T) {
+	testkit.CITier(t)
 	t.Parallel()
 	text, r, _ := loadgenAtLeast(t, 600, 500*time.Millisecond, "--warmup", "100ms", "--clients", "8", "--keys", "1000", "--accounts", "50", "--relaxed", "--mix", strings.Join(operations(), ","))
 	if len(r.Runs) != 1 || len(r.Runs[0].Repeats) != 1 {

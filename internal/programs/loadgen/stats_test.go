@@ -66,6 +66,7 @@ func TestRatio(t *testing.T) {
 
 // Of intervals with 95 % confidence 95 % have the true ratio in them.
 func TestCoverage(t *testing.T) {
+	testkit.CITier(t)
 	t.Parallel()
 	r := testkit.Rand(t)
 	const trials = 4000

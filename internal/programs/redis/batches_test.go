@@ -57,6 +57,7 @@ func (s *testServer) commitsOf(t *testing.T, prefix string) map[cache.Version][]
 }
 
 func TestSetsOfConnectionsShareABatch(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestSetsOfConnectionsShareABatch) {
 		return
 	}
@@ -81,6 +82,7 @@ func TestSetsOfConnectionsShareABatch(t *testing.T) {
 }
 
 func TestEachRaftGroupHasItsOwnBatch(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestEachRaftGroupHasItsOwnBatch) {
 		return
 	}
@@ -110,6 +112,7 @@ func TestEachRaftGroupHasItsOwnBatch(t *testing.T) {
 }
 
 func TestRefusedSetFailsNoOther(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRefusedSetFailsNoOther) {
 		return
 	}
@@ -130,6 +133,7 @@ func TestRefusedSetFailsNoOther(t *testing.T) {
 }
 
 func TestRevokedTokenJoinsNoBatch(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRevokedTokenJoinsNoBatch) {
 		return
 	}
@@ -151,6 +155,7 @@ func TestRevokedTokenJoinsNoBatch(t *testing.T) {
 }
 
 func TestWatchSeesEverySetOfOneKey(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestWatchSeesEverySetOfOneKey) {
 		return
 	}
@@ -237,6 +242,7 @@ func TestLockedKeyDelaysNoOtherSet(t *testing.T) {
 
 // The pipes of simulated time have no buffer, so a reply blocks until it is read.
 func TestSlowReaderDelaysNoOtherSet(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestSlowReaderDelaysNoOtherSet) {
 		return
 	}

@@ -190,6 +190,7 @@ func TestSetsAreSampledAndScanned(t *testing.T) {
 }
 
 func TestCollectionsAreEvictedWhole(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestCollectionsAreEvictedWhole) {
 		return
 	}

@@ -87,6 +87,7 @@ func TestGroupedCommandsAreLinearizable(t *testing.T) {
 
 // Commands that wait for one key commit together, so their writes have the same version.
 func TestHotKeyCommandsShareATransaction(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestHotKeyCommandsShareATransaction) {
 		return
 	}

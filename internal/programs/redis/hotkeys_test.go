@@ -14,6 +14,7 @@ import (
 
 // Every request writes a key of its own, whose version identifies its transaction.
 func TestHotKeyIsGroupedInAnyPosition(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestHotKeyIsGroupedInAnyPosition) {
 		return
 	}

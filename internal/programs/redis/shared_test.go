@@ -57,6 +57,7 @@ func (s *testServer) wantStored(t *testing.T, prefix string, want int64) {
 }
 
 func TestCursorsWorkOnAnyServer(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestCursorsWorkOnAnyServer) {
 		return
 	}
@@ -147,6 +148,7 @@ func writesToPublish(t *testing.T, from, to *testServer, n int) int64 {
 }
 
 func TestPipelinedMessagesShareAWrite(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestPipelinedMessagesShareAWrite) {
 		return
 	}
@@ -159,6 +161,7 @@ func TestPipelinedMessagesShareAWrite(t *testing.T) {
 }
 
 func TestNothingNewIsStoredBeforeFinalization(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestNothingNewIsStoredBeforeFinalization) {
 		return
 	}
@@ -178,6 +181,7 @@ func TestNothingNewIsStoredBeforeFinalization(t *testing.T) {
 }
 
 func TestSubscribersOfAllServersCount(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestSubscribersOfAllServersCount) {
 		return
 	}

@@ -91,6 +91,7 @@ func TestBoundOnLossNamesItself(t *testing.T) {
 }
 
 func TestMasterFollowsLeaderZones(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestMasterFollowsLeaderZones) {
 		return
 	}

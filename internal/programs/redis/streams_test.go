@@ -190,6 +190,7 @@ func TestStreamKeysAreChecked(t *testing.T) {
 }
 
 func TestBlockedReadersAllGetTheEntry(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestBlockedReadersAllGetTheEntry) {
 		return
 	}

@@ -29,6 +29,7 @@ func issue(t *testing.T, ca *security.DevCA) security.CertFiles {
 // TestServeWithTLSAndTokens starts what one would start for others to reach, as the first of a
 // cluster.
 func TestServeWithTLSAndTokens(t *testing.T) {
+	testkit.CITier(t)
 	t.Parallel()
 	ca, err := security.NewDevCA(filepath.Join(t.TempDir(), "certs"), "default")
 	if err != nil {

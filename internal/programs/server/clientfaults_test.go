@@ -169,6 +169,7 @@ func TestClientLeavesTheLastServer(t *testing.T) {
 
 // A server that passes over many changes of other keys needs seconds for its answer. It gets them also as one of many.
 func TestClientWaitsForAWatchThatCatchesUp(t *testing.T) {
+	testkit.CITier(t)
 	t.Parallel()
 	a := newAPI(t, nil)
 	slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

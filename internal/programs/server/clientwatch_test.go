@@ -30,7 +30,8 @@ func reported(ctx context.Context, w cache.Watcher, r cache.Range, opts ...cache
 		if e.Kind == cache.EventCurrent {
 			return events, cursor, nil
 		}
-		events = append(events, fmt.Sprintf("%v %v %x %v %v %v %v", e.Kind, e.Item.Key, e.Item.Value, e.Item.Version, e.Item.ExpiresAt.UnixMicro(), e.End, e.More))
+		events = append(events, fmt.Sprintf("%v %v %x %v %v %v %v, was %v %x %v", e.Kind, e.Item.Key, e.Item.Value, e.Item.Version, e.Item.ExpiresAt.UnixMicro(),
+			e.End, e.More, e.Previous.Key, e.Previous.Value, e.Previous.Version))
 	}
 	return events, cursor, nil
 }
@@ -39,7 +40,7 @@ func reported(ctx context.Context, w cache.Watcher, r cache.Range, opts ...cache
 func TestClientWatchesAsACacheDoes(t *testing.T) {
 	a, elsewhere := newAPI(t, nil), newAPI(t, nil)
 	far, ctx := newClient(t, client.Options{}, a.url), testkit.Context(t)
-	_, begin, err := reported(ctx, far, cache.All())
+	_, begin, err := reported(ctx, far, cache.All(), cache.WithPrevious())
 	if err != nil || begin == "" {
 		t.Fatal(err)
 	}
@@ -62,6 +63,7 @@ func TestClientWatchesAsACacheDoes(t *testing.T) {
 	for name, opts := range map[string][]cache.ReadOption{
 		"from the beginning": {cache.From(begin)}, "snapshot": {cache.Snapshot()}, "keys only": {cache.From(begin), cache.KeysOnly()},
 		"limit": {cache.From(begin), cache.Limit(3)}, "other data": {cache.From(old)}, "other data, and a snapshot": {cache.From(old), cache.Snapshot()},
+		"previous": {cache.From(begin), cache.WithPrevious()}, "previous keys": {cache.From(begin), cache.WithPrevious(), cache.KeysOnly()},
 		"reverse": {cache.Reverse()}, "stale": {cache.Stale(time.Second)}, "no cursor": {cache.From("x")},
 	} {
 		near, _, nearErr := reported(ctx, a.store, cache.All(), opts...)

@@ -209,6 +209,7 @@ func (s *servers) write(w int, acks *atomic.Int64, stop <-chan struct{}) int64 {
 // TestServerGrows starts one server, has a second join it, moves a leader there,
 // and takes the second out again.
 func TestServerGrows(t *testing.T) {
+	testkit.CITier(t)
 	t.Parallel()
 	s := newServers(t, 2)
 	first := s.Start(0, "--seeds", "") // found a cluster, alone

@@ -159,6 +159,7 @@ func (a *acknowledged) check(t *testing.T, client *http.Client, api string) int 
 // TestKillLosesNothing kills the server with SIGKILL while it writes, again
 // and again, and looks for every write that it acknowledged.
 func TestKillLosesNothing(t *testing.T) {
+	testkit.CITier(t)
 	t.Parallel()
 	const writers, cycles, minAcks = 8, 6, 200
 	binary, dir := serverBinary(t), t.TempDir()

@@ -292,6 +292,7 @@ func TestWriteTimeoutHasRoomForTheRequest(t *testing.T) {
 
 // An alert gets to the receiver that the operator has named: here a certificate that is about to expire.
 func TestAlertsReachTheirReceiver(t *testing.T) {
+	testkit.CITier(t)
 	got := make(chan string, 1)
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		// On a busy machine there may be others, such as about the disk.

@@ -277,6 +277,7 @@ paths:
         - *keysOnly
         - *encoding
         - {name: snapshot, in: query, allowEmptyValue: true, schema: *boolean, description: "Start with all existing items, and restart that way if the cursor is too old."}
+        - {name: previous, in: query, allowEmptyValue: true, schema: *boolean, description: Add the item that each change has replaced or removed.}
         - {name: wait, in: query, description: "How long to wait for a change, from 0s to 60s.", schema: {type: string, default: 20s}}
       responses:
         "200": {description: Zero or more changes., content: {application/json: {schema: {$ref: "#/components/schemas/Changes"}}}}
@@ -1035,6 +1036,7 @@ components:
         end_secondary: *string
         more: {type: boolean, description: The next event belongs to the same transaction.}
         cursor: {type: string, description: Resumes after this event.}
+        previous: {$ref: "#/components/schemas/Item"}
     Operation:
       type: object
       required: [op]

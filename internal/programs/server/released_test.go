@@ -58,7 +58,7 @@ func TestReleasedFlags(t *testing.T) {
 // metrics had.
 func TestReleasedAnswers(t *testing.T) {
 	cfg := testConfig(t)
-	cfg.nodeID = "n1"
+	cfg.nodeID, cfg.shards = "n1", 30 // as released servers had
 	at, stop := startServe(t, cfg)
 	defer func() {
 		if err := stop(); err != nil {

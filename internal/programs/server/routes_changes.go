@@ -28,11 +28,12 @@ type changesJSON struct {
 type eventJSON struct {
 	Kind string `json:"kind"`
 	itemJSON
-	End          string  `json:"end,omitempty"` // of a deleted range, without it; "" is the end of all keys
-	EndPrimary   *string `json:"end_primary,omitempty"`
-	EndSecondary *string `json:"end_secondary,omitempty"`
-	More         bool    `json:"more,omitempty"`
-	Cursor       string  `json:"cursor"`
+	End          string    `json:"end,omitempty"` // of a deleted range, without it; "" is the end of all keys
+	EndPrimary   *string   `json:"end_primary,omitempty"`
+	EndSecondary *string   `json:"end_secondary,omitempty"`
+	More         bool      `json:"more,omitempty"`
+	Cursor       string    `json:"cursor"`
+	Previous     *itemJSON `json:"previous,omitempty"`
 }
 
 // maxWatchGrace bounds the time beyond its wait after which a watch tells its progress: clients then turn to another server.
@@ -40,9 +41,9 @@ const maxWatchGrace = 5 * time.Second
 
 // changes answers GET /api/watch: it waits for changes in a range, and returns those that there are.
 func (s *server) changes(w http.ResponseWriter, r *http.Request) error {
-	q := parseQuery(r, "start", "end", "prefix", "from_primary", "to_primary", "primary", "limit", "cursor", "snapshot", "keys_only", "encoding", "wait")
+	q := parseQuery(r, "start", "end", "prefix", "from_primary", "to_primary", "primary", "limit", "cursor", "snapshot", "previous", "keys_only", "encoding", "wait")
 	read := &pageRequest{
-		Range: q.keys(), Cursor: q.get("cursor"), Snapshot: q.flag("snapshot"), KeysOnly: q.flag("keys_only"),
+		Range: q.keys(), Cursor: q.get("cursor"), Snapshot: q.flag("snapshot"), KeysOnly: q.flag("keys_only"), Previous: q.flag("previous"),
 		MaxEvents: q.number("limit", defaultPageItems, maxPageItems), MaxBytes: maxPageBytes,
 		Wait: q.wait(), Grace: min(s.requestTimeout, maxWatchGrace), Stop: s.stopping,
 	}
@@ -87,7 +88,11 @@ func (s *server) readChanges(r *http.Request, read *pageRequest, claim *memory.C
 	}
 	attempt.Keep = func(e cache.Event) error {
 		event := newEventJSON(e, encoded, read.KeysOnly)
-		err := claim.Add(event.memory())
+		bytes := event.memory()
+		if event.Previous != nil {
+			bytes += event.Previous.memory()
+		}
+		err := claim.Add(bytes)
 		if err == nil {
 			events = append(events, event)
 		}
@@ -103,6 +108,9 @@ func (s *server) readChanges(r *http.Request, read *pageRequest, claim *memory.C
 
 func newEventJSON(e cache.Event, encoded, keysOnly bool) eventJSON {
 	out := eventJSON{Kind: e.Kind.String(), itemJSON: newItemJSON(e.Item, encoded, keysOnly || e.Kind != cache.EventPut), More: e.More, Cursor: e.Cursor()}
+	if e.Previous.Exists() {
+		out.Previous = new(newItemJSON(e.Previous, encoded, keysOnly))
+	}
 	if !e.End.IsZero() {
 		end := partsOf(e.End)
 		out.End, out.EndPrimary, out.EndSecondary = e.End.String(), end.Primary, end.Secondary

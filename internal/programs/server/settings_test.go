@@ -65,7 +65,7 @@ func effects(c *config) []any {
 func commandLines(t *testing.T) map[string][]string {
 	t.Helper()
 	unit := regexp.MustCompile(`\nExecStart=\S+ --config \S+ (.*)`).FindStringSubmatch(deployed(t, "cache.service"))
-	image := regexp.MustCompile(`"Entrypoint": +\[\]string\{"/cache_server", "(.*)"\}`).FindStringSubmatch(deployed(t, "../../tools/dist/image.go"))
+	image := regexp.MustCompile(`"Entrypoint": +\[\]string\{"/cache_server", "(.*)"\}`).FindStringSubmatch(deployed(t, "../../internal/tools/dist/image.go"))
 	if unit == nil || image == nil {
 		t.Fatalf("cannot find the command lines of the unit and the image: %q, %q", unit, image)
 	}
@@ -191,6 +191,7 @@ func (s sample) checkSources(t *testing.T, packaging string, args []string) bool
 }
 
 func TestNoSettingIsIgnoredInSilence(t *testing.T) {
+	testkit.CITier(t)
 	eachSetting(t, func(s sample) {
 		needs, byServer := serverSettings[s.flag]
 		for _, others := range surroundings {
@@ -222,7 +223,7 @@ func TestCheckShowsEffectiveValues(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]string{
-		"shards": "30, default", "replication-factor": "3, flag", "cluster-port": "9088, default", "max-batch-ops": "100000, default",
+		"shards": "30, or 1 until a standalone server becomes a cluster, default", "replication-factor": "3, flag", "cluster-port": "9088, default", "max-batch-ops": "100000, default",
 		"advertise": "127.0.0.1, default", "redis-advertise": "127.0.0.1, default", "alert-after": "5m, default", "data-dir": "/srv/cache, package default",
 		"admin-token-file": filepath.Join("/srv/cache", "admin.token") + ", default", "expect": "2, implied by other settings",
 		"max-connections": fmt.Sprintf("9, flag (overrides %s:1: server.max_connections)", file),

@@ -22,6 +22,7 @@ type pageRequest struct {
 	Cursor   string // of the page before, or of an event; "" = now
 	Snapshot bool
 	KeysOnly bool
+	Previous bool
 
 	MaxEvents int
 	MaxBytes  int // of keys and values; a page has at least one event
@@ -63,6 +64,9 @@ func readChangesPage(ctx context.Context, w cache.Watcher, r *pageRequest) (chan
 	var opts []cache.ReadOption
 	if r.Snapshot {
 		opts = append(opts, cache.Snapshot())
+	}
+	if r.Previous {
+		opts = append(opts, cache.WithPrevious())
 	}
 	if r.KeysOnly {
 		opts = append(opts, cache.KeysOnly())
@@ -111,7 +115,7 @@ func (p *pager) add(e cache.Event) (full bool, _ error) {
 		pause = gather
 	}
 	p.timer.Reset(pause - time.Since(p.first))
-	if p.bytes += e.Item.Key.Bytes() + len(e.Item.Value); p.bytes > p.MaxBytes && len(p.Events) > 0 {
+	if p.bytes += e.Item.Key.Bytes() + len(e.Item.Value) + len(e.Previous.Value); p.bytes > p.MaxBytes && len(p.Events) > 0 {
 		return true, nil // the next page begins with the event
 	}
 	if p.Keep != nil {

@@ -316,6 +316,7 @@ func TestAddNeedsBothRights(t *testing.T) {
 
 // On three nodes, with transactions over shards of several groups, no addition is lost, counted twice or half made.
 func TestAddInACluster(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestAddInACluster) {
 		return
 	}

@@ -186,6 +186,7 @@ func TestArchiveHasTheLastWritesAfterCloseAndContinues(t *testing.T) {
 }
 
 func TestArchiveSurvivesLostResponsesAndThrottling(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestArchiveSurvivesLostResponsesAndThrottling) {
 		return
 	}
@@ -264,6 +265,7 @@ func TestArchiveAlertsBeforeAGapAndRecovers(t *testing.T) {
 }
 
 func TestArchiveAlertsWithoutABase(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestArchiveAlertsWithoutABase) {
 		return
 	}

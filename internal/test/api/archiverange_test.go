@@ -38,6 +38,7 @@ func cursorAtPresent(ctx context.Context, c *cache.Cache, r cache.Range) (cursor
 }
 
 func TestArchivedRangeDeletionIsOneChangePerShard(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestArchivedRangeDeletionIsOneChangePerShard) {
 		return
 	}

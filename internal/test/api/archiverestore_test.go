@@ -197,6 +197,7 @@ func intervalsOf(t *testing.T, store cache.ObjectStore) []cache.ArchiveInterval 
 }
 
 func TestRestoreArchiveAroundDeletionsAndExpiries(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRestoreArchiveAroundDeletionsAndExpiries) {
 		return
 	}
@@ -286,6 +287,7 @@ func TestRestoreArchiveKeepsTheRequestIDsOfBaseAndLog(t *testing.T) {
 }
 
 func TestRestoreArchiveRefusesTargetsThatItLacks(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRestoreArchiveRefusesTargetsThatItLacks) {
 		return
 	}

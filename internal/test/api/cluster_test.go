@@ -21,6 +21,7 @@ const settleTimeout = 30 * time.Second
 
 // In real time, for the ports.
 func TestThreePeers(t *testing.T) {
+	testkit.CITier(t)
 	t.Parallel()
 	ctx, net := testkit.Context(t), cachetest.NewNetwork(t)
 	first := net.Open(t.TempDir())
@@ -76,6 +77,7 @@ func TestThreePeers(t *testing.T) {
 // A directory of a node by itself becomes the first node of a cluster, and what is
 // in it reaches the others.
 func TestAloneThenClustered(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestAloneThenClustered) {
 		return
 	}

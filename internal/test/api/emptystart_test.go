@@ -24,6 +24,7 @@ func archiveOfLostCache(t *testing.T) (cache.ObjectStore, string) {
 }
 
 func TestEmptyStartBesideAnArchiveIsRefused(t *testing.T) {
+	testkit.CITier(t)
 	testkit.Bubble(func(t *testing.T) {
 		store, lineage := archiveOfLostCache(t)
 		net, ctx := cachetest.NewNetwork(t), testkit.Context(t)

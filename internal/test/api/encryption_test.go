@@ -202,6 +202,7 @@ func TestKeyProviderThatHangs(t *testing.T) {
 // TestEncryptionInACluster: the raft log, its files and the catalog show nothing either, and
 // neither does a backup.
 func TestEncryptionInACluster(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestEncryptionInACluster) {
 		return
 	}

@@ -151,6 +151,7 @@ func TestEvictionOfAllKeysSparesLocksAndLeases(t *testing.T) {
 }
 
 func TestEvictionTakesSmallPrimariesWholeAndLargeOnesByItem(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestEvictionTakesSmallPrimariesWholeAndLargeOnesByItem) {
 		return
 	}
@@ -320,6 +321,7 @@ func checkHitRatio(t *testing.T, open func([]cache.EvictionRule) []*cache.Cache)
 }
 
 func TestEvictionHitRatioOnOneNode(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestEvictionHitRatioOnOneNode) {
 		return
 	}

@@ -16,6 +16,7 @@ import (
 
 // A loop that writes between the pages of its Find ends, and gets each row once.
 func TestFindLoopMeetsEachRowOnce(t *testing.T) {
+	testkit.CITier(t)
 	const rows = 600
 	for name, step := range map[string]func(people *cache.IndexedTable[person], m cache.Match[person], sign int){
 		"moves it past the end": func(people *cache.IndexedTable[person], m cache.Match[person], sign int) {

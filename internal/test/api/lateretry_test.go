@@ -71,6 +71,7 @@ func TestLateRetryPaysOnce(t *testing.T) {
 
 // A restore restarts the retention once. Frequent restarts afterward must not keep all IDs forever.
 func TestRestartsDoNotExtendTheRetention(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRestartsDoNotExtendTheRetention) {
 		return
 	}
@@ -97,6 +98,7 @@ func TestRestartsDoNotExtendTheRetention(t *testing.T) {
 }
 
 func TestRetentionChangesWithTheFinalization(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRetentionChangesWithTheFinalization) {
 		return
 	}

@@ -148,7 +148,7 @@ func TestLockSkipsCrashedWaiters(t *testing.T) {
 	c, ctx := cachetest.Open(t, cache.Options{}), t.Context()
 	crash := func(n int) {
 		applyInBatches(t, c, n, func(i int) cache.Op {
-			return cache.PutOp(cache.K(cache.LockPrefix+"job", fmt.Sprintf("queue/%016x/crashed", i)), nil, cache.TTL(time.Hour))
+			return cache.PutOp(cache.K(cache.LockPrefix+"job", fmt.Sprintf("queue/%016x/crashed", i)), nil, cache.TTL(7*time.Second))
 		})
 	}
 	crash(150)

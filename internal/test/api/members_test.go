@@ -35,6 +35,7 @@ func TestMembersStandalone(t *testing.T) {
 }
 
 func TestMembersShareLabels(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestMembersShareLabels) {
 		return
 	}

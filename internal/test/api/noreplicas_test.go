@@ -175,6 +175,7 @@ func TestPeerKnowsTheUsageOfEvictionRules(t *testing.T) {
 }
 
 func TestNoReplicasIsRefusedBeforeFinalization(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestNoReplicasIsRefusedBeforeFinalization) {
 		return
 	}
@@ -188,6 +189,7 @@ func TestNoReplicasIsRefusedBeforeFinalization(t *testing.T) {
 }
 
 func TestNoReplicasRefusesMistakes(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestNoReplicasRefusesMistakes) {
 		return
 	}
@@ -236,6 +238,7 @@ func TestForgottenPeerJoinsAgain(t *testing.T) {
 }
 
 func TestRemovalOfAPeerIsFinal(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRemovalOfAPeerIsFinal) {
 		return
 	}
@@ -248,6 +251,7 @@ func TestRemovalOfAPeerIsFinal(t *testing.T) {
 }
 
 func TestPeerClosesWithoutAQuorum(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestPeerClosesWithoutAQuorum) {
 		return
 	}
@@ -284,6 +288,7 @@ func TestRevocationReachesPeers(t *testing.T) {
 
 // Only the node that has generated a request ID knows its outcome, so the others must be able to ask a node without replicas.
 func TestOutcomeOfAPeersWrite(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestOutcomeOfAPeersWrite) {
 		return
 	}
@@ -306,6 +311,7 @@ func TestOutcomeOfAPeersWrite(t *testing.T) {
 
 // Nodes without replicas bootstrap nothing, however many they are, and do not hold up those that do.
 func TestPeersStartBeforeTheCluster(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestPeersStartBeforeTheCluster) {
 		return
 	}

@@ -14,6 +14,7 @@ import (
 )
 
 func TestPeerStopsOnlyIfItsClusterIsReplaced(t *testing.T) {
+	testkit.CITier(t)
 	testkit.Bubble(func(t *testing.T) {
 		g := openOneMember(t, cache.Options{})
 		peer := must(g.join(cache.Options{}))

@@ -84,6 +84,7 @@ func TestRecover(t *testing.T) {
 // The directories of an encrypted cluster, each with a key of its own, become one that is encrypted with a new key.
 // Roles and tokens come along.
 func TestRecoverAnEncryptedCluster(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRecoverAnEncryptedCluster) {
 		return
 	}
@@ -240,6 +241,7 @@ func refuseToRecover(t *testing.T, ctx context.Context, sound string) {
 
 // Check reads the raft log too, without which a node of a cluster does not open.
 func TestCheckOfADamagedRaftLog(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestCheckOfADamagedRaftLog) {
 		return
 	}

@@ -215,6 +215,7 @@ func TestEncryptedClusterStoresNothingInPlainText(t *testing.T) {
 }
 
 func TestRetentionOfAPeerAppliesToTheCluster(t *testing.T) {
+	testkit.CITier(t)
 	testkit.Bubble(func(t *testing.T) {
 		g := openOneMember(t, cache.Options{Requests: cache.RequestOptions{Retention: time.Second}})
 		id, key := cache.WithRequestID(cache.NewRequestID()), cache.K("balance", "")
@@ -243,6 +244,7 @@ func TestRetentionOfAPeerAppliesToTheCluster(t *testing.T) {
 }
 
 func TestPeerTakesTheLimitsOfTheCluster(t *testing.T) {
+	testkit.CITier(t)
 	testkit.Bubble(func(t *testing.T) {
 		g := openOneMember(t, cache.Options{Limits: cache.LimitOptions{MaxValueBytes: 2 << 20}})
 		wantLimits := func(limits cache.LimitOptions, valueBytes, batchOps int, alerts bool) {

@@ -181,6 +181,7 @@ func checkRanges(t *testing.T, rounds int, nodes ...*cache.Cache) {
 }
 
 func TestRangesSkipReservedKeys(t *testing.T) {
+	testkit.CITier(t)
 	checkRanges(t, 100, cachetest.Open(t, cache.Options{Shards: 4}))
 }
 
@@ -251,6 +252,7 @@ func TestLimitedScansEndWithTheirContext(t *testing.T) {
 }
 
 func TestCopiesKeepReservedKeys(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestCopiesKeepReservedKeys) {
 		return
 	}

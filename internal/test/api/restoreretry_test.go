@@ -77,6 +77,7 @@ func wantForgotten(t *testing.T, c *cache.Cache, calls []retriedCall) {
 
 // TestRestoreHasTheRequestIDsOfItsPoint restores an hour after the loss, long past the retention, and to other shard counts.
 func TestRestoreHasTheRequestIDsOfItsPoint(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRestoreHasTheRequestIDsOfItsPoint) {
 		return
 	}

@@ -21,6 +21,7 @@ import (
 // The options are sealed: each compiles only where it means something. These
 // snippets are type-checked against the compiled package.
 func TestOptionsFitOnlyTheirCalls(t *testing.T) {
+	testkit.CITier(t)
 	testkit.NotShort(t)
 	compile := newCompiler(t)
 	good := []string{

@@ -119,6 +119,7 @@ func stopAll(t *testing.T, nodes []*cache.Cache) {
 // have restarted. When it is revoked on one node, all refuse the sessions that it has. A change of tokens
 // waits for a second for nodes that do not answer; these learn of it later.
 func TestSecuredCluster(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestSecuredCluster) {
 		return
 	}

@@ -535,6 +535,7 @@ func TestBackupHasNoPolicy(t *testing.T) {
 // TestBackupWithRoles: a new cache can have the roles that another one had, also with another number of shards, and none that
 // nobody has asked for.
 func TestBackupWithRoles(t *testing.T) {
+	testkit.CITier(t)
 	t.Parallel()
 	c, ctx, dir := cachetest.Open(t, cache.Options{}), t.Context(), t.TempDir()
 	role := cache.Role{Name: "teller", Rules: []cache.Rule{{Range: cache.PrimaryPrefix("account-"), Allow: cache.MayRead}, {Allow: cache.MayMonitor}}}

@@ -32,6 +32,7 @@ func smallFiles(t *testing.T, dir string) (files []string) {
 
 // A node starts with all it had although a bit has flipped in a small file of its directory.
 func TestOneDamagedSmallFile(t *testing.T) {
+	testkit.CITier(t)
 	testkit.NotShort(t)
 	if testkit.Simulate(t, TestOneDamagedSmallFile) {
 		return

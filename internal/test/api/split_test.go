@@ -19,6 +19,7 @@ func asCluster(opts cache.Options) cache.Options {
 }
 
 func TestWhichNodesStartWithOneShard(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestWhichNodesStartWithOneShard) {
 		return
 	}
@@ -46,6 +47,7 @@ func TestWhichNodesStartWithOneShard(t *testing.T) {
 
 // A node that is split keeps its watches, guards and expiry times on every shard. So does a restored backup of it, and its archive.
 func TestSplitKeepsWhatShardsKnow(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestSplitKeepsWhatShardsKnow) {
 		return
 	}
@@ -112,6 +114,7 @@ func TestSplitKeepsWhatShardsKnow(t *testing.T) {
 }
 
 func TestOneDefaultShardHasTheRequestLimitOfAll(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestOneDefaultShardHasTheRequestLimitOfAll) {
 		return
 	}

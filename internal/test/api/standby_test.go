@@ -17,6 +17,7 @@ import (
 
 // TestStandbySwitchesOverAndBack is encrypted, and rotates the data keys on the way.
 func TestStandbySwitchesOverAndBack(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestStandbySwitchesOverAndBack) {
 		return
 	}
@@ -95,6 +96,7 @@ func TestStandbyRefusesDataCalls(t *testing.T) {
 }
 
 func TestStandbyFollowsAnAbandonedDrill(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestStandbyFollowsAnAbandonedDrill) {
 		return
 	}
@@ -131,6 +133,7 @@ func incompressible(rng *rand.Rand, n int) string {
 }
 
 func TestStandbyForcedPromotionSupersedesThePrimary(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestStandbyForcedPromotionSupersedesThePrimary) {
 		return
 	}
@@ -175,6 +178,7 @@ func TestStandbyForcedPromotionSupersedesThePrimary(t *testing.T) {
 }
 
 func TestStandbyRivalsLeaveOnePrimary(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestStandbyRivalsLeaveOnePrimary) {
 		return
 	}
@@ -235,6 +239,7 @@ func TestForcedPromotionYieldsAfterItsWait(t *testing.T) {
 }
 
 func TestStandbyDelayStopsBeforeAMistake(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestStandbyDelayStopsBeforeAMistake) {
 		return
 	}
@@ -278,6 +283,7 @@ func TestStandbyDelayStopsBeforeAMistake(t *testing.T) {
 }
 
 func TestStandbyFollowsRolesAndTokensWithoutTheDelay(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestStandbyFollowsRolesAndTokensWithoutTheDelay) {
 		return
 	}

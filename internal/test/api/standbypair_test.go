@@ -41,6 +41,7 @@ func deleteObjects(t *testing.T, store cache.ObjectStore, prefix string) {
 }
 
 func TestEmptySiteIsNoSecondPrimary(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestEmptySiteIsNoSecondPrimary) {
 		return
 	}
@@ -99,6 +100,7 @@ func TestNoNodeOfAnEmptyClusterAcceptsWrites(t *testing.T) {
 }
 
 func TestFirstPrimaryWaitsForBothArchives(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestFirstPrimaryWaitsForBothArchives) {
 		return
 	}
@@ -208,6 +210,7 @@ func TestRestoredPrimaryReplacesOnlyAStoppedOne(t *testing.T) {
 
 // TestPromotionFindsAPrimaryThatMadeNoClaim has a primary without Standby.Source, which does not know of its standby.
 func TestPromotionFindsAPrimaryThatMadeNoClaim(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestPromotionFindsAPrimaryThatMadeNoClaim) {
 		return
 	}

@@ -38,6 +38,7 @@ func (s *soloSite) wantSuspended(want bool) {
 }
 
 func TestRemovedBoundIsSuspendedUntilItIsWithdrawn(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRemovedBoundIsSuspendedUntilItIsWithdrawn) {
 		return
 	}
@@ -72,6 +73,7 @@ func TestRemovedBoundIsSuspendedUntilItIsWithdrawn(t *testing.T) {
 }
 
 func TestRemovedBoundReturnsDuringTheOutage(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRemovedBoundReturnsDuringTheOutage) {
 		return
 	}

@@ -384,6 +384,7 @@ func TestAlertOfASlowWatch(t *testing.T) {
 
 // TestAlertOfAWatchThatHangsWithoutAChange: a loop may also hang at an existing item, or where it saves its cursor.
 func TestAlertOfAWatchThatHangsWithoutAChange(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestAlertOfAWatchThatHangsWithoutAChange) {
 		return
 	}
@@ -421,6 +422,7 @@ func TestAlertOfAWatchThatHangsWithoutAChange(t *testing.T) {
 // TestHistoryIsBounded: the changes that are kept take no more space than the option says, but all of it if one shard has them all. A
 // reader that is not far behind misses none.
 func TestHistoryIsBounded(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestHistoryIsBounded) {
 		return
 	}

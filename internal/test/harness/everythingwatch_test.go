@@ -21,7 +21,7 @@ type watchFeature struct {
 
 // start begins a new mirror, because cursors do not survive a restore.
 func (f *watchFeature) start(*archiver.Restored) {
-	f.mirror = &Follower{Cluster: f.c, Range: f.keys, Total: f.total, Rand: testkit.Fork(f.rng)}
+	f.mirror = &Follower{Cluster: f.c, Range: f.keys, Total: f.total, Rand: testkit.Fork(f.rng), NoPrevious: f.total >= 0}
 }
 
 func (f *watchFeature) step(ctx context.Context, _ *rand.Rand) error {

@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -32,7 +33,7 @@ func (c *Cluster) follow(i int, fn func(source) error) error {
 }
 
 // Follower watches a range of a cluster under faults, on one node after the other, and checks the events: each change comes once,
-// in order, and at the end of each transaction the right total.
+// in order, with the item before it, and at the end of each transaction the right total.
 type Follower struct {
 	Cluster Followed
 	Range   base.Range
@@ -40,6 +41,8 @@ type Follower struct {
 	Total int
 	// MayReset says that the history may begin anew, as after a recovery.
 	MayReset bool
+	// NoPrevious leaves out the check of previous items, for a cluster that is not finalized or must share its adds.
+	NoPrevious bool
 	// Most is how many events a watch of Run takes at most before the next one goes on with its cursor; 0 = 2,000.
 	Most int
 	Rand *rand.Rand
@@ -149,7 +152,7 @@ func (f *Follower) watch(ctx context.Context, most int, more func(base.Event) bo
 	f.stats.Watches++
 	var fault error
 	err := f.Cluster.follow(f.Rand.IntN(1<<20), func(n source) error {
-		for e, err := range n.Watch(ctx, f.Range, base.ReadOptions{Cursor: f.cursor, Snapshot: f.cursor == "" || f.MayReset}) {
+		for e, err := range n.Watch(ctx, f.Range, base.ReadOptions{Cursor: f.cursor, Snapshot: f.cursor == "" || f.MayReset, Previous: !f.NoPrevious}) {
 			if err != nil {
 				return err
 			}
@@ -176,6 +179,9 @@ func (f *Follower) take(e base.Event) error {
 	f.stats.Events++
 	f.cursor = e.Cursor()
 	key, old := e.Item.Key, f.items[e.Item.Key]
+	if err := f.checkPrevious(e, old); err != nil {
+		return err
+	}
 	switch e.Kind {
 	case base.EventReset:
 		f.items, f.sum, f.last, f.complete = map[base.Key]base.Item{}, 0, 0, false
@@ -215,6 +221,20 @@ func (f *Follower) take(e base.Event) error {
 	f.last = e.Item.Version
 	if f.Total >= 0 && !e.More && f.sum != f.Total {
 		return fmt.Errorf("after %v of %v with version %d there are %d, not %d", e.Kind, key, e.Item.Version, f.sum, f.Total)
+	}
+	return nil
+}
+
+// checkPrevious requires that a change has the item that the events before it have left.
+func (f *Follower) checkPrevious(e base.Event, old base.Item) error {
+	changesKey := e.Kind == base.EventPut || e.Kind == base.EventDelete || e.Kind == base.EventExpire
+	mayBeRangeDeletion := e.Kind != base.EventPut && !e.Previous.Exists()
+	missedBySnapshot := !old.Exists() && (!f.complete || !e.Previous.ExpiresAt.IsZero()) // it had changed, or expired
+	if f.NoPrevious || !changesKey || mayBeRangeDeletion || missedBySnapshot {
+		return nil
+	}
+	if e.Previous.Version != old.Version || !bytes.Equal(e.Previous.Value, old.Value) || !e.Previous.ExpiresAt.Equal(old.ExpiresAt) {
+		return fmt.Errorf("%v of %v with version %d replaces %+v, but the watches have reported %+v", e.Kind, e.Item.Key, e.Item.Version, e.Previous, old)
 	}
 	return nil
 }

@@ -74,3 +74,20 @@ func scribble(ctx context.Context, c *Cluster, rng *rand.Rand) func() {
 		}
 	}
 }
+
+func TestFollowerFindsABrokenChain(t *testing.T) {
+	first := base.Item{Key: base.K("a", ""), Version: 1, Value: []byte("1")}
+	for name, previous := range map[string]base.Item{
+		"none":            {},
+		"another value":   {Key: first.Key, Version: 1, Value: []byte("2")},
+		"another version": {Key: first.Key, Version: 2, Value: first.Value},
+	} {
+		f := &Follower{Total: -1, items: map[base.Key]base.Item{}}
+		if err := f.take(base.Event{Kind: base.EventPut, Item: first}); err != nil {
+			t.Fatal(err)
+		}
+		if f.take(base.Event{Kind: base.EventPut, Item: base.Item{Key: first.Key, Version: 3}, Previous: previous}) == nil {
+			t.Errorf("%s is accepted as the previous item", name)
+		}
+	}
+}

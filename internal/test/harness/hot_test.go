@@ -89,6 +89,7 @@ func hotBankRound(t *testing.T, hot int) {
 	}
 	follow := newFollowers(t, c, rng, accountsIn(), base.Primary(bankAccount(b.Hot[hot-1]).Primary))
 	follow[0].Total = b.Accounts * b.Balance
+	follow[0].NoPrevious, follow[1].NoPrevious = true, hot == 1 // so that the adds to the first hot account stay shared
 	underFaults(t, c, rng, follow, func(enough func() bool) {
 		b.Enough = enough
 		b.Run(ctx)
@@ -127,7 +128,8 @@ func hotListRound(t *testing.T, hot int) {
 	for _, account := range hotAccountsOf(hot) {
 		l.Hot = append(l.Hot, bankAccount(account))
 	}
-	follow := newFollowers(t, c, rng, base.All())
+	follow := newFollowers(t, c, rng, base.All(), base.Primary(l.Hot[len(l.Hot)-1].Primary))
+	follow[0].NoPrevious, follow[1].NoPrevious = true, len(l.Hot) == 1 // so that the adds to the first hot key stay shared
 	underFaults(t, c, rng, follow, func(enough func() bool) {
 		l.Enough = enough
 		l.Run(ctx)

@@ -182,6 +182,7 @@ func TestLeasesInRollingRestarts(t *testing.T) {
 }
 
 func TestDistantFollowerGetsNoLease(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestDistantFollowerGetsNoLease) {
 		return
 	}

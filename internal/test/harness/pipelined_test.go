@@ -330,6 +330,7 @@ func slowCluster(t *testing.T, cfg ClusterConfig) *Cluster {
 }
 
 func TestPipelinedPairs(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestPipelinedPairs) {
 		return
 	}

@@ -78,6 +78,7 @@ func (k *counter) check(ctx context.Context, t *testing.T, c Client, floor uint6
 // snapshots in between, keeps a part of what was not synced, and looks for every
 // acknowledged write afterwards.
 func TestPowerLossOfACluster(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestPowerLossOfACluster) {
 		return
 	}

@@ -17,6 +17,7 @@ import (
 
 // Request IDs that fill half of the disks stop only writes with new IDs of callers, also on a peer without replicas.
 func TestRequestIDsCannotFillTheDisk(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRequestIDsCannotFillTheDisk) {
 		return
 	}

@@ -158,6 +158,7 @@ func TestRollingRestart(t *testing.T) {
 		callers.Go(func() { r.carelessCaller(work, careless) })
 	}
 	follow := newFollowers(t, c, rng, base.All())
+	follow[0].NoPrevious = true
 	follow.start(work, &callers)
 	restarts := 0
 	for range *rollings {

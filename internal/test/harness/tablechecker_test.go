@@ -24,6 +24,7 @@ type tableChecker struct {
 	// alone allows deletions that reach beyond the table.
 	alone bool
 
+	chores   choreChecker
 	serials  atomic.Int64
 	refused  sync.Map // the serials of writes that were not applied
 	programs sync.Map // *ticketPrograms by *cache.Cache
@@ -48,14 +49,18 @@ func (k *tableChecker) programsOn(c *cache.Cache) *ticketPrograms {
 		if err != nil {
 			panic(err)
 		}
-		if k.faults != nil {
-			inner := reflect.ValueOf(table).Elem().FieldByName("indexes")
-			(*indexes.Table[ticket])(inner.UnsafePointer()).Faults = k.faults(c)
-		}
+		injectFaults(k, c, table)
 		return table
 	}
 	p, _ := k.programs.LoadOrStore(*c, &ticketPrograms{cache: c, old: open(false), new: open(true)})
 	return p.(*ticketPrograms)
+}
+
+func injectFaults[T any](k *tableChecker, c *cache.Cache, table *cache.IndexedTable[T]) {
+	if k.faults != nil {
+		inner := reflect.ValueOf(table).Elem().FieldByName("indexes")
+		(*indexes.Table[T])(inner.UnsafePointer()).Faults = k.faults(c)
+	}
 }
 
 func (k *tableChecker) saw(situation string) {
@@ -143,6 +148,9 @@ func (k *tableChecker) compareSnapshot(ctx context.Context, rng *rand.Rand, p *t
 		for i := 0; i < 4 && err == nil; i++ {
 			err = k.compareOrdered(&f, rng, p.new.In(tx), rows)
 		}
+		if err == nil {
+			err = k.compareMerged(&f, rng, p.new.In(tx), rows)
+		}
 		return err
 	}, opts...)
 	if err == nil {
@@ -201,6 +209,38 @@ func (k *tableChecker) compareOrdered(f *findings, rng *rand.Rand, table *cache.
 	if !slices.Equal(got, want) {
 		k.suspect(f, "at %d, a search for %v with limit %d differs from a scan. Only the search has %v, and only the scan %v",
 			time.Now().UnixMicro(), q, limit, hitsOnlyIn(got, want), hitsOnlyIn(want, got))
+	}
+	return nil
+}
+
+// compareMerged compares Count and FindAny with the rows. It follows the cursors of small pages.
+func (k *tableChecker) compareMerged(f *findings, rng *rand.Rand, table *cache.IndexedTable[ticket], rows ticketRows) error {
+	ctx, q, limit := context.Background(), someTicketQuery(rng), 1+rng.IntN(20)
+	count, err := table.Count(ctx, q.index, q.keys)
+	if errors.Is(err, cache.ErrIndexNotReady) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if want := len(rows.find(q)); count != int64(want) {
+		k.suspect(f, "the count of %v is %d, but a scan has %d", q, count, want)
+	}
+	ranges := someDisjointRanges(rng, q)
+	var got []hit
+	for cursor, before := "", -1; len(got) > before; {
+		before = len(got)
+		for m, err := range table.FindAny(ctx, q.index, ranges, q.options(cache.Limit(limit), cache.From(cursor))...) {
+			if err != nil {
+				return err
+			}
+			got, cursor = append(got, hitOf(m)), m.Cursor()
+		}
+	}
+	if want := rows.findAny(q, ranges); !slices.Equal(got, want) {
+		k.suspect(f, "a search in %v yields %v, but a scan has %v", ranges, got, want)
+	} else if len(got) > limit {
+		k.note(f, "ranges merged")
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -192,6 +193,33 @@ func (rows ticketRows) find(q ticketQuery) (hits []hit) {
 	}
 	slices.SortFunc(hits, q.compare)
 	return slices.Compact(hits)
+}
+
+// someDisjointRanges returns the groups of a query's index in any order, each split in two.
+func someDisjointRanges(rng *rand.Rand, q ticketQuery) (ranges []cache.Range) {
+	groups, middle := []string{"open", "open\x00", "closed"}, cache.Tuple(rng.IntN(ticketDays)-2)
+	if q.index.Name == ticketsByTag().Name {
+		groups, middle = []string{"tags"}, "a"
+	}
+	for _, group := range groups {
+		ranges = append(ranges, cache.Primary(group).Between("", middle), cache.Primary(group).Between(middle, ""))
+	}
+	rng.Shuffle(len(ranges), reflect.Swapper(ranges))
+	return ranges[:1+rng.IntN(len(ranges))]
+}
+
+// findAny returns what a query must yield with several ranges instead of its own.
+func (rows ticketRows) findAny(q ticketQuery, ranges []cache.Range) (hits []hit) {
+	for _, r := range ranges {
+		hits = append(hits, rows.find(ticketQuery{index: q.index, keys: r})...)
+	}
+	slices.SortStableFunc(hits, func(a, b hit) int {
+		return cmp.Or(strings.Compare(a.indexKey.Secondary, b.indexKey.Secondary), a.row.Compare(b.row))
+	})
+	if q.reverse {
+		slices.Reverse(hits)
+	}
+	return hits
 }
 
 // entries counts the entries of all four indexes.

@@ -28,10 +28,11 @@ type lostSite struct {
 
 // rebirth is a way to make the first data directory of a new cluster.
 type rebirth struct {
-	name   string
-	shards int // of the new cluster
-	groups int
-	create func(ctx context.Context, lost lostSite, cfg node.Config) error
+	name    string
+	shards  int // of the new cluster
+	groups  int
+	mayTear bool // transactions
+	create  func(ctx context.Context, lost lostSite, cfg node.Config) error
 }
 
 func rebirths() []rebirth {
@@ -55,7 +56,7 @@ func rebirths() []rebirth {
 		{name: "a recovery of one group", shards: 6, create: fromOneDisk},
 		{name: "a restore of a backup", shards: 6, create: fromBackup},
 		{name: "a restore of a backup into fewer shards", shards: 4, groups: 2, create: fromBackup},
-		{name: "a recovery of two groups", shards: 4, create: fromOneDisk},
+		{name: "a recovery of two groups", shards: 4, mayTear: true, create: fromOneDisk},
 	}
 }
 
@@ -73,6 +74,9 @@ func TestIndexedTablesAcrossRestores(t *testing.T) {
 		lost.backup = filepath.Join(t.TempDir(), "backup")
 		r.loseUnderLoad(lost)
 		lost = r.createNext(lost, way)
+		if way.mayTear {
+			r.chores.job.Add(keptJobs) // an unfinished job may have lost a part of a step
+		}
 		r.insist("guards after "+way.name, r.checkGuards)
 		r.under(func() { time.Sleep(10 * time.Second) })
 	}
@@ -145,7 +149,7 @@ func (k *tableChecker) checkGuards(ctx context.Context, rng *rand.Rand, c *cache
 	maintained := func(index cache.IndexInfo) bool {
 		return index.State == cache.IndexBuilding || index.State == cache.IndexReady
 	}
-	guarded := len(tables) == 1 && slices.ContainsFunc(tables[0].Indexes, maintained)
+	guarded := len(tables) > 0 && tables[0].Name == "tickets" && slices.ContainsFunc(tables[0].Indexes, maintained)
 	for range 50 {
 		_, err := c.Put(ctx, someTicketKey(rng), nil, cache.IfVersion(1)) // no row has that version
 		refused := errors.Is(err, cache.ErrSchemaMismatch)

@@ -140,7 +140,7 @@ func (r *tableRun) insist(what string, action tableAction) {
 	}
 }
 
-// startClients runs writers, readers and a deployer until stop is called.
+// startClients runs writers, readers, workers and a deployer until stop is called.
 func (r *tableRun) startClients() (stop func()) {
 	ctx, cancel := context.WithCancel(r.t.Context())
 	var clients sync.WaitGroup
@@ -157,6 +157,7 @@ func (r *tableRun) startClients() (stop func()) {
 	}
 	start(5, 400*time.Millisecond, r.write)
 	start(2, 600*time.Millisecond, r.read)
+	start(3, 2*time.Second, r.work)
 	start(1, 3*time.Second, r.deploy)
 	start(1, 4*time.Second, r.watchEviction)
 	return func() {
@@ -182,7 +183,8 @@ func (r *tableRun) awaitSituations() {
 	missing := func() []string {
 		return r.unseen("found by ref", "found by email", "found by due", "found by tag", "several pages", "index not ready",
 			"duplicate refused", "old program wrote", "old program refused", "build interrupted", "build stopped at a duplicate",
-			"index dropped", "stale entries removed", "rows evicted", "raw write refused", "rows imported", "new value refused")
+			"index dropped", "stale entries removed", "rows evicted", "raw write refused", "rows imported", "new value refused",
+			"ranges merged", "row claimed", "queue drained", "rows deleted", "job interrupted", "job finished")
 	}
 	for deadline := time.Now().Add(10 * time.Minute); len(missing()) > 0; time.Sleep(time.Second) {
 		if time.Now().After(deadline) {
@@ -290,12 +292,12 @@ func (r *tableRun) awaitBuild(standby *Cluster) {
 			r.saw("standby read")
 		}
 		tables, _ := publicAPI(r.cluster.Load().node(0)).Admin().Tables(ctx)
-		unfinished = len(tables) == 1 && slices.ContainsFunc(tables[0].Indexes, building)
+		unfinished = len(tables) > 0 && tables[0].Name == "tickets" && slices.ContainsFunc(tables[0].Indexes, building)
 		cancel()
 	}
 }
 
-// TestBrokenIndexRulesAreFound removes each of the four rules of package indexes. The violation must come from a comparison
+// TestBrokenIndexRulesAreFound removes each of the rules of package indexes. The violation must come from a comparison
 // with the model.
 func TestBrokenIndexRulesAreFound(t *testing.T) {
 	testkit.CITier(t)
@@ -304,6 +306,8 @@ func TestBrokenIndexRulesAreFound(t *testing.T) {
 		"entries are written apart": entriesWrittenApart,
 		"the record is cached":      func(*cache.Cache) indexes.Faults { return indexes.Faults{CacheRecord: true} },
 		"rows are not guarded":      func(*cache.Cache) indexes.Faults { return indexes.Faults{SkipGuard: true} },
+		"listed rows are trusted":   func(*cache.Cache) indexes.Faults { return indexes.Faults{SkipRecheck: true} },
+		"jobs repeat rows":          func(*cache.Cache) indexes.Faults { return indexes.Faults{RepeatRows: true} },
 	} {
 		t.Run(name, testkit.Bubble(func(t *testing.T) {
 			r := newTableRun(t)

@@ -63,6 +63,7 @@ func newClock() *testkit.Clock {
 }
 
 func TestSoloAgreesWithModel(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestSoloAgreesWithModel) {
 		return
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
-// Programs of different releases share locks and loaders through their keys. These tests play a program of 0.2.0.
+// Programs of different releases share locks and loaders through their keys. These tests play a program of the previous release.
 
 const leaseID = "000102030405060708090a0b0c0d0e0f"
 
@@ -38,9 +38,9 @@ func TestReleasedLockKeys(t *testing.T) {
 	}
 	putFor(t, c, cache.K("_lock/job", "lease/"+leaseID), "", 10*time.Second)
 	if _, err := cache.TryLock(ctx, c, "job", cache.LockOptions{}); !errors.Is(err, cache.ErrLocked) {
-		t.Fatalf("while 0.2.0 holds the lock: %v", err)
+		t.Fatalf("while the other program holds the lock: %v", err)
 	}
-	putFor(t, c, cache.K("_lock/job", "queue/0006000000000000/"+leaseID), "", time.Hour) // a waiter that then dies
+	putFor(t, c, cache.K("_lock/job", "queue/0006000000000000/"+leaseID), "", 7*time.Second) // a waiter that then dies
 
 	var lock *cache.Lock
 	var waiter sync.WaitGroup

@@ -161,6 +161,7 @@ func TestTwoZonesSurviveLosingTheSecond(t *testing.T) {
 }
 
 func TestLeaderZonesInterface(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestLeaderZonesInterface) {
 		return
 	}

@@ -43,6 +43,7 @@ type query struct {
 	to       base.Version  // 0 = as far as is known
 	wait     time.Duration // for a change, at most
 	keysOnly bool
+	previous bool // the changes need their previous records, which needs cluster format 9
 	current  bool // askPuts needs a read barrier; it is not encoded, because the query of another node always does
 
 	primaries []string // of askPutsOf
@@ -67,12 +68,21 @@ const (
 	maxQueryPrimaries = 4000
 )
 
+// The flags of a query.
+const (
+	flagKeysOnly = 1 << iota
+	flagPrevious
+)
+
+// kindWithPrevious is set in the kind of a change whose previous record exists.
+const kindWithPrevious = 0x40
+
 // append appends the binary form:
 //
-//	version, kind, keys only u8 | count, shards uvarint | start, end key | after: version u64, key | to, wait u64
+//	version, kind, flags u8 | count, shards uvarint | start, end key | after: version u64, key | to, wait u64
 //	| of askPutsOf: count, primaries
 func (q *query) append(buf []byte) []byte {
-	buf = append(buf, queryVersion, byte(q.kind), byteOf(q.keysOnly))
+	buf = append(buf, queryVersion, byte(q.kind), flagKeysOnly*byteOf(q.keysOnly)|flagPrevious*byteOf(q.previous))
 	buf = wire.AppendList(buf, q.shards, func(buf []byte, id base.ShardID) []byte { return wire.AppendUvarint(buf, uint64(id)) })
 	buf = appendKey(appendKey(buf, q.rng.Start), q.rng.End)
 	buf = appendPosition(buf, q.after)
@@ -88,7 +98,12 @@ func decodeQuery(buf []byte) (*query, error) {
 	if v := r.Byte(); r.Err() == nil && v != queryVersion {
 		r.Fail("version %d, expected %d", v, queryVersion)
 	}
-	q := &query{kind: queryKind(r.Byte()), keysOnly: readBool(r)}
+	q := &query{kind: queryKind(r.Byte())}
+	flags := r.Byte()
+	if flags > flagKeysOnly|flagPrevious {
+		r.Fail("flags %d", flags)
+	}
+	q.keysOnly, q.previous = flags&flagKeysOnly != 0, flags&flagPrevious != 0
 	q.shards = wire.ReadList(r, base.MaxShards, 1, func(r *wire.Reader) base.ShardID { return base.ShardID(r.Number(base.MaxShards - 1)) })
 	q.rng = base.Range{Start: readKey(r), End: readKey(r)}
 	q.after, q.to = readPosition(r), base.Version(r.Uint64())
@@ -108,17 +123,21 @@ func decodeQuery(buf []byte) (*query, error) {
 // append appends the binary form:
 //
 //	version, more u8 | clock u64 | reached: version u64, key | count, changes:
-//	kind u8 | version u64 | key | of a put: expiry u64, has value u8, value | of a deleted range: end key
+//	kind u8 | version u64 | key | with kindWithPrevious: version u64, record | of a put: record | of a deleted range: end key
+//
+// A record is expiry u64 | has value u8 | value.
 func (a *answer) append(buf []byte) []byte {
 	buf = wire.AppendUint64(append(buf, answerVersion, byteOf(a.more)), uint64(a.clock))
 	return wire.AppendList(appendPosition(buf, a.reached), a.changes, func(buf []byte, c storage.Change) []byte {
-		buf = appendKey(wire.AppendUint64(append(buf, byte(c.Kind)), uint64(c.Version)), c.Key)
+		hasPrevious := c.Previous != nil && c.Previous.Exists()
+		buf = append(buf, byte(c.Kind)|kindWithPrevious*byteOf(hasPrevious))
+		buf = appendKey(wire.AppendUint64(buf, uint64(c.Version)), c.Key)
+		if hasPrevious {
+			buf = appendRecord(wire.AppendUint64(buf, uint64(c.Previous.Version)), c.Previous)
+		}
 		switch c.Kind {
 		case base.EventPut:
-			buf = append(wire.AppendUint64(buf, c.Record.ExpiresAt), byteOf(c.Record.Value != nil))
-			if c.Record.Value != nil {
-				buf = wire.AppendBytes(buf, c.Record.Value)
-			}
+			buf = appendRecord(buf, &c.Record)
 		case base.EventDeleteRange:
 			buf = appendKey(buf, c.End)
 		}
@@ -133,13 +152,16 @@ func decodeAnswer(buf []byte) (*answer, error) {
 	}
 	a := &answer{more: readBool(r), clock: base.Version(r.Uint64()), reached: readPosition(r)}
 	a.changes = wire.ReadList(r, maxAnswerChanges, 11, func(r *wire.Reader) storage.Change {
-		c := storage.Change{Kind: base.EventKind(r.Byte()), Version: base.Version(r.Uint64()), Key: readKey(r)}
+		kind := r.Byte()
+		c := storage.Change{Kind: base.EventKind(kind &^ kindWithPrevious), Version: base.Version(r.Uint64()), Key: readKey(r)}
+		if kind&kindWithPrevious != 0 {
+			if c.Previous = new(readRecord(r, base.Version(r.Uint64()))); !c.Previous.Exists() {
+				r.Fail("a previous record without a version")
+			}
+		}
 		switch c.Kind {
 		case base.EventPut:
-			c.Record = storage.Record{Version: c.Version, ExpiresAt: r.Uint64()}
-			if readBool(r) {
-				c.Record.Value = append([]byte{}, r.Bytes(base.HardMaxValueBytes)...)
-			}
+			c.Record = readRecord(r, c.Version)
 		case base.EventDelete, base.EventExpire:
 		case base.EventDeleteRange:
 			c.End = readKey(r)
@@ -152,6 +174,22 @@ func decodeAnswer(buf []byte) (*answer, error) {
 		return nil, fmt.Errorf("%w: changes from another node: %w", base.ErrUnavailable, err)
 	}
 	return a, nil
+}
+
+func appendRecord(buf []byte, record *storage.Record) []byte {
+	buf = append(wire.AppendUint64(buf, record.ExpiresAt), byteOf(record.Value != nil))
+	if record.Value != nil {
+		buf = wire.AppendBytes(buf, record.Value)
+	}
+	return buf
+}
+
+func readRecord(r *wire.Reader, version base.Version) storage.Record {
+	record := storage.Record{Version: version, ExpiresAt: r.Uint64()}
+	if readBool(r) {
+		record.Value = append([]byte{}, r.Bytes(base.HardMaxValueBytes)...)
+	}
+	return record
 }
 
 func appendPosition(buf []byte, p base.Position) []byte {

@@ -107,7 +107,7 @@ func (w *watch) nextQuery(l *lane, goal base.Position) *query {
 	if first > l.reached.Version+1 { // else each of many watches would read the changes of all others
 		l.reached = base.Position{Version: first - 1}
 	}
-	q := &query{kind: askChanges, rng: w.Range, after: l.reached, to: goal.Version, keysOnly: w.KeysOnly}
+	q := &query{kind: askChanges, rng: w.Range, after: l.reached, to: goal.Version, keysOnly: w.KeysOnly, previous: w.Previous}
 	if w.at.Scanning { // the other keys are still to come
 		q.rng = w.Range.Through(w.at.Scanned, false)
 	}

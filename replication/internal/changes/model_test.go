@@ -12,6 +12,7 @@ import (
 // nothing twice and no transaction by halves. Little in it happens at the same time, so there is not much to find for the race
 // detector.
 func TestModel(t *testing.T) {
+	testkit.CITier(t)
 	rng, histories := testkit.Rand(t), 60
 	if testing.Short() {
 		histories = 6

@@ -126,15 +126,19 @@ func (s *Service) begin(ctx context.Context, q *query, machines []*kvfsm.Machine
 	defer cancel()
 	// A watch asks again after a quarter of the retention at the latest. Whenever it ends, its range has to be kept for all of the retention.
 	now, quarter := base.VersionAt(s.cfg.Reader.Now()), base.Version(s.cfg.Retention.Microseconds()/4)
+	keep := s.cfg.Keep
+	if q.previous {
+		keep = s.cfg.KeepPrevious
+	}
 	var all errgroup.Group
 	all.SetLimit(maxKeeping)
 	for _, m := range machines {
-		_, until, kept := m.KeptSince(q.rng)
+		_, until, kept := m.KeptFor(q.rng, q.previous)
 		if kept && until > now+6*quarter {
 			continue
 		}
 		all.Go(func() error {
-			err := s.cfg.Keep(ctx, m.Shard(), q.rng, now+8*quarter)
+			err := keep(ctx, m.Shard(), q.rng, now+8*quarter)
 			if kept && until > now+quarter && errors.Is(err, base.ErrNoSpace) {
 				return nil // there may be space when the watch asks again
 			}
@@ -150,9 +154,12 @@ func (s *Service) begin(ctx context.Context, q *query, machines []*kvfsm.Machine
 	if err := s.cfg.Reader.Log.WaitCurrent(ctx, q.shards); err != nil {
 		return nil, err
 	}
+	if q.previous && slices.ContainsFunc(machines, func(m *kvfsm.Machine) bool { return m.HasSharedAdds(q.rng) }) {
+		return nil, fmt.Errorf("%w: the group of shard %d is not recording all previous values yet", base.ErrUnavailable, q.shards[0])
+	}
 	a := &answer{clock: s.newest(machines)}
 	for _, m := range machines {
-		since, _, kept := m.KeptSince(q.rng)
+		since, _, kept := m.KeptFor(q.rng, q.previous)
 		if !kept {
 			return nil, fmt.Errorf("%w: shard %d is not recording its changes yet", base.ErrUnavailable, m.Shard())
 		}
@@ -220,9 +227,13 @@ func (s *Service) changes(ctx context.Context, q *query, local reads.Local, mach
 		return a, nil
 	}
 	for _, m := range machines {
-		if since, _, kept := m.KeptSince(q.rng); !kept || since > q.after.Before() {
+		if since, _, kept := m.KeptFor(q.rng, q.previous); !kept || since > q.after.Before() {
 			return nil, fmt.Errorf("%w: the history of shard %d starts at %v", base.ErrTooOld, m.Shard(), since.Time())
 		}
+	}
+	lacksPrevious := func(c storage.Change) bool { return c.Kind == base.EventPut && c.Previous == nil }
+	if q.previous && slices.ContainsFunc(a.changes, lacksPrevious) {
+		return nil, fmt.Errorf("%w: the history lacks the previous value of a change", base.ErrTooOld)
 	}
 	return a, nil
 }
@@ -309,7 +320,7 @@ func (s *Service) read(q *query, machines []*kvfsm.Machine, to base.Version) (a 
 		a.changes, reached, err = s.cfg.Reader.Store.Changes(a.changes, storage.ChangeRequest{
 			// What is behind the page of another shard would be read again.
 			Shard: m.Shard(), After: q.after, To: a.reached.Version, Range: wanted, KeysOnly: q.keysOnly || q.kind == askKeys,
-			MaxItems: pageItems, MaxSkipped: pageSkipped, MaxBytes: max(pageBytes/len(machines), pageBytes/16),
+			Previous: q.previous, MaxItems: pageItems, MaxSkipped: pageSkipped, MaxBytes: max(pageBytes/len(machines), pageBytes/16),
 		})
 		if err != nil {
 			return nil, err
@@ -400,7 +411,7 @@ func (s *Service) items(ctx context.Context, q *query, machines []*kvfsm.Machine
 	}
 	a.clock = s.newest(machines)
 	for _, m := range machines {
-		if since, _, kept := m.KeptSince(q.rng); !kept || since > q.to {
+		if since, _, kept := m.KeptFor(q.rng, q.previous); !kept || since > q.to {
 			return nil, fmt.Errorf("%w: the history of shard %d starts at %v", base.ErrTooOld, m.Shard(), since.Time())
 		}
 	}

@@ -28,6 +28,9 @@ type Log interface {
 	Progress(m *kvfsm.Machine) *kvfsm.Progress
 }
 
+// KeepFunc has a shard record the changes in a range until a time.
+type KeepFunc func(ctx context.Context, shard base.ShardID, r base.Range, until base.Version) error
+
 // Config is what a Service works with.
 type Config struct {
 	Reader *reads.Reader
@@ -35,9 +38,11 @@ type Config struct {
 	// GroupOf returns the raft group of a shard at the moment.
 	GroupOf func(base.ShardID) base.GroupID
 	// Keep has a shard note the changes in a range until a time, see logentry.StepKeep.
-	Keep func(ctx context.Context, shard base.ShardID, r base.Range, until base.Version) error
+	Keep KeepFunc
 	// KeepKeys is Keep for logentry.StepKeepKeys.
-	KeepKeys func(ctx context.Context, shard base.ShardID, r base.Range, until base.Version) error
+	KeepKeys KeepFunc
+	// KeepPrevious is Keep for logentry.StepKeepPrevious.
+	KeepPrevious KeepFunc
 	// Advance moves the clock of a shard up to the present.
 	Advance func(ctx context.Context, shard base.ShardID) error
 	// Lineage names the history of all shards. It changes with a restore.

@@ -27,7 +27,8 @@ type Request struct {
 	Cursor   string // where an earlier watch has stopped; "" = now
 	Snapshot bool   // the existing items come first, unless Cursor counts
 	KeysOnly bool
-	Limit    int // changes to report; 0 = no limit
+	Previous bool // events have the items that they replace
+	Limit    int  // changes to report; 0 = no limit
 }
 
 // Watch yields the changes in a range, see Cache.Watch. It runs on the goroutine of the caller.
@@ -141,6 +142,9 @@ func (w *watch) ended() error {
 
 // place puts the watch where its request says.
 func (w *watch) place() (err error) {
+	if w.Previous && !w.s.cfg.UsesFormat(base.Format070) {
+		return base.NotFinalized("a watch with previous values")
+	}
 	w.at.Scanning = w.Snapshot
 	if w.Cursor != "" {
 		w.at, err = base.DecodeWatchCursor(w.Cursor)
@@ -281,7 +285,7 @@ func (w *watch) begin() error {
 // keep has the histories go on, and returns the newest version of any group. If the range was not watched for a while, they lack
 // the changes of that time. needs returns the version behind which a lane needs all changes.
 func (w *watch) keep(needs func(*lane) base.Version) (newest base.Version, err error) {
-	answers, err := w.askLanes(func(*lane) *query { return &query{kind: askBegin, rng: w.Range} })
+	answers, err := w.askLanes(func(*lane) *query { return &query{kind: askBegin, rng: w.Range, previous: w.Previous} })
 	if err != nil {
 		return 0, err
 	}
@@ -382,17 +386,25 @@ func (w *watch) change(c *storage.Change, more bool) {
 	e := base.Event{Kind: c.Kind, Item: base.Item{Key: c.Key, Version: c.Version}, More: more}
 	switch c.Kind {
 	case base.EventPut:
-		e.Item.Value = c.Record.Value
-		if c.Record.ExpiresAt != 0 {
-			e.Item.ExpiresAt = base.Version(c.Record.ExpiresAt).Time()
-		}
+		e.Item = itemOf(c.Key, c.Version, &c.Record)
 	case base.EventDeleteRange:
 		clip(&e, c, w.Range)
+	}
+	if c.Previous != nil && c.Previous.Exists() {
+		e.Previous = itemOf(c.Key, c.Previous.Version, c.Previous)
 	}
 	w.told++
 	if w.tell(e); w.told == w.Limit {
 		w.stopped = true
 	}
+}
+
+func itemOf(key base.Key, version base.Version, record *storage.Record) base.Item {
+	item := base.Item{Key: key, Version: version, Value: record.Value}
+	if record.ExpiresAt != 0 {
+		item.ExpiresAt = base.Version(record.ExpiresAt).Time()
+	}
+	return item
 }
 
 // clip cuts a range deletion to the watched range.

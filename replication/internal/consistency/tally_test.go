@@ -74,6 +74,7 @@ func tallyOf(t *testing.T, replicas, absent, items int, faults []fault) (_ *tall
 
 // Each kind of difference is found at any place, and no other.
 func TestDifferencesAreFound(t *testing.T) {
+	testkit.CITier(t)
 	rng := testkit.Rand(t)
 	kinds := []storage.Record{{Version: 1, Value: []byte("101")}, {Version: 2, Value: []byte("100")}, {Version: 1, ExpiresAt: 5, Value: []byte("100")}, {Version: 1}, {}}
 	for range testkit.Sized(200, 10) {

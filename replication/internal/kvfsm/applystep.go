@@ -34,7 +34,7 @@ func (m *Machine) applyStep(b *storage.Batch, cmd *logentry.Command, res *logent
 		return m.expire(b, cmd, res)
 	case logentry.StepDropRecords:
 		m.dropRecords(b, cmd)
-	case logentry.StepKeep:
+	case logentry.StepKeep, logentry.StepKeepPrevious:
 		m.keep(b, cmd, res)
 	case logentry.StepKeepKeys:
 		m.keepKeys(b, cmd, res)
@@ -243,9 +243,9 @@ func (m *Machine) resolve(b *storage.Batch, t *txnLocks, commit *logentry.Comman
 				return err
 			}
 			if head.Version != 0 {
+				m.note(b, storage.Change{Kind: base.EventDelete, Version: at, Key: w.Key, Previous: m.previous(b, w.Key)})
 				m.remove(b, w.Key, head.Version, m.Clock())
 				m.noteDeletion(w)
-				m.note(b, storage.Change{Kind: base.EventDelete, Version: at, Key: w.Key})
 			} else if t.cmd.Transient {
 				m.notePutKey(b, w.Key, at)
 			}

@@ -25,10 +25,11 @@ type WatchedRange struct {
 	Range        base.Range
 	Since, Until base.Version // by the clock of the shard
 	KeysOnly     bool         // see puts.go
+	Previous     bool         // see previous.go; never with KeysOnly
 }
 
 // maxWatchedRanges bounds what each write is compared with. One more, for the whole shard, takes the place of others,
-// and another is the feed. There can be as many again with KeysOnly.
+// and another is the feed. There can be as many again with KeysOnly, and with Previous.
 // Behind narrowRanges a range is widened, see widened.
 const (
 	maxWatchedRanges = 64
@@ -37,17 +38,34 @@ const (
 
 func watchedKey() []byte { return []byte("watched") }
 
-// A list has the version keysOnlyVersion if any of its ranges has KeysOnly.
+// rangeClass says what is recorded in a range. The numbers are part of the format. A list has the version that follows its
+// highest class.
+type rangeClass byte
+
 const (
-	watchedVersion  = 1
-	keysOnlyVersion = 2
+	fullClass rangeClass = iota
+	keysOnlyClass
+	previousClass
+
+	watchedVersion = 1 // of a list in which all ranges have fullClass
 )
 
-func versionOfWatched(list []WatchedRange) byte {
-	if slices.ContainsFunc(list, WatchedRange.hasKeysOnly) {
-		return keysOnlyVersion
+func (w WatchedRange) class() rangeClass {
+	switch {
+	case w.KeysOnly:
+		return keysOnlyClass
+	case w.Previous:
+		return previousClass
 	}
-	return watchedVersion
+	return fullClass
+}
+
+func versionOfWatched(list []WatchedRange) byte {
+	highest := fullClass
+	for _, w := range list {
+		highest = max(highest, w.class())
+	}
+	return watchedVersion + byte(highest)
 }
 
 func (w WatchedRange) hasKeysOnly() bool { return w.KeysOnly }
@@ -59,16 +77,16 @@ func (h *history) list() []WatchedRange {
 	return nil
 }
 
-// split returns copies of the ranges of watches, and of those with KeysOnly.
-func (h *history) split() (full, keyed []WatchedRange) {
+// split returns copies of the ranges of a class, and of the others.
+func (h *history) split(class rangeClass) (same, others []WatchedRange) {
 	for _, w := range h.list() {
-		if w.KeysOnly {
-			keyed = append(keyed, w)
+		if w.class() == class {
+			same = append(same, w)
 		} else {
-			full = append(full, w)
+			others = append(others, w)
 		}
 	}
-	return full, keyed
+	return same, others
 }
 
 // set replaces the list in memory. Readers see it before the batch that has it, see Machine.KeptSince.
@@ -90,24 +108,21 @@ func (h *history) load(from source, clock base.Version) error {
 	if err == nil && found {
 		list, err = decodeWatched(buf)
 	}
-	if h.puts.Load() != nil || versionOfWatched(list) == keysOnlyVersion {
+	if h.puts.Load() != nil || slices.ContainsFunc(list, WatchedRange.hasKeysOnly) {
 		h.puts.Store(&putFilter{floor: clock})
 	}
 	h.set(list)
 	return err
 }
 
-// appendWatched appends version u8 | count, ranges: start key, end key, since u64, until u64, [keys only u8, in version 2].
+// appendWatched appends version u8 | count, ranges: start key, end key, since u64, until u64, [class u8, from version 2 on].
 func appendWatched(buf []byte, list []WatchedRange) []byte {
 	version := versionOfWatched(list)
 	return wire.AppendList(append(buf, version), list, func(buf []byte, w WatchedRange) []byte {
 		buf = logentry.AppendKey(logentry.AppendKey(buf, w.Range.Start), w.Range.End)
 		buf = logentry.AppendVersion(logentry.AppendVersion(buf, w.Since), w.Until)
-		switch {
-		case w.KeysOnly:
-			return append(buf, 1)
-		case version == keysOnlyVersion:
-			return append(buf, 0)
+		if version > watchedVersion {
+			return append(buf, byte(w.class()))
 		}
 		return buf
 	})
@@ -116,17 +131,17 @@ func appendWatched(buf []byte, list []WatchedRange) []byte {
 func decodeWatched(buf []byte) ([]WatchedRange, error) {
 	r := wire.NewReader(buf)
 	version := r.Byte()
-	list := wire.ReadList(r, 2*(maxWatchedRanges+2), 20, func(r *wire.Reader) WatchedRange {
+	list := wire.ReadList(r, 3*(maxWatchedRanges+2), 20, func(r *wire.Reader) WatchedRange {
 		w := WatchedRange{
 			Range: base.Range{Start: logentry.DecodeKey(r), End: logentry.DecodeKey(r)},
 			Since: base.Version(r.Uint64()), Until: base.Version(r.Uint64()),
 		}
-		if version == keysOnlyVersion {
-			flag := r.Byte()
-			if flag > 1 {
-				r.Fail("flag %d", flag)
+		if version > watchedVersion {
+			class := rangeClass(r.Byte())
+			if class > previousClass {
+				r.Fail("class %d", class)
 			}
-			w.KeysOnly = flag == 1
+			w.KeysOnly, w.Previous = class == keysOnlyClass, class == previousClass
 		}
 		return w
 	})
@@ -158,8 +173,8 @@ func (h *history) add(b *storage.Batch, shard base.ShardID, c *storage.Change) {
 // history: else a lasting watch of one key would keep all changes noted that a single look at everything has asked for.
 func (m *Machine) keep(b *storage.Batch, cmd *logentry.Command, res *logentry.Result) {
 	res.Version = m.tick(cmd.Stamp)
-	list, keyed := m.history.split()
-	next := WatchedRange{Range: cmd.Range, Since: res.Version, Until: cmd.Step.At}
+	next := WatchedRange{Range: cmd.Range, Since: res.Version, Until: cmd.Step.At, Previous: cmd.Step.Kind == logentry.StepKeepPrevious}
+	list, others := m.history.split(next.class())
 	cover := narrowestCover(list, next.Range)
 	if len(list) >= narrowRanges && !next.isFeed() {
 		next.Range = widened(list, next.Range)
@@ -167,12 +182,12 @@ func (m *Machine) keep(b *storage.Batch, cmd *logentry.Command, res *logentry.Re
 	if cover != nil && (next.Range.Covers(cover.Range) || !cover.Range.Covers(next.Range)) {
 		cover.Until = max(cover.Until, next.Until)
 	} else {
-		if since, _, kept := m.KeptSince(next.Range); kept {
+		if since, _, kept := m.KeptFor(next.Range, next.Previous); kept {
 			next.Since = since
 		}
 		list = append(list, next)
 	}
-	m.saveWatched(b, append(list, keyed...))
+	m.saveWatched(b, append(list, others...))
 }
 
 // narrowestCover returns an entry that covers r, and covers no other such entry; nil if there is none.
@@ -246,8 +261,13 @@ func (m *Machine) Watched() []WatchedRange { return m.history.list() }
 // KeptSince returns since when the changes of a range are all noted, and until when that goes on; kept is false if they are
 // not. A reader calls it after it has read the history: removals are known here before they are visible.
 func (m *Machine) KeptSince(r base.Range) (since, until base.Version, kept bool) {
+	return m.KeptFor(r, false)
+}
+
+// KeptFor is KeptSince for a watch that may need previous records.
+func (m *Machine) KeptFor(r base.Range, previous bool) (since, until base.Version, kept bool) {
 	for _, w := range m.history.list() {
-		if !w.serves(r) {
+		if !w.serves(r) || previous && !w.Previous {
 			continue
 		}
 		if !kept || w.Since < since {

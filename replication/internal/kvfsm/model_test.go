@@ -159,6 +159,7 @@ func TestEveryInterleaving(t *testing.T) {
 
 // The model must find what it is there to find.
 func TestModelFindsFaults(t *testing.T) {
+	testkit.CITier(t)
 	transfers, three, repeated := conflicts()[0], conflicts()[2], repetitions()[0]
 	for _, c := range []struct {
 		name string

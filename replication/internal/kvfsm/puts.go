@@ -59,7 +59,7 @@ func (m *Machine) keepKeys(b *storage.Batch, cmd *logentry.Command, res *logentr
 	if m.history.puts.Load() == nil {
 		m.history.puts.Store(&putFilter{floor: res.Version})
 	}
-	full, keyed := m.history.split()
+	keyed, others := m.history.split(keysOnlyClass)
 	next := WatchedRange{Range: cmd.Range, Since: res.Version, Until: cmd.Step.At, KeysOnly: true}
 	if len(keyed) >= narrowRanges {
 		next.Range = widened(keyed, next.Range)
@@ -74,7 +74,7 @@ func (m *Machine) keepKeys(b *storage.Batch, cmd *logentry.Command, res *logentr
 		}
 		return replaced
 	})
-	m.saveWatched(b, append(append(full, keyed...), next))
+	m.saveWatched(b, append(append(others, keyed...), next))
 }
 
 // KeysKeptUntil returns until when the shard records the puts in r, if it has begun to at or before a version. Otherwise it returns 0.

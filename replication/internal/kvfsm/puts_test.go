@@ -33,6 +33,7 @@ func (b *bench) putSinceEach(reads []logentry.RangeRead) bool {
 }
 
 func TestOnePassDecidesLikeAPassForEachRead(t *testing.T) {
+	testkit.CITier(t)
 	const primaries, first, last = 3000, 101, 112
 	b, r := newBench(t), testkit.Rand(t)
 	b.do(logentry.StatusApplied, keepKeysCmd(first-1, base.All()))

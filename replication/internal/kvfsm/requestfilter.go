@@ -35,6 +35,7 @@ type requestFilter struct {
 	active      *bloomFilter  // the last generation, if it may take more IDs
 	newest      sequencePlace // of the ID that was added last
 	rebuild     *filterRebuild
+	remembered  int // IDs at the last call of dueRebuild
 }
 
 // sequencePlace is the place of a request in an index. The zero value stands for none.
@@ -99,7 +100,9 @@ func (f *requestFilter) dueRebuild(remembered int) *filterRebuild {
 	for _, b := range f.generations {
 		added += b.ids
 	}
-	mostlyForgotten := added > 2*remembered+minGenerationIDs
+	stillForgetting := remembered < f.remembered // a scan now would step over the deleted IDs, and soon have to be repeated
+	f.remembered = remembered
+	mostlyForgotten := added > 2*remembered+minGenerationIDs && !stillForgetting
 	if due := !f.complete || mostlyForgotten || len(f.generations) > maxGenerations; due && f.rebuild == nil {
 		f.rebuild = &filterRebuild{replaces: len(f.generations), awaits: f.newest, into: newBloomFilter(remembered), next: []byte{byID}}
 		f.active = nil

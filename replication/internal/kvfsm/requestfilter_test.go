@@ -46,6 +46,7 @@ func (b *bench) filterBytes() (bytes int) {
 
 // Whatever happens between the steps of its rebuilds, the filter has every ID that the store has.
 func TestFilterHasEveryStoredID(t *testing.T) {
+	testkit.CITier(t)
 	rng, b := testkit.Rand(t), newBench(t)
 	next := 0
 	for range testkit.Sized(60, 15) {

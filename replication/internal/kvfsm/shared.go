@@ -22,7 +22,7 @@ func (m *Machine) sharing(b *storage.Batch, cmd *logentry.Command) (*logentry.Co
 	narrowed.Shared = nil
 	for i := range cmd.Writes {
 		w := &cmd.Writes[i]
-		if !cmd.CanShare(w) || !cmd.Shares(w.Key) {
+		if !cmd.CanShare(w) || !cmd.Shares(w.Key) || m.history.recordsPrevious(w.Key) {
 			continue
 		}
 		rec, err := b.Get(m.shard, w.Key)
@@ -103,7 +103,7 @@ func (m *Machine) commitShared(b *storage.Batch, w *base.Write, commit *logentry
 		}
 	}
 	if head.Version < at {
-		m.put(b, &put, at)
+		m.putOver(b, &put, at, nil)
 	} else {
 		rec := storage.Record{Version: at, ExpiresAt: logentry.ExpiryOf(&put, at), Value: put.Value}
 		m.note(b, storage.Change{Kind: base.EventPut, Version: at, Key: w.Key, Record: rec})

@@ -644,6 +644,7 @@ func (b *bench) digest() [32]byte {
 // TestStepsAreDeterministic runs the same commands on two machines, of which one
 // is opened anew now and then and takes them in batches of other sizes.
 func TestStepsAreDeterministic(t *testing.T) {
+	testkit.CITier(t)
 	rng := testkit.Rand(t)
 	for range 20 {
 		cmds := randomSteps(rng, 400)

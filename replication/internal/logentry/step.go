@@ -63,8 +63,10 @@ const (
 	StepPolicy
 	// StepKeepKeys is StepKeep for only the keys of puts, see base.WriteMark. It needs a command of version 6.
 	StepKeepKeys
+	// StepKeepPrevious is StepKeep that also records what each change has replaced. It needs a command of version 7.
+	StepKeepPrevious
 
-	lastStep = StepKeepKeys
+	lastStep = StepKeepPrevious
 )
 
 // Regroups reports whether a step changes which shards a raft group has. Such a command is alone in
@@ -72,7 +74,12 @@ const (
 func (k StepKind) Regroups() bool { return k >= StepSeal && k <= StepTake }
 
 // hasRange reports whether a command with the step has a Range.
-func (k StepKind) hasRange() bool { return k == StepKeep || k == StepKeepKeys || k.DeletesRange() }
+func (k StepKind) hasRange() bool { return k.KeepsHistory() || k.DeletesRange() }
+
+// KeepsHistory reports whether a command with the step has the history record its Range.
+func (k StepKind) KeepsHistory() bool {
+	return k == StepKeep || k == StepKeepKeys || k == StepKeepPrevious
+}
 
 // DeletesRange reports whether a command with the step deletes keys of its Range.
 func (k StepKind) DeletesRange() bool { return k == StepDeleteRange || k == StepClear }

@@ -85,6 +85,7 @@ func faultError(rng *rand.Rand) (err, sentinel error) {
 // leaves it.
 // It runs in real time: the writers never pause, so a simulated time-out could not end a run whose disk does not fail.
 func TestFailingDisk(t *testing.T) {
+	testkit.CITier(t)
 	rng := testkit.Rand(t)
 	runs := 120
 	if testing.Short() || testkit.Race {

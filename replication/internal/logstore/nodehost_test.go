@@ -72,6 +72,7 @@ func startHost(t *testing.T, dir string, s *Store) *dragonboat.NodeHost {
 // TestNodeHost runs a real NodeHost on the store: it counts on through
 // restarts and snapshots, and survives a disk that fails.
 func TestNodeHost(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestNodeHost) {
 		return
 	}

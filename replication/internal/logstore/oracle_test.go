@@ -137,6 +137,7 @@ func (o *oracle) step(rng *rand.Rand, shard, number uint64) raftpb.Update {
 // TestRandomOperationsMatchTheOracle has several writers, each with its own shards, while the reclaimer runs its rounds. The store is
 // reopened between their phases.
 func TestRandomOperationsMatchTheOracle(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRandomOperationsMatchTheOracle) {
 		return
 	}

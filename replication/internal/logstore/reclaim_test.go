@@ -127,6 +127,7 @@ func TestRoundKeepsEntriesWrittenAfterAReset(t *testing.T) {
 
 // TestPowerLossDuringARound cuts the power before each write of a round that drops files.
 func TestPowerLossDuringARound(t *testing.T) {
+	testkit.CITier(t)
 	rng, disk := testkit.Rand(t), vfs.NewCrashableMem()
 	crashRNG := testkit.Fork(rng)
 	var armed atomic.Bool

@@ -186,6 +186,7 @@ func (d *rotDir) lost(t *testing.T, disk vfs.FS) (lost uint64, refused bool) {
 // that was cut looks like one whose end was never synced: then what is left is a
 // state of the past, and whole.
 func TestRottenLogIsNotCutInSilence(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRottenLogIsNotCutInSilence) {
 		return
 	}
@@ -259,6 +260,7 @@ func TestBitRot(t *testing.T) {
 // TestTornLogIsNoRot takes the power under concurrent writers, with any part kept of
 // what was not synced: that must never be taken for rot.
 func TestTornLogIsNoRot(t *testing.T) {
+	testkit.CITier(t)
 	rng := testkit.Rand(t)
 	rounds := 20
 	if testing.Short() || testkit.Race {

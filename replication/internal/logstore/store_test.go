@@ -403,6 +403,7 @@ func TestDiskUseIsBounded(t *testing.T) {
 // TestFilesAreMoved: compactions write entries that are still needed once at most, however many replicas append to the log. If files had
 // entries of several replicas, each compaction would meet most of the log, and write it three times.
 func TestFilesAreMoved(t *testing.T) {
+	testkit.CITier(t)
 	const replicas, entryBytes, live, total = 64, 4 << 10, 4 << 20, 24 << 20
 	cfg := memConfig(vfs.NewMem())
 	cfg.MemTableBytes = 256 << 10

@@ -209,6 +209,7 @@ func TestDeadDiskRefuses(t *testing.T) {
 // TestFailedDiskWhileReceiving lets each change of a snapshot that comes from
 // another host fail. The receiver does not get it and does not panic.
 func TestFailedDiskWhileReceiving(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestFailedDiskWhileReceiving) {
 		return
 	}

@@ -45,6 +45,7 @@ func scannedKey(i int) base.Key { return base.K(fmt.Sprintf("key/%05d", i), "") 
 // TestScanReadsLittle: however many shards there are, a scan reads few items more than it yields. Each
 // page may read one more of each shard, and a margin.
 func TestScanReadsLittle(t *testing.T) {
+	testkit.CITier(t)
 	rnd := testkit.Rand(t)
 	for _, shards := range []int{1, 12, 30} {
 		r := newScanReader(t, shards)

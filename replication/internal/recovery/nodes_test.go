@@ -18,6 +18,7 @@ import (
 
 // TestAnyDirectories is TestAnyEndsOfTheLogs with several nodes, two regroupings, others that are given up, and truncated logs.
 func TestAnyDirectories(t *testing.T) {
+	testkit.CITier(t)
 	rng := testkit.Rand(t)
 	for range *rounds {
 		seed := rng.Uint64()

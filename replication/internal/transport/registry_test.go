@@ -80,6 +80,7 @@ func TestRegistryNames(t *testing.T) {
 
 // TestRegistryLimits: senders of messages decide what is added.
 func TestRegistryLimits(t *testing.T) {
+	testkit.CITier(t)
 	r := transport.NewRegistry()
 	known := func(shard, id uint64) bool { _, found := r.Target(shard, id); return found }
 	for i := range uint64(1<<16 + 10) {
@@ -153,6 +154,7 @@ func BenchmarkResolve(b *testing.B) {
 // TestRegistryOutlivesNodes: a node that stays while more nodes or replicas come and go than a Registry holds reaches each new one, and
 // those that stay with it. Replicas are not removed here, since a last message of a removed one adds it again.
 func TestRegistryOutlivesNodes(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestRegistryOutlivesNodes) {
 		return
 	}

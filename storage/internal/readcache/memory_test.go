@@ -86,6 +86,7 @@ func (h *memoryHistory) liveBytes() (bytes int64) {
 
 // The heap is measured, so this test must not run in parallel with others.
 func TestMemoryFollowsTheLiveRecords(t *testing.T) {
+	testkit.CITier(t)
 	h := &memoryHistory{rand: testkit.Rand(t), keys: make([]base.Key, 10_000), values: make([]byte, 1<<18)}
 	for i := range h.keys {
 		h.keys[i] = base.K(fmt.Sprintf("%05d", i), "")

@@ -128,6 +128,7 @@ func (m model) check(t *testing.T, r *rand.Rand, c *Collection) {
 }
 
 func TestAgainstModel(t *testing.T) {
+	testkit.CITier(t)
 	r := testkit.Rand(t)
 	for _, kind := range []Kind{List, Set, SortedSet} {
 		for _, pageBytes := range []int{MinPageBytes, 300, DefaultPageBytes} {

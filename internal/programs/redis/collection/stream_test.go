@@ -11,6 +11,7 @@ import (
 )
 
 func TestStreamAgainstModel(t *testing.T) {
+	testkit.CITier(t)
 	r := testkit.Rand(t)
 	for _, pageBytes := range []int{MinPageBytes, 300, DefaultPageBytes} {
 		var entries []Entry

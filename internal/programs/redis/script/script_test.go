@@ -39,6 +39,7 @@ func expectStopped(t *testing.T, sources ...string) {
 }
 
 func TestMemoryBudget(t *testing.T) {
+	testkit.CITier(t)
 	expectStopped(t,
 		"local s = 'x'; while true do s = s .. s end",
 		"local s = 'x'; while true do pcall(function() s = s .. s end) end",

@@ -277,6 +277,7 @@ func (m noDedupe) Update(entries []statemachine.Entry) ([]statemachine.Entry, er
 // TestNoDedupeIsFound: replicas that apply repeated proposals again agree with one
 // another, and the history tells.
 func TestNoDedupeIsFound(t *testing.T) {
+	testkit.CITier(t)
 	if testkit.Simulate(t, TestNoDedupeIsFound) {
 		return
 	}

@@ -1,0 +1,37 @@
+package indexes
+
+import (
+	"errors"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// maxStepKeys bounds the keys of one transaction, during whose commit other writes wait.
+const maxStepKeys = 256
+
+// stepSize is how many keys the next transaction of a job handles. Steps shrink when they conflict with writers, and grow while
+// they do not.
+type stepSize struct {
+	keys    int
+	maxKeys int
+}
+
+func newStepSize(limits base.Limits) stepSize {
+	keys := min(maxStepKeys, limits.MaxBatchOps)
+	return stepSize{keys: keys, maxKeys: keys}
+}
+
+func (s *stepSize) shrink() { s.keys = max(s.keys/2, 1) }
+
+// grow follows a step that has handled some keys.
+func (s *stepSize) grow(handled int) { s.keys = min(handled+handled/2+1, s.maxKeys) }
+
+// fitsSmaller reports whether a step of some keys has failed only because of its size. It then lowers the size for good.
+func (s *stepSize) fitsSmaller(keys int, err error) bool {
+	if keys <= 1 || !errors.Is(err, base.ErrTooLarge) {
+		return false
+	}
+	s.maxKeys = keys * 2 / 3
+	s.keys = s.maxKeys
+	return true
+}

@@ -1,0 +1,98 @@
+package indexes
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+	"time"
+
+	"github.com/distributedcache/cache/internal/base"
+)
+
+// listWriter stores the rows of a job in parts. Each caller writes a list of its own, and the first complete one becomes the job's.
+type listWriter[T any] struct {
+	*updater[T]
+	draft    updateRecord
+	rows     []string // of the next part
+	bytes    int      // of rows
+	maxBytes int
+	began    time.Time // of the work since the last pause
+	overtook bool      // another caller has stored the job's record
+}
+
+// list stores the distinct rows of the query in one pinned view, and then the job's record, unless another caller is first.
+func (u *updater[T]) list(ctx context.Context) error {
+	l := &listWriter[T]{updater: u, began: time.Now()}
+	rand.Read(l.draft.list[:]) // it never fails
+	l.draft.query = hashQuery(l.draft.list, &u.query)
+	err := u.store.PinnedView(ctx, func(tx *Tx) error {
+		tx.IgnoreUse()
+		l.maxBytes = min(maxPartBytes, tx.Limits().MaxValueBytes/2)
+		for m, err := range u.Find(tx, u.query) {
+			if err == nil {
+				err = l.add(ctx, &m)
+			}
+			if err != nil || l.overtook {
+				return err
+			}
+		}
+		return nil
+	})
+	if err == nil {
+		err = l.flush(ctx)
+	}
+	if err != nil || l.overtook {
+		return err
+	}
+	return l.put(ctx, u.updateKey(u.job), l.draft.encode())
+}
+
+// add lists the row of a match, if the match has the row's first key in the range.
+func (l *listWriter[T]) add(ctx context.Context, m *Match[T]) error {
+	if m.Err != nil {
+		return m.undecodable()
+	}
+	l.draft.progress.Entries++
+	comesEarlier := func(key base.Key) bool { return l.keys().Contains(key) && key.Compare(m.IndexKey) < 0 }
+	if slices.ContainsFunc(m.rowKeys, comesEarlier) {
+		return nil
+	}
+	row := l.encodeRow(m.Item.Key)
+	if full := len(l.rows) == maxPartRows || l.bytes+len(row) > l.maxBytes; full {
+		if err := l.flush(ctx); err != nil {
+			return err
+		}
+	}
+	l.rows = append(l.rows, row)
+	l.bytes += len(row)
+	return nil
+}
+
+// flush stores the next part, unless it is empty.
+func (l *listWriter[T]) flush(ctx context.Context) error {
+	if len(l.rows) == 0 {
+		return nil
+	}
+	if err := l.put(ctx, l.partKey(l.job, l.draft.list, l.draft.parts), encodePart(l.rows)); err != nil {
+		return err
+	}
+	l.draft.parts++
+	l.rows, l.bytes = l.rows[:0], 0
+	l.opts.report(l.draft.progress)
+	l.opts.pause(ctx, l.began)
+	l.began = time.Now()
+	return nil
+}
+
+// put stores a key, unless the job has a record. So no part appears after the job has begun to delete its lists.
+func (l *listWriter[T]) put(ctx context.Context, key base.Key, value []byte) error {
+	return retry(ctx, func() error {
+		return l.store.Update(ctx, func(tx *Tx) error {
+			record, err := get(tx, l.updateKey(l.job))
+			if l.overtook = record.Exists(); err != nil || l.overtook {
+				return err
+			}
+			return tx.Write(base.Write{Kind: base.WritePut, Key: key, Value: value})
+		})
+	})
+}
