@@ -334,8 +334,7 @@ func ExampleError() {
 	c := inMemory()
 	defer c.Close()
 	_, err := c.Put(context.Background(), cache.K("p", "s"), nil, cache.IfPresent())
-	var detail *cache.Error
-	if errors.As(err, &detail) {
+	if detail, ok := errors.AsType[*cache.Error](err); ok {
 		fmt.Println(detail.Op, detail.Key, detail.Outcome)
 	}
 	// Output: put p:s not applied

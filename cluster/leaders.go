@@ -152,8 +152,7 @@ func (a *routedRequest) outcome(err error) error {
 	if a.maybeApplied {
 		e.Outcome = base.OutcomeUnknown
 	}
-	var below *base.Error
-	if errors.As(a.err, &below) {
+	if below, ok := errors.AsType[*base.Error](a.err); ok {
 		e.RetryAfter = below.RetryAfter
 	}
 	return e
@@ -161,8 +160,7 @@ func (a *routedRequest) outcome(err error) error {
 
 // redirect returns the leader that an error names; "" if it names none.
 func redirect(err error) (node string, redirected bool) {
-	var here *replication.NotLeaderError
-	if errors.As(err, &here) {
+	if here, ok := errors.AsType[*replication.NotLeaderError](err); ok {
 		return here.Node, true
 	}
 	var there *base.RemoteError

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/distributedcache/cache/cluster/internal/catalog"
@@ -60,10 +61,8 @@ func (c *Cluster) refuseGroups(ctx context.Context, o *placement.Observation, m 
 	if c.reconciler.givenUp < maxRefusals || m.Wanted != len(m.Targets) || o.Started(m) {
 		return nil
 	}
-	for _, node := range placement.Holders(o.State) {
-		if o.Down(node) {
-			return nil
-		}
+	if slices.ContainsFunc(placement.Holders(o.State), o.Down) {
+		return nil
 	}
 	c.setWaits(fmt.Sprintf("the nodes did not start %d groups within %v; use fewer groups or add nodes", m.Wanted, prepareTimeout))
 	return c.forgetGroups(ctx, m.Wanted)

@@ -200,8 +200,7 @@ func (c *cluster) leader(shard base.ShardID) *clusterNode {
 func (c *cluster) do(ctx context.Context, shard base.ShardID, fn func(*Host) error) error {
 	for {
 		err := fn(c.leader(shard).host)
-		var other *NotLeaderError
-		if !errors.As(err, &other) {
+		if _, ok := errors.AsType[*NotLeaderError](err); !ok {
 			return err
 		}
 		select {

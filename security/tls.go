@@ -72,8 +72,7 @@ func LoadTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
 		pool.AddCert(ca)
 	}
 	if err := checkNode(certs, pool, time.Now()); err != nil {
-		var unknown x509.UnknownAuthorityError
-		if errors.As(err, &unknown) {
+		if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 			err = fmt.Errorf("%w; the CA that issued it, %q, is not in %s", err, certs[len(certs)-1].Issuer, caFile)
 		}
 		return nil, invalid(certFile, err)

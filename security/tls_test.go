@@ -228,7 +228,7 @@ func TestAllFilesAreNamed(t *testing.T) {
 // leaks looks for a line of the key in an error.
 func leaks(t testing.TB, err error, key []byte) {
 	t.Helper()
-	for _, line := range strings.Split(string(key), "\n") {
+	for line := range strings.SplitSeq(string(key), "\n") {
 		if line != "" && !strings.HasPrefix(line, "-----") && strings.Contains(err.Error(), line) {
 			t.Errorf("a line of the key is in %v", err)
 		}

@@ -20,7 +20,7 @@ func parse(t *testing.T, replicas, states string) (nodes []shard.Node, g shard.G
 	t.Helper()
 	g = shard.GroupPlacement{ID: 7, Factor: 3, ConfigChange: 42}
 	state := map[string]shard.NodeState{}
-	for _, s := range strings.Fields(states) {
+	for s := range strings.FieldsSeq(states) {
 		id, name, _ := strings.Cut(s, "=")
 		for v := shard.NodeActive; v <= shard.NodeFull; v++ {
 			if v.String() == name {

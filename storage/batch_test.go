@@ -3,6 +3,7 @@ package storage
 import (
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -94,9 +95,7 @@ func TestBatchAgainstModel(t *testing.T) {
 			if err := b.Apply(); err != nil {
 				t.Fatal(err)
 			}
-			for id, v := range staged {
-				model[id] = v
-			}
+			maps.Copy(model, staged)
 		}
 		b.Release()
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -27,10 +28,8 @@ func failingDisk(inner storage.FS, broken *atomic.Bool, kinds ...errorfs.OpKind)
 		if !broken.Load() || !strings.HasSuffix(op.Path, ".log") {
 			return nil
 		}
-		for _, kind := range kinds {
-			if op.Kind == kind {
-				return syscall.EIO
-			}
+		if slices.Contains(kinds, op.Kind) {
+			return syscall.EIO
 		}
 		return nil
 	}))

@@ -87,12 +87,10 @@ func remoteFailure(body []byte) error {
 
 // MayBeApplied reports whether a request that ended with this error may have been applied.
 func MayBeApplied(err error) bool {
-	var call *CallError
-	if errors.As(err, &call) {
+	if call, ok := errors.AsType[*CallError](err); ok {
 		return call.Sent
 	}
-	var e *base.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*base.Error](err); ok {
 		return e.Outcome != base.OutcomeNotApplied
 	}
 	return errors.Is(err, base.ErrIndeterminate) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)

@@ -102,8 +102,7 @@ func (l *Links) Pass(ctx context.Context, q *Relayed) ([]byte, error) {
 	}
 	q.Last = true
 	answer, err := l.pool.Call(ctx, addr, l.methods.Relay, q.Append(nil))
-	var silent *CallError
-	if errors.As(err, &silent) { // the sender cannot see whether the request got further than this node
+	if silent, ok := errors.AsType[*CallError](err); ok { // the sender cannot see whether the request got further than this node
 		e := &base.Error{Outcome: base.OutcomeNotApplied, Err: fmt.Errorf("%w: node %s did not respond to %s: %w", base.ErrUnavailable, q.To, l.self, err)}
 		if silent.Sent {
 			e.Outcome = base.OutcomeUnknown

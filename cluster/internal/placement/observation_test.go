@@ -161,7 +161,7 @@ func TestIrreplaceableNode(t *testing.T) {
 	} {
 		o := &Observation{State: catalogtest.OnAll(t, test.nodes, test.replication), Answers: map[string][]replication.ReplicaStatus{}}
 		votes := map[string]int{}
-		for _, s := range strings.Fields(test.silent) {
+		for s := range strings.FieldsSeq(test.silent) {
 			votes[s[:2]] = int(s[3] - '0')
 		}
 		var all []string

@@ -304,12 +304,12 @@ func (o *archiveFlags) verifyArchive(ctx context.Context, c *call, store cache.O
 	if err == nil {
 		return c.say(report, "The archive is intact: %s, bases: %d, log segments: %d, changes: %d\n", bytesText(report.Bytes), report.Bases, report.Segments, report.Changes)
 	}
-	problems := ""
+	var problems strings.Builder
 	for _, problem := range report.Problems {
-		problems += problem + "\n"
+		problems.WriteString(problem + "\n")
 	}
 	c.printError(err)
-	return yesOrNo(false, c.say(report, "%s", problems))
+	return yesOrNo(false, c.say(report, "%s", problems.String()))
 }
 
 // restoreArchive writes a data directory from an archive, and returns the point that it has reached.

@@ -131,8 +131,7 @@ func outcomes(results []cache.Result) string {
 // sortOf tells the errors of calls apart as programs do.
 func sortOf(err error) string {
 	text := kindOf(err)
-	var e *cache.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*cache.Error](err); ok {
 		text += fmt.Sprint(" ", e.Op, " ", e.Key, " ", e.Outcome)
 	}
 	return text
@@ -146,8 +145,7 @@ func kindOf(err error) string {
 			text += sentinel.Error() + " "
 		}
 	}
-	var v *cache.VersionError
-	if errors.As(err, &v) {
+	if v, ok := errors.AsType[*cache.VersionError](err); ok {
 		text += fmt.Sprint(" ", v.Key, v.Want == 0, v.Want == cache.AnyVersion, v.Have == 0)
 	}
 	return text

@@ -47,7 +47,7 @@ func (s *servers) spawnWith(env, args []string) *servertest.Process {
 
 func TestArchiveEnvFile(t *testing.T) {
 	env := map[string]string{}
-	for _, line := range strings.Fields(archiveEnv(t, documentedArchive)) {
+	for line := range strings.FieldsSeq(archiveEnv(t, documentedArchive)) {
 		name, value, _ := strings.Cut(line, "=")
 		env[name] = value
 	}

@@ -30,7 +30,7 @@ func TestDependencies(t *testing.T) {
 	}
 	var named []string
 	for _, row := range regexp.MustCompile("(?m)^\\| (`.*?) \\|").FindAllStringSubmatch(string(text), -1) {
-		for _, name := range strings.Split(row[1], ", ") {
+		for name := range strings.SplitSeq(row[1], ", ") {
 			name = strings.Trim(name, "`")
 			if host, _, _ := strings.Cut(name, "/"); !strings.Contains(host, ".") {
 				name = "github.com/" + name

@@ -121,12 +121,10 @@ func (a *Answer) fill(err error) {
 	}
 	a.Failed, a.Text = true, err.Error()
 	a.Unavailable, a.Indeterminate = errors.Is(err, base.ErrUnavailable), errors.Is(err, base.ErrIndeterminate)
-	var e *base.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*base.Error](err); ok {
 		a.Outcome = e.Outcome
 	}
-	var mismatch *base.VersionError
-	if errors.As(err, &mismatch) {
+	if mismatch, ok := errors.AsType[*base.VersionError](err); ok {
 		a.Mismatch, a.Found = true, mismatch.Have
 	}
 }

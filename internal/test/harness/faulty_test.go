@@ -230,8 +230,7 @@ func rulesOf(err error) map[string]bool {
 	rules := map[string]bool{}
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		for _, e := range joined.Unwrap() {
-			var fault *SessionError
-			if errors.As(e, &fault) {
+			if fault, ok := errors.AsType[*SessionError](e); ok {
 				rules[fault.Rule] = true
 			}
 		}

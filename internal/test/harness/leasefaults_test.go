@@ -143,8 +143,7 @@ func TestBrokenLeasesAreFound(t *testing.T) {
 		t.Run(name, testkit.Bubble(func(t *testing.T) {
 			l := newLeaseLab(t, ClusterConfig{Nodes: 3, Shards: 1}, c.faults)
 			for round := range 40 {
-				var stale *LinearError
-				if errors.As(c.check(l), &stale) {
+				if _, ok := errors.AsType[*LinearError](c.check(l)); ok {
 					t.Logf("found in history %d", round+1)
 					return
 				}

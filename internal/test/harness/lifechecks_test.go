@@ -209,9 +209,9 @@ type mark struct {
 // countsBefore returns counts that were acknowledged before a time of any node's clock, and forgets older marks.
 func (l *life) countsBefore(at time.Time) []uint64 {
 	counts := make([]uint64, len(l.counters))
-	for i := len(l.marks) - 1; i >= 0; i-- {
-		if l.marks[i].at.Before(at.Add(-lifeSkew - lifeCall)) {
-			counts, l.marks = l.marks[i].counts, slices.Clone(l.marks[i:])
+	for i, v := range slices.Backward(l.marks) {
+		if v.at.Before(at.Add(-lifeSkew - lifeCall)) {
+			counts, l.marks = v.counts, slices.Clone(l.marks[i:])
 			break
 		}
 	}

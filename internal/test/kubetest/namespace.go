@@ -52,11 +52,12 @@ type Namespace struct {
 // NewNamespace creates a restricted namespace that is named after the test.
 func NewNamespace(t *testing.T, api *Server, machines int) *Namespace {
 	n := &Namespace{t: t, api: api, Name: strings.ToLower(filepath.Base(t.Name()))}
-	text := fmt.Sprintf(RestrictedNamespace, n.Name)
+	var text strings.Builder
+	text.WriteString(fmt.Sprintf(RestrictedNamespace, n.Name))
 	for i := range 12 {
-		text += fmt.Sprintf(volumeManifest, fmt.Sprint(n.Name, i))
+		text.WriteString(fmt.Sprintf(volumeManifest, fmt.Sprint(n.Name, i)))
 	}
-	n.Apply(text)
+	n.Apply(text.String())
 	n.AddMachines(machines)
 	return n
 }

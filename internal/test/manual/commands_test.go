@@ -266,7 +266,7 @@ func (r *runner) block(b block) error {
 		return nil
 	}
 	var lines []string
-	for _, line := range strings.Split(script, "\n") {
+	for line := range strings.SplitSeq(script, "\n") {
 		command, _, _ := strings.Cut(line, " #")
 		command = strings.TrimSpace(command)
 		if r.done[command] {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -59,9 +60,7 @@ func (s Server) Proxy(t *testing.T, choose func(*http.Request) Fault) Server {
 }
 
 func sendHalf(w http.ResponseWriter, response *httptest.ResponseRecorder) {
-	for name, values := range response.Header() {
-		w.Header()[name] = values
-	}
+	maps.Copy(w.Header(), response.Header())
 	w.WriteHeader(response.Code)
 	_, _ = w.Write(response.Body.Bytes()[:response.Body.Len()/2])
 	_ = http.NewResponseController(w).Flush()

@@ -40,15 +40,15 @@ func (w tail) decide(on base.ShardID, read base.Key, shards ...base.ShardID) log
 	n := len(w.marks)
 	w.marks = append(w.marks, shards)
 	step := logentry.Step{Kind: logentry.StepPrepare, Owner: logentry.Owner{Txn: base.NewRequestID(), Anchor: shards[0], Deadline: w.now + 1000}}
-	for i := len(shards) - 1; i >= 0; i-- {
+	for i, shard := range slices.Backward(shards) {
 		if i == 0 {
 			step.Kind, step.Shards = logentry.StepDecide, shards
 		}
 		cmd := logentry.Command{Step: step, Writes: []base.Write{{Key: markKey(n), Value: money(n)}}}
-		if shards[i] == on {
+		if shard == on {
 			cmd.Reads = []logentry.Read{{Key: read, Version: w.seen(on, read)}}
 		}
-		step.At = w.acked(shards[i], cmd)
+		step.At = w.acked(shard, cmd)
 	}
 	w.log[len(w.log)-1].txns = []int{n}
 	step.Kind = logentry.StepCommit

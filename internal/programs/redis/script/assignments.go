@@ -88,8 +88,8 @@ func (c *compiler) assignment(lhs, rhs []ast.Expr) statement {
 		values(m)
 		m.setTop(first + len(targets))
 		m.frame.line = line
-		for i := len(targets) - 1; i >= 0; i-- {
-			targets[i].store(m, m.stack[base+2*i], m.stack[base+2*i+1], m.stack[first+i])
+		for i, target := range slices.Backward(targets) {
+			target.store(m, m.stack[base+2*i], m.stack[base+2*i+1], m.stack[first+i])
 		}
 		m.setTop(base)
 		return flowNext

@@ -3,6 +3,7 @@ package faultnet
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"sync"
 )
@@ -109,9 +110,7 @@ func (e *Endpoint) Close() error {
 	e.end(false)
 	e.net.mu.Lock()
 	services := map[byte]*service{}
-	for kind, s := range e.services {
-		services[kind] = s
-	}
+	maps.Copy(services, e.services)
 	e.net.mu.Unlock()
 	for kind, s := range services {
 		e.stop(kind, s)

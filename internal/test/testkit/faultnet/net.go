@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -253,9 +254,7 @@ func (n *Net) Stats() Stats {
 	n.advanceLocked()
 	s := n.mu.stats
 	s.FramesOfKind = map[byte]uint64{}
-	for k, v := range n.mu.stats.FramesOfKind {
-		s.FramesOfKind[k] = v
-	}
+	maps.Copy(s.FramesOfKind, n.mu.stats.FramesOfKind)
 	return s
 }
 
