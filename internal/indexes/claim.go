@@ -69,7 +69,7 @@ func (t *Table[T]) Claim(ctx context.Context, store Store, q Query, n int, chang
 			return 0, 0, err
 		}
 		if len(c.held) == 0 {
-			return 0, 0, cmp.Or(c.confirm(ctx, c.index), c.undecodable)
+			return 0, 0, store.View(ctx, c.finishEmpty)
 		}
 		version, a, err := c.try(ctx)
 		switch {
@@ -100,6 +100,12 @@ func (c *claim[T]) start(tx *Tx) error {
 		c.reserved = &k.table(c.Rows).claims
 	}
 	return nil
+}
+
+// finishEmpty returns the error of a claim that has found no row. The entries may have been dropped, or their rows may not decode.
+func (c *claim[T]) finishEmpty(tx *Tx) error {
+	_, err := c.reopen(tx, c.index)
+	return cmp.Or(err, c.undecodable)
 }
 
 // rewind frees all rows, and starts again at the head of the range.

@@ -59,7 +59,10 @@ func (d *deleter[T]) run(ctx context.Context) error {
 		}
 		more = remaining.advance(l)
 	}
-	return d.confirm(ctx, d.index)
+	return d.store.View(ctx, func(tx *Tx) error { // the entries may have ended only because they were dropped
+		_, err := d.reopen(tx, d.index)
+		return err
+	})
 }
 
 func (d *deleter[T]) deleteListed(ctx context.Context, rows []base.Key) error {

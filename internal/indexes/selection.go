@@ -1,7 +1,6 @@
 package indexes
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
@@ -45,14 +44,6 @@ func (s *selection[T]) reopen(tx *Tx, listed *liveIndex[T]) (writable[T], error)
 	return w, err
 }
 
-// confirm fails if an index is gone. Without it, a call could not tell a range without rows from one whose entries were dropped.
-func (s *selection[T]) confirm(ctx context.Context, listed *liveIndex[T]) error {
-	return s.store.View(ctx, func(tx *Tx) error {
-		_, err := s.reopen(tx, listed)
-		return err
-	})
-}
-
 // decode returns the row of an item, and whether it is selected. A row that does not decode is not, and has Err set.
 func (s *selection[T]) decode(index *liveIndex[T], item base.Item) (row Row[T], selected bool) {
 	row.Item = item
@@ -74,7 +65,7 @@ func (s *selection[T]) recheck(index *liveIndex[T], item base.Item) (row Row[T],
 
 // undecodable returns the error for a row that has Err set.
 func (r *Row[T]) undecodable() error {
-	return fmt.Errorf("row %v may match, but cannot be read; rewrite or delete it: %w", r.Item.Key, r.Err)
+	return fmt.Errorf("row %v cannot be read, and may match; rewrite or delete it: %w", r.Item.Key, r.Err)
 }
 
 // current returns an item as it is after the transaction's own writes.

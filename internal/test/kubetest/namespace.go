@@ -53,9 +53,9 @@ type Namespace struct {
 func NewNamespace(t *testing.T, api *Server, machines int) *Namespace {
 	n := &Namespace{t: t, api: api, Name: strings.ToLower(filepath.Base(t.Name()))}
 	var text strings.Builder
-	text.WriteString(fmt.Sprintf(RestrictedNamespace, n.Name))
+	fmt.Fprintf(&text, RestrictedNamespace, n.Name)
 	for i := range 12 {
-		text.WriteString(fmt.Sprintf(volumeManifest, fmt.Sprint(n.Name, i)))
+		fmt.Fprintf(&text, volumeManifest, fmt.Sprint(n.Name, i))
 	}
 	n.Apply(text.String())
 	n.AddMachines(machines)

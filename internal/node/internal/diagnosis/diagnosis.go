@@ -273,7 +273,7 @@ func (d *doctor) disks() {
 		var others strings.Builder
 		for _, o := range d.Reports {
 			if o.Node != r.Node && o.Error == "" && o.Stats.Storage.SyncP99 > 0 {
-				others.WriteString(fmt.Sprintf(", %s %v", o.Node, round(o.Stats.Storage.SyncP99)))
+				fmt.Fprintf(&others, ", %s %v", o.Node, round(o.Stats.Storage.SyncP99))
 			}
 		}
 		d.add(r.Node, slowDisk, Advice(slowDisk), "%s has a slow disk: p99 fsync latency is above %v%s", r.Node, round(r.SlowSync), others.String())
