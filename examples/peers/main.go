@@ -51,8 +51,8 @@ type settings struct {
 	suite []string
 	// script holds the arguments of the run command, or nil.
 	script []string
-	// tables says that the tables command was given.
-	tables bool
+	// tables and transfers say that the command of that name was given.
+	tables, transfers bool
 }
 
 func main() {
@@ -101,6 +101,7 @@ func parse(args []string, out io.Writer) (settings, error) {
 			"  peers -standalone [flags]                    compare a standalone node with Badger and bbolt\n"+
 			"  peers -systems NAME [flags] run FILL LOAD...  run loads, each a string of loadgen flags, and print JSON\n"+
 			"  peers -systems NAME [flags] tables           measure indexed tables of cache or sqlite, and print JSON\n"+
+			"  peers -systems NAME [flags] transfers        measure transfers of cache, etcd, sqlite or badger, and print JSON\n"+
 			"  peers [-dir DIR] workloads [loadgen flags]   run loadgen's named workloads on etcd\n\nFlags:\n")
 		flags.PrintDefaults()
 	}
@@ -120,6 +121,8 @@ func parse(args []string, out io.Writer) (settings, error) {
 		s.script = flags.Args()[1:]
 	} else if flags.Arg(0) == "tables" && flags.NArg() == 1 {
 		s.tables = true
+	} else if flags.Arg(0) == "transfers" && flags.NArg() == 1 {
+		s.transfers = true
 	} else if flags.NArg() > 0 {
 		return s, fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	}
@@ -127,6 +130,12 @@ func parse(args []string, out io.Writer) (settings, error) {
 }
 
 func (s settings) knownSystems() []string {
+	if s.standalone && s.transfers {
+		return []string{cacheSystem, sqliteSystem, badgerSystem}
+	}
+	if s.transfers {
+		return []string{cacheSystem, etcdSystem}
+	}
 	if s.standalone && s.tables {
 		return []string{cacheSystem, sqliteSystem}
 	}
@@ -143,6 +152,9 @@ func (s settings) check() error {
 	oneRun := len(s.systems) == 1 && len(s.dirs) == 1
 	if s.tables && !(oneRun && slices.Contains(s.knownSystems(), s.systems[0])) {
 		return errors.New("tables needs one -dir, and -systems cache or -standalone -systems sqlite")
+	}
+	if s.transfers && !(oneRun && slices.Contains(s.knownSystems(), s.systems[0])) {
+		return errors.New("transfers needs one -dir, and -systems cache or etcd, or -standalone with cache, sqlite or badger")
 	}
 	for i, name := range s.systems {
 		if !slices.Contains(s.knownSystems(), name) || slices.Contains(s.systems[:i], name) {
@@ -169,7 +181,7 @@ func (s settings) check() error {
 		return fmt.Errorf("-read-cache must be between 0 and %d", maxReadCacheMiB)
 	case s.readCacheMiB > 0 && !s.standalone:
 		return errors.New("-read-cache needs -standalone")
-	case len(s.workloads()) == 0 && !s.tables:
+	case len(s.workloads()) == 0 && !s.tables && !s.transfers:
 		return errors.New("-only matches no operation; the README lists their IDs")
 	}
 	return nil
@@ -189,6 +201,9 @@ func run(ctx context.Context, s settings, out, progress io.Writer) error {
 	}
 	if s.tables {
 		return measureTables(ctx, s, out)
+	}
+	if s.transfers {
+		return measureTransfers(ctx, s, out)
 	}
 	if s.script != nil {
 		return runScript(ctx, s, out)

@@ -4,10 +4,10 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"os"
 	"path/filepath"
 	"runtime"
 	"strings"
-	"sync"
 
 	_ "modernc.org/sqlite" // SQLite's C code, translated to Go
 )
@@ -35,21 +35,26 @@ type sqlitePayments struct {
 	byRef          *sql.Stmt
 	byDue          *sql.Stmt
 
-	committing sync.Mutex // held by the client that commits a batch
-	mu         sync.Mutex // protects next
-	next       *sqliteBatch
-}
-
-// sqliteBatch is inserts that wait for one commit.
-type sqliteBatch struct {
-	inserts []sqliteInsert
-	once    sync.Once
-	err     error
+	inserts groupCommit[sqliteInsert]
 }
 
 type sqliteInsert struct {
 	statement *sql.Stmt
 	row       payment
+}
+
+// withSQLite calls use with a new database, and removes it.
+func withSQLite(s settings, use func(*sqlitePayments) error) error {
+	dir, err := os.MkdirTemp(s.dirs[0], "peers-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	sqlite, err := openSQLite(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(use(sqlite), sqlite.db.Close())
 }
 
 func openSQLite(dir string) (*sqlitePayments, error) {
@@ -73,8 +78,8 @@ func openSQLite(dir string) (*sqlitePayments, error) {
 		byIDs:          prepare("SELECT * FROM payments WHERE id IN (?" + strings.Repeat(", ?", pageRows-1) + ")"),
 		byRef:          prepare("SELECT * FROM payments WHERE ref = ?"),
 		byDue:          prepare("SELECT * FROM payments WHERE status = 'open' AND due >= ? ORDER BY due LIMIT ?"),
-		next:           &sqliteBatch{},
 	}
+	p.inserts.commit = p.commit
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
@@ -95,23 +100,6 @@ func (p *sqlitePayments) commit(inserts []sqliteInsert) error {
 	return tx.Commit()
 }
 
-// join adds an insert to the next batch, and waits for its commit. The batch stays open while the one before is committing.
-func (p *sqlitePayments) join(insert sqliteInsert) error {
-	p.mu.Lock()
-	batch := p.next
-	batch.inserts = append(batch.inserts, insert)
-	p.mu.Unlock()
-	batch.once.Do(func() {
-		p.committing.Lock()
-		defer p.committing.Unlock()
-		p.mu.Lock()
-		p.next = &sqliteBatch{}
-		p.mu.Unlock()
-		batch.err = p.commit(batch.inserts)
-	})
-	return batch.err
-}
-
 func (p *sqlitePayments) fill(_ context.Context, n int64) error {
 	inserts := make([]sqliteInsert, n)
 	for i := range n {
@@ -125,11 +113,11 @@ func (p *sqlitePayments) fill(_ context.Context, n int64) error {
 }
 
 func (p *sqlitePayments) insert(_ context.Context, n int64) error {
-	return p.join(sqliteInsert{p.insertRow, newPayment(n)})
+	return p.inserts.join(sqliteInsert{p.insertRow, newPayment(n)})
 }
 
 func (p *sqlitePayments) insertPlain(_ context.Context, n int64) error {
-	return p.join(sqliteInsert{p.insertPlainRow, newPayment(n)})
+	return p.inserts.join(sqliteInsert{p.insertPlainRow, newPayment(n)})
 }
 
 // query reads the rows of a statement. It passes no context, for which the driver would start a goroutine.

@@ -25,11 +25,11 @@ const (
 	turns = 5
 )
 
-// tableResult is a line that the tables command prints.
+// tableResult is a line that the commands tables and transfers print.
 type tableResult struct {
 	ID       string    `json:"id"`
 	Call     callCosts `json:"call"`
-	Baseline callCosts `json:"baseline"`
+	Baseline callCosts `json:"baseline,omitzero"`
 }
 
 // callCosts describes the calls of one kind.
@@ -74,17 +74,10 @@ func measureTables(ctx context.Context, s settings, out io.Writer) error {
 			return r.run(ctx)
 		})
 	}
-	dir, err := os.MkdirTemp(s.dirs[0], "peers-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	sqlite, err := openSQLite(dir)
-	if err != nil {
-		return err
-	}
-	r.store = sqlite
-	return errors.Join(r.run(ctx), sqlite.db.Close())
+	return withSQLite(s, func(sqlite *sqlitePayments) error {
+		r.store = sqlite
+		return r.run(ctx)
+	})
 }
 
 func (r *tableRun) run(ctx context.Context) error {

@@ -35,3 +35,18 @@ func TestTablesMeasuresEachCall(t *testing.T) {
 		}
 	}
 }
+
+func TestTransfersRunOnEachSystem(t *testing.T) {
+	for _, flags := range []string{"-standalone -systems cache", "-standalone -systems sqlite", "-standalone -systems badger", "-systems etcd"} {
+		s, err := parse(strings.Fields(flags+" -keys 3000 -warmup 0s -for 100ms -only uniform -dir "+t.TempDir()+" transfers"), io.Discard)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var out strings.Builder
+		var result tableResult
+		err = run(t.Context(), s, &out, io.Discard)
+		if err != nil || json.Unmarshal([]byte(out.String()), &result) != nil || result.ID != "uniform" || result.Call.PerSecond <= 0 {
+			t.Errorf("%s: %s: %v", flags, &out, err)
+		}
+	}
+}

@@ -1,4 +1,4 @@
-// Command report measures the tables of docs/performance.md and writes them into that page. It runs the programs loadgen, peers,
+// Command perfreport measures the tables of docs/performance.md and writes them into that page. It runs the programs loadgen, peers,
 // the server and Redis. "make performance" builds them and calls it.
 //
 //	report -bin DIR [flags] [part...]

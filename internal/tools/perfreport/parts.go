@@ -48,7 +48,7 @@ const (
 
 // parts returns all tables. The page describes the settings, so change both together.
 func (s *session) parts() []part {
-	return []part{s.latency(), s.oneCore(), s.cluster(), s.failover(), s.scale(), s.hotKey(), s.tpcc(), s.embedded(), s.tables(), s.redis()}
+	return []part{s.latency(), s.oneCore(), s.cluster(), s.failover(), s.scale(), s.transfers(), s.hotKey(), s.tpcc(), s.embedded(), s.tables(), s.redis()}
 }
 
 func (s *session) keysFlag(usual int) string { return fmt.Sprintf("--keys %d ", cmp.Or(s.keys, usual)) }

@@ -51,19 +51,46 @@ func (s *session) tables() part {
 			{title: cpuFactor("Standalone")}, {title: cpuFactor("3 nodes")},
 		},
 		jobs: []job{
-			s.peerTables("Standalone", "-standalone -systems cache", rows),
-			s.peerTables("SQLite", "-standalone -systems sqlite", rows),
-			s.peerTables("3 nodes", "-tls -systems cache", rows),
+			s.peerCommand("Standalone", "-standalone -systems cache", "tables", rows),
+			s.peerCommand("SQLite", "-standalone -systems sqlite", "tables", rows),
+			s.peerCommand("3 nodes", "-tls -systems cache", "tables", rows),
 		},
 	}
 }
 
 func cpuFactor(system string) string { return system + ", CPU factor" }
 
-// peerTables returns a job that measures the indexed tables of one system. rows has the row for each ID.
-func (s *session) peerTables(system, flags string, rows map[string]string) job {
+// transfers returns the table of transfers.
+func (s *session) transfers() part {
+	loads := []load{{"Uniform, 64 callers", "uniform"}, {"Zipf, 64 callers", "zipf"}}
+	rows := map[string]string{}
+	for _, l := range loads {
+		rows[l.flags] = l.row
+	}
+	return part{
+		name:     "transfers",
+		unit:     "Transfers per second",
+		duration: s.duration,
+		fillTime: time.Minute,
+		rows:     rowsOf(loads...),
+		columns: []column{
+			{title: "3 nodes"}, {title: "etcd"}, ratio("3 nodes", "etcd"),
+			{title: "Standalone"}, {title: "SQLite"}, {title: "Badger"}, ratio("Standalone", "SQLite"), ratio("Standalone", "Badger"),
+		},
+		jobs: []job{
+			s.peerCommand("3 nodes", "-tls -systems cache", "transfers", rows),
+			s.peerCommand("etcd", "-tls -systems etcd", "transfers", rows),
+			s.peerCommand("Standalone", "-standalone -systems cache", "transfers", rows),
+			s.peerCommand("SQLite", "-standalone -systems sqlite", "transfers", rows),
+			s.peerCommand("Badger", "-standalone -systems badger", "transfers", rows),
+		},
+	}
+}
+
+// peerCommand returns a job that runs the command tables or transfers on one system. rows has the row for each ID.
+func (s *session) peerCommand(system, flags, command string, rows map[string]string) job {
 	return job{system, func(ctx context.Context, dir string, record recorder) error {
-		args := append(strings.Fields(flags), "-dir", dir, "-keys", strconv.Itoa(s.keys), "-for", s.duration.String(), "-warmup", s.warmUp().String(), "tables")
+		args := append(strings.Fields(flags), "-dir", dir, "-keys", strconv.Itoa(s.keys), "-for", s.duration.String(), "-warmup", s.warmUp().String(), command)
 		text, failure := s.command(ctx, "peers", args...).Output()
 		for line := range bytes.Lines(text) {
 			var r tableResult
