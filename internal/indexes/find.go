@@ -113,7 +113,7 @@ func (s *search[T]) open() (err error) {
 	}
 	s.group = s.index.group(q)
 	if q.after.group != "" && q.after.group != s.group {
-		return fmt.Errorf("%w: cursor belongs to another index, primary or list of ranges, or the index was rebuilt; start again without it",
+		return fmt.Errorf("%w: cursor belongs to another index or primary, or to other ranges, or the index was rebuilt; start again without it",
 			base.ErrInvalid)
 	}
 	for i := range q.ranges {

@@ -41,7 +41,7 @@ type Faults struct {
 	SkipGuard bool
 	// SkipRecheck makes Claim, UpdateEach and DeleteEach change a listed row whatever it holds.
 	SkipRecheck bool
-	// RepeatRows makes each step of UpdateEach begin at the start of its part of the list.
+	// RepeatRows makes each step of UpdateEach repeat the last row of the step before.
 	RepeatRows bool
 }
 

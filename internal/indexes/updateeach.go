@@ -130,11 +130,11 @@ func (u *updater[T]) advance(tx *Tx, record *updateRecord) (rows int, _ error) {
 	}
 	keys := listed[record.offset:]
 	keys = keys[:min(len(keys), u.size.keys)]
-	if u.Faults.RepeatRows {
-		keys = listed[:int(record.offset)+len(keys)]
-		record.offset = 0
+	toChange := keys
+	if u.Faults.RepeatRows && record.offset > 0 {
+		toChange = listed[record.offset-1:][:len(keys)+1]
 	}
-	changed, err := u.changeRows(tx, keys)
+	changed, err := u.changeRows(tx, toChange)
 	if err != nil {
 		return len(keys), err
 	}

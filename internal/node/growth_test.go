@@ -57,7 +57,6 @@ func (s *sized) must(err error) {
 // TestCallsCostTheSameAtTenTimesTheSize does the same calls beside few keys and beside ten times as
 // many, and compares what is counted and not how long it takes.
 func TestCallsCostTheSameAtTenTimesTheSize(t *testing.T) {
-	testkit.CITier(t)
 	if testkit.Race {
 		t.Skip("the checks of the storage engine allocate, and one goroutine has no races")
 	}
