@@ -121,6 +121,7 @@ func TestFilterIsSmallAndPrecise(t *testing.T) {
 	}
 	check("after a restart")
 	b.apply(&logentry.Command{Stamp: 1, Sweep: logentry.Sweep{RequestsTo: ids}})
+	b.maintainFilter() // which waits for the removals to end
 	b.maintainFilter()
 	if bytes := b.filterBytes(); bytes > 100 {
 		t.Errorf("%d bytes after all IDs were forgotten", bytes)
