@@ -209,7 +209,7 @@ func (w choreWorker) withGroup(ctx context.Context, fn func(group string, rows i
 
 func (w choreWorker) claimGroup(ctx context.Context) error {
 	return w.withGroup(ctx, func(group string, left int) error {
-		for more := true; more; {
+		for more := true; more && left >= 0; {
 			rows, err := w.table.Claim(ctx, choresByDue(), cache.Primary(group), 2, func(e *cache.Entry[chore]) error {
 				e.Value.Due = nil
 				return nil
