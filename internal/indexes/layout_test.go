@@ -226,7 +226,7 @@ func FuzzCursor(f *testing.F) {
 				t.Errorf("%q: %v", cursor, err)
 			}
 			if again, _ := parseCursor(p.Cursor(), merged); again != p {
-				t.Errorf("%q becomes %q", p, again)
+				t.Errorf("%+v becomes %+v", p, again)
 			}
 		}
 	})

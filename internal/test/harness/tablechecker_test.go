@@ -49,18 +49,18 @@ func (k *tableChecker) programsOn(c *cache.Cache) *ticketPrograms {
 		if err != nil {
 			panic(err)
 		}
-		injectFaults(k, c, table)
+		if k.faults != nil {
+			injectFaults(table, k.faults(c))
+		}
 		return table
 	}
 	p, _ := k.programs.LoadOrStore(*c, &ticketPrograms{cache: c, old: open(false), new: open(true)})
 	return p.(*ticketPrograms)
 }
 
-func injectFaults[T any](k *tableChecker, c *cache.Cache, table *cache.IndexedTable[T]) {
-	if k.faults != nil {
-		inner := reflect.ValueOf(table).Elem().FieldByName("indexes")
-		(*indexes.Table[T])(inner.UnsafePointer()).Faults = k.faults(c)
-	}
+func injectFaults[T any](table *cache.IndexedTable[T], faults indexes.Faults) {
+	inner := reflect.ValueOf(table).Elem().FieldByName("indexes")
+	(*indexes.Table[T])(inner.UnsafePointer()).Faults = faults
 }
 
 func (k *tableChecker) saw(situation string) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/internal/indexes"
 )
 
 // Claim, UpdateEach and DeleteEach work on a table of their own. All that their checks need is in its rows, so that the checks still
@@ -59,7 +60,10 @@ func (k *tableChecker) work(ctx context.Context, rng *rand.Rand, c *cache.Cache)
 	if err != nil {
 		return err
 	}
-	injectFaults(k, c, table)
+	if k.faults != nil { // the other faults are for the checks of the tickets to find
+		faults := k.faults(c)
+		injectFaults(table, indexes.Faults{SkipRecheck: faults.SkipRecheck, RepeatRows: faults.RepeatRows})
+	}
 	w := choreWorker{tableChecker: k, cache: c, table: table, rng: rng}
 	if err = w.createLasting(ctx); err == nil {
 		err = oneOf(rng, w.runJob, w.runJob, w.claimLasting, w.claimGroup, w.deleteGroup)(ctx)
