@@ -222,9 +222,9 @@ func After(key Key) ReadOption { return callopt.After(key) }
 func Snapshot() ReadOption { return callopt.Snapshot() }
 
 // WithPrevious makes [Cache.Watch] set [Event].Previous to the item that a put has replaced, or
-// that a deletion, an expiry or an eviction has removed. It does not exist for a new key, an item
-// of a [Snapshot], or a key that [Cache.DeleteRange] has removed. If a put replaces an expired item
-// for which no [EventExpire] was sent, Previous is that item.
+// that a deletion, an expiry or an eviction has removed. It does not exist for a new key or an
+// item of a [Snapshot], and may be missing after [Cache.DeleteRange]. If a put replaces an expired
+// item for which no [EventExpire] was sent, Previous is that item.
 //
 // Previous values are recorded only while a watch asks for them, so an older cursor gives
 // [ErrTooOld]. The watch fails with [ErrUnavailable] until an upgrade from 0.6.0 is finalized.

@@ -92,8 +92,25 @@ func (a *api) exposeNamed(t *types.Named) {
 	}
 }
 
+// followMoves gives each package behind an alias the import path that it has in a later version. Programs cannot see that path,
+// but apidiff identifies the types of other packages by it.
+func (a *api) followMoves(later *api) {
+	for key, object := range a.exposed {
+		old, current := object.Pkg(), later.exposed[key]
+		if current == nil || current.Pkg().Path() == old.Path() || a.packages[old.Path()] != nil {
+			continue
+		}
+		moved := types.NewPackage(current.Pkg().Path(), old.Name())
+		for _, name := range old.Scope().Names() {
+			moved.Scope().Insert(old.Scope().Lookup(name))
+		}
+		*old = *moved // in place, because all its objects point to it
+	}
+}
+
 // incompatible returns the changes that break programs and are not intended, sorted.
 func incompatible(before, after *api) (changes []string) {
+	before.followMoves(after)
 	for path, old := range before.packages {
 		changes = append(changes, diff(old, after.packages[path])...)
 	}

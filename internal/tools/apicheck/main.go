@@ -20,6 +20,7 @@ func promised() []string {
 func intended() []string {
 	return []string{
 		"cache: ArchiveOptions: old is comparable, new is not",
+		"cache: DefaultRequestRetention: value changed",
 	}
 }
 
