@@ -43,6 +43,11 @@ func TestClaimTakesTheFirstFreeRows(t *testing.T) {
 		}
 		wantIndexError(t, second(people.Claim(ctx, byAge, oslo, 3, func(*cache.Entry[person]) error { return nil })), cache.ErrInvalid, "move it out")
 		wantIndexError(t, second(people.Claim(ctx, byAge, oslo, 0, moveToRome)), cache.ErrInvalid, "at least 1")
+		func() {
+			defer func() { _ = recover() }()
+			_, err := people.Claim(ctx, byAge, oslo, 3, func(*cache.Entry[person]) error { panic("which must free the rows") })
+			t.Errorf("a claim whose function panics returns: %v", err)
+		}()
 		wantClaim(3, moveToRome, 0, 50, 51)
 		if must(people.Get(ctx, personKey(50))).ExpiresAt.IsZero() {
 			t.Error("a claim has removed the expiry")

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/distributedcache/cache"
+	"github.com/distributedcache/cache/internal/base"
 	"github.com/distributedcache/cache/internal/test/cachetest"
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
@@ -126,6 +128,76 @@ func TestDeleteEachEndsBesideAWriterThatAppends(t *testing.T) {
 		wantKeysUnder(t, c, "person/", 2+int64(next-600))
 		wantIndexError(t, second(people.DeleteEach(ctx, byAge, cache.Primary("Oslo"), cache.CheckOnly())), cache.ErrInvalid, "accepts only")
 	})
+}
+
+func TestConcurrentDeletionsCountEachRowOnce(t *testing.T) {
+	onEachTopology(t, func(t *testing.T, c *cache.Cache) {
+		people := peopleIn(c, byAge)
+		putPeople(c, people, 0, 400)
+		var deleted atomic.Int64
+		var callers sync.WaitGroup
+		for range 3 {
+			callers.Go(func() { deleted.Add(must(people.DeleteEach(t.Context(), byAge, cache.Primary("Oslo")))) })
+		}
+		callers.Wait()
+		wantChanged(t, 400)(deleted.Load(), nil)
+	})
+}
+
+// A job, and a watch of previous values, begin on a standalone node and go on in the cluster that it has become.
+func TestJobsAndPreviousValuesOutlastASplit(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestJobsAndPreviousValuesOutlastASplit) {
+		return
+	}
+	const rows = 300
+	ctx, dir, oslo, all := t.Context(), t.TempDir(), cache.Primary("Oslo"), cache.PrimaryPrefix("person/")
+	c := cachetest.Open(t, cache.Options{Dir: dir})
+	putPeople(c, peopleIn(c, byAge), 0, rows)
+	time.Sleep(3 * time.Hour) // so that the rows are older than any history
+	_, cursor, err := untilCurrent(ctx, c, all, cache.WithPrevious())
+	check(err)
+	short, stop := stopAt(t, rows+1)
+	if _, err := peopleIn(c, byAge).UpdateEach(short, "job", byAge, oslo, growOlder, stop); !errors.Is(err, context.Canceled) {
+		t.Fatal(err)
+	}
+	check(c.Close())
+	c = cachetest.NewNetwork(t).Open(dir)
+	wantChanged(t, rows)(peopleIn(c, byAge).UpdateEach(ctx, "job", byAge, oslo, growOlder))
+	changes := int64(0)
+	for e, err := range peopleIn(c, byAge).Watch(ctx, all, cache.WithPrevious(), cache.From(cursor)) {
+		if check(err); current(e.Event) {
+			break
+		}
+		if changes++; e.Value.Age != e.PreviousValue.Age+olderBy || personKey(e.PreviousValue.Age) != e.Item.Key {
+			t.Fatalf("the change is %+v", e)
+		}
+	}
+	wantChanged(t, rows)(changes, nil)
+}
+
+func TestJobsAndPreviousValuesBeginWithTheFinalization(t *testing.T) {
+	testkit.CITier(t)
+	if testkit.Simulate(t, TestJobsAndPreviousValuesBeginWithTheFinalization) {
+		return
+	}
+	ctx, oslo := t.Context(), cache.Primary("Oslo")
+	c := cachetest.NewNetwork(t).ClusterWithFormat(base.Format060, 3)[1]
+	people := peopleIn(c, byAge)
+	putPeople(c, people, 0, 10)
+	must(people.Claim(ctx, byAge, oslo, 2, moveToRome))
+	wantChanged(t, 2)(people.DeleteEach(ctx, byAge, cache.Primary("Rome")))
+	wantIndexError(t, second(people.UpdateEach(ctx, "job", byAge, oslo, growOlder)), cache.ErrUnavailable, "finalize")
+	check(c.Admin().FinalizeUpgrade(ctx))
+	_, cursor, err := untilCurrent(ctx, c, cache.All(), cache.WithPrevious())
+	check(err)
+	wantChanged(t, 8)(people.UpdateEach(ctx, "job", byAge, oslo, growOlder))
+	if events, _, err := untilCurrent(ctx, c, cache.All(), cache.WithPrevious(), cache.From(cursor)); len(events) != 8 || !events[0].Previous.Exists() {
+		t.Errorf("the events are %+v: %v", events, err)
+	}
+	if comparison := must(c.Admin().CompareReplicas(ctx)); !comparison.OK {
+		t.Errorf("the replicas differ: %+v", comparison)
+	}
 }
 
 func TestCallsOnMatchingRowsNeedPermissionsAndNoTransaction(t *testing.T) {
