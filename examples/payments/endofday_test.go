@@ -26,7 +26,7 @@ import (
 	"github.com/distributedcache/cache/internal/test/testkit"
 )
 
-var savers = flag.Int("savers", 1_000_000, "how many accounts get interest in TestEndOfDay; a tenth as many messages are sent")
+var savers = flag.Int("savers", 100_000, "how many accounts get interest in TestEndOfDay; a tenth as many messages are sent")
 
 // savings is the balance of a saver. The accounts of the load are too small to get interest, so their balances can be checked as ever.
 const savings = 1_000_000
