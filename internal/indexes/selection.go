@@ -60,7 +60,8 @@ func (s *selection[T]) decode(index *liveIndex[T], item base.Item) (row Row[T], 
 // recheck is decode for a row that was listed before.
 func (s *selection[T]) recheck(index *liveIndex[T], item base.Item) (row Row[T], selected bool) {
 	row, selected = s.decode(index, item)
-	return row, selected || s.Faults.SkipRecheck && item.Exists()
+	trusted := s.Faults.SkipRecheck && item.Exists()
+	return row, selected || trusted
 }
 
 // undecodable returns the error for a row that has Err set.

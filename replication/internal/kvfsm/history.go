@@ -267,7 +267,8 @@ func (m *Machine) KeptSince(r base.Range) (since, until base.Version, kept bool)
 // KeptFor is KeptSince for a watch that may need previous records.
 func (m *Machine) KeptFor(r base.Range, previous bool) (since, until base.Version, kept bool) {
 	for _, w := range m.history.list() {
-		if !w.serves(r) || previous && !w.Previous {
+		lacksPrevious := previous && !w.Previous
+		if !w.serves(r) || lacksPrevious {
 			continue
 		}
 		if !kept || w.Since < since {
