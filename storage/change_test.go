@@ -12,12 +12,17 @@ import (
 
 func sampleChanges() map[string]*Change {
 	key := base.K("a\x00", "b")
+	previous := &Record{Version: 5, ExpiresAt: 8, Value: []byte("old")}
 	return map[string]*Change{
 		"put_key":      {Kind: ChangePutKey, Version: 7, Key: base.K("a", "b")},
 		"put":          {Kind: base.EventPut, Version: 7, Key: key, Record: Record{Version: 7, ExpiresAt: 9, Value: []byte("v")}},
 		"delete":       {Kind: base.EventDelete, Version: 7, Key: key},
 		"expire":       {Kind: base.EventExpire, Version: 7, Key: key},
 		"delete_range": {Kind: base.EventDeleteRange, Version: 7, Key: key, End: base.K("c", "")},
+
+		"put_new":         {Kind: base.EventPut, Version: 7, Key: key, Record: Record{Version: 7, Value: []byte("v")}, Previous: &Record{}},
+		"put_previous":    {Kind: base.EventPut, Version: 7, Key: key, Record: Record{Version: 7, Value: []byte("v")}, Previous: previous},
+		"delete_previous": {Kind: base.EventDelete, Version: 7, Key: key, Previous: previous},
 	}
 }
 

@@ -48,6 +48,30 @@ func TestGolden(t *testing.T) {
 	}
 }
 
+func sampleAnswerWithPrevious() *answer {
+	previous := &storage.Record{Version: 4, ExpiresAt: 1700000001000000, Value: []byte("old")}
+	return &answer{
+		clock: 9, reached: base.Position{Version: 6}, changes: []storage.Change{
+			{Kind: base.EventPut, Version: 5, Key: base.K("a", "1"), Record: storage.Record{Version: 5, Value: []byte("v")}, Previous: previous},
+			{Kind: base.EventDelete, Version: 6, Key: base.K("b", ""), Previous: previous},
+		},
+	}
+}
+
+func TestPreviousGolden(t *testing.T) {
+	want := &query{kind: askChanges, shards: []base.ShardID{3}, rng: base.Primary("config"), to: 9, previous: true}
+	buf := want.append(nil)
+	testkit.Golden(t, "query_previous", buf)
+	if got, err := decodeQuery(buf); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("%+v, %v", got, err)
+	}
+	buf = sampleAnswerWithPrevious().append(nil)
+	testkit.Golden(t, "answer_previous", buf)
+	if got, err := decodeAnswer(buf); err != nil || !reflect.DeepEqual(got, sampleAnswerWithPrevious()) {
+		t.Errorf("%+v, %v", got, err)
+	}
+}
+
 func TestMarkQueriesGolden(t *testing.T) {
 	for name, kind := range map[string]queryKind{"query_mark": askMark, "query_puts": askPuts} {
 		want := &query{kind: kind, shards: []base.ShardID{3}, rng: base.Primary("due"), after: base.Position{Version: 7}}
@@ -75,6 +99,7 @@ func FuzzWatchMessages(f *testing.F) {
 	f.Add(sampleQuery().append(nil))
 	f.Add(samplePutsOf().append(nil))
 	f.Add(sampleAnswer().append(nil))
+	f.Add(sampleAnswerWithPrevious().append(nil))
 	f.Fuzz(func(t *testing.T, buf []byte) {
 		if q, err := decodeQuery(buf); err == nil {
 			if again, err := decodeQuery(q.append(nil)); err != nil || !reflect.DeepEqual(again, q) {

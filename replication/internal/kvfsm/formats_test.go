@@ -76,6 +76,18 @@ func TestKeysOnlyGolden(t *testing.T) {
 	}
 }
 
+func previousSample() []WatchedRange {
+	return append(keysOnlySample(), WatchedRange{Range: base.Primary("c"), Since: 7, Until: 9, Previous: true})
+}
+
+func TestWatchedWithPreviousGolden(t *testing.T) {
+	buf := appendWatched(nil, previousSample())
+	testkit.Golden(t, "watched_v3", buf)
+	if got, err := decodeWatched(buf); err != nil || !slices.Equal(got, previousSample()) {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+}
+
 // FuzzRecords reads any bytes as each record of a group or a shard but its state.
 func FuzzRecords(f *testing.F) {
 	codecs, slotKey := recordCodecs(), location{}.slotKey(1, 3)[1:]
@@ -84,6 +96,7 @@ func FuzzRecords(f *testing.F) {
 	}
 	f.Add(slotKey, head{index: 3}.append(wire.AppendUint64(wire.AppendUint64([]byte{slotVersion}, 3), 1)))
 	f.Add(slotKey, appendWatched(nil, keysOnlySample()))
+	f.Add(slotKey, appendWatched(nil, previousSample()))
 	keys := keysOfIndexes()[logentry.CallerRequests]
 	f.Add(keys.entry(1), make([]byte, 8+len(base.RequestID{})))
 	f.Fuzz(func(t *testing.T, key, value []byte) {

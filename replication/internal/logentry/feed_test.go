@@ -22,6 +22,15 @@ func TestFeedCommandsGolden(t *testing.T) {
 	}
 }
 
+func TestKeepPreviousGolden(t *testing.T) {
+	want := &Command{Stamp: 8, Step: Step{Kind: StepKeepPrevious, At: 100}, Range: base.PrimaryPrefix("account/")}
+	buf := want.Append(nil)
+	testkit.Golden(t, "command_v7_keep_previous", buf)
+	if got, err := DecodeCommand(buf); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("%+v, %v", got, err)
+	}
+}
+
 func TestResumeGolden(t *testing.T) {
 	want := Result{Version: 7, Versions: []base.Version{7}, Resume: base.K("page/9", "")}
 	buf := AppendResult(AppendResultsHead(nil, 1), &want)

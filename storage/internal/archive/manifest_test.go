@@ -65,6 +65,16 @@ func TestManifestGolden(t *testing.T) {
 	}
 }
 
+func TestSplittableManifestGolden(t *testing.T) {
+	m := testManifest(1)
+	m.Splittable = true
+	data := encodeManifest(t, m)
+	testkit.GoldenFile(t, "testdata/splittable.json", data)
+	if got, err := DecodeManifest(data); err != nil || !got.Splittable {
+		t.Fatalf("%+v, %v", got, err)
+	}
+}
+
 func TestManifestEveryEdit(t *testing.T) {
 	data := encodeManifest(t, testManifest(1))
 	check := func(edited []byte, what string, at int) {
