@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/distributedcache/cache"
@@ -84,7 +85,6 @@ func tableFileBytes(t *testing.T, dir string) (total int64) {
 
 func TestDeleteRangeLeavesOtherKeysInTheReadCache(t *testing.T) {
 	testkit.CITier(t)
-	// In a small cache, some hash seeds give a bucket more keys than it has slots.
 	roomy := func(o *cache.Options) { o.Storage.ReadCacheBytes = 32 << 20 }
 	for name, nodes := range map[string]int{"standalone": 1, "cluster": 3} {
 		t.Run(name, testkit.Bubble(func(t *testing.T) {
@@ -93,31 +93,56 @@ func TestDeleteRangeLeavesOtherKeysInTheReadCache(t *testing.T) {
 			profile := func(i int) cache.Key { return cache.K(fmt.Sprint("profile/", i), "") }
 			applyInBatches(t, c, profiles, func(i int) cache.Op { return cache.PutOp(profile(i), nil) })
 			applyInBatches(t, c, 400, func(i int) cache.Op { return cache.PutOp(cache.K("inbox", fmt.Sprint(i)), nil) })
-			hitsSoFar := func() int64 {
-				stats, err := c.Admin().Stats(t.Context())
-				if err != nil {
-					t.Fatal(err)
-				}
-				return stats.Storage.ReadCacheHits
+			var all []cache.Key
+			for i := range profiles {
+				all = append(all, profile(i))
 			}
-			readProfiles := func() int64 {
-				before := hitsSoFar()
-				for i := range profiles {
-					if _, err := c.Get(t.Context(), profile(i)); err != nil {
-						t.Fatal(err)
-					}
-				}
-				return hitsSoFar() - before
-			}
-			readProfiles()
+			cached := settleReadCache(t, c, all)
 			for _, r := range []cache.Range{cache.Primary("inbox"), cache.PrimaryPrefix("nothing/")} {
 				if err := c.DeleteRange(t.Context(), r); err != nil {
 					t.Fatal(err)
 				}
-				if hits := readProfiles(); hits < profiles {
-					t.Errorf("after deleting %v, %d of %d other keys are cached", r, hits, profiles)
+				if hits := readCacheHits(t, c, cached); hits < len(cached) {
+					t.Errorf("after deleting %v, %d of %d other keys are cached", r, hits, len(cached))
 				}
 			}
 		}))
 	}
+}
+
+// readCacheHits reads keys, and returns how many of them came from the read cache.
+func readCacheHits(t *testing.T, c *cache.Cache, keys []cache.Key) int {
+	t.Helper()
+	hitsSoFar := func() int64 {
+		stats, err := c.Admin().Stats(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		return stats.Storage.ReadCacheHits
+	}
+	synctest.Wait() // a write in progress makes readers of other keys in its stripe bypass the cache
+	before := hitsSoFar()
+	for _, key := range keys {
+		if _, err := c.Get(t.Context(), key); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return int(hitsSoFar() - before)
+}
+
+// settleReadCache reads keys until all of them are cached at once, and returns them. The cache has a random hash seed, with which a
+// bucket may get more keys than it has slots. Such keys evict each other, so they are left out.
+func settleReadCache(t *testing.T, c *cache.Cache, keys []cache.Key) []cache.Key {
+	t.Helper()
+	const maxLeftOut = 10
+	readCacheHits(t, c, keys)
+	readCacheHits(t, c, keys) // buckets can also overflow while the index grows
+	cached := slices.Clone(keys)
+	for readCacheHits(t, c, cached) < len(cached) {
+		cached = slices.DeleteFunc(cached, func(key cache.Key) bool { return readCacheHits(t, c, []cache.Key{key}) == 0 })
+		if len(cached) < len(keys)-maxLeftOut {
+			t.Fatalf("only %d of %d keys are cached after they were read", len(cached), len(keys))
+		}
+	}
+	return cached
 }
