@@ -18,7 +18,7 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Nodes describes the nodes of the cluster, or this one if it is by itself.
+// Nodes describes the nodes of the cluster. A standalone node describes only itself.
 func (n *Node) Nodes(ctx context.Context) ([]base.NodeInfo, error) {
 	return look(ctx, n, "nodes", func() ([]base.NodeInfo, error) { return n.nodes(ctx) })
 }
@@ -62,7 +62,7 @@ func (n *Node) shards(ctx context.Context) ([]base.ShardInfo, error) {
 	return infos, nil
 }
 
-// NodesOf returns the names of the nodes with the data of a key, the one that leads their shard first.
+// NodesOf returns the IDs of the nodes that store key, starting with the leader of its shard.
 func (n *Node) NodesOf(key base.Key) []string {
 	if n.member == nil {
 		return []string{n.id}
@@ -78,7 +78,7 @@ func (n *Node) GroupOf(key base.Key) int {
 	return int(n.host.GroupOf(n.host.ShardOf(key)))
 }
 
-// Replicas describes the replicas that this node has now, as far as it knows.
+// Replicas returns the current status of this node's replicas, as far as the node knows it.
 func (n *Node) Replicas(ctx context.Context) []replication.ReplicaStatus {
 	return n.host.NodeStatus(ctx)
 }
@@ -86,8 +86,8 @@ func (n *Node) Replicas(ctx context.Context) []replication.ReplicaStatus {
 // Applied returns the index of the newest entry that each shard of this node has applied.
 func (n *Node) Applied() map[int]uint64 { return n.host.Applied() }
 
-// Current reports whether all replicas of this node can be read. While one catches up,
-// after it was started or has lost touch, others are asked for what it has.
+// Current reports whether all replicas on this node can serve reads. While a replica catches up, after a restart or a lost
+// connection, other nodes serve the reads of its shards.
 func (n *Node) Current() bool { return n.host.Current() }
 
 // Stats returns the counters and sizes of this node.
@@ -103,7 +103,7 @@ func (n *Node) stats() base.Stats {
 	return stats
 }
 
-// statsWith is stats where measure has filled in p, without the operations.
+// statsWith returns the node's statistics without the per-operation counters. measure must have filled in p.
 func (n *Node) statsWith(p *metrics.Parts) base.Stats {
 	waiting, refused := n.host.InFlight()
 	stats := base.Stats{
@@ -123,14 +123,13 @@ func (n *Node) statsWith(p *metrics.Parts) base.Stats {
 	return stats
 }
 
-// shardTimeout is how long Health waits for the shards: less than the second that a probe of
-// Kubernetes has.
+// shardTimeout is how long Health waits for the shards. It is below the default timeout of a Kubernetes probe, one second.
 const shardTimeout = 500 * time.Millisecond
 
-// diskHangs is the silence of the disk from which a node counts as taking no writes.
+// diskHangs is how long the disk must be unresponsive before Health reports that the node accepts no writes.
 const diskHangs = 10 * time.Second
 
-// Health says whether this node can serve. It answers on a failed node too.
+// Health reports whether this node can serve reads and writes. It also works on a fenced node.
 func (n *Node) Health(ctx context.Context) (base.Health, error) {
 	return look(ctx, n, "health", func() (base.Health, error) { return n.health(ctx), nil })
 }
@@ -147,21 +146,21 @@ func (n *Node) health(ctx context.Context) base.Health {
 		h.Writes = false
 		h.Problems = append(h.Problems, fmt.Sprintf("the disk has not responded for %v", waits.Round(time.Second)))
 	} else if hang, hangs := n.store.Watchdog().Look(); hang.Lost() || hangs && n.host.Withdrawn.Load() {
-		h.Writes = false // the alert says why
+		h.Writes = false // the alert, added below, gives the reason
 	}
-	if n.audit != nil && n.cfg.Audit.Strict && n.audit.Err() != nil { // the alert says why
+	if n.audit != nil && n.cfg.Audit.Strict && n.audit.Err() != nil { // the alert, added below, gives the reason
 		h.Reads, h.Writes = false, false
 	}
 	if err := n.site.CheckBound(); err != nil {
 		h.Writes = false
 		h.Problems = append(h.Problems, err.Error())
 	}
-	h.OK = h.Reads && h.Writes && !n.outOfDescriptors.Load() // the alert says why
+	h.OK = h.Reads && h.Writes && !n.outOfDescriptors.Load() // the alert, added below, gives the reason
 	if n.member != nil && h.Reads {
 		n.askShards(ctx, &h)
 	}
 	down := n.down(&h)
-	for _, a := range n.metrics.Alerts() { // also those about other nodes
+	for _, a := range n.metrics.Alerts() { // including alerts about other nodes
 		if down && diagnosis.FollowsFromSilence(a.Name) {
 			continue
 		}
@@ -172,7 +171,7 @@ func (n *Node) health(ctx context.Context) base.Health {
 	return h
 }
 
-// down puts the nodes that are down in front of all other problems, which mostly follow from that.
+// down reports whether any nodes are down. If so, it lists them first in h.Problems, because they usually cause the other problems.
 func (n *Node) down(h *base.Health) bool {
 	if n.member == nil {
 		return false
@@ -185,7 +184,7 @@ func (n *Node) down(h *base.Health) bool {
 	return true
 }
 
-// askShards has the shards of a cluster say whether they serve.
+// askShards checks whether the shards of the cluster respond and are fully replicated, and records the result in h.
 func (n *Node) askShards(caller context.Context, h *base.Health) {
 	ctx, cancel := context.WithTimeout(caller, shardTimeout)
 	defer cancel()
@@ -207,31 +206,30 @@ func (n *Node) askShards(caller context.Context, h *base.Health) {
 		}
 	}
 	if down, _ := n.member.cluster.Down(); len(down) > 0 {
-		return // that is why copies are missing
+		return // the nodes that are down already explain the missing replicas
 	}
 	if thin := n.member.cluster.UnderReplicated(); thin != "" {
 		h.Problems = append(h.Problems, thin)
 	}
 }
 
-// HotKeys returns those that were touched most lately of the keys that the caller may read.
+// HotKeys returns the k keys with the most recent accesses, among the keys that the caller may read.
 func (n *Node) HotKeys(ctx context.Context, k int) ([]base.HotKey, error) {
 	return look(ctx, n, "hotkeys", func() ([]base.HotKey, error) {
 		return readable(n, k, n.metrics.Hot, func(h base.HotKey) base.Key { return h.Key }), nil
 	})
 }
 
-// SlowOps returns the latest slow operations but for those on keys that the caller may not
-// read.
+// SlowOps returns the latest k slow operations, omitting operations on keys that the caller may not read.
 func (n *Node) SlowOps(ctx context.Context, k int) ([]base.SlowOp, error) {
 	return look(ctx, n, "slowops", func() ([]base.SlowOp, error) {
 		return readable(n, k, n.metrics.SlowOps, func(o base.SlowOp) base.Key { return o.Key }), nil
 	})
 }
 
-// readable returns the first k of a list that the caller may see: those about a key that it may
-// read, and about several, which an error may name, if it may read all. list returns its first
-// entries.
+// readable returns the first k entries of a list that the caller may see. An entry about one key requires permission to read that
+// key. An entry without a key requires permission to read all keys, because its error may mention any of them. list(n) returns the
+// first n entries of the unfiltered list.
 func readable[T any](n *Node, k int, list func(int) []T, key func(T) base.Key) []T {
 	if n.who == nil {
 		return list(k)
@@ -250,7 +248,7 @@ func (n *Node) Alerts(ctx context.Context) ([]base.Alert, error) {
 	return look(ctx, n, "alerts", func() ([]base.Alert, error) { return n.metrics.Alerts(), nil })
 }
 
-// Flush writes the memtables out.
+// Flush writes the memtables to disk.
 func (n *Node) Flush(ctx context.Context) error {
 	return n.manage(ctx, call{op: metrics.OpFlush}, -1, n.begin, func() error { return n.store.Flush(ctx) })
 }
@@ -260,7 +258,7 @@ func (n *Node) Compact(ctx context.Context, progress func(base.Progress)) error 
 	return n.manage(ctx, call{op: metrics.OpCompact}, -1, n.begin, func() error { return n.store.Compact(ctx, progress) })
 }
 
-// Rebalance spreads the shards evenly: on one node they are.
+// Rebalance spreads the shards evenly across the nodes. It does nothing on a standalone node.
 func (n *Node) Rebalance(ctx context.Context) (base.Plan, error) {
 	plan := base.Plan{Moves: []base.Move{}}
 	err := n.manage(ctx, call{name: "rebalance"}, -1, n.begin, func() (err error) {
@@ -294,7 +292,7 @@ func (n *Node) ChangeSettings(ctx context.Context, to base.ClusterSettings) (now
 	return now, err
 }
 
-// aboutSettings names the settings that a change sets, for the audit and the events.
+// aboutSettings describes the settings that a change sets, for the audit log and the event log.
 func aboutSettings(to base.ClusterSettings) string {
 	var set []string
 	if to.ReplicationFactor != 0 {
@@ -306,7 +304,7 @@ func aboutSettings(to base.ClusterSettings) string {
 	return strings.Join(set, ", ")
 }
 
-// aboutNode names the node of a drain or a removal, for the audit and the events.
+// aboutNode describes the target of a drain or a removal, for the audit log and the event log.
 func aboutNode(node string, force bool) string {
 	if force {
 		return node + " by force"
@@ -314,12 +312,12 @@ func aboutNode(node string, force bool) string {
 	return node
 }
 
-// Undrain makes a node that drains an active one again.
+// Undrain returns a draining node to the active state.
 func (n *Node) Undrain(ctx context.Context, node string) error {
 	return n.together(ctx, call{name: "undrain", about: node}, -1, func(c *cluster.Cluster) error { return c.Undrain(ctx, node) })
 }
 
-// Drain moves the shards off a node, by force also if too few copies are left.
+// Drain moves all replicas off a node. With force, it does so even if that leaves too few replicas.
 func (n *Node) Drain(ctx context.Context, node string, force bool, progress func(base.Progress)) error {
 	begun := false
 	c := call{name: "drain", about: aboutNode(node, force), begun: &begun}
@@ -328,7 +326,7 @@ func (n *Node) Drain(ctx context.Context, node string, force bool, progress func
 			if !begun && n.audit != nil {
 				r := n.record(&c, nil)
 				r.Outcome = "begun"
-				_ = n.audit.Append(r) // the record of the end says whether that fails
+				_ = n.audit.Append(r) // a failing audit log is reported when the call's final record is written
 			}
 			begun = true
 			progress(p)
@@ -336,12 +334,12 @@ func (n *Node) Drain(ctx context.Context, node string, force bool, progress func
 	})
 }
 
-// DrainLeaders has a node lead nothing until Undrain or its restart.
+// DrainLeaders moves all leaderships off a node, and keeps them off until Undrain is called or the node restarts.
 func (n *Node) DrainLeaders(ctx context.Context, node string) error {
 	return n.together(ctx, call{name: "drainleaders", about: node}, -1, func(c *cluster.Cluster) error { return c.DrainLeaders(ctx, node) })
 }
 
-// Remove takes a node out of the cluster, by force also if too few copies are left.
+// Remove removes a node from the cluster. With force, it does so even if that leaves too few replicas.
 func (n *Node) Remove(ctx context.Context, node string, force bool) error {
 	return n.together(ctx, call{name: "remove", about: aboutNode(node, force)}, -1, func(c *cluster.Cluster) error { return c.Remove(ctx, node, force) })
 }
@@ -357,7 +355,7 @@ func (n *Node) Leave(ctx context.Context) error {
 // SnapshotsInUse returns the number of reads that Leave would wait for.
 func (n *Node) SnapshotsInUse() int { return n.host.SnapshotsInUse() }
 
-// TransferLeader hands a shard to another leader. A node by itself leads all.
+// TransferLeader makes node the leader of a shard. On a standalone node, which leads every shard, a transfer to itself succeeds.
 func (n *Node) TransferLeader(ctx context.Context, shard int, node string) error {
 	c := call{name: "transferleader", about: node}
 	if n.member == nil && shard >= 0 && shard < n.host.NumShards() && node == n.id {
@@ -366,7 +364,7 @@ func (n *Node) TransferLeader(ctx context.Context, shard int, node string) error
 	return n.together(ctx, c, shard, func(c *cluster.Cluster) error { return c.TransferLeader(ctx, shard, node) })
 }
 
-// together runs work that needs others.
+// together is manage for an administrative call that needs a cluster. It fails on a standalone node.
 func (n *Node) together(ctx context.Context, c call, shard int, fn func(*cluster.Cluster) error) error {
 	return n.manage(ctx, c, shard, n.begin, func() error {
 		if n.member == nil {
@@ -376,7 +374,8 @@ func (n *Node) together(ctx context.Context, c call, shard int, fn func(*cluster
 	})
 }
 
-// VerifyBackup is the function VerifyBackup for a caller that may ask for it.
+// VerifyBackup checks every byte of a backup, like the package-level VerifyBackup, but checks permissions and uses this node's master
+// keys. It records the result, so that the backup schedule counts an intact backup and ignores a corrupt one.
 func (n *Node) VerifyBackup(ctx context.Context, dir string) error {
 	return n.manageBackup(ctx, call{name: "verifybackup", about: dir}, alive, func() error {
 		err := storage.VerifyBackup(ctx, n.cfg.Storage.Keys, dir)
@@ -395,7 +394,7 @@ func VerifyBackup(ctx context.Context, dir string) error {
 	return Offline(ctx, "verifybackup", func() error { return storage.VerifyBackup(ctx, nil, dir) })
 }
 
-// Offline runs work that needs no open node.
+// Offline runs fn, an operation that needs no open node, and converts its error to a *base.Error for op.
 func Offline(ctx context.Context, op string, fn func() error) error {
 	err := alive(ctx)
 	if err == nil {

@@ -24,9 +24,9 @@ const (
 	alertArchivePruning  = "archive_pruning"
 	alertArchiveDamaged  = "archive_damaged"
 	alertArchiveConflict = "archive_conflict"
-	// gapAlertTime is how long the alert about a gap outlasts the next base backup.
+	// gapAlertTime is how long the alert about a gap stays active after the next base backup.
 	gapAlertTime = time.Hour
-	// archiverChecks is how many checks of the alert pass before a node asks whether any other node is archiving.
+	// archiverChecks is the number of rounds of watchArchive between two requests that ask whether any other node is archiving.
 	archiverChecks = 30
 )
 
@@ -38,7 +38,7 @@ func (n *Node) checkArchive(ctx context.Context, dir *storage.Directory) error {
 	}
 	_, hasData, err := dir.Identity()
 	n.hadData = hasData
-	if err != nil { // opening the store reports it
+	if err != nil { // the error is reported later, when the store is opened
 		return n.probeArchive(ctx)
 	}
 	if err := n.probeArchive(ctx); err != nil {
@@ -47,7 +47,8 @@ func (n *Node) checkArchive(ctx context.Context, dir *storage.Directory) error {
 	return n.checkEmptyStart(ctx)
 }
 
-// probeArchive checks the place of the archive and, for a new directory, the credentials. It gives up on a store that hangs.
+// probeArchive checks the location of the archive and, for a new data directory, the credentials. If the object store hangs,
+// probeArchive returns nil after placeTimeout.
 func (n *Node) probeArchive(ctx context.Context) error {
 	store, hasData := n.cfg.Archive.Store, n.hadData
 	ctx, cancel := context.WithTimeout(ctx, placeTimeout)
@@ -116,7 +117,7 @@ func (n *Node) awaitFormat(ctx context.Context) {
 	}
 }
 
-// watchArchive raises and clears the alerts. It has its own goroutine, because the store may hang.
+// watchArchive raises and clears the archive's alerts. It has its own goroutine, because the object store may hang.
 func (n *Node) watchArchive(ctx context.Context, a *archiver.Archiver) {
 	var gapOpen time.Time // when a gap was last seen without a base after it
 	var gapEnd base.Version
@@ -149,7 +150,7 @@ func (n *Node) watchArchive(ctx context.Context, a *archiver.Archiver) {
 	}
 }
 
-// archiveBacklog describes the changes after the archived version.
+// archiveBacklog describes the changes that are newer than the version archived and therefore still have to be uploaded.
 func (n *Node) archiveBacklog(archived base.Version) alerting.Backlog {
 	return alerting.Backlog{
 		Interval: n.cfg.Archive.Interval, Shards: len(n.host.Shards), MaxBytes: n.cfg.History.MaxBytes,
@@ -164,7 +165,7 @@ func (n *Node) archiveBacklog(archived base.Version) alerting.Backlog {
 	}
 }
 
-// ArchiveStatus returns the status of the archiving node, or that of this node if there is none.
+// ArchiveStatus returns the status of the archiving node. If no node is archiving, it returns this node's own view.
 func (n *Node) ArchiveStatus(ctx context.Context) (base.ArchiveStatus, error) {
 	return look(ctx, n, "archivestatus", func() (base.ArchiveStatus, error) {
 		return n.archiveStatus(ctx, archiveRequest{Check: true}), nil
@@ -178,7 +179,7 @@ func (n *Node) archiveStatus(ctx context.Context, r archiveRequest) base.Archive
 	return base.ArchiveStatus{}
 }
 
-// ownArchiveStatus returns nil if this node has no archive.
+// ownArchiveStatus returns the status of this node's archiver, or nil if this node has no archive.
 func (n *Node) ownArchiveStatus() *base.ArchiveStatus {
 	a := n.archiver.Load()
 	if a == nil {
@@ -188,7 +189,7 @@ func (n *Node) ownArchiveStatus() *base.ArchiveStatus {
 	return &status
 }
 
-// measureArchive returns nil if this node has no archive.
+// measureArchive returns the metrics of this node's archiver, or nil if this node has no archive.
 func (n *Node) measureArchive() *metrics.ArchivePart {
 	status := n.ownArchiveStatus()
 	if status == nil {
@@ -247,7 +248,7 @@ func (s archiveSource) MasterKeys(ctx context.Context) (_ storage.BackupKeys, co
 
 // Snapshot implements archiver.Source.
 func (s archiveSource) Snapshot(ctx context.Context) (_ storage.Source, newest base.Version, _ func(), _ error) {
-	policy, err := s.n.policyToSave(ctx, true) // first, so that it is not newer than any restore point of the base
+	policy, err := s.n.policyToSave(ctx, true) // read before the snapshot, so that the policy is not newer than any restore point of the base
 	if err != nil {
 		return nil, 0, nil, err
 	}

@@ -18,21 +18,22 @@ import (
 const (
 	// basePollInterval is how often ArchiveBase asks whether the base is complete.
 	basePollInterval = 500 * time.Millisecond
-	// baseFailureTime is how long ArchiveBase waits while archiving fails. It outlasts a failover.
+	// baseFailureTime is how long ArchiveBase keeps waiting while archiving fails. It is longer than a failover takes.
 	baseFailureTime = 20 * time.Second
 )
 
-// archiveRequest accompanies a question with Archive. Version 0.2.0 ignores it.
+// archiveRequest holds the parameters of a question whose Archive field is set. Version 0.2.0 ignores it.
 type archiveRequest struct {
-	Check      bool               `json:"check,omitempty"`     // check the store first
-	Seek       bool               `json:"seek,omitempty"`      // find out whether this node could take over
-	Look       bool               `json:"look,omitempty"`      // a node without replicas reads the state of the site first
-	Appoint    string             `json:"appoint,omitempty"`   // the node that archives
-	BaseAfter  time.Time          `json:"base_after,omitzero"` // take a base after this time, from archiveAnswer.Now
-	Suspension standby.Suspension `json:"suspension,omitzero"` // of the bound on loss
+	Check      bool               `json:"check,omitempty"`     // check the object store before responding
+	Seek       bool               `json:"seek,omitempty"`      // test whether the receiver could take over archiving
+	Look       bool               `json:"look,omitempty"`      // a node without replicas rereads the site's state first
+	Appoint    string             `json:"appoint,omitempty"`   // the node that is to archive
+	BaseAfter  time.Time          `json:"base_after,omitzero"` // take a base backup after this time, which comes from archiveAnswer.Now
+	Suspension standby.Suspension `json:"suspension,omitzero"` // whether the bound on loss is suspended
 }
 
-// archiveAnswer is the response to a question with Archive. It has only Settings and Lease without an archive. Version 0.2.0 sends only Status.
+// archiveAnswer is the response to a question whose Archive field is set. A node without an archive sends only Settings and Lease.
+// Version 0.2.0 sends only Status.
 type archiveAnswer struct {
 	Status   *base.ArchiveStatus `json:"archive_status,omitempty"`
 	Position archiver.Position   `json:"archive_position,omitzero"`
@@ -41,7 +42,7 @@ type archiveAnswer struct {
 	Stalled  bool                `json:"archive_stalled,omitempty"`
 	Able     bool                `json:"archive_able,omitempty"`
 	BaseDone bool                `json:"archive_base_done,omitempty"`
-	Settings *standby.Settings   `json:"site_settings,omitempty"` // version 0.3.0 sends none
+	Settings *standby.Settings   `json:"site_settings,omitempty"` // version 0.3.0 does not send it
 	Lease    standby.LeaseReport `json:"site_lease,omitzero"`
 }
 
@@ -68,13 +69,13 @@ func (n *Node) answerArchive(ctx context.Context, r archiveRequest) archiveAnswe
 	}
 }
 
-// askMembers returns the answers of the members that respond.
+// askMembers sends r to all members, and returns the responses that arrive, by node ID.
 func (n *Node) askMembers(ctx context.Context, r archiveRequest) map[string]archiveAnswer {
 	if n.member == nil {
 		return nil
 	}
 	answers := map[string]archiveAnswer{}
-	asked, _ := json.Marshal(question{Archive: true, ArchiveRequest: r}) // it can always be encoded
+	asked, _ := json.Marshal(question{Archive: true, ArchiveRequest: r}) // a question can always be encoded
 	for _, a := range n.member.cluster.AskAll(ctx, asked) {
 		var answer archiveAnswer
 		if a.Err == nil && json.Unmarshal(a.Body, &answer) == nil {
@@ -84,7 +85,8 @@ func (n *Node) askMembers(ctx context.Context, r archiveRequest) map[string]arch
 	return answers
 }
 
-// askAboutArchive returns the answers of the members that have an archive, and learns from them how far that reaches.
+// askAboutArchive returns the responses of the members that have an archive. It also passes the archive positions that they report to
+// this node's archiver.
 func (n *Node) askAboutArchive(ctx context.Context, r archiveRequest) map[string]archiveAnswer {
 	answers := n.askMembers(ctx, r)
 	maps.DeleteFunc(answers, func(_ string, answer archiveAnswer) bool { return answer.Status == nil })
@@ -99,7 +101,7 @@ func (n *Node) askAboutArchive(ctx context.Context, r archiveRequest) map[string
 	return answers
 }
 
-// askArchiver returns the answer of the archiving node, or another if there is none.
+// askArchiver returns the response of the archiving node. If no node is archiving, it returns that of any node with an archive.
 func (n *Node) askArchiver(ctx context.Context, r archiveRequest) archiveAnswer {
 	best := n.answerArchive(ctx, r)
 	if best.Status != nil && best.Status.Node != "" {

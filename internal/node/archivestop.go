@@ -14,19 +14,21 @@ import (
 )
 
 const (
-	// offerWait is how long a stop check waits for a node that can archive. A node repeats its test of the store only after archiver.OfferTime.
+	// offerWait is how long a stop check waits for another node to show that it can archive. A node repeats its test of the object
+	// store only after archiver.OfferTime.
 	offerWait = archiver.OfferTime + 4*archiver.DutyInterval
-	// offerPollInterval is how often it asks.
+	// offerPollInterval is how often the stop check asks the other nodes during that wait.
 	offerPollInterval = 250 * time.Millisecond
 )
 
-// archiveStopCheck finds out whether the bound on loss would stop the writes without one node.
+// archiveStopCheck finds out whether stopping a node would leave no node able to archive, so that the bound on loss would stop all writes.
 type archiveStopCheck struct {
 	n    *Node
-	node string // the one that is to stop
+	node string // the node to be stopped
 }
 
-// whyNeeded returns why the others could not meet the bound, or "". It takes at most half of the caller's time.
+// whyNeeded returns why the other nodes could not meet the bound on loss without c.node, or "" if they could. It waits for at most half
+// of the time that ctx has left.
 func (c archiveStopCheck) whyNeeded(ctx context.Context) string {
 	wait := offerWait
 	if deadline, ok := ctx.Deadline(); ok {
@@ -34,11 +36,11 @@ func (c archiveStopCheck) whyNeeded(ctx context.Context) string {
 	}
 	for began := time.Now(); c.boundIsMet(); {
 		others := c.n.askMembers(ctx, archiveRequest{Seek: true})
-		if others[c.node].Status == nil { // it is down or has no archive, so the bound is met without it
+		if others[c.node].Status == nil { // the node is down or has no archive, so the bound is already met without it
 			return ""
 		}
 		delete(others, c.node)
-		if lacking := withoutArchive(others); len(lacking) > 0 { // as the leader, such a node would appoint no other
+		if lacking := withoutArchive(others); len(lacking) > 0 { // if such a node led the catalog, it would appoint no node to archive
 			return c.objection("these nodes have no --archive: " + strings.Join(lacking, ", "))
 		}
 		answers := slices.Collect(maps.Values(others))
@@ -48,7 +50,7 @@ func (c archiveStopCheck) whyNeeded(ctx context.Context) string {
 		if time.Since(began) < wait && backoff.Sleep(ctx, offerPollInterval) {
 			continue
 		}
-		if slices.ContainsFunc(answers, archivesWell) { // the archiving node makes no offer
+		if slices.ContainsFunc(answers, archivesWell) { // a node that is already archiving does not report Able
 			return ""
 		}
 		return c.objection("no other node has shown that it can write to the archive")
@@ -56,7 +58,7 @@ func (c archiveStopCheck) whyNeeded(ctx context.Context) string {
 	return ""
 }
 
-// boundIsMet reports whether the writes depend on the archive, and have not stopped already.
+// boundIsMet reports whether the bound on loss is enforced and currently met. Only then can stopping a node cause writes to stop.
 func (c archiveStopCheck) boundIsMet() bool {
 	status := c.n.site.Status()
 	enforced := status.Role == base.SitePrimary && c.n.site.StoredMaxLag() > 0 && !status.MaxLagSuspended
@@ -67,12 +69,12 @@ func (c archiveStopCheck) objection(cause string) string {
 	return fmt.Sprintf("the bound on loss could stop all writes without %s, because %s; correct that, or run cachectl archive max-lag suspend", c.node, cause)
 }
 
-// withoutArchive returns the nodes that have no archive, in order.
+// withoutArchive returns the sorted IDs of the nodes that have no archive.
 func withoutArchive(answers map[string]archiveAnswer) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(answers)), func(node string) bool { return answers[node].Status != nil })
 }
 
-// archivesWell reports whether an answer is that of the archiving node, and shows no problem.
+// archivesWell reports whether a response comes from the archiving node and shows no problem.
 func archivesWell(a archiveAnswer) bool {
 	return a.Status.Node != "" && a.Status.LastError == "" && !a.Stalled && a.Status.Lag < archiver.OfferTime
 }

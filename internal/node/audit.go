@@ -14,34 +14,35 @@ import (
 	"github.com/distributedcache/cache/security/audit"
 )
 
-// AuditConfig says what is written down of the calls, and where.
+// AuditConfig specifies which calls the audit log records, and where it is stored.
 type AuditConfig struct {
 	Dir string
-	// Writes and Reads are whether calls that write or read data are written down. All others
-	// are, and all that are refused.
+	// Writes and Reads select whether calls that write or read data are recorded. Administrative calls and denied calls are recorded
+	// regardless of them.
 	Writes, Reads bool
-	// Strict has calls fail that cannot be written down.
+	// Strict makes a call fail if it cannot be recorded.
 	Strict  bool
 	KeyHash []byte
 	Retain  time.Duration
 }
 
-// alertAudit says that calls cannot be written down.
+// alertAudit is raised while the audit log cannot be written.
 const alertAudit = "audit_failed"
 
-// process is who calls a node that no principal uses.
+// process is the caller's name in the audit log and the event log for calls that the embedding process makes without a session.
 const process = "process"
 
-// stranger is who sends a token that is not valid.
+// stranger is the caller's name in the audit log for a caller whose token or credential is not valid.
 const stranger = "unknown"
 
-// opAs is the call that begins a session.
+// opAs is the name of the call that creates a session.
 const opAs = "as"
 
-// keysPerRecord bounds the line of a batch; a larger one takes several.
+// keysPerRecord is the maximum number of keys in one audit record. A larger batch takes several records.
 const keysPerRecord = 256
 
-// grantsPerRecord is the number of characters of the grants of a role in one line. The audit cuts much longer texts.
+// grantsPerRecord is the maximum number of characters of a role's permissions in one audit record. A longer description takes several
+// records, because the audit log truncates very long texts.
 const grantsPerRecord = 2048
 
 // openAudit opens the audit log, before the node accepts calls.
@@ -67,7 +68,8 @@ func (n *Node) openAudit() (err error) {
 	return err
 }
 
-// writeDown puts a call into the audit and returns what its caller gets.
+// writeDown records a call that ended with err in the audit log, if such calls are audited. It returns the error for the caller: err,
+// or the audit log's error if a strict audit log could not record a successful call.
 func (n *Node) writeDown(c *call, err error) error {
 	var failed error
 	if c.trail != nil {
@@ -94,8 +96,8 @@ func (n *Node) writeDown(c *call, err error) error {
 	return e
 }
 
-// commonOutcome returns the outcome of a call that has succeeded. results are those of independent operations, if it has any: if their
-// outcomes differ, that of the call is unknown.
+// commonOutcome returns the outcome of a successful call. results holds the results of its independent operations, if it has any. If
+// their outcomes differ, the outcome of the call is unknown.
 func commonOutcome(results []base.Result) base.Outcome {
 	common := base.OutcomeApplied
 	for i, r := range results {
@@ -111,15 +113,15 @@ func commonOutcome(results []base.Result) base.Outcome {
 	return common
 }
 
-// writeRecords writes records of a call that ended with err.
+// writeRecords appends the records of a call that ended with err to the audit log.
 func (n *Node) writeRecords(err error, records ...audit.Record) error {
 	if errors.Is(err, base.ErrUnauthenticated) || err != nil && records[0].Do == opAs {
-		return n.audit.Refuse(records...) // sent without any right, so they are rate-limited
+		return n.audit.Refuse(records...) // anyone can cause these records without authenticating, so they are rate-limited
 	}
 	return n.audit.Append(records...)
 }
 
-// sign names the caller in a record.
+// sign fills in the caller's name, source and token ID in a record.
 func (n *Node) sign(r *audit.Record) {
 	r.Who = process
 	if n.who == nil {
@@ -132,22 +134,22 @@ func (n *Node) sign(r *audit.Record) {
 	}
 }
 
-// refused reports whether a call ended because its caller may not make it, and the audit does not say so
-// yet.
+// refused reports whether err denies the call to its caller, and the audit log does not have that denial yet.
 func (c *call) refused(err error) bool { return refusal(err) && (c.trail == nil || !c.trail.told) }
 
+// refusal reports whether err means that the caller is not authenticated or lacks a permission.
 func refusal(err error) bool {
 	return errors.Is(err, base.ErrPermission) || errors.Is(err, base.ErrUnauthenticated)
 }
 
-// audits reports whether a call is to be written down.
+// audits reports whether the audit log records a call that ended with err.
 func (n *Node) audits(c *call, err error) bool {
 	if c.refused(err) {
 		return true
 	}
 	if c.name == "" {
 		if e, ok := errors.AsType[*base.Error](err); ok && e.Outcome == base.OutcomeNotApplied && errors.Is(err, base.ErrClosed) && n.life.left.Load() {
-			return false // the audit may be closed too, and would count the call as lost
+			return false // the audit log may be closed too, and would count the call as lost
 		}
 		switch c.op {
 		case metrics.OpGet, metrics.OpMultiGet, metrics.OpRangeScan, metrics.OpCount, metrics.OpPrimaries, metrics.OpView, metrics.OpOutcome:
@@ -162,10 +164,10 @@ func (n *Node) audits(c *call, err error) bool {
 	case "roles", "tokens", "keys", "auditverify":
 		return n.who != nil
 	}
-	return n.who != nil || !observes(c.name) // the process monitors itself, also while the audit fails
+	return n.who != nil || !observes(c.name) // the process must be able to monitor itself even while the audit log fails
 }
 
-// title names the call.
+// title returns the name of the call, as it appears in errors and in the audit log.
 func (c *call) title() string {
 	if c.name != "" {
 		return c.name
@@ -189,7 +191,7 @@ func (c *call) administers() bool {
 	return false
 }
 
-// record returns what is written down of a call, but for the keys of several writes.
+// record returns the audit record of a call. If the call has several keys, withKeys adds them.
 func (n *Node) record(c *call, err error) audit.Record {
 	r := audit.Record{Do: c.title(), Range: c.scan, About: c.about, Outcome: outcomeOf(c, err), Version: uint64(c.version)}
 	n.sign(&r)
@@ -210,16 +212,16 @@ func (n *Node) record(c *call, err error) audit.Record {
 		return r
 	}
 	if r.Key == "" && c.refused(err) && !e.Key.IsZero() {
-		r.Key = n.audit.Key(e.Key) // the one of several that was refused
+		r.Key = n.audit.Key(e.Key) // the denied key, among the call's several keys
 	}
 	if r.Request == "" && !e.RequestID.IsZero() {
-		r.Request = e.RequestID.String() // made because the outcome is unknown
+		r.Request = e.RequestID.String() // the ID was generated because the outcome is unknown
 	}
 	return r
 }
 
-// withKeys returns the record of a call with several keys, as often as their keys need. Operations
-// that stood alone have each its own outcome.
+// withKeys returns copies of r that together list all keys of the call, at most keysPerRecord in each. The operations of an
+// independent batch each have their own outcome, so the keys are grouped by outcome.
 func (n *Node) withKeys(r audit.Record, c *call, err error) []audit.Record {
 	keys := map[string][]string{}
 	for i := range c.writes {
@@ -253,7 +255,7 @@ func (n *Node) withKeys(r audit.Record, c *call, err error) []audit.Record {
 	return all
 }
 
-// withGrants returns a record as often as its grants need.
+// withGrants splits r into as many records as are needed to hold r.Grants.
 func withGrants(r audit.Record) (all []audit.Record) {
 	for part := range slices.Chunk([]rune(r.Grants), grantsPerRecord) {
 		r.Grants = string(part)
@@ -262,7 +264,7 @@ func withGrants(r audit.Record) (all []audit.Record) {
 	return all
 }
 
-// outcomeOf says in a word how a call ended.
+// outcomeOf returns the value of the Outcome field in the audit record of a call that ended with err.
 func outcomeOf(c *call, err error) string {
 	if err == nil && c.changes() {
 		return base.OutcomeApplied.String()
@@ -276,7 +278,7 @@ func outcomeOf(c *call, err error) string {
 		return "denied"
 	case c.begun != nil && *c.begun && !errors.Is(err, base.ErrConflict):
 		return "goes on"
-	case c.changes() && errors.Is(err, metrics.ErrAborted): // whatever became of other calls in the function
+	case c.changes() && errors.Is(err, metrics.ErrAborted): // regardless of the outcome of other calls that the function made
 		return base.OutcomeNotApplied.String()
 	case errors.Is(err, base.ErrNotFound):
 		return "not found"
@@ -298,7 +300,7 @@ func (n *Node) AuditVerify(ctx context.Context) (audit.Report, error) {
 	})
 }
 
-// VerifyAudit checks audit files of any nodes.
+// VerifyAudit checks the audit files in dirs, which may come from any nodes. It needs no open node.
 func VerifyAudit(ctx context.Context, dirs []string) (report audit.Report, err error) {
 	err = Offline(ctx, "verifyaudit", func() (err error) {
 		report, err = audit.Verify(ctx, dirs...)

@@ -14,10 +14,12 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// backupGrace is how long a call about a backup may go on after its context has ended. A key provider is given up before.
+// backupGrace is how long a backup operation may keep running after its context has ended. It is longer than outside.Grace, so that a
+// hanging key provider is abandoned first.
 const backupGrace = 2 * outside.Grace
 
-// manageBackup is manage for work on the disk of a backup. That disk may hang: then fn is left behind.
+// manageBackup is manage for an operation on a backup directory. That disk may hang, in which case manageBackup returns backupGrace
+// after ctx has ended and leaves fn running.
 func (n *Node) manageBackup(ctx context.Context, c call, ready func(context.Context) error, fn func() error) error {
 	return n.manage(ctx, c, -1, ready, func() error {
 		ended := make(chan error, 1)
@@ -29,9 +31,11 @@ func (n *Node) manageBackup(ctx context.Context, c call, ready func(context.Cont
 	})
 }
 
-// Backup writes a consistent copy of everything that was acknowledged before
-// the call, in the whole cluster, into a new directory, with the roles if they are asked for. On a node with a schedule
-// the backup counts once it is verified, if it has all that those have, since it postpones the next scheduled one.
+// Backup writes a consistent copy of all writes that the cluster acknowledged before the call into a new directory. The copy includes
+// the roles if roles is set.
+//
+// A manual backup postpones the next scheduled one. On a node with a schedule, it therefore counts as the latest backup only after it
+// has been verified, and only if it contains everything that a scheduled backup would.
 func (n *Node) Backup(ctx context.Context, dir string, roles bool, progress func(base.Progress)) error {
 	made, err := n.makeBackup(ctx, dir, roles, progress)
 	switch {
@@ -44,7 +48,7 @@ func (n *Node) Backup(ctx context.Context, dir string, roles bool, progress func
 	return err
 }
 
-// makeBackup is Backup, but for noting what it made; that is zero if there is no backup.
+// makeBackup writes a backup like Backup, but does not record it as the latest one. It returns zero statistics if it fails.
 func (n *Node) makeBackup(ctx context.Context, dir string, roles bool, progress func(base.Progress)) (base.BackupStats, error) {
 	began, bytes := n.cfg.Clock(), int64(0)
 	err := n.manageBackup(ctx, call{op: metrics.OpBackup, about: dir}, n.begin, func() error {
@@ -69,7 +73,7 @@ func (n *Node) backup(ctx context.Context, dir string, roles bool, progress func
 	if err := notInABackup(dir); err != nil {
 		return err
 	}
-	// Such a backup counts among those that a schedule keeps, so older ones would be removed for it.
+	// The schedule counts a backup with such a name among those that it retains, and would remove an older one to make room for it.
 	if name := filepath.Base(backups.Resolved(dir)); backups.Scheduled(name) && n.mayManage("removebackup") != nil {
 		return fmt.Errorf("%w: names like %s are reserved for scheduled backups; choose another", base.ErrInvalid, name)
 	}
@@ -96,7 +100,7 @@ func (n *Node) backup(ctx context.Context, dir string, roles bool, progress func
 	return err
 }
 
-// lendSnapshot is snapshot with a state that is released also when the call or the node ends.
+// lendSnapshot is like snapshot, but the snapshot is also released when ctx ends or the node stops.
 func (n *Node) lendSnapshot(ctx context.Context) (storage.Source, func(), error) {
 	from, release, err := n.snapshot(ctx)
 	if err != nil {
@@ -106,7 +110,7 @@ func (n *Node) lendSnapshot(ctx context.Context) (storage.Source, func(), error)
 	return from, done, nil
 }
 
-// lend returns a snapshot that is also released when ctx or the node ends.
+// lend wraps a snapshot so that it is also released when ctx ends or the node stops. The caller must call the returned function.
 func (n *Node) lend(ctx context.Context, from storage.Source, release func()) (storage.Source, func()) {
 	lasting, cancel := n.life.Until(ctx)
 	from, done := storage.Lend(lasting, from, release, func() error {
@@ -118,7 +122,7 @@ func (n *Node) lend(ctx context.Context, from storage.Source, release func()) (s
 	return from, func() { done(); cancel() }
 }
 
-// snapshot returns a consistent state of everything that was acknowledged before the call, and what releases it.
+// snapshot returns a consistent view of all writes that were acknowledged before the call, and a function that releases it.
 func (n *Node) snapshot(ctx context.Context) (from storage.Source, done func(), err error) {
 	if n.member != nil {
 		c, err := n.member.cluster.Snapshot(ctx)
@@ -140,12 +144,12 @@ func (n *Node) snapshot(ctx context.Context) (from storage.Source, done func(), 
 	return snap, done, nil
 }
 
-// RemoveBackup deletes a backup. One by hand no longer postpones the schedule. One of the schedule still does: a job that
-// takes each to another place would have backups made without a pause.
+// RemoveBackup deletes a backup. A deleted manual backup stops postponing the next scheduled one. A deleted scheduled backup still
+// counts: otherwise a job that moves each backup elsewhere would make the schedule take backups continuously.
 func (n *Node) RemoveBackup(ctx context.Context, dir string) error {
 	return n.manageBackup(ctx, call{name: "removebackup", about: dir}, n.auditable, func() error {
 		err := backups.Remove(dir)
-		_, gone := errors.AsType[*base.Error](err) // in part
+		_, gone := errors.AsType[*base.Error](err) // a *base.Error means that the backup was partly deleted
 		if (err == nil || gone) && n.cfg.Backup.Every != 0 && !backups.Scheduled(filepath.Base(dir)) {
 			n.forgetBackup(ctx, dir)
 		}
@@ -153,7 +157,7 @@ func (n *Node) RemoveBackup(ctx context.Context, dir string) error {
 	})
 }
 
-// forgetBackup has a backup that was removed or is corrupt count on no node that can be reached.
+// forgetBackup tells this node and all reachable members to stop counting a backup that was removed or is corrupt.
 func (n *Node) forgetBackup(ctx context.Context, dir string) {
 	dir = backups.Resolved(dir)
 	n.backups.Forget(dir)
@@ -162,8 +166,8 @@ func (n *Node) forgetBackup(ctx context.Context, dir string) {
 	}
 }
 
-// noteVerified notes beside a backup what its verification has found. That is a help for those who
-// list backups, so a disk that takes no note is no failure.
+// noteVerified stores the result of a verification with the backup. The result is only informational, for listings of backups, so a
+// failure to store it is logged and not returned.
 func (n *Node) noteVerified(dir string, err error) {
 	if err == nil || errors.Is(err, base.ErrCorrupt) {
 		if err := backups.Verified(dir, err == nil); err != nil {
@@ -172,7 +176,7 @@ func (n *Node) noteVerified(dir string, err error) {
 	}
 }
 
-// RekeyBackup gives an encrypted backup the current master key of keys, in the place of all that it had.
+// RekeyBackup replaces all master keys that can open an encrypted backup with the current master key of keys.
 func RekeyBackup(ctx context.Context, dir string, keys cryptfs.Provider) error {
 	return Offline(ctx, "rekeybackup", func() error {
 		if keys == nil {
@@ -186,7 +190,7 @@ func errNoMasterKey() error {
 	return fmt.Errorf("%w: no master key is configured; set one in EncryptionOptions", base.ErrInvalid)
 }
 
-// RekeyBackup gives an encrypted backup the current master keys of this node and of all others.
+// RekeyBackup makes an encrypted backup readable with the current master keys of this node and of all other nodes.
 func (n *Node) RekeyBackup(ctx context.Context, dir string) error {
 	return n.manageBackup(ctx, call{name: "rekeybackup", about: dir}, n.begin, func() error {
 		if n.cfg.Storage.Keys == nil {

@@ -12,13 +12,13 @@ import (
 // BackupConfig says where scheduled backups go, how often they are made and how many are kept.
 type BackupConfig = backupjobs.Config
 
-// openBackupJobs prepares the schedule and the keys of backups, without starting them.
+// openBackupJobs creates the backup schedule and the exchange of backup keys, without starting them.
 func (n *Node) openBackupJobs() {
 	env := backupjobs.Env{
 		Identity: n.store.Identity, Opened: n.opened, Clock: n.cfg.Clock, Logger: n.cfg.Logger, Alert: n.alert, Down: n.life.Down, State: &n.backups,
 		DirectoryID: n.journal.DirectoryID,
 	}
-	if n.cfg.Dir == "" { // each start would leave the backups of the last one behind
+	if n.cfg.Dir == "" { // an in-memory node would get a new ID at each start, and never prune the backups of earlier starts
 		env.DirectoryID = func() string { return "" }
 	}
 	if n.member != nil {
@@ -44,11 +44,11 @@ type backupCluster struct{ *cluster.Cluster }
 
 // AskForKeys implements backupjobs.Cluster.
 func (c backupCluster) AskForKeys(ctx context.Context) []cluster.Answer {
-	asked, _ := json.Marshal(question{BackupKey: true}) // it can always be encoded
+	asked, _ := json.Marshal(question{BackupKey: true}) // a question can always be encoded
 	return c.AskAll(ctx, asked)
 }
 
-// backupMaker implements backupjobs.Maker. Its calls are audited like those of the program.
+// backupMaker implements backupjobs.Maker. Its calls are audited as calls of the process.
 type backupMaker struct{ n *Node }
 
 // Make implements backupjobs.Maker.

@@ -7,28 +7,28 @@ import (
 	"github.com/distributedcache/cache/metrics"
 )
 
-// A call is one call of the cache on its way, made by the caller of its Node. Each enters by
-// begin or manage, which may refuse it, and leaves by done, once, with its outcome.
+// A call describes one API call in progress, for the metrics and the audit log. Every call starts with begin or manage, which may
+// reject it, and ends with exactly one call of done, which records its outcome.
 type call struct {
 	op      metrics.Op
-	name    string // of a call that metrics do not count, such as "drain"
+	name    string // set for calls that the metrics do not count, such as "drain"
 	start   metrics.Mark
-	key     base.Key      // zero if it is not about just one
-	keys    int           // how many it touched
-	read    []base.Key    // several
-	scan    string        // the range of a scan, for the audit
-	writes  []base.Write  // of a batch
+	key     base.Key      // zero unless the call concerns exactly one key
+	keys    int           // the number of keys that the call accessed
+	read    []base.Key    // the keys of a MultiGet
+	scan    string        // the range of a scan, for the audit log
+	writes  []base.Write  // the operations of a batch
 	about   string        // the node, role, token or directory of an administrative call
-	grants  func() string // the rights that an administrative call gives, for the audit; may be nil
+	grants  func() string // describes the permissions that the call grants, for the audit log; may be nil
 	request base.RequestID
-	results []base.Result // of operations that stood alone
-	trail   *trail        // of a transaction; nil if there is no audit
-	begun   *bool         // a drain that goes on whatever becomes of the call; nil for others
-	version base.Version  // of what was written, 0 if nothing was or each write has its own
+	results []base.Result // the results of a batch of independent operations
+	trail   *trail        // the audit state of a transaction; nil without an audit log
+	begun   *bool         // whether a drain has started, which then continues even if the call fails; nil for other calls
+	version base.Version  // the version written; 0 if nothing was written or each write has its own version
 }
 
-// done ends a call, before its caller gets the answer, and returns the error that it gets:
-// err, or that the call could not be written down where it must be.
+// done records the end of a call in the metrics and the audit log. It must run before the call returns. The result is the error for
+// the caller: err, or the audit log's error if a strict audit log could not record the call.
 func (n *Node) done(ctx context.Context, c *call, err error) error {
 	if c.name == "" {
 		n.metrics.DoneContext(ctx, c.op, c.start, c.key, c.keys, err)
@@ -39,8 +39,8 @@ func (n *Node) done(ctx context.Context, c *call, err error) error {
 	return n.writeDown(c, err)
 }
 
-// Admit refuses an administrative call without a context or on a closed node, of which neither the
-// metrics nor the audit are told. A node that was fenced still answers what it can.
+// Admit rejects an administrative call if ctx is nil or the node is closed. Such a rejection appears neither in the metrics nor in
+// the audit log. A fenced node is admitted, because it can still serve some administrative calls.
 func (n *Node) Admit(ctx context.Context, op string) error {
 	err := error(nil)
 	switch {
@@ -54,8 +54,8 @@ func (n *Node) Admit(ctx context.Context, op string) error {
 	return n.fail(op, base.Key{}, -1, err)
 }
 
-// manage runs an administrative call, if the caller may make it. ready says whether this node
-// can serve it.
+// manage runs fn as an administrative call: it checks the caller's permission, and records the call in the event log and the audit
+// log. ready returns an error if the node cannot serve the call. shard is the shard to name in errors, or -1.
 func (n *Node) manage(ctx context.Context, c call, shard int, ready func(context.Context) error, fn func() error) error {
 	op := c.title()
 	if err := n.Admit(ctx, op); err != nil {
@@ -76,7 +76,7 @@ func (n *Node) manage(ctx context.Context, c call, shard int, ready func(context
 	return n.done(ctx, &c, err)
 }
 
-// look is a call that also a node answers that has failed.
+// look runs fn as a read-only administrative call and returns its result. Such calls also work on a fenced node.
 func look[T any](ctx context.Context, n *Node, name string, fn func() (T, error)) (T, error) {
 	var answer T
 	err := n.manage(ctx, call{name: name}, -1, alive, func() (err error) {
@@ -90,8 +90,8 @@ func look[T any](ctx context.Context, n *Node, name string, fn func() (T, error)
 	return answer, nil
 }
 
-// Refuse returns the error of an administrative call with arguments that are not valid, or why its
-// caller may not make it with any.
+// Refuse fails an administrative call whose arguments are invalid. It returns a permission error if the caller may not make the call
+// at all, and otherwise an error that wraps cause.
 func (n *Node) Refuse(ctx context.Context, op string, cause error) error {
 	return n.manage(ctx, call{name: op}, -1, alive, func() error { return cause })
 }

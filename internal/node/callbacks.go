@@ -11,14 +11,15 @@ import (
 
 const (
 	alertCallback = "callback_hangs"
-	// callbackAlarm is the delay of a callback that raises the alert. A system log stands still for a second or two now and then.
+	// callbackAlarm is how long a callback must be delayed to raise the alert. A system log can normally stall for a second or two.
 	callbackAlarm = 10 * time.Second
 )
 
-// callbacks keep the logger, OnAlert and OnFatal of the program from holding up the node, which calls them under locks.
+// callbacks decouples the node from the application's logger, OnAlert and OnFatal. The node calls them while it holds locks, so each
+// goes through a relay that keeps a slow callback from blocking the node.
 type callbacks struct{ log, alerts, fatal outside.Relay }
 
-// guard returns the configuration with callbacks that go through the relays.
+// guard returns a copy of cfg whose callbacks go through the relays.
 func (c *callbacks) guard(cfg Config) Config {
 	cfg.Logger = c.log.Logger(cfg.Logger)
 	if onAlert := cfg.OnAlert; onAlert != nil {
@@ -30,7 +31,7 @@ func (c *callbacks) guard(cfg Config) Config {
 	return cfg
 }
 
-// logDropped says what the program has missed, once its logger works.
+// logDropped logs how many log lines and alerts the relays have dropped. It does nothing while the logger is still delayed.
 func (c *callbacks) logDropped(logger *slog.Logger) {
 	if c.log.Delay() > 0 {
 		return
@@ -40,7 +41,7 @@ func (c *callbacks) logDropped(logger *slog.Logger) {
 	}
 }
 
-// lookCallbacks tells of a logger or an OnAlert that hangs.
+// lookCallbacks raises an alert while the logger or OnAlert is blocked, and clears it otherwise.
 func (n *Node) lookCallbacks() {
 	name, delay := "Logger", n.callbacks.log.Delay()
 	if delay < callbackAlarm {
@@ -51,8 +52,8 @@ func (n *Node) lookCallbacks() {
 	n.callbacks.logDropped(n.cfg.Logger)
 }
 
-// leaveCallbacks waits for the code of the program that the node has called. A callback that hangs, or that has called Close
-// itself, is left behind, and is not called again.
+// leaveCallbacks waits for the node's outstanding calls into application code. A callback that hangs, or that has itself called
+// Close, is abandoned and is not called again.
 func (n *Node) leaveCallbacks() {
 	c := &n.callbacks
 	if !outside.Await(&c.log, &c.alerts, &c.fatal, n.credentials, &n.restartChecks.calls) {

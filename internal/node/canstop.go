@@ -23,7 +23,7 @@ func (n *Node) CanStop(ctx context.Context, node string) (base.StopCheck, error)
 	})
 }
 
-// stopCheckWait is how long a stop check may be repeated while the preflight runs. cachectl and the server wait 30 s for the response.
+// stopCheckWait is how long canStop repeats its check while the preflight is running. cachectl and the server wait 30 s for the response.
 const stopCheckWait = 26 * time.Second
 
 // canStop repeats the check while the node's preflight is running, so that the response is about the present state of the cluster.
@@ -41,7 +41,7 @@ func (n *Node) canStop(ctx context.Context, node string) (base.StopCheck, error)
 	defer cancel()
 	for check.RestartUnknown && time.Until(end) > restartCheckWait {
 		next, err := n.checkStop(ctx, node, needed)
-		if err != nil || ctx.Err() != nil { // nodes would count as silent only because the time is up
+		if err != nil || ctx.Err() != nil { // after the deadline, healthy nodes would appear unresponsive
 			break
 		}
 		check = next
@@ -49,8 +49,8 @@ func (n *Node) canStop(ctx context.Context, node string) (base.StopCheck, error)
 	return check, nil
 }
 
-// checkStop has the nodes test their connections, and the one that is to stop its start. It then asks whether the others would do.
-// needed is why the archive needs that node, or "".
+// checkStop makes all nodes test their connections, and makes the node to be stopped check that it could start again. It then
+// determines whether the remaining nodes could keep serving. needed is the reason why the archive depends on that node, or "".
 func (n *Node) checkStop(ctx context.Context, node, needed string) (base.StopCheck, error) {
 	now := n.cfg.Clock()
 	v := diagnosis.View{Self: n.id, Expired: n.member.peers.Expired(now)}

@@ -12,7 +12,7 @@ import (
 	"github.com/distributedcache/cache/replication"
 )
 
-// What the audit and the errors call a watch, and its end.
+// The operation names of the start and the end of a watch, in errors and in the audit log.
 const (
 	opWatch    = "watch"
 	opWatchEnd = "watchend"
@@ -37,7 +37,7 @@ func (n *Node) Watch(ctx context.Context, r base.Range, ro base.ReadOptions) ite
 		end, events := call{name: opWatchEnd, scan: begun.scan}, 0
 		defer func() {
 			end.about = fmt.Sprintf("%d events", events)
-			_ = n.done(ctx, &end, err) // the events have been seen
+			_ = n.done(ctx, &end, err) // the caller has already received the events, so an audit failure changes nothing
 		}()
 		for e, failed := range n.watchOnPrimary(ctx, replication.WatchRequest{
 			Range: r, Cursor: ro.Cursor, Snapshot: ro.Snapshot, Previous: ro.Previous, KeysOnly: ro.KeysOnly, Limit: ro.Limit,
@@ -46,7 +46,7 @@ func (n *Node) Watch(ctx context.Context, r base.Range, ro base.ReadOptions) ite
 				err = guard.mayGoOn(e.Kind == base.EventCurrent)
 			}
 			if err != nil {
-				if failed == nil { // the caller has no right to the event; that of a failure has a cursor at most
+				if failed == nil { // the caller may not see this event; an event that comes with a failure holds at most a cursor
 					e = base.Event{}
 				}
 				err = n.holdBack(ctx, n.fail(opWatch, base.Key{}, -1, err))
@@ -61,8 +61,8 @@ func (n *Node) Watch(ctx context.Context, r base.Range, ro base.ReadOptions) ite
 	}
 }
 
-// mayGoOn returns why a watch must end. The rights are looked at in full whenever it says that it is current, so that they also
-// end a watch of what does not change, and once a second, for a reader that is behind.
+// mayGoOn returns an error if the caller has lost the permission for its watch. The full check runs at each EventCurrent (current is
+// true), so that a watch of unchanging keys also ends, and at least once a second, for a reader that is still catching up.
 func (c *longCall) mayGoOn(current bool) error {
 	if current || time.Since(c.checked) >= time.Second {
 		c.checked = time.Now()
@@ -100,7 +100,7 @@ func (n *Node) DeleteRange(ctx context.Context, r base.Range, id base.RequestID)
 	return n.done(ctx, &c, err)
 }
 
-// alertWatch says that a watch is about to miss changes.
+// alertWatch is raised when a watch lags so far that it is about to miss changes.
 const alertWatch = "watch_behind"
 
 // lookWatches raises the alert if the slowest watch is about to miss changes.

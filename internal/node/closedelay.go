@@ -8,14 +8,14 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// maxCloseDelay is how long Close keeps serving, so that locks and loaders can end their leases.
+// maxCloseDelay is how long Close keeps serving, so that locks and loaders can release their leases.
 const maxCloseDelay = 2 * time.Second
 
 // closeDelays tracks the tasks that have a last write to make when the node closes. The zero value has none.
 type closeDelays struct {
-	mu      sync.Mutex // a leaf
+	mu      sync.Mutex // no other lock is taken while it is held
 	closing bool
-	tasks   map[chan struct{}]context.CancelCauseFunc // by a channel that is closed when the task ends
+	tasks   map[chan struct{}]context.CancelCauseFunc // keyed by a channel that is closed when the task ends
 }
 
 // DelayClose returns a context that is canceled with the cause ErrClosed when Close begins. The node keeps serving until

@@ -16,28 +16,27 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Config is the resolved configuration of a node, validated and with the
-// defaults put in.
+// Config is the validated configuration of a node, with defaults applied.
 type Config struct {
 	Dir    string // "" = in memory
-	NodeID string // "" = what Dir has, or a new one
-	Shards int    // 0 = what Dir has, or the default
+	NodeID string // "" = the ID stored in Dir, or a new one
+	Shards int    // 0 = the count stored in Dir, or the default
 	Labels map[string]string
 	// Storage has the engine's own settings; Open fills in Dir, NodeID, Shards,
 	// Logger and OnFence.
 	Storage      storage.Config
-	SyncInterval time.Duration // with storage.Relaxed
+	SyncInterval time.Duration // applies only with storage.Relaxed
 	Limits       base.Limits
 	Requests     RequestConfig
 	History      HistoryConfig
 	Eviction     []base.EvictionRule // see SortedEviction
-	// Cluster makes the node one of a cluster, whose raft log takes the place of the
-	// log of the storage engine; nil is a node by itself. Dir must be set.
+	// Cluster makes the node part of a cluster, whose Raft log replaces the storage engine's write-ahead log. Dir must then be set.
+	// It is nil for a standalone node.
 	Cluster *ClusterConfig
 	Audit   *AuditConfig // nil = off
 	Backup  BackupConfig
 	Archive archiver.Options // off if Store is nil
-	// StartBeside has the lineages in the archive that do not prevent an empty start.
+	// StartBeside lists the lineages in the archive that do not prevent the node from starting with an empty cache (see mayStartEmpty).
 	StartBeside []string
 	Standby     StandbyConfig
 	Logger      *slog.Logger          // nil = silent
@@ -46,18 +45,18 @@ type Config struct {
 	OnAlert     func(base.Alert)      // may be nil
 	Alerts      base.AlertOptions
 	OnFatal     func(error) // may be nil
-	// CheckRestart returns why the program would not start again; may be nil.
+	// CheckRestart returns an error if the application would fail to start again. It may be nil.
 	CheckRestart func(context.Context) error
 	Clock        base.Clock // nil = time.Now
 
-	unusedDir  string // the Dir that a node without replicas was given
+	unusedDir  string // the Dir that was configured for a node without replicas, which does not use it
 	emptyStart emptyStart
 }
 
 // ClusterConfig says which cluster a node belongs to and how it is reached.
 type ClusterConfig struct {
-	Addr        string // to listen at
-	Advertise   string // what others dial; "" = Addr with a host that can be reached
+	Addr        string // the address to listen on
+	Advertise   string // the address that other nodes dial; "" = Addr with a reachable host
 	Peers       []string
 	Name        string
 	Expect      int
@@ -65,20 +64,21 @@ type ClusterConfig struct {
 	Zone        string
 	TLS         security.TLS // empty only with Insecure
 	Insecure    bool
-	// ExpectInferred means that nobody chose Expect.
+	// ExpectInferred means that Expect is a default, which the user did not set.
 	ExpectInferred bool
-	// AwaitListing is as in cluster.Config.
+	// AwaitListing makes a new node without Peers wait before it bootstraps a cluster. See cluster.Config.
 	AwaitListing bool
 	// Transient and NoReplicas are as in cluster.Config. With NoReplicas, Config.Dir is only checked to hold no data.
 	Transient, NoReplicas bool
-	// RequireNodeID lets in only nodes whose certificate names them.
+	// RequireNodeID admits only nodes whose certificate contains their node ID.
 	RequireNodeID bool
-	// ServerName, if set, is what the certificates of all nodes list, instead of their own hosts.
+	// ServerName, if set, is the name that the certificates of all nodes contain, instead of each node's host name.
 	ServerName string
 
 	DeadNodeGrace time.Duration
-	Asked         base.ClusterSettings // the options that were set, see cluster.Config
-	// Chosen and LimitsInferred are as in cluster.Protections.
+	Asked         base.ClusterSettings // the cluster-wide settings that the user set explicitly; see cluster.Config
+	// Chosen holds the limits and request ID options that the user set explicitly. LimitsInferred means that a program derived those
+	// limits. See cluster.Protections.
 	Chosen         base.Requirements
 	LimitsInferred bool
 
@@ -86,24 +86,24 @@ type ClusterConfig struct {
 	// The node fills in the directory, the network and the callbacks.
 	Raft replication.RaftConfig
 
-	// Network takes the place of a port, in tests; Advertise is the address then.
+	// Network, if set, replaces the TCP port in tests. Advertise is then the node's address.
 	Network replication.Network
-	// ShardBytes returns how much data a shard has, in tests; nil = as much as there are.
+	// ShardBytes lets tests override the size of a shard. If it is nil, the real size is used.
 	ShardBytes func() int64
-	// HideCalls keeps leadership from moving to this node because of its callers, in tests.
+	// HideCalls reports a call count of zero in tests, so that leadership does not move to this node because of its load.
 	HideCalls bool
 }
 
-// HistoryConfig says how much of the changes is kept for watches.
+// HistoryConfig specifies how much change history is retained for watches.
 type HistoryConfig = replication.History
 
-// RequestConfig says how long, and how many, requests each shard remembers.
+// RequestConfig specifies how many request IDs each shard remembers, and for how long.
 type RequestConfig struct {
 	Retention   time.Duration
 	MaxPerShard int
-	// BeforeFormat070 replaces both until the cluster uses that format, unless it is zero.
+	// BeforeFormat070, unless it is zero, replaces Retention and MaxPerShard until the cluster uses base.Format070.
 	BeforeFormat070 base.RequestLimits
-	DropOnReshard   bool // see reshard
+	DropOnReshard   bool // allows a change of the shard count to drop request IDs; see reshard
 }
 
 func (cfg Config) withDefaults() Config {
@@ -130,7 +130,7 @@ func (cfg Config) engine() storage.Config {
 		engine.Durability = storage.Volatile
 	}
 	if cfg.Cluster != nil && cfg.Cluster.Transient {
-		engine.NodeID = "" // that of the directory counts
+		engine.NodeID = "" // accept whichever node ID the directory has
 		engine.Transient = true
 	}
 	if cfg.noReplicas() {

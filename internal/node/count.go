@@ -32,7 +32,7 @@ func (n *Node) count(ctx context.Context, r base.Range, ro base.ReadOptions) (in
 		err = n.confirmRead(ctx, n.host.AllShards)
 	}
 	if err == nil && guard != nil {
-		err = guard.MayScan(r) // permissions may have ended during a long count
+		err = guard.MayScan(r) // the permission may have expired or been revoked during a long count
 	}
 	if err != nil {
 		return 0, base.WithEnd(ctx, n.fail("count", base.Key{}, -1, err))

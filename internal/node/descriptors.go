@@ -10,17 +10,18 @@ import (
 
 const alertDescriptors = "out_of_descriptors"
 
-// descriptorHold is for how long a lack of descriptors counts after it was seen. A process at its limit has a free one now and then.
+// descriptorHold is how long the process counts as out of file descriptors after the last failure. Without it the state would flap,
+// because a process at its limit occasionally has a free descriptor.
 const descriptorHold = 2500 * time.Millisecond
 
 func lacksDescriptors(err error) bool { return errno.Is(err, syscall.EMFILE, syscall.ENFILE) }
 
-// lookDescriptors finds out whether the process can open a file. Otherwise an idle node would notice only when its log needs the
-// next one. seen is when it last could not, before and after the call.
+// lookDescriptors tests whether the process can open a file, and updates the alert. Without this test, an idle node would notice the
+// shortage only when its log needs a new file. seen is the time of the last failure, and the result is its updated value.
 func (n *Node) lookDescriptors(seen time.Time) time.Time {
 	f, err := os.Open(os.DevNull)
 	if err == nil {
-		_ = f.Close() // it was only read
+		_ = f.Close() // the file was opened read-only
 	}
 	if lacksDescriptors(err) || lacksDescriptors(n.host.Writable()) {
 		seen = time.Now()

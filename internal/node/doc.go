@@ -1,16 +1,12 @@
-// Package node puts a cache together and is the pipeline that every operation
-// goes through: it checks arguments against the limits, refuses work that
-// cannot be served, runs it on the shards, and turns what comes back into one
-// kind of error. Counting, hot keys and slow operations happen here too, once
-// for all.
+// Package node assembles a cache and implements the pipeline that every operation passes through. The pipeline checks arguments
+// against the limits, rejects calls that cannot be served, runs the others on the shards, and converts every failure to a *base.Error.
+// It also records the metrics, hot keys and slow operations of all calls.
 //
-// It decides whether the node is by itself or part of a cluster; the pipeline is
-// the same for both.
+// A node is either standalone or part of a cluster. The pipeline is the same for both.
 //
-// Life of a node: Open opens the store, then the shards on it, then the
-// watcher. Close goes the other way. A failed disk fences the node: Done is
-// closed, Err says why, OnFatal is told, and every later call fails with the
-// cause; the process lives.
+// Open opens the store, then the shards in it, and then starts the alert loop (Node.watch). Close stops them in reverse order. A disk
+// failure fences the node: Done is closed, Err returns the cause, OnFatal is called, and every later call fails with that cause. The
+// process keeps running.
 //
-// Lock order: ownPolicy.mu, then that of an access.Policy. The others are leaves.
+// Lock order: ownPolicy.mu, then the lock of an access.Policy. No lock is taken while any other lock is held.
 package node

@@ -14,23 +14,23 @@ import (
 )
 
 const (
-	// emptyStartTimeout bounds the survey of the archive before a cache starts empty.
+	// emptyStartTimeout bounds the survey of the archive (the listing of its lineages) before a cache starts empty.
 	emptyStartTimeout = 10 * time.Second
 	// emptyStartRetry is the pause between surveys while the store is unreachable.
 	emptyStartRetry = 5 * time.Second
 )
 
-// emptyStart is the state of the check that keeps a cache which has lost its data from serving empty beside its archive. Only the
-// goroutine that opens the node uses it.
+// emptyStart is the state of the check that keeps a cache that has lost its data from starting empty while its archive still has
+// that data. Only the goroutine that opens the node uses it.
 type emptyStart struct {
 	allowed   bool
-	unchecked bool      // it was allowed although the store could not be read
+	unchecked bool      // the start was allowed although the object store could not be read
 	waiting   error     // the result of the last survey, if the node has to wait
 	retryAt   time.Time // when to survey again
 }
 
-// checkEmptyStart is mayStartEmpty for a node without peers, which starts a new cache unless it has data. It runs before the
-// store is created, so a restore can use the directory after a refusal.
+// checkEmptyStart runs mayStartEmpty for a node with neither peers nor data, which is about to create a new cache. It runs before
+// the store is created, so that a restore can still use the directory if the start is rejected.
 func (n *Node) checkEmptyStart(ctx context.Context) error {
 	hasPeers := n.cfg.Cluster != nil && len(n.cfg.Cluster.Peers) > 0
 	if hasPeers || n.hadData {
@@ -47,9 +47,9 @@ func (n *Node) checkEmptyStart(ctx context.Context) error {
 	}
 }
 
-// mayStartEmpty returns base.ErrInvalid if the archive has data that a new cache would hide. If the store cannot be read, a transient
-// node gets base.ErrUnavailable and has to ask again, because losing all disks is routine for such nodes. The sites of a pair have
-// their own rules.
+// mayStartEmpty returns base.ErrInvalid if the archive has data that a new, empty cache would hide. If the object store cannot be
+// read, a transient node gets base.ErrUnavailable and must retry, because losing all disks is routine for such nodes. Other nodes may
+// start. The check does not apply to a primary or standby site of a pair, which have their own rules.
 func (n *Node) mayStartEmpty(ctx context.Context) error {
 	s := &n.cfg.emptyStart
 	if s.allowed || n.cfg.Archive.Store == nil || n.cfg.Standby.Paired() || n.cfg.Standby.Bootstrap {
@@ -76,8 +76,8 @@ func (n *Node) mayStartEmpty(ctx context.Context) error {
 	return nil
 }
 
-// lineagesBeside returns the open lineages of the archive, without the node's own and those in Config.StartBeside. The list may be
-// incomplete after an error.
+// lineagesBeside returns the archive's open lineages (see archiver.Survey.Open), except the lineage own and those in
+// Config.StartBeside. The list may be incomplete after an error.
 func (n *Node) lineagesBeside(ctx context.Context, own uint32) (names []string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, emptyStartTimeout)
 	defer cancel()

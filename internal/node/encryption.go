@@ -12,8 +12,8 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// RotateKeys gives the data directory a new data key, see storage.Store.RotateKeys, and has the next backups of other nodes
-// open with the present master key.
+// RotateKeys gives the data directory a new data key (see storage.Store.RotateKeys). It also makes the archive, and the future
+// backups of other nodes, readable with this node's current master key.
 func (n *Node) RotateKeys(ctx context.Context, progress func(base.Progress)) error {
 	return n.manage(ctx, call{name: "rotatekeys"}, -1, n.begin, func() error {
 		err := n.store.RotateKeys(ctx, n.cfg.Storage.Keys, progress)
@@ -29,7 +29,7 @@ func (n *Node) RotateKeys(ctx context.Context, progress func(base.Progress)) err
 	})
 }
 
-// watchMasterKey raises an alert while the node could not unwrap its data keys.
+// watchMasterKey raises an alert while the master key is unusable, so that the node could not unwrap its data keys after a restart.
 func (n *Node) watchMasterKey(ctx context.Context) {
 	n.store.WatchMasterKey(ctx, n.cfg.Storage.Keys, func(err error) {
 		n.alert(alertKey, fmt.Sprintf("the node is serving but would fail to restart, because it cannot use its master key: %v", err), err != nil)
@@ -41,7 +41,7 @@ func (n *Node) Keys(ctx context.Context) ([]cryptfs.KeyInfo, error) {
 	return look(ctx, n, "keys", n.store.Keys)
 }
 
-// Check reads a whole data directory that no cache has open.
+// Check reads and verifies a whole data directory. No cache may have the directory open.
 func Check(ctx context.Context, cfg storage.Config) (report base.CheckReport, err error) {
 	err = Offline(ctx, "check", func() (err error) {
 		if report, err = storage.Check(ctx, cfg); err != nil || len(report.Problems) > 0 {
@@ -53,7 +53,8 @@ func Check(ctx context.Context, cfg storage.Config) (report base.CheckReport, er
 	return report, err
 }
 
-// checkBesideStore returns a sentence for each damaged small file of a directory, for a damaged raft log, and for replicas that differ.
+// checkBesideStore checks the parts of a data directory outside the storage engine. It returns one message for each corrupt metadata
+// file, one for a corrupt Raft log, and one if replicas were found to differ.
 func checkBesideStore(ctx context.Context, cfg storage.Config) ([]string, error) {
 	of, err := storage.OpenOffline(cfg)
 	if err != nil {

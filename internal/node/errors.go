@@ -7,13 +7,12 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// fail turns an error from below into the error for the caller: a *base.Error that
-// names the operation, its key and its shard (-1 if there is not just one).
-// The outcome that the layers below have named is kept; an error without an outcome, other than ErrIndeterminate,
-// comes from before anything was applied. The error matches one sentinel, however many causes were joined.
+// fail converts an error from a lower layer to the error for the caller: a *base.Error with the operation, its key and its shard (-1
+// unless there is exactly one). It keeps an outcome that the lower layer has set. An error without an outcome means that nothing was
+// applied, unless it is ErrIndeterminate. The result matches only one sentinel, however many causes were joined.
 func (n *Node) fail(op string, key base.Key, shard int, cause error) *base.Error {
 	e := &base.Error{Outcome: base.OutcomeNotApplied, Err: cause}
-	if below, ok := cause.(*base.Error); ok { //nolint:errorlint // one wrapped deeper speaks of something else
+	if below, ok := cause.(*base.Error); ok { //nolint:errorlint // a wrapped *base.Error describes another operation
 		*e = *below
 	}
 	if e.Op == "" || e.Op == "storage" {
@@ -30,17 +29,16 @@ func (n *Node) fail(op string, key base.Key, shard int, cause error) *base.Error
 	return e
 }
 
-// failOutside is fail for work without an open node.
+// failOutside is like fail, for operations that run without an open node.
 func failOutside(op string, cause error) error {
 	outcome := base.OutcomeNotApplied
-	if below, ok := cause.(*base.Error); ok && below.Outcome == base.OutcomeUnknown { //nolint:errorlint // one wrapped deeper speaks of something else
+	if below, ok := cause.(*base.Error); ok && below.Outcome == base.OutcomeUnknown { //nolint:errorlint // a wrapped *base.Error describes another operation
 		outcome, cause = below.Outcome, below.Err
 	}
 	return &base.Error{Op: op, Shard: -1, Outcome: outcome, Err: base.OneKind(cause)}
 }
 
-// failWrite is fail for a write that may carry a request id. If it does not, the layers below may
-// have made one.
+// failWrite is like fail, for a write with the request ID id. If id is zero, the error keeps any ID that a lower layer generated.
 func (n *Node) failWrite(op string, key base.Key, shard int, id base.RequestID, cause error) error {
 	e := n.fail(op, key, shard, cause)
 	if !id.IsZero() {
@@ -49,13 +47,14 @@ func (n *Node) failWrite(op string, key base.Key, shard int, id base.RequestID, 
 	return e
 }
 
-// outcomeUnknown reports whether a call that ended with err may have been applied, or not.
+// outcomeUnknown reports whether err leaves it unknown whether the call was applied.
 func outcomeUnknown(err error) bool {
 	e, ok := errors.AsType[*base.Error](err)
 	return ok && e.Outcome == base.OutcomeUnknown
 }
 
-// TxError says in an error of a transaction which of its calls has failed; nil stays nil.
+// TxError adds the operation and key of a call inside a transaction to its error, unless the error already names an operation. It
+// returns nil if err is nil.
 func TxError(ctx context.Context, op string, key base.Key, err error) error {
 	if err == nil {
 		return nil

@@ -31,9 +31,9 @@ func (n *Node) Events(ctx context.Context, most int) ([]base.ClusterEvent, error
 	})
 }
 
-// noteCall keeps an administrative call that changes something. Calls that were refused are for the audit.
+// noteCall adds an administrative call that changes something to the event log. Denied calls appear only in the audit log.
 func (n *Node) noteCall(c *call, err error) {
-	if !c.administers() || c.name == "renewtoken" { // services renew all the time
+	if !c.administers() || c.name == "renewtoken" { // services renew their tokens too often for the event log
 		return
 	}
 	by := process
@@ -52,14 +52,15 @@ func (n *Node) noteCall(c *call, err error) {
 	}
 }
 
-// follower is what the watcher has seen last of the cluster.
+// follower holds the state of the cluster as the alert loop last saw it, so that changes can be recorded as events.
 type follower struct {
 	known   bool
-	leads   int // shards that this node leads
+	leads   int // the number of shards that this node leads
 	members cluster.Summary
 }
 
-// look tells of what has changed since the last look. Of the cluster only the node tells that leads the catalog.
+// look records an event for each change since its previous call. leads is the number of shards that this node leads now. Only the
+// leader of the catalog records cluster-wide changes, so that each appears once.
 func (f *follower) look(n *Node, leads int) {
 	if n.member == nil {
 		return
@@ -76,7 +77,7 @@ func (f *follower) look(n *Node, leads int) {
 	f.known, f.leads, f.members = true, leads, next
 }
 
-// changes returns the kinds and texts of events that made one summary of another.
+// changes compares two summaries of the cluster, and returns the event kind and the message for each difference.
 func changes(was, is *cluster.Summary) (list [][2]string) {
 	tell := func(kind, format string, args ...any) {
 		list = append(list, [2]string{kind, fmt.Sprintf(format, args...)})
@@ -103,7 +104,8 @@ func changes(was, is *cluster.Summary) (list [][2]string) {
 	return list
 }
 
-// noteOrigin writes into a new directory where its data come from. The data are whole without that.
+// noteOrigin records in the event log of a new data directory where its data came from. A failure is only logged, because the data
+// is complete without that record.
 func noteOrigin(ctx context.Context, cfg Config, site standby.Origin, format string, args ...any) {
 	engine := cfg.engine()
 	engine.Keys = cryptfs.Bind(ctx, engine.Keys)

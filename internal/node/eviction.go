@@ -12,7 +12,7 @@ import (
 	"github.com/distributedcache/cache/internal/eviction"
 )
 
-// SortedEviction returns a copy of rules in the order of their prefixes, in which nodes compare them.
+// SortedEviction returns a copy of rules sorted by prefix. Nodes compare their rules in this order.
 func SortedEviction(rules []base.EvictionRule) []base.EvictionRule {
 	return slices.SortedFunc(slices.Values(rules), func(a, b base.EvictionRule) int { return strings.Compare(a.Prefix, b.Prefix) })
 }
@@ -34,7 +34,7 @@ func (n *Node) startEviction(ctx context.Context) error {
 		}
 	case len(rules) == 0 && n.alwaysPrimary():
 		return nil
-	case len(rules) == 0: // it may get those of a primary
+	case len(rules) == 0: // as a standby, the node may receive the primary's rules later
 		e.Init(cfg)
 	default:
 		e.Init(cfg)
@@ -46,15 +46,16 @@ func (n *Node) startEviction(ctx context.Context) error {
 	return nil
 }
 
-// The pause between two offers of this node's eviction rules doubles from firstOfferPause up to maxOfferPause.
+// The delay between two attempts of offerEviction doubles from firstOfferPause up to maxOfferPause.
 const firstOfferPause, maxOfferPause = 100 * time.Millisecond, 5 * time.Second
 
-// offerEviction makes the rules of this node those of a cluster that never had any, once all members were opened with them.
+// offerEviction installs this node's configured rules in a cluster that has never had eviction rules. It waits until all members have
+// been opened with the same rules.
 func (n *Node) offerEviction(ctx context.Context) {
 	c, rules := n.member.cluster, n.cfg.Eviction
 	for attempt := 0; !c.EvictionSet(); attempt++ {
 		if c.LeadsCatalog() && n.site.Role() == base.SitePrimary && c.EvictionAgreed(ctx) {
-			// A failure is in the events, and the next attempt follows.
+			// A failure is recorded in the event log, and the loop retries.
 			_ = n.manage(ctx, setEvictionCall(rules), -1, n.begin, func() error { return c.SetEviction(ctx, rules, true) })
 		}
 		select {
@@ -72,7 +73,7 @@ func (n *Node) Eviction(ctx context.Context) ([]base.EvictionStatus, error) {
 		if n.member != nil {
 			var err error
 			if rules, err = n.member.cluster.ConfirmEviction(ctx); err != nil {
-				rules = n.member.cluster.EvictionRules() // as for Settings, this node's copy is of use too
+				rules = n.member.cluster.EvictionRules() // without a quorum, this node's cached rules are still useful, as in Settings
 			}
 		}
 		all, known := make([]base.EvictionStatus, len(rules)), n.host.Evictor.Status()
@@ -94,7 +95,7 @@ func (n *Node) SetEviction(ctx context.Context, rules []base.EvictionRule) error
 	}
 	return n.manage(ctx, setEvictionCall(rules), -1, n.beginOnPrimary, func() error {
 		for _, r := range rules {
-			if n.who != nil { // a rule deletes keys
+			if n.who != nil { // a rule deletes keys, so the caller needs write permission for them
 				if err := n.who.mayAll(access.MayWrite, base.PrimaryPrefix(r.Prefix)); err != nil {
 					return err
 				}

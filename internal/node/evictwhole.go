@@ -9,7 +9,7 @@ import (
 	"github.com/distributedcache/cache/internal/eviction"
 )
 
-// evictsWhole reports whether any member has eviction.WholeLabel.
+// evictsWhole reports whether eviction must remove only whole primaries, which is so if any member has eviction.WholeLabel.
 func (n *Node) evictsWhole() bool {
 	labeled := func(m base.Member) bool { return m.Labels[eviction.WholeLabel] == "true" }
 	return labeled(base.Member{Labels: n.currentLabels()}) || slices.ContainsFunc(n.Members(), labeled)
@@ -23,7 +23,7 @@ func (n *Node) replaceEviction(ctx context.Context, rules []base.EvictionRule) e
 		err = n.setOwnEviction(rules)
 	} else {
 		c := n.member.cluster
-		_, unconfirmed := c.ConfirmEviction(ctx) // so that EvictionSet is current
+		_, unconfirmed := c.ConfirmEviction(ctx) // refreshes the catalog, so that EvictionSet is current
 		hadRules = unconfirmed != nil || c.EvictionSet()
 		err = c.SetEviction(ctx, rules, false)
 	}

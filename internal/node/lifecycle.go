@@ -9,16 +9,15 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// lifecycle is whether a node can still serve, and if not, why. Its Fence trips when the node is closed,
-// or when its storage has failed.
+// lifecycle tracks whether a node can still serve, and if not, why. Its Fence trips when the node is closed or its storage fails.
 type lifecycle struct {
 	*diskio.Fence
-	ended   atomic.Bool   // set just before the Fence trips; cheaper to ask, as every call does
+	ended   atomic.Bool   // set just before the Fence trips; every call reads it, which is cheaper than checking the Fence
 	onFatal func(error)   // may be nil
-	left    atomic.Bool   // close was called
-	closing atomic.Bool   // close has begun
-	closed  chan struct{} // close has ended
-	result  error         // of close
+	left    atomic.Bool   // set once close has stopped the node from serving
+	closing atomic.Bool   // set as soon as close is called
+	closed  chan struct{} // closed when close has finished
+	result  error         // the result of close
 	delays  closeDelays
 }
 
@@ -27,17 +26,17 @@ func (l *lifecycle) end(cause error) {
 	l.Trip(cause)
 }
 
-// fence ends the node because its storage has failed.
+// fence stops the node because its storage has failed.
 func (l *lifecycle) fence(cause error) {
 	err := &base.Error{Op: "storage", Shard: -1, Outcome: base.OutcomeNotApplied, Err: cause}
 	l.end(err)
-	if l.Err() == error(err) && l.onFatal != nil { // it has not ended before
+	if l.Err() == error(err) && l.onFatal != nil { // only if this failure is what stopped the node
 		l.onFatal(err)
 	}
 }
 
-// close ends the node and runs shut, once. Concurrent calls wait on a channel, because waiting for a mutex would stop the clock of a
-// synctest bubble.
+// close stops the node and runs shut, once. Concurrent calls wait on a channel, because waiting for a mutex would stop the clock of a
+// testing/synctest bubble.
 func (l *lifecycle) close(shut func() error) error {
 	if l.closing.Swap(true) {
 		<-l.closed
@@ -51,9 +50,9 @@ func (l *lifecycle) close(shut func() error) error {
 	return l.result
 }
 
-// refusal returns what calls get once the node has ended.
+// refusal returns the error that calls get once the node has stopped.
 func (l *lifecycle) refusal() error {
-	<-l.Tripped() // ended is set a moment earlier
+	<-l.Tripped() // ended is set just before the Fence trips, so the cause may not be there yet
 	cause := l.Err()
 	if l.left.Load() && !errors.Is(cause, base.ErrClosed) {
 		return fmt.Errorf("%w, after: %v", base.ErrClosed, cause)

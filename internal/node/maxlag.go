@@ -13,8 +13,8 @@ const (
 	alertMaxLagVoid = "archive_lag_unbounded"
 )
 
-// beginData is begin for a write of data. The bound on loss is checked here and not in the host, which also commits the empty
-// commands with which the archiver renews it.
+// beginData is begin for a write of data: it also checks the site's role and the bound on loss. The bound is checked here and not in
+// replication.Host, because the host also commits the empty commands that the archiver needs to meet the bound again.
 func (n *Node) beginData(ctx context.Context) error {
 	if err := n.begin(ctx); err != nil {
 		return err
@@ -22,7 +22,7 @@ func (n *Node) beginData(ctx context.Context) error {
 	return n.site.AdmitData(ctx)
 }
 
-// confirmData returns the error of a write, which may be that the bound on loss forbids acknowledging it.
+// confirmData returns the final error of a write: err, or, if err is nil, an error if the bound on loss forbids acknowledging the write.
 func (n *Node) confirmData(ctx context.Context, err error) error {
 	if err != nil {
 		return err

@@ -16,9 +16,9 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// member is what a node has besides if it is one of a cluster.
+// member holds the additional state of a node that is part of a cluster.
 type member struct {
-	port    *mux.Mux // nil if the network was given
+	port    *mux.Mux // nil if a test supplied ClusterConfig.Network
 	peers   *credentials.Peers
 	cluster *cluster.Cluster
 
@@ -31,8 +31,8 @@ func (m *member) close() {
 	}
 }
 
-// openMember opens a node of a cluster. Which one, and how many shards it has, has
-// to be found out before the store can be opened, unless that is the store of a node by itself.
+// openMember opens a cluster node. The node must learn the cluster's ID and shard count before it can open its store. The exception
+// is the existing store of a standalone node that becomes a cluster, which is opened first.
 func (n *Node) openMember(ctx context.Context, dir *storage.Directory, engine storage.Config) error {
 	id, found, err := dir.Identity()
 	if err == nil && found && n.cfg.Cluster.Transient {
@@ -48,7 +48,7 @@ func (n *Node) openMember(ctx context.Context, dir *storage.Directory, engine st
 	m, release, lineage := &member{}, dir.Release, ""
 	alone := found && id.ClusterID == ""
 	if alone {
-		if _, err := cluster.LoadPolicy(dir); err != nil && !errors.Is(err, base.ErrCorrupt) { // there is no way back later
+		if _, err := cluster.LoadPolicy(dir); err != nil && !errors.Is(err, base.ErrCorrupt) { // checked now, because becoming a cluster cannot be undone
 			dir.Release()
 			return fmt.Errorf("cannot bootstrap a cluster because this node's roles and tokens are unreadable: %w", err)
 		}
@@ -56,7 +56,7 @@ func (n *Node) openMember(ctx context.Context, dir *storage.Directory, engine st
 			return err
 		}
 		release = func() { _ = n.store.Close() }
-		id = n.store.Identity() // it may have been split
+		id = n.store.Identity() // opening may have split the store into more shards
 		lineage, err = replication.Lineage(n.store)
 	}
 	if err == nil {
@@ -83,8 +83,8 @@ func (n *Node) openMember(ctx context.Context, dir *storage.Directory, engine st
 	return nil
 }
 
-// meet finds the cluster of the node, whose directory has an identity unless it is new, and a lineage if it has the data of
-// a node by itself.
+// meet opens the node's port, and finds or bootstraps its cluster. id is the directory's identity, which is zero for a new
+// directory. lineage is empty unless the directory holds the data of a standalone node.
 func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Identity, lineage string, m *member) (err error) {
 	cc := n.cfg.Cluster
 	cfg := cluster.Config{
@@ -126,9 +126,8 @@ func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Iden
 	return nil
 }
 
-// openReplicas opens the shards of a node of a cluster, of which it has no replicas
-// yet, or those that its directory has. The data of a node by itself becomes the
-// first replica of each.
+// openReplicas opens the shards of a cluster node, with the replicas that its directory has, if any. If alone is set, the directory
+// holds the data of a standalone node, which becomes the first replica of each shard.
 func (n *Node) openReplicas(dir *storage.Directory, m *member, alone bool) (err error) {
 	defer func() {
 		if err != nil {
@@ -161,7 +160,7 @@ const raftDir = "raft"
 // alert raises or clears an alert. A node that has stopped or failed can check nothing, so it clears none.
 func (n *Node) alert(name, message string, active bool) {
 	switch {
-	case n.metrics == nil: // before the store is open nobody listens
+	case n.metrics == nil: // the metrics, which hold the alerts, do not exist until the store is open
 	case active:
 		n.metrics.Raise(name, message)
 	case !n.life.Down():
@@ -169,7 +168,7 @@ func (n *Node) alert(name, message string, active bool) {
 	}
 }
 
-// calls returns how many calls the callers of this node have made.
+// calls returns the number of API calls that this node has received.
 func (n *Node) calls() uint64 {
 	if n.metrics == nil || n.cfg.Cluster.HideCalls {
 		return 0
@@ -177,10 +176,11 @@ func (n *Node) calls() uint64 {
 	return n.metrics.Calls()
 }
 
-// foundersTimeout bounds how long Open waits for other founders to agree on the format. They start at the same time.
+// foundersTimeout bounds how long Open waits for the other founders (the nodes that bootstrap the cluster together) to agree on the
+// cluster format. It is short, because they all start at the same time.
 const foundersTimeout = 2 * time.Second
 
-// startMember has the node take part in its cluster.
+// startMember starts the node's participation in its cluster.
 func (n *Node) startMember(ctx context.Context) error {
 	c := n.member.cluster
 	if n.audit != nil {
@@ -189,7 +189,7 @@ func (n *Node) startMember(ctx context.Context) error {
 	if err := c.MarkFounder(n.host); err != nil {
 		return err
 	}
-	ctx, release := n.life.Until(ctx) // a node whose disk has failed would wait for its replicas in vain
+	ctx, release := n.life.Until(ctx) // otherwise a node whose disk has failed would keep waiting for its replicas
 	defer release()
 	if err := c.Start(ctx, n.host); err != nil {
 		return cmp.Or(n.life.Err(), err)

@@ -25,58 +25,58 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Tx is a transaction on its way.
+// Tx is a transaction in progress.
 type Tx = replication.Tx
 
 // RangeBatch is a batch that deletes ranges, and runs as an Update.
 type RangeBatch = replication.RangeBatch
 
-// Node is an open cache in the hands of one caller. Its methods may be called concurrently.
+// Node is a handle to an open cache, with the permissions of one caller. Its methods may be called concurrently.
 type Node struct {
 	*core
-	who *session // nil is the process, which may do everything
+	who *session // nil for the process itself, which has all permissions
 }
 
-// core is what all callers share.
+// core is the state that all handles of a node share.
 type core struct {
 	cfg              Config
 	id               string
 	opened           time.Time
 	store            *storage.Store
 	host             *replication.Host
-	member           *member // nil without a cluster
+	member           *member // nil on a standalone node
 	metrics          *metrics.Set
 	life             lifecycle
 	refusals         pushback
 	rules            policies
 	eviction         ownEviction   // unused in a cluster
-	recording        chan struct{} // holds an element while recordPolicy runs
+	recording        chan struct{} // a semaphore that serializes recordPolicy
 	uses             tokenUses
-	audit            *audit.Log // nil: off
+	audit            *audit.Log // nil if the audit log is off
 	backups          backups.State
 	schedule         *backupjobs.Schedule
 	backupKeys       *backupjobs.Keys
 	archiver         atomic.Pointer[archiver.Archiver] // nil without an archive, and until the node has opened
 	site             *standby.Site
-	restoredSite     standby.Origin // set if this start has given a restored directory its first state
+	restoredSite     standby.Origin // set on the first start of a restored directory that is a site of a pair
 	hadData          bool           // the directory existed before Open; known only with an archive
 	outOfDescriptors atomic.Bool    // see lookDescriptors
 	restartChecks    restartChecks
 	credentials      *credentials.Source // nil without TLS
 	certificate      *credentials.Watcher
 	callbacks        callbacks
-	watched          atomic.Bool // see metrics.Parts
+	watched          atomic.Bool // whether the metrics of watches are exported; see metrics.Parts.Watched
 	journal          *journal.Journal
 	tables           tableWork
 	applying         applyTime
-	diskWaits        atomic.Int64 // a time.Duration, as the watcher has last seen it
+	diskWaits        atomic.Int64 // how long the disk has been unresponsive (a time.Duration), as the alert loop last measured
 
 	labels atomic.Pointer[map[string]string] // copied on write
 
 	unregister func()
 	stopWatch  context.CancelFunc
 	workers    sync.WaitGroup
-	// outside are goroutines that use disks and services of others, which may hang: Close gives up waiting for them.
+	// outside tracks the goroutines that use external disks and services. These may hang, so Close waits for them only briefly.
 	outside sync.WaitGroup
 }
 
@@ -105,7 +105,7 @@ func open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n.tables.keeper = indexes.NewKeeper(n.host)
 	n.openBackupJobs()
-	if err := alive(ctx); err != nil { // replaying a log cannot be interrupted
+	if err := alive(ctx); err != nil { // ctx may have ended during openData, which cannot interrupt the replay of a log
 		return nil, errors.Join(err, n.Close())
 	}
 	if err := n.openSite(); err != nil {
@@ -169,7 +169,7 @@ func (n *Node) openData(ctx context.Context) error {
 	return n.openAlone(dir, engine)
 }
 
-// openCredentials gets the certificate of a node of a cluster.
+// openCredentials loads the certificate of a cluster node.
 func (n *Node) openCredentials(ctx context.Context) (err error) {
 	if cc := n.cfg.Cluster; cc != nil {
 		n.credentials, err = credentials.Open(ctx, cc.credentialConfig())
@@ -178,7 +178,8 @@ func (n *Node) openCredentials(ctx context.Context) (err error) {
 	return err
 }
 
-// register gives the metrics to the Registerer of the program. A panic of that, now or in Close, must not leave the directory locked.
+// register registers the metrics with the application's Registerer. Calls of the Registerer, here and in Close, run in their own
+// goroutine, so that a panic in it does not leave the data directory locked.
 func (n *Node) register() error {
 	err := <-outside.Start(func() error {
 		unregister, err := n.metrics.Register(n.cfg.Registerer, n.scrape)
@@ -193,11 +194,11 @@ func (n *Node) register() error {
 	return err
 }
 
-// claimPause is the pause between two attempts to get a directory that is in use.
+// claimPause is the delay between two attempts to lock a data directory that is in use.
 const claimPause = 20 * time.Millisecond
 
-// claim claims the directory of the node. While another process has it, such as one that is about to end, claim tries again
-// until the deadline of ctx, if there is one.
+// claim locks the node's data directory. While another process holds the lock, such as a predecessor that is about to exit, claim
+// retries until the deadline of ctx. Without a deadline it fails at once.
 func claim(ctx context.Context, engine storage.Config) (*storage.Directory, error) {
 	for {
 		dir, err := storage.Claim(engine)
@@ -213,7 +214,7 @@ func claim(ctx context.Context, engine storage.Config) (*storage.Directory, erro
 	}
 }
 
-// openAlone opens the store and the shards of a node by itself.
+// openAlone opens the store and the shards of a standalone node.
 func (n *Node) openAlone(dir *storage.Directory, engine storage.Config) (err error) {
 	if n.store, err = dir.Open(engine); err != nil {
 		return err
@@ -233,7 +234,7 @@ func (n *Node) openAlone(dir *storage.Directory, engine storage.Config) (err err
 	return nil
 }
 
-// observe makes the instruments of the node, whose id is known by now.
+// observe creates the node's event log and metrics. The store must be open, because they need the node ID.
 func (n *Node) observe() error {
 	n.id = n.store.Identity().NodeID
 	n.journal = journal.New(journal.Config{
@@ -256,12 +257,12 @@ func (n *Node) observe() error {
 	return nil
 }
 
-// canSaveFiles reports whether files that the node can do without may be written. The last space of a full disk is left to others.
+// canSaveFiles reports whether nonessential files may be written. On a full disk, the remaining space is kept for essential writes.
 func (n *Node) canSaveFiles() bool {
 	return n.cfg.Dir != "" && n.store.Err() == nil && n.store.Writable() == nil
 }
 
-// hostConfig is how the shards are run, with or without peers.
+// hostConfig returns the configuration of the shards, for both standalone and cluster nodes.
 func (n *Node) hostConfig() replication.Config {
 	durability := n.cfg.Storage.Durability
 	interval := time.Duration(0)
@@ -278,9 +279,9 @@ func (n *Node) hostConfig() replication.Config {
 	}
 }
 
-// leaveTimeout bounds how long a node takes to leave its cluster before what waits for
-// room on the disk is given up: longer than to wait for others that are about to take its
-// place, to hand over and to end its transactions.
+// leaveTimeout is how long Close lets the node withdraw from its cluster before it fails the writes that are waiting for disk
+// space. It is longer than the withdrawal normally takes: waiting for nodes that are about to replace this one, transferring
+// leaderships, and finishing transactions.
 const leaveTimeout = 12 * time.Second
 
 // Close finishes the writes that were accepted and closes the node. It is
@@ -322,8 +323,8 @@ func (n *Node) shut() error {
 	return err
 }
 
-// leaveOutside waits for what uses disks and services of others. A call that hangs keeps no node from closing: its
-// goroutine ends when it answers, and finds the node closed.
+// leaveOutside waits up to outside.Grace for the goroutines that use external disks and services. A hanging call must not keep the
+// node from closing. Its goroutine finds the node closed when the call returns, and exits.
 func (n *Node) leaveOutside() {
 	done := make(chan struct{})
 	go func() {
@@ -340,10 +341,10 @@ func (n *Node) leaveOutside() {
 // Done is closed when the node can no longer serve: it was closed or fenced.
 func (n *Node) Done() <-chan struct{} { return n.life.Tripped() }
 
-// Err returns why the node can no longer serve, nil while it can.
+// Err returns why the node has stopped serving, or nil while it serves.
 func (n *Node) Err() error { return n.life.Err() }
 
-// Ready returns once every shard answers, however long that takes.
+// Ready waits until every shard responds. Only ctx limits the wait.
 func (n *Node) Ready(ctx context.Context) error {
 	err := n.begin(ctx)
 	if err == nil {
@@ -359,7 +360,7 @@ func (n *Node) Ready(ctx context.Context) error {
 					return err
 				}
 			}
-			// After a start, sessions are refused until the catalog was reached.
+			// After a start, sessions are rejected until the node has reached the catalog.
 			if _, err := n.rules.Policy(); errors.Is(err, base.ErrUnavailable) {
 				return err
 			}
@@ -375,12 +376,11 @@ func (n *Node) Ready(ctx context.Context) error {
 	return nil
 }
 
-// readyPause is between two attempts of Ready: a shard without a leader has been waited for
-// before one fails.
+// readyPause is the delay between two attempts of Ready. It can be short, because a failed attempt has already waited for the
+// shard to elect a leader.
 const readyPause = 100 * time.Millisecond
 
-// untilServed tries until the outcome is another than ErrUnavailable, ctx ends, or the node
-// does.
+// untilServed calls try until it returns something other than ErrUnavailable, ctx ends, or done is closed.
 func untilServed(ctx context.Context, done <-chan struct{}, try func() error) error {
 	for {
 		err := try()
@@ -397,7 +397,7 @@ func untilServed(ctx context.Context, done <-chan struct{}, try func() error) er
 	}
 }
 
-// begin is the start of every operation: whether it can be served at all.
+// begin is the first step of every operation. It returns an error if the node cannot serve the call at all.
 func (n *Node) begin(ctx context.Context) error {
 	if n.life.ended.Load() {
 		return n.life.refusal()
@@ -405,9 +405,10 @@ func (n *Node) begin(ctx context.Context) error {
 	return n.auditable(ctx)
 }
 
-// auditable is begin for a change that a node can make even after it has failed.
+// auditable returns an error if ctx has ended or the call could not be audited as required. It replaces begin for changes that even a
+// fenced node can make.
 func (n *Node) auditable(ctx context.Context) error {
-	if n.audit != nil && n.cfg.Audit.Strict { // what could not be written down is refused
+	if n.audit != nil && n.cfg.Audit.Strict { // a strict audit log rejects calls that it could not record
 		if err := n.audit.Err(); err != nil {
 			return err
 		}
@@ -420,7 +421,7 @@ func (n *Node) auditable(ctx context.Context) error {
 	return alive(ctx)
 }
 
-// alive reports why a call with this context need not start.
+// alive returns an error if ctx is nil or has ended.
 func alive(ctx context.Context) error {
 	if ctx == nil {
 		return fmt.Errorf("%w: the context is nil; pass context.Background() instead", base.ErrInvalid)

@@ -15,25 +15,26 @@ const emptyStoreBytes = 1 << 20
 // noReplicas reports whether the node stores nothing.
 func (cfg *Config) noReplicas() bool { return cfg.Cluster != nil && cfg.Cluster.NoReplicas }
 
-// withoutReplicas returns the configuration of a node without replicas: it runs in memory, and only joins.
+// withoutReplicas returns the configuration of a node without replicas, which runs in memory and can only join an existing cluster.
 func (cfg Config) withoutReplicas() Config {
 	cluster := *cfg.Cluster
 	cluster.Expect, cluster.ExpectInferred = 0, false
 	cfg.Cluster = &cluster
-	cfg.Standby.MaxLag, cfg.Standby.Bootstrap = 0, false // it obeys the bound that the members have stored
+	cfg.Standby.MaxLag, cfg.Standby.Bootstrap = 0, false // the node obeys the bound on loss that the members have stored
 	if cfg.Dir != "" {
 		cfg.unusedDir, cfg.Dir = cfg.Dir, ""
 	}
 	return cfg
 }
 
-// tellReplicaless makes the nodes without replicas read the state of the site and learn of a suspension now, instead of a moment later.
+// tellReplicaless makes the nodes without replicas reread the site's state at once, and tells them whether the bound on loss is
+// suspended. Otherwise they would notice a change only after a short delay.
 func (n *Node) tellReplicaless(ctx context.Context) {
 	if n.member == nil || len(n.member.cluster.Replicaless()) == 0 {
 		return
 	}
 	request := archiveRequest{Look: true, Suspension: n.site.LeaseReport().Suspension}
-	asked, _ := json.Marshal(question{Archive: true, ArchiveRequest: request}) // it can always be encoded
+	asked, _ := json.Marshal(question{Archive: true, ArchiveRequest: request}) // a question can always be encoded
 	n.member.cluster.AskEveryone(context.WithoutCancel(ctx), asked)
 }
 

@@ -23,7 +23,7 @@ func (n *Node) shardOf(key base.Key) base.ShardID {
 func (n *Node) Get(ctx context.Context, key base.Key, ro base.ReadOptions) (base.Item, error) {
 	c := call{op: metrics.OpGet, start: n.metrics.Start(), key: key, keys: 1}
 	item, err := n.get(ctx, key, ro)
-	if answer := n.done(ctx, &c, err); answer != err { //nolint:errorlint // the very same
+	if answer := n.done(ctx, &c, err); answer != err { //nolint:errorlint // tests whether done replaced the error
 		return base.Item{Key: key}, answer
 	}
 	return item, err
@@ -61,7 +61,7 @@ func (n *Node) get(ctx context.Context, key base.Key, ro base.ReadOptions) (base
 	return item, nil
 }
 
-// MultiGet reads keys, each by itself; a missing one gives version 0.
+// MultiGet reads several keys, each independently of the others. The item of a missing key has version 0.
 func (n *Node) MultiGet(ctx context.Context, keys []base.Key, ro base.ReadOptions) (items []base.Item, err error) {
 	c := call{op: metrics.OpMultiGet, start: n.metrics.Start(), keys: len(keys), read: keys}
 	defer func() {
@@ -106,7 +106,7 @@ func (n *Node) scan(ctx context.Context, op metrics.Op, r base.Range, ro base.Re
 		defer func() {
 			n.metrics.DoneContext(ctx, c.op, c.start, c.key, c.keys, failed)
 			if failed != nil {
-				_ = n.writeDownScan(&c, r, failed) // the caller has its error
+				_ = n.writeDownScan(&c, r, failed) // the caller has already received the scan's error
 			}
 		}()
 		var guard *longCall
@@ -114,7 +114,7 @@ func (n *Node) scan(ctx context.Context, op metrics.Op, r base.Range, ro base.Re
 			guard = &longCall{session: n.who}
 		}
 		if failed = n.beginScan(ctx, op.String(), r, guard); failed == nil {
-			failed = n.writeDownScan(&c, r, nil) // before any item is seen: the loop may outlast the audit
+			failed = n.writeDownScan(&c, r, nil) // audit before yielding any item, because the loop may run until after the audit log is closed
 		}
 		if failed != nil {
 			yield(base.Item{}, failed)
@@ -126,7 +126,7 @@ func (n *Node) scan(ctx context.Context, op metrics.Op, r base.Range, ro base.Re
 				err = n.confirmRead(ctx, n.host.AllShards)
 			}
 			if err == nil && guard != nil {
-				err = guard.stillMayScan() // rights may end under a long scan
+				err = guard.stillMayScan() // the permission may expire or be revoked during a long scan
 			}
 			if err != nil {
 				failed = base.WithEnd(ctx, n.fail(op.String(), base.Key{}, -1, err))
@@ -141,7 +141,7 @@ func (n *Node) scan(ctx context.Context, op metrics.Op, r base.Range, ro base.Re
 	}
 }
 
-// writeDownScan is writeDown for the beginning of a scan, or for its failure.
+// writeDownScan is writeDown for the start of a scan of r, or for its failure.
 func (n *Node) writeDownScan(c *call, r base.Range, err error) error {
 	if n.audit == nil || !n.audits(c, err) {
 		return err
@@ -156,7 +156,7 @@ func (n *Node) beginScan(ctx context.Context, op string, r base.Range, guard *lo
 		err = r.Validate()
 	}
 	if err == nil && guard != nil {
-		err = guard.MayScan(r) // a cursor only narrows it
+		err = guard.MayScan(r) // a cursor can only narrow the range
 	}
 	if err != nil {
 		return n.fail(op, base.Key{}, -1, err)
@@ -164,13 +164,13 @@ func (n *Node) beginScan(ctx context.Context, op string, r base.Range, guard *lo
 	return nil
 }
 
-// Write applies one write and returns its new, or the removed, version.
+// Write applies one write. It returns the new version, or, for a delete, the version that was removed.
 func (n *Node) Write(ctx context.Context, w base.Write, id base.RequestID) (base.Version, error) {
 	_, version, err := n.Add(ctx, w, id)
 	return version, err
 }
 
-// Add is Write that also returns the sum of a base.WriteAdd; with base.ErrBounds that is the number as it is.
+// Add is like Write, but also returns the sum of a base.WriteAdd. With base.ErrBounds, sum is the unchanged current value.
 func (n *Node) Add(ctx context.Context, w base.Write, id base.RequestID) (sum int64, version base.Version, err error) {
 	op := opOf(w.Kind)
 	c := call{op: op, start: n.metrics.Start(), key: w.Key, keys: 1, request: id}
@@ -179,7 +179,7 @@ func (n *Node) Add(ctx context.Context, w base.Write, id base.RequestID) (sum in
 	return sum, version, n.done(ctx, &c, err)
 }
 
-// opOf returns what metrics call a write by itself.
+// opOf returns the operation under which the metrics count a single write.
 func opOf(kind base.WriteKind) metrics.Op {
 	switch kind {
 	case base.WriteDelete:
@@ -213,9 +213,8 @@ func (n *Node) write(ctx context.Context, op string, w *base.Write, id base.Requ
 	return sum, version, nil
 }
 
-// MultiWrite applies a batch: all or nothing, or each operation by itself if
-// the options say so. The results are nil if the batch never got as far as
-// its conditions.
+// MultiWrite applies a batch atomically, or each operation independently if to.Independent is set. The results are nil if the batch
+// failed before its conditions were evaluated.
 func (n *Node) MultiWrite(ctx context.Context, ws []base.Write, to base.TxOptions) (results []base.Result, err error) {
 	c := call{op: metrics.OpMultiPut, start: n.metrics.Start(), keys: len(ws), writes: ws, request: to.RequestID}
 	defer func() {
@@ -253,8 +252,7 @@ func (n *Node) MultiWrite(ctx context.Context, ws []base.Write, to base.TxOption
 	return results, nil
 }
 
-// writeEach applies each operation by itself. Its error is about the batch as
-// a whole; what became of an operation is in its result.
+// writeEach applies each operation independently. Its error concerns the whole batch. The outcome of each operation is in its result.
 func (n *Node) writeEach(ctx context.Context, ws []base.Write, to base.TxOptions) ([]base.Result, error) {
 	err := n.mayApply(ws)
 	if err == nil {
@@ -272,7 +270,7 @@ func (n *Node) writeEach(ctx context.Context, ws []base.Write, to base.TxOptions
 	return results, nil
 }
 
-// failEach is fail for the operations of a batch.
+// failEach applies fail to the error of each operation of a batch.
 func (n *Node) failEach(ctx context.Context, results []base.Result) {
 	for i := range results {
 		if r := &results[i]; r.Err != nil {
@@ -302,19 +300,18 @@ func (n *Node) checkEach(ws []base.Write, to base.TxOptions) error {
 	return n.cfg.Limits.CheckBatch(len(ws), bytes)
 }
 
-// View runs fn on one consistent cut.
+// View runs fn on one consistent snapshot.
 func (n *Node) View(ctx context.Context, fn func(*Tx) error, to base.TxOptions) error {
 	_, err := n.transact(ctx, metrics.OpView, access.MayRead, fn, to)
 	return err
 }
 
-// Update runs fn and applies its writes if nothing it read has changed, else
-// runs it again.
+// Update runs fn, and applies its writes if nothing that it read has changed. Otherwise it runs fn again.
 func (n *Node) Update(ctx context.Context, fn func(*Tx) error, to base.TxOptions) (base.Version, error) {
 	return n.transact(ctx, metrics.OpUpdate, access.MayRead|access.MayWrite, fn, to)
 }
 
-// transact is View or Update, by op.
+// transact implements View and Update, as selected by op. The caller must have one of the permissions in need on some key.
 func (n *Node) transact(ctx context.Context, op metrics.Op, need access.Access, fn func(*Tx) error, to base.TxOptions) (version base.Version, err error) {
 	c := call{op: op, start: n.metrics.Start(), request: to.RequestID, trail: n.newTrail(op)}
 	counted := error(nil)
@@ -349,7 +346,7 @@ func (n *Node) transact(ctx context.Context, op metrics.Op, need access.Access, 
 		err = n.host.View(ctx, n.cfg.Limits, to.MaxAttempts, run)
 	}
 	counted, c.keys = nil, last.keys
-	if _, own := err.(*ownError); own || err == nil && version == 0 && to.RequestID.IsZero() { // no shard has seen a command
+	if _, own := err.(*ownError); own || err == nil && version == 0 && to.RequestID.IsZero() { // nothing was committed, so the reads still need confirming
 		err = cmp.Or(n.confirmRead(ctx, n.host.AllShards), n.site.ConfirmWhole(split), err)
 	}
 	if own, ok := err.(*ownError); ok {
@@ -378,17 +375,16 @@ func (n *Node) update(ctx context.Context, c *call, to base.TxOptions, run func(
 		*tell = repeated
 	}
 	if repeated {
-		c.trail.wrote = nil // the first time it was written down
+		c.trail.wrote = nil // a retry of an applied request writes nothing; the original call recorded the keys
 	}
 	return version, err
 }
 
-// errNotReturned is what counts for a transaction whose function panics.
+// errNotReturned is the error that the metrics and the audit log record for a transaction whose function panics.
 var errNotReturned = fmt.Errorf("%w: it did not return", metrics.ErrAborted)
 
-// ownError is an error of the caller's function, which goes back as it is, but
-// only if the host says that it counts: the function may have read what was not
-// of one moment, and another run of it may have succeeded.
+// ownError marks an error that the caller's transaction function returned. The caller gets the error unwrapped, but only if the
+// host ends the transaction with it: the function may have failed on inconsistent reads, and a later run may succeed.
 type ownError struct{ error }
 
 // txRun describes one run of a transaction's function.
@@ -397,8 +393,8 @@ type txRun struct {
 	keys    int // for the statistics
 }
 
-// callersOwn returns fn with a guard around its transaction, which leaves a trail if there is an audit.
-// It describes the latest run in last.
+// callersOwn wraps the caller's function fn. The wrapper installs the transaction's guard, which checks permissions and, unless t
+// is nil, records accesses for the audit log. It wraps the errors of fn in ownError, and describes the latest run in last.
 func (n *Node) callersOwn(t *trail, last *txRun, fn func(*Tx) error) func(*Tx) error {
 	return func(tx *Tx) error {
 		var guard replication.Guard
@@ -421,19 +417,19 @@ func (n *Node) callersOwn(t *trail, last *txRun, fn func(*Tx) error) func(*Tx) e
 			}
 		}
 		if t != nil {
-			t.wrote = tx.AppendWritten(t.wrote[:0]) // without those whose conditions did not hold
+			t.wrote = tx.AppendWritten(t.wrote[:0]) // omits writes whose conditions did not hold
 		}
 		return nil
 	}
 }
 
-// Outcome tells what became of the write with this request id.
+// Outcome reports whether the write with this request ID was applied.
 func (n *Node) Outcome(ctx context.Context, id base.RequestID) (outcome base.Outcome, version base.Version, err error) {
 	c := call{op: metrics.OpOutcome, start: n.metrics.Start(), request: id}
 	defer func() {
 		err = n.done(ctx, &c, err)
-		if e, failed := errors.AsType[*base.Error](err); failed && !id.IsZero() { // also by a strict audit
-			outcome, version, e.Outcome = base.OutcomeUnknown, 0, base.OutcomeUnknown // of the write that was asked about
+		if e, failed := errors.AsType[*base.Error](err); failed && !id.IsZero() { // the failure may also come from a strict audit log
+			outcome, version, e.Outcome = base.OutcomeUnknown, 0, base.OutcomeUnknown // the outcome refers to the write in question, not to this call
 		}
 	}()
 	err = n.beginData(ctx)

@@ -9,14 +9,14 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// ownEviction holds the eviction rules of a standalone node: those of its options, or else those that a restore has left.
+// ownEviction holds the eviction rules of a standalone node: the rules in its options, or else the rules that a restore has saved.
 type ownEviction struct {
 	restored atomic.Bool // the rules are in cluster.EvictionFile
 	changing sync.Mutex  // held while that file and rules are replaced
 	rules    atomic.Pointer[[]base.EvictionRule]
 }
 
-// loadOwnEviction finds the rules of a standalone node. Rules in the options replace restored ones for good.
+// loadOwnEviction loads the rules of a standalone node. Rules in the options permanently replace restored rules.
 func (n *Node) loadOwnEviction() error {
 	files := n.store.Files()
 	rules, err := cluster.LoadEviction(files)
@@ -47,7 +47,7 @@ func (n *Node) setOwnEviction(rules []base.EvictionRule) error {
 		return err
 	}
 	if err := n.store.Files().Save(cluster.EvictionFile, cluster.EncodeEviction(rules)); err != nil {
-		return &base.Error{Outcome: base.OutcomeUnknown, Err: err} // the next start may find either
+		return &base.Error{Outcome: base.OutcomeUnknown, Err: err} // the next start may find the old rules or the new ones
 	}
 	n.eviction.rules.Store(&rules)
 	n.host.Evictor.SetRules(rules)

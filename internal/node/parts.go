@@ -7,7 +7,7 @@ import (
 	"github.com/distributedcache/cache/metrics"
 )
 
-// measure fills in what is measured of the shards and the store.
+// measure fills p with the measurements of the shards and the store.
 func (n *Node) measure(p *metrics.Parts) {
 	n.host.Instruments().Measure(p)
 	syncs := n.store.Syncs()
@@ -18,15 +18,15 @@ func (n *Node) measure(p *metrics.Parts) {
 	p.Work.Store = metrics.DiskWork{Stalled: syncs.Stalled.Total(), Slowed: syncs.Slowed.Total()}
 }
 
-// scrape returns what Prometheus shows of the node besides its operations.
+// scrape returns the node's values for Prometheus, except the per-operation metrics.
 func (n *Node) scrape() (base.Stats, metrics.Parts) {
 	p := n.parts()
 	return n.statsWith(&p), p
 }
 
-// parts returns what was measured of the parts of the node.
+// parts collects the measurements of all components of the node.
 func (n *Node) parts() metrics.Parts {
-	health := n.health(context.Background()) // which takes a moment only if shards are silent
+	health := n.health(context.Background()) // blocks, for up to shardTimeout, only if shards do not respond
 	p := metrics.Parts{
 		Build: n.buildInfo(), Reads: health.Reads, Writes: health.Writes,
 		Nodes:   map[string]int{"active": 1, "joining": 0, "draining": 0, "failed": 0},

@@ -13,8 +13,8 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// apart refuses that a backup lies in a data directory, whose next start would remove it, or a data
-// directory in a backup, which would not be sound any more.
+// apart returns an error if a data directory and a backup are the same or contain one another. The next start would remove a backup
+// inside the data directory, and a data directory inside a backup would make the backup invalid.
 func apart(data, backup string) error {
 	if data == "" || backup == "" {
 		return nil
@@ -31,11 +31,11 @@ func apart(data, backup string) error {
 	return nil
 }
 
-// notInABackup refuses a place for a backup inside of another one, which could not be restored then.
+// notInABackup returns an error if dir is inside an existing backup, which could then not be restored.
 func notInABackup(dir string) error {
 	for at := backups.Resolved(dir); at != filepath.Dir(at); {
 		at = filepath.Dir(at)
-		if shards, _ := backups.Shards(at); shards > 0 { // the process may be unable to list directories above its own
+		if shards, _ := backups.Shards(at); shards > 0 { // ignore errors: the process may be unable to list the parent directories
 			return fmt.Errorf("%w: %s is inside the backup %s; choose a directory outside it", base.ErrInvalid, dir, at)
 		}
 	}
@@ -48,11 +48,11 @@ func Inside(path, dir string) bool {
 	return err == nil && rel != ".." && !strings.HasPrefix(rel, ".."+string(os.PathSeparator))
 }
 
-// placeTimeout bounds how long opening waits for the disk of the backups. If that does not answer, the alert
-// backup_old says so once one is overdue.
+// placeTimeout bounds how long Open waits for the backup disk or the archive. If the backup disk does not respond, the node starts
+// anyway, and the alert backup_old fires once a backup is overdue.
 const placeTimeout = 3 * time.Second
 
-// checkBackupPlace returns an error if the scheduled backups can never be made where they are to be.
+// checkBackupPlace returns an error if scheduled backups can never be written to the configured directory.
 func (n *Node) checkBackupPlace(ctx context.Context) error {
 	if n.cfg.Backup.Every == 0 {
 		return nil
@@ -75,8 +75,8 @@ func checkBackupsOutside(data, dir string) error {
 	return nil
 }
 
-// backupPlace returns why no backups can be made in a directory. A disk that had some, or that fails for now, is no
-// reason not to serve.
+// backupPlace returns an error if dir can never hold backups. It tolerates a directory that already has backups, and a temporary
+// failure, because neither should keep the node from serving.
 func backupPlace(data, dir string) error {
 	if err := checkBackupsOutside(data, dir); err != nil {
 		return err

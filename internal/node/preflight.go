@@ -16,8 +16,8 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Preflight returns what would keep a node from opening. It makes the checks of Open that need no lock and no peer, and
-// changes nothing. ctx bounds the wait for disks and providers.
+// Preflight returns the problems that would keep a node from opening. It runs those checks of Open that need neither the directory's
+// lock nor a peer, and changes nothing. ctx bounds the wait for disks, key providers and certificate providers.
 func Preflight(ctx context.Context, cfg Config) []base.Obstacle {
 	return preflight(ctx, cfg.withDefaults(), new(outside.Group))
 }
@@ -89,7 +89,8 @@ func (p *preflightRun) try(check func() error) error {
 	return errNoResponse
 }
 
-// note records an error. It is certain unless a start by another user, at another time or on the node's own machine may not meet it.
+// note records err as an obstacle for an option. The obstacle is marked Certain only if the real start would fail too, even when it
+// runs as another user, at another time or on another machine.
 func (p *preflightRun) note(option string, err error) {
 	if err == nil {
 		return
@@ -110,13 +111,13 @@ func (p *preflightRun) checkCertificate(cc *ClusterConfig, id string) {
 		}
 		return err
 	})
-	if err != nil && cc.TLS.Provider != nil { // its service may be back by the start
+	if err != nil && cc.TLS.Provider != nil { // the provider's service may be back when the node starts
 		err = base.OfKind(base.ErrUnavailable, err)
 	}
 	p.note("Security.TLS", err)
 }
 
-// checkPlaces checks the directories that the node writes besides its own. A node starts although their disks hang.
+// checkPlaces checks the backup, audit and archive directories. A hanging disk is no obstacle, because the node would start anyway.
 func (p *preflightRun) checkPlaces(cfg Config) {
 	check := func(option string, check func() error) {
 		limited, cancel := context.WithTimeout(p.ctx, placeTimeout/6)

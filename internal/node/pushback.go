@@ -10,33 +10,31 @@ import (
 )
 
 const (
-	// refusalEvery is the least time between two refusals, on average, for both to be answered
-	// at once. More come only from callers who do not heed RetryAfter, or from so many that
-	// refusing them takes a good part of what a node of a cluster can do.
+	// refusalEvery is the minimum average interval between overload errors that are returned without delay. A higher rate comes only
+	// from callers that ignore RetryAfter, or from so many callers that rejecting them takes much of a cluster node's capacity.
 	refusalEvery = 200 * time.Microsecond
-	// refusalBurst is how many may come together.
+	// refusalBurst is how many overload errors may be returned at once before the rate limit applies.
 	refusalBurst = 250
-	// minRetryAfter is the advice of a refusal that was held back for as long as it advised.
+	// minRetryAfter is the RetryAfter of an error that has already been delayed for its whole original RetryAfter.
 	minRetryAfter = time.Millisecond
 )
 
-// pushback holds back the refusals of an overloaded node when they come too fast. Callers who
-// try again at once would otherwise take all processors from the writes that were let in, and
-// from the program around the cache. The zero value is ready.
+// pushback limits the rate at which an overloaded node returns ErrOverloaded, by delaying the errors. Callers that retry immediately
+// would otherwise take all CPU time from the admitted writes and from the application. The zero value is ready to use.
 type pushback struct {
-	due atomic.Int64 // the turn of the next refusal, in nanoseconds since 1970
+	due atomic.Int64 // the time slot of the next error, in Unix nanoseconds
 }
 
-// holdBack returns the error of a write once its caller may have it: see pushback.
+// holdBack returns the error of a write, after delaying it if it is an overload error. See pushback.
 func (n *Node) holdBack(ctx context.Context, err error) error {
-	if e, ok := err.(*base.Error); ok { //nolint:errorlint // as fail makes it
+	if e, ok := err.(*base.Error); ok { //nolint:errorlint // fail returns it unwrapped
 		n.refusals.hold(ctx, n.life.Tripped(), base.WithEnd(ctx, e))
 	}
 	return err
 }
 
-// hold returns when a caller may have its refusal: at once, or when it is its turn, at the
-// latest when it was told to come back. Then the refusal says how long it is from now.
+// hold delays an overload error until its time slot, but for no longer than its RetryAfter. It then subtracts the delay from
+// RetryAfter. For any other error it returns at once.
 func (p *pushback) hold(ctx context.Context, closed <-chan struct{}, refusal *base.Error) {
 	if refusal.RetryAfter <= 0 || !errors.Is(refusal, base.ErrOverloaded) {
 		return
@@ -55,7 +53,7 @@ func (p *pushback) hold(ctx context.Context, closed <-chan struct{}, refusal *ba
 	refusal.RetryAfter = max(refusal.RetryAfter-wait, minRetryAfter)
 }
 
-// book takes the next turn and returns how far off it is.
+// book reserves the next time slot, and returns how long after now that slot begins.
 func (p *pushback) book(now time.Time) time.Duration {
 	earliest := now.Add(-refusalBurst * refusalEvery).UnixNano()
 	latest := now.Add(time.Second).UnixNano() // the longest wait

@@ -16,8 +16,9 @@ type deletedRanges struct {
 	count int
 }
 
-// noteDeletion records range deletions that ended with err, unless they were certainly not applied.
-// The keys come last, after ": ", so that hideRanges can cut them off. restoreTo is 0 if it is unknown.
+// noteDeletion adds range deletions that ended with err to the event log, unless they were certainly not applied. The keys come last
+// in the message, after ": ", so that hideRanges can remove them. restoreTo is the version to which a restore undoes the deletions, or 0
+// if it is unknown.
 func (n *Node) noteDeletion(d deletedRanges, restoreTo base.Version, err error) {
 	if d.count == 0 || err != nil && !outcomeUnknown(err) {
 		return
@@ -48,13 +49,14 @@ func (n *Node) noteDeletion(d deletedRanges, restoreTo base.Version, err error) 
 	})
 }
 
-// versionBefore returns the version before a commit, or 0 if that of the commit is unknown.
+// versionBefore returns the version just before commit. It returns 0 if commit is 0, which means unknown.
 func versionBefore(commit base.Version) base.Version { return max(commit, 1) - 1 }
 
-// restorePointTimeout bounds how long an unavailable group delays the deletion in the others.
+// restorePointTimeout bounds the search for a restore point, so that an unavailable Raft group delays the deletion in the other groups
+// only briefly.
 const restorePointTimeout = 3 * time.Second
 
-// deleteRange deletes a range. It returns the version to restore to, or 0, even with an error.
+// deleteRange deletes a range. Even with an error, it returns the version to which a restore undoes the deletion, or 0 if that is unknown.
 func (n *Node) deleteRange(ctx context.Context, r base.Range, id base.RequestID) (restoreTo base.Version, _ error) {
 	if _, single := r.SinglePrimary(); single {
 		commit, err := n.host.DeleteInPrimary(ctx, r, id)
@@ -66,13 +68,13 @@ func (n *Node) deleteRange(ctx context.Context, r base.Range, id base.RequestID)
 			timeout = min(timeout, time.Until(deadline)/2)
 		}
 		bounded, cancel := context.WithTimeout(ctx, timeout)
-		restoreTo, _ = n.host.RestorePoint(bounded) // the deletion may still succeed, as it must on a full disk
+		restoreTo, _ = n.host.RestorePoint(bounded) // ignore the error: the deletion must still work, such as on a full disk
 		cancel()
 	}
 	return restoreTo, n.host.DeleteRange(ctx, r, id)
 }
 
-// hideRanges removes the keys from range deletions.
+// hideRanges removes the keys from the messages of range deletion events.
 func hideRanges(list []base.ClusterEvent) {
 	for i := range list {
 		if list[i].Kind == journal.KindDeleteRange {

@@ -17,34 +17,36 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// question is what a node asks all others, as JSON: how many hot keys and slow operations they
-// are to report, or for a backup key, or to forget a backup.
+// question is a request that a node sends to all others, as JSON. By default the response is an answer with the node's report, which
+// includes up to Hot hot keys and Slow slow operations. BackupKey asks for the node's public backup key instead.
 type question struct {
 	Hot       int  `json:"hot"`
 	Slow      int  `json:"slow"`
 	BackupKey bool `json:"backup_key,omitempty"`
-	// Events is how many events; older versions tell of none.
+	// Events is the number of events to report. Older versions report none.
 	Events int `json:"events,omitempty"`
-	// RangeKeys asks for the keys of range deletions among the events. Older versions never ask: they would show them to any caller.
+	// RangeKeys asks to include the keys in range deletion events. Older versions never set it, and must not get the keys, because
+	// they would show them to any caller.
 	RangeKeys bool `json:"range_keys,omitempty"`
-	// LostBackup is the directory of a backup that was removed or found corrupt; older versions ignore it.
+	// LostBackup is the directory of a removed or corrupt backup, which the node must stop counting. Older versions ignore it.
 	LostBackup string `json:"lost_backup,omitempty"`
-	// Scheduled has a node without a schedule tell of no backup, since it counts any; older versions ignore it.
+	// Scheduled makes a node without a backup schedule report no backup, because such a node counts every backup, even an unverified
+	// one. Older versions ignore it.
 	Scheduled bool `json:"scheduled,omitempty"`
-	// Prove makes the node of a standby check that it could take over; older versions ignore it.
+	// Prove makes a standby's node check that the site could take over. Older versions ignore it.
 	Prove bool `json:"prove,omitempty"`
-	// Dial makes the node open new connections to its peers; older versions ignore it.
+	// Dial makes the node test its links by opening new connections to its peers. Older versions ignore it.
 	Dial bool `json:"dial,omitempty"`
-	// Preflight is a node that is to check whether it would start again; older versions ignore it.
+	// Preflight is the ID of a node that must check whether it could start again. Older versions ignore it.
 	Preflight string `json:"preflight,omitempty"`
-	// Archive asks for an archiveAnswer; older versions respond with a report.
+	// Archive asks for an archiveAnswer. Older versions respond with a report.
 	Archive        bool           `json:"archive,omitempty"`
 	ArchiveRequest archiveRequest `json:"archive_request,omitzero"`
 
-	everyone bool // the nodes without replicas are asked too
+	everyone bool // also ask the nodes without replicas
 }
 
-// Reports has every node of the cluster report on itself.
+// Reports returns the report of every node in the cluster.
 func (n *Node) Reports(ctx context.Context, hot, slow int) ([]base.NodeReport, error) {
 	return look(ctx, n, "reports", func() ([]base.NodeReport, error) {
 		reports, _ := n.reports(ctx, question{Hot: hot, Slow: slow, everyone: true})
@@ -52,10 +54,10 @@ func (n *Node) Reports(ctx context.Context, hot, slow int) ([]base.NodeReport, e
 	})
 }
 
-// reports is collect with only those keys that the caller may see.
+// reports is like collect, but omits the hot keys and slow operations that the caller may not see.
 func (n *Node) reports(ctx context.Context, q question) ([]base.NodeReport, map[string]diagnosis.Evidence) {
 	asked := q
-	if n.who != nil { // what it may not read is left out here, so that there has to be more
+	if n.who != nil { // ask for all entries, so that enough remain after filtering
 		asked.Hot, asked.Slow = math.MaxInt, math.MaxInt
 	}
 	reports, evidence := n.collect(ctx, asked)
@@ -77,13 +79,13 @@ type answer struct {
 	Evidence diagnosis.Evidence `json:"evidence,omitzero"`
 }
 
-// askAll asks all nodes, or this one if it has no peers.
+// askAll returns the reports of all nodes. A standalone node returns only its own.
 func (n *Node) askAll(ctx context.Context, q question) []base.NodeReport {
 	reports, _ := n.collect(ctx, q)
 	return reports
 }
 
-// collect is askAll that also returns the evidence of each node.
+// collect is like askAll, but also returns each node's evidence for a diagnosis, by node ID.
 func (n *Node) collect(ctx context.Context, q question) (reports []base.NodeReport, evidence map[string]diagnosis.Evidence) {
 	if n.member == nil {
 		return []base.NodeReport{n.report(ctx, q)}, nil
@@ -128,10 +130,10 @@ func (n *Node) answerReport(ctx context.Context, text []byte) ([]byte, error) {
 		n.backups.Forget(q.LostBackup)
 		return []byte("{}"), nil
 	}
-	core := &Node{core: n.core} // the one who asked knows what its caller may see
+	core := &Node{core: n.core} // report with all permissions: the asking node filters for its caller
 	var a answer
 	var tests sync.WaitGroup
-	if q.Dial && !n.cfg.noReplicas() { // its links say nothing about the members
+	if q.Dial && !n.cfg.noReplicas() { // the links of a node without replicas say nothing about those between members
 		tests.Go(func() { a.Evidence.Links = n.member.cluster.DialPeers() })
 	}
 	if q.Preflight == n.id {
@@ -143,7 +145,7 @@ func (n *Node) answerReport(ctx context.Context, text []byte) ([]byte, error) {
 	return json.Marshal(a)
 }
 
-// report is what this node says of itself.
+// report returns this node's report on itself.
 func (n *Node) report(ctx context.Context, q question) base.NodeReport {
 	if q.Prove {
 		n.proveStandby(ctx)
@@ -176,17 +178,17 @@ func (n *Node) report(ctx context.Context, q question) base.NodeReport {
 	return r
 }
 
-// ReadBuildInfo says which program runs, and the format of the directories that it creates by default.
+// ReadBuildInfo describes the running binary, and the format in which it creates data directories by default.
 func ReadBuildInfo() base.BuildInfo {
 	b := base.ReadBuildInfo()
 	b.DataFormat = storage.DefaultFormat
 	return b
 }
 
-// diagnosedKeys is how many hot keys of each node a diagnosis looks at: more than can be hot.
+// diagnosedKeys is how many of each node's most accessed keys a diagnosis examines. Fewer keys than this can qualify as hot at once.
 const diagnosedKeys = 10
 
-// Diagnose says what is wrong with the cluster.
+// Diagnose collects the state of all nodes, and returns the problems that it finds.
 func (n *Node) Diagnose(ctx context.Context) (base.Diagnosis, error) {
 	return look(ctx, n, "diagnose", func() (base.Diagnosis, error) {
 		var (
@@ -230,7 +232,7 @@ func (n *Node) PlanDrain(ctx context.Context, node string) (base.DrainPlan, erro
 	})
 }
 
-// Repairs returns the moves that are left to do, and the latest steps of all nodes.
+// Repairs returns the pending replica moves, and the latest repair steps of all nodes.
 func (n *Node) Repairs(ctx context.Context) (base.Repairs, error) {
 	return look(ctx, n, "repairs", func() (base.Repairs, error) {
 		out := base.Repairs{Moves: []base.Move{}, Steps: []base.RepairStep{}}
@@ -257,5 +259,5 @@ const repairSteps = 100
 
 func errAlone() error { return fmt.Errorf("%w: this node has no peers", base.ErrInvalid) }
 
-// Shortcuts returns how often the transactions of this node took paths that only save work.
+// Shortcuts returns how often this node's transactions used optional fast paths.
 func (n *Node) Shortcuts() replication.Shortcuts { return n.host.Shortcuts() }

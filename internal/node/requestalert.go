@@ -9,16 +9,17 @@ import (
 
 const (
 	alertRequests = "request_ids_dropped"
-	// requestAlertTime is how long the alert outlasts the latest drop, so that it does not flap between bursts of writes.
+	// requestAlertTime is how long the alert stays active after request IDs were last dropped, so that it does not flap between bursts
+	// of writes.
 	requestAlertTime = 10 * time.Minute
 
 	alertRequestSpace = "request_ids_filling"
-	// maxRequestMemory is the space for request IDs in a cache without a directory. On a disk they may take half.
+	// maxRequestMemory is the space for request IDs in an in-memory cache. With a data directory, they may take half of the disk.
 	maxRequestMemory = 256 << 20
 )
 
-// lookRequests raises an alert if a count limit cuts the retention short. Before base.Format070 the default limits are only a best
-// effort, which a few thousand writes per second exceed.
+// lookRequests raises an alert if the per-shard limit makes shards drop request IDs before their retention ends. The default limits
+// before base.Format070 raise no alert: they are only a best effort, and a few thousand writes per second exceed them.
 func (n *Node) lookRequests() {
 	drop, limits := n.host.LastRequestDrop(), n.requestOptions()
 	bestEffort := !n.host.UsesFormat(base.Format070) && limits == base.ShortRequestLimits()
@@ -30,7 +31,8 @@ func (n *Node) lookRequests() {
 		"so a later retry is applied again", drop.Shard, limits.PerShard, drop.Age.Round(time.Second), limits.Retention))
 }
 
-// lookRequestSpace bounds the space of request IDs, unless a count limit does. It alerts at half of that bound.
+// lookRequestSpace enforces the limit on the space that request IDs take, unless their number per shard is limited. It raises an alert
+// at half of the space limit. resample makes it measure the space again.
 func (n *Node) lookRequestSpace(resample bool) {
 	used, allowed := n.host.RequestBytes(resample), int64(maxRequestMemory)
 	if n.cfg.Dir != "" {

@@ -15,7 +15,7 @@ const (
 	opSetProtection = "setprotection"
 )
 
-// protections returns the options that the requirements of a cluster concern. It may call the key provider.
+// protections returns those options of this node that a cluster's requirements apply to. It may call the key provider.
 func (cfg *Config) protections(ctx context.Context) cluster.Protections {
 	p := cluster.Protections{
 		InForce: base.Requirements{
@@ -60,7 +60,7 @@ func (n *Node) SetRequirements(ctx context.Context, to base.Requirements) error 
 	})
 }
 
-// requestOptions returns the limits for request IDs that this node follows by its options and the requirements of its cluster.
+// requestOptions returns this node's limits for request IDs: those in its options, raised to what its cluster requires.
 func (n *Node) requestOptions() base.RequestLimits {
 	limits := n.host.OwnRequestLimits()
 	if n.member == nil {

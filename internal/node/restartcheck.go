@@ -9,25 +9,25 @@ import (
 )
 
 const (
-	// restartCheckWait is how long a report waits for the preflight, within the timeout of the request.
+	// restartCheckWait is how long a report waits for the preflight. It is shorter than the timeout of the request for the report.
 	restartCheckWait = 1500 * time.Millisecond
-	// restartCheckTimeout bounds the preflight itself, like a call of a key provider.
+	// restartCheckTimeout bounds the preflight itself. It equals the timeout of a call to a key provider.
 	restartCheckTimeout = 30 * time.Second
 	// restartCheckLifetime is how long a result is reused, which limits the calls of a key provider.
 	restartCheckLifetime = time.Second
-	// missedCheckLifetime replaces it until a caller has fetched the result, so that one who asks once a minute gets it.
+	// missedCheckLifetime is how long a result is kept while no caller has fetched it, so that a caller that polls once a minute gets it.
 	missedCheckLifetime = 2 * time.Minute
-	// restartUnknown begins the response while the preflight is running. It is part of the protocol since version 0.5.0.
+	// restartUnknown is the prefix of the response while the preflight is running. It is part of the protocol since version 0.5.0.
 	restartUnknown = "cannot tell yet whether "
 )
 
 // restartChecks runs the preflights of an open node, one at a time.
 type restartChecks struct {
 	calls outside.Group
-	runs  outside.Shared[string] // the obstacle, or ""
+	runs  outside.Shared[string] // the result is the reason why the node would not start, or ""
 }
 
-// whyNoRestart returns why this node would not start again with its options; "" if it would.
+// whyNoRestart returns why this node would not start again with its current options, or "" if it would.
 func (n *Node) whyNoRestart(ctx context.Context) string {
 	r := &n.restartChecks
 	check, mustFinish := r.runs.Join(restartCheckLifetime, missedCheckLifetime)

@@ -18,7 +18,7 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Restore makes a data directory from a backup, with the roles in it if they are asked for.
+// Restore creates a data directory from a backup. If roles is set, it also restores the backup's roles.
 func Restore(ctx context.Context, backup string, roles bool, cfg Config) error {
 	cfg = cfg.withDefaults()
 	return Offline(ctx, "restore", func() error {
@@ -30,7 +30,7 @@ func Restore(ctx context.Context, backup string, roles bool, cfg Config) error {
 		if err != nil {
 			return err
 		}
-		restored.cluster, _ = storage.BackupCluster(ctx, cfg.Storage.Keys, backup) // the restore reports the error
+		restored.cluster, _ = storage.BackupCluster(ctx, cfg.Storage.Keys, backup) // if the backup is unreadable, the restore below reports it
 		if has > 0 && cfg.Shards > 0 && has != cfg.Shards {
 			if err := restoreResharded(ctx, backup, cfg, &restored); err != nil {
 				return err
@@ -44,7 +44,7 @@ func Restore(ctx context.Context, backup string, roles bool, cfg Config) error {
 	})
 }
 
-// restoreResharded restores into a directory that is to have another number of shards than the backup.
+// restoreResharded restores a backup into a directory with a different shard count.
 func restoreResharded(ctx context.Context, backup string, cfg Config, policy *restoredPolicy) error {
 	return storage.ConvertBackup(ctx, backup, cfg.engine(), func(from, into *storage.Store) error {
 		if err := policy.take(from); err != nil {
@@ -61,7 +61,8 @@ func restoreResharded(ctx context.Context, backup string, cfg Config, policy *re
 	})
 }
 
-// reshard copies a store into one with another shard count. The warning is empty unless request IDs were dropped, which needs mayDrop.
+// reshard copies a store into one with a different shard count. If that would drop request IDs, it fails unless mayDrop is set, in
+// which case it returns a warning.
 func reshard(ctx context.Context, from, into *storage.Store, mayDrop bool) (warning string, _ error) {
 	dropped, err := replication.UncopiedRequests(from, into.Identity().Shards)
 	if err != nil {
@@ -80,7 +81,7 @@ func reshard(ctx context.Context, from, into *storage.Store, mayDrop bool) (warn
 	return warning, replication.Reshard(ctx, from, into)
 }
 
-// RestoreArchive makes a data directory with the state of an archive at a target.
+// RestoreArchive creates a data directory with the state that an archive had at target.
 func RestoreArchive(ctx context.Context, store base.ObjectStore, target archiver.Target, roles bool, cfg Config) (result archiver.Restored, err error) {
 	cfg = cfg.withDefaults()
 	err = Offline(ctx, "restore", func() error {
@@ -104,7 +105,8 @@ func RestoreArchive(ctx context.Context, store base.ObjectStore, target archiver
 	return result, err
 }
 
-// buildFromArchive replays inside storage.Build, so the directory cannot be opened before it has reached the target.
+// buildFromArchive creates the data directory. The replay runs inside storage.Build or storage.Convert, so the directory cannot be
+// opened before it has reached the target.
 func buildFromArchive(ctx context.Context, r *archiver.Restore, policy *restoredPolicy, cfg Config) error {
 	engine, m := cfg.engine(), &r.Manifest
 	engine.Durability = storage.Relaxed // closing the store syncs it; a Volatile one would wait forever on a full disk
@@ -130,12 +132,13 @@ func buildFromArchive(ctx context.Context, r *archiver.Restore, policy *restored
 	})
 }
 
-// fillFromArchive brings an empty store with the shard count of the archive to the target.
+// fillFromArchive imports the base backup into s and replays the changes up to the target. s must be empty and have the archive's
+// shard count.
 func fillFromArchive(ctx context.Context, r *archiver.Restore, policy *restoredPolicy, s *storage.Store) error {
 	if err := r.Import(ctx, s); err != nil {
 		return err
 	}
-	if err := policy.take(s); err != nil { // also ends prepared transactions: the log has those that committed later
+	if err := policy.take(s); err != nil { // also discards prepared transactions: the archived changes include those that committed later
 		return err
 	}
 	if err := replication.RollForward(ctx, s, policy.follow(r.Changes(ctx)), r.Result.Version); err != nil {
@@ -144,7 +147,7 @@ func fillFromArchive(ctx context.Context, r *archiver.Restore, policy *restoredP
 	return s.MarkFormat(r.ClusterFormat())
 }
 
-// VerifyArchive reads all objects of a lineage, or of all lineages if it is empty.
+// VerifyArchive reads and checks all objects of a lineage, or of all lineages if lineage is empty.
 func VerifyArchive(ctx context.Context, store base.ObjectStore, lineage string, keys cryptfs.Provider) (report archiver.Report, err error) {
 	err = Offline(ctx, "verifyarchive", func() (err error) {
 		report, err = archiver.Verify(ctx, store, lineage, keys)
@@ -153,7 +156,7 @@ func VerifyArchive(ctx context.Context, store base.ObjectStore, lineage string, 
 	return report, err
 }
 
-// Recover makes a data directory of those that are left of a cluster.
+// Recover creates a data directory from the surviving data directories of a cluster.
 func Recover(ctx context.Context, from []string, acceptLost []int, cfg Config) (report base.RecoverReport, err error) {
 	cfg = cfg.withDefaults()
 	engine := cfg.engine()
@@ -173,7 +176,8 @@ func Recover(ctx context.Context, from []string, acceptLost []int, cfg Config) (
 	return report, err
 }
 
-// recoverTables derives the guards of a recovered store, and suspends its indexes if transactions may be torn.
+// recoverTables rebuilds the write guards of the indexed tables in a recovered store. If torn is set, transactions may have been
+// recovered only in part, so it also suspends the indexes.
 func recoverTables(ctx context.Context, store *storage.Store, torn bool) (note string, _ error) {
 	suspended, err := indexes.AfterRestore(ctx, store, torn)
 	if len(suspended) > 0 {
@@ -182,7 +186,7 @@ func recoverTables(ctx context.Context, store *storage.Store, torn bool) (note s
 	return note, err
 }
 
-// recoverPolicy takes the roles and tokens of a cluster along into the directory of a node by itself.
+// recoverPolicy copies the roles and tokens of a cluster into the recovered directory, which is that of a standalone node.
 func recoverPolicy(from []storage.Files, into storage.Files) (note string, err error) {
 	sources := make([]cluster.Files, len(from))
 	for i := range from {

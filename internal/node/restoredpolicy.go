@@ -15,12 +15,13 @@ import (
 // restoredPolicy carries the roles and eviction rules from a backup or an archive into the new directory.
 type restoredPolicy struct {
 	withRoles bool
-	cluster   string                 // of the backup
-	former    replication.FormerSite // set by take
+	cluster   string                 // the ID of the cluster that the backup was taken from
+	former    replication.FormerSite // the site that the data came from; set by take
 	savedPolicy
 }
 
-// take makes a restored store that of a standalone node, and removes the policy from it.
+// take moves the saved roles and eviction rules from a restored store into r, and detaches the store from its former site, so that a
+// standalone node can open it.
 func (r *restoredPolicy) take(store *storage.Store) (err error) {
 	if r.roles, err = takeNodeEntry(store, rolesEntry); err != nil {
 		return err
@@ -31,11 +32,11 @@ func (r *restoredPolicy) take(store *storage.Store) (err error) {
 	if r.eviction, err = takeNodeEntry(store, evictionEntry); err != nil {
 		return err
 	}
-	r.former, err = replication.LeaveSite(store, r.cluster) // which waits until all of it is durable
+	r.former, err = replication.LeaveSite(store, r.cluster) // also waits until the changes above are durable
 	return err
 }
 
-// takeNodeEntry removes one of the node's own entries, and returns its value; nil if there is none.
+// takeNodeEntry removes a metadata entry of storage.NodeShard and returns its value, or nil if the entry does not exist.
 func takeNodeEntry(store *storage.Store, key string) ([]byte, error) {
 	value, found, err := store.Space(storage.NodeShard).Value(storage.KindMeta, []byte(key))
 	if err != nil || !found {
@@ -47,7 +48,7 @@ func takeNodeEntry(store *storage.Store, key string) ([]byte, error) {
 	return value, b.Apply()
 }
 
-// follow passes archived changes on, and keeps the newest policy among them.
+// follow yields the archived changes unmodified, and stores the newest policy among them in r.
 func (r *restoredPolicy) follow(changes iter.Seq2[[]storage.Change, error]) iter.Seq2[[]storage.Change, error] {
 	return func(yield func([]storage.Change, error) bool) {
 		for list, err := range changes {
@@ -67,13 +68,13 @@ func (r *restoredPolicy) apply(c *storage.Change) error {
 		return nil
 	}
 	p, err := decodeSavedPolicy(buf)
-	if err == nil && p.epoch >= r.epoch { // the records of two nodes can overtake each other
+	if err == nil && p.epoch >= r.epoch { // two nodes may have recorded their policies out of order
 		r.savedPolicy = p
 	}
 	return err
 }
 
-// save puts the policy into the new directory, where the first start finds it, before that directory can be opened.
+// save writes the policy to the files that the node reads at its first start. It must run before the new directory can be opened.
 func (r *restoredPolicy) save(store *storage.Store) error {
 	if len(r.eviction) > 0 {
 		if _, err := cluster.DecodeEviction(r.eviction); err != nil {
@@ -92,7 +93,7 @@ func (r *restoredPolicy) save(store *storage.Store) error {
 	return store.Files().Save(cluster.PolicyFile, r.roles)
 }
 
-// finish completes a store that has all its data: it derives the guards of its tables, and saves the policy.
+// finish completes a store that has all its data: it rebuilds the write guards of the indexed tables, and saves the policy.
 func (r *restoredPolicy) finish(ctx context.Context, store *storage.Store) error {
 	if _, err := indexes.AfterRestore(ctx, store, false); err != nil {
 		return err
@@ -100,7 +101,7 @@ func (r *restoredPolicy) finish(ctx context.Context, store *storage.Store) error
 	return r.save(store)
 }
 
-// takeAndFinish is for a store that has the shards of the backup.
+// takeAndFinish runs take and finish on the same store, for a restore that keeps the backup's shard count.
 func (r *restoredPolicy) takeAndFinish(ctx context.Context, store *storage.Store) error {
 	if err := r.take(store); err != nil {
 		return err

@@ -20,21 +20,21 @@ const (
 	recordPolicyTimeout = 2 * time.Second
 )
 
-// The keys of the roles and eviction rules among the node's own entries in a backup. A store never has these entries, because
-// they would get into the next backup.
+// The keys under which a backup holds the roles and eviction rules, among the metadata entries of storage.NodeShard. A restore
+// removes these entries from the store, because they would otherwise be copied into the next backup.
 const (
 	rolesEntry    = "roles"
 	evictionEntry = "eviction"
 )
 
-// savedPolicy is what backups and the archive keep besides the shards.
+// savedPolicy holds the roles and eviction rules, which backups and the archive store in addition to the shards' data.
 type savedPolicy struct {
-	epoch    base.Version // of the catalog; 0 on a standalone node, whose records are always in order
+	epoch    base.Version // the catalog's epoch; 0 on a standalone node, whose records are always in order
 	roles    []byte       // a cluster.PolicyFile without tokens; empty if roles were not saved
 	eviction []byte       // a cluster.EvictionFile; empty if rules were never set
 }
 
-// encode returns version u8 | epoch u64 | roles | eviction rules. The last two follow their lengths.
+// encode returns version u8 | epoch u64 | roles | eviction rules. The last two are prefixed with their lengths.
 func (p savedPolicy) encode() []byte {
 	buf := wire.AppendUint64([]byte{savedPolicyVersion}, uint64(p.epoch))
 	return wire.AppendBytes(wire.AppendBytes(buf, p.roles), p.eviction)
@@ -64,8 +64,8 @@ func (p savedPolicy) addTo(from storage.Source) storage.Source {
 	return from
 }
 
-// policyToSave returns the current eviction rules, and the roles if they are wanted. It omits the rules until the upgrade is
-// finalized, because 0.2.0 would copy them into all backups of a restored node.
+// policyToSave returns the current eviction rules and, if withRoles is set, the roles. It omits the rules until the upgrade is
+// finalized, because version 0.2.0 would copy them into all backups of a restored node.
 func (n *Node) policyToSave(ctx context.Context, withRoles bool) (p savedPolicy, err error) {
 	var policy *access.Policy
 	if withRoles {
@@ -90,7 +90,8 @@ func (n *Node) policyToSave(ctx context.Context, withRoles bool) (p savedPolicy,
 	return p, err
 }
 
-// recordPolicy adds the current roles and eviction rules to the archive's feed. It skips them if they equal known, and returns them.
+// recordPolicy adds the current roles and eviction rules to the archive's feed, unless they equal known. It returns the policy that it
+// recorded, or known if it recorded nothing.
 func (n *Node) recordPolicy(ctx context.Context, known savedPolicy) (savedPolicy, error) {
 	ctx, cancel := context.WithTimeout(ctx, recordPolicyTimeout)
 	defer cancel()
@@ -111,7 +112,7 @@ func (n *Node) recordPolicy(ctx context.Context, known savedPolicy) (savedPolicy
 }
 
 // policyChanged records a change of roles or eviction rules before its call returns, so that all later restore points have it.
-// If that fails, followPolicy makes up for it.
+// If that fails, followPolicy records the change later.
 func (n *Node) policyChanged(ctx context.Context) {
 	if n.cfg.Archive.Store == nil || !n.Finalized() || n.site.Role() != base.SitePrimary {
 		return
@@ -122,11 +123,11 @@ func (n *Node) policyChanged(ctx context.Context) {
 }
 
 // followPolicy records the changes that policyChanged has missed, such as those of a node that crashed, and the options of a
-// restarted standalone node. It runs until ctx ends, and works while this node archives.
+// restarted standalone node. It runs until ctx ends, but is idle unless this node is the archiving node.
 func (n *Node) followPolicy(ctx context.Context) {
 	var (
 		recorded savedPolicy
-		policy   *access.Policy // as of the last success, like rules
+		policy   *access.Policy // policy and rules are the values at the last successful recordPolicy
 		rules    []base.EvictionRule
 	)
 	for active := true; active; active = backoff.Sleep(ctx, watchInterval) {

@@ -14,39 +14,39 @@ import (
 	"github.com/distributedcache/cache/metrics"
 )
 
-// policies has the roles and tokens that count for this node.
+// policies provides the roles and tokens that are in force on this node. It is implemented by ownPolicy and by cluster.Cluster.
 type policies interface {
-	// Policy returns them as they are. The error says why this node cannot know that.
+	// Policy returns the current policy, or an error if this node cannot be sure that its copy is current.
 	Policy() (*access.Policy, error)
-	// AwaitPolicy is Policy for a caller that can wait, within ctx, until a node that has just been opened knows.
+	// AwaitPolicy is like Policy, but on a node that has just been opened it waits, within ctx, until the policy is known.
 	AwaitPolicy(ctx context.Context) (*access.Policy, error)
-	// KnownPolicy returns the latest that this node knows, which may count no more. It is cheap.
+	// KnownPolicy returns the latest policy that this node has seen, which may be out of date. It is cheap.
 	KnownPolicy() *access.Policy
-	// ChangePolicy makes the change that fn finds, which is in force wherever the policy
-	// counts when it returns. fn may run several times; without writes nothing changes.
+	// ChangePolicy applies the writes that fn returns for the current policy. When it returns, no node's Policy returns the old policy
+	// any more. fn may run several times. If fn returns no writes, nothing changes.
 	ChangePolicy(ctx context.Context, fn func(*access.Policy) ([]base.Write, error)) error
-	// ClosePolicy waits for changes under way. Later ones are refused.
+	// ClosePolicy waits for changes in progress, and makes later changes fail.
 	ClosePolicy()
 }
 
-// session is a caller that may do what its roles say. They are looked at in every call.
+// session is a caller with the permissions of its roles. Every call checks them against the current policy.
 type session struct {
 	principal  access.Principal
-	token      *access.Token // nil if the process vouches for the principal
-	credential Credential    // zero unless the process verifies one
+	token      *access.Token // nil if the process has authenticated the principal
+	credential Credential    // zero unless the session comes from AsIdentity
 	rules      policies
 	clock      base.Clock
-	use        *tokenUse // of the token; nil without one that was verified
-	observes   bool      // it may look at the state of this node, whatever rules say
+	use        *tokenUse // tracks the token's last use; nil without a verified token
+	observes   bool      // the session may read the node's status, regardless of the policy
 	last       atomic.Pointer[cachedGrant]
 }
 
-// cachedGrant is what a principal may do under one policy.
+// cachedGrant caches the permissions that a session has under one version of the policy.
 type cachedGrant struct {
 	policy  *access.Policy
-	grant   *access.Grant // nil if its token was revoked
-	expires time.Time     // of its token, which may have been renewed
-	roles   []string      // of its credential
+	grant   *access.Grant // nil if the session's token was revoked
+	expires time.Time     // the token's expiry under this policy, including renewals
+	roles   []string      // the roles that the session's credential had when grant was computed
 }
 
 var (
@@ -55,7 +55,7 @@ var (
 	errProcess = fmt.Errorf("%w: the principal name %q is reserved for the process itself in the audit log; use another", base.ErrInvalid, process)
 )
 
-// As returns the node as the owner of a token may use it, who comes from source.
+// As verifies a token, and returns a handle with its permissions. source describes where the caller comes from, for the audit log.
 func (n *Node) As(ctx context.Context, token, source string) (*Node, error) {
 	policy, err := n.policy(ctx)
 	if err == nil {
@@ -71,7 +71,7 @@ func (n *Node) As(ctx context.Context, token, source string) (*Node, error) {
 	return nil, sender.done(ctx, &call{name: opAs}, n.fail(opAs, base.Key{}, -1, err))
 }
 
-// AsPrincipal returns the node as a principal may use it that the process has authenticated.
+// AsPrincipal returns a handle with the permissions of a principal that the process has authenticated.
 func (n *Node) AsPrincipal(ctx context.Context, p access.Principal) (*Node, error) {
 	_, err := n.policy(ctx)
 	if err == nil {
@@ -94,8 +94,8 @@ func checkName(principal string) error {
 	return nil
 }
 
-// AsObserver returns the node for a principal who may see its state, and no data, also while nobody can know which roles and
-// tokens count.
+// AsObserver returns a handle that may read the node's status but no data. It works even while the current roles and tokens are
+// unavailable.
 func (n *Node) AsObserver(ctx context.Context, p access.Principal) (*Node, error) {
 	if err := n.Admit(ctx, opAs); err != nil {
 		return nil, err
@@ -111,7 +111,7 @@ func (n *Node) AsObserver(ctx context.Context, p access.Principal) (*Node, error
 	return &Node{core: n.core, who: &session{principal: p, rules: fixedPolicy(none), clock: n.host.Wall, observes: true}}, nil
 }
 
-// observes reports whether an administrative call only looks at the state of nodes.
+// observes reports whether an administrative call only reads the status of nodes.
 func observes(op string) bool {
 	switch op {
 	case "nodes", "shards", "stats", "health", "hotkeys", "slowops", "alerts", "reports", "diagnose", "canstop", "plandrain", "repairs", "events", "settings", "eviction", "archivestatus",
@@ -127,17 +127,17 @@ func (n *Node) policy(ctx context.Context) (*access.Policy, error) {
 	}
 	policy, err := n.rules.AwaitPolicy(ctx)
 	if errors.Is(err, base.ErrUnavailable) && ctx.Err() != context.Canceled {
-		n.metrics.Observe(metrics.OpGet, 0, err) // a failed read of the roles: the call that was to follow is never counted
+		n.metrics.Observe(metrics.OpGet, 0, err) // count the failure as a read, because the call that needed the session is never made or counted
 	}
 	return policy, err
 }
 
-// in returns the node in the hands of a principal.
+// in returns a handle with a new session for a principal. token may be nil.
 func (n *Node) in(p access.Principal, token *access.Token) *Node {
 	return &Node{core: n.core, who: &session{principal: p, token: token, rules: n.rules, clock: n.host.Wall}}
 }
 
-// Via returns the node in the hands of the same principal, who comes from elsewhere.
+// Via returns a handle for the same principal with a different source. n must have a session.
 func (n *Node) Via(source string) *Node {
 	who := n.who.clone()
 	who.principal.Source = source
@@ -149,7 +149,7 @@ func (s *session) clone() *session {
 	return &session{principal: s.principal, token: s.token, credential: s.credential, rules: s.rules, clock: s.clock, use: s.use, observes: s.observes}
 }
 
-// Principal returns who uses the node; the zero Principal is the process.
+// Principal returns the caller of this handle. It returns the zero Principal for the process itself.
 func (n *Node) Principal() access.Principal {
 	if n.who == nil {
 		return access.Principal{}
@@ -162,7 +162,7 @@ func (n *Node) Principal() access.Principal {
 	return p
 }
 
-// grant returns what the principal may do now.
+// grant returns the session's current permissions, or an error if its token or credential is not valid.
 func (s *session) grant() (*access.Grant, error) {
 	policy, err := s.rules.Policy()
 	if err != nil {
@@ -188,11 +188,10 @@ func (s *session) grant() (*access.Grant, error) {
 	return at.grant, nil
 }
 
-// MayRead returns why the caller may not read a key, nil if it may. It and MayWrite and
-// MayScan are the guard of transactions too.
+// MayRead returns an error unless the caller may read key. With MayWrite and MayScan, it also implements replication.Guard.
 func (s *session) MayRead(key base.Key) error { return s.may(access.MayRead, key) }
 
-// MayWrite is MayRead for a write.
+// MayWrite returns an error unless the caller may write key.
 func (s *session) MayWrite(key base.Key) error { return s.may(access.MayWrite, key) }
 
 func (s *session) may(need access.Access, key base.Key) error {
@@ -201,7 +200,7 @@ func (s *session) may(need access.Access, key base.Key) error {
 		return err
 	}
 	if err := key.Validate(); err != nil {
-		return err // no rule is about such a key
+		return err // no rule can match an invalid key, so report the real problem
 	}
 	if base.TableKeys.Has(key) {
 		return &base.Error{Key: key, Outcome: base.OutcomeNotApplied, Err: missingForTable(need, base.OneKey(key))}
@@ -209,10 +208,10 @@ func (s *session) may(need access.Access, key base.Key) error {
 	return &base.Error{Key: key, Outcome: base.OutcomeNotApplied, Err: missing(need)}
 }
 
-// MayScan returns why the caller may not read all keys of a range.
+// MayScan returns an error unless the caller may read all keys in a range.
 func (s *session) MayScan(r base.Range) error { return s.mayAll(access.MayRead, r) }
 
-// mayAll returns why the caller lacks a right on some keys of a range.
+// mayAll returns an error unless the caller has the permission need on all keys in a range.
 func (s *session) mayAll(need access.Access, r base.Range) error {
 	g, err := s.grant()
 	switch {
@@ -224,21 +223,21 @@ func (s *session) mayAll(need access.Access, r base.Range) error {
 	return fmt.Errorf("%w for all of %v", missing(need), r)
 }
 
-// recheckItems is after how many items of a scan the rights to it are looked at again in full,
-// because the token may have expired. A change of roles or tokens counts from the next item on.
+// recheckItems is the number of items of a scan between two full permission checks, which detect an expired token. A change of
+// roles or tokens takes effect sooner, at the next item.
 const recheckItems = 64
 
-// longCall is the guard of one scan or transaction, which is used by one goroutine. It makes the
-// checks between the items of a scan cheap.
+// longCall checks the permissions of one scan, watch or transaction. It remembers the last full check, so that the checks between
+// the items of a scan are cheap. It must be used by only one goroutine.
 type longCall struct {
 	*session
-	scan    base.Range     // the latest that was allowed
-	policy  *access.Policy // under this
-	items   int            // that may follow before the next full check
-	checked time.Time      // when a watch had its last one
+	scan    base.Range     // the range that was last allowed
+	policy  *access.Policy // the policy under which it was allowed
+	items   int            // how many more items may pass before the next full check
+	checked time.Time      // the time of a watch's last full check
 }
 
-// MayScan is that of session for the first item of a scan, and stillMayScan for the others.
+// MayScan runs the full check for the first item of a scan, and the cheap stillMayScan for the following items.
 func (c *longCall) MayScan(r base.Range) error {
 	if c.items > 0 && r == c.scan {
 		return c.stillMayScan()
@@ -246,7 +245,7 @@ func (c *longCall) MayScan(r base.Range) error {
 	return c.check(r)
 }
 
-// stillMayScan returns why the latest scan that was allowed may not go on.
+// stillMayScan returns an error if the caller has lost the permission for the range that was last allowed.
 func (c *longCall) stillMayScan() error {
 	if c.items > 0 && c.rules.KnownPolicy() == c.policy {
 		c.items--
@@ -268,13 +267,13 @@ func missing(need access.Access) error {
 	return fmt.Errorf("%w: requires %s", base.ErrPermission, strings.ReplaceAll(need.String(), "|", " or "))
 }
 
-// missingForTable names the rule that gives access to a range of base.TableKeys.
+// missingForTable returns the permission error for a range of base.TableKeys. It names the prefix of rows that a rule must cover.
 func missingForTable(need access.Access, r base.Range) error {
 	return fmt.Errorf("%w for the whole primary prefix %q, with no denial in it, because an index describes all rows of its table",
 		missing(need), base.RowPrefixOf(r))
 }
 
-// mayRead refuses keys that the caller may not read.
+// mayRead returns an error unless the caller may read all of keys.
 func (n *Node) mayRead(keys ...base.Key) error {
 	if n.who == nil {
 		return nil
@@ -287,8 +286,7 @@ func (n *Node) mayRead(keys ...base.Key) error {
 	return nil
 }
 
-// mayApply refuses writes that the caller may not make. A check writes nothing, and says
-// what a reader learns.
+// mayApply returns an error unless the caller may make all of the writes.
 func (n *Node) mayApply(ws []base.Write) error {
 	if n.who == nil {
 		return nil
@@ -304,7 +302,8 @@ func (n *Node) mayApply(ws []base.Write) error {
 	return nil
 }
 
-// needOf returns the rights that a write needs on its key. The answer of an add shows the value.
+// needOf returns the permissions that a write needs on its key. A check writes nothing but reveals the key's state, so it needs only
+// read permission. An add returns the new value, so it needs both.
 func needOf(kind base.WriteKind) access.Access {
 	switch kind {
 	case base.WriteCheck:
@@ -316,8 +315,8 @@ func needOf(kind base.WriteKind) access.Access {
 	}
 }
 
-// mayEnter refuses a caller that may do nothing at all with the data to what shows none by
-// itself, such as a transaction.
+// mayEnter returns an error unless the caller has one of the permissions in need on at least one key. It guards calls that reveal no
+// data by themselves, such as the start of a transaction.
 func (n *Node) mayEnter(need access.Access) error {
 	if n.who == nil {
 		return nil
@@ -329,11 +328,11 @@ func (n *Node) mayEnter(need access.Access) error {
 	return err
 }
 
-// onlyReads reports whether the caller may write no key. Its request ids are not kept then: it has nothing to repeat,
-// and they would displace those of writers, or answer for their writes.
+// onlyReads reports whether the caller may write no key at all. The request IDs of such a caller are not stored: it has no write to
+// retry, and its IDs could displace those of writers, or make their writes look like retries.
 func (n *Node) onlyReads() bool { return errors.Is(n.mayEnter(access.MayWrite), base.ErrPermission) }
 
-// Check returns why the caller has none of the rights on all keys of a range.
+// Check returns an error unless the caller has at least one of the permissions in need on all keys in a range. A denial is audited.
 func (n *Node) Check(ctx context.Context, need access.Access, r base.Range) error {
 	c := call{name: "check"}
 	err := n.begin(ctx)
@@ -341,7 +340,7 @@ func (n *Node) Check(ctx context.Context, need access.Access, r base.Range) erro
 		err = n.mayAny(need, r)
 	}
 	if err == nil {
-		return nil // the audit has the call that follows
+		return nil // success is not audited here, because the call that follows the check is
 	}
 	if n.audit != nil {
 		c.scan = n.audit.Range(r)
@@ -360,7 +359,8 @@ func (n *Node) mayAny(need access.Access, r base.Range) error {
 	if err != nil {
 		return err
 	}
-	// MayOperate stands for the narrower rights that are asked for with it, unless all of them are denied.
+	// MayOperate includes the narrower MayMonitor and MayBackup. If need asks for narrower permissions and each of them is explicitly
+	// denied, MayOperate does not satisfy it either.
 	open := func(right access.Access) bool { return need&right != 0 && !g.Denies(right) }
 	if narrow := need & (access.MayMonitor | access.MayBackup); narrow != 0 && !open(access.MayMonitor) && !open(access.MayBackup) {
 		need &^= access.MayOperate
@@ -373,7 +373,7 @@ func (n *Node) mayAny(need access.Access, r base.Range) error {
 	return missing(need)
 }
 
-// mayManage refuses administrative calls that the caller may not make.
+// mayManage returns an error unless the caller may make the administrative call op.
 func (n *Node) mayManage(op string) error {
 	if n.who == nil || n.who.observes && observes(op) {
 		return nil
@@ -383,7 +383,7 @@ func (n *Node) mayManage(op string) error {
 	switch narrow := need & (access.MayMonitor | access.MayBackup); {
 	case err != nil:
 		return err
-	case g.Denies(narrow): // MayOperate includes these, and a denial beats it
+	case g.Denies(narrow): // MayOperate includes these permissions, but an explicit denial overrides it
 		return missing(narrow)
 	case !g.Overall(need):
 		return missing(need)
@@ -391,8 +391,8 @@ func (n *Node) mayManage(op string) error {
 	return nil
 }
 
-// rightFor returns the rights of which an administrative call needs one. A call that is not
-// here is for the process only.
+// rightFor returns the permissions that allow an administrative call. Any one of them is enough. For a call that is not listed it
+// returns 0, which means that only the process may make it.
 func rightFor(op string) access.Access {
 	if observes(op) {
 		return access.MayOperate | access.MayMonitor

@@ -18,7 +18,7 @@ func (n *Node) PutRole(ctx context.Context, r access.Role) error {
 	return n.secure(ctx, c, func(p *access.Policy) ([]base.Write, error) { return p.PutRole(r) })
 }
 
-// AddRules adds a role, or those of its rules that the role of that name lacks.
+// AddRules creates a role. If a role with that name exists, AddRules adds the rules that it lacks.
 func (n *Node) AddRules(ctx context.Context, r access.Role) error {
 	whole := r
 	c := call{name: "putrole", about: r.Name, grants: func() string { return n.grants(whole.Rules) }}
@@ -35,7 +35,7 @@ func (n *Node) DeleteRole(ctx context.Context, name string) error {
 	}))
 }
 
-// CreateToken makes a token; its secret is not stored.
+// CreateToken creates a token and returns its secret, which is not stored.
 func (n *Node) CreateToken(ctx context.Context, subject string, roles []string, ttl time.Duration) (string, access.Token, error) {
 	made, err := access.MakeToken(subject, roles, ttl, n.host.Wall())
 	if subject == process {
@@ -59,7 +59,7 @@ func (n *Node) CreateToken(ctx context.Context, subject string, roles []string, 
 	return made.Secret, made.Token, nil
 }
 
-// RenewToken has the token of the caller live longer.
+// RenewToken extends the lifetime of the caller's token.
 func (n *Node) RenewToken(ctx context.Context, ttl time.Duration) (renewed access.Token, err error) {
 	c := call{name: "renewtoken"}
 	c.grants = func() string { return "until " + renewed.Expires.UTC().Format(time.RFC3339) }
@@ -76,13 +76,14 @@ func (n *Node) RenewToken(ctx context.Context, ttl time.Duration) (renewed acces
 	return renewed, nil
 }
 
-// RevokeToken ends a token, and all sessions with it.
+// RevokeToken revokes a token, which invalidates all sessions that use it.
 func (n *Node) RevokeToken(ctx context.Context, id string) error {
-	id = access.WithoutSecret(id) // the audit and the events name it
+	id = access.WithoutSecret(id) // the ID appears in the audit log and the event log
 	return n.secure(ctx, call{name: "revoketoken", about: id}, once(func(p *access.Policy) ([]base.Write, error) { return p.RevokeToken(id) }))
 }
 
-// once makes a removal that runs again after an unknown outcome take what it finds for done.
+// once makes the removal fn safe to run again after an attempt with an unknown outcome. If an earlier run found the role or token and
+// a later run does not, the removal counts as successful.
 func once(fn func(*access.Policy) ([]base.Write, error)) func(*access.Policy) ([]base.Write, error) {
 	tried := false
 	return func(p *access.Policy) ([]base.Write, error) {
@@ -95,7 +96,7 @@ func once(fn func(*access.Policy) ([]base.Write, error)) func(*access.Policy) ([
 	}
 }
 
-// grants returns what rules allow and deny, as the audit shows keys.
+// grants describes what rules allow and deny, with the ranges formatted as the audit log shows them.
 func (n *Node) grants(rules []access.Rule) string {
 	var all []string
 	for _, r := range rules {
@@ -111,14 +112,14 @@ func (n *Node) grants(rules []access.Rule) string {
 	return strings.Join(all, "; ")
 }
 
-// secure changes the policy. The caller needs its right also under the very policy that it changes: while the call
-// waited, another one may have taken the right away.
+// secure runs an administrative call that changes roles or tokens. It checks the caller's permission a second time, against the
+// exact policy that fn changes, because another call may have revoked the permission while this call waited.
 func (n *Node) secure(ctx context.Context, c call, fn func(*access.Policy) ([]base.Write, error)) error {
 	changesRoles := false
 	guarded := func(p *access.Policy) ([]base.Write, error) {
 		writes, err := fn(p)
 		if err == nil && len(writes) == 0 {
-			return nil, nil // an attempt before this one may have ended the caller's own right
+			return nil, nil // skip the check: an earlier attempt of this call may have revoked the caller's own permission
 		}
 		if refusal := n.under(p).mayManage(c.name); refusal != nil {
 			return nil, refusal
@@ -138,7 +139,7 @@ func (n *Node) secure(ctx context.Context, c call, fn func(*access.Policy) ([]ba
 	})
 }
 
-// under returns the node in the hands of the same caller, whose rights are those of one policy.
+// under returns a handle for the same caller whose permissions come from the fixed policy p.
 func (n *Node) under(p *access.Policy) *Node {
 	if n.who == nil {
 		return n

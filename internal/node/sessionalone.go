@@ -13,20 +13,20 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// ownPolicy keeps the roles and tokens of a node by itself in a small file beside its data.
+// ownPolicy keeps the roles and tokens of a standalone node in a small file in its data directory.
 type ownPolicy struct {
 	files  cluster.Files
-	clock  base.Clock // for the versions of records, which tell when a token was renewed
-	broken error      // why the file cannot be read
+	clock  base.Clock // sets the versions of the records, which show when a token was renewed
+	broken error      // why the file cannot be read; nil if it can
 	policy atomic.Pointer[access.Policy]
 
-	mu     sync.Mutex // protects the rest, and the file
+	mu     sync.Mutex // protects the fields below and the file
 	items  []base.Item
 	closed bool
 }
 
-// openPolicy reads the policy of a node by itself. If the policy is damaged, only sessions
-// are refused: the process is served. The error is a failed read, which the next start may not meet.
+// openPolicy reads the policy of a standalone node. If the file is corrupt, the node still opens and serves the process, and only
+// sessions are rejected. openPolicy fails only on an I/O error, which may be gone at the next start.
 func openPolicy(files cluster.Files, clock base.Clock) (*ownPolicy, error) {
 	p := &ownPolicy{files: files, clock: clock}
 	items, err := cluster.LoadPolicy(files)
@@ -46,7 +46,7 @@ func openPolicy(files cluster.Files, clock base.Clock) (*ownPolicy, error) {
 	return p, nil
 }
 
-// fixedPolicy returns policies that are only read, and always say p.
+// fixedPolicy returns a read-only implementation of policies that always returns p.
 func fixedPolicy(p *access.Policy) policies {
 	fixed := &ownPolicy{closed: true}
 	fixed.policy.Store(p)
@@ -93,7 +93,7 @@ func (p *ownPolicy) ChangePolicy(_ context.Context, fn func(*access.Policy) ([]b
 		return err
 	}
 	if err := p.files.Save(cluster.PolicyFile, buf); err != nil {
-		return &base.Error{Outcome: base.OutcomeUnknown, Err: err} // the next start may find either
+		return &base.Error{Outcome: base.OutcomeUnknown, Err: err} // the next start may find the old policy or the new one
 	}
 	p.items = items
 	p.policy.Store(policy)

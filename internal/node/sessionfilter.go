@@ -9,8 +9,8 @@ import (
 	"github.com/distributedcache/cache/replication"
 )
 
-// Scans, counts and watches skip base.HiddenKeys, and the keys that would reveal others which their session may not read. See
-// access.Grant.Hides. The node that was called does that, so the release of the others does not matter.
+// Scans, counts and watches skip base.HiddenKeys. They also skip keys that would reveal other keys that the session may not read
+// (see access.Grant.Hides). The node that receives the call does the filtering, so it works whichever release the other nodes run.
 
 // HiddenIn implements replication.FilteringGuard. It uses the latest permission check, so the scan must have passed one.
 // s may be nil.
@@ -19,7 +19,7 @@ func (s *session) HiddenIn(r base.Range) func(base.Key) bool {
 		return nil
 	}
 	switch grant := s.last.Load().grant; {
-	case grant == nil: // revoked since the check; the next one ends the call
+	case grant == nil: // the token was revoked since the last check; the next check fails the call
 		return access.Derived.Has
 	case grant.HidesAny(r):
 		return grant.Hides
@@ -82,7 +82,7 @@ func (n *Node) watchVisible(ctx context.Context, request replication.WatchReques
 		all.Limit = 0
 		for e, err := range n.host.Watch(ctx, all) {
 			if err == nil && restricted && n.who.last.Load().policy != n.rules.KnownPolicy() {
-				_, _ = n.who.grant() // updates last; the guard of the watch reports a failure
+				_, _ = n.who.grant() // refreshes n.who.last; the watch's own permission check reports any error
 			}
 			if !filter.Pass(e, err, n.who.HiddenIn(request.Range)) {
 				return

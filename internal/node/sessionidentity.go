@@ -17,7 +17,7 @@ type Credential struct {
 	Roles func() ([]string, error) // the current roles, or why the credential is not valid
 }
 
-// roles is Roles with a typed error.
+// roles calls Roles, and wraps its error in ErrUnauthenticated unless it already matches that or ErrUnavailable.
 func (c *Credential) roles() ([]string, error) {
 	roles, err := c.Roles()
 	if err != nil && !errors.Is(err, base.ErrUnavailable) && !errors.Is(err, base.ErrUnauthenticated) {
@@ -26,7 +26,7 @@ func (c *Credential) roles() ([]string, error) {
 	return roles, err
 }
 
-// AsIdentity returns the node as the holder of a credential may use it.
+// AsIdentity returns a handle with the permissions of a credential's roles. Every call on the handle asks the credential for them again.
 func (n *Node) AsIdentity(ctx context.Context, p access.Principal, credential Credential) (*Node, error) {
 	s := n.in(p, nil)
 	s.who.credential = credential

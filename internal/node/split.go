@@ -14,14 +14,14 @@ func (cfg *Config) wantedShards() int {
 	switch {
 	case cfg.Shards != 0:
 		return cfg.Shards
-	case cfg.Cluster != nil && len(cfg.Cluster.Peers) == 0: // with peers, the node is refused
+	case cfg.Cluster != nil && len(cfg.Cluster.Peers) == 0: // a standalone directory cannot join peers, so there is no point in splitting it then
 		return storage.DefaultShards
 	}
 	return 1
 }
 
-// splitIfWanted splits the one shard of a standalone node that becomes a cluster, or that gets a shard count. Both sites of a pair need
-// the same count, so a site keeps its one shard.
+// splitIfWanted splits the single shard of a standalone node that becomes a cluster, or that is opened with a shard count. A primary
+// and its standby need the same count, so a node that is part of such a pair keeps its single shard.
 func (n *Node) splitIfWanted(ctx context.Context, store *storage.Store) error {
 	shards, log := n.cfg.wantedShards(), n.cfg.Logger
 	if shards == 1 {

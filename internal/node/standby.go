@@ -21,26 +21,27 @@ const (
 	alertStandbySilent  = "standby_silent"
 	alertStandbyUnready = "standby_unready"
 	alertLostWrites     = "site_lost_writes"
-	// maxDemotionLag is the lag of the archive, beyond two intervals, at which a demotion would stop writes for too long.
+	// maxDemotionLag is the largest archive lag, in addition to two upload intervals, at which a demotion is allowed. With more lag, the
+	// demotion would stop writes for too long.
 	maxDemotionLag = 30 * time.Second
-	// proofWait is well below the timeout of a report.
+	// proofWait bounds the checks of proveStandby. It is well below the timeout of the request for a report.
 	proofWait = time.Second
 )
 
 // StandbyConfig configures the standby role.
 type StandbyConfig = standby.Options
 
-// PrimaryOnly returns a context for which StandbyConfig.Reads does not count.
+// PrimaryOnly returns a context whose reads fail on a standby, even if StandbyConfig.Reads is set.
 func PrimaryOnly(ctx context.Context) context.Context { return standby.PrimaryOnly(ctx) }
 
-// InDrill returns a context whose calls a site in a drill serves.
+// InDrill returns a context that marks its calls as part of a failover drill. A site in a drill serves such calls.
 func InDrill(ctx context.Context) context.Context { return standby.InDrill(ctx) }
 
-// Detach returns the context for writes that continue after the call with ctx has returned. They are no part of its trace, but still
-// belong to its drill.
+// Detach returns the context for writes that continue after the call with ctx has returned. The writes are not part of that call's
+// trace, but keep the mark of InDrill.
 func Detach(ctx context.Context) context.Context { return standby.Detach(ctx) }
 
-// Promotion says how to promote.
+// Promotion holds the options of Promote.
 type Promotion = standby.Promotion
 
 // pair returns the archives of both sites.
@@ -50,7 +51,7 @@ func (cfg *Config) pair() *archiver.Pair {
 
 // requestOf implements archiver.Pair.RequestOf.
 func requestOf(c *storage.Change) base.RequestID {
-	_, id, _ := replication.DecodeChange(c) // the list of lost transactions reports a record that is corrupt
+	_, id, _ := replication.DecodeChange(c) // a corrupt record is reported later, when the lost transactions are listed
 	return id
 }
 
@@ -78,7 +79,7 @@ func (n *Node) openSite() (err error) {
 	return err
 }
 
-// settings returns the options that the site stores.
+// settings returns those options of this node that are stored in the site's state.
 func (n *Node) settings() standby.Settings {
 	return standby.Settings{
 		Delay:     n.cfg.Standby.Delay,
@@ -96,7 +97,7 @@ func (n *Node) memberSettings(ctx context.Context) (all []standby.Settings, comp
 	}
 	for _, answer := range n.askMembers(ctx, archiveRequest{}) {
 		if answer.Settings != nil {
-			answer.Settings.HasStores = answer.Settings.HasStores || answer.Status != nil // version 0.5.0 shows only its archive
+			answer.Settings.HasStores = answer.Settings.HasStores || answer.Status != nil // version 0.5.0 does not send HasStores, only its archive's status
 			all = append(all, *answer.Settings)
 		}
 	}
@@ -112,13 +113,14 @@ func (n *Node) reachCatalog(ctx context.Context) error {
 	return err
 }
 
-// startSite checks the role within opening, and follows it until running ends. archived is the result of startArchive.
+// startSite checks the site's role, bounded by the context opening, and then tracks the role until the context running ends. archived
+// is the lineage that startArchive returned.
 func (n *Node) startSite(opening, running context.Context, archived string) {
 	if n.alwaysPrimary() {
 		return
 	}
 	if n.member == nil || !n.hadData && len(n.cfg.Cluster.Peers) > 0 && n.host.LocalSite() == nil {
-		_ = n.site.Refresh(opening) // Run repeats it
+		_ = n.site.Refresh(opening) // on failure, site.Run retries
 	}
 	joins := n.member != nil && len(n.cfg.Cluster.Peers) > 0 && n.cfg.Cluster.Expect == 0
 	finalized := n.store.Finalized()
@@ -149,7 +151,7 @@ func (n *Node) beginRead(ctx context.Context) error {
 	return n.site.AdmitRead(ctx)
 }
 
-// confirmRead ends a read of some shards.
+// confirmRead checks, after a read of some shards, that the site's role still allows the result to be returned.
 func (n *Node) confirmRead(ctx context.Context, shards []base.ShardID) error {
 	return n.site.ConfirmRead(ctx, shards)
 }
@@ -242,12 +244,12 @@ func (n *Node) changeRole(ctx context.Context, c call, change func(context.Conte
 	return n.site.Status(), nil
 }
 
-// checkArchiveWorks returns an error if this node cannot write to the archive, or if that is far behind.
+// checkArchiveWorks returns an error if this node cannot write to the archive, or if the archive lags too far for a demotion.
 func (n *Node) checkArchiveWorks(ctx context.Context) error {
 	if err := n.archiver.Load().CanWrite(ctx); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second/2) // a node may be down
+	ctx, cancel := context.WithTimeout(ctx, time.Second/2) // keep the wait short, because a node may be down
 	defer cancel()
 	if lag := n.archiveStatus(ctx, archiveRequest{}).Lag; lag > maxDemotionLag+2*n.cfg.Archive.Interval {
 		return fmt.Errorf("%w: it is %v behind; wait until it has caught up", base.ErrUnavailable, lag.Round(time.Second))
@@ -255,7 +257,7 @@ func (n *Node) checkArchiveWorks(ctx context.Context) error {
 	return nil
 }
 
-// lookSite raises or clears the alerts about the role.
+// lookSite raises or clears the alerts about the site's role and the bound on loss.
 func (n *Node) lookSite() {
 	alerts := n.site.Alerts()
 	n.alert(alertStandby, alerts.Behind, alerts.Behind != "")
@@ -268,7 +270,8 @@ func (n *Node) lookSite() {
 	n.alert(alertMaxLagVoid, alerts.LagVoid, alerts.LagVoid != "")
 }
 
-// proveStandby repeats the checks of the pair, so that a diagnosis is current. It does not wait for a store that hangs.
+// proveStandby reruns the checks that the standby could take over, so that a diagnosis is current. If the object store hangs, it
+// returns after proofWait.
 func (n *Node) proveStandby(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, proofWait)
 	defer cancel()

@@ -14,7 +14,7 @@ import (
 )
 
 // bootstrapStandby restores the primary's archive into the directory of a new standby. It does nothing for a node that has data
-// or seeds.
+// or peers.
 func (n *Node) bootstrapStandby(ctx context.Context) error {
 	cfg := n.cfg
 	if !cfg.Standby.Bootstrap || cfg.Cluster != nil && len(cfg.Cluster.Peers) > 0 || hasIdentity(cfg) {
@@ -32,7 +32,7 @@ func (n *Node) bootstrapStandby(ctx context.Context) error {
 		return fmt.Errorf("%w: a standby needs the primary's shard count, %d, not %d", base.ErrInvalid, r.Manifest.Shards, cfg.Shards)
 	}
 	if cfg.Cluster != nil {
-		if _, err := credentials.NewPeers(cfg.Cluster.credentialConfig(), n.credentials, &cfg.NodeID); err != nil { // the certificate may name the node
+		if _, err := credentials.NewPeers(cfg.Cluster.credentialConfig(), n.credentials, &cfg.NodeID); err != nil { // may set cfg.NodeID from the certificate
 			return err
 		}
 	}
@@ -64,7 +64,8 @@ func (n *Node) bootstrapStandby(ctx context.Context) error {
 	return nil
 }
 
-// placeRestoredSite moves the origin of a restored or recovered directory from the events file into the state of the site.
+// placeRestoredSite moves the origin of a restored or recovered directory (the site and lineage that its data came from) from the
+// events file into the site's state.
 func (n *Node) placeRestoredSite(origin standby.Origin) error {
 	id := n.store.Identity()
 	if origin == nil || id.ClusterID != "" || !id.Finalized() {
@@ -76,12 +77,13 @@ func (n *Node) placeRestoredSite(origin standby.Origin) error {
 	return origin.InstallRestored(n.store, n.cfg.Standby.Paired())
 }
 
-// hasIdentity is false for a new data directory. Claiming that to find out would leave files in it.
+// hasIdentity reports whether the data directory has an IDENTITY file, which a new directory lacks. It only lists the directory,
+// because storage.Claim would create files in it.
 func hasIdentity(cfg Config) bool {
 	disk := cfg.Storage.FS
 	if disk == nil {
 		disk = diskio.OS()
 	}
-	names, _ := disk.List(cfg.Dir) // the restore reports a directory that cannot be read
+	names, _ := disk.List(cfg.Dir) // if the directory is unreadable, the restore reports it
 	return slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, "IDENTITY") })
 }

@@ -26,7 +26,7 @@ func (s sitePolicies) Export(ctx context.Context) (none standby.Policy, err erro
 	if s.n.member == nil {
 		policy, err = s.n.rules.Policy()
 		saved.eviction = cluster.EncodeEviction(s.n.evictionRules())
-	} else if _, err = s.n.member.cluster.ConfirmEviction(ctx); err == nil { // which reads the whole catalog
+	} else if _, err = s.n.member.cluster.ConfirmEviction(ctx); err == nil { // refreshes the whole catalog, not only the eviction rules
 		policy, saved.eviction, version, err = s.n.member.cluster.SavedPolicy()
 	}
 	if err != nil {
@@ -64,7 +64,7 @@ func (s sitePolicies) Import(ctx context.Context, encoded []byte, local func([]b
 	return s.importEviction(ctx, saved.eviction)
 }
 
-// importEviction leaves alone the rules in the options of a standalone node, as a restore does.
+// importEviction installs the primary's eviction rules. As in a restore, rules in the options of a standalone node take precedence.
 func (s sitePolicies) importEviction(ctx context.Context, encoded []byte) error {
 	rules, err := cluster.DecodeEviction(encoded)
 	switch {

@@ -25,12 +25,13 @@ const (
 	unfinishedIndexGrace = time.Hour
 	// maxNamedIndexes bounds the indexes that the alert or a diagnosis names.
 	maxNamedIndexes = 10
-	// surveyTimeout bounds one survey of the tables, and diagnosisTimeout the wait of a diagnosis for their list.
+	// surveyTimeout bounds one run of surveyTables. diagnosisTimeout bounds how long a diagnosis waits for the list of tables.
 	surveyTimeout    = time.Minute
 	diagnosisTimeout = 2 * time.Second
 )
 
-// tableWork is what a node does for indexed tables by itself. The watcher starts each job, which may take long.
+// tableWork is the state of a node's background jobs for indexed tables. The alert loop starts each job in its own goroutine, because
+// a job may take long.
 type tableWork struct {
 	keeper    *indexes.Keeper
 	surveying atomic.Bool
@@ -47,7 +48,7 @@ func (n *Node) Tables(ctx context.Context) ([]indexes.TableInfo, error) {
 	})
 }
 
-// SuspendIndexes lets writes bypass a table until its next build.
+// SuspendIndexes stops the maintenance of a table's indexes until its next build, so that its rows can be written directly.
 func (n *Node) SuspendIndexes(ctx context.Context, table string) error {
 	return n.changeTable(ctx, call{name: opSuspendIndexes, about: table}, func(store indexes.Store) error {
 		return indexes.Suspend(ctx, store, table)
@@ -72,7 +73,8 @@ func (n *Node) changeTable(ctx context.Context, c call, change func(indexes.Stor
 	return n.manage(ctx, c, -1, n.beginData, func() error { return n.confirmData(ctx, change(n.tables.keeper.Store())) })
 }
 
-// guardTables guards the tables from before the finalization, unless this site is a standby, which replays that from its primary.
+// guardTables installs the write guards, which reject direct writes of rows, for the tables that were created before the upgrade was
+// finalized. It does nothing on a standby, which replays the guards from its primary.
 func (n *Node) guardTables(ctx context.Context) error {
 	if n.site.Role() != base.SitePrimary {
 		return nil
@@ -83,7 +85,8 @@ func (n *Node) guardTables(ctx context.Context) error {
 	return nil
 }
 
-// lookTables starts the work on tables that is due and not running.
+// lookTables starts the cleanup of index entries if it is due, and surveyTables if survey is set. It never starts a job that is still
+// running.
 func (n *Node) lookTables(ctx context.Context, survey bool) {
 	t := &n.tables
 	if t.keeper.Cleaner.Due() && t.cleaning.CompareAndSwap(false, true) {
@@ -153,8 +156,8 @@ func (s *session) MayOperate() error {
 	return err
 }
 
-// mayWriteDirectly refuses a session that would change the record or the entries of a table without the table, and may not
-// operate the cache.
+// mayWriteDirectly returns an error if w changes a table's record or index entries directly, bypassing the table, and the session
+// lacks access.MayOperate.
 func (n *Node) mayWriteDirectly(w *base.Write) error {
 	if n.who == nil || !w.ChangesTableKey() {
 		return nil

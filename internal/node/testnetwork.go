@@ -23,7 +23,7 @@ func WithNetwork(ctx context.Context, network replication.Network, addr string) 
 	return context.WithValue(ctx, networkKey{}, testNetwork{network, addr})
 }
 
-// takeNetwork applies the network of WithNetwork, if ctx has one.
+// takeNetwork configures the network that WithNetwork stored in ctx, if there is one.
 func (c *ClusterConfig) takeNetwork(ctx context.Context) {
 	if n, ok := ctx.Value(networkKey{}).(testNetwork); ok && c != nil {
 		c.Network, c.Advertise = n.network, n.addr

@@ -12,26 +12,26 @@ import (
 
 const (
 	alertToken = "token_ends"
-	// tokenAlarm is how long before its end a token in use is told of, or in the last quarter of its life
-	// if that is shorter.
+	// tokenAlarm is how long before its expiry a token that is in use raises the alert. For a short-lived token, a quarter of its
+	// lifetime applies if that is shorter.
 	tokenAlarm = 7 * 24 * time.Hour
-	// usedWithin is in how many minutes a token was used that is in use: services that work once a day count.
+	// usedWithin is for how many minutes after its last use a token counts as in use. 25 hours cover services that run once a day.
 	usedWithin = 25 * 60
-	// shownTokens is how many tokens an alert names.
+	// shownTokens is the maximum number of tokens that the alert lists.
 	shownTokens = 3
 )
 
-// tokenUses has when each token was last used on this node. The watcher removes those that are gone, so there
-// are about as many as there are tokens.
+// tokenUses records when each token was last used on this node. The alert loop removes the entries of deleted tokens, so there are
+// about as many entries as tokens.
 type tokenUses struct {
-	minute atomic.Int64 // that the watcher counts
-	tokens sync.Map     // of *tokenUse, by the id of the token
+	minute atomic.Int64 // a coarse clock, which lookTokens advances once a minute
+	tokens sync.Map     // token ID -> *tokenUse
 }
 
-// tokenUse is the use of one token.
+// tokenUse records the last use of one token.
 type tokenUse struct {
 	uses *tokenUses
-	last atomic.Int64 // minute
+	last atomic.Int64 // the value of uses.minute at the last use
 }
 
 func (u *tokenUses) of(id string) *tokenUse {
@@ -42,7 +42,7 @@ func (u *tokenUses) of(id string) *tokenUse {
 	return use.(*tokenUse)
 }
 
-// mark is called by every call of a session. Mostly it only reads.
+// mark records a use of the token. Every call of a session runs it, so it writes to shared memory only once a minute. u may be nil.
 func (u *tokenUse) mark() {
 	if u == nil {
 		return
@@ -52,7 +52,7 @@ func (u *tokenUse) mark() {
 	}
 }
 
-// lookTokens tells of tokens in use that are about to end. It is called once a minute.
+// lookTokens raises an alert for tokens that are in use and expire soon. It must be called once a minute.
 func (n *Node) lookTokens(now time.Time) {
 	policy := n.rules.KnownPolicy()
 	if policy == nil {
@@ -84,8 +84,8 @@ func (n *Node) lookTokens(now time.Time) {
 		strings.Join(ending[:min(len(ending), shownTokens)], ", ")+more, len(ending) > 0)
 }
 
-// endsSoon reports whether a token is due for replacement. Of a token that its holder can renew once more, only the life
-// that the last renewal gave it counts.
+// endsSoon reports whether a token expires soon enough to raise the alert. If its holder can still renew the token, the threshold is
+// based on renewedFor, the lifetime that the last renewal granted, instead of the time since its creation.
 func endsSoon(t *access.Token, renewable bool, renewedFor time.Duration, now time.Time) bool {
 	life := t.Expires.Sub(t.Created)
 	if renewable && life < access.MaxTTL {

@@ -11,23 +11,25 @@ import (
 	"github.com/distributedcache/cache/security/audit"
 )
 
-// trail is the guard of a transaction that is written down: what its function reads and is refused goes
-// into the audit at once, also if it fails or runs again. It is for one goroutine.
+// trail is the replication.Guard of an audited transaction. It records the function's reads and denied accesses while the function
+// runs, so they are audited even if the function fails or runs again. It must be used by only one goroutine.
+//
+// The owner is the caller that started the transaction. A guest is another session that acts in it (see Node.ActIn), and has its own trail.
 type trail struct {
 	node  *Node
 	op    string
-	inner replication.Guard // nil if everything is allowed
-	wrote []base.Key        // by the latest run of the function
-	read  []base.Key        // and not yet in the audit; at most keysPerRecord
-	scan  *base.Range       // the latest; nil if there was none in this run
-	told  bool              // a refusal is in the audit, which the function may return or overlook
+	inner replication.Guard // checks the permissions; nil if everything is allowed
+	wrote []base.Key        // the keys that the latest run of the function wrote
+	read  []base.Key        // keys that were read and are not yet in the audit log; at most keysPerRecord
+	scan  *base.Range       // the range of the latest scan; nil if this run has had none
+	told  bool              // a denial is already in the audit log, whether the function returns the error or ignores it
 
-	guests   []*trail   // of the other sessions that have acted in the latest run
-	ownWrote []base.Key // before the first of them
-	failed   error      // to write down the reads of an earlier run's guests
+	guests   []*trail   // the trails of the guests in the latest run
+	ownWrote []base.Key // the keys that the owner wrote before the first guest acted
+	failed   error      // an error from recording the reads of an earlier run's guests
 }
 
-// newTrail returns nil if there is no audit.
+// newTrail returns the trail for a new transaction, or nil if the audit log is off.
 func (n *Node) newTrail(op metrics.Op) *trail {
 	if n.audit == nil {
 		return nil
@@ -35,7 +37,7 @@ func (n *Node) newTrail(op metrics.Op) *trail {
 	return &trail{node: n, op: op.String()}
 }
 
-// follow returns the guard of the next run of the function.
+// follow resets t for the next run of the function, with inner as its permission check, and returns t as the guard of that run.
 func (t *trail) follow(inner replication.Guard) replication.Guard {
 	t.inner, t.wrote, t.scan = inner, t.wrote[:0], nil
 	for _, guest := range t.guests {
@@ -55,7 +57,8 @@ func (t *trail) addGuest(n *Node) *trail {
 	return guest
 }
 
-// finish writes down the last reads, and the part of each guest in a call that has ended with err. It leaves the owner's part in t.wrote.
+// finish records the remaining reads, and each guest's share of a call that has ended with err. It leaves the keys that the owner wrote
+// in t.wrote.
 func (t *trail) finish(c *call, err error) error {
 	failed := cmp.Or(t.failed, t.flush())
 	t.wrote = redactAll(t.wrote)
@@ -72,7 +75,7 @@ func (t *trail) finish(c *call, err error) error {
 	}
 	for _, guest := range t.guests {
 		guest.wrote = part(guest.wrote)
-		if denied := refusal(err); denied && !guest.told { // the denial was another's
+		if denied := refusal(err); denied && !guest.told { // another session was denied, not this guest
 			failed = cmp.Or(failed, guest.flush())
 			continue
 		}
@@ -101,7 +104,7 @@ func (t *trail) MayRead(key base.Key) error {
 	return t.flush()
 }
 
-// MayScan implements replication.Guard. It is asked again between the items of a scan.
+// MayScan implements replication.Guard. It is called again between the items of a scan, but records the range only once.
 func (t *trail) MayScan(r base.Range) error {
 	if t.inner != nil {
 		if err := t.inner.MayScan(r); err != nil {
@@ -127,7 +130,8 @@ func (t *trail) MayWrite(key base.Key) error {
 	return nil
 }
 
-// redactAll replaces the entries of ordered indexes with their rows, and lists each row once. It reuses the memory of keys.
+// redactAll replaces the keys of ordered index entries, which contain row data, with the keys of their rows, and removes duplicates. It
+// reuses the memory of keys.
 func redactAll(keys []base.Key) []base.Key {
 	if !slices.ContainsFunc(keys, base.HoldsIndexedData) {
 		return keys
@@ -154,15 +158,16 @@ func (t *trail) MayOperate() error {
 	return nil
 }
 
+// refused records that an access failed its permission check with err, and returns err.
 func (t *trail) refused(err error, r audit.Record) error {
 	if r.Outcome = "failed"; refusal(err) {
 		r.Outcome, t.told = "denied", true
 	}
-	_ = t.put(err, r) // it is refused anyway
+	_ = t.put(err, r) // the access fails whether or not it could be recorded
 	return err
 }
 
-// flush writes down which keys were read.
+// flush writes the pending keys in t.read to the audit log.
 func (t *trail) flush() error {
 	if len(t.read) == 0 {
 		return nil
@@ -175,7 +180,7 @@ func (t *trail) flush() error {
 	return t.put(nil, r)
 }
 
-// put writes down a step of the function, which ended with err. It returns why the function may not go on.
+// put records one access of the function, which ended with err. It returns an error only if a strict audit log could not record it.
 func (t *trail) put(err error, r audit.Record) error {
 	r.Do = t.op
 	t.node.sign(&r)

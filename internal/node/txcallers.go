@@ -14,13 +14,13 @@ import (
 // maxTxCallers bounds the sessions that share one run of a transaction.
 const maxTxCallers = 1024
 
-// txCallers is the guard of a transaction in which other sessions than its owner act.
+// txCallers is the guard of a transaction in which sessions other than its owner act. The owner is the caller that started it.
 type txCallers struct {
-	replication.Guard // of the session that acts now
+	replication.Guard // the guard of the session that is acting now
 
 	current *txCaller
-	owner   replication.Guard // its permissions; nil for the process
-	trail   *trail            // of the owner; nil without an audit log
+	owner   replication.Guard // checks the owner's permissions; nil if the owner is the process
+	trail   *trail            // the owner's trail; nil without an audit log
 	callers []*txCaller
 }
 
@@ -42,7 +42,7 @@ func (s *txCallers) HiddenIn(r base.Range) func(base.Key) bool {
 	return own
 }
 
-// txCaller allows what both a session and the owner of the transaction may do.
+// txCaller is the guard of one session in a shared transaction. It allows only what both the session and the owner may do.
 type txCaller struct {
 	owner replication.Guard // may be nil
 	own   longCall
@@ -50,7 +50,7 @@ type txCaller struct {
 	guard replication.Guard // the txCaller itself, or its trail
 }
 
-// ActIn makes the caller of n act in a transaction from now on.
+// ActIn makes the following operations of tx run as the caller of n, for permission checks and the audit log.
 func (n *Node) ActIn(tx *Tx) error {
 	guard, err := tx.GuardOn(n.host)
 	if err != nil {
@@ -96,9 +96,9 @@ func (s *txCallers) add(n *Node) error {
 	return err
 }
 
-// RecheckCallers returns why a session may no longer make its writes: permissions can change during a function.
+// RecheckCallers checks again that each session may make its writes in tx, because permissions can change while the function runs.
 func (n *Node) RecheckCallers(tx *Tx) error {
-	guard, _ := tx.GuardOn(n.host) // the function of tx has just run on this host
+	guard, _ := tx.GuardOn(n.host) // cannot fail: the function of tx has just run on this host
 	shared, ok := guard.(*txCallers)
 	if !ok {
 		return nil

@@ -15,13 +15,13 @@ const (
 	upgradeGrace = 14 * 24 * time.Hour
 )
 
-// Finalized is UsesFormat(base.Format030).
+// Finalized reports whether the cluster uses base.Format030 or a later format.
 func (n *Node) Finalized() bool { return n.host.Finalized() }
 
-// UsesFormat reports whether this node may store and send what needs a cluster format. It does not wait.
+// UsesFormat reports whether this node may store and send data that requires the given cluster format. It does not wait.
 func (n *Node) UsesFormat(format int) bool { return n.host.UsesFormat(format) }
 
-// UpgradeStatus returns the format in use, and those of all nodes.
+// UpgradeStatus returns the cluster format in use, and the formats that each node supports.
 func (n *Node) UpgradeStatus(ctx context.Context) (base.UpgradeStatus, error) {
 	return look(ctx, n, "upgradestatus", func() (base.UpgradeStatus, error) {
 		var status base.UpgradeStatus

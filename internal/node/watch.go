@@ -12,7 +12,7 @@ import (
 	"github.com/distributedcache/cache/metrics"
 )
 
-// watchInterval is how often the watcher looks.
+// watchInterval is the time between two rounds of the alert loop.
 const watchInterval = time.Second
 
 // The names of the alerts.
@@ -25,17 +25,18 @@ const (
 	alertAhead    = "versions_ahead"
 )
 
-// minutely is how many looks there are for one at what changes slowly, such as the certificate.
+// minutely is the number of rounds of the alert loop per minute. Slowly changing state, such as the certificate, is checked that rarely.
 const minutely = 60
 
-// refireLooks is how many looks an alert from before the start has to fire again, before it counts as resolved.
+// refireLooks is the number of rounds within which an alert from before the restart must fire again. Otherwise it counts as resolved.
 const refireLooks = 5 * minutely
 
-// aheadAlarm is how far versions may run ahead of the time without an alert: the clocks of a
-// cluster differ, and a restart begins some milliseconds ahead.
+// aheadAlarm is how far versions may run ahead of real time without an alert. Some lead is normal: the clocks in a cluster differ,
+// and a restarted node begins a few milliseconds ahead.
 const aheadAlarm = 2 * time.Second
 
-// watch raises and clears alerts about this node.
+// watch is the alert loop. Until ctx ends, it periodically checks this node and raises or clears alerts. It is unrelated to the
+// watches of keys, which are in changes.go.
 func (n *Node) watch(ctx context.Context) {
 	n.cfg.Logger.Info("cache opened", "node", n.id, "directory", n.cfg.Dir, "shards", n.host.NumShards())
 	defer n.cfg.Logger.Info("closing cache", "node", n.id)
@@ -45,7 +46,7 @@ func (n *Node) watch(ctx context.Context) {
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()
 	limits, seen := alerting.New(n.cfg.Alerts, n.metrics, time.Now()), &follower{}
-	var saver sync.WaitGroup // a disk that hangs must not stop the watcher
+	var saver sync.WaitGroup // the event log is saved in its own goroutine, so that a hanging disk does not stop this loop
 	defer saver.Wait()
 	saver.Go(func() { n.journal.Keep(ctx) })
 	var unused error
@@ -59,7 +60,7 @@ func (n *Node) watch(ctx context.Context) {
 			}
 			n.lookWatches()
 			n.lookRequests()
-			if looks > 0 { // no token was used before
+			if looks > 0 { // in the first round, no token has been used yet
 				n.lookTokens(n.host.Wall())
 			}
 		}
@@ -73,7 +74,7 @@ func (n *Node) watch(ctx context.Context) {
 		limits.Look(time.Now(), n.sample(looks, seen))
 		select {
 		case <-ctx.Done():
-			n.lookFenced() // a program that closes a failed node may be faster than the next case
+			n.lookFenced() // the application may close a failed node before the next case is selected
 			return
 		case <-n.life.Tripped():
 			n.look()
@@ -84,9 +85,10 @@ func (n *Node) watch(ctx context.Context) {
 	}
 }
 
+// look runs the checks that are due in every round of the alert loop.
 func (n *Node) look() {
 	if n.member != nil && n.member.port != nil {
-		n.member.port.Recheck() // a node may have been removed
+		n.member.port.Recheck() // drops the connections of nodes that have been removed
 	}
 	n.lookAhead()
 	n.lookUpgrade()
@@ -113,7 +115,7 @@ func (n *Node) look() {
 	}
 }
 
-// lookFenced tells of a storage that has failed, and reports whether it has.
+// lookFenced reports whether the node's storage has failed, and raises the alert if so.
 func (n *Node) lookFenced() bool {
 	err := n.life.Err()
 	failed := err != nil && !errors.Is(err, base.ErrClosed) && !errors.Is(err, base.ErrRemoved) && !errors.Is(err, base.ErrInUse)
@@ -123,7 +125,7 @@ func (n *Node) lookFenced() bool {
 	return failed
 }
 
-// sample measures the values that alerts have limits for.
+// sample measures the values that have alert thresholds, and records changes of the cluster as events.
 func (n *Node) sample(looks int, seen *follower) alerting.Sample {
 	var p metrics.Parts
 	n.measure(&p)
@@ -152,7 +154,7 @@ func (n *Node) sample(looks int, seen *follower) alerting.Sample {
 	return s
 }
 
-// lookAhead tells of a clock that was ahead for a moment.
+// lookAhead raises an alert while versions are ahead of real time, which happens after a clock was temporarily set into the future.
 func (n *Node) lookAhead() {
 	ahead := n.host.ClockAhead()
 	if ahead < aheadAlarm {
