@@ -107,7 +107,7 @@ type StorageStats struct {
 	SyncP99 time.Duration `json:"sync_p99_ns"`
 }
 
-// Health says whether this node can serve, and if not, why.
+// Health reports whether this node can serve, and if not, why.
 type Health struct {
 	OK       bool     `json:"ok"`       // serves reads and writes
 	Reads    bool     `json:"reads"`    // serves reads
@@ -115,7 +115,7 @@ type Health struct {
 	Problems []string `json:"problems"` // one sentence each; under-replication is listed even if OK
 }
 
-// HotKey is a key that many operations touched lately. Count is an estimate.
+// HotKey is a key that many recent operations accessed. Count is an estimate.
 type HotKey struct {
 	Key   Key    `json:"key"`
 	Count uint64 `json:"count"`
@@ -127,8 +127,8 @@ type HotKey struct {
 	Bytes  uint64 `json:"bytes,omitempty"`
 }
 
-// Stages are where a write has spent its time: until a log entry took it; then until another node,
-// which leads the shard, had decided it, or until a majority had it on disk, and until readers saw it.
+// Stages breaks down the latency of a write. A write first waits to be added to a log entry. If another node leads its shard, it then
+// waits for that leader's response. Otherwise it waits for a quorum to sync the entry, and then for the entry to be applied.
 type Stages struct {
 	Queue   time.Duration `json:"queue_ns"`   // waiting to be added to a log entry
 	Forward time.Duration `json:"forward_ns"` // waiting for the leader, if that is another node
@@ -151,7 +151,7 @@ type SlowOp struct {
 	Stages Stages `json:"stages"`
 }
 
-// Alert is a condition that somebody should look at.
+// Alert is a condition that needs an operator's attention.
 type Alert struct {
 	// Name identifies the condition. If it concerns one node or shard, that follows
 	// after a colon.
@@ -163,7 +163,7 @@ type Alert struct {
 	Active  bool      `json:"active"`
 }
 
-// Progress reports on long work. Total is 0 while it is not known.
+// Progress reports the progress of a long operation. Total is 0 while it is not known.
 type Progress struct {
 	Stage      string `json:"stage"`
 	Done       int64  `json:"done"`
@@ -196,8 +196,7 @@ type CheckReport struct {
 	Problems []string `json:"problems"` // empty if the directory is intact
 }
 
-// RecoverReport says what a recovery made of the directories that were left of a cluster, and
-// what may be missing.
+// RecoverReport describes what a recovery salvaged from the surviving data directories of a cluster, and what may be missing.
 type RecoverReport struct {
 	Node string `json:"node"` // node ID of the new directory
 	// Complete reports that a quorum of every shard's replicas was available. All
@@ -235,7 +234,7 @@ type RecoveredShard struct {
 	Missing uint64 `json:"missing"`
 }
 
-// TornTransaction is a transaction over several shards of which some have lost their part.
+// TornTransaction is a transaction across several shards that was recovered on only some of them.
 type TornTransaction struct {
 	At      Version `json:"at"`      // the transaction's version
 	Applied []int   `json:"applied"` // shards that have its writes

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// AlertOptions say from when on a cache raises alerts about how it is doing. Zero stands for the
-// default, a negative number for never.
+// AlertOptions holds the thresholds at which a cache raises alerts. Zero selects the default, and a negative threshold disables
+// the alert.
 type AlertOptions struct {
 	// For is how long a threshold must be exceeded before its alert fires. The
 	// default is 5 minutes.
@@ -43,7 +43,7 @@ type AlertOptions struct {
 	CertificateExpiry time.Duration
 }
 
-// WithDefaults returns the options with what holds for zero, and an infinite limit for never.
+// WithDefaults returns the options with zero values replaced by their defaults, and negative thresholds by infinite ones.
 func (o AlertOptions) WithDefaults() AlertOptions {
 	o.For = cmp.Or(max(o.For, 0), 5*time.Minute)
 	limit := func(v *float64, standard float64) {
@@ -66,7 +66,7 @@ func (o AlertOptions) WithDefaults() AlertOptions {
 	return o
 }
 
-// Faults tells of the fields that cannot be meant, with their values and what is allowed.
+// Faults validates the options. It calls tell for each invalid field, with its value and a description of the allowed values.
 func (o AlertOptions) Faults(tell func(field string, value any, why string)) {
 	for _, f := range []struct {
 		name        string

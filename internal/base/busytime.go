@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// BusyTime adds up the time in which at least one of several activities is under way. So its growth is never more than the
-// time that has passed. The zero BusyTime is ready for use; its methods may be called concurrently. A nil BusyTime
+// BusyTime accumulates the time during which at least one activity is in progress. Overlapping activities count once, so the total
+// never grows faster than real time. The zero value is ready for use, and the methods may be called concurrently. A nil BusyTime
 // measures nothing.
 type BusyTime struct {
 	mu      sync.Mutex // protects the fields below
 	running int
-	since   time.Time // when running left 0
+	since   time.Time // when running last rose above 0
 	total   time.Duration
 }
 
-// Begin notes that an activity begins at a moment, which is now.
+// Begin records the start of an activity. now must be the current time.
 func (b *BusyTime) Begin(now time.Time) {
 	if b == nil {
 		return
@@ -27,7 +27,7 @@ func (b *BusyTime) Begin(now time.Time) {
 	}
 }
 
-// End notes that an activity ends that has begun.
+// End records the end of an activity that was started with Begin.
 func (b *BusyTime) End(now time.Time) {
 	if b == nil {
 		return
@@ -39,7 +39,7 @@ func (b *BusyTime) End(now time.Time) {
 	}
 }
 
-// Total returns the time until now, that of activities which are still under way included.
+// Total returns the busy time so far, including that of activities still in progress.
 func (b *BusyTime) Total() time.Duration {
 	if b == nil {
 		return 0

@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// CallTimeout is how long a call may wait at a time if its context has no deadline; 0 is for
-// ever.
+// CallTimeout limits each single wait of a call whose context has no deadline. 0 means no limit.
 type CallTimeout time.Duration
 
-// Wait is the timer of one wait after the other. The zero Wait has none yet.
+// Wait is a reusable timer that enforces a CallTimeout on the consecutive waits of a call. The zero value is ready for use. The timer
+// is created at the first wait, so a call that never waits pays nothing for it.
 type Wait struct {
 	timer   *time.Timer
 	running bool
 }
 
-// Begin returns what ends a wait of a call with this context; nil if the context has a deadline,
-// which does that. End must follow. A call that does not wait pays nothing for this.
+// Begin starts a wait, and returns a channel that fires after limit. The channel is nil if limit is 0, or if ctx has its own
+// deadline. The caller must call End after the wait.
 func (w *Wait) Begin(ctx context.Context, limit CallTimeout) <-chan time.Time {
 	if limit == 0 {
 		return nil
@@ -34,7 +34,7 @@ func (w *Wait) Begin(ctx context.Context, limit CallTimeout) <-chan time.Time {
 	return w.timer.C
 }
 
-// End ends the wait.
+// End stops the timer that Begin started, if any.
 func (w *Wait) End() {
 	if w.running {
 		w.timer.Stop()
@@ -42,8 +42,8 @@ func (w *Wait) End() {
 	}
 }
 
-// Ended returns why a wait has ended: the context did, or the time that a call has without a
-// deadline.
+// Ended returns the error for a wait that was cut short: the context's error if ctx has ended, and otherwise an error that blames
+// the call timeout and matches context.DeadlineExceeded.
 func (t CallTimeout) Ended(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return Ended(ctx)
@@ -55,14 +55,13 @@ func (t CallTimeout) reason() error {
 	return fmt.Errorf("the context has no deadline, so Limits.CallTimeout (%v) applied", time.Duration(t))
 }
 
-// Over reports whether a call without a deadline that has waited since a time has to end.
+// Over reports whether a wait that began at since has exceeded the timeout. It is false if ctx has its own deadline.
 func (t CallTimeout) Over(ctx context.Context, since time.Time) bool {
 	_, bounded := ctx.Deadline()
 	return !bounded && t != 0 && time.Since(since) >= time.Duration(t)
 }
 
-// Bound returns a context that ends by the time at the latest which a call has without a
-// deadline.
+// Bound returns ctx with the timeout applied. It returns ctx unchanged if ctx has a deadline or the timeout is 0.
 func (t CallTimeout) Bound(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, bounded := ctx.Deadline(); bounded || t == 0 {
 		return ctx, func() {}

@@ -9,55 +9,55 @@ import (
 type Clock func() time.Time
 
 const (
-	// steadySlack is by how much a steady clock may show less than it has shown before.
+	// steadySlack is how far a strict SteadyClock may fall below a time that it has already returned.
 	steadySlack = time.Millisecond
-	// steadyShare is which part of its speed a steady clock gives up while it is ahead: what
-	// is to live for a minute then lives for at most 0.6 s longer.
+	// steadyShare makes a SteadyClock run 1/100 slower while it is ahead of real time. A TTL of one minute then lasts at most 0.6 s
+	// longer.
 	steadyShare = 100
-	// aLittle is how far it may be ahead and go at half of its speed instead, so that it has
-	// caught up soon: a restart begins some milliseconds ahead.
+	// aLittle is the lead below which the clock instead runs slower by 1/littleShare, that is at half speed, so that real time catches
+	// up quickly. Such a lead is normal: a restarted node begins a few milliseconds ahead.
 	aLittle     = 100 * time.Millisecond
 	littleShare = 2
 )
 
-// SteadyClock is the clock by which versions are given out and keys expire. Where the clock of
-// the machine is behind a version that was given out, which happens after it was set back, the
-// steady clock goes on from that version instead of standing still: a TTL that begins then lasts as
-// long as any other, within 1 %, and versions and expiry times run ahead of the time. The 1 %
-// lets the time catch up.
+// SteadyClock is the clock that assigns versions and expires keys. It normally follows the machine's clock.
+//
+// After the machine's clock was set back, it can be behind a version that was already assigned. The steady clock then neither goes back
+// nor stands still. It continues from that version at 99% of normal speed, until real time has caught up. In the meantime versions and
+// expiry times are ahead of real time, but a new TTL still lasts as long as it should, within 1%.
 type SteadyClock struct {
 	clock      Clock
-	strict     bool                       // never shows less than it has shown
+	strict     bool                       // the clock never goes back by more than steadySlack
 	correction atomic.Pointer[correction] // nil if there is none
-	shown      atomic.Int64               // if strict: about the newest time that was shown, in microseconds
+	shown      atomic.Int64               // if strict: about the latest time returned, in microseconds
 	ahead      atomic.Pointer[ahead]
 }
 
 // correction is the offset that is added to a clock that is known to be wrong.
 type correction struct {
 	by time.Duration
-	// since is when it was measured, and wall the same without its monotonic reading. If the times since the two differ,
-	// the clock was set, perhaps right, and the correction must not count once more.
+	// since is when the offset was measured, and wall is the same time without its monotonic reading. If the time elapsed since
+	// each of them differs, the machine's clock was set in between. That may have fixed it, so the offset must not be added again in full.
 	since, wall time.Time
 }
 
-// corrected returns the time when the clock shows raw, whatever versions were given out.
+// corrected applies the correction to raw, a reading of the machine's clock. It ignores the versions that were assigned.
 func (s *SteadyClock) corrected(raw time.Time) time.Time {
 	c := s.correction.Load()
 	if c == nil {
 		return raw
 	}
 	if step := raw.Sub(c.wall) - raw.Sub(c.since); step.Abs() > aLittle {
-		return raw.Add(min(max(c.by-step, min(c.by, 0)), max(c.by, 0))) // between none and all of it: a machine that sleeps makes a step too
+		return raw.Add(min(max(c.by-step, min(c.by, 0)), max(c.by, 0))) // clamp to between 0 and c.by, because suspending the machine also looks like a step
 	}
 	return raw.Add(c.by)
 }
 
-// ahead is what a steady clock goes on from.
+// ahead is the state of a SteadyClock that runs ahead of the machine's clock. It counts up from the version from at reduced speed.
 type ahead struct {
 	from  Version
-	since time.Time     // by the clock, without the correction: its monotonic reading counts
-	share time.Duration // of its speed that it gives up
+	since time.Time     // the uncorrected machine time at which counting began; its monotonic reading is used
+	share time.Duration // the clock runs slower by 1/share
 }
 
 func (a *ahead) at(now time.Time) Version {
@@ -65,12 +65,10 @@ func (a *ahead) at(now time.Time) Version {
 	return a.from + Version((passed - passed/a.share).Microseconds())
 }
 
-// NewSteadyClock returns a clock that goes on from what Reach is told, and otherwise follows
-// another one, also where that goes back.
+// NewSteadyClock returns a clock that never falls behind the versions passed to Reach. Otherwise it follows clock, even backward.
 func NewSteadyClock(clock Clock) *SteadyClock { return &SteadyClock{clock: clock} }
 
-// Steady returns a clock that goes on from the newest version that was given out, and never
-// goes back.
+// Steady returns a strict clock, which starts no earlier than newest, the latest assigned version, and never goes back.
 func Steady(clock Clock, newest Version) *SteadyClock {
 	s := &SteadyClock{clock: clock, strict: true}
 	s.shown.Store(int64(newest))
@@ -84,9 +82,9 @@ func (s *SteadyClock) Now() time.Time {
 	return now
 }
 
-// read returns the time, and what the clock shows.
+// read returns the steady time, and the reading of the machine's clock that it is based on.
 func (s *SteadyClock) read() (now, raw time.Time) {
-	shown := s.shown.Load() // before the clock is read, which cannot show less then unless it was set back
+	shown := s.shown.Load() // load before reading the clock, so that a lower reading proves that the clock was set back
 	raw = s.clock()
 	now = s.follow(raw)
 	if !s.strict {
@@ -95,7 +93,7 @@ func (s *SteadyClock) read() (now, raw time.Time) {
 	at := now.UnixMicro()
 	switch slack := steadySlack.Microseconds(); {
 	case at > shown+slack:
-		s.shown.CompareAndSwap(shown, at) // or another goroutine has just done so
+		s.shown.CompareAndSwap(shown, at) // if this fails, another goroutine has just advanced it
 	case at < shown-slack: // the clock was set back just now
 		s.reach(Version(shown), raw)
 		return Version(shown).Time(), raw
@@ -103,7 +101,7 @@ func (s *SteadyClock) read() (now, raw time.Time) {
 	return now, raw
 }
 
-// follow returns the time when the clock shows raw, though it may have shown more before.
+// follow returns the steady time for the reading raw of the machine's clock. Unlike read, it may go back.
 func (s *SteadyClock) follow(raw time.Time) time.Time {
 	now := s.corrected(raw)
 	if a := s.ahead.Load(); a != nil {
@@ -113,12 +111,12 @@ func (s *SteadyClock) follow(raw time.Time) time.Time {
 		if at := a.at(raw); at > VersionAt(now) {
 			return at.Time()
 		}
-		s.ahead.CompareAndSwap(a, nil) // the time has caught up
+		s.ahead.CompareAndSwap(a, nil) // real time has caught up
 	}
 	return now
 }
 
-// Reach tells the clock that a version was given out.
+// Reach tells the clock that a version was assigned, so that the clock does not fall behind it.
 func (s *SteadyClock) Reach(version Version) { s.reach(version, s.clock()) }
 
 func (s *SteadyClock) reach(version Version, raw time.Time) {
@@ -133,7 +131,7 @@ func (s *SteadyClock) reach(version Version, raw time.Time) {
 	}
 }
 
-// goOn returns what goes on from a version that is newer than now.
+// goOn returns the state in which a clock counts up from version, which is later than now. raw is now without the correction.
 func goOn(version Version, raw, now time.Time) *ahead {
 	next := &ahead{from: version, since: raw, share: steadyShare}
 	if version.Time().Sub(now) < aLittle {
@@ -142,7 +140,7 @@ func goOn(version Version, raw, now time.Time) *ahead {
 	return next
 }
 
-// swap puts next in the place of old, unless another goroutine has replaced that.
+// swap replaces old with next in s.ahead, and returns the state to use: next, or the state that another goroutine has stored first.
 func (s *SteadyClock) swap(old, next *ahead) *ahead {
 	if s.ahead.CompareAndSwap(old, next) {
 		return next
@@ -153,7 +151,7 @@ func (s *SteadyClock) swap(old, next *ahead) *ahead {
 	return next
 }
 
-// Correct sets by how much the clock of the machine is known to be behind the time.
+// Correct sets the offset by which the machine's clock is known to be behind the true time.
 func (s *SteadyClock) Correct(by time.Duration) {
 	if by == 0 {
 		s.correction.Store(nil)
@@ -163,17 +161,17 @@ func (s *SteadyClock) Correct(by time.Duration) {
 	s.correction.Store(&correction{by: by, since: raw, wall: raw.Round(0)})
 }
 
-// Wall returns the time of the machine, corrected, whatever versions were given out.
+// Wall returns the machine's time with the correction applied. It ignores the versions that were assigned.
 func (s *SteadyClock) Wall() time.Time { return s.corrected(s.clock()) }
 
-// Ahead returns how far versions and expiry times run ahead of the time.
+// Ahead returns how far versions and expiry times run ahead of real time.
 func (s *SteadyClock) Ahead() time.Duration {
 	now, raw := s.read()
 	return max(now.Sub(s.corrected(raw).Round(0)), 0)
 }
 
-// Reached returns how far the clock has gone on from the versions that it was told of; 0 if the time has caught up. That is
-// never the time of the machine, which may be wrong.
+// Reached returns the version up to which the clock has counted while it runs ahead, or 0 if real time has caught up. The result
+// derives only from versions that were reached, never from the machine's time, which may be wrong.
 func (s *SteadyClock) Reached() Version {
 	if a := s.ahead.Load(); a != nil {
 		return a.at(s.clock())

@@ -2,12 +2,12 @@ package base
 
 import "errors"
 
-// Code stands for a sentinel error where errors leave the process. A code
-// never changes and is never used again; new ones are added at the end.
+// Code identifies a sentinel error in messages between processes. A code never changes and is never reused. New codes are added at
+// the end.
 type Code uint8
 
 const (
-	// CodeNone is an error that matches no sentinel, or one of a newer node.
+	// CodeNone is the code of an error that matches no sentinel. An unknown code from a newer node is treated the same way.
 	CodeNone Code = 0
 	// NumCodes is the code that the next sentinel gets.
 	NumCodes Code = 22
@@ -15,8 +15,8 @@ const (
 	codeIndeterminate Code = 8
 )
 
-// sentinels lists the sentinel of each code. CodeNone and codes that are not known here have the one
-// that tells the caller least: try again later, or elsewhere.
+// sentinels lists the sentinel of each code. CodeNone and unknown codes map to ErrUnavailable, the least specific sentinel, which
+// only tells the caller to retry later or on another node.
 func sentinels() [NumCodes]error {
 	return [NumCodes]error{
 		CodeNone:          ErrUnavailable,
@@ -52,9 +52,8 @@ func (c Code) Err() error {
 	return sentinels()[c]
 }
 
-// CodeOf returns the code of the sentinel that err matches, or CodeNone. An
-// error that matches several gets the lowest of their codes, but that of
-// ErrIndeterminate before all others: it is the one that must not be lost.
+// CodeOf returns the code of the sentinel that err matches, or CodeNone. An error that matches several gets the lowest of their codes,
+// except that ErrIndeterminate takes precedence: a caller must never miss that a write may have been applied.
 func CodeOf(err error) Code {
 	if errors.Is(err, ErrIndeterminate) {
 		return codeIndeterminate
@@ -67,24 +66,22 @@ func CodeOf(err error) Code {
 	return CodeNone
 }
 
-// RemoteError is an error that came from another process: the sentinel it
-// matches, what it said and, if it was of a type of its own, the details that
-// this type put on the wire. Sentinel is never nil.
+// RemoteError is an error that came from another process. It holds the sentinel that the original error matched, which is never nil,
+// its message and, if the original was a WireDetailer, its details.
 type RemoteError struct {
 	Sentinel error
 	Text     string
-	Kind     uint8  // what Details is; 0 for none
-	Details  []byte // of a WireDetailer
+	Kind     uint8  // identifies the format of Details; 0 if there are none
+	Details  []byte // the details of a WireDetailer
 }
 
-// WireDetailer is implemented by errors that take details of their own to
-// another process. There they arrive in a RemoteError. Kind is not 0; each
-// type has its own.
+// WireDetailer is implemented by errors that carry additional details to another process, where they arrive in a RemoteError. Each
+// implementing type has its own nonzero kind.
 type WireDetailer interface {
 	WireDetails() (kind uint8, details []byte)
 }
 
-// Error returns what the error said where it arose.
+// Error returns the message of the original error.
 func (e *RemoteError) Error() string {
 	if e.Text == "" {
 		return e.Sentinel.Error()
@@ -95,5 +92,5 @@ func (e *RemoteError) Error() string {
 // Unwrap returns the sentinel.
 func (e *RemoteError) Unwrap() error { return e.Sentinel }
 
-// WireDetails hands on the details, so that an error survives a second hop.
+// WireDetails returns the received details, so that they survive if the error is forwarded to a third node.
 func (e *RemoteError) WireDetails() (kind uint8, details []byte) { return e.Kind, e.Details }

@@ -1,6 +1,6 @@
 package base
 
-// Comparison says whether the replicas of all shards have the same items.
+// Comparison reports whether the replicas of each shard have the same items.
 type Comparison struct {
 	OK bool `json:"ok"` // no replica differs or was skipped
 	// Items and Bytes measure the data found to be equal. Each item counts once,
@@ -21,7 +21,7 @@ type Difference struct {
 	Nodes    []string `json:"nodes"`
 }
 
-// SkippedReplica is a replica that was not compared to its end.
+// SkippedReplica is a replica whose comparison could not be completed.
 type SkippedReplica struct {
 	Shard  int    `json:"shard"` // as in Difference
 	Node   string `json:"node"`

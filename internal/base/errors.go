@@ -17,11 +17,11 @@ var (
 	// ErrVersionMismatch: a condition of the write did not hold; see
 	// *VersionError. Nothing was applied.
 	ErrVersionMismatch = errors.New("version mismatch")
-	// ErrConflict: the transaction met other transactions too often. Nothing
+	// ErrConflict: the transaction conflicted with others too often. Nothing
 	// was applied; run it again.
 	ErrConflict = errors.New("conflict with another transaction")
 	// ErrRequestReused: this request id was used before with another payload.
-	// Nothing was applied; take a new id for a new request.
+	// Nothing was applied; use a new id for a new request.
 	ErrRequestReused = errors.New("request id reused for a different request")
 	// ErrUnauthenticated: the caller did not prove who it is.
 	ErrUnauthenticated = errors.New("unauthenticated")
@@ -30,8 +30,8 @@ var (
 	// ErrUnavailable: the operation could not be served in time. For a write,
 	// nothing was applied.
 	ErrUnavailable = errors.New("unavailable")
-	// ErrIndeterminate: the write may or may not have been applied. Ask
-	// Outcome with the request id of the error, or repeat the write with the
+	// ErrIndeterminate: the write may or may not have been applied. Call
+	// Outcome with the request id in the error, or retry the write with the
 	// request id that it was given.
 	ErrIndeterminate = errors.New("outcome unknown")
 	// ErrOverloaded: too much work is in flight. Nothing was applied; try
@@ -39,8 +39,8 @@ var (
 	ErrOverloaded = errors.New("overloaded")
 	// ErrQuota: the caller's quota is used up.
 	ErrQuota = errors.New("quota exceeded")
-	// ErrNoSpace: the disk is fuller than the reserve allows. Writes are
-	// refused until there is room again; reads go on.
+	// ErrNoSpace: free disk space is below the reserve. Writes are rejected
+	// until there is room again; reads continue.
 	ErrNoSpace = errors.New("no space left above the disk reserve")
 	// ErrTooLarge: a key, value, batch or transaction is over a limit.
 	ErrTooLarge = errors.New("too large")
@@ -51,26 +51,26 @@ var (
 	ErrInvalid = errors.New("invalid")
 	// ErrClosed: the cache has been closed.
 	ErrClosed = errors.New("closed")
-	// ErrAuditUnavailable: the audit could not be written and strict mode
-	// refuses to go on without it.
+	// ErrAuditUnavailable: the audit log could not be written, and strict mode
+	// rejects calls that it cannot record.
 	ErrAuditUnavailable = errors.New("audit unavailable")
 	// ErrInUse: another cache, in this or another process, has the data
 	// directory open.
 	ErrInUse = errors.New("data directory in use")
-	// ErrRemoved: this node was removed from its cluster, or has another data
-	// directory since. Nothing was applied; it serves again after a start with an
-	// empty directory.
+	// ErrRemoved: this node was removed from its cluster, or has since rejoined
+	// it with another data directory. Nothing was applied; the node serves again
+	// after a start with an empty directory.
 	ErrRemoved = errors.New("not a member of the cluster any more")
-	// ErrDecode: a stored value is sound, but not what the codec of the caller expects.
+	// ErrDecode: a stored value is intact, but not what the caller's codec expects.
 	ErrDecode = errors.New("the value does not decode")
-	// ErrBounds: the sum of an add would pass its bounds, or those of an int64. Nothing was
+	// ErrBounds: the sum of an add would exceed its bounds or overflow an int64. Nothing was
 	// applied.
 	ErrBounds = errors.New("the sum is out of bounds")
-	// ErrTooOld: the changes behind the cursor of a watch are not kept any more.
+	// ErrTooOld: the changes after the cursor of a watch are no longer retained.
 	ErrTooOld = errors.New("cursor is older than the retained history")
 )
 
-// ErrStandby is the ErrUnavailable of a site that is not the primary. It has no code, because it never crosses between nodes.
+// ErrStandby is the ErrUnavailable of a site that is not the primary. It has no Code, because it is never sent between nodes.
 var ErrStandby = fmt.Errorf("%w: this site is not the primary", ErrUnavailable)
 
 // LagExceededError is the ErrStandby of a primary whose bound on loss stops the writes. Clients treat both alike, and try the other site.
@@ -84,7 +84,7 @@ func (LagExceededError) Error() string {
 // Unwrap returns ErrStandby.
 func (LagExceededError) Unwrap() error { return ErrStandby }
 
-// The errors of indexed tables. Like ErrStandby, each refines a sentinel, and never crosses between nodes.
+// The errors of indexed tables. Like ErrStandby, each wraps a sentinel, and is never sent between nodes.
 var (
 	// ErrDuplicate: another row has the same value in a unique index. Nothing was applied.
 	ErrDuplicate = fmt.Errorf("%w: duplicate value in a unique index", ErrInvalid)
@@ -94,7 +94,7 @@ var (
 	ErrSchemaMismatch = fmt.Errorf("%w: schema does not match the table", ErrInvalid)
 )
 
-// Outcome says what became of a write.
+// Outcome reports whether a write was applied.
 type Outcome int
 
 // The outcomes of a write. OutcomeUnknown is the zero value: the write may or
@@ -148,7 +148,7 @@ func (e *Error) Error() string {
 	}
 	if e.Err != nil {
 		cause := e.Err.Error()
-		if inner, ok := errors.AsType[*Error](e.Err); ok && inner.Op == "" { // only there for its outcome
+		if inner, ok := errors.AsType[*Error](e.Err); ok && inner.Op == "" { // such an inner error only carries an outcome, so drop its prefix
 			cause = strings.Replace(cause, inner.Error(), strings.TrimPrefix(inner.Error(), "cache: "), 1)
 		}
 		b.WriteString(": " + cause)
@@ -162,15 +162,15 @@ func (e *Error) Error() string {
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// VersionError is the cause of ErrVersionMismatch: key had version Have where
-// the write asked for Want. Version 0 stands for an absent key; Want is
-// AnyVersion if the key was only asked to be present.
+// VersionError is the cause of ErrVersionMismatch: Key had version Have, but
+// the write required Want. Version 0 means an absent key. Want is AnyVersion
+// if the write only required the key to exist.
 type VersionError struct {
 	Key        Key
 	Want, Have Version
 }
 
-// AnyVersion stands in VersionError.Want for "any, but present".
+// AnyVersion in VersionError.Want means that the key had to exist, with any version.
 const AnyVersion = ^Version(0)
 
 // Error says what was wanted and what was found.
@@ -192,18 +192,18 @@ func (e *VersionError) Error() string {
 // Is makes errors.Is(err, ErrVersionMismatch) true.
 func (e *VersionError) Is(target error) bool { return target == ErrVersionMismatch }
 
-// UnknownAge is the Age of a copy about which nothing is known.
+// UnknownAge is the StaleError.Age of a replica whose lag is unknown.
 const UnknownAge = time.Duration(math.MaxInt64)
 
-// StaleError is the cause of a stale read that failed: the copy of this node may be as far
-// behind as Age, the read allowed Max, and no other node answered.
+// StaleError is the cause of a failed stale read: the local replica may be up to Age behind,
+// the read allowed only Max, and no other node responded.
 type StaleError struct {
 	Shard    int
 	Age, Max time.Duration // Age is the maximum Duration if unknown
 	Err      error         // why no other node responded
 }
 
-// Error says how old the copy may be.
+// Error says how far behind the replica may be.
 func (e *StaleError) Error() string {
 	age := "an unknown time"
 	if e.Age != UnknownAge {
@@ -212,12 +212,12 @@ func (e *StaleError) Error() string {
 	return fmt.Sprintf("the local replica of shard %d may be %s behind, but the read allows only %v: %v", e.Shard, age, e.Max, e.Err)
 }
 
-// Unwrap returns why no other node answered.
+// Unwrap returns why no other node responded.
 func (e *StaleError) Unwrap() error { return e.Err }
 
-// Retryable reports whether the same call may succeed if it is simply made
-// again after a pause. Retryable is false for ErrIndeterminate: repeat such a write
-// only with its request id.
+// Retryable reports whether the same call may succeed if it is retried after
+// a delay. It is false for ErrIndeterminate: retry such a write only with its
+// request id.
 func Retryable(err error) bool {
 	if errors.Is(err, context.Canceled) || errors.Is(err, ErrIndeterminate) {
 		return false

@@ -13,11 +13,10 @@ import (
 // errorFormat is the version of what AppendError writes.
 const errorFormat = 1
 
-// What an error may take along. Longer texts are cut; an error with longer
-// details loses them, as half of them are of no use.
+// Size limits of an encoded error. Longer texts are truncated. Longer details are dropped, because partial details are useless.
 const (
 	maxErrorTextBytes    = 1024
-	maxErrorNameBytes    = 255 // of an operation and of a node
+	maxErrorNameBytes    = 255 // for the names of the operation and the node
 	maxErrorDetailsBytes = 4096
 )
 
@@ -93,10 +92,9 @@ func appendKey(buf []byte, k Key) []byte {
 	return appendText(buf, k.Secondary, MaxSecondaryBytes)
 }
 
-// DecodeError returns the error that AppendError wrote; it matches the same
-// sentinel, and errors.As finds an *Error, a *VersionError and a *RemoteError
-// in it if there was one. If the bytes are no error of a known format, fault
-// says so, wrapping ErrInvalid. Nothing aliases data.
+// DecodeError decodes an error that AppendError wrote. The result err matches the same sentinel, and errors.As finds an *Error, a
+// *VersionError or a *RemoteError in it if the original had the corresponding part. If data is malformed or has an unknown format, fault
+// is an error that wraps ErrInvalid. The results do not alias data.
 func DecodeError(data []byte) (err, fault error) {
 	r := wire.NewReader(data)
 	format, code, parts := r.Byte(), Code(r.Byte()), r.Byte()
@@ -139,7 +137,7 @@ func readKey(r *wire.Reader) Key {
 func readErrorFields(r *wire.Reader) *Error {
 	e := &Error{Op: r.String(maxErrorNameBytes), Key: readKey(r), Shard: int(readVarint(r)), Node: r.String(maxErrorNameBytes)}
 	e.Outcome = Outcome(r.Byte())
-	if e.Outcome > OutcomeApplied { // one of a newer node
+	if e.Outcome > OutcomeApplied { // an outcome that only a newer node knows
 		e.Outcome = OutcomeUnknown
 	}
 	e.RetryAfter = time.Duration(readVarint(r))

@@ -5,13 +5,13 @@ import (
 	"fmt"
 )
 
-// EventKind says what an Event tells.
+// EventKind is the type of an Event.
 type EventKind uint8
 
 // The kinds of events. The numbers of the first four are part of the format of a shard's history.
 const (
-	EventPut    EventKind = iota + 1 // also by Add and Touch
-	EventDelete                      // by a caller
+	EventPut    EventKind = iota + 1 // a value was stored by Put, Add or Touch
+	EventDelete                      // a caller deleted the key
 	EventExpire                      // the value expired or was evicted
 	// EventDeleteRange: all keys from Item.Key to before End are gone.
 	EventDeleteRange
@@ -42,10 +42,11 @@ type Event struct {
 	Previous Item
 
 	cursor string
-	behind WatchCursor // if cursor is empty
+	behind WatchCursor // the watch's position just after this event; used if cursor is empty
 }
 
-// Removes reports whether a key is gone with the event: the key itself, or all of a range, or, with EventReset, all.
+// Removes reports whether the event removes key. A deletion or expiry of the key does, as do a range deletion that contains it and an
+// EventReset.
 func (e Event) Removes(key Key) bool {
 	switch e.Kind {
 	case EventDelete, EventExpire:
@@ -59,13 +60,13 @@ func (e Event) Removes(key Key) bool {
 	}
 }
 
-// EventAt returns the event with the cursor at which a watch stands behind it.
+// EventAt returns e with the cursor c, which is the position of the watch just after the event.
 func EventAt(e Event, c WatchCursor) Event {
 	e.behind = c
 	return e
 }
 
-// Cursor returns a URL-safe string from which a watch resumes right behind the event. It is not encrypted.
+// Cursor returns a URL-safe string from which a watch resumes right after the event. It is not encrypted.
 func (e Event) Cursor() string {
 	if e.cursor != "" || e.behind == (WatchCursor{}) {
 		return e.cursor
@@ -73,20 +74,20 @@ func (e Event) Cursor() string {
 	return e.behind.Encode()
 }
 
-// WithCursor returns the event with another cursor: for clients and fakes that pass on events of a cache elsewhere.
+// WithCursor returns the event with another cursor. It is for clients and fakes that forward the events of a remote cache.
 func (e Event) WithCursor(cursor string) Event {
 	e.cursor, e.behind = cursor, WatchCursor{}
 	return e
 }
 
-// Position says how much of the history of some shards was read: all changes with versions before Version, and those
-// of Version up to Key, or all of them if Key is zero.
+// Position is a point in the change history of some shards. It covers all changes with versions before Version, and the changes at
+// Version up to Key, or all of them if Key is zero.
 type Position struct {
 	Version Version
 	Key     Key
 }
 
-// Compare returns -1, 0 or 1 if p is before, at or behind q.
+// Compare returns -1, 0 or 1 if p is before, at or after q.
 func (p Position) Compare(q Position) int {
 	switch {
 	case p.Version < q.Version:
@@ -103,7 +104,7 @@ func (p Position) Compare(q Position) int {
 	return p.Key.Compare(q.Key)
 }
 
-// Before returns the newest version of which all changes were read.
+// Before returns the newest version whose changes p covers completely.
 func (p Position) Before() Version {
 	if p.Key.IsZero() {
 		return p.Version
@@ -111,18 +112,18 @@ func (p Position) Before() Version {
 	return p.Version - 1
 }
 
-// WatchCursor says where a watch stands.
+// WatchCursor is the position of a watch.
 type WatchCursor struct {
-	Lineage uint32 // names the history; another one begins with a restore
+	Lineage uint32 // identifies the history; a restore starts a new one
 	At      Position
-	// Scanning says that the watch reports the existing items, and has come up to Scanned, as of At.
+	// Scanning means that the watch is still delivering the items that existed at At, and has reached the key Scanned.
 	Scanning bool
 	Scanned  Key
 }
 
 const watchCursorVersion = 2
 
-// Encode returns the cursor as an URL-safe string:
+// Encode returns the cursor as a URL-safe string:
 //
 //	version u8 | scanning u8 | lineage u32 | version u64 | key | scanned key | checksum u32
 //
@@ -141,8 +142,8 @@ func (c WatchCursor) Encode() string {
 	return sealCursor(buf)
 }
 
-// DecodeWatchCursor is the inverse of Encode. A cursor that is damaged, or that is one of a scan, gives an error that wraps
-// ErrInvalid.
+// DecodeWatchCursor is the inverse of Encode. It returns an error that wraps ErrInvalid for a corrupt cursor, or for the cursor of a
+// scan.
 func DecodeWatchCursor(cursor string) (c WatchCursor, err error) {
 	body, err := openCursor(cursor, watchCursorVersion)
 	if err != nil {
@@ -161,7 +162,7 @@ func DecodeWatchCursor(cursor string) (c WatchCursor, err error) {
 		}
 		*s, rest = string(rest[used:used+int(n)]), rest[used+int(n):]
 	}
-	if c.Encode() != cursor { // each place has one cursor
+	if c.Encode() != cursor { // accept only the canonical encoding
 		return WatchCursor{}, badCursor("is corrupt")
 	}
 	return c, nil

@@ -4,7 +4,7 @@ package base
 // request IDs. A record is a put in a shard's history whose key has an empty primary, so it is never the key of an item.
 
 // Feed returns the range that stands for the feed. It contains all keys and all records. Validate rejects it, so applications
-// cannot watch it. Only a finalized cluster knows it.
+// cannot watch it. A cluster supports it only from Format030 on.
 func Feed() Range { return Range{Start: Key{Secondary: "\x00"}} }
 
 // IsFeedRecord reports whether a change is a record of the feed.

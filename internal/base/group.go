@@ -1,8 +1,8 @@
 package base
 
-// GroupID names a raft group, the log of one or more shards. The groups below FirstGroup have one shard
-// each, that of the same number; that of the catalog is one of them. Groups of several shards are
-// numbered from FirstGroup on, and after LastGroup from there again.
+// GroupID identifies a Raft group, the log of one or more shards. Each ID below FirstGroup, including CatalogGroup, denotes a group
+// that holds only the shard with the same number. Groups of several shards are numbered from FirstGroup, and their IDs wrap around to
+// FirstGroup after LastGroup.
 type GroupID uint16
 
 // The numbers of groups.
@@ -12,13 +12,13 @@ const (
 	LastGroup    = GroupID(1<<15 - 1)
 )
 
-// OwnGroup returns the group that has the shard alone.
+// OwnGroup returns the ID of the single-shard group for s.
 func (s ShardID) OwnGroup() GroupID { return GroupID(s) }
 
-// Single returns the shard of a group that has one from the beginning; false for others.
+// Single returns the shard of a single-shard group, which has an ID below FirstGroup. It reports false for other groups.
 func (g GroupID) Single() (ShardID, bool) { return ShardID(g), g < FirstGroup }
 
-// Before reports whether a group is older than another one by their numbers, which go in rounds.
+// Before reports whether g was created before other, judging by their IDs and allowing for wraparound.
 func (g GroupID) Before(other GroupID) bool {
 	if g < FirstGroup || other < FirstGroup {
 		return g < other

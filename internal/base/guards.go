@@ -11,7 +11,7 @@ type TableRows struct {
 	SecondaryPrefix string
 }
 
-// Has reports whether a key is that of a row.
+// Has reports whether key belongs to a row of the table.
 func (r TableRows) Has(key Key) bool {
 	return strings.HasPrefix(key.Primary, r.PrimaryPrefix) && strings.HasPrefix(key.Secondary, r.SecondaryPrefix)
 }
@@ -23,7 +23,7 @@ func (r TableRows) Range() Range { return PrimaryPrefix(r.PrimaryPrefix) }
 // Guards need Format070.
 type TableGuard struct {
 	TableRows
-	// Table is the name for errors. In a change of guards, the empty name lifts the guard.
+	// Table is the table's name, for error messages. In a command that changes guards, an empty name removes the guard.
 	Table string
 }
 

@@ -10,9 +10,9 @@ import (
 )
 
 // Version is the commit timestamp of a write in microseconds since the Unix
-// epoch. Versions of one key rise strictly and never repeat: not after a
-// delete, an expiry, a failover or a restore. 0 stands for an absent key. A
-// Version fits the integers of a JSON number.
+// epoch. The versions of one key strictly increase and never repeat, even
+// after a delete, an expiry, a failover or a restore. 0 means an absent key.
+// A Version is below 2^53, so a JSON number holds it exactly.
 type Version uint64
 
 // Time returns the commit time that v stands for, in UTC; the zero Time for
@@ -62,8 +62,8 @@ func EncodeCursor(key Key) string {
 	return sealCursor(buf)
 }
 
-// DecodeCursor is the inverse of EncodeCursor. A cursor that is damaged or of
-// another version gives an error that wraps ErrInvalid.
+// DecodeCursor is the inverse of EncodeCursor. It returns an error that wraps
+// ErrInvalid if the cursor is corrupt or has another format version.
 func DecodeCursor(cursor string) (Key, error) {
 	body, err := openCursor(cursor, cursorVersion)
 	if err != nil {
@@ -78,7 +78,7 @@ func DecodeCursor(cursor string) (Key, error) {
 	if err := key.Validate(); err != nil {
 		return Key{}, badCursor("contains an invalid key")
 	}
-	if EncodeCursor(key) != cursor { // one key has one cursor
+	if EncodeCursor(key) != cursor { // accept only the canonical encoding
 		return Key{}, badCursor("is corrupt")
 	}
 	return key, nil
@@ -90,7 +90,7 @@ func sealCursor(buf []byte) string {
 	return base64.RawURLEncoding.EncodeToString(buf)
 }
 
-// openCursor returns what sealCursor was given, if it begins with that version.
+// openCursor is the inverse of sealCursor. It verifies the checksum, and that the first byte of the result equals version.
 func openCursor(cursor string, version byte) ([]byte, error) {
 	if len(cursor) > base64.RawURLEncoding.EncodedLen(64+2*(MaxPrimaryBytes+MaxSecondaryBytes)) {
 		return nil, badCursor("is too long")

@@ -9,16 +9,16 @@ import (
 	"unicode/utf8"
 )
 
-// Limits of a key. They are part of the storage format: a key that was
-// accepted once is accepted for ever.
+// Limits of a key. They are part of the storage format, so they can never be
+// lowered.
 const (
 	MaxPrimaryBytes   = 1024
 	MaxSecondaryBytes = 3072
 )
 
-// Key names one value. Primary places it: all keys of one primary live on one
-// shard and are ordered by Secondary inside it. Both may hold any bytes;
-// Primary has 1 to 1024 of them, Secondary 0 to 3072. Keys are compared
+// Key identifies one value. Primary selects the shard: all keys with one
+// primary are stored together, ordered by Secondary. Both may hold any bytes.
+// Primary has 1 to 1024 bytes, and Secondary 0 to 3072. Keys are compared
 // bytewise, first by Primary, then by Secondary. Key is comparable and may
 // serve as a map key.
 type Key struct {
@@ -42,11 +42,11 @@ func (k Key) Compare(other Key) int {
 // IsZero reports whether k is the zero key, which names nothing.
 func (k Key) IsZero() bool { return k == Key{} }
 
-// Bytes returns the length of both levels together.
+// Bytes returns the combined length of the primary and the secondary.
 func (k Key) Bytes() int { return len(k.Primary) + len(k.Secondary) }
 
-// Validate returns an error that wraps ErrInvalid or ErrTooLarge if k may not
-// name a value.
+// Validate returns an error that wraps ErrInvalid or ErrTooLarge if k is not
+// a valid key.
 func (k Key) Validate() error {
 	switch {
 	case k.Primary == "":
@@ -71,12 +71,11 @@ func (k Key) String() string {
 	return b.String()
 }
 
-// maxShown is how many bytes of each part of a key the text of an error has: the
-// reason comes after it. Most keys are shorter.
+// maxShown is how many bytes of each part of a key an error message includes, so that a long key does not bury the reason that
+// follows it. Most keys are shorter.
 const maxShown = 256
 
-// brief returns String for the text of an error, where "..." stands for the end
-// of a long part.
+// brief formats the key for an error message. It redacts index entries, and truncates a long primary or secondary with "...".
 func (k Key) brief() string {
 	k = Redact(k)
 	cut := func(part string) string {
@@ -115,8 +114,8 @@ const hexDigits = "0123456789ABCDEF"
 func escapeInto(b *strings.Builder, s string, colon bool) {
 	for len(s) > 0 {
 		r, size := utf8.DecodeRuneInString(s)
-		valid := r != utf8.RuneError || size > 1 // a replacement character may really be there
-		// Graphic are no format characters either, such as bidirectional overrides.
+		valid := r != utf8.RuneError || size > 1 // the input may contain a genuine U+FFFD
+		// IsGraphic also excludes format characters, such as bidirectional overrides.
 		if valid && r != '%' && (r != ':' || !colon) && unicode.IsGraphic(r) && !unicode.IsSpace(r) {
 			b.WriteString(s[:size])
 		} else {

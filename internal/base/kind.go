@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// OfKind returns an error that matches the sentinel kind and what its cause matches, but for
-// the other sentinels: of two kinds at once nobody would know what to do.
+// OfKind returns an error that matches the sentinel kind, and everything that cause matches except other sentinels. An error must match
+// only one sentinel, or callers could not tell how to handle it.
 func OfKind(kind, cause error) error { return &ofKind{kind, cause} }
 
 type ofKind struct{ kind, cause error }
@@ -33,8 +33,8 @@ func CauseOf(err error) error {
 	return nil
 }
 
-// OneKind returns err, unless it joins errors of several kinds. Then the result is of the first one only, or ErrIndeterminate if that
-// is among them. The message stays the same.
+// OneKind makes err match only one sentinel. If err joins several errors, the result matches only the first sentinel among them, or
+// ErrIndeterminate if any of them does. The message stays the same.
 func OneKind(err error) error {
 	for e := err; e != nil; e = errors.Unwrap(e) {
 		if joined, ok := e.(interface{ Unwrap() []error }); ok { //nolint:errorlint // this walks the chain
@@ -56,7 +56,7 @@ func firstKind(err error, parts []error) error {
 	return err
 }
 
-// narrowed is an ofKind whose cause names the kind already.
+// narrowed is an ofKind that keeps the message of its cause, because that message already includes the sentinel's text.
 type narrowed struct{ *ofKind }
 
 func (e narrowed) Error() string { return e.cause.Error() }

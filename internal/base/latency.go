@@ -6,8 +6,8 @@ import (
 )
 
 // Latencies are counted in log-linear buckets: each power of two of nanoseconds has four buckets of equal
-// width, so the bounds of a bucket differ by a quarter at most. Bucket i has the latencies above the bound of
-// the one before, up to its own; the first has everything up to 128 ns, the last everything above 36 minutes.
+// width, so the bounds of a bucket differ by at most a quarter. Bucket i counts the latencies above the bound of bucket
+// i-1, up to its own bound. The first bucket counts everything up to 128 ns, and the last everything above 36 minutes.
 const (
 	latencySubBits = 2
 	latencyMinBits = 7

@@ -10,7 +10,7 @@ import (
 const MaxTTL = 100 * 365 * 24 * time.Hour
 
 // Validate returns an error that wraps ErrInvalid or ErrTooLarge if the write
-// is not one that may be applied.
+// is malformed or exceeds the limits.
 func (w *Write) Validate(limits Limits) error {
 	if err := w.Key.Validate(); err != nil {
 		return err
@@ -36,10 +36,10 @@ func (w *Write) Validate(limits Limits) error {
 	return nil
 }
 
-// CheckBatch returns an error that wraps ErrTooLarge if a batch of that many
-// operations and bytes is over the limits. The bytes of a single operation are
-// not counted: those of its key and its value have limits of their own, so that
-// a batch takes every value that a put takes.
+// CheckBatch returns an error that wraps ErrTooLarge if a batch with that many
+// operations and bytes exceeds the limits. A batch of one operation is exempt
+// from the byte limit, so that it accepts every value that a put accepts. Its
+// key and value have their own limits.
 func (l Limits) CheckBatch(ops, bytes int) error {
 	switch {
 	case ops > l.MaxBatchOps:
@@ -64,7 +64,7 @@ func (l Limits) CheckKeys(keys []Key) error {
 	return nil
 }
 
-// MaxTouches bounds the touches of a batch, and of a log entry: each is small, and has its whole value written again.
+// MaxTouches bounds the touches (WriteTouch) in a batch, and in a log entry. A touch is small, but applying it rewrites the whole value.
 const MaxTouches = 128
 
 // Touches counts the touches among writes.
@@ -85,9 +85,9 @@ func CheckTouches(n int) error {
 	return nil
 }
 
-// CheckWrites returns an error if an atomic batch is empty, over the limits,
-// has an operation that is not valid or writes a key twice: which of the two
-// writes should win is for the caller to say.
+// CheckWrites returns an error if an atomic batch is empty, exceeds the limits,
+// has an invalid operation, or writes a key twice. The caller must decide which
+// of two writes to a key should win.
 func (l Limits) CheckWrites(writes []Write) error {
 	if len(writes) == 0 {
 		return fmt.Errorf("%w: the batch is empty", ErrInvalid)
@@ -119,7 +119,7 @@ func (l Limits) CheckWrites(writes []Write) error {
 	return l.CheckBatch(len(writes), bytes)
 }
 
-// DefaultLimits are the limits of a cache whose options say nothing else.
+// DefaultLimits returns the limits that apply unless a cache's options override them.
 func DefaultLimits() Limits {
 	return Limits{
 		MaxValueBytes: 1 << 20, MaxBatchOps: 1000, MaxBatchBytes: 4 << 20, MaxInFlight: 65536,

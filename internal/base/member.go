@@ -15,7 +15,7 @@ const (
 	MaxLabelValueBytes = 512
 )
 
-// Member is one node's view of a cluster member. The root package documents the fields.
+// Member is one node's view of a cluster member. The type cache.Member documents the fields.
 type Member struct {
 	ID         string
 	Labels     map[string]string

@@ -36,19 +36,19 @@ func (r Range) Overlaps(other Range) bool {
 	return (r.End.IsZero() || other.Start.Compare(r.End) < 0) && (other.End.IsZero() || r.Start.Compare(other.End) < 0)
 }
 
-// notOnePrimary is the start of what comes of narrowing a range of several primaries by
-// secondaries, which no range can say. Validate refuses it.
+// notOnePrimary marks an invalid range. Narrowing a range of several primaries by secondaries cannot be expressed as a Range, so
+// Between returns a range with this text as the secondary of its Start. Validate rejects that range, with this text as the message.
 const notOnePrimary = "Prefix and Between require a range returned by Primary"
 
 // Prefix narrows a range made by Primary to the keys whose secondary starts
-// with the given string. Scans of other ranges that were narrowed so give ErrInvalid.
+// with the given string. On any other range, it returns a range that scans reject with ErrInvalid.
 func (r Range) Prefix(secondary string) Range {
 	return r.Between(secondary, prefixEnd(secondary))
 }
 
-// Between narrows a range made by Primary, perhaps narrowed before, to secondaries in
-// [from, to). An empty to means the end of the primary. Scans of other ranges that were
-// narrowed so give ErrInvalid.
+// Between narrows a range made by Primary, which may already be narrowed, to secondaries in
+// [from, to). An empty to means the end of the primary. On any other range, it returns a range
+// that scans reject with ErrInvalid.
 func (r Range) Between(from, to string) Range {
 	p, single := r.SinglePrimary()
 	if !single && !InEmptyPrimary(r) {
@@ -92,7 +92,7 @@ func InEmptyPrimary(r Range) bool {
 // Validate returns an error that wraps ErrInvalid if r cannot be scanned. An
 // empty range is valid: it has no items.
 func (r Range) Validate() error {
-	// One byte more than a key may have: Primary(p) ends right after p.
+	// A bound may be one byte longer than a key, because Primary(p) ends at p + "\x00".
 	for _, k := range []Key{r.Start, r.End} {
 		if len(k.Primary) > MaxPrimaryBytes+1 || len(k.Secondary) > MaxSecondaryBytes+1 {
 			return fmt.Errorf("%w: a range bound exceeds the maximum key length", ErrInvalid)
@@ -123,8 +123,8 @@ func (r Range) String() string {
 // prefixEnd returns the smallest string after every string that starts with
 // p, or "" if there is none.
 func prefixEnd(p string) string {
-	// Not strings.TrimRight: its cutset is made of runes, and every byte that
-	// is no valid UTF-8 is the same rune to it.
+	// strings.TrimRight would not work here: its cutset consists of runes, and it
+	// treats every byte that is invalid in UTF-8 as the same rune.
 	last := len(p) - 1
 	for last >= 0 && p[last] == 0xff {
 		last--

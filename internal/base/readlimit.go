@@ -18,7 +18,7 @@ func WithMultiGetLimit(ctx context.Context, bytes int) context.Context {
 	return context.WithValue(ctx, multiGetLimitKey{}, bytes)
 }
 
-// MultiGetLimit returns the bytes that a MultiGet of so many keys may read.
+// MultiGetLimit returns how many bytes of values a MultiGet of the given number of keys may read.
 func MultiGetLimit(ctx context.Context, keys int) int {
 	if bytes, limited := ctx.Value(multiGetLimitKey{}).(int); limited && keys > 1 {
 		return bytes

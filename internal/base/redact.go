@@ -2,7 +2,7 @@ package base
 
 import "strings"
 
-// TableEntryKind is the kind of the TableKeys that are index entries.
+// TableEntryKind is the byte after TablePrefix that marks a key as an index entry.
 const TableEntryKind = 'e'
 
 const tableEntryPrefix = TablePrefix + string(TableEntryKind)
@@ -25,7 +25,8 @@ func Redact(key Key) Key {
 	return Key{Primary: key.Primary}
 }
 
-// RedactRange is Redact for the bounds of a range. A range within a group of an ordered index becomes the whole group.
+// RedactRange is Redact for the bounds of a range. The entries of an ordered index that share a primary form a group, and a bound
+// inside a group is widened to the group's edge.
 func RedactRange(r Range) Range {
 	if HoldsIndexedData(r.Start) {
 		r.Start = Primary(r.Start.Primary).Start

@@ -2,10 +2,10 @@ package base
 
 import "time"
 
-// The reports of Admin about a whole cluster. All of it has JSON tags; nodes send one another a
-// NodeReport as JSON too, so fields may be added and never change their meaning.
+// The types below are Admin's reports about a whole cluster. All have JSON tags. Nodes also send each other a NodeReport as JSON, so
+// fields may be added but must never change their meaning.
 
-// NodeReport is what one node says of itself.
+// NodeReport is one node's report on its own state.
 type NodeReport struct {
 	Node  string    `json:"node"`
 	Addr  string    `json:"addr,omitempty"`
@@ -49,10 +49,10 @@ type ClusterEvent struct {
 	RestoreTo Version `json:"restore_to,omitempty"`
 }
 
-// OfAnotherNode is in NodeReport.Error if a node with another id runs at the address.
+// OfAnotherNode is part of NodeReport.Error if a node with a different ID runs at the address.
 const OfAnotherNode = "another node answers at this address"
 
-// OfAnotherCluster is in NodeReport.Error if a node runs at the address, but with the data directory of another cluster.
+// OfAnotherCluster is part of NodeReport.Error if the node at the address has the data directory of another cluster.
 const OfAnotherCluster = "the node at this address has the directory of another cluster"
 
 // Problem is a condition that an operator has to act on.
@@ -108,7 +108,7 @@ type DrainPlan struct {
 	Wanted int    `json:"wanted"` // replication factor; a drain below it must be forced
 }
 
-// RepairStep is one step by which replicas got to where they should be.
+// RepairStep is one step that the cluster took to bring its replicas to their target placement.
 type RepairStep struct {
 	At    time.Time `json:"at"`
 	Node  string    `json:"node"` // the node that took the step
@@ -116,7 +116,7 @@ type RepairStep struct {
 	Error string    `json:"error,omitempty"` // set if the step failed; it is retried if still needed
 }
 
-// Repairs are the moves that are left to do, and the latest steps.
+// Repairs lists the pending replica moves, and the latest steps that were taken.
 type Repairs struct {
 	Moves []Move       `json:"moves"`
 	Steps []RepairStep `json:"steps"`
@@ -140,8 +140,8 @@ type BackupInfo struct {
 	Corrupt *time.Time `json:"corrupt,omitempty"`
 }
 
-// BackupStats is about the last backup that this node has made, or found in its directory for
-// backups when it was opened.
+// BackupStats describes the latest backup that this node has taken, or that it found in its
+// backup directory when it was opened.
 type BackupStats struct {
 	LastUnix int64         `json:"last_unix"` // Unix time in seconds; 0 if no backup is known
 	Duration time.Duration `json:"duration_ns"`

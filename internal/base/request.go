@@ -11,8 +11,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// RequestID names one request of a caller. A write that carries one is
-// applied at most once, however often it is repeated. The zero id means none.
+// RequestID identifies one request of a caller. A write that carries an ID is
+// applied at most once, however often it is retried. The zero ID means none.
 type RequestID [16]byte
 
 // NewRequestID returns a random id.
@@ -22,7 +22,7 @@ func NewRequestID() RequestID {
 	return id
 }
 
-// generatedMark ends the IDs of GenerateRequestID. The C++ clients have the same bytes.
+// generatedMark is the suffix of every ID from GenerateRequestID. The C++ clients use the same bytes.
 const generatedMark = "\xd1\x5c\xa7\x0e\x9b\x42"
 
 // GenerateRequestID returns an ID for a write whose caller has supplied none, and which only the library retries. Such IDs have a
@@ -42,20 +42,22 @@ const (
 	GeneratedRequestsPerShard = 100_000
 )
 
-// ShortRequestLimits returns those limits.
+// ShortRequestLimits returns GeneratedRequestRetention and GeneratedRequestsPerShard as RequestLimits.
 func ShortRequestLimits() RequestLimits {
 	return RequestLimits{Retention: GeneratedRequestRetention, PerShard: GeneratedRequestsPerShard}
 }
 
-// An id that a node has made begins with three bytes that tell which one, and ends with six by
-// which it is known from the ids of callers: a sum of the others.
+// The layout of an ID from MakeRequestID. The bytes before offset madeNode are a hash of the node's ID, and the bytes up to offset
+// madeSum are random. The last six bytes, selected by sumMask, are a checksum of the first ten, which distinguishes such IDs from those
+// of callers.
 const (
 	madeNode = 3
 	madeSum  = 10
 	sumMask  = 1<<(8*(16-madeSum)) - 1
 )
 
-// MakeRequestID returns an id that a node gives to a write of a caller who has none.
+// MakeRequestID returns an ID that a node assigns to a write whose caller supplied none. If the write's outcome is unknown, its error
+// carries this ID, which the caller can pass to Outcome but cannot use for another write.
 func MakeRequestID(node string) RequestID {
 	id := NewRequestID()
 	name := nodeSum(node)
@@ -66,12 +68,12 @@ func MakeRequestID(node string) RequestID {
 	return id
 }
 
-// IsMade reports whether a node has made the id. One in 10^14 random ids looks so too.
+// IsMade reports whether id comes from MakeRequestID. One in 10^14 random IDs is a false positive.
 func IsMade(id RequestID) bool {
 	return binary.BigEndian.Uint64(id[madeSum-2:])&sumMask == sumOf(id)
 }
 
-// MadeBy reports whether a node of that name may have made the id, if one has.
+// MadeBy reports whether an ID from MakeRequestID may come from the given node. Two nodes can have the same hash.
 func MadeBy(id RequestID, node string) bool { return [madeNode]byte(id[:madeNode]) == nodeSum(node) }
 
 func nodeSum(node string) [madeNode]byte {
@@ -81,7 +83,7 @@ func nodeSum(node string) [madeNode]byte {
 }
 
 func sumOf(id RequestID) uint64 {
-	const made = 0x6d616465 // tells the sum from a plain one, with which callers may end their ids
+	const made = 0x6d616465 // distinguishes this checksum from a plain xxhash, with which callers might end their own IDs
 	return (xxhash.Sum64(id[:madeSum]) ^ made) & sumMask
 }
 

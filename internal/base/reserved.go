@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// Reserved is a set of kinds of keys that the product stores among the application's.
+// Reserved is a bit set of the kinds of internal keys that the cache and its servers store among the application's keys.
 //
-// A call that skips a kind still includes it if its range lies within the prefix, so every key can be read and deleted on
-// purpose. Backups, archives and standbys skip nothing.
+// A call that normally skips a kind still includes those keys if its range lies entirely within the kind's prefix, so every key can be
+// read and deleted on purpose. Backups, archives and standbys skip nothing.
 type Reserved uint8
 
 // The kinds of reserved keys.
@@ -34,7 +34,7 @@ type reservedRange struct {
 	start, end string
 }
 
-// reservedRanges returns the one list of reserved prefixes, in order. '0' follows '/'.
+// reservedRanges returns all reserved prefixes, in key order. A prefix that ends in '/' has an end bound that ends in '0', the next byte.
 func reservedRanges() [5]reservedRange {
 	return [...]reservedRange{
 		{ServerKeys, "\x00publish", "\x00publish\x00"},
@@ -58,7 +58,7 @@ func (kinds Reserved) Ranges() iter.Seq[Range] {
 
 // Has reports whether a key is of one of the kinds.
 func (kinds Reserved) Has(key Key) bool {
-	if !strings.HasPrefix(key.Primary, "_") && !strings.HasPrefix(key.Primary, "\x00") { // almost all keys
+	if !strings.HasPrefix(key.Primary, "_") && !strings.HasPrefix(key.Primary, "\x00") { // fast path for almost all keys
 		return false
 	}
 	for r := range kinds.Ranges() {
@@ -69,7 +69,7 @@ func (kinds Reserved) Has(key Key) bool {
 	return false
 }
 
-// NamedBy reports whether r lies within a prefix of the kinds.
+// NamedBy reports whether r lies entirely within the prefix of one of the kinds, so that it selects those keys on purpose.
 func (kinds Reserved) NamedBy(r Range) bool {
 	for reserved := range kinds.Ranges() {
 		if reserved.Covers(r) {
@@ -89,7 +89,8 @@ func (kinds Reserved) Overlaps(r Range) bool {
 	return false
 }
 
-// SkippedIn returns a test for the keys of the kinds that r contains without naming them, or nil if there can be none.
+// SkippedIn returns a predicate for the keys of the kinds that a call on r must skip. It returns nil if r contains no such keys, or
+// selects them on purpose (see NamedBy).
 func (kinds Reserved) SkippedIn(r Range) func(Key) bool {
 	if !kinds.Overlaps(r) || kinds.NamedBy(r) {
 		return nil
@@ -97,7 +98,7 @@ func (kinds Reserved) SkippedIn(r Range) func(Key) bool {
 	return kinds.Has
 }
 
-// Split returns the parts of r that remain without the keys of SkippedIn, in order.
+// Split returns, in order, the parts of r that remain after removing the keys that SkippedIn selects.
 func (kinds Reserved) Split(r Range) (parts []Range) {
 	if kinds.SkippedIn(r) == nil {
 		return []Range{r}
@@ -114,7 +115,8 @@ func (kinds Reserved) Split(r Range) (parts []Range) {
 	return parts
 }
 
-// EitherKey returns a test for the keys that pass a or b. A nil test passes no key, and the result is nil if both are.
+// EitherKey returns a predicate that matches the keys that a or b matches. A nil predicate matches no key, and the result is nil if both
+// are nil.
 func EitherKey(a, b func(Key) bool) func(Key) bool {
 	switch {
 	case a == nil:

@@ -23,7 +23,7 @@ func (r Range) After(key Key, reverse bool) Range {
 func (r Range) Through(key Key, reverse bool) Range {
 	switch {
 	case key.IsZero():
-		if r.Start.IsZero() { // as an end, the zero key would stand for the end of all keys
+		if r.Start.IsZero() { // a zero End would mean unbounded, so use the smallest nonzero key
 			r.Start.Primary = "\x00"
 		}
 		r.End = r.Start

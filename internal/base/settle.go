@@ -17,11 +17,11 @@ func Unbounded(delta int64) Addition {
 	return Addition{Delta: delta, Min: math.MinInt64, Max: math.MaxInt64}
 }
 
-// To returns the sum of a number and the addition, and whether the sum is within the bounds.
+// To adds Delta to number. It returns the sum, and whether the sum is within the bounds.
 func (a *Addition) To(number int64) (sum int64, fits bool) {
 	sum = number + a.Delta
 	if (sum > number) != (a.Delta > 0) && a.Delta != 0 {
-		return 0, false // it passes an int64
+		return 0, false // int64 overflow
 	}
 	return sum, sum >= a.Min && sum <= a.Max
 }
@@ -29,14 +29,15 @@ func (a *Addition) To(number int64) (sum int64, fits bool) {
 // Stores reports whether the write leaves a value.
 func (w *Write) Stores() bool { return w.Kind != WriteDelete && w.Kind != WriteCheck }
 
-// Settled reports whether the write does the same whatever is stored at its key, but for its condition.
+// Settled reports whether the write's effect is independent of what is stored at its key, apart from its condition. That is true for
+// deletes, checks and puts without KeepTTL. Other writes need Settle.
 func (w *Write) Settled() bool { return w.Kind <= WriteCheck && !w.KeepTTL }
 
-// Settle returns the put that a write which stores a value comes to. old is the value at the key, as the put
-// that would store it again; nil if the key is absent. The value of the result may be that of old.
+// Settle resolves a put, add or touch against the key's current state, and returns the plain put with the same effect. old is the
+// current value and expiry in the form of a put, or nil if the key is absent. The result may share its value with old.
 //
-// sum is that of a WriteAdd. The error is ErrNotFound for a WriteTouch of an absent key. For a WriteAdd it wraps
-// ErrDecode if the value is no number, and is ErrBounds if the sum is out of bounds; then sum is the old number.
+// sum is the result of a WriteAdd. The error is ErrNotFound for a WriteTouch of an absent key. For a WriteAdd, it wraps ErrDecode if
+// the value is not a number, and is ErrBounds if the sum is out of bounds, in which case sum is the old number.
 func (w *Write) Settle(old *Write) (put Write, sum int64, _ error) {
 	put = Write{Kind: WritePut, Cond: w.Cond, Key: w.Key, Value: w.Value, TTL: w.TTL, ExpiresAt: w.ExpiresAt}
 	if old != nil && (w.KeepTTL || w.Kind == WriteAdd) {
@@ -66,11 +67,11 @@ func (w *Write) Settle(old *Write) (put Write, sum int64, _ error) {
 	return put, 0, nil
 }
 
-// maxNumberBytes is the length of the least int64 in decimal.
+// maxNumberBytes is the length of math.MinInt64 in decimal.
 const maxNumberBytes = 20
 
-// ParseNumber returns the number that a value is: a decimal as strconv.FormatInt writes it. The error wraps
-// ErrDecode for any other value, so that an addition never changes what is no counter, such as "007".
+// ParseNumber parses a value that is a decimal integer exactly as strconv.FormatInt writes it. For any other value, such as "007", it
+// returns an error that wraps ErrDecode, so that an add never changes a value that is not a counter.
 func ParseNumber(value []byte) (int64, error) {
 	if len(value) <= maxNumberBytes {
 		n, err := strconv.ParseInt(string(value), 10, 64)

@@ -2,14 +2,16 @@ package base
 
 import "iter"
 
-// maxTrialBytes bounds the items that SkipItems holds back. It is a few pages of a scan.
+// maxTrialBytes bounds the items that SkipItems buffers. It is a few pages of a scan.
 const maxTrialBytes = 4 << 20
 
 // SkipItems yields up to limit items of a scan, without the hidden ones. A limit of 0 means all, and hidden may be nil.
 //
-// Hidden items would use up the limit of the scan, but a scan without a limit reads far ahead. Most pages have no hidden item, so
-// the scan is first tried with the limit. Nothing is yielded until that has succeeded, so all items come from one scan.
-// ended returns the error, such as that of a context, that replaces the items which were held back.
+// Hidden items would count against the limit of the underlying scan, but a scan without a limit reads far ahead. Most pages have no
+// hidden item, so SkipItems first tries the scan with the limit and buffers the result. If that meets a hidden item, it starts over
+// without a limit. Either way, all yielded items come from one scan.
+//
+// ended is called before each buffered item is yielded. If it returns an error, such as that of a canceled context, the scan ends with it.
 func SkipItems(limit int, hidden func(Key) bool, ended func() error, scan func(limit int) iter.Seq2[Item, error]) iter.Seq2[Item, error] {
 	if hidden == nil {
 		return scan(limit)
@@ -34,7 +36,8 @@ func SkipItems(limit int, hidden func(Key) bool, ended func() error, scan func(l
 	}
 }
 
-// tryScan runs a scan to its end or its error, and returns a replay of it. It gives up at a hidden item, or after maxTrialBytes.
+// tryScan buffers a scan up to its end or its error, and returns a replay of it. It reports false if it meets a hidden item, or has
+// buffered more than maxTrialBytes.
 func tryScan(scan iter.Seq2[Item, error], hidden func(Key) bool, ended func() error) (_ iter.Seq2[Item, error], ok bool) {
 	const itemBytes = 100 // about the size of an Item
 	var items []Item
@@ -70,18 +73,18 @@ func tryScan(scan iter.Seq2[Item, error], hidden func(Key) bool, ended func() er
 // EventFilter removes events from a watch, and keeps Event.More and the limit correct.
 type EventFilter struct {
 	Yield func(Event, error) bool
-	Limit int // on the changes that are yielded, or 0; the watch itself must have none
-	// Skip tests for the keys whose events are removed. It may be nil.
+	Limit int // the maximum number of changes to yield, or 0; the underlying watch must have no limit
+	// Skip selects the keys whose events are removed. It may be nil.
 	Skip func(Key) bool
-	// SkipEvent tests for further events that are removed. It may be nil.
+	// SkipEvent selects further events to remove. It may be nil.
 	SkipEvent func(Event) bool
 
 	shown int
-	held  Event // if held.More, it waits until it is known whether its transaction has another visible event
+	held  Event // if held.More is set, an event that waits until it is known whether its transaction has another visible event
 }
 
-// Pass handles one event and reports whether the watch continues. Keys that are secret are skipped too, and do not appear in
-// the cursor of an error. secret may be nil.
+// Pass handles one event and reports whether the watch continues. secret selects keys that the caller must not see: their events are
+// skipped too, and they never appear in the cursor that accompanies an error. secret may be nil.
 func (f *EventFilter) Pass(e Event, err error, secret func(Key) bool) bool {
 	if err != nil {
 		at, _ := DecodeWatchCursor(e.Cursor()) // zero if there is none
@@ -114,7 +117,8 @@ func (f *EventFilter) Pass(e Event, err error, secret func(Key) bool) bool {
 	return skip || f.show(e)
 }
 
-// withinPrimary is false for the deletion of several primaries, which may remove visible keys too.
+// withinPrimary reports whether an event affects only one primary. A range deletion across several primaries is never skipped, because it
+// may remove visible keys too.
 func withinPrimary(e Event) bool {
 	_, single := Range{Start: e.Item.Key, End: e.End}.SinglePrimary()
 	return e.Kind != EventDeleteRange || single

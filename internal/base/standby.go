@@ -13,13 +13,13 @@ const (
 	SiteDrill      SiteRole = "drill"
 )
 
-// The range of a bound on loss.
+// The allowed range of a bound on loss.
 const (
 	MinArchiveLag = 2 * time.Second
 	MaxArchiveLag = time.Hour
 )
 
-// RequestLimits says how long, and how many, request IDs each shard keeps.
+// RequestLimits specifies how many request IDs each shard retains, and for how long.
 type RequestLimits struct {
 	Retention time.Duration `json:"retention_ns"`
 	PerShard  int           `json:"per_shard"`

@@ -9,7 +9,7 @@ import (
 // the table's rows as a Tuple, so that a permission check needs nothing but the key. Package indexes defines the rest.
 const TablePrefix = "\x00table/"
 
-// TableHead returns the start of the primaries of one kind, for the tables whose rows have a primary prefix.
+// TableHead returns the common prefix of the table keys of one kind, for the tables whose rows have the primary prefix rowPrefix.
 func TableHead(kind byte, rowPrefix string) string {
 	return TablePrefix + string([]byte{kind}) + Tuple(rowPrefix)
 }
@@ -28,8 +28,9 @@ func RowPrefixOf(r Range) string {
 	return rowPrefix
 }
 
-// SeekPastTables scans r without TableKeys, unless r names them. Indexes can have more entries than a caller could wait for, so
-// at the first of these keys, it continues after the last with a second scan. The caller must apply a limit to both together.
+// SeekPastTables scans r and skips TableKeys, unless r lies entirely within them. Indexes can have too many entries to read and
+// discard, so at the first table key it starts a second scan after the last table key. The caller must apply any limit to both scans
+// together.
 func SeekPastTables(r Range, reverse bool, scan func(Range) iter.Seq2[Item, error]) iter.Seq2[Item, error] {
 	if TableKeys.SkippedIn(r) == nil {
 		return scan(r)
@@ -56,7 +57,7 @@ func SeekPastTables(r Range, reverse bool, scan func(Range) iter.Seq2[Item, erro
 	}
 }
 
-// DeletesTableKeys reports whether an event is the deletion of a range of nothing but TableKeys.
+// DeletesTableKeys reports whether an event is the deletion of a range that contains only TableKeys.
 func DeletesTableKeys(e Event) bool {
 	return e.Kind == EventDeleteRange && TableKeys.NamedBy(Range{Start: e.Item.Key, End: e.End})
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// The buckets of a Timer are every second power of two of nanoseconds from 2^10 (about 1 us) to
-// 2^34 (about 17 s), and one for what took longer.
+// A Timer has TimerBuckets buckets, whose bounds grow by a factor of four from 2^10 ns (about 1 us) to 2^34 ns (about 17 s), and one
+// more bucket for longer durations.
 const (
 	timerMinBits = 10
 	TimerBuckets = 13
@@ -16,9 +16,8 @@ const (
 // TimerBound returns the longest duration that bucket i of a Timer counts.
 func TimerBound(i int) time.Duration { return 1 << (timerMinBits + 2*i) }
 
-// Timer counts how long something took that is done for many callers at once, such as a sync or
-// an entry of a log. The zero Timer is ready for use; its methods may be called concurrently and
-// cost two atomic additions. A nil Timer counts nothing.
+// Timer is a histogram of the durations of work that serves many callers at once, such as an fsync or a log entry. The zero value is
+// ready for use. Its methods may be called concurrently, and an observation costs two atomic additions. A nil Timer counts nothing.
 type Timer struct {
 	nanos   atomic.Int64
 	buckets [TimerBuckets + 1]atomic.Uint64
@@ -45,7 +44,7 @@ func (t *Timer) Since(start time.Time) { t.Observe(time.Since(start)) }
 type Timings struct {
 	Count   uint64
 	Sum     time.Duration
-	Buckets [TimerBuckets + 1]uint64 // not cumulative; the last has what is above all bounds
+	Buckets [TimerBuckets + 1]uint64 // not cumulative; the last bucket counts durations above all bounds
 }
 
 // Read returns the counts.
@@ -61,7 +60,7 @@ func (t *Timer) Read() (now Timings) {
 	return now
 }
 
-// Add returns the counts of both.
+// Add returns the sum of t and other.
 func (t Timings) Add(other Timings) Timings {
 	t.Count += other.Count
 	t.Sum += other.Sum

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// A tuple is its parts in a row. Each begins with a byte that tells its type, and marks its own end:
+// A tuple is the concatenation of its parts. Each part begins with a byte that identifies its type, and is self-delimiting:
 //
 //	string    ' | bytes, with 0x00 and 0x01 escaped as 0x01 0x01 and 0x01 0x02 | 0x00
 //	time      @ | Unix seconds as an integer | nine digits of nanoseconds
@@ -129,7 +129,7 @@ func ParseTuple(s string) ([]any, error) {
 	var parts []any
 	for rest := s; rest != ""; {
 		part := firstTuplePart(rest)
-		if part == nil || !strings.HasPrefix(rest, Tuple(part)) { // which also rejects leading zeros, overflows and bad escapes
+		if part == nil || !strings.HasPrefix(rest, Tuple(part)) { // re-encoding also rejects leading zeros, overflows and bad escapes
 			return nil, fmt.Errorf("%w: %.100q is not a tuple: part %d is malformed", ErrInvalid, s, len(parts))
 		}
 		parts = append(parts, part)
@@ -138,7 +138,8 @@ func ParseTuple(s string) ([]any, error) {
 	return parts, nil
 }
 
-// firstTuplePart returns the first part of a tuple. If that is malformed, it returns nil or any other part.
+// firstTuplePart decodes the first part of a tuple. If the part is malformed, the result is nil or an arbitrary value, so the caller
+// must check it by encoding it again.
 func firstTuplePart(s string) any {
 	switch s[0] {
 	case tupleString:

@@ -11,11 +11,11 @@ import (
 // ModulePath is the path of this module.
 const ModulePath = "github.com/distributedcache/cache"
 
-// ModuleVersion is the version of this module, and between two releases that of the next one with -dev. What a program knows of
-// its modules is not enough: a clone without git and a module at a local path have no version there.
+// ModuleVersion is the version of this module. Between two releases it is the next version with the suffix -dev. It is a constant
+// because the build information of a program has no version for a source tree without git, or for a module at a local path.
 const ModuleVersion = "0.7.0-dev"
 
-// BuildInfo says which program runs.
+// BuildInfo describes the running binary.
 type BuildInfo struct {
 	Version    string `json:"version"`            // module version, such as "0.1.0"
 	Revision   string `json:"revision,omitempty"` // VCS commit, if known
@@ -50,7 +50,7 @@ func buildInfo(info *debug.BuildInfo) BuildInfo {
 	return b
 }
 
-// revision returns the commit of the settings of a build, with a plus if more was changed.
+// revision returns the abbreviated commit in the build settings, followed by "+" if the working tree had uncommitted changes.
 func revision(settings []debug.BuildSetting) (commit string) {
 	changed := ""
 	for _, s := range settings {
@@ -67,8 +67,7 @@ func revision(settings []debug.BuildSetting) (commit string) {
 	return commit + changed
 }
 
-// commitOf returns the commit in a version that Go made for it, such as v0.1.1-0.20260102150405-0123456789ab, and "" for a
-// version that is a tag.
+// commitOf returns the commit in a pseudo-version such as v0.1.1-0.20260102150405-0123456789ab. It returns "" for a tagged version.
 func commitOf(version string) string {
 	const second, digits = "20060102150405", 12
 	version, _, _ = strings.Cut(version, "+")

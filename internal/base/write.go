@@ -10,8 +10,8 @@ type ShardID uint16
 // MaxShards is the largest shard count a directory may be created with.
 const MaxShards = 1024
 
-// CatalogShard is the shard of what a cluster records about itself. It comes
-// after every shard that keys can live on.
+// CatalogShard is the shard that holds the cluster's catalog. Its number is
+// above that of every shard that holds keys.
 const CatalogShard ShardID = MaxShards
 
 // WriteKind says what a Write does.
@@ -23,7 +23,7 @@ const (
 	WriteDelete
 	WriteCheck // a condition without a write
 	WriteAdd   // adds to the number at the key
-	WriteTouch // gives the value at the key another expiry
+	WriteTouch // changes the expiry of the key, and keeps its value
 )
 
 // CondKind says which condition a write carries.
@@ -67,18 +67,18 @@ func (c Cond) Want() Version {
 // Write is one operation of a write request.
 type Write struct {
 	Kind WriteKind
-	// KeepTTL has a put keep the expiry of the key. TTL and ExpiresAt count if the key is absent. A
-	// WriteAdd always does so.
+	// KeepTTL makes a put keep the expiry of an existing key. TTL and ExpiresAt then apply only if the key is absent. A WriteAdd always
+	// behaves that way.
 	KeepTTL bool
 	// Indexed marks a write that an indexed table makes together with its entries, so that a TableGuard lets it pass.
 	Indexed   bool
 	Cond      Cond
 	Key       Key
 	Value     []byte        // WritePut only
-	TTL       time.Duration // of the new value; 0 = does not expire
-	ExpiresAt Version       // instead of TTL, when the new value expires; 0 = see TTL
+	TTL       time.Duration // the lifetime of the new value; 0 = does not expire
+	ExpiresAt Version       // when the new value expires, instead of TTL; 0 = see TTL
 	Add       *Addition     // WriteAdd only
-	Original  Version       // of a put that a standby replays: its version on the primary
+	Original  Version       // for a put that a standby replays: its version on the primary site
 }
 
 // VersionIn returns the version that a put gets in a transaction with the given version.
@@ -92,7 +92,7 @@ func (w *Write) VersionIn(txn Version) Version {
 // Bytes returns how much the write counts against the limit of a batch.
 func (w *Write) Bytes() int { return w.Key.Bytes() + len(w.Value) }
 
-// Result is what became of one operation of a batch. Version is the new
+// Result is the outcome of one operation of a batch. Version is the new
 // version of a put, an add or a touch, the removed version of a delete (0 if there was nothing),
 // or the version that a check found. Err is nil if the operation was applied.
 type Result struct {
@@ -107,22 +107,22 @@ type Result struct {
 type ReadOptions struct {
 	Stale    bool          // read this node's replica ...
 	MaxStale time.Duration // ... if it is at most this far behind
-	Limit    int           // items of a scan, or bytes of the values that a node reads for another; 0 = none
+	Limit    int           // the maximum items of a scan, or bytes of values in a read for another node; 0 = no limit
 	KeysOnly bool
 	Reverse  bool
 	After    Key    // scans start right after (Reverse: before) this key, if not zero
-	Cursor   string // the same, encoded; wins over After
+	Cursor   string // the same as After, in encoded form; takes precedence over After
 	Snapshot bool   // a watch begins with the items that exist
 	Previous bool   // a watch reports what each change has replaced
 	Distinct bool   // a scan yields only the first item of each primary, and resumes after a whole primary
 	// SecondaryPrefix is a hint that the caller of a scan discards the items whose secondary lacks it. The scan may skip them.
 	SecondaryPrefix string
-	// Now is the time by which a part of something larger is to judge what has expired,
-	// in microseconds since the epoch; 0 = the present.
+	// Now is the time at which to evaluate expiry, in microseconds since the epoch, so that all parts of a larger read agree on what
+	// has expired. 0 means the current time.
 	Now uint64
-	// Mark makes a Get set the mark before it reads. It is mostly nil.
+	// Mark, if not nil, makes a Get set the mark's Since before it reads. See WriteMark.
 	Mark *WriteMark
-	// Marks makes a scan in a transaction check them instead of reading. It is mostly nil.
+	// Marks, if not nil, makes a scan in a transaction check whether the marked primaries were written, instead of reading items.
 	Marks *WriteMarks
 }
 
@@ -151,26 +151,27 @@ type TxOptions struct {
 	Independent bool
 	MaxAttempts int // 0 = default
 	RequestID   RequestID
-	Repeated    *bool // is told whether the transaction had been decided before; may be nil
-	// Asked is what a batch asks for: another one with its RequestID is refused. nil for a function.
+	Repeated    *bool // if not nil, set to whether an earlier call with RequestID had already decided the transaction
+	// Asked holds the writes that a batch asks for. A call with the same RequestID and different writes is rejected. It is nil for an
+	// application's function.
 	Asked []Write
 	// Subject is the only key that the function updates, or zero if that is not known. A call with
 	// the same RequestID and another Subject is refused.
 	Subject Key
-	// Fingerprint describes the input of the function, or is nil. A call with the same RequestID and another one is refused.
+	// Fingerprint describes the input of the function, or is nil. A call with the same RequestID and a different Fingerprint is rejected.
 	Fingerprint []byte
-	// OnlyWrites has the RequestID of a function remembered only if that writes. It is looked up in any case.
+	// OnlyWrites stores the RequestID only if the function writes something. The ID is looked up in either case.
 	OnlyWrites bool
-	// Pinned has a View run its function once, on a snapshot that the nodes keep for it.
+	// Pinned makes a View run its function once, on a snapshot that the nodes keep for it.
 	Pinned bool
-	// Pipelined lets an Update read what the one before it is still committing.
+	// Pipelined lets an Update read the writes of an earlier Update that is still committing.
 	Pipelined bool
 	// Internals, if not nil, is set before each run of the function.
 	Internals *TxInternals
 }
 
-// Repeats says whether a transaction had been decided before the call, whose function then does
-// not count.
+// Repeats stores is in *o.Repeated, unless that pointer is nil. is means that an earlier call had already decided the transaction, so
+// this call's function has no effect.
 func (o *TxOptions) Repeats(is bool) {
 	if o.Repeated != nil {
 		*o.Repeated = is

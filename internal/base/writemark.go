@@ -5,8 +5,8 @@ import "errors"
 // ErrWritten reports that a primary was written after its WriteMark. It does not cross the network.
 var ErrWritten = errors.New("the primary was written after its mark")
 
-// WriteMark is a point in the history of one primary. It tells whether an item was put after that point, even if the item is gone
-// again, which the versions of the remaining items cannot. The Redis server implements WATCH with it.
+// WriteMark is a point in the history of one primary. It detects whether any item was put after that point, even an item that has since
+// been deleted, which the versions of the remaining items would not show. The Redis server implements WATCH with it.
 type WriteMark struct {
 	Primary string
 	Ignored Range // a part of the primary whose puts do not count; it must not be empty

@@ -7,23 +7,24 @@ import (
 )
 
 const (
-	// longYield is how long it may take until all goroutines that were ready have run. It takes longer when the
-	// application keeps the processors busy.
+	// longYield is the duration above which a yield counts as too slow. Yields take that long when the application keeps all
+	// processors busy.
 	longYield = 5 * time.Millisecond
-	// yieldPart bounds the time that is spent on long yields: one part in so many.
+	// yieldPart limits the time spent in slow yields to about 1/yieldPart: after a slow yield of duration d, yielding is suspended for
+	// yieldPart times d.
 	yieldPart = 20
 )
 
-// Yielder lets other goroutines run first, so that a batch has their work too. It does nothing for a while if that has
-// taken long. The zero value is ready for use, by any goroutine.
+// Yielder lets other goroutines run before a batch is formed, so that the batch includes their work too. After a slow yield it does
+// nothing for a while. The zero value is ready for use, and is safe for concurrent use.
 type Yielder struct{ rest atomic.Pointer[time.Time] }
 
-// Yield lets the goroutines run that are ready.
+// Yield lets the runnable goroutines run once.
 func (y *Yielder) Yield() { y.yield(1) }
 
-// LetReturn gives callers that were just answered a moment to call again, so that the next batch has their next calls
-// too. Otherwise two halves of them take turns, and each batch has half of them. Callers that still run on another
-// processor need more than one moment.
+// LetReturn gives callers that have just received their responses time to submit their next calls, so that the next batch includes
+// those. Otherwise the callers would split into two alternating halves, and each batch would be half as large. It yields several times,
+// because one yield is too short for callers that run on another processor.
 func (y *Yielder) LetReturn() { y.yield(3) }
 
 func (y *Yielder) yield(times int) {
@@ -39,13 +40,13 @@ func (y *Yielder) yield(times int) {
 	}
 }
 
-// rests reports whether there are no yields for now.
+// rests reports whether yielding is currently suspended.
 func (y *Yielder) rests(now time.Time) bool {
 	until := y.rest.Load()
 	return until != nil && now.Before(*until)
 }
 
-// took notes how long the yields have taken until now. It reports whether that was long.
+// took reports whether the yields so far, which have taken d, were too slow. If so, it suspends yielding.
 func (y *Yielder) took(d time.Duration, now time.Time) bool {
 	if d > longYield {
 		until := now.Add(yieldPart * d)

@@ -1,7 +1,7 @@
 // Package renewal keeps the certificate of a running process current, for the port of a node and for the API of a server.
 //
-// A Source rereads its files at intervals. It keeps the certificate in use while the files are half written, hold one that the
-// other side would refuse, or are on a disk that hangs, and it says why. No method waits long.
+// A Source rereads its files at intervals. It keeps the current certificate while the files are half written, hold a certificate that
+// peers would reject, or are on a hanging disk, and it reports the reason. No method blocks for long.
 //
 // The package has no locks of its own.
 package renewal
@@ -18,17 +18,17 @@ import (
 )
 
 const (
-	// interval is the age at which the files are read again.
+	// interval is how often the files are read again.
 	interval = 30 * time.Second
-	// silenceAlarm is the time without an answer from which Unused reports it.
+	// silenceAlarm is how long the disk or the provider must be unresponsive before Unused reports it.
 	silenceAlarm = 10 * time.Second
 )
 
-// Files says how to get a certificate.
+// Files specifies how to load a certificate from files, and how to vet its replacement.
 type Files struct {
 	// Load reads the files. The first certificate of the result has a Leaf.
 	Load func() (*tls.Config, error)
-	// Refuse returns why a certificate must not replace the one in use.
+	// Refuse returns an error if next must not replace used, the current certificate.
 	Refuse func(used, next *tls.Certificate) error
 }
 
@@ -46,7 +46,7 @@ type loaded struct {
 	due time.Time
 }
 
-// loadedAt notes that the files were read. They are read again after an interval, or as soon as the certificate expires.
+// loadedAt returns cfg, which was read at now, with the time of the next read: after interval, or as soon as the certificate expires.
 func loadedAt(cfg *tls.Config, now time.Time) *loaded {
 	due := now.Add(interval)
 	if end := FirstToExpire(&cfg.Certificates[0]).NotAfter; !end.Before(now) && end.Before(due) {
@@ -55,7 +55,7 @@ func loadedAt(cfg *tls.Config, now time.Time) *loaded {
 	return &loaded{cfg: cfg, due: due}
 }
 
-// FirstToExpire returns the leaf, or a certificate that is sent with it and expires earlier.
+// FirstToExpire returns the certificate in chain that expires first, which is the leaf unless an intermediate expires earlier.
 func FirstToExpire(chain *tls.Certificate) *x509.Certificate {
 	first := chain.Leaf
 	for _, raw := range chain.Certificate {
@@ -66,7 +66,7 @@ func FirstToExpire(chain *tls.Certificate) *x509.Certificate {
 	return first
 }
 
-// FromFiles reads the files for the first time, on the caller's goroutine.
+// FromFiles returns a Source that reads files. The first read runs on the caller's goroutine.
 func FromFiles(files Files) (*Source, error) {
 	first, err := files.Load()
 	if err != nil {
@@ -82,7 +82,7 @@ func FromFiles(files Files) (*Source, error) {
 	return s, nil
 }
 
-// FromProvider asks a function that does its own renewal, for the first time on the caller's goroutine.
+// FromProvider returns a Source that calls provide, which handles renewal itself. The first call runs on the caller's goroutine.
 func FromProvider(provide func() (*tls.Config, error)) (*Source, error) {
 	first, err := provide()
 	if err != nil {
@@ -92,7 +92,7 @@ func FromProvider(provide func() (*tls.Config, error)) (*Source, error) {
 	return &Source{current: outside.NewLatest(first, provide), check: outside.NewLatest(struct{}{}, nothing)}, nil
 }
 
-// successor returns the configuration in the files, if it may replace the one in use.
+// successor reads the configuration in the files, and returns an error unless it may replace the current one.
 func (s *Source) successor() (*tls.Config, error) {
 	next, err := s.files.Load()
 	if err != nil {
@@ -115,17 +115,18 @@ func (s *Source) reload() (*tls.Config, error) {
 	if err != nil {
 		next = used.cfg
 	}
-	s.used.CompareAndSwap(used, loadedAt(next, now)) // a read that has hung must not undo a later one
+	s.used.CompareAndSwap(used, loadedAt(next, now)) // a read that hung must not overwrite the result of a later read
 	return s.Last(), nil
 }
 
 // Current returns the configuration for a new connection. It fails once the certificate in use has expired without a successor.
 func (s *Source) Current() (*tls.Config, error) { return s.current.Get() }
 
-// Last returns what was last accepted from the files, even if it has expired. It is not for a Source with a provider.
+// Last returns the configuration that was last accepted from the files, even if it has expired. It must not be called on a Source from
+// FromProvider.
 func (s *Source) Last() *tls.Config { return s.used.Load().cfg }
 
-// Unused returns why the present contents of the files cannot be used; nil if they can.
+// Unused returns an error if the current contents of the files cannot be used, or if the disk or the provider does not respond.
 func (s *Source) Unused() error {
 	_, err := s.check.Get()
 	if silence := max(s.check.Silence(), s.current.Silence()); silence >= silenceAlarm {
@@ -137,8 +138,8 @@ func (s *Source) Unused() error {
 // Busy implements outside.Caller.
 func (s *Source) Busy() bool { return s.current.Busy() || s.check.Busy() }
 
-// CheckOwner returns an error if the next certificate is not for the same machine as the one in use: it has lost one of the hosts by
-// which that machine is known, or names another node.
+// CheckOwner returns an error if next is not for the same machine as used, the current certificate. That is the case if next names
+// another node, or lacks one of hosts that used lists.
 func CheckOwner(used, next *x509.Certificate, hosts ...string) error {
 	ownCluster, own, named, _ := security.NodeOf(used)
 	cluster, node, found, _ := security.NodeOf(next)
@@ -155,10 +156,10 @@ func CheckOwner(used, next *x509.Certificate, hosts ...string) error {
 }
 
 const (
-	// defaultLeadTime is how long before its end a certificate is reported, but at most for the last quarter of its lifetime.
+	// defaultLeadTime is how long before its expiry a certificate is reported, but no earlier than the last quarter of its lifetime.
 	defaultLeadTime = 14 * 24 * time.Hour
-	// A certificate with at most shortLifetime is surely renewed by a program, and is reported only in the last 4% of it.
-	// Vault Agent renews at 85 to 95%, and Vault's default lifetime is 32 days.
+	// shortLifetime is the longest lifetime for which renewal is assumed to be automatic. Such a certificate is reported only in the
+	// last 4% of its lifetime, because Vault Agent renews at 85 to 95%. Vault's default lifetime is 32 days.
 	shortLifetime = 35 * 24 * time.Hour
 )
 

@@ -11,20 +11,21 @@ import (
 type Kind struct {
 	// Name is the name of the alert, without the subject that may follow a colon.
 	Name string
-	// Rule is the Prometheus rule for the same condition. It is empty for a finding that only a diagnosis makes.
+	// Rule is the name of the Prometheus rule for the same condition. It is empty for a finding that only a diagnosis reports.
 	Rule string
-	// Pages says that somebody must act at once. Other alerts can wait as a ticket.
+	// Pages means that the alert should page an operator. Other alerts can wait as a ticket.
 	Pages bool
-	// Shared says that several nodes raise the alert for the same cause.
+	// Shared means that several nodes raise the alert for the same cause.
 	Shared bool
-	// Advice says what helps. It is empty if that depends on the situation.
+	// Advice is the recommended action. It is empty if the action depends on the situation.
 	Advice string
 }
 
-// All returns all kinds, the worst first.
+// All returns all kinds, the most severe first.
 func All() []Kind { return slices.Concat(outages(), threats(), slowdowns(), chores()) }
 
-// Of returns the kind of an alert by its whole name. It is the zero Kind for an unknown name, such as that of an application's alert.
+// Of returns the kind of an alert, whose name may include a subject after a colon. It returns the zero Kind for an unknown name, such as
+// that of an application's alert.
 func Of(alert string) Kind {
 	name, _, _ := strings.Cut(alert, ":")
 	all := All()
@@ -34,7 +35,7 @@ func Of(alert string) Kind {
 	return Kind{}
 }
 
-// Rank orders the names of kinds, the worst first. Unknown names come last.
+// Rank returns the position of a kind in All, for sorting by severity. Unknown names rank last.
 func Rank(name string) int { return indexOf(All(), name) }
 
 func indexOf(all []Kind, name string) int {

@@ -7,7 +7,7 @@ const (
 	ToRemoveBound   = "To remove the bound or give up the archive, see docs/sites.md"
 )
 
-// outages stop the service, or threaten the data.
+// outages returns the conditions that stop the service or threaten the data.
 func outages() []Kind {
 	return []Kind{
 		{Name: "storage_failed", Rule: "StorageFailed", Pages: true,
@@ -45,7 +45,7 @@ func outages() []Kind {
 	}
 }
 
-// threats can lead to an outage, or make one worse.
+// threats returns the conditions that can lead to an outage, or make one worse.
 func threats() []Kind {
 	return []Kind{
 		{Name: "certificate_expires", Rule: "CertificateExpires",
@@ -102,7 +102,7 @@ func threats() []Kind {
 	}
 }
 
-// slowdowns make a cluster slow, or less tolerant of faults.
+// slowdowns returns the conditions that make a cluster slow, or less tolerant of faults.
 func slowdowns() []Kind {
 	return []Kind{
 		{Name: "apply_busy", Rule: "ApplyBusy",
@@ -137,7 +137,7 @@ func slowdowns() []Kind {
 	}
 }
 
-// chores ask for maintenance.
+// chores returns the conditions that call for maintenance.
 func chores() []Kind {
 	return []Kind{
 		{Name: "replica_unchecked", Rule: "ReplicaUnchecked",

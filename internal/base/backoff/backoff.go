@@ -31,7 +31,7 @@ func FullJitter(d time.Duration) time.Duration {
 // Sleep waits for d or until ctx ends, and reports whether ctx is still live.
 func Sleep(ctx context.Context, d time.Duration) bool { return SleepOrWake(ctx, d, nil) }
 
-// SleepOrWake is Sleep that also returns when it can receive from wake.
+// SleepOrWake is like Sleep, but also returns when it can receive from wake.
 func SleepOrWake(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 	select {
 	case <-time.After(d):

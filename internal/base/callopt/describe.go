@@ -20,8 +20,7 @@ type ReadRequest struct {
 	Previous bool     // report previous values in a watch
 }
 
-// DescribeRead returns what opts ask for, and cache.ErrInvalid if that contradicts
-// itself.
+// DescribeRead returns what opts ask for, or cache.ErrInvalid if they contradict each other.
 func DescribeRead(opts ...ReadOption) (ReadRequest, error) {
 	ro, err := ResolveRead(opts)
 	if err != nil {
@@ -53,8 +52,7 @@ type WriteRequest struct {
 	RequestID base.RequestID // zero if none was given
 }
 
-// DescribePut returns what a cache.Cache.Put with these arguments asks for, and
-// cache.ErrInvalid if that contradicts itself.
+// DescribePut returns what a cache.Cache.Put with these arguments asks for, or cache.ErrInvalid if the options contradict each other.
 func DescribePut(key base.Key, value []byte, opts ...WriteOption) (WriteRequest, error) {
 	return describeWrite(base.Write{Kind: base.WritePut, Key: key, Value: value}, opts)
 }
@@ -117,8 +115,8 @@ func openWrite(w *base.Write) WriteRequest {
 	return r
 }
 
-// DescribeOps returns what the operations of a batch ask for, in their order, and
-// cache.ErrInvalid if one contradicts itself or is empty.
+// DescribeOps returns what the operations of a batch ask for, in order. It returns cache.ErrInvalid if an operation is the zero Op
+// or has contradictory options.
 func DescribeOps(ops ...Op) ([]WriteRequest, error) {
 	writes, err := ResolveOps(ops)
 	if err != nil {
@@ -145,7 +143,7 @@ type TxRequest struct {
 	Pipelined   bool
 }
 
-// DescribeTx returns what opts ask for, and cache.ErrInvalid if that contradicts itself.
+// DescribeTx returns what opts ask for, or cache.ErrInvalid if they contradict each other.
 func DescribeTx(opts ...TxOption) (TxRequest, error) {
 	to, err := ResolveTx(opts)
 	if err != nil {

@@ -9,9 +9,9 @@ import (
 // Op is one operation of a batch. It is opaque to users, so this package accesses it through functions, not methods.
 type Op struct {
 	write base.Write
-	rng   *base.Range // of a DeleteRangeOp
+	rng   *base.Range // the range of a DeleteRangeOp; nil for other operations
 	made  bool        // false for the zero Op, which is refused
-	err   error       // of its options; reported by MultiPut
+	err   error       // why the operation's options are invalid; MultiPut reports it
 }
 
 // PutOp implements cache.PutOp.
@@ -37,7 +37,7 @@ func TouchOp(key base.Key, opts ...WriteOption) Op {
 // CheckOp implements cache.CheckOp.
 func CheckOp(key base.Key, v base.Version) Op {
 	w := base.Write{Kind: base.WriteCheck, Key: key}
-	_ = addVersion(&w.Cond, v) // there is no other that it could contradict
+	_ = addVersion(&w.Cond, v) // cannot fail, because w has no other condition to contradict
 	return makeOp(w, nil)
 }
 
@@ -73,8 +73,7 @@ func makeOp(w base.Write, opts []WriteOption) Op {
 	return Op{write: w, made: true, err: err}
 }
 
-// ResolveOps returns the writes of ops, or the error of the first that is not
-// valid.
+// ResolveOps returns the writes of ops, or the error of the first invalid operation.
 func ResolveOps(ops []Op) ([]base.Write, error) {
 	writes := make([]base.Write, len(ops))
 	for i := range ops {

@@ -134,10 +134,10 @@ func Fingerprint(input []byte) TxOption {
 	return fingerprintOption(sum[:])
 }
 
-// Subject names the only key of an update, see base.TxOptions.Subject. It has no public counterpart.
+// Subject declares the only key that an Update writes. See base.TxOptions.Subject. It has no public counterpart.
 func Subject(key base.Key) TxOption { return subjectOption(key) }
 
-// Asked gives the write that an update stands for, see base.TxOptions.Asked. It has no public counterpart.
+// Asked declares the single write that an Update implements. See base.TxOptions.Asked. It has no public counterpart.
 func Asked(w base.Write) TxOption { return askedOption{&w} }
 
 // Linearizable implements cache.Linearizable.
@@ -167,10 +167,11 @@ func Snapshot() ReadOption { return snapshotOption{} }
 // WithPrevious implements cache.WithPrevious.
 func WithPrevious() ReadOption { return previousOption{} }
 
-// Mark sets a mark, see base.ReadOptions.Mark. It has no public counterpart.
+// Mark makes a Get start tracking writes to a primary. See base.WriteMark. It has no public counterpart.
 func Mark(mark *base.WriteMark) ReadOption { return markOption{mark} }
 
-// CheckMarks checks marks, see base.ReadOptions.Marks. It has no public counterpart.
+// CheckMarks makes a scan in a transaction check whether the marked primaries were written. See base.ReadOptions.Marks. It has no
+// public counterpart.
 func CheckMarks(marks *base.WriteMarks) ReadOption { return marksOption{marks} }
 
 // Internals sets *to before each run of a transaction's function. It has no public counterpart.

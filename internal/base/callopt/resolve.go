@@ -7,14 +7,14 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// UnknownOption refuses nil and types that embed one of ours. It does not
-// name the type: that would move the options of every call to the heap.
+// UnknownOption returns the error for an option that is nil or of a foreign type, such as one that embeds an option of this package.
+// The message omits the type, because formatting it would make the options of every call escape to the heap.
 func UnknownOption() error {
 	return invalidf("an option is nil or was not created by this package")
 }
 
-// ResolveRead returns what opts ask for. Switching over types instead of
-// calling a method keeps opts on the caller's stack.
+// ResolveRead validates opts and combines them into ReadOptions. It uses a type switch instead of a method call, which keeps opts on
+// the caller's stack.
 func ResolveRead(opts []ReadOption) (ro base.ReadOptions, err error) {
 	var linearizable bool
 	for _, o := range opts {
@@ -62,8 +62,7 @@ func ResolveRead(opts []ReadOption) (ro base.ReadOptions, err error) {
 	return ro, nil
 }
 
-// ResolveGet is ResolveRead for reads of named keys, where the options of
-// scans mean nothing.
+// ResolveGet is ResolveRead for reads of individual keys. It rejects the options of scans and watches.
 func ResolveGet(opts []ReadOption) (base.ReadOptions, error) {
 	ro, err := ResolveRead(opts)
 	if err == nil && (ro.Limit != 0 || ro.Reverse || ro.Cursor != "" || !ro.After.IsZero() || ro.Snapshot) {
@@ -90,7 +89,7 @@ func ResolveScan(opts []ReadOption) (base.ReadOptions, error) {
 // ErrPreviousOutsideWatch returns the error of a read or a scan that was given WithPrevious.
 func ErrPreviousOutsideWatch() error { return invalidf("WithPrevious applies only to watches") }
 
-// ResolveWrite fills in what opts ask for and returns the request id.
+// ResolveWrite applies opts to w, and returns the request ID among them, if any.
 func ResolveWrite(w *base.Write, opts []WriteOption) (id base.RequestID, err error) {
 	for _, o := range opts {
 		switch o := o.(type) {
@@ -106,7 +105,7 @@ func ResolveWrite(w *base.Write, opts []WriteOption) (id base.RequestID, err err
 			if w.Kind == base.WriteDelete || w.Kind == base.WriteTouch {
 				err = invalidf("KeepTTL: only a put and an add can keep the expiry of the key")
 			}
-			w.KeepTTL = w.Kind == base.WritePut // an add does so anyway
+			w.KeepTTL = w.Kind == base.WritePut // an add always keeps the expiry, without the flag
 		case minOption, maxOption:
 			err = addBound(w.Add, o)
 		case requestIDOption:
@@ -127,7 +126,7 @@ func ResolveWrite(w *base.Write, opts []WriteOption) (id base.RequestID, err err
 	return id, err
 }
 
-// addBound sets a bound of an addition, which is nil for other writes.
+// addBound applies a Min or Max option to a, which is nil unless the write is an add.
 func addBound(a *base.Addition, o WriteOption) error {
 	if a == nil {
 		return invalidf("Min and Max apply only to Add")
@@ -141,7 +140,7 @@ func addBound(a *base.Addition, o WriteOption) error {
 	return nil
 }
 
-// checkExpiry rounds t up to microseconds.
+// checkExpiry validates the expiry time t, and returns it as a version, rounded up to microseconds.
 func checkExpiry(w *base.Write, t time.Time) (base.Version, error) {
 	switch {
 	case !w.Stores():
@@ -157,7 +156,7 @@ func checkExpiry(w *base.Write, t time.Time) (base.Version, error) {
 // PinnedWrite returns the error of a write that was given Pinned.
 func PinnedWrite() error { return invalidf("Pinned applies only to View") }
 
-// ResolveTx returns what opts ask for.
+// ResolveTx validates opts and combines them into TxOptions.
 func ResolveTx(opts []TxOption) (to base.TxOptions, err error) {
 	for _, o := range opts {
 		switch o := o.(type) {
@@ -216,11 +215,11 @@ func addPresent(c *base.Cond) error {
 	case c.Kind == base.CondNone:
 		*c = base.Cond{Kind: base.CondPresent}
 	}
-	return nil // IfVersion(v) implies it
+	return nil // an existing IfVersion(v) already implies IfPresent
 }
 
-// checkTTL rounds d up to microseconds, the resolution of expiry times, so
-// that a tiny TTL is not taken for none.
+// checkTTL validates d and rounds it up to microseconds, the resolution of expiry times, so that a tiny TTL does not become 0,
+// which means no expiry.
 func checkTTL(w *base.Write, d time.Duration) (time.Duration, error) {
 	switch {
 	case !w.Stores():

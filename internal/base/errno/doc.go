@@ -1,5 +1,5 @@
 // Package errno recognizes the errors of system calls on every system.
 //
-// On Windows syscall.ENOSPC and its like are numbers that Go has made up, and no call returns them. So the product never passes
-// them to errors.Is, but to Is of this package; internal/test/arch checks that.
+// On Windows, syscall.ENOSPC and similar constants are values that Go invented, and no system call returns them. Production code
+// therefore passes them to Is in this package, never to errors.Is. A test in internal/test/arch enforces that.
 package errno

@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// Is reports whether err is one of the errors of POSIX, or what this system returns in their place.
+// Is reports whether err matches one of the POSIX errors in targets, or its equivalent on this operating system.
 func Is(err error, targets ...syscall.Errno) bool {
 	if err == nil {
 		return false
@@ -24,7 +24,7 @@ func isOnWindows(err error, target syscall.Errno) bool {
 	return slices.ContainsFunc(onWindows(target), func(code syscall.Errno) bool { return errors.Is(err, code) })
 }
 
-// onWindows returns the codes of Windows for an error of POSIX. Package syscall has names for few of them.
+// onWindows returns the Windows error codes that correspond to a POSIX error. They are numbers because package syscall names few of them.
 func onWindows(posix syscall.Errno) []syscall.Errno {
 	return map[syscall.Errno][]syscall.Errno{
 		syscall.EBUSY:        {32, 33},       // ERROR_SHARING_VIOLATION, ERROR_LOCK_VIOLATION

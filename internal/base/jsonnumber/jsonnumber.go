@@ -1,8 +1,8 @@
 // Package jsonnumber keeps encoding/json from rounding the numbers that it decodes into interface values.
 //
 // Decode with json.Decoder.UseNumber, and call Narrow. The result is that of a plain decode, except that a number stays a
-// json.Number if encoding its float64 would give another number. A fraction that is a float64 printed with 16 or 17 digits is
-// that float64, although it is encoded with fewer.
+// json.Number if converting it to a float64 and encoding it again would change its value. As an exception, a fraction that is exactly
+// how some float64 prints with 16 or 17 digits becomes that float64, even though encoding/json writes it with fewer digits.
 package jsonnumber
 
 import (

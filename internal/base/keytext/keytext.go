@@ -1,7 +1,7 @@
 // Package keytext prints the primary or secondary of a key for people, and parses what they paste back.
 //
-// Most parts stand for themselves. Those that would not survive a terminal, a shell or a text field get a marked form, which
-// is one word and needs no quotes:
+// A "part" is a primary or a secondary. Most parts are printed unchanged. A part that would not survive a terminal, a shell or a text
+// field is printed in a marked form, which starts with a marker, is a single word and needs no quotes:
 //
 //	%tuple:order,17,=0042,@2031-01-02T03:04:05Z    Tuple("order", 17, "0042", a time)
 //	%bytes:a%00b                                   any bytes, percent-encoded
@@ -52,7 +52,7 @@ func Word(part string) string { return Quote(Format(part)) }
 // Quote returns text as a word of a shell's command line. It adds quotes only where a shell needs them.
 func Quote(text string) string {
 	special := func(r rune) bool { return !isSafe(r) && r != '%' && r != ',' }
-	expands := strings.HasPrefix(text, "=") // to the path of a command, in zsh
+	expands := strings.HasPrefix(text, "=") // zsh expands "=name" to the path of that command
 	if text != "" && !expands && !strings.ContainsFunc(text, special) {
 		return text
 	}
@@ -64,7 +64,7 @@ func isSafe(r rune) bool {
 	return unicode.In(r, unicode.Letter, unicode.Number, unicode.Mark) || strings.ContainsRune("+-./:=@_", r)
 }
 
-// isPlain reports whether a part can stand for itself.
+// isPlain reports whether a part can be printed unchanged.
 func isPlain(part string) bool {
 	unprintable := func(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }
 	marked := strings.HasPrefix(part, tupleMarker) || strings.HasPrefix(part, bytesMarker)
@@ -96,8 +96,8 @@ func escape(text string) string {
 	return b.String()
 }
 
-// formatTuple returns the marked form of a tuple. A tuple of integers alone has none, because it cannot be told from text
-// such as "a1". Neither has one with a year that RFC 3339 cannot express.
+// formatTuple returns the marked form of a part that is a tuple. It reports false for a tuple of only integers, which cannot be
+// distinguished from text such as "a1", and for a tuple with a time whose year RFC 3339 cannot express.
 func formatTuple(part string) (text string, ok bool) {
 	if !strings.ContainsAny(part, "\x00@") {
 		return "", false
@@ -129,8 +129,8 @@ func formatElement(element any) string {
 	return fmt.Sprint(element)
 }
 
-// Parse returns the part that a text stands for. A text without a marker stands for itself. A marked form is never empty, so
-// that an unset shell variable cannot widen a prefix.
+// Parse is the inverse of Format. It returns a text without a marker unchanged. A marked form must not be empty, so that an unset
+// shell variable cannot widen a prefix.
 func Parse(text string) (string, error) {
 	if list, ok := strings.CutPrefix(text, tupleMarker); ok {
 		return parseTuple(strings.Split(list, ","))

@@ -2,7 +2,8 @@
 // application can do the same.
 package leasefault
 
-// Faults are the defects of one node. The zero value has none.
+// Faults selects the defects to inject into one node. The zero value has none. The numbered rules are those of
+// replication/internal/lease.
 type Faults struct {
 	// HelpLaterTerms removes rule 1: the node helps a new leader commit despite its promise.
 	HelpLaterTerms bool

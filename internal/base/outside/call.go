@@ -9,17 +9,17 @@ import (
 	"time"
 )
 
-// Grace is how long the closing of a node waits for code that hangs.
+// Grace is how long closing a node waits for application code that hangs.
 const Grace = 5 * time.Second
 
-// Start runs f on a goroutine of its own, and delivers its error. A panic or runtime.Goexit of f becomes an error.
+// Start runs f in a new goroutine, and returns a channel that delivers its error. A panic or runtime.Goexit in f becomes an error.
 func Start(f func() error) <-chan error {
 	result := make(chan error, 1)
 	go run(f, func(err error) { result <- err })
 	return result
 }
 
-// Outlast waits for the result of a call until ctx has ended, and then for grace more. It reports whether the call has returned.
+// Outlast waits for a result from call, for up to grace after ctx has ended. It reports whether a result arrived.
 func Outlast[T any](ctx context.Context, grace time.Duration, call <-chan T) (returned bool, result T) {
 	select {
 	case result = <-call:
@@ -34,7 +34,7 @@ func Outlast[T any](ctx context.Context, grace time.Duration, call <-chan T) (re
 	}
 }
 
-// run calls f and then ended, however f ends.
+// run calls f, and then passes its error to ended. It does so even if f panics or calls runtime.Goexit.
 func run(f func() error, ended func(error)) {
 	err := errors.New("it called runtime.Goexit")
 	defer func() {
@@ -52,8 +52,8 @@ type Caller interface {
 	Busy() bool
 }
 
-// Await waits until no caller is busy, for Grace at most, and reports whether none is. It polls, since the raft engine logs from
-// any goroutine of the process, and a channel cannot be shared between bubbles of testing/synctest.
+// Await waits up to Grace until no caller is busy, and reports whether all have become idle. It polls instead of using a channel,
+// because the Raft engine logs from any goroutine of the process, and testing/synctest bubbles cannot share a channel.
 func Await(callers ...Caller) bool {
 	for began := time.Now(); slices.ContainsFunc(callers, Caller.Busy); time.Sleep(time.Millisecond) {
 		if time.Since(began) >= Grace {
@@ -63,18 +63,19 @@ func Await(callers ...Caller) bool {
 	return true
 }
 
-// maxAbandoned is the number of hanging calls from which a Group begins no further call. A TLS handshake keeps about 100 kB.
+// maxAbandoned is the number of abandoned, still running calls at which a Group rejects new calls. It bounds their memory: a blocked TLS
+// handshake holds about 100 kB.
 const maxAbandoned = 256
 
 // Group runs calls that their callers can abandon. The zero value is ready for use.
 type Group struct{ running, abandoned atomic.Int32 }
 
-// Do returns the error of f as Start does, or the cause of ctx if that ends first; f goes on then.
+// Do runs f as Start does, and returns its error. If ctx ends first, Do returns the cause of ctx and leaves f running.
 func (g *Group) Do(ctx context.Context, f func() error) error {
 	if hanging := g.abandoned.Load(); hanging >= maxAbandoned {
 		return fmt.Errorf("%d earlier calls have not returned", hanging)
 	}
-	result, over := make(chan error, 1), new(atomic.Bool) // over: f has returned, or its caller has left
+	result, over := make(chan error, 1), new(atomic.Bool) // over is set by whichever comes first: f returns, or Do abandons it
 	g.running.Add(1)
 	go run(f, func(err error) {
 		if over.Swap(true) {

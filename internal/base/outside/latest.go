@@ -6,24 +6,26 @@ import (
 )
 
 const (
-	// answerPatience is how long a Latest waits for an answer. Both ends of a connection may wait so long, and have a second to open it.
+	// answerPatience is how long Get waits for a call to return. Both ends of a TLS connection may wait this long for their
+	// certificates, and together have one second to open the connection.
 	answerPatience = 100 * time.Millisecond
-	// askAgainAfter is the age of an unanswered call at which another begins. The time doubles with each call that hangs, so a
-	// year of silence leaves some twenty goroutines.
+	// askAgainAfter is how long a call may hang before Get starts another. The interval doubles with each hanging call, so a function
+	// that hangs for a year leaves only about twenty goroutines.
 	askAgainAfter = 10 * time.Second
 )
 
-// Latest asks a function for a value that seldom changes. Concurrent callers share one call.
+// Latest calls a function for a value that seldom changes, and falls back to the previous result if the function is slow. Concurrent
+// callers share one call.
 type Latest[T any] struct {
 	ask func() (T, error)
 
-	mu         sync.Mutex // protects the rest
+	mu         sync.Mutex // protects the fields below
 	value      T
 	err        error
-	answered   int       // the number of the call that has given value and err
+	answered   int       // the number of the call that returned value and err
 	newest     question  // the call that began last
-	running    int       // calls
-	silentFrom time.Time // the begin of the wait for the newest call, and for those that it has replaced
+	running    int       // the number of calls in progress
+	silentFrom time.Time // when the current run of unanswered calls began
 }
 
 // question is one call of the function.
@@ -33,12 +35,12 @@ type question struct {
 	done   chan struct{}
 }
 
-// NewLatest returns a Latest whose function has answered with first.
+// NewLatest returns a Latest that calls ask, with first as its initial result.
 func NewLatest[T any](first T, ask func() (T, error)) *Latest[T] {
 	return &Latest[T]{ask: ask, value: first}
 }
 
-// Get calls the function. If the answer is late, Get returns the answer before, which may be an error.
+// Get calls the function and returns its result. If the call is slow, Get returns the previous result, which may be an error.
 func (l *Latest[T]) Get() (T, error) {
 	q := l.begin()
 	select {
@@ -50,7 +52,7 @@ func (l *Latest[T]) Get() (T, error) {
 	return l.value, l.err
 }
 
-// begin returns the call to wait for.
+// begin returns the call to wait for. It starts a new call unless the newest one is still running and not yet overdue.
 func (l *Latest[T]) begin() question {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -74,7 +76,7 @@ func (l *Latest[T]) begin() question {
 	return q
 }
 
-// Silence returns for how long an answer has been awaited; 0 if none is.
+// Silence returns how long the function has been unresponsive, or 0 if the newest call has returned.
 func (l *Latest[T]) Silence() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -12,7 +12,7 @@ func (r *Relay) Logger(origin *slog.Logger) *slog.Logger {
 	return slog.New(&handler{Handler: origin.Handler(), relay: r, origin: origin})
 }
 
-// Origin returns the logger from which Relay.Logger has made l, and any other logger as it is.
+// Origin returns the logger that Relay.Logger wrapped to create l. It returns any other logger unchanged.
 func Origin(l *slog.Logger) *slog.Logger {
 	if h, ok := l.Handler().(*handler); ok && h.origin != nil {
 		return h.origin
@@ -26,7 +26,7 @@ type handler struct {
 	origin *slog.Logger // nil once attributes or a group were added
 }
 
-// Handle implements slog.Handler. A logger ignores the errors of its handler, and here its panics too.
+// Handle implements slog.Handler. It discards the wrapped handler's errors, as a logger does, and also its panics.
 func (h *handler) Handle(ctx context.Context, record slog.Record) error {
 	own := slog.NewRecord(record.Time, record.Level, record.Message, record.PC)
 	for attr := range record.Attrs {
@@ -36,7 +36,8 @@ func (h *handler) Handle(ctx context.Context, record slog.Record) error {
 	return nil
 }
 
-// detach copies a slice, and prints a map or a pointer that is no error: the caller may change them while the record is in the backlog.
+// detach returns a value that the caller cannot modify while the record waits in the backlog. It copies a slice, and formats a map or
+// a non-error pointer as a string.
 func detach(value slog.Value) slog.Value {
 	if value.Kind() != slog.KindAny {
 		return value

@@ -6,19 +6,21 @@ import (
 )
 
 const (
-	// relayPatience is how long a Relay lets its caller wait. The caller may be raft, and the time is shorter than an election timeout.
+	// relayPatience is how long Do waits for a call before the call counts as late. It is shorter than an election timeout, because
+	// the caller may be the Raft engine.
 	relayPatience = 250 * time.Millisecond
-	// maxBacklog bounds the calls behind a late call: a few megabytes of log records, or the alerts of days.
+	// maxBacklog bounds the calls that are queued behind a late call. That is a few megabytes of log records, or several days of alerts.
 	maxBacklog = 4096
 )
 
-// Relay makes calls that have no result. The caller waits for a prompt call, so that a line is in the log before the process goes on.
-// Behind a late call nobody waits: further calls join a backlog, and are made one at a time. The zero value is ready for use.
+// Relay runs calls that have no result. Normally the caller waits for its call, so that a line is in the log before the process
+// continues. A call that takes longer than relayPatience is late, and its caller stops waiting. While any call is late, further calls
+// join a backlog without waiting, and later run one at a time. The zero value is ready for use.
 type Relay struct {
-	mu        sync.Mutex // protects the rest, and each relayed
-	running   int        // calls
-	late      int        // of these, for which no caller waits
-	lateFrom  time.Time  // since when late is not 0
+	mu        sync.Mutex // protects the fields below, and those of every relayed
+	running   int        // the number of calls in progress
+	late      int        // how many of those calls are late
+	lateFrom  time.Time  // when late last rose above 0
 	backlog   []func()
 	dropped   int // calls that did not fit into the backlog
 	abandoned bool
@@ -27,7 +29,7 @@ type Relay struct {
 // relayed is the state of one call.
 type relayed struct{ late, returned bool }
 
-// Do calls f. A panic of f ends the process, as a program may want in OnFatal.
+// Do calls f, or queues it if an earlier call is late. A panic in f is not recovered, because a program may panic in OnFatal to exit.
 func (r *Relay) Do(f func()) {
 	if !r.admit(f) {
 		return
@@ -50,7 +52,7 @@ func (r *Relay) Do(f func()) {
 	}
 }
 
-// admit reports whether f is to be called now; otherwise f joins the backlog, or is dropped.
+// admit reports whether f should be called now. Otherwise it adds f to the backlog, or drops it.
 func (r *Relay) admit(f func()) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -66,7 +68,8 @@ func (r *Relay) admit(f func()) bool {
 	return false
 }
 
-// run calls f. The last of the late calls hands its place to the first of the backlog, on a new goroutine, as f may call runtime.Goexit.
+// run calls f. When the last late call returns, it starts the first call of the backlog, which counts as late in its place. That call
+// gets a new goroutine, because f may have called runtime.Goexit.
 func (r *Relay) run(call *relayed, f func()) {
 	defer func() {
 		r.mu.Lock()
@@ -84,7 +87,7 @@ func (r *Relay) run(call *relayed, f func()) {
 	f()
 }
 
-// Delay returns for how long calls have been late; 0 if none is.
+// Delay returns how long there have been late calls without a break, or 0 if no call is late.
 func (r *Relay) Delay() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -94,7 +97,7 @@ func (r *Relay) Delay() time.Duration {
 	return time.Since(r.lateFrom)
 }
 
-// TakeDropped returns the number of dropped calls that it has not returned before; 0 while calls are late.
+// TakeDropped returns the number of dropped calls and resets it. While any call is late, it returns 0 and keeps counting.
 func (r *Relay) TakeDropped() (dropped int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -1,4 +1,5 @@
-// Package pathcheck has the tests of paths that the preflights of the library and the server share. They hang if the disk does.
+// Package pathcheck has the checks of file paths that the preflights of the library and the server share. A preflight tests whether a
+// node could start. The checks block if the disk hangs.
 package pathcheck
 
 import (
@@ -10,7 +11,8 @@ import (
 	"github.com/distributedcache/cache/internal/base/errno"
 )
 
-// IsPipe reports whether a path may deliver its contents only once. A preflight must leave those to the start.
+// IsPipe reports whether path is a named pipe, which may deliver its contents only once. A preflight must not read it, because the real
+// start needs the contents.
 func IsPipe(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.Mode()&fs.ModeNamedPipe != 0

@@ -7,7 +7,8 @@ package poison
 // LinkerFlag is the value of -ldflags that builds a program in which buffers are overwritten.
 const LinkerFlag = "-X github.com/distributedcache/cache/internal/base/poison.enabled=true"
 
-// pattern is not valid UTF-8, the version of any format, or a complete varint.
+// pattern is the byte that overwrites a buffer. It is invalid in UTF-8, is no format's version, and does not end a varint, so decoders
+// reject it.
 const pattern = 0xFD
 
 // enabled is empty except in tests. It is a string so that the linker can set it.
@@ -19,7 +20,7 @@ func Enable() { enabled = "true" }
 // Enabled reports whether overwriting is on. Other checks that only tests can afford use the same switch.
 func Enabled() bool { return enabled != "" }
 
-// Reset ends the use of the bytes in b, and returns the empty buffer for the next use.
+// Reset returns b with length 0, for reuse. If overwriting is on, it first overwrites the contents.
 func Reset(b []byte) []byte {
 	if enabled != "" {
 		overwrite(b)

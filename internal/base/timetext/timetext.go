@@ -27,7 +27,7 @@ const (
 )
 
 // Parse reads a time that starts with the year, such as 2027-01-31T09:30:00Z, 2027-01-31 17:30:00 +0800 or
-// 2027/1/31 9:30 UTC. A time or date without a zone is in fallback, and is an ErrNoZone if that is nil.
+// 2027/1/31 9:30 UTC. A time or date without a zone is interpreted in fallback. If fallback is nil, Parse returns ErrNoZone for it.
 func Parse(text string, fallback *time.Location) (time.Time, error) {
 	if t, err := time.Parse(time.RFC3339, text); err == nil {
 		return t, nil

@@ -26,29 +26,28 @@ const (
 	frameSumAt = 8
 )
 
-// MaxFrameBytes is the longest frame there may be. It keeps the length of
-// every frame within an int of 32 bits; readers set far lower limits.
+// MaxFrameBytes is the maximum length of a frame. It keeps every length within
+// a 32-bit int. Readers set far lower limits.
 const MaxFrameBytes = 1 << 30
 
-// growBytes is how much Fill allocates ahead of what has arrived, unless that is more: a
-// header that promises a long payload costs no memory until the bytes come.
+// growBytes is how far Fill allocates ahead of the bytes that have arrived. Once more than that has arrived, the buffer doubles
+// instead. A header that announces a long payload therefore costs little memory until the payload arrives.
 const growBytes = 1 << 20
 
-// keepFrameBytes is the longest buffer that a reader keeps. A longer one is
-// released after keepFrames frames in a row that would have fitted in this one, so
-// that a single long frame does not cost memory for ever.
+// keepFrameBytes is the largest buffer that a FrameReader keeps indefinitely. A larger buffer is released after keepFrames consecutive
+// frames of at most keepFrameBytes, so that a single long frame does not hold memory forever.
 const (
 	keepFrameBytes = 256 << 10
 	keepFrames     = 64
 )
 
-// castagnoli is computed by the processor's own instruction.
+// castagnoli selects CRC-32C, which processors compute in hardware.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // FrameSizeError reports a frame that is longer than its reader or writer
 // accepts. It wraps ErrMalformed.
 type FrameSizeError struct {
-	Bytes uint64 // of the whole frame
+	Bytes uint64 // the length of the whole frame
 	Limit int
 }
 
@@ -60,14 +59,14 @@ func (e *FrameSizeError) Error() string {
 // Unwrap returns ErrMalformed.
 func (e *FrameSizeError) Unwrap() error { return ErrMalformed }
 
-// BeginFrame appends room for the header of a frame to buf. The payload is
-// appended behind it; FinishFrame completes it.
+// BeginFrame appends room for the header of a frame to buf. The caller then
+// appends the payload and calls FinishFrame.
 func BeginFrame(buf []byte) []byte {
 	return append(buf, make([]byte, FrameHeaderBytes)...)
 }
 
-// FinishFrame writes the header of frame, which is what BeginFrame made room
-// for and the payload behind it. An error is a *FrameSizeError.
+// FinishFrame fills in the header of frame, which consists of the room from
+// BeginFrame followed by the payload. Any error is a *FrameSizeError.
 func FinishFrame(frame []byte, kind byte) error {
 	if len(frame) > MaxFrameBytes {
 		return &FrameSizeError{Bytes: uint64(len(frame)), Limit: MaxFrameBytes}
@@ -78,8 +77,8 @@ func FinishFrame(frame []byte, kind byte) error {
 	return nil
 }
 
-// FrameBytes returns the length of the whole frame that begins with header,
-// of which it looks at FrameHeaderBytes. The checksum is not verified.
+// FrameBytes returns the length of the whole frame that begins with header. It
+// reads only the first FrameHeaderBytes, and does not verify the checksum.
 func FrameBytes(header []byte) (int, error) {
 	switch {
 	case len(header) < FrameHeaderBytes:
@@ -100,8 +99,8 @@ func frameSum(frame []byte) uint32 {
 	return crc32.Update(crc32.Checksum(frame[:frameSumAt], castagnoli), castagnoli, frame[FrameHeaderBytes:])
 }
 
-// FrameReader reads the frames of one connection into a buffer that it uses
-// again. It is not safe for concurrent use.
+// FrameReader reads the frames of one connection into a buffer that it reuses.
+// It is not safe for concurrent use.
 type FrameReader struct {
 	r     io.Reader
 	limit int
@@ -116,10 +115,9 @@ func NewFrameReader(r io.Reader, limit int) *FrameReader {
 }
 
 // Next returns the next frame. The payload is valid until the following call.
-// The error is io.EOF at the end between two frames, wraps ErrMalformed for
-// bytes that are no sound frame, *FrameSizeError for one over the limit, and
-// is that of the underlying reader else. After an error the position in the
-// stream is lost.
+//
+// The error is io.EOF if the stream ends between two frames. It wraps ErrMalformed for an invalid frame, and is a *FrameSizeError for a
+// frame over the limit. Any other error comes from the underlying reader. After an error, the position in the stream is lost.
 func (r *FrameReader) Next() (kind byte, payload []byte, err error) {
 	poison.Reset(r.buf)
 	r.shrink()
@@ -146,8 +144,8 @@ func (r *FrameReader) Next() (kind byte, payload []byte, err error) {
 	return r.buf[1], r.buf[FrameHeaderBytes:n:n], nil
 }
 
-// Fill reads from r until buf has n bytes, and returns what it has of them with the error. That is
-// io.ErrUnexpectedEOF at the end of r.
+// Fill appends bytes from r to buf until buf has length n. On an error it also returns the bytes read so far. If r ends early, the
+// error is io.ErrUnexpectedEOF.
 func Fill(r io.Reader, buf []byte, n int) ([]byte, error) {
 	for len(buf) < n {
 		have := len(buf)
@@ -167,7 +165,7 @@ func Fill(r io.Reader, buf []byte, n int) ([]byte, error) {
 	return buf, nil
 }
 
-// shrink gives back a buffer that was not needed for a while.
+// shrink releases a large buffer whose size has not been needed for keepFrames frames.
 func (r *FrameReader) shrink() {
 	if len(r.buf) > keepFrameBytes || cap(r.buf) <= keepFrameBytes {
 		r.small = 0

@@ -10,8 +10,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// FaultOfText returns what is wrong with a decoded text that must have least to most bytes and no
-// control characters, or "".
+// FaultOfText validates a decoded string, which must be UTF-8 without control characters, and have between least and most bytes. It
+// returns a description of the problem that calls the field what, or "" if s is valid.
 func FaultOfText(what, s string, least, most int) string {
 	switch {
 	case len(s) < least:
@@ -24,7 +24,7 @@ func FaultOfText(what, s string, least, most int) string {
 	return ""
 }
 
-// FaultOfHex returns what is wrong with an id that must have so many lower-case hexadecimal digits, or "".
+// FaultOfHex is like FaultOfText, for an ID that must consist of the given number of lower-case hexadecimal digits.
 func FaultOfHex(what, s string, digits int) string {
 	if len(s) != digits || strings.Trim(s, "0123456789abcdef") != "" {
 		return fmt.Sprintf("%s is not %d lower-case hexadecimal digits", what, digits)
@@ -33,12 +33,11 @@ func FaultOfHex(what, s string, digits int) string {
 }
 
 // AppendChecksum returns a line of text, followed by a line with its xxhash64 in hexadecimal.
-// Small files that people may want to read have this frame, and keep it in later formats, so that
-// a newer file can be told from a damaged one.
+// Small files that people may want to read use this framing. Later formats must keep it, so that a reader can distinguish a newer
+// file from a corrupt one.
 func AppendChecksum(line []byte) []byte { return fmt.Appendf(line, "\n%016x\n", xxhash.Sum64(line)) }
 
-// VerifyChecksum returns the line of text in a file that AppendChecksum has made, and false if the
-// file is damaged.
+// VerifyChecksum returns the line of text in a file that AppendChecksum produced. It reports false if the file is corrupt.
 func VerifyChecksum(file []byte) (line []byte, ok bool) {
 	line, sum, _ := bytes.Cut(file, []byte("\n"))
 	return line, string(sum) == fmt.Sprintf("%016x\n", xxhash.Sum64(line))

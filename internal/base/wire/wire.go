@@ -52,9 +52,9 @@ func ReadList[T any](r *Reader, limit, minBytes int, element func(*Reader) T) (l
 	return list
 }
 
-// Reader decodes a buffer from front to back. The first fault sticks: all
-// later reads return zero values and Err tells the fault, so a decoder checks
-// once, at its end. The Reader aliases the buffer; Bytes returns parts of it.
+// Reader decodes a buffer from front to back. The first error is sticky: all
+// later reads return zero values and Err returns that error, so a decoder checks
+// only once, at its end. The Reader aliases the buffer; Bytes returns parts of it.
 type Reader struct {
 	buf []byte
 	err error
@@ -63,7 +63,7 @@ type Reader struct {
 // NewReader returns a Reader over buf.
 func NewReader(buf []byte) *Reader { return &Reader{buf: buf} }
 
-// Err returns the first fault, wrapping ErrMalformed, or nil.
+// Err returns the first error, which wraps ErrMalformed, or nil.
 func (r *Reader) Err() error { return r.err }
 
 // Len returns how many bytes are left.
@@ -77,7 +77,7 @@ func (r *Reader) Rest() []byte {
 	return rest
 }
 
-// Close returns the first fault, or an error if bytes are left over.
+// Close returns the first error, or an error if bytes are left over.
 func (r *Reader) Close() error {
 	if r.err == nil && len(r.buf) > 0 {
 		r.Fail("%d bytes left over", len(r.buf))
@@ -85,7 +85,7 @@ func (r *Reader) Close() error {
 	return r.err
 }
 
-// Fail records a fault found by the caller, unless there was one before.
+// Fail records an error that the caller has found, unless there is an earlier one.
 func (r *Reader) Fail(format string, args ...any) {
 	if r.err == nil {
 		r.err = fmt.Errorf("%w: %s", ErrMalformed, fmt.Sprintf(format, args...))
@@ -168,8 +168,8 @@ func (r *Reader) Count(limit, minBytes int) int {
 	return int(v)
 }
 
-// Bytes reads a length and that many bytes, at most limit. The result aliases
-// the buffer and its capacity ends with it.
+// Bytes reads a length of at most limit, and that many bytes. The result aliases
+// the buffer. Its capacity equals its length, so appending to it copies.
 func (r *Reader) Bytes(limit int) []byte {
 	n := r.Uvarint()
 	if n > uint64(len(r.buf)) || n > uint64(limit) {
@@ -181,7 +181,7 @@ func (r *Reader) Bytes(limit int) []byte {
 	return b
 }
 
-// String is Bytes with a copy.
+// String is like Bytes, but returns a copy as a string.
 func (r *Reader) String(limit int) string { return string(r.Bytes(limit)) }
 
 // Fixed reads len(dst) bytes into dst.
