@@ -119,7 +119,7 @@ func RestoreWith(ctx context.Context, backupDir string, opts Options, parts Back
 
 func errNoBackupDir() error { return invalidf("no backup directory specified") }
 
-// checkBackupDir refuses a backup directory that is empty or a URL.
+// checkBackupDir returns an error if the path of a backup directory is empty or a URL.
 func checkBackupDir(dir string) error {
 	if dir == "" {
 		return errNoBackupDir()

@@ -63,8 +63,8 @@ type ArchiveOptions struct {
 	// [StandbyStatus] reports that, and [Admin.SuspendMaxLag] lifts it in an outage.
 	// Removed from all nodes, it counts as suspended until the archive no longer shows it.
 	MaxLag time.Duration
-	// StartBeside lists the lineages in Store that a new, empty cache may start beside. With
-	// any other, Open returns [ErrInvalid] instead of hiding that data, and names the lineage.
+	// StartBeside lists the lineages in Store that do not prevent a new, empty cache from starting.
+	// If Store has any other, Open returns [ErrInvalid] instead of hiding that data, and names the lineage.
 	// Nodes that have data or join a cluster are exempt, and so are the sites of a pair. While
 	// Store is unreachable, a transient node waits, and any other starts and raises an alert.
 	StartBeside []string

@@ -107,7 +107,7 @@ func AuditKey(secret []byte, key Key) string { return audit.HashKey(secret, key)
 // AuditVerify runs [VerifyAudit] on this node's audit files.
 func (a *Admin) AuditVerify(ctx context.Context) (AuditReport, error) { return a.node.AuditVerify(ctx) }
 
-// audit wants a place of its own for the files.
+// audit validates the audit options. data is the data directory, which must not contain the audit files.
 func (f *faults) audit(a *AuditOptions, data string) {
 	switch {
 	case a.Data < AuditWrites || a.Data > AuditNone:
@@ -123,7 +123,7 @@ func (f *faults) audit(a *AuditOptions, data string) {
 	}
 }
 
-// resolve returns the configuration of the audit, nil if there is none.
+// resolve returns the configuration of the audit log, or nil if it is disabled.
 func (a *AuditOptions) resolve() *node.AuditConfig {
 	if a.Dir == "" {
 		return nil

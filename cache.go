@@ -35,7 +35,7 @@ var _ Store = (*Cache)(nil)
 // Cache is an open key-value store, created by [Open]. It is safe for concurrent
 // use by multiple goroutines.
 type Cache struct {
-	node *node.Node // as the caller may use it: see Session
+	node *node.Node // a handle with the caller's permissions; see Session
 }
 
 // Open opens a cache, creating its data directory if necessary. It is equivalent to
@@ -227,7 +227,7 @@ func (c *Cache) RangeScan(ctx context.Context, r Range, opts ...ReadOption) iter
 	return c.node.RangeScan(ctx, r, ro)
 }
 
-// failedScan yields the error of a scan that was refused, and nothing else.
+// failedScan returns an iterator that yields only the error of a rejected scan.
 func failedScan(cause error) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		yield(Item{}, refused("rangescan", Key{}, cause))

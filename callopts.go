@@ -7,9 +7,9 @@ import (
 	"github.com/distributedcache/cache/internal/base/callopt"
 )
 
-// The option interfaces are sealed: only this package makes options. An option of
-// another family does not compile, such as TTL on a Get. One of the same family that
-// does not apply to the call, such as Reverse on a Get, returns ErrInvalid.
+// The option interfaces are sealed: only this package creates options. Passing an option of
+// the wrong interface, such as TTL to Get, does not compile. An option of the right interface
+// that does not apply to the call, such as Reverse on a Get, returns ErrInvalid.
 
 // ReadOption configures a read, scan or watch. See [Linearizable], [Stale],
 // [Limit], [KeysOnly], [Reverse], [From], [After], [Snapshot] and [WithPrevious].
@@ -241,7 +241,7 @@ func resolveWrite(w *base.Write, opts []WriteOption) (RequestID, error) {
 	return callopt.ResolveWrite(w, opts)
 }
 
-// resolveAdmin returns whether opts force the call.
+// resolveAdmin reports whether opts include Force.
 func resolveAdmin(opts []AdminOption) (force bool, err error) {
 	for _, o := range opts {
 		if _, ok := o.(forceOption); !ok {

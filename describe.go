@@ -2,8 +2,8 @@ package cache
 
 import "github.com/distributedcache/cache/internal/base/callopt"
 
-// Options in a readable form: for clients, proxies and fakes that have the
-// methods of a [Store] without a cache in their process.
+// This file decodes call options into plain structs, for clients, proxies and fakes
+// that implement [Store] without a cache in their process.
 
 // ReadRequest is the decoded form of a list of read options, as returned by
 // [DescribeRead].

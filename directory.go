@@ -20,6 +20,7 @@ func Check(ctx context.Context, dir string) (CheckReport, error) {
 	return check(ctx, dir, nil, "no data directory specified")
 }
 
+// check implements Check and CheckWith. unnamed is the error message for an empty dir.
 func check(ctx context.Context, dir string, keys KeyProvider, unnamed string) (CheckReport, error) {
 	var err error
 	switch {

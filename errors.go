@@ -196,8 +196,8 @@ const (
 // because a fenced cache returns ErrUnavailable until it is reopened.
 func Retryable(err error) bool { return base.Retryable(err) }
 
-// refused returns the error of a call that was refused before anything was
-// done. cause wraps a sentinel.
+// refused returns the error of a call that was rejected before anything was
+// applied. cause wraps a sentinel.
 func refused(op string, key Key, cause error) error {
 	return &Error{Op: op, Key: key, Shard: -1, Outcome: OutcomeNotApplied, Err: cause}
 }
@@ -207,7 +207,7 @@ func invalidf(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
 }
 
-// errNilContext is the cause of every call that was given no context.
+// errNilContext returns the cause of the error for a call with a nil context.
 func errNilContext() error {
 	return invalidf("the context is nil; pass context.Background() instead")
 }

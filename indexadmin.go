@@ -35,7 +35,7 @@ func Pace(share float64) IndexOption {
 // OnlyIndexes limits Build or Repair to the named indexes. Use it when a duplicate in one new
 // index would hold up the others. Builds of different indexes can run at the same time.
 func OnlyIndexes(names ...string) IndexOption {
-	only := append([]string{}, names...) // never nil, which stands for all
+	only := append([]string{}, names...) // never nil, because nil means all indexes
 	return indexOption(func(o *indexes.Options) { o.Only = only })
 }
 
@@ -135,7 +135,7 @@ func (t *IndexedTable[T]) DropAll(ctx context.Context) error {
 	return t.drop(ctx, "dropall", func(s indexes.Store) error { return t.indexes.DropAll(ctx, s) })
 }
 
-// resolveJob checks a call that runs many transactions, and returns its options.
+// resolveJob validates a call that runs many transactions, and returns its options.
 func (t *IndexedTable[T]) resolveJob(ctx context.Context, opts []IndexOption) (indexes.Options, error) {
 	o := indexes.Options{Pace: indexes.DefaultPace}
 	for _, opt := range opts {
@@ -175,7 +175,7 @@ func (t *IndexedTable[T]) drop(ctx context.Context, op string, run func(indexes.
 	return renamed(op, Key{}, run(store))
 }
 
-// jobStore returns s as package indexes uses it for one call, without DeleteRange.
+// jobStore adapts s to the Store type of package indexes, with errors attributed to the call op. It leaves DeleteRange nil.
 func jobStore(s Store, op string) indexes.Store {
 	named := func(fn func(*indexes.Tx) error) func(*Tx) error {
 		return func(tx *Tx) error { return indexError(tx, op, Key{}, fn(tx.tx)) }

@@ -38,7 +38,7 @@ func (t *IndexedTable[T]) Claim(ctx context.Context, index OrderedIndex[T], r Ra
 		return nil, refused(op, Key{}, err)
 	}
 	var run *indexes.Tx
-	var entries []Entry[T] // of that run
+	var entries []Entry[T] // the entries that the attempt in run has changed; reset when the transaction is retried
 	change := func(tx *indexes.Tx, row *indexes.Row[T]) (base.Write, error) {
 		if tx != run {
 			run, entries = tx, nil
@@ -110,7 +110,7 @@ func (t *IndexedTable[T]) DeleteEach(ctx context.Context, index OrderedIndex[T],
 	return deleted, changeError(op, deleted, err)
 }
 
-// resolveEach checks a call that changes the rows of a range, and returns its query and options.
+// resolveEach validates a call that changes the rows of a range, and returns its query and options.
 func (t *IndexedTable[T]) resolveEach(ctx context.Context, index OrderedIndex[T], r Range, opts []IndexOption) (indexes.Query, indexes.Options, error) {
 	o, err := t.resolveJob(ctx, opts)
 	if err == nil && (o.CheckOnly || o.Resume || o.Only != nil) {
@@ -147,7 +147,8 @@ type functionError struct{ error }
 
 func (e *functionError) Unwrap() error { return e.error }
 
-// changeError returns the error of a call that changes rows. If some have changed, the call as a whole was not refused.
+// changeError returns the error of a call that changes many rows. If some rows have already changed, the outcome of the whole call is
+// reported as unknown.
 func changeError(op string, changed int64, err error) error {
 	if own, ok := errors.AsType[*functionError](err); ok {
 		return own.error

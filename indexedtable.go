@@ -127,8 +127,8 @@ func (t *IndexedTable[T]) Delete(ctx context.Context, key Key, opts ...WriteOpti
 	return old, err
 }
 
-// write runs a put, a touch or a delete as a transaction. It returns the version of the commit, and the one that the row had. After a
-// retry, the second is unknown and equals the first.
+// write runs a put, a touch or a delete as a transaction. It returns the version of the commit, and the row's old version. If the call
+// is a retry of an applied request ID, the old version is unknown, and write returns the commit's version for both.
 func (t *IndexedTable[T]) write(ctx context.Context, op string, w base.Write, opts []WriteOption) (version, old Version, _ error) {
 	id, err := resolveWrite(&w, opts)
 	if err == nil {
@@ -173,13 +173,13 @@ func (t *IndexedTable[T]) Update(ctx context.Context, key Key, fn func(e *Entry[
 	}, withSubject(key, opts)...)
 }
 
-// indexError turns an error of package indexes into that of a call. The key is that of the row, never that of an entry.
+// indexError converts an error of package indexes to the *Error of the call op. It reports the row's key, never an index entry's.
 func indexError(tx *Tx, op string, key Key, err error) error {
 	if err == nil {
 		return nil
 	}
 	named := Error{Outcome: OutcomeNotApplied, Err: err}
-	if below, ok := err.(*Error); ok { //nolint:errorlint // one wrapped deeper is part of the cause
+	if below, ok := err.(*Error); ok { //nolint:errorlint // a wrapped *Error is part of the cause
 		named = *below
 	}
 	named.Op = ""
@@ -187,7 +187,7 @@ func indexError(tx *Tx, op string, key Key, err error) error {
 	return node.TxError(tx.Context(), op, key, &named)
 }
 
-// renamed gives the error of a transaction the name of the call that it stands for.
+// renamed attributes the error of an internal transaction to the public call op, and to key unless that is zero.
 func renamed(op string, key Key, err error) error {
 	below, ok := err.(*Error) //nolint:errorlint // a wrapper's own error stays as it is
 	if !ok {
@@ -270,7 +270,7 @@ func (o OrderedIndex[T]) declaration() indexes.Index[T] {
 	return indexes.Index[T]{Name: o.Name, Keys: o.Keys}
 }
 
-// resolve returns the schema as package indexes takes it.
+// resolve converts the schema to the form that package indexes uses.
 func (s *Schema[T]) resolve() indexes.Schema[T] {
 	resolved := indexes.Schema[T]{
 		Name:    s.Name,
@@ -317,7 +317,7 @@ func (t *IndexedTable[T]) Lookup(ctx context.Context, index UniqueIndex[T], valu
 	var row indexes.Row[T]
 	err = t.rows.store.View(ctx, func(tx *Tx) (err error) {
 		row, err = t.indexes.Lookup(tx.tx, index.Name, value)
-		if errors.Is(err, ErrNotFound) { // which is no failure of the transaction
+		if errors.Is(err, ErrNotFound) { // a missing row is not a failure of the transaction; it is reported below
 			return nil
 		}
 		return indexError(tx, "lookup", Key{}, err)
@@ -442,7 +442,7 @@ func (t *IndexedTable[T]) matches(ctx context.Context, op string, query indexes.
 	}
 }
 
-// entryOfRow converts a row. One that does not decode gives an entry without a value, and the error.
+// entryOfRow converts a row to an Entry. For a row that could not be decoded, it returns an entry without a value, and the error.
 func entryOfRow[T any](op string, row *indexes.Row[T], keysOnly bool) (Entry[T], error) {
 	e := Entry[T]{Key: row.Item.Key, Version: row.Item.Version, ExpiresAt: row.Item.ExpiresAt}
 	if row.Err != nil {

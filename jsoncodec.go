@@ -58,7 +58,7 @@ func (c jsonCodec[T]) Decode(data []byte) (value T, err error) {
 	}
 	if err != nil && !c.strict && !json.Valid(data) {
 		var zero T
-		return zero, json.Unmarshal(data, &zero) // a *json.SyntaxError, whatever T is
+		return zero, json.Unmarshal(data, &zero) // return Unmarshal's *json.SyntaxError, as the fast path above does for other types
 	}
 	return value, err
 }

@@ -17,14 +17,14 @@ const (
 	leaseCleanup = 2 * time.Second
 )
 
-// awaitChange returns when the lease of another process may have changed, or after longest.
+// awaitChange waits until a lease that another process holds may have changed, or until longest has passed.
 func awaitChange(ctx context.Context, w Watcher, lease Item, longest time.Duration) {
-	// The event of an expiry can be seconds late. The bounds allow for clocks that differ.
+	// The watch can report an expiry seconds late, so also wake up at the expiry time. Clamping that wait tolerates clock skew.
 	ctx, cancel := context.WithTimeout(ctx, min(max(time.Until(lease.ExpiresAt), leasePoll), longest))
 	defer cancel()
 	held := false
 	for e, err := range w.Watch(ctx, OneKey(lease.Key), Snapshot(), KeysOnly()) {
-		if err != nil { // watches may be disabled; any other cause shows in the next read
+		if err != nil { // watches may be disabled; the caller's next read reports any other cause
 			break
 		}
 		if held = e.Kind == EventCurrent && held || e.Kind == EventPut && e.Item.Version == lease.Version; !held {
@@ -78,7 +78,7 @@ func discard(ctx context.Context, s Store, lease Key, opts ...WriteOption) bool 
 	return err == nil
 }
 
-// outlast returns a context that ends leaseCleanup after ctx does.
+// outlast returns a context that ends leaseCleanup after ctx has ended.
 func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
 	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {

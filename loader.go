@@ -82,9 +82,9 @@ type Loader struct {
 	store   WatchStore
 	load    func(context.Context, Key) ([]byte, error)
 	opts    LoaderOptions
-	invalid error // of the arguments of NewLoader
+	invalid error // set if the arguments of NewLoader were invalid
 
-	mu      sync.Mutex // protects stats, flights and their counters; a leaf
+	mu      sync.Mutex // protects stats, flights and their counters; no other lock is taken while it is held
 	flights map[Key]*flight
 	stats   LoaderStats
 }
@@ -92,7 +92,7 @@ type Loader struct {
 // LoaderPanicError is returned by [Loader.Get] if the load function panicked.
 type LoaderPanicError struct {
 	Value any    // the argument of panic, or nil after runtime.Goexit
-	Stack []byte // of the load function
+	Stack []byte // the stack trace of the load function
 }
 
 // Error describes the panic, without the stack.
@@ -157,8 +157,8 @@ func (l *Loader) Get(ctx context.Context, key Key) ([]byte, error) {
 			return nil, refused("load", key, base.GivenUp(ctx))
 		}
 		switch {
-		case f.err == errAbandoned: // by earlier callers, just as this one joined
-		case ticket <= f.validFor || retried: // any second flight started after this call did
+		case f.err == errAbandoned: // earlier callers abandoned the flight just as this caller joined, so try again
+		case ticket <= f.validFor || retried: // a second flight is always current, because it started after this call did
 			return slices.Clone(f.value), f.err
 		default:
 			retried = true
@@ -193,7 +193,7 @@ func (l *Loader) check(ctx context.Context, op string, key Key) error {
 	return nil
 }
 
-// bounded returns the context for one call of the cache.
+// bounded returns the context for one call of the cache, limited by BypassAfter if that is set.
 func (l *Loader) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 	if l.opts.BypassAfter == 0 {
 		return ctx, func() {}
@@ -207,7 +207,8 @@ func (l *Loader) read(ctx context.Context, key Key) (Item, error) {
 	return l.store.Get(ctx, key)
 }
 
-// takeLease is not interrupted when ctx ends: the outcome would be unknown, and the lease might stay behind.
+// takeLease creates the lease for loading key, if neither the key nor a lease exists. It is not interrupted when ctx ends, because
+// the outcome would be unknown, and the lease might be left in place.
 func (l *Loader) takeLease(ctx context.Context, key Key) ([]Result, error) {
 	ctx, cancel := l.bounded(context.WithoutCancel(ctx))
 	defer cancel()
@@ -223,17 +224,17 @@ func (l *Loader) mayBypass(err error) bool {
 	return l.opts.BypassAfter > 0 && (Retryable(err) || errors.Is(err, ErrIndeterminate) || errors.Is(err, context.DeadlineExceeded))
 }
 
-// flight resolves one miss for all callers in this process. Its goroutine ends when the
-// load does, or, while another process holds the lease, when the last caller has left.
+// flight is one load in progress, which resolves a miss for all callers in this process. Its goroutine exits when the load ends, or,
+// while another process holds the lease, when the last caller has left.
 type flight struct {
-	joined, waiting int                // callers; protected by Loader.mu
+	joined, waiting int                // the callers that have ever joined, and those still waiting; protected by Loader.mu
 	abandon         context.CancelFunc // stops waiting for another process
 
 	done  chan struct{} // closed when the fields below are final
 	value []byte
 	err   error
-	// validFor is how many callers had joined when the result was last known to be current.
-	// A later one may have seen an Invalidate that the result predates.
+	// validFor is how many callers had joined when the result was last known to be current. A caller that joined later may have
+	// started after an Invalidate that makes the result stale, so it tries again.
 	validFor int
 }
 
@@ -273,7 +274,7 @@ func (l *Loader) callers(f *flight) int {
 	return f.joined
 }
 
-// fly runs a flight. wanted ends when no caller is waiting.
+// fly runs a flight to completion. The context wanted ends when no caller is waiting any more.
 func (l *Loader) fly(wanted context.Context, key Key, f *flight, cacheErr error) {
 	defer close(f.done)
 	defer f.abandon()
@@ -305,7 +306,7 @@ func (l *Loader) resolve(ctx, wanted context.Context, key Key, f *flight) ([]byt
 	for wanted.Err() == nil {
 		f.validFor = l.callers(f)
 		timely, cancel := l.bounded(wanted)
-		items, err := l.store.MultiGet(timely, []Key{key, lease}) // the node leaves out a marker that is older than a value
+		items, err := l.store.MultiGet(timely, []Key{key, lease}) // the node omits a not-found marker that a later value has outdated
 		cancel()
 		switch {
 		case err != nil && wanted.Err() != nil:

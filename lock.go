@@ -34,7 +34,7 @@ const (
 const (
 	lockHolder = "holder" // the value is the ID of the latest lease
 	lockLease  = "lease/" // followed by a random ID
-	lockQueue  = "queue/" // followed by a ticket of 16 hexadecimal digits, a slash and a random ID
+	lockQueue  = "queue/" // followed by the waiter's position as 16 hexadecimal digits, a slash and a random ID
 )
 
 // ErrLocked means that [TryLock] found the lock held. It also matches [ErrConflict].
@@ -231,7 +231,7 @@ func (l *Lock) expireAfter(ttl time.Duration) []Op {
 // renew extends the lease until ctx ends or the lock is lost. sent is when the write that took the lock was sent.
 func (l *Lock) renew(ctx context.Context, renewer *lockRenewer, sent time.Time) {
 	defer l.stop()
-	// Measured from before a write, because its response may be delayed. The margin allows for clock skew.
+	// The remaining time counts from when the write was sent, because its response may be delayed. A fifth of the TTL allows for clock skew.
 	left := func() time.Duration { return l.ttl - l.ttl/5 - time.Since(sent) }
 	deadline := time.AfterFunc(left(), l.stop) // fires even if a write hangs
 	defer deadline.Stop()
@@ -295,7 +295,7 @@ func (s lockState) mayRetry(err error) bool {
 	}
 }
 
-// lockView is a snapshot of a lock. first, the entry of the first waiter, is set only if there is no lease.
+// lockView is a snapshot of a lock's keys. first is the queue entry of the first waiter, and is set only if there is no lease.
 type lockView struct{ holder, lease, first Item }
 
 func (s lockState) read(ctx context.Context) (v lockView, _ error) {
@@ -374,11 +374,12 @@ const (
 // A waiter that was merely slow restores its entry in the same place.
 type lockWaiter struct {
 	lockState
-	entry   Key // in the queue; zero until the waiter has a ticket
+	entry   Key // the waiter's key in the queue; zero until it has joined
 	renewAt time.Time
 }
 
-// step takes the lock, or else makes or waits for one change and returns neither a lock nor an error.
+// step makes one attempt to take the lock. If it returns neither a lock nor an error, it has updated the queue or waited for a change,
+// and the caller should call it again.
 func (w *lockWaiter) step(ctx context.Context) (*Lock, error) {
 	if w.entry.IsZero() {
 		return w.arrive(ctx)
@@ -462,12 +463,12 @@ func (s lockState) yieldToWaiters(ctx context.Context) (lockView, error) {
 	}
 }
 
-// lockRenewer makes the writes that keep a lock, without the values of the request that acquired it. Another implementation of
-// Store may need those, for credentials or a tenant. It gets them if its first renewal fails without them.
+// lockRenewer sends the writes that renew a lock, normally without the context values of the request that acquired the lock. Another
+// implementation of Store may need those values, for credentials or a tenant, so it gets them if its first renewal fails without them.
 type lockRenewer struct {
 	store   Store
-	request context.Context // only its values are used; nil once they are known to be unnecessary
-	needed  bool
+	request context.Context // the acquiring context, used only for its values; nil once they are known to be unnecessary
+	needed  bool            // a renewal has failed without the values and succeeded with them
 }
 
 func newLockRenewer(request context.Context, s Store) *lockRenewer {
@@ -491,7 +492,8 @@ func (r *lockRenewer) write(ctx context.Context, ops []Op) error {
 	return err
 }
 
-// tryDetached also survives a store that asserts the type of a missing value.
+// tryDetached tries a renewal without the request's context values. It converts a panic to an error, because a store may type-assert
+// a value that is missing.
 func (r *lockRenewer) tryDetached(ctx context.Context, ops []Op) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {

@@ -260,9 +260,9 @@ type ClusterOptions struct {
 	// the same Name, Shards, ReplicationFactor and Expect can reach each other, and
 	// all the Peers they list have responded. Additional nodes join afterward.
 	Expect int
-	// ExpectInferred says that a program derived Expect, here or on a peer, and nobody
-	// chose it. A node whose Peers all have another Expect then waits for their cluster
-	// and joins it. Otherwise Open returns [ErrInvalid].
+	// ExpectInferred means that a program derived Expect, here or on a peer, and the user
+	// did not choose it. A node whose Peers all have a different Expect then waits for their
+	// cluster and joins it. Without ExpectInferred, Open returns [ErrInvalid] in that case.
 	ExpectInferred bool
 	// ReplicationFactor is the number of replicas of each shard. The default is 3.
 	// Given enough nodes, the effective number is odd: 4 acts as 3, and so does 2,
@@ -394,8 +394,8 @@ type LimitOptions struct {
 	// deadline. It ranges from 1 ms to 24 hours; the default is 30 seconds. A
 	// context deadline overrides it, except in Watch.
 	CallTimeout time.Duration
-	// Inferred says that a program derived the limits for values and batches, and nobody
-	// chose them. A node without replicas then keeps each one for which the cluster
+	// Inferred means that a program derived the limits for values and batches, and the user
+	// did not choose them. A node without replicas then keeps each limit for which the cluster
 	// has the default. Otherwise the cluster's [Requirements] cap them.
 	Inferred bool
 }

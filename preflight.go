@@ -23,7 +23,7 @@ type Obstacle = base.Obstacle
 // obstacles that it finds. It validates the options, loads the certificates, compares
 // the options with the data directory, and has the master key unwrap the data keys.
 //
-// Preflight changes nothing and takes no lock, so it can run beside an open cache,
+// Preflight changes nothing and takes no lock, so it can run while the cache is open,
 // for example before a restart with new options. It does not test ports, peers or the
 // stored data. A disk or provider that has not responded when ctx ends is an obstacle
 // that is not certain.

@@ -273,11 +273,11 @@ func (f *faults) standby(o *Options) {
 	}
 }
 
-// standbyConfig returns the options of the site.
+// standbyConfig returns the standby options in the form that package node uses.
 func (o *Options) standbyConfig() node.StandbyConfig {
 	s := &o.Standby
 	return node.StandbyConfig{
 		Bootstrap: s.Bootstrap, Source: s.Source, Lineage: s.Lineage, Reads: s.Reads, Delay: s.Delay,
-		MaxLag: o.Archive.MaxLag.Truncate(time.Millisecond), // as the archive has it
+		MaxLag: o.Archive.MaxLag.Truncate(time.Millisecond), // the archive stores the bound in milliseconds
 	}
 }

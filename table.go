@@ -93,7 +93,7 @@ func (t *Table[T]) RangeScan(ctx context.Context, r Range, opts ...ReadOption) i
 	return t.scan(ctx, r, base.LeaseKeys.SkippedIn(r), opts)
 }
 
-// scan is RangeScan without the keys that pass skipped, which may be nil.
+// scan is RangeScan without the keys for which skipped returns true. skipped may be nil.
 func (t *Table[T]) scan(ctx context.Context, r Range, skipped func(Key) bool, opts []ReadOption) iter.Seq2[Entry[T], error] {
 	return func(yield func(Entry[T], error) bool) {
 		for item, err := range scanWithout(ctx, t.store, r, skipped, opts) {
@@ -160,7 +160,7 @@ func (t *Table[T]) encode(value T) ([]byte, error) {
 	return data, nil
 }
 
-// undecoded is an ErrDecode that programs can treat like any other value that is not what was stored.
+// undecoded is an ErrDecode that also matches ErrCorrupt, so that programs can handle both kinds of unusable value alike.
 type undecoded struct{ error }
 
 func (e undecoded) Unwrap() error { return e.error }
@@ -185,7 +185,7 @@ func (t *Table[T]) entry(op string, item Item, opts []ReadOption) (Entry[T], err
 func (t *Table[T]) decode(data []byte) (T, error) {
 	value, err := t.codec.Decode(data)
 	if err != nil {
-		// The error of a codec that reads the cache itself must not pass for that of this key, above all not ErrNotFound.
+		// A codec may itself read the cache. OfKind hides the sentinels of its errors, so that its ErrNotFound is not mistaken for this key's.
 		return value, undecoded{base.OfKind(ErrDecode, fmt.Errorf("no %v: %w", reflect.TypeFor[T](), err))}
 	}
 	return value, nil
@@ -227,7 +227,7 @@ func (t *Table[T]) Update(ctx context.Context, key Key, fn func(e *Entry[T]) err
 		return t.PutTx(tx, key, value, expiry)
 	}
 	version, err := t.store.Update(ctx, update, opts...)
-	if ran || !errors.Is(err, errRemoteTx) { // unlike the store's type, the error also shows through a wrapper
+	if ran || !errors.Is(err, errRemoteTx) { // test the error, not the store's type, which a wrapper would hide
 		return version, err
 	}
 	to, err := resolveTxCall(ctx, update, opts)
@@ -258,18 +258,18 @@ func (t *Table[T]) modify(tx *Tx, key Key, fn func(e *Entry[T]) error) (value T,
 	if err := fn(&e); err != nil {
 		return value, nil, err
 	}
-	if before.Version == PendingVersion && e.ExpiresAt.Equal(before.ExpiresAt) { // a TTL counts from the commit, which is still to come
+	if before.Version == PendingVersion && e.ExpiresAt.Equal(before.ExpiresAt) { // keep a TTL set earlier in this transaction, which counts from the commit
 		return e.Value, KeepTTL(), nil
 	}
 	return e.Value, ExpiresAt(e.ExpiresAt), nil
 }
 
-// txStore is a transaction as a Store.
+// txStore adapts a transaction to the Store interface.
 type txStore struct{ tx *Tx }
 
 var _ Store = txStore{}
 
-// checkRead refuses options that mean nothing in a transaction.
+// checkRead validates the options of a read in a transaction, and reports whether they include KeysOnly.
 func checkRead(opts []ReadOption) (keysOnly bool, err error) {
 	ro, err := resolveGet(opts)
 	if err == nil && ro.Stale {
@@ -354,8 +354,8 @@ func (s txStore) Watch(context.Context, Range, ...ReadOption) iter.Seq2[Event, e
 	return failedWatch(invalidf("Watch cannot be used inside a transaction; watch the cache instead"))
 }
 
-// A table skips the keys whose values are not its own, such as those of locks and loaders.
-
+// scanWithout is s.RangeScan without the keys for which skipped returns true. skipped may be nil. A table uses it to skip the keys whose
+// values are not its own, such as those of locks and loaders.
 func scanWithout(ctx context.Context, s Store, r Range, skipped func(Key) bool, opts []ReadOption) iter.Seq2[Item, error] {
 	if skipped == nil {
 		return s.RangeScan(ctx, r, opts...)
@@ -372,7 +372,7 @@ func scanWithout(ctx context.Context, s Store, r Range, skipped func(Key) bool, 
 	})
 }
 
-// watchWithout takes the tests of skipped, and ignores its other fields.
+// watchWithout is w.Watch without the events that skipped.Skip or skipped.SkipEvent select. It ignores the other fields of skipped.
 func watchWithout(ctx context.Context, w Watcher, r Range, skipped base.EventFilter, opts []ReadOption) iter.Seq2[Event, error] {
 	ro, err := callopt.ResolveWatch(opts)
 	skipsNothing := skipped.Skip == nil && skipped.SkipEvent == nil

@@ -24,42 +24,42 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// The bounds of fields that have one besides the hard limits.
+// The allowed ranges of options, in addition to the exported hard limits.
 const (
 	maxNodeIDBytes     = 128
-	minSyncInterval    = time.Millisecond // below it syncing would be all the disk does
-	maxSyncInterval    = time.Minute      // above it one can as well not sync
-	minMemTableBytes   = 1 << 20          // below it table files are too small to be worth it
+	minSyncInterval    = time.Millisecond // with less, the disk would do nothing but sync
+	maxSyncInterval    = time.Minute      // with more, syncing protects almost nothing
+	minMemTableBytes   = 1 << 20          // with less, table files would be too small to be efficient
 	maxCacheBytes      = 1 << 50          // more than any machine has; sums with it fit in 64 bits
 	maxMemTableBytes   = 2 << 30          // the engine's offsets into a memtable have 32 bits
 	maxInFlight        = 1_000_000        // each waiting write costs about a kilobyte and a goroutine
-	minCallTimeout     = time.Millisecond // below it nothing could be written
+	minCallTimeout     = time.Millisecond // with less, no write could complete
 	maxCallTimeout     = 24 * time.Hour
-	minRequestRetain   = time.Second // below it a retry comes too late
+	minRequestRetain   = time.Second // with less, IDs would expire before a retry arrives
 	maxRequestRetain   = base.MaxRequestRetention
 	maxRequestPerShard = 10_000_000 // about a gigabyte on disk for each shard
 
-	minHistoryRetention = time.Minute // below it a reader that restarts comes too late
+	minHistoryRetention = time.Minute // with less, a watcher could not resume after a restart
 	maxHistoryRetention = 7 * 24 * time.Hour
 
-	minBackupEvery = time.Minute // below it a node does nothing else
+	minBackupEvery = time.Minute // with less, a node would do nothing but take backups
 	maxBackupEvery = 365 * 24 * time.Hour
 	maxBackupsKept = 10_000
 
-	minArchiveInterval  = 10 * time.Millisecond // below it an upload takes longer
+	minArchiveInterval  = 10 * time.Millisecond // a single upload takes longer than this
 	maxArchiveRetention = 100 * 365 * 24 * time.Hour
 
 	maxPeers             = 128
 	maxExpect            = 128
-	maxReplicationFactor = 7 // more voters cost each write more than they protect
+	maxReplicationFactor = 7 // more replicas slow every write, for little added safety
 	maxClusterNameBytes  = 128
 	maxZoneBytes         = 64
 	maxAddressBytes      = 260 // a DNS name and a port
 	minDeadNodeGrace     = time.Second
 	maxDeadNodeGrace     = 30 * 24 * time.Hour
-	minClockOffset       = 10 * time.Millisecond // below it the measurement itself is as far off
+	minClockOffset       = 10 * time.Millisecond // the measurement of clock offsets is no more precise than this
 	maxClockOffset       = time.Hour
-	minSnapshotRate      = 64 << 10 // below it the receiver of a copy gives up
+	minSnapshotRate      = 64 << 10 // with less, the receiver of a snapshot transfer times out
 )
 
 // Validate checks the options without accessing Dir. It returns nil if they are
@@ -111,7 +111,7 @@ func (o *Options) Validate() error {
 	return errors.Join(f...)
 }
 
-// faults collects what is wrong with options.
+// faults collects the validation errors of options. Each of its methods validates a field or a group of fields, and appends any errors.
 type faults []error
 
 func (f *faults) add(field string, value any, why string) {
@@ -121,7 +121,7 @@ func (f *faults) add(field string, value any, why string) {
 	*f = append(*f, invalidf("%s is %v: %s", field, value, why))
 }
 
-// within wants value to be 0, for the default, or in [low, high].
+// within requires value to be 0, for the default, or in [low, high].
 func (f *faults) within(field string, value, low, high int64) {
 	if value != 0 && (value < low || value > high) {
 		f.add(field, value, fmt.Sprintf("the value must be from %d to %d, or 0 for the default", low, high))
@@ -134,7 +134,7 @@ func (f *faults) durationWithin(field string, value, low, high time.Duration) {
 	}
 }
 
-// inMemory refuses an empty Dir, such as that of an unset variable, if other options show that the data is meant to last.
+// inMemory rejects an empty Dir, which often comes from an unset variable, if other options show that the data is meant to persist.
 func (f *faults) inMemory(o *Options) {
 	if o.InMemory && o.Dir != "" {
 		f.add("InMemory", true, "Dir is also set; use only one of them")
@@ -160,7 +160,8 @@ func (f *faults) inMemory(o *Options) {
 	f.add("Dir", "", "the data would be lost on Close, although "+despite+"; set Dir, or set InMemory if you intend that")
 }
 
-// reachesOtherMachines reports whether the node listens on, or advertises, an address that is not loopback. Insecure allows no other.
+// reachesOtherMachines reports whether the node listens on, or advertises, an address that is not loopback. It is false with Insecure,
+// which allows only loopback addresses.
 func (c *ClusterOptions) reachesOtherMachines() bool {
 	return !c.Insecure && slices.ContainsFunc([]string{c.Addr, c.Advertise}, func(addr string) bool {
 		host, _, err := net.SplitHostPort(addr)
@@ -168,7 +169,7 @@ func (c *ClusterOptions) reachesOtherMachines() bool {
 	})
 }
 
-// localPaths refuses URLs in the options that name files and directories.
+// localPaths rejects URLs in the options that specify files and directories.
 func (f *faults) localPaths(o *Options) {
 	tls := &o.Security.TLS
 	for _, p := range [][2]string{
@@ -181,7 +182,8 @@ func (f *faults) localPaths(o *Options) {
 	}
 }
 
-// archive wants a history that outlasts several uploads, so that the alert fires before changes are lost.
+// archive validates the archive options. The history must last for several upload intervals, so that the alert fires before changes
+// are lost.
 func (f *faults) archive(a *ArchiveOptions, h *HistoryOptions) {
 	f.durationWithin("Archive.Interval", a.Interval, minArchiveInterval, max(cmp.Or(h.Retention, DefaultHistoryRetention), minHistoryRetention)/8)
 	f.durationWithin("Archive.BaseEvery", a.BaseEvery, minBackupEvery, maxBackupEvery)
@@ -212,8 +214,8 @@ func (f *faults) storage(s *StorageOptions) {
 	f.within("Storage.BlockCacheBytes", s.BlockCacheBytes, 0, maxCacheBytes)
 }
 
-// cluster wants nothing without an address, and else what a node needs to find and
-// to trust others.
+// cluster validates the cluster options. Without Addr, all of them must be unset. With Addr, they must let the node find and
+// authenticate its peers.
 func (f *faults) cluster(o *Options) {
 	c := &o.Cluster
 	if c.Addr == "" {
@@ -264,13 +266,13 @@ func (f *faults) cluster(o *Options) {
 	}
 }
 
-// maybeLoopback reports whether a host may turn out to be this machine alone: a name may.
+// maybeLoopback reports whether host may be a loopback address. Any host name may, because it is not resolved here.
 func maybeLoopback(host string) bool {
 	ip := net.ParseIP(host)
 	return host != "" && (ip == nil || ip.IsLoopback())
 }
 
-// notClustered refuses every field that only means something in a cluster.
+// notClustered rejects every cluster option that is set on a standalone node.
 func (f *faults) notClustered(c *ClusterOptions) {
 	v := reflect.ValueOf(*c)
 	for i := range v.NumField() {
@@ -282,8 +284,7 @@ func (f *faults) notClustered(c *ClusterOptions) {
 	}
 }
 
-// address wants host:port, and, if others are to dial it, a host and a port that
-// they can.
+// address requires the form host:port. If other nodes dial the address, it also requires a specific host and a nonzero port.
 func (f *faults) address(field, addr string, dialled bool) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || len(addr) > maxAddressBytes {
@@ -301,7 +302,7 @@ func (f *faults) address(field, addr string, dialled bool) {
 	}
 }
 
-// label wants short printable text.
+// label requires text to be printable and no longer than most bytes.
 func (f *faults) label(field, text string, most int) {
 	if len(text) > most {
 		f.add(field, text, fmt.Sprintf("the value has %d bytes, at most %d are allowed", len(text), most))
@@ -315,7 +316,7 @@ func (f *faults) label(field, text string, most int) {
 	}
 }
 
-// tls wants three files or a provider, or nothing at all.
+// tls requires all three certificate files, or a provider, or neither.
 func (f *faults) tls(t *TLSOptions) {
 	files := []struct{ field, value string }{
 		{"Security.TLS.CertFile", t.CertFile}, {"Security.TLS.KeyFile", t.KeyFile}, {"Security.TLS.CAFile", t.CAFile},
@@ -354,7 +355,7 @@ func isHost(text string) bool {
 	return len(text) <= maxAddressBytes && strings.Trim(text, hostCharacters) == ""
 }
 
-// badNodeID says why id cannot be a node id, "" if it can.
+// badNodeID returns why id is not a valid node ID, or "" if it is valid.
 func badNodeID(id string) string {
 	if len(id) > maxNodeIDBytes {
 		return fmt.Sprintf("the value has %d bytes, at most %d are allowed", len(id), maxNodeIDBytes)
@@ -367,15 +368,15 @@ func badNodeID(id string) string {
 	return ""
 }
 
-// resolve returns the configuration of a node by itself with every default filled
-// in. The options must be valid.
+// resolve returns the configuration of a standalone node, with all defaults filled in. resolveCluster adds the cluster's part. The
+// options must be valid.
 func (o *Options) resolve() node.Config {
 	return node.Config{
 		Dir:    absolute(o.Dir),
 		NodeID: o.NodeID,
 		Labels: maps.Clone(o.Labels),
-		Shards: o.Shards, // 0 is left to storage, which knows what Dir has
-		Storage: storage.Config{ // whose constants have the same values
+		Shards: o.Shards, // package storage resolves 0, because it knows the directory's shard count
+		Storage: storage.Config{ // its Durability and Compression constants have the same values as ours
 			Durability:       storage.Durability(o.Storage.Durability),
 			MemTableBytes:    cmp.Or(o.Storage.MemTableBytes, DefaultMemTableBytes),
 			BlockCacheBytes:  cmp.Or(o.Storage.BlockCacheBytes, memorylimit.BlockCacheBytes(memorylimit.Bytes(os.DirFS("/")))),
@@ -427,13 +428,13 @@ func (o *Options) resolve() node.Config {
 	}
 }
 
-// resolveCluster returns what makes the node one of a cluster, nil if nothing does.
+// resolveCluster returns the node's cluster configuration, or nil for a standalone node.
 func (o *Options) resolveCluster() *node.ClusterConfig {
 	c := &o.Cluster
 	if c.Addr == "" {
 		return nil
 	}
-	grace := c.DeadNodeGrace.Truncate(time.Microsecond) // as the catalog keeps it
+	grace := c.DeadNodeGrace.Truncate(time.Microsecond) // the catalog stores microseconds
 	cfg := &node.ClusterConfig{
 		Addr: c.Addr, Advertise: c.Advertise, Peers: slices.Clone(c.Peers), Expect: c.Expect, Zone: c.Zone, Insecure: c.Insecure,
 		Name:          cmp.Or(c.Name, DefaultClusterName),
@@ -461,7 +462,7 @@ func (o *Options) resolveCluster() *node.ClusterConfig {
 	return cfg
 }
 
-// absolute returns a path that stays right when the process changes its working directory.
+// absolute makes a path absolute, so that it stays valid if the process changes its working directory. An empty path stays empty.
 func absolute(path string) string {
 	if abs, err := filepath.Abs(path); err == nil && path != "" {
 		return abs

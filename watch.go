@@ -129,7 +129,7 @@ func (c *Cache) Watch(ctx context.Context, r Range, opts ...ReadOption) iter.Seq
 	return c.node.Watch(ctx, r, ro)
 }
 
-// failedWatch yields the error of a watch that was refused, and nothing else.
+// failedWatch returns an iterator that yields only the error of a rejected watch.
 func failedWatch(cause error) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		yield(Event{}, refused("watch", Key{}, cause))

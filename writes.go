@@ -146,7 +146,8 @@ func (c *Cache) multiPutRanges(ctx context.Context, ops []Op, writes []base.Writ
 	}
 	var batch node.RangeBatch
 	for i := range ops {
-		if to.Asked = append(to.Asked, writes[i]); callopt.RangeOf(ops[i]) != nil { // no check of a caller is without a condition
+		// Asked encodes the end of a range as a check without a condition, which a caller's own checks never are.
+		if to.Asked = append(to.Asked, writes[i]); callopt.RangeOf(ops[i]) != nil {
 			to.Asked = append(to.Asked, base.Write{Kind: base.WriteCheck, Key: callopt.RangeOf(ops[i]).End})
 			batch.Ranges = append(batch.Ranges, *callopt.RangeOf(ops[i]))
 		}
@@ -154,7 +155,7 @@ func (c *Cache) multiPutRanges(ctx context.Context, ops []Op, writes []base.Writ
 	batch.Writes = writes[len(batch.Ranges):]
 	version, err := c.node.Update(ctx, func(tx *node.Tx) error { return node.TxError(ctx, "multiput", Key{}, batch.Run(tx)) }, to)
 	ofOps := err
-	if e, ok := errors.AsType[*Error](err); ok && e.Outcome == OutcomeApplied { // only the audit has failed
+	if e, ok := errors.AsType[*Error](err); ok && e.Outcome == OutcomeApplied { // the batch was applied, and only the audit log failed
 		ofOps = nil
 	}
 	results := batch.Results(version, ofOps)
