@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// failures are the outcomes that the callers can do nothing about.
+// failures is a label matcher for the outcomes that are the server's fault, and not the caller's.
 const failures = `outcome=~"unavailable|indeterminate|overloaded|no_space|corrupt|other"`
 
-// one is a stat panel that turns yellow and red at these values. It uses an instant query, because a range
-// query would keep showing the last healthy value after the nodes have died. No data is red.
+// one returns a stat panel, which shows a single value and turns yellow and red at the given thresholds. It uses an instant
+// query, because a range query would keep showing the last healthy value after the nodes have died. Missing data is shown in red.
 func one(title, unit, expr string, yellow, red float64) *panel {
 	steps := []options{{"color": "green", "value": nil}, {"color": "yellow", "value": yellow}, {"color": "red", "value": red}}
-	if red < yellow { // less is worse
+	if red < yellow { // lower values are worse
 		steps = []options{{"color": "red", "value": nil}, {"color": "yellow", "value": red}, {"color": "green", "value": yellow}}
 	}
 	noData := options{"type": "special", "options": options{"match": "null+nan", "result": options{"text": "No data", "color": "red"}}}
@@ -36,7 +36,7 @@ func ofNodes(expr string) string {
 	return of(expr + ` and on (instance) cache_uptime_seconds{JOB}`)
 }
 
-// lines is a graph. Queries are pairs of a legend and an expression.
+// lines returns a time series panel. queries has pairs of a legend and an expression.
 func lines(title, unit string, queries ...string) *panel {
 	p := &panel{
 		Type: "timeseries", Title: title,
@@ -54,6 +54,7 @@ func (p *panel) stacked() *panel {
 	return p
 }
 
+// signed lets the axis of a time series panel extend below zero.
 func (p *panel) signed() *panel {
 	delete(p.FieldConfig.Defaults, "min")
 	return p
@@ -71,12 +72,13 @@ func heat(title, expr string) *panel {
 	}
 }
 
-// of puts the chosen cluster into an expression, and the period that fits the width of the graph.
+// of replaces two placeholders in a PromQL expression. JOB becomes a label matcher for the cluster that is selected in the
+// dashboard, and [RATE] becomes the rate window that Grafana derives from the width of the graph.
 func of(expr string) string {
 	return strings.NewReplacer("JOB", `job="$job"`, "[RATE]", "[$__rate_interval]").Replace(expr)
 }
 
-// quantile is the latency that a part of the operations of a kind stays below, by node.
+// quantile returns the query for the q-quantile of the latency of the operation op, by node.
 func quantile(q float64, op string) string {
 	return of(fmt.Sprintf(`histogram_quantile(%g, sum by (node, le) (rate(cache_operation_duration_seconds_bucket{JOB, op=%q}[RATE])))`, q, op))
 }

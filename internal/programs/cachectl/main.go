@@ -1,4 +1,4 @@
-// Package cachectl has the commands of the tool that examples/cachectl starts.
+// Package cachectl implements the cachectl command. Its main function is in examples/cachectl.
 package cachectl
 
 import (

@@ -22,14 +22,14 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// adminRole is the role that servers make by themselves.
+// adminRole is the role that servers create automatically.
 const adminRole = "admin"
 
 const rolesPath = "/api/auth/roles"
 
 func rolePath(name string) string { return rolesPath + "/" + url.PathEscape(name) }
 
-// keysOf describes the keys that a rule is about.
+// keysOf describes the keys that a rule covers.
 func keysOf(r *roles.Rule) string {
 	from, to := "", ""
 	if r.Start != nil {
@@ -40,7 +40,7 @@ func keysOf(r *roles.Rule) string {
 	}
 	switch {
 	case r.Primary != nil && *r.Primary == "all":
-		return `"all"` // else it would read like many
+		return `"all"` // quoted, because a bare all stands for all keys
 	case r.Primary != nil:
 		return keyWord(*r.Primary)
 	case r.PrimaryPrefix != nil:
@@ -66,7 +66,7 @@ func rulesText(rules ...roles.Rule) string {
 	return strings.Join(all, "; ")
 }
 
-// roleFlags are the flags of role.
+// roleFlags are the flags of cachectl role.
 type roleFlags struct {
 	primary, prefix, allow, deny string
 	add, replace                 bool
@@ -81,7 +81,7 @@ func (o *roleFlags) define(fs *pflag.FlagSet) {
 	fs.BoolVar(&o.replace, "replace", false, "discard the role's existing rules")
 }
 
-// run makes a role with one rule. It drops the other rules of a role only if that was asked for.
+// run creates a role with one rule. An existing role keeps its other rules with --add, and loses them only with --replace.
 func (o *roleFlags) run(ctx context.Context, c *call, args []string) error {
 	rule := roles.Rule{Allow: flagvalue.List(o.allow), Deny: flagvalue.List(o.deny)}
 	if o.primary != "" {
@@ -93,7 +93,7 @@ func (o *roleFlags) run(ctx context.Context, c *call, args []string) error {
 	switch {
 	case rule.Allow == nil && rule.Deny == nil:
 		return usagef("--allow or --deny is required")
-	case !utf8.ValidString(o.primary + " " + o.prefix): // JSON would put other characters in their place
+	case !utf8.ValidString(o.primary + " " + o.prefix): // JSON encoding would replace the invalid bytes
 		return usagef("--primary or --prefix is not valid UTF-8; for binary keys, define a rule with start and end and use cachectl roles apply")
 	case o.add && o.replace:
 		return usagef("--add and --replace cannot be combined")
@@ -113,14 +113,14 @@ func (o *roleFlags) run(ctx context.Context, c *call, args []string) error {
 	return wrongArgument(c.change(ctx, method, rolePath(next.Name), next, "role "+next.Name), "")
 }
 
-// sameRules reports whether two roles mean the same; one that is not valid is like no other.
+// sameRules reports whether two roles have equivalent rules. It returns false if either role is invalid.
 func sameRules(a, b roles.Role) bool {
 	first, err := a.Parse()
 	second, err2 := b.Parse()
 	return err == nil && err2 == nil && reflect.DeepEqual(first.Rules, second.Rules)
 }
 
-// rolesOfServers returns the roles that the servers have, by name.
+// rolesOfServers fetches the existing roles from the servers, and returns them by name.
 func (c *call) rolesOfServers(ctx context.Context) (map[string]roles.Role, error) {
 	var out lists
 	if err := c.get(ctx, rolesPath, &out); err != nil {
@@ -133,7 +133,7 @@ func (c *call) rolesOfServers(ctx context.Context) (map[string]roles.Role, error
 	return all, nil
 }
 
-// rolesFlags are the flags of roles.
+// rolesFlags are the flags of cachectl roles.
 type rolesFlags struct {
 	dryRun, prune bool
 }
@@ -143,7 +143,7 @@ func (o *rolesFlags) define(fs *pflag.FlagSet) {
 	fs.BoolVar(&o.prune, "prune", false, "with apply, delete roles that are not in the file, except admin")
 }
 
-// run prints the roles, or applies those of a file.
+// run lists the roles or, for cachectl roles apply, applies the roles in a file.
 func (o *rolesFlags) run(ctx context.Context, c *call, args []string) error {
 	switch {
 	case len(args) == 2 && args[0] == "apply":
@@ -165,7 +165,7 @@ func (o *rolesFlags) run(ctx context.Context, c *call, args []string) error {
 	})
 }
 
-// readRoles reads a file of roles, or stdin if its name is -. Nothing is applied of a file with a fault.
+// readRoles reads and validates a file of roles, or stdin if name is "-". Any invalid role makes the whole file fail.
 func (c *call) readRoles(name string) (file roles.File, err error) {
 	var text []byte
 	if name == "-" {
@@ -185,7 +185,7 @@ func (c *call) readRoles(name string) (file roles.File, err error) {
 	return file, nil
 }
 
-// applyRoles makes the roles of the servers those of a file. Roles that are not in it stay, unless --prune was given.
+// applyRoles creates and updates roles on the servers to match a file. Roles that the file lacks are deleted only with --prune.
 func (o *rolesFlags) applyRoles(ctx context.Context, c *call, name string) error {
 	file, err := c.readRoles(name)
 	if err != nil {
@@ -205,7 +205,8 @@ func (o *rolesFlags) applyRoles(ctx context.Context, c *call, name string) error
 	return err
 }
 
-// changeRoles turns the roles that are there into those that are wanted. It returns what became of each, also of those before an error.
+// changeRoles sends the requests that turn the existing roles into the wanted ones. It returns the result for each role by
+// name, such as "created". After an error, changes has the roles that were handled up to then.
 func (o *rolesFlags) changeRoles(ctx context.Context, c *call, there map[string]roles.Role, wanted []roles.Role) (changes map[string]string, err error) {
 	changes = map[string]string{}
 	change := func(name, what, method string, to any) (err error) {
@@ -244,7 +245,7 @@ func (o *rolesFlags) changeRoles(ctx context.Context, c *call, there map[string]
 	return changes, err
 }
 
-// auditKeyFlags are the flags of audit-key.
+// auditKeyFlags are the flags of cachectl audit-key.
 type auditKeyFlags struct {
 	secretFile string
 }
@@ -253,7 +254,7 @@ func (o *auditKeyFlags) define(fs *pflag.FlagSet) {
 	pathFlag(fs, &o.secretFile, "secret", "", "the `file` that the servers use as --audit-key-secret (required)")
 }
 
-// run prints what to look for in an audit that hides keys.
+// run prints the hash that replaces a key in the audit log of servers with --audit-key-secret, so that you can search for it.
 func (o *auditKeyFlags) run(_ context.Context, c *call, args []string) error {
 	if o.secretFile == "" {
 		return usagef("--secret is required: specify the file that the servers use as --audit-key-secret")

@@ -12,10 +12,10 @@ import (
 	"github.com/distributedcache/cache/internal/programs/server/admintoken"
 )
 
-// callerKey is where the context of a request has the session of its token.
+// callerKey is the context key for the session of an authenticated request.
 type callerKey struct{}
 
-// authenticate returns r with the session that its token or certificate stands for.
+// authenticate verifies the token or certificate of r, and returns r with the caller's session in its context.
 func (s *server) authenticate(w http.ResponseWriter, r *http.Request) (*http.Request, error) {
 	if q := r.URL.Query(); q.Has("access_token") || q.Has("token") {
 		return nil, invalidf("tokens in URLs end up in logs; revoke this token and send the new one in an Authorization: Bearer header")
@@ -29,21 +29,23 @@ func (s *server) authenticate(w http.ResponseWriter, r *http.Request) (*http.Req
 		err = s.token.Suggest(err)
 	}
 	if errors.Is(err, cache.ErrAuditUnavailable) && (s.token == nil || !s.token.Holds(token)) {
-		// The token was not checked, and the cause names files. The log has it with the alert.
+		// The caller is not authenticated, so hide the original error, which contains the paths of audit files. Operators
+		// find that error in the server log, in the audit_failed alert.
 		err = refusedf(cache.ErrAuditUnavailable, "authentication is suspended until the audit log is writable again; see the server log")
 	}
 	if err != nil {
-		w.Header().Set("Connection", "close") // the body is not read
+		w.Header().Set("Connection", "close") // the request body stays unread
 		return nil, err
 	}
 	return r.WithContext(context.WithValue(r.Context(), callerKey{}, session)), nil
 }
 
-// ownerKey is in the context of a request that looksOnly lets in: who sent it holds the token of this server's own directory.
+// ownerKey is the context key that marks a request which was admitted during an outage, because it has the token from this
+// server's administrator token file. See looksOnly.
 type ownerKey struct{}
 
-// looksOnly reports whether a request only looks at the state of the nodes. Who holds the token that this server has written into
-// its own directory may do that also in an outage, in which nobody can know which tokens count.
+// looksOnly reports whether a request only reads the status of nodes. During an outage, such as a quorum loss, the server
+// cannot check which tokens are valid. It still serves these requests to the holder of the token in its own administrator token file.
 func looksOnly(r *http.Request) bool {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return false
@@ -52,7 +54,7 @@ func looksOnly(r *http.Request) bool {
 		strings.HasPrefix(r.Pattern, "/api/cluster/") || strings.HasPrefix(r.Pattern, "/api/monitoring/")
 }
 
-// bearer returns the token of a request.
+// bearer returns the token in the Authorization header of a request.
 func bearer(r *http.Request) (string, error) {
 	values := r.Header.Values("Authorization")
 	if len(values) == 1 {
@@ -63,12 +65,12 @@ func bearer(r *http.Request) (string, error) {
 	return "", refusedf(cache.ErrUnauthenticated, "send a token in exactly one Authorization: Bearer header")
 }
 
-// sessionOf returns the session of a request. One without a session must not get here, and ends with a panic if it does.
+// sessionOf returns the session of a request. It panics if the request was not authenticated.
 func sessionOf(r *http.Request) *cache.Session {
 	return r.Context().Value(callerKey{}).(*cache.Session)
 }
 
-// store is what the routes need of a cache, or of a session.
+// store has the data methods that the routes call. Both a cache and a session implement it.
 type store interface {
 	cache.Store
 	cache.Watcher
@@ -79,7 +81,7 @@ type store interface {
 	Primaries(ctx context.Context, r cache.Range, opts ...cache.ReadOption) iter.Seq2[string, error]
 }
 
-// storeOf returns the store as the sender of a request may use it.
+// storeOf returns the store for a request: the caller's session, or the whole cache if authentication is off.
 func (s *server) storeOf(r *http.Request) store {
 	if !s.auth {
 		return s.store
@@ -87,7 +89,7 @@ func (s *server) storeOf(r *http.Request) store {
 	return sessionOf(r)
 }
 
-// adminOf is storeOf for administration.
+// adminOf is like storeOf, for administrative calls.
 func (s *server) adminOf(r *http.Request) admin {
 	if !s.auth {
 		return s.admin
@@ -95,8 +97,8 @@ func (s *server) adminOf(r *http.Request) admin {
 	return sessionOf(r).Admin()
 }
 
-// rightsOf returns the rights to the whole cache of which a request needs at least one; 0 if its route is about keys, or open
-// to every holder of a token.
+// rightsOf returns the permissions that allow an administrative request. The caller needs at least one of them, on all keys.
+// It returns 0 for routes that access keys, and for routes that any authenticated caller may use.
 func rightsOf(r *http.Request) cache.Access {
 	look := r.Method == http.MethodGet || r.Method == http.MethodHead
 	switch r.Pattern {
@@ -115,7 +117,7 @@ func rightsOf(r *http.Request) cache.Access {
 		return cache.MayOperate | cache.MayBackup
 	case "/api/storage/backups":
 		return cache.MayOperate | cache.MayBackup | cache.MayMonitor
-	case "/api/debug/bundle": // it has the log
+	case "/api/debug/bundle": // a bundle contains the server log
 		return cache.MayOperate
 	}
 	if look {
@@ -124,7 +126,7 @@ func rightsOf(r *http.Request) cache.Access {
 	return cache.MayOperate
 }
 
-// mayManage returns why the sender of a request to a route that is about the whole cache may not make it.
+// mayManage returns an error unless the caller has a permission that the request's administrative route requires.
 func (s *server) mayManage(r *http.Request) error {
 	if _, owner := r.Context().Value(ownerKey{}).(bool); owner || !s.auth {
 		return nil
@@ -132,8 +134,9 @@ func (s *server) mayManage(r *http.Request) error {
 	return sessionOf(r).Check(r.Context(), rightsOf(r), cache.All())
 }
 
-// rightsFirst returns the error of a request. The cache checks the rights of the sender. A request that was refused before it
-// reached the cache is checked here: a sender without the right learns that, and not the fault of the request.
+// rightsFirst returns the error to report for a request that ended with err. The cache checks permissions itself, but a
+// malformed request is rejected before it reaches the cache. If the caller of such a request also lacks the permission,
+// rightsFirst returns the permission error instead of err.
 func (s *server) rightsFirst(r *http.Request, err error) error {
 	if _, looked := errors.AsType[*cache.Error](err); err == nil || looked {
 		return err
@@ -144,7 +147,8 @@ func (s *server) rightsFirst(r *http.Request, err error) error {
 	return err
 }
 
-// denied returns why the sender of a request may make none like it, as far as that can be known of one that is not valid.
+// denied checks the permissions for a request that did not reach the cache, and returns an error if they are lacking. The request
+// may be malformed, so its keys are not always known.
 func (s *server) denied(r *http.Request) error {
 	if rightsOf(r) != 0 {
 		return s.mayManage(r)
@@ -166,7 +170,7 @@ func (s *server) denied(r *http.Request) error {
 	case "/api/version", whoamiPattern:
 		return nil
 	}
-	// Which keys it is about is not known: who may do nothing with any is refused.
+	// The keys are unknown. Run an empty transaction, which is denied if the caller lacks the permission on every key.
 	if need == cache.MayRead {
 		return session.View(ctx, nothing)
 	}

@@ -21,7 +21,8 @@ func (c *config) identityOptions() identity.Options {
 	return opts
 }
 
-// validateIdentities reads the file only for --check. A start first waits for its file system.
+// validateIdentities reports problems with --identities through fault. It reads the file only for --check. A normal start
+// reads the file later, after waiting for its file system to respond, because a read from an unreachable share would hang here.
 func (c *config) validateIdentities(fault func(bad bool, format string, args ...any)) {
 	if c.identitiesFile == "" {
 		return
@@ -33,7 +34,7 @@ func (c *config) validateIdentities(fault func(bad bool, format string, args ...
 	}
 }
 
-// openIdentities sets s.identities, which the caller must close.
+// openIdentities loads the identities file, if there is one, into s.identities. The caller must close s.identities.
 func (s *server) openIdentities() (err error) {
 	if s.identitiesFile != "" {
 		s.identities, err = identity.Open(s.identityOptions(), s.log)
@@ -41,7 +42,7 @@ func (s *server) openIdentities() (err error) {
 	return err
 }
 
-// clientTLS returns the configuration of the ports that authenticate clients. s.tls must not be nil.
+// clientTLS returns the TLS configuration of the ports that authenticate clients. s.tls must not be nil.
 func (s *server) clientTLS() *tls.Config {
 	if s.identities == nil {
 		return s.tls
@@ -49,7 +50,7 @@ func (s *server) clientTLS() *tls.Config {
 	return s.identities.TLS(s.tls)
 }
 
-// AuthenticateToken returns the session of one of the cache's own tokens, or of an OIDC token.
+// AuthenticateToken returns the session for a token, which is either one of the cache's own tokens or an OIDC token.
 func (s *server) AuthenticateToken(ctx context.Context, token, source string) (*cache.Session, error) {
 	if s.identities == nil || !identity.IsToken(token) {
 		return s.as(ctx, token, source)
@@ -57,12 +58,12 @@ func (s *server) AuthenticateToken(ctx context.Context, token, source string) (*
 	return s.asIdentity(ctx, s.identities.Token(ctx, token, source))
 }
 
-// AuthenticateCertificate returns the session of a client certificate. Clients send one only with --identities.
+// AuthenticateCertificate returns the session for a client certificate. The server asks clients for one only with --identities.
 func (s *server) AuthenticateCertificate(ctx context.Context, chain []*x509.Certificate, source string) (*cache.Session, error) {
 	return s.asIdentity(ctx, s.identities.Certificate(chain, source))
 }
 
-// identify returns the session of a request, and its token if it has one. A token takes precedence over a certificate.
+// identify authenticates a request, and returns its session and its token, if any. A token takes precedence over a certificate.
 func (s *server) identify(r *http.Request) (session *cache.Session, token string, err error) {
 	if len(r.Header["Authorization"]) == 0 && r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
 		if err := checkOwnRequest(r); err != nil {
@@ -78,7 +79,8 @@ func (s *server) identify(r *http.Request) (session *cache.Session, token string
 	return session, token, err
 }
 
-// checkOwnRequest refuses to use a certificate for a request that a proxy or a browser sends on behalf of someone else.
+// checkOwnRequest returns an error for a request that a proxy, or a browser on another web site, sends on behalf of someone
+// else. A client certificate must not authenticate such a request.
 func checkOwnRequest(r *http.Request) error {
 	if len(r.Header["X-Forwarded-For"])+len(r.Header["Forwarded"]) > 0 {
 		return refusedf(cache.ErrUnauthenticated, "a client certificate does not authenticate a forwarded request; send a token")
@@ -89,9 +91,10 @@ func checkOwnRequest(r *http.Request) error {
 	return nil
 }
 
-// whoami answers GET /api/auth/whoami?details= with the caller's principal. The details tell the console what to show.
+// whoami handles GET /api/auth/whoami, and returns the caller's principal. With the parameter details, it adds the caller's
+// permissions and the names of the node and the cluster, from which the console decides what to show.
 func (s *server) whoami(_ context.Context, q asked) (any, error) {
-	p := cache.Principal{Name: "process"} // as in the audit log
+	p := cache.Principal{Name: "process"} // the audit log's name for a caller without a session
 	if s.auth {
 		p = sessionOf(q.Request).Principal()
 	}

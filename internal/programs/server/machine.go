@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// lookupTimeout bounds the name lookups for one decision.
+// lookupTimeout bounds the DNS lookups for locating one host, or for choosing the address that this node advertises.
 const lookupTimeout = 5 * time.Second
 
-// thisMachine is what a node knows about its own names and addresses.
+// thisMachine holds the names and addresses of the machine that the server runs on.
 type thisMachine struct {
 	nodeID    string
 	hostname  string
@@ -31,7 +31,7 @@ func (c *config) machine() thisMachine {
 	return m
 }
 
-// location is where a host name or an IP address leads.
+// location says whether a host name or an IP address refers to this machine.
 type location int
 
 const (
@@ -43,6 +43,7 @@ const (
 
 func (l location) isHere() bool { return l == onLoopback || l == onInterface }
 
+// locate resolves host, and compares its addresses with those of this machine.
 func (m *thisMachine) locate(ctx context.Context, host string) location {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()

@@ -16,8 +16,8 @@ import (
 	"github.com/distributedcache/cache/internal/base/keytext"
 )
 
-// explainPlainHTTP returns a listener for a TLS port that responds to plain HTTP with the text of advise. net/http has a fixed
-// response, which does not say what to do.
+// explainPlainHTTP wraps the listener of a TLS port, so that a plain HTTP request gets a response with the text that advise
+// returns. The fixed response of net/http does not tell the user what to do. local is true for a client on this machine.
 func explainPlainHTTP(l net.Listener, advise func(r *http.Request, local bool) string) net.Listener {
 	return &plainHTTPListener{l, advise}
 }
@@ -44,10 +44,12 @@ type plainHTTPConn struct {
 
 var errPlainHTTP = errors.New("client sent an HTTP request to an HTTPS server")
 
-// lingerTimeout bounds the wait for a client to read the response. Closing with its body unread would discard the response.
+// lingerTimeout bounds the time for which the rest of a request is drained after the response. Closing a connection with
+// unread input resets it, and the client could then lose the response.
 const lingerTimeout = 500 * time.Millisecond
 
-// Read runs within the deadline of the TLS handshake. A TLS record starts with a control character, and a method with a capital.
+// Read detects plain HTTP by the first byte: a TLS record starts with a control character, and an HTTP method with a capital
+// letter. The deadline of the TLS handshake also bounds the response to such a request.
 func (c *plainHTTPConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if c.checked || n == 0 {
@@ -65,7 +67,7 @@ func (c *plainHTTPConn) Read(p []byte) (int, error) {
 	peer, _ := c.RemoteAddr().(*net.TCPAddr)
 	forwarded := len(request.Header["X-Forwarded-For"])+len(request.Header["Forwarded"]) > 0
 	local := peer != nil && peer.IP.IsLoopback() && !forwarded
-	// Released clients recognize the first sentence.
+	// Released versions of the clients match the first sentence, so it must not change.
 	body := "Client sent an HTTP request to an HTTPS server.\n" + c.advise(request, local)
 	_, _ = fmt.Fprintf(c.Conn, "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nX-Content-Type-Options: nosniff\r\n"+
 		"Content-Length: %d\r\n\r\n%s", len(body), body)
@@ -77,7 +79,8 @@ func (c *plainHTTPConn) Read(p []byte) (int, error) {
 // plainURL matches a host and path that a shell takes literally, so that a crafted link cannot put a command into the advice.
 var plainURL = regexp.MustCompile(`^[\w.:-]+(/[\w.:/%-]*)$`)
 
-// tlsAdvice returns the advice for a port, which needs a token or not. Only a client on this machine learns the paths of files.
+// tlsAdvice returns the advise function for explainPlainHTTP, which shows how to connect with TLS. needsToken says whether the
+// port requires a token. The real paths of the CA and token files are revealed only to a client on this machine.
 func (s *server) tlsAdvice(needsToken bool) func(r *http.Request, local bool) string {
 	return func(r *http.Request, local bool) string {
 		ca, token := "ca.pem", "admin.token"
@@ -98,7 +101,8 @@ func (s *server) tlsAdvice(needsToken bool) func(r *http.Request, local bool) st
 	}
 }
 
-// apiCA returns the file in which cachectl certs and init put the CA of the API certificate, or "" if there is none.
+// apiCA returns the path of ca.pem next to the API certificate, where cachectl certs and cachectl init write the CA. It returns
+// "" if that file does not exist.
 func (c *config) apiCA() string {
 	if dir := filepath.Dir(c.apiCert); exists(dir, "ca.pem") {
 		return filepath.Join(dir, "ca.pem")
@@ -106,7 +110,7 @@ func (c *config) apiCA() string {
 	return ""
 }
 
-// shellPath returns a path as it is typed in any directory, or else the placeholder.
+// shellPath returns path as an absolute path, quoted for a shell. It returns placeholder if path is empty or cannot be resolved.
 func shellPath(path, placeholder string) string {
 	absolute, err := filepath.Abs(path)
 	if path == "" || err != nil {

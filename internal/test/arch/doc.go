@@ -1,9 +1,11 @@
-// Package arch holds the rules of this module's construction as tests: which
-// package may import which, who owns each third-party engine, what a library
-// must never do to the process it lives in, that every exported symbol is
-// documented, that the aliases of the public packages show the types that they stand for, and how large functions, files and packages may grow.
+// Package arch enforces the architecture of this module with tests. They check:
 //
-// A package or a third-party module that is not in its tables fails the test,
-// so adding one is a decision that shows in a review. Sizes over the limits
-// are listed in testdata/ratchet.txt; the entries may only shrink.
+//   - which package may import which, and which packages may use each third-party engine;
+//   - that the library does not interfere with its host process;
+//   - that every exported symbol is documented;
+//   - that the comment of each public type alias shows the aliased type;
+//   - the size limits of functions, files and packages.
+//
+// A package or a third-party module that is missing from the tables in this package fails the tests, so adding one is visible in
+// a review. Exceptions to the size limits are listed in testdata/ratchet.txt, and may only shrink.
 package arch

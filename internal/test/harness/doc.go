@@ -1,11 +1,10 @@
-// Package harness loads a cache with concurrent clients, records what they did
-// and saw, and decides whether that can be explained: by one register for each
-// key that all operations act on at one moment between their call and their
-// return (linear.go), and by cheaper rules that name their reason
-// (session.go). Transactions that append to lists and read them tell whether they
-// are strictly serializable (lists.go). It does not know how the cache is built; a test brings a
-// Client.
+// Package harness loads a cache with concurrent clients, records the history of their calls and results, and checks it:
 //
-// What a checker relies on: every put has a value that no other put has, the
-// keys were empty before the history began, and no other client writes them.
+//   - linear.go checks linearizability: each key behaves like a register on which every operation takes effect at one moment
+//     between its call and its return.
+//   - session.go checks cheaper rules, whose failures say which rule was violated.
+//   - lists.go checks strict serializability, with transactions that append to lists and read them.
+//
+// The checkers do not depend on how the cache is built, because the test supplies a Client. They assume that every put has a
+// unique value, that the keys were absent before the history began, and that no other client writes them.
 package harness

@@ -1,4 +1,3 @@
-// Package metamorphic runs one random history of operations through every
-// form of the cache and compares each answer with that of a model. Its code is
-// in its tests.
+// Package metamorphic runs one random history of operations against every configuration of the cache, and compares each result
+// with that of a model. It has only test files.
 package metamorphic

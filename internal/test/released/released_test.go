@@ -1,6 +1,6 @@
-// Package released opens what released versions of the cache have written: data
-// directories and backups in testdata, one directory for each version, named after
-// its commit. Add to them when a format gets a new version; never change them.
+// Package released opens the data directories and backups that released versions of the cache have written. testdata has a
+// directory for each version, named after its commit or its data format. Add one when a format gets a new version, and never
+// change the existing ones.
 package released
 
 import (

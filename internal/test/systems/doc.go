@@ -1,3 +1,4 @@
-// Package systems tests through the public API what differs between operating systems: locks, open files, paths, the
-// errors of sockets, copied directories, and power losses. Its tests use real disks and loopback; ".ci/run systems" runs them on other systems.
+// Package systems tests, through the public API, the behavior that differs between operating systems: locks, open files, paths,
+// socket errors, copied directories and power loss. Its tests use real disks and loopback connections. ".ci/run systems" runs them
+// on other operating systems.
 package systems

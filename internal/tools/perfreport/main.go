@@ -1,9 +1,9 @@
 // Command perfreport measures the tables of docs/performance.md and writes them into that page. It runs the programs loadgen, peers,
 // the server and Redis. "make performance" builds them and calls it.
 //
-//	report -bin DIR [flags] [part...]
+//	perfreport -bin DIR [flags] [part...]
 //
-// The exit code is 1 if a run failed. The other results are written all the same.
+// The exit code is 1 if a run failed. The results of the other runs are still written.
 package main
 
 import (

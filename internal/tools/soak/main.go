@@ -4,8 +4,8 @@
 //	soak [flags] all    runs each row once, or with -hours again and again with new seeds
 //	soak [flags] list   prints the rows
 //
-// It remembers nothing between runs. The output of a failed row stays in the directory .soak. A row that skips a test, for lack of
-// a program or a permission, fails. The exit code is 1 if a row failed or the run was interrupted.
+// It keeps no state between runs. The output of a failed row stays in the directory .soak. A row fails if it skips a test for
+// lack of a program or a permission. The exit code is 1 if a row failed or the run was interrupted.
 package main
 
 import (

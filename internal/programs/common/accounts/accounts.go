@@ -1,5 +1,5 @@
-// Package accounts moves money between accounts in a cache, for bank and loadgen. The accounts tell in the end whether money was
-// lost, and how many transfers were applied.
+// Package accounts transfers money between accounts in a cache, for examples/bank and loadgen. After a run, the stored accounts
+// show whether money was lost, and how many transfers were applied.
 package accounts
 
 import (

@@ -1,4 +1,5 @@
-// Package childnode opens nodes of the cache that answer questions, in this process or in others.
+// Package childnode opens cache nodes that serve calls from the program that started them. A node runs in the same process or
+// in a child process.
 package childnode
 
 import (

@@ -1,7 +1,7 @@
-// Package childprocess runs the present program a second time, as a process that answers questions.
+// Package childprocess starts the current executable again, as a child process that serves calls from its parent.
 //
-// Questions and answers are JSON-RPC on stdin and stdout of the process. Stdin ends when the process is
-// closed, and also when its parent ends in whatever way; then the process ends too.
+// Calls use JSON-RPC over the child's stdin and stdout. The child exits when its stdin is closed, which happens when the parent
+// closes the child, and also when the parent exits or is killed.
 package childprocess
 
 import (

@@ -1,4 +1,4 @@
-// Package evictflag reads eviction rules as the server and cachectl take them: PREFIX=SIZE, such as page:=2GiB.
+// Package evictflag parses eviction rules in the flag syntax of the server and cachectl: PREFIX=SIZE, such as page:=2GiB.
 package evictflag
 
 import (

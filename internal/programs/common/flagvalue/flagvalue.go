@@ -1,5 +1,5 @@
-// Package flagvalue reads the values of flags as people type them: addresses, paths, durations and lists. The
-// server and cachectl share it, so that both take the same.
+// Package flagvalue parses the values of command-line flags: addresses, paths, durations and lists. The server and cachectl
+// share it, so that both accept the same syntax.
 package flagvalue
 
 import (

@@ -1,5 +1,5 @@
-// Package history keeps a sample a minute of what a node does, in memory: enough to see when
-// something began. Use Prometheus for a longer history.
+// Package history samples a node's activity once a minute, and keeps the samples in memory. That is enough to see when a problem
+// began. Use Prometheus for a longer history.
 package history
 
 import (

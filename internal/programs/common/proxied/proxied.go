@@ -1,5 +1,5 @@
-// Package proxied has the knowledge about proxies that the client and cachectl share: the path below which a proxy offers the
-// API, the meaning of an answer that comes from a proxy, and which proxy the environment names. The package has no state.
+// Package proxied implements the support for HTTP proxies that the Go client and cachectl share: the path prefix under which a
+// proxy serves the API, the meaning of a response that a proxy generated, and the proxy settings in the environment. It has no state.
 package proxied
 
 import (

@@ -1,4 +1,4 @@
-// Package roles is the JSON of roles, in requests to the server and in files of administrators.
+// Package roles defines the JSON form of roles, which is used in requests to the server and in administrators' role files.
 package roles
 
 import (

@@ -2,7 +2,7 @@
 // transactions and consistency conditions 1 to 4. It has no terminals, think times or deferred deliveries, and its tables can be
 // smaller than specified, so its figures are not tpmC and cannot be compared with published results.
 //
-// A warehouse is one primary, and its rows have tuples as secondaries. Counters and totals have rows of their own, so that their
+// Each warehouse is one primary, and the secondaries of its rows are tuples. Counters and totals have separate rows, so that their
 // updates do not conflict with reads of the constant columns. Money is in cents, and rates are in hundredths of a percent.
 package tpcc
 

@@ -1,6 +1,6 @@
 // Package collection stores Redis lists, sets, sorted sets and streams as items of one primary. It does no
 // I/O and has no clock or randomness: a [Collection] reads through a [Reader] and returns its changes.
-// Package resp and cachectl use it. Applications use Redis commands instead.
+// Package redis and cachectl use it. Applications use Redis commands instead.
 //
 // # Layout
 //
@@ -20,6 +20,6 @@
 //   - A primary is recorded in [Registry] before it gets pages.
 //   - Pages that are written ahead of their header are protected by a lease: see [Generation.Lease].
 //
-// So the pages of a generation that has neither a header nor a lease can be deleted at any later time.
-// Eviction in the library relies on that too, and so knows where a page and a header have their generation.
+// Therefore the pages of a generation that has neither a header nor a lease can be deleted at any later time. Eviction in the
+// library relies on this rule too, so it depends on the position of the generation in a page's key and in a header.
 package collection

@@ -1,4 +1,4 @@
-// Package admintoken keeps a valid token of the administrator in a file that only the user of the server can read.
+// Package admintoken keeps a valid administrator token in a file that only the server's user can read.
 package admintoken
 
 import (

@@ -1,4 +1,4 @@
-// Package apitls is the TLS of the API: a certificate that may be renewed on the disk while the server runs.
+// Package apitls provides the TLS configuration of the API, and reloads its certificate when the files are renewed.
 package apitls
 
 import (

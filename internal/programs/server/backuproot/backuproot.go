@@ -1,5 +1,5 @@
-// Package backuproot is the directory that a server keeps its backups below. It turns the names that clients send into
-// directories there.
+// Package backuproot manages --backup-root, the directory under which a server writes its backups. It maps the backup names that
+// clients send to subdirectories.
 package backuproot
 
 import (

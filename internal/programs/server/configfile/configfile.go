@@ -1,5 +1,5 @@
-// Package configfile reads the configuration file of a server. The file sets what flags set, and
-// every fault of it is told with its line and with what was expected.
+// Package configfile parses a server's YAML configuration file, whose keys correspond to flags. Each error reports its line and
+// what was expected there.
 package configfile
 
 import (

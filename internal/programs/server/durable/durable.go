@@ -1,4 +1,4 @@
-// Package durable writes the small files of the server so that they outlast a power loss.
+// Package durable writes the server's small files so that they survive a power loss.
 package durable
 
 import (

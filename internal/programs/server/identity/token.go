@@ -18,7 +18,7 @@ import (
 	"github.com/distributedcache/cache"
 )
 
-// maxTokenBytes has room for 200 groups, and fits a Redis command before authentication.
+// maxTokenBytes is large enough for a token that lists 200 groups, and below the size limit for Redis commands before AUTH.
 const maxTokenBytes = 15 << 10
 
 // IsToken reports whether a bearer token has the form of a JWT. The cache's own tokens contain no dot.
@@ -41,7 +41,7 @@ func (v *Verifier) Token(ctx context.Context, token, source string) cache.Identi
 			reachable = false
 		}
 	}
-	if !reachable && len(c.verdict().keyless) > 0 { // another server may have the key
+	if !reachable && len(c.verdict().keyless) > 0 { // report a temporary error, because another server may have the key
 		return rejected(source, errNoKeys)
 	}
 	v.tokens.keep(c)
@@ -70,15 +70,16 @@ func newIssuer(c *issuerConfig) *issuer {
 	}
 }
 
-// verifyToken returns the verdict of the first entry that the token is genuine for. Entries may share an issuer URL, for
-// several audiences or for Kubernetes clusters with the default name.
+// verifyToken tries each OIDC entry of the identities file that has the token's issuer URL, and returns the verdict of the first
+// entry that verifies the token. Several entries can have the same URL: one for each audience, or one for each Kubernetes
+// cluster that uses the default issuer URL.
 func (t *trust) verifyToken(token string) verdict {
 	claimed, ok := claimedIssuer(token)
 	if !ok {
 		return verdict{err: errors.New("the token is not a signed JWT")}
 	}
 	var refusal verdict
-	var reasons []string // of the entries that did not just lack the key
+	var reasons []string // why entries rejected the token, except for rejections due to an unknown signing key
 	for _, i := range t.issuers {
 		if i.endpoint.Issuer != claimed {
 			continue
@@ -102,7 +103,7 @@ func (t *trust) verifyToken(token string) verdict {
 	return refusal
 }
 
-// claimedIssuer reads the issuer of a token without verifying anything.
+// claimedIssuer returns the iss claim of a token, without verifying the token.
 func claimedIssuer(token string) (string, bool) {
 	parts := strings.SplitN(token, ".", 4)
 	if len(parts) != 3 {
@@ -118,6 +119,7 @@ func claimedIssuer(token string) (string, bool) {
 	return claims.Issuer, err == nil
 }
 
+// verify checks the signature and the claims of a token, and maps the claims to a principal and roles.
 func (i *issuer) verify(text string) verdict {
 	check := &signatureCheck{keys: i.keys.current()}
 	token, err := oidc.NewVerifier(i.endpoint.Issuer, check, &i.rules).Verify(context.Background(), text)
@@ -139,8 +141,8 @@ func (i *issuer) verify(text string) verdict {
 	return v
 }
 
-// checkComplete rejects a token that only points to a claim that bindings use, as Microsoft Entra ID does in two ways for a long
-// list of groups. A binding with a denying role could be missed otherwise.
+// checkComplete rejects a token whose issuer has omitted a claim that a binding matches on. Microsoft Entra ID does so for a
+// long list of groups, and sets hasgroups or _claim_names instead. Accepting the token could skip a binding whose role denies access.
 func (i *issuer) checkComplete(claims attributes) error {
 	for _, b := range i.bindings {
 		for name := range b.Match {
@@ -153,7 +155,7 @@ func (i *issuer) checkComplete(claims attributes) error {
 	return nil
 }
 
-// tokenID returns the ID under which the issuer logs a token, or else a hash of its claims.
+// tokenID returns the ID of a token for the audit log: its jti claim, which the issuer also logs, or else a hash of its claims.
 func tokenID(claims attributes, payload []byte) string {
 	if ids := claims["jti"]; len(ids) > 0 {
 		return fmt.Sprintf("oidc:%.128s", ids[0])
@@ -174,7 +176,7 @@ func claimsOf(payload []byte) (attributes, error) {
 	for name, value := range top {
 		claims.add(name, value)
 	}
-	for _, name := range []string{"scope", "scp"} { // lists with spaces between their elements, see RFC 9068
+	for _, name := range []string{"scope", "scp"} { // space-separated lists; see RFC 9068
 		claims[name] = append(claims[name], strings.Fields(strings.Join(claims[name], " "))...)
 	}
 	if verified := claims["email_verified"]; len(verified) > 0 && verified[0] != "true" {

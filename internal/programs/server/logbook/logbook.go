@@ -1,8 +1,7 @@
-// Package logbook writes the log of a server to stderr and to files that are rotated, and keeps the last
-// lines in memory for bundles.
+// Package logbook writes a server's log to stderr and to rotated files, and keeps the latest lines in memory for support bundles.
 //
-// A log never stops a server: what cannot be written to a file, because the disk is full, is
-// dropped there and still goes to stderr. If the reader of stderr stands still, lines are dropped there.
+// Logging never blocks or stops a server. A line that cannot be written to a file, for example on a full disk, still goes to
+// stderr. If the process that reads stderr stalls, lines are dropped from stderr.
 package logbook
 
 import (

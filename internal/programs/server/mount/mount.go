@@ -1,5 +1,5 @@
-// Package mount finds out whether the file system of a path answers. On a share whose file server is down, each call waits in the
-// kernel without end, so the server asks here before it uses a path.
+// Package mount checks whether the file system of a path responds. On a network share whose server is down, every system call
+// blocks indefinitely, so the server runs this check before it uses a path.
 package mount
 
 import (

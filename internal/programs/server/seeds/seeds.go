@@ -1,5 +1,5 @@
-// Package seeds finds the cluster that a server belongs to: it asks other servers, named by the addresses of their APIs, where
-// their nodes listen.
+// Package seeds discovers the cluster that a server belongs to. A seed is the API address of another server. The package asks
+// each seed for the address of its cluster port.
 package seeds
 
 import (

@@ -1,7 +1,7 @@
 //go:build linux
 
-// Command embedded calls the library for package compare, which builds it against each side. So it uses only the public API of
-// the oldest release that is compared.
+// Command embedded calls the library for package compare, which builds it against both this code and the previous release. It
+// may therefore use only the public API of the older of the two.
 //
 //	embedded DIRECTORY [ADDRESS ...]
 //

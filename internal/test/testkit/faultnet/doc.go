@@ -1,21 +1,18 @@
-// Package faultnet is a network inside the process for tests of several nodes.
-// A node dials and serves connections of kinds, as over a real network; between
-// any two nodes, and in one direction only if so wished, frames of
-// internal/base/wire are lost, delayed, sent twice and put out of order,
-// connections are cut and dials refused, at random from a seed.
+// Package faultnet is an in-process network that injects faults into tests of several nodes. A node dials and serves
+// connections, each of a given kind, as it would on a real network. Between any two nodes, optionally in one direction only, the
+// network drops, delays, duplicates and reorders frames of internal/base/wire, breaks connections and refuses dials. The faults
+// are drawn at random from a seed.
 //
-// Which fault hits the n-th frame from one node to another depends on the seed
-// alone. When it does depends on the scheduler too.
+// The seed alone determines which fault hits the n-th frame from one node to another. The time of that fault also depends on the
+// scheduler.
 //
-// Connections of KindMessages lose, repeat and reorder frames. All other kinds
-// are streams: a partition halts them, faults delay or cut them. What is not
-// made of frames is passed on in the pieces it was written in.
+// Connections of KindMessages drop, duplicate and reorder frames. All other kinds are streams: a partition halts them, and faults
+// delay or break them. Data that does not consist of frames is delivered in the chunks in which it was written.
 //
-// Each connection holds a bounded number of bytes; a writer waits, as long as
-// its deadline allows, until the other side reads.
+// Each connection buffers a bounded number of bytes. Beyond that, a writer waits until the other side reads or its deadline passes.
 //
-// Route and SetBandwidth add the delays and the silence of a network between machines, SetLimp those of one bad machine.
-// SetDialFault affects new connections only.
+// Route and SetBandwidth simulate a network between machines, with its delays and with partitions that cause hangs instead of
+// errors. SetLimp degrades the network of one machine. SetDialFault affects only new connections.
 //
-// One mutex, Net.mu, guards everything.
+// One mutex, Net.mu, guards all state.
 package faultnet
