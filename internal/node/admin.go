@@ -20,7 +20,7 @@ import (
 
 // Nodes describes the nodes of the cluster. A standalone node describes only itself.
 func (n *Node) Nodes(ctx context.Context) ([]base.NodeInfo, error) {
-	return look(ctx, n, "nodes", func() ([]base.NodeInfo, error) { return n.nodes(ctx) })
+	return inspect(ctx, n, "nodes", func() ([]base.NodeInfo, error) { return n.nodes(ctx) })
 }
 
 func (n *Node) nodes(ctx context.Context) ([]base.NodeInfo, error) {
@@ -40,7 +40,7 @@ func (n *Node) nodes(ctx context.Context) ([]base.NodeInfo, error) {
 
 // Shards describes the shards.
 func (n *Node) Shards(ctx context.Context) ([]base.ShardInfo, error) {
-	return look(ctx, n, "shards", func() ([]base.ShardInfo, error) { return n.shards(ctx) })
+	return inspect(ctx, n, "shards", func() ([]base.ShardInfo, error) { return n.shards(ctx) })
 }
 
 func (n *Node) shards(ctx context.Context) ([]base.ShardInfo, error) {
@@ -92,7 +92,7 @@ func (n *Node) Current() bool { return n.host.Current() }
 
 // Stats returns the counters and sizes of this node.
 func (n *Node) Stats(ctx context.Context) (base.Stats, error) {
-	return look(ctx, n, "stats", func() (base.Stats, error) { return n.stats(), nil })
+	return inspect(ctx, n, "stats", func() (base.Stats, error) { return n.stats(), nil })
 }
 
 func (n *Node) stats() base.Stats {
@@ -126,12 +126,12 @@ func (n *Node) statsWith(p *metrics.Parts) base.Stats {
 // shardTimeout is how long Health waits for the shards. It is below the default timeout of a Kubernetes probe, one second.
 const shardTimeout = 500 * time.Millisecond
 
-// diskHangs is how long the disk must be unresponsive before Health reports that the node accepts no writes.
-const diskHangs = 10 * time.Second
+// diskHangThreshold is how long the disk must be unresponsive before Health reports that the node accepts no writes.
+const diskHangThreshold = 10 * time.Second
 
 // Health reports whether this node can serve reads and writes. It also works on a fenced node.
 func (n *Node) Health(ctx context.Context) (base.Health, error) {
-	return look(ctx, n, "health", func() (base.Health, error) { return n.health(ctx), nil })
+	return inspect(ctx, n, "health", func() (base.Health, error) { return n.health(ctx), nil })
 }
 
 func (n *Node) health(ctx context.Context) base.Health {
@@ -142,7 +142,7 @@ func (n *Node) health(ctx context.Context) base.Health {
 	} else if err := n.host.Writable(); err != nil {
 		h.Writes = false
 		h.Problems = append(h.Problems, err.Error())
-	} else if waits := time.Duration(n.diskWaits.Load()); waits >= diskHangs {
+	} else if waits := time.Duration(n.diskWaits.Load()); waits >= diskHangThreshold {
 		h.Writes = false
 		h.Problems = append(h.Problems, fmt.Sprintf("the disk has not responded for %v", waits.Round(time.Second)))
 	} else if hang, hangs := n.store.Watchdog().Look(); hang.Lost() || hangs && n.host.Withdrawn.Load() {
@@ -159,7 +159,7 @@ func (n *Node) health(ctx context.Context) base.Health {
 	if n.member != nil && h.Reads {
 		n.askShards(ctx, &h)
 	}
-	down := n.down(&h)
+	down := n.listDownNodes(&h)
 	for _, a := range n.metrics.Alerts() { // including alerts about other nodes
 		if down && diagnosis.FollowsFromSilence(a.Name) {
 			continue
@@ -171,8 +171,8 @@ func (n *Node) health(ctx context.Context) base.Health {
 	return h
 }
 
-// down reports whether any nodes are down. If so, it lists them first in h.Problems, because they usually cause the other problems.
-func (n *Node) down(h *base.Health) bool {
+// listDownNodes reports whether any nodes are down. If so, it lists them first in h.Problems, because they usually cause the other problems.
+func (n *Node) listDownNodes(h *base.Health) bool {
 	if n.member == nil {
 		return false
 	}
@@ -208,21 +208,21 @@ func (n *Node) askShards(caller context.Context, h *base.Health) {
 	if down, _ := n.member.cluster.Down(); len(down) > 0 {
 		return // the nodes that are down already explain the missing replicas
 	}
-	if thin := n.member.cluster.UnderReplicated(); thin != "" {
-		h.Problems = append(h.Problems, thin)
+	if underReplicated := n.member.cluster.UnderReplicated(); underReplicated != "" {
+		h.Problems = append(h.Problems, underReplicated)
 	}
 }
 
 // HotKeys returns the k keys with the most recent accesses, among the keys that the caller may read.
 func (n *Node) HotKeys(ctx context.Context, k int) ([]base.HotKey, error) {
-	return look(ctx, n, "hotkeys", func() ([]base.HotKey, error) {
+	return inspect(ctx, n, "hotkeys", func() ([]base.HotKey, error) {
 		return readable(n, k, n.metrics.Hot, func(h base.HotKey) base.Key { return h.Key }), nil
 	})
 }
 
 // SlowOps returns the latest k slow operations, omitting operations on keys that the caller may not read.
 func (n *Node) SlowOps(ctx context.Context, k int) ([]base.SlowOp, error) {
-	return look(ctx, n, "slowops", func() ([]base.SlowOp, error) {
+	return inspect(ctx, n, "slowops", func() ([]base.SlowOp, error) {
 		return readable(n, k, n.metrics.SlowOps, func(o base.SlowOp) base.Key { return o.Key }), nil
 	})
 }
@@ -245,7 +245,7 @@ func readable[T any](n *Node, k int, list func(int) []T, key func(T) base.Key) [
 
 // Alerts returns the active alerts.
 func (n *Node) Alerts(ctx context.Context) ([]base.Alert, error) {
-	return look(ctx, n, "alerts", func() ([]base.Alert, error) { return n.metrics.Alerts(), nil })
+	return inspect(ctx, n, "alerts", func() ([]base.Alert, error) { return n.metrics.Alerts(), nil })
 }
 
 // Flush writes the memtables to disk.
@@ -285,7 +285,7 @@ func (n *Node) Regroup(ctx context.Context, groups int) error {
 
 // ChangeSettings changes the options that all nodes share.
 func (n *Node) ChangeSettings(ctx context.Context, to base.ClusterSettings) (now base.ClusterSettings, err error) {
-	err = n.together(ctx, call{name: "changesettings", about: aboutSettings(to)}, -1, func(c *cluster.Cluster) error {
+	err = n.manageCluster(ctx, call{name: "changesettings", about: aboutSettings(to)}, -1, func(c *cluster.Cluster) error {
 		now, err = c.ChangeSettings(ctx, to)
 		return err
 	})
@@ -314,14 +314,14 @@ func aboutNode(node string, force bool) string {
 
 // Undrain returns a draining node to the active state.
 func (n *Node) Undrain(ctx context.Context, node string) error {
-	return n.together(ctx, call{name: "undrain", about: node}, -1, func(c *cluster.Cluster) error { return c.Undrain(ctx, node) })
+	return n.manageCluster(ctx, call{name: "undrain", about: node}, -1, func(c *cluster.Cluster) error { return c.Undrain(ctx, node) })
 }
 
 // Drain moves all replicas off a node. With force, it does so even if that leaves too few replicas.
 func (n *Node) Drain(ctx context.Context, node string, force bool, progress func(base.Progress)) error {
 	begun := false
 	c := call{name: "drain", about: aboutNode(node, force), begun: &begun}
-	return n.together(ctx, c, -1, func(members *cluster.Cluster) error {
+	return n.manageCluster(ctx, c, -1, func(members *cluster.Cluster) error {
 		return members.Drain(ctx, node, force, func(p base.Progress) {
 			if !begun && n.audit != nil {
 				r := n.record(&c, nil)
@@ -336,17 +336,17 @@ func (n *Node) Drain(ctx context.Context, node string, force bool, progress func
 
 // DrainLeaders moves all leaderships off a node, and keeps them off until Undrain is called or the node restarts.
 func (n *Node) DrainLeaders(ctx context.Context, node string) error {
-	return n.together(ctx, call{name: "drainleaders", about: node}, -1, func(c *cluster.Cluster) error { return c.DrainLeaders(ctx, node) })
+	return n.manageCluster(ctx, call{name: "drainleaders", about: node}, -1, func(c *cluster.Cluster) error { return c.DrainLeaders(ctx, node) })
 }
 
 // Remove removes a node from the cluster. With force, it does so even if that leaves too few replicas.
 func (n *Node) Remove(ctx context.Context, node string, force bool) error {
-	return n.together(ctx, call{name: "remove", about: aboutNode(node, force)}, -1, func(c *cluster.Cluster) error { return c.Remove(ctx, node, force) })
+	return n.manageCluster(ctx, call{name: "remove", about: aboutNode(node, force)}, -1, func(c *cluster.Cluster) error { return c.Remove(ctx, node, force) })
 }
 
 // Leave drains and removes this node, and then closes it.
 func (n *Node) Leave(ctx context.Context) error {
-	if err := n.together(ctx, call{name: "leave", about: n.id}, -1, func(c *cluster.Cluster) error { return c.Leave(ctx) }); err != nil {
+	if err := n.manageCluster(ctx, call{name: "leave", about: n.id}, -1, func(c *cluster.Cluster) error { return c.Leave(ctx) }); err != nil {
 		return err
 	}
 	return n.Close()
@@ -361,14 +361,14 @@ func (n *Node) TransferLeader(ctx context.Context, shard int, node string) error
 	if n.member == nil && shard >= 0 && shard < n.host.NumShards() && node == n.id {
 		return n.manage(ctx, c, shard, n.begin, func() error { return nil })
 	}
-	return n.together(ctx, c, shard, func(c *cluster.Cluster) error { return c.TransferLeader(ctx, shard, node) })
+	return n.manageCluster(ctx, c, shard, func(c *cluster.Cluster) error { return c.TransferLeader(ctx, shard, node) })
 }
 
-// together is manage for an administrative call that needs a cluster. It fails on a standalone node.
-func (n *Node) together(ctx context.Context, c call, shard int, fn func(*cluster.Cluster) error) error {
+// manageCluster is manage for an administrative call that needs a cluster. It fails on a standalone node.
+func (n *Node) manageCluster(ctx context.Context, c call, shard int, fn func(*cluster.Cluster) error) error {
 	return n.manage(ctx, c, shard, n.begin, func() error {
 		if n.member == nil {
-			return errAlone()
+			return errStandalone()
 		}
 		return fn(n.member.cluster)
 	})
@@ -377,7 +377,7 @@ func (n *Node) together(ctx context.Context, c call, shard int, fn func(*cluster
 // VerifyBackup checks every byte of a backup, like the package-level VerifyBackup, but checks permissions and uses this node's master
 // keys. It records the result, so that the backup schedule counts an intact backup and ignores a corrupt one.
 func (n *Node) VerifyBackup(ctx context.Context, dir string) error {
-	return n.manageBackup(ctx, call{name: "verifybackup", about: dir}, alive, func() error {
+	return n.manageBackup(ctx, call{name: "verifybackup", about: dir}, checkContext, func() error {
 		err := storage.VerifyBackup(ctx, n.cfg.Storage.Keys, dir)
 		n.noteVerified(dir, err)
 		if err == nil {
@@ -396,7 +396,7 @@ func VerifyBackup(ctx context.Context, dir string) error {
 
 // Offline runs fn, an operation that needs no open node, and converts its error to a *base.Error for op.
 func Offline(ctx context.Context, op string, fn func() error) error {
-	err := alive(ctx)
+	err := checkContext(ctx)
 	if err == nil {
 		err = fn()
 	}

@@ -167,7 +167,7 @@ func (n *Node) archiveBacklog(archived base.Version) alerting.Backlog {
 
 // ArchiveStatus returns the status of the archiving node. If no node is archiving, it returns this node's own view.
 func (n *Node) ArchiveStatus(ctx context.Context) (base.ArchiveStatus, error) {
-	return look(ctx, n, "archivestatus", func() (base.ArchiveStatus, error) {
+	return inspect(ctx, n, "archivestatus", func() (base.ArchiveStatus, error) {
 		return n.archiveStatus(ctx, archiveRequest{Check: true}), nil
 	})
 }

@@ -32,8 +32,8 @@ const alertAudit = "audit_failed"
 // process is the caller's name in the audit log and the event log for calls that the embedding process makes without a session.
 const process = "process"
 
-// stranger is the caller's name in the audit log for a caller whose token or credential is not valid.
-const stranger = "unknown"
+// unknownCaller is the caller's name in the audit log for a caller whose token or credential is not valid.
+const unknownCaller = "unknown"
 
 // opAs is the name of the call that creates a session.
 const opAs = "as"
@@ -68,9 +68,9 @@ func (n *Node) openAudit() (err error) {
 	return err
 }
 
-// writeDown records a call that ended with err in the audit log, if such calls are audited. It returns the error for the caller: err,
+// auditCall records a call that ended with err in the audit log, if such calls are audited. It returns the error for the caller: err,
 // or the audit log's error if a strict audit log could not record a successful call.
-func (n *Node) writeDown(c *call, err error) error {
+func (n *Node) auditCall(c *call, err error) error {
 	var failed error
 	if c.trail != nil {
 		failed = c.trail.finish(c, err)
@@ -121,8 +121,8 @@ func (n *Node) writeRecords(err error, records ...audit.Record) error {
 	return n.audit.Append(records...)
 }
 
-// sign fills in the caller's name, source and token ID in a record.
-func (n *Node) sign(r *audit.Record) {
+// setCaller fills in the caller's name, source and token ID in a record.
+func (n *Node) setCaller(r *audit.Record) {
 	r.Who = process
 	if n.who == nil {
 		return
@@ -135,7 +135,9 @@ func (n *Node) sign(r *audit.Record) {
 }
 
 // refused reports whether err denies the call to its caller, and the audit log does not have that denial yet.
-func (c *call) refused(err error) bool { return refusal(err) && (c.trail == nil || !c.trail.told) }
+func (c *call) refused(err error) bool {
+	return refusal(err) && (c.trail == nil || !c.trail.denialRecorded)
+}
 
 // refusal reports whether err means that the caller is not authenticated or lacks a permission.
 func refusal(err error) bool {
@@ -148,7 +150,7 @@ func (n *Node) audits(c *call, err error) bool {
 		return true
 	}
 	if c.name == "" {
-		if e, ok := errors.AsType[*base.Error](err); ok && e.Outcome == base.OutcomeNotApplied && errors.Is(err, base.ErrClosed) && n.life.left.Load() {
+		if e, ok := errors.AsType[*base.Error](err); ok && e.Outcome == base.OutcomeNotApplied && errors.Is(err, base.ErrClosed) && n.life.closedToCalls.Load() {
 			return false // the audit log may be closed too, and would count the call as lost
 		}
 		switch c.op {
@@ -194,7 +196,7 @@ func (c *call) administers() bool {
 // record returns the audit record of a call. If the call has several keys, withKeys adds them.
 func (n *Node) record(c *call, err error) audit.Record {
 	r := audit.Record{Do: c.title(), Range: c.scan, About: c.about, Outcome: outcomeOf(c, err), Version: uint64(c.version)}
-	n.sign(&r)
+	n.setCaller(&r)
 	if c.grants != nil {
 		r.Grants = c.grants()
 	}
@@ -292,7 +294,7 @@ func outcomeOf(c *call, err error) string {
 
 // AuditVerify checks the audit files of this node.
 func (n *Node) AuditVerify(ctx context.Context) (audit.Report, error) {
-	return look(ctx, n, "auditverify", func() (audit.Report, error) {
+	return inspect(ctx, n, "auditverify", func() (audit.Report, error) {
 		if n.audit == nil {
 			return audit.Report{}, fmt.Errorf("%w: the audit log is not enabled on this node", base.ErrInvalid)
 		}

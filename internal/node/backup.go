@@ -67,7 +67,7 @@ func (n *Node) makeBackup(ctx context.Context, dir string, roles bool, progress 
 }
 
 func (n *Node) backup(ctx context.Context, dir string, roles bool, progress func(base.Progress)) error {
-	if err := apart(n.cfg.Dir, dir); err != nil {
+	if err := checkDisjoint(n.cfg.Dir, dir); err != nil {
 		return err
 	}
 	if err := notInABackup(dir); err != nil {

@@ -163,7 +163,7 @@ func TestAlertOfSlowCopies(t *testing.T) {
 		mustWrite(t, first, base.Write{Key: numbered(i), Value: testkit.Bytes(rng, 100_000)})
 	}
 	second := openTest(t, config("b:1", "a:1"))
-	now, seen := time.Now(), &follower{}
+	now, seen := time.Now(), &clusterTracker{}
 	watch := alerting.New(first.cfg.Alerts, first.metrics, now)
 	look := func() bool {
 		now = now.Add(10 * time.Second)

@@ -36,7 +36,7 @@ func (n *Node) done(ctx context.Context, c *call, err error) error {
 	if n.audit == nil {
 		return err
 	}
-	return n.writeDown(c, err)
+	return n.auditCall(c, err)
 }
 
 // Admit rejects an administrative call if ctx is nil or the node is closed. Such a rejection appears neither in the metrics nor in
@@ -45,8 +45,8 @@ func (n *Node) Admit(ctx context.Context, op string) error {
 	err := error(nil)
 	switch {
 	case ctx == nil:
-		err = alive(ctx)
-	case n.life.left.Load():
+		err = checkContext(ctx)
+	case n.life.closedToCalls.Load():
 		err = n.life.refusal()
 	default:
 		return nil
@@ -76,10 +76,10 @@ func (n *Node) manage(ctx context.Context, c call, shard int, ready func(context
 	return n.done(ctx, &c, err)
 }
 
-// look runs fn as a read-only administrative call and returns its result. Such calls also work on a fenced node.
-func look[T any](ctx context.Context, n *Node, name string, fn func() (T, error)) (T, error) {
+// inspect runs fn as a read-only administrative call and returns its result. Such calls also work on a fenced node.
+func inspect[T any](ctx context.Context, n *Node, name string, fn func() (T, error)) (T, error) {
 	var answer T
-	err := n.manage(ctx, call{name: name}, -1, alive, func() (err error) {
+	err := n.manage(ctx, call{name: name}, -1, checkContext, func() (err error) {
 		answer, err = fn()
 		return err
 	})
@@ -93,5 +93,5 @@ func look[T any](ctx context.Context, n *Node, name string, fn func() (T, error)
 // Refuse fails an administrative call whose arguments are invalid. It returns a permission error if the caller may not make the call
 // at all, and otherwise an error that wraps cause.
 func (n *Node) Refuse(ctx context.Context, op string, cause error) error {
-	return n.manage(ctx, call{name: op}, -1, alive, func() error { return cause })
+	return n.manage(ctx, call{name: op}, -1, checkContext, func() error { return cause })
 }

@@ -41,8 +41,8 @@ func (c *callbacks) logDropped(logger *slog.Logger) {
 	}
 }
 
-// lookCallbacks raises an alert while the logger or OnAlert is blocked, and clears it otherwise.
-func (n *Node) lookCallbacks() {
+// checkCallbacks raises an alert while the logger or OnAlert is blocked, and clears it otherwise.
+func (n *Node) checkCallbacks() {
 	name, delay := "Logger", n.callbacks.log.Delay()
 	if delay < callbackAlarm {
 		name, delay = "OnAlert", n.callbacks.alerts.Delay()
@@ -52,9 +52,9 @@ func (n *Node) lookCallbacks() {
 	n.callbacks.logDropped(n.cfg.Logger)
 }
 
-// leaveCallbacks waits for the node's outstanding calls into application code. A callback that hangs, or that has itself called
+// awaitCallbacks waits for the node's outstanding calls into application code. A callback that hangs, or that has itself called
 // Close, is abandoned and is not called again.
-func (n *Node) leaveCallbacks() {
+func (n *Node) awaitCallbacks() {
 	c := &n.callbacks
 	if !outside.Await(&c.log, &c.alerts, &c.fatal, n.credentials, &n.restartChecks.calls) {
 		n.cfg.Logger.Warn("a callback or certificate provider is blocked or called Close; closing the node without waiting for it")

@@ -12,7 +12,7 @@ import (
 
 // CanStop reports whether a node can be stopped without an outage.
 func (n *Node) CanStop(ctx context.Context, node string) (base.StopCheck, error) {
-	return look(ctx, n, "canstop", func() (base.StopCheck, error) {
+	return inspect(ctx, n, "canstop", func() (base.StopCheck, error) {
 		switch {
 		case n.member != nil:
 			return n.canStop(ctx, node)

@@ -21,9 +21,9 @@ const (
 // Watch yields the changes in a range.
 func (n *Node) Watch(ctx context.Context, r base.Range, ro base.ReadOptions) iter.Seq2[base.Event, error] {
 	return func(yield func(base.Event, error) bool) {
-		var guard *longCall
+		var guard *scanGuard
 		if n.who != nil {
-			guard = &longCall{session: n.who}
+			guard = &scanGuard{session: n.who}
 		}
 		begun := call{name: opWatch}
 		err := n.beginScan(ctx, opWatch, r, guard)
@@ -43,7 +43,7 @@ func (n *Node) Watch(ctx context.Context, r base.Range, ro base.ReadOptions) ite
 			Range: r, Cursor: ro.Cursor, Snapshot: ro.Snapshot, Previous: ro.Previous, KeysOnly: ro.KeysOnly, Limit: ro.Limit,
 		}) {
 			if err = failed; err == nil && guard != nil {
-				err = guard.mayGoOn(e.Kind == base.EventCurrent)
+				err = guard.stillMayWatch(e.Kind == base.EventCurrent)
 			}
 			if err != nil {
 				if failed == nil { // the caller may not see this event; an event that comes with a failure holds at most a cursor
@@ -61,9 +61,9 @@ func (n *Node) Watch(ctx context.Context, r base.Range, ro base.ReadOptions) ite
 	}
 }
 
-// mayGoOn returns an error if the caller has lost the permission for its watch. The full check runs at each EventCurrent (current is
+// stillMayWatch returns an error if the caller has lost the permission for its watch. The full check runs at each EventCurrent (current is
 // true), so that a watch of unchanging keys also ends, and at least once a second, for a reader that is still catching up.
-func (c *longCall) mayGoOn(current bool) error {
+func (c *scanGuard) stillMayWatch(current bool) error {
 	if current || time.Since(c.checked) >= time.Second {
 		c.checked = time.Now()
 		return c.check(c.scan)
@@ -103,8 +103,8 @@ func (n *Node) DeleteRange(ctx context.Context, r base.Range, id base.RequestID)
 // alertWatch is raised when a watch lags so far that it is about to miss changes.
 const alertWatch = "watch_behind"
 
-// lookWatches raises the alert if the slowest watch is about to miss changes.
-func (n *Node) lookWatches() {
+// checkWatches raises the alert if the slowest watch is about to miss changes.
+func (n *Node) checkWatches() {
 	behind := n.host.WatchStats().Behind
 	if behind < n.cfg.History.Retention/4*3 || n.cfg.History.Retention == 0 {
 		n.metrics.Clear(alertWatch)

@@ -11,7 +11,7 @@ import (
 func (n *Node) CompareReplicas(ctx context.Context) (result base.Comparison, err error) {
 	err = n.manage(ctx, call{name: "compare"}, -1, n.begin, func() (err error) {
 		if n.member == nil {
-			return errAlone()
+			return errStandalone()
 		}
 		ctx, release := n.life.Until(ctx)
 		defer release()

@@ -13,16 +13,16 @@ func (n *Node) Count(ctx context.Context, r base.Range, ro base.ReadOptions) (in
 	c := call{op: metrics.OpCount, start: n.metrics.Start()}
 	count, err := n.count(ctx, r, ro)
 	n.metrics.DoneContext(ctx, c.op, c.start, c.key, int(count), err)
-	if err := n.writeDownScan(&c, r, err); err != nil {
+	if err := n.auditScan(&c, r, err); err != nil {
 		return 0, err
 	}
 	return count, nil
 }
 
 func (n *Node) count(ctx context.Context, r base.Range, ro base.ReadOptions) (int64, error) {
-	var guard *longCall
+	var guard *scanGuard
 	if n.who != nil {
-		guard = &longCall{session: n.who}
+		guard = &scanGuard{session: n.who}
 	}
 	if err := n.beginScan(ctx, "count", r, guard); err != nil {
 		return 0, err

@@ -16,9 +16,9 @@ const descriptorHold = 2500 * time.Millisecond
 
 func lacksDescriptors(err error) bool { return errno.Is(err, syscall.EMFILE, syscall.ENFILE) }
 
-// lookDescriptors tests whether the process can open a file, and updates the alert. Without this test, an idle node would notice the
+// checkDescriptors tests whether the process can open a file, and updates the alert. Without this test, an idle node would notice the
 // shortage only when its log needs a new file. seen is the time of the last failure, and the result is its updated value.
-func (n *Node) lookDescriptors(seen time.Time) time.Time {
+func (n *Node) checkDescriptors(seen time.Time) time.Time {
 	f, err := os.Open(os.DevNull)
 	if err == nil {
 		_ = f.Close() // the file was opened read-only

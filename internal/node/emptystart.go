@@ -58,7 +58,7 @@ func (n *Node) mayStartEmpty(ctx context.Context) error {
 	if time.Now().Before(s.retryAt) {
 		return s.waiting
 	}
-	lineages, err := n.lineagesBeside(ctx, 0)
+	lineages, err := n.blockingLineages(ctx, 0)
 	transient := n.cfg.Cluster != nil && n.cfg.Cluster.Transient
 	switch {
 	case len(lineages) > 0:
@@ -76,9 +76,9 @@ func (n *Node) mayStartEmpty(ctx context.Context) error {
 	return nil
 }
 
-// lineagesBeside returns the archive's open lineages (see archiver.Survey.Open), except the lineage own and those in
+// blockingLineages returns the archive's open lineages (see archiver.Survey.Open), except the lineage own and those in
 // Config.StartBeside. The list may be incomplete after an error.
-func (n *Node) lineagesBeside(ctx context.Context, own uint32) (names []string, _ error) {
+func (n *Node) blockingLineages(ctx context.Context, own uint32) (names []string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, emptyStartTimeout)
 	defer cancel()
 	surveyed := make(chan *archiver.Survey, 1)
@@ -105,7 +105,7 @@ func (n *Node) finishEmptyStartCheck(ctx context.Context) {
 		if err != nil {
 			continue
 		}
-		lineages, err := n.lineagesBeside(ctx, own)
+		lineages, err := n.blockingLineages(ctx, own)
 		for _, name := range lineages {
 			n.alert(alertArchiveConflict+":"+name, "this cache started empty while its archive was unreachable, and the archive has the data of lineage "+name+
 				"; if that is this cache's data, stop all nodes and restore it, and otherwise restart this node to clear the alert", true)

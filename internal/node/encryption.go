@@ -38,7 +38,7 @@ func (n *Node) watchMasterKey(ctx context.Context) {
 
 // Keys returns the data keys of the directory.
 func (n *Node) Keys(ctx context.Context) ([]cryptfs.KeyInfo, error) {
-	return look(ctx, n, "keys", n.store.Keys)
+	return inspect(ctx, n, "keys", n.store.Keys)
 }
 
 // Check reads and verifies a whole data directory. No cache may have the directory open.
@@ -47,15 +47,15 @@ func Check(ctx context.Context, cfg storage.Config) (report base.CheckReport, er
 		if report, err = storage.Check(ctx, cfg); err != nil || len(report.Problems) > 0 {
 			return err
 		}
-		report.Problems, err = checkBesideStore(ctx, cfg)
+		report.Problems, err = checkOtherFiles(ctx, cfg)
 		return err
 	})
 	return report, err
 }
 
-// checkBesideStore checks the parts of a data directory outside the storage engine. It returns one message for each corrupt metadata
+// checkOtherFiles checks the parts of a data directory outside the storage engine. It returns one message for each corrupt metadata
 // file, one for a corrupt Raft log, and one if replicas were found to differ.
-func checkBesideStore(ctx context.Context, cfg storage.Config) ([]string, error) {
+func checkOtherFiles(ctx context.Context, cfg storage.Config) ([]string, error) {
 	of, err := storage.OpenOffline(cfg)
 	if err != nil {
 		return nil, err

@@ -18,7 +18,7 @@ import (
 
 // Events returns the latest events of all nodes, the newest first.
 func (n *Node) Events(ctx context.Context, most int) ([]base.ClusterEvent, error) {
-	return look(ctx, n, "events", func() ([]base.ClusterEvent, error) {
+	return inspect(ctx, n, "events", func() ([]base.ClusterEvent, error) {
 		all := []base.ClusterEvent{}
 		for _, r := range n.askAll(ctx, question{Events: most, RangeKeys: true, everyone: true}) {
 			all = append(all, r.Events...)
@@ -52,24 +52,24 @@ func (n *Node) noteCall(c *call, err error) {
 	}
 }
 
-// follower holds the state of the cluster as the alert loop last saw it, so that changes can be recorded as events.
-type follower struct {
+// clusterTracker holds the state of the cluster as the alert loop last saw it, so that changes can be recorded as events.
+type clusterTracker struct {
 	known   bool
 	leads   int // the number of shards that this node leads
 	members cluster.Summary
 }
 
-// look records an event for each change since its previous call. leads is the number of shards that this node leads now. Only the
+// recordChanges records an event for each change since its previous call. leads is the number of shards that this node leads now. Only the
 // leader of the catalog records cluster-wide changes, so that each appears once.
-func (f *follower) look(n *Node, leads int) {
+func (f *clusterTracker) recordChanges(n *Node, leads int) {
 	if n.member == nil {
 		return
 	}
-	next, teller := n.member.cluster.Summary(), n.member.cluster.LeadsCatalog()
+	next, leadsCatalog := n.member.cluster.Summary(), n.member.cluster.LeadsCatalog()
 	if f.known && leads > f.leads {
 		n.journal.Addf(journal.KindLeader, "", "this node leads %d shards, %d more than before", leads, leads-f.leads)
 	}
-	if f.known && teller {
+	if f.known && leadsCatalog {
 		for _, change := range changes(&f.members, &next) {
 			n.journal.Addf(change[0], "", "%s", change[1])
 		}

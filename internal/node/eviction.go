@@ -68,7 +68,7 @@ func (n *Node) offerEviction(ctx context.Context) {
 
 // Eviction returns the eviction rules with their usage.
 func (n *Node) Eviction(ctx context.Context) ([]base.EvictionStatus, error) {
-	return look(ctx, n, "eviction", func() ([]base.EvictionStatus, error) {
+	return inspect(ctx, n, "eviction", func() ([]base.EvictionStatus, error) {
 		rules := n.evictionRules()
 		if n.member != nil {
 			var err error

@@ -11,7 +11,7 @@ import (
 
 // LeaderZones returns the zones that should lead. It is permitted and audited like the other settings.
 func (n *Node) LeaderZones(ctx context.Context) ([]string, error) {
-	return look(ctx, n, "settings", func() ([]string, error) {
+	return inspect(ctx, n, "settings", func() ([]string, error) {
 		if n.member == nil {
 			return nil, nil
 		}
@@ -22,7 +22,7 @@ func (n *Node) LeaderZones(ctx context.Context) ([]string, error) {
 // SetLeaderZones replaces the zones that should lead.
 func (n *Node) SetLeaderZones(ctx context.Context, zones []string) error {
 	about := fmt.Sprintf("leader zones %.500s", cmp.Or(strings.Join(zones, ","), "none"))
-	return n.together(ctx, call{name: "changesettings", about: about}, -1, func(c *cluster.Cluster) error {
+	return n.manageCluster(ctx, call{name: "changesettings", about: about}, -1, func(c *cluster.Cluster) error {
 		return c.SetLeaderZones(ctx, zones)
 	})
 }

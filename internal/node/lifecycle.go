@@ -12,13 +12,13 @@ import (
 // lifecycle tracks whether a node can still serve, and if not, why. Its Fence trips when the node is closed or its storage fails.
 type lifecycle struct {
 	*diskio.Fence
-	ended   atomic.Bool   // set just before the Fence trips; every call reads it, which is cheaper than checking the Fence
-	onFatal func(error)   // may be nil
-	left    atomic.Bool   // set once close has stopped the node from serving
-	closing atomic.Bool   // set as soon as close is called
-	closed  chan struct{} // closed when close has finished
-	result  error         // the result of close
-	delays  closeDelays
+	ended         atomic.Bool   // set just before the Fence trips; every call reads it, which is cheaper than checking the Fence
+	onFatal       func(error)   // may be nil
+	closedToCalls atomic.Bool   // set once close has stopped the node from serving
+	closing       atomic.Bool   // set as soon as close is called
+	closed        chan struct{} // closed when close has finished
+	result        error         // the result of close
+	delays        closeDelays
 }
 
 func (l *lifecycle) end(cause error) {
@@ -45,7 +45,7 @@ func (l *lifecycle) close(shut func() error) error {
 	defer close(l.closed)
 	l.delays.finish()
 	l.end(base.ErrClosed)
-	l.left.Store(true)
+	l.closedToCalls.Store(true)
 	l.result = shut()
 	return l.result
 }
@@ -54,7 +54,7 @@ func (l *lifecycle) close(shut func() error) error {
 func (l *lifecycle) refusal() error {
 	<-l.Tripped() // ended is set just before the Fence trips, so the cause may not be there yet
 	cause := l.Err()
-	if l.left.Load() && !errors.Is(cause, base.ErrClosed) {
+	if l.closedToCalls.Load() && !errors.Is(cause, base.ErrClosed) {
 		return fmt.Errorf("%w, after: %v", base.ErrClosed, cause)
 	}
 	return cause

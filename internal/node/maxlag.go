@@ -71,6 +71,6 @@ func (n *Node) SuspendMaxLag(ctx context.Context, suspend bool) (base.StandbySta
 	if err := n.manage(ctx, c, -1, n.begin, change); err != nil {
 		return base.StandbyStatus{}, err
 	}
-	n.lookSite()
+	n.updateSiteAlerts()
 	return n.site.Status(), nil
 }

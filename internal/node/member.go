@@ -46,8 +46,8 @@ func (n *Node) openMember(ctx context.Context, dir *storage.Directory, engine st
 		return err
 	}
 	m, release, lineage := &member{}, dir.Release, ""
-	alone := found && id.ClusterID == ""
-	if alone {
+	wasStandalone := found && id.ClusterID == ""
+	if wasStandalone {
 		if _, err := cluster.LoadPolicy(dir); err != nil && !errors.Is(err, base.ErrCorrupt) { // checked now, because becoming a cluster cannot be undone
 			dir.Release()
 			return fmt.Errorf("cannot bootstrap a cluster because this node's roles and tokens are unreadable: %w", err)
@@ -60,19 +60,19 @@ func (n *Node) openMember(ctx context.Context, dir *storage.Directory, engine st
 		lineage, err = replication.Lineage(n.store)
 	}
 	if err == nil {
-		err = n.meet(ctx, dir, id, lineage, m)
+		err = n.findCluster(ctx, dir, id, lineage, m)
 	}
 	if err != nil {
 		release()
 		m.close()
 		return err
 	}
-	if !alone {
+	if !wasStandalone {
 		engine.NodeID, engine.Shards, engine.ClusterID = m.cluster.NodeID(), m.cluster.Shards(), m.cluster.ID()
 		n.store, err = dir.Open(engine)
 	}
 	if err == nil {
-		err = n.openReplicas(dir, m, alone)
+		err = n.openReplicas(dir, m, wasStandalone)
 	}
 	if err != nil {
 		m.cluster.Close()
@@ -83,9 +83,9 @@ func (n *Node) openMember(ctx context.Context, dir *storage.Directory, engine st
 	return nil
 }
 
-// meet opens the node's port, and finds or bootstraps its cluster. id is the directory's identity, which is zero for a new
+// findCluster opens the node's port, and finds or bootstraps its cluster. id is the directory's identity, which is zero for a new
 // directory. lineage is empty unless the directory holds the data of a standalone node.
-func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Identity, lineage string, m *member) (err error) {
+func (n *Node) findCluster(ctx context.Context, dir *storage.Directory, id storage.Identity, lineage string, m *member) (err error) {
 	cc := n.cfg.Cluster
 	cfg := cluster.Config{
 		NodeID: cmp.Or(id.NodeID, n.cfg.NodeID), Address: cc.Advertise, Zone: cc.Zone, Name: cc.Name, Peers: cc.Peers, Expect: cc.Expect,
@@ -126,18 +126,18 @@ func (n *Node) meet(ctx context.Context, dir *storage.Directory, id storage.Iden
 	return nil
 }
 
-// openReplicas opens the shards of a cluster node, with the replicas that its directory has, if any. If alone is set, the directory
+// openReplicas opens the shards of a cluster node, with the replicas that its directory has, if any. If wasStandalone is set, the directory
 // holds the data of a standalone node, which becomes the first replica of each shard.
-func (n *Node) openReplicas(dir *storage.Directory, m *member, alone bool) (err error) {
+func (n *Node) openReplicas(dir *storage.Directory, m *member, wasStandalone bool) (err error) {
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.store.Close())
 		}
 	}()
-	if err := n.observe(); err != nil {
+	if err := n.openInstruments(); err != nil {
 		return err
 	}
-	if alone {
+	if wasStandalone {
 		if err := replication.Adopt(n.store); err != nil {
 			return err
 		}

@@ -60,7 +60,7 @@ type core struct {
 	site             *standby.Site
 	restoredSite     standby.Origin // set on the first start of a restored directory that is a site of a pair
 	hadData          bool           // the directory existed before Open; known only with an archive
-	outOfDescriptors atomic.Bool    // see lookDescriptors
+	outOfDescriptors atomic.Bool    // see checkDescriptors
 	restartChecks    restartChecks
 	credentials      *credentials.Source // nil without TLS
 	certificate      *credentials.Watcher
@@ -82,7 +82,7 @@ type core struct {
 
 // Open opens a node. ctx bounds how long opening may take.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
-	if err := alive(ctx); err != nil {
+	if err := checkContext(ctx); err != nil {
 		return nil, &base.Error{Op: "open", Shard: -1, Outcome: base.OutcomeNotApplied, Err: err}
 	}
 	cfg.Cluster.takeNetwork(ctx)
@@ -100,12 +100,12 @@ func open(ctx context.Context, cfg Config) (*Node, error) {
 	n.labels.Store(&cfg.Labels)
 	n.life = lifecycle{Fence: diskio.NewFence(), onFatal: n.cfg.OnFatal, closed: make(chan struct{})}
 	if err := n.openData(ctx); err != nil {
-		n.leaveCallbacks()
+		n.awaitCallbacks()
 		return nil, err
 	}
 	n.tables.keeper = indexes.NewKeeper(n.host)
 	n.openBackupJobs()
-	if err := alive(ctx); err != nil { // ctx may have ended during openData, which cannot interrupt the replay of a log
+	if err := checkContext(ctx); err != nil { // ctx may have ended during openData, which cannot interrupt the replay of a log
 		return nil, errors.Join(err, n.Close())
 	}
 	if err := n.openSite(); err != nil {
@@ -166,7 +166,7 @@ func (n *Node) openData(ctx context.Context) error {
 	if n.cfg.Cluster != nil {
 		return n.openMember(ctx, dir, engine)
 	}
-	return n.openAlone(dir, engine)
+	return n.openStandalone(dir, engine)
 }
 
 // openCredentials loads the certificate of a cluster node.
@@ -214,8 +214,8 @@ func claim(ctx context.Context, engine storage.Config) (*storage.Directory, erro
 	}
 }
 
-// openAlone opens the store and the shards of a standalone node.
-func (n *Node) openAlone(dir *storage.Directory, engine storage.Config) (err error) {
+// openStandalone opens the store and the shards of a standalone node.
+func (n *Node) openStandalone(dir *storage.Directory, engine storage.Config) (err error) {
 	if n.store, err = dir.Open(engine); err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func (n *Node) openAlone(dir *storage.Directory, engine storage.Config) (err err
 	if err := n.loadOwnEviction(); err != nil {
 		return errors.Join(err, n.store.Close())
 	}
-	if err := n.observe(); err != nil {
+	if err := n.openInstruments(); err != nil {
 		return errors.Join(err, n.store.Close())
 	}
 	if n.host, err = replication.OpenSolo(n.hostConfig()); err != nil {
@@ -234,8 +234,8 @@ func (n *Node) openAlone(dir *storage.Directory, engine storage.Config) (err err
 	return nil
 }
 
-// observe creates the node's event log and metrics. The store must be open, because they need the node ID.
-func (n *Node) observe() error {
+// openInstruments creates the node's event log and metrics. The store must be open, because they need the node ID.
+func (n *Node) openInstruments() error {
 	n.id = n.store.Identity().NodeID
 	n.journal = journal.New(journal.Config{
 		Node: n.id, Clock: n.cfg.Clock, Logger: n.cfg.Logger, OnAlert: n.cfg.OnAlert, Files: n.store.Files(), CanSave: n.canSaveFiles, Data: n.store,
@@ -288,7 +288,7 @@ const leaveTimeout = 12 * time.Second
 // idempotent; every call returns after the node is closed, with the same error.
 func (n *Node) Close() error {
 	return n.life.close(func() error {
-		defer n.leaveCallbacks()
+		defer n.awaitCallbacks()
 		if err := n.store.Watchdog().UnlessLost(n.shut); err != nil {
 			return n.fail("close", base.Key{}, -1, err)
 		}
@@ -299,7 +299,7 @@ func (n *Node) Close() error {
 func (n *Node) shut() error {
 	n.stopWatch()
 	n.workers.Wait()
-	n.leaveOutside()
+	n.awaitOutside()
 	if err := <-outside.Start(func() error { n.unregister(); return nil }); err != nil {
 		n.cfg.Logger.Error("failed to unregister the cache's metrics from Observe.Registerer", "error", err)
 	}
@@ -323,9 +323,9 @@ func (n *Node) shut() error {
 	return err
 }
 
-// leaveOutside waits up to outside.Grace for the goroutines that use external disks and services. A hanging call must not keep the
+// awaitOutside waits up to outside.Grace for the goroutines that use external disks and services. A hanging call must not keep the
 // node from closing. Its goroutine finds the node closed when the call returns, and exits.
-func (n *Node) leaveOutside() {
+func (n *Node) awaitOutside() {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -418,11 +418,11 @@ func (n *Node) auditable(ctx context.Context) error {
 			return err
 		}
 	}
-	return alive(ctx)
+	return checkContext(ctx)
 }
 
-// alive returns an error if ctx is nil or has ended.
-func alive(ctx context.Context) error {
+// checkContext returns an error if ctx is nil or has ended.
+func checkContext(ctx context.Context) error {
 	if ctx == nil {
 		return fmt.Errorf("%w: the context is nil; pass context.Background() instead", base.ErrInvalid)
 	}

@@ -106,15 +106,15 @@ func (n *Node) scan(ctx context.Context, op metrics.Op, r base.Range, ro base.Re
 		defer func() {
 			n.metrics.DoneContext(ctx, c.op, c.start, c.key, c.keys, failed)
 			if failed != nil {
-				_ = n.writeDownScan(&c, r, failed) // the caller has already received the scan's error
+				_ = n.auditScan(&c, r, failed) // the caller has already received the scan's error
 			}
 		}()
-		var guard *longCall
+		var guard *scanGuard
 		if n.who != nil {
-			guard = &longCall{session: n.who}
+			guard = &scanGuard{session: n.who}
 		}
 		if failed = n.beginScan(ctx, op.String(), r, guard); failed == nil {
-			failed = n.writeDownScan(&c, r, nil) // audit before yielding any item, because the loop may run until after the audit log is closed
+			failed = n.auditScan(&c, r, nil) // audit before yielding any item, because the loop may run until after the audit log is closed
 		}
 		if failed != nil {
 			yield(base.Item{}, failed)
@@ -141,16 +141,16 @@ func (n *Node) scan(ctx context.Context, op metrics.Op, r base.Range, ro base.Re
 	}
 }
 
-// writeDownScan is writeDown for the start of a scan of r, or for its failure.
-func (n *Node) writeDownScan(c *call, r base.Range, err error) error {
+// auditScan is auditCall for the start of a scan of r, or for its failure.
+func (n *Node) auditScan(c *call, r base.Range, err error) error {
 	if n.audit == nil || !n.audits(c, err) {
 		return err
 	}
 	c.scan = n.audit.Range(r)
-	return n.writeDown(c, err)
+	return n.auditCall(c, err)
 }
 
-func (n *Node) beginScan(ctx context.Context, op string, r base.Range, guard *longCall) error {
+func (n *Node) beginScan(ctx context.Context, op string, r base.Range, guard *scanGuard) error {
 	err := n.beginRead(ctx)
 	if err == nil {
 		err = r.Validate()
@@ -335,7 +335,7 @@ func (n *Node) transact(ctx context.Context, op metrics.Op, need access.Access, 
 	split := n.site.LastSplit()
 	counted = errNotReturned
 	var last txRun
-	switch run := n.callersOwn(c.trail, &last, fn); {
+	switch run := n.wrapTxFunc(c.trail, &last, fn); {
 	case op != metrics.OpView:
 		if version, err = n.update(ctx, &c, to, run); version != 0 {
 			err = n.confirmData(ctx, err)
@@ -346,10 +346,10 @@ func (n *Node) transact(ctx context.Context, op metrics.Op, need access.Access, 
 		err = n.host.View(ctx, n.cfg.Limits, to.MaxAttempts, run)
 	}
 	counted, c.keys = nil, last.keys
-	if _, own := err.(*ownError); own || err == nil && version == 0 && to.RequestID.IsZero() { // nothing was committed, so the reads still need confirming
+	if _, own := err.(*callerError); own || err == nil && version == 0 && to.RequestID.IsZero() { // nothing was committed, so the reads still need confirming
 		err = cmp.Or(n.confirmRead(ctx, n.host.AllShards), n.site.ConfirmWhole(split), err)
 	}
-	if own, ok := err.(*ownError); ok {
+	if own, ok := err.(*callerError); ok {
 		counted = fmt.Errorf("%w: %w", metrics.ErrAborted, own.error)
 		return 0, own.error
 	}
@@ -383,9 +383,9 @@ func (n *Node) update(ctx context.Context, c *call, to base.TxOptions, run func(
 // errNotReturned is the error that the metrics and the audit log record for a transaction whose function panics.
 var errNotReturned = fmt.Errorf("%w: it did not return", metrics.ErrAborted)
 
-// ownError marks an error that the caller's transaction function returned. The caller gets the error unwrapped, but only if the
+// callerError marks an error that the caller's transaction function returned. The caller gets the error unwrapped, but only if the
 // host ends the transaction with it: the function may have failed on inconsistent reads, and a later run may succeed.
-type ownError struct{ error }
+type callerError struct{ error }
 
 // txRun describes one run of a transaction's function.
 type txRun struct {
@@ -393,21 +393,21 @@ type txRun struct {
 	keys    int // for the statistics
 }
 
-// callersOwn wraps the caller's function fn. The wrapper installs the transaction's guard, which checks permissions and, unless t
-// is nil, records accesses for the audit log. It wraps the errors of fn in ownError, and describes the latest run in last.
-func (n *Node) callersOwn(t *trail, last *txRun, fn func(*Tx) error) func(*Tx) error {
+// wrapTxFunc wraps the caller's function fn. The wrapper installs the transaction's guard, which checks permissions and, unless t
+// is nil, records accesses for the audit log. It wraps the errors of fn in callerError, and describes the latest run in last.
+func (n *Node) wrapTxFunc(t *trail, last *txRun, fn func(*Tx) error) func(*Tx) error {
 	return func(tx *Tx) error {
 		var guard replication.Guard
 		if n.who != nil {
-			guard = &longCall{session: n.who}
+			guard = &scanGuard{session: n.who}
 		}
 		if t != nil {
-			guard = t.follow(guard)
+			guard = t.beginRun(guard)
 		}
 		tx.Guard(guard)
 		tx.Attachment = n.tables.keeper
 		if err := fn(tx); err != nil {
-			return &ownError{err}
+			return &callerError{err}
 		}
 		last.deleted.first, last.deleted.count = tx.DeletedRanges()
 		last.keys = tx.Keys()

@@ -13,9 +13,9 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// apart returns an error if a data directory and a backup are the same or contain one another. The next start would remove a backup
+// checkDisjoint returns an error if a data directory and a backup are the same or contain one another. The next start would remove a backup
 // inside the data directory, and a data directory inside a backup would make the backup invalid.
-func apart(data, backup string) error {
+func checkDisjoint(data, backup string) error {
 	if data == "" || backup == "" {
 		return nil
 	}
@@ -57,10 +57,10 @@ func (n *Node) checkBackupPlace(ctx context.Context) error {
 	if n.cfg.Backup.Every == 0 {
 		return nil
 	}
-	looked := make(chan error, 1)
-	n.outside.Go(func() { looked <- backupPlace(n.cfg.Dir, n.cfg.Backup.Dir) })
+	checked := make(chan error, 1)
+	n.outside.Go(func() { checked <- backupPlace(n.cfg.Dir, n.cfg.Backup.Dir) })
 	select {
-	case err := <-looked:
+	case err := <-checked:
 		return err
 	case <-time.After(placeTimeout):
 	case <-ctx.Done():

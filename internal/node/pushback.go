@@ -39,7 +39,7 @@ func (p *pushback) hold(ctx context.Context, closed <-chan struct{}, refusal *ba
 	if refusal.RetryAfter <= 0 || !errors.Is(refusal, base.ErrOverloaded) {
 		return
 	}
-	wait := min(p.book(time.Now()), refusal.RetryAfter)
+	wait := min(p.reserveSlot(time.Now()), refusal.RetryAfter)
 	if wait <= 0 {
 		return
 	}
@@ -53,8 +53,8 @@ func (p *pushback) hold(ctx context.Context, closed <-chan struct{}, refusal *ba
 	refusal.RetryAfter = max(refusal.RetryAfter-wait, minRetryAfter)
 }
 
-// book reserves the next time slot, and returns how long after now that slot begins.
-func (p *pushback) book(now time.Time) time.Duration {
+// reserveSlot reserves the next time slot, and returns how long after now that slot begins.
+func (p *pushback) reserveSlot(now time.Time) time.Duration {
 	earliest := now.Add(-refusalBurst * refusalEvery).UnixNano()
 	latest := now.Add(time.Second).UnixNano() // the longest wait
 	for {

@@ -48,7 +48,7 @@ type question struct {
 
 // Reports returns the report of every node in the cluster.
 func (n *Node) Reports(ctx context.Context, hot, slow int) ([]base.NodeReport, error) {
-	return look(ctx, n, "reports", func() ([]base.NodeReport, error) {
+	return inspect(ctx, n, "reports", func() ([]base.NodeReport, error) {
 		reports, _ := n.reports(ctx, question{Hot: hot, Slow: slow, everyone: true})
 		return reports, nil
 	})
@@ -148,7 +148,7 @@ func (n *Node) answerReport(ctx context.Context, text []byte) ([]byte, error) {
 // report returns this node's report on itself.
 func (n *Node) report(ctx context.Context, q question) base.NodeReport {
 	if q.Prove {
-		n.proveStandby(ctx)
+		n.recheckStandby(ctx)
 	}
 	r := base.NodeReport{
 		Node: n.id, Build: n.buildInfo(), Health: n.health(ctx), Alerts: n.metrics.Alerts(), Stats: n.stats(),
@@ -190,7 +190,7 @@ const diagnosedKeys = 10
 
 // Diagnose collects the state of all nodes, and returns the problems that it finds.
 func (n *Node) Diagnose(ctx context.Context) (base.Diagnosis, error) {
-	return look(ctx, n, "diagnose", func() (base.Diagnosis, error) {
+	return inspect(ctx, n, "diagnose", func() (base.Diagnosis, error) {
 		var (
 			v           = diagnosis.View{Self: n.id}
 			lists       sync.WaitGroup
@@ -214,7 +214,7 @@ func (n *Node) Diagnose(ctx context.Context) (base.Diagnosis, error) {
 
 // Settings returns the options that all nodes share.
 func (n *Node) Settings(ctx context.Context) (base.ClusterSettings, error) {
-	return look(ctx, n, "settings", func() (base.ClusterSettings, error) {
+	return inspect(ctx, n, "settings", func() (base.ClusterSettings, error) {
 		if n.member == nil {
 			return base.ClusterSettings{ReplicationFactor: 1, Shards: n.host.NumShards()}, nil
 		}
@@ -224,9 +224,9 @@ func (n *Node) Settings(ctx context.Context) (base.ClusterSettings, error) {
 
 // PlanDrain returns what a drain of a node would move.
 func (n *Node) PlanDrain(ctx context.Context, node string) (base.DrainPlan, error) {
-	return look(ctx, n, "plandrain", func() (base.DrainPlan, error) {
+	return inspect(ctx, n, "plandrain", func() (base.DrainPlan, error) {
 		if n.member == nil {
-			return base.DrainPlan{}, errAlone()
+			return base.DrainPlan{}, errStandalone()
 		}
 		return n.member.cluster.PlanDrain(ctx, node)
 	})
@@ -234,7 +234,7 @@ func (n *Node) PlanDrain(ctx context.Context, node string) (base.DrainPlan, erro
 
 // Repairs returns the pending replica moves, and the latest repair steps of all nodes.
 func (n *Node) Repairs(ctx context.Context) (base.Repairs, error) {
-	return look(ctx, n, "repairs", func() (base.Repairs, error) {
+	return inspect(ctx, n, "repairs", func() (base.Repairs, error) {
 		out := base.Repairs{Moves: []base.Move{}, Steps: []base.RepairStep{}}
 		if n.member == nil {
 			return out, nil
@@ -257,7 +257,7 @@ func (n *Node) Repairs(ctx context.Context) (base.Repairs, error) {
 // repairSteps is how many steps Repairs returns at most.
 const repairSteps = 100
 
-func errAlone() error { return fmt.Errorf("%w: this node has no peers", base.ErrInvalid) }
+func errStandalone() error { return fmt.Errorf("%w: this node has no peers", base.ErrInvalid) }
 
 // Shortcuts returns how often this node's transactions used optional fast paths.
 func (n *Node) Shortcuts() replication.Shortcuts { return n.host.Shortcuts() }

@@ -18,9 +18,9 @@ const (
 	maxRequestMemory = 256 << 20
 )
 
-// lookRequests raises an alert if the per-shard limit makes shards drop request IDs before their retention ends. The default limits
+// checkDroppedRequests raises an alert if the per-shard limit makes shards drop request IDs before their retention ends. The default limits
 // before base.Format070 raise no alert: they are only a best effort, and a few thousand writes per second exceed them.
-func (n *Node) lookRequests() {
+func (n *Node) checkDroppedRequests() {
 	drop, limits := n.host.LastRequestDrop(), n.requestOptions()
 	bestEffort := !n.host.UsesFormat(base.Format070) && limits == base.ShortRequestLimits()
 	if bestEffort || drop == nil || time.Since(drop.At) > requestAlertTime {
@@ -31,9 +31,9 @@ func (n *Node) lookRequests() {
 		"so a later retry is applied again", drop.Shard, limits.PerShard, drop.Age.Round(time.Second), limits.Retention))
 }
 
-// lookRequestSpace enforces the limit on the space that request IDs take, unless their number per shard is limited. It raises an alert
+// checkRequestSpace enforces the limit on the space that request IDs take, unless their number per shard is limited. It raises an alert
 // at half of the space limit. resample makes it measure the space again.
-func (n *Node) lookRequestSpace(resample bool) {
+func (n *Node) checkRequestSpace(resample bool) {
 	used, allowed := n.host.RequestBytes(resample), int64(maxRequestMemory)
 	if n.cfg.Dir != "" {
 		allowed = n.store.DiskSize() / 2

@@ -40,7 +40,7 @@ func (cfg *Config) protections(ctx context.Context) cluster.Protections {
 
 // Requirements returns what the cluster enforces on every node. A standalone node has none.
 func (n *Node) Requirements(ctx context.Context) (base.Requirements, error) {
-	return look(ctx, n, "settings", func() (base.Requirements, error) {
+	return inspect(ctx, n, "settings", func() (base.Requirements, error) {
 		if n.member == nil {
 			return base.Requirements{}, nil
 		}
@@ -50,7 +50,7 @@ func (n *Node) Requirements(ctx context.Context) (base.Requirements, error) {
 
 // SetRequirements replaces what the cluster enforces on every node.
 func (n *Node) SetRequirements(ctx context.Context, to base.Requirements) error {
-	return n.together(ctx, call{name: opSetRequirements, about: base.DescribeRequirements(to)}, -1, func(c *cluster.Cluster) error {
+	return n.manageCluster(ctx, call{name: opSetRequirements, about: base.DescribeRequirements(to)}, -1, func(c *cluster.Cluster) error {
 		return c.SetRequirements(ctx, to, func(have base.Requirements) error {
 			if base.DescribeAudit(have) == base.DescribeAudit(to) && have.Encryption == to.Encryption {
 				return nil

@@ -22,7 +22,7 @@ import (
 func Restore(ctx context.Context, backup string, roles bool, cfg Config) error {
 	cfg = cfg.withDefaults()
 	return Offline(ctx, "restore", func() error {
-		if err := apart(cfg.Dir, backup); err != nil {
+		if err := checkDisjoint(cfg.Dir, backup); err != nil {
 			return err
 		}
 		restored := restoredPolicy{withRoles: roles}

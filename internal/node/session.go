@@ -60,14 +60,14 @@ func (n *Node) As(ctx context.Context, token, source string) (*Node, error) {
 	policy, err := n.policy(ctx)
 	if err == nil {
 		if known, ok := policy.Verify(token, n.host.Wall()); ok {
-			s := n.in(access.Principal{Name: known.Subject, Roles: known.Roles, Source: source}, &known)
+			s := n.withSession(access.Principal{Name: known.Subject, Roles: known.Roles, Source: source}, &known)
 			s.who.use = n.uses.of(known.ID)
 			s.who.use.mark()
 			return s, nil
 		}
 		err = errNoToken
 	}
-	sender := n.in(access.Principal{Name: stranger, Source: source}, &access.Token{ID: access.TokenID(token)})
+	sender := n.withSession(access.Principal{Name: unknownCaller, Source: source}, &access.Token{ID: access.TokenID(token)})
 	return nil, sender.done(ctx, &call{name: opAs}, n.fail(opAs, base.Key{}, -1, err))
 }
 
@@ -81,7 +81,7 @@ func (n *Node) AsPrincipal(ctx context.Context, p access.Principal) (*Node, erro
 		return nil, n.fail(opAs, base.Key{}, -1, err)
 	}
 	p.Roles = slices.Clone(p.Roles)
-	return n.in(p, nil), nil
+	return n.withSession(p, nil), nil
 }
 
 func checkName(principal string) error {
@@ -132,8 +132,8 @@ func (n *Node) policy(ctx context.Context) (*access.Policy, error) {
 	return policy, err
 }
 
-// in returns a handle with a new session for a principal. token may be nil.
-func (n *Node) in(p access.Principal, token *access.Token) *Node {
+// withSession returns a handle with a new session for a principal. token may be nil.
+func (n *Node) withSession(p access.Principal, token *access.Token) *Node {
 	return &Node{core: n.core, who: &session{principal: p, token: token, rules: n.rules, clock: n.host.Wall}}
 }
 
@@ -227,9 +227,9 @@ func (s *session) mayAll(need access.Access, r base.Range) error {
 // roles or tokens takes effect sooner, at the next item.
 const recheckItems = 64
 
-// longCall checks the permissions of one scan, watch or transaction. It remembers the last full check, so that the checks between
+// scanGuard checks the permissions of one scan, watch or transaction. It remembers the last full check, so that the checks between
 // the items of a scan are cheap. It must be used by only one goroutine.
-type longCall struct {
+type scanGuard struct {
 	*session
 	scan    base.Range     // the range that was last allowed
 	policy  *access.Policy // the policy under which it was allowed
@@ -238,7 +238,7 @@ type longCall struct {
 }
 
 // MayScan runs the full check for the first item of a scan, and the cheap stillMayScan for the following items.
-func (c *longCall) MayScan(r base.Range) error {
+func (c *scanGuard) MayScan(r base.Range) error {
 	if c.items > 0 && r == c.scan {
 		return c.stillMayScan()
 	}
@@ -246,7 +246,7 @@ func (c *longCall) MayScan(r base.Range) error {
 }
 
 // stillMayScan returns an error if the caller has lost the permission for the range that was last allowed.
-func (c *longCall) stillMayScan() error {
+func (c *scanGuard) stillMayScan() error {
 	if c.items > 0 && c.rules.KnownPolicy() == c.policy {
 		c.items--
 		return nil
@@ -254,7 +254,7 @@ func (c *longCall) stillMayScan() error {
 	return c.check(c.scan)
 }
 
-func (c *longCall) check(r base.Range) error {
+func (c *scanGuard) check(r base.Range) error {
 	known := c.rules.KnownPolicy() // before the check, so that a change during it is noticed
 	if err := c.session.MayScan(r); err != nil {
 		return err
@@ -379,7 +379,7 @@ func (n *Node) mayManage(op string) error {
 		return nil
 	}
 	g, err := n.who.grant()
-	need := rightFor(op)
+	need := permissionsFor(op)
 	switch narrow := need & (access.MayMonitor | access.MayBackup); {
 	case err != nil:
 		return err
@@ -391,9 +391,9 @@ func (n *Node) mayManage(op string) error {
 	return nil
 }
 
-// rightFor returns the permissions that allow an administrative call. Any one of them is enough. For a call that is not listed it
+// permissionsFor returns the permissions that allow an administrative call. Any one of them is enough. For a call that is not listed it
 // returns 0, which means that only the process may make it.
-func rightFor(op string) access.Access {
+func permissionsFor(op string) access.Access {
 	if observes(op) {
 		return access.MayOperate | access.MayMonitor
 	}

@@ -15,14 +15,14 @@ import (
 // PutRole adds or replaces a role.
 func (n *Node) PutRole(ctx context.Context, r access.Role) error {
 	c := call{name: "putrole", about: r.Name, grants: func() string { return n.grants(r.Rules) }}
-	return n.secure(ctx, c, func(p *access.Policy) ([]base.Write, error) { return p.PutRole(r) })
+	return n.managePolicy(ctx, c, func(p *access.Policy) ([]base.Write, error) { return p.PutRole(r) })
 }
 
 // AddRules creates a role. If a role with that name exists, AddRules adds the rules that it lacks.
 func (n *Node) AddRules(ctx context.Context, r access.Role) error {
 	whole := r
 	c := call{name: "putrole", about: r.Name, grants: func() string { return n.grants(whole.Rules) }}
-	return n.secure(ctx, c, func(p *access.Policy) ([]base.Write, error) {
+	return n.managePolicy(ctx, c, func(p *access.Policy) ([]base.Write, error) {
 		whole = p.WithPresentRules(r)
 		return p.PutRole(whole)
 	})
@@ -30,7 +30,7 @@ func (n *Node) AddRules(ctx context.Context, r access.Role) error {
 
 // DeleteRole removes a role that no token has.
 func (n *Node) DeleteRole(ctx context.Context, name string) error {
-	return n.secure(ctx, call{name: "deleterole", about: name}, once(func(p *access.Policy) ([]base.Write, error) {
+	return n.managePolicy(ctx, call{name: "deleterole", about: name}, idempotentRemoval(func(p *access.Policy) ([]base.Write, error) {
 		return p.DeleteRole(name, n.host.Wall())
 	}))
 }
@@ -47,7 +47,7 @@ func (n *Node) CreateToken(ctx context.Context, subject string, roles []string, 
 			return fmt.Sprintf("token %s with the roles %s until %s", made.ID, strings.Join(made.Roles, ", "), made.Expires.UTC().Format(time.RFC3339))
 		}
 	}
-	err = n.secure(ctx, c, func(p *access.Policy) ([]base.Write, error) {
+	err = n.managePolicy(ctx, c, func(p *access.Policy) ([]base.Write, error) {
 		if err != nil {
 			return nil, err
 		}
@@ -63,7 +63,7 @@ func (n *Node) CreateToken(ctx context.Context, subject string, roles []string, 
 func (n *Node) RenewToken(ctx context.Context, ttl time.Duration) (renewed access.Token, err error) {
 	c := call{name: "renewtoken"}
 	c.grants = func() string { return "until " + renewed.Expires.UTC().Format(time.RFC3339) }
-	err = n.secure(ctx, c, func(p *access.Policy) (writes []base.Write, err error) {
+	err = n.managePolicy(ctx, c, func(p *access.Policy) (writes []base.Write, err error) {
 		if n.who == nil || n.who.token == nil {
 			return nil, fmt.Errorf("%w: only a session created from a token can renew it", base.ErrInvalid)
 		}
@@ -79,12 +79,12 @@ func (n *Node) RenewToken(ctx context.Context, ttl time.Duration) (renewed acces
 // RevokeToken revokes a token, which invalidates all sessions that use it.
 func (n *Node) RevokeToken(ctx context.Context, id string) error {
 	id = access.WithoutSecret(id) // the ID appears in the audit log and the event log
-	return n.secure(ctx, call{name: "revoketoken", about: id}, once(func(p *access.Policy) ([]base.Write, error) { return p.RevokeToken(id) }))
+	return n.managePolicy(ctx, call{name: "revoketoken", about: id}, idempotentRemoval(func(p *access.Policy) ([]base.Write, error) { return p.RevokeToken(id) }))
 }
 
-// once makes the removal fn safe to run again after an attempt with an unknown outcome. If an earlier run found the role or token and
+// idempotentRemoval makes the removal fn safe to run again after an attempt with an unknown outcome. If an earlier run found the role or token and
 // a later run does not, the removal counts as successful.
-func once(fn func(*access.Policy) ([]base.Write, error)) func(*access.Policy) ([]base.Write, error) {
+func idempotentRemoval(fn func(*access.Policy) ([]base.Write, error)) func(*access.Policy) ([]base.Write, error) {
 	tried := false
 	return func(p *access.Policy) ([]base.Write, error) {
 		writes, err := fn(p)
@@ -112,16 +112,16 @@ func (n *Node) grants(rules []access.Rule) string {
 	return strings.Join(all, "; ")
 }
 
-// secure runs an administrative call that changes roles or tokens. It checks the caller's permission a second time, against the
+// managePolicy runs an administrative call that changes roles or tokens. It checks the caller's permission a second time, against the
 // exact policy that fn changes, because another call may have revoked the permission while this call waited.
-func (n *Node) secure(ctx context.Context, c call, fn func(*access.Policy) ([]base.Write, error)) error {
+func (n *Node) managePolicy(ctx context.Context, c call, fn func(*access.Policy) ([]base.Write, error)) error {
 	changesRoles := false
 	guarded := func(p *access.Policy) ([]base.Write, error) {
 		writes, err := fn(p)
 		if err == nil && len(writes) == 0 {
 			return nil, nil // skip the check: an earlier attempt of this call may have revoked the caller's own permission
 		}
-		if refusal := n.under(p).mayManage(c.name); refusal != nil {
+		if refusal := n.withPolicy(p).mayManage(c.name); refusal != nil {
 			return nil, refusal
 		}
 		if err == nil {
@@ -139,8 +139,8 @@ func (n *Node) secure(ctx context.Context, c call, fn func(*access.Policy) ([]ba
 	})
 }
 
-// under returns a handle for the same caller whose permissions come from the fixed policy p.
-func (n *Node) under(p *access.Policy) *Node {
+// withPolicy returns a handle for the same caller whose permissions come from the fixed policy p.
+func (n *Node) withPolicy(p *access.Policy) *Node {
 	if n.who == nil {
 		return n
 	}
@@ -151,16 +151,16 @@ func (n *Node) under(p *access.Policy) *Node {
 
 // Roles returns all roles, ordered by name.
 func (n *Node) Roles(ctx context.Context) ([]access.Role, error) {
-	return lookPolicy(ctx, n, "roles", (*access.Policy).Roles)
+	return inspectPolicy(ctx, n, "roles", (*access.Policy).Roles)
 }
 
 // Tokens returns all tokens, ordered by subject.
 func (n *Node) Tokens(ctx context.Context) ([]access.Token, error) {
-	return lookPolicy(ctx, n, "tokens", (*access.Policy).Tokens)
+	return inspectPolicy(ctx, n, "tokens", (*access.Policy).Tokens)
 }
 
-func lookPolicy[T any](ctx context.Context, n *Node, op string, list func(*access.Policy) []T) ([]T, error) {
-	return look(ctx, n, op, func() ([]T, error) {
+func inspectPolicy[T any](ctx context.Context, n *Node, op string, list func(*access.Policy) []T) ([]T, error) {
+	return inspect(ctx, n, op, func() ([]T, error) {
 		p, err := n.rules.AwaitPolicy(ctx)
 		if err != nil {
 			return nil, err

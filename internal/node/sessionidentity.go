@@ -28,7 +28,7 @@ func (c *Credential) roles() ([]string, error) {
 
 // AsIdentity returns a handle with the permissions of a credential's roles. Every call on the handle asks the credential for them again.
 func (n *Node) AsIdentity(ctx context.Context, p access.Principal, credential Credential) (*Node, error) {
-	s := n.in(p, nil)
+	s := n.withSession(p, nil)
 	s.who.credential = credential
 	_, err := n.policy(ctx)
 	if err == nil {
@@ -43,7 +43,7 @@ func (n *Node) AsIdentity(ctx context.Context, p access.Principal, credential Cr
 	if p.Name == process {
 		p.Name = ""
 	}
-	s.who.principal.Name = cmp.Or(p.Name, stranger)
+	s.who.principal.Name = cmp.Or(p.Name, unknownCaller)
 	return nil, s.done(ctx, &call{name: opAs, about: err.Error()}, n.fail(opAs, base.Key{}, -1, err))
 }
 

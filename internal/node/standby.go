@@ -24,8 +24,8 @@ const (
 	// maxDemotionLag is the largest archive lag, in addition to two upload intervals, at which a demotion is allowed. With more lag, the
 	// demotion would stop writes for too long.
 	maxDemotionLag = 30 * time.Second
-	// proofWait bounds the checks of proveStandby. It is well below the timeout of the request for a report.
-	proofWait = time.Second
+	// standbyCheckTimeout bounds the checks of recheckStandby. It is well below the timeout of the request for a report.
+	standbyCheckTimeout = time.Second
 )
 
 // StandbyConfig configures the standby role.
@@ -191,7 +191,7 @@ func (n *Node) SiteRole() base.SiteRole { return n.site.Role() }
 
 // StandbyStatus returns the role of the site, and the progress of a standby.
 func (n *Node) StandbyStatus(ctx context.Context) (base.StandbyStatus, error) {
-	return look(ctx, n, "standbystatus", func() (base.StandbyStatus, error) {
+	return inspect(ctx, n, "standbystatus", func() (base.StandbyStatus, error) {
 		err := n.site.Refresh(ctx)
 		status := n.site.Status()
 		if err != nil && status.Role != base.SitePrimary {
@@ -203,7 +203,7 @@ func (n *Node) StandbyStatus(ctx context.Context) (base.StandbyStatus, error) {
 
 // Standbys returns the standbys that have recently reported to this primary.
 func (n *Node) Standbys(ctx context.Context) ([]base.KnownStandby, error) {
-	return look(ctx, n, "standbys", func() ([]base.KnownStandby, error) { return n.site.Standbys(ctx) })
+	return inspect(ctx, n, "standbys", func() ([]base.KnownStandby, error) { return n.site.Standbys(ctx) })
 }
 
 // Demote makes a primary a standby.
@@ -257,8 +257,8 @@ func (n *Node) checkArchiveWorks(ctx context.Context) error {
 	return nil
 }
 
-// lookSite raises or clears the alerts about the site's role and the bound on loss.
-func (n *Node) lookSite() {
+// updateSiteAlerts raises or clears the alerts about the site's role and the bound on loss.
+func (n *Node) updateSiteAlerts() {
 	alerts := n.site.Alerts()
 	n.alert(alertStandby, alerts.Behind, alerts.Behind != "")
 	n.alert(alertSuperseded, alerts.Superseded, alerts.Superseded != "")
@@ -270,13 +270,13 @@ func (n *Node) lookSite() {
 	n.alert(alertMaxLagVoid, alerts.LagVoid, alerts.LagVoid != "")
 }
 
-// proveStandby reruns the checks that the standby could take over, so that a diagnosis is current. If the object store hangs, it
-// returns after proofWait.
-func (n *Node) proveStandby(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, proofWait)
+// recheckStandby reruns the checks that the standby could take over, so that a diagnosis is current. If the object store hangs, it
+// returns after standbyCheckTimeout.
+func (n *Node) recheckStandby(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, standbyCheckTimeout)
 	defer cancel()
 	n.site.CheckNow(ctx)
-	n.lookSite()
+	n.updateSiteAlerts()
 }
 
 // Requests implements archiver.Source.

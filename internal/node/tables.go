@@ -40,7 +40,7 @@ type tableWork struct {
 
 // Tables lists the indexed tables. The result shows no row, so it needs no permission on keys.
 func (n *Node) Tables(ctx context.Context) ([]indexes.TableInfo, error) {
-	return look(ctx, n, "tables", func() ([]indexes.TableInfo, error) {
+	return inspect(ctx, n, "tables", func() ([]indexes.TableInfo, error) {
 		if err := n.beginRead(ctx); err != nil {
 			return nil, err
 		}
@@ -85,9 +85,9 @@ func (n *Node) guardTables(ctx context.Context) error {
 	return nil
 }
 
-// lookTables starts the cleanup of index entries if it is due, and surveyTables if survey is set. It never starts a job that is still
+// startTableWork starts the cleanup of index entries if it is due, and surveyTables if survey is set. It never starts a job that is still
 // running.
-func (n *Node) lookTables(ctx context.Context, survey bool) {
+func (n *Node) startTableWork(ctx context.Context, survey bool) {
 	t := &n.tables
 	if t.keeper.Cleaner.Due() && t.cleaning.CompareAndSwap(false, true) {
 		n.workers.Go(func() {

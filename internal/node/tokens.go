@@ -15,8 +15,8 @@ const (
 	// tokenAlarm is how long before its expiry a token that is in use raises the alert. For a short-lived token, a quarter of its
 	// lifetime applies if that is shorter.
 	tokenAlarm = 7 * 24 * time.Hour
-	// usedWithin is for how many minutes after its last use a token counts as in use. 25 hours cover services that run once a day.
-	usedWithin = 25 * 60
+	// inUseMinutes is for how many minutes after its last use a token counts as in use. 25 hours cover services that run once a day.
+	inUseMinutes = 25 * 60
 	// shownTokens is the maximum number of tokens that the alert lists.
 	shownTokens = 3
 )
@@ -24,7 +24,7 @@ const (
 // tokenUses records when each token was last used on this node. The alert loop removes the entries of deleted tokens, so there are
 // about as many entries as tokens.
 type tokenUses struct {
-	minute atomic.Int64 // a coarse clock, which lookTokens advances once a minute
+	minute atomic.Int64 // a coarse clock, which checkTokenExpiry advances once a minute
 	tokens sync.Map     // token ID -> *tokenUse
 }
 
@@ -52,41 +52,41 @@ func (u *tokenUse) mark() {
 	}
 }
 
-// lookTokens raises an alert for tokens that are in use and expire soon. It must be called once a minute.
-func (n *Node) lookTokens(now time.Time) {
+// checkTokenExpiry raises an alert for tokens that are in use and expire soon. It must be called once a minute.
+func (n *Node) checkTokenExpiry(now time.Time) {
 	policy := n.rules.KnownPolicy()
 	if policy == nil {
 		return
 	}
-	minute, ending, there := n.uses.minute.Add(1), []string(nil), map[string]bool{}
+	minute, expiring, exists := n.uses.minute.Add(1), []string(nil), map[string]bool{}
 	for _, t := range policy.Tokens() {
-		there[t.ID] = true
+		exists[t.ID] = true
 		found, ok := n.uses.tokens.Load(t.ID)
 		if !ok {
 			continue
 		}
-		if minute-found.(*tokenUse).last.Load() > usedWithin || !endsSoon(&t, policy.Grant(t.Roles).Overall(access.MayRenew), policy.Life(&t), now) {
+		if minute-found.(*tokenUse).last.Load() > inUseMinutes || !expiresSoon(&t, policy.Grant(t.Roles).Overall(access.MayRenew), policy.Life(&t), now) {
 			continue
 		}
-		ending = append(ending, fmt.Sprintf("%s of %q at %s", t.ID, t.Subject, t.Expires.UTC().Format(time.RFC3339)))
+		expiring = append(expiring, fmt.Sprintf("%s of %q at %s", t.ID, t.Subject, t.Expires.UTC().Format(time.RFC3339)))
 	}
 	n.uses.tokens.Range(func(id, _ any) bool {
-		if !there[id.(string)] {
+		if !exists[id.(string)] {
 			n.uses.tokens.Delete(id)
 		}
 		return true
 	})
 	more := ""
-	if len(ending) > shownTokens {
-		more = fmt.Sprintf(", and %d more", len(ending)-shownTokens)
+	if len(expiring) > shownTokens {
+		more = fmt.Sprintf(", and %d more", len(expiring)-shownTokens)
 	}
 	n.alert(alertToken, "tokens that are in use expire soon, and their clients will then be rejected: "+
-		strings.Join(ending[:min(len(ending), shownTokens)], ", ")+more, len(ending) > 0)
+		strings.Join(expiring[:min(len(expiring), shownTokens)], ", ")+more, len(expiring) > 0)
 }
 
-// endsSoon reports whether a token expires soon enough to raise the alert. If its holder can still renew the token, the threshold is
+// expiresSoon reports whether a token expires soon enough to raise the alert. If its holder can still renew the token, the threshold is
 // based on renewedFor, the lifetime that the last renewal granted, instead of the time since its creation.
-func endsSoon(t *access.Token, renewable bool, renewedFor time.Duration, now time.Time) bool {
+func expiresSoon(t *access.Token, renewable bool, renewedFor time.Duration, now time.Time) bool {
 	life := t.Expires.Sub(t.Created)
 	if renewable && life < access.MaxTTL {
 		life = renewedFor

@@ -51,7 +51,7 @@ func TestAlertOfTokensThatEnd(t *testing.T) {
 				}
 			}
 			for range 60 {
-				n.lookTokens(clock.Now())
+				n.checkTokenExpiry(clock.Now())
 			}
 		}
 		at := slices.IndexFunc(n.metrics.Alerts(), func(a base.Alert) bool { return a.Name == alertToken })
@@ -98,7 +98,7 @@ func TestTokenNearItsLastEnd(t *testing.T) {
 		{40 * day, 5 * time.Hour, 24 * time.Hour, true, true}, {40 * day, 6 * day, 6 * day, false, true}, {40 * day, -1, day, true, true},
 	} {
 		token := access.Token{Created: now.Add(-c.age), Expires: now.Add(c.left)}
-		if got := endsSoon(&token, c.renewable, c.seen, now); got != c.want {
+		if got := expiresSoon(&token, c.renewable, c.seen, now); got != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}
@@ -139,7 +139,7 @@ func TestTokenEndsAfterARestart(t *testing.T) {
 		clock.Advance(step.after)
 		n = openUnwatched(t, cfg)
 		use()
-		if n.lookTokens(clock.Now()); n.alerted(alertToken) != step.alert {
+		if n.checkTokenExpiry(clock.Now()); n.alerted(alertToken) != step.alert {
 			t.Errorf("%v later, the alert is not %v", step.after, step.alert)
 		}
 	}

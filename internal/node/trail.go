@@ -16,13 +16,13 @@ import (
 //
 // The owner is the caller that started the transaction. A guest is another session that acts in it (see Node.ActIn), and has its own trail.
 type trail struct {
-	node  *Node
-	op    string
-	inner replication.Guard // checks the permissions; nil if everything is allowed
-	wrote []base.Key        // the keys that the latest run of the function wrote
-	read  []base.Key        // keys that were read and are not yet in the audit log; at most keysPerRecord
-	scan  *base.Range       // the range of the latest scan; nil if this run has had none
-	told  bool              // a denial is already in the audit log, whether the function returns the error or ignores it
+	node           *Node
+	op             string
+	inner          replication.Guard // checks the permissions; nil if everything is allowed
+	wrote          []base.Key        // the keys that the latest run of the function wrote
+	read           []base.Key        // keys that were read and are not yet in the audit log; at most keysPerRecord
+	scan           *base.Range       // the range of the latest scan; nil if this run has had none
+	denialRecorded bool              // a denial is already in the audit log, whether the function returns the error or ignores it
 
 	guests   []*trail   // the trails of the guests in the latest run
 	ownWrote []base.Key // the keys that the owner wrote before the first guest acted
@@ -37,8 +37,8 @@ func (n *Node) newTrail(op metrics.Op) *trail {
 	return &trail{node: n, op: op.String()}
 }
 
-// follow resets t for the next run of the function, with inner as its permission check, and returns t as the guard of that run.
-func (t *trail) follow(inner replication.Guard) replication.Guard {
+// beginRun resets t for the next run of the function, with inner as its permission check, and returns t as the guard of that run.
+func (t *trail) beginRun(inner replication.Guard) replication.Guard {
 	t.inner, t.wrote, t.scan = inner, t.wrote[:0], nil
 	for _, guest := range t.guests {
 		t.failed = cmp.Or(t.failed, guest.flush())
@@ -75,14 +75,14 @@ func (t *trail) finish(c *call, err error) error {
 	}
 	for _, guest := range t.guests {
 		guest.wrote = part(guest.wrote)
-		if denied := refusal(err); denied && !guest.told { // another session was denied, not this guest
+		if denied := refusal(err); denied && !guest.denialRecorded { // another session was denied, not this guest
 			failed = cmp.Or(failed, guest.flush())
 			continue
 		}
-		if answer := guest.node.writeDown(&call{op: c.op, request: c.request, version: c.version, trail: guest}, err); err == nil {
+		if answer := guest.node.auditCall(&call{op: c.op, request: c.request, version: c.version, trail: guest}, err); err == nil {
 			failed = cmp.Or(failed, errors.Unwrap(answer))
 		}
-		t.told = t.told || guest.told
+		t.denialRecorded = t.denialRecorded || guest.denialRecorded
 	}
 	t.wrote = part(t.ownWrote)
 	return failed
@@ -161,7 +161,7 @@ func (t *trail) MayOperate() error {
 // refused records that an access failed its permission check with err, and returns err.
 func (t *trail) refused(err error, r audit.Record) error {
 	if r.Outcome = "failed"; refusal(err) {
-		r.Outcome, t.told = "denied", true
+		r.Outcome, t.denialRecorded = "denied", true
 	}
 	_ = t.put(err, r) // the access fails whether or not it could be recorded
 	return err
@@ -183,7 +183,7 @@ func (t *trail) flush() error {
 // put records one access of the function, which ended with err. It returns an error only if a strict audit log could not record it.
 func (t *trail) put(err error, r audit.Record) error {
 	r.Do = t.op
-	t.node.sign(&r)
+	t.node.setCaller(&r)
 	if failed := t.node.writeRecords(err, r); failed != nil && t.node.cfg.Audit.Strict {
 		return failed
 	}

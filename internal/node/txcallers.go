@@ -45,7 +45,7 @@ func (s *txCallers) HiddenIn(r base.Range) func(base.Key) bool {
 // txCaller is the guard of one session in a shared transaction. It allows only what both the session and the owner may do.
 type txCaller struct {
 	owner replication.Guard // may be nil
-	own   longCall
+	own   scanGuard
 	wrote []base.Key
 	guard replication.Guard // the txCaller itself, or its trail
 }
@@ -80,12 +80,12 @@ func (s *txCallers) add(n *Node) error {
 	if len(s.callers) == maxTxCallers {
 		return fmt.Errorf("%w: more than %d sessions act in the transaction", base.ErrTooLarge, maxTxCallers)
 	}
-	c := &txCaller{owner: s.owner, own: longCall{session: n.who}}
+	c := &txCaller{owner: s.owner, own: scanGuard{session: n.who}}
 	c.guard = c
 	err := n.mayEnter(access.MayRead | access.MayWrite)
 	if s.trail != nil {
 		t := s.trail.addGuest(n)
-		c.guard = t.follow(c)
+		c.guard = t.beginRun(c)
 		if err != nil {
 			err = t.refused(err, audit.Record{})
 		}

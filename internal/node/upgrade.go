@@ -23,7 +23,7 @@ func (n *Node) UsesFormat(format int) bool { return n.host.UsesFormat(format) }
 
 // UpgradeStatus returns the cluster format in use, and the formats that each node supports.
 func (n *Node) UpgradeStatus(ctx context.Context) (base.UpgradeStatus, error) {
-	return look(ctx, n, "upgradestatus", func() (base.UpgradeStatus, error) {
+	return inspect(ctx, n, "upgradestatus", func() (base.UpgradeStatus, error) {
 		var status base.UpgradeStatus
 		if n.member == nil {
 			status = cluster.StandaloneUpgradeStatus(n.host, n.cfg.Storage.HoldFormat)
@@ -59,8 +59,8 @@ func (n *Node) finalize(ctx context.Context) error {
 	return n.member.cluster.Finalize(ctx)
 }
 
-// lookUpgrade raises or clears alertUpgrade.
-func (n *Node) lookUpgrade() {
+// checkUpgrade raises or clears alertUpgrade.
+func (n *Node) checkUpgrade() {
 	pending := n.journal.TrackUpgrade(n.UsesFormat(base.NewestFormat))
 	if pending < upgradeGrace {
 		n.metrics.Clear(alertUpgrade)

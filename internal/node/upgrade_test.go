@@ -17,7 +17,7 @@ func TestUpgradePendingCountsAcrossRestarts(t *testing.T) {
 	n := openUnwatched(t, cfg)
 	want := func(active bool, when string) {
 		t.Helper()
-		n.look()
+		n.updateAlerts()
 		if n.alerted(alertUpgrade) != active {
 			t.Errorf("%s: alerts are %v", when, n.metrics.Alerts())
 		}

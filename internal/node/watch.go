@@ -25,11 +25,12 @@ const (
 	alertAhead    = "versions_ahead"
 )
 
-// minutely is the number of rounds of the alert loop per minute. Slowly changing state, such as the certificate, is checked that rarely.
-const minutely = 60
+// roundsPerMinute is the number of rounds of the alert loop per minute. Slowly changing state, such as the certificate, is checked
+// only once in that many rounds.
+const roundsPerMinute = 60
 
-// refireLooks is the number of rounds within which an alert from before the restart must fire again. Otherwise it counts as resolved.
-const refireLooks = 5 * minutely
+// refireRounds is the number of rounds within which an alert from before the restart must fire again. Otherwise it counts as resolved.
+const refireRounds = 5 * roundsPerMinute
 
 // aheadAlarm is how far versions may run ahead of real time without an alert. Some lead is normal: the clocks in a cluster differ,
 // and a restarted node begins a few milliseconds ahead.
@@ -45,39 +46,39 @@ func (n *Node) watch(ctx context.Context) {
 	}
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()
-	limits, seen := alerting.New(n.cfg.Alerts, n.metrics, time.Now()), &follower{}
+	limits, seen := alerting.New(n.cfg.Alerts, n.metrics, time.Now()), &clusterTracker{}
 	var saver sync.WaitGroup // the event log is saved in its own goroutine, so that a hanging disk does not stop this loop
 	defer saver.Wait()
 	saver.Go(func() { n.journal.Keep(ctx) })
-	var unused error
+	var certificateErr error
 	var exhausted time.Time
-	for looks := 0; ; looks++ {
-		if looks%minutely == 0 {
-			unused = n.certificate.Look(unused)
+	for round := 0; ; round++ {
+		if round%roundsPerMinute == 0 {
+			certificateErr = n.certificate.Look(certificateErr)
 			n.backupKeys.UpdateAlert()
 			if n.member != nil {
 				n.member.peers.ForgetGone(n.member.cluster.Participants())
 			}
-			n.lookWatches()
-			n.lookRequests()
-			if looks > 0 { // in the first round, no token has been used yet
-				n.lookTokens(n.host.Wall())
+			n.checkWatches()
+			n.checkDroppedRequests()
+			if round > 0 { // in the first round, no token has been used yet
+				n.checkTokenExpiry(n.host.Wall())
 			}
 		}
-		if looks == refireLooks {
+		if round == refireRounds {
 			n.journal.ResolveEarlierAlerts(n.metrics.Alerts)
 		}
-		exhausted = n.lookDescriptors(exhausted)
-		n.look()
-		n.lookRequestSpace(looks%minutely == 0)
-		n.lookTables(ctx, looks > 0 && looks%minutely == 0)
-		limits.Look(time.Now(), n.sample(looks, seen))
+		exhausted = n.checkDescriptors(exhausted)
+		n.updateAlerts()
+		n.checkRequestSpace(round%roundsPerMinute == 0)
+		n.startTableWork(ctx, round > 0 && round%roundsPerMinute == 0)
+		limits.Look(time.Now(), n.sample(round, seen))
 		select {
 		case <-ctx.Done():
-			n.lookFenced() // the application may close a failed node before the next case is selected
+			n.checkFenced() // the application may close a failed node before the next case is selected
 			return
 		case <-n.life.Tripped():
-			n.look()
+			n.updateAlerts()
 			<-ctx.Done()
 			return
 		case <-ticker.C:
@@ -85,16 +86,16 @@ func (n *Node) watch(ctx context.Context) {
 	}
 }
 
-// look runs the checks that are due in every round of the alert loop.
-func (n *Node) look() {
+// updateAlerts runs the checks that are due in every round of the alert loop.
+func (n *Node) updateAlerts() {
 	if n.member != nil && n.member.port != nil {
 		n.member.port.Recheck() // drops the connections of nodes that have been removed
 	}
-	n.lookAhead()
-	n.lookUpgrade()
-	n.lookSite()
-	n.lookCallbacks()
-	if n.lookFenced() {
+	n.checkClockAhead()
+	n.checkUpgrade()
+	n.updateSiteAlerts()
+	n.checkCallbacks()
+	if n.checkFenced() {
 		return
 	}
 	hang, hangs := n.store.Watchdog().Look()
@@ -109,14 +110,14 @@ func (n *Node) look() {
 	switch {
 	case err == nil:
 		n.metrics.Clear(alertDisk)
-	case lacksDescriptors(err): // see lookDescriptors
+	case lacksDescriptors(err): // see checkDescriptors
 	case n.store.Err() == nil && base.Retryable(err):
 		n.metrics.Raise(alertDisk, "writes are rejected until disk space is available: "+err.Error())
 	}
 }
 
-// lookFenced reports whether the node's storage has failed, and raises the alert if so.
-func (n *Node) lookFenced() bool {
+// checkFenced reports whether the node's storage has failed, and raises the alert if so.
+func (n *Node) checkFenced() bool {
 	err := n.life.Err()
 	failed := err != nil && !errors.Is(err, base.ErrClosed) && !errors.Is(err, base.ErrRemoved) && !errors.Is(err, base.ErrInUse)
 	if failed {
@@ -126,7 +127,7 @@ func (n *Node) lookFenced() bool {
 }
 
 // sample measures the values that have alert thresholds, and records changes of the cluster as events.
-func (n *Node) sample(looks int, seen *follower) alerting.Sample {
+func (n *Node) sample(round int, seen *clusterTracker) alerting.Sample {
 	var p metrics.Parts
 	n.measure(&p)
 	n.diskWaits.Store(int64(p.DiskWaits))
@@ -144,8 +145,8 @@ func (n *Node) sample(looks int, seen *follower) alerting.Sample {
 			leads++
 		}
 	}
-	seen.look(n, leads)
-	if looks%minutely == 0 {
+	seen.recordChanges(n, leads)
+	if round%roundsPerMinute == 0 {
 		_, s.Left = n.store.Sizes()
 	}
 	if n.member != nil {
@@ -154,8 +155,8 @@ func (n *Node) sample(looks int, seen *follower) alerting.Sample {
 	return s
 }
 
-// lookAhead raises an alert while versions are ahead of real time, which happens after a clock was temporarily set into the future.
-func (n *Node) lookAhead() {
+// checkClockAhead raises an alert while versions are ahead of real time, which happens after a clock was temporarily set into the future.
+func (n *Node) checkClockAhead() {
 	ahead := n.host.ClockAhead()
 	if ahead < aheadAlarm {
 		n.metrics.Clear(alertAhead)

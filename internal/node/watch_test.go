@@ -42,22 +42,22 @@ func TestAlertOfVersionsAhead(t *testing.T) {
 	n := openUnwatched(t, cfg)
 	clock.Advance(time.Hour)
 	mustWrite(t, n, put(base.K("k", ""), "v"))
-	if n.look(); n.alerted(alertAhead) {
+	if n.updateAlerts(); n.alerted(alertAhead) {
 		t.Error("an alert while the clock is followed")
 	}
 	clock.Advance(-time.Hour)
-	if n.look(); !n.alerted(alertAhead) {
+	if n.updateAlerts(); !n.alerted(alertAhead) {
 		t.Error("no alert of a clock that was set back by an hour")
 	}
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
 	n = openUnwatched(t, cfg)
-	if n.look(); !n.alerted(alertAhead) {
+	if n.updateAlerts(); !n.alerted(alertAhead) {
 		t.Error("no alert after a restart")
 	}
 	clock.Advance(101 * time.Hour)
-	if n.look(); n.alerted(alertAhead) {
+	if n.updateAlerts(); n.alerted(alertAhead) {
 		t.Error("an alert after the time has caught up")
 	}
 }
@@ -94,7 +94,7 @@ func TestAlertOfDamagedData(t *testing.T) {
 	if err := n.Compact(t.Context(), func(base.Progress) {}); err != nil {
 		t.Fatal(err)
 	}
-	if n.look(); n.alerted(alertDamaged) {
+	if n.updateAlerts(); n.alerted(alertDamaged) {
 		t.Error("an alert for sound files")
 	}
 	tables, err := filepath.Glob(filepath.Join(cfg.Dir, "data", "*.sst"))
@@ -109,7 +109,7 @@ func TestAlertOfDamagedData(t *testing.T) {
 	if _, err := n.store.Space(n.host.ShardOf(key)).Get(key); !errors.Is(err, base.ErrCorrupt) {
 		t.Fatal(err)
 	}
-	if n.look(); !n.alerted(alertDamaged) {
+	if n.updateAlerts(); !n.alerted(alertDamaged) {
 		t.Error("no alert")
 	}
 }
@@ -159,7 +159,7 @@ func TestDamageAfterARestart(t *testing.T) {
 		}
 		restart()
 		n.journal.RecheckDamage(t.Context())
-		if n.look(); n.alerted(alertDamaged) != damaged {
+		if n.updateAlerts(); n.alerted(alertDamaged) != damaged {
 			t.Errorf("the file is damaged: %v; the alert says otherwise", damaged)
 		}
 	}
