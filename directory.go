@@ -20,14 +20,14 @@ func Check(ctx context.Context, dir string) (CheckReport, error) {
 	return check(ctx, dir, nil, "no data directory specified")
 }
 
-// check implements Check and CheckWith. unnamed is the error message for an empty dir.
-func check(ctx context.Context, dir string, keys KeyProvider, unnamed string) (CheckReport, error) {
+// check implements Check and CheckWith. emptyDirMessage is the error message for an empty dir.
+func check(ctx context.Context, dir string, keys KeyProvider, emptyDirMessage string) (CheckReport, error) {
 	var err error
 	switch {
 	case ctx == nil:
 		err = errNilContext()
 	case dir == "":
-		err = invalidf("%s", unnamed)
+		err = invalidf("%s", emptyDirMessage)
 	default:
 		err = base.CheckLocal(dir)
 	}

@@ -154,11 +154,11 @@ func (c *Cache) multiPutRanges(ctx context.Context, ops []Op, writes []base.Writ
 	}
 	batch.Writes = writes[len(batch.Ranges):]
 	version, err := c.node.Update(ctx, func(tx *node.Tx) error { return node.TxError(ctx, "multiput", Key{}, batch.Run(tx)) }, to)
-	ofOps := err
+	opsErr := err
 	if e, ok := errors.AsType[*Error](err); ok && e.Outcome == OutcomeApplied { // the batch was applied, and only the audit log failed
-		ofOps = nil
+		opsErr = nil
 	}
-	results := batch.Results(version, ofOps)
+	results := batch.Results(version, opsErr)
 	for i := range results {
 		results[i].Err = node.TxError(ctx, "multiput", results[i].Key, results[i].Err)
 	}

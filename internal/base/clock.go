@@ -11,13 +11,13 @@ type Clock func() time.Time
 const (
 	// steadySlack is how far a strict SteadyClock may fall below a time that it has already returned.
 	steadySlack = time.Millisecond
-	// steadyShare makes a SteadyClock run 1/100 slower while it is ahead of real time. A TTL of one minute then lasts at most 0.6 s
+	// steadySlowdown makes a SteadyClock run 1/100 slower while it is ahead of real time. A TTL of one minute then lasts at most 0.6 s
 	// longer.
-	steadyShare = 100
-	// aLittle is the lead below which the clock instead runs slower by 1/littleShare, that is at half speed, so that real time catches
+	steadySlowdown = 100
+	// smallLead is the lead below which the clock instead runs slower by 1/smallLeadSlowdown, that is at half speed, so that real time catches
 	// up quickly. Such a lead is normal: a restarted node begins a few milliseconds ahead.
-	aLittle     = 100 * time.Millisecond
-	littleShare = 2
+	smallLead         = 100 * time.Millisecond
+	smallLeadSlowdown = 2
 )
 
 // SteadyClock is the clock that assigns versions and expires keys. It normally follows the machine's clock.
@@ -47,7 +47,7 @@ func (s *SteadyClock) corrected(raw time.Time) time.Time {
 	if c == nil {
 		return raw
 	}
-	if step := raw.Sub(c.wall) - raw.Sub(c.since); step.Abs() > aLittle {
+	if step := raw.Sub(c.wall) - raw.Sub(c.since); step.Abs() > smallLead {
 		return raw.Add(min(max(c.by-step, min(c.by, 0)), max(c.by, 0))) // clamp to between 0 and c.by, because suspending the machine also looks like a step
 	}
 	return raw.Add(c.by)
@@ -55,14 +55,14 @@ func (s *SteadyClock) corrected(raw time.Time) time.Time {
 
 // ahead is the state of a SteadyClock that runs ahead of the machine's clock. It counts up from the version from at reduced speed.
 type ahead struct {
-	from  Version
-	since time.Time     // the uncorrected machine time at which counting began; its monotonic reading is used
-	share time.Duration // the clock runs slower by 1/share
+	from     Version
+	since    time.Time     // the uncorrected machine time at which counting began; its monotonic reading is used
+	slowdown time.Duration // the clock runs slower by 1/slowdown
 }
 
 func (a *ahead) at(now time.Time) Version {
 	passed := max(now.Sub(a.since), 0)
-	return a.from + Version((passed - passed/a.share).Microseconds())
+	return a.from + Version((passed - passed/a.slowdown).Microseconds())
 }
 
 // NewSteadyClock returns a clock that never falls behind the versions passed to Reach. Otherwise it follows clock, even backward.
@@ -106,7 +106,7 @@ func (s *SteadyClock) follow(raw time.Time) time.Time {
 	now := s.corrected(raw)
 	if a := s.ahead.Load(); a != nil {
 		if raw.Before(a.since) { // without a monotonic reading, a clock that was set back would stand still
-			a = s.swap(a, goOn(a.from, raw, now))
+			a = s.swap(a, newAhead(a.from, raw, now))
 		}
 		if at := a.at(raw); at > VersionAt(now) {
 			return at.Time()
@@ -125,17 +125,17 @@ func (s *SteadyClock) reach(version Version, raw time.Time) {
 		if old != nil && version <= old.at(raw) || version <= VersionAt(now) {
 			return
 		}
-		if s.ahead.CompareAndSwap(old, goOn(version, raw, now)) {
+		if s.ahead.CompareAndSwap(old, newAhead(version, raw, now)) {
 			return
 		}
 	}
 }
 
-// goOn returns the state in which a clock counts up from version, which is later than now. raw is now without the correction.
-func goOn(version Version, raw, now time.Time) *ahead {
-	next := &ahead{from: version, since: raw, share: steadyShare}
-	if version.Time().Sub(now) < aLittle {
-		next.share = littleShare
+// newAhead returns the state in which a clock counts up from version, which is later than now. raw is now without the correction.
+func newAhead(version Version, raw, now time.Time) *ahead {
+	next := &ahead{from: version, since: raw, slowdown: steadySlowdown}
+	if version.Time().Sub(now) < smallLead {
+		next.slowdown = smallLeadSlowdown
 	}
 	return next
 }

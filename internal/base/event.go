@@ -42,7 +42,7 @@ type Event struct {
 	Previous Item
 
 	cursor string
-	behind WatchCursor // the watch's position just after this event; used if cursor is empty
+	after  WatchCursor // the watch's position just after this event; used if cursor is empty
 }
 
 // Removes reports whether the event removes key. A deletion or expiry of the key does, as do a range deletion that contains it and an
@@ -62,21 +62,21 @@ func (e Event) Removes(key Key) bool {
 
 // EventAt returns e with the cursor c, which is the position of the watch just after the event.
 func EventAt(e Event, c WatchCursor) Event {
-	e.behind = c
+	e.after = c
 	return e
 }
 
 // Cursor returns a URL-safe string from which a watch resumes right after the event. It is not encrypted.
 func (e Event) Cursor() string {
-	if e.cursor != "" || e.behind == (WatchCursor{}) {
+	if e.cursor != "" || e.after == (WatchCursor{}) {
 		return e.cursor
 	}
-	return e.behind.Encode()
+	return e.after.Encode()
 }
 
 // WithCursor returns the event with another cursor. It is for clients and fakes that forward the events of a remote cache.
 func (e Event) WithCursor(cursor string) Event {
-	e.cursor, e.behind = cursor, WatchCursor{}
+	e.cursor, e.after = cursor, WatchCursor{}
 	return e
 }
 

@@ -47,13 +47,13 @@ func ShortRequestLimits() RequestLimits {
 	return RequestLimits{Retention: GeneratedRequestRetention, PerShard: GeneratedRequestsPerShard}
 }
 
-// The layout of an ID from MakeRequestID. The bytes before offset madeNode are a hash of the node's ID, and the bytes up to offset
-// madeSum are random. The last six bytes, selected by sumMask, are a checksum of the first ten, which distinguishes such IDs from those
-// of callers.
+// The layout of an ID from MakeRequestID. The first nodeHashBytes are a hash of the node's ID, and the following bytes up to
+// checksumOffset are random. The last six bytes, selected by sumMask, are a checksum of the first ten, which distinguishes such
+// IDs from those of callers.
 const (
-	madeNode = 3
-	madeSum  = 10
-	sumMask  = 1<<(8*(16-madeSum)) - 1
+	nodeHashBytes  = 3
+	checksumOffset = 10
+	sumMask        = 1<<(8*(16-checksumOffset)) - 1
 )
 
 // MakeRequestID returns an ID that a node assigns to a write whose caller supplied none. If the write's outcome is unknown, its error
@@ -62,7 +62,7 @@ func MakeRequestID(node string) RequestID {
 	id := NewRequestID()
 	name := nodeSum(node)
 	copy(id[:], name[:])
-	tail := id[madeSum-2:]
+	tail := id[checksumOffset-2:]
 	binary.BigEndian.PutUint64(tail, binary.BigEndian.Uint64(tail)&^sumMask)
 	binary.BigEndian.PutUint64(tail, binary.BigEndian.Uint64(tail)|sumOf(id))
 	return id
@@ -70,21 +70,23 @@ func MakeRequestID(node string) RequestID {
 
 // IsMade reports whether id comes from MakeRequestID. One in 10^14 random IDs is a false positive.
 func IsMade(id RequestID) bool {
-	return binary.BigEndian.Uint64(id[madeSum-2:])&sumMask == sumOf(id)
+	return binary.BigEndian.Uint64(id[checksumOffset-2:])&sumMask == sumOf(id)
 }
 
 // MadeBy reports whether an ID from MakeRequestID may come from the given node. Two nodes can have the same hash.
-func MadeBy(id RequestID, node string) bool { return [madeNode]byte(id[:madeNode]) == nodeSum(node) }
+func MadeBy(id RequestID, node string) bool {
+	return [nodeHashBytes]byte(id[:nodeHashBytes]) == nodeSum(node)
+}
 
-func nodeSum(node string) [madeNode]byte {
+func nodeSum(node string) [nodeHashBytes]byte {
 	var sum [8]byte
 	binary.BigEndian.PutUint64(sum[:], xxhash.Sum64String(node))
-	return [madeNode]byte(sum[:madeNode])
+	return [nodeHashBytes]byte(sum[:nodeHashBytes])
 }
 
 func sumOf(id RequestID) uint64 {
 	const made = 0x6d616465 // distinguishes this checksum from a plain xxhash, with which callers might end their own IDs
-	return (xxhash.Sum64(id[:madeSum]) ^ made) & sumMask
+	return (xxhash.Sum64(id[:checksumOffset]) ^ made) & sumMask
 }
 
 // Derive returns the ID for one step of a request that makes several writes. The same id and step

@@ -17,7 +17,7 @@ const (
 
 // Yielder lets other goroutines run before a batch is formed, so that the batch includes their work too. After a slow yield it does
 // nothing for a while. The zero value is ready for use, and is safe for concurrent use.
-type Yielder struct{ rest atomic.Pointer[time.Time] }
+type Yielder struct{ suspendedUntil atomic.Pointer[time.Time] }
 
 // Yield lets the runnable goroutines run once.
 func (y *Yielder) Yield() { y.yield(1) }
@@ -29,28 +29,28 @@ func (y *Yielder) LetReturn() { y.yield(3) }
 
 func (y *Yielder) yield(times int) {
 	began := time.Now()
-	if y.rests(began) {
+	if y.suspended(began) {
 		return
 	}
 	for range times {
 		runtime.Gosched()
-		if now := time.Now(); y.took(now.Sub(began), now) {
+		if now := time.Now(); y.suspendIfSlow(now.Sub(began), now) {
 			return
 		}
 	}
 }
 
-// rests reports whether yielding is currently suspended.
-func (y *Yielder) rests(now time.Time) bool {
-	until := y.rest.Load()
+// suspended reports whether yielding is currently suspended.
+func (y *Yielder) suspended(now time.Time) bool {
+	until := y.suspendedUntil.Load()
 	return until != nil && now.Before(*until)
 }
 
-// took reports whether the yields so far, which have taken d, were too slow. If so, it suspends yielding.
-func (y *Yielder) took(d time.Duration, now time.Time) bool {
+// suspendIfSlow reports whether the yields so far, which have taken d, were too slow. If so, it suspends yielding.
+func (y *Yielder) suspendIfSlow(d time.Duration, now time.Time) bool {
 	if d > longYield {
 		until := now.Add(yieldPart * d)
-		y.rest.Store(&until)
+		y.suspendedUntil.Store(&until)
 	}
 	return d > longYield
 }

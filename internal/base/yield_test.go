@@ -15,10 +15,10 @@ func TestYieldsAreFewOnBusyProcessors(t *testing.T) {
 		{time.Second, yieldPart * time.Second},
 	} {
 		var y Yielder
-		if long := y.took(c.took, now); long != (c.rest > 0) || y.rests(now) != long {
-			t.Errorf("after %v: long %v, rests %v", c.took, long, y.rests(now))
+		if long := y.suspendIfSlow(c.took, now); long != (c.rest > 0) || y.suspended(now) != long {
+			t.Errorf("after %v: long %v, rests %v", c.took, long, y.suspended(now))
 		}
-		if c.rest > 0 && !y.rests(now.Add(c.rest-1)) || y.rests(now.Add(c.rest)) {
+		if c.rest > 0 && !y.suspended(now.Add(c.rest-1)) || y.suspended(now.Add(c.rest)) {
 			t.Errorf("after %v it does not rest for %v", c.took, c.rest)
 		}
 	}

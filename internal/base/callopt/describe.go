@@ -77,12 +77,12 @@ func describeWrite(w base.Write, opts []WriteOption) (WriteRequest, error) {
 	if err != nil {
 		return WriteRequest{}, refused("", w.Key, err)
 	}
-	r := openWrite(&w)
+	r := writeRequestOf(&w)
 	r.RequestID = id
 	return r, nil
 }
 
-func openWrite(w *base.Write) WriteRequest {
+func writeRequestOf(w *base.Write) WriteRequest {
 	kind := "put"
 	switch w.Kind {
 	case base.WriteDelete:
@@ -124,7 +124,7 @@ func DescribeOps(ops ...Op) ([]WriteRequest, error) {
 	}
 	requests := make([]WriteRequest, len(writes))
 	for i := range writes {
-		requests[i] = openWrite(&writes[i])
+		requests[i] = writeRequestOf(&writes[i])
 		if r := ops[i].rng; r != nil {
 			requests[i] = WriteRequest{Kind: "delete_range", Range: *r}
 		}

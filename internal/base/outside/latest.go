@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	// answerPatience is how long Get waits for a call to return. Both ends of a TLS connection may wait this long for their
+	// resultTimeout is how long Get waits for a call to return. Both ends of a TLS connection may wait this long for their
 	// certificates, and together have one second to open the connection.
-	answerPatience = 100 * time.Millisecond
+	resultTimeout = 100 * time.Millisecond
 	// askAgainAfter is how long a call may hang before Get starts another. The interval doubles with each hanging call, so a function
 	// that hangs for a year leaves only about twenty goroutines.
 	askAgainAfter = 10 * time.Second
@@ -23,13 +23,13 @@ type Latest[T any] struct {
 	value      T
 	err        error
 	answered   int       // the number of the call that returned value and err
-	newest     question  // the call that began last
+	newest     attempt   // the call that began last
 	running    int       // the number of calls in progress
 	silentFrom time.Time // when the current run of unanswered calls began
 }
 
-// question is one call of the function.
-type question struct {
+// attempt is one call of the function.
+type attempt struct {
 	number int
 	began  time.Time
 	done   chan struct{}
@@ -45,7 +45,7 @@ func (l *Latest[T]) Get() (T, error) {
 	q := l.begin()
 	select {
 	case <-q.done:
-	case <-time.After(answerPatience - time.Since(q.began)):
+	case <-time.After(resultTimeout - time.Since(q.began)):
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -53,7 +53,7 @@ func (l *Latest[T]) Get() (T, error) {
 }
 
 // begin returns the call to wait for. It starts a new call unless the newest one is still running and not yet overdue.
-func (l *Latest[T]) begin() question {
+func (l *Latest[T]) begin() attempt {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.answered == l.newest.number {
@@ -61,7 +61,7 @@ func (l *Latest[T]) begin() question {
 	} else if time.Since(l.newest.began)>>(l.running-1) < askAgainAfter {
 		return l.newest
 	}
-	q := question{number: l.newest.number + 1, began: time.Now(), done: make(chan struct{})}
+	q := attempt{number: l.newest.number + 1, began: time.Now(), done: make(chan struct{})}
 	l.newest = q
 	l.running++
 	var value T

@@ -79,7 +79,7 @@ func TestLatest(t *testing.T) {
 			time.Sleep(step.after)
 			next.Store(&step.answer)
 			began := time.Now()
-			if got, err := l.Get(); got != step.want || (err != nil) != (got == "") || time.Since(began) > answerPatience {
+			if got, err := l.Get(); got != step.want || (err != nil) != (got == "") || time.Since(began) > resultTimeout {
 				t.Errorf("%+v: %q, %v after %v", step, got, err, time.Since(began))
 			}
 		}
@@ -113,16 +113,16 @@ func TestRelayKeepsTheOrder(t *testing.T) {
 					began := time.Now()
 					r.Do(func() {
 						if i%(40+caller) == 0 {
-							time.Sleep(time.Duration(caller+1) * relayPatience)
+							time.Sleep(time.Duration(caller+1) * relayTimeout)
 						}
 						if made[caller] = append(made[caller], i); i%7 == 0 {
 							runtime.Goexit()
 						}
 					})
-					if waited := time.Since(began); waited > relayPatience {
+					if waited := time.Since(began); waited > relayTimeout {
 						t.Errorf("a caller has waited for %v", waited)
 					}
-					time.Sleep(relayPatience / 2)
+					time.Sleep(relayTimeout / 2)
 				}
 			})
 		}

@@ -6,15 +6,15 @@ import (
 )
 
 const (
-	// relayPatience is how long Do waits for a call before the call counts as late. It is shorter than an election timeout, because
+	// relayTimeout is how long Do waits for a call before the call counts as late. It is shorter than an election timeout, because
 	// the caller may be the Raft engine.
-	relayPatience = 250 * time.Millisecond
+	relayTimeout = 250 * time.Millisecond
 	// maxBacklog bounds the calls that are queued behind a late call. That is a few megabytes of log records, or several days of alerts.
 	maxBacklog = 4096
 )
 
 // Relay runs calls that have no result. Normally the caller waits for its call, so that a line is in the log before the process
-// continues. A call that takes longer than relayPatience is late, and its caller stops waiting. While any call is late, further calls
+// continues. A call that takes longer than relayTimeout is late, and its caller stops waiting. While any call is late, further calls
 // join a backlog without waiting, and later run one at a time. The zero value is ready for use.
 type Relay struct {
 	mu        sync.Mutex // protects the fields below, and those of every relayed
@@ -41,7 +41,7 @@ func (r *Relay) Do(f func()) {
 	}()
 	select {
 	case <-done:
-	case <-time.After(relayPatience):
+	case <-time.After(relayTimeout):
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if call.late = !call.returned; call.late {
