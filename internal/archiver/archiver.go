@@ -26,11 +26,12 @@ const (
 	maxRetryDelay = 5 * time.Second
 	// drainTimeout bounds the last upload when the node closes. It is below outside.Grace.
 	drainTimeout = 3 * time.Second
-	// alertLag is the lag, beyond two intervals, that raises the alert. It is half of the shortest history.
+	// alertLag is the lag, in addition to twice Options.Interval, that raises the alert. It is half of the shortest retention of
+	// the watch history.
 	alertLag = 30 * time.Second
 	// watchSilence is how long an idle watch may take to confirm that nothing has changed.
 	watchSilence = 15 * time.Second
-	// damageTime is how long the status reports lost objects that a new base has made up for.
+	// damageTime is how long the status still reports lost objects after a new base has made the archive restorable again.
 	damageTime = time.Hour
 )
 
@@ -42,13 +43,13 @@ type Options struct {
 
 // Source is the cache that is archived.
 type Source interface {
-	// Leads reports whether this node is the one that archives. Two nodes may do so for a moment.
+	// Leads reports whether this node is the archiving node. Two nodes may both believe so for a moment.
 	Leads() bool
 	// Now returns the version that a commit would have now.
 	Now() base.Version
-	// Lineage identifies the history. It changes with a restore.
+	// Lineage returns the ID of the cache's current lineage. A restore, a recovery or a promotion changes it.
 	Lineage() (uint32, error)
-	// Fork returns the version after which a promotion has started the lineage, or 0.
+	// Fork returns the version after which the lineage begins if a promotion has started it, and otherwise 0.
 	Fork() base.Version
 	// Watch yields the changes in a range after a cursor, or from now on if that is empty.
 	Watch(ctx context.Context, r base.Range, cursor string) iter.Seq2[base.Event, error]
@@ -56,17 +57,17 @@ type Source interface {
 	Tick(ctx context.Context) error
 	// Snapshot returns the source of a backup, and a version that none of its changes exceeds. The caller must call done.
 	Snapshot(ctx context.Context) (_ storage.Source, newest base.Version, done func(), _ error)
-	// MasterKeys returns the master keys of the nodes, and whether no member's key is missing.
+	// MasterKeys returns the master keys of the nodes. complete is false if the key of any member is missing.
 	MasterKeys(ctx context.Context) (_ storage.BackupKeys, complete bool)
 	// Identity describes the data directory.
 	Identity() storage.Identity
-	// Finalized reports whether version 0.2.0 no longer has to read the archive.
+	// Finalized reports whether the upgrade from version 0.2.0 has been finalized, so that 0.2.0 need not be able to read the archive.
 	Finalized() bool
 	// AllowPlaintext returns ErrInvalid if another node encrypts its data, and ErrUnavailable if too few nodes respond.
 	AllowPlaintext(ctx context.Context) error
 	// Nodes returns the IDs of all members, in order.
 	Nodes() []string
-	// Origin says where the data came from.
+	// Origin describes where the cache's data came from, such as a restore, for the summary of the lineage.
 	Origin(ctx context.Context) string
 	// Requests returns how long request IDs are kept.
 	Requests() base.RequestLimits
@@ -97,17 +98,17 @@ type Archiver struct {
 
 	uploaded, errors, gaps atomic.Int64
 	feed                   atomic.Bool           // the log archives base.Feed, and objects have format 2 or later
-	logErrors              atomic.Int64          // those of taskLog
-	noPlaintext            atomic.Pointer[error] // why unencrypted data must not be uploaded
+	logErrors              atomic.Int64          // counts the failures of taskLog
+	noPlaintext            atomic.Pointer[error] // why unencrypted data must not be uploaded; nil if that is allowed
 
 	mu         sync.Mutex       // protects the fields below
-	session    *session         // nil on other nodes
-	failing    map[string]error // by task
+	session    *session         // nil unless this is the archiving node
+	failing    map[string]error // the latest result of each task; nil after a success
 	position   Position
-	progressed time.Time // see noteProgress
+	progressed time.Time // when the archiver last made progress; see noteProgress
 }
 
-// New returns an Archiver. pair.Own is opts.Store.
+// New returns an Archiver. pair.Own must be opts.Store.
 func New(opts Options, source Source, pair *Pair, logger *slog.Logger) *Archiver {
 	return &Archiver{
 		opts: opts, source: source, logger: logger, objects: objects{opts.Store},
@@ -121,7 +122,7 @@ func (a *Archiver) Run(ctx context.Context) {
 		if a.source.Leads() {
 			a.lead(ctx)
 			probed = false
-		} else if !probed && !time.Now().Before(due) { // so that wrong credentials are noticed before a failover
+		} else if !probed && !time.Now().Before(due) { // probe the store, to notice wrong credentials before a failover
 			bounded, cancel := context.WithTimeout(ctx, maxRetryDelay)
 			probed, due = a.report(ctx, taskLog, Probe(bounded, a.opts.Store)), time.Now().Add(time.Minute)
 			cancel()
@@ -155,7 +156,7 @@ func (a *Archiver) lead(ctx context.Context) {
 	tasks.Go(func() { s.keepKeys(term) })
 	tasks.Go(func() { s.guardPlaintext(term) })
 	tasks.Go(func() { s.keepChecking(term) })
-	if s.objects.seeks() || s.state().at == 0 { // otherwise every takeover would list the whole store
+	if s.objects.seeks() || s.state().at == 0 { // without seeking this lists the whole store, so only for a new log
 		tasks.Go(func() { s.warnOfNeighbors(term) })
 	}
 	for a.retry(term, s.advance) {
@@ -178,7 +179,7 @@ func (a *Archiver) setSession(s *session) {
 	clear(a.failing)
 }
 
-// current returns nil unless this is the archiving node.
+// current returns the running session, or nil if this is not the archiving node.
 func (a *Archiver) current() *session {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -210,7 +211,7 @@ func (a *Archiver) report(ctx context.Context, task string, err error) bool {
 	a.mu.Lock()
 	failed := a.failing[task] != nil
 	a.failing[task] = err
-	if task == taskLog && err != nil { // see checker.run
+	if task == taskLog && err != nil { // an outage is reported by the log alone; see checker.run
 		a.logErrors.Add(1)
 		delete(a.failing, taskCheck)
 	}
@@ -236,7 +237,7 @@ func (a *Archiver) put(ctx context.Context, name string, h header, plain []byte)
 }
 
 func (a *Archiver) encode(name string, h header, plain []byte) ([]byte, error) {
-	if a.feed.Load() { // the directory is marked with a format before any node uses it
+	if a.feed.Load() { // the data directory records a cluster format before any node uses it, so this is never too low
 		h.clusterFormat = max(a.source.Identity().ClusterFormat(), base.Format030)
 	}
 	var key []byte
@@ -271,8 +272,8 @@ func (a *Archiver) Rekey(ctx context.Context) error {
 	return a.writeKeyring(ctx, masters, true)
 }
 
-// shareKeys is Rekey, but keeps the data key while a member is missing. That member's master key may be the only one that
-// the operator has saved, and a new data key could not be wrapped for it.
+// shareKeys is like Rekey, but keeps the current data key while the master key of a member is unavailable. That master key may be
+// the only one that the operator has saved, and a new data key could not be wrapped for it.
 func (a *Archiver) shareKeys(ctx context.Context) error {
 	masters, complete := a.source.MasterKeys(ctx)
 	return a.writeKeyring(ctx, masters, complete)
@@ -291,7 +292,8 @@ func (a *Archiver) Counts() (uploaded, errors, gaps int64) {
 	return a.uploaded.Load(), a.errors.Load(), a.gaps.Load()
 }
 
-// Status returns what this node knows. Node is empty unless it is the archiving node. alert is empty if all is well.
+// Status returns the state of the archive as this node knows it. status.Node is empty unless this is the archiving node. alert is
+// the text of the alert to raise, or empty.
 func (a *Archiver) Status() (status base.ArchiveStatus, alert string) {
 	a.mu.Lock()
 	s, baseErr, pruneErr := a.session, a.failing[taskBase], a.failing[taskPrune]

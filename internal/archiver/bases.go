@@ -24,7 +24,7 @@ const (
 	pruneInterval = time.Hour
 	// keysInterval is how often the archiving node checks whether nodes have joined or changed their master keys.
 	keysInterval = 30 * time.Second
-	// maxKeyringAge is the age of the current keyring from which a base gets a new one.
+	// maxKeyringAge is the age at which the current keyring is replaced before the next base is taken.
 	maxKeyringAge = time.Hour
 )
 
@@ -49,14 +49,15 @@ func (s *session) keepBases(ctx context.Context) {
 		case !prune:
 		case s.report(ctx, taskPrune, s.prune(ctx)):
 			nextPrune, pruneFailures = time.Now().Add(pruneInterval), 0
-		default: // only a success clears the alert
+		default: // retry soon, because only a successful run clears the alert
 			nextPrune = time.Now().Add(backoff.Delay(time.Second, pruneInterval, pruneFailures))
 			pruneFailures++
 		}
 	}
 }
 
-// RequestBase asks for a base that begins after a time, and reports whether one is complete. Repeating it takes no further base.
+// RequestBase requests a base backup that begins after the given time, and reports whether such a base is complete. Repeated calls
+// with the same time cause only one base.
 func (a *Archiver) RequestBase(after time.Time) (done bool) {
 	if s := a.current(); s != nil {
 		s.update(func(p *progress) {
@@ -69,7 +70,8 @@ func (a *Archiver) RequestBase(after time.Time) (done bool) {
 	return done
 }
 
-// checkPlaintext decides whether a node that does not encrypt may upload. If the other nodes do not respond, the last decision stands.
+// checkPlaintext decides whether this node may upload unencrypted objects, and records a refusal in noPlaintext. If the other nodes
+// do not respond, the previous decision remains in force.
 func (s *session) checkPlaintext(ctx context.Context) (err error) {
 	if current, _ := s.ring.currentKey(); current == 0 {
 		err = s.source.AllowPlaintext(ctx)
@@ -90,7 +92,7 @@ func (s *session) guardPlaintext(ctx context.Context) {
 			nodes, changed = now, time.Now()
 		}
 		if time.Since(changed) < keysInterval || time.Since(checked) >= keysInterval {
-			_ = s.checkPlaintext(ctx) // the next upload reports it
+			_ = s.checkPlaintext(ctx) // the next upload reports a refusal
 			checked = time.Now()
 		}
 	}
@@ -122,19 +124,19 @@ func (o objects) bases(ctx context.Context, lineage string) (bases []Base, _ err
 func (s *session) uploadBase(ctx context.Context) error {
 	before := s.state()
 	from := before.since
-	if before.baseRequested() { // it has to begin after everything that a second writer has uploaded
+	if before.baseRequested() { // a requested base must begin after everything that a second writer has uploaded
 		from = max(from, s.source.Now())
 	}
 	if err := s.reach(ctx, from); err != nil {
 		return err
 	}
-	if s.ring.provider != nil && s.ring.age() >= maxKeyringAge { // a lifecycle rule must not expire it long before the base
+	if s.ring.provider != nil && s.ring.age() >= maxKeyringAge { // so that no lifecycle rule expires the keyring long before the base
 		if err := s.shareKeys(ctx); err != nil {
 			return err
 		}
 	}
 	began, id := time.Now(), s.source.Identity()
-	w := &partWriter{ctx: ctx, s: s, base: Base{From: s.state().at}} // before the snapshot, which therefore has all these changes
+	w := &partWriter{ctx: ctx, s: s, base: Base{From: s.state().at}} // read before the snapshot, which so has all changes up to From
 	m := Manifest{DataFormat: storage.FormatVersion, Created: began.UTC(), Node: id.NodeID, Cluster: id.ClusterID, Shards: id.Shards, Splittable: id.Splittable}
 	m.Feed = s.feed.Load()
 	if err := w.export(&m); err != nil {
@@ -152,7 +154,7 @@ func (s *session) uploadBase(ctx context.Context) error {
 	}
 	s.update(func(p *progress) {
 		p.base, p.baseBegan = w.base, began
-		if before.baseRequested() && p.damagedAt.Before(before.requested) { // the operator has responded
+		if before.baseRequested() && p.damagedAt.Before(before.requested) { // the operator requested this base after the loss
 			p.damage = ""
 		}
 	})
@@ -161,7 +163,7 @@ func (s *session) uploadBase(ctx context.Context) error {
 	return nil
 }
 
-// partWriter cuts the streams of a base into parts.
+// partWriter splits the shard streams of a base into parts of objectBytes, and uploads them.
 type partWriter struct {
 	ctx   context.Context
 	s     *session
@@ -213,7 +215,7 @@ func (w *partWriter) flush() error {
 	return err
 }
 
-// upload uploads a part or the manifest.
+// upload uploads a part or the manifest, and retries for up to partRetryTime while the store is unavailable.
 func (w *partWriter) upload(name string, plain []byte) error {
 	data, err := w.s.encode(name, header{}, plain)
 	if err != nil {

@@ -15,14 +15,15 @@ import (
 const (
 	// checkInterval is how often the archiving node checks that the latest point can be restored.
 	checkInterval = 20 * time.Second
-	// minCheckInterval bounds the checks that status requests cause, and checkWait how long a request waits for one.
+	// minCheckInterval is the shortest time between two checks, however many status requests ask for one. checkWait is how long
+	// such a request waits for its check.
 	minCheckInterval = 5 * time.Second
 	checkWait        = time.Second
 	// checkTimeout bounds every check but the first, so that a hanging request does not suspend them.
 	checkTimeout = time.Minute
-	// recentVersions is the end of the log that every check lists: five minutes.
+	// recentVersions is the range of versions at the end of the log that every check lists: five minutes.
 	recentVersions = 300_000_000
-	// requestedBuckets is how many earlier directories of the log a requested check lists. A regular one lists one.
+	// requestedBuckets is how many earlier directories (buckets) of the log a requested check lists. A periodic check lists one.
 	requestedBuckets = 6
 	// oldBucketChecks is how many checks pass between listings of a directory that precedes the newest base.
 	oldBucketChecks = 4
@@ -32,20 +33,21 @@ const (
 	takeoverTime = 20 * time.Second
 )
 
-// checker compares the store with what a session has uploaded.
+// checker verifies, by listing the store, that the objects of a session's lineage still exist and that no other cache writes there.
 type checker struct {
 	*session
 	checks    int
 	index     logIndex
 	indexed   base.Version    // the log up to here has been listed
-	nextChain base.Version    // the directory after the newest base whose turn is next
-	nextOld   base.Version    // the same before that base
-	manifest  string          // the last that was read
-	parts     int             // of that manifest
-	compared  map[string]bool // recent overlapping segments that agree
+	nextChain base.Version    // the next directory to list again, among those from the newest base on
+	nextOld   base.Version    // the next directory to list again, among those before the newest base
+	manifest  string          // the name of the manifest that was read last
+	parts     int             // the number of parts in that manifest
+	compared  map[string]bool // names of the recent overlapping segments that were already compared
 }
 
-// Check makes the archiving node check the store, and waits briefly for the result. If it has just done so, the check follows later.
+// Check makes the archiving node check the store, and waits up to checkWait for the result. If a check is running or has just
+// finished, Check only schedules another one.
 func (a *Archiver) Check(ctx context.Context) {
 	s := a.current()
 	if s == nil {
@@ -96,8 +98,8 @@ func (s *session) keepChecking(ctx context.Context) {
 	}
 }
 
-// run checks the store, and reports whether it could. An outage that the log has met too is left to the log, so that its
-// error ends when uploads resume.
+// run performs one check, and reports whether it finished. If the log's uploads are failing too, run leaves the report of the
+// outage to the log, so that the error clears as soon as uploads resume.
 func (c *checker) run(ctx context.Context, buckets int) bool {
 	bounded, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -109,10 +111,11 @@ func (c *checker) run(ctx context.Context, buckets int) bool {
 	return c.report(ctx, taskCheck, err)
 }
 
-// check lists the newest objects and some earlier directories of the log. Its error means that it could not finish.
+// check lists the newest objects and up to buckets earlier directories of the log. It records what it finds in the session's
+// progress, and returns an error only if it could not finish.
 func (c *checker) check(ctx context.Context, buckets int) error {
 	c.checks++
-	p := c.state() // before the listings, which therefore have all of this
+	p := c.state() // read before the listings, so they must show every object that p refers to
 	bases, err := c.objects.bases(ctx, c.prefix)
 	if err != nil {
 		return err
@@ -172,7 +175,7 @@ func (c *checker) relist(ctx context.Context, p *progress, from, to base.Version
 	return segments, nil
 }
 
-// relistEarlier lists some of the directories before a version, so that each has its turn.
+// relistEarlier lists up to buckets of the directories before a version. Successive calls rotate through all of them.
 func (c *checker) relistEarlier(ctx context.Context, p *progress, before base.Version, buckets int) error {
 	earlier := c.index.before(before)
 	turns := takeTurns(earlier.since(p.base.From), &c.nextChain, buckets)
@@ -197,7 +200,7 @@ func takeTurns(x logIndex, next *base.Version, n int) (turns []base.Version) {
 	return turns
 }
 
-// checkKeyring replaces a lost keyring. The new one has all keys, so no base is needed.
+// checkKeyring writes a new keyring if the store has lost the current one. The new keyring has all data keys, so no base is needed.
 func (s *session) checkKeyring(ctx context.Context) error {
 	current, _ := s.ring.currentKey()
 	if current == 0 {
@@ -216,7 +219,8 @@ func (s *session) checkKeyring(ctx context.Context) error {
 	return s.shareKeys(ctx)
 }
 
-// checkChain gives up the newest base if it no longer leads to the end of the log. keepBases then takes another.
+// checkChain verifies that the newest base is complete, and that an unbroken log leads from it to the end. If not, it forgets the
+// base, which makes keepBases take a new one.
 func (c *checker) checkChain(ctx context.Context, p *progress, bases []Base) (err error) {
 	var damage string
 	switch reached := c.index.reach(p.base.From); {
@@ -239,7 +243,8 @@ func (c *checker) checkChain(ctx context.Context, p *progress, bases []Base) (er
 	return nil
 }
 
-// checkParts describes what a base lacks. It lists a large base less often, at one request per check on average.
+// checkParts describes a corrupt manifest or a missing part of a base, or returns "". It lists the parts of a large base only in
+// some checks, so that it costs one request per check on average.
 func (c *checker) checkParts(ctx context.Context, b Base) (damage string, _ error) {
 	if c.manifest != b.Name {
 		m, err := c.reader().Manifest(ctx, b)
@@ -265,7 +270,8 @@ func (c *checker) checkParts(ctx context.Context, b Base) (damage string, _ erro
 	return fmt.Sprintf("the part %s of the newest base backup is missing", b.Part(found)), nil
 }
 
-// checkWriters looks for a second writer in the recent part of the lineage.
+// checkWriters looks for a second writer, such as a running copy of the cache, in the recent part of the lineage. It records a
+// conflict if other sessions' segments cannot be explained by a handover, or if overlapping segments differ.
 func (c *checker) checkWriters(ctx context.Context, p *progress, recent *Lineage) error {
 	var first, last base.Version
 	for _, s := range recent.Segments {
@@ -298,7 +304,7 @@ func (c *checker) checkWriters(ctx context.Context, p *progress, recent *Lineage
 	return nil
 }
 
-// reader reads with the data keys that this node has loaded.
+// reader returns a Reader that uses the data keys that this node has loaded.
 func (s *session) reader() *Reader { return &Reader{ring: s.ring} }
 
 func (s *session) noteDamage(damage string) {

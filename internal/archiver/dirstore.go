@@ -65,7 +65,7 @@ func (d DirStore) Put(ctx context.Context, name string, data []byte) error {
 		err = os.Rename(f.Name(), file)
 	}
 	if err != nil {
-		_ = os.Remove(f.Name()) // if it stays, List ignores it
+		_ = os.Remove(f.Name()) // List ignores a leftover temporary file
 		return err
 	}
 	return diskio.SyncDir(diskio.OS(), dir)
@@ -107,7 +107,8 @@ func (d DirStore) List(ctx context.Context, prefix string) iter.Seq2[base.Object
 	}
 }
 
-// walk yields the objects in dir, which is empty or ends with a slash. It reports whether the caller wants more.
+// walk yields the objects below dir whose names start with prefix and sort after the name after. dir is empty or ends with a slash.
+// walk reports whether the caller wants more.
 func (d DirStore) walk(ctx context.Context, dir, prefix, after string, yield func(base.ObjectInfo, error) bool) (more bool, _ error) {
 	entries, err := os.ReadDir(filepath.Join(string(d), filepath.FromSlash(dir)))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -122,7 +123,7 @@ func (d DirStore) walk(ctx context.Context, dir, prefix, after string, yield fun
 		if e.Name()[0] == '.' || diskio.IsOfVolume(e.Name()) || !strings.HasPrefix(name, prefix) && !strings.HasPrefix(prefix, name+"/") {
 			continue
 		}
-		if name+"0" <= after { // so is everything under name+"/"
+		if name+"0" <= after { // "0" follows "/", so this name and all names below it sort before after
 			continue
 		}
 		switch info, err := os.Stat(filepath.Join(string(d), filepath.FromSlash(name))); {

@@ -12,24 +12,24 @@ import (
 const (
 	// appointmentTime is how long an appointment lasts. The leader renews it every second, or every four while a node is down.
 	appointmentTime = 10 * time.Second
-	// OfferTime bounds a node's test of the store, and is how long the result counts.
+	// OfferTime is the timeout of a node's test of whether it could take over. The result is valid until the same deadline.
 	OfferTime = 10 * time.Second
-	// DutyInterval is the time between two checks of the duty.
+	// DutyInterval is how often Supervise and Offer check whether they have to act.
 	DutyInterval = time.Second
-	// maxHandoverDelay bounds the delay between handovers that do not help.
+	// maxHandoverDelay bounds the backoff between handovers, when the appointed nodes cannot archive either.
 	maxHandoverDelay = 5 * time.Minute
 )
 
 // DutyRequest is what the leader of the catalog tells all members.
 type DutyRequest struct {
-	Seek    bool   // find out whether you could take over
-	Appoint string // the node that archives
+	Seek    bool   // asks the member to test whether it could take over
+	Appoint string // the node that is appointed to archive, if any
 }
 
 // DutyAnswer is the response of a member that has an archive.
 type DutyAnswer struct {
-	Stalled bool // it should archive, but cannot
-	Able    bool // it can take over
+	Stalled bool // the member is the archiving node, but cannot archive
+	Able    bool // the member can take over
 }
 
 // Members is the cluster, as the supervising node sees it.
@@ -41,10 +41,10 @@ type Members interface {
 	Ask(ctx context.Context, r DutyRequest) map[string]DutyAnswer
 }
 
-// Duty decides which member archives: the leader of the catalog, unless that has appointed another node.
+// Duty decides which member has the duty to archive: the leader of the catalog, unless the leader has appointed another node.
 type Duty struct {
 	sought atomic.Bool // the leader is looking for a node that can take over
-	able   atomic.Bool // this node has just found that it can
+	able   atomic.Bool // this node's latest test has shown that it can take over
 
 	mu        sync.Mutex // protects the fields below
 	appointed string
@@ -67,7 +67,7 @@ func (d *Duty) holder() string {
 	return d.appointed
 }
 
-// Note acts on a request of the leader.
+// Note records the appointment or the search that a request of the leader announces.
 func (d *Duty) Note(r DutyRequest) {
 	if r.Appoint != "" {
 		d.appoint(r.Appoint)
@@ -77,10 +77,10 @@ func (d *Duty) Note(r DutyRequest) {
 	}
 }
 
-// Able reports whether this node has just found that it can take over.
+// Able reports whether this node's latest test, within OfferTime, has shown that it can take over.
 func (d *Duty) Able() bool { return d.able.Load() }
 
-// FallsTo reports whether a node has the duty. leads says whether it leads the catalog.
+// FallsTo reports whether node is the one that should archive. leads says whether node leads the catalog.
 func (d *Duty) FallsTo(node string, leads bool) bool {
 	holder := d.holder()
 	if holder == "" {
@@ -118,7 +118,7 @@ func (d *Duty) Supervise(ctx context.Context, a *Archiver, members Members) {
 		next := nextArchiver(a.source.Nodes(), answers, holder)
 		switch {
 		case !responds && next == "" && request.Seek:
-			next = self // it raises the alert if it cannot archive either
+			next = self // the leader takes the duty back, and raises the alert if it cannot archive either
 		case !stalled || time.Since(handedOver) < backoff.Delay(OfferTime/2, maxHandoverDelay, handovers):
 			continue
 		}
@@ -146,7 +146,8 @@ func nextArchiver(nodes []string, answers map[string]DutyAnswer, holder string) 
 	return next
 }
 
-// Offer tests the store while the leader is looking for a node that can take over.
+// Offer runs until ctx ends. Whenever the leader is looking for a node that can take over, Offer tests whether this node could,
+// and publishes the result through Able.
 func (d *Duty) Offer(ctx context.Context, a *Archiver) {
 	for backoff.Sleep(ctx, DutyInterval) {
 		if !d.sought.Swap(false) || a.source.Leads() {

@@ -10,22 +10,23 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// isFence reports whether an object of a lineage is needed to stop its primary, however late that returns: a marker, or a keyring
-// that authenticates markers.
+// isFence reports whether an object is a fence: a marker, or a keyring that authenticates markers. A replaced primary stops when it
+// reads them. It may come back at any time, so fences are never pruned.
 func isFence(name string) bool {
 	_, isMarker := parseMarker(name)
 	return isMarker || within(name, keysDir) != ""
 }
 
-// RenewFences writes the markers, the copies of claims, and the keyrings of the ended lineages of a family again, so that no
-// lifecycle rule expires them. It copies their bytes, so it needs none of the master keys that they were written with.
+// RenewFences uploads the markers, the copies of claims, and the keyrings of ended lineages again, for the family of the current
+// lineage (see Survey). That resets their age, so that no lifecycle rule of the bucket expires them. It copies their bytes, so it
+// needs none of the master keys that they were written with.
 func (p *Pair) RenewFences(ctx context.Context, s *Survey, current uint32) (failures error) {
 	prefixes := []string{copiesDir, lineageName(current) + markersDir}
 	for _, l := range s.Family(current)[1:] {
 		prefixes = append(prefixes, lineageName(l.ID)+markersDir, lineageName(l.ID)+keysDir)
 	}
 	for i, store := range p.writable() {
-		if i > 0 { // it may have the result of ShareKeyring
+		if i > 0 { // the other site's archive may have a keyring that ShareKeyring has copied there
 			prefixes = append(prefixes, lineageName(current)+keysDir)
 		}
 		var err error
@@ -37,8 +38,8 @@ func (p *Pair) RenewFences(ctx context.Context, s *Survey, current uint32) (fail
 	return failures
 }
 
-// PublishReplacements calls Publish for the authentic claims with which a lineage has ended its rivals. Each is first written only
-// to the rival's store.
+// PublishReplacements calls Publish for the authentic claims that the current lineage has made on rivals, which are all its claims
+// except its Origin. Such a claim is at first written only to the rival's store.
 func (p *Pair) PublishReplacements(ctx context.Context, current *Surveyed) (failures error) {
 	for _, claim := range current.From {
 		if claim == current.Origin() {
@@ -53,7 +54,7 @@ func (p *Pair) PublishReplacements(ctx context.Context, current *Surveyed) (fail
 	return failures
 }
 
-// renew writes the fences and bounds under a prefix again.
+// renew uploads the fences and the published bounds on loss under a prefix again.
 func (o objects) renew(ctx context.Context, prefix string) error {
 	var names []string
 	err := o.each(ctx, prefix, func(info base.ObjectInfo) bool {
@@ -91,8 +92,9 @@ func (p *Pair) ShareKeyring(ctx context.Context, lineage uint32) error {
 	return objects{p.Source}.put(ctx, newest, data)
 }
 
-// StrayClaims returns the claims on a family by restored sites whose logs are in neither archive. A restore test with version 0.4.0
-// leaves such a claim. Those after a version are omitted, because their logs may be about to start.
+// StrayClaims returns the claims on the family of lineage id that were made by restored sites whose logs are in neither archive. A
+// restore test with version 0.4.0 leaves such a claim. Claims made at or after the version before are omitted, because their logs
+// may be about to start.
 func (s *Survey) StrayClaims(id uint32, before base.Version) (claims []Marker) {
 	for _, l := range s.Family(id) {
 		origin := l.Origin()
@@ -105,5 +107,5 @@ func (s *Survey) StrayClaims(id uint32, before base.Version) (claims []Marker) {
 	return claims
 }
 
-// Names returns the names of a claim and of its copy.
+// Names returns the object names of a claim and of its copy in copiesDir.
 func (m Marker) Names() (original, duplicate string) { return m.name(), copiesDir + m.name() }

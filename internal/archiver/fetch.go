@@ -16,14 +16,14 @@ import (
 const (
 	// fetchObjects bounds the objects that are read ahead. Most segments are small, so their cost is the store's latency.
 	fetchObjects = 32
-	// fetchBytes bounds their size.
+	// fetchBytes bounds the total size of the objects that are read ahead.
 	fetchBytes = 8 << 20
 	// fetchParts is how many parts of a base are read ahead.
 	fetchParts = 4
 )
 
-// fetch yields get(0) to get(n-1) in order, and runs the next calls in parallel meanwhile. It continues after an error.
-// All calls have returned when the loop ends.
+// fetch yields the results of get(0) to get(n-1) in order, while the following calls run in parallel. size returns the bytes that
+// a call counts against fetchBytes. fetch continues after an error. All calls of get have returned when the loop ends.
 func fetch[T any](ctx context.Context, n int, size func(int) int64, get func(context.Context, int) (T, error)) iter.Seq2[T, error] {
 	type result struct {
 		value T
@@ -56,7 +56,8 @@ func fetch[T any](ctx context.Context, n int, size func(int) int64, get func(con
 	}
 }
 
-// openReader is NewReader with a fresh list of keyrings. Listing a long log takes minutes, so its end may use a newer key.
+// openReader is like NewReader, but first lists the keyrings again. Listing a long log takes minutes, so the newest segments in l may
+// use a key that is newer than l.Keyrings.
 func openReader(ctx context.Context, store base.ObjectStore, l *Lineage, keys cryptfs.Provider) (_ *Reader, err error) {
 	l.Keyrings, err = objects{store}.keyrings(ctx, l.ID)
 	return NewReader(store, l, keys), err
@@ -69,7 +70,8 @@ func (o objects) download(ctx context.Context, list []Segment) iter.Seq2[[]byte,
 	})
 }
 
-// segments yields the changes of each segment in turn. It decodes none ahead, because a segment can grow a hundredfold.
+// segments yields the changes of each segment in turn. It downloads ahead but decodes one segment at a time, because a segment can
+// be a hundred times larger after decompression.
 func (r *Reader) segments(ctx context.Context, list []Segment) iter.Seq2[[]storage.Change, error] {
 	return func(yield func([]storage.Change, error) bool) {
 		rest := list
@@ -99,7 +101,7 @@ type baseSection struct {
 	skip      int64 // bytes of the first part that precede the streams
 }
 
-// section is streams for some of the shards.
+// section is like streams, but reads only the streams that at selects.
 func (r *Reader) section(ctx context.Context, b Base, at baseSection, read func(base.ShardID, io.Reader) (storage.StreamInfo, error)) error {
 	next, stop := iter.Pull2(fetch(ctx, at.endPart-at.firstPart, func(int) int64 { return fetchBytes / fetchParts }, func(ctx context.Context, i int) ([]byte, error) {
 		return r.Read(ctx, b.Part(at.firstPart+i))
@@ -126,7 +128,7 @@ func (r *Reader) section(ctx context.Context, b Base, at baseSection, read func(
 type partsReader struct {
 	next func() ([]byte, error, bool)
 	rest []byte
-	err  error // of a part, kept because a decoder would describe it as a fault of its stream
+	err  error // the error of reading a part; the stream's decoder would misreport it as a corrupt stream
 }
 
 // Read implements io.Reader.

@@ -18,8 +18,8 @@ import (
 // maxBranches bounds the branches that an error lists.
 const maxBranches = 6
 
-// overlap is a stretch of the log that was uploaded more than once. After a failover or a lost response, its segments agree.
-// If a copy of the cache wrote some of them, they do not.
+// overlap is a range of the log that was uploaded more than once. After a failover or a lost response, the overlapping segments have
+// the same transactions. If a copy of the cache wrote some of them, they differ, and the log has forked into two histories.
 type overlap struct {
 	segments []Segment // ordered by After
 	to       base.Version
@@ -40,7 +40,7 @@ func (l *Lineage) overlaps(after base.Version) (all []overlap) {
 	return all
 }
 
-// fingerprint has a digest of each transaction in a segment.
+// fingerprint has a digest of each transaction in a segment, by commit version.
 type fingerprint struct {
 	Segment
 	digests map[base.Version]uint64
@@ -60,7 +60,8 @@ func (r *Reader) fingerprint(ctx context.Context, s Segment) (fingerprint, error
 	return f, err
 }
 
-// changesKeys excludes the records without a primary, which two archivers of one history need not both have.
+// changesKeys reports whether a change affects keys. It is false for feed records, which have no primary: two archivers of the same
+// history need not both have them.
 func changesKeys(kind base.EventKind, key base.Key) bool {
 	return kind == base.EventDeleteRange || key.Primary != ""
 }
@@ -75,7 +76,7 @@ func (f fingerprint) firstNotIn(other fingerprint) (first base.Version) {
 	return first
 }
 
-// earliest is min for versions of which 0 means none.
+// earliest returns the lower of two versions, ignoring a version that is 0.
 func earliest(a, b base.Version) base.Version {
 	if a == 0 || b == 0 {
 		return max(a, b)
@@ -94,7 +95,8 @@ func (r *Reader) findFork(ctx context.Context, l *Lineage, o overlap) (fork base
 		case fork != 0 && next.After >= fork:
 			return fork, nil
 		case next.Name != "" && next.Starts():
-			// An older copy started the log again while the original continued it. Before the first base, two leaders may both start it.
+			// The log starts again inside another segment: an older copy of the cache restarted it while the original continued it.
+			// That is harmless only before the first base, when two leaders may both start the log.
 			if len(l.Bases) > 0 && l.Bases[0].Newest < next.To {
 				return next.To, nil
 			}
@@ -130,7 +132,7 @@ func (r *Reader) checkOneHistory(ctx context.Context, l *Lineage, after, to base
 	return nil
 }
 
-// branchesAfter lists the segments that no other continues, newest first, in the form that selects a branch.
+// branchesAfter lists the last segments of the branches after a fork, newest first, in the form LINEAGE@VERSION that selects a branch.
 func (l *Lineage) branchesAfter(fork base.Version) string {
 	continued := map[base.Version]bool{}
 	var list []string
@@ -143,10 +145,10 @@ func (l *Lineage) branchesAfter(fork base.Version) string {
 	return strings.Join(list, ", ")
 }
 
-// branch returns the part of the lineage that leads to the segment that ends at a version. A segment begins exactly where its
-// writer's previous one ended, so the names form a tree.
+// branch returns one history of a forked lineage: the segments and bases that lead to the segment whose To is the decimal number end.
+// A segment begins exactly where its writer's previous one ended, so the names form a tree.
 func (l *Lineage) branch(end string) (*Lineage, error) {
-	version, _ := strconv.ParseUint(end, 10, 53) // no segment ends at the result of an error
+	version, _ := strconv.ParseUint(end, 10, 53) // invalid text yields a version at which no segment ends
 	at := base.Version(version)
 	b := &Lineage{ID: l.ID, Keyrings: l.Keyrings, Bytes: l.Bytes, store: l.store}
 	var others []Segment
@@ -170,7 +172,7 @@ func (l *Lineage) branch(end string) (*Lineage, error) {
 	return b, nil
 }
 
-// owns reports whether a base certainly belongs to this branch, and not to that of the other segments.
+// owns reports whether a base certainly belongs to the branch l. others are the segments of the other branches.
 func (l *Lineage) owns(b Base, others []Segment) bool {
 	begins := slices.ContainsFunc(l.Segments, func(s Segment) bool { return s.After == b.From || s.To == b.From })
 	end := slices.IndexFunc(l.Segments, func(s Segment) bool { return s.To >= b.Newest })

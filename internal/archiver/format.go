@@ -18,18 +18,18 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// FormatVersion is the version of the objects in an archive. Each one is
+// FormatVersion is the first format of the objects in an archive. The layout of an object is
 //
 //	"DCAR" | format u8 | key u64 | since u64 | last u64 | body | checksum u64
 //
-// The body is a zstd frame. If key is not 0, it is a cryptfs stream of the object's name, its header and that frame instead.
-// The checksum is the XXH64 of the name and all preceding bytes. So an object is valid only under its own name.
+// The body is a zstd frame. If key is not 0, the body is instead a cryptfs stream that encrypts the object's name, its header and that
+// frame. The checksum is the XXH64 of the name and all preceding bytes, so an object is valid only under its own name.
 const FormatVersion = 1
 
-// Later formats have the same layout. Each marks the data of one cluster format, which older releases would misread: format 2
-// that of base.Format030, and so on. Format 1 stands for all cluster formats up to base.Format020.
+// Later object formats have the same layout. Each corresponds to one cluster format, and keeps older releases from misreading its
+// data: object format 2 to base.Format030, and so on. Object format 1 stands for all cluster formats up to base.Format020.
 const (
-	formatOffset = base.Format020 - FormatVersion // from an object's format to the cluster format
+	formatOffset = base.Format020 - FormatVersion // add this to an object format to get the cluster format
 	newestFormat = base.NewestFormat - formatOffset
 )
 
@@ -43,11 +43,11 @@ const (
 
 // header is the part of an object that can be read without a key.
 type header struct {
-	clusterFormat int    // that the data needs, from base.Format030 on; 0 for older ones
+	clusterFormat int    // the cluster format that the data needs; 0 if that is older than base.Format030
 	key           uint64 // the ID of the data key; 0 if the object is not encrypted
 	// Only segments have the following. They let the next archiver continue from the newest segment alone.
-	since base.Version // the log continues all bases from this version on
-	last  base.Version // of the newest change up to the end of the segment; 0 if unknown
+	since base.Version // the log is unbroken from here on, so it can be replayed on any base whose From is not older
+	last  base.Version // the version of the newest change up to the end of the segment; 0 if unknown
 }
 
 // finalized reports whether the object was written after the upgrade from 0.2.0 was finalized.
@@ -59,7 +59,8 @@ func (h header) append(buf []byte) []byte {
 	return wire.AppendUint64(wire.AppendUint64(wire.AppendUint64(buf, h.key), uint64(h.since)), uint64(h.last))
 }
 
-// encoder makes objects, one at a time. The log and a base take turns, which halves their memory and leaves cores to callers.
+// encoder compresses objects, one at a time. The log and a base share one encoder, which halves their memory and leaves the other
+// cores to the cache's callers.
 type encoder struct {
 	mu    sync.Mutex // protects the fields below
 	zstd  *zstd.Encoder
@@ -80,7 +81,7 @@ func newDecoder() *zstd.Decoder {
 	return d
 }
 
-// encodeObject returns a new object. key is nil if h.key is 0.
+// encodeObject returns the stored form of an object with the contents plain. key is nil if h.key is 0.
 func encodeObject(e *encoder, name string, h header, key, plain []byte) (data []byte, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -191,7 +192,7 @@ func appendKey(buf []byte, k base.Key) []byte {
 	return wire.AppendString(wire.AppendString(buf, k.Primary), k.Secondary)
 }
 
-// readKey accepts any length, because the bound of a range can be longer than a key.
+// readKey reads a key. It does not enforce the size limits of keys, because the bound of a range can be longer than a key.
 func readKey(r *wire.Reader) base.Key {
 	return base.Key{Primary: r.String(maxPlainBytes), Secondary: r.String(maxPlainBytes)}
 }
@@ -208,7 +209,8 @@ func decodeChanges(s Segment, plain []byte) (changes []storage.Change, _ error) 
 	return changes, nil
 }
 
-// eachChange calls visit with each change in the contents of a segment, until that fails. It reuses the change.
+// eachChange calls visit with each change in the contents of a segment, until visit fails. All calls get the same *storage.Change,
+// so visit must not keep the pointer.
 func eachChange(s Segment, plain []byte, visit func(*storage.Change) error) error {
 	r := wire.NewReader(plain)
 	var c storage.Change

@@ -28,9 +28,9 @@ type Heartbeat struct {
 	Lineage uint32
 	At      base.Version
 	Site    uint32 // identifies the standby
-	Format  int    // the newest cluster format of its release
+	Format  int    // the newest cluster format that the standby's release supports
 	Node    string
-	own     bool // it was written to the standby's own archive
+	own     bool // the heartbeat was written to the standby's own archive
 }
 
 func (h Heartbeat) name() string {
@@ -47,7 +47,8 @@ func (h Heartbeat) name() string {
 	return fmt.Sprintf("%s%s%016d-%08x-%d-%s-%.64s", lineageName(h.Lineage), heartbeatsDir, 1<<53-h.At, h.Site, h.Format, place, node)
 }
 
-// parseHeartbeat returns a Heartbeat without a Site and a Node for one of version 0.4.0, and without At for any other name.
+// parseHeartbeat is the inverse of Heartbeat.name. Site and Node are zero for a heartbeat of version 0.4.0, and At is zero if the
+// name is not that of a heartbeat.
 func parseHeartbeat(name string) Heartbeat {
 	lineage, _ := lineageOf(name)
 	h := Heartbeat{Lineage: ParseLineage(lineage), At: noteVersion(name, heartbeatsDir), Format: base.Format040}
@@ -60,15 +61,16 @@ func parseHeartbeat(name string) Heartbeat {
 	return h
 }
 
-// PutHeartbeat writes a heartbeat to the site's own archive and, unless the site is confined, to the store with the log. The first
-// shows a primary that it could follow this site in turn. Only the newest of those is kept, because no primary may prune them.
+// PutHeartbeat writes a heartbeat to the site's own archive and, unless Pair.Confined forbids it, to withLog, the store with the
+// primary's log. The heartbeat in the own archive tells the primary that it could become this site's standby. PutHeartbeat deletes
+// the previous one there itself, because no primary prunes them in that archive.
 func (p *Pair) PutHeartbeat(ctx context.Context, withLog base.ObjectStore, h Heartbeat) (failures error) {
 	if p.Own != nil {
 		own := h
 		own.own = true
 		failures = objects{p.Own}.put(ctx, own.name(), []byte(magic))
 		if previous := p.heartbeat.Swap(&own); failures == nil && previous != nil && *previous != own {
-			_ = objects{p.Own}.delete(ctx, previous.name()) // a bucket may forbid that
+			_ = objects{p.Own}.delete(ctx, previous.name()) // the bucket may forbid deletions
 		}
 	}
 	if p.isConfined() {
@@ -77,8 +79,8 @@ func (p *Pair) PutHeartbeat(ctx context.Context, withLog base.ObjectStore, h Hea
 	return cmp.Or(objects{withLog}.put(ctx, h.name(), []byte(magic)), failures)
 }
 
-// Standbys returns the standbys whose last heartbeat for a lineage is after a version, by their sites. If the other site's archive
-// cannot be read, it returns those that the site's own shows, and the error.
+// Standbys returns the standbys whose last heartbeat for a lineage is after a version, ordered by site. If the other site's archive
+// cannot be read, it returns the standbys that are known from this site's archive, together with the error.
 func (p *Pair) Standbys(ctx context.Context, lineage uint32, after base.Version) (all []base.KnownStandby, err error) {
 	newest := map[uint32]Heartbeat{}
 	for _, store := range slices.Backward(p.Stores()) {

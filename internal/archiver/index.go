@@ -10,13 +10,13 @@ import (
 // logIndex condenses the listing of a log. It has one entry for each directory that is not empty, in order.
 type logIndex []bucketIndex
 
-// bucketIndex describes one directory of the log.
+// bucketIndex describes one bucket: the directory of the log that holds the segments that end within one range of bucketVersions.
 type bucketIndex struct {
 	From     base.Version      `json:"from"` // a multiple of bucketVersions
 	Segments int               `json:"segments"`
 	Bytes    int64             `json:"bytes"`
 	Runs     [][2]base.Version `json:"runs,omitempty"`   // After and To of each unbroken series of segments
-	Starts   []base.Version    `json:"starts,omitempty"` // see Segment.Starts
+	Starts   []base.Version    `json:"starts,omitempty"` // the versions at which the log starts or restarts; see Segment.Starts
 }
 
 // bucketOf returns the first version of the directory that holds the segments ending at v.
@@ -41,7 +41,7 @@ func (x *logIndex) add(s Segment) {
 	b.Runs = append(b.Runs[:n], [2]base.Version{s.After, s.To})
 }
 
-// before returns the directories before that of v.
+// before returns the directories that precede the directory of version v.
 func (x logIndex) before(v base.Version) logIndex {
 	n, _ := slices.BinarySearchFunc(x, bucketOf(v), func(b bucketIndex, v base.Version) int { return cmp.Compare(b.From, v) })
 	return x[:n:n]
@@ -50,7 +50,8 @@ func (x logIndex) before(v base.Version) logIndex {
 // since returns the directory of v and all later ones.
 func (x logIndex) since(v base.Version) logIndex { return x[len(x.before(v)):] }
 
-// spans returns a few nameless segments that cover the same versions as the real ones, ordered like those of a Lineage.
+// spans returns one nameless Segment for each start and each unbroken run. Together they cover the same versions as the real
+// segments, and they are ordered like Lineage.Segments.
 func (x logIndex) spans() (list []Segment) {
 	for _, b := range x {
 		for _, v := range b.Starts {
@@ -64,7 +65,7 @@ func (x logIndex) spans() (list []Segment) {
 	return list
 }
 
-// reach returns how far the log is unbroken after a version.
+// reach returns the version up to which the log continues without a hole from the version at.
 func (x logIndex) reach(at base.Version) base.Version {
 	for _, s := range x.since(at).spans() {
 		if s.After <= at {

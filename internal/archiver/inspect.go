@@ -61,10 +61,10 @@ type inspection struct {
 	objects   objects
 	lineage   Lineage // without segments
 	log       logIndex
-	head      Segment // the last that was listed
+	head      Segment // the segment that was listed last
 	summary   summary
 	markers   []Marker
-	found     bool // it has an object of an archive
+	found     bool // the lineage has a segment, a base or a part
 	unchecked *base.ArchiveInterval
 }
 
@@ -106,7 +106,7 @@ func (o objects) inspectEnds(ctx context.Context) (all []*inspection, _ error) {
 	return all, err
 }
 
-// list adds the objects of a directory that follow a name. It stops after limit objects.
+// list adds the objects in a directory of the lineage whose names sort after the name after. It stops after limit objects.
 func (in *inspection) list(ctx context.Context, dir, after string, limit int) (complete bool, _ error) {
 	err := in.objects.eachAfter(ctx, in.lineage.ID+dir, after, func(o base.ObjectInfo) bool {
 		in.add(o)
@@ -133,7 +133,7 @@ func (in *inspection) listEnds(ctx context.Context) (err error) {
 	if !complete {
 		in.lineage.Bytes = max(in.lineage.Bytes, in.summary.PartBytes)
 	}
-	for _, dir := range []string{basesDir, keysDir, markersDir} { // before the log, which has reached every listed base
+	for _, dir := range []string{basesDir, keysDir, markersDir} { // list bases before the log, so that the log reaches every listed base
 		if _, err := in.list(ctx, dir, "", math.MaxInt); err != nil {
 			return err
 		}
@@ -165,7 +165,7 @@ func (in *inspection) skipToEnd(ctx context.Context) error {
 		if err != nil && !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrInvalid) {
 			return err
 		}
-		if end := in.log.since(last - 1).spans(); len(end) > 0 && h.since <= listed { // otherwise there is a gap to find
+		if end := in.log.since(last - 1).spans(); len(end) > 0 && h.since <= listed { // if the log restarted after listed, list all of it to find the gap
 			in.unchecked = new(interval(listed, max(listed, end[0].After)))
 			return nil
 		}

@@ -23,7 +23,7 @@ import (
 // keyringFile is the contents of a keyring object. It introduces one data key, which in turn encrypts all earlier ones.
 type keyringFile struct {
 	Wrapped []byte              `json:"wrapped"`          // the new key, wrapped with the writer's master key
-	Others  []cryptfs.SealedKey `json:"others,omitempty"` // the same for the master keys of the other nodes
+	Others  []cryptfs.SealedKey `json:"others,omitempty"` // the new key, sealed for the master key of each other node
 	Sealed  []byte              `json:"sealed"`           // a JSON object with all keys by ID, encrypted with the new key
 }
 
@@ -33,11 +33,11 @@ type keyring struct {
 	provider cryptfs.Provider // nil if there is no master key
 	decoder  *zstd.Decoder
 
-	loading *semaphore.Weighted // serializes the readers and writers of keyring objects
+	loading *semaphore.Weighted // a lock, held while keyring objects are read or written
 
 	mu      sync.Mutex // protects the fields below
 	keys    map[uint64][]byte
-	current uint64                        // encrypts new objects; 0 if they are not encrypted
+	current uint64                        // the ID of the key that encrypts new objects; 0 if they are not encrypted
 	readers map[string]*cryptfs.Recipient // the other nodes that can open the current key
 	rotated time.Time                     // when the current keyring was written
 }
@@ -78,8 +78,8 @@ func (k *keyring) lacks(nodes map[string]*cryptfs.Recipient) bool {
 	return false
 }
 
-// load reads keyring objects, newest first, until it has the wanted key, or all keys if wanted is 0. skipped is the reason why
-// one of them could not be used. REQUIRES: loading is held.
+// load reads the named keyring objects, newest first, until it has the key with the ID wanted, or all keys if wanted is 0. skipped is
+// the error of the first keyring that was corrupt or that the master key did not open. REQUIRES: loading is held.
 func (k *keyring) load(ctx context.Context, names []string, wanted uint64) (skipped, _ error) {
 	for _, name := range slices.Backward(names) {
 		if _, id, _ := parseKeyring(name); k.key(id) != nil || k.key(wanted) != nil {
@@ -100,7 +100,7 @@ func (k *keyring) load(ctx context.Context, names []string, wanted uint64) (skip
 	return skipped, nil
 }
 
-// open adds the keys in a keyring object.
+// open decrypts a keyring object, and adds its data keys to k.
 func (k *keyring) open(ctx context.Context, name string, data []byte) error {
 	h, plain, err := decodeHeader(name, data)
 	if err == nil {
@@ -131,7 +131,7 @@ func (k *keyring) open(ctx context.Context, name string, data []byte) error {
 	return nil
 }
 
-// unwrap returns the key of the keyring, with the master key of any of its nodes.
+// unwrap returns the data key that the keyring introduces. The master key of any node that it was wrapped for is enough.
 func (f *keyringFile) unwrap(unwrap func([]byte) ([]byte, error)) ([]byte, error) {
 	key, err := unwrap(f.Wrapped)
 	for i := 0; err != nil && i < len(f.Others); i++ {
@@ -144,7 +144,7 @@ func (f *keyringFile) unwrap(unwrap func([]byte) ([]byte, error)) ([]byte, error
 }
 
 // rotate starts a new data key, and uploads a keyring with all keys that this node can open. It uploads nothing if encryption is off.
-// Without newKey, it continues with the key of the newest keyring if it can open that.
+// If newKey is false, it reuses the data key of the newest keyring instead, provided that this node can open that keyring.
 func (k *keyring) rotate(ctx context.Context, e *encoder, lineage string, now base.Version, masters storage.BackupKeys, newKey bool) error {
 	if k.loading.Acquire(ctx, 1) != nil {
 		return base.GivenUp(ctx)

@@ -12,14 +12,15 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// boundPrefix begins the names in markersDir that publish a LagBound. Earlier versions ignore them.
+// boundPrefix begins the names in markersDir that publish a LagBound. Releases before 0.5.0 ignore them.
 const boundPrefix = "maxlag-"
 
-// LagBound says how long the primary of a lineage may still acknowledge writes once a claim has been written. Its name is
+// LagBound is the published bound on loss: how long the primary of a lineage may still acknowledge writes once a claim has been
+// written. It is stored in the name of an object,
 //
 //	<lineage>/site/maxlag-<sequence>-<milliseconds>
 //
-// so that the listing of the markers has it. The one with the highest sequence counts. It needs base.Format050.
+// so that a listing of the markers includes it. The bound with the highest sequence is in force. It needs base.Format050.
 type LagBound struct {
 	Sequence uint64
 	Wait     time.Duration // 0 if there is no bound
@@ -29,7 +30,7 @@ func (b LagBound) name(lineage uint32) string {
 	return fmt.Sprintf("%s%s%s%016d-%d", lineageName(lineage), markersDir, boundPrefix, b.Sequence, b.Wait.Milliseconds())
 }
 
-// parseBound reports false for any other name.
+// parseBound is the inverse of LagBound.name. ok is false for any other name.
 func parseBound(name string) (b LagBound, ok bool) {
 	lineage, _ := lineageOf(name)
 	sequence, wait, _ := strings.Cut(strings.TrimPrefix(within(name, markersDir), boundPrefix), "-")

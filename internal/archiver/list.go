@@ -18,7 +18,7 @@ type Lineage struct {
 	Bytes    int64
 
 	store   base.ObjectStore
-	hasData bool // a pruned lineage has only its keyrings and markers
+	hasData bool // false for a pruned lineage, which has only its keyrings and markers
 }
 
 // List returns the lineages in a store, or only the one with the given ID. It reads no objects, and ignores unknown names.
@@ -49,7 +49,7 @@ func sortSegments(list []Segment) {
 	slices.SortFunc(list, func(a, b Segment) int { return cmp.Or(cmp.Compare(a.After, b.After), cmp.Compare(a.To, b.To)) })
 }
 
-// add reports whether the object belongs to an archive.
+// add records an object in the lineage. It returns false unless the name is that of a segment, a base, a part or a keyring.
 func (l *Lineage) add(o base.ObjectInfo) bool {
 	if s, ok := parseSegment(o); ok {
 		l.Segments = append(l.Segments, s)
@@ -131,13 +131,14 @@ func (l *Lineage) Describe() Description {
 		d.Newest = max(d.Newest, s.To)
 	}
 	d.Intervals = l.appendRestorable(d.Intervals, from, d.Newest)
-	if n := len(l.Bases); n > 0 && l.Bases[n-1].Newest > d.Newest { // the log had reached it
+	if n := len(l.Bases); n > 0 && l.Bases[n-1].Newest > d.Newest { // a manifest is written only after the log has reached Newest
 		d.Missing = append(d.Missing, interval(d.Newest, l.Bases[n-1].Newest))
 	}
 	return d
 }
 
-// appendRestorable appends the part of an unbroken log that follows a base.
+// appendRestorable appends the restorable interval of the unbroken log between from and to. It begins at the first base in that
+// range. Without such a base, nothing is appended.
 func (l *Lineage) appendRestorable(list []base.ArchiveInterval, from, to base.Version) []base.ArchiveInterval {
 	first := to + 1
 	for _, b := range l.Bases {

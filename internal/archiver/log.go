@@ -25,27 +25,27 @@ const (
 // session is one period in which this node archives.
 type session struct {
 	*Archiver
-	id     uint32 // the lineage; set by open, like prefix
+	id     uint32 // the ID of the lineage; open sets it, and prefix, the lineage's name
 	prefix string
-	opened base.Version // when open ran
+	opened base.Version // the time at which open ran
 
-	writer    string // see sign
+	writer    string // identifies this session in object names; see sign
 	signed    atomic.Uint32
-	checkNow  chan chan struct{} // takes a request while the checker is idle, which closes it when done
+	checkNow  chan chan struct{} // requests a check if the checker is idle; it closes the received channel when done
 	checkSoon atomic.Bool
-	hurry     chan struct{} // ends the pause between two rounds
+	hurry     chan struct{} // ends the pause between two rounds of uploads; see round
 
-	reconciling *semaphore.Weighted // protects losses
-	losses      map[uint32]*loss    // by lineage
+	reconciling *semaphore.Weighted // a lock that protects losses
+	losses      map[uint32]*loss    // the discarded transactions of each ended lineage
 	held        atomic.Pointer[holds]
 
-	// The goroutine of the log owns the following fields.
-	last       base.Version // see header
+	// The goroutine that uploads the log owns the following fields.
+	last       base.Version // the value of header.last for the newest segment
 	buf        []byte       // the contents of the next segment
 	roundBegan time.Time
 	uploadedAt time.Time
 
-	mu       sync.Mutex // protects progress; only the goroutine of the log changes at and since
+	mu       sync.Mutex // protects progress; only the goroutine that uploads the log changes progress.at and progress.since
 	progress progress
 }
 
@@ -53,26 +53,26 @@ type session struct {
 type progress struct {
 	lineage string
 	at      base.Version // the end of the log
-	since   base.Version // see header; 0 if the log cannot continue, and has to start again
+	since   base.Version // see header.since; 0 if the log cannot continue, and has to start again
 	synced  time.Time    // all commits before this time have been uploaded
 	gap     *base.ArchiveInterval
-	base    Base         // the newest
-	wanted  base.Version // a base needs the log to reach this version
-	idle    bool         // the log waits for a change, until wake is called
+	base    Base         // the newest base
+	wanted  base.Version // the log must reach this version even if nothing changes; see session.want
+	idle    bool         // the log is waiting for a change; wake ends the wait
 	wake    context.CancelFunc
 
 	catchUps uint64 // counts the calls of CatchUp
-	caughtUp uint64 // its value at the start of the last round that has uploaded everything
+	caughtUp uint64 // the value of catchUps at the start of the last round that uploaded everything
 
-	changed   base.Version // of the newest change that this session has uploaded
+	changed   base.Version // the version of the newest change that this session has uploaded
 	advanced  bool         // this session has uploaded a segment, or found nothing to upload
 	requested time.Time    // an operator wants a base that begins after this time
-	baseBegan time.Time    // of the last base of this session
+	baseBegan time.Time    // when the last base of this session began
 
 	// The checker's findings.
-	index     logIndex     // never modified
+	index     logIndex     // replaced as a whole, never modified in place
 	indexed   base.Version // index is complete up to here
-	damage    string       // the last loss of objects
+	damage    string       // describes the last loss of objects
 	damagedAt time.Time
 	conflict  base.Version // a second writer has uploaded segments up to here
 }
@@ -109,7 +109,7 @@ func (s *session) open(ctx context.Context) (err error) {
 	s.prefix = lineageName(s.id)
 	s.update(func(p *progress) { p.lineage = s.prefix })
 	s.Learn(Position{Lineage: s.prefix})
-	known := s.Position() // before the listings, which therefore have all of this
+	known := s.Position() // read before the listings, so they must show every object that it refers to
 	head, err := s.findHead(ctx, s.prefix)
 	if err != nil {
 		return err
@@ -128,7 +128,7 @@ func (s *session) open(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if h.key != 0 && s.ring.provider == nil { // turning encryption off takes a provider
+	if h.key != 0 && s.ring.provider == nil { // even turning encryption off requires a key provider
 		return fmt.Errorf("%w: the archive is encrypted, but this node has no master key; restart it with --key-file or Encryption.Keys", base.ErrInvalid)
 	}
 	if err := s.shareKeys(ctx); err != nil {
@@ -141,7 +141,7 @@ func (s *session) open(ctx context.Context) (err error) {
 		h.since = head.To + 1 // encryption was turned on or off, or the master key is a different one: take a new base
 	}
 	newest := s.newestBase(known, head, bases)
-	s.last = h.last // uploadedAt stays zero: a segment at once shows this session to any other writer
+	s.last = h.last // uploadedAt stays zero, so a segment is uploaded at once, which reveals this session to any other writer
 	s.opened = max(s.source.Now(), head.To)
 	s.update(func(p *progress) {
 		p.at, p.since = head.To, h.since
@@ -156,8 +156,9 @@ func (a *Archiver) findHead(ctx context.Context, lineage string) (Segment, error
 	return a.objects.lastSegment(ctx, bucketName(lineage, now), bucketName(lineage, now-bucketVersions), lineage+logDir)
 }
 
-// checkHead returns the header of the newest segment. It returns ErrCorrupt if the segment is damaged, or if the cache's last
-// change up to its end is not the archived one. Then one of the two comes from a copy, and the histories must not be mixed.
+// checkHead returns the header of the newest segment. It returns ErrCorrupt if the segment is corrupt, or if the cache and the
+// archive disagree about the last change up to the end of that segment. In the second case, either the cache's data or the segment
+// comes from a copy of the cache, and the two histories must not be mixed.
 func (s *session) checkHead(ctx context.Context, head Segment) (header, error) {
 	h, err := s.objects.header(ctx, head.Name)
 	if err != nil {
@@ -173,7 +174,7 @@ func (s *session) checkHead(ctx context.Context, head Segment) (header, error) {
 		after, found = min(h.since, head.To), true
 	}
 	for e, err := range s.watch(ctx, s.cursor(after)) {
-		if errors.Is(err, base.ErrTooOld) { // the history has moved past that change
+		if errors.Is(err, base.ErrTooOld) { // the watch history no longer has that change, so there is nothing to compare
 			return h, nil
 		} else if err != nil {
 			return h, fmt.Errorf("cannot read the history: %v", err)
@@ -193,7 +194,7 @@ func (s *session) checkHead(ctx context.Context, head Segment) (header, error) {
 	return h, nil
 }
 
-// advance returns once it has uploaded something, or with an error.
+// advance starts or extends the log. It returns once it has uploaded a segment, or with an error.
 func (s *session) advance(ctx context.Context) error {
 	for {
 		if s.state().since == 0 {
@@ -229,7 +230,7 @@ func (s *session) start(ctx context.Context) error {
 			break
 		}
 	}
-	if fork := s.source.Fork(); fork != 0 && end == 0 { // standbys continue from there
+	if fork := s.source.Fork(); fork != 0 && end == 0 { // a promoted site starts its log at the fork, where standbys continue
 		at = fork
 	}
 	if at <= end {
@@ -256,9 +257,9 @@ func (s *session) due(p *progress) bool {
 	return p.wanted > p.at || time.Since(s.uploadedAt) >= idleInterval || s.feedDue()
 }
 
-// round uploads all changes that were committed before it began. If there are none and wait is set, it returns when there is
-// something for the next round. Each round is a new watch, because a watch reports at once that it has caught up, but later only
-// every few seconds.
+// round uploads all changes that were committed before it began. If there are none and wait is set, it blocks until the next round
+// has something to do. Each round opens a new watch, because a new watch reports immediately that it has caught up, whereas an open
+// one does so only every few seconds.
 func (s *session) round(ctx context.Context, wait bool) (uploaded bool, _ error) {
 	p := s.state()
 	s.roundBegan, s.buf = time.Now(), poison.Reset(s.buf)
@@ -270,7 +271,7 @@ func (s *session) round(ctx context.Context, wait bool) (uploaded bool, _ error)
 	caughtUp := func() { s.update(func(now *progress) { now.caughtUp = p.catchUps }) }
 	for e, err := range s.watch(watching, s.cursor(p.at)) {
 		switch v := e.Item.Version; {
-		case err != nil && ctx.Err() == nil && watching.Err() != nil: // woken by reach
+		case err != nil && ctx.Err() == nil && watching.Err() != nil: // want or CatchUp has called wake
 			return false, nil
 		case err != nil:
 			return uploaded, err
@@ -298,22 +299,22 @@ func (s *session) round(ctx context.Context, wait bool) (uploaded bool, _ error)
 		default:
 			idle = true
 			caughtUp()
-			if now := s.markIdle(ctx, wake); now.wanted != p.wanted || now.catchUps != p.catchUps { // too early to wake this round
+			if now := s.markIdle(ctx, wake); now.wanted != p.wanted || now.catchUps != p.catchUps { // a request came before wake was set
 				return false, nil
 			}
 		}
 	}
-	return uploaded, base.ErrClosed // a watch ends only with an error
+	return uploaded, base.ErrClosed // a watch always ends with an error, so this is not reached
 }
 
-// noteAdvance records that the log works, and has reached a version.
+// noteAdvance records that uploads are working, and that the log has reached a version.
 func (s *session) noteAdvance(to base.Version) {
 	s.update(func(p *progress) { p.advanced = true })
 	s.Learn(Position{Lineage: s.prefix, Archived: to})
 	s.noteProgress()
 }
 
-// markIdle records that everything so far has been uploaded.
+// markIdle records that everything so far has been uploaded, and returns the resulting progress. wake interrupts the idle round.
 func (s *session) markIdle(ctx context.Context, wake context.CancelFunc) progress {
 	s.report(ctx, taskLog, nil)
 	s.noteAdvance(s.state().at)
@@ -321,7 +322,8 @@ func (s *session) markIdle(ctx context.Context, wake context.CancelFunc) progres
 	return s.state()
 }
 
-// upload extends the log to a version, with the buffered changes. last is the version of the newest of them.
+// upload uploads the buffered changes as a segment that ends at the version to. last is the version of the newest of those changes,
+// and synced is the new value of progress.synced.
 func (s *session) upload(ctx context.Context, to, last base.Version, synced time.Time) error {
 	if len(s.buf) == 0 {
 		last = s.last
@@ -331,7 +333,7 @@ func (s *session) upload(ctx context.Context, to, last base.Version, synced time
 			return err
 		}
 	}
-	if s.buf = poison.Reset(s.buf); cap(s.buf) > 2*objectBytes { // after a large transaction
+	if s.buf = poison.Reset(s.buf); cap(s.buf) > 2*objectBytes { // release a buffer that a large transaction has grown
 		s.buf = nil
 	}
 	s.last, s.uploadedAt = last, time.Now()

@@ -19,8 +19,8 @@ type Stretch struct {
 	After, To base.Version
 }
 
-// Divide returns what each takeover has discarded, and the parts of the current histories that were written after the earliest
-// such point. doubt says why either may be incomplete.
+// Divide splits the logs in both archives into the ranges that takeovers have discarded (lost), and the surviving ranges after the
+// earliest loss (kept), which may hold retries of the lost transactions. doubt explains why either list may be incomplete, or is nil.
 func (p *Pair) Divide(ctx context.Context) (lost, kept []Stretch, doubt, _ error) {
 	s := p.Survey(ctx, responseTimeout)
 	if s.Err != nil {
@@ -30,7 +30,7 @@ func (p *Pair) Divide(ctx context.Context) (lost, kept []Stretch, doubt, _ error
 		return nil, nil, nil, errNoArchive()
 	}
 	earliestLoss := base.PendingVersion
-	var withLogs []string // the current lineage of each family that has a log
+	var withLogs []string // the current lineage of each family (see Survey) that has a log
 	for _, current := range s.Open(0) {
 		if s.History(current.ID)[0] != current {
 			continue
@@ -58,8 +58,8 @@ func (p *Pair) Divide(ctx context.Context) (lost, kept []Stretch, doubt, _ error
 	return lost, slices.DeleteFunc(kept, func(k Stretch) bool { return k.Store == nil || k.To <= k.After }), doubt, nil
 }
 
-// divide splits each lineage of a family at the version up to which the current one has its data. kept has all of them, also those
-// without a log. It returns nothing for a lineage that has been claimed.
+// divide is Divide for one family. It splits each lineage at the version up to which current has inherited its data. kept has an entry
+// for every lineage, even for those without a log. divide returns nothing if current is not the current lineage of its family.
 func (s *Survey) divide(current *Surveyed) (lost, kept []Stretch, doubt error) {
 	history := s.History(current.ID)
 	if history[0] != current {
@@ -84,7 +84,7 @@ func (s *Survey) divide(current *Surveyed) (lost, kept []Stretch, doubt error) {
 	return lost, kept, doubt
 }
 
-// keptVersions returns up to which version the first lineage of a history has the data of each.
+// keptVersions returns, for each lineage in history, the version up to which history[0] has inherited that lineage's data.
 func keptVersions(history []*Surveyed) map[*Surveyed]base.Version {
 	keptUpTo := map[*Surveyed]base.Version{}
 	upTo := base.PendingVersion
@@ -95,7 +95,8 @@ func keptVersions(history []*Surveyed) map[*Surveyed]base.Version {
 	return keptUpTo
 }
 
-// keptBefore returns up to which version the lineages that the current one has ended had the data of each.
+// keptBefore is like keptVersions for the time before the takeover by current. It returns, for each lineage, the version up to which
+// the lineages that current has replaced had inherited its data.
 func (s *Survey) keptBefore(current *Surveyed) map[*Surveyed]base.Version {
 	kept := map[*Surveyed]base.Version{}
 	for _, claim := range current.From {
@@ -110,8 +111,8 @@ func (s *Survey) keptBefore(current *Surveyed) map[*Surveyed]base.Version {
 	return kept
 }
 
-// doubt returns why the log of an ended lineage may lack writes. A missing lineage counts as pruned, unless the last takeover has
-// discarded some of it.
+// doubt returns why the log of an ended lineage may lack writes, or nil. A lineage without a log is assumed to have been pruned,
+// unless the last takeover has discarded a part of it (newlyDiscarded).
 func (l *Surveyed) doubt(newlyDiscarded bool) error {
 	switch {
 	case l.Store == nil && newlyDiscarded:
@@ -122,8 +123,8 @@ func (l *Surveyed) doubt(newlyDiscarded bool) error {
 	return nil
 }
 
-// Changes calls visit with each change of the stretch, in version order, until that fails. hole describes changes that the log
-// lacks, or has in a damaged object. With a master key, unencrypted objects are refused.
+// Changes calls visit with each change of the stretch, in version order, until visit fails. hole describes the first changes that are
+// missing from the log or are in a corrupt segment. With a master key, unencrypted objects are refused.
 func (k Stretch) Changes(ctx context.Context, keys cryptfs.Provider, visit func(*storage.Change) error) (hole, _ error) {
 	all, err := listSome(ctx, k.Store, lineageName(k.ID))
 	if err != nil {
@@ -131,7 +132,7 @@ func (k Stretch) Changes(ctx context.Context, keys cryptfs.Provider, visit func(
 	}
 	reader := NewReader(k.Store, all[0], keys)
 	reader.encryptedOnly = keys != nil
-	hasStart := len(all[0].Segments) > 0 && all[0].Segments[0].Starts() // pruning deletes that first
+	hasStart := len(all[0].Segments) > 0 && all[0].Segments[0].Starts() // the starting segment is the first that pruning deletes
 	segments := slices.DeleteFunc(all[0].Segments, func(s Segment) bool { return s.To <= k.After || s.After >= k.To })
 	origin := k.Origin()
 	startsAnywhere := hasStart && origin.Kind != MarkSuccessor && k.After <= origin.Version

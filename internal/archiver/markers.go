@@ -15,31 +15,34 @@ import (
 )
 
 const (
-	// markersDir holds the markers of a lineage. All of a marker is in its name, so one listing reads them, without a key.
+	// markersDir holds the markers of a lineage. A marker's name has all its fields, so one listing reads all markers, without a key.
 	markersDir = "/site/"
 	// copiesDir holds copies of claims, outside of all lineages. Version 0.3.0 ignores it.
 	copiesDir = "sites/"
-	// pingPrefix begins the names in markersDir that are requests to the primary. Version 0.3.0 ignores them.
+	// pingPrefix begins the names in markersDir that ask the primary to extend its log (see Ping). Version 0.3.0 ignores them.
 	pingPrefix = "ping-"
-	// maxMarkers bounds a listing. A lineage has two markers, and two more for each promotion that was given up.
+	// maxMarkers bounds a listing. A lineage has two markers, and two more for each promotion that was withdrawn.
 	maxMarkers = 10_000
 )
 
-// MarkerKind is the type of a Marker. It also versions the name.
+// MarkerKind is the type of a Marker. It also serves as the format version of the name: a reader rejects an unknown kind.
 type MarkerKind string
 
 const (
 	// MarkEnd says that the primary was demoted or superseded. The log has all its changes, and none is after Version.
 	MarkEnd MarkerKind = "end"
-	// MarkSuccessor says that the lineage Next continues this one after Version. The first lineage of a pair continues lineage 0.
+	// MarkSuccessor says that the lineage Next continues this one after Version. The first lineage of a pair of sites is recorded as
+	// the successor of lineage 0.
 	MarkSuccessor MarkerKind = "successor"
-	// MarkWithdrawn cancels the MarkSuccessor with the same Next. A bucket may forbid deleting that.
+	// MarkWithdrawn cancels the MarkSuccessor with the same Next. It exists because a bucket may forbid deleting the claim.
 	MarkWithdrawn MarkerKind = "withdrawn"
-	// MarkReplaced says that the lineage Next has taken over without continuing the log. It has nothing after Version.
+	// MarkReplaced says that the lineage Next has taken over without continuing the log. Next has none of this lineage's changes
+	// after Version.
 	MarkReplaced MarkerKind = "replaced"
 )
 
-// Marker records a change of role in a lineage.
+// Marker records in a lineage that its site was demoted, or that another lineage has taken over. A marker of the kind MarkSuccessor
+// or MarkReplaced is called a claim.
 type Marker struct {
 	Kind    MarkerKind   `json:"kind"`
 	Lineage uint32       `json:"lineage"`
@@ -60,14 +63,14 @@ func ParseLineage(name string) uint32 {
 	return uint32(id)
 }
 
-// Point formats a version in both ways in which a user can give a target.
+// Point formats a version both as a time and as a number, the two forms in which a user can specify a restore target.
 func Point(v base.Version) string { return point(v) }
 
 func (m Marker) name() string {
 	return fmt.Sprintf("%s%s%016d-%016d-%08x-%s", lineageName(m.Lineage), markersDir, m.At, m.Version, m.Next, m.Kind)
 }
 
-// parseMarker reports false for the names of other programs.
+// parseMarker is the inverse of Marker.name. ok is false for any other name.
 func parseMarker(name string) (m Marker, ok bool) {
 	const rangeBytes = 42
 	lineage, _ := lineageOf(name)
@@ -80,19 +83,19 @@ func parseMarker(name string) (m Marker, ok bool) {
 	return m, ok && m.name() == name && !strings.ContainsFunc(string(m.Kind), func(c rune) bool { return c < 'a' || c > 'z' })
 }
 
-// After reports whether m wins over another promotion.
+// After reports whether the claim m wins over the claim other: the later one wins, and the higher lineage ID breaks a tie.
 func (m Marker) After(other Marker) bool {
 	return cmp.Or(cmp.Compare(m.At, other.At), cmp.Compare(m.Next, other.Next)) > 0
 }
 
-// Markers is what the markers of a lineage say.
+// Markers is the combined meaning of all markers in a lineage.
 type Markers struct {
 	End base.Version // 0 unless there is a MarkEnd
 	// Claims has the newest MarkSuccessor or MarkReplaced of each promotion that was not withdrawn.
 	Claims []Marker
-	Forged string   // the name of a marker that was set aside, if any
-	Ping   string   // the name of the newest request to the primary, if any
-	Bound  LagBound // the newest
+	Forged string   // the name of a marker that was ignored because it failed verification, if any
+	Ping   string   // the name of the newest object written by Ping, if any
+	Bound  LagBound // the newest bound on loss
 }
 
 // Winner returns the latest claim, and whether there is one.
@@ -109,10 +112,10 @@ func (m Markers) Winner() (winner Marker, found bool) {
 type siteObjects struct {
 	markers []Marker
 	bounds  []LagBound
-	ping    string // the newest
+	ping    string // the name of the newest object written by Ping
 }
 
-// listMarkers lists the names with a prefix in dir, which is empty or copiesDir.
+// listMarkers lists the markers, bounds and pings whose names start with dir+prefix. dir is empty or copiesDir.
 func listMarkers(ctx context.Context, store base.ObjectStore, dir, prefix string) (listed siteObjects, _ error) {
 	tooMany := func() bool { return len(listed.markers)+len(listed.bounds) > maxMarkers }
 	err := objects{store}.each(ctx, dir+prefix, func(o base.ObjectInfo) bool {
@@ -131,7 +134,8 @@ func listMarkers(ctx context.Context, store base.ObjectStore, dir, prefix string
 	return listed, err
 }
 
-// listCopies is the first request to a store that may be lost. Its timeout also holds if the store ignores its context.
+// listCopies lists the copies of claims in copiesDir. Callers use it as their first request to a store that may be unreachable, so it
+// enforces the timeout even if the store ignores its context.
 func listCopies(ctx context.Context, store base.ObjectStore, timeout time.Duration) ([]Marker, error) {
 	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -150,7 +154,7 @@ func listCopies(ctx context.Context, store base.ObjectStore, timeout time.Durati
 	return listed.markers, err
 }
 
-// collectMarkers interprets the markers of one lineage, which may repeat.
+// collectMarkers combines the markers of one lineage. The list may have duplicates.
 func collectMarkers(list []Marker) (all Markers, _ error) {
 	claims := map[uint32]Marker{}
 	var withdrawn []uint32

@@ -2,5 +2,6 @@
 
 package archiver
 
-// mountPoint returns "". On these systems, a disconnected share leaves no directory behind.
+// mountPoint returns "", which means unknown. On these systems the directory of a disconnected network share disappears, so the
+// mount point is not needed to detect that.
 func mountPoint(string) string { return "" }

@@ -22,7 +22,8 @@ const (
 	heartbeatsDir = "/standby/"
 )
 
-// bucketVersions is the range of versions in one directory of the log: 1,000 seconds, or about one page of a listing.
+// bucketVersions is the range of versions in one directory of the log: 1,000 seconds, or about one page of a listing. The code calls
+// such a directory a bucket, which is unrelated to an S3 bucket.
 const bucketVersions = 1_000_000_000
 
 // Segment is an object with all changes whose versions are in (After, To].
@@ -37,7 +38,7 @@ func (s Segment) Starts() bool { return s.After == s.To }
 
 // Base is a base backup. It has all changes up to From, some up to Newest, and no later ones.
 type Base struct {
-	Name         string // of its manifest
+	Name         string // the object name of the manifest
 	From, Newest base.Version
 }
 
@@ -57,12 +58,13 @@ func bucketName(lineage string, v base.Version) string {
 // bucketStart returns a name that precedes all segments in the directory of a version, and follows all earlier ones.
 func bucketStart(lineage string, v base.Version) string { return bucketName(lineage, v) + "0" }
 
-// noteName names a summary, a policy or a heartbeat. It counts down, so that a listing starts with the newest.
+// noteName returns the object name of a note: a summary, a policy or a heartbeat. The number in the name decreases with the version,
+// so that a listing starts with the newest note.
 func noteName(lineage, dir string, at base.Version) string {
 	return fmt.Sprintf("%s%s%016d-%08x", lineage, dir, 1<<53-at, rand.Uint32())
 }
 
-// noteVersion is the inverse of noteName. It returns 0 for any other name.
+// noteVersion returns the version in a name that noteName has created. It returns 0 for any other name.
 func noteVersion(name, dir string) base.Version {
 	digits, _, _ := strings.Cut(within(name, dir), "-")
 	countdown, err := strconv.ParseUint(digits, 10, 53)
@@ -72,23 +74,24 @@ func noteVersion(name, dir string) base.Version {
 	return base.Version(1<<53 - countdown)
 }
 
-// newWriter returns the random digits by which a session recognizes its own objects.
+// newWriter returns a writer ID: five random hexadecimal digits by which a session recognizes its own objects.
 func newWriter() string { return fmt.Sprintf("%05x", rand.Uint32N(1<<20)) }
 
-// writerOf returns the writer in the name of a segment or a base.
+// writerOf returns the writer ID in the name of a segment or a base.
 func writerOf(name string) string { return name[len(name)-8:][:5] }
 
-// sign replaces the random number in the name of a segment or a base with the session's writer and a counter.
+// sign replaces the random number in the name of a segment or a base with the session's writer ID and a counter.
 func (s *session) sign(name string) string {
 	return fmt.Sprintf("%s%s%03x", name[:len(name)-8], s.writer, s.signed.Add(1)%(1<<12))
 }
 
-// rangeName ends with a random number, so that two nodes never write the same name.
+// rangeName returns the part of a name that has two versions. It ends with a random number, so that two nodes never write the same
+// name.
 func rangeName(first, second base.Version) string {
 	return fmt.Sprintf("%016d-%016d-%08x", first, second, rand.Uint32())
 }
 
-// segmentName starts with the end of the range, so that a listing ends with the newest segment.
+// segmentName returns the object name of a segment. The end of the range comes first, so that a listing ends with the newest segment.
 func segmentName(lineage string, after, to base.Version) string {
 	return bucketName(lineage, to) + rangeName(to, after)
 }

@@ -14,18 +14,19 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Pair is the archives that a site knows: its own, and that of the other site. It is safe for concurrent use.
+// Pair holds the two archives that a site knows: its own, and that of the other site. It is safe for concurrent use.
 type Pair struct {
-	Own    base.ObjectStore // may be nil
-	Source base.ObjectStore // may be nil, or the same as Own
+	Own    base.ObjectStore // this site's archive; may be nil
+	Source base.ObjectStore // the other site's archive; may be nil, or the same as Own
 	Keys   cryptfs.Provider // nil without a master key
-	// Confined reports that the site must write and delete only in Own. It may be nil.
+	// Confined reports that the site must write and delete only in Own, because it is not yet an established member of the pair.
+	// It may be nil.
 	Confined func() bool
 	// RequestOf returns the request ID that a change of the feed records, or the zero ID. Only an Archiver needs it.
 	RequestOf func(*storage.Change) base.RequestID
 
-	authentic sync.Map                  // has the names of the markers that were verified, as keys
-	heartbeat atomic.Pointer[Heartbeat] // the last in Own
+	authentic sync.Map                  // the set of the names of markers that were authenticated
+	heartbeat atomic.Pointer[Heartbeat] // the last heartbeat that was written to Own
 }
 
 // Stores returns the stores that are set, the source first.
@@ -35,7 +36,8 @@ func (p *Pair) Stores() []base.ObjectStore {
 
 func (p *Pair) isConfined() bool { return p.Confined != nil && p.Confined() }
 
-// Destination returns where to write what is meant for a store. It is nil if the site is confined, and has no archive.
+// Destination returns the store to write to in place of store: Own if the site is confined (see Confined), and otherwise store itself.
+// The result is nil for a confined site without an archive.
 func (p *Pair) Destination(store base.ObjectStore) base.ObjectStore {
 	if p.isConfined() {
 		return p.Own
@@ -55,20 +57,20 @@ func (p *Pair) writable() []base.ObjectStore {
 	return stores
 }
 
-// PutMarker uploads a marker into its lineage. It may be repeated. If a master key is set and opens none of the lineages that
-// the marker names, it uploads a plain marker and returns an error.
+// PutMarker uploads a marker into its lineage. It is idempotent. If a master key is set but opens no keyring of the lineages that the
+// marker names, PutMarker uploads the marker unencrypted, and returns an error.
 func (p *Pair) PutMarker(ctx context.Context, store base.ObjectStore, m Marker) error {
 	data, keyOf, unsealed := p.seal(ctx, store, m.name(), m.Lineage, m.Next)
 	if err := cmp.Or(objects{store}.put(ctx, m.name(), data), unsealed); err != nil {
 		return err
 	}
-	if keyOf != 0 && keyOf == m.Next { // the claimed lineage has no keyring, and its primary may not reach this site's archive
+	if keyOf != 0 && keyOf == m.Next { // the claimed lineage has no keyring, and its primary needs ours to verify the claim
 		return p.ShareKeyring(ctx, m.Next)
 	}
 	return nil
 }
 
-// PutCopy uploads a copy of a claim. It is PutMarker otherwise.
+// PutCopy is like PutMarker, but uploads the copy of a claim into copiesDir.
 func (p *Pair) PutCopy(ctx context.Context, store base.ObjectStore, m Marker) error {
 	name := copiesDir + m.name()
 	data, _, unsealed := p.seal(ctx, store, name, m.Lineage, m.Next)
@@ -83,7 +85,7 @@ func (p *Pair) Publish(ctx context.Context, m Marker) (failures error) {
 		found, err := objects{store}.first(ctx, name, "")
 		if err == nil && found == "" {
 			var data []byte
-			if data, _, err = p.seal(ctx, p.Own, name, m.Next); err == nil || m.Lineage == 0 { // a first lineage stops nobody
+			if data, _, err = p.seal(ctx, p.Own, name, m.Next); err == nil || m.Lineage == 0 { // a claim on lineage 0 stops no primary, so it may be plain
 				err = objects{store}.put(ctx, name, data)
 			}
 		}
@@ -92,8 +94,9 @@ func (p *Pair) Publish(ctx context.Context, m Marker) (failures error) {
 	return failures
 }
 
-// seal returns the contents of a marker, encrypted with a data key of keyOf, the first lineage that has one. That binds its name.
-// After an error, they are not encrypted. It tries the likely store first, because the other may hang.
+// seal returns the stored form of a marker. It encrypts the marker with the newest data key of the first of lineages that has one,
+// which authenticates the name, and returns that lineage as keyOf. If it finds no key, it returns the marker unencrypted, with an
+// error. It looks for the keyring in the store likely first, because the other store may hang.
 func (p *Pair) seal(ctx context.Context, likely base.ObjectStore, name string, lineages ...uint32) (data []byte, keyOf uint32, err error) {
 	h := header{clusterFormat: base.Format030}
 	var key []byte
@@ -129,13 +132,13 @@ func newestKey(ctx context.Context, store base.ObjectStore, lineage uint32, keys
 	return id, key, nil
 }
 
-// ReadMarkers lists the markers in a lineage. With authenticate and a master key, it sets aside those that no holder of the
-// master key has written.
+// ReadMarkers lists the markers in a lineage. With a master key, it ignores corrupt markers and, if authenticate is set, also those
+// that were not written by a holder of the master key. Markers.Forged names one of the ignored markers.
 func (p *Pair) ReadMarkers(ctx context.Context, store base.ObjectStore, lineage uint32, authenticate bool) (Markers, error) {
 	return p.readMarkers(ctx, store, "", lineage, authenticate)
 }
 
-// ReadCopies is ReadMarkers for the results of Publish.
+// ReadCopies is like ReadMarkers, but reads the copies that Publish has written.
 func (p *Pair) ReadCopies(ctx context.Context, store base.ObjectStore, lineage uint32, authenticate bool) (Markers, error) {
 	return p.readMarkers(ctx, store, copiesDir, lineage, authenticate)
 }
@@ -170,7 +173,8 @@ func (p *Pair) readMarkers(ctx context.Context, store base.ObjectStore, dir stri
 	return all, err
 }
 
-// IsAuthentic reports whether either store has a claim, or its copy, from a holder of the master key. Without one, all claims are.
+// IsAuthentic reports whether either store has the claim m, or its copy, written by a holder of the master key. Without a master key,
+// every claim counts as authentic.
 func (p *Pair) IsAuthentic(ctx context.Context, m Marker) (bool, error) {
 	if p.Keys == nil {
 		return true, nil
@@ -215,7 +219,8 @@ func (p *Pair) verify(ctx context.Context, store base.ObjectStore, name string, 
 	return false, failure
 }
 
-// unlessRejected returns an error only if it is that of a store or a key service, and so says nothing about an object.
+// unlessRejected returns nil if err says that an object is corrupt or cannot be decrypted. It returns any other error, such as a
+// failure of the store or of the key service, which says nothing about the object.
 func unlessRejected(err error) error {
 	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrInvalid) {
 		return nil
@@ -223,7 +228,8 @@ func unlessRejected(err error) error {
 	return err
 }
 
-// Prove returns an error unless this node could replay a lineage, and then take over from it.
+// Prove returns an error unless this node could replay a lineage and then take over from it: the master key must open the lineage's
+// newest keyring, and the site must be able to write to its stores.
 func (p *Pair) Prove(ctx context.Context, store base.ObjectStore, lineage uint32) error {
 	name, err := objects{store}.first(ctx, lineageName(lineage)+keysDir, "")
 	if err == nil && name != "" {

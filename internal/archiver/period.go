@@ -10,8 +10,9 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Rewind switches to a base from which every version between from and the target can be reached. If from is 0, it selects
-// the earliest restorable version. It returns that version, and must be called before anything is read.
+// Rewind changes the plan to start at a base from which every version between from and the target can be reached. If from is 0, it
+// selects the earliest restorable version. It returns the version at which the period starts, and must be called before anything is
+// read.
 func (r *Restore) Rewind(ctx context.Context, from base.Version) (base.Version, error) {
 	l, to := r.plan.lineage, r.plan.to
 	intervals := l.Describe().Intervals
@@ -49,8 +50,8 @@ func (p *plan) reached() base.Version {
 	return p.segments[len(p.segments)-1].To
 }
 
-// Records calls fn for each record that the base has of one shard, as storage.ReadRecords does. It downloads only the parts
-// with that shard. Prepared transactions are left out: Changes has those that committed.
+// Records calls fn for each record of one shard in the base, as storage.ReadRecords does. It downloads only the parts that hold that
+// shard. Prepared transactions are left out, because Changes yields those that committed.
 func (r *Restore) Records(ctx context.Context, shard base.ShardID, fn func(base.Key, storage.Record) error) error {
 	var offset int64
 	for _, s := range r.Manifest.Streams[:shard] {

@@ -35,7 +35,8 @@ func findPlan(ctx context.Context, store base.ObjectStore, lineage string, to ba
 	return p, err
 }
 
-// listSome is List, but returns at least one lineage. The name comes from a user, so it is compared, never used as a prefix.
+// listSome is like List, but fails if it finds no lineage. lineage is empty for all lineages, or an ID, or ID@VERSION for one branch
+// of a forked lineage. It comes from a user, so it is only compared with the listed IDs, and never used as a prefix.
 func listSome(ctx context.Context, store base.ObjectStore, lineage string) ([]*Lineage, error) {
 	all, err := List(ctx, store, "")
 	switch {
@@ -69,7 +70,7 @@ func summarize(ctx context.Context, store base.ObjectStore, all []*Lineage) stri
 		if in := l.Describe().Intervals; len(in) > 0 {
 			span = in[0].FromTime.Format(time.RFC3339) + " to " + in[len(in)-1].ToTime.Format(time.RFC3339)
 		}
-		if m, _ := (objects{store}).summary(ctx, l.ID); len(m.Nodes) > 0 { // the list is useful without it
+		if m, _ := (objects{store}).summary(ctx, l.ID); len(m.Nodes) > 0 { // the summary is optional, so ignore an error
 			span += fmt.Sprintf("; nodes %s; %d keys; %s", strings.Join(m.Nodes, " "), m.Keys, m.Origin)
 		}
 		list = append(list, fmt.Sprintf("%s (%s)", l.ID, span))
@@ -77,7 +78,8 @@ func summarize(ctx context.Context, store base.ObjectStore, all []*Lineage) stri
 	return strings.Join(list, ", ")
 }
 
-// plan chooses the newest base that holds nothing after to. An older one would need the same segments and more.
+// plan plans the restore of the version to; 0 is the latest. It chooses the newest base that has no change after to, because an older
+// base would need the same segments and more.
 func (l *Lineage) plan(to base.Version) (*plan, error) {
 	if len(l.Bases) == 0 {
 		return nil, fmt.Errorf("%w: %s", base.ErrInvalid, l.noBase())
@@ -137,8 +139,8 @@ func (p *plan) chain() error {
 		base.ErrCorrupt, span(at, rest[0].After), previous, rest[0].Name, p.lineage.nearest(p.to))
 }
 
-// chainSegments returns the fewest segments of an ordered list that lead from one version to another, or to the first hole.
-// rest are the later ones.
+// chainSegments returns the fewest segments of an ordered list that lead from the version at to the version to, or to the first hole.
+// rest has the segments of the list that follow them.
 func chainSegments(list []Segment, at, to base.Version) (chain, rest []Segment) {
 	for rest = list; at < to; {
 		best := Segment{To: at}
@@ -156,7 +158,8 @@ func chainSegments(list []Segment, at, to base.Version) (chain, rest []Segment) 
 	return chain, rest
 }
 
-// span describes missing segments. The name of a single one begins with the text in parentheses.
+// span describes a range of missing segments for an error message. The pattern in parentheses matches the object's name if only one
+// segment is missing.
 func span(after, to base.Version) string {
 	return fmt.Sprintf("after version %d up to %d (%016d-%016d-*)", after, to, to, after)
 }
@@ -182,7 +185,7 @@ func (l *Lineage) nearest(v base.Version) string {
 	return "no point is restorable"
 }
 
-// point formats a version in both ways in which a user can give a target.
+// point formats a version both as a time and as a number, the two forms in which a user can specify a restore target.
 func point(v base.Version) string {
 	return fmt.Sprintf("%s (version %d)", v.Time().Format(time.RFC3339Nano), v)
 }

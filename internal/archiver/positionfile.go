@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// positionFileName holds what a node must know about its archive if it restarts while the store is unavailable.
-	// A node can do without it.
+	// positionFileName is the file that holds what a node must know about its archive if it restarts while the store is unavailable.
+	// The node also works if the file is lost.
 	positionFileName    = "ARCHIVE"
 	positionFileVersion = 1
 	// positionSaveInterval is the time between two writes of the file.
 	positionSaveInterval = 10 * time.Second
-	// positionInterval is how often the history learns what has been archived.
+	// positionInterval is how often the watch history is told up to which version changes have been archived.
 	positionInterval = time.Second
 	// lastUploadWait is how long a closing node waits for its last upload before it saves the file.
 	lastUploadWait = time.Second
@@ -29,7 +29,7 @@ const (
 type savedPosition struct {
 	Version int `json:"version"`
 	Position
-	Dir string `json:"dir,omitempty"` // the directory in which the archive has reached that position
+	Dir string `json:"dir,omitempty"` // the path of the archive that reached this position, if it is a directory
 }
 
 func encodeSavedPosition(saved savedPosition) []byte {
@@ -45,7 +45,8 @@ func decodeSavedPosition(buf []byte) (saved savedPosition, _ error) {
 	return saved, nil
 }
 
-// PositionFile passes the position of an archiver to the node's history and to the file.
+// PositionFile publishes the Position of an archiver: to the node's watch history, which keeps unarchived changes, and to the file
+// positionFileName.
 type PositionFile struct {
 	archiver *Archiver
 	files    storage.Files
@@ -54,7 +55,8 @@ type PositionFile struct {
 	saved    savedPosition
 }
 
-// LoadPosition tells the archiver and its store what the node knew before it started. canSave reports whether the file may be written.
+// LoadPosition reads the position file, and passes its contents to the archiver and its store. canSave reports whether the file may
+// be written at the moment.
 func (a *Archiver) LoadPosition(files storage.Files, canSave func() bool) *PositionFile {
 	f := &PositionFile{archiver: a, files: files, canSave: canSave}
 	buf, err := files.Load(positionFileName, func(buf []byte) error {
@@ -84,7 +86,7 @@ func (a *Archiver) dir() string {
 	return ""
 }
 
-// Lineage returns the lineage that was archived before this start.
+// Lineage returns the lineage that was archived before the node started.
 func (f *PositionFile) Lineage() string { return f.loaded.Lineage }
 
 // Keep reports the position to setArchived and saves it, until ctx ends. stopped is closed after the archiver's last upload.

@@ -11,9 +11,10 @@ import (
 )
 
 const (
-	// pruneGrace extends the retention, so that a restore to its very beginning can finish.
+	// pruneGrace extends the retention, so that a restore to the oldest retained point can finish before its objects are deleted.
 	pruneGrace = time.Hour
-	// orphanAge is the age of a base without a manifest from which its parts are deleted. Its node has long stopped by then.
+	// orphanAge is the age at which the parts of a base without a manifest are deleted. By then the node that uploaded them has
+	// long stopped doing so.
 	orphanAge = 10 * time.Minute
 	// pruneBatch bounds the names in memory, and parallelDeletes the requests in flight.
 	pruneBatch      = 10_000
@@ -22,10 +23,10 @@ const (
 
 // prune deletes the objects of this lineage that no point inside the retention needs. It never runs during uploadBase.
 func (s *session) prune(ctx context.Context) error {
-	if p := s.state(); p.inConflict() || p.damage != "" && !p.hasBase() { // the newest bases may be of no use
+	if p := s.state(); p.inConflict() || p.damage != "" && !p.hasBase() { // the newest bases may be unusable, so keep the older ones
 		return nil
 	}
-	now := min(s.source.Now(), s.state().at).Time() // an archive that has stalled keeps its last days
+	now := min(s.source.Now(), s.state().at).Time() // measure age from the end of the log, so that an outage deletes nothing
 	bases, err := s.objects.bases(ctx, s.prefix)
 	if err != nil {
 		return err
@@ -36,7 +37,7 @@ func (s *session) prune(ctx context.Context) error {
 			first = i
 		}
 	}
-	for _, b := range bases[:first] { // before the parts, so that an interruption leaves no broken base
+	for _, b := range bases[:first] { // delete manifests before parts, so that an interruption leaves no broken base
 		if err := s.objects.delete(ctx, b.Name); err != nil {
 			return err
 		}
@@ -55,7 +56,7 @@ func (s *session) prune(ctx context.Context) error {
 	if s.pair.Source != nil || s.source.Fork() != 0 {
 		oldest = min(oldest, cutoff) // standbys and the list of lost transactions need the log before the first base
 		survey = s.pair.Survey(ctx, responseTimeout)
-		reconciled = s.Reconcile(ctx, survey) // the checks report a store that fails
+		reconciled = s.Reconcile(ctx, survey) // the checker reports a failing store
 	}
 	if err := s.pruneLog(ctx, oldest); err != nil {
 		return err
@@ -69,7 +70,8 @@ func (s *session) prune(ctx context.Context) error {
 	return s.pruneEnded(ctx, survey, cutoff)
 }
 
-// pruneLog deletes the segments that end before a version, except those that show the retries of lost transactions.
+// pruneLog deletes the segments that end before a version. It keeps those that record retries of discarded transactions, and those
+// that have not been searched for such retries yet.
 func (s *session) pruneLog(ctx context.Context, before base.Version) error {
 	held := s.held.Load()
 	before = earliest(before, held.searched[s.id])
@@ -80,8 +82,8 @@ func (s *session) pruneLog(ctx context.Context, before base.Version) error {
 	})
 }
 
-// pruneEnded deletes the lineages of the pair that ended before a version, unless a later point or the list of lost transactions
-// needs them.
+// pruneEnded deletes the lineages in both archives that ended before cutoff, unless the restore of a later point or the list of lost
+// transactions needs them.
 func (s *session) pruneEnded(ctx context.Context, survey *Survey, cutoff base.Version) error {
 	held := s.held.Load()
 	history := survey.History(s.id)
@@ -114,7 +116,7 @@ func (s *session) pruneEnded(ctx context.Context, survey *Survey, cutoff base.Ve
 	return nil
 }
 
-// pruneLineage deletes a lineage if it was claimed and last written before a version. Its fences remain.
+// pruneLineage deletes a lineage if it was claimed and last written before cutoff. Its markers and keyrings remain (see isFence).
 func (s *session) pruneLineage(ctx context.Context, l *Surveyed, cutoff base.Version) error {
 	markers, err := s.pair.ReadMarkers(ctx, l.Store, l.ID, true)
 	if err == nil && len(markers.Claims) == 0 { // after a rotation of the master key, only a copy can be authenticated
@@ -126,7 +128,7 @@ func (s *session) pruneLineage(ctx context.Context, l *Surveyed, cutoff base.Ver
 	if recent, err := l.WrittenAfter(ctx, cutoff); err != nil || recent {
 		return err
 	}
-	for _, dir := range []string{basesDir, partsDir, logDir, "/"} { // the next attempt finds the lineage by its log
+	for _, dir := range []string{basesDir, partsDir, logDir, "/"} { // the log goes late, so that a retry still finds the lineage
 		err := objects{l.Store}.deleteWhere(ctx, lineageName(l.ID)+dir, func(o base.ObjectInfo) (remove, more bool) { return !isFence(o.Name), true })
 		if err != nil {
 			return err
@@ -135,7 +137,8 @@ func (s *session) pruneLineage(ctx context.Context, l *Surveyed, cutoff base.Ver
 	return nil
 }
 
-// pruneNotes deletes the probes and the replaced summaries, policies and heartbeats from before a version. A bucket may lock younger objects.
+// pruneNotes deletes the probes, summaries, policies and heartbeats from before a version, except the newest summary, policy and
+// heartbeat. It leaves younger ones even if they are obsolete, because a bucket may lock them against deletion.
 func (s *session) pruneNotes(ctx context.Context, before base.Version) error {
 	for _, dir := range []string{aboutDir, policyDir, heartbeatsDir} {
 		limit := noteName(s.prefix, dir, before)

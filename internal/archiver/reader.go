@@ -12,9 +12,10 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Manifest describes a base. Its parts, concatenated, are the streams of all shards in order, followed by that of the node.
+// Manifest describes a base. The parts of the base, concatenated, are the streams of all shards in order, followed by the stream of
+// storage.NodeShard.
 type Manifest struct {
-	DataFormat int       `json:"data_format"` // of the streams
+	DataFormat int       `json:"data_format"` // the storage.FormatVersion of the streams
 	Created    time.Time `json:"created"`
 	Node       string    `json:"node"`
 	Cluster    string    `json:"cluster"` // empty for a standalone node
@@ -66,8 +67,8 @@ func decodeManifest(name string, plain []byte) (m Manifest, _ error) {
 
 // Reader reads the objects of a lineage. It is safe for concurrent use.
 //
-// Its errors name the object. They wrap ErrCorrupt if that is damaged or missing, and then also fs.ErrNotExist. They wrap
-// ErrInvalid for a wrong master key, rejected credentials or a newer format, and ErrUnavailable if the store keeps failing.
+// Its errors name the object. They wrap ErrCorrupt if the object is corrupt or missing, and also fs.ErrNotExist if it is missing. They
+// wrap ErrInvalid for a wrong master key, rejected credentials or a newer format, and ErrUnavailable if the store keeps failing.
 type Reader struct {
 	ring     *keyring
 	keyrings []string
@@ -90,7 +91,7 @@ func (r *Reader) Read(ctx context.Context, name string) ([]byte, error) {
 	return r.decode(ctx, name, data)
 }
 
-// decode is Read for an object that was downloaded.
+// decode is like Read, for an object that was already downloaded.
 func (r *Reader) decode(ctx context.Context, name string, data []byte) ([]byte, error) {
 	h, body, err := decodeHeader(name, data)
 	if err != nil {
@@ -99,7 +100,7 @@ func (r *Reader) decode(ctx context.Context, name string, data []byte) ([]byte, 
 	return r.open(ctx, name, h, body)
 }
 
-// open is Read for the results of decodeHeader.
+// open is like Read, for an object that decodeHeader has already split into header and body.
 func (r *Reader) open(ctx context.Context, name string, h header, body []byte) (_ []byte, err error) {
 	if h.key == 0 && r.encryptedOnly {
 		return nil, fmt.Errorf("%w: archive object %s is not encrypted, so it may be forged; if the cache was not encrypted at that time, "+

@@ -11,9 +11,10 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// A bucket that demands If-None-Match cannot write an object again, so a lifecycle rule would expire the fences. There, a fence is
-// renewed as a copy with the name NAME!NUMBER. The methods of objects treat a renewal as the fence itself. Releases up to 0.6.0
-// ignore renewals.
+// Fences (markers and keyrings, see isFence) are uploaded again regularly, so that no lifecycle rule expires them. A bucket that
+// demands If-None-Match does not allow overwriting an object. There, a fence is renewed by writing a copy with the name
+// NAME!NUMBER, called a renewal. The methods of the type objects treat a renewal as the fence itself. Releases up to 0.6.0 ignore
+// renewals.
 
 const (
 	// renewalMark sorts before all other characters in names, so a listing has the renewals right after their fence.
@@ -22,9 +23,9 @@ const (
 	renewalDigits = 10
 )
 
-// creator is a store that may be unable to write an existing object again.
+// creator is a store that may be unable to overwrite an existing object.
 type creator interface {
-	// CreatesOnly reports whether the latest Put has found that it can only create objects.
+	// CreatesOnly reports whether the latest Put has found that the store can create objects, but not overwrite them.
 	CreatesOnly() bool
 }
 
@@ -94,7 +95,7 @@ func (o objects) rewrite(ctx context.Context, fence string, data []byte) error {
 		return err
 	}
 	for _, name := range older {
-		if o.deleteExactly(ctx, name) != nil { // the bucket may forbid it, and then its lifecycle rule deletes them
+		if o.deleteExactly(ctx, name) != nil { // the bucket may forbid deletions; its lifecycle rule then removes the old renewals
 			break
 		}
 	}

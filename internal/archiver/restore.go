@@ -29,13 +29,13 @@ type Restored struct {
 	Warning  string       `json:"warning,omitempty"` // what the archive lacks for this version; usually empty
 }
 
-// Restore reads what restores one version: first Import, then Changes. It is not safe for concurrent use.
+// Restore reads the objects that restore one version. Call Import first, then Changes. It is not safe for concurrent use.
 type Restore struct {
 	Manifest Manifest // of the base
 	Result   Restored // complete after Changes
 
-	leg         // with the base
-	later []leg // the successors, if the base is that of an earlier lineage
+	leg         // the first leg, which has the base
+	later []leg // the legs in the succeeding lineages, if the base belongs to an earlier lineage
 }
 
 // leg is the part of a restore that lies in one lineage.
@@ -49,7 +49,7 @@ type Target struct {
 	Lineage     string       // may be empty if the archive has only one
 	To          base.Version // 0 is the latest
 	Unencrypted bool         // accept unencrypted objects even with a master key
-	// Follow continues in the lineages that have taken over, and looks for them in Others too.
+	// Follow lets the restore continue in the lineages that have taken over. It also looks for them in the stores in Others.
 	Follow bool
 	Others []base.ObjectStore
 }
@@ -96,7 +96,7 @@ func (r *Restore) ClusterFormat() int {
 	return max(bits.Len64(formats)-1, base.Format020)
 }
 
-// Tail returns a Tail of the lineage that has the target.
+// Tail returns a Tail that follows the lineage that contains the target.
 func (r *Restore) Tail() *Tail {
 	l := append([]leg{r.leg}, r.later...)[len(r.later)].plan.lineage
 	return NewTail(l.store, ParseLineage(l.ID), r.reader.ring.provider)
@@ -149,7 +149,7 @@ func countUpTo(list []storage.Change, v base.Version) int {
 	return n
 }
 
-// explain adds the reason to the error of a missing object, if that is pruning.
+// explain adds a hint to the error of a missing object, if the base was pruned during the restore.
 func (r *Restore) explain(ctx context.Context, err error) error {
 	if errors.Is(err, fs.ErrNotExist) && r.reader.pruned(ctx, r.plan.base) {
 		return fmt.Errorf("%w; its base backup was pruned during the restore, so choose a later target", err)

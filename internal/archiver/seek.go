@@ -9,7 +9,7 @@ import (
 
 // seeker is a store that can start a listing in the middle.
 type seeker interface {
-	// ListAfter is List for the names that are greater than after.
+	// ListAfter is like List, but yields only the names that sort after the name after.
 	ListAfter(ctx context.Context, prefix, after string) iter.Seq2[base.ObjectInfo, error]
 }
 
@@ -18,7 +18,7 @@ func (o objects) seeks() bool {
 	return ok
 }
 
-// list may yield names up to after too.
+// list lists the objects under a prefix. It skips the names up to after only if the store is a seeker, so the caller must filter too.
 func (o objects) list(ctx context.Context, prefix, after string) iter.Seq2[base.ObjectInfo, error] {
 	if store, ok := o.store.(seeker); ok && after != "" {
 		return store.ListAfter(ctx, prefix, after)
@@ -42,7 +42,7 @@ func (o objects) lineages(ctx context.Context) (ids []string, err error) {
 		err = o.eachAfter(ctx, "", after, func(info base.ObjectInfo) bool {
 			if id, _ := lineageOf(info.Name); id != "" && info.Name > after {
 				ids = append(ids, id)
-				after = id + "0" // the character after the slash
+				after = id + "0" // "0" follows "/", so this skips the rest of the lineage
 				more = o.seeks()
 			}
 			return !more

@@ -12,14 +12,14 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Share is a DirStore that fails once its directory has disappeared. Creating it again would put the archive of an
-// unmounted share on the local disk.
+// Share is a DirStore that may be on a network share. It fails once its directory has disappeared, because creating the directory
+// again would put the archive on the local disk while the share is not mounted.
 type Share struct {
 	DirStore
-	mount atomic.Pointer[string] // the mount point of the directory; nil until that has existed, and empty if unknown
+	mount atomic.Pointer[string] // the directory's mount point; nil until the directory is known to have existed, and "" if unknown
 }
 
-// MustExist declares that the directory has existed before.
+// MustExist declares that the directory has existed before, so that a missing directory is an error from now on.
 func (s *Share) MustExist() { s.mount.CompareAndSwap(nil, new("")) }
 
 // present returns an error if the directory has disappeared, or if only its mount point is left.
@@ -59,7 +59,7 @@ func (s *Share) List(ctx context.Context, prefix string) iter.Seq2[base.ObjectIn
 	return s.ListAfter(ctx, prefix, "")
 }
 
-// ListAfter is List for the names that are greater than after.
+// ListAfter is like List, but yields only the names that sort after the name after.
 func (s *Share) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[base.ObjectInfo, error] {
 	return func(yield func(base.ObjectInfo, error) bool) {
 		err := s.present()

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// responseKey is the context key of the function that a response of a store calls.
+// responseKey is the context key of the function that noteResponse calls whenever a store has responded.
 type responseKey struct{}
 
-// UntilSilent returns a context that ends once no store has responded to a request made with it for a time. Work that takes
-// several requests therefore ends on a slow link, and is still abandoned if a store hangs.
+// UntilSilent returns a context with an idle timeout: it is canceled once no request made with it has had a response from a store for
+// the duration silence. Work that takes several requests can therefore finish on a slow link, and is still abandoned if a store hangs.
 func UntilSilent(ctx context.Context, silence time.Duration) (context.Context, context.CancelFunc) {
 	watched, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(silence, cancel)
@@ -25,7 +25,7 @@ func UntilSilent(ctx context.Context, silence time.Duration) (context.Context, c
 	}
 }
 
-// noteResponse extends the contexts of UntilSilent.
+// noteResponse restarts the idle timeouts that UntilSilent has attached to ctx.
 func noteResponse(ctx context.Context) {
 	if respond, ok := ctx.Value(responseKey{}).(func()); ok {
 		respond()

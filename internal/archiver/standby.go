@@ -13,7 +13,8 @@ import (
 // ErrNotArchiving means that this node has no open log at the moment. It matches base.ErrUnavailable.
 var ErrNotArchiving = fmt.Errorf("%w: this node is not archiving yet", base.ErrUnavailable)
 
-// running returns the session, once it continues a log that a standby can follow.
+// running returns the current session if its log is one that a standby can follow: started, with the feed, and in the current
+// lineage. Otherwise it returns an error.
 func (a *Archiver) running() (*session, error) {
 	if s := a.current(); s != nil && s.state().since != 0 && a.feed.Load() && !s.outdated() {
 		return s, nil
@@ -40,13 +41,13 @@ func (a *Archiver) CanWrite(ctx context.Context) error {
 	return a.putUnencrypted(ctx, lineageName(id)+probesDir+rangeName(a.source.Now(), 0), nil)
 }
 
-// rush is want, and also ends the pause before the next round.
+// rush is like want, and also ends the pause before the next round of uploads.
 func (s *session) rush(to base.Version) {
 	s.want(to)
 	s.endPause()
 }
 
-// endPause starts the next round now, if the log is between two.
+// endPause makes the next round of uploads start without the usual pause.
 func (s *session) endPause() {
 	select {
 	case s.hurry <- struct{}{}:
@@ -74,7 +75,7 @@ func (a *Archiver) Flush(ctx context.Context, to base.Version) error {
 	}
 }
 
-// CheckKeyring replaces the current keyring if the store has lost it. A site calls it before it stops archiving for good.
+// CheckKeyring replaces the current keyring if the store has lost it. A site calls it before it stops archiving permanently.
 func (a *Archiver) CheckKeyring(ctx context.Context) error {
 	s, err := a.running()
 	if err != nil {
@@ -101,15 +102,16 @@ func (a *Archiver) PutPolicy(ctx context.Context, at base.Version, policy []byte
 	return err
 }
 
-// Extend makes the log advance to the present, which shows an idle standby that there is news. It does not wait.
+// Extend makes the log advance to the present, so that an idle standby sees a new segment and looks for other changes in the
+// archive. It does not wait.
 func (a *Archiver) Extend() {
 	if s := a.current(); s != nil {
 		s.rush(a.source.Now())
 	}
 }
 
-// PlanStandby plans the restore of a new standby: to the latest point that is not after limit, or else to the earliest one.
-// Without a lineage, it takes the current one.
+// PlanStandby plans the restore that initializes a new standby. The target is the latest point that is not after limit, or else the
+// earliest point after the last gap. If lineage is empty, it uses the current lineage.
 func (p *Pair) PlanStandby(ctx context.Context, lineage string, limit base.Version) (*Restore, error) {
 	l, err := p.currentLineage(ctx, lineage)
 	if err != nil {
@@ -117,7 +119,7 @@ func (p *Pair) PlanStandby(ctx context.Context, lineage string, limit base.Versi
 	}
 	target := Target{Lineage: l.ID, Follow: true, Others: p.Stores()}
 	if d := l.Describe(); limit < d.Newest && len(d.Intervals) > 0 {
-		target.To = max(limit, d.Intervals[len(d.Intervals)-1].From) // replay could not cross a gap
+		target.To = max(limit, d.Intervals[len(d.Intervals)-1].From) // a standby cannot replay across a gap
 	}
 	for {
 		r, err := NewRestore(ctx, l.store, target, p.Keys)
@@ -132,8 +134,8 @@ func (p *Pair) PlanStandby(ctx context.Context, lineage string, limit base.Versi
 	}
 }
 
-// currentLineage returns the named lineage, or else the only open one. That may be in the site's own archive, if the site was the
-// last primary.
+// currentLineage returns the named lineage or, if name is empty, the only lineage that no other has claimed. That lineage may be in
+// the site's own archive, if the site was the last primary.
 func (p *Pair) currentLineage(ctx context.Context, name string) (*Lineage, error) {
 	source := p.Stores()[0]
 	s := survey(ctx, responseTimeout, source, p.Own)

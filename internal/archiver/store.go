@@ -15,20 +15,21 @@ import (
 const (
 	// attempts is how often a call of the store is tried. The delays add up to about a second.
 	attempts = 5
-	// responseTimeout is how long a caller who is waiting gives a store to show that it is there.
+	// responseTimeout is how long to wait for the first response of a store that may be unreachable, while a caller is waiting.
 	responseTimeout = 10 * time.Second
-	// These bound one attempt. An upload gets writeTimeout, plus the time that its data takes at minUploadRate.
+	// These timeouts bound one attempt. An upload gets writeTimeout, plus the time that its data takes at minUploadRate.
 	readTimeout   = 2 * time.Minute
 	listTimeout   = 15 * time.Minute
 	writeTimeout  = 20 * time.Second
 	minUploadRate = 64 << 10 // bytes per second
 )
 
-// objects adds retries, timeouts and typed errors to a store, which is application code.
+// objects wraps a store with retries, timeouts and typed errors. The store is application code, so it may fail in any way.
 type objects struct{ store base.ObjectStore }
 
-// call tries f until it succeeds or fails permanently. For a read, a missing object is an ErrCorrupt. Only a read is
-// repeated after a timeout: the archiver has its own retries, and has to report the error first.
+// call runs f until it succeeds, fails permanently or has used up its attempts. what names the operation in errors. If read is set,
+// a missing object is an ErrCorrupt, and a timeout is retried. Other timeouts are returned at once, so that the archiver can report
+// the error before it retries by itself.
 func call(ctx context.Context, what string, timeout time.Duration, read bool, f func(context.Context) error) error {
 	for attempt := 1; ; attempt++ {
 		bounded, cancel := context.WithTimeout(ctx, timeout)
@@ -76,7 +77,7 @@ func (o objects) each(ctx context.Context, prefix string, visit func(base.Object
 	return o.eachAfter(ctx, prefix, "", visit)
 }
 
-// eachAfter is each for the names that are greater than after.
+// eachAfter is like each, but visits only the names that sort after the name after.
 func (o objects) eachAfter(ctx context.Context, prefix, after string, visit func(base.ObjectInfo) bool) error {
 	visited := after
 	return call(ctx, "list the archive", listTimeout, false, func(ctx context.Context) error {
@@ -107,7 +108,7 @@ func Probe(ctx context.Context, store base.ObjectStore) error {
 	return objects{store}.each(ctx, "", func(base.ObjectInfo) bool { return false })
 }
 
-// NoResponse is the error of a call of a store that was abandoned.
+// NoResponse returns the error for a call of a store that was abandoned after a timeout.
 func NoResponse(timeout time.Duration) error {
 	return fmt.Errorf("%w: the archive did not respond within %v", base.ErrUnavailable, timeout)
 }

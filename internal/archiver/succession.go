@@ -13,13 +13,14 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// findPlans plans a restore that follows claims. The first plan has the base, and each later one the log of a successor.
-// The warning names a successor that no store has, and transactions of the selected lineage that a takeover has discarded.
+// findPlans plans a restore that may span several lineages, by following the claims between them. The first plan has the base, and
+// each later plan has the log of a successor. The warning mentions a successor that is in none of the stores, and any transactions
+// of the selected lineage that a takeover has discarded.
 func findPlans(ctx context.Context, store base.ObjectStore, target Target, keys cryptfs.Provider) (_ []*plan, warning string, _ error) {
 	var s *Survey
 	var start *Surveyed
 	if target.Follow && !strings.Contains(target.Lineage, "@") {
-		s = survey(ctx, responseTimeout, store, target.Others...) // another store may be lost, and the plan reports a failure of this one
+		s = survey(ctx, responseTimeout, store, target.Others...) // ignore s.Err: other stores may be lost, and planning reports this one
 		start = s.startOfRestore(target.Lineage)
 	}
 	if start == nil {
@@ -35,7 +36,7 @@ func findPlans(ctx context.Context, store base.ObjectStore, target Target, keys 
 			"they are in the archive of the site that took over (--standby-source)", lineageName(claim.Next), lineageName(chosen.ID), point(claim.Version))
 	}
 	plans, err := s.plan(ctx, chosen, target.To, len(s.lineages))
-	if errors.Is(err, base.ErrCorrupt) { // as in findPlan
+	if errors.Is(err, base.ErrCorrupt) { // try again, because a listing is not atomic; see findPlan
 		plans, err = s.plan(ctx, chosen, target.To, len(s.lineages))
 	}
 	if err == nil && chosen != start {
@@ -45,7 +46,7 @@ func findPlans(ctx context.Context, store base.ObjectStore, target Target, keys 
 	return plans, warning, err
 }
 
-// JoinWarnings returns those of two warnings that are not empty.
+// JoinWarnings joins two warnings into one text. Either may be empty.
 func JoinWarnings(first, second string) string {
 	if first == "" || second == "" {
 		return first + second
@@ -73,8 +74,8 @@ func (k Stretch) describeLeftOut(ctx context.Context, keys cryptfs.Provider) str
 		"to restore that lineage with them, use --restore-lineage %s --restore-to %d", name, count, name, last)
 }
 
-// startOfRestore returns the named lineage, or else the current one of the only family in the store. It returns nil if there is
-// none, or no claim to follow.
+// startOfRestore returns the lineage from which a restore follows claims: the named one or, if name is empty, the newest lineage of
+// the only family in the store. It returns nil if there is no such lineage, or if there is no claim to follow.
 func (s *Survey) startOfRestore(name string) (start *Surveyed) {
 	for _, l := range s.lineages {
 		switch {
@@ -94,8 +95,8 @@ func (s *Survey) startOfRestore(name string) (start *Surveyed) {
 	return start
 }
 
-// newestFor returns the lineage that has a target. One that the log of start reaches stays in it, even if a failover has
-// discarded it.
+// newestFor returns the lineage in which to restore the version to; 0 is the latest. If the log of start reaches that version, it
+// returns start, even if a failover has discarded the version. Otherwise it returns the newest successor that had begun by then.
 func (s *Survey) newestFor(ctx context.Context, start *Surveyed, to base.Version) (*Surveyed, error) {
 	if to != 0 {
 		if reaches, err := start.WrittenAfter(ctx, to-1); reaches || err != nil {
@@ -112,7 +113,8 @@ func (s *Survey) newestFor(ctx context.Context, start *Surveyed, to base.Version
 	return start, nil
 }
 
-// plan starts from the base of a predecessor if the lineage has none for the target. hops bounds circular claims.
+// plan plans the restore of the version to in the lineage from. If that lineage has no base for the target, the plan starts with the
+// base of a predecessor. hops bounds the recursion, in case the claims form a cycle.
 func (s *Survey) plan(ctx context.Context, from *Surveyed, to base.Version, hops int) ([]*plan, error) {
 	all, err := listSome(ctx, from.Store, lineageName(from.ID))
 	if err != nil {
@@ -151,8 +153,8 @@ func (s *Survey) plan(ctx context.Context, from *Surveyed, to base.Version, hops
 	return plans, err
 }
 
-// writerAt returns the lineage of a family that was the primary's at a version, before a restored one took over. That is the
-// last to have taken over by then, among those whose logs reach the version. It returns nil if there is none.
+// writerAt returns the lineage that the primary was writing at the version at, before the lineage restored took over. Among the
+// lineages of the family whose logs reach that version, it is the one that had taken over last. writerAt returns nil if there is none.
 func (s *Survey) writerAt(ctx context.Context, restored *Surveyed, at base.Version) (writer *Surveyed, _ error) {
 	for _, l := range s.Family(restored.ID)[1:] {
 		origin := l.Origin()

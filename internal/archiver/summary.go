@@ -14,7 +14,7 @@ import (
 
 const (
 	summaryVersion = 1
-	// A summary is replaced after summaryInterval or summarySegments, which bounds what Inspect has to list.
+	// A summary is replaced after summaryInterval, or after summarySegments new segments, which bounds what Inspect has to list.
 	summaryInterval = time.Hour
 	summarySegments = 3000
 	// The pause between two counts of the keys is countPause for each key, or countPace times the duration of the last count if
@@ -25,8 +25,8 @@ const (
 	liveTime = 2 * idleInterval
 )
 
-// summary identifies a lineage for an operator, and spares Inspect most of the listing. No restore depends on it.
-// It is not encrypted, and has neither keys nor values.
+// summary is an object that describes a lineage to an operator, and indexes its log so that Inspect need not list most of it. No
+// restore depends on it. It is not encrypted, and contains no keys or values of the cache.
 type summary struct {
 	Version   int          `json:"version"`
 	Nodes     []string     `json:"nodes"`
@@ -34,11 +34,11 @@ type summary struct {
 	Origin    string       `json:"origin"`
 	Keys      int64        `json:"keys"`
 	Counted   time.Time    `json:"counted"`
-	Conflict  base.Version `json:"conflict,omitempty"` // see progress
+	Conflict  base.Version `json:"conflict,omitempty"` // see progress.conflict
 	PartBytes int64        `json:"part_bytes"`
-	LogTo     base.Version `json:"log_to"` // Log has the directories before this one
+	LogTo     base.Version `json:"log_to"` // Log covers the directories before this version
 	Log       logIndex     `json:"log"`
-	// Requests is for standbys, which must keep request IDs as long.
+	// Requests says how long the primary keeps request IDs. Standbys must keep them equally long.
 	Requests base.RequestLimits `json:"requests,omitzero"`
 }
 
@@ -86,10 +86,10 @@ type summarizer struct {
 	written   summary
 	writtenAt time.Time
 	countTook time.Duration // 0 before the first count of this session
-	countedTo base.Version  // progress.changed at that count
+	countedTo base.Version  // the value of progress.changed at the last count
 }
 
-// keepSummary continues from the summary of an earlier session, which may be zero.
+// keepSummary keeps the lineage's summary current until ctx ends. previous is the summary of an earlier session, or zero.
 func (s *session) keepSummary(ctx context.Context, previous summary) {
 	w := &summarizer{session: s, next: previous}
 	w.next.Version = summaryVersion
@@ -103,7 +103,7 @@ func (s *session) keepSummary(ctx context.Context, previous summary) {
 	if s.source.Leads() && s.failure(taskLog) == nil { // the node is closing, and this may be the lineage's last summary
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_ = w.refresh(last) // the previous one remains
+		_ = w.refresh(last) // after a failure, the previous summary remains valid
 	}
 }
 
@@ -138,7 +138,7 @@ func (w *summarizer) refresh(ctx context.Context) error {
 	return nil
 }
 
-// countKeys keeps the previous count if that is recent or still exact, or if counting fails.
+// countKeys updates the key count. It keeps the previous count if that is recent or still exact, or if counting fails.
 func (w *summarizer) countKeys(ctx context.Context) {
 	began, changed := time.Now(), w.state().changed
 	exact := w.countTook != 0 && changed == w.countedTo
@@ -158,7 +158,7 @@ func (w *summarizer) outdated() bool {
 	had, _ := old.Log.size()
 	has, _ := next.Log.before(old.LogTo).size()
 	added, _ := next.Log.since(old.LogTo).size()
-	maxAge := min(summaryInterval, w.opts.BaseEvery) // a lifecycle rule that keeps a base keeps a summary, which standbys need
+	maxAge := min(summaryInterval, w.opts.BaseEvery) // so a lifecycle rule that keeps a base also keeps a summary, which standbys need
 	switch {
 	case time.Since(w.writtenAt) >= maxAge, has != had, added >= summarySegments:
 		return true
@@ -168,8 +168,8 @@ func (w *summarizer) outdated() bool {
 	return next.Conflict != old.Conflict || next.Requests != old.Requests || !slices.Equal(next.Nodes, old.Nodes)
 }
 
-// warnOfNeighbors logs the other lineages that are being written. Caches may share a store, but more often this is a
-// restore drill with the settings of production.
+// warnOfNeighbors logs a warning for each other lineage in the store that is currently being written. Caches may share a store, but
+// more often the cause is a restore test that runs with the settings of production.
 func (s *session) warnOfNeighbors(ctx context.Context) {
 	ids, _ := s.objects.lineages(ctx) // the other tasks report a failing store
 	now := s.source.Now()
@@ -180,7 +180,7 @@ func (s *session) warnOfNeighbors(ctx context.Context) {
 		head, _ := s.objects.lastSegment(ctx, bucketName(id, now), bucketName(id, now-bucketVersions))
 		if age := now.Time().Sub(head.To.Time()); head.Name != "" && age < liveTime {
 			if markers, _ := s.pair.ReadMarkers(ctx, s.opts.Store, ParseLineage(id), false); len(markers.Claims) > 0 {
-				continue // a promotion has ended it
+				continue // a promotion has ended that lineage
 			}
 			s.logger.Warn("another live lineage uses this archive, so a restore must specify one; give a drill or a test its own archive",
 				"lineage", s.prefix, "other_lineage", id, "last_written", head.To.Time())

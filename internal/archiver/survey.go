@@ -10,7 +10,8 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Survey is the lineages in the archives of a pair, and the claims that connect them. It is used by one goroutine.
+// Survey is the graph of the lineages in both archives of a Pair, and of the claims that connect them. It is not safe for
+// concurrent use.
 //
 // A lineage is open until another claims it. Lineages that are connected by claims form a family, which must have only one
 // open lineage.
@@ -21,14 +22,14 @@ type Survey struct {
 	lineages map[uint32]*Surveyed
 }
 
-// Surveyed is a lineage that has a log, or that a marker names.
+// Surveyed is one lineage in a Survey. It has a log in one of the stores, or a marker names it.
 type Surveyed struct {
-	Markers // with the copies, and not authenticated
+	Markers // includes the copies of claims; nothing here is authenticated
 	ID      uint32
 	Store   base.ObjectStore // nil if no log was found
 	Own     bool             // Store is the site's own archive
-	Began   base.Version     // of the oldest segment
-	From    []Marker         // the claims that it has made on other lineages
+	Began   base.Version     // the version at which the oldest segment begins
+	From    []Marker         // the claims that this lineage has made on others
 }
 
 // Survey lists the lineages in both stores. It gives up on a store that does not respond within a timeout.
@@ -36,7 +37,7 @@ func (p *Pair) Survey(ctx context.Context, timeout time.Duration) *Survey {
 	return survey(ctx, timeout, p.Own, p.Source)
 }
 
-// survey skips nil stores. A lineage that several have counts as in the first.
+// survey lists the lineages in the given stores, and skips nil stores. A lineage that is in several stores is attributed to the first.
 func survey(ctx context.Context, timeout time.Duration, own base.ObjectStore, others ...base.ObjectStore) *Survey {
 	s := &Survey{lineages: map[uint32]*Surveyed{}}
 	var markers []Marker
@@ -54,7 +55,7 @@ func survey(ctx context.Context, timeout time.Duration, own base.ObjectStore, ot
 	return s
 }
 
-// connect adds the markers of all lineages.
+// connect assigns the markers to their lineages, and records each claim in the From of the lineage that made it.
 func (s *Survey) connect(markers []Marker) {
 	byLineage := map[uint32][]Marker{}
 	for _, m := range markers {
@@ -101,7 +102,7 @@ func (s *Survey) Lineage(id uint32) *Surveyed {
 	return s.lineages[id]
 }
 
-// Open returns the open lineages but one, the one with the latest claim first.
+// Open returns the lineages that no other has claimed, without the lineage except. The one that took over last comes first.
 func (s *Survey) Open(except uint32) (open []*Surveyed) {
 	for _, l := range s.lineages {
 		if len(l.Claims) == 0 && l.ID != except && l.ID != 0 {
@@ -114,7 +115,8 @@ func (s *Survey) Open(except uint32) (open []*Surveyed) {
 	return open
 }
 
-// Origin returns the claim on the lineage whose data this one has, or the zero Marker. Its other claims have only ended rivals.
+// Origin returns l's claim on the lineage that its data came from, or the zero Marker. Any other claims of l only stopped rivals
+// (see Rivals).
 func (l *Surveyed) Origin() (origin Marker) {
 	for _, m := range l.From {
 		later := origin.Kind != MarkSuccessor && m.Version >= origin.Version
@@ -125,7 +127,7 @@ func (l *Surveyed) Origin() (origin Marker) {
 	return origin
 }
 
-// Family returns a lineage, and all that claims connect it with.
+// Family returns the lineage id, followed by all lineages that are directly or indirectly connected to it by claims.
 func (s *Survey) Family(id uint32) []*Surveyed {
 	family := []*Surveyed{s.Lineage(id)}
 	for i := 0; i < len(family); i++ {
@@ -140,14 +142,14 @@ func (s *Survey) Family(id uint32) []*Surveyed {
 	return family
 }
 
-// History returns the current lineage of a family, followed by those that its data came from.
+// History returns the current lineage of the family of id, followed by the lineages that its data came from, newest first.
 func (s *Survey) History(id uint32) []*Surveyed {
 	family := s.Family(id)
 	open := slices.DeleteFunc(s.Open(0), func(l *Surveyed) bool { return !slices.Contains(family, l) })
-	return s.ancestry(append(open, family[0])[0]) // forged claims could leave none open
+	return s.ancestry(append(open, family[0])[0]) // fall back to id, because forged claims could leave no lineage open
 }
 
-// ancestry returns a lineage, followed by those that its data came from.
+// ancestry returns l, followed by the lineages that its data came from, newest first.
 func (s *Survey) ancestry(l *Surveyed) []*Surveyed {
 	history := []*Surveyed{l}
 	for {
@@ -159,9 +161,10 @@ func (s *Survey) ancestry(l *Surveyed) []*Surveyed {
 	}
 }
 
-// Rivals returns the open lineages, other than those of a claim, that may have a primary for the same data. These are the ones
-// in its family, and any that began between the family's last upload and the claim. A release or a site that does not know of the
-// pair starts such a lineage without a claim. One that was written alongside the family belongs to another cache.
+// Rivals returns the open lineages that may have a primary for the same data as a claim, other than the two that the claim names.
+// These are the open lineages in the claim's family, and any that began between the family's last upload and the claim. Such a lineage
+// without a claim is started by an old release, or by a site that does not know the other site. A lineage that was written at the same
+// time as the family belongs to another cache, and is no rival.
 func (s *Survey) Rivals(ctx context.Context, claim Marker) (rivals []*Surveyed, _ error) {
 	family := s.Family(claim.Lineage)
 	for _, l := range s.Open(claim.Next) {

@@ -59,7 +59,7 @@ func (t *Tail) End(ctx context.Context, from base.Version) (end base.Version, er
 	return max(end, from), err
 }
 
-// page lists the first segments that end at or after from, until one begins at or after to.
+// page lists up to pageObjects segments that end at or after the version from. It stops at the first that begins at or after to.
 func (t *Tail) page(ctx context.Context, from, to base.Version) (*Lineage, error) {
 	l := &Lineage{ID: t.lineage}
 	err := t.eachFrom(ctx, from, func(s Segment) bool {
@@ -120,10 +120,12 @@ func (t *Tail) Download(ctx context.Context, list []Segment) iter.Seq2[[]byte, e
 	return t.objects.download(ctx, list)
 }
 
-// Authenticates reports whether an object that was read shows a writer that authenticates its markers.
+// Authenticates reports whether the primary authenticates its markers, which an object of base.Format040 or later shows. It considers
+// only the objects that have been read so far.
 func (t *Tail) Authenticates() bool { return t.reader.formats.Load()>>base.Format040 != 0 }
 
-// Changes calls visit with each change of a downloaded segment, until that fails. Values stay valid; the change does not.
+// Changes calls visit with each change of a downloaded segment, until visit fails. visit may keep the values, but not the pointer to
+// the change, which is reused.
 func (t *Tail) Changes(ctx context.Context, s Segment, data []byte, visit func(*storage.Change) error) error {
 	plain, err := t.open(ctx, s.Name, data)
 	if err != nil {
@@ -132,7 +134,7 @@ func (t *Tail) Changes(ctx context.Context, s Segment, data []byte, visit func(*
 	return eachChange(s, plain, visit)
 }
 
-// open returns the contents of an object, which may use a new keyring.
+// open returns the contents of a downloaded object. It lists the keyrings again if the object uses an unknown data key.
 func (t *Tail) open(ctx context.Context, name string, data []byte) ([]byte, error) {
 	h, body, err := decodeHeader(name, data)
 	switch {
@@ -155,7 +157,8 @@ func errNoRequestIDs() error {
 		"run \"cachectl upgrade finalize\" on the primary, and wait for its next base backup", base.ErrInvalid)
 }
 
-// Policy returns the newest object of PutPolicy with its name. The contents are nil if there is none, or if its name is known.
+// Policy returns the name and contents of the newest object that PutPolicy has uploaded. policy is nil if there is no such object, or
+// if its name equals known.
 func (t *Tail) Policy(ctx context.Context, known string) (name string, policy []byte, err error) {
 	name, err = t.objects.first(ctx, t.lineage+policyDir, "")
 	if err != nil || name == "" || name == known {

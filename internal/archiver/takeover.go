@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// failingTime is how long an archiver fails before another node should try.
+	// failingTime is how long the archiving node may keep failing before another node should take over.
 	failingTime = 8 * time.Second
 	// openTime is how long a session may take to find the end of the log before its lag is measured without the store.
 	openTime = 3 * time.Second
-	// lagInterval is the time between such measurements. Each also makes the shards continue to record their changes.
+	// lagInterval is the time between two such measurements. Each opens a watch, which also keeps the shards recording their changes.
 	lagInterval = 15 * time.Second
 )
 
@@ -47,7 +47,8 @@ func (a *Archiver) Learn(p Position) {
 	a.position.Enabled = earliest(a.position.Enabled, p.Enabled)
 }
 
-// noteProgress records that the archiver works.
+// noteProgress records the time of the archiver's latest progress, for Stalled. Progress does not count while checks of the store
+// fail.
 func (a *Archiver) noteProgress() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -56,8 +57,9 @@ func (a *Archiver) noteProgress() {
 	}
 }
 
-// Stalled reports whether this node should archive but cannot, because its requests fail or hang. With a bound on loss, it leaves
-// half of that for the handover. unlisted is for how long the listings that renew the bound have failed or hung.
+// Stalled reports whether this node should archive but cannot, because its requests fail or hang. bound is the bound on loss, or 0.
+// Stalled waits for at most half of it, but at least failingTime, to leave time for the handover. unlisted is how long the listings
+// of the markers, which renew the primary's permission to write under that bound, have been failing or hanging.
 func (a *Archiver) Stalled(bound, unlisted time.Duration) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -106,7 +108,8 @@ func (a *Archiver) canContinueWithoutKey(ctx context.Context, head Segment) erro
 	return a.source.AllowPlaintext(ctx)
 }
 
-// newestBase returns the base that a new session continues. It returns none if the store lacks objects that this node knows of.
+// newestBase returns the newest base, for a new session to build on. It returns the zero Base, so that a new one is taken, if the
+// store lacks a log or a base that this node knows to have been uploaded.
 func (s *session) newestBase(known Position, head Segment, bases []Base) (newest Base) {
 	if len(bases) > 0 {
 		newest = bases[len(bases)-1]
@@ -123,8 +126,8 @@ func (s *session) newestBase(known Position, head Segment, bases []Base) (newest
 	return Base{}
 }
 
-// inheritLag dates the lag of a session that cannot upload from the oldest unarchived change, so that neither a restart nor
-// a takeover resets it. It returns once the session has advanced.
+// inheritLag measures the lag from the oldest unarchived change while a new session cannot upload, so that neither a restart nor a
+// handover resets the lag. It returns once the session has advanced the log.
 func (s *session) inheritLag(ctx context.Context) {
 	began := time.Now()
 	for backoff.Sleep(ctx, pollInterval) && !s.state().advanced {
@@ -169,5 +172,5 @@ func (s *session) oldestUnarchived(ctx context.Context) (base.Version, error) {
 			return e.Item.Version, nil
 		}
 	}
-	return 0, base.ErrClosed // a watch ends only with an error
+	return 0, base.ErrClosed // a watch always ends with an error, so this is not reached
 }

@@ -14,35 +14,35 @@ import (
 )
 
 const (
-	// maxTrackedRequests bounds the request IDs of one lineage that a primary holds in memory, to about 40 MB. A lineage that has
-	// lost more stays until the operator deletes it.
+	// maxTrackedRequests bounds the request IDs of one lineage that a primary holds in memory, to about 40 MB. A lineage with more
+	// discarded transactions is never pruned, and stays until the operator deletes it.
 	maxTrackedRequests = 1_000_000
-	// reconcileTime is how long one call of Reconcile reads. The next continues from there.
+	// reconcileTime bounds one call of Reconcile. The next call continues where it stopped.
 	reconcileTime = 20 * time.Second
 )
 
-// loss follows what a takeover has discarded of one lineage, and which of it has been applied again.
+// loss tracks the transactions of one lineage that a takeover has discarded, and which of them clients have applied again.
 type loss struct {
 	after     base.Version
-	readTo    base.Version // of the discarded log
-	complete  bool         // that is its end
-	unread    error        // why a part of it was skipped
-	untracked int          // transactions without a request ID, or beyond the bound
+	readTo    base.Version // how far the discarded log has been read
+	complete  bool         // readTo is the end of the discarded log
+	unread    error        // why a segment of the discarded log was skipped, if any was
+	untracked int          // counts the transactions without a request ID, or beyond maxTrackedRequests
 	pending   map[base.RequestID]bool
 	// searched says how far each later lineage has been searched for retries, and retries names the segments that have one.
 	searched map[uint32]base.Version
 	retries  map[string]bool
 }
 
-// holds is what pruning must keep for the list of lost transactions. It is immutable.
+// holds lists the lineages and segments that pruning must keep, because the list of lost transactions needs them. It is immutable.
 type holds struct {
-	lineages  map[uint32]bool         // ended ones with transactions that are not applied again, or not read yet
-	segments  map[string]bool         // with retries, without which those would be listed as not applied
-	searched  map[uint32]base.Version // later segments may have retries
-	unretried string                  // for the status
+	lineages  map[uint32]bool         // ended lineages with discarded transactions that have no retry yet, or were not read yet
+	segments  map[string]bool         // segments with retries; without them, the retried transactions would be listed as not applied
+	searched  map[uint32]base.Version // how far each lineage was searched for retries; later segments may have some
+	unretried string                  // describes the transactions without a retry, for the status
 }
 
-// keeps reports whether a lineage must stay whole.
+// keeps reports whether a lineage must not be deleted.
 func (h *holds) keeps(lineage uint32) bool {
 	_, unsearched := h.searched[lineage]
 	hasRetry := slices.ContainsFunc(slices.Collect(maps.Keys(h.segments)), func(name string) bool { return strings.HasPrefix(name, lineageName(lineage)) })
@@ -57,8 +57,9 @@ func (a *Archiver) Unretried() string {
 	return ""
 }
 
-// Reconcile looks for the transactions that takeovers have discarded, and for their retries. It reads each segment once, and
-// nothing while all have been applied again. If the survey has failed, it keeps the last result and returns false.
+// Reconcile looks for the transactions that takeovers have discarded, and for their retries in later logs. The result tells pruning
+// what to keep. It reads each segment once, and no later log while all discarded transactions have been applied again. If the
+// survey has failed, it keeps the last result and returns false.
 func (a *Archiver) Reconcile(ctx context.Context, survey *Survey) (done bool) {
 	s, err := a.running()
 	if err != nil || survey.Err != nil || s.reconciling.Acquire(ctx, 1) != nil {
@@ -106,7 +107,7 @@ func (l *loss) describe(lineage uint32) string {
 	return ""
 }
 
-// read continues through the discarded log. New request IDs make the search for retries start again.
+// read continues reading the discarded log, and collects its request IDs. New IDs restart the search for retries.
 func (l *loss) read(ctx context.Context, p *Pair, stretch Stretch) {
 	skipped, err := stretch.walk(ctx, p, &l.readTo, func(_ Segment, transaction []storage.Change) {
 		ids := p.requestsOf(transaction)
@@ -128,7 +129,7 @@ func (l *loss) read(ctx context.Context, p *Pair, stretch Stretch) {
 	}
 }
 
-// search continues through a later log. It returns how far it has got, and whether nothing is left to search.
+// search continues searching a later log for retries. It returns the version up to which it has searched, and whether it has finished.
 func (l *loss) search(ctx context.Context, p *Pair, later Stretch) (searched base.Version, done bool) {
 	searched = max(l.searched[later.ID], l.after, 1)
 	if later.Store == nil || later.To <= searched || len(l.pending) == 0 && l.complete {
@@ -159,13 +160,14 @@ func (p *Pair) requestsOf(changes []storage.Change) (ids []base.RequestID) {
 	return ids
 }
 
-// changesItems reports whether a caller has made any of the changes.
+// changesItems reports whether any of the changes is a write of a caller, as opposed to an expiry or bookkeeping in the feed.
 func changesItems(changes []storage.Change) bool {
 	return slices.ContainsFunc(changes, func(c storage.Change) bool { return c.Kind != base.EventExpire && countsAsChange(&c) })
 }
 
-// walk calls visit with the changes of each version of the stretch after *at, which it advances after each segment. Its memory does
-// not grow with the log. skipped is the error of a segment that is damaged, or that the master key does not open.
+// walk calls visit once for each version of the stretch after *at, with the changes of that version. It advances *at after each
+// segment. Its memory does not grow with the log. skipped is the error of a segment that is corrupt, or that the master key does
+// not open.
 func (k Stretch) walk(ctx context.Context, p *Pair, at *base.Version, visit func(Segment, []storage.Change)) (skipped, _ error) {
 	var reader *Reader
 	for *at < k.To {

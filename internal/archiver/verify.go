@@ -13,7 +13,7 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// maxProblems bounds a report, as in the check of a data directory.
+// maxProblems bounds the problems in a Report. The verification of a data directory has the same limit.
 const maxProblems = 100
 
 // Report is the result of verifying an archive.
@@ -60,8 +60,8 @@ func (rep *Report) problem(text string) {
 	}
 }
 
-// note records a corrupt object, and returns any other error. An object that was listed and is gone has been pruned, or else
-// addMissing or a base that needs it reports it.
+// note records a corrupt object as a problem, and returns any other error. It ignores an object that was listed but no longer exists:
+// either it was pruned, or addMissing or the verification of its base reports it.
 func (rep *Report) note(err error) error {
 	if !errors.Is(err, base.ErrCorrupt) {
 		return err
@@ -112,8 +112,8 @@ func (r *Reader) verifyBase(ctx context.Context, b Base) error {
 	})
 }
 
-// addMissing reports the holes in the log that are not recorded gaps. It lists the lineage again, because pruning may
-// have run since. A hole counts only if it is older than the first listing, as uploads during a listing can look like one.
+// addMissing reports the holes in the log that are not recorded gaps. It lists the lineage again, because pruning may have run since
+// the first listing, before. It ignores holes after the end of that listing, because uploads during a listing can look like holes.
 func (rep *Report) addMissing(ctx context.Context, store base.ObjectStore, before *Lineage) error {
 	all, err := listSome(ctx, store, before.ID)
 	if err != nil {

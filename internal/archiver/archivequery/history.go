@@ -20,22 +20,23 @@ import (
 const (
 	// maxReplayBytes bounds the items that a history keeps in memory. It allows for over a million small ones.
 	maxReplayBytes = 256 << 20
-	// replayItemOverhead is about what an item takes in addition to its secondary and value.
+	// replayItemOverhead is the approximate memory, in bytes, that an item takes in addition to its secondary and value.
 	replayItemOverhead = 100
 )
 
-// errLoopLeft ends a replay whose caller wants no more events.
+// errLoopLeft stops a replay after yield has returned false.
 var errLoopLeft = errors.New("the caller has left the loop")
 
 // HistoryQuery selects the history of a range within one primary.
 type HistoryQuery struct {
 	Range  base.Range
-	From   base.Version // 0 is the earliest
+	From   base.Version // the start of the period; 0 is the earliest restorable version
 	Target archiver.Target
 	Keys   cryptfs.Provider
 }
 
-// History yields the items at q.From, an EventCurrent, and the later changes, until yield returns false.
+// History yields the items that existed at q.From, then an EventCurrent, then the later changes, until yield returns false.
+// previous is the item that a change has replaced or removed, or zero.
 func History(ctx context.Context, store base.ObjectStore, q HistoryQuery, yield func(e base.Event, previous base.Item) bool) error {
 	restore, err := archiver.NewRestore(ctx, store, q.Target, q.Keys)
 	if err != nil {
@@ -63,15 +64,16 @@ func History(ctx context.Context, store base.ObjectStore, q HistoryQuery, yield 
 
 // rangeReplay restores one range in memory, and reports its changes after a version.
 //
-// The base may already contain some changes of the log, but none after from. So the items are exact from then on.
+// The base backup may already contain some changes of the log, but none after the version from. So items is exact from that
+// version on.
 type rangeReplay struct {
 	keys  base.Range
 	from  base.Version
 	yield func(e base.Event, previous base.Item) error
 
 	items   map[string]storage.Record // by secondary
-	free    int                       // bytes left for items
-	started bool                      // the items at from were reported
+	free    int                       // what remains of maxReplayBytes
+	started bool                      // the items that existed at version from have been reported
 
 	// An event is held back until the next one shows whether its transaction continues.
 	held         base.Event
@@ -104,7 +106,7 @@ func (r *rangeReplay) run(ctx context.Context, restore *archiver.Restore) error 
 	return r.start()
 }
 
-// start reports the items at from, unless that has been done.
+// start reports the items that existed at version r.from. Only the first call has an effect.
 func (r *rangeReplay) start() error {
 	if r.started {
 		return nil
@@ -168,7 +170,8 @@ func (r *rangeReplay) removeRange(c *storage.Change) error {
 	return nil
 }
 
-// remove reports nothing for a missing key. The log can have a range deletion twice: as a record, and as events for watches.
+// remove deletes a key and reports the removal. It reports nothing for a missing key, because the log can have a range deletion
+// twice: as a feed record, and as events for watches.
 func (r *rangeReplay) remove(key base.Key, cause *storage.Change) error {
 	old := r.take(key)
 	if !old.Exists() {
@@ -198,7 +201,7 @@ func (r *rangeReplay) report(next base.Event, nextPrevious base.Item) error {
 	return r.yield(e, previous)
 }
 
-// store adds a copy of a record, if its key is in the range. The key must be missing.
+// store adds a copy of a record, if its key is in the range. The key must not be in r.items yet.
 func (r *rangeReplay) store(key base.Key, record storage.Record) error {
 	if !r.keys.Contains(key) {
 		return nil
@@ -228,7 +231,7 @@ func replayItemBytes(key base.Key, record storage.Record) int {
 	return len(key.Secondary) + len(record.Value) + replayItemOverhead
 }
 
-// itemOfRecord copies the value.
+// itemOfRecord returns the item of a record, with its own copy of the value.
 func itemOfRecord(key base.Key, record storage.Record) base.Item {
 	record.Value = append([]byte{}, record.Value...)
 	return record.Item(key)

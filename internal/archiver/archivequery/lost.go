@@ -20,12 +20,13 @@ type LostTransaction struct {
 	Lineage   string
 	Version   base.Version
 	RequestID base.RequestID // zero if it had none
-	// Applied reports that the current primary has applied the request ID since.
+	// Applied reports that the current primary has since applied a retry with the same request ID.
 	Applied bool
-	Changes []base.Event // puts have the resulting value, also those of adds
+	Changes []base.Event // an add appears as a put of the resulting value
 }
 
-// LostTransactions yields the discarded transactions in the archives of a pair, oldest first, until yield returns false.
+// LostTransactions yields the discarded transactions in the archives of both sites, oldest first, until yield returns false. If
+// the list may be incomplete, it returns an incompleteList at the end.
 func LostTransactions(ctx context.Context, pair *archiver.Pair, yield func(LostTransaction) bool) error {
 	lost, kept, doubt, err := pair.Divide(ctx)
 	if err != nil {
@@ -62,14 +63,16 @@ func (e incompleteList) Error() string { return "the list may be incomplete: " +
 // Unwrap returns the kind of the error, and its cause.
 func (e incompleteList) Unwrap() []error { return []error{base.ErrIndeterminate, e.cause} }
 
-// lostList reads the discarded logs twice, so that it holds only their request IDs.
+// lostList produces the list of discarded transactions. It reads the discarded logs twice, first to collect their request IDs and
+// then to report them, so that only the IDs stay in memory.
 type lostList struct {
 	pair    *archiver.Pair
-	applied map[base.RequestID]bool // has the IDs of all lost transactions
+	applied map[base.RequestID]bool // by the request ID of each lost transaction: whether a retry was applied
 	yield   func(LostTransaction) bool
 }
 
-// findRetries fills applied. hole describes a part of the kept logs that may have had a retry.
+// findRetries fills l.applied: it collects the request IDs in the discarded logs (lost), and searches the surviving logs (kept) for
+// them. hole describes a missing or corrupt part of the surviving logs, if that part could hold a retry that was not found.
 func (l *lostList) findRetries(ctx context.Context, lost, kept []archiver.Stretch) (hole, _ error) {
 	for i, stretch := range append(lost[:len(lost):len(lost)], kept...) {
 		isLost := i < len(lost)
@@ -102,7 +105,9 @@ func (l *lostList) findRetries(ctx context.Context, lost, kept []archiver.Stretc
 	return nil, nil
 }
 
-// report yields the transactions of a stretch. Those of different Raft groups can share a version, and then their changes.
+// report yields the transactions in a part of a discarded log. Transactions of different Raft groups can have the same version.
+// Their changes cannot be told apart, so each of them is reported with all of those changes. hole describes changes that the log
+// lacks.
 func (l *lostList) report(ctx context.Context, stretch archiver.Stretch) (hole, _ error) {
 	next := LostTransaction{Lineage: archiver.LineageName(stretch.ID)}
 	var ids []base.RequestID
