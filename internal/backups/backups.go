@@ -1,5 +1,8 @@
-// Package backups keeps order among the backups below a directory: which there are, which have
-// been verified, and which are too old. What is in them is up to storage.
+// Package backups manages the backups below a directory: it lists them, records which have been verified, and selects those to
+// delete. Package storage defines their contents.
+//
+// A backup is a directory. What is learned about it later is recorded in marks: small files next to the directory, named like the
+// backup plus a suffix such as ".verified". They are not inside, because a backup has only the files that its manifest lists.
 package backups
 
 import (
@@ -21,41 +24,40 @@ import (
 )
 
 const (
-	// manifest is written last: a directory without it is no backup, or not yet.
+	// manifest is the file that is written last. A directory without it is not a backup, or not a complete one.
 	manifest = "MANIFEST.json"
-	// verified is added to the name of a backup for the file that says when the backup was found to be sound, and when
-	// that was made, since another one may take its name. It lies beside the backup, which has no file that it does not
-	// know.
+	// verified is the suffix of the mark of a backup that has passed verification. The mark holds the time of the verification, and
+	// the creation time of the backup, because a later backup may reuse the name.
 	verified = ".verified"
-	// corrupt is like verified, for a backup that was found to be damaged.
+	// corrupt is like verified, for a backup that was found to be corrupt.
 	corrupt = ".corrupt"
-	// failed is added to the name of a backup that the schedule which has made it could not verify.
+	// failed is the suffix of the mark of a scheduled backup that the schedule could not verify.
 	failed = ".failed"
-	// misdated is added to the name of a backup that was seen with a date in the future. When that date has come, its data
-	// are older than it says.
+	// misdated is the suffix of the mark of a backup that was seen with a creation time in the future. The mark remains after that
+	// time has passed, because the data is older than the creation time says.
 	misdated = ".misdated"
-	// lacking is added to the name of a backup for the file with the nodes whose master keys do not open it.
+	// lacking is the suffix of the mark that lists the nodes whose master keys cannot open the backup.
 	lacking = ".lacking"
-	// maxDepth is how many directories may be around a backup, such as nightly/2026-12.
+	// maxDepth is how many levels of directories may be between the root and a backup, as in nightly/2026-12.
 	maxDepth = 4
-	// unfinishedRest is how long nothing was written to a backup without a manifest before it counts as given up:
-	// another process may be making it.
+	// unfinishedRest is how long a backup without a manifest must have had no writes before it counts as abandoned. Until then,
+	// another process may still be writing it.
 	unfinishedRest = 10 * time.Minute
-	// maxListed bounds a list; more backups than that should not be in one place.
+	// maxListed bounds the result of List. One directory should not hold more backups than that.
 	maxListed = 10_000
 )
 
-// List returns the backups below root, which may be a link, the newest first. A root that does not exist has none. If the disk
-// fails to show some backups, the others are returned with the error.
+// List returns the backups below root, newest first. root may be a symbolic link, and has no backups if it does not exist. If some
+// backups cannot be read, List returns the others together with an error.
 func List(root string) ([]base.BackupInfo, error) {
 	var unread error
 	list := []base.BackupInfo{}
 	if place, err := filepath.EvalSymlinks(root); err == nil {
-		root = place // WalkDir does not follow it
+		root = place // WalkDir does not follow links
 	}
 	err := filepath.WalkDir(root, func(dir string, entry fs.DirEntry, err error) error {
 		switch {
-		case errors.Is(err, fs.ErrNotExist): // or removed meanwhile
+		case errors.Is(err, fs.ErrNotExist): // root does not exist, or dir was just removed
 			return nil
 		case errors.Is(err, fs.ErrPermission) && dir != root: // such as lost+found
 			return fs.SkipDir
@@ -63,7 +65,7 @@ func List(root string) ([]base.BackupInfo, error) {
 			return err
 		case !entry.IsDir():
 			return nil
-		case dir != root && diskio.ShowsThePast(entry.Name()): // a copy would stand for a backup that is gone, or was found corrupt since
+		case dir != root && diskio.ShowsThePast(entry.Name()): // a file system snapshot may show backups that were since removed or found corrupt
 			return fs.SkipDir
 		}
 		name, err := filepath.Rel(root, dir)
@@ -99,8 +101,8 @@ func isAbsent(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errno.Is(err, syscall.ENOTDIR)
 }
 
-// CheckPlace makes root if it is missing, and returns why no backup can be made in it. The error wraps ErrInvalid if that
-// does not pass by itself: it is a file, say, or may not be written.
+// CheckPlace creates root if it is missing, and returns an error if backups cannot be written there. The error wraps ErrInvalid if
+// the problem is permanent, for example if root is a file or is not writable, and otherwise ErrUnavailable.
 func CheckPlace(root string) error {
 	err := os.MkdirAll(root, 0o700)
 	if err == nil {
@@ -115,7 +117,7 @@ func CheckPlace(root string) error {
 	return fmt.Errorf("%w: cannot create backups in %s; specify a writable directory: %w", kindOf(err), root, err)
 }
 
-// kindOf returns ErrInvalid for an error of the file system that does not pass by itself, else ErrUnavailable.
+// kindOf returns ErrInvalid for a permanent file system error, and ErrUnavailable for any other.
 func kindOf(err error) error {
 	if errors.Is(err, fs.ErrPermission) || isAbsent(err) || errno.Is(err, syscall.EROFS, syscall.ENAMETOOLONG, syscall.EILSEQ) {
 		return base.ErrInvalid
@@ -123,13 +125,13 @@ func kindOf(err error) error {
 	return base.ErrUnavailable
 }
 
-// head is what is written first into a manifest.
+// head holds the fields at the beginning of a manifest.
 type head struct {
 	Created       time.Time
 	Node, Cluster string
 }
 
-// readHead reads the beginning of the manifest of a backup. Its list of files may be long.
+// readHead reads the beginning of a backup's manifest. It stops before the list of files, which may be long.
 func readHead(dir string) (h head, err error) {
 	f, err := os.Open(filepath.Join(dir, manifest))
 	if err != nil {
@@ -163,9 +165,10 @@ func readHead(dir string) (h head, err error) {
 	return h, nil
 }
 
-// readMark returns when the backup in dir that was made at a time got the mark verified or corrupt; nil if it has not.
+// readMark returns when the backup in dir got the mark with the suffix name, which is verified or corrupt. It returns nil if there is
+// no such mark, or if the mark belongs to a backup with another creation time.
 func readMark(dir, name string, created time.Time) *time.Time {
-	var mark [2]time.Time // see Verified
+	var mark [2]time.Time // the time of the mark and that of the backup; see writeVerdict
 	text, err := os.ReadFile(dir + name)
 	if err != nil || json.Unmarshal(text, &mark) != nil || !mark[1].Equal(created) {
 		return nil
@@ -173,7 +176,7 @@ func readMark(dir, name string, created time.Time) *time.Time {
 	return &mark[0]
 }
 
-// describe returns what can be seen of a backup without reading it. The error is fs.ErrNotExist for a directory that is none.
+// describe returns the metadata of a backup, without reading its data. The error is fs.ErrNotExist if the directory is not a backup.
 func describe(root, name string) (info base.BackupInfo, err error) {
 	dir := filepath.Join(root, filepath.FromSlash(name))
 	stat, err := os.Lstat(filepath.Join(dir, manifest))
@@ -187,7 +190,7 @@ func describe(root, name string) (info base.BackupInfo, err error) {
 	info = base.BackupInfo{Name: name, Created: stat.ModTime().UTC().Truncate(time.Second)}
 	h, err := readHead(dir)
 	if _, unreadable := errors.AsType[*fs.PathError](err); unreadable {
-		return info, err // without the name of its maker it would count as our own, and be removed in time
+		return info, err // without its node's name, the backup would count as our own and eventually be pruned
 	}
 	if err == nil && !h.Created.IsZero() {
 		info.Created, info.Node, info.Cluster = h.Created.UTC().Truncate(time.Second), h.Node, h.Cluster
@@ -202,8 +205,8 @@ func describe(root, name string) (info base.BackupInfo, err error) {
 	return info, nil
 }
 
-// removeFiles deletes the directory of a backup that has lost its manifest. It lists the directory once: as soon as that is
-// empty, a new backup may begin there.
+// removeFiles deletes the directory of a backup whose manifest has been removed. It lists the directory only once, because a new
+// backup may start there as soon as it is empty.
 func removeFiles(dir string) error {
 	files, err := os.ReadDir(dir)
 	for _, f := range files {
@@ -223,7 +226,8 @@ func removeFiles(dir string) error {
 	return err
 }
 
-// writeMark writes a mark of the backup in dir, durably: the marks decide which backups are kept, and which alerts are raised.
+// writeMark writes a mark of the backup in dir. It syncs the mark, because marks decide which backups are kept and which alerts are
+// raised.
 func writeMark(dir, mark string, text []byte) error {
 	f, err := os.OpenFile(filepath.Clean(dir)+mark, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
@@ -248,17 +252,17 @@ func syncMarks(dir string) error {
 	return diskio.SyncDir(diskio.OS(), filepath.Dir(filepath.Clean(dir)))
 }
 
-// Failed notes that the schedule that has made the backup in dir could not verify it.
+// Failed records that the schedule could not verify the backup that it has created in dir.
 func Failed(dir string) error { return writeMark(dir, failed, nil) }
 
-// Verified notes that the backup in dir was found to be sound, or, if not, that it was not.
+// Verified records the result of verifying the backup in dir: intact if sound is set, and otherwise corrupt.
 func Verified(dir string, sound bool) error {
 	if err := removeMark(dir, verified); err != nil {
 		return err
 	}
 	h, err := readHead(dir)
 	if !sound {
-		return writeVerdict(dir, corrupt, h.Created) // which is zero if the manifest is damaged, here and in describe
+		return writeVerdict(dir, corrupt, h.Created) // h.Created is zero if the manifest is corrupt, as it is in describe
 	}
 	if err := errors.Join(err, removeMark(dir, failed), removeMark(dir, corrupt)); err != nil {
 		return err
@@ -266,7 +270,7 @@ func Verified(dir string, sound bool) error {
 	return writeVerdict(dir, verified, h.Created)
 }
 
-// writeVerdict writes the mark verified or corrupt for the backup in dir that was made at a time.
+// writeVerdict writes the mark verified or corrupt for the backup in dir, with the current time and the backup's creation time.
 func writeVerdict(dir, mark string, created time.Time) error {
 	text, err := json.Marshal([]time.Time{time.Now().UTC().Truncate(time.Second), created})
 	if err != nil {
@@ -275,7 +279,7 @@ func writeVerdict(dir, mark string, created time.Time) error {
 	return writeMark(dir, mark, text)
 }
 
-// MarkLacking notes the nodes whose master keys do not open the backup in dir, each with the reason.
+// MarkLacking records the nodes whose master keys cannot open the backup in dir. nodes maps each of them to the reason.
 func MarkLacking(dir string, nodes map[string]string) error {
 	if len(nodes) == 0 {
 		return removeMark(dir, lacking)
@@ -287,7 +291,7 @@ func MarkLacking(dir string, nodes map[string]string) error {
 	return writeMark(dir, lacking, text)
 }
 
-// Lacking returns what MarkLacking has noted; nil if there is no note that can be read.
+// Lacking returns what MarkLacking has recorded, or nil if there is no readable mark.
 func Lacking(dir string) (nodes map[string]string) {
 	text, err := os.ReadFile(filepath.Clean(dir) + lacking)
 	if err != nil || json.Unmarshal(text, &nodes) != nil {
@@ -296,8 +300,9 @@ func Lacking(dir string) (nodes map[string]string) {
 	return nodes
 }
 
-// Remove deletes the backup in dir, also one that was not finished when its process ended. The error wraps ErrInvalid
-// if there is none, and ErrConflict if it may still be written. Its outcome is "applied" if only the rest of the files could not be deleted.
+// Remove deletes the backup in dir, even an incomplete one that a crashed process has left. The error wraps ErrInvalid if dir is not a
+// backup, and ErrConflict if it may still be being written. If the manifest was deleted but other files remain, the error has the
+// outcome base.OutcomeApplied.
 func Remove(dir string) error {
 	dir = filepath.Clean(dir)
 	if info, err := os.Lstat(dir); err == nil && info.Mode()&fs.ModeSymlink != 0 {
@@ -308,7 +313,7 @@ func Remove(dir string) error {
 	} else if shards == 0 {
 		return fmt.Errorf("%w: %s is not a backup", base.ErrInvalid, dir)
 	}
-	// First the manifest: what is left after a crash is not taken for a backup.
+	// Delete the manifest first, so that the files that remain after a crash are not mistaken for a backup.
 	err := os.Remove(filepath.Join(dir, manifest))
 	if errors.Is(err, fs.ErrNotExist) {
 		written, found := unfinished(dir)
@@ -334,10 +339,10 @@ func Remove(dir string) error {
 	return nil
 }
 
-// scheduledName is the layout of the names of backups that a schedule has made; only those are removed by it.
+// scheduledName is the time layout of the names of scheduled backups. A schedule removes only backups with such names.
 const scheduledName = "auto-20060102T150405Z"
 
-// Scheduled reports whether NameAt gives such a name. One that only begins so is a person's.
+// Scheduled reports whether name is exactly one that NameAt returns. A name that merely starts like one was chosen by a user.
 func Scheduled(name string) bool {
 	at, err := time.Parse(scheduledName, name)
 	return err == nil && NameAt(at) == name
@@ -346,7 +351,7 @@ func Scheduled(name string) bool {
 // NameAt returns the name of a scheduled backup.
 func NameAt(at time.Time) string { return at.UTC().Format(scheduledName) }
 
-// unfinished returns when a backup without a manifest was last written to; false if dir has none.
+// unfinished returns when the incomplete backup in dir was last written to. found is false unless dir has shard files but no manifest.
 func unfinished(dir string) (written time.Time, found bool) {
 	files, err := os.ReadDir(dir)
 	if err != nil || countShards(files) == 0 {
@@ -363,9 +368,9 @@ func unfinished(dir string) (written time.Time, found bool) {
 	return written, true
 }
 
-// GivenUp returns the scheduled backups in root that were not finished when their process ended.
+// GivenUp returns the names of the abandoned scheduled backups in root: those without a manifest and without recent writes.
 func GivenUp(root string) (names []string) {
-	entries, _ := os.ReadDir(root) // List has said what is wrong with it
+	entries, _ := os.ReadDir(root) // List reports any error
 	for _, entry := range entries {
 		written, found := unfinished(filepath.Join(root, entry.Name()))
 		if found && Scheduled(entry.Name()) && time.Since(written) >= unfinishedRest {
@@ -375,8 +380,11 @@ func GivenUp(root string) (names []string) {
 	return names
 }
 
-// Own returns the backups of a list that any node of a cluster has made, and those that a node has made by itself before these: later
-// ones are of a restored copy. Others may use the same directory. A backup that does not say who made it, as those of the first release, counts.
+// Own filters list down to the backups that belong to this cache, since other caches may use the same directory. They are:
+//
+//   - the backups of any node of the cluster;
+//   - those that node created as a standalone node, unless the cluster has an earlier backup, in which case they come from a restored copy;
+//   - those that name no node, like the backups of the first release.
 func Own(list []base.BackupInfo, cluster, node string) []base.BackupInfo {
 	ofCluster := func(b base.BackupInfo) bool { return b.Cluster != "" && b.Cluster == cluster }
 	return slices.DeleteFunc(slices.Clone(list), func(b base.BackupInfo) bool {
@@ -387,8 +395,8 @@ func Own(list []base.BackupInfo, cluster, node string) []base.BackupInfo {
 	})
 }
 
-// Unsound returns those of a list, newest first, of backups below root that their schedule could not verify, without the
-// newest, which may be looked at.
+// Unsound returns the names of the backups that their schedule could not verify, except the newest of them, which is kept for
+// inspection. list has the backups below root, newest first.
 func Unsound(root string, list []base.BackupInfo) (names []string) {
 	for _, b := range list {
 		if _, err := os.Lstat(filepath.Join(root, b.Name) + failed); err == nil && b.Verified == nil {
@@ -398,8 +406,9 @@ func Unsound(root string, list []base.BackupInfo) (names []string) {
 	return names[min(1, len(names)):]
 }
 
-// Unchecked returns the newest of a list of backups below root if a schedule has made it and not found it sound; else "".
-// A verification may have been interrupted, or have failed for a reason that has passed.
+// Unchecked returns the name of the newest backup in list if it is a scheduled backup that should be verified again, and otherwise
+// "". Its verification may have been interrupted, or may have failed for a temporary reason. list has the backups below root,
+// newest first.
 func Unchecked(root string, list []base.BackupInfo) string {
 	if len(list) == 0 || list[0].Verified != nil || !Scheduled(list[0].Name) || Misdated(root, list[0]) {
 		return ""
@@ -407,8 +416,8 @@ func Unchecked(root string, list []base.BackupInfo) string {
 	return list[0].Name
 }
 
-// UpTo returns a list without the backups that are dated after the one with a name, which was just made. A clock that was
-// ahead has dated them, so they must not take the places of newer ones.
+// UpTo returns list without the backups that are dated after the backup called name, which was just created. Their dates come from a
+// clock that was ahead, so they must not displace backups that are really newer.
 func UpTo(list []base.BackupInfo, name string) []base.BackupInfo {
 	i := slices.IndexFunc(list, func(b base.BackupInfo) bool { return b.Name == name })
 	if i < 0 {
@@ -417,7 +426,7 @@ func UpTo(list []base.BackupInfo, name string) []base.BackupInfo {
 	return slices.DeleteFunc(slices.Clone(list), func(b base.BackupInfo) bool { return b.Created.After(list[i].Created) })
 }
 
-// MarkMisdated notes which of a list of backups below root are dated after a time that has not come yet.
+// MarkMisdated marks the backups in list that are dated after future, a time that has not come yet. list has the backups below root.
 func MarkMisdated(root string, list []base.BackupInfo, future time.Time) (err error) {
 	for _, b := range list {
 		if b.Created.After(future) {
@@ -427,14 +436,14 @@ func MarkMisdated(root string, list []base.BackupInfo, future time.Time) (err er
 	return err
 }
 
-// Misdated reports whether MarkMisdated has noted a backup below root.
+// Misdated reports whether MarkMisdated has marked a backup below root.
 func Misdated(root string, b base.BackupInfo) bool {
 	_, err := os.Lstat(filepath.Join(root, b.Name) + misdated)
 	return err == nil
 }
 
-// SpareMisdated returns those of a list, newest first, that a schedule has made and MarkMisdated has noted, and that
-// are not needed to have keep backups. Their age is unknown, so they go before the others.
+// SpareMisdated returns the names of the misdated scheduled backups that are not needed to retain keep backups. Their real age is
+// unknown, so they are deleted before all others. list has the backups below root, newest first.
 func SpareMisdated(root string, list []base.BackupInfo, keep int) (names []string) {
 	for _, b := range list {
 		switch {
@@ -448,8 +457,8 @@ func SpareMisdated(root string, list []base.BackupInfo, keep int) (names []strin
 	return names[min(max(keep, 0), len(names)):]
 }
 
-// TooOld returns those of a list, newest first, that a schedule has made and that are more than
-// keep. What was not verified does not count as kept, but goes with its age.
+// TooOld returns the names of the scheduled backups that are older than the newest keep verified ones. An unverified backup does not
+// count toward keep, but is deleted in its turn. list is ordered newest first.
 func TooOld(list []base.BackupInfo, keep int) (names []string) {
 	kept := 0
 	for _, b := range list {
@@ -464,7 +473,7 @@ func TooOld(list []base.BackupInfo, keep int) (names []string) {
 	return names
 }
 
-// Shards returns how many shards the backup in dir has, by its files; 0 if it is none.
+// Shards returns the number of shard files in the backup in dir, or 0 if dir is not a backup.
 func Shards(dir string) (int, error) {
 	files, err := os.ReadDir(dir)
 	if err == nil || isAbsent(err) {

@@ -9,11 +9,12 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// owner is added to the name of a standalone node's backup for the file with the ID of the data directory that it is from. The node ID
-// is not enough: a restored copy has that of the original, and all servers have the same default.
+// owner is the suffix of the mark that holds the ID of the data directory that a standalone node's backup was taken from. The node
+// ID is not enough, because a restored copy has the node ID of the original, and all servers have the same default ID.
 const owner = ".owner"
 
-// MarkOwner notes which data directory the backup in dir is from. id is empty for a node in memory, whose backups get no mark.
+// MarkOwner records the ID of the data directory that the backup in dir was taken from. id is empty for an in-memory node, whose
+// backups get no mark.
 func MarkOwner(dir, id string) error {
 	if id == "" {
 		return removeMark(dir, owner)
@@ -21,8 +22,8 @@ func MarkOwner(dir, id string) error {
 	return writeMark(dir, owner, []byte(id))
 }
 
-// Claim reports whether a standalone node's backup below root is from the data directory id. A backup without a mark, as releases up
-// to 0.6.0 leave it, belongs to the first directory that asks.
+// Claim reports whether a standalone node's backup below root was taken from the data directory with the given ID. Releases up to
+// 0.6.0 write no owner mark. Claim assigns such a backup to the first data directory that asks, by writing the mark.
 func Claim(root string, b base.BackupInfo, id string) bool {
 	dir := filepath.Join(root, filepath.FromSlash(b.Name))
 	marked, err := os.ReadFile(dir + owner)

@@ -9,26 +9,26 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// State is what a node knows of its backups. Directories are resolved, since each has many names; as their disk may hang,
-// that is done without the lock.
+// State is what a node knows about its backups. It is safe for concurrent use. It stores directories in the form that Resolved
+// returns, since several paths can lead to one directory. Paths are resolved before the lock is taken, because the disk may hang.
 type State struct {
 	mu      sync.Mutex // protects the fields below
 	last    base.BackupStats
-	lastDir string    // has last
-	ofAll   time.Time // the last one of the whole cluster that is known
-	doubted bool      // ofAll may be of a backup that is lost
-	makes   bool      // the node led the catalog when it looked last
-	// newest is the directory of the newest backup that is known here, and lacking the nodes whose master keys do not
-	// open it, with the reason.
+	lastDir string    // the directory of the backup that last describes
+	ofAll   time.Time // the time of the newest known backup of any node of the cluster
+	doubted bool      // ofAll may refer to a backup that has since been lost
+	makes   bool      // this node was the one to take the scheduled backups at the last TakeDoubt
+	// newest is the directory of the newest backup that this node knows. lacking has the nodes whose master keys cannot open that
+	// backup, each with the reason.
 	newest     string
 	newestTime time.Time
 	lacking    map[string]string
-	// unverified is the last backup by hand of a node with a schedule, and unverifiedDir its directory.
+	// unverified is the last manual backup of a node that also has a schedule, and unverifiedDir its directory.
 	unverified    base.BackupStats
 	unverifiedDir string
 }
 
-// SetUnverified notes a backup by hand that counts once it is verified.
+// SetUnverified records a manual backup, which counts as the last good backup only once it has been verified.
 func (s *State) SetUnverified(dir string, made base.BackupStats) {
 	dir = Resolved(dir)
 	s.mu.Lock()
@@ -36,7 +36,7 @@ func (s *State) SetUnverified(dir string, made base.BackupStats) {
 	s.unverifiedDir, s.unverified = dir, made
 }
 
-// UnverifiedIn returns the last backup by hand if it is in dir, else zero.
+// UnverifiedIn returns the backup that SetUnverified has recorded if it is in dir, and otherwise the zero value.
 func (s *State) UnverifiedIn(dir string) base.BackupStats {
 	dir = Resolved(dir)
 	s.mu.Lock()
@@ -47,7 +47,7 @@ func (s *State) UnverifiedIn(dir string) base.BackupStats {
 	return s.unverified
 }
 
-// IsNewest reports whether dir has the newest backup that is known here.
+// IsNewest reports whether dir holds the newest backup that this node knows.
 func (s *State) IsNewest(dir string) bool {
 	dir = Resolved(dir)
 	s.mu.Lock()
@@ -55,7 +55,7 @@ func (s *State) IsNewest(dir string) bool {
 	return s.newest == dir
 }
 
-// SetNewest notes the newest backup, and the nodes whose master keys do not open it.
+// SetNewest records the newest backup, and the nodes whose master keys cannot open it.
 func (s *State) SetNewest(dir string, now time.Time, lacking map[string]string) {
 	dir = Resolved(dir)
 	s.mu.Lock()
@@ -70,7 +70,8 @@ func (s *State) NewestTime() time.Time {
 	return s.newestTime
 }
 
-// Supersede notes that another node has made a newer backup than that in dir, which is resolved. Its lacking keys no longer matter.
+// Supersede records that another node has created a newer backup than the one in dir, so it no longer matters which master keys cannot
+// open that one. dir must be a result of Resolved.
 func (s *State) Supersede(dir string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,7 +80,7 @@ func (s *State) Supersede(dir string) {
 	}
 }
 
-// KeyAdded notes that the master key of a node now opens the backup in dir, which is resolved.
+// KeyAdded records that the master key of a node can open the backup in dir. dir must be a result of Resolved.
 func (s *State) KeyAdded(dir, node string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,21 +89,21 @@ func (s *State) KeyAdded(dir, node string) {
 	}
 }
 
-// LackingKeys returns the newest backup, and the nodes whose master keys do not open it.
+// LackingKeys returns the directory of the newest backup, and the nodes whose master keys cannot open it.
 func (s *State) LackingKeys() (dir string, lacking map[string]string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.newest, maps.Clone(s.lacking)
 }
 
-// Stats returns the last backup that counts.
+// Stats describes this node's last good backup.
 func (s *State) Stats() base.BackupStats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.last
 }
 
-// Set notes a backup that counts, unless a later one does.
+// Set records the backup in dir as this node's last good backup, unless a later one is already recorded.
 func (s *State) Set(dir string, last base.BackupStats) {
 	dir = Resolved(dir)
 	s.mu.Lock()
@@ -112,7 +113,7 @@ func (s *State) Set(dir string, last base.BackupStats) {
 	}
 }
 
-// Forget has the backup in dir, which is resolved, no longer count as the last one.
+// Forget records that the backup in dir is lost, so that it does not count as the last good backup. dir must be a result of Resolved.
 func (s *State) Forget(dir string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -122,7 +123,9 @@ func (s *State) Forget(dir string) {
 	}
 }
 
-// TakeDoubt reports whether a backup was lost since the last call, or the node has begun to make the backups: then fewer count.
+// TakeDoubt reports whether LastOfAll must be determined again, and resets that condition. This is so if a backup was lost since
+// the last call, or if this node has just become the one that takes the scheduled backups, for which fewer backups count. makes
+// says whether it is that node, the leader of the catalog.
 func (s *State) TakeDoubt(makes bool) (doubted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -130,7 +133,7 @@ func (s *State) TakeDoubt(makes bool) (doubted bool) {
 	return doubted
 }
 
-// DropAhead forgets a last backup that a clock which was ahead has dated: it would hide all that follow.
+// DropAhead forgets the last good backup if it is dated in the future. Otherwise Set would ignore all later backups.
 func (s *State) DropAhead(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -139,24 +142,24 @@ func (s *State) DropAhead(now time.Time) {
 	}
 }
 
-// SetOfAll notes the last backup of the whole cluster.
+// SetOfAll records the time of the last good backup of any node of the cluster.
 func (s *State) SetOfAll(last time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ofAll = last
 }
 
-// LastOfAll returns what SetOfAll has noted.
+// LastOfAll returns the time of the last good backup of any node of the cluster, as SetOfAll has recorded it.
 func (s *State) LastOfAll() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.ofAll
 }
 
-// ClockTolerance is how far ahead the time of a backup may be. Beyond that a clock was wrong, and the time says nothing.
+// ClockTolerance is how far in the future a backup may be dated. Beyond that, a clock was wrong, and the date is meaningless.
 const ClockTolerance = 10 * time.Minute
 
-// Resolved returns the absolute path without links, as far as there is anything yet.
+// Resolved returns the absolute form of path, with symbolic links resolved in the part of it that exists.
 func Resolved(path string) string {
 	abs, err := filepath.Abs(path)
 	if err != nil {
