@@ -8,36 +8,36 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Access is a set of rights.
+// Access is a set of permissions.
 type Access uint8
 
-// The rights. Their numbers are part of the format of roles.
+// The permissions. Their values are part of the stored format of roles.
 const (
-	// MayRead reads values, versions and which keys there are.
+	// MayRead allows reading values and versions, and listing keys.
 	MayRead Access = 1 << iota
-	// MayWrite puts and deletes. Conditions and the answers of writes show versions and
-	// whether a key is there, never values.
+	// MayWrite allows puts and deletes. The conditions and results of writes reveal versions and
+	// whether a key exists, but never values.
 	MayWrite
-	// MayOperate runs the cache: all that MayMonitor and MayBackup allow, and flush, drain,
-	// removal of nodes and backups.
+	// MayOperate allows administering the cache: everything that MayMonitor and MayBackup allow,
+	// and also flushing, draining, and removing nodes and backups.
 	MayOperate
-	// MaySecure changes roles and tokens.
+	// MaySecure allows changing roles and tokens.
 	MaySecure
-	// MayAudit lists roles and tokens and changes nothing.
+	// MayAudit allows listing roles and tokens, but not changing them.
 	MayAudit
-	// MayMonitor looks at nodes, shards, statistics, alerts and backups, and changes nothing.
+	// MayMonitor allows viewing nodes, shards, statistics, alerts and backups, but no changes.
 	MayMonitor
-	// MayBackup makes and verifies backups, and removes none.
+	// MayBackup allows creating and verifying backups, but not removing them.
 	MayBackup
-	// MayRenew has a token live longer, for whoever comes with it.
+	// MayRenew allows the holder of a token to extend that token's lifetime.
 	MayRenew
 
 	allRights = MayRead | MayWrite | MayOperate | MaySecure | MayAudit | MayMonitor | MayBackup | MayRenew
-	// overAll are the rights that are about the cache and not about keys.
+	// overAll are the permissions that apply to the whole cache, and not to keys.
 	overAll = allRights &^ (MayRead | MayWrite)
 )
 
-// String returns the names of the rights, such as "MayRead|MayWrite".
+// String returns the names of the permissions, such as "MayRead|MayWrite".
 func (a Access) String() string {
 	var names []string
 	for i, name := range [...]string{"MayRead", "MayWrite", "MayOperate", "MaySecure", "MayAudit", "MayMonitor", "MayBackup", "MayRenew"} {
@@ -51,7 +51,7 @@ func (a Access) String() string {
 	return strings.Join(names, "|")
 }
 
-// Rule allows and denies rights on the keys of a range.
+// Rule allows and denies permissions on the keys of a range.
 type Rule struct {
 	Range       base.Range
 	Allow, Deny Access
@@ -63,7 +63,7 @@ type Role struct {
 	Rules []Rule
 }
 
-// Principal is who makes a call.
+// Principal is the person or service that makes a call.
 type Principal struct {
 	Name   string
 	Roles  []string
@@ -77,14 +77,14 @@ type Token struct {
 	Created, Expires time.Time
 }
 
-// The bounds of a policy.
+// The limits of a policy.
 const (
-	MaxRoles      = 256  // a set of them fits into a few words
-	MaxRules      = 64   // of one role
-	MaxTokens     = 4096 // for services, not for customers: each change of one reaches every node
+	MaxRoles      = 256  // small enough for a bit set of a few words
+	MaxRules      = 64   // per role
+	MaxTokens     = 4096 // enough for services, not for end users: every change of a token is sent to every node
 	MaxTokenRoles = 16
-	MaxNameBytes  = 128 // of a role and of a subject
-	// MaxPolicyBytes bounds all records together, which travel with the catalog of a cluster.
+	MaxNameBytes  = 128 // of a role's name, and of a token's subject
+	// MaxPolicyBytes bounds the total size of all role and token records, which are replicated with the catalog of a cluster.
 	MaxPolicyBytes = 4 << 20
 
 	DefaultTTL = 24 * time.Hour
@@ -95,7 +95,7 @@ func invalidf(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", base.ErrInvalid, fmt.Sprintf(format, args...))
 }
 
-// checkName refuses a name that logs and the audit could not show.
+// checkName rejects a name that is empty, too long, or not safe to print in logs and the audit log.
 func checkName(what, name string) error {
 	switch {
 	case name == "":

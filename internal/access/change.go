@@ -10,10 +10,11 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// A change of a Policy is the writes of its records; none if there is nothing to change.
+// A Policy is immutable, so the methods in this file do not change it. They return the writes that make the change to the stored
+// records, or no writes if nothing has to change.
 
-// PutRole adds a role or replaces the one of that name. The error wraps base.ErrInvalid if
-// the role is not valid, and base.ErrTooLarge if there is no room for it.
+// PutRole adds a role, or replaces the role with the same name. The error wraps base.ErrInvalid if the role is not valid, and
+// base.ErrTooLarge if it would exceed MaxRoles or MaxPolicyBytes.
 func (p *Policy) PutRole(r Role) ([]base.Write, error) {
 	if err := r.validate(); err != nil {
 		return nil, err
@@ -36,7 +37,8 @@ func (p *Policy) PutRole(r Role) ([]base.Write, error) {
 	return p.put(key, value, old)
 }
 
-// WithPresentRules returns the role of that name as it is, with the rules of r that it lacks behind its own.
+// WithPresentRules returns the existing role with r's name, with those rules of r appended that it does not have yet. If no such role
+// exists, it returns r.
 func (p *Policy) WithPresentRules(r Role) Role {
 	have := p.roles[r.Name]
 	if have == nil {
@@ -44,7 +46,7 @@ func (p *Policy) WithPresentRules(r Role) Role {
 	}
 	whole := Role{Name: r.Name, Rules: slices.Clone(have.Rules)}
 	for _, rule := range r.Rules {
-		// A stored rule may have taken in the rights of the one behind it.
+		// Test for inclusion, not equality: decoding may have merged a stored rule with the next one (see loadedRules).
 		includes := func(own Rule) bool {
 			return own.Range == rule.Range && rule.Allow&^own.Allow == 0 && rule.Deny&^own.Deny == 0
 		}
@@ -55,7 +57,7 @@ func (p *Policy) WithPresentRules(r Role) Role {
 	return whole
 }
 
-// put writes a record in the place of others that had so many bytes.
+// put returns the write of a record, unless it would exceed MaxPolicyBytes. old is the size of the records that it replaces.
 func (p *Policy) put(key base.Key, value []byte, old int) ([]base.Write, error) {
 	if size := sizeOf(key, value); size > old && p.bytes-old+size > MaxPolicyBytes {
 		return nil, fmt.Errorf("%w: roles and tokens would exceed %d bytes in total", base.ErrTooLarge, MaxPolicyBytes)
@@ -67,8 +69,8 @@ func remove(primary, name string) base.Write {
 	return base.Write{Kind: base.WriteDelete, Key: base.K(primary, name)}
 }
 
-// DeleteRole removes a role. The error wraps base.ErrNotFound if there is none, and
-// base.ErrInvalid while a token that has not expired has it.
+// DeleteRole removes a role. The error wraps base.ErrNotFound if the role does not exist, and base.ErrInvalid if an unexpired token
+// uses it.
 func (p *Policy) DeleteRole(name string, now time.Time) ([]base.Write, error) {
 	if p.roles[name] == nil {
 		return nil, fmt.Errorf("%w: role %q does not exist", base.ErrNotFound, name)
@@ -113,12 +115,11 @@ func MakeToken(subject string, roles []string, ttl time.Duration, now time.Time)
 	}}, nil
 }
 
-// AddToken adds a token, and removes some that have expired. The error wraps
-// base.ErrInvalid if one of its roles is not there, and base.ErrTooLarge if there is no room
-// for it.
+// AddToken adds a token, and removes up to maxSwept expired tokens. The error wraps base.ErrInvalid if one of the token's roles does
+// not exist, and base.ErrTooLarge if it would exceed MaxTokens or MaxPolicyBytes.
 func (p *Policy) AddToken(t *NewToken, now time.Time) ([]base.Write, error) {
 	if p.tokens[t.ID] != nil {
-		return nil, nil // by an attempt before this one
+		return nil, nil // an earlier attempt has already added it
 	}
 	for _, name := range t.Roles {
 		if p.roles[name] == nil {
@@ -143,8 +144,9 @@ func (p *Policy) AddToken(t *NewToken, now time.Time) ([]base.Write, error) {
 	return append(writes, swept...), nil
 }
 
-// passedTime returns the time by which expired tokens are removed. A removal is for good, and a clock may be ahead for a
-// moment: so the creation of another token has to confirm the time, unless room is short.
+// passedTime returns a time that has certainly passed, so that tokens that expired by then can be removed. A removal is permanent,
+// and the clock may be ahead for a moment. So it returns the latest creation time of a token that is not after now, which is a second
+// reading of a clock. Only if the policy is more than half full does it trust now.
 func (p *Policy) passedTime(now time.Time) (passed time.Time) {
 	if len(p.tokens) > MaxTokens/2 || p.bytes > MaxPolicyBytes/2 {
 		return now
@@ -157,8 +159,9 @@ func (p *Policy) passedTime(now time.Time) (passed time.Time) {
 	return passed
 }
 
-// RenewToken has a token live for ttl from now on, if that is longer than it would, and no longer than
-// MaxTTL from its creation on. It returns the token as it is then. The error wraps base.ErrInvalid.
+// RenewToken makes a token expire ttl after now, but no later than MaxTTL after its creation. It never shortens the lifetime. It
+// returns the renewed token. The error wraps base.ErrInvalid for an invalid ttl, and base.ErrUnauthenticated for an unknown or
+// expired token.
 func (p *Policy) RenewToken(id string, ttl time.Duration, now time.Time) (Token, []base.Write, error) {
 	if ttl == 0 {
 		ttl = DefaultTTL
@@ -182,12 +185,11 @@ func (p *Policy) RenewToken(id string, ttl time.Duration, now time.Time) (Token,
 	return next.copied(), writes, err
 }
 
-// maxSwept is how many expired tokens go with each new one. As it is more than one, they
-// never pile up.
+// maxSwept is how many expired tokens are removed with each new token. Since it is more than one, expired tokens do not accumulate.
 const maxSwept = 64
 
-// RevokeToken removes a token. The error wraps base.ErrNotFound if there is none with this
-// id: who meant another one has to learn that.
+// RevokeToken removes a token. The error wraps base.ErrNotFound if no token has this ID, so that a caller with a mistyped ID does
+// not believe that the token was revoked.
 func (p *Policy) RevokeToken(id string) ([]base.Write, error) {
 	if p.tokens[id] == nil {
 		return nil, fmt.Errorf("%w: token %q does not exist", base.ErrNotFound, id)

@@ -11,8 +11,8 @@ import (
 // recordVersion is the first byte of each record.
 const recordVersion = 1
 
-// encodeRole appends version, name, count; for each of the storedRules start, end, allowed and
-// denied.
+// encodeRole returns the record of a role: recordVersion, the name, the number of rules, and then for each rule of storedRules the
+// start and end of its range and the allowed and denied permissions.
 func encodeRole(r *Role) []byte {
 	rules := storedRules(r.Rules)
 	buf := wire.AppendString([]byte{recordVersion}, r.Name)
@@ -53,13 +53,13 @@ func decodeRole(buf []byte) (role Role, err error) {
 	return role, nil
 }
 
-// readBound reads an end of a range, which may be one byte longer than a key.
+// readBound reads the start or end of a range, whose parts may be one byte longer than those of a key.
 func readBound(r *wire.Reader) base.Key {
 	return base.Key{Primary: r.String(base.MaxPrimaryBytes + 1), Secondary: r.String(base.MaxSecondaryBytes + 1)}
 }
 
-// encodeToken appends version, id, subject, count and names of the roles, the microseconds at
-// which it was created and expires, and its hash.
+// encodeToken returns the record of a token: recordVersion, the ID, the subject, the number and names of the roles, the times of
+// creation and expiry in microseconds since the Unix epoch, and the hash of the secret.
 func encodeToken(t *record) []byte {
 	buf := wire.AppendString([]byte{recordVersion}, t.ID)
 	buf = wire.AppendString(buf, t.Subject)
@@ -91,7 +91,7 @@ func decodeToken(buf []byte) (t record, err error) {
 	return t, shut("token", r)
 }
 
-// open returns a reader behind the version of a record.
+// open checks the version byte of a record, and returns a reader of the rest. what names the kind of record in errors.
 func open(what string, buf []byte) (*wire.Reader, error) {
 	r := wire.NewReader(buf)
 	switch v := r.Byte(); {

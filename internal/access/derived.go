@@ -2,8 +2,9 @@ package access
 
 import "github.com/distributedcache/cache/internal/base"
 
-// Derived keys describe other keys: the leases of loaders, and the records of servers. A rule that merely spans them, such as
-// ["A", "b"), gives no access to them, and a denial on another key does not refuse that range. A scan of it skips them.
+// Derived selects the derived keys: internal keys that hold information about other keys, namely the leases of loaders and the records
+// of servers. A rule whose range merely spans derived keys, such as ["A", "b"), gives no access to them. Access to such a range is not
+// refused because of them either: a scan of the range skips the derived keys that the caller may not read.
 const Derived = base.LoaderKeys | base.ServerKeys
 
 // grantOfRole compiles the rules of a role, with their consequences for derived keys.
@@ -13,12 +14,14 @@ func grantOfRole(rules []Rule) *Grant {
 	return g
 }
 
-// derivedRules returns rules that allow all ordinary keys, and the derived keys whose subjects rules cover.
+// derivedRules returns the rules of Grant.derived. They allow all ordinary keys, the lease of each key that rules allow, and the
+// records of servers if a rule covers the whole cache or those records alone. A denial on a key extends to its lease, and to all
+// records of servers.
 func derivedRules(rules []Rule) (derived []Rule) {
 	for _, ordinary := range Derived.Split(base.All()) {
 		derived = append(derived, Rule{Range: ordinary, Allow: allRights})
 	}
-	var denied Access // on any key
+	var denied Access // the permissions that are denied on at least one key
 	for _, r := range rules {
 		if r.Range == base.All() || base.ServerKeys.NamedBy(r.Range) {
 			derived = append(derived, Rule{Range: r.Range, Allow: r.Allow})
@@ -40,7 +43,8 @@ func (g *Grant) withholds(key base.Key, need Access) bool {
 	return g.derived != nil && Derived.Has(key) && !g.derived.Key(key, need)
 }
 
-// withholdsRange is withholds for a range of nothing but derived keys. A read of several primaries skips keys instead.
+// withholdsRange is like withholds, for a range that has only derived keys. A read of several primaries is not refused, because the
+// scan skips the hidden keys instead (see Hides).
 func (g *Grant) withholdsRange(r base.Range, need Access) bool {
 	if g.derived == nil || !Derived.NamedBy(r) {
 		return false

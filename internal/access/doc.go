@@ -1,17 +1,14 @@
-// Package access decides who may do what: roles with rules over ranges of keys, tokens,
-// and what they come to for one principal. It is pure: no clock, no disk, no network.
+// Package access implements access control: roles with rules over ranges of keys, tokens, and the permissions that they give a
+// principal. It is pure: no clock, no disk, no network.
 //
-// A Policy is all roles and tokens at one moment and never changes. A Grant is what a set
-// of roles allows under one Policy: disjoint spans of keys in their order, so that a key
-// costs one binary search and a range a look at each span under it.
+// A Policy holds all roles and tokens at one moment, and is immutable. A Grant holds what a set of roles allows under one Policy, as
+// ordered, disjoint spans of keys. Checking a key costs one binary search. Checking a range also visits each span that it overlaps.
 //
 // Invariants:
 //
-//   - What no rule allows is refused, and what any rule denies is refused whatever others
-//     allow.
-//   - A token is never kept, only the SHA-256 of it.
-//   - A record that cannot be read makes the whole Policy unreadable: a role that were left
-//     out could be the one that denies.
+//   - Access is refused unless a rule allows it. A rule that denies access overrides all rules that allow it.
+//   - The secret of a token is never stored, only its SHA-256 hash.
+//   - One unreadable record makes the whole Policy unreadable, because a skipped role could be the one that denies access.
 //
-// Locks: Policy.mu, a leaf, protects the Grants that were made of several roles.
+// Locks: Policy.mu, a leaf, protects the cache of the Grants that combine several roles.
 package access

@@ -28,8 +28,9 @@ func (p *Policy) Has(key base.Key) bool {
 	return p.tokens[key.Secondary] != nil
 }
 
-// Follow returns the writes that give a standby the records of its primary. It keeps the local records, the roles of local tokens
-// that have not expired, and the later expiry of a token that was renewed here.
+// Follow returns the writes that make p, the policy of a standby, equal to the policy of its primary site. There are three
+// exceptions. It keeps the records in local, which were created on the standby, the roles of the unexpired tokens among them, and
+// the later expiry of a token that was renewed on the standby.
 func (p *Policy) Follow(primary *Policy, local []base.Key, now time.Time) (writes []base.Write, _ error) {
 	kept := slices.Clone(local)
 	for _, key := range local {

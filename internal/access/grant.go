@@ -7,22 +7,22 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// span is what holds for all keys from start to the start of the next span.
+// span holds the allowed and denied permissions of all keys from start up to the start of the next span.
 type span struct {
 	start       base.Key
 	allow, deny Access
 }
 
-// Grant is what a set of roles allows. It never changes.
+// Grant is what a set of roles allows. It is immutable.
 type Grant struct {
-	spans []span // the first starts before every key; neighbours differ
-	// allow and deny are those of all spans together.
+	spans []span // ordered; the first starts before every key, and adjacent spans differ in their permissions
+	// allow and deny are the unions over all spans.
 	allow, deny Access
-	// derived restricts the access to derived keys further. It may be nil.
+	// derived further restricts the access to derived keys (see Derived). It may be nil.
 	derived *Grant
 }
 
-// nothing is what no role at all allows.
+// nothing returns the Grant of a principal without roles, which allows nothing.
 func nothing() *Grant { return &Grant{spans: []span{{}}} }
 
 // grantOf compiles the rules of one role.
@@ -46,7 +46,7 @@ func grantOf(rules []Rule) *Grant {
 	return g
 }
 
-// add appends a span, unless it says the same as the last.
+// add appends a span, unless it has the same permissions as the last span.
 func (g *Grant) add(s span) {
 	g.allow |= s.allow
 	g.deny |= s.deny
@@ -65,7 +65,7 @@ func union(grants []*Grant) *Grant {
 		}
 	}
 	slices.SortFunc(bounds, base.Key.Compare)
-	all, at := &Grant{}, make([]int, len(grants)) // in each grant the span that start is in
+	all, at := &Grant{}, make([]int, len(grants)) // at[i] is the index of the span of grants[i] that contains start
 	for _, start := range slices.Compact(bounds) {
 		s := span{start: start}
 		for i, g := range grants {
@@ -80,14 +80,14 @@ func union(grants []*Grant) *Grant {
 	return all
 }
 
-// under returns the index of the span that a key is in.
+// under returns the index of the span that contains a key.
 func (g *Grant) under(key base.Key) int {
 	return sort.Search(len(g.spans)-1, func(i int) bool { return g.spans[i+1].start.Compare(key) > 0 })
 }
 
 func (s *span) has(need Access) bool { return s.allow&^s.deny&need == need }
 
-// Key reports whether all of the rights are there on a key.
+// Key reports whether all permissions in need are granted on a key.
 func (g *Grant) Key(key base.Key, need Access) bool {
 	if base.TableKeys.Has(key) {
 		return g.tableKeys(base.OneKey(key), need)
@@ -95,8 +95,8 @@ func (g *Grant) Key(key base.Key, need Access) bool {
 	return g.spans[g.under(key)].has(need) && !g.withholds(key, need)
 }
 
-// Range reports whether all of the rights are there on every key of a range, and on its
-// start if it is empty. For derived keys, see withholdsRange and Hides.
+// Range reports whether all permissions in need are granted on every key of a range. For an empty range it checks the start. For
+// derived keys, see withholdsRange and Hides.
 func (g *Grant) Range(r base.Range, need Access) bool {
 	if base.TableKeys.Has(r.Start) && base.TableKeys.NamedBy(r) {
 		return g.tableKeys(r, need)
@@ -118,12 +118,12 @@ func (g *Grant) everySpan(r base.Range, holds func(*span) bool) bool {
 	return true
 }
 
-// Somewhere reports whether one of the rights is allowed on any key. It may be denied there
-// again: what it opens must show nothing by itself.
+// Somewhere reports whether a rule allows one of the given permissions on at least one key. It ignores denials, so it must only guard
+// calls that reveal no data without a further check.
 func (g *Grant) Somewhere(any Access) bool { return g.allow&any != 0 }
 
-// Overall reports whether one of the rights is there that are about the whole cache.
+// Overall reports whether at least one of the given cache-wide permissions, such as MayOperate, is allowed and not denied.
 func (g *Grant) Overall(any Access) bool { return g.allow&^g.deny&any&overAll != 0 }
 
-// Denies reports whether one of the rights is denied that are about the whole cache.
+// Denies reports whether at least one of the given cache-wide permissions is denied.
 func (g *Grant) Denies(any Access) bool { return g.deny&any&overAll != 0 }

@@ -2,31 +2,32 @@ package access
 
 import "github.com/distributedcache/cache/internal/base"
 
-// A version of the cache refuses all roles and tokens if one record has a right that it does not
-// know, and nodes are upgraded one by one. So records have the rights that came after the first
-// release as pairs of rules about no key, which grant nothing on older nodes:
+// A node rejects all roles and tokens if one record has a permission that its release does not know, and nodes are upgraded one at
+// a time. So the permissions that were added after the first release, the "later rights", are not stored as bits. Each is stored as
+// a pair of rules on the range nowhere, which has no keys, so that the pair grants nothing on older nodes:
 //
-//	{nowhere, Allow: MayWrite, Deny: MayWrite}                      with MayRead allowed too: bit 0 of the place in laterRights
-//	{nowhere, Allow: MayWrite if allowed, Deny: MayWrite if denied} with MayRead allowed too: bit 1
+//	first:  {nowhere, Allow: MayWrite, Deny: MayWrite}
+//	second: {nowhere, Allow: MayWrite if the permission is allowed, Deny: MayWrite if it is denied}
 //
-// MayRead is never denied there: older nodes would refuse scans of all keys.
+// The pair identifies the permission by its index in laterRights. The first rule also allows MayRead if bit 0 of the index is set,
+// and the second if bit 1 is set. Neither ever denies MayRead, because older nodes would then refuse scans of all keys.
 
-// firstRights are those of the first release.
+// firstRights are the permissions that the first release knows.
 const firstRights = MayRead | MayWrite | MayOperate | MaySecure | MayAudit
 
-// laterRights are the others, in the order of their bits.
+// laterRights returns the permissions that were added after the first release, in the order of their bits.
 func laterRights() [3]Access { return [...]Access{MayMonitor, MayBackup, MayRenew} }
 
-// nowhere is a range that is valid, not empty, and has no valid key: every key has a primary.
+// nowhere returns a range that is valid and not empty, but contains no valid key, because every key has a non-empty primary.
 func nowhere() base.Range { return base.Primary("") }
 
-// standsForLater reports whether a rule is stored as the first of a pair that stands for a later right. It is about no
-// key and both allows and denies to write, so nobody needs it.
+// standsForLater reports whether a rule has the form of the first rule of a pair that encodes a later right. Such a rule covers no
+// key and both allows and denies writes, so no real role needs it.
 func (r *Rule) standsForLater() bool {
 	return r.Range == nowhere() && r.Allow&^MayRead == MayWrite && r.Deny == MayWrite
 }
 
-// storedRules returns rules as records have them.
+// storedRules returns rules in their stored form, with each later right replaced by its pair of rules.
 func storedRules(rules []Rule) []Rule {
 	stored := make([]Rule, 0, len(rules))
 	for _, r := range rules {
@@ -56,8 +57,8 @@ func storedRules(rules []Rule) []Rule {
 	return stored
 }
 
-// loadedRules is the inverse of storedRules, but that a rule with later rights only becomes part of
-// the rule about all keys before it.
+// loadedRules is the inverse of storedRules, with one difference: a later right is merged into the preceding rule if that rule covers
+// all keys, even if the two were separate rules originally.
 func loadedRules(stored []Rule) []Rule {
 	var rules []Rule
 	for i := 0; i < len(stored); i++ {
@@ -67,7 +68,7 @@ func loadedRules(stored []Rule) []Rule {
 			continue
 		}
 		i++
-		// Rights are stored in the order of their bits, so that a record is encoded again as it was.
+		// Merge only if the permissions stay in the order of their bits, so that encoding the result yields the same record again.
 		if last := len(rules) - 1; last >= 0 && rules[last].Range == base.All() && rules[last].Allow|rules[last].Deny < later.Allow|later.Deny {
 			rules[last].Allow |= later.Allow
 			rules[last].Deny |= later.Deny
@@ -78,7 +79,7 @@ func loadedRules(stored []Rule) []Rule {
 	return rules
 }
 
-// laterRule returns the rule that the first two of stored stand for, if they are such a pair.
+// laterRule returns the rule that stored[0] and stored[1] encode. ok is false if they are not a pair that encodes a later right.
 func laterRule(stored []Rule) (r Rule, ok bool) {
 	if len(stored) < 2 || stored[0].Range != nowhere() || stored[1].Range != nowhere() {
 		return r, false

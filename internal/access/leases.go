@@ -2,8 +2,9 @@ package access
 
 import "github.com/distributedcache/cache/internal/base"
 
-// withLeases extends what rules allow to the leases that loaders keep for their keys. A lease reveals its key, and can make it look
-// absent, so a rule that covers nothing but leases may deny access, but not allow it. derivedRules extends the denials.
+// withLeases returns rules, extended so that what they allow on a key is also allowed on the lease that a loader keeps for that
+// key. A lease reveals the name of its key, and can make the key appear absent. So a rule that covers only leases may deny access,
+// but what it allows is dropped. derivedRules extends the denials to leases.
 func withLeases(rules []Rule) []Rule {
 	all := make([]Rule, 0, 2*len(rules))
 	for _, r := range rules {
@@ -15,7 +16,8 @@ func withLeases(rules []Rule) []Rule {
 	return all
 }
 
-// widened shortens the bounds of a range, so that its lease range includes the hashed leases of very long primaries.
+// widened enlarges a range by truncating its bounds to base.LeaseKeptBytes. The lease key of a longer primary keeps only that many
+// bytes, followed by a hash, so only the lease range of the widened range is sure to include it.
 func widened(r base.Range) base.Range {
 	if _, single := r.SinglePrimary(); single {
 		return r

@@ -9,38 +9,38 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// The primaries of the records.
+// The primaries of the keys under which roles and tokens are stored. The secondary is the role's name or the token's ID.
 const (
 	RolePrimary  = "role"
 	TokenPrimary = "token"
 )
 
-// role is a role as it is kept.
+// role is a Role with its compiled Grant.
 type role struct {
 	Role
-	index int // among the roles of its Policy
+	index int // the position among the roles of the Policy, ordered by name
 	grant *Grant
 }
 
-// roleSet is a set of roles by their index.
+// roleSet is a bit set of roles, by role.index.
 type roleSet [MaxRoles / 64]uint64
 
-// Policy is all roles and tokens at one moment. It never changes.
+// Policy holds all roles and tokens at one moment. It is immutable.
 type Policy struct {
 	roles  map[string]*role
 	tokens map[string]*record
-	bytes  int // of all records
+	bytes  int // the total size of all records
 
 	mu     sync.RWMutex
-	grants map[roleSet]*Grant // of several roles together; at most maxGrants
+	grants map[roleSet]*Grant // caches the Grants that combine several roles; at most maxGrants
 }
 
-// maxGrants is how many sets of roles are remembered: services use a few, and one that maps
-// groups of people to roles some hundreds.
+// maxGrants bounds the cached combinations of roles. Most deployments use a few, and one that maps groups of people to roles uses
+// some hundreds.
 const maxGrants = 1024
 
-// New returns the Policy that the records make. The error wraps base.ErrCorrupt, or
-// base.ErrInvalid if a newer version wrote one.
+// New builds a Policy from the stored records of roles and tokens. The error wraps base.ErrCorrupt, or base.ErrInvalid if a newer
+// release wrote a record.
 func New(items []base.Item) (*Policy, error) {
 	p := &Policy{roles: map[string]*role{}, tokens: map[string]*record{}, grants: map[roleSet]*Grant{}}
 	for i := range items {
@@ -82,7 +82,7 @@ func (p *Policy) take(item *base.Item) error {
 
 func sizeOf(key base.Key, value []byte) int { return key.Bytes() + len(value) }
 
-// Grant returns what these roles allow together. Roles that are not there count for nothing.
+// Grant returns what the named roles allow together. Roles that do not exist are ignored.
 func (p *Policy) Grant(names []string) *Grant {
 	var set roleSet
 	var one *role

@@ -12,8 +12,7 @@ import (
 	"unicode/utf8"
 )
 
-// A token is "dc1_", 16 hexadecimal digits that name it, "_", and 32 random bytes in
-// base64url.
+// The secret of a token is "dc1_", the token's ID of 16 hexadecimal digits, "_", and 32 random bytes in base64url (43 characters).
 const (
 	tokenPrefix = "dc1_"
 	idDigits    = 16
@@ -21,23 +20,23 @@ const (
 	tokenBytes  = len(tokenPrefix) + idDigits + 1 + 43
 )
 
-// record is a token as it is kept.
+// record is a token as a Policy stores it.
 type record struct {
 	Token
-	hash    [sha256.Size]byte // of the whole token
-	written time.Time         // by the version of its item
-	grant   func() *Grant     // compiled at its first use: sessions wait while a policy is built
+	hash    [sha256.Size]byte // of the whole secret, including the prefix and the ID
+	written time.Time         // when the record was last written, according to the version of its item
+	grant   func() *Grant     // compiled on first use, because sessions wait while a Policy is built
 }
 
-// newToken returns a new token and its id.
+// newToken returns the secret and the ID of a new token.
 func newToken() (secret, id string) {
 	buf := make([]byte, idDigits/2+secretBytes)
-	_, _ = rand.Read(buf) // it ends the process rather than fail
+	_, _ = rand.Read(buf) // never returns an error
 	id = hex.EncodeToString(buf[:idDigits/2])
 	return tokenPrefix + id + "_" + base64.RawURLEncoding.EncodeToString(buf[idDigits/2:]), id
 }
 
-// TokenID returns the id that a secret names, whether there is such a token or not; "" if it has none.
+// TokenID returns the ID within a secret, whether or not such a token exists. It returns "" if the secret is malformed.
 func TokenID(secret string) string {
 	if len(secret) != tokenBytes || !strings.HasPrefix(secret, tokenPrefix) {
 		return ""
@@ -49,7 +48,8 @@ func TokenID(secret string) string {
 	return id
 }
 
-// WithoutSecret returns the id of a token that was given in the place of its id, also in part; any other text as it is.
+// WithoutSecret makes a token ID from a user safe to log. If the user passed the secret, or the beginning of it, by mistake,
+// WithoutSecret returns only the ID within. It returns any other text unchanged.
 func WithoutSecret(id string) string {
 	rest, found := strings.CutPrefix(strings.TrimSpace(id), tokenPrefix)
 	if !found {
@@ -58,19 +58,18 @@ func WithoutSecret(id string) string {
 	return rest[:min(len(rest), idDigits)]
 }
 
-// Verify returns the token that a caller has sent, if there is such a one that has not
-// expired. The caller does not learn why another one is refused, from the answer or from the
-// time that it takes.
+// Verify returns the token with the given secret, if it exists and has not expired. Neither the result nor the time taken reveals why
+// a secret is rejected.
 func (p *Policy) Verify(secret string, now time.Time) (Token, bool) {
 	var known *record
 	if len(secret) == tokenBytes && strings.HasPrefix(secret, tokenPrefix) {
 		known = p.tokens[secret[len(tokenPrefix):len(tokenPrefix)+idDigits]]
 	}
-	var want [sha256.Size]byte // no token has this hash
+	var want [sha256.Size]byte // stays zero for an unknown ID, which matches no hash
 	if known != nil {
 		want = known.hash
 	}
-	var buf [tokenBytes]byte // spares the heap what has the right length
+	var buf [tokenBytes]byte // avoids an allocation for a secret of the valid length
 	have := sha256.Sum256(append(buf[:0], secret...))
 	if subtle.ConstantTimeCompare(have[:], want[:]) != 1 || known == nil || !now.Before(known.Expires) {
 		return Token{}, false
@@ -78,8 +77,8 @@ func (p *Policy) Verify(secret string, now time.Time) (Token, bool) {
 	return known.Token, true
 }
 
-// Holder returns what a token allows that was verified before, under this Policy or an
-// older one, and until when; no Grant if it has been revoked.
+// Holder returns the current Grant and expiry time of a token that was verified earlier, under this Policy or an older one. g is nil
+// if the token has been revoked.
 func (p *Policy) Holder(t *Token) (g *Grant, expires time.Time) {
 	known := p.tokens[t.ID]
 	if known == nil || !known.Created.Equal(t.Created) {
@@ -88,7 +87,7 @@ func (p *Policy) Holder(t *Token) (g *Grant, expires time.Time) {
 	return known.grant(), known.Expires
 }
 
-// Life returns the time from the last renewal of a token, or from its creation, to its end.
+// Life returns the time from the last renewal of a token, or from its creation, to its expiry.
 func (p *Policy) Life(t *Token) time.Duration {
 	if known := p.tokens[t.ID]; known != nil && known.written.After(t.Created) && known.written.Before(t.Expires) {
 		return t.Expires.Sub(known.written)
@@ -96,7 +95,7 @@ func (p *Policy) Life(t *Token) time.Duration {
 	return t.Expires.Sub(t.Created)
 }
 
-// plain reports whether text can stand in a log as it is.
+// plain reports whether s is valid UTF-8 with only printable characters, and so is safe to log.
 func plain(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
 }
