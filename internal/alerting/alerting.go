@@ -10,7 +10,7 @@ import (
 	"github.com/distributedcache/cache/metrics"
 )
 
-// The names of the alerts. Some have what they are about behind a colon.
+// The names of the alerts. Those that end with a colon are followed by a subject, such as an operation or a node.
 const (
 	Errors         = "errors"
 	ReadsSlow      = "reads_slow:"
@@ -32,60 +32,60 @@ const (
 	// fewOps is how many operations are needed for a meaningful error rate or percentile. If there
 	// are fewer, those of a minute are used.
 	fewOps = 200
-	// lookEvery is how often operations are evaluated if there are enough.
+	// lookEvery is how often the statistics of operations are evaluated, provided that there were at least fewOps.
 	lookEvery = 10 * time.Second
-	// hotRate is how many operations a second one key takes at least that is worth an alert: one
-	// node serves all of them.
+	// hotRate is the number of operations per second that one key must receive to be worth an alert. A single node serves all of them.
 	hotRate = 500
-	// countsPerRate is how large the count of a key is for each operation a second, since counts
-	// halve every 30 s.
+	// countsPerRate converts the count of a hot key to operations per second. Counts halve every 30 s, so a steady rate of one per
+	// second settles at this count.
 	countsPerRate = 30 / math.Ln2
-	// leaderless is how long a shard may have no leader: an election takes less than a second.
+	// leaderless is how long a shard may have no leader without an alert. An election takes less than a second.
 	leaderless = 10 * time.Second
-	// A few elections are no fault. More than moves, plus movesPerShard for each shard, within movesWithin minutes are.
+	// A few elections are normal. The alert is raised for more than moves leader changes, plus movesPerShard for each shard, within
+	// movesWithin minutes.
 	movesWithin, movesPerShard, moves = 10, 2, 20
-	// The alert is raised if the disk will be full within forecast, and that is so for fillingFor. The
-	// rate is that of the last hour, once half of that is known.
+	// The alert DiskFilling is raised if the disk is expected to be full within forecast, and that expectation has held for
+	// fillingFor. The growth rate is measured over the last hour, and counts only once the measurements span the duration known.
 	forecast, fillingFor, known = 4 * time.Hour, 15 * time.Minute, 30 * time.Minute
-	// quick is the latency below which nothing is unusual.
+	// quick is the latency below which no alert about unusual latency is raised.
 	quick = 10 * time.Millisecond
-	// laggingFor is how long a copy may be behind.
+	// laggingFor is the longest time for which a replica may be behind without an alert.
 	laggingFor = 2 * time.Minute
-	// busy is from how many operations a second on a rate can be unusual.
+	// busy is the number of operations per second below which an increased rate does not count as unusual.
 	busy = 10
 )
 
-// Sample is what is known at one look.
+// Sample holds the measurements of a node for one call of Watch.Look.
 type Sample struct {
-	SlowSyncs     time.Duration // that slow syncs took in the last minute or two
-	SyncTail      time.Duration // of the same time; see diskio.Syncs.Tail
-	Stalled       time.Duration // in which all writes waited for flushes or compactions, since the start
-	Held          time.Duration // the same with the time in which writes were slowed down
+	SlowSyncs     time.Duration // time spent in slow fsyncs, in the last minute or two
+	SyncTail      time.Duration // the fsync latency in the same period; see diskio.Syncs.Tail
+	Stalled       time.Duration // total time for which all writes were stopped by flushes or compactions
+	Held          time.Duration // total time for which writes were stopped or slowed down by them
 	Shards        int
-	Leaderless    int    // shards with a replica here that knows no leader
-	LeaderChanges uint64 // without planned transfers
-	Left          int64  // bytes of the disk above its reserve; 0 if it was not measured
-	// Lags is by how many log entries the copies of each node are behind at most. One node of a
-	// cluster knows them, the others have none.
+	Leaderless    int    // the number of local replicas that know no leader
+	LeaderChanges uint64 // total, without planned transfers
+	Left          int64  // free bytes on the disk beyond its reserve; 0 if not measured
+	// Lags holds, by node, how many log entries its furthest behind replica lacks. Only one node of a cluster measures it, and it is
+	// empty on the others.
 	Lags map[string]uint64
-	// Applied is the time for which the busiest log has applied writes, since the start.
+	// Applied is the total time that the busiest apply loop has spent applying writes.
 	Applied time.Duration
-	// MoreGroups returns a number of raft groups that would share the work of the present ones, 0 if none would; nil: the
-	// node has no peers.
+	// MoreGroups returns a number of Raft groups that would spread the work of the current ones, or 0 if more groups would not help.
+	// It is nil on a standalone node.
 	MoreGroups func() int
 	Copies     Copies
 }
 
-// Watch compares a node with its limits. Look must not be called concurrently.
+// Watch monitors a node, and raises and clears its alerts. Look must not be called concurrently.
 type Watch struct {
 	options base.AlertOptions
 	set     *metrics.Set
 	reader  *metrics.Reader
-	last    time.Time // when operations were last looked at
+	last    time.Time // when the statistics of operations were last evaluated
 
 	limits  map[string]*threshold
 	usual   map[string]*baseline
-	seen    map[string]time.Time // when there last was an operation of each kind
+	seen    map[string]time.Time // when each kind of operation last occurred
 	leaders history
 	room    history
 	stalls  history
@@ -94,7 +94,7 @@ type Watch struct {
 	copying copying
 }
 
-// New returns a Watch of a node.
+// New returns a Watch that reads the counters of set, and raises its alerts there.
 func New(options base.AlertOptions, set *metrics.Set, now time.Time) *Watch {
 	return &Watch{
 		options: options.WithDefaults(), set: set, reader: set.NewReader(), last: now,
@@ -103,7 +103,7 @@ func New(options base.AlertOptions, set *metrics.Set, now time.Time) *Watch {
 	}
 }
 
-// check compares a value with a limit that it has to exceed for a while.
+// check raises the alert name once value has exceeded limit for the duration lasts, and clears it as threshold describes.
 func (w *Watch) check(now time.Time, name string, value, limit float64, lasts time.Duration, message func() string) {
 	t := w.limits[name]
 	if t == nil {
@@ -113,14 +113,14 @@ func (w *Watch) check(now time.Time, name string, value, limit float64, lasts ti
 	t.limit, t.lasts = limit, lasts
 	was := t.active
 	switch active := t.look(now, value); {
-	case active && (!was || value > limit): // near its end the message stays that of the worst
+	case active && (!was || value > limit): // keep the last message while the value is below the limit but the alert has not cleared
 		w.set.Raise(name, message())
 	case was && !active:
 		w.set.Clear(name)
 	}
 }
 
-// Look compares what is now with the limits.
+// Look evaluates the latest measurements, and raises or clears alerts.
 func (w *Watch) Look(now time.Time, s Sample) {
 	w.check(now, NoLeader, float64(s.Leaderless), 0.5, leaderless, func() string {
 		return fmt.Sprintf("%d of %d shards have no leader known to this node and serve only stale reads", s.Leaderless, s.Shards)
@@ -147,18 +147,19 @@ func (w *Watch) Look(now time.Time, s Sample) {
 	}
 }
 
-// stuck is how long slow syncs or stalls may have taken in the last minute without an alert, however many
-// syncs were fast.
+// stuck is the total time in slow fsyncs or write stalls, within the last minute or two, that raises the alert SlowDisk at once, no
+// matter how many other fsyncs were fast.
 const stuck = 5 * time.Second
 
-// heldLimit is the share of the time for which writes may be slowed down: they are for a while when much is loaded.
+// heldLimit is the fraction of the time for which writes may be throttled without an alert. Some throttling is normal during a bulk
+// load.
 const heldLimit = 0.5
 
 func (w *Watch) syncs(now time.Time, s *Sample) {
 	w.stalls.add(now, s.Stalled.Seconds())
 	stalled, _ := w.stalls.change(s.Stalled.Seconds())
 	waited, since := s.SlowSyncs, ""
-	if stalls := time.Duration(stalled * float64(time.Second)); stalls > waited { // no sum: slow syncs make writes stall
+	if stalls := time.Duration(stalled * float64(time.Second)); stalls > waited { // not the sum, because slow fsyncs cause stalls
 		waited, since = stalls, " because flushes and compactions are falling behind"
 	}
 	held := w.held.look(now, s.Held, w.options.For/clearSooner)
@@ -180,14 +181,14 @@ func (w *Watch) syncs(now time.Time, s *Sample) {
 	})
 }
 
-// disk compares the time until the disk is full with the forecast.
+// disk raises DiskFilling if the disk will soon be full at its current growth rate.
 func (w *Watch) disk(now time.Time, s *Sample) {
 	if s.Left <= 0 || s.Left == math.MaxInt64 {
 		return
 	}
 	w.room.add(now, float64(s.Left))
 	gained, in := w.room.change(float64(s.Left))
-	nearer := 0.0 // above 1 it is full before the time of the forecast is over
+	nearer := 0.0 // the forecast period divided by the time until the disk is full
 	if gained < 0 && in >= known {
 		nearer = forecast.Seconds() / (float64(s.Left) / -gained * in.Seconds())
 	}
@@ -197,8 +198,7 @@ func (w *Watch) disk(now time.Time, s *Sample) {
 	})
 }
 
-// lags checks how far the replicas of each node are behind. Alerts about nodes that this node no longer
-// measures end.
+// lags checks how far the replicas of each node are behind. It clears the alerts about nodes that are missing from the sample.
 func (w *Watch) lags(now time.Time, s *Sample) {
 	for node, lag := range s.Lags {
 		w.check(now, ReplicaBehind+node, float64(lag), float64(w.options.ReplicaLag), min(w.options.For, laggingFor), func() string {
@@ -216,7 +216,7 @@ func (w *Watch) lags(now time.Time, s *Sample) {
 	}
 }
 
-// operations looks at what the operations of the last moments came to.
+// operations checks the error rate, latencies and rates of the operations in the period passed.
 func (w *Watch) operations(now time.Time, passed time.Duration, recent []metrics.Recent) {
 	var all, failed uint64
 	var reads, writes float64
@@ -244,7 +244,7 @@ func (w *Watch) latency(now time.Time, kind string, r metrics.Recent, limit time
 	if r.Count > 0 {
 		w.seen[r.Op] = now
 	}
-	if r.Count > 0 || now.Sub(w.seen[r.Op]) >= w.options.For { // a pause between rare operations is no fast one
+	if r.Count > 0 || now.Sub(w.seen[r.Op]) >= w.options.For { // a pause between rare operations must not clear the alert
 		w.check(now, kind+r.Op, r.P99Floor.Seconds(), limit.Seconds(), w.options.For, func() string {
 			return fmt.Sprintf("p99 latency of %s is %v; see the slow operation log and cache_write_stage_seconds for a breakdown", r.Op, r.P99.Round(time.Millisecond))
 		})
@@ -252,7 +252,7 @@ func (w *Watch) latency(now time.Time, kind string, r metrics.Recent, limit time
 	if r.Op != "get" && r.Op != "put" {
 		return
 	}
-	var times, off float64 // few operations are not unusual, so the alert ends with the load
+	var times, off float64 // zero if there were too few operations, so the alert clears when the load stops
 	if r.Count >= fewOps {
 		times, off = w.compare(now, UnusualLatency+r.Op, r.P99.Seconds(), w.options.UnusualLatency)
 	}
@@ -274,7 +274,7 @@ func (w *Watch) rate(now time.Time, what string, rate float64) {
 	})
 }
 
-// compare compares a value with what is usual, if a factor is set.
+// compare adds a value to the baseline called name, and returns the results of baseline.look. An infinite factor turns the check off.
 func (w *Watch) compare(now time.Time, name string, value, factor float64) (times, off float64) {
 	if math.IsInf(factor, 1) || value <= 0 {
 		return 1, 0
@@ -287,8 +287,8 @@ func (w *Watch) compare(now time.Time, name string, value, factor float64) (time
 	return b.look(now, value, factor)
 }
 
-// hotKey checks which part of all operations one key takes. It does not name the key, which may
-// be personal data, as alerts go to logs and receivers.
+// hotKey checks what fraction of all operations the hottest key receives. The message omits the key, because keys may be personal
+// data and alerts are sent to logs and webhooks.
 func (w *Watch) hotKey(now time.Time) {
 	share, total := 0.0, uint64(0)
 	keys := w.set.Hot(math.MaxInt)

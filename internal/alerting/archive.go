@@ -12,15 +12,15 @@ import (
 const (
 	// archiveHiccup is the lag, beyond two intervals, that is normal during a failover.
 	archiveHiccup = 3 * time.Second
-	// backlogShare is the share of the history's size limit from which the backlog is at risk. A full history can lose
-	// half of its changes at once.
+	// backlogShare is the fraction of the history's size limit at which the backlog is at risk. It is low because a full history can
+	// drop half of its changes at once.
 	backlogShare = 0.25
 )
 
-// Backlog describes the changes that wait in the history until they are archived.
+// Backlog describes the changes that wait in the watch history until they are archived.
 type Backlog struct {
 	Interval time.Duration // between uploads
-	Shards   int           // of the whole cache
+	Shards   int           // the number of shards of the whole cache
 	MaxBytes int64         // History.MaxBytes
 	// Bytes returns the size of the backlog in each shard that has a replica on this node.
 	Bytes func() []int64
@@ -34,11 +34,11 @@ func (b Backlog) Message(status base.ArchiveStatus) string {
 	}
 	var used int64
 	switch sizes := b.Bytes(); {
-	case len(sizes) == b.Shards: // the shards share the limit
+	case len(sizes) == b.Shards: // this node has all shards, which share the limit
 		for _, size := range sizes {
 			used += size
 		}
-	case len(sizes) > 0: // each shard has an equal part of it
+	case len(sizes) > 0: // each shard gets an equal part of the limit, so the fullest one decides
 		used = slices.Max(sizes) * int64(b.Shards)
 	}
 	if float64(used) < backlogShare*float64(b.MaxBytes) {

@@ -6,24 +6,24 @@ import (
 )
 
 const (
-	// learning is how long a baseline learns before it judges.
+	// learning is how long a baseline collects values before it reports any as unusual.
 	learning = time.Hour
-	// memory is after what time a value weighs about a third of a new one.
+	// memory is the time constant of the moving average: after this time, a value has about a third of the weight of a new one.
 	memory = 3 * time.Hour
-	// deviations is how many times its usual deviation a value may be off.
+	// deviations is how many standard deviations a value may be from the mean without being unusual.
 	deviations = 5
 )
 
-// baseline knows what is usual: a mean and a deviation of logarithms in which older values weigh
-// less, since latencies and rates differ by factors.
+// baseline tracks the usual level of a latency or a rate, as an exponentially weighted moving mean and variance. It uses the
+// logarithms of the values, because latencies and rates vary by factors.
 type baseline struct {
 	mean, variance float64
 	began, last    time.Time
 }
 
-// look takes in a value above 0. It returns how many times as high as usual it is, below 1 if it is
-// lower, and how far off that is: above 1 is unusual. Less than a factor never is. Until an hour has
-// passed nothing is.
+// look adds a positive value to the baseline. times is the ratio of the value to the usual level. off is its distance from that
+// level, scaled so that more than 1 is unusual. A value that differs by less than factor is never unusual, and neither is any value
+// during the learning period.
 func (b *baseline) look(now time.Time, value, factor float64) (times, off float64) {
 	x := math.Log(value)
 	if b.began.IsZero() {
@@ -37,8 +37,8 @@ func (b *baseline) look(now time.Time, value, factor float64) (times, off float6
 	} else {
 		times = 1
 	}
-	// An outlier moves the mean by no more than what is still usual, so that a long fault
-	// becomes the usual slowly.
+	// An outlier moves the mean no further than a value at the edge of the usual range would, so that the baseline adapts only slowly
+	// to a long fault.
 	step := max(min(away, allowed), -allowed)
 	weight := 1 - math.Exp(-now.Sub(b.last).Seconds()/min(memory, max(now.Sub(b.began), time.Minute)).Seconds())
 	b.last = now

@@ -6,24 +6,26 @@ import (
 )
 
 const (
-	// applyLimit is the share of the time that a log may spend on applying writes: it needs the rest to keep up after a
-	// pause.
+	// applyLimit is the fraction of the time that an apply loop may be busy. It needs the remainder to catch up after a pause.
 	applyLimit = 0.9
-	// slowCopies is how long copies may be under way. A node that joins or is replaced gets its data in minutes.
+	// slowCopies is how long snapshot transfers may continue without an alert. A node that joins or is replaced normally gets its data
+	// in minutes.
 	slowCopies = 30 * time.Minute
-	// copyPause is the longest pause between two copies of the same work: the cluster looks anew for missing copies, and
-	// its leader may change. senderPause is that of a node that sends them, whose receivers install the data meanwhile.
+	// copyPause is the longest pause between two snapshot transfers that still belong to one repair. Pauses occur while the cluster
+	// searches for missing replicas again, or changes its leader. senderPause is the longest such pause for one sending node, which
+	// is idle while the receivers install the data.
 	copyPause, senderPause = time.Minute, 5 * time.Minute
 )
 
-// share is the part of the time in which a counter of busy time has grown, over the latest whole period.
+// share derives the fraction of the time that something was busy from a counter of its total busy time. The result is that of the
+// last complete period.
 type share struct {
 	began time.Time
 	busy  time.Duration
 	value float64
 }
 
-// look takes in the counter and returns the share.
+// look records the current value of the counter, busy, and returns the fraction.
 func (s *share) look(now time.Time, busy, period time.Duration) float64 {
 	switch passed := now.Sub(s.began); {
 	case s.began.IsZero():
@@ -35,7 +37,7 @@ func (s *share) look(now time.Time, busy, period time.Duration) float64 {
 	return s.value
 }
 
-// applying checks whether the loop that applies a log has any rest.
+// applying raises ApplyBusy if an apply loop is busy nearly all the time.
 func (w *Watch) applying(now time.Time, s *Sample) {
 	busy := w.applied.look(now, s.Applied, w.options.For/clearSooner)
 	w.check(now, ApplyBusy, busy, applyLimit, w.options.For, func() string {
@@ -49,25 +51,25 @@ func (w *Watch) applying(now time.Time, s *Sample) {
 	})
 }
 
-// Copies is what a node knows of the copies of shards that are being made.
+// Copies is what a node knows about the snapshot transfers in progress.
 type Copies struct {
-	Shards int // that lack copies while some are being made; 0 if none is
-	// Sending is the time for which this node has sent copies, Limited that in which they waited for their share of the
-	// bandwidth, and Bytes their size, all since its start.
+	Shards int // the shards that lack replicas while transfers are running; 0 if none is running
+	// Sending is the time that this node has spent sending snapshots, Limited the part of it spent waiting for the bandwidth limit,
+	// and Bytes the size of the snapshots. All are totals since the node started.
 	Sending, Limited time.Duration
 	Bytes            uint64
 }
 
-// copying follows the copies that a cluster makes, from when the first one is missing until none is.
+// copying tracks one repair of a cluster by snapshot transfers, from when the first replica is missing until none is.
 type copying struct {
-	began, seen time.Time // when shards have lacked copies first and last; zero: none does
-	sent        time.Time // when this node has sent copies last
+	began, seen time.Time // when shards were first and last seen to lack replicas; began is zero outside a repair
+	sent        time.Time // when this node last sent snapshot data
 	first, last Copies
-	most        int // shards that have lacked copies
+	most        int // the highest number of shards that lacked replicas
 }
 
-// copies checks for how long copies have been under way. Only the nodes that send them know the limit, so the others have no
-// alert.
+// copies raises CopiesSlow if snapshot transfers have been running for too long. Only nodes that send snapshots raise it, because only
+// they know the bottleneck.
 func (w *Watch) copies(now time.Time, s Copies) {
 	c := &w.copying
 	if s.Sending > c.last.Sending {
@@ -90,7 +92,7 @@ func (w *Watch) copies(now time.Time, s Copies) {
 	}
 }
 
-// message says how far the copies are and which limit they are at.
+// message describes the progress of the transfers and their bottleneck.
 func (c *copying) message(now time.Time) string {
 	limit := "the bottleneck is the disk, CPU or network of this node or of the receivers"
 	if sending := c.last.Sending - c.first.Sending; 2*(c.last.Limited-c.first.Limited) > sending {

@@ -8,12 +8,12 @@ import (
 	"github.com/distributedcache/cache/internal/renewal"
 )
 
-// issuerAlarm is how long before its end a CA certificate is told of, or in the last quarter of its life if that is shorter. Another
-// CA has to be made known to all nodes first, which takes longer than a renewal.
+// issuerAlarm is how long before the expiry of a CA certificate the alert is raised, but no earlier than the last quarter of its
+// lifetime. Replacing a CA takes longer than renewing a certificate, because all nodes must first trust the new CA.
 const issuerAlarm = 30 * 24 * time.Hour
 
-// ExpiryMessage returns the alert text for the first certificate of a chain to expire; "" if there is time.
-// leadTime is AlertOptions.CertificateExpiry. It can only bring the alert about a CA forward.
+// ExpiryMessage returns the alert text for the certificate of a chain that expires first, or "" if none expires soon. leadTime is
+// AlertOptions.CertificateExpiry. For a CA certificate, it can make the alert earlier than issuerAlarm, but not later.
 func ExpiryMessage(chain []*x509.Certificate, now time.Time, leadTime time.Duration) string {
 	var first *x509.Certificate
 	what, do := "", ""

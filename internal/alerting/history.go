@@ -2,14 +2,15 @@ package alerting
 
 import "time"
 
-// history has a value of each of the last minutes, the oldest first.
+// history holds one value for each of the last minutes, oldest first, up to keep values.
 type history struct {
 	keep   int
 	last   time.Time
 	values []float64
 }
 
-// add notes a value if a minute has passed since the one before. A look that is due each minute may come a moment early.
+// add records a value if a minute has passed since the previous one. It allows half a second less, because a call that is due
+// every minute may come slightly early.
 func (h *history) add(now time.Time, value float64) {
 	if !h.last.IsZero() && now.Sub(h.last) < time.Minute-time.Second/2 {
 		return
@@ -22,7 +23,7 @@ func (h *history) add(now time.Time, value float64) {
 	h.values = append(h.values, value)
 }
 
-// change returns by how much a value has changed since the oldest one, and in what time.
+// change returns the difference between value and the oldest recorded value, and the time that the history covers.
 func (h *history) change(value float64) (by float64, in time.Duration) {
 	if len(h.values) == 0 {
 		return 0, 0

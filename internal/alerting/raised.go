@@ -1,11 +1,12 @@
 package alerting
 
-// Raised has the alerts that a loop has raised, so that each is told once.
+// Raised remembers the alerts that a periodic check has raised, so that it reports each change only once. The methods report through
+// the function alert. The zero value is ready to use.
 type Raised struct {
 	Messages map[string]string // by name of the alert
 }
 
-// Set raises an alert if it is not raised with this message.
+// Set raises an alert, unless it is already raised with the same message.
 func (a *Raised) Set(alert func(name, message string, active bool), name, message string) {
 	if a.Messages == nil {
 		a.Messages = map[string]string{}
@@ -16,7 +17,7 @@ func (a *Raised) Set(alert func(name, message string, active bool), name, messag
 	}
 }
 
-// SetOnly raises some alerts, with their messages by name, and clears all others.
+// SetOnly raises the alerts in due, which maps names to messages, and clears all others.
 func (a *Raised) SetOnly(alert func(name, message string, active bool), due map[string]string) {
 	for name := range a.Messages {
 		if due[name] == "" {

@@ -3,24 +3,23 @@ package alerting
 import "time"
 
 const (
-	// clearBelow is the part of its limit that a value has to fall below before an alert ends:
-	// what stays near the limit would else raise one after the other.
+	// clearBelow is the fraction of its limit that a value must fall to before the alert clears. Without this hysteresis, a value near
+	// the limit would raise one alert after another.
 	clearBelow = 0.8
-	// clearSooner is how many times as long a limit is exceeded before an alert begins as the
-	// value has to be low before it ends.
+	// clearSooner is how much faster an alert clears than it is raised: the value must stay low for threshold.lasts/clearSooner.
 	clearSooner = 5
 )
 
-// threshold is a limit that has to be exceeded for a while.
+// threshold is the state of an alert that becomes active once a value has exceeded limit for the duration lasts.
 type threshold struct {
 	limit  float64
 	lasts  time.Duration
-	high   time.Time // since when the value is above the limit; zero: it is not
-	low    time.Time // since when it is below clearBelow of it
+	high   time.Time // since when the value has been above the limit; zero if it is not
+	low    time.Time // since when the value has been at most clearBelow*limit; zero if it is not
 	active bool
 }
 
-// look takes in a value and reports whether the alert is active.
+// look records the latest value, and reports whether the alert is active.
 func (t *threshold) look(now time.Time, value float64) bool {
 	switch {
 	case value > t.limit:
