@@ -1,4 +1,5 @@
-// Package eviction keeps the keys under each eviction rule within the rule's size, by removing the least recently used.
+// Package eviction keeps the keys under each eviction rule within the rule's size limit, its bound, by removing the least recently
+// used ones.
 //
 // # Measuring
 //
@@ -9,7 +10,7 @@
 // # Recency
 //
 // The last use of an item is its version or its last read, whichever is later. A read stores the hash of its key in a small
-// lossy set. The set is drained into a fixed-size table of read times, and sent to the other nodes for theirs.
+// lossy set. The set is drained into a fixed-size table of read times, and also sent to the other nodes for their tables.
 //
 // # Choosing victims
 //
@@ -24,9 +25,9 @@
 // Victims come from a snapshot of the rule's range, and are removed only at the version that was seen. The rule is confirmed with
 // the cluster after the snapshot is taken, so a key that is written after its rule was removed is never evicted.
 //
-// With Config.Whole, a range deletion removes a primary that has too many keys for one command, or that keeps a rule over its
-// bound by changing all the time. It checks no versions. Instead it is proposed within RuleLease of confirming the rule, and
-// a change of the rules waits for that long.
+// With Config.Whole, a range deletion removes a primary that has too many keys for one command, or that changes so often that it
+// would keep its rule over the bound. A range deletion checks no versions. Instead, it is proposed within RuleLease of confirming the
+// rule, and a change of the rules waits for RuleLease before it returns.
 //
 // rule.mu and Evictor.mu are leaves.
 package eviction

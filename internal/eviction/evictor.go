@@ -12,14 +12,15 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Shards is the data of a node.
+// Shards gives an Evictor access to the data of its node.
 type Shards interface {
 	NumShards() int
-	// Now returns the time by the clock of versions.
+	// Now returns the current time of the clock that assigns versions.
 	Now() time.Time
 	// Led reports whether this node leads a shard, and a version that changes with each write to it.
 	Led(shard base.ShardID) (clock base.Version, leads bool)
-	// Meter has fn called for each record that is put into a local replica, once Scan sees it; nil stops that.
+	// Meter registers fn to be called for each record that is put into a local replica, once the record is visible to Scan. A nil fn
+	// stops the calls.
 	Meter(fn func(shard base.ShardID, primary string, bytes int))
 	// Scan visits the unexpired items of a range in one snapshot, without their values, until visit fails.
 	Scan(ctx context.Context, shard base.ShardID, r base.Range, visit func(item *base.Item, bytes int64) error) error
@@ -31,11 +32,12 @@ type Shards interface {
 	EvictPrimary(ctx context.Context, shard base.ShardID, primary string) error
 }
 
-// Victim is a whole primary, or one item of a large primary.
+// Victim is a unit of eviction: a whole primary, or one item of a large primary.
 type Victim struct {
 	Items []base.Item // without values
-	Whole bool        // Items are all that the primary has
-	// Headless removes Items only if the primary has no item with the empty secondary.
+	Whole bool        // Items are all the items of the primary
+	// Headless makes the removal conditional: Items are removed only if the primary has no item with the empty secondary, which is the
+	// header of a Redis collection (see pages.go).
 	Headless bool
 	Removed  bool
 
@@ -52,21 +54,21 @@ type Cluster interface {
 	OtherMembers() int
 	// BroadcastEviction passes a message to Evictor.Receive on the other nodes that respond in time.
 	BroadcastEviction(ctx context.Context, message []byte)
-	// TellReplicaless does the same for the nodes without replicas.
+	// TellReplicaless is like BroadcastEviction, for the nodes that hold no replicas.
 	TellReplicaless(ctx context.Context, message []byte)
 }
 
 // WholeLabel is the node label that turns Config.Whole on for the cluster.
 const WholeLabel = "cache.evict-whole"
 
-// RuleLease is how long after it has confirmed a rule a node may still propose Shards.EvictPrimary.
+// RuleLease is how long a node may still propose Shards.EvictPrimary after it has confirmed that the rule is in force.
 const RuleLease = time.Second
 
 // Config configures an Evictor.
 type Config struct {
 	Shards  Shards
 	Cluster Cluster     // nil on a standalone node
-	Limits  base.Limits // a primary that fits a batch is evicted whole
+	Limits  base.Limits // a primary that fits into one batch is evicted whole
 	Logger  *slog.Logger
 	// Whole reports whether larger primaries are evicted whole too. It may wait for other nodes.
 	Whole func() bool
@@ -80,10 +82,10 @@ type Evictor struct {
 	wake  chan struct{}
 
 	mu     sync.Mutex // protects outbox
-	outbox []uint64   // reads that the other nodes have not been sent; at most readSlots
+	outbox []uint64   // hashes of read keys that were not yet sent to the other nodes; at most readSlots
 }
 
-// state is one set of rules. Its fields do not change.
+// state is the data of an Evictor for one set of rules. SetRules replaces it as a whole, and never reassigns its fields.
 type state struct {
 	asked []base.EvictionRule
 	rules []*rule
@@ -134,10 +136,10 @@ func (e *Evictor) SetRules(rules []base.EvictionRule) {
 	e.state.Store(next)
 }
 
-// wrote counts a write, and wakes the scanner whenever another 32nd of the bound has been written.
+// wrote counts a write, and wakes the scanning goroutine each time another 1/32 of the rule's bound has been written.
 func (e *Evictor) wrote(s *state, shard base.ShardID, primary string, bytes int64) {
-	r := s.ruleOf(strings.TrimPrefix(primary, base.LoaderPrefix)) // a marker counts under the rule of its key
-	if r == nil || int(shard) >= len(r.written) {                 // the catalog is not data
+	r := s.ruleOf(strings.TrimPrefix(primary, base.LoaderPrefix)) // a loader's not-found marker counts under its key's rule
+	if r == nil || int(shard) >= len(r.written) {                 // a shard ID beyond the data shards is the catalog
 		return
 	}
 	r.written[shard].Add(bytes)
@@ -181,8 +183,8 @@ func (e *Evictor) Scanned(r base.Range) {
 // A write waits for an eviction for at most maxThrottle, and checks every throttlePoll.
 const maxThrottle, throttlePoll = 250 * time.Millisecond, time.Millisecond
 
-// Throttle delays writes that store a value under a rule whose writers have outrun the eviction. It reports whether it has waited.
-// Its only error is base.ErrWouldWait.
+// Throttle delays writes that store a value under a rule while writers add data faster than it is evicted. It reports whether it has
+// waited. Its only error is base.ErrWouldWait.
 func (e *Evictor) Throttle(ctx context.Context, writes []base.Write) (waited bool, err error) {
 	s := e.state.Load()
 	for i := 0; s != nil && i < len(writes) && !waited; i++ {
@@ -235,7 +237,8 @@ func (e *Evictor) Run(ctx context.Context) {
 	}
 }
 
-// exchange follows the shared rules, collects reads, and reports to the other nodes. It continues during long scans.
+// exchange applies changes of the cluster's rules, collects reads, and sends reports to the other nodes. It has its own goroutine, so
+// that it continues during long scans.
 func (e *Evictor) exchange(ctx context.Context) {
 	var last broadcast
 	timer := time.NewTimer(0)

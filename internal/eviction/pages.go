@@ -8,20 +8,22 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// A Redis collection is a header, with the empty secondary, and pages. Removing it leaves its pages behind for a while.
-// A scan deletes such pages instead of counting them, so that they never displace live keys.
+// A Redis collection is stored under one primary, as a header with the empty secondary, and pages. A generation number ties the
+// pages to their header. Removing a collection leaves its pages behind for a while. A scan deletes such dead pages instead of
+// counting them, so that they never displace live keys.
 //
-// Package collection defines the format, and why the pages of a generation without a header and a lease are dead for good.
+// Package collection defines the format. It also explains why a generation that has neither a header nor a lease, the key that a
+// writer holds while it builds the collection, can never be used again.
 const (
 	pageMarker = "\xff\xd3\x1c\x8e\x5b\xa7\x02\xf4\x69\xbd\x37\xc0\x91\x4e\xe8\x7a"
-	// A page's secondary is the marker, the generation and a number. Number 0 is the lease, which sorts first.
+	// A page's secondary is pageMarker, the generation and the page number. Number 0 is the lease, which sorts first.
 	generationBytes = 8
 	leaseNumber     = "\x00\x00\x00\x00\x00\x00\x00\x00"
-	// A header is the marker, the format, a byte for the type, and the generation.
+	// The value of a header starts with pageMarker, the format, a byte for the type, and the generation.
 	headerFormat = 1
 )
 
-// pageState is what a scan knows about the generation of its latest page.
+// pageState is what a scan knows about the generation of the page that it visited last.
 type pageState struct {
 	primary    string
 	generation string
@@ -38,7 +40,8 @@ func splitPage(secondary string) (generation, number string, isPage bool) {
 	return rest[:generationBytes], rest[generationBytes:], true
 }
 
-// mayOwn reports whether a value is the header of a generation, or a header that this release cannot read.
+// mayOwn reports whether a value may be the header that owns the pages of a generation: it names that generation, or is a header in a
+// format that this release cannot read.
 func mayOwn(value []byte, generation string) bool {
 	rest, isHeader := strings.CutPrefix(string(value), pageMarker)
 	if !isHeader {
@@ -48,7 +51,7 @@ func mayOwn(value []byte, generation string) bool {
 	return !readable || rest[2:2+generationBytes] == generation
 }
 
-// takeDeadPage reports whether an item is a dead page, and then has it deleted.
+// takeDeadPage reports whether an item is a dead page, and if so queues it for deletion.
 func (sc *scan) takeDeadPage(ctx context.Context, item *base.Item) (bool, error) {
 	generation, number, isPage := splitPage(item.Key.Secondary)
 	if !isPage {
@@ -74,7 +77,7 @@ func (sc *scan) takeDeadPage(ctx context.Context, item *base.Item) (bool, error)
 	}
 	sc.deadPages[last].Items = append(sc.deadPages[last].Items, *item)
 	sc.deadKeys++
-	if sc.deadKeys < commandKeys/2 { // which keeps even the longest keys below commandKeyBytes
+	if sc.deadKeys < commandKeys/2 { // half, so that even the longest keys stay below commandKeyBytes
 		return true, nil
 	}
 	return true, sc.flushDeadPages(ctx)
@@ -82,7 +85,7 @@ func (sc *scan) takeDeadPage(ctx context.Context, item *base.Item) (bool, error)
 
 func (v *Victim) samePrimary(item *base.Item) bool { return v.Items[0].Key.Primary == item.Key.Primary }
 
-// flushDeadPages needs no confirmation of the rule, because nothing can use these pages.
+// flushDeadPages deletes the queued dead pages. It need not confirm the rule, because nothing can use these pages.
 func (sc *scan) flushDeadPages(ctx context.Context) error {
 	if len(sc.deadPages) == 0 {
 		return nil

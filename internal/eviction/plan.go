@@ -3,17 +3,17 @@ package eviction
 import "slices"
 
 const (
-	// A candidate is large from a largeShare-th of the bound.
+	// A candidate for eviction (a primary, or an item of a large primary) is large if it takes at least 1/largeShare of the bound.
 	largeShare = 64
-	// maxMisfits bounds how many large candidates a plan evicts in place of older ones.
+	// maxMisfits bounds how many large candidates a plan evicts because they do not fit, in place of older ones.
 	maxMisfits = 16
 )
 
 // plan selects the victims of one round. The zero plan selects none.
 type plan struct {
-	limit  int64    // the bound; larger candidates are evicted
-	cutoff uint64   // the highest rank to evict
-	tags   []uint64 // of large candidates that are evicted even if they are used meanwhile
+	limit  int64    // the rule's bound; a candidate that exceeds it is always evicted
+	cutoff uint64   // candidates up to this rank are evicted; see rankOf
+	tags   []uint64 // identify the large candidates to evict even if they are used meanwhile; see tagOf
 }
 
 func (p plan) empty() bool { return p.limit == 0 }
@@ -27,9 +27,9 @@ func (p plan) forces(s sample) bool {
 
 func (p plan) evicts(s sample) bool { return s.rank <= p.cutoff || p.forces(s) }
 
-// planOf keeps the newest target bytes, but no more than limit. A candidate that does not fit is evicted alone, without the
-// older ones. An urgent plan forces all its large victims, because a primary in constant use always outruns a cutoff.
-// planOf sorts samples.
+// planOf returns a plan that keeps the most recently used target bytes, but no more than limit. A candidate that would exceed limit
+// is evicted by itself, so that older ones can stay. An urgent plan evicts its large victims even if they are used again, because a
+// primary in constant use would otherwise always be newer than the cutoff. planOf sorts samples.
 func planOf(samples []sample, target, limit int64, urgent bool) plan {
 	p := plan{limit: limit}
 	slices.SortFunc(samples, newestFirst)
@@ -41,7 +41,7 @@ func planOf(samples []sample, target, limit int64, urgent bool) plan {
 			if urgent && p.large(s) && len(p.tags) < largeShare {
 				p.tags = append(p.tags, tagOf(s.rank))
 			}
-		case s.bytes > limit: // it needs no tag
+		case s.bytes > limit: // forces evicts it without a tag
 		case kept+s.bytes > limit:
 			p.tags = append(p.tags, tagOf(s.rank))
 		default:

@@ -13,7 +13,7 @@ import (
 // hashKey returns the hash under which reads of a key are recorded. It is part of the protocol between nodes.
 func hashKey(key base.Key) uint64 { return hashIn(xxhash.Sum64String(key.Primary), key.Secondary) }
 
-// hashIn is hashKey for the hash of a primary. A scan of a primary is recorded as a read of its empty secondary.
+// hashIn is like hashKey, but takes the hash of the primary. A scan of a primary is recorded as a read of its empty secondary.
 func hashIn(primary uint64, secondary string) uint64 {
 	if secondary == "" {
 		return primary
@@ -44,16 +44,17 @@ func (s *readSet) drain(dst []uint64) []uint64 {
 }
 
 const (
-	// The table of read times has an entry per bytesPerEntry of the bounds, and takes from 512 KiB to 32 MiB.
+	// The table of read times has one entry for every bytesPerEntry bytes that the rules allow, and takes from 512 KiB to 32 MiB.
 	bytesPerEntry, minEntries, maxEntries = 128, 1 << 16, 1 << 22
-	// ways is the number of entries that a hash may use.
+	// ways is the number of entries in a bucket of the table. A hash may use any entry of its bucket.
 	ways = 4
 	// An entry has the top bits of a hash, and below them timeBits of milliseconds since the Unix epoch.
 	timeBits = 44
 	timeMask = 1<<timeBits - 1
 )
 
-// readTimes remembers when keys were last read, and forgets the oldest reads first. Concurrent updates may lose one.
+// readTimes is a hash table of the times at which keys were last read. A full bucket forgets its oldest read. Of two concurrent
+// updates, one may be lost.
 type readTimes []atomic.Uint64
 
 // entriesFor returns the size of the table for a set of rules.
@@ -99,11 +100,13 @@ func (t readTimes) last(hash uint64) base.Version {
 	return 0
 }
 
-// rankOf orders candidates by last use. The hash breaks ties, so that a cutoff can fall inside one batch of writes.
+// rankOf returns the rank of a candidate for eviction: a number that orders candidates by last use, oldest first. Its low bits come
+// from the hash and break ties, so that a cutoff can fall inside one batch of writes.
 func rankOf(used base.Version, hash uint64) uint64 { return uint64(used)<<tagBits | hash>>(64-tagBits) }
 
 // tagBits is how many bits of a rank come from the hash.
 const tagBits = 11
 
-// tagOf returns the part of a rank that does not change with use. It nearly always tells a rule's few large candidates apart.
+// tagOf returns the bits of a rank that come from the hash, and so do not change with use. They nearly always tell a rule's few large
+// candidates apart.
 func tagOf(rank uint64) uint64 { return rank & (1<<tagBits - 1) }

@@ -28,11 +28,12 @@ type report struct {
 	samples []sample
 }
 
-// broadcast is the last time that reports were sent.
+// broadcast records the reports that were sent last, and when.
 type broadcast struct {
 	reports []byte
 	at      time.Time
-	// toReplicaless is when the nodes without replicas last got them. There may be many, so they get no further messages.
+	// toReplicaless is when the nodes without replicas were last sent the reports. There may be many such nodes, so they get only one
+	// message per repeatInterval.
 	toReplicaless time.Time
 }
 
@@ -72,7 +73,7 @@ func (e *Evictor) report(ctx context.Context, s *state, last *broadcast) {
 	e.cfg.Cluster.BroadcastEviction(ctx, encodeMessage(reads, reports))
 }
 
-// Receive takes a message from the Evictor of another node. The error wraps base.ErrInvalid.
+// Receive processes a message from the Evictor of another node. The error wraps base.ErrInvalid.
 func (e *Evictor) Receive(message []byte) error {
 	reads, reports, err := decodeMessage(message)
 	s := e.state.Load()

@@ -13,15 +13,16 @@ import (
 )
 
 const (
-	// A rule that may be over its bound is measured once rescanPercent of the bound was written, or after overInterval.
+	// A rule that may be over its bound is measured after rescanPercent of the bound has been written, or after overInterval.
 	rescanPercent, overInterval = 5, 2 * time.Second
-	// Otherwise it is measured every refreshInterval while its shards change, in at most a refreshShare-th of the time.
+	// Otherwise it is measured every refreshInterval while its shards change, but scans take at most 1/refreshShare of the time.
 	refreshInterval, refreshShare = 10 * time.Second, 50
 	// retryInterval is the pause after a scan that failed, or that could not remove anything.
 	retryInterval = time.Second
-	// parallelScans is how many shards are measured at a time, and parallelEvictions the same for scans that wait for the log.
+	// parallelScans is how many shards are measured at a time. Scans that evict mostly wait for the log, so parallelEvictions of
+	// them run at a time.
 	parallelScans, parallelEvictions = 2, 8
-	// One command removes up to commandKeys keys of commandKeyBytes together, or one primary of up to maxWholeKeys.
+	// One command removes up to commandKeys keys with a total size of commandKeyBytes, or one primary of up to maxWholeKeys keys.
 	commandKeys, commandKeyBytes, maxWholeKeys = 1000, 1 << 20, 1 << 15
 )
 
@@ -42,7 +43,7 @@ func (e *Evictor) maintain(ctx context.Context, s *state, r *rule) {
 	}
 	stuck := false
 	p := r.plan()
-	if p.empty() && r.urgent() && len(earlier.tags) > 0 { // else the primaries of whichever leader measured last would look newest
+	if p.empty() && r.urgent() && len(earlier.tags) > 0 { // reuse the earlier tags, or the leader that measured last would always spare its own primaries
 		p = plan{limit: earlier.limit, tags: earlier.tags}
 	}
 	if !p.empty() { // also after an error: one unreadable shard must not stop the others
@@ -69,7 +70,7 @@ func (e *Evictor) survey(r *rule) (led []base.ShardID, changed, due bool) {
 			led, written = append(led, id), written+u.pending
 			changed, due = changed || clock != u.clock || u.pending > 0, due || !u.local
 		} else if u.local {
-			r.update(id, func(u *usage) { u.local, u.received = false, time.Now() }) // until the new leader reports
+			r.update(id, func(u *usage) { u.local, u.received = false, time.Now() }) // keep the old measurement until the new leader reports
 		}
 	}
 	age, share := time.Since(r.scanned), r.percent(rescanPercent)/int64(len(shards))*int64(len(led))
@@ -79,7 +80,7 @@ func (e *Evictor) survey(r *rule) (led []base.ShardID, changed, due bool) {
 	return led, changed, due || changed && age >= max(refreshInterval, refreshShare*r.took)
 }
 
-// scanAll evicts the victims of a plan on the shards, and measures the rest. With an empty plan it only measures.
+// scanAll scans the shards, evicts the victims of a plan, and measures what remains. With an empty plan it only measures.
 func (e *Evictor) scanAll(ctx context.Context, s *state, r *rule, shards []base.ShardID, p plan) error {
 	e.collectReads(s)
 	var all errgroup.Group
@@ -113,9 +114,9 @@ type scan struct {
 	deadKeys  int
 
 	victims        []Victim
-	keys, keyBytes int // of victims
+	keys, keyBytes int // the number and total size of the keys in victims
 	confirmed      bool
-	failed         error // of the last evictPrimary that failed
+	failed         error // the error of the last evictPrimary that failed
 }
 
 // scannedPrimary is what a scan has seen of its current primary.
@@ -127,12 +128,12 @@ type scannedPrimary struct {
 	bytes    int64
 	keyBytes int
 
-	items []base.Item // that are not judged yet; none if unlisted
-	sizes []int64     // of items
+	items []base.Item // the items that were not yet kept or evicted; empty if unlisted
+	sizes []int64     // the size of each of items
 
-	large    bool // it does not fit a batch
-	byItem   bool // it is large, and loses single items
-	unlisted bool // it is evicted whole, and one command cannot list its keys
+	large    bool // the primary does not fit into one batch
+	byItem   bool // the primary is large, and its items are evicted one by one
+	unlisted bool // the primary is evicted whole, but has too many keys to list in one command
 }
 
 func (sc *scan) run(ctx context.Context) error {
@@ -157,11 +158,11 @@ func (sc *scan) run(ctx context.Context) error {
 	measured := usage{bytes: sc.kept.total, samples: sc.kept.finish(), local: true, mark: mark, clock: clock}
 	r.update(sc.shard, func(u *usage) {
 		if !u.local {
-			measured.clock = 0 // measure once more: a batch that was being applied when the rule was set is not metered
+			measured.clock = 0 // forces another scan, because a batch that was being applied when the rule was set was not counted
 		}
 		*u = measured
 	})
-	r.refresh() // writers may be waiting
+	r.refresh() // raises the ceiling for throttled writers
 	return sc.failed
 }
 
@@ -201,7 +202,7 @@ func (sc *scan) visit(ctx context.Context, item *base.Item, bytes int64) error {
 	return nil
 }
 
-// judgeItems judges each of the current primary's items by its own last use.
+// judgeItems calls judge for each pending item of the current primary, ranked by the item's own last use.
 func (sc *scan) judgeItems(ctx context.Context) error {
 	p := &sc.primary
 	for i := range p.items {
@@ -215,10 +216,10 @@ func (sc *scan) judgeItems(ctx context.Context) error {
 	return nil
 }
 
-// judgeMarkers judges the not-found markers that loaders keep for the rule's keys. Reads do not count as their use, so a
-// marker never outranks a value that was written after it.
+// judgeMarkers calls judge for the not-found markers that loaders keep for the rule's keys. Reads do not count as a use of a
+// marker, so a marker is always evicted before a value that was written after it.
 func (sc *scan) judgeMarkers(ctx context.Context) error {
-	sc.confirmed = false // this is another snapshot
+	sc.confirmed = false // a new snapshot needs a new confirmation of the rule
 	leases := base.LeaseRange(base.PrimaryPrefix(sc.rule.Prefix))
 	return sc.e.cfg.Shards.Scan(ctx, sc.shard, leases, func(item *base.Item, bytes int64) error {
 		if !base.IsMarker(item.Key, int(bytes)-item.Key.Bytes()) {
@@ -228,7 +229,7 @@ func (sc *scan) judgeMarkers(ctx context.Context) error {
 	})
 }
 
-// endPrimary judges a whole primary by the last use of any of its items.
+// endPrimary keeps or evicts the current primary as a whole, ranked by the last use of any of its items.
 func (sc *scan) endPrimary(ctx context.Context) error {
 	p := &sc.primary
 	if p.count == 0 || p.byItem {
@@ -242,8 +243,8 @@ func (sc *scan) endPrimary(ctx context.Context) error {
 	return sc.judge(ctx, p.items, true, s)
 }
 
-// evictPrimary removes a primary without checking its versions, so it confirms the rule again. A failure, such as a lock that
-// is held for long, does not stop the scan.
+// evictPrimary removes a primary without checking its versions, so it first confirms the rule again. A failure, for example because a
+// transaction holds a lock for a long time, does not stop the scan.
 func (sc *scan) evictPrimary(ctx context.Context, primary string, count int, s sample) {
 	ctx, cancel := context.WithTimeout(ctx, RuleLease)
 	defer cancel()
@@ -260,7 +261,7 @@ func (sc *scan) evictPrimary(ctx context.Context, primary string, count int, s s
 	sc.rule.evicted.Add(int64(count))
 }
 
-// judge keeps items, or adds them to the next command.
+// judge decides on one candidate: it counts the items as kept, or adds them to the victims of the next command.
 func (sc *scan) judge(ctx context.Context, items []base.Item, whole bool, s sample) error {
 	if !sc.plan.evicts(s) {
 		sc.kept.add(s.rank, s.bytes)
@@ -280,7 +281,7 @@ func (sc *scan) judge(ctx context.Context, items []base.Item, whole bool, s samp
 	return nil
 }
 
-// flush removes the victims. Those that stay count as kept.
+// flush sends the command that removes the collected victims. Victims that were not removed count as kept.
 func (sc *scan) flush(ctx context.Context) error {
 	// Dead pages go first, since a whole primary is removed only if it has no other items than those listed.
 	if err := sc.flushDeadPages(ctx); err != nil || len(sc.victims) == 0 {
@@ -294,7 +295,7 @@ func (sc *scan) flush(ctx context.Context) error {
 		switch {
 		case v.Removed:
 			sc.rule.evicted.Add(int64(len(v.Items)))
-		case err == nil && v.Whole && sc.plan.forces(v.sample) && sc.rule.urgent() && sc.e.cfg.Whole(): // its writers never pause
+		case err == nil && v.Whole && sc.plan.forces(v.sample) && sc.rule.urgent() && sc.e.cfg.Whole(): // it changes too often to remove by version
 			sc.evictPrimary(ctx, v.Items[0].Key.Primary, len(v.Items), v.sample)
 		default:
 			sc.kept.add(v.rank, v.bytes)
@@ -304,7 +305,8 @@ func (sc *scan) flush(ctx context.Context) error {
 	return err
 }
 
-// confirm fails unless the rule was still in force after the snapshot was taken, and is now as far as this node knows.
+// confirm returns an error unless the rule was still in force after the snapshot was taken, and is still in force as far as this node
+// knows.
 func (sc *scan) confirm(ctx context.Context) (err error) {
 	cluster := sc.e.cfg.Cluster
 	if cluster == nil {

@@ -11,28 +11,28 @@ import (
 )
 
 const (
-	// targetPercent is how much of its bound a rule keeps after an eviction. The gap pays for the scans.
+	// targetPercent is how much of its bound a rule keeps after an eviction. The headroom keeps scans infrequent.
 	targetPercent = 88
-	// throttlePercent is the estimated size from which writes under the rule wait for the eviction.
+	// throttlePercent is the estimated size, as a percentage of the bound, above which writes under the rule wait for the eviction.
 	throttlePercent = 112
 	// samplesPerBound makes a cutoff accurate to about 1% of the bound.
 	samplesPerBound = 1024
 	// maxSamples bounds the samples of one shard.
 	maxSamples = samplesPerBound + 1
-	// urgentAfter is how long a rule may exceed its bound before use no longer saves a large victim.
+	// urgentAfter is how long a rule may exceed its bound before large victims are evicted even if they are in use.
 	urgentAfter = 3 * time.Second
-	// reportLifetime is how long the report of another node counts.
+	// reportLifetime is how long the report of another node stays valid.
 	reportLifetime = 10 * time.Second
 )
 
 // rule is an eviction rule with what this node knows about its keys.
 type rule struct {
 	base.EvictionRule
-	written []atomic.Int64 // bytes put into each local replica
-	applied atomic.Int64   // their sum
+	written []atomic.Int64 // by shard, the bytes put into the local replica
+	applied atomic.Int64   // the sum of written
 	created time.Time
 	ceiling atomic.Int64 // the value of applied above which writes wait
-	evicted atomic.Int64 // keys
+	evicted atomic.Int64 // the number of keys evicted
 
 	mu     sync.Mutex
 	shards []usage
@@ -40,7 +40,7 @@ type rule struct {
 	// These belong to the goroutine that scans.
 	scanned   time.Time     // when the last measurement ended
 	took      time.Duration // how long it took
-	notBefore time.Time     // of the next scan, after a failure
+	notBefore time.Time     // the earliest time for the next scan, after a failure
 	warned    time.Time
 	overSince time.Time // zero while the rule is within its bound
 }
@@ -49,12 +49,12 @@ type rule struct {
 type usage struct {
 	bytes   int64
 	samples []sample // never modified
-	pending int64    // bytes written since
+	pending int64    // bytes written since the measurement
 
 	local    bool         // measured by this node, which leads the shard
 	mark     int64        // if local: rule.written before the scan
 	clock    base.Version // if local: the shard's clock before the scan
-	received time.Time    // if not local
+	received time.Time    // if not local: when the report arrived
 }
 
 // sample stands for some bytes that were last used at about one time.
@@ -72,7 +72,8 @@ func newRule(r base.EvictionRule, shards int) *rule {
 // percent returns a percentage of the bound.
 func (r *rule) percent(n int64) int64 { return r.MaxBytes * n / 100 }
 
-// refresh returns a copy of the usage of all shards, with the bytes measured and written since. It also sets the ceiling.
+// refresh returns a copy of the usage of all shards, the total of their measured bytes, and the total of the bytes written since those
+// measurements. It also updates the ceiling.
 func (r *rule) refresh() (shards []usage, measured, pending int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -128,7 +129,7 @@ func (r *rule) urgent() bool { return !r.overSince.IsZero() && time.Since(r.over
 
 func newestFirst(a, b sample) int { return cmp.Compare(b.rank, a.rank) }
 
-// sampler takes a sample whenever a scan has passed step bytes. The bytes of its samples add up to the exact total.
+// sampler takes one sample for every step bytes that a scan passes. The bytes of its samples add up to the exact total.
 type sampler struct {
 	step    int64
 	total   int64
@@ -151,7 +152,7 @@ func (s *sampler) add(rank uint64, bytes int64) {
 	}
 }
 
-// compact merges the samples that are older than a whole bound's worth of others. They are below any cutoff.
+// compact merges the oldest samples, beyond maxSamples, into one. The newer samples already fill the bound, so any plan evicts these.
 func (s *sampler) compact() {
 	if len(s.samples) <= maxSamples {
 		return
