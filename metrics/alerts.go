@@ -11,9 +11,10 @@ import (
 )
 
 const (
-	// maxAlerts bounds the active alerts of the application. More than this many at once tell an operator nothing more.
+	// maxAlerts bounds the active alerts that the application raises. More alerts at once would not help an operator.
 	maxAlerts = 256
-	// maxBuiltInAlerts bounds those that have a rule, separately. It exceeds a few for each node and group of the largest cluster.
+	// maxBuiltInAlerts separately bounds the cache's own alerts, which are those with a Prometheus rule. It allows several for each
+	// node and Raft group of the largest cluster.
 	maxBuiltInAlerts = 4096
 )
 
@@ -27,8 +28,8 @@ type alerts struct {
 	mu         sync.Mutex
 	active     map[string]base.Alert
 	pending    []base.Alert // changes not delivered yet, in order
-	delivering bool         // a goroutine delivers them
-	dropping   bool         // an alert was dropped since one last resolved
+	delivering bool         // a goroutine is delivering the pending changes
+	dropping   bool         // an alert was dropped for lack of room, and none has resolved since
 }
 
 func (a *alerts) raise(name, message string) {
@@ -52,7 +53,7 @@ func (a *alerts) raise(name, message string) {
 	a.deliverLocked()
 }
 
-// hasRoomLocked reports whether another alert of a name fits within the limit of its kind.
+// hasRoomLocked reports whether a new alert with this name fits within maxAlerts or, if it is built in, maxBuiltInAlerts.
 func (a *alerts) hasRoomLocked(name string) bool {
 	if len(a.active) < maxAlerts {
 		return true
@@ -80,9 +81,8 @@ func (a *alerts) clear(name string) {
 	a.deliverLocked()
 }
 
-// deliverLocked delivers the pending changes unless another goroutine does.
-// So the listener gets one change at a time, in order, and may itself
-// raise and clear alerts. It releases mu.
+// deliverLocked delivers the pending changes, unless another goroutine is already doing so. The listener therefore gets one change at
+// a time, in order, and may itself raise and clear alerts. deliverLocked must be called with mu held, and releases it.
 func (a *alerts) deliverLocked() {
 	if a.delivering {
 		a.mu.Unlock()

@@ -1,7 +1,6 @@
 // Package metrics records a cache's operation counts and latencies, hot keys, slow
 // operations and alerts. They are available through cache.Admin and, if a
-// Registerer is configured, through Prometheus. Applications should use package
-// cache instead.
+// Registerer is configured, through Prometheus.
 //
 // This package is not a stable API. Applications use package cache.
 //

@@ -8,15 +8,15 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// field is one number of base.Stats and the metric that shows it.
+// field maps one number of base.Stats to a Prometheus metric.
 type field struct {
 	name, help string
 	kind       prometheus.ValueType
 	value      func(*base.Stats) float64
 }
 
-// shown reports whether the metric has a series. Those of the scan cache appear with its first use, and the space of request IDs
-// while there are any.
+// shown reports whether the metric is currently exported. The metrics of the scan cache appear once it has been used, and
+// requests_remembered_bytes only while request IDs are retained.
 func (f field) shown(s *base.Stats) bool {
 	if f.name == "requests_remembered_bytes" {
 		return s.RequestBytes > 0
@@ -24,8 +24,7 @@ func (f field) shown(s *base.Stats) bool {
 	return s.Storage.ScanCacheHits+s.Storage.ScanCacheMisses > 0 || !strings.HasPrefix(f.name, "storage_scan_cache_")
 }
 
-// fields lists what is exposed of base.Stats. A test compares it with the
-// struct, so that a new field is not forgotten.
+// fields lists the metrics that come from base.Stats. A test compares the list with the struct, so that a new field is not forgotten.
 func fields() []field { return append(nodeFields(), storageFields()...) }
 
 func nodeFields() []field {

@@ -7,14 +7,14 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// cell counts one kind of operation in one stripe.
+// cell holds the counters of one kind of operation in one stripe.
 type cell struct {
 	sum      atomic.Int64 // nanoseconds
 	max      atomic.Int64
 	keys     atomic.Int64 // not used by single-key operations, see Set.Ops
 	outcomes [numOutcomes]atomic.Uint64
 	buckets  [base.LatencyBuckets]atomic.Uint64
-	_        [64]byte // neighbours do not share a cache line
+	_        [64]byte // padding, so that adjacent cells do not share a cache line
 }
 
 func (c *cell) observe(d time.Duration, o int) {
@@ -31,7 +31,7 @@ func (c *cell) observe(d time.Duration, o int) {
 
 // histogram is the sum of the cells of one kind of operation at one moment.
 type histogram struct {
-	count    uint64 // of all buckets
+	count    uint64 // the sum of buckets
 	sum      time.Duration
 	max      time.Duration
 	keys     int64
@@ -53,7 +53,7 @@ func (h *histogram) add(c *cell) {
 	h.max = max(h.max, time.Duration(c.max.Load()))
 }
 
-// answered returns the number of operations that did not fail.
+// answered returns the number of operations that ended with a normal result, which includes a missing key or a version mismatch.
 func (h *histogram) answered() (n int64) {
 	for i, o := range outcomes() {
 		if o.whose == answer {

@@ -15,36 +15,33 @@ import (
 )
 
 const (
-	// hotTracked is how many keys are tracked. SpaceSaving finds every key
-	// with more than 1/hotTracked of all touches; with the longest keys it
-	// costs 2 MiB.
+	// hotTracked is how many keys are tracked. SpaceSaving finds every key with more than 1/hotTracked of all accesses. With the
+	// longest keys, the entries take 2 MiB.
 	hotTracked = 512
-	// hotHalfLife is how long it takes until a touch weighs half.
+	// hotHalfLife is the time after which an access counts half.
 	hotHalfLife = 30 * time.Second
-	// hotWindow is the period over which the sampling rate is adapted, and
-	// hotSamples how many samples are wanted in one at most: at half a
-	// microsecond each they take 0.1 % of one core.
+	// hotWindow is the period over which the sampling rate is adapted, and hotSamples the most samples wanted in one period. At half a
+	// microsecond each, they take 0.1% of one core.
 	hotWindow  = time.Second
 	hotSamples = 2000
-	// hotMaxShift bounds the sampling to 1 in 65536.
+	// hotMaxShift limits the sampling rate to no less than 1 in 65536.
 	hotMaxShift = 16
 )
 
-// hotKeys finds the keys that are touched most, with the SpaceSaving sketch
-// (Metwally, Agrawal, El Abbadi 2005) over a sample of the touches. At low
-// rates each touch is sampled; the rate is halved whenever there are too many
-// samples in a window. Counts decay with a half-life.
+// hotKeys finds the most accessed keys, with the SpaceSaving sketch (Metwally, Agrawal, El Abbadi 2005) over a sample of the
+// accesses. Under light load every access is sampled. The sampling rate is halved whenever a window has too many samples. Counts decay
+// with hotHalfLife.
 type hotKeys struct {
-	shift atomic.Uint32 // one touch in 1<<shift is sampled
+	shift atomic.Uint32 // one access in 1<<shift is sampled
 
 	// mu protects the fields below. touch never waits for it.
 	mu      sync.Mutex
 	epoch   time.Time
 	entries map[base.Key]*hotEntry
-	heap    hotHeap       // the least count first
+	heap    hotHeap       // a min-heap by count
 	decayed time.Duration // when counts were last halved, since epoch
-	window  time.Duration // when the present window began, since epoch
-	samples int           // in the present window
+	window  time.Duration // when the current window began, since epoch
+	samples int           // samples taken in the current window
 }
 
 // Use is what an operation does with a key.
@@ -57,20 +54,18 @@ const (
 	numUses
 )
 
-// hotEntry is one tracked key. Its count is at most over too high, but for
-// the noise of sampling.
+// hotEntry is one tracked key. Apart from sampling noise, count exceeds the true count by at most over.
 type hotEntry struct {
 	key      base.Key
 	count    float64
 	over     float64
-	variance float64          // of count, from sampling
-	uses     [numUses]float64 // since the key is tracked
-	bytes    float64          // of these
-	index    int              // in the heap
+	variance float64          // the variance of count that sampling causes
+	uses     [numUses]float64 // reads and writes since the key has been tracked
+	bytes    float64          // the bytes of those reads and writes
+	index    int              // the position in the heap
 }
 
-// touch counts key if it is sampled. A sample that would have to wait for
-// another is dropped: that thins out all keys alike.
+// touch counts an access of key if it is sampled. It drops the sample if the lock is busy, which affects all keys equally.
 func (h *hotKeys) touch(key base.Key, use Use, bytes int) {
 	shift := h.shift.Load()
 	if rand.Uint32()&(1<<shift-1) != 0 || !h.mu.TryLock() {
@@ -111,7 +106,7 @@ func (h *hotKeys) decay(now time.Duration) {
 	}
 	h.decayed += time.Duration(halvings) * hotHalfLife
 	factor := math.Ldexp(1, -halvings)
-	for _, e := range h.heap { // keeps the order, so the heap stays one
+	for _, e := range h.heap { // scaling all counts preserves the heap order
 		e.count *= factor
 		e.over *= factor
 		e.variance *= factor * factor
@@ -126,8 +121,8 @@ func (h *hotKeys) decay(now time.Duration) {
 	}
 }
 
-// add counts weight touches of key. A key that is not tracked takes the place
-// of the one with the least count, and inherits that count as its error.
+// add counts weight accesses of key. If all entries are in use, an untracked key replaces the key with the lowest count, and
+// inherits that count as its error.
 // REQUIRES: mu is held.
 func (h *hotKeys) add(key base.Key, weight float64) *hotEntry {
 	e := h.entries[key]
@@ -149,8 +144,7 @@ func (h *hotKeys) add(key base.Key, weight float64) *hotEntry {
 	return e
 }
 
-// track makes e the entry of key, which it copies: the caller's strings may
-// be parts of something large.
+// track makes e the entry of key. It copies the key, because the caller's strings may point into a large buffer.
 func (h *hotKeys) track(e *hotEntry, key base.Key) {
 	e.key = base.Key{Primary: strings.Clone(key.Primary), Secondary: strings.Clone(key.Secondary)}
 	h.entries[e.key] = e
@@ -162,7 +156,7 @@ func (h *hotKeys) top(k int) []base.HotKey {
 	h.decay(time.Since(h.epoch))
 	keys := make([]base.HotKey, 0, len(h.heap))
 	for _, e := range h.heap {
-		// Three standard deviations of the sampling on top of the bound.
+		// The error is the bound of SpaceSaving plus three standard deviations of sampling noise.
 		over := min(e.over+3*math.Sqrt(e.variance), e.count)
 		keys = append(keys, base.HotKey{
 			Key: e.key, Count: uint64(math.Round(e.count)), Error: uint64(math.Ceil(over)),

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// kindList lists the metrics that tell nodes without replicas, and transient nodes, from the others.
+// kindList lists the metrics that distinguish transient nodes and nodes without replicas from ordinary nodes.
 func kindList() []part {
 	return []part{{
 		name:   "node_kind",
@@ -33,7 +33,8 @@ func kindList() []part {
 	}}
 }
 
-// needsReplicas reports whether a node without replicas omits a metric. Rules and dashboards take these as those of nodes that hold data.
+// needsReplicas reports whether a node without replicas omits a metric. Alert rules and dashboards assume that any node with these
+// metrics holds data.
 func needsReplicas(name string) bool {
 	switch name {
 	case "shards", "nodes", "under_replicated_shards", "zone_dependent_shards", "disk_sync_duration_seconds":

@@ -13,36 +13,33 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// maxStripes bounds how many copies of the counters there are. Each takes
-// about 14 KiB; beyond 16 the cores of one machine hardly meet on one.
+// maxStripes bounds the number of copies of the counters. Each takes about 14 KiB, and with 16 the cores of one machine rarely
+// contend for the same one.
 const maxStripes = 16
 
-// Config says what a Set is for.
+// Config configures a Set.
 type Config struct {
 	// Node is the value of the label "node" of every metric.
 	Node string
-	// SlowOp is how long an operation may take before it is kept and logged
-	// as slow; 0 = none is.
+	// SlowOp is the duration from which an operation is recorded and logged as slow. 0 turns that off.
 	SlowOp time.Duration
-	// Explain returns where a write of a key has spent its time that ended now and took so long;
-	// nil = not measured.
+	// Explain returns the time per stage of a write of key that has just finished, after the duration took. It may be nil.
 	Explain func(key base.Key, took time.Duration) base.Stages
-	// Logger takes the lines about slow operations and alerts; nil = silent.
+	// Logger receives the log lines about slow operations and alerts. nil discards them.
 	Logger *slog.Logger
-	// OnAlert is called when an alert is raised and when it is cleared, one
-	// call at a time and in order; nil = none. It must not block.
+	// OnAlert is called when an alert is raised and when it is cleared, one call at a time and in order. It must not block, and may
+	// be nil.
 	OnAlert func(base.Alert)
-	// Clock dates slow operations and alerts; nil = time.Now. Latencies are
-	// always measured with the monotonic clock.
+	// Clock provides the timestamps of slow operations and alerts. nil means time.Now. Latencies are always measured with the
+	// monotonic clock.
 	Clock base.Clock
 }
 
-// Set holds the instruments of one cache. All its methods are safe for
-// concurrent use.
+// Set holds the counters, hot keys, slow operations and alerts of one cache. All its methods are safe for concurrent use.
 type Set struct {
 	cfg     Config
-	epoch   time.Time // Marks count from here
-	stripes []stripe  // a power of two of them
+	epoch   time.Time // the zero point of Mark
+	stripes []stripe  // the length is a power of two
 	mask    uint32
 	slowN   atomic.Uint64
 
@@ -79,22 +76,20 @@ func stripeCount(procs int) int {
 	return min(1<<bits.Len(uint(max(procs, 1)-1)), maxStripes)
 }
 
-// Mark is a moment of the monotonic clock.
+// Mark is a reading of the monotonic clock, in nanoseconds since the Set was created.
 type Mark int64
 
-// Start returns the present moment, for Done. It costs one reading of the
-// monotonic clock, about half of what time.Now costs.
+// Start returns the current time, to be passed to Done. It reads only the monotonic clock, which costs about half as much as time.Now.
 func (s *Set) Start() Mark { return Mark(time.Since(s.epoch)) }
 
-// Done counts an operation that began at start and ended now with err, and
-// keeps it as slow if it was. key is the key it concerned, zero if there was
-// not just one; keys is how many it touched.
+// Done counts an operation that began at start and has just finished with err, and records it if it was slow. key is the key of a
+// single-key operation, and otherwise zero. keys is the number of keys that the operation touched.
 func (s *Set) Done(op Op, start Mark, key base.Key, keys int, err error) {
 	s.DoneContext(context.Background(), op, start, key, keys, err)
 }
 
-// DoneContext is Done for an operation with a context. If the operation was
-// slow, the logger gets the values of ctx, such as a trace ID. ctx may be nil.
+// DoneContext is like Done, for an operation with a context. If the operation was slow, the logger gets the values of ctx, such as a
+// trace ID. ctx may be nil.
 func (s *Set) DoneContext(ctx context.Context, op Op, start Mark, key base.Key, keys int, err error) {
 	d := time.Since(s.epoch) - time.Duration(start)
 	s.Observe(op, d, err)
@@ -106,7 +101,7 @@ func (s *Set) DoneContext(ctx context.Context, op Op, start Mark, key base.Key, 
 	}
 }
 
-// recordSlow is apart from DoneContext to keep that small.
+// recordSlow records a slow operation. It is a separate function to keep DoneContext, which every call runs, small.
 func (s *Set) recordSlow(ctx context.Context, op Op, d time.Duration, key base.Key, keys int, err error) {
 	slow := base.SlowOp{Op: op.String(), Key: key, Keys: keys, Duration: d}
 	if s.cfg.Explain != nil && op.WritesOne() {
@@ -118,7 +113,7 @@ func (s *Set) recordSlow(ctx context.Context, op Op, d time.Duration, key base.K
 	if ctx == nil {
 		ctx = context.Background()
 	}
-	s.keepSlow(context.WithoutCancel(ctx), slow) // a slow call has often timed out, and a handler may then drop the record
+	s.keepSlow(context.WithoutCancel(ctx), slow) // ctx has often expired, and a log handler might then drop the record
 }
 
 // Observe counts one operation that took d and ended with err.
@@ -138,10 +133,8 @@ func (s *Set) histogram(op Op) histogram {
 	return h
 }
 
-// Ops returns the counters of every kind of operation since New, in a fixed
-// order. That a key was not found or had another version is an answer and not
-// counted in Errors. P50 and P99 are estimates, off by a quarter at most; Max
-// is exact.
+// Ops returns the counters of every kind of operation since New, in a fixed order. A missing key or a version mismatch is a normal
+// result, and is not counted in Errors. P50 and P99 are estimates, accurate to within 25%. Max is exact.
 func (s *Set) Ops() []base.OpStats {
 	stats := make([]base.OpStats, numOps)
 	for op := range numOps {
@@ -155,7 +148,7 @@ func (s *Set) Ops() []base.OpStats {
 			Max:    h.max,
 			Keys:   h.keys,
 		}
-		if op.hasOneKey() { // derived, to keep another atomic addition out of Get
+		if op.hasOneKey() { // one key each, so they need no counter, which saves Get an atomic add
 			stats[op].Keys = h.answered()
 		}
 	}
@@ -174,17 +167,16 @@ func (s *Set) Calls() (n uint64) {
 	return n
 }
 
-// TouchKey notes that an operation has read or written a value of so many bytes under key. Only a
-// sample of the calls does more than draw a random number.
+// TouchKey records, for the hot keys, that an operation has read or written a value of the given size under key. Most calls are not
+// sampled under load, and only draw a random number.
 func (s *Set) TouchKey(key base.Key, use Use, bytes int) { s.hot.touch(base.Redact(key), use, bytes) }
 
-// Hot returns up to k of the keys that were touched most in the last minutes,
-// the hottest first. Counts are estimates in which each half minute weighs
-// half as much as the next.
+// Hot returns up to k of the most accessed keys of the last minutes, hottest first. The counts are estimates, and the weight of an
+// access halves every 30 seconds.
 func (s *Set) Hot(k int) []base.HotKey { return s.hot.top(k) }
 
-// Slow keeps op as a slow operation, and logs it unless too many lines were
-// logged in this second. A zero At is replaced by the present time.
+// Slow records op as a slow operation, and logs it unless too many lines were logged in this second. A zero At is replaced by the
+// current time.
 func (s *Set) Slow(op base.SlowOp) { s.keepSlow(context.Background(), op) }
 
 func (s *Set) keepSlow(ctx context.Context, op base.SlowOp) {
@@ -195,12 +187,11 @@ func (s *Set) keepSlow(ctx context.Context, op base.SlowOp) {
 // SlowOps returns up to k slow operations, the latest first.
 func (s *Set) SlowOps(k int) []base.SlowOp { return s.slow.latest(k) }
 
-// Raise makes the alert called name active, with a message that says what is
-// wrong and what to do. If it is active already only its message is renewed.
-// Names are constants of the code: they become label values.
+// Raise activates the alert called name, with a message that says what is wrong and what to do. If the alert is already active, only
+// its message is updated. Names become label values, so they must come from a small set.
 func (s *Set) Raise(name, message string) { s.alerts.raise(name, message) }
 
-// Clear ends the alert called name, if it is active.
+// Clear resolves the alert called name, if it is active.
 func (s *Set) Clear(name string) { s.alerts.clear(name) }
 
 // Alerts returns the active alerts, the oldest first.

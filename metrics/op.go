@@ -28,7 +28,7 @@ const (
 	numOps
 )
 
-// String returns the name that stands in metrics, logs and base.OpStats.
+// String returns the name that appears in metrics, logs and base.OpStats.
 func (op Op) String() string {
 	names := [numOps]string{
 		"get", "multiget", "rangescan", "put", "delete", "multiput", "view", "update", "outcome", "flush", "compact", "backup",
@@ -48,7 +48,7 @@ func (op Op) String() string {
 	return "unknown"
 }
 
-// The kinds of operations that are counted as puts or as scans, since each kind takes dozens of series.
+// These kinds of operations are counted as puts or as scans, because each separately counted kind adds dozens of Prometheus series.
 const (
 	OpAdd Op = numOps + iota
 	OpTouch
@@ -56,7 +56,7 @@ const (
 	OpPrimaries
 )
 
-// counted returns the kind of operation that has the figures of op.
+// counted returns the kind of operation under which op is counted.
 func (op Op) counted() Op {
 	switch op {
 	case OpAdd, OpTouch:
@@ -73,31 +73,30 @@ func (op Op) WritesOne() bool { return op == OpPut || op == OpDelete || op == Op
 // hasOneKey reports whether the operation always concerns exactly one key.
 func (op Op) hasOneKey() bool { return op == OpGet || op.WritesOne() }
 
-// isLong reports whether the operation goes through all data, so that its duration is no sign of trouble.
+// isLong reports whether the operation processes all data, so that a long duration is normal.
 func (op Op) isLong() bool { return op == OpBackup || op == OpCompact }
 
-// ErrAborted stands for the error of a transaction's own function, such as that there is not
-// enough money.
+// ErrAborted stands for an error that the application's function returned from a transaction, such as insufficient funds.
 var ErrAborted = errors.New("aborted by its function")
 
-// outcome is what may become of an operation.
+// outcome is one way in which an operation can end.
 type outcome struct {
-	label string // in metrics
-	err   error  // the sentinel that its error wraps
+	label string // the value of the label "outcome"
+	err   error  // the sentinel that the operation's error wraps
 	whose int
 }
 
-// Whose an outcome is.
+// The classes of outcomes.
 const (
-	answer  = iota // no failure: a key is absent or has another version, or the function of a transaction says so
+	answer  = iota // a normal result, such as a missing key, a version mismatch or ErrAborted
 	callers        // a failure that the caller can avoid
 	ours           // a failure of the cache; the alert rules count these
 )
 
 const numOutcomes = 20
 
-// outcomes lists them. The order matters where an error wraps two: what the cache says comes before
-// the context error that caused it.
+// outcomes lists all outcomes. If an error wraps two sentinels, the earlier entry wins. So the cache's own errors come before the
+// context error that may have caused them.
 func outcomes() [numOutcomes]outcome {
 	return [numOutcomes]outcome{
 		{"ok", nil, answer},
@@ -118,19 +117,19 @@ func outcomes() [numOutcomes]outcome {
 		{"closed", base.ErrClosed, callers},
 		{"canceled", context.Canceled, callers},
 		{"unavailable", base.ErrUnavailable, ours},
-		{"aborted", ErrAborted, answer}, // last: the function may have returned an error of the cache
+		{"aborted", ErrAborted, answer}, // last, because the function may have returned an error of the cache
 		{"other", nil, ours},
 	}
 }
 
-// classify returns the place of the outcome in outcomes that err stands for.
+// classify returns the index in outcomes of the outcome of an operation that ended with err.
 func classify(err error) int {
 	switch {
 	case err == nil:
 		return 0
-	case errors.Is(err, base.ErrNotFound): // as often as reads miss, so it does not wait for the table
+	case errors.Is(err, base.ErrNotFound): // a fast path, because read misses are frequent
 		return 1
-	case errors.Is(err, base.ErrDecode): // the function of a transaction read a sound value that it does not expect
+	case errors.Is(err, base.ErrDecode): // a transaction's function could not decode an intact value, which is no failure of the cache
 		err = ErrAborted
 	}
 	for i, o := range outcomes() {

@@ -11,51 +11,51 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Parts is what the collector reads from the parts of a node besides base.Stats. A node without peers
-// says what a cluster of one would, so that the same rules and dashboards hold for both.
+// Parts holds the measurements that the collector reads from the components of a node, in addition to base.Stats. A standalone node
+// reports what a cluster of one node would, so that the same alert rules and dashboards work for both.
 type Parts struct {
 	stats base.Stats // set by the collector
 
 	Build         base.BuildInfo
-	Reads, Writes bool // are served by this node, see base.Health
+	Reads, Writes bool // whether this node serves reads and writes; see base.Health
 
-	Shards        []ShardPart // of which this node has a replica
+	Shards        []ShardPart // the shards that have a replica on this node
 	LeaderChanges uint64
-	// LeaderTransfers is the part of LeaderChanges that was planned.
+	// LeaderTransfers counts the planned changes among LeaderChanges.
 	LeaderTransfers uint64
-	QueueEntries    int64 // writes that no log entry has taken yet
+	QueueEntries    int64 // queued writes that are not yet in a log entry
 	QueueBytes      int64
 
 	LeaseReads map[string]uint64 // by result; nil without read leases
 
-	Stages  map[string]base.Timings // of writes
+	Stages  map[string]base.Timings // the latency of writes, by stage
 	Barrier base.Timings
-	Syncs   map[string]base.Timings // by the kind of file
-	// SlowSyncs is how long syncs have taken that were slow, and SyncP99 what 99 of 100 took at most,
-	// in the last minute or two. They are not shown: the server of Prometheus knows better.
+	Syncs   map[string]base.Timings // the latency of fsyncs, by kind of file
+	// SlowSyncs is the time spent in slow fsyncs, and SyncP99 the 99th percentile of all fsyncs, both over the last minute or two.
+	// They are not exported from here, because Prometheus can compute them from Syncs.
 	SlowSyncs, SyncP99 time.Duration
 	SyncTail           time.Duration // a lower bound of SyncP99 that ignores isolated outliers, for alerts
-	DiskWaits          time.Duration // for how long the disk has had something to do and ended no sync; not shown either
+	DiskWaits          time.Duration // how long the disk has had pending work without completing an fsync; not exported
 	Work               Work
 
 	Peers   []PeerPart
-	Nodes   map[string]int // by state; every state has an entry
-	Thin    int            // shards that miss copies
+	Nodes   map[string]int // the number of nodes by state; every state has an entry
+	Thin    int            // the number of under-replicated shards
 	Repairs map[string]int64
-	CertEnd time.Time // of the certificate; zero: the node has none
+	CertEnd time.Time // when the node's certificate expires; zero if it has none
 
 	Transient       bool // the cluster may forget this node
 	NoReplicas      bool // this node stores nothing
 	WithoutReplicas int  // nodes of the cluster that store nothing
 
-	ZoneDependent int           // shards that would lose quorum with one zone
-	RegroupWaits  time.Duration // for which regrouping has been blocked
+	ZoneDependent int           // shards that would lose quorum if one zone failed
+	RegroupWaits  time.Duration // how long regrouping has been blocked
 
-	// Watches is how many there are on this node, Events what all of them have reported, and WatchesTooOld how often one had missed
-	// too much. HistoryBytes is the approximate size of the changes that are kept for them.
+	// Watches is the number of active watches on this node, Events the number of events delivered, and WatchesTooOld the number of
+	// watches that fell behind the retained history. HistoryBytes is the approximate size of that history.
 	Watches, Events, WatchesTooOld, HistoryBytes int64
-	WatchBehind                                  time.Duration // of the slowest
-	// Watched is set once there has been anything to say about watches: a metric that was shown does not go again.
+	WatchBehind                                  time.Duration // the lag of the slowest watch
+	// Watched is set once watches have been used. It stays set, so that their metrics do not disappear again.
 	Watched bool
 
 	Eviction []base.EvictionStatus
@@ -63,23 +63,23 @@ type Parts struct {
 	Site     base.StandbyStatus
 }
 
-// ArchivePart describes this node's share of continuous backup. The counters start with the node.
+// ArchivePart describes this node's share of continuous backup. The counters are totals since the node started.
 type ArchivePart struct {
 	Status                 base.ArchiveStatus
 	Uploaded, Errors, Gaps int64
 }
 
-// Work is the time for which the parts of a node have worked since its start.
+// Work holds the time that components of a node have spent working or waiting, as totals since the node started.
 type Work struct {
-	Apply          []time.Duration // of each goroutine that applies the writes of logs
+	Apply          []time.Duration // for each goroutine that applies log entries
 	Store, RaftLog DiskWork
-	// Sending is the time in which copies of shards were sent, Limited the part of it in which they waited for their share of the
-	// bandwidth, and CopyBytes their size.
+	// Sending is the time spent sending snapshots to other nodes, Limited the part of it spent waiting for the bandwidth limit, and
+	// CopyBytes the size of the snapshots.
 	Sending, Limited time.Duration
 	CopyBytes        uint64
 }
 
-// DiskWork is the time for which a disk has kept the writes of a storage engine waiting.
+// DiskWork is the time for which a storage engine has delayed writes because the disk did not keep up.
 type DiskWork struct {
 	Stalled time.Duration // writes stopped until flushes or compactions had caught up
 	Slowed  time.Duration // writes were slowed down, so that compactions keep up
@@ -90,26 +90,26 @@ func (w *DiskWork) Held() time.Duration { return w.Stalled + w.Slowed }
 
 // Instruments measure the shards of a node.
 type Instruments interface {
-	// Measure fills in what is about shards and their logs.
+	// Measure fills in the fields of p that describe shards and their logs.
 	Measure(p *Parts)
-	// Explain returns where a write has spent its time that took so long and has ended now.
+	// Explain returns the time per stage of a write to shard that has just finished, after the duration took.
 	Explain(shard base.ShardID, took time.Duration) base.Stages
 }
 
-// ShardPart is what a node knows of its replica of a shard.
+// ShardPart describes this node's replica of a shard.
 type ShardPart struct {
 	Shard            int
 	HasLeader, Leads bool
 	Applied          uint64
 }
 
-// PeerPart is what was measured of another node.
+// PeerPart holds the round-trip time to another node, and how far its clock is ahead of the local clock.
 type PeerPart struct {
 	Node             string
 	RoundTrip, Ahead time.Duration
 }
 
-// part is a metric that is read from Parts. One of value and timings is set.
+// part defines a metric that is read from Parts. Either value is set or, for a histogram, timings.
 type part struct {
 	name, help string
 	kind       prometheus.ValueType
@@ -142,7 +142,7 @@ func perShard(read func(s *ShardPart) float64) func(*Parts, func(float64, ...str
 	}
 }
 
-// partList lists what is exposed of Parts.
+// partList lists the general metrics that come from Parts.
 func partList() []part {
 	const gauge, counter = prometheus.GaugeValue, prometheus.CounterValue
 	type value = func(v float64, labels ...string)
@@ -318,7 +318,7 @@ func number[N int | int64](emit func(float64, ...string)) func(N, ...string) {
 	return func(n N, labels ...string) { emit(float64(n), labels...) }
 }
 
-// partMetric is a part with its description.
+// partMetric is a part with its Prometheus descriptor.
 type partMetric struct {
 	part
 	desc *prometheus.Desc
@@ -339,7 +339,7 @@ func (m *partMetric) collect(ch chan<- prometheus.Metric, p *Parts) {
 	})
 }
 
-// unlessZero returns the value of a metric about a rare problem, which has no series while there is none.
+// unlessZero returns a part.value function that emits nothing while the value is 0. It is for metrics about rare problems.
 func unlessZero(read func(*Parts) float64) func(*Parts, func(float64, ...string)) {
 	return func(p *Parts, emit func(float64, ...string)) {
 		if n := read(p); n != 0 {

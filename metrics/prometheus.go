@@ -25,13 +25,13 @@ type Collector struct {
 	parts      []partMetric
 }
 
-// NewCollector returns a collector over the set and what read returns, which is called
-// once per scrape and must be safe for concurrent use. It ignores Stats.Ops.
+// NewCollector returns a collector for set and the results of read. read is called once per scrape, and must be safe for concurrent
+// use. The collector ignores Stats.Ops.
 func NewCollector(set *Set, read func() (base.Stats, Parts)) *Collector {
 	return newCollector(set, read, func(label string) string { return label })
 }
 
-// newCollector is NewCollector with other names for labels.
+// newCollector is like NewCollector, but passes the name of each label through named.
 func newCollector(set *Set, read func() (base.Stats, Parts), named func(label string) string) *Collector {
 	labels := prometheus.Labels{named("node"): set.cfg.Node}
 	desc := func(name, help string, variable ...string) *prometheus.Desc {
@@ -63,13 +63,12 @@ func newCollector(set *Set, read func() (base.Stats, Parts), named func(label st
 	return c
 }
 
-// Register registers a collector with reg and returns the function that takes
-// it out again. Two caches can share a Registerer if their nodes have
-// different names; a second one with the same name gives an error that wraps
-// base.ErrInvalid. A nil reg is allowed and does nothing.
+// Register registers a collector with reg, and returns a function that unregisters it. Two caches can share a Registerer if their
+// nodes have different names. Registering a second node with the same name fails with an error that wraps base.ErrInvalid. If reg
+// is nil, Register does nothing.
 //
-// A Registerer may add labels of its own, such as the node or the version of the program. Where the
-// cache has a label of the same name, that begins with "cache_" then.
+// A Registerer may add labels of its own, such as the node or the version of the program. If one of the cache's labels has the same
+// name, the cache's label gets the prefix "cache_".
 func (s *Set) Register(reg prometheus.Registerer, read func() (base.Stats, Parts)) (unregister func(), err error) {
 	if reg == nil {
 		return func() {}, nil
@@ -91,7 +90,8 @@ func (s *Set) Register(reg prometheus.Registerer, read func() (base.Stats, Parts
 	return func() { reg.Unregister(c) }, nil
 }
 
-// adds reports whether reg adds a label of this name to every metric, by registering one that has it already.
+// adds reports whether reg adds a label with this name to every metric. It finds out by registering a metric that already has the
+// label.
 func adds(reg prometheus.Registerer, label string) bool {
 	probe := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "cache_has_label_" + label, Help: "Not collected.", ConstLabels: prometheus.Labels{label: ""},
@@ -124,7 +124,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	for _, alert := range c.set.Alerts() {
 		kind, subject, _ := strings.Cut(alert.Name, ":")
 		if kind == "node_silent" {
-			kind = alert.Name // older than the label subject; rules have it whole
+			kind = alert.Name // existing alert rules match this alert by its full name, with the subject
 		}
 		emit(ch, c.alerts, prometheus.GaugeValue, 1, kind, subject)
 	}
@@ -137,9 +137,9 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// collectOp emits the metrics of one kind of operation. Outcomes that never
-// happened are left out, but for "ok" and those that count as failures of the cache: a
-// counter that begins with its first failure would hide that from rate.
+// collectOp emits the metrics of one kind of operation. It omits outcomes that have never occurred, except "ok" and, for operations
+// on data, the failures of the cache. Those start at 0, because Prometheus's rate would miss the first failure if the series only
+// appeared then.
 func (c *Collector) collectOp(ch chan<- prometheus.Metric, op Op, h *histogram) {
 	for i, o := range outcomes() {
 		if n := h.outcomes[i]; n > 0 || i == 0 || o.whose == ours && op <= OpUpdate {
@@ -149,14 +149,14 @@ func (c *Collector) collectOp(ch chan<- prometheus.Metric, op Op, h *histogram) 
 	emitHistogram(ch, c.durations, h.count, h.sum, h.cumulative(), op.String())
 }
 
-// The exposed buckets of operations end at the powers of two of nanoseconds from 2^10 (about 1 us) to 2^34 (about
-// 17 s). Dashboards and rules may name them, so they stay.
+// The upper bounds of the exported latency buckets are the powers of two from 2^10 ns (about 1 us) to 2^34 ns (about 17 s). Dashboards
+// and rules may refer to them, so they must not change.
 const (
 	exposedMinBits = 10
 	exposedMaxBits = 34
 )
 
-// cumulative returns the exposed buckets: how many observations were at most so many seconds.
+// cumulative returns the exported buckets. It maps each upper bound, in seconds, to the number of observations up to that bound.
 func (h *histogram) cumulative() map[float64]uint64 {
 	buckets := make(map[float64]uint64, exposedMaxBits-exposedMinBits+1)
 	total, next := uint64(0), 0

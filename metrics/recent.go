@@ -6,32 +6,32 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Recent is what operations of one kind did in a while.
+// Recent holds the statistics of one kind of operation for the period between two calls of Reader.Next.
 type Recent struct {
 	Op     string
 	Count  uint64
-	Failed uint64 // though the caller can do nothing about it
+	Failed uint64 // failures of the cache, without those that the caller could avoid
 	P99    time.Duration
 	// P99Floor is the lower bound of the histogram bucket that holds P99. Compare it with a limit: P99 is interpolated and
 	// can exceed a limit that no operation exceeded.
 	P99Floor time.Duration
 }
 
-// Reader returns what operations did since the last call. It must not be used concurrently.
+// Reader returns the statistics of operations period by period. It must not be used concurrently.
 type Reader struct {
 	set  *Set
 	last [numOps]histogram
 }
 
-// NewReader returns a Reader that begins now.
+// NewReader returns a Reader whose first period begins now.
 func (s *Set) NewReader() *Reader {
 	r := &Reader{set: s}
 	r.Next(0)
 	return r
 }
 
-// Next returns what the operations did since the last call that returned something. If they were
-// fewer than least it returns nil, and a later call includes them.
+// Next ends the current period and returns its statistics. If the period has fewer than least operations, Next returns nil, and the
+// period continues.
 func (r *Reader) Next(least uint64) []Recent {
 	var now, since [numOps]histogram
 	total := uint64(0)
@@ -60,7 +60,7 @@ func (r *Reader) Next(least uint64) []Recent {
 	return recent
 }
 
-// minus returns what was counted since an earlier reading, but for max, which is that of all time.
+// minus returns what was counted since an earlier reading. The fields max and keys remain totals since the start.
 func (h *histogram) minus(earlier *histogram) histogram {
 	since := *h
 	since.count -= earlier.count

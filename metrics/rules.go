@@ -2,8 +2,8 @@ package metrics
 
 import "github.com/distributedcache/cache/internal/base/alertkind"
 
-// Rules returns the Prometheus rule that stands for the same condition as an alert, by the name of
-// the alert. What follows a colon in a name is not part of it: that says what the alert is about.
+// Rules maps the name of each alert to the name of the Prometheus rule for the same condition. The names exclude the subject, which
+// follows a colon in the name of an active alert.
 func Rules() map[string]string {
 	rules := map[string]string{}
 	for _, kind := range alertkind.All() {

@@ -11,11 +11,10 @@ import (
 )
 
 const (
-	// slowKept is how many slow operations are kept; with the longest keys
-	// they take 1.5 MiB.
+	// slowKept is how many slow operations are kept. With the longest keys they take 1.5 MiB.
 	slowKept = 256
-	// slowLines is how many of them are logged in one second. When a disk
-	// stalls, everything is slow, and a line for each would make it worse.
+	// slowLines is how many slow operations are logged per second. When a disk stalls, every operation is slow, and logging all of
+	// them would make the stall worse.
 	slowLines = 10
 	// slowKeyBytes is how much of a key a log line shows.
 	slowKeyBytes = 128
@@ -23,7 +22,7 @@ const (
 	slowErrBytes = 256
 )
 
-// slowLog is a ring of the latest slow operations.
+// slowLog keeps the latest slow operations in a ring buffer, and logs them at a limited rate.
 type slowLog struct {
 	logger *slog.Logger
 	clock  base.Clock
@@ -31,11 +30,11 @@ type slowLog struct {
 
 	// mu protects the fields below. It is not held while a line is logged.
 	mu         sync.Mutex
-	ring       []base.SlowOp // up to slowKept; then next is the oldest
+	ring       []base.SlowOp // up to slowKept entries; once it is full, ring[next] is the oldest
 	next       int
-	second     time.Duration // the one that lines counts, since epoch
+	second     time.Duration // the second, since epoch, for which lines counts the logged lines
 	lines      int
-	suppressed int // lines not logged since the last one that was
+	suppressed int // operations that were not logged since the last logged line
 }
 
 func (l *slowLog) record(ctx context.Context, op base.SlowOp) {
@@ -49,7 +48,7 @@ func (l *slowLog) record(ctx context.Context, op base.SlowOp) {
 	if !ok {
 		return
 	}
-	key := "" // of a batch or a scan
+	key := "" // stays empty for a batch or a scan
 	if !op.Key.IsZero() {
 		key = cut(op.Key.String(), slowKeyBytes)
 	}
@@ -58,8 +57,7 @@ func (l *slowLog) record(ctx context.Context, op base.SlowOp) {
 		"duration", op.Duration, "queue", op.Stages.Queue, "forward", op.Stages.Forward, "quorum", op.Stages.Quorum, "apply", op.Stages.Apply, "slowest", op.Stages.Slowest, "error", op.Err, "suppressed", suppressed)
 }
 
-// keep puts op into the ring and reports whether to log it, and how many were
-// not logged before it.
+// keep puts op into the ring. ok says whether to log it, and suppressed is the number of operations that were not logged before it.
 func (l *slowLog) keep(op base.SlowOp) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -93,7 +91,7 @@ func (l *slowLog) latest(k int) []base.SlowOp {
 	return ops
 }
 
-// cut returns at most n bytes of s, valid UTF-8, in memory of its own.
+// cut returns a copy of s. If s is longer than n bytes, it is truncated to valid UTF-8 and ends with "...".
 func cut(s string, n int) string {
 	if len(s) <= n {
 		return strings.Clone(s)
