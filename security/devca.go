@@ -25,16 +25,14 @@ const (
 	caKeyFile  = "ca.key"
 )
 
-// How long certificates are valid. Their beginning lies back as far as clocks of
-// nodes may be apart at the worst.
+// The validity periods of certificates. They start devBackdate in the past, to allow for the worst clock skew between nodes.
 const (
 	devCALifetime   = 10 * 365 * 24 * time.Hour
 	devNodeLifetime = 365 * 24 * time.Hour
 	devBackdate     = time.Hour
 )
 
-// maxHosts is how many hosts a certificate may name: all the names and
-// addresses of one host, and a few to spare.
+// maxHosts bounds the hosts in a certificate. It is enough for all names and addresses of one machine.
 const maxHosts = 64
 
 // maxHostBytes is the longest DNS name.
@@ -72,7 +70,7 @@ func NewDevCA(dir, cluster string) (*DevCA, error) {
 	if _, err := os.Lstat(filepath.Join(dir, caKeyFile)); err == nil {
 		return nil, invalid(dir, errors.New("the directory already contains a CA; open that CA or choose another directory"))
 	}
-	if _, err := os.Lstat(filepath.Join(dir, caCertFile)); err == nil { // nodes may trust it
+	if _, err := os.Lstat(filepath.Join(dir, caCertFile)); err == nil { // nodes may still trust that certificate, so do not overwrite it
 		return nil, invalid(dir, fmt.Errorf("the directory contains a CA certificate, %s, but not its key; restore %s, or choose another directory for a new cluster",
 			caCertFile, caKeyFile))
 	}
@@ -123,7 +121,7 @@ func (ca *DevCA) Issue(node string, hosts ...string) (CertFiles, error) {
 
 // IssueShared creates a certificate that identifies no node, for all nodes that set
 // cache.TLSOptions.ServerName to one of hosts. It is otherwise like [DevCA.Issue].
-// name is that of the files.
+// name is the base name of the files.
 func (ca *DevCA) IssueShared(name string, hosts ...string) (CertFiles, error) {
 	return ca.issue(name, hosts)
 }
@@ -198,8 +196,8 @@ func (ca *DevCA) write(key *ecdsa.PrivateKey, cert []byte, keyFile, certFile str
 	)
 }
 
-// writeFile replaces a file as a whole, so that nobody reads half of it. The
-// mode is 0600, that of os.CreateTemp, whatever the file had before.
+// writeFile replaces a file atomically, so that no reader sees partial contents. The new file always has mode 0600, from
+// os.CreateTemp.
 func writeFile(file string, data []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(file), ".new-*")
 	if err != nil {
@@ -210,10 +208,10 @@ func writeFile(file string, data []byte) error {
 		err = os.Rename(f.Name(), file)
 	}
 	if err != nil {
-		_ = os.Remove(f.Name()) // the first error counts
+		_ = os.Remove(f.Name()) // the earlier error is the one to report
 		return err
 	}
-	if dir, err := os.Open(filepath.Dir(file)); err == nil { // so that the name outlasts a power loss, where the system can do that
+	if dir, err := os.Open(filepath.Dir(file)); err == nil { // make the rename durable, if the system can sync directories
 		_, _ = dir.Sync(), dir.Close()
 	}
 	return nil

@@ -8,11 +8,10 @@ import (
 	"time"
 )
 
-// renewEvery is after how long files are read again: who renews certificates need not restart
-// the node.
+// renewEvery is how often the files are reloaded, so that renewing a certificate needs no restart of the node.
 const renewEvery = 30 * time.Second
 
-// renewed are credentials in files that may be renewed on the disk.
+// renewed holds credentials from files, and reloads them so that a renewed certificate takes effect.
 type renewed struct {
 	TLS
 	reading sync.Mutex // held while the files are read
@@ -36,9 +35,9 @@ func (f *renewed) read() error {
 	return err
 }
 
-// current returns the credentials of the moment. Files that are half written, or wrong, leave
-// the last ones in force until those expire; CheckRenewal says why. Only one caller at a time reads: a disk that hangs
-// holds up no other connection.
+// current returns the credentials for a new connection, and reloads the files if that is due. If they are partially written or
+// invalid, the previous credentials stay in use until they expire, and CheckRenewal reports the reason. Only one caller reloads at
+// a time and the others do not wait, so a hanging disk delays only one connection.
 func (f *renewed) current() (*tls.Config, error) {
 	last := f.last.Load()
 	now := time.Now()
@@ -55,7 +54,8 @@ func (f *renewed) current() (*tls.Config, error) {
 	return f.last.Load().cfg, nil
 }
 
-// renew reads the files. used are the credentials in whose place they are to come, nil if there are none.
+// renew loads the files. used holds the credentials that they replace, or is nil. The new certificate must not identify a different
+// node.
 func (t TLS) renew(used *tls.Config) (*tls.Config, error) {
 	cfg, err := LoadTLS(t.CertFile, t.KeyFile, t.CAFile)
 	if err != nil || used == nil {
@@ -63,7 +63,7 @@ func (t TLS) renew(used *tls.Config) (*tls.Config, error) {
 	}
 	cluster, node, found, err := NodeOf(used.Certificates[0].Leaf)
 	if err != nil || !found {
-		return cfg, nil // there is nothing to keep to
+		return cfg, nil // the current certificate has no node identity to preserve
 	}
 	newCluster, newNode, found, err := NodeOf(cfg.Certificates[0].Leaf)
 	if err == nil && found && (newCluster != cluster || newNode != node) {

@@ -32,11 +32,10 @@ func NodeOf(cert *x509.Certificate) (cluster, node string, found bool, err error
 	return cluster, node, found, nil
 }
 
-// maxNameBytes is the longest name of a cluster or node in a certificate; the
-// common name has no room for more.
+// maxNameBytes is the longest name of a cluster or node in a certificate. It is the size limit of an X.509 common name.
 const maxNameBytes = 64
 
-// checkName wants a name that can stand in a URI and in the name of a file.
+// checkName returns an error unless name is safe to use in a URI and in a file name.
 func checkName(what, name string) error {
 	if isName(name, maxNameBytes) {
 		return nil

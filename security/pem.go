@@ -13,11 +13,10 @@ import (
 	"strings"
 )
 
-// maxPEMBytes is the longest file that is read. A bundle of all the CAs of an
-// operating system has a quarter of that.
+// maxPEMBytes bounds the size of a PEM file. An operating system's bundle of all public CAs takes about a quarter of it.
 const maxPEMBytes = 1 << 20
 
-// readPEM reads a file that is to be of PEM.
+// readPEM returns the contents of a PEM file. what describes the file in errors.
 func readPEM(file, what string) ([]byte, error) {
 	if file == "" {
 		return nil, invalid("", fmt.Errorf("no %s file specified", what))
@@ -39,7 +38,7 @@ func readPEM(file, what string) ([]byte, error) {
 	if len(data) > maxPEMBytes {
 		return nil, invalid(file, fmt.Errorf("the file is larger than %d bytes, too large for a %s file", maxPEMBytes, what))
 	}
-	return bytes.ReplaceAll(data, []byte("\uFEFF"), nil), nil // byte order marks, also of files that were appended
+	return bytes.ReplaceAll(data, []byte("\uFEFF"), nil), nil // strip byte order marks, which concatenated files also have in the middle
 }
 
 // readCertificates reads one or more certificates.
@@ -76,7 +75,7 @@ func readCertificates(file, what string) (certs []*x509.Certificate, err error) 
 	}
 }
 
-// begunCertificates counts the beginnings of certificates, but for those that are commented out.
+// begunCertificates counts the BEGIN CERTIFICATE markers in text, except those in comment lines.
 func begunCertificates(text []byte) (n int) {
 	for line := range bytes.Lines(text) {
 		if !bytes.HasPrefix(bytes.TrimSpace(line), []byte("#")) {
@@ -86,7 +85,7 @@ func begunCertificates(text []byte) (n int) {
 	return n
 }
 
-// readKey reads a private key. Its errors have nothing in them that was read.
+// readKey reads a private key. Its errors never include any of the file's contents.
 func readKey(file string) (crypto.Signer, error) {
 	rest, err := readPEM(file, "key")
 	if err != nil {
@@ -116,7 +115,7 @@ func readKey(file string) (crypto.Signer, error) {
 	return nil, invalid(file, errors.New("the file contains no PEM private key (expected a BEGIN PRIVATE KEY line)"))
 }
 
-// parseKey returns nil if it can make nothing of it.
+// parseKey parses a private key in PKCS#8, PKCS#1 or SEC 1 form. It returns nil if that fails.
 func parseKey(der []byte) crypto.Signer {
 	if key, err := x509.ParsePKCS8PrivateKey(der); err == nil {
 		signer, _ := key.(crypto.Signer)

@@ -149,7 +149,7 @@ func Chain(cfg *tls.Config, now time.Time) []*x509.Certificate {
 	if options.Roots == nil {
 		options.Roots = cfg.ClientCAs
 	}
-	for _, at := range []time.Time{now, sent[0].NotBefore.Add(time.Second)} { // or when all were good, if one has expired
+	for _, at := range []time.Time{now, sent[0].NotBefore.Add(time.Second)} { // if a certificate has expired, try a time at which all were valid
 		options.CurrentTime = at
 		if chains, err := sent[0].Verify(options); err == nil {
 			return slices.MaxFunc(chains, func(a, b []*x509.Certificate) int { return Expiry(a).Compare(Expiry(b)) })
@@ -169,8 +169,8 @@ func Expiry(chain []*x509.Certificate) time.Time {
 	return first
 }
 
-// checkNode wants a chain, the own certificate first, with which a node can
-// both accept and open connections.
+// checkNode returns an error unless a node can both accept and open connections with a certificate chain. chain[0] is the node's own
+// certificate.
 func checkNode(chain []*x509.Certificate, roots *x509.CertPool, now time.Time) error {
 	leaf := chain[0]
 	switch {
@@ -199,8 +199,8 @@ func checkNode(chain []*x509.Certificate, roots *x509.CertPool, now time.Time) e
 	return nil
 }
 
-// missingUsages names what a certificate lacks of the two. One without any
-// extended usage is good for all.
+// missingUsages names which of the extended key usages serverAuth and clientAuth a certificate lacks. A certificate without any
+// extended key usage is valid for all purposes.
 func missingUsages(leaf *x509.Certificate) string {
 	has := func(u x509.ExtKeyUsage) bool { return slices.Contains(leaf.ExtKeyUsage, u) }
 	if len(leaf.ExtKeyUsage)+len(leaf.UnknownExtKeyUsage) == 0 || has(x509.ExtKeyUsageAny) {
@@ -216,7 +216,7 @@ func missingUsages(leaf *x509.Certificate) string {
 	return strings.Join(missing, " and ")
 }
 
-// fits reports whether the key is that of the certificate.
+// fits reports whether key is the private key of the certificate.
 func fits(cert *x509.Certificate, key crypto.Signer) bool {
 	public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	return ok && public.Equal(cert.PublicKey)
@@ -224,7 +224,7 @@ func fits(cert *x509.Certificate, key crypto.Signer) bool {
 
 func utc(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// invalid says what is wrong with a file, or with something else.
+// invalid returns err wrapped in base.ErrInvalid. name, if not empty, is the file or other source that has the problem.
 func invalid(name string, err error) error {
 	if name != "" {
 		err = fmt.Errorf("%s: %w", name, err)

@@ -26,7 +26,7 @@ import (
 const (
 	filePrefix, fileSuffix = "audit-", ".jsonl"
 	seqDigits              = 20
-	// unsyncedBytes is more than is written between two syncs.
+	// unsyncedBytes is an upper bound on the data written between two fsyncs, and so on what a power failure can damage.
 	unsyncedBytes = 16 << 20
 )
 
@@ -51,20 +51,21 @@ func parseName(name string) (node string, seq uint64, ok bool) {
 	return node, seq, err1 == nil && err2 == nil && seq > 0
 }
 
-// file is where the chain of one node ends.
+// file is the audit file that a node appends to, with the state needed to continue its chain in the next file. Only the writer
+// goroutine uses it.
 type file struct {
 	dir, node string
-	found     bool      // the end of the chain is known
-	lock      io.Closer // keeps other logs of the same node out of dir; nil: the file system has no locks
-	f         *os.File  // nil: the next write makes one
+	found     bool      // open has found the end of the chain
+	lock      io.Closer // keeps other Logs of the same node out of dir; nil if the file system has no locks
+	f         *os.File  // nil if the next write must create a file
 	path      string
-	size      int64     // of whole records
-	began     time.Time // time of the first record
-	head      head      // of what is written
+	size      int64     // the bytes of complete records in f
+	began     time.Time // the time of the first record in f
+	head      head      // the last record that was written
 	dirty     bool
-	unsure    bool // the last fsync has failed, so a write does not count without one
+	unsure    bool // the last fsync failed, so a write succeeds only together with an fsync
 	fsync     func(*os.File) error
-	amiss     string // how the run before has ended, for the record of the start; "" if in order
+	amiss     string // what was wrong with the end of the previous run, for the start record; "" if nothing
 	// retireOthers applies the retention to the files of former nodes.
 	retireOthers func(now time.Time)
 }
@@ -75,7 +76,7 @@ func (f *file) open() (err error) {
 		return diskio.Typed("audit directory", err)
 	}
 	if f.lock == nil {
-		// Only ErrInUse counts: a full disk has no room for the lock, and not every file system has locks.
+		// Ignore all errors but ErrInUse: a full disk has no room for the lock file, and not every file system has locks.
 		lock, err := diskio.Lock(diskio.OS(), lockPath(f.dir, f.node))
 		if errors.Is(err, base.ErrInUse) {
 			return fmt.Errorf("%w: another cache is writing the audit log of node %q in %s; give each cache its own directory", base.ErrInUse, f.node, f.dir)
@@ -97,7 +98,7 @@ func (f *file) unlock() {
 	}
 }
 
-// findEnd finds the end of the chain.
+// findEnd finds the last record of the chain, removes what a crash has left after it, and opens its file for appending.
 func (f *file) findEnd() error {
 	names, err := f.names()
 	if err != nil || len(names) == 0 {
@@ -114,8 +115,8 @@ func (f *file) findEnd() error {
 		if err := f.saveRest(filepath.Join(f.dir, name), size); err != nil {
 			return diskio.Typed("audit file", err)
 		}
-		if size == 0 && i > 0 { // the disk was full or the power failed before anything was in it
-			if err := os.Remove(filepath.Join(f.dir, name)); err != nil { // the one before it goes on
+		if size == 0 && i > 0 { // a full disk or a power failure left the file empty
+			if err := os.Remove(filepath.Join(f.dir, name)); err != nil { // the chain continues in the previous file
 				return diskio.Typed("audit file", err)
 			}
 			continue
@@ -133,7 +134,7 @@ func (f *file) findEnd() error {
 			return diskio.Typed("audit file", err)
 		}
 		info, err := file.Stat()
-		if err == nil && info.Size() > size { // the end of a record that the power cut off
+		if err == nil && info.Size() > size { // a partial record, left by a power failure
 			err = file.Truncate(size)
 		}
 		if err != nil {
@@ -145,8 +146,9 @@ func (f *file) findEnd() error {
 	return nil
 }
 
-// saveRest copies the lines behind the last sound record of a file into a file beside it. These lines follow a hole, so the
-// chain goes on without them; but damage, and not a power failure, may have made the hole.
+// saveRest copies the lines after the first size bytes of a file to a separate file with the suffix ".cut". These lines follow a
+// hole (see holeIn), so the chain continues without them. They are saved because the hole may be due to corruption, and not to a
+// power failure.
 func (f *file) saveRest(path string, size int64) error {
 	from, err := os.Open(path)
 	if err != nil {
@@ -165,7 +167,7 @@ func (f *file) saveRest(path string, size int64) error {
 	return errors.Join(os.Chmod(side, 0o600), diskio.SyncDir(diskio.OS(), f.dir))
 }
 
-// names returns the files of the node, the oldest first.
+// names returns the names of the node's files, oldest first.
 func (f *file) names() ([]string, error) {
 	entries, err := os.ReadDir(f.dir)
 	var names []string
@@ -192,8 +194,8 @@ func firstTime(path string) time.Time {
 	return first.Time
 }
 
-// lastRecord returns the last record of a file that nothing is missing before, and where it ends. A file that ends with
-// the record of a stop was synced: a hole in it is damage, for Verify to find.
+// lastRecord returns the last record of a file before any hole (see holeIn), and the offset at which that record ends. stopped reports
+// whether the file ends with a stop record. Such a file was synced, so a hole in it is corruption, and is left for Verify to find.
 func lastRecord(path string) (end head, size int64, stopped bool, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -219,7 +221,7 @@ func lastRecord(path string) (end head, size int64, stopped bool, err error) {
 			return end, 0, false, nil
 		}
 		if last < 0 || first == 0 && from > 0 {
-			continue // the record is longer
+			continue // the last record starts before the part that was read
 		}
 		var r struct{ Seq uint64 }
 		if err := json.Unmarshal(tail[first:last], &r); err != nil || r.Seq == 0 {
@@ -229,7 +231,7 @@ func lastRecord(path string) (end head, size int64, stopped bool, err error) {
 	}
 }
 
-// endsWithStop reports whether the last line of data is the record of a stop.
+// endsWithStop reports whether the last line of data is a stop record.
 func endsWithStop(data []byte) bool {
 	data, whole := bytes.CutSuffix(data, []byte("\n"))
 	var last line
@@ -237,8 +239,9 @@ func endsWithStop(data []byte) bool {
 	return whole && ok && last.Do == doStop
 }
 
-// holeIn returns where data, which is at an offset of a file, lacks what a power failure took, though it may have left
-// some of what was written after it: sectors are zero up to their end. A single zero is damage, for Verify to find.
+// holeIn returns the index of the first hole in data, or len(data). offset is the position of data in its file. A hole is data that
+// a power failure has lost, possibly while later data survived. It reads as zeros up to the end of a sector. Any other zero byte is
+// corruption, and is left for Verify to find.
 func holeIn(data []byte, offset int64) int {
 	const sector = 512
 	for i, b := range data {
@@ -253,10 +256,10 @@ func holeIn(data []byte, offset int64) int {
 	return len(data)
 }
 
-// errNotFound is returned while the files could not be opened: the chain must not fork.
+// errNotFound is returned while the end of the chain is unknown, because the files could not be opened. Writing would fork the chain.
 var errNotFound = errors.New("cannot open the audit files")
 
-// write appends lines, whose last record is end.
+// write appends lines to the file. end is the last record in them.
 func (f *file) write(lines []byte, end head) error {
 	if !f.found {
 		return errNotFound
@@ -268,10 +271,10 @@ func (f *file) write(lines []byte, end head) error {
 	}
 	n, err := f.f.Write(lines)
 	if err != nil {
-		if n > 0 { // half a record must not be followed by another one
+		if n > 0 { // remove the partial record, so that no other record follows it
 			err = errors.Join(err, f.f.Truncate(f.size))
 		}
-		return errors.Join(err, f.close()) // the records before it were answered
+		return errors.Join(err, f.close()) // close syncs the earlier records, which were acknowledged
 	}
 	if f.unsure {
 		if err := f.flush(); err != nil {
@@ -283,7 +286,7 @@ func (f *file) write(lines []byte, end head) error {
 	return nil
 }
 
-// create begins the next file.
+// create creates the next file.
 func (f *file) create() (err error) {
 	f.path = filepath.Join(f.dir, fileName(f.node, f.head.seq+1))
 	if f.f, err = os.OpenFile(f.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600); err != nil {
@@ -300,19 +303,19 @@ func (f *file) create() (err error) {
 	return nil
 }
 
-// drop closes the file, so that the next write makes another. One without a record is removed: the newest file has the end of
-// the chain, and may be the only one that is left here.
+// drop closes the file without syncing it, so that the next write creates another. It removes a file without records, because the
+// newest file must hold the end of the chain: the older files may have been moved elsewhere.
 func (f *file) drop() error {
 	err := f.f.Close()
 	if f.size == 0 {
-		_ = os.Remove(f.path) // else create uses it again, or findEnd removes it
+		_ = os.Remove(f.path) // if this fails, create reuses the file or findEnd removes it
 	}
 	f.f, f.dirty = nil, false
 	return err
 }
 
-// sync makes durable what was written. It fails if the file is not where it was: records
-// would be lost.
+// sync makes the written records durable. It fails if the file has been moved, replaced or modified, because further records would
+// be lost.
 func (f *file) sync() error {
 	if f.f == nil {
 		return nil
@@ -328,7 +331,7 @@ func (f *file) sync() error {
 		var there fs.FileInfo
 		if there, err = os.Stat(f.path); err == nil && !os.SameFile(opened, there) {
 			err = fmt.Errorf("%s was replaced", f.path)
-		} else if err == nil && there.Size() != f.size { // such as by logrotate with copytruncate
+		} else if err == nil && there.Size() != f.size { // for example by logrotate with copytruncate
 			err = fmt.Errorf("%s has %d bytes but %d were written; something else is modifying it", f.path, there.Size(), f.size)
 		}
 	}
@@ -338,7 +341,7 @@ func (f *file) sync() error {
 	return nil
 }
 
-// close ends the file.
+// close syncs and closes the file. The next write creates another.
 func (f *file) close() error {
 	if f.f == nil {
 		return nil
@@ -352,11 +355,11 @@ func (f *file) flush() error {
 	return err
 }
 
-// retiredAtOnce bounds the files that one look removes: a clock may be years ahead until it is set.
+// retiredAtOnce bounds the files that one retention check removes. It limits the loss if the clock is far ahead for a while.
 const retiredAtOnce = 2
 
-// old returns the last record in the files that were closed before retain; 0 if there are none. The files of former nodes
-// are handled at the same times, but by retireOthers.
+// old returns the sequence number of the last record in the expired files, which were closed more than retain ago, or 0 if there
+// are none. It also calls retireOthers, which applies the retention to the files of former nodes.
 func (f *file) old(now time.Time, retain time.Duration) (last uint64) {
 	f.retireOthers(now)
 	names, err := f.names()
@@ -365,7 +368,7 @@ func (f *file) old(now time.Time, retain time.Duration) (last uint64) {
 	}
 	for i := range min(len(names)-1, retiredAtOnce) {
 		if now.Sub(f.closedAt(names[i:], now)) < retain {
-			break // those behind it stay too, so that there is no gap
+			break // the later files stay too, so that the chain has no gap
 		}
 		_, next, _ := parseName(names[i+1])
 		last = next - 1
@@ -373,8 +376,9 @@ func (f *file) old(now time.Time, retain time.Duration) (last uint64) {
 	return last
 }
 
-// closedAt returns when the first of some files was closed; now if that is not known. If a clock that was ahead has dated
-// it, the first later file with a date in the past counts: else no file would be removed until that day.
+// closedAt returns when the file names[0] was closed, or now if that is unknown. If its modification time is in the future, because
+// the clock was ahead, closedAt uses the first later file with a time in the past. Otherwise no file would be removed until that
+// future time.
 func (f *file) closedAt(names []string, now time.Time) time.Time {
 	for _, name := range names {
 		info, err := os.Stat(filepath.Join(f.dir, name))

@@ -17,16 +17,16 @@ import (
 type formerFiles struct {
 	node  string
 	names []string
-	last  uint64 // the last record in them
+	last  uint64 // the sequence number of the last record in these files
 	all   bool   // the node has no other files
 }
 
-// oldOfFormerNode returns up to retiredAtOnce files of one former node; nil if there are none.
+// oldOfFormerNode returns up to retiredAtOnce expired files of one former node, or nil if there are none.
 func (f *file) oldOfFormerNode(now time.Time, retain time.Duration) *formerFiles {
 	if retain <= 0 {
 		return nil
 	}
-	entries, _ := os.ReadDir(f.dir) // the next look tries again
+	entries, _ := os.ReadDir(f.dir) // after an error, the next retention check tries again
 	byNode := map[string][]string{}
 	for _, e := range entries {
 		if node, _, ok := parseName(e.Name()); ok && node != f.node {
@@ -51,19 +51,20 @@ func (f *file) oldOfFormerNode(now time.Time, retain time.Duration) *formerFiles
 	return nil
 }
 
-// whileStopped calls fn with the lock of another node, and reports whether it got that lock.
+// whileStopped calls fn while it holds the lock file of another node, which proves that the node is not running. It reports whether
+// it got the lock.
 func (f *file) whileStopped(node string, fn func()) bool {
 	lock, err := diskio.Lock(diskio.OS(), lockPath(f.dir, node))
 	if err != nil {
 		return false
 	}
 	fn()
-	_ = lock.Close() // it has no contents
+	_ = lock.Close() // the lock file has no contents to lose
 	return true
 }
 
-// retireFormer removes some files of a former node, once it is durable that they are removed. Only the writer calls it, while it waits
-// for the disk.
+// retireFormer removes some expired files of a former node. It first writes and syncs a record of their removal. Only the writer
+// goroutine calls it, after Log.wait.
 func (l *Log) retireFormer(now time.Time) {
 	f, retain := &l.file, l.cfg.Retain
 	old := f.oldOfFormerNode(now, retain)
@@ -73,16 +74,16 @@ func (l *Log) retireFormer(now time.Time) {
 	err := l.own(&Record{Do: doRetired, About: old.node, Seq: old.last})
 	l.wait(nil)
 	if err != nil || f.flush() != nil {
-		return // the next look tries again
+		return // the next retention check tries again
 	}
 	f.whileStopped(old.node, func() {
-		for i, name := range old.names { // the node may have run meanwhile
+		for i, name := range old.names { // check the age again, because the node may have run meanwhile
 			if now.Sub(f.closedAt(old.names[i:i+1], now)) < retain || os.Remove(filepath.Join(f.dir, name)) != nil {
 				return
 			}
 		}
 		if old.all {
-			_ = os.Remove(lockPath(f.dir, old.node)) // a lock file that stays does no harm
+			_ = os.Remove(lockPath(f.dir, old.node)) // a leftover lock file is harmless
 		}
 	})
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// line is what Verify reads of a record.
+// line holds the fields of a record that Verify reads.
 type line struct {
 	Seq                         uint64
 	Time                        time.Time
@@ -14,7 +14,8 @@ type line struct {
 	Head                        uint64
 }
 
-// parse reads a line; false if it is no record. prev is the text of its last field, the hash of the line before.
+// parse decodes one line of an audit file. ok is false if it is not a record. prev is its last field: the hash of the previous
+// line, in hexadecimal.
 func (l *line) parse(text []byte) (prev []byte, ok bool) {
 	if prev, ok := l.quick(text); ok {
 		return prev, json.Valid(text)
@@ -24,15 +25,15 @@ func (l *line) parse(text []byte) (prev []byte, ok bool) {
 	return []byte(l.Prev), err == nil
 }
 
-// isOwn reports whether a line is the record of a start, a stop or a loss.
+// isOwn reports whether a line is a start, stop or lost record, which a Log writes by itself.
 func isOwn(text []byte) bool {
 	_, rest, _ := bytes.Cut(text, []byte(`,"do":"`))
 	do, _, _ := bytes.Cut(rest, []byte(`"`))
 	return string(do) == doStart || string(do) == doStop || string(do) == doLost
 }
 
-// quick is parse for the lines that a Log writes of calls, which are nearly all. Of these it reads Seq, Time and
-// Node. It takes a quarter of the time, but does not notice what is no JSON.
+// quick is the fast path of parse, for the records of calls, which make up nearly all lines. It reads only Seq, Time and Node. It
+// takes a quarter of the time of json.Unmarshal, but does not detect invalid JSON. ok is false for any other line.
 func (l *line) quick(text []byte) (prev []byte, ok bool) {
 	const end = len(`,"prev":"`) + 64 + len(`"}`)
 	rest, found := bytes.CutPrefix(text, []byte(`{"seq":`))
@@ -54,7 +55,7 @@ func (l *line) quick(text []byte) (prev []byte, ok bool) {
 	if !found || !closed || !ended || bytes.IndexByte(node, '\\') >= 0 || l.Time.UnmarshalText(at) != nil {
 		return nil, false
 	}
-	if string(node) != l.Node { // it is the same in all lines of a file
+	if string(node) != l.Node { // avoids an allocation, since all lines of a file have the same node
 		l.Node = string(node)
 	}
 	l.Do, l.About, l.Hash, l.Head = "", "", "", 0

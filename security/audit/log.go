@@ -31,9 +31,9 @@ type Config struct {
 	// call the Log.
 	OnChange func(error)
 
-	fileBytes int64                // 0: as in production
-	fsync     func(*os.File) error // nil: as in production
-	timeout   time.Duration        // appendTimeout
+	fileBytes int64                // for tests; 0 means maxFileBytes
+	fsync     func(*os.File) error // for tests; nil means os.File.Sync
+	timeout   time.Duration        // for tests; 0 means appendTimeout
 }
 
 const (
@@ -41,33 +41,33 @@ const (
 	maxFileAge   = 24 * time.Hour
 	// appendTimeout is how long the disk may take for one batch before its callers give up.
 	appendTimeout = time.Second
-	// tickInterval is how often files are synced and looked after.
+	// tickInterval is how often the file is synced, and checked for rotation.
 	tickInterval = time.Second
-	// retireInterval is how often files are looked for that are too old, besides when one is finished.
+	// retireInterval is how often the retention is applied. It is also applied after each rotation.
 	retireInterval = time.Hour
-	// maxRefusals is how many refusals a second make a line, the one that counts included.
+	// maxRefusals bounds the lines per second about refused calls, including the line that counts the omitted ones.
 	maxRefusals = 10
-	// maxWaitingBytes bounds what waits for a disk that hangs. More is lost, and counted. While the disk answers, callers
-	// wait for their records, so their number is the bound.
+	// maxWaitingBytes bounds the records that are buffered while the disk hangs. Further records are lost, and counted. While the disk
+	// responds, callers wait for their records, so the number of callers bounds the buffer.
 	maxWaitingBytes = 16 << 20
-	// maxSpareBytes is the longest buffer that is kept for the next batch.
+	// maxSpareBytes is the capacity of the largest buffer that is reused for the next batch.
 	maxSpareBytes = 1 << 20
 )
 
-// batch is what is written with one call of the operating system.
+// batch holds the records that are written with one system call.
 type batch struct {
 	lines   []byte
 	records int
 	last    head
-	began   time.Time     // when the first of its callers came
-	done    chan struct{} // closed when it was written, or err says why not
+	began   time.Time     // when the first record was added
+	done    chan struct{} // closed once the batch was written or has failed with err
 	err     error
 	ended   bool // done is closed
 }
 
 func newBatch() *batch { return &batch{done: make(chan struct{})} }
 
-// end lets the callers of a batch go on. REQUIRES: Log.mu is held.
+// end releases the callers that wait for a batch, with the result err. REQUIRES: Log.mu is held.
 func (b *batch) end(err error) {
 	if !b.ended {
 		b.ended, b.err = true, err
@@ -86,29 +86,30 @@ type Log struct {
 	cfg  Config
 	wake chan struct{} // buffered: at most one pending request
 	stop chan struct{}
-	over chan struct{} // closed when the writer has ended
+	over chan struct{} // closed when the writer goroutine has exited
 
-	file    file         // of the writer
-	retire  time.Time    // of the writer: when old files were looked for
-	started bool         // of the writer: the record of the start is written
-	old     uint64       // of the writer: the last record in files that are to be removed, as the audit says already
-	spare   []byte       // of the writer: the buffer of a batch that was written, for the next one
-	giveUp  *time.Timer  // runs hung while the writer waits for the disk
-	yielder base.Yielder // of the writer
+	// The writer goroutine (Log.write) owns the following fields, except that hung also resets giveUp.
+	file    file
+	retire  time.Time    // when the retention was last applied
+	started bool         // the start record has been written
+	old     uint64       // the files up to this record are logged as retired, and await removal; 0 if none
+	spare   []byte       // the buffer of a written batch, for reuse
+	giveUp  *time.Timer  // calls hung if the writer waits too long for the disk
+	yielder base.Yielder // lets more callers join a batch
 
-	// mu protects all below.
+	// mu protects the fields below.
 	mu    sync.Mutex
 	next  *batch
-	under *batch // being written
-	busy  bool   // the writer waits for the disk
+	under *batch // the batch that is being written
+	busy  bool   // the writer is waiting for the disk
 	stamp stamp
-	end   head // with what waits in next
-	safe  head // what a power failure leaves
-	lost  int  // records that were not written since the last one that was
-	// refusals are those of this second, surplus the ones among them that are only counted.
+	end   head // the end of the chain, including the records in next
+	safe  head // the last synced record, which survives a power failure
+	lost  int  // records that could not be written, and are not yet reported in a lost record
+	// refusals counts the refused calls of this second, and surplus those among them that got no record of their own.
 	refusals, surplus int
 	down              error
-	hangs             bool // the disk has not answered in time; calls do not wait until it does
+	hangs             bool // the disk has not responded in time; callers do not wait until it responds again
 	closed            bool
 }
 
@@ -134,8 +135,8 @@ func (l *Log) Range(r base.Range) string {
 	return "[" + l.Key(r.Start) + ", " + end + ")"
 }
 
-// isPlain reports whether base.Key.String leaves a part of a key as it is, for most that do. It is
-// there for its speed.
+// isPlain reports whether a primary or secondary certainly needs no escaping by base.Key.String. It is a fast path, and may return
+// false for other strings that need none.
 func isPlain(s string) bool {
 	for i := range len(s) {
 		if c := s[i]; c <= ' ' || c >= 0x7f || c == '%' || c == ':' {
@@ -180,7 +181,7 @@ func (l *Log) Append(records ...Record) error {
 	return nil
 }
 
-// add puts the line of a record into a batch. REQUIRES: mu is held.
+// add appends the line of a record to a batch, and advances the end of the chain. REQUIRES: mu is held.
 func (l *Log) add(b *batch, r *Record, now time.Time) {
 	start := len(b.lines)
 	b.lines = appendLine(b.lines, r, l.end.seq+1, l.stamp.of(now), l.cfg.Node, l.end.hash)
@@ -205,8 +206,8 @@ func (l *Log) Refuse(records ...Record) error {
 	return l.Append(records...)
 }
 
-// hung lets callers go on that have waited too long for the disk. What they have added is written
-// once it answers.
+// hung runs when the timer giveUp fires. It releases, with an error, the callers that have waited too long for the disk. Their records
+// are still written once the disk responds.
 func (l *Log) hung() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -219,7 +220,7 @@ func (l *Log) hung() {
 			left = l.cfg.timeout - time.Since(b.began)
 		}
 	}
-	if left > 0 { // for the callers that have waited longest, or those to come
+	if left > 0 { // the oldest waiting caller, if there is one, still has time
 		l.giveUp.Reset(left)
 		return
 	}
@@ -235,8 +236,7 @@ func (l *Log) hung() {
 	l.next = &waiting
 }
 
-// setDown notes why records cannot be written, nil if they can be. REQUIRES: mu is held, so that
-// OnChange hears of the changes in their order.
+// setDown records why records cannot be written, or nil if they can. REQUIRES: mu is held, so that OnChange sees the changes in order.
 func (l *Log) setDown(err error) {
 	if (l.down == nil) != (err == nil) {
 		l.cfg.OnChange(err)
@@ -275,7 +275,7 @@ func (l *Log) Anchor(node string, seq uint64, hash string) error {
 	return l.Append(Record{Do: doAnchor, About: node, Seq: seq, Hash: hash})
 }
 
-// write is the goroutine that writes what callers hand in.
+// write is the writer goroutine. It writes the batches that callers fill, and maintains the files.
 func (l *Log) write() {
 	defer close(l.over)
 	defer l.file.unlock()
@@ -298,8 +298,8 @@ func (l *Log) write() {
 	}
 }
 
-// finish writes the counts since the last tick, which the next Log would not know, and then the record of the stop. No
-// record follows, or the next start would take the stop for a crash.
+// finish writes the counts of refused calls and lost records since the last tick, which the next Log would not know, and then the stop
+// record. No record may follow it, or the next start would mistake the stop for a crash.
 func (l *Log) finish() {
 	l.mu.Lock()
 	lost, surplus := l.lost, l.surplus
@@ -311,13 +311,13 @@ func (l *Log) finish() {
 		l.cfg.Logger.Error("audit: records were lost and the loss could not be recorded", "records", lost)
 		return
 	}
-	_ = l.own(&Record{Do: doStop}) // if the stop is missing, the next start says so
+	_ = l.own(&Record{Do: doStop}) // if this fails, the next start reports the missing stop record
 }
 
-// flush writes what waits.
+// flush writes the pending batch.
 func (l *Log) flush() {
-	// Callers whose writes were synced together come together: the others may have their turn, and
-	// one call of the operating system does for all.
+	// Callers whose writes were synced together arrive here at almost the same time. Yield lets the others add their records, so
+	// that one system call serves them all.
 	l.yielder.Yield()
 	l.mu.Lock()
 	b := l.take()
@@ -326,10 +326,10 @@ func (l *Log) flush() {
 		l.spare = b.lines
 		return
 	}
-	_ = l.put(b) // its callers learn of it
+	_ = l.put(b) // the batch passes the error to its callers
 }
 
-// take returns the batch that waits, and begins another. REQUIRES: mu is held.
+// take returns the pending batch, and starts a new one. REQUIRES: mu is held.
 func (l *Log) take() *batch {
 	b := l.next
 	l.next = newBatch()
@@ -337,7 +337,7 @@ func (l *Log) take() *batch {
 	return b
 }
 
-// put writes a batch and lets its callers go on.
+// put writes a batch and releases its callers.
 func (l *Log) put(b *batch) error {
 	l.wait(b)
 	err := l.file.write(b.lines, b.last)
@@ -348,7 +348,8 @@ func (l *Log) put(b *batch) error {
 	return err
 }
 
-// wait notes that the writer is about to wait for the disk, with a batch or without.
+// wait records that the writer is about to wait for the disk, and starts the timer that detects a hang. b is the batch to write, or
+// nil.
 func (l *Log) wait(b *batch) {
 	l.mu.Lock()
 	l.under, l.busy = b, true
@@ -356,8 +357,8 @@ func (l *Log) wait(b *batch) {
 	l.giveUp.Reset(l.cfg.timeout)
 }
 
-// settle notes what became of a batch. After a failure the chain goes on from what is in the
-// files, and what was added meanwhile has to be made anew: it is lost too.
+// settle records the result of writing a batch, and releases its callers. After a failure, the chain continues from the last record
+// in the file. Records that were added meanwhile are chained to the failed ones, so they are counted as lost too.
 func (l *Log) settle(b *batch, err error) {
 	l.giveUp.Stop()
 	l.mu.Lock()
@@ -372,7 +373,7 @@ func (l *Log) settle(b *batch, err error) {
 	b.end(err)
 }
 
-// tick looks after the files once a second, and after what was lost.
+// tick runs once a second. It maintains the files, and writes the records about retired files, refused calls and lost records.
 func (l *Log) tick() {
 	l.wait(nil)
 	old, err := l.lookAfterFiles()
@@ -406,14 +407,14 @@ func (l *Log) tick() {
 	}
 }
 
-// lookAfterFiles syncs what was written, ends a file that is full or old, and looks for those that are too old. It
-// returns the last record in these. They are removed with the next call, once it is durable that they are.
+// lookAfterFiles syncs the file, rotates it if it is full or old, and looks for expired files. It returns the last record in those,
+// or 0. The next call removes them, once the record of their removal is durable.
 func (l *Log) lookAfterFiles() (old uint64, err error) {
 	if !l.file.found {
 		if err := l.file.open(); err != nil {
 			return 0, err
 		}
-		l.mu.Lock() // what waits has numbers that were given before the end of the chain was known
+		l.mu.Lock() // the pending records were numbered before the end of the chain was known, so drop them
 		l.lost += l.next.records
 		l.next.end(errNotFound)
 		l.next, l.end = newBatch(), l.file.head
@@ -440,7 +441,7 @@ func (l *Log) lookAfterFiles() (old uint64, err error) {
 	return l.file.old(now, l.cfg.Retain), nil
 }
 
-// own writes a record of the writer itself, behind what waits.
+// own writes a record that the Log itself creates, together with the pending records of callers and after them.
 func (l *Log) own(r *Record) error {
 	l.mu.Lock()
 	b := l.take()

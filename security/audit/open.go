@@ -13,10 +13,10 @@ import (
 	"github.com/distributedcache/cache/internal/base/outside"
 )
 
-// openTimeouts is how many timeouts of a batch Open waits for the directory.
+// openTimeouts is how long Open waits for the directory to respond, as a multiple of appendTimeout.
 const openTimeouts = 10
 
-// errSilent is the cause for a directory that hangs at the start, as on a share whose file server is down.
+// errSilent is the error for a directory that hangs during Open, such as a network share whose file server is down.
 var errSilent = errors.New("the directory is not responding")
 
 // Open opens a node's audit log, creating it if necessary. The error wraps
@@ -33,7 +33,7 @@ func Open(cfg Config) (*Log, error) {
 	}
 	answered := outside.Start(func() error { return touch(cfg.Dir) })
 	select {
-	case <-answered: // file.open meets the same error
+	case <-answered: // file.open reports any error
 	case <-time.After(openTimeouts * cfg.timeout):
 		return l.openLater(answered)
 	}
@@ -47,7 +47,7 @@ func Open(cfg Config) (*Log, error) {
 	if err != nil {
 		l.settle(newBatch(), err)
 	} else {
-		err = l.start() // there are no callers yet, so the disk may take longer than for them
+		err = l.start() // there are no callers yet, so this is not limited by their timeout
 	}
 	go l.write()
 	if err != nil && cfg.Strict {
@@ -57,7 +57,7 @@ func Open(cfg Config) (*Log, error) {
 	return l, nil
 }
 
-// touch opens a directory, since NFS may answer a stat from its cache.
+// touch checks that a directory responds. It opens the directory, because NFS may serve a stat from its cache.
 func touch(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {
@@ -66,7 +66,8 @@ func touch(dir string) error {
 	return f.Close()
 }
 
-// openLater has the writer begin once the directory has answered. Until then records are counted as lost.
+// openLater completes Open for a directory that hangs. It starts the writer once the directory has responded. Records appended
+// until then are counted as lost.
 func (l *Log) openLater(answered <-chan error) (*Log, error) {
 	cause := fmt.Errorf("%s: %w", l.cfg.Dir, errSilent)
 	if l.cfg.Strict {
@@ -88,7 +89,7 @@ func (l *Log) openLater(answered <-chan error) (*Log, error) {
 	return l, nil
 }
 
-// start writes the first record of this Log.
+// start writes the start record of this Log.
 func (l *Log) start() (err error) {
 	if l.file.f != nil && l.file.size >= l.cfg.fileBytes {
 		err = l.file.close()
@@ -98,7 +99,7 @@ func (l *Log) start() (err error) {
 	return err
 }
 
-// passes reports whether the files may become usable by themselves, or by what is done to their disk.
+// passes reports whether an error of file.open may be temporary, or can be fixed on the disk while the node keeps running.
 func passes(err error) bool {
 	return !errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrCorrupt) && !errno.Is(err, syscall.ENOTDIR)
 }

@@ -34,24 +34,24 @@ type Record struct {
 	Hash string
 }
 
-// The records that a Log writes by itself, or for its node.
+// The values of Record.Do in the records that a Log writes about itself and about other nodes.
 const (
 	doStart   = "start"
 	doStop    = "stop"
 	doLost    = "lost"    // Count records could not be written
-	doRetired = "retired" // the files with records up to Seq are removed for their age
-	doRefused = "refused" // Count calls more without a valid token, within a second
-	doAnchor  = "anchor"  // Hash is that of the record Seq of the node About
+	doRetired = "retired" // the retention removes the files with records up to Seq
+	doRefused = "refused" // Count further calls were refused within one second, without records of their own
+	doAnchor  = "anchor"  // Hash is the hash of record Seq of the node About
 )
 
-// stamp makes the times of lines, which have microseconds always, so that they sort as text. It keeps the
-// second, which many lines share.
+// stamp formats the timestamps of records. They always have six fractional digits, so that they sort as text. It caches the text up
+// to the seconds, which many consecutive records share.
 type stamp struct {
 	second int64
 	text   [27]byte // such as 2006-01-02T15:04:05.123456Z
 }
 
-// of returns the text of a time, until the next call.
+// of returns the text of a time. The result is valid until the next call.
 func (s *stamp) of(t time.Time) []byte {
 	if second := t.Unix(); second != s.second || s.text[0] == 0 {
 		s.second = second
@@ -110,12 +110,12 @@ func appendField(b []byte, name, value string) []byte {
 	return appendString(b, value)
 }
 
-// maxTextBytes is the longest text of a line: more than any key has. What a caller sent that was refused
-// for its length must not fill the disk.
+// maxTextBytes bounds each string in a record, and is enough for any valid key, even fully escaped. It keeps oversized input from
+// rejected calls from filling the disk.
 const maxTextBytes = 3*(base.MaxPrimaryBytes+base.MaxSecondaryBytes) + 1
 
-// appendString appends a JSON string of printable characters. What is no UTF-8 becomes
-// U+FFFD; keys have been escaped before.
+// appendString appends s as a JSON string, with control characters escaped. Invalid UTF-8 becomes U+FFFD. That does not affect
+// keys, which Log.Key has already escaped.
 func appendString(b []byte, s string) []byte {
 	const digits = "0123456789abcdef"
 	if len(s) > maxTextBytes {
@@ -138,7 +138,7 @@ func appendString(b []byte, s string) []byte {
 	return append(b, '"')
 }
 
-// isSimple reports whether a string stands in JSON as it is, as most do.
+// isSimple reports whether s is printable ASCII that needs no escaping in JSON, as most strings are.
 func isSimple(s string) bool {
 	for i := range len(s) {
 		if c := s[i]; c < ' ' || c >= 0x7f || c == '"' || c == '\\' {

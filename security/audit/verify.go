@@ -39,23 +39,24 @@ type Report struct {
 	Notes []string
 }
 
-// maxProblems bounds what a report lists.
+// maxProblems bounds the problems, and the notes, that a report lists.
 const maxProblems = 100
 
-// anchor is what another node wrote down of a head.
+// anchor is the head of one node's chain, as another node has recorded it.
 type anchor struct {
 	seq  uint64
 	hash string
-	by   string // the file
+	by   string // the path of the file with the anchor record
 }
 
-// part is one file of a node.
+// part is one audit file of a node. first is the sequence number in its name.
 type part struct {
 	path  string
 	first uint64
 }
 
-// gone reports whether a file could not be read because it was removed since it was listed. A link that leads nowhere was not.
+// gone reports whether err is due to the file having been removed since it was listed. A dangling symbolic link does not count as
+// removed.
 func (p part) gone(err error) bool {
 	if errors.Is(err, fs.ErrNotExist) {
 		_, err = os.Lstat(p.path)
@@ -67,10 +68,10 @@ type verifier struct {
 	ctx     context.Context
 	report  Report
 	dirs    []string
-	more    int // problems that are not listed
-	unnoted int // notes that are not listed
+	more    int // the number of problems beyond maxProblems
+	unnoted int // the number of notes beyond maxProblems
 	anchors map[string][]anchor
-	retired map[string]uint64 // by former node: the last record that another node has removed for its age
+	retired map[string]uint64 // by former node: the last of its records that another node's retention has removed
 }
 
 // Verify reads the audit files of all nodes in dirs and checks that no record was
@@ -138,7 +139,8 @@ func partsIn(dirs []string) (nodes map[string][]part, empty []string, _ error) {
 	return nodes, empty, nil
 }
 
-// absent tells of nodes that others have confirmed and that have no files. Beside an empty directory that is a problem.
+// absent reports the nodes that other nodes have anchored, but that have no files. That is a note, or a problem if one of the given
+// directories has no audit files at all.
 func (v *verifier) absent(nodes map[string][]part, empty []string) {
 	for _, node := range slices.Sorted(maps.Keys(v.anchors)) {
 		switch {
@@ -153,7 +155,7 @@ func (v *verifier) absent(nodes map[string][]part, empty []string) {
 	}
 }
 
-// noteLine notes what a record says is missing.
+// noteLine adds a note if a record reports lost records or an unclean shutdown.
 func (v *verifier) noteLine(l *line) {
 	at := l.Time.UTC().Format(time.RFC3339)
 	switch {
@@ -180,7 +182,8 @@ func (v *verifier) problem(format string, args ...any) {
 	v.report.Problems = append(v.report.Problems, fmt.Sprintf(format, args...))
 }
 
-// lines calls fn for each line of a file, without its line feed; whole says that it had one.
+// lines calls fn for each line of a file, with its number and without its line feed. whole is false for a last line that has no
+// line feed.
 func (v *verifier) lines(path string, fn func(n int, text []byte, whole bool)) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -215,7 +218,8 @@ func (v *verifier) lines(path string, fn func(n int, text []byte, whole bool)) e
 	}
 }
 
-// withoutCopies sorts the files of a node and leaves out copies, also those that were made while the node went on writing.
+// withoutCopies sorts the files of a node, and keeps only the longest of several copies of a file. A copy is shorter if it was
+// taken while the node was still writing. Copies that differ otherwise are a problem.
 func (v *verifier) withoutCopies(parts []part) ([]part, error) {
 	slices.SortFunc(parts, func(a, b part) int { return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(a.path, b.path)) })
 	kept := parts[:0]
@@ -237,7 +241,7 @@ func (v *verifier) withoutCopies(parts []part) ([]part, error) {
 	return kept, nil
 }
 
-// compareFiles returns the longer of two files, and whether the other one is the same as far as it goes.
+// compareFiles returns the longer of two files, and whether the shorter one is a prefix of it.
 func compareFiles(a, b string) (longer string, same bool, err error) {
 	var files [2]*os.File
 	for i, path := range []string{a, b} {
@@ -265,7 +269,7 @@ func compareFiles(a, b string) (longer string, same bool, err error) {
 	}
 }
 
-// collect remembers what the files of a node say about the heads of others, and about their deleted files.
+// collect gathers from the files of a node the anchors of other nodes, and the records about removing files of former nodes.
 func (v *verifier) collect(parts []part) error {
 	anchorMark, retiredMark := []byte(`"do":"`+doAnchor+`"`), []byte(`"do":"`+doRetired+`"`)
 	for _, p := range parts {
@@ -282,19 +286,20 @@ func (v *verifier) collect(parts []part) error {
 				v.retired[l.About] = max(v.retired[l.About], l.Head)
 			}
 		})
-		if err != nil && !p.gone(err) { // chain checks that the file was removed for its age
+		if err != nil && !p.gone(err) { // chain checks that the retention explains a removed file
 			return err
 		}
 	}
 	return nil
 }
 
-// follow yields the files of a node, and whether each is the newest. A node that runs may have begun files since they were listed.
+// follow yields the files of a node, and whether each is the newest. Before the last one it lists the directories again, because a
+// running node may have started new files.
 func (v *verifier) follow(node string, parts []part) iter.Seq2[part, bool] {
 	return func(yield func(part, bool) bool) {
 		for ; len(parts) > 0; parts = parts[1:] {
 			p := parts[0]
-			if len(parts) == 1 { // after an error here, the files that were listed before are checked
+			if len(parts) == 1 { // on an error, only the files that were listed before are checked
 				nodes, _, _ := partsIn(v.dirs)
 				later, _ := v.withoutCopies(slices.DeleteFunc(nodes[node], func(other part) bool { return other.first <= p.first }))
 				parts = slices.Concat(parts, later)
@@ -306,17 +311,17 @@ func (v *verifier) follow(node string, parts []part) iter.Seq2[part, bool] {
 	}
 }
 
-// chain checks the records of one node, and returns up to when others confirm them.
+// chain checks the records of one node. It returns the time of the last record that an anchor of another node confirms.
 func (v *verifier) chain(node string, parts []part) (confirmed time.Time, err error) {
 	anchors := v.anchors[node]
 	slices.SortFunc(anchors, func(a, b anchor) int { return cmp.Compare(a.seq, b.seq) })
 	var last uint64
 	var prev [sha256.Size]byte
-	var retired uint64 // the last record that was removed for its age
+	var retired uint64 // the last record that the retention has removed
 	var l line
 	hexPrev := make([]byte, 2*len(prev)) // prev as text
-	var oldest part                      // of the files that are there
-	var next uint64                      // the record that has to follow, also if a file was emptied
+	var oldest part                      // the oldest file that exists
+	var next uint64                      // the expected next sequence number, even after an emptied file
 	for p, newest := range v.follow(node, parts) {
 		if oldest == (part{}) {
 			oldest, last, next = p, 0, p.first
@@ -328,7 +333,7 @@ func (v *verifier) chain(node string, parts []part) (confirmed time.Time, err er
 			if !whole {
 				if !newest {
 					v.problem("%s:%d: the record is truncated", p.path, n)
-				} // else the node is writing it, or was when the power failed
+				} // otherwise the node is writing the record, or was when the power failed
 				return
 			}
 			hex.Encode(hexPrev, prev[:])
@@ -372,7 +377,8 @@ func (v *verifier) chain(node string, parts []part) (confirmed time.Time, err er
 	return confirmed, nil
 }
 
-// checkBeginning checks that the records before the oldest file of a node were removed for their age, which those up to retired were.
+// checkBeginning reports a problem if records before the oldest file of a node are missing, unless the retention has removed them.
+// retired is the last record that it has removed.
 func (v *verifier) checkBeginning(node string, oldest part, retired uint64) {
 	if oldest.first > 1 && retired < oldest.first-1 {
 		v.problem("%s: the records of node %s before %d are missing", oldest.path, node, oldest.first)
