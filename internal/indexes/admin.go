@@ -9,13 +9,14 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// The calls of this file need no schema, so an operator can make them. They select a table by its name, or by its prefixes in
-// the form of base.Key.String, since several tables can have one name.
+// The functions in this file need no Schema, so that an operator can call them. Their argument table is the table's name or, since
+// several tables can have the same name, its prefixes in the form of base.Key.String.
 
 // maxSuggestedTables bounds the tables that the error of an ambiguous name lists.
 const maxSuggestedTables = 5
 
-// Suspend lifts the guard of a table, and deletes the entries of its indexes until their next build.
+// Suspend lets rows be written without the table, for example by an import. It removes the table's guard and deletes the entries of
+// its indexes, which are unusable until their next build.
 func Suspend(ctx context.Context, store Store, table string) error {
 	found, err := findTable(ctx, store, table)
 	if err != nil {
@@ -24,7 +25,7 @@ func Suspend(ctx context.Context, store Store, table string) error {
 	return found.suspend(ctx, store, found.name())
 }
 
-// DropIndex is Table.Drop.
+// DropIndex is like Table.Drop, but needs no Schema.
 func DropIndex(ctx context.Context, store Store, table, index string) error {
 	found, err := findTable(ctx, store, table)
 	if err != nil {
@@ -33,7 +34,7 @@ func DropIndex(ctx context.Context, store Store, table, index string) error {
 	return found.dropIndex(ctx, store, found.name(), index)
 }
 
-// DropTable is Table.DropAll.
+// DropTable is like Table.DropAll, but needs no Schema.
 func DropTable(ctx context.Context, store Store, table string) error {
 	found, err := findTable(ctx, store, table)
 	if err != nil {

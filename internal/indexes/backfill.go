@@ -7,17 +7,18 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// maxStepEntries ends a step of rows with many entries early.
+// maxStepEntries bounds the index entries of one transaction, so that it handles fewer rows if each has many entries.
 const maxStepEntries = 4096
 
-// plannedRow is a row with the entries that it should have.
+// plannedRow is a row with the index entries that it should have.
 type plannedRow[T any] struct {
 	item    base.Item
 	entries entries[T]
-	err     error // why it does not decode
+	err     error // why the row cannot be decoded, or why an index function failed
 }
 
-// indexRows is the step that gives rows their missing entries. A build fails at a row that it cannot index, and a repair notes it.
+// indexRows is the step that adds the missing index entries of rows. At a row that cannot be indexed, a build fails, whereas a repair
+// records the problem and continues.
 func (j *job[T]) indexRows(tx *Tx, b *binding[T], keys []base.Key) (result stepResult, _ error) {
 	rows, stored, err := j.plan(tx, j.targetsIn(b), keys)
 	if err != nil {
@@ -57,8 +58,8 @@ func (j *job[T]) indexRows(tx *Tx, b *binding[T], keys []base.Key) (result stepR
 	return result, nil
 }
 
-// plan reads the first rows of a list, and the current state of their entries. A build does not read the entries of an ordered
-// index that is building, since few of them exist yet.
+// plan reads rows from the start of keys, up to maxStepEntries entries, and returns them with the currently stored entries. A build
+// does not read the entries of an ordered index that is still building, since few of them exist yet.
 func (j *job[T]) plan(tx *Tx, indexes []liveIndex[T], keys []base.Key) (rows []plannedRow[T], stored map[base.Key]base.Item, _ error) {
 	items, err := tx.MultiGet(keys)
 	if err != nil {
@@ -90,7 +91,8 @@ func (j *job[T]) plan(tx *Tx, indexes []liveIndex[T], keys []base.Key) (rows []p
 	return rows, stored, err
 }
 
-// missingEntries returns the writes for the entries that a row lacks and can have. problem says why it cannot have another one.
+// missingEntries returns the writes that add the entries that a row lacks. problem says why an entry cannot be added, for example
+// because its unique value belongs to another row.
 func (j *job[T]) missingEntries(tx *Tx, row *plannedRow[T], stored map[base.Key]base.Item) (writes []base.Write, problem, _ error) {
 	key := row.item.Key
 	if row.err != nil {

@@ -13,11 +13,13 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// maxClockLead bounds how long a finished build waits for the other clocks. Nodes raise an alert at a far smaller offset.
+// maxClockLead bounds how long a finished build waits for commit versions to catch up with its node's clock. Nodes raise an alert
+// at a far smaller clock offset.
 const maxClockLead = time.Minute
 
-// Build lists the declared indexes that the record lacks or has suspended, indexes the existing rows, and marks the indexes ready.
-// It also verifies those that are older than the table's guard.
+// Build builds the declared indexes that are suspended or not yet in the table's record. It adds them to the record, indexes the
+// existing rows, and marks the indexes ready. It also verifies the indexes that are older than the table's guard (see
+// listedIndex.unverified).
 func (t *Table[T]) Build(ctx context.Context, store Store, opts Options) error {
 	j := &job[T]{Table: t, store: store, opts: opts, name: buildJob}
 	var after base.Key
@@ -37,8 +39,8 @@ func (t *Table[T]) Build(ctx context.Context, store Store, opts Options) error {
 	return j.finishBuild(ctx)
 }
 
-// finishBuild marks the indexes ready, at a version that is not before the job's horizon. The walk has skipped rows that had
-// expired by this node's clock, which may be ahead. Whoever sees the indexes ready must find those rows expired too.
+// finishBuild marks the indexes ready, at a version that is not before job.horizon. The walk has skipped rows that had expired by this
+// node's clock, which may be ahead. Any reader that sees the indexes as ready must see those rows as expired too.
 func (j *job[T]) finishBuild(ctx context.Context) error {
 	var horizon base.Version
 	for {
@@ -58,8 +60,8 @@ func (j *job[T]) finishBuild(ctx context.Context) error {
 	}
 }
 
-// markReady marks the job's indexes ready if the checkpoint's version has reached the horizon, and otherwise returns how long to
-// wait. It writes the checkpoint's key, so its own version is higher.
+// markReady marks the job's indexes ready if the version of the stored checkpoint has reached horizon, and otherwise returns how
+// long to wait. It also writes the checkpoint's key, which guarantees that its own commit version is higher.
 func (j *job[T]) markReady(tx *Tx, b *binding[T], horizon base.Version) (wait time.Duration, _ error) {
 	saved, err := get(tx, j.checkpointKey(buildJob))
 	if err != nil {
@@ -88,7 +90,8 @@ func (j *job[T]) markReady(tx *Tx, b *binding[T], horizon base.Version) (wait ti
 	return 0, j.storeRecord(tx, b.record, r, done)
 }
 
-// verified returns a copy of the record for the end of a job that has found all entries of its targets in place.
+// verified returns a copy of the record in which the job's indexes are marked as verified, if the table was guarded when the job
+// began. It is for a job that has finished without problems.
 func (j *job[T]) verified(tx *Tx, b *binding[T]) *record {
 	r := b.edited(canGuard(tx))
 	for i := range r.indexes {
@@ -109,7 +112,8 @@ func (r *record) incomplete() (ids []indexID) {
 	return ids
 }
 
-// listDeclared makes writers maintain the declared indexes that are selected, and returns the new record.
+// listDeclared adds the declared indexes that opts selects to the record as building, so that writers maintain them. It returns the
+// new record.
 func (t *Table[T]) listDeclared(tx *Tx, opts *Options) (*record, error) {
 	b, err := t.readRecord(tx)
 	if err != nil {
@@ -118,7 +122,7 @@ func (t *Table[T]) listDeclared(tx *Tx, opts *Options) (*record, error) {
 	if b == nil {
 		return t.listFirst(tx, opts)
 	}
-	if b.mismatch != nil { // otherwise no program might declare all listed indexes, and none could write
+	if b.mismatch != nil { // adding more could leave no program that declares all listed indexes, so none could write
 		return nil, b.mismatch
 	}
 	r := b.edited(canGuard(tx))
@@ -147,11 +151,13 @@ func (t *Table[T]) listDeclared(tx *Tx, opts *Options) (*record, error) {
 	return r, t.storeRecord(tx, b.record, r, notes...)
 }
 
-// maxNotesPerTx leaves room for the record and the checkpoints. Further notes expire by themselves.
+// maxNotesPerTx returns how many declarations one transaction may delete, leaving room for the record and both checkpoints. Any
+// further declarations expire by themselves.
 func maxNotesPerTx(tx *Tx) int { return tx.Limits().MaxBatchOps - 3 }
 
-// listFirst is listDeclared for a table without a record. Unless the schema says that its rows come from a plain table, their
-// unique values were enforced where they were exported, and stay so during the build.
+// listFirst is like listDeclared, for a table without a record. Unless Schema.BuildLater says that the rows come from a plain
+// table, it assumes that they were imported from a table that enforced their unique values. The indexes then keep those values
+// unique during the build, by refusing new ones.
 func (t *Table[T]) listFirst(tx *Tx, opts *Options) (*record, error) {
 	r, err := t.firstRecord(tx)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 
 const checkpointVersion = 1
 
-// The jobs that have a checkpoint. Their names are part of its key.
+// The names of the jobs that save checkpoints. The name is the secondary of the checkpoint's key.
 const (
 	buildJob  = "build"
 	repairJob = "repair"
@@ -18,9 +18,9 @@ const (
 // Progress counts the work of a job, including what an interrupted call had saved.
 type Progress struct {
 	Rows    int64 // rows that were checked
-	Entries int64 // entries whose rows were looked up; a build has none
+	Entries int64 // entries whose rows were looked up; 0 for a build
 	Added   int64 // entries that were missing, or had the wrong expiry time
-	Removed int64 // entries that no row produces
+	Removed int64 // stale entries, which belong to no row
 	Changed int64 // rows that UpdateEach has changed, or DeleteEach has deleted
 }
 
@@ -32,17 +32,17 @@ func (p *Progress) add(other Progress) {
 	p.Changed += other.Changed
 }
 
-// checkpoint says that a job has finished all keys up to a position, for some indexes. That stays true, because writers
-// maintain these indexes, so concurrent jobs may overwrite each other's checkpoints.
+// checkpoint records that a job has finished all keys up to a position, for some indexes. That stays true, because writers maintain
+// these indexes. It is therefore safe for concurrent jobs to overwrite each other's checkpoints.
 type checkpoint struct {
 	indexes  []indexID
-	after    base.Key     // a key among the rows, or an entry once a repair has finished the rows
-	horizon  base.Version // rows that expire by then may have been skipped
+	after    base.Key     // the position: a row's key or, once a repair has finished the rows, an entry's key
+	horizon  base.Version // rows that expire by this time may have been skipped
 	progress Progress
 }
 
-// checkpoints are those of one kind of job. Each index is in at most one, so jobs for different indexes do not reset each other.
-// They are stored one after the other, and more than one needs base.Format070.
+// checkpoints are the checkpoints of one kind of job in a table. Each index is in at most one, so jobs for different indexes do not
+// reset each other's progress. They are concatenated in one value. Storing more than one needs base.Format070.
 type checkpoints []checkpoint
 
 // of returns the checkpoint of an index.
@@ -55,7 +55,8 @@ func (all checkpoints) of(id indexID) (_ checkpoint, found bool) {
 	return checkpoint{}, false
 }
 
-// earliest returns the checkpoint from which a job for some indexes can resume. Positions among the entries follow all rows.
+// earliest returns the checkpoint from which a job for the indexes ids can resume. found is false unless each of them has a
+// checkpoint. A position in the range entries counts as later than any row, because a repair walks the rows first.
 func (all checkpoints) earliest(ids []indexID, entries base.Range) (first checkpoint, found bool) {
 	precedes := func(a, b base.Key) bool {
 		if entries.Contains(a) != entries.Contains(b) {
@@ -77,7 +78,7 @@ func (all checkpoints) earliest(ids []indexID, entries base.Range) (first checkp
 	return first, len(ids) > 0
 }
 
-// only returns the checkpoints of some indexes.
+// only returns the checkpoints, restricted to the indexes ids.
 func (all checkpoints) only(ids []indexID) (kept checkpoints) {
 	for _, c := range all {
 		c.indexes = slices.DeleteFunc(slices.Clone(c.indexes), func(id indexID) bool { return !slices.Contains(ids, id) })
@@ -101,7 +102,7 @@ func (all checkpoints) encode() (buf []byte) {
 	return buf
 }
 
-// decodeCheckpoints returns none for bytes that it cannot read. The job then starts at the beginning.
+// decodeCheckpoints returns nil if data is malformed. The job then starts at the beginning.
 func decodeCheckpoints(data []byte) (all checkpoints) {
 	for len(data) > 0 {
 		in := wire.NewReader(data)
@@ -109,7 +110,7 @@ func decodeCheckpoints(data []byte) (all checkpoints) {
 		if data = in.Rest(); in.Err() != nil {
 			return nil
 		}
-		if c.after.Validate() == nil { // the position is zero if the job has to start at the beginning
+		if c.after.Validate() == nil { // skip a zero position, which means starting at the beginning
 			all = append(all, c)
 		}
 	}

@@ -11,39 +11,40 @@ import (
 )
 
 const (
-	// maxEvasions is after how many conflicts a claim keeps its rows, and waits for its turn like any transaction. Otherwise a row
-	// that others write all the time could never be claimed.
+	// maxEvasions is how many times a claim responds to a conflict by choosing other rows. After that it keeps its rows, and waits
+	// for its turn like any transaction. Otherwise a row that others write constantly could never be claimed.
 	maxEvasions = 8
-	// maxRefills is how often a claim replaces rows that others have taken, before it settles for fewer.
+	// maxRefills is how often a claim replaces rows that other callers have taken, before it settles for fewer rows.
 	maxRefills = 2
-	// maxClaimBytes ends a claim of large rows early.
+	// maxClaimBytes bounds the values that one claim reads, so it claims fewer rows if they are large.
 	maxClaimBytes = 4 * pageBytes
 )
 
-// candidate is a row that an entry in the range points to.
+// candidate is a row that may be claimed, with the index entry in the query's range that points to it.
 type candidate struct {
 	entry base.Key
 	row   base.Key
 }
 
-// claim is one call of Claim. It lists entries outside any transaction, so that its commit depends only on the record and its rows.
+// claim is the state of one call of Claim. It scans the index entries outside any transaction, so that its commit can conflict only
+// on the table's record and on the claimed rows.
 type claim[T any] struct {
 	selection[T]
 	change   Change[T]
-	rows     int // to claim
-	maxRows  int // of a transaction
+	rows     int // how many rows to claim
+	maxRows  int // the most rows that fit into a transaction
 	index    *liveIndex[T]
 	reserved *reservations
 	entries  base.Range
 
 	detour    detour
-	unlisted  base.Range  // the rest of entries
-	passed    []candidate // free rows that the detour has passed over
-	held      []candidate // reserved by this call
-	spare     int         // further rows to hold, because many entries were stale
+	unlisted  base.Range  // the part of entries that has not been scanned yet
+	passed    []candidate // unreserved rows that were skipped because of the detour
+	held      []candidate // the rows that this call has reserved
+	spare     int         // extra rows to reserve, because many entries were stale
 	refills   int
 	conflicts int
-	// undecodable is the error for the first row that was skipped because it cannot be read.
+	// undecodable is the error for the first row that was skipped because it cannot be decoded.
 	undecodable error
 }
 
@@ -51,12 +52,13 @@ type claim[T any] struct {
 type attempt struct {
 	claimed    int
 	conflicted bool
-	unusable   map[base.Key]bool // rows that are not selected; if there are any, nothing was claimed
-	stale      int               // of those, the ones whose entry was still there
+	unusable   map[base.Key]bool // rows that do not match the query any more; if there are any, nothing was claimed
+	stale      int               // how many of those rows still had their entry
 }
 
 // Claim changes up to n rows of a query in one transaction. Each change must move its row out of the query's range. Claim returns
-// the version of the commit, and how many rows it has changed: the first of those that the last run has passed to change.
+// the version of the commit, and the number of rows changed. The transaction may run several times. The changed rows are the first
+// ones that its last run has passed to change.
 func (t *Table[T]) Claim(ctx context.Context, store Store, q Query, n int, change Change[T]) (_ base.Version, claimed int, _ error) {
 	c := &claim[T]{selection: selection[T]{Table: t, store: store, query: q}, change: change, rows: n}
 	if err := store.View(ctx, c.start); err != nil || c.index == nil {
@@ -102,13 +104,14 @@ func (c *claim[T]) start(tx *Tx) error {
 	return nil
 }
 
-// finishEmpty returns the error of a claim that has found no row. The entries may have been dropped, or their rows may not decode.
+// finishEmpty returns the error, if any, of a claim that has found no row: the index may have been dropped, or rows may be
+// undecodable.
 func (c *claim[T]) finishEmpty(tx *Tx) error {
 	_, err := c.reopen(tx, c.index)
 	return cmp.Or(err, c.undecodable)
 }
 
-// rewind frees all rows, and starts again at the head of the range.
+// rewind releases the reserved rows, and starts again at the beginning of the range.
 func (c *claim[T]) rewind() {
 	c.reserved.release(c.held...)
 	c.held, c.passed = nil, nil
@@ -116,7 +119,7 @@ func (c *claim[T]) rewind() {
 	c.detour = c.reserved.detour(c.entries.Start.Primary)
 }
 
-// fill reserves free rows until the claim holds enough, or the range has no more.
+// fill reserves rows until the claim holds enough, or the range has no more unreserved rows.
 func (c *claim[T]) fill(ctx context.Context) error {
 	if c.refills > maxRefills && len(c.held) > 0 {
 		return nil
@@ -136,7 +139,8 @@ func (c *claim[T]) fill(ctx context.Context) error {
 	return nil
 }
 
-// list makes one scan of the unlisted entries.
+// list scans the next entries, and reserves their rows until the claim holds wanted rows. It first skips as many as the detour
+// requires.
 func (c *claim[T]) list(ctx context.Context, wanted int) error {
 	limit := wanted - len(c.held) + c.detour.skip - len(c.passed) + c.reserved.count()
 	seen := 0
@@ -170,7 +174,7 @@ func (c *claim[T]) hold(free candidate) {
 	}
 }
 
-// drop frees the rows that an attempt could not use.
+// drop releases the rows that an attempt could not use.
 func (c *claim[T]) drop(a attempt) {
 	c.held = slices.DeleteFunc(c.held, func(held candidate) bool {
 		if a.unusable[held.row] {
@@ -185,7 +189,8 @@ func (c *claim[T]) drop(a attempt) {
 	}
 }
 
-// try runs a transaction on the held rows. After a conflict, its next run does nothing, so that the claim can choose other rows.
+// try runs a transaction on the held rows. When the transaction runs again after a conflict, it does nothing, so that the claim can
+// choose other rows (see maxEvasions).
 func (c *claim[T]) try(ctx context.Context) (base.Version, attempt, error) {
 	var a attempt
 	runs := 0
@@ -218,7 +223,7 @@ type unselected struct {
 	absent bool
 }
 
-// readHeld reads the held rows, and separates those that are no longer selected.
+// readHeld reads the held rows, and separates those that still match the query from the others.
 func (c *claim[T]) readHeld(tx *Tx, index *liveIndex[T]) (selected []Row[T], others []unselected, _ error) {
 	bytes := 0
 	for chunk := range slices.Chunk(c.held, fetchRows) {
@@ -249,8 +254,8 @@ func (c *claim[T]) readHeld(tx *Tx, index *liveIndex[T]) (selected []Row[T], oth
 	return selected, others, nil
 }
 
-// discard notes the rows that cannot be claimed. It deletes the entries of absent ones, which every claim would meet again until
-// the Cleaner comes.
+// discard records in a the rows that cannot be claimed. It deletes the entries of absent rows, which every claim would otherwise
+// encounter again until the Cleaner removes them.
 func (c *claim[T]) discard(tx *Tx, others []unselected, a *attempt) error {
 	a.unusable = map[base.Key]bool{}
 	keys := make([]base.Key, len(others))

@@ -12,22 +12,23 @@ import (
 )
 
 const (
-	// evictedShare makes a pass due once evictions may have left a stale entry for every so many current ones.
+	// evictedShare makes a pass due once evictions may have left one stale entry for every evictedShare current entries.
 	evictedShare = 5
-	// Any other removal makes a pass due after removalDelay, so that one pass serves a whole series of them. The passes over a
-	// large table also wait restFactor times as long as the last one has worked.
+	// Any other removal makes a pass due after removalDelay, so that one pass serves a whole series of removals. Such a pass also
+	// waits for restFactor times the working time of the previous pass, which limits the load on large tables.
 	removalDelay = time.Minute
 	restFactor   = 50
-	// Each table gets a pass every routineInterval, for the removals that a restart or a change of leaders has made its node forget.
-	// The first is firstRoutineDelay after the start.
+	// Each table gets a pass every routineInterval, because a restart or a change of leaders loses the counts of removals. The
+	// first such pass is due firstRoutineDelay after the node starts.
 	routineInterval   = 24 * time.Hour
 	firstRoutineDelay = time.Hour
 	// failureDelay is the pause after a pass that has failed.
 	failureDelay = 10 * time.Second
 )
 
-// Cleaner decides when this node removes the entries of absent rows. Rows are evicted and deleted by range without the program's
-// functions, so their entries stay. The leader of each shard counts such removals, and walks the entries that its shards hold.
+// Cleaner decides when this node removes the index entries of absent rows. Evictions and range deletions remove rows without
+// running the program's index functions, so the entries stay behind. The leader of each shard counts such removals, and eventually
+// walks the entries on its shards to delete the stale ones. Such a walk is called a pass.
 type Cleaner struct {
 	host  *replication.Host
 	store Store
@@ -39,10 +40,10 @@ type Cleaner struct {
 
 // cleanup is what a Cleaner knows about one table.
 type cleanup struct {
-	removed     base.RemovedRows // since the last pass began
-	firstRemove time.Time        // of those; zero if there are none
+	removed     base.RemovedRows // the rows removed since the last pass began
+	firstRemove time.Time        // when the first of those removals was seen; zero if there are none
 	routine     bool             // a routine pass is due
-	notBefore   time.Time        // after a failure
+	notBefore   time.Time        // the earliest time for the next pass, after a failure
 	last        passResult       // zero before the first pass
 	lastEnded   time.Time
 }
@@ -54,13 +55,13 @@ func (c *Cleaner) init(h *replication.Host, store Store) {
 	c.nextRoutine = time.Now().Add(firstRoutineDelay)
 }
 
-// Due collects the removals of the node's shards, and reports whether Run has work. It does no I/O.
+// Due collects the counts of removed rows from the node's shards, and reports whether Run has work. It does no I/O.
 func (c *Cleaner) Due() bool {
 	_, _, due := c.next(false)
 	return due
 }
 
-// Run makes the passes that are due, one after the other. It must not run twice at a time.
+// Run runs the passes that are due, one after the other. It must not be called concurrently.
 func (c *Cleaner) Run(ctx context.Context) (firstErr error) {
 	for ctx.Err() == nil {
 		p, before, due := c.next(true)
@@ -74,8 +75,8 @@ func (c *Cleaner) Run(ctx context.Context) (firstErr error) {
 	return firstErr
 }
 
-// next returns the pass that has been due for longest. With begin, it counts that pass as begun, and also returns what was known
-// about the table before.
+// next reports whether a pass is due. If begin is set, it also starts the due pass of the table whose last pass is the oldest: it
+// resets the table's counts, and returns the pass and the table's previous state.
 func (c *Cleaner) next(begin bool) (p pass, before cleanup, due bool) {
 	now := time.Now()
 	c.collect(now)
@@ -92,7 +93,7 @@ func (c *Cleaner) next(begin bool) (p pass, before cleanup, due bool) {
 		return pass{}, cleanup{}, chosen != nil
 	}
 	p.urgent = chosen.last.shards > 0 && chosen.fallsBehind()
-	// The leaders of the other shards have not seen the deletion of a single primary.
+	// A deletion within one primary is seen only by the leader of its shard, but the row's entries may be on any shard.
 	p.allShards = chosen.removed.Deleted > 0 && chosen.hasRested(now)
 	before = *chosen
 	chosen.routine = false
@@ -104,7 +105,7 @@ func (c *Cleaner) next(begin bool) (p pass, before cleanup, due bool) {
 	return p, before, true
 }
 
-// collect takes the removals from the shards, and marks all guarded tables once a routine pass is due.
+// collect fetches the counts of removed rows from the shards. When the routine pass is due, it marks all guarded tables for it.
 func (c *Cleaner) collect(now time.Time) {
 	for rows, removed := range c.host.TakeRemovedRows() {
 		c.mu.Lock()
@@ -132,7 +133,7 @@ func (c *Cleaner) table(rows Rows) *cleanup {
 	return c.tables[rows]
 }
 
-// finish records the end of a pass. After a failure, the reasons for the pass count again.
+// finish records the end of a pass. After a failure it restores the counts in before, so that the pass becomes due again.
 func (c *Cleaner) finish(rows Rows, before cleanup, result passResult, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -160,12 +161,12 @@ func (t *cleanup) isDue(now time.Time) bool {
 	return wanted && !now.Before(t.notBefore)
 }
 
-// fallsBehind reports whether evictions may have left many stale entries, compared with those that the last pass has kept.
+// fallsBehind reports whether evictions may have left many stale entries, relative to the entries that the last pass has kept.
 func (t *cleanup) fallsBehind() bool {
 	return t.removed.Evicted > 0 && t.removed.Evicted*int64(max(t.last.indexes, 1))*evictedShare >= t.last.keptOnLed
 }
 
-// hasRested reports whether there are removals, and they have waited long enough.
+// hasRested reports whether rows were removed, and the delays of removalDelay and restFactor have passed.
 func (t *cleanup) hasRested(now time.Time) bool {
 	return !t.firstRemove.IsZero() && now.Sub(t.firstRemove) >= removalDelay && now.Sub(t.lastEnded) >= restFactor*t.last.worked
 }

@@ -12,16 +12,17 @@ const (
 	declarationVersion = 1
 	// declarationPrefix starts the secondary of a declaration, and is followed by the name of its index.
 	declarationPrefix = "declared/"
-	// A node renews a declaration every declarationInterval while its program writes, and it expires after declarationTTL.
+	// While a program writes to the table, its node renews the declaration every declarationInterval. It expires after declarationTTL.
 	declarationInterval = 10 * time.Minute
 	declarationTTL      = time.Hour
-	// declarationTimeout bounds how long a write waits for its declaration to be stored. After a failure, the next write that
-	// comes declarationRetry later tries again.
+	// declarationTimeout bounds how long a write waits for its declaration to be stored. After a failure, the first write after
+	// declarationRetry tries again.
 	declarationTimeout = time.Second
 	declarationRetry   = time.Minute
 )
 
-// declaration notes that a program declares an index which the record lacks, so that operators can see it. It needs base.Format070.
+// declaration is a stored notice that a program declares an index that is not in the table's record, because it was never built. It
+// lets operators see such indexes. It needs base.Format070.
 type declaration struct {
 	unique bool
 	since  base.Version
@@ -47,8 +48,9 @@ func decodeDeclaration(data []byte) (d declaration, ok bool) {
 	return d, in.Close() == nil && version == declarationVersion
 }
 
-// noteUnlisted stores the declarations of the program's unlisted indexes, if they are due. It uses a transaction of its own, so
-// that they neither count toward the limits of the application's nor depend on its commit.
+// noteUnlisted stores or renews a declaration for each index that the program declares and the record lacks, if that is due. It
+// uses a separate transaction, so that the declarations neither count toward the limits of the application's transaction nor depend
+// on its commit.
 func (t *Table[T]) noteUnlisted(tx *Tx, b *binding[T]) {
 	k := keeperOf(tx)
 	if k == nil || !canGuard(tx) {
@@ -62,7 +64,7 @@ func (t *Table[T]) noteUnlisted(tx *Tx, b *binding[T]) {
 	}
 }
 
-// claimNote reports whether the declaration of an index is due, and then keeps other callers from storing it too.
+// claimNote reports whether the declaration of an index is due. If so, it keeps other callers from storing it for declarationRetry.
 func (s *tableState) claimNote(index string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -83,7 +85,7 @@ func (s *tableState) postponeNote(index string, by time.Duration) {
 	s.nextNote[index] = time.Now().Add(by)
 }
 
-// declare stores a declaration, and keeps the time of the first one.
+// declare stores a declaration. If it renews an existing one, it keeps the original time.
 func (k *Keeper) declare(ctx context.Context, key base.Key, unique bool) error {
 	ctx, cancel := context.WithTimeout(ctx, declarationTimeout)
 	defer cancel()

@@ -8,7 +8,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// deleter is one call of DeleteEach.
+// deleter is the state of one call of DeleteEach.
 type deleter[T any] struct {
 	selection[T]
 	opts     Options
@@ -17,8 +17,8 @@ type deleter[T any] struct {
 	progress Progress
 }
 
-// DeleteEach deletes the rows of a query in small transactions, up to the last entry that exists at its start. It returns how many
-// it has deleted, also after an error.
+// DeleteEach deletes the rows of a query in small transactions, up to the last index entry that exists when it starts. It returns the
+// number of deleted rows, even after an error.
 func (t *Table[T]) DeleteEach(ctx context.Context, store Store, q Query, opts Options) (int64, error) {
 	d := &deleter[T]{selection: selection[T]{Table: t, store: store, query: q}, opts: opts}
 	err := d.run(ctx)
@@ -59,7 +59,7 @@ func (d *deleter[T]) run(ctx context.Context) error {
 		}
 		more = remaining.advance(l)
 	}
-	return d.store.View(ctx, func(tx *Tx) error { // the entries may have ended only because they were dropped
+	return d.store.View(ctx, func(tx *Tx) error { // the scan may have ended only because the index was dropped
 		_, err := d.reopen(tx, d.index)
 		return err
 	})
@@ -84,7 +84,8 @@ func (d *deleter[T]) deleteListed(ctx context.Context, rows []base.Key) error {
 	return nil
 }
 
-// step deletes the first rows of a list. It does not repeat a transaction whose outcome is unknown, or the count could be wrong.
+// step deletes the first of rows in one transaction. It does not retry after an unknown outcome, because the count could then be
+// wrong.
 func (d *deleter[T]) step(ctx context.Context, rows []base.Key) (done Progress, _ error) {
 	var unknown error
 	runs := 0

@@ -14,12 +14,14 @@ func (t *Table[T]) Drop(ctx context.Context, store Store, name string) error {
 	return t.Rows.dropIndex(ctx, store, t.Name, name)
 }
 
-// DropAll drops all indexes, and then deletes the table's record. A record that was overwritten goes too.
+// DropAll drops all indexes, and then deletes the table's record. It also deletes a record that is unreadable because it was
+// overwritten.
 func (t *Table[T]) DropAll(ctx context.Context, store Store) error {
 	return t.Rows.dropAll(ctx, store, t.Name)
 }
 
-// readToChange reads the record of a table for a caller who may operate the cache. It returns nil if there is none.
+// readToChange checks that the caller has the permission MayOperate, and reads the record of a table. It returns nil if there is no
+// record.
 func (r Rows) readToChange(tx *Tx, table string) (*record, error) {
 	if err := tx.MayOperate(); err != nil {
 		return nil, err
@@ -62,7 +64,7 @@ func (r Rows) dropAll(ctx context.Context, store Store, table string) error {
 		if err != nil && !errors.Is(err, errMalformed) {
 			return nil, nil, err
 		}
-		if stored == nil { // Repair removes the entries of unknown indexes
+		if stored == nil { // the index IDs are unknown, so a later Repair has to remove the entries
 			return nil, nil, r.deleteRecord(tx)
 		}
 		return stored, withDropped(tx, stored, func(listedIndex) bool { return true }), nil
@@ -71,14 +73,14 @@ func (r Rows) dropAll(ctx context.Context, store Store, table string) error {
 		return err
 	}
 	return r.edit(ctx, store, func(tx *Tx, stored *record) error {
-		if len(stored.indexes) > 0 { // a build has begun since
+		if len(stored.indexes) > 0 { // a build has added an index meanwhile
 			return nil
 		}
 		return tx.WriteAll([]base.Write{deletion(r.recordKey())})
 	})
 }
 
-// deleteRecord deletes a record that is missing or overwritten, and lifts the guard that it may have had.
+// deleteRecord deletes a missing or unreadable record with its checkpoints, and removes any guard of the table.
 func (r Rows) deleteRecord(tx *Tx) error {
 	err := tx.WriteAll([]base.Write{deletion(r.recordKey()), deletion(r.checkpointKey(buildJob)), deletion(r.checkpointKey(repairJob))})
 	if err == nil && canGuard(tx) {
@@ -87,7 +89,7 @@ func (r Rows) deleteRecord(tx *Tx) error {
 	return err
 }
 
-// suspend lifts the guard of a table, and deletes the entries of its indexes, which stay listed.
+// suspend removes the guard of a table, and deletes the entries of its indexes. The indexes stay in the record, as suspended.
 func (r Rows) suspend(ctx context.Context, store Store, table string) error {
 	return r.retire(ctx, store, func(tx *Tx) (before, after *record, _ error) {
 		if !canGuard(tx) {
@@ -116,7 +118,8 @@ func withDropped(tx *Tx, r *record, selected func(listedIndex) bool) *record {
 	return r
 }
 
-// retire stores the record that mark returns, unless that is nil, and then removes the indexes that are dropping in it.
+// retire removes indexes. In one transaction, it calls mark, and stores the record after unless that is nil. Then it deletes the
+// indexes that have the state dropping in that record.
 func (r Rows) retire(ctx context.Context, store Store, mark func(*Tx) (before, after *record, _ error)) error {
 	var dropped []indexID
 	err := store.Update(ctx, func(tx *Tx) error {
@@ -138,7 +141,7 @@ func (r Rows) retire(ctx context.Context, store Store, mark func(*Tx) (before, a
 	return r.removeDropped(ctx, store, dropped)
 }
 
-// removeDropped deletes the entries of indexes that are dropping, and then unlists these.
+// removeDropped deletes the entries of indexes in the state dropping, and then removes these indexes from the record.
 func (r Rows) removeDropped(ctx context.Context, store Store, dropped []indexID) error {
 	if len(dropped) == 0 {
 		return nil

@@ -7,12 +7,12 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// DuplicateError is the cause of base.ErrDuplicate. It leaves out the value, which may be personal data.
+// DuplicateError describes a violation of a unique index, and wraps base.ErrDuplicate. It omits the value, which may be personal data.
 type DuplicateError struct {
 	Table string
 	Index string
 	Key   base.Key // the row that was refused, or that could not be indexed
-	Other base.Key // the row that has the value
+	Other base.Key // the row that already has the value
 }
 
 // Error names the index and both rows.
@@ -24,14 +24,14 @@ func (e *DuplicateError) Error() string {
 // Unwrap returns ErrDuplicate.
 func (e *DuplicateError) Unwrap() error { return base.ErrDuplicate }
 
-// entry is an entry that a row produces.
+// entry is an index entry that was computed from a row.
 type entry[T any] struct {
 	key   base.Key
 	index *liveIndex[T]
-	value string // in a unique index
+	value string // the indexed value; only for a unique index
 }
 
-// entries is sorted by key, and has each key once.
+// entries is a list of entries, sorted by key and without duplicate keys.
 type entries[T any] []entry[T]
 
 func (all entries[T]) has(key base.Key) bool {
@@ -92,8 +92,8 @@ func (t *Table[T]) pointsTo(stored base.Item, row base.Key) bool {
 	return stored.Exists() && string(stored.Value) == t.encodeRow(row)
 }
 
-// checkClaim returns why a row cannot take a unique entry, whose current state is stored. It can if the entry's row is gone, or
-// no longer produces it.
+// checkClaim returns an error unless row may take the unique entry e, whose current state is stored. It may if the entry does not
+// exist, or if the row that it points to is gone or does not have the value any more.
 func (t *Table[T]) checkClaim(tx *Tx, e *entry[T], stored base.Item, row base.Key) error {
 	if !stored.Exists() {
 		return nil

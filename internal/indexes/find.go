@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// fetchRows is how many rows are read at once. Their sizes are not known before.
+	// fetchRows is how many rows are read at once. It is small because their sizes are not known in advance.
 	fetchRows = 64
-	// The scans of a range read between these numbers of entries, unless the query's limit is lower.
+	// One scan of a range reads from minScanEntries to maxScanEntries entries, or fewer if the query's limit is lower.
 	minScanEntries = 8
 	maxScanEntries = 4096
 )
@@ -45,7 +45,8 @@ func (t *Table[T]) Find(tx *Tx, q Query) iter.Seq2[Match[T], error] {
 	}
 }
 
-// Count returns the number of matches of a query. It fails at a row that does not decode, which may or may not match.
+// Count returns the number of matches of a query. It fails at a row that cannot be decoded, because it is unknown whether that row
+// matches.
 func (t *Table[T]) Count(tx *Tx, q Query) (count int64, _ error) {
 	for m, err := range t.Find(tx, q) {
 		if err != nil {
@@ -65,7 +66,7 @@ type search[T any] struct {
 	tx    *Tx
 	query Query
 	index *liveIndex[T]
-	group string // of its positions
+	group string // the value of Position.group for its matches
 	found int
 	done  bool
 
@@ -74,16 +75,17 @@ type search[T any] struct {
 	rows    []base.Key    // the keys of those rows
 }
 
-// entrySource is the entries of one range.
+// entrySource reads the index entries of one range of a query.
 type entrySource struct {
 	unread      base.Range
-	scanEntries int      // of the next scan
-	secondaries []string // read, and not yet taken
+	scanEntries int      // how many entries the next scan reads
+	secondaries []string // of the entries that were read but not yet merged
 }
 
 func (src *entrySource) needsScan() bool { return len(src.secondaries) == 0 && !src.unread.Empty() }
 
-// visitor receives each entry in order, until it returns false. An entry that is not current has no row that produces it.
+// visitor receives each entry in order, until it returns false. current is false for an entry that is not a match, usually a stale
+// one.
 type visitor[T any] func(m Match[T], current bool) bool
 
 func (s *search[T]) run(visit visitor[T]) error {
@@ -104,7 +106,7 @@ func (s *search[T]) run(visit visitor[T]) error {
 	return nil
 }
 
-// open reads the index, and sets the sources. A table without a record has none.
+// open reads the index from the table's record, and sets up the sources. An empty table without a record gets no sources.
 func (s *search[T]) open() (err error) {
 	q := &s.query
 	s.index, err = s.table.readyIndex(s.tx, q.index, false)
@@ -117,7 +119,7 @@ func (s *search[T]) open() (err error) {
 			base.ErrInvalid)
 	}
 	for i := range q.ranges {
-		// The first scan expects no stale entry. Each further one reads twice as far.
+		// The first scan assumes that no entry is stale. Each further scan reads twice as many.
 		entries := fetchRows
 		if q.limit > 0 {
 			entries = min(max(q.limit/len(q.ranges), minScanEntries), q.limit, maxScanEntries)
@@ -127,7 +129,7 @@ func (s *search[T]) open() (err error) {
 	return nil
 }
 
-// scan reads the next entries of a source that has run empty.
+// scan reads the next entries of a source, if its buffer is empty.
 func (s *search[T]) scan(src *entrySource) error {
 	if !src.needsScan() {
 		return nil
@@ -149,7 +151,8 @@ func (s *search[T]) scan(src *entrySource) error {
 	return nil
 }
 
-// merge makes entries pending in their order, until there are enough or a source needs a scan. It reports whether none is left.
+// merge moves entries from the sources to pending, in order, until there are fetchRows or a source needs another scan. It reports
+// whether all sources are exhausted.
 func (s *search[T]) merge() (exhausted bool) {
 	for len(s.pending) < fetchRows {
 		next := s.nextSource()
@@ -181,7 +184,7 @@ func (s *search[T]) nextSource() int {
 	return next
 }
 
-// add makes an entry of a range pending, unless it is malformed.
+// add appends an entry from the query's range inRange to pending. It ignores a malformed entry.
 func (s *search[T]) add(inRange int, entrySecondary string) {
 	secondary, row, ok := s.table.decodeOrdered(entrySecondary)
 	if !ok {
@@ -198,7 +201,7 @@ func (s *search[T]) add(inRange int, entrySecondary string) {
 	s.rows = append(s.rows, row)
 }
 
-// flush reads the rows of the pending entries, and visits these.
+// flush reads the rows of the pending entries, and passes each entry to visit.
 func (s *search[T]) flush(visit visitor[T]) error {
 	if len(s.pending) == 0 {
 		return nil
@@ -224,7 +227,7 @@ func (s *search[T]) flush(visit visitor[T]) error {
 	return nil
 }
 
-// verify decodes the row of an entry, and reports whether the caller gets it. A row that does not decode may match.
+// verify decodes the row of an entry, and reports whether it is a match. A row that cannot be decoded counts as a match, with Err set.
 func (s *search[T]) verify(m *Match[T]) bool {
 	if !m.Item.Exists() {
 		return false

@@ -9,7 +9,7 @@ import (
 )
 
 // apply calls the function of the index, and returns the values of a unique index or the keys of an ordered one. If the function
-// panics, the error wraps base.ErrDecode, so that the row is treated like one that does not decode.
+// panics, the error wraps base.ErrDecode, so that the row is treated like one that cannot be decoded.
 func (index *Index[T]) apply(row T) (values []string, keys []base.Key, err error) {
 	defer func() {
 		if value := recover(); value != nil {
@@ -29,8 +29,8 @@ type panicError struct {
 	reason string
 }
 
-// newPanicError must be called by the deferred function that has recovered the value. It quotes only errors of the runtime,
-// because other values may contain fields of the row.
+// newPanicError describes a recovered panic value. It must be called from the deferred function that recovered it. It includes the
+// text only of runtime errors, because other values may contain fields of the row.
 func newPanicError(index string, value any) *panicError {
 	reason := fmt.Sprintf("a value of type %T", value)
 	if err, ok := value.(runtime.Error); ok {
@@ -44,7 +44,7 @@ func (e *panicError) Error() string {
 	return fmt.Sprintf("the function of index %q panicked at %s: %s", e.index, e.place, e.reason)
 }
 
-// panicPlace returns the position of the first frame below those of the runtime's panic handling.
+// panicPlace returns the file and line that panicked: the first frame after those of the runtime's panic handling.
 func panicPlace() string {
 	var callers [16]uintptr
 	frames := runtime.CallersFrames(callers[:runtime.Callers(1, callers[:])])

@@ -8,14 +8,17 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// canGuard reports whether records may get guardedLayout.
+// A guard is a setting of each shard that makes it refuse writes of a table's rows that bypass the table, and so its indexes.
+
+// canGuard reports whether the cluster's format supports guards, so that records may use guardedLayout.
 func canGuard(tx *Tx) bool { return tx.UsesFormat(base.Format070) }
 
 func (r Rows) putRecord(record *record) base.Write {
 	return base.Write{Kind: base.WritePut, Key: r.recordKey(), Value: record.encode()}
 }
 
-// guard returns the change that makes the shards agree with a record, which is nil if the table has none.
+// guard returns the guard setting that matches a table's record. record is nil if the table has none. An empty Table in the result
+// removes the guard.
 func (r Rows) guard(record *record) base.TableGuard {
 	guard := base.TableGuard{TableRows: base.TableRows(r)}
 	if record != nil && record.guarded() {
@@ -24,11 +27,12 @@ func (r Rows) guard(record *record) base.TableGuard {
 	return guard
 }
 
-// storeRecord replaces the record of a table, together with other writes, and sets or lifts the guard in the same commit. before
-// is nil if there is no readable record, in which case the shards may still have a guard. After an error it has added nothing.
+// storeRecord replaces the record of a table, together with other writes, and sets or removes the guard in the same commit. before
+// is nil if there is no readable record, in which case the shards may still have a guard. After an error it has added nothing to
+// the transaction.
 func (r Rows) storeRecord(tx *Tx, before, after *record, others ...base.Write) error {
 	writes := append(others, r.putRecord(after))
-	if before != nil && before.layout != after.layout { // a job has to verify the rows before its checkpoint too
+	if before != nil && before.layout != after.layout { // drop the checkpoints, because the rows before them must be verified too
 		writes = append(writes, deletion(r.checkpointKey(buildJob)), deletion(r.checkpointKey(repairJob)))
 	}
 	if err := tx.WriteAll(writes); err != nil {
@@ -77,7 +81,7 @@ func decodeTables(items iter.Seq2[base.Item, error]) iter.Seq2[storedTable, erro
 	}
 }
 
-// tables returns all tables. They need not be from one moment.
+// tables returns all tables. It scans outside a transaction, so the result need not be a consistent snapshot.
 func (s Store) tables(ctx context.Context) (tables []storedTable, _ error) {
 	for table, err := range decodeTables(s.Scan(ctx, base.PrimaryPrefix(recordPrefix), base.ReadOptions{})) {
 		if err != nil {
@@ -112,7 +116,7 @@ func (r Rows) edit(ctx context.Context, store Store, fn func(tx *Tx, stored *rec
 	})
 }
 
-// editTables calls edit for each readable table that is selected.
+// editTables calls fn, through Rows.edit, for each table whose record is readable and satisfies selected.
 func editTables(ctx context.Context, store Store, selected func(*record) bool, fn func(*Tx, Rows, *record) error) error {
 	tables, err := store.tables(ctx)
 	for _, table := range tables {
@@ -129,8 +133,8 @@ func editTables(ctx context.Context, store Store, selected func(*record) bool, f
 
 func (r *record) needsGuard() bool { return r.layout == unguardedLayout && r.hasMaintainedIndex() }
 
-// GuardTables guards the tables from before base.Format070, which the cluster must use by now. Their indexes stay ready, but are
-// unverified.
+// GuardTables adds guards to the tables that were created before base.Format070. The cluster must already use that format. Their
+// indexes stay ready, but are marked as unverified.
 func GuardTables(ctx context.Context, store Store) error {
 	return editTables(ctx, store, (*record).needsGuard, func(tx *Tx, rows Rows, stored *record) error {
 		if !stored.needsGuard() {
@@ -140,7 +144,7 @@ func GuardTables(ctx context.Context, store Store) error {
 	})
 }
 
-// Guards returns the guards that the stored records call for.
+// Guards returns the guards that the shards should have according to the stored records.
 func Guards(ctx context.Context, store Store) (guards []base.TableGuard, _ error) {
 	tables, err := store.tables(ctx)
 	for _, table := range tables {
@@ -151,9 +155,9 @@ func Guards(ctx context.Context, store Store) (guards []base.TableGuard, _ error
 	return guards, err
 }
 
-// AfterPromotion makes the records and the guards of a promoted standby agree, before it serves. A standby can replay a finalized
-// primary without being finalized itself. Its shards then cannot have guards, so its records must not claim any. If it was
-// finalized after its shards had opened, they get the guards now.
+// AfterPromotion makes the records and the guards of a promoted standby agree, before it serves calls. A standby can replay a
+// finalized primary without being finalized itself. Its shards then cannot have guards, so its records are changed to say that they
+// have none. If the standby was finalized after its shards were opened, the shards get their guards here.
 func AfterPromotion(ctx context.Context, store Store) error {
 	hasNewLayout := func(r *record) bool { return r.layout == guardedLayout }
 	return editTables(ctx, store, hasNewLayout, func(tx *Tx, rows Rows, stored *record) error {

@@ -12,12 +12,14 @@ import (
 )
 
 const (
-	// DefaultPace is the share of the time in which a job works. It leaves concurrent writers most of their rate.
+	// DefaultPace is the fraction of the time in which a job works. It pauses for the rest, so concurrent writers keep most of
+	// their throughput.
 	DefaultPace = 0.15
-	// maxPause bounds the pause after a step, which may have waited for an election instead of working.
+	// maxPause bounds the pause after a step. A long step may have been waiting for an election instead of working.
 	maxPause = 5 * time.Second
 
-	// maxFailures is how often a step fails in a row before the job gives up. Each failure can take a call's timeout.
+	// maxFailures is the number of consecutive failures of a step after which the job gives up. Each can take as long as a call's
+	// timeout.
 	maxFailures     = 8
 	firstRetryDelay = 50 * time.Millisecond
 	maxRetryDelay   = 2 * time.Second
@@ -26,15 +28,15 @@ const (
 // Options configure the calls that run many transactions.
 type Options struct {
 	OnProgress func(Progress) // may be nil
-	Pace       float64        // above 0 and at most 1
+	Pace       float64        // the fraction of the time spent working; above 0 and at most 1
 	CheckOnly  bool           // Repair writes nothing
 	Resume     bool           // Repair starts at its checkpoint; Build always does
-	Only       []string       // the indexes of Build or Repair; nil for all
+	Only       []string       // the indexes that Build or Repair works on; nil for all
 }
 
 func (o *Options) selects(index string) bool { return o.Only == nil || slices.Contains(o.Only, index) }
 
-// selected returns those of some IDs that belong to the selected indexes of a record.
+// selected returns those of ids whose indexes in r are selected by Only.
 func (o *Options) selected(r *record, ids []indexID) (selected []indexID) {
 	for _, index := range r.indexes {
 		if o.selects(index.name) && slices.Contains(ids, index.id) {
@@ -50,41 +52,42 @@ func (o *Options) report(p Progress) {
 	}
 }
 
-// pause waits in proportion to the work since began.
+// pause waits in proportion to the time worked since began, according to Pace.
 func (o *Options) pause(ctx context.Context, began time.Time) {
 	if o.Pace < 1 {
 		pauseAtPace(ctx, time.Since(began), o.Pace)
 	}
 }
 
-// job is one call of Build or Repair. It walks a range in small transactions, each of which can be repeated.
+// job is the state of one call of Build or Repair. It walks a range in small transactions, called steps, which are safe to repeat.
 type job[T any] struct {
 	*Table[T]
 	store       Store
 	opts        Options
 	name        string
 	targets     []indexID
-	guarded     bool // the table had its guard when the job began, so the job verifies its targets
+	guarded     bool // the table was guarded when the job began, so finishing it verifies the indexes in targets
 	size        stepSize
 	listingKeys int
 
 	began    base.Version // keys with later versions were written during the job
 	after    base.Key     // the last key that was listed and handled
-	horizon  base.Version // the latest time by which the job has judged rows to be expired
+	horizon  base.Version // the latest time by which the job may have treated rows as expired
 	progress Progress
 	problems Problems
 }
 
-// step handles the first keys of a list in a transaction, and at least one of them.
+// step handles a prefix of keys, at least one, in a transaction.
 type step[T any] func(tx *Tx, b *binding[T], keys []base.Key) (stepResult, error)
 
 type stepResult struct {
-	keys     int // how many it has handled
+	keys     int // how many keys the step has handled
 	progress Progress
 	problems Problems
 }
 
-// start sets the indexes that the job works on. It returns the position that the job resumes after, which may be zero.
+// start initializes the job for those of the indexes targets that its options select. With resume, it loads their checkpoint and
+// returns the key to resume after. The zero key means the beginning.
 func (j *job[T]) start(tx *Tx, r *record, targets []indexID, resume bool) (after base.Key, _ error) {
 	j.targets = j.opts.selected(r, targets)
 	j.guarded = r.guarded()
@@ -128,7 +131,7 @@ func (j *job[T]) targetsIn(b *binding[T]) []liveIndex[T] {
 	return slices.DeleteFunc(slices.Clone(b.live), func(index liveIndex[T]) bool { return !slices.Contains(j.targets, index.listed.id) })
 }
 
-// transact runs a transaction of the job, until it succeeds or fails for good.
+// transact runs a transaction of the job, and retries it after temporary errors.
 func (j *job[T]) transact(ctx context.Context, fn func(*Tx, *binding[T]) error) error {
 	run := j.store.Update
 	if j.opts.CheckOnly {
@@ -145,7 +148,7 @@ func (j *job[T]) transact(ctx context.Context, fn func(*Tx, *binding[T]) error) 
 	})
 }
 
-// retry repeats a call that may be applied twice, while its errors are temporary.
+// retry repeats call while it fails with a temporary error or an unknown outcome, up to maxFailures times. call must be idempotent.
 func retry(ctx context.Context, call func() error) error {
 	for failures := 1; ; failures++ {
 		err := call()
@@ -158,7 +161,7 @@ func retry(ctx context.Context, call func() error) error {
 	}
 }
 
-// advance runs one step on the start of a backlog.
+// advance runs one step on the first keys of todo, and removes the handled keys from it.
 func (j *job[T]) advance(ctx context.Context, todo *backlog, do step[T]) error {
 	var result stepResult
 	runs := 0
@@ -186,14 +189,14 @@ func pauseAtPace(ctx context.Context, worked time.Duration, pace float64) {
 	backoff.Sleep(ctx, time.Duration(min(idle, float64(maxPause))))
 }
 
-// save stores a checkpoint. None lies beyond a problem, so that a resumed job reports that again.
+// save stores a checkpoint. It stores none once a problem has been found, so that a resumed job reports the problem again.
 func (j *job[T]) save(ctx context.Context) error {
 	if j.opts.CheckOnly || j.problems.Count > 0 {
 		return nil
 	}
 	return j.transact(ctx, func(tx *Tx, b *binding[T]) error {
 		saved := checkpoint{indexes: j.targets, after: j.after, horizon: j.horizon, progress: j.progress}
-		if b.guarded() && !j.guarded { // the rows before the position may have changed until the guard was set
+		if b.guarded() && !j.guarded { // the guard was set during the job, so earlier rows may have changed unnoticed
 			saved.after = base.Key{}
 			saved.progress = Progress{}
 		}
@@ -205,7 +208,8 @@ func (j *job[T]) save(ctx context.Context) error {
 	})
 }
 
-// replaceCheckpoint returns the write that replaces or removes the checkpoint of the job's indexes, and keeps those of others.
+// replaceCheckpoint returns the write that replaces the checkpoint of the job's indexes with own, or removes it if own is empty. The
+// checkpoints of other indexes are kept.
 func (j *job[T]) replaceCheckpoint(tx *Tx, b *binding[T], own ...checkpoint) (base.Write, error) {
 	stored, err := get(tx, j.checkpointKey(j.name))
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/distributedcache/cache/replication"
 )
 
-// Keeper is what a node knows about tables, and does for them by itself. Programs may create a Table for each request, so the
-// state that outlasts a call is here. Its methods may be called concurrently.
+// Keeper holds a node's in-memory state about tables, and does their background work. Programs may create a Table for each request,
+// so any state that must outlast a call is kept here. Its methods may be called concurrently.
 type Keeper struct {
 	host  *replication.Host
 	store Store
@@ -23,14 +23,15 @@ type Keeper struct {
 
 // tableState is what a Keeper knows about one table.
 type tableState struct {
-	// gate holds an element while the table's functions are checked. It is a channel, so that a waiting call can give up.
+	// gate is a lock that is held while the table's index functions are checked (see sample.go). It is a channel so that a waiting
+	// call can be canceled.
 	gate   chan struct{}
 	claims reservations
 
 	mu       sync.Mutex   // protects the fields below
-	version  base.Version // of the record, for which the verdicts hold
+	version  base.Version // the version of the record for which verdicts is valid
 	verdicts map[functionID]error
-	nextNote map[string]time.Time // by the name of an unlisted index
+	nextNote map[string]time.Time // when the declaration of each unbuilt index is due next, by index name
 }
 
 // NewKeeper returns the keeper of a node. It starts nothing.
@@ -46,7 +47,7 @@ func keeperOf(tx *Tx) *Keeper {
 	return k
 }
 
-// Store returns the calls of the node, with the permissions of the process.
+// Store returns a Store for this node that acts with the permissions of the process.
 func (k *Keeper) Store() Store { return k.store }
 
 func (k *Keeper) table(rows Rows) *tableState {
@@ -56,7 +57,7 @@ func (k *Keeper) table(rows Rows) *tableState {
 	if state != nil {
 		return state
 	}
-	if k.tables == nil || len(k.tables) >= base.MaxTables { // dropped tables leave their state behind
+	if k.tables == nil || len(k.tables) >= base.MaxTables { // start afresh, because the state of dropped tables is never removed otherwise
 		k.tables = map[Rows]*tableState{}
 	}
 	state = &tableState{gate: make(chan struct{}, 1), nextNote: map[string]time.Time{}}
@@ -64,11 +65,11 @@ func (k *Keeper) table(rows Rows) *tableState {
 	return state
 }
 
-// abandonedAfter is how long an index can be dropping before Survey takes the drop for interrupted.
+// abandonedAfter is how long an index can be in the state dropping before Survey assumes that the drop was interrupted.
 const abandonedAfter = 5 * time.Minute
 
-// Survey finishes what an interrupted call has left: it guards tables after a finalization, and deletes the entries of dropped
-// indexes. It returns the tables as they were before. One node of a cluster calls it from time to time.
+// Survey finishes interrupted work: it adds the guards that tables still lack after an upgrade was finalized, and deletes the
+// entries of dropped indexes. It returns the tables as they were before these changes. One node of a cluster calls it periodically.
 func (k *Keeper) Survey(ctx context.Context) (infos []TableInfo, _ error) {
 	tables, err := k.store.tables(ctx)
 	if err != nil || len(tables) == 0 {

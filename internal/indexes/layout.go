@@ -7,7 +7,8 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// The keys of a table, in layout versions 1 and 2. A head is base.TablePrefix, the byte of a kind, and the Tuple of both prefixes.
+// The keys of a table, in layout versions 1 and 2. Each primary starts with a head: base.TablePrefix, one of the kind bytes below,
+// and the Tuple of the table's two prefixes. "|" is concatenation.
 //
 //	               primary                        secondary                     value
 //	record         head                           empty                         see record
@@ -18,7 +19,8 @@ import (
 //	unique entry   head | ID | hash(value)        empty                         row
 //	ordered entry  head | ID | hash(key.Primary)  Tuple(key.Secondary) | row    empty
 //
-// A row is its key without the prefixes, as Tuple(primary) | secondary. The hash is the first half of SHA-256(salt | text).
+// "row" is the row's key without the table's prefixes, as Tuple(primary) | secondary. "hash" is the first half of SHA-256(salt |
+// text).
 const (
 	kindCheckpoint = 'c'
 	kindEntry      = base.TableEntryKind
@@ -41,7 +43,7 @@ func (r Rows) recordKey() base.Key { return base.K(r.head(kindRecord), "") }
 
 func (r Rows) checkpointKey(job string) base.Key { return base.K(r.head(kindCheckpoint), job) }
 
-// entryPrefix starts the primaries of the entries of an index.
+// entryPrefix returns the common prefix of the primaries of an index's entries.
 func (r Rows) entryPrefix(id indexID) string { return r.head(kindEntry) + string(id[:]) }
 
 // entries returns the range of the entries of all indexes.
@@ -65,14 +67,14 @@ func (r Rows) encodeRow(key base.Key) string {
 	return base.Tuple(key.Primary[len(r.PrimaryPrefix):]) + key.Secondary[len(r.SecondaryPrefix):]
 }
 
-// decodeRow is the inverse of encodeRow. Whatever an entry holds, the result is a row of this table.
+// decodeRow is the inverse of encodeRow. Even for a forged or corrupt entry, the result has the prefixes of this table.
 func (r Rows) decodeRow(encoded string) (_ base.Key, ok bool) {
 	primary, secondary, ok := base.CutTupleString(encoded)
 	key := base.K(r.PrimaryPrefix+primary, r.SecondaryPrefix+secondary)
 	return key, ok && key.Validate() == nil
 }
 
-// decodeOrdered splits the secondary of an ordered entry.
+// decodeOrdered splits the secondary of an ordered entry into the secondary of the index key (position) and the key of the row.
 func (r Rows) decodeOrdered(secondary string) (position string, row base.Key, ok bool) {
 	position, rest, ok := base.CutTupleString(secondary)
 	if !ok {

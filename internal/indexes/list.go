@@ -94,10 +94,10 @@ func (t *storedTable) info(notes []base.Item) TableInfo {
 	return table
 }
 
-// stalledAfter is how long a build can go without a checkpoint while it runs.
+// stalledAfter is how long a build can go without saving a checkpoint before it counts as stalled.
 const stalledAfter = 10 * time.Minute
 
-// Unfinished describes the indexes that have been waiting for an operator for at least a duration, one in each sentence.
+// Unfinished returns one sentence for each index that has needed an operator's action for the duration atLeast or longer.
 func Unfinished(tables []TableInfo, now time.Time, atLeast time.Duration) (sentences []string) {
 	for _, table := range tables {
 		for _, index := range table.Indexes {
@@ -110,7 +110,7 @@ func Unfinished(tables []TableInfo, now time.Time, atLeast time.Duration) (sente
 	return sentences
 }
 
-// problem returns what is unfinished about an index that has not changed for some time, or the empty string.
+// problem describes why an index needs an operator's action, or returns "". unchanged is the time since the index last changed.
 func (index *IndexInfo) problem(unchanged time.Duration) string {
 	switch {
 	case index.State == IndexDeclared:

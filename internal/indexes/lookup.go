@@ -11,7 +11,7 @@ import (
 type Row[T any] struct {
 	Item  base.Item
 	Value T
-	Err   error // why the value does not decode, or why the index function failed on it
+	Err   error // why the value cannot be decoded, or why the index function failed on it
 }
 
 // readyIndex returns an index that lookups may use. It returns nil for a table that has neither a record nor rows.
@@ -20,7 +20,7 @@ func (t *Table[T]) readyIndex(tx *Tx, name string, unique bool) (*liveIndex[T], 
 	return index, err
 }
 
-// readyBinding is readyIndex that also returns the record.
+// readyBinding is like readyIndex, but also returns the table's record with the program's functions.
 func (t *Table[T]) readyBinding(tx *Tx, name string, unique bool) (*binding[T], *liveIndex[T], error) {
 	declared := t.declared(name, unique)
 	if declared == nil {

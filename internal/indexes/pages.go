@@ -10,19 +10,20 @@ import (
 )
 
 const (
-	// pageRows bounds the matches that one View holds. In a cluster with several groups, a larger one is more likely to run again.
+	// pageRows bounds the matches that one View reads. In a cluster with several Raft groups, a larger View is more likely to need
+	// a retry.
 	pageRows = 256
-	// pageBytes ends a page of large rows early.
+	// pageBytes bounds the values in a page, so a page has fewer rows if they are large.
 	pageBytes = 4 << 20
-	// pageEntries ends a page that meets little but stale entries, so that its reads can still be validated.
+	// pageEntries bounds the entries that a page reads, even if most are stale, so that its reads can still be validated.
 	pageEntries = 16_384
 )
 
 // FindInPages yields the matches of a query, and reads each page in a View of its own. A View may run its function again, so a
 // page is yielded only after its View has returned.
 //
-// The caller may write between two pages. So the search ends at the last entry that existed before the first page was yielded,
-// and skips the rows that have moved ahead since it yielded them.
+// The caller may write between two pages. So the search ends at the last entry that existed before the first page was yielded, and it
+// skips rows that it has already yielded and that have since moved to a later position in the index.
 func (t *Table[T]) FindInPages(ctx context.Context, store Store, q Query) iter.Seq2[Match[T], error] {
 	return func(yield func(Match[T], error) bool) {
 		for p := (page[T]{more: true, next: q}); p.more; {
@@ -47,15 +48,15 @@ func (t *Table[T]) FindInPages(ctx context.Context, store Store, q Query) iter.S
 	}
 }
 
-// page is the first matches of a query.
+// page holds the next matches of a query.
 type page[T any] struct {
 	matches []Match[T]
 	more    bool          // there may be further matches
-	next    Query         // finds them
-	index   *liveIndex[T] // set if more
+	next    Query         // the query for the following page
+	index   *liveIndex[T] // set if more is true
 }
 
-// readPage is Find with bounds on its memory and its reads.
+// readPage reads one page of matches. It is like Find, but bounded by pageRows, pageBytes and pageEntries.
 func (t *Table[T]) readPage(tx *Tx, q Query) (page[T], error) {
 	s := search[T]{table: t, tx: tx, query: q}
 	if q.limit == 0 || q.limit > pageRows {
@@ -81,7 +82,7 @@ func (t *Table[T]) readPage(tx *Tx, q Query) (page[T], error) {
 	return p, err
 }
 
-// prepareNext makes the next query hide the rows of this page. After the first page, it also fixes the end of the search.
+// prepareNext makes the next query hide the rows of this page. After the first page, it also determines where the search ends.
 func (p *page[T]) prepareNext(ctx context.Context, store Store) error {
 	q := &p.next
 	if q.yielded == nil {
@@ -104,14 +105,14 @@ func (p *page[T]) prepareNext(ctx context.Context, store Store) error {
 	return nil
 }
 
-// rowFilter remembers the rows that a search has yielded, with the keys that they had in the index. It stores 128-bit hashes,
-// one half as the key of a map and one as its value. If two first halves collide, it forgets the earlier row.
+// rowFilter remembers the rows that a search has yielded, with the keys that they had in the index. It stores 128-bit hashes, with one
+// half as a map's key and the other as its value. If two first halves collide, it forgets the earlier row.
 type rowFilter struct {
 	seeds  [2]maphash.Seed
 	hashes map[uint64]uint64
 }
 
-// filteredKey is a row with one of its keys in the index, or just the row.
+// filteredKey is what a rowFilter hashes: a row with one of its keys in the index or, with wholeRow, only the row.
 type filteredKey struct {
 	row      base.Key
 	indexKey base.Key
@@ -128,7 +129,7 @@ func (f *rowFilter) add(row base.Key, indexKeys []base.Key) {
 		return
 	}
 	f.insert(filteredKey{row: row, wholeRow: true})
-	if len(indexKeys) == 1 { // the search has passed it
+	if len(indexKeys) == 1 { // the search is already past the row's only key
 		return
 	}
 	for _, key := range indexKeys {
@@ -136,7 +137,7 @@ func (f *rowFilter) add(row base.Key, indexKeys []base.Key) {
 	}
 }
 
-// hides reports whether a row has been yielded, and did not have the key then. f may be nil.
+// hides reports whether a match must be skipped: its row was yielded earlier, and did not have indexKey at that time. f may be nil.
 func (f *rowFilter) hides(row, indexKey base.Key) bool {
 	return f != nil && f.has(filteredKey{row: row, wholeRow: true}) && !f.has(filteredKey{row: row, indexKey: indexKey})
 }

@@ -12,19 +12,19 @@ import (
 	"github.com/distributedcache/cache/replication"
 )
 
-// pass is one walk over the entries of a table.
+// pass is one walk over the index entries of a table, which deletes the entries of absent rows. The Cleaner schedules passes.
 type pass struct {
 	Rows
 	host      *replication.Host
 	store     Store
-	allShards bool // otherwise only those that this node leads
-	urgent    bool // it does not pause, because inserts would outrun it
+	allShards bool // walk all shards, and not only those that this node leads
+	urgent    bool // do not pause, because stale entries accumulate faster than a paced pass removes them
 }
 
 // passResult is what a pass has found.
 type passResult struct {
-	shards    int   // that this node has led
-	keptOnLed int64 // the current entries on those shards
+	shards    int   // the number of shards that this node led
+	keptOnLed int64 // the entries that remain on those shards
 	indexes   int
 	worked    time.Duration
 }
@@ -75,13 +75,13 @@ func (p *pass) scanOf(shards []base.ShardID) func(context.Context, base.Range, b
 	}
 }
 
-// removeOrphans deletes those of some entries whose rows are absent, and returns how many remain. It first looks the rows up
-// outside a transaction, so that the entries of current rows cause no conflicts. None of its reads counts as a use for eviction.
+// removeOrphans deletes the entries whose rows are absent, and returns how many of entries remain. It first looks the rows up
+// outside a transaction, so that the entries of existing rows cause no conflicts. None of its reads counts as a use for eviction.
 func (p *pass) removeOrphans(ctx context.Context, entries []base.Item) (kept int, _ error) {
 	var decoded []orphan
 	var rows []base.Key
 	for _, entry := range entries {
-		if row, ok := p.rowOfEntry(entry); ok { // Repair removes the others
+		if row, ok := p.rowOfEntry(entry); ok { // malformed entries are left to Repair
 			decoded = append(decoded, orphan{entry: entry, row: row})
 			rows = append(rows, row)
 		}

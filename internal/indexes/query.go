@@ -14,19 +14,19 @@ const maxMergedRanges = 64
 type Query struct {
 	index   string
 	ranges  []base.Range // each within one primary, which may be empty
-	merged  bool         // it comes from NewMergedQuery, so its cursors name a range
+	merged  bool         // the query comes from NewMergedQuery, so its cursors identify a range
 	reverse bool
 	after   Position
 	limit   int // 0 for none
 
-	// These are set from the second page on.
+	// FindInPages sets the following fields from the second page on.
 	ends    []base.Key // for each range, the entry at which its search ends; zero if it has ended
 	yielded *rowFilter // hides the rows of earlier pages
 }
 
-// Position is an entry of an ordered index. The zero value is before all entries.
+// Position identifies an entry of an ordered index, after which a query can resume. The zero value is before all entries.
 type Position struct {
-	group     string // the index's ID, and the hash of the primary or of the merged ranges
+	group     string // ties the position to its query: the index's ID, and a hash of the primary or of the merged ranges
 	secondary string
 	merged    bool
 	inRange   int // the index of the entry's range in the query
@@ -36,7 +36,7 @@ const groupBytes = idBytes + hashBytes
 
 // Cursor returns the position as text, which is empty for the zero value.
 //
-//	group | secondary | of a merged query: range u8
+//	group | secondary | inRange u8, only for a merged query
 func (p Position) Cursor() string {
 	switch {
 	case p.group == "":
@@ -105,7 +105,7 @@ func newQuery(q Query, ro base.ReadOptions) (_ Query, err error) {
 	return q, err
 }
 
-// describeRanges returns a text that differs for different lists of ranges.
+// describeRanges returns an unambiguous encoding of the query's ranges, for hashing.
 func (q *Query) describeRanges() (text string) {
 	for _, r := range q.ranges {
 		text += base.Tuple(r.Start.Primary, r.Start.Secondary, r.End.Primary, r.End.Secondary)
@@ -113,7 +113,7 @@ func (q *Query) describeRanges() (text string) {
 	return text
 }
 
-// group returns what ties the positions of a query to an index and to the query's ranges.
+// group returns the value of Position.group for a query.
 func (index *liveIndex[T]) group(q *Query) string {
 	var primary string
 	if q.merged {
@@ -124,9 +124,9 @@ func (index *liveIndex[T]) group(q *Query) string {
 	return primary[len(primary)-groupBytes:]
 }
 
-// entryRange returns the entries for a range of index keys.
+// entryRange returns the range of the entries for a range of index keys.
 func (index *liveIndex[T]) entryRange(keys base.Range) base.Range {
-	// No entry is longer than the bounds are after this cut, so it changes no comparison.
+	// A bound is truncated to one byte more than the longest entry, which changes no comparison with an entry.
 	bound := func(secondary string) string {
 		encoded := base.Tuple(secondary)
 		return encoded[:min(len(encoded), base.MaxSecondaryBytes+1)]
@@ -149,7 +149,7 @@ func (index *liveIndex[T]) remaining(q *Query, i int) base.Range {
 		r = r.Through(q.ends[i], q.reverse)
 	}
 	comesLater := i != q.after.inRange && (i > q.after.inRange) != q.reverse
-	if comesLater { // so an entry with the position's secondary is still to come
+	if comesLater { // this range sorts later among equal secondaries, so include the position's secondary
 		return r.Through(position, !q.reverse)
 	}
 	return r.After(position, q.reverse)

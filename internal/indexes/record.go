@@ -9,12 +9,13 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// The layouts of a record, which are its first byte. They also cover the table's entries.
+// The layout versions of a record, stored in its first byte. They also version the table's entries.
 const (
 	unguardedLayout = 1
 	// guardedLayout needs base.Format070. The shards guard the rows of such a table while it has an index that writers maintain.
 	guardedLayout = 2
-	// maxLayout tells the records of later releases from text that was written over a record.
+	// maxLayout is the highest layout reserved for later releases. A higher first byte means that the record was overwritten with
+	// other data.
 	maxLayout = 31
 )
 
@@ -29,7 +30,7 @@ type state byte
 const (
 	building state = 1 // writers maintain it, but older rows may lack entries
 	ready    state = 2
-	dropping state = 3 // nobody uses it, and its name is free
+	dropping state = 3 // the index is unused and its entries are being deleted; its name is free
 	// suspended needs guardedLayout. The index has no entries, and rows may be written without the table until its next build.
 	suspended state = 4
 )
@@ -43,7 +44,7 @@ const (
 	allFlags = 1<<iota - 1
 )
 
-// record is what all programs must agree on. Its key holds the prefixes.
+// record is the stored description of a table and its indexes, which all programs must agree on. The table's prefixes are in its key.
 type record struct {
 	layout  byte
 	name    string
@@ -56,16 +57,19 @@ type listedIndex struct {
 	id     indexID
 	unique bool
 	state  state
-	// unverified is set for an index that is older than the table's guard, until a job has walked all rows.
+	// unverified is set for an index that is older than the table's guard, so that writes may have bypassed it. A job that walks
+	// all rows clears it.
 	unverified bool
-	// rebuilt is set during the build of an index whose rows were unique before, such as those of an import.
+	// rebuilt is set during the build of an index that was enforced before: a suspended index, or that of imported rows. See
+	// refusesNewValues.
 	rebuilt bool
 }
 
 // maintained reports whether writers keep the entries of the index up to date.
 func (index *listedIndex) maintained() bool { return index.state == building || index.state == ready }
 
-// refusesNewValues reports whether the index is unique, but cannot tell yet whether a value is taken. Writers must not add one.
+// refusesNewValues reports whether the index must stay unique, but cannot tell yet whether a value is taken. Writers must then not
+// add values.
 func (index *listedIndex) refusesNewValues() bool {
 	return index.unique && (index.state == suspended || index.rebuilt)
 }
@@ -73,7 +77,7 @@ func (index *listedIndex) refusesNewValues() bool {
 // newRecord returns a record without indexes. canGuard tells whether the cluster uses base.Format070.
 func newRecord(name string, canGuard bool) *record {
 	r := &record{layout: unguardedLayout, name: name}
-	rand.Read(r.salt[:]) // it never fails
+	rand.Read(r.salt[:]) // never returns an error
 	return r.edited(canGuard)
 }
 
@@ -83,7 +87,7 @@ func (r *record) list(index listedIndex) {
 	r.indexes = append(r.indexes, index)
 }
 
-// find returns the index with a name, unless it is dropping, or nil.
+// find returns the index with a name, or nil. It ignores indexes in the state dropping.
 func (r *record) find(name string) *listedIndex {
 	for i := range r.indexes {
 		if index := &r.indexes[i]; index.name == name && index.state != dropping {
@@ -102,7 +106,8 @@ func (r *record) hasMaintainedIndex() bool {
 	return slices.ContainsFunc(r.indexes, func(index listedIndex) bool { return index.maintained() })
 }
 
-// edited returns a copy to change. If canGuard, the copy has guardedLayout, and the indexes that had no guard are unverified.
+// edited returns a copy of r for the caller to modify. If canGuard is set, it upgrades the copy to guardedLayout, and marks the
+// indexes that were maintained without a guard as unverified.
 func (r *record) edited(canGuard bool) *record {
 	next := &record{layout: r.layout, name: r.name, salt: r.salt, indexes: slices.Clone(r.indexes)}
 	if canGuard && r.layout == unguardedLayout {
@@ -124,7 +129,8 @@ func (r *record) suspend() {
 	}
 }
 
-// unguard gives the record unguardedLayout, for a cache that has the data of a finalized one but cannot guard tables yet.
+// unguard downgrades the record to unguardedLayout. It is for a restored cache or a standby that has the data of a finalized cache,
+// but whose own format does not support guards yet.
 func (r *record) unguard() {
 	r.layout = unguardedLayout
 	for i, index := range r.indexes {

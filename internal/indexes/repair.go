@@ -11,7 +11,7 @@ import (
 // maxProblems bounds the problems that a repair describes.
 const maxProblems = 100
 
-// Problems collects the rows that cannot be indexed.
+// Problems describes the rows that cannot be indexed: the first maxProblems errors, and their total number.
 type Problems struct {
 	First []error
 	Count int64
@@ -29,7 +29,7 @@ func (p *Problems) merge(other Problems) {
 	p.Count += other.Count
 }
 
-// Repair gives each row its entries, and then removes the entries that no row produces.
+// Repair adds the missing index entries of each row, and then removes the entries that belong to no row.
 func (t *Table[T]) Repair(ctx context.Context, store Store, opts Options) (Progress, Problems, error) {
 	j := &job[T]{Table: t, store: store, opts: opts, name: repairJob}
 	err := j.repair(ctx)
@@ -67,8 +67,9 @@ func (j *job[T]) repair(ctx context.Context) error {
 	return j.transact(ctx, j.finishRepair)
 }
 
-// finishRepair stores the record of a guarded table even if nothing in it changes. All programs then check their functions again,
-// since the repair may have adopted those of its own program.
+// finishRepair deletes the checkpoint. For a guarded table it also rewrites the record, even if that is unchanged. The new version
+// makes all programs check their index functions again, which is necessary because the entries now follow the functions of the
+// repairing program.
 func (j *job[T]) finishRepair(tx *Tx, b *binding[T]) error {
 	done, err := j.replaceCheckpoint(tx, b)
 	switch {
@@ -82,8 +83,8 @@ func (j *job[T]) finishRepair(tx *Tx, b *binding[T]) error {
 	return j.storeRecord(tx, b.record, j.verified(tx, b), done)
 }
 
-// repairable returns the record if writers maintain any index, and nil if there is nothing to repair. Rows without such an index,
-// as after an import, need a build.
+// repairable returns the record if writers maintain any index, and nil if there is nothing to repair. It returns an error if the
+// table has rows but no such index, as after an import, because that needs a build.
 func (t *Table[T]) repairable(tx *Tx) (*record, error) {
 	b, err := t.readRecord(tx)
 	switch {
@@ -103,7 +104,7 @@ func (t *Table[T]) repairable(tx *Tx) (*record, error) {
 	return nil, t.notBuilt(t.Indexes[0].Name)
 }
 
-// removeStale is the step that deletes the entries which no row produces.
+// removeStale is the step that deletes stale entries: those whose row is gone, or has different index keys.
 func (j *job[T]) removeStale(tx *Tx, b *binding[T], keys []base.Key) (result stepResult, _ error) {
 	items, err := tx.MultiGet(keys)
 	if err != nil {
@@ -131,10 +132,10 @@ func (j *job[T]) removeStale(tx *Tx, b *binding[T], keys []base.Key) (result ste
 	return result, tx.WriteAll(deletions)
 }
 
-// staleAmong returns the deletions for those of some stored entries that no row produces.
+// staleAmong returns the writes that delete the stale entries among stored.
 func (t *Table[T]) staleAmong(tx *Tx, b *binding[T], stored []base.Item) (deletions []base.Write, _ error) {
 	var rows, keys []base.Key
-	var indexes [][]liveIndex[T] // of one index each
+	var indexes [][]liveIndex[T] // for each of keys, a slice with only its index
 	for _, item := range stored {
 		at := slices.IndexFunc(b.live, func(index liveIndex[T]) bool { return strings.HasPrefix(item.Key.Primary, index.prefix) })
 		row, ok := t.rowOfEntry(item)
@@ -163,7 +164,8 @@ func (r Rows) rowOfEntry(stored base.Item) (_ base.Key, ok bool) {
 	return row, ok
 }
 
-// mayProduce reports whether a row produces an entry. It may if it does not decode, since another program may understand it.
+// mayProduce reports whether a row may have the entry key. It returns true for a row that cannot be decoded, since another program
+// may be able to decode it.
 func (t *Table[T]) mayProduce(indexes []liveIndex[T], row base.Item, key base.Key) bool {
 	produced, err := t.entriesOf(indexes, row.Key, row.Value)
 	return err != nil || produced.has(key)

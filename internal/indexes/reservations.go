@@ -9,30 +9,32 @@ import (
 )
 
 const (
-	// detourLasts is how long a node stays away from the head of a queue after a conflict. Returning keeps rows from starving.
+	// detourLasts is how long a node's claims avoid the head of a queue after a conflict. They then return to the head, so that no
+	// row starves.
 	detourLasts = time.Second
-	// maxDetourWindow bounds the free entries that a claim passes over.
+	// maxDetourWindow bounds the unreserved entries that a claim skips.
 	maxDetourWindow = 2048
 	// maxDetours bounds the queues of a table whose detours a node remembers.
 	maxDetours = 1024
 )
 
-// reservations keep the claims of one node from competing for the same rows. They only save work: each commit checks its rows.
-// The zero value is ready, and its methods may be called concurrently.
+// reservations keeps the calls of Claim on one node from competing for the same rows. It only avoids wasted work: correctness comes
+// from each commit checking its rows. The zero value is ready to use, and the methods may be called concurrently.
 type reservations struct {
 	mu      sync.Mutex // protects the fields below
 	rows    map[base.Key]struct{}
-	detours map[string]detour // by the primary of a queue's entries
+	detours map[string]detour // by queue, which is the primary of the index entries that are claimed
 }
 
-// detour moves the claims of a node away from those of other nodes, whose reservations it cannot see.
+// detour makes the claims of a node skip the first entries of a queue. That separates them from the claims of other nodes, whose
+// reservations the node cannot see.
 type detour struct {
-	skip   int // free entries to pass over; below window
+	skip   int // how many unreserved entries to skip; less than window
 	window int
 	until  time.Time
 }
 
-// reserve reports whether a row was free, and is now reserved.
+// reserve reserves a row, and reports whether it was free.
 func (r *reservations) reserve(row base.Key) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -77,7 +79,8 @@ func (r *reservations) detour(queue string) detour {
 	return detour{}
 }
 
-// conflict picks a detour at random from a doubled window, unless another claim has already replaced the one that has failed.
+// conflict replaces the detour failed, which has led to a conflict, with a random one from a window of twice the size. It does
+// nothing if another claim has already replaced it.
 func (r *reservations) conflict(queue string, failed detour) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -88,7 +91,7 @@ func (r *reservations) conflict(queue string, failed detour) {
 	if r.detours == nil || len(r.detours) >= maxDetours {
 		r.detours = map[string]detour{}
 	}
-	const otherNodes = 4 // that the first window has room for, if each reserves as much as this one
+	const otherNodes = 4 // the first window has room for this many nodes that reserve as many rows as this one
 	window := min(max(2*failed.window, otherNodes*len(r.rows), 1), maxDetourWindow)
 	r.detours[queue] = detour{skip: rand.IntN(window), window: window, until: now.Add(detourLasts)}
 }

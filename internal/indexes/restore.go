@@ -9,11 +9,12 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// AfterRestore derives the guards of a restored or recovered store from its records, because an archive and a change of the shard
-// count carry only keys. The store must be that of a standalone node that is not running, and have its final format.
+// AfterRestore derives the guards of a restored or recovered store from the records of its tables, because archives and changes of
+// the shard count preserve only keys. The store must belong to a standalone node that is not running, and its cluster format must
+// already be set.
 //
-// If transactions may be torn, rows may lack their entries. AfterRestore then suspends all indexes, and returns the names of
-// their tables.
+// torn says that transactions may have survived only in part, so that rows may lack their entries. AfterRestore then suspends all
+// indexes, and returns the names of their tables.
 func AfterRestore(ctx context.Context, store *storage.Store, torn bool) (suspendedTables []string, _ error) {
 	tables, err := readTablesOffline(ctx, store)
 	if err != nil {

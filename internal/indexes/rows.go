@@ -29,8 +29,8 @@ func (r Rows) overlaps(other Rows) bool {
 	return nested(r.PrimaryPrefix, other.PrimaryPrefix) && nested(r.SecondaryPrefix, other.SecondaryPrefix)
 }
 
-// Narrow returns the part of a range that can contain rows, and a test for the other keys in that part. The test is nil if there
-// can be none. An invalid range stays as it is, for its reader to refuse.
+// Narrow returns the part of a range that can contain rows. foreign reports whether a key in that part is not a row, and is nil if
+// all its keys are rows. An invalid range is returned unchanged, so that the read rejects it.
 func (r Rows) Narrow(whole base.Range) (_ base.Range, foreign func(base.Key) bool) {
 	if whole.Validate() != nil {
 		return whole, nil

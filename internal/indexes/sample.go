@@ -9,8 +9,9 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// In a verified index, a row without its entry proves that the program's function differs from the one that built the index. So
-// a node checks each function against a sample of the rows before its first use, and again after each change of the record.
+// In a verified index every row has its entries, so a missing entry proves that the program's index function differs from the one
+// that built the index. A node therefore checks each function against a sample of the rows before its first use, and again after
+// each change of the table's record. The result of a check is called its verdict.
 
 // sampleRows is the size of the sample. Half of it comes from each end of the table, where the oldest and the newest rows usually are.
 const sampleRows = 256
@@ -36,8 +37,8 @@ func (b *binding[T]) verifiedIndexes() []liveIndex[T] {
 	return slices.DeleteFunc(slices.Clone(b.live), func(index liveIndex[T]) bool { return index.listed.state != ready || index.listed.unverified })
 }
 
-// checkFunctions returns base.ErrSchemaMismatch if a function of the program differs from that of its index. version is that of
-// the record. After any other error, the next call checks again.
+// checkFunctions returns base.ErrSchemaMismatch if an index function of the program differs from the one that built the index.
+// version is the version of the table's record. After any other error, the next call checks again.
 func (t *Table[T]) checkFunctions(tx *Tx, b *binding[T], version base.Version) error {
 	if version == base.PendingVersion || uint64(version) <= b.checked.Load() {
 		return nil
@@ -66,7 +67,8 @@ func (t *Table[T]) checkFunctions(tx *Tx, b *binding[T], version base.Version) e
 	return err
 }
 
-// knownVerdicts returns the indexes whose functions have no verdict for a version of the record, or the error of one that has failed.
+// knownVerdicts returns the indexes whose functions have not been checked for a version of the record. If a function has failed its
+// check, it returns that error instead.
 func knownVerdicts[T any](s *tableState, version base.Version, indexes []liveIndex[T]) (unchecked []liveIndex[T], _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -145,8 +147,8 @@ func (t *Table[T]) readSample(ctx context.Context, store Store) (rows []base.Ite
 	return rows, nil
 }
 
-// expectedEntries returns the entries that a row must have in an index. It returns none for a row that proves nothing: one that
-// does not decode, or that expires, since a build may have skipped it by its own clock.
+// expectedEntries returns the keys of the entries that a row must have in an index. It returns none for a row that proves nothing:
+// one that cannot be decoded, or one with an expiry time, which a build may have skipped as expired.
 func (t *Table[T]) expectedEntries(index *liveIndex[T], row base.Item) (keys []base.Key) {
 	if !row.Exists() || !row.ExpiresAt.IsZero() {
 		return nil
@@ -160,8 +162,9 @@ func (t *Table[T]) expectedEntries(index *liveIndex[T], row base.Item) (keys []b
 	return keys
 }
 
-// findMissedRow returns a row of the sample that lacks an entry, or the zero key. It reads the entries outside a transaction, which
-// would conflict with the writers of a busy table, and confirms only the rows that seem to lack one.
+// findMissedRow returns a row of the sample that lacks an entry, or the zero key. It reads the entries outside a transaction,
+// because a transaction would conflict with the writers of a busy table. It uses a transaction only to confirm that a row lacks its
+// entry.
 func (t *Table[T]) findMissedRow(ctx context.Context, k *Keeper, index *liveIndex[T], rows []base.Item) (base.Key, error) {
 	var keys, owners []base.Key
 	for _, row := range rows {

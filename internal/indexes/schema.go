@@ -10,7 +10,8 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Limits of a schema. Every write reads the record with the names, and every entry repeats the prefixes.
+// The limits of a schema. They are small because every write reads the table's record with all names, and every entry repeats the
+// prefixes.
 const (
 	MaxIndexes     = 32
 	MaxNameBytes   = base.MaxTableNameBytes

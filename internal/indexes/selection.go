@@ -7,11 +7,11 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Change returns the put that replaces a row. It is the program's function, and may use the transaction.
+// Change returns the put that replaces a row. The application provides it, and it may use the transaction.
 type Change[T any] func(tx *Tx, row *Row[T]) (base.Write, error)
 
-// selection is the rows that have a key in one range of an ordered index, for the calls that change them. These calls find their
-// rows outside the transaction that changes them, which therefore checks each row again.
+// selection describes the rows that Claim, UpdateEach or DeleteEach works on: those with a key in one range of an ordered index.
+// These calls find the rows outside the transaction that changes them, so that transaction checks each row again.
 type selection[T any] struct {
 	*Table[T]
 	store Store
@@ -35,7 +35,8 @@ func (s *selection[T]) open(tx *Tx) (writable[T], error) {
 	return writable[T]{binding: b, index: index}, err
 }
 
-// reopen is open for a call that has read the entries of an index. It fails if that index is gone.
+// reopen is like open, for a call that has already scanned the entries of the index listed. It fails if that index was dropped or
+// rebuilt since.
 func (s *selection[T]) reopen(tx *Tx, listed *liveIndex[T]) (writable[T], error) {
 	w, err := s.open(tx)
 	if err == nil && (w.index == nil || w.index.prefix != listed.prefix) {
@@ -44,7 +45,7 @@ func (s *selection[T]) reopen(tx *Tx, listed *liveIndex[T]) (writable[T], error)
 	return w, err
 }
 
-// decode returns the row of an item, and whether it is selected. A row that does not decode is not, and has Err set.
+// decode decodes the row in an item, and reports whether it is in the selection. A row that cannot be decoded is not, and has Err set.
 func (s *selection[T]) decode(index *liveIndex[T], item base.Item) (row Row[T], selected bool) {
 	row.Item = item
 	if !item.Exists() {
@@ -57,7 +58,7 @@ func (s *selection[T]) decode(index *liveIndex[T], item base.Item) (row Row[T], 
 	return row, row.Err == nil && slices.ContainsFunc(keys, s.keys().Contains)
 }
 
-// recheck is decode for a row that was listed before.
+// recheck is like decode, for a row that an earlier scan has found. Tests can turn its check off with Faults.SkipRecheck.
 func (s *selection[T]) recheck(index *liveIndex[T], item base.Item) (row Row[T], selected bool) {
 	row, selected = s.decode(index, item)
 	trusted := s.Faults.SkipRecheck && item.Exists()
@@ -69,7 +70,7 @@ func (r *Row[T]) undecodable() error {
 	return fmt.Errorf("row %v cannot be read, and may match; rewrite or delete it: %w", r.Item.Key, r.Err)
 }
 
-// current returns an item as it is after the transaction's own writes.
+// current returns the item read, or its new state if the transaction has written its key since.
 func current(tx *Tx, read base.Item) (base.Item, error) {
 	if tx.HasWritten(read.Key) {
 		return get(tx, read.Key)

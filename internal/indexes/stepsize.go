@@ -6,7 +6,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// maxStepKeys bounds the keys of one transaction, during whose commit other writes wait.
+// maxStepKeys bounds the keys of one transaction of a job, because other writes wait while it commits.
 const maxStepKeys = 256
 
 // stepSize is how many keys the next transaction of a job handles. Steps shrink when they conflict with writers, and grow while
@@ -23,10 +23,11 @@ func newStepSize(limits base.Limits) stepSize {
 
 func (s *stepSize) shrink() { s.keys = max(s.keys/2, 1) }
 
-// grow follows a step that has handled some keys.
+// grow sets the size after a successful step to about one and a half times the keys that it has handled.
 func (s *stepSize) grow(handled int) { s.keys = min(handled+handled/2+1, s.maxKeys) }
 
-// fitsSmaller reports whether a step of some keys has failed only because of its size. It then lowers the size for good.
+// fitsSmaller reports whether a step with this many keys has failed only because it was too large, so that a smaller one may
+// succeed. If so, it lowers the maximum size for the rest of the job.
 func (s *stepSize) fitsSmaller(keys int, err error) bool {
 	if keys <= 1 || !errors.Is(err, base.ErrTooLarge) {
 		return false

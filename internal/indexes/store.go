@@ -12,7 +12,8 @@ import (
 // Tx is a transaction.
 type Tx = replication.Tx
 
-// Store holds the calls of a cache that take more than one transaction. They pass through the application's wrapper or session.
+// Store holds the functions of a cache that are needed for work that spans several transactions. For an application's call, they
+// pass through its wrapper or session.
 type Store struct {
 	View        func(ctx context.Context, fn func(*Tx) error) error
 	PinnedView  func(ctx context.Context, fn func(*Tx) error) error
@@ -21,13 +22,13 @@ type Store struct {
 	DeleteRange func(ctx context.Context, r base.Range) error
 }
 
-// Update is Commit without the version.
+// Update is like Commit, but does not return the version.
 func (s Store) Update(ctx context.Context, fn func(*Tx) error) error {
 	_, err := s.Commit(ctx, fn)
 	return err
 }
 
-// get reads a key. A missing one has version 0.
+// get reads a key. For a missing key it returns an item with version 0, and no error.
 func get(tx *Tx, key base.Key) (base.Item, error) {
 	item, err := tx.Get(key)
 	if errors.Is(err, base.ErrNotFound) {
@@ -46,7 +47,7 @@ func expiryOf(item base.Item) base.Version {
 	return base.VersionAt(item.ExpiresAt)
 }
 
-// HostStore returns the store for the work that the cache does by itself, with the permissions of the process.
+// HostStore returns the Store for the cache's own background work, which has the permissions of the process.
 func HostStore(h *replication.Host) Store {
 	limits := base.DefaultLimits()
 	return Store{

@@ -11,8 +11,8 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// maxForeignKeys bounds the search for a row in a table without a record. It matters only with a secondary prefix, where the
-// search runs through the keys of other types, inside a transaction that their writers conflict with.
+// maxForeignKeys bounds the keys that isEmpty scans for a row. It matters only for a table with a secondary prefix, whose range
+// also has keys that are not rows. The scan runs inside a transaction, and so conflicts with the writers of those keys.
 const maxForeignKeys = 10_000
 
 var errManyForeignKeys = errors.New("shares its primary prefix with too many other keys to tell whether it is new")
@@ -23,23 +23,24 @@ type Table[T any] struct {
 	Faults Faults
 
 	record base.Key
-	// last saves decoding a record that has not changed. Every transaction still reads it.
+	// last caches the decoded record. Every transaction still reads the record, but decodes it only if it has changed.
 	last atomic.Pointer[binding[T]]
 }
 
-// Faults lets tests remove one of the package's rules, to show that the checker detects it. The zero value removes none.
+// Faults lets tests break one of the rules in the package documentation, to show that the checker detects it. The zero value breaks
+// none.
 type Faults struct {
-	// SkipFunctionCheck keeps the sample from finding the entries that other faults leave out, so that a model has to.
+	// SkipFunctionCheck turns off checkFunctions, which would notice the entries that other faults omit before the test's model does.
 	SkipFunctionCheck bool
-	// TrustEntries removes rule 1: an entry counts whatever its row holds.
+	// TrustEntries breaks rule 1: an entry is used without checking the value of its row.
 	TrustEntries bool
-	// WriteEntries removes rule 2: it gets the writes of entries, in place of the row's transaction.
+	// WriteEntries breaks rule 2: it receives the writes of entries, which are then left out of the row's transaction.
 	WriteEntries func([]base.Write)
-	// CacheRecord removes rule 3: a write uses the record that the program has last seen.
+	// CacheRecord breaks rule 3: a write uses the record that the program saw last, without reading it.
 	CacheRecord bool
-	// SkipGuard removes rule 4: the shards are never told to guard the table.
+	// SkipGuard breaks rule 4: the shards are never told to guard the table.
 	SkipGuard bool
-	// SkipRecheck makes Claim, UpdateEach and DeleteEach change a listed row whatever it holds.
+	// SkipRecheck makes Claim, UpdateEach and DeleteEach change a row without checking that it still matches.
 	SkipRecheck bool
 	// RepeatRows makes each step of UpdateEach repeat the last row of the step before.
 	RepeatRows bool
@@ -53,24 +54,24 @@ func New[T any](s Schema[T]) (*Table[T], error) {
 	return &Table[T]{Schema: s, record: s.recordKey()}, nil
 }
 
-// binding is a record together with the program's functions for its indexes. Only checked changes.
+// binding is a table's record, matched with the program's functions for its indexes. It is immutable, except for checked.
 type binding[T any] struct {
 	*record
 	encoded  []byte
-	live     []liveIndex[T] // those that are building or ready, and that the program declares
-	closed   []liveIndex[T] // the unique ones that refuse new values
-	unlisted []*Index[T]    // those that the program declares, and the record lacks
-	mismatch error          // not nil if the program lacks one
+	live     []liveIndex[T] // the declared indexes that are building or ready
+	closed   []liveIndex[T] // the unique indexes that refuse new values
+	unlisted []*Index[T]    // the indexes that the program declares and the record lacks
+	mismatch error          // not nil if the record has an index that the program does not declare
 	// checked is the newest version of the record for which the program's functions have passed their check.
 	checked atomic.Uint64
 }
 
-// liveIndex is a listed index with its function.
+// liveIndex is an index in the table's record, together with the program's function for it.
 type liveIndex[T any] struct {
 	*Index[T]
 	listed *listedIndex
 	salt   *[saltBytes]byte
-	prefix string // of its entries
+	prefix string // the prefix of the primaries of its entries
 }
 
 func (t *Table[T]) bind(r *record, encoded []byte) *binding[T] {
@@ -131,7 +132,7 @@ func (t *Table[T]) readRecord(tx *Tx) (*binding[T], error) {
 	return t.bindStored(item)
 }
 
-// storeRecord is Rows.storeRecord under the table's Faults.
+// storeRecord is like Rows.storeRecord, but honors Faults.SkipGuard.
 func (t *Table[T]) storeRecord(tx *Tx, before, after *record, others ...base.Write) error {
 	if t.Faults.SkipGuard {
 		return tx.WriteAll(append(others, t.putRecord(after)))
@@ -139,7 +140,7 @@ func (t *Table[T]) storeRecord(tx *Tx, before, after *record, others ...base.Wri
 	return t.Rows.storeRecord(tx, before, after, others...)
 }
 
-// findLive returns the live index that has a declaration, or nil.
+// findLive returns the building or ready index that belongs to an index of the schema, or nil.
 func (b *binding[T]) findLive(declared *Index[T]) *liveIndex[T] {
 	at := slices.IndexFunc(b.live, func(index liveIndex[T]) bool { return index.Index == declared })
 	if at < 0 {
@@ -148,7 +149,7 @@ func (b *binding[T]) findLive(declared *Index[T]) *liveIndex[T] {
 	return &b.live[at]
 }
 
-// firstRecord returns a record without indexes for a table that has none, if the table may be created.
+// firstRecord returns a new record without indexes, for a table that has no record yet. It fails if the table must not be created.
 func (t *Table[T]) firstRecord(tx *Tx) (*record, error) {
 	if !tx.UsesFormat(base.Format060) { // older nodes would evict, delete and reveal the entries
 		return nil, base.NotFinalized("an indexed table")

@@ -9,21 +9,23 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// takeoverDelay is how long a caller waits while another one advances the job. If both worked, each step of one would be wasted.
+// takeoverDelay is how long a call waits when another call is advancing the same job. If both worked, the steps of one would all be
+// wasted.
 const takeoverDelay = 500 * time.Millisecond
 
-// updater is one call of UpdateEach.
+// updater is the state of one call of UpdateEach.
 type updater[T any] struct {
 	selection[T]
 	opts   Options
 	job    string
 	change Change[T]
 	size   stepSize
-	known  updateRecord // as this call has last stored or read it
+	known  updateRecord // the job's record as this call last stored or read it
 }
 
-// UpdateEach changes each row of a query once. It stores the list of rows first. Each transaction then changes some of them, and
-// advances the position in the list. UpdateEach returns how many rows all calls of the job have changed, also after an error.
+// UpdateEach changes each row of a query once. It first stores the list of rows under the name job. Each transaction then changes
+// some of them, and advances the position in the list. UpdateEach returns how many rows all calls with that name have changed, even
+// after an error.
 func (t *Table[T]) UpdateEach(ctx context.Context, store Store, job string, q Query, change Change[T], opts Options) (int64, error) {
 	u := &updater[T]{selection: selection[T]{Table: t, store: store, query: q}, opts: opts, job: job, change: change}
 	err := retry(ctx, func() error { return u.begin(ctx) })
@@ -33,7 +35,7 @@ func (t *Table[T]) UpdateEach(ctx context.Context, store Store, job string, q Qu
 	return u.known.progress.Changed, err
 }
 
-// begin reads the job's record, and lists the rows if there is none.
+// begin reads the job's record. If there is none, it first stores the list of rows and the record.
 func (u *updater[T]) begin(ctx context.Context) error {
 	for {
 		var record updateRecord
@@ -149,7 +151,8 @@ func (u *updater[T]) advance(tx *Tx, record *updateRecord) (rows int, _ error) {
 	return len(keys), tx.WriteAll(append(writes, base.Write{Kind: base.WritePut, Key: u.updateKey(u.job), Value: record.encode()}))
 }
 
-// changeRows changes those of some rows that are still selected. The function of one row may write any row of the table.
+// changeRows changes the rows among keys that still match the query. The Change of one row may write any row of the table, so it
+// rereads rows that the transaction has written.
 func (u *updater[T]) changeRows(tx *Tx, keys []base.Key) (changed int64, _ error) {
 	w, err := u.open(tx)
 	if err != nil || w.index == nil {
@@ -185,7 +188,8 @@ func (u *updater[T]) changeRows(tx *Tx, keys []base.Key) (changed int64, _ error
 	return changed, nil
 }
 
-// finish deletes some parts of the listings that were interrupted or overtaken. Once there are none, it marks the job finished.
+// finish deletes some of the leftover parts of lists, written by calls that were interrupted or lost the race to store the record.
+// Once none are left, it marks the job finished.
 func (u *updater[T]) finish(tx *Tx, record *updateRecord) error {
 	var writes []base.Write
 	for item, err := range tx.RangeScan(u.listKeys(u.job), base.ReadOptions{KeysOnly: true, Limit: u.size.keys}) {

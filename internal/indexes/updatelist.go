@@ -9,21 +9,23 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// listWriter stores the rows of a job in parts. Each caller writes a list of its own, and the first complete one becomes the job's.
+// listWriter stores the list of the rows that an UpdateEach job will change, in parts. Concurrent calls each write their own list,
+// and the job uses the one that is complete first.
 type listWriter[T any] struct {
 	*updater[T]
 	draft    updateRecord
-	rows     []string // of the next part
-	bytes    int      // of rows
+	rows     []string // the encoded keys for the next part
+	bytes    int      // the total size of rows
 	maxBytes int
-	began    time.Time // of the work since the last pause
-	overtook bool      // another caller has stored the job's record
+	began    time.Time // when the last pause ended
+	overtook bool      // another call has stored the job's record first
 }
 
-// list stores the distinct rows of the query in one pinned view, and then the job's record, unless another caller is first.
+// list stores the keys of the query's rows, as of one pinned view, and then the job's record. It stops if another call stores the
+// record first.
 func (u *updater[T]) list(ctx context.Context) error {
 	l := &listWriter[T]{updater: u, began: time.Now()}
-	rand.Read(l.draft.list[:]) // it never fails
+	rand.Read(l.draft.list[:]) // never returns an error
 	l.draft.query = hashQuery(l.draft.list, &u.query)
 	err := u.store.PinnedView(ctx, func(tx *Tx) error {
 		tx.IgnoreUse()
@@ -47,7 +49,7 @@ func (u *updater[T]) list(ctx context.Context) error {
 	return l.put(ctx, u.updateKey(u.job), l.draft.encode())
 }
 
-// add lists the row of a match, if the match has the row's first key in the range.
+// add appends the row of a match to the list. A row with several index keys in the range is added only for the first of them.
 func (l *listWriter[T]) add(ctx context.Context, m *Match[T]) error {
 	if m.Err != nil {
 		return m.undecodable()
@@ -84,7 +86,8 @@ func (l *listWriter[T]) flush(ctx context.Context) error {
 	return nil
 }
 
-// put stores a key, unless the job has a record. So no part appears after the job has begun to delete its lists.
+// put stores a key, unless the job already has a record. That ensures that no part is added after the job has begun to delete
+// leftover lists.
 func (l *listWriter[T]) put(ctx context.Context, key base.Key, value []byte) error {
 	return retry(ctx, func() error {
 		return l.store.Update(ctx, func(tx *Tx) error {

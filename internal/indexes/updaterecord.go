@@ -15,7 +15,7 @@ const (
 	updateVersion = 1
 	// MaxJobBytes bounds the name of a job of UpdateEach.
 	MaxJobBytes = 200
-	// finishedJobTTL is how long a finished job is remembered.
+	// finishedJobTTL is how long the record of a finished job is kept.
 	finishedJobTTL = 7 * 24 * time.Hour
 	// A part of a list has up to maxPartRows keys, and ends early at maxPartBytes.
 	maxPartRows  = 256
@@ -25,15 +25,15 @@ const (
 // listID is random, so that concurrent and repeated listings of a job share no keys.
 type listID [idBytes]byte
 
-// updateRecord is the state of a job of UpdateEach. It is stored once a listing is complete, and changes in each transaction that
-// changes rows.
+// updateRecord is the stored state of a job of UpdateEach. It is created once the list of rows is complete, and is updated in each
+// transaction that changes rows.
 type updateRecord struct {
 	list     listID
 	query    [hashBytes]byte // see hashQuery
-	parts    uint64          // of the list
-	part     uint64          // the next one; the job has changed all rows if it equals parts
-	offset   uint64          // of the next row in that part
-	finished bool            // and its lists are deleted
+	parts    uint64          // the number of parts of the list
+	part     uint64          // the next part; equal to parts once all rows are done
+	offset   uint64          // the position of the next row in that part
+	finished bool            // all rows are done, and all lists are deleted
 	progress Progress
 }
 
@@ -57,7 +57,9 @@ func (r Rows) listKeys(job string) base.Range {
 	return base.Primary(key.Primary).Prefix(key.Secondary).After(key, false)
 }
 
-// encode returns version u8 | finished u8 | list | query | parts, part, offset, entries, rows, changed uvarint.
+// encode returns the stored form of the record:
+//
+//	version u8 | finished u8 | list | query | parts, part, offset, entries, rows, changed: each a uvarint
 func (u *updateRecord) encode() []byte {
 	buf := []byte{updateVersion, 0}
 	if u.finished {
@@ -87,7 +89,7 @@ func decodeUpdateRecord(data []byte) (u updateRecord, _ error) {
 	return u, in.Close()
 }
 
-// encodePart returns version u8 | count, rows as entries store them.
+// encodePart returns the stored form of a part of a list: the version byte, the count, and the results of encodeRow.
 func encodePart(rows []string) []byte {
 	return wire.AppendList([]byte{updateVersion}, rows, wire.AppendString)
 }

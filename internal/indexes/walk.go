@@ -9,21 +9,23 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// maxListingKeys bounds the keys between two checkpoints. Each listing seeks in every shard.
+// maxListingKeys bounds the keys of one listing, which is a scan of the keys between two checkpoints. It is large because each
+// listing seeks in every shard.
 const maxListingKeys = 4096
 
 // route is the part of a range that a walk has yet to visit. A walk needs only the keys that existed at its start, because writers
-// maintain the indexes for later ones. It must leave those out, or it would never catch up with writers that append.
+// maintain the indexes for later keys. It must skip later keys, or it would never catch up with writers that keep appending.
 type route struct {
-	// rest ends at the last key that existed when the walk began.
+	// rest is the remaining range. It ends at the last key that existed when the walk began.
 	rest base.Range
-	// gap is a part of rest that a listing has found empty. It is the zero range if none is known.
+	// gap is a part of rest that a listing has found empty, so any key in it is new and can be skipped. It is the zero range if
+	// none is known.
 	gap base.Range
 }
 
 func (r *route) hasGap() bool { return r.gap != base.Range{} }
 
-// stretch returns the keys up to the gap.
+// stretch returns the part of the remaining range that precedes the gap, or all of it if there is no gap.
 func (r *route) stretch() base.Range {
 	if r.hasGap() {
 		return base.Range{Start: r.rest.Start, End: r.gap.Start}
@@ -31,7 +33,7 @@ func (r *route) stretch() base.Range {
 	return r.rest
 }
 
-// advance moves past a listing of the stretch, and reports whether anything is left.
+// advance removes the keys of a finished listing from the route, and reports whether anything is left.
 func (r *route) advance(l listing) (more bool) {
 	switch {
 	case !l.complete:
@@ -45,28 +47,28 @@ func (r *route) advance(l listing) (more bool) {
 	return !r.rest.Empty()
 }
 
-// listing says how far a lister has read.
+// listing says how far one call of lister.list has read.
 type listing struct {
 	last     base.Key
-	complete bool // it has reached the end of the stretch
+	complete bool // the listing has reached the end of route.stretch
 }
 
 // lister reads the keys of a walk, some thousands at a time. It reads outside any transaction, so that inserts cause no conflicts.
 type lister struct {
 	store           Store
 	began           base.Version // keys with later versions were written during the walk
-	keys            int          // of one listing
+	keys            int          // the number of keys per listing
 	secondaryPrefix string       // see base.ReadOptions
 }
 
-// route returns the route for the keys that a range has now. It is empty if there are none.
+// route returns the route over the keys that currently exist in a range. It is empty if there are none.
 func (ls *lister) route(ctx context.Context, r base.Range) (route, error) {
 	last, err := ls.store.lastKey(ctx, r, base.ReadOptions{SecondaryPrefix: ls.secondaryPrefix})
 	return route{rest: r.Through(last, false)}, err
 }
 
-// list visits the next items of a route. If they end at a key that was written during the walk, writers may be appending there,
-// so it also looks for the next gap.
+// list visits the next items of a route. If the last of them was written during the walk, writers may be appending there, so list
+// also looks for the next gap.
 func (ls *lister) list(ctx context.Context, r *route, visit func(base.Item)) (l listing, _ error) {
 	seen := 0
 	for item, err := range ls.store.Scan(ctx, r.stretch(), base.ReadOptions{SecondaryPrefix: ls.secondaryPrefix}) {
@@ -88,8 +90,8 @@ func (ls *lister) list(ctx context.Context, r *route, visit func(base.Item)) (l 
 	return l, nil
 }
 
-// findGap skips the recently written keys after a position, and returns the empty range that follows them. Versions only choose
-// where to look: the range is empty whatever the clocks say.
+// findGap skips the recently written keys after a position, and returns the empty range that follows them. Versions only decide
+// where to look. The range is empty in any case, so wrong clocks do no harm.
 func (ls *lister) findGap(ctx context.Context, rest base.Range, after base.Key) (base.Range, error) {
 	gap := rest.After(after, false)
 	for item, err := range ls.store.Scan(ctx, gap, base.ReadOptions{KeysOnly: true, SecondaryPrefix: ls.secondaryPrefix}) {
@@ -105,13 +107,13 @@ func (ls *lister) findGap(ctx context.Context, rest base.Range, after base.Key) 
 	return gap, nil
 }
 
-// backlog is the keys of a listing that a job has yet to handle.
+// backlog holds the keys of a listing that a job has yet to handle.
 type backlog struct {
 	keys  []base.Key
-	sizes []int // of their values
+	sizes []int // the size of each key's value
 }
 
-// head returns up to n keys from the start, whose values fit a page.
+// head returns up to n keys from the start, or fewer once their values have reached pageBytes.
 func (b *backlog) head(n int) []base.Key {
 	bytes := 0
 	for i, size := range b.sizes {
@@ -128,7 +130,7 @@ func (b *backlog) drop(n int) {
 	b.sizes = b.sizes[n:]
 }
 
-// walk runs steps for the keys of a range that have a secondary prefix, and saves a checkpoint after each listing.
+// walk runs the step do over the keys of a range that have the secondary prefix, and saves a checkpoint after each listing.
 func (j *job[T]) walk(ctx context.Context, r base.Range, secondaryPrefix string, do step[T]) error {
 	ls := lister{store: j.store, began: j.began, keys: j.listingKeys, secondaryPrefix: secondaryPrefix}
 	var remaining route

@@ -24,7 +24,7 @@ func (t *Table[T]) Write(tx *Tx, w base.Write) (old base.Version, _ error) {
 	}
 	touchesNothing := w.Kind == base.WriteTouch && !row.Exists()
 	if !w.Cond.Holds(row.Version) || touchesNothing {
-		return 0, tx.WriteAll([]base.Write{w}) // which describes the failure
+		return 0, tx.WriteAll([]base.Write{w}) // the transaction reports the failed condition or the missing key
 	}
 	if w.Kind == base.WriteDelete && !row.Exists() {
 		return 0, nil
@@ -38,7 +38,8 @@ func (t *Table[T]) Write(tx *Tx, w base.Write) (old base.Version, _ error) {
 	return row.Version, nil
 }
 
-// replace is Write for a row that the transaction has read, and whose conditions hold. b is nil if the table has no record yet.
+// replace is like Write, for a row that the transaction has already read, and whose conditions hold. b is nil if the table has no
+// record yet.
 func (t *Table[T]) replace(tx *Tx, b *binding[T], w base.Write, row base.Item) (err error) {
 	settle(tx, &w, row)
 	created := b == nil
@@ -70,7 +71,8 @@ func (t *Table[T]) replace(tx *Tx, b *binding[T], w base.Write, row base.Item) (
 	return err
 }
 
-// settle turns a touch into a put of the stored value, and gives a put the expiry time that its entries will have too.
+// settle normalizes a write: it turns a touch into a put of the stored value, and a TTL into an absolute expiry time, which the
+// entries then share.
 func settle(tx *Tx, w *base.Write, row base.Item) {
 	if w.Kind == base.WriteTouch {
 		w.Kind = base.WritePut
@@ -86,8 +88,8 @@ func settle(tx *Tx, w *base.Write, row base.Item) {
 	}
 }
 
-// readForWrite reads the record and the row of a write, and returns an error if the program must not make it. The binding is nil
-// if there is no record.
+// readForWrite reads the table's record and the row of a write. It returns an error if the program's schema does not allow it to
+// write. The binding is nil if there is no record.
 func (t *Table[T]) readForWrite(tx *Tx, w *base.Write) (*binding[T], base.Item, error) {
 	if b := t.last.Load(); b != nil && t.Faults.CacheRecord {
 		row, err := get(tx, w.Key)
@@ -107,8 +109,9 @@ func (t *Table[T]) readForWrite(tx *Tx, w *base.Write) (*binding[T], base.Item, 
 	return b, items[1], err
 }
 
-// create returns the record for the first write. An empty table gets all indexes, ready. Existing rows need a build, and the
-// record gets none. If those rows have unique values, as after an import, nothing may be written before that build.
+// create returns the record for the first write to a table. If the table is empty, the record lists all indexes as ready. Existing
+// rows need a build, so then it lists none. If the table has rows and a unique index, as after an import, create fails: nothing may
+// be written before that build.
 func (t *Table[T]) create(tx *Tx) (*binding[T], error) {
 	r, err := t.firstRecord(tx)
 	if err != nil {
@@ -131,7 +134,8 @@ func (t *Table[T]) create(tx *Tx) (*binding[T], error) {
 	return t.bind(r, nil), nil
 }
 
-// checkClosedIndexes refuses a put that gives its row a new value in a unique index that cannot check it.
+// checkClosedIndexes refuses a put that gives its row a new value in a unique index that cannot check it yet (see
+// listedIndex.refusesNewValues).
 func (t *Table[T]) checkClosedIndexes(b *binding[T], w *base.Write, row base.Item) error {
 	if len(b.closed) == 0 || w.Kind != base.WritePut {
 		return nil
@@ -142,7 +146,7 @@ func (t *Table[T]) checkClosedIndexes(b *binding[T], w *base.Write, row base.Ite
 	}
 	var before entries[T]
 	if row.Exists() {
-		before, _ = t.entriesOf(b.closed, w.Key, row.Value) // a row that does not decode has no values
+		before, _ = t.entriesOf(b.closed, w.Key, row.Value) // a row that cannot be decoded has no values
 	}
 	for _, e := range after {
 		if !before.has(e.key) {
@@ -153,7 +157,7 @@ func (t *Table[T]) checkClosedIndexes(b *binding[T], w *base.Write, row base.Ite
 	return nil
 }
 
-// appendEntryWrites appends the changes of entries for writes[0], which replaces row.
+// appendEntryWrites appends the writes that update the index entries for writes[0], which replaces row.
 func (t *Table[T]) appendEntryWrites(tx *Tx, writes []base.Write, b *binding[T], row base.Item) ([]base.Write, error) {
 	w := writes[0]
 	added, removed, err := t.changedEntries(b, &w, row)
@@ -175,9 +179,10 @@ func (t *Table[T]) appendEntryWrites(tx *Tx, writes []base.Write, b *binding[T],
 		}
 		writes = append(writes, put)
 	}
-	// Several builds can give a row more entries than one transaction can delete. It must stay writable, so Repair gets the rest.
+	// After several builds, a row can have more entries than one transaction can delete. The row must stay writable, so the rest
+	// are left to Repair.
 	for _, e := range removed {
-		owned := !e.index.Unique || t.pointsTo(stored[e.key], w.Key) // before a build or a repair, a duplicate may own it
+		owned := !e.index.Unique || t.pointsTo(stored[e.key], w.Key) // before a build or a repair, it may point to a duplicate row
 		if owned && len(writes) < tx.Limits().MaxBatchOps {
 			writes = append(writes, deletion(e.key))
 		}
@@ -189,7 +194,7 @@ func (t *Table[T]) appendEntryWrites(tx *Tx, writes []base.Write, b *binding[T],
 func (t *Table[T]) changedEntries(b *binding[T], w *base.Write, row base.Item) (added, removed entries[T], err error) {
 	var before, after entries[T]
 	if row.Exists() {
-		before, _ = t.entriesOf(b.live, w.Key, row.Value) // the entries of a row that does not decode stay, and count for nothing
+		before, _ = t.entriesOf(b.live, w.Key, row.Value) // if the old row cannot be decoded, its entries stay as stale ones
 	}
 	if w.Kind == base.WritePut {
 		if after, err = t.entriesOf(b.live, w.Key, w.Value); err != nil {
