@@ -29,8 +29,8 @@ const rolesPath = "/api/auth/roles"
 
 func rolePath(name string) string { return rolesPath + "/" + url.PathEscape(name) }
 
-// keysOf describes the keys that a rule covers.
-func keysOf(r *roles.Rule) string {
+// describeKeys describes the keys that a rule covers.
+func describeKeys(r *roles.Rule) string {
 	from, to := "", ""
 	if r.Start != nil {
 		from = keyText(r.Start.Key)
@@ -54,7 +54,7 @@ func keysOf(r *roles.Rule) string {
 func rulesText(rules ...roles.Rule) string {
 	var all []string
 	for _, r := range rules {
-		text := keysOf(&r)
+		text := describeKeys(&r)
 		if len(r.Allow) > 0 {
 			text += " allow " + strings.Join(r.Allow, ",")
 		}
@@ -102,12 +102,12 @@ func (o *roleFlags) run(ctx context.Context, c *call, args []string) error {
 	if o.add {
 		method = http.MethodPost
 	} else if !o.replace {
-		there, err := c.rolesOfServers(ctx)
+		existing, err := c.fetchRoles(ctx)
 		if err != nil {
 			return err
 		}
-		if have, ok := there[args[0]]; ok && !sameRules(have, next) {
-			return usagef("role %s already has other rules (%s): use --add to keep them or --replace to discard them", args[0], rulesText(have.Rules...))
+		if current, ok := existing[args[0]]; ok && !sameRules(current, next) {
+			return usagef("role %s already has other rules (%s): use --add to keep them or --replace to discard them", args[0], rulesText(current.Rules...))
 		}
 	}
 	return wrongArgument(c.change(ctx, method, rolePath(next.Name), next, "role "+next.Name), "")
@@ -120,8 +120,8 @@ func sameRules(a, b roles.Role) bool {
 	return err == nil && err2 == nil && reflect.DeepEqual(first.Rules, second.Rules)
 }
 
-// rolesOfServers fetches the existing roles from the servers, and returns them by name.
-func (c *call) rolesOfServers(ctx context.Context) (map[string]roles.Role, error) {
+// fetchRoles fetches the existing roles from the servers, and returns them by name.
+func (c *call) fetchRoles(ctx context.Context) (map[string]roles.Role, error) {
 	var out lists
 	if err := c.get(ctx, rolesPath, &out); err != nil {
 		return nil, err
@@ -156,7 +156,7 @@ func (o *rolesFlags) run(ctx context.Context, c *call, args []string) error {
 	return c.list(ctx, rolesPath, []string{"ROLE", "KEYS", "ALLOW", "DENY"}, func(all *lists, row func(...any)) {
 		for _, r := range all.Roles {
 			for i := range r.Rules {
-				row(r.Name, keysOf(&r.Rules[i]), orDash(strings.Join(r.Rules[i].Allow, ",")), orDash(strings.Join(r.Rules[i].Deny, ",")))
+				row(r.Name, describeKeys(&r.Rules[i]), orDash(strings.Join(r.Rules[i].Allow, ",")), orDash(strings.Join(r.Rules[i].Deny, ",")))
 			}
 			if len(r.Rules) == 0 {
 				row(r.Name, "-", "-", "-")
@@ -191,11 +191,11 @@ func (o *rolesFlags) applyRoles(ctx context.Context, c *call, name string) error
 	if err != nil {
 		return err
 	}
-	there, err := c.rolesOfServers(ctx)
+	existing, err := c.fetchRoles(ctx)
 	if err != nil {
 		return err
 	}
-	changes, err := o.changeRoles(ctx, c, there, file.Roles)
+	changes, err := o.changeRoles(ctx, c, existing, file.Roles)
 	if c.json {
 		return cmp.Or(err, c.printJSON(map[string]any{"roles": changes, "dry_run": o.dryRun}))
 	}
@@ -207,9 +207,9 @@ func (o *rolesFlags) applyRoles(ctx context.Context, c *call, name string) error
 
 // changeRoles sends the requests that turn the existing roles into the wanted ones. It returns the result for each role by
 // name, such as "created". After an error, changes has the roles that were handled up to then.
-func (o *rolesFlags) changeRoles(ctx context.Context, c *call, there map[string]roles.Role, wanted []roles.Role) (changes map[string]string, err error) {
+func (o *rolesFlags) changeRoles(ctx context.Context, c *call, existing map[string]roles.Role, wanted []roles.Role) (changes map[string]string, err error) {
 	changes = map[string]string{}
-	change := func(name, what, method string, to any) (err error) {
+	change := func(name, outcome, method string, to any) (err error) {
 		if !o.dryRun {
 			_, err = c.do(ctx, method, rolePath(name), to)
 		}
@@ -218,16 +218,16 @@ func (o *rolesFlags) changeRoles(ctx context.Context, c *call, there map[string]
 			f.Message, f.cause = fmt.Sprintf("role %s: %s", name, f.Message), err
 			return &f
 		}
-		changes[name] = what
+		changes[name] = outcome
 		return nil
 	}
 	for _, r := range wanted {
-		have, ok := there[r.Name]
-		delete(there, r.Name)
+		current, ok := existing[r.Name]
+		delete(existing, r.Name)
 		switch {
 		case !ok:
 			err = change(r.Name, "created", http.MethodPut, r)
-		case sameRules(have, r):
+		case sameRules(current, r):
 			changes[r.Name] = "unchanged"
 		default:
 			err = change(r.Name, "changed", http.MethodPut, r)
@@ -236,8 +236,8 @@ func (o *rolesFlags) changeRoles(ctx context.Context, c *call, there map[string]
 			return changes, err
 		}
 	}
-	delete(there, adminRole)
-	for _, old := range slices.Sorted(maps.Keys(there)) {
+	delete(existing, adminRole)
+	for _, old := range slices.Sorted(maps.Keys(existing)) {
 		if o.prune && err == nil {
 			err = change(old, "deleted", http.MethodDelete, nil)
 		}

@@ -21,8 +21,8 @@ func (s *server) authenticate(w http.ResponseWriter, r *http.Request) (*http.Req
 		return nil, invalidf("tokens in URLs end up in logs; revoke this token and send the new one in an Authorization: Bearer header")
 	}
 	session, token, err := s.identify(r)
-	if errors.Is(err, cache.ErrUnavailable) && looksOnly(r) && s.token != nil && s.token.Holds(token) {
-		r = r.WithContext(context.WithValue(r.Context(), ownerKey{}, true))
+	if errors.Is(err, cache.ErrUnavailable) && readsNodeStatus(r) && s.token != nil && s.token.Holds(token) {
+		r = r.WithContext(context.WithValue(r.Context(), localAdminKey{}, true))
 		session, err = s.observe(r.Context(), cache.Principal{Name: admintoken.Role, Source: r.RemoteAddr})
 	}
 	if errors.Is(err, cache.ErrUnavailable) && s.token != nil {
@@ -40,13 +40,13 @@ func (s *server) authenticate(w http.ResponseWriter, r *http.Request) (*http.Req
 	return r.WithContext(context.WithValue(r.Context(), callerKey{}, session)), nil
 }
 
-// ownerKey is the context key that marks a request which was admitted during an outage, because it has the token from this
-// server's administrator token file. See looksOnly.
-type ownerKey struct{}
+// localAdminKey is the context key that marks a request which was admitted during an outage, because it has the token from this
+// server's administrator token file. See readsNodeStatus.
+type localAdminKey struct{}
 
-// looksOnly reports whether a request only reads the status of nodes. During an outage, such as a quorum loss, the server
+// readsNodeStatus reports whether a request only reads the status of nodes. During an outage, such as a quorum loss, the server
 // cannot check which tokens are valid. It still serves these requests to the holder of the token in its own administrator token file.
-func looksOnly(r *http.Request) bool {
+func readsNodeStatus(r *http.Request) bool {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return false
 	}
@@ -97,17 +97,17 @@ func (s *server) adminOf(r *http.Request) admin {
 	return sessionOf(r).Admin()
 }
 
-// rightsOf returns the permissions that allow an administrative request. The caller needs at least one of them, on all keys.
-// It returns 0 for routes that access keys, and for routes that any authenticated caller may use.
-func rightsOf(r *http.Request) cache.Access {
-	look := r.Method == http.MethodGet || r.Method == http.MethodHead
+// requiredPermissions returns the permissions that allow an administrative request. The caller needs at least one of them, on all
+// keys. It returns 0 for routes that access keys, and for routes that any authenticated caller may use.
+func requiredPermissions(r *http.Request) cache.Access {
+	readOnly := r.Method == http.MethodGet || r.Method == http.MethodHead
 	switch r.Pattern {
 	case keyPattern, primaryPattern, outcomePattern, "/api/scan", "/api/export", "/api/count", "/api/primaries", "/api/watch", "/api/multiget", "/api/multiput", "/api/version", whoamiPattern:
 		return 0
 	case ownTokenPattern:
 		return cache.MayRenew
 	case "/api/auth/roles", rolePattern, "/api/auth/tokens", tokenPattern:
-		if look {
+		if readOnly {
 			return cache.MaySecure | cache.MayAudit
 		}
 		return cache.MaySecure
@@ -120,40 +120,40 @@ func rightsOf(r *http.Request) cache.Access {
 	case "/api/debug/bundle": // a bundle contains the server log
 		return cache.MayOperate
 	}
-	if look {
+	if readOnly {
 		return cache.MayOperate | cache.MayMonitor
 	}
 	return cache.MayOperate
 }
 
-// mayManage returns an error unless the caller has a permission that the request's administrative route requires.
-func (s *server) mayManage(r *http.Request) error {
-	if _, owner := r.Context().Value(ownerKey{}).(bool); owner || !s.auth {
+// checkAdminPermission returns an error unless the caller has a permission that the request's administrative route requires.
+func (s *server) checkAdminPermission(r *http.Request) error {
+	if _, localAdmin := r.Context().Value(localAdminKey{}).(bool); localAdmin || !s.auth {
 		return nil
 	}
-	return sessionOf(r).Check(r.Context(), rightsOf(r), cache.All())
+	return sessionOf(r).Check(r.Context(), requiredPermissions(r), cache.All())
 }
 
-// rightsFirst returns the error to report for a request that ended with err. The cache checks permissions itself, but a
+// preferPermissionError returns the error to report for a request that ended with err. The cache checks permissions itself, but a
 // malformed request is rejected before it reaches the cache. If the caller of such a request also lacks the permission,
-// rightsFirst returns the permission error instead of err.
-func (s *server) rightsFirst(r *http.Request, err error) error {
-	if _, looked := errors.AsType[*cache.Error](err); err == nil || looked {
+// preferPermissionError returns the permission error instead of err.
+func (s *server) preferPermissionError(r *http.Request, err error) error {
+	if _, fromCache := errors.AsType[*cache.Error](err); err == nil || fromCache {
 		return err
 	}
-	if denied := s.denied(r); errors.Is(denied, cache.ErrPermission) || errors.Is(denied, cache.ErrUnauthenticated) {
+	if denied := s.checkPermission(r); errors.Is(denied, cache.ErrPermission) || errors.Is(denied, cache.ErrUnauthenticated) {
 		return denied
 	}
 	return err
 }
 
-// denied checks the permissions for a request that did not reach the cache, and returns an error if they are lacking. The request
-// may be malformed, so its keys are not always known.
-func (s *server) denied(r *http.Request) error {
-	if rightsOf(r) != 0 {
-		return s.mayManage(r)
+// checkPermission checks the permissions for a request that did not reach the cache, and returns an error if they are lacking.
+// The request may be malformed, so its keys are not always known.
+func (s *server) checkPermission(r *http.Request) error {
+	if requiredPermissions(r) != 0 {
+		return s.checkAdminPermission(r)
 	}
-	session, nothing := sessionOf(r), func(*cache.Tx) error { return nil }
+	session, emptyTx := sessionOf(r), func(*cache.Tx) error { return nil }
 	ctx, cancel := s.bound(r)
 	defer cancel()
 	need := cache.MayWrite
@@ -172,8 +172,8 @@ func (s *server) denied(r *http.Request) error {
 	}
 	// The keys are unknown. Run an empty transaction, which is denied if the caller lacks the permission on every key.
 	if need == cache.MayRead {
-		return session.View(ctx, nothing)
+		return session.View(ctx, emptyTx)
 	}
-	_, err := session.Update(ctx, nothing)
+	_, err := session.Update(ctx, emptyTx)
 	return err
 }

@@ -88,7 +88,7 @@ func (e adminError) Unwrap() error { return e.error }
 // forAdmin makes a route for administrators only, who need to know which file is damaged: its errors are told in full.
 func (s *server) forAdmin(handle handlerFunc) handlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		if err := s.mayManage(r); err != nil {
+		if err := s.checkAdminPermission(r); err != nil {
 			return err
 		}
 		if err := handle(w, r); err != nil {

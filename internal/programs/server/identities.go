@@ -66,7 +66,7 @@ func (s *server) AuthenticateCertificate(ctx context.Context, chain []*x509.Cert
 // identify authenticates a request, and returns its session and its token, if any. A token takes precedence over a certificate.
 func (s *server) identify(r *http.Request) (session *cache.Session, token string, err error) {
 	if len(r.Header["Authorization"]) == 0 && r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
-		if err := checkOwnRequest(r); err != nil {
+		if err := checkDirectRequest(r); err != nil {
 			return nil, "", err
 		}
 		session, err = s.AuthenticateCertificate(r.Context(), r.TLS.PeerCertificates, r.RemoteAddr)
@@ -79,9 +79,9 @@ func (s *server) identify(r *http.Request) (session *cache.Session, token string
 	return session, token, err
 }
 
-// checkOwnRequest returns an error for a request that a proxy, or a browser on another web site, sends on behalf of someone
+// checkDirectRequest returns an error for a request that a proxy, or a browser on another web site, sends on behalf of someone
 // else. A client certificate must not authenticate such a request.
-func checkOwnRequest(r *http.Request) error {
+func checkDirectRequest(r *http.Request) error {
 	if len(r.Header["X-Forwarded-For"])+len(r.Header["Forwarded"]) > 0 {
 		return refusedf(cache.ErrUnauthenticated, "a client certificate does not authenticate a forwarded request; send a token")
 	}

@@ -89,7 +89,7 @@ func (c *config) rotatedKeys() workJSON {
 func (s *server) rotateKeys(w http.ResponseWriter, r *http.Request) error {
 	keys := s.rotatedKeys()
 	if s.keyCommand != "" {
-		if err := s.mayManage(r); err != nil {
+		if err := s.checkAdminPermission(r); err != nil {
 			return err
 		}
 		names, err := s.keyCommand.Fingerprints(r.Context())

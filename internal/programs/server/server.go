@@ -273,7 +273,7 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request, rt route) error {
 		err = handle(w, r)
 	}
 	if s.auth && !rt.early {
-		err = s.rightsFirst(r, err)
+		err = s.preferPermissionError(r, err)
 	}
 	return err
 }
@@ -478,7 +478,7 @@ func (s *server) bound(r *http.Request) (context.Context, context.CancelFunc) {
 
 // timeoutOf returns the time limit of a request.
 func (s *server) timeoutOf(r *http.Request) time.Duration {
-	if aboutKeys := rightsOf(r) == 0; aboutKeys {
+	if aboutKeys := requiredPermissions(r) == 0; aboutKeys {
 		return s.requestTimeout
 	}
 	return s.reportTimeout()

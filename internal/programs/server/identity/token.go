@@ -74,7 +74,7 @@ func newIssuer(c *issuerConfig) *issuer {
 // entry that verifies the token. Several entries can have the same URL: one for each audience, or one for each Kubernetes
 // cluster that uses the default issuer URL.
 func (t *trust) verifyToken(token string) verdict {
-	claimed, ok := claimedIssuer(token)
+	claimed, ok := unverifiedIssuer(token)
 	if !ok {
 		return verdict{err: errors.New("the token is not a signed JWT")}
 	}
@@ -103,8 +103,8 @@ func (t *trust) verifyToken(token string) verdict {
 	return refusal
 }
 
-// claimedIssuer returns the iss claim of a token, without verifying the token.
-func claimedIssuer(token string) (string, bool) {
+// unverifiedIssuer returns the iss claim of a token, without verifying the token.
+func unverifiedIssuer(token string) (string, bool) {
 	parts := strings.SplitN(token, ".", 4)
 	if len(parts) != 3 {
 		return "", false
