@@ -29,10 +29,10 @@ const (
 	// alertLag is the lag, in addition to twice Options.Interval, that raises the alert. It is half of the shortest retention of
 	// the watch history.
 	alertLag = 30 * time.Second
-	// watchSilence is how long an idle watch may take to confirm that nothing has changed.
-	watchSilence = 15 * time.Second
-	// damageTime is how long the status still reports lost objects after a new base has made the archive restorable again.
-	damageTime = time.Hour
+	// watchConfirmTime is how long an idle watch may take to confirm that nothing has changed.
+	watchConfirmTime = 15 * time.Second
+	// damageReportTime is how long the status still reports lost objects after a new base has made the archive restorable again.
+	damageReportTime = time.Hour
 )
 
 // Options configures an Archiver. All fields must be set.
@@ -132,10 +132,10 @@ func (a *Archiver) Run(ctx context.Context) {
 
 // lead runs one session, until ctx ends or another node takes over.
 func (a *Archiver) lead(ctx context.Context) {
-	s := &session{Archiver: a, writer: newWriter(), checkNow: make(chan chan struct{}), progress: progress{synced: time.Now()}}
-	s.hurry = make(chan struct{}, 1)
+	s := &session{Archiver: a, writerID: newWriterID(), checkNow: make(chan chan struct{}), progress: progress{synced: time.Now()}}
+	s.skipPause = make(chan struct{}, 1)
 	s.reconciling = semaphore.NewWeighted(1)
-	s.held.Store(&holds{})
+	s.held.Store(&pruneHolds{})
 	a.setSession(s)
 	defer a.setSession(nil)
 	term, cancel := context.WithCancel(ctx)
@@ -156,11 +156,11 @@ func (a *Archiver) lead(ctx context.Context) {
 	tasks.Go(func() { s.keepKeys(term) })
 	tasks.Go(func() { s.guardPlaintext(term) })
 	tasks.Go(func() { s.keepChecking(term) })
-	if s.objects.seeks() || s.state().at == 0 { // without seeking this lists the whole store, so only for a new log
+	if s.objects.canSeek() || s.state().at == 0 { // without seeking this lists the whole store, so only for a new log
 		tasks.Go(func() { s.warnOfNeighbors(term) })
 	}
 	for a.retry(term, s.advance) {
-		backoff.SleepOrWake(term, a.opts.Interval-time.Since(s.roundBegan), s.hurry)
+		backoff.SleepOrWake(term, a.opts.Interval-time.Since(s.roundBegan), s.skipPause)
 	}
 	if ctx.Err() != nil && s.state().since != 0 {
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
@@ -321,10 +321,10 @@ func (a *Archiver) Status() (status base.ArchiveStatus, alert string) {
 	status.Version, status.Time = p.at, p.at.Time()
 	status.Conflict = p.inConflict()
 	status.Unretried = s.held.Load().unretried
-	if !p.hasBase() || time.Since(p.damagedAt) < damageTime {
+	if !p.hasBase() || time.Since(p.damagedAt) < damageReportTime {
 		status.Damage = p.damage
 	}
-	if lag := time.Since(p.synced); !p.idle || lag > watchSilence {
+	if lag := time.Since(p.synced); !p.idle || lag > watchConfirmTime {
 		status.Lag = max(lag, 0)
 	}
 	if p.hasBase() {

@@ -127,7 +127,7 @@ func (s *session) uploadBase(ctx context.Context) error {
 	if before.baseRequested() { // a requested base must begin after everything that a second writer has uploaded
 		from = max(from, s.source.Now())
 	}
-	if err := s.reach(ctx, from); err != nil {
+	if err := s.waitForVersion(ctx, from); err != nil {
 		return err
 	}
 	if s.ring.provider != nil && s.ring.age() >= maxKeyringAge { // so that no lifecycle rule expires the keyring long before the base
@@ -142,7 +142,7 @@ func (s *session) uploadBase(ctx context.Context) error {
 	if err := w.export(&m); err != nil {
 		return err
 	}
-	if err := s.reach(ctx, w.base.Newest); err != nil {
+	if err := s.waitForVersion(ctx, w.base.Newest); err != nil {
 		return err
 	}
 	plain, err := json.Marshal(m)
@@ -181,7 +181,7 @@ func (w *partWriter) export(m *Manifest) error {
 	}
 	defer done()
 	w.base.Newest = max(newest, w.base.From)
-	w.base.Name = w.s.sign(w.s.prefix + basesDir + rangeName(w.base.From, w.base.Newest))
+	w.base.Name = w.s.withWriterID(w.s.prefix + basesDir + rangeName(w.base.From, w.base.Newest))
 	for i := range m.Shards + 1 {
 		shard := streamShard(i, m.Shards)
 		info, err := from.Export(w.ctx, shard, w)

@@ -36,7 +36,7 @@ const (
 // checker verifies, by listing the store, that the objects of a session's lineage still exist and that no other cache writes there.
 type checker struct {
 	*session
-	checks    int
+	checks    int // the number of checks so far
 	index     logIndex
 	indexed   base.Version    // the log up to here has been listed
 	nextChain base.Version    // the next directory to list again, among those from the newest base on
@@ -227,7 +227,7 @@ func (c *checker) checkChain(ctx context.Context, p *progress, bases []Base) (er
 	case !slices.Contains(bases, p.base):
 		damage = fmt.Sprintf("the base backup %s is missing", p.base.Name)
 	case reached < p.at:
-		damage = fmt.Sprintf("the log segment after %s is missing", point(reached))
+		damage = fmt.Sprintf("the log segment after %s is missing", formatPoint(reached))
 	default:
 		damage, err = c.checkParts(ctx, p.base)
 	}
@@ -275,7 +275,7 @@ func (c *checker) checkParts(ctx context.Context, b Base) (damage string, _ erro
 func (c *checker) checkWriters(ctx context.Context, p *progress, recent *Lineage) error {
 	var first, last base.Version
 	for _, s := range recent.Segments {
-		if s.To > c.opened && writerOf(s.Name) != c.writer {
+		if s.To > c.opened && writerIDOf(s.Name) != c.writerID {
 			first, last = earliest(first, s.To), max(last, s.To)
 		}
 	}

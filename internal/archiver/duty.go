@@ -43,8 +43,8 @@ type Members interface {
 
 // Duty decides which member has the duty to archive: the leader of the catalog, unless the leader has appointed another node.
 type Duty struct {
-	sought atomic.Bool // the leader is looking for a node that can take over
-	able   atomic.Bool // this node's latest test has shown that it can take over
+	seekRequested atomic.Bool // the leader is looking for a node that can take over
+	able          atomic.Bool // this node's latest test has shown that it can take over
 
 	mu        sync.Mutex // protects the fields below
 	appointed string
@@ -73,7 +73,7 @@ func (d *Duty) Note(r DutyRequest) {
 		d.appoint(r.Appoint)
 	}
 	if r.Seek {
-		d.sought.Store(true)
+		d.seekRequested.Store(true)
 	}
 }
 
@@ -150,7 +150,7 @@ func nextArchiver(nodes []string, answers map[string]DutyAnswer, holder string) 
 // and publishes the result through Able.
 func (d *Duty) Offer(ctx context.Context, a *Archiver) {
 	for backoff.Sleep(ctx, DutyInterval) {
-		if !d.sought.Swap(false) || a.source.Leads() {
+		if !d.seekRequested.Swap(false) || a.source.Leads() {
 			continue
 		}
 		bounded, cancel := context.WithTimeout(ctx, OfferTime)

@@ -14,7 +14,7 @@ import (
 // reads them. It may come back at any time, so fences are never pruned.
 func isFence(name string) bool {
 	_, isMarker := parseMarker(name)
-	return isMarker || within(name, keysDir) != ""
+	return isMarker || nameInDir(name, keysDir) != ""
 }
 
 // RenewFences uploads the markers, the copies of claims, and the keyrings of ended lineages again, for the family of the current

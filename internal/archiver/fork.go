@@ -126,7 +126,7 @@ func (r *Reader) checkOneHistory(ctx context.Context, l *Lineage, after, to base
 		}
 		if fork != 0 && fork <= to {
 			return fmt.Errorf("%w: lineage %s has two histories after %s, because a copy of the cache archived to the same place; "+
-				"restore to that point, or specify one branch as the lineage: %s", base.ErrCorrupt, l.ID, point(fork-1), l.branchesAfter(fork))
+				"restore to that point, or specify one branch as the lineage: %s", base.ErrCorrupt, l.ID, formatPoint(fork-1), l.branchesAfter(fork))
 		}
 	}
 	return nil
@@ -180,5 +180,5 @@ func (l *Lineage) owns(b Base, others []Segment) bool {
 		return false
 	}
 	contested := slices.ContainsFunc(others, func(s Segment) bool { return b.From <= s.After && s.After < b.Newest })
-	return !contested || writerOf(l.Segments[end].Name) == writerOf(b.Name)
+	return !contested || writerIDOf(l.Segments[end].Name) == writerIDOf(b.Name)
 }

@@ -52,7 +52,7 @@ func (h Heartbeat) name() string {
 func parseHeartbeat(name string) Heartbeat {
 	lineage, _ := lineageOf(name)
 	h := Heartbeat{Lineage: ParseLineage(lineage), At: noteVersion(name, heartbeatsDir), Format: base.Format040}
-	if parts := strings.SplitN(within(name, heartbeatsDir), "-", 5); len(parts) == 5 {
+	if parts := strings.SplitN(nameInDir(name, heartbeatsDir), "-", 5); len(parts) == 5 {
 		h.Site = ParseLineage(parts[1])
 		h.Format, _ = strconv.Atoi(parts[2]) // 0 counts as an older release
 		h.own = parts[3] == inOwnArchive

@@ -22,7 +22,7 @@ func Inspect(ctx context.Context, store base.ObjectStore, full bool) ([]Descript
 	if err != nil {
 		return nil, err
 	}
-	if full || !o.seeks() {
+	if full || !o.canSeek() {
 		all, err = o.inspectAll(ctx)
 	} else {
 		all, err = o.inspectEnds(ctx)
@@ -64,8 +64,8 @@ type inspection struct {
 	head      Segment // the segment that was listed last
 	summary   summary
 	markers   []Marker
-	found     bool // the lineage has a segment, a base or a part
-	unchecked *base.ArchiveInterval
+	found     bool                  // the lineage has a segment, a base or a part
+	unchecked *base.ArchiveInterval // the part of the log that was not listed, if any
 }
 
 func (in *inspection) add(o base.ObjectInfo) {

@@ -33,7 +33,7 @@ func (b LagBound) name(lineage uint32) string {
 // parseBound is the inverse of LagBound.name. ok is false for any other name.
 func parseBound(name string) (b LagBound, ok bool) {
 	lineage, _ := lineageOf(name)
-	sequence, wait, _ := strings.Cut(strings.TrimPrefix(within(name, markersDir), boundPrefix), "-")
+	sequence, wait, _ := strings.Cut(strings.TrimPrefix(nameInDir(name, markersDir), boundPrefix), "-")
 	b.Sequence, _ = strconv.ParseUint(sequence, 10, 53) // the comparison below rejects what is not a number
 	millis, _ := strconv.ParseUint(wait, 10, 32)
 	b.Wait = time.Duration(millis) * time.Millisecond

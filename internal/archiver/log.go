@@ -29,15 +29,15 @@ type session struct {
 	prefix string
 	opened base.Version // the time at which open ran
 
-	writer    string // identifies this session in object names; see sign
-	signed    atomic.Uint32
-	checkNow  chan chan struct{} // requests a check if the checker is idle; it closes the received channel when done
-	checkSoon atomic.Bool
-	hurry     chan struct{} // ends the pause between two rounds of uploads; see round
+	writerID    string             // identifies this session in object names; see withWriterID
+	namesIssued atomic.Uint32      // the counter in object names
+	checkNow    chan chan struct{} // requests a check if the checker is idle; it closes the received channel when done
+	checkSoon   atomic.Bool        // a check was requested while the checker was busy
+	skipPause   chan struct{}      // ends the pause between two rounds of uploads; see round
 
-	reconciling *semaphore.Weighted // a lock that protects losses
-	losses      map[uint32]*loss    // the discarded transactions of each ended lineage
-	held        atomic.Pointer[holds]
+	reconciling *semaphore.Weighted        // a lock that protects losses
+	losses      map[uint32]*loss           // the discarded transactions of each ended lineage
+	held        atomic.Pointer[pruneHolds] // what pruning must keep; see Reconcile
 
 	// The goroutine that uploads the log owns the following fields.
 	last       base.Version // the value of header.last for the newest segment
@@ -57,7 +57,7 @@ type progress struct {
 	synced  time.Time    // all commits before this time have been uploaded
 	gap     *base.ArchiveInterval
 	base    Base         // the newest base
-	wanted  base.Version // the log must reach this version even if nothing changes; see session.want
+	wanted  base.Version // the log must reach this version even if nothing changes; see session.requestAdvance
 	idle    bool         // the log is waiting for a change; wake ends the wait
 	wake    context.CancelFunc
 
@@ -236,7 +236,7 @@ func (s *session) start(ctx context.Context) error {
 	if at <= end {
 		return fmt.Errorf("%w: the archive ends at %v, which is ahead of the cache; check the clocks", base.ErrUnavailable, end.Time())
 	}
-	if err := s.put(ctx, s.sign(segmentName(s.prefix, at, at)), header{since: at}, nil); err != nil {
+	if err := s.put(ctx, s.withWriterID(segmentName(s.prefix, at, at)), header{since: at}, nil); err != nil {
 		return err
 	}
 	s.last, s.uploadedAt = 0, time.Now()
@@ -271,7 +271,7 @@ func (s *session) round(ctx context.Context, wait bool) (uploaded bool, _ error)
 	caughtUp := func() { s.update(func(now *progress) { now.caughtUp = p.catchUps }) }
 	for e, err := range s.watch(watching, s.cursor(p.at)) {
 		switch v := e.Item.Version; {
-		case err != nil && ctx.Err() == nil && watching.Err() != nil: // want or CatchUp has called wake
+		case err != nil && ctx.Err() == nil && watching.Err() != nil: // requestAdvance or CatchUp has called wake
 			return false, nil
 		case err != nil:
 			return uploaded, err
@@ -329,7 +329,7 @@ func (s *session) upload(ctx context.Context, to, last base.Version, synced time
 		last = s.last
 	}
 	if p := s.state(); to > p.at {
-		if err := s.put(ctx, s.sign(segmentName(s.prefix, p.at, to)), header{since: p.since, last: last}, s.buf); err != nil {
+		if err := s.put(ctx, s.withWriterID(segmentName(s.prefix, p.at, to)), header{since: p.since, last: last}, s.buf); err != nil {
 			return err
 		}
 	}
@@ -343,8 +343,8 @@ func (s *session) upload(ctx context.Context, to, last base.Version, synced time
 	return nil
 }
 
-// want makes the log advance to a version, even if nothing changes.
-func (s *session) want(v base.Version) {
+// requestAdvance makes the log advance to a version, even if nothing changes.
+func (s *session) requestAdvance(v base.Version) {
 	s.update(func(p *progress) {
 		p.wanted = max(p.wanted, v)
 		if p.idle && p.at < v {
@@ -353,9 +353,9 @@ func (s *session) want(v base.Version) {
 	})
 }
 
-// reach returns once the log has reached a version.
-func (s *session) reach(ctx context.Context, v base.Version) error {
-	s.want(v)
+// waitForVersion returns once the log has reached a version.
+func (s *session) waitForVersion(ctx context.Context, v base.Version) error {
+	s.requestAdvance(v)
 	for n := 0; s.state().at < v; n++ {
 		if !backoff.Sleep(ctx, min(time.Millisecond<<min(n, 8), pollInterval)) {
 			return base.GivenUp(ctx)

@@ -126,7 +126,7 @@ func (l *Surveyed) doubt(newlyDiscarded bool) error {
 // Changes calls visit with each change of the stretch, in version order, until visit fails. hole describes the first changes that are
 // missing from the log or are in a corrupt segment. With a master key, unencrypted objects are refused.
 func (k Stretch) Changes(ctx context.Context, keys cryptfs.Provider, visit func(*storage.Change) error) (hole, _ error) {
-	all, err := listSome(ctx, k.Store, lineageName(k.ID))
+	all, err := listNonEmpty(ctx, k.Store, lineageName(k.ID))
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +148,7 @@ func (k Stretch) Changes(ctx context.Context, keys cryptfs.Provider, visit func(
 			return nil, err
 		}
 		if s.After > at && (s.After > k.Began || !startsAnywhere) {
-			hole = cmp.Or(hole, fmt.Errorf("lineage %s lacks its changes from %s to %s", lineageName(k.ID), point(at), point(s.After)))
+			hole = cmp.Or(hole, fmt.Errorf("lineage %s lacks its changes from %s to %s", lineageName(k.ID), formatPoint(at), formatPoint(s.After)))
 		}
 		for i := countUpTo(changes, at); i < countUpTo(changes, k.To); i++ {
 			if err := visit(&changes[i]); err != nil {

@@ -64,7 +64,7 @@ func ParseLineage(name string) uint32 {
 }
 
 // Point formats a version both as a time and as a number, the two forms in which a user can specify a restore target.
-func Point(v base.Version) string { return point(v) }
+func Point(v base.Version) string { return formatPoint(v) }
 
 func (m Marker) name() string {
 	return fmt.Sprintf("%s%s%016d-%016d-%08x-%s", lineageName(m.Lineage), markersDir, m.At, m.Version, m.Next, m.Kind)
@@ -74,7 +74,7 @@ func (m Marker) name() string {
 func parseMarker(name string) (m Marker, ok bool) {
 	const rangeBytes = 42
 	lineage, _ := lineageOf(name)
-	file := within(name, markersDir)
+	file := nameInDir(name, markersDir)
 	if len(file) <= rangeBytes+1 {
 		return m, false
 	}

@@ -66,7 +66,7 @@ func noteName(lineage, dir string, at base.Version) string {
 
 // noteVersion returns the version in a name that noteName has created. It returns 0 for any other name.
 func noteVersion(name, dir string) base.Version {
-	digits, _, _ := strings.Cut(within(name, dir), "-")
+	digits, _, _ := strings.Cut(nameInDir(name, dir), "-")
 	countdown, err := strconv.ParseUint(digits, 10, 53)
 	if err != nil {
 		return 0
@@ -74,15 +74,15 @@ func noteVersion(name, dir string) base.Version {
 	return base.Version(1<<53 - countdown)
 }
 
-// newWriter returns a writer ID: five random hexadecimal digits by which a session recognizes its own objects.
-func newWriter() string { return fmt.Sprintf("%05x", rand.Uint32N(1<<20)) }
+// newWriterID returns a writer ID: five random hexadecimal digits by which a session recognizes its own objects.
+func newWriterID() string { return fmt.Sprintf("%05x", rand.Uint32N(1<<20)) }
 
-// writerOf returns the writer ID in the name of a segment or a base.
-func writerOf(name string) string { return name[len(name)-8:][:5] }
+// writerIDOf returns the writer ID in the name of a segment or a base.
+func writerIDOf(name string) string { return name[len(name)-8:][:5] }
 
-// sign replaces the random number in the name of a segment or a base with the session's writer ID and a counter.
-func (s *session) sign(name string) string {
-	return fmt.Sprintf("%s%s%03x", name[:len(name)-8], s.writer, s.signed.Add(1)%(1<<12))
+// withWriterID replaces the random number in the name of a segment or a base with the session's writer ID and a counter.
+func (s *session) withWriterID(name string) string {
+	return fmt.Sprintf("%s%s%03x", name[:len(name)-8], s.writerID, s.namesIssued.Add(1)%(1<<12))
 }
 
 // rangeName returns the part of a name that has two versions. It ends with a random number, so that two nodes never write the same
@@ -119,8 +119,8 @@ func lineageOf(name string) (lineage, rest string) {
 	return name[:8], name[8:]
 }
 
-// within returns the part of a name that follows a directory of its lineage, or "".
-func within(name, dir string) string {
+// nameInDir returns the part of a name that follows a directory of its lineage, or "".
+func nameInDir(name, dir string) string {
 	_, rest := lineageOf(name)
 	if rest, ok := strings.CutPrefix(rest, dir); ok {
 		return rest
@@ -129,25 +129,25 @@ func within(name, dir string) string {
 }
 
 func parseSegment(o base.ObjectInfo) (Segment, bool) {
-	_, file, _ := strings.Cut(within(o.Name, logDir), "/")
+	_, file, _ := strings.Cut(nameInDir(o.Name, logDir), "/")
 	to, after, ok := parseRange(file)
 	return Segment{Name: o.Name, After: after, To: to, Bytes: o.Bytes}, ok && after <= to
 }
 
 func parseBase(name string) (Base, bool) {
-	from, newest, ok := parseRange(within(name, basesDir))
+	from, newest, ok := parseRange(nameInDir(name, basesDir))
 	return Base{Name: name, From: from, Newest: newest}, ok && from <= newest
 }
 
 // parsePart returns the base that a part belongs to.
 func parsePart(name string) (Base, bool) {
 	lineage, _ := lineageOf(name)
-	dir, _, _ := strings.Cut(within(name, partsDir), "/")
+	dir, _, _ := strings.Cut(nameInDir(name, partsDir), "/")
 	return parseBase(lineage + basesDir + dir)
 }
 
 func parseKeyring(name string) (at base.Version, key uint64, ok bool) {
-	s := within(name, keysDir)
+	s := nameInDir(name, keysDir)
 	if len(s) != 33 || s[16] != '-' {
 		return 0, 0, false
 	}

@@ -60,8 +60,8 @@ func (p *Pair) writable() []base.ObjectStore {
 // PutMarker uploads a marker into its lineage. It is idempotent. If a master key is set but opens no keyring of the lineages that the
 // marker names, PutMarker uploads the marker unencrypted, and returns an error.
 func (p *Pair) PutMarker(ctx context.Context, store base.ObjectStore, m Marker) error {
-	data, keyOf, unsealed := p.seal(ctx, store, m.name(), m.Lineage, m.Next)
-	if err := cmp.Or(objects{store}.put(ctx, m.name(), data), unsealed); err != nil {
+	data, keyOf, sealErr := p.seal(ctx, store, m.name(), m.Lineage, m.Next)
+	if err := cmp.Or(objects{store}.put(ctx, m.name(), data), sealErr); err != nil {
 		return err
 	}
 	if keyOf != 0 && keyOf == m.Next { // the claimed lineage has no keyring, and its primary needs ours to verify the claim
@@ -73,8 +73,8 @@ func (p *Pair) PutMarker(ctx context.Context, store base.ObjectStore, m Marker) 
 // PutCopy is like PutMarker, but uploads the copy of a claim into copiesDir.
 func (p *Pair) PutCopy(ctx context.Context, store base.ObjectStore, m Marker) error {
 	name := copiesDir + m.name()
-	data, _, unsealed := p.seal(ctx, store, name, m.Lineage, m.Next)
-	return cmp.Or(objects{store}.put(ctx, name, data), unsealed)
+	data, _, sealErr := p.seal(ctx, store, name, m.Lineage, m.Next)
+	return cmp.Or(objects{store}.put(ctx, name, data), sealErr)
 }
 
 // Publish puts a copy of a claim into each writable store that lacks one. The copies outlast the deletion of a lineage, and the
@@ -196,7 +196,7 @@ func (p *Pair) verify(ctx context.Context, store base.ObjectStore, name string, 
 	}
 	data, err := objects{store}.get(ctx, name)
 	if err != nil {
-		return false, unlessRejected(err)
+		return false, serviceFailure(err)
 	}
 	h, body, err := decodeHeader(name, data)
 	if err != nil || !authenticate || h.key == 0 {
@@ -213,15 +213,15 @@ func (p *Pair) verify(ctx context.Context, store base.ObjectStore, name string, 
 				p.authentic.Store(name, nil)
 				return true, nil
 			}
-			failure = cmp.Or(failure, unlessRejected(err))
+			failure = cmp.Or(failure, serviceFailure(err))
 		}
 	}
 	return false, failure
 }
 
-// unlessRejected returns nil if err says that an object is corrupt or cannot be decrypted. It returns any other error, such as a
+// serviceFailure returns nil if err says that an object is corrupt or cannot be decrypted. It returns any other error, such as a
 // failure of the store or of the key service, which says nothing about the object.
-func unlessRejected(err error) error {
+func serviceFailure(err error) error {
 	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrInvalid) {
 		return nil
 	}

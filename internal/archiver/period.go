@@ -26,20 +26,20 @@ func (r *Restore) Rewind(ctx context.Context, from base.Version) (base.Version, 
 	if start.base.Name == r.plan.base.Name {
 		return start.to, nil
 	}
-	whole := &plan{lineage: l, base: start.base, to: to}
-	err = whole.chain()
+	extended := &plan{lineage: l, base: start.base, to: to}
+	err = extended.chain()
 	if errors.Is(err, base.ErrInvalid) {
 		return 0, fmt.Errorf("%w: the archive has a gap between %s and %s; select a period on one side of it: %s",
-			base.ErrInvalid, point(from), point(to), l.nearest(whole.reached()+1))
+			base.ErrInvalid, formatPoint(from), formatPoint(to), l.describeNearest(extended.reached()+1))
 	}
 	if err != nil {
 		return 0, err
 	}
-	r.plan = whole
-	if r.Manifest, err = r.reader.Manifest(ctx, whole.base); err != nil {
+	r.plan = extended
+	if r.Manifest, err = r.reader.Manifest(ctx, extended.base); err != nil {
 		return 0, r.explain(ctx, err)
 	}
-	return start.to, r.reader.checkOneHistory(ctx, l, whole.base.From, to)
+	return start.to, r.reader.checkOneHistory(ctx, l, extended.base.From, to)
 }
 
 // reached returns the version at which the planned segments end.

@@ -22,7 +22,7 @@ type plan struct {
 func findPlan(ctx context.Context, store base.ObjectStore, lineage string, to base.Version) (p *plan, err error) {
 	for range 2 { // a listing is not atomic, so uploads and pruning during it can look like missing objects
 		var all []*Lineage
-		if all, err = listSome(ctx, store, lineage); err != nil {
+		if all, err = listNonEmpty(ctx, store, lineage); err != nil {
 			return nil, err
 		}
 		if len(all) > 1 {
@@ -35,9 +35,9 @@ func findPlan(ctx context.Context, store base.ObjectStore, lineage string, to ba
 	return p, err
 }
 
-// listSome is like List, but fails if it finds no lineage. lineage is empty for all lineages, or an ID, or ID@VERSION for one branch
-// of a forked lineage. It comes from a user, so it is only compared with the listed IDs, and never used as a prefix.
-func listSome(ctx context.Context, store base.ObjectStore, lineage string) ([]*Lineage, error) {
+// listNonEmpty is like List, but fails if it finds no lineage. lineage is empty for all lineages, or an ID, or ID@VERSION for one
+// branch of a forked lineage. It comes from a user, so it is only compared with the listed IDs, and never used as a prefix.
+func listNonEmpty(ctx context.Context, store base.ObjectStore, lineage string) ([]*Lineage, error) {
 	all, err := List(ctx, store, "")
 	switch {
 	case err != nil:
@@ -89,7 +89,7 @@ func (l *Lineage) plan(to base.Version) (*plan, error) {
 		to = end
 	}
 	if to > end {
-		return nil, fmt.Errorf("%w: %s is after the end of the archive; %s", base.ErrInvalid, point(to), l.nearest(to))
+		return nil, fmt.Errorf("%w: %s is after the end of the archive; %s", base.ErrInvalid, formatPoint(to), l.describeNearest(to))
 	}
 	p := &plan{lineage: l, to: to}
 	for _, b := range l.Bases {
@@ -98,7 +98,7 @@ func (l *Lineage) plan(to base.Version) (*plan, error) {
 		}
 	}
 	if p.base.Name == "" {
-		return nil, fmt.Errorf("%w: %s is before the oldest base backup; %s", base.ErrInvalid, point(to), l.nearest(to))
+		return nil, fmt.Errorf("%w: %s is before the oldest base backup; %s", base.ErrInvalid, formatPoint(to), l.describeNearest(to))
 	}
 	return p, p.chain()
 }
@@ -130,13 +130,13 @@ func (p *plan) chain() error {
 	case at >= p.to:
 		return nil
 	case len(rest) == 0:
-		return fmt.Errorf("%w: the log segments after version %d are missing, following %s; %s", base.ErrCorrupt, at, previous, p.lineage.nearest(p.to))
+		return fmt.Errorf("%w: the log segments after version %d are missing, following %s; %s", base.ErrCorrupt, at, previous, p.lineage.describeNearest(p.to))
 	case rest[0].Starts():
 		return fmt.Errorf("%w: %s is in a gap, because archiving was interrupted for longer than the history is kept; %s",
-			base.ErrInvalid, point(p.to), p.lineage.nearest(p.to))
+			base.ErrInvalid, formatPoint(p.to), p.lineage.describeNearest(p.to))
 	}
 	return fmt.Errorf("%w: the log segments %s are missing, between %s and %s; %s",
-		base.ErrCorrupt, span(at, rest[0].After), previous, rest[0].Name, p.lineage.nearest(p.to))
+		base.ErrCorrupt, span(at, rest[0].After), previous, rest[0].Name, p.lineage.describeNearest(p.to))
 }
 
 // chainSegments returns the fewest segments of an ordered list that lead from the version at to the version to, or to the first hole.
@@ -164,8 +164,8 @@ func span(after, to base.Version) string {
 	return fmt.Sprintf("after version %d up to %d (%016d-%016d-*)", after, to, to, after)
 }
 
-// nearest describes the restorable points around a version that is not restorable.
-func (l *Lineage) nearest(v base.Version) string {
+// describeNearest describes the restorable points around a version that is not restorable.
+func (l *Lineage) describeNearest(v base.Version) string {
 	var before, after base.Version
 	for _, in := range l.Describe().Intervals {
 		if in.To < v {
@@ -176,16 +176,16 @@ func (l *Lineage) nearest(v base.Version) string {
 	}
 	switch {
 	case before != 0 && after != 0:
-		return fmt.Sprintf("the nearest restorable points are %s and %s", point(before), point(after))
+		return fmt.Sprintf("the nearest restorable points are %s and %s", formatPoint(before), formatPoint(after))
 	case before != 0:
-		return "the latest restorable point is " + point(before)
+		return "the latest restorable point is " + formatPoint(before)
 	case after != 0:
-		return "the earliest restorable point is " + point(after)
+		return "the earliest restorable point is " + formatPoint(after)
 	}
 	return "no point is restorable"
 }
 
-// point formats a version both as a time and as a number, the two forms in which a user can specify a restore target.
-func point(v base.Version) string {
+// formatPoint formats a version both as a time and as a number, the two forms in which a user can specify a restore target.
+func formatPoint(v base.Version) string {
 	return fmt.Sprintf("%s (version %d)", v.Time().Format(time.RFC3339Nano), v)
 }

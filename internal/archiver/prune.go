@@ -151,7 +151,7 @@ func (s *session) pruneNotes(ctx context.Context, before base.Version) error {
 		}
 	}
 	return s.objects.deleteWhere(ctx, s.prefix+probesDir, func(o base.ObjectInfo) (remove, more bool) {
-		at, _, ok := parseRange(within(o.Name, probesDir))
+		at, _, ok := parseRange(nameInDir(o.Name, probesDir))
 		return ok && at < before, true
 	})
 }

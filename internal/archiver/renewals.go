@@ -57,7 +57,7 @@ func (o objects) renewals(ctx context.Context, fence string) (names []string, er
 	if !isRenewed(fence) {
 		return nil, nil
 	}
-	err = call(ctx, "list the archive", readTimeout, false, func(ctx context.Context) error {
+	err = callStore(ctx, "list the archive", readTimeout, false, func(ctx context.Context) error {
 		names = nil
 		for info, err := range o.store.List(ctx, fence+renewalMark) {
 			if err != nil {

@@ -13,7 +13,7 @@ type seeker interface {
 	ListAfter(ctx context.Context, prefix, after string) iter.Seq2[base.ObjectInfo, error]
 }
 
-func (o objects) seeks() bool {
+func (o objects) canSeek() bool {
 	_, ok := o.store.(seeker)
 	return ok
 }
@@ -43,7 +43,7 @@ func (o objects) lineages(ctx context.Context) (ids []string, err error) {
 			if id, _ := lineageOf(info.Name); id != "" && info.Name > after {
 				ids = append(ids, id)
 				after = id + "0" // "0" follows "/", so this skips the rest of the lineage
-				more = o.seeks()
+				more = o.canSeek()
 			}
 			return !more
 		})

@@ -22,8 +22,8 @@ type Share struct {
 // MustExist declares that the directory has existed before, so that a missing directory is an error from now on.
 func (s *Share) MustExist() { s.mount.CompareAndSwap(nil, new("")) }
 
-// present returns an error if the directory has disappeared, or if only its mount point is left.
-func (s *Share) present() error {
+// checkPresent returns an error if the directory has disappeared, or if only its mount point is left.
+func (s *Share) checkPresent() error {
 	dir, known := string(s.DirStore), s.mount.Load()
 	_, err := os.Stat(dir)
 	switch missing := errors.Is(err, fs.ErrNotExist); {
@@ -44,7 +44,7 @@ func (s *Share) present() error {
 
 // Put implements base.ObjectStore.
 func (s *Share) Put(ctx context.Context, name string, data []byte) error {
-	if err := s.present(); err != nil {
+	if err := s.checkPresent(); err != nil {
 		return err
 	}
 	if err := s.DirStore.Put(ctx, name, data); err != nil {
@@ -62,7 +62,7 @@ func (s *Share) List(ctx context.Context, prefix string) iter.Seq2[base.ObjectIn
 // ListAfter is like List, but yields only the names that sort after the name after.
 func (s *Share) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[base.ObjectInfo, error] {
 	return func(yield func(base.ObjectInfo, error) bool) {
-		err := s.present()
+		err := s.checkPresent()
 		if err == nil {
 			_, err = s.walk(ctx, "", prefix, after, yield)
 		}

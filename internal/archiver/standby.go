@@ -41,16 +41,16 @@ func (a *Archiver) CanWrite(ctx context.Context) error {
 	return a.putUnencrypted(ctx, lineageName(id)+probesDir+rangeName(a.source.Now(), 0), nil)
 }
 
-// rush is like want, and also ends the pause before the next round of uploads.
-func (s *session) rush(to base.Version) {
-	s.want(to)
+// requestAdvanceNow is like requestAdvance, and also ends the pause before the next round of uploads.
+func (s *session) requestAdvanceNow(to base.Version) {
+	s.requestAdvance(to)
 	s.endPause()
 }
 
 // endPause makes the next round of uploads start without the usual pause.
 func (s *session) endPause() {
 	select {
-	case s.hurry <- struct{}{}:
+	case s.skipPause <- struct{}{}:
 	default:
 	}
 }
@@ -62,9 +62,9 @@ func (a *Archiver) Flush(ctx context.Context, to base.Version) error {
 		if err != nil {
 			return err
 		}
-		s.rush(to)
+		s.requestAdvanceNow(to)
 		bounded, cancel := context.WithTimeout(ctx, time.Second)
-		err = s.reach(bounded, to)
+		err = s.waitForVersion(bounded, to)
 		cancel()
 		if err == nil || ctx.Err() != nil {
 			return err
@@ -106,7 +106,7 @@ func (a *Archiver) PutPolicy(ctx context.Context, at base.Version, policy []byte
 // archive. It does not wait.
 func (a *Archiver) Extend() {
 	if s := a.current(); s != nil {
-		s.rush(a.source.Now())
+		s.requestAdvanceNow(a.source.Now())
 	}
 }
 
@@ -147,7 +147,7 @@ func (p *Pair) currentLineage(ctx context.Context, name string) (*Lineage, error
 	if name == "" && len(open) == 1 {
 		source, name = open[0].Store, lineageName(open[0].ID)
 	}
-	all, err := listSome(ctx, source, name)
+	all, err := listNonEmpty(ctx, source, name)
 	switch {
 	case err != nil:
 		return nil, err

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// attempts is how often a call of the store is tried. The delays add up to about a second.
-	attempts = 5
+	// maxAttempts is how often a call of the store is tried. The delays add up to about a second.
+	maxAttempts = 5
 	// responseTimeout is how long to wait for the first response of a store that may be unreachable, while a caller is waiting.
 	responseTimeout = 10 * time.Second
 	// These timeouts bound one attempt. An upload gets writeTimeout, plus the time that its data takes at minUploadRate.
@@ -27,10 +27,10 @@ const (
 // objects wraps a store with retries, timeouts and typed errors. The store is application code, so it may fail in any way.
 type objects struct{ store base.ObjectStore }
 
-// call runs f until it succeeds, fails permanently or has used up its attempts. what names the operation in errors. If read is set,
-// a missing object is an ErrCorrupt, and a timeout is retried. Other timeouts are returned at once, so that the archiver can report
-// the error before it retries by itself.
-func call(ctx context.Context, what string, timeout time.Duration, read bool, f func(context.Context) error) error {
+// callStore runs f until it succeeds, fails permanently or has been tried maxAttempts times. what names the operation in errors. If
+// read is set, a missing object is an ErrCorrupt, and a timeout is retried. Other timeouts are returned at once, so that the
+// archiver can report the error before it retries by itself.
+func callStore(ctx context.Context, what string, timeout time.Duration, read bool, f func(context.Context) error) error {
 	for attempt := 1; ; attempt++ {
 		bounded, cancel := context.WithTimeout(ctx, timeout)
 		err := <-outside.Start(func() error { return f(bounded) })
@@ -48,7 +48,7 @@ func call(ctx context.Context, what string, timeout time.Duration, read bool, f 
 			return fmt.Errorf("%w: cannot %s: %w", base.ErrCorrupt, what, fs.ErrNotExist)
 		case errors.Is(err, base.ErrInvalid), errors.Is(err, base.ErrCorrupt), errors.Is(err, base.ErrTooLarge):
 			return fmt.Errorf("cannot %s: %w", what, err)
-		case attempt == attempts || timedOut && !read:
+		case attempt == maxAttempts || timedOut && !read:
 			return fmt.Errorf("%w: cannot %s: %w", base.ErrUnavailable, what, err)
 		}
 		backoff.Sleep(ctx, backoff.EqualJitter(backoff.Delay(100*time.Millisecond, time.Second, attempt-1)))
@@ -57,11 +57,11 @@ func call(ctx context.Context, what string, timeout time.Duration, read bool, f 
 
 func (o objects) put(ctx context.Context, name string, data []byte) error {
 	timeout := writeTimeout + time.Duration(len(data)/minUploadRate)*time.Second
-	return call(ctx, "upload archive object "+name, timeout, false, func(ctx context.Context) error { return o.store.Put(ctx, name, data) })
+	return callStore(ctx, "upload archive object "+name, timeout, false, func(ctx context.Context) error { return o.store.Put(ctx, name, data) })
 }
 
 func (o objects) getExactly(ctx context.Context, name string) (data []byte, err error) {
-	err = call(ctx, "read archive object "+name, readTimeout, true, func(ctx context.Context) (err error) {
+	err = callStore(ctx, "read archive object "+name, readTimeout, true, func(ctx context.Context) (err error) {
 		data, err = o.store.Get(ctx, name)
 		return err
 	})
@@ -69,7 +69,7 @@ func (o objects) getExactly(ctx context.Context, name string) (data []byte, err 
 }
 
 func (o objects) deleteExactly(ctx context.Context, name string) error {
-	return call(ctx, "delete archive object "+name, writeTimeout, false, func(ctx context.Context) error { return o.store.Delete(ctx, name) })
+	return callStore(ctx, "delete archive object "+name, writeTimeout, false, func(ctx context.Context) error { return o.store.Delete(ctx, name) })
 }
 
 // each calls visit once for each object under a prefix, in order, until it returns false.
@@ -80,7 +80,7 @@ func (o objects) each(ctx context.Context, prefix string, visit func(base.Object
 // eachAfter is like each, but visits only the names that sort after the name after.
 func (o objects) eachAfter(ctx context.Context, prefix, after string, visit func(base.ObjectInfo) bool) error {
 	visited := after
-	return call(ctx, "list the archive", listTimeout, false, func(ctx context.Context) error {
+	return callStore(ctx, "list the archive", listTimeout, false, func(ctx context.Context) error {
 		previous := ""
 		for info, err := range o.list(ctx, prefix, after) {
 			if err != nil {

@@ -33,7 +33,7 @@ func findPlans(ctx context.Context, store base.ObjectStore, target Target, keys 
 	}
 	if claim, ended := chosen.Winner(); ended && (target.To == 0 || target.To > claim.Version) {
 		warning = fmt.Sprintf("lineage %s took over from lineage %s at %s, and none of its writes are restored; "+
-			"they are in the archive of the site that took over (--standby-source)", lineageName(claim.Next), lineageName(chosen.ID), point(claim.Version))
+			"they are in the archive of the site that took over (--standby-source)", lineageName(claim.Next), lineageName(chosen.ID), formatPoint(claim.Version))
 	}
 	plans, err := s.plan(ctx, chosen, target.To, len(s.lineages))
 	if errors.Is(err, base.ErrCorrupt) { // try again, because a listing is not atomic; see findPlan
@@ -116,7 +116,7 @@ func (s *Survey) newestFor(ctx context.Context, start *Surveyed, to base.Version
 // plan plans the restore of the version to in the lineage from. If that lineage has no base for the target, the plan starts with the
 // base of a predecessor. hops bounds the recursion, in case the claims form a cycle.
 func (s *Survey) plan(ctx context.Context, from *Surveyed, to base.Version, hops int) ([]*plan, error) {
-	all, err := listSome(ctx, from.Store, lineageName(from.ID))
+	all, err := listNonEmpty(ctx, from.Store, lineageName(from.ID))
 	if err != nil {
 		return nil, err
 	}

@@ -34,7 +34,7 @@ func HasLog(ctx context.Context, store base.ObjectStore, lineage uint32) (bool, 
 // eachFrom visits the segments that end at or after a version, in the order of their ends.
 func (t *Tail) eachFrom(ctx context.Context, from base.Version, visit func(Segment) bool) (err error) {
 	prefixes := []string{t.lineage + logDir}
-	if !t.objects.seeks() && base.VersionAt(time.Now()) < bucketOf(from)+2*bucketVersions-recentVersions {
+	if !t.objects.canSeek() && base.VersionAt(time.Now()) < bucketOf(from)+2*bucketVersions-recentVersions {
 		prefixes = []string{bucketName(t.lineage, from), bucketName(t.lineage, from+bucketVersions)}
 	}
 	after := fmt.Sprintf("%s%016d", bucketName(t.lineage, from), from)
@@ -91,7 +91,7 @@ func (t *Tail) Next(ctx context.Context, from, to base.Version) (_ []Segment, mo
 	}
 	if beyond.Starts() {
 		return nil, false, fmt.Errorf("%w: lineage %s has a gap after %s, because archiving was interrupted; rebuild the standby",
-			base.ErrCorrupt, t.lineage, point(from))
+			base.ErrCorrupt, t.lineage, formatPoint(from))
 	}
 	return nil, false, fmt.Errorf("%w: the log segments %s are missing before %s; put them back, or rebuild the standby",
 		base.ErrCorrupt, span(from, beyond.After), beyond.Name)

@@ -118,7 +118,7 @@ func (s *session) newestBase(known Position, head Segment, bases []Base) (newest
 	case head.Name == "" && known.Archived != 0:
 		s.noteDamage("the whole log is missing, unless the archive was moved on purpose")
 	case known.Base != 0 && !slices.ContainsFunc(bases, func(b Base) bool { return b.Newest >= known.Base }):
-		s.noteDamage("the base backup of " + point(known.Base) + " is missing")
+		s.noteDamage("the base backup of " + formatPoint(known.Base) + " is missing")
 	default:
 		s.Learn(Position{Base: newest.Newest})
 		return newest

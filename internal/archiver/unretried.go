@@ -23,19 +23,20 @@ const (
 
 // loss tracks the transactions of one lineage that a takeover has discarded, and which of them clients have applied again.
 type loss struct {
-	after     base.Version
-	readTo    base.Version // how far the discarded log has been read
-	complete  bool         // readTo is the end of the discarded log
-	unread    error        // why a segment of the discarded log was skipped, if any was
-	untracked int          // counts the transactions without a request ID, or beyond maxTrackedRequests
-	pending   map[base.RequestID]bool
+	after     base.Version            // the changes after this version were discarded
+	readTo    base.Version            // how far the discarded log has been read
+	complete  bool                    // readTo is the end of the discarded log
+	unread    error                   // why a segment of the discarded log was skipped, if any was
+	untracked int                     // counts the transactions without a request ID, or beyond maxTrackedRequests
+	pending   map[base.RequestID]bool // the request IDs for which no retry was found yet
 	// searched says how far each later lineage has been searched for retries, and retries names the segments that have one.
 	searched map[uint32]base.Version
 	retries  map[string]bool
 }
 
-// holds lists the lineages and segments that pruning must keep, because the list of lost transactions needs them. It is immutable.
-type holds struct {
+// pruneHolds lists the lineages and segments that pruning must keep, because the list of lost transactions needs them. It is
+// immutable.
+type pruneHolds struct {
 	lineages  map[uint32]bool         // ended lineages with discarded transactions that have no retry yet, or were not read yet
 	segments  map[string]bool         // segments with retries; without them, the retried transactions would be listed as not applied
 	searched  map[uint32]base.Version // how far each lineage was searched for retries; later segments may have some
@@ -43,7 +44,7 @@ type holds struct {
 }
 
 // keeps reports whether a lineage must not be deleted.
-func (h *holds) keeps(lineage uint32) bool {
+func (h *pruneHolds) keeps(lineage uint32) bool {
 	_, unsearched := h.searched[lineage]
 	hasRetry := slices.ContainsFunc(slices.Collect(maps.Keys(h.segments)), func(name string) bool { return strings.HasPrefix(name, lineageName(lineage)) })
 	return h.lineages[lineage] || unsearched || hasRetry
@@ -70,7 +71,7 @@ func (a *Archiver) Reconcile(ctx context.Context, survey *Survey) (done bool) {
 	defer cancel()
 	lost, kept, _ := survey.divide(survey.Lineage(s.id))
 	current := map[uint32]*loss{}
-	next := &holds{lineages: map[uint32]bool{}, segments: map[string]bool{}, searched: map[uint32]base.Version{}}
+	next := &pruneHolds{lineages: map[uint32]bool{}, segments: map[string]bool{}, searched: map[uint32]base.Version{}}
 	var notes []string
 	for _, stretch := range lost {
 		l := s.losses[stretch.ID]

@@ -30,7 +30,7 @@ type Report struct {
 // the error wraps ErrCorrupt. Objects that are pruned meanwhile are skipped.
 func Verify(ctx context.Context, store base.ObjectStore, lineage string, keys cryptfs.Provider) (Report, error) {
 	var report Report
-	all, err := listSome(ctx, store, lineage)
+	all, err := listNonEmpty(ctx, store, lineage)
 	if err != nil {
 		return report, err
 	}
@@ -115,7 +115,7 @@ func (r *Reader) verifyBase(ctx context.Context, b Base) error {
 // addMissing reports the holes in the log that are not recorded gaps. It lists the lineage again, because pruning may have run since
 // the first listing, before. It ignores holes after the end of that listing, because uploads during a listing can look like holes.
 func (rep *Report) addMissing(ctx context.Context, store base.ObjectStore, before *Lineage) error {
-	all, err := listSome(ctx, store, before.ID)
+	all, err := listNonEmpty(ctx, store, before.ID)
 	if err != nil {
 		return err
 	}

@@ -24,8 +24,8 @@ const (
 	replayItemOverhead = 100
 )
 
-// errLoopLeft stops a replay after yield has returned false.
-var errLoopLeft = errors.New("the caller has left the loop")
+// errStopIteration stops a replay after yield has returned false.
+var errStopIteration = errors.New("the caller has left the loop")
 
 // HistoryQuery selects the history of a range within one primary.
 type HistoryQuery struct {
@@ -52,11 +52,11 @@ func History(ctx context.Context, store base.ObjectStore, q HistoryQuery, yield 
 			return base.GivenUp(ctx)
 		}
 		if !yield(e, previous) {
-			return errLoopLeft
+			return errStopIteration
 		}
 		return nil
 	}
-	if err := r.run(ctx, restore); !errors.Is(err, errLoopLeft) {
+	if err := r.run(ctx, restore); !errors.Is(err, errStopIteration) {
 		return err
 	}
 	return nil

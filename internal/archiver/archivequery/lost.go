@@ -40,7 +40,7 @@ func LostTransactions(ctx context.Context, pair *archiver.Pair, yield func(LostT
 	doubt = cmp.Or(doubt, hole)
 	for _, stretch := range lost {
 		hole, err := l.report(ctx, stretch)
-		if errors.Is(err, errLoopLeft) {
+		if errors.Is(err, errStopIteration) {
 			return nil
 		}
 		if err != nil {
@@ -118,7 +118,7 @@ func (l *lostList) report(ctx context.Context, stretch archiver.Stretch) (hole, 
 		for _, id := range ids {
 			next.RequestID, next.Applied = id, l.applied[id]
 			if !l.yield(next) {
-				return errLoopLeft
+				return errStopIteration
 			}
 		}
 		ids, next.Changes = nil, nil
