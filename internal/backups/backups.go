@@ -24,25 +24,25 @@ import (
 )
 
 const (
-	// manifest is the file that is written last. A directory without it is not a backup, or not a complete one.
-	manifest = "MANIFEST.json"
-	// verified is the suffix of the mark of a backup that has passed verification. The mark holds the time of the verification, and
-	// the creation time of the backup, because a later backup may reuse the name.
-	verified = ".verified"
-	// corrupt is like verified, for a backup that was found to be corrupt.
-	corrupt = ".corrupt"
-	// failed is the suffix of the mark of a scheduled backup that the schedule could not verify.
-	failed = ".failed"
-	// misdated is the suffix of the mark of a backup that was seen with a creation time in the future. The mark remains after that
-	// time has passed, because the data is older than the creation time says.
-	misdated = ".misdated"
-	// lacking is the suffix of the mark that lists the nodes whose master keys cannot open the backup.
-	lacking = ".lacking"
+	// manifestFile is the file that is written last. A directory without it is not a backup, or not a complete one.
+	manifestFile = "MANIFEST.json"
+	// verifiedSuffix is the suffix of the mark of a backup that has passed verification. The mark holds the time of the
+	// verification, and the creation time of the backup, because a later backup may reuse the name.
+	verifiedSuffix = ".verified"
+	// corruptSuffix is like verifiedSuffix, for a backup that was found to be corrupt.
+	corruptSuffix = ".corrupt"
+	// failedSuffix is the suffix of the mark of a scheduled backup that the schedule could not verify.
+	failedSuffix = ".failed"
+	// misdatedSuffix is the suffix of the mark of a backup that was seen with a creation time in the future. The mark remains after
+	// that time has passed, because the data is older than the creation time says.
+	misdatedSuffix = ".misdated"
+	// lackingSuffix is the suffix of the mark that lists the nodes whose master keys cannot open the backup.
+	lackingSuffix = ".lacking"
 	// maxDepth is how many levels of directories may be between the root and a backup, as in nightly/2026-12.
 	maxDepth = 4
-	// unfinishedRest is how long a backup without a manifest must have had no writes before it counts as abandoned. Until then,
+	// abandonedAfter is how long a backup without a manifest must have had no writes before it counts as abandoned. Until then,
 	// another process may still be writing it.
-	unfinishedRest = 10 * time.Minute
+	abandonedAfter = 10 * time.Minute
 	// maxListed bounds the result of List. One directory should not hold more backups than that.
 	maxListed = 10_000
 )
@@ -125,15 +125,15 @@ func kindOf(err error) error {
 	return base.ErrUnavailable
 }
 
-// head holds the fields at the beginning of a manifest.
-type head struct {
+// manifestHead holds the fields at the beginning of a manifest.
+type manifestHead struct {
 	Created       time.Time
 	Node, Cluster string
 }
 
 // readHead reads the beginning of a backup's manifest. It stops before the list of files, which may be long.
-func readHead(dir string) (h head, err error) {
-	f, err := os.Open(filepath.Join(dir, manifest))
+func readHead(dir string) (h manifestHead, err error) {
+	f, err := os.Open(filepath.Join(dir, manifestFile))
 	if err != nil {
 		return h, err
 	}
@@ -165,8 +165,8 @@ func readHead(dir string) (h head, err error) {
 	return h, nil
 }
 
-// readMark returns when the backup in dir got the mark with the suffix name, which is verified or corrupt. It returns nil if there is
-// no such mark, or if the mark belongs to a backup with another creation time.
+// readMark returns when the backup in dir got the mark with the suffix name, which is verifiedSuffix or corruptSuffix. It returns
+// nil if there is no such mark, or if the mark belongs to a backup with another creation time.
 func readMark(dir, name string, created time.Time) *time.Time {
 	var mark [2]time.Time // the time of the mark and that of the backup; see writeVerdict
 	text, err := os.ReadFile(dir + name)
@@ -179,7 +179,7 @@ func readMark(dir, name string, created time.Time) *time.Time {
 // describe returns the metadata of a backup, without reading its data. The error is fs.ErrNotExist if the directory is not a backup.
 func describe(root, name string) (info base.BackupInfo, err error) {
 	dir := filepath.Join(root, filepath.FromSlash(name))
-	stat, err := os.Lstat(filepath.Join(dir, manifest))
+	stat, err := os.Lstat(filepath.Join(dir, manifestFile))
 	if err != nil {
 		return info, err
 	}
@@ -194,9 +194,9 @@ func describe(root, name string) (info base.BackupInfo, err error) {
 	}
 	if err == nil && !h.Created.IsZero() {
 		info.Created, info.Node, info.Cluster = h.Created.UTC().Truncate(time.Second), h.Node, h.Cluster
-		info.Verified = readMark(dir, verified, h.Created)
+		info.Verified = readMark(dir, verifiedSuffix, h.Created)
 	}
-	info.Corrupt = readMark(dir, corrupt, h.Created)
+	info.Corrupt = readMark(dir, corruptSuffix, h.Created)
 	for _, f := range files {
 		if stat, err := f.Info(); err == nil {
 			info.Bytes += stat.Size()
@@ -253,21 +253,21 @@ func syncMarks(dir string) error {
 }
 
 // Failed records that the schedule could not verify the backup that it has created in dir.
-func Failed(dir string) error { return writeMark(dir, failed, nil) }
+func Failed(dir string) error { return writeMark(dir, failedSuffix, nil) }
 
-// Verified records the result of verifying the backup in dir: intact if sound is set, and otherwise corrupt.
-func Verified(dir string, sound bool) error {
-	if err := removeMark(dir, verified); err != nil {
+// Verified records the result of verifying the backup in dir: either it is intact, or it is corrupt.
+func Verified(dir string, intact bool) error {
+	if err := removeMark(dir, verifiedSuffix); err != nil {
 		return err
 	}
 	h, err := readHead(dir)
-	if !sound {
-		return writeVerdict(dir, corrupt, h.Created) // h.Created is zero if the manifest is corrupt, as it is in describe
+	if !intact {
+		return writeVerdict(dir, corruptSuffix, h.Created) // h.Created is zero if the manifest is corrupt, as it is in describe
 	}
-	if err := errors.Join(err, removeMark(dir, failed), removeMark(dir, corrupt)); err != nil {
+	if err := errors.Join(err, removeMark(dir, failedSuffix), removeMark(dir, corruptSuffix)); err != nil {
 		return err
 	}
-	return writeVerdict(dir, verified, h.Created)
+	return writeVerdict(dir, verifiedSuffix, h.Created)
 }
 
 // writeVerdict writes the mark verified or corrupt for the backup in dir, with the current time and the backup's creation time.
@@ -282,18 +282,18 @@ func writeVerdict(dir, mark string, created time.Time) error {
 // MarkLacking records the nodes whose master keys cannot open the backup in dir. nodes maps each of them to the reason.
 func MarkLacking(dir string, nodes map[string]string) error {
 	if len(nodes) == 0 {
-		return removeMark(dir, lacking)
+		return removeMark(dir, lackingSuffix)
 	}
 	text, err := json.Marshal(nodes)
 	if err != nil {
 		return err
 	}
-	return writeMark(dir, lacking, text)
+	return writeMark(dir, lackingSuffix, text)
 }
 
 // Lacking returns what MarkLacking has recorded, or nil if there is no readable mark.
 func Lacking(dir string) (nodes map[string]string) {
-	text, err := os.ReadFile(filepath.Clean(dir) + lacking)
+	text, err := os.ReadFile(filepath.Clean(dir) + lackingSuffix)
 	if err != nil || json.Unmarshal(text, &nodes) != nil {
 		return nil
 	}
@@ -314,22 +314,22 @@ func Remove(dir string) error {
 		return fmt.Errorf("%w: %s is not a backup", base.ErrInvalid, dir)
 	}
 	// Delete the manifest first, so that the files that remain after a crash are not mistaken for a backup.
-	err := os.Remove(filepath.Join(dir, manifest))
+	err := os.Remove(filepath.Join(dir, manifestFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		written, found := unfinished(dir)
 		switch {
 		case !found:
 			return fmt.Errorf("%w: %s is not a backup", base.ErrInvalid, dir)
-		case time.Since(written) < unfinishedRest:
+		case time.Since(written) < abandonedAfter:
 			return fmt.Errorf("%w: backup %s is incomplete and was last written at %s; it can be removed after %v without writes",
-				base.ErrConflict, dir, written.UTC().Format(time.RFC3339), unfinishedRest)
+				base.ErrConflict, dir, written.UTC().Format(time.RFC3339), abandonedAfter)
 		}
 		err = nil
 	}
 	if err != nil {
 		return fmt.Errorf("%w: removing the backup %s: %w", base.ErrUnavailable, dir, err)
 	}
-	for _, mark := range []string{verified, corrupt, failed, misdated, lacking, owner} {
+	for _, mark := range []string{verifiedSuffix, corruptSuffix, failedSuffix, misdatedSuffix, lackingSuffix, ownerSuffix} {
 		err = errors.Join(err, removeMark(dir, mark))
 	}
 	if err := errors.Join(err, removeFiles(dir)); err != nil {
@@ -358,7 +358,7 @@ func unfinished(dir string) (written time.Time, found bool) {
 		return written, false
 	}
 	for _, f := range files {
-		if f.Name() == manifest {
+		if f.Name() == manifestFile {
 			return written, false
 		}
 		if stat, err := f.Info(); err == nil && stat.ModTime().After(written) {
@@ -373,7 +373,7 @@ func GivenUp(root string) (names []string) {
 	entries, _ := os.ReadDir(root) // List reports any error
 	for _, entry := range entries {
 		written, found := unfinished(filepath.Join(root, entry.Name()))
-		if found && Scheduled(entry.Name()) && time.Since(written) >= unfinishedRest {
+		if found && Scheduled(entry.Name()) && time.Since(written) >= abandonedAfter {
 			names = append(names, entry.Name())
 		}
 	}
@@ -399,7 +399,7 @@ func Own(list []base.BackupInfo, cluster, node string) []base.BackupInfo {
 // inspection. list has the backups below root, newest first.
 func Unsound(root string, list []base.BackupInfo) (names []string) {
 	for _, b := range list {
-		if _, err := os.Lstat(filepath.Join(root, b.Name) + failed); err == nil && b.Verified == nil {
+		if _, err := os.Lstat(filepath.Join(root, b.Name) + failedSuffix); err == nil && b.Verified == nil {
 			names = append(names, b.Name)
 		}
 	}
@@ -430,7 +430,7 @@ func UpTo(list []base.BackupInfo, name string) []base.BackupInfo {
 func MarkMisdated(root string, list []base.BackupInfo, future time.Time) (err error) {
 	for _, b := range list {
 		if b.Created.After(future) {
-			err = errors.Join(err, writeMark(filepath.Join(root, b.Name), misdated, nil))
+			err = errors.Join(err, writeMark(filepath.Join(root, b.Name), misdatedSuffix, nil))
 		}
 	}
 	return err
@@ -438,7 +438,7 @@ func MarkMisdated(root string, list []base.BackupInfo, future time.Time) (err er
 
 // Misdated reports whether MarkMisdated has marked a backup below root.
 func Misdated(root string, b base.BackupInfo) bool {
-	_, err := os.Lstat(filepath.Join(root, b.Name) + misdated)
+	_, err := os.Lstat(filepath.Join(root, b.Name) + misdatedSuffix)
 	return err == nil
 }
 

@@ -16,7 +16,7 @@ import (
 func backup(t *testing.T, root, name string, age time.Duration) string {
 	t.Helper()
 	dir := filepath.Join(root, name)
-	file := filepath.Join(dir, manifest)
+	file := filepath.Join(dir, manifestFile)
 	made := time.Now().Add(-age)
 	text := fmt.Sprintf(`{"format": 1, "created": %q, "node": "n1", "cluster": "c", "files": [{"name": "x"}]}`, made.UTC().Format(time.RFC3339Nano))
 	if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(file, []byte(text), 0o600), os.Chtimes(file, time.Time{}, made),
@@ -78,7 +78,7 @@ func TestList(t *testing.T) {
 func TestManifestOfAnotherProgram(t *testing.T) {
 	root := t.TempDir()
 	backup(t, root, "nightly/monday", time.Hour)
-	if err := os.WriteFile(filepath.Join(root, "nightly", manifest), []byte("{}"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(root, "nightly", manifestFile), []byte("{}"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := Remove(filepath.Join(root, "nightly")); !errors.Is(err, base.ErrInvalid) {
@@ -113,7 +113,7 @@ func TestCopied(t *testing.T) {
 	root := t.TempDir()
 	dir := backup(t, root, "nightly", 2*time.Hour)
 	now := time.Now()
-	err := errors.Join(Verified(dir, true), os.Chtimes(dir+verified, now.Add(-time.Minute), now.Add(-time.Minute)), os.Chtimes(filepath.Join(dir, manifest), now, now))
+	err := errors.Join(Verified(dir, true), os.Chtimes(dir+verifiedSuffix, now.Add(-time.Minute), now.Add(-time.Minute)), os.Chtimes(filepath.Join(dir, manifestFile), now, now))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,7 +156,7 @@ func TestUnfinished(t *testing.T) {
 		}
 		return dir
 	}
-	old, fresh, byHand := make(NameAt(now.Add(-2*unfinishedRest)), 2*unfinishedRest), make(NameAt(now), 0), make("by hand", 2*unfinishedRest)
+	old, fresh, byHand := make(NameAt(now.Add(-2*abandonedAfter)), 2*abandonedAfter), make(NameAt(now), 0), make("by hand", 2*abandonedAfter)
 	backup(t, root, NameAt(now.Add(-time.Hour)), time.Hour) // is finished
 	if got := GivenUp(root); !slices.Equal(got, []string{filepath.Base(old)}) {
 		t.Errorf("given up: %v", got)
@@ -207,7 +207,7 @@ func TestCheckPlace(t *testing.T) {
 // A backup whose manifest cannot be read may be that of another cluster.
 func TestUnreadableManifest(t *testing.T) {
 	root := t.TempDir()
-	file := filepath.Join(backup(t, root, "other", time.Hour), manifest)
+	file := filepath.Join(backup(t, root, "other", time.Hour), manifestFile)
 	if err := errors.Join(os.Remove(file), os.Symlink("nowhere", file)); err != nil {
 		t.Fatal(err)
 	}
@@ -220,8 +220,8 @@ func TestUnreadableManifest(t *testing.T) {
 func TestListNamesABackupThatCannotBeRead(t *testing.T) {
 	root := t.TempDir()
 	backup(t, root, "sound", 0)
-	file := filepath.Join(backup(t, root, "failing", 0), manifest)
-	if err := errors.Join(os.Remove(file), os.Symlink(manifest, file)); err != nil {
+	file := filepath.Join(backup(t, root, "failing", 0), manifestFile)
+	if err := errors.Join(os.Remove(file), os.Symlink(manifestFile, file)); err != nil {
 		t.Fatal(err)
 	}
 	list, err := List(root)

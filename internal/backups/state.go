@@ -12,12 +12,12 @@ import (
 // State is what a node knows about its backups. It is safe for concurrent use. It stores directories in the form that Resolved
 // returns, since several paths can lead to one directory. Paths are resolved before the lock is taken, because the disk may hang.
 type State struct {
-	mu      sync.Mutex // protects the fields below
-	last    base.BackupStats
-	lastDir string    // the directory of the backup that last describes
-	ofAll   time.Time // the time of the newest known backup of any node of the cluster
-	doubted bool      // ofAll may refer to a backup that has since been lost
-	makes   bool      // this node was the one to take the scheduled backups at the last TakeDoubt
+	mu                 sync.Mutex // protects the fields below
+	last               base.BackupStats
+	lastDir            string    // the directory of the backup that last describes
+	clusterLast        time.Time // the time of the newest known backup of any node of the cluster
+	clusterLastInDoubt bool      // clusterLast may refer to a backup that has since been lost
+	takesBackups       bool      // this node was the one to take the scheduled backups at the last TakeDoubt
 	// newest is the directory of the newest backup that this node knows. lacking has the nodes whose master keys cannot open that
 	// backup, each with the reason.
 	newest     string
@@ -117,19 +117,19 @@ func (s *State) Set(dir string, last base.BackupStats) {
 func (s *State) Forget(dir string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.doubted = true
+	s.clusterLastInDoubt = true
 	if s.lastDir == dir {
 		s.last, s.lastDir = base.BackupStats{}, ""
 	}
 }
 
 // TakeDoubt reports whether LastOfAll must be determined again, and resets that condition. This is so if a backup was lost since
-// the last call, or if this node has just become the one that takes the scheduled backups, for which fewer backups count. makes
+// the last call, or if this node has just become the one that takes the scheduled backups, for which fewer backups count. takesBackups
 // says whether it is that node, the leader of the catalog.
 func (s *State) TakeDoubt(makes bool) (doubted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	doubted, s.doubted, s.makes = s.doubted || makes && !s.makes, false, makes
+	doubted, s.clusterLastInDoubt, s.takesBackups = s.clusterLastInDoubt || makes && !s.takesBackups, false, makes
 	return doubted
 }
 
@@ -146,14 +146,14 @@ func (s *State) DropAhead(now time.Time) {
 func (s *State) SetOfAll(last time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ofAll = last
+	s.clusterLast = last
 }
 
 // LastOfAll returns the time of the last good backup of any node of the cluster, as SetOfAll has recorded it.
 func (s *State) LastOfAll() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.ofAll
+	return s.clusterLast
 }
 
 // ClockTolerance is how far in the future a backup may be dated. Beyond that, a clock was wrong, and the date is meaningless.
