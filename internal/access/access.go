@@ -33,8 +33,8 @@ const (
 	MayRenew
 
 	allRights = MayRead | MayWrite | MayOperate | MaySecure | MayAudit | MayMonitor | MayBackup | MayRenew
-	// overAll are the permissions that apply to the whole cache, and not to keys.
-	overAll = allRights &^ (MayRead | MayWrite)
+	// cacheWideRights are the permissions that apply to the whole cache, and not to keys.
+	cacheWideRights = allRights &^ (MayRead | MayWrite)
 )
 
 // String returns the names of the permissions, such as "MayRead|MayWrite".
@@ -102,7 +102,7 @@ func checkName(what, name string) error {
 		return invalidf("%s has no name", what)
 	case len(name) > MaxNameBytes:
 		return invalidf("the name of %s has %d bytes, at most %d are allowed", what, len(name), MaxNameBytes)
-	case !plain(name):
+	case !isPrintable(name):
 		return invalidf("the name of %s, %q, contains non-printable characters", what, name)
 	}
 	return nil
@@ -130,8 +130,8 @@ func (r *Rule) validate() error {
 		return invalidf("the rule neither allows nor denies anything")
 	case both&^allRights != 0:
 		return invalidf("%v is not a permission known to this version", both&^allRights)
-	case both&overAll != 0 && r.Range != base.All():
-		return invalidf("%v applies to the whole cache and requires the range All()", both&overAll)
+	case both&cacheWideRights != 0 && r.Range != base.All():
+		return invalidf("%v applies to the whole cache and requires the range All()", both&cacheWideRights)
 	case r.Range.Empty():
 		return invalidf("the range %v is empty", r.Range)
 	}

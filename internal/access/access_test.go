@@ -198,7 +198,7 @@ func TestBounds(t *testing.T) {
 		items = append(items, base.Item{Key: base.K(RolePrimary, r.Name), Value: encodeRole(&r), Version: 1})
 	}
 	for i := range MaxTokens {
-		r := record{Token: Token{ID: fmt.Sprintf("%016x", i), Subject: "s", Roles: []string{"r0"}, Created: now, Expires: now.Add(time.Hour)}}
+		r := tokenRecord{Token: Token{ID: fmt.Sprintf("%016x", i), Subject: "s", Roles: []string{"r0"}, Created: now, Expires: now.Add(time.Hour)}}
 		items = append(items, base.Item{Key: base.K(TokenPrimary, r.ID), Value: encodeToken(&r), Version: 1})
 	}
 	p, err := New(items)
@@ -261,8 +261,8 @@ func sampleRole() Role {
 	}}
 }
 
-func sampleToken() record {
-	t := record{Token: Token{ID: "0123456789abcdef", Subject: "payments", Roles: []string{"a", "teller"}, Created: now, Expires: now.Add(time.Hour)}}
+func sampleToken() tokenRecord {
+	t := tokenRecord{Token: Token{ID: "0123456789abcdef", Subject: "payments", Roles: []string{"a", "teller"}, Created: now, Expires: now.Add(time.Hour)}}
 	for i := range t.hash {
 		t.hash[i] = byte(i)
 	}

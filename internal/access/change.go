@@ -19,7 +19,7 @@ func (p *Policy) PutRole(r Role) ([]base.Write, error) {
 	if err := r.validate(); err != nil {
 		return nil, err
 	}
-	if slices.ContainsFunc(r.Rules, func(rule Rule) bool { return rule.standsForLater() }) {
+	if slices.ContainsFunc(r.Rules, func(rule Rule) bool { return rule.encodesLaterRight() }) {
 		return nil, invalidf("a rule of role %q matches no keys; remove it", r.Name)
 	}
 	have := p.roles[r.Name]
@@ -44,17 +44,17 @@ func (p *Policy) WithPresentRules(r Role) Role {
 	if have == nil {
 		return r
 	}
-	whole := Role{Name: r.Name, Rules: slices.Clone(have.Rules)}
+	merged := Role{Name: r.Name, Rules: slices.Clone(have.Rules)}
 	for _, rule := range r.Rules {
 		// Test for inclusion, not equality: decoding may have merged a stored rule with the next one (see loadedRules).
 		includes := func(own Rule) bool {
 			return own.Range == rule.Range && rule.Allow&^own.Allow == 0 && rule.Deny&^own.Deny == 0
 		}
-		if !slices.ContainsFunc(whole.Rules, includes) {
-			whole.Rules = append(whole.Rules, rule)
+		if !slices.ContainsFunc(merged.Rules, includes) {
+			merged.Rules = append(merged.Rules, rule)
 		}
 	}
-	return whole
+	return merged
 }
 
 // put returns the write of a record, unless it would exceed MaxPolicyBytes. old is the size of the records that it replaces.
@@ -127,7 +127,7 @@ func (p *Policy) AddToken(t *NewToken, now time.Time) ([]base.Write, error) {
 		}
 	}
 	var swept []base.Write
-	room, passed := 0, p.passedTime(now)
+	room, passed := 0, p.confirmedTime(now)
 	for id, old := range p.tokens {
 		if !passed.Before(old.Expires) && len(swept) < maxSwept {
 			swept = append(swept, remove(TokenPrimary, id))
@@ -137,17 +137,17 @@ func (p *Policy) AddToken(t *NewToken, now time.Time) ([]base.Write, error) {
 	if len(p.tokens) == MaxTokens && len(swept) == 0 {
 		return nil, fmt.Errorf("%w: the limit of %d tokens is reached; revoke some first", base.ErrTooLarge, MaxTokens)
 	}
-	writes, err := p.put(base.K(TokenPrimary, t.ID), encodeToken(&record{Token: t.Token, hash: sha256.Sum256([]byte(t.Secret))}), room)
+	writes, err := p.put(base.K(TokenPrimary, t.ID), encodeToken(&tokenRecord{Token: t.Token, hash: sha256.Sum256([]byte(t.Secret))}), room)
 	if err != nil {
 		return nil, err
 	}
 	return append(writes, swept...), nil
 }
 
-// passedTime returns a time that has certainly passed, so that tokens that expired by then can be removed. A removal is permanent,
+// confirmedTime returns a time that has certainly passed, so that tokens that expired by then can be removed. A removal is permanent,
 // and the clock may be ahead for a moment. So it returns the latest creation time of a token that is not after now, which is a second
 // reading of a clock. Only if the policy is more than half full does it trust now.
-func (p *Policy) passedTime(now time.Time) (passed time.Time) {
+func (p *Policy) confirmedTime(now time.Time) (passed time.Time) {
 	if len(p.tokens) > MaxTokens/2 || p.bytes > MaxPolicyBytes/2 {
 		return now
 	}
@@ -179,10 +179,10 @@ func (p *Policy) RenewToken(id string, ttl time.Duration, now time.Time) (Token,
 		next.Expires = last
 	}
 	if !next.Expires.After(have.Expires) {
-		return have.copied(), nil, nil
+		return have.cloneToken(), nil, nil
 	}
 	writes, err := p.put(base.K(TokenPrimary, id), encodeToken(&next), sizeOf(base.K(TokenPrimary, id), encodeToken(have)))
-	return next.copied(), writes, err
+	return next.cloneToken(), writes, err
 }
 
 // maxSwept is how many expired tokens are removed with each new token. Since it is more than one, expired tokens do not accumulate.

@@ -28,7 +28,7 @@ func encodeRole(r *Role) []byte {
 }
 
 func decodeRole(buf []byte) (role Role, err error) {
-	r, err := open("role", buf)
+	r, err := openRecord("role", buf)
 	if err != nil {
 		return Role{}, err
 	}
@@ -38,7 +38,7 @@ func decodeRole(buf []byte) (role Role, err error) {
 			Range: base.Range{Start: readBound(r), End: readBound(r)}, Allow: Access(r.Byte()), Deny: Access(r.Byte()),
 		})
 	}
-	if err := shut("role", r); err != nil {
+	if err := closeRecord("role", r); err != nil {
 		return Role{}, err
 	}
 	for _, rule := range role.Rules {
@@ -60,7 +60,7 @@ func readBound(r *wire.Reader) base.Key {
 
 // encodeToken returns the record of a token: recordVersion, the ID, the subject, the number and names of the roles, the times of
 // creation and expiry in microseconds since the Unix epoch, and the hash of the secret.
-func encodeToken(t *record) []byte {
+func encodeToken(t *tokenRecord) []byte {
 	buf := wire.AppendString([]byte{recordVersion}, t.ID)
 	buf = wire.AppendString(buf, t.Subject)
 	buf = wire.AppendUvarint(buf, uint64(len(t.Roles)))
@@ -72,10 +72,10 @@ func encodeToken(t *record) []byte {
 	return append(buf, t.hash[:]...)
 }
 
-func decodeToken(buf []byte) (t record, err error) {
-	r, err := open("token", buf)
+func decodeToken(buf []byte) (t tokenRecord, err error) {
+	r, err := openRecord("token", buf)
 	if err != nil {
-		return record{}, err
+		return tokenRecord{}, err
 	}
 	t.ID, t.Subject = r.String(idDigits), r.String(MaxNameBytes)
 	for range r.Count(MaxTokenRoles, 1) {
@@ -83,16 +83,16 @@ func decodeToken(buf []byte) (t record, err error) {
 	}
 	created, expires := r.Uvarint(), r.Uvarint()
 	r.Fixed(t.hash[:])
-	if id, err := hex.DecodeString(t.ID); r.Err() == nil && (err != nil || len(id) != idDigits/2 || !plain(t.Subject) ||
+	if id, err := hex.DecodeString(t.ID); r.Err() == nil && (err != nil || len(id) != idDigits/2 || !isPrintable(t.Subject) ||
 		created > uint64(base.PendingVersion) || expires > uint64(base.PendingVersion)) {
 		r.Fail("invalid token record")
 	}
 	t.Created, t.Expires = base.Version(created).Time(), base.Version(expires).Time()
-	return t, shut("token", r)
+	return t, closeRecord("token", r)
 }
 
-// open checks the version byte of a record, and returns a reader of the rest. what names the kind of record in errors.
-func open(what string, buf []byte) (*wire.Reader, error) {
+// openRecord checks the version byte of a record, and returns a reader of the rest. what names the kind of record in errors.
+func openRecord(what string, buf []byte) (*wire.Reader, error) {
 	r := wire.NewReader(buf)
 	switch v := r.Byte(); {
 	case r.Err() != nil || v == 0:
@@ -103,7 +103,7 @@ func open(what string, buf []byte) (*wire.Reader, error) {
 	return r, nil
 }
 
-func shut(what string, r *wire.Reader) error {
+func closeRecord(what string, r *wire.Reader) error {
 	if err := r.Close(); err != nil {
 		return corruptf("%s: %v", what, err)
 	}

@@ -28,9 +28,9 @@ func derivedRules(rules []Rule) (derived []Rule) {
 		}
 		derived = append(derived,
 			Rule{Range: base.LeaseRange(r.Range), Allow: r.Allow},
-			Rule{Range: base.LeaseRange(widened(r.Range)), Deny: r.Deny &^ overAll},
+			Rule{Range: base.LeaseRange(widenForLeases(r.Range)), Deny: r.Deny &^ cacheWideRights},
 		)
-		denied |= r.Deny &^ overAll
+		denied |= r.Deny &^ cacheWideRights
 	}
 	for records := range base.ServerKeys.Ranges() {
 		derived = append(derived, Rule{Range: records, Deny: denied})

@@ -22,8 +22,8 @@ type Grant struct {
 	derived *Grant
 }
 
-// nothing returns the Grant of a principal without roles, which allows nothing.
-func nothing() *Grant { return &Grant{spans: []span{{}}} }
+// emptyGrant returns the Grant of a principal without roles, which allows nothing.
+func emptyGrant() *Grant { return &Grant{spans: []span{{}}} }
 
 // grantOf compiles the rules of one role.
 func grantOf(rules []Rule) *Grant {
@@ -80,8 +80,8 @@ func union(grants []*Grant) *Grant {
 	return all
 }
 
-// under returns the index of the span that contains a key.
-func (g *Grant) under(key base.Key) int {
+// spanIndex returns the index of the span that contains a key.
+func (g *Grant) spanIndex(key base.Key) int {
 	return sort.Search(len(g.spans)-1, func(i int) bool { return g.spans[i+1].start.Compare(key) > 0 })
 }
 
@@ -92,7 +92,7 @@ func (g *Grant) Key(key base.Key, need Access) bool {
 	if base.TableKeys.Has(key) {
 		return g.tableKeys(base.OneKey(key), need)
 	}
-	return g.spans[g.under(key)].has(need) && !g.withholds(key, need)
+	return g.spans[g.spanIndex(key)].has(need) && !g.withholds(key, need)
 }
 
 // Range reports whether all permissions in need are granted on every key of a range. For an empty range it checks the start. For
@@ -106,7 +106,7 @@ func (g *Grant) Range(r base.Range, need Access) bool {
 
 // everySpan reports whether a test holds for all spans that a range touches.
 func (g *Grant) everySpan(r base.Range, holds func(*span) bool) bool {
-	first := g.under(r.Start)
+	first := g.spanIndex(r.Start)
 	for i := first; i < len(g.spans); i++ {
 		if i > first && !r.End.IsZero() && g.spans[i].start.Compare(r.End) >= 0 {
 			break
@@ -123,7 +123,7 @@ func (g *Grant) everySpan(r base.Range, holds func(*span) bool) bool {
 func (g *Grant) Somewhere(any Access) bool { return g.allow&any != 0 }
 
 // Overall reports whether at least one of the given cache-wide permissions, such as MayOperate, is allowed and not denied.
-func (g *Grant) Overall(any Access) bool { return g.allow&^g.deny&any&overAll != 0 }
+func (g *Grant) Overall(any Access) bool { return g.allow&^g.deny&any&cacheWideRights != 0 }
 
 // Denies reports whether at least one of the given cache-wide permissions is denied.
-func (g *Grant) Denies(any Access) bool { return g.deny&any&overAll != 0 }
+func (g *Grant) Denies(any Access) bool { return g.deny&any&cacheWideRights != 0 }

@@ -21,9 +21,9 @@ func laterRights() [3]Access { return [...]Access{MayMonitor, MayBackup, MayRene
 // nowhere returns a range that is valid and not empty, but contains no valid key, because every key has a non-empty primary.
 func nowhere() base.Range { return base.Primary("") }
 
-// standsForLater reports whether a rule has the form of the first rule of a pair that encodes a later right. Such a rule covers no
+// encodesLaterRight reports whether a rule has the form of the first rule of a pair that encodes a later right. Such a rule covers no
 // key and both allows and denies writes, so no real role needs it.
-func (r *Rule) standsForLater() bool {
+func (r *Rule) encodesLaterRight() bool {
 	return r.Range == nowhere() && r.Allow&^MayRead == MayWrite && r.Deny == MayWrite
 }
 
@@ -86,7 +86,7 @@ func laterRule(stored []Rule) (r Rule, ok bool) {
 	}
 	which, how, rights := stored[0], stored[1], laterRights()
 	place := int(which.Allow&MayRead) + 2*int(how.Allow&MayRead)
-	if !which.standsForLater() || (how.Allow|how.Deny)&^MayRead != MayWrite || how.Deny&MayRead != 0 ||
+	if !which.encodesLaterRight() || (how.Allow|how.Deny)&^MayRead != MayWrite || how.Deny&MayRead != 0 ||
 		place >= len(rights) {
 		return r, false
 	}

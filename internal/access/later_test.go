@@ -33,7 +33,7 @@ func randomRole(r *rand.Rand) Role {
 	for range r.IntN(4) {
 		role.Rules = append(role.Rules, Rule{Allow: Access(r.IntN(256)), Deny: Access(r.IntN(256) * r.IntN(2))})
 	}
-	role.Rules = slices.DeleteFunc(role.Rules, func(rule Rule) bool { return rule.validate() != nil || rule.standsForLater() })
+	role.Rules = slices.DeleteFunc(role.Rules, func(rule Rule) bool { return rule.validate() != nil || rule.encodesLaterRight() })
 	r.Shuffle(len(role.Rules), func(i, j int) { role.Rules[i], role.Rules[j] = role.Rules[j], role.Rules[i] })
 	return role
 }
@@ -87,7 +87,7 @@ func TestRulesAboutNoKey(t *testing.T) {
 	} {
 		role := Role{Name: "r", Rules: []Rule{rule, rule, rule}}
 		again, err := decodeRole(encodeRole(&role))
-		if err != nil || !slices.Equal(again.Rules, role.Rules) || grantOf(again.Rules).Overall(overAll) {
+		if err != nil || !slices.Equal(again.Rules, role.Rules) || grantOf(again.Rules).Overall(cacheWideRights) {
 			t.Errorf("%+v became %+v, %v", role, again, err)
 		}
 	}

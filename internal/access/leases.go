@@ -11,14 +11,14 @@ func withLeases(rules []Rule) []Rule {
 		if base.LoaderKeys.NamedBy(r.Range) {
 			r.Allow = 0
 		}
-		all = append(all, r, Rule{Range: base.LeaseRange(r.Range), Allow: r.Allow &^ overAll})
+		all = append(all, r, Rule{Range: base.LeaseRange(r.Range), Allow: r.Allow &^ cacheWideRights})
 	}
 	return all
 }
 
-// widened enlarges a range by truncating its bounds to base.LeaseKeptBytes. The lease key of a longer primary keeps only that many
-// bytes, followed by a hash, so only the lease range of the widened range is sure to include it.
-func widened(r base.Range) base.Range {
+// widenForLeases enlarges a range by truncating its bounds to base.LeaseKeptBytes. The lease key of a longer primary keeps only
+// that many bytes, followed by a hash, so only the lease range of the widened range is sure to include it.
+func widenForLeases(r base.Range) base.Range {
 	if _, single := r.SinglePrimary(); single {
 		return r
 	}

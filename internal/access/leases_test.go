@@ -29,7 +29,7 @@ func TestRulesApplyToLeases(t *testing.T) {
 				deny |= rule.Deny
 			}
 		}
-		longBounds := slices.ContainsFunc(rules, func(rule Rule) bool { return widened(rule.Range) != rule.Range })
+		longBounds := slices.ContainsFunc(rules, func(rule Rule) bool { return widenForLeases(rule.Range) != rule.Range })
 		got, want := g.Key(lease, need), allow&^deny&need != 0
 		if got && deny&need != 0 || got != want && !longBounds {
 			t.Fatalf("%v on %v: %v, want %v by %v", need, lease, got, want, rules)

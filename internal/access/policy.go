@@ -28,7 +28,7 @@ type roleSet [MaxRoles / 64]uint64
 // Policy holds all roles and tokens at one moment. It is immutable.
 type Policy struct {
 	roles  map[string]*role
-	tokens map[string]*record
+	tokens map[string]*tokenRecord
 	bytes  int // the total size of all records
 
 	mu     sync.RWMutex
@@ -42,9 +42,9 @@ const maxGrants = 1024
 // New builds a Policy from the stored records of roles and tokens. The error wraps base.ErrCorrupt, or base.ErrInvalid if a newer
 // release wrote a record.
 func New(items []base.Item) (*Policy, error) {
-	p := &Policy{roles: map[string]*role{}, tokens: map[string]*record{}, grants: map[roleSet]*Grant{}}
+	p := &Policy{roles: map[string]*role{}, tokens: map[string]*tokenRecord{}, grants: map[roleSet]*Grant{}}
 	for i := range items {
-		if err := p.take(&items[i]); err != nil {
+		if err := p.addRecord(&items[i]); err != nil {
 			return nil, err
 		}
 	}
@@ -57,7 +57,7 @@ func New(items []base.Item) (*Policy, error) {
 	return p, nil
 }
 
-func (p *Policy) take(item *base.Item) error {
+func (p *Policy) addRecord(item *base.Item) error {
 	p.bytes += sizeOf(item.Key, item.Value)
 	name := item.Key.Secondary
 	switch item.Key.Primary {
@@ -96,7 +96,7 @@ func (p *Policy) Grant(names []string) *Grant {
 	}
 	switch {
 	case one == nil:
-		return nothing()
+		return emptyGrant()
 	case !several:
 		return one.grant
 	}
@@ -141,7 +141,7 @@ func (p *Policy) Roles() []Role {
 func (p *Policy) Tokens() []Token {
 	tokens := make([]Token, 0, len(p.tokens))
 	for _, t := range p.tokens {
-		tokens = append(tokens, t.copied())
+		tokens = append(tokens, t.cloneToken())
 	}
 	slices.SortFunc(tokens, func(a, b Token) int {
 		return cmp.Or(cmp.Compare(a.Subject, b.Subject), a.Created.Compare(b.Created), cmp.Compare(a.ID, b.ID))
@@ -149,7 +149,7 @@ func (p *Policy) Tokens() []Token {
 	return tokens
 }
 
-func (r *record) copied() Token {
+func (r *tokenRecord) cloneToken() Token {
 	t := r.Token
 	t.Roles = slices.Clone(t.Roles)
 	return t

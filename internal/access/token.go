@@ -20,8 +20,8 @@ const (
 	tokenBytes  = len(tokenPrefix) + idDigits + 1 + 43
 )
 
-// record is a token as a Policy stores it.
-type record struct {
+// tokenRecord is a token as a Policy stores it.
+type tokenRecord struct {
 	Token
 	hash    [sha256.Size]byte // of the whole secret, including the prefix and the ID
 	written time.Time         // when the record was last written, according to the version of its item
@@ -61,7 +61,7 @@ func WithoutSecret(id string) string {
 // Verify returns the token with the given secret, if it exists and has not expired. Neither the result nor the time taken reveals why
 // a secret is rejected.
 func (p *Policy) Verify(secret string, now time.Time) (Token, bool) {
-	var known *record
+	var known *tokenRecord
 	if len(secret) == tokenBytes && strings.HasPrefix(secret, tokenPrefix) {
 		known = p.tokens[secret[len(tokenPrefix):len(tokenPrefix)+idDigits]]
 	}
@@ -95,7 +95,7 @@ func (p *Policy) Life(t *Token) time.Duration {
 	return t.Expires.Sub(t.Created)
 }
 
-// plain reports whether s is valid UTF-8 with only printable characters, and so is safe to log.
-func plain(s string) bool {
+// isPrintable reports whether s is valid UTF-8 with only printable characters, and so is safe to log.
+func isPrintable(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
 }
