@@ -164,7 +164,7 @@ func TestLags(t *testing.T) {
 	n.run(3*time.Minute, Sample{Lags: map[string]uint64{"a": 0, "b": 20_000}}, nil)
 	n.run(time.Minute, Sample{}, nil) // another node knows now
 	n.want(t, "b is behind", "replica_behind:b true 2", "replica_behind:b false 3")
-	for name := range n.w.limits {
+	for name := range n.w.thresholds {
 		if strings.HasPrefix(name, ReplicaBehind) {
 			t.Errorf("%s is kept", name)
 		}

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// archiveHiccup is the lag, beyond two intervals, that is normal during a failover.
-	archiveHiccup = 3 * time.Second
+	// failoverLag is the lag, beyond two intervals, that is normal during a failover.
+	failoverLag = 3 * time.Second
 	// backlogShare is the fraction of the history's size limit at which the backlog is at risk. It is low because a full history can
 	// drop half of its changes at once.
 	backlogShare = 0.25
@@ -29,7 +29,7 @@ type Backlog struct {
 // Message returns an alert if the size limit of the history is about to drop changes that are not archived, or else "".
 // Under heavy writes, that happens before the lag alone raises an alert.
 func (b Backlog) Message(status base.ArchiveStatus) string {
-	if status.Node == "" || status.Version == 0 || status.Lag <= archiveHiccup+2*b.Interval {
+	if status.Node == "" || status.Version == 0 || status.Lag <= failoverLag+2*b.Interval {
 		return ""
 	}
 	var used int64

@@ -8,17 +8,17 @@ import (
 	"github.com/distributedcache/cache/internal/renewal"
 )
 
-// issuerAlarm is how long before the expiry of a CA certificate the alert is raised, but no earlier than the last quarter of its
+// caExpiryLeadTime is how long before the expiry of a CA certificate the alert is raised, but no earlier than the last quarter of its
 // lifetime. Replacing a CA takes longer than renewing a certificate, because all nodes must first trust the new CA.
-const issuerAlarm = 30 * 24 * time.Hour
+const caExpiryLeadTime = 30 * 24 * time.Hour
 
 // ExpiryMessage returns the alert text for the certificate of a chain that expires first, or "" if none expires soon. leadTime is
-// AlertOptions.CertificateExpiry. For a CA certificate, it can make the alert earlier than issuerAlarm, but not later.
+// AlertOptions.CertificateExpiry. For a CA certificate, it can make the alert earlier than caExpiryLeadTime, but not later.
 func ExpiryMessage(chain []*x509.Certificate, now time.Time, leadTime time.Duration) string {
 	var first *x509.Certificate
 	what, do := "", ""
 	for i, c := range chain {
-		soon := c.NotAfter.Sub(now) < max(min(issuerAlarm, c.NotAfter.Sub(c.NotBefore)/4), leadTime)
+		soon := c.NotAfter.Sub(now) < max(min(caExpiryLeadTime, c.NotAfter.Sub(c.NotBefore)/4), leadTime)
 		if i == 0 {
 			soon = renewal.ExpiresSoon(c, now, leadTime)
 		}

@@ -6,8 +6,8 @@ const (
 	// clearBelow is the fraction of its limit that a value must fall to before the alert clears. Without this hysteresis, a value near
 	// the limit would raise one alert after another.
 	clearBelow = 0.8
-	// clearSooner is how much faster an alert clears than it is raised: the value must stay low for threshold.lasts/clearSooner.
-	clearSooner = 5
+	// clearSpeedup is how much faster an alert clears than it is raised: the value must stay low for threshold.lasts/clearSpeedup.
+	clearSpeedup = 5
 )
 
 // threshold is the state of an alert that becomes active once a value has exceeded limit for the duration lasts.
@@ -19,8 +19,8 @@ type threshold struct {
 	active bool
 }
 
-// look records the latest value, and reports whether the alert is active.
-func (t *threshold) look(now time.Time, value float64) bool {
+// observe records the latest value, and reports whether the alert is active.
+func (t *threshold) observe(now time.Time, value float64) bool {
 	switch {
 	case value > t.limit:
 		t.low = time.Time{}
@@ -33,7 +33,7 @@ func (t *threshold) look(now time.Time, value float64) bool {
 		if t.low.IsZero() {
 			t.low = now
 		}
-		t.active = t.active && now.Sub(t.low) < t.lasts/clearSooner
+		t.active = t.active && now.Sub(t.low) < t.lasts/clearSpeedup
 	default:
 		t.high, t.low = time.Time{}, time.Time{}
 	}
