@@ -11,7 +11,7 @@ func TestCeilingOfANewRule(t *testing.T) {
 	r := newRule(base.EvictionRule{MaxBytes: 1000}, 2)
 	want := r.ceiling.Load()
 	r.written[1].Add(700)
-	r.applied.Add(700)
+	r.totalWritten.Add(700)
 	r.refresh()
 	if got := r.ceiling.Load(); got != want {
 		t.Errorf("the ceiling moved from %d to %d", want, got)

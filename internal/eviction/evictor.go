@@ -87,11 +87,11 @@ type Evictor struct {
 
 // state is the data of an Evictor for one set of rules. SetRules replaces it as a whole, and never reassigns its fields.
 type state struct {
-	asked []base.EvictionRule
-	rules []*rule
-	reads *readSet
-	times readTimes
-	now   func() time.Time
+	configured []base.EvictionRule
+	rules      []*rule
+	reads      *readSet
+	times      readTimes
+	now        func() time.Time
 }
 
 // ruleOf returns the rule that covers a primary, or nil.
@@ -113,7 +113,7 @@ func (e *Evictor) SetRules(rules []base.EvictionRule) {
 	if old == nil {
 		old = &state{}
 	}
-	if slices.Equal(old.asked, rules) {
+	if slices.Equal(old.configured, rules) {
 		return
 	}
 	if len(rules) == 0 {
@@ -121,29 +121,29 @@ func (e *Evictor) SetRules(rules []base.EvictionRule) {
 		e.state.Store(nil)
 		return
 	}
-	next := &state{asked: rules, reads: new(readSet), times: old.times, now: e.cfg.Shards.Now}
+	next := &state{configured: rules, reads: new(readSet), times: old.times, now: e.cfg.Shards.Now}
 	if n := entriesFor(rules); len(next.times) < n {
 		next.times = make(readTimes, n)
 	}
 	for _, r := range rules {
-		if i := slices.Index(old.asked, r); i >= 0 {
+		if i := slices.Index(old.configured, r); i >= 0 {
 			next.rules = append(next.rules, old.rules[i])
 		} else {
 			next.rules = append(next.rules, newRule(r, e.cfg.Shards.NumShards()))
 		}
 	}
-	e.cfg.Shards.Meter(func(shard base.ShardID, primary string, bytes int) { e.wrote(next, shard, primary, int64(bytes)) })
+	e.cfg.Shards.Meter(func(shard base.ShardID, primary string, bytes int) { e.countWrite(next, shard, primary, int64(bytes)) })
 	e.state.Store(next)
 }
 
-// wrote counts a write, and wakes the scanning goroutine each time another 1/32 of the rule's bound has been written.
-func (e *Evictor) wrote(s *state, shard base.ShardID, primary string, bytes int64) {
+// countWrite counts a write, and wakes the scanning goroutine each time another 1/32 of the rule's bound has been written.
+func (e *Evictor) countWrite(s *state, shard base.ShardID, primary string, bytes int64) {
 	r := s.ruleOf(strings.TrimPrefix(primary, base.LoaderPrefix)) // a loader's not-found marker counts under its key's rule
 	if r == nil || int(shard) >= len(r.written) {                 // a shard ID beyond the data shards is the catalog
 		return
 	}
 	r.written[shard].Add(bytes)
-	if step, sum := r.MaxBytes/32+1, r.applied.Add(bytes); sum/step != (sum-bytes)/step {
+	if step, sum := r.MaxBytes/32+1, r.totalWritten.Add(bytes); sum/step != (sum-bytes)/step {
 		e.wakeScanner()
 	}
 }
@@ -192,7 +192,7 @@ func (e *Evictor) Throttle(ctx context.Context, writes []base.Write) (waited boo
 		if r == nil || !writes[i].Stores() {
 			continue
 		}
-		for total, pause := time.Duration(0), throttlePoll; r.applied.Load() > r.ceiling.Load() && total < maxThrottle && ctx.Err() == nil; {
+		for total, pause := time.Duration(0), throttlePoll; r.totalWritten.Load() > r.ceiling.Load() && total < maxThrottle && ctx.Err() == nil; {
 			if !base.MayWait(ctx) {
 				return false, base.ErrWouldWait
 			}

@@ -30,7 +30,7 @@ var errRuleChanged = errors.New("the rule has changed")
 
 // maintain measures a rule if that is due, and evicts if it is over its bound.
 func (e *Evictor) maintain(ctx context.Context, s *state, r *rule) {
-	led, changed, due := e.survey(r)
+	led, changed, due := e.checkShards(r)
 	if len(led) == 0 || time.Now().Before(r.notBefore) {
 		return
 	}
@@ -60,8 +60,8 @@ func (e *Evictor) maintain(ctx context.Context, s *state, r *rule) {
 	}
 }
 
-// survey returns the shards that this node leads, whether they have changed since they were measured, and whether to measure now.
-func (e *Evictor) survey(r *rule) (led []base.ShardID, changed, due bool) {
+// checkShards returns the shards that this node leads, whether they have changed since they were measured, and whether to measure now.
+func (e *Evictor) checkShards(r *rule) (led []base.ShardID, changed, due bool) {
 	shards, measured, pending := r.refresh()
 	var written int64
 	for i, u := range shards {
@@ -114,8 +114,8 @@ type scan struct {
 	deadKeys  int
 
 	victims        []Victim
-	keys, keyBytes int // the number and total size of the keys in victims
-	confirmed      bool
+	keys, keyBytes int   // the number and total size of the keys in victims
+	confirmed      bool  // the cluster has confirmed the rule since the snapshot was taken
 	failed         error // the error of the last evictPrimary that failed
 }
 
@@ -310,7 +310,7 @@ func (sc *scan) flush(ctx context.Context) error {
 func (sc *scan) confirm(ctx context.Context) (err error) {
 	cluster := sc.e.cfg.Cluster
 	if cluster == nil {
-		if s := sc.e.state.Load(); s == nil || !slices.Contains(s.asked, sc.rule.EvictionRule) {
+		if s := sc.e.state.Load(); s == nil || !slices.Contains(s.configured, sc.rule.EvictionRule) {
 			return errRuleChanged
 		}
 		return nil

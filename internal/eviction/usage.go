@@ -28,11 +28,11 @@ const (
 // rule is an eviction rule with what this node knows about its keys.
 type rule struct {
 	base.EvictionRule
-	written []atomic.Int64 // by shard, the bytes put into the local replica
-	applied atomic.Int64   // the sum of written
-	created time.Time
-	ceiling atomic.Int64 // the value of applied above which writes wait
-	evicted atomic.Int64 // the number of keys evicted
+	written      []atomic.Int64 // by shard, the bytes put into the local replica
+	totalWritten atomic.Int64   // the sum of written
+	created      time.Time
+	ceiling      atomic.Int64 // the value of applied above which writes wait
+	evicted      atomic.Int64 // the number of keys evicted
 
 	mu     sync.Mutex
 	shards []usage
@@ -41,8 +41,8 @@ type rule struct {
 	scanned   time.Time     // when the last measurement ended
 	took      time.Duration // how long it took
 	notBefore time.Time     // the earliest time for the next scan, after a failure
-	warned    time.Time
-	overSince time.Time // zero while the rule is within its bound
+	warned    time.Time     // when a failure was last logged
+	overSince time.Time     // zero while the rule is within its bound
 }
 
 // usage is the last measurement of a rule on one shard.
@@ -77,7 +77,7 @@ func (r *rule) percent(n int64) int64 { return r.MaxBytes * n / 100 }
 func (r *rule) refresh() (shards []usage, measured, pending int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	applied, now := r.applied.Load(), time.Now()
+	applied, now := r.totalWritten.Load(), time.Now()
 	var unmeasured int64 // written to a new rule before the first scan or report
 	for i := range r.shards {
 		u := &r.shards[i]
@@ -133,7 +133,7 @@ func newestFirst(a, b sample) int { return cmp.Compare(b.rank, a.rank) }
 type sampler struct {
 	step    int64
 	total   int64
-	open    sample
+	open    sample // collects small candidates until it has step bytes
 	samples []sample
 }
 
