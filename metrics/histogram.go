@@ -53,10 +53,10 @@ func (h *histogram) add(c *cell) {
 	h.max = max(h.max, time.Duration(c.max.Load()))
 }
 
-// answered returns the number of operations that ended with a normal result, which includes a missing key or a version mismatch.
-func (h *histogram) answered() (n int64) {
+// normalResults returns the number of operations that ended with a normal result, which includes a missing key or a version mismatch.
+func (h *histogram) normalResults() (n int64) {
 	for i, o := range outcomes() {
-		if o.whose == answer {
+		if o.class == normalResult {
 			n += int64(h.outcomes[i])
 		}
 	}
@@ -65,7 +65,7 @@ func (h *histogram) answered() (n int64) {
 
 func (h *histogram) errors() (n uint64) {
 	for i, o := range outcomes() {
-		if o.whose != answer {
+		if o.class != normalResult {
 			n += h.outcomes[i]
 		}
 	}

@@ -56,13 +56,13 @@ const (
 
 // hotEntry is one tracked key. Apart from sampling noise, count exceeds the true count by at most over.
 type hotEntry struct {
-	key      base.Key
-	count    float64
-	over     float64
-	variance float64          // the variance of count that sampling causes
-	uses     [numUses]float64 // reads and writes since the key has been tracked
-	bytes    float64          // the bytes of those reads and writes
-	index    int              // the position in the heap
+	key       base.Key
+	count     float64
+	overcount float64
+	variance  float64          // the variance of count that sampling causes
+	uses      [numUses]float64 // reads and writes since the key has been tracked
+	bytes     float64          // the bytes of those reads and writes
+	index     int              // the position in the heap
 }
 
 // touch counts an access of key if it is sampled. It drops the sample if the lock is busy, which affects all keys equally.
@@ -108,7 +108,7 @@ func (h *hotKeys) decay(now time.Duration) {
 	factor := math.Ldexp(1, -halvings)
 	for _, e := range h.heap { // scaling all counts preserves the heap order
 		e.count *= factor
-		e.over *= factor
+		e.overcount *= factor
 		e.variance *= factor * factor
 		for i := range e.uses {
 			e.uses[i] *= factor
@@ -135,7 +135,7 @@ func (h *hotKeys) add(key base.Key, weight float64) *hotEntry {
 	default:
 		e = h.heap[0]
 		delete(h.entries, e.key)
-		*e = hotEntry{count: e.count, over: e.count, index: e.index}
+		*e = hotEntry{count: e.count, overcount: e.count, index: e.index}
 		h.track(e, key)
 	}
 	e.count += weight
@@ -157,7 +157,7 @@ func (h *hotKeys) top(k int) []base.HotKey {
 	keys := make([]base.HotKey, 0, len(h.heap))
 	for _, e := range h.heap {
 		// The error is the bound of SpaceSaving plus three standard deviations of sampling noise.
-		over := min(e.over+3*math.Sqrt(e.variance), e.count)
+		over := min(e.overcount+3*math.Sqrt(e.variance), e.count)
 		keys = append(keys, base.HotKey{
 			Key: e.key, Count: uint64(math.Round(e.count)), Error: uint64(math.Ceil(over)),
 			Reads: uint64(math.Round(e.uses[Read])), Writes: uint64(math.Round(e.uses[Written])), Bytes: uint64(math.Round(e.bytes)),

@@ -118,7 +118,7 @@ func (s *Set) recordSlow(ctx context.Context, op Op, d time.Duration, key base.K
 
 // Observe counts one operation that took d and ended with err.
 func (s *Set) Observe(op Op, d time.Duration, err error) {
-	if op = op.counted(); op >= numOps {
+	if op = op.countedAs(); op >= numOps {
 		return
 	}
 	s.stripes[rand.Uint32()&s.mask].ops[op].observe(max(d, 0), classify(err))
@@ -149,7 +149,7 @@ func (s *Set) Ops() []base.OpStats {
 			Keys:   h.keys,
 		}
 		if op.hasOneKey() { // one key each, so they need no counter, which saves Get an atomic add
-			stats[op].Keys = h.answered()
+			stats[op].Keys = h.normalResults()
 		}
 	}
 	return stats

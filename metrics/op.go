@@ -56,8 +56,8 @@ const (
 	OpPrimaries
 )
 
-// counted returns the kind of operation under which op is counted.
-func (op Op) counted() Op {
+// countedAs returns the kind of operation under which op is counted.
+func (op Op) countedAs() Op {
 	switch op {
 	case OpAdd, OpTouch:
 		return OpPut
@@ -83,14 +83,14 @@ var ErrAborted = errors.New("aborted by its function")
 type outcome struct {
 	label string // the value of the label "outcome"
 	err   error  // the sentinel that the operation's error wraps
-	whose int
+	class int    // one of the constants below
 }
 
 // The classes of outcomes.
 const (
-	answer  = iota // a normal result, such as a missing key, a version mismatch or ErrAborted
-	callers        // a failure that the caller can avoid
-	ours           // a failure of the cache; the alert rules count these
+	normalResult  = iota // a normal result, such as a missing key, a version mismatch or ErrAborted
+	callerFailure        // a failure that the caller can avoid
+	cacheFailure         // a failure of the cache; the alert rules count these
 )
 
 const numOutcomes = 20
@@ -99,26 +99,26 @@ const numOutcomes = 20
 // context error that may have caused them.
 func outcomes() [numOutcomes]outcome {
 	return [numOutcomes]outcome{
-		{"ok", nil, answer},
-		{"not_found", base.ErrNotFound, answer},
-		{"version_mismatch", base.ErrVersionMismatch, answer},
-		{"out_of_bounds", base.ErrBounds, answer},
-		{"conflict", base.ErrConflict, callers},
-		{"request_reused", base.ErrRequestReused, callers},
-		{"unauthenticated", base.ErrUnauthenticated, callers},
-		{"permission", base.ErrPermission, callers},
-		{"indeterminate", base.ErrIndeterminate, ours},
-		{"overloaded", base.ErrOverloaded, ours},
-		{"quota", base.ErrQuota, callers},
-		{"no_space", base.ErrNoSpace, ours},
-		{"too_large", base.ErrTooLarge, callers},
-		{"corrupt", base.ErrCorrupt, ours},
-		{"invalid", base.ErrInvalid, callers},
-		{"closed", base.ErrClosed, callers},
-		{"canceled", context.Canceled, callers},
-		{"unavailable", base.ErrUnavailable, ours},
-		{"aborted", ErrAborted, answer}, // last, because the function may have returned an error of the cache
-		{"other", nil, ours},
+		{"ok", nil, normalResult},
+		{"not_found", base.ErrNotFound, normalResult},
+		{"version_mismatch", base.ErrVersionMismatch, normalResult},
+		{"out_of_bounds", base.ErrBounds, normalResult},
+		{"conflict", base.ErrConflict, callerFailure},
+		{"request_reused", base.ErrRequestReused, callerFailure},
+		{"unauthenticated", base.ErrUnauthenticated, callerFailure},
+		{"permission", base.ErrPermission, callerFailure},
+		{"indeterminate", base.ErrIndeterminate, cacheFailure},
+		{"overloaded", base.ErrOverloaded, cacheFailure},
+		{"quota", base.ErrQuota, callerFailure},
+		{"no_space", base.ErrNoSpace, cacheFailure},
+		{"too_large", base.ErrTooLarge, callerFailure},
+		{"corrupt", base.ErrCorrupt, cacheFailure},
+		{"invalid", base.ErrInvalid, callerFailure},
+		{"closed", base.ErrClosed, callerFailure},
+		{"canceled", context.Canceled, callerFailure},
+		{"unavailable", base.ErrUnavailable, cacheFailure},
+		{"aborted", ErrAborted, normalResult}, // last, because the function may have returned an error of the cache
+		{"other", nil, cacheFailure},
 	}
 }
 

@@ -29,7 +29,7 @@ type Parts struct {
 	LeaseReads map[string]uint64 // by result; nil without read leases
 
 	Stages  map[string]base.Timings // the latency of writes, by stage
-	Barrier base.Timings
+	Barrier base.Timings            // how long reads waited for a quorum to confirm the leader
 	Syncs   map[string]base.Timings // the latency of fsyncs, by kind of file
 	// SlowSyncs is the time spent in slow fsyncs, and SyncP99 the 99th percentile of all fsyncs, both over the last minute or two.
 	// They are not exported from here, because Prometheus can compute them from Syncs.
@@ -39,10 +39,10 @@ type Parts struct {
 	Work               Work
 
 	Peers   []PeerPart
-	Nodes   map[string]int // the number of nodes by state; every state has an entry
-	Thin    int            // the number of under-replicated shards
-	Repairs map[string]int64
-	CertEnd time.Time // when the node's certificate expires; zero if it has none
+	Nodes   map[string]int   // the number of nodes by state; every state has an entry
+	Thin    int              // the number of under-replicated shards
+	Repairs map[string]int64 // the number of repair and rebalancing steps, by result
+	CertEnd time.Time        // when the node's certificate expires; zero if it has none
 
 	Transient       bool // the cluster may forget this node
 	NoReplicas      bool // this node stores nothing

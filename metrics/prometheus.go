@@ -77,7 +77,7 @@ func (s *Set) Register(reg prometheus.Registerer, read func() (base.Stats, Parts
 	err = reg.Register(c)
 	if _, again := errors.AsType[prometheus.AlreadyRegisteredError](err); err != nil && !again {
 		c = newCollector(s, read, func(label string) string {
-			if adds(reg, label) {
+			if addsLabel(reg, label) {
 				return "cache_" + label
 			}
 			return label
@@ -90,9 +90,9 @@ func (s *Set) Register(reg prometheus.Registerer, read func() (base.Stats, Parts
 	return func() { reg.Unregister(c) }, nil
 }
 
-// adds reports whether reg adds a label with this name to every metric. It finds out by registering a metric that already has the
+// addsLabel reports whether reg adds a label with this name to every metric. It finds out by registering a metric that already has the
 // label.
-func adds(reg prometheus.Registerer, label string) bool {
+func addsLabel(reg prometheus.Registerer, label string) bool {
 	probe := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "cache_has_label_" + label, Help: "Not collected.", ConstLabels: prometheus.Labels{label: ""},
 	})
@@ -142,7 +142,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 // appeared then.
 func (c *Collector) collectOp(ch chan<- prometheus.Metric, op Op, h *histogram) {
 	for i, o := range outcomes() {
-		if n := h.outcomes[i]; n > 0 || i == 0 || o.whose == ours && op <= OpUpdate {
+		if n := h.outcomes[i]; n > 0 || i == 0 || o.class == cacheFailure && op <= OpUpdate {
 			emit(ch, c.operations, prometheus.CounterValue, float64(n), op.String(), o.label)
 		}
 	}

@@ -52,7 +52,7 @@ func (r *Reader) Next(least uint64) []Recent {
 			recent[op].P99Floor = base.LatencyBound(i - 1)
 		}
 		for i, o := range outcomes() {
-			if o.whose == ours {
+			if o.class == cacheFailure {
 				recent[op].Failed += h.outcomes[i]
 			}
 		}

@@ -43,14 +43,14 @@ func (l *slowLog) record(ctx context.Context, op base.SlowOp) {
 	}
 	op.Key = base.Redact(op.Key)
 	op.Key = base.Key{Primary: strings.Clone(op.Key.Primary), Secondary: strings.Clone(op.Key.Secondary)}
-	op.Err = cut(op.Err, slowErrBytes)
+	op.Err = truncate(op.Err, slowErrBytes)
 	suppressed, ok := l.keep(op)
 	if !ok {
 		return
 	}
 	key := "" // stays empty for a batch or a scan
 	if !op.Key.IsZero() {
-		key = cut(op.Key.String(), slowKeyBytes)
+		key = truncate(op.Key.String(), slowKeyBytes)
 	}
 	l.logger.WarnContext(ctx, "SLOW operation",
 		"op", op.Op, "key", key, "keys", op.Keys,
@@ -91,8 +91,8 @@ func (l *slowLog) latest(k int) []base.SlowOp {
 	return ops
 }
 
-// cut returns a copy of s. If s is longer than n bytes, it is truncated to valid UTF-8 and ends with "...".
-func cut(s string, n int) string {
+// truncate returns a copy of s. If s is longer than n bytes, it is truncated to valid UTF-8 and ends with "...".
+func truncate(s string, n int) string {
 	if len(s) <= n {
 		return strings.Clone(s)
 	}
