@@ -106,7 +106,7 @@ func OpenDevCA(dir string) (*DevCA, error) {
 	if err := errors.Join(certErr, keyErr); err != nil {
 		return nil, err
 	}
-	if len(certs[0].Subject.Organization) != 1 || !certs[0].IsCA || !fits(certs[0], key) {
+	if len(certs[0].Subject.Organization) != 1 || !certs[0].IsCA || !keyMatches(certs[0], key) {
 		return nil, invalid(dir, errors.New("the directory has no development CA; create a CA in another directory"))
 	}
 	return &DevCA{dir: dir, cluster: certs[0].Subject.Organization[0], cert: certs[0], key: key}, nil

@@ -15,6 +15,6 @@
 //     Errors never include the contents of a key file.
 //   - Files that contain a private key are created with mode 0600.
 //
-// The package starts no goroutines. Its one lock, renewed.reading, is held while
-// files are reloaded, and callers never wait for it.
+// The package starts no goroutines. Its one lock, fileCredentials.reading, is held
+// while files are reloaded, and callers never wait for it.
 package security

@@ -11,8 +11,8 @@ import (
 // renewEvery is how often the files are reloaded, so that renewing a certificate needs no restart of the node.
 const renewEvery = 30 * time.Second
 
-// renewed holds credentials from files, and reloads them so that a renewed certificate takes effect.
-type renewed struct {
+// fileCredentials holds credentials from files, and reloads them so that a renewed certificate takes effect.
+type fileCredentials struct {
 	TLS
 	reading sync.Mutex // held while the files are read
 	last    atomic.Pointer[loaded]
@@ -23,7 +23,7 @@ type loaded struct {
 	at  time.Time
 }
 
-func (f *renewed) read() error {
+func (f *fileCredentials) read() error {
 	var used *tls.Config
 	if last := f.last.Load(); last != nil {
 		used = last.cfg
@@ -38,7 +38,7 @@ func (f *renewed) read() error {
 // current returns the credentials for a new connection, and reloads the files if that is due. If they are partially written or
 // invalid, the previous credentials stay in use until they expire, and CheckRenewal reports the reason. Only one caller reloads at
 // a time and the others do not wait, so a hanging disk delays only one connection.
-func (f *renewed) current() (*tls.Config, error) {
+func (f *fileCredentials) current() (*tls.Config, error) {
 	last := f.last.Load()
 	now := time.Now()
 	if now.Sub(last.at) < renewEvery || !f.reading.TryLock() {

@@ -47,7 +47,7 @@ func readCertificates(file, what string) (certs []*x509.Certificate, err error) 
 	if err != nil {
 		return nil, err
 	}
-	hasKey, begun := false, begunCertificates(rest)
+	hasKey, begun := false, countBeginMarkers(rest)
 	for {
 		var block *pem.Block
 		if block, rest = pem.Decode(rest); block == nil {
@@ -75,8 +75,8 @@ func readCertificates(file, what string) (certs []*x509.Certificate, err error) 
 	}
 }
 
-// begunCertificates counts the BEGIN CERTIFICATE markers in text, except those in comment lines.
-func begunCertificates(text []byte) (n int) {
+// countBeginMarkers counts the BEGIN CERTIFICATE markers in text, except those in comment lines.
+func countBeginMarkers(text []byte) (n int) {
 	for line := range bytes.Lines(text) {
 		if !bytes.HasPrefix(bytes.TrimSpace(line), []byte("#")) {
 			n += bytes.Count(line, []byte("-----BEGIN CERTIFICATE-----"))

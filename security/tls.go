@@ -40,7 +40,7 @@ func (t TLS) Credentials() (func() (*tls.Config, error), error) {
 		}
 		return t.Provider, nil
 	case files:
-		f := &renewed{TLS: t}
+		f := &fileCredentials{TLS: t}
 		if err := f.read(); err != nil {
 			return nil, err
 		}
@@ -60,7 +60,7 @@ func LoadTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
 	if err := errors.Join(certErr, keyErr, caErr); err != nil {
 		return nil, err
 	}
-	if !fits(certs[0], key) {
+	if !keyMatches(certs[0], key) {
 		return nil, invalid(keyFile, fmt.Errorf("the key does not match the first certificate in %s; specify the matching key", certFile))
 	}
 	cert := tls.Certificate{PrivateKey: key, Leaf: certs[0]}
@@ -110,7 +110,7 @@ func CheckTLS(cfg *tls.Config, now time.Time) error {
 		chain = append(chain, c)
 	}
 	key, ok := cfg.Certificates[0].PrivateKey.(crypto.Signer)
-	if len(chain) == 0 || !ok || !fits(chain[0], key) {
+	if len(chain) == 0 || !ok || !keyMatches(chain[0], key) {
 		return invalid("", errors.New("the private key does not match the certificate"))
 	}
 	roots := cfg.RootCAs
@@ -132,20 +132,20 @@ func Chain(cfg *tls.Config, now time.Time) []*x509.Certificate {
 		return nil
 	}
 	var sent []*x509.Certificate
-	between := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	for _, raw := range cfg.Certificates[0].Certificate {
 		c, err := x509.ParseCertificate(raw)
 		if err != nil {
 			return sent
 		}
 		if sent = append(sent, c); len(sent) > 1 {
-			between.AddCert(c)
+			intermediates.AddCert(c)
 		}
 	}
 	if len(sent) == 0 {
 		return nil
 	}
-	options := x509.VerifyOptions{Roots: cfg.RootCAs, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+	options := x509.VerifyOptions{Roots: cfg.RootCAs, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
 	if options.Roots == nil {
 		options.Roots = cfg.ClientCAs
 	}
@@ -186,12 +186,12 @@ func checkNode(chain []*x509.Certificate, roots *x509.CertPool, now time.Time) e
 	if missing := missingUsages(leaf); missing != "" {
 		return fmt.Errorf("the certificate lacks the extended key usage %s; a node accepts and opens connections, so issue one with both serverAuth and clientAuth", missing)
 	}
-	between := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	for _, c := range chain[1:] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		options := x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}}
+		options := x509.VerifyOptions{Roots: roots, Intermediates: intermediates, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}}
 		if _, err := leaf.Verify(options); err != nil {
 			return fmt.Errorf("the certificate cannot be verified by other nodes: %w", err)
 		}
@@ -216,8 +216,8 @@ func missingUsages(leaf *x509.Certificate) string {
 	return strings.Join(missing, " and ")
 }
 
-// fits reports whether key is the private key of the certificate.
-func fits(cert *x509.Certificate, key crypto.Signer) bool {
+// keyMatches reports whether key is the private key of the certificate.
+func keyMatches(cert *x509.Certificate, key crypto.Signer) bool {
 	public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	return ok && public.Equal(cert.PublicKey)
 }

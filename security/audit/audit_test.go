@@ -69,7 +69,7 @@ func TestOpenOnASlowDisk(t *testing.T) {
 		cfg.timeout = 1 // no disk is that fast
 		l := mustOpen(t, cfg)
 		l.Close()
-		<-l.over // Close does not wait longer than callers do
+		<-l.writerDone // Close does not wait longer than callers do
 	}
 }
 
@@ -103,7 +103,7 @@ func FuzzLine(f *testing.F) {
 	f.Fuzz(func(t *testing.T, who, key string) {
 		text := appendLine(nil, &Record{Who: who, Do: "get", Key: base.K(key, who).String()}, 1, new(stamp).of(time.Now()), "n", [32]byte{})
 		var quick, slow line
-		prev, ok := quick.quick(text[:len(text)-1])
+		prev, ok := quick.parseFast(text[:len(text)-1])
 		if err := json.Unmarshal(text, &slow); err != nil || !ok || quick.Seq != slow.Seq || !quick.Time.Equal(slow.Time) || quick.Node != slow.Node || string(prev) != slow.Prev {
 			t.Errorf("%s: %+v, %v, as JSON %+v, %v", text, quick, ok, slow, err)
 		}
@@ -604,12 +604,12 @@ func TestClockThatIsAheadRetiresFewFiles(t *testing.T) {
 	cfg := config(t.TempDir(), "n")
 	cfg.fileBytes = 1
 	var l *Log
-	for range retiredAtOnce + 3 {
+	for range maxRetiredFiles + 3 {
 		l = mustOpen(t, cfg)
 		l.Close()
 	}
-	_, kept, _ := parseName(filepath.Base(files(t, cfg.Dir)[retiredAtOnce]))
-	if last := l.file.old(time.Now().AddDate(200, 0, 0), time.Hour); last != kept-1 {
+	_, kept, _ := parseName(filepath.Base(files(t, cfg.Dir)[maxRetiredFiles]))
+	if last := l.file.lastExpired(time.Now().AddDate(200, 0, 0), time.Hour); last != kept-1 {
 		t.Errorf("records up to %d are removed, want %d", last, kept-1)
 	}
 }
@@ -628,7 +628,7 @@ func TestRetireInterrupted(t *testing.T) {
 		l.Close()
 	}
 	ahead = 2 * cfg.Retain // from here on the test is the writer
-	for _, step := range []func(){func() { _, _ = l.lookAfterFiles() }, func() { l.retire = time.Time{} }, l.tick, l.tick} {
+	for _, step := range []func(){func() { _, _ = l.maintainFiles() }, func() { l.lastRetention = time.Time{} }, l.tick, l.tick} {
 		step()
 		if report := verify(t, dir); len(report.Problems) > 0 {
 			t.Errorf("%q", report.Problems)
@@ -751,7 +751,7 @@ func TestFileOfTheFutureIsRetired(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if early, due := l.file.old(time.Now().Add(time.Minute), time.Hour), l.file.old(time.Now().Add(2*time.Hour), time.Hour); early != 0 || due == 0 {
+	if early, due := l.file.lastExpired(time.Now().Add(time.Minute), time.Hour), l.file.lastExpired(time.Now().Add(2*time.Hour), time.Hour); early != 0 || due == 0 {
 		t.Errorf("records up to %d are removed after a minute, up to %d after two hours", early, due)
 	}
 }

@@ -54,18 +54,18 @@ func parseName(name string) (node string, seq uint64, ok bool) {
 // file is the audit file that a node appends to, with the state needed to continue its chain in the next file. Only the writer
 // goroutine uses it.
 type file struct {
-	dir, node string
-	found     bool      // open has found the end of the chain
-	lock      io.Closer // keeps other Logs of the same node out of dir; nil if the file system has no locks
-	f         *os.File  // nil if the next write must create a file
-	path      string
-	size      int64     // the bytes of complete records in f
-	began     time.Time // the time of the first record in f
-	head      head      // the last record that was written
-	dirty     bool
-	unsure    bool // the last fsync failed, so a write succeeds only together with an fsync
-	fsync     func(*os.File) error
-	amiss     string // what was wrong with the end of the previous run, for the start record; "" if nothing
+	dir, node   string
+	endKnown    bool      // open has found the end of the chain
+	lock        io.Closer // keeps other Logs of the same node out of dir; nil if the file system has no locks
+	f           *os.File  // nil if the next write must create a file
+	path        string
+	size        int64     // the bytes of complete records in f
+	began       time.Time // the time of the first record in f
+	head        head      // the last record that was written
+	dirty       bool      // f has records that are not synced
+	syncFailed  bool      // the last fsync failed, so a write succeeds only together with an fsync
+	fsync       func(*os.File) error
+	uncleanStop string // what was wrong with the end of the previous run, for the start record; "" if nothing
 	// retireOthers applies the retention to the files of former nodes.
 	retireOthers func(now time.Time)
 }
@@ -88,7 +88,7 @@ func (f *file) open() (err error) {
 	if err = f.findEnd(); err != nil {
 		return err
 	}
-	f.found = true
+	f.endKnown = true
 	return nil
 }
 
@@ -110,9 +110,9 @@ func (f *file) findEnd() error {
 			return err
 		}
 		if !stopped {
-			f.amiss = cmp.Or(f.amiss, "the run before has no record of its stop: its last records may be missing")
+			f.uncleanStop = cmp.Or(f.uncleanStop, "the run before has no record of its stop: its last records may be missing")
 		}
-		if err := f.saveRest(filepath.Join(f.dir, name), size); err != nil {
+		if err := f.saveTail(filepath.Join(f.dir, name), size); err != nil {
 			return diskio.Typed("audit file", err)
 		}
 		if size == 0 && i > 0 { // a full disk or a power failure left the file empty
@@ -146,10 +146,10 @@ func (f *file) findEnd() error {
 	return nil
 }
 
-// saveRest copies the lines after the first size bytes of a file to a separate file with the suffix ".cut". These lines follow a
+// saveTail copies the lines after the first size bytes of a file to a separate file with the suffix ".cut". These lines follow a
 // hole (see holeIn), so the chain continues without them. They are saved because the hole may be due to corruption, and not to a
 // power failure.
-func (f *file) saveRest(path string, size int64) error {
+func (f *file) saveTail(path string, size int64) error {
 	from, err := os.Open(path)
 	if err != nil {
 		return err
@@ -160,7 +160,7 @@ func (f *file) saveRest(path string, size int64) error {
 		return err
 	}
 	side := fmt.Sprintf("%s.%d.cut", path, size)
-	f.amiss = fmt.Sprintf("%d bytes behind a hole were moved to %s", len(rest), filepath.Base(side))
+	f.uncleanStop = fmt.Sprintf("%d bytes behind a hole were moved to %s", len(rest), filepath.Base(side))
 	if err := diskio.WriteFile(diskio.OS(), side, rest); err != nil {
 		return err
 	}
@@ -256,13 +256,14 @@ func holeIn(data []byte, offset int64) int {
 	return len(data)
 }
 
-// errNotFound is returned while the end of the chain is unknown, because the files could not be opened. Writing would fork the chain.
-var errNotFound = errors.New("cannot open the audit files")
+// errEndUnknown is returned while the end of the chain is unknown, because the files could not be opened. Writing would fork the
+// chain.
+var errEndUnknown = errors.New("cannot open the audit files")
 
 // write appends lines to the file. end is the last record in them.
 func (f *file) write(lines []byte, end head) error {
-	if !f.found {
-		return errNotFound
+	if !f.endKnown {
+		return errEndUnknown
 	}
 	if f.f == nil {
 		if err := f.create(); err != nil {
@@ -276,7 +277,7 @@ func (f *file) write(lines []byte, end head) error {
 		}
 		return errors.Join(err, f.close()) // close syncs the earlier records, which were acknowledged
 	}
-	if f.unsure {
+	if f.syncFailed {
 		if err := f.flush(); err != nil {
 			return errors.Join(err, f.f.Truncate(f.size), f.drop())
 		}
@@ -351,22 +352,22 @@ func (f *file) close() error {
 
 func (f *file) flush() error {
 	err := diskio.Sync(func() error { return f.fsync(f.f) })
-	f.unsure = err != nil
+	f.syncFailed = err != nil
 	return err
 }
 
-// retiredAtOnce bounds the files that one retention check removes. It limits the loss if the clock is far ahead for a while.
-const retiredAtOnce = 2
+// maxRetiredFiles bounds the files that one retention check removes. It limits the loss if the clock is far ahead for a while.
+const maxRetiredFiles = 2
 
-// old returns the sequence number of the last record in the expired files, which were closed more than retain ago, or 0 if there
-// are none. It also calls retireOthers, which applies the retention to the files of former nodes.
-func (f *file) old(now time.Time, retain time.Duration) (last uint64) {
+// lastExpired returns the sequence number of the last record in the expired files, which were closed more than retain ago, or 0 if
+// there are none. It also calls retireOthers, which applies the retention to the files of former nodes.
+func (f *file) lastExpired(now time.Time, retain time.Duration) (last uint64) {
 	f.retireOthers(now)
 	names, err := f.names()
 	if retain <= 0 || err != nil {
 		return 0
 	}
-	for i := range min(len(names)-1, retiredAtOnce) {
+	for i := range min(len(names)-1, maxRetiredFiles) {
 		if now.Sub(f.closedAt(names[i:], now)) < retain {
 			break // the later files stay too, so that the chain has no gap
 		}

@@ -21,8 +21,8 @@ type formerFiles struct {
 	all   bool   // the node has no other files
 }
 
-// oldOfFormerNode returns up to retiredAtOnce expired files of one former node, or nil if there are none.
-func (f *file) oldOfFormerNode(now time.Time, retain time.Duration) *formerFiles {
+// expiredOfFormerNode returns up to maxRetiredFiles expired files of one former node, or nil if there are none.
+func (f *file) expiredOfFormerNode(now time.Time, retain time.Duration) *formerFiles {
 	if retain <= 0 {
 		return nil
 	}
@@ -38,9 +38,9 @@ func (f *file) oldOfFormerNode(now time.Time, retain time.Duration) *formerFiles
 		if now.Sub(f.closedAt(names[len(names)-1:], now)) < retain || !f.whileStopped(node, func() {}) {
 			continue
 		}
-		if len(names) > retiredAtOnce {
-			_, next, _ := parseName(names[retiredAtOnce])
-			return &formerFiles{node: node, names: names[:retiredAtOnce], last: next - 1}
+		if len(names) > maxRetiredFiles {
+			_, next, _ := parseName(names[maxRetiredFiles])
+			return &formerFiles{node: node, names: names[:maxRetiredFiles], last: next - 1}
 		}
 		newest := names[len(names)-1]
 		if end, _, _, err := lastRecord(filepath.Join(f.dir, newest)); err == nil {
@@ -64,15 +64,15 @@ func (f *file) whileStopped(node string, fn func()) bool {
 }
 
 // retireFormer removes some expired files of a former node. It first writes and syncs a record of their removal. Only the writer
-// goroutine calls it, after Log.wait.
+// goroutine calls it, after beginDiskWait.
 func (l *Log) retireFormer(now time.Time) {
 	f, retain := &l.file, l.cfg.Retain
-	old := f.oldOfFormerNode(now, retain)
+	old := f.expiredOfFormerNode(now, retain)
 	if old == nil || !l.started {
 		return
 	}
-	err := l.own(&Record{Do: doRetired, About: old.node, Seq: old.last})
-	l.wait(nil)
+	err := l.writeOwn(&Record{Do: doRetired, About: old.node, Seq: old.last})
+	l.beginDiskWait(nil)
 	if err != nil || f.flush() != nil {
 		return // the next retention check tries again
 	}

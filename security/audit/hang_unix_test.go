@@ -70,12 +70,12 @@ func TestDirectoryHangsAtTheStart(t *testing.T) {
 	cfg := config(dir, "n")
 	cfg.Strict, cfg.timeout = true, 200*time.Millisecond
 	cfg.fsync = func(*os.File) error { return nil } // a slow sync would look like the hang
-	if _, err := Open(cfg); !errors.Is(err, base.ErrAuditUnavailable) || !errors.Is(err, errSilent) {
+	if _, err := Open(cfg); !errors.Is(err, base.ErrAuditUnavailable) || !errors.Is(err, errDirUnresponsive) {
 		t.Errorf("a strict audit: %v", err)
 	}
 	cfg.Strict = false
 	l := mustOpen(t, cfg)
-	if err := l.Append(Record{Do: "put"}); !errors.Is(err, errSilent) {
+	if err := l.Append(Record{Do: "put"}); !errors.Is(err, errDirUnresponsive) {
 		t.Errorf("a record: %v", err)
 	}
 	revive()

@@ -17,7 +17,7 @@ type line struct {
 // parse decodes one line of an audit file. ok is false if it is not a record. prev is its last field: the hash of the previous
 // line, in hexadecimal.
 func (l *line) parse(text []byte) (prev []byte, ok bool) {
-	if prev, ok := l.quick(text); ok {
+	if prev, ok := l.parseFast(text); ok {
 		return prev, json.Valid(text)
 	}
 	*l = line{}
@@ -32,9 +32,9 @@ func isOwn(text []byte) bool {
 	return string(do) == doStart || string(do) == doStop || string(do) == doLost
 }
 
-// quick is the fast path of parse, for the records of calls, which make up nearly all lines. It reads only Seq, Time and Node. It
+// parseFast is the fast path of parse, for the records of calls, which make up nearly all lines. It reads only Seq, Time and Node. It
 // takes a quarter of the time of json.Unmarshal, but does not detect invalid JSON. ok is false for any other line.
-func (l *line) quick(text []byte) (prev []byte, ok bool) {
+func (l *line) parseFast(text []byte) (prev []byte, ok bool) {
 	const end = len(`,"prev":"`) + 64 + len(`"}`)
 	rest, found := bytes.CutPrefix(text, []byte(`{"seq":`))
 	if !found || len(rest) < end || bytes.Contains(text, []byte(`,"head":`)) || isOwn(text) {

@@ -83,33 +83,33 @@ type head struct {
 
 // Log is the audit log of one node.
 type Log struct {
-	cfg  Config
-	wake chan struct{} // buffered: at most one pending request
-	stop chan struct{}
-	over chan struct{} // closed when the writer goroutine has exited
+	cfg        Config
+	wake       chan struct{} // buffered: at most one pending request
+	stop       chan struct{}
+	writerDone chan struct{} // closed when the writer goroutine has exited
 
-	// The writer goroutine (Log.write) owns the following fields, except that hung also resets giveUp.
-	file    file
-	retire  time.Time    // when the retention was last applied
-	started bool         // the start record has been written
-	old     uint64       // the files up to this record are logged as retired, and await removal; 0 if none
-	spare   []byte       // the buffer of a written batch, for reuse
-	giveUp  *time.Timer  // calls hung if the writer waits too long for the disk
-	yielder base.Yielder // lets more callers join a batch
+	// The writer goroutine (runWriter) owns the following fields, except that onHang also resets hangTimer.
+	file          file
+	lastRetention time.Time    // when the retention was last applied
+	started       bool         // the start record has been written
+	pendingRetire uint64       // the files up to this record are logged as retired, and await removal; 0 if none
+	spare         []byte       // the buffer of a written batch, for reuse
+	hangTimer     *time.Timer  // calls onHang if the writer waits too long for the disk
+	yielder       base.Yielder // lets more callers join a batch
 
 	// mu protects the fields below.
-	mu    sync.Mutex
-	next  *batch
-	under *batch // the batch that is being written
-	busy  bool   // the writer is waiting for the disk
-	stamp stamp
-	end   head // the end of the chain, including the records in next
-	safe  head // the last synced record, which survives a power failure
-	lost  int  // records that could not be written, and are not yet reported in a lost record
-	// refusals counts the refused calls of this second, and surplus those among them that got no record of their own.
-	refusals, surplus int
-	down              error
-	hangs             bool // the disk has not responded in time; callers do not wait until it responds again
+	mu      sync.Mutex
+	next    *batch // the batch that callers are adding to
+	writing *batch // the batch that is being written
+	busy    bool   // the writer is waiting for the disk
+	stamp   stamp
+	end     head // the end of the chain, including the records in next
+	synced  head // the last synced record, which survives a power failure
+	lost    int  // records that could not be written, and are not yet reported in a lost record
+	// refusals counts the refused calls of this second, and omitted those among them that got no record of their own.
+	refusals, omitted int
+	downErr           error // why records cannot be written; nil if they can
+	diskHung          bool  // the disk has not responded in time; callers do not wait until it responds again
 	closed            bool
 }
 
@@ -150,9 +150,9 @@ func isPlain(s string) bool {
 // error wraps cache.ErrAuditUnavailable.
 func (l *Log) Append(records ...Record) error {
 	l.mu.Lock()
-	if l.closed || l.hangs && len(l.next.lines) > maxWaitingBytes {
+	if l.closed || l.diskHung && len(l.next.lines) > maxWaitingBytes {
 		l.lost += len(records)
-		err := l.down
+		err := l.downErr
 		l.mu.Unlock()
 		return unavailable(err)
 	}
@@ -163,7 +163,7 @@ func (l *Log) Append(records ...Record) error {
 	if b.records += len(records); first {
 		b.began = time.Now()
 	}
-	hangs := l.hangs
+	hangs := l.diskHung
 	l.mu.Unlock()
 	if first {
 		select {
@@ -197,7 +197,7 @@ func (l *Log) Refuse(records ...Record) error {
 	l.refusals += len(records)
 	over := l.refusals >= maxRefusals
 	if over {
-		l.surplus += len(records)
+		l.omitted += len(records)
 	}
 	l.mu.Unlock()
 	if over {
@@ -206,29 +206,29 @@ func (l *Log) Refuse(records ...Record) error {
 	return l.Append(records...)
 }
 
-// hung runs when the timer giveUp fires. It releases, with an error, the callers that have waited too long for the disk. Their records
-// are still written once the disk responds.
-func (l *Log) hung() {
+// onHang runs when the timer hangTimer fires. It releases, with an error, the callers that have waited too long for the disk. Their
+// records are still written once the disk responds.
+func (l *Log) onHang() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.busy {
 		return
 	}
 	left := l.cfg.timeout
-	for _, b := range [...]*batch{l.next, l.under} {
+	for _, b := range [...]*batch{l.next, l.writing} {
 		if b != nil && b.records > 0 {
 			left = l.cfg.timeout - time.Since(b.began)
 		}
 	}
 	if left > 0 { // the oldest waiting caller, if there is one, still has time
-		l.giveUp.Reset(left)
+		l.hangTimer.Reset(left)
 		return
 	}
 	err := fmt.Errorf("the disk did not respond within %v", l.cfg.timeout)
-	l.hangs = true
+	l.diskHung = true
 	l.setDown(err)
-	if l.under != nil {
-		l.under.end(err)
+	if l.writing != nil {
+		l.writing.end(err)
 	}
 	waiting := *l.next
 	l.next.end(err)
@@ -238,10 +238,10 @@ func (l *Log) hung() {
 
 // setDown records why records cannot be written, or nil if they can. REQUIRES: mu is held, so that OnChange sees the changes in order.
 func (l *Log) setDown(err error) {
-	if (l.down == nil) != (err == nil) {
+	if (l.downErr == nil) != (err == nil) {
 		l.cfg.OnChange(err)
 	}
-	l.down = err
+	l.downErr = err
 }
 
 func unavailable(cause error) error {
@@ -255,10 +255,10 @@ func unavailable(cause error) error {
 func (l *Log) Err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.down == nil {
+	if l.downErr == nil {
 		return nil
 	}
-	return unavailable(l.down)
+	return unavailable(l.downErr)
 }
 
 // Head returns the sequence number and hash of the latest record synced to disk.
@@ -267,7 +267,7 @@ func (l *Log) Err() error {
 func (l *Log) Head() (seq uint64, hash string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.safe.seq, hex.EncodeToString(l.safe.hash[:])
+	return l.synced.seq, hex.EncodeToString(l.synced.hash[:])
 }
 
 // Anchor records the chain head of another node.
@@ -275,9 +275,9 @@ func (l *Log) Anchor(node string, seq uint64, hash string) error {
 	return l.Append(Record{Do: doAnchor, About: node, Seq: seq, Hash: hash})
 }
 
-// write is the writer goroutine. It writes the batches that callers fill, and maintains the files.
-func (l *Log) write() {
-	defer close(l.over)
+// runWriter is the writer goroutine. It writes the batches that callers fill, and maintains the files.
+func (l *Log) runWriter() {
+	defer close(l.writerDone)
 	defer l.file.unlock()
 	ticker := time.NewTicker(tickInterval)
 	defer ticker.Stop()
@@ -302,16 +302,16 @@ func (l *Log) write() {
 // record. No record may follow it, or the next start would mistake the stop for a crash.
 func (l *Log) finish() {
 	l.mu.Lock()
-	lost, surplus := l.lost, l.surplus
+	lost, surplus := l.lost, l.omitted
 	l.mu.Unlock()
-	if surplus > 0 && l.own(&Record{Do: doRefused, Count: surplus}) != nil {
+	if surplus > 0 && l.writeOwn(&Record{Do: doRefused, Count: surplus}) != nil {
 		lost++
 	}
-	if lost > 0 && l.own(&Record{Do: doLost, Count: lost}) != nil {
+	if lost > 0 && l.writeOwn(&Record{Do: doLost, Count: lost}) != nil {
 		l.cfg.Logger.Error("audit: records were lost and the loss could not be recorded", "records", lost)
 		return
 	}
-	_ = l.own(&Record{Do: doStop}) // if this fails, the next start reports the missing stop record
+	_ = l.writeOwn(&Record{Do: doStop}) // if this fails, the next start reports the missing stop record
 }
 
 // flush writes the pending batch.
@@ -326,7 +326,7 @@ func (l *Log) flush() {
 		l.spare = b.lines
 		return
 	}
-	_ = l.put(b) // the batch passes the error to its callers
+	_ = l.writeBatch(b) // the batch passes the error to its callers
 }
 
 // take returns the pending batch, and starts a new one. REQUIRES: mu is held.
@@ -337,9 +337,9 @@ func (l *Log) take() *batch {
 	return b
 }
 
-// put writes a batch and releases its callers.
-func (l *Log) put(b *batch) error {
-	l.wait(b)
+// writeBatch writes a batch and releases its callers.
+func (l *Log) writeBatch(b *batch) error {
+	l.beginDiskWait(b)
 	err := l.file.write(b.lines, b.last)
 	if cap(b.lines) <= maxSpareBytes {
 		l.spare = poison.Reset(b.lines)
@@ -348,22 +348,22 @@ func (l *Log) put(b *batch) error {
 	return err
 }
 
-// wait records that the writer is about to wait for the disk, and starts the timer that detects a hang. b is the batch to write, or
-// nil.
-func (l *Log) wait(b *batch) {
+// beginDiskWait records that the writer is about to wait for the disk, and starts the timer that detects a hang. b is the batch to
+// write, or nil.
+func (l *Log) beginDiskWait(b *batch) {
 	l.mu.Lock()
-	l.under, l.busy = b, true
+	l.writing, l.busy = b, true
 	l.mu.Unlock()
-	l.giveUp.Reset(l.cfg.timeout)
+	l.hangTimer.Reset(l.cfg.timeout)
 }
 
 // settle records the result of writing a batch, and releases its callers. After a failure, the chain continues from the last record
 // in the file. Records that were added meanwhile are chained to the failed ones, so they are counted as lost too.
 func (l *Log) settle(b *batch, err error) {
-	l.giveUp.Stop()
+	l.hangTimer.Stop()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.under, l.busy, l.hangs = nil, false, false
+	l.writing, l.busy, l.diskHung = nil, false, false
 	l.setDown(err)
 	if err != nil {
 		l.lost += b.records + l.next.records
@@ -375,53 +375,53 @@ func (l *Log) settle(b *batch, err error) {
 
 // tick runs once a second. It maintains the files, and writes the records about retired files, refused calls and lost records.
 func (l *Log) tick() {
-	l.wait(nil)
-	old, err := l.lookAfterFiles()
+	l.beginDiskWait(nil)
+	old, err := l.maintainFiles()
 	if err != nil {
 		l.settle(newBatch(), err)
 		return
 	}
-	l.giveUp.Stop()
+	l.hangTimer.Stop()
 	l.mu.Lock()
-	if l.busy = false; !l.file.unsure {
-		l.safe = l.file.head
+	if l.busy = false; !l.file.syncFailed {
+		l.synced = l.file.head
 	}
-	lost, down, surplus := l.lost, l.down != nil, l.surplus
-	l.refusals, l.surplus = 0, 0
+	lost, down, surplus := l.lost, l.downErr != nil, l.omitted
+	l.refusals, l.omitted = 0, 0
 	l.mu.Unlock()
 	if !l.started && l.start() != nil {
 		return
 	}
-	if old > 0 && l.own(&Record{Do: doRetired, Seq: old}) == nil {
-		l.old = old
+	if old > 0 && l.writeOwn(&Record{Do: doRetired, Seq: old}) == nil {
+		l.pendingRetire = old
 	}
-	if surplus > 0 && l.own(&Record{Do: doRefused, Count: surplus}) != nil {
+	if surplus > 0 && l.writeOwn(&Record{Do: doRefused, Count: surplus}) != nil {
 		l.mu.Lock()
-		l.surplus += surplus
+		l.omitted += surplus
 		l.mu.Unlock()
 	}
-	if (lost > 0 || down) && l.own(&Record{Do: doLost, Count: lost}) == nil {
+	if (lost > 0 || down) && l.writeOwn(&Record{Do: doLost, Count: lost}) == nil {
 		l.mu.Lock()
 		l.lost -= lost
 		l.mu.Unlock()
 	}
 }
 
-// lookAfterFiles syncs the file, rotates it if it is full or old, and looks for expired files. It returns the last record in those,
+// maintainFiles syncs the file, rotates it if it is full or old, and looks for expired files. It returns the last record in those,
 // or 0. The next call removes them, once the record of their removal is durable.
-func (l *Log) lookAfterFiles() (old uint64, err error) {
-	if !l.file.found {
+func (l *Log) maintainFiles() (old uint64, err error) {
+	if !l.file.endKnown {
 		if err := l.file.open(); err != nil {
 			return 0, err
 		}
 		l.mu.Lock() // the pending records were numbered before the end of the chain was known, so drop them
 		l.lost += l.next.records
-		l.next.end(errNotFound)
+		l.next.end(errEndUnknown)
 		l.next, l.end = newBatch(), l.file.head
 		l.mu.Unlock()
 	}
-	retired := l.old
-	l.old = 0
+	retired := l.pendingRetire
+	l.pendingRetire = 0
 	if err := l.file.sync(); err != nil {
 		return 0, err
 	}
@@ -434,20 +434,20 @@ func (l *Log) lookAfterFiles() (old uint64, err error) {
 			return 0, err
 		}
 		l.cfg.Logger.Info("audit: file finished", "records", l.file.head.seq, "hash", hex.EncodeToString(l.file.head.hash[:]))
-	} else if now.Sub(l.retire) < retireInterval {
+	} else if now.Sub(l.lastRetention) < retireInterval {
 		return 0, nil
 	}
-	l.retire = now
-	return l.file.old(now, l.cfg.Retain), nil
+	l.lastRetention = now
+	return l.file.lastExpired(now, l.cfg.Retain), nil
 }
 
-// own writes a record that the Log itself creates, together with the pending records of callers and after them.
-func (l *Log) own(r *Record) error {
+// writeOwn writes a record that the Log itself creates, together with the pending records of callers and after them.
+func (l *Log) writeOwn(r *Record) error {
 	l.mu.Lock()
 	b := l.take()
 	l.add(b, r, l.cfg.Clock())
 	l.mu.Unlock()
-	return l.put(b)
+	return l.writeBatch(b)
 }
 
 // Close flushes pending records and closes the files. If the disk hangs, it stops
@@ -463,7 +463,7 @@ func (l *Log) Close() {
 	timer := time.NewTimer(5 * l.cfg.timeout)
 	defer timer.Stop()
 	select {
-	case <-l.over:
+	case <-l.writerDone:
 	case <-timer.C:
 	}
 }

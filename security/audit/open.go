@@ -16,8 +16,8 @@ import (
 // openTimeouts is how long Open waits for the directory to respond, as a multiple of appendTimeout.
 const openTimeouts = 10
 
-// errSilent is the error for a directory that hangs during Open, such as a network share whose file server is down.
-var errSilent = errors.New("the directory is not responding")
+// errDirUnresponsive is the error for a directory that hangs during Open, such as a network share whose file server is down.
+var errDirUnresponsive = errors.New("the directory is not responding")
 
 // Open opens a node's audit log, creating it if necessary. The error wraps
 // cache.ErrInUse if another Log has it open, cache.ErrInvalid if Dir is not a
@@ -26,30 +26,30 @@ var errSilent = errors.New("the directory is not responding")
 func Open(cfg Config) (*Log, error) {
 	cfg.fileBytes = cmp.Or(cfg.fileBytes, maxFileBytes)
 	cfg.timeout = cmp.Or(cfg.timeout, appendTimeout)
-	l := &Log{cfg: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{}), over: make(chan struct{}), next: newBatch()}
+	l := &Log{cfg: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{}), writerDone: make(chan struct{}), next: newBatch()}
 	l.file = file{dir: cfg.Dir, node: cfg.Node, fsync: (*os.File).Sync, retireOthers: l.retireFormer}
 	if cfg.fsync != nil {
 		l.file.fsync = cfg.fsync
 	}
-	answered := outside.Start(func() error { return touch(cfg.Dir) })
+	answered := outside.Start(func() error { return probeDir(cfg.Dir) })
 	select {
 	case <-answered: // file.open reports any error
 	case <-time.After(openTimeouts * cfg.timeout):
 		return l.openLater(answered)
 	}
 	err := l.file.open()
-	if err != nil && (cfg.Strict || !passes(err)) {
+	if err != nil && (cfg.Strict || !isTemporary(err)) {
 		l.file.unlock()
 		return nil, err
 	}
 	l.end = l.file.head
-	l.giveUp = time.AfterFunc(cfg.timeout, l.hung)
+	l.hangTimer = time.AfterFunc(cfg.timeout, l.onHang)
 	if err != nil {
 		l.settle(newBatch(), err)
 	} else {
 		err = l.start() // there are no callers yet, so this is not limited by their timeout
 	}
-	go l.write()
+	go l.runWriter()
 	if err != nil && cfg.Strict {
 		l.Close()
 		return nil, unavailable(err)
@@ -57,8 +57,8 @@ func Open(cfg Config) (*Log, error) {
 	return l, nil
 }
 
-// touch checks that a directory responds. It opens the directory, because NFS may serve a stat from its cache.
-func touch(dir string) error {
+// probeDir checks that a directory responds. It opens the directory, because NFS may serve a stat from its cache.
+func probeDir(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {
 		return err
@@ -69,14 +69,14 @@ func touch(dir string) error {
 // openLater completes Open for a directory that hangs. It starts the writer once the directory has responded. Records appended
 // until then are counted as lost.
 func (l *Log) openLater(answered <-chan error) (*Log, error) {
-	cause := fmt.Errorf("%s: %w", l.cfg.Dir, errSilent)
+	cause := fmt.Errorf("%s: %w", l.cfg.Dir, errDirUnresponsive)
 	if l.cfg.Strict {
 		return nil, unavailable(cause)
 	}
-	l.giveUp = time.AfterFunc(l.cfg.timeout, l.hung)
+	l.hangTimer = time.AfterFunc(l.cfg.timeout, l.onHang)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.hangs = true
+	l.diskHung = true
 	l.setDown(cause)
 	go func() {
 		select {
@@ -84,7 +84,7 @@ func (l *Log) openLater(answered <-chan error) (*Log, error) {
 		case <-l.stop:
 		}
 		l.settle(newBatch(), cause)
-		l.write()
+		l.runWriter()
 	}()
 	return l, nil
 }
@@ -94,12 +94,12 @@ func (l *Log) start() (err error) {
 	if l.file.f != nil && l.file.size >= l.cfg.fileBytes {
 		err = l.file.close()
 	}
-	err = cmp.Or(err, l.own(&Record{Do: doStart, About: l.file.amiss}))
+	err = cmp.Or(err, l.writeOwn(&Record{Do: doStart, About: l.file.uncleanStop}))
 	l.started = err == nil
 	return err
 }
 
-// passes reports whether an error of file.open may be temporary, or can be fixed on the disk while the node keeps running.
-func passes(err error) bool {
+// isTemporary reports whether an error of file.open may be temporary, or can be fixed on the disk while the node keeps running.
+func isTemporary(err error) bool {
 	return !errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrCorrupt) && !errno.Is(err, syscall.ENOTDIR)
 }

@@ -65,13 +65,13 @@ func (p part) gone(err error) bool {
 }
 
 type verifier struct {
-	ctx     context.Context
-	report  Report
-	dirs    []string
-	more    int // the number of problems beyond maxProblems
-	unnoted int // the number of notes beyond maxProblems
-	anchors map[string][]anchor
-	retired map[string]uint64 // by former node: the last of its records that another node's retention has removed
+	ctx           context.Context
+	report        Report
+	dirs          []string
+	extraProblems int // the number of problems beyond maxProblems
+	extraNotes    int // the number of notes beyond maxProblems
+	anchors       map[string][]anchor
+	retired       map[string]uint64 // by former node: the last of its records that another node's retention has removed
 }
 
 // Verify reads the audit files of all nodes in dirs and checks that no record was
@@ -89,7 +89,7 @@ func Verify(ctx context.Context, dirs ...string) (Report, error) {
 	for node, parts := range nodes {
 		parts, err := v.withoutCopies(parts)
 		if err == nil {
-			err = v.collect(parts)
+			err = v.collectAnchors(parts)
 		}
 		if err != nil {
 			return v.report, err
@@ -97,7 +97,7 @@ func Verify(ctx context.Context, dirs ...string) (Report, error) {
 		nodes[node] = parts
 	}
 	for i, node := range slices.Sorted(maps.Keys(nodes)) {
-		confirmed, err := v.chain(node, nodes[node])
+		confirmed, err := v.checkChain(node, nodes[node])
 		if err != nil {
 			return v.report, err
 		}
@@ -105,12 +105,12 @@ func Verify(ctx context.Context, dirs ...string) (Report, error) {
 			v.report.Confirmed = confirmed
 		}
 	}
-	v.absent(nodes, empty)
-	if v.more > 0 {
-		v.report.Problems = append(v.report.Problems, fmt.Sprintf("and %d more", v.more))
+	v.reportAbsentNodes(nodes, empty)
+	if v.extraProblems > 0 {
+		v.report.Problems = append(v.report.Problems, fmt.Sprintf("and %d more", v.extraProblems))
 	}
-	if v.unnoted > 0 {
-		v.report.Notes = append(v.report.Notes, fmt.Sprintf("and %d more", v.unnoted))
+	if v.extraNotes > 0 {
+		v.report.Notes = append(v.report.Notes, fmt.Sprintf("and %d more", v.extraNotes))
 	}
 	return v.report, nil
 }
@@ -139,9 +139,9 @@ func partsIn(dirs []string) (nodes map[string][]part, empty []string, _ error) {
 	return nodes, empty, nil
 }
 
-// absent reports the nodes that other nodes have anchored, but that have no files. That is a note, or a problem if one of the given
-// directories has no audit files at all.
-func (v *verifier) absent(nodes map[string][]part, empty []string) {
+// reportAbsentNodes reports the nodes that other nodes have anchored, but that have no files. That is a note, or a problem if one
+// of the given directories has no audit files at all.
+func (v *verifier) reportAbsentNodes(nodes map[string][]part, empty []string) {
 	for _, node := range slices.Sorted(maps.Keys(v.anchors)) {
 		switch {
 		case nodes[node] != nil:
@@ -168,7 +168,7 @@ func (v *verifier) noteLine(l *line) {
 
 func (v *verifier) note(format string, args ...any) {
 	if len(v.report.Notes) == maxProblems {
-		v.unnoted++
+		v.extraNotes++
 		return
 	}
 	v.report.Notes = append(v.report.Notes, fmt.Sprintf(format, args...))
@@ -176,7 +176,7 @@ func (v *verifier) note(format string, args ...any) {
 
 func (v *verifier) problem(format string, args ...any) {
 	if len(v.report.Problems) == maxProblems {
-		v.more++
+		v.extraProblems++
 		return
 	}
 	v.report.Problems = append(v.report.Problems, fmt.Sprintf(format, args...))
@@ -269,8 +269,8 @@ func compareFiles(a, b string) (longer string, same bool, err error) {
 	}
 }
 
-// collect gathers from the files of a node the anchors of other nodes, and the records about removing files of former nodes.
-func (v *verifier) collect(parts []part) error {
+// collectAnchors gathers from the files of a node the anchors of other nodes, and the records about removing files of former nodes.
+func (v *verifier) collectAnchors(parts []part) error {
 	anchorMark, retiredMark := []byte(`"do":"`+doAnchor+`"`), []byte(`"do":"`+doRetired+`"`)
 	for _, p := range parts {
 		err := v.lines(p.path, func(_ int, text []byte, _ bool) {
@@ -286,16 +286,16 @@ func (v *verifier) collect(parts []part) error {
 				v.retired[l.About] = max(v.retired[l.About], l.Head)
 			}
 		})
-		if err != nil && !p.gone(err) { // chain checks that the retention explains a removed file
+		if err != nil && !p.gone(err) { // checkChain checks that the retention explains a removed file
 			return err
 		}
 	}
 	return nil
 }
 
-// follow yields the files of a node, and whether each is the newest. Before the last one it lists the directories again, because a
+// eachFile yields the files of a node, and whether each is the newest. Before the last one it lists the directories again, because a
 // running node may have started new files.
-func (v *verifier) follow(node string, parts []part) iter.Seq2[part, bool] {
+func (v *verifier) eachFile(node string, parts []part) iter.Seq2[part, bool] {
 	return func(yield func(part, bool) bool) {
 		for ; len(parts) > 0; parts = parts[1:] {
 			p := parts[0]
@@ -311,8 +311,8 @@ func (v *verifier) follow(node string, parts []part) iter.Seq2[part, bool] {
 	}
 }
 
-// chain checks the records of one node. It returns the time of the last record that an anchor of another node confirms.
-func (v *verifier) chain(node string, parts []part) (confirmed time.Time, err error) {
+// checkChain checks the records of one node. It returns the time of the last record that an anchor of another node confirms.
+func (v *verifier) checkChain(node string, parts []part) (confirmed time.Time, err error) {
 	anchors := v.anchors[node]
 	slices.SortFunc(anchors, func(a, b anchor) int { return cmp.Compare(a.seq, b.seq) })
 	var last uint64
@@ -322,7 +322,7 @@ func (v *verifier) chain(node string, parts []part) (confirmed time.Time, err er
 	hexPrev := make([]byte, 2*len(prev)) // prev as text
 	var oldest part                      // the oldest file that exists
 	var next uint64                      // the expected next sequence number, even after an emptied file
-	for p, newest := range v.follow(node, parts) {
+	for p, newest := range v.eachFile(node, parts) {
 		if oldest == (part{}) {
 			oldest, last, next = p, 0, p.first
 		} else if p.first != next {
