@@ -110,7 +110,7 @@ func (j *job[T]) missingEntries(tx *Tx, row *plannedRow[T], stored map[base.Key]
 			continue
 		}
 		if e.index.Unique {
-			err = j.checkClaim(tx, e, have, key)
+			err = j.checkUnique(tx, e, have, key)
 		}
 		switch {
 		case err == nil:

@@ -132,14 +132,14 @@ func (t *Table[T]) listDeclared(tx *Tx, opts *Options) (*record, error) {
 			index.rebuilt = true
 		}
 	}
-	var notes []base.Write
+	var deletions []base.Write
 	for _, index := range b.unlisted {
 		if !opts.selects(index.Name) {
 			continue
 		}
 		r.list(listedIndex{name: index.Name, unique: index.Unique, state: building})
-		if r.layout == guardedLayout && len(notes) < maxNotesPerTx(tx) {
-			notes = append(notes, deletion(t.declarationKey(index.Name)))
+		if r.layout == guardedLayout && len(deletions) < maxDeclarationsPerTx(tx) {
+			deletions = append(deletions, deletion(t.declarationKey(index.Name)))
 		}
 	}
 	if len(r.indexes) > maxListed {
@@ -148,12 +148,12 @@ func (t *Table[T]) listDeclared(tx *Tx, opts *Options) (*record, error) {
 	if bytes.Equal(r.encode(), b.encoded) {
 		return r, nil
 	}
-	return r, t.storeRecord(tx, b.record, r, notes...)
+	return r, t.storeRecord(tx, b.record, r, deletions...)
 }
 
-// maxNotesPerTx returns how many declarations one transaction may delete, leaving room for the record and both checkpoints. Any
+// maxDeclarationsPerTx returns how many declarations one transaction may delete, leaving room for the record and both checkpoints. Any
 // further declarations expire by themselves.
-func maxNotesPerTx(tx *Tx) int { return tx.Limits().MaxBatchOps - 3 }
+func maxDeclarationsPerTx(tx *Tx) int { return tx.Limits().MaxBatchOps - 3 }
 
 // listFirst is like listDeclared, for a table without a record. Unless Schema.BuildLater says that the rows come from a plain
 // table, it assumes that they were imported from a table that enforced their unique values. The indexes then keep those values

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// maxEvasions is how many times a claim responds to a conflict by choosing other rows. After that it keeps its rows, and waits
+	// maxReselections is how many times a claim responds to a conflict by choosing other rows. After that it keeps its rows, and waits
 	// for its turn like any transaction. Otherwise a row that others write constantly could never be claimed.
-	maxEvasions = 8
+	maxReselections = 8
 	// maxRefills is how often a claim replaces rows that other callers have taken, before it settles for fewer rows.
 	maxRefills = 2
 	// maxClaimBytes bounds the values that one claim reads, so it claims fewer rows if they are large.
@@ -38,12 +38,12 @@ type claim[T any] struct {
 	entries  base.Range
 
 	detour    detour
-	unlisted  base.Range  // the part of entries that has not been scanned yet
-	passed    []candidate // unreserved rows that were skipped because of the detour
+	unscanned base.Range  // the part of entries that has not been scanned yet
+	skipped   []candidate // unreserved rows that were skipped because of the detour
 	held      []candidate // the rows that this call has reserved
 	spare     int         // extra rows to reserve, because many entries were stale
-	refills   int
-	conflicts int
+	refills   int         // see maxRefills
+	conflicts int         // see maxReselections
 	// undecodable is the error for the first row that was skipped because it cannot be decoded.
 	undecodable error
 }
@@ -114,8 +114,8 @@ func (c *claim[T]) finishEmpty(tx *Tx) error {
 // rewind releases the reserved rows, and starts again at the beginning of the range.
 func (c *claim[T]) rewind() {
 	c.reserved.release(c.held...)
-	c.held, c.passed = nil, nil
-	c.unlisted = c.entries
+	c.held, c.skipped = nil, nil
+	c.unscanned = c.entries
 	c.detour = c.reserved.detour(c.entries.Start.Primary)
 }
 
@@ -125,15 +125,15 @@ func (c *claim[T]) fill(ctx context.Context) error {
 		return nil
 	}
 	wanted := min(c.rows+c.spare, c.maxRows)
-	for len(c.held) < wanted && !c.unlisted.Empty() {
+	for len(c.held) < wanted && !c.unscanned.Empty() {
 		if err := c.list(ctx, wanted); err != nil {
 			return err
 		}
 	}
-	for len(c.held) < wanted && len(c.passed) > 0 {
-		last := len(c.passed) - 1
-		c.hold(c.passed[last])
-		c.passed = c.passed[:last]
+	for len(c.held) < wanted && len(c.skipped) > 0 {
+		last := len(c.skipped) - 1
+		c.hold(c.skipped[last])
+		c.skipped = c.skipped[:last]
 	}
 	slices.SortFunc(c.held, func(a, b candidate) int { return a.entry.Compare(b.entry) })
 	return nil
@@ -142,28 +142,28 @@ func (c *claim[T]) fill(ctx context.Context) error {
 // list scans the next entries, and reserves their rows until the claim holds wanted rows. It first skips as many as the detour
 // requires.
 func (c *claim[T]) list(ctx context.Context, wanted int) error {
-	limit := wanted - len(c.held) + c.detour.skip - len(c.passed) + c.reserved.count()
+	limit := wanted - len(c.held) + c.detour.skip - len(c.skipped) + c.reserved.count()
 	seen := 0
-	for item, err := range c.store.Scan(ctx, c.unlisted, base.ReadOptions{KeysOnly: true, Limit: limit}) {
+	for item, err := range c.store.Scan(ctx, c.unscanned, base.ReadOptions{KeysOnly: true, Limit: limit}) {
 		if err != nil {
 			return err
 		}
 		seen++
-		c.unlisted = c.unlisted.After(item.Key, false)
+		c.unscanned = c.unscanned.After(item.Key, false)
 		_, row, ok := c.decodeOrdered(item.Key.Secondary)
 		switch {
 		case !ok:
-		case len(c.passed) == c.detour.skip:
+		case len(c.skipped) == c.detour.skip:
 			c.hold(candidate{entry: item.Key, row: row})
 		case c.reserved.isFree(row):
-			c.passed = append(c.passed, candidate{entry: item.Key, row: row})
+			c.skipped = append(c.skipped, candidate{entry: item.Key, row: row})
 		}
 		if len(c.held) == wanted {
 			return nil
 		}
 	}
 	if seen < limit {
-		c.unlisted.End = c.unlisted.Start
+		c.unscanned.End = c.unscanned.Start
 	}
 	return nil
 }
@@ -190,13 +190,13 @@ func (c *claim[T]) drop(a attempt) {
 }
 
 // try runs a transaction on the held rows. When the transaction runs again after a conflict, it does nothing, so that the claim can
-// choose other rows (see maxEvasions).
+// choose other rows (see maxReselections).
 func (c *claim[T]) try(ctx context.Context) (base.Version, attempt, error) {
 	var a attempt
 	runs := 0
 	version, err := c.store.Commit(ctx, func(tx *Tx) error {
 		runs++
-		a = attempt{conflicted: runs > 1 && c.conflicts < maxEvasions}
+		a = attempt{conflicted: runs > 1 && c.conflicts < maxReselections}
 		if a.conflicted {
 			return nil
 		}

@@ -15,9 +15,9 @@ const (
 	// evictedShare makes a pass due once evictions may have left one stale entry for every evictedShare current entries.
 	evictedShare = 5
 	// Any other removal makes a pass due after removalDelay, so that one pass serves a whole series of removals. Such a pass also
-	// waits for restFactor times the working time of the previous pass, which limits the load on large tables.
+	// waits for pauseFactor times the working time of the previous pass, which limits the load on large tables.
 	removalDelay = time.Minute
-	restFactor   = 50
+	pauseFactor  = 50
 	// Each table gets a pass every routineInterval, because a restart or a change of leaders loses the counts of removals. The
 	// first such pass is due firstRoutineDelay after the node starts.
 	routineInterval   = 24 * time.Hour
@@ -92,9 +92,9 @@ func (c *Cleaner) next(begin bool) (p pass, before cleanup, due bool) {
 	if chosen == nil || !begin {
 		return pass{}, cleanup{}, chosen != nil
 	}
-	p.urgent = chosen.last.shards > 0 && chosen.fallsBehind()
+	p.urgent = chosen.last.shards > 0 && chosen.manyEvicted()
 	// A deletion within one primary is seen only by the leader of its shard, but the row's entries may be on any shard.
-	p.allShards = chosen.removed.Deleted > 0 && chosen.hasRested(now)
+	p.allShards = chosen.removed.Deleted > 0 && chosen.removalsDue(now)
 	before = *chosen
 	chosen.routine = false
 	chosen.removed.Evicted = 0
@@ -157,16 +157,16 @@ func (t *cleanup) add(removed base.RemovedRows, at time.Time) {
 }
 
 func (t *cleanup) isDue(now time.Time) bool {
-	wanted := t.routine || t.fallsBehind() || t.hasRested(now)
+	wanted := t.routine || t.manyEvicted() || t.removalsDue(now)
 	return wanted && !now.Before(t.notBefore)
 }
 
-// fallsBehind reports whether evictions may have left many stale entries, relative to the entries that the last pass has kept.
-func (t *cleanup) fallsBehind() bool {
-	return t.removed.Evicted > 0 && t.removed.Evicted*int64(max(t.last.indexes, 1))*evictedShare >= t.last.keptOnLed
+// manyEvicted reports whether evictions may have left many stale entries, relative to the entries that the last pass has kept.
+func (t *cleanup) manyEvicted() bool {
+	return t.removed.Evicted > 0 && t.removed.Evicted*int64(max(t.last.indexes, 1))*evictedShare >= t.last.keptOnLedShards
 }
 
-// hasRested reports whether rows were removed, and the delays of removalDelay and restFactor have passed.
-func (t *cleanup) hasRested(now time.Time) bool {
-	return !t.firstRemove.IsZero() && now.Sub(t.firstRemove) >= removalDelay && now.Sub(t.lastEnded) >= restFactor*t.last.worked
+// removalsDue reports whether rows were removed, and the delays of removalDelay and pauseFactor have passed.
+func (t *cleanup) removalsDue(now time.Time) bool {
+	return !t.firstRemove.IsZero() && now.Sub(t.firstRemove) >= removalDelay && now.Sub(t.lastEnded) >= pauseFactor*t.last.worked
 }

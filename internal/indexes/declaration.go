@@ -48,41 +48,42 @@ func decodeDeclaration(data []byte) (d declaration, ok bool) {
 	return d, in.Close() == nil && version == declarationVersion
 }
 
-// noteUnlisted stores or renews a declaration for each index that the program declares and the record lacks, if that is due. It
+// storeDeclarations stores or renews a declaration for each index that the program declares and the record lacks, if that is due. It
 // uses a separate transaction, so that the declarations neither count toward the limits of the application's transaction nor depend
 // on its commit.
-func (t *Table[T]) noteUnlisted(tx *Tx, b *binding[T]) {
+func (t *Table[T]) storeDeclarations(tx *Tx, b *binding[T]) {
 	k := keeperOf(tx)
 	if k == nil || !canGuard(tx) {
 		return
 	}
 	state := k.table(t.Rows)
 	for _, index := range b.unlisted {
-		if state.claimNote(index.Name) && k.declare(tx.Context(), t.declarationKey(index.Name), index.Unique) == nil {
-			state.postponeNote(index.Name, declarationInterval)
+		if state.takeDueDeclaration(index.Name) && k.declare(tx.Context(), t.declarationKey(index.Name), index.Unique) == nil {
+			state.postponeDeclaration(index.Name, declarationInterval)
 		}
 	}
 }
 
-// claimNote reports whether the declaration of an index is due. If so, it keeps other callers from storing it for declarationRetry.
-func (s *tableState) claimNote(index string) bool {
+// takeDueDeclaration reports whether the declaration of an index is due. If so, it keeps other callers from storing it for
+// declarationRetry.
+func (s *tableState) takeDueDeclaration(index string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	if now.Before(s.nextNote[index]) {
+	if now.Before(s.nextDeclaration[index]) {
 		return false
 	}
-	if len(s.nextNote) >= maxListed {
-		clear(s.nextNote)
+	if len(s.nextDeclaration) >= maxListed {
+		clear(s.nextDeclaration)
 	}
-	s.nextNote[index] = now.Add(declarationRetry)
+	s.nextDeclaration[index] = now.Add(declarationRetry)
 	return true
 }
 
-func (s *tableState) postponeNote(index string, by time.Duration) {
+func (s *tableState) postponeDeclaration(index string, by time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.nextNote[index] = time.Now().Add(by)
+	s.nextDeclaration[index] = time.Now().Add(by)
 }
 
 // declare stores a declaration. If it renews an existing one, it keeps the original time.

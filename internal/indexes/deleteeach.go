@@ -69,7 +69,7 @@ func (d *deleter[T]) deleteListed(ctx context.Context, rows []base.Key) error {
 	for len(rows) > 0 {
 		began := time.Now()
 		done, err := d.step(ctx, rows)
-		if d.size.fitsSmaller(int(done.Entries), err) {
+		if d.size.shrinkIfTooLarge(int(done.Entries), err) {
 			continue
 		}
 		if err != nil {

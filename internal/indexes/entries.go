@@ -92,9 +92,9 @@ func (t *Table[T]) pointsTo(stored base.Item, row base.Key) bool {
 	return stored.Exists() && string(stored.Value) == t.encodeRow(row)
 }
 
-// checkClaim returns an error unless row may take the unique entry e, whose current state is stored. It may if the entry does not
+// checkUnique returns an error unless row may take the unique entry e, whose current state is stored. It may if the entry does not
 // exist, or if the row that it points to is gone or does not have the value any more.
-func (t *Table[T]) checkClaim(tx *Tx, e *entry[T], stored base.Item, row base.Key) error {
+func (t *Table[T]) checkUnique(tx *Tx, e *entry[T], stored base.Item, row base.Key) error {
 	if !stored.Exists() {
 		return nil
 	}

@@ -64,9 +64,9 @@ type job[T any] struct {
 	*Table[T]
 	store       Store
 	opts        Options
-	name        string
-	targets     []indexID
-	guarded     bool // the table was guarded when the job began, so finishing it verifies the indexes in targets
+	name        string    // buildJob or repairJob
+	targets     []indexID // the indexes that the job works on
+	guarded     bool      // the table was guarded when the job began, so finishing it verifies the indexes in targets
 	size        stepSize
 	listingKeys int
 

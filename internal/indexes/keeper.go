@@ -28,10 +28,10 @@ type tableState struct {
 	gate   chan struct{}
 	claims reservations
 
-	mu       sync.Mutex   // protects the fields below
-	version  base.Version // the version of the record for which verdicts is valid
-	verdicts map[functionID]error
-	nextNote map[string]time.Time // when the declaration of each unbuilt index is due next, by index name
+	mu              sync.Mutex           // protects the fields below
+	version         base.Version         // the version of the record for which verdicts is valid
+	verdicts        map[functionID]error // the results of checking the index functions; nil if one passed
+	nextDeclaration map[string]time.Time // when the declaration of each unbuilt index is due next, by index name
 }
 
 // NewKeeper returns the keeper of a node. It starts nothing.
@@ -60,7 +60,7 @@ func (k *Keeper) table(rows Rows) *tableState {
 	if k.tables == nil || len(k.tables) >= base.MaxTables { // start afresh, because the state of dropped tables is never removed otherwise
 		k.tables = map[Rows]*tableState{}
 	}
-	state = &tableState{gate: make(chan struct{}, 1), nextNote: map[string]time.Time{}}
+	state = &tableState{gate: make(chan struct{}, 1), nextDeclaration: map[string]time.Time{}}
 	k.tables[rows] = state
 	return state
 }

@@ -23,10 +23,10 @@ type pass struct {
 
 // passResult is what a pass has found.
 type passResult struct {
-	shards    int   // the number of shards that this node led
-	keptOnLed int64 // the entries that remain on those shards
-	indexes   int
-	worked    time.Duration
+	shards          int   // the number of shards that this node led
+	keptOnLedShards int64 // the entries that remain on those shards
+	indexes         int
+	worked          time.Duration // without the pauses
 }
 
 // run deletes the entries whose rows are absent. It stops at the last entry that existed at its start.
@@ -59,7 +59,7 @@ func (p *pass) run(ctx context.Context) (result passResult, _ error) {
 		if err != nil {
 			return result, err
 		}
-		result.keptOnLed += int64(kept * len(led) / len(shards))
+		result.keptOnLedShards += int64(kept * len(led) / len(shards))
 		result.worked += time.Since(began)
 		more = remaining.advance(l)
 		if mostlyStale := 2*kept < len(entries); more && !p.urgent && !mostlyStale {

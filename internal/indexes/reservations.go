@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// detourLasts is how long a node's claims avoid the head of a queue after a conflict. They then return to the head, so that no
+	// detourDuration is how long a node's claims avoid the head of a queue after a conflict. They then return to the head, so that no
 	// row starves.
-	detourLasts = time.Second
+	detourDuration = time.Second
 	// maxDetourWindow bounds the unreserved entries that a claim skips.
 	maxDetourWindow = 2048
 	// maxDetours bounds the queues of a table whose detours a node remembers.
@@ -93,5 +93,5 @@ func (r *reservations) conflict(queue string, failed detour) {
 	}
 	const otherNodes = 4 // the first window has room for this many nodes that reserve as many rows as this one
 	window := min(max(2*failed.window, otherNodes*len(r.rows), 1), maxDetourWindow)
-	r.detours[queue] = detour{skip: rand.IntN(window), window: window, until: now.Add(detourLasts)}
+	r.detours[queue] = detour{skip: rand.IntN(window), window: window, until: now.Add(detourDuration)}
 }

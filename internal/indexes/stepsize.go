@@ -26,9 +26,9 @@ func (s *stepSize) shrink() { s.keys = max(s.keys/2, 1) }
 // grow sets the size after a successful step to about one and a half times the keys that it has handled.
 func (s *stepSize) grow(handled int) { s.keys = min(handled+handled/2+1, s.maxKeys) }
 
-// fitsSmaller reports whether a step with this many keys has failed only because it was too large, so that a smaller one may
+// shrinkIfTooLarge reports whether a step with this many keys has failed only because it was too large, so that a smaller one may
 // succeed. If so, it lowers the maximum size for the rest of the job.
-func (s *stepSize) fitsSmaller(keys int, err error) bool {
+func (s *stepSize) shrinkIfTooLarge(keys int, err error) bool {
 	if keys <= 1 || !errors.Is(err, base.ErrTooLarge) {
 		return false
 	}

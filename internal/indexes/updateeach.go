@@ -101,7 +101,7 @@ func (u *updater[T]) step(ctx context.Context) error {
 		return err
 	}
 	err := retry(ctx, func() error { return u.store.Update(ctx, run) })
-	if u.size.fitsSmaller(rows, err) {
+	if u.size.shrinkIfTooLarge(rows, err) {
 		return nil
 	}
 	if err != nil {

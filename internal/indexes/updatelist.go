@@ -13,12 +13,12 @@ import (
 // and the job uses the one that is complete first.
 type listWriter[T any] struct {
 	*updater[T]
-	draft    updateRecord
-	rows     []string // the encoded keys for the next part
-	bytes    int      // the total size of rows
-	maxBytes int
-	began    time.Time // when the last pause ended
-	overtook bool      // another call has stored the job's record first
+	draft     updateRecord
+	rows      []string // the encoded keys for the next part
+	bytes     int      // the total size of rows
+	maxBytes  int
+	began     time.Time // when the last pause ended
+	overtaken bool      // another call has stored the job's record first
 }
 
 // list stores the keys of the query's rows, as of one pinned view, and then the job's record. It stops if another call stores the
@@ -34,7 +34,7 @@ func (u *updater[T]) list(ctx context.Context) error {
 			if err == nil {
 				err = l.add(ctx, &m)
 			}
-			if err != nil || l.overtook {
+			if err != nil || l.overtaken {
 				return err
 			}
 		}
@@ -43,7 +43,7 @@ func (u *updater[T]) list(ctx context.Context) error {
 	if err == nil {
 		err = l.flush(ctx)
 	}
-	if err != nil || l.overtook {
+	if err != nil || l.overtaken {
 		return err
 	}
 	return l.put(ctx, u.updateKey(u.job), l.draft.encode())
@@ -92,7 +92,7 @@ func (l *listWriter[T]) put(ctx context.Context, key base.Key, value []byte) err
 	return retry(ctx, func() error {
 		return l.store.Update(ctx, func(tx *Tx) error {
 			record, err := get(tx, l.updateKey(l.job))
-			if l.overtook = record.Exists(); err != nil || l.overtook {
+			if l.overtaken = record.Exists(); err != nil || l.overtaken {
 				return err
 			}
 			return tx.Write(base.Write{Kind: base.WritePut, Key: key, Value: value})

@@ -25,8 +25,8 @@ type route struct {
 
 func (r *route) hasGap() bool { return r.gap != base.Range{} }
 
-// stretch returns the part of the remaining range that precedes the gap, or all of it if there is no gap.
-func (r *route) stretch() base.Range {
+// untilGap returns the part of the remaining range that precedes the gap, or all of it if there is no gap.
+func (r *route) untilGap() base.Range {
 	if r.hasGap() {
 		return base.Range{Start: r.rest.Start, End: r.gap.Start}
 	}
@@ -50,7 +50,7 @@ func (r *route) advance(l listing) (more bool) {
 // listing says how far one call of lister.list has read.
 type listing struct {
 	last     base.Key
-	complete bool // the listing has reached the end of route.stretch
+	complete bool // the listing has reached the end of route.untilGap
 }
 
 // lister reads the keys of a walk, some thousands at a time. It reads outside any transaction, so that inserts cause no conflicts.
@@ -71,7 +71,7 @@ func (ls *lister) route(ctx context.Context, r base.Range) (route, error) {
 // also looks for the next gap.
 func (ls *lister) list(ctx context.Context, r *route, visit func(base.Item)) (l listing, _ error) {
 	seen := 0
-	for item, err := range ls.store.Scan(ctx, r.stretch(), base.ReadOptions{SecondaryPrefix: ls.secondaryPrefix}) {
+	for item, err := range ls.store.Scan(ctx, r.untilGap(), base.ReadOptions{SecondaryPrefix: ls.secondaryPrefix}) {
 		if err != nil {
 			return l, err
 		}

@@ -41,7 +41,7 @@ func (t *Table[T]) Write(tx *Tx, w base.Write) (old base.Version, _ error) {
 // replace is like Write, for a row that the transaction has already read, and whose conditions hold. b is nil if the table has no
 // record yet.
 func (t *Table[T]) replace(tx *Tx, b *binding[T], w base.Write, row base.Item) (err error) {
-	settle(tx, &w, row)
+	normalizeWrite(tx, &w, row)
 	created := b == nil
 	if created {
 		if b, err = t.create(tx); err != nil {
@@ -66,14 +66,14 @@ func (t *Table[T]) replace(tx *Tx, b *binding[T], w base.Write, row base.Item) (
 		err = tx.WriteAll(writes)
 	}
 	if err == nil && len(b.unlisted) > 0 {
-		t.noteUnlisted(tx, b)
+		t.storeDeclarations(tx, b)
 	}
 	return err
 }
 
-// settle normalizes a write: it turns a touch into a put of the stored value, and a TTL into an absolute expiry time, which the
-// entries then share.
-func settle(tx *Tx, w *base.Write, row base.Item) {
+// normalizeWrite normalizes a write: it turns a touch into a put of the stored value, and a TTL into an absolute expiry time, which
+// the entries then share.
+func normalizeWrite(tx *Tx, w *base.Write, row base.Item) {
 	if w.Kind == base.WriteTouch {
 		w.Kind = base.WritePut
 		w.Value = row.Value
@@ -172,7 +172,7 @@ func (t *Table[T]) appendEntryWrites(tx *Tx, writes []base.Write, b *binding[T],
 		e := &added[i]
 		put, err := t.putEntry(e, w.Key, w.ExpiresAt)
 		if err == nil {
-			err = t.checkClaim(tx, e, stored[e.key], w.Key)
+			err = t.checkUnique(tx, e, stored[e.key], w.Key)
 		}
 		if err != nil {
 			return nil, err
