@@ -11,18 +11,17 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// answerVersion is the version of the binary form of all answers, their first byte.
+// answerVersion is the first byte of every encoded response: the version of its format.
 const answerVersion = 1
 
-// DeleteWatermark is a version that no deleted key of a shard exceeds. It is taken before the items
-// that come with it are read: a key that was absent then has been absent ever since, unless the
-// shard has deleted a key with a higher version.
+// DeleteWatermark is an upper bound on the versions of all deletions in a shard. It is read before the items that come with it.
+// So a key that was absent in that read has stayed absent, unless the shard has since deleted a key with a higher version.
 type DeleteWatermark struct {
 	Shard   base.ShardID
 	Version base.Version
 }
 
-// Page is the answer to Get, and each piece of the answer to Scan.
+// Page is the response to Get, and each piece of the streamed response to Scan.
 type Page struct {
 	Watermarks []DeleteWatermark
 	Items      []base.Item
@@ -54,8 +53,8 @@ func appendItems(buf []byte, items []base.Item) []byte {
 	return buf
 }
 
-// DecodePage is the inverse of Append. The values are copies, so that one that is kept does not
-// keep the whole page.
+// DecodePage is the inverse of Append. It copies the values, so that a caller who retains one value does not retain the
+// whole buffer.
 func DecodePage(buf []byte) (*Page, error) {
 	r, err := openAnswer(buf)
 	if err != nil {
@@ -91,7 +90,7 @@ func readItems(r *wire.Reader) (items []base.Item) {
 	return items
 }
 
-// Answer is the answer to CheckReads and WriteOutcome.
+// Answer is the response to CheckReads and WriteOutcome: a yes or no, with a version whose meaning depends on the request.
 type Answer struct {
 	OK      bool
 	Version base.Version
@@ -112,23 +111,23 @@ func DecodeAnswer(buf []byte) (v Answer, err error) {
 	return v, closeAnswer(r, "answer")
 }
 
-// Member is a replica of a raft group and the node that it is on.
+// Member is a replica of a Raft group, with the node that hosts it.
 type Member struct {
 	Replica uint64
 	Node    string
 }
 
-// ReplicaStatus is what a node knows of one of its replicas.
+// ReplicaStatus is a node's view of one of its replicas.
 type ReplicaStatus struct {
 	Group      base.GroupID
 	Replica    uint64
-	Leader     uint64 // 0 = none, as far as is known
+	Leader     uint64 // replica ID of the leader; 0 if no leader is known
 	LeaderNode string
 	Term       uint64
 	Applied    uint64 // index of the newest entry that was applied
 	Clock      base.Version
-	// Only the leader knows what follows. Removed has the ids that have left the group and are
-	// never used again.
+	// Only the leader fills in the following fields. Removed lists the replica IDs that have left the group, which are never
+	// reused.
 	Voters, Learners []Member
 	Removed          []uint64
 	ConfigChange     uint64
@@ -136,8 +135,8 @@ type ReplicaStatus struct {
 
 const (
 	maxMembers      = 64
-	maxReplicasEver = 1 << 16              // of a group: one for each move, since removed ones stay in its membership
-	maxStates       = 2*base.MaxShards + 1 // while shards move, their former groups are there too
+	maxReplicasEver = 1 << 16              // per group; each move adds one, because the membership keeps removed replicas
+	maxStates       = 2*base.MaxShards + 1 // replicas per node; during a regrouping, the old and the new groups both exist
 )
 
 // AppendStatus appends version u8 | count | replicas:
@@ -186,7 +185,7 @@ func DecodeStatus(buf []byte) ([]ReplicaStatus, error) {
 	return states, closeAnswer(r, "status")
 }
 
-// openAnswer begins to read an answer.
+// openAnswer checks the version of a response, and returns a reader for its body.
 func openAnswer(buf []byte) (*wire.Reader, error) {
 	r := wire.NewReader(buf)
 	if v := r.Byte(); r.Err() == nil && v != answerVersion {
@@ -195,6 +194,7 @@ func openAnswer(buf []byte) (*wire.Reader, error) {
 	return r, nil
 }
 
+// closeAnswer returns an error if the response was malformed or has trailing bytes. what names the response in the error.
 func closeAnswer(r *wire.Reader, what string) error {
 	if err := r.Close(); err != nil {
 		return fmt.Errorf("%w: %s from another node: %w", base.ErrUnavailable, what, err)
@@ -217,14 +217,14 @@ func readBool(r *wire.Reader) bool {
 	return b == 1
 }
 
-// GroupState is what a replica has applied of the steps that give shards to its group and take them
-// away.
+// GroupState is a replica's progress through regrouping: a group takes its shards with one log entry, and gives them up
+// with another, which seals the group.
 type GroupState struct {
 	Group   base.GroupID
 	Replica uint64
-	Serving bool         // the group has its shards
-	Sealed  uint64       // the regrouping for which it has given them up; 0 = none
-	Clock   base.Version // newest version that it has given out
+	Serving bool         // the group has taken its shards and serves them
+	Sealed  uint64       // the regrouping for which the group was sealed; 0 if it is not sealed
+	Clock   base.Version // newest version that the group has assigned
 }
 
 // AppendGroupStates appends version u8 | count, states:
@@ -254,7 +254,7 @@ func DecodeGroupStates(buf []byte) ([]GroupState, error) {
 	return states, closeAnswer(r, "states of groups")
 }
 
-// Pages are small at first, so that a short scan is answered fast, then larger.
+// The pages of a scan start small, so that a short scan returns quickly, and then grow.
 const (
 	firstPieceItems = 128
 	pieceGrowth     = 4
@@ -269,18 +269,17 @@ const itemOverhead = 8 + 8 + 2 + 2 + 4
 type PageWriter struct {
 	page  Page
 	bytes int
-	limit int // of the next page
+	limit int // maximum number of items in the next page
 	buf   []byte
 	send  func([]byte) error
 }
 
-// NewPageWriter returns a PageWriter whose first page has the watermarks. send must not keep its
-// argument.
+// NewPageWriter returns a PageWriter whose first page carries the watermarks. send must not retain its argument.
 func NewPageWriter(watermarks []DeleteWatermark, send func(piece []byte) error) *PageWriter {
 	return &PageWriter{page: Page{Watermarks: watermarks}, limit: firstPieceItems, send: send}
 }
 
-// Add adds an item, and sends the page if that is full.
+// Add adds an item to the current page, and sends the page if it is full.
 func (p *PageWriter) Add(it base.Item) error {
 	p.page.Items = append(p.page.Items, it)
 	p.bytes += it.Key.Bytes() + len(it.Value)
@@ -299,14 +298,14 @@ func (p *PageWriter) Flush() error {
 	return p.send(p.buf)
 }
 
-// Watermarks has the delete watermarks of the shards of other nodes that a transaction has read,
-// each from before its first read. The zero value is ready.
+// Watermarks collects the delete watermarks of the remote shards that a transaction has read. For each shard it keeps the
+// watermark from before the transaction's first read. The zero value is ready for use.
 type Watermarks struct {
 	mu    sync.Mutex // protects first; pages of several nodes arrive at once
 	first map[base.ShardID]base.Version
 }
 
-// Note keeps the first watermark of a shard. A nil Watermarks keeps none.
+// Note records a watermark, unless its shard already has one. It does nothing if m is nil.
 func (m *Watermarks) Note(watermark DeleteWatermark) {
 	if m == nil {
 		return
@@ -321,7 +320,7 @@ func (m *Watermarks) Note(watermark DeleteWatermark) {
 	}
 }
 
-// First returns the watermark of a shard; found is false if it was not read.
+// First returns the watermark that was recorded for a shard. found is false if the shard was not read.
 func (m *Watermarks) First(shard base.ShardID) (watermark base.Version, found bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

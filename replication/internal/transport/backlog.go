@@ -7,15 +7,16 @@ import (
 )
 
 const (
-	// maxBacklogBytes is as much as a leader has of undecided entries. Further messages are lost, and raft sends them again.
+	// maxBacklogBytes bounds a backlog. It equals the limit on a leader's uncommitted entries. Messages beyond it are dropped,
+	// and Raft resends them.
 	maxBacklogBytes = 64 << 20
-	// messageBytes is about what a message without entries takes in memory.
+	// messageBytes is the approximate size in memory of a message without entries.
 	messageBytes = 400
-	// turnBytes ends a batch of the backlog: the peer sees nothing of a frame before its end.
+	// turnBytes limits one batch taken from the backlog, because the peer cannot process a frame until all of it has arrived.
 	turnBytes = 1 << 20
 )
 
-// backlog has the messages that wait for a connection, and a goroutine that sends them.
+// backlog queues the messages for a busy connection, and sends them on its own goroutine. See lanes.
 type backlog struct {
 	stats   *counters
 	wake    chan struct{} // buffered; closed by stop
@@ -23,12 +24,12 @@ type backlog struct {
 
 	mu     sync.Mutex // protects the fields below
 	queue  []raftpb.Message
-	bytes  int               // of queue, and of the batch that is being sent
-	starts map[position]bool // of the entries in both
-	err    error             // of the connection; nothing is sent any more
+	bytes  int               // size of queue plus the batch that is being sent
+	starts map[position]bool // positions of the messages with entries, in queue and in that batch
+	err    error             // first error of the connection, after which nothing is sent
 }
 
-// position is where the entries of a message begin.
+// position identifies a message with entries by its recipient, its term and the log index that the entries follow.
 type position struct {
 	destination
 	term, index uint64
@@ -40,7 +41,8 @@ func positionOf(m *raftpb.Message) position {
 
 func sizeOf(m *raftpb.Message) int { return messageBytes + commandBytes(m.Entries) }
 
-// startBacklog returns an empty backlog, whose batches have the head of a given one. stop must be called.
+// startBacklog returns an empty backlog and starts its goroutine. Every batch that it sends has the header fields of head.
+// The caller must call stop.
 func startBacklog(conn *messageConn, head raftpb.MessageBatch) *backlog {
 	b := &backlog{stats: &conn.t.stats, wake: make(chan struct{}, 1), starts: map[position]bool{}}
 	b.sending.Go(func() {
@@ -53,8 +55,8 @@ func startBacklog(conn *messageConn, head raftpb.MessageBatch) *backlog {
 	return b
 }
 
-// add queues messages. It leaves out entries that wait already: a leader repeats them after each heartbeat until a follower
-// has acknowledged some.
+// add queues messages. It drops a message whose entries are already queued, because a leader resends its entries after each
+// heartbeat until the follower acknowledges some.
 func (b *backlog) add(messages []raftpb.Message) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -89,7 +91,7 @@ func (b *backlog) take() []raftpb.Message {
 	return batch
 }
 
-// done records that a batch was sent, or has failed.
+// done releases a batch that take returned, and records the result of sending it.
 func (b *backlog) done(batch []raftpb.Message, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -26,10 +26,9 @@ import (
 //
 //	type, Term, Index, Key, ClientID, SeriesID, RespondedTo, Cmd
 //
-// Format, types and flags take a byte, the numbers of messages and of entries
-// four so that they can be filled in later, everything else is variable.
-// Message.Snapshot is not in it: only InstallSnapshot has one, which dragonboat
-// makes itself from the chunks of a snapshot.
+// The format, the types and the flags take one byte each. The numbers of messages and entries take four bytes, so that they
+// can be filled in later. All other fields have variable length. Message.Snapshot is not encoded: only InstallSnapshot
+// messages have one, and the receiving dragonboat creates those itself from the chunks of a snapshot.
 const batchFormat = 1
 
 const (
@@ -37,9 +36,8 @@ const (
 	flagEntries = 1 << 1
 )
 
-// Limits on one frame; the writer begins another one. A decoded message takes
-// some 400 bytes and an entry 80, so a frame costs at most some 16 MiB more
-// than its bytes.
+// Limits on one frame. The writer starts a new frame when it reaches one of them. A decoded message takes about 400 bytes
+// and an entry about 80, so decoding a frame needs at most about 16 MiB beyond the frame's own size.
 const (
 	maxMessages = 1 << 12
 	maxEntries  = 1 << 17
@@ -58,13 +56,13 @@ type batchWriter struct {
 	limit int
 	send  func(frame []byte) error
 
-	batch    raftpb.MessageBatch // without its Requests
+	batch    raftpb.MessageBatch // the header of the current batch, without its Requests
 	buf      []byte
 	countAt  int // offset of the number of messages
 	messages int
 	entries  int
 
-	heartbeats map[heartbeatKey]struct{} // of the batch, see redundantHeartbeats
+	heartbeats map[heartbeatKey]struct{} // those seen in the current batch; see redundantHeartbeats
 	skip       []bool
 	recent     map[destination]*sentEntries // entries sent last, see sentRecently
 }
@@ -72,24 +70,24 @@ type batchWriter struct {
 // destination is a replica that messages are sent to.
 type destination struct{ shard, to uint64 }
 
-// sentEntries remembers a large message with entries after one index.
+// sentEntries records the last large message with entries that was sent to a replica. index and term identify the message.
 type sentEntries struct {
 	index, term uint64
 	at          time.Time
-	pause       time.Duration // until they may be sent again
+	pause       time.Duration // how long after at the same entries may be resent
 }
 
 const (
-	// minRecentBytes is the least size of entries that are not sent again at once. The pause before a
-	// resend doubles from firstResendPause to maxResendPause.
+	// minRecentBytes is the size from which the entries of a message are not resent immediately. The pause before a resend
+	// doubles from firstResendPause up to maxResendPause.
 	minRecentBytes   = 256 << 10
 	firstResendPause = 500 * time.Millisecond
 	maxResendPause   = 2 * time.Second
 )
 
-// sentRecently reports whether a message has many bytes of entries that were sent to the same replica
-// shortly before. A follower with a full disk answers heartbeats and drops entries, and after each
-// answer the leader would send all missing entries again.
+// sentRecently reports whether a message is large and repeats entries that were sent to the same replica shortly before.
+// Such a message is dropped. A follower with a full disk responds to heartbeats but discards entries, and after each
+// response the leader would otherwise resend all missing entries.
 func (w *batchWriter) sentRecently(m *raftpb.Message, now time.Time) bool {
 	if commandBytes(m.Entries) < minRecentBytes {
 		return false
@@ -110,7 +108,8 @@ func (w *batchWriter) sentRecently(m *raftpb.Message, now time.Time) bool {
 	return false
 }
 
-// restartPauses has the pauses that have begun with a batch begin at its end: on a slow network they would be over by then.
+// restartPauses restarts the resend pauses that a batch started at the time began, once the batch has been sent. On a slow
+// network, they would otherwise expire while the batch is still being written.
 func (w *batchWriter) restartPauses(began time.Time) {
 	for _, last := range w.recent {
 		if last.at.Equal(began) {
@@ -139,7 +138,7 @@ func (w *batchWriter) write(buf []byte, batch raftpb.MessageBatch) (kept []byte,
 	defer func() { w.buf = nil }()
 	w.beginFrame()
 	skip, now := w.redundantHeartbeats(requests), time.Now()
-	if isHeavy(requests) { // others begin no pause
+	if isHeavy(requests) { // only a heavy batch can start a resend pause
 		defer w.restartPauses(now)
 	}
 	for i := range requests {
@@ -160,15 +159,15 @@ func (w *batchWriter) write(buf []byte, batch raftpb.MessageBatch) (kept []byte,
 	return w.buf, dropped, w.flush()
 }
 
-// heartbeatKey identifies heartbeats, or answers to them, with the same content.
+// heartbeatKey identifies heartbeats, or heartbeat responses, that have the same content.
 type heartbeatKey struct {
 	kind                                 raftpb.MessageType
 	to, from, shard, term, hint, hintTop uint64
 }
 
-// redundantHeartbeats marks heartbeats and answers that a later message of the batch repeats. Many
-// queue up for a peer that was slow to read, and after each answer a leader would send all missing
-// entries again, which may be gigabytes.
+// redundantHeartbeats marks the heartbeats and heartbeat responses that a later message of the batch repeats. Many of them
+// queue up for a peer that reads slowly, and after each response a leader would resend all missing entries, which may
+// amount to gigabytes.
 func (w *batchWriter) redundantHeartbeats(requests []raftpb.Message) []bool {
 	w.skip = append(w.skip[:0], make([]bool, len(requests))...)
 	clear(w.heartbeats)
@@ -207,8 +206,8 @@ func (w *batchWriter) flush() error {
 	return w.send(w.buf)
 }
 
-// appendMessage appends m, sending full frames on the way. It reports false if m
-// has an entry that does not fit into any frame.
+// appendMessage appends m, splitting its entries over several frames if necessary, and sends the frames that become full.
+// It reports false if m is a local message, or has an entry that does not fit into any frame.
 func (w *batchWriter) appendMessage(m *raftpb.Message) (fits bool, err error) {
 	if !isRemote(m.Type) {
 		return false, nil
@@ -233,7 +232,7 @@ func (w *batchWriter) appendMessage(m *raftpb.Message) (fits bool, err error) {
 		if n == len(rest) {
 			return true, nil
 		}
-		if head.Type == raftpb.Replicate { // the rest follows the last one
+		if head.Type == raftpb.Replicate { // the remaining entries follow the last entry that was appended
 			head.LogIndex, head.LogTerm = rest[n-1].Index, rest[n-1].Term
 		}
 		rest = rest[n:]
@@ -249,7 +248,7 @@ func (w *batchWriter) nextFrame() error {
 	return nil
 }
 
-// fits reports whether a message with these entries surely fits.
+// fits reports whether a message with these entries is guaranteed to fit into the current frame.
 func (w *batchWriter) fits(entries []raftpb.Entry) bool {
 	n := len(w.buf) + maxMessageHeadBytes + len(entries)*maxEntryHeadBytes + commandBytes(entries)
 	return n <= w.limit && w.messages < maxMessages && w.entries+len(entries) <= maxEntries
@@ -327,7 +326,7 @@ func decodeBatch(payload []byte) (raftpb.MessageBatch, error) {
 	return batch, nil
 }
 
-// decodeCount reads a count of four bytes of things of at least minBytes.
+// decodeCount reads a four-byte count of elements, each of which takes at least minBytes of the remaining input.
 func decodeCount(r *wire.Reader, limit, minBytes int) int {
 	n := uint64(r.Uint32())
 	if n > uint64(limit) || n > uint64(r.Len()/minBytes) {
@@ -360,8 +359,7 @@ func decodeMessage(r *wire.Reader, m *raftpb.Message, limit int) int {
 	return len(m.Entries)
 }
 
-// decodeEntries decodes the entries of m. Their commands share one allocation:
-// they come and go together.
+// decodeEntries decodes the entries of m. Their commands share one allocation, because they have the same lifetime.
 func decodeEntries(r *wire.Reader, m *raftpb.Message, limit int) {
 	n := decodeCount(r, limit, minEntryBytes)
 	if n == 0 {
@@ -396,8 +394,8 @@ func decodeEntries(r *wire.Reader, m *raftpb.Message, limit int) {
 	}
 }
 
-// isRemote reports whether replicas send messages of this type to one another. All others are local;
-// dragonboat would panic on them, or obey them.
+// isRemote reports whether replicas send messages of this type to one another. All other types are internal to a node. If
+// a peer sent one, dragonboat would panic or act on it.
 func isRemote(t raftpb.MessageType) bool {
 	switch t {
 	case raftpb.NoOP, raftpb.Propose, raftpb.Replicate, raftpb.ReplicateResp,

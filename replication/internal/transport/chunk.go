@@ -11,8 +11,8 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// The payload of a chunk is its format and then the fields of raftpb.Chunk in
-// the order of appendChunk, numbers in variable length, sets sorted.
+// A chunk is one piece of a snapshot transfer. Its payload is the format byte, followed by the fields of raftpb.Chunk in the
+// order of appendChunk. Numbers are varints, and sets are sorted.
 const chunkFormat = 1
 
 const (
@@ -20,12 +20,11 @@ const (
 	flagWitness  = 1 << 1
 )
 
-// Limits on what a chunk says about itself.
+// Limits on the descriptive fields of a chunk.
 const (
-	// maxPathBytes is the longest path of Linux; of the sender's paths only
-	// the last element is used.
+	// maxPathBytes is the longest path that Linux allows. The receiver uses only the last element of the sender's path.
 	maxPathBytes = 4096
-	// maxMetadataBytes is for what a state machine says about a file.
+	// maxMetadataBytes bounds the metadata that a state machine attaches to a snapshot file.
 	maxMetadataBytes = 64 << 10
 )
 
@@ -53,7 +52,7 @@ func appendChunk(b []byte, c *raftpb.Chunk) []byte {
 	return wire.AppendBytes(b, c.Data)
 }
 
-// chunkNumbers lists the numbers of a chunk in their order.
+// chunkNumbers returns pointers to the numeric fields of a chunk, in encoding order.
 func chunkNumbers(c *raftpb.Chunk) [13]*uint64 {
 	return [...]*uint64{
 		&c.DeploymentId, &c.ShardID, &c.ReplicaID, &c.From, &c.Index, &c.Term, &c.OnDiskIndex,
@@ -130,7 +129,7 @@ func decodeMembership(r *wire.Reader, m *raftpb.Membership) {
 	})
 }
 
-// decodeMembers reads n replica ids in rising order.
+// decodeMembers reads n replica IDs, which must be in ascending order, and calls add for each.
 func decodeMembers(r *wire.Reader, n int, add func(id uint64)) {
 	for last, i := uint64(0), 0; i < n && r.Err() == nil; i++ {
 		id := r.Uvarint()

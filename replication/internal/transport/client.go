@@ -17,23 +17,22 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// Router finds the nodes that have shards, and sends them requests. Only Hosts make and understand
-// the requests and answers. Each may be delivered more than once.
+// Router finds the nodes that host shards, and sends requests to them. Requests and responses are opaque to it: only
+// replication.Host creates and interprets them. A request may be delivered more than once.
 type Router interface {
-	// Ask sends a request to the node that leads a group, for Host.HandleRequest. It finds the
-	// leader, follows redirections and repeats until ctx ends; group is asked each time, since a
-	// shard may get another group meanwhile. An error is a *base.Error; its
-	// Outcome is OutcomeNotApplied only if no node can have acted on the request. The error
-	// wraps base.ErrClosed only if this node is closed.
+	// Ask sends a request to the node that leads a group, where Host.HandleRequest serves it. Ask finds the leader, follows
+	// redirections and retries until ctx is done. It calls group for each attempt, because a shard may move to another group
+	// in the meantime. An error is a *base.Error, whose Outcome is OutcomeNotApplied only if no node can have acted on the
+	// request. The error wraps base.ErrClosed only if this node is closed.
 	Ask(ctx context.Context, group func() base.GroupID, request []byte) ([]byte, error)
 	// AskNode sends a request to one node, once.
 	AskNode(ctx context.Context, node string, request []byte) ([]byte, error)
-	// Stream sends a request to one node, for Host.HandleStream. yield is called with each piece,
-	// in order; its error ends the stream.
+	// Stream sends a request to one node, where Host.HandleStream serves it. It calls yield with each piece of the response,
+	// in order. An error from yield stops the stream.
 	Stream(ctx context.Context, node string, request []byte, yield func(piece []byte) error) error
 	// Leader returns the node that is most likely to lead a group; "" if none is known.
 	Leader(group base.GroupID) string
-	// Reader returns the node that serves plain reads of a group to this one; "" if none is known.
+	// Reader returns the node to which this node should send non-transactional reads of a group; "" if none is known.
 	Reader(group base.GroupID) string
 }
 
@@ -46,14 +45,14 @@ type Client struct {
 	quorums *quorumGets // nil without WithQuorumGets
 }
 
-// NewClient returns a Client. groupOf returns the group of a shard at the moment, limit is the timeout of
-// calls without a deadline.
+// NewClient returns a Client. groupOf returns the current group of a shard, and limit is the timeout for calls that have no
+// deadline.
 func NewClient(router Router, groupOf func(base.ShardID) base.GroupID, limit base.CallTimeout) Client {
 	return Client{router: router, groupOf: groupOf, limit: limit, gets: &sharedGets{}}
 }
 
-// Ask sends a request to the leader of its group, or of the group of its shard. The outcome of a question that got
-// no answer is "not applied": so is the call that has asked it.
+// Ask sends a request to the leader of its group, or of its shard's group. If a read-only request fails, the error has the
+// outcome "not applied", because neither the request nor the call that sent it has changed anything.
 func (c Client) Ask(ctx context.Context, q *Request) ([]byte, error) {
 	ctx, cancel := c.limit.Bound(ctx)
 	defer cancel()
@@ -66,7 +65,7 @@ func (c Client) Ask(ctx context.Context, q *Request) ([]byte, error) {
 		failed := *e
 		failed.Outcome = base.OutcomeNotApplied
 		if errors.Is(e, base.ErrClosed) {
-			failed.Err = base.ErrClosed // and not ErrUnavailable too, which would have the caller try again
+			failed.Err = base.ErrClosed // drop ErrUnavailable, which would make the caller retry
 		}
 		return nil, &failed
 	}
@@ -76,9 +75,9 @@ func (c Client) Ask(ctx context.Context, q *Request) ([]byte, error) {
 // Leader returns the node that is most likely to lead the group of a shard; "" if none is known.
 func (c Client) Leader(shard base.ShardID) string { return c.router.Leader(c.groupOf(shard)) }
 
-// reader returns the node to read a shard from. Transactions, whose reads have a time, read from leaders: what they
-// have found absent is checked against the newest key that the shard has removed, which a follower learns later. The
-// leader also stands in for a node that has refused or was slow.
+// reader returns the node to read a shard from. Transactions, which set ro.Now, read from the leader: a key that they found
+// absent is validated against the shard's delete watermark, which reaches a follower later. The leader is also used while
+// the preferred node is avoided because it recently failed or was slow.
 func (c Client) reader(shard base.ShardID, ro base.ReadOptions) string {
 	if ro.Now == 0 {
 		if node := c.router.Reader(c.groupOf(shard)); node != "" && !c.gets.queue(node).rests() {
@@ -88,12 +87,13 @@ func (c Client) reader(shard base.ShardID, ro base.ReadOptions) string {
 	return c.Leader(shard)
 }
 
-// Propose has the leader of a group decide a log entry, and returns the results.
+// Propose asks the leader of a group to commit and apply a log entry, and returns the encoded results.
 func (c Client) Propose(ctx context.Context, group base.GroupID, entry []byte) ([]byte, error) {
 	return c.Ask(ctx, &Request{Kind: Propose, Group: group, Bytes: entry})
 }
 
-// ProposeTo has a node decide a log entry if it leads the group. The entry may be long, so a barrier asks first.
+// ProposeTo is Propose for a specific node, and fails if that node does not lead the group. The entry may be large, so a
+// Barrier request checks the leadership first.
 func (c Client) ProposeTo(ctx context.Context, node string, group base.GroupID, entry []byte) ([]byte, error) {
 	if _, err := c.router.AskNode(ctx, node, (&Request{Kind: Barrier, Group: group}).Append(nil)); err != nil {
 		return nil, err
@@ -107,7 +107,7 @@ func (c Client) Barrier(ctx context.Context, group base.GroupID) error {
 	return err
 }
 
-// ReadIndex sends queries to a node, once, and returns a reply to each.
+// ReadIndex sends queries to a node, without retries, and returns one reply for each query.
 func (c Client) ReadIndex(ctx context.Context, node string, queries []ReadIndexQuery) ([]ReadIndexReply, error) {
 	q := Request{Kind: ReadIndex, Bytes: AppendReadIndexQueries(nil, queries)}
 	buf, err := c.router.AskNode(ctx, node, q.Append(nil))
@@ -121,8 +121,9 @@ func (c Client) ReadIndex(ctx context.Context, node string, queries []ReadIndexQ
 	return replies, err
 }
 
-// Changes asks a node that has a replica of a shard for its changes, and then the leader if that node does not answer. The answer may
-// wait for a change, longer than an attempt of Ask lasts, so a barrier finds the leader.
+// Changes requests the changes of a shard from a node that has a replica, and falls back to the leader if that node fails.
+// The response may wait for the next change, which can take longer than one attempt of Ask allows. So the fallback finds the
+// leader with a Barrier request, and then asks that node directly.
 func (c Client) Changes(ctx context.Context, shard base.ShardID, query []byte) ([]byte, error) {
 	request := (&Request{Kind: Changes, Shard: shard, Bytes: query}).Append(nil)
 	if node := c.reader(shard, base.ReadOptions{}); node != "" {
@@ -131,7 +132,7 @@ func (c Client) Changes(ctx context.Context, shard base.ShardID, query []byte) (
 		if err == nil || errors.Is(err, base.ErrTooOld) || errors.Is(ctx.Err(), context.Canceled) {
 			return answer, err
 		}
-		if ctx.Err() != nil { // the node hangs, and the next calls ask the leader
+		if ctx.Err() != nil { // the node did not respond in time, so the next calls go to the leader
 			c.gets.queue(node).rest(time.Since(began))
 			return nil, err
 		}
@@ -148,8 +149,8 @@ func (c Client) Changes(ctx context.Context, shard base.ShardID, query []byte) (
 	return c.router.AskNode(ctx, leader, request)
 }
 
-// TxnOutcome asks an anchor for its decision about a transaction; nil if it has not committed it,
-// or has dropped the record.
+// TxnOutcome asks an anchor for its decision about a transaction. It returns nil if the anchor has not committed the
+// transaction, or has already dropped its commit record.
 func (c Client) TxnOutcome(ctx context.Context, anchor base.ShardID, txn base.RequestID) (*kvfsm.CommitRecord, error) {
 	buf, err := c.Ask(ctx, &Request{Kind: TxnOutcome, Shard: anchor, ID: txn})
 	if err != nil {
@@ -162,7 +163,7 @@ func (c Client) TxnOutcome(ctx context.Context, anchor base.ShardID, txn base.Re
 	return &kvfsm.CommitRecord{Txn: txn, At: d.At, Verdict: d.Verdict}, nil
 }
 
-// FindRequest asks shards for a remembered request; nil if none has it.
+// FindRequest asks shards for the stored result of a request ID. It returns nil if none of them has it.
 func (c Client) FindRequest(ctx context.Context, shards []base.ShardID, id base.RequestID) (*logentry.Remembered, error) {
 	found := make([]*logentry.Remembered, len(shards))
 	var all errgroup.Group
@@ -183,8 +184,8 @@ func (c Client) FindRequest(ctx context.Context, shards []base.ShardID, id base.
 	return found[0], nil
 }
 
-// WriteOutcome asks the node that has made an id for a write of unknown outcome. The outcome stays
-// unknown if that node no longer knows it, or is not among nodes.
+// WriteOutcome resolves a write of unknown outcome by asking the node that generated its request ID. The outcome stays
+// unknown if that node has forgotten the write, or is not among nodes.
 func (c Client) WriteOutcome(ctx context.Context, nodes iter.Seq[string], id base.RequestID) (base.Outcome, base.Version, error) {
 	ctx, cancel := c.limit.Bound(ctx)
 	defer cancel()
@@ -198,7 +199,7 @@ func (c Client) WriteOutcome(ctx context.Context, nodes iter.Seq[string], id bas
 			v, err = DecodeAnswer(buf)
 		}
 		switch {
-		case errors.Is(err, base.ErrInvalid): // its version makes no ids
+		case errors.Is(err, base.ErrInvalid): // the node runs an older release, which does not generate such IDs
 		case err != nil:
 			return base.OutcomeUnknown, 0, fmt.Errorf("%w: node %s, the only one that can know the outcome: %w", base.ErrUnavailable, node, err)
 		case v.OK && v.Version != 0:
@@ -210,11 +211,11 @@ func (c Client) WriteOutcome(ctx context.Context, nodes iter.Seq[string], id bas
 	return base.OutcomeUnknown, 0, nil
 }
 
-// reconnectTime is how long a request is repeated that only one node can answer: its connections may just
-// have been cut.
+// reconnectTime is how long to retry a request that only one node can serve. The connections to that node may have just
+// been reset.
 const reconnectTime = 2 * time.Second
 
-// askPatiently sends a request that may be repeated to a node.
+// askPatiently sends an idempotent request to a node, and retries for up to reconnectTime while the node is unavailable.
 func (c Client) askPatiently(ctx context.Context, node string, request []byte) ([]byte, error) {
 	for began := time.Now(); ; {
 		buf, err := c.router.AskNode(ctx, node, request)
@@ -229,11 +230,12 @@ func (c Client) askPatiently(ctx context.Context, node string, request []byte) (
 	}
 }
 
-// maxCheckedReads bounds the keys, and the ranges, of one CheckReads request. They then fit in a message at any length.
+// maxCheckedReads bounds the keys, and the ranges, of one CheckReads request, so that it fits in a message whatever the
+// length of the keys.
 const maxCheckedReads = 1000
 
-// CheckReads asks whether the reads of a part still hold, as of a time, and for the delete
-// watermark of its shard.
+// CheckReads asks whether the reads of one shard's part of a transaction are still valid at the time now. The Version of the
+// result is the delete watermark of the shard.
 func (c Client) CheckReads(ctx context.Context, part *logentry.Part, now uint64) (Answer, error) {
 	all := Answer{OK: true}
 	for reads, ranges := part.Command.Reads, part.Command.Ranges; all.OK && len(reads)+len(ranges) > 0; {
@@ -252,7 +254,7 @@ func (c Client) CheckReads(ctx context.Context, part *logentry.Part, now uint64)
 	return all, nil
 }
 
-// Get reads one key, and the delete watermark of its shard from before. Gets at the same time share requests.
+// Get reads one key. It also returns the delete watermark of the shard from before the read. Concurrent gets share requests.
 func (c Client) Get(ctx context.Context, shard base.ShardID, key base.Key, ro base.ReadOptions) (base.Item, base.Version, error) {
 	if mayShare(ro) {
 		if node := c.reader(shard, ro); node != "" {
@@ -283,7 +285,8 @@ func (c Client) MultiGet(ctx context.Context, keys []base.Key, at []int, items [
 	return c.multiGet(ctx, keys, at, items, ro, shardOf, watermarks, true)
 }
 
-// multiGet asks leaders in the place of other nodes that have failed, if this is the first try.
+// multiGet implements MultiGet. If a node that is not the leader fails and first is true, it retries that node's keys on their
+// leaders. As a last resort it reads the keys one by one.
 func (c Client) multiGet(ctx context.Context, keys []base.Key, at []int, items []base.Item, ro base.ReadOptions, shardOf func(base.Key) base.ShardID, watermarks *Watermarks, first bool) error {
 	byNode := map[string][]int{}
 	for _, i := range at {
@@ -302,7 +305,7 @@ func (c Client) multiGet(ctx context.Context, keys []base.Key, at []int, items [
 			}
 			if node != "" && ctx.Err() == nil {
 				c.gets.queue(node).rest(time.Since(began))
-				if first && c.reader(shardOf(keys[at[0]]), ro) != node { // it was no leader
+				if first && c.reader(shardOf(keys[at[0]]), ro) != node { // the failed node was not the leader
 					return c.multiGet(ctx, keys, at, items, ro, shardOf, watermarks, false)
 				}
 			}
@@ -312,8 +315,8 @@ func (c Client) multiGet(ctx context.Context, keys []base.Key, at []int, items [
 	return all.Wait()
 }
 
-// nodeTimeout is the timeout of a request for several keys. After it the keys are read one by one,
-// since other nodes may lead by then: longer than a busy node needs, shorter than callers wait.
+// nodeTimeout is the timeout of a request for several keys. After it, the keys are read one by one, because other nodes may
+// have become their leaders. It is longer than a busy node needs, and shorter than callers usually wait.
 const nodeTimeout = 3 * time.Second
 
 // getFromNode reads keys that one node serves.
@@ -342,7 +345,7 @@ func (c Client) getFromNode(ctx context.Context, node string, keys []base.Key, a
 	return nil
 }
 
-// getPage has a node read keys, once.
+// getPage reads keys from one node, without retries.
 func (c Client) getPage(ctx context.Context, timeout time.Duration, node string, keys []base.Key, ro base.ReadOptions) (*Page, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -357,12 +360,12 @@ func (c Client) getPage(ctx context.Context, timeout time.Duration, node string,
 	return page, err
 }
 
-// maxParallelReads is how many requests for single keys or leaders one call makes at a time.
+// maxParallelReads bounds the concurrent requests of one call, when it reads single keys or looks for leaders.
 const maxParallelReads = 32
 
-// getEach reads keys one by one, wherever their shards are led by now.
+// getEach reads keys with a separate Get for each, which finds the current leader of its shard.
 func (c Client) getEach(ctx context.Context, keys []base.Key, at []int, items []base.Item, ro base.ReadOptions, shardOf func(base.Key) base.ShardID, watermarks *Watermarks) error {
-	all, ctx := errgroup.WithContext(ctx) // the first failure ends all, or each key would wait as long
+	all, ctx := errgroup.WithContext(ctx) // the first failure cancels the rest; otherwise each key would wait for its own timeout
 	all.SetLimit(maxParallelReads)
 	limit := base.MultiGetLimit(ctx, len(keys))
 	var received atomic.Int64
@@ -395,8 +398,8 @@ func (c Client) Status(ctx context.Context, node string) ([]ReplicaStatus, error
 	return DecodeStatus(buf)
 }
 
-// Settle makes everything durable that a node has applied, and returns what its replicas had applied
-// before.
+// Settle asks a node to make everything durable that it has applied. It returns the states that the node's replicas had
+// before the sync, which are therefore durable.
 func (c Client) Settle(ctx context.Context, node string) ([]GroupState, error) {
 	buf, err := c.router.AskNode(ctx, node, (&Request{Kind: Settle}).Append(nil))
 	if err != nil {

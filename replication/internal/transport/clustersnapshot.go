@@ -47,17 +47,17 @@ func DecodeStreamPiece(buf []byte) (data []byte, end *StreamSummary, err error) 
 	return nil, end, closeAnswer(r, "export")
 }
 
-// ShardState is what a node has of a shard in its part of a cluster snapshot.
+// ShardState describes one shard in a node's part of a cluster snapshot.
 type ShardState struct {
 	Shard      base.ShardID
-	Group      base.GroupID // that the shard belongs to there
+	Group      base.GroupID // the group that owns the shard on that node
 	Applied    uint64       // index of the newest entry that the group has applied
 	Clock      base.Version
-	LeaderNode string // of the group; "" = none, as far as is known
-	Term       uint64 // in which it leads
+	LeaderNode string // the node that leads the group; "" if none is known
+	Term       uint64 // the term of that leader
 }
 
-// Before reports whether a state is older than another one of the same shard.
+// Before reports whether s is older than other, which must be a state of the same shard.
 func (s *ShardState) Before(other *ShardState) bool {
 	if s.Group != other.Group {
 		return s.Group.Before(other.Group)
@@ -65,8 +65,8 @@ func (s *ShardState) Before(other *ShardState) bool {
 	return s.Applied < other.Applied
 }
 
-// AppendShardStates appends the states as AppendStatus does, with the shard in the place of the group,
-// and the group, if it has several shards, in that of the replica.
+// AppendShardStates appends the states in the format of AppendStatus. The Group field holds the shard. The Replica field holds
+// the group if that is a multi-shard group, and 0 if the group has the same number as its only shard.
 func AppendShardStates(buf []byte, states []ShardState) []byte {
 	all := make([]ReplicaStatus, len(states))
 	for i, s := range states {
@@ -95,10 +95,11 @@ func DecodeShardStates(buf []byte) ([]ShardState, error) {
 	return states, err
 }
 
-// maxSnapshotNodes is far more than a cluster has.
+// maxSnapshotNodes bounds the decoded list of nodes. It is far more than any cluster has.
 const maxSnapshotNodes = 1 << 16
 
-// AppendNodes appends the names of the nodes that take part in a snapshot. They have the version of their request.
+// AppendNodes appends the names of the nodes that take part in a snapshot. The list has no version byte, because the version
+// of the enclosing request covers it.
 func AppendNodes(buf []byte, nodes []string) []byte {
 	return wire.AppendList(buf, nodes, wire.AppendString)
 }

@@ -14,13 +14,13 @@ import (
 //
 //   - A follower allows that in each acknowledgement, unless ExpectCommits was called. Older releases never allow it.
 //   - SendCommits overrides the permission. The leader calls it when the follower asks for a read barrier.
-//   - Any other message for the same node takes the delayed notices along.
+//   - Any other message for the same node is sent together with the delayed notices.
 //
 // To raft this is a network that delays or loses a message, so safety does not depend on any of it.
 const (
 	// MaxCommitDelay is the longest delay of a commit notice. It covers the pause between the writes of a caller in the same data center.
 	MaxCommitDelay = 2 * time.Millisecond
-	// promptTime is for how long SendCommits disables the delay. A follower that reads less often gets its notice on request.
+	// promptTime is how long SendCommits disables the delay. A follower that reads less often requests each notice that it needs.
 	promptTime = 100 * time.Millisecond
 	// delayAllowed is the bit in HintHigh of a ReplicateResp by which a follower allows the delay. Raft does not use that field there.
 	delayAllowed = 1
@@ -35,7 +35,7 @@ func (t *Transport) ExpectCommits(group uint64, now time.Time, period time.Durat
 	expected, elapsed := &t.expectedUntil[group], int64(now.Sub(t.began))
 	for {
 		old := expected.Load()
-		// The margin saves most calls the write to shared memory.
+		// The deadline is set promptTime too late, so that most calls find it sufficient and need not write to shared memory.
 		if old >= elapsed+int64(period) || expected.CompareAndSwap(old, elapsed+int64(period+promptTime)) {
 			return old <= elapsed
 		}
@@ -82,7 +82,7 @@ type commitDelayer struct {
 	sending chan struct{}
 	lanes   *lanes
 	out     raftpb.MessageBatch // the header of the last batch, and a reusable buffer
-	err     error               // of the connection; nothing is sent any more
+	err     error               // first error of the connection, after which nothing is sent
 	closed  bool
 
 	mu      sync.Mutex       // protects the fields below; never held during I/O
@@ -113,7 +113,8 @@ func (d *commitDelayer) send(batch raftpb.MessageBatch) {
 	d.out, d.out.Requests = batch, batch.Requests[:0]
 }
 
-// schedule appends to out the messages that have to be sent now, and keeps the others. REQUIRES: d.sending is held.
+// schedule appends to out the messages that must be sent now, and keeps the commit notices that may be delayed.
+// REQUIRES: d.sending is held.
 func (d *commitDelayer) schedule(out, messages []raftpb.Message) []raftpb.Message {
 	now := time.Since(d.t.began)
 	// On a saturated network a notice must not wait behind a large entry.
@@ -211,7 +212,7 @@ func (d *commitDelayer) flush() {
 
 // Close implements raftio.IConnection. Delayed notices are lost, and the next heartbeat replaces them.
 func (d *commitDelayer) Close() {
-	d.lanes.cancel() // ends a flush that is blocked in a write
+	d.lanes.cancel() // interrupts a flush that is blocked in a write
 	d.sending <- struct{}{}
 	defer func() { <-d.sending }()
 	d.closed = true

@@ -30,7 +30,7 @@ func (c Client) Count(ctx context.Context, shards []base.ShardID, r base.Range, 
 	}
 }
 
-// countOnce asks each likely leader once. It returns the sum of the nodes that succeeded, and the shards of the others.
+// countOnce asks each likely leader once. It returns the total from the nodes that succeeded, and the shards of those that failed.
 func (s *scan) countOnce(ctx context.Context) (total int64, failed []base.ShardID, failure error) {
 	var mu sync.Mutex // protects the results
 	var nodes sync.WaitGroup
@@ -52,7 +52,7 @@ func (s *scan) countOnce(ctx context.Context) (total int64, failed []base.ShardI
 	return total, failed, failure
 }
 
-// countOn has one node count. A node of a release without Count sends its keys instead.
+// countOn asks one node to count its keys. If the node's release does not support Count, it scans the keys and counts them here.
 func (s *scan) countOn(ctx context.Context, node string, shards []base.ShardID) (n int64, err error) {
 	q := s.query
 	q.Shards = shards

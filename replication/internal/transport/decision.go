@@ -6,8 +6,8 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// AppendDecision appends the answer to TxnOutcome: an Answer, followed by the verdict if the transaction has one. Only a cluster whose
-// nodes all know commands of version 4 has verdicts.
+// AppendDecision appends the response to TxnOutcome: an Answer, followed by the logentry.Verdict if the transaction has one.
+// Verdicts belong to transactions with hot keys, and exist only once all nodes understand commands of version 4.
 func AppendDecision(buf []byte, d kvfsm.Decision) []byte {
 	buf = Answer{OK: d.At != 0, Version: d.At}.Append(buf)
 	if d.Verdict != nil {

@@ -1,41 +1,36 @@
-// Package transport has all that replication sends from node to node: the
-// messages and the snapshots of raft, and the requests that the Hosts of two nodes
-// exchange about their shards.
+// Package transport implements all traffic that package replication sends between nodes: Raft messages, snapshot transfers,
+// and the requests that the Hosts of two nodes exchange about their shards.
 //
 // # Raft
 //
-// Transport carries the messages and the snapshots of raft over connections that a
-// mux.Network opens and accepts. Registry knows at which address each replica is to
-// be found.
+// Transport carries Raft messages and snapshots over connections that a mux.Network opens and accepts. Registry maps each
+// replica to the address of its node.
 //
-// A connection is of one kind and goes one way. Messages: each batch that
-// dragonboat hands over is encoded into one pooled buffer and written at once,
-// as one frame; a batch over the limit is split, within a message if need be.
-// While entries are heavy, other messages take a second connection; see lanes.
-// A commit notice waits up to 2 ms for the next entry; see commitDelayer.
-// Snapshots: each chunk is a frame, paced by a limiter that all streams of the
-// node share, and at the end of the stream both sides say so.
+// A connection carries either messages or a snapshot, in one direction.
 //
-// Received bytes are untrusted until decoded. The decoders of raftpb are not used
-// on it: a length can send them backwards into an endless loop and nested
-// groups run them out of stack, neither of which can be recovered from. The
-// formats here are read by wire.Reader, with a limit on every count. What a
-// decoder lets through is also admissible: no local message types, no gaps
-// between the entries of a message. Beyond that peers are trusted: the Network
-// decides which may connect.
+//   - Messages: each batch from dragonboat is encoded into one pooled buffer and written immediately, as one frame. A batch
+//     that exceeds the frame limit is split, within a message if necessary. While large amounts of entries are being sent,
+//     other messages use a second connection; see lanes. A message that only advances the commit index waits up to 2 ms for
+//     the next entry; see commitDelayer.
+//   - Snapshots: each chunk is one frame. All transfers of a node share one bandwidth limit. The sender finishes with an end
+//     frame, and the receiver confirms with another.
 //
-// A fault closes the connection that it came over and nothing else.
+// Received bytes are untrusted until they are decoded. The decoders of raftpb are not used on them, because a crafted length
+// can send those decoders into an endless loop, and nested groups can overflow the stack. Neither can be recovered from. The
+// formats of this package are read with wire.Reader, with a limit on every count. The decoders also validate the content:
+// they reject node-internal message types, and gaps between the entries of a message. Beyond that, peers are trusted, since
+// the Network decides which of them may connect.
+//
+// Invalid input closes the connection on which it arrived, and has no other effect.
 //
 // # Requests
 //
-// Client sends a Request to another node, through a Router, and decodes the answer.
+// Client sends a Request to another node, through a Router, and decodes the response.
 //
-//   - Every request may be delivered more than once: an entry is applied once, and a change of a
-//     raft group names the state that it leads to.
-//   - What a scan yields of one shard is from one snapshot: once an item of a node's answer was
-//     yielded, no other node continues it.
-//   - The goroutines of a scan end with its iteration, and what they fetch ahead is bounded for each
-//     node.
+//   - Every request may be delivered more than once. That is safe because a log entry is applied only once, and a membership
+//     change specifies the state that it leads to.
+//   - A scan reads each shard from one snapshot. Once it has yielded an item from a node, it does not resume on another node.
+//   - The goroutines of a scan exit when the iteration stops, and they prefetch a bounded amount from each node.
 //
 // All formats are versioned, and decoders refuse what they do not know.
 //

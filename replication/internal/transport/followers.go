@@ -8,28 +8,28 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// followerTimeout is after what time without a message a replica counts as gone: what it lacks is not kept for it.
-// A machine that is overloaded may be silent for seconds.
+// followerTimeout is how long a replica may be silent before it counts as gone. The log entries that it lacks are then not
+// retained for it. An overloaded machine may be silent for seconds.
 const followerTimeout = 20 * time.Second
 
-// followers has what the leaders of this node hear from the other replicas of their groups.
+// followers tracks the remote replicas of the groups that this node leads, from the messages that they send.
 type followers struct {
 	began time.Time
-	all   sync.Map // replica -> *follower; a peer can add no more than a Registry has
+	all   sync.Map // replica -> *follower; at most maxReplicas, since messages from peers add entries
 	count atomic.Int64
 }
 
-// follower is a replica that answers a leader of this node.
+// follower is the state of a remote replica that responds to a leader on this node.
 type follower struct {
-	heard atomic.Int64 // since followers.began
-	// has is the last entry that it has acknowledged, or that of the copy that is being sent to it.
+	heard atomic.Int64 // time of its last message, in nanoseconds since followers.began
+	// has is the index of the last entry that the replica has acknowledged, or of the snapshot that is being sent to it.
 	has atomic.Uint64
 
 	snapshots outgoing
 
 	allowsDelay atomic.Bool                   // its last acknowledgement allowed the delay of commit notices
-	promptUntil atomic.Int64                  // since followers.began: no notice is delayed before
-	delayedBy   atomic.Pointer[commitDelayer] // the connection that may hold a notice for it
+	promptUntil atomic.Int64                  // no notice is delayed until this time, in nanoseconds since followers.began
+	delayedBy   atomic.Pointer[commitDelayer] // the connection that may hold a delayed notice for it
 }
 
 // find returns a follower, or nil if it is not known.
@@ -39,7 +39,7 @@ func (f *followers) find(group, id uint64) *follower {
 	return r
 }
 
-// get returns a follower. It is nil if there are too many.
+// get returns a follower, and adds it if it is new. It returns nil if the limit of maxReplicas is reached.
 func (f *followers) get(group, id uint64) *follower {
 	key := replica{group, id}
 	if known, found := f.all.Load(key); found {
@@ -55,7 +55,7 @@ func (f *followers) get(group, id uint64) *follower {
 	return added.(*follower)
 }
 
-// note records what a follower says in a message to its leader.
+// note records the progress that a follower reports in a message to its leader.
 func (f *followers) note(m *raftpb.Message) {
 	switch m.Type {
 	case raftpb.ReplicateResp, raftpb.HeartbeatResp, raftpb.RateLimit:
@@ -75,7 +75,7 @@ func (f *followers) note(m *raftpb.Message) {
 	}
 }
 
-// noteCopy records that a copy of a group as of an entry is being sent to a replica.
+// noteCopy records that a chunk of a snapshot is being sent to a replica.
 func (f *followers) noteCopy(c *raftpb.Chunk) {
 	if r := f.get(c.ShardID, c.ReplicaID); r != nil {
 		r.has.Store(c.Index)
@@ -84,7 +84,8 @@ func (f *followers) noteCopy(c *raftpb.Chunk) {
 	}
 }
 
-// of yields the replicas of a group that were heard from lately, and forgets those that are gone for long.
+// of calls yield for each follower of a group that was heard from within followerTimeout. It also removes the followers of any
+// group that have been silent for ten times as long.
 func (f *followers) of(group uint64, yield func(*follower)) {
 	now := time.Since(f.began)
 	f.all.Range(func(key, value any) bool {
@@ -100,8 +101,8 @@ func (f *followers) of(group uint64, yield func(*follower)) {
 	})
 }
 
-// NeededAfter returns the entry after which a replica that follows a leader of this node lacks entries; false if none
-// does.
+// NeededAfter returns the lowest log index that a responsive follower of a group has reached. The entries after it are still
+// needed. lacking is false if the progress of no such follower is known.
 func (t *Transport) NeededAfter(group uint64) (index uint64, lacking bool) {
 	t.followers.of(group, func(r *follower) {
 		if has := r.has.Load(); has != 0 && (!lacking || has < index) {
@@ -111,7 +112,7 @@ func (t *Transport) NeededAfter(group uint64) (index uint64, lacking bool) {
 	return index, lacking
 }
 
-// responds reports whether a follower was heard from lately.
+// responds reports whether a follower was heard from within followerTimeout.
 func (f *followers) responds(r *follower) bool {
 	return time.Since(f.began)-time.Duration(r.heard.Load()) <= followerTimeout
 }

@@ -9,32 +9,34 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// The history of a group forks when a majority starts with older copies of their disks. Raft does not expect that: it uses terms again,
-// takes entries with the same index and term for equal, and acknowledges any entry below its commit index unseen. So an election
-// after a start or a long time without a leader skips to a term that no other history has, and a replica compares incoming entries with its commit index.
+// The history of a group forks when a majority of its replicas restarts from older copies of their disks. Raft does not expect
+// that: it reuses terms, assumes that entries with the same index and term are equal, and acknowledges any entry below its
+// commit index without comparing it. This file adds two defenses. After a start, or a long time without a leader, an election
+// skips to a term that no other history has used. And a replica compares incoming entries with its committed entries.
 
 const (
-	// leaderlessTime is the time without a leader from which on an election skips terms. Ordinary elections come sooner, and
-	// save the second fsync; a restore of a disk takes longer.
+	// leaderlessTime is how long a group must be without a leader before an election skips terms. Ordinary elections happen
+	// sooner, and so avoid the second fsync that skipping costs. Restoring a disk takes longer.
 	leaderlessTime = 3 * time.Second
-	// minTermSkip is the least number of skipped terms, for a clock that is behind.
+	// minTermSkip is the minimum number of skipped terms. It applies if the term derived from the clock is too low.
 	minTermSkip = 1024
 )
 
 // electionState decides whether the next election of a replica skips terms.
 type electionState struct {
-	plainUntil atomic.Int64  // since Transport.began: earlier elections do not skip
-	skipped    atomic.Uint64 // the term of the last election that was replaced
+	plainUntil atomic.Int64  // elections before this time do not skip terms; nanoseconds since Transport.began
+	skipped    atomic.Uint64 // the term of the last election that replaceElection replaced
 }
 
-// noteLeadership records an incoming message that shows a leader in office, on another node or on this one.
+// noteLeadership records an incoming message that shows that the group has a leader, on this node or another.
 func (t *Transport) noteLeadership(m *raftpb.Message) {
 	if (m.Type == raftpb.Heartbeat || m.Type == raftpb.HeartbeatResp) && m.ShardID < maxGroups {
 		t.elections[m.ShardID].plainUntil.Store(int64(time.Since(t.began) + leaderlessTime))
 	}
 }
 
-// skipTerms returns the outgoing messages without the requests of the elections that it has replaced. It does not change messages.
+// skipTerms returns the outgoing messages without the vote requests of elections that replaceElection has replaced. It does not
+// modify messages.
 func (h *hostTransport) skipTerms(messages []raftpb.Message) []raftpb.Message {
 	for i := len(messages) - 1; i >= 0; i-- {
 		if m := &messages[i]; m.Type == raftpb.RequestVote && h.replaceElection(m) {
@@ -44,15 +46,16 @@ func (h *hostTransport) skipTerms(messages []raftpb.Message) []raftpb.Message {
 	return messages
 }
 
-// replaceElection has a candidate stand again in a term that is taken from the clock, if that is due. The candidate
-// has won its pre-vote, so the higher term deposes no leader.
+// replaceElection reports whether the vote request m must be dropped. If the group has been leaderless for long enough, it makes
+// the candidate start a new election in a term derived from the clock. The candidate has already won its pre-vote, so the
+// higher term deposes no leader.
 func (h *hostTransport) replaceElection(m *raftpb.Message) bool {
-	if m.Hint == m.From || m.ShardID >= maxGroups { // ordered by a leader, or by elect
+	if m.Hint == m.From || m.ShardID >= maxGroups { // the election was triggered by a leadership transfer, or by elect
 		return false
 	}
 	e, now := &h.elections[m.ShardID], time.Since(h.began)
 	if int64(now) < e.plainUntil.Load() {
-		return m.Term == e.skipped.Load() // each voter gets a request
+		return m.Term == e.skipped.Load() // also drop the replaced election's requests to the other voters
 	}
 	if e.skipped.Swap(m.Term) != m.Term {
 		e.plainUntil.Store(int64(now + leaderlessTime))
@@ -66,10 +69,10 @@ func (h *hostTransport) replaceElection(m *raftpb.Message) bool {
 	return true
 }
 
-// isOfAnotherHistory reports whether an incoming message contradicts the committed entries of its replica. A deposed leader may do so
-// too: only an entry that both sides know to be committed proves a fork.
+// isOfAnotherHistory reports whether an incoming message contradicts the committed entries of its recipient. A message from a
+// deposed leader may do that too, so only an entry that both sides know to be committed proves a fork.
 func (t *Transport) isOfAnotherHistory(m *raftpb.Message) bool {
-	if m.Type == raftpb.ReadIndexResp { // names an entry of the leader's term, and would let the replica serve reads
+	if m.Type == raftpb.ReadIndexResp { // refers to an entry of the leader's term, and would let the replica serve reads
 		return t.contradicts(m.ShardID, m.To, m.LogIndex, m.Term, 0)
 	}
 	if m.Type != raftpb.Replicate {
@@ -84,7 +87,8 @@ func (t *Transport) isOfAnotherHistory(m *raftpb.Message) bool {
 	return found
 }
 
-// contradicts judges one entry of a leader with a commit index, and reports a proven fork.
+// contradicts reports whether a leader's entry with this index and term differs from the entry that the local replica has
+// committed there. If the leader's commit index covers the entry too, the fork is proven, and Config.OnFork is called.
 func (t *Transport) contradicts(group, replica, index, term, commit uint64) bool {
 	if t.cfg.Contradicts == nil || !t.cfg.Contradicts(group, replica, index, term) {
 		return false

@@ -10,7 +10,7 @@ import (
 	"github.com/distributedcache/cache/internal/mux"
 )
 
-// hostTransport is the transport of one NodeHost, from its opening to its close.
+// hostTransport is the transport of one dragonboat NodeHost, and lives as long as that NodeHost.
 type hostTransport struct {
 	*Transport
 	deployment uint64
@@ -26,7 +26,7 @@ type hostTransport struct {
 // Name implements raftio.ITransport.
 func (h *hostTransport) Name() string { return "cache-transport" }
 
-// Start implements raftio.ITransport: from now on connections are served.
+// Start implements raftio.ITransport. It starts serving incoming connections.
 func (h *hostTransport) Start() error {
 	h.cfg.Leases.Open(h.deliver)
 	for _, s := range []struct {
@@ -42,8 +42,7 @@ func (h *hostTransport) Start() error {
 	return nil
 }
 
-// Close implements raftio.ITransport. The connections that were opened are
-// closed by dragonboat before.
+// Close implements raftio.ITransport. Dragonboat has already closed the outgoing connections.
 func (h *hostTransport) Close() error {
 	h.cancel()
 	for _, stop := range h.stops {
@@ -91,8 +90,8 @@ func (h *hostTransport) GetSnapshotConnection(ctx context.Context, target string
 	return &snapshotConn{sender: out}, nil
 }
 
-// dial opens a connection that is closed at the latest when ctx is done.
-// Dragonboat cancels ctx when it closes and waits for its senders only then.
+// dial opens a connection that is closed at the latest when ctx is done. When dragonboat closes, it first cancels ctx and then
+// waits for its senders.
 func (h *hostTransport) dial(ctx context.Context, target string, kind byte) (*sender, error) {
 	if h.cfg.Fenced() {
 		return nil, ErrFenced

@@ -10,33 +10,33 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// incomingCopies admits the copies of groups that other nodes send to replicas of this one: one at a time for each.
+// incomingCopies admits the snapshot transfers that other nodes send to replicas of this node, one at a time for each replica.
 //
-// A new leader knows nothing of a replica that the leader before it is sending a copy, or has sent one. It would send
-// another, and under load, where leaders change often, no copy would ever be of use. But a copy is as good after its
-// sender has lost the leadership, as everything in it is committed. So the second one is refused while the first is
-// under way, and once more when that has arrived; then the replica tells its new leader up to where it has the log.
+// A new leader does not know that its predecessor is sending, or has sent, a snapshot to a replica. It would send another one,
+// and under load, when leaders change often, no transfer would ever be used. But a snapshot stays valid after its sender loses
+// the leadership, because everything in it is committed. So a second transfer is refused while the first is running, and once
+// more after the first has completed. The replica then announces to the new leader how far its log reaches.
 type incomingCopies struct {
 	mu  sync.Mutex
 	all map[replica]*incomingCopy // at most one for each replica of this node
-	// announcing is how many replicas have to tell their leader what they have.
+	// announcing counts the replicas that have yet to announce their log position to their leader.
 	announcing atomic.Int32
 }
 
-// incomingCopy is the newest copy for a replica.
+// incomingCopy is the most recent snapshot transfer to a replica.
 type incomingCopy struct {
-	conn   net.Conn // nil once it has ended
-	from   uint64   // the replica that sends it
-	whole  bool     // it has arrived
-	told   uint64   // the leader that was told, or will be, what the replica has
-	unsaid bool     // that has yet to be told
+	conn   net.Conn // nil once the transfer has stopped
+	from   uint64   // the replica that sends the snapshot
+	whole  bool     // the last chunk has arrived
+	told   uint64   // the new leader to which the replica announces, or has announced, its log position
+	unsaid bool     // that announcement has not been made yet
 	ended  time.Time
 }
 
-// forgetAfter is when a copy that has arrived no longer counts: each leader since then knows the replica.
+// forgetAfter is how long a completed transfer is remembered. By then every new leader knows the replica's log position.
 const forgetAfter = time.Hour
 
-// begin reports whether a copy is admitted whose first chunk has come over a connection.
+// begin is called for the first chunk of a snapshot, and reports whether the transfer is admitted.
 func (c *incomingCopies) begin(conn net.Conn, chunk *raftpb.Chunk) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -65,7 +65,7 @@ func (c *incomingCopies) begin(conn net.Conn, chunk *raftpb.Chunk) bool {
 	return true
 }
 
-// end records that a connection has ended, over which a copy has come as a whole, or not.
+// end records that the connection of a transfer has closed, and whether the snapshot had arrived completely.
 func (c *incomingCopies) end(conn net.Conn, whole bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,8 +79,8 @@ func (c *incomingCopies) end(conn net.Conn, whole bool) {
 	}
 }
 
-// announce adds to the heartbeats of leaders that have yet to be told what a replica has an empty message, which raft
-// answers with that: with the last entry that is committed there, as the message is about the begin of the log.
+// announce makes replicas with a pending announcement report their log position. For a heartbeat from the leader in question,
+// it appends an empty Replicate message with log index 0. Raft responds to such a message with the replica's commit index.
 func (c *incomingCopies) announce(messages []raftpb.Message) []raftpb.Message {
 	if c.announcing.Load() == 0 {
 		return messages

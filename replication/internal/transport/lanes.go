@@ -12,28 +12,30 @@ import (
 )
 
 const (
-	// heavyBytes is the size of the entries in a batch from which on they may hold other messages up. Batches grow while a
-	// network is the limit.
+	// heavyBytes is the total size of entries from which a batch counts as heavy, because it may delay other messages. Batches
+	// grow when the network is the bottleneck.
 	heavyBytes = 64 << 10
-	// calmTime is after how long without a heavy batch all messages share one connection again, which costs less.
+	// calmTime is how long after the last heavy batch all messages return to a single connection, which is cheaper. It is also how
+	// long the main connection must stay open to count as stable.
 	calmTime = 10 * time.Second
-	// redialPause is between the attempts to open the second connection.
+	// redialPause is the minimum time between attempts to open the second connection.
 	redialPause = time.Second
 )
 
-// lanes sends the messages for one peer. Behind many entries, heartbeats and votes would come too late: groups would lose their
-// leaders, and serve no reads. So while batches are heavy, a goroutine sends the entries, in their order, and all other messages
-// pass them on a second connection. One goroutine at a time calls the methods.
+// lanes sends the messages for one peer, over one or two connections. If heartbeats and votes queued behind many entries, they
+// would arrive too late: groups would lose their leaders and serve no reads. So while batches are heavy, a backlog sends the
+// entries in order on the main connection, and all other messages overtake them on a second, express connection. The methods
+// must not be called concurrently.
 type lanes struct {
 	open   func() (*messageConn, error)
 	filter func([]raftpb.Message) []raftpb.Message // returns the messages to send
-	cancel context.CancelFunc                      // ends all dials and connections
+	cancel context.CancelFunc                      // aborts all dials and closes all connections
 
 	main     *messageConn
 	backlog  *backlog // owns main; nil while no batch is heavy
 	heavyAt  time.Time
-	openings uint32    // of main, at the last look
-	brokenAt time.Time // when main was last found opened anew beside a backlog
+	openings uint32    // main.openings when it was last checked
+	brokenAt time.Time // when main was last found to have reconnected while a backlog existed
 
 	express   atomic.Pointer[messageConn] // nil unless it is open
 	dialing   atomic.Bool
@@ -72,7 +74,8 @@ func (l *lanes) SendMessageBatch(batch raftpb.MessageBatch) error {
 	return l.backlog.add(others)
 }
 
-// catalogShardID is the group of the catalog, as dragonboat numbers it. Sessions and repairs depend on its few entries.
+// catalogShardID is dragonboat's number for the group of the catalog. Its few entries bypass the backlog, because sessions and
+// repairs depend on them.
 const catalogShardID = uint64(base.CatalogGroup) + 1
 
 func isHeavy(messages []raftpb.Message) bool {
@@ -83,8 +86,9 @@ func isHeavy(messages []raftpb.Message) bool {
 	return bytes >= heavyBytes
 }
 
-// carriesEntries reports whether the first connection has lasted for a while. Where long packets are lost, it breaks again and again.
-// Heartbeats must not pass then: they would keep a leader in office that can decide nothing.
+// carriesEntries reports whether the main connection has stayed open for calmTime. On a network that loses large packets, it
+// breaks repeatedly. Heartbeats must not use the express connection then, because they would keep a leader in office that
+// cannot commit anything.
 func (l *lanes) carriesEntries() bool {
 	if openings := l.main.openings.Load(); openings != l.openings {
 		l.openings, l.brokenAt = openings, time.Now()
@@ -92,8 +96,8 @@ func (l *lanes) carriesEntries() bool {
 	return time.Since(l.brokenAt) > calmTime
 }
 
-// pass sends a batch on the second connection, and reports whether it has. The peer may accept no further connection, as with an
-// expired certificate, so nothing waits for that to open.
+// pass sends a batch on the express connection, and reports whether it succeeded. If that connection is not open, pass dials it
+// in the background and does not wait: the peer may refuse new connections, for example because a certificate has expired.
 func (l *lanes) pass(batch raftpb.MessageBatch) bool {
 	if l.dialing.Load() {
 		return false
@@ -121,7 +125,7 @@ func (l *lanes) closeExpress() {
 	}
 }
 
-// merge goes back to one connection.
+// merge stops the backlog and closes the express connection, so that all messages use the main connection again.
 func (l *lanes) merge() {
 	if l.backlog != nil {
 		l.backlog.stop()

@@ -8,8 +8,8 @@ import (
 
 // Cursor is a position in ordered items that arrive in pages.
 type Cursor struct {
-	Items []base.Item // of the current page that were not yielded yet
-	// Next returns the next page, an empty one at the end. It may reuse the memory of Items.
+	Items []base.Item // the items of the current page that were not yielded yet
+	// Next returns the next page, which is empty at the end. It may reuse the memory of Items.
 	Next func() ([]base.Item, error)
 }
 
@@ -22,7 +22,7 @@ func (c *Cursor) fill() (bool, error) {
 	return len(c.Items) > 0, err
 }
 
-// Merge yields the items of cursors that have no keys in common, in order. The first error ends it.
+// Merge yields the items of all cursors in key order. The cursors must have no keys in common. It stops at the first error.
 func Merge(cursors []*Cursor, reverse bool) iter.Seq2[base.Item, error] {
 	return func(yield func(base.Item, error) bool) {
 		h := heap{reverse: reverse}
@@ -59,7 +59,7 @@ func Merge(cursors []*Cursor, reverse bool) iter.Seq2[base.Item, error] {
 	}
 }
 
-// heap has the cursor with the first item at its root.
+// heap is a binary heap of cursors, ordered by their next items.
 type heap struct {
 	cursors []*Cursor
 	reverse bool

@@ -11,7 +11,8 @@ const (
 	// A snapshot transfer is slow if it has averaged less than slowBytesPerSecond after slowAfter.
 	slowBytesPerSecond = 8 << 20
 	slowAfter          = 20 * time.Second
-	// youngTransfer is the age up to which a transfer is reported as slow or repeated. Giving up an older one would waste too much.
+	// youngTransfer is the age up to which a slow or repeated transfer is reported as struggling. Aborting an older transfer would
+	// waste too much work.
 	youngTransfer = 2 * time.Minute
 )
 
@@ -19,10 +20,10 @@ const (
 type outgoing struct {
 	mu       sync.Mutex // protects the fields below
 	attempts int
-	began    time.Time // of the last attempt
-	bytes    int64     // of the last attempt
-	index    uint64    // of its snapshot
-	finished bool      // its last chunk was sent
+	began    time.Time // when the last attempt began
+	bytes    int64     // sent in the last attempt
+	index    uint64    // log index of the last attempt's snapshot
+	finished bool      // the last attempt has sent its final chunk
 }
 
 // note records that a chunk is being sent.
@@ -37,7 +38,7 @@ func (o *outgoing) note(c *raftpb.Chunk, now time.Time) {
 	o.finished = c.IsLastChunk()
 }
 
-// state reports whether a transfer is unfinished, and whether it is also slow or not the first.
+// state reports whether a transfer is unfinished, and whether it is struggling: still young, and either slow or a retry.
 func (o *outgoing) state(now time.Time) (unfinished, struggles bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -56,15 +57,15 @@ func (o *outgoing) lastIndex() uint64 {
 	return o.index
 }
 
-// Transfer is an unfinished snapshot that this node sends.
+// Transfer describes an unfinished snapshot transfer from this node.
 type Transfer struct {
 	Group     uint64
 	Replica   uint64 // the receiver
-	Index     uint64 // of the last entry that it includes
-	Struggles bool   // it is slow or has started over, and little would be lost by giving it up
+	Index     uint64 // index of the last log entry that the snapshot includes
+	Struggles bool   // the transfer is slow or has restarted, and aborting it would waste little
 }
 
-// Transfers returns the unfinished snapshots for replicas that respond.
+// Transfers returns the unfinished snapshot transfers to replicas that still respond.
 func (t *Transport) Transfers() (all []Transfer) {
 	now := time.Now()
 	t.followers.all.Range(func(key, value any) bool {

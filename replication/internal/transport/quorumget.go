@@ -11,29 +11,32 @@ import (
 )
 
 const (
-	// maxQuorumGets is how many quorum gets share their requests.
+	// maxQuorumGets is the maximum number of quorum gets in one batch.
 	maxQuorumGets = 512
 	// MaxQuorumBytes bounds the values in a response to QuorumGet. The remaining keys are skipped.
 	MaxQuorumBytes = maxSharedGets * maxSharedValue
-	// A witness is late after its distance plus lateFactor times the usual duration of a get, and minLateness at least.
+	// A witness counts as late after its fastest round trip plus a margin. The margin is lateFactor times the average duration of a
+	// get, and at least minLateness.
 	minLateness = 10 * time.Millisecond
 	lateFactor  = 4
 )
 
-// QuorumConfig is what quorum gets need of their node.
+// QuorumConfig holds what quorum gets need from the local node, whose name is Self.
 type QuorumConfig struct {
 	Self string
 	// Enabled reports whether all nodes understand the requests.
 	Enabled func() bool
-	// Spawn starts a goroutine that the node waits for when it closes, and Background ends then. It reports false afterward.
+	// Spawn starts a goroutine that the node waits for when it closes, and reports false if the node is already closing.
+	// Background is canceled when the node closes.
 	Spawn      func(func()) bool
 	Background context.Context
-	// TrustLeaders asks witnesses for nothing. It lets a test show that the checker notices.
+	// TrustLeaders skips the requests to witnesses, which breaks linearizability. It lets a test show that the checker notices.
 	TrustLeaders bool
 }
 
-// quorumGets are shared gets that take one round trip. A batch has the waiting gets of all groups. It asks each leader for the values
-// and, at the same time, enough other voters, its witnesses, whether they have voted since. A node gets one request for all groups.
+// quorumGets serves linearizable gets in one round trip. A batch collects the waiting gets of all groups. It asks each group's
+// leader for the values. At the same time it asks enough other voters for a quorum, the witnesses, to confirm that they have not
+// voted in a later term. Each node gets one request for all groups.
 type quorumGets struct {
 	QuorumConfig
 	router Router
@@ -42,19 +45,20 @@ type quorumGets struct {
 	routes sync.Map // base.GroupID -> *quorumRoute
 }
 
-// groupGets is the part of a batch for one group. It ends by itself, so a slow node delays only the groups that depend on it.
+// groupGets is the part of a batch for one group. It completes independently of the other parts, so a slow node delays only the
+// groups that depend on it.
 type groupGets struct {
 	route      *quorumRoute
 	leadership *Leadership
 	keys       []base.Key
 	done       chan struct{} // closed when reply is final
 
-	// Until then, the rest belongs to the goroutine that sends the batch.
-	reply   QuorumReply // of the leader
-	missing int         // replies
+	// Until done is closed, only the goroutine that sends the batch may use the following fields.
+	reply   QuorumReply // from the leader
+	missing int         // number of replies still awaited
 }
 
-// end releases the callers, unless that was done before.
+// end completes the part with success or failure, and wakes its callers. Later calls do nothing.
 func (g *groupGets) end(ok bool) {
 	if g.missing > 0 {
 		g.missing = 0
@@ -69,7 +73,7 @@ type quorumRequest struct {
 	groups  []*groupGets // one for each query
 	queries []QuorumQuery
 	replies []QuorumReply // nil after a failure
-	ended   bool          // its replies have been counted
+	ended   bool          // count has processed its replies
 }
 
 // WithQuorumGets returns a Client whose QuorumGet is enabled.
@@ -81,7 +85,8 @@ func (c Client) WithQuorumGets(cfg QuorumConfig) Client {
 // QuorumGetsWait reports whether a batch of quorum gets is waiting or in flight.
 func (c Client) QuorumGetsWait() bool { return c.quorums != nil && c.quorums.queue.busy.Load() }
 
-// QuorumGet is a linearizable get in one round trip. In any doubt it reports false, and the caller has to read from a replica.
+// QuorumGet performs a linearizable get in one round trip. If it cannot confirm the result, it reports false, and the caller must
+// read from a replica instead.
 func (c Client) QuorumGet(ctx context.Context, shard base.ShardID, key base.Key) (_ base.Item, ok bool) {
 	s := c.quorums
 	if s == nil {
@@ -131,7 +136,7 @@ func (b *getBatch) groupOf(route *quorumRoute, leadership *Leadership) *groupGet
 	return g
 }
 
-// send sends the requests of a batch when it can go, and ends all its parts.
+// send waits for the batch's turn, sends its requests, and completes all its parts.
 func (s *quorumGets) send(b *getBatch) {
 	s.queue.awaitTurn(s.Background, b)
 	defer s.queue.finish()
@@ -153,7 +158,7 @@ func (s *quorumGets) send(b *getBatch) {
 			late = true
 		case q := <-responses:
 			s.count(q)
-			if received++; received == len(requests)/2+1 && q.replies != nil { // the median, which one slow node does not move
+			if received++; received == len(requests)/2+1 && q.replies != nil { // measure the median response, which one slow node does not affect
 				s.gets.answered(time.Since(began))
 				s.queue.trips.Observe(began, time.Now())
 			}
@@ -212,7 +217,8 @@ func (s *quorumGets) ask(ctx context.Context, q *quorumRequest) *quorumRequest {
 	return q
 }
 
-// decodeRepliesTo returns one reply for each query, and in each that agrees one item for each key.
+// decodeRepliesTo decodes a response. It checks that there is one reply for each query, and that each successful reply has one
+// item for each key.
 func decodeRepliesTo(queries []QuorumQuery, buf []byte) ([]QuorumReply, error) {
 	replies, err := DecodeQuorumReplies(buf)
 	if err != nil {
@@ -224,7 +230,7 @@ func decodeRepliesTo(queries []QuorumQuery, buf []byte) ([]QuorumReply, error) {
 	return replies, nil
 }
 
-// count hands the replies of one node to their groups.
+// count passes the replies of one node to their groups, and completes the groups that have failed or have all their replies.
 func (s *quorumGets) count(q *quorumRequest) {
 	q.ended = true
 	firstFailure := q.replies == nil && !s.markLate(q.node)
@@ -251,14 +257,16 @@ func (s *quorumGets) count(q *quorumRequest) {
 	}
 }
 
-// restIfLarge sends gets to replicas while values are large, which may save them the network.
+// restIfLarge suspends quorum gets for a while if the values are large. Gets then go to a replica, which may be local and so
+// avoids sending the values over the network.
 func (s *quorumGets) restIfLarge(items []base.Item) {
 	if valueBytes(items) > maxSharedValue*len(items) {
 		s.queue.rest(0)
 	}
 }
 
-// giveUpOnWitnesses ends the groups that have the reply of their leader, and wait for a witness. Their replicas can ask other voters.
+// giveUpOnWitnesses fails the groups that have their leader's reply but still wait for a witness. Their gets fall back to a
+// replica, which can ask other voters.
 func (s *quorumGets) giveUpOnWitnesses(requests []*quorumRequest) {
 	for _, q := range requests {
 		for _, g := range q.groups {
@@ -270,7 +278,8 @@ func (s *quorumGets) giveUpOnWitnesses(requests []*quorumRequest) {
 	}
 }
 
-// markLate has other witnesses preferred to a node, and reports whether an earlier batch had done so.
+// markLate records that a node was late or failed, so that other witnesses are preferred. It reports whether the node was
+// already marked within the last LateTime.
 func (s *quorumGets) markLate(node string) (already bool) {
 	now := time.Now().UnixNano()
 	return now-s.gets.queues(node).lateAt.Swap(now) < int64(LateTime)

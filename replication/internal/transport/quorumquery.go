@@ -7,10 +7,10 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// QuorumQuery is what a QuorumGet request asks a node about one group. The node asks no other.
+// QuorumQuery is the part of a QuorumGet request that concerns one group. The receiving node replies without contacting any other.
 //
-// With Keys, it reads them if Replica leads in Term, and forms a majority with Witnesses. Without, it agrees if Replica has voted in no
-// term after Term.
+// A query with Keys is for the leader. The node reads the keys if Replica leads in Term and forms a majority together with
+// Witnesses. A query without Keys is for a witness. The node replies OK if Replica has not voted in a term after Term.
 type QuorumQuery struct {
 	Group     base.GroupID
 	Replica   uint64
@@ -22,7 +22,7 @@ type QuorumQuery struct {
 // QuorumReply is the reply to one QuorumQuery.
 type QuorumReply struct {
 	OK bool
-	// Items has one item for each key, without the key. Those at the positions in Skipped were not read.
+	// Items has one item for each key, with the Key field left empty. The items at the positions in Skipped were not read.
 	Items   []base.Item
 	Skipped []uint64
 }
@@ -74,9 +74,9 @@ func DecodeQuorumReplies(buf []byte) ([]QuorumReply, error) {
 	return replies, closeAnswer(r, "quorum replies")
 }
 
-// Leadership is the response to FindLeader. Only the leader fills in more than its name.
+// Leadership is the response to FindLeader. Term and Voters are set only if the responding node is the leader itself.
 type Leadership struct {
-	Leader Member // empty if the node knows none
+	Leader Member // zero if the node knows no leader
 	Term   uint64
 	Voters []Member
 }

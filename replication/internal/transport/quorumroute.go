@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// LateTime is for how long a node that responded late is asked after the others.
+	// LateTime is how long other nodes are preferred to a node that responded late.
 	LateTime = 5 * time.Second
 	// DistanceUnit is the precision with which round trips are compared, so that the nodes of one site count as equally near.
 	DistanceUnit = 2 * time.Millisecond
@@ -25,14 +25,15 @@ type ZoneRouter interface {
 	Zone(node string) string
 }
 
-// quorumRoute says whom the quorum gets of a group ask. It may be outdated, since the leader checks it.
+// quorumRoute caches the leader and voters that the quorum gets of a group ask. It may safely be outdated, because the leader
+// verifies the term and the witnesses.
 type quorumRoute struct {
 	group   base.GroupID
-	known   atomic.Pointer[Leadership] // nil: gets are sent to a replica
-	retryAt atomic.Int64               // when it may be looked up again, in Unix nanoseconds
+	known   atomic.Pointer[Leadership] // nil while unknown, and gets then go to a replica
+	retryAt atomic.Int64               // earliest time of the next lookup, in Unix nanoseconds
 }
 
-// forget sends the gets of the group to a replica for a while.
+// forget discards an outdated leadership, so that the gets of the group go to a replica until the next lookup.
 func (r *quorumRoute) forget(outdated *Leadership) {
 	if r.known.CompareAndSwap(outdated, nil) {
 		r.retryAt.Store(time.Now().Add(aloneTime).UnixNano())
@@ -55,7 +56,7 @@ func (s *quorumGets) lookUpSoon(r *quorumRoute) {
 	}
 }
 
-// lookUp asks a replica for the leader, and that for its term and voters.
+// lookUp asks a replica which node leads the group, and then asks that node for its term and voters.
 func (s *quorumGets) lookUp(r *quorumRoute) {
 	ctx, cancel := context.WithTimeout(s.Background, aloneTime)
 	defer cancel()
@@ -65,7 +66,7 @@ func (s *quorumGets) lookUp(r *quorumRoute) {
 		l = s.findLeader(ctx, l.Leader.Node, r.group)
 	}
 	switch {
-	case len(l.Voters) == 0: // the request has made a new leader look them up
+	case len(l.Voters) == 0: // a new leader may not know its voters yet, but the request makes it look them up
 	case s.avoidsZone(&l):
 		r.retryAt.Store(time.Now().Add(otherZoneTime).UnixNano())
 	default:
@@ -89,7 +90,8 @@ func (s *quorumGets) findLeader(ctx context.Context, node string, group base.Gro
 	return l
 }
 
-// avoidsZone reports whether the leader would send values from another zone, although a voter is in this node's.
+// avoidsZone reports whether quorum gets should be avoided because the leader is in another zone while this node's zone has a
+// voter. Reading from that voter keeps the values within the zone.
 func (s *quorumGets) avoidsZone(l *Leadership) bool {
 	zones, ok := s.router.(ZoneRouter)
 	if !ok {
@@ -100,8 +102,8 @@ func (s *quorumGets) avoidsZone(l *Leadership) bool {
 	return own != "" && !isNear(l.Leader) && slices.ContainsFunc(l.Voters, isNear)
 }
 
-// witnesses returns voters that form a majority with the leader. It prefers those that respond in time, then the nearest, and then
-// those that get a request anyway.
+// witnesses chooses voters that form a majority together with the leader. It prefers voters that were not late recently, then the
+// nearest, then this node, and then nodes that get a request anyway.
 func (s *quorumGets) witnesses(l *Leadership, isAsked func(node string) bool) []Member {
 	type candidate struct {
 		Member

@@ -7,13 +7,13 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// ReadIndexQuery asks a node about one group.
+// ReadIndexQuery is a query about one group, in the confirmation round of a linearizable read. It has two forms.
 //
-// A leader asks a voter: Replica is that voter, on the node that is asked, and Term that of the
-// leader. The voter agrees if it has voted in no later term.
+// Without Follower, a leader asks a voter to confirm its leadership. Replica is that voter, on the receiving node, and Term is
+// the leader's term. The voter replies OK if it has not voted in a later term.
 //
-// With Follower set, a node that does not lead asks the leader which entry it has to apply. Replica
-// is that of the asking node, which has voted in no term after Term.
+// With Follower, a follower asks the leader which entry it must apply before it reads. Replica is the follower, on the sending
+// node, and has not voted in a term after Term.
 type ReadIndexQuery struct {
 	Group    base.GroupID
 	Replica  uint64
@@ -52,12 +52,12 @@ func DecodeReadIndexQueries(buf []byte) ([]ReadIndexQuery, error) {
 	return queries, nil
 }
 
-// ReadIndexReply is the reply to one query: whether the node agrees, and for a follower the index
-// of the entry that it has to apply.
+// ReadIndexReply is the reply to one query. OK reports whether the node confirms. In a reply to a follower, Index is the entry that
+// the follower must apply before it reads.
 type ReadIndexReply struct {
 	OK    bool
 	Index uint64
-	Lease bool // the requested lease is promised
+	Lease bool // the requested read lease is granted
 }
 
 // AppendReadIndexReplies appends version u8 | count uvarint | for each: flags u8 (ok, lease), index u64.
@@ -85,6 +85,7 @@ func DecodeReadIndexReplies(buf []byte) ([]ReadIndexReply, error) {
 // leaseBit is the second bit of the flags of a query or reply.
 const leaseBit = 2
 
+// appendWithLease appends a flags byte, with first in its lowest bit and lease in leaseBit.
 func appendWithLease(buf []byte, first, lease bool) []byte {
 	buf = appendBool(buf, first)
 	if lease {

@@ -16,27 +16,26 @@ import (
 // address, is not known. Dragonboat drops its messages.
 var ErrUnknownTarget = errors.New("address of the replica is unknown")
 
-// Limits of a Registry. Dragonboat adds the sender of every message that it receives, so peers could
-// fill it.
+// Limits on the size of a Registry. Dragonboat adds the sender of every message that it receives, so peers could otherwise make it
+// grow without bound.
 const (
 	maxReplicas = 1 << 16 // 1,000 shards with three replicas take 3,000
 	maxNodes    = 1 << 12
 )
 
-// leftAfter is how long the address of a node was not set when a full Registry drops that node. Members are set every second.
+// leftAfter is how long a node's address must go without being set before a full Registry drops the node. The addresses of current
+// members are set every second.
 const leftAfter = time.Hour
 
-// registryBuckets spreads the replicas by shard, so that adding one copies few
-// others.
+// registryBuckets is the number of copy-on-write maps over which replicas are spread, by shard, so that adding a replica copies
+// only a small map.
 const registryBuckets = 256
 
-// Registry maps replicas to nodes, and nodes to addresses. The node of a replica never changes, since
-// replica ids are not reused. The address of a node may change at any time, and may be added after its
-// replicas. Nodes are named by their NodeHostID, a
-// UUID, in any case of letters.
+// Registry maps replicas to nodes, and nodes to addresses. The node of a replica never changes, because replica IDs are not
+// reused. The address of a node may change at any time, and may be added after its replicas. Nodes are identified by their
+// NodeHostID, a UUID that is compared without regard to case. As in dragonboat, "shard" in this file means a Raft group.
 //
-// It is safe for concurrent use, and Resolve takes no lock. It is what goes into
-// config.ExpertConfig.NodeRegistryFactory.
+// A Registry is safe for concurrent use, and Resolve takes no lock. Pass it as config.ExpertConfig.NodeRegistryFactory.
 type Registry struct {
 	// OnRemoved, unless nil, is called when the replica of this node has applied its own removal from a shard. It is set before the
 	// Registry is used, and runs under locks of dragonboat, so it must not block.
@@ -44,20 +43,21 @@ type Registry struct {
 
 	buckets [registryBuckets]atomic.Pointer[map[replica]*node]
 
-	mu struct { // for writers; the maps in buckets are never changed
+	mu struct { // serializes writers; a map is never modified once it is in buckets
 		sync.Mutex
 		nodes    map[string]*node
 		replicas int
 	}
 }
 
+// replica identifies a replica by its Raft group, which dragonboat calls a shard, and its replica ID.
 type replica struct{ shard, id uint64 }
 
-// node is one node.
+// node is the entry of one node, which all its replicas share.
 type node struct {
 	id      string
 	address atomic.Pointer[string] // nil while unknown
-	seen    time.Time              // when it was added, or its address set; guarded by Registry.mu
+	seen    time.Time              // when the node was added or its address last set; guarded by Registry.mu
 }
 
 // NewRegistry returns an empty Registry.
@@ -67,13 +67,13 @@ func NewRegistry() *Registry {
 	return r
 }
 
-// Create implements config.NodeRegistryFactory. All shards share one stream to
-// a node, which makes for few and long batches.
+// Create implements config.NodeRegistryFactory. All groups share one message stream to a node, which results in fewer and larger
+// batches.
 func (r *Registry) Create(_ string, _ uint64, valid config.TargetValidator) (raftio.INodeRegistry, error) {
 	return &validRegistry{r, valid}, nil
 }
 
-// validRegistry ignores invalid names of nodes.
+// validRegistry is a Registry that ignores invalid node names.
 type validRegistry struct {
 	*Registry
 	valid config.TargetValidator
@@ -110,9 +110,8 @@ func (r *Registry) lookup(at replica) (*node, bool) {
 	return n, ok
 }
 
-// Add records that a replica is on the node target. What was recorded first
-// stays until it is removed: both the membership of a shard and the messages
-// of peers are added through here, and of the two the membership comes first.
+// Add records that a replica is on the node target. The first mapping of a replica stays until it is removed. Dragonboat calls
+// Add both for the membership of a group and for the senders of messages, and the membership comes first.
 func (r *Registry) Add(shard, id uint64, target string) {
 	at := replica{shard, id}
 	if _, ok := r.lookup(at); ok { // without the lock: dragonboat calls Add for every message
@@ -134,7 +133,7 @@ func (r *Registry) Add(shard, id uint64, target string) {
 	r.updateLocked(shard, func(m map[replica]*node) { m[at] = n })
 }
 
-// updateLocked replaces the bucket of the shard by a changed copy.
+// updateLocked replaces the bucket of the shard with a modified copy.
 func (r *Registry) updateLocked(shard uint64, change func(map[replica]*node)) {
 	b := r.bucket(shard)
 	next := map[replica]*node{}
@@ -145,7 +144,7 @@ func (r *Registry) updateLocked(shard uint64, change func(map[replica]*node)) {
 	b.Store(&next)
 }
 
-// nodeLocked returns the node of that name, or nil if there are too many.
+// nodeLocked returns the node with that name, and adds it if it is new. It returns nil if there are too many nodes.
 func (r *Registry) nodeLocked(name string) *node {
 	name = strings.ToLower(name)
 	n := r.mu.nodes[name]
@@ -159,8 +158,8 @@ func (r *Registry) nodeLocked(name string) *node {
 	return n
 }
 
-// forgetLocked drops the nodes that have left the cluster long ago, with their replicas. Otherwise a node that runs while
-// thousands come and go would reach no new one.
+// forgetLocked drops the nodes that left the cluster long ago, with their replicas. Otherwise a long-running node would be unable
+// to reach new nodes after thousands had joined and left.
 func (r *Registry) forgetLocked() {
 	before, now := len(r.mu.nodes), time.Now()
 	left := func(n *node) bool { return now.Sub(n.seen) >= leftAfter }

@@ -8,87 +8,91 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// requestVersion is the version of the binary form of a request, its first byte.
+// requestVersion is the first byte of every encoded request: the version of its format.
 const requestVersion = 1
 
 // RequestKind is the kind of a request. The numbers are part of the format.
 type RequestKind uint8
 
 const (
-	// Propose has the leader of Group decide the log entry in Bytes. The answer has its results.
+	// Propose asks the leader of Group to commit and apply the log entry in Bytes. The response has the entry's results.
 	Propose RequestKind = iota + 1
 	// Barrier returns once the leader of Group has confirmed its leadership.
 	Barrier
-	// Get reads Keys. The answer is a Page.
+	// Get reads Keys. The response is a Page.
 	Get
-	// Scan reads Range on Shards. The answer is Pages.
+	// Scan reads Range on Shards. The response is a stream of Pages.
 	Scan
 	// TxnOutcome asks the anchor Shard for its decision about the transaction ID.
 	TxnOutcome
-	// FindRequest asks Shard for the result of the request ID, if it remembers that.
+	// FindRequest asks Shard for the stored result of the request ID. The response is empty if the shard has none.
 	FindRequest
-	// CheckReads asks whether the reads in Bytes, a command, still hold on Shard.
+	// CheckReads asks whether the reads of the command in Bytes are still valid on Shard.
 	CheckReads
 	// Status asks a node for the state of its replicas.
 	Status
-	// AddLearner adds Member on Node to Group, without a vote.
+	// AddLearner adds the replica Member on Node to Group as a learner, which does not vote.
 	AddLearner
-	// Promote lets the learner Member vote.
+	// Promote makes the learner Member a voter.
 	Promote
-	// RemoveMember removes Member for good.
+	// RemoveMember permanently removes the replica Member from Group.
 	RemoveMember
-	// TransferLeader asks the leader of Group to hand over to Member.
+	// TransferLeader asks the leader of Group to transfer its leadership to Member.
 	TransferLeader
-	// ReadIndex sends the ReadIndexQueries in Bytes. The answer has a ReadIndexReply for each.
+	// ReadIndex sends the ReadIndexQueries in Bytes. The response has a ReadIndexReply for each.
 	ReadIndex
-	// SnapshotPause stops a node from applying entries, and takes its part of the cluster snapshot ID. Bytes may have the
-	// longest round trip to a node, as u64 nanoseconds.
+	// SnapshotPause makes a node stop applying entries and take its part of the cluster snapshot ID. Bytes may hold the longest
+	// round trip from the sender to any node, as u64 nanoseconds.
 	SnapshotPause
-	// SnapshotResume ends that. Bytes has the nodes that take part, see AppendNodes. The answer is a status with the applied index of each shard.
+	// SnapshotResume makes a paused node apply entries again. Bytes lists the participating nodes, see AppendNodes. The response
+	// has the applied index of each shard, see AppendShardStates.
 	SnapshotResume
-	// SnapshotExport sends Shard of the snapshot in pieces, see BeginStreamPiece.
+	// SnapshotExport streams Shard from the snapshot ID, in pieces; see BeginStreamPiece.
 	SnapshotExport
-	// SnapshotRelease drops the part.
+	// SnapshotRelease drops the node's part of the snapshot ID.
 	SnapshotRelease
-	// WriteOutcome asks a node about ID, which it has made for a write of unknown outcome. The
-	// Answer is not OK if the node no longer knows it, and OK without a version if the write was
-	// not applied.
+	// WriteOutcome asks a node about a write of unknown outcome, whose request ID that node generated. The Answer is not OK if
+	// the node has forgotten the write, and is OK without a version if the write was not applied.
 	WriteOutcome
-	// Settle makes everything durable that a node has applied, and returns the GroupStates of its
-	// replicas as they were before.
+	// Settle makes everything durable that a node has applied. It returns the GroupStates that the node's replicas had before
+	// the sync.
 	Settle
-	// Changes asks a node for the changes of Shard and others. Package changes defines Bytes and the answer.
+	// Changes asks a node for the changes of Shard and other shards. Package changes defines Bytes and the response.
 	Changes
-	// Digest asks a node for a digest of Shard as of the marker ID. Package consistency defines Bytes and the pieces of the answer.
+	// Digest asks a node for a digest of Shard at the comparison marker ID in its log. Package consistency defines Bytes and the
+	// streamed response.
 	Digest
-	// Verdict tells a node, in Bytes, how its replicas compare with the others.
+	// Verdict tells a node, in Bytes, whether its replicas match those of the other nodes.
 	Verdict
-	// Count counts the keys of Range on Shards. Each piece of the answer has the count so far, see AppendCount.
-	// Older releases reject it with base.ErrInvalid, and are sent a Scan instead.
+	// Count counts the keys of Range on Shards. Each piece of the response has the running total, see AppendCount. Older
+	// releases reject it with base.ErrInvalid, and are sent a Scan instead.
 	Count
 	// Primaries is a Scan for the first key of each primary. Older releases are treated as for Count.
 	Primaries
-	// Turn asks the leader of Shard for the turn ID of a transaction, or ends it. Package inflight defines Bytes and the response. It is
-	// sent once the upgrade from 0.2.0 is finalized.
+	// Turn asks the leader of Shard for a transaction's turn in the conflict queue, or gives the turn back. ID identifies the turn.
+	// Package inflight defines Bytes and the response. It is sent only after the upgrade from 0.2.0 is finalized.
 	Turn
-	// SnapshotPin is SnapshotPause for pinned views. It and the next three kinds are sent once the upgrade from 0.2.0 is finalized.
+	// SnapshotPin is SnapshotPause for pinned views. It and the next three kinds are sent only after the upgrade from 0.2.0 is
+	// finalized.
 	SnapshotPin
 	// SnapshotTxns streams the prepared transactions and commit records of Shards in the snapshot ID, see kvfsm.AppendTxns.
 	SnapshotTxns
-	// SnapshotGet reads Keys in the snapshot ID. The response is a Page with the items of the first keys, at least one.
+	// SnapshotGet reads Keys in the snapshot ID. The response is a Page with the items for a prefix of Keys, at least one.
 	SnapshotGet
 	// SnapshotPage reads the first items of Range on Shards in the snapshot ID. The response is a Page. An item of version 0
 	// marks the end of the range.
 	SnapshotPage
-	// Site asks the leader of Shard for its kvfsm.Site. It is sent once the upgrade from 0.2.0 is finalized.
+	// Site asks the leader of Shard for its kvfsm.Site. It is sent only after the upgrade from 0.2.0 is finalized.
 	Site
-	// ViewOpen has the leader of Shard open a remote view of Shards, and read Keys and the ViewQuery in Bytes from it. It and
-	// ViewRead need base.Format040.
+	// ViewOpen asks the leader of Shard to open a remote view of Shards, and to read Keys and the ViewQuery in Bytes from it.
+	// ViewOpen and ViewRead need base.Format040.
 	ViewOpen
-	// ViewRead reads from the remote view ID in the same way. Without an ID, it only ends and renews views.
+	// ViewRead reads from the remote view ID in the same way. Without an ID, it only releases and renews the views that the
+	// ViewQuery lists.
 	ViewRead
-	// SnapshotCatchUp is SnapshotResume after SnapshotPin, and needs base.Format040. Bytes begins with a byte string of shard
-	// states: the entry at which replicas that are behind are to pin each group. The response to SnapshotPin has their own.
+	// SnapshotCatchUp replaces SnapshotResume after a SnapshotPin, and needs base.Format040. Bytes begins with a length-prefixed
+	// list of shard states. For each group, it gives the entry at which a lagging replica must take its snapshot. The sender
+	// derives the list from the positions that the nodes returned for SnapshotPin.
 	SnapshotCatchUp
 	// QuorumGet sends the QuorumQueries in Bytes. The response has a QuorumReply for each. It and FindLeader need base.Format040.
 	QuorumGet
@@ -98,7 +102,7 @@ const (
 	lastKind = FindLeader
 )
 
-// isQuestion reports whether a request to a leader changes nothing.
+// isQuestion reports whether a request of this kind, sent to a leader, changes no data.
 func (k RequestKind) isQuestion() bool {
 	switch k {
 	case Get, Barrier, CheckReads, TxnOutcome, FindRequest, Site, ViewOpen:
@@ -108,7 +112,7 @@ func (k RequestKind) isQuestion() bool {
 	}
 }
 
-// OfGroup reports whether a request is for Group, not for Shard.
+// OfGroup reports whether a request of this kind is addressed by Request.Group rather than by Request.Shard.
 func (k RequestKind) OfGroup() bool {
 	switch k {
 	case Propose, Barrier, AddLearner, Promote, RemoveMember, TransferLeader, FindLeader:
@@ -118,7 +122,7 @@ func (k RequestKind) OfGroup() bool {
 	}
 }
 
-// Request is one request. Kind tells which fields count.
+// Request is a request from one node to another. Kind determines which of the other fields are used.
 type Request struct {
 	Kind   RequestKind
 	Group  base.GroupID
@@ -126,7 +130,7 @@ type Request struct {
 	Shards []base.ShardID
 	Keys   []base.Key
 	Range  base.Range
-	Read   base.ReadOptions // without After, Cursor and Distinct
+	Read   base.ReadOptions // After, Cursor and Distinct are not sent
 	ID     base.RequestID
 	Bytes  []byte
 	Member uint64
@@ -135,14 +139,14 @@ type Request struct {
 	ConfigChange uint64
 }
 
-// Limits of a request beside those of keys.
+// Limits on a request, in addition to the limits on the size of keys.
 const (
 	maxKeys      = base.HardMaxBatchOps
 	maxNodeBytes = 128
 	maxBoundKey  = base.MaxSecondaryBytes + 1
 )
 
-// The bits of flags.
+// The bits of the flags byte of a request.
 const (
 	flagStale = 1 << iota
 	flagKeysOnly
@@ -232,7 +236,7 @@ func appendKey(buf []byte, key base.Key) []byte {
 	return wire.AppendString(wire.AppendString(buf, key.Primary), key.Secondary)
 }
 
-// readKey reads a key or a bound, which may be one byte longer than a key.
+// readKey reads a key, or the bound of a range, which may be one byte longer than a key.
 func readKey(r *wire.Reader) base.Key {
 	return base.Key{Primary: r.String(base.MaxPrimaryBytes + 1), Secondary: r.String(maxBoundKey)}
 }
@@ -243,7 +247,7 @@ func readShard(r *wire.Reader) base.ShardID { return base.ShardID(r.Number(uint6
 
 func readGroup(r *wire.Reader) base.GroupID { return base.GroupID(r.Number(uint64(base.LastGroup))) }
 
-// NotLeaderError says that another node leads the group. Nothing was applied.
+// NotLeaderError reports that the node that received a request does not lead the group. Nothing was applied.
 type NotLeaderError struct {
 	Group base.GroupID
 	Node  string // the leader; "" if none is known here
@@ -257,8 +261,8 @@ func (e *NotLeaderError) Error() string {
 	return fmt.Sprintf("group %d is led by node %s", e.Group, e.Node)
 }
 
-// NotLeaderDetails is the kind of the details by which a NotLeaderError travels to another process:
-// the node that leads.
+// NotLeaderDetails is the kind of error details with which a NotLeaderError is sent to another node. The details hold the name
+// of the leader's node.
 const NotLeaderDetails = 1
 
 // WireDetails implements base.WireDetailer.

@@ -5,12 +5,13 @@ import (
 	"time"
 )
 
-// fastestLifetime is how long the fastest round trip counts. After that the route to the node may have changed.
+// fastestLifetime is how long the fastest round trip is remembered. After that, the route to the node may have changed.
 const fastestLifetime = time.Minute
 
-// RoundTrips tells a congested node from a distant one by the duration of small requests. The fastest one shows the distance, and
-// what the average takes beyond that is spent in queues, mostly for a CPU. More requests in flight hide distance, but they add to
-// congestion, where fewer and larger ones are faster. The zero value is ready for use, by any goroutine.
+// RoundTrips distinguishes a congested node from a distant one by the duration of small requests. The fastest round trip measures
+// the distance. Whatever the average exceeds it by is spent in queues, mostly waiting for a CPU. More requests in flight hide
+// distance, but they worsen congestion, under which fewer and larger requests are faster. The zero value is ready for use, and
+// is safe for concurrent use.
 type RoundTrips struct {
 	mu               sync.Mutex // protects the fields below
 	average, fastest time.Duration
@@ -35,7 +36,7 @@ func (r *RoundTrips) Fastest() time.Duration {
 	return r.fastest
 }
 
-// Congestion returns how long requests wait in queues on average, or 0 if that is no longer than the round trip itself.
+// Congestion returns the average time that requests wait in queues, or 0 if that is no longer than the fastest round trip.
 func (r *RoundTrips) Congestion() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()

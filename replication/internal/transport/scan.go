@@ -14,21 +14,20 @@ import (
 )
 
 const (
-	// maxScanAttempts, with the pauses between, is longer than an election takes.
+	// maxScanAttempts attempts, with scanPause between them, take longer than an election.
 	maxScanAttempts   = 200
 	scanPause         = 10 * time.Millisecond
 	findLeaderTimeout = 30 * time.Second
-	// prefetchedPages is how many pages of one node are buffered, beside the one that is being read
-	// and the one that has just arrived. Then the node has to wait.
+	// prefetchedPages is how many pages from one node are buffered, in addition to the page that is being read and the page that
+	// has just arrived. When the buffer is full, the node has to wait.
 	prefetchedPages = 1
 )
 
-// Scan yields the items that other nodes have of a range on some shards, merged with those of the
-// local cursors, in order. The nodes answer in parallel, a bounded way ahead of the reader.
-// onWatermark may be called concurrently.
+// Scan yields the items of a range from shards on other nodes, merged in order with the items of the local cursors. The nodes
+// stream in parallel, a bounded distance ahead of the reader. onWatermark may be called concurrently.
 //
-// If a shard has moved, Scan starts again with the new leaders, as long as nothing was yielded: they
-// would continue from another snapshot.
+// If a shard has moved, Scan restarts with the new leaders, but only if it has not yielded anything yet. Otherwise the new leaders
+// would continue the scan from a different snapshot.
 func (c Client) Scan(ctx context.Context, shards []base.ShardID, r base.Range, ro base.ReadOptions, onWatermark func(DeleteWatermark), local ...*Cursor) iter.Seq2[base.Item, error] {
 	s := scan{Client: c, shards: shards, query: Request{Kind: Scan, Range: r, Read: ro}, onWatermark: onWatermark}
 	if ro.Distinct {
@@ -69,7 +68,7 @@ type scan struct {
 	onWatermark func(DeleteWatermark)
 }
 
-// stream is the answer of one node.
+// stream is the response of one node to a scan.
 type stream struct {
 	pages chan []base.Item
 	err   error // why there are no more pages; set before pages is closed
@@ -116,7 +115,8 @@ func (s *scan) byLeader() map[string][]base.ShardID {
 	return byNode
 }
 
-// ask sends a request to one node, and passes the pieces of its answer to yield.
+// ask sends a request to one node, and passes the pieces of the response to yield. If ctx has no deadline, it fails once the node
+// has been silent for the call timeout.
 func (s *scan) ask(ctx context.Context, node string, q *Request, yield func(piece []byte) error) error {
 	if node == "" {
 		return &NotLeaderError{Group: s.groupOf(q.Shards[0])}
@@ -128,7 +128,7 @@ func (s *scan) ask(ctx context.Context, node string, q *Request, yield func(piec
 	return StreamUnlessSilent(ctx, s.router, node, q.Append(nil), longest, yield)
 }
 
-// fetch gets the pages of one node. A node of a release without Primaries sends all its keys instead.
+// fetch receives the pages of one node. If the node's release does not support Primaries, it requests all keys instead.
 func (s *scan) fetch(ctx context.Context, node string, shards []base.ShardID, pages chan<- []base.Item) error {
 	q, begun := s.query, false
 	q.Shards = shards
@@ -155,13 +155,13 @@ func (s *scan) fetch(ctx context.Context, node string, shards []base.ShardID, pa
 	}
 	err := s.ask(ctx, node, &q, receive)
 	if q.Kind == Primaries && !begun && errors.Is(err, base.ErrInvalid) {
-		q.Kind, q.Read.Limit = Scan, 0 // the limit would count keys
+		q.Kind, q.Read.Limit = Scan, 0 // a Scan would apply the limit to keys instead of primaries
 		err = s.ask(ctx, node, &q, receive)
 	}
 	return err
 }
 
-// findLeaders returns once each shard has a leader.
+// findLeaders waits until each shard has a leader, and then for scanPause.
 func (s *scan) findLeaders(ctx context.Context) error {
 	ctx, bounded := s.limit.Bound(ctx)
 	defer bounded()

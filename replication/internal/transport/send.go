@@ -20,7 +20,7 @@ import (
 const (
 	frameBatch byte = 1
 	frameChunk byte = 2
-	frameEnd   byte = 3 // no payload: all chunks are sent, all were handled
+	frameEnd   byte = 3 // no payload; from the sender: all chunks were sent; from the receiver: all were handled
 )
 
 // sender is the sending side of a connection. One goroutine uses it at a
@@ -28,14 +28,15 @@ const (
 type sender struct {
 	t       *Transport
 	conn    net.Conn
-	release func() bool // ends the AfterFunc that closes conn with the context
-	// limited is set if the connection shares the bandwidth of snapshots, and closed when it ends.
+	release func() bool // stops the context.AfterFunc that closes conn
+	// limited is nil unless the connection is subject to the bandwidth limit for snapshots. It is closed to abort a wait for
+	// bandwidth.
 	limited <-chan struct{}
 }
 
-// write sends one frame, with one call to the connection unless it is long.
+// write sends one frame, in pieces of at most pieceBytes.
 func (s *sender) write(frame []byte) error {
-	for rest := frame; len(rest) > 0; { // each piece has the write timeout to itself
+	for rest := frame; len(rest) > 0; { // each piece gets the full write timeout
 		n := min(len(rest), pieceBytes)
 		if s.limited != nil && !s.t.limiter.Wait(s.limited, n) {
 			return net.ErrClosed
@@ -61,7 +62,8 @@ func (s *sender) writePiece(p []byte) error {
 	return err
 }
 
-// sendEnd says that all chunks of a snapshot were sent, or, as the answer, that they were handled.
+// sendEnd sends an end frame. The sender of a snapshot does so after the last chunk, and the receiver to confirm that it has
+// handled all chunks.
 func (s *sender) sendEnd() error {
 	frame := wire.BeginFrame(nil)
 	if err := wire.FinishFrame(frame, frameEnd); err != nil {
@@ -82,18 +84,19 @@ type messageConn struct {
 	writer   batchWriter
 	opened   time.Time
 	lastSent time.Time
-	openings atomic.Uint32 // may be read by any goroutine
+	openings atomic.Uint32 // how often the connection was opened; any goroutine may read it
 }
 
 const (
-	// idleTime is after how long without messages a peer may have ended the connection: two followers
-	// hardly ever talk, but for the votes that replace their leader. What is sent then would be lost, and
-	// dragonboat would send nothing more for up to two seconds. The time is longer than that between two heartbeats, and shorter
-	// than a restart, after which the leader sends nothing for 250 ms at least.
+	// idleTime is how long a connection must have been unused before the sender checks whether the peer has closed it. Two
+	// followers rarely exchange messages, except for the votes that replace their leader. A vote sent on a closed connection would
+	// be lost, and dragonboat would send nothing more for up to two seconds. idleTime is longer than the heartbeat interval, and
+	// shorter than the silence of at least 250 ms that follows a leader's restart.
 	idleTime = 200 * time.Millisecond
-	// settledTime is the age from which a connection that fails is opened again at once.
+	// settledTime is the minimum age at which a failed connection is reopened immediately.
 	settledTime = 500 * time.Millisecond
-	// closeTimeout is how long to look for the end of a connection. It has arrived long ago.
+	// closeTimeout is the timeout of the read that checks whether the peer has closed the connection. It can be short, because the
+	// close would have arrived long before.
 	closeTimeout = time.Millisecond
 )
 
@@ -108,7 +111,7 @@ func (c *messageConn) open() error {
 	return nil
 }
 
-// reopen opens another connection if the peer has ended this one while nothing was sent.
+// reopen replaces the connection if the peer closed it while it was idle.
 func (c *messageConn) reopen() error {
 	idle := time.Since(c.lastSent)
 	c.lastSent = time.Now()
@@ -125,8 +128,8 @@ func (c *messageConn) reopen() error {
 // Close implements raftio.IConnection.
 func (c *messageConn) Close() { c.close() }
 
-// SendMessageBatch implements raftio.IConnection. Nothing of the batch is
-// kept. After an error dragonboat closes the connection.
+// SendMessageBatch implements raftio.IConnection. It retains nothing of the batch. After an error, dragonboat closes the
+// connection.
 func (c *messageConn) SendMessageBatch(batch raftpb.MessageBatch) error {
 	if err := c.reopen(); err != nil {
 		return err
@@ -138,7 +141,7 @@ func (c *messageConn) SendMessageBatch(batch raftpb.MessageBatch) error {
 	dropped, err := c.writeBatch(batch)
 	if c.wasReset(err) {
 		if c.close(); c.open() == nil {
-			dropped, err = c.writeBatch(batch) // raft takes messages that come twice
+			dropped, err = c.writeBatch(batch) // Raft tolerates duplicate messages
 		}
 	}
 	if err != nil {
@@ -168,15 +171,16 @@ func (c *messageConn) writeBatch(batch raftpb.MessageBatch) (dropped int, err er
 	return dropped, err
 }
 
-// wasReset reports whether a write has failed in a way that another connection may mend, as when a firewall forgets its connections.
-// dragonboat would send nothing for longer than an election timeout. A peer that is slow, or ends each new connection, gets that pause.
+// wasReset reports whether a write failed in a way that a new connection may fix, as when a firewall drops its connection state.
+// If the error were returned, dragonboat would send nothing for longer than an election timeout. That pause is accepted for a peer
+// that is slow, or that closes each new connection.
 func (c *messageConn) wasReset(err error) bool {
 	return err != nil && !errors.Is(err, ErrFenced) && !errors.Is(err, os.ErrDeadlineExceeded) && time.Since(c.opened) >= settledTime
 }
 
-// sendable leaves out messages from isolated replicas, and proposals, which raft forwards from a
-// node that does not lead to the one that does: each node proposes only what it leads, and the
-// confirmation of leaders relies on that. It does not change messages.
+// sendable returns messages without those from isolated replicas, and without the proposals that Raft forwards from a follower to
+// its leader. The confirmation of leadership relies on each node proposing only to the groups that it leads. It does not modify
+// messages.
 func (t *Transport) sendable(messages []raftpb.Message) []raftpb.Message {
 	refused := func(m raftpb.Message) bool { return m.Type == raftpb.Propose || t.IsIsolated(m.ShardID, m.From) }
 	if !slices.ContainsFunc(messages, refused) {
@@ -185,7 +189,8 @@ func (t *Transport) sendable(messages []raftpb.Message) []raftpb.Message {
 	return slices.DeleteFunc(slices.Clone(messages), refused)
 }
 
-// withoutWithheldAcks applies Config.WithholdsAck, once to each acknowledgement. It does not change messages.
+// withoutWithheldAcks returns messages without the acknowledgements that Config.WithholdsAck rejects. It calls that function once
+// for each acknowledgement, and does not modify messages.
 func (t *Transport) withoutWithheldAcks(messages []raftpb.Message) []raftpb.Message {
 	if t.cfg.WithholdsAck == nil {
 		return messages
@@ -199,12 +204,11 @@ func (t *Transport) withoutWithheldAcks(messages []raftpb.Message) []raftpb.Mess
 	return messages
 }
 
-// pieceBytes is how much of a chunk is written at once: little enough to
-// spread a slow stream evenly and to be written within the write timeout.
+// pieceBytes is how much of a frame is written at once. It is small enough to pace a throttled transfer evenly, and to be written
+// within the write timeout.
 const pieceBytes = 256 << 10
 
-// endTimeout is how long the sender of a snapshot waits for its peer to handle
-// the last chunks, which ends with an fsync.
+// endTimeout is how long the sender of a snapshot waits for the receiver to handle the last chunks, which includes an fsync.
 const endTimeout = 10 * time.Second
 
 // snapshotConn sends one snapshot to one peer.
@@ -214,8 +218,7 @@ type snapshotConn struct {
 	failed bool
 }
 
-// SendChunk implements raftio.ISnapshotConnection. Nothing of the chunk is
-// kept. It waits for its share of the bandwidth.
+// SendChunk implements raftio.ISnapshotConnection. It waits for its share of the bandwidth, and retains nothing of the chunk.
 func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
 	err := c.send(chunk)
 	c.failed = c.failed || err != nil
@@ -241,8 +244,8 @@ func (c *snapshotConn) send(chunk raftpb.Chunk) error {
 	return nil
 }
 
-// Close implements raftio.ISnapshotConnection. It waits until the peer has
-// handled what was sent: closing before that may discard the end of it.
+// Close implements raftio.ISnapshotConnection. It waits until the peer has handled all chunks, because closing earlier may discard
+// the last of them.
 func (c *snapshotConn) Close() {
 	if !c.failed {
 		if err := c.end(); err != nil {
@@ -256,6 +259,7 @@ func (c *snapshotConn) Close() {
 
 var errNoEnd = errors.New("peer responded with an unexpected frame")
 
+// end sends the end frame, and waits for the receiver's confirmation.
 func (c *snapshotConn) end() error {
 	if err := c.sendEnd(); err != nil {
 		return err

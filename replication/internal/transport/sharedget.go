@@ -10,46 +10,47 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// sharedGets has gets of single keys from one node share requests: while some are under way, the gets that
-// come next wait, and go together. When that has gone wrong, or values are large, gets go alone for a while.
+// sharedGets batches the gets of single keys that go to the same node. While requests to a node are in flight, new gets wait and
+// are then sent in one request. After a shared request has failed or returned large values, the node's queue backs off: for a
+// while, each get is sent separately, to the leader.
 type sharedGets struct {
 	nodes sync.Map     // node -> *nodeQueues
-	took  atomic.Int64 // nanoseconds that gets take on average, alone or not
+	took  atomic.Int64 // moving average of the duration of a get, shared or not, in nanoseconds
 }
 
 const (
-	// maxGetRequests is how many requests are under way to a node when gets begin to wait. For a congested node it is one.
+	// maxGetRequests is the number of requests in flight to a node at which new gets start to wait. For a congested node, the limit
+	// is one.
 	maxGetRequests = 2
-	// maxSharedGets is how many gets share a request.
+	// maxSharedGets is the maximum number of gets in one request.
 	maxSharedGets = 64
-	// maxGetWait is how long gets wait to be sent. Those under way may be held up by a transaction.
+	// maxGetWait bounds how long gets wait to be sent, because the requests in flight may be blocked by a transaction.
 	maxGetWait = 2 * time.Millisecond
-	// For a congested node they wait up to congestedWaitFactor times its queueing delay, which few requests exceed, and at
-	// most maxCongestedWait. Otherwise the slower a node is, the more and smaller requests it would get.
+	// For a congested node, gets wait up to congestedWaitFactor times its queueing delay, which few requests exceed, and at most
+	// maxCongestedWait. With a fixed wait, a node would get more and smaller requests the slower it became.
 	congestedWaitFactor = 4
 	maxCongestedWait    = 100 * time.Millisecond
-	// sharedGetTimeout and slowFactor bound a request that gets share, since one of its keys, or the node, may be
-	// slow. It may take that long, and so many times the average: when all nodes are slow, gets that went alone
-	// would only make them slower.
+	// The timeout of a shared request is slowFactor times the average duration of a get, and at least sharedGetTimeout. The timeout
+	// keeps one slow key or node from delaying many gets. It grows with the average because, when all nodes are slow, sending the
+	// gets separately would only make them slower.
 	sharedGetTimeout = 250 * time.Millisecond
 	slowFactor       = 10
-	// maxSharedValue is the average size of the values up to which an answer is shared.
+	// maxSharedValue is the largest average value size for which gets continue to share requests.
 	maxSharedValue = 16 << 10
-	// aloneTime is for how long gets go alone at least, and aloneFactor how many times as long as the request took
-	// that went wrong.
+	// A queue backs off for aloneFactor times the duration of the request that caused the backoff, and for at least aloneTime.
 	aloneTime   = time.Second
 	aloneFactor = 4
 )
 
-// errNotShared has a get go alone.
+// errNotShared tells the caller to send its get in a separate request.
 var errNotShared = fmt.Errorf("%w: no shared request", base.ErrUnavailable)
 
-// nodeQueues separates the stale gets for a node from the others, because they need not wait for a quorum.
+// nodeQueues holds the queues for one node. Stale gets have their own queue, because they need not wait for a quorum.
 type nodeQueues struct {
 	current, stale getQueue
 
-	quorumTrips RoundTrips   // of the requests of quorum gets
-	lateAt      atomic.Int64 // when it last failed them as a witness, in Unix nanoseconds
+	quorumTrips RoundTrips   // round trips of QuorumGet requests to the node
+	lateAt      atomic.Int64 // when the node was last late or failed as a witness, in Unix nanoseconds
 }
 
 // mayShare reports whether a get with these options can share a request.
@@ -58,38 +59,38 @@ func mayShare(ro base.ReadOptions) bool {
 	return ro == base.ReadOptions{}
 }
 
-// getQueue is what is under way to a node, or to the quorums of all groups.
+// getQueue forms batches of gets, and limits how many are in flight. It serves either one node or the quorum gets of all groups.
 type getQueue struct {
 	yielder base.Yielder
 	trips   RoundTrips
 	busy    atomic.Bool // running is not 0
 
-	mu         sync.Mutex    // protects what follows
-	running    int           // requests that are under way, or may go
-	congestion time.Duration // of trips, after the last response
-	next       *getBatch     // is about to be one, and takes more keys; nil if there is none
+	mu         sync.Mutex    // protects the fields below
+	running    int           // batches that have started: in flight, or about to be sent
+	congestion time.Duration // trips.Congestion as of the last response
+	next       *getBatch     // the batch that still accepts gets; nil if there is none
 	aloneUntil time.Time
 }
 
-// getBatch is some gets that share a request. The first of them sends it.
+// getBatch is a set of gets that share a request. The caller that adds the first get sends the batch.
 type getBatch struct {
 	size    int
-	due     chan struct{} // closed when it can go; nil: at once
-	wait    time.Duration // for due, at most
-	started bool          // it counts as running; protected by getQueue.mu
+	due     chan struct{} // closed when the batch may be sent; nil if it need not wait
+	wait    time.Duration // the longest time to wait for due
+	started bool          // the batch counts in getQueue.running; protected by getQueue.mu
 
-	// A batch of quorum gets has only groups.
+	// A batch of quorum gets uses groups instead of the fields after it.
 	groups []*groupGets
 
 	keys []base.Key
-	read base.ReadOptions // has the least MaxStale of all its gets
+	read base.ReadOptions // has the smallest MaxStale of all gets in the batch
 	done chan struct{}    // closed when page and err are set
 	page *Page
 	err  error
 }
 
-// get reads a key from a node, perhaps together with others. An error may be that of another key or caller, so
-// the caller asks alone then.
+// get reads a key from a node, possibly in a request shared with other gets. An error may be caused by another key or caller, so
+// after any error the caller must retry with a separate request.
 func (s *sharedGets) get(ctx context.Context, c Client, node string, shard base.ShardID, key base.Key, ro base.ReadOptions) (base.Item, base.Version, error) {
 	q := s.queue(node)
 	if ro.Stale {
@@ -118,7 +119,7 @@ func (s *sharedGets) get(ctx context.Context, c Client, node string, shard base.
 	return b.result(at, shard)
 }
 
-// queue returns the queue of linearizable gets. While it rests, all reads avoid the node.
+// queue returns a node's queue of linearizable gets. While that queue backs off, all reads avoid the node.
 func (s *sharedGets) queue(node string) *getQueue { return &s.queues(node).current }
 
 func (s *sharedGets) queues(node string) *nodeQueues {
@@ -129,30 +130,30 @@ func (s *sharedGets) queues(node string) *nodeQueues {
 	return q.(*nodeQueues)
 }
 
-// timeout returns how long a request may take.
+// timeout returns the current timeout of a shared request.
 func (s *sharedGets) timeout() time.Duration {
 	return min(max(slowFactor*time.Duration(s.took.Load()), sharedGetTimeout), nodeTimeout)
 }
 
-// answered notes how long an answer has taken. Of several at the same time one may get lost.
+// answered adds the duration of a get to the moving average. Concurrent calls may lose an update, which is harmless.
 func (s *sharedGets) answered(took time.Duration) { s.took.Store((7*s.took.Load() + int64(took)) / 8) }
 
-// rests reports whether gets go alone for now.
+// rests reports whether the queue is backing off, so that gets must be sent separately.
 func (q *getQueue) rests() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return time.Now().Before(q.aloneUntil)
 }
 
-// rest has gets go alone for a while, after a request that has taken so long.
+// rest makes the queue back off. took is the duration of the request that caused the backoff.
 func (q *getQueue) rest(took time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.aloneUntil = time.Now().Add(max(aloneTime, aloneFactor*took))
 }
 
-// join calls add with the next batch, which takes up to limit gets. The first caller has to send it. The batch is nil if the get is
-// to go alone.
+// join calls add with the next batch, which takes up to limit gets. If first is true, the caller must send the batch. The batch
+// is nil while the queue backs off.
 func (q *getQueue) join(limit int, add func(*getBatch)) (b *getBatch, first bool) {
 	now := time.Now()
 	q.mu.Lock()
@@ -175,12 +176,13 @@ func (q *getQueue) join(limit int, add func(*getBatch)) (b *getBatch, first bool
 	return b, first
 }
 
-// hasRoom reports whether another request may go. REQUIRES: q.mu is held.
+// hasRoom reports whether another batch may start. REQUIRES: q.mu is held.
 func (q *getQueue) hasRoom() bool {
 	return q.running == 0 || q.running < maxGetRequests && q.congestion == 0
 }
 
-// start lets a request go, unless that was done before. It takes more keys until it is sealed. REQUIRES: q.mu is held.
+// start allows a batch to be sent, unless it has already started. The batch accepts more gets until it is sealed.
+// REQUIRES: q.mu is held.
 func (q *getQueue) start(b *getBatch) {
 	if b.started {
 		return
@@ -193,14 +195,14 @@ func (q *getQueue) start(b *getBatch) {
 	}
 }
 
-// seal starts a request, and leaves later gets to another one. REQUIRES: q.mu is held.
+// seal starts a batch and closes it to further gets. REQUIRES: q.mu is held.
 func (q *getQueue) seal(b *getBatch) {
 	if q.start(b); q.next == b {
 		q.next = nil
 	}
 }
 
-// awaitTurn seals a batch when it can go. finish must follow.
+// awaitTurn waits until a batch may be sent, and seals it. The caller must call finish after the response.
 func (q *getQueue) awaitTurn(ctx context.Context, b *getBatch) {
 	if b.due != nil {
 		select {
@@ -215,7 +217,7 @@ func (q *getQueue) awaitTurn(ctx context.Context, b *getBatch) {
 	q.seal(b)
 }
 
-// finish makes room for the next batch.
+// finish records that a batch has completed, and starts the next batch if there is room.
 func (q *getQueue) finish() {
 	congestion := q.trips.Congestion()
 	q.mu.Lock()
@@ -227,7 +229,7 @@ func (q *getQueue) finish() {
 	q.busy.Store(q.running > 0)
 }
 
-// send sends a request when it can go.
+// send waits for the batch's turn, sends it to the node, and wakes its callers.
 func (q *getQueue) send(ctx context.Context, c Client, node string, b *getBatch) {
 	q.awaitTurn(ctx, b)
 	began := time.Now()

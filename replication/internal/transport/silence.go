@@ -9,11 +9,12 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// ErrSilent ends a stream whose node has stopped sending. A node whose disk hangs still answers pings, so its connection lives.
+// ErrSilent aborts a stream whose node has stopped sending. A node whose disk hangs still responds to pings, so its connection
+// stays open.
 var ErrSilent = fmt.Errorf("%w: a node stopped sending; its disk may be hung", base.ErrUnavailable)
 
-// StreamUnlessSilent is Router.Stream that fails with ErrUnavailable once the node has sent nothing for longest; 0 is no limit.
-// The time that yield takes does not count.
+// StreamUnlessSilent is like Router.Stream, but fails with ErrSilent once the node has sent nothing for the duration longest. A
+// duration of 0 means no limit. The time spent in yield does not count.
 func StreamUnlessSilent(ctx context.Context, router Router, node string, request []byte, longest time.Duration, yield func(piece []byte) error) error {
 	if longest == 0 {
 		return router.Stream(ctx, node, request, yield)

@@ -18,7 +18,7 @@ import (
 type timeoutNowRepeater struct {
 	handle func(raftpb.MessageBatch)
 	slots  chan struct{} // bounds the batches that are being repeated
-	end    func()        // closes ended; may be called again
+	end    func()        // closes ended; may be called more than once
 	ended  <-chan struct{}
 	tasks  sync.WaitGroup
 }
@@ -26,8 +26,8 @@ type timeoutNowRepeater struct {
 const (
 	// maxRepeated bounds the batches that are being repeated; others are delivered once.
 	maxRepeated = 256
-	// firstRepeat is the first pause, which doubles each time. All together are a fraction of the least
-	// election timeout, after which the leader has given up the transfer.
+	// firstRepeat is the pause before the first repetition, and doubles each time. All pauses together are a fraction of the
+	// shortest election timeout, after which the leader abandons the transfer.
 	firstRepeat = time.Millisecond
 	repeats     = 6
 )
@@ -74,7 +74,7 @@ func (r *timeoutNowRepeater) repeat(b raftpb.MessageBatch) {
 	}
 }
 
-// close ends all repeats. observe must not be called any more.
+// close stops all repetitions and waits for their goroutines. observe must not be called afterward.
 func (r *timeoutNowRepeater) close() {
 	r.end()
 	r.tasks.Wait()

@@ -9,25 +9,28 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// maxTold bounds the replicas of a group in toldCommits. A group has far fewer at a time; the others have left it.
+// maxTold bounds the replicas per group in toldCommits. A group has far fewer at any time, so the excess are former replicas.
 const maxTold = 64
 
-// toldCommits has the highest commit index that the leaders of this node have sent to each replica.
+// toldCommits records the highest commit index that the leaders on this node have sent to each replica. A cluster snapshot uses
+// it to check that a node that does not take part cannot have applied entries that the snapshot lacks.
 type toldCommits struct {
 	mu      sync.Mutex // protects byGroup
 	byGroup map[uint64][]toldCommit
 }
 
-// tellTimeout is for how long a replica that does not answer hears of further commits. The connection to a frozen or cut node
-// takes messages for long, and a cluster snapshot can only do without a node that learns nothing new. Gossip gives a node up later.
+// tellTimeout is how long a replica that does not respond is still sent new commit indexes. The connection to a frozen or
+// partitioned node accepts messages for a long time, and a cluster snapshot can leave out a node only if that node learns of no
+// new commits. Gossip takes longer than this to declare a node failed.
 const tellTimeout = 3 * time.Second
 
+// toldCommit is the highest commit index that was sent to one replica, with the term of the last message to it.
 type toldCommit struct {
 	replica, term, index uint64
-	asked                time.Time // when the first message without an answer was sent; zero if there is none
+	asked                time.Time // when the oldest message without a response was sent; zero if there is none
 }
 
-// find returns nil for a replica that was told nothing. REQUIRES: mu is held.
+// find returns the record of a replica, or nil if it has none. REQUIRES: mu is held.
 func (c *toldCommits) find(group, replica uint64) *toldCommit {
 	all := c.byGroup[group]
 	if i := slices.IndexFunc(all, func(t toldCommit) bool { return t.replica == replica }); i >= 0 {
@@ -36,7 +39,8 @@ func (c *toldCommits) find(group, replica uint64) *toldCommit {
 	return nil
 }
 
-// add makes room for a replica in the place of the one that was told least. REQUIRES: mu is held.
+// add adds a record for a replica. If the group already has maxTold records, it evicts the one with the lowest commit index.
+// REQUIRES: mu is held.
 func (c *toldCommits) add(group, replica uint64) *toldCommit {
 	if c.byGroup == nil {
 		c.byGroup = map[uint64][]toldCommit{}
@@ -48,7 +52,8 @@ func (c *toldCommits) add(group, replica uint64) *toldCommit {
 	return &all[len(all)-1]
 }
 
-// tell records the commit index of a message that is about to be sent, and lowers it for a silent replica.
+// tell records the commit index of a message that is about to be sent. If the replica has been silent for tellTimeout, it first
+// lowers the message's commit index to the highest one sent before.
 func (c *toldCommits) tell(m *raftpb.Message) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,7 +84,7 @@ func (c *toldCommits) forget(group uint64) {
 	delete(c.byGroup, group)
 }
 
-// ToldBeyond returns the replicas of a group to which this node has sent a commit index above an entry.
+// ToldBeyond returns the replicas of a group to which this node has sent a commit index greater than index.
 func (t *Transport) ToldBeyond(group, index uint64) (replicas []uint64) {
 	t.told.mu.Lock()
 	defer t.told.mu.Unlock()

@@ -2,8 +2,9 @@ package transport
 
 import "github.com/lni/dragonboat/v4/raftpb"
 
-// noteTransfer calls Config.OnTransfer if a message shows that a leader is handing over. The successor receives TimeoutNow, and
-// marks its vote requests. So does the successor of a crashed leader, which alone can tell that nobody asked it to.
+// noteTransfer calls Config.OnTransfer if a message shows that a leader is transferring its leadership. The successor receives
+// TimeoutNow, and the other voters receive its vote requests with Hint equal to From. The requests of an election that elect
+// started after a leader's crash look the same, so only the candidate itself can tell that this was no transfer.
 func (h *hostTransport) noteTransfer(m *raftpb.Message) {
 	switch {
 	case h.cfg.OnTransfer == nil:

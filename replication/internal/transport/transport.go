@@ -20,28 +20,26 @@ import (
 	"github.com/distributedcache/cache/replication/internal/lease"
 )
 
-// DefaultMaxFrameBytes is more than kvfsm.MaxCommandBytes: what fits in no frame is never decided.
+// DefaultMaxFrameBytes exceeds kvfsm.MaxCommandBytes, because an entry that does not fit into a frame could never be committed.
 const DefaultMaxFrameBytes = 24 << 20
 
 // writeTimeout is how long a peer may take to accept a batch or a piece of a chunk before it counts as gone.
 const writeTimeout = 5 * time.Second
 
-// idleTimeout is how long an accepted connection may stay without a whole frame. It must exceed the minute after
-// which dragonboat closes an unused connection: a batch sent on one that the peer has closed is lost unnoticed.
+// idleTimeout is how long an accepted connection may stay open without delivering a complete frame. It must exceed the minute after
+// which dragonboat closes an unused connection, because a batch sent on a connection that the receiver has closed is silently lost.
 const idleTimeout = 3 * time.Minute
 
-// Config is what a Transport needs to know.
+// Config configures a Transport.
 type Config struct {
 	Network mux.Network
 	Logger  *slog.Logger // nil discards
 
-	// MaxFrameBytes limits the frames sent and accepted; 0 is
-	// DefaultMaxFrameBytes. It must be the same on all nodes and hold an
-	// entry of the longest command and a chunk, whose data are 2 MiB.
+	// MaxFrameBytes limits the frames that are sent and accepted; 0 means DefaultMaxFrameBytes. It must be the same on all nodes,
+	// and large enough for an entry with the longest command, and for a chunk with its 2 MiB of data.
 	MaxFrameBytes int
 
-	// SnapshotBytesPerSecond caps what all outgoing snapshots take together;
-	// 0 is no cap.
+	// SnapshotBytesPerSecond limits the total bandwidth of all outgoing snapshots; 0 means no limit.
 	SnapshotBytesPerSecond int64
 
 	// DurableIndex returns the index of the last durable entry of a replica of this node; nil: it is
@@ -56,8 +54,9 @@ type Config struct {
 	LastIndex func(group, replica uint64) (last uint64, known bool)
 	OnDamaged func(group, replica uint64, cause error)
 
-	// Contradicts reports whether a replica of this node knows another entry to be committed at an index. Messages with such
-	// entries are dropped. OnFork is called for each that the sender knows to be committed too; it must not block. nil: no check.
+	// Contradicts reports whether a replica of this node has committed an entry with a different term at an index. Messages with
+	// such entries are dropped. If the sender considers its entry committed too, the history has forked, and OnFork is called; it
+	// must not block. nil: no check.
 	Contradicts func(group, replica, index, term uint64) bool
 	OnFork      func(group, replica, index uint64)
 
@@ -68,17 +67,16 @@ type Config struct {
 	// Pacer slows down the writing of snapshots that are received; nil is full speed.
 	Pacer *diskio.Pacer
 
-	// HasSpaceFor reports whether the disk of this node has space for so many bytes of entries. Other
-	// entries are dropped, and the leader sends them again; so a full disk does not fail the node.
-	// nil: no check.
+	// HasSpaceFor reports whether the disk of this node has space for the given bytes of entries. If not, the entries are dropped
+	// and the leader resends them later, so that a full disk does not fail the node. nil: no check.
 	HasSpaceFor func(bytes int64) bool
 
-	// Keeps reports whether a replica of this node has memory for more entries. Others are dropped, and the
-	// leader sends them again: so a replica that applies slower than its leader commits takes no more than that.
+	// Keeps reports whether a replica of this node has memory for more entries. If not, the entries are dropped and the leader
+	// resends them later. This bounds the memory of a replica that applies entries more slowly than its leader commits them.
 	// nil: no check.
 	Keeps func(group, replica uint64) bool
 
-	// WithholdsAck reports whether to drop an acknowledgement of a replica of this node, which slows its leader down.
+	// WithholdsAck reports whether to drop an acknowledgement from a replica of this node, in order to slow its leader down.
 	// nil: all are sent.
 	WithholdsAck func(group, replica uint64) bool
 
@@ -87,23 +85,25 @@ type Config struct {
 	// OnStallNotice is called for each StallNotice that arrives. It must not block. nil: not called.
 	OnStallNotice func(group, replica uint64)
 
-	// OnDisconnect is called when a connection ends over which leaders have sent, with these: their
-	// replicas by group. elect has a replica of this node start an election. ctx ends when the host
-	// closes; OnDisconnect must return then. nil: not called.
+	// OnDisconnect is called when an incoming connection closes that has carried messages from leaders. leaders maps each of their
+	// groups to the leader's replica ID. elect makes a replica of this node start an election. ctx is canceled when the host
+	// closes, and OnDisconnect must then return. nil: not called.
 	OnDisconnect func(ctx context.Context, leaders map[uint64]uint64, elect func(group, replica uint64))
 
-	// OnTransfer is called when the leader of a term is being elected because its predecessor hands over. nil: not called.
+	// OnTransfer is called when the election for a term is caused by a leadership transfer. nil: not called.
 	OnTransfer func(group, term uint64)
 
 	// OnConnect is called when a connection for messages was opened to an address. nil: not called.
 	OnConnect func(address string)
 
-	// OnCopyCut is called when the copy for a replica of this node has ended halfway, before another one is admitted. nil: not called.
+	// OnCopyCut is called when a snapshot transfer to a replica of this node was interrupted, before another transfer to that
+	// replica is admitted. nil: not called.
 	OnCopyCut func(group, replica uint64)
 
 	// Leases delays incoming messages to keep the promises of read leases; nil without them.
 	Leases *lease.Keeper
-	// ReceiveFrom is the time before which no message is received.
+	// ReceiveFrom is the time before which no messages are read. A restarted node uses it to wait out the read leases that it may
+	// have granted before.
 	ReceiveFrom time.Time
 
 	// Fenced reports whether the node has failed, after which nothing is sent. It is called for each
@@ -131,11 +131,10 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// maxSnapshots is how many snapshots are sent at once. More would only slow one another down.
+// maxSnapshots is the maximum number of concurrent outgoing snapshot transfers. More would only slow one another down.
 const maxSnapshots = 2
 
-// dialTimeout bounds the opening of a connection. While one is opened the
-// messages for the peer wait in its queue.
+// dialTimeout bounds the time to open a connection. Meanwhile, the messages for the peer wait in its queue.
 const dialTimeout = 5 * time.Second
 
 // maxPooledBytes is the size of the largest buffer that is pooled. Longer batches are rare.
@@ -143,21 +142,20 @@ const maxPooledBytes = 4 << 20
 
 // Errors of the sending side.
 var (
-	// ErrFenced is returned for everything that a failed node is to send.
+	// ErrFenced is returned for every attempt to send once the node is fenced.
 	ErrFenced = errors.New("the node is fenced and sends nothing")
-	// ErrTooManySnapshots is returned for the snapshot over the limit.
-	// Dragonboat retries later, but treats it as a failure of the peer and may send it no messages
-	// for up to 1.5 s. So no more replicas should be added at once than there may be snapshots.
+	// ErrTooManySnapshots is returned for a snapshot transfer beyond maxSnapshots. Dragonboat retries later, but treats the error as
+	// a failure of the peer, and may send it no messages for up to 1.5 s. So callers should not add more replicas at once than
+	// maxSnapshots.
 	ErrTooManySnapshots = errors.New("too many snapshots are being sent")
 )
 
-// Transport carries the raft traffic of one node. It is safe for concurrent
-// use, and what goes into config.ExpertConfig.TransportFactory.
+// Transport carries the Raft traffic of one node. It is safe for concurrent use. Pass it as config.ExpertConfig.TransportFactory.
 type Transport struct {
 	cfg         Config
 	limiter     *diskio.Limiter
 	snapshots   chan struct{} // one slot for each outgoing stream
-	sending     base.BusyTime // of these streams
+	sending     base.BusyTime // the time during which any snapshot was being sent
 	buffers     sync.Pool     // of *[]byte, for outgoing batches
 	warnings    mux.LogLimit
 	stats       counters
@@ -174,7 +172,7 @@ type Transport struct {
 	closing       atomic.Bool             // see StopDelayingCommits
 }
 
-// maxGroups bounds the numbers that raft has for groups, which begin with 1.
+// maxGroups bounds the numbers that dragonboat uses for groups, which start at 1.
 const maxGroups = uint64(base.LastGroup) + 2
 
 // SentCommit returns the highest commit index that this node has sent as leader of a group. No other
@@ -186,7 +184,7 @@ func (t *Transport) SentCommit(group uint64) uint64 {
 	return t.sentCommits[group].Load()
 }
 
-// Forget drops what is known of a group that has no replica on this node any more.
+// Forget drops the state of a group whose replica has been removed from this node.
 func (t *Transport) Forget(group uint64) {
 	t.told.forget(group)
 	if group < maxGroups {
@@ -195,8 +193,8 @@ func (t *Transport) Forget(group uint64) {
 	}
 }
 
-// recordCommits updates sentCommits and told before a batch is sent, and lowers commit indexes to DurableIndex.
-// One goroutine for each peer calls it.
+// recordCommits lowers the commit indexes of outgoing messages to DurableIndex, and records them in sentCommits and told. It is
+// called concurrently, by one goroutine for each peer.
 func (t *Transport) recordCommits(messages []raftpb.Message) {
 	for i := range messages {
 		m := &messages[i]
@@ -215,14 +213,14 @@ func (t *Transport) recordCommits(messages []raftpb.Message) {
 	}
 }
 
-// response is the latest response of a follower to entries that this node has sent it. The two parts
-// may be of different responses for a moment: it only explains why a write was slow.
+// response is the latest response of a follower to entries from this node. The two fields may briefly belong to different
+// responses. That is harmless, because they are used only to explain why a write was slow.
 type response struct {
 	replica atomic.Uint64
 	at      atomic.Int64 // since Transport.began
 }
 
-// noteResponses records which replica has answered. It is called before the raft engine sees the messages.
+// noteResponses records which replica has responded last. It is called before Raft sees the messages.
 func (t *Transport) noteResponses(messages []raftpb.Message) {
 	for i := range messages {
 		if m := &messages[i]; m.Type == raftpb.ReplicateResp && m.ShardID < maxGroups {
@@ -233,8 +231,8 @@ func (t *Transport) noteResponses(messages []raftpb.Message) {
 	}
 }
 
-// LastResponse returns the replica of a group that has answered this node last, and how long ago; 0 if
-// none has.
+// LastResponse returns the replica of a group that last responded to entries from this node, and how long ago. replica is 0 if
+// none has responded.
 func (t *Transport) LastResponse(group uint64) (replica uint64, ago time.Duration) {
 	if group >= maxGroups {
 		return 0, 0
@@ -271,13 +269,13 @@ func (*Transport) Validate(addr string) bool { return addr != "" && len(addr) <=
 // counters count what a Transport has done since New.
 type counters struct {
 	framesIn, framesOut, bytesIn, bytesOut atomic.Uint64
-	batchesIn, batchesOut                  atomic.Uint64 // of messages; one that is split counts once
+	batchesIn, batchesOut                  atomic.Uint64 // batches of messages; a batch that is split into several frames counts once
 	chunksIn, chunksOut                    atomic.Uint64 // of snapshots
 	payloadOut                             atomic.Uint64 // bytes of entries and snapshots
 	snapshotsOut                           atomic.Uint64 // bytes of snapshots
 	dropped                                atomic.Uint64 // messages that were not sent or not delivered
 	faults                                 atomic.Uint64 // connections that were closed for invalid input
-	snapshotsRefused                       atomic.Uint64 // because too many were being sent
+	snapshotsRefused                       atomic.Uint64 // outgoing transfers refused because of maxSnapshots
 }
 
 // Sent returns how many bytes of entries and snapshots, and how many chunks of snapshots, were sent.
@@ -285,8 +283,8 @@ func (t *Transport) Sent() (bytes, chunks uint64) {
 	return t.stats.payloadOut.Load(), t.stats.chunksOut.Load()
 }
 
-// SentCopies returns for how long snapshots were sent, for how much of that they have waited for SnapshotBytesPerSecond, and
-// their size.
+// SentCopies returns statistics about outgoing snapshot transfers: the total time during which any was running, the time spent
+// waiting for SnapshotBytesPerSecond, and the bytes sent.
 func (t *Transport) SentCopies() (sending, limited time.Duration, bytes uint64) {
 	return t.sending.Total(), t.limiter.Waited(), t.stats.snapshotsOut.Load()
 }
