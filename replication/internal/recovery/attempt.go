@@ -11,22 +11,22 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// errContradiction is the error of logs of which each waits for a step of another. One of the sources is an older
-// copy then, or has lost more than its last entries.
+// errContradiction means that the replay is deadlocked: each log waits for a transaction step in another log. One of the
+// sources is then an outdated copy of a directory, or has lost more than its last entries.
 var errContradiction = fmt.Errorf("%w: the raft logs are inconsistent: each depends on a step in another", base.ErrCorrupt)
 
-// logDamage is the error of a raft log that cannot be read to its end.
+// logDamage is the error for a Raft log that is corrupt before its end.
 type logDamage struct {
 	source     *source
 	group      base.GroupID
-	last, term uint64 // of the newest entry that was read; term 0: none was
+	last, term uint64 // index and term of the last readable entry; term is 0 if no entry was read
 	err        error
 }
 
 func (d *logDamage) Error() string { return d.err.Error() }
 func (d *logDamage) Unwrap() error { return d.err }
 
-// fill makes the new store that of a node by itself, with all shards.
+// fill writes all shards into the new store, and turns it into the store of a standalone node.
 func (r *recovery) fill(ctx context.Context, store *storage.Store) error {
 	for _, s := range r.sources {
 		if s.store == nil {
@@ -68,8 +68,8 @@ func (r *recovery) reconcile(ctx context.Context, store *storage.Store) error {
 	return err
 }
 
-// mayBeTorn reports whether the data may have only parts of some transactions. The shards of one group are always from one
-// moment. With several groups, an incomplete shard can lack parts that the report does not list, see noteUnlisted.
+// mayBeTorn reports whether the recovered data may contain partially applied transactions. The shards of one group are always
+// from the same moment. With several groups, an incomplete shard may lack parts that the report does not list; see noteUnlisted.
 func (r *recovery) mayBeTorn() bool {
 	damaged := len(r.report.Torn) > 0 || len(r.doubts.shards) > 0 || r.reopened
 	return damaged || slices.ContainsFunc(r.report.Shards, func(s base.RecoveredShard) bool {
@@ -78,8 +78,8 @@ func (r *recovery) mayBeTorn() bool {
 	})
 }
 
-// avoidContradictions puts the shards into the new store. If the sources contradict one another, one is left out: the one with the
-// oldest data without which the others can be recovered.
+// avoidContradictions recovers the shards into the new store. If the sources contradict one another, it leaves out the source
+// with the oldest data whose removal lets the others be recovered. If no single source suffices, it drops the oldest and repeats.
 func (r *recovery) avoidContradictions(ctx context.Context, store *storage.Store) error {
 	err := r.attempt(ctx, store)
 	left := slices.DeleteFunc(slices.Clone(r.sources), func(s *source) bool { return s.store == nil })
@@ -102,7 +102,7 @@ func (r *recovery) avoidContradictions(ctx context.Context, store *storage.Store
 	return err
 }
 
-// nameLeftOut says in the report which sources were left out.
+// nameLeftOut records, for the report, why sources were left out.
 func (r *recovery) nameLeftOut() {
 	for _, s := range r.sources {
 		if s.leftOut {
@@ -111,13 +111,13 @@ func (r *recovery) nameLeftOut() {
 	}
 }
 
-// replicas returns the candidates for a group.
+// replicas returns the replicas of a group in all sources that are not left out.
 func (r *recovery) replicas(id base.GroupID) []*replica {
 	return slices.DeleteFunc(slices.Clone(r.found[id]), func(c *replica) bool { return c.leftOut })
 }
 
-// attempt puts the shards into the new store, which may have those of an earlier attempt. A log that turns out to be
-// damaged is used up to there, unless another directory has a better one.
+// attempt recovers the shards into the new store, replacing the result of any earlier attempt. If a log turns out to be corrupt,
+// attempt starts over and uses that log only up to the corruption, or a better log from another directory.
 func (r *recovery) attempt(ctx context.Context, store *storage.Store) error {
 	for {
 		r.report.Shards, r.report.Torn, r.report.Undone = nil, []base.TornTransaction{}, 0
@@ -129,7 +129,7 @@ func (r *recovery) attempt(ctx context.Context, store *storage.Store) error {
 	}
 }
 
-// shorten ends a damaged log where it can still be read, and reports whether that is earlier than before.
+// shorten limits a corrupt log to its readable entries, in memory only. It reports whether the log became shorter.
 func (r *recovery) shorten(damage *logDamage) (shorter bool) {
 	damage.source.damaged(damage.group, fmt.Errorf("its raft log is used only up to entry %d: %w", damage.last, damage.err))
 	for _, c := range r.found[damage.group] {
@@ -145,9 +145,9 @@ func (r *recovery) shorten(damage *logDamage) (shorter bool) {
 	return shorter
 }
 
-// replayAll copies the data of all groups, and applies the logs unchanged. Usually that is all; if a shard turns out
-// to have lost its part of a transaction, everything is copied again, and the logs are applied without the
-// transactions that cannot be whole.
+// replayAll copies the data of all groups, and applies their logs unchanged. Usually this first pass is enough. If a shard turns
+// out to have lost its part of a transaction, a second pass copies the data again, and applies the logs without the transactions
+// that cannot be completed.
 func (r *recovery) replayAll(ctx context.Context, store *storage.Store) error {
 	p, err := r.load(ctx, store)
 	if err != nil {

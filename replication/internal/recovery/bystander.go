@@ -8,14 +8,20 @@ import (
 	"github.com/distributedcache/cache/replication/internal/transport"
 )
 
+// A bystander is a node whose disk hangs. During a cluster snapshot it stops applying new entries, like every other node, but it
+// contributes no data. See the package documentation.
+
 const (
-	// standByLimit is how long a bystander waits for its resume: the coordinator makes three rounds of requests before.
+	// standByLimit is how long a bystander stays paused without a resume. The coordinator makes three rounds of requests before it
+	// resumes the bystanders.
 	standByLimit = 3 * callTimeout
-	// standByMark is the payload of a pause or a resume for a bystander. Those for other nodes are empty or longer.
+	// standByMark is the payload that marks a pause or resume request as meant for a bystander. The payloads for other nodes are
+	// empty or longer.
 	standByMark = "\xff"
 )
 
-// standBy keeps this node from beginning to apply entries, and takes no part of the snapshot. It does not use the disk.
+// standBy makes this node a bystander of a snapshot: it starts applying no further entries, and takes no part. It does not use the
+// disk.
 func (p *Participant) standBy(id base.RequestID) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -32,7 +38,7 @@ func (p *Participant) standBy(id base.RequestID) error {
 	return nil
 }
 
-// endStandBy reports whether this node was standing by. REQUIRES: p.mu is held.
+// endStandBy lets a bystander apply entries again, and reports whether it was still paused. REQUIRES: p.mu is held.
 func (p *Participant) endStandBy(id base.RequestID) bool {
 	limit, found := p.standing[id]
 	if found {
@@ -43,7 +49,7 @@ func (p *Participant) endStandBy(id base.RequestID) bool {
 	return found
 }
 
-// resumeBystander ends standBy, and returns the encoded leaders that this node knows.
+// resumeBystander reverses standBy. It returns the leaders that this node knows, encoded as shard states.
 func (p *Participant) resumeBystander(id base.RequestID) ([]byte, error) {
 	p.mu.Lock()
 	stood := p.endStandBy(id)
@@ -64,7 +70,8 @@ func (c *Snapshot) callBystanders(ctx context.Context, kind transport.RequestKin
 	return c.call(ctx, c.bystanders, transport.Request{Kind: kind, ID: c.id, Bytes: []byte(standByMark)})
 }
 
-// resumeBystanders fails if a bystander has gone on by itself, or knows a later leader than those of the snapshot.
+// resumeBystanders resumes all bystanders. It fails if one of them has already resumed after a timeout, or knows a leader of a
+// later term than the snapshot's leaders.
 func (c *Snapshot) resumeBystanders(ctx context.Context, leaders map[base.GroupID]leader) error {
 	answers, err := c.callBystanders(ctx, transport.SnapshotResume)
 	if err != nil {

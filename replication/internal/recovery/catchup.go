@@ -12,14 +12,15 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Under load, only the leader of a group may have applied all entries that a pinned view contains. So the resume tells each
-// node the last of them, and a replica that was behind takes another snapshot when it applies that entry. Nothing waits for
-// that, and the view survives the loss of the leader.
+// Under load, the leader of a group may be the only replica that has applied all entries that a pinned view contains. So the resume
+// request tells each node the index of the last such entry. A lagging replica then catches up: it takes another storage snapshot
+// when it applies that entry. Nothing waits for the catch-up, and afterward the view survives the loss of the leader.
 
-// catchUpTimeout is how long a read waits for such a replica. It may need an election to learn that the entry is committed.
+// catchUpTimeout is how long a read waits for a replica to catch up. The replica may need an election to learn that the entry is
+// committed.
 const catchUpTimeout = electionTime
 
-// catchUp is the snapshot that a part is to have of a group at an entry.
+// catchUp is a storage snapshot that a lagging replica takes when its group has applied the entry at index.
 type catchUp struct {
 	group base.GroupID
 	index uint64
@@ -28,7 +29,7 @@ type catchUp struct {
 	err   error
 }
 
-// positions returns how far the groups of the part had applied their logs, with one shard of each.
+// positions returns the applied index of each group in the part, as the state of one of the group's shards.
 func (p *part) positions() (states []transport.ShardState) {
 	seen := map[base.GroupID]bool{}
 	for shard, group := range p.shards {
@@ -40,7 +41,7 @@ func (p *part) positions() (states []transport.ShardState) {
 	return states
 }
 
-// furthest returns the highest of the positions that the nodes have reported for each group.
+// furthest returns, for each group, the highest position in the nodes' responses to the pause.
 func furthest(answers [][]byte) (targets []transport.ShardState, _ error) {
 	for _, answer := range answers {
 		states, err := transport.DecodeShardStates(answer)
@@ -59,8 +60,8 @@ func furthest(answers [][]byte) (targets []transport.ShardState, _ error) {
 	return targets, nil
 }
 
-// planCatchUps handles the positions in a transport.SnapshotCatchUp, and returns the rest of its payload. The node must still be
-// paused, or Resume fails.
+// planCatchUps registers a catch-up for each group that lags behind its position in the payload of a transport.SnapshotCatchUp
+// request. It returns the rest of the payload, and fails if the node has already resumed.
 func (p *Participant) planCatchUps(id base.RequestID, payload []byte) (rest []byte, _ error) {
 	r := wire.NewReader(payload)
 	targets, err := transport.DecodeShardStates(r.Bytes(len(payload)))
@@ -85,7 +86,7 @@ func (p *Participant) planCatchUps(id base.RequestID, payload []byte) (rest []by
 	return r.Rest(), nil
 }
 
-// Awaits reports whether Applied has to be called for an entry of a group.
+// Awaits reports whether a catch-up waits for this entry of a group, or an earlier one. If so, the caller must call Applied.
 func (p *Participant) Awaits(group base.GroupID, index uint64) bool {
 	if !p.anyWaiting.Load() {
 		return false
@@ -95,7 +96,8 @@ func (p *Participant) Awaits(group base.GroupID, index uint64) bool {
 	return slices.ContainsFunc(p.waiting, func(c *catchUp) bool { return c.group == group && c.index <= index })
 }
 
-// Applied takes the snapshots that wait for an entry. REQUIRES: the store has that entry, and no later one of the group.
+// Applied takes the storage snapshots for the catch-ups that wait for an entry. REQUIRES: the store contains that entry, and no
+// later entry of the group.
 func (p *Participant) Applied(group base.GroupID, index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -119,7 +121,8 @@ func (p *Participant) stopWaiting(ended func(*catchUp) bool) {
 	p.anyWaiting.Store(len(p.waiting) > 0)
 }
 
-// snapshotOf returns the snapshot in which the part has some shards. A missing shard would look empty.
+// snapshotOf returns the storage snapshot that holds the given shards, waiting for a catch-up if necessary. It fails unless one
+// snapshot of the part holds all of them, because a missing shard would look empty.
 func (p *part) snapshotOf(ctx context.Context, shards ...base.ShardID) (*storage.Snapshot, error) {
 	if len(shards) == 0 {
 		return nil, fmt.Errorf("%w: the request specifies no shard", base.ErrInvalid)
@@ -143,7 +146,7 @@ func (p *part) snapshotOf(ctx context.Context, shards ...base.ShardID) (*storage
 	}
 }
 
-// close releases the snapshots of a part that nobody reads.
+// close releases the storage snapshots of a part. The part must have no readers.
 func (p *part) close() {
 	_ = p.snap.Close()
 	for _, c := range p.catchUps {

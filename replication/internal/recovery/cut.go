@@ -18,29 +18,30 @@ import (
 )
 
 const (
-	readTimeout      = 20 * time.Second // of one request of a Cut
-	readRetryTime    = 5 * time.Second  // for which the nodes of a shard are retried
+	readTimeout      = 20 * time.Second // timeout of one request of a Cut
+	readRetryTime    = 5 * time.Second  // how long a read retries the nodes that hold a shard
 	maxParallelReads = 32
 )
 
-// Cut reads a Snapshot in place, and shows what a restore of it would contain. It is safe for concurrent use.
+// Cut is a consistent cut through all shards, from which a pinned view reads. It reads a Snapshot in place, on the nodes that hold
+// its parts, and shows what a restore of that snapshot would contain. It is safe for concurrent use.
 type Cut struct {
 	snapshot  *Snapshot
-	now       uint64                 // by which expiry is judged
+	now       uint64                 // the time against which expiry is checked
 	holders   []*holders             // by shard
-	unapplied map[base.Key]base.Item // replace the stored items; version 0 = absent
+	unapplied map[base.Key]base.Item // committed writes that their shards had not applied yet; version 0 means absent
 	closed    atomic.Bool
 }
 
-// holders are the nodes whose parts have the state of some shards of a group that counts.
+// holders lists the nodes that can serve some shards of one group from the snapshot, in order of preference.
 type holders struct {
 	group  base.GroupID
 	nodes  []string
 	shards []base.ShardID
 }
 
-// OpenCut takes ownership of a snapshot, even if it fails. The cut prefers to read from the node self, and judges
-// expiry by now, or by the newest version if that is later.
+// OpenCut returns a Cut for a snapshot. It takes ownership of the snapshot, even if it fails. The cut prefers to read from the node
+// self. It checks expiry against now, or against the snapshot's newest version if that is later.
 func OpenCut(ctx context.Context, snapshot *Snapshot, self string, now base.Version) (*Cut, error) {
 	c := &Cut{snapshot: snapshot, now: uint64(max(now, snapshot.clock)), unapplied: map[base.Key]base.Item{}}
 	var distinct []*holders
@@ -73,14 +74,14 @@ func (c *Cut) close() {
 	c.snapshot.Close()
 }
 
-// parallelReads returns a group for the requests of one read.
+// parallelReads returns an errgroup that limits the concurrent requests of one read.
 func parallelReads(ctx context.Context) (*errgroup.Group, context.Context) {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxParallelReads)
 	return group, ctx
 }
 
-// fetchTxns returns the result of kvfsm.AppendTxns for all shards.
+// fetchTxns returns the prepared transactions and commit records of all shards, in the encoding of kvfsm.AppendTxns.
 func (c *Cut) fetchTxns(ctx context.Context, all []*holders) ([]byte, error) {
 	txns := make([][]byte, len(all))
 	group, ctx := parallelReads(ctx)
@@ -99,7 +100,8 @@ func (c *Cut) fetchTxns(ctx context.Context, all []*holders) ([]byte, error) {
 	return slices.Concat(txns...), err
 }
 
-// resolve fills c.unapplied.
+// resolve fills c.unapplied with the writes of transactions that are decided but still prepared on their shards. The result of a
+// shared add is left out if the stored item is already at least as new.
 func (c *Cut) resolve(ctx context.Context, txns []byte) error {
 	writes, err := kvfsm.UnappliedWrites(txns)
 	if err != nil {
@@ -128,7 +130,7 @@ func (c *Cut) resolve(ctx context.Context, txns []byte) error {
 	return nil
 }
 
-// fromAny calls read with one holder after another until it succeeds.
+// fromAny calls read with one holder after another until it succeeds, and retries them for up to readRetryTime.
 func (c *Cut) fromAny(ctx context.Context, h *holders, read func(ctx context.Context, node string) error) error {
 	for began := time.Now(); ; {
 		var err error

@@ -22,7 +22,7 @@ const (
 // IsLocal returns false: every read is a request, so keys are best read together.
 func (c *Cut) IsLocal(base.ShardID) bool { return false }
 
-// Get reads one key; version 0 if it is absent or has expired.
+// Get reads one key. The item has version 0 if the key is absent or has expired.
 func (c *Cut) Get(ctx context.Context, key base.Key) (base.Item, error) {
 	items := make([]base.Item, 1)
 	err := c.MultiGetOthers(ctx, []base.Key{key}, []int{0}, items)
@@ -76,7 +76,7 @@ func (c *Cut) readFrom(ctx context.Context, h *holders, items []*base.Item, now 
 	return nil
 }
 
-// ask returns the response to a request: between one and most items.
+// ask sends a request to any of the holders, and returns the items of the response. There must be between 1 and most items.
 func (c *Cut) ask(ctx context.Context, h *holders, q transport.Request, most int) (items []base.Item, err error) {
 	q.ID = c.snapshot.id
 	err = c.fromAny(ctx, h, func(ctx context.Context, node string) error {
@@ -97,7 +97,8 @@ func (c *Cut) ask(ctx context.Context, h *holders, q transport.Request, most int
 	return items, err
 }
 
-// Scan yields the items of a range in order. shards are all that may have some. ro.Limit is only a hint.
+// Scan yields the items of a range in order. shards must include every shard that may have keys in the range. ro.Limit is only a
+// hint.
 func (c *Cut) Scan(ctx context.Context, shards []base.ShardID, r base.Range, ro base.ReadOptions) iter.Seq2[base.Item, error] {
 	return func(yield func(base.Item, error) bool) {
 		if r.Empty() {
@@ -131,7 +132,7 @@ func (c *Cut) unappliedIn(r base.Range, reverse bool) []base.Item {
 	return items
 }
 
-// openCursors returns one cursor for the shards that have the same holders, with its first page.
+// openCursors returns one cursor for each set of shards with the same holders. Each cursor already has its first page.
 func (c *Cut) openCursors(ctx context.Context, shards []base.ShardID, r base.Range, ro base.ReadOptions) ([]*transport.Cursor, error) {
 	byHolders := map[*holders][]base.ShardID{}
 	for _, id := range shards {

@@ -8,13 +8,14 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// A cut pauses all writes. After each, a node waits for cutSpacing times that pause for every node of the cluster, within
-// these bounds. Writes are then paused for about a tenth of the time if all nodes pin views without a break.
+// Taking a cut pauses all writes. So after each cut, a node waits for cutSpacing times the length of that pause, multiplied by the
+// number of nodes, within the bounds below. Even if all nodes pin views continuously, writes are then paused for only about a
+// tenth of the time.
 const (
 	cutSpacing     = 10
 	minCutInterval = 50 * time.Millisecond
 	maxCutInterval = 2 * time.Second
-	// failedCutInterval follows a failure, which may have paused writes too.
+	// failedCutInterval is the wait after a failed attempt, which may also have paused writes.
 	failedCutInterval = 250 * time.Millisecond
 )
 
@@ -22,13 +23,13 @@ const (
 type Cuts struct {
 	take       func(context.Context) (*Cut, error)
 	outsiders  func() int
-	turn       chan time.Time // has the earliest time of the next cut, unless a goroutine has the turn
+	turn       chan time.Time // holds the earliest time of the next cut; empty while a goroutine has taken the turn
 	background context.Context
 	cancel     context.CancelFunc
 	owners     sync.WaitGroup
 
-	mu   sync.Mutex // protects next and sharedCut.views, and orders Close with new owners
-	next *sharedCut // not yet begun, so it will contain all writes that are acknowledged now; may be nil
+	mu   sync.Mutex // protects next and sharedCut.views, and keeps owners from starting after Close
+	next *sharedCut // not started yet, so it will contain all writes acknowledged so far; may be nil
 }
 
 // sharedCut is a cut with the views that use it or wait for it.
@@ -40,7 +41,8 @@ type sharedCut struct {
 	err   error
 }
 
-// NewCuts returns a Cuts that calls take for each cut. outsiders counts the nodes that may take cuts without being part of them.
+// NewCuts returns a Cuts that calls take for each cut. outsiders returns the number of nodes without replicas, which may take cuts
+// too but hold no part of them.
 func NewCuts(take func(context.Context) (*Cut, error), outsiders func() int) *Cuts {
 	c := &Cuts{take: take, outsiders: outsiders, turn: make(chan time.Time, 1)}
 	c.background, c.cancel = context.WithCancel(context.Background())
@@ -93,11 +95,11 @@ func (c *Cuts) leave(s *sharedCut) {
 	}
 }
 
-// own takes a cut and keeps it until ctx ends.
+// own runs on the goroutine that owns a cut. It takes the cut, keeps it until ctx is done, and closes it.
 func (c *Cuts) own(ctx context.Context, s *sharedCut) {
 	s.cut, s.err = c.takeInTurn(ctx, s)
 	if ctx.Err() != nil {
-		s.err = base.ErrClosed // or no view is left to see it
+		s.err = base.ErrClosed // either Close was called, or no view is left to see the error
 	}
 	close(s.ready)
 	if s.cut != nil {

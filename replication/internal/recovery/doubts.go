@@ -9,21 +9,22 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// doubts is what a recovery knows of the copies that comparisons have found to differ.
+// doubts tracks the use of doubted data in a recovery. The data of a replica is doubted if an online comparison has found that it
+// differs from other replicas. The recovery prefers a substitute: another replica that can be brought equally far.
 type doubts struct {
-	shards []int // whose data are of such a copy
-	// acrossGroups allows a substitute with other shards: its node has got more or less far with a regrouping.
+	shards []int // the shards that were copied from doubted data
+	// acrossGroups allows a substitute with a different set of shards, because its node is at another stage of a regrouping.
 	acrossGroups bool
-	passedOver   bool // there is such a substitute, and it was not allowed
+	passedOver   bool // such a substitute exists, but acrossGroups was false
 }
 
-// leastDoubted returns the replica whose data are copied in the place of those of chosen, against which a comparison may have
-// found something. The substitute reaches as far, with its own log or with that of best.
+// leastDoubted returns the replica whose data should be copied: chosen, or a less doubted substitute. A substitute must reach the
+// last entry of best, with its own log or with the log of best.
 func (d *doubts) leastDoubted(replicas []*replica, best, chosen *replica) *replica {
 	for _, r := range replicas {
 		switch {
 		case r.findings.Doubt(r.shards) >= chosen.findings.Doubt(chosen.shards) || !r.reaches(best):
-		case !r.source.hasAll(chosen.shards): // its log could take older data from another source
+		case !r.source.hasAll(chosen.shards): // replaying its log could take older data from another source
 		case d.acrossGroups || slices.Equal(r.shards, chosen.shards):
 			chosen = r
 		default:
@@ -33,14 +34,15 @@ func (d *doubts) leastDoubted(replicas []*replica, best, chosen *replica) *repli
 	return chosen
 }
 
-// copied notes that the shards of a replica have its data now.
+// copied records that the shards of r were copied from r, and whether their data is doubted.
 func (d *doubts) copied(r *replica) {
 	replaced := func(id int) bool { return slices.Contains(r.shards, base.ShardID(id)) }
 	d.shards = append(slices.DeleteFunc(d.shards, replaced), r.differing()...)
 }
 
-// avoidDoubted follows an attempt that has succeeded. It tries the substitutes that were passed over: their shards have to come through
-// the logs of former groups, which may be gone. If that costs a write, the first attempt is repeated.
+// avoidDoubted runs after a successful attempt that used doubted data. It makes another attempt with the substitutes that were
+// passed over. Their shards must be brought forward through the logs of former groups, which may be gone. If the new attempt
+// loses a write, or does not reduce the doubted shards, the first attempt is repeated.
 func (r *recovery) avoidDoubted(ctx context.Context, store *storage.Store) error {
 	if len(r.doubts.shards) == 0 || !r.doubts.passedOver {
 		return nil
@@ -71,7 +73,7 @@ func (r *replica) reaches(best *replica) bool {
 	return r.appliedIndex >= best.last || r.log != nil && r.last >= best.last && r.term >= best.term
 }
 
-// differing returns the shards of a replica that a comparison has found to differ.
+// differing returns the shards of a replica that a comparison has found to differ from other replicas.
 func (r *replica) differing() []int {
 	return numbers(slices.DeleteFunc(slices.Clone(r.shards), func(id base.ShardID) bool { return !r.findings.Differs(id) }))
 }

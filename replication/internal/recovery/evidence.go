@@ -5,34 +5,33 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// txnPart is what a shard has of a transaction.
+// txnPart identifies one shard's part of a transaction.
 type txnPart struct {
 	txn   base.RequestID
 	shard base.ShardID
 }
 
-// evidence is what the logs say of transactions over several shards. The last three are of
-// entries that the data had already, whose number is bounded (see replayer.lookBack).
+// evidence collects what the logs show about transactions over several shards. The last three fields come from entries that the
+// copied data already contains. Only a bounded number of those entries is read; see replayer.lookBack.
 type evidence struct {
 	rolledBack map[base.RequestID]bool // rolled back on all shards
 	aborted    map[txnPart]bool
-	// accepted has the last answers to prepares and decisions that were applied from logs.
-	// There are no more than the logs have.
+	// accepted records whether the last replayed prepare or decision of each part succeeded. Its size is bounded by the logs.
 	accepted  map[txnPart]bool
-	committed map[base.RequestID]decision // commits that were applied from logs
-	dropped   map[base.RequestID]bool     // whose records the logs drop; they are kept
+	committed map[base.RequestID]decision // transactions whose commits were replayed
+	dropped   map[base.RequestID]bool     // the logs drop their commit records, but the recovery keeps them
 
-	commits  map[base.RequestID]decision // that shards have received
-	decided  map[base.RequestID]decision // by their anchors, with at least this version
+	commits  map[base.RequestID]decision // transactions whose commit some shards have received
+	decided  map[base.RequestID]decision // transactions that their anchors have decided; at is a lower bound on the version
 	finished map[base.RequestID]bool     // applied on all shards, so that the anchor dropped the record
 }
 
-// decision is that an anchor has applied a transaction at a version.
+// decision records that an anchor has committed a transaction at a version.
 type decision struct {
 	at      base.Version
 	anchor  base.ShardID
-	shards  []base.ShardID    // that have received it, or that take part
-	verdict *logentry.Verdict // of a commit that has one
+	shards  []base.ShardID    // the shards that received the commit; in evidence.decided, all participants
+	verdict *logentry.Verdict // nil unless the commit carries a verdict
 }
 
 func newEvidence() evidence {
@@ -43,7 +42,7 @@ func newEvidence() evidence {
 	}
 }
 
-// record keeps what an entry says that the data of a shard have already.
+// record collects evidence from an entry that the copied data already contains.
 func (v *evidence) record(shardOf func(*logentry.Entry, int) base.ShardID, e *logentry.Entry) {
 	for i := range e.Commands {
 		cmd, shard := &e.Commands[i], shardOf(e, i)
@@ -63,8 +62,8 @@ func (v *evidence) record(shardOf func(*logentry.Entry, int) base.ShardID, e *lo
 	}
 }
 
-// outcome returns the decision by which the logs say that a transaction was applied, though
-// its anchor has no record of it. clock is that of the anchor's data.
+// outcome reports whether the logs show that a transaction was committed, although its anchor has no commit record, and returns the
+// decision. clock is the clock of the anchor's copied data, which stands in for the version if the logs do not show it.
 func (v *evidence) outcome(txn base.RequestID, clock base.Version) (_ decision, applied bool) {
 	if d, received := v.commits[txn]; received {
 		return d, true

@@ -9,8 +9,9 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// checkOneHistory returns an error if the best log of a group has another entry than a replica knows to be committed. That log
-// must not be applied to the data of the replica, and only the operator can choose between the two.
+// checkOneHistory returns an error if the history of a group has forked: the best log contradicts an entry that another replica
+// knows to be committed. That log must not be applied to the other replica's data, and only the operator can choose between the
+// two.
 func checkOneHistory(best *replica, replicas []*replica) error {
 	for _, r := range replicas {
 		if r.log == nil || r.term == 0 || r.term >= best.term {
@@ -28,7 +29,7 @@ func checkOneHistory(best *replica, replicas []*replica) error {
 	return nil
 }
 
-// termAt returns the term of an entry; 0 if the log no longer has it, or is damaged there.
+// termAt returns the term of a log entry, or 0 if the entry has been compacted away or is corrupt.
 func (r *replica) termAt(index uint64) (term uint64, err error) {
 	if index == r.log.Snapshot.Index {
 		return r.log.Snapshot.Term, nil

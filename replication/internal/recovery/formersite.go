@@ -9,15 +9,16 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// FormerSite describes the site whose data a restored or recovered store has.
+// FormerSite describes the site from which the data of a restored or recovered store came.
 type FormerSite struct {
 	State   []byte       // see kvfsm.Site
-	Lineage uint32       // 0 if it had none
-	Version base.Version // the store has about the writes up to here
+	Lineage uint32       // 0 if the site had no lineage
+	Version base.Version // the store contains the writes up to approximately this version
 	Exact   bool         // all shards are from the same moment
 }
 
-// LeaveSite is MakeStandalone, and returns what that removes. cluster is empty if the data is that of a standalone node.
+// LeaveSite calls MakeStandalone, and returns the site state and lineage that the store had before. cluster is the ID of the cluster
+// from which the data came, and is empty for data from a standalone node.
 func LeaveSite(store *storage.Store, cluster string) (FormerSite, error) {
 	site, err := kvfsm.LoadSite(store.Space(0))
 	if err != nil {
@@ -27,7 +28,7 @@ func LeaveSite(store *storage.Store, cluster string) (FormerSite, error) {
 	if cluster == "" {
 		former.Lineage, err = sololog.StoredLineage(store)
 	} else if site.Lineage == 0 {
-		id, _ := strconv.ParseUint(cluster[:min(len(cluster), 8)], 16, 32) // 0 is unknown
+		id, _ := strconv.ParseUint(cluster[:min(len(cluster), 8)], 16, 32) // the lineage is the start of the cluster ID; 0 means unknown
 		former.Lineage = uint32(id)
 	}
 	if err == nil {

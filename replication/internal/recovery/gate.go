@@ -2,13 +2,13 @@ package recovery
 
 import "sync"
 
-// gate is passed by goroutines that apply entries, unless the node is paused. A pause lasts as long as requests
-// between nodes take, and ends on another goroutine than it began, so a gate is a condition and no mutex.
+// gate blocks the goroutines that apply entries while the node is paused. A pause lasts for several network round trips, and is
+// started and stopped by different goroutines, so gate uses a condition variable rather than a mutex.
 type gate struct {
-	mu      sync.Mutex // protects the rest
+	mu      sync.Mutex // protects the fields below
 	changed *sync.Cond
-	inside  int // goroutines that apply entries
-	bars    int // calls of bar or close without their open
+	inside  int // number of goroutines that are applying entries
+	bars    int // number of active pauses: calls of close or bar without a matching open
 }
 
 func newGate() *gate {
@@ -17,7 +17,7 @@ func newGate() *gate {
 	return g
 }
 
-// Lock waits until the gate is open, and keeps it from closing until Unlock.
+// Lock waits until the gate is open, and enters it. Several goroutines may be inside at once, and close waits for them all.
 func (g *gate) Lock() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -27,7 +27,7 @@ func (g *gate) Lock() {
 	g.inside++
 }
 
-// Unlock is the end of what Lock began.
+// Unlock leaves the gate.
 func (g *gate) Unlock() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -36,7 +36,7 @@ func (g *gate) Unlock() {
 	}
 }
 
-// close lets nobody in any more, and returns when nobody is inside. Pauses may overlap. If they took turns, two
+// close keeps further goroutines from entering, and waits until all have left. Pauses may overlap. If they were exclusive, two
 // snapshots that reach the nodes in different orders would block each other, and all writes, until pauseLimit.
 func (g *gate) close() {
 	g.mu.Lock()
@@ -47,7 +47,7 @@ func (g *gate) close() {
 	}
 }
 
-// open ends what close or bar began.
+// open undoes one call of close or bar.
 func (g *gate) open() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -55,7 +55,7 @@ func (g *gate) open() {
 	g.changed.Broadcast()
 }
 
-// bar lets no goroutine in until open. Unlike close it does not wait for those inside, which may hang in the disk.
+// bar keeps further goroutines from entering. Unlike close, it does not wait for those inside, which may be blocked on a hung disk.
 func (g *gate) bar() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

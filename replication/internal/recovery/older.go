@@ -8,8 +8,8 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// findOlder finds the sources that may lack entries which their nodes have acknowledged. Their data and logs are used,
-// but do not count towards a majority.
+// findOlder marks the sources that are outdated copies of their directories, and so may lack entries that their nodes acknowledged.
+// Their data and logs are still used, but they do not count toward a quorum.
 func (r *recovery) findOlder() error {
 	var all []storage.Files
 	for _, s := range r.sources {

@@ -7,15 +7,15 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// originalOutcome is what became of an entry in the cluster.
+// originalOutcome is the outcome that an entry had in the cluster. The first pass reproduces and records it for the second pass.
 type originalOutcome struct {
-	clock base.Version // of the shard, before the entry
+	clock base.Version // the group's clock before the entry
 	txns  []txnOutcome
 }
 
-// txnOutcome is what became of a transaction of an entry.
+// txnOutcome is the outcome of one transaction of an entry.
 type txnOutcome struct {
-	applied bool // and not just answered from the memory of an earlier request
+	applied bool // false for a retry that only returned the stored result of an earlier request
 	status  logentry.Status
 	version base.Version
 }
@@ -24,21 +24,21 @@ func outcomeOf(res *logentry.Result) txnOutcome {
 	return txnOutcome{applied: res.Status == logentry.StatusApplied && !res.Replayed, status: res.Status, version: res.Version}
 }
 
-// impose rewrites an entry so that it does no more than it did in the cluster. What was refused there is left out: it might pass now,
-// and its caller has the error. The locks that it has released all the same are released. The rest gets the versions that it had,
-// since later commands name them.
+// impose rewrites an entry for the second pass, so that it does no more than it did in the cluster. A transaction that was refused
+// in the cluster is removed, because it might succeed now although its caller got an error. The read locks that it released despite
+// being refused are still released. The other transactions get their original versions, because later commands refer to them.
 func (o *originalOutcome) impose(e *logentry.Entry) {
 	releases, places := releasesOfClaims(e)
 	var stays []bool
 	for from := range e.Split() {
 		was, step := o.txns[len(stays)], &e.Commands[from].Step
 		switch {
-		case step.Kind == logentry.StepExpire: // has released the locks on the anchor, or done nothing
+		case step.Kind == logentry.StepExpire: // it either released the anchor's locks or did nothing
 			step.Kind, was.applied = logentry.StepAbort, was.status == logentry.StatusExpired
-		case step.Kind == logentry.StepCommit: // without a version it has found nothing prepared
+		case step.Kind == logentry.StepCommit: // a commit without a version found nothing prepared
 			was.applied = was.applied && was.version != 0
-		case step.Kind.Regroups(), step.Kind == logentry.StepDecide && was.version == step.At: // the clock has not given the version
-		case was.applied && was.version > e.Commands[from].Stamp: // it has its version from the clock
+		case step.Kind.Regroups(), step.Kind == logentry.StepDecide && was.version == step.At: // the version did not come from the clock
+		case was.applied && was.version > e.Commands[from].Stamp: // the version came from the clock
 			e.Commands[from].After = was.version - 1
 		}
 		stays = append(stays, was.applied)
@@ -47,7 +47,7 @@ func (o *originalOutcome) impose(e *logentry.Entry) {
 	e.Commands, e.Places = slices.Insert(e.Commands, 0, releases...), slices.Insert(e.Places, 0, places...)
 }
 
-// releasesOfClaims returns commands that release the claims which an entry names.
+// releasesOfClaims returns commands that release the read locks which the commands of an entry name in logentry.Command.Claim.
 func releasesOfClaims(e *logentry.Entry) (cmds []logentry.Command, places []logentry.Place) {
 	for i := range e.Commands {
 		if claim := e.Commands[i].Claim; !claim.IsZero() {
@@ -60,8 +60,8 @@ func releasesOfClaims(e *logentry.Entry) (cmds []logentry.Command, places []loge
 	return cmds, places
 }
 
-// restoreClock gives an entry the clock that it met in the cluster. Without that a write could get the
-// version that another one had there, which was rolled back, and pass for it.
+// restoreClock records the clock before an entry in the first pass, and restores it in the second. Otherwise a write could get the
+// version of a write that was rolled back, and be mistaken for that write.
 func (p *replayer) restoreClock(s *groupLog, e *logentry.Entry) {
 	if p.verbatim {
 		s.outcomes = append(s.outcomes, originalOutcome{clock: s.machine.Clock()})
@@ -71,8 +71,9 @@ func (p *replayer) restoreClock(s *groupLog, e *logentry.Entry) {
 	s.applied++
 }
 
-// noteOutcome keeps the result of a transaction in the first pass. In the second it counts the writes of a single entry that are refused
-// now, and rolls back the transactions whose decisions are: they rest on one that was rolled back.
+// noteOutcome records the result of a transaction in the first pass. In the second pass, a transaction that is refused must
+// depend on one that was rolled back. noteOutcome counts it if it fits in a single entry, and rolls it back if its decision was
+// refused.
 func (p *replayer) noteOutcome(s *groupLog, first *logentry.Command, res *logentry.Result) {
 	now := outcomeOf(res)
 	switch kind := first.Step.Kind; {
@@ -81,7 +82,7 @@ func (p *replayer) noteOutcome(s *groupLog, first *logentry.Command, res *logent
 		was.txns = append(was.txns, now)
 	case !now.applied && (kind == logentry.StepNone || kind.DeletesRange()):
 		p.dependents++
-	case !now.applied && kind == logentry.StepDecide: // perhaps no log has its commit
+	case !now.applied && kind == logentry.StepDecide: // mark it here, because no log may contain its commit
 		if _, received := p.evidence.commits[first.Step.Txn]; !received {
 			p.evidence.rolledBack[first.Step.Txn] = true
 		}

@@ -19,65 +19,66 @@ import (
 )
 
 const (
-	// pauseLimit is how long a node stays paused if no Resume arrives, beyond a round trip to the slowest node of up to maxRoundTrip.
+	// A paused node resumes by itself after pauseLimit plus the coordinator's round trip to the slowest node, which is capped at
+	// maxRoundTrip.
 	pauseLimit, maxRoundTrip = 300 * time.Millisecond, time.Second
 	// partLease is how long a part is kept after the last request for it.
 	partLease = 2 * time.Minute
-	maxParts  = 4 // snapshots for backups that a node has a part of at a time
+	maxParts  = 4 // maximum number of concurrent parts for backups on one node
 	// maxViewParts and viewLease are maxParts and partLease for pinned views, which are counted separately. A standalone
 	// node has no such limit, so this one is only a safeguard.
 	maxViewParts = 1024
 	viewLease    = 30 * time.Second
-	// pieceBytes is how much of a shard is sent at a time. After each piece Export sleeps for as long
-	// as the piece took, maxSendPause at most, to leave half of the disk and the processor to others.
+	// pieceBytes is how much of a shard is sent at a time. After each piece, Export sleeps for as long as the piece took, up to
+	// maxSendPause, to leave half of the disk and CPU time to other work.
 	pieceBytes   = 256 << 10
 	maxSendPause = 20 * time.Millisecond
 )
 
-// Replicas is what a Participant knows of the replicas of its node.
+// Replicas gives a Participant access to the replicas of its node.
 type Replicas interface {
 	// Machines returns the state machines of the shards that the node has complete replicas of.
 	Machines() map[base.ShardID]*kvfsm.Machine
-	// Leader returns the node that leads a group as far as is known, "" if none is, and its term.
+	// Leader returns the node that leads a group, or "" if no leader is known, and the leader's term.
 	Leader(group base.GroupID) (node string, term uint64)
-	// Passed returns an index up to which the replica of a group has applied all entries. It counts those of raft itself too, which no
-	// state machine sees.
+	// Passed returns an index up to which the replica of a group has applied all entries. It includes Raft's internal entries, which
+	// the state machine does not see.
 	Passed(group base.GroupID) uint64
-	// ToldBeyond returns the nodes that may know from this node that a group has committed entries after an index.
+	// ToldBeyond returns the nodes to which this node has sent a commit index of a group that is greater than index.
 	ToldBeyond(group base.GroupID, index uint64) []string
 }
 
-// Participant makes and keeps this node's parts of cluster snapshots.
+// Participant takes and keeps this node's parts of cluster snapshots.
 type Participant struct {
 	store    *storage.Store
 	replicas Replicas
 	applying *gate      // closed while the node is paused
 	mu       sync.Mutex // protects parts, standing and closed
 	parts    map[base.RequestID]*part
-	standing map[base.RequestID]*time.Timer // the snapshots of which this node is a bystander, with their limits
+	standing map[base.RequestID]*time.Timer // the snapshots of which this node is a bystander, with their timeouts
 	closed   bool
-	waiting  []*catchUp // that have no snapshot yet; also protected by mu
+	waiting  []*catchUp // catch-ups that have no storage snapshot yet; also protected by mu
 
-	anyWaiting atomic.Bool // saves the lock for each entry
+	anyWaiting atomic.Bool // whether waiting is non-empty; avoids locking mu for each entry
 	lease      time.Duration
-	background context.Context // of Export; ended by Close
+	background context.Context // canceled by Close, which aborts running exports
 	cancel     context.CancelFunc
 }
 
-// part is a node's part of a cluster snapshot.
+// part is one node's contribution to a cluster snapshot: a snapshot of its store, taken while the node was paused.
 type part struct {
 	snap        *storage.Snapshot
-	shards      map[base.ShardID]base.GroupID // that are complete in snap, with their groups
-	passed      map[base.GroupID]uint64       // snap has the effect of all entries up to these
-	applied     map[base.GroupID]uint64       // and the state machines had seen these
+	shards      map[base.ShardID]base.GroupID // the shards that are complete in snap, with their groups
+	passed      map[base.GroupID]uint64       // by group: snap reflects all entries up to this index
+	applied     map[base.GroupID]uint64       // by group: the last entry that the state machine had applied
 	catchUps    map[base.GroupID]*catchUp     // replace snap for their groups; set before the resume
 	forViews    bool
 	resumed     atomic.Bool
 	resumeTimer *time.Timer
 	expiry      *time.Timer
 
-	readers  int  // protected by Participant.mu, like released
-	released bool // the last reader closes snap
+	readers  int  // number of running reads; protected by Participant.mu, like released
+	released bool // the part was dropped, and the last reader closes it
 }
 
 // NewParticipant returns the Participant of a node.
@@ -91,7 +92,7 @@ func NewParticipant(store *storage.Store, replicas Replicas) *Participant {
 // Applying returns the lock that must be held while entries are applied.
 func (p *Participant) Applying() sync.Locker { return p.applying }
 
-// HandleRequest serves a request of TakeSnapshot.
+// HandleRequest serves the pause, resume and release requests of a cluster snapshot.
 func (p *Participant) HandleRequest(ctx context.Context, q *transport.Request) ([]byte, error) {
 	switch bystander := string(q.Bytes) == standByMark; {
 	case q.Kind == transport.SnapshotPause && bystander:
@@ -99,7 +100,7 @@ func (p *Participant) HandleRequest(ctx context.Context, q *transport.Request) (
 	case q.Kind == transport.SnapshotResume && bystander:
 		return p.resumeBystander(q.ID)
 	case q.Kind == transport.SnapshotPause || q.Kind == transport.SnapshotPin:
-		roundTrip := min(wire.NewReader(q.Bytes).Uint64(), uint64(maxRoundTrip)) // 0 from the release 2142add
+		roundTrip := min(wire.NewReader(q.Bytes).Uint64(), uint64(maxRoundTrip)) // 0 from an old release (formats 1 and 2), which sends none
 		part, err := p.pause(ctx, q.ID, pauseLimit+time.Duration(roundTrip), q.Kind == transport.SnapshotPin)
 		if err != nil || !part.forViews {
 			return nil, err
@@ -121,7 +122,7 @@ func (p *Participant) HandleRequest(ctx context.Context, q *transport.Request) (
 
 func (p *Participant) handleResume(id base.RequestID, encodedNodes []byte) ([]byte, error) {
 	states, err := p.Resume(id)
-	if err == nil && len(encodedNodes) > 0 { // the release 2142add names no nodes
+	if err == nil && len(encodedNodes) > 0 { // an old release (formats 1 and 2) sends no list of nodes
 		err = p.checkOutsiders(id, states, encodedNodes)
 	}
 	if err != nil {
@@ -130,26 +131,27 @@ func (p *Participant) handleResume(id base.RequestID, encodedNodes []byte) ([]by
 	return transport.AppendShardStates(nil, states), nil
 }
 
-// errPausedBefore answers a node that is asked twice, by its own name and by the name of a node that
-// had its address before.
+// errPausedBefore is returned if a node gets two pause requests for one snapshot. That happens if it is addressed both by its own
+// name and by the name of a node that had its address before.
 var errPausedBefore = fmt.Errorf("%w: this node has already paused for this snapshot", base.ErrUnavailable)
 
 func errTooManyParts() error {
 	return fmt.Errorf("%w: %d backups are already in progress", base.ErrOverloaded, maxParts)
 }
 
+// errWentOn returns the error for a resume request that arrives after the node has resumed because of its timeout.
 func errWentOn() error {
 	return fmt.Errorf("%w: the node timed out waiting for a slow node and resumed; check the alerts", base.ErrUnavailable)
 }
 
-// Pause stops applying entries, and takes this node's part of a snapshot. Resume, or the limit, ends
-// that. Nothing happens if ctx ends first, because the coordinator has given up by then.
+// Pause stops applying entries, and takes this node's part of a snapshot. The node stays paused until Resume is called or limit has
+// passed. If ctx is done first, Pause has no effect, because the coordinator has already given up.
 func (p *Participant) Pause(ctx context.Context, id base.RequestID, limit time.Duration) error {
 	_, err := p.pause(ctx, id, limit, false)
 	return err
 }
 
-// admit returns why the node cannot keep another part. REQUIRES: p.mu is held.
+// admit returns an error if the node cannot keep another part. REQUIRES: p.mu is held.
 func (p *Participant) admit(id base.RequestID, forViews bool) error {
 	kept := 0
 	for _, part := range p.parts {
@@ -232,7 +234,7 @@ func (p *Participant) take() (*part, error) {
 	return taken, nil
 }
 
-// resume lets the node apply entries again; false if it did already.
+// resume lets the node apply entries again. It reports false if the part was already resumed.
 func (p *Participant) resume(part *part) bool {
 	if !part.resumed.CompareAndSwap(false, true) {
 		return false
@@ -241,8 +243,7 @@ func (p *Participant) resume(part *part) bool {
 	return true
 }
 
-// Resume ends the pause for a snapshot, and returns the shards of this node's part with the index that
-// each had applied.
+// Resume ends the pause for a snapshot. It returns the shards in this node's part, each with its applied index.
 func (p *Participant) Resume(id base.RequestID) ([]transport.ShardState, error) {
 	part, err := p.open(id)
 	if err != nil {
@@ -254,7 +255,7 @@ func (p *Participant) Resume(id base.RequestID) ([]transport.ShardState, error) 
 		return nil, errWentOn()
 	}
 	var states []transport.ShardState
-	byGroup := map[base.GroupID][]base.ShardID{} // a position takes a scan, and a group may have a thousand shards
+	byGroup := map[base.GroupID][]base.ShardID{} // reading a position takes a scan, and a group may have a thousand shards
 	for shard, group := range part.shards {
 		byGroup[group] = append(byGroup[group], shard)
 	}
@@ -274,8 +275,9 @@ func (p *Participant) Resume(id base.RequestID) ([]transport.ShardState, error) 
 	return states, nil
 }
 
-// checkOutsiders returns an error if a node that has not paused may have applied entries that this node's part lacks. A write to another
-// group may rest on these. If one group has all shards, each of its states is consistent.
+// checkOutsiders returns an error if a node that did not pause may have applied entries that this node's part lacks. The snapshot
+// could then contain a write in another group that depends on those entries. The check is skipped if one group has all shards,
+// because every state of a single group is consistent.
 func (p *Participant) checkOutsiders(id base.RequestID, states []transport.ShardState, encodedNodes []byte) error {
 	paused, err := transport.DecodeNodes(encodedNodes)
 	if err != nil {
@@ -303,7 +305,7 @@ func (p *Participant) checkOutsiders(id base.RequestID, states []transport.Shard
 	return nil
 }
 
-// open returns a part for a reader, which must call leave.
+// open returns a part and registers the caller as a reader, which suspends the part's expiry. The caller must call leave.
 func (p *Participant) open(id base.RequestID) (*part, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -362,7 +364,7 @@ func (p *Participant) Release(id base.RequestID) {
 	}
 }
 
-// drop REQUIRES: p.mu is held.
+// drop removes a part, resumes the node if necessary, and closes the part unless it has readers. REQUIRES: p.mu is held.
 func (p *Participant) drop(id base.RequestID, part *part) {
 	delete(p.parts, id)
 	part.expiry.Stop()
@@ -386,7 +388,7 @@ func (p *Participant) Parts() (n int) {
 	return n
 }
 
-// Close drops all parts and ends running exports. Later calls of Pause fail.
+// Close drops all parts and aborts running exports. Later calls of Pause fail.
 func (p *Participant) Close() {
 	p.cancel()
 	p.mu.Lock()
@@ -400,13 +402,13 @@ func (p *Participant) Close() {
 	}
 }
 
-// pieceWriter sends what is written in pieces.
+// pieceWriter is an io.Writer that sends its input in pieces of about pieceBytes, and sleeps after each piece.
 type pieceWriter struct {
 	buf   []byte
-	began time.Time // when buf was empty
+	began time.Time // when the first byte of the current piece was written
 	send  func([]byte) error
 	pacer *diskio.Pacer
-	done  <-chan struct{} // ends a rest
+	done  <-chan struct{} // interrupts the sleep after a piece
 }
 
 // Write implements io.Writer.

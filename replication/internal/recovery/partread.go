@@ -11,7 +11,7 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// maxPageItems bounds the items of one response to a Cut. A response also ends after pieceBytes.
+// maxPageItems bounds the items of one response to a Cut. A response is also limited to about pieceBytes.
 const maxPageItems = 1000
 
 // Read serves a transport.SnapshotGet or transport.SnapshotPage.

@@ -9,11 +9,11 @@ import (
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 )
 
-// maxTorn bounds how many torn transactions a report lists.
+// maxTorn bounds how many torn transactions a report lists. A transaction is torn if only some of its shards have applied it.
 const maxTorn = 1000
 
-// conclude finds the outcomes of unfinished transactions after all logs were applied, and describes the
-// shards.
+// conclude runs after all logs were applied. It determines the outcomes of unfinished transactions, and adds the shards and the torn
+// transactions to the report.
 func (r *recovery) conclude(p *replayer) error {
 	if err := p.restoreOutcomes(r.torn); err != nil {
 		return err
@@ -47,7 +47,7 @@ func (r *recovery) conclude(p *replayer) error {
 			r.torn(d.at, numbers(d.shards), []int{int(d.anchor)})
 		}
 	}
-	for txn := range p.evidence.finished { // of which the anchor has no record any more
+	for txn := range p.evidence.finished { // their anchors have dropped the commit records
 		if d, known := p.evidence.decided[txn]; known {
 			have, missing := p.havePart(&kvfsm.CommitRecord{Txn: txn, At: d.at, Shards: d.shards})
 			r.torn(d.at, have, missing)
@@ -57,7 +57,7 @@ func (r *recovery) conclude(p *replayer) error {
 	return nil
 }
 
-// whole reports whether all shards have their parts of all transactions that were decided.
+// whole reports whether every shard has its part of every committed transaction.
 func (p *replayer) whole() (bool, error) {
 	for i := range p.store.Identity().Shards {
 		decided, err := kvfsm.CommitRecords(p.store.Space(base.ShardID(i)), 0)
@@ -78,8 +78,8 @@ func (p *replayer) whole() (bool, error) {
 	return true, nil
 }
 
-// restoreOutcomes gives anchors the records back that they have dropped too early for a shard
-// that still holds its part: it has lost the commit. If the sums of its shared adds are lost too, the transaction is reported as torn.
+// restoreOutcomes recreates commit records that an anchor has dropped, but that are still needed because a shard has lost the commit
+// and still holds its prepared part. If the sums of that part's shared adds are lost too, it reports the transaction as torn.
 func (p *replayer) restoreOutcomes(torn func(at base.Version, have, missing []int)) error {
 	b := p.store.NewBatch()
 	defer b.Release()
@@ -109,8 +109,8 @@ func (p *replayer) restoreOutcomes(torn func(at base.Version, have, missing []in
 	return b.Apply()
 }
 
-// havePart returns which shards have their part of a transaction that was decided, or will
-// have once it has ended, and which have lost it.
+// havePart divides the shards of a committed transaction into those that have their part, applied or still prepared, and those that
+// have lost it.
 func (p *replayer) havePart(d *kvfsm.CommitRecord) (have, missing []int) {
 	for _, id := range d.Shards {
 		if p.has(id, d.Txn, d.At) {
@@ -122,6 +122,7 @@ func (p *replayer) havePart(d *kvfsm.CommitRecord) (have, missing []int) {
 	return have, missing
 }
 
+// torn adds a transaction to the report as torn if any shard is missing its part, up to maxTorn transactions.
 func (r *recovery) torn(at base.Version, have, missing []int) {
 	if len(missing) > 0 && len(r.report.Torn) < maxTorn {
 		r.report.Torn = append(r.report.Torn, base.TornTransaction{At: at, Applied: have, Lost: missing})
@@ -136,7 +137,8 @@ func numbers(ids []base.ShardID) []int {
 	return all
 }
 
-// describe returns the last entry of a shard and what is known to be missing.
+// describe returns the report for one shard: its source, its last entry, and how many entries are missing or not known to be
+// committed.
 func (r *recovery) describe(id base.ShardID, s *groupLog) (base.RecoveredShard, error) {
 	committed := uint64(0)
 	for _, source := range r.sources {
@@ -200,8 +202,9 @@ func (r *recovery) finishReport() {
 	}
 }
 
-// noteUnlisted says from when on transactions may be torn without a trace: a group that has gone on while the replica
-// of another stood still has dropped its commit records, and only the end of its log is read again.
+// noteUnlisted adds a note with the range of versions in which transactions may be torn without being listed. A group that kept
+// running while the surviving replica of another group had stopped has dropped its commit records, and only the end of its log is
+// searched.
 func (r *recovery) noteUnlisted(incomplete []int) {
 	from, to := base.PendingVersion, base.Version(0)
 	for _, s := range r.report.Shards {

@@ -9,11 +9,11 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// reshardPage is how much is copied in one batch.
+// reshardPage is how many bytes of records are copied in one batch.
 const reshardPage = 1 << 20
 
-// Reshard fills a new store with the records of a node by itself that has another number of shards. They keep their versions
-// and times of expiry, and later versions are higher. It also copies the newest remembered requests.
+// Reshard copies the records of a standalone store into a new store with a different number of shards. The records keep their
+// versions and expiry times, and later writes get higher versions. It also copies the stored results of the newest request IDs.
 func Reshard(ctx context.Context, from, into *storage.Store) error {
 	for i := range from.Identity().Shards {
 		if err := copyRecords(ctx, from, into, base.ShardID(i)); err != nil {
@@ -29,12 +29,12 @@ func Reshard(ctx context.Context, from, into *storage.Store) error {
 		if err != nil {
 			return err
 		}
-		b.Set(storage.NodeShard, storage.KindMeta, kv.Key, kv.Value) // the newest version is there
+		b.Set(storage.NodeShard, storage.KindMeta, kv.Key, kv.Value) // the node's metadata includes the newest version
 	}
 	return kvfsm.Save(b)
 }
 
-// copyRecords copies the records of one shard to where they belong.
+// copyRecords copies the records of one shard to their shards in the new store.
 func copyRecords(ctx context.Context, from, into *storage.Store, id base.ShardID) error {
 	snap, err := from.NewSnapshot()
 	if err != nil {

@@ -16,18 +16,18 @@ import (
 )
 
 const (
-	// rollWindowBytes is how many changes are collected before they are written. Only the last change of each key in a
-	// window is written, and in key order, which is the cheapest for the engine.
+	// rollWindowBytes is how many bytes of changes are collected before they are written. Only the last change of each key in a
+	// window is written, and in key order, which is cheapest for the storage engine.
 	rollWindowBytes = 32 << 20
 	// rollBatchBytes keeps a batch well below the size of a memtable.
 	rollBatchBytes = 256 << 10
 )
 
-// RollForward applies changes, in version order, to the store of a standalone node that is not running. Records keep
-// their versions and expiry times, and later writes get versions above to. It keeps the slices that changes yields.
+// RollForward applies changes, in version order, to the store of a standalone node that is not running. Records keep their
+// versions and expiry times, and later writes get versions greater than the parameter to. RollForward retains the slices that
+// changes yields.
 //
-// A change holds a whole record, so the store may already contain some of the changes, as long as it contains
-// nothing newer than to.
+// A change holds a whole record, so the store may already contain some of the changes. It must contain no version greater than to.
 func RollForward(ctx context.Context, store *storage.Store, changes iter.Seq2[[]storage.Change, error], to base.Version) error {
 	w := window{store: store, shards: make([]map[base.Key]*storage.Change, store.Identity().Shards)}
 	w.requests = make([][]kvfsm.FeedRecord, len(w.shards))
@@ -48,7 +48,7 @@ func RollForward(ctx context.Context, store *storage.Store, changes iter.Seq2[[]
 	if err := w.flush(ctx); err != nil {
 		return err
 	}
-	head, err := sololog.LoadHead(store) // the clocks of all shards start from it
+	head, err := sololog.LoadHead(store) // the clocks of all shards start from the head's version
 	if err != nil {
 		return err
 	}
@@ -61,9 +61,9 @@ func RollForward(ctx context.Context, store *storage.Store, changes iter.Seq2[[]
 // window holds the changes that are not written yet.
 type window struct {
 	store    *storage.Store
-	shards   []map[base.Key]*storage.Change // the last change of each key
-	requests [][]kvfsm.FeedRecord           // by shard, in version order
-	bytes    int                            // of all changes added, since a replaced one may share its memory with others
+	shards   []map[base.Key]*storage.Change // by shard: the last change of each key
+	requests [][]kvfsm.FeedRecord           // by shard: the feed records about request IDs, in version order
+	bytes    int                            // size of all added changes, including replaced ones, whose memory may still be in use
 }
 
 func (w *window) add(c *storage.Change) error {
@@ -99,7 +99,7 @@ func (w *window) addRecord(c *storage.Change) error {
 	return err
 }
 
-// deleteRange leaves the expiry entries of the range to the sweeper, as a running node does.
+// deleteRange deletes a range from a shard. It leaves the range's expiry entries to the sweeper, as a running node does.
 func (w *window) deleteRange(id base.ShardID, r base.Range) error {
 	if err := w.flushShard(id); err != nil {
 		return err
@@ -155,7 +155,7 @@ func (w *window) write(id base.ShardID, list []*storage.Change) (n int, err erro
 	defer b.Release()
 	for ; n < len(list) && b.Bytes() < rollBatchBytes; n++ {
 		c := list[n]
-		if c.Kind != base.EventPut || c.Record.ExpiresAt != 0 { // as in the state machine, other puts read nothing
+		if c.Kind != base.EventPut || c.Record.ExpiresAt != 0 { // as in the state machine, a put without expiry skips this read
 			old, err := w.store.Space(id).Head(c.Key)
 			if err != nil {
 				return 0, err

@@ -8,30 +8,33 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// The decision of a shared add carries the value that its prepare found, and the commit carries the sum. Both may include an add that
-// the recovery rolls back. So the second pass runs the protocol again: it gives each step what the step before it has returned this time.
+// A shared add is an add to a hot key that several prepared transactions may make at the same time; see
+// replication/TRANSACTIONS.md. Its decision carries the value that its prepare found, and its commit carries the sum. Both may
+// include another add that the recovery rolls back. So the second pass runs the protocol again: each step gets the values that
+// the preceding step returned in this pass.
 
-// sharedKey names a shared add.
+// sharedKey identifies a shared add by its transaction and key.
 type sharedKey struct {
 	txn base.RequestID
 	key base.Key
 }
 
-// foundValue is what the prepare of a shared add has returned.
+// foundValue is the stored value that the prepare of a shared add found, with the shard of the key and the anchor of the
+// transaction.
 type foundValue struct {
 	number        int64
 	version       base.Version
 	shard, anchor base.ShardID
 }
 
-// sharedResults is what the replayed steps of transactions with hot keys have returned.
+// sharedResults holds the results of the replayed steps of transactions with hot keys.
 type sharedResults struct {
-	found    map[sharedKey]foundValue // by the prepares
-	original map[sharedKey]foundValue // found of the first pass
+	found    map[sharedKey]foundValue // the results of the prepares in this pass
+	original map[sharedKey]foundValue // the results of the prepares in the first pass
 	verdicts map[base.RequestID]*logentry.Verdict
 }
 
-// note keeps the result of a step.
+// note records the result of a prepare or decision of a transaction with hot keys.
 func (s *sharedResults) note(cmd *logentry.Command, res *logentry.Result, shard base.ShardID) {
 	if !cmd.Hot || res.Status != logentry.StatusApplied || res.Replayed {
 		return
@@ -60,7 +63,8 @@ func (s *sharedResults) keepExclusive(prepare *logentry.Command) {
 	})
 }
 
-// rebase rewrites a decision or a commit in the second pass.
+// rebase rewrites a decision or commit in the second pass, so that it carries the values that the preceding step returned in this
+// pass.
 func (s *sharedResults) rebase(cmd *logentry.Command) {
 	if v := s.verdicts[cmd.Step.Txn]; v != nil && cmd.Step.Kind == logentry.StepCommit {
 		cmd.Step.Outcome, cmd.Shared = v.Outcome, v.Shared
@@ -77,8 +81,8 @@ func (s *sharedResults) rebase(cmd *logentry.Command) {
 	}
 }
 
-// reportOutdated reports as torn the committed transactions whose prepare has found another value than in the cluster, and whose decision
-// was not run again because the anchor's data had it. Their sums include an add that was rolled back.
+// reportOutdated reports committed transactions as torn if their prepare found a different value than in the cluster, but their
+// decision was not replayed because the anchor's data already contained it. Their sums include an add that was rolled back.
 func (p *replayer) reportOutdated(torn func(at base.Version, have, missing []int)) error {
 	for k, found := range p.shared.found {
 		if was, known := p.shared.original[k]; !known || was.number == found.number || p.shared.verdicts[k.txn] != nil || p.evidence.rolledBack[k.txn] {

@@ -22,32 +22,33 @@ import (
 )
 
 const (
-	attempts      = 5 // at least, and for as long as electionTime
+	attempts      = 5 // minimum number of attempts at a snapshot; retries also continue for at least electionTime
 	maxRetryPause = 500 * time.Millisecond
-	callTimeout   = 2 * time.Second // for all nodes to pause, or to resume
-	electionTime  = 5 * time.Second // several elections: meanwhile a shard may have no replica that counts
+	callTimeout   = 2 * time.Second // timeout for all nodes to pause, or to resume
+	electionTime  = 5 * time.Second // covers several elections, during which a shard may have no usable replica
 	renewInterval = partLease / 4
-	// exportPatience is for how long the sources of a shard are asked again after its last byte: a backup may have taken hours.
+	// exportPatience is how long the export of a shard is retried after it last made progress. Retrying is worthwhile, because the
+	// backup may already have run for hours.
 	exportPatience = 20 * time.Second
 )
 
-// Snapshot is a consistent snapshot of all shards of a cluster. The nodes keep their parts until it is
-// closed, or the node that has created it does not renew their leases.
+// Snapshot is the coordinator's handle on a consistent snapshot of all shards of a cluster. Each node keeps its part until the
+// Snapshot is closed, or until the coordinator stops renewing the part's lease.
 type Snapshot struct {
-	router     transport.Router // to the Participants of the nodes
+	router     transport.Router // reaches the Participant of each node
 	id         base.RequestID
-	bystanders []string      // pause without a part
-	nodes      []string      // with a part
-	roundTrip  time.Duration // to the slowest of them
+	bystanders []string      // nodes with hung disks, which pause but hold no part
+	nodes      []string      // nodes that hold a part
+	roundTrip  time.Duration // round trip to the slowest node that holds a part
 	purpose    purpose
-	paused     time.Duration  // how long writes waited, at most
-	sources    [][]string     // for each shard the nodes whose replicas had applied the most
-	spares     [][]string     // and those whose replicas catch up with them
-	groups     []base.GroupID // of each shard
-	clock      base.Version   // the newest version that any shard has given out
-	failed     sync.Map       // of the nodes whose streams have failed; true for a wait of exportSilence
+	paused     time.Duration  // upper bound on how long writes were paused
+	sources    [][]string     // by shard: the nodes whose replicas had applied the most entries
+	spares     [][]string     // by shard: the nodes whose replicas lagged, and catch up with the sources
+	groups     []base.GroupID // by shard: its group
+	clock      base.Version   // the newest version that any shard has assigned
+	failed     sync.Map       // node -> bool: nodes that failed a read; true if one was silent for exportSilence
 
-	stop     context.CancelFunc // ends the goroutine in renewing
+	stop     context.CancelFunc // stops the goroutine that renews the leases
 	renewing sync.WaitGroup
 }
 
@@ -57,17 +58,18 @@ type purpose int
 const (
 	forBackup purpose = iota
 	forViews
-	forViewsWithSpares // see catchUp
+	forViewsWithSpares // lagging replicas also keep the snapshot; see catchUp
 )
 
-// TakeSnapshot takes a snapshot of so many shards, which has everything that was acknowledged before the
-// call. nodes must be all that may serve; of equal replicas the one on the earlier node is read. bystanders are those
-// of the nodes whose disks are not to be used.
+// TakeSnapshot takes a snapshot of a cluster with the given number of shards. The snapshot contains every write that was
+// acknowledged before the call. nodes must include every node that may serve requests. Among equally current replicas, the one
+// whose node comes first in nodes is read. bystanders lists the nodes whose disks must not be used.
 func TakeSnapshot(ctx context.Context, router transport.Router, nodes []string, shards int, bystanders ...string) (*Snapshot, error) {
 	return takeSnapshot(ctx, router, nodes, shards, bystanders, forBackup)
 }
 
-// TakeViewSnapshot is TakeSnapshot for a Cut. With spares, which need base.Format040, it is kept on all replicas.
+// TakeViewSnapshot is TakeSnapshot for a Cut. If spares is true, which needs base.Format040, lagging replicas catch up and keep the
+// snapshot too.
 func TakeViewSnapshot(ctx context.Context, router transport.Router, nodes []string, shards int, spares bool, bystanders ...string) (*Snapshot, error) {
 	if spares {
 		return takeSnapshot(ctx, router, nodes, shards, bystanders, forViewsWithSpares)
@@ -90,7 +92,7 @@ func takeSnapshot(ctx context.Context, router transport.Router, nodes []string, 
 			return c, nil
 		}
 		c.Close()
-		_, _ = c.callBystanders(context.WithoutCancel(ctx), transport.SnapshotRelease) // else they go on after their limit
+		_, _ = c.callBystanders(context.WithoutCancel(ctx), transport.SnapshotRelease) // if this fails, they resume after standByLimit
 		if attempt >= attempts && time.Since(began) > electionTime || ctx.Err() != nil || !errors.Is(err, base.ErrUnavailable) {
 			return nil, err
 		}
@@ -108,7 +110,7 @@ type leader struct {
 	term uint64
 }
 
-// take pauses all nodes, resumes them, and chooses the replicas of each shard that count.
+// take pauses all nodes, resumes them, and chooses the replicas from which each shard is read.
 func (c *Snapshot) take(ctx context.Context, shards int) error {
 	if _, err := c.callBystanders(ctx, transport.SnapshotPause); err != nil {
 		return fmt.Errorf("pause the shards: %w", err)
@@ -137,7 +139,7 @@ func (c *Snapshot) take(ctx context.Context, shards int) error {
 	return c.choose(answers, leaders, shards)
 }
 
-// resume resumes all nodes with a part. positions are their answers to the pause.
+// resume resumes all nodes that hold a part. positions are their responses to the pause.
 func (c *Snapshot) resume(ctx context.Context, positions [][]byte) ([][]byte, error) {
 	if c.purpose != forViewsWithSpares {
 		return c.callAll(ctx, transport.SnapshotResume)
@@ -150,9 +152,9 @@ func (c *Snapshot) resume(ctx context.Context, positions [][]byte) ([][]byte, er
 	return c.call(ctx, c.nodes, transport.Request{Kind: transport.SnapshotCatchUp, ID: c.id, Bytes: payload})
 }
 
-// choose finds the replicas that count in the answers to the resume. A shard without
-// one whose node has led its group since before the pause may lack what was acknowledged: the store of a
-// node that starts again is older, and the other replicas learn only later what is committed.
+// choose picks the most advanced replicas of each shard from the responses to the resume. It fails unless the shard's group has
+// had the same leader since before the pause. Otherwise the snapshot might lack acknowledged writes: a restarted node has an
+// older store, and the other replicas learn only later which entries are committed.
 func (c *Snapshot) choose(answers [][]byte, leaders map[base.GroupID]leader, shards int) error {
 	c.sources, c.spares, c.groups = make([][]string, shards), make([][]string, shards), make([]base.GroupID, shards)
 	replicas := map[shardOfGroup][]string{}
@@ -168,7 +170,7 @@ func (c *Snapshot) choose(answers [][]byte, leaders map[base.GroupID]leader, sha
 			}
 			leads := s.LeaderNode == c.nodes[i]
 			if int(s.Shard) >= shards || s.Applied == 0 && !leads {
-				continue // a new replica may lack what the shard had before its log began
+				continue // a new replica may lack the data from before the group's log began
 			}
 			if known := leaders[s.Group]; leads && known == (leader{s.LeaderNode, s.Term}) {
 				complete[shardOfGroup{s.Shard, s.Group}] = true
@@ -209,8 +211,8 @@ type shardOfGroup struct {
 	group base.GroupID
 }
 
-// findLeaders returns the leaders that a majority has confirmed. Each has applied everything that was
-// acknowledged. A node that is about to stop does not answer, and leads nothing soon.
+// findLeaders returns the leaders that a majority has confirmed. Each has applied every acknowledged write. Errors other than a
+// timeout are ignored, because a node that is shutting down does not respond, and will soon lead no group.
 func (c *Snapshot) findLeaders(ctx context.Context) (map[base.GroupID]leader, error) {
 	began := time.Now()
 	answers, err := c.callAll(ctx, transport.Status)
@@ -236,8 +238,8 @@ func (c *Snapshot) findLeaders(ctx context.Context) (map[base.GroupID]leader, er
 	return leaders, nil
 }
 
-// renewLeases renews the leases of all parts until the snapshot is closed. Shards are read one after the
-// other, so a node may not get any other request for long.
+// renewLeases renews the leases of all parts until the snapshot is closed. Shards are read one after another, so a node may
+// otherwise get no request for a long time.
 func (c *Snapshot) renewLeases(every time.Duration) {
 	ctx, cancel := context.WithCancel(context.Background())
 	c.stop = cancel
@@ -255,7 +257,7 @@ func (c *Snapshot) renewLeases(every time.Duration) {
 	})
 }
 
-// callAll sends a request to all nodes with a part.
+// callAll sends a request to all nodes that hold a part.
 func (c *Snapshot) callAll(ctx context.Context, kind transport.RequestKind) ([][]byte, error) {
 	q := transport.Request{Kind: kind, ID: c.id}
 	switch kind {
@@ -267,7 +269,7 @@ func (c *Snapshot) callAll(ctx context.Context, kind transport.RequestKind) ([][
 	return c.call(ctx, c.nodes, q)
 }
 
-// call sends a request to some nodes at once.
+// call sends a request to the given nodes in parallel, and returns their responses in the same order.
 func (c *Snapshot) call(ctx context.Context, nodes []string, q transport.Request) ([][]byte, error) {
 	request := q.Append(nil)
 	answers := make([][]byte, len(nodes))
@@ -285,8 +287,8 @@ func (c *Snapshot) call(ctx context.Context, nodes []string, q transport.Request
 	return answers, all.Wait()
 }
 
-// Export writes a shard to w, see storage.Snapshot.Export. The stream of storage.NodeShard has the newest
-// version and nothing else, as it is for a node without peers that opens the snapshot.
+// Export writes a shard to w, see storage.Snapshot.Export. If a source fails, it continues from another. The stream of
+// storage.NodeShard contains only the newest version, which is what a standalone node needs to open the snapshot.
 func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) (storage.StreamInfo, error) {
 	if shard == storage.NodeShard {
 		key, value := sololog.Head{}.After(c.clock).Record()
@@ -300,7 +302,7 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 		for _, node := range c.failedLast(c.sources[shard]) {
 			err := e.from(ctx, c.router, node, request)
 			if errors.Is(err, transport.ErrSilent) {
-				if before, _ := c.failed.Swap(node, true); before != true && len(c.sources[shard]) > 1 { // the others have not had their time yet
+				if before, _ := c.failed.Swap(node, true); before != true && len(c.sources[shard]) > 1 { // give the other sources a full retry period
 					e.progress = time.Now()
 				}
 			}
@@ -310,7 +312,7 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 			c.failed.LoadOrStore(node, false)
 			again = again || errors.Is(err, base.ErrUnavailable) || errors.Is(err, base.ErrOverloaded)
 			err = fmt.Errorf("shard %d from node %s: %w", shard, node, err)
-			if failed != nil { // the kind of the error is that of the last attempt
+			if failed != nil { // only the last error is wrapped
 				err = fmt.Errorf("%w; previous error: %v", err, failed)
 			}
 			if failed = err; e.unwritable {
@@ -331,7 +333,7 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 // Newest returns the newest version that any shard had assigned.
 func (c *Snapshot) Newest() base.Version { return c.clock }
 
-// failedLast returns nodes in the order in which they are asked.
+// failedLast returns nodes in the order in which to try them: those that have failed before come last.
 func (c *Snapshot) failedLast(nodes []string) []string {
 	var first, last []string
 	for _, node := range nodes {
@@ -344,30 +346,31 @@ func (c *Snapshot) failedLast(nodes []string) []string {
 	return append(first, last...)
 }
 
-// exportSilence is after how long a source that sends nothing gives way to the next one. A healthy disk never takes so long for a piece.
+// exportSilence is how long a source may send nothing before the next source is tried. A healthy disk never takes that long for a
+// piece.
 const exportSilence = 2 * time.Minute
 
-// export writes the stream of a shard. Written bytes cannot be taken back, so after a break the stream is
-// read again from its start, and goes on if the beginning is the same.
+// export writes the stream of a shard. Written bytes cannot be taken back. So after an interruption, the stream is read again
+// from its start, and writing resumes only if the hash of the repeated prefix matches the hash of what was written.
 type export struct {
 	w          io.Writer
 	bytes      int64 // written so far
 	written    *xxhash.Digest
-	progress   time.Time // of the last write
+	progress   time.Time // time of the last write
 	unwritable bool
 
-	// Of the stream that is being read:
-	skip    int64 // bytes to come that were written before
+	// The state of the stream that is being read:
+	skip    int64 // remaining bytes of the prefix that was already written
 	skipped *xxhash.Digest
 	end     *transport.StreamSummary
 }
 
-// from takes the stream from one node.
+// from reads the stream from one node, and writes the bytes that were not written before.
 func (e *export) from(ctx context.Context, router transport.Router, node string, request []byte) error {
 	e.skip, e.skipped, e.end = e.bytes, xxhash.New(), nil
 	began := time.Now()
 	err := transport.StreamUnlessSilent(ctx, router, node, request, exportSilence, e.take)
-	if e.skip > 0 && e.skip < e.bytes { // the time in which the beginning has come again does not count
+	if e.skip > 0 && e.skip < e.bytes { // time spent rereading the prefix does not count as lack of progress
 		e.progress = e.progress.Add(time.Since(began))
 	}
 	if err == nil && (e.end == nil || e.skip > 0) {
@@ -397,7 +400,7 @@ func (e *export) take(piece []byte) error {
 	return err
 }
 
-// hashBody adds the data at an offset of a stream to a hash, as far as they are behind its header.
+// hashBody adds data, which starts at offset at of a stream, to a hash. It skips any bytes of the stream's header.
 func hashBody(h *xxhash.Digest, at int64, data []byte) {
 	_, _ = h.Write(data[min(max(storage.StreamHeaderBytes-at, 0), int64(len(data))):]) // a hash does not fail
 }
@@ -406,11 +409,11 @@ func hashBody(h *xxhash.Digest, at int64, data []byte) {
 func (c *Snapshot) Close() {
 	c.stop()
 	c.renewing.Wait()
-	_, _ = c.callAll(context.Background(), transport.SnapshotRelease) // where this fails the lease expires
+	_, _ = c.callAll(context.Background(), transport.SnapshotRelease) // if this fails, the part's lease expires
 }
 
-// MakeStandalone turns a store that has all shards of a cluster into that of a node without peers. It has
-// no effect on one that is that already.
+// MakeStandalone turns a store with all shards of a cluster into the store of a standalone node. It has no effect on a store that is
+// already standalone.
 func MakeStandalone(store *storage.Store) error {
 	newest, err := kvfsm.Detach(store)
 	if err != nil {

@@ -19,34 +19,33 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// source is a data directory that is left of the cluster.
+// source is a surviving data directory of the cluster.
 type source struct {
 	base.RecoverSource
 	store     *storage.Offline
 	log       *logstore.Offline       // nil if it cannot be read
-	committed map[base.GroupID]uint64 // newest entry that the log knows to be committed, whether it has it or not
-	newest    base.Version            // in the data of any group
-	leftOut   bool                    // since it contradicts the others
-	older     string                  // the problem that findOlder has found; "" if none
+	committed map[base.GroupID]uint64 // by group: the last index that the log knows to be committed, even if it lacks the entry
+	newest    base.Version            // the newest version in the data of any group
+	leftOut   bool                    // not used, because it contradicts the other sources
+	older     string                  // why findOlder considers it outdated; "" if it is not
 	held      []base.ShardID          // the shards of all its replicas
-	findings  consistency.Findings    // of comparisons with other nodes
+	findings  consistency.Findings    // the results of replica comparisons with other nodes
 }
 
-// replica is what a source has of a raft group.
+// replica is the data and log of one Raft group in one source.
 type replica struct {
 	*source
 	group        base.GroupID
-	shards       []base.ShardID       // that belong to the group there
-	log          *logstore.ReplicaLog // nil: there is none, or it does not go with the data
-	appliedIndex uint64               // newest entry that the data have
-	last         uint64               // newest entry of the log, or data
-	term         uint64               // of that entry; 0 if it is not known
-	cut          bool                 // the log is damaged behind last
-	unsound      bool                 // the data have turned out to be damaged
+	shards       []base.ShardID       // the shards that belong to the group in this source
+	log          *logstore.ReplicaLog // nil if there is no log, or if it does not continue the data
+	appliedIndex uint64               // index of the last entry that the data contains
+	last         uint64               // index of the last entry in the log or the data
+	term         uint64               // term of that entry; 0 if it is not known
+	cut          bool                 // the log is corrupt after the entry last
+	unsound      bool                 // the data has turned out to be corrupt
 }
 
-// openSource opens a directory. One that is damaged is no error, but a source with a
-// problem and without a store.
+// openSource opens a directory. If the directory is corrupt, it returns no error but a source with a Problem and a nil store.
 func openSource(cfg storage.Config, dir, raftDir string) (*source, error) {
 	src := &source{RecoverSource: base.RecoverSource{Dir: dir}, committed: map[base.GroupID]uint64{}}
 	cfg.Dir = dir
@@ -77,7 +76,8 @@ func openSource(cfg storage.Config, dir, raftDir string) (*source, error) {
 	return src, nil
 }
 
-// passes reports whether another attempt may succeed where one failed with err. To go on without such a directory could lose writes.
+// passes reports whether err may be temporary, so that another attempt could succeed. Such an error fails the recovery, because
+// continuing without the directory could lose writes.
 func passes(err error) bool { return cryptfs.IsNoAnswer(err) || diskio.IsUnreadable(err) }
 
 func noLog(err error) string {
@@ -95,7 +95,7 @@ func (s *source) close() error {
 	return errors.Join(errs...)
 }
 
-// replicas returns what the source has of each group, but for the catalog.
+// replicas returns the source's replica of each group, except for the catalog.
 func (s *source) replicas() ([]*replica, error) {
 	if s.store == nil {
 		return nil, nil
@@ -154,14 +154,14 @@ func (s *source) hasAll(shards []base.ShardID) bool {
 	return !slices.ContainsFunc(shards, func(id base.ShardID) bool { return !slices.Contains(s.held, id) })
 }
 
-// damaged notes that a group cannot be taken from the source.
+// damaged records a problem with a group in the source for the report, unless the source already has one.
 func (s *source) damaged(group base.GroupID, err error) {
 	if s.Problem == "" {
 		s.Problem = fmt.Sprintf("%s: %v", nameOf(group), err)
 	}
 }
 
-// nameOf returns what a group is called: a shard, if it has always had one.
+// nameOf returns the name of a group for messages. A group that has always had exactly one shard is named after that shard.
 func nameOf(group base.GroupID) string {
 	if shard, single := group.Single(); single {
 		return fmt.Sprintf("shard %d", shard)
@@ -169,7 +169,7 @@ func nameOf(group base.GroupID) string {
 	return fmt.Sprintf("group %d", group)
 }
 
-// replica returns what the source has of a group; nil if that is nothing.
+// replica returns the source's replica of a group, or nil if the source has neither data nor a usable log for the group.
 func (s *source) replica(group base.GroupID, shards []base.ShardID, log *logstore.ReplicaLog) (*replica, error) {
 	has := false
 	for _, id := range shards {
@@ -200,22 +200,21 @@ func (s *source) replica(group base.GroupID, shards []base.ShardID, log *logstor
 	return r, nil
 }
 
-// continues reports whether a log goes on where the data end. It does not if the node died
-// while it installed a snapshot: then the log begins after the snapshot.
+// continues reports whether a log continues data that contains the entries up to the index data. It does not if the node died while
+// installing a snapshot, because the log then begins after that snapshot.
 func continues(log *logstore.ReplicaLog, data uint64) bool {
 	return log.Snapshot.OnDiskIndex <= data && log.First <= max(log.Snapshot.Index, data)+1
 }
 
-// before reports whether another replica is more up to date. Of two that are equal it is the one that has
-// more shards, since those of a sealed group may have another one already.
+// before reports whether r is less up to date than other. Of two otherwise equal replicas, the one with more shards is preferred,
+// because the shards of a sealed group may already have moved to another group.
 func (r *replica) before(other *replica) bool {
 	return cmp.Or(cmp.Compare(r.term, other.term), cmp.Compare(r.last, other.last),
 		cmp.Compare(r.appliedIndex, other.appliedIndex), cmp.Compare(len(r.shards), len(other.shards))) < 0
 }
 
-// mostUpToDate returns the replica whose log is the most up to date; nil if there are none.
-// What is applied is committed: a replica without a log counts if its data are ahead of
-// all logs.
+// mostUpToDate returns the replica with the most up-to-date log, or nil if there are no replicas. Applied entries are committed,
+// so a replica without a log is chosen if its data is ahead of all logs.
 func mostUpToDate(replicas []*replica) *replica {
 	var logged, bare *replica
 	for _, r := range replicas {
@@ -234,7 +233,7 @@ func mostUpToDate(replicas []*replica) *replica {
 	return logged
 }
 
-// voters returns the voting members of a replica's group, as its log has them.
+// voters returns the voting members of a replica's group, according to its log.
 func (r *replica) voters() (map[uint64]bool, error) {
 	members := map[uint64]bool{}
 	if r == nil || r.log == nil {
@@ -253,7 +252,7 @@ func (r *replica) voters() (map[uint64]bool, error) {
 		return members, nil
 	}
 	err := r.source.log.Entries(r.log.NodeInfo, from, func(e raftpb.Entry) error {
-		if e.Index > r.last { // the rest is damaged
+		if e.Index > r.last { // the rest of the log is corrupt
 			return errStop
 		}
 		if e.Type != raftpb.ConfigChangeEntry || len(e.Cmd) == 0 {
@@ -277,8 +276,8 @@ func (r *replica) voters() (map[uint64]bool, error) {
 	return members, err
 }
 
-// countVoters returns how many of the voting members of a shard the sources have whole, and
-// how many there are.
+// countVoters returns how many voting members of a group are among the sources with an intact and current log, and how many voting
+// members the group has.
 func countVoters(chosen *replica, all []*replica) (there, voters int, err error) {
 	members, err := chosen.voters()
 	if err != nil {
