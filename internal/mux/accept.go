@@ -14,8 +14,7 @@ import (
 // the process has no file descriptor left.
 const acceptPause = 50 * time.Millisecond
 
-// refusalBytes is how much of what a refused peer sends is discarded: more than
-// the ClientHello of TLS has.
+// refusalBytes is how much input from a refused peer is read and discarded. It exceeds the size of a TLS ClientHello.
 const refusalBytes = 16 << 10
 
 func (m *Mux) accept() {
@@ -58,8 +57,8 @@ func (m *Mux) admit(conn net.Conn) (*incoming, error) {
 	return a, nil
 }
 
-// evictLocked reports whether there may be one more handshake. If there are too many,
-// it closes the oldest one that is old enough. REQUIRES: mu is held.
+// evictLocked reports whether another handshake may start. If the limit is reached, it makes room by closing the oldest
+// handshake, provided that it is at least evictAfter old. REQUIRES: mu is held.
 func (m *Mux) evictLocked(now time.Time) bool {
 	if m.mu.handshakes.Len() < m.limits.maxHandshakes {
 		return true
@@ -82,7 +81,7 @@ func (m *Mux) endHandshakeLocked(a *incoming) {
 	}
 }
 
-// serve runs an accepted connection to its end.
+// serve performs the handshake of an accepted connection, runs its service's handler, and closes the connection.
 func (m *Mux) serve(a *incoming) {
 	defer m.remove(a)
 	conn, s, err := m.handshake(a)
@@ -131,7 +130,8 @@ func (m *Mux) handshake(a *incoming) (net.Conn, *service, error) {
 	return conn, s, nil
 }
 
-// notServed returns why a kind has no service. A node that runs serves all kinds of its version.
+// notServed returns the error for a kind that has no service. A running node serves all kinds that its version uses, so a missing
+// service for one of those means that the node is starting or stopping.
 func notServed(kind byte) error {
 	if checkKind(kind) != nil || kind == KindRPC {
 		return fmt.Errorf("%w: kind %d", ErrNotServed, kind)
@@ -139,8 +139,8 @@ func notServed(kind byte) error {
 	return fmt.Errorf("%w: kind %d", errNotRunning, kind)
 }
 
-// classify returns why a hello or its answer failed: in TLS 1.3 the peer may reject
-// the certificate after the TLS handshake.
+// classify categorizes the error of a hello or its answer. In TLS 1.3, the peer may reject our certificate only after the
+// handshake has completed on this side, so the error may come from TLS.
 func (m *Mux) classify(err error) error {
 	if m.serverTLS == nil {
 		return err
@@ -148,10 +148,10 @@ func (m *Mux) classify(err error) error {
 	return classifyTLSError(err)
 }
 
-// refuse sends the peer the reason of a refusal, and returns it.
+// refuse sends the peer the reason for a refusal, if the protocol has an answer for it, and returns fault.
 func (m *Mux) refuse(conn net.Conn, fault error) error {
 	if a, ok := answerTo(fault); ok {
-		_ = answer(conn, a) // the fault is logged in any case
+		_ = answer(conn, a) // the caller logs the fault in any case
 	}
 	return fault
 }
@@ -162,8 +162,8 @@ func answer(conn net.Conn, last byte) error {
 	return err
 }
 
-// letPeerRead waits until a refused peer has read the answer. TCP would discard that
-// if the connection were closed while data of the peer are unread.
+// letPeerRead waits until a refused peer has read the answer. If the connection were closed with unread input, TCP would reset it
+// and discard the answer.
 func (m *Mux) letPeerRead(raw net.Conn, fault error) {
 	if errors.Is(fault, os.ErrDeadlineExceeded) {
 		return
@@ -176,7 +176,7 @@ func (m *Mux) letPeerRead(raw net.Conn, fault error) {
 	}
 }
 
-// assign registers the connection with its service; nil if there is none.
+// assign registers the connection with the service for its kind, and returns that service, or nil if there is none.
 func (m *Mux) assign(a *incoming, kind byte, conn net.Conn) *service {
 	m.mu.Lock()
 	defer m.mu.Unlock()

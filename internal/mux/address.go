@@ -6,11 +6,12 @@ import (
 	"slices"
 )
 
-// Reachable returns an address at which other nodes can dial the port. A name stays as it is, since certificates may have nothing
-// else. For all addresses it chooses one, and logs a warning if other nodes cannot use it.
+// Reachable returns an address at which other nodes can dial the port. A host name is kept as it is, because certificates may
+// list only names. If the port listens on all interfaces, Reachable chooses one IP address, and logs a warning if other nodes
+// cannot use it.
 func (m *Mux) Reachable() string { return m.cfg.reachable(m.Addr(), net.InterfaceAddrs) }
 
-// reachable is Reachable for a port that listens at an address. interfaces returns the addresses of the machine.
+// reachable implements Reachable for a port that listens on the given address. interfaces returns the addresses of this machine.
 func (c *Config) reachable(listening string, interfaces func() ([]net.Addr, error)) string {
 	host, port, err := net.SplitHostPort(listening)
 	if err != nil {
@@ -27,7 +28,7 @@ func (c *Config) reachable(listening string, interfaces func() ([]net.Addr, erro
 		c.Logger.Error("cannot list this machine's addresses; listen on a specific address, or set an advertise address", "error", err)
 	}
 	certified, checked := c.certifiedIPs()
-	if c.ServerName != "" { // a shared certificate may list the address of a service, which leads to any node
+	if c.ServerName != "" { // a shared certificate may list the address of a load-balanced service, which leads to any node
 		certified = slices.DeleteFunc(certified, func(ip net.IP) bool { return !slices.ContainsFunc(ipsOf(addrs), ip.Equal) })
 	}
 	ip := chooseIP(addrs, certified)
@@ -41,8 +42,9 @@ func (c *Config) reachable(listening string, interfaces func() ([]net.Addr, erro
 	return net.JoinHostPort(ip.String(), port)
 }
 
-// certifiedIPs returns the IP addresses in the certificate of the node that other machines can dial. checked is false if the
-// certificate is not known here, or if nodes compare certificates with a fixed name.
+// certifiedIPs returns the global unicast IP addresses in this node's certificate. checked reports whether peers will verify the
+// dialed address against that certificate. It is false if the certificate is not available here, or if peers verify a fixed
+// ServerName.
 func (c *Config) certifiedIPs() (ips []net.IP, checked bool) {
 	if c.TLS == nil {
 		return nil, false
@@ -58,14 +60,15 @@ func (c *Config) certifiedIPs() (ips []net.IP, checked bool) {
 	return slices.DeleteFunc(own.IPAddresses, func(ip net.IP) bool { return !ip.IsGlobalUnicast() }), c.ServerName == ""
 }
 
-// chooseIP returns the address to advertise. Other nodes accept only a certified one, and the first address of a machine is often
-// another: that of a bridge for containers, one of the other family, or a temporary IPv6 address.
+// chooseIP returns the address to advertise. It prefers an address from the certificate, because other nodes accept no other. The
+// first address of a machine is often unsuitable: it may belong to a container bridge or the other IP family, or be a temporary
+// IPv6 address.
 func chooseIP(interfaces []net.Addr, certified []net.IP) net.IP {
 	own := ipsOf(interfaces)
 	if i := slices.IndexFunc(own, func(ip net.IP) bool { return slices.ContainsFunc(certified, ip.Equal) }); i >= 0 {
 		return own[i]
 	}
-	if len(certified) == 1 { // the machine gets it later, or a NAT has it; several may be those of several nodes
+	if len(certified) == 1 { // assume that the machine gets it later, or is behind NAT; several addresses may belong to several nodes
 		return certified[0]
 	}
 	if i := slices.IndexFunc(own, net.IP.IsGlobalUnicast); i >= 0 {

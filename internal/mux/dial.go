@@ -15,14 +15,12 @@ import (
 	"github.com/distributedcache/cache/internal/base/errno"
 )
 
-// Dial opens a connection of a kind to the node at addr, a host and a port or a Target, and
-// returns it when the node has accepted it, which must serve the kind. It gives
-// up when ctx is done, or after ten seconds; neither affects a connection that
-// is open. The connection belongs to the caller, who must close it.
+// Dial opens a connection of the given kind to the node at addr, which is a host and port, or a Target. It returns once the node
+// has accepted the connection, which requires that the node serves the kind. It gives up when ctx is done, or after ten seconds;
+// neither affects a connection that is already open. The caller owns the connection and must close it.
 //
-// Errors wrap base.ErrUnavailable and, where the reason is known, one of the
-// errors of this package; base.ErrInvalid if the fault is in how this node is
-// configured; net.ErrClosed after Close.
+// Errors wrap base.ErrUnavailable and, if the reason is known, one of the errors of this package. They wrap base.ErrInvalid
+// instead if this node is misconfigured. After Close, the error is net.ErrClosed.
 func (m *Mux) Dial(ctx context.Context, addr string, kind byte) (net.Conn, error) {
 	if err := checkKind(kind); err != nil {
 		return nil, err
@@ -56,7 +54,7 @@ func (m *Mux) dial(ctx context.Context, node, addr string, kind byte) (net.Conn,
 	if err != nil {
 		return nil, err
 	}
-	// Whatever follows ends with ctx, but only after the socket has told why it stalled.
+	// The handshake is aborted when ctx is done, but only after stallOf has inspected the socket to find out why it stalled.
 	handshake, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer end(nil)
 	stop := context.AfterFunc(ctx, func() {
@@ -86,7 +84,7 @@ func (m *Mux) dial(ctx context.Context, node, addr string, kind byte) (net.Conn,
 	return conn, nil
 }
 
-// connect opens a connection to a host, or to one IP address of it.
+// connect opens a TCP connection to addr. If ip is not empty, it dials that IP address instead of looking up the host.
 func (m *Mux) connect(ctx context.Context, addr, ip string) (conn net.Conn, err error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -104,10 +102,11 @@ func (m *Mux) connect(ctx context.Context, addr, ip string) (conn net.Conn, err 
 	return m.race(ctx, ips, port)
 }
 
-// headStart is how long an address may take before the next one is tried beside it (RFC 8305).
+// headStart is how long a connection attempt may take before the next address is tried in parallel (RFC 8305).
 const headStart = 300 * time.Millisecond
 
-// race opens a connection to the first of several IP addresses that accepts one.
+// race dials several IP addresses, staggered by headStart, and returns the first connection that succeeds. If all fail, it returns
+// the most informative error.
 func (m *Mux) race(ctx context.Context, ips []string, port string) (net.Conn, error) {
 	type result struct {
 		conn net.Conn
@@ -154,8 +153,8 @@ func (m *Mux) race(ctx context.Context, ips []string, port string) (net.Conn, er
 	}
 }
 
-// weight orders the failures to reach the addresses of one host by what they say about it. If it refuses connections at
-// one, and this machine has no way to another, no process listens.
+// weight ranks the errors from dialing the addresses of one host. The highest rank is reported. For example, if the host refuses
+// connections at one address and this machine has no route to another, the refusal is what matters: no process is listening.
 func weight(err error) int {
 	switch {
 	case errno.Is(err, syscall.ENETUNREACH, syscall.EADDRNOTAVAIL, syscall.EAFNOSUPPORT):
@@ -166,8 +165,8 @@ func weight(err error) int {
 	return 2
 }
 
-// sendHello sends the hello and reads the answer. The answer is read even if the hello
-// could not be sent, because a peer that refuses says why before it closes.
+// sendHello sends the hello, preceded by a request for the peer's node ID if node is not empty, and reads the answer. It reads the
+// answer even if the write failed, because a peer that refuses the connection sends the reason before it closes.
 func (m *Mux) sendHello(conn net.Conn, node string, kind byte) error {
 	question, hello := newGreeting(kindName), newGreeting(kind)
 	hellos := hello[:]
@@ -182,7 +181,7 @@ func (m *Mux) sendHello(conn net.Conn, node string, kind byte) error {
 	return errors.Join(m.classify(err), failed)
 }
 
-// readAnswerOf reads the answer to a hello, and before it the introduction if a node is wanted.
+// readAnswerOf reads the answer to a hello. If wanted is not empty, it first reads the peer's node ID and compares it with wanted.
 func readAnswerOf(r io.Reader, wanted string) error {
 	if wanted == "" {
 		return readAnswer(r)

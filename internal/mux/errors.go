@@ -16,34 +16,33 @@ import (
 	"github.com/distributedcache/cache/internal/base/errno"
 )
 
-// What can be wrong between two nodes. Dial returns them, wrapped together with
-// base.ErrUnavailable, and the accepting side logs them.
+// Reasons why two nodes cannot connect. Dial returns them wrapped together with base.ErrUnavailable, and the accepting side logs
+// them.
 var (
-	// ErrTLSPeer: the peer has TLS, this node has not.
+	// ErrTLSPeer means that the peer uses TLS and this node does not.
 	ErrTLSPeer = errors.New("the peer uses TLS but this node does not; give both nodes certificates from the same CA")
-	// ErrPlaintextPeer: the peer has no TLS, this node has.
+	// ErrPlaintextPeer means that this node uses TLS and the peer does not.
 	ErrPlaintextPeer = errors.New("the peer uses plaintext but this node uses TLS; give both nodes certificates from the same CA")
-	// ErrUntrusted: the certificate of the peer was not accepted here.
+	// ErrUntrusted means that this node did not accept the peer's certificate.
 	ErrUntrusted = errors.New("the certificate of the peer is not accepted")
-	// ErrRejected: the peer ended the TLS handshake, usually because it did not
-	// accept the certificate of this node.
+	// ErrRejected means that the peer aborted the TLS handshake, usually because it did not accept this node's certificate.
 	ErrRejected = errors.New("the peer rejected this node; check the peer's log for the reason")
-	// ErrHandshake: the TLS handshake failed for another reason, such as a peer
-	// without a certificate or without TLS 1.3.
+	// ErrHandshake means that the TLS handshake failed for another reason, such as a peer without a certificate or without TLS 1.3.
 	ErrHandshake = errors.New("TLS handshake failed")
-	// ErrNotPeer: what is at the other end is no node.
+	// ErrNotPeer means that the program at the other end is not a cache node.
 	ErrNotPeer = errors.New("the peer is not a cache node")
-	// ErrVersion: the peer has another version of the greeting.
+	// ErrVersion means that the peer uses another version of the hello protocol.
 	ErrVersion = errors.New("the peer uses a different protocol version")
-	// ErrNotServed: the peer does not serve the kind, perhaps not yet.
+	// ErrNotServed means that the peer does not serve this kind of connection, possibly because it is still starting.
 	ErrNotServed = errors.New("the peer does not serve connections of this kind")
-	// ErrOtherNode: the peer is not the node of the Target.
+	// ErrOtherNode means that the peer is not the node that the Target specifies.
 	ErrOtherNode = errors.New(base.OfAnotherNode)
-	// ErrBusy: there were too many connections.
+	// ErrBusy means that the limit on connections or handshakes was reached.
 	ErrBusy = errors.New("too many connections")
-	// ErrStalled: TCP has connected, but the handshake did not end in time. The peer's process may be frozen.
+	// ErrStalled means that TCP connected, but the handshake did not finish in time. The peer's process may be frozen.
 	ErrStalled = errors.New("the handshake stalled after TCP had connected")
-	// ErrLargePackets is ErrStalled with evidence that the network is at fault. TLS handshakes fill whole packets.
+	// ErrLargePackets is ErrStalled with evidence that the network drops packets. A TLS handshake sends full-size packets, so this
+	// points to an MTU problem.
 	ErrLargePackets = fmt.Errorf("%w, because large packets are lost", ErrStalled)
 )
 
@@ -63,7 +62,7 @@ func classifyTLSError(err error) error {
 		return ErrNotPeer
 	case errors.As(err, &cert):
 		return fmt.Errorf("%w: %w", ErrUntrusted, err)
-	case errors.As(err, &op) && op.Op == "remote error": // how crypto/tls marks what the peer said
+	case errors.As(err, &op) && op.Op == "remote error": // this is how crypto/tls marks an alert from the peer
 		return fmt.Errorf("%w: %w", ErrRejected, err)
 	case categoryOf(err) != nil || errors.Is(err, base.ErrInvalid):
 		return err
@@ -75,10 +74,10 @@ func classifyTLSError(err error) error {
 // errEnded is the category of connections that ended without a protocol error.
 var errEnded = errors.New("the connection ended")
 
-// errNotRunning is ErrNotServed at every start and stop of a node whose peers run.
+// errNotRunning is the expected form of ErrNotServed: this node is starting or stopping while its peers are running.
 var errNotRunning = fmt.Errorf("%w now", ErrNotServed)
 
-// categoryOf returns which of the errors above err is, errEnded, or nil.
+// categoryOf returns the error of this package that fault wraps, errEnded if the connection was closed or timed out, or nil.
 func categoryOf(fault error) error {
 	for _, target := range []error{
 		ErrTLSPeer, ErrPlaintextPeer, ErrUntrusted, ErrRejected, ErrHandshake, ErrNotPeer, ErrVersion, errNotRunning, ErrNotServed, ErrOtherNode, ErrBusy,
@@ -100,19 +99,19 @@ func categoryOf(fault error) error {
 	return nil
 }
 
-// logEvery is the least time between two logged errors of a category: an
-// unauthenticated peer must neither fill the log nor hide other refusals in it.
+// logEvery is the minimum time between two logged errors of one category. An unauthenticated peer must be able neither to fill the
+// log nor to crowd out refusals of other categories.
 const logEvery = 10 * time.Second
 
-// maxLogBytes is how much of an error is logged. A certificate, which may have been
-// made to be read in a log, can have tens of kilobytes.
+// maxLogBytes is how much of an error message is logged. The message may quote a peer's certificate, which can be tens of kilobytes
+// of text crafted to mislead a reader of the log.
 const maxLogBytes = 300
 
 // LogLimit limits how often errors of peers are logged. The zero value is ready for use.
 type LogLimit struct {
 	mu      sync.Mutex
-	next    map[error]time.Time // by category
-	skipped map[error]int       // since the last one of a category
+	next    map[error]time.Time // by category: the earliest time at which to log again
+	skipped map[error]int       // by category: errors suppressed since the last logged one
 }
 
 // Allow reports whether to log an error of a category now, and how many of the category were
@@ -132,9 +131,10 @@ func (l *LogLimit) Allow(category error, now time.Time) (skipped int, ok bool) {
 	return skipped, true
 }
 
-// logRefusal logs why a connection that came in was refused.
+// logRefusal logs why an incoming connection was refused.
 func (m *Mux) logRefusal(peer net.Addr, fault error) {
-	// Monitoring and peers test whether the port is open, and hang up at any point, also by a reset. That is no refusal.
+	// Monitoring tools and peers probe whether the port is open, and may close or reset the connection at any point. That is not
+	// a refusal.
 	if errors.Is(fault, io.EOF) || errors.Is(fault, net.ErrClosed) || errno.Is(fault, syscall.ECONNRESET, syscall.EPIPE) {
 		return
 	}

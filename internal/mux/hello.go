@@ -8,28 +8,26 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// The kinds of connections. The numbers go over the wire: they are added to,
-// never changed and never used again.
+// The kinds of connections. The numbers are sent over the wire, so they may be added to, but never changed or reused.
 const (
-	// KindMessages carries the messages of raft, one way.
+	// KindMessages carries Raft messages, in one direction.
 	KindMessages byte = 1
-	// KindSnapshot carries one snapshot of a shard, one way.
+	// KindSnapshot carries one snapshot transfer, in one direction.
 	KindSnapshot byte = 2
-	// KindRPC is served by nobody any more.
+	// KindRPC is a reserved number that no node serves.
 	KindRPC byte = 3
 	// KindGossip carries the gossip of memberlist.
 	KindGossip byte = 4
 	// KindCalls carries requests between nodes.
 	KindCalls byte = 5
-	// kindName asks for the id of the node. A second hello follows, with the kind of the connection.
+	// kindName asks for the node's ID. A second hello follows, with the kind of the connection.
 	kindName byte = 6
 
 	maxKind = KindCalls
 )
 
-// Hello and answer: magic, version, and one byte that is the kind or the
-// answer. Their length and the place of the version are the same in every
-// version, so that nodes of different versions recognize one another.
+// A hello and its answer each consist of the magic, the version, and one byte that holds the kind or the answer code. The length and
+// the position of the version are the same in every version, so that nodes of different versions recognize one another.
 const (
 	magic      = "dcr"
 	version    = 1
@@ -39,12 +37,13 @@ const (
 // The answers to a hello.
 const (
 	answerOK        byte = 0 // the connection is handed to the service of its kind
-	answerNotServed byte = 1 // there is no service of the kind
-	answerVersion   byte = 2 // the version of the hello is not spoken
-	answerPlaintext byte = 3 // to a TLS handshake: there is no TLS here
-	answerTLS       byte = 4 // to a hello outside TLS: there is TLS here
+	answerNotServed byte = 1 // there is no service for the kind
+	answerVersion   byte = 2 // the version of the hello is not supported
+	answerPlaintext byte = 3 // answer to a TLS handshake: this node does not use TLS
+	answerTLS       byte = 4 // answer to a plaintext hello: this node requires TLS
 )
 
+// greeting is an encoded hello or answer.
 type greeting [helloBytes]byte
 
 func newGreeting(last byte) (g greeting) {
@@ -53,15 +52,14 @@ func newGreeting(last byte) (g greeting) {
 	return g
 }
 
-// isGreeting reports whether the bytes are of any version of this protocol.
+// isGreeting reports whether the bytes are a hello or an answer, in any version of this protocol.
 func (g greeting) isGreeting() bool { return string(g[:len(magic)]) == magic }
 
-// isTLS reports whether the bytes are the head of a TLS handshake: the type of
-// the record and the major version, which all versions of TLS share.
+// isTLS reports whether the bytes are the start of a TLS handshake. It checks the record type and the major version, which are the
+// same in all versions of TLS.
 func (g greeting) isTLS() bool { return g[0] == 22 && g[1] == 3 }
 
-// decode returns the kind or the answer. Its range is not checked: a newer node
-// may have more of them.
+// decode returns the kind or the answer code. It does not check the range, because a newer node may know more values.
 func (g greeting) decode() (byte, error) {
 	switch {
 	case g.isTLS():
@@ -83,7 +81,7 @@ func readHello(r io.Reader) (kind byte, err error) {
 	return g.decode()
 }
 
-// readAnswer reads whether the connection was accepted.
+// readAnswer reads the answer to a hello. It returns nil if the connection was accepted, and otherwise the reason for the refusal.
 func readAnswer(r io.Reader) error {
 	answer, err := readHello(r)
 	if err != nil {
@@ -105,8 +103,8 @@ func readAnswer(r io.Reader) error {
 	}
 }
 
-// answerTo returns the answer to a hello that is refused; ok is false if there
-// is none, so that a program that is no node learns nothing.
+// answerTo returns the answer code for a refused hello. ok is false if nothing should be sent, so that a program that is not a node
+// learns nothing about this port.
 func answerTo(fault error) (answer byte, ok bool) {
 	switch {
 	case errors.Is(fault, ErrNotServed):

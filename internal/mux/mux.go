@@ -20,45 +20,39 @@ import (
 	"github.com/distributedcache/cache/internal/base/outside"
 )
 
-// Network opens and accepts the connections between nodes. The kind says what a connection is
-// for. A Mux is one.
+// Network opens and accepts the connections between nodes. The kind of a connection says what it is used for. Mux implements
+// Network.
 type Network interface {
-	// Introduce sets the id of this node, which a Dial of a Target checks. It is called before Serve.
+	// Introduce sets the ID of this node, which peers check when they dial a Target. It must be called before Serve.
 	Introduce(node string)
 	// Dial opens a connection to the node at addr, which may be a Target. It gives up when ctx is done, which does not
 	// affect a connection that is open.
 	Dial(ctx context.Context, addr string, kind byte) (net.Conn, error)
-	// Serve hands every connection of the kind that a peer opens to handle, each on a goroutine of
-	// its own, and closes it when handle returns. stop closes these connections and returns after
-	// all handlers did.
+	// Serve passes every incoming connection of the kind to handle, each on its own goroutine, and closes the connection when handle
+	// returns. stop closes these connections and waits for all handlers to return.
 	Serve(kind byte, handle func(net.Conn)) (stop func(), err error)
 }
 
-// Config says where a node listens and how it and its peers show who they are.
-// Either TLS or Insecure must be set.
+// Config says where a node listens, and how it and its peers authenticate. Exactly one of TLS and Insecure must be set.
 type Config struct {
-	// Listen is a host and a port as of net.Listen, such as "10.0.0.1:7000",
-	// "[::]:7000" or "127.0.0.1:0".
+	// Listen is a host and port in the format of net.Listen, such as "10.0.0.1:7000", "[::]:7000" or "127.0.0.1:0".
 	Listen string
 
-	// TLS returns the credentials of this node. It is called for each
-	// connection, from any goroutine, and must return quickly. The result is
-	// not changed. It needs a certificate that serves as that of a server and
-	// of a client, and the CA that signs those of nodes in RootCAs or
-	// ClientCAs; most of the rest is overruled. Peers are verified against the
-	// host they are dialled at, unless there is a ServerName.
+	// TLS returns the credentials of this node. It is called for each connection, from any goroutine, and must return quickly. The
+	// result is not modified. It needs a certificate that is valid for both server and client authentication, and, in RootCAs or
+	// ClientCAs, the CA that signs the certificates of nodes. Most other settings are overridden. A peer's certificate is verified
+	// against the dialed host, unless a ServerName is set.
 	TLS func() (*tls.Config, error)
-	// ServerName, if set, replaces that of the credentials.
+	// ServerName, if set, overrides the ServerName of the credentials.
 	ServerName string
 	// VerifyPeer, if not nil, checks the certificate of a peer after the chain was
 	// verified, on both sides. An error refuses the connection.
 	VerifyPeer func(*x509.Certificate) error
 
-	// Insecure does without TLS. Peers are not authenticated, so only loopback
-	// addresses are listened at and dialled.
+	// Insecure disables TLS. Peers are then not authenticated, so only loopback addresses are listened on and dialed.
 	Insecure bool
 
-	// Logger gets the connections that are refused; nil discards.
+	// Logger receives messages about refused connections; nil discards them.
 	Logger *slog.Logger
 }
 
@@ -77,25 +71,23 @@ func (c *Config) validate() error {
 
 // limits bound the resources of connections that are not authenticated yet.
 type limits struct {
-	// handshakeTimeout is how long a connection may take for its TLS handshake and
-	// to say what it is for.
+	// handshakeTimeout is how long an accepted connection may take to complete its TLS handshake and send its hello.
 	handshakeTimeout time.Duration
-	// dialTimeout is the same on the other side, and for connecting.
+	// dialTimeout is the corresponding limit on the dialing side, and includes the time to connect.
 	dialTimeout time.Duration
 	// refusalTimeout is how long a refused peer may take to read the answer.
 	refusalTimeout time.Duration
-	// maxHandshakes is how many connections may be about to say what they are
-	// for. A handshake takes about 100 kB and a millisecond of a processor.
+	// maxHandshakes bounds the accepted connections that have not sent their hello yet. A handshake takes about 100 kB of memory and
+	// a millisecond of CPU time.
 	maxHandshakes int
-	// evictAfter is the age from which on one of those is closed for a new one if
-	// there are too many: a handshake takes far less, so idle connections cannot
-	// keep nodes out.
+	// evictAfter is the age from which an unfinished handshake is closed to make room for a new one, once maxHandshakes is reached.
+	// A real handshake takes far less time, so idle connections cannot lock out nodes.
 	evictAfter time.Duration
-	// maxConns is how many connections are accepted: some for each of a few
-	// hundred peers, and as many again that are about to be given up.
+	// maxConns bounds all accepted connections. It allows a few for each of several hundred peers, and as many again for dead
+	// connections that have yet to time out.
 	maxConns int
-	// verifyEvery is the time between two verifications of the certificates of open connections. Files with
-	// credentials are read again as often.
+	// verifyEvery is how often the certificates of open connections are verified again. Credential files are reloaded at the same
+	// interval.
 	verifyEvery time.Duration
 }
 
@@ -106,13 +98,12 @@ func defaultLimits() limits {
 	}
 }
 
-// deadPeerAfter is how long data may stay unacknowledged before the connection is
-// closed. Without it a connection that has survived a partition goes on only after
-// the exponential back-off of TCP.
+// deadPeerAfter is how long sent data may stay unacknowledged before the connection is closed. Without this limit, a connection that
+// survives a network partition would resume only after TCP's exponential backoff.
 const deadPeerAfter = 5 * time.Second
 
-// AllowSlowReader lifts deadPeerAfter from a connection: Linux also counts the time in which a peer that is
-// alive reads nothing. The caller has to notice a dead peer in another way.
+// AllowSlowReader removes the deadPeerAfter limit from a connection, because Linux also applies that limit to a live peer that is
+// not reading. The caller must then detect a dead peer in another way.
 func AllowSlowReader(conn net.Conn) error {
 	if c, ok := conn.(*tlsConn); ok {
 		conn = c.raw
@@ -137,9 +128,9 @@ type Mux struct {
 	names     *names
 	serverTLS *tls.Config // nil without TLS
 	logLimit  LogLimit
-	wg        sync.WaitGroup  // accept, and a goroutine for each connection
-	tlsCalls  outside.Group   // handshakes and verifications, which run functions of the program
-	open      context.Context // ends with Close
+	wg        sync.WaitGroup  // the accept loop, and one goroutine for each connection
+	tlsCalls  outside.Group   // handshakes and verifications, which call application code that may hang
+	open      context.Context // canceled by Close
 	end       context.CancelCauseFunc
 
 	mu struct {
@@ -148,35 +139,33 @@ type Mux struct {
 		node       string // see Introduce
 		services   map[byte]*service
 		conns      map[*incoming]struct{}
-		dialled    map[*peerConn]struct{} // as many as the callers of Dial keep open
-		verified   time.Time              // when Recheck has last verified certificates
+		dialled    map[*peerConn]struct{} // the open TLS connections that Dial has returned
+		verified   time.Time              // when Recheck last verified the certificate chains
 		handshakes *list.List             // of *incoming, the oldest first
-		accepted   uint64                 // connections since the start
-		refused    uint64                 // of those, were not handed to a handler
+		accepted   uint64                 // number of connections accepted since the start
+		refused    uint64                 // how many of them never reached a handler
 	}
 }
 
-// service is what Serve was called with.
+// service is a handler that was registered with Serve.
 type service struct {
 	handle func(net.Conn)
 	wg     sync.WaitGroup // a goroutine for each connection
 }
 
-// incoming is a connection that was accepted. To end it, close raw: that never
-// blocks, and closing TLS may.
+// incoming is an accepted connection. To abort it, close raw, which never blocks, whereas closing the TLS connection may.
 type incoming struct {
 	raw       net.Conn
 	since     time.Time
 	handshake *list.Element // in Mux.mu.handshakes, nil afterwards; guarded by Mux.mu
-	service   *service      // nil before the peer has said what it is for; guarded by Mux.mu
-	// peer is nil before the certificate of the other side is verified, and without TLS; guarded by Mux.mu.
+	service   *service      // nil until the peer has sent its hello; guarded by Mux.mu
+	// peer is nil until the peer's certificate is verified, and always nil without TLS; guarded by Mux.mu.
 	peer *peerConn
 }
 
 // Listen opens the port. Close must be called.
 //
-// Errors wrap base.ErrInvalid if the configuration must change, and
-// base.ErrUnavailable if not, as when the port is in use.
+// Errors wrap base.ErrInvalid if the configuration must be changed, and base.ErrUnavailable otherwise, as when the port is in use.
 func Listen(cfg Config) (*Mux, error) { return listen(cfg, defaultLimits()) }
 
 func listen(cfg Config, limits limits) (*Mux, error) {
@@ -227,7 +216,7 @@ func listenError(address string, err error) error {
 	}
 }
 
-// Addr returns the address it listens at.
+// Addr returns the address that the Mux listens on.
 func (m *Mux) Addr() string { return m.listener.Addr().String() }
 
 // Serve implements Network. A handler must not call stop.
@@ -262,8 +251,7 @@ func (m *Mux) stop(kind byte, s *service) {
 	s.wg.Wait()
 }
 
-// Close closes the listener and all accepted connections, and returns after all
-// handlers did. It may be called again.
+// Close closes the listener and all accepted connections, and waits for all handlers to return. It may be called more than once.
 func (m *Mux) Close() error {
 	m.mu.Lock()
 	again := m.mu.closed

@@ -12,24 +12,24 @@ import (
 )
 
 const (
-	// lookupTimeout is how long a lookup may take: a system whose first name servers are down asks the last one
-	// after 10 s. Callers do not wait as long; they find its result when they dial again.
+	// lookupTimeout bounds a DNS lookup. A system whose first name servers are down asks the last one only after 10 s. Dial gives
+	// up sooner, and finds the result when it is called again.
 	lookupTimeout = 20 * time.Second
-	// newestTimeout is how long a known address is not used while a newer one may come.
+	// newestTimeout is how long Dial waits for a fresh lookup before it uses the cached addresses of a host.
 	newestTimeout = 300 * time.Millisecond
-	// maxHosts bounds the hosts that are remembered.
+	// maxHosts bounds the number of cached hosts.
 	maxHosts = 1024
 )
 
-// names looks up the hosts of nodes and remembers where they were. So nodes that have known one another are reached
-// while the name servers are slow or down.
+// names resolves the host names of nodes and caches the results, so that known nodes stay reachable while the name servers are slow
+// or down.
 type names struct {
 	lookup func(ctx context.Context, host string) ([]string, error)
-	ctx    context.Context // of the lookups; ended by close
+	ctx    context.Context // context of all lookups; canceled by close
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // the lookups
+	wg     sync.WaitGroup // the running lookups
 
-	mu    sync.Mutex // protects hosts and what is in them
+	mu    sync.Mutex // protects hosts and the fields of its values
 	hosts map[string]*host
 }
 
@@ -39,7 +39,7 @@ func newNames() *names {
 	return n
 }
 
-// close ends the lookups. Later ones fail.
+// close cancels the running lookups and waits for them. Later lookups fail.
 func (n *names) close() {
 	n.mu.Lock()
 	n.cancel()
@@ -47,13 +47,15 @@ func (n *names) close() {
 	n.wg.Wait()
 }
 
+// host is the cached state of one host name.
 type host struct {
-	ips     []string      // of the last lookup that succeeded
-	err     error         // of the last lookup
-	pending chan struct{} // closed when the lookup that is under way has ended; nil if there is none
+	ips     []string      // result of the last successful lookup
+	err     error         // error of the last lookup
+	pending chan struct{} // closed when the running lookup finishes; nil if none is running
 }
 
-// of returns the IP addresses of a host, in the order in which they are to be tried.
+// of returns the IP addresses of a host, in the order in which to try them. It falls back to cached addresses if the lookup is slow,
+// or fails for a reason other than that the name does not exist.
 func (n *names) of(ctx context.Context, name string) ([]string, error) {
 	if _, err := netip.ParseAddr(name); err == nil || name == "" {
 		return []string{name}, nil
@@ -84,7 +86,8 @@ func (n *names) of(ctx context.Context, name string) ([]string, error) {
 	return h.ips, nil
 }
 
-// begin starts a lookup, unless there is one. It returns what is known until ended is closed; no host after close.
+// begin starts a lookup unless one is already running. It returns the host, its cached addresses, and a channel that is closed when
+// the lookup finishes. The host is nil after close.
 func (n *names) begin(name string) (h *host, known []string, ended <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -119,11 +122,12 @@ func (n *names) run(h *host, name string) {
 	h.pending = nil
 }
 
-// pin separates an address from the one IP address of its host that is meant, as Each returns them.
+// pin is the separator in an address of the form "host:port@ip", which Each returns. Dial connects to the IP address, and
+// verifies the certificate against the host.
 const pin = "@"
 
-// Each returns an address for each node that a name may lead to, as that of a service does, in a fixed order. It is
-// nil unless the host has several IP addresses of one family.
+// Each expands a name that leads to several nodes, such as that of a Kubernetes service, into one address for Dial per IP
+// address, in sorted order. It returns nil unless the host has several IP addresses of one family.
 func (m *Mux) Each(ctx context.Context, addr string) []string {
 	name, _, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -11,18 +11,18 @@ import (
 	"time"
 )
 
-// peerConn is an open connection whose peer has shown a certificate.
+// peerConn is an open connection whose peer has presented a certificate.
 type peerConn struct {
-	raw   net.Conn // closing it ends the connection, and never blocks
+	raw   net.Conn // closing it aborts the connection, and never blocks
 	state tls.ConnectionState
-	usage x509.ExtKeyUsage // of the peer's certificate
+	usage x509.ExtKeyUsage // what the peer's certificate must be valid for
 	since time.Time
-	kind  byte // of a connection that was dialled
+	kind  byte // set only for dialed connections
 }
 
-// Recheck asks VerifyPeer again about the peers of all connections, and closes those of whom it refuses now. At
-// intervals it also verifies the certificates that they have shown with the credentials of the moment: who has one of
-// a CA that is not trusted any more loses its connections. A certificate that has expired since ends none.
+// Recheck calls VerifyPeer again for the peers of all open connections, and closes the connections that it refuses. At most once per
+// verifyEvery, it also verifies the peers' certificates against the current credentials, so that a peer whose CA has been removed
+// loses its connections. A certificate that has merely expired since the handshake does not close a connection.
 func (m *Mux) Recheck() {
 	if m.serverTLS == nil {
 		return
@@ -54,14 +54,16 @@ func (m *Mux) Recheck() {
 	}
 }
 
-// verifyPatience is how long Recheck waits for the VerifyConnection of the program, which then goes on by itself.
+// verifyPatience is how long Recheck waits for the application's VerifyConnection callback. After that, the calls continue in the
+// background.
 const verifyPatience = time.Second
 
-// verifyAgain verifies connections with the credentials of the moment. All chains come first, as VerifyConnection may hang.
+// verifyAgain verifies open connections against the current credentials. It checks all certificate chains first, because the
+// application's VerifyConnection callback may hang.
 func (m *Mux) verifyAgain(open []*peerConn) {
 	today, err := m.cfg.credentials()
 	if err != nil {
-		return // there is nothing to verify with; new connections say why
+		return // nothing to verify against; new connections report the error
 	}
 	verified := map[*peerConn]tls.ConnectionState{}
 	for _, c := range open {
@@ -90,13 +92,13 @@ func (m *Mux) verifyAgain(open []*peerConn) {
 	}
 }
 
-// expel closes the connection of a peer that is not trusted any more.
+// expel logs the reason and closes the connection of a peer that has become untrusted.
 func (m *Mux) expel(c *peerConn, why error) {
 	m.logRefusal(c.raw.RemoteAddr(), why)
 	c.raw.Close()
 }
 
-// chains verifies the certificate of the peer with the CAs of today.
+// chains verifies the peer's certificate against the CAs of the current credentials, and returns the verified chains.
 func (c *peerConn) chains(today *tls.Config) ([][]*x509.Certificate, error) {
 	roots := today.ClientCAs
 	if c.usage == x509.ExtKeyUsageServerAuth {
@@ -107,14 +109,14 @@ func (c *peerConn) chains(today *tls.Config) ([][]*x509.Certificate, error) {
 		options.Intermediates.AddCert(between)
 	}
 	chains, err := c.state.PeerCertificates[0].Verify(options)
-	if err != nil { // it may have expired since, or the CA was renewed with the same key
+	if err != nil { // the certificate may have expired since the handshake; the first attempt covers a CA renewed with the same key
 		options.CurrentTime = c.since
 		chains, err = c.state.PeerCertificates[0].Verify(options)
 	}
 	return chains, err
 }
 
-// peerOf returns what Recheck has to know of a connection; nil without TLS.
+// peerOf returns the details of a connection that Recheck needs, or nil if it does not use TLS.
 func peerOf(conn net.Conn, usage x509.ExtKeyUsage) *peerConn {
 	c, ok := conn.(*tlsConn)
 	if !ok {
@@ -123,7 +125,7 @@ func peerOf(conn net.Conn, usage x509.ExtKeyUsage) *peerConn {
 	return &peerConn{raw: c.raw, state: c.ConnectionState(), usage: usage, since: time.Now()}
 }
 
-// track has Recheck and closeStalled look at a connection that was dialled, until it is closed.
+// track registers a dialed TLS connection for Recheck and closeStalled, until it is closed.
 func (m *Mux) track(conn net.Conn, kind byte) {
 	c, ok := conn.(*tlsConn)
 	if !ok {

@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// stalledAfter is the time without an acknowledgement after which a new connection counts against an old one. The time is shorter than
-// the silence after which the connection for requests is opened anew.
+// stalledAfter is how long a connection must go without a TCP acknowledgement before closeStalled closes it. It is shorter than the
+// silence after which the connection for requests is reopened, so that reopening finds the stalled connections.
 const stalledAfter = time.Second
 
-// closeStalled closes the connections of raft messages to an address that has just accepted a new connection, if they repeat their packets
-// in vain. A firewall has forgotten them, or they are in the back-off after a partition. Messages go one way, so their sender would notice
-// only after deadPeerAfter.
+// closeStalled is called when an address has just accepted a new connection. It closes the connections for Raft messages to that
+// address that are retransmitting without success. Either a firewall has dropped their state, or they are in TCP's backoff after a
+// partition. Messages flow in one direction only, so their sender would otherwise notice only after deadPeerAfter.
 func (m *Mux) closeStalled(reached net.Addr) {
 	m.mu.Lock()
 	dialled := slices.Collect(maps.Keys(m.mu.dialled))
@@ -27,9 +27,9 @@ func (m *Mux) closeStalled(reached net.Addr) {
 	}
 }
 
-// stallOf explains a handshake whose context has ended; nil if the caller has canceled it. The kernel of a frozen process
-// acknowledges all packets, and the process dials nobody. So the network is at fault if our packets are repeated in vain, or if
-// the same host has connected to us and its first packet does not arrive.
+// stallOf returns the error for a handshake that has timed out, or nil if the caller canceled it. It tells packet loss from a frozen
+// peer. The kernel of a frozen process still acknowledges all packets, and the process opens no connections. So the network is at
+// fault if our packets are being retransmitted, or if the same host has connected to us but its first packet does not arrive.
 func (m *Mux) stallOf(ctx context.Context, raw net.Conn) error {
 	if !errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
 		return nil
@@ -40,7 +40,7 @@ func (m *Mux) stallOf(ctx context.Context, raw net.Conn) error {
 	return ErrStalled
 }
 
-// slowHello is longer than a peer takes from connecting to sending its first packet.
+// slowHello exceeds the time that a healthy peer takes between connecting and sending its first packet.
 const slowHello = 250 * time.Millisecond
 
 // awaitsHelloFrom reports whether the host of an address has opened a connection on which nothing arrives.

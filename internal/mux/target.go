@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Target returns an address for Dial at which only one node is accepted. An address alone may lead to another node: addresses
-// are reused, name servers lag, and one certificate may be valid for several hosts.
+// Target returns an address for Dial that succeeds only if the given node answers. A plain address may lead to another node, because
+// addresses are reused, DNS records may be outdated, and one certificate may be valid for several hosts.
 func Target(node, addr string) string { return node + "/" + addr }
 
 // SplitTarget is the inverse of Target. The node is empty for a plain address.
@@ -18,12 +18,12 @@ func SplitTarget(target string) (node, addr string) {
 	return target[:max(slash, 0)], target[slash+1:]
 }
 
-// CheckTarget returns an error unless the node that has answered is the wanted node, or none is wanted.
+// CheckTarget returns an error if wanted is not empty and differs from the ID of the node that answered.
 func CheckTarget(wanted, answered string) error {
 	switch {
 	case wanted == "" || wanted == answered:
 		return nil
-	case answered == "": // it is about to start
+	case answered == "": // the peer is still starting, and has no ID yet
 		return ErrNotServed
 	}
 	return fmt.Errorf("%w: %q", ErrOtherNode, answered)
@@ -44,7 +44,7 @@ func (m *Mux) introduction() []byte {
 	return append(append(ok[:], byte(len(node))), node...)
 }
 
-// errNoIntroduction says that the peer has an older version, which has closed the connection.
+// errNoIntroduction means that the peer runs an older version, which has refused the request for its ID and closed the connection.
 var errNoIntroduction = fmt.Errorf("%w: it sent no valid handshake", ErrVersion)
 
 // readIntroduction reads the answer to kindName, and nothing beyond it.

@@ -14,16 +14,16 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// protocol is what both sides name in the handshake (ALPN), so that neither
-// takes another service with a certificate of the same CA for a node.
+// protocol is the ALPN protocol that both sides must negotiate, so that neither mistakes another service with a certificate from the
+// same CA for a node.
 const protocol = "distributedcache-node"
 
-// tlsConn is a connection inside TLS.
+// tlsConn is a TLS connection together with its underlying TCP connection.
 type tlsConn struct {
 	*tls.Conn
 	raw    net.Conn
-	failed atomic.Bool // a write did
-	closed func()      // called by Close; nil if the connection was accepted
+	failed atomic.Bool // a write has failed
+	closed func()      // called by Close; nil for accepted connections
 }
 
 // Write implements net.Conn.
@@ -35,8 +35,8 @@ func (c *tlsConn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Close implements net.Conn. It sends the closing alert of TLS, unless a write has
-// failed: that would only wait, for seconds, for a peer that does not read.
+// Close implements net.Conn. It sends TLS's closing alert, unless a write has failed. In that case the alert would only block for
+// seconds on a peer that is not reading.
 func (c *tlsConn) Close() error {
 	if c.closed != nil {
 		c.closed()
@@ -49,14 +49,14 @@ func (c *tlsConn) Close() error {
 	return err
 }
 
-// acceptTLS runs the handshake of a connection that came in.
+// acceptTLS runs the TLS handshake of an accepted connection.
 func (m *Mux) acceptTLS(raw net.Conn) (net.Conn, error) {
 	ctx, cancel := context.WithTimeoutCause(m.open, m.limits.handshakeTimeout, os.ErrDeadlineExceeded)
 	defer cancel()
 	return m.shakeHands(ctx, &tlsConn{Conn: tls.Server(raw, m.serverTLS), raw: raw})
 }
 
-// dialTLS runs the handshake of a connection that was dialled.
+// dialTLS runs the TLS handshake of a dialed connection.
 func (m *Mux) dialTLS(ctx context.Context, raw net.Conn, addr string) (net.Conn, error) {
 	cfg, err := m.cfg.credentials()
 	if err != nil {
@@ -68,8 +68,8 @@ func (m *Mux) dialTLS(ctx context.Context, raw net.Conn, addr string) (net.Conn,
 	return m.shakeHands(ctx, &tlsConn{Conn: tls.Client(raw, cfg), raw: raw})
 }
 
-// shakeHands ends with ctx, also while a function of the credentials hangs, such as one that asks an HSM for a signature or a
-// responder for revocations. After an error the caller closes the raw connection.
+// shakeHands runs a TLS handshake. It returns when ctx is done even if a callback of the credentials hangs, such as one that asks an
+// HSM for a signature or checks for revocation. After an error, the caller must close the raw connection.
 func (m *Mux) shakeHands(ctx context.Context, conn *tlsConn) (net.Conn, error) {
 	if err := m.tlsCalls.Do(ctx, func() error { return conn.HandshakeContext(ctx) }); err != nil {
 		return nil, classifyTLSError(err)
@@ -77,18 +77,17 @@ func (m *Mux) shakeHands(ctx context.Context, conn *tlsConn) (net.Conn, error) {
 	return conn, nil
 }
 
-// hostOf returns the host of an address as certificates name it.
+// hostOf returns the host of an address in the form in which certificates list it.
 func hostOf(addr string) string {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return addr
 	}
-	host, _, _ = strings.Cut(host, "%") // the interface of a link-local IPv6 address
+	host, _, _ = strings.Cut(host, "%") // drop the zone of a link-local IPv6 address
 	return host
 }
 
-// listenTLS returns the configuration of accepted connections. It asks for the
-// current credentials at each ClientHello.
+// listenTLS returns the TLS configuration for accepted connections, which fetches the current credentials for each ClientHello.
 func (c *Config) listenTLS() *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
@@ -97,8 +96,7 @@ func (c *Config) listenTLS() *tls.Config {
 	}
 }
 
-// credentials returns a copy of the current credentials with the strict settings
-// of connections between nodes.
+// credentials returns a copy of the current credentials, with the strict settings that connections between nodes require.
 func (c *Config) credentials() (*tls.Config, error) {
 	given, err := c.TLS()
 	if err == nil {
@@ -122,9 +120,8 @@ func (c *Config) credentials() (*tls.Config, error) {
 	cfg.ServerName = cmp.Or(c.ServerName, cfg.ServerName)
 	cfg.NextProtos = []string{protocol}
 	cfg.GetConfigForClient = nil // it would replace these settings
-	// A resumed session would go on with what was verified when it began, after
-	// the CA was replaced; and connections are few and live long, so there is
-	// nothing to save.
+	// A resumed session would rely on its original verification even after the CA was replaced. Connections are few and long-lived,
+	// so resumption would save little anyway.
 	cfg.SessionTicketsDisabled, cfg.ClientSessionCache, cfg.WrapSession, cfg.UnwrapSession = true, nil, nil, nil
 	// Small records reduce the latency of browsers. Here they would only add work to
 	// the first megabyte of each snapshot.
@@ -133,7 +130,7 @@ func (c *Config) credentials() (*tls.Config, error) {
 	return cfg, nil
 }
 
-// checkCredentials says what is missing in credentials.
+// checkCredentials returns an error if the credentials are incomplete or unsafe.
 func checkCredentials(given *tls.Config) error {
 	switch {
 	case given == nil:
@@ -141,8 +138,7 @@ func checkCredentials(given *tls.Config) error {
 	case given.InsecureSkipVerify:
 		return errors.New("InsecureSkipVerify must not be set, because nodes verify each other")
 	case given.RootCAs == nil && given.ClientCAs == nil:
-		// The default of crypto/tls are the CAs of the system, each of which
-		// could then make nodes.
+		// By default crypto/tls trusts the system's CAs, each of which could then issue certificates for nodes.
 		return errors.New("neither RootCAs nor ClientCAs is set; one must contain the CA that signs node certificates")
 	case len(given.Certificates) == 0 && (given.GetCertificate == nil || given.GetClientCertificate == nil):
 		return errors.New("there is no certificate: set Certificates, or both GetCertificate and GetClientCertificate")
@@ -150,8 +146,8 @@ func checkCredentials(given *tls.Config) error {
 	return nil
 }
 
-// verify returns what runs on both sides after the chain of the peer has been
-// verified; next may be nil.
+// verify returns the VerifyConnection callback, which runs on both sides after the peer's chain has been verified. next is the
+// application's own callback, and may be nil.
 func (c *Config) verify(next func(tls.ConnectionState) error) func(tls.ConnectionState) error {
 	return func(state tls.ConnectionState) error {
 		if state.NegotiatedProtocol != protocol {

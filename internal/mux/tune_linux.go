@@ -14,8 +14,8 @@ import (
 // tcpUserTimeout is TCP_USER_TIMEOUT, which package syscall does not have.
 const tcpUserTimeout = 0x12
 
-// tune sets how long the data of a socket may stay unacknowledged; 0 leaves that to
-// the system. Accepted sockets inherit the setting of the listener.
+// tune sets how long data sent on a socket may stay unacknowledged; 0 selects the system's default. Accepted sockets inherit the
+// setting of the listener.
 func tune(raw syscall.RawConn, deadAfter time.Duration) error {
 	var failed error
 	err := raw.Control(func(fd uintptr) {
@@ -27,8 +27,8 @@ func tune(raw syscall.RawConn, deadAfter time.Duration) error {
 	return failed
 }
 
-// listenOnBothFamilies listens on all addresses of IPv4 and IPv6, and fails unless address stands for all. On a machine without
-// 127.0.0.1, package net would listen on IPv4 alone, also for "::".
+// listenOnBothFamilies listens on all IPv4 and IPv6 addresses. It fails unless address is a wildcard address. It is needed
+// because, on a machine without 127.0.0.1, package net would listen only on IPv4, even for "::".
 func listenOnBothFamilies(lc net.ListenConfig, address string) (net.Listener, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host != "" && !net.ParseIP(host).IsUnspecified() {
@@ -59,7 +59,7 @@ func tcpInfo(conn net.Conn) (info *unix.TCPInfo) {
 	return info
 }
 
-// stalledFor returns the age of the last acknowledgement on a connection whose retransmission timer has run out; 0 for any other.
+// stalledFor returns the time since the last acknowledgement if a connection is retransmitting after a timeout, and 0 otherwise.
 func stalledFor(conn net.Conn) time.Duration {
 	if info := tcpInfo(conn); info != nil && info.Retransmits > 0 {
 		return time.Duration(info.Last_ack_recv) * time.Millisecond
@@ -67,7 +67,7 @@ func stalledFor(conn net.Conn) time.Duration {
 	return 0
 }
 
-// losesPackets reports whether a connection is repeating a packet, or has got a later packet without an earlier one.
+// losesPackets reports whether a connection is retransmitting a packet, or has received packets out of order.
 func losesPackets(conn net.Conn) bool {
 	info := tcpInfo(conn)
 	return info != nil && (info.Retransmits > 0 || info.Rcv_ooopack > 0)
