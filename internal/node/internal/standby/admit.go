@@ -9,8 +9,9 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// splitNotice is how long a standby announces a transaction that it must apply in pieces. A node that serves reads has read the
-// state within half of that.
+// splitNotice is how long in advance a standby announces a split transaction: one that is too large for a single batch, and is
+// applied in pieces. A node serves a read only if it has read the state within half of this time, so it cannot miss the
+// announcement.
 const splitNotice = time.Second
 
 type (
@@ -18,15 +19,15 @@ type (
 	drillKey       struct{}
 )
 
-// PrimaryOnly returns a context for which Options.Reads does not count.
+// PrimaryOnly returns a context whose reads a standby refuses, even if Options.Reads is set.
 func PrimaryOnly(ctx context.Context) context.Context {
 	return context.WithValue(ctx, primaryOnlyKey{}, true)
 }
 
-// InDrill returns a context whose calls a site in a drill serves.
+// InDrill returns a context that marks calls as test calls. A site in a drill, which is a trial promotion, serves only such calls.
 func InDrill(ctx context.Context) context.Context { return context.WithValue(ctx, drillKey{}, true) }
 
-// Detach returns a context that never ends, and has none of the values of ctx except for InDrill.
+// Detach returns a context that is never canceled, and has none of the values of ctx except for the mark of InDrill.
 func Detach(ctx context.Context) context.Context {
 	if ctx.Value(drillKey{}) != nil {
 		return InDrill(context.Background())
@@ -34,7 +35,7 @@ func Detach(ctx context.Context) context.Context {
 	return context.Background()
 }
 
-// Admit returns base.ErrStandby unless the site is the primary, or the call belongs to its drill.
+// Admit returns base.ErrStandby unless the site is the primary, or is in a drill and the call is marked with InDrill.
 func (s *Site) Admit(ctx context.Context) error {
 	if err := s.gate.await(ctx); err != nil {
 		return err
@@ -49,7 +50,7 @@ func (s *Site) Admit(ctx context.Context) error {
 	}
 	inDrill := ctx.Value(drillKey{}) != nil
 	if !inDrill || s.Role() != base.SiteDrill {
-		_ = s.Refresh(ctx) // a promotion may just have returned on another node
+		_ = s.Refresh(ctx) // Promote may just have returned on another node
 	}
 	switch v, role := s.known.Load(), s.Role(); {
 	case role == base.SitePrimary, role == base.SiteDrill && inDrill:
@@ -66,7 +67,7 @@ func (s *Site) Admit(ctx context.Context) error {
 	return fmt.Errorf("%w: it is a standby; use the primary, or promote this site", base.ErrStandby)
 }
 
-// AdmitWrite is Admit, but also waits for the check at startup.
+// AdmitWrite is like Admit, but also waits until the startup check for a successor has finished; see CheckAtStart.
 func (s *Site) AdmitWrite(ctx context.Context) error {
 	if s.checking.Load() {
 		if err := s.Admit(ctx); err != nil {
@@ -79,7 +80,8 @@ func (s *Site) AdmitWrite(ctx context.Context) error {
 	return s.Admit(ctx)
 }
 
-// allowsReads reports whether a standby may serve a read. It serves none of a history that a takeover has discarded.
+// allowsReads reports whether this node may serve a read as a standby. It may not if the standby has changes that the current
+// primary has discarded.
 func (s *Site) allowsReads(ctx context.Context) bool {
 	if !s.cfg.Reads || s.serving.Load() || ctx.Value(primaryOnlyKey{}) != nil {
 		return false
@@ -88,7 +90,8 @@ func (s *Site) allowsReads(ctx context.Context) bool {
 	return v.role() == base.SiteStandby && !v.Discarded && v.Newcomer == "" && !v.Drill
 }
 
-// AdmitRead is Admit for a call that Options.Reads allows. It waits while a standby has only part of a transaction.
+// AdmitRead is Admit for a read, which a standby serves if Options.Reads is set. It waits while the standby has applied only part
+// of a split transaction.
 func (s *Site) AdmitRead(ctx context.Context) error {
 	if !s.allowsReads(ctx) {
 		return s.Admit(ctx)
@@ -110,12 +113,12 @@ func errPartial() error {
 	return fmt.Errorf("%w: the standby is applying a very large transaction; retry", base.ErrUnavailable)
 }
 
-// ConfirmRead repeats AdmitRead after a read of some shards. The read may have brought their replicas past a demotion, or into a
-// transaction, that this node had missed.
+// ConfirmRead repeats the checks of AdmitRead after some shards were read. The read may have advanced their replicas past a
+// demotion, or into a split transaction, that this node did not know of.
 func (s *Site) ConfirmRead(ctx context.Context, shards []base.ShardID) error {
 	if s.allowsReads(ctx) {
 		if began := s.refreshed.Load(); began != nil && time.Since(*began) > splitNotice/2 {
-			_ = s.Refresh(ctx) // without a quorum, nothing is replayed
+			_ = s.Refresh(ctx) // safe to ignore: without a quorum, nothing is replayed
 		}
 		if s.known.Load().partial() {
 			return errPartial()
@@ -131,10 +134,11 @@ func (s *Site) ConfirmRead(ctx context.Context, shards []base.ShardID) error {
 	return s.AdmitRead(ctx)
 }
 
-// LastSplit identifies the last transaction that was applied in pieces.
+// LastSplit returns the version of the last transaction that was applied in pieces, or 0.
 func (s *Site) LastSplit() base.Version { return s.known.Load().Split }
 
-// ConfirmWhole follows ConfirmRead for a read that may take long. It returns an error if LastSplit has changed during the read.
+// ConfirmWhole must follow ConfirmRead after a long read. before is the result of LastSplit from before the read. It returns an
+// error if another split transaction has begun since, because the read may then have seen only part of it.
 func (s *Site) ConfirmWhole(before base.Version) error {
 	if last := s.LastSplit(); last != before && last != 0 {
 		return errPartial()

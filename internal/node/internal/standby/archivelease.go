@@ -8,45 +8,46 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// leaseGrace is how long writes wait for the first lease of a node, instead of failing. It outlasts an election.
+// leaseGrace is how long writes wait for a node's first write lease instead of failing. It is longer than an election takes.
 const leaseGrace = 10 * time.Second
 
-// writeLease lets a node of a primary with a bound acknowledge writes. When it began, the lineage had no claim, and all
-// earlier commits have been uploaded since. It is immutable.
+// writeLease allows a node to acknowledge writes on a primary that has a bound on loss. It certifies that at the time began no
+// other site had claimed the lineage, and that all commits from before that time are in the archive. It is immutable.
 type writeLease struct {
 	began  time.Time
 	length time.Duration
 }
 
-// remaining is not positive once the lease has expired.
+// remaining returns the time left on the lease. The result is not positive if the lease has expired or l is nil.
 func (l *writeLease) remaining(now time.Time) time.Duration {
 	if l == nil {
 		return 0
 	}
-	// The monotonic clock stops while the machine is suspended, and the wall clock can be set back.
+	// Use both clocks: the monotonic clock stops while the machine is suspended, and the wall clock can be set back.
 	return l.length - max(now.Sub(l.began), time.Duration(now.UnixNano()-l.began.UnixNano()))
 }
 
-// archiveLease is what one node knows about its right to acknowledge writes under the bound on loss. It is safe for concurrent use.
+// archiveLease tracks whether the bound on loss allows this node to acknowledge writes. It holds the node's current writeLease, and
+// whether an operator has suspended the bound. It is safe for concurrent use.
 type archiveLease struct {
-	changed base.Notifier // a lease or a suspension has arrived
-	wanted  base.Notifier // the node has begun to need a lease
+	changed base.Notifier // notified when a lease or a suspension arrives
+	wanted  base.Notifier // notified when the node begins to need a lease
 
 	// Writes read these without a lock. They change under mu.
 	bounded   atomic.Bool // writes need a lease
 	suspended atomic.Bool
 	current   atomic.Pointer[writeLease]
 
-	differs atomic.Pointer[time.Time] // since when the option of this node is not in force
+	differs atomic.Pointer[time.Time] // since when this node's Options.MaxLag has differed from the bound in force; nil if it does not
 
 	mu         sync.Mutex // a leaf lock; protects the fields below
-	needed     time.Time  // since when this node, in its current role, knows that it needs a lease
+	needed     time.Time  // when this node learned, in its current role, that it needs a lease
 	roleBegan  time.Time  // when this node confirmed its current role
-	removed    bool       // neither the site nor this node has a bound
+	removed    bool       // neither the site's state nor this node's options have a bound
 	suspension Suspension
 }
 
-// boundView is what a view of the site means for the lease.
+// boundView holds the facts from a new site state that affect the lease.
 type boundView struct {
 	bounded    bool // the site has a bound, or may have one
 	removed    bool
@@ -54,7 +55,7 @@ type boundView struct {
 	newLineage bool
 }
 
-// follow applies a new view.
+// follow updates the lease after the site's state has changed.
 func (a *archiveLease) follow(v boundView) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -78,8 +79,8 @@ func (a *archiveLease) follow(v boundView) {
 	}
 }
 
-// endWithBound ends the suspension and the lease once the bound is removed, so that a later bound inherits neither. The suspension
-// keeps its time, so that this node does not learn of it again. REQUIRES: mu is held.
+// endWithBound clears the suspension and the lease if the bound has been removed, so that a later bound inherits neither. The
+// suspension keeps its timestamp, so that this node does not accept the same command again from a peer. REQUIRES: mu is held.
 func (a *archiveLease) endWithBound() {
 	if a.removed {
 		a.suspension.On = false
@@ -88,7 +89,7 @@ func (a *archiveLease) endWithBound() {
 	}
 }
 
-// grant extends the lease.
+// grant makes l the current lease if it lasts longer than the current one.
 func (a *archiveLease) grant(l *writeLease) {
 	now := time.Now()
 	a.mu.Lock()
@@ -99,7 +100,7 @@ func (a *archiveLease) grant(l *writeLease) {
 	a.changed.Notify()
 }
 
-// note records a command, unless a later one is known.
+// note records a command to suspend or resume the bound, unless a later command is already known.
 func (a *archiveLease) note(command Suspension) {
 	a.mu.Lock()
 	if command.At > a.suspension.At {
@@ -111,14 +112,14 @@ func (a *archiveLease) note(command Suspension) {
 	a.changed.Notify()
 }
 
-// report returns the lease and the suspension.
+// report returns the time left on the lease, and the last suspension command.
 func (a *archiveLease) report() LeaseReport {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return LeaseReport{Remaining: max(a.remaining(), 0), Suspension: a.suspension}
 }
 
-// remaining is not positive without a valid lease.
+// remaining returns the time left on the current lease. The result is not positive if there is no valid lease.
 func (a *archiveLease) remaining() time.Duration { return a.current.Load().remaining(time.Now()) }
 
 // holds reports whether the bound lets this node acknowledge a write now.
@@ -126,7 +127,8 @@ func (a *archiveLease) holds() bool {
 	return !a.bounded.Load() || a.remaining() > 0 || a.suspended.Load()
 }
 
-// graceLeft returns how much longer this node may be without its first lease.
+// graceLeft returns how much longer writes may wait for this node's first lease. The result is not positive once that lease has
+// arrived, or leaseGrace has passed.
 func (a *archiveLease) graceLeft() time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -139,7 +141,7 @@ func (a *archiveLease) graceLeft() time.Duration {
 // exceeded reports whether the bound makes this node refuse writes.
 func (a *archiveLease) exceeded() bool { return !a.holds() && a.graceLeft() <= 0 }
 
-// isNew reports whether the role, or the need for a lease, is younger than the grace period.
+// isNew reports whether this node confirmed its role, or began to need a lease, less than leaseGrace ago.
 func (a *archiveLease) isNew() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

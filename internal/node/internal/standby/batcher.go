@@ -14,26 +14,26 @@ import (
 )
 
 const (
-	// commitInterval bounds how long downloaded changes wait for more, on a slow link.
+	// commitInterval bounds how long downloaded changes stay uncommitted while further segments download over a slow link.
 	commitInterval = time.Second
-	// slowRound is the time for one listing's segments from which the standby counts as the bottleneck.
+	// slowRound is how long the segments of one listing may take to replay before the standby counts as the bottleneck.
 	slowRound = 2500 * time.Millisecond
 )
 
-// batcher cuts the changes of some segments into batches of whole transactions.
+// batcher replays the changes of some archive segments, in batches of whole transactions.
 type batcher struct {
 	*follower
-	view *view
-	to   base.Version
-	more bool // the archive has changes after to that are due
+	view *view        // the site's state as of the last commit
+	to   base.Version // the last version to replay
+	more bool         // the archive has further changes that are ready to be replayed
 
 	batch     *replication.Replay
-	complete  base.Version // the batch has all changes up to here
-	changed   base.Version // of its newest change
-	announced bool         // the transaction of that change is being applied in pieces
+	complete  base.Version // the batch contains all changes up to this version
+	changed   base.Version // the version of the newest change that was added
+	announced bool         // that change belongs to a split transaction, which has been announced
 	began     time.Time
 	committed time.Time
-	applying  time.Duration
+	applying  time.Duration // total time spent in commits
 }
 
 func (b *batcher) replay(ctx context.Context, segments []archiver.Segment) error {
@@ -51,7 +51,7 @@ func (b *batcher) replay(ctx context.Context, segments []archiver.Segment) error
 		}
 		if err != nil {
 			if b.changed <= b.complete && b.complete > b.view.Position {
-				_ = b.commit(ctx) // what precedes a corrupt segment is still of use
+				_ = b.commit(ctx) // keep the changes from before the failed segment
 			}
 			return err
 		}
@@ -69,15 +69,15 @@ func (b *batcher) replay(ctx context.Context, segments []archiver.Segment) error
 	return b.commit(ctx)
 }
 
-// noteSlowStart stores the backlog if the first download is slow. Until the first commit, the silence would otherwise be taken
-// for the primary's. The batcher must not be used before arrived has returned.
+// noteSlowStart records a download backlog in the site's state if the first download takes longer than slowRound. Until the first
+// commit, the status would otherwise blame the lag on the primary. The caller must call arrived before it uses the batcher again.
 func (b *batcher) noteSlowStart(ctx context.Context) (arrived func()) {
 	done := make(chan struct{})
 	timer := time.AfterFunc(slowRound, func() {
 		defer close(done)
 		next := b.view.state
 		next.Backlog = slowDownload
-		_ = b.store(ctx, next) // the commit reports what is wrong
+		_ = b.store(ctx, next) // the next commit reports any error
 	})
 	return sync.OnceFunc(func() {
 		if !timer.Stop() {
@@ -86,7 +86,7 @@ func (b *batcher) noteSlowStart(ctx context.Context) (arrived func()) {
 	})
 }
 
-// store changes the state without committing the batch.
+// store writes a new site state without committing the batch.
 func (b *batcher) store(ctx context.Context, next state) error {
 	v, err := b.replace(ctx, b.view, next)
 	if err == nil {
@@ -96,7 +96,8 @@ func (b *batcher) store(ctx context.Context, next state) error {
 	return err
 }
 
-// announceSplit gives all nodes time to stop serving reads, before the first piece of a transaction.
+// announceSplit records that a transaction will be applied in pieces, and waits so that all nodes stop serving reads before the
+// first piece.
 func (b *batcher) announceSplit(ctx context.Context, version base.Version) error {
 	next := b.view.state
 	next.Split = version
@@ -139,7 +140,7 @@ func (b *batcher) commit(ctx context.Context) error {
 	next.Sealed = next.Sealed || b.tail.Authenticates()
 	if b.changed != 0 {
 		b.noteActivity()
-		b.news.Notify() // a backlog can take long between two polls
+		b.news.Notify() // wake followPolicy, because with a backlog the next poll may be far off
 	}
 	switch {
 	case b.complete == b.to && !b.more && time.Since(b.began) < slowRound:

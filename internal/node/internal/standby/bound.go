@@ -11,25 +11,28 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// boundGrace is how long the option of a node may differ from the bound in force without an alert. It outlasts a failover.
+// boundGrace is how long a node's Options.MaxLag may differ from the bound in force before an alert fires. It is longer than a
+// failover within the cluster takes.
 const boundGrace = 30 * time.Second
 
-// bound is the bound on loss of a primary, as its state has it. It needs base.Format050.
+// bound is the bound on loss of a primary, as stored in its state. Nodes acknowledge writes only while they hold a writeLease,
+// and a forced promotion waits until all such leases have expired. See "The bound on loss" in DESIGN.md. It needs base.Format050.
 type bound struct {
-	MaxLag    time.Duration `json:"max_lag_ns"` // the length of new leases
-	Longest   time.Duration `json:"longest_ns"` // no lease that is still valid is longer; the archive has this value
-	Published bool          `json:"published,omitempty"`
+	MaxLag    time.Duration `json:"max_lag_ns"`          // the length of new leases
+	Longest   time.Duration `json:"longest_ns"`          // upper bound on the length of all valid leases; the value published in the archive
+	Published bool          `json:"published,omitempty"` // Longest has been written to the archive
 }
 
-// withdrawing reports whether the site no longer enforces a bound that its archive may still show.
+// withdrawing reports whether the site has stopped enforcing a bound that its archive may still show.
 func (b bound) withdrawing() bool { return b.MaxLag == 0 && b.Longest > 0 }
 
-// matches reports whether the bound is in force as a node's option says, so that it cannot change while that node runs.
+// matches reports whether the bound is fully in force with the value of a node's Options.MaxLag. It then cannot change while that
+// node runs.
 func (b bound) matches(option time.Duration) bool {
 	return b == bound{MaxLag: option, Longest: option, Published: option > 0}
 }
 
-// renewalInterval returns how often a primary looks for a successor, which renews its lease.
+// renewalInterval returns how often a primary checks its archive for a successor. Each successful check renews its write lease.
 func renewalInterval(maxLag time.Duration) time.Duration {
 	if maxLag == 0 {
 		return successorInterval
@@ -37,14 +40,15 @@ func renewalInterval(maxLag time.Duration) time.Duration {
 	return min(successorInterval, maxLag/4)
 }
 
-// ended is a lineage that a claim has ended, with the store that has its log.
+// ended is a lineage that a promotion has claimed, with the archive that holds its log.
 type ended struct {
 	lineage uint32
 	store   base.ObjectStore
 }
 
-// awaitLeases follows a claim. It waits until the primary of each ended lineage has written its end, or has no lease any more. It
-// returns the longest bound that they have published, and whether all have ended.
+// awaitLeases runs after a forced promotion has written its claim. It waits until the primary of each claimed lineage has either
+// written its end marker or must have lost its write lease. It returns the longest bound that those without an end marker have
+// published, and whether all have written an end marker.
 func (f *follower) awaitLeases(ctx context.Context, v *view, first link, others []ended) (longest time.Duration, allEnded bool, err error) {
 	read := func(ctx context.Context, e ended) (link, error) {
 		return within(ctx, f.Site, failureTime, func(ctx context.Context) (link, error) {
@@ -60,7 +64,7 @@ func (f *follower) awaitLeases(ctx context.Context, v *view, first link, others 
 	for _, at := range open {
 		longest = max(longest, at.Bound.Wait)
 	}
-	wait := longest + longest/100 // its clock may run slower
+	wait := longest + longest/100 // add 1%, because the old primary's clock may run slower
 	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	if longest > 0 {
@@ -72,22 +76,22 @@ func (f *follower) awaitLeases(ctx context.Context, v *view, first link, others 
 			if at.store == nil {
 				return false
 			}
-			now, _ := read(waiting, ended{at.lineage, at.store}) // otherwise the time runs out
+			now, _ := read(waiting, ended{at.lineage, at.store}) // after an error, keep waiting until the time runs out
 			return now.End != 0
 		})
 	}
 	return longest, len(open) == 0, err
 }
 
-// fenceWait is the wait of a forced promotion for the old primary's bound. Only the status uses it.
+// fenceWait describes a forced promotion's wait for the old primary's bound on loss to pass. Only the status uses it.
 type fenceWait struct {
 	Bound time.Duration `json:"bound_ns"`
 	Until base.Version  `json:"until"`
 }
 
-// announceWait stores a wait, so that every node can report it.
+// announceWait records a wait in the site's state, so that every node can report it.
 func (f *follower) announceWait(ctx context.Context, v *view, wait fenceWait) {
-	_ = f.update(ctx, func(st *state) error { // the promotion does not depend on it
+	_ = f.update(ctx, func(st *state) error { // the promotion does not depend on this update
 		if st.job() == v.job() {
 			st.Wait = wait
 		}
@@ -104,7 +108,8 @@ func (w fenceWait) describe(now time.Time) string {
 	return fmt.Sprintf("waiting up to %v more, because the old primary may acknowledge writes until its bound of %v has passed", left, w.Bound)
 }
 
-// describeFence returns StandbyStatus.Fence.
+// describeFence returns the text for StandbyStatus.Fence, which tells the operator whether the old primary can still acknowledge
+// writes.
 func describeFence(longest time.Duration, allEnded bool) string {
 	switch {
 	case allEnded:
@@ -115,7 +120,8 @@ func describeFence(longest time.Duration, allEnded bool) string {
 	return "no bound on loss was found for the old primary, so it may accept writes until it sees this promotion"
 }
 
-// boundAlerts returns why the bound is about to stop the writes, and why it does not hold. Either may be empty.
+// boundAlerts returns the messages of two alerts: why the bound stops writes or soon will, and why the bound is not being
+// enforced. Either may be empty.
 func (s *Site) boundAlerts(v *view) (near, void string) {
 	if s.Role() != base.SitePrimary || s.cfg.NoReplicas { // the members raise these alerts
 		s.lease.differs.Store(nil)
@@ -146,7 +152,7 @@ func (s *Site) boundAlerts(v *view) (near, void string) {
 	return near, void
 }
 
-// describeWithdrawal says why a removed bound counts as suspended, and what ends that.
+// describeWithdrawal explains why a removed bound counts as suspended, and how to end that state.
 func (s *Site) describeWithdrawal(b bound) string {
 	end := "the site has withdrawn it there, or all nodes have --archive-max-lag again"
 	if s.cfg.Archive.Store == nil {
@@ -155,7 +161,7 @@ func (s *Site) describeWithdrawal(b bound) string {
 	return fmt.Sprintf("the bound on loss of %v was removed, but the archive may still show it, so nobody may force the standby until %s", b.Longest, end)
 }
 
-// inForce returns what a forced promotion waits for.
+// inForce returns the published bound, which is how long a forced promotion would wait, or 0 if none is published.
 func (b bound) inForce() time.Duration {
 	if !b.Published {
 		return 0

@@ -12,25 +12,25 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// boundKeeper changes the stored bound to the one that all nodes have as their option. It takes one step at a time.
+// boundKeeper moves the stored bound on loss, one step at a time, toward the Options.MaxLag on which all nodes agree.
 type boundKeeper struct {
 	*Site
-	seen  bound
-	since time.Time // when the state was first seen with that
+	seen  bound     // the stored bound at the last call of adjust
+	since time.Time // when the stored bound was first seen with that value
 }
 
-// runWithoutArchive stands in for watchForSuccessor, which calls adjust on a node that has an archive. It returns once there is no
-// bound, because none can begin without the agreement of this node.
+// runWithoutArchive calls adjust on a node without an archive, where watchForSuccessor does not run. It returns once there is no
+// bound, because a new bound would need the agreement of this node.
 func (k *boundKeeper) runWithoutArchive(ctx context.Context) {
 	for k.known.Load().Bound != (bound{}) {
-		_ = k.adjust(ctx) // the next round repeats it
+		_ = k.adjust(ctx) // retried in the next round
 		if !backoff.Sleep(ctx, retryDelay) {
 			return
 		}
 	}
 }
 
-// adjust takes the next step toward the options of the nodes. While those differ, the stored bound stays.
+// adjust takes the next step toward the options of the nodes. While the nodes disagree, the stored bound does not change.
 func (k *boundKeeper) adjust(ctx context.Context) error {
 	stored := k.known.Load().Bound
 	if stored != k.seen {
@@ -60,8 +60,9 @@ func (k *boundKeeper) adjust(ctx context.Context) error {
 	return err
 }
 
-// agreeWithMembers returns the next bound. A new one begins while the archive works, and is published once all nodes enforce it.
-// One that the archive may still show begins again at once.
+// agreeWithMembers returns the next value of the stored bound. A new bound takes effect only while the archive works, and is
+// published once all nodes enforce it. A bound that is being withdrawn, and that the archive may still show, takes effect again
+// immediately.
 func (k *boundKeeper) agreeWithMembers(ctx context.Context, stored bound) bound {
 	if !k.cfg.Host.UsesFormat(base.Format050) {
 		return stored
@@ -101,7 +102,8 @@ func (k *boundKeeper) publishFirst(ctx context.Context) error {
 	return err
 }
 
-// publishBound replaces the listed bound, unless that has the wait already. It reports whether it has written.
+// publishBound writes a bound of length wait to the archive, unless the listed bound already has that length. It reports whether
+// it tried to write.
 func (s *Site) publishBound(ctx context.Context, lineage uint32, v *view, listed archiver.LagBound, wait time.Duration) (bool, error) {
 	if listed.Wait == wait {
 		return false, nil
@@ -109,29 +111,30 @@ func (s *Site) publishBound(ctx context.Context, lineage uint32, v *view, listed
 	return true, s.putBound(ctx, lineage, v, listed, wait)
 }
 
-// putBound writes a bound that outranks the listed one, and those of earlier states.
+// putBound writes a bound to the archive, with a sequence number above those of the listed bound and of all earlier states.
 func (s *Site) putBound(ctx context.Context, lineage uint32, v *view, listed archiver.LagBound, wait time.Duration) error {
 	return s.cfg.Pair.PutBound(ctx, lineage, archiver.LagBound{Sequence: max(v.record.Sequence, listed.Sequence+1), Wait: wait})
 }
 
-// renewal acts on a listing of the site's own lineage that has shown no claim. A claim that is written later finds the bound that
-// the listing has.
+// renewal renews the write lease after a listing of the site's own markers has shown no claim by another site. A site that writes
+// a claim later is certain to find the bound that this listing showed.
 type renewal struct {
 	*Site
 	lineage uint32
-	began   time.Time // of the listing
-	before  *view     // known when the listing began
-	listed  archiver.LagBound
+	began   time.Time         // when the listing began
+	before  *view             // the state that was known when the listing began
+	listed  archiver.LagBound // the bound that the listing showed
 }
 
-// renewLease brings the archive in line with the stored bound, and grants a lease. It returns true if another listing must come first.
+// renewLease brings the bound in the archive in line with the stored bound, and grants a write lease. It returns true if the
+// caller must list the markers again before a lease can be granted.
 func (r *renewal) renewLease(ctx context.Context) (again bool, _ error) {
 	unused := r.knownMaxLag() == 0 && r.listed.Wait == 0 && !r.before.Bound.withdrawing()
 	if unused || !r.cfg.Host.UsesFormat(base.Format050) {
 		return false, nil
 	}
 	r.listedBound.Store(&r.listed)
-	v, err := r.read(ctx) // after the lease has begun, so that it is no longer than Longest
+	v, err := r.read(ctx) // read after the lease has begun, so that the lease is no longer than Longest
 	if err != nil || v.Phase != primary {
 		return false, err
 	}
@@ -141,7 +144,7 @@ func (r *renewal) renewLease(ctx context.Context) (again bool, _ error) {
 		again, err = r.withdraw(ctx, v)
 	case v.Bound.Published:
 		again, err = r.publishBound(ctx, r.lineage, v, r.listed, v.Bound.Longest)
-	case r.listed.Wait > 0: // an earlier bound was not withdrawn
+	case r.listed.Wait > 0: // the archive still shows an earlier bound
 		length = min(length, r.listed.Wait)
 	}
 	if again || err != nil || length == 0 {
@@ -156,7 +159,8 @@ func (r *renewal) renewLease(ctx context.Context) (again bool, _ error) {
 	return false, nil
 }
 
-// catchUp uploads all earlier commits. A node that has just taken over waits for its archiver until the next listing is due.
+// catchUp waits until all earlier commits are in the archive. On a node that has just become the archiving node, it waits for the
+// archiver to start, until the next listing is due.
 func (r *renewal) catchUp(ctx context.Context) error {
 	for {
 		err := r.cfg.Archiver().CatchUp(ctx)
@@ -167,8 +171,9 @@ func (r *renewal) catchUp(ctx context.Context) error {
 	}
 }
 
-// withdraw removes a bound that the site does not enforce from the archive. The state says so until a listing shows the withdrawal.
-// An empty listing does not do, because it may be that of a share that is not mounted. It returns true if another must follow.
+// withdraw removes a bound that the site does not enforce from the archive. The state stays "withdrawing" until a listing shows
+// the withdrawal. An empty listing is not enough, because an unmounted network share looks empty too. It returns true if the
+// caller must list the markers again.
 func (r *renewal) withdraw(ctx context.Context, v *view) (again bool, err error) {
 	shown := r.listed.Wait > 0
 	switch {
@@ -187,7 +192,7 @@ func (r *renewal) withdraw(ctx context.Context, v *view) (again bool, err error)
 	return shown, r.putBound(ctx, r.lineage, v, r.listed, 0)
 }
 
-// storeBound changes the bound of a view, unless that is no longer current.
+// storeBound stores a state with a new bound. It fails if v is not the current state.
 func (r *renewal) storeBound(ctx context.Context, v *view, b bound) (*view, error) {
 	next := v.state
 	next.Bound = b

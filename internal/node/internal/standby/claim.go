@@ -14,10 +14,11 @@ import (
 	"github.com/distributedcache/cache/internal/indexes"
 )
 
-// fenceTime is how long a forced promotion waits after its claim, so that a primary that can see it stops first.
+// fenceTime is how long a forced promotion waits after writing its claim, if the old primary has no bound on loss. An old primary
+// that can read the archive sees the claim and stops within this time.
 const fenceTime = successorInterval + time.Second
 
-// promote is the step of the phase promoting.
+// promote is the stepFunc of the phase promoting. It replays up to the version of the claim, and then writes the claim.
 func (f *follower) promote(ctx context.Context, v *view) (time.Duration, error) {
 	if v.Lineage == v.Claim.Lineage && (v.Ended || v.Position >= v.Claim.Version) {
 		return 0, f.claim(ctx, v)
@@ -37,14 +38,15 @@ func (f *follower) promote(ctx context.Context, v *view) (time.Duration, error) 
 	return tick / 4, err
 }
 
-// contest is the result of writing a claim.
+// contest is the result of writing a claim and checking for competing claims.
 type contest struct {
-	rival archiver.Marker // the claim that the promotion must yield to, or the zero Marker
-	fence string          // see StandbyStatus.Fence
-	end   base.Version    // of the old log after the wait for its bound, or 0
+	rival archiver.Marker // the competing claim to which the promotion must yield, or the zero Marker
+	fence string          // the text for StandbyStatus.Fence
+	end   base.Version    // the end of the old primary's log after the wait for its bound, or 0
 }
 
-// claim writes the claim, and proceeds unless it then finds a rival's. Of two sites, at least one sees the other.
+// claim writes the promotion's claim, and moves on to the phase opening unless it then finds the claim of a rival site. Each site
+// writes before it lists, so of two competing sites at least one sees the other.
 func (f *follower) claim(ctx context.Context, v *view) error {
 	var result contest
 	var err error
@@ -70,10 +72,12 @@ func (f *follower) claim(ctx context.Context, v *view) error {
 	})
 }
 
-// errUnreadEnd keeps a promotion that has waited for a bound from discarding what was uploaded meanwhile.
+// errUnreadEnd makes a promotion retry if it cannot read the old primary's log after waiting for its bound on loss. Continuing
+// would discard the writes that were uploaded during the wait.
 var errUnreadEnd = errors.New("cannot read the end of the old primary's log")
 
-// contest writes the claim. A forced promotion then ends its rivals, and waits for the old primaries.
+// contest writes the claim and checks for competing claims. A forced promotion then also ends all rival lineages, and waits for
+// their primaries to stop.
 func (f *follower) contest(ctx context.Context, v *view) (contest, error) {
 	timeout := failureTime
 	if v.Forced {
@@ -85,13 +89,13 @@ func (f *follower) contest(ctx context.Context, v *view) (contest, error) {
 	}
 	began := time.Now()
 	winner, others, err := f.settle(ctx, v.Claim, briefTimeout)
-	for err != nil && time.Since(began) < briefTimeout && backoff.Sleep(ctx, pollInterval) { // a new rival may have no keyring yet
+	for err != nil && time.Since(began) < briefTimeout && backoff.Sleep(ctx, pollInterval) { // a new rival may have no keyring yet to authenticate the marker
 		winner, others, err = f.settle(ctx, v.Claim, briefTimeout)
 	}
 	if winner.Next != v.Claim.Next {
 		return contest{rival: winner}, nil
 	}
-	if v.Fence != "" { // it has waited before it moved its claim
+	if v.Fence != "" { // the wait is over, and the claim was then moved to the end of the old log
 		return contest{}, err
 	}
 	result, failure := f.awaitOldPrimaries(ctx, v, at, others)
@@ -101,17 +105,17 @@ func (f *follower) contest(ctx context.Context, v *view) (contest, error) {
 	return result, cmp.Or(failure, err)
 }
 
-// findLaterClaim looks for a promotion that has begun during the wait. Until one of the two new lineages has a keyring, that
-// could not stop this site.
+// findLaterClaim looks for the claim of another promotion that began during the wait. That promotion cannot stop this site with an
+// authenticated marker until one of the two new lineages has a keyring, so this site has to check.
 func (f *follower) findLaterClaim(ctx context.Context, v *view, store base.ObjectStore) (rival archiver.Marker, found bool) {
-	latest, _ := within(ctx, f.Site, briefTimeout, func(ctx context.Context) (link, error) { // a forced promotion does without the store
+	latest, _ := within(ctx, f.Site, briefTimeout, func(ctx context.Context) (link, error) { // a forced promotion ignores errors here
 		return f.newLineages().readIn(ctx, &v.state, store, v.Lineage)
 	})
 	rival, found = latest.Winner()
 	return rival, found && rival.After(v.Claim)
 }
 
-// awaitOldPrimaries waits for their bounds or, without one, gives them time to see the claim.
+// awaitOldPrimaries waits for the bounds on loss of the old primaries. If they have none, it gives them fenceTime to see the claim.
 func (f *follower) awaitOldPrimaries(ctx context.Context, v *view, at link, others []ended) (result contest, _ error) {
 	longest, allEnded, unread := f.awaitLeases(ctx, v, at, others)
 	if longest == 0 && !allEnded && !v.Takeover {
@@ -135,7 +139,8 @@ func (f *follower) awaitOldPrimaries(ctx context.Context, v *view, at link, othe
 	return result, unread
 }
 
-// announce takes over the last roles, tokens and request limits, writes the claim, and lists the others.
+// announce adopts the old primary's last roles, tokens and request limits, writes the claim, and lists the other claims on the
+// lineage.
 func (f *follower) announce(ctx context.Context, v *view) (link, error) {
 	if !v.Takeover {
 		newest, err := f.lineages.last(ctx, &v.state, noLimit)
@@ -154,7 +159,7 @@ func (f *follower) announce(ctx context.Context, v *view) (link, error) {
 		return link{}, err
 	}
 	if v.Takeover {
-		_ = f.adoptRequestLimits(ctx, link{lineage: v.Lineage, store: store}) // it is forced, so it does without them
+		_ = f.adoptRequestLimits(ctx, link{lineage: v.Lineage, store: store}) // a takeover is forced, so it continues without the limits
 	}
 	if err := f.putMarker(ctx, store, v.Claim); err != nil {
 		return link{}, err
@@ -162,8 +167,9 @@ func (f *follower) announce(ctx context.Context, v *view) (link, error) {
 	return f.lineages.readIn(ctx, &v.state, f.cfg.Pair.Destination(store), v.Lineage)
 }
 
-// settle leaves one open lineage in the family of a claim that has been written. The latest promotion wins, and the others get a
-// MarkReplaced. It returns the winning claim, and the lineages that it has ended.
+// settle runs after the claim own was written. It ensures that only one open (unclaimed) lineage remains among those that claims
+// connect to own. The latest promotion wins, and every other lineage gets a MarkReplaced. It returns the winning claim, and the
+// lineages that it has ended.
 func (s *Site) settle(ctx context.Context, own archiver.Marker, timeout time.Duration) (winner archiver.Marker, losers []ended, _ error) {
 	survey, unread := s.survey(ctx, timeout)
 	if !slices.Contains(survey.Lineage(own.Lineage).Claims, own) {
@@ -204,8 +210,9 @@ func (s *Site) settle(ctx context.Context, own archiver.Marker, timeout time.Dur
 	return winner, append(losers, repeated...), err
 }
 
-// repeatReplacements writes the markers again with which an earlier call of settle has ended rivals, and returns those. One that
-// was written before either lineage had a keyring closes its lineage in a survey, but does not stop its primary.
+// repeatReplacements rewrites the markers with which an earlier call of settle ended rival lineages, and returns those lineages.
+// A marker that was written before either lineage had a keyring is not authenticated. It closes the lineage in a survey, but the
+// lineage's primary ignores it.
 func (s *Site) repeatReplacements(ctx context.Context, next *archiver.Surveyed, own archiver.Marker) (repeated []ended, _ error) {
 	for _, m := range next.From {
 		if m.Lineage == own.Lineage {
@@ -226,7 +233,7 @@ func (s *Site) repeatReplacements(ctx context.Context, next *archiver.Surveyed, 
 	return repeated, nil
 }
 
-// liftFences is the step of the phases opening and resuming.
+// liftFences is the stepFunc of the phases opening and resuming. It makes the shards accept writes again.
 func (s *Site) liftFences(ctx context.Context, v *view) (_ time.Duration, err error) {
 	if v.Phase == resuming {
 		err = s.cfg.Host.ResumeShards(ctx, v.record)
@@ -236,7 +243,7 @@ func (s *Site) liftFences(ctx context.Context, v *view) (_ time.Duration, err er
 	if err != nil {
 		return 0, err
 	}
-	latest, err := s.read(ctx) // which has the new lineage
+	latest, err := s.read(ctx) // read again to get the record with the new lineage
 	if err != nil || latest.record.Sequence != v.record.Sequence {
 		return 0, err
 	}
@@ -246,7 +253,7 @@ func (s *Site) liftFences(ctx context.Context, v *view) (_ time.Duration, err er
 	return 0, err
 }
 
-// sendMarkers writes the markers that wait in the state, the newest first.
+// sendMarkers writes the markers that are queued in the state to their archives, newest first, until ctx is done.
 func (s *Site) sendMarkers(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed := s.changed.Changed()
@@ -282,7 +289,7 @@ func (s *Site) sendMarker(ctx context.Context, v *view, m archiver.Marker) error
 	}
 	if err == nil && len(losers) > 0 {
 		survey, _ := s.survey(ctx, briefTimeout)
-		_ = s.cfg.Pair.PublishReplacements(ctx, survey.Lineage(m.Next)) // lookAround repeats it
+		_ = s.cfg.Pair.PublishReplacements(ctx, survey.Lineage(m.Next)) // lookAround retries this
 	}
 	if err != nil {
 		return err
@@ -293,7 +300,8 @@ func (s *Site) sendMarker(ctx context.Context, v *view, m archiver.Marker) error
 	})
 }
 
-// openShards opens the shards of a promoted standby, with the guards of the tables that it has replayed.
+// openShards makes the shards of a promoted standby accept writes, and installs the guards of the indexed tables that it has
+// replayed.
 func (s *Site) openShards(ctx context.Context, v *view) error {
 	store := indexes.HostStore(s.cfg.Host)
 	guards, err := indexes.Guards(ctx, store)

@@ -9,22 +9,24 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// confinement is the mark of a restored or recovered site that no command has made a member of the pair. Nothing shows whether
-// such a site is a recovery or a test, so it writes and deletes only in its own archive. It is immutable.
+// confinement marks a restored or recovered site that no operator command has made a member of the pair of sites. Such a site may
+// be a real recovery or only a restore test, and nothing shows which. So it is confined: it writes and deletes only in its own
+// archive. It is immutable.
 type confinement struct {
-	// Claim is the one with which the site has made itself the primary, if it has.
+	// Claim is the claim with which the site has made itself the primary, if it has.
 	Claim archiver.Marker `json:"claim,omitzero"`
 	// LogMissing means that the claimed lineage had no log in the site's own archive, so its primary will not see the claim.
 	LogMissing bool `json:"log_missing,omitempty"`
-	// Inherited is the claim of an earlier confined site of the family, which that has never published.
+	// Inherited is a claim that an earlier confined site left in the same archive, and never published to the other archive.
 	Inherited archiver.Marker `json:"inherited,omitzero"`
 }
 
-// errNoOwnArchive is the error of a marker that a confined site has no place for.
+// errNoOwnArchive is returned when a confined site must write a marker, but has no archive of its own.
 var errNoOwnArchive = fmt.Errorf("%w: this restored site has no archive of its own", base.ErrUnavailable)
 
-// confine returns the confinement of a site that takes over. An earlier restore into the same archive may have left a claim on a
-// lineage whose log is elsewhere. That closes the lineage in a survey, but its primary has not seen it.
+// confine returns the confinement for a site that takes over as the primary. An earlier restore into the same archive may have
+// left a claim on a lineage whose log is in the other archive. That claim makes the lineage look closed in a survey, although its
+// primary has never seen the claim.
 func (s *Site) confine(ctx context.Context, survey *archiver.Survey, claim archiver.Marker, logMissing bool) *confinement {
 	c := &confinement{Claim: claim, LogMissing: logMissing}
 	if claim.Lineage == 0 || s.cfg.Source == nil {
@@ -36,7 +38,7 @@ func (s *Site) confine(ctx context.Context, survey *archiver.Survey, claim archi
 		if !mayBeRunning {
 			continue
 		}
-		published, _ := s.readCopies(ctx, s.cfg.Source, l.ID, storeTimeout) // a store that does not respond proves nothing
+		published, _ := s.readCopies(ctx, s.cfg.Source, l.ID, storeTimeout) // if the archive does not respond, assume the claim is unpublished
 		if len(published.Claims) == 0 {
 			c.LogMissing, c.Inherited = true, earlier
 		}
@@ -57,7 +59,7 @@ func (c *confinement) warning() string {
 		archiver.LineageName(cmp.Or(c.Inherited.Lineage, c.Claim.Lineage)))
 }
 
-// joinPair ends the confinement of a primary, and returns once its claim is in the other archive too.
+// joinPair ends the confinement of a primary, and waits up to failureTime for its claim to reach the other archive too.
 func (s *Site) joinPair(ctx context.Context) error {
 	var claim archiver.Marker
 	err := s.update(ctx, func(st *state) error {
@@ -65,7 +67,7 @@ func (s *Site) joinPair(ctx context.Context) error {
 			return errMoved
 		}
 		claim = st.Confined.Claim
-		for _, m := range []archiver.Marker{claim, st.Confined.Inherited} { // the last is sent first
+		for _, m := range []archiver.Marker{claim, st.Confined.Inherited} { // markers are sent in reverse order
 			if m.Next != 0 && !st.awaitsStore(m) {
 				st.send(m)
 			}
@@ -78,11 +80,11 @@ func (s *Site) joinPair(ctx context.Context) error {
 	}
 	bounded, cancel := context.WithTimeout(ctx, failureTime)
 	defer cancel()
-	_, _ = s.await(bounded, func(v *view) bool { return !v.awaitsStore(claim) }) // until then, the status warns
+	_, _ = s.await(bounded, func(v *view) bool { return !v.awaitsStore(claim) }) // until the claim is sent, the status shows a warning
 	return nil
 }
 
-// putMarker writes a marker into a store or, on a confined site, into its own archive.
+// putMarker writes a marker to the given archive or, on a confined site, to the site's own archive.
 func (s *Site) putMarker(ctx context.Context, store base.ObjectStore, m archiver.Marker) error {
 	if store = s.cfg.Pair.Destination(store); store == nil {
 		return errNoOwnArchive
@@ -90,8 +92,8 @@ func (s *Site) putMarker(ctx context.Context, store base.ObjectStore, m archiver
 	return s.cfg.Pair.PutMarker(ctx, store, m)
 }
 
-// putFinalMarker is putMarker for a marker that cannot be withdrawn any more. A MarkReplaced gets a copy, which its lineage's
-// primary finds even if this is not its own archive.
+// putFinalMarker is putMarker for a marker that cannot be withdrawn. For a MarkReplaced it also writes a copy of the claim, which
+// the primary of the replaced lineage finds even if this is not its own archive.
 func (s *Site) putFinalMarker(ctx context.Context, store base.ObjectStore, m archiver.Marker) error {
 	if err := s.putMarker(ctx, store, m); err != nil || m.Kind != archiver.MarkReplaced {
 		return err

@@ -10,14 +10,15 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// failureTime is how long Demote and Promote wait while a step keeps failing. It outlasts a failover.
+// failureTime is how long Demote and Promote wait while a step keeps failing, and the idle timeout of most archive operations. It
+// is longer than a failover within the cluster takes.
 const failureTime = 20 * time.Second
 
-// wayOut is the advice for a site that has no role in its pair.
+// wayOut is the advice for a site that is neither the primary nor a standby of its pair.
 const wayOut = "rebuild it as a standby, with --standby (Standby.Bootstrap) and empty data directories. " +
 	"If the other site cannot be the primary, cachectl standby promote --force promotes this one with only the data that it has"
 
-// errRetired is the error of a change of role at a site that is superseded, or in a drill.
+// errRetired returns the error for an attempt to change the role of a site that is superseded or in a drill.
 func errRetired(st *state) error {
 	switch {
 	case st.Drill:
@@ -45,7 +46,7 @@ func (s *Site) Demote(ctx context.Context, checkArchive func(context.Context) er
 		return err
 	}
 	if v = s.known.Load(); v.Phase == demoting {
-		_, _ = s.cfg.Host.FenceShards(ctx, v.record) // wakes the leader, which repeats it
+		_, _ = s.cfg.Host.FenceShards(ctx, v.record) // wakes the leader early; the leader fences the shards again
 	}
 	v, err = s.await(ctx, func(v *view) bool { return v.Phase != demoting && !v.ending() })
 	if err != nil {
@@ -74,7 +75,8 @@ func (s *Site) checkDemotion(ctx context.Context, checkArchive func(context.Cont
 	return nil
 }
 
-// await returns the first state that is done, or the error of a step that keeps failing.
+// await waits for a site state for which done returns true. It fails if reading the state, or the current step, keeps failing for
+// failureTime.
 func (s *Site) await(ctx context.Context, done func(*view) bool) (*view, error) {
 	for working := time.Now(); ; {
 		changed := s.changed.Changed()
@@ -97,12 +99,12 @@ func (s *Site) await(ctx context.Context, done func(*view) bool) (*view, error) 
 	}
 }
 
-// unfinished is the error of a change of role that has begun.
+// unfinished returns the error for a demotion or promotion that has begun, and continues in the background.
 func unfinished(what string, cause error) error {
 	return &base.Error{Outcome: base.OutcomeUnknown, Err: fmt.Errorf("the %s continues in the background; repeat the call to wait for it: %w", what, cause)}
 }
 
-// finishDemotion is the step of the phase demoting.
+// finishDemotion is the stepFunc of the phase demoting.
 func (s *Site) finishDemotion(ctx context.Context, v *view) (time.Duration, error) {
 	if s.cfg.Archiver() == nil {
 		return 0, fmt.Errorf("%w: the cluster leader has no archive; give all nodes the same options", base.ErrInvalid)
@@ -119,7 +121,8 @@ func (s *Site) finishDemotion(ctx context.Context, v *view) (time.Duration, erro
 	return 0, err
 }
 
-// endLineage is the step of the phase superseded. The end marker shows that the list of lost transactions is complete.
+// endLineage is the stepFunc of the phase superseded. It uploads the site's last writes and an end marker, which shows that the
+// archive has all transactions that the failover has lost.
 func (s *Site) endLineage(ctx context.Context, v *view) (time.Duration, error) {
 	if v.Newcomer != "" || v.Ended || s.cfg.Archiver() == nil {
 		if _, err := s.cfg.Host.FenceShards(ctx, v.record); err != nil || !v.Ended || v.Newcomer != "" {
@@ -134,8 +137,9 @@ func (s *Site) endLineage(ctx context.Context, v *view) (time.Duration, error) {
 	return 0, err
 }
 
-// followClaim keeps the status of a superseded site true. The claim moves if its promotion waits for a bound, and it may be that
-// of a restore test. It looks less often as the claim ages.
+// followClaim keeps the status of a superseded site up to date with the claim that superseded it. The claim's version advances if
+// its promotion waits for a bound on loss, and the claim may turn out to come from a restore test. It checks less often as the
+// claim ages.
 func (s *Site) followClaim(ctx context.Context, v *view) (time.Duration, error) {
 	survey, unread := s.survey(ctx, slowTimeout)
 	claim, found := survey.Lineage(v.Lineage).Winner()
@@ -153,8 +157,8 @@ func (s *Site) followClaim(ctx context.Context, v *view) (time.Duration, error) 
 	return wait, err
 }
 
-// endLog fences all shards, uploads their last changes, and returns a state that sends the end marker. The log reaches the fence
-// only after all prepared transactions have ended.
+// endLog fences all shards so that they refuse writes, uploads their last changes, and returns a state with the end marker
+// queued. The archived log reaches the version of the fence only after all prepared transactions have finished.
 func (s *Site) endLog(ctx context.Context, v *view) (next state, _ error) {
 	end, err := s.cfg.Host.FenceShards(ctx, v.record)
 	if err != nil {
@@ -163,7 +167,7 @@ func (s *Site) endLog(ctx context.Context, v *view) (next state, _ error) {
 	if err := s.cfg.Archiver().Flush(ctx, end); err != nil {
 		return next, err
 	}
-	if err := s.cfg.Archiver().CheckKeyring(ctx); err != nil { // the end marker and the last changes are unreadable without it
+	if err := s.cfg.Archiver().CheckKeyring(ctx); err != nil { // without the keyring, the end marker and the last changes are unreadable
 		return next, err
 	}
 	lineage, err := s.cfg.Host.Lineage()

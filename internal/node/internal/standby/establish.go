@@ -8,14 +8,17 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// errUndecided is the result of the check on a node that has joined a new site, until its founders have stored the role.
+// errUndecided is the result of the startup check on a node that has joined a new site, until the nodes that bootstrapped the
+// site have stored its role.
 var errUndecided = fmt.Errorf("%w: the nodes that bootstrapped this site have yet to check its archives", base.ErrUnavailable)
 
-// unplaced reports whether a primary has never been confirmed as that of its pair.
+// unplaced reports whether a site is a primary only by default: it was never promoted, and no check has confirmed it as the
+// primary of its pair.
 func (st *state) unplaced() bool { return st.Phase == primary && !st.Established && st.Claim.Next == 0 }
 
-// place decides whether an unplaced primary may serve, and stores the result. A restored one becomes a newcomer. So does one with
-// neither a log nor keys, unless both stores show no other lineage. Of two that start at once, at least one sees the other's claim.
+// place decides whether a site that is a primary only by default may serve, and stores the result. A restored site becomes a
+// newcomer, which must find its role first. So does a site with neither an archived log nor data, unless both archives show no
+// other lineage. Of two sites that start at the same time, at least one sees the other's claim.
 func (s *Site) place(ctx context.Context) error {
 	v, err := s.readEarly(ctx)
 	if err != nil || !v.unplaced() {
@@ -41,7 +44,7 @@ func (s *Site) place(ctx context.Context) error {
 	}
 	switch {
 	case inUse:
-		_ = s.establish(ctx) // the leader repeats it
+		_ = s.establish(ctx) // the leader retries this
 		return nil
 	case s.joined:
 		return errUndecided
@@ -49,12 +52,13 @@ func (s *Site) place(ctx context.Context) error {
 	return s.replaceUnplaced(ctx, emptyState(lineage))
 }
 
-// staysAlone publishes the first claim if a survey shows no other lineage, and then looks again.
+// staysAlone reports whether this site has the only open lineage. If the survey shows no other, it publishes the site's first
+// claim, and surveys the archives again to detect a site that started at the same time.
 func (s *Site) staysAlone(ctx context.Context, survey *archiver.Survey, lineage uint32) bool {
 	if len(survey.Open(lineage)) > 0 {
 		return false
 	}
-	_ = s.publishClaim(ctx, storeTimeout) // the primary repeats it
+	_ = s.publishClaim(ctx, storeTimeout) // watchPair retries this
 	survey, unread := s.survey(ctx, storeTimeout)
 	return unread == nil && len(survey.Open(lineage)) == 0
 }
@@ -66,7 +70,7 @@ func (s *Site) hasKeys(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// establish stores that the site is the primary of its pair, so that no node checks that again.
+// establish records that the site is the primary of its pair, so that no node checks that again.
 func (s *Site) establish(ctx context.Context) error {
 	return s.update(ctx, func(st *state) error {
 		if st.unplaced() {
@@ -77,6 +81,7 @@ func (s *Site) establish(ctx context.Context) error {
 	})
 }
 
+// replaceUnplaced stores a new state, unless another node has decided the site's role in the meantime.
 func (s *Site) replaceUnplaced(ctx context.Context, next state) error {
 	return s.update(ctx, func(st *state) error {
 		if st.unplaced() {
@@ -86,18 +91,18 @@ func (s *Site) replaceUnplaced(ctx context.Context, next state) error {
 	})
 }
 
-// establishOnceArchived runs on the leader of a primary. It covers a site that an earlier version has checked, and ends the origin
-// of a restored one.
+// establishOnceArchived runs on the leader of a primary, and calls establish once the site has archived something. That covers a
+// site whose check was made by an earlier version, and discards the state.Origin of a restored site.
 func (s *Site) establishOnceArchived(ctx context.Context) {
 	v := s.known.Load()
 	matters := s.cfg.Paired() || v.Origin != nil
 	if matters && v.unplaced() && s.cfg.Archiver().Position().Archived != 0 {
-		_ = s.establish(ctx) // the next round repeats it
+		_ = s.establish(ctx) // retried in the next round
 	}
 }
 
-// readEarly reads the state of a site that may be new. Unlike read, it does not wait for this node to hear that the cluster is
-// finalized.
+// readEarly reads the state of a site that may be new. Unlike read, it does not wait until this node knows that the cluster's
+// format is finalized.
 func (s *Site) readEarly(ctx context.Context) (*view, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()

@@ -12,12 +12,13 @@ import (
 )
 
 const (
-	// pollInterval is the time between two listings of a standby that has caught up.
+	// pollInterval is the time between two listings of the archive by a standby that has caught up.
 	pollInterval = 500 * time.Millisecond
 	// idlePollInterval replaces pollInterval once the primary has changed nothing for idleTime.
 	idlePollInterval = 2900 * time.Millisecond
 	idleTime         = 15 * time.Second
-	// markerInterval and idleMarkerInterval are how often the markers are listed while no segments arrive.
+	// markerInterval is how often the markers are listed while no segments arrive. idleMarkerInterval replaces it once the
+	// primary is idle.
 	markerInterval     = 2 * time.Second
 	idleMarkerInterval = 30 * time.Second
 	// successorGrace is how long a promoted site may take to start its log before its standby reports an error.
@@ -26,13 +27,13 @@ const (
 	noLimit = base.PendingVersion
 )
 
-// follower replays the archive. It is used by one goroutine.
+// follower replays the primary's archive on a standby. It is used by one goroutine.
 type follower struct {
 	*Site
 	lineages *lineages
 	tail     *archiver.Tail
-	tailed   uint32           // the lineage of tail
-	ahead    archiver.Segment // the last that was listed
+	tailed   uint32           // the lineage that tail reads
+	ahead    archiver.Segment // the last segment that was listed
 }
 
 func (s *Site) newFollower() *follower { return &follower{Site: s, lineages: s.newLineages()} }
@@ -48,7 +49,8 @@ func (f *follower) tailOf(store base.ObjectStore, lineage uint32) *archiver.Tail
 
 func (s *Site) noteActivity() { s.active.Store(new(time.Now())) }
 
-// pace returns how long to wait for the next poll, and sets how long markers count as current.
+// pace returns how long to wait before the next poll, and sets how long listed markers are cached. Both depend on whether the
+// primary is idle.
 func (f *follower) pace() time.Duration {
 	if time.Since(*f.active.Load()) < idleTime {
 		f.lineages.maxAge = markerInterval
@@ -58,7 +60,7 @@ func (f *follower) pace() time.Duration {
 	return idlePollInterval
 }
 
-// follow is the step of a standby.
+// follow is the stepFunc of a standby. It replays the changes that are older than the standby's delay.
 func (f *follower) follow(ctx context.Context, v *view) (time.Duration, error) {
 	limit := noLimit
 	if delay := f.delay(&v.state); delay > 0 {
@@ -72,8 +74,9 @@ func (f *follower) follow(ctx context.Context, v *view) (time.Duration, error) {
 	return f.pace(), err
 }
 
-// poll returns the next segments. It makes one listing, of whatever would show news: the markers of an ended lineage, the policy
-// if a delay keeps the standby from the end of the log, and otherwise the log.
+// poll returns the next segments to replay. To limit requests, each poll causes just one listing, of the objects that could show
+// something new: the markers if the lineage has ended, the policy (roles, tokens and eviction rules) if a delay keeps the standby
+// from the end of the log, and otherwise the log.
 func (f *follower) poll(ctx context.Context, v *view, tail *archiver.Tail, limit base.Version) (segments []archiver.Segment, more bool, err error) {
 	switch {
 	case v.Ended:
@@ -96,7 +99,8 @@ func (f *follower) poll(ctx context.Context, v *view, tail *archiver.Tail, limit
 	return segments, more, err
 }
 
-// advance replays some changes up to a limit, or crosses to the successor. It reports whether there is more to do at once.
+// advance replays some changes up to a limit, or switches to the lineage's successor. It reports whether more work is ready
+// immediately.
 func (f *follower) advance(ctx context.Context, v *view, limit base.Version) (more bool, _ error) {
 	if len(v.record.Clears) > 0 {
 		_, err := f.replace(ctx, v, v.state)
@@ -110,12 +114,12 @@ func (f *follower) advance(ctx context.Context, v *view, limit base.Version) (mo
 		return false, err
 	}
 	segments, more, broken := f.poll(ctx, v, f.tailOf(store, v.Lineage), limit)
-	at, err := f.lineages.read(ctx, &v.state, v.Lineage) // after the listing, so that no listed change is past an unseen marker
+	at, err := f.lineages.read(ctx, &v.state, v.Lineage) // read the markers after listing the log, so that no listed change lies beyond an unseen marker
 	if err != nil {
 		f.ahead = archiver.Segment{}
 		return false, err
 	}
-	if v.Ended && at.End == 0 { // the marker was deleted
+	if v.Ended && at.End == 0 { // the end marker was deleted
 		at.End = v.Position
 	}
 	end := cmp.Or(at.End, noLimit)
@@ -165,8 +169,9 @@ func (f *follower) checkComplete(ctx context.Context, v *view, reached base.Vers
 		base.ErrCorrupt, archiver.LineageName(v.Lineage), archiver.Point(v.Position))
 }
 
-// crossWithoutLog is for a standby whose source has been changed to the archive of a new primary. The copy of the claim shows
-// whether the standby needs more of the old log.
+// crossWithoutLog handles a standby that finds no log of its lineage, because its source was changed to the archive of a new
+// primary. The copy of the claim in that archive shows whether the standby needs more of the old log, or can switch to the
+// successor.
 func (f *follower) crossWithoutLog(ctx context.Context, v *view, noLog error) (crossed bool, _ error) {
 	copies, err := f.lineages.readCopies(ctx, &v.state, v.Lineage)
 	claim, claimed := copies.Winner()
@@ -183,8 +188,8 @@ func (f *follower) crossWithoutLog(ctx context.Context, v *view, noLog error) (c
 	return f.cross(ctx, v, link{Markers: copies, lineage: v.Lineage}, claim)
 }
 
-// cross continues with the successor, if the standby has exactly the data from which that started. A claim can be withdrawn
-// until its log exists.
+// cross switches the standby to the lineage that a claim has started, provided that the standby has exactly the data from which
+// that lineage started. It waits until the new lineage has a log, because the claim can be withdrawn until then.
 func (f *follower) cross(ctx context.Context, v *view, at link, claim archiver.Marker) (crossed bool, _ error) {
 	if claim.Kind == archiver.MarkReplaced || at.lastChange(&v.state) > claim.Version {
 		if !v.Discarded {
@@ -205,7 +210,7 @@ func (f *follower) cross(ctx context.Context, v *view, at link, claim archiver.M
 		return false, fmt.Errorf("%w: another site has taken over with lineage %s, which has no log in this site's archives; "+
 			"check that it has an archive, and set that as --standby-source or Standby.Source on all nodes here", base.ErrUnavailable, archiver.LineageName(claim.Next))
 	}
-	if at.store != nil { // a promotion that waits for a bound moves its claim before it starts its log
+	if at.store != nil { // reread the claim: a promotion that waits for a bound advances it before starting its log
 		latest, err := f.lineages.readIn(ctx, &v.state, at.store, v.Lineage)
 		if winner, _ := latest.Winner(); err != nil || winner != claim {
 			return true, err

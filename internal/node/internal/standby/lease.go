@@ -9,25 +9,25 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// Suspension is the last command that has suspended or resumed the bound of a lineage. The nodes pass it on, because it must work
-// without a quorum. They do not store it.
+// Suspension is the latest operator command that has suspended or resumed the bound on loss of a lineage. It must work without a
+// quorum, so nodes do not store it but pass it on to one another.
 type Suspension struct {
 	Lineage uint32       `json:"lineage"`
 	At      base.Version `json:"at"` // the latest command wins
 	On      bool         `json:"on"`
 }
 
-// LeaseReport is what one node tells another about the bound.
+// LeaseReport is what one node tells another about its write lease and the bound on loss.
 type LeaseReport struct {
 	Remaining  time.Duration `json:"remaining_ns,omitempty"`
 	Suspension Suspension    `json:"suspension,omitzero"`
-	// Checked says that the node has ended its check at startup, and Rival that it has found a successor which the state does not
-	// show yet. Nodes without replicas rely on them.
+	// Checked means that the node has finished its startup check for a successor. Rival means that it has found a successor that
+	// the site's state does not show yet. Nodes without replicas rely on both.
 	Checked bool `json:"checked,omitempty"`
 	Rival   bool `json:"rival,omitempty"`
 }
 
-// LeaseReport returns the lease of this node, and the suspension that it knows. It does not wait.
+// LeaseReport returns this node's write lease, and the suspension that it knows of. It does not wait.
 func (s *Site) LeaseReport() LeaseReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -37,7 +37,8 @@ func (s *Site) LeaseReport() LeaseReport {
 	return report
 }
 
-// NoteSuspension records a command, unless this node knows a later one or it is for another lineage.
+// NoteSuspension records a command to suspend or resume the bound, unless it is for another lineage or this node knows a later
+// command.
 func (s *Site) NoteSuspension(command Suspension) {
 	if command.At == 0 {
 		return
@@ -48,8 +49,9 @@ func (s *Site) NoteSuspension(command Suspension) {
 	s.lease.note(command)
 }
 
-// exchangeLeases tells the members the suspension, and takes over their leases. It counts those from before it asks. It returns
-// their reports, and the members that did not respond within a timeout.
+// exchangeLeases sends this node's suspension to the other members, and adopts their suspensions and write leases. To be safe, it
+// counts an adopted lease from the moment before it asked. It returns the members' reports, and the members that did not respond
+// within the timeout.
 func (s *Site) exchangeLeases(ctx context.Context, timeout time.Duration) (_ []LeaseReport, silent []string) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -64,7 +66,8 @@ func (s *Site) exchangeLeases(ctx context.Context, timeout time.Duration) (_ []L
 	return reports, silent
 }
 
-// followLease runs on every member. Only the archiving node renews the lease, but any node may pass it on.
+// followLease runs on every member, and regularly fetches the write lease from the other members. Only the archiving node renews
+// the lease, but any node may pass it on.
 func (s *Site) followLease(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed, wait := s.lease.wanted.Changed(), time.Hour
@@ -81,7 +84,7 @@ func (s *Site) followLease(ctx context.Context) {
 	}
 }
 
-// knownMaxLag returns the stored bound or, until that is known, this node's own.
+// knownMaxLag returns the stored bound on loss or, if none is known, this node's Options.MaxLag.
 func (s *Site) knownMaxLag() time.Duration {
 	if stored := s.known.Load().Bound.MaxLag; stored > 0 {
 		return stored
@@ -89,7 +92,8 @@ func (s *Site) knownMaxLag() time.Duration {
 	return s.cfg.MaxLag
 }
 
-// awaitLease reports whether the bound lets this node acknowledge a write. It waits for the first lease.
+// awaitLease reports whether the bound on loss lets this node acknowledge a write. It waits up to leaseGrace for the node's first
+// lease.
 func (s *Site) awaitLease(ctx context.Context) bool {
 	if s.lease.holds() {
 		return true
@@ -108,20 +112,22 @@ func (s *Site) awaitLease(ctx context.Context) bool {
 	}
 }
 
-// wantsFirstLease reports whether the leader should hurry, because writes wait for a lease or the bound is about to take effect.
+// wantsFirstLease reports whether the leader should check the archive more often, because writes are waiting for their first
+// lease or the bound is about to take effect.
 func (s *Site) wantsFirstLease() bool {
 	b := s.known.Load().Bound
 	turningOn := s.cfg.MaxLag > 0 && !b.Published && s.cfg.Host.UsesFormat(base.Format050)
 	return s.lease.isNew() && (turningOn || !s.lease.holds())
 }
 
-// AcceptsWrites reports whether the site is the primary, and within its bound. It does not wait.
+// AcceptsWrites reports whether the site is the primary, and the bound on loss allows writes. It does not wait.
 func (s *Site) AcceptsWrites() bool {
 	superseded := s.gate != nil && s.gate.rival.Load()
 	return s.Role() == base.SitePrimary && s.lease.holds() && !superseded
 }
 
-// CheckBound returns the error of a write, if the bound makes this node of a primary refuse writes. It does not wait.
+// CheckBound returns the error that a write would get, if this node belongs to a primary and the bound on loss makes it refuse
+// writes. It does not wait.
 func (s *Site) CheckBound() error {
 	if !s.lease.exceeded() || s.Role() != base.SitePrimary {
 		return nil
@@ -143,7 +149,7 @@ func (s *Site) whyStopped() string {
 	return fmt.Sprintf("the archive was not confirmed within %v (--archive-max-lag)", s.knownMaxLag())
 }
 
-// AdmitData is AdmitWrite for a write of data, which the bound can stop too.
+// AdmitData is AdmitWrite for a write of user data, which the bound on loss can also refuse.
 func (s *Site) AdmitData(ctx context.Context) error {
 	if err := s.AdmitWrite(ctx); err != nil {
 		return err
@@ -154,7 +160,8 @@ func (s *Site) AdmitData(ctx context.Context) error {
 	return nil
 }
 
-// ConfirmData must precede the acknowledgment of a write. Without a lease, the other site may have taken over without that write.
+// ConfirmData must be called before a write is acknowledged. It fails if this node has no write lease, because the other site may
+// then have taken over without that write.
 func (s *Site) ConfirmData(ctx context.Context) error {
 	if s.gate != nil && s.gate.wasPaused() {
 		s.gate.look(ctx)
@@ -166,7 +173,7 @@ func (s *Site) ConfirmData(ctx context.Context) error {
 		"because the archive was not confirmed within %v (--archive-max-lag); retry with the same request ID", base.ErrIndeterminate, s.knownMaxLag())}
 }
 
-// followBound derives what the bound means for this node from a new view. REQUIRES: mu is held.
+// followBound updates the write lease when the known state changes from old to v. REQUIRES: mu is held.
 func (s *Site) followBound(old, v *view, roleBefore base.SiteRole) {
 	mayBeStored := !v.confirmed && s.cfg.MaxLag > 0 && s.inCluster() && s.cfg.Host.Store.ClusterFormat() >= base.Format050
 	s.lease.follow(boundView{

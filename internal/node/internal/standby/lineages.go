@@ -12,17 +12,17 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// maxHops bounds a walk along successors, which markers could make circular.
+// maxHops bounds a walk from a lineage through its successors, because corrupt or forged markers could form a cycle.
 const maxHops = 1000
 
-// errNoLog means that a lineage has not started, or is in a store that this node does not know.
+// errNoLog means that a lineage has not started its log, or that the log is in an archive that this node does not know.
 var errNoLog = fmt.Errorf("%w: no log found", base.ErrUnavailable)
 
-// lineages finds lineages in the two stores of a site. It is used by one goroutine.
+// lineages finds lineages in the two archives of a pair of sites, and caches the results. It is used by one goroutine.
 type lineages struct {
 	cfg   *Config
 	found map[uint32]base.ObjectStore
-	// read returns a link again that is younger than maxAge.
+	// maxAge is how long read reuses a cached listing.
 	maxAge time.Duration
 	links  map[uint32]link
 }
@@ -31,7 +31,7 @@ func (s *Site) newLineages() *lineages {
 	return &lineages{cfg: &s.cfg, found: map[uint32]base.ObjectStore{}, links: map[uint32]link{}}
 }
 
-// storeOf returns the store that has the log of a lineage.
+// storeOf returns the archive that holds the log of a lineage.
 func (l *lineages) storeOf(ctx context.Context, st *state, lineage uint32) (base.ObjectStore, error) {
 	if st.Own && st.Lineage == lineage && l.cfg.Archive.Store != nil {
 		return l.cfg.Archive.Store, nil
@@ -52,7 +52,8 @@ func (l *lineages) storeOf(ctx context.Context, st *state, lineage uint32) (base
 		errNoLog, archiver.LineageName(lineage)))
 }
 
-// storeFor is storeOf for a marker. A lineage without a log has yet to start it, or has lost it, in the source.
+// storeFor returns the archive to which the markers of a lineage belong. If no archive has its log, because the log has not
+// started or was lost, that is the standby's source.
 func (l *lineages) storeFor(ctx context.Context, st *state, lineage uint32) (base.ObjectStore, error) {
 	store, err := l.storeOf(ctx, st, lineage)
 	if errors.Is(err, errNoLog) && len(l.cfg.Pair.Stores()) > 0 {
@@ -61,7 +62,8 @@ func (l *lineages) storeFor(ctx context.Context, st *state, lineage uint32) (bas
 	return store, err
 }
 
-// readCopies returns the claims on a lineage that the copies in either store show.
+// readCopies returns the claims on a lineage from the copies that promoted sites keep in both archives. The copies survive the
+// deletion of the lineage.
 func (l *lineages) readCopies(ctx context.Context, st *state, lineage uint32) (markers archiver.Markers, err error) {
 	for _, store := range l.cfg.Pair.Stores() {
 		if markers, err = l.cfg.Pair.ReadCopies(ctx, store, lineage, st.Sealed); err != nil || len(markers.Claims) > 0 {
@@ -71,7 +73,7 @@ func (l *lineages) readCopies(ctx context.Context, st *state, lineage uint32) (m
 	return markers, err
 }
 
-// link is a lineage with its store and markers.
+// link is the listed markers of a lineage, with the archive that holds them and the time of the listing.
 type link struct {
 	archiver.Markers
 	lineage uint32
@@ -79,7 +81,8 @@ type link struct {
 	listed  time.Time
 }
 
-// read finds a lineage. It omits the claims of this site's current promotion, and those that it is withdrawing.
+// read finds a lineage and lists its markers. It omits the claims of this site's current promotion, and of promotions that it is
+// withdrawing.
 func (l *lineages) read(ctx context.Context, st *state, lineage uint32) (link, error) {
 	if known := l.links[lineage]; time.Since(known.listed) < l.maxAge {
 		return known, nil
@@ -91,7 +94,7 @@ func (l *lineages) read(ctx context.Context, st *state, lineage uint32) (link, e
 	return l.readIn(ctx, st, store, lineage)
 }
 
-// readIn is read for a known store.
+// readIn is like read for a known archive, and always makes a new listing.
 func (l *lineages) readIn(ctx context.Context, st *state, store base.ObjectStore, lineage uint32) (link, error) {
 	ownIsSealed := st.Own && l.cfg.Host.UsesFormat(base.Format040)
 	authenticate := st.Sealed || ownIsSealed
@@ -104,12 +107,12 @@ func (l *lineages) readIn(ctx context.Context, st *state, store base.ObjectStore
 	return l.links[lineage], nil
 }
 
-// hasClaimed reports whether a lineage is that of this site's last promotion, or of one that it is withdrawing.
+// hasClaimed reports whether next is the new lineage of this site's last promotion, or of a promotion whose marker is still queued.
 func (st *state) hasClaimed(next uint32) bool {
 	return next == st.Claim.Next || slices.ContainsFunc(st.Unsent, func(own archiver.Marker) bool { return own.Next == next })
 }
 
-// lastChange returns a version that no change which the standby has from this lineage exceeds.
+// lastChange returns an upper bound on the versions of the changes that the standby has from this lineage.
 func (k *link) lastChange(st *state) base.Version {
 	if k.End != 0 {
 		return min(st.Changed, k.End)
@@ -117,7 +120,8 @@ func (k *link) lastChange(st *state) base.Version {
 	return st.Changed
 }
 
-// last follows the successors that the standby can reach, up to the lineage that has a version.
+// last follows the chain of successors from the standby's lineage, as far as the standby could replay them. It stops at the
+// lineage that contains the version upTo.
 func (l *lineages) last(ctx context.Context, st *state, upTo base.Version) (link, error) {
 	at, err := l.read(ctx, st, st.Lineage)
 	if err != nil {
@@ -140,7 +144,7 @@ func (l *lineages) last(ctx context.Context, st *state, upTo base.Version) (link
 	return at, fmt.Errorf("%w: lineage %s has more than %d successors", base.ErrCorrupt, archiver.LineageName(st.Lineage), maxHops)
 }
 
-// survey looks in both stores. After an error, the result has what could be read.
+// survey lists the lineages and claims in both archives. After an error, the result contains what could be read.
 func (s *Site) survey(ctx context.Context, timeout time.Duration) (*archiver.Survey, error) {
 	survey, err := within(ctx, s, failureTime, func(ctx context.Context) (*archiver.Survey, error) { return s.cfg.Pair.Survey(ctx, timeout), nil })
 	if err != nil {
@@ -149,15 +153,15 @@ func (s *Site) survey(ctx context.Context, timeout time.Duration) (*archiver.Sur
 	return survey, cmp.Or(err, survey.Err)
 }
 
-// rivals returns the open lineages that a claim would end, besides the one that it continues.
+// rivals returns the open (unclaimed) lineages that a claim would end, apart from the lineage that it continues.
 func (s *Site) rivals(ctx context.Context, survey *archiver.Survey, claim archiver.Marker) ([]*archiver.Surveyed, error) {
 	rivals, err := within(ctx, s, failureTime, func(ctx context.Context) ([]*archiver.Surveyed, error) { return survey.Rivals(ctx, claim) })
 	return slices.DeleteFunc(rivals, func(l *archiver.Surveyed) bool { return l.Store == nil && s.known.Load().hasClaimed(l.ID) }), err
 }
 
-// provenRivals is rivals, without those that only a forged claim shows.
+// provenRivals is like rivals, but omits the lineages for which the only evidence is a forged claim.
 func (s *Site) provenRivals(ctx context.Context, v *view, survey *archiver.Survey, claim archiver.Marker) []*archiver.Surveyed {
-	rivals, _ := s.rivals(ctx, survey, claim) // the promotion settles with those that it has missed
+	rivals, _ := s.rivals(ctx, survey, claim) // after an error, the promotion ends the missed rivals later
 	return slices.DeleteFunc(rivals, func(l *archiver.Surveyed) bool {
 		if l.Store != nil || !v.Sealed {
 			return false
@@ -167,7 +171,8 @@ func (s *Site) provenRivals(ctx context.Context, v *view, survey *archiver.Surve
 	})
 }
 
-// within calls a store. It abandons the call once the store has been silent for a time, or when ctx ends.
+// within runs a call to an object store, which may hang. It abandons the call once the store has not responded for timeout, or
+// when ctx is done.
 func within[T any](ctx context.Context, s *Site, timeout time.Duration, call func(context.Context) (T, error)) (none T, _ error) {
 	bounded, cancel := archiver.UntilSilent(ctx, timeout)
 	defer cancel()
@@ -188,7 +193,7 @@ func within[T any](ctx context.Context, s *Site, timeout time.Duration, call fun
 	return none, err
 }
 
-// run is within for a call without a result.
+// run is like within, for a call without a result.
 func run(ctx context.Context, s *Site, timeout time.Duration, call func(context.Context) error) error {
 	_, err := within(ctx, s, timeout, func(ctx context.Context) (none struct{}, _ error) { return none, call(ctx) })
 	return err

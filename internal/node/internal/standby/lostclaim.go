@@ -7,17 +7,19 @@ import (
 	"github.com/distributedcache/cache/internal/archiver"
 )
 
-// Until a new primary has a log or a copy of its claim, a single object shows its promotion. If that is deleted, a later promotion
-// claims the same parent lineage and cannot end this one. The earlier primary then has to end its own lineage.
+// Until a new primary has started its log or published a copy of its claim, a single marker in the archive shows its promotion.
+// If that marker is deleted, a later promotion claims the same parent lineage without knowing of the first, and so cannot end the
+// first site's lineage. The site that was promoted first has then been overtaken, and must end its own lineage.
 
-// endIfOvertaken looks for such a promotion, and writes the marker that it would have written. It returns that marker, or the zero
-// Marker. A store that does not respond within the timeout proves nothing.
+// endIfOvertaken looks for such a later promotion. If it finds one, it writes the MarkReplaced that the promotion would have
+// written, and returns that marker. Otherwise it returns the zero Marker. An archive that does not respond within the timeout
+// counts as showing no promotion.
 func (s *Site) endIfOvertaken(ctx context.Context, timeout time.Duration) (none archiver.Marker, _ error) {
 	v := s.known.Load()
 	own := v.Claim
 	lineage, err := s.cfg.Host.Lineage()
 	promoted := v.Phase == primary && own.Lineage != 0
-	outdated := s.inCluster() && own.Next != lineage // on a standalone node, a crash with relaxed durability has started that lineage
+	outdated := s.inCluster() && own.Next != lineage // on a standalone node, a different lineage only means a crash with relaxed durability
 	if err != nil || !promoted || outdated {
 		return none, err
 	}
@@ -32,11 +34,11 @@ func (s *Site) endIfOvertaken(ctx context.Context, timeout time.Duration) (none 
 	return m, nil
 }
 
-// findLaterPromotion returns an authentic claim on the same lineage that wins over the site's own. It requires a log of the new
-// lineage, because a restore test with version 0.4.0 leaves a claim too.
+// findLaterPromotion returns an authentic claim on the same parent lineage that is later than the site's own. The claim counts
+// only if its new lineage has a log, because a restore test with version 0.4.0 leaves a claim too.
 func (s *Site) findLaterPromotion(ctx context.Context, own archiver.Marker, timeout time.Duration) (later archiver.Marker, found bool) {
 	for _, store := range s.cfg.Pair.Stores() {
-		copies, _ := s.readCopies(ctx, store, own.Lineage, timeout) // the other store has a copy too
+		copies, _ := s.readCopies(ctx, store, own.Lineage, timeout) // on error, the other archive has a copy too
 		for _, claim := range copies.Claims {
 			if claim.After(own) && s.hasLog(ctx, claim.Next, timeout) {
 				return claim, true
@@ -46,7 +48,7 @@ func (s *Site) findLaterPromotion(ctx context.Context, own archiver.Marker, time
 	return later, false
 }
 
-// hasLog reports whether either store shows a log of a lineage.
+// hasLog reports whether either archive holds a log of a lineage.
 func (s *Site) hasLog(ctx context.Context, lineage uint32, timeout time.Duration) bool {
 	return run(ctx, s, timeout, func(ctx context.Context) error {
 		_, err := s.newLineages().storeOf(ctx, &state{}, lineage)

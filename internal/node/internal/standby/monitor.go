@@ -15,43 +15,45 @@ import (
 )
 
 const (
-	// monitorInterval is how often a primary surveys the stores, and a standby sends a heartbeat.
+	// monitorInterval is how often a primary surveys the archives, and how often a standby sends a heartbeat.
 	monitorInterval = time.Minute
-	// silentTime is how long a standby may send no heartbeat.
+	// silentTime is how long a standby may go without sending a heartbeat before the primary raises an alert.
 	silentTime = 3 * monitorInterval
-	// proofInterval is how often each node of a standby proves its key and its write access. It does so after proofRetry if the
-	// last proof has failed, and after minProofInterval on request.
+	// proofInterval is how often each node of a standby proves that it could take over, by testing its master key and its write
+	// access to the archives. The interval is proofRetry after a failed proof, and minProofInterval when a diagnosis requests a
+	// proof.
 	proofInterval    = 10 * time.Minute
 	proofRetry       = 10 * time.Second
 	minProofInterval = 2 * time.Second
-	// maxRenewalAge replaces a longer retention as the age at which a lifecycle rule might expire a fence.
+	// maxRenewalAge caps the age at which a bucket's lifecycle rule is assumed to delete markers, if the archive's retention is
+	// longer. Markers are uploaded again at half that age.
 	maxRenewalAge = 24 * time.Hour
 )
 
-// Settings are the options of one node that a site stores with its data.
+// Settings are the options of one node that the site's leader compares across all nodes before it changes the stored state.
 type Settings struct {
 	Delay    time.Duration      `json:"delay_ns"`
 	Requests base.RequestLimits `json:"requests"`
 	MaxLag   time.Duration      `json:"max_lag_ns,omitempty"`
 	Bounded  bool               `json:"bounded,omitempty"` // the node knows that the site has a bound, and enforces it
-	// HasStores says that the node has an archive or a source. Version 0.5.0 does not send it.
+	// HasStores means that the node has an archive or a standby source. Version 0.5.0 does not send it.
 	HasStores bool `json:"has_stores,omitempty"`
 }
 
-// StoredMaxLag returns the bound that the site enforces unless it is suspended, or 0.
+// StoredMaxLag returns the bound on loss that the site enforces unless the bound is suspended, or 0 if it has none.
 func (s *Site) StoredMaxLag() time.Duration { return s.known.Load().Bound.MaxLag }
 
-// finding is a problem that only this node knows of.
+// finding is a kind of problem that only this node knows of, because it is not part of the stored state.
 type finding int
 
 const (
-	strayLineage finding = iota
-	strayClaim
-	forgedMarker
-	forgedCopy
-	silentStandby
-	unfitStandby
-	failedProof
+	strayLineage  finding = iota // another live lineage writes to an archive of the pair
+	strayClaim                   // a restored site that archives elsewhere has claimed this pair
+	forgedMarker                 // a marker was not written with the master key
+	forgedCopy                   // the same, for the copy of a claim
+	silentStandby                // no standby sends heartbeats
+	unfitStandby                 // no standby is ready for a switchover
+	failedProof                  // this node of a standby could not take over
 	numFindings
 )
 
@@ -62,7 +64,7 @@ func (s *Site) note(f finding, message string) {
 	s.findings[f] = message
 }
 
-// noteForged sets or clears the finding about a marker that was set aside.
+// noteForged sets or clears a finding about a marker that was ignored because it is not authentic.
 func (s *Site) noteForged(f finding, markers archiver.Markers) {
 	var message string
 	if markers.Forged != "" {
@@ -71,7 +73,8 @@ func (s *Site) noteForged(f finding, markers archiver.Markers) {
 	s.note(f, message)
 }
 
-// watchPair runs on the primary of a pair. It keeps its claim in both stores, and looks for other primaries and for its standby.
+// watchPair runs on the leader of a primary that is paired or was promoted. It keeps a copy of the site's claim in both archives,
+// and watches for other primaries and for the heartbeats of its standby.
 func (s *Site) watchPair(ctx context.Context) {
 	began := s.now()
 	s.lastHeartbeat.Store(0)
@@ -92,17 +95,17 @@ func (s *Site) watchPair(ctx context.Context) {
 		wait = monitorInterval
 		if s.publishClaim(ctx, failureTime) == nil {
 			failures = 0
-		} else { // the first keyring may be missing yet, and the archiver reports a store that fails
+		} else { // the first keyring may not exist yet; the archiver reports a failing archive
 			wait = backoff.Delay(tick, successorInterval, failures)
 			failures++
 		}
-		_ = s.yieldIfOvertaken(ctx) // the next round repeats it
+		_ = s.yieldIfOvertaken(ctx) // retried in the next round
 		if time.Since(looked) < monitorInterval {
 			continue
 		}
 		looked = time.Now()
 		renews := time.Since(renewed) >= min(s.cfg.Archive.Retention, maxRenewalAge)/2
-		err := run(ctx, s, failureTime, func(ctx context.Context) error { return s.lookAround(ctx, began, renews) }) // the findings stay
+		err := run(ctx, s, failureTime, func(ctx context.Context) error { return s.lookAround(ctx, began, renews) }) // after an error, the findings stay
 		if errors.Is(err, archiver.ErrNotArchiving) && s.since(began) < monitorInterval {
 			looked, wait = time.Time{}, retryDelay
 		}
@@ -116,7 +119,7 @@ func (s *Site) watchPair(ctx context.Context) {
 	}
 }
 
-// publishClaim copies the claim that has started the current lineage into both stores.
+// publishClaim copies the claim that started the current lineage into both archives.
 func (s *Site) publishClaim(ctx context.Context, timeout time.Duration) error {
 	lineage, err := s.cfg.Host.Lineage()
 	if err != nil {
@@ -129,15 +132,16 @@ func (s *Site) publishClaim(ctx context.Context, timeout time.Duration) error {
 	return run(ctx, s, timeout, func(ctx context.Context) error { return s.cfg.Pair.Publish(ctx, claim) })
 }
 
-// lookAround surveys the stores for a node that has been the primary's leader since a version. It updates the findings and the
-// count of lost transactions, and may renew the fences.
+// lookAround surveys both archives, and updates the findings and the count of lost transactions. since is the time, as a version,
+// when this node became the primary's leader. If renewFences is set, it also uploads the markers again, so that no lifecycle rule
+// deletes them.
 func (s *Site) lookAround(ctx context.Context, since base.Version, renewFences bool) (failures error) {
 	lineage, err := s.cfg.Host.Lineage()
 	if err != nil {
 		return err
 	}
 	survey := s.cfg.Pair.Survey(ctx, slowTimeout)
-	if len(survey.Lineage(lineage).Claims) > 0 { // its lineage may have been deleted, and the claim with it
+	if len(survey.Lineage(lineage).Claims) > 0 { // the lineage's own markers may have been deleted, so check the copies
 		failures = s.lookInCopies(ctx, s.cfg.Archive.Store)
 	}
 	var stray string
@@ -160,7 +164,8 @@ func (s *Site) lookAround(ctx context.Context, since base.Version, renewFences b
 	return cmp.Or(failures, survey.Err)
 }
 
-// describeStrayClaims returns the finding about the claims of restored sites that neither archive knows, with their remedy.
+// describeStrayClaims returns the message about claims by restored sites whose logs are in neither archive, or "" if there are
+// none. remedy is the action that the message recommends.
 func (s *Site) describeStrayClaims(survey *archiver.Survey, lineage uint32, remedy string) string {
 	var objects []string
 	for _, claim := range survey.StrayClaims(lineage, s.ago(successorGrace)) {
@@ -174,7 +179,7 @@ func (s *Site) describeStrayClaims(survey *archiver.Survey, lineage uint32, reme
 		"stop it, %s these objects in the archive of --standby-source: %s", remedy, strings.Join(objects, ", "))
 }
 
-// CheckNow repeats the checks of this node that a diagnosis needs to be current.
+// CheckNow repeats this node's periodic checks, so that a diagnosis sees current results.
 func (s *Site) CheckNow(ctx context.Context) {
 	s.prove(ctx, true)
 	if since := s.watching.Load(); since != 0 && s.cfg.Paired() {
@@ -182,14 +187,14 @@ func (s *Site) CheckNow(ctx context.Context) {
 	}
 }
 
-// tendStandby does what a standby does once in monitorInterval. newest is the last lineage that it can reach.
+// tendStandby does the work that a standby repeats every monitorInterval. newest is the last lineage that the standby can reach.
 func (f *follower) tendStandby(ctx context.Context, newest link) error {
 	f.lowerSettings(ctx)
 	f.sendHeartbeat(ctx, newest)
 	return f.adoptRequestLimits(ctx, newest)
 }
 
-// adoptRequestLimits stores how long the primary keeps request IDs.
+// adoptRequestLimits copies the primary's limits on remembered request IDs into the standby's state.
 func (f *follower) adoptRequestLimits(ctx context.Context, newest link) error {
 	limits, err := f.tailOf(newest.store, newest.lineage).RequestLimits(ctx)
 	if err != nil || limits.Retention == 0 {
@@ -203,14 +208,15 @@ func (f *follower) adoptRequestLimits(ctx context.Context, newest link) error {
 	})
 }
 
-// checkReplaced returns an error if a silent lineage has a rival that its own markers do not name.
+// checkReplaced returns an error if the followed lineage has gone silent, and a rival lineage has taken over without leaving a
+// claim among its markers.
 func (s *Site) checkReplaced(ctx context.Context, v *view, newest link) error {
 	if len(newest.Claims) > 0 || s.since(v.Position) < s.delay(&v.state)+idleSilence {
 		return nil
 	}
 	claim := s.newClaim(v)
 	claim.Lineage = newest.lineage
-	survey, _ := s.survey(ctx, storeTimeout) // replay reports a store that fails
+	survey, _ := s.survey(ctx, storeTimeout) // replay reports a failing archive
 	rivals, _ := s.rivals(ctx, survey, claim)
 	if i := slices.IndexFunc(rivals, func(l *archiver.Surveyed) bool { return l.Store != nil }); i >= 0 {
 		return errRebuild(rivals[i].ID)
@@ -218,11 +224,11 @@ func (s *Site) checkReplaced(ctx context.Context, v *view, newest link) error {
 	return nil
 }
 
-// delay returns the delay in force. A node cannot shorten it by itself.
+// delay returns the replay delay in force: the longer of the stored delay and this node's option. So no single node can shorten it.
 func (s *Site) delay(st *state) time.Duration { return max(st.Delay, s.cfg.Delay) }
 
-// lowerSettings shortens the stored delay if no node has that one and some have a shorter one. On a primary, it drops the stored
-// request limits once the options of all nodes meet them.
+// lowerSettings lowers the stored delay to the longest that any node has as its option, unless no node has one. On a primary, it
+// also drops the request limits inherited from the former primary, once the options of all nodes are at least as high.
 func (s *Site) lowerSettings(ctx context.Context) {
 	known := s.known.Load()
 	inherited := known.Phase == primary && known.Requests != base.RequestLimits{}
@@ -233,7 +239,7 @@ func (s *Site) lowerSettings(ctx context.Context) {
 	if !complete {
 		return
 	}
-	_ = s.update(ctx, func(st *state) error { // the next round repeats it
+	_ = s.update(ctx, func(st *state) error { // retried in the next round
 		longest := slices.MaxFunc(members, func(a, b Settings) int { return cmp.Compare(a.Delay, b.Delay) })
 		st.Delay = cmp.Or(longest.Delay, st.Delay)
 		below := func(m Settings) bool { return m.Requests.AtLeast(st.Requests) != m.Requests }
@@ -244,11 +250,12 @@ func (s *Site) lowerSettings(ctx context.Context) {
 	})
 }
 
-// stayReady runs on every node of a standby. It stores a longer delay, and proves that the node could take over.
+// stayReady runs on every node that has an archive or a source. While the site is a standby, it raises the stored delay to this
+// node's option, and regularly proves that the node could take over.
 func (s *Site) stayReady(ctx context.Context) {
 	for live := true; live; live = backoff.Sleep(ctx, idleTick) {
 		if v := s.known.Load(); v.Phase == following && v.Delay < s.cfg.Delay {
-			_ = s.update(ctx, func(st *state) error { // the next round repeats it
+			_ = s.update(ctx, func(st *state) error { // retried in the next round
 				st.Delay = s.delay(st)
 				return nil
 			})
@@ -257,8 +264,9 @@ func (s *Site) stayReady(ctx context.Context) {
 	}
 }
 
-// prove checks that this node of a standby can follow and decrypt the primary's archive, and write to both stores. It does nothing
-// if the last check is recent. A request accepts only a very recent one.
+// prove checks that this node of a standby can follow and decrypt the primary's archive, and can write to both archives. It does
+// nothing if the last check is recent: within minProofInterval if requested is set, and otherwise within proofInterval or
+// proofRetry.
 func (s *Site) prove(ctx context.Context, requested bool) {
 	v := s.known.Load()
 	s.mu.Lock()
@@ -282,7 +290,7 @@ func (s *Site) prove(ctx context.Context, requested bool) {
 			return err
 		}
 		if claim, claimed := newest.Winner(); claimed && claim.Kind == archiver.MarkReplaced {
-			return errRebuild(claim.Next) // the replay of an idle primary lists the markers only every idleMarkerInterval
+			return errRebuild(claim.Next) // replay lists the markers of an idle primary only every idleMarkerInterval
 		}
 		return s.cfg.Pair.Prove(ctx, newest.store, newest.lineage)
 	})

@@ -14,22 +14,24 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// pingTime is how long a running primary may take to respond to a ping, which takes two requests.
+// pingTime is how long a running primary may take to respond to a ping. A ping is an object in its archive, to which it responds
+// by extending its log. That takes two requests to the archive.
 const pingTime = successorInterval + 2*storeTimeout + 2*time.Second
 
-// newcomer says what a site has that has never had a role in its pair. Such a site looks in both stores before it gets one.
+// newcomer describes the data of a new or restored site that has never had a role in its pair. Such a site surveys both archives
+// before it gets a role. The value is empty for all other sites.
 type newcomer string
 
 const (
-	empty    newcomer = "empty"
-	restored newcomer = "restored" // the data of some point of Lineage
-	current  newcomer = "current"  // everything that the log of Lineage had, so replay can continue from it
+	empty    newcomer = "empty"    // no data
+	restored newcomer = "restored" // the data from some point of state.Lineage
+	current  newcomer = "current"  // everything that the log of state.Lineage had, so replay can continue from it
 )
 
-// placeNewcomer is the step of a newcomer. It becomes the primary only in place of its own site's last primary, once that has
-// stopped. Otherwise it follows if it can, and refuses to serve if not.
+// placeNewcomer is the stepFunc of a newcomer. The newcomer becomes the primary only if it replaces the last primary of its own
+// site, and that primary has stopped. Otherwise it becomes a standby if its data allows that, and refuses to serve if not.
 func (s *Site) placeNewcomer(ctx context.Context, v *view) (time.Duration, error) {
-	if v.Newcomer != current { // a lineage starts only on fenced shards
+	if v.Newcomer != current { // a new lineage can start only on fenced shards
 		if _, err := s.cfg.Host.FenceShards(ctx, v.record); err != nil {
 			return 0, err
 		}
@@ -55,7 +57,7 @@ func (s *Site) placeNewcomer(ctx context.Context, v *view) (time.Duration, error
 			"make both archives readable or, if there is no other primary, run cachectl standby promote --force: %w", unread)
 	case other == nil:
 		next.takeOver(claim)
-		if v.Newcomer != empty { // also if an earlier version has restored the site
+		if v.Newcomer != empty { // also covers a site that an earlier version restored without confinement
 			next.Confined = s.confine(ctx, survey, claim, logMissing)
 		}
 	case v.Newcomer == current:
@@ -97,15 +99,15 @@ func (s *Site) forceTakeover(ctx context.Context, v *view) error {
 	})
 }
 
-// planTakeover returns a claim that continues the site's own data, and the open lineages that it would end. They may be
-// incomplete after an error. Any promotion that begins later wins over the claim.
+// planTakeover returns a claim that continues from the site's own data, and the open (unclaimed) lineages that the claim would
+// end. After an error, that list may be incomplete. Any promotion that begins later wins over the claim.
 func (s *Site) planTakeover(ctx context.Context, v *view) (claim archiver.Marker, holders []*archiver.Surveyed, _ *archiver.Survey, _ error) {
 	claim = s.newClaim(v)
 	if v.Newcomer != "" {
 		claim.Kind = archiver.MarkReplaced
 	}
 	timeout := storeTimeout
-	if v.Error != "" { // the first attempt has reported the store
+	if v.Error != "" { // an earlier attempt has already reported the error, so wait longer this time
 		timeout = slowTimeout
 	}
 	survey, unread := s.survey(ctx, timeout)
@@ -125,7 +127,7 @@ func (s *Site) planTakeover(ctx context.Context, v *view) (claim archiver.Marker
 	return claim, holders, survey, cmp.Or(unread, err)
 }
 
-// newClaim returns a claim on the position of the site.
+// newClaim returns a claim that starts a new, random lineage at the site's current position.
 func (s *Site) newClaim(v *view) archiver.Marker {
 	return archiver.Marker{
 		Kind: archiver.MarkSuccessor, Lineage: v.Lineage, Version: v.Position,
@@ -133,7 +135,8 @@ func (s *Site) newClaim(v *view) archiver.Marker {
 	}
 }
 
-// isRunning reports whether a primary still extends a log. One of version 0.3.0 ignores pings, and does so once a minute.
+// isRunning reports whether the primary of a lineage still extends its log. A primary of version 0.3.0 ignores pings, and extends
+// its log only once a minute.
 func (s *Site) isRunning(ctx context.Context, l *archiver.Surveyed) (bool, error) {
 	if l.Store == nil || l.End != 0 {
 		return l.Store == nil && s.since(l.Origin().At) < successorGrace, nil
@@ -154,7 +157,7 @@ func (s *Site) isRunning(ctx context.Context, l *archiver.Surveyed) (bool, error
 	})
 }
 
-// AwaitRole returns once a site that has just started has its role, or cannot find one out for now.
+// AwaitRole waits until a site that has just started has its role, or has failed to determine one for now.
 func (s *Site) AwaitRole(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, idleSilence+failureTime)
 	defer cancel()
@@ -165,7 +168,7 @@ func (s *Site) AwaitRole(ctx context.Context) {
 	if s.known.Load().Newcomer == "" && !s.known.Load().Takeover {
 		return
 	}
-	_, _ = s.await(ctx, func(v *view) bool { // the status reports what is wrong
+	_, _ = s.await(ctx, func(v *view) bool { // the status reports any error
 		return v.Error != "" || v.Phase == superseded || v.Newcomer == "" && !v.Takeover
 	})
 }

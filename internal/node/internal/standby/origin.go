@@ -6,10 +6,12 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Origin is the first state of a restored or recovered directory, for its first start as a site of a pair.
+// Origin is the encoded site state of a restored or recovered directory. It takes effect when the directory first starts as a
+// site of a pair.
 type Origin []byte
 
-// ArchiveOrigin returns the Origin of a restore from an archive. Only the latest point with the same shards can become a standby.
+// ArchiveOrigin returns the Origin of a restore from an archive. canFollow says whether the site could become a standby, which
+// requires a restore to the latest point and with the same number of shards.
 func ArchiveOrigin(from *archiver.Restore, canFollow bool) Origin {
 	st := restoredState(from)
 	st.Newcomer = restored
@@ -19,13 +21,14 @@ func ArchiveOrigin(from *archiver.Restore, canFollow bool) Origin {
 	return st.encode()
 }
 
-// CopyOrigin returns the Origin of a backup or a recovery.
+// CopyOrigin returns the Origin of a directory that was restored from a backup, or recovered after a quorum loss.
 func CopyOrigin(from replication.FormerSite) Origin {
-	was, _ := decodeState(from.State) // a damaged state has no phase, so its copy gets no role
+	was, _ := decodeState(from.State) // a corrupt state has no phase, so the new site becomes superseded
 	return was.copied(from.Lineage, from.Version, from.Exact).encode()
 }
 
-// InstallRestored stores the first state in a restored store that is not running.
+// InstallRestored writes the initial site state into a restored store that is not running. paired says whether the store will
+// start as a site of a pair.
 func (o Origin) InstallRestored(store *storage.Store, paired bool) error {
 	st, err := decodeState(o)
 	if err != nil {

@@ -16,12 +16,13 @@ import (
 )
 
 const (
-	// policyInterval is how often a primary looks for changed roles, tokens and eviction rules, and the least time between two
-	// looks of a standby for their upload.
+	// policyInterval is how often a primary checks for changed roles, tokens and eviction rules. It is also the minimum time
+	// between a standby's checks for their upload.
 	policyInterval = time.Second
 	// policyRenewal is how often an unchanged policy is uploaded, so that no lifecycle rule expires the only copy.
 	policyRenewal = time.Hour
-	// maxLocal bounds the roles and tokens that are created on a standby, because every replay rewrites their names.
+	// maxLocal bounds the roles and tokens that are created on a standby, because their names are in the state, which every
+	// replayed batch rewrites.
 	maxLocal = 128
 )
 
@@ -34,16 +35,16 @@ type Policy struct {
 
 // Policies gives access to the roles, tokens and eviction rules of the site.
 type Policies interface {
-	// Known returns a comparable value that changes whenever they do. It does not wait.
+	// Known returns a comparable value that changes whenever the policy does. It does not wait.
 	Known() any
-	// Export returns the current ones.
+	// Export returns the current policy.
 	Export(ctx context.Context) (Policy, error)
-	// Import replaces them with those of the primary. Before each attempt, it calls local with the primary's records, and keeps
-	// the records that this returns.
+	// Import replaces the policy with that of the primary. Before each attempt, it calls local with the primary's records. The
+	// records whose keys local returns belong to the standby itself, and are kept.
 	Import(ctx context.Context, encoded []byte, local func(primary []base.Item) ([]base.Key, error)) error
 }
 
-// publishPolicy runs on a primary.
+// publishPolicy runs on the leader of a primary, and uploads the policy whenever it changes.
 func (s *Site) publishPolicy(ctx context.Context) {
 	var known any
 	var uploaded []byte
@@ -57,7 +58,7 @@ func (s *Site) publishPolicy(ctx context.Context) {
 		if current == known {
 			continue
 		}
-		encoded, err := s.uploadPolicy(ctx, uploaded) // the archiver reports a store that fails
+		encoded, err := s.uploadPolicy(ctx, uploaded) // the archiver reports a failing archive
 		if err == nil {
 			known, uploaded = current, encoded
 			continue
@@ -69,7 +70,7 @@ func (s *Site) publishPolicy(ctx context.Context) {
 	}
 }
 
-// uploadPolicy uploads the current policy unless it equals the last one, and returns it.
+// uploadPolicy uploads the current policy unless its encoding equals last. It returns the current encoding.
 func (s *Site) uploadPolicy(ctx context.Context, last []byte) ([]byte, error) {
 	p, err := s.cfg.Policies.Export(ctx)
 	if err != nil || bytes.Equal(p.Encoded, last) {
@@ -78,7 +79,8 @@ func (s *Site) uploadPolicy(ctx context.Context, last []byte) ([]byte, error) {
 	return p.Encoded, s.cfg.Archiver().PutPolicy(ctx, p.Version, p.Encoded, p.Empty)
 }
 
-// followPolicy runs on a standby. The primary extends its log after each change of the policy, so the replay's poll finds it.
+// followPolicy runs on the leader of a standby, and applies the primary's policy. The primary extends its log after each change
+// of the policy, so replay sees a new segment and wakes this loop.
 func (s *Site) followPolicy(ctx context.Context) {
 	defer s.note(forgedMarker, "")
 	f := s.newFollower()
@@ -107,7 +109,8 @@ func (s *Site) followPolicy(ctx context.Context) {
 	}
 }
 
-// syncPolicy applies the newest policy of a lineage, unless its object has the name applied. It returns that name.
+// syncPolicy applies the newest policy of a lineage, unless applied is already the name of its object. It returns the name of the
+// newest object.
 func (f *follower) syncPolicy(ctx context.Context, v *view, at link, applied string) (string, error) {
 	if v.Own && at.lineage == v.Lineage {
 		return applied, nil
@@ -130,7 +133,8 @@ func localKey(name string) base.Key {
 	return base.K(kind, id)
 }
 
-// localRecords returns the roles and tokens of the standby itself. Those that the primary has too become the primary's.
+// localRecords returns the keys of the roles and tokens that were created on the standby. Any that the primary also has stop
+// being local.
 func (s *Site) localRecords(ctx context.Context, primary []base.Item) (keys []base.Key, err error) {
 	var names []string
 	err = s.update(ctx, func(st *state) error {
@@ -150,8 +154,9 @@ func (s *Site) localRecords(ctx context.Context, primary []base.Item) (keys []ba
 	return keys, err
 }
 
-// AdmitPolicy must precede a change of roles or tokens. A standby notes new records as its own. It refuses to change those of the
-// primary, which would undo the change, except to renew a token or to drop an expired one.
+// AdmitPolicy must be called before a change of roles or tokens. On a standby, it records new roles and tokens as local. It
+// refuses changes to those of the primary, because the next import would undo them. The exception is a change that creates or
+// renews a token, which may also drop expired tokens.
 func (s *Site) AdmitPolicy(ctx context.Context, have *access.Policy, writes []base.Write) error {
 	if s.Role() != base.SiteStandby {
 		return nil
@@ -180,8 +185,8 @@ func (s *Site) AdmitPolicy(ctx context.Context, have *access.Policy, writes []ba
 	})
 }
 
-// ChangePolicy runs a change of roles, tokens or eviction rules. No fence stops those, so one that overlaps a demotion may miss the
-// last upload and be undone. It is then reported as indeterminate.
+// ChangePolicy runs a change of roles, tokens or eviction rules. Fenced shards do not stop such changes, so a change that
+// overlaps a demotion may miss the last upload and later be undone. ChangePolicy then reports it as indeterminate.
 func (s *Site) ChangePolicy(ctx context.Context, change func() error) error {
 	if s.cfg.Archive.Store == nil || s.Role() != base.SitePrimary {
 		return change()
@@ -189,7 +194,7 @@ func (s *Site) ChangePolicy(ctx context.Context, change func() error) error {
 	if err := change(); err != nil {
 		return err
 	}
-	_ = s.Refresh(ctx) // a token must remain revocable while shard 0 has no quorum, which also stops a demotion
+	_ = s.Refresh(ctx) // ignore errors: tokens must stay revocable while shard 0 has no quorum, and no demotion can begin then
 	if s.Role() == base.SitePrimary {
 		return nil
 	}

@@ -15,14 +15,14 @@ import (
 // listTimeout bounds the search for the end of a log, which takes one request for every 1,000 segments.
 const listTimeout = 15 * time.Minute
 
-// errMoved means that the standby has passed the target of a promotion while that was planned.
+// errMoved means that the site's state changed while a promotion was being planned, so that the plan must be made again.
 var errMoved = errors.New("the standby has moved on")
 
-// Promotion says how to promote. See cache.PromoteOptions.
+// Promotion holds the options of a promotion. See cache.PromoteOptions.
 type Promotion struct {
 	Force bool
 	Drill bool
-	To    base.Version // if it is not 0, replay stops there
+	To    base.Version // if not 0, the target version at which replay stops
 }
 
 // Promote makes a standby the primary, or starts a drill on it. It returns once the site accepts writes.
@@ -55,7 +55,7 @@ func (s *Site) Promote(ctx context.Context, p Promotion) error {
 	return nil
 }
 
-// beginPromotion checks a request, and stores it.
+// beginPromotion validates a request for a promotion, and records it in the site's state.
 func (s *Site) beginPromotion(ctx context.Context, p Promotion) error {
 	v, err := s.await(ctx, func(v *view) bool { return p.Force || !v.ending() || v.Phase == superseded })
 	if err != nil {
@@ -103,15 +103,16 @@ func (s *Site) beginPromotion(ctx context.Context, p Promotion) error {
 	})
 }
 
-// needsNewPlan reports whether a request replaces a promotion that is under way. One that repeats it only waits, so that the wait
-// for a bound does not start again.
+// needsNewPlan reports whether a request replaces the promotion that is under way. A request that merely repeats that promotion
+// only waits for it, so that the wait for the old primary's bound on loss does not start again.
 func (st *state) needsNewPlan(p Promotion) bool {
 	repeats := st.Forced && st.Drill == p.Drill && st.Targeted == (p.To != 0) && (p.To == 0 || p.To == st.Claim.Version)
 	waits := st.Error == "" && st.Lineage == st.Claim.Lineage && st.Position >= st.Claim.Version
 	return p.Force && !(repeats && waits)
 }
 
-// hasOwnLog reports whether a confined site can succeed a lineage within its own archive, as when it undoes its demotion.
+// hasOwnLog reports whether a restored site that is confined to its own archive has the log of a lineage there. It can then
+// succeed that lineage and stay confined, as when it undoes its own demotion.
 func (s *Site) hasOwnLog(ctx context.Context, v *view, lineage uint32) bool {
 	if v.Confined == nil || s.cfg.Archive.Store == nil {
 		return false
@@ -119,14 +120,14 @@ func (s *Site) hasOwnLog(ctx context.Context, v *view, lineage uint32) bool {
 	if v.Own && v.Lineage == lineage {
 		return true
 	}
-	has, _ := within(ctx, s, storeTimeout, func(ctx context.Context) (bool, error) { // the other site's archive has been read
+	has, _ := within(ctx, s, storeTimeout, func(ctx context.Context) (bool, error) { // on error, assume the log is in the other archive
 		return archiver.HasLog(ctx, s.cfg.Archive.Store, lineage)
 	})
 	return has
 }
 
-// abandonDemotion resumes the lineage, unless the standby was promoted by force meanwhile. Like a startup, it proceeds if the
-// store does not respond.
+// abandonDemotion cancels an unfinished demotion and resumes the lineage, unless the standby was promoted by force in the
+// meantime. Like the startup check, it proceeds if the archive does not respond.
 func (s *Site) abandonDemotion(ctx context.Context, v *view) error {
 	var rival archiver.Marker
 	if s.cfg.Archive.Store != nil {
@@ -145,8 +146,9 @@ func (s *Site) abandonDemotion(ctx context.Context, v *view) error {
 	})
 }
 
-// plan finds the point at which the new lineage starts. A forced promotion is offline if the store cannot be read. Unless it has a
-// target, it discards nothing that the standby knows of.
+// plan returns the claim for a promotion, whose version is the point at which the new lineage starts. offline is true if a forced
+// promotion must proceed without the archive, because that cannot be read. Unless the promotion has a target, it discards no
+// write that the standby knows of.
 func (s *Site) plan(ctx context.Context, v *view, p Promotion) (claim archiver.Marker, offline bool, _ error) {
 	if has := max(v.Position, v.Changed); p.To != 0 && p.To < has {
 		return claim, false, fmt.Errorf("%w: the standby is already at %s, after the target; restore the archive instead", base.ErrInvalid, archiver.Point(has))
@@ -185,7 +187,7 @@ func (s *Site) plan(ctx context.Context, v *view, p Promotion) (claim archiver.M
 	if err != nil || acceptsLoss {
 		return claim, false, err
 	}
-	survey, _ := s.survey(ctx, briefTimeout) // the site's own archive may be lost with the other site
+	survey, _ := s.survey(ctx, briefTimeout) // ignore errors: the site's own archive may have been lost with the other site
 	if rivals := s.provenRivals(ctx, v, survey, claim); len(rivals) > 0 {
 		rival.Next = rivals[0].ID
 	}
@@ -196,12 +198,12 @@ func (s *Site) plan(ctx context.Context, v *view, p Promotion) (claim archiver.M
 	return claim, false, nil
 }
 
-// toDiscard names the flags that accept the loss of everything after a version.
+// toDiscard returns advice on the flags that accept the loss of all writes after a version.
 func toDiscard(after base.Version) string {
 	return fmt.Sprintf("use --force --to %d to discard the writes after %s", after, after.Time().Format(time.RFC3339))
 }
 
-// endOf returns the end of a log.
+// endOf returns the last version in the log of a lineage.
 func (s *Site) endOf(ctx context.Context, v *view, at link) (base.Version, error) {
 	switch {
 	case v.Ended && at.lineage == v.Lineage:
@@ -214,8 +216,8 @@ func (s *Site) endOf(ctx context.Context, v *view, at link) (base.Version, error
 	})
 }
 
-// reachable returns the newest lineage that the standby can replay. Unless it is patient, it gives up early on a store that does
-// not respond at all.
+// reachable returns the newest lineage that the standby can replay. If patient is true, it waits for an unresponsive archive for
+// failureTime instead of storeTimeout.
 func (s *Site) reachable(ctx context.Context, v *view, p Promotion, patient bool) (link, error) {
 	timeout := storeTimeout
 	if patient {
@@ -233,7 +235,7 @@ func (s *Site) reachable(ctx context.Context, v *view, p Promotion, patient bool
 	return last, err
 }
 
-// findLink is within, but repeats a call that fails for most of the timeout.
+// findLink calls find through within, and retries it after a failure until most of the timeout has passed.
 func (s *Site) findLink(ctx context.Context, timeout time.Duration, find func(context.Context) (link, error)) (link, error) {
 	return within(ctx, s, timeout, func(ctx context.Context) (link, error) {
 		for began := time.Now(); ; {

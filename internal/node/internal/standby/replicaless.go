@@ -11,19 +11,19 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// pausedAfter is the time without a look after which a node without replicas assumes that it was paused. It is longer than idleTick
-// and a look that times out.
+// pausedAfter is how long a node without replicas may go without polling the site's state before it assumes that its process was
+// paused. It is longer than idleTick plus a poll that times out.
 const pausedAfter = 4 * time.Second
 
-// replicalessGate makes a node without replicas obey the site, whatever its options are. Such a node has no local record that would
-// show a change, and usually no archive in which to look for a successor. So it polls the state, and relies on the members for the rest.
-// The methods of a nil gate do nothing.
+// replicalessGate blocks calls on a node without replicas until the node knows the site's role, whatever its own options are.
+// Such a node has no local replica that would show a change, and usually no archive in which to check for a successor. So it
+// polls the state, and relies on the members for that check. Nodes with replicas have a nil gate, on which await does nothing.
 type replicalessGate struct {
 	site    *Site
-	turn    chan struct{} // holds an element during a look
-	looked  atomic.Pointer[time.Time]
-	vouched atomic.Bool // a member has looked for a successor since this node last failed to read the state, and none has found one
-	rival   atomic.Bool // a member has found one
+	turn    chan struct{}             // a lock that is held during a poll
+	looked  atomic.Pointer[time.Time] // when the last poll finished
+	vouched atomic.Bool               // since this node last failed to read the state, a member has checked for a successor, and none has found one
+	rival   atomic.Bool               // a member has found a successor
 }
 
 func newReplicalessGate(s *Site) *replicalessGate {
@@ -35,7 +35,8 @@ func newReplicalessGate(s *Site) *replicalessGate {
 	return g
 }
 
-// wasPaused reports whether the node may have missed a change. The monotonic clock stops while the machine is suspended.
+// wasPaused reports whether the last poll is so old that the node may have missed a change. It uses the wall clock too, because
+// the monotonic clock stops while the machine is suspended.
 func (g *replicalessGate) wasPaused() bool {
 	looked := *g.looked.Load()
 	return max(time.Since(looked), time.Duration(time.Now().UnixNano()-looked.UnixNano())) > pausedAfter
@@ -46,7 +47,8 @@ func (g *replicalessGate) isOpen() bool {
 	return g.vouched.Load() && g.site.known.Load().confirmed && !g.wasPaused()
 }
 
-// look reads the state. It asks the members too, unless it has been in touch with the site all the time.
+// look reads the site's state. If that fails, or the gate was not open, it also asks the members whether they have found a
+// successor.
 func (g *replicalessGate) look(ctx context.Context) {
 	select {
 	case g.turn <- struct{}{}:
@@ -57,7 +59,7 @@ func (g *replicalessGate) look(ctx context.Context) {
 	g.lookAlone(ctx)
 }
 
-// lookAlone is look. REQUIRES: the caller has the turn.
+// lookAlone does the work of a poll. REQUIRES: the caller holds g.turn.
 func (g *replicalessGate) lookAlone(ctx context.Context) {
 	inTouch := g.isOpen()
 	if err := g.site.Refresh(ctx); err != nil || !inTouch {
@@ -72,7 +74,7 @@ func (g *replicalessGate) lookAlone(ctx context.Context) {
 	g.looked.Store(new(time.Now()))
 }
 
-// await returns once the node knows the state of the site, and that no member has found a successor.
+// await waits until the node knows the state of the site, and knows that no member has found a successor.
 func (g *replicalessGate) await(ctx context.Context) error {
 	if g == nil || g.isOpen() {
 		return nil
@@ -87,7 +89,7 @@ func (g *replicalessGate) await(ctx context.Context) error {
 		case g.turn <- struct{}{}:
 			g.lookAlone(ctx)
 			<-g.turn
-		default: // another caller is looking
+		default: // another caller is polling
 		}
 		if !g.isOpen() && !backoff.Sleep(ctx, tick/10) {
 			return fmt.Errorf("this node has no replicas, and cannot reach the nodes that have them: %w", base.GivenUp(ctx))
@@ -96,7 +98,8 @@ func (g *replicalessGate) await(ctx context.Context) error {
 	return nil
 }
 
-// Look makes a node without replicas read the state now. Other nodes learn of a change from their replicas.
+// Look makes a node without replicas read the site's state immediately. It does nothing on other nodes, which learn of a change
+// from their replicas.
 func (s *Site) Look(ctx context.Context) {
 	if s.gate != nil {
 		s.gate.look(ctx)

@@ -16,13 +16,14 @@ import (
 const (
 	// retryDelay is the pause after a step has failed.
 	retryDelay = time.Second
-	// idleTick replaces tick on a primary that has no archive, and so cannot be demoted through this node.
+	// idleTick is a longer interval than tick for checking the site's state. It applies on a node of a primary that has no
+	// archive, since the site cannot be demoted through that node.
 	idleTick = time.Second
-	// maxErrorBytes bounds an error in the state.
+	// maxErrorBytes bounds the length of an error message in the state.
 	maxErrorBytes = 2000
 )
 
-// job identifies the work that a state asks for. Workers are replaced when it changes.
+// job identifies the work that a site state calls for. The worker goroutines are replaced when it changes.
 type job struct {
 	phase    phase
 	claim    archiver.Marker
@@ -32,8 +33,8 @@ type job struct {
 
 func (st *state) job() job { return job{st.Phase, st.Claim, st.Newcomer != "", st.Confined != nil} }
 
-// Run follows the state until ctx ends, and does the work of the site while this node leads. It does not wait for replaced
-// workers until then, because they may hang in the store of a site that is lost.
+// Run tracks the site's state until ctx is done, and does the work of the site while this node is its leader. When it replaces
+// workers, it does not wait for the old ones until it returns, because they may hang in a request to the archive of a lost site.
 func (s *Site) Run(ctx context.Context) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
@@ -55,7 +56,7 @@ func (s *Site) Run(ctx context.Context) {
 		if s.gate != nil {
 			s.gate.look(ctx)
 		} else if s.outdated() {
-			_ = s.Refresh(ctx) // the next round repeats it
+			_ = s.Refresh(ctx) // retried in the next round
 		}
 		var wanted job
 		if v := s.known.Load(); v.confirmed && s.works(v) && s.cfg.Host.Finalized() {
@@ -74,8 +75,9 @@ func (s *Site) Run(ctx context.Context) {
 	}
 }
 
-// works reports whether this node does the job of a state. Only nodes that know the pair can place a newcomer, and the leader may
-// not have been restarted with it yet.
+// works reports whether this node should do the job of a state. Normally only the leader does. But the role of a new or restored
+// site is decided by any node that is configured as part of a pair, because the leader may not have been restarted with that
+// configuration yet.
 func (s *Site) works(v *view) bool {
 	if v.Phase == following && v.Newcomer != "" {
 		return s.cfg.Paired()
@@ -83,7 +85,8 @@ func (s *Site) works(v *view) bool {
 	return s.cfg.Leads()
 }
 
-// outdated reports whether the state may have changed. A primary needs no messages for that, because fences reach every shard.
+// outdated reports whether the state may have changed since it was last read. A primary can usually tell from its local replicas,
+// without a message, because a change of role fences every shard.
 func (s *Site) outdated() bool {
 	v, local := s.known.Load(), s.cfg.Host.LocalSite()
 	switch {
@@ -136,10 +139,10 @@ func (s *Site) start(ctx context.Context, j job, workers *sync.WaitGroup) (stop 
 	return stop
 }
 
-// stepFunc does some work on the current state, and returns how long to wait before the next call.
+// stepFunc does one step of the work of a phase, given the current state. It returns how long to wait before the next call.
 type stepFunc func(context.Context, *view) (time.Duration, error)
 
-// repeat calls a step for as long as the state asks for the job, and keeps its error in the state.
+// repeat calls step for as long as the state calls for the job, and records the step's error in the state.
 func (s *Site) repeat(ctx context.Context, j job, step stepFunc) {
 	for wait := time.Duration(0); backoff.Sleep(ctx, wait); {
 		v, err := s.read(ctx)
@@ -161,7 +164,8 @@ func (s *Site) repeat(ctx context.Context, j job, step stepFunc) {
 	}
 }
 
-// report stores an error, or its end, in a field of the state.
+// report stores the message of failure in a field of the state, or clears the field if failure is nil. It does so only while the
+// site is in the given phase.
 func (s *Site) report(ctx context.Context, in phase, failure error, field func(*state) *string) {
 	var text string
 	if failure != nil {
@@ -174,7 +178,7 @@ func (s *Site) report(ctx context.Context, in phase, failure error, field func(*
 	if known == "" {
 		s.cfg.Logger.Error("the standby is not progressing; will retry", "phase", string(in), "error", failure)
 	}
-	_ = s.update(ctx, func(st *state) error { // without a quorum, the status reports that instead
+	_ = s.update(ctx, func(st *state) error { // if this fails for lack of a quorum, the status reports that instead
 		if st.Phase == in {
 			*field(st) = text
 		}

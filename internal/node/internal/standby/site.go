@@ -17,15 +17,16 @@ import (
 )
 
 const (
-	// tick is how often a node looks for a change of role, and the delay before a step is repeated.
+	// tick is how often a node checks for a change of role, and the delay before a step is repeated.
 	tick = 200 * time.Millisecond
-	// readTimeout bounds a read of the state for which the last known one can stand in.
+	// readTimeout bounds a read of the state in cases where the last known state can be used instead.
 	readTimeout = time.Second
-	// storeTimeout is how long a startup or a forced promotion waits for a store before it does without.
+	// storeTimeout is how long a starting node or a forced promotion waits for an archive before it proceeds without it.
 	storeTimeout = 4 * time.Second
-	// briefTimeout replaces storeTimeout for a store that adds only to what the other has shown.
+	// briefTimeout replaces storeTimeout for an archive that only adds to what the other archive has already shown.
 	briefTimeout = 2 * time.Second
-	// slowTimeout replaces both where nothing can be done without the store. All three count from its last response.
+	// slowTimeout replaces both where the work cannot proceed without the archive. All three are counted from the archive's last
+	// response.
 	slowTimeout = 15 * time.Second
 )
 
@@ -39,7 +40,7 @@ type Options struct {
 	MaxLag    time.Duration // see cache.ArchiveOptions
 }
 
-// SourceOr returns the source, which defaults to the site's own archive.
+// SourceOr returns the archive that a standby replays: Source if it is set, and otherwise the given archive of the site itself.
 func (o *Options) SourceOr(archive base.ObjectStore) base.ObjectStore {
 	if o.Source != nil {
 		return o.Source
@@ -47,10 +48,10 @@ func (o *Options) SourceOr(archive base.ObjectStore) base.ObjectStore {
 	return archive
 }
 
-// Paired reports whether the site is one of a pair.
+// Paired reports whether the site is configured as one of a pair of sites.
 func (o *Options) Paired() bool { return o.Source != nil || o.Bootstrap }
 
-// Config is what a Site works with.
+// Config holds the options and dependencies of a Site.
 type Config struct {
 	Options
 	Host        *replication.Host
@@ -60,69 +61,71 @@ type Config struct {
 	Policies    Policies
 	CallTimeout base.CallTimeout
 	Logger      *slog.Logger
-	// NoReplicas says that this node stores nothing, and that its options do not count for the site.
+	// NoReplicas means that this node stores no data, and that its options do not count for the site.
 	NoReplicas bool
-	// Leads reports whether this node does the work of the site. It is the node that archives on a primary.
+	// Leads reports whether this node is the site's leader, which does the work of the site. On a primary, that is the node that
+	// archives.
 	Leads func() bool
 	// ReachLeader returns an error if the cluster has no leader that could do that work.
 	ReachLeader func(context.Context) error
-	// Members returns the settings of the nodes, and whether none is missing.
+	// Members returns the settings of the members, and whether all of them have responded.
 	Members func(context.Context) (_ []Settings, complete bool)
-	// ExchangeLeases passes a suspension to the other members, and returns their reports and the IDs of those without one.
+	// ExchangeLeases sends a suspension to the other members, and returns their reports and the IDs of the members that did not
+	// respond.
 	ExchangeLeases func(context.Context, Suspension) (_ []LeaseReport, silent []string)
-	// OnRole is called when this node learns of another role.
+	// OnRole is called when this node learns that the site's role has changed.
 	OnRole func(base.SiteRole)
 }
 
-// view is a state with the record that holds it. It is immutable.
+// view is a decoded site state, together with the record on shard 0 that holds it. It is immutable.
 type view struct {
 	state
 	record    *replication.Site
-	confirmed bool // a quorum had it while this node was running
+	confirmed bool // it was read from or written to a quorum since this node started, not just loaded from disk
 }
 
-// Site is the role of a cluster or standalone node, as one node sees and changes it. It is safe for concurrent use.
+// Site manages the role of a cluster or standalone node in a pair of sites, on behalf of one node. It is safe for concurrent use.
 type Site struct {
 	cfg       Config
-	calls     outside.Group // of stores, which may hang
-	changed   base.Notifier
-	known     atomic.Pointer[view]
+	calls     outside.Group             // running calls to object stores, which may hang
+	changed   base.Notifier             // notified when the job or the queued markers change
+	known     atomic.Pointer[view]      // the newest state that this node knows
 	gate      *replicalessGate          // nil unless this node has no replicas
 	serving   atomic.Bool               // the role is primary
 	refreshed atomic.Pointer[time.Time] // when the last Refresh began; nil if it failed
 
-	// The following belong to the leader of a primary.
-	ping          atomic.Pointer[string] // the last that it has seen
-	listedBound   atomic.Pointer[archiver.LagBound]
-	listedAt      atomic.Pointer[time.Time] // the end of the last listing of its markers, or when it began to lead
-	unclaimedAt   atomic.Pointer[time.Time] // likewise, but the start of that listing
-	watching      atomic.Uint64             // the version since which it watches the pair, or 0
-	lastHeartbeat atomic.Uint64             // a version, or 0
+	// The following fields are used by the leader of a primary.
+	ping          atomic.Pointer[string]            // the last ping that it has seen in the archive
+	listedBound   atomic.Pointer[archiver.LagBound] // the bound on loss that the last listing of its markers showed
+	listedAt      atomic.Pointer[time.Time]         // when the last listing without a claim finished, or when this node began to lead
+	unclaimedAt   atomic.Pointer[time.Time]         // like listedAt, but when that listing started
+	watching      atomic.Uint64                     // when watchPair started, as a version; 0 if it is not running
+	lastHeartbeat atomic.Uint64                     // the time of the newest heartbeat of a standby, as a version, or 0
 
-	lease archiveLease // changes before serving, so that a new primary never serves without its bound
+	lease archiveLease // updated before serving, so that a new primary never serves without its bound on loss
 
-	// The following pace the polls of a standby.
+	// The following fields pace the polls of a standby.
 	active atomic.Pointer[time.Time] // when the primary last changed something
-	news   base.Notifier             // the policy may have changed
+	news   base.Notifier             // notified when the primary's policy may have changed
 
-	// The following belong to the check for a successor at startup.
-	former   uint32
-	archived uint32      // see Start
-	joined   bool        // this start has joined a cluster that others have bootstrapped
-	unplaced atomic.Bool // until checked; reads wait too
-	examined uint32      // the lineage that was checked
-	started  atomic.Bool // CheckAtStart has set checking
-	checking atomic.Bool // writes wait for checked
-	checked  chan struct{}
+	// The following fields are used by the startup check for a successor; see CheckAtStart.
+	former   uint32        // on a standalone node, the lineage that it archived before this start
+	archived uint32        // see Start.Archived
+	joined   bool          // see Start.Joined
+	unplaced atomic.Bool   // the site may be new, so reads also wait for the check
+	examined uint32        // the last lineage that was checked
+	started  atomic.Bool   // CheckAtStart has returned, so checking is meaningful
+	checking atomic.Bool   // the check is still running, so writes wait for it
+	checked  chan struct{} // closed when the check has finished
 
 	mu       sync.Mutex      // protects the fields below, and changes of known and serving
-	rival    archiver.Marker // seen by this node, and not yet in the state
+	rival    archiver.Marker // a claim by another site that this node has seen, but that is not in the state yet
 	role     base.SiteRole
 	failing  time.Time       // when the state was last seen without an error
-	term     context.Context // ends when the site stops being the primary of its lineage
+	term     context.Context // canceled when the site stops being the primary of its lineage
 	endTerm  context.CancelFunc
 	findings [numFindings]string
-	proved   time.Time
+	proved   time.Time // when this node last tested that it could take over
 }
 
 // Open returns a Site with the role that the data directory shows.
@@ -132,7 +135,7 @@ func Open(cfg Config) (*Site, error) {
 	if err != nil {
 		return nil, err
 	}
-	if record.Fenced && len(record.State) == 0 { // this node lacks shard 0
+	if record.Fenced && len(record.State) == 0 { // this node has no replica of shard 0, which holds the state
 		st = fencedState()
 	}
 	s := &Site{cfg: cfg, role: st.role(), checked: make(chan struct{})}
@@ -145,7 +148,7 @@ func Open(cfg Config) (*Site, error) {
 	return s, nil
 }
 
-// publish makes a view the known one, unless it is older.
+// publish makes v the known state, unless it is older than the known state, and updates the role and everything that depends on it.
 func (s *Site) publish(v *view) {
 	rival := s.knownRival()
 	outdated := rival.Next != 0 && !s.isCurrent(rival)
@@ -185,7 +188,7 @@ func (s *Site) publish(v *view) {
 	}
 }
 
-// adopt publishes the result of a read or a write of the state.
+// adopt decodes and publishes the result of a read or a write of the state.
 func (s *Site) adopt(record *replication.Site, err error) (*view, error) {
 	if err != nil {
 		return nil, err
@@ -199,7 +202,8 @@ func (s *Site) adopt(record *replication.Site, err error) (*view, error) {
 	return v, nil
 }
 
-// inUse is false while the site can only be a primary, and other nodes may not understand a request for its state.
+// inUse reports whether the site's state can be read from shard 0. Until the upgrade from 0.2.0 is finalized, the site can only
+// be a primary, and other nodes may not understand a request for its state.
 func (s *Site) inUse() bool { return s.cfg.Host.Finalized() || s.known.Load().record.Sequence != 0 }
 
 // read returns the current state.
@@ -223,7 +227,7 @@ func (s *Site) Refresh(ctx context.Context) error {
 	return nil
 }
 
-// Confirm is Refresh for a node that has not read the state since it started. It also waits for the check at startup.
+// Confirm waits for the startup check, and then calls Refresh if this node has not read the state since it started.
 func (s *Site) Confirm(ctx context.Context) error {
 	if err := s.awaitCheck(ctx); err != nil {
 		return err
@@ -237,7 +241,7 @@ func (s *Site) Confirm(ctx context.Context) error {
 	return s.Refresh(ctx)
 }
 
-// replace stores the successor of a view. It returns base.ErrConflict if that view is no longer current.
+// replace stores a new state if from is still the current one, and returns base.ErrConflict otherwise.
 func (s *Site) replace(ctx context.Context, from *view, next state) (*view, error) {
 	return s.adopt(s.cfg.Host.UpdateSite(ctx, from.record, next.encode()))
 }
@@ -262,7 +266,8 @@ func (s *Site) update(ctx context.Context, change func(*state) error) error {
 // Pair returns the archives of both sites.
 func (s *Site) Pair() *archiver.Pair { return s.cfg.Pair }
 
-// Role returns the role as this node knows it. It does not wait. A site that may be new is not the primary before its check.
+// Role returns the role as this node knows it. It does not wait. A site that may be new counts as a standby until its startup
+// check has finished.
 func (s *Site) Role() base.SiteRole {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -272,14 +277,14 @@ func (s *Site) Role() base.SiteRole {
 	return s.role
 }
 
-// Term returns a context that ends when the site stops being the primary of its current lineage.
+// Term returns a context that is canceled when the site stops being the primary of its current lineage.
 func (s *Site) Term() context.Context {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.term
 }
 
-// Archives reports whether the site uploads its changes. A superseded one does, so that they can be reconciled.
+// Archives reports whether the site uploads its changes. A superseded site still does, so that its lost transactions can be listed.
 func (s *Site) Archives() bool {
 	if s.cfg.Paired() && s.checking.Load() {
 		return false
@@ -292,13 +297,14 @@ func (s *Site) Archives() bool {
 	return s.HasLog() && v.Phase != opening
 }
 
-// HasLog reports whether the current lineage belongs in the site's archive.
+// HasLog reports whether the site writes the log of its current lineage to its own archive. A standby, a newcomer and a site in a
+// drill do not.
 func (s *Site) HasLog() bool {
 	v := s.known.Load()
 	return !v.replays() && v.Newcomer == "" && !v.Drill
 }
 
-// Fork returns the version after which a promotion has started the current lineage, or 0.
+// Fork returns the version after which a promotion started the current lineage, or 0 if no promotion started it.
 func (s *Site) Fork() base.Version {
 	claim := s.known.Load().Claim
 	if claim.Next == 0 {
@@ -310,13 +316,14 @@ func (s *Site) Fork() base.Version {
 	return forkOf(claim)
 }
 
-// forkOf returns the version at which the log of a claim's lineage starts. An empty site has no data to continue.
+// forkOf returns the version at which the log of a claim's new lineage starts. For an empty site, which has no data to continue,
+// that is the time of the claim.
 func forkOf(claim archiver.Marker) base.Version { return cmp.Or(claim.Version, claim.At) }
 
 // now returns the time of day as a version.
 func (s *Site) now() base.Version { return base.VersionAt(s.cfg.Host.Wall()) }
 
-// ago returns the version of an earlier time.
+// ago returns the time d before now, as a version.
 func (s *Site) ago(d time.Duration) base.Version { return base.VersionAt(s.cfg.Host.Wall().Add(-d)) }
 
 // since returns the age of a version.

@@ -11,19 +11,20 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// sendHeartbeat tells the primary of the newest lineage about this standby.
+// sendHeartbeat writes a heartbeat to the archives, which tells the primary of the newest lineage that this standby is alive.
 func (s *Site) sendHeartbeat(ctx context.Context, newest link) {
 	h := archiver.Heartbeat{Lineage: newest.lineage, At: s.now(), Site: s.siteID(), Format: base.NewestFormat, Node: s.cfg.Host.Store.Identity().NodeID}
-	_ = s.cfg.Pair.PutHeartbeat(ctx, newest.store, h) // the proof reports missing write access
+	_ = s.cfg.Pair.PutHeartbeat(ctx, newest.store, h) // prove reports missing write access
 }
 
-// siteID identifies a standby. It is the lineage that the site had as a primary, or that its restore has started.
+// siteID returns a number that identifies a standby site: the lineage that the site had as a primary, or that its restore started.
 func (s *Site) siteID() uint32 {
-	id, _ := s.cfg.Host.Lineage() // 0 is unknown
+	id, _ := s.cfg.Host.Lineage() // 0 means unknown
 	return id
 }
 
-// Standbys returns the standbys that have recently sent this primary a heartbeat. After an error, it has those of one archive.
+// Standbys returns the standbys that have recently sent this primary a heartbeat. If one archive fails, it returns the error
+// together with the standbys that the other archive shows.
 func (s *Site) Standbys(ctx context.Context) ([]base.KnownStandby, error) {
 	if s.Role() != base.SitePrimary {
 		return nil, fmt.Errorf("%w: only a primary has standbys", base.ErrStandby)
@@ -48,10 +49,11 @@ func (s *Site) Standbys(ctx context.Context) ([]base.KnownStandby, error) {
 	return found.standbys, cmp.Or(err, found.err)
 }
 
-// checkStandbys updates the findings about the standbys of a pair. This node has been the primary's leader since a version.
+// checkStandbys updates the alerts about silent or unready standbys. since is the time, as a version, when this node became the
+// primary's leader.
 func (s *Site) checkStandbys(ctx context.Context, since base.Version) {
 	standbys, err := s.Standbys(ctx)
-	if err != nil && len(standbys) == 0 { // the findings stay
+	if err != nil && len(standbys) == 0 { // keep the previous findings
 		return
 	}
 	var silent string
@@ -75,7 +77,8 @@ func (s *Site) checkStandbys(ctx context.Context, since base.Version) {
 
 func bySeen(a, b base.KnownStandby) int { return a.Seen.Compare(b.Seen) }
 
-// describeUnfit says why no standby is ready for a switchover, or returns "". An extra one for a drill therefore raises no alert.
+// describeUnfit returns why no standby is ready for a switchover, or "" if any is ready. So an additional standby that exists
+// only for a drill raises no alert.
 func (s *Site) describeUnfit(standbys []base.KnownStandby) (problem string) {
 	for _, k := range standbys {
 		switch {

@@ -14,56 +14,60 @@ import (
 
 const stateFormat = 1
 
-// maxUnsent bounds the markers that wait for their stores. The oldest are for stores that are gone for good.
+// maxUnsent bounds the markers that are queued for an archive. The oldest are dropped, because their archives are probably lost
+// for good.
 const maxUnsent = 16
 
-// state is what a site stores about its role, as JSON. Its slices are never modified. Earlier versions drop the fields that
-// they do not know.
+// state is what a site stores about its role, as JSON in a record on shard 0. Its slices are replaced, never modified. Earlier
+// versions drop the fields that they do not know.
 type state struct {
 	Format int   `json:"format"`
 	Phase  phase `json:"phase"`
-	// Lineage and Position say what a standby has. From opening on, they are the new lineage and its fork version.
+	// On a standby, Lineage and Position are the lineage that it follows and the version up to which it has replayed. From the
+	// phase opening on, they are the new lineage and the version at which it starts.
 	Lineage  uint32       `json:"lineage,omitempty"`
 	Position base.Version `json:"position,omitempty"`
-	// Changed is a version that no applied change exceeds. It is above Position only within an oversized transaction.
+	// Changed is an upper bound on the versions of the applied changes. It exceeds Position only while an oversized transaction
+	// is applied in pieces.
 	Changed base.Version `json:"changed,omitempty"`
 	Own     bool         `json:"own,omitempty"`   // this site wrote Lineage, so it is in its own archive
 	Ended   bool         `json:"ended,omitempty"` // Lineage ends at or before Position
 
-	Split     base.Version `json:"split,omitempty"`     // of the last oversized transaction; set before its first piece
-	Sealed    bool         `json:"sealed,omitempty"`    // the other site authenticates its markers
+	Split     base.Version `json:"split,omitempty"`     // the version of the last oversized transaction; set before its first piece
+	Sealed    bool         `json:"sealed,omitempty"`    // the other site authenticates its markers, so others are ignored
 	Discarded bool         `json:"discarded,omitempty"` // the current primary lacks changes that this standby has
 	Newcomer  newcomer     `json:"newcomer,omitempty"`
 	Confined  *confinement `json:"confined,omitempty"`
 
-	// Established means that the first primary has passed its check, or has archived. Origin is the state that a restored primary
-	// gets if it starts as a site of a pair before that.
+	// Established means that the first primary has passed its startup check, or has archived. Origin is the state that a restored
+	// primary gets if it is started as a site of a pair before it is established.
 	Established bool   `json:"established,omitempty"`
 	Origin      *state `json:"origin,omitempty"`
 	Bound       bound  `json:"bound,omitzero"`
 
-	// Delay and Requests apply to the nodes whose own options are lower. Requests are those of the primary.
+	// Delay and Requests override the options of the nodes that have lower values. Requests are the primary's limits on
+	// remembered request IDs.
 	Delay    time.Duration      `json:"delay_ns,omitempty"`
 	Requests base.RequestLimits `json:"requests,omitzero"`
 
 	// Claim is the marker of the current or last promotion.
 	Claim    archiver.Marker   `json:"claim,omitzero"`
 	Forced   bool              `json:"forced,omitempty"`
-	Offline  bool              `json:"offline,omitempty"`  // the promotion does without the store
+	Offline  bool              `json:"offline,omitempty"`  // the promotion proceeds without the archive
 	Takeover bool              `json:"takeover,omitempty"` // the promotion replays nothing: the site is a newcomer, or was superseded
 	Drill    bool              `json:"drill,omitempty"`
 	Targeted bool              `json:"targeted,omitempty"` // the operator has chosen the version of the claim
-	Fence    string            `json:"fence,omitempty"`    // see StandbyStatus; set once the promotion has waited for the old primary
+	Fence    string            `json:"fence,omitempty"`    // see StandbyStatus.Fence; set once the promotion has waited for the old primary
 	Refusal  string            `json:"refusal,omitempty"`  // why the promotion was given up, or a newcomer was refused
-	Unsent   []archiver.Marker `json:"unsent,omitempty"`
-	Lost     base.Version      `json:"lost,omitempty"` // superseded: the new primary lacks the writes after this version
+	Unsent   []archiver.Marker `json:"unsent,omitempty"`   // markers that have yet to be written to an archive
+	Lost     base.Version      `json:"lost,omitempty"`     // on a superseded site: the new primary lacks the writes after this version
 
 	Local []string `json:"local,omitempty"` // the roles and tokens that were created on the standby
 
-	// The rest is for the status, which every node can therefore report.
-	Applied     base.Version `json:"applied,omitempty"` // the time of the last replay
+	// The remaining fields are stored only so that every node can report the status.
+	Applied     base.Version `json:"applied,omitempty"` // when the last batch was replayed
 	Wait        fenceWait    `json:"wait,omitzero"`
-	Backlog     string       `json:"backlog,omitempty"` // the bottleneck, if the archive had more at that time
+	Backlog     string       `json:"backlog,omitempty"` // the bottleneck, if the archive had more changes at that time
 	Error       string       `json:"error,omitempty"`
 	PolicyError string       `json:"policy_error,omitempty"`
 }
@@ -74,7 +78,7 @@ func (st state) encode() []byte {
 	return buf
 }
 
-// decodeState is the inverse of encode. A site without a state is a primary.
+// decodeState is the inverse of encode. A site without a stored state is a primary.
 func decodeState(buf []byte) (st state, _ error) {
 	if len(buf) == 0 {
 		return firstState(), nil
@@ -101,15 +105,15 @@ func (st *state) role() base.SiteRole {
 
 func (st *state) replays() bool { return st.Phase == following || st.Phase == promoting }
 
-// partial reports whether a standby may have only some changes of a transaction.
+// partial reports whether a standby may have applied only some changes of a transaction.
 func (st *state) partial() bool { return max(st.Split, st.Changed) > st.Position }
 
-// send queues a marker.
+// send queues a marker for sendMarkers to write.
 func (st *state) send(m archiver.Marker) {
 	st.Unsent = append(slices.Clone(st.Unsent[max(0, len(st.Unsent)+1-maxUnsent):]), m)
 }
 
-// awaitsStore reports whether a marker is queued.
+// awaitsStore reports whether a marker is still queued.
 func (st *state) awaitsStore(m archiver.Marker) bool { return slices.Contains(st.Unsent, m) }
 
 // unfenced reports whether the claim of a forced promotion has yet to reach the old primary's archive.
@@ -117,7 +121,7 @@ func (st *state) unfenced() bool {
 	return st.Phase == primary && st.Confined == nil && st.awaitsStore(st.Claim)
 }
 
-// ending reports whether the marker of a demotion has yet to be written.
+// ending reports whether the end marker of the site's lineage has yet to be written.
 func (st *state) ending() bool {
 	return slices.ContainsFunc(st.Unsent, func(m archiver.Marker) bool { return m.Kind == archiver.MarkEnd && m.Lineage == st.Lineage })
 }
@@ -129,7 +133,7 @@ func NewStandby(from *archiver.Restore, delay time.Duration) Origin {
 	return st.encode()
 }
 
-// Install fences the shards of a restored store that is not running, and stores the state.
+// Install makes a restored store that is not running a standby: it fences the shards against writes, and stores the state.
 func (o Origin) Install(store *storage.Store) error {
 	st, err := decodeState(o)
 	if err != nil {

@@ -17,12 +17,13 @@ const (
 )
 
 const (
-	// slowLag and alertLag are the lags, beyond the delay, from which the status names a bottleneck and the alert fires.
+	// slowLag is the lag beyond the configured delay from which the status names a bottleneck. At alertLag, the alert fires.
 	slowLag  = 10 * time.Second
 	alertLag = 30 * time.Second
-	// errorGrace is how long an error may last without the alert. It outlasts a failover.
+	// errorGrace is how long an error may last before the alert fires. It is longer than a failover within the cluster takes.
 	errorGrace = 15 * time.Second
-	// idleSilence is how long the archive of an idle primary stays unchanged: a minute, and the time to notice that.
+	// idleSilence is the longest time that the archive of a running but idle primary appears unchanged. Such a primary uploads an
+	// empty segment every minute, and the standby needs some time to notice it.
 	idleSilence = 80 * time.Second
 )
 
@@ -75,8 +76,8 @@ func (s *Site) Status() base.StandbyStatus {
 	return status
 }
 
-// lag is the age of the position, unless the primary seems to be idle. It seems so if the last changes arrived promptly, and the
-// silence since then is no longer than that between its empty segments.
+// lag returns how far the standby is behind: the age of its position, unless the primary seems to be idle. The primary seems idle
+// if its last changes arrived promptly, and it has since been silent for no longer than idleSilence.
 func (st *state) lag(now time.Time, interval time.Duration) time.Duration {
 	age := max(now.Sub(st.Position.Time()), 0)
 	arrival := max(st.Applied.Time().Sub(st.Position.Time()), 0)
@@ -99,19 +100,19 @@ func (s *Site) failingFor() time.Duration {
 	return time.Since(s.failing)
 }
 
-// Alerts says why a site needs attention. A message is empty if all is well.
+// Alerts holds the messages of a site's alerts. A message is empty if its alert is not firing.
 type Alerts struct {
-	Behind     string // replay has stopped, is late, or has no primary
+	Behind     string // replay has stopped or lags, or there is no primary
 	Superseded string
 	Conflict   string // another site may accept writes too
-	Silent     string // on a primary: it has no standby
+	Silent     string // on a primary: no standby sends heartbeats
 	Unready    string // on a standby: this node could not take over. On a primary: no standby is fit for a switchover
-	LostWrites string // a takeover without a command has discarded transactions
+	LostWrites string // a restored site took over by itself, and discarded transactions
 	LagNear    string // the bound on loss stops the writes, or soon will
-	LagVoid    string // the bound on loss does not hold
+	LagVoid    string // the bound on loss is not being enforced
 }
 
-// Alerts returns what this node knows. It does not wait.
+// Alerts returns the alerts as this node knows them. It does not wait.
 func (s *Site) Alerts() Alerts {
 	v, status := s.known.Load(), s.Status()
 	s.mu.Lock()
@@ -144,7 +145,8 @@ func (s *Site) Alerts() Alerts {
 	return alerts
 }
 
-// lostWrites returns the alert of a site that has taken over by itself. After a promotion, the operator has accepted the loss.
+// lostWrites returns the alert about discarded transactions for a restored site that has taken over by itself. After a promotion
+// there is no alert, because the operator has accepted the loss.
 func (s *Site) lostWrites(v *view) string {
 	a := s.cfg.Archiver()
 	if a == nil || v.Phase != primary || v.Confined == nil {

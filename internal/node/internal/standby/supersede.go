@@ -16,26 +16,28 @@ import (
 )
 
 const (
-	// successorInterval is how often a primary looks for a successor.
+	// successorInterval is how often a primary checks the archives for a successor: another site that has claimed its lineage.
 	successorInterval = 5 * time.Second
-	// lookTimeout is how long such a look waits for each response. The next ones start meanwhile, up to maxLooks in each store.
+	// lookTimeout is how long such a check waits for each response. Later checks start in the meantime, up to maxLooks for each
+	// archive.
 	lookTimeout = time.Minute
 	maxLooks    = int(lookTimeout / successorInterval)
 )
 
 // Start is what a node knows about its data directory when it starts.
 type Start struct {
-	Archived  uint32 // the lineage that it last archived, or 0
-	New       bool   // it has begun a new lineage, which no site can have claimed
-	Joined    bool   // it was empty, and has joined a cluster that others have bootstrapped
-	Finalized bool   // without that, no site has a successor
+	Archived  uint32 // the lineage that the node last archived, or 0
+	New       bool   // this start has begun a new lineage, which no site can have claimed
+	Joined    bool   // the directory was empty, and the node has joined a cluster that others bootstrapped
+	Finalized bool   // the upgrade from 0.2.0 is finalized; before that, no site can have a successor
 }
 
-// CheckAtStart makes this node refuse data calls if the archive shows a successor. It must be called before Run.
+// CheckAtStart begins the startup check, which makes this node refuse data calls if the archive shows a successor. It must be
+// called before Run.
 func (s *Site) CheckAtStart(ctx context.Context, start Start) {
 	defer s.started.Store(true)
 	if !s.inCluster() {
-		s.former = start.Archived // a crash with relaxed durability ends a lineage
+		s.former = start.Archived // a crash with relaxed durability starts a new lineage, but the old one may be claimed
 	}
 	s.archived = start.Archived
 	s.joined = start.Joined
@@ -56,8 +58,9 @@ func (s *Site) CheckAtStart(ctx context.Context, start Start) {
 
 func (s *Site) inCluster() bool { return s.cfg.Host.Store.Identity().ClusterID != "" }
 
-// finishCheck completes CheckAtStart. In a cluster, the directory may show an earlier lineage, because the node was down or has
-// yet to apply its Raft log. Any group knows the current one, and no write can succeed before one responds.
+// finishCheck completes the check that CheckAtStart began. In a cluster, the directory may show an earlier lineage, because the
+// node was down or has yet to apply its Raft log. So finishCheck asks any Raft group for the current lineage. Waiting for that
+// costs nothing, because no write can succeed before some group responds.
 func (s *Site) finishCheck(ctx context.Context) {
 	for s.checking.Load() && ctx.Err() == nil {
 		bounded, cancel := context.WithTimeout(ctx, storeTimeout)
@@ -69,7 +72,7 @@ func (s *Site) finishCheck(ctx context.Context) {
 				err = s.place(ctx)
 			}
 		}
-		if err == nil && s.unplaced.Load() { // another node may have made the site a newcomer, whose shards are fenced only afterward
+		if err == nil && s.unplaced.Load() { // another node may have stored the state of a newcomer, but not fenced the shards yet
 			_, err = s.readEarly(ctx)
 		}
 		if err != nil {
@@ -84,7 +87,7 @@ func (s *Site) finishCheck(ctx context.Context) {
 	close(s.checked)
 }
 
-// awaitCheck returns once finishCheck has.
+// awaitCheck waits until the startup check has finished.
 func (s *Site) awaitCheck(ctx context.Context) error {
 	if !s.checking.Load() {
 		return nil
@@ -102,7 +105,7 @@ func (s *Site) awaitCheck(ctx context.Context) error {
 	return nil
 }
 
-// checkLineage looks for a successor of the current lineage, unless it has done so already.
+// checkLineage checks the archives for a successor of the current lineage, unless that lineage was already checked.
 func (s *Site) checkLineage(ctx context.Context) {
 	lineage, err := s.cfg.Host.Lineage()
 	if err != nil || lineage == s.examined || s.cfg.Archive.Store == nil {
@@ -121,8 +124,8 @@ func (s *Site) checkLineage(ctx context.Context) {
 	s.noteRival(rival)
 }
 
-// watchWithoutQuorum runs on every member. A primary that has lost the catalog or shard 0 cannot store that it is superseded, but
-// its other groups still accept writes. Each node then has to find the successor itself.
+// watchWithoutQuorum runs on every member with an archive. A primary that has lost the quorum of the catalog or of shard 0 cannot
+// store that it is superseded, but its other groups still accept writes. Each node then has to find the successor itself.
 func (s *Site) watchWithoutQuorum(ctx context.Context) {
 	for backoff.Sleep(ctx, successorInterval) {
 		if !s.serving.Load() || !s.cfg.Host.Finalized() || s.canStoreRole(ctx) {
@@ -133,7 +136,7 @@ func (s *Site) watchWithoutQuorum(ctx context.Context) {
 			continue
 		}
 		markers, err := s.readAllClaims(ctx, lineage)
-		if rival, found := markers.Winner(); err == nil && found && markers.End == 0 { // a demotion has fenced all shards
+		if rival, found := markers.Winner(); err == nil && found && markers.End == 0 { // with an end marker, a demotion has already fenced all shards
 			s.noteRival(rival)
 		}
 	}
@@ -146,7 +149,8 @@ func (s *Site) canStoreRole(ctx context.Context) bool {
 	return s.cfg.ReachLeader(ctx) == nil && s.Refresh(ctx) == nil
 }
 
-// noteRival makes this node refuse data calls, unless the marker is zero or belongs to an earlier lineage.
+// noteRival records another site's claim, which makes this node refuse data calls, unless the marker is zero or belongs to an
+// earlier lineage.
 func (s *Site) noteRival(rival archiver.Marker) {
 	s.mu.Lock()
 	s.rival = rival
@@ -154,7 +158,7 @@ func (s *Site) noteRival(rival archiver.Marker) {
 	s.publish(s.known.Load())
 }
 
-// isCurrent reports whether a marker is in the current lineage. A standalone node never has an outdated one.
+// isCurrent reports whether a marker belongs to the current lineage. On a standalone node, every marker counts as current.
 func (s *Site) isCurrent(m archiver.Marker) bool {
 	if !s.inCluster() {
 		return true
@@ -169,13 +173,13 @@ func (s *Site) knownRival() archiver.Marker {
 	return s.rival
 }
 
-// claimReader returns the markers of a lineage that this site has written.
+// claimReader returns the markers of one of this site's own lineages.
 type claimReader func(ctx context.Context, lineage uint32) (archiver.Markers, error)
 
 // authenticates reports whether the site ignores markers that were written without its master key.
 func (s *Site) authenticates() bool { return s.cfg.Host.Store.ClusterFormat() >= base.Format040 }
 
-// readOwnMarkers lists the markers in the lineage itself. It also responds to a ping.
+// readOwnMarkers lists the markers of a lineage in the site's own archive. It also responds to a ping that it finds there.
 func (s *Site) readOwnMarkers(ctx context.Context, lineage uint32, timeout time.Duration) (archiver.Markers, error) {
 	markers, err := within(ctx, s, timeout, func(ctx context.Context) (archiver.Markers, error) {
 		return s.cfg.Pair.ReadMarkers(ctx, s.cfg.Archive.Store, lineage, s.authenticates())
@@ -187,14 +191,16 @@ func (s *Site) readOwnMarkers(ctx context.Context, lineage uint32, timeout time.
 	return markers, err
 }
 
-// readCopies lists the copies in a store. They show a claim although the lineage was deleted, or its archive cannot be read.
+// readCopies lists the copies of the claims on a lineage in one archive. They reveal a claim even if the lineage was deleted, or
+// its own archive cannot be read.
 func (s *Site) readCopies(ctx context.Context, store base.ObjectStore, lineage uint32, timeout time.Duration) (archiver.Markers, error) {
 	return within(ctx, s, timeout, func(ctx context.Context) (archiver.Markers, error) {
 		return s.cfg.Pair.ReadCopies(ctx, store, lineage, s.authenticates())
 	})
 }
 
-// readAllClaims is the claimReader of a caller that is waiting. It looks everywhere, but gives up early on a silent store.
+// readAllClaims is the claimReader to use when a caller is waiting. It checks the lineage's markers and the copies in both
+// archives, with short timeouts.
 func (s *Site) readAllClaims(ctx context.Context, lineage uint32) (archiver.Markers, error) {
 	markers, err := s.readOwnMarkers(ctx, lineage, storeTimeout)
 	stores := s.cfg.Pair.Stores()
@@ -202,7 +208,7 @@ func (s *Site) readAllClaims(ctx context.Context, lineage uint32) (archiver.Mark
 		stores = stores[:len(stores)-1]
 	}
 	for i := 0; i < len(stores) && len(markers.Claims) == 0; i++ {
-		copies, _ := s.readCopies(ctx, stores[i], lineage, briefTimeout) // the other site may be lost
+		copies, _ := s.readCopies(ctx, stores[i], lineage, briefTimeout) // ignore errors: the other site may be lost
 		markers.Claims = copies.Claims
 	}
 	if len(markers.Claims) > 0 {
@@ -234,7 +240,8 @@ func (s *Site) findSuccessor(ctx context.Context, read claimReader) (none archiv
 	return none, nil
 }
 
-// answerPing extends the log if a ping is new.
+// answerPing responds to a new ping by extending the log. A new or restored site writes a ping to the archive to find out whether
+// this primary is running.
 func (s *Site) answerPing(ping string) {
 	if last := s.ping.Swap(&ping); ping != "" && (last == nil || *last != ping) {
 		s.cfg.Archiver().Extend()
@@ -259,8 +266,9 @@ func (s *Site) yieldToSuccessor(ctx context.Context, read claimReader) (err erro
 	})
 }
 
-// watchForSuccessor runs on a primary. It also finds a demotion whose caller has failed before it could fence the shards.
-// A look does not wait for earlier ones, so neither a slow link nor a store that hangs delays the fence.
+// watchForSuccessor runs on the leader of a primary, and regularly checks the archives for another site's claim. It also rereads
+// the state, to find a demotion whose caller failed before it could fence the shards. A check does not wait for earlier checks,
+// so that neither a slow link nor a hung archive delays the detection of a claim.
 func (s *Site) watchForSuccessor(ctx context.Context) {
 	defer s.note(forgedMarker, "")
 	defer s.note(forgedCopy, "")
@@ -268,7 +276,7 @@ func (s *Site) watchForSuccessor(ctx context.Context) {
 	adjusting.SetLimit(1)
 	inLineage.SetLimit(maxLooks)
 	inCopies.SetLimit(maxLooks)
-	defer func() { _, _, _ = inLineage.Wait(), inCopies.Wait(), adjusting.Wait() }() // each round repeats what has failed
+	defer func() { _, _, _ = inLineage.Wait(), inCopies.Wait(), adjusting.Wait() }() // ignore errors: each round retries what has failed
 	s.listedAt.Store(new(time.Now()))
 	keeper := boundKeeper{Site: s}
 	var copiesRead time.Time
@@ -290,7 +298,7 @@ func (s *Site) watchForSuccessor(ctx context.Context) {
 	}
 }
 
-// lookInLineage looks for a claim in the site's own archive. If there is none, it renews the lease.
+// lookInLineage checks the markers in the site's own archive for a claim. If there is none, it renews the write lease.
 func (s *Site) lookInLineage(ctx context.Context) error {
 	lineage, err := s.cfg.Host.Lineage()
 	for again := true; again && err == nil; {
@@ -314,7 +322,8 @@ func (s *Site) lookInLineage(ctx context.Context) error {
 	return err
 }
 
-// Unlisted returns for how long this node has failed to list its markers, if it is the archiving node of a primary with a bound.
+// Unlisted returns the time since this node last listed its markers successfully, if it is the archiving node of a primary with a
+// bound on loss. Otherwise it returns 0.
 func (s *Site) Unlisted() time.Duration {
 	at := s.listedAt.Load()
 	if at == nil || !s.serving.Load() || s.StoredMaxLag() == 0 {
@@ -323,7 +332,8 @@ func (s *Site) Unlisted() time.Duration {
 	return time.Since(*at)
 }
 
-// Unchecked returns the alert of the archiving node of a pair that would have missed a claim for longer than alertLag, or "".
+// Unchecked returns an alert message if this node archives for the primary of a pair, and has been unable to check for a claim
+// for longer than alertLag. Otherwise it returns "".
 func (s *Site) Unchecked() string {
 	at := s.unclaimedAt.Load()
 	watches := s.cfg.Paired() && s.serving.Load() && s.watching.Load() != 0
@@ -333,11 +343,11 @@ func (s *Site) Unchecked() string {
 	return fmt.Sprintf("the archive is too slow or cannot be listed, so this primary would miss a promotion of its standby after %s", timetext.Format(*at))
 }
 
-// lookInCopies looks for the copy of a claim in a store.
+// lookInCopies checks one archive for the copy of a claim on this site's lineage, and yields to it.
 func (s *Site) lookInCopies(ctx context.Context, store base.ObjectStore) error {
 	return s.yieldToSuccessor(ctx, func(ctx context.Context, lineage uint32) (archiver.Markers, error) {
 		copies, err := s.readCopies(ctx, store, lineage, lookTimeout)
-		if present, _ := s.cfg.Host.Lineage(); err == nil && lineage == present { // the keys of a former one may be gone
+		if present, _ := s.cfg.Host.Lineage(); err == nil && lineage == present { // the keys to authenticate a former lineage's markers may be gone
 			s.noteForged(forgedCopy, copies)
 		}
 		return copies, err

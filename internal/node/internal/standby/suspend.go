@@ -10,10 +10,12 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// resumeWait is how long a resumption waits for a lease. It outlasts the retries of the archiver after an outage.
+// resumeWait is how long a command to resume the bound waits for write leases. It is longer than the archiver's retries take
+// after an outage.
 const resumeWait = 30 * time.Second
 
-// Suspend suspends or resumes the bound on all nodes that respond. The others learn of it when they return.
+// Suspend suspends the bound on loss if on is true, and otherwise resumes it, on all nodes that respond. The other nodes learn of
+// the command when they return.
 func (s *Site) Suspend(ctx context.Context, on bool) error {
 	if s.Role() != base.SitePrimary {
 		return fmt.Errorf("%w: only a primary has a bound on loss", base.ErrStandby)
@@ -25,7 +27,7 @@ func (s *Site) Suspend(ctx context.Context, on bool) error {
 	if s.knownMaxLag() == 0 && !s.known.Load().Bound.withdrawing() {
 		return fmt.Errorf("%w: this site has no bound on loss; it is set with --archive-max-lag or Archive.MaxLag", base.ErrInvalid)
 	}
-	s.exchangeLeases(ctx, readTimeout) // so that this command is the latest, whatever the clocks say
+	s.exchangeLeases(ctx, readTimeout) // learn of earlier commands, so that this one is the latest whatever the clocks say
 	command := Suspension{Lineage: lineage, At: max(s.now(), s.LeaseReport().Suspension.At+1), On: on}
 	if !on {
 		return (&resumption{Site: s, command: command}).run(ctx)
@@ -41,7 +43,8 @@ type resumption struct {
 	command Suspension
 }
 
-// run resumes the bound, even if no lease arrives or the caller gives up, because a failover may be waiting for the fence.
+// run resumes the bound. It does so even if no lease arrives or the caller gives up, because a failover may depend on this
+// primary stopping its writes.
 func (r *resumption) run(ctx context.Context) error {
 	r.awaitLeases(ctx)
 	r.NoteSuspension(r.command)
@@ -58,7 +61,8 @@ func (r *resumption) run(ctx context.Context) error {
 	return nil
 }
 
-// awaitLeases waits until the end of the suspension would stop no writes, for resumeWait or half of the caller's time.
+// awaitLeases waits until all nodes have write leases, so that resuming the bound stops no writes. It waits at most resumeWait,
+// or half of the time until the caller's deadline.
 func (r *resumption) awaitLeases(ctx context.Context) {
 	wait := resumeWait
 	if deadline, ok := ctx.Deadline(); ok {
@@ -73,7 +77,8 @@ func (r *resumption) awaitLeases(ctx context.Context) {
 	}
 }
 
-// allHaveLeases reports whether each node that responds has a lease that lasts until the next one can reach it.
+// allHaveLeases reports whether each node that responds has more than half of a lease left, which lasts until the next lease can
+// reach it.
 func (r *resumption) allHaveLeases(ctx context.Context) bool {
 	reports, _ := r.exchangeLeases(ctx, readTimeout)
 	tooShort := func(report LeaseReport) bool { return report.Remaining <= r.knownMaxLag()/2 }

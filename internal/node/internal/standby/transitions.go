@@ -7,8 +7,8 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// This is the only file that sets the phase. Its functions touch neither a store nor a clock. Their callers store the result with
-// Site.update, which retries, or with Site.replace, which fails if the state has changed. testdata/transitions has examples.
+// This is the only file that sets the phase. Its functions use neither an archive nor a clock. Their callers store the result
+// with Site.update, which retries, or with Site.replace, which fails if the state has changed. testdata/transitions has examples.
 
 // phase is a role, or a step between two roles.
 type phase string
@@ -16,26 +16,31 @@ type phase string
 const (
 	// A primary accepts writes and archives them. It leaves this phase when it is demoted, or finds a successor in the archive.
 	primary phase = "primary"
-	// A demoting site fences its shards and uploads the last changes. Until it has, a promotion can still resume the lineage.
+	// A demoting site fences its shards against writes, and uploads the last changes. Until that is done, a promotion can still
+	// resume the lineage.
 	demoting phase = "demoting"
-	// A resuming site abandons a demotion that has not ended the lineage, and lifts its fences.
+	// A resuming site abandons a demotion that has not ended the lineage, and makes its shards accept writes again.
 	resuming phase = "resuming"
-	// A following site is a standby, and replays the archive. If it is a newcomer, it looks for its role in the pair instead.
+	// A following site is a standby, and replays the archive. If it is a newcomer (new or restored), it first determines its role
+	// in the pair.
 	following phase = "following"
-	// A promoting site replays up to its claim, and writes that claim. It can still give up, such as when it finds a rival's.
+	// A promoting site replays up to the version of its claim, and writes that claim. It can still give up, for example if it
+	// finds a competing claim.
 	promoting phase = "promoting"
-	// An opening site has won its claim, starts the new lineage and lifts its fences. There is no way back.
+	// An opening site has won its claim. It starts the new lineage and makes its shards accept writes. This cannot be undone.
 	opening phase = "opening"
 	// A superseded site has data that is not part of the pair's current lineage. It serves nothing, unless it is promoted by force.
 	superseded phase = "superseded"
-	// A drilling site accepts test writes and tells nobody. It stays so until it is rebuilt. This phase needs base.Format040.
+	// A drilling site accepts test writes, and writes nothing to any archive. It stays in this phase until it is rebuilt. It
+	// needs base.Format040.
 	drilling phase = "drilling"
 )
 
 // firstState is the state of a site that has stored none.
 func firstState() state { return state{Format: stateFormat, Phase: primary} }
 
-// fencedState is what a node assumes if its shards are fenced, and it lacks the shard with the state.
+// fencedState is the state that a node assumes if its shards are fenced, and it has no replica of shard 0, which holds the real
+// state.
 func fencedState() state { return state{Format: stateFormat, Phase: following} }
 
 // emptyState is the state of a new site of a pair, which has yet to find its role.
@@ -52,15 +57,16 @@ func restoredState(from *archiver.Restore) state {
 	}
 }
 
-// noReplay is the refusal of a copy that can be neither the primary nor a standby.
+// noReplay is the state.Refusal of a restored site that can be neither the primary nor a standby.
 const noReplay = "its data is a copy of a site that was not the primary, and replay cannot continue from it"
 
-// copied returns the state of a backup or a recovery, which holds a version of a lineage. It is exact if replay can continue from
-// it. Only the copy of a primary may become the primary by itself.
+// copied returns the state for a directory that was restored from a backup of this site, or recovered from it. The directory
+// holds a lineage up to a version. exact means that all its shards are from the same moment, so that replay can continue from it.
+// Only a copy of a primary may become the primary by itself.
 func (st *state) copied(lineage uint32, version base.Version, exact bool) state {
 	next := state{Phase: following, Lineage: lineage, Position: version, Newcomer: restored, Delay: st.Delay, Requests: st.Requests}
 	switch {
-	case st.Origin != nil: // no archive knows its own lineage
+	case st.Origin != nil: // the site never archived, so no archive knows its lineage
 		next = *st.Origin
 	case st.Phase == primary:
 	case st.replays() && exact && !st.Takeover:
@@ -68,7 +74,7 @@ func (st *state) copied(lineage uint32, version base.Version, exact bool) state 
 		next.enter(following)
 		next.Drill = false
 	default:
-		switch { // the lineage of the shards may be in no archive, and a claim on it would stop no primary
+		switch { // use a lineage that an archive knows: a claim on any other would stop no primary
 		case st.replays() || st.Newcomer != "":
 			next.Lineage, next.Position = st.Lineage, st.Position
 		case st.Drill:
@@ -80,8 +86,8 @@ func (st *state) copied(lineage uint32, version base.Version, exact bool) state 
 	return next
 }
 
-// outsidePair returns the state of a restored site that starts alone. It is a primary that remembers its origin. Its data may
-// then change, so it cannot become a standby any more.
+// outsidePair returns the state of a restored site that starts without being configured as part of a pair. It becomes a primary
+// that remembers its origin. Its data may then change, so it can never become a standby.
 func (st *state) outsidePair() state {
 	origin := *st
 	if origin.Newcomer == "" {
@@ -100,7 +106,7 @@ func (st *state) enter(next phase) {
 	st.Wait = fenceWait{}
 }
 
-// demote begins a demotion, or gives up a promotion. It changes nothing in a standby.
+// demote begins the demotion of a primary, or gives up a promotion. It does nothing on a standby.
 func (st *state) demote() error {
 	switch st.Phase {
 	case primary:
@@ -127,7 +133,7 @@ func (st *state) endLineage(lineage uint32, end base.Version) {
 	st.send(archiver.Marker{Kind: archiver.MarkEnd, Lineage: lineage, Version: end})
 }
 
-// finishDemotion makes the site a standby, which keeps the limits of request IDs that it had.
+// finishDemotion makes the site a standby, which keeps the limits on remembered request IDs that it had as the primary.
 func (st *state) finishDemotion(requests base.RequestLimits) {
 	st.enter(following)
 	st.Requests = requests
@@ -136,13 +142,13 @@ func (st *state) finishDemotion(requests base.RequestLimits) {
 // resume abandons a demotion.
 func (st *state) resume() { st.enter(resuming) }
 
-// yieldTo ends the role of a site whose lineage another has claimed.
+// yieldTo makes a site superseded, because another site has claimed its lineage.
 func (st *state) yieldTo(rival archiver.Marker) {
 	st.enter(superseded)
 	st.Lost = rival.Version
 }
 
-// promote begins a promotion, in place of any that is under way. An offline one does without the store.
+// promote begins a promotion, replacing any that is under way. An offline promotion proceeds without the archive.
 func (st *state) promote(claim archiver.Marker, p Promotion, offline bool) {
 	if st.Phase == promoting {
 		st.withdraw("")
@@ -157,7 +163,7 @@ func (st *state) promote(claim archiver.Marker, p Promotion, offline bool) {
 	st.Refusal = ""
 }
 
-// takeOver begins a promotion with the data that the site has.
+// takeOver begins a forced promotion with the data that the site has, without any replay.
 func (st *state) takeOver(claim archiver.Marker) {
 	st.enter(promoting)
 	st.Claim = claim
@@ -169,7 +175,7 @@ func (st *state) takeOver(claim archiver.Marker) {
 	st.Refusal = ""
 }
 
-// withdraw gives up a promotion.
+// withdraw gives up a promotion, and queues the marker that withdraws its claim.
 func (st *state) withdraw(why string) {
 	if m := st.Claim; !st.Drill {
 		m.Kind = archiver.MarkWithdrawn
@@ -185,7 +191,8 @@ func (st *state) withdraw(why string) {
 	st.Refusal = why
 }
 
-// open starts the lineage of the claim. Unless that claim was written, it is queued. fence is for StandbyStatus.Fence.
+// open starts the new lineage of the claim. If the claim was not written to the archive, it is queued. fence is the text for
+// StandbyStatus.Fence.
 func (st *state) open(written bool, fence string) {
 	if !written && !st.Drill && st.Claim.Lineage != 0 {
 		st.send(st.Claim)
@@ -197,7 +204,7 @@ func (st *state) open(written bool, fence string) {
 	}
 }
 
-// serve ends the phases opening and resuming, once the fences are lifted.
+// serve completes the phases opening and resuming, once the shards accept writes.
 func (st *state) serve() {
 	st.enter(primary)
 	if st.Drill {
@@ -213,7 +220,7 @@ func (st *state) followPair() {
 	st.Newcomer = ""
 }
 
-// stayOutOfPair refuses a newcomer that cannot follow the lineage in which the pair continues.
+// stayOutOfPair makes a newcomer superseded, because it cannot follow the lineage in which the pair continues.
 func (st *state) stayOutOfPair(lineage uint32) {
 	st.enter(superseded)
 	st.Refusal = "it is new or restored, and the pair continues in lineage " + archiver.LineageName(lineage)
