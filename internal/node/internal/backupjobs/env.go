@@ -1,5 +1,5 @@
-// Package backupjobs does a node's background work on backups. A [Schedule] makes, verifies and prunes them. [Keys] exchanges
-// public keys with the other nodes, so that the master key of any member opens a backup.
+// Package backupjobs does a node's background work on backups. A [Schedule] creates, verifies and prunes them. [Keys] exchanges
+// public keys with the other nodes, so that the master key of any member can decrypt a backup.
 package backupjobs
 
 import (
@@ -38,7 +38,7 @@ type Cluster interface {
 	Members() []string
 	LeadsCatalog() bool
 	KnownRequirements() base.Requirements
-	// NobodyEncrypts reports whether all members have recorded that they store their data in plain text.
+	// NobodyEncrypts reports whether all members have recorded that they store their data unencrypted.
 	NobodyEncrypts() bool
 	// AskForKeys returns the result of [Keys.Answer] on every member, including this node.
 	AskForKeys(ctx context.Context) []cluster.Answer

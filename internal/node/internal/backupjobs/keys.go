@@ -21,49 +21,52 @@ import (
 )
 
 const (
-	// recipientPause is between two attempts to have the master key of this node wrap a key pair.
+	// recipientPause is the time between attempts to create this node's key pair, which needs the key provider to wrap it.
 	recipientPause = time.Minute
-	// keyAttempts and keyPause are for nodes that have just started, and are about to have a key pair.
+	// Current asks for keys up to keyAttempts times, keyPause apart, because a node that has just started may still be creating its
+	// key pair.
 	keyAttempts = 3
 	keyPause    = time.Second
-	// maxRecipientBytes bounds what a backup has for other nodes: ninety of them, with the longest keys
-	// that may be. In base64, and beside the files of 1,024 shards, that fits into a manifest.
+	// maxRecipientBytes bounds the sealed keys for other nodes in one backup. It allows ninety nodes with the longest possible keys.
+	// In base64, that still fits into a manifest together with the files of 1,024 shards.
 	maxRecipientBytes = 400 << 10
-	recipientExtras   = 200 // bytes of a sealed key beside the wrapped one
+	recipientExtras   = 200 // size of a cryptfs.SealedKey apart from its wrapped private key
 )
 
-// Why the master key of a node is lacking for the moment.
+// The temporary reasons why a node's master key cannot decrypt a backup.
 const (
 	nodeSilent     = "it is not responding"
 	providerSilent = "its key provider is not responding"
 )
 
-// keyAnswer is the answer of a node to AskForKeys. Versions that do not know the question answer with a
-// report, which has no backup_key.
+// keyAnswer is a node's response to AskForKeys. Older versions that do not know the request respond with a node report, which has no
+// backup_key field.
 type keyAnswer struct {
 	Key *backupKey `json:"backup_key"`
 	// Made is when the node last completed a backup since its start. Versions up to 0.6.0 do not send it.
 	Made time.Time `json:"made,omitzero"`
 }
 
-// backupKey is what others need so that the master key of this node opens their backups.
+// backupKey is what other nodes need in order to make their backups decryptable with this node's master key.
 type backupKey struct {
 	Recipient *cryptfs.Recipient `json:"recipient,omitempty"`
-	Wait      bool               `json:"wait,omitempty"` // there will be one in a moment
+	Wait      bool               `json:"wait,omitempty"` // the node is still creating its key pair
 }
 
-// Keys decides which master keys open the backups that a node makes. Its methods may be called concurrently.
+// Keys decides which master keys can decrypt ("open") the backups that a node creates. Each node has a key pair, its recipient,
+// whose private key is wrapped by the node's master key. A backup's data key is sealed for the recipient of every other node. The
+// methods may be called concurrently.
 type Keys struct {
 	Env
-	id      string           // of the node
+	id      string           // this node's ID
 	master  cryptfs.Provider // nil without encryption
 	journal *journal.Journal
-	// recipient is how other nodes have the master key of this one open their backups; nil until it is made.
+	// recipient is this node's key pair; nil until it has been created.
 	recipient atomic.Pointer[backupKey]
-	made      atomic.Pointer[time.Time] // see keyAnswer
+	made      atomic.Pointer[time.Time] // when this node last completed a backup; see keyAnswer.Made
 }
 
-// NewKeys returns the keys of a node, whose journal remembers those of the other nodes.
+// NewKeys returns the Keys of a node. saved is the node's journal, which stores the public keys of the other nodes.
 func NewKeys(env Env, master cryptfs.Provider, saved *journal.Journal) *Keys {
 	return &Keys{Env: env, id: env.Identity().NodeID, master: master, journal: saved}
 }
@@ -77,13 +80,13 @@ func (k *Keys) RenewRecipient(ctx context.Context) error {
 	return err
 }
 
-// PrepareRecipient makes the key pair for which other nodes seal the keys of their backups. The key service may not
-// answer for a while.
+// PrepareRecipient creates the key pair for which other nodes seal the data keys of their backups. It retries until ctx is done,
+// because the key provider may be unavailable for a while.
 func (k *Keys) PrepareRecipient(ctx context.Context) {
 	for ok := true; ok; ok = backoff.Sleep(ctx, recipientPause) {
 		r, err := cryptfs.NewRecipient(ctx, k.master)
 		if err == nil {
-			k.recipient.CompareAndSwap(nil, &backupKey{Recipient: r}) // that of RenewRecipient may be newer
+			k.recipient.CompareAndSwap(nil, &backupKey{Recipient: r}) // do not overwrite a newer key pair from RenewRecipient
 			return
 		}
 		if ctx.Err() == nil {
@@ -105,8 +108,8 @@ func (k *Keys) Answer() ([]byte, error) {
 	return json.Marshal(answer)
 }
 
-// Current returns the master keys that are to open a backup: that of this node and those of all others. lacking has
-// the nodes whose master keys will not open it, with the reason.
+// Current returns the keys with which a new backup should be decryptable: this node's master key, and the public keys of all other
+// nodes. lacking maps each node whose master key will not be able to decrypt the backup to the reason.
 func (k *Keys) Current(ctx context.Context) (keys storage.BackupKeys, lacking map[string]string) {
 	keys.Own = k.master
 	if k.Cluster == nil {
@@ -145,7 +148,8 @@ func (k *Keys) Current(ctx context.Context) (keys storage.BackupKeys, lacking ma
 	}
 }
 
-// decodeBackupKey returns what a node has answered, and why its master key will not open the backup; "" if it will.
+// decodeBackupKey decodes a node's response. problem says why the node's master key cannot be used for a backup, and is "" if it
+// can.
 func decodeBackupKey(a cluster.Answer) (key *backupKey, problem string) {
 	var answer keyAnswer
 	switch {
@@ -189,8 +193,8 @@ func (k *Keys) AllowPlaintext(ctx context.Context) error {
 	return nil
 }
 
-// Rekey gives an encrypted backup the current master keys of this node and of all others. All have to answer: the key
-// of a silent node may be the only one that is kept in a safe place.
+// Rekey makes an encrypted backup decryptable with the current master keys of this node and all others. All nodes must respond,
+// because the key of an unresponsive node may be the only one that is kept in a safe place.
 func (k *Keys) Rekey(ctx context.Context, dir string) error {
 	keys, lacking := k.Current(ctx)
 	for _, node := range slices.Sorted(maps.Keys(lacking)) {
@@ -222,21 +226,21 @@ func (k *Keys) NoteBackup(dir string, lacking map[string]string, awaited []strin
 	k.awaitKeys(dir, awaited)
 }
 
-// markLacking notes beside a backup whose master keys do not open it, for the next start.
+// markLacking records on disk, next to a backup, which nodes' master keys cannot decrypt it, so that the alert survives a restart.
 func (k *Keys) markLacking(dir string, lacking map[string]string) {
 	if err := backups.MarkLacking(dir, lacking); err != nil {
 		k.Logger.Warn("failed to record which nodes cannot open the backup", "backup", dir, "error", err)
 	}
 }
 
-// noteLacking notes whose master keys do not open the newest backup.
+// noteLacking records in memory that dir is the newest backup and which nodes' master keys cannot decrypt it, and updates the alert.
 func (k *Keys) noteLacking(dir string, lacking map[string]string) {
 	k.State.SetNewest(dir, k.Clock(), lacking)
 	k.UpdateAlert()
 }
 
-// UpdateAlert tells of members whose master keys do not open the newest backup that this node has made, or has found
-// where it makes its own.
+// UpdateAlert raises or clears the alert about members whose master keys cannot decrypt the newest backup. That is the newest backup
+// that this node has created, or has found in its backup directory.
 func (k *Keys) UpdateAlert() {
 	dir, lacking := k.State.LackingKeys()
 	if k.Cluster != nil && len(lacking) > 0 {
@@ -251,8 +255,8 @@ func (k *Keys) UpdateAlert() {
 		dir, strings.Join(nodes, ", ")), len(nodes) > 0)
 }
 
-// CheckOwn finds out whether the master key of this node opens a backup that it has found. Of one that it has made it
-// also recalls the others.
+// CheckOwn checks whether this node's master key can decrypt a backup that it has found in its backup directory, and updates the
+// alert. maker is the node that created the backup. If that is this node, CheckOwn also reloads the list that markLacking wrote.
 func (k *Keys) CheckOwn(ctx context.Context, dir, maker string) {
 	if k.State.IsNewest(dir) {
 		return

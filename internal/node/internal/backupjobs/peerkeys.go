@@ -17,21 +17,24 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// A backup also opens with the master key of a node that is down. The backup is sealed for the public key that the node
-// shared last. The node may return with another master key, so its current public key is added once it responds.
+// A backup can also be decrypted with the master key of a node that was down when the backup was created, because it is sealed
+// for the last public key that the node shared. The node may return with another master key, so its current public key is added
+// once it responds.
 
 const (
 	// peerKeysInterval is how often public keys are refreshed.
 	peerKeysInterval = time.Minute
-	// PeerKeysRetry is how often they are refreshed while one is awaited.
+	// PeerKeysRetry is how often they are refreshed while a backup is waiting for the key of some node.
 	PeerKeysRetry = 5 * time.Second
-	// maxAwaitingBackups covers hourly backups during an outage of ten days. Older ones keep the keys that they have.
+	// maxAwaitingBackups bounds the backups that wait for keys. It covers hourly backups during an outage of ten days. Older backups
+	// keep the keys that they have.
 	maxAwaitingBackups = 256
 )
 
 func isSilent(reason string) bool { return reason == nodeSilent || reason == providerSilent }
 
-// rememberKeys records the result of Current, and forgets former members.
+// rememberKeys stores the result of Current in the journal. It keeps the last known key of an unresponsive node, and drops the
+// keys of former members.
 func (k *Keys) rememberKeys(current map[string]*cryptfs.Recipient, lacking map[string]string) {
 	k.journal.UpdatePeerKeys(func(s *journal.PeerKeys) {
 		last := map[string]*cryptfs.Recipient{}
@@ -56,7 +59,8 @@ func (k *Keys) encryptsForPeers() bool {
 	return k.Cluster != nil && k.master != nil && mayHaveKeyPair
 }
 
-// ForNewBackup is Current with the remembered keys of silent nodes. awaited has the nodes without a current key.
+// ForNewBackup is like Current, but uses the last known keys of unresponsive nodes. awaited lists the nodes whose current keys
+// should be added to the backup later.
 func (k *Keys) ForNewBackup(ctx context.Context) (keys storage.BackupKeys, lacking map[string]string, awaited []string) {
 	keys, lacking = k.Current(ctx)
 	if !k.encryptsForPeers() {
@@ -91,8 +95,8 @@ func (k *Keys) awaitKeys(dir string, nodes []string) {
 	})
 }
 
-// KeepPeerKeys refreshes the public keys and adds them to the backups that await them, until ctx ends. It may hang in
-// the disk of a backup. isMember is false on a node without replicas.
+// KeepPeerKeys refreshes the public keys of the other nodes and adds them to the backups that await them, until ctx is done. It may
+// block on the disk that holds a backup. isMember is false on a node without replicas.
 func (k *Keys) KeepPeerKeys(ctx context.Context, isMember bool) {
 	var asked time.Time
 	for backoff.Sleep(ctx, PeerKeysRetry) {
@@ -123,7 +127,7 @@ func (k *Keys) KeepPeerKeys(ctx context.Context, isMember bool) {
 	}
 }
 
-// completeBackup adds those of the awaited keys that are available. An error is worth a retry.
+// completeBackup adds the awaited keys that have become available to a backup. It returns only errors that a retry may fix.
 func (k *Keys) completeBackup(ctx context.Context, b journal.AwaitingBackup, current map[string]*cryptfs.Recipient, members []string) error {
 	added := map[string]*cryptfs.Recipient{}
 	var rest []string
@@ -151,7 +155,7 @@ func (k *Keys) completeBackup(ctx context.Context, b journal.AwaitingBackup, cur
 	return nil
 }
 
-// keysAdded updates the mark of a backup and the alert.
+// keysAdded removes nodes from a backup's list of lacking keys, on disk and in memory, and updates the alert.
 func (k *Keys) keysAdded(dir string, added map[string]*cryptfs.Recipient) {
 	lacking := backups.Lacking(dir)
 	for node := range added {
@@ -163,7 +167,8 @@ func (k *Keys) keysAdded(dir string, added map[string]*cryptfs.Recipient) {
 	k.UpdateAlert()
 }
 
-// forgetOlderBackup ends the alert about a backup once another node has made a newer one. That node alerts if keys are still lacking.
+// forgetOlderBackup clears the alert about a backup once another node has created a newer one. That node raises the alert if its
+// backup lacks keys too.
 func (k *Keys) forgetOlderBackup(ctx context.Context) {
 	dir, lacking := k.State.LackingKeys()
 	if len(lacking) == 0 {
@@ -183,7 +188,7 @@ func (k *Keys) forgetOlderBackup(ctx context.Context) {
 	}
 }
 
-// recheckOwnKey ends the alert about a backup in a shared directory once another node has added the key of this one.
+// recheckOwnKey clears the alert about a backup in a shared directory once another node has added this node's key to the backup.
 func (k *Keys) recheckOwnKey(ctx context.Context) {
 	dir, lacking := k.State.LackingKeys()
 	if lacking[k.id] != "" && storage.OpenBackup(ctx, k.master, dir) == nil {

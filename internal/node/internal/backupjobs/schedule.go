@@ -14,12 +14,12 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// Config says where scheduled backups go, how often they are made and how many are kept.
+// Config says where scheduled backups are stored, how often they are created and how many are kept.
 type Config struct {
 	Dir   string
 	Every time.Duration // 0 = never
 	Keep  int
-	Roles bool // they are in the backups too
+	Roles bool // include the access roles and tokens in the backups
 }
 
 const (
@@ -29,7 +29,7 @@ const (
 	RetryChecks = 10
 )
 
-// Maker is the node's part in a scheduled backup.
+// Maker creates and verifies backups on behalf of a Schedule. The node implements it.
 type Maker interface {
 	Make(ctx context.Context, dir string, roles bool) (base.BackupStats, error)
 	Verify(ctx context.Context, dir string) error
@@ -50,7 +50,7 @@ func NewSchedule(env Env, cfg Config, maker Maker, keys *Keys) *Schedule {
 	return &Schedule{Env: env, Config: cfg, maker: maker, keys: keys}
 }
 
-// latest returns the latest of some times that are not ahead of now; zero if there is none.
+// latest returns the latest of the given Unix times, ignoring those in the future. It returns the Unix epoch if none is left.
 func latest(now time.Time, unix ...int64) (last time.Time) {
 	last = time.Unix(0, 0)
 	for _, u := range unix {
@@ -61,8 +61,8 @@ func latest(now time.Time, unix ...int64) (last time.Time) {
 	return last
 }
 
-// Run makes backups when they are due, until ctx ends. The disk of the backups may hang, so that is done on
-// goroutines that goOutside starts.
+// Run creates backups when they are due, until ctx is done. The backup disk may hang, so the work runs on goroutines started by
+// goOutside, which Run does not wait for.
 func (s *Schedule) Run(ctx context.Context, goOutside func(func())) {
 	ended := make(chan error, 1)
 	start := func(attempt func() error) { goOutside(func() { ended <- attempt() }) }
@@ -78,7 +78,7 @@ func (s *Schedule) Run(ctx context.Context, goOutside func(func())) {
 			if err != nil && ctx.Err() == nil {
 				s.Logger.Error("scheduled backup failed; will retry", "error", err)
 				rest = RetryChecks
-				if failed && s.State.LastOfAll().Unix() <= 0 { // a process that is restarted often would never find one overdue
+				if failed && s.State.LastOfAll().Unix() <= 0 { // alert now: a process that restarts often may never see a backup become overdue
 					s.Alert(AlertOld, fmt.Sprintf("no good backup exists, and two attempts have failed: %v", err), true)
 				}
 			}
@@ -97,16 +97,16 @@ func (s *Schedule) Run(ctx context.Context, goOutside func(func())) {
 	}
 }
 
-// FindLast looks for the newest sound backup where this node makes its own: an earlier run has made it, or another
-// node that uses the directory too.
+// FindLast looks for the newest verified backup in the backup directory. An earlier run of this node may have created it, or another
+// node that shares the directory.
 func (s *Schedule) FindLast(ctx context.Context) {
 	sound := slices.DeleteFunc(s.Own(), func(b base.BackupInfo) bool {
 		return b.Verified == nil || latest(s.Clock(), b.Created.Unix()).Equal(time.Unix(0, 0))
 	})
 	dir := func(b base.BackupInfo) string { return filepath.Join(s.Dir, filepath.FromSlash(b.Name)) }
 	for _, b := range sound {
-		hasRoles := !s.Roles || backups.Scheduled(b.Name)            // one by hand may lack them
-		isOwn := s.Cluster == nil || b.Cluster != "" || b.Node == "" // else it may be of a restored copy
+		hasRoles := !s.Roles || backups.Scheduled(b.Name)            // a manual backup may lack the roles
+		isOwn := s.Cluster == nil || b.Cluster != "" || b.Node == "" // otherwise it may come from a standalone restore of the cluster
 		if hasRoles && isOwn && b.Created.Unix() > s.State.Stats().LastUnix {
 			s.State.Set(dir(b), base.BackupStats{LastUnix: b.Created.Unix(), Bytes: b.Bytes})
 		}
@@ -116,8 +116,8 @@ func (s *Schedule) FindLast(ctx context.Context) {
 	}
 }
 
-// newest returns when the newest sound backup was made that any node knows of. The others are asked only if a new
-// one seems to be due, or if a backup was lost.
+// newest returns the time of the newest verified backup that any node knows of. It asks the other nodes only if a new backup
+// seems to be due, or if a backup was lost.
 func (s *Schedule) newest(ctx context.Context, now time.Time) time.Time {
 	s.State.DropAhead(now)
 	var ofAll int64
@@ -140,7 +140,7 @@ func (s *Schedule) newest(ctx context.Context, now time.Time) time.Time {
 	return last
 }
 
-// tellOverdue raises an alert if there should be a new backup by now.
+// tellOverdue raises an alert if the next backup is overdue. why is the likely cause.
 func (s *Schedule) tellOverdue(why any) {
 	every, since, text := s.Every, s.Opened, "no good backup exists"
 	if last := s.State.LastOfAll(); last.Unix() > 0 {
@@ -151,8 +151,8 @@ func (s *Schedule) tellOverdue(why any) {
 	}
 }
 
-// BackUpIfDue makes a backup if the last one of the whole cluster is too old and this node is the
-// one to make it. Every node with a schedule sees to it that there is one.
+// BackUpIfDue creates a backup if the cluster's last backup is too old and this node leads the catalog or is standalone. Every other
+// node with a schedule only checks, and raises an alert if the backup is overdue.
 func (s *Schedule) BackUpIfDue(ctx context.Context) error {
 	now := s.Clock()
 	if now.Sub(s.newest(ctx, now)) < s.Every {
@@ -164,7 +164,7 @@ func (s *Schedule) BackUpIfDue(ctx context.Context) error {
 		return nil
 	}
 	if err := s.BackUpNow(ctx, now); err != nil {
-		if ctx.Err() == nil { // else the node is being closed
+		if ctx.Err() == nil { // otherwise the node is closing
 			s.tellOverdue(err)
 		}
 		return err
@@ -173,17 +173,17 @@ func (s *Schedule) BackUpIfDue(ctx context.Context) error {
 	return nil
 }
 
-// BackUpNow makes a backup, verifies it and removes those that are too old. A backup that is not sound
-// does not count.
+// BackUpNow creates a backup, verifies it, and removes the backups that are too old. A backup that fails verification does not count
+// toward Keep.
 func (s *Schedule) BackUpNow(ctx context.Context, now time.Time) error {
-	s.Tidy(ctx, now) // first, since the new one needs the space
+	s.Tidy(ctx, now) // first, because the new backup needs the space
 	dir := filepath.Join(s.Dir, backups.NameAt(now))
 	made, err := s.maker.Make(ctx, dir, s.Roles)
 	if err != nil {
 		return err
 	}
 	if err := s.maker.Verify(ctx, dir); err != nil {
-		if ctx.Err() != nil { // the node is being closed
+		if ctx.Err() != nil { // the node is closing
 			return err
 		}
 		err = errors.Join(err, backups.Failed(dir))
@@ -199,7 +199,8 @@ func (s *Schedule) BackUpNow(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// Tidy ends what a stop of the node has interrupted: the writing of a backup, its verification, or the removal of old ones.
+// Tidy cleans up after a stop of the node. It removes partly written backups, and completes an interrupted verification or
+// removal of old backups.
 func (s *Schedule) Tidy(ctx context.Context, now time.Time) {
 	s.remove(backups.GivenUp(s.Dir))
 	past := func() []base.BackupInfo {
@@ -216,8 +217,8 @@ func (s *Schedule) Tidy(ctx context.Context, now time.Time) {
 	s.remove(backups.SpareMisdated(s.Dir, past(), s.Keep))
 }
 
-// Own returns the backups of this cluster or standalone node, the newest first. One that was
-// dated ahead counts as not verified, so it neither stands for a new backup nor takes the place of one.
+// Own returns the backups of this cluster or standalone node, newest first. A backup that is marked as dated in the future counts as
+// unverified, so that it neither postpones a new backup nor displaces one.
 func (s *Schedule) Own() []base.BackupInfo {
 	list, err := backups.List(s.Dir)
 	if err != nil {
@@ -235,7 +236,7 @@ func (s *Schedule) Own() []base.BackupInfo {
 	})
 }
 
-// remove removes backups of the schedule.
+// remove deletes the named backups from the backup directory.
 func (s *Schedule) remove(names []string) {
 	for _, name := range names {
 		if err := backups.Remove(filepath.Join(s.Dir, name)); err != nil {

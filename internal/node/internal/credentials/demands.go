@@ -10,15 +10,15 @@ import (
 	"github.com/distributedcache/cache/security"
 )
 
-// peerDemands is what other nodes expect of the certificate of this one.
+// peerDemands holds what other nodes require of this node's certificate.
 type peerDemands struct {
-	host          atomic.Pointer[string] // what they dial
-	domain        string                 // the cluster that they want certificates to name, if these name any
+	host          atomic.Pointer[string] // the host that they dial
+	domain        string                 // the cluster name that they expect, if the certificate has a node URI
 	requireNodeID bool
-	serverName    string // what they verify instead of host; "" if they verify that
+	serverName    string // the name that they verify instead of host; "" if they verify host
 }
 
-// refusal returns why other nodes that accept one certificate would refuse the next.
+// refusal returns an error if peers that accept the certificate used would refuse its replacement, next.
 func (d *peerDemands) refusal(used, next *x509.Certificate) error {
 	var hosts []string
 	if host := d.host.Load(); host != nil && d.serverName == "" {
@@ -42,7 +42,7 @@ func (d *peerDemands) refusal(used, next *x509.Certificate) error {
 	return nil
 }
 
-// checkServerName returns an error, worded to follow "the certificate", if nodes that verify a name would refuse a certificate.
+// checkServerName returns an error if name is set and cert is not valid for it. The message is worded to follow "the certificate".
 func checkServerName(cert *x509.Certificate, name string) error {
 	if name == "" || cert.VerifyHostname(name) == nil {
 		return nil

@@ -15,25 +15,25 @@ import (
 	"github.com/distributedcache/cache/security"
 )
 
-// Peers decides which nodes are let in, by what their certificates say of them. That they are
-// of the right CA was verified before.
+// Peers admits or refuses other nodes by the identity in their certificates. The TLS handshake has already verified that the
+// certificates come from a trusted CA.
 type Peers struct {
-	// domain is the cluster that certificates have to name, if they name any.
+	// domain is the cluster name that a certificate must contain, if it has a node URI.
 	domain  string
-	require bool                            // they have to
-	named   string                          // the node that the certificate of this node names; "" if none
-	cluster atomic.Pointer[cluster.Cluster] // nil while it is looked for
-	// shown has a validity by node, that of the certificate which the node has shown last.
+	require bool                            // certificates must have a node URI
+	named   string                          // the node ID in this node's own certificate; "" if it has none
+	cluster atomic.Pointer[cluster.Cluster] // nil until this node has joined its cluster
+	// shown maps each node ID to the validity of the certificate that the node presented last.
 	shown   sync.Map
-	unknown map[string]bool // used by ForgetGone only
+	unknown map[string]bool // the nodes that were not participants at the last call of ForgetGone
 }
 
 // validity is the time in which a certificate is valid.
 type validity struct{ from, until time.Time }
 
-// NewPeers takes the name of the cluster from the certificate of this node: it need not be
-// Cluster.Name. With RequireNodeID that certificate has to name the node too, which may take its
-// id from there.
+// NewPeers returns the Peers of a node. It takes the cluster name from the node's own certificate if possible, so that name may
+// differ from Cluster.Name. With RequireNodeID, the certificate must also contain the node's ID. If *id is empty, it is set from
+// there.
 func NewPeers(cfg Config, source *Source, id *string) (*Peers, error) {
 	p := &Peers{domain: cfg.Cluster, require: cfg.RequireNodeID}
 	own, err := source.Certificate()
@@ -60,8 +60,8 @@ func NewPeers(cfg Config, source *Source, id *string) (*Peers, error) {
 	return p, nil
 }
 
-// Joined makes Verify refuse the nodes that c has removed. It logs a warning if the certificate of this node names another one,
-// because removals are recorded by node id.
+// Joined makes Verify refuse the nodes that c has removed. It logs a warning if this node's certificate contains the ID of
+// another node, because removals are recorded by node ID.
 func (p *Peers) Joined(c *cluster.Cluster, logger *slog.Logger) {
 	p.cluster.Store(c)
 	if id := c.NodeID(); p.named != "" && p.named != id {
@@ -69,7 +69,7 @@ func (p *Peers) Joined(c *cluster.Cluster, logger *slog.Logger) {
 	}
 }
 
-// Verify returns why the owner of a certificate is not let in.
+// Verify returns an error if the node that presents a certificate must be refused.
 func (p *Peers) Verify(cert *x509.Certificate) error {
 	domain, node, found, err := security.NodeOf(cert)
 	switch {
@@ -89,7 +89,7 @@ func (p *Peers) Verify(cert *x509.Certificate) error {
 	return nil
 }
 
-// Expired returns since when the certificates are expired that other nodes have shown last.
+// Expired returns the nodes whose last presented certificates have expired, each with the time of expiry.
 func (p *Peers) Expired(now time.Time) map[string]time.Time {
 	expired := map[string]time.Time{}
 	for node, valid := range p.shown.Range {
@@ -100,8 +100,8 @@ func (p *Peers) Expired(now time.Time) map[string]time.Time {
 	return expired
 }
 
-// ForgetGone drops the certificates of nodes that the cluster has not known at this call and the last.
-// Each pod may have its own.
+// ForgetGone drops the records of nodes that were not participants of the cluster at both this call and the previous one.
+// Otherwise the records would pile up, because every new pod may have its own certificate.
 func (p *Peers) ForgetGone(participants []string) {
 	unknown := map[string]bool{}
 	for key := range p.shown.Range {

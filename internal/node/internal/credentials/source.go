@@ -1,5 +1,5 @@
-// Package credentials holds the TLS identity of a cluster node. A [Source] supplies and renews its certificate, a [Watcher]
-// raises the alerts about that, and [Peers] admits other nodes by their certificates.
+// Package credentials holds the TLS identity of a cluster node. A [Source] supplies and renews the node's certificate, a [Watcher]
+// raises alerts about its expiry and renewal, and [Peers] admits other nodes by their certificates.
 package credentials
 
 import (
@@ -22,22 +22,22 @@ import (
 // Config says where credentials come from, and what other nodes expect of them.
 type Config struct {
 	TLS           security.TLS
-	Cluster       string // its name
-	Address       string // which other nodes dial, as far as it is known; see SetAddress
+	Cluster       string // the name of the cluster
+	Address       string // the address that other nodes dial, if it is known yet; see SetAddress
 	RequireNodeID bool
 	ServerName    string
 }
 
-// Source supplies a running node with its certificate, from files or a provider. It keeps the certificate
-// in use while the files hold a renewal that peers would refuse, or while their disk or the provider hangs.
-// No method waits long. A nil Source is that of a node without TLS.
+// Source supplies a running node with its certificate, from files or a provider. It keeps using the current certificate while the
+// files hold a renewal that peers would refuse, or while their disk or the provider hangs. No method blocks for long. A node
+// without TLS has a nil Source, on which all methods work.
 type Source struct {
 	source  *renewal.Source
 	demands peerDemands               // unused with a provider
-	end     atomic.Pointer[time.Time] // see End
+	end     atomic.Pointer[time.Time] // the last known expiry; see End
 }
 
-// Open gets and checks the first credentials. It returns nil if cfg names none.
+// Open loads and checks the initial credentials. It returns nil if cfg specifies none.
 func Open(ctx context.Context, cfg Config) (*Source, error) {
 	if cfg.TLS.Provider == nil && cfg.TLS.CertFile == "" {
 		return nil, nil
@@ -73,7 +73,7 @@ func (s *Source) load(cfg Config) (err error) {
 	if s.source, err = renewal.FromFiles(renewal.Files{Load: load, Refuse: refuse}); err != nil {
 		return err
 	}
-	named, _, _, _ := security.NodeOf(s.source.Last().Certificates[0].Leaf) // the node refuses a malformed name
+	named, _, _, _ := security.NodeOf(s.source.Last().Certificates[0].Leaf) // NewPeers reports a malformed node URI
 	s.demands.domain = cmp.Or(named, cfg.Cluster)
 	return nil
 }
@@ -81,7 +81,7 @@ func (s *Source) load(cfg Config) (err error) {
 // SetAddress notes the address that other nodes dial.
 func (s *Source) SetAddress(address string) {
 	if s != nil {
-		host, _, _ := net.SplitHostPort(address) // no certificate names ""
+		host, _, _ := net.SplitHostPort(address) // on error the host is "", which no certificate lists
 		s.demands.host.Store(&host)
 	}
 }
@@ -94,7 +94,7 @@ func (s *Source) Current() (*tls.Config, error) {
 	return s.source.Current()
 }
 
-// Unused returns why the node cannot take up a renewed certificate; nil if it can.
+// Unused returns the reason why a renewed certificate cannot be used, or nil if there is no such problem.
 func (s *Source) Unused() error {
 	if s == nil {
 		return nil
@@ -102,7 +102,7 @@ func (s *Source) Unused() error {
 	return s.source.Unused()
 }
 
-// Certificate returns the certificate of the node; nil if it has none that can be read here, as when a function chooses it.
+// Certificate returns the node's certificate. It returns nil if the credentials contain none, as when a callback chooses it.
 func (s *Source) Certificate() (*x509.Certificate, error) {
 	cfg, err := s.Current()
 	if err != nil || cfg == nil || len(cfg.Certificates) == 0 || len(cfg.Certificates[0].Certificate) == 0 {
@@ -115,8 +115,8 @@ func (s *Source) Certificate() (*x509.Certificate, error) {
 	return leaf, nil
 }
 
-// End returns the earliest end in the chain of the node's certificate; nil if it has none. While the certificate cannot
-// be had, as from files in which it has expired, the last end that was known counts.
+// End returns the earliest expiry in the node's certificate chain, or nil if the node has no certificate. While the certificate
+// cannot be loaded, for example because it has expired, End returns the last known expiry.
 func (s *Source) End(now time.Time) (end *time.Time) {
 	if s == nil {
 		return nil

@@ -25,11 +25,13 @@ type Watcher struct {
 	expired atomic.Bool
 }
 
-// Expired reports whether the last Look has found that other nodes refuse new connections of this node.
+// Expired reports whether the last call of Look found the certificate expired, so that other nodes refuse new connections from
+// this node.
 func (w *Watcher) Expired() bool { return w.expired.Load() }
 
-// Look tells of certificates that are about to expire, and of files with new ones that cannot be used.
-// failed is the result of the look before: files that are being replaced do not fit for a moment.
+// Look updates the alerts about certificates that will soon expire, and about renewed certificate files that cannot be used. It
+// returns the problem with those files, which the caller must pass to the next call as failed. That alert needs two failures in a
+// row, because files that are being replaced are briefly inconsistent.
 func (w *Watcher) Look(failed error) error {
 	message := ""
 	cfg, err := w.Source.Current()

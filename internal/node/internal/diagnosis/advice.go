@@ -2,5 +2,5 @@ package diagnosis
 
 import "github.com/distributedcache/cache/internal/base/alertkind"
 
-// Advice says what helps against an alert; "" if its message has to do.
+// Advice returns the recommended action for an alert, or "" if the alert's message is all the advice there is.
 func Advice(name string) string { return alertkind.Of(name).Advice }

@@ -13,21 +13,21 @@ import (
 	"github.com/distributedcache/cache/internal/base/keytext"
 )
 
-// View is what is known of a cluster.
+// View is the input of a diagnosis: the state of the cluster, and the reports of its nodes.
 type View struct {
-	Self     string // the node that has asked the others
+	Self     string // the node that collected the reports
 	Nodes    []base.NodeInfo
 	Shards   []base.ShardInfo
-	Reports  []base.NodeReport   // of all members; with Error those that did not answer
+	Reports  []base.NodeReport   // one for each member; Error is set if it did not respond
 	Evidence map[string]Evidence // by node
-	// Expired has since when the certificates are expired that nodes have shown last.
+	// Expired maps the nodes whose last presented certificates have expired to the time of expiry.
 	Expired map[string]time.Time
 	Standby base.StandbyStatus
 	// UnfinishedIndexes describes the indexes that wait for an operator, if there are any.
 	UnfinishedIndexes string
 }
 
-// The names of problems that are no alerts.
+// The names of problems that the diagnosis finds itself. Some of them are also the names of alerts.
 const (
 	noLeader         = "no_leader"
 	nodeSilent       = "node_silent"
@@ -56,18 +56,18 @@ const (
 )
 
 const (
-	// regroupTime is how long shards may wait for other raft groups: copies have to be made before.
+	// regroupTime is how long shards may wait for a regrouping before that is a problem. Replicas have to be created first.
 	regroupTime = time.Minute
-	// A key is hot that takes at least hotShare of all operations, and hotRate a second: one
-	// leader serves all of them.
+	// A key is hot if it receives at least hotShare of all operations, and at least hotRate operations per second. That is a problem
+	// because a single leader serves all of them.
 	hotShare = 0.3
 	hotRate  = 500
-	// countsPerRate is how large the count of a key is for each operation a second: counts
-	// halve every 30 s.
+	// countsPerRate converts the count of a hot key into operations per second. Counts halve every 30 s, so a steady rate of one per
+	// second settles at this count.
 	countsPerRate = 30 / math.Ln2
 )
 
-// Of returns the diagnosis.
+// Of returns the diagnosis of a cluster.
 func Of(v View) base.Diagnosis {
 	everyone := v.Reports
 	v.Reports = slices.DeleteFunc(slices.Clone(v.Reports), func(r base.NodeReport) bool { return r.NoReplicas })
@@ -102,10 +102,12 @@ func Of(v View) base.Diagnosis {
 	return base.Diagnosis{OK: ok, Problems: append([]base.Problem{}, d.problems...), Reached: reached}
 }
 
-// sort puts the worst problem first. Among equal ones, a node that has said that it cannot serve precedes one that has not responded.
+// sort puts the worst problem first. Among equal problems, a node that has reported that it cannot serve precedes one that has
+// not responded.
 func (d *doctor) sort() {
 	isolation := slices.ContainsFunc(d.problems, func(p base.Problem) bool { return p.Name == nodeIsolated })
-	// An isolated node may still serve some calls, and one that is down serves none. Only a majority can tell which it is.
+	// An isolated node may still serve some calls, whereas a node that is down serves none. But only reports from a majority can
+	// tell the two apart.
 	downFirst := isolation && 2*d.responses() > len(d.Reports)
 	urgency := func(p base.Problem) int {
 		if downFirst && d.standings[p.Node] == down {
@@ -123,7 +125,8 @@ func (d *doctor) sort() {
 	})
 }
 
-// urgency orders the problems of an outage first, then those of nodes that run and may be serving their own callers, then the others.
+// urgency ranks a problem for sorting. It returns 0 for an outage, 1 for a node that did not respond but is running and may be
+// serving its own callers, and 2 for everything else.
 func (d *doctor) urgency(p base.Problem) int {
 	stopsCluster := p.Node == "" && alertkind.Rank(p.Name) <= alertkind.Rank(siteSuperseded)
 	switch {
@@ -137,11 +140,11 @@ func (d *doctor) urgency(p base.Problem) int {
 	return 2
 }
 
-// doctor collects problems.
+// doctor collects the problems of one diagnosis.
 type doctor struct {
-	View                          // without the nodes that have no replicas, which count for no verdict
-	everyone    []base.NodeReport // with those nodes, for their own alerts and hot keys
-	unreachable map[string]string // nodes that do not answer, and why
+	View                          // without the nodes that have no replicas, which do not affect the cluster's health
+	everyone    []base.NodeReport // the reports including those nodes, for their own alerts and hot keys
+	unreachable map[string]string // the nodes that did not respond, with the errors
 	leaderless  []base.ShardInfo  // shards without a leader
 	lags        map[string]lag    // by node
 	standings   map[string]standing
@@ -149,6 +152,7 @@ type doctor struct {
 	problems    []base.Problem
 }
 
+// add records a problem. node is "" if the problem concerns the whole cluster, and do is the advice for the operator.
 func (d *doctor) add(node, name, do, format string, args ...any) {
 	d.problems = append(d.problems, base.Problem{Node: node, Name: name, Message: fmt.Sprintf(format, args...), Do: do})
 }
@@ -158,14 +162,15 @@ func (d *doctor) has(node, name string) bool {
 	return slices.ContainsFunc(d.problems, func(p base.Problem) bool { return p.Node == node && p.Name == name })
 }
 
-// dropSymptomsOfDisks removes the problems whose advice is wrong for a node whose disk hangs, is full or waits for a descriptor.
+// dropSymptomsOfDisks removes the slow_disk problem of a node whose disk hangs or is full, or that is out of file descriptors.
+// The advice for a slow disk would be wrong there.
 func (d *doctor) dropSymptomsOfDisks() {
 	d.problems = slices.DeleteFunc(slices.Clone(d.problems), func(p base.Problem) bool {
 		return p.Name == slowDisk && (d.has(p.Node, diskHangs) || d.has(p.Node, diskSpace) || d.has(p.Node, outOfDescriptors))
 	})
 }
 
-// missing returns how many shards have fewer copies than they should.
+// missing returns how many shards have fewer replicas than they should.
 func (d *doctor) missing() (shards int) {
 	for _, s := range d.Shards {
 		if s.Missing > 0 {
@@ -175,7 +180,7 @@ func (d *doctor) missing() (shards int) {
 	return shards
 }
 
-// Down says which of all nodes are down.
+// Down returns a message that lists the nodes that are down. all is the total number of nodes.
 func Down(nodes []string, all int) string {
 	are := "are"
 	if len(nodes) == 1 {
@@ -184,13 +189,13 @@ func Down(nodes []string, all int) string {
 	return fmt.Sprintf("%d of %d nodes %s down: %s", len(nodes), all, are, some(nodes))
 }
 
-// FollowsFromSilence reports whether an alert only says what follows from nodes that are down.
+// FollowsFromSilence reports whether an alert is only a consequence of nodes being down.
 func FollowsFromSilence(alert string) bool {
 	kind, _, _ := strings.Cut(alert, ":")
 	return kind == nodeSilent || kind == underReplicated || kind == noMajority
 }
 
-// some returns the first words of a list.
+// some joins the first ten words with commas, and adds an ellipsis if there are more.
 func some(words []string) string {
 	const shown = 10
 	if len(words) > shown {
@@ -199,7 +204,7 @@ func some(words []string) string {
 	return strings.Join(words, ", ")
 }
 
-// alerts takes over what the nodes have raised, each once.
+// alerts adds the alerts that the nodes have raised as problems, without duplicates.
 func (d *doctor) alerts() {
 	seen := map[string]bool{}
 	for _, r := range d.everyone {
@@ -207,7 +212,7 @@ func (d *doctor) alerts() {
 			kind, subject, _ := strings.Cut(a.Name, ":")
 			node := r.Node
 			switch kind {
-			case nodeSilent: // the attempts to connect decide that, not the view of one node
+			case nodeSilent: // decided from the connection attempts of all nodes, not from one node's view
 				continue
 			case replicaBehind:
 				node = subject
@@ -225,16 +230,17 @@ func (d *doctor) alerts() {
 	}
 }
 
-// indexes names the unfinished indexes at once, while their alert waits for an hour.
+// indexes reports unfinished indexes immediately, whereas their alert fires only after an hour.
 func (d *doctor) indexes() {
 	if d.UnfinishedIndexes != "" {
 		d.add("", indexUnfinished, Advice(indexUnfinished), "%s", d.UnfinishedIndexes)
 	}
 }
 
-// follows reports whether an alert says what another problem has said: copies are missing since a node is away, cut off or lags, or the
-// copying takes long, and the catalog has no majority like other shards. Shards without a leader, hot keys and links are looked for
-// in all nodes together.
+// follows reports whether an alert is redundant. Replicas are missing as a consequence of a node that is down, cut off or
+// lagging, or of slow snapshot transfers. The catalog lacks a quorum for the same reasons as other shards. Alerts about
+// leaderless shards, hot keys and links are always redundant, because the diagnosis derives those problems from the reports of
+// all nodes together.
 func (d *doctor) follows(kind string) bool {
 	switch kind {
 	case underReplicated:
@@ -247,15 +253,15 @@ func (d *doctor) follows(kind string) bool {
 	return false
 }
 
-// copiesSlow reports whether a node says why the copying takes long.
+// copiesSlow reports whether any node has raised the alert about slow snapshot transfers.
 func (d *doctor) copiesSlow() bool {
 	return slices.ContainsFunc(d.Reports, func(r base.NodeReport) bool {
 		return slices.ContainsFunc(r.Alerts, func(a base.Alert) bool { return a.Name == copiesSlow })
 	})
 }
 
-// named puts the node in front of a message, unless that is about the cluster or names the node itself. The id of a node may be any
-// word, so it is no use to look for it in the text.
+// named prefixes a message with the node's ID, unless the message concerns the whole cluster or already begins by naming the
+// node. It checks only known prefixes, because a node ID may be any word and could occur in the text by chance.
 func named(node, message string) string {
 	if node == "" || strings.HasPrefix(message, "node "+node+" ") || strings.HasPrefix(message, "a replica on "+node+" ") ||
 		strings.HasPrefix(message, "a copy on "+node+" ") { // the wording of older nodes
@@ -287,7 +293,7 @@ func round(t time.Duration) time.Duration {
 	return t.Round(time.Millisecond)
 }
 
-// hot finds a key that takes a large part of all operations.
+// hot reports the keys that receive a large share of all operations.
 func (d *doctor) hot() {
 	var total uint64
 	counts := map[base.Key]uint64{}
@@ -306,8 +312,8 @@ func (d *doctor) hot() {
 	}
 }
 
-// rest finds missing replicas although all nodes answer, before there is an alert, and nodes that do not
-// serve for a reason that is no other problem.
+// rest reports the remaining problems: replicas that are missing although all nodes respond, before their alert fires;
+// regroupings that are stuck; and nodes that do not serve for a reason that no other problem explains.
 func (d *doctor) rest() {
 	if n := d.missing(); n > 0 && !d.follows(underReplicated) && !d.has("", underReplicated) {
 		d.add("", underReplicated, Advice(underReplicated), "%d of %d shards are under-replicated; new replicas are created if enough nodes are available", n, len(d.Shards))

@@ -7,26 +7,26 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Evidence is what a node has just found out for a diagnosis or a stop check. It travels as JSON beside the node's report.
-// Older releases send none.
+// Evidence holds the results of the tests that a node runs for a diagnosis, or for a check whether some node can be stopped
+// safely. It is sent as JSON together with the node's report. Older releases send none.
 type Evidence struct {
 	Links []base.Link `json:"links,omitempty"`
-	// CutOffFor is for how long no shard has confirmed the node's probes; 0 if the node can serve.
+	// CutOffFor is how long no shard has responded to the node's probes; 0 if the node can serve.
 	CutOffFor time.Duration `json:"cut_off_ns,omitempty"`
-	// CannotRestart is why the node would not start again, if it was asked.
+	// CannotRestart is why the node would fail to start again. It is set only if the node was asked to check that.
 	CannotRestart string `json:"cannot_restart,omitempty"`
 }
 
-// standing is what the reports of all nodes together show about one of them.
+// standing is the state of a node, as the reports of all nodes together show it.
 type standing uint8
 
 const (
 	responded standing = iota
-	// running: it did not respond, but another node has reached it or heard from it.
+	// running means that the node did not respond, but another node has reached it or heard from it.
 	running
-	// down: its port is closed, or a majority cannot reach it.
+	// down means that the node's port is closed, or that at least half of the nodes responded and none can reach it.
 	down
-	// unknown: it is silent, and the nodes that responded are a minority, which may be cut off itself.
+	// unknown means that the node is silent, but the nodes that responded are a minority, which may itself be cut off.
 	unknown
 )
 
@@ -36,7 +36,7 @@ type edge struct {
 	base.Link
 }
 
-// showsLife reports whether the attempt shows that a process runs as the other node.
+// showsLife reports whether the attempt shows that the process of the target node is running.
 func (e edge) showsLife() bool {
 	return e.Cause == "" || e.Heard || e.Cause == base.LinkUntrusted || e.Cause == base.LinkRejected
 }
@@ -89,21 +89,21 @@ func (v *View) standings() map[string]standing {
 	return all
 }
 
-// serves reports whether a node has said that it serves reads.
+// serves reports whether a node has reported that it serves reads.
 func (v *View) serves(node string) bool {
 	r := v.report(node)
 	return r.Error == "" && r.Health.Reads
 }
 
-// linkFault is the simplest explanation of some failed attempts: a node that reaches nobody, a node that nobody reaches, or a
-// single link.
+// linkFault is the simplest explanation of a set of failed attempts: a node that can reach no other, a node that no other can
+// reach, or a single broken link.
 type linkFault struct {
-	node     string // "" for a single link
-	outgoing bool   // the node's own attempts fail
+	node     string // the node at fault; "" for a single link
+	outgoing bool   // the node's outgoing attempts fail, rather than its incoming ones
 	edges    []edge
 }
 
-// linkFaults explains the failed attempts between nodes that run.
+// linkFaults groups the failed attempts between running nodes into faults.
 func (v *View) linkFaults(standings map[string]standing) []linkFault {
 	edges := slices.DeleteFunc(v.edges(), func(e edge) bool { return standings[e.To] == down || standings[e.To] == unknown })
 	faults, edges := v.unreachedNodes(edges)
@@ -122,8 +122,8 @@ func (v *View) linkFaults(standings map[string]standing) []linkFault {
 	return faults
 }
 
-// unreachedNodes returns the nodes that have not responded and that several others cannot connect to. It also returns the remaining
-// attempts, since a failure to reach such a node says nothing about the node that tried.
+// unreachedNodes returns a fault for each node that has not responded and that several others cannot connect to. It also returns the
+// remaining attempts, because a failure to reach such a node says nothing about the node that tried.
 func (v *View) unreachedNodes(edges []edge) (faults []linkFault, rest []edge) {
 	rest = slices.Clone(edges)
 	for i := range v.Reports {
@@ -141,7 +141,8 @@ func allFail(edges []edge) bool {
 	return !slices.ContainsFunc(edges, func(e edge) bool { return e.Cause == "" })
 }
 
-// shareACause reports whether at least two attempts have ended alike. Otherwise they suggest separate faults at their other ends.
+// shareACause reports whether at least two attempts have the same cause. If all causes differ, they suggest separate faults at
+// the other ends of the links.
 func shareACause(edges []edge) bool {
 	causes := map[base.LinkCause]bool{}
 	for _, e := range edges {
@@ -150,8 +151,8 @@ func shareACause(edges []edge) bool {
 	return len(causes) < len(edges)
 }
 
-// nodeFaults returns the nodes for which all attempts in one direction have failed. If two nodes of three accept no
-// connection, the third reaches nobody, too; such a fault is left out, because the others explain all of it.
+// nodeFaults returns a fault for each node whose attempts in one direction have all failed. It omits a fault that the others explain
+// completely. For example, if two of three nodes accept no connections, the third cannot reach any node either, but is not at fault.
 func (v *View) nodeFaults(edges []edge) (faults []linkFault) {
 	for _, outgoing := range []bool{true, false} {
 		for i := range v.Reports {
@@ -160,7 +161,7 @@ func (v *View) nodeFaults(edges []edge) (faults []linkFault) {
 			if outgoing {
 				own = slices.DeleteFunc(slices.Clone(edges), func(e edge) bool { return e.from != node })
 			}
-			// Without a second report, two failed attempts may as well be the faults of the two other nodes.
+			// With only one report, two failed attempts may equally be the faults of the two other nodes.
 			ambiguous := len(own) == 2 && v.responses() == 1
 			if allFail(own) && shareACause(own) && !ambiguous {
 				faults = append(faults, linkFault{node: node, outgoing: outgoing, edges: own})

@@ -12,13 +12,14 @@ const (
 	replicaBehind = "replica_behind"
 	linkSlow      = "link_slow"
 
-	// lagEntries is half the lag at which a replica no longer counts, because the reports are not from one moment.
+	// lagEntries is the lag, in log entries, from which a replica is reported. It is half the lag at which a replica counts as
+	// missing, because the reports of the nodes are taken at different moments.
 	lagEntries = 500
 	// catchUpTime is how long after its start a node may lag because it was down.
 	catchUpTime = time.Minute
 )
 
-// lag is how far a node is behind on its worst shard.
+// lag is how far a node is behind the leader, on the shard where it lags the most.
 type lag struct {
 	entries uint64
 	leader  string
@@ -61,7 +62,8 @@ func (v *View) zoneOf(node string) string {
 	return ""
 }
 
-// laggards names the lagging nodes. If one is fed from another zone and reports no cause of its own, it names the link.
+// laggards reports the lagging nodes. If a node's leader is in another zone and the node shows no cause of its own, it blames the
+// link between the zones.
 func (d *doctor) laggards() {
 	for _, node := range slices.Sorted(maps.Keys(d.lags)) {
 		l := d.lags[node]

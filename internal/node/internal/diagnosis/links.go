@@ -10,14 +10,15 @@ import (
 )
 
 const (
-	// linkDown is the alert by which a node names another one that it does not reach, though others do. As a problem it stands for
-	// all failed connections between nodes that serve.
+	// linkDown is the alert that a node raises about another node that it cannot reach, although others can. As a problem, it covers
+	// all failed connections between nodes that still serve.
 	linkDown = "link_down"
-	// nodeIsolated is a node that cannot serve because of its connections, or cannot tell who is at fault.
+	// nodeIsolated is the problem of a node that cannot serve because of its connections, or that cannot tell which side is at
+	// fault.
 	nodeIsolated = "node_isolated"
 )
 
-// mostTelling returns the failed attempt whose cause says the most about the fault.
+// mostTelling returns the failed attempt with the most specific cause.
 func mostTelling(edges []edge) edge {
 	causes := []base.LinkCause{
 		base.LinkFailed, base.LinkSilent, base.LinkStalled, base.LinkRefused, base.LinkLargePackets, base.LinkRejected, base.LinkUntrusted,
@@ -26,7 +27,8 @@ func mostTelling(edges []edge) edge {
 	return slices.MaxFunc(edges, func(a, b edge) int { return cmp.Compare(slices.Index(causes, a.Cause), slices.Index(causes, b.Cause)) })
 }
 
-// mostTellingAbout is mostTelling for the failed attempts of one node. It prefers those that no fault of another node explains.
+// mostTellingAbout is mostTelling for the failed attempts that involve one node. It prefers attempts that the fault of another
+// node does not explain.
 func (d *doctor) mostTellingAbout(node string, edges []edge) edge {
 	own := slices.DeleteFunc(slices.Clone(edges), func(e edge) bool {
 		return slices.ContainsFunc(d.faults, func(f linkFault) bool {
@@ -41,7 +43,7 @@ func (d *doctor) mostTellingAbout(node string, edges []edge) edge {
 	return mostTelling(own)
 }
 
-// explainLink says what a failed attempt has shown, and what to check. from and to name the nodes at the ends.
+// explainLink returns the cause of a failed attempt, and advice on what to check. from and to are the names to use for the two ends.
 func explainLink(link base.Link, from, to string) (why, do string) {
 	switch link.Cause {
 	case base.LinkNoDescriptors:
@@ -68,7 +70,7 @@ func explainLink(link base.Link, from, to string) (why, do string) {
 	return "connections fail (" + link.Error + ")", "check the routes, firewalls and switches between " + from + " and " + to
 }
 
-// links reports the failed connections between nodes that run.
+// links reports the failed connections between running nodes.
 func (d *doctor) links() {
 	blamed := map[string][]linkFault{}
 	for _, f := range d.faults {
@@ -85,7 +87,7 @@ func (d *doctor) links() {
 	d.linkAlerts()
 }
 
-// blockedNode reports a node with which no connection can be opened, in one direction or both.
+// blockedNode reports a node that cannot open connections, cannot accept them, or both.
 func (d *doctor) blockedNode(r *base.NodeReport, faults []linkFault) {
 	var edges []edge
 	for _, f := range faults {
@@ -107,7 +109,8 @@ func (d *doctor) blockedNode(r *base.NodeReport, faults []linkFault) {
 	d.add(r.Node, name, do, "%s at %s is running, but %s: %s%s", r.Node, r.Addr, what, why, effect)
 }
 
-// hiddenBy returns the running nodes that could not respond because of the failed attempts of the node that has asked them.
+// hiddenBy returns the running nodes whose reports are missing because node, which collected the reports, could not connect to them.
+// It returns nil for any other node.
 func (d *doctor) hiddenBy(node string, edges []edge) (hidden []string) {
 	for _, e := range edges {
 		ownAttempt := node == d.Self && e.from == node
@@ -118,7 +121,7 @@ func (d *doctor) hiddenBy(node string, edges []edge) (hidden []string) {
 	return hidden
 }
 
-// brokenLink reports a link between two nodes. It is a problem of the one that cannot serve, if any.
+// brokenLink reports a failed link between two nodes. If one of them cannot serve, the problem is attributed to that node.
 func (d *doctor) brokenLink(f linkFault) {
 	e := mostTelling(f.edges)
 	why, do := explainLink(e.Link, e.from, e.To)
@@ -136,7 +139,8 @@ func (d *doctor) brokenLink(f linkFault) {
 	d.add(node, name, do, "%s cannot open connections to %s: %s%s", e.from, e.To, why, effect)
 }
 
-// linkEffect returns the name of a problem with the connections of a node, and what it means for callers.
+// linkEffect returns the name of the problem for a node with failed connections, and a message suffix that describes the
+// consequences.
 func (d *doctor) linkEffect(node string) (name, effect string) {
 	switch {
 	case d.serves(node):
@@ -147,8 +151,8 @@ func (d *doctor) linkEffect(node string) (name, effect string) {
 	return nodeIsolated, ""
 }
 
-// linkAlerts takes over the alerts about links that the attempts have not explained, such as those of older releases. Both ends of
-// a link raise one, and it is one problem.
+// linkAlerts reports the alerts about links that the connection attempts have not explained, such as those from older releases. Both
+// ends of a link raise an alert, but they are reported as one problem.
 func (d *doctor) linkAlerts() {
 	type pair struct{ a, b string }
 	seen := map[pair]bool{}
@@ -160,7 +164,7 @@ func (d *doctor) linkAlerts() {
 	for _, r := range d.Reports {
 		for _, a := range r.Alerts {
 			kind, other, _ := strings.Cut(a.Name, ":")
-			// A node that responds is not down, whatever an older release says that cannot reach it.
+			// An older release reports a node that it cannot reach as down. If that node has responded to us, the link is at fault.
 			misjudged := kind == nodeSilent && d.standings[other] == responded && d.Evidence[r.Node].Links == nil && !d.raises(other, diskHangs)
 			switch {
 			case seen[pair{r.Node, other}]:
@@ -177,7 +181,7 @@ func (d *doctor) linkAlerts() {
 	}
 }
 
-// raises reports whether a node has an alert.
+// raises reports whether a node's report contains an alert.
 func (v *View) raises(node, alert string) bool {
 	return slices.ContainsFunc(v.report(node).Alerts, func(a base.Alert) bool { return a.Name == alert })
 }

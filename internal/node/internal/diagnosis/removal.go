@@ -6,8 +6,8 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// ifLost says what to do about a node that will not return. The cluster refuses to remove it without a quorum, or if too few
-// nodes would be left for the replicas.
+// ifLost returns the advice for a node that will not return. The advice depends on the cluster's state, because the cluster
+// refuses to remove a node without a quorum, or if too few nodes would be left for the replicas.
 func (d *doctor) ifLost(node string) string {
 	const lead = "If it is permanently lost, "
 	gone := func(id string) bool { return id == node || d.unreachable[id] != "" }

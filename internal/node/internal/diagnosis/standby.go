@@ -19,10 +19,10 @@ const (
 	lagUnbounded   = "archive_lag_unbounded"
 )
 
-// holdsACopy reports whether the site is not the primary, and so can be rebuilt from that.
+// holdsACopy reports whether the site is not the primary, and so can be rebuilt from the primary.
 func (d *doctor) holdsACopy() bool { return d.Standby.Role != "" && d.Standby.Role != base.SitePrimary }
 
-// afterQuorumLoss returns the advice for nodes that are permanently lost.
+// afterQuorumLoss returns the advice for when a quorum of nodes is permanently lost.
 func (d *doctor) afterQuorumLoss() string {
 	if d.holdsACopy() {
 		return alertkind.RebuildStandby + " (see docs/sites.md)"
@@ -30,7 +30,7 @@ func (d *doctor) afterQuorumLoss() string {
 	return "recover from the remaining data directories with --recover (see docs/disaster-recovery.md)"
 }
 
-// standby says what holds up a standby, in place of the alert that it is behind.
+// standby replaces the alert that a standby is behind with a problem that names the cause.
 func (d *doctor) standby() {
 	s := &d.Standby
 	if i := slices.IndexFunc(d.problems, func(p base.Problem) bool { return p.Name == standbyBehind }); i >= 0 && s.Ended && s.Error == "" {

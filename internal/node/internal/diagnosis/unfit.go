@@ -8,11 +8,12 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// stuckSync is the duration of a sync from which on a disk holds up every majority that needs it.
+// stuckSync is the fsync latency from which a disk stalls every quorum that needs it.
 const stuckSync = time.Second
 
-// Unfit returns the nodes that no majority can rely on once the node without has stopped, each with the reason: nodes that do not
-// answer, nodes that answer but cannot replicate, and one end of each link on which no new connection can be opened.
+// Unfit returns the nodes that cannot be counted toward a quorum if the node named by without is stopped, each with the reason.
+// These are the nodes that do not respond, the nodes that respond but cannot replicate, and one end of each link on which no new
+// connection can be opened.
 func (v *View) Unfit(without string, now time.Time) map[string]string {
 	unfit := map[string]string{}
 	for i := range v.Reports {
@@ -29,6 +30,7 @@ func (v *View) Unfit(without string, now time.Time) map[string]string {
 	return unfit
 }
 
+// unfitness returns why a node's report shows that it cannot be counted toward a quorum, or "" if it can.
 func unfitness(r *base.NodeReport, expired map[string]time.Time, now time.Time) string {
 	if r.Error != "" {
 		return "is unreachable"
@@ -64,7 +66,7 @@ func unfitness(r *base.NodeReport, expired map[string]time.Time, now time.Time) 
 	return ""
 }
 
-// addBrokenLinks adds to unfit one end of each broken link between two other nodes than the one that stops. Both ends work while a
+// addBrokenLinks adds to unfit one end of each broken link that does not involve the node to be stopped. Both ends work while a
 // third node leads, or while their old connections last, but they cannot elect a leader together.
 func (v *View) addBrokenLinks(unfit map[string]string, without string) {
 	exclude := func(node, other, why string) {
@@ -91,8 +93,8 @@ func (v *View) addBrokenLinks(unfit map[string]string, without string) {
 	}
 }
 
-// CannotRestart returns why a node would not start again; "" if it would, or if nothing is lost by stopping it: it does not serve,
-// or has no replicas. Older releases do not tell.
+// CannotRestart returns why a node would fail to start again. It returns "" if the node would start, or if stopping it loses nothing
+// because it does not serve or has no replicas. It also returns "" for older releases, which do not report this.
 func (v *View) CannotRestart(node string) string {
 	if !v.serves(node) || len(v.report(node).Applied) == 0 {
 		return ""
@@ -100,7 +102,7 @@ func (v *View) CannotRestart(node string) string {
 	return v.Evidence[node].CannotRestart
 }
 
-// NoneServes returns why no node but one could serve callers; "" if some node could.
+// NoneServes returns why no node would be able to serve callers if the node named by without were stopped, or "" if some node would.
 func NoneServes(reports []base.NodeReport, without string, unfit map[string]string) string {
 	var reasons []string
 	for i := range reports {

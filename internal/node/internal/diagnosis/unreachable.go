@@ -9,7 +9,7 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// nodes reports those that do not respond, unless their failed connections explain that.
+// nodes reports the nodes that did not respond, unless a problem with their connections already explains that.
 func (d *doctor) nodes() {
 	after := ""
 	if missing := d.missing(); missing > 0 && !slices.ContainsFunc(d.Shards, func(s base.ShardInfo) bool { return s.Leader == "" }) {
@@ -42,9 +42,9 @@ func (d *doctor) failedTo(node string) []edge {
 	return slices.DeleteFunc(edgesTo(d.edges(), node), func(e edge) bool { return e.Cause == "" })
 }
 
-// explainUnreachable explains why a node has not responded to a request, which ended with err.
+// explainUnreachable returns the likely reason why a request to a node failed with err, and advice for the operator.
 func (d *doctor) explainUnreachable(node, err string) (why, do string) {
-	err = strings.ReplaceAll(err, "\n", "; ") // errors.Join puts line ends between errors
+	err = strings.ReplaceAll(err, "\n", "; ") // errors.Join separates errors with newlines
 	failed, ifDown := d.failedTo(node), "If "+node+" is not running, check its log and start it with its data directory. "+d.ifLost(node)
 	switch {
 	case strings.Contains(err, base.OfAnotherCluster):
@@ -68,7 +68,7 @@ func (d *doctor) explainUnreachable(node, err string) (why, do string) {
 	}
 }
 
-// cannotTell reports nodes that are silent to a minority.
+// cannotTell reports silent nodes when only a minority has responded, so that it is unclear which side is cut off.
 func (d *doctor) cannotTell(silent []string) {
 	var failed []edge
 	for _, node := range silent {
@@ -86,10 +86,11 @@ func (d *doctor) cannotTell(silent []string) {
 		"%s cannot reach %d of %d nodes (%s), and cannot tell whether they are down or it is cut off: %s", d.Self, len(silent), len(d.Reports), some(silent), why)
 }
 
-// shards reports those without a leader: they have lost their majority, their nodes cannot connect, or they are about to elect one.
+// shards reports the shards without a leader. Either they have lost their quorum, their nodes cannot connect, or an election is
+// under way.
 func (d *doctor) shards() {
 	var numbers, nodes []string
-	lost := false // the majority of one of them
+	lost := false // some shard has lost its quorum
 	for _, s := range d.Shards {
 		if s.Leader != "" {
 			continue
@@ -127,7 +128,7 @@ func (d *doctor) shards() {
 	}
 }
 
-// only returns those of some nodes that have a standing.
+// only returns the nodes that have the wanted standing.
 func (d *doctor) only(wanted standing, nodes []string) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return d.standings[node] != wanted })
 }

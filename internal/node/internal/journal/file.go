@@ -14,23 +14,24 @@ import (
 )
 
 const (
-	// FileName has the latest events of the node, so that a restart does not lose them.
+	// FileName is the file that preserves the node's latest events across restarts.
 	FileName = "EVENTS"
-	// fileVersion is the version of the file.
+	// fileVersion is the version of the file's format.
 	fileVersion = 1
-	// saveInterval is between two writes of the file: on a bad day an event may come each second.
+	// saveInterval is the time between writes of the file. During an incident, there may be an event every second.
 	saveInterval = 10 * time.Second
-	// rereadInterval is between two attempts to read an unreadable data file: a bad sector holds a disk up for seconds.
+	// rereadInterval is the time between attempts to reread an unreadable data file. It is long because a bad sector stalls the disk
+	// for seconds.
 	rereadInterval = time.Minute
 )
 
-// Files are the small files of a data directory.
+// Files reads and writes the small metadata files of a data directory.
 type Files interface {
 	Load(name string, check func([]byte) error) ([]byte, error)
 	Save(name string, data []byte) error
 }
 
-// Data is the store, whose damaged files the journal remembers across a restart.
+// Data is the journal's view of the store. The journal remembers a corrupt file of the store across a restart.
 type Data interface {
 	DamagedFile() string
 	UnreadableFile() string
@@ -41,18 +42,19 @@ type Data interface {
 type contents struct {
 	Version int                 `json:"version"`
 	Events  []base.ClusterEvent `json:"events"` // the oldest first
-	// Damaged is the path of a data file in which a read has met damage.
+	// Damaged is the path of a data file in which a read has found corruption.
 	Damaged string `json:"damaged,omitempty"`
 	// Unfinalized is when this release first ran on the directory, until the upgrade is finalized. The previous release drops
 	// the field, so the time starts again after a rollback.
 	Unfinalized time.Time `json:"unfinalized,omitzero"`
-	// PeerKeys is also dropped by a rollback, during which it would become stale.
+	// PeerKeys is also dropped by a rollback. That is intended, because the keys would become stale in the meantime.
 	PeerKeys PeerKeys `json:"peer_keys,omitzero"`
-	// DirectoryID is random. A restored directory has another one, and so does this one after a rollback.
+	// DirectoryID is a random ID of the data directory. A restored directory gets a new one, and so does this directory after a
+	// rollback.
 	DirectoryID string `json:"directory_id,omitempty"`
-	// Site is set by a restore or a recovery, for the first start.
+	// Site is the initial site state that a restore or a recovery leaves for the first start.
 	Site standby.Origin `json:"site,omitempty"`
-	// Firing has the alerts whose end has not been reported.
+	// Firing lists the alerts that have been raised and not yet reported as resolved.
 	Firing []base.Alert `json:"firing,omitempty"`
 }
 
@@ -61,7 +63,7 @@ func (s contents) encode() []byte {
 	s.Version = fileVersion
 	body, err := json.Marshal(s)
 	if err != nil {
-		return nil // a clock that is beyond the year 9999
+		return nil // only possible with a time beyond the year 9999
 	}
 	return wire.AppendChecksum(body)
 }
@@ -79,8 +81,8 @@ func decode(buf []byte) (contents, error) {
 	return saved, nil
 }
 
-// Load reads the events from before this start, and returns the site that SaveOrigin has left. A damaged file is ignored.
-// The error is a lack of descriptors or memory.
+// Load reads the events from before this start, and returns the site state that SaveOrigin has stored, if any. A corrupt file is
+// ignored. Load fails only if the process is out of file descriptors or memory.
 func (j *Journal) Load() (standby.Origin, error) {
 	buf, err := j.cfg.Files.Load(FileName, func(buf []byte) error {
 		_, err := decode(buf)
@@ -111,7 +113,7 @@ func (j *Journal) Load() (standby.Origin, error) {
 // DirectoryID returns a random ID of the data directory.
 func (j *Journal) DirectoryID() string { return j.directoryID }
 
-// Keep saves the events from time to time, and looks again at the damaged file that they name, until ctx ends.
+// Keep periodically saves the events and rechecks corrupt or unreadable data files, until ctx is done.
 func (j *Journal) Keep(ctx context.Context) {
 	ticker := time.NewTicker(saveInterval)
 	defer ticker.Stop()
@@ -126,13 +128,14 @@ func (j *Journal) Keep(ctx context.Context) {
 		case <-ticker.C:
 		case <-reread.C:
 			if path := j.cfg.Data.UnreadableFile(); path != "" {
-				_ = j.cfg.Data.Recheck(ctx, path) // or else the next time
+				_ = j.cfg.Data.Recheck(ctx, path) // a failure is retried at the next tick
 			}
 		}
 	}
 }
 
-// RecheckDamage reads the data file that was damaged before this start. Else the node would count as sound until a call needs the file.
+// RecheckDamage rereads the data file that was corrupt before this start. Otherwise the node would count as healthy until a call
+// needs that file.
 func (j *Journal) RecheckDamage(ctx context.Context) {
 	if path := j.suspect.Load(); path != nil && j.cfg.Data.Recheck(ctx, *path) == nil {
 		j.suspect.Store(nil)
@@ -164,7 +167,7 @@ func (j *Journal) Save() {
 	}
 }
 
-// SaveOrigin writes the first file of a new directory. Its only event says where the data came from.
+// SaveOrigin writes the events file of a newly restored or recovered directory. Its only event says where the data came from.
 func SaveOrigin(files Files, origin base.ClusterEvent, site standby.Origin) error {
 	var j Journal
 	origin.Kind = KindCall

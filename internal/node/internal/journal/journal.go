@@ -1,5 +1,6 @@
-// Package journal keeps the recent events of a node, and the few facts that share their file: the alerts that are firing,
-// the start of an upgrade, a damaged data file, an ID of the directory, and the public backup keys of other nodes. A node can run without the file.
+// Package journal keeps the recent events of a node, and a few other facts that are stored in the same file: the alerts that are
+// firing, the start of an upgrade, a corrupt data file, an ID of the directory, and the public backup keys of other nodes. A node
+// can run without the file.
 package journal
 
 import (
@@ -17,23 +18,23 @@ import (
 )
 
 const (
-	// MaxEvents is the number of events that a node keeps: those of weeks, or the last hour of a bad day.
+	// MaxEvents is the number of events that a node keeps. That normally covers weeks, and about an hour during an incident.
 	MaxEvents = 500
 	// maxRangeEvents bounds the range deletions among them. Applications may delete ranges
 	// all day, which must not push out the record of drains, backups and alerts.
 	maxRangeEvents = 100
-	// maxEventBytes bounds the text of an event, which may have the error of a call.
+	// maxEventBytes bounds the message of an event, which may include the error of a call.
 	maxEventBytes = 400
 )
 
 // The kinds of events.
 const (
 	KindNode        = "node"         // a node has started, joined, left, or is drained
-	KindAlert       = "alert"        // an alert was raised or has ended
+	KindAlert       = "alert"        // an alert was raised or resolved
 	KindLeader      = "leader"       // shards have a new leader
-	KindCall        = "call"         // somebody has changed the cluster, or made or removed a backup
+	KindCall        = "call"         // a caller has changed the cluster, or created or removed a backup
 	KindChange      = "change"       // an option or the groups of the cluster have changed
-	KindDeleteRange = "delete_range" // somebody has deleted a range of keys
+	KindDeleteRange = "delete_range" // a caller has deleted a range of keys
 )
 
 // Config is what a journal needs from its node.
@@ -47,15 +48,15 @@ type Config struct {
 	Data    Data
 }
 
-// Journal is the record of one node. Its methods may be called concurrently.
+// Journal holds the events of one node. Its methods may be called concurrently.
 type Journal struct {
 	cfg         Config
 	directoryID string                 // see contents; set by Load
-	suspect     atomic.Pointer[string] // a data file that was damaged before this start, until it has been read again
+	suspect     atomic.Pointer[string] // a data file that was corrupt before this start, until it has been rechecked
 
 	mu          sync.Mutex // protects the fields below
 	list        []base.ClusterEvent
-	unsaved     bool         // the file lacks a change
+	unsaved     bool         // there are changes that the file does not have yet
 	unfinalized time.Time    // see contents
 	peerKeys    PeerKeys     // see contents
 	firing      []base.Alert // see contents; replaced, never modified
@@ -108,8 +109,8 @@ func (j *Journal) Last(n int) []base.ClusterEvent {
 	return list
 }
 
-// Origin returns the message of SaveOrigin, or "" if this directory has none or no longer has it. Only that event precedes the first
-// start of a node, also in the directories of older versions.
+// Origin returns the message of the event that SaveOrigin wrote, or "" if this directory never had that event or has dropped it. The
+// event is recognized by its position: no other event precedes the first start of a node, even in directories of older versions.
 func (j *Journal) Origin() string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -119,7 +120,7 @@ func (j *Journal) Origin() string {
 	return ""
 }
 
-// NoteAlert records that an alert was raised or has ended, and passes it on to OnAlert.
+// NoteAlert records that an alert was raised or resolved, and passes it on to OnAlert.
 func (j *Journal) NoteAlert(a base.Alert) {
 	j.mu.Lock()
 	j.firing = slices.DeleteFunc(slices.Clone(j.firing), func(old base.Alert) bool { return old.Name == a.Name })
@@ -137,8 +138,8 @@ func (j *Journal) NoteAlert(a base.Alert) {
 	}
 }
 
-// ResolveEarlierAlerts reports the end of the alerts that were firing when the node stopped, and have not fired again.
-// It calls active after it has read those, so that an alert which is raised meanwhile is not resolved.
+// ResolveEarlierAlerts resolves the alerts that were firing when the node stopped and have not fired again. It reads the list of
+// firing alerts before it calls active, so that an alert that is raised in between is not resolved.
 func (j *Journal) ResolveEarlierAlerts(active func() []base.Alert) {
 	j.mu.Lock()
 	firing := j.firing
@@ -152,7 +153,7 @@ func (j *Journal) ResolveEarlierAlerts(active func() []base.Alert) {
 	}
 }
 
-// TrackUpgrade returns how long the node has been waiting for finalization.
+// TrackUpgrade returns how long the node has been waiting for the upgrade to be finalized. The first call starts that clock.
 func (j *Journal) TrackUpgrade(finalized bool) time.Duration {
 	now := j.cfg.Clock()
 	j.mu.Lock()
@@ -170,7 +171,7 @@ func (j *Journal) TrackUpgrade(finalized bool) time.Duration {
 
 // PeerKeys is what a node knows about the backup keys of the others. Its maps and slices are replaced, never modified.
 type PeerKeys struct {
-	// Last has the latest public key of each member that has responded, or nil if it has no master key.
+	// Last maps each member that has responded to its latest public key, or to nil if the member has no master key.
 	Last     map[string]*cryptfs.Recipient `json:"last,omitempty"`
 	Awaiting []AwaitingBackup              `json:"awaiting,omitempty"` // oldest first
 }
