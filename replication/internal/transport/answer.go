@@ -11,8 +11,8 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// answerVersion is the first byte of every encoded response: the version of its format.
-const answerVersion = 1
+// responseVersion is the first byte of every encoded response: the version of its format.
+const responseVersion = 1
 
 // DeleteWatermark is an upper bound on the versions of all deletions in a shard. It is read before the items that come with it.
 // So a key that was absent in that read has stayed absent, unless the shard has since deleted a key with a higher version.
@@ -32,7 +32,7 @@ type Page struct {
 //	watermark: shard uvarint | version u64
 //	item: key | version u64 | expires u64 (microseconds, 0 = never) | value
 func (p *Page) Append(buf []byte) []byte {
-	buf = wire.AppendUvarint(append(buf, answerVersion), uint64(len(p.Watermarks)))
+	buf = wire.AppendUvarint(append(buf, responseVersion), uint64(len(p.Watermarks)))
 	for _, m := range p.Watermarks {
 		buf = wire.AppendUint64(wire.AppendUvarint(buf, uint64(m.Shard)), uint64(m.Version))
 	}
@@ -56,7 +56,7 @@ func appendItems(buf []byte, items []base.Item) []byte {
 // DecodePage is the inverse of Append. It copies the values, so that a caller who retains one value does not retain the
 // whole buffer.
 func DecodePage(buf []byte) (*Page, error) {
-	r, err := openAnswer(buf)
+	r, err := openResponse(buf)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func DecodePage(buf []byte) (*Page, error) {
 		p.Watermarks = append(p.Watermarks, DeleteWatermark{Shard: readShard(r), Version: base.Version(r.Uint64())})
 	}
 	p.Items = readItems(r)
-	return p, closeAnswer(r, "page")
+	return p, closeResponse(r, "page")
 }
 
 func readItems(r *wire.Reader) (items []base.Item) {
@@ -98,17 +98,17 @@ type Answer struct {
 
 // Append appends version u8 | ok u8 | version u64.
 func (v Answer) Append(buf []byte) []byte {
-	return wire.AppendUint64(appendBool(append(buf, answerVersion), v.OK), uint64(v.Version))
+	return wire.AppendUint64(appendBool(append(buf, responseVersion), v.OK), uint64(v.Version))
 }
 
 // DecodeAnswer is the inverse of Append.
 func DecodeAnswer(buf []byte) (v Answer, err error) {
-	r, err := openAnswer(buf)
+	r, err := openResponse(buf)
 	if err != nil {
 		return v, err
 	}
 	v.OK, v.Version = readBool(r), base.Version(r.Uint64())
-	return v, closeAnswer(r, "answer")
+	return v, closeResponse(r, "answer")
 }
 
 // Member is a replica of a Raft group, with the node that hosts it.
@@ -145,7 +145,7 @@ const (
 //	clock, config change u64 | count, voters | count, learners | count, removed u64
 //	member: replica u64 | node string
 func AppendStatus(buf []byte, states []ReplicaStatus) []byte {
-	buf = wire.AppendUvarint(append(buf, answerVersion), uint64(len(states)))
+	buf = wire.AppendUvarint(append(buf, responseVersion), uint64(len(states)))
 	for i := range states {
 		s := &states[i]
 		buf = wire.AppendUvarint(buf, uint64(s.Group))
@@ -170,7 +170,7 @@ func readMember(r *wire.Reader) Member {
 
 // DecodeStatus is the inverse of AppendStatus.
 func DecodeStatus(buf []byte) ([]ReplicaStatus, error) {
-	r, err := openAnswer(buf)
+	r, err := openResponse(buf)
 	if err != nil {
 		return nil, err
 	}
@@ -182,20 +182,20 @@ func DecodeStatus(buf []byte) ([]ReplicaStatus, error) {
 		s.Removed = wire.ReadList(r, maxReplicasEver, 8, (*wire.Reader).Uint64)
 		states = append(states, s)
 	}
-	return states, closeAnswer(r, "status")
+	return states, closeResponse(r, "status")
 }
 
-// openAnswer checks the version of a response, and returns a reader for its body.
-func openAnswer(buf []byte) (*wire.Reader, error) {
+// openResponse checks the version of a response, and returns a reader for its body.
+func openResponse(buf []byte) (*wire.Reader, error) {
 	r := wire.NewReader(buf)
-	if v := r.Byte(); r.Err() == nil && v != answerVersion {
-		return nil, fmt.Errorf("%w: response of version %d, expected %d", base.ErrUnavailable, v, answerVersion)
+	if v := r.Byte(); r.Err() == nil && v != responseVersion {
+		return nil, fmt.Errorf("%w: response of version %d, expected %d", base.ErrUnavailable, v, responseVersion)
 	}
 	return r, nil
 }
 
-// closeAnswer returns an error if the response was malformed or has trailing bytes. what names the response in the error.
-func closeAnswer(r *wire.Reader, what string) error {
+// closeResponse returns an error if the response was malformed or has trailing bytes. what names the response in the error.
+func closeResponse(r *wire.Reader, what string) error {
 	if err := r.Close(); err != nil {
 		return fmt.Errorf("%w: %s from another node: %w", base.ErrUnavailable, what, err)
 	}
@@ -231,7 +231,7 @@ type GroupState struct {
 //
 //	group uvarint | replica u64 | serving u8 | sealed, clock u64
 func AppendGroupStates(buf []byte, states []GroupState) []byte {
-	buf = wire.AppendUvarint(append(buf, answerVersion), uint64(len(states)))
+	buf = wire.AppendUvarint(append(buf, responseVersion), uint64(len(states)))
 	for _, s := range states {
 		buf = wire.AppendUint64(wire.AppendUvarint(buf, uint64(s.Group)), s.Replica)
 		buf = wire.AppendUint64(wire.AppendUint64(appendBool(buf, s.Serving), s.Sealed), uint64(s.Clock))
@@ -241,7 +241,7 @@ func AppendGroupStates(buf []byte, states []GroupState) []byte {
 
 // DecodeGroupStates is the inverse of AppendGroupStates.
 func DecodeGroupStates(buf []byte) ([]GroupState, error) {
-	r, err := openAnswer(buf)
+	r, err := openResponse(buf)
 	if err != nil {
 		return nil, err
 	}
@@ -251,7 +251,7 @@ func DecodeGroupStates(buf []byte) ([]GroupState, error) {
 			Group: readGroup(r), Replica: r.Uint64(), Serving: readBool(r), Sealed: r.Uint64(), Clock: base.Version(r.Uint64()),
 		})
 	}
-	return states, closeAnswer(r, "states of groups")
+	return states, closeResponse(r, "states of groups")
 }
 
 // The pages of a scan start small, so that a short scan returns quickly, and then grow.

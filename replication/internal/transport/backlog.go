@@ -12,8 +12,9 @@ const (
 	maxBacklogBytes = 64 << 20
 	// messageBytes is the approximate size in memory of a message without entries.
 	messageBytes = 400
-	// turnBytes limits one batch taken from the backlog, because the peer cannot process a frame until all of it has arrived.
-	turnBytes = 1 << 20
+	// backlogBatchBytes limits one batch taken from the backlog, because the peer cannot process a frame until all of it has
+	// arrived.
+	backlogBatchBytes = 1 << 20
 )
 
 // backlog queues the messages for a busy connection, and sends them on its own goroutine. See lanes.
@@ -83,7 +84,7 @@ func (b *backlog) take() []raftpb.Message {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	count := 0
-	for bytes := 0; b.err == nil && count < len(b.queue) && bytes < turnBytes; count++ {
+	for bytes := 0; b.err == nil && count < len(b.queue) && bytes < backlogBatchBytes; count++ {
 		bytes += sizeOf(&b.queue[count])
 	}
 	batch := b.queue[:count:count]

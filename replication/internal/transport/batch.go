@@ -161,8 +161,8 @@ func (w *batchWriter) write(buf []byte, batch raftpb.MessageBatch) (kept []byte,
 
 // heartbeatKey identifies heartbeats, or heartbeat responses, that have the same content.
 type heartbeatKey struct {
-	kind                                 raftpb.MessageType
-	to, from, shard, term, hint, hintTop uint64
+	kind                                  raftpb.MessageType
+	to, from, shard, term, hint, hintHigh uint64
 }
 
 // redundantHeartbeats marks the heartbeats and heartbeat responses that a later message of the batch repeats. Many of them

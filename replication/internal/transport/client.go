@@ -61,7 +61,7 @@ func (c Client) Ask(ctx context.Context, q *Request) ([]byte, error) {
 		group = func() base.GroupID { return q.Group }
 	}
 	answer, err := c.router.Ask(ctx, group, q.Append(nil))
-	if e, ok := errors.AsType[*base.Error](err); ok && q.Kind.isQuestion() {
+	if e, ok := errors.AsType[*base.Error](err); ok && q.Kind.isReadOnly() {
 		failed := *e
 		failed.Outcome = base.OutcomeNotApplied
 		if errors.Is(e, base.ErrClosed) {
@@ -80,7 +80,7 @@ func (c Client) Leader(shard base.ShardID) string { return c.router.Leader(c.gro
 // the preferred node is avoided because it recently failed or was slow.
 func (c Client) reader(shard base.ShardID, ro base.ReadOptions) string {
 	if ro.Now == 0 {
-		if node := c.router.Reader(c.groupOf(shard)); node != "" && !c.gets.queue(node).rests() {
+		if node := c.router.Reader(c.groupOf(shard)); node != "" && !c.gets.queue(node).isBackingOff() {
 			return node
 		}
 	}
@@ -133,10 +133,10 @@ func (c Client) Changes(ctx context.Context, shard base.ShardID, query []byte) (
 			return answer, err
 		}
 		if ctx.Err() != nil { // the node did not respond in time, so the next calls go to the leader
-			c.gets.queue(node).rest(time.Since(began))
+			c.gets.queue(node).backOff(time.Since(began))
 			return nil, err
 		}
-		c.gets.queue(node).rest(0)
+		c.gets.queue(node).backOff(0)
 	}
 	group := c.groupOf(shard)
 	if err := c.Barrier(ctx, group); err != nil {
@@ -194,7 +194,7 @@ func (c Client) WriteOutcome(ctx context.Context, nodes iter.Seq[string], id bas
 			continue
 		}
 		var v Answer
-		buf, err := c.askPatiently(ctx, node, (&Request{Kind: WriteOutcome, ID: id}).Append(nil))
+		buf, err := c.askWithRetries(ctx, node, (&Request{Kind: WriteOutcome, ID: id}).Append(nil))
 		if err == nil {
 			v, err = DecodeAnswer(buf)
 		}
@@ -215,8 +215,8 @@ func (c Client) WriteOutcome(ctx context.Context, nodes iter.Seq[string], id bas
 // been reset.
 const reconnectTime = 2 * time.Second
 
-// askPatiently sends an idempotent request to a node, and retries for up to reconnectTime while the node is unavailable.
-func (c Client) askPatiently(ctx context.Context, node string, request []byte) ([]byte, error) {
+// askWithRetries sends an idempotent request to a node, and retries for up to reconnectTime while the node is unavailable.
+func (c Client) askWithRetries(ctx context.Context, node string, request []byte) ([]byte, error) {
 	for began := time.Now(); ; {
 		buf, err := c.router.AskNode(ctx, node, request)
 		if !errors.Is(err, base.ErrUnavailable) || time.Since(began) > reconnectTime {
@@ -268,7 +268,7 @@ func (c Client) Get(ctx context.Context, shard base.ShardID, key base.Key, ro ba
 	if err != nil {
 		return base.Item{Key: key}, 0, err
 	}
-	c.gets.answered(time.Since(began))
+	c.gets.observeLatency(time.Since(began))
 	page, err := DecodePage(buf)
 	if err == nil && (len(page.Items) != 1 || len(page.Watermarks) != 1) {
 		err = fmt.Errorf("%w: response of %d items to a request for one", base.ErrUnavailable, len(page.Items))
@@ -304,7 +304,7 @@ func (c Client) multiGet(ctx context.Context, keys []base.Key, at []int, items [
 				}
 			}
 			if node != "" && ctx.Err() == nil {
-				c.gets.queue(node).rest(time.Since(began))
+				c.gets.queue(node).backOff(time.Since(began))
 				if first && c.reader(shardOf(keys[at[0]]), ro) != node { // the failed node was not the leader
 					return c.multiGet(ctx, keys, at, items, ro, shardOf, watermarks, false)
 				}

@@ -25,7 +25,7 @@ func BeginStreamPiece(buf []byte) []byte { return append(buf, pieceData) }
 // AppendEnd appends the last piece: kind u8 | version u8 | entries u64 | bytes u64 | digest 32
 // bytes.
 func (e *StreamSummary) AppendEnd(buf []byte) []byte {
-	buf = wire.AppendUint64(append(buf, pieceEnd, answerVersion), e.Entries)
+	buf = wire.AppendUint64(append(buf, pieceEnd, responseVersion), e.Entries)
 	return append(wire.AppendUint64(buf, e.Bytes), e.Digest[:]...)
 }
 
@@ -39,12 +39,12 @@ func DecodeStreamPiece(buf []byte) (data []byte, end *StreamSummary, err error) 
 	if kind := r.Byte(); kind != pieceEnd {
 		r.Fail("piece of kind %d", kind)
 	}
-	if v := r.Byte(); v != answerVersion {
-		r.Fail("end marker of version %d, expected %d", v, answerVersion)
+	if v := r.Byte(); v != responseVersion {
+		r.Fail("end marker of version %d, expected %d", v, responseVersion)
 	}
 	end = &StreamSummary{Entries: r.Uint64(), Bytes: r.Uint64()}
 	r.Fixed(end.Digest[:])
-	return nil, end, closeAnswer(r, "export")
+	return nil, end, closeResponse(r, "export")
 }
 
 // ShardState describes one shard in a node's part of a cluster snapshot.

@@ -20,8 +20,9 @@ import (
 const (
 	// MaxCommitDelay is the longest delay of a commit notice. It covers the pause between the writes of a caller in the same data center.
 	MaxCommitDelay = 2 * time.Millisecond
-	// promptTime is how long SendCommits disables the delay. A follower that reads less often requests each notice that it needs.
-	promptTime = 100 * time.Millisecond
+	// undelayedPeriod is how long SendCommits disables the delay. A follower that reads less often requests each notice that it
+	// needs.
+	undelayedPeriod = 100 * time.Millisecond
 	// delayAllowed is the bit in HintHigh of a ReplicateResp by which a follower allows the delay. Raft does not use that field there.
 	delayAllowed = 1
 )
@@ -35,17 +36,17 @@ func (t *Transport) ExpectCommits(group uint64, now time.Time, period time.Durat
 	expected, elapsed := &t.expectedUntil[group], int64(now.Sub(t.began))
 	for {
 		old := expected.Load()
-		// The deadline is set promptTime too late, so that most calls find it sufficient and need not write to shared memory.
-		if old >= elapsed+int64(period) || expected.CompareAndSwap(old, elapsed+int64(period+promptTime)) {
+		// The deadline is set undelayedPeriod too late, so that most calls find it sufficient and need not write to shared memory.
+		if old >= elapsed+int64(period) || expected.CompareAndSwap(old, elapsed+int64(period+undelayedPeriod)) {
 			return old <= elapsed
 		}
 	}
 }
 
-// SendCommits sends the delayed commit notice for a follower, and delays none for the next promptTime. It does not block.
+// SendCommits sends the delayed commit notice for a follower, and delays none for the next undelayedPeriod. It does not block.
 func (t *Transport) SendCommits(group, replica uint64) {
 	if f := t.followers.find(group, replica); f != nil {
-		f.promptUntil.Store(int64(time.Since(t.began) + promptTime)) // before the flush: mayDelay accesses the two in the opposite order
+		f.undelayedUntil.Store(int64(time.Since(t.began) + undelayedPeriod)) // before the flush: mayDelay accesses the two in the opposite order
 		f.flushCommits()
 	}
 }
@@ -134,7 +135,7 @@ func (d *commitDelayer) schedule(out, messages []raftpb.Message) []raftpb.Messag
 		case raftpb.Replicate:
 			d.delayed = slices.DeleteFunc(d.delayed, func(old raftpb.Message) bool { return old.ShardID == m.ShardID && old.To == m.To })
 			if slices.ContainsFunc(m.Entries, changesGroup) {
-				d.promptFor(m, now)
+				d.suspendDelay(m, now)
 			}
 			if len(m.Entries) == 0 && !saturated && d.mayDelay(m, now) {
 				d.delayed = append(d.delayed, *m)
@@ -156,10 +157,10 @@ func (d *commitDelayer) schedule(out, messages []raftpb.Message) []raftpb.Messag
 // changesGroup reports whether an entry changes the membership or begins a term. Followers act on these when they apply them.
 func changesGroup(e raftpb.Entry) bool { return e.Type == raftpb.ConfigChangeEntry || len(e.Cmd) == 0 }
 
-// promptFor disables the delay for the recipient of a message for promptTime.
-func (d *commitDelayer) promptFor(m *raftpb.Message, now time.Duration) {
+// suspendDelay disables the delay for the recipient of a message for undelayedPeriod.
+func (d *commitDelayer) suspendDelay(m *raftpb.Message, now time.Duration) {
 	if f := d.t.followers.find(m.ShardID, m.To); f != nil {
-		f.promptUntil.Store(int64(now + promptTime))
+		f.undelayedUntil.Store(int64(now + undelayedPeriod))
 	}
 }
 
@@ -170,7 +171,7 @@ func (d *commitDelayer) mayDelay(m *raftpb.Message, now time.Duration) bool {
 		return false
 	}
 	f.delayedBy.Store(d)
-	return f.allowsDelay.Load() && f.promptUntil.Load() <= int64(now) && !d.t.closing.Load()
+	return f.allowsDelay.Load() && f.undelayedUntil.Load() <= int64(now) && !d.t.closing.Load()
 }
 
 // takeDelayed moves the delayed notices to out. REQUIRES: d.mu is held.

@@ -76,12 +76,12 @@ func (s *scan) countOn(ctx context.Context, node string, shards []base.ShardID) 
 
 // AppendCount appends a piece of the response to Count: version u8 | keys counted so far u64.
 func AppendCount(buf []byte, n int64) []byte {
-	return wire.AppendUint64(append(buf, answerVersion), uint64(n))
+	return wire.AppendUint64(append(buf, responseVersion), uint64(n))
 }
 
 // DecodeCount is the inverse of AppendCount.
 func DecodeCount(buf []byte) (int64, error) {
-	r, err := openAnswer(buf)
+	r, err := openResponse(buf)
 	if err != nil {
 		return 0, err
 	}
@@ -89,5 +89,5 @@ func DecodeCount(buf []byte) (int64, error) {
 	if n < 0 {
 		r.Fail("count %d", n)
 	}
-	return n, closeAnswer(r, "count")
+	return n, closeResponse(r, "count")
 }

@@ -18,7 +18,7 @@ func AppendDecision(buf []byte, d kvfsm.Decision) []byte {
 
 // DecodeDecision is the inverse of AppendDecision.
 func DecodeDecision(buf []byte) (d kvfsm.Decision, _ error) {
-	r, err := openAnswer(buf)
+	r, err := openResponse(buf)
 	if err != nil {
 		return d, err
 	}
@@ -29,5 +29,5 @@ func DecodeDecision(buf []byte) (d kvfsm.Decision, _ error) {
 	if r.Len() > 0 {
 		d.Verdict = logentry.ReadVerdict(r)
 	}
-	return d, closeAnswer(r, "decision")
+	return d, closeResponse(r, "decision")
 }

@@ -21,15 +21,15 @@ type followers struct {
 
 // follower is the state of a remote replica that responds to a leader on this node.
 type follower struct {
-	heard atomic.Int64 // time of its last message, in nanoseconds since followers.began
-	// has is the index of the last entry that the replica has acknowledged, or of the snapshot that is being sent to it.
-	has atomic.Uint64
+	lastHeard atomic.Int64 // time of its last message, in nanoseconds since followers.began
+	// lastIndex is the index of the last entry that the replica has acknowledged, or of the snapshot that is being sent to it.
+	lastIndex atomic.Uint64
 
 	snapshots outgoing
 
-	allowsDelay atomic.Bool                   // its last acknowledgement allowed the delay of commit notices
-	promptUntil atomic.Int64                  // no notice is delayed until this time, in nanoseconds since followers.began
-	delayedBy   atomic.Pointer[commitDelayer] // the connection that may hold a delayed notice for it
+	allowsDelay    atomic.Bool                   // its last acknowledgement allowed the delay of commit notices
+	undelayedUntil atomic.Int64                  // no notice is delayed until this time, in nanoseconds since followers.began
+	delayedBy      atomic.Pointer[commitDelayer] // the connection that may hold a delayed notice for it
 }
 
 // find returns a follower, or nil if it is not known.
@@ -66,31 +66,31 @@ func (f *followers) note(m *raftpb.Message) {
 	if r == nil {
 		return
 	}
-	r.heard.Store(int64(time.Since(f.began)))
+	r.lastHeard.Store(int64(time.Since(f.began)))
 	if m.Type == raftpb.ReplicateResp {
 		r.noteAck(m)
 	}
 	if m.Type == raftpb.ReplicateResp && !m.Reject {
-		r.has.Store(m.LogIndex)
+		r.lastIndex.Store(m.LogIndex)
 	}
 }
 
-// noteCopy records that a chunk of a snapshot is being sent to a replica.
-func (f *followers) noteCopy(c *raftpb.Chunk) {
+// noteSnapshotChunk records that a chunk of a snapshot is being sent to a replica.
+func (f *followers) noteSnapshotChunk(c *raftpb.Chunk) {
 	if r := f.get(c.ShardID, c.ReplicaID); r != nil {
-		r.has.Store(c.Index)
+		r.lastIndex.Store(c.Index)
 		r.snapshots.note(c, time.Now())
-		r.heard.Store(int64(time.Since(f.began)))
+		r.lastHeard.Store(int64(time.Since(f.began)))
 	}
 }
 
-// of calls yield for each follower of a group that was heard from within followerTimeout. It also removes the followers of any
-// group that have been silent for ten times as long.
-func (f *followers) of(group uint64, yield func(*follower)) {
+// forEachResponsive calls yield for each follower of a group that was heard from within followerTimeout. It also removes the
+// followers of any group that have been silent for ten times as long.
+func (f *followers) forEachResponsive(group uint64, yield func(*follower)) {
 	now := time.Since(f.began)
 	f.all.Range(func(key, value any) bool {
 		r := value.(*follower)
-		switch silent := now - time.Duration(r.heard.Load()); {
+		switch silent := now - time.Duration(r.lastHeard.Load()); {
 		case silent > 10*followerTimeout:
 			f.all.Delete(key)
 			f.count.Add(-1)
@@ -104,8 +104,8 @@ func (f *followers) of(group uint64, yield func(*follower)) {
 // NeededAfter returns the lowest log index that a responsive follower of a group has reached. The entries after it are still
 // needed. lacking is false if the progress of no such follower is known.
 func (t *Transport) NeededAfter(group uint64) (index uint64, lacking bool) {
-	t.followers.of(group, func(r *follower) {
-		if has := r.has.Load(); has != 0 && (!lacking || has < index) {
+	t.followers.forEachResponsive(group, func(r *follower) {
+		if has := r.lastIndex.Load(); has != 0 && (!lacking || has < index) {
 			index, lacking = has, true
 		}
 	})
@@ -114,5 +114,5 @@ func (t *Transport) NeededAfter(group uint64) (index uint64, lacking bool) {
 
 // responds reports whether a follower was heard from within followerTimeout.
 func (f *followers) responds(r *follower) bool {
-	return time.Since(f.began)-time.Duration(r.heard.Load()) <= followerTimeout
+	return time.Since(f.began)-time.Duration(r.lastHeard.Load()) <= followerTimeout
 }

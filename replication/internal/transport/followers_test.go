@@ -25,7 +25,7 @@ func TestFollowers(t *testing.T) {
 		}
 		receive(raftpb.Message{Type: raftpb.ReplicateResp, From: 2, LogIndex: 90})
 		needed(90)
-		h.followers.noteCopy(&raftpb.Chunk{ShardID: 7, ReplicaID: 3, Index: 40})
+		h.followers.noteSnapshotChunk(&raftpb.Chunk{ShardID: 7, ReplicaID: 3, Index: 40})
 		needed(40)
 		receive(raftpb.Message{Type: raftpb.ReplicateResp, From: 3, LogIndex: 10, Reject: true})
 		needed(40)
@@ -43,7 +43,7 @@ func TestFollowers(t *testing.T) {
 // A replica gets one copy at a time. When the leader changes meanwhile, the new one is refused, and is told what the
 // replica has before it can send another.
 func TestOneCopyAtATime(t *testing.T) {
-	var c incomingCopies
+	var c incomingSnapshots
 	old, next, again := new(net.TCPConn), new(net.TCPConn), new(net.TCPConn)
 	begin := func(conn net.Conn, from uint64, want bool) {
 		t.Helper()

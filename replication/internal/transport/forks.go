@@ -24,14 +24,14 @@ const (
 
 // electionState decides whether the next election of a replica skips terms.
 type electionState struct {
-	plainUntil atomic.Int64  // elections before this time do not skip terms; nanoseconds since Transport.began
-	skipped    atomic.Uint64 // the term of the last election that replaceElection replaced
+	noSkipUntil atomic.Int64  // elections before this time do not skip terms; nanoseconds since Transport.began
+	skipped     atomic.Uint64 // the term of the last election that replaceElection replaced
 }
 
 // noteLeadership records an incoming message that shows that the group has a leader, on this node or another.
 func (t *Transport) noteLeadership(m *raftpb.Message) {
 	if (m.Type == raftpb.Heartbeat || m.Type == raftpb.HeartbeatResp) && m.ShardID < maxGroups {
-		t.elections[m.ShardID].plainUntil.Store(int64(time.Since(t.began) + leaderlessTime))
+		t.elections[m.ShardID].noSkipUntil.Store(int64(time.Since(t.began) + leaderlessTime))
 	}
 }
 
@@ -54,11 +54,11 @@ func (h *hostTransport) replaceElection(m *raftpb.Message) bool {
 		return false
 	}
 	e, now := &h.elections[m.ShardID], time.Since(h.began)
-	if int64(now) < e.plainUntil.Load() {
+	if int64(now) < e.noSkipUntil.Load() {
 		return m.Term == e.skipped.Load() // also drop the replaced election's requests to the other voters
 	}
 	if e.skipped.Swap(m.Term) != m.Term {
-		e.plainUntil.Store(int64(now + leaderlessTime))
+		e.noSkipUntil.Store(int64(now + leaderlessTime))
 		term := max(m.Term+minTermSkip, uint64(max(time.Now().UnixMilli(), 0)))
 		h.messages(raftpb.MessageBatch{
 			Requests:     []raftpb.Message{{Type: raftpb.NoOP, ShardID: m.ShardID, To: m.From, From: m.To, Term: term}},

@@ -15,9 +15,9 @@ const (
 	// heavyBytes is the total size of entries from which a batch counts as heavy, because it may delay other messages. Batches
 	// grow when the network is the bottleneck.
 	heavyBytes = 64 << 10
-	// calmTime is how long after the last heavy batch all messages return to a single connection, which is cheaper. It is also how
-	// long the main connection must stay open to count as stable.
-	calmTime = 10 * time.Second
+	// quietPeriod is how long after the last heavy batch all messages return to a single connection, which is cheaper. It is also
+	// how long the main connection must stay open to count as stable.
+	quietPeriod = 10 * time.Second
 	// redialPause is the minimum time between attempts to open the second connection.
 	redialPause = time.Second
 )
@@ -51,7 +51,7 @@ func (l *lanes) SendMessageBatch(batch raftpb.MessageBatch) error {
 			l.openings = l.main.openings.Load()
 			l.backlog = startBacklog(l.main, batch)
 		}
-	} else if l.backlog != nil && time.Since(l.heavyAt) > calmTime && !l.dialing.Load() && l.backlog.isEmpty() {
+	} else if l.backlog != nil && time.Since(l.heavyAt) > quietPeriod && !l.dialing.Load() && l.backlog.isEmpty() {
 		l.merge()
 	}
 	if l.backlog == nil {
@@ -68,7 +68,7 @@ func (l *lanes) SendMessageBatch(batch raftpb.MessageBatch) error {
 	if err := l.backlog.add(entries); err != nil {
 		return err
 	}
-	if batch.Requests = others; l.carriesEntries() && l.pass(batch) {
+	if batch.Requests = others; l.mainIsStable() && l.sendExpress(batch) {
 		return nil
 	}
 	return l.backlog.add(others)
@@ -86,19 +86,20 @@ func isHeavy(messages []raftpb.Message) bool {
 	return bytes >= heavyBytes
 }
 
-// carriesEntries reports whether the main connection has stayed open for calmTime. On a network that loses large packets, it
+// mainIsStable reports whether the main connection has stayed open for quietPeriod. On a network that loses large packets, it
 // breaks repeatedly. Heartbeats must not use the express connection then, because they would keep a leader in office that
 // cannot commit anything.
-func (l *lanes) carriesEntries() bool {
+func (l *lanes) mainIsStable() bool {
 	if openings := l.main.openings.Load(); openings != l.openings {
 		l.openings, l.brokenAt = openings, time.Now()
 	}
-	return time.Since(l.brokenAt) > calmTime
+	return time.Since(l.brokenAt) > quietPeriod
 }
 
-// pass sends a batch on the express connection, and reports whether it succeeded. If that connection is not open, pass dials it
-// in the background and does not wait: the peer may refuse new connections, for example because a certificate has expired.
-func (l *lanes) pass(batch raftpb.MessageBatch) bool {
+// sendExpress sends a batch on the express connection, and reports whether it succeeded. If that connection is not open, pass
+// dials it in the background and does not wait: the peer may refuse new connections, for example because a certificate has
+// expired.
+func (l *lanes) sendExpress(batch raftpb.MessageBatch) bool {
 	if l.dialing.Load() {
 		return false
 	}

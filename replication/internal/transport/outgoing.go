@@ -11,9 +11,9 @@ const (
 	// A snapshot transfer is slow if it has averaged less than slowBytesPerSecond after slowAfter.
 	slowBytesPerSecond = 8 << 20
 	slowAfter          = 20 * time.Second
-	// youngTransfer is the age up to which a slow or repeated transfer is reported as struggling. Aborting an older transfer would
+	// maxAbortableAge is the age up to which a slow or repeated transfer is reported as struggling. Aborting an older transfer would
 	// waste too much work.
-	youngTransfer = 2 * time.Minute
+	maxAbortableAge = 2 * time.Minute
 )
 
 // outgoing records the snapshots that a leader has sent to one replica. It is safe for concurrent use.
@@ -48,7 +48,7 @@ func (o *outgoing) state(now time.Time) (unfinished, struggles bool) {
 	age := now.Sub(o.began)
 	slow := age >= slowAfter && float64(o.bytes) < slowBytesPerSecond*age.Seconds()
 	troubled := slow || o.attempts > 1
-	return true, troubled && age < youngTransfer
+	return true, troubled && age < maxAbortableAge
 }
 
 func (o *outgoing) lastIndex() uint64 {

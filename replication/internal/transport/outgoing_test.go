@@ -19,7 +19,7 @@ func TestStrugglingTransfers(t *testing.T) {
 		{"none", nil, false, 0, false, false},
 		{"young", []uint64{0}, false, slowAfter - 1, true, false},
 		{"slow", []uint64{0, 1}, false, slowAfter, true, true},
-		{"slow but far along", []uint64{0, 1}, false, youngTransfer, true, false},
+		{"slow but far along", []uint64{0, 1}, false, maxAbortableAge, true, false},
 		{"started over", []uint64{0, 1, 0}, false, time.Second, true, true},
 		{"finished", []uint64{0, 0, 1}, true, slowAfter, false, false},
 	} {

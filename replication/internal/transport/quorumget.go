@@ -157,9 +157,9 @@ func (s *quorumGets) send(b *getBatch) {
 		case <-timer.C:
 			late = true
 		case q := <-responses:
-			s.count(q)
+			s.deliverReplies(q)
 			if received++; received == len(requests)/2+1 && q.replies != nil { // measure the median response, which one slow node does not affect
-				s.gets.answered(time.Since(began))
+				s.gets.observeLatency(time.Since(began))
 				s.queue.trips.Observe(began, time.Now())
 			}
 		}
@@ -201,7 +201,7 @@ func (s *quorumGets) plan(groups []*groupGets) (requests []*quorumRequest, laten
 		}
 		add(g.leadership.Leader, g, read)
 	}
-	return requests, distance + max(minLateness, lateFactor*time.Duration(s.gets.took.Load()))
+	return requests, distance + max(minLateness, lateFactor*time.Duration(s.gets.averageLatency.Load()))
 }
 
 // ask sends a request, and returns it with the replies.
@@ -230,8 +230,9 @@ func decodeRepliesTo(queries []QuorumQuery, buf []byte) ([]QuorumReply, error) {
 	return replies, nil
 }
 
-// count passes the replies of one node to their groups, and completes the groups that have failed or have all their replies.
-func (s *quorumGets) count(q *quorumRequest) {
+// deliverReplies passes the replies of one node to their groups, and completes the groups that have failed or have all their
+// replies.
+func (s *quorumGets) deliverReplies(q *quorumRequest) {
 	q.ended = true
 	firstFailure := q.replies == nil && !s.markLate(q.node)
 	for i, g := range q.groups {
@@ -246,7 +247,7 @@ func (s *quorumGets) count(q *quorumRequest) {
 		default:
 			if isLeader {
 				g.reply = q.replies[i]
-				s.restIfLarge(g.reply.Items)
+				s.backOffIfLarge(g.reply.Items)
 			}
 			if g.missing == 1 {
 				g.end(true)
@@ -257,11 +258,11 @@ func (s *quorumGets) count(q *quorumRequest) {
 	}
 }
 
-// restIfLarge suspends quorum gets for a while if the values are large. Gets then go to a replica, which may be local and so
+// backOffIfLarge suspends quorum gets for a while if the values are large. Gets then go to a replica, which may be local and so
 // avoids sending the values over the network.
-func (s *quorumGets) restIfLarge(items []base.Item) {
+func (s *quorumGets) backOffIfLarge(items []base.Item) {
 	if valueBytes(items) > maxSharedValue*len(items) {
-		s.queue.rest(0)
+		s.queue.backOff(0)
 	}
 }
 

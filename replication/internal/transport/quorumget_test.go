@@ -210,7 +210,7 @@ func TestQuorumGetNeedsEveryReply(t *testing.T) {
 			l.want("a refusal of node "+node, "[-1ms]", 0)
 			l.change(func() { clear(l.refuses) })
 			l.want("right afterward", "[-]", 0)
-			time.Sleep(aloneTime)
+			time.Sleep(minBackoff)
 			l.want("during the lookup", "[-]", 0)
 			time.Sleep(10 * quorumTrip)
 			l.want("later", "[1ms]", 0)

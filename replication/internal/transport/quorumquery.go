@@ -57,21 +57,21 @@ func DecodeQuorumQueries(buf []byte) ([]QuorumQuery, error) {
 //
 //	ok u8 | count, items as in a Page | count, skipped uvarint
 func AppendQuorumReplies(buf []byte, replies []QuorumReply) []byte {
-	return wire.AppendList(append(buf, answerVersion), replies, func(buf []byte, a QuorumReply) []byte {
+	return wire.AppendList(append(buf, responseVersion), replies, func(buf []byte, a QuorumReply) []byte {
 		return wire.AppendList(appendItems(appendBool(buf, a.OK), a.Items), a.Skipped, wire.AppendUvarint)
 	})
 }
 
 // DecodeQuorumReplies is the inverse of AppendQuorumReplies.
 func DecodeQuorumReplies(buf []byte) ([]QuorumReply, error) {
-	r, err := openAnswer(buf)
+	r, err := openResponse(buf)
 	if err != nil {
 		return nil, err
 	}
 	replies := wire.ReadList(r, maxQuorumGets, 3, func(r *wire.Reader) QuorumReply {
 		return QuorumReply{OK: readBool(r), Items: readItems(r), Skipped: wire.ReadList(r, maxQuorumGets, 1, (*wire.Reader).Uvarint)}
 	})
-	return replies, closeAnswer(r, "quorum replies")
+	return replies, closeResponse(r, "quorum replies")
 }
 
 // Leadership is the response to FindLeader. Term and Voters are set only if the responding node is the leader itself.
@@ -83,16 +83,16 @@ type Leadership struct {
 
 // Append appends version u8 | leader | term u64 | count, voters.
 func (l Leadership) Append(buf []byte) []byte {
-	buf = wire.AppendUint64(appendMember(append(buf, answerVersion), l.Leader), l.Term)
+	buf = wire.AppendUint64(appendMember(append(buf, responseVersion), l.Leader), l.Term)
 	return wire.AppendList(buf, l.Voters, appendMember)
 }
 
 // DecodeLeadership is the inverse of Append.
 func DecodeLeadership(buf []byte) (Leadership, error) {
-	r, err := openAnswer(buf)
+	r, err := openResponse(buf)
 	if err != nil {
 		return Leadership{}, err
 	}
 	l := Leadership{Leader: readMember(r), Term: r.Uint64(), Voters: wire.ReadList(r, maxMembers, 9, readMember)}
-	return l, closeAnswer(r, "leadership")
+	return l, closeResponse(r, "leadership")
 }

@@ -36,7 +36,7 @@ type quorumRoute struct {
 // forget discards an outdated leadership, so that the gets of the group go to a replica until the next lookup.
 func (r *quorumRoute) forget(outdated *Leadership) {
 	if r.known.CompareAndSwap(outdated, nil) {
-		r.retryAt.Store(time.Now().Add(aloneTime).UnixNano())
+		r.retryAt.Store(time.Now().Add(minBackoff).UnixNano())
 	}
 }
 
@@ -51,14 +51,14 @@ func (s *quorumGets) route(group base.GroupID) *quorumRoute {
 // lookUpSoon starts a lookup unless one was made recently. No get waits for it.
 func (s *quorumGets) lookUpSoon(r *quorumRoute) {
 	now, retryAt := time.Now(), r.retryAt.Load()
-	if now.UnixNano() >= retryAt && r.retryAt.CompareAndSwap(retryAt, now.Add(aloneTime).UnixNano()) && s.Enabled() {
+	if now.UnixNano() >= retryAt && r.retryAt.CompareAndSwap(retryAt, now.Add(minBackoff).UnixNano()) && s.Enabled() {
 		s.Spawn(func() { s.lookUp(r) })
 	}
 }
 
 // lookUp asks a replica which node leads the group, and then asks that node for its term and voters.
 func (s *quorumGets) lookUp(r *quorumRoute) {
-	ctx, cancel := context.WithTimeout(s.Background, aloneTime)
+	ctx, cancel := context.WithTimeout(s.Background, minBackoff)
 	defer cancel()
 	node := s.router.Reader(r.group)
 	l := s.findLeader(ctx, node, r.group)

@@ -62,7 +62,7 @@ type ReadIndexReply struct {
 
 // AppendReadIndexReplies appends version u8 | count uvarint | for each: flags u8 (ok, lease), index u64.
 func AppendReadIndexReplies(buf []byte, replies []ReadIndexReply) []byte {
-	buf = wire.AppendUvarint(append(buf, answerVersion), uint64(len(replies)))
+	buf = wire.AppendUvarint(append(buf, responseVersion), uint64(len(replies)))
 	for _, a := range replies {
 		buf = wire.AppendUint64(appendWithLease(buf, a.OK, a.Lease), a.Index)
 	}
@@ -71,7 +71,7 @@ func AppendReadIndexReplies(buf []byte, replies []ReadIndexReply) []byte {
 
 // DecodeReadIndexReplies is the inverse of AppendReadIndexReplies.
 func DecodeReadIndexReplies(buf []byte) ([]ReadIndexReply, error) {
-	r, err := openAnswer(buf)
+	r, err := openResponse(buf)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func DecodeReadIndexReplies(buf []byte) ([]ReadIndexReply, error) {
 		ok, lease := readWithLease(r)
 		return ReadIndexReply{OK: ok, Index: r.Uint64(), Lease: lease}
 	})
-	return replies, closeAnswer(r, "ReadIndex replies")
+	return replies, closeResponse(r, "ReadIndex replies")
 }
 
 // leaseBit is the second bit of the flags of a query or reply.

@@ -23,9 +23,9 @@ const (
 	maxNodes    = 1 << 12
 )
 
-// leftAfter is how long a node's address must go without being set before a full Registry drops the node. The addresses of current
-// members are set every second.
-const leftAfter = time.Hour
+// departedAfter is how long a node's address must go without being set before a full Registry drops the node. The addresses of
+// current members are set every second.
+const departedAfter = time.Hour
 
 // registryBuckets is the number of copy-on-write maps over which replicas are spread, by shard, so that adding a replica copies
 // only a small map.
@@ -162,7 +162,7 @@ func (r *Registry) nodeLocked(name string) *node {
 // to reach new nodes after thousands had joined and left.
 func (r *Registry) forgetLocked() {
 	before, now := len(r.mu.nodes), time.Now()
-	left := func(n *node) bool { return now.Sub(n.seen) >= leftAfter }
+	left := func(n *node) bool { return now.Sub(n.seen) >= departedAfter }
 	maps.DeleteFunc(r.mu.nodes, func(_ string, n *node) bool { return left(n) })
 	if len(r.mu.nodes) == before {
 		return

@@ -102,8 +102,8 @@ const (
 	lastKind = FindLeader
 )
 
-// isQuestion reports whether a request of this kind, sent to a leader, changes no data.
-func (k RequestKind) isQuestion() bool {
+// isReadOnly reports whether a request of this kind, sent to a leader, changes no data.
+func (k RequestKind) isReadOnly() bool {
 	switch k {
 	case Get, Barrier, CheckReads, TxnOutcome, FindRequest, Site, ViewOpen:
 		return true

@@ -361,7 +361,7 @@ func TestUnknownVersionsAreRefused(t *testing.T) {
 func TestHostileCountsCostNothing(t *testing.T) {
 	huge := []byte{0xff, 0xff, 0xff, 0xff, 0x0f}
 	for name, head := range map[string][]byte{
-		"request": {requestVersion, byte(Get), 0, 0}, "page": {answerVersion}, "status": {answerVersion}, "confirmed": {answerVersion}, "claims": {},
+		"request": {requestVersion, byte(Get), 0, 0}, "page": {responseVersion}, "status": {responseVersion}, "confirmed": {responseVersion}, "claims": {},
 	} {
 		buf := append(bytes.Clone(head), huge...)
 		buf = append(buf, make([]byte, 100)...)

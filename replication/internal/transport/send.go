@@ -93,11 +93,11 @@ const (
 	// be lost, and dragonboat would send nothing more for up to two seconds. idleTime is longer than the heartbeat interval, and
 	// shorter than the silence of at least 250 ms that follows a leader's restart.
 	idleTime = 200 * time.Millisecond
-	// settledTime is the minimum age at which a failed connection is reopened immediately.
-	settledTime = 500 * time.Millisecond
-	// closeTimeout is the timeout of the read that checks whether the peer has closed the connection. It can be short, because the
-	// close would have arrived long before.
-	closeTimeout = time.Millisecond
+	// minReopenAge is the minimum age at which a failed connection is reopened immediately.
+	minReopenAge = 500 * time.Millisecond
+	// closeProbeTimeout is the timeout of the read that checks whether the peer has closed the connection. It can be short,
+	// because the close would have arrived long before.
+	closeProbeTimeout = time.Millisecond
 )
 
 func (c *messageConn) open() error {
@@ -115,7 +115,7 @@ func (c *messageConn) open() error {
 func (c *messageConn) reopen() error {
 	idle := time.Since(c.lastSent)
 	c.lastSent = time.Now()
-	if idle < idleTime || c.conn.SetReadDeadline(c.lastSent.Add(closeTimeout)) != nil {
+	if idle < idleTime || c.conn.SetReadDeadline(c.lastSent.Add(closeProbeTimeout)) != nil {
 		return nil
 	}
 	if _, err := c.conn.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -175,7 +175,7 @@ func (c *messageConn) writeBatch(batch raftpb.MessageBatch) (dropped int, err er
 // If the error were returned, dragonboat would send nothing for longer than an election timeout. That pause is accepted for a peer
 // that is slow, or that closes each new connection.
 func (c *messageConn) wasReset(err error) bool {
-	return err != nil && !errors.Is(err, ErrFenced) && !errors.Is(err, os.ErrDeadlineExceeded) && time.Since(c.opened) >= settledTime
+	return err != nil && !errors.Is(err, ErrFenced) && !errors.Is(err, os.ErrDeadlineExceeded) && time.Since(c.opened) >= minReopenAge
 }
 
 // sendable returns messages without those from isolated replicas, and without the proposals that Raft forwards from a follower to
@@ -226,7 +226,7 @@ func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
 }
 
 func (c *snapshotConn) send(chunk raftpb.Chunk) error {
-	c.t.followers.noteCopy(&chunk)
+	c.t.followers.noteSnapshotChunk(&chunk)
 	c.buf = appendChunk(wire.BeginFrame(poison.Reset(c.buf)), &chunk)
 	frame := c.buf
 	if len(frame) > c.t.cfg.MaxFrameBytes {

@@ -14,8 +14,8 @@ import (
 // are then sent in one request. After a shared request has failed or returned large values, the node's queue backs off: for a
 // while, each get is sent separately, to the leader.
 type sharedGets struct {
-	nodes sync.Map     // node -> *nodeQueues
-	took  atomic.Int64 // moving average of the duration of a get, shared or not, in nanoseconds
+	nodes          sync.Map     // node -> *nodeQueues
+	averageLatency atomic.Int64 // moving average of the duration of a get, shared or not, in nanoseconds
 }
 
 const (
@@ -37,9 +37,9 @@ const (
 	slowFactor       = 10
 	// maxSharedValue is the largest average value size for which gets continue to share requests.
 	maxSharedValue = 16 << 10
-	// A queue backs off for aloneFactor times the duration of the request that caused the backoff, and for at least aloneTime.
-	aloneTime   = time.Second
-	aloneFactor = 4
+	// A queue backs off for backoffFactor times the duration of the request that caused the backoff, and for at least minBackoff.
+	minBackoff    = time.Second
+	backoffFactor = 4
 )
 
 // errNotShared tells the caller to send its get in a separate request.
@@ -65,11 +65,11 @@ type getQueue struct {
 	trips   RoundTrips
 	busy    atomic.Bool // running is not 0
 
-	mu         sync.Mutex    // protects the fields below
-	running    int           // batches that have started: in flight, or about to be sent
-	congestion time.Duration // trips.Congestion as of the last response
-	next       *getBatch     // the batch that still accepts gets; nil if there is none
-	aloneUntil time.Time
+	mu           sync.Mutex    // protects the fields below
+	running      int           // batches that have started: in flight, or about to be sent
+	congestion   time.Duration // trips.Congestion as of the last response
+	next         *getBatch     // the batch that still accepts gets; nil if there is none
+	backoffUntil time.Time
 }
 
 // getBatch is a set of gets that share a request. The caller that adds the first get sends the batch.
@@ -132,24 +132,26 @@ func (s *sharedGets) queues(node string) *nodeQueues {
 
 // timeout returns the current timeout of a shared request.
 func (s *sharedGets) timeout() time.Duration {
-	return min(max(slowFactor*time.Duration(s.took.Load()), sharedGetTimeout), nodeTimeout)
+	return min(max(slowFactor*time.Duration(s.averageLatency.Load()), sharedGetTimeout), nodeTimeout)
 }
 
-// answered adds the duration of a get to the moving average. Concurrent calls may lose an update, which is harmless.
-func (s *sharedGets) answered(took time.Duration) { s.took.Store((7*s.took.Load() + int64(took)) / 8) }
-
-// rests reports whether the queue is backing off, so that gets must be sent separately.
-func (q *getQueue) rests() bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return time.Now().Before(q.aloneUntil)
+// observeLatency adds the duration of a get to the moving average. Concurrent calls may lose an update, which is harmless.
+func (s *sharedGets) observeLatency(took time.Duration) {
+	s.averageLatency.Store((7*s.averageLatency.Load() + int64(took)) / 8)
 }
 
-// rest makes the queue back off. took is the duration of the request that caused the backoff.
-func (q *getQueue) rest(took time.Duration) {
+// isBackingOff reports whether the queue is backing off, so that gets must be sent separately.
+func (q *getQueue) isBackingOff() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.aloneUntil = time.Now().Add(max(aloneTime, aloneFactor*took))
+	return time.Now().Before(q.backoffUntil)
+}
+
+// backOff makes the queue back off. took is the duration of the request that caused the backoff.
+func (q *getQueue) backOff(took time.Duration) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.backoffUntil = time.Now().Add(max(minBackoff, backoffFactor*took))
 }
 
 // join calls add with the next batch, which takes up to limit gets. If first is true, the caller must send the batch. The batch
@@ -158,7 +160,7 @@ func (q *getQueue) join(limit int, add func(*getBatch)) (b *getBatch, first bool
 	now := time.Now()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if now.Before(q.aloneUntil) {
+	if now.Before(q.backoffUntil) {
 		return nil, false
 	}
 	if b, first = q.next, q.next == nil; first {
@@ -236,13 +238,13 @@ func (q *getQueue) send(ctx context.Context, c Client, node string, b *getBatch)
 	b.page, b.err = c.getPage(ctx, c.gets.timeout(), node, b.keys, b.read)
 	took := time.Since(began)
 	if b.err == nil {
-		c.gets.answered(took)
+		c.gets.observeLatency(took)
 		q.trips.Observe(began, began.Add(took))
 	}
 	failed := b.err != nil && ctx.Err() == nil
 	large := b.err == nil && valueBytes(b.page.Items) > maxSharedValue*len(b.keys)
 	if failed || large {
-		q.rest(took)
+		q.backOff(took)
 	}
 	q.finish()
 	close(b.done)

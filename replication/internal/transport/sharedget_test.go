@@ -130,7 +130,7 @@ func TestGetsShareRequests(t *testing.T) {
 				if r.getAll(t, 1, 0, time.Minute); (r.single == 0) != (c.err == nil && c.took < sharedGetTimeout) {
 					t.Errorf("after that: %v shared, %d alone", r.shared, r.single)
 				}
-				time.Sleep(aloneTime)
+				time.Sleep(minBackoff)
 				if r.getAll(t, 1, 0, time.Minute); len(r.shared) == 0 {
 					t.Error("gets go alone for ever")
 				}
@@ -184,7 +184,7 @@ func TestGetsOfSlowNodesShareRequests(t *testing.T) {
 			if _, _, err := c.Get(t.Context(), 1, base.K("a", ""), base.ReadOptions{}); err != nil || r.single != want {
 				t.Errorf("%v, %d gets went alone, want %d", err, r.single, want)
 			}
-			time.Sleep(aloneTime)
+			time.Sleep(minBackoff)
 		}
 	})
 }

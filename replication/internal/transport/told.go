@@ -9,8 +9,9 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// maxTold bounds the replicas per group in toldCommits. A group has far fewer at any time, so the excess are former replicas.
-const maxTold = 64
+// maxToldReplicas bounds the replicas per group in toldCommits. A group has far fewer at any time, so the excess are former
+// replicas.
+const maxToldReplicas = 64
 
 // toldCommits records the highest commit index that the leaders on this node have sent to each replica. A cluster snapshot uses
 // it to check that a node that does not take part cannot have applied entries that the snapshot lacks.
@@ -19,15 +20,15 @@ type toldCommits struct {
 	byGroup map[uint64][]toldCommit
 }
 
-// tellTimeout is how long a replica that does not respond is still sent new commit indexes. The connection to a frozen or
+// silentReplicaTimeout is how long a replica that does not respond is still sent new commit indexes. The connection to a frozen or
 // partitioned node accepts messages for a long time, and a cluster snapshot can leave out a node only if that node learns of no
 // new commits. Gossip takes longer than this to declare a node failed.
-const tellTimeout = 3 * time.Second
+const silentReplicaTimeout = 3 * time.Second
 
 // toldCommit is the highest commit index that was sent to one replica, with the term of the last message to it.
 type toldCommit struct {
 	replica, term, index uint64
-	asked                time.Time // when the oldest message without a response was sent; zero if there is none
+	unansweredSince      time.Time // when the oldest message without a response was sent; zero if there is none
 }
 
 // find returns the record of a replica, or nil if it has none. REQUIRES: mu is held.
@@ -39,7 +40,7 @@ func (c *toldCommits) find(group, replica uint64) *toldCommit {
 	return nil
 }
 
-// add adds a record for a replica. If the group already has maxTold records, it evicts the one with the lowest commit index.
+// add adds a record for a replica. If the group already has maxToldReplicas records, it evicts the one with the lowest commit index.
 // REQUIRES: mu is held.
 func (c *toldCommits) add(group, replica uint64) *toldCommit {
 	if c.byGroup == nil {
@@ -47,34 +48,34 @@ func (c *toldCommits) add(group, replica uint64) *toldCommit {
 	}
 	all := c.byGroup[group]
 	slices.SortFunc(all, func(a, b toldCommit) int { return cmp.Compare(b.index, a.index) })
-	all = append(all[:min(len(all), maxTold-1)], toldCommit{replica: replica})
+	all = append(all[:min(len(all), maxToldReplicas-1)], toldCommit{replica: replica})
 	c.byGroup[group] = all
 	return &all[len(all)-1]
 }
 
-// tell records the commit index of a message that is about to be sent. If the replica has been silent for tellTimeout, it first
-// lowers the message's commit index to the highest one sent before.
-func (c *toldCommits) tell(m *raftpb.Message) {
+// recordSent records the commit index of a message that is about to be sent. If the replica has been silent for
+// silentReplicaTimeout, it first lowers the message's commit index to the highest one sent before.
+func (c *toldCommits) recordSent(m *raftpb.Message) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	told := c.find(m.ShardID, m.To)
 	if told == nil {
 		told = c.add(m.ShardID, m.To)
 	}
-	if told.asked.IsZero() || told.term != m.Term {
-		told.asked, told.term = time.Now(), m.Term
-	} else if time.Since(told.asked) > tellTimeout {
+	if told.unansweredSince.IsZero() || told.term != m.Term {
+		told.unansweredSince, told.term = time.Now(), m.Term
+	} else if time.Since(told.unansweredSince) > silentReplicaTimeout {
 		m.Commit = min(m.Commit, told.index)
 	}
 	told.index = max(told.index, m.Commit)
 }
 
-// hear records that the sender of a message is not silent.
-func (c *toldCommits) hear(m *raftpb.Message) {
+// recordResponse records that the sender of a message is not silent.
+func (c *toldCommits) recordResponse(m *raftpb.Message) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if told := c.find(m.ShardID, m.From); told != nil {
-		told.asked = time.Time{}
+		told.unansweredSince = time.Time{}
 	}
 }
 

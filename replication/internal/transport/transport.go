@@ -165,7 +165,7 @@ type Transport struct {
 	responses   [maxGroups]response      // by group
 	elections   [maxGroups]electionState // by group
 	followers   followers
-	incoming    incomingCopies
+	incoming    incomingSnapshots
 	began       time.Time
 
 	expectedUntil [maxGroups]atomic.Int64 // by group, since began: see ExpectCommits
@@ -206,7 +206,7 @@ func (t *Transport) recordCommits(messages []raftpb.Message) {
 		if m.Commit > old && t.cfg.DurableIndex != nil {
 			m.Commit = min(m.Commit, t.cfg.DurableIndex(m.ShardID, m.From))
 		}
-		t.told.tell(m)
+		t.told.recordSent(m)
 		for m.Commit > old && !sent.CompareAndSwap(old, m.Commit) {
 			old = sent.Load()
 		}
