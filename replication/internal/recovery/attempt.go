@@ -47,7 +47,7 @@ func (r *recovery) fill(ctx context.Context, store *storage.Store) error {
 		return err
 	}
 	if r.cfg.Former != nil {
-		former.Exact = !r.several
+		former.Exact = !r.multipleGroups
 		*r.cfg.Former = former
 	}
 	if err := r.reconcile(ctx, store); err != nil {
@@ -74,7 +74,7 @@ func (r *recovery) mayBeTorn() bool {
 	damaged := len(r.report.Torn) > 0 || len(r.doubts.shards) > 0 || r.reopened
 	return damaged || slices.ContainsFunc(r.report.Shards, func(s base.RecoveredShard) bool {
 		incomplete := 2*s.Replicas <= s.Voters || s.Missing > 0
-		return s.Source == "" || (r.several && incomplete)
+		return s.Source == "" || (r.multipleGroups && incomplete)
 	})
 }
 
@@ -89,7 +89,7 @@ func (r *recovery) avoidContradictions(ctx context.Context, store *storage.Store
 			s.leftOut = true
 			again := r.attempt(ctx, store)
 			if again == nil {
-				r.nameLeftOut()
+				r.reportLeftOut()
 				return nil
 			}
 			if !errors.Is(again, errContradiction) && !errors.Is(again, errLostShards) {
@@ -102,8 +102,8 @@ func (r *recovery) avoidContradictions(ctx context.Context, store *storage.Store
 	return err
 }
 
-// nameLeftOut records, for the report, why sources were left out.
-func (r *recovery) nameLeftOut() {
+// reportLeftOut records, for the report, why sources were left out.
+func (r *recovery) reportLeftOut() {
 	for _, s := range r.sources {
 		if s.leftOut {
 			s.Problem = "skipped because its raft logs are inconsistent with those of the other directories; it may be an outdated copy"
@@ -131,12 +131,12 @@ func (r *recovery) attempt(ctx context.Context, store *storage.Store) error {
 
 // shorten limits a corrupt log to its readable entries, in memory only. It reports whether the log became shorter.
 func (r *recovery) shorten(damage *logDamage) (shorter bool) {
-	damage.source.damaged(damage.group, fmt.Errorf("its raft log is used only up to entry %d: %w", damage.last, damage.err))
+	damage.source.noteProblem(damage.group, fmt.Errorf("its raft log is used only up to entry %d: %w", damage.last, damage.err))
 	for _, c := range r.found[damage.group] {
 		if c.source != damage.source {
 			continue
 		}
-		shorter, c.cut = c.log != nil && c.last > damage.last, true
+		shorter, c.logCorrupt = c.log != nil && c.last > damage.last, true
 		if c.last, c.term = damage.last, damage.term; c.term == 0 {
 			c.log, c.last = nil, c.appliedIndex
 		}
@@ -153,16 +153,16 @@ func (r *recovery) replayAll(ctx context.Context, store *storage.Store) error {
 	if err != nil {
 		return err
 	}
-	p.verbatim = true
+	p.firstPass = true
 	if err := p.replay(ctx); err != nil {
 		return err
 	}
-	r.report.Torn = append(r.report.Torn, p.split...)
-	whole, err := p.whole()
+	r.report.Torn = append(r.report.Torn, p.splitByRegrouping...)
+	complete, err := p.allPartsPresent()
 	if err != nil {
 		return err
 	}
-	if !whole {
+	if !complete {
 		first, found := p.groups, p.shared.found
 		if p, err = r.load(ctx, store); err != nil {
 			return err

@@ -28,22 +28,22 @@ func (p *Participant) standBy(id base.RequestID) error {
 	switch {
 	case p.closed:
 		return base.ErrClosed
-	case p.standing[id] != nil:
-		return errPausedBefore
-	case len(p.standing) >= maxParts+maxViewParts:
+	case p.bystanderTimers[id] != nil:
+		return errAlreadyPaused
+	case len(p.bystanderTimers) >= maxParts+maxViewParts:
 		return errTooManyParts()
 	}
-	p.applying.bar()
-	p.standing[id] = time.AfterFunc(standByLimit, func() { p.Release(id) })
+	p.applying.closeWithoutWaiting()
+	p.bystanderTimers[id] = time.AfterFunc(standByLimit, func() { p.Release(id) })
 	return nil
 }
 
 // endStandBy lets a bystander apply entries again, and reports whether it was still paused. REQUIRES: p.mu is held.
 func (p *Participant) endStandBy(id base.RequestID) bool {
-	limit, found := p.standing[id]
+	limit, found := p.bystanderTimers[id]
 	if found {
 		limit.Stop()
-		delete(p.standing, id)
+		delete(p.bystanderTimers, id)
 		p.applying.open()
 	}
 	return found
@@ -55,7 +55,7 @@ func (p *Participant) resumeBystander(id base.RequestID) ([]byte, error) {
 	stood := p.endStandBy(id)
 	p.mu.Unlock()
 	if !stood {
-		return nil, errWentOn()
+		return nil, errAlreadyResumed()
 	}
 	var states []transport.ShardState
 	for shard, m := range p.replicas.Machines() {

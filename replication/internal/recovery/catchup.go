@@ -41,8 +41,8 @@ func (p *part) positions() (states []transport.ShardState) {
 	return states
 }
 
-// furthest returns, for each group, the highest position in the nodes' responses to the pause.
-func furthest(answers [][]byte) (targets []transport.ShardState, _ error) {
+// highestPositions returns, for each group, the highest position in the nodes' responses to the pause.
+func highestPositions(answers [][]byte) (targets []transport.ShardState, _ error) {
 	for _, answer := range answers {
 		states, err := transport.DecodeShardStates(answer)
 		if err != nil {
@@ -72,7 +72,7 @@ func (p *Participant) planCatchUps(id base.RequestID, payload []byte) (rest []by
 	defer p.mu.Unlock()
 	part := p.parts[id]
 	if part == nil || part.catchUps != nil || part.resumed.Load() {
-		return nil, errWentOn()
+		return nil, errAlreadyResumed()
 	}
 	part.catchUps = map[base.GroupID]*catchUp{}
 	for _, target := range targets {

@@ -21,12 +21,12 @@ const (
 
 // Cuts takes the cuts for the pinned views of one node, one at a time. The views that wait for the next cut share it.
 type Cuts struct {
-	take       func(context.Context) (*Cut, error)
-	outsiders  func() int
-	turn       chan time.Time // holds the earliest time of the next cut; empty while a goroutine has taken the turn
-	background context.Context
-	cancel     context.CancelFunc
-	owners     sync.WaitGroup
+	take             func(context.Context) (*Cut, error)
+	replicalessNodes func() int
+	turn             chan time.Time // holds the earliest time of the next cut; empty while a goroutine has taken the turn
+	background       context.Context
+	cancel           context.CancelFunc
+	owners           sync.WaitGroup
 
 	mu   sync.Mutex // protects next and sharedCut.views, and keeps owners from starting after Close
 	next *sharedCut // not started yet, so it will contain all writes acknowledged so far; may be nil
@@ -44,7 +44,7 @@ type sharedCut struct {
 // NewCuts returns a Cuts that calls take for each cut. outsiders returns the number of nodes without replicas, which may take cuts
 // too but hold no part of them.
 func NewCuts(take func(context.Context) (*Cut, error), outsiders func() int) *Cuts {
-	c := &Cuts{take: take, outsiders: outsiders, turn: make(chan time.Time, 1)}
+	c := &Cuts{take: take, replicalessNodes: outsiders, turn: make(chan time.Time, 1)}
 	c.background, c.cancel = context.WithCancel(context.Background())
 	c.turn <- time.Now()
 	return c
@@ -129,7 +129,7 @@ func (c *Cuts) takeInTurn(ctx context.Context, s *sharedCut) (*Cut, error) {
 	cut, err := c.take(ctx)
 	interval := failedCutInterval
 	if err == nil {
-		interval = cut.snapshot.paused * time.Duration(cutSpacing*(len(cut.snapshot.nodes)+c.outsiders()))
+		interval = cut.snapshot.paused * time.Duration(cutSpacing*(len(cut.snapshot.nodes)+c.replicalessNodes()))
 	}
 	earliest = time.Now().Add(min(max(interval, minCutInterval), maxCutInterval))
 	return cut, err

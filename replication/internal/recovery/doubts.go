@@ -34,8 +34,8 @@ func (d *doubts) leastDoubted(replicas []*replica, best, chosen *replica) *repli
 	return chosen
 }
 
-// copied records that the shards of r were copied from r, and whether their data is doubted.
-func (d *doubts) copied(r *replica) {
+// noteCopied records that the shards of r were copied from r, and whether their data is doubted.
+func (d *doubts) noteCopied(r *replica) {
 	replaced := func(id int) bool { return slices.Contains(r.shards, base.ShardID(id)) }
 	d.shards = append(slices.DeleteFunc(d.shards, replaced), r.differing()...)
 }
@@ -75,5 +75,5 @@ func (r *replica) reaches(best *replica) bool {
 
 // differing returns the shards of a replica that a comparison has found to differ from other replicas.
 func (r *replica) differing() []int {
-	return numbers(slices.DeleteFunc(slices.Clone(r.shards), func(id base.ShardID) bool { return !r.findings.Differs(id) }))
+	return shardNumbers(slices.DeleteFunc(slices.Clone(r.shards), func(id base.ShardID) bool { return !r.findings.Differs(id) }))
 }

@@ -17,27 +17,27 @@ type evidence struct {
 	rolledBack map[base.RequestID]bool // rolled back on all shards
 	aborted    map[txnPart]bool
 	// accepted records whether the last replayed prepare or decision of each part succeeded. Its size is bounded by the logs.
-	accepted  map[txnPart]bool
-	committed map[base.RequestID]decision // transactions whose commits were replayed
-	dropped   map[base.RequestID]bool     // the logs drop their commit records, but the recovery keeps them
+	accepted        map[txnPart]bool
+	commitsReplayed map[base.RequestID]decision // transactions whose commits were replayed
+	dropped         map[base.RequestID]bool     // the logs drop their commit records, but the recovery keeps them
 
-	commits  map[base.RequestID]decision // transactions whose commit some shards have received
-	decided  map[base.RequestID]decision // transactions that their anchors have decided; at is a lower bound on the version
-	finished map[base.RequestID]bool     // applied on all shards, so that the anchor dropped the record
+	commitsInData  map[base.RequestID]decision // transactions whose commit some shards have received
+	decidedInData  map[base.RequestID]decision // transactions that their anchors have decided; at is a lower bound on the version
+	finishedInData map[base.RequestID]bool     // applied on all shards, so that the anchor dropped the record
 }
 
 // decision records that an anchor has committed a transaction at a version.
 type decision struct {
 	at      base.Version
 	anchor  base.ShardID
-	shards  []base.ShardID    // the shards that received the commit; in evidence.decided, all participants
+	shards  []base.ShardID    // the shards that received the commit; in evidence.decidedInData, all participants
 	verdict *logentry.Verdict // nil unless the commit carries a verdict
 }
 
 func newEvidence() evidence {
 	return evidence{
-		rolledBack: map[base.RequestID]bool{}, accepted: map[txnPart]bool{}, committed: map[base.RequestID]decision{}, aborted: map[txnPart]bool{},
-		commits: map[base.RequestID]decision{}, decided: map[base.RequestID]decision{}, finished: map[base.RequestID]bool{},
+		rolledBack: map[base.RequestID]bool{}, accepted: map[txnPart]bool{}, commitsReplayed: map[base.RequestID]decision{}, aborted: map[txnPart]bool{},
+		commitsInData: map[base.RequestID]decision{}, decidedInData: map[base.RequestID]decision{}, finishedInData: map[base.RequestID]bool{},
 		dropped: map[base.RequestID]bool{},
 	}
 }
@@ -48,15 +48,15 @@ func (v *evidence) record(shardOf func(*logentry.Entry, int) base.ShardID, e *lo
 		cmd, shard := &e.Commands[i], shardOf(e, i)
 		switch step := &cmd.Step; step.Kind {
 		case logentry.StepCommit:
-			received := v.commits[step.Txn].shards
-			v.commits[step.Txn] = decision{at: step.At, anchor: step.Anchor, shards: append(received, shard), verdict: cmd.CommitVerdict()}
+			received := v.commitsInData[step.Txn].shards
+			v.commitsInData[step.Txn] = decision{at: step.At, anchor: step.Anchor, shards: append(received, shard), verdict: cmd.CommitVerdict()}
 		case logentry.StepAbort:
 			v.aborted[txnPart{step.Txn, shard}] = true
 		case logentry.StepDecide:
-			v.decided[step.Txn] = decision{at: max(cmd.Stamp, step.At), anchor: shard, shards: step.Shards}
+			v.decidedInData[step.Txn] = decision{at: max(cmd.Stamp, step.At), anchor: shard, shards: step.Shards}
 		case logentry.StepDropRecords:
 			for _, txn := range cmd.DropRecords {
-				v.finished[txn] = true
+				v.finishedInData[txn] = true
 			}
 		}
 	}
@@ -65,16 +65,16 @@ func (v *evidence) record(shardOf func(*logentry.Entry, int) base.ShardID, e *lo
 // outcome reports whether the logs show that a transaction was committed, although its anchor has no commit record, and returns the
 // decision. clock is the clock of the anchor's copied data, which stands in for the version if the logs do not show it.
 func (v *evidence) outcome(txn base.RequestID, clock base.Version) (_ decision, applied bool) {
-	if d, received := v.commits[txn]; received {
+	if d, received := v.commitsInData[txn]; received {
 		return d, true
 	}
-	if d, received := v.committed[txn]; received {
+	if d, received := v.commitsReplayed[txn]; received {
 		return d, true
 	}
-	if !v.finished[txn] {
+	if !v.finishedInData[txn] {
 		return decision{}, false
 	}
-	if d, known := v.decided[txn]; known {
+	if d, known := v.decidedInData[txn]; known {
 		return d, true
 	}
 	return decision{at: clock}, true

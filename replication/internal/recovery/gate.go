@@ -8,7 +8,7 @@ type gate struct {
 	mu      sync.Mutex // protects the fields below
 	changed *sync.Cond
 	inside  int // number of goroutines that are applying entries
-	bars    int // number of active pauses: calls of close or bar without a matching open
+	pauses  int // number of active pauses: calls of close or closeWithoutWaiting that open has not undone
 }
 
 func newGate() *gate {
@@ -21,7 +21,7 @@ func newGate() *gate {
 func (g *gate) Lock() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for g.bars > 0 {
+	for g.pauses > 0 {
 		g.changed.Wait()
 	}
 	g.inside++
@@ -31,7 +31,7 @@ func (g *gate) Lock() {
 func (g *gate) Unlock() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.inside--; g.inside == 0 && g.bars > 0 {
+	if g.inside--; g.inside == 0 && g.pauses > 0 {
 		g.changed.Broadcast()
 	}
 }
@@ -41,23 +41,24 @@ func (g *gate) Unlock() {
 func (g *gate) close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.bars++
+	g.pauses++
 	for g.inside > 0 {
 		g.changed.Wait()
 	}
 }
 
-// open undoes one call of close or bar.
+// open undoes one call of close or closeWithoutWaiting.
 func (g *gate) open() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.bars--
+	g.pauses--
 	g.changed.Broadcast()
 }
 
-// bar keeps further goroutines from entering. Unlike close, it does not wait for those inside, which may be blocked on a hung disk.
-func (g *gate) bar() {
+// closeWithoutWaiting keeps further goroutines from entering. Unlike close, it does not wait for those inside, which may be
+// blocked on a hung disk.
+func (g *gate) closeWithoutWaiting() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.bars++
+	g.pauses++
 }

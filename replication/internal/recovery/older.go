@@ -8,9 +8,9 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// findOlder marks the sources that are outdated copies of their directories, and so may lack entries that their nodes acknowledged.
-// Their data and logs are still used, but they do not count toward a quorum.
-func (r *recovery) findOlder() error {
+// findOutdated marks the sources that are outdated copies of their directories, and so may lack entries that their nodes
+// acknowledged. Their data and logs are still used, but they do not count toward a quorum.
+func (r *recovery) findOutdated() error {
 	var all []storage.Files
 	for _, s := range r.sources {
 		if s.store != nil {
@@ -26,7 +26,7 @@ func (r *recovery) findOlder() error {
 			err = r.cfg.CheckAge(s.store.Files(), mark, all)
 		}
 		if errors.Is(err, base.ErrCorrupt) {
-			s.older = fmt.Sprintf("it does not count toward a quorum: %v", err)
+			s.outdated = fmt.Sprintf("it does not count toward a quorum: %v", err)
 		} else if err != nil {
 			return fmt.Errorf("%s: %w", s.Dir, err)
 		}

@@ -24,10 +24,10 @@ func outcomeOf(res *logentry.Result) txnOutcome {
 	return txnOutcome{applied: res.Status == logentry.StatusApplied && !res.Replayed, status: res.Status, version: res.Version}
 }
 
-// impose rewrites an entry for the second pass, so that it does no more than it did in the cluster. A transaction that was refused
+// restrict rewrites an entry for the second pass, so that it does no more than it did in the cluster. A transaction that was refused
 // in the cluster is removed, because it might succeed now although its caller got an error. The read locks that it released despite
 // being refused are still released. The other transactions get their original versions, because later commands refer to them.
-func (o *originalOutcome) impose(e *logentry.Entry) {
+func (o *originalOutcome) restrict(e *logentry.Entry) {
 	releases, places := releasesOfClaims(e)
 	var stays []bool
 	for from := range e.Split() {
@@ -63,7 +63,7 @@ func releasesOfClaims(e *logentry.Entry) (cmds []logentry.Command, places []loge
 // restoreClock records the clock before an entry in the first pass, and restores it in the second. Otherwise a write could get the
 // version of a write that was rolled back, and be mistaken for that write.
 func (p *replayer) restoreClock(s *groupLog, e *logentry.Entry) {
-	if p.verbatim {
+	if p.firstPass {
 		s.outcomes = append(s.outcomes, originalOutcome{clock: s.machine.Clock()})
 	} else if len(e.Commands) > 0 {
 		e.Commands[0].After = max(e.Commands[0].After, s.outcomes[s.applied].clock)
@@ -77,13 +77,13 @@ func (p *replayer) restoreClock(s *groupLog, e *logentry.Entry) {
 func (p *replayer) noteOutcome(s *groupLog, first *logentry.Command, res *logentry.Result) {
 	now := outcomeOf(res)
 	switch kind := first.Step.Kind; {
-	case p.verbatim:
+	case p.firstPass:
 		was := &s.outcomes[s.applied-1]
 		was.txns = append(was.txns, now)
 	case !now.applied && (kind == logentry.StepNone || kind.DeletesRange()):
 		p.dependents++
 	case !now.applied && kind == logentry.StepDecide: // mark it here, because no log may contain its commit
-		if _, received := p.evidence.commits[first.Step.Txn]; !received {
+		if _, received := p.evidence.commitsInData[first.Step.Txn]; !received {
 			p.evidence.rolledBack[first.Step.Txn] = true
 		}
 	}

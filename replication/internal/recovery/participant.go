@@ -50,14 +50,14 @@ type Replicas interface {
 
 // Participant takes and keeps this node's parts of cluster snapshots.
 type Participant struct {
-	store    *storage.Store
-	replicas Replicas
-	applying *gate      // closed while the node is paused
-	mu       sync.Mutex // protects parts, standing and closed
-	parts    map[base.RequestID]*part
-	standing map[base.RequestID]*time.Timer // the snapshots of which this node is a bystander, with their timeouts
-	closed   bool
-	waiting  []*catchUp // catch-ups that have no storage snapshot yet; also protected by mu
+	store           *storage.Store
+	replicas        Replicas
+	applying        *gate      // closed while the node is paused
+	mu              sync.Mutex // protects parts, standing and closed
+	parts           map[base.RequestID]*part
+	bystanderTimers map[base.RequestID]*time.Timer // the snapshots of which this node is a bystander, with their timeouts
+	closed          bool
+	waiting         []*catchUp // catch-ups that have no storage snapshot yet; also protected by mu
 
 	anyWaiting atomic.Bool // whether waiting is non-empty; avoids locking mu for each entry
 	lease      time.Duration
@@ -84,7 +84,7 @@ type part struct {
 // NewParticipant returns the Participant of a node.
 func NewParticipant(store *storage.Store, replicas Replicas) *Participant {
 	p := &Participant{store: store, replicas: replicas, applying: newGate(), parts: map[base.RequestID]*part{}, lease: partLease}
-	p.standing = map[base.RequestID]*time.Timer{}
+	p.bystanderTimers = map[base.RequestID]*time.Timer{}
 	p.background, p.cancel = context.WithCancel(context.Background())
 	return p
 }
@@ -131,16 +131,16 @@ func (p *Participant) handleResume(id base.RequestID, encodedNodes []byte) ([]by
 	return transport.AppendShardStates(nil, states), nil
 }
 
-// errPausedBefore is returned if a node gets two pause requests for one snapshot. That happens if it is addressed both by its own
+// errAlreadyPaused is returned if a node gets two pause requests for one snapshot. That happens if it is addressed both by its own
 // name and by the name of a node that had its address before.
-var errPausedBefore = fmt.Errorf("%w: this node has already paused for this snapshot", base.ErrUnavailable)
+var errAlreadyPaused = fmt.Errorf("%w: this node has already paused for this snapshot", base.ErrUnavailable)
 
 func errTooManyParts() error {
 	return fmt.Errorf("%w: %d backups are already in progress", base.ErrOverloaded, maxParts)
 }
 
-// errWentOn returns the error for a resume request that arrives after the node has resumed because of its timeout.
-func errWentOn() error {
+// errAlreadyResumed returns the error for a resume request that arrives after the node has resumed because of its timeout.
+func errAlreadyResumed() error {
 	return fmt.Errorf("%w: the node timed out waiting for a slow node and resumed; check the alerts", base.ErrUnavailable)
 }
 
@@ -163,7 +163,7 @@ func (p *Participant) admit(id base.RequestID, forViews bool) error {
 	case p.closed:
 		return base.ErrClosed
 	case p.parts[id] != nil:
-		return errPausedBefore
+		return errAlreadyPaused
 	case forViews && kept >= maxViewParts:
 		return fmt.Errorf("%w: views have already pinned %d snapshots; retry when one has finished", base.ErrOverloaded, maxViewParts)
 	case !forViews && kept >= maxParts:
@@ -252,7 +252,7 @@ func (p *Participant) Resume(id base.RequestID) ([]transport.ShardState, error) 
 	defer p.leave(part)
 	part.resumeTimer.Stop()
 	if !p.resume(part) {
-		return nil, errWentOn()
+		return nil, errAlreadyResumed()
 	}
 	var states []transport.ShardState
 	byGroup := map[base.GroupID][]base.ShardID{} // reading a position takes a scan, and a group may have a thousand shards
@@ -394,7 +394,7 @@ func (p *Participant) Close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.closed = true
-	for id := range p.standing {
+	for id := range p.bystanderTimers {
 		p.endStandBy(id)
 	}
 	for id, part := range p.parts {

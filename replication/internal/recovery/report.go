@@ -15,14 +15,14 @@ const maxTorn = 1000
 // conclude runs after all logs were applied. It determines the outcomes of unfinished transactions, and adds the shards and the torn
 // transactions to the report.
 func (r *recovery) conclude(p *replayer) error {
-	if err := p.restoreOutcomes(r.torn); err != nil {
+	if err := p.restoreOutcomes(r.reportTorn); err != nil {
 		return err
 	}
-	if err := p.reportOutdated(r.torn); err != nil {
+	if err := p.reportOutdated(r.reportTorn); err != nil {
 		return err
 	}
 	for i := range r.shards {
-		s := p.of(base.ShardID(i))
+		s := p.groupOf(base.ShardID(i))
 		if s == nil {
 			r.report.Shards = append(r.report.Shards, base.RecoveredShard{Shard: i})
 			continue
@@ -32,46 +32,46 @@ func (r *recovery) conclude(p *replayer) error {
 			return fmt.Errorf("shard %d: %w", i, err)
 		}
 		r.report.Shards = append(r.report.Shards, shard)
-		r.several = r.several || s != p.of(0)
+		r.multipleGroups = r.multipleGroups || s != p.groupOf(0)
 		decided, err := kvfsm.CommitRecords(p.store.Space(base.ShardID(i)), 0)
 		if err != nil {
 			return err
 		}
 		for _, d := range decided {
-			have, missing := p.havePart(d)
-			r.torn(d.At, have, missing)
+			have, missing := p.partitionShards(d)
+			r.reportTorn(d.At, have, missing)
 		}
 	}
-	for txn, d := range p.evidence.commits {
-		if !p.has(d.anchor, txn, d.at) {
-			r.torn(d.at, numbers(d.shards), []int{int(d.anchor)})
+	for txn, d := range p.evidence.commitsInData {
+		if !p.hasPart(d.anchor, txn, d.at) {
+			r.reportTorn(d.at, shardNumbers(d.shards), []int{int(d.anchor)})
 		}
 	}
-	for txn := range p.evidence.finished { // their anchors have dropped the commit records
-		if d, known := p.evidence.decided[txn]; known {
-			have, missing := p.havePart(&kvfsm.CommitRecord{Txn: txn, At: d.at, Shards: d.shards})
-			r.torn(d.at, have, missing)
+	for txn := range p.evidence.finishedInData { // their anchors have dropped the commit records
+		if d, known := p.evidence.decidedInData[txn]; known {
+			have, missing := p.partitionShards(&kvfsm.CommitRecord{Txn: txn, At: d.at, Shards: d.shards})
+			r.reportTorn(d.at, have, missing)
 		}
 	}
 	r.report.Undone = len(p.evidence.rolledBack) + p.dependents
 	return nil
 }
 
-// whole reports whether every shard has its part of every committed transaction.
-func (p *replayer) whole() (bool, error) {
+// hasQuorum reports whether every shard has its part of every committed transaction.
+func (p *replayer) allPartsPresent() (bool, error) {
 	for i := range p.store.Identity().Shards {
 		decided, err := kvfsm.CommitRecords(p.store.Space(base.ShardID(i)), 0)
 		if err != nil {
 			return false, err
 		}
 		for _, d := range decided {
-			if _, missing := p.havePart(d); len(missing) > 0 {
+			if _, missing := p.partitionShards(d); len(missing) > 0 {
 				return false, nil
 			}
 		}
 	}
-	for txn, d := range p.evidence.committed {
-		if !p.has(d.anchor, txn, d.at) {
+	for txn, d := range p.evidence.commitsReplayed {
+		if !p.hasPart(d.anchor, txn, d.at) {
 			return false, nil
 		}
 	}
@@ -96,7 +96,7 @@ func (p *replayer) restoreOutcomes(torn func(at base.Version, have, missing []in
 			if err != nil {
 				return err
 			}
-			d, applied := p.evidence.outcome(t.Txn, p.initial[t.Anchor])
+			d, applied := p.evidence.outcome(t.Txn, p.initialClocks[t.Anchor])
 			if !applied || known != nil {
 				continue
 			}
@@ -109,11 +109,11 @@ func (p *replayer) restoreOutcomes(torn func(at base.Version, have, missing []in
 	return b.Apply()
 }
 
-// havePart divides the shards of a committed transaction into those that have their part, applied or still prepared, and those that
-// have lost it.
-func (p *replayer) havePart(d *kvfsm.CommitRecord) (have, missing []int) {
+// partitionShards divides the shards of a committed transaction into those that have their part, applied or still prepared, and
+// those that have lost it.
+func (p *replayer) partitionShards(d *kvfsm.CommitRecord) (have, missing []int) {
 	for _, id := range d.Shards {
-		if p.has(id, d.Txn, d.At) {
+		if p.hasPart(id, d.Txn, d.At) {
 			have = append(have, int(id))
 		} else {
 			missing = append(missing, int(id))
@@ -122,14 +122,14 @@ func (p *replayer) havePart(d *kvfsm.CommitRecord) (have, missing []int) {
 	return have, missing
 }
 
-// torn adds a transaction to the report as torn if any shard is missing its part, up to maxTorn transactions.
-func (r *recovery) torn(at base.Version, have, missing []int) {
+// reportTorn adds a transaction to the report as torn if any shard is missing its part, up to maxTorn transactions.
+func (r *recovery) reportTorn(at base.Version, have, missing []int) {
 	if len(missing) > 0 && len(r.report.Torn) < maxTorn {
 		r.report.Torn = append(r.report.Torn, base.TornTransaction{At: at, Applied: have, Lost: missing})
 	}
 }
 
-func numbers(ids []base.ShardID) []int {
+func shardNumbers(ids []base.ShardID) []int {
 	all := make([]int, len(ids))
 	for i, id := range ids {
 		all[i] = int(id)
@@ -147,10 +147,10 @@ func (r *recovery) describe(id base.ShardID, s *groupLog) (base.RecoveredShard, 
 	for _, other := range r.found[s.group] {
 		committed = max(committed, other.appliedIndex)
 	}
-	there, voters, err := countVoters(s.replica, r.replicas(s.group))
+	available, voters, err := countVoters(s.replica, r.replicas(s.group))
 	last := max(s.read, s.appliedIndex)
 	return base.RecoveredShard{
-		Shard: int(id), Source: s.Dir, Entry: last, Clock: s.machine.Clock(), Replicas: there, Voters: voters,
+		Shard: int(id), Source: s.Dir, Entry: last, Clock: s.machine.Clock(), Replicas: available, Voters: voters,
 		Unconfirmed: last - min(last, committed), Missing: committed - min(last, committed),
 	}, err
 }
@@ -159,7 +159,7 @@ func (r *recovery) describe(id base.ShardID, s *groupLog) (base.RecoveredShard, 
 func (r *recovery) finishReport() {
 	rep := &r.report
 	for _, s := range r.sources {
-		problems := slices.DeleteFunc([]string{s.findings.Problem(), s.Problem, s.older}, func(p string) bool { return p == "" })
+		problems := slices.DeleteFunc([]string{s.findings.Problem(), s.Problem, s.outdated}, func(p string) bool { return p == "" })
 		s.Problem = strings.Join(problems, "; ")
 		rep.Sources = append(rep.Sources, s.RecoverSource)
 	}
@@ -167,17 +167,17 @@ func (r *recovery) finishReport() {
 	if r.reopened {
 		rep.Notes = append(rep.Notes, "shards were moving to a new raft group that is in none of the directories; that group's writes are lost")
 	}
-	var empty, behind, short, unconfirmed []int
+	var empty, behind, belowQuorum, unconfirmed []int
 	for _, s := range rep.Shards {
-		whole := 2*s.Replicas > s.Voters
-		rep.Complete = rep.Complete && whole && s.Missing == 0
+		hasQuorum := 2*s.Replicas > s.Voters
+		rep.Complete = rep.Complete && hasQuorum && s.Missing == 0
 		switch {
 		case s.Source == "":
 			empty = append(empty, s.Shard)
 		case s.Missing > 0:
 			behind = append(behind, s.Shard)
-		case !whole:
-			short = append(short, s.Shard)
+		case !hasQuorum:
+			belowQuorum = append(belowQuorum, s.Shard)
 		}
 		if s.Unconfirmed > 0 {
 			unconfirmed = append(unconfirmed, s.Shard)
@@ -186,7 +186,7 @@ func (r *recovery) finishReport() {
 	r.note(empty, "no directory had the shards %v: they are empty")
 	r.note(r.doubts.shards, "shards %v may have wrong values: they were taken from a diverged replica because no other replica has their latest writes")
 	r.note(behind, "the shards %v lack entries that are known to have been committed")
-	r.note(short, "less than a quorum of the replicas of shards %v was available: writes acknowledged after these replicas were last up to date may be missing")
+	r.note(belowQuorum, "less than a quorum of the replicas of shards %v was available: writes acknowledged after these replicas were last up to date may be missing")
 	r.note(unconfirmed, "the last entries of the shards %v are not known to be committed: they may contain writes that were never acknowledged")
 	if rep.Undone > 0 {
 		rep.Notes = append(rep.Notes, fmt.Sprintf("%d transactions were rolled back on all shards because a shard lost its part of them, or because they depend on such a transaction", rep.Undone))
@@ -197,8 +197,8 @@ func (r *recovery) finishReport() {
 	if len(rep.Torn) == maxTorn {
 		rep.Notes = append(rep.Notes, fmt.Sprintf("torn is limited to %d transactions; there may be more", maxTorn))
 	}
-	if r.several {
-		r.noteUnlisted(slices.Concat(empty, behind, short))
+	if r.multipleGroups {
+		r.noteUnlisted(slices.Concat(empty, behind, belowQuorum))
 	}
 }
 

@@ -15,7 +15,7 @@ func TestReportNamesTheVersionsInDoubt(t *testing.T) {
 		replicas int // of the shard that is behind
 		noted    bool
 	}{{true, 1, true}, {true, 2, false}, {false, 1, false}} {
-		r := recovery{several: c.several}
+		r := recovery{multipleGroups: c.several}
 		r.report.Shards = []base.RecoveredShard{
 			{Shard: 0, Source: "old", Clock: 100, Replicas: c.replicas, Voters: 3}, {Shard: 1, Source: "new", Clock: 900, Replicas: 2, Voters: 3},
 		}

@@ -92,7 +92,7 @@ func (p *replayer) reportOutdated(torn func(at base.Version, have, missing []int
 		if err != nil {
 			return err
 		}
-		d, applied := p.evidence.outcome(k.txn, p.initial[found.anchor])
+		d, applied := p.evidence.outcome(k.txn, p.initialClocks[found.anchor])
 		if record != nil {
 			d.at, applied = record.At, true
 		}

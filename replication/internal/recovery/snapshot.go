@@ -22,14 +22,14 @@ import (
 )
 
 const (
-	attempts      = 5 // minimum number of attempts at a snapshot; retries also continue for at least electionTime
+	minAttempts   = 5 // minimum number of attempts at a snapshot; retries also continue for at least electionTime
 	maxRetryPause = 500 * time.Millisecond
 	callTimeout   = 2 * time.Second // timeout for all nodes to pause, or to resume
 	electionTime  = 5 * time.Second // covers several elections, during which a shard may have no usable replica
 	renewInterval = partLease / 4
-	// exportPatience is how long the export of a shard is retried after it last made progress. Retrying is worthwhile, because the
+	// exportRetryTime is how long the export of a shard is retried after it last made progress. Retrying is worthwhile, because the
 	// backup may already have run for hours.
-	exportPatience = 20 * time.Second
+	exportRetryTime = 20 * time.Second
 )
 
 // Snapshot is the coordinator's handle on a consistent snapshot of all shards of a cluster. Each node keeps its part until the
@@ -46,7 +46,7 @@ type Snapshot struct {
 	spares     [][]string     // by shard: the nodes whose replicas lagged, and catch up with the sources
 	groups     []base.GroupID // by shard: its group
 	clock      base.Version   // the newest version that any shard has assigned
-	failed     sync.Map       // node -> bool: nodes that failed a read; true if one was silent for exportSilence
+	failed     sync.Map       // node -> bool: nodes that failed a read; true if one was silent for exportIdleTimeout
 
 	stop     context.CancelFunc // stops the goroutine that renews the leases
 	renewing sync.WaitGroup
@@ -93,7 +93,7 @@ func takeSnapshot(ctx context.Context, router transport.Router, nodes []string, 
 		}
 		c.Close()
 		_, _ = c.callBystanders(context.WithoutCancel(ctx), transport.SnapshotRelease) // if this fails, they resume after standByLimit
-		if attempt >= attempts && time.Since(began) > electionTime || ctx.Err() != nil || !errors.Is(err, base.ErrUnavailable) {
+		if attempt >= minAttempts && time.Since(began) > electionTime || ctx.Err() != nil || !errors.Is(err, base.ErrUnavailable) {
 			return nil, err
 		}
 		select {
@@ -144,7 +144,7 @@ func (c *Snapshot) resume(ctx context.Context, positions [][]byte) ([][]byte, er
 	if c.purpose != forViewsWithSpares {
 		return c.callAll(ctx, transport.SnapshotResume)
 	}
-	targets, err := furthest(positions)
+	targets, err := highestPositions(positions)
 	if err != nil {
 		return nil, err
 	}
@@ -319,7 +319,7 @@ func (c *Snapshot) Export(ctx context.Context, shard base.ShardID, w io.Writer) 
 				return storage.StreamInfo{}, failed
 			}
 		}
-		if !again || time.Since(e.progress) > exportPatience {
+		if !again || time.Since(e.progress) > exportRetryTime {
 			return storage.StreamInfo{}, failed
 		}
 		select {
@@ -346,9 +346,9 @@ func (c *Snapshot) failedLast(nodes []string) []string {
 	return append(first, last...)
 }
 
-// exportSilence is how long a source may send nothing before the next source is tried. A healthy disk never takes that long for a
-// piece.
-const exportSilence = 2 * time.Minute
+// exportIdleTimeout is how long a source may send nothing before the next source is tried. A healthy disk never takes that long
+// for a piece.
+const exportIdleTimeout = 2 * time.Minute
 
 // export writes the stream of a shard. Written bytes cannot be taken back. So after an interruption, the stream is read again
 // from its start, and writing resumes only if the hash of the repeated prefix matches the hash of what was written.
@@ -369,7 +369,7 @@ type export struct {
 func (e *export) from(ctx context.Context, router transport.Router, node string, request []byte) error {
 	e.skip, e.skipped, e.end = e.bytes, xxhash.New(), nil
 	began := time.Now()
-	err := transport.StreamUnlessSilent(ctx, router, node, request, exportSilence, e.take)
+	err := transport.StreamUnlessSilent(ctx, router, node, request, exportIdleTimeout, e.take)
 	if e.skip > 0 && e.skip < e.bytes { // time spent rereading the prefix does not count as lack of progress
 		e.progress = e.progress.Add(time.Since(began))
 	}

@@ -90,7 +90,7 @@ func (n *node) apply() {
 // paused reports whether entries have to wait.
 func (n *node) paused() bool {
 	n.applying.mu.Lock()
-	free := n.applying.bars == 0
+	free := n.applying.pauses == 0
 	n.applying.mu.Unlock()
 	return !free
 }
@@ -447,7 +447,7 @@ func TestExportRemembersASilentNode(t *testing.T) {
 			_, err := c.Export(t.Context(), 0, io.Discard)
 			nodes[0].must(err)
 		}
-		if took := time.Since(began); took < exportSilence || took >= 2*exportSilence {
+		if took := time.Since(began); took < exportIdleTimeout || took >= 2*exportIdleTimeout {
 			t.Errorf("three streams from %v took %v", c.sources[0], took)
 		}
 	})

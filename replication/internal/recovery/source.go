@@ -27,7 +27,7 @@ type source struct {
 	committed map[base.GroupID]uint64 // by group: the last index that the log knows to be committed, even if it lacks the entry
 	newest    base.Version            // the newest version in the data of any group
 	leftOut   bool                    // not used, because it contradicts the other sources
-	older     string                  // why findOlder considers it outdated; "" if it is not
+	outdated  string                  // why findOutdated considers it outdated; "" if it is not
 	held      []base.ShardID          // the shards of all its replicas
 	findings  consistency.Findings    // the results of replica comparisons with other nodes
 }
@@ -41,8 +41,8 @@ type replica struct {
 	appliedIndex uint64               // index of the last entry that the data contains
 	last         uint64               // index of the last entry in the log or the data
 	term         uint64               // term of that entry; 0 if it is not known
-	cut          bool                 // the log is corrupt after the entry last
-	unsound      bool                 // the data has turned out to be corrupt
+	logCorrupt   bool                 // the log is corrupt after the entry last
+	dataCorrupt  bool                 // the data has turned out to be corrupt
 }
 
 // openSource opens a directory. If the directory is corrupt, it returns no error but a source with a Problem and a nil store.
@@ -50,7 +50,7 @@ func openSource(cfg storage.Config, dir, raftDir string) (*source, error) {
 	src := &source{RecoverSource: base.RecoverSource{Dir: dir}, committed: map[base.GroupID]uint64{}}
 	cfg.Dir = dir
 	store, err := storage.OpenOffline(cfg)
-	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrUnavailable) && !passes(err) {
+	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrUnavailable) && !isTransient(err) {
 		src.Problem = err.Error()
 		return src, nil
 	}
@@ -66,21 +66,21 @@ func openSource(cfg storage.Config, dir, raftDir string) (*source, error) {
 	src.log, err = logstore.OpenOffline(logstore.Config{
 		Dir: raftnode.LogDir(fsys, fsys.PathJoin(store.Path(), raftDir)), FS: fsys, Logger: cfg.Logger, ClusterFormat: store.Identity().ClusterFormat(),
 	})
-	if passes(err) {
+	if isTransient(err) {
 		return nil, errors.Join(diskio.Typed("raft log of "+dir, err), store.Close())
 	}
 	if err != nil {
 		src.log = nil
-		src.Problem = noLog(err)
+		src.Problem = unreadableLogProblem(err)
 	}
 	return src, nil
 }
 
-// passes reports whether err may be temporary, so that another attempt could succeed. Such an error fails the recovery, because
+// isTransient reports whether err may be temporary, so that another attempt could succeed. Such an error fails the recovery, because
 // continuing without the directory could lose writes.
-func passes(err error) bool { return cryptfs.IsNoAnswer(err) || diskio.IsUnreadable(err) }
+func isTransient(err error) bool { return cryptfs.IsNoAnswer(err) || diskio.IsUnreadable(err) }
 
-func noLog(err error) string {
+func unreadableLogProblem(err error) string {
 	return fmt.Sprintf("its raft log cannot be read, so its last writes are missing: %v", err)
 }
 
@@ -117,7 +117,7 @@ func (s *source) replicas() ([]*replica, error) {
 	if s.log != nil {
 		all, err := s.log.Replicas()
 		if errors.Is(err, base.ErrCorrupt) {
-			s.Problem, all, err = noLog(err), nil, nil
+			s.Problem, all, err = unreadableLogProblem(err), nil, nil
 		}
 		if err != nil {
 			return nil, err
@@ -136,7 +136,7 @@ func (s *source) replicas() ([]*replica, error) {
 	for _, id := range slices.Sorted(maps.Keys(groups)) {
 		r, err := s.replica(id, groups[id], logs[id])
 		if errors.Is(err, base.ErrCorrupt) {
-			s.damaged(id, err)
+			s.noteProblem(id, err)
 			continue
 		}
 		if err != nil {
@@ -154,8 +154,8 @@ func (s *source) hasAll(shards []base.ShardID) bool {
 	return !slices.ContainsFunc(shards, func(id base.ShardID) bool { return !slices.Contains(s.held, id) })
 }
 
-// damaged records a problem with a group in the source for the report, unless the source already has one.
-func (s *source) damaged(group base.GroupID, err error) {
+// noteProblem records a problem with a group in the source for the report, unless the source already has one.
+func (s *source) noteProblem(group base.GroupID, err error) {
 	if s.Problem == "" {
 		s.Problem = fmt.Sprintf("%s: %v", nameOf(group), err)
 	}
@@ -173,11 +173,11 @@ func nameOf(group base.GroupID) string {
 func (s *source) replica(group base.GroupID, shards []base.ShardID, log *logstore.ReplicaLog) (*replica, error) {
 	has := false
 	for _, id := range shards {
-		there, err := s.store.HasShard(id)
+		exists, err := s.store.HasShard(id)
 		if err != nil {
 			return nil, err
 		}
-		has = has || there
+		has = has || exists
 	}
 	at, err := kvfsm.PositionIn(s.store.Snapshot, group)
 	if err != nil {
@@ -278,14 +278,14 @@ func (r *replica) voters() (map[uint64]bool, error) {
 
 // countVoters returns how many voting members of a group are among the sources with an intact and current log, and how many voting
 // members the group has.
-func countVoters(chosen *replica, all []*replica) (there, voters int, err error) {
+func countVoters(chosen *replica, all []*replica) (available, voters int, err error) {
 	members, err := chosen.voters()
 	if err != nil {
 		return 0, 0, err
 	}
 	found := maps.Clone(members)
 	for _, r := range all {
-		if r.log != nil && !r.cut && r.older == "" {
+		if r.log != nil && !r.logCorrupt && r.outdated == "" {
 			delete(found, r.log.ReplicaID)
 		}
 	}
