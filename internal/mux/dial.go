@@ -49,16 +49,16 @@ func (m *Mux) Dial(ctx context.Context, addr string, kind byte) (net.Conn, error
 }
 
 func (m *Mux) dial(ctx context.Context, node, addr string, kind byte) (net.Conn, error) {
-	addr, ip, _ := strings.Cut(addr, pin)
+	addr, ip, _ := strings.Cut(addr, ipSeparator)
 	raw, err := m.connect(ctx, addr, ip)
 	if err != nil {
 		return nil, err
 	}
-	// The handshake is aborted when ctx is done, but only after stallOf has inspected the socket to find out why it stalled.
+	// The handshake is aborted when ctx is done, but only after explainStall has inspected the socket to find out why it stalled.
 	handshake, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer end(nil)
 	stop := context.AfterFunc(ctx, func() {
-		end(errors.Join(m.stallOf(ctx, raw), context.Cause(ctx)))
+		end(errors.Join(m.explainStall(ctx, raw), context.Cause(ctx)))
 		_ = raw.SetDeadline(time.Unix(1, 0))
 	})
 	conn := raw
@@ -92,7 +92,7 @@ func (m *Mux) connect(ctx context.Context, addr, ip string) (conn net.Conn, err 
 	}
 	ips := []string{ip}
 	if ip == "" {
-		if ips, err = m.names.of(ctx, host); err != nil {
+		if ips, err = m.names.resolve(ctx, host); err != nil {
 			return nil, err
 		}
 	}
@@ -131,7 +131,7 @@ func (m *Mux) race(ctx context.Context, ips []string, port string) (net.Conn, er
 			if r.err == nil {
 				return r.conn, nil
 			}
-			if failed == nil || weight(r.err) > weight(failed) {
+			if failed == nil || errorRank(r.err) > errorRank(failed) {
 				failed = r.err
 			}
 			if ended == len(ips) {
@@ -153,9 +153,9 @@ func (m *Mux) race(ctx context.Context, ips []string, port string) (net.Conn, er
 	}
 }
 
-// weight ranks the errors from dialing the addresses of one host. The highest rank is reported. For example, if the host refuses
+// errorRank ranks the errors from dialing the addresses of one host. The highest rank is reported. For example, if the host refuses
 // connections at one address and this machine has no route to another, the refusal is what matters: no process is listening.
-func weight(err error) int {
+func errorRank(err error) int {
 	switch {
 	case errno.Is(err, syscall.ENETUNREACH, syscall.EADDRNOTAVAIL, syscall.EAFNOSUPPORT):
 		return 0

@@ -15,8 +15,8 @@ const (
 	// lookupTimeout bounds a DNS lookup. A system whose first name servers are down asks the last one only after 10 s. Dial gives
 	// up sooner, and finds the result when it is called again.
 	lookupTimeout = 20 * time.Second
-	// newestTimeout is how long Dial waits for a fresh lookup before it uses the cached addresses of a host.
-	newestTimeout = 300 * time.Millisecond
+	// freshLookupWait is how long Dial waits for a fresh lookup before it uses the cached addresses of a host.
+	freshLookupWait = 300 * time.Millisecond
 	// maxHosts bounds the number of cached hosts.
 	maxHosts = 1024
 )
@@ -54,9 +54,9 @@ type host struct {
 	pending chan struct{} // closed when the running lookup finishes; nil if none is running
 }
 
-// of returns the IP addresses of a host, in the order in which to try them. It falls back to cached addresses if the lookup is slow,
-// or fails for a reason other than that the name does not exist.
-func (n *names) of(ctx context.Context, name string) ([]string, error) {
+// resolve returns the IP addresses of a host, in the order in which to try them. It falls back to cached addresses if the lookup
+// is slow, or fails for a reason other than that the name does not exist.
+func (n *names) resolve(ctx context.Context, name string) ([]string, error) {
 	if _, err := netip.ParseAddr(name); err == nil || name == "" {
 		return []string{name}, nil
 	}
@@ -66,7 +66,7 @@ func (n *names) of(ctx context.Context, name string) ([]string, error) {
 	}
 	timeout := (<-chan time.Time)(nil)
 	if len(known) > 0 {
-		timer := time.NewTimer(newestTimeout)
+		timer := time.NewTimer(freshLookupWait)
 		defer timer.Stop()
 		timeout = timer.C
 	}
@@ -122,9 +122,9 @@ func (n *names) run(h *host, name string) {
 	h.pending = nil
 }
 
-// pin is the separator in an address of the form "host:port@ip", which Each returns. Dial connects to the IP address, and
+// ipSeparator is the separator in an address of the form "host:port@ip", which Each returns. Dial connects to the IP address, and
 // verifies the certificate against the host.
-const pin = "@"
+const ipSeparator = "@"
 
 // Each expands a name that leads to several nodes, such as that of a Kubernetes service, into one address for Dial per IP
 // address, in sorted order. It returns nil unless the host has several IP addresses of one family.
@@ -133,16 +133,16 @@ func (m *Mux) Each(ctx context.Context, addr string) []string {
 	if err != nil {
 		return nil
 	}
-	ips, err := m.names.of(ctx, name)
+	ips, err := m.names.resolve(ctx, name)
 	if err != nil {
 		return nil
 	}
 	var v4, v6 []string
 	for _, ip := range ips {
 		if strings.Contains(ip, ":") {
-			v6 = append(v6, addr+pin+ip)
+			v6 = append(v6, addr+ipSeparator+ip)
 		} else {
-			v4 = append(v4, addr+pin+ip)
+			v4 = append(v4, addr+ipSeparator+ip)
 		}
 	}
 	if len(v6) > len(v4) {

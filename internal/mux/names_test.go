@@ -79,7 +79,7 @@ func TestNewestAnswerCounts(t *testing.T) {
 	}
 	n := newNames()
 	defer n.close()
-	const inTime, late = newestTimeout - time.Millisecond, newestTimeout + time.Millisecond
+	const inTime, late = freshLookupWait - time.Millisecond, freshLookupWait + time.Millisecond
 	known, gone := []string{"127.0.0.1"}, &net.DNSError{Err: "no such host", IsNotFound: true}
 	for _, c := range []struct {
 		name         string
@@ -93,7 +93,7 @@ func TestNewestAnswerCounts(t *testing.T) {
 		{name: "gone, but late", after: late, err: gone, want: known},
 	} {
 		n.lookup = func(context.Context, string) ([]string, error) { time.Sleep(c.after); return c.ips, c.err }
-		if ips, err := n.of(t.Context(), "node1"); !slices.Equal(ips, c.want) || !errors.Is(err, c.wantErr) {
+		if ips, err := n.resolve(t.Context(), "node1"); !slices.Equal(ips, c.want) || !errors.Is(err, c.wantErr) {
 			t.Errorf("%s: %v, %v", c.name, ips, err)
 		}
 		n.wg.Wait()

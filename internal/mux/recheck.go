@@ -54,34 +54,34 @@ func (m *Mux) Recheck() {
 	}
 }
 
-// verifyPatience is how long Recheck waits for the application's VerifyConnection callback. After that, the calls continue in the
+// verifyTimeout is how long Recheck waits for the application's VerifyConnection callback. After that, the calls continue in the
 // background.
-const verifyPatience = time.Second
+const verifyTimeout = time.Second
 
 // verifyAgain verifies open connections against the current credentials. It checks all certificate chains first, because the
 // application's VerifyConnection callback may hang.
 func (m *Mux) verifyAgain(open []*peerConn) {
-	today, err := m.cfg.credentials()
+	current, err := m.cfg.credentials()
 	if err != nil {
 		return // nothing to verify against; new connections report the error
 	}
 	verified := map[*peerConn]tls.ConnectionState{}
 	for _, c := range open {
 		state := c.state
-		if state.VerifiedChains, err = c.chains(today); err != nil {
+		if state.VerifiedChains, err = c.chains(current); err != nil {
 			m.expel(c, fmt.Errorf("%w: its certificate cannot be verified with the current CAs: %w", ErrUntrusted, err))
 		} else {
 			verified[c] = state
 		}
 	}
-	ctx, cancel := context.WithTimeout(m.open, verifyPatience)
+	ctx, cancel := context.WithTimeout(m.open, verifyTimeout)
 	defer cancel()
 	err = m.tlsCalls.Do(ctx, func() error {
 		for c, state := range verified {
 			if m.open.Err() != nil {
 				break
 			}
-			if err := today.VerifyConnection(state); err != nil {
+			if err := current.VerifyConnection(state); err != nil {
 				m.expel(c, err)
 			}
 		}
@@ -99,10 +99,10 @@ func (m *Mux) expel(c *peerConn, why error) {
 }
 
 // chains verifies the peer's certificate against the CAs of the current credentials, and returns the verified chains.
-func (c *peerConn) chains(today *tls.Config) ([][]*x509.Certificate, error) {
-	roots := today.ClientCAs
+func (c *peerConn) chains(current *tls.Config) ([][]*x509.Certificate, error) {
+	roots := current.ClientCAs
 	if c.usage == x509.ExtKeyUsageServerAuth {
-		roots = today.RootCAs
+		roots = current.RootCAs
 	}
 	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{c.usage}}
 	for _, between := range c.state.PeerCertificates[1:] {

@@ -27,10 +27,11 @@ func (m *Mux) closeStalled(reached net.Addr) {
 	}
 }
 
-// stallOf returns the error for a handshake that has timed out, or nil if the caller canceled it. It tells packet loss from a frozen
-// peer. The kernel of a frozen process still acknowledges all packets, and the process opens no connections. So the network is at
-// fault if our packets are being retransmitted, or if the same host has connected to us but its first packet does not arrive.
-func (m *Mux) stallOf(ctx context.Context, raw net.Conn) error {
+// explainStall returns the error for a handshake that has timed out, or nil if the caller canceled it. It tells packet loss from
+// a frozen peer. The kernel of a frozen process still acknowledges all packets, and the process opens no connections. So the
+// network is at fault if our packets are being retransmitted, or if the same host has connected to us but its first packet does
+// not arrive.
+func (m *Mux) explainStall(ctx context.Context, raw net.Conn) error {
 	if !errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
 		return nil
 	}
