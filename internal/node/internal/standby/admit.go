@@ -40,7 +40,7 @@ func (s *Site) Admit(ctx context.Context) error {
 	if err := s.gate.await(ctx); err != nil {
 		return err
 	}
-	if s.unplaced.Load() {
+	if s.roleUndecided.Load() {
 		if err := s.awaitCheck(ctx); err != nil {
 			return err
 		}
@@ -58,7 +58,7 @@ func (s *Site) Admit(ctx context.Context) error {
 	case role == base.SiteDrill:
 		return fmt.Errorf("%w: it is in a drill; send test calls with --drill in cachectl, the client's Options.Drill or cache.InDrill", base.ErrStandby)
 	case role == base.SiteSuperseded && v.Newcomer != "":
-		return fmt.Errorf("%w: %s; %s", base.ErrStandby, v.Refusal, wayOut)
+		return fmt.Errorf("%w: %s; %s", base.ErrStandby, v.Refusal, rebuildAdvice)
 	case role == base.SiteSuperseded:
 		return fmt.Errorf("%w: another site was promoted in its place; use that site", base.ErrStandby)
 	case v.Newcomer != "" && v.Error != "", v.Discarded && v.Error != "":

@@ -38,13 +38,13 @@ type archiveLease struct {
 	suspended atomic.Bool
 	current   atomic.Pointer[writeLease]
 
-	differs atomic.Pointer[time.Time] // since when this node's Options.MaxLag has differed from the bound in force; nil if it does not
+	mismatchSince atomic.Pointer[time.Time] // since when this node's Options.MaxLag has differed from the bound in force; nil if it does not
 
-	mu         sync.Mutex // a leaf lock; protects the fields below
-	needed     time.Time  // when this node learned, in its current role, that it needs a lease
-	roleBegan  time.Time  // when this node confirmed its current role
-	removed    bool       // neither the site's state nor this node's options have a bound
-	suspension Suspension
+	mu          sync.Mutex // a leaf lock; protects the fields below
+	neededSince time.Time  // when this node learned, in its current role, that it needs a lease
+	roleBegan   time.Time  // when this node confirmed its current role
+	removed     bool       // neither the site's state nor this node's options have a bound
+	suspension  Suspension
 }
 
 // boundView holds the facts from a new site state that affect the lease.
@@ -69,19 +69,19 @@ func (a *archiveLease) follow(v boundView) {
 	}
 	begins := !a.bounded.Load() || v.newRole
 	if v.bounded && begins {
-		a.needed = time.Now()
+		a.neededSince = time.Now()
 	}
 	a.bounded.Store(v.bounded)
 	a.removed = v.removed
-	a.endWithBound()
+	a.clearIfBoundRemoved()
 	if v.bounded && begins {
 		a.wanted.Notify()
 	}
 }
 
-// endWithBound clears the suspension and the lease if the bound has been removed, so that a later bound inherits neither. The
+// clearIfBoundRemoved clears the suspension and the lease if the bound has been removed, so that a later bound inherits neither. The
 // suspension keeps its timestamp, so that this node does not accept the same command again from a peer. REQUIRES: mu is held.
-func (a *archiveLease) endWithBound() {
+func (a *archiveLease) clearIfBoundRemoved() {
 	if a.removed {
 		a.suspension.On = false
 		a.suspended.Store(false)
@@ -106,7 +106,7 @@ func (a *archiveLease) note(command Suspension) {
 	if command.At > a.suspension.At {
 		a.suspension = command
 		a.suspended.Store(command.On)
-		a.endWithBound()
+		a.clearIfBoundRemoved()
 	}
 	a.mu.Unlock()
 	a.changed.Notify()
@@ -122,8 +122,8 @@ func (a *archiveLease) report() LeaseReport {
 // remaining returns the time left on the current lease. The result is not positive if there is no valid lease.
 func (a *archiveLease) remaining() time.Duration { return a.current.Load().remaining(time.Now()) }
 
-// holds reports whether the bound lets this node acknowledge a write now.
-func (a *archiveLease) holds() bool {
+// allowsWrites reports whether the bound lets this node acknowledge a write now.
+func (a *archiveLease) allowsWrites() bool {
 	return !a.bounded.Load() || a.remaining() > 0 || a.suspended.Load()
 }
 
@@ -132,18 +132,18 @@ func (a *archiveLease) holds() bool {
 func (a *archiveLease) graceLeft() time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if l := a.current.Load(); l != nil && l.began.After(a.needed) {
+	if l := a.current.Load(); l != nil && l.began.After(a.neededSince) {
 		return 0
 	}
-	return leaseGrace - time.Since(a.needed)
+	return leaseGrace - time.Since(a.neededSince)
 }
 
 // exceeded reports whether the bound makes this node refuse writes.
-func (a *archiveLease) exceeded() bool { return !a.holds() && a.graceLeft() <= 0 }
+func (a *archiveLease) exceeded() bool { return !a.allowsWrites() && a.graceLeft() <= 0 }
 
 // isNew reports whether this node confirmed its role, or began to need a lease, less than leaseGrace ago.
 func (a *archiveLease) isNew() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return time.Since(a.roleBegan) < leaseGrace || time.Since(a.needed) < leaseGrace
+	return time.Since(a.roleBegan) < leaseGrace || time.Since(a.neededSince) < leaseGrace
 }

@@ -16,8 +16,8 @@ import (
 const (
 	// commitInterval bounds how long downloaded changes stay uncommitted while further segments download over a slow link.
 	commitInterval = time.Second
-	// slowRound is how long the segments of one listing may take to replay before the standby counts as the bottleneck.
-	slowRound = 2500 * time.Millisecond
+	// slowReplayTime is how long the segments of one listing may take to replay before the standby counts as the bottleneck.
+	slowReplayTime = 2500 * time.Millisecond
 )
 
 // batcher replays the changes of some archive segments, in batches of whole transactions.
@@ -69,11 +69,12 @@ func (b *batcher) replay(ctx context.Context, segments []archiver.Segment) error
 	return b.commit(ctx)
 }
 
-// noteSlowStart records a download backlog in the site's state if the first download takes longer than slowRound. Until the first
-// commit, the status would otherwise blame the lag on the primary. The caller must call arrived before it uses the batcher again.
+// noteSlowStart records a download backlog in the site's state if the first download takes longer than slowReplayTime. Until the
+// first commit, the status would otherwise blame the lag on the primary. The caller must call arrived before it uses the batcher
+// again.
 func (b *batcher) noteSlowStart(ctx context.Context) (arrived func()) {
 	done := make(chan struct{})
-	timer := time.AfterFunc(slowRound, func() {
+	timer := time.AfterFunc(slowReplayTime, func() {
 		defer close(done)
 		next := b.view.state
 		next.Backlog = slowDownload
@@ -140,10 +141,10 @@ func (b *batcher) commit(ctx context.Context) error {
 	next.Sealed = next.Sealed || b.tail.Authenticates()
 	if b.changed != 0 {
 		b.noteActivity()
-		b.news.Notify() // wake followPolicy, because with a backlog the next poll may be far off
+		b.policyHint.Notify() // wake followPolicy, because with a backlog the next poll may be far off
 	}
 	switch {
-	case b.complete == b.to && !b.more && time.Since(b.began) < slowRound:
+	case b.complete == b.to && !b.more && time.Since(b.began) < slowReplayTime:
 		next.Backlog = ""
 	case 2*b.applying > time.Since(b.began):
 		next.Backlog = slowApply

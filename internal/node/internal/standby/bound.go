@@ -40,8 +40,8 @@ func renewalInterval(maxLag time.Duration) time.Duration {
 	return min(successorInterval, maxLag/4)
 }
 
-// ended is a lineage that a promotion has claimed, with the archive that holds its log.
-type ended struct {
+// endedLineage is a lineage that a promotion has claimed, with the archive that holds its log.
+type endedLineage struct {
 	lineage uint32
 	store   base.ObjectStore
 }
@@ -49,18 +49,18 @@ type ended struct {
 // awaitLeases runs after a forced promotion has written its claim. It waits until the primary of each claimed lineage has either
 // written its end marker or must have lost its write lease. It returns the longest bound that those without an end marker have
 // published, and whether all have written an end marker.
-func (f *follower) awaitLeases(ctx context.Context, v *view, first link, others []ended) (longest time.Duration, allEnded bool, err error) {
-	read := func(ctx context.Context, e ended) (link, error) {
-		return within(ctx, f.Site, failureTime, func(ctx context.Context) (link, error) {
+func (f *follower) awaitLeases(ctx context.Context, v *view, first listing, others []endedLineage) (longest time.Duration, allEnded bool, err error) {
+	read := func(ctx context.Context, e endedLineage) (listing, error) {
+		return queryStore(ctx, f.Site, failureTimeout, func(ctx context.Context) (listing, error) {
 			return f.newLineages().readIn(ctx, &v.state, e.store, e.lineage)
 		})
 	}
-	open := []link{first}
+	open := []listing{first}
 	for _, e := range others {
 		at, failure := read(ctx, e)
 		open, err = append(open, at), cmp.Or(err, failure)
 	}
-	open = slices.DeleteFunc(open, func(at link) bool { return at.End != 0 })
+	open = slices.DeleteFunc(open, func(at listing) bool { return at.End != 0 })
 	for _, at := range open {
 		longest = max(longest, at.Bound.Wait)
 	}
@@ -72,11 +72,11 @@ func (f *follower) awaitLeases(ctx context.Context, v *view, first link, others 
 		f.announceWait(waiting, v, fenceWait{Bound: longest, Until: base.VersionAt(f.cfg.Host.Wall().Add(wait))})
 	}
 	for len(open) > 0 && backoff.Sleep(waiting, pollInterval) {
-		open = slices.DeleteFunc(open, func(at link) bool {
+		open = slices.DeleteFunc(open, func(at listing) bool {
 			if at.store == nil {
 				return false
 			}
-			now, _ := read(waiting, ended{at.lineage, at.store}) // after an error, keep waiting until the time runs out
+			now, _ := read(waiting, endedLineage{at.lineage, at.store}) // after an error, keep waiting until the time runs out
 			return now.End != 0
 		})
 	}
@@ -122,9 +122,9 @@ func describeFence(longest time.Duration, allEnded bool) string {
 
 // boundAlerts returns the messages of two alerts: why the bound stops writes or soon will, and why the bound is not being
 // enforced. Either may be empty.
-func (s *Site) boundAlerts(v *view) (near, void string) {
+func (s *Site) boundAlerts(v *view) (near, unenforced string) {
 	if s.Role() != base.SitePrimary || s.cfg.NoReplicas { // the members raise these alerts
-		s.lease.differs.Store(nil)
+		s.lease.mismatchSince.Store(nil)
 		return "", ""
 	}
 	remaining, maxLag := s.lease.remaining(), s.knownMaxLag()
@@ -141,15 +141,15 @@ func (s *Site) boundAlerts(v *view) (near, void string) {
 	}
 	inForce := v.Bound.MaxLag == s.cfg.MaxLag && (v.Bound.Published || s.cfg.MaxLag == 0)
 	if inForce {
-		s.lease.differs.Store(nil)
+		s.lease.mismatchSince.Store(nil)
 		return near, ""
 	}
-	s.lease.differs.CompareAndSwap(nil, new(time.Now()))
-	if since := s.lease.differs.Load(); since != nil && time.Since(*since) > boundGrace {
-		void = fmt.Sprintf("this node has the bound on loss %v, but the site has %v; a change needs a finalized upgrade, "+
+	s.lease.mismatchSince.CompareAndSwap(nil, new(time.Now()))
+	if since := s.lease.mismatchSince.Load(); since != nil && time.Since(*since) > boundGrace {
+		unenforced = fmt.Sprintf("this node has the bound on loss %v, but the site has %v; a change needs a finalized upgrade, "+
 			"a working archive, and all nodes running with the same --archive-max-lag", s.cfg.MaxLag, v.Bound.inForce())
 	}
-	return near, void
+	return near, unenforced
 }
 
 // describeWithdrawal explains why a removed bound counts as suspended, and how to end that state.

@@ -86,7 +86,7 @@ func (k *boundKeeper) agreeWithMembers(ctx context.Context, stored bound) bound 
 	case agreed && wanted != stored.MaxLag && mayBegin:
 		return bound{MaxLag: wanted, Longest: max(stored.Longest, wanted), Published: stored.Published}
 	case enforced && unpublished && k.cfg.Archive.Store != nil:
-		stored.Published = run(ctx, k.Site, failureTime, k.publishFirst) == nil
+		stored.Published = callStore(ctx, k.Site, failureTimeout, k.publishFirst) == nil
 	}
 	return stored
 }

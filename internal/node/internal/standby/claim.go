@@ -14,9 +14,9 @@ import (
 	"github.com/distributedcache/cache/internal/indexes"
 )
 
-// fenceTime is how long a forced promotion waits after writing its claim, if the old primary has no bound on loss. An old primary
-// that can read the archive sees the claim and stops within this time.
-const fenceTime = successorInterval + time.Second
+// claimNoticeTime is how long a forced promotion waits after writing its claim, if the old primary has no bound on loss. An old
+// primary that can read the archive sees the claim and stops within this time.
+const claimNoticeTime = successorInterval + time.Second
 
 // promote is the stepFunc of the phase promoting. It replays up to the version of the claim, and then writes the claim.
 func (f *follower) promote(ctx context.Context, v *view) (time.Duration, error) {
@@ -38,8 +38,8 @@ func (f *follower) promote(ctx context.Context, v *view) (time.Duration, error) 
 	return tick / 4, err
 }
 
-// contest is the result of writing a claim and checking for competing claims.
-type contest struct {
+// claimResult is the result of writing a claim and checking for competing claims.
+type claimResult struct {
 	rival archiver.Marker // the competing claim to which the promotion must yield, or the zero Marker
 	fence string          // the text for StandbyStatus.Fence
 	end   base.Version    // the end of the old primary's log after the wait for its bound, or 0
@@ -48,10 +48,10 @@ type contest struct {
 // claim writes the promotion's claim, and moves on to the phase opening unless it then finds the claim of a rival site. Each site
 // writes before it lists, so of two competing sites at least one sees the other.
 func (f *follower) claim(ctx context.Context, v *view) error {
-	var result contest
+	var result claimResult
 	var err error
 	if !v.Offline && !v.Drill {
-		result, err = f.contest(ctx, v)
+		result, err = f.competeForSuccession(ctx, v)
 	}
 	mustRetry := err != nil && (!v.Forced || errors.Is(err, errUnreadEnd))
 	if mustRetry || ctx.Err() != nil {
@@ -76,31 +76,31 @@ func (f *follower) claim(ctx context.Context, v *view) error {
 // would discard the writes that were uploaded during the wait.
 var errUnreadEnd = errors.New("cannot read the end of the old primary's log")
 
-// contest writes the claim and checks for competing claims. A forced promotion then also ends all rival lineages, and waits for
+// claimResult writes the claim and checks for competing claims. A forced promotion then also ends all rival lineages, and waits for
 // their primaries to stop.
-func (f *follower) contest(ctx context.Context, v *view) (contest, error) {
-	timeout := failureTime
+func (f *follower) competeForSuccession(ctx context.Context, v *view) (claimResult, error) {
+	timeout := failureTimeout
 	if v.Forced {
 		timeout = storeTimeout
 	}
-	at, err := within(ctx, f.Site, timeout, func(ctx context.Context) (link, error) { return f.newFollower().announce(ctx, v) })
+	at, err := queryStore(ctx, f.Site, timeout, func(ctx context.Context) (listing, error) { return f.newFollower().writeClaim(ctx, v) })
 	if rival, _ := at.Winner(); err != nil || !v.Forced {
-		return contest{rival: rival}, err
+		return claimResult{rival: rival}, err
 	}
 	began := time.Now()
-	winner, others, err := f.settle(ctx, v.Claim, briefTimeout)
-	for err != nil && time.Since(began) < briefTimeout && backoff.Sleep(ctx, pollInterval) { // a new rival may have no keyring yet to authenticate the marker
-		winner, others, err = f.settle(ctx, v.Claim, briefTimeout)
+	winner, others, err := f.endRivalLineages(ctx, v.Claim, briefTimeout)
+	for err != nil && time.Since(began) < briefTimeout && backoff.Sleep(ctx, pollInterval) { // a new rival may have no keyring yet
+		winner, others, err = f.endRivalLineages(ctx, v.Claim, briefTimeout)
 	}
 	if winner.Next != v.Claim.Next {
-		return contest{rival: winner}, nil
+		return claimResult{rival: winner}, nil
 	}
 	if v.Fence != "" { // the wait is over, and the claim was then moved to the end of the old log
-		return contest{}, err
+		return claimResult{}, err
 	}
 	result, failure := f.awaitOldPrimaries(ctx, v, at, others)
 	if rival, found := f.findLaterClaim(ctx, v, at.store); found {
-		return contest{rival: rival}, nil
+		return claimResult{rival: rival}, nil
 	}
 	return result, cmp.Or(failure, err)
 }
@@ -108,18 +108,19 @@ func (f *follower) contest(ctx context.Context, v *view) (contest, error) {
 // findLaterClaim looks for the claim of another promotion that began during the wait. That promotion cannot stop this site with an
 // authenticated marker until one of the two new lineages has a keyring, so this site has to check.
 func (f *follower) findLaterClaim(ctx context.Context, v *view, store base.ObjectStore) (rival archiver.Marker, found bool) {
-	latest, _ := within(ctx, f.Site, briefTimeout, func(ctx context.Context) (link, error) { // a forced promotion ignores errors here
+	latest, _ := queryStore(ctx, f.Site, briefTimeout, func(ctx context.Context) (listing, error) { // a forced promotion ignores errors here
 		return f.newLineages().readIn(ctx, &v.state, store, v.Lineage)
 	})
 	rival, found = latest.Winner()
 	return rival, found && rival.After(v.Claim)
 }
 
-// awaitOldPrimaries waits for the bounds on loss of the old primaries. If they have none, it gives them fenceTime to see the claim.
-func (f *follower) awaitOldPrimaries(ctx context.Context, v *view, at link, others []ended) (result contest, _ error) {
+// awaitOldPrimaries waits for the bounds on loss of the old primaries. If they have none, it gives them claimNoticeTime to see
+// the claim.
+func (f *follower) awaitOldPrimaries(ctx context.Context, v *view, at listing, others []endedLineage) (result claimResult, _ error) {
 	longest, allEnded, unread := f.awaitLeases(ctx, v, at, others)
 	if longest == 0 && !allEnded && !v.Takeover {
-		backoff.Sleep(ctx, fenceTime)
+		backoff.Sleep(ctx, claimNoticeTime)
 	}
 	if unread == nil {
 		result.fence = describeFence(longest, allEnded)
@@ -127,7 +128,7 @@ func (f *follower) awaitOldPrimaries(ctx context.Context, v *view, at link, othe
 	if at.Bound.Wait == 0 || v.Takeover || v.Targeted || v.Ended {
 		return result, unread
 	}
-	latest, err := within(ctx, f.Site, failureTime, func(ctx context.Context) (link, error) {
+	latest, err := queryStore(ctx, f.Site, failureTimeout, func(ctx context.Context) (listing, error) {
 		return f.newLineages().readIn(ctx, &v.state, at.store, v.Lineage)
 	})
 	if err == nil {
@@ -139,9 +140,9 @@ func (f *follower) awaitOldPrimaries(ctx context.Context, v *view, at link, othe
 	return result, unread
 }
 
-// announce adopts the old primary's last roles, tokens and request limits, writes the claim, and lists the other claims on the
+// writeClaim adopts the old primary's last roles, tokens and request limits, writes the claim, and lists the other claims on the
 // lineage.
-func (f *follower) announce(ctx context.Context, v *view) (link, error) {
+func (f *follower) writeClaim(ctx context.Context, v *view) (listing, error) {
 	if !v.Takeover {
 		newest, err := f.lineages.last(ctx, &v.state, noLimit)
 		if err == nil {
@@ -151,26 +152,26 @@ func (f *follower) announce(ctx context.Context, v *view) (link, error) {
 			err = f.adoptRequestLimits(ctx, newest)
 		}
 		if err != nil && !v.Forced {
-			return link{}, err
+			return listing{}, err
 		}
 	}
 	store, err := f.lineages.storeFor(ctx, &v.state, v.Lineage)
 	if err != nil {
-		return link{}, err
+		return listing{}, err
 	}
 	if v.Takeover {
-		_ = f.adoptRequestLimits(ctx, link{lineage: v.Lineage, store: store}) // a takeover is forced, so it continues without the limits
+		_ = f.adoptRequestLimits(ctx, listing{lineage: v.Lineage, store: store}) // a takeover is forced, so it continues without the limits
 	}
 	if err := f.putMarker(ctx, store, v.Claim); err != nil {
-		return link{}, err
+		return listing{}, err
 	}
 	return f.lineages.readIn(ctx, &v.state, f.cfg.Pair.Destination(store), v.Lineage)
 }
 
-// settle runs after the claim own was written. It ensures that only one open (unclaimed) lineage remains among those that claims
-// connect to own. The latest promotion wins, and every other lineage gets a MarkReplaced. It returns the winning claim, and the
-// lineages that it has ended.
-func (s *Site) settle(ctx context.Context, own archiver.Marker, timeout time.Duration) (winner archiver.Marker, losers []ended, _ error) {
+// endRivalLineages runs after the claim own was written. It ensures that only one open (unclaimed) lineage remains among those
+// that claims connect to own. The latest promotion wins, and every other lineage gets a MarkReplaced. It returns the winning
+// claim, and the lineages that it has ended.
+func (s *Site) endRivalLineages(ctx context.Context, own archiver.Marker, timeout time.Duration) (winner archiver.Marker, losers []endedLineage, _ error) {
 	survey, unread := s.survey(ctx, timeout)
 	if !slices.Contains(survey.Lineage(own.Lineage).Claims, own) {
 		return own, nil, unread
@@ -201,24 +202,24 @@ func (s *Site) settle(ctx context.Context, own archiver.Marker, timeout time.Dur
 		}
 		kept := min(loser.Origin().Version, own.Version, winner.Version)
 		m := archiver.Marker{Kind: archiver.MarkReplaced, Lineage: loser.ID, Version: kept, Next: winner.Next, At: winner.At}
-		if err := run(ctx, s, failureTime, func(ctx context.Context) error { return s.putFinalMarker(ctx, store, m) }); err != nil {
+		if err := callStore(ctx, s, failureTimeout, func(ctx context.Context) error { return s.putFinalMarker(ctx, store, m) }); err != nil {
 			return winner, losers, err
 		}
-		losers = append(losers, ended{loser.ID, store})
+		losers = append(losers, endedLineage{loser.ID, store})
 	}
 	repeated, err := s.repeatReplacements(ctx, survey.Lineage(own.Next), own)
 	return winner, append(losers, repeated...), err
 }
 
-// repeatReplacements rewrites the markers with which an earlier call of settle ended rival lineages, and returns those lineages.
-// A marker that was written before either lineage had a keyring is not authenticated. It closes the lineage in a survey, but the
-// lineage's primary ignores it.
-func (s *Site) repeatReplacements(ctx context.Context, next *archiver.Surveyed, own archiver.Marker) (repeated []ended, _ error) {
+// repeatReplacements rewrites the markers with which an earlier call of endRivalLineages ended rival lineages, and returns those
+// lineages. A marker that was written before either lineage had a keyring is not authenticated. It closes the lineage in a
+// survey, but the lineage's primary ignores it.
+func (s *Site) repeatReplacements(ctx context.Context, next *archiver.Surveyed, own archiver.Marker) (repeated []endedLineage, _ error) {
 	for _, m := range next.From {
 		if m.Lineage == own.Lineage {
 			continue
 		}
-		store, err := within(ctx, s, failureTime, func(ctx context.Context) (base.ObjectStore, error) {
+		store, err := queryStore(ctx, s, failureTimeout, func(ctx context.Context) (base.ObjectStore, error) {
 			store, err := s.newLineages().storeFor(ctx, &state{}, m.Lineage)
 			if err != nil {
 				return nil, err
@@ -228,7 +229,7 @@ func (s *Site) repeatReplacements(ctx context.Context, next *archiver.Surveyed, 
 		if err != nil {
 			return repeated, err
 		}
-		repeated = append(repeated, ended{m.Lineage, store})
+		repeated = append(repeated, endedLineage{m.Lineage, store})
 	}
 	return repeated, nil
 }
@@ -262,7 +263,7 @@ func (s *Site) sendMarkers(ctx context.Context) {
 		for _, m := range slices.Backward(v.Unsent) {
 			wait = retryDelay
 			err := s.sendMarker(ctx, v, m)
-			if err != nil && m.Kind == archiver.MarkEnd && v.ending() {
+			if err != nil && m.Kind == archiver.MarkEnd && v.endMarkerPending() {
 				s.report(ctx, following, err, func(st *state) *string { return &st.Error })
 			}
 		}
@@ -274,7 +275,7 @@ func (s *Site) sendMarker(ctx context.Context, v *view, m archiver.Marker) error
 	if v.Confined != nil && s.cfg.Archive.Store == nil {
 		return errNoOwnArchive
 	}
-	ctx, cancel := archiver.UntilSilent(ctx, failureTime)
+	ctx, cancel := archiver.UntilSilent(ctx, failureTimeout)
 	defer cancel()
 	store, err := s.newLineages().storeFor(ctx, &v.state, m.Lineage)
 	if err == nil {
@@ -283,13 +284,13 @@ func (s *Site) sendMarker(ctx context.Context, v *view, m archiver.Marker) error
 	if err == nil && m.Kind == archiver.MarkReplaced { // the site may have been restored into a new archive
 		err = s.cfg.Pair.ShareKeyring(ctx, m.Next)
 	}
-	var losers []ended
+	var losers []endedLineage
 	if err == nil && (m.Kind == archiver.MarkSuccessor || m.Kind == archiver.MarkReplaced) {
-		_, losers, err = s.settle(ctx, m, slowTimeout)
+		_, losers, err = s.endRivalLineages(ctx, m, slowTimeout)
 	}
 	if err == nil && len(losers) > 0 {
 		survey, _ := s.survey(ctx, briefTimeout)
-		_ = s.cfg.Pair.PublishReplacements(ctx, survey.Lineage(m.Next)) // lookAround retries this
+		_ = s.cfg.Pair.PublishReplacements(ctx, survey.Lineage(m.Next)) // surveyPair retries this
 	}
 	if err != nil {
 		return err

@@ -59,17 +59,17 @@ func (c *confinement) warning() string {
 		archiver.LineageName(cmp.Or(c.Inherited.Lineage, c.Claim.Lineage)))
 }
 
-// joinPair ends the confinement of a primary, and waits up to failureTime for its claim to reach the other archive too.
+// joinPair ends the confinement of a primary, and waits up to failureTimeout for its claim to reach the other archive too.
 func (s *Site) joinPair(ctx context.Context) error {
 	var claim archiver.Marker
 	err := s.update(ctx, func(st *state) error {
 		if st.Phase != primary || st.Confined == nil {
-			return errMoved
+			return errStateChanged
 		}
 		claim = st.Confined.Claim
 		for _, m := range []archiver.Marker{claim, st.Confined.Inherited} { // markers are sent in reverse order
-			if m.Next != 0 && !st.awaitsStore(m) {
-				st.send(m)
+			if m.Next != 0 && !st.isQueued(m) {
+				st.queueMarker(m)
 			}
 		}
 		st.Confined = nil
@@ -78,9 +78,9 @@ func (s *Site) joinPair(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	bounded, cancel := context.WithTimeout(ctx, failureTime)
+	bounded, cancel := context.WithTimeout(ctx, failureTimeout)
 	defer cancel()
-	_, _ = s.await(bounded, func(v *view) bool { return !v.awaitsStore(claim) }) // until the claim is sent, the status shows a warning
+	_, _ = s.await(bounded, func(v *view) bool { return !v.isQueued(claim) }) // until the claim is sent, the status shows a warning
 	return nil
 }
 

@@ -10,12 +10,12 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// failureTime is how long Demote and Promote wait while a step keeps failing, and the idle timeout of most archive operations. It
+// failureTimeout is how long Demote and Promote wait while a step keeps failing, and the idle timeout of most archive operations. It
 // is longer than a failover within the cluster takes.
-const failureTime = 20 * time.Second
+const failureTimeout = 20 * time.Second
 
-// wayOut is the advice for a site that is neither the primary nor a standby of its pair.
-const wayOut = "rebuild it as a standby, with --standby (Standby.Bootstrap) and empty data directories. " +
+// rebuildAdvice is the advice for a site that is neither the primary nor a standby of its pair.
+const rebuildAdvice = "rebuild it as a standby, with --standby (Standby.Bootstrap) and empty data directories. " +
 	"If the other site cannot be the primary, cachectl standby promote --force promotes this one with only the data that it has"
 
 // errRetired returns the error for an attempt to change the role of a site that is superseded or in a drill.
@@ -24,15 +24,15 @@ func errRetired(st *state) error {
 	case st.Drill:
 		return fmt.Errorf("%w: this site has the test writes of a drill; to end it, rebuild the site with --standby (Standby.Bootstrap) and empty data directories", base.ErrInvalid)
 	case st.Newcomer != "":
-		return fmt.Errorf("%w: this site is not the primary, because %s; %s", base.ErrInvalid, cmp.Or(st.Refusal, "it is new or restored"), wayOut)
+		return fmt.Errorf("%w: this site is not the primary, because %s; %s", base.ErrInvalid, cmp.Or(st.Refusal, "it is new or restored"), rebuildAdvice)
 	}
-	return fmt.Errorf("%w: another site was promoted in place of this one; %s", base.ErrInvalid, wayOut)
+	return fmt.Errorf("%w: another site was promoted in place of this one; %s", base.ErrInvalid, rebuildAdvice)
 }
 
 // Demote makes a primary a standby, and returns once its archive has all its writes and the end marker. checkArchive is called
 // before anything changes.
 func (s *Site) Demote(ctx context.Context, checkArchive func(context.Context) error) error {
-	if !s.inUse() {
+	if !s.stateIsReadable() {
 		return base.NotFinalized("a switchover")
 	}
 	v, err := s.await(ctx, func(v *view) bool { return v.Phase != opening && v.Phase != resuming })
@@ -48,7 +48,7 @@ func (s *Site) Demote(ctx context.Context, checkArchive func(context.Context) er
 	if v = s.known.Load(); v.Phase == demoting {
 		_, _ = s.cfg.Host.FenceShards(ctx, v.record) // wakes the leader early; the leader fences the shards again
 	}
-	v, err = s.await(ctx, func(v *view) bool { return v.Phase != demoting && !v.ending() })
+	v, err = s.await(ctx, func(v *view) bool { return v.Phase != demoting && !v.endMarkerPending() })
 	if err != nil {
 		return unfinished("demotion", err)
 	}
@@ -63,7 +63,7 @@ func (s *Site) checkDemotion(ctx context.Context, checkArchive func(context.Cont
 	if s.cfg.Archive.Store == nil {
 		return fmt.Errorf("%w: a demotion hands over through the archive; set --archive or Options.Archive", base.ErrInvalid)
 	}
-	err := run(ctx, s, failureTime, func(ctx context.Context) error {
+	err := callStore(ctx, s, failureTimeout, func(ctx context.Context) error {
 		if err := checkArchive(ctx); err != nil {
 			return err
 		}
@@ -76,7 +76,7 @@ func (s *Site) checkDemotion(ctx context.Context, checkArchive func(context.Cont
 }
 
 // await waits for a site state for which done returns true. It fails if reading the state, or the current step, keeps failing for
-// failureTime.
+// failureTimeout.
 func (s *Site) await(ctx context.Context, done func(*view) bool) (*view, error) {
 	for working := time.Now(); ; {
 		changed := s.changed.Changed()
@@ -90,7 +90,7 @@ func (s *Site) await(ctx context.Context, done func(*view) bool) (*view, error) 
 		default:
 			working = time.Now()
 		}
-		if err != nil && (!base.Retryable(err) || time.Since(working) > failureTime) {
+		if err != nil && (!base.Retryable(err) || time.Since(working) > failureTimeout) {
 			return nil, err
 		}
 		if !backoff.SleepOrWake(ctx, tick/4, changed) {

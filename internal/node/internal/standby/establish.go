@@ -12,16 +12,18 @@ import (
 // site have stored its role.
 var errUndecided = fmt.Errorf("%w: the nodes that bootstrapped this site have yet to check its archives", base.ErrUnavailable)
 
-// unplaced reports whether a site is a primary only by default: it was never promoted, and no check has confirmed it as the
+// roleUndecided reports whether a site is a primary only by default: it was never promoted, and no check has confirmed it as the
 // primary of its pair.
-func (st *state) unplaced() bool { return st.Phase == primary && !st.Established && st.Claim.Next == 0 }
+func (st *state) roleUndecided() bool {
+	return st.Phase == primary && !st.Established && st.Claim.Next == 0
+}
 
-// place decides whether a site that is a primary only by default may serve, and stores the result. A restored site becomes a
-// newcomer, which must find its role first. So does a site with neither an archived log nor data, unless both archives show no
-// other lineage. Of two sites that start at the same time, at least one sees the other's claim.
-func (s *Site) place(ctx context.Context) error {
+// decideFirstRole decides whether a site that is a primary only by default may serve, and stores the result. A restored site
+// becomes a newcomer, which must find its role first. So does a site with neither an archived log nor data, unless both archives
+// show no other lineage. Of two sites that start at the same time, at least one sees the other's claim.
+func (s *Site) decideFirstRole(ctx context.Context) error {
 	v, err := s.readEarly(ctx)
-	if err != nil || !v.unplaced() {
+	if err != nil || !v.roleUndecided() {
 		return err
 	}
 	lineage, err := s.cfg.Host.Lineage()
@@ -31,9 +33,9 @@ func (s *Site) place(ctx context.Context) error {
 	survey, unread := s.survey(ctx, storeTimeout)
 	inUse := survey.Lineage(lineage).Store != nil
 	if !inUse && v.Origin != nil {
-		return s.replaceUnplaced(ctx, *v.Origin)
+		return s.replaceUndecided(ctx, *v.Origin)
 	}
-	alone := !inUse && !s.joined && unread == nil && s.staysAlone(ctx, survey, lineage)
+	alone := !inUse && !s.joined && unread == nil && s.claimIfAlone(ctx, survey, lineage)
 	if alone {
 		return s.establish(ctx)
 	}
@@ -49,12 +51,12 @@ func (s *Site) place(ctx context.Context) error {
 	case s.joined:
 		return errUndecided
 	}
-	return s.replaceUnplaced(ctx, emptyState(lineage))
+	return s.replaceUndecided(ctx, emptyState(lineage))
 }
 
-// staysAlone reports whether this site has the only open lineage. If the survey shows no other, it publishes the site's first
+// claimIfAlone reports whether this site has the only open lineage. If the survey shows no other, it publishes the site's first
 // claim, and surveys the archives again to detect a site that started at the same time.
-func (s *Site) staysAlone(ctx context.Context, survey *archiver.Survey, lineage uint32) bool {
+func (s *Site) claimIfAlone(ctx context.Context, survey *archiver.Survey, lineage uint32) bool {
 	if len(survey.Open(lineage)) > 0 {
 		return false
 	}
@@ -73,7 +75,7 @@ func (s *Site) hasKeys(ctx context.Context) (bool, error) {
 // establish records that the site is the primary of its pair, so that no node checks that again.
 func (s *Site) establish(ctx context.Context) error {
 	return s.update(ctx, func(st *state) error {
-		if st.unplaced() {
+		if st.roleUndecided() {
 			st.Established = true
 			st.Origin = nil
 		}
@@ -81,10 +83,10 @@ func (s *Site) establish(ctx context.Context) error {
 	})
 }
 
-// replaceUnplaced stores a new state, unless another node has decided the site's role in the meantime.
-func (s *Site) replaceUnplaced(ctx context.Context, next state) error {
+// replaceUndecided stores a new state, unless another node has decided the site's role in the meantime.
+func (s *Site) replaceUndecided(ctx context.Context, next state) error {
 	return s.update(ctx, func(st *state) error {
-		if st.unplaced() {
+		if st.roleUndecided() {
 			*st = next
 		}
 		return nil
@@ -96,7 +98,7 @@ func (s *Site) replaceUnplaced(ctx context.Context, next state) error {
 func (s *Site) establishOnceArchived(ctx context.Context) {
 	v := s.known.Load()
 	matters := s.cfg.Paired() || v.Origin != nil
-	if matters && v.unplaced() && s.cfg.Archiver().Position().Archived != 0 {
+	if matters && v.roleUndecided() && s.cfg.Archiver().Position().Archived != 0 {
 		_ = s.establish(ctx) // retried in the next round
 	}
 }

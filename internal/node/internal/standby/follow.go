@@ -95,7 +95,7 @@ func (f *follower) poll(ctx context.Context, v *view, tail *archiver.Tail, limit
 			f.ahead = segments[len(segments)-1]
 		}
 	}
-	f.news.Notify()
+	f.policyHint.Notify()
 	return segments, more, err
 }
 
@@ -108,7 +108,7 @@ func (f *follower) advance(ctx context.Context, v *view, limit base.Version) (mo
 	}
 	store, err := f.lineages.storeOf(ctx, &v.state, v.Lineage)
 	if errors.Is(err, errNoLog) {
-		return f.crossWithoutLog(ctx, v, err)
+		return f.switchWithoutLog(ctx, v, err)
 	}
 	if err != nil {
 		return false, err
@@ -127,7 +127,7 @@ func (f *follower) advance(ctx context.Context, v *view, limit base.Version) (mo
 	if claimed && (v.Phase != promoting || v.Claim.Lineage != v.Lineage) {
 		end = min(end, claim.Version)
 		if v.Position >= end || claim.Kind == archiver.MarkReplaced {
-			return f.cross(ctx, v, at, claim)
+			return f.switchToSuccessor(ctx, v, at, claim)
 		}
 	}
 	switch {
@@ -169,10 +169,10 @@ func (f *follower) checkComplete(ctx context.Context, v *view, reached base.Vers
 		base.ErrCorrupt, archiver.LineageName(v.Lineage), archiver.Point(v.Position))
 }
 
-// crossWithoutLog handles a standby that finds no log of its lineage, because its source was changed to the archive of a new
+// switchWithoutLog handles a standby that finds no log of its lineage, because its source was changed to the archive of a new
 // primary. The copy of the claim in that archive shows whether the standby needs more of the old log, or can switch to the
 // successor.
-func (f *follower) crossWithoutLog(ctx context.Context, v *view, noLog error) (crossed bool, _ error) {
+func (f *follower) switchWithoutLog(ctx context.Context, v *view, noLog error) (switched bool, _ error) {
 	copies, err := f.lineages.readCopies(ctx, &v.state, v.Lineage)
 	claim, claimed := copies.Winner()
 	switch {
@@ -185,12 +185,12 @@ func (f *follower) crossWithoutLog(ctx context.Context, v *view, noLog error) (c
 	if v.Ended {
 		copies.End = v.Position
 	}
-	return f.cross(ctx, v, link{Markers: copies, lineage: v.Lineage}, claim)
+	return f.switchToSuccessor(ctx, v, listing{Markers: copies, lineage: v.Lineage}, claim)
 }
 
-// cross switches the standby to the lineage that a claim has started, provided that the standby has exactly the data from which
-// that lineage started. It waits until the new lineage has a log, because the claim can be withdrawn until then.
-func (f *follower) cross(ctx context.Context, v *view, at link, claim archiver.Marker) (crossed bool, _ error) {
+// switchToSuccessor switches the standby to the lineage that a claim has started, provided that the standby has exactly the data
+// from which that lineage started. It waits until the new lineage has a log, because the claim can be withdrawn until then.
+func (f *follower) switchToSuccessor(ctx context.Context, v *view, at listing, claim archiver.Marker) (switched bool, _ error) {
 	if claim.Kind == archiver.MarkReplaced || at.lastChange(&v.state) > claim.Version {
 		if !v.Discarded {
 			next := v.state

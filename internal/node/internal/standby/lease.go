@@ -75,7 +75,7 @@ func (s *Site) followLease(ctx context.Context) {
 			wait = renewalInterval(s.knownMaxLag()) / 2
 			began := time.Now()
 			s.exchangeLeases(ctx, min(wait/2, readTimeout))
-			if !s.lease.holds() {
+			if !s.lease.allowsWrites() {
 				wait = min(wait, 2*tick)
 			}
 			wait = max(wait-time.Since(began), tick/4)
@@ -95,14 +95,14 @@ func (s *Site) knownMaxLag() time.Duration {
 // awaitLease reports whether the bound on loss lets this node acknowledge a write. It waits up to leaseGrace for the node's first
 // lease.
 func (s *Site) awaitLease(ctx context.Context) bool {
-	if s.lease.holds() {
+	if s.lease.allowsWrites() {
 		return true
 	}
 	ctx, cancel := s.cfg.CallTimeout.Bound(ctx)
 	defer cancel()
 	for {
 		changed := s.lease.changed.Changed()
-		if s.lease.holds() {
+		if s.lease.allowsWrites() {
 			return true
 		}
 		grace := s.lease.graceLeft()
@@ -117,13 +117,13 @@ func (s *Site) awaitLease(ctx context.Context) bool {
 func (s *Site) wantsFirstLease() bool {
 	b := s.known.Load().Bound
 	turningOn := s.cfg.MaxLag > 0 && !b.Published && s.cfg.Host.UsesFormat(base.Format050)
-	return s.lease.isNew() && (turningOn || !s.lease.holds())
+	return s.lease.isNew() && (turningOn || !s.lease.allowsWrites())
 }
 
 // AcceptsWrites reports whether the site is the primary, and the bound on loss allows writes. It does not wait.
 func (s *Site) AcceptsWrites() bool {
 	superseded := s.gate != nil && s.gate.rival.Load()
-	return s.Role() == base.SitePrimary && s.lease.holds() && !superseded
+	return s.Role() == base.SitePrimary && s.lease.allowsWrites() && !superseded
 }
 
 // CheckBound returns the error that a write would get, if this node belongs to a primary and the bound on loss makes it refuse
@@ -164,7 +164,7 @@ func (s *Site) AdmitData(ctx context.Context) error {
 // then have taken over without that write.
 func (s *Site) ConfirmData(ctx context.Context) error {
 	if s.gate != nil && s.gate.wasPaused() {
-		s.gate.look(ctx)
+		s.gate.poll(ctx)
 	}
 	if s.awaitLease(ctx) {
 		return nil

@@ -23,12 +23,12 @@ type lineages struct {
 	cfg   *Config
 	found map[uint32]base.ObjectStore
 	// maxAge is how long read reuses a cached listing.
-	maxAge time.Duration
-	links  map[uint32]link
+	maxAge   time.Duration
+	listings map[uint32]listing
 }
 
 func (s *Site) newLineages() *lineages {
-	return &lineages{cfg: &s.cfg, found: map[uint32]base.ObjectStore{}, links: map[uint32]link{}}
+	return &lineages{cfg: &s.cfg, found: map[uint32]base.ObjectStore{}, listings: map[uint32]listing{}}
 }
 
 // storeOf returns the archive that holds the log of a lineage.
@@ -73,8 +73,8 @@ func (l *lineages) readCopies(ctx context.Context, st *state, lineage uint32) (m
 	return markers, err
 }
 
-// link is the listed markers of a lineage, with the archive that holds them and the time of the listing.
-type link struct {
+// listing holds the markers of a lineage, with the archive that has them and the time of the listing.
+type listing struct {
 	archiver.Markers
 	lineage uint32
 	store   base.ObjectStore
@@ -83,28 +83,28 @@ type link struct {
 
 // read finds a lineage and lists its markers. It omits the claims of this site's current promotion, and of promotions that it is
 // withdrawing.
-func (l *lineages) read(ctx context.Context, st *state, lineage uint32) (link, error) {
-	if known := l.links[lineage]; time.Since(known.listed) < l.maxAge {
+func (l *lineages) read(ctx context.Context, st *state, lineage uint32) (listing, error) {
+	if known := l.listings[lineage]; time.Since(known.listed) < l.maxAge {
 		return known, nil
 	}
 	store, err := l.storeOf(ctx, st, lineage)
 	if err != nil {
-		return link{}, err
+		return listing{}, err
 	}
 	return l.readIn(ctx, st, store, lineage)
 }
 
 // readIn is like read for a known archive, and always makes a new listing.
-func (l *lineages) readIn(ctx context.Context, st *state, store base.ObjectStore, lineage uint32) (link, error) {
+func (l *lineages) readIn(ctx context.Context, st *state, store base.ObjectStore, lineage uint32) (listing, error) {
 	ownIsSealed := st.Own && l.cfg.Host.UsesFormat(base.Format040)
 	authenticate := st.Sealed || ownIsSealed
 	markers, err := l.cfg.Pair.ReadMarkers(ctx, store, lineage, authenticate)
 	if err != nil {
-		return link{}, err
+		return listing{}, err
 	}
 	markers.Claims = slices.DeleteFunc(markers.Claims, func(m archiver.Marker) bool { return st.hasClaimed(m.Next) })
-	l.links[lineage] = link{Markers: markers, lineage: lineage, store: store, listed: time.Now()}
-	return l.links[lineage], nil
+	l.listings[lineage] = listing{Markers: markers, lineage: lineage, store: store, listed: time.Now()}
+	return l.listings[lineage], nil
 }
 
 // hasClaimed reports whether next is the new lineage of this site's last promotion, or of a promotion whose marker is still queued.
@@ -113,7 +113,7 @@ func (st *state) hasClaimed(next uint32) bool {
 }
 
 // lastChange returns an upper bound on the versions of the changes that the standby has from this lineage.
-func (k *link) lastChange(st *state) base.Version {
+func (k *listing) lastChange(st *state) base.Version {
 	if k.End != 0 {
 		return min(st.Changed, k.End)
 	}
@@ -122,10 +122,10 @@ func (k *link) lastChange(st *state) base.Version {
 
 // last follows the chain of successors from the standby's lineage, as far as the standby could replay them. It stops at the
 // lineage that contains the version upTo.
-func (l *lineages) last(ctx context.Context, st *state, upTo base.Version) (link, error) {
+func (l *lineages) last(ctx context.Context, st *state, upTo base.Version) (listing, error) {
 	at, err := l.read(ctx, st, st.Lineage)
 	if err != nil {
-		return link{}, err
+		return listing{}, err
 	}
 	changed := at.lastChange(st)
 	for range maxHops {
@@ -146,7 +146,7 @@ func (l *lineages) last(ctx context.Context, st *state, upTo base.Version) (link
 
 // survey lists the lineages and claims in both archives. After an error, the result contains what could be read.
 func (s *Site) survey(ctx context.Context, timeout time.Duration) (*archiver.Survey, error) {
-	survey, err := within(ctx, s, failureTime, func(ctx context.Context) (*archiver.Survey, error) { return s.cfg.Pair.Survey(ctx, timeout), nil })
+	survey, err := queryStore(ctx, s, failureTimeout, func(ctx context.Context) (*archiver.Survey, error) { return s.cfg.Pair.Survey(ctx, timeout), nil })
 	if err != nil {
 		survey = new(archiver.Pair).Survey(ctx, timeout)
 	}
@@ -155,7 +155,7 @@ func (s *Site) survey(ctx context.Context, timeout time.Duration) (*archiver.Sur
 
 // rivals returns the open (unclaimed) lineages that a claim would end, apart from the lineage that it continues.
 func (s *Site) rivals(ctx context.Context, survey *archiver.Survey, claim archiver.Marker) ([]*archiver.Surveyed, error) {
-	rivals, err := within(ctx, s, failureTime, func(ctx context.Context) ([]*archiver.Surveyed, error) { return survey.Rivals(ctx, claim) })
+	rivals, err := queryStore(ctx, s, failureTimeout, func(ctx context.Context) ([]*archiver.Surveyed, error) { return survey.Rivals(ctx, claim) })
 	return slices.DeleteFunc(rivals, func(l *archiver.Surveyed) bool { return l.Store == nil && s.known.Load().hasClaimed(l.ID) }), err
 }
 
@@ -166,14 +166,14 @@ func (s *Site) provenRivals(ctx context.Context, v *view, survey *archiver.Surve
 		if l.Store != nil || !v.Sealed {
 			return false
 		}
-		authentic, err := within(ctx, s, storeTimeout, func(ctx context.Context) (bool, error) { return s.cfg.Pair.IsAuthentic(ctx, l.Origin()) })
+		authentic, err := queryStore(ctx, s, storeTimeout, func(ctx context.Context) (bool, error) { return s.cfg.Pair.IsAuthentic(ctx, l.Origin()) })
 		return err == nil && !authentic
 	})
 }
 
-// within runs a call to an object store, which may hang. It abandons the call once the store has not responded for timeout, or
+// queryStore runs a call to an object store, which may hang. It abandons the call once the store has not responded for timeout, or
 // when ctx is done.
-func within[T any](ctx context.Context, s *Site, timeout time.Duration, call func(context.Context) (T, error)) (none T, _ error) {
+func queryStore[T any](ctx context.Context, s *Site, timeout time.Duration, call func(context.Context) (T, error)) (none T, _ error) {
 	bounded, cancel := archiver.UntilSilent(ctx, timeout)
 	defer cancel()
 	result := make(chan T, 1)
@@ -193,8 +193,8 @@ func within[T any](ctx context.Context, s *Site, timeout time.Duration, call fun
 	return none, err
 }
 
-// run is like within, for a call without a result.
-func run(ctx context.Context, s *Site, timeout time.Duration, call func(context.Context) error) error {
-	_, err := within(ctx, s, timeout, func(ctx context.Context) (none struct{}, _ error) { return none, call(ctx) })
+// callStore is like queryStore, for a call without a result.
+func callStore(ctx context.Context, s *Site, timeout time.Duration, call func(context.Context) error) error {
+	_, err := queryStore(ctx, s, timeout, func(ctx context.Context) (none struct{}, _ error) { return none, call(ctx) })
 	return err
 }

@@ -28,7 +28,7 @@ func (s *Site) endIfOvertaken(ctx context.Context, timeout time.Duration) (none 
 		return none, nil
 	}
 	m := archiver.Marker{Kind: archiver.MarkReplaced, Lineage: lineage, Version: min(own.Version, later.Version), Next: later.Next, At: later.At}
-	if err := run(ctx, s, failureTime, func(ctx context.Context) error { return s.putFinalMarker(ctx, s.cfg.Archive.Store, m) }); err != nil {
+	if err := callStore(ctx, s, failureTimeout, func(ctx context.Context) error { return s.putFinalMarker(ctx, s.cfg.Archive.Store, m) }); err != nil {
 		return none, err
 	}
 	return m, nil
@@ -50,7 +50,7 @@ func (s *Site) findLaterPromotion(ctx context.Context, own archiver.Marker, time
 
 // hasLog reports whether either archive holds a log of a lineage.
 func (s *Site) hasLog(ctx context.Context, lineage uint32, timeout time.Duration) bool {
-	return run(ctx, s, timeout, func(ctx context.Context) error {
+	return callStore(ctx, s, timeout, func(ctx context.Context) error {
 		_, err := s.newLineages().storeOf(ctx, &state{}, lineage)
 		return err
 	}) == nil
@@ -62,5 +62,5 @@ func (s *Site) yieldIfOvertaken(ctx context.Context) error {
 	if err != nil || ended.Next == 0 {
 		return err
 	}
-	return s.lookInLineage(ctx)
+	return s.checkOwnMarkers(ctx)
 }

@@ -17,8 +17,8 @@ import (
 const (
 	// monitorInterval is how often a primary surveys the archives, and how often a standby sends a heartbeat.
 	monitorInterval = time.Minute
-	// silentTime is how long a standby may go without sending a heartbeat before the primary raises an alert.
-	silentTime = 3 * monitorInterval
+	// heartbeatTimeout is how long a standby may go without sending a heartbeat before the primary raises an alert.
+	heartbeatTimeout = 3 * monitorInterval
 	// proofInterval is how often each node of a standby proves that it could take over, by testing its master key and its write
 	// access to the archives. The interval is proofRetry after a failed proof, and minProofInterval when a diagnosis requests a
 	// proof.
@@ -86,31 +86,31 @@ func (s *Site) watchPair(ctx context.Context) {
 			s.note(f, "")
 		}
 	}()
-	var looked, renewed time.Time
+	var surveyed, renewed time.Time
 	for wait, failures := time.Duration(0), 0; backoff.Sleep(ctx, wait); {
 		if s.checking.Load() {
 			wait = tick
 			continue
 		}
 		wait = monitorInterval
-		if s.publishClaim(ctx, failureTime) == nil {
+		if s.publishClaim(ctx, failureTimeout) == nil {
 			failures = 0
 		} else { // the first keyring may not exist yet; the archiver reports a failing archive
 			wait = backoff.Delay(tick, successorInterval, failures)
 			failures++
 		}
 		_ = s.yieldIfOvertaken(ctx) // retried in the next round
-		if time.Since(looked) < monitorInterval {
+		if time.Since(surveyed) < monitorInterval {
 			continue
 		}
-		looked = time.Now()
+		surveyed = time.Now()
 		renews := time.Since(renewed) >= min(s.cfg.Archive.Retention, maxRenewalAge)/2
-		err := run(ctx, s, failureTime, func(ctx context.Context) error { return s.lookAround(ctx, began, renews) }) // after an error, the findings stay
+		err := callStore(ctx, s, failureTimeout, func(ctx context.Context) error { return s.surveyPair(ctx, began, renews) }) // after an error, the findings stay
 		if errors.Is(err, archiver.ErrNotArchiving) && s.since(began) < monitorInterval {
-			looked, wait = time.Time{}, retryDelay
+			surveyed, wait = time.Time{}, retryDelay
 		}
 		if err == nil && renews {
-			renewed = looked
+			renewed = surveyed
 		}
 		if s.cfg.Paired() {
 			s.checkStandbys(ctx, began)
@@ -129,20 +129,20 @@ func (s *Site) publishClaim(ctx context.Context, timeout time.Duration) error {
 	if claim.Next != lineage {
 		claim = archiver.Marker{Kind: archiver.MarkSuccessor, Next: lineage}
 	}
-	return run(ctx, s, timeout, func(ctx context.Context) error { return s.cfg.Pair.Publish(ctx, claim) })
+	return callStore(ctx, s, timeout, func(ctx context.Context) error { return s.cfg.Pair.Publish(ctx, claim) })
 }
 
-// lookAround surveys both archives, and updates the findings and the count of lost transactions. since is the time, as a version,
+// surveyPair surveys both archives, and updates the findings and the count of lost transactions. since is the time, as a version,
 // when this node became the primary's leader. If renewFences is set, it also uploads the markers again, so that no lifecycle rule
 // deletes them.
-func (s *Site) lookAround(ctx context.Context, since base.Version, renewFences bool) (failures error) {
+func (s *Site) surveyPair(ctx context.Context, since base.Version, renewFences bool) (failures error) {
 	lineage, err := s.cfg.Host.Lineage()
 	if err != nil {
 		return err
 	}
 	survey := s.cfg.Pair.Survey(ctx, slowTimeout)
 	if len(survey.Lineage(lineage).Claims) > 0 { // the lineage's own markers may have been deleted, so check the copies
-		failures = s.lookInCopies(ctx, s.cfg.Archive.Store)
+		failures = s.checkClaimCopies(ctx, s.cfg.Archive.Store)
 	}
 	var stray string
 	for _, l := range survey.Open(lineage) {
@@ -187,15 +187,15 @@ func (s *Site) CheckNow(ctx context.Context) {
 	}
 }
 
-// tendStandby does the work that a standby repeats every monitorInterval. newest is the last lineage that the standby can reach.
-func (f *follower) tendStandby(ctx context.Context, newest link) error {
+// maintainStandby does the work that a standby repeats every monitorInterval. newest is the last lineage that the standby can reach.
+func (f *follower) maintainStandby(ctx context.Context, newest listing) error {
 	f.lowerSettings(ctx)
 	f.sendHeartbeat(ctx, newest)
 	return f.adoptRequestLimits(ctx, newest)
 }
 
 // adoptRequestLimits copies the primary's limits on remembered request IDs into the standby's state.
-func (f *follower) adoptRequestLimits(ctx context.Context, newest link) error {
+func (f *follower) adoptRequestLimits(ctx context.Context, newest listing) error {
 	limits, err := f.tailOf(newest.store, newest.lineage).RequestLimits(ctx)
 	if err != nil || limits.Retention == 0 {
 		return err
@@ -210,7 +210,7 @@ func (f *follower) adoptRequestLimits(ctx context.Context, newest link) error {
 
 // checkReplaced returns an error if the followed lineage has gone silent, and a rival lineage has taken over without leaving a
 // claim among its markers.
-func (s *Site) checkReplaced(ctx context.Context, v *view, newest link) error {
+func (s *Site) checkReplaced(ctx context.Context, v *view, newest listing) error {
 	if len(newest.Claims) > 0 || s.since(v.Position) < s.delay(&v.state)+idleSilence {
 		return nil
 	}
@@ -284,7 +284,7 @@ func (s *Site) prove(ctx context.Context, requested bool) {
 	if !due {
 		return
 	}
-	err := run(ctx, s, failureTime, func(ctx context.Context) error {
+	err := callStore(ctx, s, failureTimeout, func(ctx context.Context) error {
 		newest, err := s.newLineages().last(ctx, &v.state, noLimit)
 		if err != nil {
 			return err

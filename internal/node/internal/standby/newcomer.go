@@ -23,15 +23,15 @@ const pingTime = successorInterval + 2*storeTimeout + 2*time.Second
 type newcomer string
 
 const (
-	empty    newcomer = "empty"    // no data
-	restored newcomer = "restored" // the data from some point of state.Lineage
-	current  newcomer = "current"  // everything that the log of state.Lineage had, so replay can continue from it
+	emptySite    newcomer = "empty"    // no data
+	restoredSite newcomer = "restored" // the data from some point of state.Lineage
+	upToDateSite newcomer = "current"  // everything that the log of state.Lineage had, so replay can continue from it
 )
 
-// placeNewcomer is the stepFunc of a newcomer. The newcomer becomes the primary only if it replaces the last primary of its own
+// decideNewcomerRole is the stepFunc of a newcomer. The newcomer becomes the primary only if it replaces the last primary of its own
 // site, and that primary has stopped. Otherwise it becomes a standby if its data allows that, and refuses to serve if not.
-func (s *Site) placeNewcomer(ctx context.Context, v *view) (time.Duration, error) {
-	if v.Newcomer != current { // a new lineage can start only on fenced shards
+func (s *Site) decideNewcomerRole(ctx context.Context, v *view) (time.Duration, error) {
+	if v.Newcomer != upToDateSite { // a new lineage can start only on fenced shards
 		if _, err := s.cfg.Host.FenceShards(ctx, v.record); err != nil {
 			return 0, err
 		}
@@ -42,7 +42,7 @@ func (s *Site) placeNewcomer(ctx context.Context, v *view) (time.Duration, error
 	for _, l := range holders {
 		ours := l.Own && l.End == 0 || l.Store == nil && l.ID == v.Lineage
 		logMissing = logMissing || l.Store == nil
-		inUse := !ours || v.Newcomer == empty || v.Lineage == 0
+		inUse := !ours || v.Newcomer == emptySite || v.Lineage == 0
 		if !inUse && unread == nil {
 			inUse, unread = s.isRunning(ctx, l)
 		}
@@ -57,10 +57,10 @@ func (s *Site) placeNewcomer(ctx context.Context, v *view) (time.Duration, error
 			"make both archives readable or, if there is no other primary, run cachectl standby promote --force: %w", unread)
 	case other == nil:
 		next.takeOver(claim)
-		if v.Newcomer != empty { // also covers a site that an earlier version restored without confinement
+		if v.Newcomer != emptySite { // also covers a site that an earlier version restored without confinement
 			next.Confined = s.confine(ctx, survey, claim, logMissing)
 		}
-	case v.Newcomer == current:
+	case v.Newcomer == upToDateSite:
 		s.cfg.Logger.Warn("the pair has another lineage in use, so this restored site is a standby", "lineage", archiver.LineageName(other.ID))
 		next.followPair()
 	default:
@@ -91,7 +91,7 @@ func (s *Site) forceTakeover(ctx context.Context, v *view) error {
 	}
 	return s.update(ctx, func(st *state) error {
 		if st.job() != v.job() {
-			return errMoved
+			return errStateChanged
 		}
 		st.takeOver(claim)
 		st.Confined = nil
@@ -111,7 +111,7 @@ func (s *Site) planTakeover(ctx context.Context, v *view) (claim archiver.Marker
 		timeout = slowTimeout
 	}
 	survey, unread := s.survey(ctx, timeout)
-	if v.Newcomer == empty || v.Lineage == 0 {
+	if v.Newcomer == emptySite || v.Lineage == 0 {
 		return claim, survey.Open(v.Lineage), survey, unread
 	}
 	for _, l := range survey.Family(v.Lineage) {
@@ -142,7 +142,7 @@ func (s *Site) isRunning(ctx context.Context, l *archiver.Surveyed) (bool, error
 		return l.Store == nil && s.since(l.Origin().At) < successorGrace, nil
 	}
 	silence := idleSilence + s.cfg.Archive.Interval
-	return within(ctx, s, failureTime, func(ctx context.Context) (running bool, _ error) {
+	return queryStore(ctx, s, failureTimeout, func(ctx context.Context) (running bool, _ error) {
 		head, err := archiver.NewTail(l.Store, l.ID, nil).End(ctx, s.ago(silence))
 		wait := silence - s.since(head)
 		if err == nil && wait > 0 && s.cfg.Host.UsesFormat(base.Format040) {
@@ -159,7 +159,7 @@ func (s *Site) isRunning(ctx context.Context, l *archiver.Surveyed) (bool, error
 
 // AwaitRole waits until a site that has just started has its role, or has failed to determine one for now.
 func (s *Site) AwaitRole(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, idleSilence+failureTime)
+	ctx, cancel := context.WithTimeout(ctx, idleSilence+failureTimeout)
 	defer cancel()
 	select {
 	case <-s.checked:

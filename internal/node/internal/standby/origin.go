@@ -14,9 +14,9 @@ type Origin []byte
 // requires a restore to the latest point and with the same number of shards.
 func ArchiveOrigin(from *archiver.Restore, canFollow bool) Origin {
 	st := restoredState(from)
-	st.Newcomer = restored
+	st.Newcomer = restoredSite
 	if canFollow {
-		st.Newcomer = current
+		st.Newcomer = upToDateSite
 	}
 	return st.encode()
 }
@@ -24,7 +24,7 @@ func ArchiveOrigin(from *archiver.Restore, canFollow bool) Origin {
 // CopyOrigin returns the Origin of a directory that was restored from a backup, or recovered after a quorum loss.
 func CopyOrigin(from replication.FormerSite) Origin {
 	was, _ := decodeState(from.State) // a corrupt state has no phase, so the new site becomes superseded
-	return was.copied(from.Lineage, from.Version, from.Exact).encode()
+	return was.stateOfCopy(from.Lineage, from.Version, from.Exact).encode()
 }
 
 // InstallRestored writes the initial site state into a restored store that is not running. paired says whether the store will

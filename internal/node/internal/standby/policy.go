@@ -88,7 +88,7 @@ func (s *Site) followPolicy(ctx context.Context) {
 	var tended time.Time
 	var tendedLineage uint32
 	for ctx.Err() == nil {
-		news, v := s.news.Changed(), s.known.Load()
+		news, v := s.policyHint.Changed(), s.known.Load()
 		f.pace()
 		newest, err := f.lineages.last(ctx, &v.state, noLimit)
 		if err == nil {
@@ -96,7 +96,7 @@ func (s *Site) followPolicy(ctx context.Context) {
 			applied, err = f.syncPolicy(ctx, v, newest, applied)
 		}
 		due := time.Since(tended) >= monitorInterval || newest.lineage != tendedLineage
-		if newest.store != nil && due && f.tendStandby(ctx, newest) == nil {
+		if newest.store != nil && due && f.maintainStandby(ctx, newest) == nil {
 			tended, tendedLineage = time.Now(), newest.lineage
 		}
 		if err == nil {
@@ -111,7 +111,7 @@ func (s *Site) followPolicy(ctx context.Context) {
 
 // syncPolicy applies the newest policy of a lineage, unless applied is already the name of its object. It returns the name of the
 // newest object.
-func (f *follower) syncPolicy(ctx context.Context, v *view, at link, applied string) (string, error) {
+func (f *follower) syncPolicy(ctx context.Context, v *view, at listing, applied string) (string, error) {
 	if v.Own && at.lineage == v.Lineage {
 		return applied, nil
 	}

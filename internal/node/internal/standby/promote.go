@@ -15,8 +15,8 @@ import (
 // listTimeout bounds the search for the end of a log, which takes one request for every 1,000 segments.
 const listTimeout = 15 * time.Minute
 
-// errMoved means that the site's state changed while a promotion was being planned, so that the plan must be made again.
-var errMoved = errors.New("the standby has moved on")
+// errStateChanged means that the site's state changed while a promotion was being planned, so that the plan must be made again.
+var errStateChanged = errors.New("the standby has moved on")
 
 // Promotion holds the options of a promotion. See cache.PromoteOptions.
 type Promotion struct {
@@ -34,8 +34,8 @@ func (s *Site) Promote(ctx context.Context, p Promotion) error {
 	if p.Drill && !s.cfg.Host.UsesFormat(base.Format040) {
 		return base.NotFinalized("a drill")
 	}
-	err := errMoved
-	for errors.Is(err, errMoved) {
+	err := errStateChanged
+	for errors.Is(err, errStateChanged) {
 		err = s.beginPromotion(ctx, p)
 	}
 	if err != nil {
@@ -57,7 +57,7 @@ func (s *Site) Promote(ctx context.Context, p Promotion) error {
 
 // beginPromotion validates a request for a promotion, and records it in the site's state.
 func (s *Site) beginPromotion(ctx context.Context, p Promotion) error {
-	v, err := s.await(ctx, func(v *view) bool { return p.Force || !v.ending() || v.Phase == superseded })
+	v, err := s.await(ctx, func(v *view) bool { return p.Force || !v.endMarkerPending() || v.Phase == superseded })
 	if err != nil {
 		return err
 	}
@@ -87,11 +87,11 @@ func (s *Site) beginPromotion(ctx context.Context, p Promotion) error {
 	joins := !p.Drill && (p.Force || !s.hasOwnLog(ctx, v, claim.Lineage))
 	return s.update(ctx, func(st *state) error {
 		if st.job() != v.job() || st.Lineage != v.Lineage {
-			return errMoved
+			return errStateChanged
 		}
 		if st.Lineage == claim.Lineage && st.Position != v.Position && max(st.Position, st.Changed) > claim.Version {
 			if p.To != 0 || st.Changed > st.Position {
-				return errMoved
+				return errStateChanged
 			}
 			claim.Version = st.Position
 		}
@@ -120,7 +120,7 @@ func (s *Site) hasOwnLog(ctx context.Context, v *view, lineage uint32) bool {
 	if v.Own && v.Lineage == lineage {
 		return true
 	}
-	has, _ := within(ctx, s, storeTimeout, func(ctx context.Context) (bool, error) { // on error, assume the log is in the other archive
+	has, _ := queryStore(ctx, s, storeTimeout, func(ctx context.Context) (bool, error) { // on error, assume the log is in the other archive
 		return archiver.HasLog(ctx, s.cfg.Archive.Store, lineage)
 	})
 	return has
@@ -136,7 +136,7 @@ func (s *Site) abandonDemotion(ctx context.Context, v *view) error {
 	return s.update(ctx, func(st *state) error {
 		switch {
 		case st.job() != v.job():
-			return errMoved
+			return errStateChanged
 		case rival.Next != 0:
 			st.yieldTo(rival)
 		default:
@@ -204,40 +204,40 @@ func toDiscard(after base.Version) string {
 }
 
 // endOf returns the last version in the log of a lineage.
-func (s *Site) endOf(ctx context.Context, v *view, at link) (base.Version, error) {
+func (s *Site) endOf(ctx context.Context, v *view, at listing) (base.Version, error) {
 	switch {
 	case v.Ended && at.lineage == v.Lineage:
 		return v.Position, nil
 	case at.End != 0:
 		return at.End, nil
 	}
-	return within(ctx, s, listTimeout, func(ctx context.Context) (base.Version, error) {
+	return queryStore(ctx, s, listTimeout, func(ctx context.Context) (base.Version, error) {
 		return archiver.NewTail(at.store, at.lineage, nil).End(ctx, v.Position)
 	})
 }
 
 // reachable returns the newest lineage that the standby can replay. If patient is true, it waits for an unresponsive archive for
-// failureTime instead of storeTimeout.
-func (s *Site) reachable(ctx context.Context, v *view, p Promotion, patient bool) (link, error) {
+// failureTimeout instead of storeTimeout.
+func (s *Site) reachable(ctx context.Context, v *view, p Promotion, waitLonger bool) (listing, error) {
 	timeout := storeTimeout
-	if patient {
-		timeout = failureTime
+	if waitLonger {
+		timeout = failureTimeout
 	}
 	l := s.newLineages()
-	first, err := s.findLink(ctx, timeout, func(ctx context.Context) (link, error) { return l.read(ctx, &v.state, v.Lineage) })
+	first, err := s.findListing(ctx, timeout, func(ctx context.Context) (listing, error) { return l.read(ctx, &v.state, v.Lineage) })
 	if err != nil || len(first.Claims) == 0 {
 		return first, err
 	}
-	last, err := s.findLink(ctx, failureTime, func(ctx context.Context) (link, error) { return l.last(ctx, &v.state, cmp.Or(p.To, noLimit)) })
+	last, err := s.findListing(ctx, failureTimeout, func(ctx context.Context) (listing, error) { return l.last(ctx, &v.state, cmp.Or(p.To, noLimit)) })
 	if err != nil && p.Force && ctx.Err() == nil {
 		return first, nil
 	}
 	return last, err
 }
 
-// findLink calls find through within, and retries it after a failure until most of the timeout has passed.
-func (s *Site) findLink(ctx context.Context, timeout time.Duration, find func(context.Context) (link, error)) (link, error) {
-	return within(ctx, s, timeout, func(ctx context.Context) (link, error) {
+// findListing calls find through queryStore, and retries it after a failure until most of the timeout has passed.
+func (s *Site) findListing(ctx context.Context, timeout time.Duration, find func(context.Context) (listing, error)) (listing, error) {
+	return queryStore(ctx, s, timeout, func(ctx context.Context) (listing, error) {
 		for began := time.Now(); ; {
 			found, err := find(ctx)
 			if err == nil || time.Since(began) > timeout-briefTimeout || !backoff.Sleep(ctx, pollInterval) {

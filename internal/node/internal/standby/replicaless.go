@@ -19,48 +19,48 @@ const pausedAfter = 4 * time.Second
 // Such a node has no local replica that would show a change, and usually no archive in which to check for a successor. So it
 // polls the state, and relies on the members for that check. Nodes with replicas have a nil gate, on which await does nothing.
 type replicalessGate struct {
-	site    *Site
-	turn    chan struct{}             // a lock that is held during a poll
-	looked  atomic.Pointer[time.Time] // when the last poll finished
-	vouched atomic.Bool               // since this node last failed to read the state, a member has checked for a successor, and none has found one
-	rival   atomic.Bool               // a member has found a successor
+	site           *Site
+	polling        chan struct{}             // a lock that is held during a poll
+	polledAt       atomic.Pointer[time.Time] // when the last poll finished
+	membersChecked atomic.Bool               // since this node last failed to read the state, a member has checked for a successor, and none has found one
+	rival          atomic.Bool               // a member has found a successor
 }
 
 func newReplicalessGate(s *Site) *replicalessGate {
 	if !s.cfg.NoReplicas {
 		return nil
 	}
-	g := &replicalessGate{site: s, turn: make(chan struct{}, 1)}
-	g.looked.Store(new(time.Time))
+	g := &replicalessGate{site: s, polling: make(chan struct{}, 1)}
+	g.polledAt.Store(new(time.Time))
 	return g
 }
 
 // wasPaused reports whether the last poll is so old that the node may have missed a change. It uses the wall clock too, because
 // the monotonic clock stops while the machine is suspended.
 func (g *replicalessGate) wasPaused() bool {
-	looked := *g.looked.Load()
+	looked := *g.polledAt.Load()
 	return max(time.Since(looked), time.Duration(time.Now().UnixNano()-looked.UnixNano())) > pausedAfter
 }
 
 // isOpen reports whether the node knows enough to serve.
 func (g *replicalessGate) isOpen() bool {
-	return g.vouched.Load() && g.site.known.Load().confirmed && !g.wasPaused()
+	return g.membersChecked.Load() && g.site.known.Load().confirmed && !g.wasPaused()
 }
 
-// look reads the site's state. If that fails, or the gate was not open, it also asks the members whether they have found a
+// poll reads the site's state. If that fails, or the gate was not open, it also asks the members whether they have found a
 // successor.
-func (g *replicalessGate) look(ctx context.Context) {
+func (g *replicalessGate) poll(ctx context.Context) {
 	select {
-	case g.turn <- struct{}{}:
-		defer func() { <-g.turn }()
+	case g.polling <- struct{}{}:
+		defer func() { <-g.polling }()
 	case <-ctx.Done():
 		return
 	}
-	g.lookAlone(ctx)
+	g.pollLocked(ctx)
 }
 
-// lookAlone does the work of a poll. REQUIRES: the caller holds g.turn.
-func (g *replicalessGate) lookAlone(ctx context.Context) {
+// pollLocked does the work of a poll. REQUIRES: the caller holds g.polling.
+func (g *replicalessGate) pollLocked(ctx context.Context) {
 	inTouch := g.isOpen()
 	if err := g.site.Refresh(ctx); err != nil || !inTouch {
 		reports, _ := g.site.exchangeLeases(ctx, readTimeout/2)
@@ -69,9 +69,9 @@ func (g *replicalessGate) lookAlone(ctx context.Context) {
 		}
 		rival := slices.ContainsFunc(reports, func(r LeaseReport) bool { return r.Rival })
 		g.rival.Store(rival)
-		g.vouched.Store(!rival && slices.ContainsFunc(reports, func(r LeaseReport) bool { return r.Checked }))
+		g.membersChecked.Store(!rival && slices.ContainsFunc(reports, func(r LeaseReport) bool { return r.Checked }))
 	}
-	g.looked.Store(new(time.Now()))
+	g.polledAt.Store(new(time.Now()))
 }
 
 // await waits until the node knows the state of the site, and knows that no member has found a successor.
@@ -86,9 +86,9 @@ func (g *replicalessGate) await(ctx context.Context) error {
 			return fmt.Errorf("%w: another site was promoted in its place; use that site", base.ErrStandby)
 		}
 		select {
-		case g.turn <- struct{}{}:
-			g.lookAlone(ctx)
-			<-g.turn
+		case g.polling <- struct{}{}:
+			g.pollLocked(ctx)
+			<-g.polling
 		default: // another caller is polling
 		}
 		if !g.isOpen() && !backoff.Sleep(ctx, tick/10) {
@@ -102,6 +102,6 @@ func (g *replicalessGate) await(ctx context.Context) error {
 // from their replicas.
 func (s *Site) Look(ctx context.Context) {
 	if s.gate != nil {
-		s.gate.look(ctx)
+		s.gate.poll(ctx)
 	}
 }

@@ -54,12 +54,12 @@ func (s *Site) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed := s.changed.Changed()
 		if s.gate != nil {
-			s.gate.look(ctx)
+			s.gate.poll(ctx)
 		} else if s.outdated() {
 			_ = s.Refresh(ctx) // retried in the next round
 		}
 		var wanted job
-		if v := s.known.Load(); v.confirmed && s.works(v) && s.cfg.Host.Finalized() {
+		if v := s.known.Load(); v.confirmed && s.shouldWork(v) && s.cfg.Host.Finalized() {
 			wanted = v.job()
 		}
 		if wanted != running {
@@ -75,10 +75,10 @@ func (s *Site) Run(ctx context.Context) {
 	}
 }
 
-// works reports whether this node should do the job of a state. Normally only the leader does. But the role of a new or restored
-// site is decided by any node that is configured as part of a pair, because the leader may not have been restarted with that
-// configuration yet.
-func (s *Site) works(v *view) bool {
+// shouldWork reports whether this node should do the job of a state. Normally only the leader does. But the role of a new or
+// restored site is decided by any node that is configured as part of a pair, because the leader may not have been restarted with
+// that configuration yet.
+func (s *Site) shouldWork(v *view) bool {
 	if v.Phase == following && v.Newcomer != "" {
 		return s.cfg.Paired()
 	}
@@ -123,7 +123,7 @@ func (s *Site) start(ctx context.Context, j job, workers *sync.WaitGroup) (stop 
 		step(s.finishDemotion)
 	case following:
 		if j.newcomer {
-			step(s.placeNewcomer)
+			step(s.decideNewcomerRole)
 			break
 		}
 		s.noteActivity()
@@ -158,7 +158,7 @@ func (s *Site) repeat(ctx context.Context, j job, step stepFunc) {
 		case err != nil:
 			wait = retryDelay
 			s.report(ctx, j.phase, err, func(st *state) *string { return &st.Error })
-		case v.Error != "" && !v.ending():
+		case v.Error != "" && !v.endMarkerPending():
 			s.report(ctx, j.phase, nil, func(st *state) *string { return &st.Error })
 		}
 	}

@@ -105,27 +105,27 @@ type Site struct {
 	lease archiveLease // updated before serving, so that a new primary never serves without its bound on loss
 
 	// The following fields pace the polls of a standby.
-	active atomic.Pointer[time.Time] // when the primary last changed something
-	news   base.Notifier             // notified when the primary's policy may have changed
+	active     atomic.Pointer[time.Time] // when the primary last changed something
+	policyHint base.Notifier             // notified when the primary's policy may have changed
 
 	// The following fields are used by the startup check for a successor; see CheckAtStart.
-	former   uint32        // on a standalone node, the lineage that it archived before this start
-	archived uint32        // see Start.Archived
-	joined   bool          // see Start.Joined
-	unplaced atomic.Bool   // the site may be new, so reads also wait for the check
-	examined uint32        // the last lineage that was checked
-	started  atomic.Bool   // CheckAtStart has returned, so checking is meaningful
-	checking atomic.Bool   // the check is still running, so writes wait for it
-	checked  chan struct{} // closed when the check has finished
+	formerLineage  uint32        // on a standalone node, the lineage that it archived before this start
+	archived       uint32        // see Start.Archived
+	joined         bool          // see Start.Joined
+	roleUndecided  atomic.Bool   // the site may be new, so reads also wait for the check
+	checkedLineage uint32        // the last lineage that was checked
+	started        atomic.Bool   // CheckAtStart has returned, so checking is meaningful
+	checking       atomic.Bool   // the check is still running, so writes wait for it
+	checked        chan struct{} // closed when the check has finished
 
-	mu       sync.Mutex      // protects the fields below, and changes of known and serving
-	rival    archiver.Marker // a claim by another site that this node has seen, but that is not in the state yet
-	role     base.SiteRole
-	failing  time.Time       // when the state was last seen without an error
-	term     context.Context // canceled when the site stops being the primary of its lineage
-	endTerm  context.CancelFunc
-	findings [numFindings]string
-	proved   time.Time // when this node last tested that it could take over
+	mu        sync.Mutex      // protects the fields below, and changes of known and serving
+	rival     archiver.Marker // a claim by another site that this node has seen, but that is not in the state yet
+	role      base.SiteRole
+	healthyAt time.Time       // when the state was last seen without an error
+	term      context.Context // canceled when the site stops being the primary of its lineage
+	endTerm   context.CancelFunc
+	findings  [numFindings]string
+	proved    time.Time // when this node last tested that it could take over
 }
 
 // Open returns a Site with the role that the data directory shows.
@@ -172,7 +172,7 @@ func (s *Site) publish(v *view) {
 		s.term, s.endTerm = context.WithCancel(context.Background())
 	}
 	if old.Error == "" && old.PolicyError == "" {
-		s.failing = time.Now()
+		s.healthyAt = time.Now()
 	}
 	s.role = role
 	s.followBound(old, v, before)
@@ -202,13 +202,15 @@ func (s *Site) adopt(record *replication.Site, err error) (*view, error) {
 	return v, nil
 }
 
-// inUse reports whether the site's state can be read from shard 0. Until the upgrade from 0.2.0 is finalized, the site can only
-// be a primary, and other nodes may not understand a request for its state.
-func (s *Site) inUse() bool { return s.cfg.Host.Finalized() || s.known.Load().record.Sequence != 0 }
+// stateIsReadable reports whether the site's state can be read from shard 0. Until the upgrade from 0.2.0 is finalized, the site
+// can only be a primary, and other nodes may not understand a request for its state.
+func (s *Site) stateIsReadable() bool {
+	return s.cfg.Host.Finalized() || s.known.Load().record.Sequence != 0
+}
 
 // read returns the current state.
 func (s *Site) read(ctx context.Context) (*view, error) {
-	if !s.inUse() {
+	if !s.stateIsReadable() {
 		return s.known.Load(), nil
 	}
 	return s.adopt(s.cfg.Host.ReadSite(ctx))
@@ -271,7 +273,7 @@ func (s *Site) Pair() *archiver.Pair { return s.cfg.Pair }
 func (s *Site) Role() base.SiteRole {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.role == base.SitePrimary && s.unplaced.Load() {
+	if s.role == base.SitePrimary && s.roleUndecided.Load() {
 		return base.SiteStandby
 	}
 	return s.role

@@ -12,7 +12,7 @@ import (
 )
 
 // sendHeartbeat writes a heartbeat to the archives, which tells the primary of the newest lineage that this standby is alive.
-func (s *Site) sendHeartbeat(ctx context.Context, newest link) {
+func (s *Site) sendHeartbeat(ctx context.Context, newest listing) {
 	h := archiver.Heartbeat{Lineage: newest.lineage, At: s.now(), Site: s.siteID(), Format: base.NewestFormat, Node: s.cfg.Host.Store.Identity().NodeID}
 	_ = s.cfg.Pair.PutHeartbeat(ctx, newest.store, h) // prove reports missing write access
 }
@@ -37,10 +37,10 @@ func (s *Site) Standbys(ctx context.Context) ([]base.KnownStandby, error) {
 		standbys []base.KnownStandby
 		err      error
 	}
-	found, err := within(ctx, s, failureTime, func(ctx context.Context) (result, error) {
+	found, err := queryStore(ctx, s, failureTimeout, func(ctx context.Context) (result, error) {
 		ctx, cancel := archiver.UntilSilent(ctx, slowTimeout)
 		defer cancel()
-		standbys, err := s.cfg.Pair.Standbys(ctx, lineage, s.ago(silentTime))
+		standbys, err := s.cfg.Pair.Standbys(ctx, lineage, s.ago(heartbeatTimeout))
 		if err != nil && ctx.Err() != nil {
 			err = archiver.NoResponse(slowTimeout)
 		}
@@ -61,7 +61,7 @@ func (s *Site) checkStandbys(ctx context.Context, since base.Version) {
 	switch {
 	case len(standbys) > 0:
 		s.lastHeartbeat.Store(uint64(base.VersionAt(slices.MaxFunc(standbys, bySeen).Seen)))
-	case s.lastHeartbeat.Load() == 0 && (!sendsHeartbeats || s.since(since) <= silentTime):
+	case s.lastHeartbeat.Load() == 0 && (!sendsHeartbeats || s.since(since) <= heartbeatTimeout):
 	default:
 		last := cmp.Or(base.Version(s.lastHeartbeat.Load()), since)
 		silent = "no standby has sent this primary a heartbeat since " + last.Time().Format(time.RFC3339)

@@ -108,21 +108,21 @@ func (st *state) replays() bool { return st.Phase == following || st.Phase == pr
 // partial reports whether a standby may have applied only some changes of a transaction.
 func (st *state) partial() bool { return max(st.Split, st.Changed) > st.Position }
 
-// send queues a marker for sendMarkers to write.
-func (st *state) send(m archiver.Marker) {
+// queueMarker queues a marker for sendMarkers to write.
+func (st *state) queueMarker(m archiver.Marker) {
 	st.Unsent = append(slices.Clone(st.Unsent[max(0, len(st.Unsent)+1-maxUnsent):]), m)
 }
 
-// awaitsStore reports whether a marker is still queued.
-func (st *state) awaitsStore(m archiver.Marker) bool { return slices.Contains(st.Unsent, m) }
+// isQueued reports whether a marker is still queued.
+func (st *state) isQueued(m archiver.Marker) bool { return slices.Contains(st.Unsent, m) }
 
-// unfenced reports whether the claim of a forced promotion has yet to reach the old primary's archive.
-func (st *state) unfenced() bool {
-	return st.Phase == primary && st.Confined == nil && st.awaitsStore(st.Claim)
+// claimPending reports whether the claim of a forced promotion has yet to reach the old primary's archive.
+func (st *state) claimPending() bool {
+	return st.Phase == primary && st.Confined == nil && st.isQueued(st.Claim)
 }
 
-// ending reports whether the end marker of the site's lineage has yet to be written.
-func (st *state) ending() bool {
+// endMarkerPending reports whether the end marker of the site's lineage has yet to be written.
+func (st *state) endMarkerPending() bool {
 	return slices.ContainsFunc(st.Unsent, func(m archiver.Marker) bool { return m.Kind == archiver.MarkEnd && m.Lineage == st.Lineage })
 }
 

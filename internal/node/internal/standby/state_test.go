@@ -38,7 +38,7 @@ func TestGoldenState(t *testing.T) {
 // TestGoldenStateOfAPair has the fields that version 0.3.0 ignores, and the phase that it rejects.
 func TestGoldenStateOfAPair(t *testing.T) {
 	want := state{
-		Format: stateFormat, Phase: drilling, Split: 1, Sealed: true, Discarded: true, Newcomer: restored, Delay: 2,
+		Format: stateFormat, Phase: drilling, Split: 1, Sealed: true, Discarded: true, Newcomer: restoredSite, Delay: 2,
 		Requests: base.RequestLimits{Retention: 3, PerShard: 4}, Takeover: true, Drill: true,
 	}
 	testkit.Golden(t, "state_v1_pair", want.encode())
@@ -53,7 +53,7 @@ func TestGoldenStateWithABound(t *testing.T) {
 		Format: stateFormat, Phase: primary, Established: true, Targeted: true, Fence: "waited",
 		Bound:    bound{MaxLag: 1, Longest: 2, Published: true},
 		Confined: &confinement{LogMissing: true},
-		Origin:   &state{Format: stateFormat, Phase: following, Lineage: 3, Position: 4, Newcomer: restored},
+		Origin:   &state{Format: stateFormat, Phase: following, Lineage: 3, Position: 4, Newcomer: restoredSite},
 	}
 	testkit.Golden(t, "state_v1_bound", want.encode())
 	if got, err := decodeState(want.encode()); err != nil || !reflect.DeepEqual(got, want) {

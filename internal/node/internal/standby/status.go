@@ -36,14 +36,14 @@ func (s *Site) Status() base.StandbyStatus {
 	}
 	switch {
 	case status.Role == base.SiteSuperseded && v.Newcomer != "":
-		status.Error = v.Refusal + "; " + wayOut
+		status.Error = v.Refusal + "; " + rebuildAdvice
 	case status.Role == base.SiteSuperseded:
 		status.Version = cmp.Or(v.Lost, s.knownRival().Version)
-	case v.Phase == demoting || v.Phase == following && v.ending():
+	case v.Phase == demoting || v.Phase == following && v.endMarkerPending():
 		status.Transition = "demoting"
 	case v.Phase == promoting || v.Phase == opening || v.Phase == resuming:
 		status.Transition = "promoting"
-	case v.unfenced():
+	case v.claimPending():
 		status.Warning = "the old primary's archive is unreachable, so it may hold later changes, and the old primary may still accept writes; " +
 			"stop it or its clients"
 	case v.Phase == primary && v.Confined.warning() != "":
@@ -97,7 +97,7 @@ func (st *state) lag(now time.Time, interval time.Duration) time.Duration {
 func (s *Site) failingFor() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return time.Since(s.failing)
+	return time.Since(s.healthyAt)
 }
 
 // Alerts holds the messages of a site's alerts. A message is empty if its alert is not firing.
@@ -135,7 +135,7 @@ func (s *Site) Alerts() Alerts {
 		}
 	case status.Role == base.SiteDrill:
 		alerts.Unready = "this site is in a drill, so it no longer follows the primary"
-	case v.unfenced():
+	case v.claimPending():
 		alerts.Conflict = "this site was promoted by force, but " + status.Warning
 	case v.Phase == primary && v.Confined.warning() != "":
 		alerts.Conflict = status.Warning

@@ -18,10 +18,10 @@ import (
 const (
 	// successorInterval is how often a primary checks the archives for a successor: another site that has claimed its lineage.
 	successorInterval = 5 * time.Second
-	// lookTimeout is how long such a check waits for each response. Later checks start in the meantime, up to maxLooks for each
-	// archive.
-	lookTimeout = time.Minute
-	maxLooks    = int(lookTimeout / successorInterval)
+	// claimCheckTimeout is how long such a check waits for each response. Later checks start in the meantime, up to
+	// maxClaimChecks for each archive.
+	claimCheckTimeout = time.Minute
+	maxClaimChecks    = int(claimCheckTimeout / successorInterval)
 )
 
 // Start is what a node knows about its data directory when it starts.
@@ -37,7 +37,7 @@ type Start struct {
 func (s *Site) CheckAtStart(ctx context.Context, start Start) {
 	defer s.started.Store(true)
 	if !s.inCluster() {
-		s.former = start.Archived // a crash with relaxed durability starts a new lineage, but the old one may be claimed
+		s.formerLineage = start.Archived // a crash with relaxed durability starts a new lineage, but the old one may be claimed
 	}
 	s.archived = start.Archived
 	s.joined = start.Joined
@@ -52,8 +52,8 @@ func (s *Site) CheckAtStart(ctx context.Context, start Start) {
 	}
 	v := s.known.Load()
 	neverArchived := start.Archived == 0 || v.Origin != nil
-	s.unplaced.Store(s.cfg.Paired() && neverArchived && s.serving.Load() && v.unplaced())
-	s.checking.Store(s.inCluster() || s.unplaced.Load())
+	s.roleUndecided.Store(s.cfg.Paired() && neverArchived && s.serving.Load() && v.roleUndecided())
+	s.checking.Store(s.inCluster() || s.roleUndecided.Load())
 }
 
 func (s *Site) inCluster() bool { return s.cfg.Host.Store.Identity().ClusterID != "" }
@@ -68,11 +68,11 @@ func (s *Site) finishCheck(ctx context.Context) {
 		cancel()
 		if err == nil && !record.Fenced {
 			s.checkLineage(ctx)
-			if s.unplaced.Load() {
-				err = s.place(ctx)
+			if s.roleUndecided.Load() {
+				err = s.decideFirstRole(ctx)
 			}
 		}
-		if err == nil && s.unplaced.Load() { // another node may have stored the state of a newcomer, but not fenced the shards yet
+		if err == nil && s.roleUndecided.Load() { // another node may have stored the state of a newcomer, but not fenced the shards yet
 			_, err = s.readEarly(ctx)
 		}
 		if err != nil {
@@ -80,7 +80,7 @@ func (s *Site) finishCheck(ctx context.Context) {
 			continue
 		}
 		if ctx.Err() == nil {
-			s.unplaced.Store(false)
+			s.roleUndecided.Store(false)
 			s.checking.Store(false)
 		}
 	}
@@ -108,10 +108,10 @@ func (s *Site) awaitCheck(ctx context.Context) error {
 // checkLineage checks the archives for a successor of the current lineage, unless that lineage was already checked.
 func (s *Site) checkLineage(ctx context.Context) {
 	lineage, err := s.cfg.Host.Lineage()
-	if err != nil || lineage == s.examined || s.cfg.Archive.Store == nil {
+	if err != nil || lineage == s.checkedLineage || s.cfg.Archive.Store == nil {
 		return
 	}
-	s.examined = lineage
+	s.checkedLineage = lineage
 	rival, err := s.findSuccessor(ctx, s.readAllClaims)
 	mayBeUnseen := rival.Next == 0 && lineage != s.archived
 	if err == nil && mayBeUnseen {
@@ -181,7 +181,7 @@ func (s *Site) authenticates() bool { return s.cfg.Host.Store.ClusterFormat() >=
 
 // readOwnMarkers lists the markers of a lineage in the site's own archive. It also responds to a ping that it finds there.
 func (s *Site) readOwnMarkers(ctx context.Context, lineage uint32, timeout time.Duration) (archiver.Markers, error) {
-	markers, err := within(ctx, s, timeout, func(ctx context.Context) (archiver.Markers, error) {
+	markers, err := queryStore(ctx, s, timeout, func(ctx context.Context) (archiver.Markers, error) {
 		return s.cfg.Pair.ReadMarkers(ctx, s.cfg.Archive.Store, lineage, s.authenticates())
 	})
 	if present, _ := s.cfg.Host.Lineage(); err == nil && lineage == present {
@@ -194,7 +194,7 @@ func (s *Site) readOwnMarkers(ctx context.Context, lineage uint32, timeout time.
 // readCopies lists the copies of the claims on a lineage in one archive. They reveal a claim even if the lineage was deleted, or
 // its own archive cannot be read.
 func (s *Site) readCopies(ctx context.Context, store base.ObjectStore, lineage uint32, timeout time.Duration) (archiver.Markers, error) {
-	return within(ctx, s, timeout, func(ctx context.Context) (archiver.Markers, error) {
+	return queryStore(ctx, s, timeout, func(ctx context.Context) (archiver.Markers, error) {
 		return s.cfg.Pair.ReadCopies(ctx, store, lineage, s.authenticates())
 	})
 }
@@ -224,7 +224,7 @@ func (s *Site) findSuccessor(ctx context.Context, read claimReader) (none archiv
 	if err != nil {
 		return none, err
 	}
-	for _, lineage := range slices.Compact([]uint32{present, cmp.Or(s.former, present)}) {
+	for _, lineage := range slices.Compact([]uint32{present, cmp.Or(s.formerLineage, present)}) {
 		markers, err := read(ctx, lineage)
 		if err != nil {
 			return none, err
@@ -274,18 +274,18 @@ func (s *Site) watchForSuccessor(ctx context.Context) {
 	defer s.note(forgedCopy, "")
 	var inLineage, inCopies, adjusting errgroup.Group
 	adjusting.SetLimit(1)
-	inLineage.SetLimit(maxLooks)
-	inCopies.SetLimit(maxLooks)
+	inLineage.SetLimit(maxClaimChecks)
+	inCopies.SetLimit(maxClaimChecks)
 	defer func() { _, _, _ = inLineage.Wait(), inCopies.Wait(), adjusting.Wait() }() // ignore errors: each round retries what has failed
 	s.listedAt.Store(new(time.Now()))
 	keeper := boundKeeper{Site: s}
 	var copiesRead time.Time
 	for ctx.Err() == nil {
 		began := time.Now()
-		inLineage.TryGo(func() error { return s.lookInLineage(ctx) })
+		inLineage.TryGo(func() error { return s.checkOwnMarkers(ctx) })
 		if s.cfg.Paired() && time.Since(copiesRead) >= successorInterval {
 			copiesRead = began
-			inCopies.TryGo(func() error { return s.lookInCopies(ctx, s.cfg.SourceOr(s.cfg.Archive.Store)) })
+			inCopies.TryGo(func() error { return s.checkClaimCopies(ctx, s.cfg.SourceOr(s.cfg.Archive.Store)) })
 		}
 		_ = s.Refresh(ctx)
 		s.establishOnceArchived(ctx)
@@ -298,14 +298,14 @@ func (s *Site) watchForSuccessor(ctx context.Context) {
 	}
 }
 
-// lookInLineage checks the markers in the site's own archive for a claim. If there is none, it renews the write lease.
-func (s *Site) lookInLineage(ctx context.Context) error {
+// checkOwnMarkers checks the markers in the site's own archive for a claim. If there is none, it renews the write lease.
+func (s *Site) checkOwnMarkers(ctx context.Context) error {
 	lineage, err := s.cfg.Host.Lineage()
 	for again := true; again && err == nil; {
 		next := renewal{Site: s, lineage: lineage, began: time.Now(), before: s.known.Load()}
 		var listed *archiver.Markers
 		err = s.yieldToSuccessor(ctx, func(ctx context.Context, of uint32) (archiver.Markers, error) {
-			markers, err := s.readOwnMarkers(ctx, of, lookTimeout)
+			markers, err := s.readOwnMarkers(ctx, of, claimCheckTimeout)
 			if of == lineage {
 				listed = &markers
 			}
@@ -317,7 +317,7 @@ func (s *Site) lookInLineage(ctx context.Context) error {
 		s.listedAt.Store(new(time.Now()))
 		s.unclaimedAt.Store(&next.began)
 		next.listed = listed.Bound
-		again, err = within(ctx, s, lookTimeout, next.renewLease)
+		again, err = queryStore(ctx, s, claimCheckTimeout, next.renewLease)
 	}
 	return err
 }
@@ -343,10 +343,10 @@ func (s *Site) Unchecked() string {
 	return fmt.Sprintf("the archive is too slow or cannot be listed, so this primary would miss a promotion of its standby after %s", timetext.Format(*at))
 }
 
-// lookInCopies checks one archive for the copy of a claim on this site's lineage, and yields to it.
-func (s *Site) lookInCopies(ctx context.Context, store base.ObjectStore) error {
+// checkClaimCopies checks one archive for the copy of a claim on this site's lineage, and yields to it.
+func (s *Site) checkClaimCopies(ctx context.Context, store base.ObjectStore) error {
 	return s.yieldToSuccessor(ctx, func(ctx context.Context, lineage uint32) (archiver.Markers, error) {
-		copies, err := s.readCopies(ctx, store, lineage, lookTimeout)
+		copies, err := s.readCopies(ctx, store, lineage, claimCheckTimeout)
 		if present, _ := s.cfg.Host.Lineage(); err == nil && lineage == present { // the keys to authenticate a former lineage's markers may be gone
 			s.noteForged(forgedCopy, copies)
 		}

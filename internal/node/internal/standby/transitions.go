@@ -45,7 +45,7 @@ func fencedState() state { return state{Format: stateFormat, Phase: following} }
 
 // emptyState is the state of a new site of a pair, which has yet to find its role.
 func emptyState(lineage uint32) state {
-	return state{Phase: following, Lineage: lineage, Newcomer: empty}
+	return state{Phase: following, Lineage: lineage, Newcomer: emptySite}
 }
 
 // restoredState is the state of a standby that was restored from an archive.
@@ -57,14 +57,14 @@ func restoredState(from *archiver.Restore) state {
 	}
 }
 
-// noReplay is the state.Refusal of a restored site that can be neither the primary nor a standby.
-const noReplay = "its data is a copy of a site that was not the primary, and replay cannot continue from it"
+// noReplayReason is the state.Refusal of a restored site that can be neither the primary nor a standby.
+const noReplayReason = "its data is a copy of a site that was not the primary, and replay cannot continue from it"
 
-// copied returns the state for a directory that was restored from a backup of this site, or recovered from it. The directory
+// stateOfCopy returns the state for a directory that was restored from a backup of this site, or recovered from it. The directory
 // holds a lineage up to a version. exact means that all its shards are from the same moment, so that replay can continue from it.
 // Only a copy of a primary may become the primary by itself.
-func (st *state) copied(lineage uint32, version base.Version, exact bool) state {
-	next := state{Phase: following, Lineage: lineage, Position: version, Newcomer: restored, Delay: st.Delay, Requests: st.Requests}
+func (st *state) stateOfCopy(lineage uint32, version base.Version, exact bool) state {
+	next := state{Phase: following, Lineage: lineage, Position: version, Newcomer: restoredSite, Delay: st.Delay, Requests: st.Requests}
 	switch {
 	case st.Origin != nil: // the site never archived, so no archive knows its lineage
 		next = *st.Origin
@@ -81,7 +81,7 @@ func (st *state) copied(lineage uint32, version base.Version, exact bool) state 
 			next.Lineage, next.Position = st.Claim.Lineage, st.Claim.Version
 		}
 		next.Phase = superseded
-		next.Refusal = noReplay
+		next.Refusal = noReplayReason
 	}
 	return next
 }
@@ -92,9 +92,9 @@ func (st *state) outsidePair() state {
 	origin := *st
 	if origin.Newcomer == "" {
 		origin.enter(superseded)
-		origin.Refusal = noReplay
+		origin.Refusal = noReplayReason
 	}
-	origin.Newcomer = restored
+	origin.Newcomer = restoredSite
 	return state{Phase: primary, Origin: &origin}
 }
 
@@ -130,7 +130,7 @@ func (st *state) endLineage(lineage uint32, end base.Version) {
 	st.Bound = bound{}
 	st.Origin = nil
 	st.Fence = ""
-	st.send(archiver.Marker{Kind: archiver.MarkEnd, Lineage: lineage, Version: end})
+	st.queueMarker(archiver.Marker{Kind: archiver.MarkEnd, Lineage: lineage, Version: end})
 }
 
 // finishDemotion makes the site a standby, which keeps the limits on remembered request IDs that it had as the primary.
@@ -179,7 +179,7 @@ func (st *state) takeOver(claim archiver.Marker) {
 func (st *state) withdraw(why string) {
 	if m := st.Claim; !st.Drill {
 		m.Kind = archiver.MarkWithdrawn
-		st.send(m)
+		st.queueMarker(m)
 	}
 	st.enter(following)
 	if st.Takeover {
@@ -195,7 +195,7 @@ func (st *state) withdraw(why string) {
 // StandbyStatus.Fence.
 func (st *state) open(written bool, fence string) {
 	if !written && !st.Drill && st.Claim.Lineage != 0 {
-		st.send(st.Claim)
+		st.queueMarker(st.Claim)
 	}
 	*st = state{
 		Phase: opening, Lineage: st.Claim.Next, Position: forkOf(st.Claim), Own: true, Claim: st.Claim, Unsent: st.Unsent,
@@ -224,7 +224,7 @@ func (st *state) followPair() {
 func (st *state) stayOutOfPair(lineage uint32) {
 	st.enter(superseded)
 	st.Refusal = "it is new or restored, and the pair continues in lineage " + archiver.LineageName(lineage)
-	if st.Newcomer == empty || st.Lineage == 0 {
-		st.Newcomer, st.Lineage, st.Position = restored, lineage, 0
+	if st.Newcomer == emptySite || st.Lineage == 0 {
+		st.Newcomer, st.Lineage, st.Position = restoredSite, lineage, 0
 	}
 }

@@ -70,7 +70,7 @@ func transition(t *testing.T, d *datadriven.TestData, st *state) error {
 	case "stay-out":
 		st.stayOutOfPair(claim.Lineage)
 	case "copy":
-		*st = st.copied(claim.Lineage, claim.Version, d.HasArg("exact"))
+		*st = st.stateOfCopy(claim.Lineage, claim.Version, d.HasArg("exact"))
 	case "outside-pair":
 		*st = st.outsidePair()
 	default:
