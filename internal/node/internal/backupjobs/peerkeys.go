@@ -130,27 +130,27 @@ func (k *Keys) KeepPeerKeys(ctx context.Context, isMember bool) {
 // completeBackup adds the awaited keys that have become available to a backup. It returns only errors that a retry may fix.
 func (k *Keys) completeBackup(ctx context.Context, b journal.AwaitingBackup, current map[string]*cryptfs.Recipient, members []string) error {
 	added := map[string]*cryptfs.Recipient{}
-	var rest []string
+	var remaining []string
 	for _, node := range b.Nodes {
 		if current[node] != nil {
 			added[node] = current[node]
 		} else if slices.Contains(members, node) {
-			rest = append(rest, node)
+			remaining = append(remaining, node)
 		}
 	}
 	if len(added) > 0 {
 		switch err := storage.AddBackupKeys(ctx, b.Dir, storage.BackupKeys{Own: k.master, Others: added}); {
 		case errors.Is(err, base.ErrInvalid), errors.Is(err, base.ErrCorrupt), errors.Is(err, base.ErrTooLarge):
 			k.Logger.Warn("cannot add master keys to a backup; if it still exists, rekey it", "backup", b.Dir, "nodes", b.Nodes, "error", err)
-			rest = nil
+			remaining = nil
 		case err != nil:
 			return err
 		default:
 			k.keysAdded(b.Dir, added)
 		}
 	}
-	if len(rest) < len(b.Nodes) {
-		k.awaitKeys(b.Dir, rest)
+	if len(remaining) < len(b.Nodes) {
+		k.awaitKeys(b.Dir, remaining)
 	}
 	return nil
 }

@@ -69,7 +69,7 @@ func (s *Schedule) Run(ctx context.Context, goOutside func(func())) {
 	start(func() error { s.FindLast(ctx); return nil })
 	ticker := time.NewTicker(min(CheckInterval, s.Every/12))
 	defer ticker.Stop()
-	for busy, failed, rest := true, false, 0; ; {
+	for busy, failed, skipChecks := true, false, 0; ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -77,7 +77,7 @@ func (s *Schedule) Run(ctx context.Context, goOutside func(func())) {
 			busy = false
 			if err != nil && ctx.Err() == nil {
 				s.Logger.Error("scheduled backup failed; will retry", "error", err)
-				rest = RetryChecks
+				skipChecks = RetryChecks
 				if failed && s.State.LastOfAll().Unix() <= 0 { // alert now: a process that restarts often may never see a backup become overdue
 					s.Alert(AlertOld, fmt.Sprintf("no good backup exists, and two attempts have failed: %v", err), true)
 				}
@@ -86,9 +86,9 @@ func (s *Schedule) Run(ctx context.Context, goOutside func(func())) {
 		case <-ticker.C:
 			switch {
 			case busy:
-				s.tellOverdue("the next backup is still running, or its disk or key service is not responding")
-			case rest > 0:
-				rest--
+				s.alertIfOverdue("the next backup is still running, or its disk or key service is not responding")
+			case skipChecks > 0:
+				skipChecks--
 			case !s.Down():
 				busy = true
 				start(func() error { return s.BackUpIfDue(ctx) })
@@ -100,19 +100,19 @@ func (s *Schedule) Run(ctx context.Context, goOutside func(func())) {
 // FindLast looks for the newest verified backup in the backup directory. An earlier run of this node may have created it, or another
 // node that shares the directory.
 func (s *Schedule) FindLast(ctx context.Context) {
-	sound := slices.DeleteFunc(s.Own(), func(b base.BackupInfo) bool {
+	verified := slices.DeleteFunc(s.Own(), func(b base.BackupInfo) bool {
 		return b.Verified == nil || latest(s.Clock(), b.Created.Unix()).Equal(time.Unix(0, 0))
 	})
 	dir := func(b base.BackupInfo) string { return filepath.Join(s.Dir, filepath.FromSlash(b.Name)) }
-	for _, b := range sound {
+	for _, b := range verified {
 		hasRoles := !s.Roles || backups.Scheduled(b.Name)            // a manual backup may lack the roles
 		isOwn := s.Cluster == nil || b.Cluster != "" || b.Node == "" // otherwise it may come from a standalone restore of the cluster
 		if hasRoles && isOwn && b.Created.Unix() > s.State.Stats().LastUnix {
 			s.State.Set(dir(b), base.BackupStats{LastUnix: b.Created.Unix(), Bytes: b.Bytes})
 		}
 	}
-	if len(sound) > 0 {
-		s.keys.CheckOwn(ctx, dir(sound[0]), sound[0].Node)
+	if len(verified) > 0 {
+		s.keys.CheckOwn(ctx, dir(verified[0]), verified[0].Node)
 	}
 }
 
@@ -120,12 +120,12 @@ func (s *Schedule) FindLast(ctx context.Context) {
 // seems to be due, or if a backup was lost.
 func (s *Schedule) newest(ctx context.Context, now time.Time) time.Time {
 	s.State.DropAhead(now)
-	var ofAll int64
-	makes := s.Cluster != nil && s.Cluster.LeadsCatalog()
-	if !s.State.TakeDoubt(makes) {
-		ofAll = s.State.LastOfAll().Unix()
+	var lastInCluster int64
+	leadsCatalog := s.Cluster != nil && s.Cluster.LeadsCatalog()
+	if !s.State.TakeDoubt(leadsCatalog) {
+		lastInCluster = s.State.LastOfAll().Unix()
 	}
-	known := func() time.Time { return latest(now, s.State.Stats().LastUnix, ofAll) }
+	known := func() time.Time { return latest(now, s.State.Stats().LastUnix, lastInCluster) }
 	last := known()
 	if now.Sub(last) < s.Every {
 		s.State.SetOfAll(last)
@@ -133,15 +133,15 @@ func (s *Schedule) newest(ctx context.Context, now time.Time) time.Time {
 	}
 	s.FindLast(ctx)
 	last = known()
-	for _, unix := range s.maker.LastBackups(ctx, makes) {
+	for _, unix := range s.maker.LastBackups(ctx, leadsCatalog) {
 		last = latest(now, last.Unix(), unix)
 	}
 	s.State.SetOfAll(last)
 	return last
 }
 
-// tellOverdue raises an alert if the next backup is overdue. why is the likely cause.
-func (s *Schedule) tellOverdue(why any) {
+// alertIfOverdue raises an alert if the next backup is overdue. why is the likely cause.
+func (s *Schedule) alertIfOverdue(why any) {
 	every, since, text := s.Every, s.Opened, "no good backup exists"
 	if last := s.State.LastOfAll(); last.Unix() > 0 {
 		since, text = last, "the last good backup was taken at "+last.UTC().Format(time.RFC3339)
@@ -160,12 +160,12 @@ func (s *Schedule) BackUpIfDue(ctx context.Context) error {
 		return nil
 	}
 	if s.Cluster != nil && !s.Cluster.LeadsCatalog() {
-		s.tellOverdue("the cluster leader has not taken it; use the same --backup-every (Options.Backup) on all nodes")
+		s.alertIfOverdue("the cluster leader has not taken it; use the same --backup-every (Options.Backup) on all nodes")
 		return nil
 	}
 	if err := s.BackUpNow(ctx, now); err != nil {
 		if ctx.Err() == nil { // otherwise the node is closing
-			s.tellOverdue(err)
+			s.alertIfOverdue(err)
 		}
 		return err
 	}

@@ -10,16 +10,16 @@ import (
 	"github.com/distributedcache/cache/security"
 )
 
-// peerDemands holds what other nodes require of this node's certificate.
-type peerDemands struct {
+// peerRequirements holds what other nodes require of this node's certificate.
+type peerRequirements struct {
 	host          atomic.Pointer[string] // the host that they dial
 	domain        string                 // the cluster name that they expect, if the certificate has a node URI
 	requireNodeID bool
 	serverName    string // the name that they verify instead of host; "" if they verify host
 }
 
-// refusal returns an error if peers that accept the certificate used would refuse its replacement, next.
-func (d *peerDemands) refusal(used, next *x509.Certificate) error {
+// checkRenewal returns an error if peers that accept the certificate used would refuse its replacement, next.
+func (d *peerRequirements) checkRenewal(used, next *x509.Certificate) error {
 	var hosts []string
 	if host := d.host.Load(); host != nil && d.serverName == "" {
 		hosts = append(hosts, *host)

@@ -23,9 +23,9 @@ type Peers struct {
 	require bool                            // certificates must have a node URI
 	named   string                          // the node ID in this node's own certificate; "" if it has none
 	cluster atomic.Pointer[cluster.Cluster] // nil until this node has joined its cluster
-	// shown maps each node ID to the validity of the certificate that the node presented last.
-	shown   sync.Map
-	unknown map[string]bool // the nodes that were not participants at the last call of ForgetGone
+	// presented maps each node ID to the validity of the certificate that the node presented last.
+	presented sync.Map
+	unknown   map[string]bool // the nodes that were not participants at the last call of ForgetGone
 }
 
 // validity is the time in which a certificate is valid.
@@ -82,7 +82,7 @@ func (p *Peers) Verify(cert *x509.Certificate) error {
 	case domain != p.domain:
 		return fmt.Errorf("%w: the certificate is for node %q of cluster %q, but this is cluster %q", base.ErrInvalid, node, domain, p.domain)
 	}
-	p.shown.Store(node, validity{from: cert.NotBefore, until: cert.NotAfter})
+	p.presented.Store(node, validity{from: cert.NotBefore, until: cert.NotAfter})
 	if c := p.cluster.Load(); c != nil {
 		return c.Expelled(node, cert.NotBefore)
 	}
@@ -92,7 +92,7 @@ func (p *Peers) Verify(cert *x509.Certificate) error {
 // Expired returns the nodes whose last presented certificates have expired, each with the time of expiry.
 func (p *Peers) Expired(now time.Time) map[string]time.Time {
 	expired := map[string]time.Time{}
-	for node, valid := range p.shown.Range {
+	for node, valid := range p.presented.Range {
 		if end := valid.(validity).until; now.After(end) {
 			expired[node.(string)] = end
 		}
@@ -104,11 +104,11 @@ func (p *Peers) Expired(now time.Time) map[string]time.Time {
 // Otherwise the records would pile up, because every new pod may have its own certificate.
 func (p *Peers) ForgetGone(participants []string) {
 	unknown := map[string]bool{}
-	for key := range p.shown.Range {
+	for key := range p.presented.Range {
 		switch node := key.(string); {
 		case slices.Contains(participants, node):
 		case p.unknown[node]:
-			p.shown.Delete(node)
+			p.presented.Delete(node)
 		default:
 			unknown[node] = true
 		}
@@ -118,7 +118,7 @@ func (p *Peers) ForgetGone(participants []string) {
 
 // CertifiedSince implements cluster.Config.CertifiedSince.
 func (p *Peers) CertifiedSince(node string) (since time.Time, shown bool) {
-	valid, shown := p.shown.Load(node)
+	valid, shown := p.presented.Load(node)
 	if !shown {
 		return time.Time{}, false
 	}

@@ -99,11 +99,11 @@ func TestRenewalForAnotherNode(t *testing.T) {
 		return leaf
 	}
 	of := func(node string) *x509.Certificate { return with(security.NodeURI("bank", node)) }
-	r := peerDemands{domain: "bank"}
-	if own, other := r.refusal(with(), of("n")), r.refusal(with(), with(security.NodeURI("bank.example", "n"))); own != nil || other == nil {
+	r := peerRequirements{domain: "bank"}
+	if own, other := r.checkRenewal(with(), of("n")), r.checkRenewal(with(), with(security.NodeURI("bank.example", "n"))); own != nil || other == nil {
 		t.Errorf("the first name, of its cluster: %v; of one that the others do not accept: %v", own, other)
 	}
-	if own, other := r.refusal(of("n"), of("n")), r.refusal(of("n"), of("m")); own != nil || other == nil {
+	if own, other := r.checkRenewal(of("n"), of("n")), r.checkRenewal(of("n"), of("m")); own != nil || other == nil {
 		t.Errorf("its own: %v; that of another node: %v", own, other)
 	}
 }

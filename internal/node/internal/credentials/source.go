@@ -32,9 +32,9 @@ type Config struct {
 // files hold a renewal that peers would refuse, or while their disk or the provider hangs. No method blocks for long. A node
 // without TLS has a nil Source, on which all methods work.
 type Source struct {
-	source  *renewal.Source
-	demands peerDemands               // unused with a provider
-	end     atomic.Pointer[time.Time] // the last known expiry; see End
+	source       *renewal.Source
+	requirements peerRequirements          // unused with a provider
+	end          atomic.Pointer[time.Time] // the last known expiry; see End
 }
 
 // Open loads and checks the initial credentials. It returns nil if cfg specifies none.
@@ -42,7 +42,7 @@ func Open(ctx context.Context, cfg Config) (*Source, error) {
 	if cfg.TLS.Provider == nil && cfg.TLS.CertFile == "" {
 		return nil, nil
 	}
-	s := &Source{demands: peerDemands{requireNodeID: cfg.RequireNodeID, serverName: cfg.ServerName}}
+	s := &Source{requirements: peerRequirements{requireNodeID: cfg.RequireNodeID, serverName: cfg.ServerName}}
 	s.SetAddress(cfg.Address)
 	select {
 	case err := <-outside.Start(func() error { return s.load(cfg) }):
@@ -69,12 +69,12 @@ func (s *Source) load(cfg Config) (err error) {
 	load := func() (*tls.Config, error) {
 		return security.LoadTLS(cfg.TLS.CertFile, cfg.TLS.KeyFile, cfg.TLS.CAFile)
 	}
-	refuse := func(used, next *tls.Certificate) error { return s.demands.refusal(used.Leaf, next.Leaf) }
+	refuse := func(used, next *tls.Certificate) error { return s.requirements.checkRenewal(used.Leaf, next.Leaf) }
 	if s.source, err = renewal.FromFiles(renewal.Files{Load: load, Refuse: refuse}); err != nil {
 		return err
 	}
 	named, _, _, _ := security.NodeOf(s.source.Last().Certificates[0].Leaf) // NewPeers reports a malformed node URI
-	s.demands.domain = cmp.Or(named, cfg.Cluster)
+	s.requirements.domain = cmp.Or(named, cfg.Cluster)
 	return nil
 }
 
@@ -82,7 +82,7 @@ func (s *Source) load(cfg Config) (err error) {
 func (s *Source) SetAddress(address string) {
 	if s != nil {
 		host, _, _ := net.SplitHostPort(address) // on error the host is "", which no certificate lists
-		s.demands.host.Store(&host)
+		s.requirements.host.Store(&host)
 	}
 }
 

@@ -87,9 +87,9 @@ func Of(v View) base.Diagnosis {
 	d.disks()
 	d.laggards()
 	d.standby()
-	d.hot()
+	d.hotKeys()
 	d.zones()
-	d.rest()
+	d.remainingProblems()
 	d.dropSymptomsOfDisks()
 	d.sort()
 	ok := len(d.leaderless) == 0
@@ -170,8 +170,8 @@ func (d *doctor) dropSymptomsOfDisks() {
 	})
 }
 
-// missing returns how many shards have fewer replicas than they should.
-func (d *doctor) missing() (shards int) {
+// underReplicatedShards returns how many shards have fewer replicas than they should.
+func (d *doctor) underReplicatedShards() (shards int) {
 	for _, s := range d.Shards {
 		if s.Missing > 0 {
 			shards++
@@ -186,7 +186,7 @@ func Down(nodes []string, all int) string {
 	if len(nodes) == 1 {
 		are = "is"
 	}
-	return fmt.Sprintf("%d of %d nodes %s down: %s", len(nodes), all, are, some(nodes))
+	return fmt.Sprintf("%d of %d nodes %s down: %s", len(nodes), all, are, abbreviate(nodes))
 }
 
 // FollowsFromSilence reports whether an alert is only a consequence of nodes being down.
@@ -195,8 +195,8 @@ func FollowsFromSilence(alert string) bool {
 	return kind == nodeSilent || kind == underReplicated || kind == noMajority
 }
 
-// some joins the first ten words with commas, and adds an ellipsis if there are more.
-func some(words []string) string {
+// abbreviate joins the first ten words with commas, and adds an ellipsis if there are more.
+func abbreviate(words []string) string {
 	const shown = 10
 	if len(words) > shown {
 		return strings.Join(words[:shown], ", ") + ", ..."
@@ -221,11 +221,11 @@ func (d *doctor) alerts() {
 				node = ""
 			}
 			key := a.Name + " " + node
-			if seen[key] || d.has(node, kind) || d.follows(kind) {
+			if seen[key] || d.has(node, kind) || d.isRedundant(kind) {
 				continue
 			}
 			seen[key] = true
-			d.add(node, kind, Advice(kind), "%s", named(node, a.Message))
+			d.add(node, kind, Advice(kind), "%s", prefixWithNode(node, a.Message))
 		}
 	}
 }
@@ -237,11 +237,11 @@ func (d *doctor) indexes() {
 	}
 }
 
-// follows reports whether an alert is redundant. Replicas are missing as a consequence of a node that is down, cut off or
+// isRedundant reports whether an alert is redundant. Replicas are missing as a consequence of a node that is down, cut off or
 // lagging, or of slow snapshot transfers. The catalog lacks a quorum for the same reasons as other shards. Alerts about
 // leaderless shards, hot keys and links are always redundant, because the diagnosis derives those problems from the reports of
 // all nodes together.
-func (d *doctor) follows(kind string) bool {
+func (d *doctor) isRedundant(kind string) bool {
 	switch kind {
 	case underReplicated:
 		return len(d.unreachable) > 0 || len(d.lags) > 0 || len(d.faults) > 0 || d.copiesSlow()
@@ -260,9 +260,9 @@ func (d *doctor) copiesSlow() bool {
 	})
 }
 
-// named prefixes a message with the node's ID, unless the message concerns the whole cluster or already begins by naming the
-// node. It checks only known prefixes, because a node ID may be any word and could occur in the text by chance.
-func named(node, message string) string {
+// prefixWithNode prefixes a message with the node's ID, unless the message concerns the whole cluster or already begins by naming
+// the node. It checks only known prefixes, because a node ID may be any word and could occur in the text by chance.
+func prefixWithNode(node, message string) string {
 	if node == "" || strings.HasPrefix(message, "node "+node+" ") || strings.HasPrefix(message, "a replica on "+node+" ") ||
 		strings.HasPrefix(message, "a copy on "+node+" ") { // the wording of older nodes
 		return message
@@ -293,8 +293,8 @@ func round(t time.Duration) time.Duration {
 	return t.Round(time.Millisecond)
 }
 
-// hot reports the keys that receive a large share of all operations.
-func (d *doctor) hot() {
+// hotKeys reports the keys that receive a large share of all operations.
+func (d *doctor) hotKeys() {
 	var total uint64
 	counts := map[base.Key]uint64{}
 	for _, r := range d.everyone {
@@ -312,20 +312,20 @@ func (d *doctor) hot() {
 	}
 }
 
-// rest reports the remaining problems: replicas that are missing although all nodes respond, before their alert fires;
+// remainingProblems reports the remaining problems: replicas that are missing although all nodes respond, before their alert fires;
 // regroupings that are stuck; and nodes that do not serve for a reason that no other problem explains.
-func (d *doctor) rest() {
-	if n := d.missing(); n > 0 && !d.follows(underReplicated) && !d.has("", underReplicated) {
+func (d *doctor) remainingProblems() {
+	if n := d.underReplicatedShards(); n > 0 && !d.isRedundant(underReplicated) && !d.has("", underReplicated) {
 		d.add("", underReplicated, Advice(underReplicated), "%d of %d shards are under-replicated; new replicas are created if enough nodes are available", n, len(d.Shards))
 	}
 	for _, r := range d.Reports {
 		if r.RegroupWaits != "" && r.RegroupWaitsFor >= regroupTime {
 			d.add("", regroupWaits, Advice(regroupWaits), "shards cannot be regrouped: %s", r.RegroupWaits)
 		}
-		said := len(d.leaderless) > 0 || slices.ContainsFunc(d.problems, func(p base.Problem) bool { return p.Node == r.Node })
-		said = said || slices.ContainsFunc(r.Alerts, func(a base.Alert) bool { return a.Name == lagNearBound })
-		if r.Error == "" && !r.Health.OK && !said && len(r.Health.Problems) > 0 {
-			d.add(r.Node, notServing, "check again in a few seconds, then read the log of "+r.Node, "%s", named(r.Node, r.Health.Problems[0]))
+		explained := len(d.leaderless) > 0 || slices.ContainsFunc(d.problems, func(p base.Problem) bool { return p.Node == r.Node })
+		explained = explained || slices.ContainsFunc(r.Alerts, func(a base.Alert) bool { return a.Name == lagNearBound })
+		if r.Error == "" && !r.Health.OK && !explained && len(r.Health.Problems) > 0 {
+			d.add(r.Node, notServing, "check again in a few seconds, then read the log of "+r.Node, "%s", prefixWithNode(r.Node, r.Health.Problems[0]))
 		}
 	}
 }

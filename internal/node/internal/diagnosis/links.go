@@ -18,8 +18,8 @@ const (
 	nodeIsolated = "node_isolated"
 )
 
-// mostTelling returns the failed attempt with the most specific cause.
-func mostTelling(edges []edge) edge {
+// mostSpecific returns the failed attempt with the most specific cause.
+func mostSpecific(edges []edge) edge {
 	causes := []base.LinkCause{
 		base.LinkFailed, base.LinkSilent, base.LinkStalled, base.LinkRefused, base.LinkLargePackets, base.LinkRejected, base.LinkUntrusted,
 		base.LinkOtherHost, base.LinkOtherNode, base.LinkNoName, base.LinkNoDescriptors,
@@ -27,9 +27,9 @@ func mostTelling(edges []edge) edge {
 	return slices.MaxFunc(edges, func(a, b edge) int { return cmp.Compare(slices.Index(causes, a.Cause), slices.Index(causes, b.Cause)) })
 }
 
-// mostTellingAbout is mostTelling for the failed attempts that involve one node. It prefers attempts that the fault of another
+// mostSpecificFor is mostSpecific for the failed attempts that involve one node. It prefers attempts that the fault of another
 // node does not explain.
-func (d *doctor) mostTellingAbout(node string, edges []edge) edge {
+func (d *doctor) mostSpecificFor(node string, edges []edge) edge {
 	own := slices.DeleteFunc(slices.Clone(edges), func(e edge) bool {
 		return slices.ContainsFunc(d.faults, func(f linkFault) bool {
 			ofSender := f.outgoing && f.node == e.from
@@ -38,9 +38,9 @@ func (d *doctor) mostTellingAbout(node string, edges []edge) edge {
 		})
 	})
 	if len(own) == 0 {
-		return mostTelling(edges)
+		return mostSpecific(edges)
 	}
-	return mostTelling(own)
+	return mostSpecific(own)
 }
 
 // explainLink returns the cause of a failed attempt, and advice on what to check. from and to are the names to use for the two ends.
@@ -94,7 +94,7 @@ func (d *doctor) blockedNode(r *base.NodeReport, faults []linkFault) {
 		edges = append(edges, f.edges...)
 	}
 	const others = "the other nodes"
-	e := d.mostTellingAbout(r.Node, edges)
+	e := d.mostSpecificFor(r.Node, edges)
 	what := "accepts no new connections from " + others
 	why, do := explainLink(e.Link, others, r.Node)
 	if e.from == r.Node {
@@ -103,7 +103,7 @@ func (d *doctor) blockedNode(r *base.NodeReport, faults []linkFault) {
 	}
 	name, effect := d.linkEffect(r.Node)
 	if hidden := d.hiddenBy(r.Node, edges); len(hidden) > 0 {
-		effect += "; cannot tell the state of " + some(hidden)
+		effect += "; cannot tell the state of " + abbreviate(hidden)
 		do += ". Run cachectl doctor on another node too"
 	}
 	d.add(r.Node, name, do, "%s at %s is running, but %s: %s%s", r.Node, r.Addr, what, why, effect)
@@ -123,7 +123,7 @@ func (d *doctor) hiddenBy(node string, edges []edge) (hidden []string) {
 
 // brokenLink reports a failed link between two nodes. If one of them cannot serve, the problem is attributed to that node.
 func (d *doctor) brokenLink(f linkFault) {
-	e := mostTelling(f.edges)
+	e := mostSpecific(f.edges)
 	why, do := explainLink(e.Link, e.from, e.To)
 	node, name, effect := "", linkDown, ""
 	for _, end := range []string{e.To, e.from} {
@@ -165,7 +165,7 @@ func (d *doctor) linkAlerts() {
 		for _, a := range r.Alerts {
 			kind, other, _ := strings.Cut(a.Name, ":")
 			// An older release reports a node that it cannot reach as down. If that node has responded to us, the link is at fault.
-			misjudged := kind == nodeSilent && d.standings[other] == responded && d.Evidence[r.Node].Links == nil && !d.raises(other, diskHangs)
+			misjudged := kind == nodeSilent && d.standings[other] == responded && d.Evidence[r.Node].Links == nil && !d.hasAlert(other, diskHangs)
 			switch {
 			case seen[pair{r.Node, other}]:
 				continue
@@ -181,7 +181,7 @@ func (d *doctor) linkAlerts() {
 	}
 }
 
-// raises reports whether a node's report contains an alert.
-func (v *View) raises(node, alert string) bool {
+// hasAlert reports whether a node's report contains an alert.
+func (v *View) hasAlert(node, alert string) bool {
 	return slices.ContainsFunc(v.report(node).Alerts, func(a base.Alert) bool { return a.Name == alert })
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// ifLost returns the advice for a node that will not return. The advice depends on the cluster's state, because the cluster
+// adviceIfLost returns the advice for a node that will not return. The advice depends on the cluster's state, because the cluster
 // refuses to remove a node without a quorum, or if too few nodes would be left for the replicas.
-func (d *doctor) ifLost(node string) string {
+func (d *doctor) adviceIfLost(node string) string {
 	const lead = "If it is permanently lost, "
 	gone := func(id string) bool { return id == node || d.unreachable[id] != "" }
 	wanted := 0

@@ -19,12 +19,14 @@ const (
 	lagUnbounded   = "archive_lag_unbounded"
 )
 
-// holdsACopy reports whether the site is not the primary, and so can be rebuilt from the primary.
-func (d *doctor) holdsACopy() bool { return d.Standby.Role != "" && d.Standby.Role != base.SitePrimary }
+// canBeRebuilt reports whether the site is not the primary, and so can be rebuilt from the primary.
+func (d *doctor) canBeRebuilt() bool {
+	return d.Standby.Role != "" && d.Standby.Role != base.SitePrimary
+}
 
 // afterQuorumLoss returns the advice for when a quorum of nodes is permanently lost.
 func (d *doctor) afterQuorumLoss() string {
-	if d.holdsACopy() {
+	if d.canBeRebuilt() {
 		return alertkind.RebuildStandby + " (see docs/sites.md)"
 	}
 	return "recover from the remaining data directories with --recover (see docs/disaster-recovery.md)"

@@ -33,7 +33,7 @@ func (d *doctor) zones() {
 			name = "the nodes without a zone"
 		}
 		d.add("", zoneQuorum, Advice(zoneQuorum), "losing %s (%s) would stop writes: %d of %d shards would lose quorum",
-			name, some(slices.Sorted(slices.Values(members[zone]))), atRisk[zone], len(d.Shards))
+			name, abbreviate(slices.Sorted(slices.Values(members[zone]))), atRisk[zone], len(d.Shards))
 	}
 }
 
