@@ -12,14 +12,15 @@ import (
 	"github.com/distributedcache/cache/internal/base/backoff"
 )
 
-// dragonboat protects the members of a replica with the mutex that it holds while it applies entries, which is long when the disk is slow or
-// a backup has paused the node. No reader waits for that mutex: such a wait ignores its context, and stops simulated time. Readers
-// take a copy from Node.memberships, which the applying goroutine renews before each batch.
+// dragonboat protects a replica's membership with the mutex that it holds while it applies entries. That can take long, when the
+// disk is slow or a backup has paused the node. Readers never block on that mutex, because such a wait would ignore its context
+// and stop simulated time. They use the cached membership in Node.memberships, which the applying goroutine refreshes before each batch.
 
-// membersRetry is the pause of a reader that finds neither a current copy nor a free mutex, as during a flush.
+// membersRetry is how long a reader waits before it retries, if the cached membership is outdated and the mutex is taken, as
+// during a flush.
 const membersRetry = 2 * time.Millisecond
 
-// appliedMembers returns the members that the replica of a group has applied.
+// appliedMembers returns the membership of a group as of the last entry that the local replica has applied.
 func (n *Node) appliedMembers(ctx context.Context, id base.GroupID) (*dragonboat.Membership, error) {
 	for {
 		info := n.shardInfo(id)
@@ -43,7 +44,8 @@ func (n *Node) appliedMembers(ctx context.Context, id base.GroupID) (*dragonboat
 	}
 }
 
-// membersRenewer returns the function that renews the copy for a replica. REQUIRES: its caller holds the mutex of the replica.
+// membersRenewer returns a function that refreshes the cached membership of a replica.
+// REQUIRES: the caller of that function holds the mutex of the replica.
 func (n *Node) membersRenewer(r ReplicaID) func() {
 	var applied *raftpb.Membership
 	var copied *dragonboat.Membership
@@ -57,7 +59,7 @@ func (n *Node) membersRenewer(r ReplicaID) func() {
 	}
 }
 
-// copyMembers stores a copy, and returns it. REQUIRES: the mutex of the replica is held.
+// copyMembers caches a copy of the applied membership, and returns it. REQUIRES: the mutex of the replica is held.
 func (n *Node) copyMembers(r ReplicaID, applied *raftpb.Membership) *dragonboat.Membership {
 	m := &dragonboat.Membership{
 		ConfigChangeID: applied.ConfigChangeId, Nodes: maps.Clone(applied.Addresses), NonVotings: maps.Clone(applied.NonVotings), Removed: map[uint64]struct{}{},

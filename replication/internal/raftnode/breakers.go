@@ -5,10 +5,10 @@ import (
 	"sync"
 )
 
-// After a failed connection, a circuit breaker of dragonboat drops the messages for that address, for up to two seconds. The
-// breaker often goes on dropping them after the next connection has succeeded.
+// After a failed connection, dragonboat's circuit breaker for that address drops all messages for up to two seconds. The
+// breaker often keeps dropping them after the next connection has succeeded.
 
-// resumeSending ends the pause for an address that was reached again. The next failure begins another pause.
+// resumeSending resets the circuit breaker of an address that is reachable again. The next failure trips it again.
 func (n *Node) resumeSending(address string) {
 	select {
 	case <-n.opened:
@@ -17,11 +17,12 @@ func (n *Node) resumeSending(address string) {
 	}
 }
 
-// A copy that fails or is refused trips the same breaker, though the node may be well. If that node is needed for a majority, each
-// attempt would cost all groups their leaders. So only a failure of the connection for messages begins a pause.
+// A snapshot transfer that fails or is refused trips the same breaker, although the receiving node may be healthy. If that node is
+// needed for a quorum, each failed transfer would make all groups lose their leaders. So the breaker stays tripped only after a
+// failure of the connection that carries Raft messages.
 
-// connectionEvents takes the place of dragonboat's ITransportEvent, which only informs a listener that we do not have. Unlike that
-// listener it is called at once, and nothing else waits for it.
+// connectionEvents replaces dragonboat's implementation of ITransportEvent, which only forwards events to a system event
+// listener that we do not configure. Unlike such a listener, connectionEvents is called synchronously, and nothing else waits for it.
 type connectionEvents struct{ node *Node }
 
 // ConnectionEstablished implements ITransportEvent.
@@ -34,13 +35,13 @@ func (e connectionEvents) ConnectionFailed(address string, ofCopy bool) {
 	}
 }
 
-// listenToConnections has the transport tell a listener of its connections. REQUIRES: no replica has started.
+// listenToConnections makes dragonboat's transport report its connection events to listener. REQUIRES: no replica has started.
 func (e hostInternals) listenToConnections(listener connectionEvents) {
 	events := e.field("transport").FieldByName("sysEvents")
 	reflect.NewAt(events.Type(), events.Addr().UnsafePointer()).Elem().Set(reflect.ValueOf(listener))
 }
 
-// resetBreakers lets the messages for some addresses pass.
+// resetBreakers resets the circuit breakers of the matching addresses, so that messages are sent to them again.
 func (e hostInternals) resetBreakers(matches func(address string) bool) {
 	mu := fieldPtr[sync.Mutex](e.sending, "Mutex")
 	mu.Lock()

@@ -16,7 +16,7 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logstore"
 )
 
-// DefaultLogBytes is the target size of the raft log of an idle node, unless half of its data is more.
+// DefaultLogBytes is the target size of the raft log of an idle node. If half the size of the node's data is larger, that is the target.
 const DefaultLogBytes = 64 << 20
 
 const (
@@ -24,32 +24,32 @@ const (
 	logCheckInterval = 250 * time.Millisecond
 	// idleBytes is how much an idle node may append to the log between two checks.
 	idleBytes = 64 << 10
-	// idleAfterChecks is how many checks in a row must find little appended for a node to be idle.
+	// idleAfterChecks is how many consecutive checks must find at most idleBytes appended before a node counts as idle.
 	idleAfterChecks = 4
-	// restChecks is how many checks of a node that has been idle for a while are one in which it looks at
-	// its files.
+	// restChecks thins out the work of an idle node that has nothing to compact: only one check in restChecks measures its files.
 	restChecks = 16
-	// maxRestBytes bounds the log of an idle node, however much data it has. A busy one has up to 4*DefaultLogBytes more, a gibibyte in
-	// all unless it waits for a replica, see planCompaction. A follower that lacks more gets a copy, in pieces.
+	// maxRestBytes bounds the log of an idle node, however much data it has. A busy node may have 4*DefaultLogBytes more, which is
+	// 1 GiB in total, unless it retains entries for a replica (see planCompaction). A follower that lags further behind is sent a snapshot.
 	maxRestBytes = 768 << 20
-	// While copies are made of fewGroups or fewer, or of groups with more than smallGroupBytes, all logs wait for these copies.
-	// Otherwise what logs keep anyway lasts longer than a copy takes.
+	// All logs retain extra entries during snapshot transfers only if the node has at most fewGroups groups, or if its groups
+	// average more than smallGroupBytes. Otherwise a transfer is short enough for the entries that the logs retain anyway.
 	fewGroups       = 3
 	smallGroupBytes = 512 << 20
 	// compactPauseFactor is the pause between compactions, as a multiple of how long the last one took.
 	compactPauseFactor = 3
-	// dropTime is how long the log store may take to drop whole files after a truncation. That is much cheaper than a rewrite.
+	// dropTime is how long the log store gets to drop whole files after a truncation, before the files are rewritten. Dropping is
+	// much cheaper than rewriting.
 	dropTime = 2 * logstore.ReclaimInterval
-	// maxReplayBytes bounds the entries after the snapshots of all logs, which are applied again after
-	// a crash. For an idle node it is a quarter. A snapshot flushes the store, so a busy node allows two
-	// memtables instead, up to busyReplayFactor times as much, and most flushes are of full memtables.
+	// maxReplayBytes bounds the total size of the entries that follow the latest snapshots, which are applied again after a crash.
+	// An idle node allows a quarter of it. Taking a snapshot flushes the store, so a busy node allows the size of two memtables
+	// instead, up to busyReplayFactor*maxReplayBytes. Most flushes then write full memtables.
 	maxReplayBytes   = 32 << 20
 	busyReplayFactor = 4
-	// A log may have LogBytes/closedLogShare bytes after its snapshot when the node closes; else
-	// Close takes a snapshot, within closeTimeout.
+	// Close takes a snapshot of each replica whose log has at least LogBytes/closedLogShare bytes after its latest snapshot, and
+	// spends at most closeTimeout on that.
 	closedLogShare = 64
 	closeTimeout   = 5 * time.Second
-	// A snapshot that allows no truncation must cover at least LogBytes/minSnapshotShare bytes.
+	// A snapshot that would not let the log be truncated is taken only if it covers at least LogBytes/minSnapshotShare new bytes.
 	minSnapshotShare = 1024
 	// snapshotTimeout bounds how long a replica may take for a snapshot.
 	snapshotTimeout = 30 * time.Second
@@ -58,10 +58,10 @@ const (
 // logSizes is the input of planCompaction, in bytes.
 type logSizes struct {
 	logs      int64 // entries of all replicas
-	uncovered int64 // entries after the latest snapshots, of logs that can get another one
-	copied    int64 // logs that cannot be truncated now, since a copy of their group is being made or installed
-	lacked    int64 // entries that replicas lack which follow leaders of this node
-	copying   bool  // somewhere in the cluster a replica is missing, and gets a copy for which the logs have to wait
+	uncovered int64 // entries after the latest snapshots, in the logs that can take another snapshot now
+	copied    int64 // logs that cannot be truncated now, because a snapshot of their group is being sent or installed
+	lacked    int64 // entries that lagging followers still need, in the groups that this node leads
+	copying   bool  // a snapshot transfer is running somewhere in the cluster, and the logs must retain entries for it
 	disk      int64 // files of the log store
 	data      int64 // live data of the node
 	memTable  int64 // size of a memtable of the store
@@ -71,30 +71,29 @@ type logSizes struct {
 
 // compactionPlan is what to do about the size of the logs.
 type compactionPlan struct {
-	compact bool  // take snapshots, and truncate the logs to keep bytes in all
-	keep    int64 // bytes
-	// keepLacked has the log keep what replicas lack that follow: they would need a copy of the group instead.
+	compact bool  // take snapshots, and truncate the logs
+	keep    int64 // total bytes that the logs retain after the truncation
+	// keepLacked makes the logs also retain the entries that lagging followers need, which would otherwise need a snapshot transfer.
 	keepLacked bool
-	rewrite    bool // rewrite files, which hold many removed entries
+	rewrite    bool // rewrite the files, because they hold many removed entries
 	diskLow    bool // the disk is too full for a log of the usual size
 }
 
-// planCompaction decides whether the logs of a node are compacted, and how far. small is the size
-// that an idle log may always have.
+// planCompaction decides whether the logs of a node are compacted, and how far. small is Config.LogBytes, the size that the logs
+// of an idle node may always have.
 //
-// Followers that lag behind are sent entries as long as the log has them, and a snapshot otherwise.
-// The log keeps a quarter of the data size, since sending more would cost more than a snapshot.
-// Each compaction costs a flush of the store, so a busy log grows by 2*small before the next one. It
-// never takes more than a quarter of the space that it and the free space have together.
+// A lagging follower is sent entries as long as the log has them, and a snapshot otherwise. The logs retain a quarter of the size
+// of the data, since sending more entries would cost more than a snapshot. Each compaction costs a flush of the store, so the
+// logs of a busy node grow by 2*small before the next one. The logs never take more than a quarter of the sum of their own files
+// and the free disk space.
 //
-// A replica that gets a copy needs the entries since then, from whichever node leads by the time that the copy is
-// installed. So while replicas are missing, all logs keep as much as another copy would cost; and so does the log of a
-// leader for a replica that follows it and lags behind. If the log went on without them, they would get one copy after the other while
-// others write.
+// A replica that receives a snapshot then needs the entries that follow it, from whichever node leads once the snapshot is
+// installed. So during snapshot transfers, all logs retain as many bytes as another transfer would cost. A leader does the same for
+// a lagging follower. If those entries were truncated, the replica would need one snapshot after another for as long as writes continue.
 func planCompaction(s logSizes, small int64) compactionPlan {
 	share := max(s.free/4+s.disk/4, 0) // free may be MaxInt64
 	keep, copied := min(max(s.data/4, small/4), maxRestBytes/2, share/4), min(copyLogBytes(s.data, small), share)
-	grow, limit := 2*small, max(small, min(s.data/2, maxRestBytes)) // of entries, of files
+	grow, limit := 2*small, max(small, min(s.data/2, maxRestBytes)) // grow applies to the entries, limit to the files
 	if s.copying {
 		keep, limit = copied, limit+copied
 	}
@@ -123,21 +122,21 @@ func planCompaction(s logSizes, small int64) compactionPlan {
 	}
 }
 
-// copyLogBytes returns how much the logs keep for a replica that gets a snapshot, if the disk has room.
+// copyLogBytes returns how many bytes the logs retain for a replica that receives a snapshot, if the disk has room.
 func copyLogBytes(data, small int64) int64 { return max(data, 4*small) }
 
 // compactor is the state of compactLogs.
 type compactor struct {
 	*Node
-	seen       uint64    // bytes appended until the last check
-	idleChecks int       // checks in a row that found little appended
-	nothing    bool      // the last look at the files of an idle node found nothing to do
-	largeSince time.Time // since when the files are too large; zero: they are not
-	rewritten  uint64    // bytes appended until the files were last rewritten
-	rewriteAt  int       // idleChecks at which files that are still too large are rewritten again
-	next       time.Time // time of the next compaction, at the earliest
+	seen       uint64    // bytes appended as of the last check
+	idleChecks int       // consecutive checks that found little appended
+	nothing    bool      // the node is idle, and the last measurement of its files found nothing to do
+	largeSince time.Time // when the files became too large; zero if they are not
+	rewritten  uint64    // bytes appended as of the last rewrite of the files
+	rewriteAt  int       // value of idleChecks at which files that are still too large are rewritten again
+	next       time.Time // earliest time of the next compaction
 
-	rewriting atomic.Bool // while files are rewritten, and for a pause after that
+	rewriting atomic.Bool // set while files are rewritten, and during the pause after that
 	rewrites  sync.WaitGroup
 }
 
@@ -184,7 +183,7 @@ func (c *compactor) check() {
 		}
 		left := c.sizes(rest)
 		plan = planCompaction(left, c.cfg.LogBytes)
-		if left.logs < sizes.logs { // there is something to reclaim, also if nothing was appended since
+		if left.logs < sizes.logs { // there is space to reclaim, even if nothing was appended since the last rewrite
 			c.rewritten = 0
 		}
 	}
@@ -197,8 +196,8 @@ func (c *compactor) check() {
 	}
 }
 
-// rewriteIf rewrites the files if they have been too large for a while: after a truncation the engine first drops whole ones. Logs are
-// truncated meanwhile, since rewriting takes long on a busy disk.
+// rewriteIf rewrites the files once they have been too large for dropTime, which lets the engine drop whole files first. The
+// rewrite runs in the background, because it takes long on a busy disk and the logs must still be truncated meanwhile.
 func (c *compactor) rewriteIf(large bool) {
 	now := time.Now()
 	switch {
@@ -208,8 +207,8 @@ func (c *compactor) rewriteIf(large bool) {
 	case c.largeSince.IsZero():
 		c.largeSince = now
 	}
-	// If nothing was appended since, there may still be something that a reader had kept. Each attempt waits
-	// twice as long as the one before.
+	// Even if nothing was appended since the last rewrite, a reader may have kept dead entries from being removed then. So the
+	// rewrite is repeated, each time after twice as long a wait.
 	if now.Sub(c.largeSince) < dropTime || c.logs.Appended() == c.rewritten && c.idleChecks < c.rewriteAt || !c.rewriting.CompareAndSwap(false, true) {
 		return
 	}
@@ -241,15 +240,15 @@ func (n *Node) sizes(rest bool) logSizes {
 	return s
 }
 
-// isCopied reports whether a copy of the group of a log is being sent from here, or installed here. dragonboat takes
-// no snapshot meanwhile.
+// isCopied reports whether this node is sending or installing a snapshot of the log's group. dragonboat takes no other snapshot
+// of the group meanwhile.
 func (n *Node) isCopied(log *logstore.Info) bool {
 	m, found := n.stateMachines.Load(ReplicaID{Group: GroupOf(log.Shard), Replica: log.Replica})
 	return found && m.(*StateMachine).copies.Load() > 0
 }
 
-// compact takes snapshots of all replicas and truncates each log by the same fraction, so that plan.keep
-// bytes are left in all, or what replicas lack. The snapshots share one or two flushes of the store.
+// compact takes snapshots of the replicas and truncates each log by the same fraction, so that plan.keep bytes remain in total,
+// or more if plan.keepLacked is set and followers need more. The snapshots share one or two flushes of the store.
 func (n *Node) compact(ctx context.Context, logs []logstore.Info, plan compactionPlan) {
 	total := uint64(1)
 	for _, log := range logs {
@@ -275,8 +274,8 @@ func (n *Node) compact(ctx context.Context, logs []logstore.Info, plan compactio
 	all.Wait()
 }
 
-// compactOne takes a snapshot of a replica and truncates its log, except for the newest keep bytes, and for the entry
-// needed and those after it.
+// compactOne takes a snapshot of a replica and truncates its log. It retains the newest keep bytes, and all entries from the
+// index needed on.
 func (n *Node) compactOne(ctx context.Context, log logstore.Info, keep, needed uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
@@ -292,7 +291,7 @@ func (n *Node) compactOne(ctx context.Context, log logstore.Info, keep, needed u
 	if !errors.Is(err, dragonboat.ErrRejected) || n.cfg.ProposeNoop == nil || options.CompactionIndex == 0 {
 		return err
 	}
-	// dragonboat takes no second snapshot at the same index.
+	// dragonboat refuses a second snapshot at the same index, so advance the index with an empty entry.
 	if err := n.cfg.ProposeNoop(ctx, base.GroupID(log.Shard-1)); err != nil {
 		return err
 	}
@@ -300,7 +299,7 @@ func (n *Node) compactOne(ctx context.Context, log logstore.Info, keep, needed u
 	return err
 }
 
-// CompactLog takes a snapshot of this node's replica of a shard and truncates its log, except for the
+// CompactLog takes a snapshot of this node's replica of a group and truncates its log, except for the
 // newest keep bytes, which followers may need.
 func (n *Node) CompactLog(ctx context.Context, id base.GroupID, keep int64) error {
 	for _, log := range n.logs.List() {
@@ -311,7 +310,7 @@ func (n *Node) CompactLog(ctx context.Context, id base.GroupID, keep int64) erro
 	return nil
 }
 
-// LogBytes returns the approximate size of the log of a shard on this node.
+// LogBytes returns the approximate size of the log of a group on this node.
 func (n *Node) LogBytes(id base.GroupID) (bytes int64) {
 	for _, log := range n.logs.List() {
 		if log.Shard == RaftID(id) {

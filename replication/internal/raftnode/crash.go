@@ -14,26 +14,26 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// handlePanic is called on a goroutine of dragonboat that is about to panic, which would end the
-// process: an internal check has failed. Instead it fences the node, records the replica that the
-// goroutine was working on as damaged, and ends the goroutine in such a way that Close does not
-// wait for it. It returns only on a goroutine that is none of dragonboat's workers.
+// handlePanic is called on a dragonboat goroutine that is about to panic because an internal check has failed. The panic would
+// terminate the process. Instead, handlePanic fences the node, records the replica that the goroutine was working on as corrupt,
+// and exits the goroutine in such a way that Close does not wait for it. It returns only if the calling goroutine is not one of
+// dragonboat's workers.
 func (n *Node) handlePanic(p *enginePanic) {
 	worker, ending := currentWorkerKind()
-	if ending { // a deferred function of a worker that ends has panicked, too
+	if ending { // the worker is already exiting, and one of its deferred functions has panicked too
 		runtime.Goexit()
 	}
 	if worker == nil {
 		return
 	}
 	<-n.opened
-	// The search for the replica sleeps while this goroutine holds locks. After an earlier failure, such as when a released
-	// log store returns nothing, no replica is to blame, and only the lock of a commit has to be found.
+	// The search for the replica sleeps while this goroutine holds locks, so skip it if possible. If the node had already failed,
+	// no replica is to blame: for example, a failed log store returns no data. The replica is then needed only to release its lock below.
 	var replica *runningReplica
 	if !n.fence.Down() || worker.commits {
-		replica = n.internals.replicaOf(worker, p.Message) // before the fence is down: then other workers may hold their locks for long
+		replica = n.internals.replicaOf(worker, p.Message) // before tripping the fence, after which other workers may hold their locks for long
 	}
-	sound := !n.fence.Down() // else the earlier failure has caused the panic
+	sound := !n.fence.Down() // otherwise the earlier failure has caused the panic
 	n.fence.Trip(p)
 	n.cfg.Logger.Error("the raft engine panicked; the node is fenced", "error", p, "stack", string(debug.Stack()))
 	if sound && replica != nil {
@@ -46,8 +46,8 @@ func (n *Node) handlePanic(p *enginePanic) {
 	runtime.Goexit()
 }
 
-// fenceOnPanic is deferred around calls of dragonboat on goroutines of callers. A panic fences the
-// node and becomes an error.
+// fenceOnPanic is deferred around calls into dragonboat that run on the caller's goroutine. It fences the node if dragonboat
+// panics, and turns the panic into an error.
 func (n *Node) fenceOnPanic(err *error) {
 	switch p := recover().(type) {
 	case nil:
@@ -59,13 +59,13 @@ func (n *Node) fenceOnPanic(err *error) {
 	}
 }
 
-// workerKind describes a kind of goroutine of dragonboat.
+// workerKind describes one kind of dragonboat's worker goroutines.
 type workerKind struct {
 	function string   // its outermost function
-	stopper  []string // path of the field of NodeHost that waits for it
-	pool     []string // path of the field with the workers that it manages; nil: none
+	stopper  []string // path from NodeHost to the Stopper that waits for it
+	pool     []string // path from NodeHost to the worker pool that it manages; nil if it manages none
 	applies  bool     // it applies entries
-	commits  bool     // it is in node.commitRaftUpdate
+	commits  bool     // it is currently inside node.commitRaftUpdate
 }
 
 func workerKinds() []workerKind {
@@ -85,8 +85,8 @@ func workerKinds() []workerKind {
 // maxFrames exceeds the depth of the stack of a worker.
 const maxFrames = 256
 
-// currentWorkerKind returns the kind of the calling goroutine, nil if it is no worker, and whether
-// it is already ending.
+// currentWorkerKind returns the kind of the calling goroutine, or nil if it is not a worker. It also reports whether the
+// goroutine is already exiting through runtime.Goexit.
 func currentWorkerKind() (found *workerKind, ending bool) {
 	pcs := make([]uintptr, maxFrames)
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(1, pcs)])
@@ -102,7 +102,7 @@ func currentWorkerKind() (found *workerKind, ending bool) {
 		if !strings.Contains(f.Function, "/dragonboat/") {
 			continue
 		}
-		for _, w := range workerKinds() { // the outermost says what the goroutine is for
+		for _, w := range workerKinds() { // the outermost matching frame identifies the goroutine
 			if strings.Contains(f.Function, w.function) {
 				found = &w
 				found.commits = commits
@@ -113,14 +113,14 @@ func currentWorkerKind() (found *workerKind, ending bool) {
 	return nil, false
 }
 
-// detachWorker makes dragonboat not wait for the calling goroutine any more. One that manages other
-// workers first goes on doing so until dragonboat closes.
+// detachWorker removes the calling goroutine from those that dragonboat waits for when it closes. If the goroutine manages a pool
+// of workers, detachWorker first takes over its duties: it blocks until dragonboat closes, and then stops the pool.
 func (e hostInternals) detachWorker(w *workerKind) {
 	if w.pool != nil {
 		pool := e.field(w.pool...)
 		stop := reflect.ValueOf(*fieldPtr[chan struct{}](e.field(w.stopper...), "shouldStopC"))
 		cases := []reflect.SelectCase{{Dir: reflect.SelectRecv, Chan: stop}}
-		if ready := pool.FieldByName("ready"); ready.IsValid() { // the sender of a stopped replica blocks until it is received
+		if ready := pool.FieldByName("ready"); ready.IsValid() { // drain it, or whoever hands a stopped replica to the pool would block
 			ready = reflect.NewAt(ready.Type(), unsafe.Pointer(ready.UnsafeAddr())).Elem()
 			cases = append(cases, reflect.SelectCase{Dir: reflect.SelectRecv, Chan: ready})
 		}
@@ -133,9 +133,9 @@ func (e hostInternals) detachWorker(w *workerKind) {
 }
 
 const (
-	// lockProbes and lockProbeInterval bound the search for the locked replica. Other workers hold
-	// such locks for microseconds, or while they apply entries. On a busy machine one of them may have to
-	// wait for a processor meanwhile, so while several are left there are up to maxLockProbes.
+	// lockProbes and lockProbeInterval bound the search for the replica whose lock the panicking worker holds. Other workers hold
+	// such locks for microseconds, or while they apply entries. On a busy machine, such a worker may have to wait for a processor,
+	// so the search continues for up to maxLockProbes probes while several candidates remain.
 	lockProbes        = 50
 	maxLockProbes     = 500
 	lockProbeInterval = time.Millisecond
@@ -150,7 +150,7 @@ type tryLocker interface {
 // runningReplica is a replica that dragonboat runs.
 type runningReplica struct {
 	ReplicaID
-	lock tryLocker // which depends on the kind of worker
+	lock tryLocker // which of the replica's locks this is depends on the kind of worker
 }
 
 // replicaOf returns the replica that the calling worker works on: the one named in the panic

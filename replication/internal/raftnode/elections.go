@@ -15,30 +15,31 @@ import (
 )
 
 const (
-	// turnTicks is how long a voter has to win before the next one tries. It fails if others have later
-	// entries.
+	// turnTicks is how many ticks a voter has to win its election before the next voter takes its turn. A voter loses if others
+	// have newer entries.
 	turnTicks = 3
-	// turnSaves is added on a slow disk: the candidate and a voter each end one save and do another.
+	// turnSaves is how many saves of the raft log are added to a turn on a slow disk: the candidate and a voter each finish a
+	// running save, and then do another one.
 	turnSaves = 4
-	// refusalTimeout is how long a node may take to refuse connections: a process that ends closes them
-	// one by one, and what it listened on may be the last. After each attempt the pause doubles.
+	// refusalTimeout is how long to wait for a node to refuse connections. An exiting process closes its sockets one by one, and
+	// its listener may be the last. The pause between dial attempts starts at firstRefusalPause, and doubles.
 	refusalTimeout    = 100 * time.Millisecond
 	firstRefusalPause = time.Millisecond
 )
 
-// LeadersEnded is logged when a node does not wait for an election timeout.
+// LeadersEnded is the message that a node logs when it starts elections without waiting for the election timeout.
 const LeadersEnded = "a leader's process exited; electing a new leader"
 
-// candidacy is a voter of this node whose leader is gone.
+// candidacy is a voter on this node whose leader's process has exited.
 type candidacy struct {
 	group, replica, leader uint64
-	turn                   int // the voters that are left try one after the other
+	turn                   int // position in the order in which the remaining voters start elections
 	tried                  bool
 }
 
-// replaceLeaders has the groups of some leaders elect others at once, without waiting for an election
-// timeout. It is called when the connection has ended over which these leaders sent, and does nothing unless
-// their node refuses connections too: then its process has ended.
+// replaceLeaders starts elections immediately, without waiting for the election timeout. leaders maps each affected group to
+// its leader's replica ID. It is called when the connection from these leaders has closed. It starts no election unless their node
+// also refuses new connections, which shows that its process has exited.
 func (n *Node) replaceLeaders(ctx context.Context, leaders map[uint64]uint64, elect func(group, replica uint64)) {
 	select {
 	case <-n.opened:
@@ -46,12 +47,12 @@ func (n *Node) replaceLeaders(ctx context.Context, leaders map[uint64]uint64, el
 		return // no replica has started
 	}
 	address := ""
-	for group, leader := range leaders { // all are, or were, on one node
+	for group, leader := range leaders { // all these leaders are, or were, on the same node
 		if at, _, err := n.registry.Resolve(group, leader); err == nil {
 			address = at
 		}
 	}
-	n.internals.resetBreakers(func(to string) bool { return to != address }) // votes have to reach a node that has just returned
+	n.internals.resetBreakers(func(to string) bool { return to != address }) // vote requests must reach a node that has just come back
 	if address == "" || !n.refuses(ctx, address) {
 		return
 	}
@@ -66,12 +67,12 @@ func (n *Node) replaceLeaders(ctx context.Context, leaders map[uint64]uint64, el
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(turnTime / (20 * turnTicks)): // the orders pile up during a save
+		case <-time.After(turnTime / (20 * turnTicks)): // not more often, because election requests pile up during a save
 		}
 	}
 }
 
-// turnTime returns how long a voter has to win, if its disk is like that of this node.
+// turnTime returns how long a voter has to win its election, assuming that its disk is as fast as this node's.
 func (n *Node) turnTime() time.Duration {
 	save := n.timers.lastSlowSave()
 	if running := n.logs.SavingFor(); running >= slowSave {
@@ -80,8 +81,8 @@ func (n *Node) turnTime() time.Duration {
 	return turnTicks*n.cfg.Tick + turnSaves*save
 }
 
-// stand has a voter start an election in its turn, and reports whether that is over. raft ignores the order
-// while the voter has committed entries to apply, so it is repeated until the voter has left its leader.
+// stand makes a voter start an election if it is the voter's turn, and reports whether its candidacy is over. Raft ignores the
+// request while the voter has committed entries to apply, so it is repeated until the voter no longer follows the old leader.
 func (n *Node) stand(c *candidacy, turn int, elect func(group, replica uint64)) (over bool) {
 	leader, _, known, err := n.raft.GetLeaderID(c.group)
 	if err != nil || known && leader != c.leader || turn > c.turn {
@@ -89,7 +90,7 @@ func (n *Node) stand(c *candidacy, turn int, elect func(group, replica uint64)) 
 	}
 	vote := n.logs.Vote(c.group, c.replica)
 	supportsAnother := !known && vote != 0 && vote != c.replica && vote != c.leader
-	if supportsAnother { // which may still be waiting for slow disks, and has at least this voter's entries
+	if supportsAnother { // that candidate has at least this voter's entries, and may still be waiting for slow disks
 		return true
 	}
 	if turn == c.turn && (known || !c.tried) {
@@ -119,7 +120,7 @@ func (n *Node) refuses(ctx context.Context, address string) bool {
 	}
 }
 
-// candidacies returns the voters of this node in the groups of some leaders.
+// candidacies returns a candidacy for each voter on this node whose group is a key of leaders.
 func (n *Node) candidacies(leaders map[uint64]uint64) (all []*candidacy) {
 	info := n.raft.GetNodeHostInfo(dragonboat.NodeHostInfoOption{SkipLogInfo: true})
 	if info == nil {

@@ -11,7 +11,8 @@ import (
 // This file is the flow control of a group. DESIGN.md of package replication gives the reasons.
 const (
 	// noRateLimit is a size at which dragonboat's rate limiter never trips. Once tripped, it refuses all proposals for eleven
-	// election timeouts. Zero would disable it too, but then it logs a warning for each report from a node of release 0.2.0.
+	// election timeouts. Zero would disable the limiter too, but dragonboat would then log a warning for each rate limit report from
+	// a node of release 0.2.0.
 	noRateLimit = 1 << 62
 	// maxLeaderBacklog bounds the bytes that a leader has logged but not applied, and the size of one entry.
 	maxLeaderBacklog = 64 << 20
@@ -65,8 +66,8 @@ func (n *Node) withholdsAck(group, replica uint64) bool {
 	return m.acks.withholds(time.Now(), n.logs.CommittedBytesAfter(group, replica, m.Group.Index()))
 }
 
-// CheckRoom returns dragonboat's ErrPayloadTooBig or ErrSystemBusy if a leader that has applied its log up to an index has no
-// memory for another entry.
+// CheckRoom reports whether a leader has memory for another entry, given the index up to which it has applied its log. It returns
+// dragonboat's ErrPayloadTooBig if the entry is too large, and ErrSystemBusy if the backlog is.
 func (n *Node) CheckRoom(leader ReplicaID, applied uint64, entry []byte) error {
 	if len(entry) >= maxLeaderBacklog {
 		return dragonboat.ErrPayloadTooBig
@@ -74,7 +75,8 @@ func (n *Node) CheckRoom(leader ReplicaID, applied uint64, entry []byte) error {
 	fullAfter := func(index uint64) bool {
 		return n.logs.BytesAfter(RaftID(leader.Group), leader.Replica, index) > maxLeaderBacklog
 	}
-	// Passed is slower, but includes the empty entries of elections, whose size the log store may overestimate.
+	// The index from Node.Passed is slower to get, but it includes the empty entries of elections, whose size the log store may
+	// overestimate.
 	if fullAfter(applied) && fullAfter(n.Passed(leader.Group)) {
 		return dragonboat.ErrSystemBusy
 	}

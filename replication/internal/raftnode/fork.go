@@ -11,8 +11,9 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// forkedNote is the directory of the replicas whose committed entries the leader of their group contradicts. Their node
-// may have the only copy of acknowledged writes. So it does not start again, where a damaged replica would be replaced.
+// forkedNote is the directory, in Config.NotesDir, that records forks. A replica has forked if the leader of its group
+// contradicts entries that the replica has committed. Its node may then hold the only copy of acknowledged writes. So the node
+// refuses to start again, whereas a merely corrupt replica would be deleted and replaced.
 const forkedNote = "forked"
 
 var errForked = fmt.Errorf("%w: this node has writes that the other nodes lack, for example because they were started from older disk snapshots. "+

@@ -10,25 +10,26 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// A file system that discards freed blocks would keep the disk busy for seconds if a large snapshot were freed at once. So an
-// installed snapshot is held open while it loses its name, and is then truncated in steps. Tables are never freed like this,
-// because backups link to them and readers have them open.
+// On a file system that discards (trims) freed blocks, freeing a large snapshot at once would keep the disk busy for seconds. So
+// the file of an installed snapshot is kept open while it is unlinked, and is then truncated in steps. The engine's table files are
+// never freed like this, because backups have hard links to them and readers have them open.
 const (
 	freeStepBytes = 2 << 20
-	// The rest after a step is freeRest times as long as the step took, counting at most maxFreeStepTime.
+	// The pause after a step is freeRest times as long as the step took, counting at most maxFreeStepTime of the step.
 	freeRest        = 3
 	maxFreeStepTime = 10 * time.Millisecond
 )
 
-// heldFile is an open file that keeps its blocks after it has lost its name.
+// heldFile is an open file, which keeps its blocks after it has been unlinked.
 type heldFile interface {
 	Truncate(size int64) error
 	Close() error
 }
 
-// holdOnDisk opens a file that is worth freeing in steps. It returns nil for any other, and for one that has a second name.
+// holdOnDisk opens a file if it is worth freeing in steps. It returns nil for a file that is small, is not on a real disk, or
+// has another hard link.
 func holdOnDisk(fsys vfs.FS, path string) (_ heldFile, size int64) {
-	if !diskio.OnDisk(fsys) || runtime.GOOS == "windows" { // which does not replace an open file
+	if !diskio.OnDisk(fsys) || runtime.GOOS == "windows" { // Windows cannot replace an open file
 		return nil, 0
 	}
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
@@ -43,14 +44,15 @@ func holdOnDisk(fsys vfs.FS, path string) (_ heldFile, size int64) {
 	return file, info.Size()
 }
 
-// replaceSnapshot calls rename, which replaces the snapshot at a path and reports whether it did, and frees the old file.
+// replaceSnapshot calls rename, and then frees the file that was at path before. rename replaces that file, and reports whether
+// it succeeded.
 func (f *hostFS) replaceSnapshot(path string, rename func() bool) {
 	old, size := f.hold(f.inner, path)
 	renamed := rename()
 	if old == nil {
 		return
 	}
-	// Until the new name is durable, a power loss can bring the old file back, and it must be whole then.
+	// Until the rename is durable, a power loss can bring the old file back, so it must stay intact until then.
 	if !renamed || !f.syncDir(f.inner.PathDir(path)) {
 		_ = old.Close() // nothing was written
 		return

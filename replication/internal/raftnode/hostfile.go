@@ -24,8 +24,9 @@ type hostFile struct {
 	pos   int64
 	dirty int // bytes written since the last SyncTo
 
-	mu sync.Mutex // protects unsynced, and is held while the file is synced: what is written meanwhile stays in it
-	// unsynced is what was written of a file that is not part of an unfinished snapshot.
+	mu sync.Mutex // protects unsynced; held during a sync, so that concurrent writes stay recorded as unsynced
+	// unsynced holds what was written since the last sync, so that it can be written again if a sync must be retried. It is not
+	// kept for the files of unfinished snapshots.
 	unsynced diskio.Unsynced
 }
 
@@ -152,14 +153,14 @@ func (f *hostFile) Close() error {
 	return nil
 }
 
-// checkedFile is the file of a snapshot that is open for reading. Damage trips the fence.
+// checkedFile is a snapshot file that is open for reading, and whose checksums are verified. Corruption trips the fence.
 type checkedFile struct {
 	*hostFile
 	parts *snapshotReader
 	info  os.FileInfo
 }
 
-// checked returns the file of a snapshot as a checkedFile. It closes a file that it refuses.
+// checked wraps a snapshot file in a checkedFile. If the file's header is invalid or unreadable, it closes the file.
 func checked(f *hostFile) (lni.File, error) {
 	var parts *snapshotReader
 	info, err := f.Stat()
@@ -173,7 +174,7 @@ func checked(f *hostFile) (lni.File, error) {
 	return &checkedFile{hostFile: f, parts: parts, info: info}, nil
 }
 
-// Stat implements vfs.File of dragonboat, which would leave the file open after an error.
+// Stat implements vfs.File of dragonboat. It never fails, because dragonboat would leave the file open after an error.
 func (f *checkedFile) Stat() (os.FileInfo, error) { return f.info, nil }
 
 // Read implements io.Reader.
@@ -266,7 +267,7 @@ func (i discardFileInfo) IsDir() bool { return i.dir }
 // Sys implements os.FileInfo.
 func (i discardFileInfo) Sys() any { return nil }
 
-// flagFile is a flag file that is being written. Sync creates it atomically.
+// flagFile is one of dragonboat's flag files (see statusFile) while it is being written. Sync creates the file atomically.
 type flagFile struct {
 	discardFile
 	fs      *hostFS
@@ -302,8 +303,8 @@ func (f *flagFile) Sync() error {
 // statusHashBytes is the length of the checksum at the start of a flag file.
 const statusHashBytes = 8
 
-// withoutHostname removes the hostname from the content of statusFile. dragonboat does not compare an
-// empty one. Other content is returned unchanged.
+// withoutHostname removes the hostname from the content of statusFile, because dragonboat skips its hostname check if the stored
+// name is empty. Content that cannot be parsed is returned unchanged.
 func withoutHostname(content []byte) []byte {
 	if len(content) < statusHashBytes {
 		return content

@@ -22,7 +22,8 @@ import (
 // hostDir replaces the hostname in paths below the root.
 const hostDir = "host"
 
-// The files of dragonboat in its root. Anything else there is the directory named after the host.
+// The files that dragonboat keeps in its root directory. statusFile and idFile are its "flag files", which record its
+// configuration and ID. Any other name in the root is the directory that dragonboat names after the host.
 const (
 	statusFile = "dragonboat.ds"
 	idFile     = "NODEHOST.ID"
@@ -33,36 +34,37 @@ const (
 // writeCategory labels these writes in the statistics of the engine.
 const writeCategory = vfs.DiskWriteCategory("replication-host")
 
-// hostFS is the vfs of dragonboat for what it keeps beside the log: flag files and snapshots. It puts
-// them on the file system of the store, and changes five things:
+// hostFS is the file system for the files that dragonboat keeps outside the log: flag files and snapshots. It puts them on the
+// file system of the store, and changes five things:
 //
-//   - dragonboat has the hostname in its paths and in a flag file, so that a renamed machine would
-//     start empty. Here the path has a fixed name instead, and the flag file none.
-//   - dragonboat writes flag files in place, and cannot start after a crash in between. Here they
-//     are replaced atomically.
-//   - dragonboat panics on most I/O errors. Here the first one trips the fence, and later changes are
-//     discarded and succeed. Every file that is asked for then exists, so dragonboat gives up by
-//     itself: it treats a snapshot as outdated, and a starting replica as removed
-//     (dragonboat.ErrReplicaRemoved). Errors of reads are returned, and it does panic on them.
-//   - dragonboat ends the process when it reads a damaged snapshot. Here the damage is an error of the read.
-//   - A full disk is no failure. A snapshot that finds no room is given up (noroom.go), and other
-//     changes, which are small, wait for space.
+//   - dragonboat puts the hostname into its paths and into a flag file, so a renamed machine would
+//     start empty. hostFS uses a fixed name in the paths, and removes the name from the flag file.
+//   - dragonboat writes flag files in place, and cannot start after a crash during such a write.
+//     hostFS replaces them atomically.
+//   - dragonboat panics on most I/O errors. Here the first error trips the fence, and later changes are
+//     discarded but reported as successful. Stat then claims that every file exists, so dragonboat gives
+//     up by itself: it treats a snapshot as outdated, and a starting replica as removed
+//     (dragonboat.ErrReplicaRemoved). Read errors are returned, and dragonboat does panic on them.
+//   - dragonboat terminates the process when it reads a corrupt snapshot. Here the read returns an error.
+//   - A full disk does not fence the node. A snapshot that runs out of space is abandoned (noroom.go), and
+//     other changes, which are small, wait for space.
 //
-// Its methods may be called concurrently, those of one file may not.
+// Its methods may be called concurrently, but the methods of a single file may not.
 type hostFS struct {
 	inner vfs.FS
 	root  string
 	guard *diskio.Guard
 	flush func() error // makes durable what the state machines have applied; may be nil
 
-	// See freeing.go. hold is holdOnDisk, except in tests. closing ends the goroutines of freeing, and may be nil.
+	// These fields serve to free old snapshot files in steps; see freeing.go. hold is holdOnDisk, except in tests. freeing tracks
+	// the goroutines that do the work. They stop when closing is closed, which may be nil.
 	hold    func(fsys vfs.FS, path string) (_ heldFile, size int64)
 	closing <-chan struct{}
 	freeing sync.WaitGroup
 
 	mu      sync.Mutex        // protects what follows
-	renamed map[string]string // new name -> old name of files that could not be renamed any more
-	noRoom  map[string]bool   // the unfinished directories of snapshots that were given up
+	renamed map[string]string // new name -> old name, for the renames that were discarded
+	noRoom  map[string]bool   // the temporary directories of the snapshots that were abandoned for lack of space
 }
 
 var _ lni.FS = (*hostFS)(nil)
@@ -70,13 +72,12 @@ var _ lni.FS = (*hostFS)(nil)
 // spaceInterval is the pause between two tries on a full disk.
 const spaceInterval = time.Second
 
-// exhaustedTimeout bounds how long an operation is retried for want of file descriptors or memory.
-// Closing the node cannot end the retries, since dragonboat waits for the operations first.
+// exhaustedTimeout bounds how long an operation is retried while the process is out of file descriptors or memory.
+// Closing the node cannot stop the retries, since dragonboat waits for the operations first.
 const exhaustedTimeout = time.Minute
 
-// newHostFS returns the file system that dragonboat is given as Expert.FS. root is the
-// NodeHostDir, which must be nobody else's; WALDir must be empty. fence is tripped by every I/O
-// error but those that say that a file does or does not exist.
+// newHostFS returns the file system that dragonboat is given as Expert.FS. root is the NodeHostDir, which nothing else may
+// use; WALDir must be empty. Every I/O error trips fence, except fs.ErrNotExist and fs.ErrExist.
 func newHostFS(inner vfs.FS, root string, fence *diskio.Fence) *hostFS {
 	root = filepath.Clean(root)
 	if abs, err := filepath.Abs(root); err == nil {
@@ -92,7 +93,7 @@ func newHostFS(inner vfs.FS, root string, fence *diskio.Fence) *hostFS {
 // failed reports whether the disk, or anything else of the node, has failed.
 func (f *hostFS) failed() bool { return f.guard.Fence.Down() }
 
-// path returns the path of a file without the hostname.
+// path translates a path from dragonboat to the real path, in which hostDir replaces the hostname.
 func (f *hostFS) path(name string) string {
 	name = slashed(f.inner, name)
 	rel, ok := strings.CutPrefix(name, strings.TrimSuffix(f.root, separator)+separator)
@@ -111,10 +112,11 @@ func (f *hostFS) below(elem ...string) string {
 	return filepath.ToSlash(filepath.Join(f.root, filepath.Join(elem...)))
 }
 
-// separator is that of all paths behind hostFS.path, also on Windows.
+// separator is the separator in all paths that hostFS.path returns, even on Windows.
 const separator = "/"
 
-// slashed cleans a path of dragonboat. On Windows that has a drive and backslashes, and a file system in memory knows neither.
+// slashed cleans a path from dragonboat and converts it to forward slashes. For an in-memory file system, which knows no Windows
+// drives, it also removes the drive letter.
 func slashed(fsys vfs.FS, path string) string {
 	path = filepath.Clean(path)
 	if volume := filepath.VolumeName(path); volume != "" && !diskio.OnDisk(fsys) {
@@ -128,7 +130,8 @@ func (f *hostFS) isFlag(path string) bool {
 	return path == f.below(statusFile) || path == f.below(idFile)
 }
 
-// expected returns the error that a caller has to expect: a file does or does not exist.
+// expected returns a PathError if err is one of the two errors that dragonboat handles, fs.ErrNotExist and fs.ErrExist. For any
+// other error it returns nil.
 func expected(op, path string, err error) error {
 	for _, want := range []error{fs.ErrNotExist, fs.ErrExist} {
 		if errors.Is(err, want) {
@@ -138,13 +141,13 @@ func expected(op, path string, err error) error {
 	return nil
 }
 
-// change runs an operation that changes the disk and may be retried. It returns only expected errors;
-// done says whether the disk was changed.
+// change runs a retryable operation that modifies the disk. It returns only fs.ErrNotExist and fs.ErrExist; other errors trip the
+// fence. done reports whether the disk was modified.
 func (f *hostFS) change(op, path string, fn func() error) (done bool, err error) {
 	return f.guarded(f.guard.Write, op, path, fn)
 }
 
-// guarded is change with the guard's Write, or with its Once for what must not be retried.
+// guarded implements change. run is the method of the guard that runs fn: Write, Sync, or Once if fn must not be retried.
 func (f *hostFS) guarded(run func(op, name string, fn func() error) bool, op, path string, fn func() error) (done bool, want error) {
 	snapshot := unfinishedSnapshot(path)
 	if f.gaveUp(snapshot) {
@@ -167,7 +170,7 @@ func (f *hostFS) guarded(run func(op, name string, fn func() error) bool, op, pa
 	return done && want == nil && !noRoom, want
 }
 
-// readError returns the error of an operation that only reads. If it is not expected, it fences.
+// readError returns the error of a read-only operation. Any error but fs.ErrNotExist and fs.ErrExist also fences the node.
 func (f *hostFS) readError(op, path string, err error) error {
 	if err == nil {
 		return nil
@@ -179,7 +182,7 @@ func (f *hostFS) readError(op, path string, err error) error {
 	return err
 }
 
-// closed fences if closing a file or a lock has failed.
+// closed handles the result of closing a file or a lock: an error fences the node.
 func (f *hostFS) closed(path string, err error) {
 	f.guard.Once("close", path, func() error { return err })
 }
@@ -194,8 +197,8 @@ func (f *hostFS) Create(name string) (lni.File, error) {
 }
 
 func (f *hostFS) create(path string) (lni.File, error) {
-	// The file is not truncated but new, as from Create of the engine, which
-	// only promises appending to it, and dragonboat also writes at offsets.
+	// Like Pebble's Create, this replaces an existing file instead of truncating it. Create itself cannot be used, because it only
+	// supports appending, and dragonboat also writes at offsets.
 	return f.writable("create", path, func() (vfs.File, error) {
 		if err := f.inner.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
@@ -204,7 +207,7 @@ func (f *hostFS) create(path string) (lni.File, error) {
 	})
 }
 
-// writable opens a file for writing. After a failure what is written to it is discarded.
+// writable opens a file for writing. If the node has failed, it returns a file that discards all writes.
 func (f *hostFS) writable(op, path string, open func() (vfs.File, error)) (lni.File, error) {
 	var inner vfs.File
 	done, err := f.change(op, path, func() (err error) { inner, err = open(); return err })
@@ -297,7 +300,8 @@ func (f *hostFS) RemoveAll(name string) error {
 	return err
 }
 
-// isEmptied reports whether the file of a copy has no data any more. dragonboat empties it again at each start, also on a full disk.
+// isEmptied reports whether a received snapshot file has already been shrunk to an empty one. dragonboat shrinks it again at
+// each start, even on a full disk.
 func (f *hostFS) isEmptied(path string) bool {
 	info, err := f.inner.Stat(path)
 	return err == nil && info.Size() <= emptySnapshotBytes
@@ -319,18 +323,19 @@ func (f *hostFS) Rename(oldname, newname string) (err error) {
 		rename()
 		return err
 	}
-	// dragonboat empties the file of a copy also if it has not installed it, as the replica had applied all of it. The log is gone by then.
+	// dragonboat is replacing a received snapshot by an empty file. It does so even without installing the snapshot, if the replica
+	// had already applied all of its entries. Those entries are gone from the log by now, so their effects must be flushed first.
 	if f.flush != nil {
 		if err := f.flush(); err != nil {
-			f.guard.Fence.Trip(err) // so the file stays
+			f.guard.Fence.Trip(err) // the rename is then discarded, so the file stays
 		}
 	}
 	f.replaceSnapshot(to, rename)
 	return err
 }
 
-// find returns the old path of a file if the disk had failed before it, or a directory above it, was
-// to be renamed.
+// find returns where a file really is. That is its old path if the node failed before the file, or a directory above it, could
+// be renamed.
 func (f *hostFS) find(path string) string {
 	if !f.failed() {
 		return path
@@ -382,7 +387,8 @@ func (f *hostFS) List(dir string) ([]string, error) {
 	return names, f.readError("list", path, err)
 }
 
-// Stat implements vfs.FS of dragonboat. After a failure every file exists, and so does a snapshot that was given up.
+// Stat implements vfs.FS of dragonboat. Once the node has failed, it claims that every file exists. It claims the same for the
+// final directory of an abandoned snapshot (noroom.go).
 func (f *hostFS) Stat(name string) (os.FileInfo, error) {
 	path := f.path(name)
 	var info os.FileInfo

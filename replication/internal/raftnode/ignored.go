@@ -7,18 +7,18 @@ import (
 	"time"
 )
 
-// receivedFlag is the file that dragonboat keeps beside a snapshot from another node until raft has accepted it,
-// and for a moment beside one of its own.
+// receivedFlag is the file that dragonboat keeps next to a received snapshot until raft has accepted the snapshot. It also
+// exists briefly next to a snapshot that the node takes itself.
 const receivedFlag = "dragonboat.snapshot.message"
 
-// removeIgnoredSnapshots removes snapshots from other nodes that came too late. Raft ignores one if the replica
-// has caught up meanwhile, and dragonboat would keep it, a copy of all data of the group, until the next start.
+// removeIgnoredSnapshots removes received snapshots that arrived too late. Raft ignores a snapshot if the replica has caught up
+// meanwhile. dragonboat would keep its file, which holds all data of the group, until the next start.
 func (n *Node) removeIgnoredSnapshots() {
 	parts := n.partitions()
 	for _, log := range n.logs.List() {
 		for _, dir := range n.snapshotsOf(parts, log.Shard, log.Replica) {
 			if n.isIgnoredSnapshot(dir, log.Snapshot) {
-				_ = n.cfg.FS.RemoveAll(dir) // or else with the next look
+				_ = n.cfg.FS.RemoveAll(dir) // the next call retries
 			}
 		}
 	}
@@ -29,20 +29,21 @@ func (n *Node) removeIgnoredSnapshots() {
 func (n *Node) removeUnfinishedSnapshots() {
 	for _, dir := range n.filesIn(n.filesIn(n.partitions()...)...) {
 		if unfinishedSnapshot(dir) == dir {
-			_ = n.cfg.FS.RemoveAll(dir) // or else at the next start
+			_ = n.cfg.FS.RemoveAll(dir) // the next start retries
 		}
 	}
 }
 
-// emptyCutCopies frees the space of the copies for a replica that have ended halfway, which the next copy needs. dragonboat
-// removes their directories a quarter of an hour later; it would panic if one vanished while it lists them.
+// emptyCutCopies deletes the files of a replica's interrupted incoming snapshot transfers, because the next transfer needs the
+// space. It leaves their directories, which dragonboat removes 15 minutes later: dragonboat would panic if a directory vanished
+// while it lists them.
 func (n *Node) emptyCutCopies(group, replica uint64) {
 	for _, dir := range n.snapshotsOf(n.partitions(), group, replica) {
 		if !strings.HasSuffix(dir, receivingSuffix) {
 			continue
 		}
 		for _, file := range n.filesIn(dir) {
-			_ = n.cfg.FS.Remove(file) // or else with its directory
+			_ = n.cfg.FS.Remove(file) // otherwise it is removed with its directory
 		}
 	}
 }
@@ -60,17 +61,17 @@ func (n *Node) snapshotsOf(partitions []string, group, replica uint64) (dirs []s
 	return dirs
 }
 
-// isIgnoredSnapshot reports whether a directory has a snapshot that raft has not accepted, from before the newest.
+// isIgnoredSnapshot reports whether dir holds a snapshot that raft has not accepted, and whose index is below newest.
 func (n *Node) isIgnoredSnapshot(dir string, newest uint64) bool {
 	_, hex, _ := strings.Cut(n.cfg.FS.PathBase(dir), "-")
 	if index, err := strconv.ParseUint(hex, 16, 64); err != nil || index >= newest {
 		return false
 	}
 	info, err := n.cfg.FS.Stat(n.cfg.FS.PathJoin(dir, receivedFlag))
-	return err == nil && time.Since(info.ModTime()) > 2*snapshotTimeout // else it may be one of its own
+	return err == nil && time.Since(info.ModTime()) > 2*snapshotTimeout // a recent flag may belong to a snapshot that this node is taking
 }
 
-// filesIn returns the paths of what is in some directories.
+// filesIn returns the paths of the files and directories directly in dirs. It ignores errors.
 func (n *Node) filesIn(dirs ...string) (paths []string) {
 	for _, dir := range dirs {
 		names, _ := n.cfg.FS.List(dir)

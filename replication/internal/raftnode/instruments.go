@@ -20,10 +20,10 @@ type Instruments struct {
 	Apply   base.Timer // batches of entries
 	Barrier base.Timer // read barriers, from the first waiting reader
 
-	Trips inflight.Trips // slow writes
+	Trips inflight.Trips // the stages of slow writes
 
 	lastApply atomic.Int64 // duration of the last Apply, in ns
-	// applying has the time for which each goroutine applies entries, but for those of the catalog.
+	// applying accumulates the time that each apply worker spends on entries, except for the entries of the catalog.
 	applying [ApplyWorkers]base.BusyTime
 	// LeaderChanges counts the shards that went from one leader to another, as seen by this node.
 	LeaderChanges atomic.Uint64
@@ -34,7 +34,7 @@ type Instruments struct {
 
 func (in *Instruments) noteTransfer(group, term uint64) { in.transferTerms.Store(GroupOf(group), term) }
 
-// countLeaderChange records that a group with so many shards has another leader in a term.
+// countLeaderChange records that a group has a new leader in a term. It counts one change for each of the group's shards.
 func (in *Instruments) countLeaderChange(group base.GroupID, term uint64, shards int) {
 	in.LeaderChanges.Add(uint64(shards))
 	if in.transferTerms.CompareAndDelete(group, term) {
@@ -48,12 +48,11 @@ func (in *Instruments) ObserveApply(d time.Duration) {
 	in.lastApply.Store(int64(d))
 }
 
-// ObserveWrite records a finished write whose batch was proposed at the time began. here says that this
-// node leads the shard.
+// ObserveWrite records a finished write whose batch was proposed at the time began. here reports whether this node leads the group.
 func (in *Instruments) ObserveWrite(group base.GroupID, began time.Time, here bool) {
 	took := time.Since(began)
 	s := base.Stages{Forward: took}
-	if here { // estimated by the last batch
+	if here { // the apply time is estimated from the last batch
 		s = base.Stages{Apply: min(time.Duration(in.lastApply.Load()), took)}
 		s.Quorum = took - s.Apply
 		in.Quorum.Observe(s.Quorum)
@@ -63,7 +62,7 @@ func (in *Instruments) ObserveWrite(group base.GroupID, began time.Time, here bo
 	in.Trips.Note(group, s)
 }
 
-// applierOf returns the time of the goroutine that applies the entries of a group; nil for the catalog.
+// applierOf returns the busy time of the worker that applies the entries of a group, or nil for the catalog.
 func (in *Instruments) applierOf(group base.GroupID) *base.BusyTime {
 	if group == base.CatalogGroup {
 		return nil
@@ -76,11 +75,10 @@ type listener struct {
 	onLeader func(base.GroupID) // may be nil
 	counts   *Instruments
 	shards   func(base.GroupID) int
-	last     map[uint64]uint64 // shard -> last known leader
+	last     map[uint64]uint64 // raft ID of a group -> its last known leader
 }
 
-// LeaderUpdated implements raftio.IRaftEventListener. The first leader after the start of a replica is
-// no change.
+// LeaderUpdated implements raftio.IRaftEventListener. The first leader that a replica sees after it starts does not count as a change.
 func (l listener) LeaderUpdated(info raftio.LeaderInfo) {
 	if info.LeaderID != 0 {
 		if last := l.last[info.ShardID]; last != 0 && last != info.LeaderID {
@@ -94,7 +92,7 @@ func (l listener) LeaderUpdated(info raftio.LeaderInfo) {
 	}
 }
 
-// Explain returns the stages of a write to a group that has ended now and took so long.
+// Explain breaks the duration of a write to a group down into stages. The write must have just finished.
 func (n *Node) Explain(group base.GroupID, took time.Duration) base.Stages {
 	s := n.Instruments.Trips.Of(group, took)
 	if s != (base.Stages{}) {
@@ -103,9 +101,8 @@ func (n *Node) Explain(group base.GroupID, took time.Duration) base.Stages {
 	return s
 }
 
-// slowest returns the node that a write has waited for that has ended now: the follower that was the
-// last to answer; or the leader, if the write was forwarded to it or the followers have answered long
-// before, so that it was the disk of this node.
+// slowest returns the node that a just finished write waited for. Normally that is the follower that responded last. It is the
+// leader if the write was forwarded, or if the followers responded long ago, in which case the write waited for this node's disk.
 func (n *Node) slowest(group base.GroupID, s *base.Stages) string {
 	slowest, _ := n.Leader(group)
 	if s.Forward == 0 {
@@ -119,7 +116,7 @@ func (n *Node) slowest(group base.GroupID, s *base.Stages) string {
 // LogSyncs returns the syncs of the raft log since the start.
 func (n *Node) LogSyncs() base.Timings { return n.logs.Syncs().Log.Read() }
 
-// Measure measures all but what waits to be proposed.
+// Measure adds this node's raft metrics to p. They do not include the writes that are waiting to be proposed.
 func (n *Node) Measure(p *metrics.Parts) {
 	in, syncs := &n.Instruments, n.logs.Syncs()
 	p.Stages = map[string]base.Timings{"forward": in.Forward.Read(), "quorum": in.Quorum.Read(), "apply": in.Apply.Read()}
@@ -171,13 +168,13 @@ func (n *Node) shards() (parts []metrics.ShardPart) {
 	return parts
 }
 
-// Counters is what a node has done since it was opened. None of it should depend on how much was
-// ever written.
+// Counters counts the work of a node since it was opened. Tests use it to check that none of this work grows with the total amount
+// of data ever written.
 type Counters struct {
-	EntriesRead, BytesRead uint64 // of the raft log: applied again, or sent to followers
-	BytesSent              uint64 // of entries and snapshots
-	SnapshotChunks         uint64 // that were sent
-	ReplayBytes            uint64 // of entries that would be applied again if the process died now
+	EntriesRead, BytesRead uint64 // read from the raft log, to be applied again or sent to followers
+	BytesSent              uint64 // bytes of entries and snapshots sent
+	SnapshotChunks         uint64 // snapshot chunks sent
+	ReplayBytes            uint64 // size of the entries that would be applied again if the process died now
 }
 
 // Counters returns the counters.
@@ -193,12 +190,13 @@ func (n *Node) Counters() Counters {
 // DiskBytes returns the size of the files of raft: the log, and snapshots in transfer.
 func (n *Node) DiskBytes() int64 { return diskio.BytesBelow(n.cfg.FS, n.cfg.Dir) }
 
-// copyingTime is how long the logs wait for copies after the last word of one: a node that has just come to lead the
-// catalog has yet to find out which there are.
+// copyingTime is how long the logs keep retaining entries after the last report of a snapshot transfer (PrioritizeSnapshots).
+// It bridges the time that a new leader of the catalog needs to find out which transfers are running.
 const copyingTime = 2 * time.Minute
 
-// PrioritizeSnapshots says whether shards lack replicas, so that sending and receiving their
-// snapshots matters more than the latency of callers; and whether replicas are being copied, for which the logs wait.
+// PrioritizeSnapshots tells the node about the state of the cluster. underReplicated means that shards lack replicas, so fast
+// snapshot transfers matter more than the latency of callers. copying means that snapshot transfers are running, so the logs must
+// retain the entries that their receivers will need.
 func (n *Node) PrioritizeSnapshots(underReplicated, copying bool) {
 	n.underReplicated.Store(underReplicated)
 	if copying {
@@ -207,8 +205,8 @@ func (n *Node) PrioritizeSnapshots(underReplicated, copying bool) {
 	n.paceCopies()
 }
 
-// paceCopies has copies that are sent or installed not rest at all while writers outrun them: the log grows until they
-// are done.
+// paceCopies sets how much the sending and installing of snapshots is throttled. Throttling stops while writes outpace a
+// transfer, because the log of its group grows until the transfer is done.
 func (n *Node) paceCopies() {
 	outrun := uint64(0)
 	for _, log := range n.logs.List() {
@@ -226,8 +224,8 @@ func (n *Node) paceCopies() {
 	}
 }
 
-// FailingTransfers returns the receivers of the snapshots from this node that are slow or have started over, or that writers have
-// outrun. The log would not keep the entries after such a snapshot, so the receiver would need another one.
+// FailingTransfers returns the receivers of this node's outgoing snapshot transfers that are slow, have restarted, or are outpaced by
+// writes. In the last case the log would not retain the entries after the snapshot, so the receiver would need another snapshot.
 func (n *Node) FailingTransfers() (receivers []ReplicaID) {
 	data, _ := n.cfg.Store.Sizes()
 	for _, t := range n.transport.Transfers() {
@@ -241,5 +239,5 @@ func (n *Node) FailingTransfers() (receivers []ReplicaID) {
 	return receivers
 }
 
-// LogWaits returns what a write to the raft log waits for; nil if none waits.
+// LogWaits returns the error, such as a full disk, that is holding up a write to the raft log. It returns nil if no write is held up.
 func (n *Node) LogWaits() error { return n.logs.Waiting() }

@@ -14,7 +14,8 @@ import (
 // goroutines, and the locks and positions of its replicas.
 type hostInternals struct {
 	host reflect.Value
-	// sending has the lock and the circuit breakers of the transport. Close takes the transport from the host while its goroutines run.
+	// sending is the struct with the transport's lock and circuit breakers. It is looked up once, because NodeHost.Close clears its
+	// transport field while the transport's goroutines still run.
 	sending reflect.Value
 }
 
@@ -31,7 +32,7 @@ func fieldOf(v reflect.Value, path ...string) reflect.Value {
 		for v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface {
 			v = v.Elem()
 		}
-		v = reflect.NewAt(v.Type(), unsafe.Pointer(v.UnsafeAddr())).Elem() // may be used, though not exported
+		v = reflect.NewAt(v.Type(), unsafe.Pointer(v.UnsafeAddr())).Elem() // allows access although the field is unexported
 	}
 	return v
 }
@@ -67,7 +68,7 @@ func (e hostInternals) lastApplied(shard uint64) uint64 {
 	return *fieldPtr[uint64](last, "index")
 }
 
-// members returns the members that a replica has applied, and the mutex that protects them; nil if the replica does not run.
+// members returns the membership that a replica has applied, and the mutex that protects it. Both are nil if the replica is not running.
 func (e hostInternals) members(r ReplicaID) (*raftpb.Membership, *sync.RWMutex) {
 	node, found := e.replica(RaftID(r.Group))
 	if !found || *fieldPtr[uint64](node, "replicaID") != r.Replica {

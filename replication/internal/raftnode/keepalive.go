@@ -24,9 +24,9 @@ func (o *outbox) set(sender messageSender) {
 	o.sender = sender
 }
 
-// keepLeader implements transport.Config.OnHeartbeat. dragonboat responds to no heartbeat while it writes its log, and a leader steps
-// down if it hears from no quorum for one election timeout. So the node responds in Raft's place while a save is slow but not hung.
-// The response has no ReadIndex context, so it confirms no read and no entry.
+// keepLeader implements transport.Config.OnHeartbeat. dragonboat does not respond to heartbeats while it saves its log, and a leader
+// steps down if it does not hear from a quorum for one election timeout. So the node responds in Raft's place while a save is slow
+// but not hung. The response has no ReadIndex context, so it confirms neither a read nor an entry.
 func (n *Node) keepLeader(heartbeat *raftpb.Message) {
 	if took := n.logs.SavingFor(); took < slowSave || took > hungSave {
 		return
@@ -36,13 +36,14 @@ func (n *Node) keepLeader(heartbeat *raftpb.Message) {
 	if n.outbox.sender == nil {
 		return
 	}
-	if _, term := n.Leader(GroupOf(heartbeat.ShardID)); term == heartbeat.Term { // a voter may not know yet who has won
+	if _, term := n.Leader(GroupOf(heartbeat.ShardID)); term == heartbeat.Term { // compare only the term: a voter may not know yet who won it
 		n.outbox.sender.Send(raftpb.Message{Type: raftpb.HeartbeatResp, ShardID: heartbeat.ShardID, From: heartbeat.To, To: heartbeat.From, Term: term})
 	}
 }
 
-// announceStall implements logstore.Config.OnStall. It tells the voters of the groups that this node leads why their heartbeats are late.
-// The notice restarts no election timer: a follower only checks whether its own disk is slow too.
+// announceStall implements logstore.Config.OnStall. It sends a stall notice to the voters of the groups that this node leads, which
+// tells them that heartbeats are late because the leader is waiting for its disk. The notice does not restart their election
+// timers: a follower only checks whether its own disk is slow too.
 func (n *Node) announceStall() {
 	n.outbox.mu.Lock()
 	defer n.outbox.mu.Unlock()

@@ -21,8 +21,8 @@ func (n *Node) addLeaseGate(r ReplicaID) {
 	n.cfg.Leases.Add(group, r.Replica, lease.StoredLog{Term: term, LastIndex: last})
 }
 
-// oldPromisesEnd returns when the promises of an earlier process have expired. That process may have had
-// leases on even if this one has not.
+// oldPromisesEnd returns the time by which all read leases that an earlier process on this directory granted have expired. That
+// process may have had read leases enabled even if this one does not.
 func (n *Node) oldPromisesEnd() time.Time {
 	if len(n.filesIn(n.cfg.NotesDir)) == 0 && len(n.partitions()) == 0 {
 		return time.Time{} // no replica has run here

@@ -16,8 +16,8 @@ import (
 	"github.com/distributedcache/cache/internal/base/outside"
 )
 
-// processLogs is global because the loggers of dragonboat are: there is one for each of its packages,
-// not for each NodeHost, and their factory can be set only once.
+// processLogs is global because dragonboat's loggers are global: it has one logger per package, not per NodeHost, and their
+// factory can be set only once.
 var processLogs = logRouter{}
 
 // logRouter sends log messages of dragonboat to the node that they are about.
@@ -25,18 +25,18 @@ type logRouter struct {
 	install sync.Once
 
 	mu     sync.RWMutex // protects routes, a slice that is replaced and never changed
-	routes []*logRoute  // of the open nodes
+	routes []*logRoute  // one for each open node
 
 	warned messageLimiter
 }
 
-// attachLogger sends the log messages about one node to l, until Detach. A message about an unknown
-// node goes to all loggers, once to each. onPanic, which may be nil, is called on a goroutine of
-// dragonboat that is about to panic; the process then dies unless onPanic ends the goroutine. If the
-// process has set a logger factory of dragonboat before, that one stays.
+// attachLogger sends dragonboat's log messages about one node to l, until Detach is called. A message that cannot be attributed
+// to a node goes once to each distinct logger. onPanic, which may be nil, is called on a dragonboat goroutine that is about to
+// panic; the process then dies unless onPanic exits the goroutine. If the application has already set its own logger factory for
+// dragonboat, that factory stays in place.
 func attachLogger(l *slog.Logger, onPanic func(*enginePanic)) *logRoute {
 	processLogs.install.Do(func() {
-		defer func() { _ = recover() }() // it panics if there is a factory
+		defer func() { _ = recover() }() // SetLoggerFactory panics if a factory is already set
 		logger.SetLoggerFactory(func(pkg string) logger.ILogger { return &packageLogger{pkg: pkg, to: &processLogs} })
 	})
 	return processLogs.add(l, onPanic)
@@ -58,8 +58,8 @@ func (e *logRoute) Detach() {
 	r.routes = slices.DeleteFunc(slices.Clone(r.routes), func(have *logRoute) bool { return have == e })
 }
 
-// receivers returns the routes for a message of the calling goroutine, and the one that owns the
-// goroutine, nil if none does.
+// receivers returns the routes that get a message from the calling goroutine. owner is the route of the node that the goroutine
+// belongs to. If that node is unknown, owner is nil and all routes get the message.
 func (r *logRouter) receivers() (to []*logRoute, owner *logRoute) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -109,15 +109,15 @@ func (s *packageLogger) Infof(format string, args ...any) {
 	s.to.log(slog.LevelDebug, s.pkg, format, args)
 }
 
-// Warningf implements logger.ILogger. dragonboat warns of messages of elections, of the configured tick
-// and of files that do not exist yet, so these are for debugging too.
+// Warningf implements logger.ILogger. dragonboat warns about harmless things, such as election messages, the configured tick
+// and files that do not exist yet, so its warnings are logged at debug level too.
 func (s *packageLogger) Warningf(format string, args ...any) {
 	s.to.log(slog.LevelDebug, s.pkg, format, args)
 }
 
-// Errorf implements logger.ILogger. dragonboat logs errors that are normal in a cluster, such as an
-// unreachable peer, once for every shard and attempt; fatal ones are panics. So the first message of a
-// kind in warnInterval is a warning, and the others are for debugging.
+// Errorf implements logger.ILogger. dragonboat logs errors that are normal in a cluster, such as an unreachable peer, once for
+// every group and attempt; it panics on fatal errors. So only the first message with a given format in each warnInterval is logged
+// as a warning, and the others at debug level.
 func (s *packageLogger) Errorf(format string, args ...any) {
 	level := slog.LevelDebug
 	if s.to.warned.first(s.pkg+format, time.Now()) {
@@ -138,7 +138,7 @@ func (s *packageLogger) Panicf(format string, args ...any) {
 
 // enginePanic is the value that dragonboat panics with.
 type enginePanic struct {
-	Package string // of dragonboat
+	Package string // the dragonboat package that panicked
 	Message string
 }
 
@@ -160,7 +160,7 @@ const (
 // messageLimiter limits how often messages of one kind are warnings. The zero value is ready for use.
 type messageLimiter struct {
 	mu   sync.Mutex           // protects last
-	last map[string]time.Time // of each kind
+	last map[string]time.Time // when each kind was last logged as a warning
 }
 
 // first reports whether a message is the first of its kind in warnInterval.
@@ -184,7 +184,7 @@ type logRoute struct {
 	router  *logRouter
 	logger  *slog.Logger
 	onPanic func(*enginePanic)
-	labels  unsafe.Pointer // of its goroutines; nil before Open; protected by router.mu
+	labels  unsafe.Pointer // profiler labels of the NodeHost's goroutines; nil before Open; protected by router.mu
 }
 
 // Open runs open, which must create the NodeHost, on a new goroutine with the label cache_node, and

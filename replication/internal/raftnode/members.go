@@ -17,7 +17,7 @@ import (
 // changeTimeout bounds one membership change.
 const changeTimeout = 10 * time.Second
 
-// ChangeMembership changes the members of a shard that this node leads, or transfers its leadership.
+// ChangeMembership changes the members of a group that this node leads, or transfers its leadership.
 // join is called before a learner is added.
 func (n *Node) ChangeMembership(ctx context.Context, q *transport.Request, join func(context.Context) error) error {
 	id := RaftID(q.Group)
@@ -33,7 +33,7 @@ func (n *Node) ChangeMembership(ctx context.Context, q *transport.Request, join 
 	return changeError(n.changeFrom(ctx, q, now, join))
 }
 
-// changeFrom applies a change to the current membership, unless it already has it.
+// changeFrom applies the change q to the current membership. It does nothing if the change is already in effect.
 func (n *Node) changeFrom(ctx context.Context, q *transport.Request, now *dragonboat.Membership, join func(context.Context) error) error {
 	_, votes := now.Nodes[q.Member]
 	_, learns := now.NonVotings[q.Member]
@@ -59,7 +59,7 @@ func (n *Node) changeFrom(ctx context.Context, q *transport.Request, now *dragon
 	return n.raft.SyncRequestDeleteReplica(ctx, id, q.Member, now.ConfigChangeID)
 }
 
-// changeError types errors of dragonboat. The status of the shard says whether the change was made.
+// changeError wraps errors from dragonboat in ErrUnavailable. The change may still have been made: the status of the group shows that.
 func changeError(err error) error {
 	if err == nil || errors.Is(err, base.ErrInvalid) || errors.Is(err, base.ErrConflict) {
 		return err
@@ -67,8 +67,7 @@ func changeError(err error) error {
 	return fmt.Errorf("%w: group membership change: %w", base.ErrUnavailable, err)
 }
 
-// Describe adds the leader to the status of a replica on this node, and if the replica leads, the
-// members.
+// Describe adds the leader and the term to the status of a local replica. If the replica is the leader, it also adds the members.
 func (n *Node) Describe(ctx context.Context, s *transport.ReplicaStatus) {
 	leader, term := n.Leader(s.Group)
 	if leader == 0 {
@@ -81,9 +80,9 @@ func (n *Node) Describe(ctx context.Context, s *transport.ReplicaStatus) {
 		now, err := n.membership(ctx, s.Group)
 		if err != nil {
 			s.Term = term
-			return // without a quorum it does not count as leader
+			return // a leader that cannot reach a quorum is not reported as the leader
 		}
-		if len(now.Nodes) == 1 && len(now.NonVotings) > 0 { // the reconciler asks until the learners have caught up
+		if len(now.Nodes) == 1 && len(now.NonVotings) > 0 { // the reconciler keeps calling Describe until the learners have caught up
 			internalsOf(n.raft).dropStrandedReads(RaftID(s.Group))
 		}
 		s.ConfigChange = now.ConfigChangeID
@@ -102,8 +101,8 @@ func (n *Node) membership(ctx context.Context, id base.GroupID) (*dragonboat.Mem
 	return n.membersOf(ctx, id)
 }
 
-// membersOf returns the members of a shard. dragonboat ignores ctx while it syncs the state machine,
-// which may block on a full or failing disk; hence the goroutine.
+// membersOf reads the members of a group linearizably. It uses a goroutine because dragonboat ignores ctx while it syncs the state
+// machine, which may block on a full or failing disk.
 func (n *Node) membersOf(ctx context.Context, id base.GroupID) (*dragonboat.Membership, error) {
 	type answer struct {
 		members *dragonboat.Membership
@@ -124,7 +123,7 @@ func (n *Node) membersOf(ctx context.Context, id base.GroupID) (*dragonboat.Memb
 	}
 }
 
-// readMembers returns the members of a shard, which nobody may change.
+// readMembers does the work of membersOf. The result is shared, and must not be modified.
 func (n *Node) readMembers(ctx context.Context, id base.GroupID) (*dragonboat.Membership, error) {
 	if err := n.awaitIndex(ctx, id); err != nil {
 		return nil, err
@@ -132,7 +131,7 @@ func (n *Node) readMembers(ctx context.Context, id base.GroupID) (*dragonboat.Me
 	return n.appliedMembers(ctx, id)
 }
 
-// awaitIndex returns when the replica on this node has applied all that was committed when it was called.
+// awaitIndex waits until the local replica has applied every entry that was committed before the call.
 func (n *Node) awaitIndex(ctx context.Context, id base.GroupID) error {
 	deadline, _ := ctx.Deadline()
 	request, err := n.ReadIndex(id, time.Until(deadline)+n.SavingFor()) // Raft's clock stands still during a save, and then jumps
@@ -147,7 +146,7 @@ func (n *Node) awaitIndex(ctx context.Context, id base.GroupID) error {
 				return dragonboat.ErrShardNotReady
 			}
 			return nil
-		case <-slow: // the request takes several syncs if disks are busy
+		case <-slow: // ReadIndex takes several syncs on busy disks, so try the faster check
 			if n.cfg.ConfirmLeader(ctx, id) {
 				return nil
 			}
@@ -157,9 +156,10 @@ func (n *Node) awaitIndex(ctx context.Context, id base.GroupID) error {
 	}
 }
 
-// shardInfo returns what dragonboat tells of a replica without asking anybody; the zero value if there is none.
+// shardInfo returns dragonboat's local information about the replica of a group, without contacting other nodes. It returns the
+// zero value if there is no such replica.
 func (n *Node) shardInfo(id base.GroupID) dragonboat.ShardInfo {
-	if info := n.raft.GetNodeHostInfo(dragonboat.NodeHostInfoOption{SkipLogInfo: true}); info != nil { // not closed
+	if info := n.raft.GetNodeHostInfo(dragonboat.NodeHostInfoOption{SkipLogInfo: true}); info != nil { // nil once the NodeHost is closed
 		for _, s := range info.ShardInfoList {
 			if s.ShardID == RaftID(id) {
 				return s
@@ -178,12 +178,12 @@ func (n *Node) AppliedVoters(ctx context.Context, id base.GroupID) ([]transport.
 	return n.members(now.Nodes), nil
 }
 
-// KnownVoters returns the voters of a group as far as this node's replica knows. It asks neither them nor the disk.
+// KnownVoters returns the voters of a group as far as this node's replica knows. It needs neither the network nor the disk.
 func (n *Node) KnownVoters(id base.GroupID) []transport.Member {
 	return n.members(n.shardInfo(id).Replicas)
 }
 
-// NoLaterVote reports whether a replica on this node has not voted in a later term.
+// NoLaterVote reports whether a replica on this node is known not to have voted in any term after term.
 func (n *Node) NoLaterVote(id base.GroupID, replica, term uint64) bool {
 	newest, known := n.logs.Term(RaftID(id), replica)
 	return known && newest <= term
@@ -203,7 +203,7 @@ func (n *Node) members(targets map[uint64]string) []transport.Member {
 	return all
 }
 
-// LogRange returns the indexes of the first and the last entry in the log of a shard.
+// LogRange returns the indexes of the first and the last entry in the log of a group.
 func (n *Node) LogRange(id base.GroupID) (first, last uint64, err error) {
 	reader, err := n.raft.GetLogReader(RaftID(id))
 	if err != nil {
@@ -213,8 +213,8 @@ func (n *Node) LogRange(id base.GroupID) (first, last uint64, err error) {
 	return first, last, nil
 }
 
-// OtherVoters returns the other nodes whose replicas vote in a group, as far as this node's replica knows. It asks
-// neither them nor the disk.
+// OtherVoters returns the other nodes that have voting replicas of a group, as far as this node's replica knows. It needs
+// neither the network nor the disk.
 func (n *Node) OtherVoters(group base.GroupID) (nodes []string) {
 	own := n.shardInfo(group)
 	for id, target := range own.Replicas {

@@ -27,12 +27,12 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Config says how raft runs on a node. All of it must be set but where noted.
+// Config configures raft on a node. Every field is required unless its comment says otherwise.
 type Config struct {
 	Store  *storage.Store
 	Logger *slog.Logger
-	Dir    string // of the raft log and what belongs to it, on FS
-	// NotesDir has the records of replicas that were started or are damaged, on FS.
+	Dir    string // directory on FS for the raft log and dragonboat's other files
+	// NotesDir is the directory on FS that records which replicas were started, are corrupt or have forked (notes.go, fork.go).
 	NotesDir string
 	FS       storage.FS
 	Node     string
@@ -41,35 +41,34 @@ type Config struct {
 	Tick     time.Duration
 	// ElectionTicks is the election timeout, HeartbeatTicks the heartbeat interval.
 	ElectionTicks, HeartbeatTicks int
-	// SnapshotEntries is after how many entries the log of a shard is truncated in any case, up
-	// to the newest KeepEntries; 0 leaves that to the size of the log.
+	// SnapshotEntries is the number of entries after which a group's log is truncated regardless of its size, retaining the
+	// newest KeepEntries. With 0, logs are truncated only by size.
 	SnapshotEntries, KeepEntries uint64
 	SnapshotBytesPerSecond       int64       // 0 = no bound
 	OnFail                       func(error) // may be nil
-	// OnDamage is called on a goroutine of Node after a running replica was found to be damaged and
-	// was stopped.
+	// OnDamage is called on one of Node's goroutines after a running replica was found to be corrupt and was stopped.
 	OnDamage  func(ReplicaID, error)
 	ApplyLock sync.Locker             // held while entries are applied; nil: no lock
 	Markers   *consistency.Markers    // may be nil
 	Pins      Pins                    // may be nil
 	Avoided   func(base.GroupID) bool // see StateMachineConfig
 	Leases    *lease.Keeper           // nil without read leases
-	// LogBytes is the target size of an idle raft log, unless half of the data is more.
+	// LogBytes is the target size of the raft log of an idle node. If half the size of the data is larger, that is the target.
 	LogBytes int64
-	// MaxUnappliedBytes bounds the entries that a replica takes before it has applied them; 0 is 96 MiB.
+	// MaxUnappliedBytes bounds the committed but unapplied entries of a replica, beyond which it accepts no more; 0 means 96 MiB.
 	MaxUnappliedBytes uint64
 	// ProposeNoop appends an entry that changes nothing to the log of a group.
 	ProposeNoop func(context.Context, base.GroupID) error
-	// ConfirmLeader reports whether the replica of this node leads a group and has applied all that was committed, as ReadIndex
-	// would, but without waiting for a save. It may be in doubt at any time.
+	// ConfirmLeader reports whether this node's replica leads a group and has applied all committed entries. It proves the same as
+	// ReadIndex, but does not wait for a save of the log. It may return false at any time, which means only that it is not sure.
 	ConfirmLeader  func(context.Context, base.GroupID) bool
-	OnLeaderChange func(base.GroupID) // the group has another leader, or none; must not block
-	OnRemoved      func(base.GroupID) // the group has removed the replica of this node; must not block; may be nil
-	// OnRegroup is called when a replica here has got its shards, or has given them up, before readers
-	// can see what was applied with that. It must not block.
+	OnLeaderChange func(base.GroupID) // called when a group has a new leader, or none; must not block
+	OnRemoved      func(base.GroupID) // called when a group has removed this node's replica; must not block; may be nil
+	// OnRegroup is called when a local replica has received or given up its shards, before readers can see the entry that did so.
+	// It must not block.
 	OnRegroup func(base.GroupID)
-	OnApplied func()                       // readers can see more entries of some group; must not block; may be nil
-	Tune      func(*config.NodeHostConfig) // for measurements; may be nil
+	OnApplied func()                       // called when readers can see more entries of some group; must not block; may be nil
+	Tune      func(*config.NodeHostConfig) // adjusts dragonboat's configuration, for measurements; may be nil
 }
 
 // Node is the raft engine of one node. Its methods may be called concurrently, except for
@@ -78,9 +77,9 @@ type Node struct {
 	cfg       Config
 	raft      *dragonboat.NodeHost
 	logs      *logstore.Store
-	files     *hostFS // what dragonboat keeps beside the log
+	files     *hostFS // dragonboat's files other than the log
 	logRoute  *logRoute
-	internals hostInternals // of raft; set before opened is closed
+	internals hostInternals // private fields of the raft field above; set before opened is closed
 	opened    chan struct{} // closed when raft has started
 	// fence is shared with the log store and the files: when any of them fails, no message is
 	// sent, nothing is written, and no proposal is confirmed.
@@ -90,8 +89,9 @@ type Node struct {
 	outbox    outbox
 	timers    electionTimers
 	nodeNames nodeNames
-	pacer     *diskio.Pacer // of snapshots
-	// See PrioritizeSnapshots. copyingAt is when replicas were being copied last, in Unix nanoseconds.
+	pacer     *diskio.Pacer // throttles snapshot transfers
+	// underReplicated and copyingAt are set by PrioritizeSnapshots. copyingAt is when a snapshot transfer was last reported, in Unix
+	// nanoseconds.
 	underReplicated atomic.Bool
 	copyingAt       atomic.Int64
 	marking         atomic.Bool // a write of MarkLog is under way
@@ -100,7 +100,7 @@ type Node struct {
 	stateMachines   sync.Map // ReplicaID -> *StateMachine, of each replica that was started
 	memberships     sync.Map // ReplicaID -> *dragonboat.Membership, see appliedMembers
 	stop            chan struct{}
-	// ctx is done when Close begins; compaction waits for compactLogs.
+	// ctx is canceled when Close begins. compaction tracks the goroutine of compactLogs.
 	ctx        context.Context
 	cancel     context.CancelFunc
 	compaction sync.WaitGroup
@@ -128,7 +128,7 @@ func Open(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// Raft returns the NodeHost.
+// NodeHost returns dragonboat's NodeHost.
 func (n *Node) NodeHost() *dragonboat.NodeHost { return n.raft }
 
 // Fence returns the fence that trips when the node fails.
@@ -142,16 +142,15 @@ func (n *Node) Failed() error {
 	return nil
 }
 
-// blameFence replaces an error by the cause of the fence, if that is down. On a failed disk files and logs seem to be
-// missing or damaged.
+// blameFence replaces a non-nil error by the error that tripped the fence, if the fence has tripped. On a failed disk, files and logs
+// appear to be missing or corrupt, and such errors would mislead.
 func (n *Node) blameFence(err *error) {
 	if *err != nil {
 		*err = cmp.Or(n.fence.Err(), *err)
 	}
 }
 
-// UnlessFailed runs fn, which uses the log store. It returns early if the node fails; fn then ends
-// during Close.
+// UnlessFailed runs fn, which uses the log store. It returns early if the node fails; fn then stays blocked until Close.
 func (n *Node) UnlessFailed(fn func() error) error {
 	done := make(chan error, 1)
 	n.calls.Go(func() { done <- fn() })
@@ -175,7 +174,7 @@ func (n *Node) ReadIndex(id base.GroupID, timeout time.Duration) (rs *dragonboat
 	return n.raft.ReadIndex(RaftID(id), max(timeout, 2*n.cfg.Tick))
 }
 
-// RaftID returns the number that dragonboat has for a group, which must not be 0.
+// RaftID returns the ID by which dragonboat knows a group. It is one higher than the group's ID, because dragonboat does not allow 0.
 func RaftID(id base.GroupID) uint64 { return uint64(id) + 1 }
 
 // GroupOf is the inverse of RaftID.
@@ -184,7 +183,7 @@ func GroupOf(group uint64) base.GroupID { return base.GroupID(group - 1) }
 // LogDir returns where the raft log is, in the Dir of a Config.
 func LogDir(fsys storage.FS, dir string) string { return fsys.PathJoin(dir, "log") }
 
-// Leader returns the leader of a shard as far as this node knows, and its term; 0 if none is known.
+// Leader returns the leader of a group as far as this node knows, and the term. replica is 0 if no leader is known.
 func (n *Node) Leader(id base.GroupID) (replica, term uint64) {
 	replica, term, known, err := n.raft.GetLeaderID(RaftID(id))
 	if err != nil || !known {
@@ -193,14 +192,15 @@ func (n *Node) Leader(id base.GroupID) (replica, term uint64) {
 	return replica, term
 }
 
-// SentCommit returns the highest commit index that this node has sent as leader of a shard.
+// SentCommit returns the highest commit index that this node has sent as the leader of a group.
 func (n *Node) SentCommit(id base.GroupID) uint64 { return n.transport.SentCommit(RaftID(id)) }
 
-// Passed returns an index up to which the replica of a group has applied all entries, also those of elections and of changes of
-// members; 0 if none runs here. It does not wait for an entry that is being applied.
+// Passed returns an index up to which the local replica of a group has applied all entries, or 0 if no replica runs here. Unlike
+// the state machine's index, it also counts the entries of elections and membership changes. It does not wait for an entry that is
+// being applied.
 func (n *Node) Passed(id base.GroupID) uint64 { return n.internals.lastApplied(RaftID(id)) }
 
-// ToldBeyond returns the nodes to which this node has sent a commit index of a group above an entry.
+// ToldBeyond returns the nodes to which this node has sent a commit index of the group that is higher than index.
 func (n *Node) ToldBeyond(id base.GroupID, index uint64) (nodes []string) {
 	for _, replica := range n.transport.ToldBeyond(RaftID(id), index) {
 		nodes = append(nodes, n.NodeOf(id, replica))
@@ -208,7 +208,7 @@ func (n *Node) ToldBeyond(id base.GroupID, index uint64) (nodes []string) {
 	return nodes
 }
 
-// hostID returns the NodeHostID of a node, which must be a UUID.
+// hostID derives dragonboat's NodeHostID from the name of a node. dragonboat requires the form of a UUID.
 func hostID(node string) string {
 	var id [16]byte
 	binary.BigEndian.PutUint64(id[:8], xxhash.Sum64String("1"+node))
@@ -281,7 +281,7 @@ func (n *Node) open() (err error) {
 		},
 	}
 	hc.RaftEventListener = listener{onLeader: n.cfg.OnLeaderChange, counts: &n.Instruments, shards: n.shardsOf, last: map[uint64]uint64{}}
-	hc.Expert.LogDB.Shards = logstore.StepWorkers // must divide ExecShards; nothing else of it is used
+	hc.Expert.LogDB.Shards = logstore.StepWorkers // must divide ExecShards; the rest of the LogDB configuration is unused
 	if n.cfg.Tune != nil {
 		n.cfg.Tune(&hc)
 	}
@@ -312,7 +312,7 @@ func (n *Node) attachInternals() error {
 	return nil
 }
 
-// durable returns when all entries that a replica has applied are on the disk.
+// durable waits until the effects of all entries that a replica has applied are on disk.
 func (n *Node) durable(group, replica uint64) error {
 	if m, found := n.stateMachines.Load(ReplicaID{Group: GroupOf(group), Replica: replica}); found {
 		return m.(*StateMachine).Durable()
@@ -320,22 +320,24 @@ func (n *Node) durable(group, replica uint64) error {
 	return n.cfg.Store.Sync()
 }
 
-// keeps reports whether a replica may get more entries, which raft has in memory until they are applied. Only committed
-// entries count. After a crash a replica may not know that its entries are committed, and learns it only with the next one.
+// keeps reports whether a replica may accept more entries, which raft holds in memory until they are applied. Only committed
+// entries count toward the limit: after a crash, a replica may not know that its entries are committed, and it learns that only
+// from the next entry.
 func (n *Node) keeps(group, replica uint64) bool {
 	m, found := n.stateMachines.Load(ReplicaID{Group: GroupOf(group), Replica: replica})
 	return !found || n.logs.CommittedBytesAfter(group, replica, m.(*StateMachine).Group.Index()) <= cmp.Or(n.cfg.MaxUnappliedBytes, maxUnappliedBytes)
 }
 
-// removeFlags removes the flag files of dragonboat, which it makes anew out of its configuration. It does not start with
-// damaged ones. The files IDENTITY and FORMAT say what the directory is.
+// removeFlags removes dragonboat's flag files, because dragonboat does not start if they are corrupt, and recreates missing ones from
+// its configuration. They are not needed to identify the directory, since the files IDENTITY and FORMAT do that.
 func (n *Node) removeFlags() {
 	for _, name := range []string{statusFile, idFile} {
 		_ = n.cfg.FS.Remove(n.cfg.FS.PathJoin(n.filesDir(), name))
 	}
 }
 
-// syncFoundDirs makes the notes and the directories of the replicas durable. dragonboat syncs only the directories that it makes.
+// syncFoundDirs syncs the directories of notes and snapshots that exist at startup. An earlier process may have exited before it
+// synced them, and dragonboat syncs only the directories that it creates.
 func (n *Node) syncFoundDirs() error {
 	notes, host := n.cfg.NotesDir, n.cfg.FS.PathJoin(n.filesDir(), hostDir)
 	return diskio.SyncFound(n.cfg.FS, slices.Concat([]string{notes, n.filesDir(), host}, n.filesIn(notes, host), n.partitions())...)
@@ -346,9 +348,9 @@ func (n *Node) filesDir() string { return filesDirIn(n.cfg.FS, n.cfg.Dir) }
 
 func filesDirIn(fsys storage.FS, dir string) string { return fsys.PathJoin(dir, "host") }
 
-// snapshotRest is how long a node pauses while it sends or receives snapshots, as a multiple of the
-// time spent on them, so that callers notice little when a node joins. snapshotRestUrgent applies
-// while shards lack replicas, when finishing early matters more. While writers outrun a copy there is no rest, see paceCopies.
+// snapshotRest is how long a node pauses while it sends or receives snapshots, as a multiple of the time spent on them, so that
+// callers notice little when a node joins. snapshotRestUrgent applies while shards lack replicas, when finishing early matters
+// more. There is no pause while writes outpace a transfer; see paceCopies.
 const (
 	snapshotRest       = 1
 	snapshotRestUrgent = 0
@@ -358,9 +360,9 @@ const (
 // replica.
 const maxQueueBytes = 64 << 20
 
-// ApplyWorkers is how many goroutines apply committed entries. A group whose entries wait for the
-// disk holds up those that share its worker, on followers too. A node has few groups, and each worker wakes
-// it five times a second.
+// ApplyWorkers is how many goroutines apply committed entries. A group whose entries wait for the disk holds up the groups that
+// share its worker, on followers too. The number is small because a node has few groups, and each worker wakes up five times a
+// second even when it is idle.
 const ApplyWorkers = 4
 
 // Watch fences the node when its store fails, and calls OnFail when the node fails. It returns after
@@ -373,7 +375,7 @@ func (n *Node) Watch() {
 	case <-n.stop:
 	}
 	select {
-	case <-n.stop: // what fails while the node closes is no failure of it
+	case <-n.stop: // errors during Close do not count as a failure of the node
 		return
 	default:
 	}
@@ -388,7 +390,7 @@ func (n *Node) Close() {
 	n.outbox.set(nil)
 	n.transport.StopDelayingCommits()
 	n.cancel()
-	// Compactions take the lock of a replica, which a write holds while it waits for space.
+	// Compactions take the lock of a replica, which a write holds while it waits for disk space. So bound the wait for space.
 	defer time.AfterFunc(2*closeTimeout, n.logs.StopWaiting).Stop()
 	n.compaction.Wait()
 	n.snapshotBeforeClose()
@@ -399,6 +401,6 @@ func (n *Node) Close() {
 	n.raft.Close()
 	n.calls.Wait()
 	n.files.freeing.Wait()
-	_ = n.logs.Close() // a second call if raft was started
+	_ = n.logs.Close() // does nothing if dragonboat has already closed the log store
 	n.logRoute.Detach()
 }

@@ -6,20 +6,18 @@ import (
 	"strings"
 )
 
-// dragonboat makes a snapshot in a directory of its own, named after the final one with a suffix, and
-// then renames that. It panics if a change there fails. So a snapshot that finds no room on the disk
-// is given up: what is written to its directory from then on is discarded, and dragonboat is told that
-// the final directory exists. It takes its own snapshot for outdated then, removes the directory, and
-// makes or asks for another one later.
+// dragonboat builds a snapshot in a temporary directory, whose name is the final name plus a suffix, and then renames the
+// directory. It panics if a write there fails. So hostFS abandons a snapshot that runs out of disk space: it discards further
+// writes to the temporary directory, and claims that the final directory already exists. dragonboat then considers its snapshot
+// outdated, removes the temporary directory, and later creates or requests another snapshot.
 
-// The ends of the names of directories in which dragonboat makes a snapshot, and receives one.
+// The suffixes of the temporary directories in which dragonboat creates a snapshot, and receives one.
 const (
 	generatingSuffix = ".generating"
 	receivingSuffix  = ".receiving"
 )
 
-// unfinishedSnapshot returns the directory in which dragonboat makes a snapshot, if path is that or
-// below it; else "".
+// unfinishedSnapshot returns the temporary snapshot directory that is, or contains, path. It returns "" if there is none.
 func unfinishedSnapshot(path string) string {
 	for dir := path; filepath.Dir(dir) != dir; dir = filepath.Dir(dir) {
 		if strings.HasSuffix(dir, generatingSuffix) || strings.HasSuffix(dir, receivingSuffix) {
@@ -41,14 +39,14 @@ func (f *hostFS) giveUp(snapshot string) {
 	f.noRoom[snapshot] = true
 }
 
-// forget ends the discarding for a directory that was removed, and for those below it.
+// forget stops discarding the writes to a directory that was removed, and to the directories below it.
 func (f *hostFS) forget(path string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	maps.DeleteFunc(f.noRoom, func(snapshot string, _ bool) bool { return strings.HasPrefix(snapshot+separator, path+separator) })
 }
 
-// isSuperseded reports whether path is the final directory of a snapshot that was given up.
+// isSuperseded reports whether path is the final directory of an abandoned snapshot.
 func (f *hostFS) isSuperseded(path string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -60,7 +58,7 @@ func (f *hostFS) isSuperseded(path string) bool {
 	return false
 }
 
-// remove removes a file or a directory, also one of a snapshot that was given up.
+// remove removes a file or a directory with fn. Unlike hostFS.change, it also works inside an abandoned snapshot.
 func (f *hostFS) remove(path string, fn func(path string) error) (want error) {
 	f.guard.Write("remove", path, func() error {
 		err := fn(path)

@@ -13,17 +13,17 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// A replica whose log was lost or damaged must not run again: it could vote twice in a term, and
-// others rely on entries that it has acknowledged. Two files, named after the replica, say so. They
-// are in Config.NotesDir, outside of the directory of the log, which may be lost as a whole.
+// A replica whose log was lost or corrupted must not run again: it could vote twice in a term, and other replicas rely on the
+// entries that it has acknowledged. Small files named after the replica, called notes, detect this. They are kept in
+// Config.NotesDir, outside the directory of the log, which may be lost as a whole. Each kind of note has a subdirectory.
 const (
-	// startedNote is the directory of empty files: the replica was started, so it must have a log.
+	// startedNote is an empty file. It records that the replica was started, so the replica must have a log.
 	startedNote = "started"
-	// damagedNote is the directory of files with the reason: the replica must not start.
+	// damagedNote records that the replica is corrupt and must not start. The file contains the reason.
 	damagedNote = "damaged"
 )
 
-// notePath returns the file of a replica.
+// notePath returns the path of a replica's note of the given kind.
 func (n *Node) notePath(kind string, r ReplicaID) string {
 	return n.cfg.FS.PathJoin(n.cfg.NotesDir, kind, fmt.Sprintf("shard-%d-replica-%d", r.Group, r.Replica))
 }
@@ -36,7 +36,7 @@ func (n *Node) hasNote(kind string, r ReplicaID) (bool, error) {
 	return err == nil, diskio.Typed("read the record of a replica", err)
 }
 
-// writeNote writes a file, and reports whether it has. A failure is logged.
+// writeNote writes a note durably, and reports whether it succeeded. A failure is logged.
 func (n *Node) writeNote(kind string, r ReplicaID, text string) bool {
 	path := n.notePath(kind, r)
 	dir := n.cfg.FS.PathDir(path)
@@ -76,7 +76,7 @@ func (n *Node) removeNote(kind string, r ReplicaID) error {
 // checkNotes returns an ErrCorrupt if a replica must not start. hasLog says whether it has a log.
 func (n *Node) checkNotes(r ReplicaID, hasLog bool) error {
 	damaged, err := n.hasNote(damagedNote, r)
-	if damaged || n.transport.IsIsolated(RaftID(r.Group), r.Replica) { // perhaps it could not be recorded
+	if damaged || n.transport.IsIsolated(RaftID(r.Group), r.Replica) { // an isolated replica is corrupt even if its note could not be written
 		return fmt.Errorf("%w: replica %d of group %d is marked as corrupt; see %s for the reason", base.ErrCorrupt, r.Replica, r.Group, n.notePath(damagedNote, r))
 	}
 	if err != nil || hasLog {
@@ -96,7 +96,7 @@ func (n *Node) recordStart(r ReplicaID) {
 	}
 }
 
-// recordPause is between two attempts to write a note.
+// recordPause is the time between two attempts to write a note.
 const recordPause = 10 * time.Second
 
 // note is a file that is to be written.
@@ -106,15 +106,15 @@ type note struct {
 	text    string
 }
 
-// unrecorded has the notes that could not be written. Without them a replica that has lost its log would be taken for new, and
-// a damaged one for sound.
+// unrecorded holds the notes that could not be written, for retries. Without its note, a replica that has lost its log would be
+// mistaken for a new one, and a corrupt replica for an intact one.
 type unrecorded struct {
 	mu    sync.Mutex // protects the fields below, and is held while the notes are written again
 	notes []note
 	tried time.Time
 }
 
-// record writes a note, now or later.
+// record writes a note. If that fails, it queues the note for recordAgain.
 func (n *Node) record(one note) {
 	if n.writeNote(one.kind, one.replica, one.text) {
 		return
@@ -124,7 +124,7 @@ func (n *Node) record(one note) {
 	n.unrecorded.notes = append(n.unrecorded.notes, one)
 }
 
-// recordAgain tries again what record has failed to do.
+// recordAgain retries the notes that record could not write, at most once per recordPause.
 func (n *Node) recordAgain() {
 	u := &n.unrecorded
 	u.mu.Lock()
@@ -134,19 +134,19 @@ func (n *Node) recordAgain() {
 	}
 }
 
-// IsDamaged reports whether a replica that was started is damaged. This is known before OnDamage is called.
+// IsDamaged reports whether a started replica was found to be corrupt. It returns true even before OnDamage is called.
 func (n *Node) IsDamaged(r ReplicaID) bool {
 	return n.transport.IsIsolated(RaftID(r.Group), r.Replica)
 }
 
-// onNoData is called by a replica that cannot take its shards.
+// onNoData is called when a replica lacks the data of the shards that a regroup assigns to it. The replica is treated as corrupt.
 func (n *Node) onNoData(spec ReplicaSpec, cause error) {
 	if n.transport.Isolate(RaftID(spec.Group), spec.Replica) {
 		n.onDamaged(RaftID(spec.Group), spec.Replica, cause)
 	}
 }
 
-// onDamaged is called when a replica has been isolated.
+// onDamaged records and stops a corrupt replica. It is called once the transport has isolated the replica, and drops its messages.
 func (n *Node) onDamaged(group, replica uint64, cause error) {
 	r := ReplicaID{Group: GroupOf(group), Replica: replica}
 	cause = fmt.Errorf("replica %d of group %d: %w", r.Replica, r.Group, cause)

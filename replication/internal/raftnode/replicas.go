@@ -23,9 +23,8 @@ import (
 type ReplicaSpec struct {
 	Group   base.GroupID
 	Replica uint64 // at least 1; never reused in this group
-	// Founders are the initial members of the group, if the replica is one of them. A replica
-	// without Founders joins an existing group as a learner. For a replica that was started
-	// before they are ignored.
+	// Founders are the initial members of the group, if the replica is one of them. A replica without Founders joins an existing
+	// group as a learner. The field is ignored for a replica that was started before.
 	Founders []transport.Member
 }
 
@@ -35,9 +34,8 @@ type ReplicaID struct {
 	Replica uint64
 }
 
-// StartReplica starts a replica of a group that has none running here, and returns its state
-// machine. It fails with ErrCorrupt if log and data on the disk do not belong together, and with
-// ErrInvalid if the disk has another replica of the group.
+// StartReplica starts a replica, and returns its state machine. No other replica of the group may be running on this node. It
+// fails with ErrCorrupt if the log and the data on disk do not match, and with ErrInvalid if the disk has another replica of the group.
 func (n *Node) StartReplica(spec ReplicaSpec) (_ *kvfsm.GroupMachine, err error) {
 	defer n.releaseOnFailure()()
 	defer n.blameFence(&err)
@@ -76,8 +74,8 @@ func (n *Node) StartReplica(spec ReplicaSpec) (_ *kvfsm.GroupMachine, err error)
 	return m, nil
 }
 
-// wasStarted reports whether the log has a replica. It fails if it has another replica of the same
-// group, which must be removed first.
+// wasStarted reports whether the log store knows a replica. It fails if the store has another replica of the same group, which
+// must be removed first.
 func (n *Node) wasStarted(id base.GroupID, replica uint64) (known bool, err error) {
 	local, err := n.local()
 	if err != nil {
@@ -148,12 +146,12 @@ func (n *Node) startReplica(spec ReplicaSpec, m *kvfsm.GroupMachine, known bool)
 	}
 	keep := n.cfg.KeepEntries
 	if n.cfg.SnapshotEntries == 0 {
-		keep = math.MaxUint64 // compactLogs truncates; dragonboat would truncate up to the snapshot at the start
+		keep = math.MaxUint64 // leave truncation to compactLogs: at startup, dragonboat would truncate up to the snapshot
 	}
 	err = n.raft.StartOnDiskReplica(members, join && !known, create, config.Config{
 		ShardID:                RaftID(spec.Group),
 		ReplicaID:              spec.Replica,
-		IsNonVoting:            joined, // until raft promotes it, which is in its log
+		IsNonVoting:            joined, // a later promotion to voter is replayed from its log
 		CheckQuorum:            true,
 		PreVote:                true,
 		ElectionRTT:            uint64(n.cfg.ElectionTicks),
@@ -170,7 +168,7 @@ func (n *Node) startReplica(spec ReplicaSpec, m *kvfsm.GroupMachine, known bool)
 	return n.reopenLog(spec.Group, spec.Replica)
 }
 
-// joined reports whether a replica began as a learner: join, unless its log says otherwise.
+// joined reports whether a replica began as a learner. The log has the answer if the replica was started before; otherwise it is join.
 func (n *Node) joined(id base.GroupID, replica uint64, join bool) (bool, error) {
 	info, err := n.logs.GetBootstrapInfo(RaftID(id), replica)
 	if errors.Is(err, raftio.ErrNoBootstrapInfo) {
@@ -218,7 +216,7 @@ func (n *Node) removeReplica(ctx context.Context, r ReplicaID) (err error) {
 	n.stateMachines.Delete(r)
 	n.memberships.Delete(r)
 	n.timers.forget(r)
-	// dragonboat forgets the members only if the replica was removed from its group, not if the group has ended.
+	// dragonboat clears its registry only if the replica was removed from its group, not if the whole group was dissolved.
 	n.registry.RemoveShard(RaftID(r.Group))
 	n.transport.Forget(RaftID(r.Group))
 	n.cfg.Leases.Remove(RaftID(r.Group))

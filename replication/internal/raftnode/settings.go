@@ -28,13 +28,13 @@ func CheckSettingsFiles() error {
 	return nil
 }
 
-// When a replica of dragonboat has applied all entries in memory, it allocates a slice for the next
-// 512, which is 40 KB to clear for each entry of a shard that has one at a time: a fifth of the CPU
-// of a replicated put. That number can only be configured by a file in the working directory, so it is
-// set here, before dragonboat runs. The slice grows if there are more entries.
+// Whenever a dragonboat replica has applied all its in-memory entries, it allocates a slice for the next 512. A group that handles
+// one entry at a time thus clears 40 KB per entry, which is a fifth of the CPU time of a replicated put. The size can only be
+// configured by a file in the working directory, so it is set here through go:linkname, before dragonboat runs. The slice still
+// grows if there are more entries.
 const (
 	entrySlice     = 32
-	freeEntrySlice = 8 // capacity at which a new slice is allocated; must be less
+	freeEntrySlice = 8 // remaining capacity at which a new slice is allocated; must be less than entrySlice
 )
 
 //go:linkname raftEntrySlice github.com/lni/dragonboat/v4/internal/raft.entrySliceSize
@@ -43,7 +43,7 @@ var raftEntrySlice uint64
 //go:linkname raftFreeEntrySlice github.com/lni/dragonboat/v4/internal/raft.minEntrySliceSize
 var raftFreeEntrySlice uint64
 
-// entrySliceWas is the default of dragonboat; 0 if the variable no longer exists, which a test reports.
+// entrySliceWas is dragonboat's default slice size. It is 0 if the linked version of dragonboat lacks the variable, which a test reports.
 var entrySliceWas = setEntrySlice()
 
 func setEntrySlice() (was uint64) {

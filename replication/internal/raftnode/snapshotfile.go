@@ -40,7 +40,7 @@ func snapshotFile(fsys storage.FS, dir string, snap raftpb.Snapshot) (path strin
 	if !hasFile(snap) {
 		return "", 0, nil
 	}
-	// The directory may have had another name then.
+	// The node's directory may have moved since the path was recorded, so only the end of the path is used.
 	parts := strings.Split(filepath.ToSlash(snap.Filepath), "/")
 	parts = parts[max(0, len(parts)-snapshotPathParts):]
 	path = fsys.PathJoin(append([]string{filesDirIn(fsys, dir), hostDir}, parts...)...)
@@ -54,15 +54,15 @@ func snapshotFile(fsys storage.FS, dir string, snap raftpb.Snapshot) (path strin
 	return path, info.Size(), nil
 }
 
-// HasReceivedSnapshot reports whether the directory of a node has a whole snapshot that was received and not yet
-// installed. Snapshots that the node has taken itself are empty, as are those it has installed.
+// HasReceivedSnapshot reports whether the directory of a node has a complete snapshot that was received but is not yet installed.
+// The files of snapshots that the node has taken itself, or has already installed, contain no data.
 func HasReceivedSnapshot(fsys storage.FS, dir string, snap raftpb.Snapshot) (bool, error) {
 	_, size, err := snapshotFile(fsys, dir, snap)
 	return size > emptySnapshotBytes, err
 }
 
-// checkSnapshotFile returns an ErrCorrupt if the file of a snapshot is damaged or missing. If dragonboat met the damage while the
-// replica starts, the whole node would fail.
+// checkSnapshotFile returns an ErrCorrupt if the file of a snapshot is corrupt or missing. If dragonboat found the corruption
+// while starting the replica, the whole node would fail.
 func checkSnapshotFile(fsys storage.FS, dir string, snap raftpb.Snapshot) error {
 	path, size, err := snapshotFile(fsys, dir, snap)
 	if err != nil || !hasFile(snap) {
@@ -79,18 +79,18 @@ func checkSnapshotFile(fsys storage.FS, dir string, snap raftpb.Snapshot) error 
 		}
 		_ = f.Close() // nothing was written
 	}
-	if err != nil && !errors.Is(err, base.ErrCorrupt) { // the file system that decrypts reports damage too
+	if err != nil && !errors.Is(err, base.ErrCorrupt) { // an encrypting file system may itself return ErrCorrupt
 		return fmt.Errorf("%w: %w", base.ErrUnavailable, err)
 	}
 	return err
 }
 
-// snapshotReader reads the file of a snapshot up to its tail, and returns an ErrCorrupt instead of a part whose checksum is wrong.
-// dragonboat would end the process when it met such a part.
+// snapshotReader reads a snapshot file up to its tail. It returns an ErrCorrupt instead of a header or block whose checksum is
+// wrong, on which dragonboat would terminate the process.
 type snapshotReader struct {
 	file    io.Reader
 	path    string
-	left    int64  // bytes of the blocks that are still in the file
+	left    int64  // bytes of blocks that have not been read from the file yet
 	buf     []byte // has room for a block
 	checked []byte // the part of buf that Read has not returned yet
 }

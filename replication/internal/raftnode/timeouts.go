@@ -2,11 +2,13 @@ package raftnode
 
 import "time"
 
-// dragonboat sends no heartbeat and no vote while it saves its log, and its election timeout is fixed. On slow disks, a leader would be
-// deposed during a save, and each candidate would give up before the votes are durable. So a replica's timeout follows the saves of
-// its own node, and a candidate waits longer after each failed election. Replicas with fast disks replace a slow leader as soon as ever.
-// A follower that has saved nothing lately does not know its disk's speed, so it probes the disk when its leader has stalled.
-// Raft's safety does not depend on timeouts.
+// A "save" is one write of the Raft log to disk (logstore.Store.SaveRaftState). dragonboat sends neither heartbeats nor votes during
+// a save, and its election timeout is fixed. On slow disks, a leader would be deposed during a save, and each candidate would give up
+// before the votes are durable. So a replica's timeout grows with the duration of its own node's saves, and a candidate waits longer
+// after each failed election. Replicas with fast disks still replace a slow leader after the configured timeout.
+//
+// A follower that has saved nothing lately does not know its disk's speed. When its leader reports a stall, the follower therefore
+// probes the disk with an empty save. Raft's safety does not depend on timeouts.
 const (
 	// slowSave is the duration from which a save is slow. Three such saves fit into an election timeout.
 	slowSave = 150 * time.Millisecond
@@ -15,21 +17,21 @@ const (
 	// maxCountedSave bounds the timeouts. The two step workers share a disk, so one save can take two syncs.
 	maxCountedSave = 5 * time.Second
 
-	// timeoutSaves is the election timeout in saves. A node may end one save and do another before it responds, and the save that
-	// begins a new log file takes three syncs.
+	// timeoutSaves is the election timeout, as a multiple of the duration of a save. A node may finish one save and do another before
+	// it responds, and the save that begins a new log file takes three syncs.
 	timeoutSaves = 5
-	// rememberedSaves is for how many of its own durations a slow save counts after it has ended. That makes timeoutSaves from its
-	// start, and a single stall does not delay a later failover.
+	// rememberedSaves is how long a slow save affects the timeouts after it has finished, as a multiple of its duration. Counted from
+	// its start, that is one election timeout, so a single stall does not delay a later failover.
 	rememberedSaves = timeoutSaves - 1
-	// overdueSaves is after how many fifths of its timeout a follower probes the disk. It looks once per tick, so with the configured
-	// timeout it probes at the third tick, and has one to spare.
+	// overdueSaves is how long a follower waits for its leader before it probes the disk, in fifths (1/timeoutSaves) of its election
+	// timeout. The follower checks once per tick, so with the configured timeout it probes at the third tick, and has one tick to spare.
 	overdueSaves = 2
 )
 
 // timeouts decides the election timeouts of a node's replicas. It has no clock and no lock.
 type timeouts struct {
 	configured time.Duration // the shortest timeout
-	// save is the longest of the latest saves, or 0 if these were fast. saved is when the last slow one ended.
+	// save is the duration of the longest recent save, or 0 if recent saves were fast. saved is when the last slow save finished.
 	save  time.Duration
 	saved time.Time
 	// synced is when the last save with a sync ended.
@@ -51,10 +53,10 @@ type follower struct {
 // campaign is the latest election in which a replica has asked for votes.
 type campaign struct {
 	began time.Time
-	wait  time.Duration // for the votes
+	wait  time.Duration // how long the replica waits for the votes
 }
 
-// observeSave takes in a save that has just ended. One without a sync says nothing about the disk, unless it was slow.
+// observeSave records a save that has just finished. A save without a sync says nothing about the disk, unless it was slow.
 func (t *timeouts) observeSave(now time.Time, took time.Duration, synced bool) {
 	if synced {
 		t.synced = now
@@ -72,8 +74,8 @@ func (t *timeouts) observeSave(now time.Time, took time.Duration, synced bool) {
 	}
 }
 
-// observeProbe takes in a probe that has just ended. It counts as a save that began when the leader was last heard, so the
-// probe does not extend the wait for a leader that has failed. Neither does a probe that only confirms the known speed.
+// observeProbe records a probe that has just finished. It counts as a save that began when the leader was last heard from, so the
+// probe does not extend the wait for a leader that has failed. A probe that only confirms the known speed is ignored.
 func (t *timeouts) observeProbe(now time.Time, took time.Duration, synced bool, heard time.Time) {
 	known := t.slowSave(now.Add(-took))
 	confirmsKnown := took >= slowSave && took <= known*5/2 // it may have waited for the other worker's probe
@@ -87,7 +89,7 @@ func (t *timeouts) observeProbe(now time.Time, took time.Duration, synced bool, 
 	}
 }
 
-// observeContact takes in that a replica has heard from its leader, which is on another node.
+// observeContact records that a replica has heard from its leader, which is on another node.
 func (t *timeouts) observeContact(now time.Time, r ReplicaID, worker uint64) {
 	if t.followers == nil {
 		t.followers = map[ReplicaID]follower{}
@@ -95,7 +97,7 @@ func (t *timeouts) observeContact(now time.Time, r ReplicaID, worker uint64) {
 	t.followers[r] = follower{worker: worker, heard: now, stalled: t.followers[r].stalled}
 }
 
-// observeStall takes in that a replica's leader is running, but waiting for its disk.
+// observeStall records that a replica's leader is running, but is waiting for its disk.
 func (t *timeouts) observeStall(now time.Time, r ReplicaID) {
 	if f, found := t.followers[r]; found {
 		f.stalled = now
@@ -103,11 +105,11 @@ func (t *timeouts) observeStall(now time.Time, r ReplicaID) {
 	}
 }
 
-// forgetLeader takes in that a replica follows no other node.
+// forgetLeader records that a replica does not follow a leader on another node.
 func (t *timeouts) forgetLeader(r ReplicaID) { delete(t.followers, r) }
 
-// claimProbe reports whether a step worker must probe the disk, and when it last heard from the stalled leaders. Each stall
-// causes at most one probe, and none while other saves measure the disk. A leader that is silent without a notice causes none.
+// claimProbe reports whether a step worker must probe the disk now, and when it last heard from the stalled leaders. Each stall causes
+// at most one probe, and none while other saves measure the disk. A leader that falls silent without a stall notice causes no probe.
 func (t *timeouts) claimProbe(now time.Time, worker uint64) (heard time.Time, due bool) {
 	fifth := max(t.configured/timeoutSaves, t.slowSave(now))
 	if now.Sub(t.synced) < fifth {
@@ -139,8 +141,8 @@ func (t *timeouts) slowSave(now time.Time) time.Duration {
 	return t.save
 }
 
-// observeCampaign takes in that a replica is sending its requests for votes. If its last election has failed, a voter's disk may be
-// slow. The next pre-vote succeeds only after that voter's save, so the time between the elections is a measure of it.
+// observeCampaign records that a replica is sending its requests for votes. If its last election has failed, a voter's disk may be
+// slow. The next pre-vote succeeds only after that voter's save, so the time between the two elections estimates that save.
 func (t *timeouts) observeCampaign(now time.Time, r ReplicaID) {
 	next := campaign{began: now, wait: timeoutSaves * t.slowSave(now)}
 	if last, failed := t.campaigns[r]; failed {
@@ -152,7 +154,7 @@ func (t *timeouts) observeCampaign(now time.Time, r ReplicaID) {
 	t.campaigns[r] = next
 }
 
-// observeLeader takes in that a replica knows a leader.
+// observeLeader records that a replica knows a leader, which ends its campaign.
 func (t *timeouts) observeLeader(r ReplicaID) { delete(t.campaigns, r) }
 
 // forgetCampaigns drops the elections that are too old to say anything about the next one.
@@ -164,7 +166,7 @@ func (t *timeouts) forgetCampaigns(now time.Time) {
 	}
 }
 
-// of returns the election timeout of a replica. It is 0 if the configured one is enough in any case.
+// of returns the election timeout that a replica needs. It returns 0 if nothing calls for more than the configured timeout.
 func (t *timeouts) of(now time.Time, r ReplicaID) time.Duration {
 	timeout := timeoutSaves * t.slowSave(now)
 	if c, found := t.campaigns[r]; found && now.Sub(c.began) < c.wait {
@@ -173,7 +175,7 @@ func (t *timeouts) of(now time.Time, r ReplicaID) time.Duration {
 	return timeout
 }
 
-// isCalm reports whether all replicas have the configured timeout, until something else is observed.
+// isCalm reports whether the configured timeout suffices for all replicas: saves are fast, and no election is under way.
 func (t *timeouts) isCalm(now time.Time) bool { return t.slowSave(now) == 0 && len(t.campaigns) == 0 }
 
 func later(a, b time.Time) time.Time {

@@ -11,19 +11,20 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logstore"
 )
 
-// electionTimers gives the replicas of a node their timeouts. It has no goroutine: a step worker calls afterSave at least once per
-// tick, and before Raft sees the ticks that have piled up during its save. It is safe for concurrent use.
+// electionTimers applies the election timeouts that timeouts.go computes to the replicas of a node. It has no goroutine. Each step
+// worker, a dragonboat goroutine that runs Raft and saves the log, calls afterSave at least once per tick, and before Raft sees the
+// ticks that have piled up during its save. It is safe for concurrent use.
 type electionTimers struct {
 	node *Node
 
-	mu       sync.Mutex // protects the fields below; the lock of a replica is only tried under it
+	mu       sync.Mutex // protects the fields below; while it is held, the lock of a replica is taken only with TryLock
 	timeouts timeouts
 	// stretched is set while a replica may have a longer timeout than the configured one.
 	stretched bool
 }
 
-// afterSave implements logstore.Config.AfterSave. A probe blocks the step worker, which holds the timers of its replicas until the
-// disk's speed is known.
+// afterSave implements logstore.Config.AfterSave. A probe blocks the step worker, which pauses the election timers of its replicas
+// until the disk's speed is known.
 func (e *electionTimers) afterSave(save logstore.Save) {
 	if heard, due := e.observeSave(save); due {
 		e.observeProbe(e.node.logs.Probe(save.Worker), heard)
@@ -49,8 +50,8 @@ func (e *electionTimers) observeProbe(probe logstore.Save, heard time.Time) {
 	e.setTimeouts(probe)
 }
 
-// observeRole looks in an update for a leader's message, and for the start or the end of an election. Raft reports the leader
-// again whenever it hears from it. REQUIRES: e.mu is held.
+// observeRole records what an update shows about a replica: contact with its leader, or the start or the end of an election. Raft
+// reports the leader again whenever it hears from the leader. REQUIRES: e.mu is held.
 func (e *electionTimers) observeRole(save logstore.Save, u *raftpb.Update) {
 	if u.LeaderUpdate.Term == 0 {
 		return
@@ -110,7 +111,7 @@ func (e *electionTimers) slowSave() time.Duration {
 	return e.timeouts.slowSave(time.Now())
 }
 
-// lastSlowSave is slowSave for a node that may have been idle since its last save.
+// lastSlowSave is like slowSave, but the value does not expire while the node is idle.
 func (e *electionTimers) lastSlowSave() time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -124,8 +125,8 @@ func (n *Node) SlowSave() time.Duration { return n.timers.slowSave() }
 func (n *Node) SavingFor() time.Duration { return n.logs.SavingFor() }
 
 // setElectionTicks changes the election timeout of a replica. For a leader, that is the time in which it has to hear from a quorum.
-// The timer keeps its progress in proportion, but does not advance beyond silentTicks, the real time since the leader was heard.
-// The call does nothing while Raft works on the group, and then returns false.
+// The elapsed ticks are scaled in proportion, but not raised above silentTicks, the real time since the leader was last heard from.
+// If the replica's raft lock is taken, the call does nothing and returns false.
 func (e hostInternals) setElectionTicks(shard, ticks, silentTicks uint64) (done bool) {
 	node, found := e.replica(shard)
 	if !found {
