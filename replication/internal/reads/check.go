@@ -13,25 +13,24 @@ import (
 )
 
 const (
-	// checkTimeoutPart is the part of AttemptTimeout, one in so many, that other nodes have to
-	// answer a check: longer than a busy node needs, and short beside an election.
+	// checkTimeoutPart divides AttemptTimeout to give the time that other nodes have to answer a check. That is longer than a busy
+	// node needs, and short compared with an election.
 	checkTimeoutPart = 4
 	// maxRequestsPerNode is how many requests to one node may run at a time.
 	maxRequestsPerNode = 8
 )
 
-// check is one batched leadership check for several shards: at most two requests to each node.
-// Shards are added, then run is called once. It asks as many nodes as are needed, and the rest of them
-// only if these do not answer soon.
+// check is one batched leadership check for several groups, with at most two requests to each node. Groups are added, then run is
+// called once. It first asks only as many voters as a quorum needs, and the remaining ones only if those do not answer soon.
 type check struct {
 	node      *Node
 	queries   map[target][]query
 	rest      map[target][]query
-	reachable map[string]bool // what isReachable has said
-	done      chan struct{}   // closed when no shard is open
+	reachable map[string]bool // cached results of isReachable
+	done      chan struct{}   // closed when every group has its result
 
 	mu   sync.Mutex // protects open and the counters of each shardCheck
-	open int        // shards without a result
+	open int        // number of groups without a result
 }
 
 // target is where a request goes. Queries to voters are answered at once, so they do not share a
@@ -47,23 +46,22 @@ type query struct {
 	agreed  bool // protected by check.mu
 }
 
-// shardCheck is the check of one shard.
+// shardCheck is the part of a check that concerns one group.
 type shardCheck struct {
-	needed      int // more nodes that have to agree
+	needed      int // how many more nodes have to agree
 	outstanding int // queries without an answer
 	finished    bool
 	index       uint64
 	request     *leaseRequest // may be nil
-	// done is called once: whether enough nodes have agreed, and which entry the local replica has
-	// to apply.
+	// done is called once. ok reports whether enough nodes have agreed, and index is the entry that the local replica has to apply.
 	done func(ok bool, index uint64)
 }
 
-// peerState is how a node has answered lately.
+// peerState records how another node has responded to recent checks.
 type peerState struct {
-	running atomic.Int32 // requests
-	lateAt  atomic.Int64 // Unix nanoseconds of when others were asked, as it did not answer soon
-	retryAt atomic.Int64 // Unix nanoseconds; 0 if the last request was answered
+	running atomic.Int32 // requests in flight
+	lateAt  atomic.Int64 // when it last responded so late that other voters were asked, in Unix nanoseconds
+	retryAt atomic.Int64 // when to try it again after a failure, in Unix nanoseconds; 0 if the last request was answered
 	trips   transport.RoundTrips
 }
 
@@ -75,7 +73,7 @@ func (p *peerState) recentlyLateAt(now time.Time) int64 {
 	return 0
 }
 
-// sortVoters puts the voters first that respond in time, and among them the nearest.
+// sortVoters sorts the voters that respond in time to the front, and orders those by round-trip time.
 func (n *Node) sortVoters(voters []transport.Member) {
 	now := time.Now()
 	slices.SortStableFunc(voters, func(a, b transport.Member) int {
@@ -100,8 +98,8 @@ func (n *Node) peer(node string) *peerState {
 	return p.(*peerState)
 }
 
-// isReachable reports whether a node is worth asking: its last request was answered, and not too
-// many are running. After a failure it is tried once in each AttemptTimeout.
+// isReachable reports whether a node is worth asking: it answered the last request, and not too many requests to it are running.
+// After a failure, the node is tried once in each AttemptTimeout.
 func (c *check) isReachable(node string) bool {
 	reachable, known := c.reachable[node]
 	if !known {
@@ -116,9 +114,9 @@ func (c *check) isReachable(node string) bool {
 
 func (c *check) add(to target, q query) { c.queries[to] = append(c.queries[to], q) }
 
-// addLeader asks the voters of a shard whether this node's replica r still leads in a term. done
-// gets the highest commit index that the leader has sent, since followers may show as much. It is
-// false if too few voters can be asked.
+// addLeader adds queries that ask the voters of a group whether this node's replica r still leads in a term. done gets the highest
+// commit index that the leader has sent, since followers may already serve reads up to that index. addLeader returns false, and never
+// calls done, if the leadership is in doubt or too few voters can be asked.
 func (c *check) addLeader(g *Group, r *GroupReplica, term uint64, request *leaseRequest, done func(ok bool, index uint64)) bool {
 	host := g.node.Engine
 	voters := g.Voters(r, term)
@@ -160,8 +158,8 @@ func (c *check) addLeader(g *Group, r *GroupReplica, term uint64, request *lease
 	return true
 }
 
-// addFollower asks the leader of a shard which entry this node's replica r has to apply. It is
-// false if the leader cannot be asked.
+// addFollower adds a query that asks the leader of a group which entry this node's replica r has to apply. It returns false, and
+// never calls done, if the leader cannot be asked.
 func (c *check) addFollower(g *Group, r *GroupReplica, leader, term uint64, request *leaseRequest, done func(ok bool, index uint64)) bool {
 	to := target{node: g.NodeOf(leader), toLeader: true}
 	voted, known := g.node.Engine.LastTerm(g.ID, r.ID)
@@ -177,9 +175,9 @@ func (c *check) addFollower(g *Group, r *GroupReplica, leader, term uint64, requ
 	return true
 }
 
-// run sends the queries, and returns when every shard has its result, or soon after: none waits for a
-// node that is slow. The remaining nodes are asked then. Each shard has its result after twice the timeout
-// at the latest.
+// run sends the queries, and returns when every group has its result. It does not wait for slow nodes: after a quarter of a tick
+// it also asks the remaining voters, and returns while the results are still pending. Every group has its result after twice the
+// timeout at the latest.
 func (c *check) run(ctx context.Context, timeout time.Duration) {
 	if c.open == 0 {
 		return
@@ -254,7 +252,7 @@ func (c *check) handleReplies(queries []query, replies []transport.ReadIndexRepl
 	}
 }
 
-// countReply reports whether the shard has its result by this reply.
+// countReply counts one reply, and reports whether it decides the result of the group.
 func (c *check) countReply(q *query, reply transport.ReadIndexReply) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -279,9 +277,8 @@ func (c *check) countReply(q *query, reply transport.ReadIndexReply) bool {
 	return s.finished
 }
 
-// HandleQueries answers the ReadIndexQueries of another node. Queries to a voter are answered at
-// once. Queries of followers may need a check among the voters, and wait until this node, as the
-// leader, has applied the entry itself.
+// HandleQueries answers the ReadIndexQueries of another node. Queries to a voter are answered at once. A follower's query to its
+// leader may need a check among the voters, and waits until the leader has itself applied the entry that it returns.
 func (n *Node) HandleQueries(ctx context.Context, request []byte) ([]byte, error) {
 	queries, err := transport.DecodeReadIndexQueries(request)
 	if err != nil {
@@ -321,8 +318,8 @@ func (n *Node) HandleQueries(ctx context.Context, request []byte) ([]byte, error
 	return transport.AppendReadIndexReplies(nil, replies), nil
 }
 
-// ConfirmLeader reports whether this node leads the group and has applied all that was acknowledged before the call. It waits
-// for no disk, and is false if anything is in doubt. A leader whose disk hangs is not confirmed.
+// ConfirmLeader reports whether this node leads the group and has applied everything that was acknowledged before the call. It
+// waits for no disk, and returns false if anything is in doubt. A leader whose disk hangs is not confirmed.
 func (g *Group) ConfirmLeader(ctx context.Context) bool {
 	n, r := g.node, g.Replica.Load()
 	if r == nil || !g.leadsAndWorks() {
@@ -346,8 +343,8 @@ func (g *Group) ConfirmLeader(ctx context.Context) bool {
 	}
 }
 
-// checkForFollower finds out whether this node leads a shard. done gets its replica, and the entry
-// that this has to apply; nil if the leadership is in doubt.
+// checkForFollower confirms, for a follower's query, that this node leads the group. done gets the local replica and the entry that
+// the replica has to apply, or a nil replica if the leadership is in doubt.
 func (g *Group) checkForFollower(c *check, q transport.ReadIndexQuery, done func(r *GroupReplica, index uint64)) {
 	host := g.node.Engine
 	r := g.Replica.Load()
@@ -362,7 +359,7 @@ func (g *Group) checkForFollower(c *check, q transport.ReadIndexQuery, done func
 		done(nil, 0)
 		return
 	}
-	// The follower has said how it has voted. With this node that may be a majority.
+	// The query says in which term the follower last voted. The follower and this node may already be a majority.
 	if q.Term <= term && isVoter(voters, q.Replica) && isVoter(voters, r.ID) && majority(voters) <= 2 && host.NoLaterVote(g.ID, r.ID, term) {
 		done(r, host.SentCommit(g.ID))
 		return

@@ -8,12 +8,13 @@ import (
 	"github.com/distributedcache/cache/replication/internal/transport"
 )
 
-// expectTime is for how long after a call of ExpectCommits a node counts on further calls.
+// expectTime is added to the period of each call of ExpectCommits, because further calls are likely to follow.
 const expectTime = time.Second
 
-// ExpectCommits is for callers that depend on the progress of local replicas without a read barrier, for the given time.
-// Leaders then send their commit notices to this node without delay. If a leader may still hold one, ExpectCommits requests
-// it and waits, but no longer than the notice could be delayed. It affects only latency.
+// ExpectCommits is for callers that will depend on the progress of local replicas during a period, without running a read barrier.
+// Leaders normally delay their commit notices, the messages that only carry a new commit index; during the period they send them to
+// this node at once. If a leader may still be holding a notice, ExpectCommits requests it and waits, but no longer than the notice
+// could be delayed. It affects only latency.
 func (r *Reader) ExpectCommits(ctx context.Context, shards []base.ShardID, period time.Duration) {
 	var now time.Time
 	var last *Group

@@ -9,33 +9,33 @@ import (
 )
 
 const (
-	// probeAfter is the time without a confirmed round after which Probe starts one.
+	// probeAfter is the time without a successful read round after which Probe starts one.
 	probeAfter = 2 * time.Second
-	// cutOffAfter is the time without a confirmed round from which the node counts as unable to serve. It outlasts elections,
-	// and the delays of an overloaded node.
+	// cutOffAfter is the time without a successful read round after which the node counts as unable to serve. It is longer than an
+	// election, and than the delays of an overloaded node.
 	cutOffAfter = 10 * time.Second
 )
 
-// contact records whether the node gets answers from the groups that hold data. Any round counts, however late it ends.
-// The times are durations since epoch, so that they follow the monotonic clock.
+// contact records whether the node gets responses from the groups that hold data. Every successful read round counts, however long
+// it took. The times are durations since epoch, so that they follow the monotonic clock.
 type contact struct {
 	epoch     time.Time
 	confirmed atomic.Int64 // when a round last succeeded
-	probed    atomic.Int64 // when the first probe since then began; not later than confirmed if there was none
+	probed    atomic.Int64 // when the first probe after that round began; at most confirmed if there was no such probe
 }
 
 func (c *contact) now() int64 { return int64(time.Since(c.epoch)) }
 
 func (c *contact) confirm() { c.confirmed.Store(c.now()) }
 
-// beginProbe reports whether this is the first probe since the last confirmation.
+// beginProbe records the start of a probe, and reports whether it is the first since the last successful round.
 func (c *contact) beginProbe() (first bool) {
 	probed := c.probed.Load()
 	return probed <= c.confirmed.Load() && c.probed.CompareAndSwap(probed, c.now())
 }
 
-// silence returns for how long probes have gone unconfirmed. Time in which the node asked nothing is no evidence, so at most
-// the usual pause before the first probe counts.
+// silence returns how long probes have gone without a successful round. Time in which the node sent no probe is no evidence of a
+// partition, so at most probeAfter of the time before the first probe counts.
 func (c *contact) silence() time.Duration {
 	probed, confirmed := c.probed.Load(), c.confirmed.Load()
 	if probed <= confirmed {
@@ -44,8 +44,8 @@ func (c *contact) silence() time.Duration {
 	return time.Duration(c.now() - max(confirmed, probed-int64(probeAfter)))
 }
 
-// Probe starts a round if none has succeeded lately: for one group, and for all if that was not enough. It does not wait.
-// Rounds bypass admission control. A node that calls Probe every second keeps CutOffFor current, also while it is idle.
+// Probe starts a read round if none has succeeded lately: first for one group, and on later calls for all groups. It does not wait.
+// Rounds bypass admission control. Calling Probe every second keeps CutOffFor up to date, even while the node is idle.
 func (n *Node) Probe() {
 	if time.Duration(n.contact.now()-n.contact.confirmed.Load()) < probeAfter {
 		return
@@ -58,7 +58,7 @@ func (n *Node) Probe() {
 	n.joinRounds(groups)
 }
 
-// CutOffFor returns for how long the node's probes have confirmed no group, or 0 if that is too short to count.
+// CutOffFor returns how long the node has been cut off from all groups, judging by its probes. It returns 0 below cutOffAfter.
 func (n *Node) CutOffFor() time.Duration {
 	if silence := n.contact.silence(); silence >= cutOffAfter {
 		return silence
@@ -66,8 +66,8 @@ func (n *Node) CutOffFor() time.Duration {
 	return 0
 }
 
-// noteRound takes in a round that has succeeded: with a replica of this node, or through another node if by is nil. The catalog
-// serves no caller.
+// noteRound records a successful round. by is the local replica that was confirmed, or nil if another node confirmed the group.
+// Rounds of the catalog do not count, because the catalog holds no data of callers.
 func (g *Group) noteRound(by *GroupReplica) {
 	if g.ID == base.CatalogGroup {
 		return

@@ -18,7 +18,7 @@ func (r *Reader) Count(ctx context.Context, rng base.Range, ro base.ReadOptions)
 	return r.CountWithout(ctx, 0, rng, ro)
 }
 
-// CountWithout is Count without the reserved keys that the range does not name.
+// CountWithout is like Count, but skips the reserved keys in skipped unless the range explicitly selects them.
 func (r *Reader) CountWithout(ctx context.Context, skipped base.Reserved, rng base.Range, ro base.ReadOptions) (total int64, _ error) {
 	v, shards, rest, err := r.openScan(ctx, rng, ro)
 	if err != nil {
@@ -38,7 +38,7 @@ func (r *Reader) CountWithout(ctx context.Context, skipped base.Reserved, rng ba
 	return total, nil
 }
 
-// countIn counts a range on all nodes. Each stops at ro.Limit.
+// countIn counts the keys of a range on this node and on other nodes concurrently. Each side stops at ro.Limit.
 func (r *Reader) countIn(ctx context.Context, v *View, shards []base.ShardID, rest base.Range, ro base.ReadOptions) (int64, error) {
 	var here, elsewhere int64
 	both, ctx := errgroup.WithContext(ctx)
@@ -79,8 +79,8 @@ func (v *View) CountLocal(ctx context.Context, shards []base.ShardID, r base.Ran
 	return n, nil
 }
 
-// withSurvivors prepares the committed writes for a scan that reads only the first stored key of each primary. They may delete
-// that very key, so it adds the first remaining key of each primary in which they delete any.
+// withSurvivors completes the result of committedIn for a Distinct scan, which reads only the first stored key of each primary. A
+// committed transaction may delete that very key, so for each primary with a deletion it adds the first key that remains.
 func (v *View) withSurvivors(ctx context.Context, committed []base.Item, r base.Range, ro base.ReadOptions) ([]base.Item, error) {
 	all, previous := slices.Clone(committed), ""
 	for _, deleted := range committed {
@@ -107,8 +107,8 @@ func (v *View) withSurvivors(ctx context.Context, committed []base.Item, r base.
 	return all, nil
 }
 
-// firstOfEachPrimary drops the items that are absent or follow another one of the same primary. Those come from committed
-// transactions, and from nodes of releases that cannot skip them.
+// firstOfEachPrimary yields only the first existing item of each primary. The extra items that it drops come from committed
+// transactions, and from nodes of older releases that do not support Distinct scans.
 func firstOfEachPrimary(items iter.Seq2[base.Item, error]) iter.Seq2[base.Item, error] {
 	return func(yield func(base.Item, error) bool) {
 		previous := ""

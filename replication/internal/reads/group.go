@@ -21,21 +21,21 @@ type Group struct {
 
 	node  *Node
 	lease groupLease
-	// confirmedRemotely is a time of contact.now, or 0. See servesRemotely.
+	// confirmedRemotely is when another node last confirmed a round, as a value of contact.now, or 0. See servesRemotely.
 	confirmedRemotely atomic.Int64
 
 	mu           sync.Mutex // protects what follows
-	next         *round     // readers join it until it starts
-	queued       bool       // next is in Node.queue
-	running      int        // rounds that have started; at most maxRounds
+	next         *round     // the round that new readers join, until it starts
+	queued       bool       // the group is in Node.queue, waiting for next to start
+	running      int        // rounds in progress; at most maxRounds
 	confirmed    confirmedRead
 	applied      appliedPosition
-	term         leaderTerm // zero if this node does not lead, or has yet to learn it
-	learning     bool       // a goroutine looks up term
-	voterChanges int        // that this node has begun or ended
+	term         leaderTerm // zero if this node does not lead, or learnTerm has not finished
+	learning     bool       // a goroutine of learnTerm is running
+	voterChanges int        // incremented before and after each change of the voters by this node
 
-	outvotedTerm  uint64    // the last term in which this node has led while it was outvoted
-	outvotedSince time.Time // when that was first seen
+	outvotedTerm  uint64    // the last term in which this node led while Reader.Outvoted was set
+	outvotedSince time.Time // when Avoided first saw that
 }
 
 // Readable returns the replica if it is current, else nil.
@@ -46,8 +46,8 @@ func (g *Group) Readable() *GroupReplica {
 	return nil
 }
 
-// SetCurrent replaces r by a copy with another state, and returns the copy; nil if r is no longer
-// the replica.
+// SetCurrent replaces r by a copy whose field Current has the given value, and returns the copy. It returns nil if r is no longer
+// the group's replica.
 func (g *Group) SetCurrent(r *GroupReplica, current bool) *GroupReplica {
 	next := NewGroupReplica(r.ID, r.Group, current)
 	if !g.replace(r, next) {
@@ -62,7 +62,7 @@ func (g *Group) SetReplica(r *GroupReplica) {
 	}
 }
 
-// replace reports whether the replica was old, and is next now.
+// replace sets the replica to next if it is still old, and reports whether it did.
 func (g *Group) replace(old, next *GroupReplica) bool {
 	if !g.Replica.CompareAndSwap(old, next) {
 		return false
@@ -71,13 +71,14 @@ func (g *Group) replace(old, next *GroupReplica) bool {
 	return true
 }
 
-// Regrouped lets the replica follow a change of the shards that its group serves.
+// Regrouped refreshes the replica's list of shards, after the shards of the group have changed.
 func (g *Group) Regrouped() {
 	for r := g.Replica.Load(); r != nil && g.SetCurrent(r, r.Current) == nil; r = g.Replica.Load() {
 	}
 }
 
-// Removed sends readers to other nodes, since the group has removed the replica. It is deleted later, by the cluster.
+// Removed is called when the group has removed the local replica. It sends readers to other nodes. Package cluster deletes the
+// replica later.
 func (g *Group) Removed() {
 	if r := g.Readable(); r != nil {
 		g.MarkBehind(r)
@@ -107,14 +108,14 @@ func (g *Group) NodeOf(replica uint64) string {
 	return g.node.Engine.NodeOf(g.ID, replica)
 }
 
-// Term returns the term in which this node knows a leader.
+// Term returns the group's term as far as this node knows.
 func (g *Group) Term() uint64 {
 	_, term := g.node.Engine.Leader(g.ID)
 	return term
 }
 
-// LeaderTerm returns the term, and whether this node's replica leads in it. A proposal has to use
-// both from one call: it is only worth waiting for while that leader keeps its term.
+// LeaderTerm returns the term, and whether this node's replica leads in it. A proposal must take both values from one call,
+// because it is only worth waiting for while that leader keeps its term.
 func (g *Group) LeaderTerm() (term uint64, leads bool) {
 	r := g.Replica.Load()
 	leader, term := g.node.Engine.Leader(g.ID)
@@ -131,10 +132,9 @@ func (g *Group) pauseFor(d time.Duration) {
 	}
 }
 
-// AwaitResult waits for the result of a proposal or a ReadIndex that was made in a term. It gives
-// up after timeout, and as soon as the term has ended, because the next leader may lack what this
-// one has not committed. While the node is closing it waits for AttemptTimeout at most.
-// ended says that raft has answered: rs must not be used again.
+// AwaitResult waits for the result of a proposal or a ReadIndex that was made in a term. It gives up after timeout, and as soon as
+// the term has ended, because the next leader may lack what this leader has not committed. While the node is closing, it waits for at
+// most AttemptTimeout. If ended is true, raft has responded and rs was released, so rs must not be used again.
 func (g *Group) AwaitResult(ctx context.Context, rs *dragonboat.RequestState, term uint64, timeout time.Duration) (_ dragonboat.RequestResult, ended bool) {
 	n := g.node
 	started, poll := time.Now(), 2*n.Tick
@@ -151,7 +151,7 @@ func (g *Group) AwaitResult(ctx context.Context, rs *dragonboat.RequestState, te
 		case result := <-rs.ResultC():
 			rs.Release()
 			if result.Dropped() {
-				// There is no leader, or it is handing over, which takes some milliseconds. Raft
+				// There is no leader, or the leadership is being transferred, which takes some milliseconds. Raft
 				// drops requests at once, so without a pause the caller would spin.
 				g.pauseFor(n.Tick / 8)
 			}
@@ -171,18 +171,19 @@ func (g *Group) AwaitResult(ctx context.Context, rs *dragonboat.RequestState, te
 	}
 }
 
-// MarkBehind sends readers to other nodes until replica r has caught up again.
+// MarkBehind marks replica r as not current, which sends readers to other nodes until it has caught up again.
 func (g *Group) MarkBehind(r *GroupReplica) {
 	if g.SetCurrent(r, false) != nil {
 		g.node.Tasks.Spawn(g.CatchUp)
 	}
 }
 
-// handOverTime is how long an outvoted node has to lead a group before it serves reads and writes. Such a node may win an election, and hands
-// over sooner than that if another node can lead.
+// handOverTime is how long an outvoted node (see Reader.Outvoted) has to lead a group before it serves reads and writes anyway. Such
+// a node may win an election, but transfers the leadership sooner than this if another node can lead.
 const handOverTime = 10 * time.Second
 
-// Avoided reports whether this node's replica must neither be current nor give results, because the node is outvoted.
+// Avoided reports whether this node's replica must neither serve reads nor return the results of writes, because the node's data
+// differs from that of the majority (Reader.Outvoted). A replica that has led for handOverTime is not avoided, since no other can lead.
 func (g *Group) Avoided() bool {
 	if !g.node.Reader.Outvoted.Load() {
 		return false
@@ -215,8 +216,8 @@ func (g *Group) CatchUp() {
 // appliedPosition is how far a replica has applied its log.
 type appliedPosition struct{ replica, index uint64 }
 
-// recordApplied records that a replica has applied every entry up to index. The state machine may
-// know of later ones, but never gets the entries that raft makes for itself.
+// recordApplied records that a replica has applied every entry up to index. The state machine's own index can be lower, because it
+// never sees raft's internal entries, such as those of elections and membership changes.
 func (g *Group) recordApplied(r *GroupReplica, index uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -239,7 +240,7 @@ func (g *Group) AppliedIndex(r *GroupReplica) uint64 {
 // waitApplied waits until a replica has applied every entry up to index, for timeout at most.
 func (g *Group) waitApplied(r *GroupReplica, index uint64, timeout time.Duration) bool {
 	if g.AppliedIndex(r) >= index {
-		return true // also if the last entry is one that raft has made for itself
+		return true // this covers raft's internal entries too, for which Visible never advances
 	}
 	ready := r.Group.Visible.Await(index)
 	if ready == nil {
@@ -256,11 +257,11 @@ func (g *Group) waitApplied(r *GroupReplica, index uint64, timeout time.Duration
 	return g.AppliedIndex(r) >= index
 }
 
-// confirmedRead is the newest successful read round: the replica has applied everything that was
-// acknowledged before it started.
+// confirmedRead describes the newest successful read round: the replica has applied everything that was acknowledged before the
+// round started.
 type confirmedRead struct {
 	replica uint64    // 0 = there was no round
-	started time.Time // with the monotonic clock, which stands still while the machine sleeps
+	started time.Time // has a monotonic reading, which stands still while the machine is suspended
 }
 
 // recordConfirmed records a successful round.
@@ -272,10 +273,10 @@ func (g *Group) recordConfirmed(r *GroupReplica, started time.Time) {
 	}
 }
 
-// Staleness returns how old the state of a replica is at most, base.UnknownAge if nothing is known.
-// It goes by the last successful round, and by the newest version in the replica, which is on disk
-// and therefore known after a restart too: whatever the replica lacks has a later version, and was
-// acknowledged after that time but for the clock offset.
+// Staleness returns an upper bound on the age of a replica's state, or base.UnknownAge if there is none. It takes the lower of two
+// bounds. One is the age of the last successful round. The other is the age of the newest version in the replica, which is on disk and
+// so survives a restart: any write that the replica lacks has a later version, and so was acknowledged after that version's time, give
+// or take the clock offset.
 func (g *Group) Staleness(r *GroupReplica) time.Duration {
 	g.mu.Lock()
 	confirmed := g.confirmed
@@ -287,9 +288,8 @@ func (g *Group) Staleness(r *GroupReplica) time.Duration {
 	return min(age, versionAge(r.Group.ShownClock(), n.Clock.Wall(), 2*n.MaxClockOffset))
 }
 
-// versionAge returns how long ago a version was assigned at most, by clocks that differ by up to
-// offset. A version from the future was assigned by a clock that was wrong by more, and tells
-// nothing.
+// versionAge returns an upper bound on how long ago a version was assigned, given that clocks differ by up to offset. A version from
+// the future comes from a clock that was off by more than that, so its age is base.UnknownAge.
 func versionAge(v base.Version, now time.Time, offset time.Duration) time.Duration {
 	if age := now.Sub(v.Time()) + offset; v != 0 && age >= 0 {
 		return age

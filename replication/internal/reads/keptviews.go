@@ -16,28 +16,30 @@ import (
 const (
 	// keptViewTimeout is how long a view is kept after the node that uses it has last renewed it, see RemoteViews.Maintain.
 	keptViewTimeout = 10 * time.Second
-	// maxSpanBytes and maxReplyBytes are the sizes after which a span, and a reply, take no more items.
+	// maxSpanBytes and maxReplyBytes are the sizes at which a span (the items of one range) and a whole reply take no more items.
 	maxSpanBytes  = 256 << 10
 	maxReplyBytes = 1 << 20
-	// A primary with less than smallPrimaryItems and smallPrimaryBytes is sent whole with its first read.
+	// A primary with fewer than smallPrimaryItems items and smallPrimaryBytes bytes is small, and is sent whole with its first read.
 	smallPrimaryItems = 32
 	smallPrimaryBytes = 16 << 10
-	// largePrimarySlots is how many primaries a node remembers not to be small. One that was displaced costs a short scan.
+	// largePrimarySlots is the size of the table in which a node remembers the primaries that are not small. Forgetting one costs
+	// only a short scan.
 	largePrimarySlots = 4096
 )
 
 // errRegrouped refuses a view of shards that are no longer on one node. Unlike ErrUnavailable, it ends the search for a leader.
 var errRegrouped = fmt.Errorf("%w: the shards have been regrouped", base.ErrConflict)
 
-// KeptViews has the views that this node keeps for the scans and transactions of other nodes. It is safe for concurrent use.
+// KeptViews holds the views that this node keeps open for the scans and transactions of other nodes, which track them in their
+// RemoteViews. It is safe for concurrent use.
 type KeptViews struct {
 	r           *Reader
 	node        string
 	sendsNewest func() bool
 	seed        maphash.Seed
-	large       [largePrimarySlots]atomic.Uint64 // hashes of primaries
+	large       [largePrimarySlots]atomic.Uint64 // hashes of primaries that are not small
 
-	mu    sync.Mutex // protects views, and the fields of each that say so
+	mu    sync.Mutex // protects views, and the fields of each keptView from readers on
 	views map[base.RequestID]*keptView
 }
 
@@ -45,9 +47,9 @@ type KeptViews struct {
 type keptView struct {
 	*View
 	shards  []base.ShardID
-	turn    chan struct{} // has an element while the view is read; a read may wait for other nodes
-	readers int           // protected by KeptViews.mu, like the fields below
-	dropped bool          // the last reader closes the view
+	turn    chan struct{} // a lock that is held while the view is read; a channel, because a read may wait long for other nodes
+	readers int           // running reads; protected by KeptViews.mu, like the fields below
+	dropped bool          // the view has been dropped, and its last reader closes it
 	renewed time.Time
 }
 
@@ -104,7 +106,7 @@ func (k *KeptViews) open(ctx context.Context, q *transport.Request, query *trans
 	return k.keep(reply.ID, v)
 }
 
-// endsScan reports whether the first reply to a scan with a limit, 0 for none, is also the last.
+// endsScan reports whether the first reply to a scan is also its last. limit is the scan's limit, or 0 for none.
 func endsScan(spans []transport.Span, limit int) bool {
 	return len(spans) == 0 || !spans[0].More || limit > 0 && len(spans[0].Items) >= limit
 }
@@ -174,7 +176,7 @@ func (k *KeptViews) leave(v *keptView) {
 	}
 }
 
-// drop REQUIRES: k.mu is held.
+// drop removes a view, and closes it unless it is being read. REQUIRES: k.mu is held.
 func (k *KeptViews) drop(id base.RequestID) {
 	v := k.views[id]
 	if v == nil {
@@ -223,7 +225,7 @@ func (k *KeptViews) Len() int {
 	return len(k.views)
 }
 
-// fill reads spans and keys into a reply, until that is full. It always reads the first span and the first key.
+// fill reads spans and keys into a reply, until the reply is full. It always reads the first span and the first key.
 func (k *KeptViews) fill(ctx context.Context, v *keptView, keys []base.Key, spans []transport.SpanQuery, reply *transport.ViewReply) error {
 	room := maxReplyBytes
 	reply.Spans = make([]transport.Span, len(spans))
@@ -254,7 +256,8 @@ func (k *KeptViews) fill(ctx context.Context, v *keptView, keys []base.Key, span
 	return nil
 }
 
-// mayBeSmall reports whether a primary is worth reading ahead. One with locks is not, because their outcome is on other nodes.
+// mayBeSmall reports whether a primary is worth reading ahead. It is not if it is known to be large, or if a transaction has locked
+// keys in it, because the outcome of that transaction may have to be fetched from another node.
 func (k *KeptViews) mayBeSmall(v *keptView, primary base.Range) bool {
 	for _, t := range v.locked[k.r.ShardOf(primary.Start)] {
 		if t.WritesIn(primary) {

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// getsPerCPU is the budget between two read rounds. It keeps a CPU busy for a few milliseconds.
+	// getsPerCPU is how many gets per CPU may rely on leases between two read rounds. They keep a CPU busy for a few milliseconds.
 	getsPerCPU = 1000
 	// viewCost is how many gets a scan or a View counts for.
 	viewCost = 16
@@ -20,8 +20,8 @@ const (
 
 // LeaseReads counts the reads of a node that could use a lease, and limits them.
 //
-// Readers that never block would keep Raft from the CPUs. So they share a budget that only the end of a read round refills. A
-// round needs the network goroutines just as Raft does: while those starve, the budget runs out and the readers wait.
+// Readers that never block would starve Raft of CPU time. So they share a budget that only a completed read round refills. A round
+// needs the network goroutines just as Raft does: while those starve, the budget runs out and the readers wait.
 type LeaseReads struct {
 	Hits   atomic.Uint64 // reads that needed no round
 	Misses atomic.Uint64
@@ -41,7 +41,8 @@ func (l *LeaseReads) refill() {
 	}
 }
 
-// spend reports whether the budget allows a read of a group. Halfway through the budget, it starts a round.
+// spend deducts the cost of a read from the budget, and reports whether the budget allowed the read. When half of the budget is
+// spent, it starts a round of group g, which will refill it.
 func (l *LeaseReads) spend(g *Group, cost int) bool {
 	after := l.left.Add(-int64(cost))
 	before := after + int64(cost)
@@ -59,8 +60,8 @@ func (l *LeaseReads) count(hit bool) {
 	}
 }
 
-// leased reports whether a lease proves that the local replica is current for a key, or for all keys if that is nil. It may
-// wait briefly for entries to be applied. now must have been taken after the read began.
+// leased reports whether a lease proves that the local replica is current for a key, or for all keys if key is nil. It may wait
+// briefly for entries to be applied. now must have been taken after the read began.
 func (g *Group) leased(key *base.Key, now time.Time) bool {
 	n := g.node
 	l := g.lease.held.Load()
@@ -77,7 +78,7 @@ func (g *Group) leased(key *base.Key, now time.Time) bool {
 	}
 	var index uint64
 	if l.Leads() {
-		index = n.Engine.SentCommit(g.ID) // followers may show that much
+		index = n.Engine.SentCommit(g.ID) // followers may already serve reads up to this index
 	} else {
 		index = l.Needed(key)
 	}
@@ -101,7 +102,7 @@ func (r *Reader) keyLeased(s *Shard, key base.Key, ro base.ReadOptions) bool {
 	return hit
 }
 
-// keysLeased is keyLeased for the keys at the given positions, nil = all.
+// keysLeased is keyLeased for the keys at the positions in at, or for all keys if at is nil.
 func (r *Reader) keysLeased(keys []base.Key, at []int, ro base.ReadOptions) bool {
 	n := len(keys)
 	if at != nil {
@@ -111,7 +112,7 @@ func (r *Reader) keysLeased(keys []base.Key, at []int, ro base.ReadOptions) bool
 		return false
 	}
 	now := time.Now()
-	missed := map[*Group]bool{} // every group has to learn of the read, but only once
+	missed := map[*Group]bool{} // each group without a lease must record a miss, but only one
 	var g *Group
 	for i := range n {
 		if at != nil {
@@ -131,8 +132,8 @@ func (r *Reader) keysLeased(keys []base.Key, at []int, ro base.ReadOptions) bool
 	return hit
 }
 
-// getLeased is getLocal on a replica that may lack the latest writes of other keys. These also advance the group's clock, by
-// which another node may have seen the key expire. So a key that is about to expire waits for all of them.
+// getLeased is getLocal for a replica that may lack the latest writes to other keys. Those writes also advance the group's clock, by
+// which another node may already have seen this key expire. So the read of a key that is about to expire waits for all of them.
 func (r *Reader) getLeased(ctx context.Context, s *Shard, replica *Replica, it *base.Item, ro *base.ReadOptions) error {
 	if err := r.getLocal(ctx, s, replica, it, ro); err != nil || it.ExpiresAt.IsZero() {
 		return err
@@ -150,7 +151,7 @@ func (r *Reader) getLeased(ctx context.Context, s *Shard, replica *Replica, it *
 	return r.getLocal(ctx, s, replica, it, ro)
 }
 
-// waitUnlessLeased is wait for a view of a range. It needs no round if all groups of the shards have leases.
+// waitUnlessLeased is like Reader.wait for a view of a range, but skips the read round if all groups of the shards have leases.
 func (r *Reader) waitUnlessLeased(ctx context.Context, shards []base.ShardID, rng base.Range, ro base.ReadOptions) error {
 	if len(shards) == 0 || !r.mayLease(shards[0], rng.Start.Primary, ro) {
 		return r.wait(ctx, shards, ro)

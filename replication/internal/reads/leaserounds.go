@@ -8,8 +8,9 @@ import (
 	"github.com/distributedcache/cache/replication/internal/transport"
 )
 
-// leaseVoters is the size of the groups whose followers get leases: there, a follower and its leader are a quorum. It is also
-// the minimum for leaders, since one membership change could leave a smaller group with a voter that commits without messages.
+// leaseVoters is the number of voters that a group must have for its followers to get leases, because a follower and its leader are
+// then a quorum. It is also the minimum for a leader's lease: in a smaller group, one membership change could leave a single voter,
+// which commits without any message that a lease could delay.
 const leaseVoters = 3
 
 // groupLease is the state of a group's read leases on this node.
@@ -27,7 +28,8 @@ type heldLease struct {
 	renewing atomic.Bool
 }
 
-// leaseRequest is the lease that a round asks for, if any. Its check clears it unless all nodes that agree also promise.
+// leaseRequest is the lease that a round asks for, if any. The round's check cancels it unless every node that confirms the leader
+// also promises the lease.
 type leaseRequest struct{ lease *lease.Lease }
 
 func (q *leaseRequest) pending() bool { return q != nil && q.lease != nil }
@@ -38,7 +40,7 @@ func (q *leaseRequest) cancel() {
 	}
 }
 
-// noteMiss records a read without a lease. Only frequent reads request one, since it delays writes after a failure.
+// noteMiss records a read that found no lease. Only frequent reads request a lease, since a lease delays writes after a failure.
 func (g *Group) noteMiss(now time.Time) {
 	previous := g.lease.missedAt.Swap(now.UnixNano())
 	if now.UnixNano()-previous < int64(lease.Duration) {
@@ -54,8 +56,8 @@ func (g *Group) renewLease() {
 	}
 }
 
-// requestLease returns the lease that a new round is to ask for, or nil. It must be called before the voters are looked up,
-// so that SuspendLeases waits for every lease that rests on the old ones.
+// requestLease returns the lease that a new round is to ask for, or nil. It must be called before the voters are looked up, so that
+// SuspendLeases waits for every lease that depends on the old set of voters.
 func (g *Group) requestLease(r *GroupReplica, leader, term uint64) *lease.Lease {
 	n := g.node
 	if !g.lease.wanted.Swap(false) || !n.Finalized() {
@@ -73,7 +75,8 @@ func (g *Group) requestLease(r *GroupReplica, leader, term uint64) *lease.Lease 
 	return gate.RequestAsFollower(term, n.Engine.Passed(g.ID))
 }
 
-// holdLease makes the lease of a round available to readers, if it has one. The replica has applied what the round requires.
+// holdLease makes the lease of a successful round, if it has one, available to readers. REQUIRES: the replica has applied the entries
+// that the round waited for.
 func (g *Group) holdLease(round *round, r *GroupReplica) {
 	if l := round.request.lease; l != nil {
 		l.Granted()

@@ -18,8 +18,8 @@ import (
 type shardLocks struct {
 	shard     base.ShardID
 	watermark base.Version        // see kvfsm.Machine.DeleteWatermark
-	txns      []kvfsm.PreparedTxn // those that have locks on keys which they are about to write
-	known     uint64              // how many prepares txns covers, see kvfsm.Machine.PrepareCount
+	txns      []kvfsm.PreparedTxn // the prepared transactions that hold write locks
+	known     uint64              // the shard's kvfsm.Machine.PrepareCount when txns was captured
 }
 
 func (r *Reader) captureLocks(shards []base.ShardID) []shardLocks {
@@ -28,15 +28,15 @@ func (r *Reader) captureLocks(shards []base.ShardID) []shardLocks {
 		locks[i].shard = id
 		if replica := r.Shard(id).Replica(); replica != nil {
 			m := replica.Machine
-			locks[i].known = m.PrepareCount() // before Held, so that none is missed
+			locks[i].known = m.PrepareCount() // before WriteLocks, so that no prepare is missed
 			locks[i].watermark, locks[i].txns = m.DeleteWatermark(), m.WriteLocks()
 		}
 	}
 	return locks
 }
 
-// addNewLocks adds the transactions that were prepared between captureLocks and the snapshot. They
-// may have been committed since, and the snapshot may have what was written after that.
+// addNewLocks adds the transactions that were prepared between captureLocks and the snapshot. They may have committed since, and
+// the snapshot may contain writes that were made after that commit.
 func (r *Reader) addNewLocks(locks []shardLocks, sn *storage.Snapshot) error {
 	for i := range locks {
 		l := &locks[i]
@@ -59,9 +59,8 @@ func (r *Reader) addNewLocks(locks []shardLocks, sn *storage.Snapshot) error {
 	return nil
 }
 
-// ResolvedView returns a view of shards that this node has, in which the outcome of all
-// transactions is known that have locks and match a condition. It is an error if one of the
-// replicas loses contact meanwhile. For causal see View.
+// ResolvedView returns a view of local shards that knows the outcome of every transaction which holds locks there and satisfies
+// match. It fails if one of the replicas stops being readable meanwhile. causal sets View.causal.
 func (r *Reader) ResolvedView(ctx context.Context, shards []base.ShardID, match func(kvfsm.PreparedTxn) bool, causal bool, ro base.ReadOptions) (*View, error) {
 	for {
 		if _, others := r.Split(shards, ro); len(others) > 0 {
@@ -70,7 +69,7 @@ func (r *Reader) ResolvedView(ctx context.Context, shards []base.ShardID, match 
 		locks := r.captureLocks(shards)
 		anchors, _ := r.Split(anchorsOf(locks, match), ro)
 		if len(anchors.Shards) > 0 {
-			r.awaitOwn(ctx, anchors.Shards, r.Own.ofRange(ro, base.All())) // the transaction may be one of this node
+			r.awaitOwn(ctx, anchors.Shards, r.Own.ofRange(ro, base.All())) // this node may have acknowledged the transaction
 			if err := r.wait(ctx, anchors.Shards, ro); err != nil {
 				return nil, err
 			}
@@ -97,7 +96,7 @@ func (r *Reader) ResolvedView(ctx context.Context, shards []base.ShardID, match 
 	}
 }
 
-// anchorsOf returns the anchors of the transactions that match a condition, each once.
+// anchorsOf returns the distinct anchors of the transactions that satisfy match.
 func anchorsOf(locks []shardLocks, match func(kvfsm.PreparedTxn) bool) []base.ShardID {
 	var ids []base.ShardID
 	for i := range locks {
@@ -110,8 +109,8 @@ func anchorsOf(locks []shardLocks, match func(kvfsm.PreparedTxn) bool) []base.Sh
 	return ids
 }
 
-// Resolve finds out the outcome of all transactions that have locks on the shards and match a
-// condition. After it, unless Uncertain is set, reads of what they write ask no other node.
+// Resolve determines the outcome of every transaction that holds locks on the shards and satisfies match. Afterwards, unless
+// Uncertain is set, reads of the keys that these transactions write need no other node.
 func (v *View) Resolve(ctx context.Context, shards []base.ShardID, match func(kvfsm.PreparedTxn) bool) error {
 	var undecided map[base.ShardID][]base.RequestID
 	var shared []base.ShardID
@@ -151,9 +150,9 @@ func (v *View) resolveUndecided(ctx context.Context, undecided map[base.ShardID]
 	if undecided == nil {
 		return nil
 	}
-	// An anchor drops its record only after every shard has applied the transaction. So if the
-	// shards still have it prepared, it was undecided and not a record that has been dropped. If
-	// they have ended it since, that outcome counts: among many transactions some always have.
+	// A missing record means that the transaction was undecided, or that it committed and the record was dropped. An anchor drops the
+	// record only after every shard has applied the transaction, so if the shards still have it prepared, it was undecided. If they have
+	// finished it since, that outcome is used. Retrying instead would never end, since among many transactions some have always finished.
 	prepared, err := v.stillPrepared(ctx, undecided)
 	if err != nil {
 		return err
@@ -167,19 +166,19 @@ func (v *View) resolveUndecided(ctx context.Context, undecided map[base.ShardID]
 	return nil
 }
 
-// outcome returns the decision of a transaction that a shard had prepared, the zero one if the shard has
-// applied or aborted it in the snapshot. It is not decided if its anchor knows no decision.
+// outcome returns the decision of a transaction that a shard had prepared. It returns the zero Decision if the snapshot shows that
+// the shard has already applied or aborted the transaction. decided is false if the anchor has no commit record.
 //
-// An anchor is read in the snapshot if it was confirmed before that. It is read as it is now if it
-// was not, or if the view is causal and the anchor had not decided in the snapshot: it may have
-// since, and the shard may show what was written after that.
+// An anchor that was confirmed before the snapshot is read from the snapshot. Any other anchor is read in its present state. So is an
+// anchor that had not decided in the snapshot, if the view is causal: it may have decided since, and the shard may already show writes
+// that were made after that decision.
 func (v *View) outcome(ctx context.Context, shard base.ShardID, t kvfsm.PreparedTxn) (_ kvfsm.Decision, decided bool, err error) {
 	prepared, err := kvfsm.PreparedIn(v.snap, shard, t.Txn)
 	if err != nil || !prepared {
 		return kvfsm.Decision{}, err == nil, err
 	}
 	v.ReadLocked = true
-	if d, ended := t.Outcome(); ended && t.Shares() { // saves most questions to the anchor of a hot key
+	if d, ended := t.Outcome(); ended && t.Shares() { // saves most requests to the anchor of a hot key
 		return d, true, nil
 	}
 	d, err := v.decision(ctx, t)
@@ -195,13 +194,14 @@ func (v *View) decision(ctx context.Context, t kvfsm.PreparedTxn) (*kvfsm.Commit
 		return v.r.TxnOutcome(ctx, by)
 	}
 	d, err := kvfsm.CommitRecordIn(v.snap, by.Anchor, by.Txn)
-	if d == nil && err == nil && v.Unconfirmed { // the transaction may be one that the reader's node has acknowledged
+	if d == nil && err == nil && v.Unconfirmed { // the anchor's replica may lack a decision that the reader's node has acknowledged
 		return v.r.TxnOutcome(ctx, by)
 	}
-	if d != nil || err != nil || !v.causal || v.ro.Stale && !t.Shares() { // the snapshot may have a sum that includes a shared add
+	// Even a stale read needs the latest decision of a shared add, because a sum in the snapshot may include that add.
+	if d != nil || err != nil || !v.causal || v.ro.Stale && !t.Shares() {
 		return d, err
 	}
-	if !v.anchorsConfirmed { // once for all of them
+	if !v.anchorsConfirmed { // one barrier serves all anchors
 		if err := v.r.Log.WaitCurrent(ctx, v.local.Shards); err != nil {
 			return nil, err
 		}
@@ -214,8 +214,8 @@ func (v *View) decision(ctx context.Context, t kvfsm.PreparedTxn) (*kvfsm.Commit
 	return v.r.TxnOutcome(ctx, by)
 }
 
-// TxnOutcome reads the commit record of a transaction from its anchor, wherever that is. It is nil if the
-// transaction is not committed, or if the record was dropped, as all participants have committed.
+// TxnOutcome reads the commit record of a transaction from its anchor, on whichever node that is. The record is nil if the
+// transaction has not committed, or if all participants have committed and the record was dropped.
 func (r *Reader) TxnOutcome(ctx context.Context, by logentry.Owner) (*kvfsm.CommitRecord, error) {
 	anchor := r.Shard(by.Anchor)
 	for {
@@ -233,8 +233,8 @@ func (r *Reader) TxnOutcome(ctx context.Context, by logentry.Owner) (*kvfsm.Comm
 	}
 }
 
-// stillPrepared reports whether the shards, as they are now, still have all of the transactions
-// prepared whose outcome they do not know.
+// stillPrepared reports whether, in the present state of the shards, each of the transactions is either still prepared or has an
+// outcome that its shard knows.
 func (v *View) stillPrepared(ctx context.Context, txns map[base.ShardID][]base.RequestID) (bool, error) {
 	shards := slices.Collect(maps.Keys(txns))
 	ro := v.ro
@@ -255,7 +255,7 @@ func (v *View) stillPrepared(ctx context.Context, txns map[base.ShardID][]base.R
 	for id, txns := range txns {
 		replica := v.r.Shard(id).Replica()
 		vanished := func(txn base.RequestID) bool {
-			prepared := replica.Machine.HasPrepared(txn) // first, since the outcome is known before the locks go
+			prepared := replica.Machine.HasPrepared(txn) // checked first, because the outcome is recorded before the locks are released
 			_, known := v.outcomeOnShard(id, txn)
 			return !prepared && !known
 		}
@@ -276,8 +276,8 @@ func (v *View) outcomeOnShard(shard base.ShardID, txn base.RequestID) (_ kvfsm.D
 	return kvfsm.Decision{}, false
 }
 
-// startedWithin reports whether all of the transactions started so lately that a stale read may
-// show the values before them, whether or not they were committed.
+// startedWithin reports whether all the transactions started at most age ago. A stale read may then return the values from before
+// them, whether or not they have committed.
 func (v *View) startedWithin(txns map[base.ShardID][]base.RequestID, age time.Duration) bool {
 	oldest := v.r.Now().Add(-age)
 	for id, txns := range txns {
@@ -285,7 +285,7 @@ func (v *View) startedWithin(txns map[base.ShardID][]base.RequestID, age time.Du
 			for _, by := range replica.Machine.Prepared() {
 				started := by.Deadline.Time().Add(-inflight.LockTimeout)
 				if prepared, found := replica.Machine.PreparedAt(by.Txn); found && prepared.Time().Before(started) {
-					started = prepared.Time() // slow disks have extended its deadline
+					started = prepared.Time() // the deadline was extended for slow disks, so the estimate was too late
 				}
 				if started.Before(oldest) && slices.Contains(txns, by.Txn) {
 					return false

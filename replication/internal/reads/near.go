@@ -12,26 +12,26 @@ import (
 )
 
 const (
-	// maxNearBytes bounds the memory of the answers of other nodes.
+	// maxNearBytes bounds the memory of a NearCache.
 	maxNearBytes = 16 << 20
-	// nearStripes is how many counters of writes there are. An answer that was asked for before a write with the same counter has
-	// returned is not remembered.
+	// nearStripes is the number of write counters that the keys share by their hash. A response is not cached if its key's counter
+	// changed while the request was in flight.
 	nearStripes = 256
 )
 
-// NearCache remembers answers of other nodes for stale reads. Nothing has to tell it of changes: an answer says how old it may
-// be, and is given out only while it is young enough for the read.
+// NearCache caches the responses of other nodes to stale gets. It needs no invalidation by other nodes: each response has a bound on
+// its age, and is used only while that bound satisfies the read. This node's own writes do invalidate it; see Reader.Wrote.
 type NearCache struct {
-	asked atomic.Int64 // answers that are remembered or on their way; saves writers the rest
+	asked atomic.Int64 // cached responses plus requests in flight; while it is 0, writers skip the lock
 	seed  maphash.Seed
 
 	mu     sync.Mutex // protects what follows
 	items  map[base.Key]nearItem
 	bytes  int
-	writes [nearStripes]uint64 // by this node, that have returned
+	writes [nearStripes]uint64 // counts this node's completed writes, by the hash of the key
 }
 
-// nearItem is an answer that was at most so old when it was asked for.
+// nearItem is a cached response. It was at most age old at the time sent, when its request was sent.
 type nearItem struct {
 	item base.Item
 	sent time.Time
@@ -40,7 +40,8 @@ type nearItem struct {
 
 func (n nearItem) bytes() int { return 200 + n.item.Key.Bytes() + len(n.item.Value) }
 
-// ageNow returns how old the answer may be. The monotonic clock stands still while the machine sleeps.
+// ageNow returns an upper bound on the age of the response. It also consults the wall clock, because the monotonic clock stands
+// still while the machine is suspended.
 func (n nearItem) ageNow() time.Duration {
 	return n.age + max(time.Since(n.sent), time.Since(n.sent.Round(0)))
 }
@@ -54,7 +55,7 @@ func (c *NearCache) stripe(key base.Key) *uint64 {
 	return &c.writes[maphash.Comparable(c.seed, key)%nearStripes]
 }
 
-// get returns the answer for a key if it is young enough. now is the time by which items expire.
+// get returns the cached item of a key if it is at most maxAge old. now is the time against which expiry is checked.
 func (c *NearCache) get(key base.Key, maxAge time.Duration, now time.Time) (it base.Item, found bool) {
 	if c.asked.Load() == 0 {
 		return it, false
@@ -66,15 +67,15 @@ func (c *NearCache) get(key base.Key, maxAge time.Duration, now time.Time) (it b
 		return it, false
 	}
 	if it = n.item; !it.ExpiresAt.IsZero() && !now.Before(it.ExpiresAt) {
-		return base.Item{}, false // it may have been renewed
+		return base.Item{}, false // its TTL may have been extended since
 	}
-	if it.Value != nil { // it belongs to the caller
+	if it.Value != nil { // the caller gets its own copy
 		it.Value = append(make([]byte, 0, len(it.Value)), it.Value...)
 	}
 	return it, true
 }
 
-// ask counts a question about a key, and returns the number of writes that the answer has. keep has to follow.
+// ask registers a request for a key, and returns the key's write counter. The caller must pass that value to keep afterwards.
 func (c *NearCache) ask(key base.Key) (writes uint64) {
 	c.asked.Add(1)
 	c.mu.Lock()
@@ -82,7 +83,8 @@ func (c *NearCache) ask(key base.Key) (writes uint64) {
 	return *c.stripe(key)
 }
 
-// keep remembers an answer, if there is one and this node has not written the key meanwhile.
+// keep completes a request that ask has registered. It caches the response, unless that is nil or too large, or this node may have
+// written the key meanwhile.
 func (c *NearCache) keep(key base.Key, writes uint64, answer *nearItem) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -94,7 +96,7 @@ func (c *NearCache) keep(key base.Key, writes uint64, answer *nearItem) {
 	kept := *answer
 	kept.item.Value = slices.Clone(kept.item.Value)
 	c.items[key], c.bytes = kept, c.bytes+kept.bytes()
-	for other := range c.items { // any; what is read often comes again
+	for other := range c.items { // evict at random; items that are read often are soon cached again
 		if c.bytes <= maxNearBytes {
 			break
 		}
@@ -110,7 +112,7 @@ func (c *NearCache) dropLocked(key base.Key) {
 	}
 }
 
-// Wrote says that a write of this node to a key has returned: its caller must see it from now on.
+// Wrote invalidates a key in the NearCache after a write by this node has completed, because its caller must see it from now on.
 func (r *Reader) Wrote(key base.Key) {
 	c := r.Near
 	if c == nil || c.asked.Load() == 0 {
@@ -140,8 +142,8 @@ func (r *Reader) WroteRange(rng base.Range) {
 	}
 }
 
-// getElsewhere has another node read a key. An answer to a stale read is asked for half as old as it may be, so that it serves
-// others for the other half.
+// getElsewhere reads a key on another node. A stale get goes through the NearCache. It asks for half of the allowed staleness, so that
+// the cached response can serve other reads during the other half.
 func (r *Reader) getElsewhere(ctx context.Context, id base.ShardID, key base.Key, ro base.ReadOptions) (base.Item, error) {
 	if r.Near == nil || !ro.Stale || ro.MaxStale <= 0 || ro.KeysOnly || ro.Now != 0 {
 		return r.getRemote(ctx, id, key, ro)

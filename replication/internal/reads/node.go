@@ -12,7 +12,7 @@ import (
 	"github.com/distributedcache/cache/replication/internal/raftnode"
 )
 
-// Config is what a Node works with.
+// Config configures a Node.
 type Config struct {
 	Name   string // of the node
 	Reader *Reader
@@ -23,28 +23,28 @@ type Config struct {
 	// Finalized reports whether all nodes understand requests for leases.
 	Finalized func() bool
 
-	CallTimeout       base.CallTimeout // for readers without a deadline
-	Tick              time.Duration    // a fifteenth of an election timeout
-	AttemptTimeout    time.Duration    // of the first attempt of a request to raft
+	CallTimeout       base.CallTimeout // applies to readers without a deadline
+	Tick              time.Duration    // the unit of short waits: a fifteenth of an election timeout, not raft's tick
+	AttemptTimeout    time.Duration    // timeout of the first attempt of a request to raft
 	MaxAttemptTimeout time.Duration
-	RequestTimeout    time.Duration // after which a request is not repeated any more
-	MaxClockOffset    time.Duration // between two nodes
+	RequestTimeout    time.Duration // total time after which a request is not retried
+	MaxClockOffset    time.Duration // the largest allowed difference between the clocks of two nodes
 }
 
-// Node is what the raft groups of one node share. It confirms that their replicas are current.
+// Node holds the state that the raft groups of one node share. It runs the read rounds that confirm that their replicas are current.
 type Node struct {
 	Config
 	Tasks inflight.Tasks // goroutines of read rounds and of proposals
 
-	background context.Context // ended by Close; for requests that no caller waits for
+	background context.Context // canceled by Close; for requests that no caller waits for
 	cancel     context.CancelFunc
 
 	mu      sync.Mutex // protects what follows
-	queue   []*Group   // whose next round is to start
+	queue   []*Group   // groups whose next round is waiting to start
 	runners int        // goroutines that start rounds; at most maxRounds
 
 	peers     sync.Map    // node name -> *peerState
-	congested atomic.Bool // the node that has answered last is, see transport.RoundTrips
+	congested atomic.Bool // whether the node that responded last is congested; see transport.RoundTrips
 	contact   contact
 }
 
@@ -65,14 +65,13 @@ func (n *Node) Close() {
 // Stopped reports whether Close has been called.
 func (n *Node) Stopped() bool { return n.background.Err() != nil }
 
-// Background ends when the node is closed.
+// Background returns a context that is canceled when the node is closed.
 func (n *Node) Background() context.Context { return n.background }
 
 // NewGroup returns a group without a replica.
 func (n *Node) NewGroup(id base.GroupID) *Group { return &Group{ID: id, node: n} }
 
-// WaitCurrent returns once this node shows, of the given shards, everything that was acknowledged
-// anywhere before the call.
+// WaitCurrent waits until this node's replicas of the shards have applied everything that was acknowledged anywhere before the call.
 func (n *Node) WaitCurrent(ctx context.Context, shards []base.ShardID) error {
 	if len(shards) == 1 {
 		return n.Reader.Shard(shards[0]).Group().WaitCurrent(ctx)
@@ -88,7 +87,7 @@ func (n *Node) WaitCurrent(ctx context.Context, shards []base.ShardID) error {
 // groupsOf returns the groups of some shards, each once.
 func (n *Node) groupsOf(shards []base.ShardID) []*Group {
 	groups := make([]*Group, 0, min(len(shards), 8))
-	var seen map[*Group]bool // of many groups
+	var seen map[*Group]bool // replaces the linear search once there are many groups
 	for _, id := range shards {
 		g := n.Reader.Shard(id).Group()
 		if seen != nil && seen[g] || seen == nil && slices.Contains(groups, g) {
@@ -124,7 +123,7 @@ func (n *Node) joinRounds(groups []*Group) []*round {
 	return rounds
 }
 
-// WaitRecent is WaitCurrent for what was acknowledged longer ago than within.
+// WaitRecent is like WaitCurrent, but waits only for writes that were acknowledged more than within ago.
 func (n *Node) WaitRecent(ctx context.Context, shards []base.ShardID, within time.Duration) error {
 	var old []base.ShardID
 	for _, id := range shards {
@@ -138,15 +137,15 @@ func (n *Node) WaitRecent(ctx context.Context, shards []base.ShardID, within tim
 	return n.WaitCurrent(ctx, old)
 }
 
-// Unavailable counts the shards that do not answer before ctx ends and have no leader that this
-// node knows of: one with a leader may only be slow. All count while the node is cut off, since
-// it hears from a leader also if it cannot send it anything.
+// Unavailable counts the shards whose read round does not succeed before ctx is done, and for which this node knows no leader. A shard
+// with a leader may only be slow. While the node is cut off, all shards count, because a node can hear from a leader that it cannot
+// send to.
 func (n *Node) Unavailable(ctx context.Context) (unavailable int) {
 	groups := n.groupsOf(n.Reader.AllShards)
 	failed := map[*Group]bool{}
 	n.contact.beginProbe()
 	for i, r := range n.joinRounds(groups) {
-		_ = r.wait(ctx) // the end of ctx says nothing about the group
+		_ = r.wait(ctx) // an expired ctx says nothing about the group
 		g := groups[i]
 		leaderless := g.Replica.Load() == nil || g.Leader() == 0
 		failed[g] = !r.succeeded() && leaderless && !g.servesRemotely()

@@ -9,7 +9,7 @@ import (
 	"github.com/distributedcache/cache/replication/internal/transport"
 )
 
-// primaryOverhead is counted for each primary in a primaryCache, since most may be absent.
+// primaryOverhead is the number of bytes that a primaryCache counts for each primary, since most primaries may have no items.
 const primaryOverhead = 64
 
 // primaryCache has the whole primaries that a remote view has prefetched. It keeps two generations of up to maxFetchedBytes, so it
@@ -43,8 +43,8 @@ func itemBytes(items []base.Item) (bytes int) {
 	return bytes
 }
 
-// Prefetch reads those of some primaries that are small and on other nodes, with few requests to each remote view. Later reads of
-// them need no request. The primaries must be valid.
+// Prefetch fetches those of the given primaries that are small and on other nodes, with few requests to each remote view. Later reads
+// of them need no request. The primaries must be valid.
 func (v *View) Prefetch(ctx context.Context, primaries iter.Seq[string]) error {
 	if v.remote == nil {
 		return nil
@@ -77,7 +77,8 @@ func (v *View) Prefetch(ctx context.Context, primaries iter.Seq[string]) error {
 	return err
 }
 
-// prefetch stops early rather than displace what it has fetched. It overwrites primaries.
+// prefetch fetches the small ones among the primaries into rv.primaries. It stops early rather than evict what it has just fetched.
+// It modifies the slice.
 func (rv *remoteView) prefetch(ctx context.Context, primaries []string) error {
 	primaries = slices.DeleteFunc(primaries, func(primary string) bool {
 		_, found := rv.primaries.get(primary)
@@ -93,7 +94,7 @@ func (rv *remoteView) prefetch(ctx context.Context, primaries []string) error {
 			return err
 		}
 		answered, bytes := 0, 0
-		for ; answered < len(queries) && bytes < maxReplyBytes; answered++ { // the node has skipped the rest
+		for ; answered < len(queries) && bytes < maxReplyBytes; answered++ { // the other node skipped the queries after its reply was full
 			if span := reply.Spans[answered]; !span.More {
 				rv.primaries.put(primaries[answered], span.Items)
 				bytes += itemBytes(span.Items)
@@ -126,12 +127,12 @@ const (
 	neighborReward = 4
 )
 
-// neighbors decides when to read ahead in a large primary, such as the pages of a Redis collection. It stops once maxFetchedBytes
-// have been wasted.
+// neighbors decides when to read ahead in a large primary, such as the pages of a Redis collection. It stops once wasted reaches
+// maxFetchedBytes.
 type neighbors struct {
 	primary string
 	misses  int
-	wasted  int // bytes
+	wasted  int // bytes fetched, minus neighborReward times the bytes of them that were read
 }
 
 // query notes a request for one key. It returns the range to fetch with it, if any.

@@ -8,8 +8,8 @@ import (
 	"github.com/distributedcache/cache/replication/internal/transport"
 )
 
-// prefersQuorum reports whether a get tries transport.Client.QuorumGet first. A key that a follower has here joins other quorum
-// gets, since its own round would cost another request.
+// prefersQuorum reports whether a get tries transport.Client.QuorumGet first; see "Quorum gets" in the package comment. A get with a
+// local replica does so only while other quorum gets are in flight: joining them saves the request of its own read round.
 func (r *Reader) prefersQuorum(s *Shard, ro base.ReadOptions) bool {
 	if s.Fixed != nil || s.ID == base.CatalogShard || ro != (base.ReadOptions{}) {
 		return false
@@ -26,7 +26,7 @@ func (g *Group) Leadership() (l transport.Leadership) {
 	}
 	l.Leader = transport.Member{Replica: leader, Node: g.NodeOf(leader)}
 	if leader == r.ID {
-		g.learnTerm(r) // for the next request, if necessary
+		g.learnTerm(r) // if the voters are not known yet, the next request will have them
 		l.Term, l.Voters = term, g.Voters(r, term)
 	}
 	return l
@@ -53,11 +53,11 @@ func (n *Node) HandleQuorumGet(ctx context.Context, request []byte) ([]byte, err
 	return transport.AppendQuorumReplies(make([]byte, 0, size+transport.MaxQuorumBytes-room), replies), nil
 }
 
-// replyBytes is about what a reply, or one of its items, takes besides the value.
+// replyBytes is the approximate encoded size of a reply, or of one of its items, without the value.
 const replyBytes = 24
 
-// readForQuorum reads keys as the leader, and subtracts their values from room. It skips keys that would have to wait for a
-// transaction. The result counts only if the witnesses agree too.
+// readForQuorum reads keys as the leader, and subtracts the sizes of their values from room. It skips keys that a transaction has
+// locked. The result is valid only if the witnesses, the other voters that the caller asks at the same time, confirm the term too.
 func (g *Group) readForQuorum(ctx context.Context, q transport.QuorumQuery, room *int) (refusal transport.QuorumReply) {
 	n, r := g.node, g.Readable()
 	if r == nil || r.ID != q.Replica || !g.leadsWith(r, q.Term, q.Witnesses) || !g.waitApplied(r, n.Engine.SentCommit(g.ID), n.Tick/2) {
@@ -86,7 +86,7 @@ func (g *Group) readForQuorum(ctx context.Context, q transport.QuorumQuery, room
 	return reply
 }
 
-// leadsWith reports whether a replica leads in a term, as far as it knows, and forms a majority with other voters.
+// leadsWith reports whether replica r leads in a term, as far as it knows, and forms a majority together with the witnesses.
 func (g *Group) leadsWith(r *GroupReplica, term uint64, witnesses []uint64) bool {
 	if current, leads := g.LeaderTerm(); !leads || current != term {
 		return false

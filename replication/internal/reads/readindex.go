@@ -15,15 +15,15 @@ import (
 // to serve.
 var errBehind = errors.New("the replica has lost contact with its group")
 
-// ReadIndex runs raft's ReadIndex until it succeeds for replica r. It gives up after 2 * AttemptTimeout, because
-// other nodes can serve instead, and the replica may have been removed without knowing it. A working leader waits longer.
+// ReadIndex runs raft's ReadIndex until it succeeds for replica r. It gives up after 2 * AttemptTimeout, because other nodes can serve
+// instead, and the replica may have been removed without knowing it. A leader whose disk works waits for RequestTimeout instead.
 func (g *Group) ReadIndex(r *GroupReplica) error {
 	return g.readIndex(time.Now(), 2*g.node.AttemptTimeout, r)
 }
 
 // readIndex is ReadIndex with a timeout that counts from started. A request may be lost, so it sends another after each
-// AttemptTimeout. But on slow disks each request takes several syncs, so the earlier ones still count, and a leader tries to
-// do without them.
+// AttemptTimeout. On slow disks each request takes several syncs, so late responses to earlier requests still count, and a leader also
+// tries ConfirmLeader, which needs no sync.
 func (g *Group) readIndex(started time.Time, timeout time.Duration, r *GroupReplica) error {
 	n := g.node
 	var late lateRequests
@@ -43,7 +43,7 @@ func (g *Group) readIndex(started time.Time, timeout time.Duration, r *GroupRepl
 			switch {
 			case result.Completed():
 				return nil
-			case ended: // dropped, as there is no leader yet
+			case ended: // raft dropped the request, because there is no leader yet
 			case g.ConfirmLeader(n.background):
 				return nil
 			default:
@@ -60,7 +60,7 @@ func (g *Group) readIndex(started time.Time, timeout time.Duration, r *GroupRepl
 	return nil
 }
 
-// mayAwaitIndex returns why a ReadIndex is not worth another attempt.
+// mayAwaitIndex returns nil if ReadIndex is worth another attempt, and otherwise the reason why it is not.
 func (g *Group) mayAwaitIndex(waited, timeout time.Duration, r *GroupReplica) error {
 	n := g.node
 	if g.leadsAndWorks() { // no other node can serve
@@ -77,18 +77,19 @@ func (g *Group) mayAwaitIndex(waited, timeout time.Duration, r *GroupReplica) er
 	return nil
 }
 
-// rotationSaves is how many times as long a save may take if it begins a new log file: three syncs, after that of another worker.
+// rotationSaves is how many times longer than usual a save of the raft log may take if it begins a new log file: it needs three syncs,
+// and may first wait for the sync of another worker.
 const rotationSaves = 4
 
-// leadsAndWorks reports whether this node leads the group, and would notice if it did not. Raft steps down without a quorum, but only
-// between two saves of its log. So the running save must not take longer than one that begins a new log file.
+// leadsAndWorks reports whether this node leads the group, and would notice a loss of its leadership. Raft steps down without a quorum,
+// but only between two saves of its log. So the running save must not have taken longer than a save that begins a new log file.
 func (g *Group) leadsAndWorks() bool {
 	n := g.node
 	_, leads := g.LeaderTerm()
 	return leads && n.Engine.SavingFor() < n.AttemptTimeout+rotationSaves*n.Engine.SlowSave()
 }
 
-// lateRequests are requests to Raft that have had no response in time. Each ends within the timeout that it was made with.
+// lateRequests are requests to Raft that got no response in time. Each still finishes within the timeout that it was made with.
 type lateRequests []*dragonboat.RequestState
 
 // anyCompleted drops the requests that have ended, and reports whether one of them has succeeded.

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// renewTimeout bounds a request that renews views. A node that is down delays the next renewals on the others by that much.
+	// renewTimeout bounds a request that renews views. A node that is down delays the next renewals on other nodes by this much.
 	renewTimeout = keptViewTimeout / 5
-	// maxRegroupAttempts is how often a read waits for this node to learn of a regrouping: for some seconds in all.
+	// maxRegroupAttempts is how often a read retries while this node has yet to learn of a regrouping. That takes some seconds in total.
 	maxRegroupAttempts = 300
 )
 
@@ -32,7 +32,7 @@ type RemoteViews struct {
 
 	mu    sync.Mutex                  // protects the fields below
 	open  map[base.RequestID]string   // the node of each view
-	ended map[string][]base.RequestID // by the node that has yet to be told
+	ended map[string][]base.RequestID // finished views, by the node that has yet to be told to close them
 }
 
 // NewRemoteViews returns the RemoteViews of a node. usesFormat reports whether all nodes support a cluster format.
@@ -50,7 +50,7 @@ func (s *RemoteViews) end(id base.RequestID, node string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.open, id)
-	if len(s.ended[node]) < transport.MaxRemoteViews { // else it expires
+	if len(s.ended[node]) < transport.MaxRemoteViews { // otherwise the view is left to expire
 		s.ended[node] = append(s.ended[node], id)
 	}
 }
@@ -63,7 +63,8 @@ func (s *RemoteViews) takeEnded(node string) []base.RequestID {
 	return ended
 }
 
-// Maintain renews the open views, and ends those that no later read has ended. It sends nothing if there are none.
+// Maintain renews the open views, and tells other nodes to close the finished views that no later request has reported. It sends
+// nothing if there are no such views.
 func (s *RemoteViews) Maintain(ctx context.Context) {
 	queries := map[string]transport.ViewQuery{}
 	s.mu.Lock()
@@ -83,14 +84,14 @@ func (s *RemoteViews) Maintain(ctx context.Context) {
 		nodes.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, renewTimeout)
 			defer cancel()
-			_, _ = s.r.Remote.ReadView(ctx, node, &transport.Request{Kind: transport.ViewRead, Bytes: query.Append(nil)}) // views expire
+			_, _ = s.r.Remote.ReadView(ctx, node, &transport.Request{Kind: transport.ViewRead, Bytes: query.Append(nil)}) // on errors, views expire
 		})
 	}
 	nodes.Wait()
 }
 
-// remoteShards reads the Others of a View. It reads the shards of each group from one remote view, which the group's leader
-// opens with the first read.
+// remoteShards reads the shards in View.Others. It reads the shards of each group from one remote view, which the group's leader
+// opens at the first read.
 type remoteShards struct {
 	owner   *View
 	purpose transport.ViewPurpose
@@ -104,7 +105,7 @@ type ReadSet struct {
 	Ranges []base.Range
 }
 
-// useRemoteViews has v read its Others from remote views, if all nodes support them.
+// useRemoteViews makes v read the shards in Others from remote views, if all nodes support them.
 func (v *View) useRemoteViews(purpose transport.ViewPurpose) {
 	if len(v.Others) > 0 && v.remote == nil && v.r.RemoteViews.usesFormat(base.Format040) {
 		v.remote = &remoteShards{owner: v, purpose: purpose}
@@ -177,7 +178,7 @@ func (s *remoteShards) each(ctx context.Context, shards []base.ShardID, read fun
 	}
 }
 
-// noteLoss returns err, and marks the View if that is errViewLost.
+// noteLoss returns err. If err is errViewLost, it also sets View.Uncertain.
 func (s *remoteShards) noteLoss(err error) error {
 	if errors.Is(err, errViewLost) {
 		s.owner.Uncertain = true
@@ -230,10 +231,10 @@ func (s *remoteShards) openCursors(ctx context.Context, shards []base.ShardID, r
 	return cursors, prefetching.Wait, nil
 }
 
-// single reports whether everything was read from one remote view, and nothing of that was locked.
+// single reports whether everything was read from one remote view, and none of it was locked.
 func (s *remoteShards) single() bool { return len(s.views) == 1 && !s.views[0].locked }
 
-// ownWrites returns a bound for what this node has written to some shards.
+// ownWrites returns the newest version that this node has written to the shards, and how long ago its last such write was.
 func (s *remoteShards) ownWrites(shards []base.ShardID) (newest base.Version, ago time.Duration) {
 	own := s.owner.r.Own
 	var w ownWrite

@@ -10,9 +10,9 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Replica is this node's copy of a shard. It is immutable: a change of its state, or of its group, puts
-// another pointer in its place. A reader that loads the same pointer before its read barrier and after
-// its work knows that the replica was complete and current in between.
+// Replica is this node's copy of a shard. It is immutable: when its state or its group changes, a new Replica takes its place. So a
+// reader that loads the same pointer before its read barrier and after its read knows that the replica was complete and current in
+// between.
 type Replica struct {
 	ID      uint64 // 0 without peers
 	Machine *kvfsm.Machine
@@ -26,8 +26,8 @@ type GroupReplica struct {
 	ID      uint64
 	Group   *kvfsm.GroupMachine
 	Current bool
-	shards  []*Replica     // in the order of the shards
-	ids     []base.ShardID // of shards
+	shards  []*Replica     // sorted by shard ID
+	ids     []base.ShardID // the ID of each element of shards
 }
 
 // NewGroupReplica returns the replica of a group with the shards that it serves now.
@@ -42,7 +42,7 @@ func NewGroupReplica(id uint64, group *kvfsm.GroupMachine, current bool) *GroupR
 
 // shard returns the replica of a shard; nil if the group does not serve it.
 func (r *GroupReplica) shard(id base.ShardID) *Replica {
-	if int(id) < len(r.ids) && r.ids[id] == id { // the group has all shards
+	if int(id) < len(r.ids) && r.ids[id] == id { // fast path for a group that has all shards
 		return r.shards[id]
 	}
 	at, found := slices.BinarySearch(r.ids, id)
@@ -57,7 +57,7 @@ type Shard struct {
 	ID    base.ShardID
 	Space storage.Space
 	List  [1]base.ShardID // ID as a list, so that hot paths need not allocate one
-	// Fixed is the replica of a shard without a group. It does not change once the shard is used.
+	// Fixed is the replica of a shard on a standalone node, which has no groups. It does not change once the shard is used.
 	Fixed *Replica
 	group atomic.Pointer[Group]
 }
@@ -91,10 +91,10 @@ func (s *Shard) Readable() *Replica {
 // Group returns the group of the shard at the moment.
 func (s *Shard) Group() *Group { return s.group.Load() }
 
-// SetGroup gives the shard to a group.
+// SetGroup assigns the shard to a group.
 func (s *Shard) SetGroup(g *Group) { s.group.Store(g) }
 
-// Staleness returns how old the state of the replica is at most: see Group.Staleness.
+// Staleness returns an upper bound on the age of the local replica's state; see Group.Staleness.
 func (s *Shard) Staleness() time.Duration {
 	if s.Fixed != nil {
 		return 0

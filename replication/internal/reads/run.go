@@ -13,12 +13,12 @@ type Run struct {
 	// ReadOnly allows read leases. An Update never relies on one, since it looks up its request ID in the view, and may refuse
 	// a write because of what it reads.
 	ReadOnly bool
-	// Unconfirmed saves the read barrier. The view then need only have the writes that this node has acknowledged.
+	// Unconfirmed skips the read barrier. The view then only has to include the writes that this node has acknowledged.
 	Unconfirmed bool
 }
 
-// ViewRun returns a view of all shards for a run. If it reads some from remote views, it takes the local snapshot only when
-// that is first read, which saves the barrier for a run that reads no local shard.
+// ViewRun returns a view of all shards for a run. If some shards are read from remote views, the local snapshot is deferred until the
+// first local read. That saves the barrier for a run that reads no local shard.
 func (r *Reader) ViewRun(ctx context.Context, run Run) (*View, error) {
 	isRemote := func(s *Shard) bool { return s.Readable() == nil }
 	if r.RemoteViews == nil || !slices.ContainsFunc(r.Shards, isRemote) || !r.RemoteViews.usesFormat(base.Format040) {
@@ -41,8 +41,7 @@ func (run Run) purpose() transport.ViewPurpose {
 	return transport.ForUpdate
 }
 
-// ViewAll returns a view of all local shards. If it may be unconfirmed, no other node is asked whether
-// the local replicas are current.
+// ViewAll returns a view of all local shards. With unconfirmed, it skips the read barrier; see Run.Unconfirmed.
 func (r *Reader) ViewAll(ctx context.Context, unconfirmed bool) (*View, error) {
 	return r.viewLocal(ctx, Run{Unconfirmed: unconfirmed})
 }
@@ -56,7 +55,7 @@ func (r *Reader) viewLocal(ctx context.Context, run Run) (*View, error) {
 	v, err := r.viewShards(r.AllShards, base.ReadOptions{}, func(shards []base.ShardID) error {
 		switch {
 		case run.Unconfirmed:
-			r.ExpectCommits(ctx, shards, 0) // a stale run would be wasted
+			r.ExpectCommits(ctx, shards, 0) // a run on outdated data would fail its validation
 			return r.awaitWrites(ctx, shards, r.Own.ofShard)
 		case run.ReadOnly:
 			return r.waitUnlessLeased(ctx, shards, base.All(), base.ReadOptions{})
@@ -69,7 +68,7 @@ func (r *Reader) viewLocal(ctx context.Context, run Run) (*View, error) {
 	return v, err
 }
 
-// prepare precedes a read of some shards. It takes the deferred local snapshot if one of them is local.
+// prepare must be called before a read of some shards. It takes the deferred local snapshot if one of them is local.
 func (v *View) prepare(ctx context.Context, shards []base.ShardID) error {
 	if v.deferred == nil || !slices.ContainsFunc(shards, v.IsLocal) {
 		return v.lost()
@@ -78,10 +77,10 @@ func (v *View) prepare(ctx context.Context, shards []base.ShardID) error {
 	if err != nil {
 		return err
 	}
-	if !v.Watermarks.Any() { // all reads judge expiry by one time
+	if !v.Watermarks.Any() { // all reads must check expiry against the same time, so it is fixed after the first remote read
 		v.now = max(v.now, taken.now)
 	}
-	for _, id := range taken.Others { // a shard that has become local meanwhile is still read, and validated, where it was
+	for _, id := range taken.Others { // Others only grows: a shard that has become local meanwhile is still read and validated remotely
 		if v.IsLocal(id) {
 			v.Others = append(v.Others, id)
 		}
@@ -96,8 +95,8 @@ func (v *View) ReadOneSnapshot() bool {
 	return v.deferred != nil && v.deferred.ReadOnly && v.remote != nil && v.remote.single()
 }
 
-// NewestRemote returns the latest clock that a remote view had at its snapshot, or 0. Its node may have removed, or acted on,
-// what had expired by then.
+// NewestRemote returns the highest clock that any remote view had at its snapshot, or 0. That view's node may already have removed, or
+// acted on the absence of, items that had expired by then.
 func (v *View) NewestRemote() (newest base.Version) {
 	if v.remote != nil {
 		for _, rv := range v.remote.views {

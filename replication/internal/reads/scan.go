@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// The first page has what is wanted, or firstPageItems if that is not known, so that a short scan
-	// is cheap. Each further one has pageGrowth times as many.
+	// The first page has as many items as the scan's limit, or firstPageItems if there is no limit, so that a short scan is cheap. Each
+	// further page has pageGrowth times as many, up to maxPageItems.
 	firstPageItems = 128
 	maxPageItems   = 1000
 	pageGrowth     = 4
-	// maxMergedItems is for pages of several shards, each of which costs a seek on all of them.
+	// maxMergedItems replaces maxPageItems for a scan of several shards, where each page costs a seek on every shard.
 	maxMergedItems  = 4096
 	maxPageBytes    = 1 << 20
 	minPageBytes    = 64 << 10
-	scanBudgetBytes = 16 << 20 // read ahead, over all shards of one scan
+	scanBudgetBytes = 16 << 20 // bounds the read-ahead of one scan, over all its shards
 )
 
 // Scan yields the items of a range in order. It reads one snapshot, taken when the iteration
@@ -51,7 +51,7 @@ func (r *Reader) Scan(ctx context.Context, rng base.Range, ro base.ReadOptions) 
 	}
 }
 
-// openScan returns a view for the part of a range that the options leave to scan, with that part and its shards.
+// openScan narrows a range by the options, such as a cursor. It returns a view for the remaining range, and that range with its shards.
 func (r *Reader) openScan(ctx context.Context, rng base.Range, ro base.ReadOptions) (v *View, shards []base.ShardID, rest base.Range, err error) {
 	if rest, err = ro.Narrow(rng); err != nil {
 		return nil, nil, rest, err
@@ -70,8 +70,8 @@ func (r *Reader) openScan(ctx context.Context, rng base.Range, ro base.ReadOptio
 	return v, shards, rest, nil
 }
 
-// Scan yields the items of a range that some shards have, in order. Once ctx has ended or the store is
-// closed, it yields the error instead of what it has read ahead. ro.Limit is a hint how many will be wanted.
+// Scan yields the items of a range on some shards, in order. Once ctx is done or the store is closed, it yields the error instead of
+// the items that it has read ahead. ro.Limit is only a hint of how many items the caller wants.
 func (v *View) Scan(ctx context.Context, shards []base.ShardID, r base.Range, ro base.ReadOptions) iter.Seq2[base.Item, error] {
 	return func(yield func(base.Item, error) bool) {
 		if r.Empty() {
@@ -159,7 +159,7 @@ func pageFirst(c *transport.Cursor, rest iter.Seq2[base.Item, error]) iter.Seq2[
 	}
 }
 
-// ended returns why a scan must not go on.
+// ended returns an error if a scan must stop, because ctx is done or the store is unusable.
 func (v *View) ended(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return base.GivenUp(ctx)
@@ -167,8 +167,8 @@ func (v *View) ended(ctx context.Context) error {
 	return v.r.Store.Usable()
 }
 
-// committedIn returns what committed transactions write in a range that their shards have not
-// applied in the snapshot, in the order of the scan; version 0 = deleted.
+// committedIn returns the writes in a range whose transactions have committed, but which their shards have not applied in the snapshot.
+// They are in the order of the scan, and version 0 stands for a deletion.
 func (v *View) committedIn(ctx context.Context, shards []base.ShardID, r base.Range, ro base.ReadOptions) ([]base.Item, error) {
 	if err := v.Resolve(ctx, shards, func(t kvfsm.PreparedTxn) bool { return t.WritesIn(r) }); err != nil {
 		return nil, err
@@ -215,8 +215,8 @@ func Sort(items []base.Item, reverse bool) {
 	})
 }
 
-// Overlay merges stored items with those of a transaction, which win. Items of version 0, which
-// stand for deletions, are among what it yields.
+// Overlay merges stored items with the sorted items of a transaction, which replace stored items of the same key. It also yields the
+// items of version 0, which stand for deletions.
 func Overlay(stored iter.Seq2[base.Item, error], own []base.Item, reverse bool) iter.Seq2[base.Item, error] {
 	if len(own) == 0 {
 		return stored
@@ -254,7 +254,7 @@ func Overlay(stored iter.Seq2[base.Item, error], own []base.Item, reverse bool) 
 // localScan reads the pages of a scan over local shards.
 type localScan struct {
 	pages           *storage.MergedScan
-	items, maxItems int // of the next page, and of any
+	items, maxItems int // item limit of the next page, and the most that it may grow to
 	page            []base.Item
 	more            bool
 	first           string // the primary in which the scan starts, if that is known
@@ -284,8 +284,8 @@ func (s *localScan) read(ctx context.Context) (err error) {
 	return err
 }
 
-// filledFromFirst reports whether the first page has limit items, all of the primary in which the scan starts. No other
-// shard can have an item before or between them.
+// filledFromFirst reports whether the first page has limit items, all from the primary in which the scan starts. In that case no
+// other shard can have an item before or between them.
 func (s *localScan) filledFromFirst(limit int) bool {
 	return limit > 0 && len(s.page) == limit && s.page[limit-1].Key.Primary == s.first
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 )
 
-// withSharers widens a condition that matches a transaction with shared adds to all such transactions of the shard. Their sums build on
-// one another, so a view needs their outcomes together.
+// withSharers widens match, if it selects an unresolved transaction with shared adds (logentry.SharedAdd), to select all such
+// transactions of the shard. Their sums build on one another, so a view needs all their outcomes together.
 func (v *View) withSharers(shard base.ShardID, match func(kvfsm.PreparedTxn) bool) (_ func(kvfsm.PreparedTxn) bool, widened bool) {
 	if !slices.ContainsFunc(v.locked[shard], func(t kvfsm.PreparedTxn) bool {
 		_, known := v.outcomes[txnKey{shard, t.Txn}]
@@ -20,9 +20,10 @@ func (v *View) withSharers(shard base.ShardID, match func(kvfsm.PreparedTxn) boo
 	return func(t kvfsm.PreparedTxn) bool { return t.Shares() || match(t) }, true
 }
 
-// hideOrphans treats a committed transaction as undecided if one of its sums includes an add that the view does not show. Otherwise
-// the view would have a part of that add's transaction without the rest. The missing add was decided after the read began, and so was
-// every add that builds on it, which makes the older state a valid result.
+// hideOrphans treats a committed transaction as undecided if it is an orphan: one of its sums includes an add that the view does not
+// show. Otherwise the view would show a part of that add's transaction without the rest. The missing add was decided after the read
+// began, and so was every add that builds on it, which makes the older state a valid result. For the other committed transactions,
+// hideOrphans records the resulting sums in v.sums.
 func (v *View) hideOrphans(shard base.ShardID) error {
 	type committed struct {
 		kvfsm.PreparedTxn

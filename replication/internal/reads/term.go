@@ -10,9 +10,9 @@ import (
 // leaderTerm is what a leader knows for the rest of its term once raft has run a ReadIndex in it:
 // that its replica has applied all entries of earlier terms, and which replicas vote.
 //
-// The voters may be out of date by one change: only the leader changes them, one replica at a time,
-// and it forgets its leaderTerm before and after. A majority of the voters before a change and one of
-// those after it have a voter in common (dissertation, 4.1), which is enough here.
+// The voters may be out of date by one change: only the leader changes them, one replica at a time, and it forgets its leaderTerm
+// before and after each change. A majority of the voters before a change and a majority of those after it have a voter in common
+// (Ongaro's dissertation, section 4.1), which is enough here.
 type leaderTerm struct {
 	replica, term uint64
 	voters        []transport.Member
@@ -60,14 +60,15 @@ func (g *Group) learnTerm(r *GroupReplica) {
 	g.learning = g.learning || g.node.Tasks.Spawn(func() { g.setTerm(g.lookUpTerm(r, term), changes) })
 }
 
-// LearnTerm has a leader prepare for ConfirmLeader, while its disks may still be fast. It does not wait.
+// LearnTerm makes a leader look up its leaderTerm now, while its disks may still be fast, so that a later ConfirmLeader can succeed.
+// It does not wait.
 func (g *Group) LearnTerm() {
 	if r := g.Replica.Load(); r != nil {
 		g.learnTerm(r)
 	}
 }
 
-// setTerm ends what learnTerm has begun. The result is dropped if the voters have changed since.
+// setTerm stores the result of learnTerm's lookup, unless the voters have changed since the lookup began.
 func (g *Group) setTerm(learned leaderTerm, changes int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -77,7 +78,7 @@ func (g *Group) setTerm(learned leaderTerm, changes int) {
 	}
 }
 
-// lookUpTerm returns the leaderTerm of a replica that leads in a term, zero if that is in doubt.
+// lookUpTerm returns the leaderTerm of a replica that leads in a term, or the zero value if its leadership is in doubt.
 func (g *Group) lookUpTerm(r *GroupReplica, term uint64) leaderTerm {
 	n := g.node
 	sent := n.Engine.SentCommit(g.ID)
@@ -91,7 +92,7 @@ func (g *Group) lookUpTerm(r *GroupReplica, term uint64) leaderTerm {
 		return leaderTerm{}
 	}
 	g.recordApplied(r, sent)
-	// If the replica leads in this term before and after, that ReadIndex was one of this term.
+	// If the replica led in this term both before and after the ReadIndex, the ReadIndex ran in this term.
 	if leader, now := n.Engine.Leader(g.ID); leader != r.ID || now != term {
 		return leaderTerm{}
 	}

@@ -12,49 +12,47 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// View reads some shards: the local ones from one snapshot of the store, the others from snapshots that their leaders
-// keep. Before base.Format040, each read of the others shows them as they are then. It is used by one goroutine.
+// View reads some shards: the local ones from one snapshot of the store, and the others from snapshots that their leaders keep. Before
+// base.Format040, each read of the other shards sees their state at the time of that read. A View is used by one goroutine.
 //
-// Replicas apply their logs at their own pace. So a shard may still hold the locks of a transaction
-// that its anchor has committed, and the snapshot lack the writes. Readers do not wait for them:
-// the view reads the prepared writes of committed transactions as if they were applied.
+// Replicas apply their logs at their own pace. So a shard may still hold the locks of a transaction that its anchor has committed, and
+// the snapshot may lack that transaction's writes. Readers do not wait for them: the view reads the prepared writes of committed
+// transactions as if they were applied.
 type View struct {
-	Others     []base.ShardID       // read from other nodes
-	Watermarks transport.Watermarks // of Others
-	// Unconfirmed says that the local shards may lack acknowledged writes. The reader validates
-	// what it has read.
+	Others     []base.ShardID       // the shards that are read from other nodes
+	Watermarks transport.Watermarks // the delete watermarks of Others; see View.Watermark
+	// Unconfirmed is set if the local shards may lack acknowledged writes. The caller must then validate what it has read.
 	Unconfirmed bool
-	// Uncertain is set when a transaction that was read looked undecided, but may have been
-	// committed and its record collected before this replica applied its part. It is also set
-	// when a remote view is lost. Reads fail from then on.
+	// Uncertain is set when a transaction that was read looked undecided, but may have committed and had its record dropped before
+	// this replica applied its part. It is also set when a remote view is lost. Reads fail from then on.
 	Uncertain bool
-	// PendingDelete is set when a key was read as absent because a committed transaction removes
-	// it: the delete watermark of the shard does not cover that yet.
+	// PendingDelete is set when a key was read as absent because a committed but unapplied transaction removes it. The delete
+	// watermark of the shard does not cover that removal yet.
 	PendingDelete bool
 	// ReadLocked is set when a transaction had a lock on what was read. It may have been decided
 	// after the snapshot, so another key of the shard may have a newer write than the view shows.
 	ReadLocked bool
 
 	r   *Reader
-	now uint64 // what has expired by then is not shown, in microseconds since the epoch
+	now uint64 // items that have expired by this time are hidden; in microseconds since the epoch
 	ro  base.ReadOptions
 	localSnapshot
-	deferred *Run          // not nil until the first local read takes localSnapshot
+	deferred *Run          // set while localSnapshot is deferred to the first local read
 	remote   *remoteShards // nil unless Others are read from remote views
-	// causal says that the view must have everything that was acknowledged before any write that
-	// it shows. Then the anchors are confirmed once more after the snapshot, see outcome.
+	// causal requires the view to include everything that was acknowledged before any write that it shows. The anchors are then
+	// confirmed once more after the snapshot, which anchorsConfirmed records. See outcome.
 	causal, anchorsConfirmed bool
 }
 
-// localSnapshot is the local shards of a View.
+// localSnapshot is the part of a View that covers the local shards.
 type localSnapshot struct {
 	snap          *storage.Snapshot
 	newestVersion base.Version
-	local         Local // confirmed before the snapshot; anchors among them need not be asked
+	local         Local // shards confirmed before the snapshot; commit records on them can be read from snap
 	locks         []shardLocks
 	locked        map[base.ShardID][]kvfsm.PreparedTxn
 	outcomes      map[txnKey]kvfsm.Decision // of transactions in locked; zero = not committed, or applied in snap
-	sums          map[base.Key]base.Item    // what committed shared adds have left, where that is newer than snap
+	sums          map[base.Key]base.Item    // the results of committed shared adds, where they are newer than snap
 }
 
 type txnKey struct {
@@ -62,7 +60,7 @@ type txnKey struct {
 	txn   base.RequestID
 }
 
-// newView takes a snapshot. locks were captured before.
+// newView takes a snapshot, and returns a view of it. The caller must have captured locks beforehand.
 func (r *Reader) newView(locks []shardLocks, local Local, ro base.ReadOptions) (*View, error) {
 	snap, err := r.Store.NewSnapshot()
 	if err != nil {
@@ -72,7 +70,7 @@ func (r *Reader) newView(locks []shardLocks, local Local, ro base.ReadOptions) (
 		_ = snap.Close()
 		return nil, err
 	}
-	newest := r.Log.NewestVersion() // after the snapshot, so that it is a bound for that
+	newest := r.Log.NewestVersion() // read after the snapshot, so that no version in the snapshot exceeds it
 	v := &View{r: r, ro: ro, localSnapshot: localSnapshot{snap: snap, local: local, newestVersion: newest, locks: locks}}
 	v.now = cmp.Or(ro.Now, uint64(max(base.VersionAt(r.Now()), newest)))
 	for i := range locks {
@@ -88,7 +86,7 @@ func (r *Reader) newView(locks []shardLocks, local Local, ro base.ReadOptions) (
 	return v, nil
 }
 
-// viewShards returns a view of some shards, once confirm has returned for the local ones.
+// viewShards returns a view of some shards. It calls confirm with the local ones, as their read barrier, before it takes the snapshot.
 func (r *Reader) viewShards(shards []base.ShardID, ro base.ReadOptions, confirm func([]base.ShardID) error) (*View, error) {
 	for {
 		local, others := r.Split(shards, ro)
@@ -144,10 +142,10 @@ func (v *View) Close() {
 // Protect keeps the local snapshot readable even if its shards are replaced. See storage.Snapshot.Protect.
 func (v *View) Protect() { v.snap.Protect() }
 
-// Now returns the time by which the view judges what has expired, in microseconds since the epoch.
+// Now returns the time against which the view checks expiry, in microseconds since the epoch.
 func (v *View) Now() uint64 { return v.now }
 
-// SetNow changes that time.
+// SetNow sets the time that Now returns.
 func (v *View) SetNow(now uint64) { v.now = now }
 
 // IsLocal reports whether the snapshot has a shard.
@@ -156,8 +154,8 @@ func (v *View) IsLocal(shard base.ShardID) bool { return !slices.Contains(v.Othe
 // Unchanged reports whether the replicas that were confirmed before the snapshot are still there.
 func (v *View) Unchanged() bool { return v.r.Unchanged(v.local) }
 
-// Consistent reports whether the snapshot has all shards as of the same moment: they have one log, and no
-// transaction from before that awaits its outcome. Else what was read has to be validated.
+// Consistent reports whether the snapshot has all shards as of the same moment: they share one log, and no transaction holds write
+// locks on them. Otherwise what was read has to be validated.
 func (v *View) Consistent() bool {
 	if len(v.Others) > 0 || len(v.local.replicas) == 0 || v.Unconfirmed || v.locked != nil {
 		return false
@@ -168,7 +166,7 @@ func (v *View) Consistent() bool {
 			return false
 		}
 	}
-	// While its replica here has not given up the shards, no other group can have written to them.
+	// As long as the group's local replica has not given up the shards in a regroup, no other group can have written to them.
 	return g.Consistent() && v.Unchanged()
 }
 
@@ -180,8 +178,9 @@ func (v *View) Confirmed() Local {
 	return v.local
 }
 
-// Watermark returns the delete watermark that a local shard had before the snapshot, 0 if the view
-// does not have the shard.
+// Watermark returns the delete watermark that a local shard had before the snapshot, or 0 if the view does not have the shard. The
+// watermark is the shard's clock at that time. It validates reads of absent keys, which have no version: unless the shard has deleted a
+// key at a later version, a key that is still absent was absent all along.
 func (v *View) Watermark(shard base.ShardID) base.Version {
 	for i := range v.locks {
 		if v.locks[i].shard == shard {
@@ -191,7 +190,7 @@ func (v *View) Watermark(shard base.ShardID) base.Version {
 	return 0
 }
 
-// WaitDurable returns once no failure can take back what the view shows.
+// WaitDurable waits until no failure can undo what the view shows.
 func (v *View) WaitDurable(ctx context.Context) error {
 	for _, id := range v.r.AllShards {
 		if err := v.r.Log.WaitDurable(ctx, id, v.newestVersion); err != nil {
@@ -264,14 +263,14 @@ func (v *View) getLocal(ctx context.Context, shard base.ShardID, key base.Key) (
 	return rec.Item(key), nil
 }
 
-// committedItem returns what a write of a committed transaction leaves.
+// committedItem returns the item that results from a write of a transaction that committed at version at.
 func (v *View) committedItem(w *base.Write, at base.Version) base.Item {
 	it := base.Item{Key: w.Key}
 	at = w.VersionIn(at)
 	expires := logentry.ExpiryOf(w, at)
 	v.PendingDelete = v.PendingDelete || w.Kind == base.WriteDelete || expires == uint64(at)
 	if w.Kind == base.WritePut && !(storage.Head{Version: at, ExpiresAt: expires}).Expired(v.now) {
-		it.Version, it.Value = at, append([]byte{}, w.Value...) // not nil, as when it is stored
+		it.Version, it.Value = at, append([]byte{}, w.Value...) // never nil, like a value that is read from storage
 		if expires != 0 {
 			it.ExpiresAt = base.Version(expires).Time()
 		}
@@ -279,7 +278,7 @@ func (v *View) committedItem(w *base.Write, at base.Version) base.Item {
 	return it
 }
 
-// ReadsHold reports whether the view shows what a command has read of a local shard.
+// ReadsHold reports whether the keys and ranges that a command has read on a local shard are unchanged in this view.
 func (v *View) ReadsHold(ctx context.Context, shard base.ShardID, cmd *logentry.Command) (bool, error) {
 	if v.Uncertain {
 		return false, nil
@@ -308,8 +307,8 @@ func (v *View) ReadsHold(ctx context.Context, shard base.ShardID, cmd *logentry.
 	return v.unwritten(ctx, shard, cmd.Ranges)
 }
 
-// unwritten reports whether a local shard has had no put in the reads with ChecksHistory since their versions. The transactions that
-// write there must have been resolved.
+// unwritten checks the reads for which ChecksHistory is true. It reports whether a local shard has had no put in their ranges after
+// their Since versions. The transactions that write in those ranges must have been resolved.
 func (v *View) unwritten(ctx context.Context, shard base.ShardID, reads []logentry.RangeRead) (bool, error) {
 	if !slices.ContainsFunc(reads, logentry.RangeRead.ChecksHistory) {
 		return true, nil
