@@ -5,12 +5,12 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// ChecksOnly reports whether a write of the command is a check that locks its key as a read does. In older commands, a check locks
-// exclusively. Claims and sweeps depend on that, and are never Concurrent.
+// ChecksOnly reports whether a write of the command is a check that takes only a shared lock on its key, as a read does. In commands
+// that are not Concurrent, a check locks exclusively. Claims (Command.Claim) and sweeps depend on that, and are never Concurrent.
 func (c *Command) ChecksOnly(w *base.Write) bool { return c.Concurrent && w.Kind == base.WriteCheck }
 
-// ReadsPresence reports whether a read of the command holds for any version of its key. The command also adds to that key with
-// base.CondPresent. The lock of the add keeps the key from being deleted, so the read takes none.
+// ReadsPresence reports whether a read of the command requires only that its key exists, at any version. The command then also adds
+// to that key with base.CondPresent. The lock of the add keeps the key from being deleted, so the read takes no lock.
 func (c *Command) ReadsPresence(r Read) bool { return c.Concurrent && r.Version == base.AnyVersion }
 
 // CanShare reports whether a write of the command can be a SharedAdd, if the stored item allows it.

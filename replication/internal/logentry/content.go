@@ -7,8 +7,8 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// Content identifies the value and expiry of an item whose version is not known yet. The digest is cryptographic
-// because callers choose the values.
+// Content is a digest of the value and expiry of an item. A pipelined Update uses it in place of a version, when it has read a write
+// that is not committed yet. The digest is cryptographic because callers choose the values.
 type Content [sha256.Size]byte
 
 // ContentOf returns the Content of an item. expiresAt is 0 if it does not expire.
@@ -20,7 +20,7 @@ func ContentOf(value []byte, expiresAt base.Version) (c Content) {
 	return c
 }
 
-// ReadsContent reports whether a read of the command holds for any version of its key that has r.Content.
+// ReadsContent reports whether a read of the command is validated by r.Content, so that any version with that content satisfies it.
 func (c *Command) ReadsContent(r Read) bool { return c.Concurrent && r.Version == base.PendingVersion }
 
 func (c *Command) appendRead(buf []byte, r Read) []byte {

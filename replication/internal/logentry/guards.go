@@ -8,10 +8,11 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// Guards is the section of a command that changes the table guards of its shard. A prepare locks the rows of each guard as it
-// would a range that was read, so the writes of other transactions come either before the change or after it.
+// Guards is the section of a command that changes the table guards of its shard. A guard makes the shard refuse writes to an indexed
+// table's rows that would bypass its indexes. A prepare locks the rows of each guard like a range that was read, so the writes of other
+// transactions come either before the change or after it.
 type Guards struct {
-	// Replace lifts all other guards. It comes with SiteOpen, and applies only while the shard is fenced.
+	// Replace removes all other guards. It is used with SiteOpen, and applies only while the shard is fenced (see SiteFence).
 	Replace bool
 	Changes []base.TableGuard
 }
@@ -94,8 +95,8 @@ func ReadGuard(r *wire.Reader) (g base.TableGuard) {
 	return g
 }
 
-// RefuseByGuard sets the result of the transaction if a guard has refused one of its parts, and reports whether it has. A changed
-// read in another part takes precedence: it may be that of the table's record, and the next run then writes as the guard demands.
+// RefuseByGuard sets the result of the transaction if a guard has refused one of its parts, and reports whether one has. A conflict in
+// another part takes precedence: the read that changed may be the table's record, and the next run then writes as the guard requires.
 func (t *Txn) RefuseByGuard() bool {
 	part := t.PartWith(StatusGuarded)
 	if part == nil {

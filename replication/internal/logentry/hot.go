@@ -8,7 +8,7 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// MaxHotWrites bounds the writes of a transaction that uses commands of version 4. Each of its commits carries all results.
+// MaxHotWrites bounds the writes of a transaction with Hot commands, because each of its commits carries the results of all writes.
 const MaxHotWrites = 64
 
 // SharedAdd is an add that takes a shared lock on its own shard, and whose sum the anchor computes. Transactions with the same
@@ -17,12 +17,12 @@ const MaxHotWrites = 64
 // A prepare uses only Key. The meaning of Number and Version depends on the step:
 //
 //   - In a decision, Number is the value that the prepare found. It includes every add with a version up to Version.
-//   - In a commit, Number is the sum. Version is that of the add which the anchor took the previous value from, or 0 if it
-//     used the value that the prepare found.
+//   - In a commit, Number is the sum. Version is the version of the add from which the anchor took the previous value, or 0 if
+//     the anchor used the value that the prepare found.
 type SharedAdd struct {
 	Key      base.Key
 	Add      base.Addition
-	Position int // among the writes of the transaction
+	Position int // index among the writes of the whole transaction
 	Number   int64
 	Version  base.Version
 }
@@ -46,7 +46,8 @@ func FindShared(adds []SharedAdd, key base.Key) *SharedAdd {
 // Shares reports whether the command has a shared add to a key.
 func (c *Command) Shares(key base.Key) bool { return FindShared(c.Shared, key) != nil }
 
-// SharedLock reports whether the result is StatusLocked by a transaction with shared adds. Version is then that of its prepare.
+// SharedLock reports whether the result is StatusLocked because of a transaction with shared adds. Version is then the version of that
+// transaction's prepare.
 func (r *Result) SharedLock() bool { return r.Status == StatusLocked && r.Version != 0 }
 
 // Verdict is what participants need from the anchor, besides the version, to commit a transaction with hot keys. It is immutable.
@@ -70,8 +71,8 @@ func (c *Command) Verdict(res *Result) *Verdict {
 	return v
 }
 
-// Outcome returns the result of a whole transaction: that of the anchor's part, merged with what the coordinator has
-// collected from the other shards.
+// Outcome returns the result of a whole transaction. It merges part, the result on the anchor, with the results that the coordinator
+// has collected from the other shards.
 func (c *Command) Outcome(part *Result) *Result {
 	known := &c.Step.Outcome
 	whole := &Result{Status: part.Status, Version: part.Version, Versions: slices.Clone(known.Versions), Failed: slices.Clone(known.Failed)}

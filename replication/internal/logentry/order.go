@@ -6,15 +6,17 @@ import (
 	"github.com/distributedcache/cache/internal/base"
 )
 
-// Order keeps a pipelined transaction behind those whose writes it has read. It affects only speed: out of order, the
-// transaction conflicts. A log calls the methods on the goroutine that proposes the transaction, perhaps more than once.
+// Order keeps a pipelined transaction after the transactions whose uncommitted writes it has read. It affects only speed: a
+// transaction that is out of order conflicts, and runs again. A log calls the methods on the goroutine that proposes the transaction,
+// perhaps more than once.
 type Order interface {
-	// Anchored announces a two-phase commit, before it takes any lock.
+	// Anchored is called when the transaction begins a two-phase commit, before it takes any lock.
 	Anchored(ctx context.Context, anchor base.ShardID)
-	// AwaitPredecessors waits until the deciding command may be queued. It is false if the transaction should conflict instead.
+	// AwaitPredecessors waits until the command that decides the transaction may be queued. It returns false if the transaction
+	// should fail with a conflict instead.
 	AwaitPredecessors(ctx context.Context) bool
-	// Queued reports that the deciding command is ahead of those that this node proposes from now on.
+	// Queued is called once the deciding command is queued ahead of all commands that this node proposes from now on.
 	Queued()
-	// Blocked reports that the transaction is about to wait for locks, which a successor may hold.
+	// Blocked is called when the transaction is about to wait for locks, which one of its successors may hold.
 	Blocked()
 }

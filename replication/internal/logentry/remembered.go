@@ -9,9 +9,9 @@ import (
 
 const (
 	rememberedVersion = 1
-	// rememberedSumsVersion is that of a request with sums.
+	// rememberedSumsVersion is the version of a request whose result has sums.
 	rememberedSumsVersion = 2
-	// rememberedHomeVersion is that of a request with a Home, which needs cluster format 9.
+	// rememberedHomeVersion is the version of a request with a Home, which needs cluster format 9.
 	rememberedHomeVersion = 3
 )
 
@@ -22,8 +22,9 @@ type RequestClass int
 const (
 	// CallerRequests have an ID that a caller has supplied, or are from before cluster format 9.
 	CallerRequests RequestClass = iota
-	// GeneratedRequests have an ID of base.GenerateRequestID.
+	// GeneratedRequests have an ID from base.GenerateRequestID.
 	GeneratedRequests
+	// RequestClasses is the number of classes.
 	RequestClasses
 )
 
@@ -45,8 +46,7 @@ func (c *Command) appendRequestClass(buf []byte) []byte {
 	return wire.AppendUvarint(wire.AppendUint64(buf, c.Home), c.Sweep.GeneratedTo)
 }
 
-// Remembered is what a shard keeps of a request: enough to tell a repetition
-// from a reuse of the id, and to answer it.
+// Remembered is what a shard stores about a request ID: enough to distinguish a retry from a reuse of the ID, and to answer the retry.
 type Remembered struct {
 	Sequence uint64 // position among the remembered requests of its class on the shard
 	Digest   uint64

@@ -7,11 +7,10 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// Status says how a command ended.
+// Status is the outcome of a command.
 type Status uint8
 
-// The ends of a command. Their numbers are part of the format of remembered
-// results.
+// The outcomes of a command. Their numbers are part of the format of remembered results.
 const (
 	StatusApplied   Status = iota // every write was applied
 	StatusMismatch                // a condition did not hold; nothing was applied
@@ -27,8 +26,8 @@ const (
 	lastStatus = StatusGuarded
 )
 
-// Result is what became of a command. A replayed result is that of the first
-// command with the same request id.
+// Result is the result of a command. If Replayed is set, the command was a retry, and this is the stored result of the first command
+// with the same request ID.
 type Result struct {
 	Status   Status
 	Replayed bool
@@ -40,22 +39,22 @@ type Result struct {
 	Versions []base.Version
 	// Failed lists, with StatusMismatch, the writes whose condition failed. With StatusGuarded it has one write that was refused.
 	Failed []int
-	// Owner is, with StatusLocked, a transaction that holds a key of the part with the number Part.
+	// Owner is, with StatusLocked, a transaction that holds a lock on one of the keys. Part is the index of the part with that key.
 	Owner Owner
 	Part  int
 	// Sums has one element for each write if any of them adds; else it is empty.
 	Sums []Sum
-	// Until is, if not 0, when the first item expires on which the writes of a prepared transaction rest. The
-	// version of the transaction must be less.
+	// Until, if not 0, is the earliest expiry time of the items on which the writes of a prepared transaction depend. The transaction
+	// must commit at a lower version.
 	Until base.Version
-	// Resume is, if not zero, the start of the range that an applied StepClear has left for another command.
+	// Resume, if not zero, is the key at which an applied StepClear stopped. Another command has to delete the rest of the range.
 	Resume base.Key
 	// Table is, with StatusGuarded, the name of the table.
 	Table string
 }
 
-// NoExpiry, as Step.Outcome.Until of a prepare or a decision, makes it a command of version 2: the result of the prepare has Until, and
-// the decision judges its conditions by the version of the transaction.
+// NoExpiry is a value for Step.Outcome.Until that sets no limit, but opts a prepare or a decision into the handling of expiry, which
+// needs version 2. The result of such a prepare has Until, and such a decision evaluates its conditions at the transaction's version.
 const NoExpiry = base.PendingVersion
 
 // Reset empties the result and keeps its memory.
@@ -63,7 +62,7 @@ func (r *Result) Reset() {
 	*r = Result{Versions: r.Versions[:0], Failed: r.Failed[:0], Sums: r.Sums[:0]}
 }
 
-// RefuseByGuard makes the result say that the guard of a table has refused write i of so many.
+// RefuseByGuard sets the result to say that the guard of a table has refused write i. writes is the total number of writes.
 func (r *Result) RefuseByGuard(table string, i, writes int) {
 	r.Reset()
 	r.Status = StatusGuarded
@@ -72,7 +71,7 @@ func (r *Result) RefuseByGuard(table string, i, writes int) {
 	r.Failed = append(r.Failed, i)
 }
 
-// Refusal returns why write i, which is w, was refused.
+// Refusal returns the error that explains why w, the write with index i, was refused.
 func (r *Result) Refusal(w *base.Write, i int) error {
 	have := r.Versions[i]
 	switch {
@@ -88,31 +87,31 @@ func (r *Result) Refusal(w *base.Write, i int) error {
 	return fmt.Errorf("%w: %v", base.ErrBounds, w.Key)
 }
 
-// Sum is what an add has left.
+// Sum is the result of an add.
 type Sum struct {
 	End    SumEnd
-	Number int64 // the sum, or with SumOutOfBounds the number as it is
+	Number int64 // the sum, or with SumOutOfBounds the unchanged stored number
 }
 
-// SumEnd says how an add ended.
+// SumEnd is the outcome of an add.
 type SumEnd uint8
 
-// The ends of an add. Their numbers are part of the format of results.
+// The outcomes of an add. Their numbers are part of the format of results.
 const (
-	SumNone        SumEnd = iota // the write adds nothing, or its condition did not hold
-	SumKnown                     // the number is the sum
-	SumOutOfBounds               // the sum would pass a bound
-	SumOfNoNumber                // the value is no number
+	SumNone        SumEnd = iota // the write is not an add, or its condition did not hold
+	SumKnown                     // Number is the sum
+	SumOutOfBounds               // the sum would exceed a bound
+	SumOfNoNumber                // the stored value is not an integer
 
 	lastSumEnd = SumOfNoNumber
 )
 
-// HasSums reports whether appendSums has anything to say of the result.
+// HasSums reports whether the encoding of the result needs the section of appendSums.
 func (r *Result) HasSums() bool { return len(r.Sums) > 0 || r.Until != 0 }
 
 const (
 	resultsVersion = 1
-	// resultsSumsVersion is that of results of which some have sums.
+	// resultsSumsVersion is the version of a list of results in which at least one has sums.
 	resultsSumsVersion = 2
 )
 
@@ -121,21 +120,21 @@ const (
 	statusResume = 0x10
 	// statusSums marks a result with sums.
 	statusSums = 0x20
-	// statusReplayed marks a result that is that of an earlier request.
+	// statusReplayed marks a result that is Replayed.
 	statusReplayed = 0x80
-	// statusPartLocked is StatusLocked for another part than the first, whose number follows.
+	// statusPartLocked marks a StatusLocked whose Part is not 0, and is therefore encoded.
 	statusPartLocked = 0x40
 )
 
-// AppendResultsHead appends the head of the results of n commands: version u8 |
-// count. They follow, each with AppendResult.
+// AppendResultsHead appends the head of the results of n commands: version u8 | count. The results follow, each appended with
+// AppendResult.
 func AppendResultsHead(buf []byte, n int) []byte {
 	return wire.AppendUvarint(append(buf, resultsVersion), uint64(n))
 }
 
-// AppendResult appends status u8 | version u64 | versions | failed, and with
-// StatusLocked the owner and the number of the part, if it is not 0. StatusGuarded has the table. Resume follows if it is set. Sums come last;
-// the head then has to say so, see MarkSums.
+// AppendResult appends status u8 | version u64 | versions | failed. With StatusLocked, the owner follows, and then Part unless it is 0.
+// With StatusGuarded, the table follows. Then come Resume, if it is set, and the sums. If there are sums, the caller must also call
+// MarkSums.
 func AppendResult(buf []byte, res *Result) []byte {
 	status := byte(res.Status)
 	if res.HasSums() {
@@ -169,11 +168,11 @@ func AppendResult(buf []byte, res *Result) []byte {
 	return buf
 }
 
-// MarkSums has the head of results say that some have sums.
+// MarkSums changes the head of encoded results to the version that allows sums.
 func MarkSums(results []byte) { results[0] = resultsSumsVersion }
 
-// DecodeResults reads the results of an entry into the given ones, whose memory
-// it reuses. There must be as many. The error wraps base.ErrCorrupt.
+// DecodeResults decodes the results of an entry into the elements of into, and reuses their memory. into must have exactly one
+// element for each result. The error wraps base.ErrCorrupt.
 func DecodeResults(buf []byte, into []*Result) error {
 	r := wire.NewReader(buf)
 	version := r.Byte()
@@ -237,14 +236,14 @@ func readOutcome(r *wire.Reader, res *Result) {
 	res.Failed = readPositions(r, res.Failed, len(res.Versions))
 }
 
-// appendSums appends until u64 | count, sums: end u8, number u64.
+// appendSums appends until u64 | count, sums: outcome u8, number u64.
 func appendSums(buf []byte, res *Result) []byte {
 	return wire.AppendList(AppendVersion(buf, res.Until), res.Sums, func(buf []byte, s Sum) []byte {
 		return wire.AppendUint64(append(buf, byte(s.End)), uint64(s.Number))
 	})
 }
 
-// readSums is the inverse of appendSums. It reuses the memory of res, which has its versions.
+// readSums is the inverse of appendSums. It reuses the memory of res, whose Versions must already be set.
 func readSums(r *wire.Reader, res *Result) {
 	res.Until, res.Sums = base.Version(r.Uint64()), res.Sums[:0]
 	for range r.Count(base.HardMaxBatchOps, 9) {

@@ -15,11 +15,11 @@ const (
 	SiteNote SiteOp = iota
 	// SiteReplay applies changes of the primary to a fenced shard: writes and records, or with StepClear a range deletion.
 	SiteReplay
-	// SiteFence makes the shard refuse the writes of applications.
+	// SiteFence fences the shard: it then refuses the writes of applications.
 	SiteFence
 	// SiteResume undoes SiteFence.
 	SiteResume
-	// SiteOpen ends the fence, and starts a new lineage after Site.Version.
+	// SiteOpen lifts the fence, and starts a new lineage after Site.Version.
 	SiteOpen
 )
 
@@ -37,8 +37,8 @@ type Site struct {
 	// Lineage and FeedUntil are for SiteOpen. If FeedUntil is not 0, the shard records the feed until then.
 	Lineage   uint32
 	FeedUntil base.Version
-	// State and Clears replace those of shard 0, on the condition that Sequence is the next number. State is empty in commands
-	// that do not.
+	// State and Clears replace the site's state and pending range deletions, which shard 0 stores, provided that Sequence is the next
+	// number. State is empty in commands that do not replace them.
 	State  []byte
 	Clears []Clear
 	// Records are the feed's records of request IDs for the shard, in order.
@@ -51,7 +51,8 @@ type Clear struct {
 	Range base.Range
 }
 
-// SiteRecord has a shard remember Result for Request or, if Result is nil, forget the requests of a Class up to ForgetTo.
+// SiteRecord makes a shard remember Result for Request. If Result is nil, it makes the shard forget the requests of Class up to the
+// version ForgetTo.
 type SiteRecord struct {
 	Request  base.RequestID
 	Result   *Remembered
@@ -80,7 +81,7 @@ func (s *Site) Bytes() (n int) {
 	return n + len(s.State)
 }
 
-// Floor returns the least clock that the command meets.
+// Floor returns the version to which the clock must be raised, if it is lower, before the command is applied.
 func (c *Command) Floor() base.Version {
 	if c.Site == nil {
 		return c.After
@@ -91,7 +92,9 @@ func (c *Command) Floor() base.Version {
 // appendSite appends the section, if the command has one:
 //
 //	op u8 | sequence uvarint | version u64 | lineage uvarint | feed until u64 | state | clears
-//	count, records: result, then the request ID, or a version u64 if the result is empty or, for GeneratedRequests, the byte 0
+//	count, records, each one of:
+//		result | request ID 16 bytes
+//		empty result, or for GeneratedRequests the single byte 0 | forget to u64
 //	for each write: original version u64
 func (c *Command) appendSite(buf []byte) []byte {
 	s := c.Site

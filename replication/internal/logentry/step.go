@@ -7,18 +7,18 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// StepKind says which part of a transaction over several shards a command is.
+// StepKind is the special operation that a command performs: a step of a transaction over several shards, a step of a regrouping, a
+// range deletion, or a change of what the history records.
 type StepKind uint8
 
-// The steps of a transaction. Their numbers are part of the format.
+// The kinds of steps. Their numbers are part of the format.
 const (
-	// StepNone: the command is a whole by itself.
+	// StepNone marks an ordinary command, which is complete by itself.
 	StepNone StepKind = iota
-	// StepPrepare, on all shards but the anchor, checks the command and locks the keys that
-	// it reads and writes until the transaction is resolved. The result has the least
-	// version that it can get here.
+	// StepPrepare, on all shards but the anchor, checks the command and locks the keys that it reads and writes until the
+	// transaction is resolved. The result has the lowest version that the transaction can get on this shard.
 	StepPrepare
-	_ // was the decision of an anchor that had prepared its own part
+	_ // reserved; see retiredStep
 	// StepCommit applies the prepared writes of the transaction with version At, and releases
 	// its locks.
 	StepCommit
@@ -31,39 +31,35 @@ const (
 	// StepDropRecords, on an anchor, drops the commit records of the transactions in
 	// DropRecords, once every participant has committed.
 	StepDropRecords
-	// StepLockReads is StepPrepare of a transaction that never commits, without the check: the current state of its keys and ranges
-	// stays locked until StepAbort, or until a command names it as its Claim. Its writes are checks, which lock their keys exclusively.
+	// StepLockReads locks keys and ranges like StepPrepare, but checks nothing and never commits. They stay locked until StepAbort,
+	// or until a command gives this transaction as its Claim. Its writes are checks, which lock their keys exclusively.
 	StepLockReads
-	// StepDecide, on the anchor, checks the command as StepPrepare does, and applies
-	// it if it passes, with a version of at least At. That commits the transaction, as all
-	// other participants are prepared, and the anchor writes its commit record. Outcome is
-	// the result that is stored for repetitions of the request, without the version and
-	// the anchor's own writes.
+	// StepDecide, on the anchor, checks the command as StepPrepare does, and applies it if it passes, with a version of at least At.
+	// That commits the transaction, since all other participants are prepared, and the anchor writes its commit record. Outcome is the
+	// result to store for retries of the request, except for the version and the results of the anchor's own writes.
 	StepDecide
-	// StepRefuse, on the anchor, ends a transaction with a failed condition, on any shard.
-	// Outcome is as for StepDecide.
+	// StepRefuse, on the anchor, ends a transaction whose condition has failed on any of its shards. Outcome is as for StepDecide.
 	StepRefuse
-	// StepSeal ends the service of a raft group: it gives up its shards. At is the number of the
-	// regrouping that they are for.
+	// StepSeal makes a raft group stop serving and give up its shards. At is the number of the regrouping that takes them.
 	StepSeal
-	// StepUnseal has a group serve again after the regrouping At was given up. A StepSeal of that regrouping
-	// that comes later has no effect.
+	// StepUnseal makes a group serve again after the regrouping with the number At was abandoned. A later StepSeal of the same
+	// regrouping has no effect.
 	StepUnseal
-	// StepTake gives Shards to a group that has none. At is the newest version that any of their
-	// former groups has given out, 0 if the cluster is being founded.
+	// StepTake assigns Shards to a group that has none. At is the highest version that any of their former groups has assigned, or 0
+	// while the cluster is being bootstrapped.
 	StepTake
-	// StepKeep has the history of the shard keep the changes in Command.Range until At.
+	// StepKeep makes the shard record the changes in Command.Range in its history, until the time At.
 	StepKeep
 	// StepDeleteRange removes all keys in Command.Range.
 	StepDeleteRange
-	// StepClear replaces StepDeleteRange once the upgrade from 0.2.0 is finalized. It also accepts a watched range of several
-	// primaries, and may then stop early, see Result.Resume. If At is set and the clock is past it, the result is StatusExpired.
+	// StepClear replaces StepDeleteRange from cluster format 5 on. It also accepts a watched range of several primaries, and may then
+	// stop early; see Result.Resume. If At is set and the clock is past it, the result is StatusExpired.
 	StepClear
-	// StepPolicy adds Command.Policy to the feed of the archiver. It needs the same format.
+	// StepPolicy adds Command.Policy to the feed of the archiver. It needs cluster format 5.
 	StepPolicy
-	// StepKeepKeys is StepKeep for only the keys of puts, see base.WriteMark. It needs a command of version 6.
+	// StepKeepKeys is like StepKeep, but records only the keys of puts; see base.WriteMark. It needs a command of version 6.
 	StepKeepKeys
-	// StepKeepPrevious is StepKeep that also records what each change has replaced. It needs a command of version 7.
+	// StepKeepPrevious is like StepKeep, but also records the item that each change replaces. It needs a command of version 7.
 	StepKeepPrevious
 
 	lastStep = StepKeepPrevious
@@ -76,7 +72,7 @@ func (k StepKind) Regroups() bool { return k >= StepSeal && k <= StepTake }
 // hasRange reports whether a command with the step has a Range.
 func (k StepKind) hasRange() bool { return k.KeepsHistory() || k.DeletesRange() }
 
-// KeepsHistory reports whether a command with the step has the history record its Range.
+// KeepsHistory reports whether a command with the step makes the shard record the changes in its Range.
 func (k StepKind) KeepsHistory() bool {
 	return k == StepKeep || k == StepKeepKeys || k == StepKeepPrevious
 }
@@ -84,30 +80,32 @@ func (k StepKind) KeepsHistory() bool {
 // DeletesRange reports whether a command with the step deletes keys of its Range.
 func (k StepKind) DeletesRange() bool { return k == StepDeleteRange || k == StepClear }
 
-// Releases reports whether a step releases locks. It writes little, and refusing it
-// would help no caller.
+// Releases reports whether k is any step but the two that take locks, StepPrepare and StepLockReads. Such a step may release locks and
+// writes little, so refusing it, as on a full disk, would help no caller.
 func (k StepKind) Releases() bool { return k != StepNone && k != StepPrepare && k != StepLockReads }
 
+// retiredStep is a number that decoders refuse and that must not be reused. It stood for the decision of an anchor that had prepared
+// its own part.
 const retiredStep = StepPrepare + 1
 
-// Step makes a command part of a transaction over several shards.
+// Step is the special operation of a command, with its arguments. StepKind describes how each kind uses them.
 type Step struct {
 	Kind StepKind
 	Owner
-	At      base.Version   // of the transaction, for StepDecide and StepCommit
-	Shards  []base.ShardID // that take part, for StepDecide
-	Outcome Result         // of the transaction, for StepDecide and StepRefuse; see also NoExpiry
+	At      base.Version   // the transaction's version, for StepDecide and StepCommit
+	Shards  []base.ShardID // the participants, for StepDecide
+	Outcome Result         // the transaction's result, for StepDecide and StepRefuse; see also NoExpiry
 }
 
-// Owner names the transaction that owns a lock.
+// Owner identifies the transaction that owns a lock.
 type Owner struct {
 	Txn      base.RequestID
-	Anchor   base.ShardID // has its commit record
-	Deadline base.Version // after which other transactions may end it
+	Anchor   base.ShardID // the shard that stores its commit record
+	Deadline base.Version // the time after which other transactions may abort it
 }
 
-// Before orders owners by age: the earlier deadline is the older one. All replicas
-// report the same of several owners, and both sides of a conflict know which one waits.
+// Before orders owners by age: the one with the earlier deadline is older. With this order, all replicas report the same one of
+// several owners, and both sides of a conflict know which of them waits.
 func (h Owner) Before(other Owner) bool {
 	if h.Deadline != other.Deadline {
 		return h.Deadline < other.Deadline

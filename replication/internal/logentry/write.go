@@ -10,21 +10,19 @@ import (
 	"github.com/distributedcache/cache/internal/base/wire"
 )
 
-// Digest returns a fingerprint of what the writes ask for. Equal requests have
-// equal digests, whenever they are made.
+// Digest returns a fingerprint of the writes. Equal requests have equal digests, whenever they are made.
 func Digest(writes []base.Write) uint64 {
 	var buf []byte
 	h := xxhash.New()
 	for i := range writes {
 		buf = appendWrite(buf[:0], &writes[i])
-		buf[0] &^= writeIsIndexed // it depends on the state of the table, which may differ for a retry
+		buf[0] &^= writeIsIndexed // this flag depends on the state of the table, which may differ for a retry
 		_, _ = h.Write(buf)
 	}
 	return h.Sum64()
 }
 
-// ttlMicros rounds a TTL up to microseconds, so that a positive one never
-// becomes "for ever".
+// ttlMicros rounds a TTL up to microseconds, so that a positive TTL never becomes 0, which means no expiry.
 func ttlMicros(ttl time.Duration) uint64 {
 	if ttl <= 0 {
 		return 0
@@ -32,8 +30,8 @@ func ttlMicros(ttl time.Duration) uint64 {
 	return uint64((ttl + time.Microsecond - 1) / time.Microsecond)
 }
 
-// ExpiryOf returns when the value of a put with this version expires, in microseconds since the epoch; 0 = never. A
-// time before the version is that of the version: the sweeper has looked at earlier ones already.
+// ExpiryOf returns when the value of a put with this version expires, in microseconds since the epoch, or 0 for never. An expiry time
+// before the version is raised to the version, because the sweeper has already passed earlier times.
 func ExpiryOf(w *base.Write, version base.Version) uint64 {
 	if w.ExpiresAt != 0 {
 		return uint64(max(w.ExpiresAt, version))
@@ -41,9 +39,8 @@ func ExpiryOf(w *base.Write, version base.Version) uint64 {
 	return ExpiresAt(version, w.TTL)
 }
 
-// ExpiresAt returns when a value of this version and TTL expires, in microseconds
-// since the epoch; 0 = never. A version is a time of the shard's clock, by which
-// it is judged too.
+// ExpiresAt returns when a value with this version and TTL expires, in microseconds since the epoch, or 0 for never. A version is a
+// time on the shard's clock, which is also the clock that decides expiry.
 func ExpiresAt(version base.Version, ttl time.Duration) uint64 {
 	if ttl <= 0 {
 		return 0
@@ -51,10 +48,10 @@ func ExpiresAt(version base.Version, ttl time.Duration) uint64 {
 	return uint64(version) + ttlMicros(ttl)
 }
 
-// isPlain reports whether version 1 has bytes for a write.
+// isPlain reports whether a command of version 1 can represent a write.
 func isPlain(w *base.Write) bool { return w.Settled() && w.ExpiresAt == 0 }
 
-// putWithExpiry stands in the binary form for a put that version 1 has no bytes for.
+// putWithExpiry is the encoded kind of a put that is not plain, because it has an expiry time or keeps the stored TTL.
 const putWithExpiry = byte(base.WriteTouch) + 1
 
 // The bits of the flags of a write that is not plain.
@@ -68,15 +65,14 @@ const (
 	knownWriteFlags = 1<<iota - 1
 )
 
-// writeIsIndexed is the bit for base.Write.Indexed in the first byte of a write, and condMask has those of its condition.
+// In the first byte of a write, writeIsIndexed is the bit for base.Write.Indexed, and condMask selects the kind of its condition.
 const (
 	writeIsIndexed = 0x08
 	condMask       = 0x07
 )
 
-// appendWrite appends kind<<4|indexed<<3|cond u8, the key, the version of the condition
-// if it has one, and for a put its TTL in microseconds and the value. For others than those of version 1 see
-// appendDetails.
+// appendWrite appends the head of a write: kind<<4|indexed<<3|cond u8, the key, and the version of the condition if it has one. A
+// plain put continues with its TTL in microseconds and its value. For a write that is not plain, see appendDetails.
 func appendWrite(buf []byte, w *base.Write) []byte {
 	plain := isPlain(w)
 	kind := byte(w.Kind)
@@ -101,7 +97,7 @@ func appendWrite(buf []byte, w *base.Write) []byte {
 	return buf
 }
 
-// appendDetails appends what a write that is not plain has beside its head:
+// appendDetails appends what follows the head of a write that is not plain:
 //
 //	flags u8 | [ttl uvarint] | [expiry u64]
 //	of an add: delta u64 | [min u64] | [max u64]
@@ -143,7 +139,7 @@ func decodeWrite(r *wire.Reader) (w base.Write) {
 	return w
 }
 
-// decodeWriteHead reads a write up to what its kind has besides, and returns the kind.
+// decodeWriteHead reads the head of a write, which all kinds share, and returns the encoded kind.
 func decodeWriteHead(r *wire.Reader, w *base.Write) (kind byte) {
 	head := r.Byte()
 	w.Cond.Kind = base.CondKind(head & condMask)
@@ -158,7 +154,7 @@ func decodeWriteHead(r *wire.Reader, w *base.Write) (kind byte) {
 	return head >> 4
 }
 
-// readPut reads what a put of version 1 has besides.
+// readPut reads the TTL and the value that follow the head of a plain put. It does nothing for other kinds.
 func readPut(r *wire.Reader, w *base.Write) {
 	if w.Kind == base.WritePut {
 		ttl := r.Uvarint()
@@ -170,7 +166,7 @@ func readPut(r *wire.Reader, w *base.Write) {
 	}
 }
 
-// decodeAnyWrite reads a write of a command of version 2.
+// decodeAnyWrite reads a write of a command of version 2 or later.
 func decodeAnyWrite(r *wire.Reader) (w base.Write) {
 	kind := decodeWriteHead(r, &w)
 	switch {
