@@ -6,26 +6,24 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// How the engine is tuned: entries are appended, rarely read and soon removed.
+// The engine is tuned for entries that are appended, rarely read and soon removed.
 const (
-	// maxMemTableBytes is the largest memtable. The write-ahead logs of the engine, of which several
-	// may be on the disk, have the same size. minMemTableBytes is the least with which the engine works
-	// sensibly.
+	// maxMemTableBytes is the largest memtable size. Each write-ahead log, of which several may be on disk, is as large as a
+	// memtable. minMemTableBytes is the smallest size at which the engine works sensibly.
 	maxMemTableBytes = 16 << 20
 	minMemTableBytes = 64 << 10
 	blockCacheBytes  = 8 << 20
-	// memTablesInCache is how many memtables the block cache has room for
-	// beside the blocks: the engine takes the memory of memtables out of it.
+	// memTablesInCache is how many memtables' worth of bytes are added to the block cache, because the engine reserves the memory
+	// of its memtables from that cache.
 	memTablesInCache = 2
 	// memTablesBeforeStall bounds memtables that wait for their flush.
 	memTablesBeforeStall = 4
-	// neverStallL0 turns the engine's own L0 stall off, which only a
-	// compaction could end; a fenced store runs none.
+	// neverStallL0 disables the engine's write stall for too many L0 files. Only a compaction could end such a stall, and a fenced
+	// store runs no compactions.
 	neverStallL0 = 1 << 20
-	// l0Sublevels is how many generations of flushed memtables are collected
-	// before they are merged into the level below, and onlyLevelBytes keeps
-	// that the only one, so few and large merges write the least. Reads of old
-	// entries, which are rare, look at more files instead.
+	// l0Sublevels is how many flushed memtables may pile up in L0 before they are merged into the level below. onlyLevelBytes is
+	// so large that this is the only other level. Few, large merges write the least. In exchange, reads of old entries, which are
+	// rare, consult more files.
 	l0Sublevels    = 10
 	onlyLevelBytes = 64 << 30
 	// minFileBytes is the engine's default size of a file in L0, which doubles with each level.
@@ -35,9 +33,9 @@ const (
 	logBytesPerSync = 512 << 10
 )
 
-// fileBound returns where a file of the engine that begins with a key ends at the latest; nil if anywhere. A file has entries of one
-// replica only. So newer entries are in other files than older ones: compactions move most files instead of writing them again, and a
-// truncation drops whole ones.
+// fileBound returns the key at which a table file that begins with start must end, or nil if there is no limit. It keeps the entries
+// of different replicas in different files. Files with newer entries then do not overlap files with older ones, so compactions move
+// most files instead of rewriting them, and a truncation drops whole files.
 func fileBound(start []byte) []byte {
 	switch {
 	case len(start) == 0 || start[0] < kindEntry:
@@ -60,15 +58,14 @@ func engineOptions(memTableBytes int64, cache *pebble.Cache) *pebble.Options {
 		WALBytesPerSync:             logBytesPerSync,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, 2 },
 	}
-	for i := range opts.TargetFileSizes { // every file costs syncs, which delay those of new entries
+	for i := range opts.TargetFileSizes { // every file costs syncs, which delay the syncs of new entries
 		opts.TargetFileSizes[i] = max(memTableBytes, minFileBytes<<i)
 	}
 	opts.Experimental.DisableIngestAsFlushable = func() bool { return true } // keeps excises out of the write-ahead log
 	opts.Experimental.SpanPolicyFunc = func(start []byte) (policy pebble.SpanPolicy, end []byte, err error) {
 		return pebble.SpanPolicy{}, fileBound(start), nil
 	}
-	// Most entries are removed before anything would be gained by compressing
-	// them, and the engine's log is never compressed.
+	// Most entries are removed too soon for compression to pay off, and the write-ahead log is never compressed anyway.
 	opts.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	return opts
 }

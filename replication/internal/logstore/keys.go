@@ -28,10 +28,10 @@ const (
 	entryKeyLen = nodeKeyLen + 8
 )
 
-// afterIndexes is greater than the index of any entry, and than what afterEntry makes of it.
+// afterIndexes is a key suffix that sorts after every encoded index, even with the extra byte that afterEntry appends.
 const afterIndexes = "\xff\xff\xff\xff\xff\xff\xff\xff\xff"
 
-// appendNodeKey appends the key of a record of which a replica has one.
+// appendNodeKey appends the key of a record that exists once per replica. dragonboat identifies a replica by a NodeInfo.
 func appendNodeKey(buf []byte, kind byte, id raftio.NodeInfo) []byte {
 	buf = append(buf, kind)
 	buf = binary.BigEndian.AppendUint64(buf, id.ShardID)
@@ -67,7 +67,7 @@ func decodeNodeKey(key []byte) (raftio.NodeInfo, error) {
 	}, nil
 }
 
-// entryIndex returns the index of the entry that a key is of.
+// entryIndex extracts the index from the key of an entry.
 func entryIndex(key []byte) (uint64, error) {
 	if len(key) != entryKeyLen {
 		return 0, fmt.Errorf("%w: raft log: key %x", base.ErrCorrupt, key)
@@ -95,8 +95,7 @@ func decodeRecord(key, value []byte, m raftpb.Unmarshaler) error {
 	return nil
 }
 
-// decodeEntry decodes the value of an entry into e and checks that it is the
-// one the key promises.
+// decodeEntry decodes the value of an entry into e, and checks that the entry has the index of its key.
 func decodeEntry(key, value []byte, index uint64, e *raftpb.Entry) error {
 	if err := decodeRecord(key, value, e); err != nil {
 		return err

@@ -10,7 +10,8 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// markRecord is a number that dates the log. The owner keeps the number elsewhere too, and so recognizes an older copy of the log.
+// markRecord is the stored form of the log's mark: an increasing number that the owner also stores elsewhere. If the log has a
+// lower mark than the owner remembers, it was replaced by an older copy.
 type markRecord uint64
 
 const markBytes = 8
@@ -34,7 +35,8 @@ func (m *markRecord) Unmarshal(buf []byte) error {
 	return nil
 }
 
-// SetMark makes a mark durable, after all earlier writes. Unlike the calls of raft it never succeeds on a store that has failed.
+// SetMark makes a mark durable, together with all earlier writes. Unlike the methods that dragonboat calls, it returns an error if
+// the store has failed.
 func (s *Store) SetMark(mark uint64) error {
 	value, err := encodeRecord((*markRecord)(&mark))
 	if err != nil {

@@ -15,24 +15,24 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// Offline reads the raft log of a node that does not run, and changes nothing. The
-// caller has locked the node's directory, so no store has the log open.
+// Offline reads the raft log of a stopped node, and changes nothing. The caller must have locked the node's directory, so that no
+// Store has the log open.
 type Offline struct{ s *Store }
 
-// ReplicaLog is what the log of a node has of one replica.
+// ReplicaLog describes the stored log of one replica.
 type ReplicaLog struct {
 	raftio.NodeInfo
 	State    raftpb.State
-	Snapshot raftpb.Snapshot // the newest record of one; the zero value if there is none
+	Snapshot raftpb.Snapshot // the newest snapshot record; the zero value if there is none
 	// First and Last bound the entries; there are none if First > Last.
 	First, Last uint64
 	LastTerm    uint64 // of the last entry, or of the snapshot if there are no entries
-	// Founders are the first members of the group, if the replica is one of them.
+	// Founders are the initial members of the group, if the replica is one of them.
 	Founders map[uint64]string
 }
 
-// OpenOffline opens the log in cfg.Dir, which must be there. The error wraps ErrCorrupt if
-// it is damaged or missing, ErrInvalid if it has a newer format.
+// OpenOffline opens the existing log in cfg.Dir. The error wraps ErrCorrupt if the log is corrupt or missing, and ErrInvalid if it
+// has a newer format.
 func OpenOffline(cfg Config) (*Offline, error) {
 	cfg = cfg.withDefaults()
 	cfg.FS = diskio.ReadOnly(cfg.FS)
@@ -57,7 +57,7 @@ func (s *Store) openToRead() error {
 	return cmp.Or(s.fence.Err(), err)
 }
 
-// Close ends reading.
+// Close closes the log.
 func (r *Offline) Close() error { return diskio.Typed("close raft log", r.s.closeEngine()) }
 
 // Replicas returns the replicas that were started on the node and not removed.
@@ -83,7 +83,7 @@ func (r *Offline) Replicas() ([]ReplicaLog, error) {
 	return all, diskio.Typed("read raft log", err)
 }
 
-// load reads what there is of a replica beside its entries.
+// load fills in the hard state, the snapshot record and the range of entries of a replica.
 func (r *Offline) load(l *ReplicaLog) error {
 	if _, err := r.s.get(nodeKey(kindState, l.NodeInfo), &l.State); err != nil {
 		return err
@@ -104,8 +104,8 @@ func (r *Offline) load(l *ReplicaLog) error {
 	return err
 }
 
-// Entries calls fn for the entries of a replica from an index on, in order and without a
-// gap, until it returns an error. fn may keep an entry.
+// Entries calls fn for the consecutive entries of a replica that start at index from. It stops at a gap, or when fn returns an
+// error. fn may retain an entry.
 func (r *Offline) Entries(id raftio.NodeInfo, from uint64, fn func(raftpb.Entry) error) error {
 	next := from
 	var failed error
@@ -128,8 +128,8 @@ func (r *Offline) Entries(id raftio.NodeInfo, from uint64, fn func(raftpb.Entry)
 	return diskio.Typed("read raft log", err)
 }
 
-// Before returns the first of the entries that end with an index, if these are to be at most
-// so many and have about so many bytes. It is index+1 if there is none.
+// Before walks backward from index, and returns the first index of the consecutive entries that end there. It stops after the
+// given number of entries, or once they reach the given number of bytes. It returns index+1 if there is no entry at index.
 func (r *Offline) Before(id raftio.NodeInfo, index uint64, entries, bytes int) (first uint64, err error) {
 	defer diskio.RecoverPanic(r.s.cfg.Logger, "read", &err)
 	it, err := r.s.db.NewIter(&pebble.IterOptions{LowerBound: entryKey(id, 0), UpperBound: afterEntry(id, index)})

@@ -25,9 +25,9 @@ import (
 // formatVersion is the format of a directory. Directories of other formats are refused.
 const formatVersion = 2
 
-// StepWorkers is the number of step workers that a NodeHost with a Store must have;
-// dragonboat binds a directory to it. While one waits for an fsync the other makes the next
-// batch. More would only make the batches smaller.
+// StepWorkers is the number of step workers, dragonboat's goroutines that run raft and save the log, that a NodeHost with a Store
+// must have. dragonboat does not let the number change for an existing directory. While one worker waits for an fsync, the other
+// builds the next batch. More workers would only make the batches smaller.
 const StepWorkers = 2
 
 // The layout of a directory.
@@ -39,7 +39,7 @@ const (
 const (
 	// formatMagic is the first word of the format file.
 	formatMagic = "raftlog"
-	// maxFormatBytes bounds what is read of it.
+	// maxFormatBytes bounds how much of the format file is read.
 	maxFormatBytes = 256
 )
 
@@ -53,25 +53,23 @@ type Config struct {
 	FS  vfs.FS
 	// Logger receives what happens in the background; nil discards it.
 	Logger *slog.Logger
-	// Fence is tripped when the disk fails. Once it is down, by whatever cause, nothing is
-	// written and every call blocks until release. nil: the store makes its own.
+	// Fence is tripped when the disk fails. Once it has tripped, for whatever reason, nothing is written and every call blocks
+	// until Release. If it is nil, the store creates its own.
 	Fence *diskio.Fence
-	// Findings hears of files that are lost or damaged while the store is open; nil: nobody does.
+	// Findings collects the files that are found missing or corrupt while the store is open. It may be nil.
 	Findings *diskio.Findings
-	// Relieve frees some space that the node holds, and reports whether there was any. The log has
-	// votes, without which a full disk could not even be read. nil frees none.
+	// Relieve frees some of the disk space that the node has reserved, and reports whether there was any. The log needs that space for
+	// votes: without a leader, a cluster with full disks could not even serve reads. It may be nil.
 	Relieve func() bool
-	// DiskFull reports whether the disk is below its reserve, so that flushes and compactions must not rest. It must not block,
-	// and may be nil.
+	// DiskFull reports whether free disk space is below the reserve, in which case flushes and compactions are not throttled. It must
+	// not block, and may be nil.
 	DiskFull func() bool
-	// MemTableBytes is the size of a memtable, brought to between minMemTableBytes and
-	// maxMemTableBytes; 0 means the largest.
+	// MemTableBytes is the size of a memtable, clamped between minMemTableBytes and maxMemTableBytes; 0 means the maximum.
 	MemTableBytes int64
-	// Node is the name by which memtables are staggered, see diskio.Stagger.
+	// Node is the node's name. It varies the memtable size slightly, so that nodes do not flush at the same time (diskio.Stagger).
 	Node string
-	// Durable is called before the record of a snapshot is saved that a replica has taken. It
-	// returns once what the replica had applied is on the disk; its failure is that of the
-	// store. nil is for state machines that sync themselves.
+	// Durable is called before the store records a snapshot that a local replica has taken. It returns once everything that the
+	// replica has applied is on disk. An error fences the store. It may be nil if the state machines sync their own data.
 	Durable func(shard, replica uint64) error
 	// AfterSave is called at the end of each SaveRaftState, also of one without updates, and with no lock of the store held.
 	// It may call Probe, but must not block otherwise. It may be nil.
@@ -79,15 +77,15 @@ type Config struct {
 	// OnStall is called once for each SaveRaftState or Probe that is still running after 100 ms, on a goroutine of its own.
 	// It must not block, and may be nil.
 	OnStall func()
-	// ClusterFormat is the format with which the node's directory is marked. See mayHaveExciseGaps.
+	// ClusterFormat is the cluster format that is recorded in the node's data directory. See mayHaveExciseGaps.
 	ClusterFormat int
 
-	// deadBytes is how much must have died at least to be worth a round of the reclaimer; tests have smaller logs.
+	// deadBytes is the least size of removed entries for which the reclaimer compacts. Tests lower it, because their logs are small.
 	deadBytes uint64
-	// deadShare is the part of the files, one in so many bytes, that must be dead to be worth a round; tests want more rounds.
+	// deadShare overrides the constant of that name, for tests that want the reclaimer to compact more often.
 	deadShare uint64
-	// commitLag is how many entries the commit index on disk may be behind; tests
-	// change it. Each record of it is an insert into the memtable.
+	// commitLag is how many entries the commit index on disk may lag behind. The lag saves work, because each write of the index is
+	// an insert into the memtable. Tests change it.
 	commitLag uint64
 }
 
@@ -143,7 +141,8 @@ func Open(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// Waiting returns what a write to the log waits for, such as space within a quota or a file descriptor; nil if none waits.
+// Waiting returns the error that is holding up a write to the log, such as an exceeded disk quota or a lack of file descriptors. It
+// returns nil if no write is held up.
 func (s *Store) Waiting() error {
 	if err := s.fs.Waiting(); err != nil {
 		return diskio.Typed("raft log writes are paused", err)
@@ -172,7 +171,8 @@ func newStore(cfg Config) *Store {
 
 func (s *Store) isDiskFull() bool { return s.cfg.DiskFull != nil && s.cfg.DiskFull() }
 
-// openEngine opens the engine. Without a format file there must be none yet, since that is written last.
+// openEngine opens the engine, or creates it if the directory has no format file. That file is written last, so a directory
+// without it has never been used.
 func (s *Store) openEngine() error {
 	fresh, err := checkFormat(s.fs, s.cfg.Dir)
 	if err != nil {
@@ -200,12 +200,13 @@ func (s *Store) engineConfig(fresh, readOnly bool) diskio.EngineConfig {
 	}
 }
 
-// mayHaveExciseGaps reports whether a release up to 0.6.0 may have been the last to write the log. Those releases write during an
-// excise. A directory gets base.Format070 only from a later release that has opened the log, which empties the write-ahead logs.
+// mayHaveExciseGaps reports whether the sequence numbers in the write-ahead logs may have legitimate gaps (see Store.excise). Releases
+// up to 0.6.0 write during an excise, and so can leave such gaps. A directory gets base.Format070 only from a later release that has
+// opened the log, which empties the write-ahead logs.
 func (s *Store) mayHaveExciseGaps() bool { return s.cfg.ClusterFormat < base.Format070 }
 
-// finishCreation writes the format file. Before that it makes the engine begin its second log: the
-// first one has an older format, in which corruption looks like a torn end; see diskio.CheckLogs.
+// finishCreation writes the format file. It first flushes, so that the engine starts its second write-ahead log: the first one has
+// an older format, in which corruption looks like a torn final write; see diskio.CheckLogs.
 func (s *Store) finishCreation() error {
 	err := s.db.Flush()
 	if err == nil {
@@ -214,7 +215,7 @@ func (s *Store) finishCreation() error {
 	return diskio.Typed("create the raft log", err)
 }
 
-// start starts what runs as long as the store is open.
+// start starts the background goroutines: the reclaimer, and the scrubber that checks the files for corruption.
 func (s *Store) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
@@ -253,7 +254,7 @@ func checkFormat(fsys vfs.FS, dir string) (fresh bool, err error) {
 	return false, diskio.Typed("read "+formatFile, err)
 }
 
-// mendFormat writes the format file and its copy anew unless both are sound. The log opens without that.
+// mendFormat rewrites the format file and its copy if one of them is missing or corrupt. It ignores errors, since one intact file is enough.
 func mendFormat(fsys vfs.FS, dir string) {
 	path := fsys.PathJoin(dir, formatFile)
 	if file, err := diskio.ReadTwice(fsys, path, maxFormatBytes, decodeFormat); err == nil && !file.Same() {
@@ -261,8 +262,7 @@ func mendFormat(fsys vfs.FS, dir string) {
 	}
 }
 
-// Create implements config.LogDBFactory. The store lies where it was opened;
-// the directories of the NodeHost are not used.
+// Create implements config.LogDBFactory. It returns the already open store, and ignores the directories of the NodeHost.
 func (s *Store) Create(config.NodeHostConfig, config.LogDBCallback, []string, []string) (raftio.ILogDB, error) {
 	return s, s.fence.Err()
 }

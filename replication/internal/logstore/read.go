@@ -51,11 +51,10 @@ func (s *Store) scan(from, to []byte, fn func(key, value []byte) (more bool, err
 			return err
 		}
 	}
-	return nil // Close returns what ended the iteration
+	return nil // the deferred Close returns any error of the iteration
 }
 
-// bounds returns the first entry of a replica at or behind index, and its last
-// one.
+// bounds returns the indexes of a replica's first entry at or after index, and of its last entry.
 func (s *Store) bounds(id raftio.NodeInfo, index uint64) (first, last uint64, found bool, err error) {
 	defer diskio.RecoverPanic(s.cfg.Logger, "read", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: entryKey(id, index), UpperBound: afterEntry(id, math.MaxUint64)})
@@ -76,8 +75,7 @@ func (s *Store) bounds(id raftio.NodeInfo, index uint64) (first, last uint64, fo
 // Name implements raftio.ILogDB and config.LogDBFactory. It is stored by NodeHost and never changes.
 func (s *Store) Name() string { return "distributedcache-pebble" }
 
-// BinaryFormat implements raftio.ILogDB. It is stored by NodeHost and never
-// changes; see formatVersion for what does.
+// BinaryFormat implements raftio.ILogDB. NodeHost stores it, so it never changes. formatVersion versions the directory instead.
 func (s *Store) BinaryFormat() uint32 { return 1 }
 
 // ListNodeInfo implements raftio.ILogDB: the replicas with bootstrap info.
@@ -115,9 +113,8 @@ func (s *Store) GetSnapshot(shard, replica uint64) (snapshot raftpb.Snapshot, er
 	return snapshot, err
 }
 
-// ReadRaftState implements raftio.ILogDB: the hard state and the range of
-// entries at or behind lastIndex, which is the index of the snapshot. Without
-// entries behind it, that is where the log begins.
+// ReadRaftState implements raftio.ILogDB. It returns the hard state and the range of entries from lastIndex on, which is the index
+// of the snapshot. If no entry follows lastIndex, the range is empty and starts at lastIndex.
 func (s *Store) ReadRaftState(shard, replica, lastIndex uint64) (raftio.RaftState, error) {
 	if err := s.enter(); err != nil {
 		return raftio.RaftState{}, err
@@ -139,10 +136,9 @@ func (s *Store) Appended() uint64 { return s.appended.Load() }
 // Syncs returns the measurements of the syncs of the engine.
 func (s *Store) Syncs() *diskio.Syncs { return s.fs.Syncs() }
 
-// Term returns the newest term that a replica has taken part in, as this store has
-// it or is about to: the replica has not voted in a later one, since it votes only
-// after that is saved. known is false for a replica that was not used since the store
-// was opened, or of which the store has no state.
+// Term returns the newest term of a replica that the store has saved or is saving. The replica has not voted in a later term,
+// because it sends a vote only after saving it. known is false if the replica was not used since the store was opened, or has no
+// hard state.
 func (s *Store) Term(shard, replica uint64) (term uint64, known bool) {
 	n, _ := s.loadedReplica(shard, replica)
 	n.mu.Lock()
@@ -167,16 +163,15 @@ func (s *Store) DurableIndex(shard, replica uint64) uint64 {
 	return n.durable
 }
 
-// LastIndex returns the last entry that the log of a replica has or a snapshot of it covers.
-// known is false for a replica that was not used since the store was opened. It takes no
-// lock that is held during work of the engine.
+// LastIndex returns the index of the last entry that is in a replica's log or is covered by its snapshot. known is false if the
+// replica was not used since the store was opened. LastIndex takes no lock that is held across calls of the engine.
 func (s *Store) LastIndex(shard, replica uint64) (last uint64, known bool) {
 	n, known := s.loadedReplica(shard, replica)
 	return n.lastIndex.Load(), known
 }
 
-// Contradicts reports whether a replica knows an entry of an earlier term to be committed at an index. It reads no entry, and so
-// judges only terms that are later than the whole log.
+// Contradicts reports whether an entry with this index and term conflicts with an entry that the replica knows to be committed. It
+// reads no entry, so it detects a conflict only if term is later than every term in the log.
 func (s *Store) Contradicts(shard, replica, index, term uint64) bool {
 	n, _ := s.loadedReplica(shard, replica)
 	n.mu.Lock()
@@ -184,10 +179,9 @@ func (s *Store) Contradicts(shard, replica, index, term uint64) bool {
 	return index > 0 && index <= min(n.state.Commit, n.lastIndex.Load()) && term > max(n.lastTerm, n.snapshotTerm)
 }
 
-// SetApplied raises the commit index of a replica to what its state machine has applied; the one on
-// disk may be behind. It must be called before the replica starts. dragonboat sends no snapshot until
-// a restarted replica has applied as much as before, and for that it could need the very replica that
-// waits for the snapshot.
+// SetApplied raises the commit index of a replica to the index that its state machine has applied, because the stored commit index
+// may lag. It must be called before the replica starts. Otherwise a deadlock is possible: dragonboat sends no snapshot until a
+// restarted replica has applied as much as before, and committing that much could need the very replica that waits for the snapshot.
 func (s *Store) SetApplied(shard, replica, index uint64) error {
 	if err := s.enter(); err != nil {
 		return err
@@ -244,7 +238,7 @@ func (s *Store) readState(id raftio.NodeInfo, lastIndex uint64) (rs raftio.RaftS
 		return rs, false, err
 	}
 	n.mu.Lock()
-	rs.State = n.state // its commit index may not be written
+	rs.State = n.state // its commit index may be ahead of the stored one
 	n.mu.Unlock()
 	rs.FirstIndex = lastIndex
 	first, last, some, err := s.bounds(id, lastIndex)
@@ -254,16 +248,14 @@ func (s *Store) readState(id raftio.NodeInfo, lastIndex uint64) (rs raftio.RaftS
 	return rs, true, err
 }
 
-// maxReadBytes bounds what one read returns, if its caller would take some part
-// of what is there. Dragonboat asks for up to 64 MiB, for each message to a
-// follower that lags behind, of which there may be many at a time.
+// maxReadBytes bounds the result of one read, if the caller accepts a partial result. dragonboat asks for up to 64 MiB for each
+// message to a lagging follower, and there may be many such messages at a time.
 const maxReadBytes = 1 << 20
 
-// IterateEntries implements raftio.ILogDB: it appends the entries in
-// [low, high) that follow each other without a gap, and adds their sizes. Like
-// its callers expect, it ends with the entry that takes the size over maxSize. If
-// it ends earlier, it says that it did not. One entry with a maxSize of 0 is a question
-// for its term.
+// IterateEntries implements raftio.ILogDB. It appends the consecutive entries in [low, high) to entries, and adds their sizes to
+// size. As its callers expect, it stops after the entry that takes size over maxSize. If it stops earlier because of maxReadBytes,
+// it reports a size above maxSize, so that the caller accepts the shorter result. A request for a single entry with a maxSize of 0
+// needs only that entry's term; see termOfLast.
 func (s *Store) IterateEntries(
 	entries []raftpb.Entry, size, shard, replica, low, high, maxSize uint64,
 ) ([]raftpb.Entry, uint64, error) {
@@ -307,9 +299,8 @@ func (s *Store) IterateEntries(
 	return entries, size, nil
 }
 
-// termOfLast returns the term of an entry if it is the last one of a replica, else 0. raft reads
-// that entry, of any size, to log that it drops a request, of which there are thousands while
-// a shard has no leader. It wants one entry and no more, by which such a read is known.
+// termOfLast returns the term of the entry at index if that is the replica's last entry, and 0 otherwise. It avoids a costly read:
+// raft fetches the last entry, however large, just to log that it drops a request, and it drops thousands while a group has no leader.
 func (s *Store) termOfLast(id raftio.NodeInfo, index uint64) uint64 {
 	n, _ := s.loadedReplica(id.ShardID, id.ReplicaID)
 	n.mu.Lock()

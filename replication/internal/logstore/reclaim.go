@@ -14,25 +14,23 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// deadShare is the part of the files, one in so many bytes, that must be dead
-// to be worth a round. While much is written the engine's own merges keep it
-// lower than that.
+// deadShare sets when the reclaimer compacts: at least 1/deadShare of the bytes in the files must be dead. Under heavy writes, the
+// engine's own compactions keep the fraction lower than that.
 const deadShare = 3
 
 // These bound the reclaimer's share of the disk.
 const (
-	// ReclaimInterval is the least time between two rounds.
+	// ReclaimInterval is the minimum time between two rounds of the reclaimer.
 	ReclaimInterval = 5 * time.Second
-	// pauseFactor is how long the reclaimer rests after a compaction, as a multiple of its duration.
+	// pauseFactor is how long the reclaimer pauses after a compaction, as a multiple of the compaction's duration.
 	pauseFactor = 3
 )
 
-// reclaimer knows which entries are dead and have not been reclaimed. While
-// entries are written the engine reclaims most of them itself; the rounds of
-// the reclaimer reclaim what is left behind when fewer are.
+// reclaimer tracks dead entries, which were removed from the log but still take disk space. While entries are being written, the
+// engine's own compactions reclaim most of that space. The reclaimer runs in rounds, and reclaims what remains when writes slow down.
 type reclaimer struct {
 	mu    sync.Mutex
-	dirty map[raftio.NodeInfo]uint64 // the last dead entry of a replica
+	dirty map[raftio.NodeInfo]uint64 // the index of each replica's last dead entry
 	next  chan struct{}              // closed at the end of the next round
 	wake  chan struct{}              // capacity 1: a round is wanted
 }
@@ -60,7 +58,7 @@ func (c *reclaimer) wait(ctx context.Context) bool {
 	}
 }
 
-// begin starts a round: what is dirty, and the channel to close at its end.
+// begin starts a round. It takes and returns the dirty map, and the channel to close when the round is over.
 func (c *reclaimer) begin() (map[raftio.NodeInfo]uint64, chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,7 +67,7 @@ func (c *reclaimer) begin() (map[raftio.NodeInfo]uint64, chan struct{}) {
 	return dirty, done
 }
 
-// putBack takes back what a round left for a later one.
+// putBack restores the dead entries that a round did not reclaim, for a later round.
 func (c *reclaimer) putBack(dirty map[raftio.NodeInfo]uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -78,8 +76,8 @@ func (c *reclaimer) putBack(dirty map[raftio.NodeInfo]uint64) {
 	}
 }
 
-// CompactEntriesTo implements raftio.ILogDB. The channel is closed when the
-// space was reclaimed or is too little to be worth it.
+// CompactEntriesTo implements raftio.ILogDB. The channel is closed when the space has been reclaimed, or was found too small to be
+// worth reclaiming.
 func (s *Store) CompactEntriesTo(shard, replica, index uint64) (done <-chan struct{}, err error) {
 	err = s.do("compact", func() error {
 		done = s.reclaimer.add(raftio.NodeInfo{ShardID: shard, ReplicaID: replica}, index)
@@ -97,14 +95,14 @@ func (s *Store) reclaim(ctx context.Context) {
 	close(done)
 }
 
-// runRound runs a round, and tells those who wait for it.
+// runRound runs a round, and wakes the callers that wait for it.
 func (s *Store) runRound(ctx context.Context) {
 	dirty, done := s.reclaimer.begin()
 	s.reclaimer.putBack(s.round(ctx, dirty))
 	close(done)
 }
 
-// round reclaims what is dead, if it is enough, and returns what it left.
+// round reclaims the space of the dead entries. If they are too few to be worth it, it returns them instead.
 func (s *Store) round(ctx context.Context, dirty map[raftio.NodeInfo]uint64) map[raftio.NodeInfo]uint64 {
 	var dead uint64
 	bytes := make(map[raftio.NodeInfo]uint64)
@@ -129,7 +127,7 @@ func (s *Store) round(ctx context.Context, dirty map[raftio.NodeInfo]uint64) map
 	return nil
 }
 
-// entryBytes estimates what the files hold of entries up to index.
+// entryBytes estimates the disk space of a replica's entries up to index.
 func (s *Store) entryBytes(id raftio.NodeInfo, index uint64) uint64 {
 	n, err := s.db.EstimateDiskUsage(entryKey(id, 0), afterEntry(id, index))
 	if err != nil {
@@ -138,7 +136,7 @@ func (s *Store) entryBytes(id raftio.NodeInfo, index uint64) uint64 {
 	return n
 }
 
-// compactRange frees the space of the entries up to index, which take so many bytes.
+// compactRange frees the space of a replica's entries up to index. bytes is their estimated size.
 func (s *Store) compactRange(ctx context.Context, id raftio.NodeInfo, index, bytes uint64) {
 	var err error
 	defer func() {
@@ -155,8 +153,8 @@ func (s *Store) compactRange(ctx context.Context, id raftio.NodeInfo, index, byt
 	}
 }
 
-// dropFiles drops the files that hold only dead entries of a replica. A compaction would read them all at full speed, since it
-// rests only when it writes. The deletion of the last dead entry stays, so that a compaction rewrites the file that is partly dead.
+// dropFiles drops the files that hold only dead entries of a replica. A compaction would read them all at full speed, since it is
+// throttled only when it writes. The tombstone of the last dead entry stays, so that a compaction rewrites the file that is partly dead.
 func (s *Store) dropFiles(ctx context.Context, id raftio.NodeInfo) (err error) {
 	if err := s.db.Flush(); err != nil { // otherwise the excise flushes, and writes wait for it
 		return err
@@ -167,7 +165,7 @@ func (s *Store) dropFiles(ctx context.Context, id raftio.NodeInfo) (err error) {
 	s.loading.Lock()
 	defer s.loading.Unlock()
 	n, loaded := s.loadedReplica(id.ShardID, id.ReplicaID)
-	if !loaded { // it was removed, and must not be listed again
+	if !loaded { // the replica was removed, and must not be cached again, or List would return it
 		if n, err = s.loadReplica(id); err != nil {
 			return err
 		}
@@ -181,8 +179,8 @@ func (s *Store) dropFiles(ctx context.Context, id raftio.NodeInfo) (err error) {
 	return s.excise(ctx, pebble.KeyRange{Start: entryKey(id, 0), End: entryKey(id, lastDead)})
 }
 
-// excise removes a range from the files. That takes a sequence number which is in no write-ahead log, so writes wait until the
-// manifest has the number. Otherwise a power loss would leave a gap that looks like a lost write.
+// excise removes a key range from the table files without rewriting them. That takes a sequence number which is in no write-ahead
+// log, so writes wait until the manifest has the number. Otherwise a power loss would leave a gap that looks like a lost write.
 func (s *Store) excise(ctx context.Context, span pebble.KeyRange) error {
 	s.sequencing.Lock()
 	defer s.sequencing.Unlock()
@@ -192,7 +190,7 @@ func (s *Store) excise(ctx context.Context, span pebble.KeyRange) error {
 	return nil
 }
 
-// lastDead returns the index up to which the deletion of all entries is written; 0 if there is none. The caller holds n.mu.
+// lastDead returns the index up to which the deletion of all entries has been written, or 0 if there is none. The caller holds n.mu.
 func (n *replicaState) lastDead() uint64 {
 	switch {
 	case n.resetting:

@@ -25,7 +25,7 @@ func (s *Store) SaveRaftState(updates []raftpb.Update, worker uint64) error {
 	}
 	save, err := s.timeSave(worker, func() (synced bool, err error) {
 		if len(updates[0].EntriesToSave) > 0 {
-			s.yielder.Yield() // the goroutines that send these entries are ready on this processor, and would wait for the sync
+			s.yielder.Yield() // let the goroutines that send these entries run first, or they would wait on this processor for the sync
 		}
 		return s.save(updates)
 	})
@@ -34,8 +34,8 @@ func (s *Store) SaveRaftState(updates []raftpb.Update, worker uint64) error {
 	return err
 }
 
-// Probe measures the disk with a save that syncs but changes nothing. It blocks as SaveRaftState does, and only that worker may
-// call it. It does nothing on a full disk, where a write may wait for space although the node could still serve reads.
+// Probe measures the disk with a save that syncs but changes nothing. It blocks as SaveRaftState does, and only the given step worker
+// may call it. It does nothing on a full disk, where a write may wait for space although the node could still serve reads.
 func (s *Store) Probe(worker uint64) Save {
 	save, _ := s.timeSave(worker, func() (synced bool, err error) { // the only error is that of a closed store
 		if s.isDiskFull() {
@@ -67,8 +67,9 @@ func (s *Store) timeSave(worker uint64, write func() (synced bool, err error)) (
 	return save, err
 }
 
-// While one worker waits for a sync, the other one queues the next. So each save takes two syncs, unless both workers share one.
-// A slow disk therefore rests after each sync, for the worker that has just been released to make its next batch.
+// While one step worker waits for a sync, the other one queues the next sync. So each save takes two syncs, unless both workers share
+// one. Once a save takes slowSync, the engine therefore pauses after each sync, so that the worker that was just released can add its
+// next batch. The pause is 1/syncsPerGap of the duration of the last save, and at most maxSyncGap.
 const (
 	slowSync    = 100 * time.Millisecond
 	syncsPerGap = 32
@@ -86,7 +87,7 @@ func (s *Store) syncGap() time.Duration {
 // Save describes a call of SaveRaftState or Probe.
 type Save struct {
 	Worker  uint64          // the step worker that made the call
-	Updates []raftpb.Update // lent for the call
+	Updates []raftpb.Update // valid only during the call of Config.AfterSave
 	Ended   time.Time
 	Took    time.Duration
 	Synced  bool
@@ -137,7 +138,7 @@ func idOf(u *raftpb.Update) raftio.NodeInfo {
 	return raftio.NodeInfo{ShardID: u.ShardID, ReplicaID: u.ReplicaID}
 }
 
-// save reports whether the updates have needed a sync.
+// save writes the updates in one batch, and reports whether they needed a sync.
 func (s *Store) save(updates []raftpb.Update) (durable bool, err error) {
 	defer diskio.RecoverPanic(s.cfg.Logger, "save raft state", &err)
 	b := s.db.NewBatch()
@@ -153,7 +154,7 @@ func (s *Store) save(updates []raftpb.Update) (durable bool, err error) {
 		}
 		durable = durable || must
 	}
-	if err := s.commit(b, durable); err != nil || !durable || s.fence.Err() != nil { // the engine does not see failed syncs
+	if err := s.commit(b, durable); err != nil || !durable || s.fence.Err() != nil { // a failed sync trips the fence, and is hidden from the engine
 		return durable, err
 	}
 	return true, s.markDurable(updates)
@@ -205,7 +206,7 @@ func (s *Store) saveSnapshots(updates []raftpb.Update) error {
 	})
 }
 
-// commit writes a batch; one that holds nothing costs nothing.
+// commit writes a batch, and waits for its sync if durable is set. An empty batch is skipped.
 func (s *Store) commit(b *pebble.Batch, durable bool) error {
 	if b.Empty() {
 		return nil
@@ -232,7 +233,7 @@ func (s *Store) apply(b *pebble.Batch, durable bool) error {
 	return s.db.Apply(b, pebble.NoSync)
 }
 
-// putUpdate adds an update to a batch and reports whether that must be durable.
+// putUpdate adds an update to a batch, and reports whether the batch must be synced.
 func (s *Store) putUpdate(b *pebble.Batch, u *raftpb.Update) (durable bool, err error) {
 	n, err := s.replica(idOf(u))
 	if err != nil {
@@ -260,11 +261,10 @@ func (s *Store) putUpdate(b *pebble.Batch, u *raftpb.Update) (durable bool, err 
 // publishLastIndex sets lastIndex. The caller holds n.mu, or has the only pointer to n.
 func (n *replicaState) publishLastIndex() { n.lastIndex.Store(max(n.last, n.snapshot)) }
 
-// mustWriteCommit reports whether the last commit index that was written does not cover a
-// change of the members that is committed. After a restart a replica goes by the members
-// that it knows to be committed: by older ones it could be elected by those of long ago,
-// or wait for the vote of one that is gone. entries are new; if they change the members,
-// the change before them is committed. The caller holds n.mu.
+// mustWriteCommit reports whether the commit index must be written now, because the stored one does not cover a committed membership
+// change. After a restart, a replica uses the membership that it knows to be committed. With an outdated one, it could be elected by
+// former members, or wait for the vote of a removed member. entries are the newly appended entries; a membership change among them
+// implies that the previous change is committed. The caller holds n.mu.
 func (n *replicaState) mustWriteCommit(entries []raftpb.Entry) bool {
 	hidden := n.hidesChange()
 	for i := range entries {
@@ -276,14 +276,13 @@ func (n *replicaState) mustWriteCommit(entries []raftpb.Entry) bool {
 	return hidden || n.hidesChange()
 }
 
-// hidesChange reports whether a change of the members may be committed beyond the commit index that
-// was written. The caller holds n.mu.
+// hidesChange reports whether a membership change may be committed beyond the stored commit index. The caller holds n.mu.
 func (n *replicaState) hidesChange() bool {
 	return n.commit < min(n.loaded, n.state.Commit) || n.commit < n.configChange && n.configChange <= n.state.Commit
 }
 
-// putState adds the hard state if term or vote are others than in the last one, or if
-// the commit index has gone so far ahead of it. The caller holds n.mu.
+// putState adds the hard state to the batch if the term or the vote has changed, or if the commit index is at least commitLag ahead
+// of the stored one. The caller holds n.mu.
 func (n *replicaState) putState(b *pebble.Batch, u *raftpb.Update, commitLag uint64) (durable bool, err error) {
 	if raftpb.IsEmptyState(u.State) || raftpb.IsStateEqual(u.State, n.state) {
 		return false, nil
@@ -305,9 +304,9 @@ func (n *replicaState) writeState(b *pebble.Batch, id raftio.NodeInfo) error {
 	return finishRecord(op, &n.state)
 }
 
-// putSnapshot adds the record of a snapshot if it is newer than the last one. What it
-// covers is committed, but the hard state is not updated here: snapshots are saved concurrently with
-// the steps of raft, and the later batch could have the older term. Readers of the hard state raise it. The caller holds n.mu.
+// putSnapshot adds the record of a snapshot to the batch, if it is newer than the last one. The entries that it covers are committed,
+// but the hard state is not updated here: snapshots are saved concurrently with raft's steps, so the later batch could carry the older
+// term. Instead, loadReplica raises the commit index. The caller holds n.mu.
 func (n *replicaState) putSnapshot(b *pebble.Batch, u *raftpb.Update) error {
 	if u.Snapshot.Index <= n.snapshot {
 		return nil
@@ -320,8 +319,8 @@ func (n *replicaState) putSnapshot(b *pebble.Batch, u *raftpb.Update) error {
 	return b.Set(nodeKey(kindSnapshot, idOf(u)), value, nil)
 }
 
-// installSnapshot adds the record of a snapshot that was received and replaces
-// the log: none of its entries may be seen again. The caller holds n.mu.
+// installSnapshot adds the record of a received snapshot to the batch. The snapshot replaces the log, so all entries are removed.
+// The caller holds n.mu.
 func (n *replicaState) installSnapshot(b *pebble.Batch, u *raftpb.Update) error {
 	if err := n.putSnapshot(b, u); err != nil {
 		return err
@@ -329,7 +328,7 @@ func (n *replicaState) installSnapshot(b *pebble.Batch, u *raftpb.Update) error 
 	return n.removeAll(b, idOf(u), u.Snapshot.Index+1)
 }
 
-// removeAll removes all entries; the next one will be first. The caller holds n.mu.
+// removeAll removes all entries. first is the index that the next entry will have. The caller holds n.mu.
 func (n *replicaState) removeAll(b *pebble.Batch, id raftio.NodeInfo, first uint64) error {
 	empty := n.first > n.last
 	n.first, n.last, n.lastTerm, n.size = first, first-1, 0, sizeIndex{}
@@ -340,13 +339,12 @@ func (n *replicaState) removeAll(b *pebble.Batch, id raftio.NodeInfo, first uint
 	return b.DeleteRange(entryKey(id, 0), afterEntry(id, math.MaxUint64), nil)
 }
 
-// putEntries adds entries, which follow or replace those that are there. Those
-// behind the last of them were proposed in a term that lost and are removed.
-// The caller holds n.mu.
+// putEntries adds entries that follow or overwrite the stored ones. Stored entries after the last new one come from a deposed leader,
+// and are removed. The caller holds n.mu.
 func (n *replicaState) putEntries(b *pebble.Batch, u *raftpb.Update) error {
 	id, entries := idOf(u), u.EntriesToSave
 	first, last := entries[0].Index, entries[len(entries)-1].Index
-	if first > n.last+1 || first < n.first { // unreachable from the new ones, or behind them
+	if first > n.last+1 || first < n.first { // the new entries leave a gap after the stored ones, or start before them
 		if err := n.removeAll(b, id, first); err != nil {
 			return err
 		}
@@ -368,7 +366,7 @@ func (n *replicaState) putEntries(b *pebble.Batch, u *raftpb.Update) error {
 	return nil
 }
 
-// finish encodes a record into the value of op, which has its exact size.
+// finishRecord encodes a record into the value of op, which must have exactly the right size, and finishes op.
 func finishRecord(op *pebble.DeferredBatchOp, m interface{ MarshalTo([]byte) (int, error) }) error {
 	op.Value[0] = recordVersion
 	n, err := m.MarshalTo(op.Value[1:])
@@ -403,7 +401,7 @@ func putBootstrap(b *pebble.Batch, id raftio.NodeInfo, bootstrap *raftpb.Bootstr
 	return b.Set(nodeKey(kindBootstrap, id), value, nil)
 }
 
-// write commits a batch that fill fills.
+// write creates a batch, lets fill add to it, and commits it.
 func (s *Store) write(durable bool, fill func(b *pebble.Batch) error) (err error) {
 	defer diskio.RecoverPanic(s.cfg.Logger, "write", &err)
 	b := s.db.NewBatch()
@@ -414,9 +412,8 @@ func (s *Store) write(durable bool, fill func(b *pebble.Batch) error) (err error
 	return s.commit(b, durable)
 }
 
-// RemoveEntriesTo implements raftio.ILogDB. It is not synced: entries that are
-// back after a crash lie before the snapshot that made them superfluous, which
-// is durable. The space they took is reclaimed in the background.
+// RemoveEntriesTo implements raftio.ILogDB. The removal is not synced: entries that reappear after a crash are covered by a durable
+// snapshot, and do no harm. Their space is reclaimed in the background.
 func (s *Store) RemoveEntriesTo(shard, replica, index uint64) error {
 	id := raftio.NodeInfo{ShardID: shard, ReplicaID: replica}
 	return s.do("remove entries", func() error { return s.removeEntries(id, index) })
@@ -443,8 +440,7 @@ func (s *Store) removeEntries(id raftio.NodeInfo, index uint64) error {
 	return nil
 }
 
-// RemoveNodeData implements raftio.ILogDB. When it returns, it is durable that
-// nothing is there.
+// RemoveNodeData implements raftio.ILogDB. It durably removes all records of a replica.
 func (s *Store) RemoveNodeData(shard, replica uint64) error {
 	id := raftio.NodeInfo{ShardID: shard, ReplicaID: replica}
 	return s.do("remove node data", func() error {
@@ -453,8 +449,7 @@ func (s *Store) RemoveNodeData(shard, replica uint64) error {
 	})
 }
 
-// ImportSnapshot implements raftio.ILogDB. No NodeHost runs on the store when
-// it is called, so it may refuse.
+// ImportSnapshot implements raftio.ILogDB. It may return an error, because no NodeHost is running on the store when it is called.
 func (s *Store) ImportSnapshot(snapshot raftpb.Snapshot, replica uint64) error {
 	if snapshot.Type == raftpb.UnknownStateMachine {
 		return fmt.Errorf("%w: raft log: import of a snapshot of an unknown type", base.ErrInvalid)
@@ -474,8 +469,7 @@ func putImported(b *pebble.Batch, id raftio.NodeInfo, snapshot *raftpb.Snapshot)
 		b.Set(nodeKey(kindSnapshot, id), snapshotValue, nil))
 }
 
-// replaceReplica removes all that is there of a replica and writes what fill adds
-// in its place, in one durable step.
+// replaceReplica removes all records of a replica and writes what fill adds in their place, in one durable batch.
 func (s *Store) replaceReplica(id raftio.NodeInfo, fill func(b *pebble.Batch) error) error {
 	s.snapshots.Lock()
 	defer s.snapshots.Unlock()

@@ -9,30 +9,30 @@ import (
 // sizeIndex estimates how many bytes the entries of one replica take up to any index. It keeps a few
 // points and interpolates between them.
 type sizeIndex struct {
-	// points have rising indexes. The first one is the last entry that was removed, the
-	// last one the end of the log; there are none before the first entry.
+	// points are sorted by index. The first is at the last entry that was removed, and the last at the end of the log. The slice is
+	// empty until the first entry is added.
 	points []sizePoint
 }
 
-// sizePoint says that the entries up to index, removed ones included, take so many bytes.
+// sizePoint records the total size of the entries up to index, including those that were removed.
 type sizePoint struct{ index, bytes uint64 }
 
 const (
-	// minPointBytes is the least distance between two points. In longer logs it is the size of the log
-	// divided by pointsPerLog, so that the number of points grows with the logarithm.
+	// minPointBytes is the minimum distance between two points. In longer logs, the distance is the size of the log divided by
+	// pointsPerLog, so that the number of points grows logarithmically.
 	minPointBytes = 4 << 10
 	pointsPerLog  = 64
 )
 
-// newSizeIndex returns the index of entries that take so many bytes in all.
+// newSizeIndex returns the index for the entries from first to last, whose total size is bytes.
 func newSizeIndex(first, last, bytes uint64) sizeIndex {
 	return sizeIndex{points: []sizePoint{{first - 1, 0}, {last, bytes}}}
 }
 
-// bytes returns what the entries take.
+// bytes returns the total size of the entries.
 func (e *sizeIndex) bytes() uint64 { return e.after(0) }
 
-// after returns what the entries behind index take.
+// after returns the size of the entries after index.
 func (e *sizeIndex) after(index uint64) uint64 {
 	if len(e.points) == 0 {
 		return 0
@@ -40,7 +40,7 @@ func (e *sizeIndex) after(index uint64) uint64 {
 	return e.points[len(e.points)-1].bytes - e.upTo(index)
 }
 
-// upTo returns the bytes up to index, at least those that were removed.
+// upTo returns the total size of the entries up to index. All removed entries are always included.
 func (e *sizeIndex) upTo(index uint64) uint64 {
 	at, exact := slices.BinarySearchFunc(e.points, index, func(m sizePoint, index uint64) int { return cmp.Compare(m.index, index) })
 	switch {
@@ -54,7 +54,7 @@ func (e *sizeIndex) upTo(index uint64) uint64 {
 	return low.bytes + uint64(part*float64(high.bytes-low.bytes))
 }
 
-// grow adds entries from first to last, which take so many bytes together.
+// grow adds the entries from first to last, whose total size is bytes.
 func (e *sizeIndex) grow(first, last, bytes uint64) {
 	if len(e.points) == 0 {
 		e.points = append(e.points, sizePoint{first - 1, 0})
@@ -78,7 +78,7 @@ func (e *sizeIndex) removeTo(index uint64) {
 	e.points = slices.Insert(e.points, 0, begin)
 }
 
-// removeFrom removes the entries behind index.
+// removeFrom removes the entries after index.
 func (e *sizeIndex) removeFrom(index uint64) {
 	if len(e.points) == 0 || index >= e.points[len(e.points)-1].index {
 		return
@@ -88,7 +88,7 @@ func (e *sizeIndex) removeFrom(index uint64) {
 	e.points = append(e.points, end)
 }
 
-// indexKeeping returns the first index behind which the entries take at most keep bytes.
+// indexKeeping returns the lowest index such that the entries after it take at most keep bytes.
 func (e *sizeIndex) indexKeeping(keep uint64) uint64 {
 	if len(e.points) == 0 {
 		return 0

@@ -11,8 +11,8 @@ import (
 type Info struct {
 	Shard, Replica uint64
 	Snapshot       uint64 // the index of the newest snapshot
-	// Bytes is about what its entries take, Uncovered what those take that follow the
-	// newest snapshot: a restart reads them again.
+	// Bytes is the approximate size of the entries. Uncovered is the part of it that follows the newest snapshot, which a restart
+	// reads again.
 	Bytes, Uncovered uint64
 }
 
@@ -29,21 +29,20 @@ func (s *Store) List() []Info {
 	return logs
 }
 
-// TruncationIndex returns the entry up to which the log of a replica has to be removed so
-// that at most keep bytes are left, or more if the entry needed and those after it take more; 0 if that is not known, or
-// nothing need be removed.
+// TruncationIndex returns the index up to which a replica's log must be truncated so that at most keep bytes remain. The entries from
+// the index needed on always remain, even if they take more. It returns 0 if the replica is unknown, or nothing need be removed.
 func (s *Store) TruncationIndex(shard, replica, keep, needed uint64) uint64 {
 	n, _ := s.loadedReplica(shard, replica)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	index := min(n.size.indexKeeping(keep), max(n.state.Commit, 1)-1, max(needed, 1)-1) // a snapshot keeps the entry it is of
+	index := min(n.size.indexKeeping(keep), max(n.state.Commit, 1)-1, max(needed, 1)-1) // the entry at which the snapshot is taken must stay
 	if index < n.first {
 		return 0
 	}
 	return index
 }
 
-// BytesAfter returns about what the entries of a replica take that follow an index.
+// BytesAfter returns the approximate size of a replica's entries after index.
 func (s *Store) BytesAfter(shard, replica, index uint64) uint64 {
 	n, _ := s.loadedReplica(shard, replica)
 	n.mu.Lock()
@@ -51,7 +50,7 @@ func (s *Store) BytesAfter(shard, replica, index uint64) uint64 {
 	return n.size.after(index)
 }
 
-// CommittedBytesAfter returns about what the entries of a replica take that follow an index, and that it knows to be committed.
+// CommittedBytesAfter is like BytesAfter, but counts only the entries that the replica knows to be committed.
 func (s *Store) CommittedBytesAfter(shard, replica, index uint64) uint64 {
 	n, _ := s.loadedReplica(shard, replica)
 	n.mu.Lock()
@@ -59,16 +58,16 @@ func (s *Store) CommittedBytesAfter(shard, replica, index uint64) uint64 {
 	return n.size.after(index) - n.size.after(max(index, n.state.Commit))
 }
 
-// DiskBytes returns what the files of the engine take, those included that it keeps to
-// reuse them. It does not ask the engine, which also counts files that are gone.
+// DiskBytes returns the size of the engine's files, including those that it keeps for reuse. It does not use the engine's metrics,
+// which also count files that have been deleted.
 func (s *Store) DiskBytes() int64 { return diskio.BytesBelow(s.cfg.FS, s.engineDir()) }
 
-// logSuffix ends the names of the logs of the engine.
+// logSuffix is the suffix of the engine's write-ahead logs.
 const logSuffix = ".log"
 
-// ReclaimSpace flushes the memtable and deletes logs of the engine. With rewrite it also rewrites the
-// files without the truncated entries, which costs as much as writing all live entries once. It
-// returns early when ctx ends, which must happen before the store closes.
+// ReclaimSpace flushes the memtable and deletes the old write-ahead logs. If rewrite is set, it also rewrites the table files without
+// the truncated entries, which costs as much as writing all live entries once. It returns early when ctx is done. The caller must
+// cancel ctx before it closes the store.
 func (s *Store) ReclaimSpace(ctx context.Context, rewrite bool) {
 	done := make(chan struct{})
 	s.tasks.Go(func() {
@@ -87,13 +86,13 @@ func (s *Store) shrinkFiles(ctx context.Context, rewrite bool) (err error) {
 	defer diskio.RecoverPanic(s.cfg.Logger, "reclaim space", &err)
 	old, err := s.fs.List(s.engineDir())
 	if err != nil {
-		return nil // nothing can be deleted; whether the disk fails shows when it is written
+		return nil // nothing can be deleted; if the disk has failed, the next write will show it
 	}
 	if err := s.db.Flush(); err != nil {
 		return err
 	}
-	// The flush began another log, so those from before it have nothing that is needed, and
-	// no log ever gets their names again. The engine would keep them to reuse their space.
+	// The flush started a new write-ahead log, so the earlier ones hold nothing that is needed, and their names are never used again.
+	// The engine would keep them to reuse their space.
 	for _, name := range old {
 		if strings.HasSuffix(name, logSuffix) {
 			_ = s.fs.Remove(s.fs.PathJoin(s.engineDir(), name))

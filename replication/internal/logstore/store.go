@@ -17,47 +17,45 @@ import (
 	"github.com/distributedcache/cache/internal/diskio"
 )
 
-// Store is the raft log of all shards of one node. It implements
-// raftio.ILogDB, and config.LogDBFactory to hand itself to a NodeHost. All its methods
-// are safe for concurrent use; what is saved for one replica must be saved by one
-// goroutine at a time.
+// Store is the raft log of all groups of one node. It implements raftio.ILogDB, and also config.LogDBFactory, to hand itself to a
+// NodeHost. All its methods are safe for concurrent use, but only one goroutine at a time may save the state of a given replica.
 type Store struct {
 	cfg   Config
 	fence *diskio.Fence
 	fs    *diskio.GuardFS
 	cache *pebble.Cache
 	db    *pebble.DB
-	huge  diskio.HugePages // of db
+	huge  diskio.HugePages // requests huge pages for the memory of db
 	lock  io.Closer
 
-	foundMark uint64 // set by Open
+	foundMark uint64 // the log's mark (see markRecord) when it was opened
 
-	yielder  base.Yielder              // before a sync
+	yielder  base.Yielder              // lets other goroutines run before a sync
 	saving   [StepWorkers]atomic.Int64 // when the running SaveRaftState of each worker began, in Unix nanoseconds, or 0
-	stalls   [StepWorkers]*time.Timer  // call Config.OnStall
+	stalls   [StepWorkers]*time.Timer  // each calls Config.OnStall if its worker's save is slow
 	lastSave atomic.Int64              // the duration of the last SaveRaftState with a sync
 
-	released    chan struct{} // closed by release
+	released    chan struct{} // closed by Release
 	releaseOnce sync.Once
 
-	// Since the store was opened: bytes written, entries read, and the bytes of these.
+	// Counters since the store was opened: bytes written, entries read, and bytes read.
 	appended, entriesRead, bytesRead atomic.Uint64
 
 	reclaimer reclaimer
-	tasks     sync.WaitGroup // the goroutines that compact, and the patrol
+	tasks     sync.WaitGroup // the goroutines that reclaim space, and the scrubber
 	cancel    context.CancelFunc
 
-	// open keeps the engine from being closed under a call.
+	// open is held shared during each call, so that the engine is not closed while a call uses it.
 	open struct {
 		sync.RWMutex
 		closed bool
 	}
 
-	// snapshots is held from comparing the record of a snapshot with the last
-	// one until it is written: it comes from two goroutines of a replica.
+	// snapshots is held from comparing a snapshot record with the previous one until it is written, because two goroutines save the
+	// snapshots of a replica: one those that it takes, and one those that it receives.
 	snapshots sync.Mutex
 
-	// loading is held while the state of a replica is read from the engine. No replica is written before that.
+	// loading is held while the state of a replica is read from the engine. Nothing is written for a replica before its state is loaded.
 	loading sync.Mutex
 
 	// sequencing is held shared while a batch enters the write-ahead log, and exclusively during an excise.
@@ -73,11 +71,11 @@ type Store struct {
 type replicaState struct {
 	mu           sync.Mutex
 	state        raftpb.State
-	commit       uint64 // of the state that was written last
+	commit       uint64 // the stored commit index, which may lag behind state.Commit
 	snapshot     uint64 // the index of the snapshot record; 0 if there is none
 	snapshotTerm uint64
-	// configChange is the last entry that is known to change the members of the group. Any up to
-	// loaded may do so, the last one that the log had when it was read.
+	// configChange is the index of the last entry that is known to be a membership change. loaded is the last index of the log when
+	// it was loaded: the entries up to it were not inspected, so any of them may be a membership change.
 	configChange, loaded uint64
 	// first and last bound the entries; there are none if first > last.
 	first, last uint64
@@ -87,23 +85,22 @@ type replicaState struct {
 	resetting bool
 	// durable is the last entry that is durable.
 	durable uint64
-	// lastIndex is the last entry that the log has or a snapshot covers: what an acknowledgement
-	// of this replica can be about. It is read without mu.
+	// lastIndex is the last entry that is in the log or is covered by a snapshot, and thus the highest index that this replica can
+	// have acknowledged. It is read without mu.
 	lastIndex atomic.Uint64
 }
 
-// Release unblocks the calls that a failure has blocked, and those that a later one
-// would block: they return as if they had succeeded. Call it before closing the
-// NodeHost of the store, when the node can send no more messages and its state
-// machines do not apply. It changes nothing for a store that has not failed.
+// Release unblocks the calls that are blocked because the store has failed, and keeps later calls from blocking. These calls return as
+// if they had succeeded. Call Release before closing the store's NodeHost, once the node can send no more messages and its state
+// machines apply nothing. It has no effect on a store that has not failed.
 func (s *Store) Release() { s.releaseOnce.Do(func() { close(s.released) }) }
 
-// StopWaiting makes calls that wait for space fail, now and later, which fences the store. The NodeHost of the
-// store, whose end waits for such calls, can be closed then.
+// StopWaiting makes current and future calls fail instead of waiting for disk space, which fences the store. That lets the store's
+// NodeHost close, since it waits for such calls.
 func (s *Store) StopWaiting() { s.fs.Retry(false) }
 
-// Close implements raftio.ILogDB. It never fails, as NodeHost would panic:
-// the fence has what goes wrong. It calls release. Further calls do nothing.
+// Close implements raftio.ILogDB. It always returns nil, because NodeHost would panic on an error; errors trip the fence instead.
+// It calls Release. Further calls do nothing.
 func (s *Store) Close() error {
 	s.Release()
 	s.open.Lock()
@@ -127,8 +124,7 @@ func (s *Store) Close() error {
 	return nil
 }
 
-// flush empties the log of the engine before a regular close, so that damage to the
-// log afterwards costs nothing.
+// flush empties the write-ahead log before a regular close, so that later corruption of that file loses nothing.
 func (s *Store) flush() (err error) {
 	defer diskio.RecoverPanic(s.cfg.Logger, "flush", &err)
 	if s.fence.Err() != nil {
@@ -140,7 +136,7 @@ func (s *Store) flush() (err error) {
 	return s.db.Flush()
 }
 
-// putCommits adds the commit indexes that were not written.
+// putCommits adds to the batch the commit indexes that are ahead of the stored ones.
 func (s *Store) putCommits(b *pebble.Batch) error {
 	s.replicas.RLock()
 	defer s.replicas.RUnlock()
@@ -166,8 +162,7 @@ func (s *Store) closeEngine() (err error) {
 
 func (s *Store) engineDir() string { return s.fs.PathJoin(s.cfg.Dir, engineDir) }
 
-// do runs a call whose failure is that of the store: it blocks then, like enter and leave. The only error
-// is that of a closed store.
+// do runs fn between enter and leave, so an error of fn fences the store and blocks the call. do fails only if the store is closed.
 func (s *Store) do(what string, fn func() error) error {
 	err := s.enter()
 	if err == nil {
@@ -176,8 +171,8 @@ func (s *Store) do(what string, fn func() error) error {
 	return err
 }
 
-// enter begins a call: it parks if the store has failed. Only a closed store
-// is an error. After nil, leave must follow.
+// enter begins a call. It blocks until Release if the store has failed, and returns an error only if the store is closed. If it
+// returns nil, the caller must call leave.
 func (s *Store) enter() error {
 	s.open.RLock()
 	if s.open.closed {
@@ -188,8 +183,8 @@ func (s *Store) enter() error {
 	return nil
 }
 
-// leave ends a call that may have failed with err. It parks if the store has
-// failed meanwhile, for whatever the call did may not have reached the disk.
+// leave ends a call, and fences the store if err is not nil. It blocks until Release if the store has failed meanwhile, because the
+// call's writes may not have reached the disk.
 func (s *Store) leave(what string, err error) {
 	if err != nil {
 		s.fence.Trip(diskio.Typed(what, err))
@@ -198,7 +193,7 @@ func (s *Store) leave(what string, err error) {
 	s.open.RUnlock()
 }
 
-// park blocks until release if the store has failed.
+// park blocks until Release if the store has failed.
 func (s *Store) park() {
 	if s.fence.Err() != nil {
 		<-s.released
@@ -247,7 +242,7 @@ func (s *Store) loadReplica(id raftio.NodeInfo) (*replicaState, error) {
 		return nil, err
 	}
 	n.snapshot, n.snapshotTerm = snapshot.Index, snapshot.Term
-	if n.state.Term > 0 { // raft does not start with less than its snapshot covers
+	if n.state.Term > 0 { // raft does not start with a commit index below its snapshot
 		n.state.Commit = max(n.state.Commit, n.snapshot)
 	}
 	first, last, found, err := s.bounds(id, 0)
