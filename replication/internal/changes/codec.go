@@ -14,21 +14,22 @@ import (
 type queryKind uint8
 
 const (
-	// askBegin has the changes in rng be kept, and returns the newest version.
+	// askBegin makes the shards record the changes in rng, and returns the newest version.
 	askBegin queryKind = 1 + iota
-	// askProgress asks how far the histories go, and whether any change may have come.
+	// askProgress asks up to which version the histories are complete, and whether they may have new changes.
 	askProgress
-	// askKeys asks for the keys that were changed, also in ranges of which the history lacks some changes.
+	// askKeys asks for the changed keys of all ranges, even of ranges for which the history lacks some changes.
 	askKeys
 	// askChanges asks for the changes in rng.
 	askChanges
-	// askItems asks for the items in rng behind after.Key, as of to.
+	// askItems asks for the existing items in rng that follow after.Key, as of the version to.
 	askItems
-	// askMark has the puts in rng be recorded, and returns the version of a base.WriteMark. It needs cluster format 7, as does askPuts.
+	// askMark makes the shard record the puts in rng, and returns the version for a base.WriteMark. It needs cluster format 7, as does
+	// askPuts.
 	askMark
-	// askPuts asks for the keys that were put in rng behind after, and how far its history is complete.
+	// askPuts asks for the keys in rng that were put since the position after, and up to which version the history is complete.
 	askPuts
-	// askPutsOf is askPuts for a list of primaries instead of rng. Another node knows it from cluster format 8 on.
+	// askPutsOf is askPuts for a list of primaries instead of rng. It can be sent to another node from cluster format 8 on.
 	askPutsOf
 
 	lastQuery = askPutsOf
@@ -40,20 +41,20 @@ type query struct {
 	shards   []base.ShardID
 	rng      base.Range
 	after    base.Position
-	to       base.Version  // 0 = as far as is known
-	wait     time.Duration // for a change, at most
+	to       base.Version  // the highest version wanted; 0 means as far as the histories are complete
+	wait     time.Duration // how long to wait for a change, at most
 	keysOnly bool
 	previous bool // the changes need their previous records, which needs cluster format 9
-	current  bool // askPuts needs a read barrier; it is not encoded, because the query of another node always does
+	current  bool // askPuts needs a read barrier; not encoded, because a query from another node always gets one
 
-	primaries []string // of askPutsOf
+	primaries []string // for askPutsOf
 }
 
-// answer is what the replicas of one node know.
+// answer is the response to a query, from the replicas of one node.
 type answer struct {
-	clock   base.Version  // no change or item is newer
-	reached base.Position // everything up to here is in changes; with askItems, up to its key; with askBegin, since when all is kept
-	more    bool          // with askItems and askPuts, there are more; with askProgress and askKeys, more may have changed
+	clock   base.Version  // no change or item has a higher version; for askPuts, the version up to which the history is complete
+	reached base.Position // changes is complete up to here (askItems: up to this key); for askBegin, the version from which all is recorded
+	more    bool          // askItems, askPuts: another page follows; askProgress, askKeys: there may be changes that are not listed
 	changes []storage.Change
 }
 
@@ -62,7 +63,7 @@ const (
 	answerVersion = 1
 
 	maxBoundBytes = base.MaxPrimaryBytes + base.MaxSecondaryBytes
-	// maxAnswerChanges is more than a page has of all shards.
+	// maxAnswerChanges bounds a decoded answer. It allows a full page from every shard.
 	maxAnswerChanges = base.MaxShards * pageItems
 	// maxQueryPrimaries keeps a query within 4 MiB.
 	maxQueryPrimaries = 4000

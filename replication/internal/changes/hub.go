@@ -13,48 +13,48 @@ import (
 )
 
 const (
-	// hubWait is how long a hub waits for a change before it looks whether the replica that answers is current.
+	// hubWait is how long a hub's query waits for a change. The next query checks again that the serving replica is current.
 	hubWait = 2 * time.Second
-	// hubLinger is how long a hub goes on without watches: a client that polls comes again.
+	// hubLinger is how long a hub keeps running without watches, because a client that polls will be back.
 	hubLinger = 10 * time.Second
 	// hubPause is the pause after a failed request, and between two commands that advance a clock.
 	hubPause = 10 * time.Millisecond
-	// fewWatches is up to how many watches a hub wakes all of them after a change, since that costs less than to find the
-	// watches that it concerns.
+	// fewWatches is the number of watches up to which a hub wakes all of them after any change, since that costs less than finding out
+	// which of them are affected.
 	fewWatches = 4
 )
 
-// hub learns of new changes in the shards of one raft group, and tells the watches that they concern.
+// hub learns of new changes in the shards of one raft group, and wakes the watches that they affect.
 type hub struct {
 	s      *Service
 	group  base.GroupID
-	shards []base.ShardID // all of the group, in their order
+	shards []base.ShardID // all shards of the group, sorted
 
-	mu        sync.Mutex    // protects what follows, and what subscriptions say
-	at        base.Position // up to which the watches know where there are changes; zero at first
-	fresh     time.Time     // at includes all writes that were acknowledged before
-	over      bool          // the group has other shards now, or the Service is closed
-	idle      time.Time     // since when there are no watches
+	mu        sync.Mutex    // protects the fields below, and the mutable fields of the subscriptions
+	at        base.Position // the subscriptions have been told of all changes up to here; zero at first
+	fresh     time.Time     // the position at includes all writes that were acknowledged before this time
+	over      bool          // the hub has stopped: it was unused, the group's shards have changed, or the Service is closed
+	idle      time.Time     // when the last watch left
 	count     int
-	narrow    map[string]map[*subscription]struct{} // watches of one primary
+	narrow    map[string]map[*subscription]struct{} // watches of a single primary, by that primary
 	wide      map[*subscription]struct{}            // all others
-	waiting   map[*subscription]struct{}            // those that want a version
-	advancing bool                                  // a goroutine runs advance
+	waiting   map[*subscription]struct{}            // watches that wait for the hub to reach a version
+	advancing bool                                  // a goroutine is running advance
 }
 
-// subscription is a watch as its hub knows it. Its fields are protected by hub.mu.
+// subscription is the registration of a watch with a hub. Its mutable fields are protected by hub.mu.
 type subscription struct {
 	hub *hub
 	r   base.Range
-	// wake has one slot, and belongs to the watch.
+	// wake has a capacity of 1, and belongs to the watch.
 	wake chan struct{}
-	// first and last are the versions between which there may be changes in r that the watch has not read; last is 0 if there
-	// are none.
+	// first and last bound the versions of the changes in r that the watch may not have read yet. last is 0 if there are none.
 	first, last base.Version
-	want        base.Version // the watch is woken once this is seen, if it is in hub.waiting
+	want        base.Version // while in hub.waiting: the version at which the watch is woken
 }
 
-// subscribe returns a subscription to the hub of a group for a watch that has read all changes up to a version.
+// subscribe registers a watch with the hub of a group, and starts the hub if necessary. read is the version up to which the
+// watch has read all changes.
 func (s *Service) subscribe(group base.GroupID, r base.Range, read base.Version, wake chan struct{}) *subscription {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -66,7 +66,7 @@ func (s *Service) subscribe(group base.GroupID, r base.Range, read base.Version,
 	sub := &subscription{hub: h, r: r, wake: wake}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.at.Version > read { // also if the hub has told only a part of that version
+	if h.at.Version > read { // even if the hub has processed only a part of that version
 		sub.first, sub.last = read+1, h.at.Version
 	}
 	h.count++
@@ -98,7 +98,7 @@ func (s *Service) newHub(group base.GroupID) *hub {
 	return h
 }
 
-// end ends a subscription.
+// end removes a subscription from its hub.
 func (sub *subscription) end() {
 	h := sub.hub
 	h.mu.Lock()
@@ -114,11 +114,12 @@ func (sub *subscription) end() {
 	}
 }
 
-// state tells a watch how far its hub is.
+// state is a snapshot of a subscription and its hub. The hub has seen all changes up to the version seen; fresh and over are copies
+// of its fields.
 type state struct {
 	seen  base.Version
 	fresh time.Time
-	last  base.Version // of the changes that the watch has not read; 0 = none
+	last  base.Version // the highest version of the changes that the watch has not read; 0 if there are none
 	over  bool
 }
 
@@ -128,14 +129,14 @@ func (sub *subscription) state() state {
 	return state{sub.hub.at.Before(), sub.hub.fresh, sub.last, sub.hub.over}
 }
 
-// mayHave reports whether there may be changes in (after, to] that the watch has not read. There are none before first.
+// mayHave reports whether there may be changes in (after, to] that the watch has not read. No unread change is older than first.
 func (sub *subscription) mayHave(after, to base.Version) (first base.Version, may bool) {
 	sub.hub.mu.Lock()
 	defer sub.hub.mu.Unlock()
 	return sub.first, sub.last > after && sub.first <= to
 }
 
-// unreadAfter returns a version up to which there are no changes that the watch has not read.
+// unreadAfter returns a version up to which the watch has read all changes in its range.
 func (sub *subscription) unreadAfter() base.Version {
 	sub.hub.mu.Lock()
 	defer sub.hub.mu.Unlock()
@@ -145,7 +146,7 @@ func (sub *subscription) unreadAfter() base.Version {
 	return sub.hub.at.Before()
 }
 
-// read says that the watch has read all changes up to a version.
+// read records that the watch has read all changes up to a version.
 func (sub *subscription) read(to base.Version) {
 	sub.hub.mu.Lock()
 	defer sub.hub.mu.Unlock()
@@ -156,7 +157,7 @@ func (sub *subscription) read(to base.Version) {
 	}
 }
 
-// await has the watch be woken once a version is seen. If the clock of the group has to move for that, it does.
+// await arranges for the watch to be woken once the hub has seen version v. If necessary, the hub advances the group's clock that far.
 func (sub *subscription) await(v base.Version) {
 	h := sub.hub
 	h.mu.Lock()
@@ -181,7 +182,7 @@ func (sub *subscription) signal() {
 	}
 }
 
-// changed notes changes in (from, to], and wakes the watch. REQUIRES: hub.mu is held.
+// changed records that there are changes with versions in [from, to], and wakes the watch. REQUIRES: hub.mu is held.
 func (sub *subscription) changed(from, to base.Version) {
 	if sub.last == 0 || from < sub.first {
 		sub.first = from
@@ -190,7 +191,7 @@ func (sub *subscription) changed(from, to base.Version) {
 	sub.signal()
 }
 
-// run follows the group until it has other shards, or nobody watches.
+// run follows the changes of the group until its shards change, or nobody watches it.
 func (h *hub) run() {
 	defer h.stop()
 	ctx := h.s.ctx
@@ -216,12 +217,13 @@ func (h *hub) current() bool {
 	return len(h.shards) > 0
 }
 
-// covers reports whether the hub follows these shards. It does not if it was started while a node gave shards to their new group one by one.
+// covers reports whether the hub follows all these shards. It may not if it was started during a regrouping, while the node was
+// assigning the shards to their new group one by one.
 func (h *hub) covers(shards []base.ShardID) bool {
 	return !slices.ContainsFunc(shards, func(id base.ShardID) bool { _, found := slices.BinarySearch(h.shards, id); return !found })
 }
 
-// abandoned reports whether the hub was stopped, or has had no watch for a while. Then no watch can subscribe any more.
+// abandoned reports whether the hub was stopped, or has had no watch for hubLinger. In the second case it marks the hub as stopped.
 func (h *hub) abandoned() bool {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
@@ -231,7 +233,7 @@ func (h *hub) abandoned() bool {
 	return h.over
 }
 
-// stop has all watches look for the hub that takes over.
+// stop unregisters the hub and wakes all its watches, which then subscribe to a new hub.
 func (h *hub) stop() {
 	h.s.mu.Lock()
 	if h.s.hubs[h.group] == h {
@@ -262,7 +264,7 @@ func (h *hub) all(yield func(*subscription) bool) {
 	}
 }
 
-// next returns the query for the changes behind the position of the hub.
+// next returns the query for the changes after the position of the hub.
 func (h *hub) next() *query {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -273,7 +275,7 @@ func (h *hub) next() *query {
 	return q
 }
 
-// note takes in an answer.
+// note processes the answer to a query of the hub: it wakes the affected watches, and advances the hub's position.
 func (h *hub) note(a *answer, fresh time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -297,8 +299,8 @@ func (h *hub) note(a *answer, fresh time.Time) {
 	}
 }
 
-// tell notes changes with the watches that they concern. Each watch searches for its range once, so a hub that is behind takes
-// little longer for its larger pages, and catches up. tell reorders the list. REQUIRES: mu is held.
+// tell passes changes to the subscriptions that they affect. It sorts the list by key, and each subscription searches it once for its
+// range. So larger pages take little longer, and a hub that lags can catch up. REQUIRES: mu is held.
 func (h *hub) tell(list []storage.Change) {
 	list = slices.DeleteFunc(list, func(c storage.Change) bool {
 		if c.Kind == base.EventDeleteRange {
@@ -322,7 +324,7 @@ func (h *hub) tell(list []storage.Change) {
 	}
 }
 
-// tellRemoval notes the removal of a range, which is within one primary. REQUIRES: mu is held.
+// tellRemoval passes a range deletion, which is within one primary, to the subscriptions that it affects. REQUIRES: mu is held.
 func (h *hub) tellRemoval(c *storage.Change) {
 	for _, subs := range [...]map[*subscription]struct{}{h.narrow[c.Key.Primary], h.wide} {
 		for sub := range subs {
@@ -333,7 +335,7 @@ func (h *hub) tellRemoval(c *storage.Change) {
 	}
 }
 
-// search notes those changes of a list, which is ordered by key, that are in the range. REQUIRES: hub.mu is held.
+// search records those changes of a list that are in the subscription's range. The list is sorted by key. REQUIRES: hub.mu is held.
 func (sub *subscription) search(list []storage.Change) {
 	at := sort.Search(len(list), func(i int) bool { return list[i].Key.Compare(sub.r.Start) >= 0 })
 	first, last := base.Version(math.MaxUint64), base.Version(0)
@@ -345,8 +347,8 @@ func (sub *subscription) search(list []storage.Change) {
 	}
 }
 
-// advance moves the clock of the group up to the present, so that it does not hold up changes of other groups. It does so again while
-// watches wait: a command may fail, or be stamped before the version that they want.
+// advance moves the clock of the group up to the present, so that an idle group does not hold up the changes of other groups. It repeats
+// that while watches wait, because a command may fail, or get a version below the one that they wait for.
 func (h *hub) advance() {
 	for h.s.ctx.Err() == nil && h.awaited() {
 		ctx, cancel := context.WithTimeout(h.s.ctx, hubWait)
@@ -356,7 +358,7 @@ func (h *hub) advance() {
 	}
 }
 
-// awaited reports whether advance has to go on. If not, the next watch that waits starts it again.
+// awaited reports whether watches are waiting, so that advance must continue. If not, the next call of await starts advance again.
 func (h *hub) awaited() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -9,20 +9,21 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// reportedPerDropped is how many bytes of existing items a watch reports for each byte of read-ahead that it drops.
+// reportedPerDropped bounds wasted reads: a watch reports at least this many bytes of existing items for each byte of read-ahead that
+// it discards.
 const reportedPerDropped = 4
 
-// itemSource is the existing items of some shards of one lane, as far as they were read.
+// itemSource buffers the existing items of some shards of one lane.
 type itemSource struct {
 	lane    *lane
 	shards  []base.ShardID
 	buf     []storage.Change // read, and not yet reported
-	reached base.Key         // how far buf goes
+	reached base.Key         // the last key that has been read
 	more    bool             // there may be items after reached
 }
 
-// page reports the next existing items, as of the position of the watch. What it has read ahead is not valid at a
-// later position, so it continues until that is cheap to drop, or until the watch has to renew its range.
+// page reports the next existing items, as of the position of the watch. Items that were read ahead are not valid at a later position,
+// so page continues until they are cheap to discard, or until the watch has to renew its range.
 func (w *watch) page() error {
 	var sources []*itemSource
 	for _, l := range w.lanes {
@@ -46,7 +47,7 @@ func (w *watch) page() error {
 	}
 }
 
-// refill reads the next items of the sources that have run empty. It reports whether a lane needs smaller sources.
+// refill reads the next items of the sources that have run empty. It reports whether it has lowered the itemShards of a lane.
 func (w *watch) refill(sources []*itemSource) (narrowed bool, _ error) {
 	queries := make([]*query, len(sources))
 	for i, s := range sources {

@@ -11,7 +11,8 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// maxParallelLanes is how many groups a watch asks at a time: all by default, and no burst with hundreds.
+// maxParallelLanes is how many groups a watch queries at a time. That covers all groups of a default cluster, and avoids a burst in a
+// cluster with hundreds.
 const maxParallelLanes = 16
 
 // lane is the part of a watch that is on one raft group.
@@ -19,18 +20,18 @@ type lane struct {
 	shards  []base.ShardID
 	sub     *subscription
 	buf     []storage.Change // read, and not yet reported
-	reached base.Position    // how far buf goes
+	reached base.Position    // the position up to which changes have been read
 	page    int              // the number of changes in the latest answer
 	// itemShards is how many shards one query for existing items covers: all at first, fewer once the values prove large.
 	itemShards int
 }
 
-// needsAfter returns the version behind which the lane needs all changes. A watch of a quiet range sleeps for seconds, in which
-// busy ranges may fill the whole history; its hub knows that it has missed nothing.
+// needsAfter returns the version after which the lane needs all changes. That can be later than its own position: a watch of a quiet
+// range sleeps for seconds, in which busy ranges may displace the whole history, but its hub knows that it has missed nothing.
 func (l *lane) needsAfter() base.Version { return max(l.reached.Before(), l.sub.unreadAfter()) }
 
-// askLanes returns the answer to the query of each lane, nil for a lane without a query. It fills in the shards. The groups are
-// asked side by side, so that their round trips do not add up.
+// askLanes sends the query that queryOf returns for each lane, after filling in the shards. The answer is nil for a lane without a
+// query. The groups are asked concurrently, so that their round trips do not add up.
 func (w *watch) askLanes(queryOf func(*lane) *query) ([]*answer, error) {
 	queries := make([]*query, len(w.lanes))
 	for i, l := range w.lanes {
@@ -57,7 +58,7 @@ func (w *watch) askAll(queries []*query) ([]*answer, error) {
 	switch len(asked) {
 	case 0:
 		return answers, nil
-	case 1: // most watches, which need no goroutine
+	case 1: // the usual case, which needs no goroutine
 		return answers, ask(w.ctx, asked[0])
 	}
 	all, ctx := errgroup.WithContext(w.ctx)
@@ -68,8 +69,8 @@ func (w *watch) askAll(queries []*query) ([]*answer, error) {
 	return answers, all.Wait()
 }
 
-// fill reads the next changes of the lanes that have reported half of their latest page. Lanes run empty in turn, and would else
-// wait for their round trips in turn. A lane holds less than two pages.
+// fill reads the next changes of every lane that has reported at least half of its latest page. If it waited until a lane was empty,
+// the lanes would wait for their round trips one after the other. A lane holds less than two pages.
 func (w *watch) fill(goal base.Position) error {
 	answers, err := w.askLanes(func(l *lane) *query { return w.nextQuery(l, goal) })
 	if err != nil {
@@ -104,11 +105,11 @@ func (w *watch) nextQuery(l *lane, goal base.Position) *query {
 		l.sub.read(goal.Version)
 		return nil
 	}
-	if first > l.reached.Version+1 { // else each of many watches would read the changes of all others
+	if first > l.reached.Version+1 { // skip ahead, or each of many watches would read through the changes of all others
 		l.reached = base.Position{Version: first - 1}
 	}
 	q := &query{kind: askChanges, rng: w.Range, after: l.reached, to: goal.Version, keysOnly: w.KeysOnly, previous: w.Previous}
-	if w.at.Scanning { // the other keys are still to come
+	if w.at.Scanning { // later keys will be reported as existing items
 		q.rng = w.Range.Through(w.at.Scanned, false)
 	}
 	return q

@@ -13,11 +13,12 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// maxMarkDelay bounds the delay between two attempts at a query of a mark.
+// maxMarkDelay bounds the delay between two attempts of a query about write marks.
 const maxMarkDelay = 100 * time.Millisecond
 
-// Mark has the puts of a primary be recorded. It returns a version that every later put exceeds, and no put that was acknowledged
-// before the call. That is 0 if the shard cannot record them.
+// Mark creates a write mark (base.WriteMark), which lets a transaction detect any later put to a primary, even if the key is deleted
+// again. It makes the shard record the puts of the primary, and returns a version that every later put exceeds, but no put that was
+// acknowledged before the call. It returns 0 if the shard cannot record the puts.
 func (s *Service) Mark(ctx context.Context, primary string) (base.Version, error) {
 	r := base.Primary(primary)
 	a, err := s.askPatiently(ctx, &query{kind: askMark, shards: s.cfg.Reader.ShardsIn(r), rng: r})
@@ -30,8 +31,9 @@ func (s *Service) Mark(ctx context.Context, primary string) (base.Version, error
 // errOnePrimary reports that a query would have to go to a node that may not know askPutsOf.
 var errOnePrimary = errors.New("until the upgrade is finalized, another node can be asked about only one primary")
 
-// Follow reads the history of a shard after some of its marks. It sets Written of one mark and returns true, or else advances
-// Since of all, so that the next check reads only what is newer. With current, it sees all puts that were acknowledged before the call.
+// Follow checks the history of a shard for puts after some of its marks. If it finds one, it sets Written of that mark and returns true.
+// Otherwise it advances Since of all marks, so that the next check reads only newer changes. With current, it sees all puts that were
+// acknowledged before the call.
 func (s *Service) Follow(ctx context.Context, shard base.ShardID, marks base.WriteMarks, current bool) (written bool, err error) {
 	for size := maxQueryPrimaries; len(marks) > 0; {
 		some := marks[:min(size, len(marks))]
@@ -88,7 +90,7 @@ func putsQuery(shard base.ShardID, marks base.WriteMarks) *query {
 	return q
 }
 
-// firstWritten returns a mark that one of some puts follows, or nil.
+// firstWritten returns the first mark that one of the puts violates, by writing a key that it covers after its Since version, or nil.
 func firstWritten(marks base.WriteMarks, puts []storage.Change) *base.WriteMark {
 	if len(puts) == 0 {
 		return nil
@@ -106,7 +108,7 @@ func firstWritten(marks base.WriteMarks, puts []storage.Change) *base.WriteMark 
 	return nil
 }
 
-// askPatiently repeats a query while its shard moves, changes its group or elects a leader, for at most the CallTimeout.
+// askPatiently retries a query while its shard moves, changes its group or elects a leader, for at most the CallTimeout.
 func (s *Service) askPatiently(ctx context.Context, q *query) (*answer, error) {
 	ctx, cancel := s.cfg.CallTimeout.Bound(ctx)
 	defer cancel()
@@ -124,7 +126,7 @@ func (s *Service) mark(ctx context.Context, q *query, m *kvfsm.Machine) (*answer
 	ctx, cancel := s.cfg.CallTimeout.Bound(ctx)
 	defer cancel()
 	now, quarter := base.VersionAt(s.cfg.Reader.Now()), base.Version(s.cfg.Retention.Microseconds()/4)
-	for needed := now + 4*quarter; ; needed = 1 { // a range that was just proposed counts, however soon it ends
+	for needed := now + 4*quarter; ; needed = 1 { // after the first pass, accept the range that was just proposed, however soon it expires
 		if err := s.cfg.Reader.Log.WaitCurrent(ctx, q.shards); err != nil {
 			return nil, err
 		}
@@ -146,7 +148,7 @@ func (s *Service) mark(ctx context.Context, q *query, m *kvfsm.Machine) (*answer
 			return &answer{clock: since}, nil
 		case refused:
 			return &answer{}, nil
-		case errors.Is(err, base.ErrIndeterminate): // the step can be repeated, and the caller has written nothing
+		case errors.Is(err, base.ErrIndeterminate): // report a retryable error: the command is idempotent, and the caller has written nothing
 			return nil, fmt.Errorf("%w: shard %d has not confirmed that it records its changes", base.ErrUnavailable, m.Shard())
 		case err != nil:
 			return nil, err
@@ -157,8 +159,8 @@ func (s *Service) mark(ctx context.Context, q *query, m *kvfsm.Machine) (*answer
 	}
 }
 
-// awaitWriters waits until the prepared transactions that write in r have ended. Some may have been acknowledged, and their puts
-// must not count as later ones.
+// awaitWriters waits until the prepared transactions that write in r have finished. Some of them may have been acknowledged already, and
+// their puts must not count as later than the mark.
 func awaitWriters(ctx context.Context, m *kvfsm.Machine, r base.Range) error {
 	for _, t := range m.WriteLocks() {
 		if !t.WritesIn(r) {
@@ -195,7 +197,7 @@ func (s *Service) puts(ctx context.Context, q *query, m *kvfsm.Machine) (*answer
 		primaries = []string{q.rng.Start.Primary}
 	}
 	a := &answer{clock: math.MaxInt64}
-	for _, primary := range primaries { // before the history is read
+	for _, primary := range primaries { // must come before the history is read
 		a.clock = min(a.clock, s.resolvedIn(m, base.Primary(primary)))
 	}
 	for put, err := range m.Puts(ctx, primaries, q.after) {

@@ -19,17 +19,17 @@ import (
 const (
 	pageItems = 1000
 	pageBytes = 1 << 20
-	// pageSkipped bounds the changes of other ranges that a page passes over in each shard, and so the time for which it holds up other watches.
+	// pageSkipped bounds the changes of other ranges that a page skips in each shard, and thus how long it holds up other watches.
 	pageSkipped = 10 * pageItems
-	// maxAnswerBytes bounds the pages of all shards together. Each has one change at least, and an answer has to fit in a message.
+	// maxAnswerBytes bounds the pages of all shards together. Each page has at least one change, and an answer has to fit in a message.
 	maxAnswerBytes = 8 << 20
-	// freshness is the greatest age of a state from which a replica may tell that nothing has changed.
+	// freshness is how stale a replica may be at most when it reports that nothing has changed.
 	freshness = 2 * time.Second
-	// maxKeeping is how many shards are asked at a time to keep a range.
+	// maxKeeping is how many shards are asked at a time to record the changes of a range.
 	maxKeeping = 32
 )
 
-// ask has this node answer, if it has current replicas of all shards, or else another one.
+// ask answers a query on this node if it has current replicas of all the shards, and otherwise sends it to another node.
 func (s *Service) ask(ctx context.Context, q *query) (*answer, error) {
 	local, others := s.cfg.Reader.Split(q.shards, base.ReadOptions{})
 	if len(others) == 0 {
@@ -90,12 +90,12 @@ func (s *Service) serve(ctx context.Context, q *query, local reads.Local) (a *an
 	switch q.kind {
 	case askBegin:
 		if a, err = s.begin(ctx, q, machines); err == nil {
-			// If a crash took back the version at which the watch begins, later writes could get lower ones.
+			// If a crash undid the version at which the watch begins, later writes could get lower versions.
 			err = s.cfg.Reader.Log.WaitDurable(ctx, q.shards[0], a.clock)
 		}
 	case askItems:
 		if a, err = s.items(ctx, q, machines); err == nil {
-			// If a crash took back the write for which an item was left out, no change would report that item.
+			// An item is left out if a newer write has replaced it. If a crash undid that write, no change would report the item.
 			err = s.cfg.Reader.Log.WaitDurable(ctx, q.shards[0], a.clock)
 		}
 	case askMark:
@@ -114,17 +114,18 @@ func (s *Service) serve(ctx context.Context, q *query, local reads.Local) (a *an
 	return a, nil
 }
 
-// inFlux reports whether a replica installs a snapshot, or has given up its shards. Its machines may not describe its data then.
+// inFlux reports whether a replica is installing a snapshot, or has given up its shards. Its machines may not describe its data then.
 func inFlux(machines []*kvfsm.Machine) bool {
 	return slices.ContainsFunc(machines, func(m *kvfsm.Machine) bool { return !m.Consistent() })
 }
 
-// begin has the changes of a range be kept, and returns since when they are, and the newest version that this node knows after a
-// read barrier.
+// begin answers askBegin. It makes the shards record the changes of a range. It returns the version from which they are recorded, and
+// the newest version that this node knows after a read barrier.
 func (s *Service) begin(ctx context.Context, q *query, machines []*kvfsm.Machine) (*answer, error) {
 	ctx, cancel := s.cfg.CallTimeout.Bound(ctx)
 	defer cancel()
-	// A watch asks again after a quarter of the retention at the latest. Whenever it ends, its range has to be kept for all of the retention.
+	// A watch renews its range after a quarter of the retention at the latest, and the range must stay recorded for the whole retention
+	// after the watch ends. So a range is extended to twice the retention once less than one and a half remain.
 	now, quarter := base.VersionAt(s.cfg.Reader.Now()), base.Version(s.cfg.Retention.Microseconds()/4)
 	keep := s.cfg.Keep
 	if q.previous {
@@ -140,9 +141,9 @@ func (s *Service) begin(ctx context.Context, q *query, machines []*kvfsm.Machine
 		all.Go(func() error {
 			err := keep(ctx, m.Shard(), q.rng, now+8*quarter)
 			if kept && until > now+quarter && errors.Is(err, base.ErrNoSpace) {
-				return nil // there may be space when the watch asks again
+				return nil // the range is recorded until the next renewal, and there may be space by then
 			}
-			if errors.Is(err, base.ErrIndeterminate) { // the step can be repeated, and the caller has written nothing
+			if errors.Is(err, base.ErrIndeterminate) { // report a retryable error: the command is idempotent, and the caller has written nothing
 				return fmt.Errorf("%w: shard %d has not confirmed that it records its changes", base.ErrUnavailable, m.Shard())
 			}
 			return err
@@ -165,12 +166,12 @@ func (s *Service) begin(ctx context.Context, q *query, machines []*kvfsm.Machine
 		}
 		a.reached.Version = max(a.reached.Version, since)
 	}
-	// A history that has begun for another watch in this moment may be known before its version is.
+	// If another watch has just started the history, its starting version can be known before the shard's clock shows it.
 	a.clock = max(a.clock, a.reached.Version)
 	return a, nil
 }
 
-// newest returns a version that nothing exceeds which the replicas show.
+// newest returns a version that no visible write of the replicas exceeds.
 func (s *Service) newest(machines []*kvfsm.Machine) (newest base.Version) {
 	if s.cfg.Reader.Log.ConsistentSnapshots() {
 		return s.cfg.Reader.Log.NewestVersion()
@@ -190,7 +191,7 @@ func (s *Service) resolved(machines []*kvfsm.Machine) base.Version {
 	return least
 }
 
-// changes returns the changes behind a position. If there are none, it waits for a while.
+// changes answers askProgress, askKeys and askChanges. If there are no changes after the query's position, it waits for up to q.wait.
 func (s *Service) changes(ctx context.Context, q *query, local reads.Local, machines []*kvfsm.Machine) (*answer, error) {
 	if err := s.recent(ctx, q.shards); err != nil {
 		return nil, err
@@ -221,7 +222,7 @@ func (s *Service) changes(ctx context.Context, q *query, local reads.Local, mach
 	if inFlux(machines) {
 		return nil, errNotHere(q.shards[0])
 	}
-	// The histories were read first, and only then is asked which changes were removed: see Machine.KeptSince.
+	// Check for removed changes only after reading the histories, so that no removal is missed; see kvfsm.Machine.KeptSince.
 	if q.kind == askKeys {
 		a.more = slices.ContainsFunc(machines, func(m *kvfsm.Machine) bool { return max(m.TrimmedTo(), m.Dropped()) > q.after.Before() })
 		return a, nil
@@ -238,22 +239,23 @@ func (s *Service) changes(ctx context.Context, q *query, local reads.Local, mach
 	return a, nil
 }
 
-// heldUp reports whether replicas whose histories are complete up to a version show later writes. To say "nothing new" would be untrue then.
+// heldUp reports whether a replica shows writes after the version to, although an unresolved transaction keeps its history complete
+// only up to that version. It would then be wrong to report that nothing has changed.
 func (s *Service) heldUp(machines []*kvfsm.Machine, to base.Version) bool {
 	return !s.cfg.Reader.Log.ConsistentSnapshots() && slices.ContainsFunc(machines, func(m *kvfsm.Machine) bool {
 		return m.ShownClock() > to && m.Resolved() == to
 	})
 }
 
-// recent returns once the replicas of this node lack no write that was acknowledged longer than freshness ago.
+// recent waits until the replicas of this node have every write that was acknowledged more than freshness ago.
 func (s *Service) recent(ctx context.Context, shards []base.ShardID) error {
 	ctx, cancel := s.cfg.CallTimeout.Bound(ctx)
 	defer cancel()
 	return s.cfg.Reader.Log.WaitRecent(ctx, shards, freshness)
 }
 
-// await returns how far the histories are complete, once that is behind the position of the query or its time is over. It fails as soon
-// as the replicas are replaced, or are those of several groups: no progress of theirs would end the wait.
+// await returns the version up to which the histories are complete, once that is past the query's position or q.wait has elapsed. It
+// fails as soon as the replicas are replaced or belong to several groups, because the progress that it waits for might then never come.
 func (s *Service) await(ctx context.Context, q *query, local reads.Local, machines []*kvfsm.Machine) (base.Version, error) {
 	var over <-chan time.Time
 	progress := s.cfg.Log.Progress(machines[0])
@@ -318,7 +320,7 @@ func (s *Service) read(q *query, machines []*kvfsm.Machine, to base.Version) (a 
 		var reached base.Position
 		before := len(a.changes)
 		a.changes, reached, err = s.cfg.Reader.Store.Changes(a.changes, storage.ChangeRequest{
-			// What is behind the page of another shard would be read again.
+			// Changes beyond the end of another shard's page would be discarded and read again.
 			Shard: m.Shard(), After: q.after, To: a.reached.Version, Range: wanted, KeysOnly: q.keysOnly || q.kind == askKeys,
 			Previous: q.previous, MaxItems: pageItems, MaxSkipped: pageSkipped, MaxBytes: max(pageBytes/len(machines), pageBytes/16),
 		})
@@ -347,7 +349,7 @@ func bytesOf(list []storage.Change) (bytes int) {
 	return bytes
 }
 
-// cut ends an answer, whose changes are in their order, with the change that reaches a size.
+// cut truncates an answer after the change at which its size reaches bytes. The changes must be sorted by position.
 func (a *answer) cut(bytes int) {
 	for i := 1; i < len(a.changes); i++ {
 		last, next := &a.changes[i-1], &a.changes[i]
@@ -362,7 +364,7 @@ func (a *answer) cut(bytes int) {
 	}
 }
 
-// merge returns the changes up to a position in their order. It sorts their places, since a change is large.
+// merge returns the changes up to a position, sorted by position. It sorts their indexes, since a storage.Change is large.
 func merge(list []storage.Change, to base.Position) []storage.Change {
 	type place struct {
 		version base.Version
@@ -387,8 +389,8 @@ func merge(list []storage.Change, to base.Position) []storage.Change {
 	return merged
 }
 
-// items returns the items behind a key, as of the version of a position up to which everything is final. An item that has
-// changed since is left out: the change is in the history behind that version.
+// items answers askItems. It returns the items after a key as of the version q.to, up to which the histories must be complete. An item
+// that has changed since then is left out, because the history reports that change.
 func (s *Service) items(ctx context.Context, q *query, machines []*kvfsm.Machine) (*answer, error) {
 	if err := s.recent(ctx, q.shards); err != nil {
 		return nil, err
@@ -418,8 +420,8 @@ func (s *Service) items(ctx context.Context, q *query, machines []*kvfsm.Machine
 	return a, nil
 }
 
-// readItems reads one answer of existing items. Merging several shards reads ahead on each of them, and that work
-// is lost when the answer ends. So the answer continues until it is twice as large as the read-ahead, if it may.
+// readItems reads one answer of existing items. Merging several shards reads ahead on each of them, and that work is lost when the
+// answer ends. So the answer continues until it is twice as large as the read-ahead, within pageItems and maxAnswerBytes.
 func (s *Service) readItems(ctx context.Context, sn *storage.Snapshot, q *query) (*answer, error) {
 	perShard := max(pageBytes/len(q.shards), pageBytes/16)
 	scan := sn.ScanShards(q.shards, storage.PageRequest{

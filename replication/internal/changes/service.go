@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// maxWatches bounds the memory that watches take at rest, some kilobytes each.
+	// maxWatches bounds the watches of a node. Each takes a few kilobytes of memory while it is idle.
 	maxWatches = 10_000
-	// maxReading bounds the pages that are read at a time, so that watches which catch up leave the disk to others.
+	// maxReading bounds the pages that are read at a time, so that watches which are catching up do not monopolize the disk.
 	maxReading = 16
 )
 
@@ -24,30 +24,30 @@ const (
 type Log interface {
 	// Resolved returns the version up to which the history of a replica on this node is complete, and durable.
 	Resolved(m *kvfsm.Machine) base.Version
-	// Progress returns a number that rises whenever that version may have.
+	// Progress returns a counter that rises whenever the result of Resolved may have risen.
 	Progress(m *kvfsm.Machine) *kvfsm.Progress
 }
 
-// KeepFunc has a shard record the changes in a range until a time.
+// KeepFunc makes a shard record the changes in a range until a time.
 type KeepFunc func(ctx context.Context, shard base.ShardID, r base.Range, until base.Version) error
 
-// Config is what a Service works with.
+// Config configures a Service.
 type Config struct {
 	Reader *reads.Reader
 	Log    Log
 	// GroupOf returns the raft group of a shard at the moment.
 	GroupOf func(base.ShardID) base.GroupID
-	// Keep has a shard note the changes in a range until a time, see logentry.StepKeep.
+	// Keep proposes logentry.StepKeep.
 	Keep KeepFunc
-	// KeepKeys is Keep for logentry.StepKeepKeys.
+	// KeepKeys proposes logentry.StepKeepKeys.
 	KeepKeys KeepFunc
-	// KeepPrevious is Keep for logentry.StepKeepPrevious.
+	// KeepPrevious proposes logentry.StepKeepPrevious.
 	KeepPrevious KeepFunc
 	// Advance moves the clock of a shard up to the present.
 	Advance func(ctx context.Context, shard base.ShardID) error
-	// Lineage names the history of all shards. It changes with a restore.
+	// Lineage returns the number that identifies the history of all shards. It changes with a restore.
 	Lineage func() (uint32, error)
-	// UsesFormat reports whether all members know a cluster format.
+	// UsesFormat reports whether all members support a cluster format.
 	UsesFormat func(format int) bool
 	// Retention is the time for which changes are kept.
 	Retention   time.Duration
@@ -57,15 +57,16 @@ type Config struct {
 // Service serves the watches of a node, and the requests of watches on other nodes.
 type Service struct {
 	cfg     Config
-	ctx     context.Context // ended by Close
+	ctx     context.Context // canceled by Close
 	cancel  context.CancelFunc
 	tasks   inflight.Tasks // hubs, and the commands that advance clocks
-	reading chan struct{}  // one element for each page that is read
+	reading chan struct{}  // a semaphore for the pages that are being read
 
 	mu      sync.Mutex // protects hubs, watches and left
 	hubs    map[base.GroupID]*hub
 	watches map[*watch]struct{}
-	// left is how far the slowest of the watches was behind that have ended lately: a reader may take a page with each.
+	// left has the lag of the slowest watch that has ended lately, and when it ended. It counts for Stats.Behind, because a client
+	// that polls starts a new watch for each page.
 	left struct {
 		behind time.Duration
 		at     time.Time
@@ -87,18 +88,18 @@ func (s *Service) Close() {
 	s.tasks.Close()
 }
 
-// Stats are what a Service has done.
+// Stats are the metrics of a Service.
 type Stats struct {
-	Watches int64 // at the moment
+	Watches int64 // watches that are running
 	Events  int64
-	TooOld  int64         // watches that ended, or began anew, as they had missed too much
-	Behind  time.Duration // how old the changes are that the slowest watch reports
+	TooOld  int64         // watches that failed or restarted, because the history lacked changes that they needed
+	Behind  time.Duration // the age of the changes that the slowest watch is reporting
 }
 
-// leftCounts is for how long a watch that has ended counts for Stats.Behind.
+// leftCounts is how long the lag of a watch that has ended still counts for Stats.Behind.
 const leftCounts = 2 * time.Minute
 
-// Stats returns what the Service has done.
+// Stats returns the current metrics.
 func (s *Service) Stats() Stats {
 	stats, now := Stats{Events: s.events.Load(), TooOld: s.tooOld.Load()}, s.cfg.Reader.Now()
 	s.mu.Lock()
@@ -115,7 +116,7 @@ func (s *Service) Stats() Stats {
 	return stats
 }
 
-// enter counts a watch.
+// enter registers a watch. It fails with ErrOverloaded if there are too many.
 func (s *Service) enter(w *watch) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -135,7 +136,7 @@ func (s *Service) leave(w *watch) {
 	delete(s.watches, w)
 	if at := base.Version(w.reporting.Load()); at != 0 {
 		behind := s.cfg.Reader.Now().Sub(at.Time())
-		// A watch that has caught up says nothing about the others.
+		// A smaller lag replaces the recorded one only when that is old: a watch that has caught up says nothing about the others.
 		if since := time.Since(s.left.at); behind >= s.left.behind || since > leftCounts || since > leftCounts/2 && behind > currentInterval {
 			s.left.behind, s.left.at = behind, time.Now()
 		}

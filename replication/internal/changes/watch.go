@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// currentInterval is how often a watch says that it has reported everything. The promise is 10 s, and a read barrier and
-	// a hub that waits come on top.
+	// currentInterval is how often a watch sends EventCurrent, which says that it has reported everything. The API promises one every
+	// 10 s, and the time for a read barrier and for the hub's wait comes on top of this interval.
 	currentInterval = 6 * time.Second
 	// maxRetryPause bounds the pause between two attempts to reach the nodes that have the shards.
 	maxRetryPause = time.Second
@@ -24,10 +24,10 @@ const (
 // Request is what a watch asks for.
 type Request struct {
 	Range    base.Range
-	Cursor   string // where an earlier watch has stopped; "" = now
-	Snapshot bool   // the existing items come first, unless Cursor counts
+	Cursor   string // where an earlier watch stopped; "" starts at the present
+	Snapshot bool   // report the existing items first, unless the watch can resume from Cursor
 	KeysOnly bool
-	Previous bool // events have the items that they replace
+	Previous bool // events include the items that they replace
 	Limit    int  // changes to report; 0 = no limit
 }
 
@@ -40,15 +40,15 @@ func (s *Service) Watch(ctx context.Context, r Request) iter.Seq2[base.Event, er
 			return
 		}
 		defer s.leave(w)
-		defer w.leave() // the loop of the caller may panic
+		defer w.leave() // deferred, because the body of the caller's loop may panic
 		if err := w.run(); err != nil && !w.stopped {
 			yield(w.last(), err)
 		}
 	}
 }
 
-// last returns the event that comes with the error of a watch. If the caller has given up, the event has the cursor: the
-// watch may have passed over many changes of other keys since its latest event.
+// last returns the event that accompanies the error of a watch. If the caller's context is done, the event carries the newest cursor,
+// because the watch may have skipped many changes of other keys since its latest event.
 func (w *watch) last() base.Event {
 	at := w.at
 	at.At = base.Position{Version: at.At.Before()} // a position inside a transaction may name a key of another range
@@ -58,8 +58,8 @@ func (w *watch) last() base.Event {
 	return base.EventAt(base.Event{}, at)
 }
 
-// noDeadline ends with its context, and hides the deadline. The deadline of a watch is its lifetime, often hours: each request
-// of the watch has to give up as soon as that of a call without a deadline.
+// noDeadline is a context that is done when its parent is, but hides the deadline. The deadline of a watch is its lifetime, often
+// hours. Each request of the watch must instead time out as soon as the request of a call without a deadline would.
 type noDeadline struct{ context.Context }
 
 func (noDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
@@ -71,25 +71,25 @@ type watch struct {
 	ctx     context.Context
 	yield   func(base.Event, error) bool
 	stopped bool // by the caller, by Limit, or by an error that was yielded
-	told    int  // changes
+	told    int  // number of changes reported
 
 	lanes    []*lane
 	wake     chan struct{}
-	at       base.WatchCursor // behind the latest event
-	known    base.Position    // of the latest cursor that the caller has
-	complete base.Version     // an EventCurrent needs all changes up to here
-	current  time.Time        // of the latest EventCurrent
-	served   time.Time        // when the shards have last answered
-	failing  time.Time        // of the first failed attempt since the latest event; zero if there is none
-	renew    time.Time        // when the shards have to hear that the range is still watched
+	at       base.WatchCursor // the current position, at or after the latest event
+	known    base.Position    // the position of the latest cursor that the caller has
+	complete base.Version     // the next EventCurrent must wait for all changes up to this version
+	current  time.Time        // when the latest EventCurrent was sent
+	served   time.Time        // when the shards last responded
+	failing  time.Time        // when the first attempt since the latest event failed; zero if none has
+	renew    time.Time        // when the shards must next be told to keep recording the range
 	// reporting is the version of the changes that are being reported; 0 while the watch waits for more.
 	reporting atomic.Uint64
 }
 
-// errRegrouped says that the shards have other groups than the lanes.
+// errRegrouped says that the shards have moved to other groups, so that the lanes must be rebuilt.
 var errRegrouped = errors.New("shards moved to another raft group")
 
-// run reports changes until the caller stops, or an error that another attempt does not mend.
+// run reports changes until the caller stops, or until an error occurs that retrying does not fix.
 func (w *watch) run() error {
 	if err := w.place(); err != nil {
 		return err
@@ -114,7 +114,7 @@ func (w *watch) run() error {
 			return err
 		case w.failing.IsZero():
 			w.failing = time.Now()
-		case w.s.cfg.CallTimeout != 0 && time.Since(w.failing) >= w.s.patience(): // shards that answer may have a disk that does not
+		case w.s.cfg.CallTimeout != 0 && time.Since(w.failing) >= w.s.patience(): // shards may respond although their disk hangs
 			return err
 		}
 		if time.Since(began) > maxRetryPause {
@@ -129,7 +129,7 @@ func (w *watch) run() error {
 	}
 }
 
-// ended returns why the watch must not go on: its caller has given up, the node was closed, or its disk has failed.
+// ended returns an error if the watch must stop: its context is done, the node was closed, or its disk has failed.
 func (w *watch) ended() error {
 	switch {
 	case w.ctx.Err() != nil:
@@ -140,7 +140,7 @@ func (w *watch) ended() error {
 	return w.s.cfg.Reader.Store.Usable()
 }
 
-// place puts the watch where its request says.
+// place validates the request, and sets the starting position of the watch.
 func (w *watch) place() (err error) {
 	if w.Previous && !w.s.cfg.UsesFormat(base.Format070) {
 		return base.NotFinalized("a watch with previous values")
@@ -156,7 +156,8 @@ func (w *watch) place() (err error) {
 	return err
 }
 
-// anew has a watch begin anew that has missed changes. It reports false if the watch has to end instead.
+// anew restarts a watch that has missed changes: it sends EventReset, and the existing items follow. It returns false if the watch did
+// not ask for existing items, and so has to fail instead.
 func (w *watch) anew() bool {
 	w.s.tooOld.Add(1)
 	if !w.Snapshot {
@@ -167,15 +168,16 @@ func (w *watch) anew() bool {
 	return true
 }
 
-// transient reports whether another attempt, or another node, may do better.
+// transient reports whether another attempt, perhaps on another node, may succeed.
 func transient(err error) bool {
 	return errors.Is(err, base.ErrUnavailable) || errors.Is(err, base.ErrOverloaded) || errors.Is(err, base.ErrClosed) || errors.Is(err, base.ErrRemoved)
 }
 
-// leastSilence exceeds what a watch of healthy shards sees: its own pause, two requests of its hub, and the age of their answers.
+// leastSilence is the minimum time that a watch waits for a response from its shards. It exceeds the longest silence of healthy
+// shards: the watch's own pause, two queries of its hub, and the staleness of their answers.
 const leastSilence = currentInterval + 2*hubWait + freshness + 3*time.Second
 
-// patience returns the longest silence of the shards that a watch with a CallTimeout accepts.
+// patience returns how long a watch with a CallTimeout waits for a response from the shards before it fails.
 func (s *Service) patience() time.Duration {
 	return max(time.Duration(s.cfg.CallTimeout), leastSilence)
 }
@@ -185,7 +187,7 @@ func (w *watch) unreachable() bool {
 	return w.s.cfg.CallTimeout != 0 && time.Since(w.served) >= w.s.patience()
 }
 
-// follow reports changes while the shards stay where they are.
+// follow reports changes until the watch stops or fails, or the shards are regrouped.
 func (w *watch) follow() error {
 	if err := w.resume(); err != nil {
 		return err
@@ -210,7 +212,7 @@ func (w *watch) follow() error {
 	return nil
 }
 
-// resume begins where the watch stands, if the history is still the same.
+// resume starts at the current position of the watch. It fails with ErrTooOld if the lineage has changed.
 func (w *watch) resume() error {
 	lineage, err := w.s.cfg.Lineage()
 	if err != nil {
@@ -223,7 +225,8 @@ func (w *watch) resume() error {
 	return w.begin()
 }
 
-// pass reports what is known by now. The watch is idle if it has to wait for more, and caught up if nothing is missing until then.
+// pass reports the changes that the hubs know of so far. idle means that the watch has to wait for more. caughtUp means that it has
+// reported everything up to the hubs' position.
 func (w *watch) pass() (idle, caughtUp bool, err error) {
 	to, fresh, err := w.horizon()
 	if err != nil {
@@ -251,10 +254,10 @@ func (w *watch) pass() (idle, caughtUp bool, err error) {
 	return idle, caughtUp, err
 }
 
-// fallBehindFromNow has the time count for Stats.Behind that the caller takes for the events of a watch that has caught up.
+// fallBehindFromNow is for a watch that has caught up. It makes the time that the caller spends on the next events count for Stats.Behind.
 func (w *watch) fallBehindFromNow() { w.reporting.Store(uint64(base.VersionAt(w.s.cfg.Reader.Now()))) }
 
-// begin subscribes to the groups of the range. A watch without a cursor begins with what comes after the call.
+// begin subscribes to the groups of the range. A watch without a cursor starts with the changes that come after the call.
 func (w *watch) begin() error {
 	for group, shards := range w.s.lanes(w.Range) {
 		sub := w.s.subscribe(group, w.Range, w.at.At.Before(), w.wake)
@@ -264,7 +267,7 @@ func (w *watch) begin() error {
 			return errRegrouped
 		}
 	}
-	// The hubs know nothing of the time before, when the range may not have been watched.
+	// Use the lanes' own positions: the hubs know nothing about the time before the subscription, when the range may not have been recorded.
 	newest, err := w.keep(func(l *lane) base.Version { return l.reached.Before() })
 	if err != nil {
 		return err
@@ -282,8 +285,8 @@ func (w *watch) begin() error {
 	return nil
 }
 
-// keep has the histories go on, and returns the newest version of any group. If the range was not watched for a while, they lack
-// the changes of that time. needs returns the version behind which a lane needs all changes.
+// keep makes the shards start or continue recording the range, and returns the newest version of any group. needs returns the version
+// after which a lane needs all changes. keep fails with ErrTooOld if a history starts later, as when the range was not watched for a while.
 func (w *watch) keep(needs func(*lane) base.Version) (newest base.Version, err error) {
 	answers, err := w.askLanes(func(*lane) *query { return &query{kind: askBegin, rng: w.Range, previous: w.Previous} })
 	if err != nil {
@@ -296,7 +299,8 @@ func (w *watch) keep(needs func(*lane) base.Version) (newest base.Version, err e
 		}
 		newest = max(newest, a.clock)
 	}
-	// The nodes that keep the range go by their own retention, which may be as short as a minute: they keep it for a minute and a half then.
+	// Renew at least once a minute. The serving nodes use their own retention, which may be as short as a minute, and they then record
+	// the range for only a minute and a half.
 	w.renew = time.Now().Add(min(w.s.cfg.Retention/4, time.Minute))
 	return newest, nil
 }
@@ -308,7 +312,8 @@ func (w *watch) leave() {
 	w.lanes = nil
 }
 
-// horizon returns the version up to which the changes of all groups are known, and since when that is all there is.
+// horizon returns the version up to which the hubs of all groups have seen the changes. That includes every write that was acknowledged
+// before the time fresh.
 func (w *watch) horizon() (to base.Version, fresh time.Time, _ error) {
 	for i, l := range w.lanes {
 		st := l.sub.state()
@@ -369,7 +374,7 @@ func (w *watch) report(to base.Position) {
 		c := l.buf[0]
 		w.reporting.Store(uint64(c.Version))
 		if l.buf = l.buf[1:]; len(l.buf) == 0 {
-			l.buf = nil // the empty rest would keep the values of the page in memory
+			l.buf = nil // an empty subslice would keep the values of the page in memory
 		}
 		l = next()
 		more := l != nil && l.buf[0].Version == c.Version || l == nil && to.Version == c.Version && !to.Key.IsZero()
@@ -381,7 +386,7 @@ func (w *watch) report(to base.Position) {
 	}
 }
 
-// change reports a change, or an item.
+// change reports a change or an existing item. more is set if further changes of the same transaction follow.
 func (w *watch) change(c *storage.Change, more bool) {
 	e := base.Event{Kind: c.Kind, Item: base.Item{Key: c.Key, Version: c.Version}, More: more}
 	switch c.Kind {
@@ -407,7 +412,7 @@ func itemOf(key base.Key, version base.Version, record *storage.Record) base.Ite
 	return item
 }
 
-// clip cuts a range deletion to the watched range.
+// clip limits the event of a range deletion to the watched range.
 func clip(e *base.Event, c *storage.Change, r base.Range) {
 	if e.End = c.End; e.End.IsZero() || !r.End.IsZero() && r.End.Compare(e.End) < 0 {
 		e.End = r.End
@@ -417,7 +422,7 @@ func clip(e *base.Event, c *storage.Change, r base.Range) {
 	}
 }
 
-// tell yields an event, behind which the watch stands where it does now. A watch that has ended yields the reason instead.
+// tell yields an event with the current position as its cursor. If the watch must stop (see ended), it yields the error instead.
 func (w *watch) tell(e base.Event) {
 	if err := w.ended(); err != nil {
 		w.stopped = true
@@ -430,7 +435,7 @@ func (w *watch) tell(e base.Event) {
 	if !w.yield(base.EventAt(e, w.at), nil) {
 		w.stopped = true
 	}
-	w.served = w.served.Add(time.Since(began)) // the time of the caller is not that of the nodes
+	w.served = w.served.Add(time.Since(began)) // time spent in the caller does not count as silence of the shards
 }
 
 // wait returns when there may be something to report.
@@ -439,10 +444,10 @@ func (w *watch) wait(caughtUp bool) error {
 	for _, l := range w.lanes {
 		wanted = max(wanted, l.sub.state().last)
 	}
-	if len(w.lanes) > 1 && caughtUp { // groups without writes follow the time, and the cursor with them
+	if len(w.lanes) > 1 && caughtUp { // advance idle groups with the time, so that the cursor advances too
 		wanted = max(wanted, base.VersionAt(w.s.cfg.Reader.Now().Add(-currentInterval)))
 	}
-	ready := wanted > w.at.At.Before() // the hubs may have got there since the pass began, and wake nobody for that
+	ready := wanted > w.at.At.Before() // the hubs may have reached wanted since the pass began, and would not wake the watch for that
 	for _, l := range w.lanes {
 		if l.sub.state().seen < wanted {
 			l.sub.await(wanted)
@@ -466,7 +471,7 @@ func (w *watch) wait(caughtUp bool) error {
 	case <-w.s.ctx.Done():
 		return base.ErrClosed
 	}
-	if _, _, err := w.horizon(); err != nil { // served is as old as the last pass, which may have been long
+	if _, _, err := w.horizon(); err != nil { // refreshes w.served, which is as old as the last pass, and that may have taken long
 		return err
 	}
 	if w.unreachable() {
