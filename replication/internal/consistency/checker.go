@@ -16,19 +16,20 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Config is what a Checker needs of its node.
+// Config configures a Checker.
 type Config struct {
 	Node   string
 	Store  *storage.Store
 	Router transport.Router
 	Logger *slog.Logger
-	// Holders returns the nodes that should have a replica of a shard, also those that are down; none if that is not known yet.
+	// Holders returns the nodes that should have a replica of a shard, including those that are down. It returns none if they are not
+	// known yet.
 	Holders func(base.ShardID) []string
 	// Runs reports whether this node has a working replica of a shard, Leads whether that replica leads.
 	Runs, Leads func(base.ShardID) bool
-	// DropRecords proposes the command that serves as a marker.
+	// DropRecords proposes a logentry.StepDropRecords, which serves as the marker (see the package comment).
 	DropRecords func(context.Context, base.ShardID, []base.RequestID) error
-	// Outvoted is set by the Checker while a replica of this node is outvoted.
+	// Outvoted is set by the Checker while a replica of this node is outvoted, which means that it differs from the majority.
 	Outvoted *atomic.Bool
 }
 
@@ -37,15 +38,15 @@ type Config struct {
 type Checker struct {
 	Markers Markers
 	cfg     Config
-	shards  []base.ShardID // all, with the catalog
+	shards  []base.ShardID // all shards, including the catalog
 	closed  chan struct{}
 
 	saving sync.Mutex // protects saved, and is held while verdicts are changed and stored
 	saved  verdicts
 
 	mu       sync.Mutex                 // protects the fields below
-	differs  verdicts                   // without the verdict same
-	compared map[base.ShardID]time.Time // when the last verdict came, or the node started
+	differs  verdicts                   // the verdicts other than same
+	compared map[base.ShardID]time.Time // when each shard got its last verdict, or when the node started
 }
 
 // Open loads the verdicts of a node. It starts no goroutine.
@@ -64,7 +65,7 @@ func Open(cfg Config) (*Checker, error) {
 	}
 	defer sn.Close()
 	stored, err := FindingsIn(sn)
-	if errors.Is(err, base.ErrCorrupt) { // damaged data have their own remedies, for which the node has to start
+	if errors.Is(err, base.ErrCorrupt) { // corrupt data is repaired by other means, for which the node has to start
 		cfg.Logger.Error("cannot read the results of earlier replica comparisons", "error", err)
 	} else if err != nil {
 		return nil, err
@@ -73,7 +74,7 @@ func Open(cfg Config) (*Checker, error) {
 	return c, nil
 }
 
-// Close ends the waits for markers. It must be called once.
+// Close stops all waits for markers. It must be called only once.
 func (c *Checker) Close() { close(c.closed) }
 
 // HandleVerdict serves a request of the kind transport.Verdict.
@@ -85,7 +86,7 @@ func (c *Checker) HandleVerdict(payload []byte) error {
 	return c.record(received)
 }
 
-// record lets verdicts take effect, and then stores them durably.
+// record puts verdicts into effect, and then stores them durably.
 func (c *Checker) record(received verdicts) error {
 	c.saving.Lock()
 	defer c.saving.Unlock()
@@ -103,7 +104,7 @@ func (c *Checker) record(received verdicts) error {
 	return c.cfg.Store.Sync()
 }
 
-// note lets verdicts take effect, and returns a copy of c.differs.
+// note puts verdicts into effect in memory, and returns a copy of c.differs.
 func (c *Checker) note(received verdicts) verdicts {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -111,7 +112,7 @@ func (c *Checker) note(received verdicts) verdicts {
 		if c.compared[shard] = time.Now(); v == same {
 			delete(c.differs, shard)
 		} else {
-			c.differs[shard] = max(c.differs[shard], v) // a replica stays outvoted while a part of the majority is down
+			c.differs[shard] = max(c.differs[shard], v) // it stays outvoted even while a part of the majority is down
 		}
 	}
 	c.cfg.Outvoted.Store(slices.Contains(slices.Collect(maps.Values(c.differs)), outvoted))
@@ -125,13 +126,13 @@ func (c *Checker) state(shard base.ShardID) (verdict, time.Time) {
 	return c.differs[shard], c.compared[shard]
 }
 
-// IsOutvoted reports whether most replicas of a shard have other items than that of this node.
+// IsOutvoted reports whether this node's replica of a shard differs from the majority of the replicas.
 func (c *Checker) IsOutvoted(shard base.ShardID) bool {
 	v, _ := c.state(shard)
 	return v == outvoted
 }
 
-// Compared returns when the replica of a shard has got its last verdict, or else when the node has started.
+// Compared returns when the replica of a shard got its last verdict, or when the node started if it has got none since.
 func (c *Checker) Compared(shard base.ShardID) time.Time {
 	_, at := c.state(shard)
 	return at
@@ -156,7 +157,7 @@ func (c *Checker) Alerts(alert func(name, message string, active bool)) {
 	tell("replica_unchecked", found[same], "has not been compared with the other replicas for three days")
 }
 
-// describe names the first of some shards, and counts the others.
+// describe returns a text that names the first of some shards, and counts the others.
 func describe(shards []base.ShardID) string {
 	text := fmt.Sprint("shard ", shards[0])
 	if shards[0] == base.CatalogShard {

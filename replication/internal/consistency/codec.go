@@ -12,13 +12,14 @@ import (
 )
 
 const (
-	// formatVersion is the first byte of each format here. It also stands for the way in which storage computes a digest.
+	// formatVersion is the first byte of each format in this package. It also covers the way in which package storage computes a digest.
 	formatVersion = 1
 	// maxStoredKeyBytes bounds the stored form of a key.
 	maxStoredKeyBytes = 2*base.MaxPrimaryBytes + 2 + base.MaxSecondaryBytes
 )
 
-// piece names the items to sum up, as the arguments of storage.Snapshot.Digest.
+// piece is the part of a shard that one step of a comparison covers: the items that follow the stored key after, up to a number of
+// items and of bytes. The fields are the arguments of storage.Snapshot.Digest.
 type piece struct {
 	after        string
 	items, bytes int
@@ -64,12 +65,13 @@ func decodeAnswer(buf []byte) (answer, error) {
 type verdict uint8
 
 const (
+	// same means that the replica agrees with the others.
 	same     verdict = iota
 	disputed         // the replicas differ, and no majority agrees
-	outvoted
+	outvoted         // the replica differs from a majority that agrees
 )
 
-// verdicts is sent to a node, and stored there.
+// verdicts has the verdicts on one node's replicas. The coordinator of a comparison sends them to that node, which stores them.
 type verdicts map[base.ShardID]verdict
 
 // encode returns the binary form: version u8 | count | shard uvarint, verdict u8 of each.
@@ -90,7 +92,7 @@ func decodeVerdicts(buf []byte) (verdicts, error) {
 	})
 }
 
-// decode checks the version, and that read takes all other bytes. The error wraps base.ErrCorrupt.
+// decode checks the version, calls read, and checks that read has consumed all remaining bytes. The error wraps base.ErrCorrupt.
 func decode[T any](buf []byte, read func(*wire.Reader) T) (none T, _ error) {
 	r := wire.NewReader(buf)
 	if version := r.Byte(); version != formatVersion {

@@ -14,12 +14,13 @@ import (
 )
 
 const (
-	// attempts is how often a piece is asked for, with retryPause between, before the replicas without an answer are skipped.
+	// attempts is how often a piece is requested, with retryPause in between, before the replicas that have not answered are skipped.
 	attempts   = 3
 	retryPause = time.Second
-	// maxMisses is after how many skipped replicas in a row a node is no longer asked: there may be a thousand shards.
+	// maxMisses is after how many consecutive skipped replicas a node is not asked any more. Waiting for it on each of a thousand shards
+	// would take too long.
 	maxMisses = 3
-	// orderedRest is how long Compare rests after a piece, as a multiple of the time for the piece.
+	// orderedRest is how long Compare pauses after a piece, as a multiple of the time that the piece took.
 	orderedRest = 1
 )
 
@@ -35,11 +36,11 @@ func (c *Checker) Compare(ctx context.Context) (base.Comparison, error) {
 	return r.result, nil
 }
 
-// run is one comparison of some shards, on its coordinator.
+// run is the state of one comparison of some shards, on the node that coordinates it.
 type run struct {
 	*Checker
 	pacer  *diskio.Pacer
-	misses map[string][]error // by node, since its last answer
+	misses map[string][]error // the errors of each node since its last answer
 	result base.Comparison
 }
 
@@ -48,7 +49,8 @@ func (c *Checker) newRun(rest int) *run {
 	return &run{Checker: c, pacer: diskio.NewPacer(rest), misses: map[string][]error{}, result: empty}
 }
 
-// compareShard adds a shard to the result. It begins again if a replica was skipped while the shard moved.
+// compareShard compares the replicas of a shard, and adds the findings to the result. It starts over if a replica was skipped because
+// the shard moved to other nodes meanwhile.
 func (r *run) compareShard(ctx context.Context, shard base.ShardID) error {
 	for attempt, before := 1, r.result; ; attempt++ {
 		holders := r.cfg.Holders(shard)
@@ -61,7 +63,8 @@ func (r *run) compareShard(ctx context.Context, shard base.ShardID) error {
 	}
 }
 
-// compareOn compares the replicas on some nodes. A node learns of a difference at once, as the rest of the shard may take an hour.
+// compareOn compares the replicas of a shard on some nodes. It tells a node of a difference at once, because the rest of the shard may
+// take an hour.
 func (r *run) compareOn(ctx context.Context, shard base.ShardID, holders []string) error {
 	t, told := newTally(shard, holders, &r.result), map[string]verdict{}
 	if t.replicas == 0 {
@@ -85,7 +88,7 @@ func (r *run) compareOn(ctx context.Context, shard base.ShardID, holders []strin
 	return nil
 }
 
-// comparePiece gives the digests of its next piece to a tally.
+// comparePiece fetches the digests of the tally's next piece, and adds them to the tally.
 func (r *run) comparePiece(ctx context.Context, t *tally) error {
 	replies, err := r.askPatiently(ctx, t)
 	if err != nil {
@@ -107,7 +110,7 @@ func (r *run) comparePiece(ctx context.Context, t *tally) error {
 	return nil
 }
 
-// askPatiently asks for the next piece until all replicas answer, or the attempts are used up.
+// askPatiently requests the digests of the next piece until all replicas answer, or the attempts are used up.
 func (r *run) askPatiently(ctx context.Context, t *tally) ([]reply, error) {
 	for attempt := 1; ; attempt++ {
 		replies, err := r.ask(ctx, t.shard, t.nodes, t.next)
@@ -118,7 +121,7 @@ func (r *run) askPatiently(ctx context.Context, t *tally) ([]reply, error) {
 		switch {
 		case ctx.Err() != nil:
 			return nil, base.GivenUp(ctx)
-		case attempt == attempts && err != nil: // the outcome of the marker is of no concern to the caller
+		case attempt == attempts && err != nil: // %v, because it does not matter to the caller whether the marker was applied
 			return nil, fmt.Errorf("%w: %s is not accepting writes, so its replicas cannot be compared: %v", base.ErrUnavailable, describe([]base.ShardID{t.shard}), err)
 		case attempt == attempts || complete:
 			return replies, nil
@@ -127,7 +130,7 @@ func (r *run) askPatiently(ctx context.Context, t *tally) ([]reply, error) {
 	}
 }
 
-// tell sends the verdicts of a tally that are not among those told, and adds them there.
+// tell sends each node its verdict from the tally, unless told shows that it was already sent. It updates told.
 func (r *run) tell(ctx context.Context, t *tally, told map[string]verdict) {
 	for node, v := range t.verdicts {
 		if before, found := told[node]; found && before == v {

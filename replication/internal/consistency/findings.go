@@ -10,13 +10,14 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// verdictsKey is the entry of the node that has Checker.differs. A restart must not put an outvoted replica back into service.
+// verdictsKey is the key in the node's metadata that stores Checker.differs, so that a restart does not put an outvoted replica back
+// into service.
 const verdictsKey = "verdicts"
 
-// Findings are the verdicts against the replicas of a directory. The zero value has none.
+// Findings are the verdicts on those replicas of a data directory that were found to differ from others. The zero value has none.
 type Findings struct{ differs verdicts }
 
-// FindingsIn returns the findings that a store has kept.
+// FindingsIn reads the findings from a snapshot of a store.
 func FindingsIn(sn *storage.Snapshot) (f Findings, err error) {
 	buf, found, err := sn.Value(storage.NodeShard, storage.KindMeta, []byte(verdictsKey))
 	if found {
@@ -28,7 +29,8 @@ func FindingsIn(sn *storage.Snapshot) (f Findings, err error) {
 // Differs reports whether the replica of a shard differs from another replica.
 func (f Findings) Differs(shard base.ShardID) bool { return f.differs[shard] != same }
 
-// Doubt ranks the replica of some shards; 0 is the most trustworthy. Verdicts on these shards count before those on the rest of the directory.
+// Doubt ranks how little the directory's replica of some shards can be trusted; 0 is the most trustworthy. The worst verdict on these
+// shards decides, and the worst verdict on any shard of the directory breaks ties.
 func (f Findings) Doubt(shards []base.ShardID) int {
 	var own, worst verdict
 	for shard, v := range f.differs {

@@ -13,13 +13,14 @@ import (
 // maxExpected bounds the markers that a node expects. A comparison needs one at a time.
 const maxExpected = 64
 
-// Markers has the markers that the replicas of a node expect. The zero value is ready for use; nil expects none.
+// Markers holds the markers that the replicas of a node expect. A marker is a log entry that changes nothing, at which all replicas
+// take a snapshot for a comparison. The zero value is ready for use, and a nil Markers expects none.
 type Markers struct {
 	mu       sync.Mutex // protects expected
 	expected map[base.RequestID]chan<- marked
 }
 
-// position is an entry in the log of a group.
+// position identifies an entry in the log of a group.
 type position struct {
 	group base.GroupID
 	index uint64
@@ -36,7 +37,8 @@ type marked struct {
 	err  error
 }
 
-// expect returns the channel that gets the state after a marker. The receiver closes the snapshot, and calls forget in any case.
+// expect registers a marker, and returns the channel that receives the state after it. The receiver must close the snapshot. The
+// caller must call forget in any case.
 func (m *Markers) expect(id base.RequestID) (_ <-chan marked, forget func(), _ error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -74,7 +76,7 @@ func (m *Markers) In(e *logentry.Entry) (ids []base.RequestID) {
 	return ids
 }
 
-// Reach takes the snapshots for the markers of an entry. REQUIRES: the store has that entry, and no later entry of the group.
+// Reach takes the snapshots for the markers of an entry. REQUIRES: the store has applied that entry, and no later entry of the group.
 func (m *Markers) Reach(ids []base.RequestID, store *storage.Store, group base.GroupID, index uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// pieceItems and pieceBytes bound a piece, so that a replica reads it in some 30 ms.
+	// pieceItems and pieceBytes bound a piece, so that a replica reads it in about 30 ms.
 	pieceItems = 1 << 15
 	pieceBytes = 4 << 20
-	// readyTimeout is how long a node may take to say that it expects the marker.
+	// readyTimeout is how long a node may take to confirm that it expects the marker.
 	readyTimeout = 3 * time.Second
-	// pieceTimeout bounds a whole piece, and so the lag of a replica that takes part.
+	// pieceTimeout bounds the comparison of one piece, and thus how far a replica may lag and still take part.
 	pieceTimeout = 20 * time.Second
-	// runsInterval is how often a node that expects a marker looks whether its replica runs.
+	// runsInterval is how often a node that waits for a marker checks that its replica is still running.
 	runsInterval = 250 * time.Millisecond
 )
 
@@ -56,7 +56,8 @@ func (c *Checker) HandleDigest(ctx context.Context, q *transport.Request, send f
 	return send(answer{state.at, digest}.encode())
 }
 
-// awaitMarker gives up early if the replica is removed, which then gets no further entries.
+// awaitMarker waits until the replica has applied the marker. It gives up early if the replica is removed, since that replica gets no
+// further entries.
 func (c *Checker) awaitMarker(ctx context.Context, shard base.ShardID, reached <-chan marked) marked {
 	for range pieceTimeout / runsInterval {
 		select {
@@ -75,26 +76,27 @@ func (c *Checker) awaitMarker(ctx context.Context, shard base.ShardID, reached <
 	return marked{err: errLate}
 }
 
-// digest sums up a piece, and closes the snapshot.
+// digest computes the digest of a piece, and closes the snapshot.
 func (m marked) digest(shard base.ShardID, p piece) (storage.Digest, error) {
 	if m.err != nil {
 		return storage.Digest{}, m.err
 	}
 	defer m.snap.Close()
-	if owner, err := kvfsm.OwnerIn(m.snap, shard); err != nil || owner != m.at.group { // then the position says nothing about the data
+	if owner, err := kvfsm.OwnerIn(m.snap, shard); err != nil || owner != m.at.group { // the shard has changed groups
 		return storage.Digest{}, cmp.Or(err, errMoving)
 	}
 	return m.snap.Digest(shard, p.after, p.items, p.bytes)
 }
 
-// reply is the answer of a node, or why there is none.
+// reply is the answer of a node, or the error that explains why there is none.
 type reply struct {
 	node string
 	answer
 	err error
 }
 
-// ask gets the digests of a piece from some nodes, all as of one position. The error is that of the marker.
+// ask gets the digests of a piece from some nodes, all as of one log position. It returns an error only if proposing the marker
+// fails; the errors of single nodes are in their replies.
 func (c *Checker) ask(ctx context.Context, shard base.ShardID, nodes []string, p piece) ([]reply, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, pieceTimeout, errLate)
 	defer cancel()
@@ -115,7 +117,7 @@ func (c *Checker) ask(ctx context.Context, shard base.ShardID, nodes []string, p
 	return replies, err
 }
 
-// askNode calls ready when the node expects the marker, or has failed.
+// askNode requests a digest from one node. It calls ready when the node expects the marker, or has failed.
 func (c *Checker) askNode(ctx context.Context, node string, request []byte, ready func()) reply {
 	defer ready()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -126,13 +128,13 @@ func (c *Checker) askNode(ctx context.Context, node string, request []byte, read
 	err := c.cfg.Router.Stream(ctx, node, request, func(sent []byte) error {
 		silence.Stop()
 		ready()
-		r.answer, r.err = decodeAnswer(sent) // the last piece counts
+		r.answer, r.err = decodeAnswer(sent) // the last message, which has the digest, overwrites the result of the first
 		return nil
 	})
 	switch {
 	case errors.Is(err, base.ErrInvalid):
 		r.err = errOld
-	case ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded): // of the dial
+	case ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded): // the dial has timed out
 		r.err = errNotReady
 	case err != nil || r.at.index == 0:
 		r.err = cmp.Or(context.Cause(ctx), err, r.err, errNotReady)
@@ -140,7 +142,8 @@ func (c *Checker) askNode(ctx context.Context, node string, request []byte, read
 	return r
 }
 
-// keepEarliest fails the replies from later positions. A marker may be in the log twice, and a replica that gets a copy may miss the first.
+// keepEarliest turns the replies from later log positions into errors. A marker may be in the log twice, and a replica that receives
+// a snapshot transfer may miss the first one.
 func keepEarliest(replies []reply) {
 	for i := range replies {
 		for _, other := range replies {

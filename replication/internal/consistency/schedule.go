@@ -12,13 +12,14 @@ import (
 const (
 	// period is the time over which the comparisons of all shards are spread.
 	period = 24 * time.Hour
-	// overdueAfter is after what time without a verdict a node raises an alert.
+	// overdueAfter is how long a replica may go without a verdict before its node raises an alert.
 	overdueAfter = 3 * period
-	// lookInterval is how often a node looks for shards that are due.
+	// lookInterval is how often a node checks for shards that are due.
 	lookInterval = time.Minute
 	// repeatAfter is the pause after a comparison that has failed, or found a difference.
 	repeatAfter = 10 * time.Minute
-	// scheduledRest is orderedRest for Run. A tenth of a processor still compares about a terabyte in a period.
+	// scheduledRest is how long Run pauses after a piece, as a multiple of the time that the piece took. A tenth of a processor still
+	// compares about a terabyte in a period.
 	scheduledRest = 9
 )
 
@@ -51,8 +52,8 @@ func (c *Checker) isDue(i int) bool {
 	return v != same || time.Now().After(nextTurn(at, i, len(c.shards))) && c.cfg.Leads(c.shards[i])
 }
 
-// nextTurn returns the first turn of the i-th of n shards after a time. Each shard has a fixed time of the day, so that neither
-// restarts nor elections keep postponing its turn.
+// nextTurn returns the first scheduled comparison of the i-th of n shards after a time. Each shard has a fixed time of the day, so that
+// neither restarts nor elections keep postponing it.
 func nextTurn(after time.Time, i, n int) time.Time {
 	turn := period / time.Duration(2*n) * time.Duration(2*i+1)
 	return after.Add(period - (time.Duration(after.UnixNano())-turn)%period)

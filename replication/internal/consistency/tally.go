@@ -8,17 +8,17 @@ import (
 )
 
 const (
-	// maxDifferences is after how many differences a replica is left out: each takes some twenty pieces to find.
+	// maxDifferences is the number of differences after which a replica is skipped, because each takes about twenty pieces to find.
 	maxDifferences = 10
-	// shrinkFactor is by how much a piece with a difference shrinks. After a piece without a difference the next has twice the size.
+	// shrinkFactor is the factor by which a piece with a difference shrinks. After a piece without one, the next has twice the size.
 	shrinkFactor = 8
 )
 
-// tally is the pure state of the comparison of one shard.
+// tally is the state of the comparison of one shard. It does no I/O.
 type tally struct {
 	shard    base.ShardID
-	replicas int      // all of the shard, for majorities
-	nodes    []string // whose replicas still take part
+	replicas int      // the number of all replicas of the shard, for computing majorities
+	nodes    []string // the nodes whose replicas still take part
 	next     piece
 	ended    bool // the last piece was compared
 	faults   map[string]int
@@ -33,10 +33,10 @@ func newTally(shard base.ShardID, holders []string, result *base.Comparison) *ta
 	}
 }
 
-// more reports whether the next piece has to be compared.
+// more reports whether another piece has to be compared.
 func (t *tally) more() bool { return !t.ended && len(t.nodes) > 1 }
 
-// add takes in the digests of the next piece, in the order of the nodes.
+// add processes the digests of the next piece, which are in the order of t.nodes.
 func (t *tally) add(digests []storage.Digest) {
 	first := digests[0]
 	switch {
@@ -53,7 +53,8 @@ func (t *tally) add(digests []storage.Digest) {
 	}
 }
 
-// addDifference takes in the unequal digests of one item each. The least of their keys differs; a replica with another key lacks that item.
+// addDifference processes unequal digests that cover one item each. The difference is at the lowest of their keys; a replica that
+// reports a higher key lacks that item.
 func (t *tally) addDifference(digests []storage.Digest) {
 	least := ""
 	for _, d := range digests {
@@ -86,13 +87,14 @@ func (t *tally) addDifference(digests []storage.Digest) {
 	}
 }
 
-// skip leaves out the replica of a node from now on.
+// skip excludes the replica of a node from the rest of the comparison, and records the reason.
 func (t *tally) skip(node, reason string) {
 	t.nodes = slices.DeleteFunc(slices.Clone(t.nodes), func(other string) bool { return other == node })
 	t.result.Skipped = append(t.result.Skipped, base.SkippedReplica{Shard: t.number(), Node: node, Reason: reason})
 }
 
-// finish gives their verdicts to the replicas without a difference. REQUIRES: more reports false.
+// finish gives the verdict same to the replicas without a difference, if a majority has taken part until the end.
+// REQUIRES: t.more returns false.
 func (t *tally) finish() {
 	for _, node := range t.nodes {
 		if !t.ended {
@@ -105,7 +107,7 @@ func (t *tally) finish() {
 
 func (t *tally) isMajority(replicas int) bool { return 2*replicas > t.replicas }
 
-// number returns the shard as users see it.
+// number returns the shard's number as users see it, which is -1 for the catalog.
 func (t *tally) number() int {
 	if t.shard == base.CatalogShard {
 		return -1
