@@ -11,43 +11,44 @@ import (
 )
 
 const (
-	// maxLag is by how much a follower with a lease may trail the fastest one on average. Every write pays that.
+	// maxLag is how far a follower with a lease may trail the fastest follower on average. Every write is delayed by that lag.
 	maxLag = 10 * time.Millisecond
-	// stallTime is the lag at which a single entry keeps a follower from getting a lease.
+	// stallTime is the lag of a single entry at which a follower gets no lease.
 	stallTime = Duration / 2
-	// lagLifetime is how long the average lag counts in a group without writes.
+	// lagLifetime is how long the average lag stays valid in a group without writes.
 	lagLifetime = 10 * time.Second
-	// pauseTime is the lag at which a follower with a lease counts as paused, as a throttled container is. The average hides
-	// that, because the writes that wait are few entries. From its second pause on, it gets no lease for a period that doubles
-	// from minPenalty to maxPenalty. One pause is forgiven for every forgivingEntries that it acknowledges in time.
+	// pauseTime is the lag at which a follower with a lease counts as having paused, as a throttled container does. The average hides
+	// such pauses, because the writes that wait form only a few entries. From its second pause on, a follower gets no lease for a period
+	// that doubles from minPenalty to maxPenalty. One pause is forgiven for every forgivingEntries entries that it acknowledges in time.
 	pauseTime              = 3 * maxLag
 	minPenalty, maxPenalty = 250 * time.Millisecond, 32 * time.Second
-	maxPauses              = 9 // reach maxPenalty
+	maxPauses              = 9 // the number of pauses at which the penalty reaches maxPenalty
 	forgivingEntries       = 500
-	// maxFollowers bounds the followers of a term. A group has fewer at a time, so the others have left it.
+	// maxFollowers bounds the followers that are tracked in a term. A group never has that many at once, so the others have left it.
 	maxFollowers = 16
 )
 
-// acks implements rule 2 for the leader of one term. Gate.mu protects it.
+// acks implements rule 2 of the package comment for the leader of one term: it delays acknowledgements, so that the leader commits no
+// entry that a follower with a lease lacks. Gate.mu protects it.
 type acks struct {
 	followers []*follower
 	newest    uint64 // the highest index that any follower has acknowledged
-	passed    uint64 // the highest of which Raft knows that; nothing later is committed
+	passed    uint64 // the highest acknowledged index that was passed to Raft; nothing later is committed
 }
 
 // follower is a replica that has acknowledged entries.
 type follower struct {
 	ack         raftpb.Message // its highest acknowledgement
-	passed      uint64         // the highest that Raft has got
+	passed      uint64         // the highest of its acknowledgements that was passed to Raft
 	leasedUntil time.Time
 
-	lacks      uint64 // an entry that another follower acknowledged first, or 0
+	lacks      uint64 // an entry that another follower has acknowledged and this one has not, or 0
 	lacksSince time.Time
 	lag        time.Duration // a moving average of how long it has lacked entries
 	measuredAt time.Time
 
-	pauses      int // that have delayed writes and are not forgiven
-	timely      int // entries since pauses last changed
+	pauses      int // pauses that have delayed writes and are not forgiven yet
+	timely      int // entries acknowledged in time since pauses last changed
 	deniedUntil time.Time
 }
 
@@ -57,7 +58,7 @@ func (f *follower) isSlow(now time.Time) bool {
 	return stalled || lags || now.Before(f.deniedUntil)
 }
 
-// notePause judges the lag of an entry that a follower with a lease has acknowledged.
+// notePause updates the count of pauses and the penalty, given the lag of an entry that a follower with a lease has acknowledged.
 func (f *follower) notePause(lag time.Duration, now time.Time) {
 	if lag < pauseTime {
 		f.timely++
@@ -99,11 +100,11 @@ func (a *acks) find(replica uint64) *follower {
 	return nil
 }
 
-// record notes an acknowledgement, and reports whether Raft may have it now. Otherwise release returns it later.
+// record notes an acknowledgement, and reports whether it may be passed to Raft now. Otherwise release returns it later.
 func (a *acks) record(m *raftpb.Message, now time.Time) bool {
 	f := a.find(m.From)
 	if f == nil {
-		if len(a.followers) >= maxFollowers { // those that still exist acknowledge again
+		if len(a.followers) >= maxFollowers { // followers that still exist are added again by their next acknowledgement
 			a.followers = slices.DeleteFunc(a.followers, func(f *follower) bool { return !now.Before(f.leasedUntil) })
 		}
 		f = &follower{ack: *m}
@@ -131,7 +132,7 @@ func (a *acks) pass(f *follower, index uint64) {
 	a.passed = max(a.passed, index)
 }
 
-// limit returns the last entry that all holders have, and when the lease of the slowest ends.
+// limit returns the last entry that all followers with a lease have, and when the lease of the slowest of them expires.
 func (a *acks) limit(now time.Time) (index uint64, until time.Time) {
 	index = math.MaxUint64
 	for _, f := range a.followers {

@@ -16,20 +16,21 @@ const (
 	resumeDelay = 500 * time.Millisecond
 )
 
-// Gate sees the messages for one replica before Raft does. It is safe for concurrent use.
+// Gate filters the incoming Raft messages of one replica, and delays those that would break the rules in the package comment. It is
+// safe for concurrent use.
 type Gate struct {
 	keeper  *Keeper
 	replica uint64
 	stored  StoredLog
 
 	mu   sync.Mutex // protects the fields below
-	term *term      // the latest that is known to have a leader
+	term *term      // the latest term that is known to have a leader
 
 	promisedTerm  uint64
 	promisedUntil time.Time
-	delayed       []raftpb.Message // of terms after promisedTerm
+	delayed       []raftpb.Message // messages of terms after promisedTerm
 
-	activeUntil time.Time // when the last lease ends that this replica has requested or granted
+	activeUntil time.Time // when the last lease that this replica has requested or granted expires
 	suspensions int
 	resumeAt    time.Time
 
@@ -41,12 +42,12 @@ type Gate struct {
 type term struct {
 	number   uint64
 	ended    atomic.Bool
-	acks     acks     // if the replica leads
-	received received // if it follows
+	acks     acks     // used if the replica leads
+	received received // used if it follows
 }
 
-// Promise promises to follow rule 1 for the leader of a term, and reports whether it has. The caller must have checked that
-// the replica has not voted in a later term.
+// Promise makes a voter promise a lease to the leader of a term: for Duration, it will help no later term to commit (rule 1). It
+// reports whether the promise was made. The caller must have checked that the replica has not voted in a later term.
 func (g *Gate) Promise(term uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -62,8 +63,8 @@ func (g *Gate) promise(term uint64, now time.Time) bool {
 	return true
 }
 
-// Grant makes the leader of a term follow rules 1 and 2 for a follower, and reports whether that follower has a lease. If it
-// lacks entries that may be committed already, it gets the lease with a later request.
+// Grant makes the leader of a term follow rules 1 and 2 for a follower, and reports whether that follower has a lease. A follower that
+// lacks entries which may be committed already gets the lease only with a later request.
 func (g *Gate) Grant(term, replica uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -80,8 +81,7 @@ func (g *Gate) Grant(term, replica uint64) bool {
 	return f.ack.LogIndex >= g.term.acks.passed
 }
 
-// Suspend keeps a leader from requesting and granting leases until shortly after Resume. It returns how long the existing
-// ones last.
+// Suspend keeps a leader from requesting and granting leases until shortly after Resume. It returns how long the existing leases last.
 func (g *Gate) Suspend() (remaining time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -99,8 +99,8 @@ func (g *Gate) Resume() {
 
 func (g *Gate) suspended(now time.Time) bool { return g.suspensions > 0 || now.Before(g.resumeAt) }
 
-// admit reports whether Raft may have a message now, and appends to released the acknowledgements that need no longer wait.
-// REQUIRES: g.mu is held.
+// admit reports whether a message may be passed to Raft now. It also appends to released the delayed acknowledgements that need not
+// wait any longer. REQUIRES: g.mu is held.
 func (g *Gate) admit(m *raftpb.Message, now time.Time, released *[]raftpb.Message) bool {
 	if m.Term > g.term.number {
 		g.term.ended.Store(true)
@@ -117,7 +117,7 @@ func (g *Gate) admit(m *raftpb.Message, now time.Time, released *[]raftpb.Messag
 		g.wakeBy(g.promisedUntil)
 		return false
 	case m.Term < g.term.number:
-		// Raft may not know yet that its term has ended, and would commit without the holders.
+		// Raft may not know yet that its term has ended, and would commit entries that the followers with leases lack.
 		return !promised || m.Type != raftpb.ReplicateResp
 	case m.Type == raftpb.Replicate:
 		if !g.keeper.faults.IgnoreReceived {
@@ -132,7 +132,7 @@ func (g *Gate) admit(m *raftpb.Message, now time.Time, released *[]raftpb.Messag
 	return passes
 }
 
-// wakeBy makes sure that takeDue is called at a time or before, unless that is zero. REQUIRES: g.mu is held.
+// wakeBy sets the timer so that takeDue is called no later than at. It does nothing if at is zero. REQUIRES: g.mu is held.
 func (g *Gate) wakeBy(at time.Time) {
 	if at.IsZero() || !g.wakeAt.IsZero() && !g.wakeAt.After(at) {
 		return
@@ -145,7 +145,7 @@ func (g *Gate) wakeBy(at time.Time) {
 	}
 }
 
-// takeDue returns the delayed messages that Raft may have now.
+// takeDue returns the delayed messages that may be passed to Raft now.
 func (g *Gate) takeDue() (due []raftpb.Message) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"github.com/distributedcache/cache/internal/base/leasefault"
 )
 
-// Keeper has the gates of a node's replicas. It is safe for concurrent use. A node without leases has a nil Keeper, which
+// Keeper holds the Gate of each of a node's replicas. It is safe for concurrent use. A node without leases has a nil Keeper, which
 // has no gates and delays nothing.
 type Keeper struct {
 	faults leasefault.Faults
@@ -31,7 +31,7 @@ func NewKeeper(faults *leasefault.Faults) *Keeper {
 	return k
 }
 
-// Open sets the function that passes delayed messages to Raft. It must not block.
+// Open sets the function that passes delayed messages to Raft. That function must not block.
 func (k *Keeper) Open(deliver func([]raftpb.Message)) {
 	if k == nil {
 		return
@@ -62,7 +62,7 @@ func (k *Keeper) all(yield func(*Gate) bool) {
 
 // StoredLog describes the log with which a replica starts.
 type StoredLog struct {
-	Term      uint64 // no entry has a later one
+	Term      uint64 // no entry has a later term
 	LastIndex uint64
 }
 
@@ -95,7 +95,8 @@ func (k *Keeper) Gate(group uint64) *Gate {
 	return g
 }
 
-// Filter returns the messages that Raft may have now, including earlier ones that these have released. It reuses the slice.
+// Filter returns the messages that may be passed to Raft now, including delayed ones that the new messages have released. It reuses
+// the slice.
 func (k *Keeper) Filter(messages []raftpb.Message) []raftpb.Message {
 	if k == nil {
 		return messages
@@ -116,7 +117,7 @@ func (k *Keeper) admit(m *raftpb.Message, released *[]raftpb.Message) bool {
 	}
 	g := k.Gate(m.ShardID)
 	if g == nil || g.replica != m.To {
-		return !replicates(m) // the replica may start in time to receive it
+		return !replicates(m) // drop it: the replica may start just in time to receive it, unseen by its gate
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -149,8 +150,8 @@ func (k *Keeper) PrepareHandOver() {
 	}
 }
 
-// Retire stops requesting and granting leases for good. It returns how long the node should keep running, so that no write
-// has to wait for a lease of a stopped node.
+// Retire permanently stops requesting and granting leases. It returns how long the node should keep running, so that no write has to
+// wait for the lease of a stopped node.
 func (k *Keeper) Retire() (wait time.Duration) {
 	if k == nil {
 		return 0

@@ -10,10 +10,10 @@ const (
 	// Duration is how long a promise lasts, and so how long writes may wait after a failure. It is part of the protocol:
 	// all nodes must agree on it.
 	Duration = 100 * time.Millisecond
-	// usable is how long the holder relies on a promise. The rest allows for a clock that is 10 % slower than the others.
+	// usable is how long the holder relies on a promise. The margin allows for a clock that is 10% slower than the others.
 	usable = Duration * 9 / 10
-	// MaxRoundTrip is the distance from its leader beyond which a follower must not request a lease, since every write would
-	// wait for it. The availability zones of one region are closer.
+	// MaxRoundTrip is the round-trip time to its leader beyond which a follower must not request a lease, since every write would
+	// wait for that follower. The availability zones of one region are closer than that.
 	MaxRoundTrip = 5 * time.Millisecond
 )
 
@@ -61,7 +61,7 @@ func (l *Lease) Granted() {
 // Leads reports whether the holder is the leader.
 func (l *Lease) Leads() bool { return l.leads }
 
-// Remaining returns for how long the lease is still valid. It has ended unless that is positive.
+// Remaining returns how long the lease is still valid. The result is zero or negative if it has expired.
 func (l *Lease) Remaining(now time.Time) time.Duration {
 	if l.term.ended.Load() {
 		return 0
@@ -71,7 +71,7 @@ func (l *Lease) Remaining(now time.Time) time.Duration {
 	return usable - age + time.Duration(float64(age)*l.gate.keeper.faults.ClockLoss)
 }
 
-// Needed returns the entry that a follower must have applied before it reads a key, or any key if that is nil.
+// Needed returns the index of the entry that a follower must have applied before it reads a key, or any key if key is nil.
 func (l *Lease) Needed(key *base.Key) uint64 {
 	r := &l.term.received
 	if key == nil {

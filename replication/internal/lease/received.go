@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// keySlots is how many marks the keys of a group share. A collision makes a read wait for one commit.
+	// keySlots is how many slots the keys of a group share by their hash. A collision makes a read wait needlessly for one commit.
 	keySlots = 4096
 	// maxDecodedBytes is the size above which an entry is not searched for keys, since that would delay its acknowledgement.
 	maxDecodedBytes = 256 << 10
@@ -21,17 +21,17 @@ const (
 	plainEncoding = 0
 )
 
-// received implements rule 3 for a follower in one term. It has the indexes of the newest entries that may affect a read.
-// Writers hold Gate.mu, and readers need no lock.
+// received implements rule 3 of the package comment for a follower in one term. It has the indexes of the newest received entries that
+// may affect a read, which the follower must apply before that read. Writers hold Gate.mu, and readers need no lock.
 type received struct {
-	newest atomic.Uint64 // of all entries
-	anyKey atomic.Uint64 // of those whose keys are not in byKey
+	newest atomic.Uint64 // the newest entry
+	anyKey atomic.Uint64 // the newest entry that may affect any key, because its keys are not in byKey
 	byKey  *keyMarks     // set before the first lease is used
 	// decodeUntil is when entries stop being searched for keys, because no lease has been used for a while.
 	decodeUntil time.Time
 }
 
-// keyMarks has an index for each hash of a key.
+// keyMarks has, for each hash of a key, the index of the newest entry that writes such a key.
 type keyMarks struct {
 	seed  maphash.Seed
 	slots [keySlots]atomic.Uint64
@@ -47,7 +47,7 @@ func raise(mark *atomic.Uint64, index uint64) {
 	}
 }
 
-// trackKeys makes note tell keys apart for a while.
+// trackKeys makes note record the keys of entries individually for a while.
 func (r *received) trackKeys(now time.Time) {
 	if r.byKey == nil {
 		r.byKey = &keyMarks{seed: maphash.MakeSeed()}
@@ -55,7 +55,7 @@ func (r *received) trackKeys(now time.Time) {
 	r.decodeUntil = now.Add(2 * Duration)
 }
 
-// note records entries before Raft can acknowledge them.
+// note records received entries. It must be called before Raft can acknowledge them.
 func (r *received) note(entries []raftpb.Entry, now time.Time) {
 	for i := range entries {
 		e := &entries[i]
@@ -69,7 +69,7 @@ func (r *received) note(entries []raftpb.Entry, now time.Time) {
 	}
 }
 
-// noteKeys marks the keys of an entry, and reports whether it affects no others.
+// noteKeys records the keys that an entry writes in byKey, and reports whether the entry affects only those keys.
 func (r *received) noteKeys(e *raftpb.Entry) bool {
 	if e.Type != raftpb.EncodedEntry || e.Cmd[0] != plainEncoding || len(e.Cmd) > maxDecodedBytes {
 		return false
@@ -93,8 +93,8 @@ func (r *received) noteKeys(e *raftpb.Entry) bool {
 	return true
 }
 
-// hasOtherEffects reports whether a command may change more than the keys of its writes. It clears the fields that are known
-// not to, so a field that is added later counts as changing every key.
+// hasOtherEffects reports whether a command may change more than the keys of its writes. It clears the fields of c that are known to
+// have no other effect, and checks that nothing is left. So a field that is added to Command later counts as changing every key.
 func hasOtherEffects(c *logentry.Command) bool {
 	c.Stamp = 0
 	c.Request = base.RequestID{}
