@@ -13,11 +13,12 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// maxClaims bounds the claims that each write is compared with.
+// maxClaims bounds the number of claims, because each write is compared with all of them.
 const maxClaims = 256
 
-// claims has the claims of Updates. A write or a claim waits only for the claims that came before it, so nothing starves, and there
-// is no deadlock.
+// claims holds the active claims. An Update that keeps conflicting takes a claim on the keys and ranges that it has read, which makes
+// other writes to them wait while it runs again. A write or a claim waits only for the claims that came before it, so nothing starves,
+// and there is no deadlock.
 type claims struct {
 	mu   sync.Mutex               // held while list is replaced
 	list atomic.Pointer[[]*claim] // in order of arrival; nil if there is no claim
@@ -26,8 +27,8 @@ type claims struct {
 // claim is one element of claims. It is immutable.
 type claim struct {
 	txn      *logentry.Txn
-	keys     map[base.Key]struct{} // that txn has read
-	ranges   []base.Range          // that txn has scanned
+	keys     map[base.Key]struct{} // the keys that txn has read
+	ranges   []base.Range          // the ranges that txn has scanned
 	until    time.Time
 	released chan struct{}
 }
@@ -76,7 +77,7 @@ func (cs *claims) all() []*claim {
 	return nil
 }
 
-// add returns the claims before c. It is false, and adds nothing, if they are too many.
+// add appends c, and returns the earlier claims. If there are already maxClaims, it adds nothing and returns false.
 func (cs *claims) add(c *claim) (before []*claim, added bool) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -94,7 +95,8 @@ func (cs *claims) release(c *claim) {
 	close(c.released)
 }
 
-// Claim implements the log of package replication.
+// Claim takes a claim on the keys and ranges that a transaction has read. It returns nil if it cannot. It implements the log of
+// package replication.
 func (l *Log) Claim(ctx context.Context, txn *logentry.Txn) *inflight.Claim {
 	c := newClaim(txn)
 	before, added := l.claims.add(c)
@@ -102,14 +104,14 @@ func (l *Log) Claim(ctx context.Context, txn *logentry.Txn) *inflight.Claim {
 		return nil
 	}
 	err := l.await(ctx, before, func(other *claim) bool { return other.hinders(txn) || c.hinders(other.txn) })
-	if err != nil || l.Propose(ctx, &logentry.Txn{}) != nil { // a barrier behind the writes that came before the claim
+	if err != nil || l.Propose(ctx, &logentry.Txn{}) != nil { // the empty transaction waits for the writes that were queued before the claim
 		l.claims.release(c)
 		return nil
 	}
 	return inflight.NewClaim(func() { l.claims.release(c) })
 }
 
-// awaitClaims waits for the claims that a transaction would spoil, unless it has a claim itself.
+// awaitClaims waits for the claims on keys that a transaction writes, unless the transaction holds a claim itself.
 func (l *Log) awaitClaims(ctx context.Context, txn *logentry.Txn) error {
 	all := l.claims.all()
 	if len(all) == 0 || txn.Unclaim != nil {
@@ -118,7 +120,7 @@ func (l *Log) awaitClaims(ctx context.Context, txn *logentry.Txn) error {
 	return l.await(ctx, all, func(c *claim) bool { return c.hinders(txn) })
 }
 
-// await waits until the claims that are in the way are released or have run out.
+// await waits until the claims for which inTheWay is true are released or have expired.
 func (l *Log) await(ctx context.Context, all []*claim, inTheWay func(*claim) bool) error {
 	bounded, cancel := l.cfg.CallTimeout.Bound(ctx)
 	defer cancel()

@@ -9,6 +9,6 @@
 //   - A transaction on any shards is one storage batch.
 //   - Callers are answered in order, after the fsync if the log is synced.
 //
-// Lock order: the mutexes of queue, claims and kvfsm.Progress are leaves. No lock is held while storage
-// is called. The state of the apply loop needs no lock, as no other goroutine uses it.
+// Lock order: the mutexes of queue, claims and kvfsm.Progress are leaves. No lock but Lineage.mu is held while
+// storage is called. The state of the apply loop needs no lock, as no other goroutine uses it.
 package sololog

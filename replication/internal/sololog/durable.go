@@ -8,11 +8,11 @@ import (
 	"github.com/distributedcache/cache/replication/internal/kvfsm"
 )
 
-// durableVersion is the version up to which everything is durable.
+// durableVersion tracks the version up to which all writes are durable.
 type durableVersion struct {
 	kvfsm.Progress
 	limit  base.CallTimeout
-	failed context.Context // ended once later versions may never become durable
+	failed context.Context // canceled once later versions may never become durable
 	fail   context.CancelCauseFunc
 }
 

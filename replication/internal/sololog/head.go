@@ -10,23 +10,22 @@ import (
 
 const headVersion = 1
 
-// reservedVersions is how far ahead of the clock a reservation reaches: 10 ms.
-// That is how far the versions may run ahead of the time after a restart.
+// reservedVersions is how far ahead of the clock a reservation reaches: 10 ms, since versions count microseconds. That is also how
+// far the versions may run ahead of the real time after a restart.
 const reservedVersions = 10_000
 
-// Head is the position of a Log, in the node's own space of the store. A returned version must
-// never be assigned again, so it has to be on disk; but one more record in every batch would
-// double the work of a small one. So the versions of the next milliseconds are reserved in advance,
-// and a restart continues after the reserved ones.
+// Head is the clock of a Log, which is stored in the node's own space of the store. A returned version must never be assigned again, so
+// the clock has to be on disk. But one more record in every batch would double the work of a small batch. So the versions of the next
+// milliseconds are reserved in advance, and a restart continues after the reserved ones.
 type Head struct {
-	clock    base.Version // newest version given to any shard
-	reserved base.Version // newest version that may be given without saving
+	clock    base.Version // newest version assigned on any shard
+	reserved base.Version // newest version that may be assigned without saving the Head again
 }
 
 // Clock returns the newest version that may have been assigned.
 func (h Head) Clock() base.Version { return h.clock }
 
-// Reached returns a version that the clock of a loaded Head has certainly had.
+// Reached returns, for a Head from LoadHead, a version that the clock had certainly reached when the Head was saved.
 func (h Head) Reached() base.Version { return h.reserved - min(h.reserved, reservedVersions) }
 
 // After returns the Head of a log that continues after a version.
@@ -36,8 +35,8 @@ func (h Head) After(version base.Version) Head {
 	return h
 }
 
-// reserve reports whether the clock has passed the reservation, and makes a new one then, which
-// must be saved in the same storage batch as the transaction.
+// reserve makes a new reservation if the clock has passed the old one, and reports whether it did. The caller must then save the Head
+// in the same storage batch as the transaction.
 func (h *Head) reserve() bool {
 	if h.clock <= h.reserved {
 		return false

@@ -10,8 +10,8 @@ import (
 	"github.com/distributedcache/cache/storage"
 )
 
-// Lineage is a random number that names the history of a node without peers. Versions alone do not: after a restore, or after
-// a crash that has lost writes, they may be given out again.
+// Lineage is a random number that identifies the history of a standalone node. Versions alone do not identify it, because they may be
+// assigned again after a restore, or after a crash that has lost writes.
 type Lineage struct {
 	store  *storage.Store
 	synced bool
@@ -34,7 +34,8 @@ func StoredLineage(store *storage.Store) (uint32, error) {
 	return binary.BigEndian.Uint32(buf), nil
 }
 
-// OpenLineage reads the lineage of a store. Unless writes are synced it is taken away until Close, so that a crash ends it.
+// OpenLineage reads the lineage of a store. Unless writes are synced, it deletes the stored lineage until Close, so that a crash, which
+// may lose writes, starts a new lineage.
 func OpenLineage(store *storage.Store, synced bool) (*Lineage, error) {
 	id, err := StoredLineage(store)
 	if err != nil {
@@ -49,7 +50,7 @@ func OpenLineage(store *storage.Store, synced bool) (*Lineage, error) {
 	return l, nil
 }
 
-// Get returns the lineage, and makes it if there is none.
+// Get returns the lineage, and creates one if there is none.
 func (l *Lineage) Get() (uint32, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -57,7 +58,7 @@ func (l *Lineage) Get() (uint32, error) {
 		return l.id, nil
 	}
 	if l.synced {
-		if err := l.store.ProbeSpace(); err != nil { // save would wait beyond the deadline of the caller
+		if err := l.store.ProbeSpace(); err != nil { // on a full disk, save would wait beyond the caller's deadline
 			return 0, err
 		}
 	}
@@ -76,7 +77,7 @@ func (l *Lineage) Get() (uint32, error) {
 	return l.id, nil
 }
 
-// Set starts the lineage of a promotion.
+// Set starts a new lineage with the given ID, when a standby is promoted.
 func (l *Lineage) Set(id uint32) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -100,16 +101,16 @@ func (l *Lineage) save() error {
 	return b.Wait()
 }
 
-// Close puts the lineage back that OpenLineage has taken away: nothing was lost.
+// Close stores the lineage again that OpenLineage has deleted, since a clean shutdown loses no writes.
 func (l *Lineage) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.synced && l.id != 0 {
-		_ = l.save() // else the next one is another
+		_ = l.save() // if this fails, the next start begins a new lineage
 	}
 }
 
-// EndLineage takes the lineage of a store away, durably: its history does not go on.
+// EndLineage durably deletes the lineage of a store, so that its next lineage is a new one.
 func EndLineage(store *storage.Store) error {
 	b := store.NewBatch()
 	defer b.Release()

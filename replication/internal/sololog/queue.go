@@ -6,7 +6,7 @@ import "sync"
 // available at once: the consumer never waits for more.
 type queue[T any] struct {
 	mu     sync.Mutex // protects what follows
-	change sync.Cond  // items were added, or the queue was closed
+	change sync.Cond  // signaled when items are added, or the queue is closed
 	items  []T
 	closed bool
 }
@@ -17,7 +17,7 @@ func newQueue[T any]() *queue[T] {
 	return q
 }
 
-// add appends an item; false after close. The caller bounds their number.
+// add appends an item. It returns false if the queue is closed. The caller must bound the number of items.
 func (q *queue[T]) add(item T) bool {
 	q.mu.Lock()
 	closed, first := q.closed, len(q.items) == 0
@@ -26,7 +26,7 @@ func (q *queue[T]) add(item T) bool {
 	}
 	q.mu.Unlock()
 	if first {
-		q.change.Signal() // without the lock, which take needs at once
+		q.change.Signal() // after unlocking, because take needs the lock as soon as it wakes
 	}
 	return !closed
 }

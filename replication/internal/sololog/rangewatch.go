@@ -10,16 +10,15 @@ import (
 	"github.com/distributedcache/cache/replication/internal/logentry"
 )
 
-// maxWatches bounds the watches, because the apply loop compares each write with all of them. More
-// transactions that have scanned ranges wait.
+// maxWatches bounds the range watches, because the apply loop compares each write with all of them. Further transactions that have
+// scanned ranges wait for a free slot.
 const maxWatches = 256
 
-// watches let a transaction verify the ranges that it has scanned on its caller's goroutine, however
-// long that takes. The apply loop only has to know whether a write has touched them since the
-// verification began.
+// watches let a transaction verify the ranges that it has scanned on its caller's goroutine, however long that takes. The apply loop
+// then only has to know whether a write has touched them since the verification began. These range watches are unrelated to Cache.Watch.
 type watches struct {
 	slots chan struct{}
-	open  atomic.Int64 // len(mu.all); saves the lock where there are none
+	open  atomic.Int64 // len(mu.all), so that the lock can be skipped while there are no watches
 	mu    struct {
 		sync.Mutex
 		all map[*logentry.Txn]*watch
@@ -29,7 +28,7 @@ type watches struct {
 // watch has the ranges that one transaction has scanned, by shard: disjoint and in order.
 type watch struct {
 	ranges  map[base.ShardID][]base.Range
-	changed bool // under watches.mu
+	changed bool // protected by watches.mu
 }
 
 func newWatches() *watches {
@@ -38,8 +37,8 @@ func newWatches() *watches {
 	return w
 }
 
-// begin watches the ranges that the transaction has scanned until end is called. A write that the
-// watch does not notice is visible in the store when begin returns.
+// begin watches the ranges that the transaction has scanned, until end is called. Every write is either noticed by the watch, or
+// already visible in the store when begin returns.
 func (w *watches) begin(ctx context.Context, txn *logentry.Txn) error {
 	select {
 	case w.slots <- struct{}{}:
@@ -64,9 +63,8 @@ func (w *watches) begin(ctx context.Context, txn *logentry.Txn) error {
 	return nil
 }
 
-// end removes the watch of a transaction, and returns it and whether it has noticed a change; nil if
-// there is none. The apply loop calls it when it applies the transaction, the caller if that will
-// not happen.
+// end removes the watch of a transaction. It returns the watch, or nil if there is none, and whether the watch has noticed a change.
+// The apply loop calls it when it applies the transaction, and Propose calls it if the transaction will not be applied.
 func (w *watches) end(txn *logentry.Txn) (one *watch, changed bool) {
 	if w.open.Load() == 0 {
 		return nil, false
@@ -112,8 +110,8 @@ func (w *watch) has(shard base.ShardID, key base.Key) bool {
 	return after > 0 && ranges[after-1].Contains(key)
 }
 
-// touches reports whether an applied transaction has changed a watched range. Of a sweep only evictions count:
-// what else it deletes had expired before.
+// touches reports whether an applied transaction has changed a watched range. Of a sweep, only evictions count, because the other keys
+// that it deletes had already expired.
 func (w *watch) touches(txn *logentry.Txn) bool {
 	if txn.Result.Status != logentry.StatusApplied || txn.Result.Replayed {
 		return false
